@@ -226,7 +226,7 @@ image: ## builds the Dockerfile and runs a node from its image, with buildah in 
 	TIDEWIRE_TEST_DEPLOY=image $(GO) test -count=1 -timeout 20m -run '^TestImage$$' ./cmd/internal/proof/installtest
 
 .PHONY: reproducible
-reproducible: ## builds the programs twice, from copies of the tree in two folders with caches of their own, and compares the bytes (RELEASED=)
+reproducible: ## builds the programs twice, from copies of the tree in two directories with caches of their own, and compares the bytes (RELEASED=)
 	@set -e; tmp=$$(mktemp -d); trap 'rm -rf "$$tmp"' EXIT; \
 	for n in 1 2/another/folder; do \
 	  mkdir -p $$tmp/src$$n $$tmp/out$$n; git ls-files -z | xargs -0 tar -cf - | tar -xf - -C $$tmp/src$$n; \

@@ -30,7 +30,7 @@
 //
 // # Filters
 //
-// With [SubOptions.Filter] only records that fit come, such as open orders:
+// With [SubOptions.Filter] only records that match come, such as open orders:
 //
 //	opts := tidewire.SubOptions{State: true, Filter: "state=open"}
 //	open, err := client.Subscribe(ctx, "/orders/*", opts)

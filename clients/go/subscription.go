@@ -18,13 +18,13 @@ type SubOptions struct {
 	// application can keep its data. If the application is so slow that Buffer is full, it gets
 	// only the newest record of each key. History, Resume and Store have no effect.
 	State bool
-	// Filter asks only for records whose fields and headers fit, such as
-	// "state=open|paid,total>100" (see docs/protocol.md, "Filters"). With State, a key that no
-	// longer fits counts as gone: a record with Null and Left says so. Subscriptions to one topic
+	// Filter asks only for records whose fields and headers match, such as
+	// "state=open|paid,total>100" (see docs/topics.md, "Filters"). With State, a key that no
+	// longer matches counts as gone: a record with Null and Left says so. Subscriptions to one topic
 	// with different filters need a connection each.
 	Filter string
-	// Left asks for a record with Null and Left when a key no longer fits the Filter. It may also
-	// come for a key that never fitted. State does not need this option.
+	// Left asks for a record with Null and Left when a key no longer matches the Filter. It may also
+	// come for a key that never matched. State does not need this option.
 	Left bool
 	// History asks first for the n most recent records that the cluster has in memory; -1 for all
 	// of them.

@@ -231,7 +231,7 @@ func checkPlain(name, sign, value string) error {
 	case value == "":
 		return fmt.Errorf(`%s%s has an empty value: write "" for the empty text, or !%s for records without this field`, name, sign, name)
 	case value == "null":
-		return quotes("null is not a value. Records without this field fit !" + name)
+		return quotes("null is not a value. Records without this field match !" + name)
 	case strings.ContainsAny(value, "=<>≠≥≤"):
 		return quotes("the value " + show(value) + " has another comparison in it. Write a comma between conditions, and state=open|paid for alternatives")
 	case strings.Contains(value, `"`):

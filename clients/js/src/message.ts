@@ -28,7 +28,7 @@ export interface Message<T = any> {
   /** The record's headers; one that is not UTF-8 is a Uint8Array. */
   headers: Record<string, string | Uint8Array>;
   /**
-   * For the kind `null` with a filter: the record exists, but does not fit any more. Undefined if the record was
+   * For the kind `null` with a filter: the record exists, but does not match any more. Undefined if the record was
    * deleted, or if the node does not know which of the two has happened.
    */
   left?: true;

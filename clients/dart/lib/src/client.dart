@@ -75,7 +75,7 @@ final class Tidewire {
 
   /// The newest record of each key of [subject]: the stored ones at once, then the current ones, then each change.
   ///
-  /// With a [filter] such as `state=open|paid,total>100`, only the records that fit. With a [limit] of 1 to 1,000 the
+  /// With a [filter] such as `state=open|paid,total>100`, only records that match. With a [limit] of 1 to 1,000 the
   /// list starts with that many, and [LiveList.more] loads as many again. The node sends at most one change of each key
   /// in [conflate].
   LiveList list(
@@ -91,7 +91,7 @@ final class Tidewire {
 
   /// Every record of [subject] once, each partition in order, over any break. Each listener has its own subscription.
   ///
-  /// It starts after [resume], or else with the newest [history] records. With [left], a record that does not fit the
+  /// It starts after [resume], or else with the newest [history] records. With [left], a record that does not match the
   /// [filter] any more comes as a null. The stream ends with a [TidewireException] if the cluster refuses it.
   Stream<Event> records(
     String subject, {

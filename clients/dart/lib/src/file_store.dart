@@ -3,9 +3,9 @@ import 'dart:isolate';
 
 import 'store.dart';
 
-/// A store in a folder of its own. All its work happens in other isolates.
+/// A store in a directory of its own. All its work happens in other isolates.
 ///
-/// Keep the folder out of backups, and delete it when the user logs out.
+/// Keep the directory out of backups, and delete it when the user logs out.
 final class FileStore implements Store {
   const FileStore(this.folder, {this.maxBytes = 50 << 20});
 

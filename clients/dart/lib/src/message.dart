@@ -31,7 +31,7 @@ final class Message {
   /// The record is a tombstone, or [isLeft].
   bool get isNull => _op['null'] == true;
 
-  /// The record exists, but does not fit the filter any more.
+  /// The record exists, but does not match the filter any more.
   bool get isLeft => _op['left'] == true;
 
   /// Each value is a `String`, or a `Uint8List` if it is not UTF-8.

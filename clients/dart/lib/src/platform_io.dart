@@ -11,7 +11,7 @@ Future<T> inBackground<T>(T Function() job) => Isolate.run(job);
 
 /// The transport of `dart:io`, which is the default except on the web.
 final class IoTransport implements Transport {
-  /// [client] may have your own certificate authority or proxy. You close it.
+  /// [client] may have your own CA or proxy. You close it.
   IoTransport([HttpClient? client]) : _client = client ?? _shared;
 
   static final _shared = HttpClient()..connectionTimeout = const Duration(seconds: 20);

@@ -1,6 +1,6 @@
 import Foundation
 
-/// A store in a folder of its own, which it keeps out of backups. Delete the folder when the user logs out.
+/// A store in a directory of its own, which it keeps out of backups. Delete the directory when the user logs out.
 public struct FileStore: Store {
     public let folder: URL
     /// What the lists may take together. Those that were used longest ago are dropped first.

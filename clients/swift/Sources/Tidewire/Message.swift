@@ -36,7 +36,7 @@ public struct Message: Identifiable, Equatable, Sendable {
     /// The record is a tombstone, or ``isLeft``.
     public var isNull: Bool { op["null"] != nil }
 
-    /// The record exists, but does not fit the filter any more.
+    /// The record exists, but does not match the filter any more.
     public var isLeft: Bool { op["left"] != nil }
 
     /// Each is text, or bytes if it is not UTF-8.

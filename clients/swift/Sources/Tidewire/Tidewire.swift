@@ -52,7 +52,7 @@ public final class Tidewire: Sendable {
     ///
     /// - Parameters:
     ///   - subject: Such as `/orders/anna/*`.
-    ///   - filter: Only the records that fit, such as `state=open|paid,total>100`.
+    ///   - filter: Only the records that match, such as `state=open|paid,total>100`.
     ///   - order: Of the records.
     ///   - limit: The list starts with that many, 1 to 1,000, and ``LiveList/more()`` loads as many again.
     ///   - conflate: The node sends at most one change of each key in that many seconds.
@@ -67,8 +67,8 @@ public final class Tidewire: Sendable {
 
     /// Every record of a subject once, each partition in order, over any break.
     ///
-    /// It starts after `resume`, or else with the newest `history` records. With `left`, a record that does not fit the
-    /// `filter` any more comes as a null.
+    /// It starts after `resume`, or else with the newest `history` records. With `left`, a record that does not match
+    /// the `filter` any more comes as a null.
     public func records(
         _ subject: String, history: Int = 0, resume: Cursor? = nil, filter: String? = nil, left: Bool = false,
         conflate: TimeInterval = 0

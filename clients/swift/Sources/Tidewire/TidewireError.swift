@@ -8,7 +8,7 @@ public struct TidewireError: LocalizedError, Equatable, Sendable {
 
         public init(rawValue: String) { self.rawValue = rawValue }
 
-        /// The token lacks the right.
+        /// The token lacks the permission.
         public static let forbidden = Code(rawValue: "forbidden")
         /// The token is missing, invalid, expired or revoked.
         public static let unauthenticated = Code(rawValue: "unauthenticated")

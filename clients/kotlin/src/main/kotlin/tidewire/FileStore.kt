@@ -4,7 +4,7 @@ import java.io.File
 import java.io.IOException
 
 /**
- * A store in a folder of its own. Put that under `noBackupFilesDir`, and delete it when the user logs out.
+ * A store in a directory of its own. Put that under `noBackupFilesDir`, and delete it when the user logs out.
  *
  * @param maxBytes what the lists may take together. Those that were used longest ago are dropped first.
  */

@@ -46,7 +46,7 @@ public class Message internal constructor(op: Op) : Valued(op) {
     /** The record is a tombstone, or [isLeft]. */
     public val isNull: Boolean = op.flag("null") == true
 
-    /** The record exists, but does not fit the filter any more. */
+    /** The record exists, but does not match the filter any more. */
     public val isLeft: Boolean get() = op.flag("left") == true
 
     /** Returns the protocol's `msg`. */

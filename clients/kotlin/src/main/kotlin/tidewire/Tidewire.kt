@@ -31,7 +31,7 @@ import kotlin.time.Duration.Companion.seconds
  * @param nodes addresses such as `wss://live.example.com/ws`.
  * @param token is called for each connection, and before a token expires.
  * @param store lets lists and publishes outlive the process.
- * @param http may have your own certificate authority or proxy. If it sets a `User-Agent`, keep `okhttp/` in front:
+ * @param http may have your own CA or proxy. If it sets a `User-Agent`, keep `okhttp/` in front:
  *   that is how nodes know that they may compress.
  * @param inOrder start with the first of the nodes instead of any.
  * @param maxBackoff the longest wait between attempts to connect.
@@ -76,7 +76,7 @@ public class Tidewire(
     /**
      * The newest record of each key of [subject]: the stored ones at once, then the current ones, then each change.
      *
-     * @param filter only the records that fit, as in `state=open|paid,total>100`.
+     * @param filter only the records that match, as in `state=open|paid,total>100`.
      * @param limit start with this many records, 1 to 1,000. [LiveList.more] loads as many again.
      * @param conflate the node sends at most one change of each key in this time.
      */
@@ -97,7 +97,7 @@ public class Tidewire(
      *
      * @param history start with the newest so many records.
      * @param resume start after this cursor instead.
-     * @param left a record that does not fit the [filter] any more comes as a null.
+     * @param left a record that does not match the [filter] any more comes as a null.
      */
     public fun records(
         subject: String,
