@@ -38,7 +38,7 @@ func TestAskLeavesAVoterThatHangs(t *testing.T) {
 	}
 }
 
-// After an edge node had stood still for two seconds, it read lists from Kafka although its voter was well.
+// An edge node that has stood still for two seconds still asks its voter for lists, if that is well.
 func TestAskKeepsItsVoterAfterAStall(t *testing.T) {
 	f := NewFollower(Config{})
 	f.source.Store(&source{at: mono.Now() - int64(2*stateAge), followed: t.Context()})

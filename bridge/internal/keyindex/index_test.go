@@ -99,8 +99,8 @@ func TestExpire(t *testing.T) {
 }
 
 // Anna's order is deleted in another partition, and Kafka forgets that. A node that reads the topic anew
-// shows the order again, and its client resumes on a node that knows the deletion. That node took the
-// subject for deleted already, so the client kept it whatever became of the key.
+// shows the order again, and its client resumes on a node that knows the deletion. That node must
+// send a null for the subject when the key changes again.
 func TestRecordThatCameBackIsDeletedAgain(t *testing.T) {
 	for partition := range int32(3) { // of the order, of the deletion, and another
 		for _, customer := range []string{"ben", ""} {

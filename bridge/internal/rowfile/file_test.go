@@ -228,8 +228,7 @@ func TestReadsDuringSweeps(t *testing.T) {
 }
 
 // An index may name rows that the file lacks: deletions that Kafka had forgotten when the file was written
-// again. Each made up for a replaced record in the count, which then stayed on the disk. They are no reason
-// to write a segment again either.
+// again. They must not hide replaced records from a sweep, and are no reason to write a segment again.
 func TestSweepWithRowsThatTheFileLacks(t *testing.T) {
 	d := NewDir(t.TempDir(), 0)
 	d.segmentBytes = 1

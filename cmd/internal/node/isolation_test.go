@@ -221,8 +221,8 @@ func TestWhenIsolatedNodeSendsClientsAway(t *testing.T) {
 	}
 }
 
-// A node that started long before the others has sent clients away. It used to say that it was ready
-// a moment before it accepted them again.
+// A node that started long before the others has sent clients away. It says that it is ready only
+// when it accepts them again.
 func TestReadyNodeAcceptsClients(t *testing.T) {
 	t.Parallel()
 	simnet.Bubble(t, func(t *testing.T) {
