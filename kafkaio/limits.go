@@ -70,7 +70,8 @@ func compacts(policy string) bool { return strings.Contains(policy, "compact") }
 // forever stands for a retention without an end. It can be added to a time without an overflow.
 const forever = 100 * 365 * 24 * time.Hour
 
-// keptFor parses a retention in milliseconds. A negative one has no end. One that is no number is 0.
+// keptFor parses a retention in milliseconds. A negative one has no end. Only one that is no number is 0,
+// which stands for unknown.
 func keptFor(setting string) time.Duration {
 	ms, err := strconv.ParseInt(setting, 10, 64)
 	switch {
@@ -79,7 +80,7 @@ func keptFor(setting string) time.Duration {
 	case ms < 0 || ms > forever.Milliseconds():
 		return forever
 	}
-	return time.Duration(ms) * time.Millisecond
+	return time.Duration(max(ms, 1)) * time.Millisecond
 }
 
 // settings is topicSettings, but logs the topics that Kafka refuses.

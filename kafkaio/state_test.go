@@ -49,6 +49,7 @@ func TestCleanups(t *testing.T) {
 		"minute": {"cleanup.policy": "compact", "delete.retention.ms": "60000"},
 		"most":   {"cleanup.policy": "compact,delete", "delete.retention.ms": "9223372036854775807"},
 		"no-end": {"cleanup.policy": "compact", "delete.retention.ms": "-1"},
+		"none":   {"cleanup.policy": "compact", "delete.retention.ms": "0"},
 		"plain":  {"cleanup.policy": "delete", "delete.retention.ms": "5"},
 	} {
 		must(t, kafkatest.Admin(c.Brokers()).CreateTopic(t.Context(), topic, 1, 1, settings))
@@ -57,10 +58,11 @@ func TestCleanups(t *testing.T) {
 		"minute": {Compacted: true, KeepsDeletions: time.Minute},
 		"most":   {Compacted: true, KeepsDeletions: forever},
 		"no-end": {Compacted: true, KeepsDeletions: forever},
+		"none":   {Compacted: true, KeepsDeletions: time.Millisecond}, // 0 would be taken for the default of a day
 		"plain":  {KeepsDeletions: 5 * time.Millisecond},
 	}
 	w := startWriter(t, Config{Brokers: c.Brokers()}, "plain")
-	if got, err := w.Cleanups(t.Context(), []string{"minute", "most", "missing", "no-end", "plain"}); err == nil || !maps.Equal(got, want) {
+	if got, err := w.Cleanups(t.Context(), []string{"minute", "most", "missing", "no-end", "none", "plain"}); err == nil || !maps.Equal(got, want) {
 		t.Errorf("%v, %v, want %v and an error for the missing topic", got, err, want)
 	}
 	if got, err := w.Cleanups(t.Context(), nil); err != nil || len(got) != 0 {

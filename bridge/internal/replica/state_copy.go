@@ -164,7 +164,7 @@ func (c *diskCopy) check() {
 
 // encode brings the note up to date, but for what only a save may change. The caller holds mu.
 func (c *diskCopy) encode() []byte {
-	c.note.Indexes = maps.Clone(c.note.Indexes)
+	c.note.Indexes, c.note.Keeps = maps.Clone(c.note.Indexes), time.Duration(c.t.keeps.Load())
 	for _, x := range c.t.indexes {
 		if saved, ok := c.note.Indexes[x.name]; ok {
 			saved.Doubt = x.doubted()

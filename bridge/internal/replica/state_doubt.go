@@ -68,10 +68,7 @@ func (o *outdatedKeys) add(topic string, keys [][]byte) {
 	} else {
 		o.waiting[topic] = nil
 	}
-	select {
-	case o.wake <- struct{}{}:
-	default:
-	}
+	signal(o.wake)
 }
 
 // tell is add for a caller that holds no lock and can wait.

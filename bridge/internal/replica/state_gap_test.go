@@ -25,9 +25,11 @@ func TestGapThatShowsAfterTheStart(t *testing.T) {
 		inShop(t, func(t *testing.T, s *shop) {
 			s.threeOrders()
 			dir := t.TempDir()
-			s.start(dir, "", nil).Stop()
-			s.missDeletion("1")
 			n := s.start(dir, "", nil)
+			(&app{topic: "orders"}).visit(n) // else it has no file yet
+			n.Stop()
+			s.missDeletion("1")
+			n = s.start(dir, "", nil)
 			time.Sleep(later)
 			s.leader.TakeLead()
 			time.Sleep(time.Minute)
@@ -108,5 +110,26 @@ func TestStateStartsAgainAfterAnUpgradeWithFields(t *testing.T) {
 		all.want(s.start(t.TempDir(), "", nil, func(c *bridge.Config) {
 			c.Restarted, c.Now, c.Encoder = true, func() time.Time { return NumberOrigin.Add(time.Hour) }, cuttingEncoder{c.Encoder}
 		}), whole, "anna/1 anna/2 ben/3")
+	})
+}
+
+// Kafka is away when a node starts, so only the file says how long it keeps deletions.
+func TestGapWhileKafkaIsAwayAtTheStart(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		s.threeOrders()
+		dir := t.TempDir()
+		n, all := s.start(dir, "", nil), &app{topic: "orders"}
+		all.visit(n)
+		n.Stop()
+		s.order(0, "1", "")
+		s.order(0, "9", "ben")
+		time.Sleep(2 * s.keeps)
+		s.compact()
+		s.k.Do(func() { s.k.Away = true })
+		n = s.start(dir, "", nil)
+		time.Sleep(time.Minute)
+		s.k.Do(func() { s.k.Away = false })
+		time.Sleep(time.Minute)
+		all.want(n, whole, "2 3 9")
 	})
 }

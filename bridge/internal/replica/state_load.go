@@ -24,6 +24,7 @@ type note struct {
 	SchemaKeys bool   // with other keys, other records would be the newest
 	Records    string `json:",omitempty"` // Config.reading, which decides that too
 	Followed   time.Time
+	Keeps      time.Duration // table.keeps
 	// Holes: rows were appended since the indexes were saved, and Kafka had compacted them.
 	Holes      bool
 	Strays     bool
@@ -224,6 +225,9 @@ func (r *round) loadFile() error {
 func (r *round) restore(x *index, n *note, keys *keyindex.Index) {
 	x.change(func(*keyindex.Index) { x.doubt.Merge(n.Indexes[x.name].Doubt) })
 	x.informed = x.informed || n.Indexes != nil
+	if 0 < n.Keeps && n.Keeps < defaultKeeps { // Kafka may be away, and say it only after the gap was passed
+		r.keeps.CompareAndSwap(int64(defaultKeeps), int64(n.Keeps))
+	}
 	if followed := r.followed.Load(); followed.IsZero() || n.Followed.Before(*followed) {
 		r.followed.Store(&n.Followed)
 	}
@@ -290,7 +294,7 @@ func (r *round) note() *note {
 	t := r.table
 	return &note{
 		Format: keyindex.Format, SchemaKeys: t.b.cfg.keysWithSchema(t.topic), Records: t.b.cfg.reading(t.topic), Followed: *t.followed.Load(),
-		Partitions: len(r.parts), Strays: t.strays.Load(), Schemas: t.schemas.List(), Indexes: make(map[string]indexNote),
+		Keeps: time.Duration(t.keeps.Load()), Partitions: len(r.parts), Strays: t.strays.Load(), Schemas: t.schemas.List(), Indexes: make(map[string]indexNote),
 	}
 }
 

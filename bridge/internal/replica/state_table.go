@@ -78,15 +78,16 @@ type round struct {
 	took atomic.Int64 // the time.Duration until clients could get the state; 0: they cannot yet
 }
 
-func newTable(b *Replica, topic string, mappings []*mapping.Mapping) *table {
+func newTable(b *Replica, topic string, w *wantedTable) *table {
 	t := &table{b: b, topic: topic, log: b.log.With().Str("topic", topic).Logger(), done: make(chan struct{}), fresh: make(map[*index]bool), pulls: make(chan struct{}, 2)}
-	for _, m := range append([]*mapping.Mapping{nil}, mappings...) {
+	for _, m := range append([]*mapping.Mapping{nil}, w.mappings...) {
 		x := &index{t: t, name: topic, mapping: m, settings: b.cfg.settingsOf(topic, m), keys: keyindex.New(m != nil)}
 		if m != nil {
 			x.name = m.Name
 		}
 		t.indexes = append(t.indexes, x)
 	}
+	t.keeps.Store(int64(w.keeps))
 	t.followed.Store(new(time.Time))
 	t.copy = newDiskCopy(t, b.states.dir)
 	return t

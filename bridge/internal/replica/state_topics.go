@@ -94,12 +94,7 @@ func newIndexer(b *Replica) *indexer {
 }
 
 // check makes run look at the topics and partitions again.
-func (ix *indexer) check() {
-	select {
-	case ix.wake <- struct{}{}:
-	default:
-	}
-}
+func (ix *indexer) check() { signal(ix.wake) }
 
 // signal wakes callers that wait for an index. The caller holds mu.
 func (ix *indexer) signal() {
@@ -258,6 +253,7 @@ func (b *Replica) stateful() (names []string) {
 type wantedTable struct {
 	mappings []*mapping.Mapping
 	keeps    time.Duration
+	answered bool // else keeps is only the default
 }
 
 // wanted returns the tables that there should be, and the topics in Kafka that may need one. It returns
@@ -278,7 +274,7 @@ func (ix *indexer) wanted() (tables map[string]*wantedTable, possible map[string
 			continue
 		}
 		if tables[topic] == nil {
-			tables[topic] = &wantedTable{keeps: t.keeps}
+			tables[topic] = &wantedTable{keeps: t.keeps, answered: !t.asked.IsZero()}
 		}
 		if m := ix.b.Mapping(name); m != nil {
 			tables[topic].mappings = append(tables[topic].mappings, m)
@@ -300,9 +296,10 @@ func (ix *indexer) reconcile(ctx context.Context, wg *sync.WaitGroup) {
 	}
 	for topic, w := range wanted {
 		if ix.tables[topic] == nil {
-			ix.start(ctx, wg, newTable(ix.b, topic, w.mappings))
+			ix.start(ctx, wg, newTable(ix.b, topic, w))
+		} else if w.answered {
+			ix.tables[topic].keeps.Store(int64(w.keeps))
 		}
-		ix.tables[topic].keeps.Store(int64(w.keeps))
 	}
 	for _, p := range ix.b.parts {
 		t := ix.topics[p.TP.Topic]
