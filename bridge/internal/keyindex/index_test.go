@@ -205,7 +205,7 @@ func FuzzDecode(f *testing.F) {
 		write(x, 1, "1", "carl", 7)
 		x.Expire([]byte("1"), func(int32, port.Offset) bool { return true })
 		trim(x, x.Snapshot().MedianMark())
-		x.Snapshot().Offsets()
+		x.Snapshot().Offsets(true)
 		again(t, x)
 	})
 }

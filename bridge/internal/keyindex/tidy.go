@@ -37,6 +37,24 @@ func where(view keytree.View, test func(rows) bool) iter.Seq[[]byte] {
 	}
 }
 
+// Chunks yields n keys at a time.
+func Chunks(keys iter.Seq[[]byte], n int) iter.Seq[[][]byte] {
+	return func(yield func([][]byte) bool) {
+		var some [][]byte
+		for key := range keys {
+			if some = append(some, key); len(some) == n {
+				if !yield(some) {
+					return
+				}
+				some = nil
+			}
+		}
+		if len(some) > 0 {
+			yield(some)
+		}
+	}
+}
+
 // Gone reports whether Kafka has removed the record at an offset.
 type Gone func(partition int32, at port.Offset) bool
 
@@ -157,12 +175,15 @@ func (x *Index) Trim(key []byte, until int64) {
 	}
 }
 
-// Offsets returns for each partition the offsets of its rows, in order.
-func (s *Snapshot) Offsets() [][]port.Offset {
+// Offsets returns for each partition the offsets of its rows, in order. marks: also those that Trim
+// could remove.
+func (s *Snapshot) Offsets(marks bool) [][]port.Offset {
 	offsets := make([][]port.Offset, len(s.parts))
 	var rs rows
 	for key, value := range s.keys.All {
-		rs, _ = rs[:0].decode(value, key)
+		if rs, _ = rs[:0].decode(value, key); !marks && rs.isMark(false) {
+			continue
+		}
 		for _, r := range rs {
 			offsets[r.Partition] = append(offsets[r.Partition], r.Offset)
 		}

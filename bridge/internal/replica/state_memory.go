@@ -17,9 +17,10 @@ func (ix *indexer) free() int64 {
 // makeRoom frees memory if the indexes have too much. Deleted keys go first. If that does not help,
 // the topic with the largest index has no state any more.
 func (ix *indexer) makeRoom() {
-	if ix.free() >= 0 || !ix.freeing.TryLock() {
+	if ix.free() >= 0 {
 		return
 	}
+	ix.freeing.Lock() // builds wait, or they may add marks faster than these go
 	defer ix.freeing.Unlock()
 	for ix.free() < 0 {
 		var largest *index
@@ -29,7 +30,8 @@ func (ix *indexer) makeRoom() {
 			for _, x := range t.indexes {
 				before, bytes := x.size()
 				// A build may yet find the key of a mark in another partition.
-				if t.serving() != nil && before.Marks > before.Keys/16 {
+				if built := t.serving() != nil; before.Marks > before.Keys/16 && (built || !t.mayHaveRivals()) {
+					t.thinned.CompareAndSwap(false, !built)
 					x.trimHalf()
 					after, _ := x.size()
 					trimmed = trimmed || after.Marks < before.Marks
@@ -47,6 +49,13 @@ func (ix *indexer) makeRoom() {
 		}
 		return
 	}
+}
+
+// mayHaveRivals reports whether a key may be in several partitions, as far as records were read.
+func (t *table) mayHaveRivals() bool {
+	t.b.mu.RLock()
+	defer t.b.mu.RUnlock()
+	return t.strays.Load() || t.b.cfg.AnyPartitioner || t.b.topics[t.topic].Scattered || t.b.cfg.keysDecoded(t.topic)
 }
 
 // refuse takes the state from a topic because its index does not fit. Mappings need the index of their

@@ -200,7 +200,8 @@ func (r *round) saveLast() {
 // plan plans the sweep of the rows that saved indexes no longer name. The rows after them stay: a
 // mapping needs each of them after a crash, for the subjects that keys have left.
 func (s *saver) plan(f *rowfile.File, saved []*keyindex.Snapshot) {
-	s.due = &rowfile.Sweep{File: f, Keep: saved[0].Offsets()}
+	// In a format, a deletion may be an event with the old row, which must not stay.
+	s.due = &rowfile.Sweep{File: f, Keep: saved[0].Offsets(s.b.cfg.format(s.topic).Value == port.Unchanged)}
 	for i, p := range s.parts[:min(len(s.parts), len(s.due.Keep))] {
 		to := saved[0].Part(int32(i)).Next
 		for k, x := range s.indexes {

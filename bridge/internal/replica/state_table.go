@@ -46,6 +46,8 @@ type table struct {
 	// intact: the indexes have followed the ledgers without a break. Then the next round only adds
 	// partitions, and readers notice nothing.
 	intact atomic.Bool
+	// thinned: marks were removed during a build, when no key seemed to be in several partitions.
+	thinned atomic.Bool
 
 	loaded atomic.Int64 // since when the doubts have what was saved, in unix milliseconds; 0: not yet
 
@@ -258,6 +260,10 @@ func (r *round) build() error {
 	if r.reached(look, patience) { // else an old state is better than none: a group may have no leader
 		r.followed.Store(&look.at)
 		r.expire(look)
+	}
+	if r.thinned.Swap(false) && r.mayHaveRivals() { // a record may have won that one of those marks had beaten
+		r.void.Store(true)
+		r.interrupt()
 	}
 	r.b.states.compareSettings(r.ctx)
 	if err := r.ctx.Err(); err != nil {

@@ -142,7 +142,7 @@ func (r *round) expire(look *look) {
 
 // remove removes the records of some keys in Kafka that are gone, and tells those who hold them.
 func (r *round) remove(x *index, own iter.Seq[[]byte], gone keyindex.Gone) {
-	for some := range chunked(own) {
+	for some := range keyindex.Chunks(own, indexRun) {
 		var ended [][]byte
 		x.change(func(keys *keyindex.Index) {
 			for _, key := range some {
@@ -164,29 +164,11 @@ func (x *index) trimHalf() {
 }
 
 func (x *index) trim(all *keyindex.Snapshot, until int64) {
-	for some := range chunked(all.OldMarks(until)) {
+	for some := range keyindex.Chunks(all.OldMarks(until), indexRun) {
 		x.change(func(keys *keyindex.Index) {
 			for _, key := range some {
 				keys.Trim(key, until)
 			}
 		})
-	}
-}
-
-// chunked yields indexRun keys at a time.
-func chunked(keys iter.Seq[[]byte]) iter.Seq[[][]byte] {
-	return func(yield func([][]byte) bool) {
-		var some [][]byte
-		for key := range keys {
-			if some = append(some, key); len(some) == indexRun {
-				if !yield(some) {
-					return
-				}
-				some = nil
-			}
-		}
-		if len(some) > 0 {
-			yield(some)
-		}
 	}
 }

@@ -1,0 +1,130 @@
+package replica_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/tidewire/tidewire/bridge"
+	. "github.com/tidewire/tidewire/bridge/internal/bridgetest"
+	"github.com/tidewire/tidewire/bridge/port"
+)
+
+// hasOnDisk reports whether any file in a directory contains a text.
+func hasOnDisk(t *testing.T, dir, text string) (has bool) {
+	t.Helper()
+	if err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
+		if err != nil || e.IsDir() {
+			return err
+		}
+		content, err := os.ReadFile(path)
+		has = has || bytes.Contains(content, []byte(text))
+		return err
+	}); err != nil {
+		t.Fatal(err)
+	}
+	return has
+}
+
+// Debezium's event for a deletion has the old row, and no tombstone need follow it.
+func TestDeleteEventLeavesTheDisk(t *testing.T) {
+	events := &port.RecordFormat{Name: "events", Value: port.Decoded, Convert: func(r port.Record, _ func(port.SchemaID, bool) port.ValueReader) (port.Record, error) {
+		if bytes.Contains(r.Value, []byte("deleted")) {
+			r.Value = nil
+		}
+		return r, nil
+	}}
+	format := func(c *bridge.Config) { c.Formats = func(string) *port.RecordFormat { return events } }
+	inShop(t, func(t *testing.T, s *shop) {
+		s.threeOrders()
+		dir := t.TempDir()
+		n, all := s.start(dir, "", nil, format), &app{topic: "orders"}
+		all.visit(n)
+		s.order(0, "1", "deleted alone")
+		s.order(0, "2", "deleted with a rival") // partition 1 has its row
+		if time.Sleep(time.Minute); !hasOnDisk(t, dir, "deleted alone") {
+			t.Fatal("the event was never on the disk")
+		}
+		time.Sleep(13 * time.Hour)
+		if dir = n.crash(dir); hasOnDisk(t, dir, "deleted alone") {
+			t.Error("the deleted row is still on the disk")
+		}
+		n = s.start(dir, ofSeller, nil, format)
+		all.want(n, changes, "3")
+		(&app{topic: "mine"}).want(n, whole, "seller/3")
+		n.wantFetched("after the sweep", 0)
+	})
+}
+
+// deleteMany deletes more keys of a partition than a cache of a megabyte can remember.
+func (s *shop) deleteMany(partition int32) {
+	for i := range 40 {
+		s.k.Do(func() {
+			for k := range 80 {
+				if key := fmt.Appendf(nil, "%d-%d-%0500d", k, i, 0); port.PartitionFor(key, 2) == partition {
+					s.k.Part(orders(partition)).Append(bridge.Record{Key: key})
+				}
+			}
+		})
+		time.Sleep(time.Second)
+	}
+}
+
+// A node that runs forgets deleted keys when they do not fit. One that starts must do that too.
+func TestDeletionsDoNotTakeTheStateFromAStart(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		s.order(port.PartitionFor([]byte("1"), 2), "1", "anna")
+		dir := t.TempDir()
+		n, all := s.start(dir, "", nil, withCache(1<<20)), &app{topic: "mine"}
+		all.want(n, whole, "anna/1")
+		s.deleteMany(0)
+		time.Sleep(time.Minute)
+		for _, dir := range []string{n.crash(dir), t.TempDir()} {
+			n = s.start(dir, "", nil, withCache(1<<20))
+			(&app{topic: "orders"}).want(n, whole, "1")
+			(&app{topic: "mine"}).want(n, whole, "anna/1")
+			n.Stop()
+		}
+	})
+}
+
+// A build has forgotten a deletion, and then finds an older record of its key in another partition.
+func TestBuildThatForgotADeletionGivesNoWrongState(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		s.leader.Depose()
+		own := port.PartitionFor([]byte("1"), 2)
+		s.order(1-own, "1", "anna")
+		s.order(own, "1", "")
+		s.deleteMany(own)
+		s.k.Do(func() { // the cluster begins after all that, so it knows of no key in another partition
+			for tp, p := range s.k.Parts {
+				s.k.Commits[tp] = bridge.CommitOffset{Offset: p.End}
+			}
+		})
+		s.leader.TakeLead()
+		n := s.start(t.TempDir(), "", nil, withCache(1<<20), func(c *bridge.Config) { c.Replayer = lateReplays{c.Replayer, 1 - own} })
+		time.Sleep(2 * time.Minute)
+		if _, err := n.State(Context(t), bridge.StateQuery{TP: Orders0, Prefix: true, Most: 9}); !errors.As(err, new(*bridge.NoStateError)) {
+			t.Errorf("the state has the deleted key, or: %v", err)
+		}
+	})
+}
+
+// lateReplays delays the replays of one partition.
+type lateReplays struct {
+	bridge.Replayer
+	partition int32
+}
+
+func (l lateReplays) Replay(ctx context.Context, r bridge.ReplayRange, emit func(bridge.Fetched) error) error {
+	if r.TP.Partition == l.partition {
+		time.Sleep(20 * time.Second)
+	}
+	return l.Replayer.Replay(ctx, r, emit)
+}
