@@ -71,15 +71,7 @@ func (s *stateServer) Rows(ctx context.Context, r *peerpb.RowsRequest) (*peerpb.
 	found, err := s.service.Rows(ctx, r.Topic, wants, int(r.Bytes))
 	reply := new(peerpb.RowsReply)
 	for _, f := range found {
-		part := &peerpb.RowsFound{Looked: uint32(f.Looked)}
-		for _, r := range f.Records {
-			row := &peerpb.Row{Offset: int64(r.Offset), Timestamp: r.Timestamp, Key: r.Key, Value: r.Value}
-			for _, h := range r.Headers {
-				row.Headers = append(row.Headers, &peerpb.RowHeader{Key: []byte(h.Key), Value: h.Value})
-			}
-			part.Rows = append(part.Rows, row)
-		}
-		reply.Found = append(reply.Found, part)
+		reply.Found = append(reply.Found, &peerpb.RowsFound{Looked: uint32(f.Looked), Rows: f.Rows})
 	}
 	return reply, toStateStatus(err)
 }
@@ -165,14 +157,7 @@ func (e *Edge) Rows(ctx context.Context, topic string, wants []bridge.RowsWanted
 	}
 	found := make([]bridge.RowsFound, len(reply.Found))
 	for i, part := range reply.Found {
-		found[i].Looked = int(part.Looked)
-		for _, row := range part.Rows {
-			r := bridge.Record{Offset: bridge.Offset(row.Offset), Timestamp: row.Timestamp, Key: row.Key, Value: row.Value}
-			for _, h := range row.Headers {
-				r.Headers = append(r.Headers, bridge.Header{Key: string(h.Key), Value: h.Value})
-			}
-			found[i].Records = append(found[i].Records, r)
-		}
+		found[i] = bridge.RowsFound{Looked: int(part.Looked), Rows: part.Rows}
 	}
 	return found, nil
 }

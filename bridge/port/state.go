@@ -24,6 +24,8 @@ type StateQuery struct {
 	Most int
 	// Again: the query continues a client's request that StatesServed has counted.
 	Again bool
+	// Borrow: the reader keeps nothing of the records after emit, so Read may use their memory again.
+	Borrow bool
 
 	// Held has the positions of a reader that comes back, by partition. It may have been on any node,
 	// and was not told of what has happened to its keys without a record since.

@@ -60,6 +60,6 @@ type RowsWanted struct {
 
 // RowsFound has the records that a node has at the first Looked of the wanted offsets.
 type RowsFound struct {
-	Looked  int
-	Records []Record
+	Looked int
+	Rows   []byte // as rowfile.AppendRow writes them; the receiver owns the memory
 }

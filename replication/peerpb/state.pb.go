@@ -295,7 +295,7 @@ func (x *RowsReply) GetFound() []*RowsFound {
 type RowsFound struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Looked        uint32                 `protobuf:"varint,1,opt,name=looked,proto3" json:"looked,omitempty"` // for so many of the offsets
-	Rows          []*Row                 `protobuf:"bytes,2,rep,name=rows,proto3" json:"rows,omitempty"`
+	Rows          []byte                 `protobuf:"bytes,3,opt,name=rows,proto3" json:"rows,omitempty"`      // as rowfile.AppendRow writes them
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -337,138 +337,9 @@ func (x *RowsFound) GetLooked() uint32 {
 	return 0
 }
 
-func (x *RowsFound) GetRows() []*Row {
+func (x *RowsFound) GetRows() []byte {
 	if x != nil {
 		return x.Rows
-	}
-	return nil
-}
-
-type Row struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Offset        int64                  `protobuf:"varint,1,opt,name=offset,proto3" json:"offset,omitempty"`
-	Timestamp     int64                  `protobuf:"varint,2,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
-	Key           []byte                 `protobuf:"bytes,3,opt,name=key,proto3,oneof" json:"key,omitempty"`     // absent: null
-	Value         []byte                 `protobuf:"bytes,4,opt,name=value,proto3,oneof" json:"value,omitempty"` // absent: null
-	Headers       []*RowHeader           `protobuf:"bytes,5,rep,name=headers,proto3" json:"headers,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *Row) Reset() {
-	*x = Row{}
-	mi := &file_state_proto_msgTypes[6]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *Row) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*Row) ProtoMessage() {}
-
-func (x *Row) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[6]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use Row.ProtoReflect.Descriptor instead.
-func (*Row) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{6}
-}
-
-func (x *Row) GetOffset() int64 {
-	if x != nil {
-		return x.Offset
-	}
-	return 0
-}
-
-func (x *Row) GetTimestamp() int64 {
-	if x != nil {
-		return x.Timestamp
-	}
-	return 0
-}
-
-func (x *Row) GetKey() []byte {
-	if x != nil {
-		return x.Key
-	}
-	return nil
-}
-
-func (x *Row) GetValue() []byte {
-	if x != nil {
-		return x.Value
-	}
-	return nil
-}
-
-func (x *Row) GetHeaders() []*RowHeader {
-	if x != nil {
-		return x.Headers
-	}
-	return nil
-}
-
-// RowHeader is not Header, because producers' names of headers need not be UTF-8.
-type RowHeader struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	Value         []byte                 `protobuf:"bytes,2,opt,name=value,proto3,oneof" json:"value,omitempty"` // absent: null
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *RowHeader) Reset() {
-	*x = RowHeader{}
-	mi := &file_state_proto_msgTypes[7]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *RowHeader) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*RowHeader) ProtoMessage() {}
-
-func (x *RowHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[7]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use RowHeader.ProtoReflect.Descriptor instead.
-func (*RowHeader) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{7}
-}
-
-func (x *RowHeader) GetKey() []byte {
-	if x != nil {
-		return x.Key
-	}
-	return nil
-}
-
-func (x *RowHeader) GetValue() []byte {
-	if x != nil {
-		return x.Value
 	}
 	return nil
 }
@@ -483,7 +354,7 @@ type SettingsRequest struct {
 
 func (x *SettingsRequest) Reset() {
 	*x = SettingsRequest{}
-	mi := &file_state_proto_msgTypes[8]
+	mi := &file_state_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -495,7 +366,7 @@ func (x *SettingsRequest) String() string {
 func (*SettingsRequest) ProtoMessage() {}
 
 func (x *SettingsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[8]
+	mi := &file_state_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -508,7 +379,7 @@ func (x *SettingsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettingsRequest.ProtoReflect.Descriptor instead.
 func (*SettingsRequest) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{8}
+	return file_state_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *SettingsRequest) GetSettings() map[string]uint64 {
@@ -535,7 +406,7 @@ type SettingsReply struct {
 
 func (x *SettingsReply) Reset() {
 	*x = SettingsReply{}
-	mi := &file_state_proto_msgTypes[9]
+	mi := &file_state_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -547,7 +418,7 @@ func (x *SettingsReply) String() string {
 func (*SettingsReply) ProtoMessage() {}
 
 func (x *SettingsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[9]
+	mi := &file_state_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -560,7 +431,7 @@ func (x *SettingsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettingsReply.ProtoReflect.Descriptor instead.
 func (*SettingsReply) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{9}
+	return file_state_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *SettingsReply) GetChanged() []string {
@@ -599,22 +470,10 @@ const file_state_proto_rawDesc = "" +
 	"\x05seqno\x18\x03 \x01(\x04R\x05seqno\x12\x18\n" +
 	"\aoffsets\x18\x04 \x03(\x03R\aoffsets\">\n" +
 	"\tRowsReply\x121\n" +
-	"\x05found\x18\x01 \x03(\v2\x1b.tidewire.peer.v1.RowsFoundR\x05found\"N\n" +
+	"\x05found\x18\x01 \x03(\v2\x1b.tidewire.peer.v1.RowsFoundR\x05found\"=\n" +
 	"\tRowsFound\x12\x16\n" +
-	"\x06looked\x18\x01 \x01(\rR\x06looked\x12)\n" +
-	"\x04rows\x18\x02 \x03(\v2\x15.tidewire.peer.v1.RowR\x04rows\"\xb6\x01\n" +
-	"\x03Row\x12\x16\n" +
-	"\x06offset\x18\x01 \x01(\x03R\x06offset\x12\x1c\n" +
-	"\ttimestamp\x18\x02 \x01(\x03R\ttimestamp\x12\x15\n" +
-	"\x03key\x18\x03 \x01(\fH\x00R\x03key\x88\x01\x01\x12\x19\n" +
-	"\x05value\x18\x04 \x01(\fH\x01R\x05value\x88\x01\x01\x125\n" +
-	"\aheaders\x18\x05 \x03(\v2\x1b.tidewire.peer.v1.RowHeaderR\aheadersB\x06\n" +
-	"\x04_keyB\b\n" +
-	"\x06_value\"B\n" +
-	"\tRowHeader\x12\x10\n" +
-	"\x03key\x18\x01 \x01(\fR\x03key\x12\x19\n" +
-	"\x05value\x18\x02 \x01(\fH\x00R\x05value\x88\x01\x01B\b\n" +
-	"\x06_value\"\xb2\x02\n" +
+	"\x06looked\x18\x01 \x01(\rR\x06looked\x12\x12\n" +
+	"\x04rows\x18\x03 \x01(\fR\x04rowsJ\x04\b\x02\x10\x03\"\xb2\x02\n" +
 	"\x0fSettingsRequest\x12K\n" +
 	"\bsettings\x18\x01 \x03(\v2/.tidewire.peer.v1.SettingsRequest.SettingsEntryR\bsettings\x12U\n" +
 	"\flast_changes\x18\x02 \x03(\v22.tidewire.peer.v1.SettingsRequest.LastChangesEntryR\vlastChanges\x1a;\n" +
@@ -647,7 +506,7 @@ func file_state_proto_rawDescGZIP() []byte {
 	return file_state_proto_rawDescData
 }
 
-var file_state_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_state_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_state_proto_goTypes = []any{
 	(*IndexRequest)(nil),    // 0: tidewire.peer.v1.IndexRequest
 	(*IndexChunk)(nil),      // 1: tidewire.peer.v1.IndexChunk
@@ -655,33 +514,29 @@ var file_state_proto_goTypes = []any{
 	(*RowsWanted)(nil),      // 3: tidewire.peer.v1.RowsWanted
 	(*RowsReply)(nil),       // 4: tidewire.peer.v1.RowsReply
 	(*RowsFound)(nil),       // 5: tidewire.peer.v1.RowsFound
-	(*Row)(nil),             // 6: tidewire.peer.v1.Row
-	(*RowHeader)(nil),       // 7: tidewire.peer.v1.RowHeader
-	(*SettingsRequest)(nil), // 8: tidewire.peer.v1.SettingsRequest
-	(*SettingsReply)(nil),   // 9: tidewire.peer.v1.SettingsReply
-	nil,                     // 10: tidewire.peer.v1.SettingsRequest.SettingsEntry
-	nil,                     // 11: tidewire.peer.v1.SettingsRequest.LastChangesEntry
-	nil,                     // 12: tidewire.peer.v1.SettingsReply.LastChangesEntry
+	(*SettingsRequest)(nil), // 6: tidewire.peer.v1.SettingsRequest
+	(*SettingsReply)(nil),   // 7: tidewire.peer.v1.SettingsReply
+	nil,                     // 8: tidewire.peer.v1.SettingsRequest.SettingsEntry
+	nil,                     // 9: tidewire.peer.v1.SettingsRequest.LastChangesEntry
+	nil,                     // 10: tidewire.peer.v1.SettingsReply.LastChangesEntry
 }
 var file_state_proto_depIdxs = []int32{
 	3,  // 0: tidewire.peer.v1.RowsRequest.wants:type_name -> tidewire.peer.v1.RowsWanted
 	5,  // 1: tidewire.peer.v1.RowsReply.found:type_name -> tidewire.peer.v1.RowsFound
-	6,  // 2: tidewire.peer.v1.RowsFound.rows:type_name -> tidewire.peer.v1.Row
-	7,  // 3: tidewire.peer.v1.Row.headers:type_name -> tidewire.peer.v1.RowHeader
-	10, // 4: tidewire.peer.v1.SettingsRequest.settings:type_name -> tidewire.peer.v1.SettingsRequest.SettingsEntry
-	11, // 5: tidewire.peer.v1.SettingsRequest.last_changes:type_name -> tidewire.peer.v1.SettingsRequest.LastChangesEntry
-	12, // 6: tidewire.peer.v1.SettingsReply.last_changes:type_name -> tidewire.peer.v1.SettingsReply.LastChangesEntry
-	0,  // 7: tidewire.peer.v1.CurrentState.Index:input_type -> tidewire.peer.v1.IndexRequest
-	2,  // 8: tidewire.peer.v1.CurrentState.Rows:input_type -> tidewire.peer.v1.RowsRequest
-	8,  // 9: tidewire.peer.v1.CurrentState.CompareSettings:input_type -> tidewire.peer.v1.SettingsRequest
-	1,  // 10: tidewire.peer.v1.CurrentState.Index:output_type -> tidewire.peer.v1.IndexChunk
-	4,  // 11: tidewire.peer.v1.CurrentState.Rows:output_type -> tidewire.peer.v1.RowsReply
-	9,  // 12: tidewire.peer.v1.CurrentState.CompareSettings:output_type -> tidewire.peer.v1.SettingsReply
-	10, // [10:13] is the sub-list for method output_type
-	7,  // [7:10] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	8,  // 2: tidewire.peer.v1.SettingsRequest.settings:type_name -> tidewire.peer.v1.SettingsRequest.SettingsEntry
+	9,  // 3: tidewire.peer.v1.SettingsRequest.last_changes:type_name -> tidewire.peer.v1.SettingsRequest.LastChangesEntry
+	10, // 4: tidewire.peer.v1.SettingsReply.last_changes:type_name -> tidewire.peer.v1.SettingsReply.LastChangesEntry
+	0,  // 5: tidewire.peer.v1.CurrentState.Index:input_type -> tidewire.peer.v1.IndexRequest
+	2,  // 6: tidewire.peer.v1.CurrentState.Rows:input_type -> tidewire.peer.v1.RowsRequest
+	6,  // 7: tidewire.peer.v1.CurrentState.CompareSettings:input_type -> tidewire.peer.v1.SettingsRequest
+	1,  // 8: tidewire.peer.v1.CurrentState.Index:output_type -> tidewire.peer.v1.IndexChunk
+	4,  // 9: tidewire.peer.v1.CurrentState.Rows:output_type -> tidewire.peer.v1.RowsReply
+	7,  // 10: tidewire.peer.v1.CurrentState.CompareSettings:output_type -> tidewire.peer.v1.SettingsReply
+	8,  // [8:11] is the sub-list for method output_type
+	5,  // [5:8] is the sub-list for method input_type
+	5,  // [5:5] is the sub-list for extension type_name
+	5,  // [5:5] is the sub-list for extension extendee
+	0,  // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_state_proto_init() }
@@ -689,15 +544,13 @@ func file_state_proto_init() {
 	if File_state_proto != nil {
 		return
 	}
-	file_state_proto_msgTypes[6].OneofWrappers = []any{}
-	file_state_proto_msgTypes[7].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_state_proto_rawDesc), len(file_state_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   13,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

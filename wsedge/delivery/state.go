@@ -81,7 +81,7 @@ func (svc *Service) stateAfter(ctx context.Context, op *protocol.Op, view bridge
 			return nil, bridge.ErrStateForgotten
 		}
 		q := stateQuery(&op.Subject, p, st.pos)
-		q.Most, q.Held, q.Cached, q.With = maxStateKeys-records, held, st.from != fromReplay, first
+		q.Most, q.Held, q.Cached, q.With, q.Borrow = maxStateKeys-records, held, st.from != fromReplay, first, true
 		state, err := svc.find(ctx, q, records)
 		if err != nil {
 			return nil, err
@@ -190,7 +190,7 @@ func (r *replay) replayState() error {
 	defer end()
 	if list == nil {
 		q := stateQuery(&r.c.sub.Subject, r.tp.Partition, r.at)
-		q.Whole, q.Again = r.whole, true
+		q.Whole, q.Again, q.Borrow = r.whole, true, true
 		if list, err = r.nextList(q); err != nil {
 			return err
 		}

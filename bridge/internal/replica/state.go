@@ -55,7 +55,7 @@ func (b *Replica) state(ctx context.Context, q port.StateQuery, look lookup) (*p
 	case <-ctx.Done():
 		return nil, Unavailable(fmt.Errorf("the cache of %v is still being filled: %w", p.TP, ctx.Err()))
 	}
-	s := &stateList{moment: m, p: p}
+	s := &stateList{moment: m, p: p, borrow: q.Borrow}
 	known := false
 	p.View(func(l *ledger.Ledger) {
 		if err = m.r.ctx.Err(); err == nil {

@@ -9,6 +9,7 @@ import (
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
 	"github.com/tidewire/tidewire/bridge/internal/rowfile"
 	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/internal/spare"
 )
 
 // This file is what a voter gives to the edge nodes that follow it.
@@ -84,8 +85,11 @@ func (b *Replica) Rows(ctx context.Context, topic string, wants []port.RowsWante
 func (r *round) rows(p *Partition, offsets []port.Offset, left *int) (found port.RowsFound) {
 	take := func(rec *port.Record) bool {
 		if found.Looked++; rec != nil {
-			found.Records = append(found.Records, *rec)
-			*left -= rowfile.RecordBytes(rec)
+			size := rowfile.RecordBytes(rec)
+			if size > cap(found.Rows)-len(found.Rows) { // the others are likely to be as large
+				found.Rows = spare.Grow(found.Rows, max(size, min(*left, size*(len(offsets)-found.Looked+1))))
+			}
+			found.Rows, *left = rowfile.AppendRow(found.Rows, rec), *left-size
 		}
 		return *left > 0
 	}

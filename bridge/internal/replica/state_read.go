@@ -12,7 +12,9 @@ import (
 	"github.com/tidewire/tidewire/bridge/internal/fetched"
 	"github.com/tidewire/tidewire/bridge/internal/keyindex"
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
+	"github.com/tidewire/tidewire/bridge/internal/rowfile"
 	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/internal/spare"
 )
 
 // A moment has the keys of a subject at one time, for the lists of all its partitions.
@@ -39,12 +41,13 @@ func (m *moment) add(s *stateList) {
 // A stateList implements port.StateList for one partition.
 type stateList struct {
 	*moment
-	p     *Partition
-	query keyindex.Query
-	found keyindex.Found
-	topic port.TopicID
-	head  port.Position
-	early atomic.Pointer[port.RowsFound] // see ask
+	p      *Partition
+	borrow bool
+	query  keyindex.Query
+	found  keyindex.Found
+	topic  port.TopicID
+	head   port.Position
+	early  atomic.Pointer[port.RowsFound] // see ask
 
 	listed  sync.Once
 	entries []stateEntry // in the order of their positions
@@ -97,8 +100,9 @@ func (s *stateList) list() []stateEntry {
 }
 
 // offsets returns the offsets in Kafka that the first runRows entries need.
-func (s *stateList) offsets(entries []stateEntry) (offsets []port.Offset) {
-	for _, e := range entries[:min(len(entries), runRows)] {
+func (s *stateList) offsets(entries []stateEntry) []port.Offset {
+	offsets := make([]port.Offset, 0, min(len(entries), runRows))
+	for _, e := range entries[:cap(offsets)] {
 		if !e.deleted {
 			offsets = append(offsets, s.p.Scale.Kafka(e.offset))
 		}
@@ -113,24 +117,24 @@ type listReader struct {
 	emit   func(port.Replayed) error
 
 	copied  []port.Record // what the copy has before looked
+	rows    []byte        // the memory of copied
 	looked  port.Offset
 	noVoter bool
 	fetcher
 
-	run  []stateRecord // not yet emitted
+	run  []port.Record // not yet emitted, as Kafka has them
+	of   []*stateEntry // for each of them
 	at   port.Position
 	size int
-}
-
-// A stateRecord is an entry with its record in Kafka.
-type stateRecord struct {
-	*stateEntry
-	record port.Record
 }
 
 func (s *stateList) Read(ctx context.Context, before func(context.Context) error, emit func(port.Replayed) error) error {
 	r := &listReader{stateList: s, before: before, emit: emit}
 	entries := s.list()
+	r.run, r.of = make([]port.Record, 0, min(len(entries), runRows)), make([]*stateEntry, 0, min(len(entries), runRows))
+	if s.borrow {
+		defer func() { spare.Put(r.rows) }()
+	}
 	for i := range entries {
 		e := &entries[i]
 		found := fetched.Record{Record: port.Record{Timestamp: e.time}}
@@ -150,7 +154,7 @@ func (s *stateList) Read(ctx context.Context, before func(context.Context) error
 				err = emit(port.Replayed{At: e.pos, Gap: port.ReasonUnreadable})
 			}
 		default:
-			r.run, r.at = append(r.run, stateRecord{e, found.Record}), e.pos
+			r.run, r.of, r.at = append(r.run, found.Record), append(r.of, e), e.pos
 			if r.size += len(e.key) + len(found.Value); i+1 < len(entries) && (r.size >= maxRunBytes || len(r.run) >= runRows) {
 				err = r.flush(ctx)
 			}
@@ -169,7 +173,8 @@ func (r *listReader) find(ctx context.Context, entries []stateEntry) (fetched.Re
 	if at >= r.looked {
 		offsets := r.offsets(entries)
 		found := r.fromCopy(ctx, offsets)
-		r.copied, r.looked = found.Records, offsets[min(max(found.Looked, 1), len(offsets))-1]+1
+		r.rows, r.copied = found.Rows, rowfile.ReadRows(make([]port.Record, 0, len(offsets)), found.Rows)
+		r.looked = offsets[min(max(found.Looked, 1), len(offsets))-1] + 1
 	}
 	if i, ok := findRecord(r.copied, at); ok {
 		return fetched.Record{Record: r.copied[i]}, nil
@@ -250,13 +255,9 @@ func (r *listReader) flush(ctx context.Context) error {
 	if r.moved() {
 		return Unavailable(fmt.Errorf("read the state of %v again: %w", r.p.TP, errLogChanged))
 	}
-	records := make([]port.Record, len(r.run))
-	for i := range r.run {
-		records[i] = r.run[i].record
-	}
-	out := port.Replayed{At: r.at, Fetched: r.fetchedBytes, Records: make([]port.ReplayedRecord, 0, len(records))}
-	for i, rec := range r.r.b.schemas.decode(ctx, r.p, records) {
-		e, written := r.run[i].stateEntry, rec
+	out := port.Replayed{At: r.at, Fetched: r.fetchedBytes, Records: make([]port.ReplayedRecord, 0, len(r.run))}
+	for i, rec := range r.r.b.schemas.decode(ctx, r.p, r.run) {
+		e, written := r.of[i], rec
 		if r.p.mappedWithState && !e.deleted {
 			rec = r.p.mappedTo(e, rec)
 		}
@@ -267,7 +268,8 @@ func (r *listReader) flush(ctx context.Context) error {
 			return Unavailable(fmt.Errorf("read the state of %v: a schema that its index was made with is not available", r.p.TP))
 		}
 	}
-	r.run, r.at, r.size, r.fetchedBytes = nil, port.Position{}, 0, 0
+	clear(r.run)
+	r.run, r.of, r.at, r.size, r.fetchedBytes = r.run[:0], r.of[:0], port.Position{}, 0, 0
 	return r.emit(out)
 }
 

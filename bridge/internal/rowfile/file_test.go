@@ -151,18 +151,18 @@ func TestFileAgainstModel(t *testing.T) {
 					t.Fatalf("seed %d: from %d there are %d records, want %d", seed, from, len(got), len(rest))
 				}
 			}
-			var got []port.Record
+			var rows []byte
 			offsets := make([]port.Offset, next[p]+1)
 			for o := range offsets {
 				offsets[o] = port.Offset(o)
 			}
 			must(t, f.Get(p, offsets, func(r *port.Record) bool {
 				if r != nil {
-					got = append(got, *r)
+					rows = AppendRow(rows, r)
 				}
 				return true
 			}))
-			if !reflect.DeepEqual(got, want[p]) {
+			if got := ReadRows(nil, rows); !reflect.DeepEqual(got, want[p]) {
 				t.Fatalf("seed %d: Get finds %d records, want %d", seed, len(got), len(want[p]))
 			}
 			// In any order, with repeats, and not to the end.

@@ -61,7 +61,8 @@ func (f *File) locate(spots []spot, partition int32, offsets []port.Offset) (_ [
 // blockBuffers has spare ones for Get.
 var blockBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
-// Get calls found with the record at each offset, or with nil, until that returns false.
+// Get calls found with the record at each offset, or with nil, until that returns false. found must
+// keep nothing of the record.
 func (f *File) Get(partition int32, offsets []port.Offset, found func(*port.Record) bool) error {
 	buffer := blockBuffers.Get().(*[]byte)
 	defer blockBuffers.Put(buffer)
@@ -91,7 +92,8 @@ var errEnough = errors.New("no more rows are wanted")
 // pick is Get in blocks that were read. It returns what found has last returned.
 func pick(spots []spot, b []byte, offsets []port.Offset, found func(*port.Record) bool) (more bool, _ error) {
 	more = true
-	err := eachRow(spots, b, func(at port.Offset, record []byte) error {
+	var r port.Record
+	err := eachRow(spots, b, func(at port.Offset, record []byte) (err error) {
 		for ; more && len(offsets) > 0 && offsets[0] < at; offsets = offsets[1:] {
 			more = found(nil)
 		}
@@ -101,8 +103,7 @@ func pick(spots []spot, b []byte, offsets []port.Offset, found func(*port.Record
 		if offsets[0] > at {
 			return nil
 		}
-		r, err := decodeRow(at, slices.Clone(record))
-		if err == nil {
+		if r, err = decodeRow(at, record); err == nil {
 			more, offsets = found(&r), offsets[1:]
 		}
 		return err

@@ -17,9 +17,28 @@ func AppendRecord(b []byte, r *port.Record) []byte {
 	return b
 }
 
-// RecordBytes returns the most that AppendRecord appends.
+// AppendRow appends a record after its offset. Edge nodes get records in this form.
+func AppendRow(b []byte, r *port.Record) []byte {
+	return AppendRecord(binary.AppendUvarint(b, uint64(r.Offset)), r)
+}
+
+// ReadRows appends the records that AppendRow wrote, up to the first that it cannot read. They share
+// memory with b.
+func ReadRows(records []port.Record, b []byte) []port.Record {
+	for {
+		at, n := binary.Uvarint(b)
+		r, rest, ok := ReadRecord(b[max(n, 0):])
+		if n <= 0 || !ok {
+			return records
+		}
+		r.Offset = port.Offset(at)
+		records, b = append(records, r), rest
+	}
+}
+
+// RecordBytes returns the most that AppendRecord or AppendRow appends.
 func RecordBytes(r *port.Record) int {
-	n := binary.MaxVarintLen64 + 3*binary.MaxVarintLen32 + len(r.Key) + len(r.Value)
+	n := 2*binary.MaxVarintLen64 + 3*binary.MaxVarintLen32 + len(r.Key) + len(r.Value)
 	for _, h := range r.Headers {
 		n += 2*binary.MaxVarintLen32 + len(h.Key) + len(h.Value)
 	}
