@@ -24,6 +24,11 @@ func willRead(f *os.File, from, bytes int64) {
 	control(f, func(fd uintptr) { _ = unix.Fadvise(int(fd), from, bytes, unix.FADV_WILLNEED) })
 }
 
+// noReadAhead keeps the kernel from reading more of a file than is asked for. Lists need scattered blocks.
+func noReadAhead(f *os.File) {
+	control(f, func(fd uintptr) { _ = unix.Fadvise(int(fd), 0, 0, unix.FADV_RANDOM) })
+}
+
 // readCached fills b from a file, and reports whether that was possible without the disk. The scheduler
 // must know of the call: the kernel may still wait, to note the time of access or to begin reading ahead,
 // and the next garbage collection would then stop the whole node.

@@ -155,6 +155,9 @@ func entriesKey(at int64) []byte { return binary.BigEndian.AppendUint64(nil, uin
 
 func (f *File) openSegment(id uint64, flags int) (*segment, error) {
 	file, err := os.OpenFile(filepath.Join(f.rowsPath(), segmentName(id)), os.O_RDWR|flags, 0o600)
+	if err == nil {
+		noReadAhead(file)
+	}
 	return &segment{id: id, file: file, spans: make(map[int32]*span)}, err
 }
 
