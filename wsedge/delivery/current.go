@@ -10,6 +10,7 @@ import (
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/wsedge/filter"
 	"github.com/tidewire/tidewire/wsedge/protocol"
+	"github.com/tidewire/tidewire/wsedge/rights"
 	"github.com/tidewire/tidewire/wsedge/wsframe"
 )
 
@@ -41,7 +42,7 @@ func (svc *Service) Current(ctx context.Context, subject *protocol.Subject, want
 	if later, _ := svc.Backend.Topic(subject.Topic); later != view && later.Exposed {
 		return svc.Current(ctx, subject, wants) // it has changed while State waited: a key may be elsewhere
 	}
-	r := &currentReader{listReader: listReader{svc: svc, place: placeOf(now.Keys)}, topic: subject.Topic, filter: wants}
+	r := &currentReader{listReader: listReader{svc: svc, who: rights.UserIn(ctx), place: placeOf(now.Keys)}, topic: subject.Topic, filter: wants}
 	var err error
 	if now.Tag, now.FormerTag, err = r.tags(ctx, lists); err != nil {
 		return nil, refuseState(err)

@@ -107,7 +107,7 @@ func (svc *Service) makePage(ctx context.Context, subject *protocol.Subject, wan
 	partitions := protocol.PartitionsOf(subject, view)
 	m := &pageMaker{
 		page:       page{partitions: partitions},
-		pageReader: newPageReader(svc, pager, subject.Topic, partitions, wants),
+		pageReader: newPageReader(ctx, svc, pager, subject.Topic, partitions, wants),
 		query:      bridge.KeyQuery{Topic: subject.Topic, Partitions: partitions, Key: subject.Key, Prefix: subject.IsPattern(), Order: which.Order, After: which.After},
 		limit:      which.Limit,
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/wsedge/filter"
+	"github.com/tidewire/tidewire/wsedge/rights"
 	"github.com/tidewire/tidewire/wsedge/wsframe"
 )
 
@@ -22,8 +23,8 @@ type pageReader struct {
 	readKeys, readBytes int
 }
 
-func newPageReader(svc *Service, pager Pager, topic string, partitions []int32, wants *filter.Filter) pageReader {
-	return pageReader{lists: &listReader{svc: svc, place: placeOf(0)}, pager: pager, topic: topic, numbers: partitions, filter: wants, atOnce: maxPageKeys}
+func newPageReader(ctx context.Context, svc *Service, pager Pager, topic string, partitions []int32, wants *filter.Filter) pageReader {
+	return pageReader{lists: &listReader{svc: svc, who: rights.UserIn(ctx), place: placeOf(0)}, pager: pager, topic: topic, numbers: partitions, filter: wants, atOnce: maxPageKeys}
 }
 
 var (

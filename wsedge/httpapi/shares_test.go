@@ -104,6 +104,21 @@ func TestOneUserLeavesListsForOthers(t *testing.T) {
 	s.wantState("alice", http.StatusOK)
 }
 
+// What an answer reads from Kafka counts for its user, who gets half of the turns.
+func TestOneUserLeavesTurnsOfAnswersForOthers(t *testing.T) {
+	for _, path := range []string{"/state?subject=/orders/*", "/state?subject=/orders/*&limit=2"} {
+		s := newShop(t, 2, func(c *wsedge.Config) { c.Limits.Replays = 2 })
+		ask := func(user string) { s.asking.Go(func() { s.ask("GET", path, user) }) }
+		ask("alice")
+		<-s.reading
+		ask("alice")
+		edgetest.Until(t, "the user's second answer to wait", func() bool { return s.Metric("tidewire_limited_total", "replays") == 1 })
+		ask("bob")
+		<-s.reading
+		s.end()
+	}
+}
+
 func TestOneUserLeavesCompressorsForOthers(t *testing.T) {
 	s := newShop(t, 2, nil)
 	if n := s.stall("alice", 16); n != 16 {
