@@ -33,6 +33,8 @@ export async function run(it) {
   await it.until('the first answer', page, () => document.getElementById('health').textContent.startsWith('0 of 0'));
   await shows('nodes without counters', [node('a', 10, null), node('b', 10, null)], ['–', '–']);
   it.check(/these nodes do not report it/.test(await page.locator('#tiles').textContent()), 'the page does not say why there are no rates');
+  await shows('a node that builds a state', [{ ...node('a', 11, null), state: [{ topic: 'orders', waiting: 3, percent: 40 }] }], ['–', '–']);
+  it.check((await page.locator('#node-list').textContent()).includes('indexing orders: 40%'), 'the page does not show how far the state is');
   await shows('one that counts, for the first time', [node('a', 20, 1e9), node('b', 20, null)], ['–', '–']);
   await shows('the same counters again', [node('a', 30, 1e9), node('b', 30, null)], ['0/s', '0/s']);
   await shows('a new start, from zero', [node('a', 1, 5), node('b', 40, null)], ['–', '–']);

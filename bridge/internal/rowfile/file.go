@@ -36,6 +36,7 @@ type File struct {
 	// failed is the first error. After a panic bbolt may still hold its locks, so nothing may call it.
 	failed   atomic.Pointer[error]
 	panicked atomic.Bool
+	leftOut  atomic.Bool
 
 	lastID uint64 // of a segment; the writer's
 
@@ -54,6 +55,7 @@ type File struct {
 type Head struct {
 	Format int
 	Parts  map[int32]Part
+	Shares Shares `json:",omitempty"`
 	// Note is the owner's. It is written with the rows and indexes that it is about.
 	Note json.RawMessage
 
@@ -65,6 +67,8 @@ func (h *Head) clone() *Head {
 	c := *h
 	c.Parts = make(map[int32]Part, len(h.Parts))
 	maps.Copy(c.Parts, h.Parts)
+	c.Shares = make(Shares, len(h.Shares))
+	maps.Copy(c.Shares, h.Shares)
 	return &c
 }
 
@@ -79,6 +83,7 @@ type Part struct {
 	Place
 	Rows  int64
 	Bytes int64
+	Whole port.Offset `json:",omitempty"` // from here on no record was left out, see Shares
 }
 
 // A Place is the end of the records that were read of a partition. Its position shows whether the

@@ -484,6 +484,14 @@ func TestRemovalStopsNoOtherTopic(t *testing.T) {
 func FuzzRecord(f *testing.F) {
 	f.Add(AppendRecord(nil, &port.Record{Timestamp: -1, Key: []byte{}, Headers: []port.Header{{Key: "k", Value: []byte("v")}}}))
 	f.Fuzz(func(t *testing.T, b []byte) {
+		var rows []byte
+		records := ReadRows(nil, b)
+		for i := range records {
+			rows = AppendRow(rows, &records[i])
+		}
+		if again := ReadRows(nil, rows); !reflect.DeepEqual(again, records) {
+			t.Fatalf("%+v became %+v", records, again)
+		}
 		r, _, ok := ReadRecord(b)
 		if !ok {
 			return

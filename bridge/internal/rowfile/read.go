@@ -203,6 +203,9 @@ func readRows(spots []spot, b []byte, row func(at port.Offset, record []byte) er
 // Scan calls emit with the records of a partition from an offset on, some at a time. Nothing may
 // write meanwhile.
 func (f *File) Scan(partition int32, from port.Offset, emit func([]port.Record) error) error {
+	if from < f.Head().Parts[partition].Whole {
+		return ErrLeftOut
+	}
 	for end := f.Head().Parts[partition].Next; ; {
 		spots, size := f.step(partition, from, end)
 		var records []port.Record

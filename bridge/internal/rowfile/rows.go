@@ -57,11 +57,7 @@ func (f *File) Append(runs []Run, note json.RawMessage) error {
 	for i := range runs {
 		size += runs[i].bytes()
 	}
-	if size > 0 {
-		if err := f.dir.room(f.topic, int64(size)); err != nil {
-			return err
-		}
-	}
+	used, most := f.dir.Usage()
 	w, head := batches.Get().(*batch), f.Head().clone()
 	defer batches.Put(w)
 	w.reset()
@@ -74,7 +70,12 @@ func (f *File) Append(runs []Run, note json.RawMessage) error {
 			continue
 		}
 		for i := range run.Records {
-			if r := &run.Records[i]; r.Key != nil && r.Offset >= part.Next {
+			switch r := &run.Records[i]; {
+			case r.Key == nil || r.Offset < part.Next:
+			case !head.Shares.admit(r, most-used-int64(len(w.b)), most):
+				part.Whole = r.Offset + 1
+				f.leftOut.Store(true)
+			default:
 				from := w.row(run.Partition, r.Offset)
 				w.b = AppendRecord(w.b, r)
 				w.end(from)
@@ -84,8 +85,16 @@ func (f *File) Append(runs []Run, note json.RawMessage) error {
 		part.Place, part.Bytes = run.To, part.Bytes+int64(len(w.b)-before)
 		head.Parts[run.Partition] = part
 	}
+	if len(w.b) > 0 {
+		if err := f.dir.room(f.topic, int64(len(w.b))); err != nil {
+			return err
+		}
+	}
 	return f.guard(func() error { return f.append(w, head) })
 }
+
+// LeftOut reports whether Append has left out a user's record since the last call.
+func (f *File) LeftOut() bool { return f.leftOut.Swap(false) }
 
 // append writes a batch, and then shows it together with its head.
 func (f *File) append(w *batch, head *Head) (err error) {

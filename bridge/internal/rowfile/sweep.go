@@ -53,7 +53,7 @@ func (w *Sweep) search(s *segment) error {
 			continue
 		}
 		rows := int64(0)
-		if err := w.staying(partition, p, func(port.Offset, []byte) error { rows++; return nil }); err != nil {
+		if err := w.staying(partition, p, nil, func(port.Offset, []byte) error { rows++; return nil }); err != nil {
 			return err
 		}
 		if rows < p.rows {
@@ -65,10 +65,10 @@ func (w *Sweep) search(s *segment) error {
 	return nil
 }
 
-// staying calls row with the rows of a span that stay.
-func (w *Sweep) staying(partition int32, p *span, row func(at port.Offset, record []byte) error) error {
+// staying calls row with the rows of a span that stay, and takes the others from shares.
+func (w *Sweep) staying(partition int32, p *span, shares Shares, row func(at port.Offset, record []byte) error) error {
 	to, keep := w.of(partition, p)
-	for from := p.first; from <= p.last() && (len(keep) > 0 || p.last() >= to); {
+	for from := p.first; from <= p.last() && (len(keep) > 0 || p.last() >= to || len(shares) > 0); {
 		spots, size := w.File.step(partition, from, p.last())
 		w.b, from = slices.Grow(w.b[:0], size)[:size], spots[len(spots)-1].last+1
 		err := readRows(spots, w.b, func(at port.Offset, record []byte) error {
@@ -77,6 +77,9 @@ func (w *Sweep) staying(partition int32, p *span, row func(at port.Offset, recor
 			}
 			if at >= to || len(keep) > 0 && keep[0] == at {
 				return row(at, record)
+			}
+			if len(shares) > 0 {
+				shares.release(record)
 			}
 			return nil
 		})
@@ -126,7 +129,8 @@ func (w *Sweep) Step() (more bool, _ error) {
 		if err != nil {
 			return err
 		}
-		if err := w.copy(old, s); err != nil {
+		head := f.Head().clone()
+		if err := w.copy(old, s, head.Shares); err != nil {
 			return errors.Join(err, s.remove())
 		}
 		by := []*segment{s}
@@ -136,7 +140,7 @@ func (w *Sweep) Step() (more bool, _ error) {
 		w.next = from + len(by)
 		f.committing.Lock() // no commit may forget the old segments and keep their entries
 		defer f.committing.Unlock()
-		f.replace(from, to, by)
+		f.replace(head, from, to, by)
 		err = f.commit(func(tx *bbolt.Tx, _ *Head) (err error) {
 			for _, s := range old {
 				err = errors.Join(err, dropBucket(tx, entriesBucket(s.id)))
@@ -155,7 +159,7 @@ func (w *Sweep) Step() (more bool, _ error) {
 const syncBytes = 1 << 20
 
 // copy writes the rows that stay of some segments into a new one.
-func (w *Sweep) copy(old []*segment, into *segment) error {
+func (w *Sweep) copy(old []*segment, into *segment, shares Shares) error {
 	out := batches.Get().(*batch)
 	defer batches.Put(out)
 	out.reset()
@@ -172,7 +176,7 @@ func (w *Sweep) copy(old []*segment, into *segment) error {
 			if p == nil {
 				continue
 			}
-			err := w.staying(partition, p, func(at port.Offset, record []byte) error {
+			err := w.staying(partition, p, shares, func(at port.Offset, record []byte) error {
 				begin := out.row(partition, at)
 				out.b = append(out.b, record...)
 				if out.end(begin); len(out.b) >= syncBytes {
@@ -196,9 +200,8 @@ func (f *File) setAside(bytes int64) {
 	f.resize()
 }
 
-// replace replaces the segments [from, to), which count until the caller has removed them.
-func (f *File) replace(from, to int, by []*segment) {
-	head := f.Head().clone()
+// replace replaces the segments [from, to), which count until the caller has removed them. head is a clone.
+func (f *File) replace(head *Head, from, to int, by []*segment) {
 	count := func(segments []*segment, sign int64) {
 		for _, s := range segments {
 			for partition, p := range s.spans {

@@ -1,0 +1,112 @@
+package replica_test
+
+import (
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/tidewire/tidewire/bridge"
+	. "github.com/tidewire/tidewire/bridge/internal/bridgetest"
+	"github.com/tidewire/tidewire/bridge/port"
+)
+
+// flood writes orders of 10 KB that eve has published.
+func (s *shop) flood(keys int) {
+	s.k.Do(func() {
+		for i := range keys {
+			s.k.Part(Orders0).Append(bridge.Record{
+				Key: fmt.Append(nil, "e", i), Value: fmt.Appendf(nil, `{"c":"eve","text":"%010000d"}`, i),
+				Headers: []bridge.Header{{Key: port.HeaderUser, Value: []byte("eve")}},
+			})
+		}
+	})
+	time.Sleep(time.Minute)
+}
+
+// onShareWarning calls f when a node with a disk of 4 MiB logs that a user has too much of it.
+func onShareWarning(f func()) Option {
+	return func(c *bridge.Config) {
+		c.StateDiskBytes = 4 << 20
+		c.Log = zerolog.New(nil).Hook(zerolog.HookFunc(func(_ *zerolog.Event, _ zerolog.Level, message string) {
+			if strings.Contains(message, "more than a share of the disk") {
+				f()
+			}
+		}))
+	}
+}
+
+// Only the user who publishes too much gets lists from Kafka. These are whole, also after a crash.
+func TestOneUserCannotFillTheDisk(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		s.threeOrders()
+		dir, warned := t.TempDir(), make(chan struct{})
+		small := onShareWarning(sync.OnceFunc(func() { close(warned) }))
+		n := s.start(dir, "", nil, small)
+		s.flood(600)
+		<-warned
+		s.order(0, "4", "anna")
+		for _, when := range []string{"at first", "after a crash"} {
+			time.Sleep(time.Minute)
+			n.fetched.Store(0)
+			new(app).mine("anna").want(n, whole, "anna/1 anna/2 anna/4")
+			n.wantFetched(when, 0)
+			eve := new(app).mine("eve")
+			if eve.visit(n); len(eve.held) != 600 || n.fetched.Load() == 0 || n.StateTopics()[0].NoCopy != "" {
+				t.Errorf("%s: eve has %d keys, %d from Kafka; %+v", when, len(eve.held), n.fetched.Load(), n.StateTopics())
+			}
+			dir = n.crash(dir)
+			n = s.start(dir, "", nil, small)
+		}
+	})
+}
+
+// While the writer of the copy stands still, as on a disk that hangs, the node goes on with right lists.
+func TestCopyThatHangs(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		s.threeOrders()
+		hangs, goOn := make(chan struct{}), make(chan struct{})
+		defer close(goOn)
+		// That line is logged by the writer, with the copy's lock held.
+		n := s.start(t.TempDir(), "", nil, withCache(8<<20), onShareWarning(sync.OnceFunc(func() { close(hangs); <-goOn })))
+		anna := new(app).mine("anna")
+		anna.want(n, whole, "anna/1 anna/2")
+		s.flood(300)
+		<-hangs
+		s.order(0, "4", "anna")
+		s.flood(4000) // more than waits in memory for the writer
+		s.order(0, "1", "")
+		n.fetched.Store(0)
+		if anna.want(n, changes, "anna/2 anna/4"); n.fetched.Load() == 0 {
+			t.Error("order 4 was still in memory")
+		}
+	})
+}
+
+// A reader may keep the records, unless it has said that it only borrows them.
+func TestOnlyBorrowedRecordsAreUsedAgain(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		s.order(0, "1", "anna")
+		n := s.start(t.TempDir(), "", nil)
+		for _, borrow := range []bool{false, true} {
+			state, err := n.State(Context(t), bridge.StateQuery{TP: Orders0, Prefix: true, Most: 10, Borrow: borrow})
+			if err != nil {
+				t.Fatal(err)
+			}
+			const order = `{"c":"anna","s":"seller"}`
+			var kept []byte
+			err = state.Read(Context(t), nil, func(run bridge.Replayed) error {
+				if kept = run.Records[0].Value; string(kept) != order {
+					t.Errorf("the order is %q", kept)
+				}
+				return nil
+			})
+			if err != nil || (string(kept) == order) == borrow {
+				t.Errorf("borrowed %v: afterwards the order is %q; %v", borrow, kept, err)
+			}
+		}
+	})
+}

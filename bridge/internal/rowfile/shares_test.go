@@ -1,0 +1,77 @@
+package rowfile
+
+import (
+	"errors"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/tidewire/tidewire/bridge/port"
+)
+
+// Three users and a backend write, one user far too much, between sweeps and restarts. The shares are
+// always those of the rows that the file has, and Scan emits all records or none.
+func TestSharesAreThoseOfTheRows(t *testing.T) {
+	const most = 4 << 20
+	for seed := range uint64(5) {
+		r, d := rand.New(rand.NewPCG(seed, 9)), NewDir(t.TempDir(), most)
+		d.segmentBytes = 128 << 10
+		f := open(t, d, "orders")
+		var written []port.Record // but for those that a sweep may remove
+		refused := 0
+		for step := range 80 {
+			user, n := []string{"eve", "eve", "anna", "ben", ""}[r.IntN(5)], 3
+			if user == "eve" {
+				n = 100
+			}
+			run := newRun(r, 0, f.Head().Parts[0].Next, n, 4000)
+			for i := range run.Records {
+				if rec := &run.Records[i]; user != "" {
+					rec.Headers = append(rec.Headers, port.Header{Key: port.HeaderUser, Value: []byte(user)})
+				}
+			}
+			must(t, f.Append([]Run{run}, nil))
+			if written = append(written, run.Records...); f.LeftOut() {
+				if refused++; user != "eve" {
+					t.Fatalf("seed %d, step %d: a record of %q was left out", seed, step, user)
+				}
+			}
+			switch r.IntN(20) {
+			case 0:
+				from := r.IntN(len(written))
+				written = slices.Delete(written, from, from+r.IntN(len(written)-from))
+				sweep := Sweep{File: f, To: []port.Offset{run.To.Next}, Keep: [][]port.Offset{offsetsOf(written)}}
+				for more := true; more; {
+					var err error
+					more, err = sweep.Step()
+					must(t, err)
+				}
+			case 1:
+				must(t, f.Close())
+				f = open(t, d, "orders")
+			}
+
+			want, whole, i := Shares{}, port.Offset(0), 0
+			must(t, f.Get(0, offsetsOf(written), func(row *port.Record) bool {
+				if i++; row == nil {
+					whole = written[i-1].Offset + 1
+				} else if share, ok := shareOf(row); ok {
+					want[share] += int64(RecordBytes(row))
+				}
+				return true
+			}))
+			if got := f.Head().Shares; !maps.Equal(got, want) || f.Size() > most*5/8 {
+				t.Fatalf("seed %d, step %d: the shares of %d bytes are %v, want %v", seed, step, f.Size(), got, want)
+			}
+			if _, err := scan(f, 0, whole-1); whole > 0 && !errors.Is(err, ErrLeftOut) {
+				t.Fatalf("seed %d, step %d: a scan from a record that was left out: %v", seed, step, err)
+			}
+			_, err := scan(f, 0, run.To.Next)
+			must(t, err)
+		}
+		if refused == 0 {
+			t.Errorf("seed %d: no record was left out", seed)
+		}
+	}
+}
