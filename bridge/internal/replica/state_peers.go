@@ -59,6 +59,7 @@ func (b *Replica) Rows(ctx context.Context, topic string, wants []port.RowsWante
 	if r == nil {
 		return nil, port.ErrNoCopy
 	}
+	r.copy.rows().Expect(wants)
 	found, left := make([]port.RowsFound, len(wants)), min(bytes, maxRowsBytes)
 	for i, want := range wants {
 		if want.Partition < 0 || int(want.Partition) >= len(r.parts) {

@@ -27,7 +27,7 @@ type moment struct {
 
 	// asking has one slot, whose holder owns the following.
 	asking chan struct{}
-	lists  []*stateList // until their rows were requested from the voter
+	lists  []*stateList // until their rows were requested
 	rows   int          // of all lists
 }
 
@@ -184,21 +184,21 @@ func (r *listReader) find(ctx context.Context, entries []stateEntry) (fetched.Re
 
 // fromCopy returns what this node or its voter has at some of the first offsets.
 func (r *listReader) fromCopy(ctx context.Context, offsets []port.Offset) port.RowsFound {
+	r.ask(ctx)
 	peers := r.r.voter()
 	if left := maxRunBytes; peers == nil {
 		return r.r.rows(r.p.source, offsets, &left)
 	}
-	found, ok := r.fromVoterEarly(ctx)
-	if !ok && !r.noVoter {
+	if early := r.early.Swap(nil); early != nil && early.Looked > 0 {
+		return *early
+	}
+	if !r.noVoter {
 		all, err := peers.Rows(ctx, r.r.topic, []port.RowsWanted{r.wanted(offsets)}, maxRunBytes)
-		if ok = err == nil && len(all) == 1; ok {
-			found = all[0]
+		if r.noVoter = err != nil || len(all) != 1; !r.noVoter {
+			return all[0]
 		}
 	}
-	if r.noVoter = !ok; r.noVoter {
-		return port.RowsFound{Looked: len(offsets)}
-	}
-	return found
+	return port.RowsFound{Looked: len(offsets)}
 }
 
 // voter returns where an edge node gets rows; nil on a voter.
@@ -215,8 +215,8 @@ func (s *stateList) wanted(offsets []port.Offset) port.RowsWanted {
 	return port.RowsWanted{Partition: s.p.TP.Partition, Head: head, Offsets: offsets}
 }
 
-// ask is port.State.Ask. The first reader of a small state asks for the rows of all partitions: a call
-// costs far more than a few rows do.
+// ask is port.State.Ask. The first reader of a small state asks for the rows of all partitions: a call,
+// or a wait for the disk, costs far more than a few rows do.
 func (s *stateList) ask(ctx context.Context) {
 	select {
 	case s.asking <- struct{}{}:
@@ -232,19 +232,14 @@ func (s *stateList) ask(ctx context.Context) {
 	for i, l := range lists {
 		wants[i] = l.wanted(l.offsets(l.list()))
 	}
+	if s.r.voter() == nil {
+		s.r.copy.rows().Expect(wants)
+		return
+	}
 	all, _ := s.r.voter().Rows(ctx, s.r.topic, wants, maxRunBytes) // after an error each asks for itself
 	for i := range min(len(all), len(lists)) {
 		lists[i].early.Store(&all[i])
 	}
-}
-
-// fromVoterEarly returns the rows that ask has got, once.
-func (s *stateList) fromVoterEarly(ctx context.Context) (port.RowsFound, bool) {
-	s.ask(ctx)
-	if found := s.early.Swap(nil); found != nil {
-		return *found, found.Looked > 0
-	}
-	return port.RowsFound{}, false
 }
 
 // flush converts the records that were found to what clients see, and emits them.

@@ -58,6 +58,21 @@ func (f *File) locate(spots []spot, partition int32, offsets []port.Offset) (_ [
 	return spots, size, n
 }
 
+// Expect lets the disk begin to read the first rows of several partitions, so that Get need not wait for
+// it once in each. f may be nil.
+func (f *File) Expect(wants []port.RowsWanted) {
+	if f == nil || len(wants) < 2 {
+		return
+	}
+	var together [32]spot
+	for _, want := range wants {
+		spots, _, _ := f.locate(together[:0], want.Partition, want.Offsets)
+		for _, s := range spots {
+			willRead(s.file, s.at, int64(s.size))
+		}
+	}
+}
+
 // blockBuffers has spare ones for Get.
 var blockBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
