@@ -95,7 +95,7 @@ func TestBenchOfARunningCluster(t *testing.T) {
 	check(t, r, err, want)
 	for _, s := range r.Samples {
 		if !cpuKnown(s) {
-			t.Errorf("%s: no processor time: %s", s.Scenario, oneLine(s.Values))
+			t.Errorf("%s: no CPU time: %s", s.Scenario, oneLine(s.Values))
 		}
 	}
 

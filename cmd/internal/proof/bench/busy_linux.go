@@ -8,16 +8,16 @@ import (
 	"strings"
 )
 
-// ticks has the busy time and the total time of some processors since the machine started, from
+// ticks has the busy time and the total time of some cores since the machine started, from
 // /proc/stat.
 type ticks struct{ busy, all int64 }
 
-// since returns how busy the processors were since before, in percent.
+// since returns how busy the cores were since before, in percent.
 func (t ticks) since(before ticks) float64 {
 	return 100 * float64(t.busy-before.busy) / float64(max(1, t.all-before.all))
 }
 
-// ticksOf returns the times of processors. They include all programs.
+// ticksOf returns the times of cores. They include all programs.
 func ticksOf(cpus []int) (ticks, error) {
 	b, err := os.ReadFile("/proc/stat")
 	if err != nil {
@@ -26,7 +26,7 @@ func ticksOf(cpus []int) (ticks, error) {
 	return parseTicks(string(b), cpus)
 }
 
-// parseTicks adds up the lines of processors: cpuN user nice system idle iowait irq softirq steal …
+// parseTicks adds up the lines of cores: cpuN user nice system idle iowait irq softirq steal …
 // It ignores later fields, because user and nice include them.
 func parseTicks(stat string, cpus []int) (t ticks, err error) {
 	for line := range strings.Lines(stat) {

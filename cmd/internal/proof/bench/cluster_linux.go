@@ -16,7 +16,7 @@ import (
 const edgesTime = time.Minute
 
 // startCluster starts nodes of a program that expose a topic. No other cluster may have had this
-// name. more has additional variables for the nodes. The first node runs on the processors of the
+// name. more has additional variables for the nodes. The first node runs on the cores of the
 // server under test, and the others on those of the load. startCluster does not wait until they are
 // ready.
 func (b *bench) startCluster(program, name, topic string, more []string) (*rig.Nodes, error) {

@@ -15,7 +15,7 @@ import (
 	"github.com/tidewire/tidewire/internal/mono"
 )
 
-// The customers of a crowd are clients of the load. A client of clients/go needs more processor time for
+// The customers of a crowd are clients of the load. A client of clients/go needs more CPU time for
 // a list than the node does, and would take it from the producer of the live records and from the node.
 
 // A listing is what a customer has got of their list. Only its thread uses it.

@@ -71,7 +71,7 @@ func (m *measurement) filtered(ctx context.Context, t *tidewire, arcs []arc) (ma
 	if err := m.pace(ctx, m.window()); err != nil {
 		return nil, err
 	}
-	// The window ends when everything has arrived. So the processor time is that of these records,
+	// The window ends when everything has arrived. So the CPU time is that of these records,
 	// even if the node was late.
 	came := m.load.counters().messages - from.count.messages
 	if err := all(); err != nil {
@@ -87,7 +87,7 @@ func (m *measurement) filtered(ctx context.Context, t *tidewire, arcs []arc) (ma
 	}
 	m.keptUp(v, fitting(arcs, begun, t.sent), came)
 	if n, want := w.count.messages-had, fitting(arcs, first, t.sent); n > want {
-		return nil, fmt.Errorf("%d messages came, but only %d fit", n, want)
+		return nil, fmt.Errorf("%d messages came, but only %d match", n, want)
 	}
 	m.load.cut()
 	// The last records may have fitted none of these clients. The next ones must not get them.

@@ -6,7 +6,7 @@ import "testing"
 func TestBenchOfFilters(t *testing.T) {
 	o := local(t)
 	o.ClusterSize, o.Scenarios = 1, "filter"
-	// The target is a ratio of processor times. Linux counts them in ticks, and a short window may have none.
+	// The target is a ratio of CPU times. Linux counts them in ticks, and a short window may have none.
 	r, err := runEnough(t, o, func(s Sample) bool {
 		return s.Server != ServerOneFilter && s.Server != ServerManyFilters || s.Values["cpu_record_us"] > 0
 	})

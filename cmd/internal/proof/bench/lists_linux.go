@@ -86,7 +86,7 @@ func (h *shop) glance(ctx context.Context, n *rig.Node) error {
 
 // cost is what the servers have used since their start.
 type cost struct {
-	nodes   time.Duration // processor time of all voters and edges
+	nodes   time.Duration // CPU time of all voters and edges
 	fetched float64       // records that they have read from Kafka for lists
 	kafka   usage
 }

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// Load is a large number of WebSocket clients on a few OS threads. It must use less processor time
+// Load is a large number of WebSocket clients on a few OS threads. It must use less CPU time
 // than any server that it measures. So each thread has one epoll instance, reads everything that a
 // connection has with one read(2), parses frames without copying them, and allocates nothing for a
 // message.
@@ -74,8 +74,8 @@ type counters struct {
 // window has what arrived since the previous window.
 type window struct {
 	groups [maxGroups]histogram
-	cpu    time.Duration // processor time of the load's threads
-	wait   time.Duration // how long these threads waited for a processor
+	cpu    time.Duration // CPU time of the load's threads
+	wait   time.Duration // how long these threads waited for a core
 	count  counters      // totals since the load started
 }
 

@@ -104,7 +104,7 @@ type mark struct {
 	known bool
 	sent  uint64
 	count counters
-	// Busy times of the server's processors, and of all others. Only for a local bench.
+	// Busy times of the server's cores, and of all others. Only for a local bench.
 	server, rest ticks
 }
 
@@ -127,7 +127,7 @@ func (m *measurement) begin() (mark, error) {
 	return mark{time.Now(), use, known, m.sent, w.count, server, rest}, errors.Join(err, err2)
 }
 
-// busy returns the times of the server's processors and of the others.
+// busy returns the times of the server's cores and of the others.
 func (b *bench) busy() (server, rest ticks, err error) {
 	if !b.o.Local {
 		return server, rest, nil
@@ -309,8 +309,8 @@ const (
 // With TLS the load needs much more time.
 func (m *measurement) keptUp(v map[string]float64, sent, came int64) {
 	if v["load_busy"] > busyLoad {
-		m.b.problem("%s, %s: the load did not keep up: it was busy, or waited for a processor, more than %d%% of the time. So it caused part of the latency, "+
-			"and the server needed less processor time, because it had to wake no clients", m.s.Name, m.server, busyLoad)
+		m.b.problem("%s, %s: the load did not keep up: it was busy, or waited for a core, more than %d%% of the time. So it caused part of the latency, "+
+			"and the server needed less CPU time, because it had to wake no clients", m.s.Name, m.server, busyLoad)
 	}
 	if float64(came) < keptUpShare*float64(sent) {
 		m.b.problem("%s, %s: the load or the server did not keep up: only %.0f%% of a window's messages arrived within that window",

@@ -73,9 +73,9 @@ var metrics = []Metric{
 	{"repeated", "records repeated", "", -1},
 	{"closed", "connections closed by the server", "", 0},
 	{"load_us", "CPU of the load per message", "µs", 0},
-	{"busy_server", "server's processors busy, with all that ran there", "%", 0},
-	{"busy_rest", "other processors busy", "%", 0},
-	{"load_busy", "time that the load ran or waited for a processor", "%", 0},
+	{"busy_server", "server's cores busy, with all that ran there", "%", 0},
+	{"busy_rest", "other cores busy", "%", 0},
+	{"load_busy", "time that the load ran or waited for a core", "%", 0},
 	{"per_read", "messages per read", "", 0},
 }
 

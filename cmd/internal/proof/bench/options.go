@@ -26,7 +26,7 @@ type Options struct {
 
 	// The following fields are for a cluster that is already running. The bench writes to Topic.
 	Nodes []string // client addresses, as host:port
-	Admin []string // admin addresses; empty: measure no processor time or memory
+	Admin []string // admin addresses; empty: measure no CPU time or memory
 	// AdminTransport authenticates requests to the admin ports; nil: not needed.
 	AdminTransport http.RoundTripper
 	Brokers        []string
@@ -41,8 +41,8 @@ type Options struct {
 	Local       bool
 	ClusterSize int      // number of nodes; zero: 3
 	Servers     []string // tidewire, tidewire+sdk, floor, centrifuge; empty: all
-	ServerCPUs  []int    // processors of the server under test; nil: the first available one
-	LoadCPUs    []int    // processors of the rest; nil: the others, or the same if there is one
+	ServerCPUs  []int    // cores of the server under test; nil: the first available one
+	LoadCPUs    []int    // cores of the rest; nil: the others, or the same if there is one
 	CacheBytes  int64    // cache of each node; zero: 256 MiB
 	NodeEnv     []string // more variables for the nodes, as NAME=value
 	Records     int      // number of records in the scenarios ingest and state; zero: 1,000,000
@@ -55,7 +55,7 @@ type Options struct {
 	// FloorCommand runs the floor program. Flags are appended to it.
 	FloorCommand []string
 	Dir          string // folder for logs and data
-	Profiles     string // folder for the node's processor profiles, which slow it down; empty: none
+	Profiles     string // directory for the node's CPU profiles, which slow it down; empty: none
 }
 
 // The servers that a local bench compares.

@@ -26,7 +26,7 @@ type process struct {
 	log   string
 }
 
-// spawn starts a program on some processors, or on all available ones if cpus is empty. Its errors
+// spawn starts a program on some cores, or on all available ones if cpus is empty. Its errors
 // go to the file log. env is its whole environment.
 func spawn(cpus []int, log string, env []string, path string, args ...string) (_ *process, err error) {
 	p := &process{first: firstLine{whole: make(chan string, 1)}, log: log}
@@ -56,7 +56,7 @@ func (l *firstLine) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// allowedCPUs returns the processors that this process may use.
+// allowedCPUs returns the cores that this process may use.
 func allowedCPUs() (cpus []int, err error) {
 	var may unix.CPUSet
 	if err := unix.SchedGetaffinity(0, &may); err != nil {
@@ -70,7 +70,7 @@ func allowedCPUs() (cpus []int, err error) {
 	return cpus, nil
 }
 
-// pin binds a thread to processors. tid 0 is the calling thread. If cpus is empty, nothing changes.
+// pin binds a thread to cores. tid 0 is the calling thread. If cpus is empty, nothing changes.
 func pin(tid int, cpus []int) error {
 	if len(cpus) == 0 {
 		return nil
@@ -80,12 +80,12 @@ func pin(tid int, cpus []int) error {
 		set.Set(c)
 	}
 	if err := unix.SchedSetaffinity(tid, &set); err != nil {
-		return fmt.Errorf("bind to processors %v: %w", cpus, err)
+		return fmt.Errorf("bind to cores %v: %w", cpus, err)
 	}
 	return nil
 }
 
-// pinProcess binds all threads of a process to processors. New threads inherit that.
+// pinProcess binds all threads of a process to cores. New threads inherit that.
 func pinProcess(pid int, cpus []int) error {
 	// A thread may start another one in the meantime, which the next round finds.
 	for range 3 {
@@ -185,7 +185,7 @@ type usage struct {
 // Linux on which Go runs.
 const clockTick = time.Second / 100
 
-// usageOf returns what a process has used: processor time from /proc/PID/stat, memory from
+// usageOf returns what a process has used: CPU time from /proc/PID/stat, memory from
 // /proc/PID/status, and written bytes from /proc/PID/io.
 func usageOf(pid int) (usage, error) {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))

@@ -39,7 +39,7 @@ func TestParseRSS(t *testing.T) {
 	}
 }
 
-// The processor time from /proc is that of getrusage, except that it is rounded to clock ticks.
+// The CPU time from /proc is that of getrusage, except that it is rounded to clock ticks.
 func TestUsageAgainstRusage(t *testing.T) {
 	spent := func() time.Duration {
 		var ru unix.Rusage
@@ -149,7 +149,7 @@ func TestOpenFilesLimitClients(t *testing.T) {
 	}
 }
 
-// The bench pins a process and all its descendants to the same processors.
+// The bench pins a process and all its descendants to the same cores.
 func TestDescendantsArePinned(t *testing.T) {
 	all, err := allowedCPUs()
 	if err != nil {
@@ -180,7 +180,7 @@ func TestDescendantsArePinned(t *testing.T) {
 		}
 		var may unix.CPUSet
 		if err := unix.SchedGetaffinity(pid, &may); err != nil || may.Count() != 1 || !may.IsSet(all[0]) {
-			t.Errorf("%d may use %d processors: %v", pid, may.Count(), err)
+			t.Errorf("%d may use %d cores: %v", pid, may.Count(), err)
 		}
 	}
 }

@@ -22,7 +22,7 @@ type bench struct {
 	prof    profiler
 	topics  int   // number of topics so far, or of sets of keys if the topic is given
 	files   int   // number of sockets that a process may open
-	shared  []int // processors of all processes while they share them; nil: they have separate ones
+	shared  []int // cores of all processes while they share them; nil: they have separate ones
 	report  *Report
 
 	orders  *orders   // of the scenario state; nil: not written yet
@@ -170,7 +170,7 @@ func (b *bench) rateOf(s *Scenario) float64 {
 	return max(1, s.Rate*b.o.Scale)
 }
 
-// shareProcessors lets all processes use all processors until restore is called.
+// shareProcessors lets all processes use all cores until restore is called.
 func (b *bench) shareProcessors() (restore func() error, err error) {
 	bind := func(cpus []int) error {
 		pids := []int{os.Getpid()}
@@ -195,7 +195,7 @@ func (b *bench) shareProcessors() (restore func() error, err error) {
 	}, bind(b.shared)
 }
 
-// measuredCPUs returns the processors of the server under test.
+// measuredCPUs returns the cores of the server under test.
 func (b *bench) measuredCPUs() []int {
 	if b.shared != nil {
 		return b.shared
@@ -203,7 +203,7 @@ func (b *bench) measuredCPUs() []int {
 	return b.o.ServerCPUs
 }
 
-// prepareLocal divides the processors and starts Kafka.
+// prepareLocal divides the cores and starts Kafka.
 func (b *bench) prepareLocal() error {
 	cpus, err := allowedCPUs()
 	if err != nil {
@@ -220,12 +220,12 @@ func (b *bench) prepareLocal() error {
 		}
 		if len(b.o.LoadCPUs) == 0 {
 			b.o.LoadCPUs = cpus
-			b.problem("the server and the load share the only processor, so the figures say little")
+			b.problem("the server and the load share the only core, so the figures say little")
 		}
 	}
 	for _, c := range append(slices.Clone(b.o.ServerCPUs), b.o.LoadCPUs...) {
 		if !slices.Contains(cpus, c) {
-			return fmt.Errorf("this process may not use processor %d, only %v", c, cpus)
+			return fmt.Errorf("this process may not use core %d, only %v", c, cpus)
 		}
 	}
 	for _, path := range []string{b.o.Tidewire, b.o.KafkaPath, b.o.Centrifuge} {
@@ -271,7 +271,7 @@ func (b *bench) prepareLocal() error {
 }
 
 // warmTime is how long a new Kafka works before the first measurement. Until Java has compiled the
-// code that it uses most, Kafka needs up to three times as much processor time, and delays
+// code that it uses most, Kafka needs up to three times as much CPU time, and delays
 // everything.
 const warmTime = 30 * time.Second
 

@@ -15,8 +15,8 @@ type Scenario struct {
 	// an existing cluster.
 	LocalOnly bool
 
-	// together lets all processes run on all processors. It is for scenarios that measure the whole
-	// system. Otherwise the load, Kafka and the other nodes would share one processor on a small
+	// together lets all processes run on all cores. It is for scenarios that measure the whole
+	// system. Otherwise the load, Kafka and the other nodes would share one core on a small
 	// machine, and its queue would be measured.
 	together bool
 
@@ -75,7 +75,7 @@ func Scenarios() []Scenario {
 		{Name: "keys-5000", About: "10,000 keys, each once a second; 5,000 clients with one key each", Clients: 5000, Keys: 10000, Rate: 10000, Targets: whole},
 		{Name: "keys-20000", About: "10,000 keys, each once a second; 20,000 clients with one key each", Clients: 20000, Keys: 10000, Rate: 10000,
 			Targets: join([]Target{{Metric: "cores", AtMost: true, Bound: 0.5}, floor}, whole)},
-		// On a small machine, the two scenarios above keep the processor of Kafka, the other nodes
+		// On a small machine, the two scenarios above keep the core of Kafka, the other nodes
 		// and the load fully busy, so they would mostly measure its queue.
 		{Name: "keys-2000", About: "1,000 keys, each once a second; 2,000 clients with one key each", Clients: 2000, Keys: 1000, Rate: 1000, together: true,
 			Targets: join(soon, whole)},

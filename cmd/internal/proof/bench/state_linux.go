@@ -218,7 +218,7 @@ func (h *shop) timeReady(ctx context.Context, v map[string]float64, name string,
 	return err
 }
 
-// ingest compares the processor time that the voters need for new records, with state and without.
+// ingest compares the CPU time that the voters need for new records, with state and without.
 func (h *shop) ingest(ctx context.Context, v map[string]float64) (err error) {
 	if v["stateless_us"], err = h.ingestCost(ctx, false); err != nil {
 		return err
@@ -232,7 +232,7 @@ func (h *shop) ingest(ctx context.Context, v map[string]float64) (err error) {
 	return nil
 }
 
-// ingestCost returns the microseconds of processor time that a record costs a voter. A new cluster
+// ingestCost returns the microseconds of CPU time that a record costs a voter. A new cluster
 // takes in an eighth of the orders, and then each of them again. The second time they come customer
 // by customer, so the records that they replace are scattered.
 func (h *shop) ingestCost(ctx context.Context, state bool) (float64, error) {

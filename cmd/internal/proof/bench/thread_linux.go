@@ -117,7 +117,7 @@ func (t *thread) runTasks() {
 }
 
 func (t *thread) run() {
-	// The thread stays locked, so it ends with this goroutine. Then its processor time has only
+	// The thread stays locked, so it ends with this goroutine. Then its CPU time has only
 	// what the load has used.
 	runtime.LockOSThread()
 	events := make([]unix.EpollEvent, maxEvents)
@@ -271,7 +271,7 @@ func (t *thread) cut() {
 	}
 }
 
-// threadWait returns how long the calling thread has waited for a processor, or 0 if the kernel
+// threadWait returns how long the calling thread has waited for a core, or 0 if the kernel
 // does not measure that.
 func threadWait() time.Duration {
 	text, err := os.ReadFile("/proc/thread-self/schedstat")
@@ -285,7 +285,7 @@ func threadWait() time.Duration {
 	return time.Duration(waited)
 }
 
-// threadCPU returns the processor time of the calling thread.
+// threadCPU returns the CPU time of the calling thread.
 func threadCPU() time.Duration {
 	var ru unix.Rusage
 	if unix.Getrusage(unix.RUSAGE_THREAD, &ru) != nil {

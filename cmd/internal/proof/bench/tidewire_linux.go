@@ -296,7 +296,7 @@ func (t *tidewire) metrics(admin string) (rig.Metrics, error) {
 	return rig.ParseMetrics(text), nil
 }
 
-// usageIn returns the processor time and memory of a process from its metrics.
+// usageIn returns the CPU time and memory of a process from its metrics.
 func usageIn(m rig.Metrics) (usage, error) {
 	cpu, known := m["process_cpu_seconds_total"]
 	rss, too := m["process_resident_memory_bytes"]

@@ -130,7 +130,7 @@ func TestKeptUp(t *testing.T) {
 		want       []string
 	}{
 		{busy: 10, sent: 1000, came: 990},
-		{busy: 95, sent: 1000, came: 1000, want: []string{"s, x: the load did not keep up: it was busy, or waited for a processor, more than 90% of"}},
+		{busy: 95, sent: 1000, came: 1000, want: []string{"s, x: the load did not keep up: it was busy, or waited for a core, more than 90% of"}},
 		{busy: 10, sent: 1000, came: 900, want: []string{"s, x: the load or the server did not keep up: only 90% of a window"}},
 	} {
 		b := &bench{o: Options{Threads: 1, Progress: t.Logf}, report: &Report{}}

@@ -9,7 +9,7 @@ import (
 	"github.com/tidewire/tidewire/internal/child"
 )
 
-// burn starts processes that keep processors busy, at normal priority. They end when stop is
+// burn starts processes that keep cores busy, at normal priority. They end when stop is
 // called, or at the latest a minute after d.
 func burn(dir string, count int, d time.Duration) (stop func(), err error) {
 	var list []*child.Process

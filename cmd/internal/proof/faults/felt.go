@@ -23,7 +23,7 @@ type felt struct {
 	returned      time.Duration // time until the nodes had no more open than before
 	// Events that attackers counted, and metrics of nodes with the names in attack.Attack.Meets.
 	counted       map[string]int64
-	nodes, others float64 // processors that the nodes and the attackers used
+	nodes, others float64 // cores that the nodes and the attackers used
 }
 
 // held is what a node has open.

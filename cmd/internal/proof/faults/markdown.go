@@ -35,9 +35,9 @@ seconds). The nodes and the kernel keep to a limit of memory. Afterwards the nod
 An attack that no defence answered counts as a failure.
 
 Limits have their defaults, except TIDEWIRE_MAX_PENDING_BYTES and TIDEWIRE_CACHE_BYTES, whose defaults depend on the machine's memory, and
-TIDEWIRE_MAX_USER_PUBLISHES_PER_SECOND and TIDEWIRE_MAX_REPLAY_BYTES_PER_SECOND, whose defaults are more than two processors and one Kafka can do.
+TIDEWIRE_MAX_USER_PUBLISHES_PER_SECOND and TIDEWIRE_MAX_REPLAY_BYTES_PER_SECOND, whose defaults are more than two cores and one Kafka can do.
 
-Attackers share the processors with the nodes, so each attack keeps to a rate, and its processes run at the lowest priority. What slows honest clients is then
+Attackers share the cores with the nodes, so each attack keeps to a rate, and its processes run at the lowest priority. What slows honest clients is then
 the nodes' work. Crowds with machines of their own can send more; the same limits stop them, after the network and the kernel have taken their share.
 `
 )

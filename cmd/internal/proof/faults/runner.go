@@ -261,7 +261,7 @@ func (r *Runner) run(ctx context.Context, s Scenario, seed uint64, dir string, r
 	at := &Rig{Net: r.net, Kafka: r.kafka, Nodes: nodes, Edges: edges, Disks: disks, Load: load, Topic: topic, Parts: s.Partitions, logf: r.logf, Brief: r.Brief, Rand: rngOf(s.Name, seed),
 		For: min(max(r.Soak, short), long)}
 	history, err := r.drive(ctx, at, s)
-	// Stop the nodes, because the judge needs the processors.
+	// Stop the nodes, because the judge needs the cores.
 	err = errors.Join(err, nodes.Died(), edges.Died(), disks.end(edges, nodes))
 	res.Kills = int(nodes.Kills.Load() + edges.Kills.Load())
 	// Judge an interrupted run too: its report may show the reason.

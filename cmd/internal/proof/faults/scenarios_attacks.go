@@ -52,7 +52,7 @@ const (
 	attackerGrace = 20 * time.Second
 
 	// Publishes per second for one user on a node. The default is more than Kafka can write with
-	// two processors.
+	// two cores.
 	userPublishes = 50
 	// Bytes per second that a node reads from Kafka for clients that resume. The default is more
 	// than they can read.

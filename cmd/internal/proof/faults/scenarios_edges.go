@@ -22,7 +22,7 @@ func edgeScenarios() []Scenario {
 }
 
 // roaming is a load of 1,000 clients that each move to another node every 20 seconds. Two
-// processors can handle it. It has no transactions, because on a slow machine they would stay open
+// cores can handle it. It has no transactions, because on a slow machine they would stay open
 // for seconds and delay the records after them.
 func roaming(o *verify.Options) {
 	o.Roamers, o.CutEvery, o.Rate, o.PublishRate, o.TxnRate = 1000, 20*time.Millisecond, 12, 4, -1

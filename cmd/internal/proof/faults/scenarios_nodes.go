@@ -257,7 +257,7 @@ func awayHour(ctx context.Context, r *Rig) error {
 	return errors.Join(restart(ctx, r, false, i), r.Sleep(ctx, 2*time.Second))
 }
 
-// calm keeps every processor busy with other processes, and checks that no leadership moves.
+// calm keeps every core busy with other processes, and checks that no leadership moves.
 func calm(d time.Duration) step {
 	return func(ctx context.Context, r *Rig) error {
 		if err := errors.Join(r.Nodes.Settled(ctx, r.Topic, r.Parts), r.Sleep(ctx, 5*time.Second)); err != nil {

@@ -18,7 +18,7 @@ func speedScenarios() []Scenario {
 	light := func(o *verify.Options) {
 		o.Rate, o.PublishRate, o.Publishers, o.KeySubs = 500, 10, 2, 3
 		o.Roamers, o.SlowSubs, o.Histories, o.CutEvery = -1, -1, -1, -1
-		o.State = noState // brokers that compact all the time fill two processors
+		o.State = noState // brokers that compact all the time fill two cores
 	}
 	return []Scenario{
 		{Name: "speed-kill", About: "kill −9 of a coordinator, 50 times, at 500 records/s", Load: light,
@@ -36,7 +36,7 @@ func speedScenarios() []Scenario {
 				r.Nodes.Thaw(i)
 				return err
 			}), Measure: silencesOf("SIGSTOP", goal{worst: 2 * time.Second})},
-		{Name: "calm", About: "ten minutes with every processor taken: no leader may change", Settle: 2 * time.Minute, Run: calm(10 * time.Minute)},
+		{Name: "calm", About: "ten minutes with every core taken: no leader may change", Settle: 2 * time.Minute, Run: calm(10 * time.Minute)},
 	}
 }
 

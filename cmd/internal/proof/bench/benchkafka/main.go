@@ -18,7 +18,7 @@ import (
 
 func main() {
 	version := flag.String("version", "4", "release `line`")
-	dir := flag.String("dir", "", "`folder` for its data and logs")
+	dir := flag.String("dir", "", "`directory` for its data and logs")
 	heap := flag.String("heap", "1g", "of the JVM")
 	flag.Parse()
 	if err := run(*version, *dir, *heap); err != nil {
