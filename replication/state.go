@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/replication/internal/rowscodec"
 	"github.com/tidewire/tidewire/replication/peerpb"
 )
 
@@ -149,7 +150,7 @@ func (e *Edge) Rows(ctx context.Context, topic string, wants []bridge.RowsWanted
 	}
 	var reply *peerpb.RowsReply
 	err := e.Ask(ctx, func(ctx context.Context, voter *grpc.ClientConn) (err error) {
-		reply, err = peerpb.NewCurrentStateClient(voter).Rows(ctx, r)
+		reply, err = peerpb.NewCurrentStateClient(voter).Rows(ctx, r, grpc.ForceCodecV2(rowscodec.New()))
 		return err
 	})
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// A profiler writes core profiles of the node under test to a folder, one for each measured
+// A profiler writes CPU profiles of the node under test to a folder, one for each measured
 // window.
 type profiler struct {
 	dir    string // empty: write no profiles
