@@ -32,7 +32,7 @@ type diskCopy struct {
 	note     note  // the one that the file has
 	unsaved  bool  // the file lacks the indexes
 	failedAt time.Time
-	warned   atomic.Int64 // see due
+	warnedAt time.Time
 }
 
 // copyOff says why a copy has no rows.
@@ -147,7 +147,8 @@ func (c *diskCopy) check() {
 	if f := c.rows(); f != nil {
 		if err := f.Check(); err != nil {
 			c.fail(err)
-		} else if f.LeftOut() && due(&c.warned) {
+		} else if time.Since(c.warnedAt) > copyRetry && f.LeftOut() {
+			c.warnedAt, c.unsaved = time.Now(), true // after a save, the user's replaced rows are swept out
 			c.t.log.Warn().Msg("a user has published more than a share of the disk for states: that user's records are read from Kafka. Raise TIDEWIRE_STATE_DISK_BYTES")
 		}
 	}

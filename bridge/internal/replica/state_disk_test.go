@@ -48,6 +48,7 @@ func TestOneUserCannotFillTheDisk(t *testing.T) {
 		n := s.start(dir, "", nil, small)
 		s.flood(600)
 		<-warned
+		s.flood(610) // after the save that the warning brings
 		s.order(0, "4", "anna")
 		for _, when := range []string{"at first", "after a crash"} {
 			time.Sleep(time.Minute)
@@ -55,12 +56,28 @@ func TestOneUserCannotFillTheDisk(t *testing.T) {
 			new(app).mine("anna").want(n, whole, "anna/1 anna/2 anna/4")
 			n.wantFetched(when, 0)
 			eve := new(app).mine("eve")
-			if eve.visit(n); len(eve.held) != 600 || n.fetched.Load() == 0 || n.StateTopics()[0].NoCopy != "" {
+			if eve.visit(n); len(eve.held) != 610 || n.fetched.Load() == 0 || n.StateTopics()[0].NoCopy != "" {
 				t.Errorf("%s: eve has %d keys, %d from Kafka; %+v", when, len(eve.held), n.fetched.Load(), n.StateTopics())
 			}
 			dir = n.crash(dir)
 			n = s.start(dir, "", nil, small)
 		}
+	})
+}
+
+// A user who changes the same keys all the time is over the share only until the next sweep.
+func TestReplacedRowsLeaveAShare(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		n := s.start(t.TempDir(), "", nil, onShareWarning(func() {}))
+		for range 6 {
+			s.flood(50)
+		}
+		n.fetched.Store(0)
+		eve := new(app).mine("eve")
+		if eve.visit(n); len(eve.held) != 50 {
+			t.Errorf("eve has %d keys", len(eve.held))
+		}
+		n.wantFetched("after 3 MB of changes", 0)
 	})
 }
 

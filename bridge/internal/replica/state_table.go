@@ -272,6 +272,7 @@ func (r *round) build() error {
 	r.holes.Clear()
 	clear(r.fresh)
 	r.b.states.ready(r)
+	r.thinned.Store(false) // makeRoom may have set it again, though the indexes had everything
 	return nil
 }
 

@@ -26,6 +26,7 @@ type Dir struct {
 	// mu is never held while the disk is waited for: writers take it while their readers wait.
 	mu    sync.Mutex
 	sizes map[string]int64 // of the open files, by topic
+	shares map[string]Shares // those of their heads
 }
 
 const (
@@ -39,7 +40,7 @@ func NewDir(path string, most int64) *Dir {
 	if most <= 0 {
 		most = math.MaxInt64
 	}
-	return &Dir{path: path, most: most, free: freeBytes, remove: os.RemoveAll, segmentBytes: segmentBytes, sizes: make(map[string]int64)}
+	return &Dir{path: path, most: most, free: freeBytes, remove: os.RemoveAll, segmentBytes: segmentBytes, sizes: make(map[string]int64), shares: make(map[string]Shares)}
 }
 
 // name returns the path of a topic's file. The hash tells topics apart that differ only in case, or
@@ -131,21 +132,22 @@ func (d *Dir) room(topic string, more int64) error {
 	return &FullError{own, most}
 }
 
-func (d *Dir) resize(topic string, size int64) {
+func (d *Dir) resize(topic string, size int64, shares Shares) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.sizes[topic] = size
+	d.sizes[topic], d.shares[topic] = size, shares
 }
 
 // opens keeps KeepOnly from a topic's file.
 func (d *Dir) opens(topic string) {
 	d.removing.Lock()
 	defer d.removing.Unlock()
-	d.resize(topic, 0)
+	d.resize(topic, 0, nil)
 }
 
 func (d *Dir) closed(topic string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	delete(d.sizes, topic)
+	delete(d.shares, topic)
 }

@@ -180,7 +180,7 @@ func (f *File) resize() {
 	for _, s := range f.segments {
 		size += s.size
 	}
-	f.dir.resize(f.topic, size)
+	f.dir.resize(f.topic, size, f.Head().Shares)
 }
 
 // Head returns what the file has. The caller must not change it.

@@ -57,13 +57,13 @@ func (f *File) Append(runs []Run, note json.RawMessage) error {
 	for i := range runs {
 		size += runs[i].bytes()
 	}
-	used, most := f.dir.Usage()
 	w, head := batches.Get().(*batch), f.Head().clone()
 	defer batches.Put(w)
 	w.reset()
 	if w.b = slices.Grow(w.b, size); note != nil {
 		head.Note = note
 	}
+	shares := f.newAdmission(head.Shares)
 	for _, run := range runs {
 		part, before := head.Parts[run.Partition], len(w.b)
 		if run.From > part.Next || run.To.Next <= part.Next {
@@ -72,7 +72,7 @@ func (f *File) Append(runs []Run, note json.RawMessage) error {
 		for i := range run.Records {
 			switch r := &run.Records[i]; {
 			case r.Key == nil || r.Offset < part.Next:
-			case !head.Shares.admit(r, most-used-int64(len(w.b)), most):
+			case !shares.admit(r, len(w.b)):
 				part.Whole = r.Offset + 1
 				f.leftOut.Store(true)
 			default:

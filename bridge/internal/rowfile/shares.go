@@ -30,19 +30,46 @@ func shareOf(r *port.Record) (share uint8, ok bool) {
 	return share, ok
 }
 
-// admit counts a record and returns true, unless its user has too much. The directory may have most
-// bytes, of which some are free.
-func (s Shares) admit(r *port.Record, free, most int64) bool {
+// An admission decides about the records of one Append.
+type admission struct {
+	file       *File
+	used, most int64  // of the directory, before the Append
+	own        Shares // of the file
+	others     Shares // of the other files together, as far as they were needed
+}
+
+func (f *File) newAdmission(own Shares) *admission {
+	used, most := f.dir.Usage()
+	return &admission{file: f, used: used, most: most, own: own, others: Shares{}}
+}
+
+// admit counts a record and returns true, unless its user has too much. So many bytes come before it.
+func (a *admission) admit(r *port.Record, before int) bool {
 	share, ok := shareOf(r)
 	if !ok {
 		return true
 	}
-	bytes := s[share] + int64(RecordBytes(r))
-	if bytes > max(free, most/smallShare) {
+	if _, known := a.others[share]; !known {
+		a.others[share] = a.file.dir.heldBeside(a.file.topic, share)
+	}
+	bytes := a.own[share] + int64(RecordBytes(r))
+	if bytes+a.others[share] > max(a.most-a.used-int64(before), a.most/smallShare) {
 		return false
 	}
-	s[share] = bytes
+	a.own[share] = bytes
 	return true
+}
+
+// heldBeside returns how many bytes a share has in the files of all other topics.
+func (d *Dir) heldBeside(topic string, share uint8) (bytes int64) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for other, shares := range d.shares {
+		if other != topic {
+			bytes += shares[share]
+		}
+	}
+	return bytes
 }
 
 // release takes back what admit has counted for a row.

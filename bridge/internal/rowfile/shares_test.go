@@ -2,6 +2,7 @@ package rowfile
 
 import (
 	"errors"
+	"fmt"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -73,5 +74,24 @@ func TestSharesAreThoseOfTheRows(t *testing.T) {
 		if refused == 0 {
 			t.Errorf("seed %d: no record was left out", seed)
 		}
+	}
+}
+
+func TestShareIsOfAllTopicsTogether(t *testing.T) {
+	const most = 1 << 20
+	d := NewDir(t.TempDir(), 8*most)
+	var held int64
+	for i := range 10 {
+		f, run := open(t, d, fmt.Sprint("topic", i)), Run{To: Place{Next: 500}}
+		for at := range run.To.Next {
+			run.Records = append(run.Records, port.Record{
+				Offset: at, Key: []byte("k"), Value: make([]byte, 10_000), Headers: []port.Header{{Key: port.HeaderUser, Value: []byte("eve")}},
+			})
+		}
+		must(t, f.Append([]Run{run}, nil))
+		held += f.Head().Parts[0].Bytes
+	}
+	if held < 3*most || held > 4*most {
+		t.Errorf("one user has %d bytes, want nearly half of %d", held, 8*most)
 	}
 }
