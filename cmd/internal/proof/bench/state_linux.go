@@ -219,12 +219,14 @@ func (h *shop) timeReady(ctx context.Context, v map[string]float64, name string,
 }
 
 // ingest compares the CPU time that the voters need for new records, with state and without.
-func (h *shop) ingest(ctx context.Context, v map[string]float64) (err error) {
-	if v["stateless_us"], err = h.ingestCost(ctx, false); err != nil {
-		return err
-	}
-	if v["cpu_record_us"], err = h.ingestCost(ctx, true); err != nil {
-		return err
+func (h *shop) ingest(ctx context.Context, v map[string]float64) error {
+	// Both go first once: on a virtual machine, memory that the run before has just freed costs less.
+	for _, name := range []string{"stateless_us", "cpu_record_us", "cpu_record_us", "stateless_us"} {
+		us, err := h.ingestCost(ctx, name == "cpu_record_us")
+		if err != nil {
+			return err
+		}
+		v[name] += us / 2
 	}
 	if v["stateless_us"] > 0 {
 		v["state_ratio"] = v["cpu_record_us"] / v["stateless_us"]
