@@ -63,7 +63,7 @@ func (c *diskCopy) open() {
 	if c.dir == nil || c.opened {
 		return
 	}
-	c.opened = true
+	c.opened, c.note.Swept = true, time.Now()
 	had := c.dir.Has(c.t.topic)
 	f, err := c.dir.Open(c.t.topic)
 	if c.file.Store(f); err == nil && f.Head().Note != nil {
@@ -111,7 +111,7 @@ func (c *diskCopy) renew() error {
 			return err
 		}
 	}
-	c.unsaved, c.note.Holes, c.note.Followed = true, false, time.Time{}
+	c.unsaved, c.note.Holes, c.note.Followed, c.note.Swept = true, false, time.Time{}, time.Now()
 	f, err := c.dir.Open(c.t.topic)
 	if err != nil {
 		return err

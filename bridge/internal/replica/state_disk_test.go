@@ -2,6 +2,9 @@ package replica_test
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -78,6 +81,29 @@ func TestReplacedRowsLeaveAShare(t *testing.T) {
 			t.Errorf("eve has %d keys", len(eve.held))
 		}
 		n.wantFetched("after 3 MB of changes", 0)
+	})
+}
+
+// One replaced record is not worth a sweep at each start, but restarts must not keep it on the disk either.
+func TestReplacedRowLeavesDespiteRestarts(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		dir := t.TempDir()
+		s.order(0, "1", "forget-me")
+		s.fill(100) // replaces it
+		for hours := 0; hours <= 12; hours += 4 {
+			n := s.start(dir, "", nil)
+			time.Sleep(time.Hour)
+			segments, _ := filepath.Glob(filepath.Join(dir, "*.rows", "*"))
+			kept := slices.ContainsFunc(segments, func(name string) bool {
+				b, _ := os.ReadFile(name)
+				return strings.Contains(string(b), "forget-me")
+			})
+			if kept != (hours < 12) {
+				t.Errorf("after %d hours the disk has it: %v", hours+1, kept)
+			}
+			time.Sleep(3*time.Hour - time.Minute)
+			n.Stop()
+		}
 	})
 }
 

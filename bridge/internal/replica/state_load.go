@@ -15,6 +15,7 @@ import (
 	"github.com/tidewire/tidewire/bridge/internal/schemaids"
 	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/internal/mono"
+	"github.com/tidewire/tidewire/internal/turns"
 )
 
 // A note describes the indexes of a table. It is in the file, and comes before an index that is sent to
@@ -25,6 +26,7 @@ type note struct {
 	Records    string `json:",omitempty"` // Config.reading, which decides that too
 	Followed   time.Time
 	Keeps      time.Duration // table.keeps
+	Swept      time.Time     // the file has no row that was replaced before
 	// Holes: rows were appended since the indexes were saved, and Kafka had compacted them.
 	Holes      bool
 	Strays     bool
@@ -202,9 +204,9 @@ func (r *round) loadFile() error {
 		if from == 0 || n.Holes {
 			r.holes.Store(p.TP.Partition, true)
 		}
-		turn := turn{slots: r.b.states.scans}
-		defer turn.end()
-		if err := turn.next(ctx); err != nil {
+		turn := turns.Slot{Of: r.b.states.scans}
+		defer turn.End()
+		if err := turn.Next(ctx); err != nil {
 			return err
 		}
 		run := rowfile.Run{Partition: p.TP.Partition, To: part.Place}
@@ -212,7 +214,7 @@ func (r *round) loadFile() error {
 			if run.Records = records; len(records) > 0 {
 				r.learn(ctx, p, &run, records[len(records)-1].Offset+1)
 			}
-			return turn.next(ctx)
+			return turn.Next(ctx)
 		})
 		if run.Records = nil; err == nil {
 			r.learn(ctx, p, &run, part.Next)

@@ -11,6 +11,7 @@ import (
 	"github.com/tidewire/tidewire/bridge/internal/keyindex"
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
 	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/internal/turns"
 )
 
 const (
@@ -41,9 +42,9 @@ func (b *Replica) StateKeys(ctx context.Context, q port.KeyQuery) (*port.KeyList
 		})
 	}
 	if q.Order == port.ByChange {
-		turn := turn{slots: b.states.scans}
-		defer turn.end()
-		if err := turn.next(ctx); err != nil {
+		turn := turns.Slot{Of: b.states.scans}
+		defer turn.End()
+		if err := turn.Next(ctx); err != nil {
 			return nil, Unavailable(fmt.Errorf("too many clients ask for the state of many keys: %w", err))
 		}
 		err = l.byChange()

@@ -17,8 +17,9 @@ import (
 
 const (
 	writeEvery = 5 * time.Second
-	// The indexes are saved when the rows have grown by half and by saveBytes, and after saveEvery if
-	// anything has changed. So a third of the file at most is read after a crash, or is there in vain.
+	// The indexes are saved when the rows have grown by half and by saveBytes, so a third of the file at
+	// most is read after a crash. The sweep that follows only frees space. Once in saveEvery they are saved
+	// for a sweep that leaves no replaced row.
 	saveBytes = 16 << 20
 	saveEvery = 12 * time.Hour
 	// sweepDelay lets readers finish who have listed a row before it was replaced.
@@ -30,7 +31,6 @@ type saver struct {
 	*round
 	savedAt    time.Time
 	savedBytes int64 // of the rows after the last sweep; negative: not known yet
-	savedAs    port.Offset
 	notedAt    time.Time
 
 	due *rowfile.Sweep // of the rows before the saved indexes; nil: none
@@ -48,6 +48,10 @@ func (r *round) write() {
 		if r.flush() && r.took.Load() != 0 {
 			s.saveIfDue()
 			if s.sweep() {
+				select { // see pause
+				case <-r.copy.wake:
+				default:
+				}
 				continue
 			}
 		}
@@ -120,12 +124,12 @@ func (r *round) refill(f *rowfile.File, p *Partition) {
 	}
 }
 
-// rowsOf returns how many bytes the rows of a file have, and a sum that grows with every record.
-func rowsOf(f *rowfile.File) (bytes int64, sum port.Offset) {
+// rowsOf returns how many bytes the rows of a file have.
+func rowsOf(f *rowfile.File) (bytes int64) {
 	for _, part := range f.Head().Parts {
-		bytes, sum = bytes+part.Bytes, sum+part.Next
+		bytes += part.Bytes
 	}
-	return bytes, sum
+	return bytes
 }
 
 func (s *saver) saveIfDue() {
@@ -133,12 +137,13 @@ func (s *saver) saveIfDue() {
 	if f == nil {
 		return
 	}
-	size, sum := rowsOf(f)
-	if s.savedBytes < 0 || size >= s.savedBytes+max(saveBytes, s.savedBytes/2) && s.due == nil || s.copy.lacksIndexes() ||
-		time.Since(s.savedAt) >= saveEvery && (sum != s.savedAs || s.expired.Swap(false)) {
+	size := rowsOf(f)
+	indexes, thorough := s.copy.needs()
+	if s.savedBytes < 0 || indexes || s.due == nil && (thorough || size >= s.savedBytes+max(saveBytes, s.savedBytes/2)) {
 		if own := s.save(); own != nil {
-			s.savedAt, s.savedBytes, s.savedAs, s.notedAt = time.Now(), size, sum, time.Now()
+			s.savedAt, s.savedBytes, s.notedAt = time.Now(), size, time.Now()
 			s.plan(f, own)
+			s.due.Lazy, s.due.Pause = !thorough, s.pause
 		}
 		return
 	}
@@ -158,10 +163,11 @@ func (s *saver) saveIfDue() {
 // than the last flush.
 func (r *round) followedBefore() time.Time { return r.followed.Load().Add(-watchEvery) }
 
-func (c *diskCopy) lacksIndexes() bool {
+// needs reports whether the file lacks the indexes, and whether it is time for a thorough sweep.
+func (c *diskCopy) needs() (indexes, thorough bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.unsaved && c.rows() != nil
+	return c.unsaved && c.rows() != nil, time.Since(c.note.Swept).Abs() >= saveEvery
 }
 
 // save saves the indexes, and returns them with the topic's own first. Nil: they were not saved.
@@ -182,6 +188,7 @@ func (r *round) save() (all []*keyindex.Snapshot) {
 			all = nil
 			return nil
 		}
+		n.Swept = r.copy.note.Swept
 		r.copy.note, r.copy.unsaved = *n, false
 		return now.Save(chunks, r.copy.encode())
 	}) {
@@ -217,16 +224,32 @@ func (s *saver) sweep() (more bool) {
 	if s.due == nil || time.Since(s.savedAt) < sweepDelay {
 		return false
 	}
-	before, _ := rowsOf(s.due.File)
+	before := rowsOf(s.due.File)
 	s.copy.write(false, func(f *rowfile.File) (err error) {
 		if f == s.due.File {
 			more, err = s.due.Step()
 		}
 		return err
 	})
-	after, _ := rowsOf(s.due.File)
-	if s.savedBytes = max(0, s.savedBytes-(before-after)); !more {
-		s.due = nil
+	if s.savedBytes = max(0, s.savedBytes-(before-rowsOf(s.due.File))); more {
+		return true
 	}
-	return more
+	if !s.due.Lazy {
+		s.copy.write(true, func(*rowfile.File) error { s.copy.note.Swept = s.savedAt; return nil })
+	}
+	s.due = nil
+	return false
+}
+
+// pause leaves three quarters of the disk's time to live records, unless new rows wait for the writer.
+func (s *saver) pause(worked time.Duration) {
+	if worked < time.Millisecond {
+		return
+	}
+	select {
+	case <-time.After(min(3*worked, 100*time.Millisecond)):
+	case <-s.copy.wake:
+		s.copy.wakeUp()
+	case <-s.ctx.Done():
+	}
 }

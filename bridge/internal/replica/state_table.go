@@ -18,6 +18,7 @@ import (
 	"github.com/tidewire/tidewire/bridge/internal/schemaids"
 	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/internal/mono"
+	"github.com/tidewire/tidewire/internal/turns"
 )
 
 // A table is the state of a topic in Kafka on this node: its indexes, and on a voter the copy of its
@@ -74,8 +75,7 @@ type round struct {
 	firsts   []atomic.Int64 // by partition: where Kafka's log began, if it was asked
 	progress progress
 
-	starts  []atomic.Int64 // by partition: the indexes have no record before this offset
-	expired atomic.Bool    // starts have moved since the last save
+	starts []atomic.Int64 // by partition: the indexes have no record before this offset
 
 	took atomic.Int64 // the time.Duration until clients could get the state; 0: they cannot yet
 }
@@ -442,47 +442,23 @@ func (r *round) pull(ctx context.Context, p *Partition, from, to port.Offset, em
 	if err != nil || from >= to {
 		return err
 	}
-	own, shared := turn{slots: r.pulls}, turn{slots: r.b.states.reads}
-	defer own.end()
-	defer shared.end()
+	own, shared := turns.Slot{Of: r.pulls}, turns.Slot{Of: r.b.states.reads}
+	defer own.End()
+	defer shared.End()
 	rest := p.ReplayRange(from, to)
 	rest.Impatient, rest.Before = true, func(ctx context.Context) error {
-		shared.end() // also if the last fetch brought nothing
-		if err := own.next(ctx); err != nil {
+		shared.End() // also if the last fetch brought nothing
+		if err := own.Next(ctx); err != nil {
 			return err
 		}
-		return shared.next(ctx)
+		return shared.Next(ctx)
 	}
 	err = r.b.ReplayRange(ctx, p, rest, func(f port.Fetched) error {
-		shared.end() // other topics do not wait for this one's file
+		shared.End() // other topics do not wait for this one's file
 		return take(f)
 	})
 	if gone := new(*port.OffsetOutOfRangeError); errors.As(err, gone) && (*gone).At < (*gone).LogStart {
 		return nil // retention was faster: the caller goes on from Kafka's new start
 	}
 	return err
-}
-
-// A turn is a place among some slots, which is given up for each new one.
-type turn struct {
-	slots chan struct{}
-	held  bool
-}
-
-func (t *turn) next(ctx context.Context) error {
-	t.end()
-	select {
-	case t.slots <- struct{}{}:
-		t.held = true
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
-func (t *turn) end() {
-	if t.held {
-		<-t.slots
-		t.held = false
-	}
 }

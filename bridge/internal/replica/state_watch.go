@@ -128,7 +128,6 @@ func (r *round) expire(look *look) {
 	if !moved {
 		return
 	}
-	r.expired.Store(true)
 	for _, x := range r.indexes {
 		if r.fresh[x] && r.took.Load() == 0 { // clients may hold keys that it has never seen
 			x.distrust()

@@ -24,8 +24,8 @@ type Dir struct {
 	removing sync.Mutex // before mu; no file is opened meanwhile
 
 	// mu is never held while the disk is waited for: writers take it while their readers wait.
-	mu    sync.Mutex
-	sizes map[string]int64 // of the open files, by topic
+	mu     sync.Mutex
+	sizes  map[string]int64  // of the open files, by topic
 	shares map[string]Shares // those of their heads
 }
 

@@ -502,3 +502,23 @@ func FuzzRecord(f *testing.F) {
 		}
 	})
 }
+
+// A lazy sweep does not write a segment again for a few rows.
+func TestLazySweep(t *testing.T) {
+	d := NewDir(t.TempDir(), 0)
+	d.segmentBytes = 1
+	f, keep, pauses := open(t, d, "orders"), []port.Offset{}, 0
+	for i, dead := range []port.Offset{1, 20} {
+		run := Run{From: port.Offset(100 * i), To: Place{Next: port.Offset(100 * (i + 1))}}
+		for at := run.From; at < run.To.Next; at++ {
+			if run.Records = append(run.Records, port.Record{Offset: at, Key: []byte("k")}); at >= run.From+dead {
+				keep = append(keep, at)
+			}
+		}
+		must(t, f.Append([]Run{run}, nil))
+	}
+	w := &Sweep{File: f, To: []port.Offset{200}, Keep: [][]port.Offset{keep}, Lazy: true, Pause: func(time.Duration) { pauses++ }}
+	if must(t, sweep(w)); f.Head().Parts[0].Rows != 180 || pauses == 0 {
+		t.Errorf("%d rows stay, want 180; %d pauses", f.Head().Parts[0].Rows, pauses)
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"time"
 
 	"go.etcd.io/bbolt"
 
@@ -17,10 +18,15 @@ type Sweep struct {
 	// By partition: the rows before To are removed, unless they are in Keep, which is sorted.
 	To   []port.Offset
 	Keep [][]port.Offset
+	// Lazy: a segment stays as it is unless an eighth of it can go.
+	Lazy bool
+	// Pause, if not nil, is called after each piece of work for the disk, with the time that it took.
+	Pause func(worked time.Duration)
 
-	next  int      // the segments before this one are done
-	found *segment // search has found rows in it that must go
-	b     []byte   // for staying
+	began time.Time // the piece of work
+	next  int       // the segments before this one are done
+	found *segment  // search has found rows in it that must go
+	b     []byte    // for staying
 }
 
 // of returns To and Keep for a span.
@@ -42,14 +48,21 @@ func (w *Sweep) weigh(s *segment) (stay int64, due bool) {
 		rows := min(p.rows, int64(len(keep))+int64(max(0, p.last()+1-to)))
 		stay, due = stay+p.bytes*rows/p.rows, due || p.first < to && int64(len(keep)) < p.rows
 	}
-	return stay, due
+	return stay, due && (!w.Lazy || stay <= s.size-s.size/8)
+}
+
+func (w *Sweep) pause() {
+	if w.Pause != nil {
+		w.Pause(time.Since(w.began))
+		w.began = time.Now()
+	}
 }
 
 // search reads a segment for which weigh has found nothing, where counts prove nothing: Keep may name rows
 // that the file has never had, as Kafka had removed them. Each would hide one that must go.
 func (w *Sweep) search(s *segment) error {
 	for partition, p := range s.spans {
-		if to, _ := w.of(partition, p); p.first >= to || p.rows == int64(p.last()+1-p.first) {
+		if to, _ := w.of(partition, p); w.Lazy || p.first >= to || p.rows == int64(p.last()+1-p.first) {
 			continue
 		}
 		rows := int64(0)
@@ -118,6 +131,8 @@ func (w *Sweep) Step() (more bool, _ error) {
 	if w.next >= len(f.segments) {
 		return false, nil
 	}
+	w.began = time.Now()
+	defer w.pause()
 	if _, due := w.weigh(f.segments[w.next]); !due {
 		return true, f.guard(func() error { return w.search(f.segments[w.next]) })
 	}
@@ -168,6 +183,7 @@ func (w *Sweep) copy(old []*segment, into *segment, shares Shares) error {
 		into.take(out, func(int32, *span) {})
 		out.reset()
 		w.File.setAside(into.size)
+		defer w.pause()
 		return errors.Join(err, into.file.Sync())
 	}
 	for _, partition := range slices.Sorted(maps.Keys(w.File.spans)) {
