@@ -20,9 +20,19 @@ const (
 )
 
 // Take returns n different ports of 127.0.0.1 on which nothing listens. A process never gets the
-// same port twice. On Linux, other processes do not get it either while this one lives, so programs
+// same port twice, unless it releases it. On Linux, other processes do not get it either while this one lives, so programs
 // that run at the same time do not disturb each other. Any goroutine may call it.
 func Take(n int) ([]int, error) { return reserve(n, lowest, above) }
+
+// Release gives back a port from Take. On Linux each costs a file descriptor until then.
+func Release(port int) {
+	taken.Lock()
+	defer taken.Unlock()
+	if mark := taken.ports[port]; mark != nil {
+		_ = mark.Close()
+	}
+	delete(taken.ports, port)
+}
 
 // Listen listens on a port from Take. It is for callers that will close the listener and listen
 // there again. Any goroutine may call it.

@@ -48,3 +48,16 @@ func TestNoPortIsGivenTwice(t *testing.T) {
 		t.Errorf("no port is free, but %v were returned", ports)
 	}
 }
+
+// A bench that kept each port's descriptor had too few for its clients after a hundred clusters.
+func TestReleaseClosesTheDescriptor(t *testing.T) {
+	ports, err := Take(1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	mark := taken.ports[ports[0]]
+	Release(ports[0])
+	if _, kept := taken.ports[ports[0]]; kept || mark != nil && mark.Close() == nil {
+		t.Error("the port is still reserved")
+	}
+}

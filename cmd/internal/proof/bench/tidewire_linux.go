@@ -317,6 +317,9 @@ func (t *tidewire) close() {
 	for _, nodes := range []*rig.Nodes{t.edges, t.cluster} {
 		if nodes != nil {
 			nodes.Close()
+			if network, ok := nodes.Network.(*rig.Loopback); ok {
+				defer network.Release() // a long run would lack these descriptors for its clients
+			}
 		}
 	}
 	if t.schemas != nil {

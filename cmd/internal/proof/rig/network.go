@@ -28,6 +28,7 @@ type Network interface {
 type Loopback struct {
 	mu    sync.Mutex
 	addrs map[string]string // by "host:port"
+	ports []int
 }
 
 func (*Loopback) Command(_, path string, args ...string) *exec.Cmd {
@@ -47,8 +48,19 @@ func (l *Loopback) Listen(host string, port int) (string, error) {
 			l.addrs = map[string]string{}
 		}
 		l.addrs[key] = fmt.Sprintf("127.0.0.1:%d", free[0])
+		l.ports = append(l.ports, free[0])
 	}
 	return l.addrs[key], nil
+}
+
+// Release gives back the ports, when no node will start again.
+func (l *Loopback) Release() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, port := range l.ports {
+		freeport.Release(port)
+	}
+	l.addrs, l.ports = nil, nil
 }
 
 func (l *Loopback) Dial(_, to string, port int) (string, error) { return l.Listen(to, port) }
