@@ -522,3 +522,23 @@ func TestLazySweep(t *testing.T) {
 		t.Errorf("%d rows stay, want 180; %d pauses", f.Head().Parts[0].Rows, pauses)
 	}
 }
+
+// Bytes decide, not rows: one large record that changes all the time must not fill the disk between
+// small ones that stay.
+func TestLazySweepOfLargeRows(t *testing.T) {
+	f, run, keep := open(t, NewDir(t.TempDir(), 0), "orders"), Run{To: Place{Next: 1000}}, []port.Offset{}
+	for at := range run.To.Next {
+		r := port.Record{Offset: at, Key: []byte("k")}
+		if at%50 == 7 {
+			r.Value = make([]byte, 100_000)
+		} else {
+			keep = append(keep, at)
+		}
+		run.Records = append(run.Records, r)
+	}
+	must(t, f.Append([]Run{run}, nil))
+	must(t, sweep(&Sweep{File: f, To: []port.Offset{run.To.Next}, Keep: [][]port.Offset{keep}, Lazy: true}))
+	if part := f.Head().Parts[0]; part.Rows != int64(len(keep)) {
+		t.Errorf("%d rows of %d bytes stay, want %d", part.Rows, part.Bytes, len(keep))
+	}
+}

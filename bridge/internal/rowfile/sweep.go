@@ -48,7 +48,24 @@ func (w *Sweep) weigh(s *segment) (stay int64, due bool) {
 		rows := min(p.rows, int64(len(keep))+int64(max(0, p.last()+1-to)))
 		stay, due = stay+p.bytes*rows/p.rows, due || p.first < to && int64(len(keep)) < p.rows
 	}
-	return stay, due && (!w.Lazy || stay <= s.size-s.size/8)
+	if w.Lazy {
+		return stay, due && stay <= s.size-s.size/8 || w.sample(s) > s.size/8
+	}
+	return stay, due
+}
+
+// sample estimates how many bytes of a segment can go, where rows differ in size and counts mislead. A
+// block ends with the row that fills it, which is more likely a large one, so that row stands for it.
+func (w *Sweep) sample(s *segment) (bytes int64) {
+	for partition, p := range s.spans {
+		to, keep := w.of(partition, p)
+		for _, b := range p.blocks {
+			if _, stays := slices.BinarySearch(keep, b.last); !stays && b.last < to {
+				bytes += int64(b.size)
+			}
+		}
+	}
+	return bytes
 }
 
 func (w *Sweep) pause() {
