@@ -2,9 +2,7 @@ package replica
 
 import (
 	"context"
-	"maps"
 	"math"
-	"sync"
 
 	"github.com/tidewire/tidewire/bridge/internal/doubt"
 	"github.com/tidewire/tidewire/bridge/internal/keyindex"
@@ -46,61 +44,10 @@ func (r *round) settle(x *index) {
 	}
 }
 
-// outdatedKeys tells the edge of keys whose readers must subscribe again. It cannot do that at once,
-// because the edge's locks come before those of partitions.
-type outdatedKeys struct {
-	listener func(topic string, keys [][]byte) // nil: nobody
-	wake     chan struct{}
-
-	mu      sync.Mutex
-	waiting map[string][][]byte // by topic; nil: all its keys
-}
-
-// maxOutdated is how many keys of a topic may wait. With more, all count as outdated.
-const maxOutdated = 4096
-
-// add queues keys of a topic; nil: all. They must not change.
-func (o *outdatedKeys) add(topic string, keys [][]byte) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if before, some := o.waiting[topic]; keys != nil && (!some || before != nil) && len(before) < maxOutdated {
-		o.waiting[topic] = append(before, keys...)
-	} else {
-		o.waiting[topic] = nil
-	}
-	signal(o.wake)
-}
-
-// tell is add for a caller that holds no lock and can wait.
-func (o *outdatedKeys) tell(topic string, keys [][]byte) {
-	if o.listener != nil {
-		o.listener(topic, keys)
-	}
-}
-
-func (o *outdatedKeys) run(ctx context.Context) {
-	for {
-		select {
-		case <-o.wake:
-		case <-ctx.Done():
-			return
-		}
-		o.mu.Lock()
-		all := maps.Clone(o.waiting)
-		clear(o.waiting)
-		o.mu.Unlock()
-		for topic, keys := range all {
-			if ctx.Err() == nil { // else the tables have ended because the node stops
-				o.tell(topic, keys)
-			}
-		}
-	}
-}
-
 // OnOutdated sets a function that is called when readers of a topic's state may hold something of these
 // keys that no record will correct; nil: of any key. They must ask for the state again, with
 // StateQuery.Held. Call it before Run.
-func (b *Replica) OnOutdated(f func(topic string, keys [][]byte)) { b.states.outdated.listener = f }
+func (b *Replica) OnOutdated(f func(topic string, keys [][]byte)) { b.states.outdated.Listener = f }
 
 // noteSettings notes the settings on the disk, and doubts clients if the file lacks a change of them.
 func (t *table) noteSettings() {
@@ -152,7 +99,7 @@ func (ix *indexer) compareSettings(ctx context.Context) {
 		if x := indexes[name]; x != nil && x.t.loaded.Load() != 0 {
 			x.change(func(*keyindex.Index) {
 				if x.doubt.Learn(changed, x.t.loaded.Load()) && x.t.serving() != nil { // it has let clients resume
-					ix.outdated.add(name, nil)
+					ix.outdated.Add(name, nil)
 				}
 			})
 		}

@@ -181,7 +181,7 @@ func (x *index) learn(p *Partition, records []port.Record) {
 // are connected are told, and others start again when they come back. The caller holds mu.
 func (x *index) outdate(keys ...[]byte) {
 	x.doubt.Raise()
-	x.t.b.states.outdated.add(x.name, keys)
+	x.t.b.states.outdated.Add(x.name, keys)
 }
 
 // Contested implements port.Ranks.

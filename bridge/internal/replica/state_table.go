@@ -174,7 +174,7 @@ func (t *table) detach() {
 			}
 		})
 		for _, x := range t.indexes {
-			t.b.states.outdated.add(x.name, nil)
+			t.b.states.outdated.Add(x.name, nil)
 		}
 	}
 }
@@ -383,7 +383,7 @@ func (r *round) attach(source *Partition) bool {
 		p := x.of(source)
 		if p.mappedWithState && p.index == nil {
 			if p.openLog(); r.grown && p.ledger.Next() > 0 { // the log lacks the first records
-				r.b.states.outdated.add(x.name, nil)
+				r.b.states.outdated.Add(x.name, nil)
 			}
 		}
 		p.index = x

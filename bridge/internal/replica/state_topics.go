@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge/internal/doubt"
 	"github.com/tidewire/tidewire/bridge/internal/mapping"
+	"github.com/tidewire/tidewire/bridge/internal/outdated"
 	"github.com/tidewire/tidewire/bridge/internal/rowfile"
 	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/internal/mono"
@@ -34,7 +35,7 @@ type indexer struct {
 	served       atomic.Int64  // States
 	rounds       atomic.Uint64 // that have begun
 	recentBytes  atomic.Int64
-	outdated     outdatedKeys
+	outdated     *outdated.Queue
 	board        doubt.Board
 	freeing      sync.Mutex   // held by makeRoom
 	warned       atomic.Int64 // see due
@@ -83,7 +84,7 @@ func newIndexer(b *Replica) *indexer {
 	ix := &indexer{
 		b: b, wake: make(chan struct{}, 1),
 		reads: make(chan struct{}, max(2, runtime.GOMAXPROCS(0)/4)), scans: make(chan struct{}, runtime.GOMAXPROCS(0)),
-		outdated: outdatedKeys{wake: make(chan struct{}, 1), waiting: make(map[string][][]byte)},
+		outdated: outdated.NewQueue(),
 		topics:   make(map[string]*stateTopic), tables: make(map[string]*table), stopped: make(map[string]chan struct{}), changed: make(chan struct{}),
 	}
 	if b.cfg.StateDir != "" {
@@ -105,7 +106,7 @@ func (ix *indexer) signal() {
 func (ix *indexer) run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	wg.Go(func() { ix.outdated.run(ctx) })
+	wg.Go(func() { ix.outdated.Run(ctx) })
 	wg.Go(func() {
 		for mono.Sleep(ctx, watchEvery) == nil {
 			ix.makeRoom()

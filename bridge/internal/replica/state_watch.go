@@ -151,7 +151,7 @@ func (r *round) remove(x *index, own iter.Seq[[]byte], gone keyindex.Gone) {
 			}
 		})
 		if len(ended) > 0 {
-			r.b.states.outdated.tell(x.name, ended)
+			r.b.states.outdated.Tell(x.name, ended)
 		}
 	}
 }
