@@ -138,8 +138,10 @@ func (x *Index) count(tree *keytree.Tree, rs rows, by int) {
 // isMark reports whether no partition has anything to show for a key. Until then a deletion must
 // stay, or the record that it has beaten would come back.
 func (rs rows) isMark(moves bool) bool {
-	return !slices.ContainsFunc(rs, func(r Row) bool { return len(r.subjects) > 0 || !moves && !r.Deleted })
+	return !slices.ContainsFunc(rs, func(r Row) bool { return r.hasValue(moves) })
 }
+
+func (r Row) hasValue(moves bool) bool { return len(r.subjects) > 0 || !moves && !r.Deleted }
 
 func (x *Index) rowsOf(key []byte) rows {
 	rs, _ := x.spare[:0].decode(x.keys.Get(key), key)

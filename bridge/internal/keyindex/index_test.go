@@ -51,8 +51,8 @@ func both(t *testing.T, test func(t *testing.T, x *Index)) {
 }
 
 func trim(x *Index, until int64) {
-	for key := range x.Snapshot().OldMarks(until) {
-		x.Trim(key, until)
+	for key := range x.Snapshot().Marked(Until(until)) {
+		x.Trim(key, Until(until))
 	}
 }
 

@@ -40,10 +40,7 @@ func newTopic(r *rand.Rand) *topic {
 	used, skew := 1+r.IntN(partitions), r.IntN(3)*r.IntN(10)
 	for i := range 30 {
 		p := r.IntN(used)
-		w := written{Record: port.Record{Key: []byte{byte('a' + r.IntN(4))}, Timestamp: int64(i/2 - r.IntN(skew+1)), Offset: port.Offset(len(tp.logs[p]))}}
-		if tp.mapped {
-			w.Offset = w.Offset*scale + scale - 1
-		}
+		w := written{Record: port.Record{Key: []byte{byte('a' + r.IntN(4))}, Timestamp: int64(i/2 - r.IntN(skew+1)), Offset: tp.offset(len(tp.logs[p]))}}
 		if r.IntN(4) > 0 {
 			w.Value = fmt.Appendf(nil, "v%d", i)
 		}
@@ -55,6 +52,14 @@ func newTopic(r *rand.Rand) *topic {
 		tp.logs[p] = append(tp.logs[p], w)
 	}
 	return tp
+}
+
+// offset returns that of a partition's record number i.
+func (tp *topic) offset(i int) port.Offset {
+	if tp.mapped {
+		return port.Offset(i*scale + scale - 1)
+	}
+	return port.Offset(i)
 }
 
 // truth is the model: what clients must hold when these many records of each partition are read.

@@ -25,12 +25,20 @@ func (x *Index) Snapshot() *Snapshot {
 	return &Snapshot{*x.Look(nil), x.moves.View(nil), x.mapped, x.shares}
 }
 
+// inKafka returns the keys that records have in Kafka.
+func (s *Snapshot) inKafka() keytree.View {
+	if s.mapped {
+		return s.moves
+	}
+	return s.keys
+}
+
 // where yields the keys of a view whose rows pass a test.
-func where(view keytree.View, test func(rows) bool) iter.Seq[[]byte] {
+func where(view keytree.View, test func(key []byte, rs rows) bool) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		var rs rows
 		for key, value := range view.All {
-			if rs, _ = rs[:0].decode(value, key); test(rs) && !yield(append([]byte{}, key...)) {
+			if rs, _ = rs[:0].decode(value, key); test(key, rs) && !yield(append([]byte{}, key...)) {
 				return
 			}
 		}
@@ -62,11 +70,7 @@ func (gone Gone) row(r Row) bool { return !r.Deleted && gone(r.Partition, r.Offs
 
 // Expired yields the keys in Kafka that have a record that is gone.
 func (s *Snapshot) Expired(gone Gone) iter.Seq[[]byte] {
-	view := s.keys
-	if s.mapped {
-		view = s.moves
-	}
-	return where(view, func(rs rows) bool { return slices.ContainsFunc(rs, gone.row) })
+	return where(s.inKafka(), func(_ []byte, rs rows) bool { return slices.ContainsFunc(rs, gone.row) })
 }
 
 // Expire removes the records of a key in Kafka that are gone, and returns the keys that clients no
@@ -110,16 +114,21 @@ func (x *Index) Expire(own []byte, gone Gone) (ended [][]byte) {
 	return ended
 }
 
-// isOldMark reports whether a key is a mark whose deletions are not later than a time.
-func (rs rows) isOldMark(moves bool, until int64) bool {
-	return rs.isMark(moves) && !slices.ContainsFunc(rs, func(r Row) bool { return r.Time > until })
+// Marks selects some of the marks.
+type Marks func(key []byte, rs rows) bool
+
+// Until selects the marks whose deletions are not later than a time.
+func Until(time int64) Marks {
+	return func(_ []byte, rs rows) bool {
+		return !slices.ContainsFunc(rs, func(r Row) bool { return r.Time > time })
+	}
 }
 
-// OldMarks yields the keys that Trim would remove.
-func (s *Snapshot) OldMarks(until int64) iter.Seq[[]byte] {
+// Marked yields the keys that Trim would remove.
+func (s *Snapshot) Marked(which Marks) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		for i, view := range []keytree.View{s.keys, s.moves} {
-			for key := range where(view, func(rs rows) bool { return rs.isOldMark(i == 1, until) }) {
+			for key := range where(view, func(key []byte, rs rows) bool { return rs.isMark(i == 1) && which(key, rs) }) {
 				if !yield(key) {
 					return
 				}
@@ -157,11 +166,11 @@ func (s *Snapshot) MedianMark() int64 {
 	return times[len(times)/2]
 }
 
-// Trim forgets a key if it is a mark whose deletions are not later than a time.
-func (x *Index) Trim(key []byte, until int64) {
+// Trim forgets a key if it is a mark of a selection.
+func (x *Index) Trim(key []byte, which Marks) {
 	for _, tree := range []*keytree.Tree{&x.keys, &x.moves} {
 		x.change(tree, key, func(rs rows) rows {
-			if !rs.isOldMark(tree == &x.moves, until) {
+			if !rs.isMark(tree == &x.moves) || !which(key, rs) {
 				return rs
 			}
 			if tree == &x.keys {

@@ -5,6 +5,7 @@ import (
 	"math"
 	"sync"
 
+	"github.com/tidewire/tidewire/bridge/internal/keyindex"
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
 	"github.com/tidewire/tidewire/bridge/port"
 )
@@ -102,7 +103,7 @@ func (ix *indexer) TrimMarks(topic string) (marks int) {
 	x := ix.tableOf(topic).index(topic)
 	counts, _ := x.size()
 	keys, _ := x.snapshot()
-	x.trim(keys, math.MaxInt64)
+	x.trim(keys, keyindex.Until(math.MaxInt64))
 	return counts.Marks
 }
 

@@ -3,11 +3,11 @@ package replica_test
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -94,26 +94,43 @@ func TestDeletionsDoNotTakeTheStateFromAStart(t *testing.T) {
 	})
 }
 
-// A build has forgotten a deletion, and then finds an older record of its key in another partition.
+// A build has forgotten a deletion, and then finds an older record of its key in another partition. It
+// used to give no state at all if it knew beforehand that keys may be in several partitions.
 func TestBuildThatForgotADeletionGivesNoWrongState(t *testing.T) {
-	inShop(t, func(t *testing.T, s *shop) {
-		s.leader.Depose()
-		own := port.PartitionFor([]byte("1"), 2)
-		s.order(1-own, "1", "anna")
-		s.order(own, "1", "")
-		s.deleteMany(own)
-		s.k.Do(func() { // the cluster begins after all that, so it knows of no key in another partition
-			for tp, p := range s.k.Parts {
-				s.k.Commits[tp] = bridge.CommitOffset{Offset: p.End}
-			}
+	decoded := &port.RecordFormat{Name: "keys", Key: port.Decoded, Convert: func(r port.Record, _ func(port.SchemaID, bool) port.ValueReader) (port.Record, error) {
+		return r, nil
+	}}
+	for name, setting := range map[string]Option{
+		"found late":   func(*bridge.Config) {},
+		"librdkafka":   func(c *bridge.Config) { c.Librdkafka = true },
+		"decoded keys": func(c *bridge.Config) { c.Formats = func(string) *port.RecordFormat { return decoded } },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inShop(t, func(t *testing.T, s *shop) {
+				s.leader.Depose()
+				own := port.PartitionFor([]byte("1"), 2)
+				s.order(1-own, "1", "anna")
+				s.order(own, "1", "")
+				s.order(own, "2", "anna")
+				s.deleteMany(own)
+				s.k.Do(func() { // the cluster begins after all that, so it knows of no key in another partition
+					for tp, p := range s.k.Parts {
+						s.k.Commits[tp] = bridge.CommitOffset{Offset: p.End}
+					}
+				})
+				s.leader.TakeLead()
+				var told atomic.Int32
+				n := s.start(t.TempDir(), "", nil, withCache(1<<20), setting, onLog("a second time", func() { told.Add(1) }),
+					func(c *bridge.Config) { c.Replayer = lateReplays{c.Replayer, 1 - own} })
+				time.Sleep(2 * time.Minute)
+				(&app{topic: "orders"}).want(n, whole, "2")
+				(&app{topic: "mine"}).want(n, whole, "anna/2")
+				if told.Load() != 1 {
+					t.Errorf("the log gives the reason for another reading %d times", told.Load())
+				}
+			})
 		})
-		s.leader.TakeLead()
-		n := s.start(t.TempDir(), "", nil, withCache(1<<20), func(c *bridge.Config) { c.Replayer = lateReplays{c.Replayer, 1 - own} })
-		time.Sleep(2 * time.Minute)
-		if _, err := n.State(Context(t), bridge.StateQuery{TP: Orders0, Prefix: true, Most: 9}); !errors.As(err, new(*bridge.NoStateError)) {
-			t.Errorf("the state has the deleted key, or: %v", err)
-		}
-	})
+	}
 }
 
 // lateReplays delays the replays of one partition.

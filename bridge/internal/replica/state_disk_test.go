@@ -30,15 +30,22 @@ func (s *shop) flood(keys int) {
 	time.Sleep(time.Minute)
 }
 
+// onLog calls f when a node logs a message that contains a text.
+func onLog(text string, f func()) Option {
+	return func(c *bridge.Config) {
+		c.Log = zerolog.New(nil).Hook(zerolog.HookFunc(func(_ *zerolog.Event, _ zerolog.Level, message string) {
+			if strings.Contains(message, text) {
+				f()
+			}
+		}))
+	}
+}
+
 // onShareWarning calls f when a node with a disk of 4 MiB logs that a user has too much of it.
 func onShareWarning(f func()) Option {
 	return func(c *bridge.Config) {
 		c.StateDiskBytes = 4 << 20
-		c.Log = zerolog.New(nil).Hook(zerolog.HookFunc(func(_ *zerolog.Event, _ zerolog.Level, message string) {
-			if strings.Contains(message, "more than a share of the disk") {
-				f()
-			}
-		}))
+		onLog("more than a share of the disk", f)(c)
 	}
 }
 

@@ -26,7 +26,8 @@ type index struct {
 	settings uint64           // see Config.settingsOf
 
 	contested atomic.Bool
-	informed  bool // doubt covers the time before the node started; only the table's goroutine uses it
+	survivors atomic.Pointer[keyindex.Survivors] // while the topic is read a second time, see checkThinned
+	informed  bool                               // doubt covers the time before the node started; only the table's goroutine uses it
 
 	mu   sync.Mutex
 	keys *keyindex.Index

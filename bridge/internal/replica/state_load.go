@@ -51,6 +51,7 @@ func (r *round) load() error {
 	for _, x := range r.indexes {
 		if _, places := x.snapshot(); !r.holds(places) && r.ctx.Err() == nil {
 			x.replace(nil, nil)
+			x.survivors.Store(nil)
 		}
 	}
 	if err := r.loadFile(); r.ctx.Err() != nil {

@@ -23,26 +23,18 @@ func (ix *indexer) makeRoom() {
 	ix.freeing.Lock() // builds wait, or they may add marks faster than these go
 	defer ix.freeing.Unlock()
 	for ix.free() < 0 {
+		if ix.forgetDeleted(false) || ix.forgetDeleted(true) {
+			continue
+		}
 		var largest *index
 		var all, most int64
-		trimmed := false
 		for _, t := range ix.allTables() {
 			for _, x := range t.indexes {
-				before, bytes := x.size()
-				// A build may yet find the key of a mark in another partition.
-				if built := t.serving() != nil; before.Marks > before.Keys/16 && (built || !t.mayHaveRivals()) {
-					t.thinned.CompareAndSwap(false, !built)
-					x.trimHalf()
-					after, _ := x.size()
-					trimmed = trimmed || after.Marks < before.Marks
-				}
+				_, bytes := x.size()
 				if all += bytes; bytes > most {
 					largest, most = x, bytes
 				}
 			}
-		}
-		if trimmed {
-			continue
 		}
 		if all > ix.b.cfg.Cache.Stats().Budget/2 { // else a table that was stopped still has its memory
 			ix.refuse(largest, most)
@@ -51,11 +43,61 @@ func (ix *indexer) makeRoom() {
 	}
 }
 
+// forgetDeleted removes marks, and reports whether it has found any. costly: also from a build that
+// must then read its topic a second time.
+func (ix *indexer) forgetDeleted(costly bool) (found bool) {
+	for _, t := range ix.allTables() {
+		for _, x := range t.indexes {
+			before, _ := x.size()
+			switch survivors := x.survivors.Load(); {
+			case before.Marks <= before.Keys/16:
+				continue
+			case t.serving() != nil:
+				x.trimHalf()
+			case survivors != nil:
+				keys, _ := x.snapshot()
+				x.trim(keys, survivors.Others())
+			case costly || !t.mayHaveRivals():
+				t.thinned.Store(true)
+				x.trimHalf()
+			}
+			after, _ := x.size()
+			found = found || after.Marks < before.Marks
+		}
+	}
+	return found
+}
+
 // mayHaveRivals reports whether a key may be in several partitions, as far as records were read.
 func (t *table) mayHaveRivals() bool {
 	t.b.mu.RLock()
 	defer t.b.mu.RUnlock()
-	return t.strays.Load() || t.b.cfg.AnyPartitioner || t.b.topics[t.topic].Scattered || t.b.cfg.keysDecoded(t.topic)
+	m := t.b.topics[t.topic]
+	return m.Partitions > 1 && (t.strays.Load() || t.b.cfg.AnyPartitioner || m.Scattered || t.b.cfg.keysDecoded(t.topic))
+}
+
+// checkThinned ends a round that has read everything if a record may have won that a removed mark had
+// beaten. The next one knows which marks it needs: see keyindex.Survivors.
+func (r *round) checkThinned() {
+	r.b.states.freeing.Lock()
+	defer r.b.states.freeing.Unlock()
+	again := r.thinned.Swap(false) && r.mayHaveRivals()
+	for _, x := range r.indexes {
+		if survivors := x.survivors.Swap(nil); survivors != nil {
+			keys, _ := x.snapshot()
+			again = again || !survivors.Cover(keys)
+		}
+	}
+	if !again {
+		return
+	}
+	r.log.Warn().Msg("the topic's deleted keys do not fit into memory, and may have older records in other partitions: reading it a second time. Raise TIDEWIRE_CACHE_BYTES to start sooner")
+	for _, x := range r.indexes {
+		keys, _ := x.snapshot()
+		x.survivors.Store(keys.Survivors())
+	}
+	r.void.Store(true)
+	r.interrupt()
 }
 
 // refuse takes the state from a topic because its index does not fit. Mappings need the index of their

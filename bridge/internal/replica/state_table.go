@@ -47,7 +47,7 @@ type table struct {
 	// intact: the indexes have followed the ledgers without a break. Then the next round only adds
 	// partitions, and readers notice nothing.
 	intact atomic.Bool
-	// thinned: marks were removed during a build, when no key seemed to be in several partitions.
+	// thinned: marks were removed during a build, whether it needs them or not.
 	thinned atomic.Bool
 
 	loaded atomic.Int64 // since when the doubts have what was saved, in unix milliseconds; 0: not yet
@@ -261,10 +261,7 @@ func (r *round) build() error {
 		r.followed.Store(&look.at)
 		r.expire(look)
 	}
-	if r.thinned.Swap(false) && r.mayHaveRivals() { // a record may have won that one of those marks had beaten
-		r.void.Store(true)
-		r.interrupt()
-	}
+	r.checkThinned()
 	r.b.states.compareSettings(r.ctx)
 	if err := r.ctx.Err(); err != nil {
 		return err

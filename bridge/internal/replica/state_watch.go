@@ -96,7 +96,7 @@ func (r *round) watch() {
 				x.trimHalf()
 			} else if old && counts.Marks > 0 {
 				keys, _ := x.snapshot()
-				x.trim(keys, time.Now().Add(-markAge).UnixMilli())
+				x.trim(keys, keyindex.Until(time.Now().Add(-markAge).UnixMilli()))
 			}
 		}
 	}
@@ -159,14 +159,14 @@ func (r *round) remove(x *index, own iter.Seq[[]byte], gone keyindex.Gone) {
 // trimHalf forgets the older half of the deleted keys.
 func (x *index) trimHalf() {
 	keys, _ := x.snapshot()
-	x.trim(keys, keys.MedianMark())
+	x.trim(keys, keyindex.Until(keys.MedianMark()))
 }
 
-func (x *index) trim(all *keyindex.Snapshot, until int64) {
-	for some := range keyindex.Chunks(all.OldMarks(until), indexRun) {
+func (x *index) trim(all *keyindex.Snapshot, which keyindex.Marks) {
+	for some := range keyindex.Chunks(all.Marked(which), indexRun) {
 		x.change(func(keys *keyindex.Index) {
 			for _, key := range some {
-				keys.Trim(key, until)
+				keys.Trim(key, which)
 			}
 		})
 	}

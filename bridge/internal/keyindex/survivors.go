@@ -1,0 +1,59 @@
+package keyindex
+
+import (
+	"hash/crc32"
+	"iter"
+	"slices"
+)
+
+// While a topic is being read, a mark may yet meet an older value of its key in another partition. If
+// the mark was removed, that value wins. But values are never removed, so the index still knows which
+// keys end with a value in any partition. Only these can be wrong. A second reading that keeps their
+// marks is right, and needs no more memory than an index that has followed the topic all the time.
+
+// Survivors are the keys in Kafka that had a value in any partition, after a topic was read to its end.
+type Survivors struct {
+	hashes []uint32 // sorted. Another key with the same hash only keeps its mark too
+	read   Moment   // without keys
+}
+
+// Survivors returns those of an index, which may have lost marks.
+func (s *Snapshot) Survivors() *Survivors {
+	v := &Survivors{read: Moment{parts: s.parts}}
+	for key := range s.withValue(func(Row) bool { return true }) {
+		v.hashes = append(v.hashes, crc32.ChecksumIEEE(key))
+	}
+	slices.Sort(v.hashes)
+	return v
+}
+
+// withValue yields the keys in Kafka that have something to show in a row that passes a test.
+func (s *Snapshot) withValue(test func(Row) bool) iter.Seq[[]byte] {
+	return where(s.inKafka(), func(_ []byte, rs rows) bool {
+		return slices.ContainsFunc(rs, func(r Row) bool { return r.hasValue(s.mapped) && test(r) })
+	})
+}
+
+func (v *Survivors) has(key []byte) bool {
+	_, has := slices.BinarySearch(v.hashes, crc32.ChecksumIEEE(key))
+	return has
+}
+
+// isNew reports whether a row was written after the first reading, which says nothing about it.
+func (v *Survivors) isNew(r Row) bool { return r.Offset >= v.read.Part(r.Partition).Next }
+
+// Others selects the marks that a second reading does not need.
+func (v *Survivors) Others() Marks {
+	return func(key []byte, rs rows) bool { return !v.has(key) && !slices.ContainsFunc(rs, v.isNew) }
+}
+
+// Cover reports whether the second reading has found no old value that the first has missed, as it may
+// if a schema was not available. Otherwise its marks may have been removed.
+func (v *Survivors) Cover(second *Snapshot) bool {
+	for key := range second.withValue(func(r Row) bool { return !v.isNew(r) }) {
+		if !v.has(key) {
+			return false
+		}
+	}
+	return true
+}
