@@ -1,6 +1,7 @@
 package node
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -9,6 +10,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cmd/internal/config"
@@ -20,6 +23,7 @@ import (
 // A storm of states has three voters and an edge node, one compacted topic with a mapping, and clients
 // that hold its state and move between the nodes. Besides restarts, cuts and compaction it has five
 // kinds of trouble: see stateKinds. Of each 16 seeds five have one kind, three all, and the others some.
+// In every third seed a user publishes more than a share of the disk, so the files lack records.
 //
 // Later writes hide errors. So a model judges each client's map at every live, after every GET /state,
 // and four times a second while it is live. floorOn says how new it must be. At the end it must be exact.
@@ -36,6 +40,8 @@ const (
 	// noticeTime is how long healthy nodes may take to notice a change that has no record.
 	noticeTime = 5 * time.Second
 	judgeEvery = 250 * time.Millisecond
+	// smallDisk has room for about 30 of the greedy user's records, and for all others.
+	smallDisk, greedyBytes = 1 << 20, 16 << 10
 )
 
 type stateStorm struct {
@@ -44,6 +50,7 @@ type stateStorm struct {
 	t        *testing.T
 	fake     *kafkatest.FakeCluster
 	kinds    stateKinds
+	greedy   bool // a third of the records are one user's, and large
 	producer *kafkatest.Producer
 	addrs    []string
 	began    time.Time
@@ -66,6 +73,7 @@ type stateStorm struct {
 	sure     floor     // what each client must have
 	read     offsets   // the most that any ledger has had
 	lines    []string
+	leftOut  bool // a voter with a copy has read records for a list from Kafka
 
 	breaches, resumes, gets int
 }
@@ -92,7 +100,7 @@ func (n *shopNode) read() (read offsets) {
 }
 
 func newStateStorm(t *testing.T, seed uint64) *stateStorm {
-	s := &stateStorm{t: t, fake: kafkatest.Fake(t), kinds: allStateKinds, rng: rand.New(rand.NewPCG(seed, 2)), began: time.Now()}
+	s := &stateStorm{t: t, fake: kafkatest.Fake(t), kinds: allStateKinds, greedy: seed%3 == 0, rng: rand.New(rand.NewPCG(seed, 2)), began: time.Now()}
 	if k := (seed - 1) % 16; k < 5 {
 		s.kinds = 1 << k
 	} else if k > 7 {
@@ -110,6 +118,9 @@ func newStateStorm(t *testing.T, seed uint64) *stateStorm {
 	s.note("%d Raft groups; records are cached for %v", groups, cached)
 	s.aCluster = startCluster(t, k, stormVoters, "orders", func(cfg *config.Config) {
 		cfg.Groups, cfg.CacheBytes, cfg.CacheTTL = groups, 16<<20, cached
+		if s.greedy {
+			cfg.StateDiskBytes = smallDisk
+		}
 		withEdges(cfg)
 		s.configure(cfg)
 	})
@@ -196,6 +207,9 @@ func (s *stateStorm) report() {
 	if s.kinds == twoPartitioners && s.resumes < lives/10 {
 		s.t.Error("too few clients could resume")
 	}
+	if s.greedy && !s.leftOut {
+		s.t.Error("the user's share was never full")
+	}
 	if s.t.Failed() || testing.Verbose() {
 		s.t.Logf("%d breaches in %d lives, %d resumes and %d GETs; records up to %v\n%s", s.breaches, lives, s.resumes, s.gets, s.model.ends, strings.Join(s.lines, "\n"))
 	}
@@ -218,6 +232,9 @@ func (s *stateStorm) write(rng *rand.Rand, n int, deletions bool) {
 		r.partition, r.time = partitioners[producer](r.key), time.Now().UnixMilli()+s.clocks[producer]
 		s.model.add(r)
 		record := &kafkatest.Record{Topic: "orders", Partition: int32(r.partition), Key: []byte(r.key), Timestamp: time.UnixMilli(r.time)}
+		if s.greedy && rng.IntN(3) == 0 {
+			record.Headers = []kgo.RecordHeader{{Key: bridge.HeaderUser, Value: []byte("eve")}, {Key: "photo", Value: bytes.Repeat([]byte("x"), greedyBytes)}}
+		}
 		if records = append(records, record); !r.deleted {
 			record.Value = []byte(r.value)
 		}
@@ -270,6 +287,7 @@ func (s *stateStorm) look() {
 	for _, n := range s.running {
 		read := n.read()
 		well, least, s.read = well && !n.down && n.notReady() == nil, least.min(read), s.read.max(read)
+		s.lookAtCopy(n)
 	}
 	if !well || len(s.calm) > 0 && least.max(s.calm[len(s.calm)-1].read) != least {
 		s.calm = nil
@@ -288,6 +306,20 @@ func (s *stateStorm) look() {
 			c.judge("while live", floor{c.floor.read.max(s.sure.read), s.sure.starts})
 		}
 	}
+}
+
+// lookAtCopy checks that the greedy user does not cost a voter its copy.
+func (s *stateStorm) lookAtCopy(n *shopNode) {
+	if !s.greedy || n.down || !n.isUp() || n.bridge.StateDisk() == 0 {
+		return
+	}
+	for _, t := range n.bridge.StateTopics() {
+		if strings.Contains(t.NoCopy, "TIDEWIRE_STATE_DISK_BYTES") && !s.t.Failed() {
+			s.t.Errorf("%s%s has no copy: %s", s.stamp(), n.name, t.NoCopy)
+		}
+	}
+	_, fetched := n.bridge.StatesServed()
+	s.leftOut = s.leftOut || fetched > 0
 }
 
 func (s *stateStorm) stamp() string { return fmt.Sprintf("%7.3f ", time.Since(s.began).Seconds()) }
