@@ -128,7 +128,7 @@ func (c *diskCopy) fail(err error) {
 	if errors.As(err, &full) {
 		off.why, off.bytes = err.Error()+": give TIDEWIRE_DATA_DIR a larger disk, or raise TIDEWIRE_STATE_DISK_BYTES", full.Bytes
 	}
-	again := errors.Is(err, rowfile.ErrDamaged) && time.Since(c.failedAt) > copyRetry
+	again := errors.Is(err, rowfile.ErrDamaged) && time.Since(c.failedAt) > copyRetry || errors.Is(err, rowfile.ErrCrowded)
 	c.failedAt = time.Now()
 	c.off.Store(off)
 	if c.renew() == nil && again {

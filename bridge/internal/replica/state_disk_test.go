@@ -160,3 +160,52 @@ func TestOnlyBorrowedRecordsAreUsedAgain(t *testing.T) {
 		}
 	})
 }
+
+// The file lacks some of eve's records after the saved indexes. A crash used to cost the whole topic then,
+// and every app its state. But Kafka's records are not enough if it may have forgotten a deletion since.
+func TestCrashAfterRecordsWereLeftOut(t *testing.T) {
+	for _, later := range []time.Duration{0, 6 * time.Minute} { // the next save is after ten
+		inShop(t, func(t *testing.T, s *shop) {
+			s.keeps = 5 * time.Minute
+			s.threeOrders()
+			dir, small := t.TempDir(), onShareWarning(func() {})
+			n, anna := s.start(dir, "", nil, small), new(app).mine("anna")
+			s.flood(600) // and the warning brings a save
+			anna.visit(n)
+			s.order(0, "1", "")
+			s.flood(100)
+			time.Sleep(later)
+			if dir = n.crash(dir); later > s.keeps {
+				s.compact()
+			}
+			n = s.start(dir, "", nil, small)
+			time.Sleep(time.Second)
+			if got := n.fetched.Load(); later < s.keeps && got > 600 { // the save has at least the share of 200
+				t.Errorf("%d of 704 records were read from Kafka", got)
+			}
+			anna.want(n, later < s.keeps, "anna/2")
+		})
+	}
+}
+
+// Eve has taken half of the disk while it was empty. When the shop's own orders need more than the rest,
+// her records must go, not everybody's.
+func TestUserWhoCameFirstMakesRoom(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		n := s.start(t.TempDir(), "", nil, onShareWarning(func() {}))
+		s.flood(300)
+		s.k.Do(func() {
+			for i := range 280 {
+				s.k.Part(Orders0).Append(bridge.Record{Key: fmt.Append(nil, i), Value: fmt.Appendf(nil, `{"c":"anna","text":"%010000d"}`, i)})
+			}
+		})
+		time.Sleep(time.Minute)
+		n.fetched.Store(0)
+		anna, eve := new(app).mine("anna"), new(app).mine("eve")
+		anna.visit(n)
+		n.wantFetched("for anna", 0)
+		if eve.visit(n); len(anna.held) != 280 || len(eve.held) != 300 {
+			t.Errorf("anna has %d keys, eve %d", len(anna.held), len(eve.held))
+		}
+	})
+}

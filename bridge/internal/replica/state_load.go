@@ -26,6 +26,7 @@ type note struct {
 	Records    string `json:",omitempty"` // Config.reading, which decides that too
 	Followed   time.Time
 	Keeps      time.Duration // table.keeps
+	Saved      time.Time     // Followed, when the indexes were saved
 	Swept      time.Time     // the file has no row that was replaced before
 	// Holes: rows were appended since the indexes were saved, and Kafka had compacted them.
 	Holes      bool
@@ -200,6 +201,10 @@ func (r *round) loadFile() error {
 	return r.eachPart(func(ctx context.Context, p *Partition) error {
 		part, from := f.Head().Parts[p.TP.Partition], r.next(p)
 		if from >= part.Next {
+			return nil
+		}
+		if from < part.Whole && !n.Saved.IsZero() { // a user's records were left out: Kafka must give all since then
+			r.followed.Store(&n.Saved)
 			return nil
 		}
 		if from == 0 || n.Holes {

@@ -188,7 +188,7 @@ func (r *round) save() (all []*keyindex.Snapshot) {
 			all = nil
 			return nil
 		}
-		n.Swept = r.copy.note.Swept
+		n.Saved, n.Swept = n.Followed, r.copy.note.Swept
 		r.copy.note, r.copy.unsaved = *n, false
 		return now.Save(chunks, r.copy.encode())
 	}) {

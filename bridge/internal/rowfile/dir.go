@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 )
 
 // A Dir has the files of all topics, and keeps them within a limit. Any goroutine may use it.
@@ -20,6 +21,8 @@ type Dir struct {
 	remove func(path string) error
 
 	segmentBytes int64
+
+	crowded atomic.Bool // see ErrCrowded
 
 	removing sync.Mutex // before mu; no file is opened meanwhile
 
@@ -115,7 +118,7 @@ func (e *FullError) Error() string {
 	return fmt.Sprintf("the file needs more than %d bytes, and all topics together may have %d", e.Bytes, e.Most)
 }
 
-// room returns a *FullError if a topic's file must go before it grows by some bytes.
+// room returns ErrCrowded or a *FullError if a topic's file must go before it grows by some bytes.
 func (d *Dir) room(topic string, more int64) error {
 	used, most := d.Usage()
 	if used+more <= most {
@@ -123,6 +126,12 @@ func (d *Dir) room(topic string, more int64) error {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if crowding, found := d.crowding(most); found && crowding != topic {
+		return nil
+	} else if found {
+		d.crowded.Store(true)
+		return ErrCrowded
+	}
 	own := d.sizes[topic] + more
 	for _, size := range d.sizes {
 		if size > own {

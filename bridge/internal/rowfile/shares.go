@@ -3,12 +3,15 @@ package rowfile
 import (
 	"errors"
 	"hash/crc32"
+	"maps"
+	"slices"
 
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
 // One user's publishes must not fill the directory, which would cost everybody the copy. So a user's rows
-// are left out once they take more than is free, and only those are read from Kafka.
+// are left out once they take more than is free, and only those are read from Kafka. If other rows
+// need that room later, the file is written again, and from then on each user has only a small share.
 
 // Shares has the bytes of the records that users have published. Users are not listed, because there may
 // be millions: those with the same hash count as one.
@@ -19,6 +22,10 @@ const smallShare = 64
 
 // ErrLeftOut means that Scan cannot emit all records.
 var ErrLeftOut = errors.New("it lacks records of a user who has published more than a share of the disk")
+
+// ErrCrowded means that the files are too large, and that this one must be written again with less of a
+// user's records.
+var ErrCrowded = errors.New("the disk for states is full, and a user has published much of it: until a restart each gets a 64th. Raise TIDEWIRE_STATE_DISK_BYTES")
 
 // shareOf returns whose share a record counts for, if a user has published it.
 func shareOf(r *port.Record) (share uint8, ok bool) {
@@ -33,14 +40,15 @@ func shareOf(r *port.Record) (share uint8, ok bool) {
 // An admission decides about the records of one Append.
 type admission struct {
 	file       *File
-	used, most int64  // of the directory, before the Append
+	used, most int64 // of the directory, before the Append
+	crowded    bool
 	own        Shares // of the file
 	others     Shares // of the other files together, as far as they were needed
 }
 
 func (f *File) newAdmission(own Shares) *admission {
 	used, most := f.dir.Usage()
-	return &admission{file: f, used: used, most: most, own: own, others: Shares{}}
+	return &admission{file: f, used: used, most: most, crowded: f.dir.crowded.Load(), own: own, others: Shares{}}
 }
 
 // admit counts a record and returns true, unless its user has too much. So many bytes come before it.
@@ -53,7 +61,7 @@ func (a *admission) admit(r *port.Record, before int) bool {
 		a.others[share] = a.file.dir.heldBeside(a.file.topic, share)
 	}
 	bytes := a.own[share] + int64(RecordBytes(r))
-	if bytes+a.others[share] > max(a.most-a.used-int64(before), a.most/smallShare) {
+	if all := bytes + a.others[share]; all > a.most/smallShare && (a.crowded || all > a.most-a.used-int64(before)) {
 		return false
 	}
 	a.own[share] = bytes
@@ -70,6 +78,27 @@ func (d *Dir) heldBeside(topic string, share uint8) (bytes int64) {
 		}
 	}
 	return bytes
+}
+
+// crowding returns the topic with the most bytes of a share that is far more than a small one, if there
+// is one. Far more, so that a limit that moves with the free disk does not make it go again and again. The
+// caller holds mu.
+func (d *Dir) crowding(most int64) (topic string, found bool) {
+	all := Shares{}
+	for _, shares := range d.shares {
+		for share, bytes := range shares {
+			all[share] += bytes
+		}
+	}
+	var largest int64
+	for _, name := range slices.Sorted(maps.Keys(d.shares)) { // all files must find the same one
+		for share, bytes := range d.shares[name] {
+			if all[share] > 2*(most/smallShare) && bytes > largest {
+				topic, largest = name, bytes
+			}
+		}
+	}
+	return topic, largest > 0
 }
 
 // release takes back what admit has counted for a row.

@@ -314,7 +314,7 @@ func (s *stateStorm) lookAtCopy(n *shopNode) {
 		return
 	}
 	for _, t := range n.bridge.StateTopics() {
-		if strings.Contains(t.NoCopy, "TIDEWIRE_STATE_DISK_BYTES") && !s.t.Failed() {
+		if strings.Contains(t.NoCopy, "a larger disk") && !s.t.Failed() {
 			s.t.Errorf("%s%s has no copy: %s", s.stamp(), n.name, t.NoCopy)
 		}
 	}
