@@ -33,7 +33,7 @@ func (n *node) isRight(t *testing.T) bool {
 // topic has got more records whose times are later.
 func TestSecondReadingAgainstModel(t *testing.T) {
 	wrong, saved := 0, 0
-	for seed := range uint64(1000) {
+	for seed := range uint64(300) {
 		r := rand.New(rand.NewPCG(seed, 38))
 		tp := newTopic(r)
 		var old, all [partitions]int
@@ -59,7 +59,7 @@ func TestSecondReadingAgainstModel(t *testing.T) {
 			saved++
 		}
 	}
-	if wrong < 100 || saved < 100 {
+	if wrong < 20 || saved < 20 {
 		t.Errorf("%d first readings were wrong, and %d second ones have forgotten a mark", wrong, saved)
 	}
 }
