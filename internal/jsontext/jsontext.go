@@ -10,7 +10,7 @@ import (
 	"unicode/utf8"
 )
 
-func isSpace(c byte) bool { return c == ' ' || c == '\t' || c == '\n' || c == '\r' }
+func isSpace(c byte) bool { return c <= ' ' && (c == ' ' || c == '\t' || c == '\n' || c == '\r') }
 
 // SkipSpace returns the index of the first byte from b[i] on that is not white space, or len(b).
 func SkipSpace(b []byte, i int) int {

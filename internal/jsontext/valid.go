@@ -23,15 +23,37 @@ func Valid(b []byte) bool {
 	var small [smallNesting / 64]uint64
 	objects := small[:] // one bit for each level: 1 for an object, 0 for an array
 	depth, i := 0, 0
+	closing := byte(0) // of the innermost level
+	name := false      // a name comes next
 	for {
-		// A value.
-		if i = SkipSpace(b, i); i == len(b) {
+		// A value or a name.
+		if i = SkipSpace(b, i); i >= len(b) {
 			return false
 		}
 		ok := true
 		switch c := b[i]; {
 		case c == '"':
-			i, ok = validString(b, i)
+			// Most strings are short and plain, and a call costs as much as they do.
+			for i++; i+8 <= len(b); i += 8 {
+				if found := notPlain(binary.LittleEndian.Uint64(b[i:])); found != 0 {
+					i += bits.TrailingZeros64(found) / 8
+					break
+				}
+			}
+			if i < len(b) && b[i] == '"' {
+				i++
+			} else {
+				i, ok = validString(b, i)
+			}
+			if name {
+				if i = SkipSpace(b, i); !ok || i >= len(b) || b[i] != ':' {
+					return false
+				}
+				i, name = i+1, false
+				continue
+			}
+		case name:
+			return false
 		case c == '{' || c == '[':
 			if depth == maxNesting {
 				return false
@@ -41,22 +63,15 @@ func Valid(b []byte) bool {
 			}
 			word, bit := &objects[depth/64], uint64(1)<<(depth%64)
 			depth++
-			closing := byte(']')
+			closing = ']'
 			if *word &^= bit; c == '{' {
 				*word |= bit
 				closing = '}'
 			}
-			if i = SkipSpace(b, i+1); i == len(b) {
-				return false
-			}
-			if b[i] == closing {
+			if i = SkipSpace(b, i+1); i < len(b) && b[i] == closing {
 				break // it is empty: continue as after a value
 			}
-			if c == '{' {
-				if i, ok = validName(b, i); !ok {
-					return false
-				}
-			}
+			name = c == '{'
 			continue
 		case c == '-' || '0' <= c && c <= '9':
 			i, ok = validNumber(b, i)
@@ -74,49 +89,28 @@ func Valid(b []byte) bool {
 		}
 		// After a value: the ends of the values around it, or the next value.
 		for {
-			i = SkipSpace(b, i)
-			if depth == 0 {
-				return i == len(b)
+			if i = SkipSpace(b, i); depth == 0 || i >= len(b) {
+				return depth == 0 && i == len(b)
 			}
-			if i == len(b) {
-				return false
-			}
-			object := objects[(depth-1)/64]>>((depth-1)%64)&1 != 0
 			c := b[i]
-			i++
-			if c == ',' {
-				if object {
-					if i, ok = validName(b, SkipSpace(b, i)); !ok {
-						return false
-					}
-				}
+			if i++; c == ',' {
+				name = closing == '}'
 				break
 			}
-			if object && c != '}' || !object && c != ']' {
+			if c != closing {
 				return false
 			}
 			depth--
+			if closing = ']'; depth > 0 && objects[(depth-1)/64]>>((depth-1)%64)&1 != 0 {
+				closing = '}'
+			}
 		}
 	}
 }
 
-// validName returns the index after the name that starts at b[i] and its colon.
-func validName(b []byte, i int) (end int, ok bool) {
-	if i == len(b) || b[i] != '"' {
-		return i, false
-	}
-	if i, ok = validString(b, i); !ok {
-		return i, false
-	}
-	if i = SkipSpace(b, i); i == len(b) || b[i] != ':' {
-		return i, false
-	}
-	return i + 1, true
-}
-
-// validString returns the index after the string that starts at b[i].
+// validString returns the index after the string that goes on at b[i].
 func validString(b []byte, i int) (end int, ok bool) {
-	for i = endOfPlain(b, i+1); i < len(b); i = endOfPlain(b, i) {
+	for i = endOfPlain(b, i); i < len(b); i = endOfPlain(b, i) {
 		switch b[i] {
 		case '"':
 			return i + 1, true
@@ -192,17 +186,8 @@ func validWord(b []byte, i int, word string) (end int, ok bool) {
 // endOfPlain returns the index of the first byte from b[i] on that is a quote, a backslash or a
 // control character, or len(b).
 func endOfPlain(b []byte, i int) int {
-	const (
-		ones = 0x0101010101010101
-		tops = 0x8080808080808080
-	)
 	for ; i+8 <= len(b); i += 8 {
-		// found has the top bit of each byte that matches. Bytes after the first match may be
-		// wrong, because a subtraction borrows from the following byte.
-		w := binary.LittleEndian.Uint64(b[i:])
-		quote, backslash := w^ones*'"', w^ones*'\\'
-		found := ((quote-ones)&^quote | (backslash-ones)&^backslash | (w-ones*0x20)&^w) & tops
-		if found != 0 {
+		if found := notPlain(binary.LittleEndian.Uint64(b[i:])); found != 0 {
 			return i + bits.TrailingZeros64(found)/8
 		}
 	}
@@ -212,4 +197,12 @@ func endOfPlain(b []byte, i int) int {
 		}
 	}
 	return i
+}
+
+// notPlain returns the top bit of each of eight bytes that is a quote, a backslash or a control character.
+// Bytes after the first of them may be wrong, because a subtraction borrows from the following byte.
+func notPlain(w uint64) uint64 {
+	const ones, tops = 0x0101010101010101, 0x8080808080808080
+	// To flip the second bit makes a quote the next byte after the control characters.
+	return (((w ^ ones*2) - ones*0x21) | ((w ^ ones*'\\') - ones)) &^ w & tops
 }
