@@ -35,6 +35,7 @@ func serveEdges(n *Node) *edges {
 	peerpb.RegisterPeerServer(e.server, &peerServer{n: n})
 	peerpb.RegisterRevocationsServer(e.server, &revocationsServer{n: n})
 	n.serveState(e.server)
+	n.mux.copies = n.cfg.State
 	n.serveSessions(e.server)
 	n.serving.Add(1)
 	go func() {

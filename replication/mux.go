@@ -16,6 +16,7 @@ import (
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/replication/internal/inbox"
+	"github.com/tidewire/tidewire/replication/internal/rows"
 	"github.com/tidewire/tidewire/replication/peertls"
 )
 
@@ -36,6 +37,7 @@ type mux struct {
 	grpc     *inbox.Listener
 	edges    *inbox.Listener
 	liveness func(context.Context, net.Conn) // serves and closes one connection
+	copies   bridge.StateService             // may be nil
 
 	ctx         context.Context // ends with close
 	cancel      context.CancelFunc
@@ -82,8 +84,8 @@ func (m *mux) accept() {
 	}
 }
 
-// route authenticates the connection, reads its preface and hands it on. It serves liveness and
-// entries itself.
+// route authenticates the connection, reads its preface and hands it on. It serves liveness,
+// entries and rows itself.
 func (m *mux) route(raw net.Conn) {
 	_ = raw.SetDeadline(time.Now().Add(prefaceTimeout))
 	c, edge, err := m.protection.accept(raw)
@@ -98,7 +100,7 @@ func (m *mux) route(raw net.Conn) {
 		m.refuse(c, err)
 		return
 	}
-	if edge != (p.kind == kindEdge) {
+	if edge != (p.kind == kindEdge || p.kind == kindRows) {
 		m.refuse(c, fmt.Errorf("%w: kind %d is not allowed with this secret", errPreface, p.kind))
 		return
 	}
@@ -123,6 +125,8 @@ func (m *mux) route(raw net.Conn) {
 		m.liveness(m.ctx, c)
 	case kindEdge:
 		m.edges.Put(c)
+	case kindRows:
+		rows.Serve(m.ctx, c, m.copies)
 	}
 }
 

@@ -11,7 +11,6 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cache"
-	"github.com/tidewire/tidewire/replication/internal/rowscodec"
 	"github.com/tidewire/tidewire/replication/peerpb"
 )
 
@@ -57,7 +56,7 @@ func newGRPCServer(n *Node) *grpc.Server {
 func emptyServer(more ...grpc.ServerOption) *grpc.Server {
 	return grpc.NewServer(append(more,
 		grpc.MaxRecvMsgSize(maxCall), grpc.MaxSendMsgSize(maxCall),
-		grpc.ConnectionTimeout(prefaceTimeout), grpc.ForceServerCodecV2(rowscodec.New()),
+		grpc.ConnectionTimeout(prefaceTimeout),
 		grpc.MaxConcurrentStreams(4096), grpc.StaticStreamWindowSize(streamWindow), grpc.StaticConnWindowSize(connWindow),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 20 * time.Second, Timeout: 5 * time.Second}),

@@ -39,6 +39,7 @@ const (
 	kindLiveness kind = 3 // see liveness.go
 	kindEdge     kind = 4 // calls of edge nodes, which authenticate with another secret (edges.go)
 	kindAppends  kind = 5 // entries of one group, from wireAppends on (package appends)
+	kindRows     kind = 6 // records of lists for an edge node, from wireRows on (package rows)
 
 	addressed = 0x80
 )
@@ -86,7 +87,7 @@ func readPreface(r io.Reader) (preface, error) {
 	p := preface{kind: kind(b[5] &^ addressed), group: binary.BigEndian.Uint16(b[6:])}
 	switch {
 	case p.kind == kindRaft, p.kind == kindAppends:
-	case p.kind >= kindGRPC && p.kind <= kindEdge && p.group == 0:
+	case p.kind >= kindGRPC && p.kind <= kindRows && p.group == 0:
 	default:
 		return preface{}, fmt.Errorf("%w: kind %d, group %d", errPreface, p.kind, p.group)
 	}

@@ -3,7 +3,9 @@ package replication
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
+	"net"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -12,7 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/tidewire/tidewire/bridge"
-	"github.com/tidewire/tidewire/replication/internal/rowscodec"
+	"github.com/tidewire/tidewire/replication/internal/rows"
 	"github.com/tidewire/tidewire/replication/peerpb"
 )
 
@@ -23,8 +25,7 @@ var (
 	_ bridge.StatePeers = (*Edge)(nil)
 )
 
-// gRPC's own pool has no size between 32 KiB and 1 MiB, and clears a whole buffer for each use: a tenth
-// of the time for a list on an edge node.
+// gRPC's own pool has no size between 32 KiB and 1 MiB, and clears a whole buffer for each use.
 func init() {
 	pool, _ := mem.NewBinaryTieredBufferPool(8, 12, 14, 15, 16, 17, 18, 19, 20) // fails only beyond 2^63
 	experimental.SetDefaultBufferPool(pool)
@@ -62,32 +63,9 @@ func (s *stateServer) Index(r *peerpb.IndexRequest, out grpc.ServerStreamingServ
 	}))
 }
 
-func (s *stateServer) Rows(ctx context.Context, r *peerpb.RowsRequest) (*peerpb.RowsReply, error) {
-	ctx, cancel := bounded(ctx)
-	defer cancel()
-	wants := make([]bridge.RowsWanted, len(r.Wants))
-	for i, w := range r.Wants {
-		wants[i] = bridge.RowsWanted{Partition: w.Partition, Head: position(w.Epoch, w.Seqno), Offsets: convert[bridge.Offset](w.Offsets)}
-	}
-	found, err := s.service.Rows(ctx, r.Topic, wants, int(r.Bytes))
-	reply := new(peerpb.RowsReply)
-	for _, f := range found {
-		reply.Found = append(reply.Found, &peerpb.RowsFound{Looked: uint32(f.Looked), Rows: f.Rows})
-	}
-	return reply, toStateStatus(err)
-}
-
 func (s *stateServer) CompareSettings(_ context.Context, r *peerpb.SettingsRequest) (*peerpb.SettingsReply, error) {
 	c := s.service.CompareSettings(bridge.StateSettings{Hashes: r.Settings, Changed: r.LastChanges})
 	return &peerpb.SettingsReply{Changed: c.Differ, LastChanges: c.Changed}, nil
-}
-
-func convert[To, From ~int64](from []From) []To {
-	to := make([]To, len(from))
-	for i, v := range from {
-		to[i] = To(v)
-	}
-	return to
 }
 
 // CompareSettings implements bridge.StatePeers.
@@ -141,24 +119,26 @@ func (e *Edge) Index(ctx context.Context, topic string, settings uint64, emit fu
 }
 
 // Rows implements bridge.StatePeers.
-func (e *Edge) Rows(ctx context.Context, topic string, wants []bridge.RowsWanted, bytes int) ([]bridge.RowsFound, error) {
-	ctx, cancel := bounded(ctx)
-	defer cancel()
-	r := &peerpb.RowsRequest{Topic: topic, Bytes: uint32(bytes)}
-	for _, w := range wants {
-		r.Wants = append(r.Wants, &peerpb.RowsWanted{Partition: w.Partition, Epoch: uint64(w.Head.Epoch), Seqno: uint64(w.Head.Seqno), Offsets: convert[int64](w.Offsets)})
-	}
-	var reply *peerpb.RowsReply
-	err := e.Ask(ctx, func(ctx context.Context, voter *grpc.ClientConn) (err error) {
-		reply, err = peerpb.NewCurrentStateClient(voter).Rows(ctx, r, grpc.ForceCodecV2(rowscodec.New()))
+func (e *Edge) Rows(ctx context.Context, topic string, wants []bridge.RowsWanted, bytes int) (found []bridge.RowsFound, err error) {
+	err = e.Ask(ctx, func(followed context.Context, id bridge.NodeID, wire int) (err error) {
+		if wire < wireRows {
+			return bridge.ErrNoCopy
+		}
+		dial := func(ctx context.Context) (net.Conn, error) { return e.dialRows(ctx, id) }
+		found, err = e.rows.Rows(ctx, rows.Voter{Followed: followed, Dial: dial}, topic, wants, bytes)
 		return err
 	})
-	if err != nil {
-		return nil, fromStateStatus(err)
+	return found, err
+}
+
+func (e *Edge) dialRows(ctx context.Context, id bridge.NodeID) (net.Conn, error) {
+	e.mu.Lock()
+	v := e.voters[id]
+	e.mu.Unlock()
+	if v == nil {
+		return nil, fmt.Errorf("%s is no voter any more", id)
 	}
-	found := make([]bridge.RowsFound, len(reply.Found))
-	for i, part := range reply.Found {
-		found[i] = bridge.RowsFound{Looked: int(part.Looked), Rows: part.Rows}
-	}
-	return found, nil
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	return e.peers.dialer.dial(ctx, id, v.route.addr(), preface{kind: kindRows, to: id})
 }

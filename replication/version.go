@@ -17,7 +17,7 @@ import (
 //	       4: entries with the numbers of epochs (ledger/number.go), and snapshots of such ledgers.
 //	       5: entries with schemas (ledger/schema.go), and snapshots of groups that have schemas.
 //	       6: edge nodes (edges.go), and schemas that are named by GUID.
-//	       7: AppendEntries on connections of their own (package appends).
+//	       7: AppendEntries and the records of lists on connections of their own (packages appends, rows).
 //	entry, snapshot   the formats of Raft's log and its snapshots (ledger/entry.go, snapshot.go).
 //
 // Two nodes are compatible if each understands what the other sends. A node that connects to an
@@ -31,8 +31,8 @@ import (
 // its oldest.
 const (
 	wireVersion = 7
-	// wireAppends is the first version that accepts connections of kindAppends.
-	wireAppends = 7
+	// The first versions that accept connections of kindAppends and of kindRows.
+	wireAppends, wireRows = 7, 7
 	// wireEdges is the first version that accepts edge nodes.
 	wireEdges = 6
 	// oldestWire is the oldest version that is compatible with this build.

@@ -4,24 +4,20 @@ import (
 	"context"
 	"errors"
 
-	"google.golang.org/grpc"
-
+	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/internal/mono"
 )
 
 var errNoVoter = errors.New("this node follows no voter now")
 
-// Ask makes a call, which may be repeated, to the followed voter. If that voter is given up meanwhile, the
-// call is canceled and the next voter gets it: one that hangs would keep the caller for its whole time.
-func (f *Follower) Ask(ctx context.Context, call func(ctx context.Context, voter *grpc.ClientConn) error) error {
+// Ask makes a call, which may be repeated, to the followed voter, whose build speaks wire. If that voter is
+// given up meanwhile, followed ends, the call must return, and the next voter gets it: one that hangs would
+// keep the caller for its whole time.
+func (f *Follower) Ask(ctx context.Context, call func(followed context.Context, voter bridge.NodeID, wire int) error) error {
 	for s := f.source.Load(); s != nil; s = f.source.Load() {
 		// The state of a followed voter is old if this process stood still. That says nothing about the voter.
 		if s.followed.Err() == nil {
-			attempt, cancel := context.WithCancel(ctx)
-			stop := context.AfterFunc(s.followed, cancel)
-			err := call(attempt, s.conn)
-			stop()
-			if cancel(); err == nil || s.followed.Err() == nil {
+			if err := call(s.followed, s.id, int(s.GetWire())); err == nil || s.followed.Err() == nil {
 				return err
 			}
 		}

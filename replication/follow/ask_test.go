@@ -7,8 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"google.golang.org/grpc"
-
+	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/internal/mono"
 )
 
@@ -16,16 +15,16 @@ import (
 func TestAskLeavesAVoterThatHangs(t *testing.T) {
 	for _, another := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
-			f, hung, begun := NewFollower(Config{}), new(grpc.ClientConn), time.Now()
+			f, hung, begun := NewFollower(Config{}), bridge.NodeID("hung"), time.Now()
 			followed, giveUp := context.WithTimeout(t.Context(), silence)
 			defer giveUp()
-			f.source.Store(&source{at: mono.Now(), conn: hung, followed: followed})
+			f.source.Store(&source{at: mono.Now(), id: hung, followed: followed})
 			if another {
 				time.AfterFunc(silence+3*retry, func() { f.source.Store(&source{at: mono.Now(), followed: t.Context()}) })
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
-			err := f.Ask(ctx, func(ctx context.Context, voter *grpc.ClientConn) error {
+			err := f.Ask(ctx, func(ctx context.Context, voter bridge.NodeID, _ int) error {
 				if voter == hung {
 					<-ctx.Done()
 				}
@@ -42,7 +41,7 @@ func TestAskLeavesAVoterThatHangs(t *testing.T) {
 func TestAskKeepsItsVoterAfterAStall(t *testing.T) {
 	f := NewFollower(Config{})
 	f.source.Store(&source{at: mono.Now() - int64(2*stateAge), followed: t.Context()})
-	if err := f.Ask(t.Context(), func(context.Context, *grpc.ClientConn) error { return nil }); err != nil {
+	if err := f.Ask(t.Context(), func(context.Context, bridge.NodeID, int) error { return nil }); err != nil {
 		t.Error(err)
 	}
 }

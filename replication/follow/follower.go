@@ -107,8 +107,7 @@ type logProgress struct {
 // source is the voter that was followed last, and the last state that it sent.
 type source struct {
 	id       bridge.NodeID
-	at       int64 // when the state arrived, by mono.Now
-	conn     *grpc.ClientConn
+	at       int64           // when the state arrived, by mono.Now
 	followed context.Context // ends when it is given up
 	*peerpb.StateReply
 }
@@ -218,7 +217,7 @@ func (f *Follower) receiveStates(ctx context.Context, cancel context.CancelCause
 			return fmt.Errorf("it reports %d groups, not %d", len(s.Groups), len(f.groups))
 		}
 		f.received.Store(true)
-		f.source.Store(&source{v.ID, mono.Now(), v.Conn, ctx, s})
+		f.source.Store(&source{v.ID, mono.Now(), ctx, s})
 		f.cfg.OnState(s)
 		if first {
 			for g := range f.groups {

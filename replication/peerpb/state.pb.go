@@ -120,230 +120,6 @@ func (x *IndexChunk) GetData() []byte {
 	return nil
 }
 
-type RowsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
-	Wants         []*RowsWanted          `protobuf:"bytes,2,rep,name=wants,proto3" json:"wants,omitempty"`
-	Bytes         uint32                 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"` // the answer ends after about so many
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *RowsRequest) Reset() {
-	*x = RowsRequest{}
-	mi := &file_state_proto_msgTypes[2]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *RowsRequest) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*RowsRequest) ProtoMessage() {}
-
-func (x *RowsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[2]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use RowsRequest.ProtoReflect.Descriptor instead.
-func (*RowsRequest) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{2}
-}
-
-func (x *RowsRequest) GetTopic() string {
-	if x != nil {
-		return x.Topic
-	}
-	return ""
-}
-
-func (x *RowsRequest) GetWants() []*RowsWanted {
-	if x != nil {
-		return x.Wants
-	}
-	return nil
-}
-
-func (x *RowsRequest) GetBytes() uint32 {
-	if x != nil {
-		return x.Bytes
-	}
-	return 0
-}
-
-type RowsWanted struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Partition     int32                  `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
-	Epoch         uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"` // with seqno: the head of the asking node
-	Seqno         uint64                 `protobuf:"varint,3,opt,name=seqno,proto3" json:"seqno,omitempty"`
-	Offsets       []int64                `protobuf:"varint,4,rep,packed,name=offsets,proto3" json:"offsets,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *RowsWanted) Reset() {
-	*x = RowsWanted{}
-	mi := &file_state_proto_msgTypes[3]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *RowsWanted) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*RowsWanted) ProtoMessage() {}
-
-func (x *RowsWanted) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[3]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use RowsWanted.ProtoReflect.Descriptor instead.
-func (*RowsWanted) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{3}
-}
-
-func (x *RowsWanted) GetPartition() int32 {
-	if x != nil {
-		return x.Partition
-	}
-	return 0
-}
-
-func (x *RowsWanted) GetEpoch() uint64 {
-	if x != nil {
-		return x.Epoch
-	}
-	return 0
-}
-
-func (x *RowsWanted) GetSeqno() uint64 {
-	if x != nil {
-		return x.Seqno
-	}
-	return 0
-}
-
-func (x *RowsWanted) GetOffsets() []int64 {
-	if x != nil {
-		return x.Offsets
-	}
-	return nil
-}
-
-type RowsReply struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Found         []*RowsFound           `protobuf:"bytes,1,rep,name=found,proto3" json:"found,omitempty"` // one for each of the wants
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *RowsReply) Reset() {
-	*x = RowsReply{}
-	mi := &file_state_proto_msgTypes[4]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *RowsReply) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*RowsReply) ProtoMessage() {}
-
-func (x *RowsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[4]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use RowsReply.ProtoReflect.Descriptor instead.
-func (*RowsReply) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{4}
-}
-
-func (x *RowsReply) GetFound() []*RowsFound {
-	if x != nil {
-		return x.Found
-	}
-	return nil
-}
-
-type RowsFound struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Looked        uint32                 `protobuf:"varint,1,opt,name=looked,proto3" json:"looked,omitempty"` // for so many of the offsets
-	Rows          []byte                 `protobuf:"bytes,3,opt,name=rows,proto3" json:"rows,omitempty"`      // as rowfile.AppendRow writes them
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *RowsFound) Reset() {
-	*x = RowsFound{}
-	mi := &file_state_proto_msgTypes[5]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *RowsFound) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*RowsFound) ProtoMessage() {}
-
-func (x *RowsFound) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[5]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use RowsFound.ProtoReflect.Descriptor instead.
-func (*RowsFound) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{5}
-}
-
-func (x *RowsFound) GetLooked() uint32 {
-	if x != nil {
-		return x.Looked
-	}
-	return 0
-}
-
-func (x *RowsFound) GetRows() []byte {
-	if x != nil {
-		return x.Rows
-	}
-	return nil
-}
-
 type SettingsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Settings      map[string]uint64      `protobuf:"bytes,1,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"fixed64,2,opt,name=value"`
@@ -354,7 +130,7 @@ type SettingsRequest struct {
 
 func (x *SettingsRequest) Reset() {
 	*x = SettingsRequest{}
-	mi := &file_state_proto_msgTypes[6]
+	mi := &file_state_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -366,7 +142,7 @@ func (x *SettingsRequest) String() string {
 func (*SettingsRequest) ProtoMessage() {}
 
 func (x *SettingsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[6]
+	mi := &file_state_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -379,7 +155,7 @@ func (x *SettingsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettingsRequest.ProtoReflect.Descriptor instead.
 func (*SettingsRequest) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{6}
+	return file_state_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *SettingsRequest) GetSettings() map[string]uint64 {
@@ -406,7 +182,7 @@ type SettingsReply struct {
 
 func (x *SettingsReply) Reset() {
 	*x = SettingsReply{}
-	mi := &file_state_proto_msgTypes[7]
+	mi := &file_state_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -418,7 +194,7 @@ func (x *SettingsReply) String() string {
 func (*SettingsReply) ProtoMessage() {}
 
 func (x *SettingsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[7]
+	mi := &file_state_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -431,7 +207,7 @@ func (x *SettingsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettingsReply.ProtoReflect.Descriptor instead.
 func (*SettingsReply) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{7}
+	return file_state_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *SettingsReply) GetChanged() []string {
@@ -458,22 +234,7 @@ const file_state_proto_rawDesc = "" +
 	"\bsettings\x18\x02 \x01(\x06R\bsettings\" \n" +
 	"\n" +
 	"IndexChunk\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data\"m\n" +
-	"\vRowsRequest\x12\x14\n" +
-	"\x05topic\x18\x01 \x01(\tR\x05topic\x122\n" +
-	"\x05wants\x18\x02 \x03(\v2\x1c.tidewire.peer.v1.RowsWantedR\x05wants\x12\x14\n" +
-	"\x05bytes\x18\x03 \x01(\rR\x05bytes\"p\n" +
-	"\n" +
-	"RowsWanted\x12\x1c\n" +
-	"\tpartition\x18\x01 \x01(\x05R\tpartition\x12\x14\n" +
-	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x14\n" +
-	"\x05seqno\x18\x03 \x01(\x04R\x05seqno\x12\x18\n" +
-	"\aoffsets\x18\x04 \x03(\x03R\aoffsets\">\n" +
-	"\tRowsReply\x121\n" +
-	"\x05found\x18\x01 \x03(\v2\x1b.tidewire.peer.v1.RowsFoundR\x05found\"=\n" +
-	"\tRowsFound\x12\x16\n" +
-	"\x06looked\x18\x01 \x01(\rR\x06looked\x12\x12\n" +
-	"\x04rows\x18\x03 \x01(\fR\x04rowsJ\x04\b\x02\x10\x03\"\xb2\x02\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\"\xb2\x02\n" +
 	"\x0fSettingsRequest\x12K\n" +
 	"\bsettings\x18\x01 \x03(\v2/.tidewire.peer.v1.SettingsRequest.SettingsEntryR\bsettings\x12U\n" +
 	"\flast_changes\x18\x02 \x03(\v22.tidewire.peer.v1.SettingsRequest.LastChangesEntryR\vlastChanges\x1a;\n" +
@@ -488,10 +249,9 @@ const file_state_proto_rawDesc = "" +
 	"\flast_changes\x18\x02 \x03(\v20.tidewire.peer.v1.SettingsReply.LastChangesEntryR\vlastChanges\x1a>\n" +
 	"\x10LastChangesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x012\xf2\x01\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x012\xae\x01\n" +
 	"\fCurrentState\x12G\n" +
-	"\x05Index\x12\x1e.tidewire.peer.v1.IndexRequest\x1a\x1c.tidewire.peer.v1.IndexChunk0\x01\x12B\n" +
-	"\x04Rows\x12\x1d.tidewire.peer.v1.RowsRequest\x1a\x1b.tidewire.peer.v1.RowsReply\x12U\n" +
+	"\x05Index\x12\x1e.tidewire.peer.v1.IndexRequest\x1a\x1c.tidewire.peer.v1.IndexChunk0\x01\x12U\n" +
 	"\x0fCompareSettings\x12!.tidewire.peer.v1.SettingsRequest\x1a\x1f.tidewire.peer.v1.SettingsReplyB1Z/github.com/tidewire/tidewire/replication/peerpbb\x06proto3"
 
 var (
@@ -506,37 +266,29 @@ func file_state_proto_rawDescGZIP() []byte {
 	return file_state_proto_rawDescData
 }
 
-var file_state_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_state_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_state_proto_goTypes = []any{
 	(*IndexRequest)(nil),    // 0: tidewire.peer.v1.IndexRequest
 	(*IndexChunk)(nil),      // 1: tidewire.peer.v1.IndexChunk
-	(*RowsRequest)(nil),     // 2: tidewire.peer.v1.RowsRequest
-	(*RowsWanted)(nil),      // 3: tidewire.peer.v1.RowsWanted
-	(*RowsReply)(nil),       // 4: tidewire.peer.v1.RowsReply
-	(*RowsFound)(nil),       // 5: tidewire.peer.v1.RowsFound
-	(*SettingsRequest)(nil), // 6: tidewire.peer.v1.SettingsRequest
-	(*SettingsReply)(nil),   // 7: tidewire.peer.v1.SettingsReply
-	nil,                     // 8: tidewire.peer.v1.SettingsRequest.SettingsEntry
-	nil,                     // 9: tidewire.peer.v1.SettingsRequest.LastChangesEntry
-	nil,                     // 10: tidewire.peer.v1.SettingsReply.LastChangesEntry
+	(*SettingsRequest)(nil), // 2: tidewire.peer.v1.SettingsRequest
+	(*SettingsReply)(nil),   // 3: tidewire.peer.v1.SettingsReply
+	nil,                     // 4: tidewire.peer.v1.SettingsRequest.SettingsEntry
+	nil,                     // 5: tidewire.peer.v1.SettingsRequest.LastChangesEntry
+	nil,                     // 6: tidewire.peer.v1.SettingsReply.LastChangesEntry
 }
 var file_state_proto_depIdxs = []int32{
-	3,  // 0: tidewire.peer.v1.RowsRequest.wants:type_name -> tidewire.peer.v1.RowsWanted
-	5,  // 1: tidewire.peer.v1.RowsReply.found:type_name -> tidewire.peer.v1.RowsFound
-	8,  // 2: tidewire.peer.v1.SettingsRequest.settings:type_name -> tidewire.peer.v1.SettingsRequest.SettingsEntry
-	9,  // 3: tidewire.peer.v1.SettingsRequest.last_changes:type_name -> tidewire.peer.v1.SettingsRequest.LastChangesEntry
-	10, // 4: tidewire.peer.v1.SettingsReply.last_changes:type_name -> tidewire.peer.v1.SettingsReply.LastChangesEntry
-	0,  // 5: tidewire.peer.v1.CurrentState.Index:input_type -> tidewire.peer.v1.IndexRequest
-	2,  // 6: tidewire.peer.v1.CurrentState.Rows:input_type -> tidewire.peer.v1.RowsRequest
-	6,  // 7: tidewire.peer.v1.CurrentState.CompareSettings:input_type -> tidewire.peer.v1.SettingsRequest
-	1,  // 8: tidewire.peer.v1.CurrentState.Index:output_type -> tidewire.peer.v1.IndexChunk
-	4,  // 9: tidewire.peer.v1.CurrentState.Rows:output_type -> tidewire.peer.v1.RowsReply
-	7,  // 10: tidewire.peer.v1.CurrentState.CompareSettings:output_type -> tidewire.peer.v1.SettingsReply
-	8,  // [8:11] is the sub-list for method output_type
-	5,  // [5:8] is the sub-list for method input_type
-	5,  // [5:5] is the sub-list for extension type_name
-	5,  // [5:5] is the sub-list for extension extendee
-	0,  // [0:5] is the sub-list for field type_name
+	4, // 0: tidewire.peer.v1.SettingsRequest.settings:type_name -> tidewire.peer.v1.SettingsRequest.SettingsEntry
+	5, // 1: tidewire.peer.v1.SettingsRequest.last_changes:type_name -> tidewire.peer.v1.SettingsRequest.LastChangesEntry
+	6, // 2: tidewire.peer.v1.SettingsReply.last_changes:type_name -> tidewire.peer.v1.SettingsReply.LastChangesEntry
+	0, // 3: tidewire.peer.v1.CurrentState.Index:input_type -> tidewire.peer.v1.IndexRequest
+	2, // 4: tidewire.peer.v1.CurrentState.CompareSettings:input_type -> tidewire.peer.v1.SettingsRequest
+	1, // 5: tidewire.peer.v1.CurrentState.Index:output_type -> tidewire.peer.v1.IndexChunk
+	3, // 6: tidewire.peer.v1.CurrentState.CompareSettings:output_type -> tidewire.peer.v1.SettingsReply
+	5, // [5:7] is the sub-list for method output_type
+	3, // [3:5] is the sub-list for method input_type
+	3, // [3:3] is the sub-list for extension type_name
+	3, // [3:3] is the sub-list for extension extendee
+	0, // [0:3] is the sub-list for field type_name
 }
 
 func init() { file_state_proto_init() }
@@ -550,7 +302,7 @@ func file_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_state_proto_rawDesc), len(file_state_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

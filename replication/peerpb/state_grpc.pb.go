@@ -23,7 +23,6 @@ const _ = grpc.SupportPackageIsVersion9
 
 const (
 	CurrentState_Index_FullMethodName           = "/tidewire.peer.v1.CurrentState/Index"
-	CurrentState_Rows_FullMethodName            = "/tidewire.peer.v1.CurrentState/Rows"
 	CurrentState_CompareSettings_FullMethodName = "/tidewire.peer.v1.CurrentState/CompareSettings"
 )
 
@@ -35,8 +34,6 @@ const (
 type CurrentStateClient interface {
 	// Index sends the index of a topic's keys.
 	Index(ctx context.Context, in *IndexRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[IndexChunk], error)
-	// Rows returns records by their offsets.
-	Rows(ctx context.Context, in *RowsRequest, opts ...grpc.CallOption) (*RowsReply, error)
 	// CompareSettings returns the topics that nodes have lately served with different settings.
 	CompareSettings(ctx context.Context, in *SettingsRequest, opts ...grpc.CallOption) (*SettingsReply, error)
 }
@@ -68,16 +65,6 @@ func (c *currentStateClient) Index(ctx context.Context, in *IndexRequest, opts .
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type CurrentState_IndexClient = grpc.ServerStreamingClient[IndexChunk]
 
-func (c *currentStateClient) Rows(ctx context.Context, in *RowsRequest, opts ...grpc.CallOption) (*RowsReply, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(RowsReply)
-	err := c.cc.Invoke(ctx, CurrentState_Rows_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
 func (c *currentStateClient) CompareSettings(ctx context.Context, in *SettingsRequest, opts ...grpc.CallOption) (*SettingsReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(SettingsReply)
@@ -96,8 +83,6 @@ func (c *currentStateClient) CompareSettings(ctx context.Context, in *SettingsRe
 type CurrentStateServer interface {
 	// Index sends the index of a topic's keys.
 	Index(*IndexRequest, grpc.ServerStreamingServer[IndexChunk]) error
-	// Rows returns records by their offsets.
-	Rows(context.Context, *RowsRequest) (*RowsReply, error)
 	// CompareSettings returns the topics that nodes have lately served with different settings.
 	CompareSettings(context.Context, *SettingsRequest) (*SettingsReply, error)
 	mustEmbedUnimplementedCurrentStateServer()
@@ -112,9 +97,6 @@ type UnimplementedCurrentStateServer struct{}
 
 func (UnimplementedCurrentStateServer) Index(*IndexRequest, grpc.ServerStreamingServer[IndexChunk]) error {
 	return status.Error(codes.Unimplemented, "method Index not implemented")
-}
-func (UnimplementedCurrentStateServer) Rows(context.Context, *RowsRequest) (*RowsReply, error) {
-	return nil, status.Error(codes.Unimplemented, "method Rows not implemented")
 }
 func (UnimplementedCurrentStateServer) CompareSettings(context.Context, *SettingsRequest) (*SettingsReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method CompareSettings not implemented")
@@ -151,24 +133,6 @@ func _CurrentState_Index_Handler(srv interface{}, stream grpc.ServerStream) erro
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type CurrentState_IndexServer = grpc.ServerStreamingServer[IndexChunk]
 
-func _CurrentState_Rows_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(RowsRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(CurrentStateServer).Rows(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: CurrentState_Rows_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(CurrentStateServer).Rows(ctx, req.(*RowsRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
 func _CurrentState_CompareSettings_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(SettingsRequest)
 	if err := dec(in); err != nil {
@@ -194,10 +158,6 @@ var CurrentState_ServiceDesc = grpc.ServiceDesc{
 	ServiceName: "tidewire.peer.v1.CurrentState",
 	HandlerType: (*CurrentStateServer)(nil),
 	Methods: []grpc.MethodDesc{
-		{
-			MethodName: "Rows",
-			Handler:    _CurrentState_Rows_Handler,
-		},
 		{
 			MethodName: "CompareSettings",
 			Handler:    _CurrentState_CompareSettings_Handler,

@@ -1,0 +1,181 @@
+package rows
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/internal/spare"
+)
+
+const (
+	// callTime limits a call, with its wait for a connection.
+	callTime = 5 * time.Second
+	// maxCalls is how many connections an edge node has at most. It opens maxDials at a time: a crowd
+	// must not push the handshakes of others out of the voter's queue.
+	maxCalls, maxDials = 64, 4
+	// idleTime is how long a voter keeps a connection without calls. Its edge node may have vanished.
+	idleTime = 2 * time.Minute
+	// TLS has a buffer of its own, so these only serve to read numbers.
+	readBuffer = 512
+)
+
+// Serve answers the calls of a connection until it fails or ends, and closes it. copies may be nil.
+func Serve(ctx context.Context, c net.Conn, copies bridge.StateService) {
+	defer func() { _ = c.Close() }()
+	r := reader{Reader: bufio.NewReaderSize(c, readBuffer)}
+	for {
+		_ = c.SetDeadline(time.Now().Add(idleTime))
+		q, err := r.request()
+		if err != nil {
+			return
+		}
+		b := newAnswer(q.carryOut(ctx, copies))
+		if _, err := c.Write(b); err != nil {
+			return
+		}
+		spare.Put(b)
+	}
+}
+
+func (q request) carryOut(ctx context.Context, copies bridge.StateService) ([]bridge.RowsFound, error) {
+	if copies == nil {
+		return nil, bridge.ErrNoCopy
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTime)
+	defer cancel()
+	return copies.Rows(ctx, q.topic, q.wants, q.bytes)
+}
+
+// A Voter is where a Client calls.
+type Voter struct {
+	// Followed ends when the voter is given up. That ends its calls, and closes its connections.
+	Followed context.Context
+	Dial     func(context.Context) (net.Conn, error)
+}
+
+// A Client makes the calls of an edge node. Any goroutine may use it.
+type Client struct {
+	calls, dials chan struct{} // a slot for each
+
+	mu   sync.Mutex
+	idle []*conn // the last was used last
+}
+
+type conn struct {
+	net.Conn
+	r        reader
+	followed context.Context
+	forget   func() bool // so that followed does not close it
+}
+
+func (c *conn) close() {
+	c.forget()
+	_ = c.Close()
+}
+
+// NewClient returns a Client without connections.
+func NewClient() *Client {
+	return &Client{calls: make(chan struct{}, maxCalls), dials: make(chan struct{}, maxDials)}
+}
+
+// Rows is bridge.StateCopies.Rows. ctx ends only the waits before the request is sent: to end a call costs
+// its connection, and users could cause a handshake with each list that they leave.
+func (cl *Client) Rows(ctx context.Context, v Voter, topic string, wants []bridge.RowsWanted, bytes int) ([]bridge.RowsFound, error) {
+	deadline := time.Now().Add(callTime)
+	if err := enter(ctx, cl.calls, deadline); err != nil {
+		return nil, err
+	}
+	defer func() { <-cl.calls }()
+	q := appendRequest(spare.Get(0), request{topic, bytes, wants})
+	defer spare.Put(q)
+	for {
+		c, old, err := cl.connect(ctx, v, deadline)
+		if err != nil {
+			return nil, err
+		}
+		_ = c.SetDeadline(deadline)
+		var found []bridge.RowsFound
+		if _, err = c.Write(q); err == nil {
+			if found, err = c.r.answer(wants); c.r.err == nil {
+				cl.keep(c)
+				return found, err
+			}
+		}
+		// The voter may have closed an idle connection.
+		if c.close(); !old || errors.Is(err, os.ErrDeadlineExceeded) {
+			return nil, fmt.Errorf("get rows from the voter: %w", err)
+		}
+	}
+}
+
+var errBusy = errors.New("too many calls for rows wait for the voter")
+
+// enter takes a slot.
+func enter(ctx context.Context, slots chan<- struct{}, deadline time.Time) error {
+	select {
+	case slots <- struct{}{}:
+		return nil
+	default:
+	}
+	ctx, cancel := context.WithDeadlineCause(ctx, deadline, errBusy)
+	defer cancel()
+	select {
+	case slots <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// connect returns an idle connection, or else a new one.
+func (cl *Client) connect(ctx context.Context, v Voter, deadline time.Time) (_ *conn, old bool, _ error) {
+	if c := cl.take(v.Followed); c != nil {
+		return c, true, nil
+	}
+	if err := enter(ctx, cl.dials, deadline); err != nil {
+		return nil, false, err
+	}
+	defer func() { <-cl.dials }()
+	if c := cl.take(v.Followed); c != nil {
+		return c, true, nil
+	}
+	dialing, cancel := context.WithDeadline(v.Followed, deadline)
+	defer cancel()
+	if err := dialing.Err(); err != nil {
+		return nil, false, err
+	}
+	raw, err := v.Dial(dialing)
+	if err != nil {
+		return nil, false, err
+	}
+	c := &conn{Conn: raw, r: reader{Reader: bufio.NewReaderSize(raw, readBuffer)}, followed: v.Followed}
+	c.forget = context.AfterFunc(v.Followed, func() { _ = raw.Close() })
+	return c, false, nil
+}
+
+// take returns an idle connection to the voter that is followed, or nil.
+func (cl *Client) take(followed context.Context) *conn {
+	cl.mu.Lock()
+	defer cl.mu.Unlock()
+	for len(cl.idle) > 0 && followed.Err() == nil {
+		last := len(cl.idle) - 1
+		c := cl.idle[last]
+		if cl.idle[last], cl.idle = nil, cl.idle[:last]; c.followed == followed {
+			return c
+		}
+	}
+	return nil
+}
+
+func (cl *Client) keep(c *conn) {
+	cl.mu.Lock()
+	defer cl.mu.Unlock()
+	cl.idle = append(cl.idle, c)
+}
