@@ -64,13 +64,26 @@ func (r *round) write() {
 }
 
 // flush appends the recent records to the file. It returns false if the file is still behind.
-func (r *round) flush() (complete bool) {
+func (r *round) flush() bool {
+	// In a burst the writer would follow the ledgers from lock to lock, fall behind, and read Kafka again.
+	busy, complete := r.flushParts(r.parts, false)
+	_, also := r.flushParts(busy, true)
+	return complete && also
+}
+
+// flushParts is flush for some partitions. Unless it waits, it leaves out those that are locked.
+func (r *round) flushParts(parts []*Partition, wait bool) (busy []*Partition, complete bool) {
 	f := r.copy.rows()
 	complete = true
 	var all []rowfile.Run
 	var behind []*Partition
-	for _, p := range r.parts {
-		p.mu.Lock()
+	for _, p := range parts {
+		if wait {
+			p.mu.Lock()
+		} else if !p.mu.TryLock() {
+			busy = append(busy, p)
+			continue
+		}
 		attached := p.index != nil
 		if p.recent.keep(f != nil || !attached); f == nil {
 			p.mu.Unlock()
@@ -100,7 +113,7 @@ func (r *round) flush() (complete bool) {
 	for _, p := range behind {
 		r.refill(f, p)
 	}
-	return complete
+	return busy, complete
 }
 
 // refill reads from Kafka what the file lacks of a partition before its recent records.

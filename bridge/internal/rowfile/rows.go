@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"iter"
-	"slices"
+	"math/bits"
 	"sync"
 
 	"github.com/tidewire/tidewire/bridge/port"
@@ -60,7 +60,10 @@ func (f *File) Append(runs []Run, note json.RawMessage) error {
 	w, head := batches.Get().(*batch), f.Head().clone()
 	defer batches.Put(w)
 	w.reset()
-	if w.b = slices.Grow(w.b, size); note != nil {
+	if size > cap(w.b) { // else it would grow step by step in each burst
+		w.b = make([]byte, 0, 1<<bits.Len(uint(size)))
+	}
+	if note != nil {
 		head.Note = note
 	}
 	shares := f.newAdmission(head.Shares)
