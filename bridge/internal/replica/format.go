@@ -32,6 +32,12 @@ func (c *Config) keysDecoded(topic string) bool {
 	return c.keysWithSchema(topic) || c.format(topic).Key != port.Unchanged
 }
 
+// isPlain reports whether clients get a topic's records as Kafka has them.
+func (c *Config) isPlain(topic string) bool {
+	f := c.format(topic)
+	return !c.keysDecoded(topic) && !c.valuesWithSchema(topic) && f.Value == port.Unchanged && f.Convert == nil
+}
+
 // CheckPublish refuses a publish that readers of its topic could not decode.
 func (b *Replica) CheckPublish(req *port.PublishRequest) error {
 	if b.cfg.format(req.Topic).Convert != nil {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
 	"github.com/tidewire/tidewire/bridge/internal/rowfile"
@@ -59,63 +60,69 @@ func (b *Replica) Rows(ctx context.Context, topic string, wants []port.RowsWante
 	if r == nil {
 		return nil, port.ErrNoCopy
 	}
-	r.copy.rows().Expect(wants)
-	found, left := make([]port.RowsFound, len(wants)), min(bytes, maxRowsBytes)
-	for i, want := range wants {
+	for _, want := range wants {
 		if want.Partition < 0 || int(want.Partition) >= len(r.parts) {
 			return nil, port.ErrNoCopy
 		}
 		// An edge node may apply an entry before its voter does.
-		p, same := r.parts[want.Partition], false
-		if err := p.Wait(ctx, func(l *ledger.Ledger) bool {
+		same := false
+		if err := r.parts[want.Partition].Wait(ctx, func(l *ledger.Ledger) bool {
 			if l.Started() {
 				_, same = l.StateNext(want.Head)
 			}
 			return !l.Started() || !want.Head.After(l.Head())
 		}); err != nil {
 			return nil, err
-		}
-		if found[i] = r.rows(p, want.Offsets, &left); !same || r.ctx.Err() != nil {
+		} else if !same {
 			return nil, errLogChanged
 		}
 	}
-	return found, nil
+	if found := r.rows(wants, min(bytes, maxRowsBytes)); r.ctx.Err() == nil {
+		return found, nil
+	}
+	return nil, errLogChanged
 }
 
-// rows returns what this node has of a partition's records at some offsets, until left is used up.
-func (r *round) rows(p *Partition, offsets []port.Offset, left *int) (found port.RowsFound) {
-	take := func(rec *port.Record) bool {
+// rows returns what this node has of the records at some offsets, until left is used up.
+func (r *round) rows(wants []port.RowsWanted, left int) []port.RowsFound {
+	all := make([]port.RowsFound, len(wants))
+	take := func(i int, rec *port.Record) bool {
+		found := &all[i]
 		if found.Looked++; rec != nil {
 			size := rowfile.RecordBytes(rec)
 			if size > cap(found.Rows)-len(found.Rows) { // the others are likely to be as large
-				found.Rows = spare.Grow(found.Rows, max(size, min(*left, size*(len(offsets)-found.Looked+1))))
+				found.Rows = spare.Grow(found.Rows, max(size, min(left, size*(len(wants[i].Offsets)-found.Looked+1))))
 			}
-			found.Rows, *left = rowfile.AppendRow(found.Rows, rec), *left-size
+			found.Rows, left = rowfile.AppendRow(found.Rows, rec), left-size
 		}
-		return *left > 0
-	}
-	if *left <= 0 {
-		return found
+		return left > 0
 	}
 	// The recent records first: they are dropped after the file has got them.
-	var recent []*port.Record
-	older := len(offsets)
-	p.View(func(*ledger.Ledger) {
-		for older > 0 && len(p.recent.runs) > 0 && offsets[older-1] >= p.recent.runs[0].From {
-			older--
+	older, recent := slices.Clone(wants), make([][]*port.Record, len(wants))
+	for i, want := range wants {
+		p, n := r.parts[want.Partition], len(want.Offsets)
+		p.View(func(*ledger.Ledger) {
+			for n > 0 && len(p.recent.runs) > 0 && want.Offsets[n-1] >= p.recent.runs[0].From {
+				n--
+			}
+			for _, at := range want.Offsets[n:] {
+				recent[i] = append(recent[i], p.recent.find(at))
+			}
+		})
+		older[i].Offsets = want.Offsets[:n]
+	}
+	f := r.copy.rows()
+	failed := f == nil || f.GetAll(older, take) != nil
+	if failed && f != nil {
+		r.copy.wakeUp()
+	}
+	for i := range all {
+		if failed {
+			all[i].Looked = len(older[i].Offsets)
 		}
-		for _, at := range offsets[older:] {
-			recent = append(recent, p.recent.find(at))
-		}
-	})
-	if f := r.copy.rows(); f == nil || older > 0 && f.Get(p.TP.Partition, offsets[:older], take) != nil {
-		found.Looked = older
-		if f != nil {
-			r.copy.wakeUp()
+		for k := 0; k < len(recent[i]) && all[i].Looked == len(older[i].Offsets)+k && left > 0; k++ {
+			take(i, recent[i][k])
 		}
 	}
-	for i := 0; i < len(recent) && found.Looked == older+i && *left > 0; i++ {
-		take(recent[i])
-	}
-	return found
+	return all
 }

@@ -116,10 +116,11 @@ type listReader struct {
 	before func(context.Context) error
 	emit   func(port.Replayed) error
 
-	copied  []port.Record // what the copy has before looked
-	rows    []byte        // the memory of copied
-	looked  port.Offset
-	noVoter bool
+	copied   []port.Record // what the copy has before looked
+	rows     []byte        // the memory of copied
+	looked   port.Offset
+	noVoter  bool
+	uncopied bool // it has needed Kafka
 	fetcher
 
 	run  []port.Record // not yet emitted, as Kafka has them
@@ -179,26 +180,31 @@ func (r *listReader) find(ctx context.Context, entries []stateEntry) (fetched.Re
 	if i, ok := findRecord(r.copied, at); ok {
 		return fetched.Record{Record: r.copied[i]}, nil
 	}
+	r.uncopied = true
 	return r.fromKafka(ctx, entries)
 }
 
 // fromCopy returns what this node or its voter has at some of the first offsets.
 func (r *listReader) fromCopy(ctx context.Context, offsets []port.Offset) port.RowsFound {
 	r.ask(ctx)
-	peers := r.r.voter()
-	if left := maxRunBytes; peers == nil {
-		return r.r.rows(r.p.source, offsets, &left)
-	}
 	if early := r.early.Swap(nil); early != nil && early.Looked > 0 {
 		return *early
 	}
 	if !r.noVoter {
-		all, err := peers.Rows(ctx, r.r.topic, []port.RowsWanted{r.wanted(offsets)}, maxRunBytes)
+		all, err := r.r.ownRows(ctx, []port.RowsWanted{r.wanted(offsets)})
 		if r.noVoter = err != nil || len(all) != 1; !r.noVoter {
 			return all[0]
 		}
 	}
 	return port.RowsFound{Looked: len(offsets)}
+}
+
+// ownRows returns the rows for a run from this node, or from its voter.
+func (r *round) ownRows(ctx context.Context, wants []port.RowsWanted) ([]port.RowsFound, error) {
+	if voter := r.voter(); voter != nil {
+		return voter.Rows(ctx, r.topic, wants, maxRunBytes)
+	}
+	return r.rows(wants, maxRunBytes), nil
 }
 
 // voter returns where an edge node gets rows; nil on a voter.
@@ -232,11 +238,7 @@ func (s *stateList) ask(ctx context.Context) {
 	for i, l := range lists {
 		wants[i] = l.wanted(l.offsets(l.list()))
 	}
-	if s.r.voter() == nil {
-		s.r.copy.rows().Expect(wants)
-		return
-	}
-	all, _ := s.r.voter().Rows(ctx, s.r.topic, wants, maxRunBytes) // after an error each asks for itself
+	all, _ := s.r.ownRows(ctx, wants) // after an error each asks for itself
 	for i := range min(len(all), len(lists)) {
 		lists[i].early.Store(&all[i])
 	}
@@ -251,9 +253,15 @@ func (r *listReader) flush(ctx context.Context) error {
 		return Unavailable(fmt.Errorf("read the state of %v again: %w", r.p.TP, errLogChanged))
 	}
 	out := port.Replayed{At: r.at, Fetched: r.fetchedBytes, Records: make([]port.ReplayedRecord, 0, len(r.run))}
+	// The copy has the very records that the index has got, so to map them again only serves to decode them.
+	known := !r.uncopied && r.r.b.cfg.isPlain(r.r.topic)
 	for i, rec := range r.r.b.schemas.decode(ctx, r.p, r.run) {
 		e, written := r.of[i], rec
-		if r.p.mappedWithState && !e.deleted {
+		switch {
+		case !r.p.mappedWithState || e.deleted:
+		case known && bytes.Equal(rec.Key, r.p.ownKey(e.key)):
+			rec.Key = e.key
+		default:
 			rec = r.p.mappedTo(e, rec)
 		}
 		if e.deleted || bytes.Equal(rec.Key, e.key) {

@@ -54,6 +54,10 @@ func scan(f *File, partition int32, from port.Offset) (all []port.Record, err er
 	return all, err
 }
 
+func get(f *File, partition int32, offsets []port.Offset, found func(*port.Record) bool) error {
+	return f.GetAll([]port.RowsWanted{{Partition: partition, Offsets: offsets}}, func(_ int, r *port.Record) bool { return found(r) })
+}
+
 func chunksOf(chunks ...[]byte) Chunks {
 	return func(emit func([]byte) error) (err error) {
 		for _, chunk := range chunks {
@@ -156,7 +160,7 @@ func TestFileAgainstModel(t *testing.T) {
 			for o := range offsets {
 				offsets[o] = port.Offset(o)
 			}
-			must(t, f.Get(p, offsets, func(r *port.Record) bool {
+			must(t, get(f, p, offsets, func(r *port.Record) bool {
 				if r != nil {
 					rows = AppendRow(rows, r)
 				}
@@ -165,22 +169,52 @@ func TestFileAgainstModel(t *testing.T) {
 			if got := ReadRows(nil, rows); !reflect.DeepEqual(got, want[p]) {
 				t.Fatalf("seed %d: Get finds %d records, want %d", seed, len(got), len(want[p]))
 			}
-			// In any order, with repeats, and not to the end.
-			for i := range offsets {
-				offsets[i] = port.Offset(r.IntN(len(offsets)))
-			}
-			all, asked, most := offsetsOf(want[p]), 0, 1+r.IntN(len(offsets))
-			must(t, f.Get(p, offsets, func(r *port.Record) bool {
-				if i, ok := slices.BinarySearch(all, offsets[asked]); ok != (r != nil) || ok && !reflect.DeepEqual(*r, want[p][i]) {
-					t.Fatalf("seed %d: offset %d is wrong", seed, offsets[asked])
-				}
-				asked++
-				return asked < most
-			}))
-			if asked != most {
-				t.Fatalf("seed %d: %d answers, want %d", seed, asked, most)
-			}
 		}
+		for range 10 {
+			checkWants(t, r, f, want, next)
+		}
+	}
+}
+
+// checkWants asks for rows of both partitions and of one that has none: near each other or far apart, in
+// order or not, with repeats, and not to the end.
+func checkWants(t *testing.T, r *rand.Rand, f *File, has [2][]port.Record, next [2]port.Offset) {
+	t.Helper()
+	type answer struct {
+		want   int
+		record *port.Record
+	}
+	var expected []answer
+	wants := make([]port.RowsWanted, r.IntN(8))
+	for i := range wants {
+		w := &wants[i]
+		w.Partition, w.Offsets = r.Int32N(3), make([]port.Offset, r.IntN([]int{2, 10, 300}[r.IntN(3)]))
+		for k := range w.Offsets {
+			w.Offsets[k] = port.Offset(r.Int64N(int64(next[w.Partition%2] + 2)))
+		}
+		if r.IntN(3) > 0 {
+			slices.Sort(w.Offsets)
+		}
+		records := append(has[:], nil)[w.Partition]
+		all := offsetsOf(records)
+		for _, at := range w.Offsets {
+			a := answer{want: i}
+			if k, ok := slices.BinarySearch(all, at); ok {
+				a.record = &records[k]
+			}
+			expected = append(expected, a)
+		}
+	}
+	expected = expected[:min(len(expected), 1+r.IntN(2*len(expected)+1))]
+	must(t, f.GetAll(wants, func(want int, record *port.Record) bool {
+		if len(expected) == 0 || !reflect.DeepEqual(answer{want, record}, expected[0]) {
+			t.Fatalf("the answer with %d more to come is wrong", len(expected))
+		}
+		expected = expected[1:]
+		return len(expected) > 0
+	}))
+	if len(expected) > 0 {
+		t.Fatalf("%d answers are missing", len(expected))
 	}
 }
 
@@ -205,7 +239,7 @@ func TestReadsDuringSweeps(t *testing.T) {
 	moved := []port.Offset{keep[0], keep[300]}
 	others.Go(func() {
 		for !done.Load() {
-			if err := f.Get(0, moved, func(r *port.Record) bool {
+			if err := get(f, 0, moved, func(r *port.Record) bool {
 				if runtime.Gosched(); r == nil {
 					t.Error("a row is missing")
 				}
@@ -281,7 +315,7 @@ func TestReaderFollowsItsBlock(t *testing.T) {
 		s.file = moved
 	})
 	found := false
-	if err := f.Get(0, offsetsOf(run.Records), func(r *port.Record) bool { found = r != nil; return true }); err != nil || !found {
+	if err := get(f, 0, offsetsOf(run.Records), func(r *port.Record) bool { found = r != nil; return true }); err != nil || !found {
 		t.Fatal(found, err)
 	}
 }
@@ -464,7 +498,7 @@ func TestRemovalStopsNoOtherTopic(t *testing.T) {
 	use := sync.OnceFunc(func() {
 		done := make(chan error, 1)
 		other.Go(func() {
-			done <- errors.Join(f.Append([]Run{run}, nil), f.Get(0, offsetsOf(run.Records), func(*port.Record) bool { return true }))
+			done <- errors.Join(f.Append([]Run{run}, nil), get(f, 0, offsetsOf(run.Records), func(*port.Record) bool { return true }))
 		})
 		select {
 		case err := <-done:

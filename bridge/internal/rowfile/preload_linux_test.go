@@ -32,7 +32,7 @@ func TestColdFileIsPreloaded(t *testing.T) {
 		return int64(usage.Majflt)
 	}
 	for name, read := range map[string]func(*File) error{
-		"Get":   func(f *File) error { return f.Get(0, scattered, func(*port.Record) bool { return true }) },
+		"Get":   func(f *File) error { return get(f, 0, scattered, func(*port.Record) bool { return true }) },
 		"Scan":  func(f *File) error { _, err := scan(f, 0, 0); return err },
 		"Index": func(f *File) error { _, err := index(f, "i"); return err },
 	} {

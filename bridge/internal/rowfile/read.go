@@ -1,7 +1,6 @@
 package rowfile
 
 import (
-	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -9,6 +8,7 @@ import (
 	"io"
 	"os"
 	"slices"
+	"sort"
 	"sync"
 
 	"github.com/tidewire/tidewire/bridge/port"
@@ -27,10 +27,9 @@ type spot struct {
 // holds mu.
 func (f *File) spots(partition int32, from port.Offset, yield func(spot) bool) {
 	spans := f.spans[partition]
-	i, _ := slices.BinarySearchFunc(spans, from, func(s *span, o port.Offset) int { return cmp.Compare(s.last(), o) })
-	for _, s := range spans[i:] {
-		k, _ := slices.BinarySearchFunc(s.blocks, from, func(b block, o port.Offset) int { return cmp.Compare(b.last, o) })
-		for _, b := range s.blocks[k:] {
+	after := sort.Search(len(spans), func(i int) bool { return spans[i].first > from })
+	for _, s := range spans[max(after-1, 0):] {
+		for _, b := range s.blocks[s.find(from):] {
 			if !yield(spot{s.in.file, b}) {
 				return
 			}
@@ -38,65 +37,102 @@ func (f *File) spots(partition int32, from port.Offset, yield func(spot) bool) {
 	}
 }
 
-// locate appends the blocks that would have some of the first offsets, which must rise. It returns their
-// bytes, and how many offsets that were.
-func (f *File) locate(spots []spot, partition int32, offsets []port.Offset) (_ []spot, size, n int) {
-	f.mu.RLock()
-	defer f.mu.RUnlock()
+// find returns the number of blocks that end before an offset. It first looks where rows of one size
+// would have it: each step of a search waits for memory.
+func (s *span) find(at port.Offset) int {
+	from, to := 0, len(s.blocks)
+	if last := s.last(); s.first <= at && at <= last {
+		guess := int(float64(at-s.first) / float64(last-s.first+1) * float64(to))
+		if near := guess - 2; near > 0 && s.blocks[near-1].last < at {
+			from = near
+		}
+		if near := guess + 2; near < to && s.blocks[near].last >= at {
+			to = near
+		}
+	}
+	return from + sort.Search(to-from, func(i int) bool { return s.blocks[from+i].last >= at })
+}
+
+// stepBlocks is how many blocks GetAll reads at a time.
+const stepBlocks = 64
+
+// A lookup is a step of GetAll.
+type lookup struct {
+	spots []spot
+	size  int // of the spots
+	b     []byte
+	parts []lookupPart
+}
+
+// A lookupPart is what a lookup has for one of the wants.
+type lookupPart struct {
+	want        int
+	offsets     []port.Offset
+	spots, size int
+}
+
+var lookups = sync.Pool{New: func() any { return new(lookup) }}
+
+// locate adds the blocks that would have some of the first offsets, which must rise. It returns how many
+// offsets that were. The caller holds mu.
+func (f *File) locate(l *lookup, want int, partition int32, offsets []port.Offset) (n int) {
+	before, size := len(l.spots), l.size
 	for ; n < len(offsets) && (n == 0 || offsets[n] > offsets[n-1]); n++ {
-		if len(spots) > 0 && offsets[n] <= spots[len(spots)-1].last {
+		if len(l.spots) > before && offsets[n] <= l.spots[len(l.spots)-1].last {
 			continue
 		}
-		if len(spots) == cap(spots) || size >= stepBytes {
+		if len(l.spots) == stepBlocks || l.size >= stepBytes {
 			break
 		}
 		f.spots(partition, offsets[n], func(s spot) bool {
-			spots, size = append(spots, s), size+int(s.size)
+			l.spots, l.size = append(l.spots, s), l.size+int(s.size)
 			return false
 		})
 	}
-	return spots, size, n
+	l.parts = append(l.parts, lookupPart{want, offsets[:n], len(l.spots) - before, l.size - size})
+	return n
 }
 
-// Expect lets the disk begin to read the first rows of several partitions, so that Get need not wait for
-// it once in each. f may be nil.
-func (f *File) Expect(wants []port.RowsWanted) {
-	if f == nil || len(wants) < 2 {
-		return
-	}
-	var together [32]spot
-	for _, want := range wants {
-		spots, _, _ := f.locate(together[:0], want.Partition, want.Offsets)
-		for _, s := range spots {
-			willRead(s.file, s.at, int64(s.size))
+// A cursor is before an offset of one of the wants.
+type cursor struct{ want, offset int }
+
+// plan makes a lookup for the offsets after a cursor, and returns how far it reaches.
+func (f *File) plan(l *lookup, wants []port.RowsWanted, at cursor) cursor {
+	l.spots, l.size, l.parts = l.spots[:0], 0, l.parts[:0]
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	for ; at.want < len(wants); at = (cursor{want: at.want + 1}) {
+		w := &wants[at.want]
+		if at.offset += f.locate(l, at.want, w.Partition, w.Offsets[at.offset:]); at.offset < len(w.Offsets) {
+			break
 		}
 	}
+	return at
 }
 
-// blockBuffers has spare ones for Get.
-var blockBuffers = sync.Pool{New: func() any { return new([]byte) }}
-
-// Get calls found with the record at each offset, or with nil, until that returns false. found must
-// keep nothing of the record.
-func (f *File) Get(partition int32, offsets []port.Offset, found func(*port.Record) bool) error {
-	buffer := blockBuffers.Get().(*[]byte)
-	defer blockBuffers.Put(buffer)
+// GetAll calls found with the record at each offset, or with nil, until that returns false. found must
+// keep nothing of the record. The rows of several partitions need only one wait for the disk.
+func (f *File) GetAll(wants []port.RowsWanted, found func(want int, r *port.Record) bool) error {
+	l := lookups.Get().(*lookup)
+	defer lookups.Put(l)
 	return f.guard(func() error {
-		var together [32]spot
-		for more := true; more && len(offsets) > 0; {
-			spots, size, n := f.locate(together[:0], partition, offsets)
-			*buffer = slices.Grow((*buffer)[:0], size)[:size]
-			err := readBlocks(spots, *buffer)
+		for at := (cursor{}); at.want < len(wants); {
+			next := f.plan(l, wants, at)
+			l.b = slices.Grow(l.b[:0], l.size)[:l.size]
+			err := readBlocks(l.spots, l.b)
 			if errors.Is(err, os.ErrClosed) && f.failed.Load() == nil {
 				continue // a sweep has moved a block
-			}
-			if err == nil {
-				more, err = pick(spots, *buffer, offsets[:n], found)
-			}
-			if err != nil {
+			} else if err != nil {
 				return err
 			}
-			offsets = offsets[n:]
+			spots, b := l.spots, l.b
+			for _, p := range l.parts {
+				if more, err := pick(spots[:p.spots], b[:p.size], p.offsets, func(r *port.Record) bool { return found(p.want, r) }); err != nil || !more {
+					return err
+				}
+				spots, b = spots[p.spots:], b[p.size:]
+			}
+			at = next
 		}
 		return nil
 	})
@@ -104,7 +140,7 @@ func (f *File) Get(partition int32, offsets []port.Offset, found func(*port.Reco
 
 var errEnough = errors.New("no more rows are wanted")
 
-// pick is Get in blocks that were read. It returns what found has last returned.
+// pick is GetAll for one partition, in blocks that were read. It returns what found has last returned.
 func pick(spots []spot, b []byte, offsets []port.Offset, found func(*port.Record) bool) (more bool, _ error) {
 	more = true
 	var r port.Record
@@ -153,28 +189,29 @@ func (f *File) step(partition int32, from, until port.Offset) (spots []spot, siz
 
 // readBlocks reads blocks into b, which has their size, and checks them.
 func readBlocks(spots []spot, b []byte) error {
-	parts := make([]spot, 0, 32) // neighbours are read together
-	for _, s := range spots {
-		if n := len(parts) - 1; n >= 0 && parts[n].file == s.file && parts[n].at+int64(parts[n].size) == s.at {
-			parts[n].size += s.size
-		} else {
-			parts = append(parts, s)
+	type read struct {
+		file *os.File
+		at   int64
+		into []byte
+	}
+	var waiting []read
+	for i, rest := 0, b; i < len(spots); {
+		file, at, size := spots[i].file, spots[i].at, int64(0)
+		for ; i < len(spots) && spots[i].file == file && spots[i].at == at+size; i++ { // neighbours are read together
+			size += int64(spots[i].size)
 		}
+		if !readCached(file, rest[:size], at) {
+			willRead(file, at, size) // the disk reads them side by side
+			waiting = append(waiting, read{file, at, rest[:size]})
+		}
+		rest = rest[size:]
 	}
-	rest := b
-	for len(parts) > 0 && readCached(parts[0].file, rest[:parts[0].size], parts[0].at) {
-		parts, rest = parts[1:], rest[parts[0].size:]
-	}
-	for _, s := range parts[min(1, len(parts)):] { // the disk reads them side by side
-		willRead(s.file, s.at, int64(s.size))
-	}
-	for _, s := range parts {
-		if _, err := s.file.ReadAt(rest[:s.size], s.at); err == io.EOF {
+	for _, r := range waiting {
+		if _, err := r.file.ReadAt(r.into, r.at); err == io.EOF {
 			return errRow
 		} else if err != nil {
 			return err
 		}
-		rest = rest[s.size:]
 	}
 	for _, s := range spots {
 		if crc32.Checksum(b[:s.size], castagnoli) != s.sum {

@@ -54,7 +54,7 @@ func TestSharesAreThoseOfTheRows(t *testing.T) {
 			}
 
 			want, whole, i := Shares{}, port.Offset(0), 0
-			must(t, f.Get(0, offsetsOf(written), func(row *port.Record) bool {
+			must(t, get(f, 0, offsetsOf(written), func(row *port.Record) bool {
 				if i++; row == nil {
 					whole = written[i-1].Offset + 1
 				} else if share, ok := shareOf(row); ok {
