@@ -24,7 +24,6 @@ const (
 	MaxSchemas       = maxSchemas
 	MaxUndecoded     = maxUndecoded
 	CopyRetry        = copyRetry
-	MaxRecent        = maxRecent
 	SaveEvery        = saveEvery
 	WatchEvery       = watchEvery
 	NotCompacted     = notCompacted
@@ -109,3 +108,11 @@ func (ix *indexer) TrimMarks(topic string) (marks int) {
 
 // Interrupt ends the round of a topic's table, as a snapshot from another node does.
 func (ix *indexer) Interrupt(topic string) { ix.tableOf(topic).round.Load().interrupt() }
+
+// Flush does what the writer of a topic's copy does when it wakes.
+func (ix *indexer) Flush(topic string) bool { return ix.tableOf(topic).round.Load().flush() }
+
+// Copied returns how many rows of a partition the copy has.
+func (ix *indexer) Copied(tp port.TopicPartition) int64 {
+	return ix.tableOf(tp.Topic).copy.rows().Head().Parts[tp.Partition].Rows
+}

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/tidewire/tidewire/bridge/internal/recent"
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
@@ -199,7 +200,7 @@ func (f *filler) withinBudget(ctx context.Context, p *Partition, from, to port.O
 	}
 	bytes, records := 0, 0
 	err := f.b.ReplayRange(ctx, p, p.ReplayRange(to-sample, to), func(part port.Fetched) error {
-		bytes += batchBytes(part.Records)
+		bytes += recent.BytesOf(part.Records)
 		records += len(part.Records)
 		if part.Next >= to {
 			return port.ErrStop

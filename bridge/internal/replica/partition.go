@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
+	"github.com/tidewire/tidewire/bridge/internal/recent"
 	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/cache"
 )
@@ -44,7 +45,7 @@ type Partition struct {
 
 	round  *round // of the topic's state; nil: it has none
 	index  *index // gets the new records; nil: it has not caught up, or there is none
-	recent recent
+	recent recent.Runs
 
 	filling      bool
 	fillTo       port.Offset   // where the fill ends: the ledger's next offset when it was requested
@@ -71,7 +72,7 @@ func newPartition(tp port.TopicPartition, g port.GroupID, log *cache.Log, enc En
 	filled := make(chan struct{})
 	close(filled)
 	p := &Partition{TP: tp, From: tp, Scale: 1, Group: g, Log: log, encoder: enc, keys: ownKeys, ownKey: func(key []byte) []byte { return key }, filled: filled}
-	p.source, p.recent.off = p, true
+	p.source = p
 	return p
 }
 
@@ -249,17 +250,6 @@ func (p *Partition) gap(reason string) {
 		return
 	}
 	p.Log.AppendGap(cache.Gap{At: p.ledger.Head(), Reason: reason})
-}
-
-func batchBytes(records []port.Record) int {
-	n := 0
-	for _, r := range records {
-		n += len(r.Key) + len(r.Value) + 64
-		for _, h := range r.Headers {
-			n += len(h.Key) + len(h.Value)
-		}
-	}
-	return n
 }
 
 // restore replaces the ledger by one from a snapshot. If the log lacks records up to there it

@@ -4,6 +4,7 @@ import (
 	"hash/fnv"
 
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
+	"github.com/tidewire/tidewire/bridge/internal/recent"
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
@@ -31,7 +32,7 @@ func (b *Replica) partition(g port.GroupID, tp port.TopicPartition, create bool)
 		return p
 	}
 	p = newPartition(tp, g, b.cfg.Cache.Log(at.Topic, at.Partition), b.encoder(tp, g))
-	p.arriving, p.schemas, p.recent = b.cfg.Arriving, b.schemas, recent{all: &b.states.recentBytes, most: min(max(b.cfg.Cache.Stats().Budget/4, maxRecent), 8*maxRecent)}
+	p.arriving, p.schemas, p.recent = b.cfg.Arriving, b.schemas, recent.New(&b.states.recentBytes, b.cfg.Cache.Stats().Budget)
 	if b.cfg.keysDecoded(tp.Topic) {
 		p.rekey = func(records []port.Record, positions []port.Position) rekeyed {
 			return b.rekey(nil, p, records, positions)

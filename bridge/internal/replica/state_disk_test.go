@@ -4,10 +4,12 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -206,6 +208,32 @@ func TestUserWhoCameFirstMakesRoom(t *testing.T) {
 		n.wantFetched("for anna", 0)
 		if eve.visit(n); len(anna.held) != 280 || len(eve.held) != 300 {
 			t.Errorf("anna has %d keys, eve %d", len(anna.held), len(eve.held))
+		}
+	})
+}
+
+// In a burst a ledger is locked most of the time. A writer that waited for each would fall behind.
+func TestWriterPassesALockedPartition(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		n := s.start(t.TempDir(), "", nil)
+		new(app).mine("anna").want(n, whole, "")
+		s.order(0, "1", "anna")
+		s.order(1, "2", "anna")
+		synctest.Wait()
+		states, locked, complete := n.Replica.States(), n.Replica.Lookup(orders(0)).Mu(), make(chan bool)
+		if states.Copied(orders(1)) != 0 {
+			t.Fatal("the writer has woken by itself")
+		}
+		locked.Lock()
+		go func() { complete <- states.Flush("orders") }()
+		for spins := 0; states.Copied(orders(1)) == 0; spins++ { // virtual time stands still during a wait for a lock
+			if runtime.Gosched(); spins == 300_000_000 {
+				t.Error("the writer waits for the locked partition")
+				break
+			}
+		}
+		if locked.Unlock(); !<-complete || states.Copied(orders(0)) != 1 {
+			t.Error("the writer has not come back to the locked partition")
 		}
 	})
 }

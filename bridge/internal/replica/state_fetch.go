@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge/internal/fetched"
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
+	"github.com/tidewire/tidewire/bridge/internal/recent"
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
@@ -101,7 +102,7 @@ func (r *listReader) plan(entries []stateEntry) [][]stateEntry {
 		if id.At >= r.looked {
 			break
 		}
-		_, copied := findRecord(r.copied, id.At)
+		_, copied := recent.Search(r.copied, id.At)
 		if _, kept := r.r.b.kept.Look(id); !entries[i].deleted && !copied && !kept && id.At >= last+r.span {
 			plan, last = append(plan, entries[i:]), id.At
 		}
@@ -146,7 +147,7 @@ func (s *stateList) fetch(ctx context.Context, entries []stateEntry) (_ map[fetc
 			return errLogChanged
 		}
 		collect(f.Next, func(at port.Offset) fetched.Record {
-			i, ok := findRecord(f.Records, at)
+			i, ok := recent.Search(f.Records, at)
 			if !ok {
 				return fetched.Record{Gone: f.Unreadable == nil, Unreadable: f.Unreadable != nil}
 			}

@@ -79,7 +79,7 @@ func (r *round) load() error {
 	}
 	if r.stale = r.isStale(); r.followed.Load().IsZero() {
 		// Raft's log may have brought records from before a long gap, and nothing says how old they are.
-		r.each(func(p *Partition) { p.recent.clear() })
+		r.each(func(p *Partition) { p.recent.Clear() })
 	}
 	for _, x := range r.indexes {
 		r.fresh[x] = r.fresh[x] || x.isEmpty()

@@ -100,16 +100,9 @@ func (r *round) rows(wants []port.RowsWanted, left int) []port.RowsFound {
 	// The recent records first: they are dropped after the file has got them.
 	older, recent := slices.Clone(wants), make([][]*port.Record, len(wants))
 	for i, want := range wants {
-		p, n := r.parts[want.Partition], len(want.Offsets)
-		p.View(func(*ledger.Ledger) {
-			for n > 0 && len(p.recent.runs) > 0 && want.Offsets[n-1] >= p.recent.runs[0].From {
-				n--
-			}
-			for _, at := range want.Offsets[n:] {
-				recent[i] = append(recent[i], p.recent.find(at))
-			}
-		})
-		older[i].Offsets = want.Offsets[:n]
+		p := r.parts[want.Partition]
+		p.View(func(*ledger.Ledger) { recent[i] = p.recent.Find(want.Offsets) })
+		older[i].Offsets = want.Offsets[:len(want.Offsets)-len(recent[i])]
 	}
 	f := r.copy.rows()
 	failed := f == nil || f.GetAll(older, take) != nil

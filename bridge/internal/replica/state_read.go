@@ -12,6 +12,7 @@ import (
 	"github.com/tidewire/tidewire/bridge/internal/fetched"
 	"github.com/tidewire/tidewire/bridge/internal/keyindex"
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
+	"github.com/tidewire/tidewire/bridge/internal/recent"
 	"github.com/tidewire/tidewire/bridge/internal/rowfile"
 	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/internal/spare"
@@ -177,7 +178,7 @@ func (r *listReader) find(ctx context.Context, entries []stateEntry) (fetched.Re
 		r.rows, r.copied = found.Rows, rowfile.ReadRows(make([]port.Record, 0, len(offsets)), found.Rows)
 		r.looked = offsets[min(max(found.Looked, 1), len(offsets))-1] + 1
 	}
-	if i, ok := findRecord(r.copied, at); ok {
+	if i, ok := recent.Search(r.copied, at); ok {
 		return fetched.Record{Record: r.copied[i]}, nil
 	}
 	r.uncopied = true

@@ -85,7 +85,7 @@ func (r *round) flushParts(parts []*Partition, wait bool) (busy []*Partition, co
 			continue
 		}
 		attached := p.index != nil
-		if p.recent.keep(f != nil || !attached); f == nil {
+		if p.recent.Keep(f != nil || !attached); f == nil {
 			p.mu.Unlock()
 			continue
 		}

@@ -189,7 +189,7 @@ func (r *round) join() {
 		if p.round = r; !p.ledger.Started() {
 			r.interrupt()
 		}
-		p.recent.keep(p.source == p)
+		p.recent.Keep(p.source == p)
 	})
 	if r.grown && !r.intact.Load() { // a ledger has jumped between the rounds
 		r.cancel()
@@ -385,7 +385,7 @@ func (r *round) attach(source *Partition) bool {
 		}
 		p.index = x
 	}
-	source.recent.keep(r.copy.rows() != nil)
+	source.recent.Keep(r.copy.rows() != nil)
 	r.progress.attached.Add(1)
 	return true
 }
@@ -397,7 +397,7 @@ func (t *table) arrived(p *Partition, run *rowfile.Run) {
 	}
 	t.noteSchemas(run.Records, t.b.schemas.inGroup(p.Group, t.topic))
 	p.dropWritten(t.copy.rows())
-	t.copy.wakeIfDue(p.recent.bytes * int64(len(p.round.parts)))
+	t.copy.wakeIfDue(p.recent.Bytes() * int64(len(p.round.parts)))
 }
 
 // findStrays notes if a record is not in the partition that murmur2 selects for its key. The

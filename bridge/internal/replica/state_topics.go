@@ -309,7 +309,7 @@ func (ix *indexer) reconcile(ctx context.Context, wg *sync.WaitGroup) {
 			p.openLog()
 		}
 		if possible != nil && !possible[p.TP.Topic] {
-			p.recent.keep(false)
+			p.recent.Keep(false)
 		}
 		p.mu.Unlock()
 	}
