@@ -1,6 +1,6 @@
 // Package recent has the last records that a partition's ledger has read, until the indexes have caught up
-// and the file has them. The ledger waits for neither: if there are too many, the oldest are dropped, and
-// read from Kafka again.
+// and the file has them. The ledger does not depend on either: if there are too many, the oldest are dropped,
+// and read from Kafka again.
 package recent
 
 import (
@@ -8,6 +8,7 @@ import (
 	"math"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/tidewire/tidewire/bridge/internal/rowfile"
 	"github.com/tidewire/tidewire/bridge/port"
@@ -15,11 +16,12 @@ import (
 
 // Runs are the recent records of a partition. Its lock guards them. The zero value keeps none.
 type Runs struct {
-	on    bool
-	runs  []rowfile.Run // without gaps, up to the ledger's next offset
-	bytes int64
-	all   *atomic.Int64 // bytes of all partitions
-	most  int64         // limits all
+	on      bool
+	runs    []rowfile.Run // without gaps, up to the ledger's next offset
+	bytes   int64
+	all     *atomic.Int64 // bytes of all partitions
+	most    int64         // limits all
+	dropped bool          // there was no room for the run before the first
 }
 
 const (
@@ -53,6 +55,19 @@ func runBytes(run *rowfile.Run) int64 { return int64(BytesOf(run.Records)) + 128
 // Bytes returns about how much memory the runs take.
 func (q *Runs) Bytes() int64 { return q.bytes }
 
+// maxPause limits Pause.
+const maxPause = 50 * time.Millisecond
+
+// Pause returns how long a ledger should pause after it has worked for a time. In a burst it would else take
+// the cores from the writer, and most records would be fetched twice. It does not pause for a writer that has
+// fallen behind all the same, as on a disk that hangs.
+func (q *Runs) Pause(worked time.Duration) time.Duration {
+	if q.bytes <= leastOwn || q.dropped || q.all.Load() < q.most/4 {
+		return 0
+	}
+	return min(2*worked, maxPause)
+}
+
 // Add adds the next run, if anybody needs it.
 func (q *Runs) Add(run rowfile.Run) {
 	if !q.on {
@@ -62,6 +77,7 @@ func (q *Runs) Add(run rowfile.Run) {
 	q.count(runBytes(&run))
 	for q.bytes > leastOwn && q.all.Load() > q.most {
 		q.Drop(q.runs[0].To.Next)
+		q.dropped = true
 	}
 }
 
@@ -74,7 +90,7 @@ func (q *Runs) count(bytes int64) {
 func (q *Runs) Drop(next port.Offset) {
 	for len(q.runs) > 0 && q.runs[0].To.Next <= next {
 		q.count(-runBytes(&q.runs[0]))
-		q.runs[0], q.runs = rowfile.Run{}, q.runs[1:]
+		q.runs[0], q.runs, q.dropped = rowfile.Run{}, q.runs[1:], false
 	}
 }
 

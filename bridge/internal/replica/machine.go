@@ -3,9 +3,11 @@ package replica
 import (
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
 	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/internal/mono"
 )
 
 // MalformedEntryError is the result of Apply for an entry that it could not decode. Nothing was
@@ -41,10 +43,12 @@ func (b *Replica) Apply(group port.GroupID, term port.Term, index uint64, entry 
 			results = append(results, OpResult{TP: tp, Refused: true})
 			continue
 		}
+		began := mono.Now()
 		res := p.apply(term, o)
 		for _, v := range p.mapped {
 			v.apply(term, o)
 		}
+		p.giveWay(time.Duration(mono.Now() - began))
 		results = append(results, res)
 		if starts { // this begins the fill, which needs the recall that may follow in the entry
 			defer b.observe(p, o, res)

@@ -28,6 +28,17 @@ func (p *Partition) sinceLocked(next port.Offset) (runs []rowfile.Run, from port
 	return nil, from
 }
 
+// giveWay pauses after the ledger has worked for a time, if the writer of the copy needs the cores.
+func (p *Partition) giveWay(worked time.Duration) {
+	var pause time.Duration
+	p.View(func(*ledger.Ledger) {
+		if p.index != nil { // else the runs wait for the indexes
+			pause = p.recent.Pause(worked)
+		}
+	})
+	time.Sleep(pause)
+}
+
 // dropWritten drops the recent runs that a file has, if the indexes have them too. The caller holds mu.
 func (p *Partition) dropWritten(f *rowfile.File) {
 	if f != nil && p.index != nil {
