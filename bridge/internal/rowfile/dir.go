@@ -22,7 +22,8 @@ type Dir struct {
 
 	segmentBytes int64
 
-	crowded atomic.Bool // see ErrCrowded
+	crowded atomic.Bool   // see ErrCrowded
+	readers chan struct{} // a slot for each GetAll
 
 	removing sync.Mutex // before mu; no file is opened meanwhile
 
@@ -43,7 +44,10 @@ func NewDir(path string, most int64) *Dir {
 	if most <= 0 {
 		most = math.MaxInt64
 	}
-	return &Dir{path: path, most: most, free: freeBytes, remove: os.RemoveAll, segmentBytes: segmentBytes, sizes: make(map[string]int64), shares: make(map[string]Shares)}
+	return &Dir{
+		path: path, most: most, free: freeBytes, remove: os.RemoveAll, segmentBytes: segmentBytes,
+		readers: make(chan struct{}, maxReaders), sizes: make(map[string]int64), shares: make(map[string]Shares),
+	}
 }
 
 // name returns the path of a topic's file. The hash tells topics apart that differ only in case, or

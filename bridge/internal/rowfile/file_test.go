@@ -13,6 +13,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/tidewire/tidewire/bridge/port"
@@ -575,4 +576,26 @@ func TestLazySweepOfLargeRows(t *testing.T) {
 	if part := f.Head().Parts[0]; part.Rows != int64(len(keep)) {
 		t.Errorf("%d rows of %d bytes stay, want %d", part.Rows, part.Bytes, len(keep))
 	}
+}
+
+// Readers that hang keep their threads. Further ones give up, and the file stays.
+func TestReadersThatHangAreLimited(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, run, goOn := open(t, NewDir(t.TempDir(), 0), "t"), newRun(rand.New(rand.NewPCG(1, 5)), 0, 0, 1, 10), make(chan struct{})
+		must(t, f.Append([]Run{run}, nil))
+		results := make(chan error, maxReaders+10)
+		for range cap(results) {
+			go func() { results <- get(f, 0, offsetsOf(run.Records), func(*port.Record) bool { <-goOn; return true }) }()
+		}
+		if time.Sleep(readerWait + time.Second); len(results) != 10 {
+			t.Errorf("%d readers have given up, want 10", len(results))
+		}
+		close(goOn)
+		for i := range cap(results) {
+			if err := <-results; errors.Is(err, errBusy) != (i < 10) {
+				t.Fatalf("reader %d: %v", i, err)
+			}
+		}
+		must(t, f.Check())
+	})
 }

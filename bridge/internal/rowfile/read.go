@@ -10,6 +10,7 @@ import (
 	"slices"
 	"sort"
 	"sync"
+	"time"
 
 	"github.com/tidewire/tidewire/bridge/port"
 )
@@ -110,9 +111,40 @@ func (f *File) plan(l *lookup, wants []port.RowsWanted, at cursor) cursor {
 	return at
 }
 
+// On a disk that hangs each reader keeps a thread, and Go ends a process that has 10,000. So there are only
+// maxReaders, and others give up after readerWait.
+const (
+	maxReaders = 256
+	readerWait = 2 * time.Second
+)
+
+var errBusy = errors.New("too many readers wait for the disk")
+
+// enter takes a slot of readers.
+func (d *Dir) enter() error {
+	select {
+	case d.readers <- struct{}{}:
+		return nil
+	default:
+	}
+	select {
+	case d.readers <- struct{}{}:
+		return nil
+	case <-time.After(readerWait):
+		return errBusy
+	}
+}
+
 // GetAll calls found with the record at each offset, or with nil, until that returns false. found must
 // keep nothing of the record. The rows of several partitions need only one wait for the disk.
 func (f *File) GetAll(wants []port.RowsWanted, found func(want int, r *port.Record) bool) error {
+	if !slices.ContainsFunc(wants, func(w port.RowsWanted) bool { return len(w.Offsets) > 0 }) {
+		return nil
+	}
+	if err := f.dir.enter(); err != nil {
+		return err
+	}
+	defer func() { <-f.dir.readers }()
 	l := lookups.Get().(*lookup)
 	defer lookups.Put(l)
 	return f.guard(func() error {
