@@ -138,7 +138,11 @@ func (e *Edge) dialRows(ctx context.Context, id bridge.NodeID) (net.Conn, error)
 	if v == nil {
 		return nil, fmt.Errorf("%s is no voter any more", id)
 	}
-	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	soon, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
-	return e.peers.dialer.dial(ctx, id, v.route.addr(), preface{kind: kindRows, to: id})
+	c, err := e.peers.dialer.dial(soon, id, v.route.addr(), preface{kind: kindRows, to: id})
+	if err != nil && ctx.Err() == nil {
+		e.rarely.Warn().Err(err).Str("voter", string(id)).Msg("cannot connect to the voter for lists: they are read from Kafka, which is slow")
+	}
+	return c, err
 }

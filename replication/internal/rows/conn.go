@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/tidewire/tidewire/bridge"
@@ -19,24 +20,26 @@ const (
 	callTime = 5 * time.Second
 	// maxCalls is how many connections an edge node has at most. It opens maxDials at a time: a crowd
 	// must not push the handshakes of others out of the voter's queue.
-	maxCalls, maxDials = 64, 4
-	// idleTime is how long a voter keeps a connection without calls. Its edge node may have vanished.
-	idleTime = 2 * time.Minute
+	maxCalls, maxDials = 32, 4
+	// dialPause is how long no connection is opened after one has failed. Else each list of a crowd would wait
+	// for a refusal of its own.
+	dialPause = time.Second
 	// TLS has a buffer of its own, so these only serve to read numbers.
 	readBuffer = 512
 )
 
-// Serve answers the calls of a connection until it fails or ends, and closes it. copies may be nil.
+// Serve answers the calls of a connection until it fails or ends, and closes it. TCP's keep-alive ends it if
+// the edge node has vanished. copies may be nil.
 func Serve(ctx context.Context, c net.Conn, copies bridge.StateService) {
 	defer func() { _ = c.Close() }()
 	r := reader{Reader: bufio.NewReaderSize(c, readBuffer)}
 	for {
-		_ = c.SetDeadline(time.Now().Add(idleTime))
 		q, err := r.request()
 		if err != nil {
 			return
 		}
 		b := newAnswer(q.carryOut(ctx, copies))
+		_ = c.SetWriteDeadline(time.Now().Add(callTime))
 		if _, err := c.Write(b); err != nil {
 			return
 		}
@@ -63,9 +66,16 @@ type Voter struct {
 // A Client makes the calls of an edge node. Any goroutine may use it.
 type Client struct {
 	calls, dials chan struct{} // a slot for each
+	refused      atomic.Pointer[failedDial]
 
 	mu   sync.Mutex
 	idle []*conn // the last was used last
+}
+
+type failedDial struct {
+	followed context.Context
+	at       time.Time
+	err      error
 }
 
 type conn struct {
@@ -108,7 +118,7 @@ func (cl *Client) Rows(ctx context.Context, v Voter, topic string, wants []bridg
 				return found, err
 			}
 		}
-		// The voter may have closed an idle connection.
+		// A proxy may have closed an idle connection.
 		if c.close(); !old || errors.Is(err, os.ErrDeadlineExceeded) {
 			return nil, fmt.Errorf("get rows from the voter: %w", err)
 		}
@@ -146,6 +156,9 @@ func (cl *Client) connect(ctx context.Context, v Voter, deadline time.Time) (_ *
 	if c := cl.take(v.Followed); c != nil {
 		return c, true, nil
 	}
+	if last := cl.refused.Load(); last != nil && last.followed == v.Followed && time.Since(last.at) < dialPause {
+		return nil, false, last.err
+	}
 	dialing, cancel := context.WithDeadline(v.Followed, deadline)
 	defer cancel()
 	if err := dialing.Err(); err != nil {
@@ -153,6 +166,7 @@ func (cl *Client) connect(ctx context.Context, v Voter, deadline time.Time) (_ *
 	}
 	raw, err := v.Dial(dialing)
 	if err != nil {
+		cl.refused.Store(&failedDial{v.Followed, time.Now(), err})
 		return nil, false, err
 	}
 	c := &conn{Conn: raw, r: reader{Reader: bufio.NewReaderSize(raw, readBuffer)}, followed: v.Followed}

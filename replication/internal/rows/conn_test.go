@@ -121,16 +121,46 @@ func TestCallerWhoLeavesCostsNoConnection(t *testing.T) {
 	})
 }
 
-func TestIdleConnectionsEnd(t *testing.T) {
+func TestIdleConnectionStaysOrIsReplaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cl, v := NewClient(), newVoter(t, 0)
-		for range 2 {
-			if err := ask(t.Context(), cl, v); err != nil {
-				t.Fatal(err)
+		for i, dialed := range []int32{1, 1, 2} {
+			if i == 2 {
+				_ = cl.idle[0].Close()
 			}
-			if time.Sleep(idleTime + time.Second); v.open.Load() != 0 {
-				t.Fatal("the voter keeps an idle connection")
+			if err := ask(t.Context(), cl, v); err != nil || v.dialed.Load() != dialed {
+				t.Errorf("call %d: %d connections: %v", i, v.dialed.Load(), err)
 			}
+			time.Sleep(time.Hour)
+		}
+	})
+}
+
+// While the secrets differ, a crowd learns at once that it must go to Kafka.
+func TestVoterThatRefusesConnections(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const handshake = 200 * time.Millisecond
+		cl, v, began, wrong := NewClient(), newVoter(t, 0), time.Now(), errors.New("another secret")
+		accepts := v.Dial
+		v.Dial = func(context.Context) (net.Conn, error) { time.Sleep(handshake); return nil, wrong }
+		var crowd sync.WaitGroup
+		for range 1000 {
+			crowd.Go(func() {
+				if err := ask(t.Context(), cl, v); err != wrong || time.Since(began) > 2*handshake {
+					t.Errorf("after %v: %v", time.Since(began), err)
+				}
+			})
+		}
+		crowd.Wait()
+		next := newVoter(t, 0)
+		if err := ask(t.Context(), cl, next); err != nil {
+			t.Errorf("the next voter: %v", err)
+		}
+		next.giveUp()
+		v.Dial = accepts
+		time.Sleep(dialPause)
+		if err := ask(t.Context(), cl, v); err != nil {
+			t.Errorf("later: %v", err)
 		}
 	})
 }
