@@ -48,7 +48,7 @@ func (ix *indexer) makeRoom() {
 func (ix *indexer) forgetDeleted(costly bool) (found bool) {
 	for _, t := range ix.allTables() {
 		for _, x := range t.indexes {
-			before, _ := x.size()
+			before, bytes := x.size()
 			switch survivors := x.survivors.Load(); {
 			case before.Marks <= before.Keys/16:
 				continue
@@ -57,7 +57,7 @@ func (ix *indexer) forgetDeleted(costly bool) (found bool) {
 			case survivors != nil:
 				keys, _ := x.snapshot()
 				x.trim(keys, survivors.Others())
-			case costly || !t.mayHaveRivals():
+			case !t.mayHaveRivals(), costly && ix.isWorthAReading(before, bytes):
 				t.thinned.Store(true)
 				x.trimHalf()
 			}
@@ -66,6 +66,13 @@ func (ix *indexer) forgetDeleted(costly bool) (found bool) {
 		}
 	}
 	return found
+}
+
+// isWorthAReading reports whether the marks of an index take much of the memory. Else another topic is too
+// large, and this one must not lose its state for it.
+func (ix *indexer) isWorthAReading(counts keyindex.Counts, bytes int64) bool {
+	marks := float64(bytes) * float64(counts.Marks) / float64(counts.Marks+counts.Keys)
+	return marks > float64(ix.b.cfg.Cache.Stats().Budget/32)
 }
 
 // mayHaveRivals reports whether a key may be in several partitions, as far as records were read.

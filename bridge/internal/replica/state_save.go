@@ -65,18 +65,21 @@ func (r *round) write() {
 
 // flush appends the recent records to the file. It returns false if the file is still behind.
 func (r *round) flush() bool {
+	f := r.copy.rows()
 	// In a burst the writer would follow the ledgers from lock to lock, fall behind, and read Kafka again.
-	busy, complete := r.flushParts(r.parts, false)
-	_, also := r.flushParts(busy, true)
+	busy, behind, complete := r.flushParts(f, r.parts, false)
+	_, more, also := r.flushParts(f, busy, true)
+	for _, p := range append(behind, more...) {
+		r.refill(f, p)
+	}
 	return complete && also
 }
 
-// flushParts is flush for some partitions. Unless it waits, it leaves out those that are locked.
-func (r *round) flushParts(parts []*Partition, wait bool) (busy []*Partition, complete bool) {
-	f := r.copy.rows()
+// flushParts is flush for some partitions, without those for which the file is behind. Unless it waits, it
+// also leaves out those that are locked.
+func (r *round) flushParts(f *rowfile.File, parts []*Partition, wait bool) (busy, behind []*Partition, complete bool) {
 	complete = true
 	var all []rowfile.Run
-	var behind []*Partition
 	for _, p := range parts {
 		if wait {
 			p.mu.Lock()
@@ -110,10 +113,7 @@ func (r *round) flushParts(parts []*Partition, wait bool) (busy []*Partition, co
 		}
 		clear(runs)
 	}
-	for _, p := range behind {
-		r.refill(f, p)
-	}
-	return busy, complete
+	return busy, behind, complete
 }
 
 // refill reads from Kafka what the file lacks of a partition before its recent records.

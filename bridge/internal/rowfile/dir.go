@@ -142,6 +142,7 @@ func (d *Dir) room(topic string, more int64) error {
 			return nil
 		}
 	}
+	d.crowded.Store(false) // the largest file goes, so there is room again
 	return &FullError{own, most}
 }
 

@@ -25,7 +25,7 @@ var ErrLeftOut = errors.New("it lacks records of a user who has published more t
 
 // ErrCrowded means that the files are too large, and that this one must be written again with less of a
 // user's records.
-var ErrCrowded = errors.New("the disk for states is full, and a user has published much of it: until a restart each gets a 64th. Raise TIDEWIRE_STATE_DISK_BYTES")
+var ErrCrowded = errors.New("the disk for states is full, and a user has published much of it: for now each gets a 64th. Raise TIDEWIRE_STATE_DISK_BYTES")
 
 // shareOf returns whose share a record counts for, if a user has published it.
 func shareOf(r *port.Record) (share uint8, ok bool) {
@@ -80,9 +80,9 @@ func (d *Dir) heldBeside(topic string, share uint8) (bytes int64) {
 	return bytes
 }
 
-// crowding returns the topic with the most bytes of a share that is far more than a small one, if there
-// is one. Far more, so that a limit that moves with the free disk does not make it go again and again. The
-// caller holds mu.
+// crowding returns the topic with the most bytes of a large share, if those take an eighth of the directory.
+// Else users are not why it is full. A share is large if it is far more than a small one, so that a limit that
+// moves with the free disk does not make it go again and again. The caller holds mu.
 func (d *Dir) crowding(most int64) (topic string, found bool) {
 	all := Shares{}
 	for _, shares := range d.shares {
@@ -90,15 +90,18 @@ func (d *Dir) crowding(most int64) (topic string, found bool) {
 			all[share] += bytes
 		}
 	}
-	var largest int64
+	var largest, together int64
 	for _, name := range slices.Sorted(maps.Keys(d.shares)) { // all files must find the same one
 		for share, bytes := range d.shares[name] {
-			if all[share] > 2*(most/smallShare) && bytes > largest {
+			if all[share] <= 2*(most/smallShare) {
+				continue
+			}
+			if together += bytes; bytes > largest {
 				topic, largest = name, bytes
 			}
 		}
 	}
-	return topic, largest > 0
+	return topic, together > most/8
 }
 
 // release takes back what admit has counted for a row.

@@ -96,35 +96,51 @@ func TestShareIsOfAllTopicsTogether(t *testing.T) {
 	}
 }
 
+func writeAs(f *File, user string, n port.Offset) error {
+	run := Run{From: f.Head().Parts[0].Next}
+	for run.To.Next = run.From; run.To.Next < run.From+n; run.To.Next++ {
+		r := port.Record{Offset: run.To.Next, Key: []byte("k"), Value: make([]byte, 10_000)}
+		if user != "" {
+			r.Headers = []port.Header{{Key: port.HeaderUser, Value: []byte(user)}}
+		}
+		run.Records = append(run.Records, r)
+	}
+	return f.Append([]Run{run}, nil)
+}
+
 // The file with the user's records goes, not the largest, and only once.
 func TestCrowdedDirectory(t *testing.T) {
 	d := NewDir(t.TempDir(), 8<<20)
-	write := func(f *File, user string, n port.Offset) error {
-		run := Run{From: f.Head().Parts[0].Next}
-		for run.To.Next = run.From; run.To.Next < run.From+n; run.To.Next++ {
-			r := port.Record{Offset: run.To.Next, Key: []byte("k"), Value: make([]byte, 10_000)}
-			if user != "" {
-				r.Headers = []port.Header{{Key: port.HeaderUser, Value: []byte(user)}}
-			}
-			run.Records = append(run.Records, r)
-		}
-		return f.Append([]Run{run}, nil)
-	}
 	notes, orders := open(t, d, "notes"), open(t, d, "orders")
-	must(t, write(notes, "eve", 300))
-	must(t, write(orders, "eve", 1))
-	must(t, write(orders, "", 600))
+	must(t, writeAs(notes, "eve", 300))
+	must(t, writeAs(orders, "eve", 1))
+	must(t, writeAs(orders, "", 600))
 	must(t, orders.Check())
 	if err := notes.Check(); !errors.Is(err, ErrCrowded) {
 		t.Fatalf("the file of the user: %v", err)
 	}
 	must(t, notes.Remove())
 	notes = open(t, d, "notes")
-	must(t, write(notes, "eve", 300))
+	must(t, writeAs(notes, "eve", 300))
 	if held := notes.Head().Parts[0].Bytes; held == 0 || held > 8<<20/smallShare {
 		t.Errorf("the user has %d bytes again", held)
 	}
-	if err := write(orders, "", 300); !errors.As(err, new(*FullError)) {
+	if err := writeAs(orders, "", 300); !errors.As(err, new(*FullError)) {
 		t.Errorf("when nothing else helps: %v", err)
 	}
+	must(t, orders.Remove())
+	if must(t, writeAs(notes, "eve", 100)); notes.Head().Parts[0].Bytes < 1_000_000 {
+		t.Error("the shares stay small though there is room again")
+	}
+}
+
+// A topic that can never fit costs neither another topic's file, nor the share of a user with a few records.
+func TestTopicThatIsTooLargeCrowdsNobody(t *testing.T) {
+	d := NewDir(t.TempDir(), 8<<20)
+	notes, orders := open(t, d, "notes"), open(t, d, "orders")
+	must(t, writeAs(notes, "backend", 60))
+	if err := writeAs(orders, "", 900); !errors.As(err, new(*FullError)) {
+		t.Fatalf("the large topic: %v", err)
+	}
+	must(t, notes.Check())
 }
