@@ -33,7 +33,9 @@ func run(version, dir, heap string) error {
 	signal.Ignore(os.Interrupt)
 	k, err := kafkatest.StartAlone(kafkatest.Options{Version: version, Config: map[string]string{
 		"num.network.threads": "3", "num.io.threads": "8",
-	}}, dir, "-Xmx"+heap, "-XX:TieredStopAtLevel=4") // optimize fully: a bench runs for minutes
+		"log.segment.delete.delay.ms": "0", // else the topic of one measurement leaves the disk during another
+	}}, dir, "-Xms"+heap, "-Xmx"+heap, "-XX:TieredStopAtLevel=4", // optimize fully: a bench runs for minutes
+		"-XX:-UseSerialGC", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20") // as Kafka's own scripts start it
 	if err != nil {
 		return err
 	}
