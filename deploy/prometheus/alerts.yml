@@ -48,7 +48,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} reads the lists of {{ $labels.topic }} from Kafka"
-          description: Its copy does not fit, or the disk fails. Lists are slow and load Kafka. `tidectl status` says what to do.
+          description: Its copy does not fit, or the disk fails or is too slow. Lists are slow and load Kafka. `tidectl status` says what to do.
 
       - alert: TidewireTopicWarning
         expr: tidewire_topic_warnings > 0

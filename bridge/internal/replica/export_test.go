@@ -23,7 +23,6 @@ const (
 	MaxSchemaBytes   = maxSchemaBytes
 	MaxSchemas       = maxSchemas
 	MaxUndecoded     = maxUndecoded
-	CopyRetry        = copyRetry
 	SaveEvery        = saveEvery
 	WatchEvery       = watchEvery
 	NotCompacted     = notCompacted
@@ -114,5 +113,7 @@ func (ix *indexer) Flush(topic string) bool { return ix.tableOf(topic).round.Loa
 
 // Copied returns how many rows of a partition the copy has.
 func (ix *indexer) Copied(tp port.TopicPartition) int64 {
-	return ix.tableOf(tp.Topic).copy.rows().Head().Parts[tp.Partition].Rows
+	return ix.tableOf(tp.Topic).copy.Rows().Head().Parts[tp.Partition].Rows
 }
+
+func (ix *indexer) IsWorthAReading() bool { return ix.isWorthAReading() }

@@ -11,7 +11,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	. "github.com/tidewire/tidewire/bridge/internal/bridgetest"
-	"github.com/tidewire/tidewire/bridge/internal/replica"
+	"github.com/tidewire/tidewire/bridge/internal/diskcopy"
 	"github.com/tidewire/tidewire/bridge/internal/rowfile"
 )
 
@@ -180,7 +180,7 @@ func TestDiskThatFails(t *testing.T) {
 		if err := os.Remove(dir); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(replica.CopyRetry + time.Minute)
+		time.Sleep(diskcopy.Retry + time.Minute)
 		s.order(1, "4", "ben")
 		n.fetched.Store(0)
 		new(app).mine("ben").want(n, whole, "ben/3 ben/4")

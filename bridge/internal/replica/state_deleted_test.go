@@ -145,3 +145,22 @@ func (l lateReplays) Replay(ctx context.Context, r bridge.ReplayRange, emit func
 	}
 	return l.Replayer.Replay(ctx, r, emit)
 }
+
+// A few deleted keys are not why the memory is full, so nobody reads a topic again to be rid of them. Those
+// of all indexes count together: each may have few, and yet a topic would not fit for them.
+func TestWhenDeletedKeysAreWorthAReading(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		const cache = 4 << 20
+		n := s.start(t.TempDir(), "", nil, withCache(cache))
+		for i := 0; !n.Replica.States().IsWorthAReading(); i++ {
+			key := fmt.Sprintf("%d-%0500d", i, 0)
+			s.order(0, key, "anna")
+			if s.order(0, key, ""); i == 1000 {
+				t.Fatalf("never: %+v", n.StateTopics())
+			}
+		}
+		if all := n.StateTopics(); max(all[0].Bytes, all[1].Bytes) > cache/32 || all[0].Bytes+all[1].Bytes < cache/32 {
+			t.Errorf("at %+v", all)
+		}
+	})
+}

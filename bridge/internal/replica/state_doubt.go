@@ -55,7 +55,7 @@ func (t *table) noteSettings() {
 	for _, x := range t.indexes {
 		hashes[x.name] = x.settings
 	}
-	changed, _ := t.copy.dir.RunsWith(t.topic, hashes) // the copy reports a disk that fails
+	changed, _ := t.b.states.dir.RunsWith(t.topic, hashes) // the copy reports a disk that fails
 	for _, x := range t.indexes {
 		x.change(func(*keyindex.Index) { x.doubt.Learn(changed[x.name], math.MaxInt64) })
 	}

@@ -8,44 +8,19 @@ import (
 	"slices"
 	"time"
 
-	"github.com/tidewire/tidewire/bridge/internal/doubt"
+	"github.com/tidewire/tidewire/bridge/internal/diskcopy"
 	"github.com/tidewire/tidewire/bridge/internal/keyindex"
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
 	"github.com/tidewire/tidewire/bridge/internal/rowfile"
-	"github.com/tidewire/tidewire/bridge/internal/schemaids"
 	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/internal/turns"
 )
 
-// A note describes the indexes of a table. It is in the file, and comes before an index that is sent to
-// an edge node.
-type note struct {
-	Format     int    // keyindex.Format
-	SchemaKeys bool   // with other keys, other records would be the newest
-	Records    string `json:",omitempty"` // Config.reading, which decides that too
-	Followed   time.Time
-	Keeps      time.Duration // table.keeps
-	Saved      time.Time     // Followed, when the indexes were saved
-	Swept      time.Time     // the file has no row that was replaced before
-	// Holes: rows were appended since the indexes were saved, and Kafka had compacted them.
-	Holes      bool
-	Strays     bool
-	Partitions int // that the topic had
-	Schemas    []schemaids.Use
-	Indexes    map[string]indexNote
-}
-
-type indexNote struct {
-	Settings uint64
-	Places   []rowfile.Place // of the saved index
-	Doubt    doubt.Doubt
-}
-
 // load gives each index the best that there is without Kafka: what it has from the last round, what
 // the file has, or what the voter of an edge node has.
 func (r *round) load() error {
-	r.copy.open()
+	r.copy.Open()
 	if r.void.Swap(false) {
 		r.startAnew("")
 	}
@@ -74,7 +49,7 @@ func (r *round) load() error {
 		}
 		x.informed = true
 	}
-	if r.loaded.CompareAndSwap(0, time.Now().UnixMilli()) && r.copy.dir != nil {
+	if r.loaded.CompareAndSwap(0, time.Now().UnixMilli()) && r.b.states.dir != nil {
 		r.noteSettings()
 	}
 	if r.stale = r.isStale(); r.followed.Load().IsZero() {
@@ -110,7 +85,7 @@ func (r *round) startAnew(why string) {
 	}
 	r.followed.Store(new(time.Time))
 	r.schemas.Clear()
-	r.copy.empty()
+	r.copy.Empty()
 }
 
 // aheadWait is how long a ledger that has caught up may take to reach a place that is ahead of it.
@@ -155,7 +130,7 @@ func ledgerHolds(l *ledger.Ledger, place rowfile.Place) bool {
 // loadFile gives the indexes what the file has: the saved indexes, then the rows after them. After an
 // error neither can be used.
 func (r *round) loadFile() error {
-	f, n, err := r.copy.read()
+	f, n, err := r.copy.Read()
 	if f == nil || err != nil {
 		return err
 	}
@@ -174,7 +149,7 @@ func (r *round) loadFile() error {
 		if partition < 0 || int(partition) >= len(r.parts) || !r.holdsIn(r.parts[partition], part.Place) {
 			if r.ctx.Err() == nil {
 				r.log.Info().Msg("the topic's log is not the one that was saved: reading it from Kafka again")
-				r.copy.empty()
+				r.copy.Empty()
 			}
 			return r.ctx.Err()
 		}
@@ -203,7 +178,7 @@ func (r *round) loadFile() error {
 		if from >= part.Next {
 			return nil
 		}
-		if from < part.Whole && !n.Saved.IsZero() { // a user's records were left out: Kafka must give all since then
+		if from < part.Whole && !n.Saved.IsZero() { // the file lacks records: Kafka must give all since then
 			r.followed.Store(&n.Saved)
 			return nil
 		}
@@ -230,7 +205,7 @@ func (r *round) loadFile() error {
 }
 
 // restore gives an empty index what a note says of it, and its keys unless they are nil.
-func (r *round) restore(x *index, n *note, keys *keyindex.Index) {
+func (r *round) restore(x *index, n *diskcopy.Note, keys *keyindex.Index) {
 	x.change(func(*keyindex.Index) { x.doubt.Merge(n.Indexes[x.name].Doubt) })
 	x.informed = x.informed || n.Indexes != nil
 	if 0 < n.Keeps && n.Keeps < defaultKeeps { // Kafka may be away, and say it only after the gap was passed
@@ -247,7 +222,7 @@ func (r *round) restore(x *index, n *note, keys *keyindex.Index) {
 }
 
 // matches reports whether the index that a note describes can be used.
-func (r *round) matches(x *index, n *note) bool {
+func (r *round) matches(x *index, n *diskcopy.Note) bool {
 	saved := n.Indexes[x.name]
 	return n.Format == keyindex.Format && saved.Settings == x.settings && r.holds(saved.Places)
 }
@@ -260,7 +235,7 @@ const voterWait = time.Minute
 func (r *round) loadFromVoter(x *index) error {
 	peers, ok := r.b.cfg.Peers.(port.StatePeers)
 	for heard := time.Now(); ok && x.isEmpty(); {
-		var n *note
+		var n *diskcopy.Note
 		keys, err := keyindex.Decode(x.mapping != nil, func(emit func([]byte) error) error {
 			ctx, cancel := context.WithCancel(r.ctx)
 			defer cancel()
@@ -298,18 +273,29 @@ func (r *round) loadFromVoter(x *index) error {
 }
 
 // note describes the table now, but for the indexes.
-func (r *round) note() *note {
+func (r *round) note() *diskcopy.Note {
 	t := r.table
-	return &note{
+	return &diskcopy.Note{
 		Format: keyindex.Format, SchemaKeys: t.b.cfg.keysWithSchema(t.topic), Records: t.b.cfg.reading(t.topic), Followed: *t.followed.Load(),
-		Keeps: time.Duration(t.keeps.Load()), Partitions: len(r.parts), Strays: t.strays.Load(), Schemas: t.schemas.List(), Indexes: make(map[string]indexNote),
+		Keeps: time.Duration(t.keeps.Load()), Partitions: len(r.parts), Strays: t.strays.Load(), Schemas: t.schemas.List(), Indexes: make(map[string]diskcopy.IndexNote),
+	}
+}
+
+// refresh brings a note up to date, but for what only a save may change.
+func (t *table) refresh(n *diskcopy.Note) {
+	n.Keeps = time.Duration(t.keeps.Load())
+	for _, x := range t.indexes {
+		if saved, ok := n.Indexes[x.name]; ok {
+			saved.Doubt = x.doubted()
+			n.Indexes[x.name] = saved
+		}
 	}
 }
 
 // saved returns an index as it is now, and adds it to a note.
-func (x *index) saved(n *note) *keyindex.Snapshot {
+func (x *index) saved(n *diskcopy.Note) *keyindex.Snapshot {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	n.Indexes[x.name] = indexNote{Settings: x.settings, Places: slices.Clone(x.places), Doubt: x.doubt}
+	n.Indexes[x.name] = diskcopy.IndexNote{Settings: x.settings, Places: slices.Clone(x.places), Doubt: x.doubt}
 	return x.keys.Snapshot()
 }

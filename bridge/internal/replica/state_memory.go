@@ -23,7 +23,7 @@ func (ix *indexer) makeRoom() {
 	ix.freeing.Lock() // builds wait, or they may add marks faster than these go
 	defer ix.freeing.Unlock()
 	for ix.free() < 0 {
-		if ix.forgetDeleted(false) || ix.forgetDeleted(true) {
+		if ix.forgetDeleted(false) || ix.isWorthAReading() && ix.forgetDeleted(true) {
 			continue
 		}
 		var largest *index
@@ -48,7 +48,7 @@ func (ix *indexer) makeRoom() {
 func (ix *indexer) forgetDeleted(costly bool) (found bool) {
 	for _, t := range ix.allTables() {
 		for _, x := range t.indexes {
-			before, bytes := x.size()
+			before, _ := x.size()
 			switch survivors := x.survivors.Load(); {
 			case before.Marks <= before.Keys/16:
 				continue
@@ -57,7 +57,7 @@ func (ix *indexer) forgetDeleted(costly bool) (found bool) {
 			case survivors != nil:
 				keys, _ := x.snapshot()
 				x.trim(keys, survivors.Others())
-			case !t.mayHaveRivals(), costly && ix.isWorthAReading(before, bytes):
+			case !t.mayHaveRivals(), costly:
 				t.thinned.Store(true)
 				x.trimHalf()
 			}
@@ -68,10 +68,17 @@ func (ix *indexer) forgetDeleted(costly bool) (found bool) {
 	return found
 }
 
-// isWorthAReading reports whether the marks of an index take much of the memory. Else another topic is too
-// large, and this one must not lose its state for it.
-func (ix *indexer) isWorthAReading(counts keyindex.Counts, bytes int64) bool {
-	marks := float64(bytes) * float64(counts.Marks) / float64(counts.Marks+counts.Keys)
+// isWorthAReading reports whether the marks that are left take much of the memory. Else a topic is too
+// large, and the others must not lose their saved states for it.
+func (ix *indexer) isWorthAReading() bool {
+	var marks float64
+	for _, t := range ix.allTables() {
+		for _, x := range t.indexes {
+			if counts, bytes := x.size(); counts.Marks > counts.Keys/16 {
+				marks += float64(bytes) * float64(counts.Marks) / float64(counts.Marks+counts.Keys)
+			}
+		}
+	}
 	return marks > float64(ix.b.cfg.Cache.Stats().Budget/32)
 }
 

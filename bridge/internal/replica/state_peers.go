@@ -54,7 +54,7 @@ const maxRowsBytes = 4 << 20
 // Rows implements port.StateService.
 func (b *Replica) Rows(ctx context.Context, topic string, wants []port.RowsWanted, bytes int) ([]port.RowsFound, error) {
 	var r *round
-	if t := b.states.tableOf(topic); t != nil && t.topic == topic && t.copy.rows() != nil {
+	if t := b.states.tableOf(topic); t != nil && t.topic == topic && t.copy.Rows() != nil {
 		r = t.serving()
 	}
 	if r == nil {
@@ -104,11 +104,7 @@ func (r *round) rows(wants []port.RowsWanted, left int) []port.RowsFound {
 		p.View(func(*ledger.Ledger) { recent[i] = p.recent.Find(want.Offsets) })
 		older[i].Offsets = want.Offsets[:len(want.Offsets)-len(recent[i])]
 	}
-	f := r.copy.rows()
-	failed := f == nil || f.GetAll(older, take) != nil
-	if failed && f != nil {
-		r.copy.wakeUp()
-	}
+	failed := !r.copy.Get(older, take)
 	for i := range all {
 		if failed {
 			all[i].Looked = len(older[i].Offsets)

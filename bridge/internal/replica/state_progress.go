@@ -63,7 +63,7 @@ func (ix *indexer) ready(r *round) {
 		ix.b.log.Info().Str("topic", x.name).Int("keys", counts.Keys).Int64("bytes", bytes).Dur("took_ms", took).Msg("clients can get the topic's state")
 	}
 	r.took.Store(int64(took))
-	r.copy.wakeUp()
+	r.copy.WakeUp()
 	ix.mu.Lock()
 	defer ix.mu.Unlock()
 	ix.signal()
@@ -90,7 +90,7 @@ func (b *Replica) StateTopics() (out []port.StateTopic) {
 		s.Waiting = int(m.Partitions)
 		if t := ix.tableOf(s.Topic); t != nil && t.index(s.Topic) != nil {
 			if t.describe(s); !described[t] {
-				t.copy.describe(s)
+				t.copy.Describe(s)
 			}
 			described[t] = true
 		}
@@ -105,14 +105,6 @@ func (t *table) describe(s *port.StateTopic) {
 		s.Waiting, s.Seconds = max(0, s.Waiting-len(r.parts)), time.Duration(r.took.Load()).Seconds()
 	} else if r := t.round.Load(); r != nil && r.ctx.Err() == nil {
 		s.Waiting, s.Percent = max(1, s.Waiting-int(r.progress.attached.Load())), r.percent()
-	}
-}
-
-func (c *diskCopy) describe(s *port.StateTopic) {
-	if off := c.off.Load(); off != nil {
-		s.NoCopy = off.why
-	} else if f := c.file.Load(); f != nil {
-		s.DiskBytes = f.Size()
 	}
 }
 

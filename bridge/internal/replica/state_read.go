@@ -203,14 +203,18 @@ func (r *listReader) fromCopy(ctx context.Context, offsets []port.Offset) port.R
 // ownRows returns the rows for a run from this node, or from its voter.
 func (r *round) ownRows(ctx context.Context, wants []port.RowsWanted) ([]port.RowsFound, error) {
 	if voter := r.voter(); voter != nil {
-		return voter.Rows(ctx, r.topic, wants, maxRunBytes)
+		found, err := voter.Rows(ctx, r.topic, wants, maxRunBytes)
+		if err != nil && ctx.Err() == nil && due(&r.progress.warned) {
+			r.log.Warn().Err(err).Msg("the voter does not give the records of lists: they are read from Kafka, which is slow")
+		}
+		return found, err
 	}
 	return r.rows(wants, maxRunBytes), nil
 }
 
 // voter returns where an edge node gets rows; nil on a voter.
 func (r *round) voter() port.StatePeers {
-	if peers, ok := r.b.cfg.Peers.(port.StatePeers); ok && r.copy.dir == nil {
+	if peers, ok := r.b.cfg.Peers.(port.StatePeers); ok && r.b.states.dir == nil {
 		return peers
 	}
 	return nil

@@ -1,11 +1,11 @@
 package replica
 
 import (
-	"bytes"
 	"context"
 	"slices"
 	"time"
 
+	"github.com/tidewire/tidewire/bridge/internal/diskcopy"
 	"github.com/tidewire/tidewire/bridge/internal/keyindex"
 	"github.com/tidewire/tidewire/bridge/internal/rowfile"
 	"github.com/tidewire/tidewire/bridge/port"
@@ -33,23 +33,24 @@ type saver struct {
 	savedBytes int64 // of the rows after the last sweep; negative: not known yet
 	notedAt    time.Time
 
-	due *rowfile.Sweep // of the rows before the saved indexes; nil: none
+	due    *rowfile.Sweep // of the rows before the saved indexes; nil: none
+	worked time.Duration  // on it since the last pause
 }
 
 func (r *round) write() {
-	if r.copy.dir == nil {
+	if r.b.states.dir == nil {
 		return
 	}
 	s := &saver{round: r, savedBytes: -1}
 	tick := time.NewTicker(writeEvery)
 	defer tick.Stop()
 	for r.ctx.Err() == nil {
-		r.copy.check()
+		r.copy.Check()
 		if r.flush() && r.took.Load() != 0 {
 			s.saveIfDue()
 			if s.sweep() {
 				select { // see pause
-				case <-r.copy.wake:
+				case <-r.copy.Woken():
 				default:
 				}
 				continue
@@ -57,7 +58,7 @@ func (r *round) write() {
 		}
 		select {
 		case <-tick.C:
-		case <-r.copy.wake:
+		case <-r.copy.Woken():
 		case <-r.ctx.Done():
 		}
 	}
@@ -65,7 +66,7 @@ func (r *round) write() {
 
 // flush appends the recent records to the file. It returns false if the file is still behind.
 func (r *round) flush() bool {
-	f := r.copy.rows()
+	f := r.copy.Rows()
 	// In a burst the writer would follow the ledgers from lock to lock, fall behind, and read Kafka again.
 	busy, behind, complete := r.flushParts(f, r.parts, false)
 	_, more, also := r.flushParts(f, busy, true)
@@ -87,6 +88,10 @@ func (r *round) flushParts(f *rowfile.File, parts []*Partition, wait bool) (busy
 			busy = append(busy, p)
 			continue
 		}
+		if !r.intact.Load() { // the runs may be of another log than the file's
+			p.mu.Unlock()
+			return nil, nil, false
+		}
 		attached := p.index != nil
 		if p.recent.Keep(f != nil || !attached); f == nil {
 			p.mu.Unlock()
@@ -103,7 +108,7 @@ func (r *round) flushParts(f *rowfile.File, parts []*Partition, wait bool) (busy
 		}
 	}
 	for runs := range rowfile.Steps(all) {
-		r.copy.append(runs, false)
+		r.append(runs, false)
 		for _, p := range r.parts[runs[0].Partition : runs[len(runs)-1].Partition+1] {
 			// In a burst the writer would fall behind if it waited here. Then arrived drops them.
 			if p.mu.TryLock() {
@@ -116,72 +121,63 @@ func (r *round) flushParts(f *rowfile.File, parts []*Partition, wait bool) (busy
 	return busy, behind, complete
 }
 
+// append adds records to the file. holes: Kafka may have compacted some away.
+func (r *round) append(runs []rowfile.Run, holes bool) {
+	r.copy.Squeeze(r.ctx, runs, func(f *rowfile.File) *rowfile.Sweep {
+		own, _ := r.indexes[0].snapshot()
+		return r.plan(f, []*keyindex.Snapshot{own})
+	})
+	r.copy.Append(runs, holes)
+}
+
 // refill reads from Kafka what the file lacks of a partition before its recent records.
 func (r *round) refill(f *rowfile.File, p *Partition) {
 	ctx, cancel := context.WithCancel(r.ctx)
 	defer cancel()
 	next := f.Head().Parts[p.TP.Partition].Next
 	_, from := p.since(next)
-	if ctx.Err() != nil || r.copy.rows() != f {
+	if ctx.Err() != nil || r.copy.Rows() != f {
 		return
 	}
 	err := r.pull(ctx, p, next, from, func(rowfile.Run) {
-		if r.copy.rows() != f {
+		if r.copy.Rows() != f {
 			cancel()
 		}
 	})
 	if err == nil {
-		r.copy.wakeUp()
+		r.copy.WakeUp()
 	} else if ctx.Err() == nil && due(&r.progress.warned) {
 		r.log.Warn().Err(err).Msg("cannot read what the copy of the topic's state lacks yet, will try again")
 	}
 }
 
-// rowsOf returns how many bytes the rows of a file have.
-func rowsOf(f *rowfile.File) (bytes int64) {
-	for _, part := range f.Head().Parts {
-		bytes += part.Bytes
-	}
-	return bytes
-}
-
 func (s *saver) saveIfDue() {
-	f := s.copy.file.Load()
+	f := s.copy.File()
 	if f == nil {
 		return
 	}
-	size := rowsOf(f)
-	indexes, thorough := s.copy.needs()
+	size := f.RowBytes()
+	indexes, swept := s.copy.Needs()
+	thorough := time.Since(swept).Abs() >= saveEvery
 	if s.savedBytes < 0 || indexes || s.due == nil && (thorough || size >= s.savedBytes+max(saveBytes, s.savedBytes/2)) {
 		if own := s.save(); own != nil {
 			s.savedAt, s.savedBytes, s.notedAt = time.Now(), size, time.Now()
-			s.plan(f, own)
+			s.due = s.plan(f, own)
 			s.due.Lazy, s.due.Pause = !thorough, s.pause
 		}
 		return
 	}
 	// The note must show a doubt soon, and the time often enough that a short stop is no long gap.
-	s.copy.write(true, func(f *rowfile.File) error {
+	s.copy.Change(func(n *diskcopy.Note) {
 		if keeps := time.Duration(s.keeps.Load()); keeps > 0 && time.Since(s.notedAt) > min(keeps/4, time.Hour) {
-			s.copy.note.Followed, s.notedAt = s.followedBefore(), time.Now()
+			n.Followed, s.notedAt = s.followedBefore(), time.Now()
 		}
-		if text := s.copy.encode(); !bytes.Equal(text, f.Head().Note) {
-			return f.Append(nil, text)
-		}
-		return nil
 	})
 }
 
 // followedBefore returns a time up to which the file has what Kafka had. The last look may be later
 // than the last flush.
 func (r *round) followedBefore() time.Time { return r.followed.Load().Add(-watchEvery) }
-
-// needs reports whether the file lacks the indexes, and whether it is time for a thorough sweep.
-func (c *diskCopy) needs() (indexes, thorough bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.unsaved && c.rows() != nil, time.Since(c.note.Swept).Abs() >= saveEvery
-}
 
 // save saves the indexes, and returns them with the topic's own first. Nil: they were not saved.
 func (r *round) save() (all []*keyindex.Snapshot) {
@@ -190,21 +186,13 @@ func (r *round) save() (all []*keyindex.Snapshot) {
 		all = append(all, x.saved(n))
 		chunks[x.name] = all[len(all)-1].Encode
 	}
-	f := r.copy.rows()
+	f := r.copy.Rows()
 	if f == nil {
 		chunks = nil
 	} else if !r.flush() { // the rows must reach as far as the indexes
 		return nil
 	}
-	if !r.copy.write(true, func(now *rowfile.File) error {
-		if r.copy.rows() != f || r.void.Load() {
-			all = nil
-			return nil
-		}
-		n.Saved, n.Swept = n.Followed, r.copy.note.Swept
-		r.copy.note, r.copy.unsaved = *n, false
-		return now.Save(chunks, r.copy.encode())
-	}) {
+	if !r.copy.Save(chunks, *n, func() bool { return r.copy.Rows() == f && !r.void.Load() }) {
 		return nil
 	}
 	return all
@@ -212,24 +200,25 @@ func (r *round) save() (all []*keyindex.Snapshot) {
 
 // saveLast saves the indexes when the node stops, so that its next start is quick.
 func (r *round) saveLast() {
-	if r.took.Load() != 0 && r.copy.dir != nil {
+	if r.took.Load() != 0 && r.b.states.dir != nil {
 		r.save()
 	}
 }
 
 // plan plans the sweep of the rows that saved indexes no longer name. The rows after them stay: a
 // mapping needs each of them after a crash, for the subjects that keys have left.
-func (s *saver) plan(f *rowfile.File, saved []*keyindex.Snapshot) {
+func (r *round) plan(f *rowfile.File, saved []*keyindex.Snapshot) *rowfile.Sweep {
 	// In a format, a deletion may be an event with the old row, which must not stay.
-	s.due = &rowfile.Sweep{File: f, Keep: saved[0].Offsets(s.b.cfg.format(s.topic).Value == port.Unchanged)}
-	for i, p := range s.parts[:min(len(s.parts), len(s.due.Keep))] {
+	w := &rowfile.Sweep{File: f, Keep: saved[0].Offsets(r.b.cfg.format(r.topic).Value == port.Unchanged)}
+	for i, p := range r.parts[:min(len(r.parts), len(w.Keep))] {
 		to := saved[0].Part(int32(i)).Next
-		for k, x := range s.indexes {
+		for k, x := range r.indexes[:len(saved)] {
 			to = min(to, x.of(p).Scale.Kafka(saved[k].Part(int32(i)).Next))
 		}
-		first, _ := slices.BinarySearch(s.due.Keep[i], port.Offset(s.starts[i].Load()))
-		s.due.To, s.due.Keep[i] = append(s.due.To, to), s.due.Keep[i][first:]
+		first, _ := slices.BinarySearch(w.Keep[i], port.Offset(r.starts[i].Load()))
+		w.To, w.Keep[i] = append(w.To, to), w.Keep[i][first:]
 	}
+	return w
 }
 
 // sweep takes one step of the sweep that is due, and reports whether there may be more.
@@ -237,32 +226,28 @@ func (s *saver) sweep() (more bool) {
 	if s.due == nil || time.Since(s.savedAt) < sweepDelay {
 		return false
 	}
-	before := rowsOf(s.due.File)
-	s.copy.write(false, func(f *rowfile.File) (err error) {
-		if f == s.due.File {
-			more, err = s.due.Step()
-		}
-		return err
-	})
-	if s.savedBytes = max(0, s.savedBytes-(before-rowsOf(s.due.File))); more {
+	before := s.due.File.RowBytes()
+	more = s.copy.Step(s.due)
+	if s.savedBytes = max(0, s.savedBytes-(before-s.due.File.RowBytes())); more {
 		return true
 	}
 	if !s.due.Lazy {
-		s.copy.write(true, func(*rowfile.File) error { s.copy.note.Swept = s.savedAt; return nil })
+		s.copy.Change(func(n *diskcopy.Note) { n.Swept = s.savedAt })
 	}
 	s.due = nil
 	return false
 }
 
-// pause leaves three quarters of the disk's time to live records, unless new rows wait for the writer.
+// pause leaves three quarters of the time of the disk and of a core to live records, unless new rows wait for the writer.
 func (s *saver) pause(worked time.Duration) {
-	if worked < time.Millisecond {
+	if s.worked += worked; s.worked < time.Millisecond {
 		return
 	}
+	worked, s.worked = s.worked, 0
 	select {
 	case <-time.After(min(3*worked, 100*time.Millisecond)):
-	case <-s.copy.wake:
-		s.copy.wakeUp()
+	case <-s.copy.Woken():
+		s.copy.WakeUp()
 	case <-s.ctx.Done():
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"os"
 	"slices"
 	"strings"
@@ -72,12 +73,15 @@ func (s *shop) order(partition int32, key, customer string) {
 }
 
 // compact leaves the newest record of each key, and no deletion.
-func (s *shop) compact() {
+func (s *shop) compact() { s.compactUntil(math.MaxInt64) }
+
+// compactUntil is compact, but deletions with a later timestamp stay.
+func (s *shop) compactUntil(timestamp int64) {
 	s.k.Do(func() {
 		for _, p := range s.k.Parts {
 			all := p.Records
 			p.Records = slices.DeleteFunc(slices.Clone(all), func(r bridge.Record) bool {
-				return r.Value == nil || slices.ContainsFunc(all, func(o bridge.Record) bool { return o.Offset > r.Offset && string(o.Key) == string(r.Key) })
+				return r.Value == nil && r.Timestamp <= timestamp || slices.ContainsFunc(all, func(o bridge.Record) bool { return o.Offset > r.Offset && string(o.Key) == string(r.Key) })
 			})
 		}
 	})

@@ -11,6 +11,7 @@ import (
 	"github.com/rs/zerolog"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/tidewire/tidewire/bridge/internal/diskcopy"
 	"github.com/tidewire/tidewire/bridge/internal/keyindex"
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
 	"github.com/tidewire/tidewire/bridge/internal/mapping"
@@ -32,7 +33,7 @@ type table struct {
 	// indexes has the topic's own keys first, even if clients can only read its mappings: they say
 	// which records the copy must keep.
 	indexes []*index
-	copy    *diskCopy
+	copy    *diskcopy.Copy
 	stop    func()
 	done    chan struct{} // closed when run has returned
 	pulls   chan struct{} // a slot for each answer of Kafka that is being fetched or handled
@@ -91,7 +92,7 @@ func newTable(b *Replica, topic string, w *wantedTable) *table {
 	}
 	t.keeps.Store(int64(w.keeps))
 	t.followed.Store(new(time.Time))
-	t.copy = newDiskCopy(t, b.states.dir)
+	t.copy = diskcopy.New(b.states.dir, topic, t.log, t.refresh)
 	return t
 }
 
@@ -113,7 +114,7 @@ func (t *table) serving() *round {
 
 // run keeps the state until ctx ends.
 func (t *table) run(ctx context.Context) {
-	defer t.copy.close()
+	defer t.copy.Close()
 	for t.b.awaitEntries(ctx) == nil && ctx.Err() == nil {
 		if !t.intact.Load() {
 			t.detach()
@@ -215,7 +216,7 @@ func (r *round) run() (err error) {
 	}
 	if err == nil {
 		writer.Go(r.write)
-		writer.Go(func() { r.copy.commit(r.ctx) })
+		writer.Go(func() { r.copy.Commit(r.ctx) })
 		err = r.build()
 	}
 	if err == nil {
@@ -385,7 +386,7 @@ func (r *round) attach(source *Partition) bool {
 		}
 		p.index = x
 	}
-	source.recent.Keep(r.copy.rows() != nil)
+	source.recent.Keep(r.copy.Rows() != nil)
 	r.progress.attached.Add(1)
 	return true
 }
@@ -396,8 +397,8 @@ func (t *table) arrived(p *Partition, run *rowfile.Run) {
 		p.round.forgetAll()
 	}
 	t.noteSchemas(run.Records, t.b.schemas.inGroup(p.Group, t.topic))
-	p.dropWritten(t.copy.rows())
-	t.copy.wakeIfDue(p.recent.Bytes() * int64(len(p.round.parts)))
+	p.dropWritten(t.copy.Rows())
+	t.copy.WakeIfDue(p.recent.Bytes() * int64(len(p.round.parts)))
 }
 
 // findStrays notes if a record is not in the partition that murmur2 selects for its key. The
@@ -428,7 +429,7 @@ func (r *round) pull(ctx context.Context, p *Partition, from, to port.Offset, em
 			return err
 		}
 		from = f.Next
-		r.copy.append([]rowfile.Run{run}, hasHoles(&run))
+		r.append([]rowfile.Run{run}, hasHoles(&run))
 		emit(run)
 		return ctx.Err()
 	}

@@ -95,7 +95,12 @@ func newIndexer(b *Replica) *indexer {
 }
 
 // check makes run look at the topics and partitions again.
-func (ix *indexer) check() { signal(ix.wake) }
+func (ix *indexer) check() {
+	select {
+	case ix.wake <- struct{}{}:
+	default:
+	}
+}
 
 // signal wakes callers that wait for an index. The caller holds mu.
 func (ix *indexer) signal() {

@@ -38,7 +38,9 @@ type File struct {
 	panicked atomic.Bool
 	leftOut  atomic.Bool
 
-	lastID uint64 // of a segment; the writer's
+	// The writer's.
+	lastID   uint64 // of a segment
+	replaced uint64 // how often sweeps have replaced segments
 
 	committing sync.Mutex // before mu
 	committed  *Head
@@ -83,7 +85,8 @@ type Part struct {
 	Place
 	Rows  int64
 	Bytes int64
-	Whole port.Offset `json:",omitempty"` // from here on no record was left out, see Shares
+	// Whole is the offset from which on the rows make the state. See Shares and Sweep.Lossy for what is before.
+	Whole port.Offset `json:",omitempty"`
 }
 
 // A Place is the end of the records that were read of a partition. Its position shows whether the

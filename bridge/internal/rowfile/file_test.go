@@ -255,7 +255,7 @@ func TestReadsDuringSweeps(t *testing.T) {
 		add(200)
 		others.Go(func() { _ = f.Commit() }) // an error stays
 		keep = append(keep, add(200)[7])
-		must(t, sweep(&Sweep{File: f, To: []port.Offset{f.Head().Parts[0].Next}, Keep: [][]port.Offset{keep}}))
+		must(t, sweep(&Sweep{File: f, To: []port.Offset{f.Head().Parts[0].Next}, Keep: [][]port.Offset{keep}, Pause: func(time.Duration) {}}))
 	}
 	if checkSegments(t, f, len(keep)); len(f.segments) > 3 || f.segments[0] != untouched {
 		t.Errorf("%d segments, the first is number %d", len(f.segments), f.segments[0].id)
@@ -556,6 +556,52 @@ func TestLazySweep(t *testing.T) {
 	if must(t, sweep(w)); f.Head().Parts[0].Rows != 180 || pauses == 0 {
 		t.Errorf("%d rows stay, want 180; %d pauses", f.Head().Parts[0].Rows, pauses)
 	}
+	// The first segment may have a value whose deletion was in the second.
+	if _, err := scan(f, 0, 199); !errors.Is(err, ErrLeftOut) {
+		t.Errorf("a scan of the swept rows: %v", err)
+	}
+}
+
+// A sweep that pauses also does so while it frees the space of a segment.
+func TestSegmentIsFreedInPieces(t *testing.T) {
+	d := NewDir(t.TempDir(), 0)
+	d.segmentBytes = 256 << 10
+	f, run := open(t, d, "orders"), newRun(rand.New(rand.NewPCG(1, 7)), 0, 0, 500, 1000)
+	must(t, f.Append([]Run{run}, nil))
+	name, size := f.segments[0].file.Name(), f.segments[0].size
+	must(t, sweep(&Sweep{File: f, To: []port.Offset{run.To.Next}, Keep: [][]port.Offset{nil}, Pause: func(time.Duration) {
+		var now int64
+		if info, err := os.Stat(name); err == nil {
+			now = info.Size()
+		}
+		if size-now > 16<<10 {
+			t.Errorf("from %d to %d bytes without a pause", size, now)
+		}
+		size = now
+	}}))
+	if size != 0 {
+		t.Errorf("%d bytes are left", size)
+	}
+}
+
+// A sweep misses no segment when another has made them fewer between its steps.
+func TestSweepsInTurn(t *testing.T) {
+	d := NewDir(t.TempDir(), 0)
+	d.segmentBytes = 1
+	f := open(t, d, "orders")
+	for at := range port.Offset(4) {
+		must(t, f.Append([]Run{{From: at, To: Place{Next: at + 1}, Records: []port.Record{{Offset: at, Key: []byte("k")}}}}, nil))
+	}
+	slow := &Sweep{File: f, To: []port.Offset{4}, Keep: [][]port.Offset{{0, 1, 3}}}
+	for range 2 {
+		_, err := slow.Step()
+		must(t, err)
+	}
+	must(t, sweep(&Sweep{File: f, To: []port.Offset{1}, Keep: [][]port.Offset{nil}}))
+	must(t, sweep(slow))
+	if left, err := scan(f, 0, 0); err != nil || !slices.Equal(offsetsOf(left), []port.Offset{1, 3}) {
+		t.Errorf("left are %v; %v", offsetsOf(left), err)
+	}
 }
 
 // Bytes decide, not rows: one large record that changes all the time must not fill the disk between
@@ -592,7 +638,7 @@ func TestReadersThatHangAreLimited(t *testing.T) {
 		}
 		close(goOn)
 		for i := range cap(results) {
-			if err := <-results; errors.Is(err, errBusy) != (i < 10) {
+			if err := <-results; errors.Is(err, ErrBusy) != (i < 10) {
 				t.Fatalf("reader %d: %v", i, err)
 			}
 		}

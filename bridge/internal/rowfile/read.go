@@ -24,6 +24,12 @@ type spot struct {
 	block
 }
 
+// moved reports whether a sweep has moved a block. A read that began before may have got anything.
+func (s spot) moved() bool {
+	_, err := s.file.Stat()
+	return errors.Is(err, os.ErrClosed)
+}
+
 // spots calls yield with the blocks of a partition, from the one on that would have an offset. The caller
 // holds mu.
 func (f *File) spots(partition int32, from port.Offset, yield func(spot) bool) {
@@ -118,7 +124,8 @@ const (
 	readerWait = 2 * time.Second
 )
 
-var errBusy = errors.New("too many readers wait for the disk")
+// ErrBusy means that the disk is slow. The file is as good as before.
+var ErrBusy = errors.New("too many readers wait for the disk")
 
 // enter takes a slot of readers.
 func (d *Dir) enter() error {
@@ -131,7 +138,7 @@ func (d *Dir) enter() error {
 	case d.readers <- struct{}{}:
 		return nil
 	case <-time.After(readerWait):
-		return errBusy
+		return ErrBusy
 	}
 }
 
@@ -152,8 +159,8 @@ func (f *File) GetAll(wants []port.RowsWanted, found func(want int, r *port.Reco
 			next := f.plan(l, wants, at)
 			l.b = slices.Grow(l.b[:0], l.size)[:l.size]
 			err := readBlocks(l.spots, l.b)
-			if errors.Is(err, os.ErrClosed) && f.failed.Load() == nil {
-				continue // a sweep has moved a block
+			if err != nil && f.failed.Load() == nil && slices.ContainsFunc(l.spots, spot.moved) {
+				continue
 			} else if err != nil {
 				return err
 			}

@@ -26,6 +26,22 @@ func (run *Run) bytes() (n int) {
 	return n
 }
 
+// BytesOf returns the most that the rows of some runs take.
+func BytesOf(runs []Run) (n int64) {
+	for i := range runs {
+		n += int64(runs[i].bytes())
+	}
+	return n
+}
+
+// RowBytes returns how many bytes the rows of the file have.
+func (f *File) RowBytes() (bytes int64) {
+	for _, part := range f.Head().Parts {
+		bytes += part.Bytes
+	}
+	return bytes
+}
+
 // stepAppend is how many bytes of rows one Append should get, plus a run. It copies them.
 const stepAppend = 8 << 20
 
@@ -53,10 +69,7 @@ func (w *batch) reset() { *w = batch{b: w.b[:0], entries: w.entries[:0]} }
 // Records without a key have no state, and are left out. Readers get the rows at once, but a crash
 // undoes all that was appended since the last Commit.
 func (f *File) Append(runs []Run, note json.RawMessage) error {
-	size := 0
-	for i := range runs {
-		size += runs[i].bytes()
-	}
+	size := int(BytesOf(runs))
 	w, head := batches.Get().(*batch), f.Head().clone()
 	defer batches.Put(w)
 	w.reset()

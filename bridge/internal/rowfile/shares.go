@@ -21,7 +21,7 @@ type Shares map[uint8]int64
 const smallShare = 64
 
 // ErrLeftOut means that Scan cannot emit all records.
-var ErrLeftOut = errors.New("it lacks records of a user who has published more than a share of the disk")
+var ErrLeftOut = errors.New("it has no saved index, and has left out records to save space")
 
 // ErrCrowded means that the files are too large, and that this one must be written again with less of a
 // user's records.

@@ -3,6 +3,7 @@ package rowfile
 import (
 	"errors"
 	"maps"
+	"os"
 	"slices"
 	"time"
 
@@ -20,11 +21,15 @@ type Sweep struct {
 	Keep [][]port.Offset
 	// Lazy: a segment stays as it is unless an eighth of it can go.
 	Lazy bool
-	// Pause, if not nil, is called after each piece of work for the disk, with the time that it took.
+	// Lossy: Scan could not make the state from what stays before To, see Part.Whole. A lazy sweep becomes
+	// so when it passes a segment: that may have the value of a key whose deletion is about to go.
+	Lossy bool
+	// Pause, if not nil, is called after each piece of work, with the time that it took.
 	Pause func(worked time.Duration)
 
 	began time.Time // the piece of work
 	next  int       // the segments before this one are done
+	after uint64    // File.replaced, when next was right
 	found *segment  // search has found rows in it that must go
 	b     []byte    // for staying
 }
@@ -75,6 +80,18 @@ func (w *Sweep) pause() {
 	}
 }
 
+// free removes a segment that was replaced, a piece at a time: a disk that discards what is freed does
+// nothing else meanwhile, and live records wait for it.
+func (w *Sweep) free(s *segment) error {
+	name, piece := s.file.Name(), max(blockBytes, w.File.dir.segmentBytes/16)
+	err := s.file.Close() // first, see moved
+	for size := s.size - piece; size > 0 && err == nil && w.Pause != nil; size -= piece {
+		err = os.Truncate(name, size)
+		w.pause()
+	}
+	return errors.Join(err, os.Remove(name))
+}
+
 // search reads a segment for which weigh has found nothing, where counts prove nothing: Keep may name rows
 // that the file has never had, as Kafka had removed them. Each would hide one that must go.
 func (w *Sweep) search(s *segment) error {
@@ -91,7 +108,7 @@ func (w *Sweep) search(s *segment) error {
 			return nil
 		}
 	}
-	w.next++
+	w.next, w.Lossy = w.next+1, w.Lossy || w.Lazy
 	return nil
 }
 
@@ -145,6 +162,9 @@ func (w *Sweep) pick() (from, to int) {
 // write.
 func (w *Sweep) Step() (more bool, _ error) {
 	f := w.File
+	if w.after != f.replaced { // another sweep has moved the segments
+		w.next, w.after = 0, f.replaced
+	}
 	if w.next >= len(f.segments) {
 		return false, nil
 	}
@@ -169,9 +189,15 @@ func (w *Sweep) Step() (more bool, _ error) {
 		if s.size == 0 {
 			old, by = append(old, s), nil
 		}
-		w.next = from + len(by)
+		for partition, part := range head.Parts {
+			if w.Lossy && int(partition) < len(w.To) {
+				part.Whole = max(part.Whole, min(part.Next, w.To[partition]))
+				head.Parts[partition] = part
+			}
+		}
+		f.replaced++
+		w.next, w.after = from+len(by), f.replaced
 		f.committing.Lock() // no commit may forget the old segments and keep their entries
-		defer f.committing.Unlock()
 		f.replace(head, from, to, by)
 		err = f.commit(func(tx *bbolt.Tx, _ *Head) (err error) {
 			for _, s := range old {
@@ -179,8 +205,9 @@ func (w *Sweep) Step() (more bool, _ error) {
 			}
 			return err
 		})
+		f.committing.Unlock()
 		for _, s := range old { // also after an error, which is the end of the whole file
-			err = errors.Join(err, s.remove())
+			err = errors.Join(err, w.free(s))
 		}
 		return err
 	})
