@@ -220,8 +220,9 @@ func (l *lane) nextAsks() (idle time.Duration) {
 		}
 		return cmp.Or(cmp.Compare(a.tp.Topic, b.tp.Topic), cmp.Compare(a.tp.Partition, b.tp.Partition))
 	})
-	if l.kind == distantLane {
-		ready = ready[:min(len(ready), 1)]
+	if l.kind == distantLane && len(ready) > 0 {
+		f.served++ // also if nothing comes, or the others would never be asked
+		ready, ready[0].served = ready[:1], f.served
 	}
 	for _, p := range ready {
 		f.flights++

@@ -43,7 +43,8 @@ type holes struct {
 const (
 	holeAnswers  = 5
 	holePatience = 10 * time.Second
-	// holeMemory is how long a topic's settings count, and empty answers that prove nothing yet.
+	// holeMemory is how long a topic's settings count. Empty answers do not expire: among many partitions
+	// each is seldom asked.
 	holeMemory = 30 * time.Second
 	// maxHoles limits each of the two maps, and maxHoleOffsets the offsets of one partition. What is
 	// forgotten is found out again.
@@ -64,11 +65,11 @@ var (
 
 // emptyAnswers are the answers in a row that had no records for one offset.
 type emptyAnswers struct {
-	topic       bridge.TopicID
-	at, end     bridge.Offset // end is the last stable offset
-	first, last time.Time
-	count       int
-	hole        bool
+	topic   bridge.TopicID
+	at, end bridge.Offset // end is the last stable offset
+	first   time.Time
+	count   int
+	hole    bool
 }
 
 func newHoles(client *Client) *holes {
@@ -106,9 +107,7 @@ func (h *holes) sent(tp bridge.TopicPartition, from, next bridge.Offset) {
 
 // answers returns the empty answers that one more continues. h.mu is held.
 func (h *holes) answers(ask wire.FetchAsk, end bridge.Offset, now time.Time) *emptyAnswers {
-	all := slices.DeleteFunc(h.silence[ask.TP], func(e *emptyAnswers) bool {
-		return e.end != end || !e.hole && now.Sub(e.last) > holeMemory
-	})
+	all := slices.DeleteFunc(h.silence[ask.TP], func(e *emptyAnswers) bool { return e.end != end })
 	i := slices.IndexFunc(all, func(e *emptyAnswers) bool { return e.topic == ask.Topic && e.at == ask.Offset })
 	if i < 0 {
 		all = append(all[max(0, len(all)-maxHoleOffsets+1):], &emptyAnswers{topic: ask.Topic, at: ask.Offset, end: end, first: now})
@@ -129,7 +128,6 @@ func (h *holes) empty(ctx context.Context, ask wire.FetchAsk, end bridge.Offset)
 	now := time.Now()
 	h.mu.Lock()
 	e := h.answers(ask, end, now)
-	e.last = now
 	e.count++
 	known, long := e.hole, e.count >= holeAnswers && now.Sub(e.first) >= holePatience
 	e.hole = known || long && none == nil

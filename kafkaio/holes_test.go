@@ -22,8 +22,9 @@ import (
 type tailless struct {
 	*kafkatest.FakeCluster
 	log      atomic.Pointer[stored]
-	stable   atomic.Int64 // the last stable offset; an open transaction follows
-	throttle atomic.Int32 // milliseconds
+	stable   atomic.Int64     // the last stable offset; an open transaction follows
+	throttle atomic.Int32     // milliseconds
+	asked    [20]atomic.Int32 // by partition
 }
 
 // newTailless has the records a and b at offsets 0 and 1 of each partition, and logs that end at 4.
@@ -36,6 +37,7 @@ func newTailless(t *testing.T, partitions int32, settings map[string]string) *ta
 		b.KeepControl()
 		req, sent := k.(*kmsg.FetchRequest), 0
 		res := fetchAnswer(req, func(_ string, p kmsg.FetchRequestTopicPartition) (int16, []byte) {
+			b.asked[p.Partition].Add(1)
 			raw := b.log.Load().from(p.FetchOffset)
 			sent += len(raw)
 			return 0, raw
@@ -238,6 +240,40 @@ func TestHoleHasTheLeaderEpochOfItsEnd(t *testing.T) {
 		defer r.mu.Unlock()
 		if got := r.got[tp("t", 0)]; len(got) != 2 || got[1].Leader != 12 {
 			t.Errorf("%+v", got)
+		}
+	})
+}
+
+// Partitions that cannot be passed take turns. The third used to wait for the first two for ever.
+func TestRemovedTailsStopNoOtherPartition(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		b := newTailless(t, 5, nil)
+		r := newRig(t, b.Brokers(), "t")
+		for p := range int32(5) {
+			r.start(tp("t", p), 0)
+		}
+		time.Sleep(time.Minute)
+		for p := range int32(5) {
+			b.asked[p].Store(0)
+		}
+		time.Sleep(time.Minute)
+		for p := range int32(5) {
+			if b.asked[p].Load() == 0 {
+				t.Errorf("partition %d is not asked any more", p)
+			}
+		}
+	})
+}
+
+// A replay says when it gets nothing, and passes the hole however seldom its caller lets it ask.
+func TestReplayThatSeldomGetsItsTurn(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		b, dry := newTailless(t, 1, compactedHere), 0
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		what := bridge.ReplayRange{TP: tp("t", 0), To: 4, Dry: func() { dry++ }, Before: func(context.Context) error { time.Sleep(2 * holeMemory); return nil }}
+		if err := newReplayer(t, newRig(t, b.Brokers(), "t")).Replay(ctx, what, func(bridge.Fetched) error { return nil }); err != nil || dry != holeAnswers-1 {
+			t.Errorf("%v, after %d fetches without records", err, dry)
 		}
 	})
 }

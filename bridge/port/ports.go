@@ -161,6 +161,9 @@ type ReplayRange struct {
 	From, To Offset
 	// Before is called before each fetch. Its error ends the replay. Optional.
 	Before func(context.Context) error
+	// Dry is called when a fetch has brought no records although the log goes on, before the wait for the
+	// next. Optional.
+	Dry func()
 	// Impatient ends the replay with an error after a few failed tries to read from Kafka, instead
 	// of trying until the context ends. It is for callers that keep others waiting and will try
 	// again.
