@@ -3,6 +3,7 @@ package delivery
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -126,4 +127,22 @@ func TestListsWaitForTheVoterWithoutATurn(t *testing.T) {
 			t.Errorf("%d turns and %d places to ask are free", svc.lists.free, svc.lists.asking.free)
 		}
 	})
+}
+
+// slowPager has a list of one run for any keys.
+type slowPager struct{ Pager }
+
+func (slowPager) StateOfKeys(context.Context, bridge.TopicPartition, [][]byte) (*bridge.State, error) {
+	return listOf(1, 0), nil
+}
+
+// A page that searches many records for a filter is a long list, which lets short ones pass.
+func TestSearchLosesItsPlace(t *testing.T) {
+	r := newPageReader(t.Context(), newRoom(t).svc, slowPager{}, "t", []int32{0}, nil)
+	keys := slices.Repeat([]bridge.ListedKey{{Key: []byte("k")}}, shortList*2/3)
+	for i, short := range []bool{true, false} {
+		if _, err := r.read(t.Context(), keys, maxPageBytes); err != nil || (r.lists.place != 0) != short {
+			t.Errorf("read %d: place %d, %v", i, r.lists.place, err)
+		}
+	}
 }

@@ -49,8 +49,18 @@ type page struct {
 // A pageRow is a key with its record.
 type pageRow struct {
 	bridge.ListedKey
+	pos   bridge.Position
 	time  int64
 	frame []byte // nil: the record does not match the filter, or is gone
+}
+
+// pageAttempts is how often a page is made whose keys change meanwhile. Some never stand still.
+const pageAttempts = 3
+
+// isAhead reports whether a row is newer than the page's vector. The changes from there may then begin with
+// an older record of its key.
+func (p *page) isAhead() bool {
+	return slices.ContainsFunc(p.rows, func(r pageRow) bool { return r.pos.After(p.parts[r.Part].Head) })
 }
 
 // Page is Current for one page of a state.
@@ -63,6 +73,9 @@ func (svc *Service) Page(ctx context.Context, subject *protocol.Subject, wants *
 		return nil, oe
 	}
 	p, oe := svc.makePage(ctx, subject, wants, which, view.OfState())
+	for attempt := 1; oe == nil && p.isAhead() && attempt < pageAttempts; attempt++ {
+		p, oe = svc.makePage(ctx, subject, wants, which, view.OfState())
+	}
 	if oe != nil {
 		return nil, oe
 	}

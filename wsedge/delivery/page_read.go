@@ -37,6 +37,9 @@ var (
 func (r *pageReader) read(ctx context.Context, keys []bridge.ListedKey, most int) ([]pageRow, error) {
 	for {
 		rows := make([]pageRow, min(len(keys), r.atOnce))
+		if r.readKeys+len(rows) > shortList || r.readBytes > maxPageBytes {
+			r.lists.place = 0 // a search lets short lists pass
+		}
 		byPart := make(map[int][]*pageRow)
 		for i := range rows {
 			// A key without a record is passed at once, also in an order by time.
@@ -85,7 +88,7 @@ func (r *pageReader) fill(ctx context.Context, tp bridge.TopicPartition, rows []
 				rec := &run.Records[i]
 				if row := unread[string(rec.Key)]; row != nil {
 					delete(unread, string(rec.Key))
-					row.time, row.frame = rec.Timestamp, r.frameOf(tp, rec)
+					row.pos, row.time, row.frame = rec.Pos, rec.Timestamp, r.frameOf(tp, rec)
 					if *room -= len(row.frame); *room < 0 {
 						return errLargeRecords
 					}

@@ -309,3 +309,21 @@ func TestStreamResumesWithinAPage(t *testing.T) {
 		}
 	}
 }
+
+// A key changes twice while its page is read. The changes from the page's vector used to begin with an older
+// record than the page had.
+func TestPageIsNotAheadOfItsVector(t *testing.T) {
+	tb := newTable(t, 2)
+	for i := range 20 {
+		tb.put(strconv.Itoa(i), `{"n":0}`)
+	}
+	tb.e.Node.OnStateRead = sync.OnceFunc(func() { // with the first partition, so the other is read afterwards
+		for i := range 40 {
+			tb.put(strconv.Itoa(i%20), fmt.Sprintf(`{"n":%d}`, 1+i/20))
+		}
+	})
+	_, first := tb.page("subject=/orders/*&limit=20")
+	if _, again := tb.page("subject=/orders/*&limit=20"); first.Get("Tidewire-Vector") != again.Get("Tidewire-Vector") {
+		t.Errorf("the newest rows have the vector %s, want %s", first.Get("Tidewire-Vector"), again.Get("Tidewire-Vector"))
+	}
+}
