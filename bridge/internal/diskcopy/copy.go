@@ -26,7 +26,7 @@ type Copy struct {
 	dir      *rowfile.Dir // nil: the node has no disk
 	topic    string
 	log      zerolog.Logger
-	refresh  func(*Note)
+	owner    Owner
 	wake     chan struct{} // for the writer
 	appended chan struct{} // for Commit
 
@@ -41,7 +41,7 @@ type Copy struct {
 	lost     error // why the file that was there at the start cannot be used
 	note     Note  // the one that the file has
 	unsaved  bool  // the file lacks the indexes
-	squeezed int64 // the least size of the file since Squeeze has swept it
+	squeezed int64 // the least that its rows had since squeeze, in bytes
 	failedAt time.Time
 	warnedAt time.Time
 }
@@ -56,9 +56,17 @@ type off struct {
 // Retry is how long a copy stays off at least.
 const Retry = 10 * time.Minute
 
-// New returns a copy that is not open yet. refresh brings a note up to date, but for what only a save may change.
-func New(dir *rowfile.Dir, topic string, log zerolog.Logger, refresh func(*Note)) *Copy {
-	return &Copy{dir: dir, topic: topic, log: log, refresh: refresh, wake: make(chan struct{}, 1), appended: make(chan struct{}, 1)}
+// An Owner has the indexes of a topic. It is called while the copy is locked.
+type Owner interface {
+	// Refresh brings a note up to date, but for what only a save may change.
+	Refresh(*Note)
+	// Plan returns a sweep of the rows that the index does not name now.
+	Plan(*rowfile.File) *rowfile.Sweep
+}
+
+// New returns a copy that is not open yet.
+func New(dir *rowfile.Dir, topic string, log zerolog.Logger, owner Owner) *Copy {
+	return &Copy{dir: dir, topic: topic, log: log, owner: owner, wake: make(chan struct{}, 1), appended: make(chan struct{}, 1)}
 }
 
 // Rows returns the file if it keeps rows, else nil.
@@ -134,7 +142,7 @@ func (c *Copy) renew() error {
 		return err
 	}
 	c.file.Store(f)
-	return errors.Join(f.Append(nil, c.encode()), f.Commit())
+	return errors.Join(f.Append(nil, c.encode(&c.note)), f.Commit())
 }
 
 // fail gives up the file. One that was damaged is written again at once, if that has not just happened
@@ -157,12 +165,12 @@ func (c *Copy) fail(err error) {
 }
 
 // Check gives up a file that has failed or must make room, and takes up one again that may work now.
-func (c *Copy) Check() {
+func (c *Copy) Check(ctx context.Context) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	off := c.off.Load()
 	if f := c.Rows(); f != nil {
-		if err := f.Check(); err != nil {
+		if err := c.withRoom(ctx, f, 0, f.Check); err != nil && err != errStopped {
 			c.fail(err)
 		} else if time.Since(c.warnedAt) > Retry && f.LeftOut() {
 			c.warnedAt, c.unsaved = time.Now(), true // after a save, the user's replaced rows are swept out
@@ -184,11 +192,11 @@ func (c *Copy) Check() {
 	c.log.Info().Msg("writing the topic's state to disk again")
 }
 
-// encode returns the note, brought up to date. The caller holds mu.
-func (c *Copy) encode() []byte {
-	c.note.Indexes = maps.Clone(c.note.Indexes) // Read has shared it
-	c.refresh(&c.note)
-	text, _ := json.Marshal(&c.note) // cannot fail
+// encode brings a note up to date, and returns it as the file has it. The caller holds mu.
+func (c *Copy) encode(n *Note) []byte {
+	n.Indexes = maps.Clone(n.Indexes) // Read has shared it
+	c.owner.Refresh(n)
+	text, _ := json.Marshal(n) // cannot fail
 	return text
 }
 
@@ -201,7 +209,7 @@ func (c *Copy) write(always bool, f func(*rowfile.File) error) bool {
 		return false
 	}
 	err := f(file)
-	if err != nil && c.Rows() != nil {
+	if err != nil && err != errStopped && c.Rows() != nil {
 		c.fail(err)
 	}
 	signal(c.appended)
@@ -227,32 +235,12 @@ func (c *Copy) Commit(ctx context.Context) {
 }
 
 // Append adds records to the file. holes: Kafka may have compacted some away.
-func (c *Copy) Append(runs []rowfile.Run, holes bool) {
+func (c *Copy) Append(ctx context.Context, runs []rowfile.Run, holes bool) {
 	c.write(false, func(f *rowfile.File) error {
 		if c.note.Holes = c.note.Holes || holes; c.note.Followed.IsZero() {
 			c.note.Followed = time.Now()
 		}
-		return f.Append(runs, c.encode())
-	})
-}
-
-// Squeeze sweeps the file at once if the disk is nearly full, before runs are appended. Usual sweeps come too
-// late for a log that is much longer than its state, and none come while it is read from Kafka.
-func (c *Copy) Squeeze(ctx context.Context, runs []rowfile.Run, plan func(*rowfile.File) *rowfile.Sweep) {
-	c.write(false, func(f *rowfile.File) (err error) {
-		c.squeezed = min(c.squeezed, f.Size())
-		used, most := c.dir.Usage()
-		coming := rowfile.BytesOf(runs)
-		if used+coming <= most-most/8 || f.Size()+coming-c.squeezed < max(c.squeezed/8, most/64) || f.RowBytes() == 0 {
-			return nil
-		}
-		w := plan(f)
-		w.Lazy, w.Lossy = true, true
-		for more := true; more && err == nil && ctx.Err() == nil; {
-			more, err = w.Step()
-		}
-		c.squeezed = f.Size()
-		return err
+		return c.withRoom(ctx, f, rowfile.BytesOf(runs), func() error { return f.Append(runs, c.encode(&c.note)) })
 	})
 }
 
@@ -275,14 +263,19 @@ func (c *Copy) Needs() (indexes bool, swept time.Time) {
 }
 
 // Save saves indexes with their note, if valid still returns true when nothing else can write.
-func (c *Copy) Save(indexes map[string]rowfile.Chunks, n Note, valid func() bool) (saved bool) {
+func (c *Copy) Save(ctx context.Context, indexes map[string]rowfile.Chunks, n Note, valid func() bool) (saved bool) {
 	return c.write(true, func(f *rowfile.File) error {
 		if saved = valid(); !saved {
 			return nil
 		}
 		n.Saved, n.Swept = n.Followed, c.note.Swept
-		c.note, c.unsaved = n, false
-		return f.Save(indexes, c.encode())
+		return c.withRoom(ctx, f, 0, func() error {
+			err := f.Save(indexes, c.encode(&n))
+			if err == nil { // else the file may stay, with the indexes that it had
+				c.note, c.unsaved = n, false
+			}
+			return err
+		})
 	}) && saved
 }
 
@@ -290,7 +283,7 @@ func (c *Copy) Save(indexes map[string]rowfile.Chunks, n Note, valid func() bool
 func (c *Copy) Change(change func(*Note)) {
 	c.write(true, func(f *rowfile.File) error {
 		change(&c.note)
-		if text := c.encode(); !bytes.Equal(text, f.Head().Note) {
+		if text := c.encode(&c.note); !bytes.Equal(text, f.Head().Note) {
 			return f.Append(nil, text)
 		}
 		return nil

@@ -281,8 +281,8 @@ func (r *round) note() *diskcopy.Note {
 	}
 }
 
-// refresh brings a note up to date, but for what only a save may change.
-func (t *table) refresh(n *diskcopy.Note) {
+// Refresh implements diskcopy.Owner.
+func (t *table) Refresh(n *diskcopy.Note) {
 	n.Keeps = time.Duration(t.keeps.Load())
 	for _, x := range t.indexes {
 		if saved, ok := n.Indexes[x.name]; ok {

@@ -140,18 +140,28 @@ func (b *Replica) MayAdd(req *port.PublishRequest) error {
 	if t == nil || req.Key == nil {
 		return nil
 	}
-	var held int64
 	grows := false
 	for _, x := range t.indexes {
 		x.change(func(keys *keyindex.Index) {
-			held += keys.BytesOf(req.User)
 			grows = grows || x.mapping == nil && !keys.Has(req.Key) || x.mapping != nil && req.Value != nil
 		})
 	}
-	if req.User == "" {
-		held = b.cfg.Cache.Stats().Budget / 16
+	if !grows {
+		return nil
 	}
-	if grows && held > b.states.free() {
+	held, stats := int64(0), b.cfg.Cache.Stats()
+	if stats.Reserved <= stats.Budget/4 { // more is free than all users have
+		return nil
+	}
+	for _, t := range b.states.allTables() {
+		for _, x := range t.indexes {
+			x.change(func(keys *keyindex.Index) { held += keys.BytesOf(req.User) })
+		}
+	}
+	if req.User == "" {
+		held = stats.Budget / 16
+	}
+	if held > stats.Budget/2-stats.Reserved {
 		return port.ErrOverShare
 	}
 	return nil

@@ -45,7 +45,7 @@ func (r *round) write() {
 	tick := time.NewTicker(writeEvery)
 	defer tick.Stop()
 	for r.ctx.Err() == nil {
-		r.copy.Check()
+		r.copy.Check(r.ctx)
 		if r.flush() && r.took.Load() != 0 {
 			s.saveIfDue()
 			if s.sweep() {
@@ -108,7 +108,7 @@ func (r *round) flushParts(f *rowfile.File, parts []*Partition, wait bool) (busy
 		}
 	}
 	for runs := range rowfile.Steps(all) {
-		r.append(runs, false)
+		r.copy.Append(r.ctx, runs, false)
 		for _, p := range r.parts[runs[0].Partition : runs[len(runs)-1].Partition+1] {
 			// In a burst the writer would fall behind if it waited here. Then arrived drops them.
 			if p.mu.TryLock() {
@@ -119,15 +119,6 @@ func (r *round) flushParts(f *rowfile.File, parts []*Partition, wait bool) (busy
 		clear(runs)
 	}
 	return busy, behind, complete
-}
-
-// append adds records to the file. holes: Kafka may have compacted some away.
-func (r *round) append(runs []rowfile.Run, holes bool) {
-	r.copy.Squeeze(r.ctx, runs, func(f *rowfile.File) *rowfile.Sweep {
-		own, _ := r.indexes[0].snapshot()
-		return r.plan(f, []*keyindex.Snapshot{own})
-	})
-	r.copy.Append(runs, holes)
 }
 
 // refill reads from Kafka what the file lacks of a partition before its recent records.
@@ -192,7 +183,7 @@ func (r *round) save() (all []*keyindex.Snapshot) {
 	} else if !r.flush() { // the rows must reach as far as the indexes
 		return nil
 	}
-	if !r.copy.Save(chunks, *n, func() bool { return r.copy.Rows() == f && !r.void.Load() }) {
+	if !r.copy.Save(r.ctx, chunks, *n, func() bool { return r.copy.Rows() == f && !r.void.Load() }) {
 		return nil
 	}
 	return all
@@ -219,6 +210,12 @@ func (r *round) plan(f *rowfile.File, saved []*keyindex.Snapshot) *rowfile.Sweep
 		w.To, w.Keep[i] = append(w.To, to), w.Keep[i][first:]
 	}
 	return w
+}
+
+// Plan implements diskcopy.Owner. Only rounds write the copy.
+func (t *table) Plan(f *rowfile.File) *rowfile.Sweep {
+	own, _ := t.indexes[0].snapshot()
+	return t.round.Load().plan(f, []*keyindex.Snapshot{own})
 }
 
 // sweep takes one step of the sweep that is due, and reports whether there may be more.

@@ -92,7 +92,7 @@ func newTable(b *Replica, topic string, w *wantedTable) *table {
 	}
 	t.keeps.Store(int64(w.keeps))
 	t.followed.Store(new(time.Time))
-	t.copy = diskcopy.New(b.states.dir, topic, t.log, t.refresh)
+	t.copy = diskcopy.New(b.states.dir, topic, t.log, t)
 	return t
 }
 
@@ -429,7 +429,7 @@ func (r *round) pull(ctx context.Context, p *Partition, from, to port.Offset, em
 			return err
 		}
 		from = f.Next
-		r.append([]rowfile.Run{run}, hasHoles(&run))
+		r.copy.Append(r.ctx, []rowfile.Run{run}, hasHoles(&run))
 		emit(run)
 		return ctx.Err()
 	}
@@ -440,12 +440,16 @@ func (r *round) pull(ctx context.Context, p *Partition, from, to port.Offset, em
 	if err != nil || from >= to {
 		return err
 	}
-	own, shared := turns.Slot{Of: r.pulls}, turns.Slot{Of: r.b.states.reads}
-	defer own.End()
-	defer shared.End()
-	rest := p.ReplayRange(from, to)
+	own, shared, idle := turns.Slot{Of: r.pulls}, turns.Slot{Of: r.b.states.reads}, turns.Slot{Of: r.b.states.dryReads}
+	rest, dry := p.ReplayRange(from, to), false
+	rest.Dry = func() { dry = true; own.End(); shared.End(); idle.End() }
+	defer rest.Dry()
 	rest.Impatient, rest.Before = true, func(ctx context.Context) error {
-		shared.End() // also if the last fetch brought nothing
+		if dry {
+			return idle.Next(ctx)
+		}
+		idle.End()
+		shared.End()
 		if err := own.Next(ctx); err != nil {
 			return err
 		}
@@ -453,6 +457,7 @@ func (r *round) pull(ctx context.Context, p *Partition, from, to port.Offset, em
 	}
 	err = r.b.ReplayRange(ctx, p, rest, func(f port.Fetched) error {
 		shared.End() // other topics do not wait for this one's file
+		dry = false
 		return take(f)
 	})
 	if gone := new(*port.OffsetOutOfRangeError); errors.As(err, gone) && (*gone).At < (*gone).LogStart {

@@ -32,13 +32,15 @@ type indexer struct {
 	// reads has a slot for each fetch of the tables that runs, and scans one for each pass over a file.
 	// Most of Kafka's capacity stays free for clients' replays.
 	reads, scans chan struct{}
-	served       atomic.Int64  // States
-	rounds       atomic.Uint64 // that have begun
-	recentBytes  atomic.Int64
-	outdated     *outdated.Queue
-	board        doubt.Board
-	freeing      sync.Mutex   // held by makeRoom
-	warned       atomic.Int64 // see due
+	// dryReads has one for each fetch after one that brought nothing, as where a log's last record is gone.
+	dryReads    chan struct{}
+	served      atomic.Int64  // States
+	rounds      atomic.Uint64 // that have begun
+	recentBytes atomic.Int64
+	outdated    *outdated.Queue
+	board       doubt.Board
+	freeing     sync.Mutex   // held by makeRoom
+	warned      atomic.Int64 // see due
 
 	// Owned by run.
 	failing time.Time // since when Kafka does not answer; zero: it does
@@ -53,6 +55,7 @@ type indexer struct {
 // A stateTopic is what the indexer has decided about a topic.
 type stateTopic struct {
 	asked time.Time     // when it was decided; zero: Kafka has not answered
+	told  bool          // Kafka has said how it cleans the topic up
 	none  string        // why it has no state; empty: it has
 	large int64         // its index took this many bytes and did not fit
 	keeps time.Duration // see table.keeps
@@ -83,7 +86,7 @@ const (
 func newIndexer(b *Replica) *indexer {
 	ix := &indexer{
 		b: b, wake: make(chan struct{}, 1),
-		reads: make(chan struct{}, max(2, runtime.GOMAXPROCS(0)/4)), scans: make(chan struct{}, runtime.GOMAXPROCS(0)),
+		reads: make(chan struct{}, max(2, runtime.GOMAXPROCS(0)/4)), dryReads: make(chan struct{}, 4), scans: make(chan struct{}, runtime.GOMAXPROCS(0)),
 		outdated: outdated.NewQueue(),
 		topics:   make(map[string]*stateTopic), tables: make(map[string]*table), stopped: make(map[string]chan struct{}), changed: make(chan struct{}),
 	}
@@ -173,14 +176,21 @@ func (ix *indexer) decide(ctx context.Context) {
 	for _, name := range ask {
 		cleanup, told := cleanups[ix.b.InKafka(port.TopicPartition{Topic: name}).Topic]
 		next, last := ix.judge(name, cleanup, told), ix.topics[name]
+		if err == nil || told {
+			next.asked, next.told = time.Now(), told
+		}
+		// A state does not go because Kafka is silent, or has lost a permission for a moment.
 		switch {
-		case told || err == nil:
-			next.asked = time.Now()
-		case last != nil:
+		case told:
+		case last != nil && (err != nil || last.none == ""):
+			if err == nil {
+				last.asked = next.asked
+			}
 			continue
 		case next.none != policyUnknown:
-		case ix.dir != nil && ix.dir.Has(name): // it had a state before the node started
+		case last == nil && ix.dir != nil && ix.dir.Has(name): // it had a state before the node started
 			next.none = ""
+		case err == nil:
 		case waited:
 			ix.b.log.Warn().Err(err).Str("topic", name).Msg("Kafka does not say whether it compacts the topic: clients that want its state must try again")
 			next.none = noAnswer
@@ -280,7 +290,7 @@ func (ix *indexer) wanted() (tables map[string]*wantedTable, possible map[string
 			continue
 		}
 		if tables[topic] == nil {
-			tables[topic] = &wantedTable{keeps: t.keeps, answered: !t.asked.IsZero()}
+			tables[topic] = &wantedTable{keeps: t.keeps, answered: t.told}
 		}
 		if m := ix.b.Mapping(name); m != nil {
 			tables[topic].mappings = append(tables[topic].mappings, m)

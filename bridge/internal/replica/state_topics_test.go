@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -12,6 +13,7 @@ import (
 	"github.com/tidewire/tidewire/bridge"
 	. "github.com/tidewire/tidewire/bridge/internal/bridgetest"
 	"github.com/tidewire/tidewire/bridge/internal/replica"
+	"github.com/tidewire/tidewire/internal/mono"
 )
 
 // fakePolicies answers which topics Kafka compacts.
@@ -123,6 +125,93 @@ func TestLargeIndexesDelayNobody(t *testing.T) {
 		n.StateOf(t, bridge.StateQuery{TP: large, Key: []byte("7")})
 		if took := time.Since(begun); took < time.Second {
 			t.Errorf("the large topic was indexed after %v", took)
+		}
+	})
+}
+
+// Kafka refuses to show a topic's settings for a while, as when its permissions are set anew. That used
+// to remove the state and its file.
+func TestRefusedSettingsTakeNoState(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		s.threeOrders()
+		dir, policies, all := t.TempDir(), &fakePolicies{told: map[string]bool{"orders": true}}, &app{topic: "orders"}
+		plain := func(c *bridge.Config) { c.Policies = policies }
+		n := s.start(dir, "", nil, plain)
+		all.want(n, whole, "1 2 3")
+		policies.set(nil, nil)
+		for range 2 {
+			time.Sleep(2 * replica.PolicyCheck)
+			all.want(n, changes, "1 2 3")
+			n.Stop()
+			n = s.start(dir, "", nil, plain)
+		}
+	})
+}
+
+// dryReplays finds no record of one topic for an hour, as behind a removed tail that it may not pass.
+type dryReplays struct {
+	bridge.Replayer
+	topic string
+}
+
+func (d dryReplays) Replay(ctx context.Context, r bridge.ReplayRange, emit func(bridge.Fetched) error) error {
+	for end := time.Now().Add(time.Hour); r.TP.Topic == d.topic && r.Dry != nil && time.Now().Before(end); r.Dry() {
+		if err := errors.Join(r.Before(ctx), mono.Sleep(ctx, 5*time.Second)); err != nil {
+			return err
+		}
+	}
+	return d.Replayer.Replay(ctx, r, emit)
+}
+
+// A build that waits for records in vain keeps no other from Kafka.
+func TestBuildWithoutRecordsDelaysNobody(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k, other := NewKafka(), bridge.TopicPartition{Topic: "other"}
+		k.Slow = 10 * time.Millisecond
+		for p := range int32(4) {
+			k.Write(orders(p), "a", "1")
+		}
+		for i := range 300 { // 100 fetches
+			k.Write(other, fmt.Sprint(i), "1")
+		}
+		n := NewRaft().AddNode(t, k, "n1", withState, func(c *bridge.Config) { c.Start, c.Replayer = bridge.StartPolicy{}, dryReplays{k, "orders"} })
+		n.TopicsChanged(map[string]bridge.TopicMeta{
+			"orders": {ID: bridge.TopicID{1}, Partitions: 4, Exposed: true, Initial: true}, "other": {ID: bridge.TopicID{2}, Partitions: 1, Exposed: true, Initial: true},
+		})
+		n.TakeLead()
+		time.Sleep(30 * time.Second)
+		if all := n.StateTopics(); all[0].Waiting == 0 || all[1].Waiting != 0 {
+			t.Errorf("%+v", all)
+		}
+	})
+}
+
+// A user's share of the memory for keys is one for all topics.
+func TestOneUserCannotFillTheIndexesOfManyTopics(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const cache = 1 << 20
+		n, topics := NewRaft().AddNode(t, NewKafka(), "n1", withState, withCache(cache)), map[string]bridge.TopicMeta{}
+		for i := range 5 {
+			topics[fmt.Sprint("t", i)] = bridge.TopicMeta{ID: bridge.TopicID{byte(1 + i)}, Partitions: 1, Exposed: true, Publish: true}
+		}
+		n.TopicsChanged(topics)
+		n.TakeLead()
+		time.Sleep(time.Minute)
+		for topic := range topics {
+			var err error
+			for i := 0; err != bridge.ErrOverShare && i < 1000; i++ {
+				_, err = n.Publish(Context(t), bridge.PublishRequest{Topic: topic, Key: fmt.Append(nil, i, strings.Repeat("x", 2000)), Value: []byte("1"), User: "eve"})
+				if time.Sleep(10 * time.Millisecond); err != nil && err != bridge.ErrOverShare {
+					t.Fatal(err)
+				}
+			}
+		}
+		var bytes int64
+		for _, topic := range n.StateTopics() {
+			bytes += topic.Bytes
+		}
+		if bytes < cache/5 || bytes > cache/3 { // the indexes may have half, and she half of that
+			t.Errorf("her keys take %d bytes", bytes)
 		}
 	})
 }
