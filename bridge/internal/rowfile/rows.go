@@ -43,7 +43,7 @@ func (f *File) RowBytes() (bytes int64) {
 }
 
 // stepAppend is how many bytes of rows one Append should get, plus a run. It copies them.
-const stepAppend = 8 << 20
+const stepAppend = 1 << 20
 
 // Steps divides runs among calls of Append.
 func Steps(runs []Run) iter.Seq[[]Run] {
