@@ -33,9 +33,9 @@ func run(version, dir, heap string) error {
 	signal.Ignore(os.Interrupt)
 	k, err := kafkatest.StartAlone(kafkatest.Options{Version: version, Config: map[string]string{
 		"num.network.threads": "3", "num.io.threads": "8",
-		"log.segment.delete.delay.ms": "0", // else the topic of one measurement leaves the disk during another
-	}}, dir, "-Xms"+heap, "-Xmx"+heap, "-XX:TieredStopAtLevel=4", // optimize fully: a bench runs for minutes
-		"-XX:-UseSerialGC", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20") // as Kafka's own scripts start it
+		"log.segment.delete.delay.ms": "1000", // else the topic of one measurement leaves the disk during another
+		// The collector stays that of the tests: on two cores G1 pauses as long, and twice as often.
+	}}, dir, "-Xmx"+heap, "-XX:TieredStopAtLevel=4") // optimize fully: a bench runs for minutes
 	if err != nil {
 		return err
 	}
