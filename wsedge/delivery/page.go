@@ -44,6 +44,7 @@ type page struct {
 	rows       []pageRow
 	ranks      bridge.Ranks
 	bytes      int
+	cheap      bool // it has read few records, and none from Kafka
 }
 
 // A pageRow is a key with its record.
@@ -54,7 +55,7 @@ type pageRow struct {
 	frame []byte // nil: the record does not match the filter, or is gone
 }
 
-// pageAttempts is how often a page is made whose keys change meanwhile. Some never stand still.
+// pageAttempts is how often a cheap page is made whose keys change meanwhile. Some never stand still.
 const pageAttempts = 3
 
 // isAhead reports whether a row is newer than the page's vector. The changes from there may then begin with
@@ -73,11 +74,13 @@ func (svc *Service) Page(ctx context.Context, subject *protocol.Subject, wants *
 		return nil, oe
 	}
 	p, oe := svc.makePage(ctx, subject, wants, which, view.OfState())
-	for attempt := 1; oe == nil && p.isAhead() && attempt < pageAttempts; attempt++ {
-		p, oe = svc.makePage(ctx, subject, wants, which, view.OfState())
-	}
 	if oe != nil {
 		return nil, oe
+	}
+	for attempt := 1; p.cheap && p.isAhead() && attempt < pageAttempts; attempt++ {
+		if again, oe := svc.makePage(ctx, subject, wants, which, view.OfState()); oe == nil {
+			p = again
+		}
 	}
 	if later, _ := svc.Backend.Topic(subject.Topic); later.Strays && !view.Strays {
 		return svc.Page(ctx, subject, wants, which) // see Current
@@ -142,6 +145,7 @@ func (svc *Service) makePage(ctx context.Context, subject *protocol.Subject, wan
 	if m.Next == "" && which.After == nil && which.Before == nil {
 		m.Total, m.Counted = len(m.rows), true
 	}
+	m.cheap = m.lists.place != 0 && !m.fetched
 	found := m.page // a copy, which holds nothing of the maker
 	return &found, nil
 }

@@ -21,6 +21,7 @@ type pageReader struct {
 
 	atOnce              int // how many keys to read at a time; fewer when records have been large
 	readKeys, readBytes int
+	fetched             bool // from Kafka
 }
 
 func newPageReader(ctx context.Context, svc *Service, pager Pager, topic string, partitions []int32, wants *filter.Filter) pageReader {
@@ -83,6 +84,7 @@ func (r *pageReader) fill(ctx context.Context, tp bridge.TopicPartition, rows []
 		}
 		read := 0
 		err = r.lists.read(ctx, state, func(run bridge.Replayed) error {
+			r.fetched = r.fetched || run.Fetched > 0
 			r.readBytes += replayedBytes(bridge.Replayed{Records: run.Records})
 			for i := range run.Records {
 				rec := &run.Records[i]

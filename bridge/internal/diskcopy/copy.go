@@ -36,14 +36,15 @@ type Copy struct {
 	off  atomic.Pointer[off]
 	slow atomic.Int64 // when a reader last gave up waiting for the disk, by mono.Now
 
-	mu       sync.Mutex // held while the file is written
-	opened   bool
-	lost     error // why the file that was there at the start cannot be used
-	note     Note  // the one that the file has
-	unsaved  bool  // the file lacks the indexes
-	squeezed int64 // the least that its rows had since squeeze, in bytes
-	failedAt time.Time
-	warnedAt time.Time
+	mu         sync.Mutex // held while the file is written
+	opened     bool
+	lost       error // why the file that was there at the start cannot be used
+	note       Note  // the one that the file has
+	unsaved    bool  // the file lacks the indexes
+	squeezed   int64 // the least that its rows had since squeeze, in bytes
+	squeezedAt time.Time
+	failedAt   time.Time
+	warnedAt   time.Time
 }
 
 // off says why a copy has no rows.

@@ -94,7 +94,8 @@ func TestFileIsSweptBeforeItIsGivenUp(t *testing.T) {
 				t.Error("the note is that of indexes which were not saved")
 			}
 		},
-		"another topic": func(c *Copy) {
+		"another topic, after its rows have died without new ones": func(c *Copy) {
+			c.squeezed, c.squeezedAt = c.Rows().RowBytes(), time.Now().Add(-2*squeezeAgain)
 			other := New(c.dir, "other", zerolog.Nop(), lastRow{})
 			other.Open()
 			defer other.Close()

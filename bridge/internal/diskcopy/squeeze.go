@@ -3,6 +3,7 @@ package diskcopy
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/tidewire/tidewire/bridge/internal/rowfile"
 )
@@ -11,21 +12,23 @@ import (
 // from Kafka. So a file is also swept, without pauses, when the disk is nearly full: before another topic
 // must give up its file for that, and before this one does.
 
+// squeezeAgain is when a sweep may help a file again that has not grown: keys are deleted, and expire.
+const squeezeAgain = time.Minute
+
 // withRoom calls grow, which adds about so many bytes to the file, or returns a *rowfile.FullError and can be
 // called again. The caller holds mu.
 func (c *Copy) withRoom(ctx context.Context, f *rowfile.File, bytes int64, grow func() error) error {
 	c.squeezed = min(c.squeezed, f.RowBytes())
 	used, most := c.dir.Usage()
-	// What has come since the last time is what it may free, or replace.
-	hope := f.RowBytes() + bytes - c.squeezed
-	if used+bytes > most-most/8 && hope >= max(c.squeezed/8, most/64) {
+	grown := f.RowBytes() + bytes - c.squeezed
+	if used+bytes > most-most/8 && grown >= max(c.squeezed/8, most/64) {
 		if err := c.squeeze(ctx, f); err != nil {
 			return err
 		}
-		hope = 0
+		grown = 0
 	}
 	err := grow()
-	if isFull(err) && hope >= most/64 {
+	if isFull(err) && (grown >= most/64 || time.Since(c.squeezedAt) > squeezeAgain) {
 		if err = c.squeeze(ctx, f); err == nil {
 			err = grow()
 		}
@@ -52,6 +55,6 @@ func (c *Copy) squeeze(ctx context.Context, f *rowfile.File) (err error) {
 			return nil
 		}
 	}
-	c.squeezed = f.RowBytes()
+	c.squeezed, c.squeezedAt = f.RowBytes(), time.Now()
 	return err
 }

@@ -55,6 +55,9 @@ func (t *table) noteSettings() {
 	for _, x := range t.indexes {
 		hashes[x.name] = x.settings
 	}
+	if t.policy != notTold {
+		hashes[policySetting] = uint64(t.policy)
+	}
 	changed, _ := t.b.states.dir.RunsWith(t.topic, hashes) // the copy reports a disk that fails
 	for _, x := range t.indexes {
 		x.change(func(*keyindex.Index) { x.doubt.Learn(changed[x.name], math.MaxInt64) })

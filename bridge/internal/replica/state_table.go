@@ -27,9 +27,10 @@ import (
 // the ledgers. It ends when a ledger jumps or the topic grows, and the next one keeps what still holds.
 type table struct {
 	// Set once.
-	b     *Replica
-	topic string
-	log   zerolog.Logger
+	b      *Replica
+	topic  string
+	log    zerolog.Logger
+	policy policy // when it started
 	// indexes has the topic's own keys first, even if clients can only read its mappings: they say
 	// which records the copy must keep.
 	indexes []*index
@@ -82,7 +83,7 @@ type round struct {
 }
 
 func newTable(b *Replica, topic string, w *wantedTable) *table {
-	t := &table{b: b, topic: topic, log: b.log.With().Str("topic", topic).Logger(), done: make(chan struct{}), fresh: make(map[*index]bool), pulls: make(chan struct{}, 2)}
+	t := &table{b: b, topic: topic, policy: w.policy, log: b.log.With().Str("topic", topic).Logger(), done: make(chan struct{}), fresh: make(map[*index]bool), pulls: make(chan struct{}, 2)}
 	for _, m := range append([]*mapping.Mapping{nil}, w.mappings...) {
 		x := &index{t: t, name: topic, mapping: m, settings: b.cfg.settingsOf(topic, m), keys: keyindex.New(m != nil)}
 		if m != nil {

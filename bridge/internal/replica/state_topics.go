@@ -52,13 +52,24 @@ type indexer struct {
 	changed chan struct{}            // closed and replaced when a topic was decided or a table got ready
 }
 
+// A policy is what Kafka has said of how it cleans a topic up. It is saved with the settings.
+type policy uint64
+
+const (
+	notTold policy = iota
+	compacts
+	deletes
+
+	policySetting = "/policy" // no index has this name
+)
+
 // A stateTopic is what the indexer has decided about a topic.
 type stateTopic struct {
-	asked time.Time     // when it was decided; zero: Kafka has not answered
-	told  bool          // Kafka has said how it cleans the topic up
-	none  string        // why it has no state; empty: it has
-	large int64         // its index took this many bytes and did not fit
-	keeps time.Duration // see table.keeps
+	asked  time.Time // when it was decided; zero: Kafka has not answered
+	policy policy
+	none   string        // why it has no state; empty: it has
+	large  int64         // its index took this many bytes and did not fit
+	keeps  time.Duration // see table.keeps
 }
 
 const (
@@ -170,6 +181,13 @@ func (ix *indexer) decide(ctx context.Context) {
 	} else if ix.failing.IsZero() {
 		ix.failing = time.Now()
 	}
+	hadState := make(map[string]bool) // before the node started
+	for _, name := range ask {
+		if _, told := cleanups[name]; !told && ix.dir != nil && ix.dir.Has(name) {
+			// A refusal may last, and the file may be there for a mapping, or for TIDEWIRE_STATE.
+			hadState[name] = err != nil || policy(ix.dir.RanWith(name, policySetting)) == compacts
+		}
+	}
 	ix.mu.Lock()
 	defer ix.mu.Unlock()
 	defer ix.signal()
@@ -177,18 +195,18 @@ func (ix *indexer) decide(ctx context.Context) {
 		cleanup, told := cleanups[ix.b.InKafka(port.TopicPartition{Topic: name}).Topic]
 		next, last := ix.judge(name, cleanup, told), ix.topics[name]
 		if err == nil || told {
-			next.asked, next.told = time.Now(), told
+			next.asked = time.Now()
 		}
 		// A state does not go because Kafka is silent, or has lost a permission for a moment.
 		switch {
 		case told:
-		case last != nil && (err != nil || last.none == ""):
+		case last != nil && (err != nil || last.none == "" && last.policy != notTold):
 			if err == nil {
 				last.asked = next.asked
 			}
 			continue
 		case next.none != policyUnknown:
-		case last == nil && ix.dir != nil && ix.dir.Has(name): // it had a state before the node started
+		case hadState[name]:
 			next.none = ""
 		case err == nil:
 		case waited:
@@ -209,6 +227,11 @@ func (ix *indexer) decide(ctx context.Context) {
 // judge decides about a topic. told: Kafka has said how it cleans it up.
 func (ix *indexer) judge(name string, cleanup port.Cleanup, told bool) (t stateTopic) {
 	cfg := ix.b.cfg
+	if told && cleanup.Compacted {
+		t.policy = compacts
+	} else if told {
+		t.policy = deletes
+	}
 	if cleanup.Compacted && cleanup.KeepsDeletions > 0 {
 		t.keeps = cleanup.KeepsDeletions
 	} else if cleanup.Compacted || !told {
@@ -269,7 +292,7 @@ func (b *Replica) stateful() (names []string) {
 type wantedTable struct {
 	mappings []*mapping.Mapping
 	keeps    time.Duration
-	answered bool // else keeps is only the default
+	policy   policy // notTold: keeps is only the default
 }
 
 // wanted returns the tables that there should be, and the topics in Kafka that may need one. It returns
@@ -290,7 +313,7 @@ func (ix *indexer) wanted() (tables map[string]*wantedTable, possible map[string
 			continue
 		}
 		if tables[topic] == nil {
-			tables[topic] = &wantedTable{keeps: t.keeps, answered: t.told}
+			tables[topic] = &wantedTable{keeps: t.keeps, policy: t.policy}
 		}
 		if m := ix.b.Mapping(name); m != nil {
 			tables[topic].mappings = append(tables[topic].mappings, m)
@@ -313,7 +336,7 @@ func (ix *indexer) reconcile(ctx context.Context, wg *sync.WaitGroup) {
 	for topic, w := range wanted {
 		if ix.tables[topic] == nil {
 			ix.start(ctx, wg, newTable(ix.b, topic, w))
-		} else if w.answered {
+		} else if w.policy != notTold {
 			ix.tables[topic].keeps.Store(int64(w.keeps))
 		}
 	}

@@ -148,6 +148,22 @@ func TestRefusedSettingsTakeNoState(t *testing.T) {
 	})
 }
 
+// If Kafka has never said that it compacts a topic, the file of a mapping gives it no state.
+func TestFileAloneGivesNoState(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		s.threeOrders()
+		dir := t.TempDir()
+		for range 2 {
+			n := s.start(dir, "", nil, func(c *bridge.Config) { c.Policies = &fakePolicies{} })
+			new(app).mine("anna").want(n, whole, "anna/1 anna/2")
+			if view, _ := n.Topic("orders"); view.State {
+				t.Error("the topic has a state")
+			}
+			n.Stop()
+		}
+	})
+}
+
 // dryReplays finds no record of one topic for an hour, as behind a removed tail that it may not pass.
 type dryReplays struct {
 	bridge.Replayer

@@ -14,6 +14,10 @@ import (
 
 func (d *Dir) settingsPath() string { return d.path + ".settings" }
 
+func (d *Dir) settingsName(topic string) string {
+	return filepath.Join(d.settingsPath(), filepath.Base(d.name(topic)))
+}
+
 type ranWith struct {
 	Hash    uint64
 	Changed int64
@@ -22,7 +26,7 @@ type ranWith struct {
 // RunsWith notes a hash of the settings of each index of a topic. It returns when each has last changed,
 // in unix milliseconds; 0: never. The times are valid after an error too.
 func (d *Dir) RunsWith(topic string, hashes map[string]uint64) (changed map[string]int64, _ error) {
-	name, all := filepath.Join(d.settingsPath(), filepath.Base(d.name(topic))), make(map[string]ranWith)
+	name, all := d.settingsName(topic), make(map[string]ranWith)
 	text, err := os.ReadFile(name)
 	unknown := !errors.Is(err, fs.ErrNotExist) && (err != nil || json.Unmarshal(text, &all) != nil || all == nil)
 	if unknown {
@@ -48,4 +52,13 @@ func (d *Dir) RunsWith(topic string, hashes map[string]uint64) (changed map[stri
 		return changed, err
 	}
 	return changed, errors.Join(json.NewEncoder(f).Encode(all), f.Sync(), f.Close())
+}
+
+// RanWith returns one of the hashes that RunsWith has noted; 0: it is not known.
+func (d *Dir) RanWith(topic, index string) uint64 {
+	var all map[string]ranWith
+	if text, err := os.ReadFile(d.settingsName(topic)); err != nil || json.Unmarshal(text, &all) != nil {
+		return 0
+	}
+	return all[index].Hash
 }
