@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"golang.org/x/sys/unix"
 
 	"github.com/tidewire/tidewire/cmd/internal/proof/rig"
 	"github.com/tidewire/tidewire/internal/mono"
@@ -220,7 +221,7 @@ func (h *shop) timeReady(ctx context.Context, v map[string]float64, name string,
 
 // ingest compares the CPU time that the voters need for new records, with state and without.
 func (h *shop) ingest(ctx context.Context, v map[string]float64) error {
-	// Both go first once: on a virtual machine, memory that the run before has just freed costs less.
+	// Both go first once, in case the machine gets slower or faster.
 	for _, name := range []string{"stateless_us", "cpu_record_us", "cpu_record_us", "stateless_us"} {
 		us, err := h.ingestCost(ctx, name == "cpu_record_us")
 		if err != nil {
@@ -250,6 +251,10 @@ func (h *shop) ingestCost(ctx context.Context, state bool) (float64, error) {
 	}
 	defer h.stop()
 	if err := errors.Join(h.cluster.WaitReady(ctx), h.cluster.Settled(ctx, p.topic, orderPartitions)); err != nil {
+		return 0, err
+	}
+	const copies = 8 // of a record, in the heaps and files of a voter and Kafka
+	if err := touchMemory(copies * records * h.b.o.OrderSize * len(h.cluster.List)); err != nil {
 		return 0, err
 	}
 	before, err := h.spent()
@@ -283,6 +288,16 @@ func (h *shop) ingestCost(ctx context.Context, state bool) (float64, error) {
 	}
 	after, err := h.spent()
 	return micros(after.nodes-before.nodes) / float64(records*len(h.cluster.List)), err
+}
+
+// touchMemory uses some memory and frees it. A virtual machine may give free memory back to its host, and
+// whoever needs it next pays for that: of two equal measurements the first cost up to half as much again.
+func touchMemory(bytes int) error {
+	b, err := unix.Mmap(-1, 0, bytes, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS|unix.MAP_POPULATE)
+	if err != nil {
+		return fmt.Errorf("a measurement needs %d MB of memory: %w", bytes/1e6, err)
+	}
+	return unix.Munmap(b)
 }
 
 // hasTaken returns an error unless each voter has this many records, and this many keys with state.
