@@ -43,9 +43,11 @@ type holes struct {
 const (
 	holeAnswers  = 5
 	holePatience = 10 * time.Second
-	// holeMemory is how long a topic's settings count. Empty answers do not expire: among many partitions
-	// each is seldom asked.
+	// holeMemory is how long a topic's settings count.
 	holeMemory = 30 * time.Second
+	// holeGap is how far apart empty answers may be, and still be in a row. Partitions are asked in turn, so
+	// among thousands each waits for minutes.
+	holeGap = 5 * time.Minute
 	// maxHoles limits each of the two maps, and maxHoleOffsets the offsets of one partition. What is
 	// forgotten is found out again.
 	maxHoles, maxHoleOffsets = 1 << 14, 16
@@ -65,11 +67,11 @@ var (
 
 // emptyAnswers are the answers in a row that had no records for one offset.
 type emptyAnswers struct {
-	topic   bridge.TopicID
-	at, end bridge.Offset // end is the last stable offset
-	first   time.Time
-	count   int
-	hole    bool
+	topic       bridge.TopicID
+	at, end     bridge.Offset // end is the last stable offset
+	first, last time.Time
+	count       int
+	hole        bool
 }
 
 func newHoles(client *Client) *holes {
@@ -107,7 +109,9 @@ func (h *holes) sent(tp bridge.TopicPartition, from, next bridge.Offset) {
 
 // answers returns the empty answers that one more continues. h.mu is held.
 func (h *holes) answers(ask wire.FetchAsk, end bridge.Offset, now time.Time) *emptyAnswers {
-	all := slices.DeleteFunc(h.silence[ask.TP], func(e *emptyAnswers) bool { return e.end != end })
+	all := slices.DeleteFunc(h.silence[ask.TP], func(e *emptyAnswers) bool {
+		return e.end != end || !e.hole && now.Sub(e.last) > holeGap
+	})
 	i := slices.IndexFunc(all, func(e *emptyAnswers) bool { return e.topic == ask.Topic && e.at == ask.Offset })
 	if i < 0 {
 		all = append(all[max(0, len(all)-maxHoleOffsets+1):], &emptyAnswers{topic: ask.Topic, at: ask.Offset, end: end, first: now})
@@ -128,6 +132,7 @@ func (h *holes) empty(ctx context.Context, ask wire.FetchAsk, end bridge.Offset)
 	now := time.Now()
 	h.mu.Lock()
 	e := h.answers(ask, end, now)
+	e.last = now
 	e.count++
 	known, long := e.hole, e.count >= holeAnswers && now.Sub(e.first) >= holePatience
 	e.hole = known || long && none == nil

@@ -277,3 +277,19 @@ func TestReplayThatSeldomGetsItsTurn(t *testing.T) {
 		}
 	})
 }
+
+// Two short whiles without records, long apart, prove no hole.
+func TestOldEmptyAnswersProveNoHole(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		b := newTailless(t, 1, compactedHere)
+		replayer := newReplayer(t, newRig(t, b.Brokers(), "t"))
+		for range 2 {
+			ctx, cancel := context.WithTimeout(t.Context(), holePatience)
+			if got, err := replayed(ctx, replayer); !errors.Is(err, context.DeadlineExceeded) {
+				t.Errorf("%s, %v", got, err)
+			}
+			cancel()
+			time.Sleep(time.Hour)
+		}
+	})
+}

@@ -93,7 +93,7 @@ func (p *Producer) settings(ctx context.Context, topics []string, names ...strin
 		if p.setHidden(topic, true) {
 			p.cfg.Log.Warn().Str("topic", topic).Msg("Kafka refuses DescribeConfigs, so this node cannot see whether the topic is compacted: " +
 				"give its user that permission on the topic (with MSK IAM: DescribeTopicDynamicConfiguration). " +
-				"Without it, a node that has never seen that gives the topic's state only if TIDEWIRE_STATE names the topic")
+				"Without it, a topic that has no state yet gets one only if TIDEWIRE_STATE names it")
 		}
 	}
 	return values, err
