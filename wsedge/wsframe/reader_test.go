@@ -15,6 +15,7 @@ import (
 	"testing"
 	"testing/iotest"
 	"time"
+	"unicode/utf8"
 
 	"github.com/coder/websocket"
 )
@@ -141,6 +142,9 @@ func agree(t *testing.T, sent []byte, deflate bool) {
 			n := min(len(got.messages), len(theirs.messages))
 			got.messages, got.pings, got.code, theirs.messages = got.messages[:n], theirs.pings, theirs.code, theirs.messages[:n]
 		}
+		if c, ok := errors.AsType[websocket.CloseError](theirs.err); ok && !utf8.ValidString(c.Reason) {
+			theirs.code = 1002 // RFC 6455, section 8.1, demands UTF-8, and the library does not check it
+		}
 		if strings.Join(got.messages, "\n") != strings.Join(theirs.messages, "\n") || strings.Join(got.pings, "\n") != strings.Join(theirs.pings, "\n") || theirs.code != 0 && got.code != theirs.code {
 			t.Fatalf("%s, deflate %v: %x\ngot  %.300q %.100q %d %v\nwant %.300q %.100q %d %v", name, deflate, sent, got.messages, got.pings, got.code, got.err, theirs.messages, theirs.pings, theirs.code, theirs.err)
 		}
@@ -180,7 +184,7 @@ func said(r *rand.Rand, deflate bool) (all []byte) {
 		frame(fin|head, text)
 		switch r.IntN(12) {
 		case 0:
-			frame(Close, []string{"", "\x03\xe8bye", "\x03\xec", "\x0f", "\x0f\xa0", "\x03\xf7"}[r.IntN(6)])
+			frame(Close, []string{"", "\x03\xe8bye", "\x03\xec", "\x0f", "\x0f\xa0", "\x03\xf7", "\x03\xeb\xb2"}[r.IntN(7)])
 		case 1:
 			all[r.IntN(len(all))] ^= 1 << r.IntN(8)
 		case 2:
