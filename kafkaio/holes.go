@@ -46,7 +46,7 @@ const (
 	// holeMemory is how long a topic's settings count.
 	holeMemory = 30 * time.Second
 	// holeGap is how far apart empty answers may be, and still be in a row. Partitions are asked in turn, so
-	// among thousands each waits for minutes.
+	// the turns of all silent ones are added to it.
 	holeGap = 5 * time.Minute
 	// maxHoles limits each of the two maps, and maxHoleOffsets the offsets of one partition. What is
 	// forgotten is found out again.
@@ -102,15 +102,18 @@ func (h *holes) storedWait(topic string) time.Duration {
 func (h *holes) sent(tp bridge.TopicPartition, from, next bridge.Offset) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if all := h.silence[tp]; len(all) > 0 {
-		h.silence[tp] = slices.DeleteFunc(all, func(e *emptyAnswers) bool { return from <= e.at && e.at < next })
+	if all := slices.DeleteFunc(h.silence[tp], func(e *emptyAnswers) bool { return from <= e.at && e.at < next }); len(all) > 0 {
+		h.silence[tp] = all
+	} else {
+		delete(h.silence, tp)
 	}
 }
 
 // answers returns the empty answers that one more continues. h.mu is held.
 func (h *holes) answers(ask wire.FetchAsk, end bridge.Offset, now time.Time) *emptyAnswers {
+	gap := holeGap + time.Duration(len(h.silence))*storedWait
 	all := slices.DeleteFunc(h.silence[ask.TP], func(e *emptyAnswers) bool {
-		return e.end != end || !e.hole && now.Sub(e.last) > holeGap
+		return e.end != end || !e.hole && now.Sub(e.last) > gap
 	})
 	i := slices.IndexFunc(all, func(e *emptyAnswers) bool { return e.topic == ask.Topic && e.at == ask.Offset })
 	if i < 0 {

@@ -24,7 +24,7 @@ type tailless struct {
 	log      atomic.Pointer[stored]
 	stable   atomic.Int64     // the last stable offset; an open transaction follows
 	throttle atomic.Int32     // milliseconds
-	asked    [20]atomic.Int32 // by partition
+	asked    [80]atomic.Int32 // by partition
 }
 
 // newTailless has the records a and b at offsets 0 and 1 of each partition, and logs that end at 4.
@@ -261,6 +261,21 @@ func TestRemovedTailsStopNoOtherPartition(t *testing.T) {
 			if b.asked[p].Load() == 0 {
 				t.Errorf("partition %d is not asked any more", p)
 			}
+		}
+	})
+}
+
+// The empty answers of a partition stay in a row, however long the others take between them.
+func TestManyRemovedTailsAreReported(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		const partitions = 80 // a round takes longer than holeGap
+		r := newRig(t, newTailless(t, partitions, nil).Brokers(), "t")
+		for p := range int32(partitions) {
+			r.start(tp("t", p), 0)
+		}
+		time.Sleep((holeAnswers + 1) * partitions * storedWait)
+		if r.logs.Count("still waiting", "DescribeConfigs") == 0 {
+			t.Error("no warning")
 		}
 	})
 }
