@@ -55,8 +55,8 @@ func (t *table) noteSettings() {
 	for _, x := range t.indexes {
 		hashes[x.name] = x.settings
 	}
-	if t.policy != notTold {
-		hashes[policySetting] = uint64(t.policy)
+	if t.noted = policy(t.policy.Load()); t.noted != notTold {
+		hashes[policySetting] = uint64(t.noted)
 	}
 	changed, _ := t.b.states.dir.RunsWith(t.topic, hashes) // the copy reports a disk that fails
 	for _, x := range t.indexes {

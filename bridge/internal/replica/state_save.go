@@ -45,6 +45,9 @@ func (r *round) write() {
 	tick := time.NewTicker(writeEvery)
 	defer tick.Stop()
 	for r.ctx.Err() == nil {
+		if policy(r.policy.Load()) != r.noted {
+			r.noteSettings()
+		}
 		r.copy.Check(r.ctx)
 		if r.flush() && r.took.Load() != 0 {
 			s.saveIfDue()

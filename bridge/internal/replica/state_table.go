@@ -27,10 +27,9 @@ import (
 // the ledgers. It ends when a ledger jumps or the topic grows, and the next one keeps what still holds.
 type table struct {
 	// Set once.
-	b      *Replica
-	topic  string
-	log    zerolog.Logger
-	policy policy // when it started
+	b     *Replica
+	topic string
+	log   zerolog.Logger
 	// indexes has the topic's own keys first, even if clients can only read its mappings: they say
 	// which records the copy must keep.
 	indexes []*index
@@ -40,8 +39,9 @@ type table struct {
 	pulls   chan struct{} // a slot for each answer of Kafka that is being fetched or handled
 
 	round    atomic.Pointer[round]
-	strays   atomic.Bool  // see port.TopicView.Strays
-	keeps    atomic.Int64 // how long Kafka keeps deletions, a time.Duration; 0: it compacts nothing
+	strays   atomic.Bool   // see port.TopicView.Strays
+	keeps    atomic.Int64  // how long Kafka keeps deletions, a time.Duration; 0: it compacts nothing
+	policy   atomic.Uint64 // the last policy that Kafka has told
 	schemas  schemaids.Used
 	followed atomic.Pointer[time.Time] // when the ledgers last had all that Kafka had; zero: never
 	// void: the indexes and the copy may have keys that are gone. The next round starts with nothing.
@@ -55,6 +55,7 @@ type table struct {
 	loaded atomic.Int64 // since when the doubts have what was saved, in unix milliseconds; 0: not yet
 
 	healed time.Time // see heal; owned by run
+	noted  policy    // the one on the disk; owned by load, then by write
 
 	// Until a round has caught up, which may take several.
 	fresh map[*index]bool // those that have started with nothing; owned by run
@@ -83,7 +84,7 @@ type round struct {
 }
 
 func newTable(b *Replica, topic string, w *wantedTable) *table {
-	t := &table{b: b, topic: topic, policy: w.policy, log: b.log.With().Str("topic", topic).Logger(), done: make(chan struct{}), fresh: make(map[*index]bool), pulls: make(chan struct{}, 2)}
+	t := &table{b: b, topic: topic, log: b.log.With().Str("topic", topic).Logger(), done: make(chan struct{}), fresh: make(map[*index]bool), pulls: make(chan struct{}, 2)}
 	for _, m := range append([]*mapping.Mapping{nil}, w.mappings...) {
 		x := &index{t: t, name: topic, mapping: m, settings: b.cfg.settingsOf(topic, m), keys: keyindex.New(m != nil)}
 		if m != nil {
@@ -92,6 +93,7 @@ func newTable(b *Replica, topic string, w *wantedTable) *table {
 		t.indexes = append(t.indexes, x)
 	}
 	t.keeps.Store(int64(w.keeps))
+	t.policy.Store(uint64(w.policy))
 	t.followed.Store(new(time.Time))
 	t.copy = diskcopy.New(b.states.dir, topic, t.log, t)
 	return t

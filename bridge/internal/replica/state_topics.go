@@ -184,8 +184,8 @@ func (ix *indexer) decide(ctx context.Context) {
 	hadState := make(map[string]bool) // before the node started
 	for _, name := range ask {
 		if _, told := cleanups[name]; !told && ix.dir != nil && ix.dir.Has(name) {
-			// A refusal may last, and the file may be there for a mapping, or for TIDEWIRE_STATE.
-			hadState[name] = err != nil || policy(ix.dir.RanWith(name, policySetting)) == compacts
+			// The file may be there only for a mapping, or for TIDEWIRE_STATE.
+			hadState[name] = policy(ix.dir.RanWith(name, policySetting)) == compacts
 		}
 	}
 	ix.mu.Lock()
@@ -200,7 +200,7 @@ func (ix *indexer) decide(ctx context.Context) {
 		// A state does not go because Kafka is silent, or has lost a permission for a moment.
 		switch {
 		case told:
-		case last != nil && (err != nil || last.none == "" && last.policy != notTold):
+		case last != nil && (err != nil || last.none == ""):
 			if err == nil {
 				last.asked = next.asked
 			}
@@ -338,6 +338,7 @@ func (ix *indexer) reconcile(ctx context.Context, wg *sync.WaitGroup) {
 			ix.start(ctx, wg, newTable(ix.b, topic, w))
 		} else if w.policy != notTold {
 			ix.tables[topic].keeps.Store(int64(w.keeps))
+			ix.tables[topic].policy.Store(uint64(w.policy))
 		}
 	}
 	for _, p := range ix.b.parts {

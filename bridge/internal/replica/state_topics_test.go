@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -145,6 +147,53 @@ func TestRefusedSettingsTakeNoState(t *testing.T) {
 			n.Stop()
 			n = s.start(dir, "", nil, plain)
 		}
+	})
+}
+
+// A restart goes by what Kafka has said last, not by what it said when the table started.
+func TestPolicyThatChangesIsSaved(t *testing.T) {
+	for name, c := range map[string]struct{ first, last map[string]bool }{
+		"permitted later":     {nil, map[string]bool{"orders": true}},
+		"compacted later":     {map[string]bool{"orders": false}, map[string]bool{"orders": true}},
+		"no longer compacted": {map[string]bool{"orders": true}, map[string]bool{"orders": false}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inShop(t, func(t *testing.T, s *shop) {
+				s.threeOrders()
+				dir, policies := t.TempDir(), &fakePolicies{told: c.first}
+				plain := func(c *bridge.Config) { c.Policies = policies }
+				n := s.start(dir, "", nil, plain)
+				new(app).mine("anna").want(n, whole, "anna/1 anna/2")
+				policies.set(nil, c.last)
+				time.Sleep(2 * replica.PolicyCheck)
+				n.Stop()
+				policies.set(nil, nil)
+				n = s.start(dir, "", nil, plain)
+				new(app).mine("anna").want(n, whole, "anna/1 anna/2")
+				if view, _ := n.Topic("orders"); view.State != c.last["orders"] {
+					t.Errorf("the topic has a state: %v", view.State)
+				}
+			})
+		})
+	}
+}
+
+// A state that a restart has kept during a refusal no longer depends on the disk.
+func TestLostDiskDuringARefusalTakesNoState(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		s.threeOrders()
+		dir, policies, all := filepath.Join(t.TempDir(), "state"), &fakePolicies{told: map[string]bool{"orders": true}}, &app{topic: "orders"}
+		plain := func(c *bridge.Config) { c.Policies = policies }
+		n := s.start(dir, "", nil, plain)
+		all.want(n, whole, "1 2 3")
+		n.Stop()
+		policies.set(nil, nil)
+		n = s.start(dir, "", nil, plain)
+		if err := errors.Join(os.RemoveAll(dir), os.RemoveAll(dir+".settings")); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(2 * replica.PolicyCheck)
+		all.want(n, changes, "1 2 3")
 	})
 }
 
