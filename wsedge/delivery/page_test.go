@@ -327,3 +327,21 @@ func TestPageIsNotAheadOfItsVector(t *testing.T) {
 		t.Errorf("the newest rows have the vector %s, want %s", first.Get("Tidewire-Vector"), again.Get("Tidewire-Vector"))
 	}
 }
+
+// A page that is ahead of its vector is better than none, if it cannot be made again.
+func TestPageWhoseSecondMakingFails(t *testing.T) {
+	tb := newTable(t, 2)
+	putAll := func(n int) {
+		for i := range 20 {
+			tb.put(strconv.Itoa(i), fmt.Sprintf(`{"n":%d}`, n))
+		}
+	}
+	putAll(0)
+	tb.e.Node.OnStateRead = sync.OnceFunc(func() {
+		putAll(1)
+		tb.e.Node.SetTopic("orders", bridge.TopicView{Partitions: 2, Exposed: true}) // no keys are listed from now on
+	})
+	if subjects, _ := tb.page("subject=/orders/*&limit=20"); len(subjects) != 20 {
+		t.Errorf("%d rows", len(subjects))
+	}
+}

@@ -584,6 +584,20 @@ func TestSegmentIsFreedInPieces(t *testing.T) {
 	}
 }
 
+// To weigh a large file takes long too, even if nothing in it can go.
+func TestSweepPausesAfterEachSegmentThatStays(t *testing.T) {
+	d := NewDir(t.TempDir(), 0)
+	d.segmentBytes = 1
+	f, pauses := open(t, d, "orders"), 0
+	for at := range port.Offset(5) {
+		must(t, f.Append([]Run{{From: at, To: Place{Next: at + 1}, Records: []port.Record{{Offset: at, Key: []byte("k")}}}}, nil))
+	}
+	must(t, sweep(&Sweep{File: f, To: []port.Offset{5}, Keep: [][]port.Offset{{0, 1, 2, 3, 4}}, Lazy: true, Pause: func(time.Duration) { pauses++ }}))
+	if pauses != 5 {
+		t.Errorf("%d pauses for %d segments", pauses, len(f.segments))
+	}
+}
+
 // A sweep misses no segment when another has made them fewer between its steps.
 func TestSweepsInTurn(t *testing.T) {
 	d := NewDir(t.TempDir(), 0)
