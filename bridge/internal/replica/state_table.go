@@ -333,6 +333,11 @@ func (r *round) missed(ctx context.Context, p *Partition, run *rowfile.Run, from
 	if hasHoles(run) && fromKafka {
 		r.holes.Store(run.Partition, true)
 	}
+	for _, x := range r.indexes {
+		if fromKafka && x.next(p) < min(run.To.Next, port.Offset(r.firsts[run.Partition].Load())) {
+			x.distrust() // other nodes may have given clients keys that retention has removed since
+		}
+	}
 	if ctx.Err() == nil {
 		r.learn(ctx, p, run, run.To.Next)
 	}
