@@ -18,7 +18,7 @@ const (
 )
 
 // Format changes whenever chunks do. An index of another format is built again.
-const Format = 1
+const Format = 2
 
 // chunkBytes is the size of a chunk, plus one leaf.
 const chunkBytes = 256 << 10
@@ -26,12 +26,11 @@ const chunkBytes = 256 << 10
 type ending struct {
 	Chunks int // before this one
 	Parts  []Part
-	Shares shares
 }
 
 // Encode calls emit with the chunks of the index. A chunk is valid only during the call.
 func (s *Snapshot) Encode(emit func(chunk []byte) error) error {
-	end := ending{Parts: s.parts, Shares: s.shares}
+	end := ending{Parts: s.parts}
 	var chunk []byte
 	for i, view := range []keytree.View{s.keys, s.moves} {
 		for leaves := view.Leaves(); len(leaves) > 0; end.Chunks++ {
@@ -80,7 +79,7 @@ func Decode(mapped bool, read func(emit func(chunk []byte) error) error) (*Index
 	if end == nil || end.Chunks != chunks-1 {
 		return nil, fmt.Errorf("%w: chunks are missing", ErrMalformed)
 	}
-	x.parts, x.shares = end.Parts, end.Shares
+	x.parts = end.Parts
 	for _, tree := range []*keytree.Tree{&x.keys, &x.moves} {
 		if !x.recount(tree) {
 			return nil, ErrMalformed
@@ -108,7 +107,7 @@ func (x *Index) recount(tree *keytree.Tree) bool {
 		if rs, ok = rs[:0].decode(value, key); !ok || slices.ContainsFunc(rs, func(r Row) bool { return int(r.Partition) >= len(x.parts) }) {
 			return false
 		}
-		x.count(tree, rs, 1)
+		x.count(tree, rs, len(key)+len(value), 1)
 	}
 	return true
 }

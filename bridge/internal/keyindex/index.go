@@ -96,33 +96,34 @@ func (x *Index) Add(partition int32, key []byte, r *port.Record) (upset bool) {
 	if !x.takes(partition, r) || key == nil {
 		return false
 	}
-	x.shares.charge(r, x.change(&x.keys, key, func(rs rows) rows {
+	x.change(&x.keys, key, shareOfRecord(r), func(rs rows) rows {
 		rs, upset = rs.contest(Row{Partition: partition, Offset: r.Offset, Time: r.Timestamp, Deleted: r.Value == nil})
 		return rs
-	}))
+	})
 	return upset
 }
 
-// change replaces the rows of a key, and returns about how many bytes a new key has added. f must
-// not call change.
-func (x *Index) change(tree *keytree.Tree, key []byte, f func(rows) rows) (added int) {
+// change replaces the rows of a key. A new key counts for a share. f must not call change.
+func (x *Index) change(tree *keytree.Tree, key []byte, by share, f func(rows) rows) {
 	tree.Change(key, func(old []byte) []byte {
 		rs, _ := x.spare[:0].decode(old, key)
-		x.count(tree, rs, -1)
-		rs = f(rs)
-		x.count(tree, rs, 1)
-		if x.buffer, x.spare = rs.encode(x.buffer[:0], key), rs; old == nil {
-			added = len(key) + len(x.buffer)
+		if x.count(tree, rs, len(key)+len(old), -1); len(rs) > 0 {
+			by, rs[0].share = rs[0].share, noUser
 		}
+		if rs = f(rs); len(rs) > 0 {
+			rs[0].share = by
+		}
+		x.buffer, x.spare = rs.encode(x.buffer[:0], key), rs
+		x.count(tree, rs, len(key)+len(x.buffer), 1)
 		return x.buffer
 	})
-	return added
 }
 
-func (x *Index) count(tree *keytree.Tree, rs rows, by int) {
+func (x *Index) count(tree *keytree.Tree, rs rows, bytes, by int) {
 	if len(rs) == 0 {
 		return
 	}
+	x.shares[rs[0].share] += int64(by * bytes)
 	moves := tree == &x.moves
 	if len(rs) > 1 && moves == x.mapped {
 		x.counts.Rivals += by

@@ -188,6 +188,46 @@ func TestBytesOfAUser(t *testing.T) {
 	})
 }
 
+// A user's bytes are those of the keys that the index has now, whatever has come and gone before.
+func TestBytesOfAUserAfterChurn(t *testing.T) {
+	of := func(user string) port.Header { return port.Header{Key: port.HeaderUser, Value: []byte(user)} }
+	both(t, func(t *testing.T, x *Index) {
+		for i := range 20_000 {
+			write(x, 0, fmt.Sprint("cart", i), "anna", 1, of("anna"))
+			write(x, 0, fmt.Sprint("cart", i), "", 2)
+		}
+		if x.BytesOf("anna") < x.Bytes()*9/10 {
+			t.Errorf("of %d bytes of marks anna has %d", x.Bytes(), x.BytesOf("anna"))
+		}
+		trim(x, 2)
+		for i := range 100 {
+			write(x, 0, fmt.Sprint(i), "backend", 3)
+			write(x, 0, fmt.Sprint(i, strings.Repeat("x", 500)), "eve", 3, of("eve"))
+			write(x, 1, fmt.Sprint(i), "backend", 4, of("anna")) // not her key
+		}
+		for _, x := range []*Index{x, again(t, x)} {
+			if x.BytesOf("eve") < x.Bytes()*8/10 || x.BytesOf("anna") != 0 {
+				t.Errorf("of %d bytes eve has %d, anna %d", x.Bytes(), x.BytesOf("eve"), x.BytesOf("anna"))
+			}
+		}
+	})
+}
+
+// The backend's keys have a long prefix, which takes almost no memory. A user's keys have none.
+func TestBytesOfAUserBesideKeysThatCompress(t *testing.T) {
+	x := New(false)
+	for i := range 10_000 {
+		write(x, 0, fmt.Sprint(strings.Repeat("x", 200), i), "backend", 1)
+	}
+	before := x.Bytes()
+	for i := range 200 {
+		write(x, 0, fmt.Sprint(i, strings.Repeat("y", 500)), "eve", 1, port.Header{Key: port.HeaderUser, Value: []byte("eve")})
+	}
+	if added := x.Bytes() - before; x.BytesOf("eve") < added*8/10 {
+		t.Errorf("eve has added %d bytes, and has %d", added, x.BytesOf("eve"))
+	}
+}
+
 // Whatever Decode accepts can be used.
 func FuzzDecode(f *testing.F) {
 	x := New(true)

@@ -35,8 +35,8 @@ func (x *Index) Move(partition int32, own []byte, r *port.Record, subjects [][]b
 	}
 	var former, held Row // the partition's row before, and the one that readers may hold
 	var all rows
-	upset := false
-	added := x.change(&x.moves, own, func(rs rows) rows {
+	upset, by := false, shareOfRecord(r)
+	x.change(&x.moves, own, by, func(rs rows) rows {
 		if old := rs.of(partition); old != nil {
 			former = *old
 		}
@@ -50,7 +50,7 @@ func (x *Index) Move(partition int32, own []byte, r *port.Record, subjects [][]b
 		return rs
 	})
 	put := func(subject []byte, row Row) {
-		added += x.change(&x.keys, subject, func(rs rows) rows { return rs.with(row) })
+		x.change(&x.keys, subject, by, func(rs rows) rows { return rs.with(row) })
 	}
 	mark := Row{Partition: partition, Offset: now.before(len(subjects)), Time: now.Time, Deleted: true, lost: former.lost}
 	left := without(former.subjects, subjects)
@@ -72,7 +72,6 @@ func (x *Index) Move(partition int32, own []byte, r *port.Record, subjects [][]b
 		}
 		put(subject, row)
 	}
-	x.shares.charge(r, added)
 	for _, row := range all {
 		for _, subject := range row.subjects {
 			x.settle(subject, all.winner(), row.Partition == partition)
@@ -95,7 +94,7 @@ func (r *Row) before(subjects int) port.Offset { return r.Offset - port.Offset(m
 // yet, so an earlier deletion is not enough.
 func (x *Index) settle(subject []byte, winner *Row, isNew bool) {
 	shown := contains(winner.subjects, subject)
-	x.change(&x.keys, subject, func(rs rows) rows {
+	x.change(&x.keys, subject, noUser, func(rs rows) rows {
 		for i := range rs {
 			if r := &rs[i]; shown {
 				r.lost = r.Partition != winner.Partition

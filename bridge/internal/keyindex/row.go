@@ -26,6 +26,8 @@ type Row struct {
 	fell uint64
 	// subjects are those of a key in Index.moves.
 	subjects [][]byte
+	// share is that of the whole key, in its first row. Index.change keeps it there.
+	share share
 }
 
 // maxTime limits timestamps, so that no rank overflows. Producers may send any.
@@ -122,6 +124,7 @@ const (
 	flagForeign
 	flagFell
 	flagSubjects
+	flagShare
 )
 
 // maxOffset is the highest offset that fits into a row. No partition reaches it.
@@ -138,7 +141,8 @@ func bit(set bool, value byte) byte {
 func (rs rows) encode(b, key []byte) []byte {
 	for i := range rs {
 		r := &rs[i]
-		flags := bit(r.lost, flagLost) | bit(r.foreign, flagForeign) | bit(r.fell > 0, flagFell) | bit(len(r.subjects) > 0, flagSubjects)
+		flags := bit(r.lost, flagLost) | bit(r.foreign, flagForeign) | bit(r.fell > 0, flagFell) | bit(len(r.subjects) > 0, flagSubjects) |
+			bit(r.share != noUser, flagShare)
 		b = binary.AppendUvarint(b, uint64(r.Partition))
 		b = binary.AppendUvarint(b, uint64(r.Offset)<<2|uint64(bit(r.Deleted, rowDeleted)|bit(flags != 0, rowMore)))
 		if b = binary.AppendVarint(b, r.Time); flags != 0 {
@@ -146,6 +150,9 @@ func (rs rows) encode(b, key []byte) []byte {
 		}
 		if r.fell > 0 {
 			b = binary.AppendUvarint(b, r.fell)
+		}
+		if r.share != noUser {
+			b = binary.AppendUvarint(b, uint64(r.share))
 		}
 		for k, subject := range r.subjects {
 			start, cut := bytes.CutSuffix(subject, key)
@@ -192,6 +199,9 @@ func (rs rows) decode(b, key []byte) (_ rows, ok bool) {
 		}
 		if flags&flagFell != 0 {
 			r.fell = next()
+		}
+		if flags&flagShare != 0 {
+			r.share = share(min(next(), uint64(lastShare)))
 		}
 		for more := flags&flagSubjects != 0; more; {
 			head := next()

@@ -6,31 +6,37 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// shares counts how many bytes the keys had that users have added by publishing. Users are not
-// listed, because there may be millions: those with the same hash count as one. The last counter is
-// for records without a user.
-type shares [257]int64
+// A share stands for the user who has added a key by publishing. Users are not listed, because there may be
+// millions: those with the same hash count as one.
+type share uint16
 
-func shareOf(user []byte) int { return int(crc32.ChecksumIEEE(user) % 256) }
+const (
+	noUser    share = 0
+	lastShare share = 256
+)
 
-func (s *shares) charge(r *port.Record, bytes int) {
-	if bytes == 0 {
-		return
-	}
-	by := len(s) - 1
+// shares has the bytes of the keys that an index holds for each share, with their rows and before
+// compression. A key stays with the share that has added it, also as a mark.
+type shares [lastShare + 1]int64
+
+func shareOf(user []byte) share { return 1 + share(crc32.ChecksumIEEE(user)%uint32(lastShare)) }
+
+func shareOfRecord(r *port.Record) (by share) {
 	for _, h := range r.Headers {
 		if h.Key == port.HeaderUser {
 			by = shareOf(h.Value)
 		}
 	}
-	s[by] += int64(bytes)
+	return by
 }
 
-// BytesOf estimates how much of the index's memory is for the keys that a user has added.
+// BytesOf estimates how much of the index's memory is for the keys that a user has added. That others' keys
+// compress well makes it no less: this user's may not.
 func (x *Index) BytesOf(user string) int64 {
 	all := int64(1)
 	for _, n := range x.shares {
 		all += n
 	}
-	return int64(float64(x.shares[shareOf([]byte(user))]) / float64(all) * float64(x.Bytes()))
+	own := x.shares[shareOf([]byte(user))]
+	return min(x.Bytes(), max(own, int64(float64(own)/float64(all)*float64(x.Bytes()))))
 }

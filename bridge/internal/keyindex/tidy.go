@@ -17,12 +17,11 @@ type Snapshot struct {
 	Moment
 	moves  keytree.View
 	mapped bool
-	shares shares
 }
 
 // Snapshot returns the index as it is now.
 func (x *Index) Snapshot() *Snapshot {
-	return &Snapshot{*x.Look(nil), x.moves.View(nil), x.mapped, x.shares}
+	return &Snapshot{*x.Look(nil), x.moves.View(nil), x.mapped}
 }
 
 // inKafka returns the keys that records have in Kafka.
@@ -82,7 +81,7 @@ func (x *Index) Expire(own []byte, gone Gone) (ended [][]byte) {
 	}
 	var expired rows
 	deleted := false // then readers may hold a loser, see bestValue
-	x.change(tree, own, func(rs rows) rows {
+	x.change(tree, own, noUser, func(rs rows) rows {
 		for i := range rs {
 			if r := &rs[i]; gone.row(*r) {
 				expired = append(expired, *r)
@@ -103,7 +102,7 @@ func (x *Index) Expire(own []byte, gone Gone) (ended [][]byte) {
 			ended = [][]byte{own}
 		}
 		for _, subject := range r.subjects {
-			x.change(&x.keys, subject, func(rs rows) rows {
+			x.change(&x.keys, subject, noUser, func(rs rows) rows {
 				if row := rs.of(r.Partition); row != nil {
 					row.Deleted, row.Time = true, r.Time
 				}
@@ -169,7 +168,7 @@ func (s *Snapshot) MedianMark() int64 {
 // Trim forgets a key if it is a mark of a selection.
 func (x *Index) Trim(key []byte, which Marks) {
 	for _, tree := range []*keytree.Tree{&x.keys, &x.moves} {
-		x.change(tree, key, func(rs rows) rows {
+		x.change(tree, key, noUser, func(rs rows) rows {
 			if !rs.isMark(tree == &x.moves) || !which(key, rs) {
 				return rs
 			}
