@@ -109,9 +109,19 @@ func (h *holes) sent(tp bridge.TopicPartition, from, next bridge.Offset) {
 	}
 }
 
+// suspects returns how many partitions have empty answers that prove no hole yet. h.mu is held.
+func (h *holes) suspects() (n int) {
+	for _, all := range h.silence {
+		if slices.ContainsFunc(all, func(e *emptyAnswers) bool { return !e.hole }) {
+			n++
+		}
+	}
+	return n
+}
+
 // answers returns the empty answers that one more continues. h.mu is held.
 func (h *holes) answers(ask wire.FetchAsk, end bridge.Offset, now time.Time) *emptyAnswers {
-	gap := holeGap + time.Duration(len(h.silence))*storedWait
+	gap := holeGap + time.Duration(h.suspects())*storedWait
 	all := slices.DeleteFunc(h.silence[ask.TP], func(e *emptyAnswers) bool {
 		return e.end != end || !e.hole && now.Sub(e.last) > gap
 	})

@@ -293,18 +293,24 @@ func TestReplayThatSeldomGetsItsTurn(t *testing.T) {
 	})
 }
 
-// Two short whiles without records, long apart, prove no hole.
+// Two short whiles without records, long apart, prove no hole. Holes that were passed take no turns, so they
+// do not make the whiles count for longer.
 func TestOldEmptyAnswersProveNoHole(t *testing.T) {
 	simnet.Bubble(t, func(t *testing.T) {
-		b := newTailless(t, 1, compactedHere)
-		replayer := newReplayer(t, newRig(t, b.Brokers(), "t"))
+		const partitions = 20
+		r := newRig(t, newTailless(t, partitions, compactedHere).Brokers(), "t")
+		for p := int32(1); p < partitions; p++ {
+			r.start(tp("t", p), 0)
+		}
+		time.Sleep(time.Minute)
+		replayer := newReplayer(t, r)
 		for range 2 {
 			ctx, cancel := context.WithTimeout(t.Context(), holePatience)
 			if got, err := replayed(ctx, replayer); !errors.Is(err, context.DeadlineExceeded) {
 				t.Errorf("%s, %v", got, err)
 			}
 			cancel()
-			time.Sleep(time.Hour)
+			time.Sleep(holeGap + 2*storedWait)
 		}
 	})
 }
