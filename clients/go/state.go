@@ -193,7 +193,7 @@ func (k *keys) apply(r newest) {
 // byTime orders changes of one key in several partitions.
 func byTime(a, b newest) int {
 	deletion := func(r newest) int {
-		if r.Null {
+		if r.Null && !r.Left {
 			return 1
 		}
 		return 0

@@ -47,8 +47,10 @@ export function newest(frame: string): Newest {
   return r;
 }
 
+const deletion = (r: Newest): number => Number(r._isNull && !r._isLeft);
+
 /** Orders changes of one key in several partitions. */
-const byTime = (x: Newest, y: Newest): number => x._timestamp - y._timestamp || Number(x._isNull) - Number(y._isNull) || x._at[0] - y._at[0];
+const byTime = (x: Newest, y: Newest): number => x._timestamp - y._timestamp || deletion(x) - deletion(y) || x._at[0] - y._at[0];
 
 /**
  * The current state of a subject: the newest record of each key. Records that arrive before the `live` op wait for it,

@@ -123,7 +123,9 @@ final class Rows {
 
   static int _byTime(Row a, Row b) {
     if (a.time != b.time) return a.time - b.time;
-    if (a.message.isNull != b.message.isNull) return a.message.isNull ? 1 : -1;
+    if (_deletes(a) != _deletes(b)) return _deletes(a) ? 1 : -1;
     return a.partition != b.partition ? a.partition - b.partition : _byChange(a, b);
   }
+
+  static bool _deletes(Row row) => row.message.isNull && !row.message.isLeft;
 }

@@ -27,7 +27,8 @@ struct Row: Sendable {
     }
 
     private var rank: (Int64, Int, Int64, Int64, Int64) {
-        (time, message.isNull ? 1 : 0, message.position.partition, message.position.epoch, message.position.seqno)
+        let deletion = message.isNull && !message.isLeft ? 1 : 0
+        return (time, deletion, message.position.partition, message.position.epoch, message.position.seqno)
     }
 }
 
