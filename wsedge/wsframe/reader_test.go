@@ -33,6 +33,8 @@ type stream struct {
 	io.Reader
 	heard
 	cutOff bool // in the middle of a message
+	// alike is the number of messages after which the library goes wrong; negative: it does not.
+	alike int
 }
 
 func (s *stream) Frame() {}
@@ -44,20 +46,29 @@ func (s *stream) Control(kind byte, payload []byte) {
 
 // read reads everything with our reader.
 func read(from io.Reader, deflate bool) *stream {
-	s := &stream{Reader: from}
+	s := &stream{Reader: from, alike: -1}
 	r := new(Reader)
 	r.Reset(s, deflate)
 	for {
 		var kind byte
 		if kind, s.err = r.Next(); s.err == nil && kind != 0 {
 			var b []byte
+			in := r.inflater
 			if b, s.err = io.ReadAll(r); s.err == nil {
 				s.messages = append(s.messages, fmt.Sprintf("%x %s", kind, b))
+			}
+			// The library takes what follows a final block for the next message or frame (RFC 7692, section 7.2.3.4).
+			if s.alike < 0 && in != nil && s.err == nil && (in.tail < len(inflateTail) || in.in.Buffered() > 0) {
+				s.alike = len(s.messages)
 			}
 		}
 		if s.err != nil {
 			break
 		}
+	}
+	// It also accepts a control frame whose length has more bytes than it needs (RFC 6455, section 5.2).
+	if head := r.ahead[r.begin:r.end]; s.alike < 0 && len(head) > 1 && head[0]&isControl != 0 && head[1]&^isMasked > maxSmall {
+		s.alike = len(s.messages)
 	}
 	unread, _ := io.ReadAll(from)
 	rest := int64(len(unread) + r.Buffered())
@@ -138,12 +149,15 @@ func agree(t *testing.T, sent []byte, deflate bool) {
 		if n := len(got.messages); got.cutOff && len(theirs.messages) == n+1 {
 			theirs.messages = theirs.messages[:n] // the library takes such a message for complete
 		}
-		if strings.Contains(theirs.err.Error(), "not read to completion") { // the library fails at fragments after the last block, and our reader accepts them
-			n := min(len(got.messages), len(theirs.messages))
-			got.messages, got.pings, got.code, theirs.messages = got.messages[:n], theirs.pings, theirs.code, theirs.messages[:n]
-		}
 		if c, ok := errors.AsType[websocket.CloseError](theirs.err); ok && !utf8.ValidString(c.Reason) {
 			theirs.code = 1002 // RFC 6455, section 8.1, demands UTF-8, and the library does not check it
+		}
+		if got.alike >= 0 || strings.Contains(theirs.err.Error(), "not read to completion") { // the library fails at fragments after the last block, and our reader accepts them
+			n := min(len(got.messages), len(theirs.messages))
+			if got.alike >= 0 {
+				n = min(n, got.alike)
+			}
+			got.messages, got.pings, got.code, theirs.messages = got.messages[:n], theirs.pings, theirs.code, theirs.messages[:n]
 		}
 		if strings.Join(got.messages, "\n") != strings.Join(theirs.messages, "\n") || strings.Join(got.pings, "\n") != strings.Join(theirs.pings, "\n") || theirs.code != 0 && got.code != theirs.code {
 			t.Fatalf("%s, deflate %v: %x\ngot  %.300q %.100q %d %v\nwant %.300q %.100q %d %v", name, deflate, sent, got.messages, got.pings, got.code, got.err, theirs.messages, theirs.pings, theirs.code, theirs.err)
@@ -208,5 +222,18 @@ func FuzzReader(f *testing.F) {
 	for i := range 20 {
 		f.Add(said(r, i%2 == 0), i%2 == 0)
 	}
+	const mask, finalBlock = "\x00\x00\x00\x00", "\xf3\x48\xcd\xc9\xc9\x07\x00\x00"
+	f.Add([]byte(strings.Repeat("\xc1\x88"+mask+finalBlock, 2)), true)
+	f.Add([]byte("\xc1\xfe\x10\x02"+mask+"\x03"+strings.Repeat("\x00", 4097)+"\x81\x80"+mask), true)
+	f.Add([]byte("\x89\xfe\x00\x01"+mask+"a"), false)
+	f.Add([]byte("\x88\x83"+mask+"\x03\xeb\xb2"), false)
 	f.Fuzz(func(t *testing.T, sent []byte, deflate bool) { agree(t, sent, deflate) })
+}
+
+// The library is no model for these, see read.
+func TestMessagesThatEndWithAFinalBlock(t *testing.T) {
+	hello := "\xc1\x88\x00\x00\x00\x00\xf3\x48\xcd\xc9\xc9\x07\x00\x00"
+	if got := read(strings.NewReader(hello+hello), true); fmt.Sprint(got.messages) != "[81 Hello 81 Hello]" || got.err != io.EOF {
+		t.Errorf("%q, %v", got.messages, got.err)
+	}
 }

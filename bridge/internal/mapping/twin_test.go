@@ -73,9 +73,9 @@ func plainKey(m *Mapping, r port.Record, element []byte) (key []byte, ok bool) {
 
 func plainSource(p keyPart, r port.Record) []byte {
 	if p.from == fromKey {
-		return r.Key
+		return bytes.TrimPrefix(r.Key, []byte("\ufeff"))
 	}
-	return r.Value
+	return bytes.TrimPrefix(r.Value, []byte("\ufeff"))
 }
 
 func plainField(value []byte, path []string) []byte {
@@ -271,11 +271,17 @@ func FuzzMappingTwin(f *testing.F) {
 		r := g.record(g.mapping(f))
 		f.Add(g.path(), g.path(), r.Key, r.Value)
 	}
+	f.Add("a", "a", []byte("\ufeff"+`{"a":1}`), []byte("\ufeff"+`{"a":1}`))
+	f.Add("a", "a", []byte(`{"a":1}`), []byte(`{"a":"\ufffd"}`))
+	f.Add("a}/${b", "a", []byte(`{"a":1}`), []byte(`{"a":1,"b":1.50}`))
 	f.Fuzz(func(t *testing.T, path, inner string, key, value []byte) {
 		for _, text := range []string{path, inner, string(key), string(value)} {
-			if !utf8.ValidString(text) || strings.ContainsRune(text, utf8.RuneError) {
+			if !utf8.ValidString(text) || strings.ContainsRune(text, utf8.RuneError) || strings.Contains(strings.ToLower(text), `\ufffd`) {
 				return // encoding/json replaces invalid text by that character
 			}
+		}
+		if strings.Contains(path+inner, "}") {
+			return // that makes other templates than those below
 		}
 		for _, text := range []string{"${value." + path + "}/${key." + inner + "}", "${value." + path + "[*]." + inner + "}/${key}", "${key." + path + "[*]}-${value." + inner + "}"} {
 			if m, err := ParseMapping("out=in:" + text); err == nil {
