@@ -46,6 +46,7 @@ func TestDeleteEventLeavesTheDisk(t *testing.T) {
 		dir := t.TempDir()
 		n, all := s.start(dir, "", nil, format), &app{topic: "orders"}
 		all.visit(n)
+		time.Sleep(time.Second) // else the sweep after the first save may remove the event
 		s.order(0, "1", "deleted alone")
 		s.order(0, "2", "deleted with a rival") // partition 1 has its row
 		if time.Sleep(time.Minute); !hasOnDisk(t, dir, "deleted alone") {
