@@ -8,6 +8,7 @@
 package doubt
 
 import (
+	"slices"
 	"time"
 
 	"github.com/tidewire/tidewire/bridge/port"
@@ -63,13 +64,19 @@ func (d *Doubt) Covers(held map[int32]port.Position) bool {
 	return true
 }
 
-// Merge adds a doubt that was saved.
+// Merge adds a doubt that was saved, or that of an edge node's voter.
 func (d *Doubt) Merge(saved Doubt) {
 	if saved.Open {
 		d.Raise()
 	}
-	if d.Heads == nil {
-		d.Heads = saved.Heads
+	heads := slices.Clone(d.Heads)
+	for i, head := range saved.Heads {
+		if i == len(heads) {
+			heads = append(heads, head)
+		} else if head.After(heads[i]) {
+			heads[i] = head
+		}
 	}
+	d.Heads = heads
 	d.Changed = max(d.Changed, saved.Changed)
 }
