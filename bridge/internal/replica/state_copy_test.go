@@ -2,6 +2,8 @@ package replica_test
 
 import (
 	"bytes"
+	"cmp"
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -289,6 +291,25 @@ func TestMappingWaitsForItsIndex(t *testing.T) {
 		s.order(0, "1", "ben")
 		if shown := n.Shown(mine); len(shown) > 0 {
 			t.Errorf("the log has %q", shown)
+		}
+	})
+}
+
+// otherFormat is a voter of a release whose indexes have another format.
+type otherFormat struct{ statePeers }
+
+func (otherFormat) Index(_ context.Context, _ string, _ uint64, emit func([]byte) error) error {
+	return cmp.Or(emit([]byte(`{"Format":1000}`)), emit([]byte("?")))
+}
+
+// During an upgrade an edge node reads Kafka at once. It used to ask its voter again and again for a minute.
+func TestEdgeOfAVoterWithAnotherFormat(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		s.threeOrders()
+		edge := s.start("", "", nil, func(c *bridge.Config) { c.Peers = otherFormat{c.Peers.(statePeers)} })
+		began := time.Now()
+		if (&app{topic: "orders"}).want(edge, whole, "1 2 3"); time.Since(began) > time.Second {
+			t.Errorf("after %v", time.Since(began))
 		}
 	})
 }

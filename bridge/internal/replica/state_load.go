@@ -248,6 +248,8 @@ func (r *round) loadFromVoter(x *index) error {
 					return nil
 				case n == nil:
 					return json.Unmarshal(chunk, &n)
+				case n.Format != keyindex.Format:
+					return fmt.Errorf("%w: it runs a release whose indexes have another format", port.ErrNoCopy)
 				}
 				return emit(chunk)
 			})
