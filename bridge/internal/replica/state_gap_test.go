@@ -113,6 +113,26 @@ func TestStateStartsAgainAfterAnUpgradeWithFields(t *testing.T) {
 	})
 }
 
+// The gap is short when the node starts, and grows while it cannot reach Kafka.
+func TestGapThatGrowsAfterTheStart(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		s.threeOrders()
+		dir := t.TempDir()
+		n, all := s.start(dir, "", nil), &app{topic: "orders"}
+		all.visit(n)
+		n.Stop()
+		s.order(0, "1", "")
+		s.order(0, "9", "ben")
+		s.k.Do(func() { s.k.Away = true })
+		n = s.start(dir, "", nil)
+		time.Sleep(2 * s.keeps)
+		s.compact()
+		s.k.Do(func() { s.k.Away = false })
+		time.Sleep(time.Minute)
+		all.want(n, whole, "2 3 9")
+	})
+}
+
 // Kafka is away when a node starts, so only the file says how long it keeps deletions.
 func TestGapWhileKafkaIsAwayAtTheStart(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {

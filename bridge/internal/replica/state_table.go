@@ -327,16 +327,11 @@ func (r *round) catchUp(ctx context.Context, p *Partition) error {
 
 // missed gives the indexes records that they have missed.
 func (r *round) missed(ctx context.Context, p *Partition, run *rowfile.Run, fromKafka bool) {
-	if hasHoles(run) && r.stale {
+	if hasHoles(run) && (r.stale || r.isStale()) {
 		r.forgetAll()
 	}
 	if hasHoles(run) && fromKafka {
 		r.holes.Store(run.Partition, true)
-	}
-	for _, x := range r.indexes {
-		if fromKafka && x.next(p) < min(run.To.Next, port.Offset(r.firsts[run.Partition].Load())) {
-			x.distrust() // other nodes may have given clients keys that retention has removed since
-		}
 	}
 	if ctx.Err() == nil {
 		r.learn(ctx, p, run, run.To.Next)
@@ -443,6 +438,13 @@ func (r *round) pull(ctx context.Context, p *Partition, from, to port.Offset, em
 	}
 	first, err := r.b.cfg.Offsets.Earliest(ctx, p.From)
 	if r.firsts[p.TP.Partition].Store(int64(first)); err == nil && first > from {
+		// Other nodes may have given clients keys that retention has removed since. The doubt comes first, so
+		// that the file has it when it passes their records.
+		for _, x := range r.indexes {
+			if x.next(p) < min(first, to) {
+				x.distrust()
+			}
+		}
 		err = take(port.Fetched{From: from, Next: min(first, to), Leader: port.NoLeaderEpoch})
 	}
 	if err != nil || from >= to {

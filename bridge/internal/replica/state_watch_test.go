@@ -85,25 +85,32 @@ func TestRetention(t *testing.T) {
 
 // A key comes and goes while a node is down, and an app gets it from another. No key of the node expires.
 func TestRetentionOfAKeyThatANodeNeverHad(t *testing.T) {
-	inShop(t, func(t *testing.T, s *shop) {
-		s.order(1, "3", "ben")
-		s.order(0, "1", "anna")
-		dir, all, anna := t.TempDir(), &app{topic: "orders"}, new(app).mine("anna")
-		n := s.start(dir, "", nil)
-		new(app).mine("anna").want(n, whole, "anna/1")
-		n.Stop()
-		s.order(0, "2", "anna")
-		s.order(0, "1", "anna")
-		other := s.start(t.TempDir(), "", nil)
-		all.want(other, whole, "1 2 3")
-		anna.want(other, whole, "anna/1 anna/2")
-		other.Stop()
-		s.k.Evict(Orders0, 2)
-		n = s.start(dir, "", nil)
-		time.Sleep(time.Minute)
-		all.want(n, whole, "1 3")
-		anna.want(n, whole, "anna/1")
-	})
+	for _, interrupted := range []bool{false, true} {
+		inShop(t, func(t *testing.T, s *shop) {
+			s.order(1, "3", "ben")
+			s.order(0, "1", "anna")
+			dir, all, anna := t.TempDir(), &app{topic: "orders"}, new(app).mine("anna")
+			n := s.start(dir, "", nil)
+			new(app).mine("anna").want(n, whole, "anna/1")
+			n.Stop()
+			s.order(0, "2", "anna")
+			s.order(0, "1", "anna")
+			other := s.start(t.TempDir(), "", nil)
+			all.want(other, whole, "1 2 3")
+			anna.want(other, whole, "anna/1 anna/2")
+			other.Stop()
+			s.k.Evict(Orders0, 2)
+			if interrupted { // its file is past the removed records, but it has not caught up
+				n = s.start(dir, "", nil, func(c *bridge.Config) { c.Replayer = dryReplays{c.Replayer, "orders"} })
+				time.Sleep(time.Minute)
+				n.Stop()
+			}
+			n = s.start(dir, "", nil)
+			time.Sleep(time.Minute)
+			all.want(n, whole, "1 3")
+			anna.want(n, whole, "anna/1")
+		})
+	}
 }
 
 // Kafka forgets a deletion that the node has not read: it was down, or the cluster was cut off.
