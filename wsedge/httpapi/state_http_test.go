@@ -136,6 +136,36 @@ func TestStateStream(t *testing.T) {
 	}
 }
 
+// A stream breaks between the answers for two subjects. The second cannot continue, and the id of the first
+// answer used to say that the client knew.
+func TestStreamBreaksBeforeItsSecondAnswer(t *testing.T) {
+	e := edgetest.NewWithState(t, cache.Config{}, nil)
+	e.Node.Put("orders", 0, []byte("a/1"), edgetest.Value(1))
+	e.Node.Put("orders", 0, []byte("b/1"), edgetest.Value(1))
+	visit := func(lastID string, events int) (id, last string) {
+		s := e.Source(lastID, "subject", "/orders/a/*", "subject", "/orders/b/*", "state", "true")
+		defer s.Conn.Close()
+		for range events {
+			ev, err := s.Read()
+			if err != nil {
+				t.Fatal(err)
+			}
+			last = ev.Raw
+		}
+		return s.LastID, last
+	}
+	id, _ := visit("", 1)
+	if _, second := visit(id, 2); strings.Contains(second, "recovered") {
+		t.Errorf("a subject of which the client has heard nothing: %s", second)
+	}
+	id, _ = visit("", 6)
+	e.Node.Truncate("orders", 0, 0)
+	id, _ = visit(id, 2) // the first list is empty, so it is live at once
+	if _, second := visit(id, 3); !strings.Contains(second, `"/orders/b/*"`) || !strings.Contains(second, `"recovered":false`) {
+		t.Error(second)
+	}
+}
+
 // While a client waits for an index, the node learns that keys are outside their partitions. The
 // client must get its key from there.
 func TestStrayIsFoundWhileAClientWaits(t *testing.T) {

@@ -33,6 +33,7 @@ type Stream struct {
 	Completes bool // the last chunk follows the bye; set once, and only with Chunked
 
 	subs  []*tokenPart // in the order of the request
+	told  int          // so many of them have their subbed in the events so far
 	count int          // how many marks all subs have together
 	retry int64        // milliseconds, from the last bye
 }
@@ -42,6 +43,10 @@ type tokenPart struct {
 	stream *Stream
 	hash   uint64
 	marks  []mark
+	subbed uint64 // the Hash of that frame
+	// asked is what the request's token had for it; nil: nothing. It stands in the ids before its subbed, or a
+	// client that has missed that event would never learn that it could not resume.
+	asked []protocol.PartitionPosition
 }
 
 // mark is one position of a token.
@@ -56,7 +61,12 @@ func (st *Stream) Append(dst []byte, m protocol.Message) []byte {
 	if bye, ok := m.(protocol.Bye); ok {
 		st.retry = bye.Retry
 	}
-	return st.Protocol.Append(dst, m)
+	from := len(dst)
+	dst = st.Protocol.Append(dst, m)
+	if _, ok := m.(protocol.Subbed); ok {
+		st.subs[len(st.subs)-1].subbed = Hash(string(dst[from:]))
+	}
+	return dst
 }
 
 // Resume adds nothing: a stream's subscriptions never resume within the stream.
@@ -67,7 +77,7 @@ func (st *Stream) Begin(op *protocol.Op, at []protocol.PartitionPosition) (proto
 	if st.count+len(at) > MaxPositions {
 		return nil, &protocol.Error{Code: protocol.CodeLimit, Message: "the subjects of an SSE connection must have at most " + strconv.Itoa(MaxPositions) + " partitions together: use several connections, or WebSocket"}
 	}
-	d := &tokenPart{stream: st, hash: Hash(op.Text), marks: make([]mark, len(at))}
+	d := &tokenPart{stream: st, hash: Hash(op.Text), marks: make([]mark, len(at)), asked: op.Resume}
 	for i, p := range at {
 		d.marks[i] = mark{p.Partition, p.Position, p.Position}
 	}
@@ -93,8 +103,12 @@ func (st *Stream) Message(scratch *[]byte, frame []byte) []byte {
 	}
 	payload, retry := wsframe.Payload(frame), int64(0)
 	name := opOf(payload)
-	if string(name) == "bye" {
+	switch string(name) {
+	case "bye":
 		retry = st.retry
+	case "subbed": // not counted: one that was not sent comes again
+		hash := Hash(string(frame))
+		st.told = 1 + slices.IndexFunc(st.subs, func(d *tokenPart) bool { return d.subbed == hash })
 	}
 	from := len(*scratch)
 	*scratch = AppendEvent(*scratch, name, payload, retry)
@@ -156,10 +170,18 @@ func (st *Stream) appendID(scratch *[]byte) {
 	dst := append(*scratch, "id: "...)
 	at := len(dst)
 	dst = append(dst, Version)
-	for _, d := range st.subs {
+	for _, d := range st.subs[:st.told] {
 		dst = AppendSubject(dst, d.hash)
 		for i := range d.marks {
 			dst = AppendPosition(dst, d.marks[i].partition, d.marks[i].next)
+		}
+	}
+	for _, d := range st.subs[st.told:] {
+		if d.asked != nil {
+			dst = AppendSubject(dst, d.hash)
+		}
+		for _, p := range d.asked {
+			dst = AppendPosition(dst, p.Partition, p.Position)
 		}
 	}
 	*scratch = append(End(dst, at), "\n\n"...)
