@@ -1,6 +1,7 @@
 package replica_test
 
 import (
+	"context"
 	"os"
 	"testing"
 	"time"
@@ -130,6 +131,37 @@ func TestGapThatGrowsAfterTheStart(t *testing.T) {
 		s.k.Do(func() { s.k.Away = false })
 		time.Sleep(time.Minute)
 		all.want(n, whole, "2 3 9")
+	})
+}
+
+// stallingReplays gives the first record of the first partition, and then calls stall, once.
+type stallingReplays struct {
+	bridge.Replayer
+	stall func()
+}
+
+func (s *stallingReplays) Replay(ctx context.Context, r bridge.ReplayRange, emit func(bridge.Fetched) error) error {
+	if r.TP != Orders0 || s.stall == nil {
+		return s.Replayer.Replay(ctx, r, emit)
+	}
+	r.To = 1
+	err := s.Replayer.Replay(ctx, r, emit)
+	s.stall()
+	s.stall = nil
+	return err
+}
+
+// A new node has read an order when it loses Kafka, which forgets the order's deletion meanwhile.
+func TestGapWithinTheFirstBuild(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		s.threeOrders()
+		s.order(0, "1", "")
+		s.order(0, "9", "ben")
+		n := s.start(t.TempDir(), "", nil, func(c *bridge.Config) {
+			c.Replayer = &stallingReplays{c.Replayer, func() { time.Sleep(2 * s.keeps); s.compact() }}
+		})
+		time.Sleep(2*s.keeps + time.Minute)
+		(&app{topic: "orders"}).want(n, whole, "2 3 9")
 	})
 }
 

@@ -52,7 +52,7 @@ func (r *round) load() error {
 	if r.loaded.CompareAndSwap(0, time.Now().UnixMilli()) && r.b.states.dir != nil {
 		r.noteSettings()
 	}
-	if r.stale = r.isStale(); r.followed.Load().IsZero() {
+	if r.stale.Store(r.isStale()); r.followed.Load().IsZero() {
 		// Raft's log may have brought records from before a long gap, and nothing says how old they are.
 		r.each(func(p *Partition) { p.recent.Clear() })
 	}

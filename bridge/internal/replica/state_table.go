@@ -74,7 +74,8 @@ type round struct {
 	grown  bool // it continues the round before, with more partitions
 
 	// While it catches up.
-	stale    bool           // what was loaded is so old that Kafka may have forgotten deletions since
+	stale    atomic.Bool    // what the indexes have is so old that Kafka may have forgotten deletions since
+	lastRun  atomic.Int64   // when they last got records, by mono.Now; 0: not yet
 	firsts   []atomic.Int64 // by partition: where Kafka's log began, if it was asked
 	progress progress
 
@@ -327,7 +328,10 @@ func (r *round) catchUp(ctx context.Context, p *Partition) error {
 
 // missed gives the indexes records that they have missed.
 func (r *round) missed(ctx context.Context, p *Partition, run *rowfile.Run, fromKafka bool) {
-	if hasHoles(run) && (r.stale || r.isStale()) {
+	if r.hasStalled() || r.isStale() {
+		r.stale.Store(true)
+	}
+	if hasHoles(run) && r.stale.Load() {
 		r.forgetAll()
 	}
 	if hasHoles(run) && fromKafka {

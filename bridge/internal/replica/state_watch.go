@@ -109,11 +109,22 @@ func (t *table) isStale() bool {
 	return keeps > 0 && !followed.IsZero() && time.Since(*followed) > max(keeps, minKeeps)
 }
 
+// minStall is the shortest wait for records that counts as a gap. Removed tails and quotas cause shorter ones,
+// and the build must not begin again for ever.
+const minStall = time.Minute
+
+// hasStalled is isStale for a build that has begun with nothing. Call it with each run of records.
+func (r *round) hasStalled() bool {
+	now, keeps := mono.Now(), time.Duration(r.keeps.Load())
+	last := r.lastRun.Swap(max(now, 1))
+	return keeps > 0 && last != 0 && time.Duration(now-last) > max(keeps, minStall)
+}
+
 // forgetAll ends the round because offsets have no record after a long gap: one may have been a
 // deletion. Only what Kafka has now shows which keys are left.
 func (r *round) forgetAll() {
 	if !r.void.Swap(true) {
-		r.log.Warn().Time("followed", *r.followed.Load()).
+		r.log.Warn().Dur("keeps_ms", time.Duration(r.keeps.Load())).
 			Msg("the topic was not read for longer than its delete.retention.ms, so deletions may be missing: reading it from Kafka again")
 	}
 	r.interrupt()
