@@ -44,7 +44,7 @@ type tokenPart struct {
 	hash   uint64
 	marks  []mark
 	subbed uint64 // the Hash of that frame
-	// asked is what the request's token had for it; nil: nothing. It stands in the ids before its subbed, or a
+	// asked is what the request's token had for it; nil: it is new. That stands in the ids before its subbed, or a
 	// client that has missed that event would never learn that it could not resume.
 	asked []protocol.PartitionPosition
 }
@@ -170,18 +170,16 @@ func (st *Stream) appendID(scratch *[]byte) {
 	dst := append(*scratch, "id: "...)
 	at := len(dst)
 	dst = append(dst, Version)
-	for _, d := range st.subs[:st.told] {
+	for k, d := range st.subs {
 		dst = AppendSubject(dst, d.hash)
+		if k >= st.told && d.asked != nil {
+			for _, p := range d.asked {
+				dst = AppendPosition(dst, p.Partition, p.Position)
+			}
+			continue
+		}
 		for i := range d.marks {
 			dst = AppendPosition(dst, d.marks[i].partition, d.marks[i].next)
-		}
-	}
-	for _, d := range st.subs[st.told:] {
-		if d.asked != nil {
-			dst = AppendSubject(dst, d.hash)
-		}
-		for _, p := range d.asked {
-			dst = AppendPosition(dst, p.Partition, p.Position)
 		}
 	}
 	*scratch = append(End(dst, at), "\n\n"...)
