@@ -15,6 +15,8 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 public class Main {
   public static void main(String[] args) throws Exception {
     Options options = new Options();
+    // After a timeout the SDK drops the answers of its old socket but delivers its records, so it would hide a gap.
+    options.setTimeout(60_000);
     String tokenFile = System.getenv("SDK_TOKEN");
     if (tokenFile != null) {
       options.setTokenGetter(new ConnectionTokenGetter() {

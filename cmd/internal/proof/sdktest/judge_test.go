@@ -58,7 +58,7 @@ func (c rule) judge(events []event, records []kafkatest.Record) (missing int, er
 	}
 	next := map[string]int{}
 	restarted := map[string]bool{} // rows that may continue anywhere
-	for _, e := range events {
+	for i, e := range events {
 		if e.Channel != c.channel {
 			continue
 		}
@@ -78,7 +78,7 @@ func (c rule) judge(events []event, records []kafkatest.Record) (missing int, er
 				return 0, fmt.Errorf("%s: %s is no record of it", c.channel, e.Data)
 			}
 			if want := next[p.row]; p.n != want && !restarted[p.row] {
-				return 0, fmt.Errorf("%s: record %d (%s) of %s instead of %d", c.channel, p.n, e.Data, p.row, want)
+				return 0, fmt.Errorf("%s: record %d (%s) of %s instead of %d, after\n%s", c.channel, p.n, e.Data, p.row, want, c.last(events[:i]))
 			}
 			next[p.row] = p.n + 1
 			delete(restarted, p.row)
@@ -88,6 +88,17 @@ func (c rule) judge(events []event, records []kafkatest.Record) (missing int, er
 		missing += n - next[row]
 	}
 	return missing, nil
+}
+
+// last describes the last events of the channel and of the connection.
+func (c rule) last(events []event) string {
+	var lines []string
+	for _, e := range events {
+		if e.Channel == c.channel || e.Channel == "" {
+			lines = append(lines, fmt.Sprintf("%s %s %s", e.Event, e.Reason, e.Data))
+		}
+	}
+	return strings.Join(lines[max(0, len(lines)-20):], "\n")
 }
 
 // complete waits until an SDK has everything, or something that it should not.
