@@ -108,6 +108,8 @@ internal class Rows(private val order: Order) {
 
     private companion object {
         val byPosition = compareBy<Row, Position>(inPartition) { it.message.position }
-        val byTime = compareBy<Row>({ it.time }, { it.message.isNull && !it.message.isLeft }, { it.partition }).then(byPosition)
+        val byTime = compareBy<Row>({ it.time }, ::deletes, { it.partition }).then(byPosition)
+
+        fun deletes(row: Row) = row.message.isNull && !row.message.isLeft
     }
 }
