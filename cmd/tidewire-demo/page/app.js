@@ -12,7 +12,8 @@ function logEvent(text) {
   while ($('events').childElementCount > 30) $('events').lastChild.remove();
 }
 
-// Prices are drawn once for each frame of the screen.
+// Prices are drawn five times a second. Nobody reads faster, and to draw every frame doubles the page's work.
+const DRAW_MS = 200;
 const HISTORY = 40;
 const tiles = new Map();
 const dirty = new Set();
@@ -46,7 +47,7 @@ function price(m) {
   if (last !== undefined && bid !== last) t.way = bid > last ? 'up' : 'down';
   t.bids.push(bid);
   if (t.bids.length > HISTORY) t.bids.shift();
-  if (dirty.size === 0) requestAnimationFrame(draw);
+  if (dirty.size === 0) setTimeout(draw, DRAW_MS);
   dirty.add(t);
 }
 

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -14,6 +15,9 @@ import (
 // browser runs scenarios with testdata/browser/run.mjs, one at a time. Each starts the browser anew.
 type browser struct {
 	path string
+	// urgent asks for the processors before other programs. A page that gets records without end, and too little time
+	// for them, falls ever further behind, until it takes no key any more.
+	urgent bool
 
 	// The process of run.mjs; cmd is nil if there is none.
 	cmd *exec.Cmd
@@ -58,6 +62,9 @@ func (b *browser) start(t *testing.T) {
 	}
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
+	}
+	if b.urgent {
+		_ = syscall.Setpriority(syscall.PRIO_PROCESS, cmd.Process.Pid, -10) // only root may; the browser inherits it
 	}
 	b.cmd, b.out = cmd, bufio.NewReader(out)
 }

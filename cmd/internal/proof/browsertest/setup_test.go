@@ -151,6 +151,7 @@ type demo struct {
 func startDemo(t *testing.T) *demo {
 	t.Helper()
 	d := &demo{browser: findBrowser(t)}
+	d.browser.urgent = true
 	bin := filepath.Join(t.TempDir(), "tidewire-demo")
 	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", bin, "../../../tidewire-demo").CombinedOutput(); err != nil {
 		t.Fatalf("go build: %v\n%s", err, out)
