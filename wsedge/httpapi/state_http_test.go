@@ -154,7 +154,11 @@ func TestStreamBreaksBeforeItsSecondAnswer(t *testing.T) {
 		}
 		return s.LastID, last
 	}
-	id, _ := visit("", 6)
+	id, _ := visit("", 1)
+	if _, second := visit(id, 2); !strings.Contains(second, `"/orders/b/*"`) || strings.Contains(second, "recovered") {
+		t.Errorf("a state of which the client has heard nothing: %s", second)
+	}
+	id, _ = visit("", 6)
 	e.Node.Truncate("orders", 0, 0)
 	id, _ = visit(id, 2) // the first list is empty, so it is live at once
 	if _, second := visit(id, 3); !strings.Contains(second, `"/orders/b/*"`) || !strings.Contains(second, `"recovered":false`) {

@@ -33,7 +33,8 @@ type Stream struct {
 	Completes bool // the last chunk follows the bye; set once, and only with Chunked
 
 	subs  []*tokenPart // in the order of the request
-	told  int          // so many of them have their subbed in the events so far
+	first []answer     // the messages that were made before the first was sent
+	told  int          // so many subs have their subbed in the events so far
 	count int          // how many marks all subs have together
 	retry int64        // milliseconds, from the last bye
 }
@@ -43,10 +44,17 @@ type tokenPart struct {
 	stream *Stream
 	hash   uint64
 	marks  []mark
-	subbed uint64 // the Hash of that frame
+	state  bool
 	// asked is what the request's token had for it; nil: it is new. That stands in the ids before its subbed, or a
 	// client that has missed that event would never learn that it could not resume.
 	asked []protocol.PartitionPosition
+}
+
+// An answer is a message, and how many subscriptions there were when it was made. Events are not counted
+// instead, because one that the socket did not take is made again.
+type answer struct {
+	hash uint64
+	subs int
 }
 
 // mark is one position of a token.
@@ -63,8 +71,8 @@ func (st *Stream) Append(dst []byte, m protocol.Message) []byte {
 	}
 	from := len(dst)
 	dst = st.Protocol.Append(dst, m)
-	if _, ok := m.(protocol.Subbed); ok {
-		st.subs[len(st.subs)-1].subbed = Hash(string(dst[from:]))
+	if st.told == 0 {
+		st.first = append(st.first, answer{Hash(string(dst[from:])), len(st.subs)})
 	}
 	return dst
 }
@@ -77,7 +85,7 @@ func (st *Stream) Begin(op *protocol.Op, at []protocol.PartitionPosition) (proto
 	if st.count+len(at) > MaxPositions {
 		return nil, &protocol.Error{Code: protocol.CodeLimit, Message: "the subjects of an SSE connection must have at most " + strconv.Itoa(MaxPositions) + " partitions together: use several connections, or WebSocket"}
 	}
-	d := &tokenPart{stream: st, hash: Hash(op.Text), marks: make([]mark, len(at)), asked: op.Resume}
+	d := &tokenPart{stream: st, hash: Hash(op.Text), marks: make([]mark, len(at)), state: op.State, asked: op.Resume}
 	for i, p := range at {
 		d.marks[i] = mark{p.Partition, p.Position, p.Position}
 	}
@@ -103,12 +111,13 @@ func (st *Stream) Message(scratch *[]byte, frame []byte) []byte {
 	}
 	payload, retry := wsframe.Payload(frame), int64(0)
 	name := opOf(payload)
-	switch string(name) {
-	case "bye":
+	if string(name) == "bye" {
 		retry = st.retry
-	case "subbed": // not counted: one that was not sent comes again
-		hash := Hash(string(frame))
-		st.told = 1 + slices.IndexFunc(st.subs, func(d *tokenPart) bool { return d.subbed == hash })
+	}
+	st.told = len(st.subs)
+	hash := Hash(string(frame))
+	if i := slices.IndexFunc(st.first, func(a answer) bool { return a.hash == hash }); i >= 0 {
+		st.told = st.first[i].subs
 	}
 	from := len(*scratch)
 	*scratch = AppendEvent(*scratch, name, payload, retry)
@@ -171,6 +180,9 @@ func (st *Stream) appendID(scratch *[]byte) {
 	at := len(dst)
 	dst = append(dst, Version)
 	for k, d := range st.subs {
+		if k >= st.told && d.asked == nil && d.state { // its client has yet to learn that it must forget what it holds
+			continue
+		}
 		dst = AppendSubject(dst, d.hash)
 		if k >= st.told && d.asked != nil {
 			for _, p := range d.asked {
