@@ -2,6 +2,7 @@ package replica_test
 
 import (
 	"context"
+	"errors"
 	"os"
 	"testing"
 	"time"
@@ -163,6 +164,54 @@ func TestGapWithinTheFirstBuild(t *testing.T) {
 		time.Sleep(2*s.keeps + time.Minute)
 		(&app{topic: "orders"}).want(n, whole, "2 3 9")
 	})
+}
+
+// The same, but the node gets a snapshot before it reads on. That used to stop the clock.
+func TestGapAndSnapshotWithinTheFirstBuild(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		s.threeOrders()
+		s.order(0, "1", "")
+		s.order(0, "9", "ben")
+		back := make(chan struct{})
+		n := s.start(t.TempDir(), "", nil, func(c *bridge.Config) { c.Replayer = &stallingReplays{c.Replayer, func() { <-back }} })
+		s.raft.Hold(0, n.ID, true)
+		s.order(0, "8", "ben")
+		time.Sleep(2 * s.keeps)
+		s.compact()
+		n.Join(s.leader.TakeSnapshot())
+		close(back)
+		time.Sleep(time.Minute)
+		(&app{topic: "orders"}).want(n, whole, "2 3 8 9")
+	})
+}
+
+// blindOffsets does not say where partitions end until a time.
+type blindOffsets struct {
+	bridge.Offsets
+	until time.Time
+}
+
+func (b blindOffsets) Latest(ctx context.Context, tp bridge.TopicPartition) (bridge.Offset, error) {
+	if time.Now().Before(b.until) {
+		return 0, errors.New("Kafka is away")
+	}
+	return b.Offsets.Latest(ctx, tp)
+}
+
+// The first build has all records when the whole cluster loses Kafka. The hole comes through the ledger then.
+func TestGapAtTheEndOfTheFirstBuild(t *testing.T) {
+	for _, blind := range []time.Duration{-time.Minute, time.Minute} { // the node finds Kafka before the cluster, and after it
+		inShop(t, func(t *testing.T, s *shop) {
+			s.threeOrders()
+			n := s.start(t.TempDir(), "", nil, func(c *bridge.Config) {
+				c.Offsets = blindOffsets{c.Offsets, time.Now().Add(2*s.keeps + blind)}
+			})
+			s.missDeletion("1")
+			s.leader.TakeLead()
+			time.Sleep(2 * time.Minute)
+			(&app{topic: "orders"}).want(n, whole, "2 3 9")
+		})
+	}
 }
 
 // Kafka is away when a node starts, so only the file says how long it keeps deletions.

@@ -83,6 +83,7 @@ func (r *round) startAnew(why string) {
 		x.replace(nil, nil)
 		x.distrust()
 	}
+	r.lastRun.Store(nil)
 	r.followed.Store(new(time.Time))
 	r.schemas.Clear()
 	r.copy.Empty()

@@ -44,6 +44,7 @@ type table struct {
 	policy   atomic.Uint64 // the last policy that Kafka has told
 	schemas  schemaids.Used
 	followed atomic.Pointer[time.Time] // when the ledgers last had all that Kafka had; zero: never
+	lastRun  atomic.Pointer[time.Time] // when the indexes last got records that they had missed; nil: not yet
 	// void: the indexes and the copy may have keys that are gone. The next round starts with nothing.
 	void atomic.Bool
 	// intact: the indexes have followed the ledgers without a break. Then the next round only adds
@@ -75,7 +76,6 @@ type round struct {
 
 	// While it catches up.
 	stale    atomic.Bool    // what the indexes have is so old that Kafka may have forgotten deletions since
-	lastRun  atomic.Int64   // when they last got records, by mono.Now; 0: not yet
 	firsts   []atomic.Int64 // by partition: where Kafka's log began, if it was asked
 	progress progress
 
@@ -259,7 +259,7 @@ func (r *round) build() error {
 			}
 		}
 	}
-	if r.followed.Load().IsZero() { // all that it has was in Kafka just now
+	if r.noteStall(); r.followed.Load().IsZero() { // all that it has was in Kafka just now
 		r.followed.Store(&look.at)
 	}
 	if r.reached(look, patience) { // else an old state is better than none: a group may have no leader
@@ -328,9 +328,10 @@ func (r *round) catchUp(ctx context.Context, p *Partition) error {
 
 // missed gives the indexes records that they have missed.
 func (r *round) missed(ctx context.Context, p *Partition, run *rowfile.Run, fromKafka bool) {
-	if r.hasStalled() || r.isStale() {
+	if r.noteStall(); r.isStale() {
 		r.stale.Store(true)
 	}
+	r.lastRun.Store(new(time.Now()))
 	if hasHoles(run) && r.stale.Load() {
 		r.forgetAll()
 	}
@@ -400,8 +401,10 @@ func (r *round) attach(source *Partition) bool {
 
 // arrived is called with new records of a partition in Kafka, with its lock held.
 func (t *table) arrived(p *Partition, run *rowfile.Run) {
-	if hasHoles(run) && t.isStale() {
-		p.round.forgetAll()
+	if hasHoles(run) {
+		if t.noteStall(); t.isStale() {
+			p.round.forgetAll()
+		}
 	}
 	t.noteSchemas(run.Records, t.b.schemas.inGroup(p.Group, t.topic))
 	p.dropWritten(t.copy.Rows())

@@ -113,11 +113,12 @@ func (t *table) isStale() bool {
 // and the build must not begin again for ever.
 const minStall = time.Minute
 
-// hasStalled is isStale for a build that has begun with nothing. Call it with each run of records.
-func (r *round) hasStalled() bool {
-	now, keeps := mono.Now(), time.Duration(r.keeps.Load())
-	last := r.lastRun.Swap(max(now, 1))
-	return keeps > 0 && last != 0 && time.Duration(now-last) > max(keeps, minStall)
+// noteStall makes a build that has begun with nothing stale, if it has got no records for too long.
+func (t *table) noteStall() {
+	never, last := t.followed.Load(), t.lastRun.Load()
+	if never.IsZero() && last != nil && time.Since(*last) > max(time.Duration(t.keeps.Load()), minStall) {
+		t.followed.CompareAndSwap(never, last)
+	}
 }
 
 // forgetAll ends the round because offsets have no record after a long gap: one may have been a
