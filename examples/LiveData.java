@@ -17,6 +17,7 @@ public class LiveData {
   /** @param show is called on a thread of the SDK: in Android, go on with runOnUiThread. */
   public LiveData(String url, String channel, Supplier<String> token, Consumer<String> show) throws DuplicateSubscriptionException {
     Options options = new Options();
+    options.setTimeout(60_000); // after a timeout the SDK may deliver records before it reports a gap
     options.setTokenGetter(new ConnectionTokenGetter() {
       @Override public void getConnectionToken(ConnectionTokenEvent event, TokenCallback done) {
         done.Done(null, token.get()); // asked for at first, before the token expires, and when it was revoked

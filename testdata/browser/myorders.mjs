@@ -1,12 +1,11 @@
+import { patiently } from './lib.mjs';
+
 // On the page of examples/my-orders, users see all their own orders after they log in, and then
 // each change.
 export async function run(it) {
   const context = await it.browser();
   const page = await it.page(context);
-  for (let patience = 100; patience > 0; patience--) { // the page's server is starting
-    if (await page.goto(it.args.page).catch(() => undefined)) break;
-    await new Promise((r) => setTimeout(r, 100));
-  }
+  await patiently(() => page.goto(it.args.page)); // the page's server is starting
   const logIn = async (user) => {
     await page.getByLabel('Name').fill(user);
     await page.getByRole('button', { name: 'Log in' }).click();

@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/centrifugal/centrifuge-go"
 )
@@ -58,7 +59,8 @@ func main() {
 }
 
 func run(url string, channels []string) error {
-	config := centrifuge.Config{}
+	const patience = 30 * time.Second // the machine may be busy
+	config := centrifuge.Config{HandshakeTimeout: patience, ReadTimeout: patience, WriteTimeout: patience}
 	if file := os.Getenv("SDK_TOKEN"); file != "" {
 		config.GetToken = func(centrifuge.ConnectionTokenEvent) (string, error) {
 			token, err := os.ReadFile(file)

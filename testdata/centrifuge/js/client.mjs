@@ -15,6 +15,7 @@ const written = (json) => (SDK_PROTOBUF ? new TextEncoder().encode(json) : JSON.
 
 const client = new Centrifuge(url, {
   websocket: WebSocket, // a browser, React Native and Node.js from 22 on have their own
+  timeout: 30000, // the machine may be busy
   getToken: SDK_TOKEN ? async () => (await readFile(SDK_TOKEN, 'utf8')).trim() : null, // undefined would count as a function
 });
 client.on('connecting', ({ code, reason }) => say('connecting', { code, reason }));

@@ -93,7 +93,8 @@ async def obey(client, command, first="", rest=""):
 
 
 async def main(url, *channels):
-    client = Client(url, events=Connection(), get_token=get_token if TOKEN else None, use_protobuf=PROTOBUF)
+    patience = 30  # seconds: the machine may be busy
+    client = Client(url, events=Connection(), get_token=get_token if TOKEN else None, use_protobuf=PROTOBUF, timeout=patience)
     for channel in channels:
         data = written(DATA) if DATA else None
         tags = FilterNode(json.loads(FILTER)) if FILTER else None

@@ -50,7 +50,7 @@ func TestCutsWithNodeChanges(t *testing.T) {
 
 	stop := func() {}
 	j := newJudge()
-	patience := time.AfterFunc(waitTime+time.Duration(cuts)*time.Second, func() {
+	patience := time.AfterFunc(2*waitTime, func() {
 		t.Errorf("the script does not end: %d messages, moved %d times", j.messages, j.moved)
 		s.process.Kill()
 	})
@@ -62,6 +62,9 @@ func TestCutsWithNodeChanges(t *testing.T) {
 		var e event
 		if err := json.Unmarshal(lines.Bytes(), &e); err != nil {
 			t.Fatalf("%s: %v", lines.Text(), err)
+		}
+		if e.Event == "moved" || e.Event == "cut" {
+			patience.Reset(2 * waitTime)
 		}
 		switch e.Event {
 		case "ready":

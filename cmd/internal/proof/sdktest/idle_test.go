@@ -37,7 +37,8 @@ func TestIdleConnectionsStay(t *testing.T) {
 	busy, quiet := kafkatest.Topic(t), kafkatest.Topic(t)
 	kafka.CreateTopic(busy, 1, nil)
 	kafka.CreateTopic(quiet, 1, nil)
-	nodes := nodetest.Start(t, 3, kafka.Brokers(), busy+","+quiet)
+	nodes := nodetest.Start(t, 3, kafka.Brokers(), busy+","+quiet,
+		"TIDEWIRE_ISOLATION_GRACE=2m") // a machine that stands still is no reason to send clients elsewhere
 	produce(t, kafka, busy, 100*time.Millisecond)
 	channel := func(i int) string { return "/" + []string{busy, quiet}[i%2] + "/key-1" }
 
