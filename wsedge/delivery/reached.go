@@ -71,8 +71,7 @@ func (s *Subscriber) reportIdle() {
 				old = old || (sub.want != nil || c.replay != nil) && passed(c.known, done) > maxPassed
 			}
 		}
-		// An app would take a new subscription for the end of its state.
-		if r, ok := sub.wrapper.(renewObserver); ok && old && !(sub.state && sub.waiting > 0) {
+		if r, ok := sub.wrapper.(renewObserver); ok && old && !sub.awaitsState() {
 			if d := r.Renew(); d.End != "" {
 				s.resubscribe(sub, d)
 			}

@@ -91,7 +91,9 @@ func (svc *Service) stateAfter(ctx context.Context, op *protocol.Op, view bridge
 		}
 		if !q.Cached {
 			if q.After == (bridge.Position{}) {
-				st.whole = state.Head
+				if st.whole = state.Head; positions != nil && op.NoLive && op.Since == 0 && state.Len() > 0 {
+					return nil, bridge.ErrStateForgotten // it may have left before its first record
+				}
 			}
 			if records += state.Len(); state.Len() > 0 {
 				st.list = state

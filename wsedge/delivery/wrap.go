@@ -132,6 +132,10 @@ func (sub *Subscription) nextOf(cursors []*cursor, filtered bool) int {
 	return likely
 }
 
+// awaitsState reports whether a subscription lacks a part of its state. It must not be renewed then: an
+// app would take that for the end of its state. Subscriber.mu is held.
+func (sub *Subscription) awaitsState() bool { return sub.state && sub.waiting > 0 }
+
 // A recallObserver is a SubscriptionWrapper that is called before its client is sent to another
 // node, which may not understand the client's position.
 type recallObserver interface{ Recall() protocol.Wrapped }
@@ -148,6 +152,9 @@ func (s *Subscriber) Recall() bool {
 		r, ok := sub.wrapper.(recallObserver)
 		if !ok {
 			break
+		}
+		if sub.awaitsState() {
+			continue
 		}
 		if d := r.Recall(); d.End != "" {
 			s.leaving = true

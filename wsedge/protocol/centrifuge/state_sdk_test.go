@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/tidewire/tidewire/bridge"
@@ -189,4 +190,39 @@ func TestSDKFinishesItsStateInDoubt(t *testing.T) {
 	if h.recovered {
 		t.Error("recovered, though a key may be gone")
 	}
+}
+
+// An app takes `recovered` for the end of its first state. So it must not come while records of that are missing.
+func TestSDKWithoutItsFirstState(t *testing.T) {
+	start := func(t *testing.T, runs int32) (*edgetest.Edge, *sdkHolder) {
+		e := edgetest.NewWithState(t, cache.Config{}, edgetest.ForSDKs)
+		for _, key := range []string{"a", "b", "c", "d"} {
+			e.Node.Put("orders", 0, []byte(key), []byte("1"))
+		}
+		var reads atomic.Int32
+		e.Node.OnStateRead = func() { // it reads three records at a time
+			if reads.Add(1) > runs {
+				<-t.Context().Done()
+			}
+		}
+		h := &sdkHolder{e: e, channel: "/orders/*"}
+		h.connect(false)
+		return e, h
+	}
+	t.Run("a break before the first record", func(t *testing.T) {
+		e, h := start(t, 0)
+		h.until("")
+		c := e.Connected(false)
+		if r := c.Call(fmt.Sprintf(`"subscribe":{"channel":"/orders/*","flag":1,"data":{"state":true},"recover":true,"epoch":%q}`, h.at.Epoch)); r.Subscribe == nil || r.Subscribe.Recovered {
+			t.Error(r)
+		}
+	})
+	t.Run("a node that stops", func(t *testing.T) {
+		e, h := start(t, 1)
+		h.until("a=1 b=1 c=1")
+		go func() { _ = e.Server.Drain(t.Context()) }()
+		if r, err := h.c.Read(); err == nil {
+			t.Errorf("the SDK would subscribe again at once: %v", r)
+		}
+	})
 }
