@@ -8,6 +8,7 @@ import (
 	"hash/fnv"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/internal/turns"
 	"github.com/tidewire/tidewire/wsedge/filter"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/rights"
@@ -69,6 +70,13 @@ type currentReader struct {
 // tags returns CurrentState.Tag and FormerTag.
 func (r *currentReader) tags(ctx context.Context, lists []*bridge.State) (tag, former string, _ error) {
 	undecoded := lists[0].List.Undecoded(ctx)
+	if r.place == 0 {
+		slot := turns.Slot{Of: r.svc.lists.tagging}
+		defer slot.End()
+		if err := slot.Next(ctx); err != nil {
+			return "", "", err
+		}
+	}
 	if err := r.takeTurn(ctx); err != nil {
 		return "", "", err
 	}

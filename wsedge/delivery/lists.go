@@ -40,6 +40,9 @@ const (
 type listQueue struct {
 	large  *turns.Turns[rights.User] // one for each large list that is being read
 	asking placeQueue
+	// tagging has a slot for each long list whose tag is being made. That takes memory for all its keys before
+	// they count in any limit, and longer than a turn.
+	tagging chan struct{}
 	placeQueue
 }
 
@@ -51,9 +54,10 @@ type placeQueue struct {
 }
 
 func newListQueue() *listQueue {
+	half := max(2, runtime.GOMAXPROCS(0)/2)
 	return &listQueue{
 		large: turns.New[rights.User](maxLargeLists), asking: placeQueue{free: maxAsking},
-		placeQueue: placeQueue{free: max(2, runtime.GOMAXPROCS(0)/2)},
+		tagging: make(chan struct{}, half), placeQueue: placeQueue{free: half},
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/wsedge/limits"
 )
@@ -145,4 +146,41 @@ func TestSearchLosesItsPlace(t *testing.T) {
 			t.Errorf("read %d: place %d, %v", i, r.lists.place, err)
 		}
 	}
+}
+
+// slowList takes a second to give its positions, and notes how many do so at a time.
+type slowList struct {
+	port.StateList
+	now, most *atomic.Int32
+}
+
+func (l slowList) Positions() []bridge.Position {
+	if now := l.now.Add(1); now > l.most.Load() {
+		l.most.Store(now)
+	}
+	time.Sleep(time.Second)
+	l.now.Add(-1)
+	return nil
+}
+
+// A crowd asks for long lists over HTTP. All used to have their keys in memory at once, since turns end after maxTurn.
+func TestFewLongListsGetTheirTagsAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		svc := newRoom(t).svc
+		var now, most atomic.Int32
+		var wg sync.WaitGroup
+		for range 10 * cap(svc.lists.tagging) {
+			wg.Go(func() {
+				list := listOf(1, 0)
+				list.List = slowList{list.List, &now, &most}
+				r := &currentReader{listReader: listReader{svc: svc, place: placeOf(shortList + 1)}}
+				if _, _, err := r.tags(t.Context(), []*bridge.State{list}); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		if wg.Wait(); int(most.Load()) > cap(svc.lists.tagging) {
+			t.Errorf("%d at a time", most.Load())
+		}
+	})
 }
