@@ -117,3 +117,15 @@ func (ix *indexer) Copied(tp port.TopicPartition) int64 {
 }
 
 func (ix *indexer) IsWorthAReading() bool { return ix.isWorthAReading() }
+
+// HoldScans lets no pass over a file or an index begin until end is called.
+func (ix *indexer) HoldScans() (end func()) {
+	for range cap(ix.scans) {
+		ix.scans <- struct{}{}
+	}
+	return func() {
+		for range cap(ix.scans) {
+			<-ix.scans
+		}
+	}
+}

@@ -149,11 +149,8 @@ func (l *keyLister) byChange() error {
 	}
 	// Backward, because higher keys are often newer: then few are copied.
 	l.each(nil, true, func(k port.ListedKey, exists bool) bool {
-		before := l.list.Parts[k.Part].Next
-		if l.q.Before != nil {
-			before = l.q.Before[k.Part]
-		}
-		if exists && k.Offset >= least[k.Part] && k.Offset < before {
+		// The first page also has keys that have changed after its heads: no other would.
+		if exists && k.Offset >= least[k.Part] && (l.q.Before == nil || k.Offset < l.q.Before[k.Part]) {
 			k.Key = append([]byte{}, k.Key...)
 			if keys[k.Part] = append(keys[k.Part], k); len(keys[k.Part]) > 2*l.q.Most {
 				trim(k.Part)

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/tidewire/tidewire/bridge"
 	. "github.com/tidewire/tidewire/bridge/internal/bridgetest"
@@ -154,4 +155,23 @@ func stateOfKeys(t *testing.T, n *Node, tp bridge.TopicPartition, names ...strin
 		t.Fatal(err)
 	}
 	return read
+}
+
+// A key that changes while a page by change waits for its turn used to be on no page.
+func TestPageByChangeHasAKeyThatHasJustChanged(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		s.threeOrders()
+		n := s.start(t.TempDir(), "", nil)
+		new(app).mine("anna").visit(n)
+		end := n.Replica.States().HoldScans()
+		go func() {
+			time.Sleep(time.Second)
+			s.order(0, "1", "ben")
+			end()
+		}()
+		list, err := n.StateKeys(Context(t), bridge.KeyQuery{Topic: "orders", Partitions: []int32{0}, Prefix: true, Order: bridge.ByChange, Most: 9})
+		if err != nil || len(list.Keys) != 2 || string(list.Keys[0].Key) != "1" {
+			t.Errorf("%+v, %v", list, err)
+		}
+	})
 }
