@@ -10,7 +10,7 @@ import (
 
 // Usual sweeps come too late for a log that is much longer than its state, and none come while it is read
 // from Kafka. So a file is also swept, without pauses, when the disk is nearly full: before another topic
-// must give up its file for that, and before this one does.
+// must give up its file for that, before this one does, and before a user's rows are left out.
 
 // squeezeAgain is when a sweep may help a file again that has not grown: keys are deleted, and expire.
 const squeezeAgain = time.Minute
@@ -21,7 +21,7 @@ func (c *Copy) withRoom(ctx context.Context, f *rowfile.File, bytes int64, grow 
 	c.squeezed = min(c.squeezed, f.RowBytes())
 	used, most := c.dir.Usage()
 	grown := f.RowBytes() + bytes - c.squeezed
-	if used+bytes > most-most/8 && grown >= max(c.squeezed/8, most/64) {
+	if grown >= max(c.squeezed/8, most/64) && used+bytes+c.dir.LargestShare() > most-most/8 {
 		if err := c.squeeze(ctx, f); err != nil {
 			return err
 		}

@@ -93,6 +93,23 @@ func TestReplacedRowsLeaveAShare(t *testing.T) {
 	})
 }
 
+// One backend has published all of a log that Kafka has not compacted. Its replaced rows used to take its share at a first
+// start, and the newest were left out.
+func TestReplacedRowsLeaveAShareAtTheFirstStart(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		for range 7 {
+			s.flood(40)
+		}
+		n, eve := s.start(t.TempDir(), "", nil, withDisk(4<<20)), new(app).mine("eve")
+		time.Sleep(time.Minute)
+		n.wantFetched("at the first start", 280)
+		if eve.visit(n); len(eve.held) != 40 {
+			t.Errorf("eve has %d keys", len(eve.held))
+		}
+		n.wantFetched("for her list", 0)
+	})
+}
+
 // One replaced record is not worth a sweep at each start, but restarts must not keep it on the disk either.
 func TestReplacedRowLeavesDespiteRestarts(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
