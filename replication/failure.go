@@ -38,6 +38,8 @@ func toFailure(err error) *peerpb.Failure {
 	case errors.As(err, &rejected):
 		f.Kind = peerpb.FailureKind_FAILURE_REJECTED
 		f.TooLarge, f.Forbidden = rejected.TooLarge, rejected.Forbidden
+	case errors.Is(err, bridge.ErrOverShare):
+		f.Kind, f.OverShare = peerpb.FailureKind_FAILURE_REJECTED, true
 	case errors.Is(err, bridge.ErrTooLarge):
 		f.Kind = peerpb.FailureKind_FAILURE_TOO_LARGE
 	case errors.Is(err, bridge.ErrNotCoordinator):
@@ -59,6 +61,9 @@ func fromFailure(f *peerpb.Failure) error {
 	case peerpb.FailureKind_FAILURE_TOO_LARGE:
 		return remoteError{bridge.ErrTooLarge, f.Message}
 	case peerpb.FailureKind_FAILURE_REJECTED:
+		if f.OverShare {
+			return remoteError{bridge.ErrOverShare, f.Message}
+		}
 		return &bridge.RejectedError{TooLarge: f.TooLarge, Forbidden: f.Forbidden, Err: errors.New(f.Message)}
 	case peerpb.FailureKind_FAILURE_NOT_COORDINATOR:
 		return remoteError{bridge.ErrNotCoordinator, f.Message}

@@ -146,6 +146,7 @@ type Failure struct {
 	RetryAfterMs  int64                  `protobuf:"varint,3,opt,name=retry_after_ms,json=retryAfterMs,proto3" json:"retry_after_ms,omitempty"` // FAILURE_UNAVAILABLE
 	TooLarge      bool                   `protobuf:"varint,4,opt,name=too_large,json=tooLarge,proto3" json:"too_large,omitempty"`               // FAILURE_REJECTED
 	Forbidden     bool                   `protobuf:"varint,5,opt,name=forbidden,proto3" json:"forbidden,omitempty"`                             // FAILURE_REJECTED
+	OverShare     bool                   `protobuf:"varint,6,opt,name=over_share,json=overShare,proto3" json:"over_share,omitempty"`            // FAILURE_REJECTED
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -211,6 +212,13 @@ func (x *Failure) GetTooLarge() bool {
 func (x *Failure) GetForbidden() bool {
 	if x != nil {
 		return x.Forbidden
+	}
+	return false
+}
+
+func (x *Failure) GetOverShare() bool {
+	if x != nil {
+		return x.OverShare
 	}
 	return false
 }
@@ -868,13 +876,15 @@ var File_peer_proto protoreflect.FileDescriptor
 const file_peer_proto_rawDesc = "" +
 	"\n" +
 	"\n" +
-	"peer.proto\x12\x10tidewire.peer.v1\"\xb7\x01\n" +
+	"peer.proto\x12\x10tidewire.peer.v1\"\xd6\x01\n" +
 	"\aFailure\x121\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1d.tidewire.peer.v1.FailureKindR\x04kind\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12$\n" +
 	"\x0eretry_after_ms\x18\x03 \x01(\x03R\fretryAfterMs\x12\x1b\n" +
 	"\ttoo_large\x18\x04 \x01(\bR\btooLarge\x12\x1c\n" +
-	"\tforbidden\x18\x05 \x01(\bR\tforbidden\"?\n" +
+	"\tforbidden\x18\x05 \x01(\bR\tforbidden\x12\x1d\n" +
+	"\n" +
+	"over_share\x18\x06 \x01(\bR\toverShare\"?\n" +
 	"\x06Header\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x19\n" +
 	"\x05value\x18\x02 \x01(\fH\x00R\x05value\x88\x01\x01B\b\n" +

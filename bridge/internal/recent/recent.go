@@ -55,6 +55,9 @@ func runBytes(run *rowfile.Run) int64 { return int64(BytesOf(run.Records)) + 128
 // Bytes returns about how much memory the runs take.
 func (q *Runs) Bytes() int64 { return q.bytes }
 
+// IsFilling reports whether the runs should be written soon, or some may be dropped.
+func (q *Runs) IsFilling() bool { return q.bytes > leastOwn && q.all.Load() >= q.most/4 }
+
 // maxPause limits Pause.
 const maxPause = 50 * time.Millisecond
 
@@ -62,7 +65,7 @@ const maxPause = 50 * time.Millisecond
 // the cores from the writer, and most records would be fetched twice. It does not pause for a writer that has
 // fallen behind all the same, as on a disk that hangs.
 func (q *Runs) Pause(worked time.Duration) time.Duration {
-	if q.bytes <= leastOwn || q.dropped || q.all.Load() < q.most/4 {
+	if !q.IsFilling() || q.dropped {
 		return 0
 	}
 	return min(2*worked, maxPause)

@@ -214,6 +214,22 @@ func TestGapAtTheEndOfTheFirstBuild(t *testing.T) {
 	}
 }
 
+// The node finds Kafka again before the gap is too long, and the cluster only after that.
+func TestGapThatGrowsAfterTheFirstBuild(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		s.threeOrders()
+		n := s.start(t.TempDir(), "", nil, func(c *bridge.Config) { c.Offsets = blindOffsets{c.Offsets, time.Now().Add(s.keeps * 9 / 10)} })
+		s.leader.Depose()
+		s.order(0, "1", "")
+		s.order(0, "9", "ben")
+		time.Sleep(s.keeps * 3 / 2)
+		s.compact()
+		s.leader.TakeLead()
+		time.Sleep(2 * time.Minute)
+		(&app{topic: "orders"}).want(n, whole, "2 3 9")
+	})
+}
+
 // Kafka is away when a node starts, so only the file says how long it keeps deletions.
 func TestGapWhileKafkaIsAwayAtTheStart(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {

@@ -35,13 +35,13 @@ func (r *round) load() error {
 	} else if err != nil {
 		r.startAnew(err.Error())
 	}
+	if r.schemaArrived(r.schemas.List()) {
+		r.startAnew("records could not be decoded when they were indexed, and now can")
+	}
 	for _, x := range r.indexes {
 		if err := r.loadFromVoter(x); err != nil {
 			return err
 		}
-	}
-	if r.schemaArrived() {
-		r.startAnew("records could not be decoded when they were indexed, and now can")
 	}
 	for _, x := range r.indexes {
 		if !x.informed && (!r.b.states.upgraded || r.b.cfg.cuts(x.name)) && r.clusterIsOlder() { // clients may have got their states with other settings
@@ -216,6 +216,7 @@ func (r *round) restore(x *index, n *diskcopy.Note, keys *keyindex.Index) {
 		r.followed.Store(&n.Followed)
 	}
 	if keys != nil {
+		x.whole.Store(true)
 		x.replace(keys, n.Indexes[x.name].Places)
 		r.strays.CompareAndSwap(false, n.Strays || n.Partitions < len(r.parts))
 		r.schemas.Merge(n.Schemas)
@@ -237,24 +238,34 @@ func (r *round) loadFromVoter(x *index) error {
 	peers, ok := r.b.cfg.Peers.(port.StatePeers)
 	for heard := time.Now(); ok && x.isEmpty(); {
 		var n *diskcopy.Note
+		var bytes int64
 		keys, err := keyindex.Decode(x.mapping != nil, func(emit func([]byte) error) error {
 			ctx, cancel := context.WithCancel(r.ctx)
 			defer cancel()
 			silent := time.AfterFunc(voterWait, cancel)
 			defer silent.Stop()
 			return peers.Index(ctx, x.name, x.settings, func(chunk []byte) error {
-				heard = time.Now()
+				heard, bytes = time.Now(), bytes+int64(len(chunk))
 				switch silent.Reset(voterWait); {
 				case len(chunk) == 0: // it is still building
 					return nil
 				case n == nil:
-					return json.Unmarshal(chunk, &n)
+					if err := json.Unmarshal(chunk, &n); err != nil || !r.schemaArrived(n.Schemas) {
+						return err
+					}
+					return errors.New("its index lacks records whose schema is known now")
+				case bytes > r.b.cfg.Cache.Stats().Budget: // to take the rest could end the node
+					r.b.states.refuse(x, bytes)
+					return context.Canceled
 				case n.Format != keyindex.Format:
 					return fmt.Errorf("%w: it runs a release whose indexes have another format", port.ErrNoCopy)
 				}
 				return emit(chunk)
 			})
 		})
+		if r.ctx.Err() != nil {
+			return r.ctx.Err()
+		}
 		if err == nil && r.matches(x, n) {
 			r.restore(x, n, keys)
 			break

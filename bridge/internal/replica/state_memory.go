@@ -15,7 +15,7 @@ func (ix *indexer) free() int64 {
 }
 
 // makeRoom frees memory if the indexes have too much. Deleted keys go first. If that does not help,
-// the topic with the largest index has no state any more.
+// a topic has no state any more.
 func (ix *indexer) makeRoom() {
 	if ix.free() >= 0 {
 		return
@@ -26,21 +26,39 @@ func (ix *indexer) makeRoom() {
 		if ix.forgetDeleted(false) || ix.isWorthAReading() && ix.forgetDeleted(true) {
 			continue
 		}
-		var largest *index
-		var all, most int64
-		for _, t := range ix.allTables() {
-			for _, x := range t.indexes {
-				_, bytes := x.size()
-				if all += bytes; bytes > most {
-					largest, most = x, bytes
-				}
-			}
-		}
-		if all > ix.b.cfg.Cache.Stats().Budget/2 { // else a table that was stopped still has its memory
-			ix.refuse(largest, most)
+		whole, partial := ix.measure()
+		switch most := ix.b.cfg.Cache.Stats().Budget / 2; {
+		case whole.all > most:
+			ix.refuse(whole.largest, whole.bytes)
+		case whole.all+partial.all > most: // else a table that was stopped still has its memory
+			ix.refuse(partial.largest, partial.bytes)
 		}
 		return
 	}
+}
+
+// sizes are the bytes of some indexes.
+type sizes struct {
+	all, bytes int64 // together, and of the largest
+	largest    *index
+}
+
+// measure keeps the indexes apart that are being built for the first time. They go first: nobody
+// uses them yet, and they may not fit even alone.
+func (ix *indexer) measure() (whole, partial sizes) {
+	for _, t := range ix.allTables() {
+		for _, x := range t.indexes {
+			of := &partial
+			if x.whole.Load() {
+				of = &whole
+			}
+			_, bytes := x.size()
+			if of.all += bytes; bytes > of.bytes {
+				of.largest, of.bytes = x, bytes
+			}
+		}
+	}
+	return whole, partial
 }
 
 // forgetDeleted removes marks, and reports whether it has found any. costly: also from a build that
@@ -117,11 +135,17 @@ func (r *round) checkThinned() {
 // refuse takes the state from a topic because its index does not fit. Mappings need the index of their
 // source.
 func (ix *indexer) refuse(x *index, bytes int64) {
+	all := bytes // a next try may have to build the other indexes too
+	for _, other := range x.t.indexes {
+		if _, more := other.size(); other != x {
+			all += more
+		}
+	}
 	ix.mu.Lock()
 	defer ix.mu.Unlock()
 	for _, other := range x.t.indexes {
 		if t := ix.topics[other.name]; t != nil && t.none == "" && (other == x || x.mapping == nil) {
-			t.none, t.large = stateTooLarge, bytes
+			t.none, t.large = stateTooLarge, all
 			ix.b.log.Error().Str("topic", other.name).Int64("bytes", bytes).Int64("cache_bytes", ix.b.cfg.Cache.Stats().Budget).
 				Msg("the index of the topic's keys does not fit into the cache's memory: clients cannot get its state. Raise TIDEWIRE_CACHE_BYTES")
 		}

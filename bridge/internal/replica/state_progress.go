@@ -59,6 +59,7 @@ func (r *round) report() {
 func (ix *indexer) ready(r *round) {
 	took := max(time.Since(r.begun), 1)
 	for _, x := range r.indexes {
+		x.whole.Store(true)
 		counts, bytes := x.size()
 		ix.b.log.Info().Str("topic", x.name).Int("keys", counts.Keys).Int64("bytes", bytes).Dur("took_ms", took).Msg("clients can get the topic's state")
 	}

@@ -45,17 +45,17 @@ const healEvery = 10 * time.Minute
 
 // heal ends the round if that is due. The next one notices the schema too.
 func (r *round) heal() {
-	if time.Since(r.healed) >= healEvery && r.schemaArrived() {
+	if time.Since(r.healed) >= healEvery && r.schemaArrived(r.schemas.List()) {
 		r.healed = time.Now()
 		r.interrupt()
 	}
 }
 
 // schemaArrived reports whether a schema that an index has missed is known now.
-func (r *round) schemaArrived() bool {
+func (r *round) schemaArrived(used []schemaids.Use) bool {
 	find, cancel := r.b.schemas.findOrAsk(r.ctx, noGroup, r.topic)
 	defer cancel()
-	return slices.ContainsFunc(r.schemas.List(), func(u schemaids.Use) bool { return u.Missed && find(u.ID, u.Key) != nil })
+	return slices.ContainsFunc(used, func(u schemaids.Use) bool { return u.Missed && find(u.ID, u.Key) != nil })
 }
 
 // Undecoded implements port.StateList.

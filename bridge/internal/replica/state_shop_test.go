@@ -90,10 +90,11 @@ func (s *shop) compactUntil(timestamp int64) {
 // A shopNode is a node that counts what it reads from Kafka, and notes which keys it calls outdated.
 type shopNode struct {
 	*Node
-	s       *shop
-	voter   *shopNode // of an edge node
-	fetched atomic.Int64
-	calls   atomic.Int64 // for rows
+	s          *shop
+	voter      *shopNode // of an edge node
+	fetched    atomic.Int64
+	calls      atomic.Int64 // for rows
+	indexBytes atomic.Int64 // that it has got from its voter
 
 	mu       sync.Mutex
 	outdated []string
@@ -113,7 +114,10 @@ func (p statePeers) Index(ctx context.Context, topic string, settings uint64, em
 	if p.n.voter == nil {
 		return bridge.ErrNoCopy
 	}
-	return p.n.voter.StateService().Index(ctx, topic, settings, emit)
+	return p.n.voter.StateService().Index(ctx, topic, settings, func(chunk []byte) error {
+		p.n.indexBytes.Add(int64(len(chunk)))
+		return emit(chunk)
+	})
 }
 
 func (p statePeers) Rows(ctx context.Context, topic string, wants []bridge.RowsWanted, bytes int) ([]bridge.RowsFound, error) {

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -259,8 +260,8 @@ func (r *round) build() error {
 			}
 		}
 	}
-	if r.noteStall(); r.followed.Load().IsZero() { // all that it has was in Kafka just now
-		r.followed.Store(&look.at)
+	if r.followed.Load().IsZero() { // all that it has was in Kafka when it got its last records
+		r.followed.Store(cmp.Or(r.lastRun.Load(), &look.at))
 	}
 	if r.reached(look, patience) { // else an old state is better than none: a group may have no leader
 		r.followed.Store(&look.at)
@@ -408,7 +409,9 @@ func (t *table) arrived(p *Partition, run *rowfile.Run) {
 	}
 	t.noteSchemas(run.Records, t.b.schemas.inGroup(p.Group, t.topic))
 	p.dropWritten(t.copy.Rows())
-	t.copy.WakeIfDue(p.recent.Bytes() * int64(len(p.round.parts)))
+	if t.copy.WakeIfDue(p.recent.Bytes() * int64(len(p.round.parts))); p.recent.IsFilling() { // as by many topics together
+		t.copy.WakeUp()
+	}
 }
 
 // findStrays notes if a record is not in the partition that murmur2 selects for its key. The

@@ -68,7 +68,7 @@ type stateTopic struct {
 	asked  time.Time // when it was decided; zero: Kafka has not answered
 	policy policy
 	none   string        // why it has no state; empty: it has
-	large  int64         // its index took this many bytes and did not fit
+	large  int64         // the indexes of its table took this many bytes and did not fit
 	keeps  time.Duration // see table.keeps
 }
 
@@ -216,7 +216,7 @@ func (ix *indexer) decide(ctx context.Context) {
 			continue
 		}
 		if last != nil {
-			if next.large = last.large; next.none == "" && last.none == stateTooLarge && ix.free() < 2*last.large {
+			if next.large = last.large; next.none == "" && last.none == stateTooLarge && ix.free() < last.large+last.large/8 {
 				next.none = stateTooLarge
 			}
 		}
