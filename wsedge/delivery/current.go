@@ -8,7 +8,6 @@ import (
 	"hash/fnv"
 
 	"github.com/tidewire/tidewire/bridge"
-	"github.com/tidewire/tidewire/internal/turns"
 	"github.com/tidewire/tidewire/wsedge/filter"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/rights"
@@ -71,11 +70,11 @@ type currentReader struct {
 func (r *currentReader) tags(ctx context.Context, lists []*bridge.State) (tag, former string, _ error) {
 	undecoded := lists[0].List.Undecoded(ctx)
 	if r.place == 0 {
-		slot := turns.Slot{Of: r.svc.lists.tagging}
-		defer slot.End()
-		if err := slot.Next(ctx); err != nil {
+		endWalk, err := r.svc.lists.walks.Take(ctx, r.who, nil)
+		if err != nil {
 			return "", "", err
 		}
+		defer endWalk()
 	}
 	if err := r.takeTurn(ctx); err != nil {
 		return "", "", err

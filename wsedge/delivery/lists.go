@@ -1,10 +1,8 @@
 package delivery
 
 import (
-	"container/heap"
 	"context"
 	"runtime"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -34,88 +32,27 @@ const (
 	maxTurn = 20 * time.Millisecond
 	// maxAsking is how many readers of an edge node may wait for its voter, or with the answer for a turn.
 	maxAsking = 64
+	// maxPages is how many pages are made at a time. Each may take megabytes that count in no other limit.
+	maxPages = 32
 )
 
 // A listQueue has the turns to read lists.
 type listQueue struct {
-	large  *turns.Turns[rights.User] // one for each large list that is being read
+	large *turns.Turns[rights.User] // one for each large list that is being read
+	pages *turns.Turns[rights.User] // one for each page that is being made
+	// walks has one for each pass over all keys of a long list, for its tag or a page by change. That takes longer
+	// than a turn, and memory that counts in no limit.
+	walks  *turns.Turns[rights.User]
 	asking placeQueue
-	// tagging has a slot for each long list whose tag is being made. That takes memory for all its keys before
-	// they count in any limit, and longer than a turn.
-	tagging chan struct{}
 	placeQueue
-}
-
-// A placeQueue gives turns in the order of their places.
-type placeQueue struct {
-	mu      sync.Mutex
-	free    int
-	waiting listWaiters
 }
 
 func newListQueue() *listQueue {
 	half := max(2, runtime.GOMAXPROCS(0)/2)
 	return &listQueue{
-		large: turns.New[rights.User](maxLargeLists), asking: placeQueue{free: maxAsking},
-		tagging: make(chan struct{}, half), placeQueue: placeQueue{free: half},
+		large: turns.New[rights.User](maxLargeLists), pages: turns.New[rights.User](maxPages), walks: turns.New[rights.User](half),
+		asking: placeQueue{free: maxAsking}, placeQueue: placeQueue{free: half},
 	}
-}
-
-type listWaiter struct {
-	place int64 // a time, by mono.Now: the earliest is next
-	index int   // in the heap; negative: it has got its turn
-	turn  chan struct{}
-}
-
-type listWaiters []*listWaiter
-
-func (w listWaiters) Len() int           { return len(w) }
-func (w listWaiters) Less(i, j int) bool { return w[i].place < w[j].place }
-func (w listWaiters) Swap(i, j int)      { w[i], w[j] = w[j], w[i]; w[i].index, w[j].index = i, j }
-func (w *listWaiters) Push(x any)        { x.(*listWaiter).index, *w = len(*w), append(*w, x.(*listWaiter)) }
-func (w *listWaiters) Pop() any {
-	n := len(*w) - 1
-	last := (*w)[n]
-	(*w)[n], *w, last.index = nil, (*w)[:n], -1
-	return last
-}
-
-// take waits for a turn. After nil, give must follow.
-func (q *placeQueue) take(ctx context.Context, place int64) error {
-	q.mu.Lock()
-	if q.free > 0 {
-		q.free--
-		q.mu.Unlock()
-		return nil
-	}
-	w := &listWaiter{place: place, turn: make(chan struct{})}
-	heap.Push(&q.waiting, w)
-	q.mu.Unlock()
-	select {
-	case <-w.turn:
-		return nil
-	case <-ctx.Done():
-	}
-	q.mu.Lock()
-	got := w.index < 0
-	if !got {
-		heap.Remove(&q.waiting, w.index)
-	}
-	q.mu.Unlock()
-	if got {
-		q.give()
-	}
-	return ctx.Err()
-}
-
-func (q *placeQueue) give() {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if len(q.waiting) == 0 {
-		q.free++
-		return
-	}
-	close(heap.Pop(&q.waiting).(*listWaiter).turn)
 }
 
 // placeOf returns the place in the queue for a state with so many records in all its partitions. 0: it
@@ -148,7 +85,7 @@ func (r *listReader) takeTurn(ctx context.Context) error {
 	if r.turn.Load() {
 		return nil
 	}
-	if err := r.svc.lists.take(ctx, place); err != nil {
+	if err := r.svc.lists.take(ctx, r.who, place); err != nil {
 		return err
 	}
 	r.turn.Store(true)
@@ -159,7 +96,7 @@ func (r *listReader) takeTurn(ctx context.Context) error {
 // firstTurn is takeTurn, after an edge node has got a short list from its voter.
 func (r *listReader) firstTurn(ctx context.Context, list *bridge.State) error {
 	if r.place != 0 && list.Ask != nil && !r.turn.Load() {
-		if err := r.svc.lists.asking.take(ctx, r.place); err != nil {
+		if err := r.svc.lists.asking.take(ctx, r.who, r.place); err != nil {
 			return err
 		}
 		defer r.svc.lists.asking.give()
@@ -187,7 +124,7 @@ func (r *listReader) endTurn() {
 // look through a long list takes time too.
 func (svc *Service) find(ctx context.Context, q bridge.StateQuery, records int) (*bridge.State, error) {
 	if records > shortList {
-		r := listReader{svc: svc, place: mono.Now()}
+		r := listReader{svc: svc, who: rights.UserIn(ctx), place: mono.Now()}
 		if err := r.takeTurn(ctx); err != nil {
 			return nil, err
 		}

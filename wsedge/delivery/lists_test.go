@@ -3,6 +3,7 @@ package delivery
 import (
 	"context"
 	"fmt"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -15,6 +16,8 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/wsedge/limits"
+	"github.com/tidewire/tidewire/wsedge/protocol"
+	"github.com/tidewire/tidewire/wsedge/rights"
 )
 
 // listOf returns a list whose runs take a millisecond each. With fetched, each is from Kafka and has cost
@@ -68,7 +71,7 @@ func TestListsTakeTurns(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Millisecond)
 		defer cancel()
-		if svc.lists.take(ctx, placeOf(1)) == nil {
+		if svc.lists.take(ctx, rights.User{}, placeOf(1)) == nil {
 			t.Error("a reader has passed the others")
 		}
 		if wg.Wait(); strings.Join(done, ", ") != "1 true, 2 true, 3 true, 4 true, 0 false" || svc.lists.free != 1 {
@@ -169,7 +172,7 @@ func TestFewLongListsGetTheirTagsAtOnce(t *testing.T) {
 		svc := newRoom(t).svc
 		var now, most atomic.Int32
 		var wg sync.WaitGroup
-		for range 10 * cap(svc.lists.tagging) {
+		for range 10 * runtime.GOMAXPROCS(0) {
 			wg.Go(func() {
 				list := listOf(1, 0)
 				list.List = slowList{list.List, &now, &most}
@@ -179,8 +182,96 @@ func TestFewLongListsGetTheirTagsAtOnce(t *testing.T) {
 				}
 			})
 		}
-		if wg.Wait(); int(most.Load()) > cap(svc.lists.tagging) {
+		if wg.Wait(); int(most.Load()) > max(2, runtime.GOMAXPROCS(0)) {
 			t.Errorf("%d at a time", most.Load())
 		}
 	})
+}
+
+// One user asks for a thousand lists at once. Another's used to wait for all of them.
+func TestFloodOfListsLetsOthersPass(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		svc := newRoom(t).svc
+		svc.lists.free = 1
+		read := func(user string) {
+			r := listReader{svc: svc, who: rights.User{Name: user}, place: placeOf(50)}
+			if err := r.read(t.Context(), listOf(1, 0), func(bridge.Replayed) error { return nil }); err != nil {
+				t.Error(err)
+			}
+		}
+		var wg sync.WaitGroup
+		for range 1000 {
+			wg.Go(func() { read("eve") })
+		}
+		time.Sleep(100 * time.Millisecond)
+		begun := time.Now()
+		if read("anna"); time.Since(begun) > 5*time.Millisecond {
+			t.Errorf("anna's list took %v", time.Since(begun))
+		}
+		if wg.Wait(); svc.lists.free != 1 || len(svc.lists.waiters) > 0 {
+			t.Errorf("%d turns are free, and %v wait", svc.lists.free, svc.lists.waiters)
+		}
+	})
+}
+
+// busyPager takes a second for each list of keys, one after the other. Each partition has a key that has changed
+// after its head.
+type busyPager struct {
+	oneTopic
+	busy    chan struct{}
+	waiting *atomic.Int32
+}
+
+func (p busyPager) StateKeys(_ context.Context, q bridge.KeyQuery) (*bridge.KeyList, error) {
+	p.waiting.Add(1)
+	defer p.waiting.Add(-1)
+	p.busy <- struct{}{}
+	time.Sleep(time.Second)
+	<-p.busy
+	list := &bridge.KeyList{Parts: make([]bridge.ListedPart, len(q.Partitions))}
+	for i := range q.Partitions {
+		list.Parts[i].Next, list.Keys = 3, append(list.Keys, bridge.ListedKey{Key: []byte{byte(i)}, Part: i, Offset: 7})
+	}
+	return list, nil
+}
+
+func (busyPager) StateOfKeys(_ context.Context, tp bridge.TopicPartition, keys [][]byte) (*bridge.State, error) {
+	at := bridge.Position{Epoch: 1, Seqno: 8}
+	return bridge.NewState(tp, bridge.TopicID{}, at, []bridge.Position{at}, func(_ context.Context, _ func(context.Context) error, emit func(bridge.Replayed) error) error {
+		return emit(bridge.Replayed{At: at, Records: []bridge.ReplayedRecord{{Record: bridge.Record{Key: keys[0], Value: []byte("1")}, Pos: at}}})
+	}), nil
+}
+
+// One user asks for many pages. Few are made at a time, and another user waits for few of them.
+func TestFloodOfPagesLetsOthersPass(t *testing.T) {
+	for order, patience := range map[bridge.Order]int{bridge.ByKey: maxPages/2 + 1, bridge.ByChange: min(max(2, runtime.GOMAXPROCS(0)/2), maxPages/2+1)} {
+		synctest.Test(t, func(t *testing.T) {
+			svc, pager := newRoom(t).svc, busyPager{busy: make(chan struct{}, 1), waiting: new(atomic.Int32)}
+			svc.Backend = pager
+			ask := func(user string) *page {
+				subject := &protocol.Subject{Topic: "t", Kind: protocol.TopicPattern}
+				p, oe := svc.makePage(rights.WithUser(t.Context(), rights.User{Name: user}), subject, nil, protocol.Page{Limit: 1, Order: order}, bridge.TopicView{Partitions: 2})
+				if oe != nil {
+					t.Error(oe)
+				}
+				return p
+			}
+			var wg sync.WaitGroup
+			defer wg.Wait()
+			for range 100 {
+				wg.Go(func() { ask("eve") })
+			}
+			if synctest.Wait(); int(pager.waiting.Load()) >= patience {
+				t.Errorf("order %d: %d pages are being made", order, pager.waiting.Load())
+			}
+			begun := time.Now()
+			p := ask("anna")
+			if took := time.Since(begun); took > time.Duration(patience)*time.Second {
+				t.Errorf("order %d: anna's page took %v", order, took)
+			}
+			if want := protocol.BeforeOffsets([]bridge.Offset{8, 7}); order == bridge.ByChange && p.Next != want {
+				t.Errorf("the next page is %s, not %s, and lacks a key", p.Next, want)
+			}
+		})
+	}
 }

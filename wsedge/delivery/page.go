@@ -11,6 +11,7 @@ import (
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/wsedge/filter"
 	"github.com/tidewire/tidewire/wsedge/protocol"
+	"github.com/tidewire/tidewire/wsedge/rights"
 )
 
 // A page is some keys of a state, in an order. The node's index lists the keys, and their records
@@ -120,6 +121,11 @@ func (svc *Service) makePage(ctx context.Context, subject *protocol.Subject, wan
 	if !ok {
 		return nil, protocol.BadRequest("this node has no pages: leave out limit and order")
 	}
+	end, err := svc.lists.pages.Take(ctx, rights.UserIn(ctx), nil)
+	if err != nil {
+		return nil, refuseState(err)
+	}
+	defer end()
 	partitions := protocol.PartitionsOf(subject, view)
 	m := &pageMaker{
 		page:       page{partitions: partitions},
@@ -130,7 +136,6 @@ func (svc *Service) makePage(ctx context.Context, subject *protocol.Subject, wan
 	if wants == nil { // else only the records show which keys count
 		m.query.Count = maxCountedKeys
 	}
-	var err error
 	if which.Order == bridge.ByChange {
 		err = m.byChange(ctx, which.Before)
 	} else {
@@ -221,8 +226,12 @@ func (m *pageMaker) byChange(ctx context.Context, before []bridge.Offset) error 
 	if m.filter != nil {
 		most = max(most, maxPageKeys/len(m.partitions))
 	}
-	list, err := m.list(ctx, most)
+	endWalk, err := m.lists.svc.lists.walks.Take(ctx, m.lists.who, nil)
 	if err != nil {
+		return err
+	}
+	list, err := m.list(ctx, most)
+	if endWalk(); err != nil {
 		return err
 	}
 	queues := make([]changeQueue, len(m.partitions))
@@ -231,7 +240,9 @@ func (m *pageMaker) byChange(ctx context.Context, before []bridge.Offset) error 
 	}
 	for i, p := range m.partitions {
 		if before == nil {
-			next[p] = list.Parts[i].Next
+			if next[p] = list.Parts[i].Next; len(queues[i].keys) > 0 { // it may have changed since
+				next[p] = max(next[p], queues[i].keys[0].Offset+1)
+			}
 		}
 	}
 	for taken := 0; ; taken++ {
