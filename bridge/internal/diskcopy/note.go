@@ -15,6 +15,7 @@ type Note struct {
 	SchemaKeys bool          // with other keys, other records would be the newest
 	Records    string        `json:",omitempty"` // how records are read, which decides that too
 	Followed   time.Time     // up to then the file has what Kafka had
+	Age        time.Duration `json:",omitempty"` // of Followed, for another node: that has another clock
 	Keeps      time.Duration // how long Kafka keeps deletions
 	Saved      time.Time     // Followed, when the indexes were saved
 	Swept      time.Time     // the file has no row that was replaced before

@@ -21,7 +21,7 @@ func (c *Copy) withRoom(ctx context.Context, f *rowfile.File, bytes int64, grow 
 	c.squeezed = min(c.squeezed, f.RowBytes())
 	used, most := c.dir.Usage()
 	grown := f.RowBytes() + bytes - c.squeezed
-	if grown >= max(c.squeezed/8, most/64) && used+bytes+c.dir.LargestShare() > most-most/8 {
+	if grown >= max(c.squeezed/8, most/64) && used+bytes+f.LargestShare() > most-most/8 {
 		if err := c.squeeze(ctx, f); err != nil {
 			return err
 		}

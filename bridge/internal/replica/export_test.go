@@ -87,7 +87,11 @@ func (s *Schemas) Knows(id port.SchemaID) bool {
 func (ix *indexer) Check() { ix.check() }
 
 // Refuse takes the state from a topic as if its index did not fit.
-func (ix *indexer) Refuse(topic string) { ix.refuse(ix.tableOf(topic).index(topic), 1) }
+func (ix *indexer) Refuse(topic string) {
+	x := ix.tableOf(topic).index(topic)
+	_, bytes := x.size()
+	ix.refuse(x, bytes)
+}
 
 // Admit undoes Refuse.
 func (ix *indexer) Admit(topic string) {

@@ -218,7 +218,7 @@ func TestGapAtTheEndOfTheFirstBuild(t *testing.T) {
 func TestGapThatGrowsAfterTheFirstBuild(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
-		n := s.start(t.TempDir(), "", nil, func(c *bridge.Config) { c.Offsets = blindOffsets{c.Offsets, time.Now().Add(s.keeps * 9 / 10)} })
+		n := s.start(t.TempDir(), "", nil, blindFor(s.keeps*9/10))
 		s.leader.Depose()
 		s.order(0, "1", "")
 		s.order(0, "9", "ben")

@@ -26,7 +26,7 @@ type index struct {
 	settings uint64           // see Config.settingsOf
 
 	contested atomic.Bool
-	whole     atomic.Bool                        // it has had all keys, on this node or where it is from
+	whole     atomic.Bool                        // it has had all keys on this node
 	survivors atomic.Pointer[keyindex.Survivors] // while the topic is read a second time, see checkThinned
 	informed  bool                               // doubt covers the time before the node started; only the table's goroutine uses it
 

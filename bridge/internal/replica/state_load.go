@@ -135,6 +135,12 @@ func (r *round) loadFile() error {
 	if f == nil || err != nil {
 		return err
 	}
+	if time.Until(n.Followed) > minKeeps { // the clock was set back, so the file may be of any age
+		n.Followed = time.Unix(0, 0)
+		if !n.Saved.IsZero() {
+			n.Saved = n.Followed
+		}
+	}
 	if n.Indexes != nil && (n.SchemaKeys != r.b.cfg.keysWithSchema(r.topic) || n.Records != r.b.cfg.reading(r.topic)) {
 		return errors.New("its keys were decoded in another way")
 	}
@@ -168,6 +174,7 @@ func (r *round) loadFile() error {
 		if err := r.ctx.Err(); err != nil {
 			return err
 		}
+		x.whole.CompareAndSwap(false, keys != nil)
 		r.restore(x, n, keys)
 		r.fresh[x] = keys == nil
 	}
@@ -216,7 +223,6 @@ func (r *round) restore(x *index, n *diskcopy.Note, keys *keyindex.Index) {
 		r.followed.Store(&n.Followed)
 	}
 	if keys != nil {
-		x.whole.Store(true)
 		x.replace(keys, n.Indexes[x.name].Places)
 		r.strays.CompareAndSwap(false, n.Strays || n.Partitions < len(r.parts))
 		r.schemas.Merge(n.Schemas)
@@ -230,12 +236,13 @@ func (r *round) matches(x *index, n *diskcopy.Note) bool {
 }
 
 // voterWait is how long an edge node waits for a voter that does not answer, before it reads from Kafka.
-// It waits longer for one that says that it is still building the index.
+// It waits longer for one that says that its build goes on, and while it has no Kafka itself.
 const voterWait = time.Minute
 
 // loadFromVoter gives an empty index of an edge node what the voter has.
 func (r *round) loadFromVoter(x *index) error {
 	peers, ok := r.b.cfg.Peers.(port.StatePeers)
+	var broken time.Time // when the first transfer has failed
 	for heard := time.Now(); ok && x.isEmpty(); {
 		var n *diskcopy.Note
 		var bytes int64
@@ -250,10 +257,8 @@ func (r *round) loadFromVoter(x *index) error {
 				case len(chunk) == 0: // it is still building
 					return nil
 				case n == nil:
-					if err := json.Unmarshal(chunk, &n); err != nil || !r.schemaArrived(n.Schemas) {
-						return err
-					}
-					return errors.New("its index lacks records whose schema is known now")
+					n = new(diskcopy.Note)
+					return r.readNote(chunk, n)
 				case bytes > r.b.cfg.Cache.Stats().Budget: // to take the rest could end the node
 					r.b.states.refuse(x, bytes)
 					return context.Canceled
@@ -273,7 +278,15 @@ func (r *round) loadFromVoter(x *index) error {
 		if err == nil {
 			err = errors.New("its index is not of the log that this node has")
 		}
-		if errors.Is(err, port.ErrNoCopy) || time.Since(heard) >= voterWait || n != nil && time.Since(r.begun) >= voterWait {
+		if n != nil && broken.IsZero() {
+			broken = time.Now()
+		}
+		if time.Since(heard) >= voterWait {
+			if _, err := r.look(ResolveTimeout); err != nil {
+				heard = time.Now()
+			}
+		}
+		if errors.Is(err, port.ErrNoCopy) || time.Since(heard) >= voterWait || n != nil && time.Since(broken) >= voterWait {
 			if err != port.ErrNoCopy { // which a voter says of itself
 				r.log.Info().Err(err).Str("subjects", x.name).Msg("the voter does not give its index: reading the topic from Kafka")
 			}
@@ -282,6 +295,17 @@ func (r *round) loadFromVoter(x *index) error {
 		if err := mono.Sleep(r.ctx, policyRetry); err != nil {
 			return err
 		}
+	}
+	return nil
+}
+
+// readNote reads the note with which a voter's index begins.
+func (r *round) readNote(text []byte, n *diskcopy.Note) error {
+	if err := json.Unmarshal(text, n); err != nil {
+		return err
+	}
+	if n.Followed = time.Now().Add(-n.Age); r.schemaArrived(n.Schemas) {
+		return errors.New("its index lacks records whose schema is known now")
 	}
 	return nil
 }

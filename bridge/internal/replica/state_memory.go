@@ -14,6 +14,18 @@ func (ix *indexer) free() int64 {
 	return stats.Budget/2 - stats.Reserved
 }
 
+// roomFor returns how many bytes the table of a topic or mapping may have in all. The caller holds mu.
+func (ix *indexer) roomFor(name string) int64 {
+	room := ix.free()
+	if t := ix.tables[ix.b.InKafka(port.TopicPartition{Topic: name}).Topic]; t != nil {
+		for _, x := range t.indexes {
+			_, bytes := x.size()
+			room += bytes
+		}
+	}
+	return room
+}
+
 // makeRoom frees memory if the indexes have too much. Deleted keys go first. If that does not help,
 // a topic has no state any more.
 func (ix *indexer) makeRoom() {

@@ -131,3 +131,42 @@ func TestManyBusyTopicsAreFetchedOnce(t *testing.T) {
 		}
 	})
 }
+
+// A topic that was too large is created again, between two listings.
+func TestNewTopicInheritsNoRefusal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k := NewKafka()
+		for i := range 700 {
+			k.Write(Orders0, fmt.Sprint(i, strings.Repeat("x", 1000)), "1")
+		}
+		n := NewRaft().AddNode(t, k, "n1", withState, withCache(1<<20))
+		n.TopicsChanged(TopicMap("orders", 1, 1))
+		n.TakeLead()
+		time.Sleep(time.Minute)
+		if all := n.StateTopics(); all[0].Message != replica.StateTooLarge {
+			t.Fatalf("%+v", all)
+		}
+		k.Do(func() { delete(k.Parts, Orders0) })
+		n.TopicsChanged(TopicMap("orders", 1, 2))
+		time.Sleep(time.Minute)
+		if all := n.StateTopics(); all[0].Message != "" {
+			t.Errorf("%+v", all)
+		}
+	})
+}
+
+// A mapping comes back when there is room for it beside its source, which is in memory already.
+func TestRefusedMappingComesBack(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		for i := range 130 {
+			s.order(0, fmt.Sprint(i, strings.Repeat("x", 1000)), "anna")
+		}
+		n := s.start(t.TempDir(), "", nil, withCache(1<<20))
+		time.Sleep(time.Minute)
+		n.Replica.States().Refuse("mine")
+		time.Sleep(2 * replica.PolicyCheck)
+		if all := n.StateTopics(); all[0].Message != "" {
+			t.Errorf("%+v", all)
+		}
+	})
+}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
 	"github.com/tidewire/tidewire/bridge/internal/rowfile"
@@ -18,7 +19,7 @@ import (
 // Index implements port.StateService. The first chunk that is not empty is a note. While the index is
 // being built, an empty one shows every few seconds that the voter is at work.
 func (b *Replica) Index(ctx context.Context, topic string, settings uint64, emit func([]byte) error) error {
-	for {
+	for indexed := port.Offset(-1); ; {
 		p := b.StartedPartition(port.TopicPartition{Topic: topic})
 		source := b.InKafka(port.TopicPartition{Topic: topic}).Topic
 		if p == nil || b.cfg.settingsOf(source, b.Mapping(topic)) != settings {
@@ -35,6 +36,7 @@ func (b *Replica) Index(ctx context.Context, topic string, settings uint64, emit
 		}
 		if err == nil {
 			n := r.note()
+			n.Age = time.Since(n.Followed)
 			keys := x.saved(n)
 			text, _ := json.Marshal(n) // cannot fail
 			if err := emit(text); err != nil {
@@ -42,8 +44,14 @@ func (b *Replica) Index(ctx context.Context, topic string, settings uint64, emit
 			}
 			return keys.Encode(emit)
 		}
-		if err := errors.Join(ctx.Err(), emit(nil)); err != nil {
+		if err := ctx.Err(); err != nil {
 			return err
+		}
+		// A build that stands still says nothing. It may lack Kafka, which the other node has.
+		if now := b.states.indexed(topic); now != indexed {
+			if indexed, err = now, emit(nil); err != nil {
+				return err
+			}
 		}
 	}
 }

@@ -65,6 +65,7 @@ const (
 
 // A stateTopic is what the indexer has decided about a topic.
 type stateTopic struct {
+	id     port.TopicID
 	asked  time.Time // when it was decided; zero: Kafka has not answered
 	policy policy
 	none   string        // why it has no state; empty: it has
@@ -156,8 +157,9 @@ func (ix *indexer) decide(ctx context.Context) {
 	var ask []string
 	ix.b.mu.RLock()
 	ix.mu.Lock()
-	for name := range ix.topics {
-		if m, _ := ix.b.knownMeta(name); !m.Exposed {
+	ids := make(map[string]port.TopicID)
+	for name, t := range ix.topics {
+		if m, _ := ix.b.knownMeta(name); !m.Exposed || t.none != "" && t.id != m.ID { // a new topic inherits no refusal
 			delete(ix.topics, name)
 			ix.signal()
 		}
@@ -165,7 +167,8 @@ func (ix *indexer) decide(ctx context.Context) {
 	for _, name := range ix.b.stateful() {
 		t := ix.topics[name]
 		if t == nil || time.Since(t.asked) >= policyCheck || t.none == policyUnknown && time.Since(t.asked) >= unknownCheck {
-			ask = append(ask, name)
+			m, _ := ix.b.knownMeta(name)
+			ask, ids[name] = append(ask, name), m.ID
 		}
 	}
 	ix.mu.Unlock()
@@ -194,7 +197,7 @@ func (ix *indexer) decide(ctx context.Context) {
 	for _, name := range ask {
 		cleanup, told := cleanups[ix.b.InKafka(port.TopicPartition{Topic: name}).Topic]
 		next, last := ix.judge(name, cleanup, told), ix.topics[name]
-		if err == nil || told {
+		if next.id = ids[name]; err == nil || told {
 			next.asked = time.Now()
 		}
 		// A state does not go because Kafka is silent, or has lost a permission for a moment.
@@ -216,7 +219,7 @@ func (ix *indexer) decide(ctx context.Context) {
 			continue
 		}
 		if last != nil {
-			if next.large = last.large; next.none == "" && last.none == stateTooLarge && ix.free() < last.large+last.large/8 {
+			if next.large = last.large; next.none == "" && last.none == stateTooLarge && ix.roomFor(name) < last.large+last.large/8 {
 				next.none = stateTooLarge
 			}
 		}

@@ -80,32 +80,25 @@ func (d *Dir) heldBeside(topic string, share uint8) (bytes int64) {
 	return bytes
 }
 
-// LargestShare returns the most bytes that a user has in all files. So many must be free for that user's next row.
-func (d *Dir) LargestShare() (bytes int64) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	for _, has := range d.allShares() {
+// LargestShare returns the most bytes that a user has in the file. At least so many must be free for that
+// user's next row.
+func (f *File) LargestShare() (bytes int64) {
+	for _, has := range f.Head().Shares {
 		bytes = max(bytes, has)
 	}
 	return bytes
-}
-
-// allShares adds up the shares of all files. The caller holds mu.
-func (d *Dir) allShares() Shares {
-	all := Shares{}
-	for _, shares := range d.shares {
-		for share, bytes := range shares {
-			all[share] += bytes
-		}
-	}
-	return all
 }
 
 // crowding returns the topic with the most bytes of a large share, if those take an eighth of the directory.
 // Else users are not why it is full. A share is large if it is far more than a small one, so that a limit that
 // moves with the free disk does not make it go again and again. The caller holds mu.
 func (d *Dir) crowding(most int64) (topic string, found bool) {
-	all := d.allShares()
+	all := Shares{}
+	for _, shares := range d.shares {
+		for share, bytes := range shares {
+			all[share] += bytes
+		}
+	}
 	var largest, together int64
 	for _, name := range slices.Sorted(maps.Keys(d.shares)) { // all files must find the same one
 		for share, bytes := range d.shares[name] {

@@ -1,0 +1,132 @@
+package replica_test
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/tidewire/tidewire/bridge"
+	. "github.com/tidewire/tidewire/bridge/internal/bridgetest"
+	"github.com/tidewire/tidewire/bridge/internal/diskcopy"
+	"github.com/tidewire/tidewire/bridge/internal/rowfile"
+)
+
+func blindFor(d time.Duration) Option {
+	return func(c *bridge.Config) { c.Offsets = blindOffsets{c.Offsets, time.Now().Add(d)} }
+}
+
+// A voter cannot finish its index without Kafka. Its edge node used to wait for it for ever. It still does if it has
+// no Kafka either, or all would read the topic when that is back.
+func TestEdgeOfAVoterWithoutKafka(t *testing.T) {
+	const outage = time.Hour + 30*time.Second
+	inShop(t, func(t *testing.T, s *shop) {
+		s.keeps = 24 * time.Hour
+		s.threeOrders()
+		voter := s.start(t.TempDir(), "", nil, blindFor(outage))
+		seeing, blind := s.start("", "", voter), s.start("", "", voter, blindFor(outage))
+		time.Sleep(5 * time.Minute)
+		new(app).mine("anna").want(seeing, whole, "anna/1 anna/2")
+		time.Sleep(outage)
+		new(app).mine("anna").want(blind, whole, "anna/1 anna/2")
+		blind.wantFetched("without Kafka at first", 0)
+	})
+}
+
+// notedPeers calls f with the note that a voter's index begins with.
+type notedPeers struct {
+	statePeers
+	f func(*diskcopy.Note) error // an error breaks the call after the note
+}
+
+func withNotes(f func(*diskcopy.Note) error) Option {
+	return func(c *bridge.Config) { c.Peers = notedPeers{c.Peers.(statePeers), f} }
+}
+
+func (p notedPeers) Index(ctx context.Context, topic string, settings uint64, emit func([]byte) error) error {
+	var n *diskcopy.Note
+	return p.statePeers.Index(ctx, topic, settings, func(chunk []byte) error {
+		if n != nil || len(chunk) == 0 {
+			return emit(chunk)
+		}
+		broken := errors.Join(json.Unmarshal(chunk, &n), p.f(n))
+		chunk, err := json.Marshal(n)
+		return errors.Join(err, emit(chunk), broken)
+	})
+}
+
+// slowReplays takes a time for each fetch.
+type slowReplays struct {
+	bridge.Replayer
+	each time.Duration
+}
+
+func (s slowReplays) Replay(ctx context.Context, r bridge.ReplayRange, emit func(bridge.Fetched) error) error {
+	return s.Replayer.Replay(ctx, r, func(f bridge.Fetched) error { time.Sleep(s.each); return emit(f) })
+}
+
+// The first transfer breaks after a long wait for the voter's build. The wait used to count against it.
+func TestEdgeAsksAgainAfterALongWait(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		s.fill(30)
+		voter, breaks := s.start(t.TempDir(), "", nil, func(c *bridge.Config) { c.Replayer = slowReplays{c.Replayer, 20 * time.Second} }), ErrAway
+		edge := s.start("", "", voter, withNotes(func(*diskcopy.Note) (err error) { err, breaks = breaks, nil; return err }))
+		time.Sleep(10 * time.Minute)
+		if new(app).mine("anna").visit(edge); breaks != nil {
+			t.Error("no transfer")
+		}
+		edge.wantFetched("in all", 0)
+	})
+}
+
+// A voter's clock is hours behind. Its edge node used to take each index for too old, and asked again.
+func TestEdgeOfAVoterWithAnotherClock(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		s.threeOrders()
+		voter, notes := s.start(t.TempDir(), "", nil), 0
+		time.Sleep(time.Minute)
+		s.leader.Depose()
+		s.order(0, "9", "ben")
+		s.order(0, "9", "anna")
+		s.compact() // a hole
+		edge := s.start("", "", voter, withNotes(func(n *diskcopy.Note) error {
+			notes++
+			n.Followed = n.Followed.Add(-2 * s.keeps)
+			return nil
+		}))
+		s.leader.TakeLead()
+		time.Sleep(time.Minute)
+		if new(app).mine("anna").want(edge, whole, "anna/1 anna/2 anna/9"); notes != 2 {
+			t.Errorf("%d transfers of two indexes", notes)
+		}
+	})
+}
+
+// A voter comes back with its clock set back by more than it was down. The file is from the future then, and used to
+// count as new.
+func TestGapWithAClockThatWasSetBack(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		s.threeOrders()
+		dir := t.TempDir()
+		n := s.start(dir, "", nil)
+		(&app{topic: "orders"}).visit(n)
+		n.Stop()
+		s.missDeletion("1")
+		s.leader.TakeLead()
+		f, err := rowfile.NewDir(dir, 1<<30).Open("orders")
+		if err != nil {
+			t.Fatal(err)
+		}
+		var note diskcopy.Note
+		read := json.Unmarshal(f.Head().Note, &note)
+		note.Followed, note.Saved = note.Followed.Add(3*s.keeps), note.Saved.Add(3*s.keeps)
+		text, err := json.Marshal(note)
+		if err := errors.Join(read, err, f.Append(nil, text), f.Commit(), f.Close()); err != nil {
+			t.Fatal(err)
+		}
+		n = s.start(dir, "", nil)
+		time.Sleep(time.Minute)
+		(&app{topic: "orders"}).want(n, whole, "2 3 9")
+	})
+}
