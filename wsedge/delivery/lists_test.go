@@ -11,6 +11,7 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+	"weak"
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/bridge/port"
@@ -274,4 +275,25 @@ func TestFloodOfPagesLetsOthersPass(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A long list waits for a client that does not read. It used to keep its part of the index in memory for ever.
+func TestWaitingListIsLetGo(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newRoom(t).client()
+		s.mu.Lock()
+		r := s.newReplay(&cursor{sub: &Subscription{state: true}}, start{list: listOf(1, 0)})
+		r.all.bytes = 2 * maxSessionPending
+		s.mu.Unlock()
+		list, ended := weak.Make(r.list), make(chan error)
+		go func() { ended <- r.replayState() }()
+		for _, kept := range []bool{true, false} {
+			time.Sleep(maxListWait * 2 / 3)
+			if runtime.GC(); (list.Value() != nil) != kept {
+				t.Errorf("it should be kept: %v", kept)
+			}
+		}
+		r.finish()
+		<-ended
+	})
 }

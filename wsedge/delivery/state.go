@@ -6,6 +6,8 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"sync/atomic"
+	"time"
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cache"
@@ -180,12 +182,27 @@ func (s *Subscriber) afterLive(sub *Subscription) {
 	}
 }
 
+// maxListWait is how long a long list is kept for a client that does not read. It keeps old parts of the
+// index in memory, more with each change.
+const maxListWait = 30 * time.Second
+
+// beginWithList is begin, and takes the list that the replay has got. Nil: it must ask for one.
+func (r *replay) beginWithList() (_ *bridge.State, end func(), err error) {
+	var list atomic.Pointer[bridge.State]
+	list.Store(r.list)
+	r.list = nil // once it is read it may take megabytes, and the replay may then wait for its client
+	if r.lists.place == 0 {
+		defer time.AfterFunc(maxListWait, func() { list.Store(nil) }).Stop()
+	}
+	end, err = r.begin()
+	return list.Load(), end, err
+}
+
 // replayState replays the newest record of each key that the client lacks. It returns nil when the
 // cursor has joined the cache.
 func (r *replay) replayState() error {
-	svc, list := r.s.svc, r.list
-	r.list = nil // once it is read it may take megabytes, and the replay may then wait for its client
-	end, err := r.begin()
+	svc := r.s.svc
+	list, end, err := r.beginWithList()
 	if err != nil {
 		return err
 	}
