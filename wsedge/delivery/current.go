@@ -70,11 +70,11 @@ type currentReader struct {
 func (r *currentReader) tags(ctx context.Context, lists []*bridge.State) (tag, former string, _ error) {
 	undecoded := lists[0].List.Undecoded(ctx)
 	if r.place == 0 {
-		endWalk, err := r.svc.lists.walks.Take(ctx, r.who, nil)
+		end, err := r.svc.lists.tags.Take(ctx, r.who, nil)
 		if err != nil {
 			return "", "", err
 		}
-		defer endWalk()
+		defer end()
 	}
 	if err := r.takeTurn(ctx); err != nil {
 		return "", "", err

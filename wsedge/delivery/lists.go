@@ -40,9 +40,9 @@ const (
 type listQueue struct {
 	large *turns.Turns[rights.User] // one for each large list that is being read
 	pages *turns.Turns[rights.User] // one for each page that is being made
-	// walks has one for each pass over all keys of a long list, for its tag or a page by change. That takes longer
-	// than a turn, and memory that counts in no limit.
-	walks  *turns.Turns[rights.User]
+	// tags has one for each long list whose tag is being made. That takes longer than a turn, and memory that
+	// counts in no limit yet.
+	tags   *turns.Turns[rights.User]
 	asking placeQueue
 	placeQueue
 }
@@ -50,7 +50,7 @@ type listQueue struct {
 func newListQueue() *listQueue {
 	half := max(2, runtime.GOMAXPROCS(0)/2)
 	return &listQueue{
-		large: turns.New[rights.User](maxLargeLists), pages: turns.New[rights.User](maxPages), walks: turns.New[rights.User](half),
+		large: turns.New[rights.User](maxLargeLists), pages: turns.New[rights.User](maxPages), tags: turns.New[rights.User](half),
 		asking: placeQueue{free: maxAsking}, placeQueue: placeQueue{free: half},
 	}
 }

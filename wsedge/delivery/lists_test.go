@@ -223,7 +223,10 @@ type busyPager struct {
 	waiting *atomic.Int32
 }
 
-func (p busyPager) StateKeys(_ context.Context, q bridge.KeyQuery) (*bridge.KeyList, error) {
+func (p busyPager) StateKeys(ctx context.Context, q bridge.KeyQuery) (*bridge.KeyList, error) {
+	if _, err := p.StateOfKeys(ctx, bridge.TopicPartition{Topic: q.Topic}, nil); err != nil {
+		return nil, err
+	}
 	p.waiting.Add(1)
 	defer p.waiting.Add(-1)
 	p.busy <- struct{}{}
@@ -236,7 +239,11 @@ func (p busyPager) StateKeys(_ context.Context, q bridge.KeyQuery) (*bridge.KeyL
 	return list, nil
 }
 
-func (busyPager) StateOfKeys(_ context.Context, tp bridge.TopicPartition, keys [][]byte) (*bridge.State, error) {
+func (busyPager) StateOfKeys(ctx context.Context, tp bridge.TopicPartition, keys [][]byte) (*bridge.State, error) {
+	if tp.Topic == "building" {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
 	at := bridge.Position{Epoch: 1, Seqno: 8}
 	return bridge.NewState(tp, bridge.TopicID{}, at, []bridge.Position{at}, func(_ context.Context, _ func(context.Context) error, emit func(bridge.Replayed) error) error {
 		return emit(bridge.Replayed{At: at, Records: []bridge.ReplayedRecord{{Record: bridge.Record{Key: keys[0], Value: []byte("1")}, Pos: at}}})
@@ -245,7 +252,8 @@ func (busyPager) StateOfKeys(_ context.Context, tp bridge.TopicPartition, keys [
 
 // One user asks for many pages. Few are made at a time, and another user waits for few of them.
 func TestFloodOfPagesLetsOthersPass(t *testing.T) {
-	for order, patience := range map[bridge.Order]int{bridge.ByKey: maxPages/2 + 1, bridge.ByChange: min(max(2, runtime.GOMAXPROCS(0)/2), maxPages/2+1)} {
+	const patience = maxPages/2 + 1
+	for _, order := range []bridge.Order{bridge.ByKey, bridge.ByChange} {
 		synctest.Test(t, func(t *testing.T) {
 			svc, pager := newRoom(t).svc, busyPager{busy: make(chan struct{}, 1), waiting: new(atomic.Int32)}
 			svc.Backend = pager
@@ -259,6 +267,14 @@ func TestFloodOfPagesLetsOthersPass(t *testing.T) {
 			}
 			var wg sync.WaitGroup
 			defer wg.Wait()
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			for range maxPages { // they wait without a turn
+				wg.Go(func() {
+					_, _ = svc.makePage(ctx, &protocol.Subject{Topic: "building", Kind: protocol.TopicPattern}, nil, protocol.Page{Limit: 1}, bridge.TopicView{Partitions: 1})
+				})
+			}
+			synctest.Wait()
 			for range 100 {
 				wg.Go(func() { ask("eve") })
 			}
@@ -267,7 +283,7 @@ func TestFloodOfPagesLetsOthersPass(t *testing.T) {
 			}
 			begun := time.Now()
 			p := ask("anna")
-			if took := time.Since(begun); took > time.Duration(patience)*time.Second {
+			if took := time.Since(begun); took > patience*time.Second {
 				t.Errorf("order %d: anna's page took %v", order, took)
 			}
 			if want := protocol.BeforeOffsets([]bridge.Offset{8, 7}); order == bridge.ByChange && p.Next != want {

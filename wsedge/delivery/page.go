@@ -121,12 +121,16 @@ func (svc *Service) makePage(ctx context.Context, subject *protocol.Subject, wan
 	if !ok {
 		return nil, protocol.BadRequest("this node has no pages: leave out limit and order")
 	}
+	partitions := protocol.PartitionsOf(subject, view)
+	// This waits for the index, which must not take a turn from the pages of other topics.
+	if _, err := pager.StateOfKeys(ctx, bridge.TopicPartition{Topic: subject.Topic, Partition: partitions[0]}, nil); err != nil {
+		return nil, refuseState(err)
+	}
 	end, err := svc.lists.pages.Take(ctx, rights.UserIn(ctx), nil)
 	if err != nil {
 		return nil, refuseState(err)
 	}
 	defer end()
-	partitions := protocol.PartitionsOf(subject, view)
 	m := &pageMaker{
 		page:       page{partitions: partitions},
 		pageReader: newPageReader(ctx, svc, pager, subject.Topic, partitions, wants),
@@ -226,12 +230,8 @@ func (m *pageMaker) byChange(ctx context.Context, before []bridge.Offset) error 
 	if m.filter != nil {
 		most = max(most, maxPageKeys/len(m.partitions))
 	}
-	endWalk, err := m.lists.svc.lists.walks.Take(ctx, m.lists.who, nil)
-	if err != nil {
-		return err
-	}
 	list, err := m.list(ctx, most)
-	if endWalk(); err != nil {
+	if err != nil {
 		return err
 	}
 	queues := make([]changeQueue, len(m.partitions))

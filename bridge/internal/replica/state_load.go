@@ -236,14 +236,14 @@ func (r *round) matches(x *index, n *diskcopy.Note) bool {
 }
 
 // voterWait is how long an edge node waits for a voter that does not answer, before it reads from Kafka.
-// It waits longer for one that says that its build goes on, and while it has no Kafka itself.
+// It waits longer for one that says that it is still building the index, and while it has no Kafka itself.
 const voterWait = time.Minute
 
 // loadFromVoter gives an empty index of an edge node what the voter has.
 func (r *round) loadFromVoter(x *index) error {
 	peers, ok := r.b.cfg.Peers.(port.StatePeers)
 	var broken time.Time // when the first transfer has failed
-	for heard := time.Now(); ok && x.isEmpty(); {
+	for heard, blind := time.Now(), false; ok && x.isEmpty(); {
 		var n *diskcopy.Note
 		var bytes int64
 		keys, err := keyindex.Decode(x.mapping != nil, func(emit func([]byte) error) error {
@@ -282,7 +282,8 @@ func (r *round) loadFromVoter(x *index) error {
 			broken = time.Now()
 		}
 		if time.Since(heard) >= voterWait {
-			if _, err := r.look(ResolveTimeout); err != nil {
+			was := blind // when Kafka is back, the voter needs a moment
+			if blind = !r.hasKafka(); blind || was {
 				heard = time.Now()
 			}
 		}

@@ -19,7 +19,7 @@ import (
 // Index implements port.StateService. The first chunk that is not empty is a note. While the index is
 // being built, an empty one shows every few seconds that the voter is at work.
 func (b *Replica) Index(ctx context.Context, topic string, settings uint64, emit func([]byte) error) error {
-	for indexed := port.Offset(-1); ; {
+	for {
 		p := b.StartedPartition(port.TopicPartition{Topic: topic})
 		source := b.InKafka(port.TopicPartition{Topic: topic}).Topic
 		if p == nil || b.cfg.settingsOf(source, b.Mapping(topic)) != settings {
@@ -47,13 +47,22 @@ func (b *Replica) Index(ctx context.Context, topic string, settings uint64, emit
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		// A build that stands still says nothing. It may lack Kafka, which the other node has.
-		if now := b.states.indexed(topic); now != indexed {
-			if indexed, err = now, emit(nil); err != nil {
+		if t := b.states.tableOf(topic); t != nil && t.hasKafka() { // else the other node may do better alone
+			if err := emit(nil); err != nil {
 				return err
 			}
 		}
 	}
+}
+
+// hasKafka reports whether Kafka answers, if the table needs it yet.
+func (t *table) hasKafka() bool {
+	r := t.round.Load()
+	if r == nil {
+		return true
+	}
+	_, err := r.look(ResolveTimeout)
+	return err == nil
 }
 
 // maxRowsBytes limits an answer of Rows, plus one record.

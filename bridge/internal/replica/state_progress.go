@@ -42,18 +42,6 @@ func (r *round) behind() (lacking, all int64) {
 	return lacking, all
 }
 
-// indexed returns a number that changes while the indexes of a topic get records.
-func (ix *indexer) indexed(topic string) (sum port.Offset) {
-	if t := ix.tableOf(topic); t != nil {
-		if r := t.round.Load(); r != nil {
-			for _, p := range r.parts {
-				sum += r.next(p)
-			}
-		}
-	}
-	return sum
-}
-
 func (r *round) percent() int {
 	lacking, all := r.behind()
 	return int(min(99, 100*(all-lacking)/max(all, 1)))

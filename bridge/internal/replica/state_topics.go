@@ -162,6 +162,8 @@ func (ix *indexer) decide(ctx context.Context) {
 		if m, _ := ix.b.knownMeta(name); !m.Exposed || t.none != "" && t.id != m.ID { // a new topic inherits no refusal
 			delete(ix.topics, name)
 			ix.signal()
+		} else {
+			t.id = m.ID
 		}
 	}
 	for _, name := range ix.b.stateful() {

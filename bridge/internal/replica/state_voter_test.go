@@ -20,11 +20,11 @@ func blindFor(d time.Duration) Option {
 // A voter cannot finish its index without Kafka. Its edge node used to wait for it for ever. It still does if it has
 // no Kafka either, or all would read the topic when that is back.
 func TestEdgeOfAVoterWithoutKafka(t *testing.T) {
-	const outage = time.Hour + 30*time.Second
+	const outage = time.Hour
 	inShop(t, func(t *testing.T, s *shop) {
 		s.keeps = 24 * time.Hour
 		s.threeOrders()
-		voter := s.start(t.TempDir(), "", nil, blindFor(outage))
+		voter := s.start(t.TempDir(), "", nil, blindFor(outage+50*time.Second)) // it finds Kafka later
 		seeing, blind := s.start("", "", voter), s.start("", "", voter, blindFor(outage))
 		time.Sleep(5 * time.Minute)
 		new(app).mine("anna").want(seeing, whole, "anna/1 anna/2")
@@ -69,8 +69,8 @@ func (s slowReplays) Replay(ctx context.Context, r bridge.ReplayRange, emit func
 // The first transfer breaks after a long wait for the voter's build. The wait used to count against it.
 func TestEdgeAsksAgainAfterALongWait(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
-		s.fill(30)
-		voter, breaks := s.start(t.TempDir(), "", nil, func(c *bridge.Config) { c.Replayer = slowReplays{c.Replayer, 20 * time.Second} }), ErrAway
+		s.fill(6)
+		voter, breaks := s.start(t.TempDir(), "", nil, func(c *bridge.Config) { c.Replayer = slowReplays{c.Replayer, 2 * time.Minute} }), ErrAway
 		edge := s.start("", "", voter, withNotes(func(*diskcopy.Note) (err error) { err, breaks = breaks, nil; return err }))
 		time.Sleep(10 * time.Minute)
 		if new(app).mine("anna").visit(edge); breaks != nil {
