@@ -40,8 +40,8 @@ const (
 	// noticeTime is how long healthy nodes may take to notice a change that has no record.
 	noticeTime = 5 * time.Second
 	judgeEvery = 250 * time.Millisecond
-	// smallDisk has room for about 20 of the greedy user's records, and for all others.
-	smallDisk, greedyBytes = 1 << 20, 24 << 10
+	// smallDisk has room for about 7 of the greedy user's records, fewer than she has keys, and for all others.
+	smallDisk, greedyBytes = 1 << 20, 64 << 10
 )
 
 type stateStorm struct {
