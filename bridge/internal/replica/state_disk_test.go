@@ -167,14 +167,15 @@ func TestOnlyBorrowedRecordsAreUsedAgain(t *testing.T) {
 			}
 			const order = `{"c":"anna","s":"seller"}`
 			var kept []byte
+			var records []bridge.ReplayedRecord
 			err = state.Read(Context(t), nil, func(run bridge.Replayed) error {
-				if kept = run.Records[0].Value; string(kept) != order {
+				if records, kept = run.Records, run.Records[0].Value; string(kept) != order {
 					t.Errorf("the order is %q", kept)
 				}
 				return nil
 			})
-			if err != nil || (string(kept) == order) == borrow {
-				t.Errorf("borrowed %v: afterwards the order is %q; %v", borrow, kept, err)
+			if err != nil || (string(kept) == order) == borrow || (string(records[0].Value) == order) == borrow {
+				t.Errorf("borrowed %v: afterwards the order is %q, and in its record %q; %v", borrow, kept, records[0].Value, err)
 			}
 		}
 	})

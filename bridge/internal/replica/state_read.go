@@ -117,26 +117,45 @@ type listReader struct {
 	before func(context.Context) error
 	emit   func(port.Replayed) error
 
-	copied   []port.Record // what the copy has before looked
-	rows     []byte        // the memory of copied
+	*listMemory
+	rows     []byte // the memory of copied
 	looked   port.Offset
 	noVoter  bool
 	uncopied bool // it has needed Kafka
 	fetcher
 
-	run  []port.Record // not yet emitted, as Kafka has them
-	of   []*stateEntry // for each of them
 	at   port.Position
 	size int
 }
 
-func (s *stateList) Read(ctx context.Context, before func(context.Context) error, emit func(port.Replayed) error) error {
-	r := &listReader{stateList: s, before: before, emit: emit}
-	entries := s.list()
-	r.run, r.of = make([]port.Record, 0, min(len(entries), runRows)), make([]*stateEntry, 0, min(len(entries), runRows))
-	if s.borrow {
-		defer func() { spare.Put(r.rows) }()
+// A listMemory has a reader's slices. They are used again, since each garbage collection delays live
+// records. All are zero after their length.
+type listMemory struct {
+	copied []port.Record         // what the copy has before looked
+	run    []port.Record         // not yet emitted, as Kafka has them
+	of     []*stateEntry         // for each of them
+	lent   []port.ReplayedRecord // for a reader that only borrows them
+}
+
+var listMemories = sync.Pool{New: func() any { return new(listMemory) }}
+
+func emptied[T any](s []T) []T {
+	clear(s)
+	return s[:0]
+}
+
+func (r *listReader) release() {
+	if r.borrow {
+		spare.Put(r.rows)
 	}
+	r.copied, r.run, r.of, r.lent = emptied(r.copied), emptied(r.run), emptied(r.of), emptied(r.lent)
+	listMemories.Put(r.listMemory)
+}
+
+func (s *stateList) Read(ctx context.Context, before func(context.Context) error, emit func(port.Replayed) error) error {
+	r := &listReader{stateList: s, before: before, emit: emit, listMemory: listMemories.Get().(*listMemory)}
+	defer r.release()
+	entries := s.list()
 	for i := range entries {
 		e := &entries[i]
 		found := fetched.Record{Record: port.Record{Timestamp: e.time}}
@@ -175,7 +194,7 @@ func (r *listReader) find(ctx context.Context, entries []stateEntry) (fetched.Re
 	if at >= r.looked {
 		offsets := r.offsets(entries)
 		found := r.fromCopy(ctx, offsets)
-		r.rows, r.copied = found.Rows, rowfile.ReadRows(make([]port.Record, 0, len(offsets)), found.Rows)
+		r.rows, r.copied = found.Rows, rowfile.ReadRows(emptied(r.copied), found.Rows)
 		r.looked = offsets[min(max(found.Looked, 1), len(offsets))-1] + 1
 	}
 	if i, ok := recent.Search(r.copied, at); ok {
@@ -257,7 +276,7 @@ func (r *listReader) flush(ctx context.Context) error {
 	if r.moved() {
 		return Unavailable(fmt.Errorf("read the state of %v again: %w", r.p.TP, errLogChanged))
 	}
-	out := port.Replayed{At: r.at, Fetched: r.fetchedBytes, Records: make([]port.ReplayedRecord, 0, len(r.run))}
+	r.lent = emptied(r.lent)
 	// The copy has the very records that the index has got, so to map them again only serves to decode them.
 	known := !r.uncopied && r.r.b.cfg.isPlain(r.r.topic)
 	for i, rec := range r.r.b.schemas.decode(ctx, r.p, r.run) {
@@ -271,13 +290,16 @@ func (r *listReader) flush(ctx context.Context) error {
 		}
 		if e.deleted || bytes.Equal(rec.Key, e.key) {
 			rec.Key, rec.Offset = e.key, e.offset
-			out.Records = append(out.Records, port.ReplayedRecord{Record: rec, Pos: e.pos})
+			r.lent = append(r.lent, port.ReplayedRecord{Record: rec, Pos: e.pos})
 		} else if r.r.isEncoded(&written) { // else Kafka's log was truncated and has grown again
 			return Unavailable(fmt.Errorf("read the state of %v: a schema that its index was made with is not available", r.p.TP))
 		}
 	}
-	clear(r.run)
-	r.run, r.of, r.at, r.size, r.fetchedBytes = r.run[:0], r.of[:0], port.Position{}, 0, 0
+	out := port.Replayed{At: r.at, Fetched: r.fetchedBytes, Records: r.lent}
+	if !r.borrow {
+		out.Records = slices.Clone(r.lent)
+	}
+	r.run, r.of, r.at, r.size, r.fetchedBytes = emptied(r.run), emptied(r.of), port.Position{}, 0, 0
 	return r.emit(out)
 }
 

@@ -233,7 +233,7 @@ func readBlocks(spots []spot, b []byte) error {
 		at   int64
 		into []byte
 	}
-	var waiting []read
+	waiting := make([]read, 0, stepBlocks)
 	for i, rest := 0, b; i < len(spots); {
 		file, at, size := spots[i].file, spots[i].at, int64(0)
 		for ; i < len(spots) && spots[i].file == file && spots[i].at == at+size; i++ { // neighbours are read together
