@@ -128,28 +128,41 @@ func (h *shop) visit(ctx context.Context, v map[string]float64, n *rig.Node, ser
 	if err != nil {
 		return err
 	}
-	// The usual delay is the lower of two: a stall in one window would make any crowd look harmless.
-	var usual [2]float64
-	for i := range usual {
-		if usual[i], err = h.whileLive(ctx, m, v, func(ctx context.Context) error { return mono.Sleep(ctx, h.b.o.Duration) }); err != nil {
-			return err
-		}
+	if v["usual_p99_ms"], err = h.usualDelay(ctx, m, v); err != nil {
+		return err
 	}
-	v["usual_p99_ms"] = min(usual[0], usual[1])
 	if err := h.oneByOne(ctx, v, n); err != nil {
 		return err
 	}
 	h.b.prof.start(h.b, "state-crowd-"+server, n.Admin, h.b.o.Duration)
 	defer h.b.prof.wait()
-	if v["crowd_p99_ms"], err = h.whileLive(ctx, m, v, func(ctx context.Context) error { return h.crowd(ctx, v, n, m.load) }); err != nil {
+	delays, err := h.whileLive(ctx, m, v, func(ctx context.Context) error { return h.crowd(ctx, v, n, m.load) })
+	if err != nil {
 		return err
 	}
-	if v["usual_p99_ms"] > 0 {
+	if v["crowd_p99_ms"] = millis(delays.quantile(0.99)); v["usual_p99_ms"] > 0 {
 		v["crowd_ratio"] = v["crowd_p99_ms"] / v["usual_p99_ms"]
 	}
 	after, err := h.spent()
 	v["fetched"] = after.fetched - before.fetched
 	return errors.Join(err, h.sizes(v, n), h.cluster.Died())
+}
+
+// usualDelay returns the lowest 99th percentile of live records in some windows without a crowd, in
+// milliseconds. A stall would make any crowd look harmless, and after a first start the disk stalls for
+// a while. So it goes on until a window has none.
+func (h *shop) usualDelay(ctx context.Context, m *measurement, v map[string]float64) (float64, error) {
+	const leastWindows, mostWindows = 2, 6
+	const stall = 4 // times the median
+	var all []float64
+	for stalled := true; len(all) < leastWindows || stalled && len(all) < mostWindows; {
+		delays, err := h.whileLive(ctx, m, v, func(ctx context.Context) error { return mono.Sleep(ctx, h.b.o.Duration) })
+		if err != nil {
+			return 0, err
+		}
+		all, stalled = append(all, millis(delays.quantile(0.99))), delays.quantile(0.99) > stall*delays.quantile(0.5)
+	}
+	return slices.Min(all), nil
 }
 
 // watchLive subscribes to the live records on a node, and lets them flow for the warm-up.
@@ -177,11 +190,11 @@ func (h *shop) watchLive(ctx context.Context, n *rig.Node, server string) (*meas
 	return m, err
 }
 
-// whileLive writes live records while f runs. It returns the 99th percentile of their latency in
-// milliseconds, including those that arrive later, and adds the missing ones to v.
-func (h *shop) whileLive(ctx context.Context, m *measurement, v map[string]float64, f func(context.Context) error) (float64, error) {
+// whileLive writes live records while f runs. It returns their latencies, including those that
+// arrive later, and adds the missing ones to v.
+func (h *shop) whileLive(ctx context.Context, m *measurement, v map[string]float64, f func(context.Context) error) (*histogram, error) {
 	if err := m.send(1); err != nil { // a short window must not have a latency of zero
-		return 0, err
+		return nil, err
 	}
 	running, stop := context.WithCancel(ctx)
 	var wg sync.WaitGroup
@@ -196,10 +209,10 @@ func (h *shop) whileLive(ctx context.Context, m *measurement, v map[string]float
 	stop()
 	wg.Wait()
 	if err := cmp.Or(paced, err); err != nil {
-		return 0, err
+		return nil, err
 	}
 	err = m.drain(ctx, v, int64(m.sent)*liveClients)
-	return millis(m.load.collect().groups[0].quantile(0.99)), err
+	return &m.load.collect().groups[0], err
 }
 
 // oneByOne measures what a list costs, with its connection, while the servers do nothing else.

@@ -19,7 +19,7 @@ import (
 func main() {
 	version := flag.String("version", "4", "release `line`")
 	dir := flag.String("dir", "", "`directory` for its data and logs")
-	heap := flag.String("heap", "1g", "of the JVM")
+	heap := flag.String("heap", "3g", "of the JVM")
 	flag.Parse()
 	if err := run(*version, *dir, *heap); err != nil {
 		fmt.Fprintln(os.Stderr, "benchkafka:", err)
@@ -34,8 +34,11 @@ func run(version, dir, heap string) error {
 	k, err := kafkatest.StartAlone(kafkatest.Options{Version: version, Config: map[string]string{
 		"num.network.threads": "3", "num.io.threads": "8",
 		"log.segment.delete.delay.ms": "1000", // else the topic of one measurement leaves the disk during another
-		// The collector stays that of the tests: on two cores G1 pauses as long, and twice as often.
-	}}, dir, "-Xmx"+heap, "-XX:TieredStopAtLevel=4") // optimize fully: a bench runs for minutes
+	}}, dir,
+		// The collector stays that of the tests: on two cores G1 pauses as long, and twice as often. With a
+		// small heap it would stop Kafka for 30 ms in each window, which is a third of the slowest 1%.
+		"-Xmx"+heap, "-Xms"+heap, "-XX:NewRatio=1",
+		"-XX:TieredStopAtLevel=4") // optimize fully: a bench runs for minutes
 	if err != nil {
 		return err
 	}
