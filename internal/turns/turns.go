@@ -4,6 +4,7 @@ package turns
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 )
 
 // Turns are given in the order of arrival, but one user has or queues for at most half of them. That
@@ -12,7 +13,8 @@ import (
 //
 // Any goroutine may call its methods.
 type Turns[User comparable] struct {
-	all chan struct{} // a slot for each turn
+	all    chan struct{} // a slot for each turn
+	queued atomic.Int32  // requests that are within their user's share, and have or wait for a slot of all
 
 	mu    sync.Mutex
 	users map[User]*share // those who have a turn or wait for one
@@ -31,11 +33,22 @@ func New[User comparable](n int) *Turns[User] {
 // InUse returns how many turns are taken.
 func (t *Turns[User]) InUse() int { return len(t.all) }
 
+// Wanted reports whether a request waits that could go on if this user ended a turn.
+func (t *Turns[User]) Wanted(who User) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	s := t.users[who]
+	return s != nil && s.requests > cap(s.slots) || int(t.queued.Load()) > cap(t.all)
+}
+
 // Take waits for a turn, which lasts until end is called. If it has to wait, it first calls waits,
 // unless that is nil.
 func (t *Turns[User]) Take(ctx context.Context, who User, waits func()) (end func(), err error) {
 	s := t.join(who)
 	for i, slots := range []chan struct{}{s.slots, t.all} {
+		if i > 0 {
+			t.queued.Add(1)
+		}
 		select {
 		case slots <- struct{}{}:
 			continue
@@ -49,6 +62,7 @@ func (t *Turns[User]) Take(ctx context.Context, who User, waits func()) (end fun
 		case slots <- struct{}{}:
 		case <-ctx.Done():
 			if i > 0 {
+				t.queued.Add(-1)
 				<-s.slots
 			}
 			t.leave(who, s)
@@ -56,6 +70,7 @@ func (t *Turns[User]) Take(ctx context.Context, who User, waits func()) (end fun
 		}
 	}
 	return func() {
+		t.queued.Add(-1)
 		<-t.all
 		<-s.slots
 		t.leave(who, s)

@@ -60,6 +60,12 @@ func TestTurnsAgainstModel(t *testing.T) {
 					if held[q.who] > most || sum > size || turns.InUse() != sum || !q.has && sum < size && held[q.who] < most {
 						t.Fatalf("seed %d: of %d turns the users have %v, and user %d waits: %v", seed, size, held, q.who, !q.has)
 					}
+					wanted := slices.ContainsFunc(all, func(w *request) bool {
+						return !w.has && (w.who == q.who || w.who == 0 || held[w.who] < (size+1)/2)
+					})
+					if q.has && turns.Wanted(q.who) != wanted {
+						t.Fatalf("seed %d: of %d turns the users have %v; one of user %d is wanted: %v", seed, size, held, q.who, wanted)
+					}
 				}
 			}
 			for _, q := range all {

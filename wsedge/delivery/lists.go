@@ -28,6 +28,9 @@ const (
 	// A list of more than largeList records takes much memory while it is read, so only maxLargeLists are.
 	largeList     = 4096
 	maxLargeLists = 16
+	// largePatience is how long in all a large list waits for its client before it gives way to one that waits.
+	// It is listed again then, so this must be far longer than that takes.
+	largePatience = 2 * time.Second
 	// A turn ends after maxTurn: its reader is waiting for a disk, a voter or the schema registry then.
 	maxTurn = 20 * time.Millisecond
 	// maxAsking is how many readers of an edge node may wait for its voter, or with the answer for a turn.

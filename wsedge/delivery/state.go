@@ -201,7 +201,6 @@ func (r *replay) beginWithList() (_ *bridge.State, end func(), err error) {
 // replayState replays the newest record of each key that the client lacks. It returns nil when the
 // cursor has joined the cache.
 func (r *replay) replayState() error {
-	svc := r.s.svc
 	list, end, err := r.beginWithList()
 	if err != nil {
 		return err
@@ -216,14 +215,11 @@ func (r *replay) replayState() error {
 		r.passedOver = r.passedOver || list.Hidden != bridge.Position{}
 	}
 	if list.Len() > largeList {
-		r.lists.giveTurn()
-		endTurn, err := svc.lists.large.Take(r.ctx, r.lists.who, svc.replayWaits)
-		if err != nil {
-			return err
-		}
-		defer endTurn()
+		err = r.readLarge(list)
+	} else {
+		err = r.lists.read(r.ctx, list, r.emit)
 	}
-	if err := r.lists.read(r.ctx, list, r.emit); err != nil {
+	if err != nil {
 		return err
 	}
 	// Not earlier: a cache that was filled from Kafka may lack deletions that the list has.
@@ -231,6 +227,32 @@ func (r *replay) replayState() error {
 		return errNotYet
 	}
 	return nil
+}
+
+var errGivesWay = errors.New("others wait while the client reads a large list slowly")
+
+// readLarge reads a large list in one of the turns for those. If its client is slow and others wait, it
+// ends early, and the next attempt queues for the rest. A smaller share for each user would not do: there
+// may be more slow phones than turns.
+func (r *replay) readLarge(list *bridge.State) error {
+	svc := r.s.svc
+	r.lists.giveTurn()
+	end, err := svc.lists.large.Take(r.ctx, r.lists.who, svc.replayWaits)
+	if err != nil {
+		return err
+	}
+	defer end()
+	var waited time.Duration // only for the client: on a busy node, lists are to finish one after the other
+	return r.lists.read(r.ctx, list, func(run bridge.Replayed) error {
+		begun := time.Now()
+		if err := r.emit(run); err != nil || run.At == list.Head {
+			return err
+		}
+		if waited += time.Since(begun); waited >= largePatience && svc.lists.large.Wanted(r.lists.who) {
+			return errGivesWay
+		}
+		return nil
+	})
 }
 
 // isStateLost reports whether an error of State means that a subscription cannot continue.
