@@ -35,14 +35,16 @@ const (
 	maxTurn = 20 * time.Millisecond
 	// maxAsking is how many readers of an edge node may wait for its voter, or with the answer for a turn.
 	maxAsking = 64
-	// maxPages is how many pages are made at a time. Each may take megabytes that count in no other limit.
+	// maxPages is how many pages are made at a time without Kafka, and how many with it. Each may take
+	// megabytes that count in no other limit.
 	maxPages = 32
 )
 
 // A listQueue has the turns to read lists.
 type listQueue struct {
 	large *turns.Turns[rights.User] // one for each large list that is being read
-	pages *turns.Turns[rights.User] // one for each page that is being made
+
+	pages, fetchingPages *turns.Turns[rights.User] // see pageTurn
 	// tags has one for each long list whose tag is being made. That takes longer than a turn, and memory that
 	// counts in no limit yet.
 	tags   *turns.Turns[rights.User]
@@ -53,7 +55,8 @@ type listQueue struct {
 func newListQueue() *listQueue {
 	half := max(2, runtime.GOMAXPROCS(0)/2)
 	return &listQueue{
-		large: turns.New[rights.User](maxLargeLists), pages: turns.New[rights.User](maxPages), tags: turns.New[rights.User](half),
+		large: turns.New[rights.User](maxLargeLists), tags: turns.New[rights.User](half),
+		pages: turns.New[rights.User](maxPages), fetchingPages: turns.New[rights.User](maxPages),
 		asking: placeQueue{free: maxAsking}, placeQueue: placeQueue{free: half},
 	}
 }
@@ -76,7 +79,8 @@ type listReader struct {
 	turn  atomic.Bool
 	over  *time.Timer // ends the turn
 
-	convoy *convoy // that reads with it; may be nil
+	convoy *convoy   // that reads with it; may be nil
+	page   *pageTurn // of the page that it reads for; may be nil
 }
 
 func (r *listReader) takeTurn(ctx context.Context) error {
@@ -158,7 +162,12 @@ func (r *listReader) read(ctx context.Context, list *bridge.State, emit func(bri
 		return err
 	}
 	return list.Read(ctx, func(ctx context.Context) (err error) {
-		if r.giveTurn(); endFetch == nil {
+		if r.giveTurn(); r.page != nil {
+			if err := r.page.beforeFetch(ctx); err != nil {
+				return err
+			}
+		}
+		if endFetch == nil {
 			if endFetch, err = svc.replays.Take(ctx, r.who, svc.replayWaits); err != nil {
 				return err
 			}

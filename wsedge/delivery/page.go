@@ -126,24 +126,32 @@ func (svc *Service) makePage(ctx context.Context, subject *protocol.Subject, wan
 	if _, err := pager.StateOfKeys(ctx, bridge.TopicPartition{Topic: subject.Topic, Partition: partitions[0]}, nil); err != nil {
 		return nil, refuseState(err)
 	}
-	end, err := svc.lists.pages.Take(ctx, rights.UserIn(ctx), nil)
-	if err != nil {
-		return nil, refuseState(err)
+	var m *pageMaker
+	turn := &pageTurn{lists: svc.lists, who: rights.UserIn(ctx)}
+	attempt := func() error {
+		m = nil // it waits without its records
+		if err := turn.take(ctx); err != nil {
+			return err
+		}
+		defer func() { turn.end() }() // it may be another by then
+		m = &pageMaker{
+			page:       page{partitions: partitions},
+			pageReader: newPageReader(ctx, svc, pager, subject.Topic, partitions, wants),
+			query:      bridge.KeyQuery{Topic: subject.Topic, Partitions: partitions, Key: subject.Key, Prefix: subject.IsPattern(), Order: which.Order, After: which.After},
+			limit:      which.Limit,
+		}
+		m.lists.page = turn
+		if wants == nil { // else only the records show which keys count
+			m.query.Count = maxCountedKeys
+		}
+		if which.Order == bridge.ByChange {
+			return m.byChange(ctx, which.Before)
+		}
+		return m.byKey(ctx)
 	}
-	defer end()
-	m := &pageMaker{
-		page:       page{partitions: partitions},
-		pageReader: newPageReader(ctx, svc, pager, subject.Topic, partitions, wants),
-		query:      bridge.KeyQuery{Topic: subject.Topic, Partitions: partitions, Key: subject.Key, Prefix: subject.IsPattern(), Order: which.Order, After: which.After},
-		limit:      which.Limit,
-	}
-	if wants == nil { // else only the records show which keys count
-		m.query.Count = maxCountedKeys
-	}
-	if which.Order == bridge.ByChange {
-		err = m.byChange(ctx, which.Before)
-	} else {
-		err = m.byKey(ctx)
+	err := attempt()
+	if errors.Is(err, errMustQueue) {
+		err = attempt()
 	}
 	if errors.Is(err, bridge.ErrTooManyKeys) {
 		return nil, &protocol.Error{Code: protocol.CodeLimit, Message: "the subject has too many keys for the order -changed: use a longer prefix, or an order by key"}
