@@ -224,7 +224,7 @@ type busyPager struct {
 }
 
 func (p busyPager) StateKeys(ctx context.Context, q bridge.KeyQuery) (*bridge.KeyList, error) {
-	if _, err := p.StateOfKeys(ctx, bridge.TopicPartition{Topic: q.Topic}, nil); err != nil {
+	if _, err := p.StateOfKeys(ctx, bridge.TopicPartition{Topic: q.Topic, Partition: slices.Max(q.Partitions)}, nil); err != nil {
 		return nil, err
 	}
 	p.waiting.Add(1)
@@ -240,7 +240,7 @@ func (p busyPager) StateKeys(ctx context.Context, q bridge.KeyQuery) (*bridge.Ke
 }
 
 func (busyPager) StateOfKeys(ctx context.Context, tp bridge.TopicPartition, keys [][]byte) (*bridge.State, error) {
-	if tp.Topic == "building" {
+	if tp.Topic == "building" && tp.Partition > 0 { // it has grown, and the index lacks the new partition
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
@@ -271,7 +271,7 @@ func TestFloodOfPagesLetsOthersPass(t *testing.T) {
 			defer cancel()
 			for range maxPages { // they wait without a turn
 				wg.Go(func() {
-					_, _ = svc.makePage(ctx, &protocol.Subject{Topic: "building", Kind: protocol.TopicPattern}, nil, protocol.Page{Limit: 1}, bridge.TopicView{Partitions: 1})
+					_, _ = svc.makePage(ctx, &protocol.Subject{Topic: "building", Kind: protocol.TopicPattern}, nil, protocol.Page{Limit: 1, Order: order}, bridge.TopicView{Partitions: 2})
 				})
 			}
 			synctest.Wait()

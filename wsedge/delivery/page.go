@@ -122,8 +122,9 @@ func (svc *Service) makePage(ctx context.Context, subject *protocol.Subject, wan
 		return nil, protocol.BadRequest("this node has no pages: leave out limit and order")
 	}
 	partitions := protocol.PartitionsOf(subject, view)
-	// This waits for the index, which must not take a turn from the pages of other topics.
-	if _, err := pager.StateOfKeys(ctx, bridge.TopicPartition{Topic: subject.Topic, Partition: partitions[0]}, nil); err != nil {
+	// This waits for the index, which must not take a turn from the pages of other topics. The last
+	// partition may be new, and not in it yet.
+	if _, err := pager.StateOfKeys(ctx, bridge.TopicPartition{Topic: subject.Topic, Partition: slices.Max(partitions)}, nil); err != nil {
 		return nil, refuseState(err)
 	}
 	var m *pageMaker
