@@ -47,7 +47,10 @@ type listQueue struct {
 	pages, fetchingPages *turns.Turns[rights.User] // see pageTurn
 	// tags has one for each long list whose tag is being made. That takes longer than a turn, and memory that
 	// counts in no limit yet.
-	tags   *turns.Turns[rights.User]
+	tags *turns.Turns[rights.User]
+	// walks has one for each page by change that passes over its subject's keys. The node's own limit for that
+	// allows all processors, and knows no users.
+	walks  *turns.Turns[rights.User]
 	asking placeQueue
 	placeQueue
 }
@@ -55,7 +58,7 @@ type listQueue struct {
 func newListQueue() *listQueue {
 	half := max(2, runtime.GOMAXPROCS(0)/2)
 	return &listQueue{
-		large: turns.New[rights.User](maxLargeLists), tags: turns.New[rights.User](half),
+		large: turns.New[rights.User](maxLargeLists), tags: turns.New[rights.User](half), walks: turns.New[rights.User](half),
 		pages: turns.New[rights.User](maxPages), fetchingPages: turns.New[rights.User](maxPages),
 		asking: placeQueue{free: maxAsking}, placeQueue: placeQueue{free: half},
 	}

@@ -252,8 +252,7 @@ func (busyPager) StateOfKeys(ctx context.Context, tp bridge.TopicPartition, keys
 
 // One user asks for many pages. Few are made at a time, and another user waits for few of them.
 func TestFloodOfPagesLetsOthersPass(t *testing.T) {
-	const patience = maxPages/2 + 1
-	for _, order := range []bridge.Order{bridge.ByKey, bridge.ByChange} {
+	for order, patience := range map[bridge.Order]int{bridge.ByKey: maxPages/2 + 1, bridge.ByChange: min(max(2, runtime.GOMAXPROCS(0)/2), maxPages/2+1)} {
 		synctest.Test(t, func(t *testing.T) {
 			svc, pager := newRoom(t).svc, busyPager{busy: make(chan struct{}, 1), waiting: new(atomic.Int32)}
 			svc.Backend = pager
@@ -283,7 +282,7 @@ func TestFloodOfPagesLetsOthersPass(t *testing.T) {
 			}
 			begun := time.Now()
 			p := ask("anna")
-			if took := time.Since(begun); took > patience*time.Second {
+			if took := time.Since(begun); took > time.Duration(patience)*time.Second {
 				t.Errorf("order %d: anna's page took %v", order, took)
 			}
 			if want := protocol.BeforeOffsets([]bridge.Offset{8, 7}); order == bridge.ByChange && p.Next != want {

@@ -239,8 +239,12 @@ func (m *pageMaker) byChange(ctx context.Context, before []bridge.Offset) error 
 	if m.filter != nil {
 		most = max(most, maxPageKeys/len(m.partitions))
 	}
-	list, err := m.list(ctx, most)
+	endWalk, err := m.lists.svc.lists.walks.Take(ctx, m.lists.who, nil)
 	if err != nil {
+		return err
+	}
+	list, err := m.list(ctx, most)
+	if endWalk(); err != nil {
 		return err
 	}
 	queues := make([]changeQueue, len(m.partitions))
