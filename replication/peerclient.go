@@ -191,7 +191,7 @@ func (n *calls) Publish(ctx context.Context, node bridge.NodeID, tp bridge.Topic
 	}
 	m := &peerpb.PublishRequest{
 		Topic: tp.Topic, Partition: tp.Partition, RequestTopic: req.Topic, Key: req.Key, Value: req.Value,
-		User: req.User, Mid: req.Mid, Ack: uint32(req.Ack),
+		User: req.User, Mid: req.Mid, Ack: uint32(req.Ack), OverShare: req.OverShare,
 	}
 	for _, h := range req.Headers {
 		m.Headers = append(m.Headers, &peerpb.Header{Key: h.Key, Value: h.Value})

@@ -21,7 +21,7 @@ func TestCallsBetweenNodes(t *testing.T) {
 		defer cancel()
 		tp := bridge.TopicPartition{Topic: "chat", Partition: 3}
 		want := bridge.PublishRequest{
-			Topic: "chat", Key: nil, Value: []byte{}, User: "u", Mid: "m", Ack: bridge.AckReplicated,
+			Topic: "chat", Key: nil, Value: []byte{}, User: "u", Mid: "m", Ack: bridge.AckReplicated, OverShare: true,
 			Headers: []bridge.Header{{Key: "a", Value: nil}, {Key: "b", Value: []byte{}}, {Key: "c", Value: []byte("x")}},
 		}
 		result := bridge.PublishResult{Partition: 3, Offset: 42, Pos: bridge.Position{Epoch: 2, Seqno: 9}, Duplicate: true}

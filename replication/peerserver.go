@@ -74,7 +74,7 @@ func (s *peerServer) Publish(ctx context.Context, m *peerpb.PublishRequest) (*pe
 	ctx, cancel := bounded(ctx)
 	defer cancel()
 	req := bridge.PublishRequest{
-		Topic: m.RequestTopic, Key: m.Key, Value: m.Value, User: m.User, Mid: m.Mid, Ack: bridge.Ack(m.Ack),
+		Topic: m.RequestTopic, Key: m.Key, Value: m.Value, User: m.User, Mid: m.Mid, Ack: bridge.Ack(m.Ack), OverShare: m.OverShare,
 	}
 	for _, h := range m.Headers {
 		req.Headers = append(req.Headers, bridge.Header{Key: h.GetKey(), Value: h.GetValue()})

@@ -28,6 +28,9 @@ type PublishRequest struct {
 	// Tried, if not nil, says when the client sent this Mid before without learning the outcome. It
 	// is not forwarded to the coordinator.
 	Tried *Attempts
+	// OverShare is set by nodes, not by their callers: unless the publish is a repeat, the coordinator
+	// must refuse it with ErrOverShare. An older build writes it.
+	OverShare bool
 }
 
 // Attempts are the earlier attempts of a publish, by the cluster's clock. Each reached its node at

@@ -286,6 +286,7 @@ type PublishRequest struct {
 	User          string                 `protobuf:"bytes,7,opt,name=user,proto3" json:"user,omitempty"`
 	Mid           string                 `protobuf:"bytes,8,opt,name=mid,proto3" json:"mid,omitempty"`
 	Ack           uint32                 `protobuf:"varint,9,opt,name=ack,proto3" json:"ack,omitempty"`
+	OverShare     bool                   `protobuf:"varint,10,opt,name=over_share,json=overShare,proto3" json:"over_share,omitempty"` // refuse it unless it is a repeat; an older node writes it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -381,6 +382,13 @@ func (x *PublishRequest) GetAck() uint32 {
 		return x.Ack
 	}
 	return 0
+}
+
+func (x *PublishRequest) GetOverShare() bool {
+	if x != nil {
+		return x.OverShare
+	}
+	return false
 }
 
 type PublishReply struct {
@@ -888,7 +896,7 @@ const file_peer_proto_rawDesc = "" +
 	"\x06Header\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x19\n" +
 	"\x05value\x18\x02 \x01(\fH\x00R\x05value\x88\x01\x01B\b\n" +
-	"\x06_value\"\x99\x02\n" +
+	"\x06_value\"\xb8\x02\n" +
 	"\x0ePublishRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12#\n" +
@@ -898,7 +906,10 @@ const file_peer_proto_rawDesc = "" +
 	"\aheaders\x18\x06 \x03(\v2\x18.tidewire.peer.v1.HeaderR\aheaders\x12\x12\n" +
 	"\x04user\x18\a \x01(\tR\x04user\x12\x10\n" +
 	"\x03mid\x18\b \x01(\tR\x03mid\x12\x10\n" +
-	"\x03ack\x18\t \x01(\rR\x03ackB\x06\n" +
+	"\x03ack\x18\t \x01(\rR\x03ack\x12\x1d\n" +
+	"\n" +
+	"over_share\x18\n" +
+	" \x01(\bR\toverShareB\x06\n" +
 	"\x04_keyB\b\n" +
 	"\x06_value\"\xc3\x01\n" +
 	"\fPublishReply\x123\n" +

@@ -167,14 +167,14 @@ func (ix *indexer) refuse(x *index, bytes int64) {
 	ix.check()
 }
 
-// MayAdd returns port.ErrOverShare if a publish could make the indexes grow, and its user's keys
+// IsOverShare reports whether a publish could make the indexes grow, and its user's keys
 // already take more of their memory than is free. So no user can fill it and take the state from all.
 // Records do not show whether an anonymous client has written them, so those get what is left until an
 // eighth is free.
-func (b *Replica) MayAdd(req *port.PublishRequest) error {
+func (b *Replica) IsOverShare(req *port.PublishRequest) bool {
 	t := b.states.tableOf(req.Topic)
 	if t == nil || req.Key == nil {
-		return nil
+		return false
 	}
 	grows := false
 	for _, x := range t.indexes {
@@ -183,11 +183,11 @@ func (b *Replica) MayAdd(req *port.PublishRequest) error {
 		})
 	}
 	if !grows {
-		return nil
+		return false
 	}
 	held, stats := int64(0), b.cfg.Cache.Stats()
 	if stats.Reserved <= stats.Budget/4 { // more is free than all users have
-		return nil
+		return false
 	}
 	for _, t := range b.states.allTables() {
 		for _, x := range t.indexes {
@@ -197,8 +197,5 @@ func (b *Replica) MayAdd(req *port.PublishRequest) error {
 	if req.User == "" {
 		held = stats.Budget / 16
 	}
-	if held > stats.Budget/2-stats.Reserved {
-		return port.ErrOverShare
-	}
-	return nil
+	return held > stats.Budget/2-stats.Reserved
 }
