@@ -1,6 +1,8 @@
 package replica
 
 import (
+	"context"
+
 	"github.com/tidewire/tidewire/bridge/internal/keyindex"
 	"github.com/tidewire/tidewire/bridge/port"
 )
@@ -170,32 +172,42 @@ func (ix *indexer) refuse(x *index, bytes int64) {
 // IsOverShare reports whether a publish could make the indexes grow, and its user's keys
 // already take more of their memory than is free. So no user can fill it and take the state from all.
 // Records do not show whether an anonymous client has written them, so those get what is left until an
-// eighth is free.
-func (b *Replica) IsOverShare(req *port.PublishRequest) bool {
-	t := b.states.tableOf(req.Topic)
-	if t == nil || req.Key == nil {
+// eighth is free. req is as Kafka will get it.
+func (b *Replica) IsOverShare(ctx context.Context, tp port.TopicPartition, req *port.PublishRequest) bool {
+	t := b.states.tableOf(tp.Topic)
+	switch {
+	case t == nil || req.Key == nil:
+		return false
+	case !b.cfg.keysWithSchema(tp.Topic):
+		return t.mayGrow(req.Key, req.Value) && !b.hasShareLeft(req.User)
+	case b.hasShareLeft(req.User): // first, so that others never wait for the registry
 		return false
 	}
-	grows := false
-	for _, x := range t.indexes {
-		x.change(func(keys *keyindex.Index) {
-			grows = grows || x.mapping == nil && !keys.Has(req.Key) || x.mapping != nil && req.Value != nil
-		})
-	}
-	if !grows {
-		return false
-	}
+	find, cancel := b.schemas.findOrAsk(ctx, b.GroupOf(tp), tp.Topic)
+	defer cancel()
+	key := b.schemas.textKeys(find, []port.Record{{Key: req.Key}})[0]
+	return key == nil || t.mayGrow(key, req.Value) // nil: it may be decoded later
+}
+
+// mayGrow reports whether a record may add a key, or a subject of a mapping.
+func (t *table) mayGrow(key, value []byte) bool {
+	known := false
+	t.indexes[0].change(func(keys *keyindex.Index) { known = keys.Has(key) })
+	return !known || len(t.indexes) > 1 && value != nil
+}
+
+func (b *Replica) hasShareLeft(user string) bool {
 	held, stats := int64(0), b.cfg.Cache.Stats()
 	if stats.Reserved <= stats.Budget/4 { // more is free than all users have
-		return false
+		return true
 	}
 	for _, t := range b.states.allTables() {
 		for _, x := range t.indexes {
-			x.change(func(keys *keyindex.Index) { held += keys.BytesOf(req.User) })
+			x.change(func(keys *keyindex.Index) { held += keys.BytesOf(user) })
 		}
 	}
-	if req.User == "" {
+	if user == "" {
 		held = stats.Budget / 16
 	}
-	return held > stats.Budget/2-stats.Reserved
+	return held <= stats.Budget/2-stats.Reserved
 }

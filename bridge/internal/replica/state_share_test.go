@@ -5,6 +5,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/tidewire/tidewire/bridge"
@@ -27,7 +28,7 @@ func useUpShare(t *testing.T, n *Node) {
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
-	t.Fatal("she is never refused")
+	t.Error("she is never refused")
 }
 
 // A user repeats a publish after her share is used up. She used to be told that nothing was written, though Kafka had
@@ -92,4 +93,26 @@ func TestRepeatOverTheShareGetsItsAnswer(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The coordinator has less memory than the node that takes the publishes, and gets their keys encoded. It used to let
+// them pass, and lost the state.
+func TestOneUserCannotFillTheIndexWithSchemaKeys(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k, raft, keys := NewKafka(), NewRaft(), withSchemaKeys(newSchemaRegistry("A"))
+		small, large := raft.AddNode(t, k, "small", withState, keys, withCache(1<<20)), raft.AddNode(t, k, "large", withState, keys, withCache(8<<20))
+		small.TopicsChanged(TopicMap("orders", 1, 1))
+		large.TopicsChanged(TopicMap("orders", 1, 1))
+		small.TakeLead()
+		time.Sleep(time.Minute)
+		useUpShare(t, large)
+		for _, n := range []*Node{large, small} {
+			if _, err := n.Publish(Context(t), longOrder(0)); err != nil {
+				t.Errorf("a change of a key that exists, at %s: %v", n.ID, err)
+			}
+		}
+		if all := small.StateTopics(); all[0].Message != "" {
+			t.Errorf("%+v", all)
+		}
+	})
 }
