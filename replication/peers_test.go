@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/internal/simnet"
 )
 
@@ -145,4 +146,29 @@ func TestNodeIsBackWhileConnecting(t *testing.T) {
 		wg.Wait()
 		cs.remove("n1")
 	}
+}
+
+// comparer answers CompareSettings with what it was asked.
+type comparer struct{ bridge.StateService }
+
+func (comparer) CompareSettings(own port.StateSettings) port.ComparedSettings {
+	return port.ComparedSettings{WithState: own.Untold, Undecided: true}
+}
+
+// A node without the service, as of an older release, must not look like one that is away.
+func TestAskingWhichTopicsHaveAState(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		c := newCluster(t, 3, 1, inMemory, func(i int, c *Config) {
+			if i == 1 {
+				c.State = comparer{}
+			}
+		})
+		c.waitConnected()
+		own := port.StateSettings{Untold: []string{"orders"}}
+		eventually(t, "both answer", func() bool {
+			got, err := c.nodes[0].CompareSettings(t.Context(), "n1", own)
+			_, without := c.nodes[0].CompareSettings(t.Context(), "n2", own)
+			return err == nil && got.Undecided && reflect.DeepEqual(got.WithState, own.Untold) && errors.Is(without, bridge.ErrNoCopy)
+		})
+	})
 }

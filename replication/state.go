@@ -64,8 +64,8 @@ func (s *stateServer) Index(r *peerpb.IndexRequest, out grpc.ServerStreamingServ
 }
 
 func (s *stateServer) CompareSettings(_ context.Context, r *peerpb.SettingsRequest) (*peerpb.SettingsReply, error) {
-	c := s.service.CompareSettings(bridge.StateSettings{Hashes: r.Settings, Changed: r.LastChanges})
-	return &peerpb.SettingsReply{Changed: c.Differ, LastChanges: c.Changed}, nil
+	c := s.service.CompareSettings(bridge.StateSettings{Hashes: r.Settings, Changed: r.LastChanges, Untold: r.Untold})
+	return &peerpb.SettingsReply{Changed: c.Differ, LastChanges: c.Changed, WithState: c.WithState, Undecided: c.Undecided}, nil
 }
 
 // CompareSettings implements bridge.StatePeers.
@@ -76,8 +76,10 @@ func (n *calls) CompareSettings(ctx context.Context, node bridge.NodeID, own bri
 	if err != nil {
 		return bridge.ComparedSettings{}, err
 	}
-	reply, err := peerpb.NewCurrentStateClient(c).CompareSettings(ctx, &peerpb.SettingsRequest{Settings: own.Hashes, LastChanges: own.Changed})
-	return bridge.ComparedSettings{Differ: reply.GetChanged(), Changed: reply.GetLastChanges()}, err
+	reply, err := peerpb.NewCurrentStateClient(c).CompareSettings(ctx, &peerpb.SettingsRequest{Settings: own.Hashes, LastChanges: own.Changed, Untold: own.Untold})
+	return bridge.ComparedSettings{
+		Differ: reply.GetChanged(), Changed: reply.GetLastChanges(), WithState: reply.GetWithState(), Undecided: reply.GetUndecided(),
+	}, fromStateStatus(err)
 }
 
 // Index implements bridge.StatePeers. Only edge nodes copy the state.

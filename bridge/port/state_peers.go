@@ -13,7 +13,7 @@ import (
 type StatePeers interface {
 	// Index and Rows ask the voter that this node follows. On a voter they return ErrNoCopy.
 	StateCopies
-	// CompareSettings calls StateService.CompareSettings of a node.
+	// CompareSettings calls StateService.CompareSettings of a node. ErrNoCopy: its build lacks the call.
 	CompareSettings(ctx context.Context, node NodeID, own StateSettings) (ComparedSettings, error)
 }
 
@@ -40,12 +40,17 @@ type StateService interface {
 type StateSettings struct {
 	Hashes  map[string]uint64
 	Changed map[string]int64 // the last change on any node that it knows of, in unix milliseconds
+	Untold  []string         // topics of which Kafka does not tell it whether they are compacted
 }
 
 // ComparedSettings is the answer to StateSettings.
 type ComparedSettings struct {
 	Differ  []string         // topics for which nodes have lately named different hashes
 	Changed map[string]int64 // where another node knows of a later change
+	// WithState has those of Untold that have a state on the answering node. Undecided: it does not know
+	// that of all yet.
+	WithState []string
+	Undecided bool
 }
 
 // ErrNoCopy means that a node cannot give what it was asked of the state.

@@ -124,6 +124,7 @@ type SettingsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Settings      map[string]uint64      `protobuf:"bytes,1,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"fixed64,2,opt,name=value"`
 	LastChanges   map[string]int64       `protobuf:"bytes,2,rep,name=last_changes,json=lastChanges,proto3" json:"last_changes,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // in unix milliseconds
+	Untold        []string               `protobuf:"bytes,3,rep,name=untold,proto3" json:"untold,omitempty"`                                                                                                         // topics of which Kafka does not say whether it compacts them
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -172,10 +173,19 @@ func (x *SettingsRequest) GetLastChanges() map[string]int64 {
 	return nil
 }
 
+func (x *SettingsRequest) GetUntold() []string {
+	if x != nil {
+		return x.Untold
+	}
+	return nil
+}
+
 type SettingsReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Changed       []string               `protobuf:"bytes,1,rep,name=changed,proto3" json:"changed,omitempty"`
 	LastChanges   map[string]int64       `protobuf:"bytes,2,rep,name=last_changes,json=lastChanges,proto3" json:"last_changes,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // where later than in the request
+	WithState     []string               `protobuf:"bytes,3,rep,name=with_state,json=withState,proto3" json:"with_state,omitempty"`                                                                                  // those of untold that have a state
+	Undecided     bool                   `protobuf:"varint,4,opt,name=undecided,proto3" json:"undecided,omitempty"`                                                                                                  // ask again about the others
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -224,6 +234,20 @@ func (x *SettingsReply) GetLastChanges() map[string]int64 {
 	return nil
 }
 
+func (x *SettingsReply) GetWithState() []string {
+	if x != nil {
+		return x.WithState
+	}
+	return nil
+}
+
+func (x *SettingsReply) GetUndecided() bool {
+	if x != nil {
+		return x.Undecided
+	}
+	return false
+}
+
 var File_state_proto protoreflect.FileDescriptor
 
 const file_state_proto_rawDesc = "" +
@@ -234,19 +258,23 @@ const file_state_proto_rawDesc = "" +
 	"\bsettings\x18\x02 \x01(\x06R\bsettings\" \n" +
 	"\n" +
 	"IndexChunk\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data\"\xb2\x02\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\"\xca\x02\n" +
 	"\x0fSettingsRequest\x12K\n" +
 	"\bsettings\x18\x01 \x03(\v2/.tidewire.peer.v1.SettingsRequest.SettingsEntryR\bsettings\x12U\n" +
-	"\flast_changes\x18\x02 \x03(\v22.tidewire.peer.v1.SettingsRequest.LastChangesEntryR\vlastChanges\x1a;\n" +
+	"\flast_changes\x18\x02 \x03(\v22.tidewire.peer.v1.SettingsRequest.LastChangesEntryR\vlastChanges\x12\x16\n" +
+	"\x06untold\x18\x03 \x03(\tR\x06untold\x1a;\n" +
 	"\rSettingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x06R\x05value:\x028\x01\x1a>\n" +
 	"\x10LastChangesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xbe\x01\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xfb\x01\n" +
 	"\rSettingsReply\x12\x18\n" +
 	"\achanged\x18\x01 \x03(\tR\achanged\x12S\n" +
-	"\flast_changes\x18\x02 \x03(\v20.tidewire.peer.v1.SettingsReply.LastChangesEntryR\vlastChanges\x1a>\n" +
+	"\flast_changes\x18\x02 \x03(\v20.tidewire.peer.v1.SettingsReply.LastChangesEntryR\vlastChanges\x12\x1d\n" +
+	"\n" +
+	"with_state\x18\x03 \x03(\tR\twithState\x12\x1c\n" +
+	"\tundecided\x18\x04 \x01(\bR\tundecided\x1a>\n" +
 	"\x10LastChangesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x012\xae\x01\n" +

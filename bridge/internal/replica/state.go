@@ -14,6 +14,7 @@ import (
 // The state of a topic is the newest record of each key. The files state_*.go keep it:
 //
 //	topics    which topics have one, within the node's memory
+//	untold    which had one, while Kafka does not say
 //	table     the life of one topic's state: load, catch up, then follow the ledgers
 //	index     where the newest records are, for the topic and for each of its mappings
 //	recent    the records between the ledger and the file

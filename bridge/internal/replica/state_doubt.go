@@ -66,7 +66,9 @@ func (t *table) noteSettings() {
 
 // CompareSettings implements port.StateService.
 func (b *Replica) CompareSettings(own port.StateSettings) port.ComparedSettings {
-	return b.states.board.Compare(own)
+	out := b.states.board.Compare(own)
+	out.WithState, out.Undecided = b.states.withState(own.Untold)
+	return out
 }
 
 // compareSettings compares this node's settings with those of the others, if it can now.

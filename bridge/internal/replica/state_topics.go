@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,7 +44,7 @@ type indexer struct {
 	warned      atomic.Int64 // see due
 
 	// Owned by run.
-	failing time.Time // since when Kafka does not answer; zero: it does
+	failing time.Time // since when Kafka, or the leader in its place, does not answer; zero: it does
 
 	mu      sync.Mutex
 	topics  map[string]*stateTopic   // decided topics that clients can read
@@ -180,18 +181,13 @@ func (ix *indexer) decide(ctx context.Context) {
 	}
 	slices.Sort(ask)
 	cleanups, err := ix.cleanups(ctx, ask)
+	hadState, unheard := ix.hadState(ctx, ask, cleanups)
+	err = cmp.Or(err, unheard)
 	waited := !ix.failing.IsZero() && time.Since(ix.failing) >= policyPatience
 	if err == nil {
 		ix.failing = time.Time{}
 	} else if ix.failing.IsZero() {
 		ix.failing = time.Now()
-	}
-	hadState := make(map[string]bool) // before the node started
-	for _, name := range ask {
-		if _, told := cleanups[name]; !told && ix.dir != nil && ix.dir.Has(name) {
-			// The file may be there only for a mapping, or for TIDEWIRE_STATE.
-			hadState[name] = policy(ix.dir.RanWith(name, policySetting)) == compacts
-		}
 	}
 	ix.mu.Lock()
 	defer ix.mu.Unlock()

@@ -10,7 +10,9 @@ import (
 	"github.com/tidewire/tidewire/bridge"
 	. "github.com/tidewire/tidewire/bridge/internal/bridgetest"
 	"github.com/tidewire/tidewire/bridge/internal/diskcopy"
+	"github.com/tidewire/tidewire/bridge/internal/replica"
 	"github.com/tidewire/tidewire/bridge/internal/rowfile"
+	"github.com/tidewire/tidewire/bridge/port"
 )
 
 func blindFor(d time.Duration) Option {
@@ -129,4 +131,70 @@ func TestGapWithAClockThatWasSetBack(t *testing.T) {
 		time.Sleep(time.Minute)
 		(&app{topic: "orders"}).want(n, whole, "2 3 9")
 	})
+}
+
+// cutPeers cannot reach the leader until a time.
+type cutPeers struct {
+	statePeers
+	until time.Time
+	err   error
+}
+
+func (p cutPeers) CompareSettings(ctx context.Context, node bridge.NodeID, own port.StateSettings) (port.ComparedSettings, error) {
+	if time.Now().Before(p.until) {
+		return port.ComparedSettings{}, p.err
+	}
+	return p.n.voter.StateService().CompareSettings(own), nil
+}
+
+// An edge node starts while Kafka refuses DescribeConfigs. It has no file that shows which topics had a state, and
+// used to answer no_state, which is final for clients.
+func TestEdgeThatStartsDuringARefusal(t *testing.T) {
+	compacted := map[string]bool{"orders": true}
+	for name, c := range map[string]struct {
+		told      map[string]bool // to the voter
+		undecided bool            // the voter has no Kafka at first
+		cut       time.Duration
+		err       error
+		state     bool
+	}{
+		"the voter has a state":        {told: compacted, state: true},
+		"it has none":                  {told: map[string]bool{"orders": false}},
+		"it was never told":            {},
+		"it has not decided yet":       {told: compacted, undecided: true, state: true},
+		"it is away for a moment":      {told: compacted, cut: 3 * time.Second, err: ErrAway, state: true},
+		"it is away for long":          {told: compacted, cut: 30 * time.Second, err: ErrAway, state: true},
+		"its release has no such call": {told: compacted, cut: time.Hour, err: bridge.ErrNoCopy},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inShop(t, func(t *testing.T, s *shop) {
+				s.threeOrders()
+				before, refusing := &fakePolicies{told: c.told}, &fakePolicies{}
+				if c.undecided {
+					before.set(ErrAway, nil)
+				}
+				voter := s.start(t.TempDir(), "", nil, func(c *bridge.Config) { c.Policies = before })
+				edge := s.start("", "", voter, func(cfg *bridge.Config) {
+					cfg.Policies, cfg.Peers = refusing, cutPeers{cfg.Peers.(statePeers), time.Now().Add(c.cut), c.err}
+				})
+				for i := range 40 {
+					if view, _ := edge.Topic("orders"); view.State != c.state {
+						t.Fatalf("after %d s the topic has a state: %v", i, view.State)
+					}
+					if time.Sleep(time.Second); i == 20 {
+						before.set(nil, c.told)
+					}
+				}
+				if !c.state {
+					return
+				}
+				(&app{topic: "orders"}).want(edge, whole, "1 2 3")
+				refusing.set(nil, map[string]bool{"orders": false})
+				time.Sleep(2 * replica.PolicyCheck)
+				if view, _ := edge.Topic("orders"); view.State {
+					t.Error("the voter counts for more than Kafka")
+				}
+			})
+		})
+	}
 }
