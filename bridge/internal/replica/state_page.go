@@ -60,7 +60,8 @@ func (b *Replica) StateKeys(ctx context.Context, q port.KeyQuery) (*port.KeyList
 // StateOfKeys implements Bridge.StateOfKeys.
 func (b *Replica) StateOfKeys(ctx context.Context, tp port.TopicPartition, keys [][]byte) (*port.State, error) {
 	keys = slices.CompactFunc(slices.SortedFunc(slices.Values(keys), bytes.Compare), bytes.Equal)
-	return b.state(ctx, port.StateQuery{TP: tp, Most: math.MaxInt}, func(x *keyindex.Index) *keyindex.Moment { return x.LookUp(keys...) })
+	q := port.StateQuery{TP: tp, Most: math.MaxInt, Again: len(keys) == 0} // only to wait for the index is no request
+	return b.state(ctx, q, func(x *keyindex.Index) *keyindex.Moment { return x.LookUp(keys...) })
 }
 
 // A keyLister makes a KeyList.

@@ -138,6 +138,10 @@ func TestStateKeysOfAMapping(t *testing.T) {
 	if got := stateOfKeys(t, n, bridge.TopicPartition{Topic: "mine"}, "7/o3", "7/o1"); !slices.Equal(got, []string{`7/o3={"c":7,"new":true}`}) {
 		t.Errorf("the records are %q", got)
 	}
+	stateOfKeys(t, n, bridge.TopicPartition{Topic: "mine"}) // as a page waits for the index
+	if served, _ := n.StatesServed(); served != 1 {
+		t.Errorf("%d states were counted, want 1", served)
+	}
 }
 
 func stateOfKeys(t *testing.T, n *Node, tp bridge.TopicPartition, names ...string) (read []string) {
