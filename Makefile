@@ -98,8 +98,8 @@ missing:
 
 # Packages with tests that start other programs. They begin with the longest, so that no processor is idle at the end.
 # Only kafkatest is before them: on a new machine, it leaves an archive of classes with which brokers start twice as fast.
-REAL = ./kafkaio/kafkatest ./kafkaio ./cmd/internal/proof/browsertest ./cmd/internal/node ./cmd/internal/proof/sdktest ./cmd/internal/proof/tabletest ./cmd/internal/proof/jstest ./cmd/internal/proof/registrytest \
-  ./cmd/internal/proof/proxytest ./cmd/internal/proof/deploytest ./cmd/internal/proof/installtest ./cmd/tidewire ./cmd/internal/proof/verify
+REAL = ./kafkaio/kafkatest ./kafkaio ./cmd/internal/e2e/browsertest ./cmd/internal/node ./cmd/internal/e2e/sdktest ./cmd/internal/e2e/tabletest ./cmd/internal/e2e/jstest ./cmd/internal/e2e/registrytest \
+  ./cmd/internal/e2e/proxytest ./cmd/internal/e2e/deploytest ./cmd/internal/e2e/installtest ./cmd/tidewire ./cmd/internal/verify
 
 .PHONY: real
 real: js missing ## tests with real Kafkas, browsers, proxies, SDKs, a registry and Kubernetes, where they are installed
@@ -110,7 +110,7 @@ PHONES ?= $(patsubst testdata/phones/%/run.sh,%,$(wildcard testdata/phones/*/run
 .PHONY: phones phones-built
 phones: GOFLAGS += -ldflags=-w
 phones: phones-built ## the clients for phones: installs their toolchains, lints them, and tests them with a real Kafka (PHONES=dart RUN=TestScenarios)
-	TIDEWIRE_TEST_PHONES='$(PHONES)' TIDEWIRE_TEST_KAFKA=required GO='$(GO)' testdata/gotest.sh phones ./cmd/internal/proof/phonetest -count 1 -timeout 30m -parallel 16 -run '$(RUN)'
+	TIDEWIRE_TEST_PHONES='$(PHONES)' TIDEWIRE_TEST_KAFKA=required GO='$(GO)' testdata/gotest.sh phones ./cmd/internal/e2e/phonetest -count 1 -timeout 30m -parallel 16 -run '$(RUN)'
 	@sed -n 's/.*FIGURE \(.*\)\\n".*/\1/p' bin/tests/phones.json
 
 phones-built: # one after the other they check for room and install; then they build side by side
@@ -122,7 +122,8 @@ phones-built: # one after the other they check for room and install; then they b
 UNRACED = ./bridge/internal/ledger ./cmd/internal/config ./internal/jsontext ./internal/keytree ./kafkaio/internal/recordbatch \
   ./replication/election ./wsedge/auth ./wsedge/filter
 # They test and measure nodes from outside. What they start is built without the detector, or is raced in its own package.
-UNRACED += ./cmd/internal/proof/% ./cmd/tidewire-faults ./kafkaio/kafkatest
+UNRACED += ./cmd/internal/e2e/% ./cmd/internal/bench ./cmd/internal/bench/% ./cmd/internal/faults ./cmd/internal/faults/% \
+  ./cmd/internal/licences ./cmd/internal/rig ./cmd/internal/verify ./cmd/tidewire-faults ./kafkaio/kafkatest
 # They run whole nodes, as ./cmd/internal/node does, and would take as long again.
 UNRACED += ./cmd/tidectl ./cmd/tidewire ./cmd/tidewire-demo
 
@@ -137,7 +138,7 @@ race: ## the tests of `test` again, with the race detector; with fewer seeds and
 	$(ALONE) TIDEWIRE_TEST_STORM=1 RAPID_CHECKS=10 CGO_ENABLED=1 GO='$(GO)' testdata/gotest.sh race "$(filter-out $(UNRACED),$(LONGEST) $(call WITH,^func Test))" -race -cpu 1 -timeout 30m -p $(PACKAGES) -parallel $(PARALLEL)
 
 # They begin first, so that no processor is idle while the last of them ends.
-LONGEST = ./cmd/internal/proof/bench ./cmd/internal/node ./wsedge ./wsedge/delivery ./replication ./cmd/internal/proof/deploytest ./kafkaio ./cmd/internal/proof/verify
+LONGEST = ./cmd/internal/bench ./cmd/internal/node ./wsedge ./wsedge/delivery ./replication ./cmd/internal/e2e/deploytest ./kafkaio ./cmd/internal/verify
 
 # PACKAGE TARGET, a line for each.
 FUZZED = git grep -o '^func Fuzz[A-Za-z0-9_]*' -- '*_test.go' | sed 's|^|./|; s|/[^/]*:func | |'
@@ -155,10 +156,10 @@ blindfuzz: ## each fuzz target for two seconds, with inputs at random: a `make f
 microbench: ## the benchmarks of the packages
 	$(GO) test -run '^$$' -bench . -benchmem $(call WITH,^func Benchmark)
 
-# What `make bench` passes on when given: SCENARIO='fanout-.*', RUNS=5, DURATION=30s, DOC=cmd/internal/proof/bench/benchmarks.md, JSON=bench.json, KAFKA=3.9;
+# What `make bench` passes on when given: SCENARIO='fanout-.*', RUNS=5, DURATION=30s, DOC=cmd/internal/bench/benchmarks.md, JSON=bench.json, KAFKA=3.9;
 # and BENCHFLAGS for any other flag of `tidectl bench` (`bin/tidectl bench -h`).
 bench: ## measures Tidewire beside a bare writer and centrifuge, with a real Kafka (SCENARIO= RUNS= DURATION= DOC= JSON=)
-	CGO_ENABLED=0 $(GO) build -trimpath -o bin/ ./cmd/tidewire ./cmd/tidectl ./cmd/internal/proof/bench/benchkafka
+	CGO_ENABLED=0 $(GO) build -trimpath -o bin/ ./cmd/tidewire ./cmd/tidectl ./cmd/internal/bench/benchkafka
 	cd testdata/bench/centrifuge && CGO_ENABLED=0 $(GO) build -trimpath -o ../../../bin/benchcentrifuge .
 	@exec ./bin/tidectl bench -local $(if $(SCENARIO),-scenario '$(SCENARIO)') $(if $(RUNS),-runs $(RUNS)) $(if $(DURATION),-duration $(DURATION)) \
 	  $(if $(DOC),-doc $(DOC)) $(if $(JSON),-json $(JSON)) $(if $(KAFKA),-kafka-version $(KAFKA)) $(BENCHFLAGS)
@@ -169,14 +170,14 @@ SEEDS ?= 1-100
 storm: ## a whole cluster in virtual time, with faults that seeds choose (SEEDS=1-1000)
 	TIDEWIRE_TEST_STORM=$(SEEDS) $(GO) test ./replication ./cmd/internal/node -run '^TestStorm(OfStates)?$$' -timeout 0
 
-# What `make faults` passes on when given: SOAK=2h, SEED=7, SCENARIO=kill-.*, SLICE=3m, DOC=cmd/internal/proof/faults/faults.md, KAFKA=3.9
+# What `make faults` passes on when given: SOAK=2h, SEED=7, SCENARIO=kill-.*, SLICE=3m, DOC=cmd/internal/faults/faults.md, KAFKA=3.9
 .PHONY: faults
 faults: old ## breaks a cluster of real processes and judges what clients saw (SCENARIO= SEED= SOAK= SLICE= DOC=)
 	CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-X $(VERSION)=$(shell git describe --always --dirty --abbrev=12 2>/dev/null)' -o bin/ ./cmd/tidewire ./cmd/tidewire-faults
 	@exec ./bin/tidewire-faults $(if $(SEED),-seed $(SEED)) $(if $(SCENARIO),-scenario '$(SCENARIO)') $(if $(SOAK),-soak $(SOAK)) \
 	  $(if $(SLICE),-slice $(SLICE)) $(if $(DOC),-o $(DOC)) $(if $(KAFKA),-kafka $(KAFKA)) -old bin/tidewire-$(OLD)
 
-# What `make abuse` passes on when given: ATTACK='half-open|pings', FOR=15s (each), QUIET=30s, DOC=cmd/internal/proof/faults/abuse.md, JSON=abuse.json, KAFKA=3.9;
+# What `make abuse` passes on when given: ATTACK='half-open|pings', FOR=15s (each), QUIET=30s, DOC=cmd/internal/faults/abuse.md, JSON=abuse.json, KAFKA=3.9;
 # and ABUSEFLAGS for any other flag of tidewire-faults (`bin/tidewire-faults -h`).
 .PHONY: abuse
 abuse: ## the scenarios of `faults` that attack a cluster while it serves honest clients: ten minutes (ATTACK= FOR= QUIET= DOC= JSON=)
@@ -206,7 +207,7 @@ vuln: ## known vulnerabilities in what we call (govulncheck); says so and goes o
 
 .PHONY: licences
 licences: ## the modules that everything is made of, with their licences; fails on one that is unknown or that we may not ship
-	@$(GO) run ./cmd/internal/proof/licences
+	@$(GO) run ./cmd/internal/licences
 
 # As the Dockerfile builds them. The version is part of the bytes: RELEASED=v1.2.3 for those of a release.
 RELEASE = -trimpath -buildvcs=false -ldflags '-s -w -X github.com/tidewire/tidewire/cmd/internal/version.release=$(RELEASED)'
@@ -223,7 +224,7 @@ release: ## a release of this commit, into bin/release: archives, deb, rpm, the 
 
 .PHONY: image
 image: ## builds the Dockerfile and runs a node from its image, with buildah in a chroot: needs root, and no Docker
-	TIDEWIRE_TEST_DEPLOY=image $(GO) test -count=1 -timeout 20m -run '^TestImage$$' ./cmd/internal/proof/installtest
+	TIDEWIRE_TEST_DEPLOY=image $(GO) test -count=1 -timeout 20m -run '^TestImage$$' ./cmd/internal/e2e/installtest
 
 .PHONY: reproducible
 reproducible: ## builds the programs twice, from copies of the tree in two directories with caches of their own, and compares the bytes (RELEASED=)

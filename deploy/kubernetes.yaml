@@ -4,7 +4,7 @@
 #     --from-literal=cluster-secret="$(openssl rand -base64 32)" --from-literal=admin-token="$(openssl rand -hex 24)"
 #   kubectl apply -f kubernetes.yaml
 #
-# Made from the chart in helm/tidewire, which can do more: go test ./cmd/internal/proof/installtest -update
+# Made from the chart in helm/tidewire, which can do more: go test ./cmd/internal/e2e/installtest -update
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy

@@ -19,9 +19,9 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/tidewire/tidewire/cmd/internal/proof/faults"
-	"github.com/tidewire/tidewire/cmd/internal/proof/faults/attack"
-	"github.com/tidewire/tidewire/cmd/internal/proof/rig"
+	"github.com/tidewire/tidewire/cmd/internal/faults"
+	"github.com/tidewire/tidewire/cmd/internal/faults/attack"
+	"github.com/tidewire/tidewire/cmd/internal/rig"
 	"github.com/tidewire/tidewire/cmd/internal/version"
 )
 

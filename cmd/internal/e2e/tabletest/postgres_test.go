@@ -1,0 +1,135 @@
+package tabletest
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/tidewire/tidewire/cmd/internal/e2e/nodetest"
+	"github.com/tidewire/tidewire/internal/freeport"
+)
+
+func freePort(t *testing.T) string {
+	t.Helper()
+	ports, err := freeport.Take(1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return strconv.Itoa(ports[0])
+}
+
+// postgres is a server that ends with the test.
+type postgres struct{ bin, port string }
+
+func startPostgres(t *testing.T) *postgres {
+	t.Helper()
+	bin, err := exec.Command(runner, "postgres").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	p := &postgres{strings.TrimSpace(string(bin)), freePort(t)}
+	dir, err := os.MkdirTemp("/tmp", "tidewire-postgres") // another user cannot enter t.TempDir
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	var as []string
+	if os.Geteuid() == 0 { // PostgreSQL refuses to run as root
+		const nobody = 65534
+		as = []string{"setpriv", fmt.Sprint("--reuid=", nobody), fmt.Sprint("--regid=", nobody), "--clear-groups", "--pdeathsig=keep"}
+		if err := os.Chown(dir, nobody, nobody); err != nil {
+			t.Fatal(err)
+		}
+	}
+	command := func(program string, args ...string) *exec.Cmd {
+		all := append(append(as[:len(as):len(as)], filepath.Join(p.bin, program), "-D", dir), args...)
+		cmd := exec.Command(all[0], all[1:]...)
+		cmd.Dir = dir
+		return cmd
+	}
+	if out, err := command("initdb", "--no-sync", "--auth=trust", "--username=postgres", "--encoding=UTF8", "--locale=C").CombinedOutput(); err != nil {
+		t.Fatalf("initdb: %v: %s", err, out)
+	}
+	server := nodetest.Program(t, "PostgreSQL", command("postgres", "-h", "127.0.0.1", "-p", p.port, "-k", "", "-F",
+		"-c", "wal_level=logical", "-c", "wal_sender_timeout=0", "-c", "timezone=UTC"))
+	t.Cleanup(func() { server.Signal(syscall.SIGQUIT); <-server.Exited }) // so that it ends its children
+	eventually(t, "PostgreSQL answers", func() bool { return p.psql("postgres", "CREATE DATABASE shop").Run() == nil })
+	return p
+}
+
+func (p *postgres) psql(database, sql string) *exec.Cmd {
+	return exec.Command(filepath.Join(p.bin, "psql"), "-XqAt", "-v", "ON_ERROR_STOP=1", "-h", "127.0.0.1", "-p", p.port, "-U", "postgres", "-d", database, "-c", sql)
+}
+
+// run runs statements in one transaction, and returns the last result.
+func (p *postgres) run(t *testing.T, sql string) []byte {
+	t.Helper()
+	var problems bytes.Buffer
+	cmd := p.psql("shop", sql)
+	cmd.Stderr = &problems
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("%s: %v: %s", sql, err, &problems)
+	}
+	return out
+}
+
+// connect is the address of a Kafka Connect that ends with the test.
+type connect string
+
+func startConnect(t *testing.T, brokers []string) connect {
+	t.Helper()
+	dir, url := t.TempDir(), "http://127.0.0.1:"+freePort(t)
+	settings := strings.Join([]string{
+		"bootstrap.servers=" + strings.Join(brokers, ","), "listeners=" + url, "plugin.discovery=service_load",
+		"offset.storage.file.filename=" + filepath.Join(dir, "offsets"), "task.shutdown.graceful.timeout.ms=60000",
+		"key.converter=org.apache.kafka.connect.json.JsonConverter", "value.converter=org.apache.kafka.connect.json.JsonConverter",
+	}, "\n")
+	file := filepath.Join(dir, "worker.properties")
+	if err := os.WriteFile(file, []byte(settings), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	nodetest.Program(t, "Kafka Connect", exec.Command(runner, "connect", file))
+	return connect(url)
+}
+
+// must repeats a request until it succeeds. Connect refuses requests while it starts or stops a task.
+func (c connect) must(t *testing.T, method, path string, body any) {
+	t.Helper()
+	text, err := json.Marshal(body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	last := ""
+	defer func() {
+		if t.Failed() {
+			t.Log("Connect's last answer: ", last)
+		}
+	}()
+	eventually(t, method+" "+path, func() bool {
+		q, err := http.NewRequestWithContext(t.Context(), method, string(c)+path, bytes.NewReader(text))
+		if err != nil {
+			t.Fatal(err)
+		}
+		q.Header.Set("Content-Type", "application/json")
+		q.Close = true
+		resp, err := http.DefaultClient.Do(q)
+		if err != nil {
+			last = err.Error()
+			return false
+		}
+		defer resp.Body.Close()
+		answer, _ := io.ReadAll(resp.Body)
+		last = string(answer)
+		return resp.StatusCode < 300
+	})
+}
