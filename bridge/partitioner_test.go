@@ -11,7 +11,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	. "github.com/tidewire/tidewire/bridge/internal/bridgetest"
-	"github.com/tidewire/tidewire/internal/printed"
+	"github.com/tidewire/tidewire/internal/testutil/printed"
 )
 
 func asLibrdkafka(c *bridge.Config) { c.Librdkafka = true }

@@ -11,8 +11,8 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	. "github.com/tidewire/tidewire/bridge/internal/bridgetest"
-	"github.com/tidewire/tidewire/internal/printed"
-	"github.com/tidewire/tidewire/internal/race"
+	"github.com/tidewire/tidewire/internal/testutil/printed"
+	"github.com/tidewire/tidewire/internal/testutil/race"
 )
 
 // askedStore counts requests for the group's commits.

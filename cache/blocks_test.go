@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidewire/tidewire/internal/race"
+	"github.com/tidewire/tidewire/internal/testutil/race"
 )
 
 // deepKey makes keys of up to three levels, with few names on the first level and many on the last.

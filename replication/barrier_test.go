@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/bridge"
-	"github.com/tidewire/tidewire/internal/simnet"
+	"github.com/tidewire/tidewire/internal/testutil/simnet"
 )
 
 // Barrier waits until the leader has applied everything that was committed before the call, which

@@ -8,7 +8,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cache"
-	"github.com/tidewire/tidewire/internal/simnet"
+	"github.com/tidewire/tidewire/internal/testutil/simnet"
 	"github.com/tidewire/tidewire/replication/follow"
 )
 

@@ -5,7 +5,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/tidewire/tidewire/internal/leaktest"
+	"github.com/tidewire/tidewire/internal/testutil/leaktest"
 )
 
 func TestMain(m *testing.M) {

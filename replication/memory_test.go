@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/tidewire/tidewire/bridge"
-	"github.com/tidewire/tidewire/internal/race"
+	"github.com/tidewire/tidewire/internal/testutil/race"
 )
 
 // heap returns how many bytes of memory this process keeps.

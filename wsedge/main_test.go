@@ -4,7 +4,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/tidewire/tidewire/internal/leaktest"
+	"github.com/tidewire/tidewire/internal/testutil/leaktest"
 )
 
 func TestMain(m *testing.M) {

@@ -9,7 +9,7 @@ import (
 
 	tidewire "github.com/tidewire/tidewire/clients/go"
 	"github.com/tidewire/tidewire/clients/go/tidewiretest"
-	"github.com/tidewire/tidewire/internal/leaktest"
+	"github.com/tidewire/tidewire/internal/testutil/leaktest"
 	"github.com/tidewire/tidewire/internal/wait"
 )
 

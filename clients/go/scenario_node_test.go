@@ -15,7 +15,7 @@ import (
 
 	"github.com/coder/websocket"
 	tidewire "github.com/tidewire/tidewire/clients/go"
-	"github.com/tidewire/tidewire/internal/simnet"
+	"github.com/tidewire/tidewire/internal/testutil/simnet"
 )
 
 // scriptedNode sends what a scenario tells it to, and notes what it receives.

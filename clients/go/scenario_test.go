@@ -21,7 +21,7 @@ import (
 	"unicode/utf8"
 
 	tidewire "github.com/tidewire/tidewire/clients/go"
-	"github.com/tidewire/tidewire/internal/simnet"
+	"github.com/tidewire/tidewire/internal/testutil/simnet"
 )
 
 // The scenarios are the same for all clients (clients/README.md).

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidewire/tidewire/internal/certtest"
+	"github.com/tidewire/tidewire/internal/testutil/certtest"
 )
 
 // tidectl sends the admin token to the admin port, but not to another address that the port

@@ -18,8 +18,8 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 	tidewire "github.com/tidewire/tidewire/clients/go"
 	"github.com/tidewire/tidewire/clients/go/tidewiretest"
-	"github.com/tidewire/tidewire/internal/leaktest"
-	"github.com/tidewire/tidewire/internal/printed"
+	"github.com/tidewire/tidewire/internal/testutil/leaktest"
+	"github.com/tidewire/tidewire/internal/testutil/printed"
 	"github.com/tidewire/tidewire/internal/wait"
 	"github.com/tidewire/tidewire/wsedge/filter"
 )

@@ -17,7 +17,7 @@ import (
 	tidewire "github.com/tidewire/tidewire/clients/go"
 	"github.com/tidewire/tidewire/cmd/internal/version"
 	"github.com/tidewire/tidewire/internal/freeport"
-	"github.com/tidewire/tidewire/internal/leaktest"
+	"github.com/tidewire/tidewire/internal/testutil/leaktest"
 	"github.com/tidewire/tidewire/internal/wait"
 	"go.uber.org/goleak"
 )

@@ -17,9 +17,9 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 	"github.com/twmb/franz-go/pkg/kfake"
 
-	"github.com/tidewire/tidewire/internal/certtest"
 	"github.com/tidewire/tidewire/internal/freeport"
-	"github.com/tidewire/tidewire/internal/printed"
+	"github.com/tidewire/tidewire/internal/testutil/certtest"
+	"github.com/tidewire/tidewire/internal/testutil/printed"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 )
 

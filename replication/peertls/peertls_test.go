@@ -13,10 +13,10 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/tidewire/tidewire/internal/certtest"
-	"github.com/tidewire/tidewire/internal/leaktest"
-	"github.com/tidewire/tidewire/internal/printed"
 	"github.com/tidewire/tidewire/internal/secret"
+	"github.com/tidewire/tidewire/internal/testutil/certtest"
+	"github.com/tidewire/tidewire/internal/testutil/leaktest"
+	"github.com/tidewire/tidewire/internal/testutil/printed"
 	"github.com/tidewire/tidewire/replication/peertls"
 	"github.com/tidewire/tidewire/replication/peertls/peertlstest"
 )

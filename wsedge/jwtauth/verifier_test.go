@@ -21,7 +21,7 @@ import (
 
 	"github.com/golang-jwt/jwt/v5"
 
-	"github.com/tidewire/tidewire/internal/leaktest"
+	"github.com/tidewire/tidewire/internal/testutil/leaktest"
 	"github.com/tidewire/tidewire/wsedge/auth"
 	"github.com/tidewire/tidewire/wsedge/subject"
 )

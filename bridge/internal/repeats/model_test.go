@@ -9,7 +9,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/bridge/port"
-	"github.com/tidewire/tidewire/internal/race"
+	"github.com/tidewire/tidewire/internal/testutil/race"
 )
 
 // Clients lose publishes and answers while seeds choose what else happens. No publish is written

@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/tidewire/tidewire/cmd/internal/rig"
-	"github.com/tidewire/tidewire/internal/certtest"
+	"github.com/tidewire/tidewire/internal/testutil/certtest"
 )
 
 // serveTLS is like serve, but with TLS. What the server writes is sent in pieces of at most piece

@@ -14,8 +14,8 @@ import (
 	"github.com/tidewire/tidewire/cache"
 	"github.com/tidewire/tidewire/cmd/internal/config"
 
-	"github.com/tidewire/tidewire/internal/race"
-	"github.com/tidewire/tidewire/internal/simnet"
+	"github.com/tidewire/tidewire/internal/testutil/race"
+	"github.com/tidewire/tidewire/internal/testutil/simnet"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 )
 

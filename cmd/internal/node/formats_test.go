@@ -7,7 +7,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cmd/internal/config"
-	"github.com/tidewire/tidewire/internal/printed"
+	"github.com/tidewire/tidewire/internal/testutil/printed"
 )
 
 // A node says which formats are for topics that Kafka does not have.

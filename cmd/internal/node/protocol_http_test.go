@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/cmd/internal/config"
-	"github.com/tidewire/tidewire/internal/simnet"
+	"github.com/tidewire/tidewire/internal/testutil/simnet"
 )
 
 // upgrade requests a WebSocket with these additional headers, without a client library, and returns

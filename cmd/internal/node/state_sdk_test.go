@@ -10,7 +10,7 @@ import (
 	cf "github.com/centrifugal/protocol"
 	"github.com/coder/websocket"
 
-	"github.com/tidewire/tidewire/internal/simnet"
+	"github.com/tidewire/tidewire/internal/testutil/simnet"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 )
 

@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/tidewire/tidewire/bridge"
-	"github.com/tidewire/tidewire/internal/printed"
+	"github.com/tidewire/tidewire/internal/testutil/printed"
 )
 
 // A collector receives spans over gRPC, and keeps their names.

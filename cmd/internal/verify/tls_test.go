@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/tidewire/tidewire/clients/go/tidewiretest"
-	"github.com/tidewire/tidewire/internal/certtest"
+	"github.com/tidewire/tidewire/internal/testutil/certtest"
 )
 
 // Recorders connect over TLS to nodes whose CA they trust. Before, a cluster with TLS could not be

@@ -23,7 +23,7 @@ import (
 	"github.com/segmentio/kafka-go/protocol/saslhandshake"
 	"github.com/segmentio/kafka-go/sasl"
 
-	"github.com/tidewire/tidewire/internal/printed"
+	"github.com/tidewire/tidewire/internal/testutil/printed"
 	"github.com/tidewire/tidewire/kafkaio/internal/login"
 )
 

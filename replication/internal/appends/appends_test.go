@@ -16,7 +16,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/tidewire/tidewire/internal/simnet"
+	"github.com/tidewire/tidewire/internal/testutil/simnet"
 )
 
 // fill gives every field a value, also one that a later version of the library adds.

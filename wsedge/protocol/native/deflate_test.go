@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tidewire/tidewire/internal/race"
+	"github.com/tidewire/tidewire/internal/testutil/race"
 	"github.com/tidewire/tidewire/wsedge/wsframe"
 )
 

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/internal/child"
-	"github.com/tidewire/tidewire/internal/printed"
+	"github.com/tidewire/tidewire/internal/testutil/printed"
 	"github.com/tidewire/tidewire/internal/wait"
 )
 

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/cmd/internal/e2e/nodetest"
-	"github.com/tidewire/tidewire/internal/certtest"
-	"github.com/tidewire/tidewire/internal/printed"
+	"github.com/tidewire/tidewire/internal/testutil/certtest"
+	"github.com/tidewire/tidewire/internal/testutil/printed"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/tidewire/tidewire/cmd/internal/e2e/nodetest"
 	"github.com/tidewire/tidewire/internal/child"
-	"github.com/tidewire/tidewire/internal/printed"
+	"github.com/tidewire/tidewire/internal/testutil/printed"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 )
 

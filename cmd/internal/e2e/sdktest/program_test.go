@@ -16,7 +16,7 @@ import (
 	"testing"
 
 	"github.com/tidewire/tidewire/internal/child"
-	"github.com/tidewire/tidewire/internal/printed"
+	"github.com/tidewire/tidewire/internal/testutil/printed"
 )
 
 const runner = "../../../../testdata/centrifuge/run.sh"
