@@ -10,8 +10,8 @@ import (
 	"github.com/tidewire/tidewire/bridge/internal/failing"
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
 	"github.com/tidewire/tidewire/bridge/internal/replica"
+	"github.com/tidewire/tidewire/internal/coalesce"
 	"github.com/tidewire/tidewire/internal/mono"
-	"github.com/tidewire/tidewire/internal/together"
 )
 
 // retryStart is the pause after Kafka or Raft has refused a request that a partition needs to
@@ -27,13 +27,13 @@ const startAsk = 10 * time.Second
 type starter struct {
 	c       *coordinator
 	wg      sync.WaitGroup
-	pasts   *together.Asker[struct{}, string, topicPast] // by topic
+	pasts   *coalesce.Asker[struct{}, string, topicPast] // by topic
 	failing failing.Partitions
 }
 
 func newStarter(c *coordinator) *starter {
 	s := &starter{c: c}
-	s.pasts = together.New(1, func(ctx context.Context, _ struct{}, topics []string) (map[string]topicPast, error) {
+	s.pasts = coalesce.New(1, func(ctx context.Context, _ struct{}, topics []string) (map[string]topicPast, error) {
 		ctx, cancel := context.WithTimeout(ctx, startAsk)
 		defer cancel()
 		return c.b.pasts(ctx, topics)

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/tidewire/tidewire/internal/secret"
-	"github.com/tidewire/tidewire/internal/typed"
+	"github.com/tidewire/tidewire/internal/usertext"
 )
 
 // defaultAdmin are the admin ports of the demo's nodes.
@@ -29,7 +29,7 @@ func (a *adminFlags) register(f *flagSet, e env) {
 
 // urls returns the addresses as URLs.
 func (a *adminFlags) urls() []string {
-	all := typed.List(a.list)
+	all := usertext.List(a.list)
 	for i, addr := range all {
 		if !strings.Contains(addr, "://") {
 			all[i] = map[bool]string{true: "https://", false: "http://"}[a.ca != ""] + addr
@@ -45,7 +45,7 @@ func nodeAdminAddr(e env) string {
 	if listen == "" && cert == "" {
 		return ""
 	}
-	return typed.LocalURL(or(listen, nodeAdminListen), cert != "")
+	return usertext.LocalURL(or(listen, nodeAdminListen), cert != "")
 }
 
 // adminTransport adds to base what an admin port may require. It comes from the environment,
@@ -69,14 +69,14 @@ func adminTransport(e env, admin []string, ca string, base *http.Transport) (htt
 		return nil, err
 	}
 	if cert, key := e.get("TIDECTL_ADMIN_CERT"), e.get("TIDECTL_ADMIN_KEY"); cert != "" || key != "" {
-		pair, err := typed.KeyPair(cert, key)
+		pair, err := usertext.KeyPair(cert, key)
 		if err != nil {
 			return nil, fmt.Errorf("TIDECTL_ADMIN_CERT, TIDECTL_ADMIN_KEY: %w", err)
 		}
 		cfg.Certificates = []tls.Certificate{pair}
 	}
 	if cert := e.get("TIDEWIRE_ADMIN_TLS_CERT"); cert != "" && cfg.RootCAs == nil && slices.Equal(admin, []string{nodeAdminAddr(e)}) {
-		own, err := typed.KeyPair(cert, e.get("TIDEWIRE_ADMIN_TLS_KEY"))
+		own, err := usertext.KeyPair(cert, e.get("TIDEWIRE_ADMIN_TLS_KEY"))
 		if err != nil {
 			return nil, fmt.Errorf("TIDEWIRE_ADMIN_TLS_CERT, TIDEWIRE_ADMIN_TLS_KEY: %w", err)
 		}

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/cmd/internal/bench"
-	"github.com/tidewire/tidewire/internal/typed"
+	"github.com/tidewire/tidewire/internal/usertext"
 )
 
 const benchSynopsis = `bench [flags]
@@ -108,14 +108,14 @@ func runBench(ctx context.Context, args []string, e env) error {
 	}
 	o.Progress = func(format string, args ...any) { fmt.Fprintf(e.err, "tidectl: "+format+"\n", args...) }
 	if o.Local {
-		o.Servers = typed.List(*servers)
+		o.Servers = usertext.List(*servers)
 		remove, err := localBench(&o, *bin)
 		if err != nil {
 			return err
 		}
 		defer remove()
 	} else {
-		o.Admin = typed.List(*admin)
+		o.Admin = usertext.List(*admin)
 		if err := clusterBench(&o, &c, &k, e); err != nil {
 			return err
 		}
@@ -149,7 +149,7 @@ func runBench(ctx context.Context, args []string, e env) error {
 
 // clusterBench completes the options for a running cluster: how to reach it and authenticate.
 func clusterBench(o *bench.Options, c *clientFlags, k *kafkaFlags, e env) (err error) {
-	o.Nodes, o.Brokers = typed.List(c.nodes), typed.List(k.brokers)
+	o.Nodes, o.Brokers = usertext.List(c.nodes), usertext.List(k.brokers)
 	if o.Token, err = c.fixedToken(e); err != nil {
 		return err
 	}
@@ -230,7 +230,7 @@ func listScenarios(w io.Writer) error {
 // processors parses numbers separated by commas.
 func processors(s string) ([]int, error) {
 	var out []int
-	for _, part := range typed.List(s) {
+	for _, part := range usertext.List(s) {
 		n, err := strconv.Atoi(part)
 		if err != nil || n < 0 || n > 1023 {
 			return nil, fmt.Errorf("%q is not a list of cores such as 0 or 0,1", s)

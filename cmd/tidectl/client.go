@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	tidewire "github.com/tidewire/tidewire/clients/go"
-	"github.com/tidewire/tidewire/internal/typed"
+	"github.com/tidewire/tidewire/internal/usertext"
 )
 
 // clientFlags are the flags of the commands that connect as a client.
@@ -50,11 +50,11 @@ func (c *clientFlags) fixedToken(e env) (string, error) {
 
 // readToken reads a token from a file. No token has more than 16 KiB.
 func readToken(path string) (string, error) {
-	text, err := typed.ReadFile(path, 32<<10)
+	text, err := usertext.ReadFile(path, 32<<10)
 	if err != nil {
 		return "", err
 	}
-	token := typed.Value(string(text))
+	token := usertext.Value(string(text))
 	if token == "" {
 		return "", errors.New("the file has no token")
 	}
@@ -63,7 +63,7 @@ func readToken(path string) (string, error) {
 
 // config returns the settings for a client: addresses, token and TLS.
 func (c *clientFlags) config(e env) (cfg tidewire.Config, err error) {
-	cfg = tidewire.Config{Nodes: typed.List(c.nodes), InOrder: true}
+	cfg = tidewire.Config{Nodes: usertext.List(c.nodes), InOrder: true}
 	if cfg.Token, err = c.fixedToken(e); err != nil {
 		return cfg, err
 	}

@@ -19,8 +19,8 @@ import (
 
 	tidewire "github.com/tidewire/tidewire/clients/go"
 	"github.com/tidewire/tidewire/cmd/internal/version"
-	"github.com/tidewire/tidewire/internal/typed"
 	"github.com/tidewire/tidewire/internal/typo"
+	"github.com/tidewire/tidewire/internal/usertext"
 )
 
 const (
@@ -44,9 +44,9 @@ func getenv(name string) string {
 		return os.Getenv(name)
 	}
 	if strings.HasSuffix(name, "_TOKEN") || strings.HasSuffix(name, "_PASSWORD") {
-		return typed.Secret(os.Getenv(name))
+		return usertext.Secret(os.Getenv(name))
 	}
-	return typed.Value(os.Getenv(name))
+	return usertext.Value(os.Getenv(name))
 }
 
 // env is what a command uses besides its arguments.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	tidewire "github.com/tidewire/tidewire/clients/go"
-	"github.com/tidewire/tidewire/internal/typed"
+	"github.com/tidewire/tidewire/internal/usertext"
 )
 
 const pubSynopsis = `pub [flags] SUBJECT [VALUE | -]
@@ -148,7 +148,7 @@ func eachLine(ctx context.Context, r io.Reader, f func(n int, line string) error
 	failed := make(chan error, 1)
 	go func() {
 		defer close(lines)
-		scanner := bufio.NewScanner(typed.Reader(r))
+		scanner := bufio.NewScanner(usertext.Reader(r))
 		scanner.Buffer(nil, maxLine)
 		for scanner.Scan() {
 			select {

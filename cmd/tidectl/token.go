@@ -11,7 +11,7 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 
 	"github.com/tidewire/tidewire/internal/secret"
-	"github.com/tidewire/tidewire/internal/typed"
+	"github.com/tidewire/tidewire/internal/usertext"
 	"github.com/tidewire/tidewire/wsedge/auth"
 	"github.com/tidewire/tidewire/wsedge/jwtauth"
 )
@@ -32,8 +32,8 @@ func runToken(args []string, e env) error {
 	f := flags("token", tokenSynopsis, e)
 	var sub, pub, more []string
 	user := f.String("user", "", "the user's `name` (claim sub)")
-	f.Func("sub", "`subjects` and patterns that the user may subscribe to, with commas", func(s string) error { sub = append(sub, typed.List(s)...); return nil })
-	f.Func("pub", "`subjects` and patterns that the user may publish to, with commas", func(s string) error { pub = append(pub, typed.List(s)...); return nil })
+	f.Func("sub", "`subjects` and patterns that the user may subscribe to, with commas", func(s string) error { sub = append(sub, usertext.List(s)...); return nil })
+	f.Func("pub", "`subjects` and patterns that the user may publish to, with commas", func(s string) error { pub = append(pub, usertext.List(s)...); return nil })
 	f.Func("claim", "another claim as `name=text`; dots nest it, unless the name is an address. May be repeated", func(s string) error { more = append(more, s); return nil })
 	ttl := f.Duration("ttl", time.Hour, "how long the token is valid")
 	rest, err := parse(f, args)
@@ -52,7 +52,7 @@ func runToken(args []string, e env) error {
 	if issuer := e.get("TIDEWIRE_AUTH_JWT_ISSUER"); issuer != "" {
 		claims["iss"] = issuer
 	}
-	if audience := typed.List(e.get("TIDEWIRE_AUTH_JWT_AUDIENCE")); len(audience) > 0 {
+	if audience := usertext.List(e.get("TIDEWIRE_AUTH_JWT_AUDIENCE")); len(audience) > 0 {
 		claims["aud"] = audience[0]
 	}
 	if len(sub)+len(pub) > 0 { // without the claim, a webhook decides
@@ -139,7 +139,7 @@ func signingKey(e env) (jwt.SigningMethod, []byte, error) {
 	if len(key) < jwtauth.MinSecret {
 		return nil, nil, fmt.Errorf("set %s or %[1]s_FILE to the nodes' secret, of at least %d bytes. Tokens for a key set come only from its provider", secretVariable, jwtauth.MinSecret)
 	}
-	accepted := typed.List(e.get("TIDEWIRE_AUTH_JWT_ALGORITHMS"))
+	accepted := usertext.List(e.get("TIDEWIRE_AUTH_JWT_ALGORITHMS"))
 	for _, m := range []jwt.SigningMethod{jwt.SigningMethodHS256, jwt.SigningMethodHS384, jwt.SigningMethodHS512} {
 		if len(accepted) == 0 || slices.Contains(accepted, m.Alg()) {
 			return m, []byte(key), nil

@@ -18,7 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/tidewire/tidewire/cmd/internal/verify"
-	"github.com/tidewire/tidewire/internal/typed"
+	"github.com/tidewire/tidewire/internal/usertext"
 )
 
 const verifySynopsis = `verify [flags]
@@ -85,7 +85,7 @@ func runVerify(ctx context.Context, args []string, e env) error {
 		return fmt.Errorf("%w: -o must be text or json, not %q", errUsage, *output)
 	case o.Duration <= 0 || o.Settle <= 0:
 		return fmt.Errorf("%w: -duration and -settle must be above zero", errUsage)
-	case *judge == "" && len(typed.List(*topics)) == 0:
+	case *judge == "" && len(usertext.List(*topics)) == 0:
 		return fmt.Errorf("%w: name the topics to use with -topics; they are written to", errUsage)
 	}
 	var h verify.History
@@ -94,7 +94,7 @@ func runVerify(ctx context.Context, args []string, e env) error {
 			return err
 		}
 	} else {
-		o.Nodes, o.Topics, o.Brokers = typed.List(c.nodes), typed.List(*topics), typed.List(k.brokers)
+		o.Nodes, o.Topics, o.Brokers = usertext.List(c.nodes), usertext.List(*topics), usertext.List(k.brokers)
 		if o.Token, err = c.fixedToken(e); err != nil {
 			return err
 		}
@@ -225,7 +225,7 @@ func readTLS(on bool, flag, ca string) (*tls.Config, error) {
 	}
 	c := &tls.Config{MinVersion: tls.VersionTLS12}
 	if ca != "" {
-		pem, err := typed.ReadFile(ca, typed.PEM)
+		pem, err := usertext.ReadFile(ca, usertext.PEM)
 		if err != nil {
 			return nil, fmt.Errorf("%w: %s: %w", errUsage, flag, err)
 		}

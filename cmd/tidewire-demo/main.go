@@ -27,13 +27,13 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/tidewire/tidewire/cmd/internal/version"
-	"github.com/tidewire/tidewire/internal/typed"
+	"github.com/tidewire/tidewire/internal/usertext"
 )
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // a second Ctrl-C ends the process at once
-	code := run(ctx, os.Args[1:], typed.Value(os.Getenv("TIDEWIRE_KAFKA_BROKERS")), os.Stdout, os.Stderr)
+	code := run(ctx, os.Args[1:], usertext.Value(os.Getenv("TIDEWIRE_KAFKA_BROKERS")), os.Stdout, os.Stderr)
 	stop()
 	os.Exit(code)
 }

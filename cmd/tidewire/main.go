@@ -31,7 +31,7 @@ import (
 
 	"github.com/tidewire/tidewire/cmd/internal/config"
 	"github.com/tidewire/tidewire/cmd/internal/node"
-	"github.com/tidewire/tidewire/internal/typed"
+	"github.com/tidewire/tidewire/internal/usertext"
 	"github.com/tidewire/tidewire/replication"
 )
 
@@ -205,7 +205,7 @@ func healthcheck(stderr io.Writer) int {
 	// The certificate is for the names that others use, so it cannot be checked here. The request
 	// goes to this machine only, and has no secrets.
 	client := http.Client{Timeout: 3 * time.Second, Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
-	res, err := client.Get(typed.LocalURL(addr, os.Getenv("TIDEWIRE_ADMIN_TLS_CERT") != "") + "/healthz")
+	res, err := client.Get(usertext.LocalURL(addr, os.Getenv("TIDEWIRE_ADMIN_TLS_CERT") != "") + "/healthz")
 	if err != nil {
 		fmt.Fprintln(stderr, "tidewire healthcheck:", err)
 		return exitFailure

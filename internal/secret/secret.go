@@ -9,8 +9,8 @@ import (
 	"os"
 	"strings"
 
-	"github.com/tidewire/tidewire/internal/follow"
-	"github.com/tidewire/tidewire/internal/typed"
+	"github.com/tidewire/tidewire/internal/reload"
+	"github.com/tidewire/tidewire/internal/usertext"
 )
 
 // A Secret is a value that appears as a placeholder wherever it is printed, logged or encoded. If
@@ -38,7 +38,7 @@ var (
 
 type source struct {
 	value string
-	file  *follow.Value[string] // nil: the secret is value, and does not change
+	file  *reload.Value[string] // nil: the secret is value, and does not change
 }
 
 func hide(s *source) Secret { return Secret{func() *source { return s }} }
@@ -79,13 +79,13 @@ func FromFile(path string, report func(error)) (Secret, error) {
 // several steps.
 func (f File) Secret() (Secret, error) {
 	first := true
-	file, err := follow.New(func() ([][]byte, error) {
+	file, err := reload.New(func() ([][]byte, error) {
 		b, err := readFile(f.Path)
 		return [][]byte{b}, err
 	}, func(content [][]byte) (string, error) {
 		text := content[0]
 		if !f.Exact {
-			text = typed.Text(text)
+			text = usertext.Text(text)
 		}
 		value := strings.TrimRight(string(text), "\r\n")
 		switch {

@@ -13,8 +13,8 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/tidewire/tidewire/internal/follow"
-	"github.com/tidewire/tidewire/internal/typed"
+	"github.com/tidewire/tidewire/internal/reload"
+	"github.com/tidewire/tidewire/internal/usertext"
 )
 
 // Files are the PEM files with a node's certificate, and the names that it accepts.
@@ -37,7 +37,7 @@ type Files struct {
 // new connections. Existing connections stay.
 type certificates struct {
 	files Files
-	now   *follow.Value[*identity]
+	now   *reload.Value[*identity]
 }
 
 // identity is the content of the files at one time.
@@ -50,7 +50,7 @@ type identity struct {
 // is wrong with it. Later changes of the files are followed. If changed files are invalid, that is
 // logged and the old certificates stay in use.
 func FromFiles(files Files, log zerolog.Logger) (Security, error) {
-	now, err := follow.New(follow.PEM(files.CA, files.Cert, files.Key), func(content [][]byte) (*identity, error) {
+	now, err := reload.New(reload.PEM(files.CA, files.Cert, files.Key), func(content [][]byte) (*identity, error) {
 		return files.parse(content, time.Now())
 	}, func(id *identity, err error) {
 		if err != nil {
@@ -116,10 +116,10 @@ func (c *certificates) Accept(nc net.Conn) (net.Conn, error) {
 func (f Files) parse(content [][]byte, now time.Time) (*identity, error) {
 	id := &identity{roots: x509.NewCertPool()}
 	if !id.roots.AppendCertsFromPEM(content[0]) {
-		return nil, typed.NotPEM(fmt.Errorf("%s contains no PEM certificate", f.CA), content[0])
+		return nil, usertext.NotPEM(fmt.Errorf("%s contains no PEM certificate", f.CA), content[0])
 	}
 	var err error
-	if id.cert, err = typed.X509KeyPair(content[1], content[2]); err != nil {
+	if id.cert, err = usertext.X509KeyPair(content[1], content[2]); err != nil {
 		return nil, fmt.Errorf("%s and %s: %w", f.Cert, f.Key, err)
 	}
 	for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {

@@ -4,7 +4,7 @@ import (
 	"crypto/tls"
 	"testing"
 
-	"github.com/tidewire/tidewire/internal/follow"
+	"github.com/tidewire/tidewire/internal/reload"
 )
 
 // Replace gives a node another certificate than its files hold, unchecked.
@@ -16,7 +16,7 @@ func Replace(t *testing.T, s Security, cert, key []byte) {
 		t.Fatal(err)
 	}
 	id := &identity{roots: c.now.Get().roots, cert: pair}
-	c.now, err = follow.New(follow.PEM(), func([][]byte) (*identity, error) { return id, nil }, nil)
+	c.now, err = reload.New(reload.PEM(), func([][]byte) (*identity, error) { return id, nil }, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/internal/fairsem"
 	"github.com/tidewire/tidewire/internal/mono"
-	"github.com/tidewire/tidewire/internal/turns"
 	"github.com/tidewire/tidewire/wsedge/limits"
 	"github.com/tidewire/tidewire/wsedge/rights"
 )
@@ -42,15 +42,15 @@ const (
 
 // A listQueue has the turns to read lists.
 type listQueue struct {
-	large *turns.Turns[rights.User] // one for each large list that is being read
+	large *fairsem.Turns[rights.User] // one for each large list that is being read
 
-	pages, fetchingPages *turns.Turns[rights.User] // see pageTurn
+	pages, fetchingPages *fairsem.Turns[rights.User] // see pageTurn
 	// tags has one for each long list whose tag is being made. That takes longer than a turn, and memory that
 	// counts in no limit yet.
-	tags *turns.Turns[rights.User]
+	tags *fairsem.Turns[rights.User]
 	// walks has one for each page by change that passes over its subject's keys. The node's own limit for that
 	// allows all processors, and knows no users.
-	walks  *turns.Turns[rights.User]
+	walks  *fairsem.Turns[rights.User]
 	asking placeQueue
 	placeQueue
 }
@@ -58,8 +58,8 @@ type listQueue struct {
 func newListQueue() *listQueue {
 	half := max(2, runtime.GOMAXPROCS(0)/2)
 	return &listQueue{
-		large: turns.New[rights.User](maxLargeLists), tags: turns.New[rights.User](half), walks: turns.New[rights.User](half),
-		pages: turns.New[rights.User](maxPages), fetchingPages: turns.New[rights.User](maxPages),
+		large: fairsem.New[rights.User](maxLargeLists), tags: fairsem.New[rights.User](half), walks: fairsem.New[rights.User](half),
+		pages: fairsem.New[rights.User](maxPages), fetchingPages: fairsem.New[rights.User](maxPages),
 		asking: placeQueue{free: maxAsking}, placeQueue: placeQueue{free: half},
 	}
 }

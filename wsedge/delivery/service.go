@@ -13,8 +13,8 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cache"
+	"github.com/tidewire/tidewire/internal/fairsem"
 	"github.com/tidewire/tidewire/internal/mono"
-	"github.com/tidewire/tidewire/internal/turns"
 	"github.com/tidewire/tidewire/wsedge/limits"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/protocol/native"
@@ -39,7 +39,7 @@ type Service struct {
 	hub        hub
 	wheel      wheel
 	shards     []*shard
-	replays    *turns.Turns[rights.User] // one for each replay that reads from Kafka
+	replays    *fairsem.Turns[rights.User] // one for each replay that reads from Kafka
 	replayPace *limits.ReplayRate
 	rarely     zerolog.Logger // for replays that keep failing: a line a minute
 	frames     *frameCache
@@ -121,7 +121,7 @@ type Backend interface {
 func New(cfg Config) *Service {
 	svc := &Service{
 		Config:     cfg,
-		replays:    turns.New[rights.User](cfg.Limits.Replays),
+		replays:    fairsem.New[rights.User](cfg.Limits.Replays),
 		replayPace: limits.NewReplayRate(cfg.Limits.ReplayBytes, mono.Now),
 		lists:      newListQueue(),
 		frames:     newFrameCache(frameCacheBytes),

@@ -16,8 +16,8 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/tidewire/tidewire/internal/fairsem"
 	"github.com/tidewire/tidewire/internal/trust"
-	"github.com/tidewire/tidewire/internal/turns"
 	"github.com/tidewire/tidewire/wsedge/auth"
 )
 
@@ -41,7 +41,7 @@ type Config struct {
 type Client struct {
 	cfg   Config
 	http  *http.Client
-	turns *turns.Turns[string] // one for each question that was sent
+	turns *fairsem.Turns[string] // one for each question that was sent
 
 	mu      sync.Mutex
 	answers map[[32]byte]answer
@@ -77,7 +77,7 @@ func New(cfg Config) *Client {
 		cfg.Cache = 100_000
 	}
 	return &Client{
-		cfg: cfg, turns: turns.New[string](maxAsking), answers: make(map[[32]byte]answer),
+		cfg: cfg, turns: fairsem.New[string](maxAsking), answers: make(map[[32]byte]answer),
 		http: &http.Client{
 			Transport: trust.Transport(&http.Transport{
 				Proxy: http.ProxyFromEnvironment, MaxIdleConnsPerHost: maxAsking, MaxConnsPerHost: maxAsking, IdleConnTimeout: time.Minute,

@@ -20,7 +20,7 @@ import (
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
 	"github.com/tidewire/tidewire/bridge/internal/replica"
 	"github.com/tidewire/tidewire/bridge/port"
-	"github.com/tidewire/tidewire/internal/turns"
+	"github.com/tidewire/tidewire/internal/fairsem"
 )
 
 const (
@@ -40,7 +40,7 @@ const (
 type Finder struct {
 	cfg     *replica.Config
 	replica *replica.Replica
-	scans   *turns.Turns[string]
+	scans   *fairsem.Turns[string]
 	budgets budgets
 
 	mu     sync.Mutex
@@ -55,7 +55,7 @@ type searchKey struct {
 
 // New returns the Finder of a node.
 func New(cfg *replica.Config, r *replica.Replica) *Finder {
-	return &Finder{cfg: cfg, replica: r, scans: turns.New[string](maxScans), paused: make(map[searchKey]*search)}
+	return &Finder{cfg: cfg, replica: r, scans: fairsem.New[string](maxScans), paused: make(map[searchKey]*search)}
 }
 
 // Once returns the record that one of req.Tried has written. If there surely is none, it calls write,

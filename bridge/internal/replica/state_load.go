@@ -13,8 +13,8 @@ import (
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
 	"github.com/tidewire/tidewire/bridge/internal/rowfile"
 	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/internal/fairsem"
 	"github.com/tidewire/tidewire/internal/mono"
-	"github.com/tidewire/tidewire/internal/turns"
 )
 
 // load gives each index the best that there is without Kafka: what it has from the last round, what
@@ -193,7 +193,7 @@ func (r *round) loadFile() error {
 		if from == 0 || n.Holes {
 			r.holes.Store(p.TP.Partition, true)
 		}
-		turn := turns.Slot{Of: r.b.states.scans}
+		turn := fairsem.Slot{Of: r.b.states.scans}
 		defer turn.End()
 		if err := turn.Next(ctx); err != nil {
 			return err

@@ -11,7 +11,7 @@ import (
 	"github.com/tidewire/tidewire/bridge/internal/keyindex"
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
 	"github.com/tidewire/tidewire/bridge/port"
-	"github.com/tidewire/tidewire/internal/turns"
+	"github.com/tidewire/tidewire/internal/fairsem"
 )
 
 const (
@@ -42,7 +42,7 @@ func (b *Replica) StateKeys(ctx context.Context, q port.KeyQuery) (*port.KeyList
 		})
 	}
 	if q.Order == port.ByChange {
-		turn := turns.Slot{Of: b.states.scans}
+		turn := fairsem.Slot{Of: b.states.scans}
 		defer turn.End()
 		if err := turn.Next(ctx); err != nil {
 			return nil, Unavailable(fmt.Errorf("too many clients ask for the state of many keys: %w", err))

@@ -11,7 +11,7 @@ import (
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
 	"github.com/tidewire/tidewire/bridge/internal/rowfile"
 	"github.com/tidewire/tidewire/bridge/port"
-	"github.com/tidewire/tidewire/internal/spare"
+	"github.com/tidewire/tidewire/internal/bufpool"
 )
 
 // This file is what a voter gives to the edge nodes that follow it.
@@ -108,7 +108,7 @@ func (r *round) rows(wants []port.RowsWanted, left int) []port.RowsFound {
 		if found.Looked++; rec != nil {
 			size := rowfile.RecordBytes(rec)
 			if size > cap(found.Rows)-len(found.Rows) { // the others are likely to be as large
-				found.Rows = spare.Grow(found.Rows, max(size, min(left, size*(len(wants[i].Offsets)-found.Looked+1))))
+				found.Rows = bufpool.Grow(found.Rows, max(size, min(left, size*(len(wants[i].Offsets)-found.Looked+1))))
 			}
 			found.Rows, left = rowfile.AppendRow(found.Rows, rec), left-size
 		}

@@ -15,7 +15,7 @@ import (
 	"github.com/tidewire/tidewire/bridge/internal/recent"
 	"github.com/tidewire/tidewire/bridge/internal/rowfile"
 	"github.com/tidewire/tidewire/bridge/port"
-	"github.com/tidewire/tidewire/internal/spare"
+	"github.com/tidewire/tidewire/internal/bufpool"
 )
 
 // A moment has the keys of a subject at one time, for the lists of all its partitions.
@@ -146,7 +146,7 @@ func emptied[T any](s []T) []T {
 
 func (r *listReader) release() {
 	if r.borrow {
-		spare.Put(r.rows)
+		bufpool.Put(r.rows)
 	}
 	r.copied, r.run, r.of, r.lent = emptied(r.copied), emptied(r.run), emptied(r.of), emptied(r.lent)
 	listMemories.Put(r.listMemory)

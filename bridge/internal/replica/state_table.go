@@ -19,8 +19,8 @@ import (
 	"github.com/tidewire/tidewire/bridge/internal/rowfile"
 	"github.com/tidewire/tidewire/bridge/internal/schemaids"
 	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/internal/fairsem"
 	"github.com/tidewire/tidewire/internal/mono"
-	"github.com/tidewire/tidewire/internal/turns"
 )
 
 // A table is the state of a topic in Kafka on this node: its indexes, and on a voter the copy of its
@@ -460,7 +460,7 @@ func (r *round) pull(ctx context.Context, p *Partition, from, to port.Offset, em
 	if err != nil || from >= to {
 		return err
 	}
-	own, shared, idle := turns.Slot{Of: r.pulls}, turns.Slot{Of: r.b.states.reads}, turns.Slot{Of: r.b.states.dryReads}
+	own, shared, idle := fairsem.Slot{Of: r.pulls}, fairsem.Slot{Of: r.b.states.reads}, fairsem.Slot{Of: r.b.states.dryReads}
 	rest, dry := p.ReplayRange(from, to), false
 	rest.Dry = func() { dry = true; own.End(); shared.End(); idle.End() }
 	defer rest.Dry()

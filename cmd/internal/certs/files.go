@@ -13,13 +13,13 @@ import (
 	"github.com/rs/zerolog"
 	"golang.org/x/crypto/acme"
 
-	"github.com/tidewire/tidewire/internal/follow"
-	"github.com/tidewire/tidewire/internal/typed"
+	"github.com/tidewire/tidewire/internal/reload"
+	"github.com/tidewire/tidewire/internal/usertext"
 )
 
 // Files is a certificate and its key in two PEM files. Any goroutine may call its methods.
 type Files struct {
-	pair              *follow.Value[*tls.Certificate]
+	pair              *reload.Value[*tls.Certificate]
 	reloads, failures atomic.Int64
 }
 
@@ -27,8 +27,8 @@ type Files struct {
 func Load(certFile, keyFile string, log zerolog.Logger) (*Files, error) {
 	f := &Files{}
 	var err error
-	f.pair, err = follow.New(follow.PEM(certFile, keyFile), func(content [][]byte) (*tls.Certificate, error) {
-		pair, err := typed.X509KeyPair(content[0], content[1]) // its errors contain nothing of the key
+	f.pair, err = reload.New(reload.PEM(certFile, keyFile), func(content [][]byte) (*tls.Certificate, error) {
+		pair, err := usertext.X509KeyPair(content[0], content[1]) // its errors contain nothing of the key
 		if err != nil {
 			return nil, fmt.Errorf("%s with the key in %s: %w", certFile, keyFile, err)
 		}
@@ -63,7 +63,7 @@ func (f *Files) NotAfter() time.Time { return f.pair.Get().Leaf.NotAfter }
 func (f *Files) Reloads() (taken, failed int64) { return f.reloads.Load(), f.failures.Load() }
 
 // CAs are the trusted authorities in a PEM file.
-type CAs = follow.Value[*x509.CertPool]
+type CAs = reload.Value[*x509.CertPool]
 
 // LoadCAs reads a file of authorities. The error names the file.
 func LoadCAs(file string, log zerolog.Logger) (*CAs, error) {
@@ -80,10 +80,10 @@ func LoadMoreCAs(file string, log zerolog.Logger) (*CAs, error) {
 }
 
 func loadCAs(base *x509.CertPool, file string, log zerolog.Logger) (*CAs, error) {
-	return follow.New(follow.PEM(file), func(content [][]byte) (*x509.CertPool, error) {
+	return reload.New(reload.PEM(file), func(content [][]byte) (*x509.CertPool, error) {
 		pool := base.Clone()
 		if !pool.AppendCertsFromPEM(content[0]) {
-			return nil, typed.NotPEM(fmt.Errorf("%s: %w", file, errNoCertificate), content[0])
+			return nil, usertext.NotPEM(fmt.Errorf("%s: %w", file, errNoCertificate), content[0])
 		}
 		return pool, nil
 	}, func(_ *x509.CertPool, err error) {

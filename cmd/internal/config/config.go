@@ -21,7 +21,7 @@ import (
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/internal/fields"
 	"github.com/tidewire/tidewire/internal/secret"
-	"github.com/tidewire/tidewire/internal/typed"
+	"github.com/tidewire/tidewire/internal/usertext"
 	"github.com/tidewire/tidewire/kafkaio"
 	"github.com/tidewire/tidewire/kafkaio/schema"
 	"github.com/tidewire/tidewire/replication"
@@ -222,7 +222,7 @@ func (e *env) parseCluster(c *Config, p *problems) {
 	before := len(*p)
 	self := false
 	seen := map[string]bool{}
-	for _, item := range typed.List(e.ClusterPeers) {
+	for _, item := range usertext.List(e.ClusterPeers) {
 		id, addr, ok := strings.Cut(item, "=")
 		id, addr = strings.TrimSpace(id), strings.TrimSpace(addr)
 		if !ok || !ValidNodeName(id) || !Dialable(addr) {
@@ -265,7 +265,7 @@ func (e *env) parseCluster(c *Config, p *problems) {
 }
 
 func (e *env) parseKafka(c *Config, p *problems) {
-	for _, item := range typed.List(e.KafkaBrokers) {
+	for _, item := range usertext.List(e.KafkaBrokers) {
 		b, tls := broker(item)
 		switch on, _ := onOff(e.KafkaTLS); {
 		case !Dialable(b):
@@ -354,13 +354,13 @@ func (e *env) parseEdge(c *Config, p *problems) {
 	if c.Uncompressed, err = kafkaio.ParseSelectors(e.Uncompressed); err != nil {
 		p.add("TIDEWIRE_UNCOMPRESSED_TOPICS", e.Uncompressed, "%v", err)
 	}
-	for _, h := range typed.List(e.Hosts) {
+	for _, h := range usertext.List(e.Hosts) {
 		if strings.ContainsAny(h, ":/@[] ") || strings.Contains(strings.TrimPrefix(h, "*."), "*") {
 			p.add("TIDEWIRE_HOSTS", h, "want names without scheme and port, such as live.example.com or *.example.com")
 		}
 		c.Hosts = append(c.Hosts, h)
 	}
-	for _, o := range typed.List(e.AllowedOrigins) {
+	for _, o := range usertext.List(e.AllowedOrigins) {
 		if u, err := url.Parse(o); o != "*" && (err != nil || u.Scheme == "" || u.Host == "" || strings.Trim(u.Path, "/") != "") {
 			p.add("TIDEWIRE_ALLOWED_ORIGINS", o, "want * or origins such as https://app.example.com")
 			continue

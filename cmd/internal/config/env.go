@@ -12,7 +12,7 @@ import (
 
 	"github.com/kelseyhightower/envconfig"
 
-	"github.com/tidewire/tidewire/internal/typed"
+	"github.com/tidewire/tidewire/internal/usertext"
 )
 
 // env has the variables as they were given, one field for each. parse converts them to a Config.
@@ -207,11 +207,11 @@ func TidyEnv() {
 	all := variableFields()
 	for _, kv := range os.Environ() {
 		name, value, _ := strings.Cut(kv, "=")
-		meant := typed.Value(name)
+		meant := usertext.Value(name)
 		if !strings.HasPrefix(meant, prefix) && !strings.HasPrefix(meant, "AWS_") && !strings.HasPrefix(meant, "OTEL_") {
 			continue
 		}
-		tidy := typed.Value(value)
+		tidy := usertext.Value(value)
 		if i := slices.IndexFunc(all, func(f field) bool { return f.Name == meant }); i >= 0 && all[i].secret {
 			tidy = value // see readSecrets
 		}

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/cmd/internal/certs"
-	"github.com/tidewire/tidewire/internal/follow"
-	"github.com/tidewire/tidewire/internal/typed"
+	"github.com/tidewire/tidewire/internal/reload"
+	"github.com/tidewire/tidewire/internal/usertext"
 	"github.com/tidewire/tidewire/wsedge/auth"
 	"github.com/tidewire/tidewire/wsedge/jwtauth"
 	"github.com/tidewire/tidewire/wsedge/webhook"
@@ -36,7 +36,7 @@ func (e *env) parseAuth(c *Config, p *problems) {
 	}
 	before := len(*p)
 	cfg := &jwtauth.Config{
-		Algorithms: typed.List(e.AuthJWTAlgorithms), Issuer: e.AuthJWTIssuer, Audience: typed.List(e.AuthJWTAudience), Claim: e.AuthJWTClaim,
+		Algorithms: usertext.List(e.AuthJWTAlgorithms), Issuer: e.AuthJWTIssuer, Audience: usertext.List(e.AuthJWTAudience), Claim: e.AuthJWTClaim,
 		Leeway:      p.duration("TIDEWIRE_AUTH_JWT_LEEWAY", e.AuthJWTLeeway, 0, 10*time.Minute),
 		MaxLifetime: p.duration("TIDEWIRE_AUTH_MAX_LIFETIME", e.AuthMaxLifetime, 0, 10*365*24*time.Hour),
 		Log:         c.Log.With().Str("component", "auth").Logger(),
@@ -104,7 +104,7 @@ func (e *env) parseKeyFile(cfg *jwtauth.Config, p *problems) {
 	if file == "" {
 		return
 	}
-	keys, err := follow.New(follow.PEM(file), func(content [][]byte) ([]crypto.PublicKey, error) {
+	keys, err := reload.New(reload.PEM(file), func(content [][]byte) ([]crypto.PublicKey, error) {
 		keys, err := jwtauth.ParseKeys(content[0])
 		if err != nil || cfg.Keys == nil { // at the start, parseAuth checks all settings together
 			return keys, err
@@ -127,7 +127,7 @@ func (e *env) parseKeyFile(cfg *jwtauth.Config, p *problems) {
 }
 
 func (e *env) parseAnonymous(c *Config, p *problems) {
-	sub, pub := typed.List(e.AnonymousSub), typed.List(e.AnonymousPub)
+	sub, pub := usertext.List(e.AnonymousSub), usertext.List(e.AnonymousPub)
 	for _, v := range []struct {
 		name, value string
 		sub, pub    []string
@@ -142,7 +142,7 @@ func (e *env) parseAnonymous(c *Config, p *problems) {
 // parseUserRights reads permissions that every valid token gets. With them a token needs no claim
 // of ours, so a key set alone would let in the users of other apps.
 func parseUserRights(name, value string, cfg *jwtauth.Config, p *problems) []string {
-	templates := typed.List(value)
+	templates := usertext.List(value)
 	for _, text := range templates {
 		if _, err := auth.CheckTemplate(text); err != nil {
 			p.add(name, value, "want subjects and patterns such as /my-orders/${sub}/*: %q: %v", text, err)

@@ -7,7 +7,7 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/tidewire/tidewire/internal/typed"
+	"github.com/tidewire/tidewire/internal/usertext"
 	"github.com/tidewire/tidewire/replication"
 	"github.com/tidewire/tidewire/replication/peertls"
 )
@@ -46,7 +46,7 @@ func (e *env) parseClusterSecurity(c *Config, p *problems) {
 	case len(given) > 0 && len(missing) > 0:
 		p.add(missing[0], "", "required with %s: want TIDEWIRE_CLUSTER_TLS_CA, _TLS_CERT and _TLS_KEY", given[0])
 	case len(given) > 0:
-		c.ClusterTLS = peertls.Files{CA: e.ClusterTLSCA, Cert: e.ClusterTLSCert, Key: e.ClusterTLSKey, Names: typed.List(e.ClusterTLSNames), Self: c.names()}
+		c.ClusterTLS = peertls.Files{CA: e.ClusterTLSCA, Cert: e.ClusterTLSCert, Key: e.ClusterTLSKey, Names: usertext.List(e.ClusterTLSNames), Self: c.names()}
 		if _, err := peertls.FromFiles(c.ClusterTLS, zerolog.Nop()); err != nil {
 			*p = append(*p, fmt.Errorf("TIDEWIRE_CLUSTER_TLS_CA, _TLS_CERT, _TLS_KEY: %w", err))
 		}

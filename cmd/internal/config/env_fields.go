@@ -7,7 +7,7 @@ import (
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/internal/fields"
-	"github.com/tidewire/tidewire/internal/typed"
+	"github.com/tidewire/tidewire/internal/usertext"
 	"github.com/tidewire/tidewire/wsedge/subject"
 )
 
@@ -16,7 +16,7 @@ import (
 func (e *env) parseFields(c *Config, p *problems) {
 	const name = "TIDEWIRE_FIELDS"
 	c.Fields = make(map[string]*fields.List)
-	for _, item := range typed.List(e.Fields) {
+	for _, item := range usertext.List(e.Fields) {
 		topic, names, ok := strings.Cut(item, "=")
 		topic = strings.TrimSpace(topic)
 		mapped := slices.ContainsFunc(c.Mappings, func(m *bridge.Mapping) bool { return m.Name == topic })

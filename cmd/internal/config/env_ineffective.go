@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/tidewire/tidewire/bridge"
-	"github.com/tidewire/tidewire/internal/typed"
+	"github.com/tidewire/tidewire/internal/usertext"
 	"github.com/tidewire/tidewire/wsedge"
 	"github.com/tidewire/tidewire/wsedge/subject"
 )
@@ -70,7 +70,7 @@ func (e *env) findIneffective(c *Config) []IneffectiveSetting {
 			i.add("TIDEWIRE_AUTH_TLS_CA", "the registry's address is not https, and there is no other service to trust")
 		}
 	}
-	for _, item := range typed.List(e.KafkaBrokers) {
+	for _, item := range usertext.List(e.KafkaBrokers) {
 		if scheme, _, ok := strings.Cut(item, "://"); ok && c.Security.TLS && strings.HasSuffix(strings.ToLower(scheme), "plaintext") {
 			i.value("TIDEWIRE_KAFKA_BROKERS", item, "of %s://: connections are encrypted, as TIDEWIRE_KAFKA_TLS=on says. Use the brokers' TLS port, or set TIDEWIRE_KAFKA_TLS=off", scheme)
 		}
@@ -96,7 +96,7 @@ func (e *env) ineffectiveFormats(c *Config, i *ineffective) {
 
 // ineffectiveState finds topics of TIDEWIRE_STATE that clients cannot read.
 func (e *env) ineffectiveState(c *Config, i *ineffective) {
-	for _, item := range typed.List(e.State) {
+	for _, item := range usertext.List(e.State) {
 		mapped := slices.ContainsFunc(c.Mappings, func(m *bridge.Mapping) bool { return m.Name == item })
 		switch {
 		case c.NoState || strings.Contains(item, "/"): // an expression, or a part of one
@@ -129,7 +129,7 @@ func (e *env) ineffectiveRights(c *Config, i *ineffective) {
 		}},
 		{"TIDEWIRE_ANONYMOUS_PUB", e.AnonymousPub, "TIDEWIRE_KAFKA_PUBLISH_TOPICS", func(topic string) bool { return c.PublishTopics.Match(topic, false) }},
 	} {
-		for _, item := range typed.List(v.value) {
+		for _, item := range usertext.List(v.value) {
 			if s, err := subject.Parse(item); err == nil && !v.served(s.Topic) {
 				i.value(v.name, item, "%s selects no topic %s. Correct one of the two", v.topics, s.Topic)
 			}

@@ -15,7 +15,7 @@ import (
 
 	"github.com/tidewire/tidewire/cmd/internal/certs"
 	"github.com/tidewire/tidewire/internal/trust"
-	"github.com/tidewire/tidewire/internal/typed"
+	"github.com/tidewire/tidewire/internal/usertext"
 	"github.com/tidewire/tidewire/kafkaio"
 	"github.com/tidewire/tidewire/kafkaio/schema"
 	"github.com/tidewire/tidewire/replication"
@@ -48,7 +48,7 @@ func (e *env) parseRegistry(c *Config, p *problems) {
 	}
 	log := c.Log.With().Str("component", "schemas").Logger()
 	r := schema.RegistryConfig{Pinned: c.pinned, NamedUnions: e.SchemaUnions == "named", Headers: e.registryHeaders(p), Log: log}
-	for _, address := range typed.List(e.SchemaRegistry) {
+	for _, address := range usertext.List(e.SchemaRegistry) {
 		u, err := url.Parse(address)
 		switch {
 		case err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "":
@@ -129,7 +129,7 @@ func (e *env) registryHeaders(p *problems) func() http.Header {
 	given := e.secret(variable)
 	read := func() (headers http.Header, ok bool) {
 		headers, ok = make(http.Header), true
-		for _, item := range typed.List(typed.Value(given.Value())) {
+		for _, item := range usertext.List(usertext.Value(given.Value())) {
 			name, value, pair := strings.Cut(item, "=")
 			if name = strings.TrimSpace(name); !pair || !headerName.MatchString(name) || strings.EqualFold(name, "Authorization") {
 				ok = false

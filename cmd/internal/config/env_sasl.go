@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tidewire/tidewire/internal/typed"
+	"github.com/tidewire/tidewire/internal/usertext"
 	"github.com/tidewire/tidewire/kafkaio"
 )
 
@@ -24,7 +24,7 @@ func (e *env) sasl(s *kafkaio.Security, p *problems) {
 		Token: e.secret("TIDEWIRE_KAFKA_OAUTH_TOKEN"), TokenURL: e.KafkaOAuthTokenURL, ClientID: e.KafkaOAuthClientID,
 		ClientSecret: e.secret("TIDEWIRE_KAFKA_OAUTH_CLIENT_SECRET"), Scope: e.KafkaOAuthScope,
 	}
-	for _, item := range typed.List(e.KafkaOAuthExtra) {
+	for _, item := range usertext.List(e.KafkaOAuthExtra) {
 		name, value, ok := strings.Cut(item, "=")
 		if !ok {
 			p.add("TIDEWIRE_KAFKA_OAUTH_EXTENSIONS", item, "want name=value")

@@ -7,7 +7,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cmd/internal/format"
-	"github.com/tidewire/tidewire/internal/typed"
+	"github.com/tidewire/tidewire/internal/usertext"
 	"github.com/tidewire/tidewire/kafkaio"
 	"github.com/tidewire/tidewire/wsedge/protocol/native"
 )
@@ -88,7 +88,7 @@ func (c *Config) SchemaTopics() map[string]bool {
 func (e *env) parseMappings(c *Config, p *problems) {
 	const name = "TIDEWIRE_SUBJECTS"
 	taken := make(map[string]bool)
-	for _, item := range typed.List(e.Subjects) {
+	for _, item := range usertext.List(e.Subjects) {
 		m, err := bridge.ParseMapping(item)
 		if err != nil {
 			p.add(name, item, "%v", err)

@@ -10,7 +10,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/tidewire/tidewire/internal/secret"
-	"github.com/tidewire/tidewire/internal/typed"
+	"github.com/tidewire/tidewire/internal/usertext"
 	"github.com/tidewire/tidewire/wsedge/jwtauth"
 )
 
@@ -54,7 +54,7 @@ func (e *env) readSecrets(p *problems) {
 		}
 		value, name := reflect.ValueOf(e).Elem().Field(f.index).String(), f.Name+fileSuffix
 		if !f.exact {
-			value = typed.Secret(value)
+			value = usertext.Secret(value)
 		}
 		path := os.Getenv(name)
 		switch {
@@ -82,7 +82,7 @@ var minSecretBytes = map[string]int{
 // keep stores a secret by the name without _FILE. from is the variable that it came from.
 func (s *secrets) keep(name, from string, value secret.Secret) {
 	s.by[name] = value
-	if odd := typed.Suspicious(value.Value()); odd != "" {
+	if odd := usertext.Suspicious(value.Value()); odd != "" {
 		s.odd = append(s.odd, [2]string{from, odd})
 	}
 }

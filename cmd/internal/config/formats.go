@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"github.com/tidewire/tidewire/bridge"
-	"github.com/tidewire/tidewire/internal/typed"
+	"github.com/tidewire/tidewire/internal/usertext"
 	"github.com/tidewire/tidewire/kafkaio"
 	"github.com/tidewire/tidewire/wsedge/protocol/native"
 )
@@ -36,7 +36,7 @@ func formatEntries(list string) (out []formatEntry) {
 		item, _, _ := strings.Cut(rest[end:], ",")
 		item = rest[:end+len(item)]
 		rest = strings.TrimSpace(strings.TrimPrefix(rest[len(item):], ","))
-		f := formatEntry{text: typed.Value(item)}
+		f := formatEntry{text: usertext.Value(item)}
 		if f.text == "" {
 			continue
 		}

@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/tidewire/tidewire/internal/typed"
+	"github.com/tidewire/tidewire/internal/usertext"
 	"github.com/tidewire/tidewire/wsedge/limits"
 )
 
@@ -63,7 +63,7 @@ func (e *env) parseLimits(c *Config, p *problems) {
 		}
 		l.PendingBytes = n
 	}
-	for _, s := range typed.List(e.TrustedProxies) {
+	for _, s := range usertext.List(e.TrustedProxies) {
 		prefix, err := netip.ParsePrefix(s)
 		if a, aerr := netip.ParseAddr(s); aerr == nil && a.Zone() == "" {
 			prefix, err = netip.PrefixFrom(a, a.BitLen()), nil

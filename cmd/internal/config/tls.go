@@ -8,7 +8,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/tidewire/tidewire/cmd/internal/certs"
-	"github.com/tidewire/tidewire/internal/typed"
+	"github.com/tidewire/tidewire/internal/usertext"
 )
 
 // TLSConfig says where the certificates of the client port come from: from two files or an ACME
@@ -32,7 +32,7 @@ func (c *TLSConfig) on() bool { return c.Cert != "" || len(c.ACMEDomains) > 0 }
 // parseTLS reads where the certificates come from. It also reads the files, so that a wrong path
 // prevents the start, with the variable's name in the error.
 func (e *env) parseTLS(c *Config, p *problems) {
-	c.TLS = TLSConfig{Cert: e.TLSCert, Key: e.TLSKey, ACMEDomains: typed.List(e.ACMEDomains), ACMEEmail: e.ACMEEmail, ACMEDirectory: e.ACMEDirectory, ClientCA: e.TLSClientCA}
+	c.TLS = TLSConfig{Cert: e.TLSCert, Key: e.TLSKey, ACMEDomains: usertext.List(e.ACMEDomains), ACMEEmail: e.ACMEEmail, ACMEDirectory: e.ACMEDirectory, ClientCA: e.TLSClientCA}
 	switch e.TLSMinVersion {
 	case "1.2":
 		c.TLS.MinVersion = tls.VersionTLS12
@@ -82,7 +82,7 @@ func (p *problems) pair(certName, cert, keyName, key string) {
 	case key == "":
 		p.add(keyName, "", "required with %s", certName)
 	default:
-		if _, err := typed.KeyPair(cert, key); err != nil {
+		if _, err := usertext.KeyPair(cert, key); err != nil {
 			p.add(certName, cert, "want a PEM certificate whose key is in %s=%s: %v", keyName, key, err)
 		}
 	}

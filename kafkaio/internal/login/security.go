@@ -13,9 +13,9 @@ import (
 	"github.com/segmentio/kafka-go/sasl/plain"
 	"github.com/segmentio/kafka-go/sasl/scram"
 
-	"github.com/tidewire/tidewire/internal/follow"
+	"github.com/tidewire/tidewire/internal/reload"
 	"github.com/tidewire/tidewire/internal/secret"
-	"github.com/tidewire/tidewire/internal/typed"
+	"github.com/tidewire/tidewire/internal/usertext"
 )
 
 // Security has the operator's settings for secure connections to Kafka.
@@ -123,7 +123,7 @@ func (s Security) tlsConfig() (func() *tls.Config, error) {
 			files = append(files, name)
 		}
 	}
-	now, err := follow.New(follow.PEM(files...), s.parseTLS, func(_ *tls.Config, err error) {
+	now, err := reload.New(reload.PEM(files...), s.parseTLS, func(_ *tls.Config, err error) {
 		if err != nil {
 			s.Log.Error().Err(err).Msg("the new certificates for Kafka cannot be used: the old ones stay in use")
 			return
@@ -142,12 +142,12 @@ func (s Security) parseTLS(content [][]byte) (*tls.Config, error) {
 	if s.CA != "" {
 		tc.RootCAs = x509.NewCertPool()
 		if !tc.RootCAs.AppendCertsFromPEM(content[0]) {
-			return nil, typed.NotPEM(fmt.Errorf("the CA file %s contains no PEM certificate", s.CA), content[0])
+			return nil, usertext.NotPEM(fmt.Errorf("the CA file %s contains no PEM certificate", s.CA), content[0])
 		}
 		content = content[1:]
 	}
 	if s.Cert != "" {
-		cert, err := typed.X509KeyPair(content[0], content[1])
+		cert, err := usertext.X509KeyPair(content[0], content[1])
 		if err != nil {
 			return nil, fmt.Errorf("the client certificate %s with the key %s: %w", s.Cert, s.Key, err)
 		}

@@ -16,7 +16,7 @@ import (
 	"math"
 
 	"github.com/tidewire/tidewire/bridge"
-	"github.com/tidewire/tidewire/internal/spare"
+	"github.com/tidewire/tidewire/internal/bufpool"
 )
 
 const (
@@ -85,13 +85,13 @@ func newAnswer(found []bridge.RowsFound, err error) []byte {
 	for _, f := range found {
 		size += 2*binary.MaxVarintLen32 + len(f.Rows)
 	}
-	b := append(spare.Get(size), answered)
+	b := append(bufpool.Get(size), answered)
 	for _, f := range found {
 		b = appendNumbers(b, uint64(f.Looked), uint64(len(f.Rows)))
 	}
 	for _, f := range found {
 		b = append(b, f.Rows...)
-		spare.Put(f.Rows)
+		bufpool.Put(f.Rows)
 	}
 	return b
 }
@@ -160,7 +160,7 @@ func (r *reader) answer(wants []bridge.RowsWanted) ([]bridge.RowsFound, error) {
 	}
 	for i, size := range sizes {
 		if size > 0 && r.err == nil {
-			found[i].Rows = r.fill(spare.Get(size)[:size])
+			found[i].Rows = r.fill(bufpool.Get(size)[:size])
 		}
 	}
 	if r.err != nil {

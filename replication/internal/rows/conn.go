@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/bridge"
-	"github.com/tidewire/tidewire/internal/spare"
+	"github.com/tidewire/tidewire/internal/bufpool"
 )
 
 const (
@@ -43,7 +43,7 @@ func Serve(ctx context.Context, c net.Conn, copies bridge.StateService) {
 		if _, err := c.Write(b); err != nil {
 			return
 		}
-		spare.Put(b)
+		bufpool.Put(b)
 	}
 }
 
@@ -103,8 +103,8 @@ func (cl *Client) Rows(ctx context.Context, v Voter, topic string, wants []bridg
 		return nil, err
 	}
 	defer func() { <-cl.calls }()
-	q := appendRequest(spare.Get(0), request{topic, bytes, wants})
-	defer spare.Put(q)
+	q := appendRequest(bufpool.Get(0), request{topic, bytes, wants})
+	defer bufpool.Put(q)
 	for {
 		c, old, err := cl.connect(ctx, v, deadline)
 		if err != nil {

@@ -1,7 +1,7 @@
-// Package follow keeps a value up to date with the files from which it is made, such as
+// Package reload keeps a value up to date with the files from which it is made, such as
 // certificates, keys and secrets that are replaced while a process runs. Of our packages it imports
-// only internal/typed, so that every package can use it.
-package follow
+// only internal/usertext, so that every package can use it.
+package reload
 
 import (
 	"crypto/sha256"
@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/tidewire/tidewire/internal/typed"
+	"github.com/tidewire/tidewire/internal/usertext"
 )
 
 // checkEvery is how long a value is used before its files are read again. Only their content is
@@ -66,7 +66,7 @@ func PEM(names ...string) func() ([][]byte, error) {
 		content := make([][]byte, len(names))
 		for i, name := range names {
 			var err error
-			if content[i], err = typed.ReadFile(name, typed.PEM); err != nil {
+			if content[i], err = usertext.ReadFile(name, usertext.PEM); err != nil {
 				return nil, err
 			}
 		}

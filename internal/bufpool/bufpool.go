@@ -1,6 +1,6 @@
-// Package spare keeps byte slices for their next use. A list passes through two of them, which
+// Package bufpool keeps byte slices for their next use. A list passes through two of them, which
 // otherwise are most of a crowd's garbage, and each garbage collection delays live records.
-package spare
+package bufpool
 
 import (
 	"math/bits"

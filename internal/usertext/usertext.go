@@ -1,7 +1,7 @@
-// Package typed reads text as people type it and editors save it: files and variables with a
+// Package usertext reads text as people type it and editors save it: files and variables with a
 // byte-order mark, in UTF-16, with Windows line ends, or in quotes that a shell would have removed.
 // It imports none of our packages, so that every package can use it.
-package typed
+package usertext
 
 import (
 	"bufio"

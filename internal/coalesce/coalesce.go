@@ -1,8 +1,8 @@
-// Package together combines the questions of many goroutines into few requests. A question is sent
+// Package coalesce combines the questions of many goroutines into few requests. A question is sent
 // at once, unless the maximum number of requests is already running. Then it waits until one of
 // them is answered, and the next request has all waiting questions. So a single question never
 // waits, and ten thousand at once need only a few requests.
-package together
+package coalesce
 
 import (
 	"context"

@@ -1,5 +1,5 @@
-// Package turns limits how many things happen at the same time, so that no user takes all turns.
-package turns
+// Package fairsem limits how many things happen at the same time, so that no user takes all turns.
+package fairsem
 
 import (
 	"context"
