@@ -119,7 +119,7 @@ phones-built: # one after the other they check for room and install; then they b
 
 # The race detector runs every package except these. A new package is raced until somebody gives a reason here.
 # They compute for long on one goroutine, ten times longer with the detector. Their users' tests race them.
-UNRACED = ./bridge/internal/ledger ./cmd/internal/config ./internal/jsontext ./internal/keytree ./kafkaio/internal/recordbatch \
+UNRACED = ./bridge/internal/ledger ./cmd/internal/config ./internal/jsontext ./bridge/internal/state/keytree ./kafkaio/internal/recordbatch \
   ./replication/election ./wsedge/auth ./wsedge/filter
 # They test and measure nodes from outside. What they start is built without the detector, or is raced in its own package.
 UNRACED += ./cmd/internal/e2e/% ./cmd/internal/bench ./cmd/internal/bench/% ./cmd/internal/faults ./cmd/internal/faults/% \

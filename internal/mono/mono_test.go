@@ -19,36 +19,36 @@ func TestNow(t *testing.T) {
 
 // timesOfDay has the files that make a number from the time of day, and how often each does.
 var timesOfDay = map[string]int{
-	"bridge/internal/bridgetest/kafka.go":    2, // Kafka's timestamps
-	"bridge/internal/doubt/board.go":         1, // when settings have changed, for other nodes and later starts
-	"bridge/internal/replica/state_load.go":  1, // is compared with that
-	"bridge/internal/rowfile/settings.go":    1, // the same
-	"bridge/internal/ledger/number.go":       6, // the number of an epoch, and whether it is older than a start
-	"bridge/internal/replica/state_watch.go": 1, // Kafka's timestamp
-	"bridge/publish.go":                      1, // Kafka's timestamp
-	"bridge/internal/ledger/revocations.go":  1, // when a token was issued
-	"bridge/revoke.go":                       2, // when tokens were issued, and expire
-	"cmd/internal/node/admin_auth.go":        2, // when a cookie expires
-	"cmd/internal/node/admin_revoke.go":      1, // when tokens were issued
-	"cmd/internal/node/console.go":           1, // for people
-	"cmd/internal/node/console_status.go":    1, // for people
-	"cmd/internal/node/tls.go":               1, // when a certificate ends
-	"cmd/tidectl/token.go":                   2, // when a token is issued, and expires
-	"cmd/tidectl/revoke.go":                  1, // when tokens expire
-	"examples/tokens/token.go":               2, // when a token is issued, and expires
-	"internal/fields/time.go":                1, // a time in a record or a filter
-	"kafkaio/group.go":                       1, // tells a process from an earlier one
-	"kafkaio/offsets.go":                     1, // Kafka's timestamp
-	"kafkaio/producer.go":                    1, // Kafka's timestamp
-	"kafkaio/schema/avro_scalar.go":          2, // a date or time in a record
-	"replication/edges.go":                   1, // makes an entry unique
-	"replication/internal/appends/codec.go":  1, // when Raft appended an entry, passed on unchanged
-	"wsedge/internal/edgetest/node.go":       2, // timestamps of records
-	"wsedge/delivery/flush.go":               2, // since Kafka's timestamp; when a token expires
-	"wsedge/protocol/centrifuge/replies.go":  1, // when a token expires
-	"wsedge/publish/attempts.go":             1, // the clock by which clients name their attempts
-	"wsedge/session.go":                      2, // for people; that clock
-	"wsedge/credentials.go":                  2, // when a token expires
+	"bridge/internal/bridgetest/kafka.go":       2, // Kafka's timestamps
+	"bridge/internal/doubt/board.go":            1, // when settings have changed, for other nodes and later starts
+	"bridge/internal/replica/state_load.go":     1, // is compared with that
+	"bridge/internal/state/rowfile/settings.go": 1, // the same
+	"bridge/internal/ledger/number.go":          6, // the number of an epoch, and whether it is older than a start
+	"bridge/internal/replica/state_watch.go":    1, // Kafka's timestamp
+	"bridge/publish.go":                         1, // Kafka's timestamp
+	"bridge/internal/ledger/revocations.go":     1, // when a token was issued
+	"bridge/revoke.go":                          2, // when tokens were issued, and expire
+	"cmd/internal/node/admin_auth.go":           2, // when a cookie expires
+	"cmd/internal/node/admin_revoke.go":         1, // when tokens were issued
+	"cmd/internal/node/console.go":              1, // for people
+	"cmd/internal/node/console_status.go":       1, // for people
+	"cmd/internal/node/tls.go":                  1, // when a certificate ends
+	"cmd/tidectl/token.go":                      2, // when a token is issued, and expires
+	"cmd/tidectl/revoke.go":                     1, // when tokens expire
+	"examples/tokens/token.go":                  2, // when a token is issued, and expires
+	"internal/fields/time.go":                   1, // a time in a record or a filter
+	"kafkaio/group.go":                          1, // tells a process from an earlier one
+	"kafkaio/offsets.go":                        1, // Kafka's timestamp
+	"kafkaio/producer.go":                       1, // Kafka's timestamp
+	"kafkaio/schema/avro_scalar.go":             2, // a date or time in a record
+	"replication/edges.go":                      1, // makes an entry unique
+	"replication/internal/appends/codec.go":     1, // when Raft appended an entry, passed on unchanged
+	"wsedge/internal/edgetest/node.go":          2, // timestamps of records
+	"wsedge/delivery/flush.go":                  2, // since Kafka's timestamp; when a token expires
+	"wsedge/protocol/centrifuge/replies.go":     1, // when a token expires
+	"wsedge/publish/attempts.go":                1, // the clock by which clients name their attempts
+	"wsedge/session.go":                         2, // for people; that clock
+	"wsedge/credentials.go":                     2, // when a token expires
 }
 
 // measuring has the packages that measure on one machine for a while, across processes.

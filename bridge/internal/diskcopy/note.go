@@ -4,8 +4,8 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/bridge/internal/doubt"
-	"github.com/tidewire/tidewire/bridge/internal/rowfile"
 	"github.com/tidewire/tidewire/bridge/internal/schemaids"
+	"github.com/tidewire/tidewire/bridge/internal/state/rowfile"
 )
 
 // A Note describes the indexes of a topic. It is in the file, and comes before an index that is sent to

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/tidewire/tidewire/bridge/internal/rowfile"
+	"github.com/tidewire/tidewire/bridge/internal/state/rowfile"
 )
 
 // Usual sweeps come too late for a log that is much longer than its state, and none come while it is read

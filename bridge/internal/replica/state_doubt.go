@@ -5,8 +5,8 @@ import (
 	"math"
 
 	"github.com/tidewire/tidewire/bridge/internal/doubt"
-	"github.com/tidewire/tidewire/bridge/internal/keyindex"
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
+	"github.com/tidewire/tidewire/bridge/internal/state/keyindex"
 	"github.com/tidewire/tidewire/bridge/port"
 )
 

@@ -3,7 +3,7 @@ package replica
 import (
 	"context"
 
-	"github.com/tidewire/tidewire/bridge/internal/keyindex"
+	"github.com/tidewire/tidewire/bridge/internal/state/keyindex"
 	"github.com/tidewire/tidewire/bridge/port"
 )
 

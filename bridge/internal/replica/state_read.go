@@ -10,10 +10,10 @@ import (
 	"sync/atomic"
 
 	"github.com/tidewire/tidewire/bridge/internal/fetched"
-	"github.com/tidewire/tidewire/bridge/internal/keyindex"
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
 	"github.com/tidewire/tidewire/bridge/internal/recent"
-	"github.com/tidewire/tidewire/bridge/internal/rowfile"
+	"github.com/tidewire/tidewire/bridge/internal/state/keyindex"
+	"github.com/tidewire/tidewire/bridge/internal/state/rowfile"
 	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/internal/bufpool"
 )

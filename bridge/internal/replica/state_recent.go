@@ -6,7 +6,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
 	"github.com/tidewire/tidewire/bridge/internal/recent"
-	"github.com/tidewire/tidewire/bridge/internal/rowfile"
+	"github.com/tidewire/tidewire/bridge/internal/state/rowfile"
 	"github.com/tidewire/tidewire/bridge/port"
 )
 

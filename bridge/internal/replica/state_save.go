@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/bridge/internal/diskcopy"
-	"github.com/tidewire/tidewire/bridge/internal/keyindex"
-	"github.com/tidewire/tidewire/bridge/internal/rowfile"
+	"github.com/tidewire/tidewire/bridge/internal/state/keyindex"
+	"github.com/tidewire/tidewire/bridge/internal/state/rowfile"
 	"github.com/tidewire/tidewire/bridge/port"
 )
 

@@ -3,8 +3,8 @@ package keyindex
 import (
 	"slices"
 
+	"github.com/tidewire/tidewire/bridge/internal/state/keytree"
 	"github.com/tidewire/tidewire/bridge/port"
-	"github.com/tidewire/tidewire/internal/keytree"
 )
 
 // A Moment has some keys of an index as they were at one time, in all partitions. It needs no lock,

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/tidewire/tidewire/internal/keytree"
+	"github.com/tidewire/tidewire/bridge/internal/state/keytree"
 )
 
 // An index is saved, and sent to edge nodes, as chunks. The first byte of each says what it has.

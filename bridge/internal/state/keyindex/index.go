@@ -12,8 +12,8 @@ package keyindex
 import (
 	"slices"
 
+	"github.com/tidewire/tidewire/bridge/internal/state/keytree"
 	"github.com/tidewire/tidewire/bridge/port"
-	"github.com/tidewire/tidewire/internal/keytree"
 )
 
 // An Index has the keys of a topic, or the subjects of a mapping. The caller adds the records of

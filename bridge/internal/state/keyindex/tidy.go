@@ -4,8 +4,8 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/tidewire/tidewire/bridge/internal/state/keytree"
 	"github.com/tidewire/tidewire/bridge/port"
-	"github.com/tidewire/tidewire/internal/keytree"
 )
 
 // Keys leave an index without a record if Kafka has removed them, and marks when they are old or
