@@ -12,7 +12,7 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"github.com/tidewire/tidewire/cmd/internal/explain"
+	"github.com/tidewire/tidewire/cmd/internal/explain/report"
 )
 
 const explainSynopsis = `explain SUBJECT [flags]
@@ -47,7 +47,7 @@ func runExplain(ctx context.Context, args []string, e env) error {
 		return err
 	}
 	client, query := &http.Client{Timeout: *timeout, Transport: transport}, url.Values{"subject": rest, "user": {*user}}
-	var report *explain.Report
+	var merged *report.Report
 	var failed []error
 	for _, addr := range admin.urls() {
 		switch one, err := fetchReport(ctx, client, addr, query); {
@@ -55,21 +55,21 @@ func runExplain(ctx context.Context, args []string, e env) error {
 			return err
 		case err != nil:
 			failed = append(failed, fmt.Errorf("%s: %w", addr, explainNetwork(err)))
-		case report == nil:
-			report = one
+		case merged == nil:
+			merged = one
 		case one != nil && len(one.Nodes) == 0: // it has not found the record, and so not looked at sessions
 			failed = append(failed, fmt.Errorf("%s: %s", addr, one.Sentence))
 		case one != nil:
-			report.Merge(one)
+			merged.Merge(one)
 		}
-		if report == nil {
+		if merged == nil {
 			continue
 		}
-		if query["asked"] = report.Nodes; len(report.Nodes) == 0 { // there is no record, so sessions do not matter
+		if query["asked"] = merged.Nodes; len(merged.Nodes) == 0 { // there is no record, so sessions do not matter
 			break
 		}
 	}
-	if report == nil {
+	if merged == nil {
 		return errNoAdmin(failed)
 	}
 	if admin.list != defaultAdmin { // of which a single node has only the first
@@ -80,13 +80,13 @@ func runExplain(ctx context.Context, args []string, e env) error {
 	if *output == "json" {
 		enc := json.NewEncoder(e.out)
 		enc.SetIndent("", "  ")
-		return enc.Encode(report)
+		return enc.Encode(merged)
 	}
-	return printReport(e.out, report)
+	return printReport(e.out, merged)
 }
 
 // fetchReport returns nil if the node was already asked.
-func fetchReport(ctx context.Context, client *http.Client, addr string, query url.Values) (*explain.Report, error) {
+func fetchReport(ctx context.Context, client *http.Client, addr string, query url.Values) (*report.Report, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(addr, "/")+"/explain?"+query.Encode(), nil)
 	if err != nil {
 		return nil, err
@@ -111,16 +111,16 @@ func fetchReport(ctx context.Context, client *http.Client, addr string, query ur
 	case resp.StatusCode != http.StatusOK:
 		return nil, fmt.Errorf("HTTP %s: %.200s", resp.Status, text)
 	}
-	var report explain.Report
-	if err := json.Unmarshal(body, &report); err != nil || report.Sentence == "" {
+	var answer report.Report
+	if err := json.Unmarshal(body, &answer); err != nil || answer.Sentence == "" {
 		return nil, errors.New("the answer is not Tidewire's: is this an admin address?")
 	}
-	return &report, nil
+	return &answer, nil
 }
 
-func printReport(w io.Writer, r *explain.Report) error {
+func printReport(w io.Writer, r *report.Report) error {
 	t := tabwriter.NewWriter(w, 12, 0, 2, ' ', 0)
-	for _, facts := range [][]explain.Fact{r.Record, r.Sessions} {
+	for _, facts := range [][]report.Fact{r.Record, r.Sessions} {
 		for _, f := range facts {
 			fmt.Fprintf(t, "%s\t%s\n", f.About, f.Text)
 		}

@@ -1,3 +1,6 @@
+// Package explain says why a client has a record or lacks it: for tidectl explain and the console's
+// search. It follows the record from Kafka (find.go) to its subjects (explain.go), and on to the
+// sessions of all nodes (sessions.go). Package report has the types of the answer.
 package explain
 
 import (
@@ -12,6 +15,7 @@ import (
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/cmd/internal/config"
+	"github.com/tidewire/tidewire/cmd/internal/explain/report"
 	"github.com/tidewire/tidewire/wsedge/protocol/native"
 	"github.com/tidewire/tidewire/wsedge/subject"
 	"github.com/tidewire/tidewire/wsedge/wsframe"
@@ -33,7 +37,7 @@ type Node struct {
 // An explanation is a report in the making.
 type explanation struct {
 	*Node
-	Report
+	report.Report
 	asked     subject.Subject
 	user      string
 	record    *bridge.Record
@@ -48,7 +52,7 @@ type shown struct {
 	frames   [][]byte // their payloads
 	pos      bridge.Position
 	// cause and why are set if the clients get nothing.
-	cause Cause
+	cause report.Cause
 	why   string
 }
 
@@ -57,8 +61,8 @@ const maxFrames = 4 << 20
 
 // Explain reports on the newest record of a subject, which is not a pattern. user is a user or a
 // session's id, or empty for all that subscribe. Nodes in skip are not asked for their sessions.
-func (n *Node) Explain(ctx context.Context, asked subject.Subject, user string, skip []string) *Report {
-	e := &explanation{Node: n, asked: asked, user: user, Report: Report{Record: []Fact{}, Sessions: []Fact{}, Nodes: []string{}}}
+func (n *Node) Explain(ctx context.Context, asked subject.Subject, user string, skip []string) *report.Report {
+	e := &explanation{Node: n, asked: asked, user: user, Report: report.Report{Record: []report.Fact{}, Sessions: []report.Fact{}, Nodes: []string{}}}
 	if e.find(ctx) {
 		e.askSessions(ctx, skip)
 	}
@@ -66,7 +70,7 @@ func (n *Node) Explain(ctx context.Context, asked subject.Subject, user string, 
 }
 
 func (e *explanation) note(about, format string, args ...any) {
-	e.Record = append(e.Record, fact(about, format, args...))
+	e.Record = append(e.Record, report.Factf(about, format, args...))
 }
 
 // find finds the record and its subjects. It returns false if there is none.
@@ -87,9 +91,9 @@ func (e *explanation) find(ctx context.Context) bool {
 	}
 	if s.view, _ = e.Bridge.Topic(s.topic); !s.view.Exposed {
 		if e.Config.Topics.Match(s.topic, false) {
-			e.conclude(NoTopic, "Kafka has no topic %s, or hides it from Tidewire's user: create it, or see tidectl status.", s.topic)
+			e.Conclude(report.NoTopic, "Kafka has no topic %s, or hides it from Tidewire's user: create it, or see tidectl status.", s.topic)
 		} else {
-			e.conclude(NoTopic, "Clients cannot read %s, because it is neither in TIDEWIRE_KAFKA_TOPICS nor a mapping of TIDEWIRE_SUBJECTS.", s.topic)
+			e.Conclude(report.NoTopic, "Clients cannot read %s, because it is neither in TIDEWIRE_KAFKA_TOPICS nor a mapping of TIDEWIRE_SUBJECTS.", s.topic)
 		}
 		return false
 	}
@@ -126,13 +130,13 @@ func (e *explanation) notFound(s *search) {
 	}
 	switch {
 	case s.undecoded > 0 && s.undecoded == s.read:
-		e.conclude(Unreadable, "The keys of %s are not decoded, so no record is found %s: see TIDEWIRE_KAFKA_FORMATS, TIDEWIRE_SCHEMA_REGISTRY and the node's log.", s.topic, what)
+		e.Conclude(report.Unreadable, "The keys of %s are not decoded, so no record is found %s: see TIDEWIRE_KAFKA_FORMATS, TIDEWIRE_SCHEMA_REGISTRY and the node's log.", s.topic, what)
 	case s.stopped == nil:
-		e.conclude(NotFound, "Kafka has no record %s in %s: it was never written or committed, or Kafka has removed it.", what, s.topic)
+		e.Conclude(report.NotFound, "Kafka has no record %s in %s: it was never written or committed, or Kafka has removed it.", what, s.topic)
 	case s.inState:
-		e.conclude(NotFound, "The state of %s has no record %s: it was never written, or it was deleted (%v).", s.topic, what, s.stopped)
+		e.Conclude(report.NotFound, "The state of %s has no record %s: it was never written, or it was deleted (%v).", s.topic, what, s.stopped)
 	default:
-		e.conclude(NotFound, "None of the %d records that were read from the end of %s is one %s, and the others were not read: %v.", s.read, s.topic, what, s.stopped)
+		e.Conclude(report.NotFound, "None of the %d records that were read from the end of %s is one %s, and the others were not read: %v.", s.read, s.topic, what, s.stopped)
 	}
 }
 
@@ -149,7 +153,7 @@ func (e *explanation) describe(s *search) {
 		e.note("value", "none: it is a deletion")
 	case string(r.Value) == port.Withheld:
 		e.note("value", "withheld")
-		e.conclude(Unreadable, "The value goes to nobody, because it cannot be read in the format that TIDEWIRE_KAFKA_FORMATS gives %s: the node's log says why.", tp.Topic)
+		e.Conclude(report.Unreadable, "The value goes to nobody, because it cannot be read in the format that TIDEWIRE_KAFKA_FORMATS gives %s: the node's log says why.", tp.Topic)
 	case utf8.Valid(r.Value) && !bytes.HasPrefix(r.Value, []byte{0}):
 		e.note("value", "%s", r.Value)
 	default:
@@ -160,11 +164,11 @@ func (e *explanation) describe(s *search) {
 	}
 	switch pos, next := e.Inspector.Locate(tp, r.Offset); {
 	case r.Offset >= next:
-		e.conclude(NotRead, "Kafka has the record at offset %d, but %s has read %v only up to offset %d: see tidectl status for its lag and coordinator.", r.Offset, e.Config.NodeID, tp, next)
+		e.Conclude(report.NotRead, "Kafka has the record at offset %d, but %s has read %v only up to offset %d: see tidectl status for its lag and coordinator.", r.Offset, e.Config.NodeID, tp, next)
 	case pos == bridge.Position{}:
-		e.conclude(Unreadable, "The cluster skipped the record, because it is too large or its batch is damaged: see the coordinator's log.")
+		e.Conclude(report.Unreadable, "The cluster skipped the record, because it is too large or its batch is damaged: see the coordinator's log.")
 	case r.Value == nil:
-		e.conclude(Deleted, "The record was deleted at %s: the newest one with its key, at offset %d of %v, is a deletion.", written, r.Offset, tp)
+		e.Conclude(report.Deleted, "The record was deleted at %s: the newest one with its key, at offset %d of %v, is a deletion.", written, r.Offset, tp)
 	}
 }
 
@@ -173,7 +177,7 @@ func (e *explanation) show(topic string, keys [][]byte, why string, room *int) {
 	t, tp := &shown{topic: topic}, bridge.TopicPartition{Topic: topic, Partition: e.partition}
 	t.pos, _ = e.Inspector.Locate(tp, e.record.Offset)
 	if e.topics = append(e.topics, t); len(keys) == 0 {
-		t.cause, t.why = NoSubject, fmt.Sprintf("The mapping %s makes no subject from records like this one: %s.", topic, why)
+		t.cause, t.why = report.NoSubject, fmt.Sprintf("The mapping %s makes no subject from records like this one: %s.", topic, why)
 		e.note("subject", "none in %s: %s", topic, why)
 		return
 	}
@@ -203,7 +207,7 @@ func (e *explanation) show(topic string, keys [][]byte, why string, room *int) {
 		if cut, ok := list.Cut(nil, e.record.Value); ok {
 			e.note("", "clients see %s", cut)
 		} else {
-			t.cause, t.why = Unreadable, fmt.Sprintf("The value goes to no client of %s, because it is not a JSON object and so cannot be cut to TIDEWIRE_FIELDS: if it has a schema, see TIDEWIRE_KAFKA_FORMATS.", topic)
+			t.cause, t.why = report.Unreadable, fmt.Sprintf("The value goes to no client of %s, because it is not a JSON object and so cannot be cut to TIDEWIRE_FIELDS: if it has a schema, see TIDEWIRE_KAFKA_FORMATS.", topic)
 			e.note("", "clients see nothing: it cannot be cut")
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/cmd/internal/config"
+	"github.com/tidewire/tidewire/cmd/internal/explain/report"
 	"github.com/tidewire/tidewire/wsedge/protocol/native"
 	"github.com/tidewire/tidewire/wsedge/subject"
 )
@@ -39,12 +40,12 @@ func TestARecordNeedNotBeInEveryMapping(t *testing.T) {
 	for _, c := range []struct {
 		asked string
 		mine  [][]byte
-		want  Cause
+		want  report.Cause
 	}{
-		{"/orders/17", [][]byte{[]byte("42/17")}, NoSession},
-		{"/mine/42/17", [][]byte{[]byte("42/17")}, NoSession},
-		{"/couriers/5/17", [][]byte{[]byte("42/17")}, NoSubject},
-		{"/orders/17", nil, NoSubject},
+		{"/orders/17", [][]byte{[]byte("42/17")}, report.NoSession},
+		{"/mine/42/17", [][]byte{[]byte("42/17")}, report.NoSession},
+		{"/couriers/5/17", [][]byte{[]byte("42/17")}, report.NoSubject},
+		{"/orders/17", nil, report.NoSubject},
 	} {
 		e, room := explaining(t, c.asked, &bridge.Record{Key: []byte("17"), Value: []byte(`{"customer":42}`)}), maxFrames
 		e.show("orders", [][]byte{e.record.Key}, "", &room)
@@ -58,7 +59,7 @@ func TestARecordNeedNotBeInEveryMapping(t *testing.T) {
 
 // With Avro keys and no registry, the sentence was that the record had never been written.
 func TestKeysThatAreNotDecoded(t *testing.T) {
-	for other, want := range map[string]Cause{port.Withheld: Unreadable, "\x00\x00\x00\x00\x07\x22": Unreadable, "18": NotFound} {
+	for other, want := range map[string]report.Cause{port.Withheld: report.Unreadable, "\x00\x00\x00\x00\x07\x22": report.Unreadable, "18": report.NotFound} {
 		e := explaining(t, "/orders/17", nil)
 		s := &search{Node: e.Node, topic: "orders", key: e.asked.Key, byKey: true, matches: func(*bridge.Record) bool { return false }}
 		if err := s.look(t.Context(), &bridge.Fetched{Records: []bridge.Record{{Key: []byte(port.Withheld)}, {Key: []byte(other)}}}); err != nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/tidewire/tidewire/wsedge/subject"
 )
 
-// Handler answers GET /explain?subject=&user=&asked= with a Report. asked, which may be repeated, names
+// Handler answers GET /explain?subject=&user=&asked= with a report. asked, which may be repeated, names
 // nodes whose sessions the caller knows; if this node is among them, the answer is 204. up reports
 // whether the node's parts may be used.
 func (n *Node) Handler(up func() bool) http.Handler {

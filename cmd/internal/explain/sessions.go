@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/cmd/internal/explain/report"
 	"github.com/tidewire/tidewire/internal/fields"
 	"github.com/tidewire/tidewire/wsedge"
 )
@@ -63,7 +64,7 @@ func (e *explanation) askSessions(ctx context.Context, skip []string) {
 			errs[i] = json.Unmarshal(texts[i], &a)
 		}
 		if errs[i] != nil {
-			e.Sessions = append(e.Sessions, fact("node", "%s did not tell its sessions: it is unreachable, or runs an older release (%v)", id, errs[i]))
+			e.Sessions = append(e.Sessions, report.Factf("node", "%s did not tell its sessions: it is unreachable, or runs an older release (%v)", id, errs[i]))
 			continue
 		}
 		answered, e.Found = append(answered, string(id)), e.Found+a.All
@@ -71,14 +72,14 @@ func (e *explanation) askSessions(ctx context.Context, skip []string) {
 			e.judge(id, &a.Sessions[k])
 		}
 		if more := a.All - len(a.Sessions); more > 0 {
-			e.Sessions = append(e.Sessions, fact("node", "%s has %d more such sessions: name one by its user or id", id, more))
+			e.Sessions = append(e.Sessions, report.Factf("node", "%s has %d more such sessions: name one by its user or id", id, more))
 		}
 	}
 	asked := cmp.Or(strings.Join(answered, ", "), "no node")
 	if e.Config.EdgeSecret.IsSet() && !e.Config.Edge {
 		asked += "; edge nodes answer only on their own admin ports"
 	}
-	e.Sessions = append(e.Sessions, fact("asked", "%s", asked))
+	e.Sessions = append(e.Sessions, report.Factf("asked", "%s", asked))
 	e.withoutSessions()
 }
 
@@ -89,16 +90,16 @@ func (e *explanation) withoutSessions() {
 	var subjects []string
 	for _, t := range e.topics {
 		if subjects = append(subjects, t.subjects...); t.cause != "" && (e.Cause == "" && !mapped || t.topic == e.asked.Topic) {
-			e.conclude(t.cause, "%s", t.why)
+			e.Conclude(t.cause, "%s", t.why)
 		}
 	}
 	if t := e.topic(e.asked.String()); t != nil && len(t.subjects) > 0 && !slices.Contains(t.subjects, e.asked.String()) {
-		e.conclude(Elsewhere, "The record's subject is %s, not %s.", strings.Join(t.subjects, " and "), e.asked)
+		e.Conclude(report.Elsewhere, "The record's subject is %s, not %s.", strings.Join(t.subjects, " and "), e.asked)
 	}
 	if e.user == "" {
-		e.conclude(NoSession, "The record is there, but nobody subscribes to %s on the nodes that answered.", strings.Join(subjects, " or "))
+		e.Conclude(report.NoSession, "The record is there, but nobody subscribes to %s on the nodes that answered.", strings.Join(subjects, " or "))
 	} else {
-		e.conclude(NoSession, "The record is there, but %s has no session on the nodes that answered: the app is not connected, or its token was refused or names another user.", e.user)
+		e.Conclude(report.NoSession, "The record is there, but %s has no session on the nodes that answered: the app is not connected, or its token was refused or names another user.", e.user)
 	}
 }
 
@@ -113,7 +114,9 @@ func (e *explanation) topic(subject string) *shown {
 
 // judge notes a session, and concludes from it.
 func (e *explanation) judge(node bridge.NodeID, s *wsedge.InquiredSession) {
-	note := func(about, format string, args ...any) { e.Sessions = append(e.Sessions, fact(about, format, args...)) }
+	note := func(about, format string, args ...any) {
+		e.Sessions = append(e.Sessions, report.Factf(about, format, args...))
+	}
 	who, rights := cmp.Or(s.User, "session "+s.ID), cmp.Or(strings.Join(s.Rights, " "), "nothing in these topics")
 	note("session", "%s on %s, from %s, %s", s.ID, node, s.Remote, cmp.Or(s.User, "without a user"))
 	if s.Dropped != "" {
@@ -124,10 +127,10 @@ func (e *explanation) judge(node bridge.NodeID, s *wsedge.InquiredSession) {
 		note("reads", "%s", standing(&s.Subscriptions[i]))
 	}
 	// One subscription that brings the record is enough for a session.
-	var own Report
+	var own report.Report
 	for i := range s.Subscriptions {
-		var one Report
-		if e.judgeSubscription(&one, who, s, &s.Subscriptions[i]); one.Cause == Sent || own.Cause != Sent && one.Cause.before(own.Cause) {
+		var one report.Report
+		if e.judgeSubscription(&one, who, s, &s.Subscriptions[i]); one.Cause == report.Sent || own.Cause != report.Sent && one.Cause.Outranks(own.Cause) {
 			own = one
 		}
 	}
@@ -137,19 +140,19 @@ func (e *explanation) judge(node bridge.NodeID, s *wsedge.InquiredSession) {
 		// The rights may be to a mapping that has no subject for the record.
 		for _, right := range s.Rights {
 			if t := e.topic(right); t != nil && t.cause != "" {
-				own.conclude(t.cause, "%s", t.why)
+				own.Conclude(t.cause, "%s", t.why)
 			}
 		}
-		own.conclude(Forbidden, "The token of %s has no permission for any subject of the record: %s.", who, cmp.Or(s.Dropped, "it may read "+rights))
+		own.Conclude(report.Forbidden, "The token of %s has no permission for any subject of the record: %s.", who, cmp.Or(s.Dropped, "it may read "+rights))
 	case r != nil && e.topic(r.Subject) != nil:
-		own.conclude(Refused, "The subscription of %s to %s was refused with %s: %s.", who, r.Subject, r.Code, r.Message)
+		own.Conclude(report.Refused, "The subscription of %s to %s was refused with %s: %s.", who, r.Subject, r.Code, r.Message)
 	default:
-		own.conclude(NotSubscribed, "The app of %s is connected and may read the record, but subscribes to none of its subjects.", who)
+		own.Conclude(report.NotSubscribed, "The app of %s is connected and may read the record, but subscribes to none of its subjects.", who)
 	}
 	if r := s.Refused; r != nil {
 		note("refused", "%s, with %s: %s", r.Subject, r.Code, r.Message)
 	}
-	e.conclude(own.Cause, "%s", own.Sentence)
+	e.Conclude(own.Cause, "%s", own.Sentence)
 }
 
 func standing(sub *wsedge.InquiredSubscription) string {
@@ -166,23 +169,23 @@ func standing(sub *wsedge.InquiredSubscription) string {
 	return text
 }
 
-func (e *explanation) judgeSubscription(r *Report, who string, s *wsedge.InquiredSession, sub *wsedge.InquiredSubscription) {
+func (e *explanation) judgeSubscription(r *report.Report, who string, s *wsedge.InquiredSession, sub *wsedge.InquiredSubscription) {
 	switch t := e.topic(sub.Subject); {
 	case t == nil:
-	case t.cause == NoSubject, t.cause != "" && sub.Covers != "":
-		r.conclude(t.cause, "%s", t.why)
+	case t.cause == report.NoSubject, t.cause != "" && sub.Covers != "":
+		r.Conclude(t.cause, "%s", t.why)
 	case sub.Covers == "":
-		r.conclude(Elsewhere, "The app of %s subscribes to %s, but the record's subject is %s.", who, sub.Subject, strings.Join(t.subjects, " and "))
+		r.Conclude(report.Elsewhere, "The app of %s subscribes to %s, but the record's subject is %s.", who, sub.Subject, strings.Join(t.subjects, " and "))
 	case sub.Unfit:
-		r.conclude(Filtered, "The record does not match the filter %s with which %s subscribes to %s%s.", sub.Filter, who, sub.Subject, e.hidden(t.topic, sub.Names))
+		r.Conclude(report.Filtered, "The record does not match the filter %s with which %s subscribes to %s%s.", sub.Filter, who, sub.Subject, e.hidden(t.topic, sub.Names))
 	case !sub.State && (t.pos.Epoch == 0 || !t.pos.After(sub.From)):
-		r.conclude(Late, "The record is older than the subscription of %s to %s, which did not ask for the state: it came earlier, on another connection, or never.", who, sub.Subject)
+		r.Conclude(report.Late, "The record is older than the subscription of %s to %s, which did not ask for the state: it came earlier, on another connection, or never.", who, sub.Subject)
 	case sub.Lag > 0 && t.pos.After(sub.At) && s.Blocked:
-		r.conclude(Behind, "The record waits for %s, whose app or network takes no data and is %d records behind.", who, sub.Lag)
+		r.Conclude(report.Behind, "The record waits for %s, whose app or network takes no data and is %d records behind.", who, sub.Lag)
 	case sub.Lag > 0 && t.pos.After(sub.At):
-		r.conclude(Behind, "The record is on its way to %s, who is %d records behind.", who, sub.Lag)
+		r.Conclude(report.Behind, "The record is on its way to %s, who is %d records behind.", who, sub.Lag)
 	default:
-		r.conclude(Sent, "Nothing holds the record back from %s, so look at the app: it gets it as %s, unless it is on a page that was not loaded.", who, sub.Covers)
+		r.Conclude(report.Sent, "Nothing holds the record back from %s, so look at the app: it gets it as %s, unless it is on a page that was not loaded.", who, sub.Covers)
 	}
 }
 

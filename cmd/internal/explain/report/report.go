@@ -1,7 +1,6 @@
-// Package explain says why a client has a record or lacks it: for tidectl explain and the console's
-// search. It follows the record from Kafka (find.go) to its subjects (explain.go), and on to the
-// sessions of all nodes (sessions.go).
-package explain
+// Package report has the answer to GET /explain, which package explain writes and tidectl merges and
+// prints. It is a package of its own so that tidectl does not link the server.
+package report
 
 import (
 	"fmt"
@@ -56,26 +55,31 @@ var precedence = []Cause{
 	NoTopic, NotFound, NotRead, Deleted, Unreadable, Filtered, Late, Behind, Sent, NoSubject, Elsewhere, Forbidden, Refused, NotSubscribed, NoSession, "",
 }
 
-func (c Cause) before(other Cause) bool {
+// Outranks reports whether c says more than other. Every cause outranks the empty one.
+func (c Cause) Outranks(other Cause) bool {
 	return slices.Index(precedence, c) < slices.Index(precedence, other)
 }
 
-// conclude sets the cause, unless the report has one that says more.
-func (r *Report) conclude(c Cause, format string, args ...any) {
-	if c.before(r.Cause) {
-		r.Cause, r.Sentence = c, printable(fmt.Sprintf(format, args...))
+// Conclude sets the cause, unless the report has one that says more.
+func (r *Report) Conclude(c Cause, format string, args ...any) {
+	if c.Outranks(r.Cause) {
+		r.Cause = c
+		r.Sentence = printable(fmt.Sprintf(format, args...))
 	}
 }
 
 // Merge adds the sessions of nodes that only another report has.
 func (r *Report) Merge(other *Report) {
-	r.Sessions, r.Nodes = append(r.Sessions, other.Sessions...), append(r.Nodes, other.Nodes...)
-	if r.Found += other.Found; other.Found > 0 {
-		r.conclude(other.Cause, "%s", other.Sentence)
+	r.Sessions = append(r.Sessions, other.Sessions...)
+	r.Nodes = append(r.Nodes, other.Nodes...)
+	r.Found += other.Found
+	if other.Found > 0 {
+		r.Conclude(other.Cause, "%s", other.Sentence)
 	}
 }
 
-func fact(about, format string, args ...any) Fact {
+// Factf returns a fact whose text is formatted, shortened and safe to print.
+func Factf(about, format string, args ...any) Fact {
 	return Fact{about, printable(fmt.Sprintf(format, args...))}
 }
 
