@@ -8,6 +8,7 @@
 //
 //	        one port ──▶ mux ──┬── raft, group 0 … N-1 ──▶ group: transport, log, snapshots, machine
 //	                           ├── gRPC ─────────────────▶ peerServer ──▶ PeerService
+//	                           ├── edges, rows ──────────▶ the log and lists for edge nodes
 //	                           └── liveness ─────────────▶ answers
 //	other nodes ◀── liveness ── takeover, placement, nudges, peerClient
 //
@@ -20,12 +21,18 @@
 //	                leader at once; fitness
 //	the members     membership, changemembers, change, firststart, newcomer, view;
 //	                isolation: who is partitioned
-//	disks           package disk stores the logs; forget: old entries leave the disks;
-//	                slowdisk: a disk that hangs costs the leadership
+//	disks           package disk stores the logs, and package internal/journal syncs them together;
+//	                forget: old entries leave the disks; slowdisk: a disk that hangs costs the
+//	                leadership
 //	bad histories   guard: refuses messages that would make the library panic;
 //	                conflict: a majority has lost entries
-//	connections     mux, preface, protect, strangers, conns, stream, route, liveness, retrygate
-//	calls           peerclient, peerserver, revoke, failure
+//	connections     mux, preface, protect, strangers, conns, stream, route, liveness;
+//	                inbox: servers share the port; limitconn: the size of a Raft message;
+//	                retrygate: entries wait for a node that is down; package peertls proves who
+//	                belongs to the cluster; package internal/appends carries entries
+//	calls           peerclient, peerserver, revoke, sessions, state, failure; package peerpb has
+//	                the messages; package internal/rows carries the records of lists
 //	edge nodes      edge: their side; edges: the voters' side; package follow
-//	the rest        node, config, version, logging
+//	the rest        node, config, version, chanlock, deprecated; package internal/raftlog writes
+//	                the library's log lines
 package replication

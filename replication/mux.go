@@ -15,7 +15,6 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/internal/mono"
-	"github.com/tidewire/tidewire/replication/internal/inbox"
 	"github.com/tidewire/tidewire/replication/internal/rows"
 	"github.com/tidewire/tidewire/replication/peertls"
 )
@@ -34,8 +33,8 @@ type mux struct {
 	log        zerolog.Logger
 
 	raft     []*stream // by group
-	grpc     *inbox.Listener
-	edges    *inbox.Listener
+	grpc     *inbox
+	edges    *inbox
 	liveness func(context.Context, net.Conn) // serves and closes one connection
 	copies   bridge.StateService             // may be nil
 
@@ -50,7 +49,7 @@ type mux struct {
 func newMux(ln net.Listener, self bridge.NodeID, p protection, conns *connSet, groups int, liveness func(context.Context, net.Conn), log zerolog.Logger) *mux {
 	ctx, cancel := context.WithCancel(context.Background())
 	m := &mux{ln: ln, self: self, protection: p, conns: conns, log: log, liveness: liveness, ctx: ctx, cancel: cancel,
-		handshaking: newHandshaking(), grpc: inbox.New(ln.Addr()), edges: inbox.New(ln.Addr()), raft: make([]*stream, groups)}
+		handshaking: newHandshaking(), grpc: newInbox(ln.Addr()), edges: newInbox(ln.Addr()), raft: make([]*stream, groups)}
 	return m
 }
 
@@ -111,20 +110,20 @@ func (m *mux) route(raw net.Conn) {
 	_ = c.SetDeadline(time.Time{})
 	switch p.kind {
 	case kindRaft, kindAppends:
-		switch limited := inbox.Limit(c, maxRaftMessage); {
+		switch limited := newLimitConn(c, maxRaftMessage); {
 		case int(p.group) >= len(m.raft):
 			m.refuse(c, errPreface)
 		case p.kind == kindRaft:
-			m.raft[p.group].in.Put(limited)
+			m.raft[p.group].in.put(limited)
 		default:
 			m.raft[p.group].serveAppends(m.ctx, limited)
 		}
 	case kindGRPC:
-		m.grpc.Put(c)
+		m.grpc.put(c)
 	case kindLiveness:
 		m.liveness(m.ctx, c)
 	case kindEdge:
-		m.edges.Put(c)
+		m.edges.put(c)
 	case kindRows:
 		rows.Serve(m.ctx, c, m.copies)
 	}

@@ -9,7 +9,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/tidewire/tidewire/bridge"
-	"github.com/tidewire/tidewire/replication/internal/inbox"
 )
 
 // dialer opens authenticated connections to other nodes, and sends the preface.
@@ -37,7 +36,7 @@ type stream struct {
 	group uint16
 	route func(bridge.NodeID) *route // nil: nothing is known about the node
 	self  addr                       // where others reach this node; Raft puts it into its messages
-	in    *inbox.Listener
+	in    *inbox
 	out   dialer
 	// serveAppends serves and closes a connection of kindAppends.
 	serveAppends func(context.Context, net.Conn)
@@ -46,7 +45,7 @@ type stream struct {
 var _ raft.StreamLayer = (*stream)(nil)
 
 func newStream(group uint16, self string, out dialer, route func(bridge.NodeID) *route) *stream {
-	return &stream{group: group, route: route, self: addr(self), in: inbox.New(addr(self)), out: out}
+	return &stream{group: group, route: route, self: addr(self), in: newInbox(addr(self)), out: out}
 }
 
 func (s *stream) Accept() (net.Conn, error) { return s.in.Accept() }

@@ -10,7 +10,6 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cache"
-	"github.com/tidewire/tidewire/cmd/internal/gcpauses"
 	"github.com/tidewire/tidewire/kafkaio"
 	"github.com/tidewire/tidewire/replication"
 )
@@ -75,7 +74,7 @@ func newMetrics(node bridge.NodeID) *metrics {
 			Help: "Seconds from a record's Kafka timestamp until the record is in this node's cache. Measured for one record of each batch.", Buckets: delayBuckets}, []string{"topic"}),
 	}
 	m.registry.MustRegister(m.ingested, m.bytes, m.lag, m.published, m.delay, m.scattered, m.passed, m.passedAt, m.undecoded, m.throttled,
-		collectors.NewGoCollector(), gcpauses.New(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
+		collectors.NewGoCollector(), newGCPauses(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "tidewire_node_info", Help: "The node and its version, as labels. The value is always 1.",
 			ConstLabels: prometheus.Labels{"node": string(node), "version": Version()}}, func() float64 { return 1 }))
 	return m

@@ -1,5 +1,4 @@
-// Package gcpauses exports the garbage collector's pauses, as the runtime counts them.
-package gcpauses
+package node
 
 import (
 	"math"
@@ -9,33 +8,33 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-type collector struct{ desc *prometheus.Desc }
+// gcPauses exports the garbage collector's pauses, as the runtime counts them.
+type gcPauses struct{ desc *prometheus.Desc }
 
-const pausesOfRuntime = "/sched/pauses/total/gc:seconds"
+const runtimeGCPauses = "/sched/pauses/total/gc:seconds"
 
 // gcBuckets are finer around 5 ms, which no pause should exceed.
 var gcBuckets = []float64{0.0001, 0.00025, 0.0005, 0.001, 0.002, 0.003, 0.004, 0.005, 0.0075, 0.01, 0.025, 0.05, 0.1, 0.5}
 
-// New returns the collector.
-func New() prometheus.Collector {
-	return &collector{prometheus.NewDesc("tidewire_gc_pause_seconds", "Seconds for which the garbage collector stopped all goroutines.", nil, nil)}
+func newGCPauses() prometheus.Collector {
+	return &gcPauses{prometheus.NewDesc("tidewire_gc_pause_seconds", "Seconds for which the garbage collector stopped all goroutines.", nil, nil)}
 }
 
-func (c *collector) Describe(ch chan<- *prometheus.Desc) { ch <- c.desc }
+func (c *gcPauses) Describe(ch chan<- *prometheus.Desc) { ch <- c.desc }
 
-func (c *collector) Collect(ch chan<- prometheus.Metric) {
-	sample := []runtimemetrics.Sample{{Name: pausesOfRuntime}}
+func (c *gcPauses) Collect(ch chan<- prometheus.Metric) {
+	sample := []runtimemetrics.Sample{{Name: runtimeGCPauses}}
 	runtimemetrics.Read(sample)
 	if sample[0].Value.Kind() != runtimemetrics.KindFloat64Histogram {
 		return
 	}
-	count, sum, buckets := rebucket(sample[0].Value.Float64Histogram())
+	count, sum, buckets := toGCBuckets(sample[0].Value.Float64Histogram())
 	ch <- prometheus.MustNewConstHistogram(c.desc, count, sum, buckets)
 }
 
-// rebucket converts the runtime's histogram to gcBuckets. Each count goes where the upper end of
+// toGCBuckets converts the runtime's histogram to gcBuckets. Each count goes where the upper end of
 // its old bucket belongs, so that no pause looks shorter than it was. The sum uses those ends too.
-func rebucket(h *runtimemetrics.Float64Histogram) (count uint64, sum float64, out map[float64]uint64) {
+func toGCBuckets(h *runtimemetrics.Float64Histogram) (count uint64, sum float64, out map[float64]uint64) {
 	in := make([]uint64, len(gcBuckets))
 	for i, n := range h.Counts {
 		end := h.Buckets[i+1]

@@ -1,4 +1,4 @@
-package retrygate
+package replication
 
 import (
 	"errors"
@@ -16,23 +16,23 @@ func TestEntriesWaitForANodeThatIsDown(t *testing.T) {
 	var alive atomic.Bool
 	stopped := make(chan struct{})
 	var deposed atomic.Bool
-	a := New(func(bridge.NodeID) bool { return alive.Load() }, func() bool { return !deposed.Load() }, stopped)
-	a.Wait("b") // it has not failed yet
-	a.Sent("b", errors.New("refused"))
+	a := newRetryGate(func(bridge.NodeID) bool { return alive.Load() }, func() bool { return !deposed.Load() }, stopped)
+	a.wait("b") // it has not failed yet
+	a.sent("b", errors.New("refused"))
 	waiting := func() chan struct{} {
 		done := make(chan struct{})
-		go func() { defer close(done); a.Wait("b") }()
+		go func() { defer close(done); a.wait("b") }()
 		return done
 	}
 	done := waiting()
-	a.PeersChanged() // somebody else came back
+	a.peersChanged() // somebody else came back
 	select {
 	case <-done:
 		t.Fatal("it is tried again while it is down")
 	case <-time.After(20 * time.Millisecond): // there is no event for what must not happen
 	}
 	alive.Store(true)
-	a.PeersChanged()
+	a.peersChanged()
 	<-done
 	<-waiting() // it is there
 	alive.Store(false)
@@ -43,6 +43,6 @@ func TestEntriesWaitForANodeThatIsDown(t *testing.T) {
 	done = waiting()
 	close(stopped)
 	<-done
-	a.Sent("b", nil)
+	a.sent("b", nil)
 	<-waiting()
 }

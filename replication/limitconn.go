@@ -1,4 +1,4 @@
-package inbox
+package replication
 
 import (
 	"errors"
@@ -16,8 +16,8 @@ type limitConn struct {
 	limit, left int64 // only the connection's one goroutine uses left
 }
 
-// Limit returns c, of which at most limit bytes can be read between two writes.
-func Limit(c net.Conn, limit int64) net.Conn {
+// newLimitConn returns c, of which at most limit bytes can be read between two writes.
+func newLimitConn(c net.Conn, limit int64) net.Conn {
 	return &limitConn{Conn: c, limit: limit, left: limit}
 }
 

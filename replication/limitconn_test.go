@@ -1,4 +1,4 @@
-package inbox
+package replication
 
 import (
 	"io"
@@ -10,7 +10,7 @@ import (
 func TestLimitConn(t *testing.T) {
 	a, b := net.Pipe()
 	defer func() { _ = a.Close(); _ = b.Close() }()
-	c := Limit(a, 10)
+	c := newLimitConn(a, 10)
 	go func() {
 		for range 4 {
 			_, _ = b.Write(make([]byte, 5))

@@ -1,4 +1,4 @@
-package gcpauses
+package node
 
 import (
 	"math"
@@ -14,7 +14,7 @@ func TestPausesAreNeverShorterThanTheyWere(t *testing.T) {
 		Buckets: []float64{math.Inf(-1), 0, 0.00009, 0.0011, 0.0049, 0.0051, 3, math.Inf(1)},
 		Counts:  []uint64{0, 1, 2, 4, 8, 16, 32},
 	}
-	count, sum, buckets := rebucket(h)
+	count, sum, buckets := toGCBuckets(h)
 	if want := 1*0.00009 + 2*0.0011 + 4*0.0049 + 8*0.0051 + 16*3.0 + 32*3.0; count != 63 || math.Abs(sum-want) > 1e-9 {
 		t.Errorf("count %d, sum %v", count, sum)
 	}
@@ -27,7 +27,7 @@ func TestPausesAreNeverShorterThanTheyWere(t *testing.T) {
 
 func TestPausesOfTheRuntimeAreCounted(t *testing.T) {
 	r := prometheus.NewRegistry()
-	r.MustRegister(New())
+	r.MustRegister(newGCPauses())
 	pauses := func() uint64 {
 		all, err := r.Gather()
 		if err != nil || len(all) != 1 {
