@@ -3,8 +3,8 @@
 // A Node takes part in a fixed number of Raft groups. Each group has its own log, snapshots and
 // elections, and all of them share one TCP port. The Node applies what the groups commit to a
 // bridge.StateMachine, runs the machine's coordinator role while it leads a group, spreads the
-// leaderships over the nodes, notices by its connections when a node dies, and carries the calls
-// between nodes.
+// leaderships over the nodes, notices by its connections when a node dies, adds and removes
+// members, and carries the calls between nodes.
 //
 //	        one port ──▶ mux ──┬── raft, group 0 … N-1 ──▶ group: transport, log, snapshots, machine
 //	                           ├── gRPC ─────────────────▶ peerServer ──▶ PeerService

@@ -1,5 +1,6 @@
-// Package bufpool keeps byte slices for their next use. A list passes through two of them, which
-// otherwise are most of a crowd's garbage, and each garbage collection delays live records.
+// Package bufpool keeps byte slices for their next use. Sending a list to a client takes two
+// buffers. Without a pool they are most of the garbage when many clients load lists at once, and
+// each garbage collection delays live records.
 package bufpool
 
 import (

@@ -1,4 +1,5 @@
-// Package fairsem limits how many things happen at the same time, so that no user takes all turns.
+// Package fairsem is a semaphore that is fair between users. It limits how many things happen at
+// the same time, and gives one user at most half of these turns.
 package fairsem
 
 import (

@@ -1,5 +1,6 @@
 // Package freeport finds free ports on the loopback interface. It is for servers whose port must be
-// known in advance, or must still be free after a restart.
+// known in advance, or must still be free after a restart. Tests, local benchmarks and fault runs
+// start such servers.
 package freeport
 
 import (

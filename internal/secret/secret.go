@@ -1,5 +1,5 @@
 // Package secret holds values that must never be shown: passwords, keys, tokens. Any package can
-// accept its secrets in this form.
+// accept its secrets in this form. A secret from a file is reloaded when the file changes.
 package secret
 
 import (

@@ -1,5 +1,5 @@
-// Package trust lets HTTP clients use new authorities without a restart, and limits the size of
-// answers. It imports none of our packages, so that every package can use it.
+// Package trust lets HTTP clients use new certificate authorities without a restart, and limits the
+// size of answers. It imports none of our packages, so that every package can use it.
 package trust
 
 import (

@@ -1,4 +1,5 @@
-// Package typo finds out whether a name is a misspelling of another.
+// Package typo finds out whether a name is a misspelling of another, so that an error can suggest
+// the right one.
 package typo
 
 // Near reports whether one name becomes the other by adding, removing or changing at most this many

@@ -1,5 +1,6 @@
 // Package limits has all limits of the edge: what one client, one address, one user or all of them
-// together may use, how often each limit was reached, and how fast things may happen.
+// together may use, how often each limit was reached, and how fast things may happen. That includes
+// the memory of all clients together. A Crew keeps track of the server's goroutines.
 package limits
 
 import (

@@ -1,5 +1,5 @@
 // Package rights decides what a client may do: by the rights in its token, the token's time and
-// revocation, and the answers of a service.
+// revocation, and the answers of a service. It also keeps each user's quotas.
 package rights
 
 import (

@@ -1,4 +1,5 @@
-// Package wsframe reads and writes WebSocket frames (RFC 6455, section 5.2).
+// Package wsframe reads and writes WebSocket frames (RFC 6455, section 5.2). A Reader puts the
+// messages of a client together from its frames.
 package wsframe
 
 import "encoding/binary"

@@ -1,4 +1,5 @@
 // Package sse is the protocol of event streams (Server-Sent Events), and of their resume tokens.
+// The events hold the same JSON objects as the frames of package native.
 package sse
 
 import (
