@@ -3,23 +3,22 @@ package bridge
 import (
 	"slices"
 
-	"github.com/tidewire/tidewire/bridge/internal/partitioner"
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
 // This file notices what producers do that makes lists wrong or empty.
 
 // partitioner returns the partitioner of this node's publishes.
-func (b *Bridge) partitioner() partitioner.Kind {
+func (b *Bridge) partitioner() partitioner {
 	if b.cfg.Librdkafka {
-		return partitioner.Librdkafka
+		return librdkafkaPartitioner
 	}
-	return partitioner.Java
+	return javaPartitioner
 }
 
 func (b *Bridge) checkPartitioner(tp TopicPartition, records []Record) {
 	m, _ := b.replica.TopicMeta(tp.Topic)
-	if warning := b.disagreements.Check(b.partitioner(), m, tp, records); warning != "" {
+	if warning := b.disagreements.check(b.partitioner(), m, tp, records); warning != "" {
 		b.log.Warn().Str("topic", tp.Topic).Int32("partition", tp.Partition).Msg(warning)
 	}
 }
@@ -27,7 +26,7 @@ func (b *Bridge) checkPartitioner(tp TopicPartition, records []Record) {
 // TopicWarnings returns, sorted, the topics in which this node has seen producers disagree with its
 // publishes. A node looks at the partitions that it coordinates.
 func (b *Bridge) TopicWarnings() []port.TopicWarning {
-	return b.disagreements.Warnings(b.partitioner(), b.replica.TopicMeta)
+	return b.disagreements.warnings(b.partitioner(), b.replica.TopicMeta)
 }
 
 // checkKeys notices a topic in TIDEWIRE_STATE whose records have had no key so far. Other topics

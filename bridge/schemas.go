@@ -5,7 +5,6 @@ import (
 
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
 	"github.com/tidewire/tidewire/bridge/internal/replica"
-	"github.com/tidewire/tidewire/bridge/internal/schemaids"
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
@@ -126,6 +125,6 @@ func (c *coordinator) eachMissing(topic string, records []Record, f func(SchemaI
 // kind, older builds can no longer join. Then it does not matter that a node has not been reached
 // since this one started, and so has an unknown build.
 func (c *coordinator) mayPropose(id SchemaID) bool {
-	needs := schemaids.Needs(id)
+	needs := replica.SchemaNeeds(id)
 	return c.b.replica.Schemas().Needs() >= needs || !c.b.cfg.Replicator.Lacks(needs)
 }

@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/tidewire/tidewire/bridge/internal/failing"
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
 	"github.com/tidewire/tidewire/bridge/internal/replica"
 	"github.com/tidewire/tidewire/internal/coalesce"
@@ -28,7 +27,7 @@ type starter struct {
 	c       *coordinator
 	wg      sync.WaitGroup
 	pasts   *coalesce.Asker[struct{}, string, topicPast] // by topic
-	failing failing.Partitions
+	failing startFailures
 }
 
 func newStarter(c *coordinator) *starter {
@@ -148,13 +147,13 @@ func (s *starter) recover(o outOfRange) {
 func (s *starter) background(tp TopicPartition, f func(ctx context.Context) error) {
 	s.c.setState(tp, starting)
 	s.wg.Go(func() {
-		defer s.failing.Clear(tp)
+		defer s.failing.clear(tp)
 		for {
 			err := f(s.c.ctx)
 			if err == nil || s.c.ctx.Err() != nil {
 				break
 			}
-			if partitions := s.failing.Add(tp, err, time.Now()); partitions > 0 && !errors.Is(err, ErrNotCoordinator) {
+			if partitions := s.failing.add(tp, err, time.Now()); partitions > 0 && !errors.Is(err, ErrNotCoordinator) {
 				s.c.b.log.Warn().Err(err).Str("topic", tp.Topic).Int32("partition", tp.Partition).Int("partitions", partitions).
 					Msg("cannot start to read partitions yet, will try again")
 			}

@@ -1,4 +1,4 @@
-// package ledger has all that Tidewire stores, and the rules by which it changes: the ledger of a
+// Package ledger has all that the nodes agree on, and the rules by which it changes: the ledger of a
 // partition with its epochs and message ids, the revocations, and their encodings in Raft entries,
 // snapshots and commit metadata.
 //

@@ -149,16 +149,16 @@ func TestRestIsEvicted(t *testing.T) {
 
 // A node does not copy records from a node with other settings, as during a restart of all nodes.
 func TestOtherSettings(t *testing.T) {
-	f, keys := newSchemaRegistry("A"), func(c *bridge.Config) { c.Encoder = keyEncoder{} }
+	f, keys := NewSchemaRegistry("A"), func(c *bridge.Config) { c.Encoder = KeyEncoder{} }
 	for name, c := range map[string]struct {
 		key, value  string
 		voter, edge Option
 		topic, want string
 	}{
-		"subjects": {"o1", `{"customerId":42}`, withMapping(t, "by=orders:${value.customer}/${key}"), withMapping(t, "by=orders:${value.customerId}/${key}"), "by", "by/42/o1@1,1"},
+		"subjects": {"o1", `{"customerId":42}`, WithMapping(t, "by=orders:${value.customer}/${key}"), WithMapping(t, "by=orders:${value.customerId}/${key}"), "by", "by/42/o1@1,1"},
 		"formats":  {"o1", "v", func(*bridge.Config) {}, keys, "orders", "orders/o1@1,1"},
-		"schemas":  {"o1", written(1, "v"), withSchemas(f), func(*bridge.Config) {}, "orders", written(1, "v") + "@1,1"},
-		"of keys":  {written(1, "o1"), "v", withSchemaKeys(f), keys, "orders", "orders/" + written(1, "o1") + "@1,1"},
+		"schemas":  {"o1", Written(1, "v"), WithSchemas(f), func(*bridge.Config) {}, "orders", Written(1, "v") + "@1,1"},
+		"of keys":  {Written(1, "o1"), "v", WithSchemaKeys(f), keys, "orders", "orders/" + Written(1, "o1") + "@1,1"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			k, r := NewKafka(), NewRaft()

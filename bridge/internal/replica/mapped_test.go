@@ -11,28 +11,13 @@ import (
 	. "github.com/tidewire/tidewire/bridge/internal/bridgetest"
 )
 
-// keyEncoder writes a frame with the key under which a record is shown.
-type keyEncoder struct{}
-
-func (keyEncoder) AppendMsg(dst []byte, tp bridge.TopicPartition, r bridge.Record, pos, _ bridge.Position, _ bool) []byte {
-	return fmt.Appendf(dst, "%s/%s@%d,%d\n", tp.Topic, r.Key, pos.Epoch, pos.Seqno)
-}
-
 var byCustomer = bridge.TopicPartition{Topic: "by-customer", Partition: 0}
-
-func withMapping(t *testing.T, text string) Option {
-	m, err := bridge.ParseMapping(text)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return func(c *bridge.Config) { c.Mappings, c.Encoder = []*bridge.Mapping{m}, keyEncoder{} }
-}
 
 // A mapped topic has the same positions, epochs and gaps on all nodes, also on one that joins
 // later, and on one whose configuration gets the mapping later.
 func TestMappedTopic(t *testing.T) {
 	k, r := NewKafka(), NewRaft()
-	with := withMapping(t, "by-customer=orders:${value.c}/${key}")
+	with := WithMapping(t, "by-customer=orders:${value.c}/${key}")
 	order := func(c int) string { return fmt.Sprintf(`{"c":%d}`, c) }
 	k.Write(Orders0, "o1", order(1), "none", order(2))
 	n1, n2 := r.AddNode(t, k, "n1", with), r.AddNode(t, k, "n2")
@@ -101,7 +86,7 @@ func TestMappingWithTheNameOfATopic(t *testing.T) {
 	k, r := NewKafka(), NewRaft()
 	k.Write(Orders0, "o1", `{"c":1}`)
 	k.Write(byCustomer, "x", "y")
-	n := r.AddNode(t, k, "n1", withMapping(t, "by-customer=orders:${value.c}"))
+	n := r.AddNode(t, k, "n1", WithMapping(t, "by-customer=orders:${value.c}"))
 	topics := TopicMap("orders", 1, 1)
 	topics["by-customer"] = bridge.TopicMeta{ID: bridge.TopicID{2}, Partitions: 1, Exposed: true, Publish: true, Initial: true}
 	n.TopicsChanged(topics)
@@ -117,10 +102,10 @@ func TestMappingWithTheNameOfATopic(t *testing.T) {
 
 // Keys can come from values that are decoded with a schema.
 func TestMappingOfValuesWithSchemas(t *testing.T) {
-	k, r, f := NewKafka(), NewRaft(), newSchemaRegistry(`{"c":7}`)
-	k.Write(Orders0, "o1", written(1, ""))
-	f.plain = true
-	n := r.AddNode(t, k, "n1", withSchemas(f), withMapping(t, "by-customer=orders:${value.c}"))
+	k, r, f := NewKafka(), NewRaft(), NewSchemaRegistry(`{"c":7}`)
+	k.Write(Orders0, "o1", Written(1, ""))
+	f.Plain = true
+	n := r.AddNode(t, k, "n1", WithSchemas(f), WithMapping(t, "by-customer=orders:${value.c}"))
 	n.TopicsChanged(TopicMap("orders", 1, 1))
 	n.TakeLead()
 	n.WantShown(byCustomer, "by-customer/7@1,1")
@@ -130,14 +115,14 @@ func TestMappingOfValuesWithSchemas(t *testing.T) {
 // record gets a gap, in the right order, from the cache and from Kafka. A mapping that does not use
 // the value is not affected.
 func TestMappedTopicReportsUndecodedValues(t *testing.T) {
-	k, r, f := NewKafka(), NewRaft(), newSchemaRegistry(`{"c":7}`)
-	f.plain = true
-	k.Write(Orders0, "o1", written(1, ""), written(9, ""), written(1, ""), written(9, ""), written(9, ""), written(1, ""), `{"c":8}`, "", `{}`)
+	k, r, f := NewKafka(), NewRaft(), NewSchemaRegistry(`{"c":7}`)
+	f.Plain = true
+	k.Write(Orders0, "o1", Written(1, ""), Written(9, ""), Written(1, ""), Written(9, ""), Written(9, ""), Written(1, ""), `{"c":8}`, "", `{}`)
 	byKey, err := bridge.ParseMapping("by-key=orders:all/${key}")
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := r.AddNode(t, k, "n1", withSchemas(f), withMapping(t, "by-customer=orders:${value.c}"), func(c *bridge.Config) { c.Mappings = append(c.Mappings, byKey) })
+	n := r.AddNode(t, k, "n1", WithSchemas(f), WithMapping(t, "by-customer=orders:${value.c}"), func(c *bridge.Config) { c.Mappings = append(c.Mappings, byKey) })
 	n.TopicsChanged(TopicMap("orders", 1, 1))
 	n.TakeLead()
 	want := []string{"by-customer/7@1,1", "by-customer/7@1,3", "GAP:unreadable@1,5", "by-customer/7@1,6", "by-customer/8@1,7"}
@@ -172,7 +157,7 @@ func TestMappingTakesTheNameOfATopicThatIsRead(t *testing.T) {
 	k.Write(byCustomer, "x", "y")
 	topics := TopicMap("orders", 1, 1)
 	topics["by-customer"] = bridge.TopicMeta{ID: bridge.TopicID{2}, Partitions: 1, Exposed: true, Initial: true}
-	with := withMapping(t, "by-customer=orders:${value.c}")
+	with := WithMapping(t, "by-customer=orders:${value.c}")
 	n1, n2 := r.AddNode(t, k, "n1"), r.AddNode(t, k, "n2", with)
 	for _, n := range []*Node{n1, n2} {
 		n.TopicsChanged(topics)

@@ -36,7 +36,7 @@ func (b *Replica) Ready(ctx context.Context, topic string) error {
 			}
 		}
 		select {
-		case <-p.ready():
+		case <-p.Ready():
 		case <-ctx.Done():
 			return Unavailable(fmt.Errorf("the cache of %v is still being filled: %w", p.TP, ctx.Err()))
 		}

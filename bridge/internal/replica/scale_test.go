@@ -17,7 +17,7 @@ import (
 func TestMappingReportsTooManyKeys(t *testing.T) {
 	k, r, m, log := NewKafka(), NewRaft(), new(CountMetrics), new(lines)
 	k.Write(Orders0, "o", `{"m":[1]}`, `{"m":[`+numbers(ledger.MaxKeys)+`]}`, `{"m":[`+numbers(ledger.MaxKeys+1)+`]}`)
-	n := r.AddNode(t, k, "n1", withMapping(t, "by-customer=orders:${value.m[*]}"), func(c *bridge.Config) { c.Metrics, c.Log = m, zerolog.New(log) })
+	n := r.AddNode(t, k, "n1", WithMapping(t, "by-customer=orders:${value.m[*]}"), func(c *bridge.Config) { c.Metrics, c.Log = m, zerolog.New(log) })
 	n.TopicsChanged(TopicMap("orders", 1, 1))
 	n.TakeLead()
 	const want = `"topic":"orders","partition":0,"offset":2,"subjects":"by-customer"`
@@ -40,7 +40,7 @@ func numbers(n int) string {
 // epochs.
 func TestMappedArrays(t *testing.T) {
 	k, r := NewKafka(), NewRaft()
-	with := withMapping(t, "by-customer=orders:${value.m[*]}")
+	with := WithMapping(t, "by-customer=orders:${value.m[*]}")
 	many := `{"m":[0`
 	for i := range ledger.MaxKeys {
 		many += fmt.Sprintf(",%d", i+1)

@@ -8,6 +8,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/tidewire/tidewire/bridge"
+	. "github.com/tidewire/tidewire/bridge/internal/bridgetest"
 	"github.com/tidewire/tidewire/bridge/internal/replica"
 )
 
@@ -16,7 +17,7 @@ func TestValuesWithoutASchemaAreLogged(t *testing.T) {
 	var log bytes.Buffer
 	s := replica.New(&bridge.Config{SchemaTopics: map[string]bool{"orders": true}, Log: zerolog.New(&log)}, nil).Schemas()
 	bare := bridge.Record{Value: []byte("\xa4\x04"), Headers: []bridge.Header{{Key: "apicurio.value.globalId", Value: []byte("x")}}}
-	s.WarnBare("orders", []bridge.Record{{Value: []byte(`{"a":1}`)}, {}, {Value: []byte{}}, {Value: []byte(written(1, "a"))}})
+	s.WarnBare("orders", []bridge.Record{{Value: []byte(`{"a":1}`)}, {}, {Value: []byte{}}, {Value: []byte(Written(1, "a"))}})
 	s.WarnBare("prices", []bridge.Record{bare})
 	if log.Len() > 0 {
 		t.Errorf("a needless warning: %s", &log)

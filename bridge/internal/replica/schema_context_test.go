@@ -11,14 +11,14 @@ import (
 )
 
 // bySubject is a registry that is asked with subjects, as real ones are.
-type bySubject struct{ *fakeSchemas }
+type bySubject struct{ *SchemaRegistry }
 
 func (f bySubject) SchemaIn(ctx context.Context, _ string, id bridge.SchemaID) (bridge.Schema, error) {
 	return f.Schema(ctx, id)
 }
 
-func withSubjects(f *fakeSchemas) Option {
-	return func(c *bridge.Config) { withSchemas(f)(c); c.Schemas = bySubject{f} }
+func withSubjects(f *SchemaRegistry) Option {
+	return func(c *bridge.Config) { WithSchemas(f)(c); c.Schemas = bySubject{f} }
 }
 
 func logSchema(n *Node, group bridge.GroupID, id uint32, text string) {
@@ -29,10 +29,10 @@ func logSchema(n *Node, group bridge.GroupID, id uint32, text string) {
 // of any group, where the number may be of another context.
 func TestReplayWithoutRegistryKeepsItsContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		k, r, gone := NewKafka(), NewRaft(), newSchemaRegistry()
-		gone.gone = true
-		k.Write(Orders0, "", written(1, "a"), written(1, "b"), written(1, "c"))
-		n1, n2 := r.AddNode(t, k, "n1", withSubjects(newSchemaRegistry("A"))), r.AddNode(t, k, "n2", withSubjects(gone))
+		k, r, gone := NewKafka(), NewRaft(), NewSchemaRegistry()
+		gone.Gone = true
+		k.Write(Orders0, "", Written(1, "a"), Written(1, "b"), Written(1, "c"))
+		n1, n2 := r.AddNode(t, k, "n1", withSubjects(NewSchemaRegistry("A"))), r.AddNode(t, k, "n2", withSubjects(gone))
 		n1.TopicsChanged(TopicMap("orders", 1, 1))
 		n2.TopicsChanged(TopicMap("orders", 1, 1))
 		n1.TakeLead()
@@ -52,8 +52,8 @@ func TestReplayWithoutRegistryKeepsItsContext(t *testing.T) {
 // The registry's answer corrects that.
 func TestSchemaOfOtherGroupsWithoutRegistry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		k, r, f := NewKafka(), NewRaft(), newSchemaRegistry("Right")
-		f.gone = true
+		k, r, f := NewKafka(), NewRaft(), NewSchemaRegistry("Right")
+		f.Gone = true
 		n := r.AddNode(t, k, "n1", withSubjects(f))
 		n.TopicsChanged(TopicMap("orders", 1, 1))
 		logSchema(n, 1, 1, "A")
@@ -61,14 +61,14 @@ func TestSchemaOfOtherGroupsWithoutRegistry(t *testing.T) {
 		logSchema(n, 1, 2, "B")
 		logSchema(n, 2, 2, "Other")
 		n.TakeLead()
-		k.Write(Orders0, "", written(1, "a"), written(2, "b"))
-		n.WantShown(Orders0, "A(a)@1,1", written(2, "b")+"@1,2")
+		k.Write(Orders0, "", Written(1, "a"), Written(2, "b"))
+		n.WantShown(Orders0, "A(a)@1,1", Written(2, "b")+"@1,2")
 
-		f.do(func() { f.gone = false })
+		f.Do(func() { f.Gone = false })
 		schemas := n.Replica.Schemas()
 		scoped := schemas.Scoped("orders", false, bridge.NumberedSchema(1))
 		Eventually(t, func() bool { return schemas.Knows(scoped) }, func() string { return "the registry is not asked again" })
-		k.Write(Orders0, "", written(1, "c"))
+		k.Write(Orders0, "", Written(1, "c"))
 		n.WantShownLast(Orders0, "Right(c)@1,3")
 	})
 }

@@ -22,14 +22,14 @@ func (headerEncoder) AppendMsg(dst []byte, _ bridge.TopicPartition, r bridge.Rec
 // Values and keys with their schema ids in headers are decoded like others, live and from Kafka,
 // and clients do not see the headers.
 func TestSchemasInHeaders(t *testing.T) {
-	k, r, f := NewKafka(), NewRaft(), newSchemaRegistry("A", "K")
+	k, r, f := NewKafka(), NewRaft(), NewSchemaRegistry("A", "K")
 	guid := func(last byte) []byte { return append([]byte{1, 0xcc}, append(make([]byte, 14), last)...) }
 	number := []byte{0, 0, 0, 0, 1}
 	other := bridge.Header{Key: "h", Value: []byte("x")}
 	for _, r := range []bridge.Record{
 		{Key: []byte("o"), Value: []byte("a"), Headers: []bridge.Header{{Key: replica.HeaderKeySchema, Value: guid(2)}, other, {Key: replica.HeaderValueSchema, Value: guid(1)}}},
 		{Key: []byte("o"), Value: []byte("b"), Headers: []bridge.Header{{Key: replica.HeaderValueSchema, Value: guid(9)}, {Key: replica.HeaderValueSchema, Value: number}}}, // the last one counts
-		{Key: []byte("o"), Value: []byte(written(1, "c")), Headers: []bridge.Header{{Key: replica.HeaderValueSchema, Value: []byte("?")}}},
+		{Key: []byte("o"), Value: []byte(Written(1, "c")), Headers: []bridge.Header{{Key: replica.HeaderValueSchema, Value: []byte("?")}}},
 		{Key: []byte("o"), Value: []byte("7"), Headers: []bridge.Header{{Key: replica.HeaderValueSchema, Value: guid(9)}}}, // it must not be read as a schema number
 		{Key: []byte("o"), Headers: []bridge.Header{{Key: replica.HeaderKeySchema, Value: guid(2)}}},
 	} {
@@ -37,7 +37,7 @@ func TestSchemasInHeaders(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	n := r.AddNode(t, k, "n1", withSchemas(f), func(c *bridge.Config) { c.SchemaKeys, c.Encoder = map[string]bool{"orders": true}, headerEncoder{} })
+	n := r.AddNode(t, k, "n1", WithSchemas(f), func(c *bridge.Config) { c.SchemaKeys, c.Encoder = map[string]bool{"orders": true}, headerEncoder{} })
 	n.TopicsChanged(TopicMap("orders", 1, 1))
 	n.TakeLead()
 	want := []string{`K(o)="A(a)" [{h x}]`, `o="A(b)" []`, `o="A(c)" [{__value_schema_id ?}]`, fmt.Sprintf(`o=%q []`, string(guid(9))+"7"), `K(o)="" []`}

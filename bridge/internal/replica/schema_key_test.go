@@ -11,18 +11,12 @@ import (
 	"github.com/tidewire/tidewire/bridge/internal/replica"
 )
 
-func withSchemaKeys(f *fakeSchemas) Option {
-	return func(c *bridge.Config) {
-		c.Schemas, c.SchemaKeys, c.Encoder = f, map[string]bool{"orders": true}, keyEncoder{}
-	}
-}
-
 // Clients and mappings see decoded keys, from memory and from Kafka. Clients that may have missed a
 // record with an undecodable key get a gap.
 func TestKeysWithSchemas(t *testing.T) {
-	k, r, f := NewKafka(), NewRaft(), newSchemaRegistry(`"42"`, `43`, `{"c":7}`, `"\u0000abcd"`)
-	f.plain = true
-	for _, key := range []string{written(1, ""), written(2, ""), written(3, ""), "plain", written(9, ""), written(4, ""), written(1, "")} {
+	k, r, f := NewKafka(), NewRaft(), NewSchemaRegistry(`"42"`, `43`, `{"c":7}`, `"\u0000abcd"`)
+	f.Plain = true
+	for _, key := range []string{Written(1, ""), Written(2, ""), Written(3, ""), "plain", Written(9, ""), Written(4, ""), Written(1, "")} {
 		k.Write(Orders0, key, `{"v":1}`)
 	}
 	mappings := func(c *bridge.Config) {
@@ -34,7 +28,7 @@ func TestKeysWithSchemas(t *testing.T) {
 			c.Mappings = append(c.Mappings, m)
 		}
 	}
-	n, other := r.AddNode(t, k, "n1", withSchemaKeys(f), mappings), r.AddNode(t, k, "n2", withSchemaKeys(&fakeSchemas{asked: make(map[uint32]int), plain: true}))
+	n, other := r.AddNode(t, k, "n1", WithSchemaKeys(f), mappings), r.AddNode(t, k, "n2", WithSchemaKeys(&SchemaRegistry{Asked: make(map[uint32]int), Plain: true}))
 	n.TopicsChanged(TopicMap("orders", 1, 1))
 	other.TopicsChanged(TopicMap("orders", 1, 1))
 	n.TakeLead()
@@ -75,10 +69,10 @@ func replayedKeys(t *testing.T, n *Node, end bridge.Position) (got []string, err
 // While the cluster has a node of an older build, the log has no schemas: subscribers get gaps, and
 // can read the records from Kafka.
 func TestKeysWithSchemasWaitForUpgrades(t *testing.T) {
-	k, r, f := NewKafka(), NewRaft(), newSchemaRegistry(`"42"`)
-	f.plain, r.Lacking = true, bridge.KnowsSchemas
-	k.Write(Orders0, written(1, ""), "v")
-	n := r.AddNode(t, k, "n1", withSchemaKeys(f))
+	k, r, f := NewKafka(), NewRaft(), NewSchemaRegistry(`"42"`)
+	f.Plain, r.Lacking = true, bridge.KnowsSchemas
+	k.Write(Orders0, Written(1, ""), "v")
+	n := r.AddNode(t, k, "n1", WithSchemaKeys(f))
 	n.TopicsChanged(TopicMap("orders", 1, 1))
 	n.TakeLead()
 	n.WantShown(Orders0, "GAP:unreadable@1,1")
@@ -89,11 +83,11 @@ func TestKeysWithSchemasWaitForUpgrades(t *testing.T) {
 
 // The partition of a client's publish follows from the encoded key, as for every other producer.
 func TestPublishedKeysWithSchemas(t *testing.T) {
-	k, r, f := NewKafka(), NewRaft(), newSchemaRegistry("A")
-	n := r.AddNode(t, k, "n1", withSchemaKeys(f))
+	k, r, f := NewKafka(), NewRaft(), NewSchemaRegistry("A")
+	n := r.AddNode(t, k, "n1", WithSchemaKeys(f))
 	n.TopicsChanged(TopicMap("orders", 64, 1))
 	n.TakeLead()
-	want := []byte(written(1, "o1"))
+	want := []byte(Written(1, "o1"))
 	for range 2 { // and a publish with a message id is written once
 		res, err := n.Publish(Context(t), bridge.PublishRequest{Topic: "orders", Key: []byte("o1"), Value: []byte("v"), Mid: "m", Ack: bridge.AckReplicated})
 		if err != nil || res.Partition != bridge.PartitionFor(want, 64) || res.Offset != 0 {
@@ -111,7 +105,7 @@ func TestPublishedKeysWithSchemas(t *testing.T) {
 	if _, err := n.Publish(Context(t), bridge.PublishRequest{Topic: "orders", Key: []byte("odd")}); !errors.As(err, new(*bridge.UnfitError)) {
 		t.Error(err)
 	}
-	f.do(func() { f.gone = true })
+	f.Do(func() { f.Gone = true })
 	if _, err := n.Publish(Context(t), bridge.PublishRequest{Topic: "orders", Key: []byte("o1")}); !errors.As(err, new(*bridge.UnavailableError)) {
 		t.Error(err)
 	}

@@ -14,9 +14,9 @@ import (
 // seconds in half a minute.
 func TestSchemaPatience(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		k, r, f := NewKafka(), NewRaft(), newSchemaRegistry()
-		f.takes = 800 * time.Millisecond
-		n := r.AddNode(t, k, "n1", withSchemas(f))
+		k, r, f := NewKafka(), NewRaft(), NewSchemaRegistry()
+		f.Takes = 800 * time.Millisecond
+		n := r.AddNode(t, k, "n1", WithSchemas(f))
 		n.TopicsChanged(TopicMap("orders", 1, 1))
 		n.TakeLead()
 		next := bridge.Offset(0)
@@ -24,7 +24,7 @@ func TestSchemaPatience(t *testing.T) {
 			begun := time.Now()
 			for range 5 {
 				next++
-				k.Write(Orders0, "", written(uint32(next), "a"))
+				k.Write(Orders0, "", Written(uint32(next), "a"))
 				n.WantNext(Orders0, next)
 			}
 			if d := time.Since(begun).Round(100 * time.Millisecond); d != replica.SchemaPatience {

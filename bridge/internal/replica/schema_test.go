@@ -1,13 +1,9 @@
 package replica_test
 
 import (
-	"context"
-	"encoding/binary"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -18,132 +14,35 @@ import (
 	"github.com/tidewire/tidewire/bridge/internal/replica"
 )
 
-// fakeSchemas is a registry whose schemas are texts, which stand before the values encoded with
-// them.
-type fakeSchemas struct {
-	mu    sync.Mutex
-	by    map[uint32]string
-	gone  bool // it is unreachable
-	slow  bool // it never answers, and callers time out
-	asked map[uint32]int
-	plain bool // values are decoded to the schema's text alone
-	short bool // values are decoded to the first letter of the text
-	fails int  // how many requests fail
-	takes time.Duration
-}
-
-func newSchemaRegistry(texts ...string) *fakeSchemas {
-	f := &fakeSchemas{by: make(map[uint32]string), asked: make(map[uint32]int)}
-	for i, text := range texts {
-		f.by[uint32(i+1)] = text
-	}
-	return f
-}
-
-func (f *fakeSchemas) do(change func()) { f.mu.Lock(); defer f.mu.Unlock(); change() }
-
-func (f *fakeSchemas) questions(id uint32) (n int) { f.do(func() { n = f.asked[id] }); return n }
-
-func (f *fakeSchemas) Schema(ctx context.Context, name bridge.SchemaID) (bridge.Schema, error) {
-	id := binary.BigEndian.Uint32(name[12:]) // of a GUID too
-	f.mu.Lock()
-	f.asked[id]++
-	text, ok := f.by[id]
-	gone, slow := f.gone || f.fails > 0, f.slow
-	f.fails--
-	f.mu.Unlock()
-	time.Sleep(f.takes)
-	switch {
-	case slow:
-		<-ctx.Done()
-		return bridge.Schema{}, ctx.Err()
-	case gone:
-		return bridge.Schema{}, ErrAway
-	case !ok:
-		return bridge.Schema{}, bridge.ErrNoSchema
-	}
-	return bridge.Schema{Type: "TEST", Text: text, References: []bridge.SchemaReference{{Name: "other", Text: "text"}}}, nil
-}
-
-func (f *fakeSchemas) Reader(s bridge.Schema) (bridge.ValueReader, error) {
-	if s.Text == "broken" {
-		return nil, errors.New("the schema is malformed")
-	}
-	if f.short {
-		return constant(s.Text[:1]), nil
-	}
-	if f.plain {
-		return constant(s.Text), nil
-	}
-	return fakeReader(s.Text), nil
-}
-
-func (f *fakeSchemas) Encode(_ context.Context, _ string, json []byte) ([]byte, error) {
-	switch {
-	case f.gone:
-		return nil, ErrAway
-	case string(json) == "odd":
-		return nil, &bridge.UnfitError{Err: errors.New("odd")}
-	case string(json) == "no schema":
-		return nil, &bridge.SchemaError{Err: errors.New("none")}
-	}
-	return []byte(written(1, string(json))), nil
-}
-
-func (f *fakeSchemas) EncodeKey(ctx context.Context, topic string, key []byte) ([]byte, error) {
-	return f.Encode(ctx, topic, key)
-}
-
-type constant string
-
-func (c constant) AppendJSON(dst, _ []byte) ([]byte, error) { return append(dst, c...), nil }
-
-type fakeReader string
-
-func (r fakeReader) AppendJSON(dst, value []byte) ([]byte, error) {
-	if string(value) == "odd" {
-		return dst, errors.New("the value does not fit the schema")
-	}
-	return fmt.Appendf(dst, "%s(%s)", string(r), value), nil
-}
-
-func written(id uint32, value string) string {
-	return string(binary.BigEndian.AppendUint32([]byte{0}, id)) + value
-}
-
-func withSchemas(f *fakeSchemas) Option {
-	return func(c *bridge.Config) { c.Schemas, c.SchemaTopics = f, map[string]bool{"orders": true} }
-}
-
 // Every node shows the same, whether or not it can reach the registry: only the coordinator asks
 // it, once for each schema.
 func TestValuesWithSchemas(t *testing.T) {
-	k, r, f, nobody := NewKafka(), NewRaft(), newSchemaRegistry("A", "B", "broken"), newSchemaRegistry()
-	k.Write(Orders0, "", written(1, "a"), "plain", written(1, "odd"), written(2, "b"), written(3, "c"), written(9, "d"), written(1, "e"))
-	n1, n2 := r.AddNode(t, k, "n1", withSchemas(f)), r.AddNode(t, k, "n2", withSchemas(nobody))
+	k, r, f, nobody := NewKafka(), NewRaft(), NewSchemaRegistry("A", "B", "broken"), NewSchemaRegistry()
+	k.Write(Orders0, "", Written(1, "a"), "plain", Written(1, "odd"), Written(2, "b"), Written(3, "c"), Written(9, "d"), Written(1, "e"))
+	n1, n2 := r.AddNode(t, k, "n1", WithSchemas(f)), r.AddNode(t, k, "n2", WithSchemas(nobody))
 	for _, n := range []*Node{n1, n2} {
 		n.TopicsChanged(TopicMap("orders", 1, 1))
 	}
 	n1.TakeLead()
-	want := []string{"A(a)@1,1", "plain@1,2", written(1, "odd") + "@1,3", "B(b)@1,4", written(3, "c") + "@1,5", written(9, "d") + "@1,6", "A(e)@1,7"}
+	want := []string{"A(a)@1,1", "plain@1,2", Written(1, "odd") + "@1,3", "B(b)@1,4", Written(3, "c") + "@1,5", Written(9, "d") + "@1,6", "A(e)@1,7"}
 	n1.WantShown(Orders0, want...)
 	n2.WantShown(Orders0, want...)
-	lacks := f.questions(9)
-	k.Write(Orders0, "", written(9, "x"), written(2, "y"))
-	n2.WantShown(Orders0, append(slices.Clone(want), written(9, "x")+"@1,8", "B(y)@1,9")...)
-	if f.questions(1) != 1 || f.questions(2) != 1 || f.questions(9) != lacks || len(nobody.asked) != 0 {
-		t.Errorf("requests to the registries: %v and %v", f.asked, nobody.asked)
+	lacks := f.Questions(9)
+	k.Write(Orders0, "", Written(9, "x"), Written(2, "y"))
+	n2.WantShown(Orders0, append(slices.Clone(want), Written(9, "x")+"@1,8", "B(y)@1,9")...)
+	if f.Questions(1) != 1 || f.Questions(2) != 1 || f.Questions(9) != lacks || len(nobody.Asked) != 0 {
+		t.Errorf("requests to the registries: %v and %v", f.Asked, nobody.Asked)
 	}
 
 	// Replays from Kafka show the same, and so does a node that has the schemas only from a
 	// snapshot.
 	got := n2.StartReplay(0, 9)
-	if err := <-got.Ended; err != nil || !got.Is(append(slices.Clone(want), written(9, "x")+"@1,8", "B(y)@1,9")) {
+	if err := <-got.Ended; err != nil || !got.Is(append(slices.Clone(want), Written(9, "x")+"@1,8", "B(y)@1,9")) {
 		t.Errorf("%q %v", got.Shown, err)
 	}
-	fresh := r.HeldNode(t, k, "n3", withSchemas(nobody))
+	fresh := r.HeldNode(t, k, "n3", WithSchemas(nobody))
 	fresh.Join(n1.TakeSnapshot())
-	fresh.WantShown(Orders0, append(slices.Clone(want), written(9, "x")+"@1,8", "B(y)@1,9")...)
+	fresh.WantShown(Orders0, append(slices.Clone(want), Written(9, "x")+"@1,8", "B(y)@1,9")...)
 	if n1.Needs() != bridge.KnowsSchemas || fresh.Needs() != bridge.KnowsSchemas {
 		t.Error("nodes of older builds could still join")
 	}
@@ -155,26 +54,26 @@ func TestRegistryThatDoesNotAnswer(t *testing.T) {
 	for _, slow := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			t.Logf("slow %v", slow)
-			k, r, f := NewKafka(), NewRaft(), newSchemaRegistry("A", "B", "C")
-			f.gone, f.slow = !slow, slow
-			n := r.AddNode(t, k, "n1", withSchemas(f))
+			k, r, f := NewKafka(), NewRaft(), NewSchemaRegistry("A", "B", "C")
+			f.Gone, f.Slow = !slow, slow
+			n := r.AddNode(t, k, "n1", WithSchemas(f))
 			n.TopicsChanged(TopicMap("orders", 2, 1))
 			n.TakeLead()
 			other := bridge.TopicPartition{Topic: "orders", Partition: 1}
-			k.Write(Orders0, "", written(1, "a"))
+			k.Write(Orders0, "", Written(1, "a"))
 			k.Write(other, "", "b")
 			n.WantShown(other, "b@1,1")
-			n.WantShown(Orders0, written(1, "a")+"@1,1")
-			k.Write(Orders0, "", written(2, "c"))
-			n.WantShown(Orders0, written(1, "a")+"@1,1", written(2, "c")+"@1,2")
-			f.do(func() { f.gone, f.slow = false, false })
+			n.WantShown(Orders0, Written(1, "a")+"@1,1")
+			k.Write(Orders0, "", Written(2, "c"))
+			n.WantShown(Orders0, Written(1, "a")+"@1,1", Written(2, "c")+"@1,2")
+			f.Do(func() { f.Gone, f.Slow = false, false })
 			if slow { // the request has not ended yet
 				return
 			}
-			k.Write(Orders0, "", written(3, "d"))
+			k.Write(Orders0, "", Written(3, "d"))
 			n.WantNext(Orders0, 3) // decoded or not: that depends on when the registry last failed to answer
-			Eventually(t, func() bool { return f.questions(3) == 1 }, func() string { return "there was no request to the registry" })
-			k.Write(Orders0, "", written(3, "e"))
+			Eventually(t, func() bool { return f.Questions(3) == 1 }, func() string { return "there was no request to the registry" })
+			k.Write(Orders0, "", Written(3, "e"))
 			n.WantShownLast(Orders0, "C(e)@1,4")
 		})
 	}
@@ -182,15 +81,15 @@ func TestRegistryThatDoesNotAnswer(t *testing.T) {
 
 // Schemas are written to the log only when no node is of an older build, which would skip them.
 func TestSchemasWaitForUpgrades(t *testing.T) {
-	for lacks, name := range map[bridge.Knowledge]string{bridge.KnowsSchemas: written(1, ""), bridge.KnowsGUIDs: "\x01\xcc" + strings.Repeat("\x00", 14) + "\x01"} {
-		k, r, f := NewKafka(), NewRaft(), newSchemaRegistry("A")
+	for lacks, name := range map[bridge.Knowledge]string{bridge.KnowsSchemas: Written(1, ""), bridge.KnowsGUIDs: "\x01\xcc" + strings.Repeat("\x00", 14) + "\x01"} {
+		k, r, f := NewKafka(), NewRaft(), NewSchemaRegistry("A")
 		r.Lacking = lacks
-		n := r.AddNode(t, k, "n1", withSchemas(f))
+		n := r.AddNode(t, k, "n1", WithSchemas(f))
 		n.TopicsChanged(TopicMap("orders", 1, 1))
 		n.TakeLead()
 		k.Write(Orders0, "", name+"a")
 		n.WantShown(Orders0, name+"a@1,1")
-		if n.Needs() >= lacks || f.questions(1) != 0 {
+		if n.Needs() >= lacks || f.Questions(1) != 0 {
 			t.Errorf("%d: the registry was asked for a schema that cannot be written to the log", lacks)
 		}
 		r.Locked(func() { r.Lacking = 0 })
@@ -208,14 +107,14 @@ func TestSchemasWaitForUpgrades(t *testing.T) {
 func TestNewSchemaWhileABuildIsUnknown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k, r := NewKafka(), NewRaft()
-		n := r.AddNode(t, k, "n1", withSchemas(newSchemaRegistry("A", "B")))
+		n := r.AddNode(t, k, "n1", WithSchemas(NewSchemaRegistry("A", "B")))
 		n.TopicsChanged(TopicMap("orders", 1, 1))
 		n.TakeLead()
-		k.Write(Orders0, "", written(1, "a"))
+		k.Write(Orders0, "", Written(1, "a"))
 		n.WantShown(Orders0, "A(a)@1,1")
 		r.Locked(func() { r.Lacking = bridge.KnowsSchemas })
 		guid := "\x01\xcc" + strings.Repeat("\x00", 14) + "\x01" // the log has none: that node may not know them
-		k.Write(Orders0, "", written(2, "b"), guid+"c")
+		k.Write(Orders0, "", Written(2, "b"), guid+"c")
 		n.WantShown(Orders0, "A(a)@1,1", "B(b)@1,2", guid+"c@1,3")
 	})
 }
@@ -252,26 +151,26 @@ func TestSchemaSetIsBounded(t *testing.T) {
 // decoded.
 func TestRegistryThatIsBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		k, r, f := NewKafka(), NewRaft(), newSchemaRegistry("A", "B")
-		f.gone = true
-		n, n2 := r.AddNode(t, k, "n1", withSchemas(f)), r.AddNode(t, k, "n2", withSchemas(f))
+		k, r, f := NewKafka(), NewRaft(), NewSchemaRegistry("A", "B")
+		f.Gone = true
+		n, n2 := r.AddNode(t, k, "n1", WithSchemas(f)), r.AddNode(t, k, "n2", WithSchemas(f))
 		n.TopicsChanged(TopicMap("orders", 2, 1))
 		n2.TopicsChanged(TopicMap("orders", 2, 1))
 		n.TakeLead()
-		k.Write(Orders0, "", written(1, "a"))
-		n.WantShown(Orders0, written(1, "a")+"@1,1")
+		k.Write(Orders0, "", Written(1, "a"))
+		n.WantShown(Orders0, Written(1, "a")+"@1,1")
 		Eventually(t, n.Replica.Schemas().IsUnreachable, func() string { return "the registry does not count as unreachable" })
-		f.do(func() { f.gone = false })
+		f.Do(func() { f.Gone = false })
 		// No record arrives. The request is still repeated, and its answer shows that the registry
 		// works again.
 		Eventually(t, func() bool { return answers(n.Replica.Schemas(), 1) }, func() string { return "the registry is not asked again" })
 		other := bridge.TopicPartition{Topic: "orders", Partition: 1}
-		k.Write(other, "", written(2, "b"))
+		k.Write(other, "", Written(2, "b"))
 		n.WantShown(other, "B(b)@1,1")
-		k.Write(Orders0, "", written(1, "c"))
-		n.WantShown(Orders0, written(1, "a")+"@1,1", "A(c)@1,2")
+		k.Write(Orders0, "", Written(1, "c"))
+		n.WantShown(Orders0, Written(1, "a")+"@1,1", "A(c)@1,2")
 		// No client has read from the other node yet. It shows the same.
-		n2.WantShown(Orders0, written(1, "a")+"@1,1", "A(c)@1,2")
+		n2.WantShown(Orders0, Written(1, "a")+"@1,1", "A(c)@1,2")
 	})
 }
 
@@ -281,12 +180,12 @@ func answers(s *replica.Schemas, id uint32) bool { return s.Knows(bridge.Numbere
 // decoded.
 func TestRegistryThatFailsOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		k, r, f := NewKafka(), NewRaft(), newSchemaRegistry("A")
-		f.fails = 2
-		n := r.AddNode(t, k, "n1", withSchemas(f))
+		k, r, f := NewKafka(), NewRaft(), NewSchemaRegistry("A")
+		f.Fails = 2
+		n := r.AddNode(t, k, "n1", WithSchemas(f))
 		n.TopicsChanged(TopicMap("orders", 1, 1))
 		n.TakeLead()
-		k.Write(Orders0, "", written(1, "a"))
+		k.Write(Orders0, "", Written(1, "a"))
 		n.WantShown(Orders0, "A(a)@1,1")
 	})
 }
@@ -294,24 +193,24 @@ func TestRegistryThatFailsOnce(t *testing.T) {
 // One instance of a registry may lack a schema for a moment that another instance has just stored.
 func TestSchemaThatARegistryLacksAtFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		k, r, f := NewKafka(), NewRaft(), newSchemaRegistry()
-		n := r.AddNode(t, k, "n1", withSchemas(f))
+		k, r, f := NewKafka(), NewRaft(), NewSchemaRegistry()
+		n := r.AddNode(t, k, "n1", WithSchemas(f))
 		n.TopicsChanged(TopicMap("orders", 1, 1))
 		n.TakeLead()
-		k.Write(Orders0, "", written(1, "a"))
-		Eventually(t, func() bool { return f.questions(1) == 1 }, func() string { return "there was no request to the registry" })
+		k.Write(Orders0, "", Written(1, "a"))
+		Eventually(t, func() bool { return f.Questions(1) == 1 }, func() string { return "there was no request to the registry" })
 		time.Sleep(50 * time.Millisecond)
-		f.do(func() { f.by[1] = "A" })
+		f.Do(func() { f.By[1] = "A" })
 		n.WantShown(Orders0, "A(a)@1,1")
 
 		// A schema that it never had delays records only once.
-		k.Write(Orders0, "", written(2, "b"))
+		k.Write(Orders0, "", Written(2, "b"))
 		n.WantNext(Orders0, 2)
-		before := f.questions(2)
+		before := f.Questions(2)
 		time.Sleep(replica.SchemaAgain)
-		k.Write(Orders0, "", written(2, "c"))
+		k.Write(Orders0, "", Written(2, "c"))
 		n.WantNext(Orders0, 3)
-		if more := f.questions(2) - before; more != 1 {
+		if more := f.Questions(2) - before; more != 1 {
 			t.Errorf("%d more requests to the registry", more)
 		}
 	})
@@ -321,14 +220,14 @@ func TestSchemaThatARegistryLacksAtFirst(t *testing.T) {
 // answer used to count, and values were not decoded for ten seconds.
 func TestLateAnswerThatASchemaIsMissing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		k, r, f := NewKafka(), NewRaft(), newSchemaRegistry()
-		f.takes = 300 * time.Millisecond
-		n := r.AddNode(t, k, "n1", withSchemas(f))
+		k, r, f := NewKafka(), NewRaft(), NewSchemaRegistry()
+		f.Takes = 300 * time.Millisecond
+		n := r.AddNode(t, k, "n1", WithSchemas(f))
 		n.TopicsChanged(TopicMap("orders", 1, 1))
 		n.TakeLead()
-		k.Write(Orders0, "", written(1, "a"))
-		Eventually(t, func() bool { return f.questions(1) == 2 }, func() string { return "there was no second request to the registry" })
-		f.do(func() { f.by[1] = "A" })
+		k.Write(Orders0, "", Written(1, "a"))
+		Eventually(t, func() bool { return f.Questions(1) == 2 }, func() string { return "there was no second request to the registry" })
+		f.Do(func() { f.By[1] = "A" })
 		n.WantShown(Orders0, "A(a)@1,1")
 	})
 }
@@ -337,8 +236,8 @@ func TestLateAnswerThatASchemaIsMissing(t *testing.T) {
 // its records.
 func TestSchemaIsProposedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		k, r, f := NewKafka(), NewRaft(), newSchemaRegistry("A")
-		n := r.AddNode(t, k, "n1", withSchemas(f))
+		k, r, f := NewKafka(), NewRaft(), NewSchemaRegistry("A")
+		n := r.AddNode(t, k, "n1", WithSchemas(f))
 		n.TopicsChanged(TopicMap("orders", 1, 1))
 		n.TakeLead()
 		n.WantNext(Orders0, 0)
@@ -346,7 +245,7 @@ func TestSchemaIsProposedAgain(t *testing.T) {
 		r.Locked(func() {
 			r.Refuse = func(bridge.GroupID, []ledger.Op) (fail, commit bool) { return time.Now().Before(over), false }
 		})
-		k.Write(Orders0, "", written(1, "a"))
+		k.Write(Orders0, "", Written(1, "a"))
 		n.WantShown(Orders0, "A(a)@1,1")
 	})
 }
@@ -354,17 +253,17 @@ func TestSchemaIsProposedAgain(t *testing.T) {
 // A partition waits for each new schema, even if several come soon after each other.
 func TestNewSchemasOneAfterTheOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		k, r, f := NewKafka(), NewRaft(), newSchemaRegistry("A", "B", "C")
-		f.takes = 20 * time.Millisecond
-		n := r.AddNode(t, k, "n1", withSchemas(f))
+		k, r, f := NewKafka(), NewRaft(), NewSchemaRegistry("A", "B", "C")
+		f.Takes = 20 * time.Millisecond
+		n := r.AddNode(t, k, "n1", WithSchemas(f))
 		n.TopicsChanged(TopicMap("orders", 1, 1))
 		n.TakeLead()
-		k.Write(Orders0, "", written(1, "a"))
+		k.Write(Orders0, "", Written(1, "a"))
 		n.WantShown(Orders0, "A(a)@1,1")
 		time.Sleep(replica.SchemaPatience)
-		k.Write(Orders0, "", written(2, "b"))
+		k.Write(Orders0, "", Written(2, "b"))
 		n.WantShown(Orders0, "A(a)@1,1", "B(b)@1,2")
-		k.Write(Orders0, "", written(3, "c"))
+		k.Write(Orders0, "", Written(3, "c"))
 		n.WantShown(Orders0, "A(a)@1,1", "B(b)@1,2", "C(c)@1,3")
 	})
 }
@@ -373,54 +272,54 @@ func TestNewSchemasOneAfterTheOther(t *testing.T) {
 func TestSuspendedNodeAsksTheRegistryAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const still = 10 * time.Second
-		f := newSchemaRegistry("A")
+		f := NewSchemaRegistry("A")
 		b := bridge.New(bridge.Config{Log: NoLog, Now: time.Now, Replicator: Replicator{Raft: NewRaft(), Node: "n1"}, Schemas: f, SchemaTopics: map[string]bool{"orders": true}})
-		f.takes, f.fails = still, 1
+		f.Takes, f.Fails = still, 1
 		if s, err := ReplicaOf(b).Schemas().Fetch(t.Context(), bridge.NumberedSchema(1)); s.Text != "A" {
 			t.Errorf("%+v %v", s, err)
 		}
-		f.gone = true
-		if _, err := ReplicaOf(b).Schemas().Fetch(t.Context(), bridge.NumberedSchema(1)); err == nil || f.questions(1) != 4 {
-			t.Errorf("%d requests to the registry, %v", f.questions(1), err)
+		f.Gone = true
+		if _, err := ReplicaOf(b).Schemas().Fetch(t.Context(), bridge.NumberedSchema(1)); err == nil || f.Questions(1) != 4 {
+			t.Errorf("%d requests to the registry, %v", f.Questions(1), err)
 		}
 	})
 }
 
 // The schemas of one group serve the other groups too, without the registry.
 func TestSchemaOfAnotherGroup(t *testing.T) {
-	k, r, f := NewKafka(), NewRaft(), newSchemaRegistry("A")
-	n := r.AddNode(t, k, "n1", withSchemas(f), func(c *bridge.Config) { c.Groups = 2 })
+	k, r, f := NewKafka(), NewRaft(), NewSchemaRegistry("A")
+	n := r.AddNode(t, k, "n1", WithSchemas(f), func(c *bridge.Config) { c.Groups = 2 })
 	n.TopicsChanged(TopicMap("orders", 2, 1))
 	n.TakeLead(0, 1)
-	k.Write(Orders0, "", written(1, "a"))
+	k.Write(Orders0, "", Written(1, "a"))
 	n.WantShown(Orders0, "A(a)@1,1")
 	other := bridge.TopicPartition{Topic: "orders", Partition: 1}
 	n.WantNext(other, 0) // started in this term
-	fresh := r.HeldNode(t, k, "n2", withSchemas(newSchemaRegistry()), func(c *bridge.Config) { c.Groups = 2 })
+	fresh := r.HeldNode(t, k, "n2", WithSchemas(NewSchemaRegistry()), func(c *bridge.Config) { c.Groups = 2 })
 	for _, g := range []bridge.GroupID{0, 1} {
 		r.Hold(g, "n2", false)
 	}
 	fresh.TopicsChanged(TopicMap("orders", 2, 1))
 	fresh.TakeLead(0, 1)
-	k.Write(other, "", written(1, "b"))
+	k.Write(other, "", Written(1, "b"))
 	fresh.WantShown(other, "A(b)@2,1")
 }
 
 // If a group has no room for a schema, the schema is not proposed again with each record that needs
 // it.
 func TestFullGroupGetsNoMoreSchemas(t *testing.T) {
-	k, r, f := NewKafka(), NewRaft(), newSchemaRegistry("A")
-	n := r.AddNode(t, k, "n1", withSchemas(f))
+	k, r, f := NewKafka(), NewRaft(), NewSchemaRegistry("A")
+	n := r.AddNode(t, k, "n1", WithSchemas(f))
 	n.TopicsChanged(TopicMap("orders", 1, 1))
 	for i := range uint32(replica.MaxSchemas) {
 		n.Replica.Schemas().Apply(0, &ledger.SchemaOp{ID: bridge.NumberedSchema(100 + i)})
 	}
 	n.TakeLead()
-	k.Write(Orders0, "", written(1, "a"))
-	n.WantShown(Orders0, written(1, "a")+"@1,1")
+	k.Write(Orders0, "", Written(1, "a"))
+	n.WantShown(Orders0, Written(1, "a")+"@1,1")
 	before := len(r.Entries(0))
 	for i := range bridge.Offset(5) {
-		k.Write(Orders0, "", written(1, "b"))
+		k.Write(Orders0, "", Written(1, "b"))
 		n.WantNext(Orders0, i+2)
 	}
 	if more := len(r.Entries(0)) - before; more != 5 {
@@ -448,13 +347,13 @@ func TestManyLargeSchemasAtOnce(t *testing.T) {
 	var texts, values, want []string
 	for i := range bridge.MaxEntry/bridge.MaxSchema + 2 {
 		texts = append(texts, strings.Repeat("x", bridge.MaxSchema-100))
-		values = append(values, written(uint32(i+1), "a"))
+		values = append(values, Written(uint32(i+1), "a"))
 		want = append(want, fmt.Sprintf("x@1,%d", i+1))
 	}
-	k, r, f := NewKafka(), NewRaft(), newSchemaRegistry(texts...)
-	f.short = true
+	k, r, f := NewKafka(), NewRaft(), NewSchemaRegistry(texts...)
+	f.Short = true
 	k.Write(Orders0, "", values...)
-	n := r.AddNode(t, k, "n1", withSchemas(f))
+	n := r.AddNode(t, k, "n1", WithSchemas(f))
 	n.TopicsChanged(TopicMap("orders", 1, 1))
 	n.TakeLead()
 	n.WantShown(Orders0, want...)
@@ -468,12 +367,12 @@ func TestManyLargeSchemasAtOnce(t *testing.T) {
 // Only few frames with schemas are made in one go. Decoding a value may take 30 µs, and the log is
 // blocked while the frames of a segment are made.
 func TestFewValuesAreDecodedAtOnce(t *testing.T) {
-	k, r, f := NewKafka(), NewRaft(), newSchemaRegistry("A")
-	n := r.AddNode(t, k, "n1", withSchemas(f))
+	k, r, f := NewKafka(), NewRaft(), NewSchemaRegistry("A")
+	n := r.AddNode(t, k, "n1", WithSchemas(f))
 	n.TopicsChanged(TopicMap("orders", 1, 1))
 	n.TakeLead()
 	for range 10 * replica.MaxUndecoded {
-		k.Write(Orders0, "", written(1, "a"))
+		k.Write(Orders0, "", Written(1, "a"))
 	}
 	n.WantNext(Orders0, 10*replica.MaxUndecoded)
 	log, _ := n.Replica.Cfg().Cache.Lookup("orders", 0)

@@ -28,12 +28,12 @@ func (l *lines) String() string { l.mu.Lock(); defer l.mu.Unlock(); return l.tex
 // A record that cannot be decoded is counted, and the log says where it is, also if its frame is
 // made later from the cache.
 func TestUnreadableValuesAreReported(t *testing.T) {
-	k, r, f, m, log := NewKafka(), NewRaft(), newSchemaRegistry("A"), new(CountMetrics), new(lines)
-	k.Write(Orders0, "", written(1, "a"), written(1, "odd"), "plain", written(1, "odd"))
-	n := r.AddNode(t, k, "n1", withSchemas(f), func(c *bridge.Config) { c.Metrics, c.Log = m, zerolog.New(log) })
+	k, r, f, m, log := NewKafka(), NewRaft(), NewSchemaRegistry("A"), new(CountMetrics), new(lines)
+	k.Write(Orders0, "", Written(1, "a"), Written(1, "odd"), "plain", Written(1, "odd"))
+	n := r.AddNode(t, k, "n1", WithSchemas(f), func(c *bridge.Config) { c.Metrics, c.Log = m, zerolog.New(log) })
 	n.TopicsChanged(TopicMap("orders", 1, 1))
 	n.TakeLead()
-	n.WantShown(Orders0, "A(a)@1,1", written(1, "odd")+"@1,2", "plain@1,3", written(1, "odd")+"@1,4")
+	n.WantShown(Orders0, "A(a)@1,1", Written(1, "odd")+"@1,2", "plain@1,3", Written(1, "odd")+"@1,4")
 	for _, offset := range []int{1, 3} {
 		want := fmt.Sprintf(`"topic":"orders","partition":0,"offset":%d,"schema":"1"`, offset)
 		Eventually(t, func() bool { return strings.Contains(log.String(), want) }, func() string { return log.String() + "\nwant " + want })

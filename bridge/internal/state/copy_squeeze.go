@@ -1,0 +1,69 @@
+package state
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/tidewire/tidewire/bridge/internal/state/rowfile"
+)
+
+// The sweeps of save.go come too late for a log that is much longer than its state, and there are none
+// during a build. So a file is also swept, without pauses, when the disk is nearly full. This is a
+// squeeze. It comes before any topic must give up its file, and before a user's rows are left out.
+
+// squeezeAgain is after how long a squeeze may help again although the file has not grown, because keys
+// have been deleted or have expired.
+const squeezeAgain = time.Minute
+
+// errStopped means that nothing was written, and that the file is as good as before.
+var errStopped = errors.New("stopped before it had made room")
+
+func isFull(err error) bool { return errors.As(err, new(*rowfile.FullError)) }
+
+// withRoom calls grow, which adds about so many bytes to the file. It squeezes the file first if the
+// disk is nearly full. If grow returns a *rowfile.FullError, it may squeeze and call grow once more. The
+// caller holds mu.
+func (c *diskCopy) withRoom(ctx context.Context, f *rowfile.File, bytes int64, grow func() error) error {
+	c.squeezed = min(c.squeezed, f.RowBytes())
+	used, most := c.dir.Usage()
+	// A squeeze reads the whole file, so the file must have grown since the last one.
+	grown := f.RowBytes() + bytes - c.squeezed
+	isWorthIt := grown >= max(c.squeezed/8, most/64)
+	if isWorthIt && used+bytes+f.LargestShare() > most-most/8 {
+		if err := c.squeeze(ctx, f); err != nil {
+			return err
+		}
+		grown = 0
+	}
+	err := grow()
+	if isFull(err) && (grown >= most/64 || time.Since(c.squeezedAt) > squeezeAgain) {
+		err = c.squeeze(ctx, f)
+		if err == nil {
+			err = grow()
+		}
+	}
+	if isFull(err) && ctx.Err() != nil { // a whole squeeze might have helped, so the file is not given up
+		return errStopped
+	}
+	return err
+}
+
+// squeeze sweeps the file at once. If ctx ends, it stops without an error. The caller holds mu.
+func (c *diskCopy) squeeze(ctx context.Context, f *rowfile.File) (err error) {
+	if f.RowBytes() == 0 || ctx.Err() != nil || c.rows() != f {
+		return nil
+	}
+	sweep := c.owner.planSqueeze(f)
+	sweep.Lazy = true
+	sweep.Lossy = true // it also removes rows that the saved indexes have not got
+	for more := true; more && err == nil; {
+		if ctx.Err() != nil {
+			return nil
+		}
+		more, err = sweep.Step()
+	}
+	c.squeezed = f.RowBytes()
+	c.squeezedAt = time.Now()
+	return err
+}

@@ -1,0 +1,167 @@
+package state_test
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/tidewire/tidewire/bridge"
+	. "github.com/tidewire/tidewire/bridge/internal/bridgetest"
+	"github.com/tidewire/tidewire/bridge/port"
+)
+
+// hasOnDisk reports whether any file in a directory contains a text.
+func hasOnDisk(t *testing.T, dir, text string) (has bool) {
+	t.Helper()
+	if err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
+		if err != nil || e.IsDir() {
+			return err
+		}
+		content, err := os.ReadFile(path)
+		has = has || bytes.Contains(content, []byte(text))
+		return err
+	}); err != nil {
+		t.Fatal(err)
+	}
+	return has
+}
+
+// Debezium's event for a deletion has the old row, and no tombstone need follow it.
+func TestDeleteEventLeavesTheDisk(t *testing.T) {
+	events := &port.RecordFormat{Name: "events", Value: port.Decoded, Convert: func(r port.Record, _ func(port.SchemaID, bool) port.ValueReader) (port.Record, error) {
+		if bytes.Contains(r.Value, []byte("deleted")) {
+			r.Value = nil
+		}
+		return r, nil
+	}}
+	format := func(c *bridge.Config) { c.Formats = func(string) *port.RecordFormat { return events } }
+	inShop(t, func(t *testing.T, s *shop) {
+		s.threeOrders()
+		dir := t.TempDir()
+		n, all := s.start(dir, "", nil, format), &app{topic: "orders"}
+		all.visit(n)
+		time.Sleep(time.Second) // else the sweep after the first save may remove the event
+		s.order(0, "1", "deleted alone")
+		s.order(0, "2", "deleted with a rival") // partition 1 has its row
+		if time.Sleep(time.Minute); !hasOnDisk(t, dir, "deleted alone") {
+			t.Fatal("the event was never on the disk")
+		}
+		time.Sleep(13 * time.Hour)
+		if dir = n.crash(dir); hasOnDisk(t, dir, "deleted alone") {
+			t.Error("the deleted row is still on the disk")
+		}
+		n = s.start(dir, ofSeller, nil, format)
+		all.want(n, changes, "3")
+		(&app{topic: "mine"}).want(n, whole, "seller/3")
+		n.wantFetched("after the sweep", 0)
+	})
+}
+
+// deleteMany deletes more keys of a partition than a cache of a megabyte can remember.
+func (s *shop) deleteMany(partition int32) {
+	for i := range 40 {
+		s.k.Do(func() {
+			for k := range 80 {
+				if key := fmt.Appendf(nil, "%d-%d-%0500d", k, i, 0); port.PartitionFor(key, 2) == partition {
+					s.k.Part(orders(partition)).Append(bridge.Record{Key: key})
+				}
+			}
+		})
+		time.Sleep(time.Second)
+	}
+}
+
+// A node that runs forgets deleted keys when they do not fit. One that starts must do that too.
+func TestDeletionsDoNotTakeTheStateFromAStart(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		s.order(port.PartitionFor([]byte("1"), 2), "1", "anna")
+		dir := t.TempDir()
+		n, all := s.start(dir, "", nil, withCache(1<<20)), &app{topic: "mine"}
+		all.want(n, whole, "anna/1")
+		s.deleteMany(0)
+		time.Sleep(time.Minute)
+		for _, dir := range []string{n.crash(dir), t.TempDir()} {
+			n = s.start(dir, "", nil, withCache(1<<20))
+			(&app{topic: "orders"}).want(n, whole, "1")
+			(&app{topic: "mine"}).want(n, whole, "anna/1")
+			n.Stop()
+		}
+	})
+}
+
+// A build has forgotten a deletion, and then finds an older record of its key in another partition. It
+// used to give no state at all if it knew beforehand that keys may be in several partitions.
+func TestBuildThatForgotADeletionGivesNoWrongState(t *testing.T) {
+	decoded := &port.RecordFormat{Name: "keys", Key: port.Decoded, Convert: func(r port.Record, _ func(port.SchemaID, bool) port.ValueReader) (port.Record, error) {
+		return r, nil
+	}}
+	for name, setting := range map[string]Option{
+		"found late":   func(*bridge.Config) {},
+		"librdkafka":   func(c *bridge.Config) { c.Librdkafka = true },
+		"decoded keys": func(c *bridge.Config) { c.Formats = func(string) *port.RecordFormat { return decoded } },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inShop(t, func(t *testing.T, s *shop) {
+				s.leader.Depose()
+				own := port.PartitionFor([]byte("1"), 2)
+				s.order(1-own, "1", "anna")
+				s.order(own, "1", "")
+				s.order(own, "2", "anna")
+				s.deleteMany(own)
+				s.k.Do(func() { // the cluster begins after all that, so it knows of no key in another partition
+					for tp, p := range s.k.Parts {
+						s.k.Commits[tp] = bridge.CommitOffset{Offset: p.End}
+					}
+				})
+				s.leader.TakeLead()
+				var told atomic.Int32
+				n := s.start(t.TempDir(), "", nil, withCache(1<<20), setting, onLog("a second time", func() { told.Add(1) }),
+					func(c *bridge.Config) { c.Replayer = lateReplays{c.Replayer, 1 - own} })
+				time.Sleep(2 * time.Minute)
+				(&app{topic: "orders"}).want(n, whole, "2")
+				(&app{topic: "mine"}).want(n, whole, "anna/2")
+				if told.Load() != 1 {
+					t.Errorf("the log gives the reason for another reading %d times", told.Load())
+				}
+			})
+		})
+	}
+}
+
+// lateReplays delays the replays of one partition.
+type lateReplays struct {
+	bridge.Replayer
+	partition int32
+}
+
+func (l lateReplays) Replay(ctx context.Context, r bridge.ReplayRange, emit func(bridge.Fetched) error) error {
+	if r.TP.Partition == l.partition {
+		time.Sleep(20 * time.Second)
+	}
+	return l.Replayer.Replay(ctx, r, emit)
+}
+
+// A few deleted keys are not why the memory is full, so nobody reads a topic again to be rid of them. Those
+// of all indexes count together: each may have few, and yet a topic would not fit for them.
+func TestWhenDeletedKeysAreWorthAReading(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		const cache = 4 << 20
+		n := s.start(t.TempDir(), "", nil, withCache(cache))
+		for i := 0; !serviceOf(n).IsWorthAReading(); i++ {
+			key := fmt.Sprintf("%d-%0500d", i, 0)
+			s.order(0, key, "anna")
+			if s.order(0, key, ""); i == 1000 {
+				t.Fatalf("never: %+v", n.StateTopics())
+			}
+		}
+		if all := n.StateTopics(); max(all[0].Bytes, all[1].Bytes) > cache/32 || all[0].Bytes+all[1].Bytes < cache/32 {
+			t.Errorf("at %+v", all)
+		}
+	})
+}

@@ -1,0 +1,257 @@
+package state_test
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/tidewire/tidewire/bridge"
+	. "github.com/tidewire/tidewire/bridge/internal/bridgetest"
+	"github.com/tidewire/tidewire/bridge/port"
+)
+
+// flood writes orders of 10 KB that eve has published.
+func (s *shop) flood(keys int) {
+	s.k.Do(func() {
+		for i := range keys {
+			s.k.Part(Orders0).Append(bridge.Record{
+				Key: fmt.Append(nil, "e", i), Value: fmt.Appendf(nil, `{"c":"eve","text":"%010000d"}`, i),
+				Headers: []bridge.Header{{Key: port.HeaderUser, Value: []byte("eve")}},
+			})
+		}
+	})
+	time.Sleep(time.Minute)
+}
+
+// onLog calls f when a node logs a message that contains a text.
+func onLog(text string, f func()) Option {
+	return func(c *bridge.Config) {
+		c.Log = zerolog.New(nil).Hook(zerolog.HookFunc(func(_ *zerolog.Event, _ zerolog.Level, message string) {
+			if strings.Contains(message, text) {
+				f()
+			}
+		}))
+	}
+}
+
+// onShareWarning calls f when a node with a disk of 4 MiB logs that a user has too much of it.
+func onShareWarning(f func()) Option {
+	return func(c *bridge.Config) {
+		c.StateDiskBytes = 4 << 20
+		onLog("more than a share of the disk", f)(c)
+	}
+}
+
+// Only the user who publishes too much gets lists from Kafka. These are whole, also after a crash.
+func TestOneUserCannotFillTheDisk(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		s.threeOrders()
+		dir, warned := t.TempDir(), make(chan struct{})
+		small := onShareWarning(sync.OnceFunc(func() { close(warned) }))
+		n := s.start(dir, "", nil, small)
+		s.flood(600)
+		<-warned
+		s.flood(610) // after the save that the warning brings
+		s.order(0, "4", "anna")
+		for _, when := range []string{"at first", "after a crash"} {
+			time.Sleep(time.Minute)
+			n.fetched.Store(0)
+			new(app).mine("anna").want(n, whole, "anna/1 anna/2 anna/4")
+			n.wantFetched(when, 0)
+			eve := new(app).mine("eve")
+			if eve.visit(n); len(eve.held) != 610 || n.fetched.Load() == 0 || n.StateTopics()[0].NoCopy != "" {
+				t.Errorf("%s: eve has %d keys, %d from Kafka; %+v", when, len(eve.held), n.fetched.Load(), n.StateTopics())
+			}
+			dir = n.crash(dir)
+			n = s.start(dir, "", nil, small)
+		}
+	})
+}
+
+// A user who changes the same keys all the time is over the share only until the next sweep.
+func TestReplacedRowsLeaveAShare(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		n := s.start(t.TempDir(), "", nil, onShareWarning(func() {}))
+		for range 6 {
+			s.flood(50)
+		}
+		n.fetched.Store(0)
+		eve := new(app).mine("eve")
+		if eve.visit(n); len(eve.held) != 50 {
+			t.Errorf("eve has %d keys", len(eve.held))
+		}
+		n.wantFetched("after 3 MB of changes", 0)
+	})
+}
+
+// One backend has published all of a log that Kafka has not compacted. Its replaced rows used to take its share at a first
+// start, and the newest were left out.
+func TestReplacedRowsLeaveAShareAtTheFirstStart(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		for range 7 {
+			s.flood(40)
+		}
+		n, eve := s.start(t.TempDir(), "", nil, withDisk(4<<20)), new(app).mine("eve")
+		time.Sleep(time.Minute)
+		n.wantFetched("at the first start", 280)
+		if eve.visit(n); len(eve.held) != 40 {
+			t.Errorf("eve has %d keys", len(eve.held))
+		}
+		n.wantFetched("for her list", 0)
+	})
+}
+
+// One replaced record is not worth a sweep at each start, but restarts must not keep it on the disk either.
+func TestReplacedRowLeavesDespiteRestarts(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		dir := t.TempDir()
+		s.order(0, "1", "forget-me")
+		s.fill(100) // replaces it
+		for hours := 0; hours <= 12; hours += 4 {
+			n := s.start(dir, "", nil)
+			time.Sleep(time.Hour)
+			segments, _ := filepath.Glob(filepath.Join(dir, "*.rows", "*"))
+			kept := slices.ContainsFunc(segments, func(name string) bool {
+				b, _ := os.ReadFile(name)
+				return strings.Contains(string(b), "forget-me")
+			})
+			if kept != (hours < 12) {
+				t.Errorf("after %d hours the disk has it: %v", hours+1, kept)
+			}
+			time.Sleep(3*time.Hour - time.Minute)
+			n.Stop()
+		}
+	})
+}
+
+// While the writer of the copy stands still, as on a disk that hangs, the node goes on with right lists.
+func TestCopyThatHangs(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		s.threeOrders()
+		hangs, goOn := make(chan struct{}), make(chan struct{})
+		defer close(goOn)
+		// That line is logged by the writer, with the copy's lock held.
+		n := s.start(t.TempDir(), "", nil, withCache(8<<20), onShareWarning(sync.OnceFunc(func() { close(hangs); <-goOn })))
+		anna := new(app).mine("anna")
+		anna.want(n, whole, "anna/1 anna/2")
+		s.flood(300)
+		<-hangs
+		s.order(0, "4", "anna")
+		s.flood(4000) // more than waits in memory for the writer
+		s.order(0, "1", "")
+		n.fetched.Store(0)
+		if anna.want(n, changes, "anna/2 anna/4"); n.fetched.Load() == 0 {
+			t.Error("order 4 was still in memory")
+		}
+	})
+}
+
+// A reader may keep the records, unless it has said that it only borrows them.
+func TestOnlyBorrowedRecordsAreUsedAgain(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		s.order(0, "1", "anna")
+		n := s.start(t.TempDir(), "", nil)
+		for _, borrow := range []bool{false, true} {
+			state, err := n.State(Context(t), bridge.StateQuery{TP: Orders0, Prefix: true, Most: 10, Borrow: borrow})
+			if err != nil {
+				t.Fatal(err)
+			}
+			const order = `{"c":"anna","s":"seller"}`
+			var kept []byte
+			var records []bridge.ReplayedRecord
+			err = state.Read(Context(t), nil, func(run bridge.Replayed) error {
+				if records, kept = run.Records, run.Records[0].Value; string(kept) != order {
+					t.Errorf("the order is %q", kept)
+				}
+				return nil
+			})
+			if err != nil || (string(kept) == order) == borrow || (string(records[0].Value) == order) == borrow {
+				t.Errorf("borrowed %v: afterwards the order is %q, and in its record %q; %v", borrow, kept, records[0].Value, err)
+			}
+		}
+	})
+}
+
+// The file lacks some of eve's records after the saved indexes. A crash used to cost the whole topic then,
+// and every app its state. But Kafka's records are not enough if it may have forgotten a deletion since.
+func TestCrashAfterRecordsWereLeftOut(t *testing.T) {
+	for _, later := range []time.Duration{0, 6 * time.Minute} { // the next save is after ten
+		inShop(t, func(t *testing.T, s *shop) {
+			s.keeps = 5 * time.Minute
+			s.threeOrders()
+			dir, small := t.TempDir(), onShareWarning(func() {})
+			n, anna := s.start(dir, "", nil, small), new(app).mine("anna")
+			s.flood(600) // and the warning brings a save
+			anna.visit(n)
+			s.order(0, "1", "")
+			s.flood(100)
+			time.Sleep(later)
+			if dir = n.crash(dir); later > s.keeps {
+				s.compact()
+			}
+			n = s.start(dir, "", nil, small)
+			time.Sleep(time.Second)
+			if got := n.fetched.Load(); later < s.keeps && got > 600 { // the save has at least the share of 200
+				t.Errorf("%d of 704 records were read from Kafka", got)
+			}
+			anna.want(n, later < s.keeps, "anna/2")
+		})
+	}
+}
+
+// Eve has taken half of the disk while it was empty. When the shop's own orders need more than the rest,
+// her records must go, not everybody's.
+func TestUserWhoCameFirstMakesRoom(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		n := s.start(t.TempDir(), "", nil, onShareWarning(func() {}))
+		s.flood(300)
+		s.k.Do(func() {
+			for i := range 280 {
+				s.k.Part(Orders0).Append(bridge.Record{Key: fmt.Append(nil, i), Value: fmt.Appendf(nil, `{"c":"anna","text":"%010000d"}`, i)})
+			}
+		})
+		time.Sleep(time.Minute)
+		n.fetched.Store(0)
+		anna, eve := new(app).mine("anna"), new(app).mine("eve")
+		anna.visit(n)
+		n.wantFetched("for anna", 0)
+		if eve.visit(n); len(anna.held) != 280 || len(eve.held) != 300 {
+			t.Errorf("anna has %d keys, eve %d", len(anna.held), len(eve.held))
+		}
+	})
+}
+
+// In a burst a ledger is locked most of the time. A writer that waited for each would fall behind.
+func TestWriterPassesALockedPartition(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		n := s.start(t.TempDir(), "", nil)
+		new(app).mine("anna").want(n, whole, "")
+		s.order(0, "1", "anna")
+		s.order(1, "2", "anna")
+		synctest.Wait()
+		states, complete := serviceOf(n), make(chan bool)
+		if states.Copied(orders(1)) != 0 {
+			t.Fatal("the writer has woken by itself")
+		}
+		locked := n.Replica.Lookup(orders(0)).Lock()
+		go func() { complete <- states.Flush("orders") }()
+		for spins := 0; states.Copied(orders(1)) == 0; spins++ { // virtual time stands still during a wait for a lock
+			if runtime.Gosched(); spins == 300_000_000 {
+				t.Error("the writer waits for the locked partition")
+				break
+			}
+		}
+		if locked.Unlock(); !<-complete || states.Copied(orders(0)) != 1 {
+			t.Error("the writer has not come back to the locked partition")
+		}
+	})
+}

@@ -1,0 +1,130 @@
+// Package state keeps the current state of topics: the newest record of each key. It is what gives a
+// client "my orders" as they are now, and after a break only what has changed. Guarantee I9 in
+// docs/guarantees.md says what clients may rely on.
+//
+// The state is not replicated. Each node makes its own from what its replica applies, and from Kafka:
+//
+//	Raft ─▶ ledger ─▶ tap ─┬─▶ indexes       memory of every node: where each key's newest record is
+//	                       └─▶ recent runs ─▶ copy     disk of a voter: the records themselves
+//
+//	a query:  index ─▶ offsets ─▶ records from the recent runs, else the copy, else Kafka
+//
+// An edge node has no disk. It gets its indexes once from its voter, keeps them up to date itself, and
+// asks the voter for records.
+//
+// # Words
+//
+//   - A table is the state of one topic in Kafka. It has an index for the topic's own keys, one for the
+//     subjects of each mapping, and one copy. The records in the copy are its rows.
+//   - A source is a partition in Kafka. Each mapping makes a mapped partition from it, with a ledger and a
+//     lock of its own, and with several offsets for each of Kafka's (ledger.Scale).
+//   - A run is some consecutive records of a partition. A hole is an offset in it that has no record. A
+//     place is an offset with its position, which shows whether the log before it is still the same.
+//   - A ledger jumps if it does not continue where it was: it is replaced by a snapshot, or Kafka has lost
+//     records, or the topic was created again.
+//   - A round is a table's work while no ledger jumps and the topic does not grow. Most tables have one
+//     round for as long as the node runs.
+//   - A mark is what a deleted key leaves in an index, so that a client that resumes learns of the
+//     deletion. Marks are removed when they are old or many. A client from before then gets the whole state.
+//   - A stray is a record in another partition than murmur2 selects for its key, because its producer
+//     chooses otherwise or the topic has grown. A reader of one key must then read all partitions.
+//   - Rivals are the newest records of one key in several partitions. The latest timestamp wins.
+//   - A doubt says which clients may hold something that no record will correct, such as a key that
+//     retention has removed. When they resume, they get the whole state.
+//   - A table is stale if it has not followed Kafka for longer than Kafka keeps deletions.
+//
+// # A table's phases
+//
+// A table waits until the node has caught up with Raft, and the cluster reads all partitions of the topic.
+// Then it runs rounds, each in three phases:
+//
+//  1. Load (load.go) takes what there is without Kafka: the last round's indexes, the file, or the voter's
+//     indexes.
+//  2. Build (build.go) adds what the ledgers have read since, from the recent runs or from Kafka. A
+//     partition that has caught up is attached: from then on its tap gives live records to the indexes.
+//  3. Watch (watch.go) is the only phase in which queries are answered; in the others they wait. It
+//     follows retention, closes doubts and removes old marks.
+//
+// How a round ends decides what the next one keeps:
+//
+//	cause                          call             the next round               connected readers
+//	the topic has grown            cancel           skips load, adds partitions  stay subscribed
+//	a ledger has jumped            interrupt        keeps what is of this log    subscribe again
+//	a stale table meets a hole     forgetAll        starts with nothing          get the whole state
+//	a build lost marks it needed   checkThinned     starts with nothing          get the whole state
+//	a missed schema has arrived    heal             starts with nothing          get the whole state
+//
+// # Invariants
+//
+// Comments in the code refer to these by their numbers. Each ends with a test to read first.
+//
+//  1. The ledger, the index and the cache of an attached partition change under one hold of its lock, in
+//     that order. So a reader can go on in the cache exactly where its list ends. No channel or goroutine
+//     may come between them. TestStateWhileKeysChange.
+//  2. An index gets the records of a partition in order: from its builder until it is attached, then from
+//     its applier. None is missed at the handover. TestIndexThatIsBuiltAgainMissesNothing.
+//  3. A jump ends the round under the same hold of the partition's lock. Offsets that a round has given
+//     are good only while it lasts, so whoever uses them checks its context afterwards, before anything
+//     reaches a client. TestStateModel.
+//  4. The cached log of a mapping has a deletion for each subject that a key leaves. Only the index knows
+//     these, so the log gets no records while the partition is not attached, unless the mapping's state
+//     was refused. TestMappingWaitsForItsIndex.
+//  5. The places of an index are never before its keys. Nothing from a file, a voter or an interrupted
+//     round is used unless the ledgers know its places, and its settings are this node's.
+//     TestFilesThatCannotBeUsed.
+//  6. No index keeps a key whose deletion Kafka may have forgotten unread: a stale table that meets a hole
+//     starts again with nothing. TestDeletionThatNobodySaw.
+//  7. A change that no record shows raises the doubt, and then the connected readers of its keys are told
+//     to subscribe again. In the other order they could resume as if nothing had happened. TestRetention.
+//  8. The copy only saves time. If it is damaged, full or slow, records come from Kafka, and no applier
+//     ever waits for the disk. TestDiskThatFails, TestCopyThatHangs.
+//  9. The file's rows reach at least as far as its saved indexes. It has all rows after them, or says
+//     that it has not (rowfile.Part.Whole). So after a crash the indexes go on without missing a change.
+//     TestCrashAfterRecordsWereLeftOut.
+//  10. All indexes together take half of the cache's budget, and more only until the next makeRoom. A topic
+//     that does not fit has no state, never a part of it. TestStateThatDoesNotFit.
+//
+// # Goroutines
+//
+// The fields of Service, table, round and index say who writes them, by these names:
+//
+//	decider   one: Service.Run. Decides which topics have a state, and starts and stops tables
+//	runner    one for each table: table.run. Takes its rounds through their phases
+//	builder   one for each source during load and build, while the runner waits: round.runBuilders
+//	writer    one for each round on a voter, from build on: round.write. Appends, saves and sweeps
+//	applier   the goroutine of a Raft group, which calls the taps. It must never wait for Kafka or a disk
+//	reader    any goroutine that answers a client or an edge node
+//
+// Run also starts one goroutine that calls makeRoom and compareSettings every few seconds, and one that
+// passes on outdated keys. Each round starts one that syncs the file.
+//
+// # Locks
+//
+// They are taken in this order, and any may be left out:
+//
+//  1. Service.freeing
+//  2. the replica's: a Catalog holds it, and each lookup of a topic or partition takes it
+//  3. Service.mu
+//  4. a source's, then those of its mapped partitions in the order of the table's indexes
+//  5. index.mu
+//
+// diskCopy.mu is held while the disk works. So it is taken with none of these held, and of these only
+// index.mu is taken under it. The locks of package wsedge come before all: see outdatedQueue. Under the
+// mutexes of the other types no further lock is taken.
+//
+// # Files
+//
+//	which topics   service, topics, topics_untold, reconcile; memory and share: within the budget
+//	rounds         table, round; load, load_file, load_voter; build, pull; watch, gap, schemas
+//	live records   tap, recent, index; packages keyindex and keytree: the keys, without clock or lock
+//	disk           write, save, copy, note; package rowfile: the format
+//	resumes        doubt, outdated, settings
+//	readers        query, list, read, rows, fetch, page; peers: for edge nodes; status: for operators
+//
+// # Changing it
+//
+// Most tests run whole nodes in virtual time, with a fake Kafka and a fake Raft. Begin a new one from
+// inShop in shop_test.go. TestStateModel compares random histories with a model, and `make storm` does
+// so for clusters with faults. Other releases read the note, the hash of the settings, and the formats of
+// keyindex and rowfile; stored_test.go pins the first two.
+package state

@@ -1,0 +1,150 @@
+package state
+
+import (
+	"container/list"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/tidewire/tidewire/bridge/port"
+)
+
+// A recordID identifies a record in Kafka. If a log is truncated or created again, its table begins a
+// new round, so the records that were fetched before are no longer found.
+type recordID struct {
+	round     uint64 // round.number
+	partition int32
+	offset    port.Offset
+}
+
+// A foundRecord is what Kafka has at an offset.
+type foundRecord struct {
+	port.Record
+	gone       bool // compaction or retention has removed it
+	unreadable bool
+}
+
+// A fetchCache has the records that lists have last fetched from Kafka. If several clients need the same
+// record at the same time, it is fetched once: a thousand may subscribe to the same old key. Any
+// goroutine may use it.
+type fetchCache struct {
+	reads atomic.Int64 // how many records were fetched
+
+	mu      sync.Mutex
+	byID    map[recordID]*list.Element // into order
+	order   list.List                  // of *cachedRecord, the one that was last used first
+	bytes   int                        // about how much memory they take
+	running map[recordID]*sharedFetch  // by their first records
+}
+
+// maxFetchedBytes limits a fetchCache.
+const maxFetchedBytes = 16 << 20
+
+type cachedRecord struct {
+	id    recordID
+	found foundRecord
+}
+
+func (r *cachedRecord) size() int {
+	n := len(r.found.Key) + len(r.found.Value) + 264
+	for _, h := range r.found.Headers {
+		n += len(h.Key) + len(h.Value)
+	}
+	return n
+}
+
+// A sharedFetch is a fetch that other readers may wait for.
+type sharedFetch struct {
+	done  chan struct{} // closed when found and err are set
+	found foundRecord
+	err   error
+}
+
+func newFetchCache() *fetchCache {
+	return &fetchCache{byID: make(map[recordID]*list.Element), running: make(map[recordID]*sharedFetch)}
+}
+
+// peek returns a record if it is cached.
+func (c *fetchCache) peek(id recordID) (foundRecord, bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.peekLocked(id)
+}
+
+func (c *fetchCache) peekLocked(id recordID) (foundRecord, bool) {
+	e := c.byID[id]
+	if e == nil {
+		return foundRecord{}, false
+	}
+	c.order.MoveToFront(e)
+	return e.Value.(*cachedRecord).found, true
+}
+
+// get returns a record. If it is not cached, one caller fetches it, together with the records that this
+// caller needs next. Other callers wait for the result. If Kafka cannot be read, all get the error.
+func (c *fetchCache) get(ctx context.Context, id recordID, fetch func() (map[recordID]foundRecord, error)) (foundRecord, error) {
+	for {
+		c.mu.Lock()
+		if found, ok := c.peekLocked(id); ok {
+			c.mu.Unlock()
+			return found, nil
+		}
+		shared := c.running[id]
+		if shared == nil {
+			c.running[id] = &sharedFetch{done: make(chan struct{})}
+			c.mu.Unlock()
+			all, err := fetch()
+			c.finish(id, all, err)
+			return all[id], err
+		}
+		c.mu.Unlock()
+		select {
+		case <-shared.done:
+		case <-ctx.Done():
+			return foundRecord{}, ctx.Err()
+		}
+		if shared.err == nil || errors.As(shared.err, new(*port.UnavailableError)) {
+			return shared.found, shared.err
+		}
+		// The client of the caller that fetched has gone, so another caller takes over.
+	}
+}
+
+// finish gives the result of a fetch to the callers that wait for its first record, and caches all.
+func (c *fetchCache) finish(first recordID, all map[recordID]foundRecord, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	shared := c.running[first]
+	delete(c.running, first)
+	shared.found = all[first]
+	shared.err = err
+	close(shared.done)
+
+	for id, found := range all {
+		c.reads.Add(1)
+		if c.byID[id] != nil || found.unreadable {
+			continue
+		}
+		cached := &cachedRecord{id, found}
+		c.byID[id] = c.order.PushFront(cached)
+		c.bytes += cached.size()
+	}
+	for c.bytes > maxFetchedBytes {
+		oldest := c.order.Remove(c.order.Back()).(*cachedRecord)
+		delete(c.byID, oldest.id)
+		c.bytes -= oldest.size()
+	}
+}
+
+// cloneRecord returns a copy of a record that does not keep the batch that it came in alive.
+func cloneRecord(r port.Record) port.Record {
+	r.Key = slices.Clone(r.Key)
+	r.Value = slices.Clone(r.Value)
+	r.Headers = slices.Clone(r.Headers)
+	for i := range r.Headers {
+		r.Headers[i].Value = slices.Clone(r.Headers[i].Value)
+	}
+	return r
+}

@@ -1,0 +1,54 @@
+package state
+
+import (
+	"time"
+
+	"github.com/tidewire/tidewire/bridge/internal/state/rowfile"
+	"github.com/tidewire/tidewire/bridge/port"
+)
+
+// Compaction keeps a deletion only for the topic's delete.retention.ms. Whoever does not read the topic
+// for longer may miss one, and would keep its key for ever. Such a table is stale. That alone does no
+// harm: as long as each offset has its record, nothing was removed. But a stale table that meets a hole
+// must forget all, and read the topic again (invariant 6).
+
+const (
+	// defaultKeeps is Kafka's default of delete.retention.ms.
+	defaultKeeps = 24 * time.Hour
+	// minKeeps is the least time for which Kafka is expected to keep a deletion. No consumer can rely on
+	// a shorter one.
+	minKeeps = 5 * watchEvery
+	// minStall is the shortest wait for records that makes a first build stale. Kafka's quotas, and logs
+	// whose last records are gone, cause shorter waits every time, and such a build would never end.
+	minStall = time.Minute
+)
+
+// hasHoles reports whether offsets of a run have no record. Compaction may have removed them.
+func hasHoles(run *rowfile.Run) bool { return port.Offset(len(run.Records)) < run.To.Next-run.From }
+
+// isStale reports whether the table has not followed Kafka for so long that it may have missed a
+// deletion.
+func (t *table) isStale() bool {
+	keeps := time.Duration(t.keeps.Load())
+	followed := t.followed.Load()
+	return keeps > 0 && !followed.IsZero() && time.Since(*followed) > max(keeps, minKeeps)
+}
+
+// noteStall lets a table that has begun with nothing become stale, if its build has got no records for
+// too long. It has never followed Kafka, so the time of its last records stands in for that.
+func (t *table) noteStall() {
+	followed := t.followed.Load()
+	last := t.lastRun.Load()
+	if followed.IsZero() && last != nil && time.Since(*last) > max(time.Duration(t.keeps.Load()), minStall) {
+		t.followed.CompareAndSwap(followed, last)
+	}
+}
+
+// forgetAll ends the round, and makes the next one start with nothing.
+func (r *round) forgetAll() {
+	if !r.void.Swap(true) {
+		r.log.Warn().Dur("keeps_ms", time.Duration(r.keeps.Load())).
+			Msg("the topic was not read for longer than its delete.retention.ms, so deletions may be missing: reading it from Kafka again")
+	}
+	r.interrupt()
+}

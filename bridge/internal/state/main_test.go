@@ -1,0 +1,16 @@
+package state_test
+
+import (
+	"testing"
+
+	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/bridge/internal/state"
+	"github.com/tidewire/tidewire/internal/testutil/leaktest"
+)
+
+func TestMain(m *testing.M) { leaktest.Main(m) }
+
+// serviceOf returns the state of a node, with what export_test.go adds to it.
+func serviceOf(n interface{ StateService() bridge.StateService }) *state.Service {
+	return n.StateService().(*state.Service)
+}

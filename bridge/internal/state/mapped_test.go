@@ -1,0 +1,163 @@
+package state_test
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/tidewire/tidewire/bridge"
+	. "github.com/tidewire/tidewire/bridge/internal/bridgetest"
+	"github.com/tidewire/tidewire/bridge/internal/ledger"
+)
+
+// If a record moves to another subject, subscribers of the old subject learn that it has left,
+// right before it appears under the new one.
+func TestSubscribersLearnWhatLeavesASubject(t *testing.T) {
+	k := NewKafka()
+	k.Write(Orders0, "o1", `{"c":7}`)
+	seen := &arrivals{list: map[bridge.TopicPartition][]bridge.ReplayedRecord{}}
+	n := NewRaft().AddNode(t, k, "n1", WithMapping(t, "mine+state=orders:${value.c}/${key}"), func(c *bridge.Config) { c.Start, c.Arriving = bridge.StartPolicy{}, seen.add })
+	n.TopicsChanged(TopicMap("orders", 1, 1))
+	n.TakeLead()
+	if err := n.Ready(Context(t), "mine"); err != nil {
+		t.Fatal(err)
+	}
+	mine := bridge.TopicPartition{Topic: "mine", Partition: 0}
+	if got, _ := n.StateOf(t, bridge.StateQuery{TP: mine, Prefix: true}); !slices.Equal(got, []string{`7/o1={"c":7}`}) {
+		t.Errorf("the state is %q", got)
+	}
+	k.Write(Orders0, "o1", `{"c":7,"paid":true}`, `{"c":8}`)
+	k.Do(func() {
+		k.Part(Orders0).Append(bridge.Record{Key: []byte("o1"), Headers: []bridge.Header{{Key: "secret", Value: []byte("of another")}}})
+	})
+	n.WantNext(Orders0, 4)
+	seen.mu.Lock()
+	defer seen.mu.Unlock()
+	var got []string
+	for _, r := range seen.list[mine] {
+		got = append(got, strings.TrimSuffix(fmt.Sprintf("%s=%s %s@%d", r.Key, r.Value, r.Headers, r.Pos.Seqno), "\n"))
+	}
+	want := []string{`7/o1={"c":7,"paid":true} []@2`, `7/o1= []@3`, `8/o1={"c":8} []@4`, `8/o1= []@5`}
+	if !slices.Equal(got, want) {
+		t.Errorf("subscribers got\n%q, want\n%q", got, want)
+	}
+}
+
+// After a topic has grown, a key may have its new records in another partition. Then it is in the
+// state of the new partition only.
+func TestSubjectsOfATopicThatGrew(t *testing.T) {
+	k := NewKafka()
+	home := bridge.TopicPartition{Topic: "orders", Partition: 1}
+	key := "a/0"
+	for i := 1; bridge.PartitionFor([]byte(key), 2) != 1; i++ {
+		key = fmt.Sprint("a/", i)
+	}
+	k.Write(Orders0, key, `{"c":7}`)
+	n := NewRaft().AddNode(t, k, "n1", WithMapping(t, "mine+state=orders:by/${value.c}/${key}"))
+	n.TopicsChanged(TopicMap("orders", 1, 1))
+	n.TakeLead()
+	n.WantNext(Orders0, 1)
+	time.Sleep(2 * time.Millisecond)
+	n.TopicsChanged(TopicMap("orders", 2, 1))
+	k.Write(home, key, `{"c":8}`)
+	n.WantNext(home, 1)
+	n.StateOf(t, bridge.StateQuery{TP: bridge.TopicPartition{Topic: "mine", Partition: 1}, Prefix: true}) // returns when the index has the partition
+	if got, _ := n.StateOf(t, bridge.StateQuery{TP: bridge.TopicPartition{Topic: "mine", Partition: 0}, Prefix: true}); len(got) > 0 {
+		t.Errorf("the old partition has %q", got)
+	}
+	if got, _ := n.StateOf(t, bridge.StateQuery{TP: bridge.TopicPartition{Topic: "mine", Partition: 1}, Prefix: true}); !slices.Equal(got, []string{"by/8/" + key + `={"c":8}`}) {
+		t.Errorf("the new partition has %q", got)
+	}
+	k.Do(func() { k.Part(home).Append(bridge.Record{Key: []byte(key)}) })
+	n.WantNext(home, 2)
+	for p := range int32(2) {
+		if got, _ := n.StateOf(t, bridge.StateQuery{TP: bridge.TopicPartition{Topic: "mine", Partition: p}, Prefix: true}); len(got) > 0 {
+			t.Errorf("after the deletion partition %d has %q", p, got)
+		}
+	}
+}
+
+// The index remembers keys without a subject only as long as it remembers deleted keys.
+func TestKeysWithoutSubjectsLeaveTheIndex(t *testing.T) {
+	k := NewKafka()
+	k.Do(func() {
+		for i := range 100 {
+			k.Part(Orders0).Append(bridge.Record{Key: fmt.Append(nil, i), Value: []byte(`{}`)})
+		}
+	})
+	k.Write(Orders0, "o1", `{"c":7}`)
+	n := NewRaft().AddNode(t, k, "n1", WithMapping(t, "mine+state=orders:${value.c}/${key}"), func(c *bridge.Config) { c.Start = bridge.StartPolicy{} })
+	n.TopicsChanged(TopicMap("orders", 1, 1))
+	n.TakeLead()
+	if err := n.Ready(Context(t), "mine"); err != nil {
+		t.Fatal(err)
+	}
+	if first, second := serviceOf(n).TrimMarks("mine"), serviceOf(n).TrimMarks("mine"); first != 100 || second != 0 {
+		t.Errorf("the index had %d keys without a subject, and then %d", first, second)
+	}
+}
+
+// A heldReplayer can make the replays of one partition wait.
+type heldReplayer struct {
+	bridge.Replayer
+	tp   bridge.TopicPartition
+	gate atomic.Pointer[chan struct{}]
+	held atomic.Int32 // replays that have waited
+}
+
+func (h *heldReplayer) hold() (release func()) {
+	gate := make(chan struct{})
+	h.gate.Store(&gate)
+	return sync.OnceFunc(func() { close(gate) })
+}
+
+func (h *heldReplayer) Replay(ctx context.Context, r bridge.ReplayRange, emit func(bridge.Fetched) error) error {
+	if gate := h.gate.Load(); gate != nil && r.TP == h.tp {
+		h.held.Add(1)
+		select {
+		case <-*gate:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	return h.Replayer.Replay(ctx, r, emit)
+}
+
+// An index is dropped for its size, and built again before the next record comes. The new index
+// must get that record.
+func TestIndexThatIsBuiltAgainMissesNothing(t *testing.T) {
+	for name, built := range map[string]bool{"while it is built": false, "after it is built": true} {
+		t.Run(name, func(t *testing.T) {
+			k, mine := NewKafka(), bridge.TopicPartition{Topic: "mine", Partition: 0}
+			k.Write(Orders0, "o1", `{"c":7}`)
+			kafka := &heldReplayer{Replayer: k, tp: Orders0}
+			n := NewRaft().AddNode(t, k, "n1", WithMapping(t, "mine+state=orders:${value.c}/${key}"), func(c *bridge.Config) { c.Start, c.Replayer = bridge.StartPolicy{}, kafka })
+			n.TopicsChanged(TopicMap("orders", 1, 1))
+			n.TakeLead()
+			if err := n.Ready(Context(t), "mine"); err != nil {
+				t.Fatal(err)
+			}
+			serviceOf(n).Refuse("mine")
+			release := kafka.hold()
+			serviceOf(n).Admit("mine") // as at the next policyCheck, if there is room
+			serviceOf(n).Changed()
+			p := n.Replica.StartedPartition(mine)
+			Eventually(t, func() bool { return kafka.held.Load() > 0 }, func() string { return "no new index" })
+			if built {
+				release()
+				n.StateOf(t, bridge.StateQuery{TP: mine, Prefix: true})
+			}
+			k.Write(Orders0, "o1", `{"c":8}`)
+			Eventually(t, func() (got bool) { p.View(func(l *ledger.Ledger) { got = p.Scale.Kafka(l.Next()) == 2 }); return got }, func() string { return "no record" })
+			release()
+			if got, _ := n.StateOf(t, bridge.StateQuery{TP: mine, Prefix: true}); !slices.Equal(got, []string{`8/o1={"c":8}`}) {
+				t.Errorf("the state is %q", got)
+			}
+		})
+	}
+}

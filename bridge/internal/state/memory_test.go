@@ -1,0 +1,172 @@
+package state_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/tidewire/tidewire/bridge"
+	. "github.com/tidewire/tidewire/bridge/internal/bridgetest"
+	"github.com/tidewire/tidewire/bridge/internal/state"
+)
+
+// A topic that fits takes most of the memory for indexes, and another is far too large. The first used to lose its
+// state for good, because it was the largest when the memory was full.
+func TestTopicThatIsTooLargeTakesNoState(t *testing.T) {
+	for _, grows := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			const cache = 1 << 20
+			k, topics := NewKafka(), map[string]bridge.TopicMeta{}
+			k.Slow = 10 * time.Millisecond
+			n := NewRaft().AddNode(t, k, "n1", withState, withCache(cache))
+			n.TakeLead()
+			write := func(topic string, keys int, pause time.Duration) {
+				for i := range keys {
+					k.Write(bridge.TopicPartition{Topic: topic}, fmt.Sprint(i, strings.Repeat("x", 1000)), "1")
+					time.Sleep(pause)
+				}
+			}
+			expose := func(topic string) {
+				topics[topic] = bridge.TopicMeta{ID: bridge.TopicID{topic[0]}, Partitions: 1, Exposed: true, Initial: true}
+				n.TopicsChanged(topics)
+			}
+			if write("fits", 350, 0); !grows {
+				write("large", 700, 0)
+			}
+			expose("fits")
+			time.Sleep(time.Minute)
+			expose("large")
+			if time.Sleep(time.Minute); grows { // both have a state, so the first is without one for a while
+				write("large", 700, 100*time.Millisecond)
+				time.Sleep(2 * state.PolicyCheck)
+			}
+			if all := n.StateTopics(); all[0].Message != "" || all[0].Bytes < cache/4 || all[1].Message != state.StateTooLarge {
+				t.Errorf("grows %v: %+v", grows, all)
+			}
+		})
+	}
+}
+
+// The node that takes a user's publishes has more memory than the coordinator, which used to lose the state.
+func TestOneUserCannotFillTheIndexOfASmallerNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k, raft := NewKafka(), NewRaft()
+		small, large := raft.AddNode(t, k, "small", withState, withCache(1<<20)), raft.AddNode(t, k, "large", withState, withCache(8<<20))
+		small.TopicsChanged(TopicMap("orders", 1, 1))
+		large.TopicsChanged(TopicMap("orders", 1, 1))
+		small.TakeLead()
+		time.Sleep(time.Minute)
+		var err error
+		for i := 0; err == nil && i < 400; i++ {
+			_, err = large.Publish(Context(t), bridge.PublishRequest{Topic: "orders", Key: fmt.Append(nil, i, strings.Repeat("x", 2000)), Value: []byte("1"), User: "eve"})
+			time.Sleep(10 * time.Millisecond)
+		}
+		if all := small.StateTopics(); err != bridge.ErrOverShare || all[0].Message != "" {
+			t.Errorf("%v; %+v", err, all)
+		}
+	})
+}
+
+// An edge node used to take all of its voter's index before it found that it has no room for it.
+func TestSmallEdgeStopsTakingAnIndex(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		s.k.Do(func() {
+			for i := range 4000 {
+				s.k.Part(Orders0).Append(bridge.Record{Key: fmt.Append(nil, i, strings.Repeat("x", 1000)), Value: []byte("1")})
+			}
+		})
+		voter := s.start(t.TempDir(), "", nil)
+		time.Sleep(time.Minute)
+		edge := s.start("", "", voter, withCache(1<<20))
+		time.Sleep(time.Minute)
+		if got, all := edge.indexBytes.Load(), edge.StateTopics(); got > 2<<20 || all[len(all)-1].Message != state.StateTooLarge {
+			t.Errorf("it has taken %d bytes: %+v", got, all)
+		}
+		edge.wantFetched("instead", 0)
+	})
+}
+
+// Each of a topic's two indexes would fit alone. The node must not read it again and again.
+func TestTopicThatIsTooLargeIsReadOnce(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		s.k.Do(func() {
+			for i := range 500 {
+				s.k.Part(Orders0).Append(bridge.Record{Key: fmt.Append(nil, i, strings.Repeat("x", 1000)), Value: []byte(`{"c":"anna"}`)})
+			}
+		})
+		n := s.start("", "", nil, withCache(1<<20))
+		time.Sleep(3 * state.PolicyCheck)
+		n.fetched.Store(0)
+		time.Sleep(3 * state.PolicyCheck)
+		if n.wantFetched("later", 0); n.StateTopics()[0].Message != state.StateTooLarge {
+			t.Errorf("%+v", n.StateTopics())
+		}
+	})
+}
+
+// No topic has enough new records to wake its writer, and together they have more than may wait. They used to be dropped,
+// and fetched again.
+func TestManyBusyTopicsAreFetchedOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k, topics := NewKafka(), map[string]bridge.TopicMeta{}
+		counted := &shopNode{s: &shop{t: t, k: k}}
+		n := NewRaft().AddNode(t, k, "n1", withState, withCache(16<<20), func(c *bridge.Config) { c.StateDir, c.Replayer = t.TempDir(), counted })
+		for i := range 20 {
+			topics[fmt.Sprint("t", i)] = bridge.TopicMeta{ID: bridge.TopicID{byte(1 + i)}, Partitions: 1, Exposed: true}
+		}
+		n.TopicsChanged(topics)
+		n.TakeLead()
+		time.Sleep(time.Minute)
+		for i := range 30 {
+			for topic := range topics {
+				k.Write(bridge.TopicPartition{Topic: topic}, fmt.Sprint(i), strings.Repeat("x", 100<<10))
+			}
+			time.Sleep(10 * time.Millisecond)
+		}
+		time.Sleep(time.Minute)
+		if counted.wantFetched("again", 0); n.StateTopics()[0].Keys != 30 {
+			t.Errorf("%+v", n.StateTopics()[0])
+		}
+	})
+}
+
+// A topic that was too large is created again, between two listings.
+func TestNewTopicInheritsNoRefusal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k := NewKafka()
+		for i := range 700 {
+			k.Write(Orders0, fmt.Sprint(i, strings.Repeat("x", 1000)), "1")
+		}
+		n := NewRaft().AddNode(t, k, "n1", withState, withCache(1<<20))
+		n.TopicsChanged(TopicMap("orders", 1, 1))
+		n.TakeLead()
+		time.Sleep(time.Minute)
+		if all := n.StateTopics(); all[0].Message != state.StateTooLarge {
+			t.Fatalf("%+v", all)
+		}
+		k.Do(func() { delete(k.Parts, Orders0) })
+		n.TopicsChanged(TopicMap("orders", 1, 2))
+		time.Sleep(time.Minute)
+		if all := n.StateTopics(); all[0].Message != "" {
+			t.Errorf("%+v", all)
+		}
+	})
+}
+
+// A mapping comes back when there is room for it beside its source, which is in memory already.
+func TestRefusedMappingComesBack(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		for i := range 130 {
+			s.order(0, fmt.Sprint(i, strings.Repeat("x", 1000)), "anna")
+		}
+		n := s.start(t.TempDir(), "", nil, withCache(1<<20))
+		time.Sleep(time.Minute)
+		serviceOf(n).Refuse("mine")
+		time.Sleep(2 * state.PolicyCheck)
+		if all := n.StateTopics(); all[0].Message != "" {
+			t.Errorf("%+v", all)
+		}
+	})
+}

@@ -1,0 +1,75 @@
+package state
+
+import (
+	"slices"
+	"time"
+
+	"github.com/tidewire/tidewire/bridge/internal/state/keyindex"
+	"github.com/tidewire/tidewire/bridge/internal/state/rowfile"
+)
+
+// A note describes the saved indexes and rows of a table. It is in the file, and comes before an index
+// that is sent to an edge node. Other releases read it as JSON, so the names of its fields, and of the
+// types in it, must not change.
+type note struct {
+	Format int // keyindex.Format
+	// SchemaKeys and Records are KeysWithSchema and Name of the table's decoding. Another decoding may
+	// give other keys, and the file has only the newest record of each of these.
+	SchemaKeys bool
+	Records    string `json:",omitempty"`
+	// Followed is a time up to which the file, or the index that is sent, has all that Kafka had.
+	Followed time.Time
+	// Age is the time since Followed. An edge node goes by this, because it has another clock.
+	Age   time.Duration `json:",omitempty"`
+	Keeps time.Duration // table.keeps
+	Saved time.Time     // what Followed was when the indexes were saved
+	Swept time.Time     // the file has no row that was replaced before this time
+	// Holes means that runs with holes were fetched from Kafka and appended since the indexes were saved.
+	Holes      bool
+	Strays     bool // table.strays
+	Partitions int  // how many the topic had
+	Schemas    []schemaUse
+	Indexes    map[string]indexNote // by their names; nil before the first save
+}
+
+// An indexNote has the fields of an index that are saved beside its keys.
+type indexNote struct {
+	Settings uint64
+	Places   []rowfile.Place
+	Doubt    doubt
+}
+
+// newNote describes the table as it is now. snapshotFor adds the indexes.
+func (r *round) newNote() *note {
+	return &note{
+		Format:     keyindex.Format,
+		SchemaKeys: r.decoding.KeysWithSchema,
+		Records:    r.decoding.Name,
+		Followed:   *r.followed.Load(),
+		Keeps:      time.Duration(r.keeps.Load()),
+		Partitions: len(r.parts),
+		Strays:     r.strays.Load(),
+		Schemas:    r.schemas.list(),
+		Indexes:    make(map[string]indexNote),
+	}
+}
+
+// snapshotFor returns the keys as they are now, and adds the places and the doubt of the same moment to
+// a note.
+func (x *index) snapshotFor(n *note) *keyindex.Snapshot {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	n.Indexes[x.name] = indexNote{Settings: x.settings, Places: slices.Clone(x.places), Doubt: x.doubt}
+	return x.keys.Snapshot()
+}
+
+// refreshNote implements copyOwner.
+func (t *table) refreshNote(n *note) {
+	n.Keeps = time.Duration(t.keeps.Load())
+	for _, x := range t.indexes {
+		if saved, ok := n.Indexes[x.name]; ok {
+			saved.Doubt = x.currentDoubt()
+			n.Indexes[x.name] = saved
+		}
+	}
+}

@@ -1,0 +1,137 @@
+package state
+
+import (
+	"cmp"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/tidewire/tidewire/bridge/internal/ledger"
+	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/internal/mono"
+)
+
+// This file tells operators about the state.
+
+// reportEvery is how often a long build, or an error that lasts, is logged.
+const reportEvery = 10 * time.Second
+
+// A logLimiter allows one line in reportEvery. Any goroutine may use it.
+type logLimiter struct {
+	last atomic.Int64 // when it last allowed one, by mono.Now, or 0
+}
+
+func (l *logLimiter) allow() bool {
+	last := l.last.Load()
+	now := mono.Now()
+	if last != 0 && now-last < int64(reportEvery) {
+		return false
+	}
+	return l.last.CompareAndSwap(last, max(now, 1))
+}
+
+// percent returns how much of the offsets up to the ledgers' ends the indexes have. It is 99 at most,
+// because a build has more to do than that.
+func (r *round) percent() int {
+	var lacking, all port.Offset
+	for i, p := range r.parts {
+		next := r.next(p)
+		first := port.Offset(r.firsts[i].Load())
+		p.View(func(l *ledger.Ledger) {
+			if l.Started() {
+				lacking += max(0, l.Next()-max(next, first))
+				all += max(0, l.Next()-first)
+			}
+		})
+	}
+	return int(min(99, 100*(all-lacking)/max(all, 1)))
+}
+
+// reportProgress logs the progress of a long build.
+func (r *round) reportProgress() {
+	if time.Since(r.begun) >= reportEvery && r.reports.allow() {
+		counts, _ := r.indexes[0].size()
+		r.log.Info().Int("percent", r.percent()).Int("keys", counts.Keys).Msg("indexing the topic's keys")
+	}
+}
+
+// StateTopics returns, sorted, the topics that have state, and those whose keys do not fit into memory.
+func (s *Service) StateTopics() (out []port.StateTopic) {
+	s.mu.Lock()
+	for name, d := range s.decisions {
+		if d.shouldHaveState() {
+			out = append(out, port.StateTopic{Topic: name, Message: d.refusal})
+		}
+	}
+	s.mu.Unlock()
+	slices.SortFunc(out, func(a, b port.StateTopic) int { return cmp.Compare(a.Topic, b.Topic) })
+
+	copyShown := make(map[*table]bool) // a topic and its mappings share a file, which must count once
+	for i := range out {
+		status := &out[i]
+		if status.Message != "" {
+			continue
+		}
+		m, _ := s.replica.TopicMeta(status.Topic)
+		status.Waiting = int(m.Partitions)
+		t := s.tableOf(status.Topic)
+		if t == nil || t.index(status.Topic) == nil {
+			continue
+		}
+		t.describe(status)
+		if !copyShown[t] {
+			t.copy.describe(status)
+			copyShown[t] = true
+		}
+	}
+	return out
+}
+
+// describe adds the size of an index to its status, and takes the partitions that are done from Waiting.
+func (t *table) describe(status *port.StateTopic) {
+	counts, bytes := t.index(status.Topic).size()
+	status.Keys = int64(counts.Keys)
+	status.Bytes = bytes
+	status.Scattered = int64(counts.Rivals)
+	if r := t.serving(); r != nil {
+		status.Waiting = max(0, status.Waiting-len(r.parts))
+		status.Seconds = time.Duration(r.took.Load()).Seconds()
+	} else if r := t.current.Load(); r != nil && r.ctx.Err() == nil {
+		status.Waiting = max(1, status.Waiting-int(r.attached.Load()))
+		status.Percent = r.percent()
+	}
+}
+
+// StateDisk returns how many bytes the files of all states may have now, or 0 if the node has no disk.
+func (s *Service) StateDisk() int64 {
+	if s.dir == nil {
+		return 0
+	}
+	_, most := s.dir.Usage()
+	return most
+}
+
+// StatesServed returns how many States clients have got, and how many records were read from Kafka
+// for them.
+func (s *Service) StatesServed() (states, records int64) {
+	return s.served.Load(), s.fetched.reads.Load()
+}
+
+// Unindexed returns the number of partitions whose index is not built yet, or whose topic is not
+// decided yet.
+func (s *Service) Unindexed() (waiting int) {
+	for _, t := range s.StateTopics() {
+		waiting += t.Waiting
+	}
+	catalog := s.replica.Catalog()
+	defer catalog.Release()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, name := range catalog.Stateful() {
+		if s.decisions[name] == nil {
+			m, _ := catalog.Meta(name)
+			waiting += int(m.Partitions)
+		}
+	}
+	return waiting
+}

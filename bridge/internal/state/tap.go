@@ -1,0 +1,184 @@
+package state
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/tidewire/tidewire/bridge/internal/ledger"
+	"github.com/tidewire/tidewire/bridge/internal/replica"
+	"github.com/tidewire/tidewire/bridge/internal/state/rowfile"
+	"github.com/tidewire/tidewire/bridge/port"
+)
+
+// A partition is a partition of the replica, with what the state keeps of it. It is that partition's
+// Tap: this file is the way by which live records reach the indexes and the copy.
+type partition struct {
+	// Set before other goroutines can find the partition.
+	*replica.Partition
+	source *partition   // the partition in Kafka: this one, unless a mapping makes it
+	mapped []*partition // those that mappings make from this one
+
+	// The partition's lock guards the following.
+	round    *round      // is interrupted if the ledger jumps; nil if the partition is in no round
+	index    *index      // gets the live records; nil if there is none, or it has not caught up
+	recent   recentRuns  // always empty in a mapped partition
+	batchEnd port.Offset // between Begin and End, the offset in Kafka to which End moves the index; else 0
+}
+
+var _ replica.Tap = (*partition)(nil)
+
+// Added implements replica.Observer.
+func (s *Service) Added(of *replica.Partition) replica.Tap {
+	p := &partition{Partition: of}
+	if of.Source() == of {
+		p.source = p
+		p.recent = newRecentRuns(&s.recentBytes, s.cfg.Cache.Stats().Budget)
+	} else {
+		p.source = tapOf(of.Source())
+		p.source.mapped = append(p.source.mapped, p)
+	}
+	return p
+}
+
+// tapOf returns what Added has made for a partition.
+func tapOf(p *replica.Partition) *partition { return p.Tap().(*partition) }
+
+// startedPartition returns a partition by the name that clients use, or nil if the cluster has not
+// started to read it.
+func (s *Service) startedPartition(tp port.TopicPartition) *partition {
+	p := s.replica.StartedPartition(tp)
+	if p == nil {
+		return nil
+	}
+	return tapOf(p)
+}
+
+// Begin implements replica.Tap. It keeps the records for builder and writer, and adds them to the
+// topic's own index. A mapping's index gets them by Move and Dropped.
+func (p *partition) Begin(l *ledger.Ledger, from port.Offset, raw, converted []port.Record) (indexing bool) {
+	x := p.index
+	run := rowfile.Run{Partition: p.TP.Partition, From: from, Records: raw}
+	if next := l.Next(); next > from && (x != nil || p.recent.needed) {
+		run.To = placeAt(l, p.Scale, next)
+		p.recent.add(run)
+	}
+	if x != nil && run.To.Next > 0 {
+		x.expect(run.Partition, run.To)
+		p.batchEnd = run.To.Next
+		if !p.MappedWithState() {
+			p.arrived(&run)
+			x.add(run.Partition, converted, p.Keys(converted))
+		}
+	}
+	return x != nil
+}
+
+// arrived does what a live run needs once for all indexes. p is an attached partition in Kafka.
+func (p *partition) arrived(run *rowfile.Run) {
+	r := p.round
+	if hasHoles(run) {
+		r.noteStall()
+		if r.isStale() {
+			r.forgetAll()
+		}
+	}
+	r.noteSchemas(run.Records, r.svc.replica.Schemas().InGroup(p.Group, r.topic))
+	p.dropWritten(r.copy.rows())
+
+	// The other partitions cannot be locked here, so they are taken to have as many bytes. Many topics
+	// may also fill the memory together, while none has enough for a write.
+	waiting := p.recent.bytes * int64(len(r.parts))
+	if waiting >= writeBytes || p.recent.isFilling() {
+		r.copy.wakeWriter()
+	}
+}
+
+// Move implements replica.Tap.
+func (p *partition) Move(plain []port.Record, at []port.Position, to replica.Rekeyed) replica.Rekeyed {
+	if p.index == nil { // the mapping's state was refused, and its readers get only live records
+		return to
+	}
+	return p.index.move(p, plain, at, to)
+}
+
+// Dropped implements replica.Tap.
+func (p *partition) Dropped(records []port.Record) { p.index.moveUnseen(p, records) }
+
+// End implements replica.Tap.
+func (p *partition) End() {
+	if p.batchEnd > 0 {
+		p.index.advance(p, p.batchEnd)
+		p.batchEnd = 0
+	}
+}
+
+// Skipped implements replica.Tap. The records count as an empty run, so that the runs have no gap.
+func (p *partition) Skipped(l *ledger.Ledger, from port.Offset) {
+	run := rowfile.Run{Partition: p.TP.Partition, From: from, To: placeAt(l, p.Scale, l.Next())}
+	p.recent.add(run)
+	if p.index != nil {
+		p.index.expect(run.Partition, run.To)
+		p.index.advance(p, run.To.Next)
+	}
+}
+
+// Jumped implements replica.Tap. See invariant 3.
+func (p *partition) Jumped() {
+	p.recent.clear()
+	p.index = nil
+	if p.round != nil {
+		p.round.interrupt()
+	}
+}
+
+// Pause implements replica.Tap. In a burst it leaves the cores to the writer for a moment.
+func (p *partition) Pause(worked time.Duration) time.Duration {
+	if p.index == nil { // the runs wait for the build, so a quicker writer would free none
+		return 0
+	}
+	return p.recent.pause(worked)
+}
+
+// recentSince returns the recent runs that end after an offset, and the offset from which on memory has
+// all that the ledger has read. If that is after next, the records between must come from Kafka.
+func (p *partition) recentSince(next port.Offset) (runs []rowfile.Run, from port.Offset) {
+	p.View(func(l *ledger.Ledger) { runs, from = p.recentSinceLocked(l, next) })
+	return runs, from
+}
+
+// recentSinceLocked is recentSince for a caller that holds the partition's lock.
+func (p *partition) recentSinceLocked(l *ledger.Ledger, next port.Offset) (runs []rowfile.Run, from port.Offset) {
+	runs = slices.Clone(p.recent.after(next))
+	switch {
+	case len(runs) > 0:
+		return runs, runs[0].From
+	case l.Started():
+		return nil, l.Next()
+	}
+	return nil, 0
+}
+
+// dropWritten drops the recent runs that a file has, if the indexes have them too. f may be nil. The
+// caller holds the partition's lock.
+func (p *partition) dropWritten(f *rowfile.File) {
+	if f != nil && p.index != nil {
+		p.recent.drop(f.Head().Parts[p.TP.Partition].Next)
+	}
+}
+
+// awaitOffset waits until the ledger has read all records before an offset in Kafka.
+func (p *partition) awaitOffset(ctx context.Context, end port.Offset) error {
+	return p.Wait(ctx, func(l *ledger.Ledger) bool { return l.Started() && l.Next() >= p.Scale.Edge(end) })
+}
+
+// placeAt returns the place of whoever has all records before an offset of a ledger. A place is not
+// scaled, so it is the same for a source and its mappings.
+func placeAt(l *ledger.Ledger, scale ledger.Scale, next port.Offset) rowfile.Place {
+	at := l.Before(next)
+	if at == (port.Position{}) { // the records are older than the first epoch: see Ledger.StateAt
+		at.Seqno = port.Seqno(next)
+	}
+	at.Seqno /= port.Seqno(scale)
+	return rowfile.Place{Topic: l.Topic(), Next: scale.Kafka(next), At: at}
+}

@@ -1,0 +1,199 @@
+package state_test
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/tidewire/tidewire/bridge"
+	. "github.com/tidewire/tidewire/bridge/internal/bridgetest"
+	"github.com/tidewire/tidewire/bridge/internal/state"
+	"github.com/tidewire/tidewire/bridge/internal/state/rowfile"
+	"github.com/tidewire/tidewire/bridge/port"
+)
+
+func blindFor(d time.Duration) Option {
+	return func(c *bridge.Config) { c.Offsets = blindOffsets{c.Offsets, time.Now().Add(d)} }
+}
+
+// A voter cannot finish its index without Kafka. Its edge node used to wait for it for ever. It still does if it has
+// no Kafka either, or all would read the topic when that is back.
+func TestEdgeOfAVoterWithoutKafka(t *testing.T) {
+	const outage = time.Hour
+	inShop(t, func(t *testing.T, s *shop) {
+		s.keeps = 24 * time.Hour
+		s.threeOrders()
+		voter := s.start(t.TempDir(), "", nil, blindFor(outage+50*time.Second)) // it finds Kafka later
+		seeing, blind := s.start("", "", voter), s.start("", "", voter, blindFor(outage))
+		time.Sleep(5 * time.Minute)
+		new(app).mine("anna").want(seeing, whole, "anna/1 anna/2")
+		time.Sleep(outage)
+		new(app).mine("anna").want(blind, whole, "anna/1 anna/2")
+		blind.wantFetched("without Kafka at first", 0)
+	})
+}
+
+// notedPeers calls f with the note that a voter's index begins with.
+type notedPeers struct {
+	statePeers
+	f func(*state.Note) error // an error breaks the call after the note
+}
+
+func withNotes(f func(*state.Note) error) Option {
+	return func(c *bridge.Config) { c.Peers = notedPeers{c.Peers.(statePeers), f} }
+}
+
+func (p notedPeers) Index(ctx context.Context, topic string, settings uint64, emit func([]byte) error) error {
+	var n *state.Note
+	return p.statePeers.Index(ctx, topic, settings, func(chunk []byte) error {
+		if n != nil || len(chunk) == 0 {
+			return emit(chunk)
+		}
+		broken := errors.Join(json.Unmarshal(chunk, &n), p.f(n))
+		chunk, err := json.Marshal(n)
+		return errors.Join(err, emit(chunk), broken)
+	})
+}
+
+// slowReplays takes a time for each fetch.
+type slowReplays struct {
+	bridge.Replayer
+	each time.Duration
+}
+
+func (s slowReplays) Replay(ctx context.Context, r bridge.ReplayRange, emit func(bridge.Fetched) error) error {
+	return s.Replayer.Replay(ctx, r, func(f bridge.Fetched) error { time.Sleep(s.each); return emit(f) })
+}
+
+// The first transfer breaks after a long wait for the voter's build. The wait used to count against it.
+func TestEdgeAsksAgainAfterALongWait(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		s.fill(6)
+		voter, breaks := s.start(t.TempDir(), "", nil, func(c *bridge.Config) { c.Replayer = slowReplays{c.Replayer, 2 * time.Minute} }), ErrAway
+		edge := s.start("", "", voter, withNotes(func(*state.Note) (err error) { err, breaks = breaks, nil; return err }))
+		time.Sleep(10 * time.Minute)
+		if new(app).mine("anna").visit(edge); breaks != nil {
+			t.Error("no transfer")
+		}
+		edge.wantFetched("in all", 0)
+	})
+}
+
+// A voter's clock is hours behind. Its edge node used to take each index for too old, and asked again.
+func TestEdgeOfAVoterWithAnotherClock(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		s.threeOrders()
+		voter, notes := s.start(t.TempDir(), "", nil), 0
+		time.Sleep(time.Minute)
+		s.leader.Depose()
+		s.order(0, "9", "ben")
+		s.order(0, "9", "anna")
+		s.compact() // a hole
+		edge := s.start("", "", voter, withNotes(func(n *state.Note) error {
+			notes++
+			n.Followed = n.Followed.Add(-2 * s.keeps)
+			return nil
+		}))
+		s.leader.TakeLead()
+		time.Sleep(time.Minute)
+		if new(app).mine("anna").want(edge, whole, "anna/1 anna/2 anna/9"); notes != 2 {
+			t.Errorf("%d transfers of two indexes", notes)
+		}
+	})
+}
+
+// A voter comes back with its clock set back by more than it was down. The file is from the future then, and used to
+// count as new.
+func TestGapWithAClockThatWasSetBack(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		s.threeOrders()
+		dir := t.TempDir()
+		n := s.start(dir, "", nil)
+		(&app{topic: "orders"}).visit(n)
+		n.Stop()
+		s.missDeletion("1")
+		s.leader.TakeLead()
+		f, err := rowfile.NewDir(dir, 1<<30).Open("orders")
+		if err != nil {
+			t.Fatal(err)
+		}
+		var note state.Note
+		read := json.Unmarshal(f.Head().Note, &note)
+		note.Followed, note.Saved = note.Followed.Add(3*s.keeps), note.Saved.Add(3*s.keeps)
+		text, err := json.Marshal(note)
+		if err := errors.Join(read, err, f.Append(nil, text), f.Commit(), f.Close()); err != nil {
+			t.Fatal(err)
+		}
+		n = s.start(dir, "", nil)
+		time.Sleep(time.Minute)
+		(&app{topic: "orders"}).want(n, whole, "2 3 9")
+	})
+}
+
+// cutPeers cannot reach the leader until a time.
+type cutPeers struct {
+	statePeers
+	until time.Time
+	err   error
+}
+
+func (p cutPeers) CompareSettings(ctx context.Context, node bridge.NodeID, own port.StateSettings) (port.ComparedSettings, error) {
+	if time.Now().Before(p.until) {
+		return port.ComparedSettings{}, p.err
+	}
+	return p.n.voter.StateService().CompareSettings(own), nil
+}
+
+// An edge node starts while Kafka refuses DescribeConfigs. It has no file that shows which topics had a state, and
+// used to answer no_state, which is final for clients.
+func TestEdgeThatStartsDuringARefusal(t *testing.T) {
+	compacted := map[string]bool{"orders": true}
+	for name, c := range map[string]struct {
+		told      map[string]bool // to the voter
+		undecided bool            // the voter has no Kafka at first
+		cut       time.Duration
+		err       error
+		state     bool
+	}{
+		"the voter has a state":        {told: compacted, state: true},
+		"it has none":                  {told: map[string]bool{"orders": false}},
+		"it was never told":            {},
+		"it has not decided yet":       {told: compacted, undecided: true, state: true},
+		"it is away for a moment":      {told: compacted, cut: 3 * time.Second, err: ErrAway, state: true},
+		"it is away for long":          {told: compacted, cut: 30 * time.Second, err: ErrAway, state: true},
+		"its release has no such call": {told: compacted, cut: time.Hour, err: bridge.ErrNoCopy},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inShop(t, func(t *testing.T, s *shop) {
+				s.threeOrders()
+				before, refusing := &fakePolicies{told: c.told}, &fakePolicies{}
+				if c.undecided {
+					before.set(ErrAway, nil)
+				}
+				voter := s.start(t.TempDir(), "", nil, func(c *bridge.Config) { c.Policies = before })
+				edge := s.start("", "", voter, func(cfg *bridge.Config) {
+					cfg.Policies, cfg.Peers = refusing, cutPeers{cfg.Peers.(statePeers), time.Now().Add(c.cut), c.err}
+				})
+				for i := range 40 {
+					if view, _ := edge.Topic("orders"); view.State != c.state {
+						t.Fatalf("after %d s the topic has a state: %v", i, view.State)
+					}
+					if time.Sleep(time.Second); i == 20 {
+						before.set(nil, c.told)
+					}
+				}
+				if !c.state {
+					return
+				}
+				(&app{topic: "orders"}).want(edge, whole, "1 2 3")
+				refusing.set(nil, map[string]bool{"orders": false})
+				time.Sleep(2 * state.PolicyCheck)
+				if view, _ := edge.Topic("orders"); view.State {
+					t.Error("the voter counts for more than Kafka")
+				}
+			})
+		})
+	}
+}

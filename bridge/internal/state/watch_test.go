@@ -1,0 +1,298 @@
+package state_test
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/tidewire/tidewire/bridge"
+	. "github.com/tidewire/tidewire/bridge/internal/bridgetest"
+	"github.com/tidewire/tidewire/bridge/internal/state"
+	"github.com/tidewire/tidewire/cache"
+)
+
+// The later record of a key wins, in whichever partition it is, before the mapping sees it.
+func TestKeyInTwoPartitions(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		s.order(1, "1", "anna")
+		s.order(0, "1", "ben")
+		s.order(0, "2", "anna")
+		s.order(1, "2", "")
+		n, all, ben := s.start(t.TempDir(), "", nil), &app{topic: "orders"}, new(app).mine("ben")
+		if all.want(n, whole, "1"); all.got != 1 || n.StateTopics()[1].Scattered != 2 {
+			t.Errorf("%d records; %+v", all.got, n.StateTopics())
+		}
+		new(app).mine("anna").want(n, whole, "")
+		ben.want(n, whole, "ben/1")
+		s.order(1, "1", "carl")
+		ben.want(n, whole, "")
+		all.want(n, changes, "1")
+		if view, _ := n.Topic("orders"); !view.Strays || n.told() != "" {
+			t.Errorf("%+v, outdated %s", view, n.told())
+		}
+		// A producer whose clock is behind makes the older record win again.
+		s.k.Do(func() { s.k.Part(orders(1)).Append(bridge.Record{Key: []byte("1"), Value: []byte(`{}`), Timestamp: 1}) })
+		time.Sleep(time.Second)
+		if ben.want(n, whole, "ben/1"); n.told() != "mine[ben/1 carl/1] orders[1]" {
+			t.Errorf("outdated: %s", n.told())
+		}
+	})
+}
+
+// Retention removes a key within seconds, for new apps, connected ones and those that come back, also
+// to a node that was down or is new.
+func TestRetention(t *testing.T) {
+	for _, node := range []string{"running", "restarted", "new"} {
+		t.Run(node, func(t *testing.T) {
+			inShop(t, func(t *testing.T, s *shop) {
+				s.threeOrders()
+				dir := t.TempDir()
+				n, all, anna := s.start(dir, "", nil), &app{topic: "orders"}, new(app).mine("anna")
+				all.visit(n)
+				anna.visit(n)
+				if node != "running" {
+					n.Stop()
+				}
+				s.k.Evict(Orders0, 1)
+				time.Sleep(2 * state.WatchEvery)
+				switch node {
+				case "running":
+					if n.told() != "mine[anna/1] orders[1]" {
+						t.Errorf("outdated: %s", n.told())
+					}
+				case "new":
+					n = s.start(t.TempDir(), "", nil)
+				default:
+					n = s.start(dir, "", nil)
+				}
+				time.Sleep(time.Minute)
+				if node == "running" { // the doubt outlives the process
+					n = s.start(n.crash(dir), "", nil)
+					time.Sleep(time.Minute)
+				}
+				s.order(1, "4", "ben")
+				all.want(n, whole, "2 3 4")
+				anna.want(n, whole, "anna/2")
+				all.want(n, changes, "2 3 4")
+			})
+		})
+	}
+}
+
+// A key comes and goes while a node is down, and an app gets it from another. No key of the node expires.
+func TestRetentionOfAKeyThatANodeNeverHad(t *testing.T) {
+	for _, interrupted := range []bool{false, true} {
+		inShop(t, func(t *testing.T, s *shop) {
+			s.order(1, "3", "ben")
+			s.order(0, "1", "anna")
+			dir, all, anna := t.TempDir(), &app{topic: "orders"}, new(app).mine("anna")
+			n := s.start(dir, "", nil)
+			new(app).mine("anna").want(n, whole, "anna/1")
+			n.Stop()
+			s.order(0, "2", "anna")
+			s.order(0, "1", "anna")
+			other := s.start(t.TempDir(), "", nil)
+			all.want(other, whole, "1 2 3")
+			anna.want(other, whole, "anna/1 anna/2")
+			other.Stop()
+			s.k.Evict(Orders0, 2)
+			if interrupted { // its file is past the removed records, but it has not caught up
+				n = s.start(dir, "", nil, func(c *bridge.Config) { c.Replayer = dryReplays{c.Replayer, "orders"} })
+				time.Sleep(time.Minute)
+				n.Stop()
+			}
+			n = s.start(dir, "", nil)
+			time.Sleep(time.Minute)
+			all.want(n, whole, "1 3")
+			anna.want(n, whole, "anna/1")
+		})
+	}
+}
+
+// Kafka forgets a deletion that the node has not read: it was down, or the cluster was cut off.
+func TestDeletionThatNobodySaw(t *testing.T) {
+	for _, down := range []string{"the node", "the cluster", "neither"} {
+		for _, away := range []time.Duration{time.Minute, 2 * time.Hour} {
+			inShop(t, func(t *testing.T, s *shop) {
+				s.threeOrders()
+				dir := t.TempDir()
+				n, all := s.start(dir, "", nil), &app{topic: "orders"}
+				all.visit(n)
+				if down != "neither" {
+					n.Stop()
+				}
+				s.leader.Depose()
+				s.order(0, "1", "")
+				s.order(0, "4", "ben")
+				s.order(0, "4", "ben")
+				time.Sleep(away)
+				if away > s.keeps {
+					s.compact()
+				} else { // a hole alone is no reason to read all again
+					s.k.Do(func() { p := s.k.Part(Orders0); p.Records = append(p.Records[:3:3], p.Records[4]) })
+				}
+				if down == "the cluster" { // the node has loaded its file before the coordinator reads
+					n = s.start(dir, "", nil)
+					time.Sleep(time.Second)
+				}
+				s.leader.TakeLead()
+				if time.Sleep(time.Second); down == "the node" {
+					n = s.start(dir, "", nil)
+				}
+				all.want(n, away < s.keeps, "2 3 4")
+			})
+		}
+	}
+}
+
+// After a mapping has changed, apps start again: on a node that restarts, and on all nodes while others
+// have another mapping, however far their apps get meanwhile.
+func TestMappingThatChanges(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		s.threeOrders()
+		dirs := []string{t.TempDir(), t.TempDir()}
+		first, second := s.start(dirs[0], "", nil), s.start(dirs[1], "", nil)
+		early, late, all := &app{topic: "mine"}, &app{topic: "mine"}, &app{topic: "orders"}
+		early.visit(first)
+		all.visit(first)
+		first.Stop()
+		first = s.start(dirs[0], ofSeller, nil)
+		early.want(first, whole, "seller/1 seller/2 seller/3")
+		first.wantFetched("for another mapping", 0)
+		time.Sleep(time.Minute)
+		s.order(0, "4", "ben")
+		late.want(second, whole, "anna/1 anna/2 ben/3 ben/4")
+		second.Stop()
+		time.Sleep(time.Minute)
+		s.order(0, "4", "")
+		late.want(first, whole, "seller/1 seller/2 seller/3")
+		late.want(first, changes, "seller/1 seller/2 seller/3")
+		all.want(first, changes, "1 2 3")
+	})
+}
+
+// A single node notices by its file alone that its mapping has changed.
+func TestMappingThatChangesOnOneNode(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		s.threeOrders()
+		dir := t.TempDir()
+		n, anna := s.start(dir, "", nil), new(app).mine("anna")
+		anna.visit(n)
+		n.Stop()
+		s.leader.Depose() // nobody compares settings
+		anna.want(s.start(dir, ofSeller, nil), whole, "")
+	})
+}
+
+// A mapping is changed and changed back, and an app has got its list in between. A voter that was down
+// all that time learns of it from another, and one whose files were replaced by older ones from its disk.
+func TestMappingThatChangesBack(t *testing.T) {
+	for _, voter := range []string{"was down", "has old files"} {
+		inShop(t, func(t *testing.T, s *shop) {
+			s.threeOrders()
+			dir, other := filepath.Join(t.TempDir(), "state"), t.TempDir()
+			n := s.start(dir, "", nil)
+			time.Sleep(time.Minute)
+			old := n.crash(dir)
+			if voter == "was down" {
+				s.start(other, "", nil).Stop()
+			} else {
+				other = dir
+			}
+			n = s.start(other, ofSeller, nil)
+			all := &app{topic: "mine"}
+			all.want(n, whole, "seller/1 seller/2 seller/3")
+			n.Stop()
+			if voter == "was down" {
+				s.start(other, "", nil)
+				time.Sleep(time.Minute)
+			} else {
+				s.leader.Depose() // nobody compares settings
+				if err := errors.Join(os.RemoveAll(dir), os.CopyFS(dir, os.DirFS(old))); err != nil {
+					t.Fatal(err)
+				}
+			}
+			n = s.start(dir, "", nil)
+			if all.want(n, whole, "anna/1 anna/2 ben/3"); voter == "was down" { // and once is enough
+				time.Sleep(time.Minute)
+				s.order(0, "4", "ben")
+				all.visit(n)
+				n.Stop()
+				all.want(s.start(dir, "", nil), changes, "anna/1 anna/2 ben/3 ben/4")
+			}
+		})
+	}
+}
+
+// While Kafka does not say which topics it compacts, clients are told to try again, not that there is
+// no state.
+func TestStateWhileKafkaDoesNotAnswer(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		s.threeOrders()
+		s.k.Do(func() { s.k.Away = true })
+		n := s.start(t.TempDir(), "", nil)
+		time.Sleep(time.Minute)
+		if _, err := n.State(Context(t), bridge.StateQuery{TP: Orders0, Prefix: true, Most: 9}); !errors.As(err, new(*bridge.UnavailableError)) {
+			t.Errorf("without Kafka: %v", err)
+		}
+		s.k.Do(func() { s.k.Away = false })
+		time.Sleep(2 * state.WatchEvery)
+		(&app{topic: "orders"}).want(n, whole, "1 2 3")
+	})
+}
+
+func withCache(bytes int64) Option {
+	return func(c *bridge.Config) { c.Cache = cache.NewStore(cache.Config{Budget: bytes}) }
+}
+
+// A user who publishes long keys is refused before the topic loses its state. Others go on, and so do
+// that user's changes of keys that exist.
+func TestOneUserCannotFillTheIndex(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		s.threeOrders()
+		n := s.start(t.TempDir(), "", nil, withCache(1<<20))
+		publish := func(user, key string, value []byte) error {
+			_, err := n.Publish(Context(t), bridge.PublishRequest{Topic: "orders", Key: []byte(key), Value: value, User: user})
+			time.Sleep(10 * time.Millisecond)
+			return err
+		}
+		long := func(i int) string { return fmt.Sprint(i, strings.Repeat("x", 2000)) }
+		for _, user := range []string{"eve", ""} {
+			for i := 0; publish(user, long(i)+user, []byte(`{"c":"eve"}`)) != bridge.ErrOverShare; i++ {
+				if i == 1000 {
+					t.Fatalf("%q is never refused", user)
+				}
+			}
+		}
+		time.Sleep(time.Minute)
+		if err := errors.Join(publish("anna", "4", []byte(`{"c":"anna"}`)), publish("eve", long(0)+"eve", nil)); err != nil {
+			t.Error(err)
+		}
+		new(app).mine("anna").want(n, whole, "anna/1 anna/2 anna/4")
+	})
+}
+
+// Deleted keys make room before a topic loses its state, and cached records make room for the index.
+func TestIndexesMakeRoom(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		s.threeOrders()
+		n, all := s.start(t.TempDir(), "", nil, withCache(1<<20)), &app{topic: "orders"}
+		all.visit(n)
+		s.fill(300) // more than the cache holds
+		for i := range 40 {
+			s.k.Do(func() {
+				for k := range 1000 {
+					s.k.Part(orders(1)).Append(bridge.Record{Key: fmt.Appendf(nil, "gone-%d-%d", k, i)})
+				}
+			})
+			time.Sleep(time.Second)
+		}
+		if recovered := all.visit(n); recovered || len(all.held) != 300 {
+			t.Errorf("%d keys, by changes %v", len(all.held), recovered)
+		}
+	})
+}

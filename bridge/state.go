@@ -1,0 +1,33 @@
+package bridge
+
+import "context"
+
+// This file has the methods of a Bridge that package state answers, on every node. Those for pages
+// are in page.go.
+
+// State returns which records a query selects, without reading them. It waits until the topic's
+// index is built. The errors are *NoStateError, ErrStateForgotten, ErrTooManyKeys and
+// *UnavailableError.
+func (b *Bridge) State(ctx context.Context, q StateQuery) (*State, error) {
+	return b.state.State(ctx, q)
+}
+
+// OnOutdated sets a function that is called when readers of a topic's state may hold something of these
+// keys that no record will correct; nil: of any key. They must ask for the state again, with
+// StateQuery.Held. Call it before Run.
+func (b *Bridge) OnOutdated(f func(topic string, keys [][]byte)) { b.state.OnOutdated(f) }
+
+// StateService returns what answers other nodes about the state.
+func (b *Bridge) StateService() StateService { return b.state }
+
+// StateDisk returns how many bytes the copies of all states may have now. 0: the node has no disk.
+func (b *Bridge) StateDisk() int64 { return b.state.StateDisk() }
+
+// StateTopics returns the topics that have state, and those whose keys do not fit into memory.
+func (b *Bridge) StateTopics() (out []StateTopic) { return b.state.StateTopics() }
+
+// StatesServed returns how many States clients have got, and how many records were read from Kafka for them.
+func (b *Bridge) StatesServed() (states, records int64) { return b.state.StatesServed() }
+
+// Unindexed returns the number of partitions whose index is not built yet, or whose topic is not decided yet.
+func (b *Bridge) Unindexed() (waiting int) { return b.state.Unindexed() }
