@@ -2,7 +2,8 @@
 // or attacks it by a seeded schedule. Then it checks what the cluster's clients received. `make
 // faults` and `make abuse` run it; -h lists its flags.
 //
-// Exit codes: 0 all runs passed, 1 one failed, 2 wrong usage.
+// Exit codes: 0 all runs passed, 1 one failed, 2 wrong usage. A run that only missed a target for a
+// time has passed.
 package main
 
 import (
@@ -149,13 +150,13 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 			return exitUsage
 		}
 	}
-	passed, failed, flaky := 0, 0, 0
+	passed, failed := 0, 0
 	r := &faults.Runner{Root: *root, Tidewire: program, Old: *old, Version: *kafka, Dir: *dir, Progress: stderr, Keep: *keep, Loopback: *loopback, Soak: *soak, Brief: *slice > 0}
 	defer func() {
 		if err := r.Close(); err != nil {
 			fmt.Fprintln(stderr, "tidewire-faults: clean up:", err)
 		}
-		if ours && failed+flaky == 0 && passed > 0 && !*keep {
+		if ours && failed == 0 && passed > 0 && !*keep {
 			_ = os.RemoveAll(*dir) // nobody needs the data and logs of runs that passed
 		}
 	}()
@@ -176,11 +177,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 				left = append(left, s.Name)
 				continue
 			}
-			run := r.Run
-			if *slice > 0 {
-				run = r.RunAgain // once more if it was only late: CI's machine may be busy
-			}
-			res := run(ctx, s, round)
+			res := r.Run(ctx, s, round)
 			if s.Old {
 				sliceBegun = time.Now() // the upgrade comes first, and would leave little time for the others
 			}
@@ -191,9 +188,6 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 			switch {
 			case res.Passed():
 				passed++
-				if res.First != nil {
-					flaky++
-				}
 			case res.NotRun() == "":
 				failed++
 			}

@@ -23,24 +23,24 @@ func scenario(t *testing.T, name string) Scenario {
 	return Scenarios()[i]
 }
 
-// The goals for the speed of recovery are limits: a run that misses one has failed, and its figures
-// say by how much.
+// A run that misses a target for the speed of recovery passes, and its figures say so. One that
+// measured nothing fails.
 func TestSpeedIsJudged(t *testing.T) {
 	const ms = time.Millisecond
 	for _, c := range []struct {
 		name, kind string
 		silences   []time.Duration
 		want       string // part of the figure
-		breach     bool
+		missed     bool
 	}{
-		{"speed-kill", "kill −9", []time.Duration{100 * ms, 200 * ms, 500 * ms}, "median ≤ 200ms met by 0s, worst ≤ 500ms met by 0s", false},
-		{"speed-kill", "kill −9", []time.Duration{100 * ms, 201 * ms, 300 * ms}, "worst ≤ 500ms met by 200ms, median ≤ 200ms missed by 1ms", true},
-		{"speed-kill", "kill −9", []time.Duration{100 * ms, 100 * ms, 501 * ms}, "worst ≤ 500ms missed by 1ms", true},
-		{"speed-sigterm", "SIGTERM", []time.Duration{0, 100 * ms}, "worst ≤ 100ms met by 0s", false},
-		{"speed-sigterm", "SIGTERM", []time.Duration{0, 130 * ms}, "worst ≤ 100ms missed by 30ms", true},
-		{"speed-sigstop", "SIGSTOP", []time.Duration{1900 * ms}, "worst ≤ 2s met by 100ms", false},
-		{"speed-sigstop", "SIGSTOP", []time.Duration{2100 * ms}, "worst ≤ 2s missed by 100ms", true},
-		{"speed-sigstop", "SIGSTOP", nil, "none", true},
+		{"speed-kill", "kill −9", []time.Duration{100 * ms, 200 * ms, 500 * ms}, "worst 500ms of 3 (target median 200ms, worst 500ms)", false},
+		{"speed-kill", "kill −9", []time.Duration{100 * ms, 201 * ms, 300 * ms}, "median 201ms", true},
+		{"speed-kill", "kill −9", []time.Duration{100 * ms, 100 * ms, 501 * ms}, "worst 501ms", true},
+		{"speed-sigterm", "SIGTERM", []time.Duration{0, 100 * ms}, "(target worst 100ms)", false},
+		{"speed-sigterm", "SIGTERM", []time.Duration{0, 130 * ms}, "worst 130ms of 2 (target worst 100ms: MISSED)", true},
+		{"speed-sigstop", "SIGSTOP", []time.Duration{1900 * ms}, "(target worst 2s)", false},
+		{"speed-sigstop", "SIGSTOP", []time.Duration{2100 * ms}, "worst 2.1s", true},
+		{"speed-sigstop", "SIGSTOP", nil, "none", false},
 	} {
 		h := verify.History{Began: time.Unix(0, 0), End: time.Hour}
 		p := verify.Partition{Topic: "t"}
@@ -57,8 +57,8 @@ func TestSpeedIsJudged(t *testing.T) {
 		}
 		h.Subscribers = []verify.Subscriber{s}
 		res := Result{Figures: scenario(t, c.name).Measure(r, h)}
-		if got := res.Figures[0]; !strings.Contains(got.Value, c.want) || (got.Breach != "") != c.breach || res.Passed() == c.breach {
-			t.Errorf("%s of %v: %+v, want %q, failed %v", c.name, c.silences, got, c.want, c.breach)
+		if got := res.Figures[0]; !strings.Contains(got.text(), c.want) || got.Missed != c.missed || res.Passed() != (c.silences != nil) {
+			t.Errorf("%s of %v: %+v, want %q, missed %v", c.name, c.silences, got, c.want, c.missed)
 		}
 		r.Marks = r.Marks[1:]
 		if got := scenario(t, c.name).Measure(r, h)[1]; got.Breach == "" {

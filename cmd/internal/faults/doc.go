@@ -5,6 +5,10 @@
 //	   ├─▶ Scenario ───────┘ kills, stops, cuts, delays, by a seeded schedule
 //	   └─▶ verify ─▶ load through the cluster ─▶ History ─▶ Judge
 //
+// A run fails for what is lost, repeated, wrong or stuck. Stuck is what has not happened within
+// rig.Patience (stuck.go). Shorter times depend on the machine, so they are reported beside their
+// targets, and a missed target fails nothing (targets.go).
+//
 // The name and the seed of a scenario determine its schedule, so that a failed run can be repeated.
 // The timing still depends on the machine, so the result may differ. Every process logs to a file
 // in the run's folder, which is kept if the run fails.

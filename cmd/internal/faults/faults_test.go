@@ -2,7 +2,6 @@ package faults
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -216,42 +215,5 @@ func TestResults(t *testing.T) {
 	Summary(&text, []Result{good}, nil)
 	if strings.Contains(text.String(), "NOT") || !strings.HasSuffix(text.String(), "1 passed, 0 failed\n") {
 		t.Errorf("a run of everything ends with:\n%s", text.String())
-	}
-}
-
-// A run that was only late may be repeated. If a record was lost or repeated, the run fails at
-// once.
-func TestLateRunsMayBeRepeated(t *testing.T) {
-	counts := func(kinds ...verify.Kind) verify.Report {
-		r := verify.Report{Counts: map[verify.Kind]int{}}
-		for _, k := range kinds {
-			r.Counts[k] = 1
-		}
-		return r
-	}
-	for _, c := range []struct {
-		name string
-		r    Result
-		late bool
-	}{
-		{"passed", Result{}, false},
-		{"silent for too long", Result{Report: counts(verify.TooSilent)}, true},
-		{"silent, and a record lost", Result{Report: counts(verify.TooSilent, verify.Lost)}, false},
-		{"a figure over its limit", Result{Figures: []Figure{{Breach: "over 1 s"}}}, true},
-		{"a figure over its limit, and a record repeated", Result{Figures: []Figure{{Breach: "over 1 s"}}, Report: counts(verify.Repeated)}, false},
-		{"could not be judged", Result{Err: errors.New("no answer")}, true},
-		{"not run", Result{Err: ErrNotRun}, false},
-	} {
-		if got := c.r.Late(); got != c.late {
-			t.Errorf("%s: late is %v", c.name, got)
-		}
-	}
-	again := Result{Scenario: Scenario{Name: "x"}, First: &Result{Dir: "/logs"}}
-	var text bytes.Buffer
-	Summary(&text, []Result{again}, nil)
-	for _, want := range []string{"FLAKY: x failed, then passed", "/logs", "1 passed, 0 failed"} {
-		if !strings.Contains(text.String(), want) {
-			t.Errorf("%q is not in:\n%s", want, text.String())
-		}
 	}
 }

@@ -39,8 +39,8 @@ func (f *felt) back() bool {
 	return len(f.after) == len(f.before)
 }
 
-// figures compares the effects with their limits. latency has the latency of honest clients for
-// each kind of Mark, and thrown is how many of them were disconnected.
+// figures compares the effects with their limits and targets. latency has the latency of honest
+// clients for each kind of Mark, and thrown is how many of them were disconnected.
 func (f *felt) figures(s Siege, a attack.Attack, latency map[string]time.Duration, thrown int) []Figure {
 	breach := func(is bool, format string, args ...any) string {
 		if !is {
@@ -60,15 +60,18 @@ func (f *felt) figures(s Siege, a attack.Attack, latency map[string]time.Duratio
 			counted = append(counted, fmt.Sprintf("%s %d", what, f.counted[what]))
 		}
 	}
+	back := timed("back after", f.returned, returnTarget)
+	back.Breach = breach(!f.back(), "the nodes hold %v (goroutines and files), and held %v before", f.after, f.before)
 	return []Figure{
-		{"99% of honest clients: in quiet, attacked", fmt.Sprintf("%v, %v", ms(quiet), ms(attacked)),
-			breach(quiet <= 0 || attacked > slowdown*quiet, "more than %d times that in quiet", slowdown)},
-		{"thrown out", fmt.Sprint(thrown), breach(thrown > 0, "none may be")},
-		{"most memory: node, kernel", mib(memory) + ", +" + mib(f.kernel),
-			breach(memory <= 0 || memory > s.Memory || f.kernel > kernelBytes, "at most %s and %s", mib(s.Memory), mib(kernelBytes))},
-		{"back after", ms(f.returned).String(), breach(!f.back(), "the nodes hold %v (goroutines and files), and held %v before", f.after, f.before)},
-		{"cores: nodes, attackers", fmt.Sprintf("%.2f, %.2f", f.nodes, f.others), ""},
-		{"counted", strings.Join(counted, ", "), breach(!met, "it had none of its expected effects (%q): it was no attack", a.Meets)},
+		{Name: "99% of honest clients: in quiet, attacked", Value: fmt.Sprintf("%v, %v", ms(quiet), ms(attacked)),
+			Target: fmt.Sprintf("%d times that in quiet", slowdown), Missed: attacked > slowdown*quiet,
+			Breach: breach(quiet <= 0, "nothing was measured")},
+		{Name: "thrown out", Value: fmt.Sprint(thrown), Breach: breach(thrown > 0, "none may be")},
+		{Name: "most memory: node, kernel", Value: mib(memory) + ", +" + mib(f.kernel),
+			Breach: breach(memory <= 0 || memory > s.Memory || f.kernel > kernelBytes, "at most %s and %s", mib(s.Memory), mib(kernelBytes))},
+		back,
+		{Name: "cores: nodes, attackers", Value: fmt.Sprintf("%.2f, %.2f", f.nodes, f.others)},
+		{Name: "counted", Value: strings.Join(counted, ", "), Breach: breach(!met, "it had none of its expected effects (%q): it was no attack", a.Meets)},
 	}
 }
 
@@ -184,6 +187,8 @@ func kernelTCP() (int64, error) {
 
 // metrics returns the metrics of each node.
 func (r *Rig) metrics(ctx context.Context) (all []rig.Metrics, err error) {
+	ctx, cancel := rig.WithPatience(ctx)
+	defer cancel()
 	for i := range r.Nodes.List {
 		text, err := r.Nodes.Get(ctx, i, "/metrics")
 		if err != nil {

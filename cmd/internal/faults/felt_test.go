@@ -13,17 +13,18 @@ import (
 )
 
 // An attack that did no harm passes. Each kind of harm, and an attack without any effect, is a
-// breach.
+// breach. What was only slow misses a target.
 func TestAttacksAreJudged(t *testing.T) {
 	siege := Siege{Memory: 128 << 20}
 	a := attack.Attack{Name: "half-open", Meets: []string{"limit handshakes"}}
 	for name, c := range map[string]struct {
 		spoil func(f *felt, latency map[string]time.Duration, thrown *int)
-		want  string // of the one breach; empty: there is none
+		want  string // of the one breach or missed target; empty: there is none
 	}{
 		"good":           {func(*felt, map[string]time.Duration, *int) {}, ""},
-		"slow":           {func(_ *felt, l map[string]time.Duration, _ *int) { l["attack"] = 20*time.Millisecond + 1 }, "more than 2 times"},
-		"no quiet":       {func(_ *felt, l map[string]time.Duration, _ *int) { delete(l, "quiet") }, "more than 2 times"},
+		"slow":           {func(_ *felt, l map[string]time.Duration, _ *int) { l["attack"] = 20*time.Millisecond + 1 }, "2 times that in quiet: MISSED"},
+		"back late":      {func(f *felt, _ map[string]time.Duration, _ *int) { f.returned = time.Minute }, "20s: MISSED"},
+		"no quiet":       {func(_ *felt, l map[string]time.Duration, _ *int) { delete(l, "quiet") }, "nothing was measured"},
 		"thrown out":     {func(_ *felt, _ map[string]time.Duration, n *int) { *n = 1 }, "none may be"},
 		"memory":         {func(f *felt, _ map[string]time.Duration, _ *int) { f.memory[1] = 129 << 20 }, "at most 128 MiB"},
 		"memory unknown": {func(f *felt, _ map[string]time.Duration, _ *int) { f.memory = nil }, "at most 128 MiB"},
@@ -42,10 +43,12 @@ func TestAttacksAreJudged(t *testing.T) {
 		for _, x := range f.figures(siege, a, latency, thrown) {
 			if x.Breach != "" {
 				got = append(got, x.Breach)
+			} else if x.Missed {
+				got = append(got, x.text())
 			}
 		}
 		if c.want == "" && len(got) > 0 || c.want != "" && (len(got) != 1 || !strings.Contains(got[0], c.want)) {
-			t.Errorf("%s: %q, want one breach with %q", name, got, c.want)
+			t.Errorf("%s: %q, want one with %q", name, got, c.want)
 		}
 	}
 }

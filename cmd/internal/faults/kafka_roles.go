@@ -5,13 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/tidewire/tidewire/cmd/internal/rig"
 	"github.com/tidewire/tidewire/internal/wait"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 )
@@ -134,14 +134,10 @@ func (k *Kafka) Committed(ctx context.Context, group, topic string, partitions i
 	return sum, epochs, err
 }
 
-// commitsTime is how long the group may take until it commits again after a fault. Kafka removes an
-// unreachable member after half a minute, and only then can the others continue.
-const commitsTime = 90 * time.Second
-
 // WaitCommits waits until the sum of the group's committed offsets has grown, and all partitions
 // have commits with epochs.
 func (k *Kafka) WaitCommits(ctx context.Context, group, topic string, partitions int) error {
-	ctx, cancel := context.WithTimeout(ctx, commitsTime)
+	ctx, cancel := rig.WithPatience(ctx)
 	defer cancel()
 	had := int64(-1)
 	err := wait.Poll(ctx, func() error {

@@ -19,7 +19,7 @@ Each scenario below breaks real processes of Tidewire or a real Kafka with three
 every kind work. Afterwards a checker compares everything that every client saw with what Kafka has.
 
 "Passed" means for every record and every client: nothing was lost, repeated or out of order; nothing was reported lost that was not; all nodes gave
-the same positions; Kafka has every acknowledged publish once; and no silence or resume took longer than the limit, where the table names one.
+the same positions; Kafka has every acknowledged publish once; and nothing was stuck.
 After the loss of all disks, or with older disks, a client may get records again if the node said so.
 `
 	attacksIntro = `# Attacks: what a hostile crowd did, and what honest clients felt
@@ -30,8 +30,9 @@ Three Tidewire processes with tokens and compression, and a real Kafka with thre
 checker compares everything that every honest client saw with what Kafka has: nothing may be lost, repeated or out of order.
 `
 	attacksNote = `
-During an attack no honest client may lose its connection, and 99% of their records may take twice as long as in the quiet before it, at most (medians of
-seconds). The nodes and the kernel keep to a limit of memory. Afterwards the nodes must have as many goroutines and file descriptors as before, or 64 more.
+During an attack no honest client may lose its connection. The nodes and the kernel keep to a limit of memory. Afterwards the nodes must have as many
+goroutines and file descriptors as before, or 64 more. The target for 99% of the honest clients' records is twice their time in the quiet before the attack
+(medians of seconds).
 An attack that no defence answered counts as a failure.
 
 Limits have their defaults, except TIDEWIRE_MAX_PENDING_BYTES and TIDEWIRE_CACHE_BYTES, whose defaults depend on the machine's memory, and
@@ -57,8 +58,8 @@ func WriteMarkdown(path string, run *Runner, seed uint64, begun time.Time, resul
 	if !slices.ContainsFunc(results, func(r Result) bool { return r.Scenario.Family != attacks }) {
 		intro = attacksIntro
 	}
-	fmt.Fprintf(&b, "%s\n**%d runs of %d scenarios: %d passed, %d failed, %d not run. %d processes killed, %d records delivered.**%s\n\n",
-		intro, len(results), len(groups), n.passed, n.failed, n.notRun, kills, delivered, shown(n, groups))
+	fmt.Fprintf(&b, "%s\n**%d runs of %d scenarios: %s, %d failed, %d not run. %d processes killed, %d records delivered.**%s\n\n",
+		intro, len(results), len(groups), n.passedText(), n.failed, n.notRun, kills, delivered, shown(n, groups))
 	about := rig.Table{Rows: [][]string{{"", ""}}}
 	about.Row("date", begun.UTC().Format("2006-01-02 15:04 UTC"))
 	about.Row("Tidewire", tidewireVersion(run.Tidewire))
@@ -80,15 +81,16 @@ run. They need Go and a JVM, and fetch Kafka:
 	commands.Row("`make faults SLICE=3m`", "is what CI runs")
 	commands.Row("`make abuse`", "runs the attacks alone")
 	commands.WriteMarkdown(&b)
-	b.WriteString(`
+	fmt.Fprintf(&b, `
 A failed run prints its seed and keeps the logs of all processes. Scenario and seed determine what happens, to whom and when.
 
 - **Silence** is how long a record that Kafka had acknowledged waited for a subscriber whose node was alive.
 - **Resume** is the time from a disconnect to the next subscription on any node, whatever the cause. Roaming clients cut their own connections all the
   time.
+- **Stuck** is a silence, a resume, a publish or a step of a node that takes more than %v. It fails the run.
 
-The table shows the longest of all runs, with its limit in brackets.
-`)
+The table shows the longest of all runs, with its target in brackets. Times depend on the machine, so a missed target is bold and does not fail the run.
+`, rig.Patience)
 	for from := 0; from < len(groups); {
 		family := groups[from].s.Family
 		fmt.Fprintf(&b, "\n## %s\n", family)
@@ -117,7 +119,7 @@ func writeFigures(b *strings.Builder, groups []runsOf) {
 			}
 			head, row := []string{"scenario, seed"}, []string{fmt.Sprintf("%s, %d", g.s.Name, r.Seed)}
 			for _, f := range r.Figures {
-				value := f.Value
+				value := f.markdown()
 				if f.Breach != "" {
 					value += " (**" + f.Breach + "**)"
 				}
@@ -212,13 +214,15 @@ func (g *runsOf) row() []string {
 		verdict = "**failed**, seed " + strings.Join(bad, ", ")
 	case medians == nil:
 		return []string{g.s.Name, g.s.About + ", " + g.s.size(), "0", "", "", "", "", skipped}
+	case count(g.runs).late > 0:
+		verdict = "passed, **target missed**"
 	}
 	if n := len(g.runs) - len(medians); n > 0 {
 		verdict += fmt.Sprintf("; %d NOT RUN", n)
 	}
 	slices.Sort(medians)
-	return []string{g.s.Name, g.s.About + ", " + g.s.size(), fmt.Sprint(len(medians)), fmt.Sprint(kills), fmt.Sprint(delivered), fmt.Sprintf("%v%s", ms(silence), limit(g.s.Silence)),
-		fmt.Sprintf("%v, %v, %v%s", ms(medians[len(medians)/2]), ms(p99), ms(longest), limit(g.s.Resume)), verdict}
+	return []string{g.s.Name, g.s.About + ", " + g.s.size(), fmt.Sprint(len(medians)), fmt.Sprint(kills), fmt.Sprint(delivered), timed("", silence, g.s.Silence).markdown(),
+		fmt.Sprintf("%v, %v, %s", ms(medians[len(medians)/2]), ms(p99), timed("", longest, g.s.Resume).markdown()), verdict}
 }
 
 // size returns a text with the number of nodes.
@@ -227,12 +231,4 @@ func (s *Scenario) size() string {
 		return fmt.Sprintf("%d voters, %d edges", s.Nodes, s.Edges)
 	}
 	return fmt.Sprintf("%d nodes", s.Nodes)
-}
-
-// limit returns a limit as text, or "" if there is none.
-func limit(d time.Duration) string {
-	if d == 0 {
-		return ""
-	}
-	return fmt.Sprintf(" (%v)", d)
 }

@@ -21,9 +21,9 @@ func (r *Result) WriteText(w io.Writer) {
 	}
 	p := r.Report.ToResume["all"]
 	fmt.Fprintf(w, "   %s %s in %v: %d delivered, longest silence %v, resumed %d times, median %v, longest %v\n", r.verdict(), r.Scenario.Name,
-		r.Took.Round(time.Second), r.Report.Delivered, ms(r.Report.Silence.For), p.Count, ms(p.P50), ms(p.Max))
+		r.Took.Round(time.Second), r.Report.Delivered, r.silence().text(), p.Count, ms(p.P50), r.resume().text())
 	for _, f := range r.Figures {
-		fmt.Fprintf(w, "   %s: %s\n", f.Name, f.Value)
+		fmt.Fprintf(w, "   %s: %s\n", f.Name, f.text())
 	}
 	if r.Passed() {
 		return
@@ -47,8 +47,6 @@ func (r *Result) WriteText(w io.Writer) {
 
 func (r *Result) verdict() string {
 	switch {
-	case r.Passed() && r.First != nil:
-		return "FLAKY"
 	case r.Passed():
 		return "passed"
 	case r.NotRun() != "":
@@ -65,22 +63,22 @@ func Summary(w io.Writer, results []Result, left []string) {
 	t := rig.Table{Rows: [][]string{{"SCENARIO", "SEED", "RESULT", "LONGEST SILENCE", "RESUME P50", "P99", "MAX", "TOOK"}}}
 	for _, r := range results {
 		p := r.Report.ToResume["all"]
-		t.Row(r.Scenario.Name, r.Seed, r.verdict(), ms(r.Report.Silence.For), ms(p.P50), ms(p.P99), ms(p.Max), r.Took.Round(time.Second))
+		t.Row(r.Scenario.Name, r.Seed, r.verdict(), r.silence().text(), ms(p.P50), ms(p.P99), r.resume().text(), r.Took.Round(time.Second))
 	}
 	_ = t.WriteText(w) // nothing to do about an error of the terminal
 	if len(left) > 0 {
 		fmt.Fprintf(w, "NOT BEGUN, the time was over: %s\n", strings.Join(left, ", "))
 	}
 	for _, r := range results {
-		if r.Passed() && r.First != nil {
-			fmt.Fprintf(w, "FLAKY: %s failed, then passed; logs of the first run: %s\n", r.Scenario.Name, r.First.Dir)
+		for _, f := range r.missed() {
+			fmt.Fprintf(w, "%s, seed %d: %s: %s\n", r.Scenario.Name, r.Seed, f.Name, f.text())
 		}
 	}
 	n := count(results)
 	for _, why := range n.reasons {
 		fmt.Fprintln(w, why)
 	}
-	fmt.Fprintf(w, "%d passed, %d failed", n.passed, n.failed)
+	fmt.Fprintf(w, "%s, %d failed", n.passedText(), n.failed)
 	if n.notRun > 0 {
 		fmt.Fprintf(w, ", %d NOT RUN: of %s nothing is shown", n.notRun, strings.Join(n.unseen, ", "))
 	}
@@ -96,11 +94,12 @@ func WriteJSON(path string, results []Result) error {
 		Took     time.Duration `json:"took_ns"`
 		Error    string        `json:"error,omitempty"`
 		Figures  []Figure      `json:"figures,omitempty"`
+		Targets  []Figure      `json:"targets,omitempty"`
 		Report   verify.Report `json:"report"`
 	}
 	var lines []line
 	for _, r := range results {
-		l := line{r.Scenario.Name, r.Seed, r.verdict(), r.Took, "", r.Figures, r.Report}
+		l := line{r.Scenario.Name, r.Seed, r.verdict(), r.Took, "", r.Figures, r.targets(), r.Report}
 		if r.Err != nil {
 			l.Error = r.Err.Error()
 		}
@@ -112,8 +111,16 @@ func WriteJSON(path string, results []Result) error {
 // tally counts the results of some runs.
 type tally struct {
 	passed, failed, notRun int
+	late                   int      // runs that passed, but missed a target
 	reasons                []string // why some did not run, with their names
 	unseen                 []string // names of scenarios that did not run at all
+}
+
+func (n tally) passedText() string {
+	if n.late > 0 {
+		return fmt.Sprintf("%d passed (%d with a missed target)", n.passed, n.late)
+	}
+	return fmt.Sprintf("%d passed", n.passed)
 }
 
 func count(results []Result) (n tally) {
@@ -123,6 +130,9 @@ func count(results []Result) (n tally) {
 		switch {
 		case r.Passed():
 			n.passed++
+			if len(r.missed()) > 0 {
+				n.late++
+			}
 		case why != "":
 			n.notRun++
 			if line := r.Scenario.Name + ": " + why; !slices.Contains(n.reasons, line) {

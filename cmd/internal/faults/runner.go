@@ -10,7 +10,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"github.com/tidewire/tidewire/cmd/internal/rig"
@@ -46,26 +45,11 @@ type Result struct {
 	Figures  []Figure
 	Kills    int
 	Took     time.Duration
-	Err      error   // the run could not be judged, or a check of the scenario failed
-	Dir      string  // folder that was kept; empty: none
-	First    *Result // an earlier run that was only late; this one repeats it, see RunAgain
+	Err      error  // the run could not be judged, or a check of the scenario failed
+	Dir      string // folder that was kept; empty: none
 }
 
-// lateness has the kinds of breach that a busy machine can cause.
-var lateness = []verify.Kind{verify.TooSilent, verify.TooLate, verify.NeverThere}
-
-// Late reports whether a run only took too long or could not be judged, so that no record was
-// wrong.
-func (r *Result) Late() bool {
-	for kind := range r.Report.Counts {
-		if !slices.Contains(lateness, kind) {
-			return false
-		}
-	}
-	return !r.Passed() && r.NotRun() == ""
-}
-
-// Passed reports whether everything was right.
+// Passed reports whether nothing was lost, repeated, wrong or stuck. Targets do not count.
 func (r *Result) Passed() bool { return r.Err == nil && r.Report.Clean() && r.Breach() == "" }
 
 // ErrNotRun means that this machine does not allow a scenario. Then its result says nothing about
@@ -80,7 +64,7 @@ func (r *Result) NotRun() string {
 	return ""
 }
 
-// Breach returns the first figure that exceeds its limit, or "".
+// Breach returns the first figure that fails the run, or "".
 func (r *Result) Breach() string {
 	for _, f := range r.Figures {
 		if f.Breach != "" {
@@ -175,19 +159,6 @@ func (r *Runner) Run(ctx context.Context, s Scenario, seed uint64) Result {
 	return res
 }
 
-// RunAgain is like Run, but repeats a run that was only late. A run with a wrong record fails at
-// once, because that cannot be the machine's fault.
-func (r *Runner) RunAgain(ctx context.Context, s Scenario, seed uint64) Result {
-	first := r.Run(ctx, s, seed)
-	if !first.Late() || ctx.Err() != nil {
-		return first
-	}
-	first.WriteText(r.Progress)
-	second := r.Run(ctx, s, seed)
-	second.First = &first
-	return second
-}
-
 func (r *Runner) run(ctx context.Context, s Scenario, seed uint64, dir string, res *Result) (err error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
@@ -248,7 +219,7 @@ func (r *Runner) run(ctx context.Context, s Scenario, seed uint64, dir string, r
 		return err
 	}
 	o := verify.Options{Nodes: append(clients, more...), Brokers: brokers, Topics: []string{topic}, State: state, Partitions: s.Partitions,
-		Duration: 24 * time.Hour, Settle: s.Settle, Seed: seed | 1, Limits: verify.Limits{Silence: s.Silence, Resume: s.Resume}}
+		Duration: 24 * time.Hour, Settle: settleTime, Seed: seed | 1, Limits: stuckLimits}
 	if s.Load != nil {
 		s.Load(&o)
 	}
@@ -268,10 +239,11 @@ func (r *Runner) run(ctx context.Context, s Scenario, seed uint64, dir string, r
 	if len(history.Subscribers) > 0 {
 		res.Report = verify.Judge(history)
 	}
+	res.Figures = at.figures
 	if err == nil && s.Measure != nil {
-		res.Figures = s.Measure(at, history)
+		res.Figures = append(res.Figures, s.Measure(at, history)...)
 	}
-	return errors.Join(err,
+	return errors.Join(err, stuckPublish(history),
 		write(filepath.Join(dir, "history.json"), history), write(filepath.Join(dir, "report.json"), res.Report), write(filepath.Join(dir, "events.json"), at.Events))
 }
 

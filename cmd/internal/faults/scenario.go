@@ -25,8 +25,8 @@ type Scenario struct {
 	Spare int
 	// Slice means that the scenario is short enough for CI.
 	Slice bool
-	// Silence limits how long a subscriber may wait for a record while its node is up, and Resume
-	// how long it may be without a subscription. Zero: no limit.
+	// Silence is the target for how long a subscriber waits for a record while its node is up, and
+	// Resume for how long it is without a subscription. Zero: no target.
 	Silence, Resume time.Duration
 	// Partitions is the number of partitions of the topic, default 6, and Copies the number of
 	// replicas, default 3. TopicConfig has other settings of the topic.
@@ -44,8 +44,6 @@ type Scenario struct {
 	Clock bool
 	// Old makes all nodes start with an earlier build.
 	Old bool
-	// Settle is how long subscribers may take to get the last records; default a minute.
-	Settle time.Duration
 	// Run breaks the cluster while it is under load, and repairs it.
 	Run func(ctx context.Context, r *Rig) error
 	// Measure, if not nil, returns figures from the history for the report.
@@ -61,7 +59,9 @@ const noState = ""
 type Figure struct {
 	Name   string `json:"name"`
 	Value  string `json:"value"`
-	Breach string `json:"breach,omitempty"` // the limit that was exceeded; empty: none
+	Target string `json:"target,omitempty"` // what a fast enough machine reaches; empty: none
+	Missed bool   `json:"missed,omitempty"` // the target was missed, which does not fail the run
+	Breach string `json:"breach,omitempty"` // why the value fails the run; empty: it does not
 }
 
 // Rig has what a scenario needs to break a cluster.
@@ -80,6 +80,8 @@ type Rig struct {
 	Marks []Mark
 	Led   []string // partitions that the broken node coordinated, named as in package verify
 	logf  func(format string, args ...any)
+
+	figures []Figure // what Scenario.Run has measured itself
 
 	mu     sync.Mutex
 	Events []Event

@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/tidewire/tidewire/cmd/internal/faults/attack"
+	"github.com/tidewire/tidewire/cmd/internal/rig"
 	"github.com/tidewire/tidewire/cmd/internal/verify"
 	"github.com/tidewire/tidewire/internal/child"
 )
@@ -39,17 +40,14 @@ const attacks = "Attacks"
 var DefaultSiege = Siege{For: 8 * time.Second, Quiet: 15 * time.Second, Warmup: 8 * time.Second, Clients: 1000, Rate: 200, Memory: 512 << 20}
 
 const (
-	slowdown = 2 // an attack may increase the latency of honest clients by this factor
+	slowdown = 2 // target for the factor by which an attack increases the latency of honest clients
 	// The kernel's memory for TCP may grow by this number of bytes. It has the unread data of a few
 	// hundred clients that read nothing.
 	kernelBytes = 256 << 20
 	// slack is how many more goroutines and file descriptors a node may have after an attack than
 	// before. Connections to Kafka and other nodes change in the meantime.
-	slack      = 64
-	returnTime = 20 * time.Second // limit for the time until then
-	// attackerGrace is how long an attacker's process may take to print its counts after the
-	// attack.
-	attackerGrace = 20 * time.Second
+	slack        = 64
+	returnTarget = 20 * time.Second // target for the time until then
 
 	// Publishes per second for one user on a node. The default is more than Kafka can write with
 	// two cores.
@@ -198,7 +196,7 @@ func (s Siege) attack(ctx context.Context, r *Rig, a attack.Attack, f *felt) err
 		f.memory = append(f.memory, peak)
 	}
 	begun := time.Now()
-	for f.after = holds(after); !f.back() && time.Since(begun) < returnTime; f.after = holds(after) {
+	for f.after = holds(after); !f.back() && time.Since(begun) < rig.Patience; f.after = holds(after) {
 		if err := r.Sleep(ctx, 250*time.Millisecond); err != nil {
 			return err
 		}
@@ -315,7 +313,7 @@ func (r *Rig) attackerLog(i int) string {
 func waitAttacker(p *child.Process, log string, counted map[string]int64) error {
 	select {
 	case <-p.Exited:
-	case <-time.After(attackerGrace):
+	case <-time.After(rig.Patience):
 		return fmt.Errorf("an attacker did not end: see %s", log)
 	}
 	printed, err := os.ReadFile(log)

@@ -8,54 +8,58 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/cmd/internal/verify"
-	"github.com/tidewire/tidewire/internal/wait"
 )
 
 // clientScenarios are scenarios in which clients cause the trouble.
 func clientScenarios() []Scenario {
 	return []Scenario{
-		throwOut("thrown-out", "5,000", 5000, false),
-		// How soon 5,000 are back depends on the speed of the processors, which CI must not test.
-		throwOut("thrown-out-500", "500", 500, true),
+		{Name: "thrown-out", About: "5,000 subscribers lose their node at once and resume on another", Slice: true, Resume: 5 * time.Second,
+			Load: func(o *verify.Options) {
+				o.Crowd, o.Rate, o.PublishRate, o.Publishers = crowd, 40, 5, 1
+				o.KeySubs, o.Roamers, o.SlowSubs, o.Histories = 2, -1, -1, -1
+			}, Run: repeat(2, throwOut)},
 		{Name: "slow-readers", About: "ten readers at 1 KB/s, with a cache too small for them, while a coordinator is killed",
-			Silence: 3 * time.Second, Settle: 2 * time.Minute,
-			Load: func(o *verify.Options) { o.SlowSubs, o.SlowRate, o.Rate, o.State = 10, slowReader, 400, noState },
-			Env:  []string{"TIDEWIRE_CACHE_BYTES=4MiB"}, Run: repeat(3, killOne(false)), Measure: slowness},
+			Silence: 3 * time.Second,
+			Load:    func(o *verify.Options) { o.SlowSubs, o.SlowRate, o.Rate, o.State = 10, slowReader, 400, noState },
+			Env:     []string{"TIDEWIRE_CACHE_BYTES=4MiB"}, Run: repeat(3, killOne(false)), Measure: slowness},
 		{Name: "flood", About: "four clients publish as fast as they can without waiting for answers, while a coordinator is killed",
-			Silence: 5 * time.Second, Settle: 3 * time.Minute, Load: fewReaders, Run: floodWhile(4, repeat(2, killOne(false)))},
+			Silence: 5 * time.Second, Load: fewReaders, Run: floodWhile(4, repeat(2, killOne(false)))},
 	}
 }
 
-// throwOut kills the node of a crowd, twice. All of the crowd start on the first node. They try other nodes in
-// the same order, so they move together: to the second node when the first dies, and back when the second dies.
-func throwOut(name, many string, crowd int, slice bool) Scenario {
-	return Scenario{Name: name, About: many + " subscribers lose their node at once and resume on another", Slice: slice, Resume: 5 * time.Second,
-		Load: func(o *verify.Options) {
-			o.Crowd, o.Rate, o.PublishRate, o.Publishers = crowd, 40, 5, 1
-			o.KeySubs, o.Roamers, o.SlowSubs, o.Histories = 2, -1, -1, -1
-		}, Run: repeat(2, func(ctx context.Context, r *Rig) error {
-			i, err := r.gathered(ctx, int64(crowd))
-			if err != nil {
-				return err
-			}
-			r.Kill(i)
-			if err := r.Sleep(ctx, 8*time.Second); err != nil {
-				return err
-			}
-			return restart(ctx, r, false, i)
-		})}
+// throwOut kills the node to which the crowd is connected.
+func throwOut(ctx context.Context, r *Rig) error {
+	i, err := r.gathered(ctx, crowd)
+	if err != nil {
+		return err
+	}
+	r.Kill(i)
+	if err := r.Sleep(ctx, 8*time.Second); err != nil {
+		return err
+	}
+	// The node stays dead until all have resumed, because the late ones would return to it.
+	err = eventually(ctx, func(context.Context) error {
+		if n := r.Load.Counters(); n.NotSubscribed > 0 {
+			return fmt.Errorf("%d of %d subscribers have not resumed", n.NotSubscribed, n.Subscribers)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return restart(ctx, r, false, i)
 }
 
-// gatherTime limits how long the crowd may take to connect to one node.
-const gatherTime = 20 * time.Second
+// crowd is how many subscribers lose their node at once. All start on the first node. They try
+// other nodes in the same order, so they move together: to the second node when the first dies, and
+// back when the second dies.
+const crowd = 5000
 
 // gathered waits until one node has a crowd of this size, and returns the node. With fewer clients,
 // the scenario would prove less than it claims.
 func (r *Rig) gathered(ctx context.Context, crowd int64) (on int, err error) {
-	ctx, cancel := context.WithTimeout(ctx, gatherTime)
-	defer cancel()
 	var last []int64
-	err = wait.Poll(ctx, func() error {
+	err = eventually(ctx, func(ctx context.Context) error {
 		var clients []int64
 		for i := range r.Nodes.Len() {
 			s, err := r.Nodes.Status(ctx, i)

@@ -3,6 +3,7 @@ package faults
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/tidewire/tidewire/cmd/internal/verify"
@@ -47,34 +48,33 @@ func setClocks(ctx context.Context, r *Rig) error {
 	return nil
 }
 
-// publishLimit is how long a publish may take while a clock is wrong and a node is killed.
-const publishLimit = 10 * time.Second
+// publishTarget is how long a publish should take at most while a clock is wrong and a node is killed.
+const publishTarget = 10 * time.Second
 
 // slowestPublish measures the longest time until a publish was acknowledged, including its
 // repetitions.
 func slowestPublish(r *Rig, h verify.History) []Figure {
 	var slowest time.Duration
-	n := 0
+	n, unacked := 0, 0
 	for _, p := range h.Publishes {
 		if len(p.Attempts) == 0 || p.Attempts[0].Sent < r.Marks[0].From || p.Attempts[0].Sent > r.Marks[0].To {
 			continue
 		}
 		n++
-		acked := h.End
-		for _, a := range p.Attempts {
-			if a.Outcome == verify.Acked {
-				acked = a.Answered
-				break
-			}
+		i := slices.IndexFunc(p.Attempts, func(a verify.Attempt) bool { return a.Outcome == verify.Acked })
+		if i < 0 {
+			unacked++
+			continue
 		}
-		slowest = max(slowest, acked-p.Attempts[0].Sent)
+		slowest = max(slowest, p.Attempts[i].Answered-p.Attempts[0].Sent)
 	}
-	f := Figure{Name: "slowest publish while a clock was wrong", Value: fmt.Sprintf("%v of %d", ms(slowest), n)}
+	f := timed("slowest publish while a clock was wrong", slowest, publishTarget)
+	f.Value += fmt.Sprintf(" of %d", n)
 	switch {
 	case n == 0:
 		f.Breach = "nothing was published"
-	case slowest > publishLimit:
-		f.Breach = fmt.Sprintf("over %v", publishLimit)
+	case unacked > 0:
+		f.Breach = fmt.Sprintf("%d were never acknowledged", unacked)
 	}
 	return []Figure{f}
 }

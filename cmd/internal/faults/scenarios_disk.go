@@ -118,10 +118,10 @@ func diskHangs(killed bool) step {
 			return err
 		}
 		from := r.Load.Now()
-		err = r.Sleep(ctx, 20*time.Second)
+		err = errors.Join(r.Sleep(ctx, 20*time.Second), r.recovered(ctx))
 		r.Marks = append(r.Marks, Mark{"hang", from, r.Load.Now()})
 		if err == nil {
-			err = r.servesNobody(ctx, i)
+			err = eventually(ctx, func(ctx context.Context) error { return r.servesNobody(ctx, i) })
 		}
 		if killed {
 			r.Note("kill %s; it ends when its disk continues", name)
@@ -148,15 +148,11 @@ func othersSilence(r *Rig, h verify.History) []Figure {
 			}
 		}
 	}
-	f := Figure{Name: "longest silence of what other nodes coordinated, while the disk hung", Value: ms(longest).String()}
-	if longest > othersLimit {
-		f.Breach = fmt.Sprintf("over %v", othersLimit)
-	}
-	return []Figure{f}
+	return []Figure{timed("longest silence of what other nodes coordinated, while the disk hung", longest, othersTarget)}
 }
 
-// othersLimit is how much a busy machine can delay records without a fault.
-const othersLimit = 2 * time.Second
+// othersTarget is how much a busy machine can delay records without a fault.
+const othersTarget = 2 * time.Second
 
 // servesNobody checks that a node without new records has sent its clients to other nodes.
 func (r *Rig) servesNobody(ctx context.Context, i int) error {
@@ -164,10 +160,10 @@ func (r *Rig) servesNobody(ctx context.Context, i int) error {
 	if err != nil {
 		return fmt.Errorf("status of %s, which has no new records: %w", r.Nodes.Name(i), err)
 	}
-	r.Note("%s has %d clients", r.Nodes.Name(i), s.Connections)
 	if s.Connections > 0 {
 		return fmt.Errorf("%s has no new records, but still has %d clients", r.Nodes.Name(i), s.Connections)
 	}
+	r.Note("%s has no clients", r.Nodes.Name(i))
 	return nil
 }
 

@@ -14,9 +14,9 @@ import (
 func edgeScenarios() []Scenario {
 	return []Scenario{
 		{Name: "edges", About: "edges are killed, stopped and halted all the time, while 1,000 clients roam among all nodes", Edges: 12, Slice: true,
-			Silence: 4 * time.Second, Settle: 5 * time.Minute, Load: roaming, Run: edgesWhile(nil)},
+			Silence: 4 * time.Second, Load: roaming, Run: edgesWhile(nil)},
 		{Name: "edges-voters", About: "the same, while voters are killed too, some before the last one is back", Edges: 12,
-			Settle: 5 * time.Minute, Load: roaming, Run: edgesWhile(killSome)},
+			Load: roaming, Run: edgesWhile(killSome)},
 		{Name: "edges-wiped", About: "kill −9 of all voters at once, all disks lost, while edges live", Edges: 4, Run: repeat(2, wipeVoters)},
 	}
 }

@@ -12,7 +12,6 @@ import (
 
 	"github.com/tidewire/tidewire/cmd/internal/rig"
 	"github.com/tidewire/tidewire/cmd/internal/verify"
-	"github.com/tidewire/tidewire/internal/wait"
 )
 
 // kafkaElectionScenarios move roles in Kafka to another broker, or to a process that should not
@@ -63,7 +62,7 @@ func groupCoordinator(ctx context.Context, r *Rig) error {
 		r.Note("kill k%d, the group's coordinator", i+1)
 		r.Kafka.Kill(i)
 	}
-	err = wait.Poll(ctx, func() error {
+	err = eventually(ctx, func(ctx context.Context) error {
 		j, err := r.Kafka.GroupCoordinator(ctx, group)
 		if err == nil && j == i {
 			err = errors.New("the group's coordinator has not moved")
@@ -127,7 +126,7 @@ func groupStranger(ctx context.Context, r *Rig) error {
 		}
 	}
 	// The group is empty now, so Kafka accepts the consumer, which commits its offsets.
-	err = wait.Poll(ctx, func() error {
+	err = eventually(ctx, func(ctx context.Context) error {
 		_, epochs, err := r.Kafka.Committed(ctx, group, r.Topic, r.Parts)
 		if err == nil && epochs > 0 {
 			err = errors.New("the stranger has not committed everywhere")

@@ -7,7 +7,6 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cmd/internal/verify"
-	"github.com/tidewire/tidewire/internal/wait"
 )
 
 // networkScenarios lose or delay packets.
@@ -47,6 +46,9 @@ func isolateNode(ctx context.Context, r *Rig, minority bool, i int, hosts []stri
 	if err := r.Pause(ctx, least, most); err != nil {
 		return err
 	}
+	if err := r.recovered(ctx); err != nil {
+		return err
+	}
 	r.Note("heal")
 	if err := r.Rejoin(ctx); err != nil {
 		return err
@@ -66,9 +68,11 @@ func cutOff(ctx context.Context, r *Rig) error {
 	if err := r.Isolate(hosts, true, i); err != nil {
 		return err
 	}
+	from := r.Load.Now()
 	if err := r.servedElsewhere(ctx, i); err != nil {
 		return err
 	}
+	r.figures = append(r.figures, timed("all clients are on other nodes after", r.Load.Now()-from, elsewhereTarget))
 	if err := r.commitsNothing(ctx, i, func() error { return r.Pause(ctx, time.Second, 4*time.Second) }); err != nil {
 		return err
 	}
@@ -82,17 +86,15 @@ func cutOff(ctx context.Context, r *Rig) error {
 	return r.Nodes.Settled(ctx, r.Topic, r.Parts)
 }
 
-// elsewhereTime limits how long the clients of such a node may take to connect to others. It
+// elsewhereTarget is how long the clients of such a node should take to connect to others. It
 // includes the time until the node notices, the grace period, and the time over which it spreads
 // its clients.
-const elsewhereTime = 20 * time.Second
+const elsewhereTarget = 20 * time.Second
 
 // servedElsewhere waits until a node has no clients and accepts none, and all clients of the load
 // have their subscriptions.
 func (r *Rig) servedElsewhere(ctx context.Context, i int) error {
-	ctx, cancel := context.WithTimeout(ctx, elsewhereTime)
-	defer cancel()
-	return wait.Poll(ctx, func() error {
+	return eventually(ctx, func(ctx context.Context) error {
 		s, err := r.Nodes.Status(ctx, i)
 		if err != nil {
 			return err
@@ -133,9 +135,7 @@ func (r *Rig) commitsNothing(ctx context.Context, i int, during func() error) er
 	case now != alone:
 		return fmt.Errorf("%s, which was cut off, had applied %d entries and then %d: it commits without a majority", r.Nodes.Name(i), alone, now)
 	}
-	ctx, cancel := context.WithTimeout(ctx, elsewhereTime)
-	defer cancel()
-	return wait.Poll(ctx, func() error {
+	return eventually(ctx, func(ctx context.Context) error {
 		now, err := r.Nodes.Applied(ctx, other)
 		if err == nil && now <= others {
 			err = fmt.Errorf("%s, which has a majority, has applied no entry after %d", r.Nodes.Name(other), others)
@@ -172,6 +172,9 @@ func oneWay(ctx context.Context, r *Rig) error {
 		}
 	}
 	if err := r.Pause(ctx, 3*time.Second, 8*time.Second); err != nil {
+		return err
+	}
+	if err := r.recovered(ctx); err != nil {
 		return err
 	}
 	r.Note("heal")

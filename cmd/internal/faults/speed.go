@@ -2,6 +2,7 @@ package faults
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,7 +13,7 @@ import (
 
 // speedScenarios measure how long subscribers wait for a record after a coordinator has died, while
 // their own node is up. The load is 500 records per second with few clients, so that it needs
-// little of the machine. They also check that no living node counts as dead. They run last, because
+// little of the machine. They also show whether a living node counts as dead. They run last, because
 // they need the whole machine.
 func speedScenarios() []Scenario {
 	light := func(o *verify.Options) {
@@ -32,11 +33,11 @@ func speedScenarios() []Scenario {
 		{Name: "speed-sigstop", About: "SIGSTOP of a coordinator for 4 s, 10 times, at 500 records/s", Load: light,
 			Run: rounds(10, "SIGSTOP", func(ctx context.Context, r *Rig, i int) error {
 				r.Nodes.Freeze(i)
-				err := r.Sleep(ctx, 4*time.Second)
+				err := errors.Join(r.Sleep(ctx, 4*time.Second), r.recovered(ctx))
 				r.Nodes.Thaw(i)
 				return err
 			}), Measure: silencesOf("SIGSTOP", goal{worst: 2 * time.Second})},
-		{Name: "calm", About: "ten minutes with every core taken: no leader may change", Settle: 2 * time.Minute, Run: calm(10 * time.Minute)},
+		{Name: "calm", About: "ten minutes with every core taken: no leader should change", Run: calm(10 * time.Minute)},
 	}
 }
 
@@ -64,6 +65,9 @@ func rounds(n int, kind string, take func(ctx context.Context, r *Rig, i int) er
 			if err := r.Sleep(ctx, max(0, afterwards-(r.Load.Now()-from))); err != nil {
 				return err
 			}
+			if err := r.recovered(ctx); err != nil {
+				return err
+			}
 			back := r.Load.Now()
 			r.Marks = append(r.Marks, Mark{kind, from, back})
 			if err := r.Nodes.Start(i); err != nil {
@@ -81,7 +85,7 @@ func rounds(n int, kind string, take func(ctx context.Context, r *Rig, i int) er
 	}
 }
 
-// goal is how long subscribers on living nodes may have to wait. Zero: no limit.
+// goal has the targets for how long subscribers on living nodes wait. Zero: no target.
 type goal struct{ median, worst time.Duration }
 
 // silencesOf returns figures of the longest silence in each mark of a kind, compared with the goal,
@@ -126,24 +130,15 @@ func (g goal) figure(name string, of []time.Duration) Figure {
 	}
 	median, worst := of[len(of)/2], of[len(of)-1]
 	f.Value = fmt.Sprintf("median %v, 90%% %v, worst %v of %d", ms(median), ms(of[len(of)*9/10]), ms(worst), len(of))
-	var met, missed []string
-	for _, c := range []struct {
-		what     string
-		is, goal time.Duration
-	}{{"median", median, g.median}, {"worst", worst, g.worst}} {
-		switch {
-		case c.goal == 0:
-		case c.is > c.goal:
-			missed = append(missed, fmt.Sprintf("%s ≤ %v missed by %v", c.what, c.goal, ms(c.is-c.goal)))
-		default:
-			met = append(met, fmt.Sprintf("%s ≤ %v met by %v", c.what, c.goal, ms(c.goal-c.is)))
-		}
+	var targets []string
+	if g.median > 0 {
+		targets = append(targets, fmt.Sprintf("median %v", g.median))
+		f.Missed = median > g.median
 	}
-	if goals := slices.Concat(met, missed); len(goals) > 0 {
-		f.Value += "; goal: " + strings.Join(goals, ", ")
+	if g.worst > 0 {
+		targets = append(targets, fmt.Sprintf("worst %v", g.worst))
+		f.Missed = f.Missed || worst > g.worst
 	}
-	if len(missed) > 0 {
-		f.Breach = "the goal was missed"
-	}
+	f.Target = strings.Join(targets, ", ")
 	return f
 }

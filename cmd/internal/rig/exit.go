@@ -13,24 +13,20 @@ import (
 	"github.com/tidewire/tidewire/internal/wait"
 )
 
-// exitPatience is how long a node may take to end after a fatal error. It first hands over its
-// leaderships and sends its clients to other nodes.
-const exitPatience = 45 * time.Second
-
 // WaitExit waits until node i ends because of a fatal error, and returns the last message that it
 // printed for people. The caller checks that this message says what to do. WaitExit returns an
 // error if the node does not end, ends with exit code 0, or panics.
 func (c *Nodes) WaitExit(ctx context.Context, i int) (said string, err error) {
 	n := c.List[i]
 	p := n.Proc
-	timer := time.NewTimer(exitPatience)
+	timer := time.NewTimer(Patience)
 	defer timer.Stop()
 	select {
 	case <-p.Exited:
 	case <-ctx.Done():
 		return "", ctx.Err()
 	case <-timer.C:
-		return "", fmt.Errorf("node %s did not end within %v: see %s", n.Name, exitPatience, n.Log)
+		return "", fmt.Errorf("node %s did not end within %v: see %s", n.Name, Patience, n.Log)
 	}
 	n.Proc = nil
 	c.Down(i)
@@ -60,7 +56,7 @@ func lastWords(log string) string {
 // Leader waits until a Raft group has a leader, and returns the leader's index. asked is the index
 // of the node that is asked for it.
 func (c *Nodes) Leader(ctx context.Context, asked, group int) (i int, err error) {
-	ctx, cancel := context.WithTimeout(ctx, readyTime)
+	ctx, cancel := WithPatience(ctx)
 	defer cancel()
 	err = wait.Poll(ctx, func() error {
 		s, err := c.Status(ctx, asked)

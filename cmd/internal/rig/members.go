@@ -9,13 +9,9 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/tidewire/tidewire/internal/wait"
 )
-
-// membersTime limits a change of members, which takes about a second.
-const membersTime = 90 * time.Second
 
 // Join starts one more node, which is not a member yet, and returns its number.
 func (c *Nodes) Join() (int, error) {
@@ -30,7 +26,7 @@ func (c *Nodes) Join() (int, error) {
 // WaitJoinable waits until a node that is not a member tells its operator to add it. Then it can be
 // added.
 func (c *Nodes) WaitJoinable(ctx context.Context, i int) error {
-	ctx, cancel := context.WithTimeout(ctx, readyTime)
+	ctx, cancel := WithPatience(ctx)
 	defer cancel()
 	want := "run `tidectl members add " + c.List[i].Name + "="
 	return wait.Poll(ctx, func() error {
@@ -65,7 +61,7 @@ func (c *Nodes) RemoveMember(ctx context.Context, asked, i int) error {
 
 // changeMembers sends the same request as `tidectl members`.
 func (c *Nodes) changeMembers(ctx context.Context, asked int, what string, change map[string]string, progress func(string)) error {
-	ctx, cancel := context.WithTimeout(ctx, membersTime)
+	ctx, cancel := WithPatience(ctx)
 	defer cancel()
 	body, err := json.Marshal(change)
 	if err != nil {
@@ -105,7 +101,7 @@ func (c *Nodes) changeMembers(ctx context.Context, asked int, what string, chang
 // Votes returns in how many groups node i has a vote, and how many groups there are, according to
 // node asked.
 func (c *Nodes) Votes(ctx context.Context, asked, i int) (votes, groups int, err error) {
-	ctx, cancel := context.WithTimeout(ctx, membersTime)
+	ctx, cancel := WithPatience(ctx)
 	defer cancel()
 	body, err := c.Get(ctx, asked, "/members")
 	if err != nil {

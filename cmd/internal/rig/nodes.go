@@ -79,11 +79,7 @@ const (
 	// AdminToken is the token for the admin ports. It is required when they are not on the loopback
 	// interface.
 	AdminToken = "of the operators of nodes that a proof starts"
-	// readyTime limits a cluster's start, which takes a second or two.
-	readyTime = 90 * time.Second
-	// stopGrace is how long a node may take to stop. It first sends its clients to other nodes.
-	stopGrace = 40 * time.Second
-	// statusTime is how long a node may take to answer. A frozen one never does.
+	// statusTime is how long Coordinators waits for one node. A frozen one never answers.
 	statusTime = 2 * time.Second
 	// maxAnswer limits how much of an answer is read, in bytes.
 	maxAnswer = 16 << 20
@@ -280,7 +276,7 @@ func (c *Nodes) WaitReady(ctx context.Context, nodes ...int) error {
 
 // waitReady waits until node i is ready. It must be running.
 func (c *Nodes) waitReady(ctx context.Context, i int) error {
-	ctx, cancel := context.WithTimeout(ctx, readyTime)
+	ctx, cancel := WithPatience(ctx)
 	defer cancel()
 	n := c.List[i]
 	err := wait.Poll(ctx, func() error {
@@ -331,7 +327,8 @@ func (c *Nodes) Stop(nodes ...int) error {
 		}
 	}
 	var errs []error
-	deadline := time.After(stopGrace)
+	patience, cancel := WithPatience(context.Background())
+	defer cancel()
 	for _, i := range nodes {
 		n := c.List[i]
 		if n.Proc == nil {
@@ -339,12 +336,11 @@ func (c *Nodes) Stop(nodes ...int) error {
 		}
 		select { // only one SIGTERM: a second one would end the process at once
 		case <-n.Proc.Exited:
-		case <-deadline:
-			deadline = nil // the time is over for the other nodes too
+		case <-patience.Done():
 			n.Proc.Kill()
 		}
 		if n.Proc.Err != nil {
-			errs = append(errs, fmt.Errorf("node %s did not stop cleanly within %v after SIGTERM: %w", n.Name, stopGrace, n.Proc.Err))
+			errs = append(errs, fmt.Errorf("node %s did not stop cleanly within %v after SIGTERM: %w", n.Name, Patience, n.Proc.Err))
 		}
 		n.Proc = nil
 	}
@@ -425,7 +421,7 @@ func (c *Nodes) Get(ctx context.Context, i int, path string) ([]byte, error) {
 
 // Status returns the status of node i.
 func (c *Nodes) Status(ctx context.Context, i int) (s bridge.NodeStatus, err error) {
-	ctx, cancel := context.WithTimeout(ctx, statusTime)
+	ctx, cancel := WithPatience(ctx)
 	defer cancel()
 	body, err := c.Get(ctx, i, "/status")
 	if err == nil {
@@ -437,7 +433,7 @@ func (c *Nodes) Status(ctx context.Context, i int) (s bridge.NodeStatus, err err
 // Coordinators waits until each partition of a topic has a coordinator, and returns them by
 // partition. A node counts as coordinator if its own status says so.
 func (c *Nodes) Coordinators(ctx context.Context, topic string, partitions int) (map[int32]string, error) {
-	ctx, cancel := context.WithTimeout(ctx, readyTime)
+	ctx, cancel := WithPatience(ctx)
 	defer cancel()
 	var out map[int32]string
 	err := wait.Poll(ctx, func() error {
@@ -446,7 +442,7 @@ func (c *Nodes) Coordinators(ctx context.Context, topic string, partitions int) 
 			if n.Proc == nil || !n.Proc.Running() {
 				continue
 			}
-			attempt, cancel := context.WithTimeout(ctx, time.Second)
+			attempt, cancel := context.WithTimeout(ctx, statusTime)
 			s, err := c.Status(attempt, i)
 			cancel()
 			if err != nil {
@@ -473,7 +469,7 @@ func (c *Nodes) Settled(ctx context.Context, topic string, partitions int) error
 	if _, err := c.Coordinators(ctx, topic, partitions); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, readyTime)
+	ctx, cancel := WithPatience(ctx)
 	defer cancel()
 	return wait.Poll(ctx, func() error {
 		for i, n := range c.List {

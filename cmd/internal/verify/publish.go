@@ -102,7 +102,7 @@ func (p *publisher) message(ctx context.Context, n int) {
 		case a.Outcome == Acked:
 			p.d.counters.acked.Add(1)
 			return
-		case a.Outcome == Refused && a.Code != "unavailable" && a.Code != "rate_limited":
+		case a.RefusedForGood():
 			// One node may not know a new topic yet. But if all of them refuse for a while, the
 			// topic is not open for publishing.
 			if p.refused++; a.Code == "bad_subject" && p.refused == refusedAll && p.d.counters.acked.Load() == 0 {
@@ -113,6 +113,11 @@ func (p *publisher) message(ctx context.Context, n int) {
 		failures++
 		_ = mono.Sleep(ctx, max(retry, publishRetry*time.Duration(min(failures, 10))))
 	}
+}
+
+// RefusedForGood reports whether the answer says that it is of no use to try again.
+func (a Attempt) RefusedForGood() bool {
+	return a.Outcome == Refused && a.Code != "unavailable" && a.Code != "rate_limited"
 }
 
 // attempt sends a publish once. retry is the minimum pause before the next attempt, as the answer

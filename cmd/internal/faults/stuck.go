@@ -1,0 +1,57 @@
+package faults
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/tidewire/tidewire/cmd/internal/rig"
+	"github.com/tidewire/tidewire/cmd/internal/verify"
+	"github.com/tidewire/tidewire/internal/wait"
+)
+
+// stuckLimits are the only limits on times that the judge gets.
+var stuckLimits = verify.Limits{Silence: rig.Patience, Resume: rig.Patience}
+
+// settleTime is how long a run goes on after its load while something is missing. The last publishes
+// may take the whole patience, and their delivery too, and Kafka is read in between. A record that is
+// missing after that counts as lost.
+const settleTime = 2*rig.Patience + time.Minute
+
+// eventually calls check until it returns nil. It returns an error if the patience ends first.
+func eventually(ctx context.Context, check func(ctx context.Context) error) error {
+	ctx, cancel := rig.WithPatience(ctx)
+	defer cancel()
+	return wait.Poll(ctx, func() error { return check(ctx) })
+}
+
+// recovered waits until all partitions deliver records. A scenario calls it before it repairs a
+// fault that the cluster must get around by itself. Otherwise the repair would end the silence, and
+// a cluster that never fails over would only seem late.
+func (r *Rig) recovered(ctx context.Context) error {
+	ctx, cancel := rig.WithPatience(ctx)
+	defer cancel()
+	if err := r.Load.AwaitNewest(ctx); err != nil {
+		return fmt.Errorf("the cluster did not recover while the fault lasted: %w", err)
+	}
+	return nil
+}
+
+// stuckPublish returns an error for the first publish that was neither acknowledged nor refused for
+// good within the patience.
+func stuckPublish(h verify.History) error {
+	for _, p := range h.Publishes {
+		if len(p.Attempts) == 0 {
+			continue
+		}
+		sent := p.Attempts[0].Sent
+		answered := slices.ContainsFunc(p.Attempts, func(a verify.Attempt) bool {
+			return (a.Outcome == verify.Acked || a.RefusedForGood()) && a.Answered-sent <= rig.Patience
+		})
+		if !answered {
+			return fmt.Errorf("stuck: the publish %s, first sent at %v, had no final answer within %v", p.ID, ms(sent), rig.Patience)
+		}
+	}
+	return nil
+}
