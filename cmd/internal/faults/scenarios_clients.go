@@ -51,7 +51,7 @@ func throwOut(ctx context.Context, r *Rig) error {
 }
 
 // crowd is how many subscribers lose their node at once. All start on the first node. They try
-// other nodes in the same order, so they move together: to the second node when the first dies, and
+// only the first two nodes, so they move together: to the second node when the first dies, and
 // back when the second dies.
 const crowd = 5000
 

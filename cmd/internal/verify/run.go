@@ -273,40 +273,42 @@ func (d *Driver) prepare(ctx context.Context) (map[string]*topicState, error) {
 func (d *Driver) subscribers(start func(r *recorder)) {
 	o := &d.o
 	n := uint64(1000)
-	add := func(s Subscriber, home int, pinned bool, pace *throttle) {
+	add := func(s Subscriber, home int, pinned bool, pace *throttle) *recorder {
 		n++
 		r := &recorder{d: d, sub: s, home: home, pinned: pinned, pace: pace, begun: make(chan struct{}), rng: d.rng(n)}
 		d.mu.Lock()
 		d.recorders = append(d.recorders, r)
 		d.mu.Unlock()
-		start(r)
+		return r
 	}
 	rng := d.rng(4)
 	for _, topic := range o.Topics {
 		name := func(kind string, i int) string { return fmt.Sprintf("%s-%d of %s", kind, i, topic) }
 		all, someKey := "/"+topic+"/*", func() string { return subjectOf(topic, keys[rng.IntN(len(keys)-1)]) }
 		for i := range o.Nodes {
-			add(Subscriber{Name: name("all", i), Subject: all}, i, true, nil)
+			start(add(Subscriber{Name: name("all", i), Subject: all}, i, true, nil))
 		}
 		for i := range max(0, o.KeySubs) {
-			add(Subscriber{Name: name("key", i), Subject: someKey()}, i, true, nil)
+			start(add(Subscriber{Name: name("key", i), Subject: someKey()}, i, true, nil))
 		}
 		for i := range max(0, o.Crowd) {
-			add(Subscriber{Name: name("crowd", i), Subject: someKey()}, 0, true, nil)
+			r := add(Subscriber{Name: name("crowd", i), Subject: someKey()}, 0, true, nil)
+			r.crowd = true
+			start(r)
 		}
-		add(Subscriber{Name: name("prefix", 0), Subject: "/" + topic + "/a/*"}, rng.IntN(len(o.Nodes)), true, nil)
-		add(Subscriber{Name: name("null", 0), Subject: "/" + topic}, rng.IntN(len(o.Nodes)), true, nil)
+		start(add(Subscriber{Name: name("prefix", 0), Subject: "/" + topic + "/a/*"}, rng.IntN(len(o.Nodes)), true, nil))
+		start(add(Subscriber{Name: name("null", 0), Subject: "/" + topic}, rng.IntN(len(o.Nodes)), true, nil))
 		for i := range max(0, o.Roamers) {
 			subject := all
 			if i%2 == 1 || i >= manyRoamers {
 				subject = someKey()
 			}
-			add(Subscriber{Name: name("roamer", i), Subject: subject}, i, false, nil)
+			start(add(Subscriber{Name: name("roamer", i), Subject: subject}, i, false, nil))
 		}
 		for i := range max(0, o.SlowSubs) {
 			pace := &throttle{}
 			pace.rate.Store(int64(o.SlowRate))
-			add(Subscriber{Name: name("slow", i), Subject: all, Slow: true}, i, true, pace)
+			start(add(Subscriber{Name: name("slow", i), Subject: all, Slow: true}, i, true, pace))
 		}
 	}
 }

@@ -212,3 +212,14 @@ func notExposedIsSaid(t *testing.T, c *aCluster) {
 		}
 	}
 }
+
+func TestCrowdStaysTogether(t *testing.T) {
+	r := &recorder{d: &Driver{o: Options{Nodes: []string{"a", "b", "c"}}}, begun: make(chan struct{})}
+	if next := r.crowdNext(0); next != 0 {
+		t.Errorf("it tries node %d before its first subscription", next)
+	}
+	close(r.begun)
+	if r.crowdNext(0) != 1 || r.crowdNext(1) != 0 {
+		t.Error("it does not take turns between the first two nodes")
+	}
+}

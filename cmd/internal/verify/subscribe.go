@@ -21,6 +21,7 @@ import (
 type recorder struct {
 	d      *Driver
 	pinned bool // it returns to its home node when it can
+	crowd  bool // it must stay together with the rest of Options.Crowd
 	home   int
 	pace   *throttle // of a slow reader; nil: as fast as possible
 	begun  chan struct{}
@@ -46,9 +47,12 @@ func (r *recorder) run(ctx context.Context) {
 		} else {
 			failures++
 		}
-		if r.pinned {
+		switch {
+		case r.crowd:
+			node = r.crowdNext(node)
+		case r.pinned:
 			node = pinnedNext(node, home, len(r.d.o.Nodes), failures)
-		} else {
+		default:
 			// Choose another node.
 			node = (node + 1 + r.rng.IntN(max(1, len(r.d.o.Nodes)-1))) % len(r.d.o.Nodes)
 		}
@@ -56,6 +60,18 @@ func (r *recorder) run(ctx context.Context) {
 			wait = max(wait, time.Duration(r.rng.Int64N(int64(min(50*time.Millisecond<<min(failures, 5), time.Second)))))
 		}
 		_ = mono.Sleep(ctx, wait)
+	}
+}
+
+// crowdNext returns which node a subscriber of the crowd tries after node: the first one until it has
+// subscribed there, and then the first two in turn. With more choice, the attempts that time out on
+// a slow machine would scatter the crowd.
+func (r *recorder) crowdNext(node int) int {
+	select {
+	case <-r.begun:
+		return (node + 1) % min(2, len(r.d.o.Nodes))
+	default:
+		return 0
 	}
 }
 
