@@ -39,6 +39,16 @@ func (f *felt) back() bool {
 	return len(f.after) == len(f.before)
 }
 
+// strengths has three quarters of what these attacks plan to do at least. They reach their defence
+// only by numbers, and on a busy machine their processes get too little time for that.
+var strengths = map[string]struct {
+	what  string
+	least int64
+}{
+	"half-open":   {"connections", 15000},
+	"random-subs": {"subscriptions asked for", 21000},
+}
+
 // figures compares the effects with their limits and targets. latency has the latency of honest
 // clients for each kind of Mark, and thrown is how many of them were disconnected.
 func (f *felt) figures(s Siege, a attack.Attack, latency map[string]time.Duration, thrown int) []Figure {
@@ -60,6 +70,16 @@ func (f *felt) figures(s Siege, a attack.Attack, latency map[string]time.Duratio
 			counted = append(counted, fmt.Sprintf("%s %d", what, f.counted[what]))
 		}
 	}
+	effects := Figure{Name: "counted", Value: strings.Join(counted, ", ")}
+	need := strengths[a.Name]
+	switch did := f.counted[need.what]; {
+	case met:
+	case did > 0 && did < need.least:
+		effects.Target = fmt.Sprintf("%s %d, or the defence is not tested", need.what, need.least)
+		effects.Missed = true
+	default:
+		effects.Breach = fmt.Sprintf("it had none of its expected effects (%q): it was no attack", a.Meets)
+	}
 	back := timed("back after", f.returned, returnTarget)
 	back.Breach = breach(!f.back(), "the nodes hold %v (goroutines and files), and held %v before", f.after, f.before)
 	return []Figure{
@@ -71,7 +91,7 @@ func (f *felt) figures(s Siege, a attack.Attack, latency map[string]time.Duratio
 			Breach: breach(memory <= 0 || memory > s.Memory || f.kernel > kernelBytes, "at most %s and %s", mib(s.Memory), mib(kernelBytes))},
 		back,
 		{Name: "cores: nodes, attackers", Value: fmt.Sprintf("%.2f, %.2f", f.nodes, f.others)},
-		{Name: "counted", Value: strings.Join(counted, ", "), Breach: breach(!met, "it had none of its expected effects (%q): it was no attack", a.Meets)},
+		effects,
 	}
 }
 

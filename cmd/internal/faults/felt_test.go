@@ -32,6 +32,8 @@ func TestAttacksAreJudged(t *testing.T) {
 		"goroutines":     {func(f *felt, _ map[string]time.Duration, _ *int) { f.after[0].goroutines += slack + 1 }, "and held [{100 50}"},
 		"files":          {func(f *felt, _ map[string]time.Duration, _ *int) { f.after[1].files += slack + 1 }, "and held [{100 50}"},
 		"a node unseen":  {func(f *felt, _ map[string]time.Duration, _ *int) { f.after = f.after[:1] }, "and held [{100 50}"},
+		"too weak":       {func(f *felt, _ map[string]time.Duration, _ *int) { f.counted = map[string]int64{"connections": 5000} }, "not tested: MISSED"},
+		"no defence":     {func(f *felt, _ map[string]time.Duration, _ *int) { delete(f.counted, "limit handshakes") }, "it was no attack"},
 		"no attack":      {func(f *felt, _ map[string]time.Duration, _ *int) { f.counted = nil }, "it was no attack"},
 		"something else": {func(f *felt, _ map[string]time.Duration, _ *int) { f.counted = map[string]int64{"limit frames": 1} }, "it was no attack"},
 	} {

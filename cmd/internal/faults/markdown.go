@@ -33,7 +33,7 @@ checker compares everything that every honest client saw with what Kafka has: no
 During an attack no honest client may lose its connection. The nodes and the kernel keep to a limit of memory. Afterwards the nodes must have as many
 goroutines and file descriptors as before, or 64 more. The target for 99% of the honest clients' records is twice their time in the quiet before the attack
 (medians of seconds).
-An attack that no defence answered counts as a failure.
+An attack that no defence answered counts as a failure, unless its figures say that it was too weak on this machine to test the defence.
 
 Limits have their defaults, except TIDEWIRE_MAX_PENDING_BYTES and TIDEWIRE_CACHE_BYTES, whose defaults depend on the machine's memory, and
 TIDEWIRE_MAX_USER_PUBLISHES_PER_SECOND and TIDEWIRE_MAX_REPLAY_BYTES_PER_SECOND, whose defaults are more than two cores and one Kafka can do.
