@@ -8,6 +8,7 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -55,6 +56,18 @@ func NewDir(path string, most int64) *Dir {
 func (d *Dir) name(topic string) string {
 	sum := sha256.Sum256([]byte(topic))
 	return filepath.Join(d.path, fmt.Sprintf("%.100s-%x%s", topic, sum[:8], suffix))
+}
+
+// syncDir brings the names in a directory to the disk.
+func syncDir(path string) error {
+	if runtime.GOOS == "windows" { // which cannot sync a directory
+		return nil
+	}
+	dir, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	return errors.Join(dir.Sync(), dir.Close())
 }
 
 // used returns the path of a mark beside the directory, which outlives its removal.

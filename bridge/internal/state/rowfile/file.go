@@ -11,7 +11,7 @@ import (
 	"hash/crc32"
 	"maps"
 	"os"
-	"runtime"
+	"path/filepath"
 	"runtime/debug"
 	"sync"
 	"sync/atomic"
@@ -118,7 +118,6 @@ func (d *Dir) Open(topic string) (*File, error) {
 	// Some damage makes bbolt ask for more memory than there is, which nothing can recover from. It
 	// must not end the node at every start.
 	opening := d.name(topic) + ".opening"
-	defer os.Remove(opening)
 	err := fmt.Errorf("%w: the node has ended while it opened it", ErrDamaged)
 	if _, missing := os.Stat(opening); missing != nil {
 		d.opens(topic)
@@ -126,8 +125,14 @@ func (d *Dir) Open(topic string) (*File, error) {
 			err = f.open()
 		}
 	}
+	if err == nil {
+		// No commit is safe while a loss of power can bring the mark back, or take the file's names.
+		err = errors.Join(os.Remove(opening), syncDir(d.path), syncDir(filepath.Dir(d.path)))
+	}
 	if err != nil {
-		return nil, errors.Join(err, f.Remove())
+		err = errors.Join(err, f.Remove())
+		_ = os.Remove(opening) // it may be gone already
+		return nil, err
 	}
 	return f, nil
 }
@@ -335,14 +340,10 @@ func (f *File) sync(grown []growth) error {
 		}
 		isNew = isNew || g.at == 0
 	}
-	if !isNew || runtime.GOOS == "windows" { // which cannot sync a directory
+	if !isNew {
 		return nil
 	}
-	dir, err := os.Open(f.rowsPath())
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
+	return syncDir(f.rowsPath())
 }
 
 func (f *File) store(tx *bbolt.Tx, head storedHead, grown []growth, change func(*bbolt.Tx, *Head) error) error {
