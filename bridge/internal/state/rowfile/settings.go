@@ -51,7 +51,11 @@ func (d *Dir) RunsWith(topic string, hashes map[string]uint64) (changed map[stri
 	if err != nil {
 		return changed, err
 	}
-	return changed, errors.Join(json.NewEncoder(f).Encode(all), f.Sync(), f.Close())
+	if err := errors.Join(json.NewEncoder(f).Encode(all), f.Sync(), f.Close()); err != nil {
+		return changed, err
+	}
+	// Without its name the file would be missing, which means that the settings have never changed.
+	return changed, errors.Join(syncDir(d.settingsPath()), syncDir(filepath.Dir(d.path)))
 }
 
 // RanWith returns one of the hashes that RunsWith has noted; 0: it is not known.
