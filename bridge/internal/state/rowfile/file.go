@@ -177,6 +177,11 @@ func (f *File) open() error {
 	if err != nil {
 		return err
 	}
+	// A process may have been killed before it synced its last commit. Until that is on the disk, a loss
+	// of power brings back the one before, whose segments look like strays now.
+	if err := f.guard(f.db.Sync); err != nil {
+		return err
+	}
 	f.committed = f.Head()
 	f.resize()
 	return f.removeStrays()
