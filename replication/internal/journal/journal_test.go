@@ -17,7 +17,7 @@ import (
 	"github.com/tidewire/tidewire/internal/testutil/simnet"
 )
 
-// Crashes are tested in package disk, with real logs.
+// Crashes are tested in powercut_test.go, and with real logs in package disk.
 
 // hooked calls a function before whatever waits for the disk.
 type hooked struct {

@@ -1,0 +1,277 @@
+package rowfile
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/internal/testutil/powercut"
+	"github.com/tidewire/tidewire/internal/testutil/race"
+	"github.com/tidewire/tidewire/internal/testutil/simnet"
+)
+
+// content is all that a file with two partitions and one index has.
+type content struct {
+	rows        [2][]port.Record
+	next        [2]port.Offset
+	note, index string
+
+	// swept: a sweep is under way, so of the rows before these offsets only those that stay must be there.
+	swept [2]port.Offset
+}
+
+func (c content) String() string {
+	return fmt.Sprintf("%d and %d rows before %v, the note %q and an index of %d bytes", len(c.rows[0]), len(c.rows[1]), c.next, c.note, len(c.index))
+}
+
+// stays reports whether a row outlasts a sweep up to an offset.
+func stays(r port.Record, to port.Offset) bool { return r.Offset >= to || (r.Offset+to)%3 == 0 }
+
+func contentOf(f *File) (c content, err error) {
+	for p := range int32(len(c.rows)) {
+		c.next[p] = f.Head().Parts[p].Next
+		c.rows[p], err = scan(f, p, 0)
+		if err != nil {
+			return c, err
+		}
+	}
+	chunks, err := index(f, "keys")
+	c.note, c.index = string(f.Head().Note), string(chunks)
+	return c, err
+}
+
+func (c content) fits(want content) bool {
+	for p, rest := range c.rows {
+		for _, r := range want.rows[p] {
+			if len(rest) > 0 && reflect.DeepEqual(rest[0], r) {
+				rest = rest[1:]
+			} else if stays(r, want.swept[p]) {
+				return false
+			}
+		}
+		if len(rest) > 0 {
+			return false
+		}
+	}
+	return c.next == want.next && c.note == want.note && c.index == want.index
+}
+
+// An owner writes to a file, and notes what a loss of power may leave of it.
+type owner struct {
+	r       *rand.Rand
+	disk    *powercut.Disk
+	file    *File
+	has     content // with what was not committed
+	safe    *powercut.Model[content]
+	opening *powercut.Model[bool] // Open gives up a file that it was opening when the node ended
+}
+
+func newOwner(t *testing.T, path string, seed uint64) *owner {
+	disk := powercut.Watch(t, path)
+	return &owner{
+		r: rand.New(rand.NewPCG(seed, 0)), disk: disk,
+		safe: powercut.NewModel(disk, content{}), opening: powercut.NewModel(disk, false),
+	}
+}
+
+func stateDir(path string) *Dir {
+	d := NewDir(filepath.Join(path, "state"), 0)
+	d.segmentBytes = 2 * blockBytes
+	return d
+}
+
+// open opens the file, and continues with what that has.
+func (o *owner) open(t *testing.T, path string) {
+	o.opening.Must(true)
+	o.file = open(t, stateDir(path), "orders")
+	o.opening.Must(false)
+	var err error
+	o.has, err = o.read(o.file, o.disk.Now())
+	must(t, err)
+}
+
+// commit runs a write that commits all that the file has.
+func (o *owner) commit(write func() error) error {
+	o.safe.May(o.has)
+	if err := write(); err != nil {
+		return err
+	}
+	o.safe.Must(o.has)
+	return nil
+}
+
+func (o *owner) append() error {
+	p := o.r.Int32N(2)
+	run := newRun(o.r, p, o.has.next[p], 1+o.r.IntN(12), 2000)
+	o.has.rows[p] = slices.Concat(o.has.rows[p], run.Records)
+	o.has.next[p] = run.To.Next
+	o.has.note = fmt.Sprint(o.r.Int())
+	return o.file.Append([]Run{run}, []byte(o.has.note))
+}
+
+func (o *owner) save(chunks ...[]byte) error {
+	o.has.note, o.has.index = fmt.Sprint(o.r.Int()), string(slices.Concat(chunks...))
+	return o.commit(func() error {
+		return o.file.Save(map[string]Chunks{"keys": chunksOf(chunks...)}, []byte(o.has.note))
+	})
+}
+
+func (o *owner) sweep() error {
+	w := &Sweep{File: o.file, Pause: func(time.Duration) {}} // with pauses it frees segments piece by piece
+	during := o.has
+	for p, rows := range during.rows {
+		to := port.Offset(o.r.Int64N(int64(o.has.next[p]) + 1))
+		during.swept[p] = to
+		o.has.rows[p] = slices.DeleteFunc(slices.Clone(rows), func(r port.Record) bool { return !stays(r, to) })
+		offsets := offsetsOf(o.has.rows[p])
+		before, _ := slices.BinarySearch(offsets, to)
+		w.To, w.Keep = append(w.To, to), append(w.Keep, offsets[:before])
+	}
+	o.safe.May(during)
+	if err := sweep(w); err != nil {
+		return err
+	}
+	return o.commit(o.file.Commit)
+}
+
+// work makes some random changes, and closes the file.
+func (o *owner) work() (err error) {
+	for i := 0; i < 12 && err == nil; i++ {
+		switch o.r.IntN(9) {
+		case 0, 1:
+			err = o.commit(o.file.Commit)
+		case 2:
+			err = o.save(slices.Repeat([]byte{byte(i)}, o.r.IntN(9000)), []byte("another chunk"))
+		case 3:
+			err = o.sweep()
+		default:
+			err = o.append()
+		}
+	}
+	if err != nil {
+		return errors.Join(err, o.file.close())
+	}
+	return o.commit(o.file.Close)
+}
+
+// read returns what a file has, and an error unless the model allows that after a step.
+func (o *owner) read(f *File, step int) (content, error) {
+	got, err := contentOf(f)
+	if allowed := o.safe.At(step); err == nil && !slices.ContainsFunc(allowed, got.fits) {
+		err = fmt.Errorf("the file has %v, want one of %v", got, allowed)
+	}
+	return got, err
+}
+
+func (o *owner) check(path string, step int) error {
+	f, err := stateDir(path).Open("orders")
+	if err != nil && o.opening.At(step)[0] {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	if _, err := o.read(f, step); err != nil {
+		return err
+	}
+	next, err := f.newSegment() // no leftover may have its name
+	if err != nil {
+		return err
+	}
+	return next.remove()
+}
+
+// A file gets rows, indexes and sweeps, in processes that stop or are killed. The power fails after each
+// system call. The file is then as after the last commit, or the one that was under way.
+func TestCommitsSurviveAPowerCut(t *testing.T) {
+	powercut.Run(t, func() {
+		simnet.Seeds(t, race.Less[uint64](6, 1), func(t *testing.T, seed uint64) {
+			path := t.TempDir()
+			o := newOwner(t, path, seed)
+			for life := range 4 {
+				o.open(t, path)
+				if life%2 == 0 {
+					o.disk.KillAfter(o.r.IntN(60))
+				}
+				err := o.work()
+				if killed := o.disk.Restart(); err != nil && !killed {
+					t.Fatal(err)
+				}
+			}
+			o.disk.Check(o.r, o.check)
+		})
+	})
+}
+
+// A process is killed at each step of a sweep. The next one may find a commit that was written and not
+// synced. If it removes the old segments on the strength of that, a loss of power takes the whole file.
+func TestPowerCutAfterAKilledSweep(t *testing.T) {
+	powercut.Run(t, func() {
+		for steps, killed := 0, true; killed; steps++ {
+			path := t.TempDir()
+			o := newOwner(t, path, 1)
+			o.open(t, path)
+			must(t, errors.Join(o.append(), o.append(), o.commit(o.file.Commit)))
+			o.disk.KillAfter(steps)
+			err := errors.Join(o.sweep(), o.file.close())
+			killed = o.disk.Restart()
+			if !killed {
+				must(t, err)
+			}
+			o.open(t, path)
+			for range race.Less(16, 2) {
+				left := t.TempDir()
+				o.disk.Cut(left, o.disk.Now(), powercut.Some, o.r)
+				must(t, o.check(left, o.disk.Now()))
+			}
+		}
+	})
+}
+
+// A large index needs several commits. The old one stays whole until the last of them.
+func TestLargeIndexSurvivesAPowerCut(t *testing.T) {
+	powercut.Run(t, func() {
+		path := t.TempDir()
+		o := newOwner(t, path, 1)
+		o.open(t, path)
+		must(t, o.save([]byte("the old index")))
+		must(t, o.save(slices.Repeat([]byte{1}, 4*stepBytes), []byte("the rest")))
+		o.disk.Check(o.r, o.check)
+	})
+}
+
+// A node that has run with some settings knows after a loss of power that others are a change.
+func TestSettingsSurviveAPowerCut(t *testing.T) {
+	powercut.Run(t, func() {
+		simnet.Seeds(t, race.Less[uint64](6, 1), func(t *testing.T, seed uint64) {
+			path := t.TempDir()
+			disk := powercut.Watch(t, path)
+			noted := powercut.NewModel(disk, uint64(0))
+			for _, hash := range []uint64{1, 22222, 3} {
+				noted.May(hash)
+				_, err := stateDir(path).RunsWith("orders", map[string]uint64{"keys": hash})
+				must(t, err)
+				noted.Must(hash)
+			}
+			disk.Check(rand.New(rand.NewPCG(seed, 0)), func(path string, step int) error {
+				d, allowed := stateDir(path), noted.At(step)
+				writing := len(allowed) > 1 // then the file may have anything, which counts as a change
+				if got := d.RanWith("orders", "keys"); !writing && got != allowed[0] {
+					return fmt.Errorf("the hash is %d, want %d", got, allowed[0])
+				}
+				changed, err := d.RunsWith("orders", map[string]uint64{"keys": 4})
+				if allowed[0] != 0 && changed["keys"] == 0 {
+					return errors.New("new settings do not count as a change")
+				}
+				return err
+			})
+		})
+	})
+}
