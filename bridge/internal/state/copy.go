@@ -38,7 +38,7 @@ type diskCopy struct {
 	// slowAt is when a reader last gave up waiting for the disk, by mono.Now, or 0. Written by readers.
 	slowAt atomic.Int64
 
-	mu         sync.Mutex // held while the file is written
+	mu         sync.Mutex // held while the file is written, but not by runCommits
 	opened     bool
 	openErr    error     // why the file that was there at the start cannot be used, until read has told it
 	note       note      // the one that the file has
@@ -53,7 +53,7 @@ type diskCopy struct {
 type outage struct {
 	why   string // for operators, with the remedy
 	since time.Time
-	bytes int64 // the size of the file when it did not fit; 0 after other errors
+	bytes int64 // the size that the file would have needed; 0 after other errors
 }
 
 // copyRetry is how long an outage lasts at least. Its end costs a read of the whole topic from Kafka.

@@ -27,7 +27,8 @@ func isFull(err error) bool { return errors.As(err, new(*rowfile.FullError)) }
 func (c *diskCopy) withRoom(ctx context.Context, f *rowfile.File, bytes int64, grow func() error) error {
 	c.squeezed = min(c.squeezed, f.RowBytes())
 	used, most := c.dir.Usage()
-	// A squeeze reads the whole file, so the file must have grown since the last one.
+	// A squeeze walks the whole index and may rewrite much of the file, so that must have grown since
+	// the last one.
 	grown := f.RowBytes() + bytes - c.squeezed
 	isWorthIt := grown >= max(c.squeezed/8, most/64)
 	if isWorthIt && used+bytes+f.LargestShare() > most-most/8 {

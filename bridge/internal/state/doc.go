@@ -9,7 +9,7 @@
 //
 //	a query:  index ─▶ offsets ─▶ records from the recent runs, else the copy, else Kafka
 //
-// An edge node has no disk. It gets its indexes once from its voter, keeps them up to date itself, and
+// An edge node has no disk. It loads its indexes from its voter, keeps them up to date itself, and
 // asks the voter for records.
 //
 // # Words
@@ -20,14 +20,14 @@
 //     lock of its own, and with several offsets for each of Kafka's (ledger.Scale).
 //   - A run is some consecutive records of a partition. A hole is an offset in it that has no record. A
 //     place is an offset with its position, which shows whether the log before it is still the same.
-//   - A ledger jumps if it does not continue where it was: it is replaced by a snapshot, or Kafka has lost
+//   - A ledger jumps if it does not continue where it was: a snapshot moves it on, or Kafka has lost
 //     records, or the topic was created again.
 //   - A round is a table's work while no ledger jumps and the topic does not grow. Most tables have one
 //     round for as long as the node runs.
 //   - A mark is what a deleted key leaves in an index, so that a client that resumes learns of the
 //     deletion. Marks are removed when they are old or many. A client from before then gets the whole state.
 //   - A stray is a record in another partition than murmur2 selects for its key, because its producer
-//     chooses otherwise or the topic has grown. A reader of one key must then read all partitions.
+//     chooses otherwise or the topic has grown. The state of one key may then be in any partition.
 //   - Rivals are the newest records of one key in several partitions. The latest timestamp wins.
 //   - A doubt says which clients may hold something that no record will correct, such as a key that
 //     retention has removed. When they resume, they get the whole state.
@@ -35,8 +35,8 @@
 //
 // # A table's phases
 //
-// A table waits until the node has caught up with Raft, and the cluster reads all partitions of the topic.
-// Then it runs rounds, each in three phases:
+// A table waits until the cluster reads all partitions of the topic, and for up to entriesWait until the
+// node has caught up with Raft. Then it runs rounds, each in three phases:
 //
 //  1. Load (load.go) takes what there is without Kafka: the last round's indexes, the file, or the voter's
 //     indexes.
@@ -54,35 +54,42 @@
 //	a build lost marks it needed   checkThinned     starts with nothing          get the whole state
 //	a missed schema has arrived    heal             starts with nothing          get the whole state
 //
+// Growth before the watch has begun counts as an interrupt. And the readers of a mapping subscribe again
+// if a new partition has records before it is attached.
+//
 // # Invariants
 //
 // Comments in the code refer to these by their numbers. Each ends with a test to read first.
 //
 //  1. The ledger, the index and the cache of an attached partition change under one hold of its lock, in
 //     that order. So a reader can go on in the cache exactly where its list ends. No channel or goroutine
-//     may come between them. TestStateWhileKeysChange.
+//     may come between them. Only a cache that is still being filled is behind, and queries wait for it.
+//     TestStateWhileKeysChange.
 //  2. An index gets the records of a partition in order: from its builder until it is attached, then from
 //     its applier. None is missed at the handover. TestIndexThatIsBuiltAgainMissesNothing.
 //  3. A jump ends the round under the same hold of the partition's lock. Offsets that a round has given
 //     are good only while it lasts, so whoever uses them checks its context afterwards, before anything
 //     reaches a client. TestStateModel.
 //  4. The cached log of a mapping has a deletion for each subject that a key leaves. Only the index knows
-//     these, so the log gets no records while the partition is not attached, unless the mapping's state
-//     was refused. TestMappingWaitsForItsIndex.
-//  5. The places of an index are never before its keys. Nothing from a file, a voter or an interrupted
-//     round is used unless the ledgers know its places, and its settings are this node's.
-//     TestFilesThatCannotBeUsed.
+//     these, so the log gets no records until the partition is attached. It goes on without the index only
+//     where no reader with state follows it: if the mapping's state was refused, and behind the gap of a jump,
+//     until detach. TestMappingWaitsForItsIndex.
+//  5. The places of an index are never before its keys. Keys and rows from a file, a voter or an interrupted
+//     round are used only if the ledgers know their places. Keys also need this node's settings, and rows
+//     its decoding. TestFilesThatCannotBeUsed.
 //  6. No index keeps a key whose deletion Kafka may have forgotten unread: a stale table that meets a hole
 //     starts again with nothing. TestDeletionThatNobodySaw.
-//  7. A change that no record shows raises the doubt, and then the connected readers of its keys are told
-//     to subscribe again. In the other order they could resume as if nothing had happened. TestRetention.
+//  7. A change that no record shows raises the doubt, and the connected readers of its keys are told to
+//     subscribe again. The doubt is there before they can resume. Settings that merely differ between nodes
+//     only raise it. TestRetention.
 //  8. The copy only saves time. If it is damaged, full or slow, records come from Kafka, and no applier
-//     ever waits for the disk. TestDiskThatFails, TestCopyThatHangs.
-//  9. The file's rows reach at least as far as its saved indexes. It has all rows after them, or says
+//     ever waits for the disk. Only the runner does, in load, in build and at the end of a round.
+//     TestDiskThatFails, TestCopyThatHangs.
+//  9. Rows are appended before the indexes that name them are saved. The file has all later rows, or says
 //     that it has not (rowfile.Part.Whole). So after a crash the indexes go on without missing a change.
 //     TestCrashAfterRecordsWereLeftOut.
-//  10. All indexes together take half of the cache's budget, and more only until the next makeRoom. A topic
-//     that does not fit has no state, never a part of it. TestStateThatDoesNotFit.
+//  10. All indexes together take at most half of the cache's budget, except while makeRoom frees memory. A
+//     topic that does not fit has no state, never a part of it. TestStateThatDoesNotFit.
 //
 // # Goroutines
 //
@@ -109,8 +116,10 @@
 //  5. index.mu
 //
 // diskCopy.mu is held while the disk works. So it is taken with none of these held, and of these only
-// index.mu is taken under it. The locks of package wsedge come before all: see outdatedQueue. Under the
-// mutexes of the other types no further lock is taken.
+// index.mu is taken under it. Under the mutexes of this package's other types no further lock is taken.
+//
+// In package wsedge, a subscriber's lock comes before all of these: see outdatedQueue. But the locks of its
+// hub, and those of the cache, are taken under a partition's.
 //
 // # Files
 //

@@ -12,8 +12,8 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// A moment has the keys that a reader has selected, as they were at one time. The lists of all
-// partitions share it, so that a key which moves between partitions is in exactly one of them.
+// A moment has the keys that a reader has selected, as they were at one time. The lists that
+// port.StateQuery.With joins share it, so that a key which moves between partitions is in only one of them.
 type moment struct {
 	// Set once.
 	round     *round

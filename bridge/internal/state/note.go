@@ -9,8 +9,8 @@ import (
 )
 
 // A note describes the saved indexes and rows of a table. It is in the file, and comes before an index
-// that is sent to an edge node. Other releases read it as JSON, so the names of its fields, and of the
-// types in it, must not change.
+// that is sent to an edge node. Other releases read it as JSON, so no field may be renamed, here or in
+// the types that it contains.
 type note struct {
 	Format int // keyindex.Format
 	// SchemaKeys and Records are KeysWithSchema and Name of the table's decoding. Another decoding may

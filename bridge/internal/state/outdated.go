@@ -7,7 +7,7 @@ import (
 )
 
 // An outdatedQueue tells package wsedge of keys whose readers must subscribe again. An index cannot do
-// that itself, because the locks of wsedge come before those of partitions. Any goroutine may use it.
+// that itself, because a subscriber's lock comes before those of partitions. Any goroutine may use it.
 type outdatedQueue struct {
 	// listener gets keys of a topic or mapping; nil stands for all its keys. It is set before run, or never.
 	listener func(topic string, keys [][]byte)

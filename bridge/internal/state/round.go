@@ -31,8 +31,8 @@ type round struct {
 	// stale means that the table was stale at some time of this round's load or build: see gap.go. Set by
 	// the runner in load, and by builders in addMissed.
 	stale atomic.Bool
-	// starts has for each partition the start of Kafka's log at the last look. The keys whose records
-	// are before it have expired. Written by the runner, in expire.
+	// starts has for each partition the start of Kafka's log at the last look that the ledgers have reached.
+	// The keys whose records are before it have expired. Written by the runner, in expire.
 	starts []atomic.Int64
 	// firsts has for each partition the start of Kafka's log at the last pull, to show the progress.
 	// Written in pull, by builders and the writer.

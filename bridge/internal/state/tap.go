@@ -96,7 +96,7 @@ func (p *partition) arrived(run *rowfile.Run) {
 
 // Move implements replica.Tap.
 func (p *partition) Move(plain []port.Record, at []port.Position, to replica.Rekeyed) replica.Rekeyed {
-	if p.index == nil { // the mapping's state was refused, and its readers get only live records
+	if p.index == nil { // no reader with state follows the log now (invariant 4)
 		return to
 	}
 	return p.index.move(p, plain, at, to)

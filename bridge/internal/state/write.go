@@ -49,8 +49,8 @@ func (r *round) write() {
 	}
 }
 
-// flush appends the recent runs to the file. It returns false if the file may still lack some of what
-// the ledgers had when it was called.
+// flush appends the recent runs to the file. It returns false if the file first needs older records, or
+// the round was interrupted. It does not report a write that fails, which the copy deals with.
 //
 // In a burst the appliers hold the partitions' locks most of the time. A writer that waited for one
 // after the other would fall behind, and have to read Kafka again. So it writes the free ones first.
