@@ -29,7 +29,7 @@ func judgePublishes(h *History, t *truth, r *Report) {
 		}
 		if acked {
 			r.Acked++
-			judgeRepeats(p, r)
+			judgeRepeats(p, t, r)
 		}
 	}
 	for _, code := range sortedKeys(errs) {
@@ -59,12 +59,15 @@ func judgeAck(p *Publish, a Attempt, t *truth, r *Report) {
 
 // judgeRepeats reports a message that was written a second time although the cluster must have
 // known it: it had already acknowledged the message with its position.
-func judgeRepeats(p *Publish, r *Report) {
+func judgeRepeats(p *Publish, t *truth, r *Report) {
 	var known *Attempt
 	for i := range p.Attempts {
 		a := &p.Attempts[i]
 		if a.Outcome != Acked {
 			continue
+		}
+		if known != nil && t.lostBetween(p, known, a) {
+			known = nil
 		}
 		if known != nil && a.Sent >= known.Answered && a.Partition == known.Partition && a.Offset != known.Offset && !a.Duplicate {
 			r.breach(1, Breach{Kind: AckedTwice, Partition: Partition{p.Topic, a.Partition}.String(), Time: a.Answered,
@@ -74,4 +77,16 @@ func judgeRepeats(p *Publish, r *Report) {
 			known = a
 		}
 	}
+}
+
+// lostBetween reports whether the log with a message's first copy was truncated or created again before
+// a later attempt was written. The cluster forgets the message with that copy, or it would be lost.
+func (t *truth) lostBetween(p *Publish, first, later *Attempt) bool {
+	l := t.line(Partition{p.Topic, first.Partition})
+	lost := l.at(p.ID, first.Offset)
+	if lost == nil || lost.gone == "" || lost.gone == Deleted {
+		return false
+	}
+	second := l.at(p.ID, later.Offset)
+	return second != nil && second.by != lost.by
 }
