@@ -61,7 +61,8 @@ func Decode(mapped bool, read func(emit func(chunk []byte) error) error) (*Index
 		if len(chunk) == 0 || end != nil {
 			return ErrMalformed
 		}
-		switch chunks++; chunk[0] {
+		chunks++
+		switch chunk[0] {
 		case chunkKeys:
 			return loadLeaves(&x.keys, chunk[1:])
 		case chunkMoves:
@@ -104,7 +105,8 @@ func (x *Index) recount(tree *keytree.Tree) bool {
 	var rs rows
 	for key, value := range tree.View(nil).All {
 		var ok bool
-		if rs, ok = rs[:0].decode(value, key); !ok || slices.ContainsFunc(rs, func(r Row) bool { return int(r.Partition) >= len(x.parts) }) {
+		rs, ok = rs[:0].decode(value, key)
+		if !ok || slices.ContainsFunc(rs, func(r Row) bool { return int(r.Partition) >= len(x.parts) }) {
 			return false
 		}
 		x.count(tree, rs, len(key)+len(value), 1)

@@ -107,10 +107,12 @@ func (x *Index) Add(partition int32, key []byte, r *port.Record) (upset bool) {
 func (x *Index) change(tree *keytree.Tree, key []byte, by share, f func(rows) rows) {
 	tree.Change(key, func(old []byte) []byte {
 		rs, _ := x.spare[:0].decode(old, key)
-		if x.count(tree, rs, len(key)+len(old), -1); len(rs) > 0 {
+		x.count(tree, rs, len(key)+len(old), -1)
+		if len(rs) > 0 {
 			by, rs[0].share = rs[0].share, noUser
 		}
-		if rs = f(rs); len(rs) > 0 {
+		rs = f(rs)
+		if len(rs) > 0 {
 			rs[0].share = by
 		}
 		x.buffer, x.spare = rs.encode(x.buffer[:0], key), rs

@@ -103,7 +103,8 @@ func (m *Moment) List(q Query, each func(key []byte, r Row)) (found Found, err e
 		case marks > q.Most:
 			return found, port.ErrStateForgotten
 		case lacks:
-			if found.Rows++; each != nil {
+			found.Rows++
+			if each != nil {
 				each(key, *r)
 			}
 		}

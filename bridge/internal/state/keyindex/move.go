@@ -44,7 +44,8 @@ func (x *Index) Move(partition int32, own []byte, r *port.Record, subjects [][]b
 			held = *old
 		}
 		rs, upset = rs.contest(now)
-		if now = *rs.of(partition); len(rs) > 1 {
+		now = *rs.of(partition)
+		if len(rs) > 1 {
 			all = slices.Clone(rs)
 		}
 		return rs

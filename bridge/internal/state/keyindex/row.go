@@ -105,7 +105,8 @@ func (rs rows) contest(r Row) (_ rows, upset bool) {
 	}
 	for i := range rs {
 		r := &rs[i]
-		if r.lost = r != best; r.lost && r.fell > 0 && r.rank()+int64(r.fell) >= best.rank() {
+		r.lost = r != best
+		if r.lost && r.fell > 0 && r.rank()+int64(r.fell) >= best.rank() {
 			upset, r.fell = true, 0 // readers start again, so once is enough
 		}
 	}
@@ -145,7 +146,8 @@ func (rs rows) encode(b, key []byte) []byte {
 			bit(r.share != noUser, flagShare)
 		b = binary.AppendUvarint(b, uint64(r.Partition))
 		b = binary.AppendUvarint(b, uint64(r.Offset)<<2|uint64(bit(r.Deleted, rowDeleted)|bit(flags != 0, rowMore)))
-		if b = binary.AppendVarint(b, r.Time); flags != 0 {
+		b = binary.AppendVarint(b, r.Time)
+		if flags != 0 {
 			b = append(b, flags)
 		}
 		if r.fell > 0 {

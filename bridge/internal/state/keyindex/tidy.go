@@ -37,7 +37,8 @@ func where(view keytree.View, test func(key []byte, rs rows) bool) iter.Seq[[]by
 	return func(yield func([]byte) bool) {
 		var rs rows
 		for key, value := range view.All {
-			if rs, _ = rs[:0].decode(value, key); test(key, rs) && !yield(append([]byte{}, key...)) {
+			rs, _ = rs[:0].decode(value, key)
+			if test(key, rs) && !yield(append([]byte{}, key...)) {
 				return
 			}
 		}
@@ -49,7 +50,8 @@ func Chunks(keys iter.Seq[[]byte], n int) iter.Seq[[][]byte] {
 	return func(yield func([][]byte) bool) {
 		var some [][]byte
 		for key := range keys {
-			if some = append(some, key); len(some) == n {
+			some = append(some, key)
+			if len(some) == n {
 				if !yield(some) {
 					return
 				}
@@ -144,10 +146,12 @@ func (s *Snapshot) MedianMark() int64 {
 	seen, step := 0, 1
 	for i, view := range []keytree.View{s.keys, s.moves} {
 		for key, value := range view.All {
-			if rs, _ = rs[:0].decode(value, key); !rs.isMark(i == 1) {
+			rs, _ = rs[:0].decode(value, key)
+			if !rs.isMark(i == 1) {
 				continue
 			}
-			if seen++; seen%step == 0 {
+			seen++
+			if seen%step == 0 {
 				times = append(times, slices.MaxFunc(rs, func(a, b Row) int { return int(min(max(a.Time-b.Time, -1), 1)) }).Time)
 			}
 			if len(times) == 2*sample { // keep every second one, from now on too
@@ -189,7 +193,8 @@ func (s *Snapshot) Offsets(marks bool) [][]port.Offset {
 	offsets := make([][]port.Offset, len(s.parts))
 	var rs rows
 	for key, value := range s.keys.All {
-		if rs, _ = rs[:0].decode(value, key); !marks && rs.isMark(false) {
+		rs, _ = rs[:0].decode(value, key)
+		if !marks && rs.isMark(false) {
 			continue
 		}
 		for _, r := range rs {

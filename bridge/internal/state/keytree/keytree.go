@@ -254,7 +254,8 @@ func (t *Tree) removeLeaf(bi, li int) {
 	case len(b) == 0:
 		t.replaceBlocks(bi, bi+1)
 	case len(b) < maxLeaves/8 && len(t.blocks) > 1:
-		if bi = min(bi, len(t.blocks)-2); len(t.blocks[bi])+len(t.blocks[bi+1]) <= maxLeaves {
+		bi = min(bi, len(t.blocks)-2)
+		if len(t.blocks[bi])+len(t.blocks[bi+1]) <= maxLeaves {
 			t.replaceBlocks(bi, bi+2, slices.Concat(t.blocks[bi], t.blocks[bi+1]))
 		}
 	}

@@ -16,7 +16,8 @@ func (t *Tree) Forward(from []byte, f func(key, value []byte) bool) {
 		key = append(key[:0], prefix...)
 		for at = max(at, first); at < len(leaf); {
 			rest, value, end := entry(leaf, at)
-			if key = append(key[:len(prefix)], rest...); !f(key, value) {
+			key = append(key[:len(prefix)], rest...)
+			if !f(key, value) {
 				return
 			}
 			at = end
@@ -49,12 +50,15 @@ func (t *Tree) Backward(before []byte, f func(key, value []byte) bool) {
 		key = append(key[:0], prefix...)
 		for _, at := range slices.Backward(entries) {
 			rest, value, _ := entry(leaf, at)
-			if key = append(key[:len(prefix)], rest...); !f(key, value) {
+			key = append(key[:len(prefix)], rest...)
+			if !f(key, value) {
 				return
 			}
 		}
-		if li--; li < 0 {
-			if bi--; bi < 0 {
+		li--
+		if li < 0 {
+			bi--
+			if bi < 0 {
 				return
 			}
 			li = len(t.blocks[bi]) - 1

@@ -121,7 +121,8 @@ func (d *Dir) Open(topic string) (*File, error) {
 	err := fmt.Errorf("%w: the node has ended while it opened it", ErrDamaged)
 	if _, missing := os.Stat(opening); missing != nil {
 		d.opens(topic)
-		if err = os.WriteFile(opening, nil, 0o600); err == nil {
+		err = os.WriteFile(opening, nil, 0o600)
+		if err == nil {
 			err = f.open()
 		}
 	}
@@ -243,7 +244,8 @@ func (f *File) close() error {
 // Remove closes and removes the file.
 func (f *File) Remove() error {
 	name := f.dir.name(f.topic)
-	if _ = f.close(); f.panicked.Load() { // it stays open, so only this frees its space
+	_ = f.close()
+	if f.panicked.Load() { // it stays open, so only this frees its space
 		_ = os.Truncate(name, 0)
 	}
 	err := os.Remove(name)
@@ -305,7 +307,8 @@ func (f *File) commit(change func(*bbolt.Tx, *Head) error) error {
 		return f.db.View(func(tx *bbolt.Tx) error {
 			f.mu.Lock()
 			defer f.mu.Unlock()
-			if f.dbBytes = tx.Size(); change != nil {
+			f.dbBytes = tx.Size()
+			if change != nil {
 				f.head.Store(head.Head)
 			}
 			f.resize()

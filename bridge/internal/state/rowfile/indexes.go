@@ -63,7 +63,8 @@ func (f *File) Save(indexes map[string]Chunks, note json.RawMessage) error {
 			key := chunkKey(name, counts[name])
 			counts[name]++
 			keys, values = append(keys, key), append(values, seal(uint32(saves), key, slices.Concat(make([]byte, sealBytes), chunk)))
-			if size += len(chunk); size < 4*stepBytes {
+			size += len(chunk)
+			if size < 4*stepBytes {
 				return nil
 			}
 			return flush(false)

@@ -110,7 +110,8 @@ func (f *File) plan(l *lookup, wants []port.RowsWanted, at cursor) cursor {
 	defer f.mu.RUnlock()
 	for ; at.want < len(wants); at = (cursor{want: at.want + 1}) {
 		w := &wants[at.want]
-		if at.offset += f.locate(l, at.want, w.Partition, w.Offsets[at.offset:]); at.offset < len(w.Offsets) {
+		at.offset += f.locate(l, at.want, w.Partition, w.Offsets[at.offset:])
+		if at.offset < len(w.Offsets) {
 			break
 		}
 	}
@@ -193,7 +194,8 @@ func pick(spots []spot, b []byte, offsets []port.Offset, found func(*port.Record
 		if offsets[0] > at {
 			return nil
 		}
-		if r, err = decodeRow(at, record); err == nil {
+		r, err = decodeRow(at, record)
+		if err == nil {
 			more, offsets = found(&r), offsets[1:]
 		}
 		return err
@@ -209,7 +211,8 @@ func pick(spots []spot, b []byte, offsets []port.Offset, found func(*port.Record
 
 func decodeRow(at port.Offset, record []byte) (port.Record, error) {
 	r, _, ok := ReadRecord(record)
-	if r.Offset = at; !ok {
+	r.Offset = at
+	if !ok {
 		return r, errRow
 	}
 	return r, nil

@@ -50,7 +50,8 @@ func Steps(runs []Run) iter.Seq[[]Run] {
 	return func(yield func([]Run) bool) {
 		from, size := 0, 0
 		for i := range runs {
-			if size += runs[i].bytes(); size >= stepAppend || i == len(runs)-1 {
+			size += runs[i].bytes()
+			if size >= stepAppend || i == len(runs)-1 {
 				if !yield(runs[from : i+1]) {
 					return
 				}
@@ -121,7 +122,8 @@ func (f *File) append(w *batch, head *Head) (err error) {
 	s := last
 	if len(w.b) > 0 {
 		if s == nil || s.size >= f.dir.segmentBytes {
-			if s, err = f.newSegment(); err != nil {
+			s, err = f.newSegment()
+			if err != nil {
 				return err
 			}
 		}

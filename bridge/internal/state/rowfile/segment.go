@@ -72,7 +72,8 @@ func readEntry(b []byte) (_ entry, rest []byte, ok bool) {
 	var v [6]uint64
 	for i := range v {
 		n := 0
-		if v[i], n = binary.Uvarint(b); n <= 0 {
+		v[i], n = binary.Uvarint(b)
+		if n <= 0 {
 			return entry{}, nil, false
 		}
 		b = b[n:]
@@ -199,7 +200,8 @@ func (f *File) load(tx *bbolt.Tx, x extent) error {
 		}
 		for more := true; more; more = len(entries) > 0 {
 			var e entry
-			if e, entries, ok = readEntry(entries); !ok {
+			e, entries, ok = readEntry(entries)
+			if !ok {
 				return damaged
 			}
 			if p := s.add(e); p != nil {
@@ -207,7 +209,8 @@ func (f *File) load(tx *bbolt.Tx, x extent) error {
 			}
 		}
 	}
-	if s.committed = s.size; s.size != x.Size {
+	s.committed = s.size
+	if s.size != x.Size {
 		return damaged
 	}
 	if info.Size() > x.Size {

@@ -105,7 +105,8 @@ func (d *Dir) crowding(most int64) (topic string, found bool) {
 			if all[share] <= 2*(most/smallShare) {
 				continue
 			}
-			if together += bytes; bytes > largest {
+			together += bytes
+			if bytes > largest {
 				topic, largest = name, bytes
 			}
 		}
@@ -117,7 +118,8 @@ func (d *Dir) crowding(most int64) (topic string, found bool) {
 func (s Shares) release(record []byte) {
 	r, _, _ := ReadRecord(record)
 	if share, ok := shareOf(&r); ok {
-		if s[share] -= int64(RecordBytes(&r)); s[share] <= 0 {
+		s[share] -= int64(RecordBytes(&r))
+		if s[share] <= 0 {
 			delete(s, share)
 		}
 	}

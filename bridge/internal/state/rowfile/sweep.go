@@ -239,7 +239,8 @@ func (w *Sweep) copy(old []*segment, into *segment, shares Shares) error {
 			err := w.staying(partition, p, shares, func(at port.Offset, record []byte) error {
 				begin := out.row(partition, at)
 				out.b = append(out.b, record...)
-				if out.end(begin); len(out.b) >= syncBytes {
+				out.end(begin)
+				if len(out.b) >= syncBytes {
 					return flush()
 				}
 				return nil
