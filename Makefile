@@ -76,10 +76,11 @@ js: ## clients/js: install, build, lint it and the pages' scripts, test; says so
 page: ## the client in the demo's page, built from clients/js: commit it
 	cd clients/js && npm ci --prefer-offline && npm run page
 
-lint: licences ## gofmt, go vet, staticcheck, licences
+lint: licences ## gofmt, go vet, staticcheck, licences, and that all compiles for macOS
 	@unformatted=$$(gofmt -l $$(git ls-files '*.go')); if [ -n "$$unformatted" ]; then echo "gofmt:" $$unformatted; exit 1; fi
 	$(GO) vet ./...
 	$(GO) tool staticcheck ./...
+	GOOS=darwin GOARCH=arm64 $(GO) build ./...
 
 .PHONY: missing
 missing:
