@@ -7,10 +7,10 @@ import "testing"
 const unsupported = "system calls can only be watched on Linux, on amd64 or arm64"
 
 // Run skips the test.
-func Run(t *testing.T, _ func()) { t.Skip(unsupported) }
+func Run(t *testing.T, _ func()) { unavailable(t, unsupported) }
 
 // Watch skips the test.
 func Watch(t testing.TB, _ string) *Disk {
-	t.Skip(unsupported)
+	unavailable(t, unsupported)
 	return nil
 }

@@ -33,7 +33,7 @@ func Run(t *testing.T, body func()) {
 	t.Helper()
 	if os.Getenv(childVariable) != "" {
 		if err := trap(); err != nil {
-			t.Skipf("this kernel does not let a process watch its system calls: %v", err)
+			unavailable(t, fmt.Sprint("this kernel does not let a process watch its system calls: ", err))
 		}
 		body()
 		return
