@@ -68,3 +68,16 @@ func (s *Service) HoldScans() (end func()) {
 		}
 	}
 }
+
+// IndexedKeys returns a function that counts the keys of a topic or mapping. It takes only the lock of
+// the index, so an applier may call it.
+func (s *Service) IndexedKeys(topic string) func() int {
+	x := s.tableOf(topic).index(topic)
+	return func() int {
+		counts, _ := x.size()
+		return counts.Keys
+	}
+}
+
+// RecentBytes returns how much memory the recent runs of all partitions take.
+func (s *Service) RecentBytes() int64 { return s.recentBytes.Load() }

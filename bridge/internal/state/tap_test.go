@@ -1,0 +1,129 @@
+package state_test
+
+import (
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/tidewire/tidewire/bridge"
+	. "github.com/tidewire/tidewire/bridge/internal/bridgetest"
+	"github.com/tidewire/tidewire/bridge/internal/ledger"
+)
+
+// No reader gets a repeated publish, but compaction keeps it and removes the first. So the indexes must
+// name the repeat.
+func TestRepeatedPublishIsIndexed(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		n := s.start("", "", nil)
+		new(app).mine("anna").want(n, whole, "")
+		publish := MidRecord(0, "anna", "m1")
+		publish.Value = []byte(`{"c":"anna"}`)
+		for range 2 {
+			s.k.Do(func() { s.k.Part(Orders0).Append(publish) })
+			time.Sleep(time.Second)
+		}
+		if shown := n.Shown(bridge.TopicPartition{Topic: "mine"}); len(shown) != 1 {
+			t.Fatalf("readers got %q, want one record", shown)
+		}
+		s.compact()
+		(&app{topic: "orders"}).want(n, whole, "k")
+		new(app).mine("anna").want(n, whole, "anna/k")
+	})
+}
+
+// A batch may end with an offset that has no record, such as the marker of a transaction.
+func TestStateEndsWhereTheBatchEnds(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		n := s.start("", "", nil)
+		new(app).mine("anna").want(n, whole, "")
+		s.k.Do(func() {
+			p := s.k.Part(Orders0)
+			p.Append(bridge.Record{Key: []byte("1"), Value: []byte(`{"c":"anna"}`)})
+			p.End++
+		})
+		n.WantNext(Orders0, 2)
+		if _, head := n.StateOf(t, bridge.StateQuery{TP: Orders0, Prefix: true}); head != n.Head() {
+			t.Errorf("the state ends at %v, and the ledger at %v", head, n.Head())
+		}
+	})
+}
+
+// Indexes and copy move past an unreadable record together with the ledger, and neither asks Kafka for it.
+func TestStateMovesPastAnUnreadableRecord(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		s.threeOrders()
+		kafka := &heldReplayer{Replayer: s.k, tp: Orders0}
+		n := s.start(t.TempDir(), "", nil, func(c *bridge.Config) { c.Replayer = kafka })
+		ben := new(app).mine("ben")
+		ben.want(n, whole, "ben/3")
+		defer kafka.hold()()
+
+		s.k.Damage(Orders0, 2, true)
+		s.order(0, "4", "ben")
+		time.Sleep(10 * time.Minute)
+		n.WantNext(Orders0, 3)
+		if _, head := n.StateOf(t, bridge.StateQuery{TP: Orders0, Prefix: true}); head != n.Head() {
+			t.Errorf("the state ends at %v, and the ledger at %v", head, n.Head())
+		}
+		if kafka.held.Load() > 0 {
+			t.Error("the node has asked Kafka for the record")
+		}
+		s.order(0, "5", "ben")
+		ben.want(n, changes, "ben/3 ben/5")
+	})
+}
+
+// The next batch may come before the runner has noticed the jump. It must meet nothing of the old log.
+func TestJumpDetachesAtOnce(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		n := s.start(t.TempDir(), "", nil)
+		new(app).mine("anna").want(n, whole, "")
+		time.Sleep(time.Second)
+		s.order(0, "1", "anna")
+
+		p := n.Replica.StartedPartition(Orders0)
+		locked := p.Lock()
+		defer locked.Unlock()
+		if serviceOf(n).RecentBytes() == 0 {
+			t.Fatal("there is no recent run before the jump")
+		}
+		p.Tap().Jumped()
+		if serviceOf(n).RecentBytes() != 0 {
+			t.Error("the recent runs are still there")
+		}
+		if indexing := p.Tap().Begin(locked.Ledger(), 1, nil, nil); indexing {
+			t.Error("the index still gets records")
+		}
+		p.Tap().End()
+	})
+}
+
+// Ten megabytes of recent runs wait on two nodes: on one for the writer, on the other for the build.
+func TestApplierPausesOnlyForTheWriter(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		s.threeOrders()
+		goOn := make(chan struct{})
+		defer close(goOn)
+		writing := s.start(t.TempDir(), "", nil, withCache(8<<20), onShareWarning(sync.OnceFunc(func() { <-goOn })))
+		new(app).mine("ben").want(writing, whole, "ben/3")
+		s.flood(300) // the writer warns of these, and hangs
+
+		kafka := &heldReplayer{Replayer: s.k, tp: Orders0}
+		defer kafka.hold()()
+		building := s.start("", "", nil, withCache(8<<20), func(c *bridge.Config) { c.Replayer = kafka })
+		time.Sleep(time.Second)
+		s.flood(1000)
+
+		pauseOf := func(n *shopNode) (pause time.Duration) {
+			p := n.Replica.StartedPartition(Orders0)
+			p.View(func(*ledger.Ledger) { pause = p.Tap().Pause(time.Millisecond) })
+			return pause
+		}
+		if pauseOf(writing) == 0 {
+			t.Error("the applier does not pause for the writer")
+		}
+		if pause := pauseOf(building); pause != 0 {
+			t.Errorf("the applier pauses for %v during the build", pause)
+		}
+	})
+}
