@@ -196,7 +196,8 @@ func (c *diskCopy) check(ctx context.Context) {
 		c.fail(err)
 	} else if time.Since(c.warnedAt) > copyRetry && f.LeftOut() {
 		c.warnedAt = time.Now()
-		c.unsaved = true // the sweep after a save removes the user's replaced rows
+		// Some user's rows have filled a share. Many may be replaced ones, so this forces a save and its sweep.
+		c.unsaved = true
 		c.log.Warn().Msg("a user has published more than a share of the disk for states: that user's records are read from Kafka. Raise TIDEWIRE_STATE_DISK_BYTES")
 	}
 }

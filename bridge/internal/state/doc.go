@@ -12,14 +12,40 @@
 // An edge node has no disk. It loads its indexes from its voter, keeps them up to date itself, and
 // asks the voter for records.
 //
+// # An example
+//
+// The mapping mine shows each order under the subject customer/order. Order 42 moves from Anna to Ben.
+//
+//  1. The node applies the Raft entry with that record, and the ledger gives it a position.
+//  2. The partition's tap adds the record to the recent runs, and the topic's index notes its offset for
+//     the key 42. Then it goes into the cache.
+//  3. The mapping makes the subject ben/42. Its index knows that 42 was under anna/42, and leaves a mark
+//     there. The cache gets a deletion of anna/42 and then ben/42, which connected clients get from it.
+//  4. Within seconds the record is appended to the file, and leaves the recent runs.
+//  5. Anna's phone was offline, and resumes with an older position. The mark is after that, so her list
+//     has the deletion. Ben opens the app for the first time. His list has ben/42, read from the file.
+//
 // # Words
 //
+// CONTRIBUTING.md defines the words that all of Tidewire uses: ledger, position, subject, mapping, voter,
+// cache. A partition's head is the position of the last record that its ledger has read.
+//
 //   - A table is the state of one topic in Kafka. It has an index for the topic's own keys, one for the
-//     subjects of each mapping, and one copy. The records in the copy are its rows.
+//     subjects of each mapping, and one copy.
+//   - The copy owns a file, and replaces it when it fails. The file has records, which are called rows there,
+//     the indexes as they were last saved, and a note that describes both. A sweep removes the rows that
+//     newer ones have replaced. A squeeze is a sweep that cannot wait, because the disk is nearly full.
+//   - A topic's policy is Kafka's cleanup.policy. A topic is refused if it gets no state: for its policy,
+//     for the settings, or for its size. A user's share limits how much of a state one user's publishes take.
+//   - A list has the records that one reader lacks of the state, in one partition.
 //   - A source is a partition in Kafka. Each mapping makes a mapped partition from it, with a ledger and a
 //     lock of its own, and with several offsets for each of Kafka's (ledger.Scale).
 //   - A run is some consecutive records of a partition. A hole is an offset in it that has no record. A
 //     place is an offset with its position, which shows whether the log before it is still the same.
+//   - A tap gets a partition's new records from the replica. It keeps them in memory, as the recent runs,
+//     until the indexes and the file have them.
+//   - A look is one answer of Kafka to where a topic's logs begin and end. The ledgers have reached a look
+//     when they have read up to these ends.
 //   - A ledger jumps if it does not continue where it was: a snapshot moves it on, or Kafka has lost
 //     records, or the topic was created again.
 //   - A round is a table's work while no ledger jumps and the topic does not grow. Most tables have one
@@ -59,37 +85,39 @@
 //
 // # Invariants
 //
-// Comments in the code refer to these by their numbers. Each ends with a test to read first.
+// Comments in the code refer to these by their numbers. Each ends with tests that fail if it is broken.
 //
 //  1. The ledger, the index and the cache of an attached partition change under one hold of its lock, in
 //     that order. So a reader can go on in the cache exactly where its list ends. No channel or goroutine
 //     may come between them. Only a cache that is still being filled is behind, and queries wait for it.
-//     TestStateWhileKeysChange.
+//     TestIndexChangesBeforeTheCache, and the replica's TestNoReaderComesBetweenTapAndCache.
 //  2. An index gets the records of a partition in order: from its builder until it is attached, then from
-//     its applier. None is missed at the handover. TestIndexThatIsBuiltAgainMissesNothing.
+//     its applier. None is missed at the handover. TestRecordsThatArriveDuringTheBuild.
 //  3. A jump ends the round under the same hold of the partition's lock. Offsets that a round has given
 //     are good only while it lasts, so whoever uses them checks its context afterwards, before anything
-//     reaches a client. TestStateModel.
+//     reaches a client. TestStateModel, TestReadersOfARoundThatHasEnded.
 //  4. The cached log of a mapping has a deletion for each subject that a key leaves. Only the index knows
 //     these, so the log gets no records until the partition is attached. It goes on without the index only
 //     where no reader with state follows it: if the mapping's state was refused, and behind the gap of a jump,
 //     until detach. TestMappingWaitsForItsIndex.
-//  5. The places of an index are never before its keys. Keys and rows from a file, a voter or an interrupted
-//     round are used only if the ledgers know their places. Keys also need this node's settings, and rows
-//     its decoding. TestFilesThatCannotBeUsed.
+//  5. The places of an index are never before its last records, or Kafka could lose one of these unnoticed.
+//     Keys and rows from a file, a voter or an interrupted round are used only if the ledgers know their
+//     places. Keys also need this node's settings, and rows its decoding. TestFilesThatCannotBeUsed,
+//     TestIndexOfAVoterWithAnotherLog, TestMappingThatChanges.
 //  6. No index keeps a key whose deletion Kafka may have forgotten unread: a stale table that meets a hole
 //     starts again with nothing. TestDeletionThatNobodySaw.
 //  7. A change that no record shows raises the doubt, and the connected readers of its keys are told to
 //     subscribe again. The doubt is there before they can resume. Settings that merely differ between nodes
-//     only raise it. TestRetention.
+//     only raise it. TestRetention, TestDoubtIsRaisedBeforeReadersAreTold.
 //  8. The copy only saves time. If it is damaged, full or slow, records come from Kafka, and no applier
 //     ever waits for the disk. Only the runner does, in load, in build and at the end of a round.
 //     TestDiskThatFails, TestCopyThatHangs.
 //  9. Rows are appended before the indexes that name them are saved. The file has all later rows, or says
 //     that it has not (rowfile.Part.Whole). So after a crash the indexes go on without missing a change.
-//     TestCrashAfterRecordsWereLeftOut.
+//     TestRowsReachAsFarAsTheSavedIndexes, TestCrashAfterRecordsWereLeftOut.
 //  10. All indexes together take at most half of the cache's budget, except while makeRoom frees memory. A
-//     topic that does not fit has no state, never a part of it. TestStateThatDoesNotFit.
+//     topic that does not fit has no state, never a part of it. TestStateThatDoesNotFit,
+//     TestIndexesGetHalfOfTheBudget.
 //
 // # Goroutines
 //

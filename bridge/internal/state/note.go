@@ -21,12 +21,12 @@ type note struct {
 	Followed time.Time
 	// Age is the time since Followed. An edge node goes by this, because it has another clock.
 	Age   time.Duration `json:",omitempty"`
-	Keeps time.Duration // table.keeps
+	Keeps time.Duration // the topic's delete.retention.ms: see table.keeps
 	Saved time.Time     // what Followed was when the indexes were saved
 	Swept time.Time     // the file has no row that was replaced before this time
 	// Holes means that runs with holes were fetched from Kafka and appended since the indexes were saved.
 	Holes      bool
-	Strays     bool // table.strays
+	Strays     bool // the topic may have a stray
 	Partitions int  // how many the topic had
 	Schemas    []schemaUse
 	Indexes    map[string]indexNote // by their names; nil before the first save

@@ -59,8 +59,8 @@ func (r *round) clusterIsOlder() (older bool) {
 	return older
 }
 
-// policySetting is the name under which the policy is saved among the settings of the indexes. No
-// index can have it.
+// policySetting is the name under which the topic's cleanup.policy is saved among the settings of the
+// indexes. No index can have it.
 const policySetting = "/policy"
 
 // noteSettings writes the settings to the disk at once. The note gets them only with the next save, so
@@ -108,7 +108,7 @@ func (s *Service) compareSettings(ctx context.Context) {
 	}
 	for name, changed := range others.Changed {
 		x := indexes[name]
-		if x == nil || x.table.loaded.Load() == 0 { // its saved doubt may yet know of the change
+		if x == nil || x.table.loaded.Load() == 0 { // its saved doubt is not loaded yet, and may know of this change
 			continue
 		}
 		x.change(func(*keyindex.Index) {
