@@ -49,6 +49,10 @@ var strengths = map[string]struct {
 	"random-subs": {"subscriptions asked for", 21000},
 }
 
+// mostHandshakes is the default of TIDEWIRE_MAX_HANDSHAKES. No node may have more, however weak the
+// attack was.
+const mostHandshakes = 8192
+
 // figures compares the effects with their limits and targets. latency has the latency of honest
 // clients for each kind of Mark, and thrown is how many of them were disconnected.
 func (f *felt) figures(s Siege, a attack.Attack, latency map[string]time.Duration, thrown int) []Figure {
@@ -71,8 +75,11 @@ func (f *felt) figures(s Siege, a attack.Attack, latency map[string]time.Duratio
 		}
 	}
 	effects := Figure{Name: "counted", Value: strings.Join(counted, ", ")}
+	handshakes := f.counted["peak tidewire_handshakes"]
 	need := strengths[a.Name]
 	switch did := f.counted[need.what]; {
+	case handshakes > mostHandshakes:
+		effects.Breach = fmt.Sprintf("a node had %d handshakes at once, but the limit is %d", handshakes, mostHandshakes)
 	case met:
 	case did > 0 && did < need.least:
 		effects.Target = fmt.Sprintf("%s %d, or the defence is not tested", need.what, need.least)

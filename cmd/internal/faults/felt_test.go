@@ -33,6 +33,10 @@ func TestAttacksAreJudged(t *testing.T) {
 		"files":          {func(f *felt, _ map[string]time.Duration, _ *int) { f.after[1].files += slack + 1 }, "and held [{100 50}"},
 		"a node unseen":  {func(f *felt, _ map[string]time.Duration, _ *int) { f.after = f.after[:1] }, "and held [{100 50}"},
 		"too weak":       {func(f *felt, _ map[string]time.Duration, _ *int) { f.counted = map[string]int64{"connections": 5000} }, "not tested: MISSED"},
+		"at the limit":   {func(f *felt, _ map[string]time.Duration, _ *int) { f.counted["peak tidewire_handshakes"] = 8192 }, ""},
+		"weak, but over the limit": {func(f *felt, _ map[string]time.Duration, _ *int) {
+			f.counted = map[string]int64{"connections": 12000, "peak tidewire_handshakes": 8193}
+		}, "the limit is 8192"},
 		"no defence":     {func(f *felt, _ map[string]time.Duration, _ *int) { delete(f.counted, "limit handshakes") }, "it was no attack"},
 		"no attack":      {func(f *felt, _ map[string]time.Duration, _ *int) { f.counted = nil }, "it was no attack"},
 		"something else": {func(f *felt, _ map[string]time.Duration, _ *int) { f.counted = map[string]int64{"limit frames": 1} }, "it was no attack"},

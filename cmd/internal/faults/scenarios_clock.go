@@ -35,12 +35,21 @@ func setClocks(ctx context.Context, r *Rig) error {
 		if err := r.Sleep(ctx, clockHolds); err != nil {
 			return err
 		}
+		if err := r.recovered(ctx); err != nil {
+			return err
+		}
+		if err := r.acknowledges(ctx); err != nil {
+			return err
+		}
 		if off == 0 {
 			continue
 		}
 		other := (i + 1 + r.Rand.IntN(r.Nodes.Len()-1)) % r.Nodes.Len()
 		r.Kill(other)
 		if err := restart(ctx, r, false, other); err != nil {
+			return err
+		}
+		if err := r.recovered(ctx); err != nil {
 			return err
 		}
 	}

@@ -70,6 +70,9 @@ func diskFull(ctx context.Context, r *Rig) error {
 	if _, err := r.exits(ctx, i, "no space left on device", "make room"); err != nil {
 		return err
 	}
+	if err := r.recovered(ctx); err != nil {
+		return err
+	}
 	r.Note("make room")
 	if err := disk.makeRoom(); err != nil {
 		return err

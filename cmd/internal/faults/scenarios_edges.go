@@ -37,7 +37,7 @@ func edgesWhile(f step) step {
 		var lives sync.WaitGroup
 		for i := range r.Edges.Len() {
 			rng := rand.New(rand.NewPCG(r.Rand.Uint64(), 0))
-			lives.Go(func() { errs[i] = r.edgeLife(ctx, i, rng, end) })
+			lives.Go(func() { errs[i] = r.edgeLife(ctx, i, rng, end, f == nil) })
 		}
 		for f != nil && r.Load.Now() < end && errs[r.Edges.Len()] == nil {
 			errs[r.Edges.Len()] = errors.Join(r.Pause(ctx, 0, 2*time.Second), f(ctx, r))
@@ -56,8 +56,8 @@ func wipeVoters(ctx context.Context, r *Rig) error {
 }
 
 // edgeLife stops and starts an edge node until the end. It may stop the node again before it is
-// ready.
-func (r *Rig) edgeLife(ctx context.Context, i int, rng *rand.Rand, end time.Duration) error {
+// ready. If the voters stay up, the other nodes must deliver while this one is frozen.
+func (r *Rig) edgeLife(ctx context.Context, i int, rng *rand.Rand, end time.Duration, votersStay bool) error {
 	some := func(most time.Duration) time.Duration { return time.Duration(rng.Int64N(int64(most))) }
 	name := r.Edges.Name(i)
 	for ready := true; ; {
@@ -72,7 +72,11 @@ func (r *Rig) edgeLife(ctx context.Context, i int, rng *rand.Rand, end time.Dura
 		case how == 0:
 			r.Note("SIGSTOP %s", name)
 			r.Edges.Freeze(i)
-			err := r.Sleep(ctx, some(5*time.Second))
+			frozen := some(5 * time.Second)
+			err := r.Sleep(ctx, frozen)
+			if err == nil && votersStay && frozen > time.Second { // short stops must stay short
+				err = r.recovered(ctx)
+			}
 			r.Note("SIGCONT %s", name)
 			r.Edges.Thaw(i)
 			if err != nil {

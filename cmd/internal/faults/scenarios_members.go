@@ -94,6 +94,9 @@ func replaceMember(ctx context.Context, r *Rig) error {
 	if err := r.Pause(ctx, 0, 3*time.Second); err != nil {
 		return err
 	}
+	if err := r.recovered(ctx); err != nil {
+		return err
+	}
 	if err := replace(ctx, r, i, r.Rand.IntN(2) == 0); err != nil {
 		return err
 	}
@@ -149,6 +152,9 @@ func brokenOffAdd(ctx context.Context, r *Rig) error {
 			return fmt.Errorf("run again, after %s was killed: %w", r.Nodes.Name(victim), err)
 		}
 		r.Note("%s is a member", r.Nodes.Name(i))
+		if err := r.recovered(ctx); err != nil {
+			return err
+		}
 		if err := restart(ctx, r, false, victim); err != nil {
 			return err
 		}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cmd/internal/verify"
 )
 
@@ -269,8 +270,9 @@ func awayHour(ctx context.Context, r *Rig) error {
 	return errors.Join(restart(ctx, r, false, i), r.Sleep(ctx, 2*time.Second))
 }
 
-// calm keeps every core busy with other processes, and reports whether a leadership moves. That is
-// only a target: if the machine lets a leader wait for long enough, the others are right to replace it.
+// calm keeps every core busy with other processes, and reports whether a leadership moves. A few
+// moves only miss a target: if the machine lets a leader wait for long enough, the others are right
+// to replace it.
 func calm(d time.Duration) step {
 	return func(ctx context.Context, r *Rig) error {
 		if err := errors.Join(r.Nodes.Settled(ctx, r.Topic, r.Parts), r.Sleep(ctx, 5*time.Second)); err != nil {
@@ -294,10 +296,25 @@ func calm(d time.Duration) step {
 		if err != nil {
 			return err
 		}
-		r.figures = append(r.figures, Figure{Name: "terms of the groups", Value: fmt.Sprintf("%v, then %v", before, after),
-			Target: "no change", Missed: !slices.Equal(before, after)})
+		r.figures = append(r.figures, elections(before, after))
 		return nil
 	}
+}
+
+// mostElections is how many terms a group may begin in the ten minutes of calm. A busy machine
+// explains some, but not one every ten seconds.
+const mostElections = 60
+
+// elections compares the terms of the groups before and after a time without faults.
+func elections(before, after []bridge.Term) Figure {
+	f := Figure{Name: "terms of the groups", Value: fmt.Sprintf("%v, then %v", before, after),
+		Target: "no change", Missed: !slices.Equal(before, after)}
+	for group := range min(len(before), len(after)) {
+		if after[group] > before[group]+mostElections {
+			f.Breach = fmt.Sprintf("group %d had more than %d elections", group, mostElections)
+		}
+	}
+	return f
 }
 
 func awayLong(ctx context.Context, r *Rig) error {

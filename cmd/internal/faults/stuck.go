@@ -26,9 +26,9 @@ func eventually(ctx context.Context, check func(ctx context.Context) error) erro
 	return wait.Poll(ctx, func() error { return check(ctx) })
 }
 
-// recovered waits until all partitions deliver records. A scenario calls it before it repairs a
-// fault that the cluster must get around by itself. Otherwise the repair would end the silence, and
-// a cluster that never fails over would only seem late.
+// recovered waits until all partitions deliver on all nodes that are up. A scenario calls it before
+// it repairs a fault that the cluster must get around by itself. Otherwise the repair would end the
+// silence, and a cluster that never fails over would only seem late.
 func (r *Rig) recovered(ctx context.Context) error {
 	ctx, cancel := rig.WithPatience(ctx)
 	defer cancel()
@@ -38,19 +38,28 @@ func (r *Rig) recovered(ctx context.Context) error {
 	return nil
 }
 
+// acknowledges is like recovered, for publishes.
+func (r *Rig) acknowledges(ctx context.Context) error {
+	ctx, cancel := rig.WithPatience(ctx)
+	defer cancel()
+	if err := r.Load.AwaitPublishes(ctx); err != nil {
+		return fmt.Errorf("the cluster did not accept publishes while the fault lasted: %w", err)
+	}
+	return nil
+}
+
 // stuckPublish returns an error for the first publish that was neither acknowledged nor refused for
-// good within the patience.
+// good within the patience. A repeat after an acknowledgement needs an answer of its own.
 func stuckPublish(h verify.History) error {
+	final := func(a verify.Attempt) bool { return a.Outcome == verify.Acked || a.RefusedForGood() }
 	for _, p := range h.Publishes {
-		if len(p.Attempts) == 0 {
-			continue
-		}
-		sent := p.Attempts[0].Sent
-		answered := slices.ContainsFunc(p.Attempts, func(a verify.Attempt) bool {
-			return (a.Outcome == verify.Acked || a.RefusedForGood()) && a.Answered-sent <= rig.Patience
-		})
-		if !answered {
-			return fmt.Errorf("stuck: the publish %s, first sent at %v, had no final answer within %v", p.ID, ms(sent), rig.Patience)
+		for rest := p.Attempts; len(rest) > 0; {
+			sent := rest[0].Sent
+			i := slices.IndexFunc(rest, final)
+			if i < 0 || rest[i].Answered-sent > rig.Patience {
+				return fmt.Errorf("stuck: the publish %s, sent at %v, had no final answer within %v", p.ID, ms(sent), rig.Patience)
+			}
+			rest = rest[i+1:]
 		}
 	}
 	return nil

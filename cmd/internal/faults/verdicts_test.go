@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cmd/internal/rig"
 	"github.com/tidewire/tidewire/cmd/internal/verify"
 )
@@ -118,6 +119,29 @@ func TestPublishesAreJudged(t *testing.T) {
 		f := slowestPublish(&Rig{Marks: []Mark{{"clock", 0, time.Second}}}, h)[0]
 		if (f.Breach != "") != c.failsClock || f.Missed != (c.last.Answered > publishTarget) {
 			t.Errorf("%s, with a wrong clock: %+v", c.name, f)
+		}
+	}
+}
+
+func TestRepeatedPublishNeedsAnAnswer(t *testing.T) {
+	first := verify.Attempt{Outcome: verify.Acked, Answered: time.Minute}
+	for repeat, stuck := range map[verify.Attempt]bool{
+		{Sent: time.Minute, Outcome: verify.Unknown}:                                     true,
+		{Sent: time.Minute, Outcome: verify.Acked, Answered: time.Minute + rig.Patience}: false,
+		{Sent: time.Minute, Outcome: verify.Acked, Answered: time.Hour}:                  true,
+	} {
+		h := verify.History{Publishes: []verify.Publish{{Attempts: []verify.Attempt{first, repeat}}}}
+		if err := stuckPublish(h); (err != nil) != stuck {
+			t.Errorf("%+v: %v", repeat, err)
+		}
+	}
+}
+
+func TestElectionsAreJudged(t *testing.T) {
+	for more, fails := range map[bridge.Term]bool{0: false, mostElections: false, mostElections + 1: true} {
+		f := elections([]bridge.Term{2, 5}, []bridge.Term{2, 5 + more})
+		if f.Missed != (more > 0) || (f.Breach != "") != fails {
+			t.Errorf("%d elections: %+v", more, f)
 		}
 	}
 }

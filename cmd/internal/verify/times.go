@@ -1,6 +1,7 @@
 package verify
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -40,7 +41,7 @@ const leastSilence = 10 * time.Millisecond
 
 // Silences returns the silences that overlap [from, to), longest first. In each of them, a record
 // of one partition was in Kafka and waited for a connected subscriber. Silences of less than 10 ms
-// are left out, and also those of slow readers and of nodes that were down.
+// are left out, and also those of slow readers and those that an outage explains.
 func Silences(h History, from, to time.Duration) []Silence {
 	var r Report
 	var out []Silence
@@ -93,7 +94,7 @@ func (t *truth) silencesOf(h *History, s *Subscriber) []Silence {
 				from = since
 			}
 			from = max(from, l.byID[e.ID][0].due)
-			if e.Time-from >= leastSilence && !h.down(node, from, e.Time) {
+			if e.Time-from >= leastSilence && !h.excused(node, from, e.Time) {
 				out = append(out, Silence{For: e.Time - from, From: from, Subscriber: s.Name, Node: node, Partition: p.String()})
 			}
 		}
@@ -101,14 +102,19 @@ func (t *truth) silencesOf(h *History, s *Subscriber) []Silence {
 	return out
 }
 
-// down reports whether a node was down at any time in [from, to).
-func (h *History) down(node string, from, to time.Duration) bool {
+// excused reports whether outages of a node explain a silence in [from, to). Any overlap does,
+// because a node needs time to catch up, unless the rest of the silence is still over the limit.
+func (h *History) excused(node string, from, to time.Duration) bool {
+	overlaps := false
+	rest := to - from
 	for _, a := range h.Outages {
-		if a.Node == node && a.From < to && (a.To == 0 || a.To > from) {
-			return true
+		end := cmp.Or(a.To, to)
+		if a.Node == node && a.From < to && end > from {
+			overlaps = true
+			rest -= min(end, to) - max(a.From, from)
 		}
 	}
-	return false
+	return overlaps && (h.Limits.Silence == 0 || rest <= h.Limits.Silence)
 }
 
 // resumes measures how long a subscriber took after each disconnect. It returns 1 if the subscriber

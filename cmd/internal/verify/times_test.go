@@ -33,6 +33,21 @@ func TestSilences(t *testing.T) {
 	}
 }
 
+func TestShortOutageExcusesNoLongSilence(t *testing.T) {
+	s := newScene()
+	s.Limits.Silence = 2 * time.Minute
+	c := s.client("/t/*").begin(Pos{}).msg(0, 1, 2)
+	from := s.now
+	s.now += 4 * time.Minute
+	c.msg(3, 4, 5, 6, 7, 8, 9)
+	for to, want := range map[time.Duration]int{from + time.Second: 1, from + 3*time.Minute: 0, 0: 0} {
+		s.Outages = []Outage{{Node: "n1", From: from, To: to}}
+		if got := Judge(s.History).Counts[TooSilent]; got != want {
+			t.Errorf("an outage until %v: %d breaches, want %d", to, got, want)
+		}
+	}
+}
+
 func TestTimesToResume(t *testing.T) {
 	s := newScene()
 	c := s.client("/t/*").begin(Pos{}).live()
