@@ -1,12 +1,14 @@
 package faults
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/internal/child"
@@ -109,5 +111,16 @@ func TestKillHalfWay(t *testing.T) {
 				t.Errorf("killed: %v, %d", killed, f.Nodes.Kills.Load())
 			}
 		})
+	}
+}
+
+// The fake cluster delivers nothing. Replacing its dead node would hide that it did not fail over.
+func TestNoReplacementBeforeRecovery(t *testing.T) {
+	f := newFake(t)
+	f.change = func(w http.ResponseWriter, _ int, _ string) { say(w, `{"done":true}`) }
+	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second) // longer than the scenario's pause
+	defer cancel()
+	if err := replaceMember(ctx, f.Rig); err == nil || len(f.changes()) > 0 || f.Nodes.Len() > 3 {
+		t.Errorf("asked for %v, and there are %d nodes: %v", f.changes(), f.Nodes.Len(), err)
 	}
 }
