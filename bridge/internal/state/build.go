@@ -33,7 +33,8 @@ func (r *round) build() error {
 		// The build began with nothing, so the indexes count as being as old as their last records.
 		r.followed.Store(cmp.Or(r.lastRun.Load(), &look.at))
 	}
-	// If the ledgers do not get there, an old state is better than none: a group may have no leader.
+	// If the ledgers do not reach Kafka's end offsets in time, the build ends anyway. A Raft group may have
+	// no leader, and an old state is better than none.
 	if r.reached(look, patience) {
 		r.followed.Store(&look.at)
 		r.expire(look)
@@ -46,11 +47,13 @@ func (r *round) build() error {
 	r.holes.Clear()
 	clear(r.fresh)
 	r.serve()
-	r.thinned.Store(false) // makeRoom may have set it since checkThinned, when it could do no more harm
+	// makeRoom may have set thinned since checkThinned. That did no harm, because the topic had been read.
+	r.thinned.Store(false)
 	return nil
 }
 
-// lookUntilAnswered returns a look at Kafka. It fails only if the round ends.
+// lookUntilAnswered asks Kafka where the logs begin and end, until it gets an answer. It fails only if the
+// round ends.
 func (r *round) lookUntilAnswered() (*look, error) {
 	for {
 		look, err := r.look(replica.ResolveTimeout)
@@ -71,9 +74,9 @@ func (r *round) warnOfRetry(err error) {
 	}
 }
 
-// noteHoles tells the indexes that they may lack marks in the partitions that had holes, up to the
-// ends of a look. A client that resumes from before gets the whole state. It reports whether there were
-// any holes.
+// noteHoles tells the indexes that they may lack marks in the partitions that had holes, up to the end
+// offsets in look. A client that resumes from an earlier offset gets the whole state. noteHoles reports
+// whether there were any holes.
 //
 // A fresh index may lack deletions that Kafka has forgotten. A mapping's index never learns which
 // subjects the removed records had. Any other index has all deletions, or it would have been stale.
@@ -103,7 +106,7 @@ func (r *round) serve() {
 			Msg("clients can get the topic's state")
 	}
 	r.took.Store(int64(took))
-	r.copy.wakeWriter() // which can save the indexes now
+	r.copy.wakeWriter() // the writer saves the indexes only once they are built
 	r.svc.mu.Lock()
 	defer r.svc.mu.Unlock()
 	r.svc.signal()
@@ -152,8 +155,8 @@ func (r *round) addMissed(ctx context.Context, p *partition, run *rowfile.Run, f
 	}
 }
 
-// addOld gives the records of a run to the indexes that lack them, and moves these to the offset next.
-// It may wait for the schema registry, so the caller holds no lock.
+// addOld gives the records of a run to the indexes that lack them, and advances those indexes to the offset
+// next. It may wait for the schema registry, so the caller holds no lock.
 func (r *round) addOld(ctx context.Context, source *partition, run *rowfile.Run, next port.Offset) {
 	r.findStrays(source, run.Records)
 	schemas := r.svc.replica.Schemas()
@@ -227,7 +230,7 @@ func (r *round) attach(source *partition) bool {
 		}
 		p.index = x
 	}
-	source.recent.keep(r.copy.rows() != nil) // from now on only the writer needs them
+	source.recent.keep(r.copy.rows() != nil) // from now on only the writer needs the recent runs
 	r.attached.Add(1)
 	return true
 }

@@ -40,7 +40,7 @@ type diskCopy struct {
 
 	mu         sync.Mutex // held while the file is written, but not by runCommits
 	opened     bool
-	openErr    error     // why the file that was there at the start cannot be used, until read has told it
+	openErr    error     // why the file found at the start cannot be used; read returns it once
 	note       note      // the one that the file has
 	unsaved    bool      // the indexes should be saved soon
 	squeezed   int64     // the fewest bytes that the rows have had since the last squeeze
@@ -202,7 +202,7 @@ func (c *diskCopy) check(ctx context.Context) {
 	}
 }
 
-// retry ends an outage if it has lasted long enough, and there is room. The caller holds mu.
+// retry ends an outage if it has lasted for copyRetry, and the disk has room for the file. The caller holds mu.
 func (c *diskCopy) retry(out *outage) {
 	if time.Since(out.since) < copyRetry {
 		return
@@ -219,7 +219,7 @@ func (c *diskCopy) retry(out *outage) {
 	c.log.Info().Msg("writing the topic's state to disk again")
 }
 
-// encode brings a note up to date, and returns it as the file has it. The caller holds mu.
+// encode brings a note up to date, and returns it as the JSON that the file stores. The caller holds mu.
 func (c *diskCopy) encode(n *note) []byte {
 	n.Indexes = maps.Clone(n.Indexes) // the caller of read may still use the old map
 	c.owner.refreshNote(n)
@@ -250,7 +250,7 @@ func (c *diskCopy) write(inOutage bool, f func(*rowfile.File) error) bool {
 	return err == nil
 }
 
-// commitEvery is the least time between commits. After a crash the rows of that time are read again.
+// commitEvery is the least time between commits. After a crash, the rows since the last commit are read again.
 const commitEvery = time.Second
 
 // runCommits commits what is appended, until ctx ends. It has a goroutine of its own, because the
@@ -283,7 +283,7 @@ func (c *diskCopy) append(ctx context.Context, runs []rowfile.Run, holes bool) {
 	})
 }
 
-// step takes a step of a sweep, and reports whether there may be more. A sweep ends with its file.
+// step takes a step of a sweep, and reports whether there may be more. A sweep ends if its file was replaced.
 func (c *diskCopy) step(sweep *rowfile.Sweep) (more bool) {
 	c.write(notInOutage, func(f *rowfile.File) (err error) {
 		if f == sweep.File {
@@ -294,7 +294,8 @@ func (c *diskCopy) step(sweep *rowfile.Sweep) (more bool) {
 	return more
 }
 
-// needs reports whether the indexes should be saved soon, and returns the note's Swept.
+// needs reports whether the indexes should be saved soon, and returns the time up to which replaced rows have
+// been swept out.
 func (c *diskCopy) needs() (indexes bool, swept time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -9,7 +9,7 @@ import (
 	"github.com/tidewire/tidewire/internal/mono"
 )
 
-// This file gives the rows of the copy to lists, and tells operators why if it cannot.
+// This file reads the records of clients' lists from the copy, and tells operators why when that fails.
 
 // slowFor is how long a disk counts as slow after a reader has given up waiting for it.
 const slowFor = time.Minute

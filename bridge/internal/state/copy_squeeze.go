@@ -12,8 +12,8 @@ import (
 // during a build. So a file is also swept, without pauses, when the disk is nearly full. This is a
 // squeeze. It comes before any topic must give up its file, and before a user's rows are left out.
 
-// squeezeAgain is after how long a squeeze may help again although the file has not grown, because keys
-// have been deleted or have expired.
+// squeezeAgain is the time after which a file may be squeezed again although it has not grown. Keys may have
+// been deleted or have expired meanwhile.
 const squeezeAgain = time.Minute
 
 // errStopped means that nothing was written, and that the file is as good as before.
@@ -21,14 +21,14 @@ var errStopped = errors.New("stopped before it had made room")
 
 func isFull(err error) bool { return errors.As(err, new(*rowfile.FullError)) }
 
-// withRoom calls grow, which adds about so many bytes to the file. It squeezes the file first if the
-// disk is nearly full. If grow returns a *rowfile.FullError, it may squeeze and call grow once more. The
+// withRoom calls grow, which adds about the given number of bytes to the file. It squeezes the file first if
+// the disk is nearly full. If grow returns a *rowfile.FullError, it may squeeze and call grow once more. The
 // caller holds mu.
 func (c *diskCopy) withRoom(ctx context.Context, f *rowfile.File, bytes int64, grow func() error) error {
 	c.squeezed = min(c.squeezed, f.RowBytes())
 	used, most := c.dir.Usage()
-	// A squeeze walks the whole index and may rewrite much of the file, so that must have grown since
-	// the last one.
+	// A squeeze walks the whole index and may rewrite much of the file, so the file must have grown since the
+	// last one.
 	grown := f.RowBytes() + bytes - c.squeezed
 	isWorthIt := grown >= max(c.squeezed/8, most/64)
 	if isWorthIt && used+bytes+f.LargestShare() > most-most/8 {
@@ -57,7 +57,7 @@ func (c *diskCopy) squeeze(ctx context.Context, f *rowfile.File) (err error) {
 	}
 	sweep := c.owner.planSqueeze(f)
 	sweep.Lazy = true
-	sweep.Lossy = true // it also removes rows that the saved indexes have not got
+	sweep.Lossy = true // a squeeze also removes rows that are newer than the saved indexes
 	for more := true; more && err == nil; {
 		if ctx.Err() != nil {
 			return nil

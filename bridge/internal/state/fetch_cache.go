@@ -33,10 +33,10 @@ type fetchCache struct {
 	reads atomic.Int64 // how many records were fetched
 
 	mu      sync.Mutex
-	byID    map[recordID]*list.Element // into order
-	order   list.List                  // of *cachedRecord, the one that was last used first
-	bytes   int                        // about how much memory they take
-	running map[recordID]*sharedFetch  // by their first records
+	byID    map[recordID]*list.Element // the elements of order
+	order   list.List                  // holds *cachedRecord, the most recently used first
+	bytes   int                        // about how much memory the cached records take
+	running map[recordID]*sharedFetch  // the fetches in progress, by their first records
 }
 
 // maxFetchedBytes limits a fetchCache.
@@ -112,7 +112,8 @@ func (c *fetchCache) get(ctx context.Context, id recordID, fetch func() (map[rec
 	}
 }
 
-// finish gives the result of a fetch to the callers that wait for its first record, and caches all.
+// finish ends the fetch that began at the record first. It wakes the callers that wait for that record, and
+// caches every readable result of the fetch.
 func (c *fetchCache) finish(first recordID, all map[recordID]foundRecord, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -18,8 +18,9 @@ const (
 	// minKeeps is the least time for which Kafka is expected to keep a deletion. No consumer can rely on
 	// a shorter one.
 	minKeeps = 5 * watchEvery
-	// minStall is the shortest wait for records that makes a first build stale. Kafka's quotas, and logs
-	// whose last records are gone, cause shorter waits every time, and such a build would never end.
+	// minStall is how long a build that began with nothing must at least go without records to become stale.
+	// Kafka's quotas, and logs whose last records are gone, cause shorter waits in every build. If those
+	// counted, the build could start again for ever.
 	minStall = time.Minute
 )
 
@@ -34,8 +35,8 @@ func (t *table) isStale() bool {
 	return keeps > 0 && !followed.IsZero() && time.Since(*followed) > max(keeps, minKeeps)
 }
 
-// noteStall lets a table that has begun with nothing become stale, if its build has got no records for
-// too long. It has never followed Kafka, so the time of its last records stands in for that.
+// noteStall lets a table that has begun with nothing become stale, if its build has got no records for too
+// long. It has never followed Kafka, so the time of its last records is stored in followed instead.
 func (t *table) noteStall() {
 	followed := t.followed.Load()
 	last := t.lastRun.Load()

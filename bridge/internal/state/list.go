@@ -24,7 +24,7 @@ type moment struct {
 	// asking is a lock that can be waited for with a context. Once lists are read, it guards the following.
 	asking chan struct{}
 	lists  []*stateList // those whose rows askEarly has yet to request
-	rows   int          // how many all lists have together
+	rows   int          // the number of rows in all lists together
 }
 
 // add adds a list. All are added before any is read.
@@ -35,7 +35,7 @@ func (m *moment) add(s *stateList) {
 	}
 }
 
-// A stateList has what a reader lacks of a moment in one partition.
+// A stateList lists the records that a reader lacks in one partition, for the keys of a moment.
 type stateList struct {
 	// Set before the reader gets the list.
 	*moment

@@ -28,7 +28,7 @@ func (r *round) loadFile() error {
 	if n.Indexes != nil && (n.SchemaKeys != r.decoding.KeysWithSchema || n.Records != r.decoding.Name) {
 		return errors.New("its keys were decoded in another way")
 	}
-	r.loadDoubts(n) // they hold even if nothing else of the file does
+	r.loadDoubts(n) // the saved doubts apply even if the rest of the file cannot be used
 	if !r.isOfSameLogs(f) {
 		if r.ctx.Err() == nil {
 			r.log.Info().Msg("the topic's log is not the one that was saved: reading it from Kafka again")

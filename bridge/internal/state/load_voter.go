@@ -30,7 +30,7 @@ func (r *round) loadFromVoter(x *index) error {
 	var (
 		silentSince  = time.Now()
 		failingSince time.Time // when a transfer that had begun failed for the first time
-		lacksKafka   bool      // at the end of the last voterWait
+		lacksKafka   bool      // Kafka did not answer at the end of the last voterWait
 	)
 	for x.isEmpty() {
 		keys, n, err := r.receiveIndex(peers, x, func() { silentSince = time.Now() })
@@ -91,7 +91,7 @@ func (r *round) receiveIndex(peers port.StatePeers, x *index, heard func()) (*ke
 			case n == nil:
 				n = new(note)
 				return r.readVotersNote(chunk, n)
-			case bytes > r.svc.cfg.Cache.Stats().Budget: // with the rest, the node could run out of memory
+			case bytes > r.svc.cfg.Cache.Stats().Budget: // more chunks could exhaust the node's memory
 				r.svc.refuse(x, bytes)
 				return context.Canceled
 			case n.Format != keyindex.Format:

@@ -13,8 +13,8 @@ import (
 // the types that it contains.
 type note struct {
 	Format int // keyindex.Format
-	// SchemaKeys and Records are KeysWithSchema and Name of the table's decoding. Another decoding may
-	// give other keys, and the file has only the newest record of each of these.
+	// SchemaKeys and Records are KeysWithSchema and Name of the table's decoding. Another decoding may give
+	// other keys, and the file has only the newest record of each key as it was decoded then.
 	SchemaKeys bool
 	Records    string `json:",omitempty"`
 	// Followed is a time up to which the file, or the index that is sent, has all that Kafka had.
@@ -27,7 +27,7 @@ type note struct {
 	// Holes means that runs with holes were fetched from Kafka and appended since the indexes were saved.
 	Holes      bool
 	Strays     bool // the topic may have a stray
-	Partitions int  // how many the topic had
+	Partitions int  // how many partitions the topic had
 	Schemas    []schemaUse
 	Indexes    map[string]indexNote // by their names; nil before the first save
 }

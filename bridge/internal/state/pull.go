@@ -11,8 +11,9 @@ import (
 	"github.com/tidewire/tidewire/internal/fairsem"
 )
 
-// pull reads the records [from, to) of a partition from Kafka, and gives each run to the copy and then
-// to emit. If retention overtakes it, it returns early without an error, and the caller calls again.
+// pull reads the records [from, to) of a partition from Kafka, and gives each run to the copy and then to
+// emit. If retention removes records before they are read, pull returns early without an error, and the
+// caller calls again.
 func (r *round) pull(ctx context.Context, p *partition, from, to port.Offset, emit func(rowfile.Run)) error {
 	take := func(f port.Fetched) error {
 		run, err := r.runOf(p, from, f)

@@ -153,8 +153,9 @@ func (s *Service) momentFor(ctx context.Context, p *partition, q port.StateQuery
 		return nil, err
 	}
 	if q.Held != nil && x.Contested() {
-		// The reader's last node may have left out a record for a newer rival that the reader has yet to get.
-		// Its vector does not show that, so this node first gets all that Kafka has.
+		// The node that served the reader before may have left out a record because of a newer rival, which
+		// the reader has yet to get. The reader's positions do not show this, so this node first tries to
+		// catch up with Kafka.
 		if look, err := r.look(resumeWait); err == nil {
 			r.reached(look, resumeWait)
 		}

@@ -89,8 +89,8 @@ func (s *Service) replaceTables(ctx context.Context, wg *sync.WaitGroup, wanted 
 	}
 }
 
-// releasePartitions ends the wait for indexes that will not come. Readers of a mapping whose state was
-// refused get its live records, and a topic without a table keeps no recent ones. The caller holds mu.
+// releasePartitions stops partitions from waiting for indexes that will not come. Readers of a mapping whose
+// state was refused get its live records, and a topic without a table keeps no recent ones. The caller holds mu.
 func (s *Service) releasePartitions(catalog replica.Catalog, possible map[string]bool) {
 	for of := range catalog.Partitions() {
 		p := tapOf(of)

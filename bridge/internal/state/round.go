@@ -19,7 +19,7 @@ type round struct {
 	ctx    context.Context // ends with the round
 	cancel func()          // ends the round and leaves the table intact; see also interrupt
 	number uint64          // no other round on this node has it
-	parts  []*partition    // those in Kafka, by their numbers
+	parts  []*partition    // the sources, indexed by partition number
 	begun  time.Time
 	grown  bool // it continues an intact round, with more partitions
 
@@ -41,7 +41,7 @@ type round struct {
 	// attach.
 	attached atomic.Int32
 
-	reports  logLimiter // of the progress
+	reports  logLimiter // limits the log lines about the build's progress
 	warnings logLimiter
 }
 

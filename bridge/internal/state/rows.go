@@ -34,8 +34,7 @@ func (r *round) voter() port.StatePeers {
 	return nil
 }
 
-// localRows returns what this node has of the wanted records. It stops after the record with which they
-// have maxBytes together.
+// localRows returns what this node has of the wanted records. It stops once their total size reaches maxBytes.
 func (r *round) localRows(wants []port.RowsWanted, maxBytes int) []port.RowsFound {
 	all := make([]port.RowsFound, len(wants))
 	bytesLeft := maxBytes

@@ -22,7 +22,8 @@ type schemaUse struct {
 	Missed bool // an index needed it and did not have it
 }
 
-// maxUsedSchemas limits usedSchemas: values that were written without a schema may seem to name any.
+// maxUsedSchemas limits usedSchemas: values that were written without a schema may seem to name any number of
+// ids.
 const maxUsedSchemas = 256
 
 // indexOfSchema returns where a list has a schema, or -1.

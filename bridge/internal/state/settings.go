@@ -44,7 +44,8 @@ func (s *Service) cutsFields(name string) bool {
 // got their lists before.
 func (r *round) doubtUnknownSettings() {
 	for _, x := range r.indexes {
-		// No release without files could hide fields, so that setting is certainly new.
+		// The releases that kept no files could not hide fields. So if fields are hidden now, the settings
+		// have changed.
 		presumedSame := r.svc.upgraded && !r.svc.cutsFields(x.name)
 		if !x.informed && !presumedSame && r.clusterIsOlder() {
 			x.raiseDoubt()
@@ -63,8 +64,9 @@ func (r *round) clusterIsOlder() (older bool) {
 // indexes. No index can have it.
 const policySetting = "/policy"
 
-// noteSettings writes the settings to the disk at once. The note gets them only with the next save, so
-// it would not show a short run with other settings. If there was one, noteSettings raises the doubts.
+// noteSettings writes the settings to the disk at once. The note gets them only with the next save, so it
+// would not show that the node ran briefly with other settings. If an index's settings have changed and its
+// doubt does not know of that change, noteSettings raises the doubt.
 func (t *table) noteSettings() {
 	hashes := make(map[string]uint64)
 	for _, x := range t.indexes {

@@ -24,7 +24,8 @@ type reportedSettings struct {
 	changed  int64     // as doubt.Changed
 }
 
-// maxBoard limits the topics on a board. With more it starts empty again.
+// maxBoard limits the number of topics in a settingsBoard. A board that exceeds it is emptied, and the nodes'
+// next reports fill it again.
 const maxBoard = 100_000
 
 // compare takes a node's settings, and answers as port.StateService.CompareSettings.

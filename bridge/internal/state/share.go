@@ -7,8 +7,8 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// A user who may publish could fill the indexes' memory with new keys, and so take the state from all.
-// Therefore a user's keys may take only as much of it as is still free.
+// A user who may publish could fill the indexes' memory with new keys, and the topic would lose its state for
+// everybody. So each user has a share: that user's keys may take only as many bytes as are still free.
 
 // IsOverShare reports whether a publish could make the indexes grow, and its user has no share left.
 // req is as Kafka will get it.

@@ -87,7 +87,7 @@ func (s *Service) StateTopics() (out []port.StateTopic) {
 	return out
 }
 
-// describe adds the size of an index to its status, and takes the partitions that are done from Waiting.
+// describe adds the size of an index to its status, and subtracts the finished partitions from status.Waiting.
 func (t *table) describe(status *port.StateTopic) {
 	counts, bytes := t.index(status.Topic).size()
 	status.Keys = int64(counts.Keys)

@@ -22,7 +22,7 @@ type partition struct {
 	// The partition's lock guards the following.
 	round    *round      // is interrupted if the ledger jumps; nil if the partition is in no round
 	index    *index      // gets the live records; nil if there is none, or it has not caught up
-	recent   recentRuns  // always empty in a mapped partition
+	recent   recentRuns  // the last records that the ledger has read; always empty in a mapped partition
 	batchEnd port.Offset // between Begin and End, the offset in Kafka to which End moves the index; else 0
 }
 
@@ -74,7 +74,8 @@ func (p *partition) Begin(l *ledger.Ledger, from port.Offset, raw, converted []p
 	return x != nil
 }
 
-// arrived does what a live run needs once for all indexes. p is an attached partition in Kafka.
+// arrived does the work for a live run that all indexes share: it checks whether a stale table has met a
+// hole, notes the schemas, and wakes the writer if enough records wait. p is an attached partition in Kafka.
 func (p *partition) arrived(run *rowfile.Run) {
 	r := p.round
 	if hasHoles(run) {
@@ -86,8 +87,8 @@ func (p *partition) arrived(run *rowfile.Run) {
 	r.noteSchemas(run.Records, r.svc.replica.Schemas().InGroup(p.Group, r.topic))
 	p.dropWritten(r.copy.rows())
 
-	// The other partitions cannot be locked here, so they are taken to have as many bytes. Many topics
-	// may also fill the memory together, while none has enough for a write.
+	// The other partitions cannot be locked here, so each is assumed to have as many recent bytes as this
+	// one. Many topics may also fill the memory together, while none has enough for a write.
 	waiting := p.recent.bytes * int64(len(r.parts))
 	if waiting >= writeBytes || p.recent.isFilling() {
 		r.copy.wakeWriter()
@@ -140,8 +141,8 @@ func (p *partition) Pause(worked time.Duration) time.Duration {
 	return p.recent.pause(worked)
 }
 
-// recentSince returns the recent runs that end after an offset, and the offset from which on memory has
-// all that the ledger has read. If that is after next, the records between must come from Kafka.
+// recentSince returns the recent runs that end after the offset next. All that the ledger has read at or
+// after the offset from is in memory. If next < from, the records [next, from) must come from Kafka.
 func (p *partition) recentSince(next port.Offset) (runs []rowfile.Run, from port.Offset) {
 	p.View(func(l *ledger.Ledger) { runs, from = p.recentSinceLocked(l, next) })
 	return runs, from
@@ -172,8 +173,8 @@ func (p *partition) awaitOffset(ctx context.Context, end port.Offset) error {
 	return p.Wait(ctx, func(l *ledger.Ledger) bool { return l.Started() && l.Next() >= p.Scale.Edge(end) })
 }
 
-// placeAt returns the place of whoever has all records before an offset of a ledger. A place is not
-// scaled, so it is the same for a source and its mappings.
+// placeAt returns the place just before the ledger's offset next. A place is not scaled, so it is the same
+// for a source and its mappings.
 func placeAt(l *ledger.Ledger, scale ledger.Scale, next port.Offset) rowfile.Place {
 	at := l.Before(next)
 	if at == (port.Position{}) { // the records are older than the first epoch: see Ledger.StateAt

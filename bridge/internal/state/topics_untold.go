@@ -62,7 +62,8 @@ func (s *Service) askLeader(ctx context.Context, untold []string) (none port.Com
 	return peers.CompareSettings(ctx, leader, port.StateSettings{Untold: untold})
 }
 
-// withState is the leader's answer to askLeader. undecided means that it does not know it of all topics yet.
+// withState is the leader's answer to askLeader. undecided means that the leader has not yet decided about
+// all of these topics.
 func (s *Service) withState(untold []string) (names []string, undecided bool) {
 	if !isClosed(s.replica.Listed()) {
 		return nil, len(untold) > 0

@@ -33,7 +33,8 @@ func (r *round) write() {
 		if r.flush() && r.isBuilt() {
 			s.saveIfDue()
 			if s.sweepStep() {
-				// The next flush comes at once. A wakeup that stayed would cut all pauses of the sweep short.
+				// The next flush comes at once. A wakeup left in the channel would cut all pauses of the
+				// sweep short.
 				select {
 				case <-r.copy.wake:
 				default:
@@ -52,8 +53,8 @@ func (r *round) write() {
 // flush appends the recent runs to the file. It returns false if the file first needs older records, or
 // the round was interrupted. It does not report a write that fails, which the copy deals with.
 //
-// In a burst the appliers hold the partitions' locks most of the time. A writer that waited for one
-// after the other would fall behind, and have to read Kafka again. So it writes the free ones first.
+// In a burst the appliers hold the partitions' locks most of the time. A writer that waited for one after the
+// other would fall behind, and have to read Kafka again. So it writes the unlocked partitions first.
 func (r *round) flush() (complete bool) {
 	f := r.copy.rows()
 	free := r.flushParts(f, r.parts, (*partition).TryLock)

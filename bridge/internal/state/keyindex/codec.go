@@ -20,11 +20,11 @@ const (
 // Format changes whenever chunks do. An index of another format is built again.
 const Format = 2
 
-// chunkBytes is the size of a chunk, plus one leaf.
+// chunkBytes is the size at which a chunk ends. Its last leaf may exceed it.
 const chunkBytes = 256 << 10
 
 type ending struct {
-	Chunks int // before this one
+	Chunks int // how many chunks come before the ending
 	Parts  []Part
 }
 
@@ -53,7 +53,7 @@ func (s *Snapshot) Encode(emit func(chunk []byte) error) error {
 // ErrMalformed means that chunks are not those of an index.
 var ErrMalformed = errors.New("malformed index")
 
-// Decode returns the index whose chunks read passes to its argument.
+// Decode builds an index from the chunks that Encode has made. read must call emit with each, in order.
 func Decode(mapped bool, read func(emit func(chunk []byte) error) error) (*Index, error) {
 	x, chunks := New(mapped), 0
 	var end *ending

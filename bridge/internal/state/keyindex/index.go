@@ -27,16 +27,16 @@ type Index struct {
 	counts Counts
 	shares shares
 
-	buffer []byte // for change
+	buffer []byte // scratch space in which change encodes rows
 	spare  rows
 }
 
 // A Part says which records of a partition the index has. Offsets are those of the partition as
 // clients see it.
 type Part struct {
-	Next port.Offset // it has all records before this one
-	// Begun is the offset from which on it has got every record. Of earlier ones it has got what
-	// compaction had left, so it may lack marks.
+	Next port.Offset // the index has all records before this offset
+	// Begun is the offset from which on the index has got every record. Before it, the index has got only
+	// what compaction had left, so it may lack marks.
 	Begun port.Offset
 	// Trimmed is the offset from which on no mark was removed.
 	Trimmed port.Offset
@@ -44,9 +44,9 @@ type Part struct {
 
 // Counts say how many keys an index has.
 type Counts struct {
-	Keys   int // that exist
-	Marks  int // that Trim could remove
-	Rivals int // with records in several partitions
+	Keys   int // keys that have a value
+	Marks  int // deleted keys, which Trim could remove
+	Rivals int // keys with records in several partitions
 }
 
 // New returns an empty index. One for a mapping gets its records by Move, the other by Add.
@@ -90,8 +90,8 @@ func (x *Index) takes(partition int32, r *port.Record) bool {
 	return true
 }
 
-// Add adds a record under the key that clients know; nil: it has no state. If upset is true, readers
-// may hold something of the key that no record will replace.
+// Add adds a record under the key that clients know. If key is nil, the record only advances the partition.
+// If upset is true, readers may hold something of the key that no record will replace.
 func (x *Index) Add(partition int32, key []byte, r *port.Record) (upset bool) {
 	if !x.takes(partition, r) || key == nil {
 		return false
@@ -103,7 +103,8 @@ func (x *Index) Add(partition int32, key []byte, r *port.Record) (upset bool) {
 	return upset
 }
 
-// change replaces the rows of a key. A new key counts for a share. f must not call change.
+// change replaces the rows of a key by what f returns. A new key is charged to the share by, and an existing
+// key keeps its share. f must not call change.
 func (x *Index) change(tree *keytree.Tree, key []byte, by share, f func(rows) rows) {
 	tree.Change(key, func(old []byte) []byte {
 		rs, _ := x.spare[:0].decode(old, key)
@@ -155,7 +156,8 @@ func (x *Index) rowsOf(key []byte) rows {
 // Has reports whether the index has a key, or its mark.
 func (x *Index) Has(key []byte) bool { return x.keys.Get(key) != nil }
 
-// Rank says what a record of a key in a partition counts for now. deletes: it has no value.
+// Rank says whether a key's record in a partition now wins against its rivals, loses, or has none. deletes
+// means that the record is a deletion.
 func (x *Index) Rank(partition int32, key []byte, deletes bool) port.Rank {
 	rs := x.rowsOf(key)
 	own := rs.of(partition)

@@ -19,13 +19,14 @@ func (x *Index) Look(prefix []byte) *Moment {
 	return &Moment{x.keys.View(prefix), slices.Clone(x.parts)}
 }
 
-// LookUp returns some keys, which are in order.
+// LookUp returns those of the given keys that the index has. The caller passes them sorted.
 func (x *Index) LookUp(keys ...[]byte) *Moment {
 	return &Moment{x.keys.ViewKeys(keys...), slices.Clone(x.parts)}
 }
 
-// Walk calls f with the keys from one on, or backward with those before it (nil: with all), until f
-// returns false. r is the row that readers get; nil: the key is gone. Both are valid only during the call.
+// Walk calls f with each key >= from in ascending order, until f returns false. With backward it visits the
+// keys < from in descending order. A nil from selects all keys. r is the row that readers get, or nil if the
+// key is gone. key and r are valid only during the call.
 func (x *Index) Walk(from []byte, backward bool, f func(key []byte, r *Row) bool) {
 	walk := x.keys.Forward
 	if backward {
@@ -51,10 +52,10 @@ func (m *Moment) Part(partition int32) Part {
 // A Query selects the rows of a partition that a reader lacks.
 type Query struct {
 	Partition int32
-	From      port.Offset // the reader has what is before it
-	Marks     port.Offset // the reader holds no key that was deleted before it
-	// Resumed: the reader may have got its records from another node, which had the partitions in
-	// another order. The index must have all that this node had.
+	From      port.Offset // the reader has the records before this offset
+	Marks     port.Offset // the reader holds no key that was deleted before this offset
+	// Resumed means that the reader may have got its records from another node, which read the partitions in
+	// another order. The index must have all records that the other node had.
 	Resumed bool
 	Most    int // as in port.StateQuery
 }
@@ -62,11 +63,11 @@ type Query struct {
 // Found counts what a query selects.
 type Found struct {
 	Rows int
-	// Hidden: a key is left out because another partition has its winner.
+	// Hidden means that a key is left out because another partition has its winner.
 	Hidden bool
 }
 
-// longKey is the number of bytes for which a key counts once more in Query.Most.
+// A key counts once against Query.Most, and once more for every longKey bytes of its length.
 const longKey = 256
 
 // List calls each, which may be nil, with the rows that a query selects, in the order of their keys.

@@ -11,8 +11,8 @@ import (
 // customer 7 to customer 8, or is deleted, the subject 7/42 needs a deletion. So the index of a
 // mapping also has the subjects of each key in Kafka, and chooses the winner there.
 //
-// Each subject and each such deletion has an offset of its own. The record's last subject has the
-// record's, and the others those before it: the deletions first.
+// Each subject and each such deletion has an offset of its own. The last subject gets the record's offset.
+// The other subjects get the offsets just before it, and the deletions those before the subjects.
 
 // Moved is what a record has changed.
 type Moved struct {
@@ -90,9 +90,9 @@ func (x *Index) Move(partition int32, own []byte, r *port.Record, subjects [][]b
 // before returns the last offset before those of a record's subjects.
 func (r *Row) before(subjects int) port.Offset { return r.Offset - port.Offset(max(subjects, 1)) }
 
-// settle makes the rows of a subject agree with the winner of its key. isNew: the subject has just
-// got a value. If that has lost, readers may have got it from a node that did not have the winner
-// yet, so an earlier deletion is not enough.
+// settle makes the rows of a subject agree with the winner of its key. isNew means that the subject has just
+// got a value. If that value has lost, readers may have got it from a node that did not have the winner yet,
+// so an earlier deletion is not enough.
 func (x *Index) settle(subject []byte, winner *Row, isNew bool) {
 	shown := contains(winner.subjects, subject)
 	x.change(&x.keys, subject, noUser, func(rs rows) rows {

@@ -17,16 +17,17 @@ type Row struct {
 	Time      int64 // the record's timestamp; not kept for the values of a mapping's subjects
 	Deleted   bool
 
-	// lost: another partition decides what the key is.
+	// lost means that the key's row in another partition wins.
 	lost bool
 	// foreign is set in a deletion for a subject that the key had in another partition. Whether the
 	// log has such a deletion depends on which partition a node has read first.
 	foreign bool
-	// fell is by how much the row ranks below the highest of its predecessors.
+	// fell is how far the row's rank is below the highest rank of the key's earlier records in this
+	// partition. It is 0 unless a record has ranked below an earlier one: see contest.
 	fell uint64
-	// subjects are those of a key in Index.moves.
+	// subjects are what the mapping has made from the record. Only rows in Index.moves have them.
 	subjects [][]byte
-	// share is that of the whole key, in its first row. Index.change keeps it there.
+	// share says who is charged for the key's memory. Index.change keeps it in the key's first row only.
 	share share
 }
 
@@ -67,8 +68,8 @@ func (rs rows) winner() *Row {
 	return nil
 }
 
-// bestValue returns the best row that is no deletion, or nil. Readers may hold it even if a deletion has
-// beaten it: Kafka forgets deletions, and a node that reads the topic after that takes it for the winner.
+// bestValue returns the best row that is no deletion, or nil. Readers may hold it even if a deletion has beaten
+// it: Kafka forgets deletions, and a node that reads the topic after that takes that row for the winner.
 func (rs rows) bestValue() (best *Row) {
 	for i := range rs {
 		if r := &rs[i]; !r.Deleted && (best == nil || r.rank() >= best.rank()) {
@@ -99,7 +100,7 @@ func (rs rows) contest(r Row) (_ rows, upset bool) {
 	rs = rs.with(r)
 	best := &rs[0]
 	for i := range rs {
-		if rs[i].rank() >= best.rank() { // of equals the higher partition
+		if rs[i].rank() >= best.rank() { // in a tie the higher partition wins
 			best = &rs[i]
 		}
 	}

@@ -30,8 +30,8 @@ func shareOfRecord(r *port.Record) (by share) {
 	return by
 }
 
-// BytesOf estimates how much of the index's memory is for the keys that a user has added. That others' keys
-// compress well makes it no less: this user's may not.
+// BytesOf estimates how much of the index's memory is for the keys that a user has added. The estimate is not
+// lowered when the index as a whole compresses well, because this user's keys may not.
 func (x *Index) BytesOf(user string) int64 {
 	all := int64(1)
 	for _, n := range x.shares {

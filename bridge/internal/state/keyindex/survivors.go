@@ -14,10 +14,10 @@ import (
 // Survivors are the keys in Kafka that had a value in any partition, after a topic was read to its end.
 type Survivors struct {
 	hashes []uint32 // sorted. Another key with the same hash only keeps its mark too
-	read   Moment   // without keys
+	read   Moment   // how far the first reading got in each partition; it has no keys
 }
 
-// Survivors returns those of an index, which may have lost marks.
+// Survivors returns the survivors of the snapshot. They are right even if marks were removed from the index.
 func (s *Snapshot) Survivors() *Survivors {
 	v := &Survivors{read: Moment{parts: s.parts}}
 	for key := range s.withValue(func(Row) bool { return true }) {
@@ -47,8 +47,9 @@ func (v *Survivors) Others() Marks {
 	return func(key []byte, rs rows) bool { return !v.has(key) && !slices.ContainsFunc(rs, v.isNew) }
 }
 
-// Cover reports whether the second reading has found no old value that the first has missed, as it may
-// if a schema was not available. Otherwise its marks may have been removed.
+// Cover reports whether the survivors include every key for which the second reading has found an old value.
+// The first reading may have missed such a key if a schema was not available, and then a mark that the key
+// needs may have been removed.
 func (v *Survivors) Cover(second *Snapshot) bool {
 	for key := range second.withValue(func(r Row) bool { return !v.isNew(r) }) {
 		if !v.has(key) {

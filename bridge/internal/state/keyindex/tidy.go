@@ -82,7 +82,7 @@ func (x *Index) Expire(own []byte, gone Gone) (ended [][]byte) {
 		tree = &x.moves
 	}
 	var expired rows
-	deleted := false // then readers may hold a loser, see bestValue
+	deleted := false // whether the winner is a deletion; then readers may hold a loser, see bestValue
 	x.change(tree, own, noUser, func(rs rows) rows {
 		for i := range rs {
 			if r := &rs[i]; gone.row(*r) {
@@ -118,7 +118,7 @@ func (x *Index) Expire(own []byte, gone Gone) (ended [][]byte) {
 // Marks selects some of the marks.
 type Marks func(key []byte, rs rows) bool
 
-// Until selects the marks whose deletions are not later than a time.
+// Until selects the marks whose deletions are not later than a time in Unix milliseconds.
 func Until(time int64) Marks {
 	return func(_ []byte, rs rows) bool {
 		return !slices.ContainsFunc(rs, func(r Row) bool { return r.Time > time })
@@ -154,7 +154,7 @@ func (s *Snapshot) MedianMark() int64 {
 			if seen%step == 0 {
 				times = append(times, slices.MaxFunc(rs, func(a, b Row) int { return int(min(max(a.Time-b.Time, -1), 1)) }).Time)
 			}
-			if len(times) == 2*sample { // keep every second one, from now on too
+			if len(times) == 2*sample { // halve the sample, and sample half as often from now on
 				for k := range sample {
 					times[k] = times[2*k]
 				}
@@ -169,7 +169,7 @@ func (s *Snapshot) MedianMark() int64 {
 	return times[len(times)/2]
 }
 
-// Trim forgets a key if it is a mark of a selection.
+// Trim removes a key if it is one of the selected marks.
 func (x *Index) Trim(key []byte, which Marks) {
 	for _, tree := range []*keytree.Tree{&x.keys, &x.moves} {
 		x.change(tree, key, noUser, func(rs rows) rows {
@@ -187,8 +187,8 @@ func (x *Index) Trim(key []byte, which Marks) {
 	}
 }
 
-// Offsets returns for each partition the offsets of its rows, in order. marks: also those that Trim
-// could remove.
+// Offsets returns for each partition the offsets of its rows, in order. The rows of marks are included only
+// if marks is true.
 func (s *Snapshot) Offsets(marks bool) [][]port.Offset {
 	offsets := make([][]port.Offset, len(s.parts))
 	var rs rows

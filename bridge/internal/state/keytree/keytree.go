@@ -24,13 +24,13 @@ type leaf struct {
 	start  start // of its first key
 }
 
-// A start has the first bytes of a key, filled up with zeros. Most steps of a search need no more, and
-// then do not wait for a leaf to come from memory.
+// A start has the first bytes of a key, filled up with zeros. Most steps of a search compare only these,
+// which avoids a CPU cache miss for the leaf's bytes.
 type start [7]byte
 
 func newLeaf(b []byte) leaf {
 	l := leaf{b: b}
-	if prefix, at := head(b); at < len(b) { // else it is about to be removed
+	if prefix, at := head(b); at < len(b) { // a leaf without entries is about to be removed
 		first, _ := field(b, at)
 		copy(l.start[copy(l.start[:], prefix):], first)
 	}

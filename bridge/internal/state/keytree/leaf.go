@@ -12,7 +12,7 @@ import (
 //
 //	prefix, then for each key in order: the rest of the key, value
 //
-// Each of these follows its length, a uvarint.
+// Each of these fields is preceded by its length, a uvarint.
 
 // head returns the common prefix of a leaf's keys, and the index of the first entry.
 func head(leaf []byte) (prefix []byte, from int) {
@@ -104,8 +104,8 @@ func common(a, b []byte) int {
 	return n
 }
 
-// room returns an empty slice for n bytes. Its capacity includes what the allocator adds, which
-// that of make does not. So t.bytes counts the memory that is really used.
+// room returns an empty slice for n bytes. Unlike with make, its capacity includes the bytes by which the
+// allocator rounds up. So t.bytes counts the memory that is really used.
 func room(n int) []byte { return append([]byte(nil), make([]byte, n)...)[:0] }
 
 // pack makes a new leaf from some entries of a leaf with this prefix.
@@ -119,8 +119,8 @@ func pack(prefix, entries []byte) []byte {
 	return rewrite(slices.Concat(prefix, first[:n]), n, nil, entries)
 }
 
-// rewrite makes a leaf from entries. It removes the first lose bytes of each, and puts more before
-// the rest.
+// rewrite makes a leaf from entries. From the front of each entry's key it cuts as many bytes as lose says,
+// and puts the bytes of more in their place.
 func rewrite(prefix []byte, lose int, more, entries []byte) []byte {
 	leaf := binary.AppendUvarint(make([]byte, 0, 2*maxLeaf), uint64(len(prefix)))
 	leaf = append(leaf, prefix...)

@@ -32,7 +32,7 @@ func (t *Tree) View(prefix []byte) View {
 	return v
 }
 
-// ViewKeys returns a View with those of some keys that the tree has. They are in order.
+// ViewKeys returns a View of those of the given keys that the tree has. The caller passes them sorted.
 func (t *Tree) ViewKeys(keys ...[]byte) (v View) {
 	for _, key := range keys {
 		if value := t.Get(key); value != nil {

@@ -26,12 +26,12 @@ type Dir struct {
 	crowded atomic.Bool   // see ErrCrowded
 	readers chan struct{} // a slot for each GetAll
 
-	removing sync.Mutex // before mu; no file is opened meanwhile
+	removing sync.Mutex // is taken before mu; no file is opened while KeepOnly holds it
 
 	// mu is never held while the disk is waited for: writers take it while their readers wait.
 	mu     sync.Mutex
 	sizes  map[string]int64  // of the open files, by topic
-	shares map[string]Shares // those of their heads
+	shares map[string]Shares // Head.Shares of the open files, by topic
 }
 
 const (
@@ -39,8 +39,8 @@ const (
 	rowsSuffix = ".rows" // after the name of a file: the directory of its segments
 )
 
-// NewDir returns the directory at a path, which is made when it is needed. Its files may have most
-// bytes together; 0: any number. They never take more than they leave free on the disk.
+// NewDir returns the directory at a path, which is made when it is needed. most limits the total bytes of its
+// files, and 0 sets no limit. They never take more than they leave free on the disk.
 func NewDir(path string, most int64) *Dir {
 	if most <= 0 {
 		most = math.MaxInt64
@@ -70,7 +70,8 @@ func syncDir(path string) error {
 	return errors.Join(dir.Sync(), dir.Close())
 }
 
-// used returns the path of a mark beside the directory, which outlives its removal.
+// used returns the path of the empty file that WasUsed looks for. It lies beside the directory, so it stays
+// if the directory is removed.
 func (d *Dir) used() string { return d.path + ".used" }
 
 // WasUsed reports whether the directory has ever had a file.
@@ -122,7 +123,7 @@ func (d *Dir) Usage() (used, most int64) {
 	}
 	d.mu.Unlock()
 	free, err := d.free(d.path)
-	if err != nil { // then only a write can tell
+	if err != nil { // the free space is unknown, so only a failed write will show a full disk
 		return used, d.most
 	}
 	return used, min(d.most, (used+free)/2)
@@ -165,7 +166,7 @@ func (d *Dir) resize(topic string, size int64, shares Shares) {
 	d.sizes[topic], d.shares[topic] = size, shares
 }
 
-// opens keeps KeepOnly from a topic's file.
+// opens registers a topic's file as open, so that KeepOnly does not remove it.
 func (d *Dir) opens(topic string) {
 	d.removing.Lock()
 	defer d.removing.Unlock()

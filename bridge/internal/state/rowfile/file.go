@@ -25,8 +25,8 @@ import (
 // A File is the file of a topic: a bbolt file, and beside it a directory of segments. One goroutine at a
 // time may write to it, while any may read or Commit.
 //
-// Its buckets are "head", "blocks N" for segment N, and "index N" for the indexes of one Save. bbolt
-// does not notice damaged values, so each starts with a checksum of itself and its place.
+// Its buckets are "head", "blocks N" for segment N, and "index N" for the indexes of one Save. bbolt does not
+// notice damaged values, so each starts with a checksum of its content, its key and its bucket's number.
 type File struct {
 	dir   *Dir
 	topic string
@@ -38,11 +38,11 @@ type File struct {
 	panicked atomic.Bool
 	leftOut  atomic.Bool
 
-	// The writer's.
-	lastID   uint64 // of a segment
+	// Only the writing goroutine uses these.
+	lastID   uint64 // the highest id that a segment has got
 	replaced uint64 // how often sweeps have replaced segments
 
-	committing sync.Mutex // before mu
+	committing sync.Mutex // is held during a commit, and taken before mu
 	committed  *Head
 
 	// mu is never held while the disk is waited for. The writer needs it only for changes.
@@ -58,11 +58,12 @@ type Head struct {
 	Format int
 	Parts  map[int32]Part
 	Shares Shares `json:",omitempty"`
-	// Note is the owner's. It is written with the rows and indexes that it is about.
+	// Note is data of the file's owner, which this package does not interpret. It is written with the rows
+	// and indexes that it is about.
 	Note json.RawMessage
 
 	Saves  uint64         // numbers the bucket of the indexes
-	Chunks map[string]int // of each index
+	Chunks map[string]int // how many chunks each saved index has, by its name
 }
 
 func (h *Head) clone() *Head {
@@ -85,7 +86,8 @@ type Part struct {
 	Place
 	Rows  int64
 	Bytes int64
-	// Whole is the offset from which on the rows make the state. See Shares and Sweep.Lossy for what is before.
+	// Whole is the lowest offset from which Scan can bring an index up to date. Before it, rows that an index
+	// would need may be missing: see Shares and Sweep.Lossy.
 	Whole port.Offset `json:",omitempty"`
 }
 
@@ -115,8 +117,9 @@ func (d *Dir) Open(topic string) (*File, error) {
 	}
 	f := &File{dir: d, topic: topic, spans: make(map[int32][]*span)}
 	f.head.Store(&Head{Format: format})
-	// Some damage makes bbolt ask for more memory than there is, which nothing can recover from. It
-	// must not end the node at every start.
+	// Some damage makes bbolt ask for more memory than there is, which nothing can recover from. So that this
+	// does not end the node at every start, a marker file exists during the opening. If a start finds the
+	// marker, the file counts as damaged.
 	opening := d.name(topic) + ".opening"
 	err := fmt.Errorf("%w: the node has ended while it opened it", ErrDamaged)
 	if _, missing := os.Stat(opening); missing != nil {
@@ -127,7 +130,8 @@ func (d *Dir) Open(topic string) (*File, error) {
 		}
 	}
 	if err == nil {
-		// No commit is safe while a loss of power can bring the mark back, or take the file's names.
+		// The directories are synced before any commit. Otherwise a loss of power could bring the marker
+		// back, or lose the directory entries of the new file.
 		err = errors.Join(os.Remove(opening), syncDir(d.path), syncDir(filepath.Dir(d.path)))
 	}
 	if err != nil {
@@ -178,8 +182,8 @@ func (f *File) open() error {
 	if err != nil {
 		return err
 	}
-	// A process may have been killed before it synced its last commit. Until that is on the disk, a loss
-	// of power brings back the one before, whose segments look like strays now.
+	// A process may have been killed before it synced its last commit. Until that is on the disk, a loss of
+	// power brings back the previous commit, whose segments removeStrays may be about to remove.
 	if err := f.guard(f.db.Sync); err != nil {
 		return err
 	}
@@ -218,7 +222,7 @@ func (f *File) Check() error {
 	return f.dir.room(f.topic, 0)
 }
 
-// Close commits, and closes the file. Reads fail from then on. It counts as a write.
+// Close commits, and closes the file. Reads fail from then on. Only the writing goroutine may call it.
 func (f *File) Close() error {
 	var err error
 	if f.failed.Load() == nil {
@@ -233,7 +237,7 @@ func (f *File) close() error {
 	defer f.dir.closed(f.topic)
 	f.failed.CompareAndSwap(nil, &os.ErrClosed)
 	for _, s := range f.segments {
-		_ = s.file.Close() // what counts was synced
+		_ = s.file.Close() // all committed rows were synced already
 	}
 	if f.db == nil || f.panicked.Load() {
 		return nil
@@ -245,7 +249,7 @@ func (f *File) close() error {
 func (f *File) Remove() error {
 	name := f.dir.name(f.topic)
 	_ = f.close()
-	if f.panicked.Load() { // it stays open, so only this frees its space
+	if f.panicked.Load() { // bbolt keeps the file open after a panic, so only truncation frees its space
 		_ = os.Truncate(name, 0)
 	}
 	err := os.Remove(name)
@@ -255,7 +259,8 @@ func (f *File) Remove() error {
 	return errors.Join(err, os.RemoveAll(f.rowsPath()))
 }
 
-// guard keeps the first error. bbolt panics or reads outside its memory if the file is damaged.
+// guard runs call unless the file has failed, and remembers the first error. It turns panics and memory
+// faults, which a damaged file causes in bbolt, into ErrDamaged.
 func (f *File) guard(call func() error) (err error) {
 	if failed := f.failed.Load(); failed != nil {
 		return *failed
@@ -273,7 +278,8 @@ func (f *File) guard(call func() error) (err error) {
 	return call()
 }
 
-// view reads. The file cannot grow meanwhile, so read must not wait for anything.
+// view calls read in a read-only transaction. The file cannot grow meanwhile, so read must not wait for
+// anything.
 func (f *File) view(read func(*bbolt.Tx) error) error {
 	return f.guard(func() error { return f.db.View(read) })
 }
@@ -281,7 +287,8 @@ func (f *File) view(read func(*bbolt.Tx) error) error {
 // Commit makes what was appended outlast a crash. The writer and readers do not wait for it.
 func (f *File) Commit() error { return f.update(nil) }
 
-// update commits. change may be nil. Else it counts as a write, and is part of the same transaction.
+// update commits what was appended. If change is not nil, it runs in the same transaction, and the caller
+// must be the writing goroutine.
 func (f *File) update(change func(*bbolt.Tx, *Head) error) error {
 	f.committing.Lock()
 	defer f.committing.Unlock()
@@ -355,7 +362,7 @@ func (f *File) sync(grown []growth) error {
 }
 
 func (f *File) store(tx *bbolt.Tx, head storedHead, grown []growth, change func(*bbolt.Tx, *Head) error) error {
-	f.db.AllocSize = int(min(tx.Size()/4, 64<<20)) // to grow costs a sync
+	f.db.AllocSize = int(min(tx.Size()/4, 64<<20)) // each growth of the file costs a sync
 	put := func(bucket []byte, number uint32, key, value []byte) error {
 		b, err := tx.CreateBucketIfNotExists(bucket)
 		if err != nil {

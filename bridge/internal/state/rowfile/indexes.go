@@ -15,7 +15,7 @@ import (
 // Chunks passes the chunks of an index to emit. A chunk is valid only during the call.
 type Chunks = func(emit func(chunk []byte) error) error
 
-// Saves use two buckets in turn, so that the last one stays whole until the next one is.
+// Saves use two buckets in turn, so that the previous save stays intact until the next one is complete.
 func indexBucket(saves uint64) []byte { return strconv.AppendUint([]byte("index "), saves%2, 10) }
 
 func chunkKey(name string, i int) []byte {
@@ -42,7 +42,7 @@ func (f *File) Save(indexes map[string]Chunks, note json.RawMessage) error {
 		}
 		defer func() { keys, values, size, first = nil, nil, 0, false }()
 		return f.update(func(tx *bbolt.Tx, head *Head) error {
-			if first { // a crash may have left it
+			if first { // a crash may have left an unfinished save in the bucket
 				if err := dropBucket(tx, indexBucket(saves)); err != nil {
 					return err
 				}

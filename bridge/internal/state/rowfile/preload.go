@@ -9,9 +9,9 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// bbolt reads through a mapping. A page that is not in memory then costs a fault for each 4 KiB, one
-// after the other, and Go cannot run anything else on that core meanwhile: an index on a cold disk
-// would stop live records. So its pages are first read by system calls.
+// bbolt reads through mmap. A page that is not in memory then costs a fault for each 4 KiB, one after the
+// other, and Go cannot run anything else on that core meanwhile: an index on a cold disk would stop live
+// records. So its pages are first read by system calls.
 //
 // To find them this file looks into bbolt's branch pages. It is only a hint: if it misreads them, reads
 // are slower, not wrong.
@@ -19,8 +19,9 @@ import (
 const (
 	pageSize = 16 << 10
 
-	// A page has an id of 8 bytes, flags and a count of 2 each, and in 4 how many pages it overflows into.
-	// In a branch the elements follow: the distance to a key and its length in 4 bytes each, and a page.
+	// A page's header has its id (8 bytes), flags (2), number of elements (2) and number of overflow pages
+	// (4). In a branch page the elements follow, each with the distance to its key (4), the key's length (4)
+	// and the id of a child page (8).
 	pageHeader    = 16
 	branchFlag    = 1
 	branchElement = 16
@@ -52,7 +53,7 @@ func (f *File) preload(b *bbolt.Bucket, key []byte) {
 
 // preloadPages reads pages that follow each other.
 func (f *File) preloadPages(into *page, first, n int64) {
-	const atOnce = 8 // the kernel may read no more ahead
+	const atOnce = 8 // pages for each hint; the kernel may cut a longer read-ahead short
 	for i := int64(0); i < n; i += atOnce {
 		willRead(f.raw, (first+i)*pageSize, min(atOnce, n-i)*pageSize)
 	}

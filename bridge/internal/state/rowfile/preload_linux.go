@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// firstMapping is how much of a file is mapped before it has that size, on 64 bits. Each time that the
+// firstMapping is the initial size of bbolt's memory map: 1 GiB on 64-bit systems, else 0. Each time that the
 // mapping grows, bbolt stops all readers and copies what it is writing.
 const firstMapping = bits.UintSize / 64 << 30
 
@@ -29,9 +29,9 @@ func noReadAhead(f *os.File) {
 	control(f, func(fd uintptr) { _ = unix.Fadvise(int(fd), 0, 0, unix.FADV_RANDOM) })
 }
 
-// readCached fills b from a file, and reports whether that was possible without the disk. The scheduler
-// must know of the call: the kernel may still wait, to note the time of access or to begin reading ahead,
-// and the next garbage collection would then stop the whole node.
+// readCached fills b from a file, and reports whether that was possible without the disk. It uses Syscall6
+// and not RawSyscall6, because Go's scheduler must know of the call: the kernel may still wait, to note the
+// time of access or to begin reading ahead, and the next garbage collection would then stop the whole node.
 func readCached(f *os.File, b []byte, at int64) (ok bool) {
 	control(f, func(fd uintptr) {
 		v := unix.Iovec{Base: &b[0]}

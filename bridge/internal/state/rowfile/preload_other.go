@@ -4,7 +4,7 @@ package rowfile
 
 import "os"
 
-const firstMapping = 0 // Windows would make the file that large
+const firstMapping = 0 // on Windows, bbolt would grow the file to the size of its memory map
 
 func willRead(*os.File, int64, int64) {}
 

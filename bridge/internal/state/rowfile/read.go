@@ -30,8 +30,8 @@ func (s spot) moved() bool {
 	return errors.Is(err, os.ErrClosed)
 }
 
-// spots calls yield with the blocks of a partition, from the one on that would have an offset. The caller
-// holds mu.
+// spots calls yield with the blocks of a partition, beginning with the first that ends at or after the offset
+// from. The caller holds mu.
 func (f *File) spots(partition int32, from port.Offset, yield func(spot) bool) {
 	spans := f.spans[partition]
 	after := sort.Search(len(spans), func(i int) bool { return spans[i].first > from })
@@ -44,8 +44,8 @@ func (f *File) spots(partition int32, from port.Offset, yield func(spot) bool) {
 	}
 }
 
-// find returns the number of blocks that end before an offset. It first looks where rows of one size
-// would have it: each step of a search waits for memory.
+// find returns the number of blocks that end before an offset. It first guesses the block as if all rows had
+// the same size, because each step of a binary search costs a CPU cache miss.
 func (s *span) find(at port.Offset) int {
 	from, to := 0, len(s.blocks)
 	if last := s.last(); s.first <= at && at <= last {
@@ -66,7 +66,7 @@ const stepBlocks = 64
 // A lookup is a step of GetAll.
 type lookup struct {
 	spots []spot
-	size  int // of the spots
+	size  int // the bytes of all spots together
 	b     []byte
 	parts []lookupPart
 }
@@ -80,8 +80,8 @@ type lookupPart struct {
 
 var lookups = sync.Pool{New: func() any { return new(lookup) }}
 
-// locate adds the blocks that would have some of the first offsets, which must rise. It returns how many
-// offsets that were. The caller holds mu.
+// locate adds to l the blocks that may contain the offsets, until l is full or the offsets stop rising. It
+// returns how many offsets it has covered. The caller holds mu.
 func (f *File) locate(l *lookup, want int, partition int32, offsets []port.Offset) (n int) {
 	before, size := len(l.spots), l.size
 	for ; n < len(offsets) && (n == 0 || offsets[n] > offsets[n-1]); n++ {
@@ -100,7 +100,7 @@ func (f *File) locate(l *lookup, want int, partition int32, offsets []port.Offse
 	return n
 }
 
-// A cursor is before an offset of one of the wants.
+// A cursor points to the next offset to look up: wants[want].Offsets[offset].
 type cursor struct{ want, offset int }
 
 // plan makes a lookup for the offsets after a cursor, and returns how far it reaches.

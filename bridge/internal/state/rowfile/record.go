@@ -6,8 +6,8 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// AppendRecord appends a record without its offset: time, key, value, the number of headers, and
-// their keys and values. Bytes follow their length plus one; 0 is Kafka's null.
+// AppendRecord appends a record without its offset: time, key, value, the number of headers, and their keys
+// and values. Each key and value is preceded by its length plus one; 0 stands for Kafka's null.
 func AppendRecord(b []byte, r *port.Record) []byte {
 	b = appendBytes(appendBytes(binary.AppendVarint(b, r.Timestamp), r.Key), r.Value)
 	b = binary.AppendUvarint(b, uint64(len(r.Headers)))
@@ -36,7 +36,7 @@ func ReadRows(records []port.Record, b []byte) []port.Record {
 	}
 }
 
-// RecordBytes returns the most that AppendRecord or AppendRow appends.
+// RecordBytes returns the most bytes that AppendRecord or AppendRow appends.
 func RecordBytes(r *port.Record) int {
 	n := 2*binary.MaxVarintLen64 + 3*binary.MaxVarintLen32 + len(r.Key) + len(r.Value)
 	for _, h := range r.Headers {

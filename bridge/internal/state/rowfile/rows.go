@@ -18,7 +18,7 @@ type Run struct {
 	Records   []port.Record
 }
 
-// bytes returns the most that the rows of a run take.
+// bytes returns the most bytes that the rows of a run take.
 func (run *Run) bytes() (n int) {
 	for i := range run.Records {
 		n += binary.MaxVarintLen64 + 4 + RecordBytes(&run.Records[i])
@@ -26,7 +26,7 @@ func (run *Run) bytes() (n int) {
 	return n
 }
 
-// BytesOf returns the most that the rows of some runs take.
+// BytesOf returns the most bytes that the rows of some runs take.
 func BytesOf(runs []Run) (n int64) {
 	for i := range runs {
 		n += int64(runs[i].bytes())
@@ -42,7 +42,8 @@ func (f *File) RowBytes() (bytes int64) {
 	return bytes
 }
 
-// stepAppend is how many bytes of rows one Append should get, plus a run. It copies them.
+// stepAppend is how many bytes of rows one Append should get; the last run may exceed it. It is limited
+// because Append copies the rows into a buffer.
 const stepAppend = 1 << 20
 
 // Steps divides runs among calls of Append.
@@ -61,7 +62,7 @@ func Steps(runs []Run) iter.Seq[[]Run] {
 	}
 }
 
-// batches has spare ones. New memory costs more than copying rows into it.
+// batches keeps unused batches for reuse. New memory costs more than copying rows into it.
 var batches = sync.Pool{New: func() any { return new(batch) }}
 
 func (w *batch) reset() { *w = batch{b: w.b[:0], entries: w.entries[:0]} }
@@ -113,7 +114,7 @@ func (f *File) Append(runs []Run, note json.RawMessage) error {
 // LeftOut reports whether Append has left out a user's record since the last call.
 func (f *File) LeftOut() bool { return f.leftOut.Swap(false) }
 
-// append writes a batch, and then shows it together with its head.
+// append writes a batch, and then makes its rows and the new head visible to readers together.
 func (f *File) append(w *batch, head *Head) (err error) {
 	var last *segment
 	if len(f.segments) > 0 {

@@ -14,11 +14,11 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// Rows are not in bbolt, which would copy each once more, write every page with a call of its own, and
-// show nothing before a sync. Under load that writer falls behind, and must read Kafka again.
+// Rows are not in bbolt, which would copy each once more, write every page with a call of its own, and show
+// nothing before a sync. Under load a writer that uses bbolt falls behind, and must read Kafka again.
 //
-// A segment is a plain file of blocks. A block has rows of one partition, and a row has the distance to
-// the offset of the block's row before it, its length in 4 bytes, and the record. Each partition's
+// A segment is a plain file of blocks. A block has rows of one partition, and a row has three fields: its offset
+// minus that of the block's previous row, the record's length in 4 bytes, and the record. Each partition's
 // offsets grow from segment to segment. Only the last segment grows, and none is ever overwritten.
 //
 // bbolt has the entries of the blocks. Whatever they do not name is removed when the file is opened.
@@ -30,7 +30,7 @@ type segment struct {
 	size      int64
 	spans     map[int32]*span
 	committed int64  // bytes of the blocks whose entries bbolt has, or is getting
-	entries   []byte // of the others
+	entries   []byte // the encoded entries of the blocks that are not committed yet
 }
 
 // A span is the blocks of a partition in a segment. It has at least one.
@@ -57,8 +57,12 @@ type entry struct {
 }
 
 const (
-	segmentBytes = 32 << 20 // plus one Append. Each costs a file descriptor, and is one step of a sweep
-	blockBytes   = 4 << 10  // plus one row. Each costs 24 bytes of memory, and is read for any of its rows
+	// segmentBytes is the size at which a segment is full; its last Append may exceed it. Each segment costs
+	// a file descriptor, and is one step of a sweep.
+	segmentBytes = 32 << 20
+	// blockBytes is the size at which a block is full; its last row may exceed it. Each block costs 24 bytes
+	// of memory, and is read whole for any of its rows.
+	blockBytes = 4 << 10
 )
 
 func (e *entry) append(b []byte) []byte {
@@ -100,7 +104,8 @@ type batch struct {
 	open    entry // the block that gets the next row, if it has rows
 }
 
-// row begins a row, whose record the caller appends to b. It returns what end needs.
+// row begins a row, whose record the caller appends to b. It returns where the record begins in b, which the
+// caller then passes to end.
 func (w *batch) row(partition int32, at port.Offset) (from int) {
 	if w.open.partition != partition || w.open.size >= blockBytes {
 		w.close()

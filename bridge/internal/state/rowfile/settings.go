@@ -47,18 +47,20 @@ func (d *Dir) RunsWith(topic string, hashes map[string]uint64) (changed map[stri
 	if err := os.MkdirAll(d.settingsPath(), 0o700); err != nil {
 		return changed, err
 	}
-	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600) // what a crash leaves counts as a change
+	// If a crash leaves the file incomplete, the next start takes the settings to have changed.
+	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return changed, err
 	}
 	if err := errors.Join(json.NewEncoder(f).Encode(all), f.Sync(), f.Close()); err != nil {
 		return changed, err
 	}
-	// Without its name the file would be missing, which means that the settings have never changed.
+	// The directories are synced too. Otherwise a loss of power could lose the file, and a missing file is
+	// taken to mean that the settings have never changed.
 	return changed, errors.Join(syncDir(d.settingsPath()), syncDir(filepath.Dir(d.path)))
 }
 
-// RanWith returns one of the hashes that RunsWith has noted; 0: it is not known.
+// RanWith returns one of the hashes that RunsWith has noted, or 0 if it is not known.
 func (d *Dir) RanWith(topic, index string) uint64 {
 	var all map[string]ranWith
 	if text, err := os.ReadFile(d.settingsName(topic)); err != nil || json.Unmarshal(text, &all) != nil {

@@ -17,7 +17,7 @@ import (
 // be millions: those with the same hash count as one.
 type Shares map[uint8]int64
 
-// smallShare is the part of the directory that a user may have in any case.
+// A user may always have 1/smallShare of the directory's limit.
 const smallShare = 64
 
 // ErrLeftOut means that Scan cannot emit all records.
@@ -51,7 +51,8 @@ func (f *File) newAdmission(own Shares) *admission {
 	return &admission{file: f, used: used, most: most, crowded: f.dir.crowded.Load(), own: own, others: Shares{}}
 }
 
-// admit counts a record and returns true, unless its user has too much. So many bytes come before it.
+// admit counts a record and returns true, unless its user has too much. before is how many bytes the same
+// Append adds ahead of this record.
 func (a *admission) admit(r *port.Record, before int) bool {
 	share, ok := shareOf(r)
 	if !ok {
@@ -89,9 +90,10 @@ func (f *File) LargestShare() (bytes int64) {
 	return bytes
 }
 
-// crowding returns the topic with the most bytes of a large share, if those take an eighth of the directory.
-// Else users are not why it is full. A share is large if it is far more than a small one, so that a limit that
-// moves with the free disk does not make it go again and again. The caller holds mu.
+// crowding returns the topic whose file has the most bytes of one large share. found is true if the large
+// shares together take more than an eighth of the limit most; otherwise users are not why the directory is
+// full. A share is large above twice the small share. The limit moves with the disk's free space, and without
+// that margin a file could be rewritten again and again. The caller holds mu.
 func (d *Dir) crowding(most int64) (topic string, found bool) {
 	all := Shares{}
 	for _, shares := range d.shares {

@@ -12,26 +12,27 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// A Sweep removes rows, by writing the others of their segments into new ones. The file needs the space
-// of one more segment meanwhile.
+// A Sweep removes rows: it copies the rows that stay into new segments, and removes the old segments. The
+// file needs the space of one more segment meanwhile.
 type Sweep struct {
 	File *File
 	// By partition: the rows before To are removed, unless they are in Keep, which is sorted.
 	To   []port.Offset
 	Keep [][]port.Offset
-	// Lazy: a segment stays as it is unless an eighth of it can go.
+	// Lazy means that a segment stays as it is unless an eighth of it can go.
 	Lazy bool
-	// Lossy: Scan could not make the state from what stays before To, see Part.Whole. A lazy sweep becomes
-	// so when it passes a segment: that may have the value of a key whose deletion is about to go.
+	// Lossy means that the rows which stay before To are not enough to build the state: see Part.Whole. A
+	// lazy sweep becomes lossy when it skips a segment, because that segment may have the value of a key
+	// whose deletion is about to be removed.
 	Lossy bool
 	// Pause, if not nil, is called after each piece of work, with the time that it took.
 	Pause func(worked time.Duration)
 
-	began time.Time // the piece of work
+	began time.Time // when the current piece of work began
 	next  int       // the segments before this one are done
-	after uint64    // File.replaced, when next was right
+	after uint64    // File.replaced as this sweep last saw it; if that changes, next is invalid
 	found *segment  // search has found rows in it that must go
-	b     []byte    // for staying
+	b     []byte    // the buffer into which staying reads blocks
 }
 
 // of returns To and Keep for a span.
@@ -59,8 +60,9 @@ func (w *Sweep) weigh(s *segment) (stay int64, due bool) {
 	return stay, due
 }
 
-// sample estimates how many bytes of a segment can go, where rows differ in size and counts mislead. A
-// block ends with the row that fills it, which is more likely a large one, so that row stands for it.
+// sample estimates how many bytes of a segment can go, where rows differ in size and counts mislead. A block
+// ends with the row that fills it, which is more likely a large one, so that row decides whether the whole
+// block is counted.
 func (w *Sweep) sample(s *segment) (bytes int64) {
 	for partition, p := range s.spans {
 		to, keep := w.of(partition, p)
@@ -84,7 +86,7 @@ func (w *Sweep) pause() {
 // nothing else meanwhile, and live records wait for it.
 func (w *Sweep) free(s *segment) error {
 	name, piece := s.file.Name(), max(blockBytes, w.File.dir.segmentBytes/16)
-	err := s.file.Close() // first, see moved
+	err := s.file.Close() // before it is truncated, so that readers can tell why a read fails: see moved
 	for size := s.size - piece; size > 0 && err == nil && w.Pause != nil; size -= piece {
 		err = os.Truncate(name, size)
 		w.pause()
@@ -92,8 +94,9 @@ func (w *Sweep) free(s *segment) error {
 	return errors.Join(err, os.Remove(name))
 }
 
-// search reads a segment for which weigh has found nothing, where counts prove nothing: Keep may name rows
-// that the file has never had, as Kafka had removed them. Each would hide one that must go.
+// search looks for rows to remove in a segment in which weigh has found none. weigh only compares counts, and
+// Keep may name rows that the file never had because Kafka had removed them. Each of those would hide a row
+// that must go. search sets found if there is such a row, and else moves on to the next segment.
 func (w *Sweep) search(s *segment) error {
 	for partition, p := range s.spans {
 		if to, _ := w.of(partition, p); w.Lazy || p.first >= to || p.rows == int64(p.last()+1-p.first) {
@@ -112,7 +115,7 @@ func (w *Sweep) search(s *segment) error {
 	return nil
 }
 
-// staying calls row with the rows of a span that stay, and takes the others from shares.
+// staying calls row with the rows of a span that stay, and subtracts the bytes of the others from shares.
 func (w *Sweep) staying(partition int32, p *span, shares Shares, row func(at port.Offset, record []byte) error) error {
 	to, keep := w.of(partition, p)
 	for from := p.first; from <= p.last() && (len(keep) > 0 || p.last() >= to || len(shares) > 0); {
@@ -137,8 +140,8 @@ func (w *Sweep) staying(partition int32, p *span, shares Shares, row func(at por
 	return nil
 }
 
-// pick returns the next segments that become one. The first that is not done must be due. Small neighbours
-// are among them, so that there are never many.
+// pick returns the range [from, to) of the segments to merge into one. weigh must have found the segment at
+// w.next due. Small neighbours are included, so that small segments do not pile up.
 func (w *Sweep) pick() (from, to int) {
 	all, most := w.File.segments, w.File.dir.segmentBytes
 	var size, read int64
@@ -158,8 +161,8 @@ func (w *Sweep) pick() (from, to int) {
 	return from, to
 }
 
-// Step searches a segment, or replaces some and commits. It returns false if all were done. It counts as a
-// write.
+// Step searches a segment, or replaces some and commits. It returns false if all were done. Only the writing
+// goroutine may call it.
 func (w *Sweep) Step() (more bool, _ error) {
 	f := w.File
 	if w.after != f.replaced { // another sweep has moved the segments
@@ -261,7 +264,8 @@ func (f *File) setAside(bytes int64) {
 	f.resize()
 }
 
-// replace replaces the segments [from, to), which count until the caller has removed them. head is a clone.
+// replace replaces the segments [from, to). The old ones still count in the file's size until the caller has
+// removed them. head must be a clone, because replace changes it and makes it the file's head.
 func (f *File) replace(head *Head, from, to int, by []*segment) {
 	count := func(segments []*segment, sign int64) {
 		for _, s := range segments {
