@@ -56,7 +56,8 @@ type outage struct {
 	bytes int64 // the size that the file would have needed; 0 after other errors
 }
 
-// copyRetry is how long an outage lasts at least. Its end costs a read of the whole topic from Kafka.
+// copyRetry is the least time for which a copy keeps no rows after its file has failed. It is long, because
+// a new file costs a read of the whole topic from Kafka.
 const copyRetry = 10 * time.Minute
 
 // A copyOwner has the indexes of a topic. It is called with the copy's lock held.

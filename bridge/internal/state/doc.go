@@ -56,7 +56,8 @@
 //     chooses otherwise or the topic has grown. The state of one key may then be in any partition.
 //   - Rivals are the newest records of one key in several partitions. The latest timestamp wins.
 //   - A doubt says which clients may hold something that no record will correct, such as a key that
-//     retention has removed. When they resume, they get the whole state.
+//     retention has removed. When they resume, they get the whole state. A doubt that is raised is open, and
+//     covers all clients. Some seconds later it closes, and covers only those with older positions.
 //   - A table is stale if it has not followed Kafka for longer than Kafka keeps deletions.
 //
 // # A table's phases

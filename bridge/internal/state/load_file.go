@@ -63,7 +63,7 @@ func (r *round) loadDoubts(n *note) {
 	}
 }
 
-// isOfSameLogs is sameLogs for the rows of a file.
+// isOfSameLogs reports whether the rows of a file came from the logs that the partitions have now.
 func (r *round) isOfSameLogs(f *rowfile.File) bool {
 	for i, part := range f.Head().Parts {
 		if i < 0 || int(i) >= len(r.parts) || !r.sameLog(r.parts[i], part.Place) {

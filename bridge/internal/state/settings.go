@@ -64,9 +64,9 @@ func (r *round) clusterIsOlder() (older bool) {
 // indexes. No index can have it.
 const policySetting = "/policy"
 
-// noteSettings writes the settings to the disk at once. The note gets them only with the next save, so it
-// would not show that the node ran briefly with other settings. If an index's settings have changed and its
-// doubt does not know of that change, noteSettings raises the doubt.
+// noteSettings writes the settings to a small file beside the copy, and raises the doubts if that file
+// shows a change of them. The note is not enough, because it is written only with the indexes: a node may
+// serve lists with other settings, and be restarted with the old ones before it has saved anything.
 func (t *table) noteSettings() {
 	hashes := make(map[string]uint64)
 	for _, x := range t.indexes {

@@ -111,8 +111,8 @@ func (s *Service) StateDisk() int64 {
 	return most
 }
 
-// StatesServed returns how many States clients have got, and how many records were read from Kafka
-// for them.
+// StatesServed returns how many requests for a state the node has answered since its start, and how many
+// records it has fetched from Kafka for them.
 func (s *Service) StatesServed() (states, records int64) {
 	return s.served.Load(), s.fetched.reads.Load()
 }

@@ -73,7 +73,7 @@ func (s *Service) withState(untold []string) (names []string, undecided bool) {
 		s.mu.Lock()
 		if d := s.decisions[name]; d == nil || d.refusal == noAnswer {
 			undecided = undecided || m.Exposed
-		} else if d.shouldHaveState() { // the other node may have more memory
+		} else if d.shouldHaveState() { // also if it does not fit here: the node that asks may have more memory
 			names = append(names, name)
 		}
 		s.mu.Unlock()

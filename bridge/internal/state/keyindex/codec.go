@@ -55,7 +55,8 @@ var ErrMalformed = errors.New("malformed index")
 
 // Decode builds an index from the chunks that Encode has made. read must call emit with each, in order.
 func Decode(mapped bool, read func(emit func(chunk []byte) error) error) (*Index, error) {
-	x, chunks := New(mapped), 0
+	x := New(mapped)
+	chunks := 0
 	var end *ending
 	err := read(func(chunk []byte) error {
 		if len(chunk) == 0 || end != nil {

@@ -116,7 +116,8 @@ func (x *Index) change(tree *keytree.Tree, key []byte, by share, f func(rows) ro
 		if len(rs) > 0 {
 			rs[0].share = by
 		}
-		x.buffer, x.spare = rs.encode(x.buffer[:0], key), rs
+		x.buffer = rs.encode(x.buffer[:0], key)
+		x.spare = rs
 		x.count(tree, rs, len(key)+len(x.buffer), 1)
 		return x.buffer
 	})

@@ -33,9 +33,12 @@ func (x *Index) Move(partition int32, own []byte, r *port.Record, subjects [][]b
 	if !now.Deleted {
 		now.subjects = subjects
 	}
+
+	// First the record competes with its key's rows in other partitions.
 	var former, held Row // the partition's row before, and the one that readers may hold
-	var all rows
-	upset, by := false, shareOfRecord(r)
+	var all rows         // the key's rows afterwards, if there are several
+	upset := false
+	by := shareOfRecord(r)
 	x.change(&x.moves, own, by, func(rs rows) rows {
 		if old := rs.of(partition); old != nil {
 			former = *old
@@ -53,19 +56,25 @@ func (x *Index) Move(partition int32, own []byte, r *port.Record, subjects [][]b
 	put := func(subject []byte, row Row) {
 		x.change(&x.keys, subject, by, func(rs rows) rows { return rs.with(row) })
 	}
+
+	// The subjects that the key has left get marks.
 	mark := Row{Partition: partition, Offset: now.before(len(subjects)), Time: now.Time, Deleted: true, lost: former.lost}
 	left := without(former.subjects, subjects)
 	if !now.lost && (held.Partition != partition || held.lost) { // another partition has decided the key so far
 		for _, subject := range left {
 			put(subject, mark)
 		}
-		left, mark.lost, mark.foreign = without(held.subjects, subjects), false, true
+		left = without(held.subjects, subjects)
+		mark.lost = false
+		mark.foreign = true
 	}
 	for i, subject := range left {
 		mark.Offset = now.before(len(subjects)) - port.Offset(len(left)-1-i)
 		put(subject, mark)
 		m.Left = append(m.Left, port.Record{Offset: mark.Offset, Timestamp: r.Timestamp, Key: subject})
 	}
+
+	// The record's own subjects get its rows.
 	for i, subject := range subjects {
 		row := Row{Partition: partition, Offset: r.Offset - port.Offset(len(subjects)-1-i), Deleted: now.Deleted, lost: now.lost}
 		if now.Deleted {
@@ -73,6 +82,8 @@ func (x *Index) Move(partition int32, own []byte, r *port.Record, subjects [][]b
 		}
 		put(subject, row)
 	}
+
+	// The winner may have changed, so the subjects of all rivals must agree with it.
 	for _, row := range all {
 		for _, subject := range row.subjects {
 			x.settle(subject, all.winner(), row.Partition == partition)

@@ -192,7 +192,10 @@ func (rs rows) decode(b, key []byte) (_ rows, ok bool) {
 		return v
 	}
 	for len(b) > 0 {
-		partition, offset, time, flags := next(), next(), next(), uint64(0)
+		partition := next()
+		offset := next()
+		time := next()
+		flags := uint64(0)
 		if offset&rowMore != 0 {
 			flags = next()
 		}
@@ -216,7 +219,8 @@ func (rs rows) decode(b, key []byte) (_ rows, ok bool) {
 				end = nil
 			}
 			r.subjects = append(r.subjects, append(append(make([]byte, 0, len(start)+len(end)), start...), end...))
-			b, more = b[len(start):], head&2 != 0
+			b = b[len(start):]
+			more = head&2 != 0
 		}
 		rs = append(rs, r)
 	}

@@ -183,13 +183,13 @@ func (f *File) open() error {
 		return err
 	}
 	// A process may have been killed before it synced its last commit. Until that is on the disk, a loss of
-	// power brings back the previous commit, whose segments removeStrays may be about to remove.
+	// power brings back the previous commit, whose segments removeLeftovers may be about to remove.
 	if err := f.guard(f.db.Sync); err != nil {
 		return err
 	}
 	f.committed = f.Head()
 	f.resize()
-	return f.removeStrays()
+	return f.removeLeftovers()
 }
 
 // resize tells the directory the size. The caller holds mu.

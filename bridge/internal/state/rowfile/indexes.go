@@ -31,7 +31,8 @@ func dropBucket(tx *bbolt.Tx, name []byte) error {
 
 // Save replaces the indexes and the note: all of them, or after a crash none.
 func (f *File) Save(indexes map[string]Chunks, note json.RawMessage) error {
-	saves, counts := f.Head().Saves+1, make(map[string]int)
+	saves := f.Head().Saves + 1
+	counts := make(map[string]int)
 	var keys, values [][]byte
 	size, first := 0, true
 	flush := func(last bool) error {
@@ -62,7 +63,8 @@ func (f *File) Save(indexes map[string]Chunks, note json.RawMessage) error {
 		err := chunks(func(chunk []byte) error {
 			key := chunkKey(name, counts[name])
 			counts[name]++
-			keys, values = append(keys, key), append(values, seal(uint32(saves), key, slices.Concat(make([]byte, sealBytes), chunk)))
+			keys = append(keys, key)
+			values = append(values, seal(uint32(saves), key, slices.Concat(make([]byte, sealBytes), chunk)))
 			size += len(chunk)
 			if size < 4*stepBytes {
 				return nil

@@ -37,7 +37,8 @@ func (f *File) preload(b *bbolt.Bucket, key []byte) {
 	if b.Root() == 0 { // a small bucket is within its parent's page
 		return
 	}
-	p, id := pages.Get().(*page), int64(b.Root())
+	p := pages.Get().(*page)
+	id := int64(b.Root())
 	defer pages.Put(p)
 	for range maxDepth {
 		if _, err := f.raw.ReadAt(p[:], id*pageSize); err != nil {

@@ -47,7 +47,8 @@ func (f *File) spots(partition int32, from port.Offset, yield func(spot) bool) {
 // find returns the number of blocks that end before an offset. It first guesses the block as if all rows had
 // the same size, because each step of a binary search costs a CPU cache miss.
 func (s *span) find(at port.Offset) int {
-	from, to := 0, len(s.blocks)
+	from := 0
+	to := len(s.blocks)
 	if last := s.last(); s.first <= at && at <= last {
 		guess := int(float64(at-s.first) / float64(last-s.first+1) * float64(to))
 		if near := guess - 2; near > 0 && s.blocks[near-1].last < at {
@@ -83,7 +84,8 @@ var lookups = sync.Pool{New: func() any { return new(lookup) }}
 // locate adds to l the blocks that may contain the offsets, until l is full or the offsets stop rising. It
 // returns how many offsets it has covered. The caller holds mu.
 func (f *File) locate(l *lookup, want int, partition int32, offsets []port.Offset) (n int) {
-	before, size := len(l.spots), l.size
+	before := len(l.spots)
+	size := l.size
 	for ; n < len(offsets) && (n == 0 || offsets[n] > offsets[n-1]); n++ {
 		if len(l.spots) > before && offsets[n] <= l.spots[len(l.spots)-1].last {
 			continue
@@ -92,7 +94,8 @@ func (f *File) locate(l *lookup, want int, partition int32, offsets []port.Offse
 			break
 		}
 		f.spots(partition, offsets[n], func(s spot) bool {
-			l.spots, l.size = append(l.spots, s), l.size+int(s.size)
+			l.spots = append(l.spots, s)
+			l.size += int(s.size)
 			return false
 		})
 	}
@@ -196,7 +199,8 @@ func pick(spots []spot, b []byte, offsets []port.Offset, found func(*port.Record
 		}
 		r, err = decodeRow(at, record)
 		if err == nil {
-			more, offsets = found(&r), offsets[1:]
+			more = found(&r)
+			offsets = offsets[1:]
 		}
 		return err
 	})
@@ -223,7 +227,8 @@ func (f *File) step(partition int32, from, until port.Offset) (spots []spot, siz
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	f.spots(partition, from, func(s spot) bool {
-		spots, size = append(spots, s), size+int(s.size)
+		spots = append(spots, s)
+		size += int(s.size)
 		return size < stepBytes && s.last < until
 	})
 	return spots, size
@@ -238,7 +243,9 @@ func readBlocks(spots []spot, b []byte) error {
 	}
 	waiting := make([]read, 0, stepBlocks)
 	for i, rest := 0, b; i < len(spots); {
-		file, at, size := spots[i].file, spots[i].at, int64(0)
+		file := spots[i].file
+		at := spots[i].at
+		size := int64(0)
 		for ; i < len(spots) && spots[i].file == file && spots[i].at == at+size; i++ { // neighbours are read together
 			size += int64(spots[i].size)
 		}
@@ -267,7 +274,8 @@ func readBlocks(spots []spot, b []byte) error {
 // eachRow calls row with each offset and record in blocks that were read.
 func eachRow(spots []spot, all []byte, row func(at port.Offset, record []byte) error) error {
 	for _, s := range spots {
-		b, at := all[:s.size], port.Offset(0)
+		b := all[:s.size]
+		at := port.Offset(0)
 		for all = all[s.size:]; len(b) > 0; {
 			distance, n := binary.Uvarint(b)
 			if n <= 0 || len(b) < n+4 || uint64(binary.LittleEndian.Uint32(b[n:])) > uint64(len(b)-n-4) {

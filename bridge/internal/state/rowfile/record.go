@@ -32,7 +32,8 @@ func ReadRows(records []port.Record, b []byte) []port.Record {
 			return records
 		}
 		r.Offset = port.Offset(at)
-		records, b = append(records, r), rest
+		records = append(records, r)
+		b = rest
 	}
 }
 
@@ -73,7 +74,9 @@ func ReadRecord(b []byte) (r port.Record, rest []byte, ok bool) {
 		return field
 	}
 	time := number()
-	r.Timestamp, r.Key, r.Value = int64(time>>1)^-int64(time&1), bytes(), bytes()
+	r.Timestamp = int64(time>>1) ^ -int64(time&1)
+	r.Key = bytes()
+	r.Value = bytes()
 	for n := number(); n > 0 && ok; n-- {
 		r.Headers = append(r.Headers, port.Header{Key: string(bytes()), Value: bytes()})
 	}

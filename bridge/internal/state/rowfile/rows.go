@@ -56,7 +56,8 @@ func Steps(runs []Run) iter.Seq[[]Run] {
 				if !yield(runs[from : i+1]) {
 					return
 				}
-				from, size = i+1, 0
+				from = i + 1
+				size = 0
 			}
 		}
 	}
@@ -72,7 +73,8 @@ func (w *batch) reset() { *w = batch{b: w.b[:0], entries: w.entries[:0]} }
 // undoes all that was appended since the last Commit.
 func (f *File) Append(runs []Run, note json.RawMessage) error {
 	size := int(BytesOf(runs))
-	w, head := batches.Get().(*batch), f.Head().clone()
+	w := batches.Get().(*batch)
+	head := f.Head().clone()
 	defer batches.Put(w)
 	w.reset()
 	if size > cap(w.b) { // else it would grow step by step in each burst
@@ -83,7 +85,8 @@ func (f *File) Append(runs []Run, note json.RawMessage) error {
 	}
 	shares := f.newAdmission(head.Shares)
 	for _, run := range runs {
-		part, before := head.Parts[run.Partition], len(w.b)
+		part := head.Parts[run.Partition]
+		before := len(w.b)
 		if run.From > part.Next || run.To.Next <= part.Next {
 			continue
 		}
@@ -100,7 +103,8 @@ func (f *File) Append(runs []Run, note json.RawMessage) error {
 				part.Rows++
 			}
 		}
-		part.Place, part.Bytes = run.To, part.Bytes+int64(len(w.b)-before)
+		part.Place = run.To
+		part.Bytes += int64(len(w.b) - before)
 		head.Parts[run.Partition] = part
 	}
 	if len(w.b) > 0 {

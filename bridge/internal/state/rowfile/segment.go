@@ -93,7 +93,9 @@ func (s *segment) add(e entry) (added *span) {
 		s.spans[e.partition], added = p, p
 	}
 	p.blocks = append(p.blocks, block{e.last, s.size, e.size, e.sum})
-	p.rows, p.bytes, s.size = p.rows+int64(e.rows), p.bytes+int64(e.size), s.size+int64(e.size)
+	p.rows += int64(e.rows)
+	p.bytes += int64(e.size)
+	s.size += int64(e.size)
 	return added
 }
 
@@ -115,7 +117,9 @@ func (w *batch) row(partition int32, at port.Offset) (from int) {
 	}
 	before := len(w.b)
 	w.b = append(binary.AppendUvarint(w.b, uint64(at-w.open.last)), 0, 0, 0, 0)
-	w.open.last, w.open.rows, w.open.size = at, w.open.rows+1, w.open.size+uint32(len(w.b)-before)
+	w.open.last = at
+	w.open.rows++
+	w.open.size += uint32(len(w.b) - before)
 	return len(w.b)
 }
 
@@ -187,7 +191,8 @@ func (f *File) load(tx *bbolt.Tx, x extent) error {
 	if err != nil {
 		return err
 	}
-	f.segments, f.lastID = append(f.segments, s), max(f.lastID, x.ID)
+	f.segments = append(f.segments, s)
+	f.lastID = max(f.lastID, x.ID)
 	damaged := fmt.Errorf("%w: segment %d", ErrDamaged, x.ID)
 	info, err := s.file.Stat()
 	if err != nil {
@@ -226,8 +231,8 @@ func (f *File) load(tx *bbolt.Tx, x extent) error {
 
 func (f *File) addSpan(partition int32, p *span) { f.spans[partition] = append(f.spans[partition], p) }
 
-// removeStrays removes the segments that were never committed, or that a sweep has replaced.
-func (f *File) removeStrays() error {
+// removeLeftovers removes the segments that were never committed, or that a sweep has replaced.
+func (f *File) removeLeftovers() error {
 	if err := os.MkdirAll(f.rowsPath(), 0o700); err != nil {
 		return err
 	}

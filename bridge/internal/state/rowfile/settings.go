@@ -26,13 +26,15 @@ type ranWith struct {
 // RunsWith notes a hash of the settings of each index of a topic. It returns when each has last changed,
 // in unix milliseconds; 0: never. The times are valid after an error too.
 func (d *Dir) RunsWith(topic string, hashes map[string]uint64) (changed map[string]int64, _ error) {
-	name, all := d.settingsName(topic), make(map[string]ranWith)
+	name := d.settingsName(topic)
+	all := make(map[string]ranWith)
 	text, err := os.ReadFile(name)
 	unknown := !errors.Is(err, fs.ErrNotExist) && (err != nil || json.Unmarshal(text, &all) != nil || all == nil)
 	if unknown {
 		all = make(map[string]ranWith)
 	}
-	changed, same := make(map[string]int64), true
+	changed = make(map[string]int64)
+	same := true
 	for index, hash := range hashes {
 		last, had := all[index]
 		if unknown || had && last.Hash != hash {

@@ -31,7 +31,8 @@ var ErrCrowded = errors.New("the disk for states is full, and a user has publish
 func shareOf(r *port.Record) (share uint8, ok bool) {
 	for _, h := range r.Headers {
 		if h.Key == port.HeaderUser {
-			share, ok = uint8(crc32.ChecksumIEEE(h.Value)), true
+			share = uint8(crc32.ChecksumIEEE(h.Value))
+			ok = true
 		}
 	}
 	return share, ok

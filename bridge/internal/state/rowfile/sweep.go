@@ -52,7 +52,8 @@ func (w *Sweep) weigh(s *segment) (stay int64, due bool) {
 	for partition, p := range s.spans {
 		to, keep := w.of(partition, p)
 		rows := min(p.rows, int64(len(keep))+int64(max(0, p.last()+1-to)))
-		stay, due = stay+p.bytes*rows/p.rows, due || p.first < to && int64(len(keep)) < p.rows
+		stay += p.bytes * rows / p.rows
+		due = due || p.first < to && int64(len(keep)) < p.rows
 	}
 	if w.Lazy {
 		return stay, due && stay <= s.size-s.size/8 || w.sample(s) > s.size/8
@@ -85,7 +86,8 @@ func (w *Sweep) pause() {
 // free removes a segment that was replaced, a piece at a time: a disk that discards what is freed does
 // nothing else meanwhile, and live records wait for it.
 func (w *Sweep) free(s *segment) error {
-	name, piece := s.file.Name(), max(blockBytes, w.File.dir.segmentBytes/16)
+	name := s.file.Name()
+	piece := max(blockBytes, w.File.dir.segmentBytes/16)
 	err := s.file.Close() // before it is truncated, so that readers can tell why a read fails: see moved
 	for size := s.size - piece; size > 0 && err == nil && w.Pause != nil; size -= piece {
 		err = os.Truncate(name, size)
@@ -111,7 +113,8 @@ func (w *Sweep) search(s *segment) error {
 			return nil
 		}
 	}
-	w.next, w.Lossy = w.next+1, w.Lossy || w.Lazy
+	w.next++
+	w.Lossy = w.Lossy || w.Lazy
 	return nil
 }
 
@@ -120,7 +123,8 @@ func (w *Sweep) staying(partition int32, p *span, shares Shares, row func(at por
 	to, keep := w.of(partition, p)
 	for from := p.first; from <= p.last() && (len(keep) > 0 || p.last() >= to || len(shares) > 0); {
 		spots, size := w.File.step(partition, from, p.last())
-		w.b, from = slices.Grow(w.b[:0], size)[:size], spots[len(spots)-1].last+1
+		w.b = slices.Grow(w.b[:0], size)[:size]
+		from = spots[len(spots)-1].last + 1
 		err := readRows(spots, w.b, func(at port.Offset, record []byte) error {
 			for len(keep) > 0 && keep[0] < at {
 				keep = keep[1:]
@@ -150,10 +154,13 @@ func (w *Sweep) pick() (from, to int) {
 		if read > 0 && (size+stay > most || read > 2*most || !due && s.size > most/4) {
 			return false
 		}
-		size, read = size+stay, read+s.size
+		size += stay
+		read += s.size
 		return true
 	}
-	for from, to = w.next, w.next; to < len(all) && takes(all[to]); to++ {
+	from, to = w.next, w.next
+	for to < len(all) && takes(all[to]) {
+		to++
 	}
 	for from > 0 && all[from-1].size <= most/4 && takes(all[from-1]) {
 		from--
@@ -190,7 +197,8 @@ func (w *Sweep) Step() (more bool, _ error) {
 		}
 		by := []*segment{s}
 		if s.size == 0 {
-			old, by = append(old, s), nil
+			old = append(old, s)
+			by = nil
 		}
 		for partition, part := range head.Parts {
 			if w.Lossy && int(partition) < len(w.To) {
@@ -199,7 +207,8 @@ func (w *Sweep) Step() (more bool, _ error) {
 			}
 		}
 		f.replaced++
-		w.next, w.after = from+len(by), f.replaced
+		w.next = from + len(by)
+		w.after = f.replaced
 		f.committing.Lock() // no commit may forget the old segments and keep their entries
 		f.replace(head, from, to, by)
 		err = f.commit(func(tx *bbolt.Tx, _ *Head) (err error) {
@@ -271,14 +280,16 @@ func (f *File) replace(head *Head, from, to int, by []*segment) {
 		for _, s := range segments {
 			for partition, p := range s.spans {
 				part := head.Parts[partition]
-				part.Rows, part.Bytes = part.Rows+sign*p.rows, part.Bytes+sign*p.bytes
+				part.Rows += sign * p.rows
+				part.Bytes += sign * p.bytes
 				head.Parts[partition] = part
 			}
 		}
 	}
 	count(f.segments[from:to], -1)
 	count(by, 1)
-	segments, spans := slices.Concat(f.segments[:from], by, f.segments[to:]), make(map[int32][]*span)
+	segments := slices.Concat(f.segments[:from], by, f.segments[to:])
+	spans := make(map[int32][]*span)
 	for _, s := range segments {
 		for partition, p := range s.spans {
 			spans[partition] = append(spans[partition], p)
