@@ -91,14 +91,19 @@ func floodWhile(clients int, then step) step {
 		for _, f := range floods {
 			acked := f.acked.Load()
 			r.Note("%s sent %d, of which %d were acknowledged and %d refused: %.0f/s, over %d connections", f.name, f.sent.Load(), acked, f.refused.Load(), float64(acked)/took, f.connections.Load())
-			if float64(acked)/took < leastFlood && err == nil {
-				err = fmt.Errorf("%s had only %d publishes acknowledged in %.0f s, which is not a flood", f.name, acked, took)
+			r.figures = append(r.figures, Figure{
+				Name:   "publishes a second of " + f.name,
+				Value:  fmt.Sprintf("%.0f", float64(acked)/took),
+				Target: fmt.Sprintf("at least %d, or it is no flood", leastFlood),
+				Missed: float64(acked)/took < leastFlood,
+			})
+			if acked == 0 && err == nil {
+				err = fmt.Errorf("%s had no publish acknowledged in %.0f s", f.name, took)
 			}
 		}
 		return err
 	}
 }
 
-// leastFlood is the minimum number of publishes per second for a valid run. It is low because the
-// machine may be busy.
+// leastFlood is the target for the publishes per second of a flood. A busy machine may miss it.
 const leastFlood = 100
