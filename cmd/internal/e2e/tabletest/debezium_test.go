@@ -169,7 +169,7 @@ func TestDebezium(t *testing.T) {
 		db.run(t, `ALTER TABLE orders ADD shop text DEFAULT 'north'`) // only a snapshot shows this
 		for _, s := range setups {
 			worker.must(t, "DELETE", "/connectors/"+s.name+"/offsets", nil)
-			worker.must(t, "PUT", "/connectors/"+s.name+"/resume", nil)
+			worker.resume(t, s.name)
 		}
 		return table()
 	})

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/tidewire/tidewire/cmd/internal/e2e/nodetest"
 	"github.com/tidewire/tidewire/internal/freeport"
@@ -102,12 +103,35 @@ func startConnect(t *testing.T, brokers []string) connect {
 	return connect(url)
 }
 
-// must repeats a request until it succeeds. Connect refuses requests while it starts or stops a task.
-func (c connect) must(t *testing.T, method, path string, body any) {
+// resume resumes a stopped connector, and waits until it has its task.
+//
+// A standalone Connect can deadlock if the next connector is resumed before that. The request locks the
+// store of configurations and then the herder, while the thread that makes tasks locks them the other
+// way round.
+func (c connect) resume(t *testing.T, name string) {
+	t.Helper()
+	c.must(t, "PUT", "/connectors/"+name+"/resume", nil)
+	eventually(t, "the task of "+name, func() bool {
+		// This request takes the herder's lock, so a task shows only when that thread is done.
+		var tasks []json.RawMessage
+		err := json.Unmarshal([]byte(c.must(t, "GET", "/connectors/"+name+"/tasks", nil)), &tasks)
+		return err == nil && len(tasks) > 0
+	})
+}
+
+// connectClient gives up on a Connect that hangs, so that the test fails and shows its log.
+var connectClient = &http.Client{Timeout: 2 * time.Minute}
+
+// must repeats a request until it succeeds, and returns the answer. Connect refuses requests while it
+// starts or stops a task.
+func (c connect) must(t *testing.T, method, path string, body any) string {
 	t.Helper()
 	text, err := json.Marshal(body)
 	if err != nil {
 		t.Fatal(err)
+	}
+	if method == "GET" {
+		text = nil
 	}
 	last := ""
 	defer func() {
@@ -122,7 +146,7 @@ func (c connect) must(t *testing.T, method, path string, body any) {
 		}
 		q.Header.Set("Content-Type", "application/json")
 		q.Close = true
-		resp, err := http.DefaultClient.Do(q)
+		resp, err := connectClient.Do(q)
 		if err != nil {
 			last = err.Error()
 			return false
@@ -132,4 +156,5 @@ func (c connect) must(t *testing.T, method, path string, body any) {
 		last = string(answer)
 		return resp.StatusCode < 300
 	})
+	return last
 }
