@@ -57,6 +57,12 @@ func (m *Mapping) appendKeys(keys [][]byte, r port.Record) [][]byte {
 		case p.from == 0:
 			key = append(key, p.text...)
 			continue
+		case p.isSorted():
+			var isRow bool
+			if key, isRow = p.appendSorted(key, in, &r); !isRow {
+				return keys
+			}
+			continue
 		case p.each:
 			array, hole = fields.Open(fieldIn(in, p.path)), len(key)
 			if len(array) == 0 || array[0] != '[' || fields.Unavailable(array) {

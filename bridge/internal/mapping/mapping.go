@@ -41,6 +41,9 @@ type keyPart struct {
 	// byValue: equal numbers make the same key, as they fit the same filter. Released mappings, which
 	// all write value. before a field, keep a number as it is written.
 	byValue bool
+	// direction is set if the part sorts the lists. Then name is the field as the template writes it.
+	direction fields.Direction
+	name      string
 }
 
 const (
@@ -106,6 +109,9 @@ func ParseMapping(text string) (*Mapping, error) {
 	if at < len(template) {
 		m.parts = append(m.parts, keyPart{text: template[at:]})
 	}
+	if m.isSorted() && !m.state {
+		return nil, fmt.Errorf("only the lists of a state have an order: write %s%s=, and end the template in /${key}", m.Name, StateMark)
+	}
 	return m, nil
 }
 
@@ -113,8 +119,13 @@ var errTwoArrays = errors.New("want [*] once in a key, as in ${value.members[*].
 
 // parsePart parses what is between the braces of a placeholder.
 func parsePart(what string) (p keyPart, err error) {
+	if nearDirection.MatchString(what) {
+		return parseSortedPart(what)
+	}
 	name, err := fields.Parse(what)
 	switch {
+	case err != nil && strings.Contains(strings.ReplaceAll(what, fields.Each, ""), "["):
+		return p, fmt.Errorf("${%s}: %w. To sort by a field, write ${due[asc]} or ${due[desc]}", what, err)
 	case err != nil:
 		return p, fmt.Errorf("${%s}: %w", what, err)
 	case name.In == fields.Subject:
@@ -178,6 +189,7 @@ func Fingerprint(m *Mapping) string {
 		if p.byValue {
 			parts[i] += " by value"
 		}
+		parts[i] += string(p.direction)
 	}
 	return fmt.Sprintf("bridge.Mapping{Name:%q, Source:%q, parts:[]bridge.keyPart{%s}, keys:%t, values:%t, each:%t, state:%t}",
 		m.Name, m.Source, strings.Join(parts, ", "), m.keys, m.values, m.each, m.state)

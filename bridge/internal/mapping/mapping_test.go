@@ -61,6 +61,7 @@ func TestMappingKeys(t *testing.T) {
 func FuzzMapping(f *testing.F) {
 	f.Add("out=orders:${value.a.b}/${header.h}", []byte(`{"a":{"b":"\u002f"}}`), []byte("h"))
 	f.Add("out=orders:${value.a[*].b}/${key}", []byte(`{"a":[{"b":"\u002f"},{"b":1},2,{}]}`), []byte("h"))
+	f.Add("out+state=orders:${a.b[desc]}/${header.h[asc]}/${key}", []byte(`{"a":{"b":"\u002f"}}`), []byte("/"))
 	f.Fuzz(func(t *testing.T, text string, value, header []byte) {
 		m, err := ParseMapping(text)
 		if err != nil {

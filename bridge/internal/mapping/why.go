@@ -46,7 +46,7 @@ func FaultOf(m *Mapping, r port.Record) (fault Fault) {
 	}()
 	for i, p := range m.parts {
 		switch {
-		case p.from == 0:
+		case p.from == 0, p.from == fromHeader && p.isSorted():
 		case p.from == fromHeader:
 			fault = headerFault(p.header, r.Headers)
 		case p.from == fromValue:
@@ -55,6 +55,7 @@ func FaultOf(m *Mapping, r port.Record) (fault Fault) {
 			fault = FaultNoKey
 		case p.path != nil:
 			fault = fieldFault("key", r.Key, p)
+		case p.isSorted():
 		case !single(r.Key) && (i == 0 || i < len(m.parts)-1 || !strings.HasSuffix(m.parts[i-1].text, "/")):
 			fault = Fault{Reason: Slash, text: "their keys have a slash, which only /${key} at the end may have"}
 		}
@@ -106,6 +107,9 @@ func fieldFault(what string, raw []byte, p keyPart) Fault {
 			why += ". With debezium or connect a key is text: take its columns from the value"
 		}
 		return Fault{Reason: WrongType, text: why}
+	}
+	if p.isSorted() {
+		return Fault{}
 	}
 	for i := range p.path {
 		if fields.Unavailable(fieldIn(root, p.path[:i+1])) {
