@@ -65,6 +65,9 @@ func segment(claim any) (value, why string) {
 // its claims. It is stricter than NewRights, because nobody reviews the values that it will meet.
 func CheckTemplate(text string) (claims []string, err error) {
 	plain, parts, ok := split(text)
+	if !ok && countMarks(text) > 0 {
+		return nil, errors.New("want [*] once, after the name of a claim: /queue/${groups[*]}/* or /queue/${organization[*].id}/*")
+	}
 	if !ok || strings.ContainsRune(text, utf8.RuneError) {
 		return nil, errors.New("a claim is written ${name}, and only after the topic")
 	}
@@ -84,6 +87,8 @@ func CheckTemplate(text string) (claims []string, err error) {
 			taken = taken && !strings.Contains(p.text, "/")
 		case taken:
 			return nil, fmt.Errorf("want a / before ${%s}: with two claims in one segment, different users can get the same key", p.claim)
+		case p.each != nil:
+			claims, taken = append(claims, p.each.path()), true
 		default:
 			claims, taken = append(claims, p.claim), true
 		}

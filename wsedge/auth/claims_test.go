@@ -20,7 +20,7 @@ func TestNestedClaims(t *testing.T) {
 	for name, want := range map[string]string{
 		"app.customer": "/t/c7/*", "app.n": "/t/7/*", "app.a.b": "/t/deep/*", "https://shop.example/meta.id": "/t/m/*", "both.x": "/t/whole/*",
 		"app.none": "is missing", "text.x": "is missing", "app.": "is missing", ".": "is missing", "app.list.0": "is missing",
-		"app": "is neither a string nor a number", "app.list": "is neither a string nor a number",
+		"app": "is neither a string nor a number", "app.list": "is an array: write ${app.list[*]}",
 		"app.slash": "has a slash", "app.empty": "is empty", "app.long": "has more than 256 bytes", "app.bad": "is not valid UTF-8",
 	} {
 		r, err := NewRights([]string{"/t/${" + name + "}/*"}, nil, claims)
@@ -72,6 +72,8 @@ func FuzzTemplate(f *testing.F) {
 		f.Add("/t/${o.a}/*", v, "x", "x", "x")
 		f.Add("/t/${o.a}/u-${b}", "x", v, "x", "y")
 		f.Add("/t/${o.a}/${b}/*", "x", "y", "x/y", v)
+		f.Add("/t/${b[*]}/${o.a}/*", "x", v, "x", "/"+v)
+		f.Add("/t/${b[/*]}/*", "x", v, "x", "/"+v)
 	}
 	f.Add("/t/${o.a}-${b}", "1-2", "3", "1", "2-3")
 	f.Fuzz(func(t *testing.T, template, a1, b1, a2, b2 string) {
@@ -81,11 +83,12 @@ func FuzzTemplate(f *testing.F) {
 		}
 		var given []subject.Subject
 		for _, v := range [][2]string{{a1, b1}, {a2, b2}} {
-			s, why := expand(template, map[string]any{"o": map[string]any{"a": v[0]}, "b": v[1]}, Unverified{})
-			if why == "" {
-				given = append(given, s)
-			} else if !strings.Contains(why, "the claim") {
-				t.Fatalf("%q was accepted, but %s", template, why)
+			for s, why := range expand(template, map[string]any{"o": map[string]any{"a": v[0]}, "b": v[1]}, Unverified{}) {
+				if why == "" {
+					given = append(given, s)
+				} else if !strings.Contains(why, "the claim") {
+					t.Fatalf("%q was accepted, but %s", template, why)
+				}
 			}
 		}
 		for _, s := range given {

@@ -5,6 +5,7 @@ package auth
 
 import (
 	"fmt"
+	"iter"
 	"slices"
 	"strconv"
 	"strings"
@@ -56,7 +57,7 @@ var ErrTooManyRights = fmt.Errorf("the token's permissions have more than %d byt
 // NewRights makes rights from the subjects and patterns in a token. In their keys ${claim} is
 // replaced by the value of that Claim, a string or a number (json.Number). A right is ignored if it
 // cannot be parsed, or if its claim is missing, Unverified or not one segment of a key: Dropped says
-// so. The others are valid.
+// so. The others are valid. A right with ${claim[*]} is one right for each element.
 func NewRights(sub, pub []string, claims map[string]any) (Rights, error) {
 	var r Rights
 	size := 0
@@ -68,15 +69,16 @@ func NewRights(sub, pub []string, claims map[string]any) (Rights, error) {
 	}{{sub, &r.sub, &r.droppedSub}, {pub, &r.pub, &r.droppedPub}} {
 		var all []subject.Subject
 		for _, text := range list.texts {
-			s, why := expand(text, claims, unverified)
-			if why != "" {
-				list.dropped.add(s.Topic, why)
-				continue
+			for s, why := range expand(text, claims, unverified) {
+				if why != "" {
+					list.dropped.add(s.Topic, why)
+					continue
+				}
+				if size += len(s.Topic) + len(s.Key); size > maxRights {
+					return Rights{}, ErrTooManyRights
+				}
+				all = append(all, s)
 			}
-			if size += len(s.Topic) + len(s.Key); size > maxRights {
-				return Rights{}, ErrTooManyRights
-			}
-			all = append(all, s)
 		}
 		*list.to = newSet(all)
 	}
@@ -97,43 +99,97 @@ func ParseRights(sub, pub []string) (Rights, error) {
 	return NewRights(sub, pub, nil)
 }
 
-// expand parses one right. Whether it is a pattern, and where its segments end, depends only on the
-// text, before claims are filled in. Their values are added as bytes of the key, and never parsed.
-// If the right is ignored, why says so, and the subject has at most a topic.
-func expand(text string, claims map[string]any, unverified Unverified) (_ subject.Subject, why string) {
+const notVerified = "is not verified, as the token says: verify it, and get a new token"
+
+// expand parses one right, and yields its subject, or with [*] one for each element. Whether it is a
+// pattern, and where its segments end, depends only on the text, before claims are filled in. Their
+// values are added as bytes of the key, and never parsed. If the right or an element is ignored, the
+// string says why, and the subject has at most a topic.
+func expand(text string, claims map[string]any, unverified Unverified) iter.Seq2[subject.Subject, string] {
+	return func(yield func(subject.Subject, string) bool) {
+		s, each, hole, why := fill(text, claims, unverified)
+		if why != "" || each == nil {
+			yield(s, why)
+			return
+		}
+		elements, why := each.elements(claims)
+		if why != "" {
+			yield(ignored(s.Topic, each.name, why))
+			return
+		}
+		for _, element := range elements {
+			one := s
+			value, why := each.segmentOf(element, unverified)
+			if why == "" {
+				one.Key = slices.Concat(s.Key[:hole], []byte(value), s.Key[hole:])
+			} else {
+				one, why = ignored(s.Topic, each.name, why)
+			}
+			if !yield(one, why) {
+				return
+			}
+		}
+	}
+}
+
+// fill parses one right, and fills in its claims, except one with [*]. The elements of that one belong at
+// the index hole of the key.
+func fill(text string, claims map[string]any, unverified Unverified) (s subject.Subject, each *eachClaim, hole int, why string) {
 	const unparsed = "a permission was ignored because it is not a subject or pattern, such as /orders/${sub}/*"
 	// To see whether the right can be parsed, put an ordinary letter in the place of each claim.
 	plain, parts, ok := split(text)
 	if !ok || strings.ContainsRune(text, utf8.RuneError) {
-		return subject.Subject{}, unparsed
+		return subject.Subject{}, nil, 0, unparsed
 	}
 	s, err := subject.Parse(plain)
 	if err != nil {
-		return subject.Subject{}, unparsed
+		return subject.Subject{}, nil, 0, unparsed
 	}
 	if len(parts) == 0 {
-		return s, ""
+		return s, nil, 0, ""
 	}
 	s.Key = s.Key[:0:0]
 	for _, p := range parts {
-		if p.claim == "" {
+		switch {
+		case p.claim == "":
 			s.Key = append(s.Key, unescape(p.text)...)
-			continue
+		case p.each != nil:
+			each, hole = p.each, len(s.Key)
+		default:
+			value, why := singleSegment(claims, p.claim, unverified)
+			if why != "" {
+				s, why = ignored(s.Topic, p.claim, why)
+				return s, nil, 0, why
+			}
+			s.Key = append(s.Key, value...)
 		}
-		v, why := segment(Claim(claims, p.claim))
-		if why == "" && unverified.Has(p.claim, v) {
-			why = "is not verified, as the token says: verify it, and get a new token"
-		}
-		if why != "" {
-			return subject.Subject{Topic: s.Topic}, fmt.Sprintf("a permission was ignored because the claim %.100q %s", p.claim, why)
-		}
-		s.Key = append(s.Key, v...)
 	}
-	return s, ""
+	return s, each, hole, ""
+}
+
+// singleSegment returns what a claim without [*] becomes in a key, or why it gives no permission.
+func singleSegment(claims map[string]any, name string, unverified Unverified) (value, why string) {
+	claim := Claim(claims, name)
+	if _, isArray := claim.([]any); isArray {
+		return "", fmt.Sprintf("is an array: write ${%.100s%s}", name, eachMark)
+	}
+	value, why = segment(claim)
+	if why == "" && unverified.Has(name, value) {
+		return "", notVerified
+	}
+	return value, why
+}
+
+// ignored returns what expand yields if a claim gives no permission.
+func ignored(topic, claim, why string) (subject.Subject, string) {
+	return subject.Subject{Topic: topic}, fmt.Sprintf("a permission was ignored because the claim %.100q %s", claim, why)
 }
 
 // part is a piece of the key of a right: text, or the name of a claim.
-type part struct{ text, claim string }
+type part struct {
+	text, claim string
+	each        *eachClaim // nil unless the claim has [*]
+}
 
 // split splits the key of a right into its parts, without the * of a pattern. It also returns the
 // right with a letter in the place of each claim. Without claims there are no parts.
@@ -152,6 +208,7 @@ func split(text string) (plain string, parts []part, ok bool) {
 	}
 	var b strings.Builder
 	b.WriteString(head)
+	hasEach := false // a second one would multiply the rights
 	for {
 		before, after, found := strings.Cut(rest, "${")
 		if before != "" {
@@ -163,10 +220,12 @@ func split(text string) (plain string, parts []part, ok bool) {
 			return b.String(), parts, true
 		}
 		name, more, closed := strings.Cut(after, "}")
-		if !closed || name == "" {
+		each, ok := parseEach(name)
+		if !closed || name == "" || !ok || each != nil && hasEach {
 			return "", nil, false
 		}
-		parts = append(parts, part{claim: name})
+		hasEach = hasEach || each != nil
+		parts = append(parts, part{claim: name, each: each})
 		b.WriteByte('x')
 		rest = more
 	}
