@@ -129,6 +129,20 @@ func (l *List) Shows(n Name) bool {
 	return true
 }
 
+// ShowsWhole reports whether clients see all of what has this name.
+func (l *List) ShowsWhole(n Name) bool {
+	if n.In != Value {
+		return l.Shows(n)
+	}
+	b := &l.root
+	for _, step := range n.Path {
+		if b = b.below(step); b == nil || b.whole {
+			break
+		}
+	}
+	return b != nil && b.whole
+}
+
 // Revision is not empty if the list cuts otherwise than in release 01220a2f, in which names did not lead
 // into a text. It goes into hashes beside String.
 func (l *List) Revision() string {

@@ -39,6 +39,20 @@ func (e *env) parseFields(c *Config, p *problems) {
 		if list := c.Fields[m.Source]; list != nil && c.Fields[m.Name] == nil {
 			c.Fields[m.Name], _ = fields.ParseList(list.String()) // a copy, for warnings of its own
 		}
+		if list := c.Fields[m.Name]; list != nil {
+			checkSortFields(m, list, p)
+		}
+	}
+}
+
+// checkSortFields refuses a mapping that is sorted by a hidden field. Its segments look like noise, so
+// nobody would notice that they give the values away.
+func checkSortFields(m *bridge.Mapping, list *fields.List, p *problems) {
+	for _, field := range m.SortFields() {
+		if name, err := fields.Parse(field); err == nil && !list.ShowsWhole(name) {
+			p.add("TIDEWIRE_SUBJECTS", m.Name, "it is sorted by %s, which TIDEWIRE_FIELDS hides, but clients can read the value from the subjects: "+
+				"add |%[1]s to the fields of %s, or sort by another field", field, m.Name)
+		}
 	}
 }
 

@@ -35,6 +35,27 @@ func TestFields(t *testing.T) {
 	}
 }
 
+func TestHiddenSortFieldsAreRefused(t *testing.T) {
+	for list, hidden := range map[string]string{
+		"q=rank|sla.due|header.h":       "",
+		"q=value.rank|sla|header.h":     "",
+		"orders=id":                     "rank",
+		"q=rank.x|sla|header.h":         "rank",
+		"q=rank|sla.start|header.h":     "sla.due",
+		"q=rank|sla":                    "header.h",
+		"orders=id,q=rank|sla|header.h": "",
+	} {
+		setEnv(t, map[string]string{
+			"TIDEWIRE_KAFKA_TOPICS": "orders", "TIDEWIRE_FIELDS": list,
+			"TIDEWIRE_SUBJECTS": "q+state=orders:${team}/${rank[desc]}/${sla.due[asc]}/${header.h[asc]}/${key[asc]}/${key}",
+		})
+		_, err := FromEnv()
+		if (err != nil) != (hidden != "") || err != nil && !strings.Contains(err.Error(), "add |"+hidden+" to the fields of q") {
+			t.Errorf("%s: %v, want %q to count as hidden", list, err, hidden)
+		}
+	}
+}
+
 func TestFieldsOfAMisspeltTopic(t *testing.T) {
 	setEnv(t, map[string]string{"TIDEWIRE_KAFKA_TOPICS": "/ord.*/", "TIDEWIRE_FIELDS": "order=id,ordered=id"})
 	c, err := FromEnv()

@@ -61,6 +61,7 @@ var (
 	placeholders = regexp.MustCompile(`\$\{[^}]*\}`)
 	// foreignPlaceholder matches a segment with a placeholder as other programs write it.
 	foreignPlaceholder = regexp.MustCompile(`[${}]|<.+>|^:\w|^%[\w.]+%$|%\(|^(value|key|header)\.\w`)
+	strayDirection     = regexp.MustCompile(`(?i)\x00\W(asc|desc)\b`)
 	recordPlaceholder  = regexp.MustCompile(`\$\{(key\}|(value|key|header|claim)\.)`)
 )
 
@@ -77,6 +78,8 @@ func (s *slips) inMapping(m *bridge.Mapping, key keyShape) {
 		case foreignPlaceholder.MatchString(segment), segment == "*", strings.TrimSpace(segment) != segment:
 			s.add(variable, "Write a field as ${name}, with one $ and no spaces around it. Only a Compose file needs $${name}",
 				"%q puts the same text into every subject of %s", shown(segment), m.Name)
+		case strayDirection.MatchString(segment):
+			s.add(variable, "Write the direction inside the braces: ${due[asc]} or ${due[desc]}", "%q does not sort %s", shown(segment), m.Name)
 		case segment == "":
 			s.add(variable, "Remove the slash. If a shell has replaced ${…}, use single quotes; in a Compose file write $${…}",
 				"the subjects of %s have an empty segment", m.Name)

@@ -32,6 +32,8 @@ func TestCheckNoticesSlips(t *testing.T) {
 		{set{"SUBJECTS": "mine=orders:value.c/${key}"}, "same text"},
 		{set{"SUBJECTS": "mine=orders:${c} /${key}"}, "same text"},
 		{set{"SUBJECTS": "mine=orders:${c}/${key"}, "same text"},
+		{set{"SUBJECTS": "mine+state=orders:${c}/${due[desc]}/${key}", "USER_SUB": "/mine/${groups[*]}/*,/mine/${groups[/*]}/*"}, ""},
+		{set{"SUBJECTS": "mine+state=orders:${due}[desc]/${key}"}, "inside the braces"},
 		{set{"SUBJECTS": "mine=orders:/${key}"}, "empty segment"},
 		{set{"SUBJECTS": "mine=orders:${a}-${b}"}, "two fields"},
 		{set{"USER_SUB": "/mine/{sub}/*"}, "looks like a placeholder"},
