@@ -74,6 +74,16 @@ func ParseSelectors(list string) (Selectors, error) {
 	return s, nil
 }
 
+// With returns selectors that select one more topic, or an error if Kafka does not allow its name.
+func (s Selectors) With(name string) (Selectors, error) {
+	if err := checkTopicName(name); err != nil {
+		return Selectors{}, err
+	}
+	names := map[string]bool{name: true}
+	maps.Copy(names, s.names)
+	return Selectors{names: names, patterns: s.patterns}, nil
+}
+
 // String returns the list in the format of ParseSelectors, names first.
 func (s Selectors) String() string {
 	all := slices.Sorted(maps.Keys(s.names))

@@ -217,8 +217,10 @@ func (s *session) adopt(opID uint64, id *auth.Identity, allowed map[*delivery.Su
 		s.Unlock()
 		return
 	}
+	before := s.credentials.id
 	s.credentials.setIdentity(id)
 	s.SendLocked(protocol.Authed{ID: opID, Expires: s.credentials.expiresAt, RenewAt: s.credentials.warnAt, User: &id.Subject})
+	s.adoptHolds(before)
 	for sub := range s.Subscriptions() {
 		grant, ok := allowed[sub]
 		switch {
@@ -289,6 +291,7 @@ func (s *session) checkExpiry() {
 func (s *session) Due() {
 	s.checkExpiry()
 	s.checkGrants()
+	s.checkHoldGrants()
 }
 
 // checkRevoked ends the session if its token has been revoked. Call it after the session has

@@ -33,6 +33,7 @@
 //	history   finds the newest records of a subject in the cache
 //	filter    matches records against a client's conditions
 //	publish   passes publishes on, in order and within limits
+//	presence  keeps the keys that connections hold, and deletes those of dead nodes
 //
 // Permissions and limits:
 //

@@ -22,6 +22,7 @@ import (
 	"github.com/tidewire/tidewire/wsedge/door"
 	"github.com/tidewire/tidewire/wsedge/httpapi"
 	"github.com/tidewire/tidewire/wsedge/limits"
+	"github.com/tidewire/tidewire/wsedge/presence"
 	"github.com/tidewire/tidewire/wsedge/protocol/native"
 	"github.com/tidewire/tidewire/wsedge/publish"
 	"github.com/tidewire/tidewire/wsedge/rights"
@@ -76,6 +77,9 @@ type Config struct {
 	// Audit records who subscribes, reads a history, publishes or is refused. Nil: there is no
 	// audit log. Close it after the server.
 	Audit *audit.Log
+
+	// Presence keeps the keys that sessions hold. Nil: they cannot hold any. Close it after the server.
+	Presence *presence.Service
 
 	// Tracer is called when traced records are written to sockets. Nil: records are not traced.
 	Tracer delivery.Tracer

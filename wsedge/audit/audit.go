@@ -30,6 +30,7 @@ const (
 	Subscribe Action = "subscribe"
 	History   Action = "history"
 	Publish   Action = "publish"
+	Hold      Action = "hold" // with a value
 )
 
 // Results of successful actions. Any other result is the code of the error that the client got.

@@ -22,7 +22,7 @@ func TestWhatClientsLearn(t *testing.T) {
 		{fmt.Errorf("publish: %w", &bridge.UnfitError{Err: none}), protocol.CodeBadRequest, none.Error()},
 		{&bridge.UnavailableError{Err: none}, protocol.CodeUnavailable, "send it again"},
 	} {
-		e := errorOf(c.err)
+		e := ErrorOf(c.err)
 		if e.Code != c.code || !strings.Contains(e.Message, c.says) || (e.Retry > 0) != (c.code == protocol.CodeUnavailable) {
 			t.Errorf("%T: %+v", c.err, e)
 		}

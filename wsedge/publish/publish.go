@@ -170,7 +170,7 @@ func (d *Publisher) Publish(ctx context.Context, op *rights.Request) (bridge.Pub
 		d.Count(outcome)
 		return result, nil
 	}
-	e := errorOf(err)
+	e := ErrorOf(err)
 	if errors.Is(err, bridge.ErrNotExposed) {
 		d.Count(Refused)
 	} else {
@@ -188,7 +188,8 @@ func isSchemaError(err error) bool {
 	return errors.As(err, new(*bridge.UnfitError)) || errors.As(err, new(*bridge.SchemaError))
 }
 
-func errorOf(err error) *protocol.Error {
+// ErrorOf returns what a client is told of an error of Backend.Publish.
+func ErrorOf(err error) *protocol.Error {
 	var rejected *bridge.RejectedError
 	var searching *port.SearchingError
 	switch {

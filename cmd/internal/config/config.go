@@ -64,6 +64,7 @@ type Config struct {
 	State          kafkaio.Selectors // topics with state, besides compacted ones
 	StateDiskBytes int64             // limit for the copies of all states; 0: by the free space
 	NoState        bool              // no topic has state
+	Presence       string            // the topic of held keys, see SetPresence; empty: there is none
 	KafkaGroupID   string
 	Start          bridge.StartPolicy
 	Formats        map[string]native.Format
@@ -207,6 +208,7 @@ func (e *env) parse() (Config, error) {
 	e.parseAuth(&c, &p)
 	e.parseWebhook(&c, &p)
 	e.parseMappings(&c, &p)
+	c.checkPresence(&p)
 	e.parseFields(&c, &p)
 	e.parseRegistry(&c, &p)
 	e.parseAudit(&c, &p)
@@ -309,6 +311,7 @@ func (e *env) parseKafka(c *Config, p *problems) {
 	} else if e.StateDiskBytes != "" {
 		p.add("TIDEWIRE_STATE_DISK_BYTES", e.StateDiskBytes, "want a number of bytes above 0, or one with KiB, MiB or GiB")
 	}
+	e.parsePresence(c, p)
 	c.KafkaGroupID = e.KafkaGroupID
 	if c.Start, err = bridge.ParseStart(e.KafkaStart); err != nil {
 		p.add("TIDEWIRE_KAFKA_START", e.KafkaStart, "want earliest, latest or an age such as 10m")

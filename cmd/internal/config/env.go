@@ -32,6 +32,7 @@ type env struct {
 	Fields             string `envconfig:"TIDEWIRE_FIELDS" default:"" show:"all" desc:"the only fields and headers that clients see of a topic or mapping: my-orders=id|state|address.city|header.region. Commas separate topics"`
 	State              string `envconfig:"TIDEWIRE_STATE" default:"" show:"compacted topics" desc:"more topics for which clients can get the newest record of each key, however old, in the form of TIDEWIRE_KAFKA_TOPICS; off: no topic has a state"`
 	StateDiskBytes     string `envconfig:"TIDEWIRE_STATE_DISK_BYTES" default:"" show:"half of the free disk" desc:"the most that a voter's copies of these records may take in TIDEWIRE_DATA_DIR, as 20GiB; they never take more than they leave free. Lists of a topic that does not fit are read from Kafka"`
+	Presence           string `envconfig:"TIDEWIRE_PRESENCE" default:"" show:"none" desc:"a compacted topic for keys that exist while the connections that hold them do: who is online. Clients may read it, and cannot publish to it"`
 	KafkaGroupID       string `envconfig:"TIDEWIRE_KAFKA_GROUP_ID" default:"tidewire" desc:"Kafka consumer group of the cluster"`
 	KafkaPartitioner   string `envconfig:"TIDEWIRE_KAFKA_PARTITIONER" default:"murmur2" desc:"how producers choose partitions: murmur2 (as in Java; checked while reading), librdkafka (its default, CRC-32) or any. Publishes choose in the same way, with any by murmur2" words:"true"`
 

@@ -32,6 +32,7 @@ var sharedVariables = map[string]comparison{
 	"TIDEWIRE_SUBJECTS":             byItems,
 	"TIDEWIRE_FIELDS":               byItems,
 	"TIDEWIRE_STATE":                byItems,
+	"TIDEWIRE_PRESENCE":             byText,
 	"TIDEWIRE_SCHEMA_REGISTRY":      byPresence,
 	"TIDEWIRE_SCHEMA_UNIONS":        byText,
 	"TIDEWIRE_UNCOMPRESSED_TOPICS":  byItems,

@@ -42,6 +42,7 @@ type part struct {
 //
 //   - Leaderships are handed over first. After that, nobody's records wait for this node.
 //   - Clients are sent to other nodes while everything that they may still request is there.
+//   - The keys that they held are deleted while the node can still publish.
 //   - The consumer group makes a last commit before the sources of its offsets end.
 //   - Replication ends StateMachine.Lead, which uses the offsets, and then closes the storage.
 func (n *Node) parts() []part {
@@ -60,6 +61,7 @@ func (n *Node) parts() []part {
 		{"consumer group", nil, nil, n.leaveGroup}, // replication starts it
 		{"audit log", n.openAudit, nil, func(context.Context) error { return n.closeAudit() }},
 		{"rights", n.buildRights, nil, func(context.Context) error { n.closeWebhook(); return nil }},
+		{"presence", n.buildPresence, n.startPresence, n.stopPresence},
 		{"clients", n.buildEdge, n.startClients, n.stopClients},
 		{"leaderships", nil, nil, n.handOver},
 	}
@@ -142,10 +144,6 @@ func (n *Node) buildBridge() error {
 	if cfg.Patterns != nil {
 		n.encoder = n.encoder.With(cfg.Patterns)
 	}
-	var arriving func(bridge.TopicPartition, []bridge.Record, []bridge.Position)
-	if n.traces != nil {
-		arriving = n.traces.Arriving
-	}
 	stateDir := filepath.Join(cfg.DataDir, "state")
 	if cfg.Edge {
 		stateDir = ""
@@ -156,7 +154,7 @@ func (n *Node) buildBridge() error {
 		Offsets: n.offsets, TopicIDs: n.topics, Replayer: n.replayer, Producer: n.traces.Producer(n.producer),
 		Policies: n.producer, State: func(topic string) bool { return cfg.State.Match(topic, false) }, NoState: cfg.NoState,
 		StateDir: stateDir, StateDiskBytes: cfg.StateDiskBytes, Restarted: disk.FolderOf(cfg.DataDir) != "",
-		Start: cfg.Start, AnyPartitioner: cfg.AnyPartition, Librdkafka: cfg.Librdkafka, Arriving: arriving,
+		Start: cfg.Start, AnyPartitioner: cfg.AnyPartition, Librdkafka: cfg.Librdkafka, Arriving: n.arriving, Presence: cfg.Presence,
 		Metrics: n.metrics, Log: n.component("bridge"),
 	})
 	if err != nil {
@@ -298,7 +296,7 @@ func (n *Node) buildEdge() error {
 		Heartbeat: cfg.Heartbeat, MaxFrameBytes: int64(cfg.MaxFrameBytes), Limits: cfg.Limits,
 		Compression: cfg.Compression, Uncompressed: cfg.NeverCompressed, Centrifuge: cfg.Centrifuge,
 		Auth: tokens, Anonymous: cfg.Anonymous, Revoked: n.isRevoked, Decider: decider,
-		Audit: n.audit, Tracer: tracer, Logger: cfg.Log, Registerer: n.metrics.registry,
+		Audit: n.audit, Presence: n.presence, Tracer: tracer, Logger: cfg.Log, Registerer: n.metrics.registry,
 	})
 	if err != nil {
 		return err

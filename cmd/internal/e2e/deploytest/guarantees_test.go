@@ -33,7 +33,7 @@ func TestGuaranteesNameRealTests(t *testing.T) {
 	for _, m := range regexp.MustCompile("(?m)^\\| ([^|]+) \\| .*`\\./").FindAllStringSubmatch(sections[0], -1) {
 		shown[m[1]] = true
 	}
-	for _, m := range regexp.MustCompile(`(?m)^(?:## (I\d)|- \*\*([^*]+)):`).FindAllStringSubmatch(string(said), -1) {
+	for _, m := range regexp.MustCompile(`(?m)^(?:## (I\d+)|- \*\*([^*]+)):`).FindAllStringSubmatch(string(said), -1) {
 		name := m[1] + m[2]
 		if !shown[name] {
 			t.Errorf("%s names no test of %q", listOfTests, name)
