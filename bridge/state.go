@@ -21,6 +21,21 @@ func (b *Bridge) State(ctx context.Context, q StateQuery) (*State, error) {
 // StateQuery.Held. Call it before Run.
 func (b *Bridge) OnOutdated(f func(topic string, keys [][]byte)) { b.state.OnOutdated(f) }
 
+// Keys calls visit with a key of a topic or mapping of Config.Deciding if it exists, or in order with each
+// key that has a prefix, until visit returns false. sure is false if a record that could not be read may
+// have changed the key, which may then exist or not. visit must not keep the key or call the Bridge.
+//
+// Keys returns how many keys it has looked at, including deleted ones, and stops at the first after most.
+// It never waits. It fails unless the node has read all that Kafka had half a minute ago, and all that
+// Kafka had when the node started.
+func (b *Bridge) Keys(topic string, key []byte, prefix bool, most int, visit func(key []byte, sure bool) bool) (seen int, err error) {
+	return b.state.Keys(topic, key, prefix, most, visit)
+}
+
+// OnNarrowed sets a function that is called when Keys may lack a key that it gave before, or be less sure
+// of it, or fail. It is called with locks held, so it must not wait. Call it before Run.
+func (b *Bridge) OnNarrowed(f func()) { b.state.OnNarrowed(f) }
+
 // StateService returns what answers other nodes about the state.
 func (b *Bridge) StateService() StateService { return b.state }
 

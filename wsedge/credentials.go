@@ -130,10 +130,10 @@ func (s *session) checkRights(op *rights.Request) *protocol.Error {
 	id := s.identity()
 	op.By = id
 	switch {
-	case op.Reads() && !s.srv.guard.MayRead(id, op.Subject):
-		return rights.ForbiddenIn(id, rights.ToSubscribe, op.Subject.Topic)
-	case op.Kind == protocol.OpPub && !s.srv.guard.MayWrite(id, op.Subject):
-		return rights.ForbiddenIn(id, rights.ToWrite, op.Subject.Topic)
+	case op.Reads():
+		return s.srv.guard.CheckRead(id, op.Subject)
+	case op.Kind == protocol.OpPub:
+		return s.srv.guard.CheckWrite(id, op.Subject)
 	case op.Kind == protocol.OpUnsub && id == nil && s.srv.cfg.Auth != nil && s.srv.cfg.Anonymous.Empty():
 		return rights.ForbiddenError(id, "do anything")
 	}
@@ -141,7 +141,7 @@ func (s *session) checkRights(op *rights.Request) *protocol.Error {
 }
 
 // recheckPublish checks a publish again that has waited for its turn. Meanwhile its token may have
-// expired or been revoked, or the session's rights may have been replaced.
+// expired or been revoked, or the session may have lost the permission.
 func (s *session) recheckPublish(ctx context.Context, op *rights.Request) *protocol.Error {
 	if s.credentials == nil {
 		return nil
@@ -150,10 +150,7 @@ func (s *session) recheckPublish(ctx context.Context, op *rights.Request) *proto
 		if oe := s.srv.guard.Invalid(op.By); oe != nil {
 			return oe
 		}
-		if id := s.identity(); !s.srv.guard.MayWrite(id, op.Subject) {
-			return rights.ForbiddenIn(id, rights.ToWrite, op.Subject.Topic)
-		}
-		return nil
+		return s.srv.guard.CheckWrite(s.identity(), op.Subject)
 	}
 	oe := still()
 	if oe != nil || s.srv.cfg.Decider == nil {
@@ -224,7 +221,8 @@ func (s *session) adopt(opID uint64, id *auth.Identity, allowed map[*delivery.Su
 	for sub := range s.Subscriptions() {
 		grant, ok := allowed[sub]
 		switch {
-		case !s.srv.guard.MayRead(id, sub.Subject), s.srv.cfg.Decider != nil && !ok:
+		case s.recheckSubscription(sub):
+		case s.srv.cfg.Decider != nil && !ok:
 			s.Forbid(sub)
 		case ok && grant.Until == 0:
 			s.Suspend(sub)

@@ -168,7 +168,7 @@ func (s *session) grantsFor(id *auth.Identity) map[*delivery.Subscription]rights
 	s.Lock()
 	subs := make([]*delivery.Subscription, 0, s.Subscribed())
 	for sub := range s.Subscriptions() {
-		if s.srv.guard.MayRead(id, sub.Subject) {
+		if !rights.IsRefusal(s.srv.guard.CheckRead(id, sub.Subject)) {
 			subs = append(subs, sub)
 		}
 	}

@@ -15,6 +15,7 @@ type metrics struct {
 	streams atomic.Int64
 
 	latency   prometheus.Histogram
+	rechecks  prometheus.Histogram
 	resumes   *prometheus.CounterVec
 	publishes *prometheus.CounterVec
 	errors    *prometheus.CounterVec
@@ -29,6 +30,11 @@ func newMetrics() *metrics {
 			Name:    "tidewire_end_to_end_seconds",
 			Help:    "Seconds from a record's Kafka timestamp until the record is written to a subscriber. Measured for a sample of records.",
 			Buckets: prometheus.ExponentialBuckets(0.001, 2, 15),
+		}),
+		rechecks: prometheus.NewHistogram(prometheus.HistogramOpts{
+			Name:    "tidewire_permission_recheck_seconds",
+			Help:    "Seconds that it took to check all subscriptions again after a table of permissions had lost a key.",
+			Buckets: prometheus.ExponentialBuckets(0.001, 4, 7),
 		}),
 		resumes:   counters("tidewire_resumes_total", "Partitions that clients resumed, by where their records came from: cache, kafka, or nowhere (lost, unknown).", "outcome"),
 		publishes: counters("tidewire_publishes_total", "Publishes of clients, by outcome.", "outcome"),
@@ -75,7 +81,7 @@ func (m *metrics) watch(srv *Server) {
 	counter("tidewire_compressed_bytes_in_total", "Bytes of records for WebSocket clients before compression.", srv.delivery.Deflated.Before.Load)
 	counter("tidewire_compressed_bytes_out_total", "Bytes of records for WebSocket clients after compression.", srv.delivery.Deflated.After.Load)
 	counter("tidewire_slow_closes_total", "Connections closed with 4008 because the client did not keep up.", func() int64 { return srv.delivery.Stats().SlowCloses })
-	m.all = append(m.all, m.latency, m.resumes, m.publishes, m.errors, m.requests, srv.door.TLSFailed, m.ended)
+	m.all = append(m.all, m.latency, m.rechecks, m.resumes, m.publishes, m.errors, m.requests, srv.door.TLSFailed, m.ended)
 }
 
 func (m *metrics) register(r prometheus.Registerer) error {

@@ -81,6 +81,10 @@ func (s *session) history(op *rights.Request) *protocol.Error {
 	}
 	frame := s.Protocol.Append(nil, past) // made without the lock, because it may be long
 	s.Lock()
+	if oe := s.recheckRead(op); oe != nil {
+		s.Unlock()
+		return oe
+	}
 	if answer := s.SendRecordsLocked(&op.Op, frame); answer != nil && op.Grant.Until != 0 {
 		answer.Grant = op.Grant
 		s.checkGrantsBy(op.Grant.AskAt)

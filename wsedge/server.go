@@ -69,6 +69,10 @@ type Config struct {
 	// revoked. See EndSessions.
 	Revoked func(*auth.Identity) bool
 
+	// Tables has the keys that the rules of identities look at (auth.Identity.Member). It has an effect only
+	// with Auth. Nil: rules allow nothing. See TablesChanged.
+	Tables auth.Tables
+
 	// Decider is asked about each subscription, history and publish that the client's rights allow.
 	// If a token has no rights in it, or no token is needed, it is asked about all of them. Nil:
 	// rights alone decide.
@@ -109,6 +113,9 @@ func (c *Config) setDefaults() error {
 	if c.Backend == nil || c.Cache == nil || c.Encoder == nil {
 		return errors.New("wsedge: Backend, Cache and Encoder are required")
 	}
+	if c.Auth == nil {
+		c.Tables = nil
+	}
 	c.Heartbeat = cmp.Or(c.Heartbeat, 25*time.Second)
 	c.ReadyTimeout = cmp.Or(c.ReadyTimeout, 10*time.Second)
 	c.CloseTimeout = cmp.Or(c.CloseTimeout, 5*time.Second)
@@ -130,7 +137,7 @@ func (c *Config) setDefaults() error {
 //
 // Goroutines: one for each connection while there is something to read, or all the time if the
 // poller does not watch the socket (see session.readLoop); one sweep, which sends heartbeats and
-// finds dead clients; those of the door, of publishes and of the delivery. Close waits for all of
+// finds dead clients; with Tables, recheckSessions; those of the door, of publishes and of the delivery. Close waits for all of
 // them.
 //
 // Locks: a session's lock is taken before Server.mu, and Server.mu before the door's lock.
@@ -150,6 +157,8 @@ type Server struct {
 	limits    *limits.State
 	crew      *limits.Crew
 	poller    socket.Poller
+
+	tablesChanged chan struct{} // wakes recheckSessions; one slot
 
 	askers  limits.Slots // goroutines that ask the Decider in addition to the sessions' own
 	leaving atomic.Bool  // see Leave
@@ -171,10 +180,12 @@ func New(cfg Config) (*Server, error) {
 		log:      cfg.Logger.With().Str("component", "edge").Logger(),
 		sessions: make(map[*session]bool),
 		left:     make(chan struct{}),
+
+		tablesChanged: make(chan struct{}, 1),
 	}
 	srv.limits, srv.crew = limits.New(&srv.cfg.Limits, srv.log), limits.NewCrew()
 	srv.users = &rights.Users{Limits: srv.limits}
-	srv.guard = &rights.Guard{Auth: cfg.Auth, Anonymous: cfg.Anonymous, Revoked: cfg.Revoked, Decider: cfg.Decider, Log: srv.log}
+	srv.guard = &rights.Guard{Auth: cfg.Auth, Anonymous: cfg.Anonymous, Revoked: cfg.Revoked, Decider: cfg.Decider, Tables: cfg.Tables, Log: srv.log}
 	srv.metrics = newMetrics()
 	srv.delivery = delivery.New(delivery.Config{
 		Backend: cfg.Backend, Cache: cfg.Cache, Encoder: cfg.Encoder, Limits: srv.limits, Crew: srv.crew, Log: srv.log, Nodes: cfg.Nodes,
@@ -203,6 +214,9 @@ func New(cfg Config) (*Server, error) {
 	srv.httpd = srv.newHTTPServer()
 	srv.crew.Go(func() { _ = srv.httpd.Serve(srv.door.Others) })
 	srv.crew.Go(srv.sweep)
+	if cfg.Tables != nil {
+		srv.crew.Go(srv.recheckSessions)
+	}
 	return srv, nil
 }
 

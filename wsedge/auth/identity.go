@@ -15,6 +15,7 @@ type Identity struct {
 	Expires  time.Time // when the token expires, including leeway; zero: never
 
 	Rights Rights
+	Member Member // what rules add to the rights
 	Quota  Quota
 	// NoRightsClaim means that the token has no claim about rights at all, and that no settings
 	// give it any. That differs from a claim that gives none: a Decider may decide then.

@@ -89,12 +89,15 @@ func (a *API) topicsOf(ctx context.Context, id *auth.Identity) ([]describe.Topic
 		return nil, tryAgainError("the node does not know its topics yet; try again")
 	}
 	all := make([]describe.Topic, len(names))
+	var oe *protocol.Error
 	var asking errgroup.Group
 	asking.SetLimit(describers)
 	for i, name := range names {
 		view, _ := a.Catalogue.Topic(name)
 		t := &all[i]
-		t.Read, t.Publish = a.Guard.TopicRights(id, name)
+		if t.Read, t.Publish, oe = a.permissionsIn(id, name); oe != nil {
+			break
+		}
 		if !view.Exposed {
 			t.Read = nil
 		}
@@ -107,8 +110,17 @@ func (a *API) topicsOf(ctx context.Context, id *auth.Identity) ([]describe.Topic
 		t.Name = name
 		asking.Go(func() error { return a.complete(ctx, id, t) })
 	}
-	err = asking.Wait()
+	if err = asking.Wait(); oe != nil {
+		return nil, oe
+	}
 	return slices.DeleteFunc(all, func(t describe.Topic) bool { return len(t.Read)+len(t.Publish) == 0 }), err
+}
+
+// permissionsIn returns what a client may do in a topic by its token, and what rules may allow.
+func (a *API) permissionsIn(id *auth.Identity, topic string) (sub, pub []string, oe *protocol.Error) {
+	sub, pub = a.Guard.TopicRights(id, topic)
+	moreSub, morePub, oe := a.Guard.RuleTargets(id, topic)
+	return append(sub, moreSub...), append(pub, morePub...), oe
 }
 
 // complete removes from a topic what the Decider does not allow, and adds a description of its

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -66,7 +67,7 @@ func (a *API) publish(w http.ResponseWriter, r *http.Request, raw string) {
 			return
 		}
 	}
-	if oe := a.Guard.Invalid(op.By); oe != nil {
+	if oe := cmp.Or(a.Guard.Invalid(op.By), a.Guard.CheckWrite(op.By, op.Subject)); oe != nil {
 		refused(oe)
 		return
 	}
@@ -130,9 +131,9 @@ func (a *API) readPublish(w http.ResponseWriter, r *http.Request, raw string, op
 	if op.Subject.IsPattern() {
 		return protocol.BadSubject("a publish needs one subject, not a pattern: /publish?subject=/topic/key, or /publish?subject=/topic for a null key")
 	}
-	if !a.Guard.MayWrite(id, op.Subject) {
+	if oe := a.Guard.CheckWrite(id, op.Subject); oe != nil {
 		a.Publisher.Count(publish.Refused)
-		return rights.ForbiddenIn(id, rights.ToWrite, op.Subject.Topic)
+		return oe
 	}
 	addr, _ := a.Limits.ClientOf(r)
 	if oe := a.Publisher.CheckRate(op, addr); oe != nil {

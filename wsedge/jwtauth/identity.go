@@ -105,9 +105,10 @@ func (v *Verifier) checkAudience(claims jwt.MapClaims) error {
 var errNotStrings = errors.New("not a list of strings")
 
 func (v *Verifier) rights(id *auth.Identity, claims jwt.MapClaims) error {
+	id.Member = v.cfg.Rules.Member(claims)
 	value := auth.Claim(claims, v.cfg.Claim)
 	if value == nil {
-		if len(v.cfg.UserSub)+len(v.cfg.UserPub) == 0 {
+		if len(v.cfg.UserSub)+len(v.cfg.UserPub) == 0 && v.cfg.Rules == nil {
 			id.NoRightsClaim = true
 			return nil
 		}

@@ -61,6 +61,8 @@ type Config struct {
 	// UserSub and UserPub are permissions that every valid token has, in addition to its own. See
 	// auth.CheckTemplate.
 	UserSub, UserPub []string
+	// Rules give every valid token more permissions, for as long as certain keys exist. Nil: there are none.
+	Rules *auth.Rules
 	// KeepClaims makes each identity keep the token's payload.
 	KeepClaims bool
 

@@ -1,8 +1,9 @@
 // Package rights decides what a client may do: by the rights in its token, the token's time and
-// revocation, and the answers of a service. It also keeps each user's quotas.
+// revocation, rules that look at tables, and the answers of a service. It also keeps each user's quotas.
 package rights
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,6 +26,7 @@ type Guard struct {
 	Anonymous auth.Rights               // of clients without a token; all others have them too
 	Revoked   func(*auth.Identity) bool // nil: no tokens are revoked
 	Decider   auth.Decider              // nil: rights alone decide
+	Tables    auth.Tables               // nil: the rules of identities allow nothing
 	Log       zerolog.Logger
 }
 
@@ -80,16 +82,6 @@ func (g *Guard) IsRevoked(id *auth.Identity) bool {
 	return g.Revoked != nil && g.Revoked(id)
 }
 
-// MayRead reports whether rights allow a client to read all records of a subject. id may be nil.
-func (g *Guard) MayRead(id *auth.Identity, subject protocol.Subject) bool {
-	return g.Auth == nil || g.Anonymous.MaySubscribe(subject) || id != nil && (id.Rights.MaySubscribe(subject) || g.leavesToDecider(id))
-}
-
-// MayWrite reports whether rights allow a client to publish to a subject. id may be nil.
-func (g *Guard) MayWrite(id *auth.Identity, subject protocol.Subject) bool {
-	return g.Auth == nil || g.Anonymous.MayPublish(subject) || id != nil && (id.Rights.MayPublish(subject) || g.leavesToDecider(id))
-}
-
 // TopicRights returns the subjects and patterns of a topic, sorted, to which rights allow a client
 // to subscribe and publish. id may be nil.
 func (g *Guard) TopicRights(id *auth.Identity, topic string) (sub, pub []string) {
@@ -130,11 +122,12 @@ func ForbiddenIn(id *auth.Identity, what, topic string) *protocol.Error {
 	if id == nil {
 		return oe
 	}
+	action := auth.ActionSub
 	why, pub := id.Rights.Dropped(topic)
 	if what == ToWrite {
-		why = pub
+		action, why = auth.ActionPub, pub
 	}
-	if why != "" {
+	if why = cmp.Or(why, id.Member.Dropped(action, topic)); why != "" {
 		oe.Message += ": " + why
 	}
 	return oe

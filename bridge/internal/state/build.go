@@ -221,6 +221,7 @@ func (r *round) attach(source *partition) bool {
 			return false
 		}
 	}
+	r.noteSkipped(source.TP.Partition, skippedBefore(held[0].Ledger()))
 	for i, x := range r.indexes {
 		p := x.partitionOf(source)
 		if p.MappedWithState() && p.index == nil {

@@ -29,6 +29,9 @@ func (r *round) loadFile() error {
 	if n.Indexes != nil && (n.SchemaKeys != r.decoding.KeysWithSchema || n.Records != r.decoding.Name) {
 		return errors.New("its keys were decoded in another way")
 	}
+	if r.decides && n.lacksUnread() {
+		return errors.New("permissions now depend on it, and an earlier release has not noted which records it could not read")
+	}
 	if err := r.checkRevision(f, n); err != nil {
 		return err
 	}

@@ -112,6 +112,9 @@ func (r *round) readVotersNote(text []byte, n *note) error {
 	if r.mayBeRevised() && !n.KnowsRevision {
 		return fmt.Errorf("%w: it runs a release that reads some records in another way", port.ErrNoCopy)
 	}
+	if r.decides && n.lacksUnread() {
+		return fmt.Errorf("%w: it has not noted which records it could not read", port.ErrNoCopy)
+	}
 	if r.schemaArrived(n.Schemas) {
 		return errors.New("its index lacks records whose schema is known now")
 	}

@@ -43,6 +43,17 @@ type indexNote struct {
 	Places   []rowfile.Place
 	Doubt    doubt
 	Unlisted mapping.Tally `json:",omitzero"`
+	Unread   unread        `json:",omitzero"`
+}
+
+// lacksUnread reports whether an earlier release has indexed records without noting those that it could not read.
+func (n *note) lacksUnread() bool {
+	for _, saved := range n.Indexes {
+		if !saved.Unread.Known {
+			return true
+		}
+	}
+	return false
 }
 
 // newNote describes the table as it is now. snapshotFor adds the indexes and their schemas.
@@ -66,7 +77,13 @@ func (r *round) newNote() *note {
 func (x *index) snapshotFor(n *note) *keyindex.Snapshot {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	n.Indexes[x.name] = indexNote{Settings: x.settingsIf(n.Revised), Places: slices.Clone(x.places), Doubt: x.doubt, Unlisted: x.tally.Snapshot()}
+	n.Indexes[x.name] = indexNote{
+		Settings: x.settingsIf(n.Revised),
+		Places:   slices.Clone(x.places),
+		Doubt:    x.doubt,
+		Unlisted: x.tally.Snapshot(),
+		Unread:   x.unread.clone(),
+	}
 	n.Schemas = x.table.schemas.list()
 	return x.keys.Snapshot()
 }

@@ -21,6 +21,9 @@ func (r *round) pull(ctx context.Context, p *partition, from, to port.Offset, em
 			return err
 		}
 		from = f.Next
+		if f.Unreadable != nil {
+			r.noteSkipped(p.TP.Partition, f.Next)
+		}
 		r.copy.append(r.ctx, []rowfile.Run{run}, hasHoles(&run))
 		emit(run)
 		return ctx.Err()

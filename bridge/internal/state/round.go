@@ -40,6 +40,8 @@ type round struct {
 	// attached counts the partitions that have caught up, to show the progress. Written by builders, in
 	// attach.
 	attached atomic.Int32
+	// currency is a currency. It stays unverified unless the table decides permissions. Written in vouch.
+	currency atomic.Int32
 
 	reports  logLimiter // limits the log lines about the build's progress
 	warnings logLimiter
@@ -95,6 +97,9 @@ func (r *round) run() (err error) {
 		err = r.build()
 	}
 	if err == nil {
+		if r.decides {
+			wg.Go(r.vouch)
+		}
 		r.watch()
 	} else {
 		r.intact.Store(false)

@@ -119,6 +119,7 @@ func (p *partition) Skipped(l *ledger.Ledger, from port.Offset) {
 	run := rowfile.Run{Partition: p.TP.Partition, From: from, To: placeAt(l, p.Scale, l.Next())}
 	p.recent.add(run)
 	if p.index != nil {
+		p.index.table.noteSkipped(run.Partition, run.To.Next)
 		p.index.expect(run.Partition, run.To)
 		p.index.advance(p, run.To.Next)
 	}

@@ -117,5 +117,5 @@ func (s *Service) Warnings() (out []port.TopicWarning) {
 			}
 		}
 	}
-	return out
+	return append(out, s.permissionWarnings()...)
 }

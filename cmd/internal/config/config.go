@@ -209,6 +209,7 @@ func (e *env) parse() (Config, error) {
 	e.parseWebhook(&c, &p)
 	e.parseMappings(&c, &p)
 	c.checkPresence(&p)
+	e.checkRuleTables(&c, &p)
 	e.parseFields(&c, &p)
 	e.parseRegistry(&c, &p)
 	e.parseAudit(&c, &p)

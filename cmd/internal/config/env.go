@@ -68,6 +68,8 @@ type env struct {
 	AuthMaxLifetime    string `envconfig:"TIDEWIRE_AUTH_MAX_LIFETIME" default:"720h" desc:"longest lifetime of a token; also how long revocations are kept. 0 accepts any"`
 	UserSub            string `envconfig:"TIDEWIRE_USER_SUB" default:"" show:"none" desc:"with jwt: subjects and patterns that every valid token may subscribe to, such as /my-orders/${sub}/*"`
 	UserPub            string `envconfig:"TIDEWIRE_USER_PUB" default:"" show:"none" desc:"with jwt: subjects and patterns that every valid token may publish to"`
+	MemberSub          string `envconfig:"TIDEWIRE_MEMBER_SUB" default:"" show:"none" desc:"with jwt: rules that let a user subscribe while keys exist in tables, such as /queue/{team}/* if /members/${sub}/{team}"`
+	MemberPub          string `envconfig:"TIDEWIRE_MEMBER_PUB" default:"" show:"none" desc:"with jwt: rules that let a user publish while keys exist in tables"`
 	AnonymousSub       string `envconfig:"TIDEWIRE_ANONYMOUS_SUB" default:"" show:"none" desc:"with jwt: subjects and patterns that everybody may subscribe to, even without a token"`
 	AnonymousPub       string `envconfig:"TIDEWIRE_ANONYMOUS_PUB" default:"" show:"none" desc:"with jwt: subjects and patterns that everybody may publish to, even without a token"`
 	AuthTLSCA          string `envconfig:"TIDEWIRE_AUTH_TLS_CA" default:"" show:"the system's" desc:"PEM file of more CAs to trust for TIDEWIRE_AUTH_JWKS_URL, TIDEWIRE_AUTH_WEBHOOK, TIDEWIRE_KAFKA_OAUTH_TOKEN_URL and TIDEWIRE_SCHEMA_REGISTRY; reloaded when it changes"`

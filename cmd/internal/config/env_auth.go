@@ -24,6 +24,7 @@ func (e *env) parseAuth(c *Config, p *problems) {
 			{"TIDEWIRE_AUTH_JWT_SECRET", e.maskedSecret("TIDEWIRE_AUTH_JWT_SECRET")}, {"TIDEWIRE_AUTH_JWT_SECRET_2", e.maskedSecret("TIDEWIRE_AUTH_JWT_SECRET_2")}, {"TIDEWIRE_AUTH_JWT_KEY_FILE", e.AuthJWTKeyFile}, {"TIDEWIRE_AUTH_JWKS_URL", e.AuthJWKSURL},
 			{"TIDEWIRE_AUTH_JWT_ISSUER", e.AuthJWTIssuer}, {"TIDEWIRE_AUTH_JWT_AUDIENCE", e.AuthJWTAudience}, {"TIDEWIRE_AUTH_JWT_ALGORITHMS", e.AuthJWTAlgorithms},
 			{"TIDEWIRE_ANONYMOUS_SUB", e.AnonymousSub}, {"TIDEWIRE_ANONYMOUS_PUB", e.AnonymousPub}, {"TIDEWIRE_USER_SUB", e.UserSub}, {"TIDEWIRE_USER_PUB", e.UserPub},
+			{memberSub, e.MemberSub}, {memberPub, e.MemberPub},
 		} {
 			if v.value != "" {
 				p.add(v.name, v.value, "clients need no token, so everything is open to everybody: set TIDEWIRE_AUTH=jwt too, or leave this out")
@@ -61,6 +62,7 @@ func (e *env) parseAuth(c *Config, p *problems) {
 	e.parseAnonymous(c, p)
 	cfg.UserSub = parseUserRights("TIDEWIRE_USER_SUB", e.UserSub, cfg, p)
 	cfg.UserPub = parseUserRights("TIDEWIRE_USER_PUB", e.UserPub, cfg, p)
+	cfg.Rules = auth.NewRules(parseRules(memberSub, e.MemberSub, cfg, p), parseRules(memberPub, e.MemberPub, cfg, p))
 	if len(*p) > before || cfg.Secret == nil && os.Getenv("TIDEWIRE_AUTH_JWT_SECRET"+fileSuffix) != "" {
 		return // the problems have been reported, and missing keys would only repeat them
 	}

@@ -139,6 +139,14 @@ func (e *env) ineffectiveRights(c *Config, i *ineffective) {
 			}
 		}
 	}
+	for variable, rule := range c.eachRule {
+		switch _, topic := rule.Target(); {
+		case variable == memberSub && !readable(topic):
+			i.value(variable, rule.String(), "TIDEWIRE_KAFKA_TOPICS selects no topic %s. Correct one of the two", topic)
+		case variable == memberPub && !writable(topic):
+			i.value(variable, rule.String(), "TIDEWIRE_KAFKA_PUBLISH_TOPICS selects no topic %s. Correct one of the two", topic)
+		}
+	}
 }
 
 // ineffectiveLimits finds limits that have no effect because a lower one is always reached first.

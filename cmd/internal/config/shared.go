@@ -50,6 +50,8 @@ var sharedVariables = map[string]comparison{
 	"TIDEWIRE_AUTH_WEBHOOK":         byPresence,
 	"TIDEWIRE_USER_SUB":             byItems,
 	"TIDEWIRE_USER_PUB":             byItems,
+	"TIDEWIRE_MEMBER_SUB":           byItems,
+	"TIDEWIRE_MEMBER_PUB":           byItems,
 	"TIDEWIRE_ANONYMOUS_SUB":        byItems,
 	"TIDEWIRE_ANONYMOUS_PUB":        byItems,
 }

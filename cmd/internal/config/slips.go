@@ -43,6 +43,7 @@ func (e *env) findSlips(c *Config) []Slip {
 			s.inPermission(v[0], permission, shapes)
 		}
 	}
+	s.inRules(c, slices.Concat(usertext.List(e.UserSub), usertext.List(e.AnonymousSub)), shapes)
 	s.bypassed(c, usertext.List(e.UserSub), usertext.List(e.AnonymousSub))
 	s.cutAndWritten(c)
 	return s

@@ -153,6 +153,7 @@ func (n *Node) buildBridge() error {
 		Cache: n.store, CacheTTL: cfg.CacheTTL, Encoder: n.encoder,
 		Offsets: n.offsets, TopicIDs: n.topics, Replayer: n.replayer, Producer: n.traces.Producer(n.producer),
 		Policies: n.producer, State: func(topic string) bool { return cfg.State.Match(topic, false) }, NoState: cfg.NoState,
+		Deciding: cfg.Rules().Tables(),
 		StateDir: stateDir, StateDiskBytes: cfg.StateDiskBytes, Restarted: disk.FolderOf(cfg.DataDir) != "",
 		Start: cfg.Start, AnyPartitioner: cfg.AnyPartition, Librdkafka: cfg.Librdkafka, Arriving: n.arriving, Presence: cfg.Presence,
 		Metrics: n.metrics, Log: n.component("bridge"),
@@ -281,6 +282,10 @@ func (n *Node) buildEdge() error {
 	if n.webhook != nil {
 		decider = n.webhook
 	}
+	var tables auth.Tables
+	if cfg.Rules() != nil {
+		tables = n.bridge
+	}
 	var tracer delivery.Tracer
 	if n.traces != nil {
 		tracer = n.traces
@@ -295,7 +300,7 @@ func (n *Node) buildEdge() error {
 		TLS: clientTLS, Hosts: hosts, AllowedOrigins: cfg.AllowedOrigins, HTTP: cfg.HTTP,
 		Heartbeat: cfg.Heartbeat, MaxFrameBytes: int64(cfg.MaxFrameBytes), Limits: cfg.Limits,
 		Compression: cfg.Compression, Uncompressed: cfg.NeverCompressed, Centrifuge: cfg.Centrifuge,
-		Auth: tokens, Anonymous: cfg.Anonymous, Revoked: n.isRevoked, Decider: decider,
+		Auth: tokens, Anonymous: cfg.Anonymous, Revoked: n.isRevoked, Tables: tables, Decider: decider,
 		Audit: n.audit, Presence: n.presence, Tracer: tracer, Logger: cfg.Log, Registerer: n.metrics.registry,
 	})
 	if err != nil {
@@ -303,6 +308,7 @@ func (n *Node) buildEdge() error {
 	}
 	n.bridge.OnTopics(n.edge.TopicsChanged)
 	n.bridge.OnOutdated(n.edge.Outdated)
+	n.bridge.OnNarrowed(n.edge.TablesChanged)
 	n.bridge.OnRevoked(n.endRevoked)
 	return nil
 }

@@ -26,6 +26,8 @@ type Index struct {
 	parts  []Part
 	counts Counts
 	shares shares
+	// removals counts the changes after which readers no longer get a key.
+	removals uint64
 
 	lists  []*changeList // the least recently used first
 	listed int64         // their bytes
@@ -59,6 +61,9 @@ func New(mapped bool) *Index { return &Index{mapped: mapped} }
 
 // Counts returns how many keys there are.
 func (x *Index) Counts() Counts { return x.counts }
+
+// Removals returns a number that grows whenever readers lose a key.
+func (x *Index) Removals() uint64 { return x.removals }
 
 // Bytes returns how much memory the index uses.
 func (x *Index) Bytes() int64 { return x.keys.Bytes() + x.moves.Bytes() + x.listed }
@@ -118,6 +123,7 @@ func (x *Index) change(tree *keytree.Tree, key []byte, by share, f func(rows) ro
 		if hasLists {
 			from = rs.place()
 		}
+		keys := x.counts.Keys
 		x.count(tree, rs, len(key)+len(old), -1)
 		if len(rs) > 0 {
 			by, rs[0].share = rs[0].share, noUser
@@ -129,6 +135,9 @@ func (x *Index) change(tree *keytree.Tree, key []byte, by share, f func(rows) ro
 		x.buffer = rs.encode(x.buffer[:0], key)
 		x.spare = rs
 		x.count(tree, rs, len(key)+len(x.buffer), 1)
+		if x.counts.Keys < keys {
+			x.removals++
+		}
 		return x.buffer
 	})
 	if hasLists {

@@ -66,6 +66,26 @@ func (x *Index) Walk(from []byte, backward bool, f func(key []byte, r *Row) bool
 	})
 }
 
+// Each calls f with a key if the index has it or its mark, or in order with each such key that has a prefix,
+// until f returns false. exists says whether readers get the key, which is valid only during the call.
+func (x *Index) Each(key []byte, prefix bool, f func(key []byte, exists bool) bool) {
+	if prefix {
+		x.Walk(key, false, func(found []byte, r *Row) bool { return bytes.HasPrefix(found, key) && f(found, r != nil) })
+	} else if rs := x.rowsOf(key); len(rs) > 0 {
+		f(key, slices.ContainsFunc(rs, Row.isShown))
+	}
+}
+
+// Winner returns the row that decides a key in Kafka, or nil. It may be called during a walk.
+func (x *Index) Winner(own []byte) *Row {
+	tree := &x.keys
+	if x.mapped {
+		tree = &x.moves
+	}
+	rs, _ := rows(nil).decode(tree.Get(own), own)
+	return rs.winner()
+}
+
 // Part describes a partition as it was.
 func (m *Moment) Part(partition int32) Part {
 	if int(partition) >= len(m.parts) {

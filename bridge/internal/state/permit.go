@@ -1,0 +1,121 @@
+package state
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/internal/mono"
+)
+
+// Permissions may depend on the keys of some topics and mappings (Config.Deciding). For a list an old
+// state is better than none. For a permission it is worse: it would let a removed member in. So these
+// keys are given only while the index is current (see vouch.go).
+
+// OnNarrowed implements Bridge.OnNarrowed. Call it before Run.
+func (s *Service) OnNarrowed(f func()) { s.narrowed = f }
+
+// narrowed says that the table may allow less than before. Any lock may be held.
+func (t *table) narrowed() {
+	if t.decides && t.svc.narrowed != nil {
+		t.svc.narrowed()
+	}
+}
+
+// decides reports whether permissions depend on a topic or mapping.
+func (s *Service) decides(name string) bool { return slices.Contains(s.cfg.Deciding, name) }
+
+// Why the keys of a table are not given.
+var (
+	errNoTopic    = errors.New("the node does not know this topic yet, or Kafka does not have it")
+	errIndexing   = errors.New("the node is still reading the topic")
+	errUnverified = errors.New("the node has not yet read up to the end of the topic in Kafka")
+	errBehind     = fmt.Errorf("the node is more than %v behind Kafka in this topic: look for an open transaction in it, and at the lag", maxLag)
+)
+
+// current returns the index of a topic or mapping, if permissions can rely on it.
+func (s *Service) current(name string) (*index, error) {
+	s.mu.Lock()
+	t := s.tables[s.sourceOf(name)]
+	d := s.decisions[name]
+	isDecided := d != nil
+	refusal := ""
+	if isDecided {
+		refusal = d.refusal
+	}
+	s.mu.Unlock()
+
+	switch {
+	case refusal != "":
+		return nil, errors.New("it has no state, because " + refusal)
+	case !isDecided:
+		return nil, errNoTopic
+	case t == nil:
+		return nil, errIndexing
+	}
+	r, x := t.serving(), t.index(name)
+	if r == nil || x == nil {
+		return nil, errIndexing
+	}
+	switch currency(r.currency.Load()) {
+	case unverified:
+		return nil, errUnverified
+	case behind:
+		return nil, errBehind
+	}
+	return x, nil
+}
+
+// Keys implements Bridge.Keys.
+func (s *Service) Keys(name string, key []byte, prefix bool, most int, visit func(key []byte, sure bool) bool) (seen int, err error) {
+	x, err := s.current(name)
+	if err != nil {
+		return 0, err
+	}
+	r := x.table.current.Load()
+	own := x.table.indexes[0]
+	own.mu.Lock()
+	floor := own.unread.unreadFloor
+	own.mu.Unlock()
+
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if r == nil || r.ctx.Err() != nil || currency(r.currency.Load()) != upToDate { // the next round may have replaced the keys
+		return 0, errIndexing
+	}
+	x.keys.Each(key, prefix, func(found []byte, exists bool) bool {
+		if seen++; seen > most {
+			return false
+		}
+		sure := x.isSure(found, &floor)
+		if !sure {
+			x.unsureAt.Store(mono.Now())
+		}
+		return !exists && sure || visit(found, sure)
+	})
+	return seen, nil
+}
+
+// unsureFor is how long a key that was not sure is worth a warning.
+const unsureFor = time.Minute
+
+// permissionWarnings says which tables keep clients out, unless they are only being read.
+func (s *Service) permissionWarnings() (out []port.TopicWarning) {
+	for _, name := range s.cfg.Deciding {
+		x, err := s.current(name)
+		switch {
+		case errors.Is(err, errIndexing), errors.Is(err, errUnverified):
+		case errors.Is(err, errNoTopic) && s.cfg.Now().Sub(s.began) < policyPatience:
+		case err != nil:
+			out = append(out, port.TopicWarning{Topic: name, Message: fmt.Sprintf("clients get no permission that depends on %s: %v", name, err)})
+		case x.unsureAt.Load() != 0 && mono.Now()-x.unsureAt.Load() < int64(unsureFor):
+			out = append(out, port.TopicWarning{Topic: name, Message: fmt.Sprintf(unsureWarning, name, x.table.topic)})
+		}
+	}
+	return out
+}
+
+const unsureWarning = "some clients get no permission from %s, because a record of %s cannot be read and may have changed their rows: " +
+	"the log says which record. Correct its format, or write those rows again"

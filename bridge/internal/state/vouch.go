@@ -1,0 +1,73 @@
+package state
+
+import (
+	"context"
+	"time"
+
+	"github.com/tidewire/tidewire/bridge/internal/replica"
+	"github.com/tidewire/tidewire/internal/mono"
+)
+
+// An index that serves is not always a current one. A build ends even if the ledgers are behind, and an
+// open transaction hides all records after it, also from a node that has caught up. So a round that decides
+// permissions keeps asking Kafka where the logs really end, and sees how long the indexes take to get there.
+
+// A currency says whether permissions can rely on a round's indexes.
+type currency int32
+
+const (
+	unverified currency = iota // they have reached no end that Kafka told in this round
+	upToDate
+	behind // they have not reached an end within maxLag
+)
+
+// maxLag is how long the indexes may take to reach an end. It is well above a failover and the usual
+// transactions, because all clients that depend on the table lose their delivery.
+const maxLag = 30 * time.Second
+
+// vouch keeps the round's currency until the round ends. While Kafka does not answer, the currency stays
+// as it is: otherwise each outage of Kafka would end the delivery to all members.
+func (r *round) vouch() {
+	defer r.narrowed()
+	var pending []*look // the oldest first
+	for r.ctx.Err() == nil {
+		began := time.Now()
+		if newest, err := r.lookAtEnds(); err == nil {
+			for _, older := range pending {
+				for i, end := range newest.ends {
+					older.ends[i] = min(older.ends[i], end) // a new leader in Kafka may have dropped the last records
+				}
+			}
+			pending = append(pending, newest)
+		}
+		for len(pending) > 0 && r.reached(pending[0], watchEvery-time.Since(began)) {
+			if time.Since(pending[0].at) <= maxLag {
+				r.currency.Store(int32(upToDate))
+			}
+			pending = pending[1:]
+		}
+		for len(pending) > 0 && time.Since(pending[0].at) > maxLag {
+			r.fallBehind()
+			pending = pending[1:]
+		}
+		_ = mono.Sleep(r.ctx, watchEvery-time.Since(began))
+		if time.Since(began) > maxLag { // the process was paused
+			r.fallBehind()
+		}
+	}
+}
+
+func (r *round) fallBehind() {
+	if currency(r.currency.Swap(int32(behind))) == upToDate {
+		r.narrowed()
+	}
+}
+
+// lookAtEnds asks where Kafka's logs end, including what no consumer can read yet. The look has no starts.
+func (r *round) lookAtEnds() (*look, error) {
+	at := time.Now()
+	ctx, cancel := context.WithTimeout(r.ctx, replica.ResolveTimeout)
+	defer cancel()
+	ends, err := r.askOffsets(ctx, r.svc.cfg.Offsets.End)
+	return &look{at: at, ends: ends}, err
+}

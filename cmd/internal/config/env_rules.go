@@ -1,0 +1,135 @@
+package config
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/internal/usertext"
+	"github.com/tidewire/tidewire/wsedge/auth"
+	"github.com/tidewire/tidewire/wsedge/jwtauth"
+)
+
+// This file reads the rules that give permissions from tables.
+
+const (
+	memberSub = "TIDEWIRE_MEMBER_SUB"
+	memberPub = "TIDEWIRE_MEMBER_PUB"
+)
+
+// Rules returns the rules that give permissions from tables, or nil.
+func (c *Config) Rules() *auth.Rules {
+	if c.Auth == nil {
+		return nil
+	}
+	return c.Auth.Rules
+}
+
+// eachRule yields the rules with the names of their variables.
+func (c *Config) eachRule(yield func(variable string, rule *auth.Rule) bool) {
+	rules := c.Rules()
+	if rules == nil {
+		return
+	}
+	for i, rule := range slices.Concat(rules.Sub, rules.Pub) {
+		variable := memberSub
+		if i >= len(rules.Sub) {
+			variable = memberPub
+		}
+		if !yield(variable, rule) {
+			return
+		}
+	}
+}
+
+func parseRules(variable, value string, cfg *jwtauth.Config, p *problems) (rules []*auth.Rule) {
+	texts := usertext.List(value)
+	if len(texts) > auth.MaxRules {
+		p.add(variable, value, "want at most %d rules", auth.MaxRules)
+		return nil
+	}
+	for _, text := range texts {
+		rule, err := auth.ParseRule(text)
+		if err != nil {
+			p.add(variable, text, "%v. A rule looks like %s", err, auth.RuleExample)
+			continue
+		}
+		rules = append(rules, rule)
+	}
+	if missing := uncheckedClaims(cfg); missing != "" && len(rules) > 0 {
+		p.add(variable, value, "tokens for other apps would get these permissions too, if the key set has their key: set %s", missing)
+	}
+	return rules
+}
+
+// checkRuleTables refuses conditions that could never hold, and those that clients could make true themselves.
+func (e *env) checkRuleTables(c *Config, p *problems) {
+	if len(*p) > 0 { // a table may be missing only because its own setting is wrong
+		return
+	}
+	for variable, rule := range c.eachRule {
+		for _, condition := range rule.Conditions() {
+			table := topicOf(condition)
+			source := table
+			mapping := c.mappingNamed(table)
+			if mapping != nil {
+				source = mapping.Source
+			}
+			switch {
+			case c.NoState:
+				p.add(variable, rule.String(), "a rule needs the state of %s, and TIDEWIRE_STATE is off", table)
+			case mapping != nil && !mapping.HasState():
+				p.add(variable, rule.String(), "a rule needs the state of the mapping %s: write %[1]s+state in TIDEWIRE_SUBJECTS", table)
+			case mapping == nil && !c.Topics.Match(table, false):
+				p.add(variable, rule.String(), "the node does not read %s: add it to TIDEWIRE_KAFKA_TOPICS. No client can read it without a permission", table)
+			case c.PublishTopics.Match(source, false):
+				p.add(variable, rule.String(), "clients may publish to %s, and so could give themselves permissions: "+
+					"remove it from TIDEWIRE_KAFKA_PUBLISH_TOPICS, and let your backend write it", source)
+			}
+		}
+	}
+}
+
+func topicOf(subject string) string {
+	topic, _, _ := strings.Cut(strings.TrimPrefix(subject, "/"), "/")
+	return topic
+}
+
+func (c *Config) mappingNamed(name string) *bridge.Mapping {
+	if i := slices.IndexFunc(c.Mappings, func(m *bridge.Mapping) bool { return m.Name == name }); i >= 0 {
+		return c.Mappings[i]
+	}
+	return nil
+}
+
+// ruleSlots matches the claims and names of a rule.
+var ruleSlots = regexp.MustCompile(`\$?\{[^}]*\}`)
+
+// inRules finds rules that fit no subject of a mapping, or that the permissions of all users make useless.
+func (s *slips) inRules(c *Config, forAll []string, mappings map[string]keyShape) {
+	for variable, rule := range c.eachRule {
+		target, topic := rule.Target()
+		for _, text := range append(rule.Conditions(), target) {
+			mapping, isMapped := mappings[topicOf(text)]
+			segments := strings.Split(ruleSlots.ReplaceAllString(text, hole), "/")[2:]
+			isPattern := strings.HasSuffix(text, "/*")
+			if isPattern {
+				segments = segments[:len(segments)-1]
+			}
+			if isMapped && !mapping.mayMatch(segments, isPattern) {
+				s.add(variable, "Give it the segments of the mapping, with /* in the place of the last ones",
+					"%s matches no subject of %s, which look like /%[2]s/%s", text, topicOf(text), shown(strings.Join(mapping.segments, "/")))
+			}
+		}
+		open := []string{"/" + topic + "/*"}
+		if m := c.mappingNamed(topic); m != nil && c.Fields[m.Source] == nil { // a source that is cut may be public
+			open = append(open, "/"+m.Source+"/*")
+		}
+		for _, all := range open {
+			if variable == memberSub && slices.Contains(forAll, all) {
+				s.add(variable, "Remove "+all+", unless the rows are public", "%s is for members, but %s gives all users all rows", target, all)
+			}
+		}
+	}
+}

@@ -1,0 +1,264 @@
+package auth
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/tidewire/tidewire/wsedge/subject"
+)
+
+// A Rule gives a permission for as long as certain keys exist in tables:
+//
+//	/thread/{ticket}/* if /team-of/{ticket}/{team}/* /members/${sub}/{team}
+//
+// The subject that a client asks for gives the names of the target their values. The conditions are
+// checked from left to right. Each may give one new name the values that its table has in that place.
+// A Rule never changes.
+type Rule struct {
+	text       string
+	target     template
+	conditions []template
+	names      int // how many it has
+}
+
+// Limits of rules.
+const (
+	MaxRules      = 64 // to subscribe, and as many to publish
+	maxConditions = 3
+	maxNames      = 8
+)
+
+// A template is a subject or pattern, some of whose segments are filled in.
+type template struct {
+	text     string
+	topic    string
+	segments []slot // without the * of a pattern
+	prefix   bool   // it ends with /*
+	// binds means that the last of the segments of a condition is a name that has no value yet.
+	binds bool
+}
+
+// A slot is a segment of a template: a claim, a name, or else fixed bytes.
+type slot struct {
+	fixed []byte
+	claim string
+	name  string
+	index int // of the name in its rule
+}
+
+// RuleExample is a rule that error messages can show.
+const RuleExample = "/queue/{team}/* if /members/${sub}/{team}"
+
+var (
+	nameSlot  = regexp.MustCompile(`^\{([A-Za-z_][A-Za-z0-9_-]*)\}$`)
+	claimSlot = regexp.MustCompile(`^\$\{([^{}]+)\}$`)
+	// foreignSlot matches a placeholder or wildcard as other programs write it.
+	foreignSlot = regexp.MustCompile(`^(:\w+|<.+>|\*+|\+|#|>)$`)
+)
+
+// ParseRule parses a rule. The error says what would be right.
+func ParseRule(text string) (*Rule, error) {
+	words := strings.Fields(text)
+	switch {
+	case !utf8.ValidString(text) || strings.ContainsRune(text, utf8.RuneError):
+		return nil, errors.New("it is not valid UTF-8")
+	case len(words) < 3 || words[1] != "if":
+		return nil, errors.New("want a subject or pattern, the word if, and the key that must exist")
+	case slices.Contains(words[2:], "if"):
+		return nil, errors.New("want a comma between two rules")
+	case slices.ContainsFunc(words[2:], isOperator):
+		return nil, errors.New("all conditions must hold, so write only spaces between them; for an alternative write a second rule")
+	case len(words)-2 > maxConditions:
+		return nil, fmt.Errorf("want at most %d conditions", maxConditions)
+	}
+	r := &Rule{text: strings.Join(words, " ")}
+	var err error
+	if r.target, err = parseTemplate(words[0]); err != nil {
+		return nil, fmt.Errorf("%s: %w", words[0], err)
+	}
+	for _, word := range words[2:] {
+		condition, err := parseTemplate(word)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", word, err)
+		}
+		if len(condition.segments) == 0 {
+			return nil, fmt.Errorf("%s: a condition needs a key, or the beginning of one", word)
+		}
+		r.conditions = append(r.conditions, condition)
+	}
+	if err := r.numberNames(); err != nil {
+		return nil, err
+	}
+	return r, nil
+}
+
+func isOperator(word string) bool {
+	return slices.Contains([]string{"and", "or", "not", "&&", "||", "&", "|", "!"}, strings.ToLower(word))
+}
+
+func parseTemplate(text string) (template, error) {
+	t := template{text: text}
+	if !strings.HasPrefix(text, "/") {
+		return t, errors.New("a subject must begin with a slash")
+	}
+	topic, key, hasKey := strings.Cut(text[1:], "/")
+	if _, err := subject.Parse("/" + topic); err != nil {
+		return t, err
+	}
+	t.topic = topic
+	if !hasKey {
+		return t, nil
+	}
+	segments := splitSegments(key)
+	if segments[len(segments)-1] == "*" {
+		t.prefix = true
+		segments = segments[:len(segments)-1]
+	}
+	for _, segment := range segments {
+		s, err := parseSlot(segment)
+		if err != nil {
+			return t, err
+		}
+		t.segments = append(t.segments, s)
+	}
+	return t, nil
+}
+
+// splitSegments splits at slashes, except at those between braces: Auth0's claims are named by addresses.
+func splitSegments(key string) (segments []string) {
+	start, inside := 0, false
+	for i := range len(key) {
+		switch c := key[i]; {
+		case c == '{', c == '}':
+			inside = c == '{'
+		case c == '/' && !inside:
+			segments = append(segments, key[start:i])
+			start = i + 1
+		}
+	}
+	return append(segments, key[start:])
+}
+
+func parseSlot(text string) (slot, error) {
+	if m := nameSlot.FindStringSubmatch(text); m != nil {
+		return slot{name: m[1]}, nil
+	}
+	switch m := claimSlot.FindStringSubmatch(text); {
+	case m != nil && strings.Contains(m[1], "[*]"):
+		return slot{}, errors.New("a rule takes no array from the token: put the groups of users into a table, and look there with another condition")
+	case m != nil:
+		return slot{claim: m[1]}, nil
+	case text == "":
+		return slot{}, errors.New("a segment is empty: if a shell has replaced ${…}, use single quotes; in a Compose file write $${…}")
+	case strings.ContainsAny(text, "${}"), foreignSlot.MatchString(text):
+		return slot{}, fmt.Errorf("%s: a claim is written ${sub} and a name {team}, each as a whole segment, and the only wildcard is /* at the end", text)
+	}
+	s, err := subject.Parse("/topic/" + text)
+	return slot{fixed: s.Key}, err
+}
+
+// numberNames numbers the names, and finds where each gets its value. It refuses a name that only one
+// template has. That is how a typing error looks, and the rule would then allow far more than was meant.
+func (r *Rule) numberNames() error {
+	var names []string
+	var firstIn []int // for each name the template that has it first; 0 is the target
+	isShared := make(map[string]bool)
+	templates := []*template{&r.target}
+	for i := range r.conditions {
+		templates = append(templates, &r.conditions[i])
+	}
+	for at, t := range templates {
+		for i := range t.segments {
+			s := &t.segments[i]
+			if s.name == "" {
+				continue
+			}
+			if s.index = slices.Index(names, s.name); s.index >= 0 {
+				isShared[s.name] = isShared[s.name] || firstIn[s.index] < at
+				continue
+			}
+			if at > 0 && i < len(t.segments)-1 {
+				return fmt.Errorf("%s: {%s} has no value yet, and only the last segment of a condition can give it one: check its spelling, or the order of the conditions", t.text, s.name)
+			}
+			t.binds = at > 0
+			s.index = len(names)
+			names = append(names, s.name)
+			firstIn = append(firstIn, at)
+		}
+	}
+	for _, name := range names {
+		if !isShared[name] {
+			return fmt.Errorf("nothing restricts {%s}, because no later condition has it: check its spelling, or write /* at the end for any key", name)
+		}
+	}
+	if r.names = len(names); r.names > maxNames {
+		return fmt.Errorf("want at most %d names", maxNames)
+	}
+	return nil
+}
+
+// String returns the rule's text.
+func (r *Rule) String() string { return r.text }
+
+// Target returns the text of the subjects that the rule allows, and their topic.
+func (r *Rule) Target() (text, topic string) { return r.target.text, r.target.topic }
+
+// Conditions returns the texts of the conditions.
+func (r *Rule) Conditions() (texts []string) {
+	for _, c := range r.conditions {
+		texts = append(texts, c.text)
+	}
+	return texts
+}
+
+// Rules are the rules of a node. They never change.
+type Rules struct {
+	Sub, Pub []*Rule
+	claims   []string // sorted
+	tables   []string // sorted
+}
+
+// NewRules returns nil if there are no rules.
+func NewRules(sub, pub []*Rule) *Rules {
+	if len(sub)+len(pub) == 0 {
+		return nil
+	}
+	rules := &Rules{Sub: sub, Pub: pub}
+	for _, r := range slices.Concat(sub, pub) {
+		for _, c := range r.conditions {
+			rules.tables = append(rules.tables, c.topic)
+		}
+		for _, t := range append([]template{r.target}, r.conditions...) {
+			for _, s := range t.segments {
+				if s.claim != "" {
+					rules.claims = append(rules.claims, s.claim)
+				}
+			}
+		}
+	}
+	for _, list := range []*[]string{&rules.claims, &rules.tables} {
+		slices.Sort(*list)
+		*list = slices.Compact(*list)
+	}
+	return rules
+}
+
+// Claims returns the names of the claims that the rules use. rules may be nil.
+func (rules *Rules) Claims() []string {
+	if rules == nil {
+		return nil
+	}
+	return slices.Clone(rules.claims)
+}
+
+// Tables returns the topics and mappings that conditions look at. rules may be nil.
+func (rules *Rules) Tables() []string {
+	if rules == nil {
+		return nil
+	}
+	return slices.Clone(rules.tables)
+}

@@ -1,0 +1,93 @@
+package wsedge
+
+import (
+	"time"
+
+	"github.com/tidewire/tidewire/internal/mono"
+	"github.com/tidewire/tidewire/wsedge/delivery"
+	"github.com/tidewire/tidewire/wsedge/protocol"
+	"github.com/tidewire/tidewire/wsedge/rights"
+)
+
+// This file ends what a rule no longer allows. When a table has lost a key, one goroutine checks all
+// sessions again. So there is no cache of answers that could be wrong, and no index from keys to
+// subscriptions. No subscription slips through, because each is also checked after it was registered:
+// an earlier removal is seen then, and a later one starts a pass that finds it.
+
+const (
+	// restFactor is how many times as long as a pass has taken the goroutine rests after it, so that a
+	// table that keeps changing costs a tenth of a core.
+	restFactor = 9
+	// maxRest limits that, so that access ends within a second also where passes are long.
+	maxRest = 500 * time.Millisecond
+)
+
+// TablesChanged reports that Config.Tables may allow less than before. It never waits, and takes no lock.
+// Any goroutine may call it.
+func (srv *Server) TablesChanged() {
+	select {
+	case srv.tablesChanged <- struct{}{}:
+	default:
+	}
+}
+
+// recheckSessions runs until the server closes.
+func (srv *Server) recheckSessions() {
+	ctx := srv.crew.Context
+	for {
+		select {
+		case <-srv.tablesChanged:
+		case <-ctx.Done():
+			return
+		}
+		began := time.Now()
+		_ = srv.eachSession(ctx, func(s *session) {
+			s.Lock()
+			ended := s.recheck()
+			s.Unlock()
+			if ended {
+				s.Enqueue()
+			}
+		})
+		took := time.Since(began)
+		srv.metrics.rechecks.Observe(took.Seconds())
+		_ = mono.Sleep(ctx, min(restFactor*took, maxRest))
+	}
+}
+
+// recheck ends what the session may no longer do, and reports whether there was anything. The lock is
+// held. After true the caller must call Enqueue.
+func (s *session) recheck() (ended bool) {
+	if s.credentials == nil || s.srv.cfg.Tables == nil {
+		return false
+	}
+	for sub := range s.Readings() {
+		ended = s.recheckSubscription(sub) || ended
+	}
+	// A subscription that has ended may have left a part of a frame for the socket.
+	s.Withhold(func(sub *delivery.Subscription) bool { return !s.srv.guard.MayRead(s.credentials.id, sub.Subject) })
+	return ended
+}
+
+// recheckSubscription ends a subscription that is no longer allowed, and reports whether it has. The
+// lock is held.
+func (s *session) recheckSubscription(sub *delivery.Subscription) (ended bool) {
+	oe := s.srv.guard.CheckRead(s.credentials.id, sub.Subject)
+	switch {
+	case oe == nil || sub.Ended():
+		return false
+	case rights.IsRefusal(oe):
+		s.Forbid(sub)
+	default:
+		s.Suspend(sub)
+	}
+	return true
+}
+
+// recheckRead checks an op again that may have waited for its topic.
+func (s *session) recheckRead(op *rights.Request) *protocol.Error {
+	if s.srv.cfg.Tables == nil {
+		return nil
+	}
+	return s.srv.guard.CheckRead(op.By, op.Subject)
+}
