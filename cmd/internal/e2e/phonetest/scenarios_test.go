@@ -24,6 +24,8 @@ var notForPhones = map[string]string{
 	"17 24 27 30 31": "a client is one user, whose token comes from a function",
 	"32 36 42":       "subscriptions that overlap get a connection each",
 	"35 40":          "they keep looking for a node that is new enough, and report each old one",
+
+	"50 51 52 53 54 55 56 57 58": "they have no requests and no holds yet",
 }
 
 // TestScenarios runs the scenarios of all clients (clients/README.md), and those for phones.
