@@ -23,6 +23,11 @@ export interface Letter {
   expires?: number;
   /** It was published through a list with this filter, which may be empty. */
   filter?: string;
+  /** It is a request, whose reply has this subject. Earlier releases send it as a plain publish. */
+  reply?: string;
+  replyMs?: number;
+  /** The request is sent, and waits for its reply until this time of the device. */
+  until?: number;
   /** Why it has ended without an acknowledgement. */
   refusal?: { code: string; message: string };
 }
@@ -31,11 +36,11 @@ export interface Letter {
 export const widen = (a: Tried | undefined, b: NonNullable<Tried>): Tried => (!a ? b : a[0] ? [Math.min(a[0], b[0]), Math.max(a[1], b[1])] : a);
 
 /** Returns a publish as the application sees it. Throws if the letter is none. @internal */
-export function pendingOf({ op }: Letter, isStored: boolean): Pending {
+export function pendingOf({ op, reply, until }: Letter, isStored: boolean): Pending {
   const a = JSON.parse(op) as Answer;
   if (typeof a.subject !== 'string' || typeof a.mid !== 'string') throw new TypeError('not a publish');
   const m = message({ null: true, ...a }, [0, 0, 0], op);
-  const pending = { subject: a.subject, mid: a.mid, value: m.value, headers: a.headers ?? {}, isStored };
+  const pending: Pending = { subject: a.subject, mid: a.mid, value: m.value, headers: a.headers ?? {}, isStored, ...(reply && { state: until ? 'sent' : 'queued' }) };
   return Object.defineProperty(pending, 'json', { get: () => m.json });
 }
 

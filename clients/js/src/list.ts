@@ -23,6 +23,8 @@ export interface ListOptions {
   limit?: number;
   /** The server sends at most one change of each key in this time. Default: 0, every change. */
   conflateMs?: number;
+  /** `false`: the list is neither kept in the client's `store` nor filled from it. Use it for who is online. */
+  store?: boolean;
 }
 
 /**

@@ -1,4 +1,4 @@
-import { backoff, unref } from './clock.js';
+import { backoff, now, unref } from './clock.js';
 import { isShut } from './drawer.js';
 import { EMPTY, type List, type ListOptions } from './list.js';
 import type { Position } from './position.js';
@@ -18,6 +18,7 @@ export interface Publishes {
   _onChange(listener: () => void): () => void;
 }
 
+const ERR_MS = 2000; // a node forgives one bad request a second, and closes the connection after too many
 const MAX_UNUSED = 16; // lists without a listener that keep their rows, so that going back shows them at once
 
 /**
@@ -28,17 +29,19 @@ const MAX_UNUSED = 16; // lists without a listener that keep their rows, so that
  */
 export class Lists {
   private _all = new Map<string, [List, Source]>(); // the last one that was asked for is last
+  private _erredAt = -Infinity;
 
   constructor(private _owner: ListOwner, private _publishes: Publishes) {}
 
-  _list(subject: string, { filter, order = 'key', limit, conflateMs }: ListOptions): List {
+  _list(subject: string, { filter, order = 'key', limit, conflateMs, store }: ListOptions): List {
     if (typeof subject !== 'string') throw new TypeError(`the subject is ${String(subject)}: pass text such as "/orders/*"`);
     if (typeof (filter ?? '') !== 'string') throw new TypeError('the filter must be text: pass filter({ … })');
     if (!isOrder(order)) throw new TypeError(`the order is ${order}: pass key, -key or -changed`);
-    const options = { filter: filter || undefined, order, limit: limit || undefined, conflateMs: conflateMs || undefined };
+    const options = { filter: filter || undefined, order, limit: limit || undefined, conflateMs: conflateMs || undefined, store: store === false ? store : undefined };
+    const owner = store === false ? { ...this._owner, _shelf: undefined } : this._owner;
     const key = keyOf(subject, options);
     const entry = (): [List, Source] => {
-      const found = this._all.get(key) ?? [list, new Source(this._owner, key, subject, options)];
+      const found = this._all.get(key) ?? [list, new Source(owner, key, subject, options)];
       if (!this._all.delete(key)) this._trim();
       this._all.set(key, found);
       return found;
@@ -71,6 +74,13 @@ export class Lists {
 
   _each(f: (source: Source) => void): void {
     for (const [, source] of [...this._all.values()]) f(source);
+  }
+
+  /** Returns whether a list may now repeat a request that the node has counted as bad. */
+  _mayErr(): boolean {
+    if (now() - this._erredAt < ERR_MS) return false;
+    this._erredAt = now();
+    return true;
   }
 
   /** Drops every copy that may have records of a subject. A list that is live has a permission of its own. */

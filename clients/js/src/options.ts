@@ -83,6 +83,11 @@ export interface Options {
    * in AsyncStorage, which on Android has 6 MB for the whole app.
    */
   maxStoreBytes?: number;
+  /**
+   * Where the backend writes its replies to this user's requests, such as `subject('replies', user.id)`. A reply has this
+   * subject, a slash, and the request's message id. The topic must have a state.
+   */
+  replies?: string;
   /** Limits the time from dialling to the server's welcome. Default: 10,000. */
   connectTimeoutMs?: number;
   /** The start value of the exponential backoff (with full jitter) between connections. Default: 250. */
@@ -100,9 +105,10 @@ export function settings(o: Options): Settings {
   for (const name of ['getItem', 'setItem', 'removeItem', 'getAllKeys'] as const) {
     if (o.store && !o.store[name]) throw new TypeError(`the store has no ${name}: pass indexedDBStore() or AsyncStorage`);
   }
+  if (!/^(\/.+)?$/s.test(o.replies ?? '') || /\/\*?$/.test(o.replies ?? '')) throw new TypeError(`replies is ${o.replies}: pass a subject such as "/replies/anna"`);
   return {
     inOrder: false, hiddenMs: 60_000, maxPublishes: 1000, maxPublishBytes: 8 << 20, maxConnections: Infinity, connectTimeoutMs: 10_000,
-    backoffBaseMs: 250, backoffCapMs: 20_000, storeKey: '', maxStoreBytes: o.store && 'multiGet' in o.store ? 4e6 : 50e6,
+    backoffBaseMs: 250, backoffCapMs: 20_000, storeKey: '', replies: '', maxStoreBytes: o.store && 'multiGet' in o.store ? 4e6 : 50e6,
     ...Object.fromEntries(Object.entries(o).filter(([, v]) => v != null)),
     nodes: o.nodes.map(nodeURL),
   };

@@ -24,6 +24,9 @@ const UNREAD_MS = 30_000; // after this time, an entry that the store cannot giv
  * name. Others take them over when they get that lock, or when they have a later publish to the same subject: the tab may
  * be frozen. Without Web Locks they take over all. The message id keeps Kafka from getting one twice.
  *
+ * A request that is sent moves to `wait/KEY`, which earlier releases leave alone. That counts before `out/KEY`, and after
+ * `back/KEY`. Only the tab with the lock takes it over, so only one tells of the reply.
+ *
  * @internal
  */
 export class Outbox {
@@ -35,6 +38,7 @@ export class Outbox {
   private _time = 0;
   private _own = new Set<string>(); // the keys that this client sends
   private _back = new Set<string>(); // the keys of the refused publishes that it knows
+  private _requests = new Set<string>(); // the keys that may be under `wait/` too
   private _litter = new Set<string>(); // the keys of ended publishes that the store has failed to delete
   private _seen = new Map<string, [Letter, string] | undefined>(); // by entry: another client's letter and its subject; undefined if it is broken
   private _tooLong = new WeakMap<Letter, unknown>(); // why the store cannot give a letter back
@@ -81,9 +85,10 @@ export class Outbox {
   /** Stores a publish, if need be in the room of lists. Returns the session. */
   async _write(key: string, letter: Letter): Promise<string> {
     if (letter.refusal) this._back.add(key);
+    if (letter.reply) this._requests.add(key);
     await this._locked;
     if (this._tooLong.has(letter)) throw this._tooLong.get(letter);
-    const entry = `${letter.refusal ? 'back' : 'out'}/${key}`;
+    const entry = `${letter.refusal ? 'back' : letter.until ? 'wait' : 'out'}/${key}`;
     const text = JSON.stringify(letter);
     const session = await this._shelf._insist(() => this._drawer._set(entry, text, this._author));
     try {
@@ -93,17 +98,26 @@ export class Outbox {
       this._tooLong.set(letter, error);
       throw error;
     }
+    if (letter.until) await this._drawer._remove(`out/${key}`).catch(this._drawer._report);
     return session;
   }
 
   /** Returns a waiting publish as it is stored now. */
   async _read(key: string): Promise<Letter | undefined> {
-    const text = await this._drawer._get(`out/${key}`);
+    // In this order, a request that another tab moves meanwhile is not missed.
+    const queued = await this._drawer._get(`out/${key}`);
+    const text = (this._requests.has(key) && (await this._drawer._get(`wait/${key}`))) || queued;
     return text ? (JSON.parse(text) as Letter) : undefined;
   }
 
   async _remove(key: string): Promise<void> {
     await this._drawer._remove(`out/${key}`);
+    if (this._requests.has(key)) await this._drawer._remove(`wait/${key}`);
+  }
+
+  /** Returns whether no other tab can have the lock of a publish. */
+  _hasLock(key: string): boolean {
+    return this._locks.has(clientOf(key));
   }
 
   /** Deletes a publish from the store of another user. */
@@ -122,6 +136,7 @@ export class Outbox {
     }
     this._litter.delete(key);
     this._own.delete(key);
+    this._requests.delete(key);
     this._release(clientOf(key));
   }
 
@@ -143,14 +158,16 @@ export class Outbox {
     const entries = new Set(await this._drawer._keys());
     const under = (start: string): string[] => [...entries].filter((entry) => entry.startsWith(start)).map((entry) => entry.slice(start.length));
     for (const entry of this._seen.keys()) if (!entries.has(entry)) this._seen.delete(entry);
-    for (const key of under('out/')) {
+    for (const key of under('wait/')) this._requests.add(key);
+    const open = [...new Set([...under('out/'), ...under('wait/')])].sort();
+    for (const key of open) {
       this._time = Math.max(this._time, parseInt(key) + 1 || 0); // the clock may have been set back
       if (entries.has(`back/${key}`) && !this._own.has(key)) this._litter.add(key);
     }
-    const waiting = under('out/').filter((key) => !this._own.has(key) && !this._litter.has(key));
-    const refused = under('back/').filter((key) => !this._back.has(key));
+    const waiting = open.filter((key) => !this._own.has(key) && !this._litter.has(key)).map((key) => (entries.has(`wait/${key}`) ? 'wait/' : 'out/') + key);
+    const refused = under('back/').filter((key) => !this._back.has(key)).map((key) => `back/${key}`);
     await Promise.all(Array.from(this._litter, (key) => this._discard(key)));
-    await this._see([...waiting.map((key) => `out/${key}`), ...refused.map((key) => `back/${key}`)]);
+    await this._see([...waiting, ...refused]);
     if (waiting.length || refused.length) await this._take(postman, waiting, refused);
     for (const id of [...this._locks.keys()]) this._release(id);
   }
@@ -174,10 +191,11 @@ export class Outbox {
     if (failed && now() - (this._unreadSince as number) < UNREAD_MS) throw failed.reason;
   }
 
+  /** `waiting` and `refused` are entries, the oldest first. */
   private async _take(postman: Postman, waiting: string[], refused: string[]): Promise<void> {
     const session = await this._drawer._current(true);
-    const readable = waiting.filter((key) => this._seen.get(`out/${key}`));
-    for (const id of new Set(readable.map(clientOf))) {
+    const readable = waiting.filter((entry) => this._seen.get(entry));
+    for (const id of new Set(readable.map(keyOf).map(clientOf))) {
       if (this._locks.has(id) || this._awaited.has(id) || (await this._lock(id, { ifAvailable: true }))) continue;
       this._awaited.add(id);
       void this._lock(id, { signal: this._closed.signal }).then((isMine) => {
@@ -188,22 +206,26 @@ export class Outbox {
     const left = new Set(await this._drawer._keys()); // the store may have vanished before this session
     // The latest first, because each that is taken needs the earlier ones of its subject.
     const subjects = new Set<string>();
-    const taken = readable.reverse().filter((key) => {
-      const [, subject] = this._seen.get(`out/${key}`) as [Letter, string];
-      if (this._locks.has(clientOf(key)) || postman._waitsFor(subject, key)) subjects.add(subject);
+    const taken = readable.reverse().filter((entry) => {
+      const key = keyOf(entry);
+      const [{ until }, subject] = this._seen.get(entry) as [Letter, string];
+      if (until) return this._hasLock(key);
+      if (this._hasLock(key) || postman._waitsFor(subject, key)) subjects.add(subject);
       return subjects.has(subject);
     });
-    const adopt = (start: string, keys: string[], known: Set<string>): void => {
-      for (const key of keys) {
-        const [letter] = this._seen.get(start + key) ?? [];
-        if (!letter || !left.has(start + key)) continue;
-        this._seen.delete(start + key);
+    const adopt = (entries: string[], known: Set<string>): void => {
+      for (const entry of entries) {
+        const key = keyOf(entry);
+        const [letter] = this._seen.get(entry) ?? [];
+        if (!letter || !(left.has(entry) || left.has(`wait/${key}`))) continue;
+        this._seen.delete(entry);
+        if (letter.reply) this._requests.add(key);
         known.add(key);
         postman._adopt(key, letter, session);
       }
     };
-    adopt('out/', taken.reverse(), this._own);
-    adopt('back/', refused, this._back);
+    adopt(taken.reverse(), this._own);
+    adopt(refused, this._back);
   }
 
   /** Returns whether it got the lock of a client. */
@@ -230,6 +252,8 @@ export class Outbox {
     this._id = newID(); // a tab that has waited for the old lock may get it and then be frozen
   }
 }
+
+const keyOf = (entry: string): string => entry.slice(entry.indexOf('/') + 1);
 
 /** Returns the client that has stored a publish. @internal */
 export const clientOf = (key: string): string => key.slice(key.indexOf('/') + 1);

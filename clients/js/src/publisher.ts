@@ -5,12 +5,16 @@ import { edited } from './edit.js';
 import { TidewireError } from './errors.js';
 import { newID } from './id.js';
 import { errorFor, pendingOf, widen, type Letter, type Tried } from './letter.js';
+import type { Message } from './message.js';
 import type { Settings } from './options.js';
 import { clientOf, type Outbox, type Postman } from './outbox.js';
 import { position } from './position.js';
 import type { Acked, Pending, PublishOptions } from './publish.js';
 import { Refusals } from './refusals.js';
-import { utf8Length } from './subject.js';
+import { Replies, type Asker } from './replies.js';
+import type { Reply, RequestOptions } from './request.js';
+import { subject as subjectOf, utf8Length } from './subject.js';
+import type { Subscription } from './subscription.js';
 import type { News } from './tabs.js';
 import { isKnown } from './user.js';
 import { field, headersOf } from './value.js';
@@ -39,24 +43,39 @@ export interface Publish {
   _key?: string;
   _session?: string; // of the store, while it is stored
   _isUnsafe?: boolean; // the application knows that it is not stored
+  _isTold?: boolean; // another tab has ended this request in the store, but its caller still waits for the reply
   _turn?: Promise<unknown>; // its last job with the store
 
   // The caller. A publish of another page or process has none.
-  _resolve?(acked: Acked): void;
+  _resolve?(result: Acked | Message): void;
   _reject?(error: TidewireError): void;
   _unlisten?(): void;
 }
 
-/** What a publisher reports to the client. @internal */
+/** What a publisher needs of the client, and reports to it. @internal */
 export interface PublisherEvents {
   _changed(what: 'pending' | 'refused'): void;
   _failed(error: TidewireError): void;
+  /** Subscribes with `state`. */
+  _watch(subject: string): Subscription;
+  /** Returns whether the application listens for the replies to requests without a caller. */
+  _listens(): boolean;
+  _replied(reply: Reply): void;
+}
+
+/** How a publish was made, beyond its options. @internal */
+export interface Origin {
+  /** The filter of the list through which it was published. */
+  _filter?: string;
+  _isRequest?: boolean;
 }
 
 const LOGIN_MS = 5000; // how often a stored publish asks whether the user has logged in
 const OLD_NODE_MS = 60_000; // how long a publish is repeated at nodes that cannot search for earlier attempts
 const TICK_MS = 1000; // how often expiry is checked, and a store that has failed is tried again
 const MEND_FAILURES = 3; // how many writes may fail each time
+const REPLY_MS = 86_400_000;
+const UNHEARD_MS = 7 * REPLY_MS; // an application that never listens for replies must not fill its outbox
 const TICKS_A_CHECK = 10; // after how many of those a store that works is checked for having vanished
 
 /** Those without a key yet are the latest. */
@@ -76,14 +95,16 @@ export const shown = (p: Publish): Pending => (p._pending ??= pendingOf(p._lette
  *    publish goes on without the store. But while the store has a publish, it gets no attempt that the store does not know.
  * 3. A refusal is told only when the store would not send the publish again.
  * 4. Another tab may send a publish too, so each job with the store first reads what has become of it.
+ * 5. A request that may have been written does not end. It leaves its lane and waits for the reply.
  *
  * @internal
  */
-export class Publisher implements Postman {
+export class Publisher implements Postman, Asker<Publish> {
   readonly _refusals: Refusals;
   readonly _all = new Set<Publish>();
 
   private _lanes = new Map<string, Publish[]>(); // by subject; the first of each is running
+  private _replies = new Replies<Publish>(this);
   private _stayed = 0; // how many have ended here, but still take room in the outbox
   private _bytes = 0; // of those and of _all
   private _listed: readonly Pending[] | undefined;
@@ -101,24 +122,36 @@ export class Publisher implements Postman {
     return (this._listed ??= this._inOrder().map(shown));
   }
 
+  /** The publishes that wait for the cluster, and not for a reply. */
+  get _unsent(): Publish[] {
+    return [...this._lanes.values()].flat();
+  }
+
   _inOrder(): Publish[] {
     return [...this._all].sort(byKey);
   }
 
-  _publish(subject: string, value: unknown, o: PublishOptions, isHeld: boolean, filter?: string): Promise<Acked> {
+  /** Resolves to the acknowledgement, or for a request to the reply. */
+  _publish(subject: string, value: unknown, o: PublishOptions & RequestOptions, isHeld: boolean, origin: Origin): Promise<Acked | Message> {
     const mid = o.mid ?? newID();
     const fail = (code: string, message: string): never => {
       throw new TidewireError(code, message, { mid, subject, value });
     };
     if (typeof mid !== 'string' || utf8Length(mid) > 128) fail('bad_request', 'a message id is a text of at most 128 bytes');
     if (o.signal?.aborted) fail('aborted', 'given up before it was sent');
-    if (!((o.expiresMs ?? 1) > 0)) throw new TypeError(`expiresMs is ${o.expiresMs}: pass a time above 0`);
+    for (const name of ['expiresMs', 'replyMs'] as const) {
+      if (!((o[name] ?? 1) > 0)) throw new TypeError(`${name} is ${o[name]}: pass a time above 0`);
+    }
     // The application may change the value while the publish waits, so encode it now.
     const [whole, kept] = o.edits ? edited(value, o.edits) : [value];
     const headers = kept ? { ...kept, ...headersOf(o.headers) } : headersOf(o.headers);
     const op = `{${field(whole, o.as)}${JSON.stringify({ op: 'pub', subject, headers, mid, ack: o.ack, edit: kept && true }).slice(1)}`;
     const expires = o.expiresMs && Date.now() + o.expiresMs;
-    const p = this._make(subject, mid, { op, once: o.repeat === false || undefined, tried: null, expires, filter });
+    const request = origin._isRequest && {
+      reply: this._settings.replies + subjectOf('t', mid).slice('/t'.length),
+      replyMs: Math.min(o.replyMs ?? REPLY_MS, Number.MAX_SAFE_INTEGER), // JSON has no Infinity
+    };
+    const p = this._make(subject, mid, { op, once: o.repeat === false || undefined, tried: null, expires, filter: origin._filter, ...request });
     const waiting = this._all.size + this._stayed;
     if (waiting >= this._settings.maxPublishes || this._bytes + p._bytes > this._settings.maxPublishBytes) {
       fail('queue_full', `${waiting} publishes of ${this._bytes} bytes wait already (see maxPublishes, maxPublishBytes): await some`);
@@ -165,6 +198,48 @@ export class Publisher implements Postman {
   _resend(all = false): void {
     if (all) for (const p of this._all) p._isHeld = false;
     for (const subject of [...this._lanes.keys()]) this._send(subject);
+    this._watchReplies();
+  }
+
+  /** Watches wait for a connection: while nobody is logged in, they would only be refused. */
+  _watchReplies(): void {
+    if (this._link._conn && !this._isClosed) this._replies._review();
+  }
+
+  _watch(subject: string): Subscription {
+    return this._events._watch(subject);
+  }
+
+  _isAwaited(p: Publish): boolean {
+    return !!p._resolve || (this._events._listens() && !!this._outbox?._hasLock(p._key as string));
+  }
+
+  _checked(): void {
+    this._resend();
+  }
+
+  _replied(p: Publish, reply: Message): void {
+    const end = (): void => {
+      this._finish(p);
+      this._outbox?._drawer._tabs._tell({ key: p._key, answer: { op: 'replied' } });
+    };
+    if (p._resolve) {
+      p._resolve(reply);
+      return end();
+    }
+    // It is deleted within its turn, so that the next tab does not find it.
+    void this._inTurn(p, async (outbox, key) => {
+      if (this._isClosed || !this._events._listens()) return;
+      this._events._replied({ request: shown(p), reply });
+      await outbox._remove(key).finally(end);
+    });
+  }
+
+  _missed(p: Publish, { code, message }: Pick<TidewireError, 'code' | 'message'>): void {
+    if (code !== 'unauthenticated' || !p._session) return this._refuse(p, code, message);
+    if (typeof this._settings.token !== 'function') return this._leave(p, code, message);
+    p._on = this._link._conn;
+    this._againAfter(p, LOGIN_MS);
   }
 
   /** Called when a connection has ended. `blame` is the id of the op that was too large for the server, if there was one. */
@@ -184,6 +259,7 @@ export class Publisher implements Postman {
   async _close(code: string, message: string, isStranger = false): Promise<void> {
     this._isClosed = true;
     clearTimeout(this._ticker);
+    this._replies._close();
     if (this._outbox) {
       await Promise.all([...this._jobs, this._mending]);
       await (isStranger ? this._retract(this._outbox) : this._mend());
@@ -196,6 +272,7 @@ export class Publisher implements Postman {
   /** Looks for what other pages or processes have stored. */
   async _scan(): Promise<void> {
     await this._outbox?._scan(this);
+    this._watchReplies();
     this._tickLater();
   }
 
@@ -227,7 +304,8 @@ export class Publisher implements Postman {
     if (!key) return;
     if (!answer) return this._refusals._drop(key);
     const p = [...this._all].find((one) => one._key === key);
-    if (p) this._endAs(p, answer);
+    if (p && answer.op === 'replied' && p._resolve) this._awaitReply(p);
+    else if (p) this._endAs(p, answer);
     if (answer.op === 'error' && !this._isClosed) void this._scan();
   }
 
@@ -268,15 +346,34 @@ export class Publisher implements Postman {
   }
 
   private _enter(p: Publish): void {
+    if (p._letter.until) this._replies._add(p);
+    else this._enterLane(p);
+    this._all.add(p);
+    this._bytes += p._bytes;
+    if (this._outbox || p._letter.expires || p._letter.reply) this._tickLater();
+    this._send(p._subject);
+    this._changed();
+  }
+
+  private _enterLane(p: Publish): void {
     const lane = this._lanes.get(p._subject) ?? [];
     this._lanes.set(p._subject, lane);
     const later = p._key ? lane.findIndex((other) => byKey(p, other) < 0 && !other._isSent) : -1;
     lane.splice(later < 0 ? lane.length : later, 0, p);
-    this._all.add(p);
-    this._bytes += p._bytes;
-    if (this._outbox || p._letter.expires) this._tickLater();
+  }
+
+  /** Takes a publish out of its lane. The next one waits until the store has learned of that. */
+  private _leaveLane(p: Publish, stored?: Promise<unknown>): void {
+    clearTimeout(p._timer);
+    p._on?._forget(p.id);
+    const lane = this._lanes.get(p._subject) ?? [];
+    if (!lane.includes(p)) return;
+    lane.splice(lane.indexOf(p), 1);
+    const [next] = lane;
+    // If the next one were written while this one is still stored, a reload could send this one after it.
+    if (!next) this._lanes.delete(p._subject);
+    else if (stored) next._turn = Promise.all([next._turn, stored]);
     this._send(p._subject);
-    this._changed();
   }
 
   private _changed(): void {
@@ -290,7 +387,9 @@ export class Publisher implements Postman {
     if (this._ticker || this._isClosed || !(this._all.size || needsMending())) return;
     this._ticker = unref(setTimeout(() => {
       this._ticker = undefined;
-      for (const p of [...this._all]) if (isExpired(p) && !p._isSent) this._expire(p);
+      for (const p of this._unsent) if (isExpired(p) && !p._isSent) this._expire(p);
+      for (const p of [...this._all]) if (this._isUnheard(p)) this._finish(p);
+      this._watchReplies();
       this._ticks++;
       // A store that never works, as in some private windows, is not asked each second while nothing waits.
       if ((this._all.size && needsMending()) || this._ticks < TICKS_A_CHECK || this._ticks % TICKS_A_CHECK === 0) void this._mend();
@@ -298,10 +397,15 @@ export class Publisher implements Postman {
     }, TICK_MS));
   }
 
+  private _isUnheard(p: Publish): boolean {
+    return Date.now() - UNHEARD_MS > (p._letter.until ?? Infinity) && !p._resolve && !this._events._listens();
+  }
+
   private _send(subject: string): void {
     const p = this._lanes.get(subject)?.[0];
     const c = this._link._conn;
     if (!p || !c || p._on === c || p._isHeld || p._isEnding || this._isClosed) return;
+    if (p._letter.reply && !this._replies._areReadable) return this._replies._check(p);
     clearTimeout(p._timer);
     p._on = c;
     if (!this._outbox) {
@@ -369,6 +473,22 @@ export class Publisher implements Postman {
     else this._refuse(p, code, message);
   }
 
+  /** Lets a request that may have been written wait for its reply. */
+  private _awaitReply(p: Publish): void {
+    if (p._over || p._letter.until) return;
+    p._tried ??= [0, Date.now()]; // another tab has sent it
+    p._letter = { ...p._letter, tried: p._tried, until: Date.now() + (p._letter.replyMs ?? REPLY_MS) };
+    p._isEnding = p._isSent = false;
+    p._pending = undefined;
+    // If the store fails, it keeps the request as queued. The next client repeats that, and finds the reply as well.
+    const store = async (outbox: Outbox, key: string): Promise<unknown> => p._isTold || (p._session ? outbox._write(key, p._letter) : this._store(p));
+    this._replies._add(p);
+    this._leaveLane(p, this._outbox && this._inTurn(p, store));
+    p._on = undefined;
+    this._watchReplies();
+    this._changed();
+  }
+
   /** A missing token never empties the outbox. */
   private _awaitLogin(p: Publish, c: Connection, a: Answer): void {
     c._refused(a, (hasToken) => {
@@ -398,19 +518,27 @@ export class Publisher implements Postman {
   private _refuse(p: Publish, code: string, message: string): void {
     if (p._isEnding || p._over) return;
     p._isEnding = true;
+    const isQueuedRequest = p._letter.reply && !p._letter.until;
+    const mayBeAnswered = (): boolean => {
+      if (!isQueuedRequest || !(p._tried || code === 'uncertain')) return false;
+      this._awaitReply(p);
+      return true;
+    };
     const refused = (): [TidewireError, Letter] => {
       const error = this._errorOf(p, code, message);
       return [error, { op: p._letter.op, refusal: { code: error.code, message: error.message } }];
     };
     const end = ([error, letter]: [TidewireError, Letter], session?: string): boolean => {
       this._refusals._add(p._key ?? String(p.id).padStart(16), letter, session);
-      if (!p._reject) this._events._failed(error);
+      if (!p._reject && p._letter.reply && this._events._listens()) this._events._replied({ request: shown(p), error });
+      else if (!p._reject) this._events._failed(error);
       this._fail(p, error);
       return true;
     };
-    if (!this._outbox) return void end(refused());
+    if (!this._outbox) return void (mayBeAnswered() || end(refused()));
     const store = async (): Promise<void> => {
       const isDone = await this._inTurn(p, async (outbox, key) => {
+        if (mayBeAnswered()) return true;
         const [error, letter] = refused();
         const session = await outbox._write(key, letter).catch((cause: unknown) => this._unstore(p, cause));
         return end([error, letter], session);
@@ -436,7 +564,7 @@ export class Publisher implements Postman {
     if (p._over) return;
     if (!p._session) return this._fail(p, this._errorOf(p, code, message));
     const cause = errorFor(p._letter, code, message);
-    p._reject?.(errorFor(p._letter, 'uncertain', `${message}; the next client with this store sends it with mid ${p.mid}`, cause));
+    p._reject?.(errorFor(p._letter, 'uncertain', `${message}; the next client with this store ${p._letter.until ? 'gets the reply to' : 'sends it with'} mid ${p.mid}`, cause));
     this._stayed++;
     this._forget(p);
   }
@@ -458,6 +586,7 @@ export class Publisher implements Postman {
   /** Ends a publish with the answer of the server, or with that which another tab has got. */
   private _endAs(p: Publish, a: Answer): void {
     if (a.op === 'acked') {
+      if (p._letter.reply) return this._awaitReply(p);
       p._acked = { mid: p.mid, partition: a.partition, offset: a.offset, duplicate: !!a.duplicate, ...(a.pos && { position: position(a.pos) }) };
       p._resolve?.(p._acked as Acked);
     } else p._reject?.(this._errorOf(p, a.code, a.message));
@@ -468,25 +597,15 @@ export class Publisher implements Postman {
     if (p._over) return;
     this._bytes -= p._bytes;
     const outbox = this._outbox;
-    if (outbox) {
-      const removed = this._track(Promise.resolve(p._turn).then(() => outbox._discard(p._key as string)));
-      // If the next one were written while this one is still stored, a reload could send this one after it.
-      const next = this._lanes.get(p._subject)?.find((other) => other !== p);
-      if (next) next._turn = Promise.all([next._turn, removed]);
-    }
-    this._forget(p);
+    this._forget(p, outbox && this._track(Promise.resolve(p._turn).then(() => outbox._discard(p._key as string))));
   }
 
-  private _forget(p: Publish): void {
+  private _forget(p: Publish, removed?: Promise<unknown>): void {
     p._over = true;
-    clearTimeout(p._timer);
     p._unlisten?.();
-    p._on?._forget(p.id);
     this._all.delete(p);
-    const lane = this._lanes.get(p._subject) as Publish[];
-    lane.splice(lane.indexOf(p), 1);
-    if (!lane.length) this._lanes.delete(p._subject);
-    this._send(p._subject);
+    this._leaveLane(p, removed);
+    if (this._replies._remove(p)) this._watchReplies();
     this._changed();
   }
 
@@ -554,8 +673,10 @@ export class Publisher implements Postman {
       p._tried = widen(p._tried, stored.tried);
       p._before = widen(p._before, stored.tried);
     }
+    if (stored?.until) this._awaitReply(p);
     if (stored) return;
     if (p._isUnsafe || p._session !== (await outbox._drawer._current(true))) await this._store(p);
+    else if (p._letter.until && p._resolve) p._isTold = true;
     else this._endAs(p, { op: 'error', code: 'uncertain', message: 'another tab has sent or withdrawn it' });
   }
 

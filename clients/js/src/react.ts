@@ -3,8 +3,8 @@
  *
  * @packageDocumentation
  */
-import { useCallback, useEffect, useMemo, useRef, useSyncExternalStore } from 'react';
-import type { List, ListOptions, Message, Pending, Refused, Snapshot, Tidewire } from './index.js';
+import { useCallback, useEffect, useMemo, useRef, useState, useSyncExternalStore } from 'react';
+import type { Hold, List, ListOptions, Message, Pending, Refused, Snapshot, Tidewire } from './index.js';
 
 /**
  * What {@link useList} returns.
@@ -22,6 +22,7 @@ export interface ListResult<T = any> extends Snapshot<T>, Pick<List<T>, 'more' |
 // What a server renders, and so what a browser must render first.
 const NOTHING: Snapshot = { records: new Map(), isLive: false, asOf: undefined, hasMore: false, error: undefined };
 const NONE: readonly never[] = [];
+const UNHELD: Pick<Hold, 'subject' | 'error'> = { subject: undefined, error: undefined };
 
 function useEvent(client: Tidewire, event: 'pending' | 'refused'): (changed: () => void) => () => void {
   return useCallback((changed) => client.on(event, changed), [client, event]);
@@ -36,8 +37,8 @@ function useEvent(client: Tidewire, event: 'pending' | 'refused'): (changed: () 
  * return rows.map((order) => <li key={order.subject}>{order.value.item}</li>);
  */
 export function useList<T = any>(client: Tidewire, subject: string, options: ListOptions = {}): ListResult<T> {
-  const { filter, order, limit, conflateMs } = options;
-  const list = useMemo(() => client.list<T>(subject, { filter, order, limit, conflateMs }), [client, subject, filter, order, limit, conflateMs]);
+  const { filter, order, limit, conflateMs, store } = options;
+  const list = useMemo(() => client.list<T>(subject, { filter, order, limit, conflateMs, store }), [client, subject, filter, order, limit, conflateMs, store]);
   const snapshot = useSyncExternalStore<Snapshot<T>>(list.subscribe, list.get, () => NOTHING);
   const isLoading = !snapshot.asOf && !snapshot.error;
   const shown = useRef<[Tidewire, string, List<T>, Snapshot<T>] | undefined>(undefined);
@@ -72,4 +73,33 @@ export function usePending(client: Tidewire): readonly Pending[] {
  */
 export function useRefused(client: Tidewire): readonly Refused[] {
   return useSyncExternalStore(useEvent(client, 'refused'), () => client.refused, () => NONE);
+}
+
+/**
+ * Holds a key while the component is mounted, unless the subject is null. The value may be a new object each time: only
+ * changes are sent. Returns the key's full subject and the error, as {@link Hold} has them.
+ *
+ * @example
+ * const me = useHold(k, subject('presence', `${team}/${user}`), { viewing: ticket.id });
+ * const others = useList(k, `/presence/${team}/*`, { store: false }).rows.filter((row) => row.subject !== me.subject);
+ */
+export function useHold<T>(client: Tidewire, subject: string | null | undefined, value: T): Pick<Hold<T>, 'subject' | 'error'> {
+  const current = useRef<Hold<T> | undefined>(undefined);
+  const [shown, show] = useState(UNHELD);
+  useEffect(() => {
+    if (subject == null) return undefined;
+    const hold = client.hold(subject, value);
+    const changed = (): void => show({ subject: hold.subject, error: hold.error });
+    const off = hold.onChange(changed);
+    current.current = hold;
+    changed();
+    return () => {
+      off();
+      hold.close();
+      current.current = undefined;
+      show(UNHELD);
+    };
+  }, [client, subject]); // a new value needs no new hold
+  useEffect(() => current.current?.set(value));
+  return shown;
 }

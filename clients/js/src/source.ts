@@ -20,6 +20,8 @@ export interface ListOwner {
   _isOffline(): boolean;
   /** The user may no longer see the records of this subject. */
   _forbidden(subject: string): void;
+  /** Returns whether it is this list's turn to repeat a request that the node has counted as bad. */
+  _mayErr(): boolean;
   /** Starts the subscription of a list. Throws if the client has ended or cannot connect. */
   _follow(subject: string, list: Follower): Subscription;
 }
@@ -280,7 +282,15 @@ export class Source extends Emitter<{ snapshot: Snapshot; checked: void }> imple
     this._offline();
     if (this._owner._hasEnded() || !this._run) return;
     if (error.code === 'forbidden') this._refusedAt = now();
-    this._retry = unref(setTimeout(() => this._start(), backoff(this._refusals++)));
+    this._startAfter(backoff(this._refusals++), /^(bad_request|bad_subject|limit)$/.test(error.code));
+  }
+
+  /** `isBad`: the node counts this refusal against the connection, so all such lists take turns. */
+  private _startAfter(ms: number, isBad: boolean): void {
+    this._retry = unref(setTimeout(() => {
+      if (isBad && !this._owner._mayErr()) this._startAfter(backoff(0), isBad);
+      else this._start();
+    }, ms));
   }
 
   /** Stores what the next start should know, because the app may end. */

@@ -9,9 +9,10 @@ import { createElement as h, StrictMode } from 'react';
 import { renderToString } from 'react-dom/server';
 import { compile } from 'svelte/compiler';
 import { filter, subject } from 'tidewire';
-import { useList, usePending } from 'tidewire/react';
+import { useHold, useList, usePending } from 'tidewire/react';
 import { tidewireCollectionOptions } from 'tidewire/tanstack-db';
 import { eventually } from './support/queue.js';
+import { stand } from './support/stand.js';
 import { jwt, memoryStore, table } from './support/table.js';
 
 const window = new Window();
@@ -54,6 +55,29 @@ test('React', async (t) => {
   const root = createRoot(page);
   root.render(h(StrictMode, null, h(Orders)));
   await follows(() => root.unmount());
+});
+
+test('React holds a key once in its strict mode, and sends only changes', async (t) => {
+  const { k, accept } = await stand(t);
+  const page = document.createElement('div');
+  const Here = ({ at, viewing }) => `${viewing} ${useHold(k, at, { viewing }).subject}`;
+  const root = createRoot(page);
+  const render = async (props, text) => {
+    root.render(h(StrictMode, null, h(Here, props)));
+    await eventually(text, () => page.textContent === text);
+  };
+  const node = await accept();
+  const hears = async (subject, data) => {
+    const op = await node.hear('hold');
+    assert.deepEqual([op.subject, op.data], [subject, data]);
+    node.say({ op: 'held', id: op.id, subject: data && `${subject}/r.1` });
+  };
+  await Promise.all([render({ at: '/p/1', viewing: 7 }, '7 /p/1/r.1'), hears('/p/1', { viewing: 7 })]);
+  await Promise.all([render({ at: '/p/1', viewing: 8 }, '8 /p/1/r.1'), hears('/p/1', { viewing: 8 })]);
+  await Promise.all([render({ at: null, viewing: 8 }, '8 undefined'), hears('/p/1', undefined)]);
+  await Promise.all([render({ at: '/p/2', viewing: 9 }, '9 /p/2/r.1'), hears('/p/2', { viewing: 9 })]);
+  root.unmount();
+  await hears('/p/2', undefined);
 });
 
 test('React keeps the rows while another filter loads, but not for another subject', async (t) => {

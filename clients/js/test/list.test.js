@@ -283,3 +283,15 @@ test('a late listener of a subscription gets the state', async (t) => {
   const next = () => new Promise((resolve) => s.on('state', (all) => resolve(all.size)));
   assert.deepEqual([await next(), await next()], [1, 1]);
 });
+
+// A node closes a connection with 4009 if it gets more than one bad request a second for long.
+test('lists whose refusal counts as a bad request ask again one at a time', async (t) => {
+  const { node, client } = await table(t);
+  const times = { bad: [], team: [] };
+  node.refuse = ({ op, subject }) => op === 'sub' && times[subject.split('/')[1]].push(performance.now()) && { code: subject.startsWith('/bad') ? 'bad_subject' : 'forbidden' };
+  const k = client();
+  for (let i = 0; i < 40; i++) for (const topic of ['bad', 'team']) watch(k.list(`/${topic}/${i}/*`));
+  await eventually('each forbidden list has asked twice more', () => times.team.length >= 120);
+  const mayAsk = 41 + (performance.now() - times.bad[0]) / 2000;
+  assert.ok(times.bad.length > 40 && times.bad.length <= mayAsk, `${times.bad.length}`);
+});

@@ -9,9 +9,9 @@ import { fileURLToPath } from 'node:url';
 import { gzipSync } from 'node:zlib';
 
 const root = fileURLToPath(new URL('../', import.meta.url));
-const LIMIT = 27500;
+const LIMIT = 29700;
 
-test('about 27 KB gzipped', (t) => {
+test('about 29 KB gzipped', (t) => {
   const size = gzipSync(readFileSync(join(root, 'dist/index.js')), { level: 9 }).length;
   t.diagnostic(`${size} bytes gzipped`);
   assert.ok(size < LIMIT, `${size} bytes`);

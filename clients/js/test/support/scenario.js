@@ -3,8 +3,9 @@ import WebSocket from 'ws';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Tidewire } from '../../dist/index.js';
 import { fill, match } from './match.js';
-import { Queue } from './queue.js';
+import { eventually, Queue } from './queue.js';
 import { Node } from './server.js';
+import { memoryStore } from './table.js';
 
 const b64 = (bytes) => Buffer.from(bytes).toString('base64');
 
@@ -21,12 +22,16 @@ const told = {
   denied: (e) => ['denied', { code: e.code }],
 };
 
+const valueOf = (o) => ('data' in o ? o.data : 'text' in o ? o.text : 'b64' in o ? Buffer.from(o.b64, 'base64') : null);
+
 class Run {
   vars = {};
   nodes = new Map();
   storages = new Map();
   subs = new Map(); // name -> {subscription, told: Queue}
   pubs = new Map(); // name -> Queue
+  holds = new Map();
+  stores = new Map();
   client = null;
   clientTold = new Queue();
   step = performance.now();
@@ -71,6 +76,8 @@ class Run {
     const rest = words.join(' ');
     if (who === 'client') return what === 'denied' ? this.expect(this.clientTold, 'client', what, rest) : this.make(JSON.parse(line.slice(7)));
     if (who === 'app') return this.app(what, words);
+    if (who === 'requests') return this.until(line.slice(9), () => ({ queued: this.mids('queued'), sent: this.mids('sent') }));
+    if (this.holds.has(who)) return this.until(rest, () => ({ subject: this.holds.get(who).subject ?? null, error: this.holds.get(who).error?.code ?? null }));
     if (who === 'wait') return sleep(Number(what));
     if (this.nodes.has(who)) return this.node(this.nodes.get(who), what, rest, also.map((l) => l.split(' ').slice(2).join(' ')));
     if (this.subs.has(who)) return this.expect(this.subs.get(who).told, who, what, rest);
@@ -85,11 +92,22 @@ class Run {
     if (wrong) throw new Error(wrong);
   }
 
+  async until(pattern, look) {
+    const wrong = () => match(JSON.parse(pattern), look(), this.vars, false);
+    await eventually(pattern, () => !wrong()).catch(() => Promise.reject(new Error(wrong())));
+  }
+
+  mids(state) {
+    return this.client.pending.filter((p) => p.state === state).map((p) => p.mid);
+  }
+
   make(o) {
+    if (o.store && !this.stores.has(o.store)) this.stores.set(o.store, memoryStore());
     const tokens = [...(o.tokens ?? [])];
     this.client = new Tidewire({
       nodes: (o.nodes ?? this.names).map((n) => this.nodes.get(n).url), inOrder: true, WebSocket, backoffBaseMs: 1, backoffCapMs: 20,
       token: o.tokens ? async () => (tokens.length > 1 ? tokens.shift() : tokens[0]) : o.token,
+      replies: o.replies, store: this.stores.get(o.store),
     });
     this.client.on('denied', (e) => this.clientTold.push(['denied', { code: e.code }]));
   }
@@ -124,14 +142,22 @@ class Run {
       this.subs.set(name, { told: queue });
       return;
     }
-    if (what !== 'pub') throw new Error(`unknown: app ${what}`);
-    const value = 'data' in o ? o.data : 'text' in o ? o.text : 'b64' in o ? Buffer.from(o.b64, 'base64') : null;
+    if (what === 'holds') return void this.holds.set(name, this.client.hold(subject, valueOf(o)));
+    if (what === 'sets') return this.holds.get(name).set(valueOf(o));
+    if (what === 'drops') return this.holds.get(name).close();
     const queue = new Queue();
+    const replied = (reply, mid) => queue.push(['replied', { ...told.message(reply)[1], mid }]);
+    const refused = ({ code, mid }) => queue.push(['refused', { code, mid }]);
+    if (what === 'listen') {
+      this.client.on('reply', ({ request, reply, error }) => (reply ? replied(reply, request.mid) : refused(error)));
+      this.subs.set(name, { told: queue });
+      return;
+    }
+    const options = { headers: o.headers, ack: o.ack, mid: o.mid, as: 'data' in o ? 'json' : undefined, replyMs: o.reply_ms };
     this.pubs.set(name, queue);
-    this.client.publish(subject, value, { headers: o.headers, ack: o.ack, mid: o.mid, as: 'data' in o ? 'json' : undefined }).then(
-      ({ position, ...acked }) => queue.push(['acked', { ...acked, pos: position }]),
-      (e) => queue.push(['refused', { code: e.code }]),
-    );
+    if (what === 'request') this.client.request(subject, valueOf(o), options).then(replied, refused);
+    else if (what === 'pub') this.client.publish(subject, valueOf(o), options).then(({ position, ...acked }) => queue.push(['acked', { ...acked, pos: position }]), refused);
+    else throw new Error(`unknown: app ${what}`);
   }
 
   async node(node, what, rest, also) {

@@ -1,0 +1,166 @@
+import { backoff, unref, type Timer } from './clock.js';
+import { errorOf, retryMs, type Answer, type Sender } from './connection.js';
+import { Emitter } from './emitter.js';
+import { TidewireError } from './errors.js';
+import type { Hold } from './hold.js';
+import { field } from './value.js';
+
+/** One call of `hold`. */
+interface Holder {
+  _value: string; // the field of the op
+  _events: Emitter<{ change: void }>;
+}
+
+/** What a node knows of a key. It ends with the connection. */
+interface Wire {
+  _full?: string; // the subject, while the node has the key
+  _sent?: string; // the value that need not be sent again
+  _isAsking?: boolean;
+  _isStuck?: boolean; // another value would be refused too, and count as a bad request
+  _retry?: Timer; // set until the next op may be sent
+}
+
+/** A subject that is held. */
+interface Key {
+  _subject: string;
+  _holders: Set<Holder>; // the value of the last one counts
+  _wire: Wire;
+  _error?: TidewireError;
+  _refusals: number;
+}
+
+function fieldOf(value: unknown): string {
+  if (value === null) throw new TypeError('a hold needs a value: call close to let go');
+  return field(value, undefined);
+}
+
+/** Brings the keys that the node has in line with those that the application holds. @internal */
+export class Holds {
+  private _keys = new Map<string, Key>();
+
+  constructor(private _link: Sender) {}
+
+  /** With `ended`, returns a hold that has ended for this reason. */
+  _hold<T>(subject: string, first: T, ended: TidewireError | undefined): Hold<T> {
+    const holder: Holder = { _value: fieldOf(first), _events: new Emitter() };
+    const key = this._keys.get(subject) ?? { _subject: subject, _holders: new Set(), _wire: {}, _error: ended, _refusals: 0 };
+    if (!ended) this._keys.set(subject, key);
+    // Wait for a microtask: frameworks close a hold and make the next one at once.
+    const changed = (): void => queueMicrotask(() => this._send(key));
+    const isOpen = (): boolean => key._holders.has(holder);
+    key._holders.add(holder);
+    changed();
+    return {
+      get subject() {
+        return isOpen() ? key._wire._full : undefined;
+      },
+      get error() {
+        return isOpen() ? key._error : undefined;
+      },
+      set: (value) => {
+        const next = fieldOf(value);
+        if (next === holder._value || !key._holders.delete(holder)) return;
+        holder._value = next;
+        key._holders.add(holder);
+        changed();
+      },
+      close: () => {
+        key._holders.delete(holder);
+        changed();
+      },
+      onChange: (listener) => holder._events.on('change', listener),
+    };
+  }
+
+  /** Sends what the node lacks. */
+  _sendAll(): void {
+    for (const key of [...this._keys.values()]) this._send(key);
+  }
+
+  _disconnected(): void {
+    for (const key of [...this._keys.values()]) this._reset(key, key._error);
+    this._sendAll();
+  }
+
+  /** Ends all holds. The connection on which they were made must end too. */
+  _end(why: TidewireError): void {
+    const all = [...this._keys.values()];
+    this._keys.clear();
+    for (const key of all) this._reset(key, why);
+  }
+
+  _unheld(a: Answer): void {
+    const key = this._keys.get(a.subject as string);
+    if (!key) return;
+    this._sendLater(key, a);
+    this._show(key, undefined, new TidewireError(a.reason, `the server took away ${a.subject}: ${a.reason}`));
+    this._useRoom();
+  }
+
+  private _reset(key: Key, error: TidewireError | undefined): void {
+    clearTimeout(key._wire._retry);
+    key._wire = { _full: key._wire._full };
+    this._show(key, undefined, error);
+  }
+
+  private _send(key: Key): void {
+    const { _subject: subject, _wire: wire } = key;
+    const value = [...key._holders].at(-1)?._value;
+    const c = this._link._conn;
+    if (this._keys.get(subject) !== key || wire._isAsking) return;
+    if (!value && !wire._full) {
+      clearTimeout(wire._retry);
+      if (!wire._isStuck) this._keys.delete(subject);
+      return;
+    }
+    if (!c || wire._retry || (value && (wire._isStuck || value === wire._sent))) return;
+    const op = { op: 'hold', id: this._link._nextID(), subject };
+    wire._isAsking = true;
+    wire._sent = value;
+    c._send(op, (a) => {
+      wire._isAsking = false;
+      this._answered(key, a, !!value);
+      this._send(key);
+    }, `{${value ?? ''}${JSON.stringify(op).slice(1)}`);
+  }
+
+  private _answered(key: Key, a: Answer, hasValue: boolean): void {
+    const wire = key._wire;
+    if (a.op === 'held' || !(hasValue || retryMs(a))) {
+      key._refusals = 0;
+      this._show(key, hasValue ? a.subject : undefined, undefined);
+      if (!hasValue) this._useRoom();
+      return;
+    }
+    if (retryMs(a) || a.code === 'forbidden' || a.code === 'unauthenticated') this._sendLater(key, a);
+    else wire._isStuck = a.code !== 'too_large';
+    this._show(key, wire._full, errorOf(a));
+  }
+
+  private _sendLater(key: Key, a: Answer): void {
+    const wire = key._wire;
+    const again = (): void => {
+      wire._retry = undefined;
+      this._send(key);
+    };
+    wire._sent = undefined;
+    clearTimeout(wire._retry);
+    // After a verdict, a fresher token may have the permission.
+    wire._retry = unref(retryMs(a) ? setTimeout(again, retryMs(a)) : setTimeout(() => this._link._conn?._await(again), backoff(key._refusals++)));
+  }
+
+  /** The node has one key less, so one that was too many may fit. */
+  private _useRoom(): void {
+    for (const { _wire: wire, _error: error } of this._keys.values()) {
+      if (error?.code === 'limit') wire._isStuck = wire._sent = undefined;
+    }
+    this._sendAll();
+  }
+
+  private _show(key: Key, full: string | undefined, error: TidewireError | undefined): void {
+    if (full === key._wire._full && error?.code === key._error?.code) return;
+    key._wire._full = full;
+    key._error = error;
+    for (const holder of [...key._holders]) holder._events._emit('change', undefined);
+  }
+}

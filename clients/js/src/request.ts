@@ -1,0 +1,30 @@
+import type { TidewireError } from './errors.js';
+import type { Message } from './message.js';
+import type { Pending, PublishOptions } from './publish.js';
+
+/**
+ * The options of a request.
+ *
+ * @example
+ * await k.request('/commands/7', { do: 'assign' }, { expiresMs: 3_600_000, replyMs: 60_000 });
+ */
+export interface RequestOptions extends Omit<PublishOptions, 'edits'> {
+  /**
+   * How long to wait for the reply once the request is written, also across reloads. Then it fails with `uncertain`.
+   * Default: a day.
+   */
+  replyMs?: number;
+}
+
+/**
+ * The end of a request from before a reload: its reply, or why there is none.
+ *
+ * @example
+ * k.on('reply', ({ request, reply, error }: Reply) => toast(request.value.do, reply?.value ?? error?.message));
+ */
+export interface Reply<T = any> {
+  readonly request: Pending;
+  readonly reply?: Message<T>;
+  /** The request is in {@link Tidewire.refused} too. */
+  readonly error?: TidewireError;
+}

@@ -1,0 +1,85 @@
+// Holds, and lists of who is there. The scenarios have the frames.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { eventually, once, stand } from './support/stand.js';
+import { jwt, keysOf, memoryStore, table, visit, watch } from './support/table.js';
+
+async function held(node, full = '/p/anna/r.1') {
+  const op = await node.hear('hold');
+  node.say({ op: 'held', id: op.id, subject: full });
+  return op;
+}
+
+test('a hold that is closed and made again at once sends nothing', async (t) => {
+  const { k, accept } = await stand(t);
+  const first = k.hold('/p/anna', 1);
+  const node = await accept();
+  await held(node);
+  await eventually('held', () => first.subject);
+  first.close();
+  first.set(5);
+  const second = k.hold('/p/anna', 1);
+  assert.deepEqual([first.subject, second.subject], [undefined, '/p/anna/r.1']);
+  assert.throws(() => second.set(null), /call close/);
+  k.subscribe('/t/1');
+  await node.hear('sub');
+});
+
+test('a pause lets go, and a resume holds the newest value', async (t) => {
+  const { k, accept } = await stand(t);
+  const here = k.hold('/p/anna', 1);
+  const seen = [];
+  here.onChange(() => seen.push(here.subject ?? here.error?.code));
+  await held(await accept());
+  await eventually('held', () => here.subject);
+  k.pause();
+  here.set(2);
+  k.resume();
+  assert.equal((await held(await accept(), '/p/anna/r.2')).data, 2);
+  await eventually('held', () => here.subject);
+  await k.close();
+  assert.deepEqual([seen, k.hold('/p/anna', 1).error.code], [['/p/anna/r.1', undefined, '/p/anna/r.2', 'closed'], 'closed']);
+});
+
+test('a hold does not go on without its user', async (t) => {
+  let token = jwt('anna');
+  const { k, accept } = await stand(t, { token: () => token });
+  const here = k.hold('/p/anna', 1);
+  const first = await accept();
+  first.say({ op: 'authed', id: (await first.hear('auth')).id, expires: null });
+  await held(first);
+  token = null;
+  first.conn.ws.terminate();
+  const second = await accept();
+  await once(k, 'live');
+  k.subscribe('/t/1');
+  await second.hear('sub');
+  assert.equal(here.error.code, 'unauthenticated');
+});
+
+test('new holds of a subject that an older node has refused do not ask again', async (t) => {
+  const { k, accept } = await stand(t);
+  const first = k.hold('/p/anna', 1);
+  const node = await accept();
+  node.say({ op: 'error', id: (await node.hear('hold')).id, code: 'bad_request', message: '' });
+  await eventually('refused', () => first.error);
+  first.close();
+  await Promise.resolve();
+  assert.equal(k.hold('/p/anna', 2).error.code, 'bad_request');
+  k.subscribe('/t/1');
+  await node.hear('sub');
+});
+
+test('a list with store: false is neither stored nor filled from the store', async (t) => {
+  const { node, client } = await table(t);
+  const store = memoryStore();
+  node.put('/p/anna/r.1', 1);
+  await visit(client({ store }), '/p/anna/*', { store: false });
+  assert.deepEqual(keysOf(store, 'list'), []);
+  await visit(client({ store }), '/p/*');
+  const k = client({ store });
+  k.pause();
+  const [people, control] = [{ store: false }, {}].map((options) => watch(k.list('/p/anna/*', options)));
+  await eventually('borrowed', () => control.keys);
+  assert.equal(people.keys, '');
+});
