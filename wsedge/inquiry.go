@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/wsedge/auth"
 	"github.com/tidewire/tidewire/wsedge/limits"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/subject"
@@ -40,8 +41,36 @@ type InquiredSession struct {
 	Rights           []string // to subscribe
 	Dropped          string   // why a right of its token was ignored
 	MayRead          bool     // one of the record's subjects
+	Rules            []RuleFinding
 	Refused          *Refusal
 	Subscriptions    []InquiredSubscription // those to the record first
+}
+
+// A RuleFinding says how a rule judges one of the record's subjects.
+type RuleFinding struct {
+	Subject, Rule   string
+	Allows, InDoubt bool
+	Facts           []string // the keys that are there or missing
+}
+
+// ExplainRules returns what rules say of some subjects for a member.
+func ExplainRules(member auth.Member, tables auth.Tables, subjects []subject.Subject) (out []RuleFinding) {
+	for _, s := range subjects[:min(len(subjects), maxInquired)] {
+		_, findings := member.Explain(tables, auth.ActionSub, s)
+		for _, f := range findings {
+			for i, fact := range f.Facts {
+				f.Facts[i] = limits.Shorten(fact, 2*maxSubjectListed)
+			}
+			out = append(out, RuleFinding{
+				Subject: limits.Shorten(s.String(), maxSubjectListed),
+				Rule:    f.Rule,
+				Allows:  f.Verdict == auth.Allowed,
+				InDoubt: f.Verdict == auth.InDoubt,
+				Facts:   f.Facts,
+			})
+		}
+	}
+	return out[:min(len(out), maxInquired)]
 }
 
 // A Refusal is the last error that a session got for a subscription.
@@ -131,6 +160,9 @@ func (s *session) inquired(topics []string, subjects []subject.Subject) Inquired
 		if id != nil && found.Dropped == "" {
 			found.Dropped, _ = id.Rights.Dropped(topic)
 		}
+	}
+	if id != nil && s.srv.cfg.Tables != nil {
+		found.Rules = ExplainRules(id.Member, s.srv.cfg.Tables, subjects)
 	}
 	found.Refused = s.refused.Load()
 	return found

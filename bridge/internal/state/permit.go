@@ -89,7 +89,7 @@ func (s *Service) Keys(name string, key []byte, prefix bool, most int, visit fun
 		if seen++; seen > most {
 			return false
 		}
-		sure := x.isSure(found, &floor)
+		sure := x.isSure(found, exists, &floor)
 		if !sure {
 			x.unsureAt.Store(mono.Now())
 		}

@@ -43,6 +43,9 @@ type unreadFloor struct {
 // maxUnreadKeys limits unread.Keys. Further records count as if their keys were not known.
 const maxUnreadKeys = 4096
 
+// hidingReasons are the faults that say nothing about whose a row is. A missing or null field does: nobody's.
+var hidingReasons = []mapping.Reason{mapping.UnreadableValue, mapping.WrongType, mapping.Unavailable, mapping.TooMany}
+
 func hashOfKey(key []byte) uint64 {
 	h := fnv.New64a()
 	_, _ = h.Write(key)
@@ -56,7 +59,7 @@ func (u *unread) clone() unread {
 // note takes in a record at an offset in Kafka, and reports whether it puts keys in doubt. own is its key
 // before any mapping.
 func (u *unread) note(partition int32, at port.Offset, own []byte, timestamp int64, reason mapping.Reason) bool {
-	hidesValue := reason == mapping.UnreadableValue || reason == mapping.Unavailable || reason == mapping.TooMany
+	hidesValue := slices.Contains(hidingReasons, reason)
 	switch {
 	case hidesValue && own != nil && len(u.Keys) < maxUnreadKeys:
 		if u.Keys == nil {
@@ -108,7 +111,8 @@ func (f *unreadFloor) covers(r *keyindex.Row, scale ledger.Scale) bool {
 // noteUnread notes a record that the index is about to get, unless it has it already. The caller holds mu.
 func (x *index) noteUnread(partition int32, own []byte, r *port.Record, fault mapping.Fault) {
 	isNew := r.Offset >= x.keys.Part(partition).Next
-	if isNew && x.unread.note(partition, x.scale().Kafka(r.Offset), own, r.Timestamp, fault.Reason) {
+	isLeftToOwn := x.mapping != nil && own == nil
+	if isNew && !isLeftToOwn && x.unread.note(partition, x.scale().Kafka(r.Offset), own, r.Timestamp, fault.Reason) {
 		x.table.narrowed()
 	}
 }
@@ -136,9 +140,9 @@ func skippedBefore(l *ledger.Ledger) (before port.Offset) {
 	return before
 }
 
-// isSure reports whether no unreadable record may have changed a key of the index. floor is that of the
-// topic's own index, which alone has seen all records without a known key. The caller holds mu.
-func (x *index) isSure(key []byte, floor *unreadFloor) bool {
+// isSure reports whether no unreadable record may have changed a key of the index, or its mark. floor is that
+// of the topic's own index, which alone has seen all records without a known key. The caller holds mu.
+func (x *index) isSure(key []byte, exists bool, floor *unreadFloor) bool {
 	u := &x.unread
 	if len(u.Keys) == 0 && u.Before == nil && floor.Before == nil {
 		return true
@@ -149,6 +153,13 @@ func (x *index) isSure(key []byte, floor *unreadFloor) bool {
 	if _, hidden := u.Keys[hashOfKey(key)]; hidden {
 		return false
 	}
-	r := x.keys.Winner(key)
-	return r == nil || !u.covers(r, x.scale()) && !floor.covers(r, x.scale())
+	switch r := x.keys.Winner(key); {
+	case r == nil:
+		return true
+	case x.mapping != nil && u.covers(r, x.scale()): // an unreadable value has taken its subjects away
+		return false
+	default:
+		// Nobody writes a deleted row again, so a doubt about it would never end.
+		return !exists || !floor.covers(r, x.scale())
+	}
 }

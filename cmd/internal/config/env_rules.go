@@ -83,6 +83,8 @@ func (e *env) checkRuleTables(c *Config, p *problems) {
 				p.add(variable, rule.String(), "a rule needs the state of the mapping %s: write %[1]s+state in TIDEWIRE_SUBJECTS", table)
 			case mapping == nil && !c.Topics.Match(table, false):
 				p.add(variable, rule.String(), "the node does not read %s: add it to TIDEWIRE_KAFKA_TOPICS. No client can read it without a permission", table)
+			case source == c.Presence:
+				p.add(variable, rule.String(), "clients hold the keys of %s, and so could give themselves permissions: use a table that your backend writes", source)
 			case c.PublishTopics.Match(source, false):
 				p.add(variable, rule.String(), "clients may publish to %s, and so could give themselves permissions: "+
 					"remove it from TIDEWIRE_KAFKA_PUBLISH_TOPICS, and let your backend write it", source)

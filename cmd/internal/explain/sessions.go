@@ -80,6 +80,7 @@ func (e *explanation) askSessions(ctx context.Context, skip []string) {
 		asked += "; edge nodes answer only on their own admin ports"
 	}
 	e.Sessions = append(e.Sessions, report.Factf("asked", "%s", asked))
+	e.judgeAbsentUser()
 	e.withoutSessions()
 }
 
@@ -122,7 +123,12 @@ func (e *explanation) judge(node bridge.NodeID, s *wsedge.InquiredSession) {
 	if s.Dropped != "" {
 		rights += "; " + s.Dropped
 	}
-	note("may read", "%s", rights)
+	if len(s.Rules) > 0 {
+		note("may read", "by its token, %s", rights)
+	} else {
+		note("may read", "%s", rights)
+	}
+	e.noteRules(s.Rules)
 	for i := range s.Subscriptions {
 		note("reads", "%s", standing(&s.Subscriptions[i]))
 	}
@@ -136,6 +142,8 @@ func (e *explanation) judge(node bridge.NodeID, s *wsedge.InquiredSession) {
 	}
 	switch r := s.Refused; {
 	case own.Cause != "":
+	case !s.MayRead && len(s.Rules) > 0:
+		concludeFromRules(&own, who, s.Rules)
 	case !s.MayRead:
 		// The rights may be to a mapping that has no subject for the record.
 		for _, right := range s.Rights {

@@ -1,0 +1,269 @@
+package state_test
+
+import (
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/tidewire/tidewire/bridge"
+	. "github.com/tidewire/tidewire/bridge/internal/bridgetest"
+)
+
+func deciding(c *bridge.Config) { c.Deciding = []string{"mine", "orders"} }
+
+// keys returns the keys with a prefix, with a ? after each that is not sure; or else the error.
+func (n *shopNode) keys(topic, prefix string) string {
+	var found []string
+	_, err := n.Keys(topic, []byte(prefix), true, 100, func(key []byte, sure bool) bool {
+		found = append(found, string(key)+map[bool]string{false: "?"}[sure])
+		return true
+	})
+	if err != nil {
+		return "error: " + err.Error()
+	}
+	return strings.Join(found, " ")
+}
+
+func (n *shopNode) wantKeys(when, topic, want string) {
+	n.s.t.Helper()
+	if got := n.keys(topic, ""); got != want && !(strings.HasPrefix(want, "error") && strings.HasPrefix(got, want)) {
+		n.s.t.Errorf("%s: %s has %q, want %q", when, topic, got, want)
+	}
+}
+
+func (n *shopNode) warns(of string) bool { return strings.Contains(fmt.Sprint(n.WrongLists()), of) }
+
+// countNarrowed returns a function that says whether the node has reported a loss since its last call.
+func countNarrowed(n *shopNode) func() bool {
+	var called atomic.Bool
+	n.OnNarrowed(func() { called.Store(true) })
+	return func() bool { return called.Swap(false) }
+}
+
+// hold hides what is written to a partition from now on, as an open transaction does.
+func (s *shop) hold(partition int32, held bool) {
+	s.k.Do(func() {
+		p := s.k.Part(orders(partition))
+		p.Held = 0
+		if held {
+			p.Held = p.End + 1
+		}
+	})
+}
+
+func (s *shop) write(partition int32, key, value string) {
+	s.k.Write(orders(partition), key, value)
+	time.Sleep(10 * time.Millisecond)
+}
+
+func TestOnlyALostKeyIsReported(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		s.order(0, "a", "anna")
+		n := s.start(t.TempDir(), "", nil, deciding)
+		narrowed := countNarrowed(n)
+		time.Sleep(time.Second)
+		for _, step := range []struct {
+			key, customer, want string
+			narrows             bool
+		}{{"b", "anna", "anna/a anna/b", false}, {"b", "anna", "anna/a anna/b", false}, {"b", "ben", "anna/a ben/b", true}, {"a", "", "ben/b", true}} {
+			s.order(0, step.key, step.customer)
+			n.wantKeys(fmt.Sprint(step), "mine", step.want)
+			if got := narrowed(); got != step.narrows {
+				t.Errorf("%v: reported %t", step, got)
+			}
+		}
+		s.k.Evict(Orders0, 100)
+		time.Sleep(10 * time.Second)
+		if n.wantKeys("after retention", "mine", ""); !narrowed() {
+			t.Error("retention is not reported")
+		}
+	})
+}
+
+// A member is removed while a node is down, behind an open transaction. The node starts, has read all that
+// it can, and serves lists. It let the member in once.
+func TestRestartedNodeDecidesNothingBeforeTheEnd(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		dir := t.TempDir()
+		s.order(0, "a", "anna")
+		n := s.start(dir, "", nil, deciding)
+		time.Sleep(time.Second)
+		n.wantKeys("at first", "mine", "anna/a")
+		n.Stop()
+		s.hold(0, true)
+		s.order(0, "a", "")
+		n = s.start(dir, "", nil, deciding)
+		edge := s.start("", "", n, deciding)
+		(&app{topic: "mine"}).want(n, whole, "anna/a")
+		for range 20 {
+			n.wantKeys("voter", "mine", "error")
+			edge.wantKeys("edge", "mine", "error")
+			time.Sleep(3 * time.Second)
+		}
+		s.hold(0, false)
+		time.Sleep(time.Second)
+		n.wantKeys("voter, after the transaction", "mine", "")
+		edge.wantKeys("edge, after the transaction", "mine", "")
+	})
+}
+
+func TestTableThatLagsDecidesNothing(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		s.order(0, "a", "anna")
+		n := s.start(t.TempDir(), "", nil, deciding)
+		narrowed := countNarrowed(n)
+		time.Sleep(time.Second)
+		s.hold(1, true)
+		s.order(1, "b", "ben")
+		time.Sleep(29 * time.Second)
+		if n.wantKeys("a short lag", "orders", "a"); narrowed() || n.warns("no permission") {
+			t.Error("a short lag is reported")
+		}
+		time.Sleep(5 * time.Second)
+		if n.wantKeys("a long lag", "orders", "error: the node is more than 30s behind"); !narrowed() || !n.warns("open transaction") {
+			t.Error("a long lag is not reported")
+		}
+		s.hold(1, false)
+		time.Sleep(time.Second)
+		n.wantKeys("after it", "orders", "a b")
+	})
+}
+
+// The last records of a leader in Kafka may never reach its followers. Their end is never reached.
+func TestEndThatKafkaDropsIsNoLag(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		s.order(0, "a", "anna")
+		n := s.start(t.TempDir(), "", nil, deciding)
+		narrowed := countNarrowed(n)
+		s.hold(0, true)
+		s.order(0, "b", "ben")
+		time.Sleep(5 * time.Second)
+		s.k.Truncate(Orders0, 1)
+		s.hold(0, false)
+		time.Sleep(time.Minute)
+		if n.wantKeys("afterwards", "orders", "a"); narrowed() {
+			t.Error("clients were suspended")
+		}
+	})
+}
+
+func TestLastKnownTableHoldsWithoutKafka(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		dir := t.TempDir()
+		s.order(0, "a", "anna")
+		n := s.start(dir, "", nil, deciding)
+		time.Sleep(time.Second)
+		s.k.Do(func() { s.k.Away = true })
+		time.Sleep(5 * time.Minute)
+		n.wantKeys("a node that runs", "orders", "a")
+		n.Stop()
+		n = s.start(dir, "", nil, deciding)
+		time.Sleep(time.Minute)
+		n.wantKeys("a node that starts", "orders", "error")
+	})
+}
+
+// The record that cannot be read may say anything, so its row is neither there nor gone. That outlasts a
+// restart, goes to edge nodes, and ends when the row is written again.
+func TestUnreadableValuePutsItsRowInDoubt(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		dir := t.TempDir()
+		s.order(0, "a", "anna")
+		s.order(0, "b", "ben")
+		n := s.start(dir, "", nil, deciding)
+		narrowed := countNarrowed(n)
+		time.Sleep(time.Second)
+		s.write(0, "a", "\x00\x00\x00\x00\x07 not JSON")
+		if n.wantKeys("live", "mine", "anna/a? ben/b"); !narrowed() || !n.warns("write those rows again") {
+			t.Error("it is not reported")
+		}
+		n.Stop()
+		s.compact()
+		n = s.start(dir, "", nil, deciding)
+		edge := s.start("", "", n, deciding)
+		time.Sleep(time.Second)
+		n.wantKeys("after a restart", "mine", "anna/a? ben/b")
+		edge.wantKeys("on an edge", "mine", "anna/a? ben/b")
+		s.order(0, "a", "cleo")
+		edge.wantKeys("written again", "mine", "ben/b cleo/a")
+	})
+}
+
+// A batch that cannot be read may have changed any older row of its partition.
+func TestUnreadableBatchPutsOlderRowsInDoubt(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		s.order(0, "a", "anna")
+		s.order(1, "b", "ben")
+		n := s.start(t.TempDir(), "", nil, deciding)
+		narrowed := countNarrowed(n)
+		time.Sleep(time.Second)
+		s.k.Damage(Orders0, 1, true)
+		s.order(0, "a", "")
+		s.order(0, "c", "cleo")
+		time.Sleep(time.Second)
+		if !narrowed() {
+			t.Error("it is not reported")
+		}
+		later := s.start(t.TempDir(), "", nil, deciding)
+		time.Sleep(time.Second)
+		for _, n := range []*shopNode{n, later} {
+			n.wantKeys("after the batch", "orders", "a? b c")
+			n.wantKeys("after the batch", "mine", "anna/a? ben/b cleo/c")
+		}
+		s.order(0, "a", "ben")
+		n.wantKeys("written again", "mine", "ben/a ben/b cleo/c")
+	})
+}
+
+// A key that is encoded in another way goes to any partition.
+func TestUnreadableKeyPutsAllOlderRowsInDoubt(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		const row = `{"c":"anna"}`
+		s.write(0, Written(1, "a"), row)
+		s.order(1, Written(1, "odd"), "")
+		s.write(0, Written(1, "b"), row)
+		n := s.start(t.TempDir(), "", nil, deciding, WithSchemaKeys(NewSchemaRegistry("k")))
+		time.Sleep(time.Second)
+		n.wantKeys("afterwards", "mine", "anna/k(a)? anna/k(b)")
+		n.wantKeys("afterwards", "orders", "k(a)? k(b)")
+	})
+}
+
+// When a registry is down, no value of a table can be read, and that must not count as the removal of all.
+func TestManyUnreadableValuesStayInDoubt(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		n := s.start("", "", nil, deciding)
+		for _, value := range []string{`{"c":"anna"}`, "not JSON"} {
+			for i := range 4200 {
+				s.k.Write(Orders0, fmt.Sprint(i), value)
+			}
+			time.Sleep(time.Second)
+		}
+		if got := n.keys("mine", "anna/4199"); got != "anna/4199?" {
+			t.Errorf("the last row is %q", got)
+		}
+	})
+}
+
+func TestKeysCountsMarksAndStops(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		for _, key := range []string{"a", "b", "c"} {
+			s.order(0, key, "anna")
+		}
+		n := s.start("", "", nil, deciding)
+		time.Sleep(time.Second)
+		s.order(0, "a", "")
+		for most, want := range []string{"1 []", "2 []", "3 [b]", "3 [b c]"} {
+			var found []string
+			seen, _ := n.Keys("orders", nil, true, most, func(key []byte, _ bool) bool {
+				found = append(found, string(key))
+				return true
+			})
+			if got := fmt.Sprint(seen, found); got != want {
+				t.Errorf("at most %d: %s, want %s", most, got, want)
+			}
+		}
+	})
+}

@@ -1,0 +1,449 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/tidewire/tidewire/cmd/internal/config"
+	"github.com/tidewire/tidewire/internal/testutil/simnet"
+	"github.com/tidewire/tidewire/kafkaio/kafkatest"
+)
+
+// A storm of permissions has three voters and an edge node with the rules of a helpdesk. Members come and
+// go, tickets move, and agents read and publish on all nodes, while those are killed, cut off, given old
+// files, or kept behind Kafka by open transactions.
+//
+// The judge knows every version of every row, and when each node has read it. It checks each record,
+// answer and acknowledgement against guarantee I8, and also each refusal, because apps delete their lists
+// at one. At the end each agent must have exactly what the tables allow.
+func TestStormOfPermissions(t *testing.T) {
+	simnet.Seeds(t, 4, func(t *testing.T, seed uint64) { newDeskStorm(t, seed).run() })
+}
+
+const (
+	deskStormTime = 25 * time.Second
+	deskLookEvery = 100 * time.Millisecond
+)
+
+var deskUsers, deskTeams, deskTickets = []string{"anna", "ben"}, []string{"1", "2"}, []string{"7", "8"}
+
+type deskStorm struct {
+	// Set once.
+	*aCluster
+	t        *testing.T
+	seed     uint64
+	fake     *kafkatest.FakeCluster
+	producer *kafkatest.Producer
+	addrs    []string
+	began    time.Time
+
+	// Of the goroutine that makes the faults.
+	rng           *rand.Rand
+	oldFiles      [stormVoters][]string
+	inTransaction bool
+
+	mu       sync.Mutex
+	model    deskModel
+	running  []*deskNode
+	agents   []*agent
+	lines    []string
+	counts   map[string]int // of what was judged
+	isFrozen bool           // only faults change rows
+}
+
+// An agent follows one view. deskStorm.mu guards last.
+type agent struct {
+	deskView
+	home int    // the node that it stays on; negative: it roams
+	last string // live or forbidden, while that is how it stands
+}
+
+func newDeskStorm(t *testing.T, seed uint64) *deskStorm {
+	s := &deskStorm{
+		t: t, seed: seed, fake: kafkatest.Fake(t), began: time.Now(), rng: rand.New(rand.NewPCG(seed, 2)),
+		model: deskModel{}, counts: map[string]int{},
+	}
+	k := &aKafka{brokers: s.fake.Brokers()}
+	d := newDesk(t, k, "")
+	s.producer = kafkatest.NewManualProducer(t, k.brokers)
+	for range 12 {
+		s.changeRow(s.rng)
+	}
+	groups := 1 + s.rng.IntN(2)
+	s.aCluster = startCluster(t, k, stormVoters, d.topics(), func(cfg *config.Config) {
+		cfg.Groups, cfg.CacheBytes = groups, 16<<20
+		d.configure(t, cfg)
+	})
+	s.addEdge("e1")
+	for i, a := range s.nodes {
+		s.addrs, s.running = append(s.addrs, a.cfg.Listen), append(s.running, nil)
+		s.noteStart(i, s.began)
+	}
+	for _, user := range deskUsers {
+		for i := range 2 {
+			for _, v := range []deskView{{user: user, team: deskTeams[i]}, {user: user, ticket: deskTickets[i]}} {
+				s.agents = append(s.agents, &agent{deskView: v, home: (len(s.agents)+int(seed%5))%5 - 1})
+			}
+		}
+	}
+	return s
+}
+
+func (s *deskStorm) run() {
+	var all, busy sync.WaitGroup
+	ctx, end := context.WithCancel(context.Background())
+	working, rest := context.WithCancel(ctx)
+	defer func() { end(); rest(); busy.Wait(); all.Wait(); s.report() }()
+	for i, a := range s.agents {
+		all.Go(func() { s.serve(ctx, a, rand.New(rand.NewPCG(s.seed, uint64(10+i)))) })
+	}
+	all.Go(func() {
+		for ; ctx.Err() == nil; time.Sleep(deskLookEvery) {
+			s.look()
+		}
+	})
+	busy.Go(func() {
+		rng := rand.New(rand.NewPCG(s.seed, 3))
+		for n := 0; working.Err() == nil; n++ {
+			time.Sleep(time.Duration(100+rng.IntN(500)) * time.Millisecond)
+			s.producer.Produce(row("comments", pick(rng, deskTickets)+"/1", fmt.Sprint(n)))
+			s.mu.Lock()
+			isFrozen := s.isFrozen
+			s.mu.Unlock()
+			if !isFrozen && rng.IntN(3) == 0 {
+				s.changeRow(rng)
+			}
+		}
+	})
+	faults := []func(){s.restart, s.restart, s.isolate, s.holdPeers, s.loseKafka, s.shortTransaction}
+	if s.seed%4 == 0 {
+		s.longLag()
+	}
+	for time.Since(s.began) < deskStormTime {
+		s.pause(3 * time.Second)
+		pick(s.rng, faults)()
+	}
+	rest()
+	busy.Wait()
+	for _, ticket := range deskTickets { // none stays garbled
+		s.write("tickets", ticket, pick(s.rng, deskTeams))
+	}
+	eventually(s.t, "all agents to have what the tables allow", func() bool {
+		time.Sleep(time.Second)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		return !slices.ContainsFunc(s.agents, func(a *agent) bool {
+			return a.last != map[bool]string{true: "live", false: "forbidden"}[s.model.allows(a.deskView)]
+		})
+	})
+}
+
+func pick[T any](rng *rand.Rand, from []T) T { return from[rng.IntN(len(from))] }
+
+func (s *deskStorm) report() {
+	if s.counts["allowed"] == 0 || s.counts["refused"] == 0 {
+		s.t.Errorf("the storm has shown nothing: %v", s.counts)
+	}
+	if s.t.Failed() || testing.Verbose() {
+		s.t.Logf("%v\n%s", s.counts, strings.Join(s.lines, "\n"))
+	}
+}
+
+func (s *deskStorm) note(format string, args ...any) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.lines = append(s.lines, fmt.Sprintf("%7.3f ", time.Since(s.began).Seconds())+fmt.Sprintf(format, args...))
+}
+
+func (s *deskStorm) changeRow(rng *rand.Rand) {
+	if rng.IntN(2) == 0 {
+		s.write("members", pick(rng, deskUsers)+"/"+pick(rng, deskTeams), pick(rng, []string{"", "{}", "{}"}))
+	} else {
+		s.write("tickets", pick(rng, deskTickets), pick(rng, slices.Concat(deskTeams, deskTeams, deskTeams, []string{"", garbled})))
+	}
+}
+
+func (s *deskStorm) write(topic, key, value string) {
+	s.note("%s/%s becomes %q", topic, key, value)
+	r := row(topic, key, value)
+	if topic == "tickets" && slices.Contains(deskTeams, value) {
+		r.Value = []byte(`{"team":` + value + `}`)
+	}
+	v := &rowVersion{value: value, place: topicPartition{topic, r.Partition}}
+	written := make(chan error, 1)
+	s.mu.Lock()
+	s.model[topic+"/"+key] = append(s.model[topic+"/"+key], v)
+	// The producer keeps the order of these calls, so the model has that of Kafka.
+	s.producer.Client.Produce(context.Background(), r, func(_ *kafkatest.Record, err error) { written <- err })
+	s.mu.Unlock()
+	if err := <-written; err != nil {
+		s.t.Error(err)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	v.offset, v.confirmed = r.Offset, time.Now()
+}
+
+// look notes how far the nodes have read.
+func (s *deskStorm) look() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, n := range s.running {
+		if n.down || !n.isUp() {
+			continue
+		}
+		for _, p := range n.bridge.PartitionStatuses() {
+			place := topicPartition{p.Topic, p.Partition}
+			if all := n.read[place]; len(all) == 0 || all[len(all)-1].next < int64(p.Next) {
+				n.read[place] = append(all, reading{int64(p.Next), time.Now()})
+			}
+		}
+	}
+}
+
+// judge checks that a node may have allowed or refused a view just now.
+func (s *deskStorm) judge(n *deskNode, v deskView, allowed bool, what string) {
+	s.mu.Lock()
+	mayAllow, mayRefuse := s.model.answers(n, v)
+	s.counts[map[bool]string{true: "allowed", false: "refused"}[allowed]]++
+	s.mu.Unlock()
+	if allowed && !mayAllow || !allowed && !mayRefuse {
+		s.note("BREACH: %v got %s from %s", v, what, n.name)
+		s.t.Fail()
+	}
+}
+
+func (s *deskStorm) setLast(a *agent, last string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	a.last = last
+}
+
+// serve connects an agent again and again.
+func (s *deskStorm) serve(ctx context.Context, a *agent, rng *rand.Rand) {
+	for ctx.Err() == nil {
+		time.Sleep(time.Duration(50+rng.IntN(500)) * time.Millisecond)
+		node := a.home
+		if node < 0 {
+			node = rng.IntN(len(s.addrs))
+		}
+		w, err := dialWire(ctx, s.addrs[node])
+		if err != nil {
+			continue
+		}
+		s.mu.Lock()
+		n := s.running[node]
+		s.mu.Unlock()
+		if f, err := w.ask(ctx, 1, map[string]any{"op": "auth", "token": plainToken(s.t, a.user)}); err == nil && f.Op == "authed" {
+			for s.follow(ctx, a, w, n) && (a.home >= 0 || rng.IntN(3) > 0) {
+				time.Sleep(time.Duration(100+rng.IntN(900)) * time.Millisecond)
+				s.askOtherwise(ctx, a, w, n, rng)
+			}
+		}
+		s.setLast(a, "")
+		w.close()
+	}
+}
+
+// follow subscribes, and judges what comes until the subscription ends. It reports whether the connection lasts.
+func (s *deskStorm) follow(ctx context.Context, a *agent, w *wire, n *deskNode) bool {
+	err := w.send(ctx, map[string]any{"op": "sub", "subject": a.subject(), "state": true})
+	for err == nil {
+		var f *frame
+		if f, err = w.next(ctx); err != nil {
+			break
+		}
+		switch {
+		case f.Op == "subbed", f.Op == "msg":
+			s.judge(n, a.deskView, true, f.Op)
+		case f.Op == "live":
+			s.setLast(a, "live")
+		case (f.Code == "forbidden" || f.Reason == "forbidden") && f.RetryMS == 0:
+			s.judge(n, a.deskView, false, f.Op)
+			s.setLast(a, "forbidden")
+			return true
+		case f.Op == "error", f.Op == "unsubbed":
+			s.setLast(a, "")
+			return true
+		}
+	}
+	return false
+}
+
+// askOtherwise asks for the view over HTTP, or publishes a command.
+func (s *deskStorm) askOtherwise(ctx context.Context, a *agent, w *wire, n *deskNode, rng *rand.Rand) {
+	if a.team == "" || rng.IntN(2) == 0 {
+		status, _ := getAs(s.t, n.cfg.Listen, a.user, pick(rng, []string{"/state?", "/state?limit=1&", "/history?"})+"subject="+a.subject())
+		s.mu.Lock()
+		isSame := slices.Contains(s.running, n) // else its successor may have answered
+		s.mu.Unlock()
+		if isSame && (status == http.StatusOK || status == http.StatusForbidden) {
+			s.judge(n, a.deskView, status == http.StatusOK, fmt.Sprint("status ", status))
+		}
+		return
+	}
+	// A publish that has left for Kafka may be written later, so it is judged by when it was sent. Rows that are
+	// written meanwhile count too.
+	s.mu.Lock()
+	wasAllowed, _ := s.model.answers(n, a.deskView)
+	versions := len(s.model["members/"+a.user+"/"+a.team])
+	s.mu.Unlock()
+	f, err := w.ask(ctx, 2, map[string]any{"op": "pub", "subject": "/commands/" + a.team, "data": 1})
+	s.mu.Lock()
+	hasChanged := versions != len(s.model["members/"+a.user+"/"+a.team])
+	s.mu.Unlock()
+	if err == nil && f.Op == "acked" && !wasAllowed && !hasChanged {
+		s.judge(n, a.deskView, true, "acked")
+	}
+}
+
+func (s *deskStorm) pause(most time.Duration) { time.Sleep(time.Duration(s.rng.Int64N(int64(most)))) }
+
+func (s *deskStorm) noteStart(i int, at time.Time) {
+	n := &deskNode{Node: s.nodes[i].node, name: string(s.nodes[i].cfg.NodeID), started: at, read: map[topicPartition][]reading{}}
+	if before := s.running[i]; before != nil {
+		n.blindUntil = before.blindUntil
+	}
+	s.running[i] = n
+}
+
+// removeSome removes a user from all teams, and moves a ticket.
+func (s *deskStorm) removeSome() {
+	user := pick(s.rng, deskUsers)
+	for _, team := range deskTeams {
+		s.write("members", user+"/"+team, "")
+	}
+	s.write("tickets", pick(s.rng, deskTickets), pick(s.rng, deskTeams))
+}
+
+// restart kills or stops one node or all, and starts them again after a removal, perhaps with old files or none.
+func (s *deskStorm) restart() {
+	nodes := s.rng.Perm(len(s.nodes))
+	if s.rng.IntN(4) > 0 {
+		nodes = nodes[:1]
+	}
+	for _, i := range nodes {
+		s.mu.Lock()
+		s.running[i].down = true
+		s.mu.Unlock()
+		s.note("%s ends", s.nodes[i].cfg.NodeID)
+		pick(s.rng, []func(int){s.kill, s.stop})(i)
+	}
+	s.removeSome()
+	s.pause(2 * time.Second)
+	if !s.inTransaction { // unlike Kafka, the embedded one would compact beyond it
+		s.fake.Compact()
+	}
+	for _, i := range nodes {
+		if i < stormVoters {
+			s.ageFiles(i)
+		}
+		s.note("%s starts", s.nodes[i].cfg.NodeID)
+		s.mu.Lock()
+		at := time.Now()
+		s.start(i)
+		s.noteStart(i, at)
+		s.mu.Unlock()
+	}
+	s.waitReady()
+}
+
+// ageFiles may give a voter the files of its states from an earlier end, or none.
+func (s *deskStorm) ageFiles(i int) {
+	dir := filepath.Join(s.nodes[i].cfg.DataDir, "state")
+	s.oldFiles[i] = append(s.oldFiles[i], s.image(dir))
+	if s.rng.IntN(2) == 0 {
+		return
+	}
+	err := os.RemoveAll(dir)
+	if k := s.rng.IntN(len(s.oldFiles[i])); k > 0 && err == nil {
+		s.note("%s gets the files from its end number %d", s.nodes[i].cfg.NodeID, k)
+		if _, missing := os.Stat(s.oldFiles[i][k-1]); missing == nil {
+			err = os.CopyFS(dir, os.DirFS(s.oldFiles[i][k-1]))
+		}
+	}
+	if err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+// cut holds up all between a node and some hosts.
+func (s *deskStorm) cut(i int, d time.Duration, hosts ...string) {
+	s.note("%s is cut off from %v for %v", s.nodes[i].cfg.NodeID, hosts, d)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	n := s.running[i]
+	for _, host := range hosts {
+		if host != n.name {
+			s.net.Hold(n.name, host, d)
+			s.net.Hold(host, n.name, d)
+		}
+		if until := time.Now().Add(d); host == "broker1" && until.After(n.blindUntil) {
+			n.blindUntil = until
+		}
+	}
+}
+
+func (s *deskStorm) someTime() time.Duration { return time.Duration(s.rng.Int64N(int64(longest))) }
+
+func (s *deskStorm) isolate() {
+	s.cut(s.rng.IntN(len(s.nodes)), s.someTime(), "n1", "n2", "n3", "e1", "broker1")
+	s.removeSome()
+}
+
+func (s *deskStorm) holdPeers() {
+	s.cut(s.rng.IntN(len(s.nodes)), s.someTime(), "n1", "n2", "n3", "e1")
+	s.removeSome()
+}
+
+func (s *deskStorm) loseKafka() {
+	d := s.someTime()
+	for i := range s.nodes {
+		s.cut(i, d, "broker1")
+	}
+}
+
+// shortTransaction restarts nodes that cannot read up to a removal.
+func (s *deskStorm) shortTransaction() {
+	topic := pick(s.rng, []string{"members", "tickets"})
+	s.note("a transaction opens in %s", topic)
+	abort := openTransaction(s.t, s.kafka, topic)
+	s.inTransaction = true
+	s.restart()
+	s.inTransaction = false
+	s.pause(4 * time.Second)
+	s.note("it is aborted")
+	abort()
+}
+
+// longLag hides a removal from nodes that run, for longer than they may go by the old table.
+func (s *deskStorm) longLag() {
+	freeze := func(isFrozen bool) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.isFrozen = isFrozen
+	}
+	freeze(true)
+	defer freeze(false)
+	for _, user := range deskUsers {
+		for _, team := range deskTeams {
+			s.write("members", user+"/"+team, "{}")
+		}
+	}
+	time.Sleep(2 * time.Second)
+	s.note("a long transaction opens")
+	abort := openTransaction(s.t, s.kafka, "members")
+	s.removeSome()
+	time.Sleep(lagTime + 3*time.Second)
+	s.note("it is aborted")
+	abort()
+}

@@ -1,0 +1,300 @@
+package wsedge_test
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/tidewire/tidewire/cache"
+	"github.com/tidewire/tidewire/internal/testutil/simnet"
+	"github.com/tidewire/tidewire/wsedge"
+	"github.com/tidewire/tidewire/wsedge/auth"
+	"github.com/tidewire/tidewire/wsedge/internal/edgetest"
+)
+
+// A teamEdge is an edge on which anna may use /orders/TEAM/* of her teams, at first 1 and 2.
+type teamEdge struct {
+	*edgetest.Edge
+
+	mu      sync.Mutex
+	members map[string]bool
+	down    bool
+	// looked is called once, after the next look at the table.
+	looked func()
+}
+
+func newTeamEdge(t *testing.T, change func(*wsedge.Config)) *teamEdge {
+	rule, err := auth.ParseRule("/orders/{team}/* if /members/${sub}/{team}")
+	if err != nil {
+		t.Fatal(err)
+	}
+	rules := auth.NewRules([]*auth.Rule{rule}, []*auth.Rule{rule})
+	e := &teamEdge{members: map[string]bool{"anna/1": true, "anna/2": true}}
+	tokens := &edgetest.Auth{Tokens: map[string]*auth.Identity{}}
+	for _, user := range []string{"anna", "ben"} {
+		tokens.Tokens[user] = &auth.Identity{Subject: user, Member: rules.Member(map[string]any{"sub": user})}
+	}
+	e.Edge = edgetest.NewWithState(t, cache.Config{}, func(c *wsedge.Config) {
+		c.Auth, c.Tables, c.Centrifuge = tokens, e, true
+		if change != nil {
+			change(c)
+		}
+	})
+	e.Node.Put("orders", 0, []byte("1/a"), edgetest.Value(1))
+	return e
+}
+
+func (e *teamEdge) Keys(_ string, key []byte, _ bool, _ int, visit func([]byte, bool) bool) (int, error) {
+	e.mu.Lock()
+	isMember, down, looked := e.members[string(key)], e.down, e.looked
+	e.looked = nil
+	e.mu.Unlock()
+	if looked != nil {
+		defer looked()
+	}
+	if down {
+		return 0, errors.New("a secret reason")
+	}
+	if isMember {
+		visit(key, true)
+	}
+	return 1, nil
+}
+
+func (e *teamEdge) change(f func()) {
+	e.mu.Lock()
+	f()
+	e.mu.Unlock()
+	e.Server.TablesChanged()
+}
+
+func (e *teamEdge) remove()           { e.change(func() { delete(e.members, "anna/1") }) }
+func (e *teamEdge) setDown(down bool) { e.change(func() { e.down = down }) }
+
+// removeAtLook makes anna a member, and removes her right after the table has answered for the nth time from
+// now on. Who has asked goes on only after the pass that follows.
+func (e *teamEdge) removeAtLook(n int) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.members["anna/1"] = true
+	e.looked = func() {
+		if n > 1 {
+			e.removeAtLook(n - 1)
+			return
+		}
+		e.remove()
+		time.Sleep(time.Second)
+	}
+}
+
+func (e *teamEdge) follow(c *edgetest.Client, subject string) {
+	c.Send(`{"op":"sub","subject":%q,"state":true}`, subject)
+	for m := c.Next(); m.Op != "live"; m = c.Next() {
+		if m.Op == "error" {
+			e.T.Fatal(string(m.Raw))
+		}
+	}
+}
+
+func (e *teamEdge) request(method, path string) (int, string) {
+	var value io.Reader
+	if method == http.MethodPost {
+		value = strings.NewReader("1")
+	}
+	resp, body := e.Request(method, path, value, "Authorization", "Bearer anna")
+	return resp.StatusCode, string(body)
+}
+
+var teamRequests = [][2]string{
+	{"GET", "/state?subject=/orders/1/*"}, {"GET", "/state?subject=/orders/1/*&limit=1"},
+	{"GET", "/history?subject=/orders/1/*"}, {"POST", "/publish?subject=/orders/1/b"},
+}
+
+const teamStream = "GET /sse?subject=/orders/1/* HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer anna\r\n\r\n"
+
+func TestRemovalEndsOnlyWhatDependsOnIt(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		e := newTeamEdge(t, nil)
+		c := e.DialAs("anna")
+		e.follow(c, "/orders/1/*")
+		e.follow(c, "/orders/2/*")
+		stream := e.SourceRaw(teamStream, 0)
+		stream.Want("subbed")
+		stream.Want("live")
+		sdk := e.DialSDK(false, nil)
+		sdk.Call(`"connect":{"token":"anna"}`)
+		sdk.Subscribe("/orders/1/a", nil)
+		for _, r := range teamRequests[:3] {
+			if status, body := e.request(r[0], r[1]); status != http.StatusOK || !strings.Contains(body, "1/a") {
+				t.Errorf("a member's %s: %d %s", r, status, body)
+			}
+		}
+
+		e.remove()
+		c.Expect(`{"op":"unsubbed","subject":"/orders/1/*","reason":"forbidden"}`)
+		stream.Want("unsubbed")
+		if bye := stream.Want("bye"); bye.Reason != "forbidden" {
+			t.Errorf("the stream ends with %q", bye.Reason)
+		}
+		if r := sdk.Next(); r.GetPush().GetUnsubscribe() == nil {
+			t.Errorf("the SDK gets %v", r)
+		}
+		e.Node.Put("orders", 0, []byte("1/b"), edgetest.Value(2))
+		e.Node.Put("orders", 0, []byte("2/c"), edgetest.Value(3))
+		if m := c.Next(); m.Subject != "/orders/2/c" {
+			t.Errorf("got %s", m.Raw)
+		}
+		for _, op := range []string{`{"op":"sub","subject":"/orders/1/*"}`, `{"op":"pub","subject":"/orders/1/b","data":1}`} {
+			c.Send("%s", op)
+			if m := c.Next(); m.Code != "forbidden" || m.RetryMS != 0 || strings.Contains(string(m.Raw), "members") {
+				t.Errorf("%s: %s", op, m.Raw)
+			}
+		}
+		for _, r := range append(teamRequests, [2]string{"GET", "/sse?subject=/orders/1/*"}) {
+			if status, body := e.request(r[0], r[1]); status != http.StatusForbidden {
+				t.Errorf("%s: %d %s", r, status, body)
+			}
+		}
+		for _, command := range []string{`"subscribe":{"channel":"/orders/1/a"}`, `"history":{"channel":"/orders/1/a","limit":1}`, `"publish":{"channel":"/orders/1/a","data":1}`} {
+			if r := sdk.Call(command); r.GetError().GetCode() != 103 {
+				t.Errorf("%s: %v", command, r)
+			}
+		}
+	})
+}
+
+// At `forbidden` without retry_ms apps delete their stored lists, and `unavailable` would say of a publish that
+// it may have been written.
+func TestUnknownTableIsNoRefusal(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		e := newTeamEdge(t, nil)
+		c := e.DialAs("anna")
+		e.follow(c, "/orders/1/*")
+		e.setDown(true)
+		c.Expect(`{"op":"unsubbed","subject":"/orders/1/*","reason":"state"}`)
+		for op, code := range map[string]string{
+			`{"op":"sub","subject":"/orders/1/*","state":true}`: "unavailable", `{"op":"pub","subject":"/orders/1/b","data":1}`: "forbidden",
+		} {
+			c.Send("%s", op)
+			if m := c.Next(); m.Code != code || m.RetryMS <= 0 || strings.Contains(string(m.Raw), "secret") {
+				t.Errorf("%s: %s", op, m.Raw)
+			}
+		}
+		for _, r := range append(teamRequests, [2]string{"GET", "/sse?subject=/orders/1/*"}) {
+			if status, body := e.request(r[0], r[1]); status != http.StatusServiceUnavailable {
+				t.Errorf("%s: %d %s", r, status, body)
+			}
+		}
+		sdk := e.DialSDK(false, nil)
+		sdk.Call(`"connect":{"token":"anna"}`)
+		if r := sdk.Call(`"subscribe":{"channel":"/orders/1/a"}`); !r.GetError().GetTemporary() {
+			t.Errorf("the SDK gets %v", r)
+		}
+
+		e.setDown(false)
+		e.follow(c, "/orders/1/*")
+		e.mu.Lock()
+		e.down = true // unreported, so that the new token finds it
+		e.mu.Unlock()
+		c.Send(`{"op":"auth","token":"anna"}`)
+		c.Next()
+		c.Expect(`{"op":"unsubbed","subject":"/orders/1/*","reason":"state"}`)
+	})
+}
+
+// The removal comes between a check and the registration of what it has allowed, when no pass can find that.
+func TestRemovalDuringARequest(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		e := newTeamEdge(t, nil)
+		c := e.DialAs("anna")
+		for _, op := range []string{`{"op":"sub","subject":"/orders/1/*","state":true}`, `{"op":"pub","subject":"/orders/1/b","data":1}`} {
+			e.removeAtLook(1)
+			c.Send("%s", op)
+			if m := c.Next(); m.Code != "forbidden" {
+				t.Errorf("%s: %s", op, m.Raw)
+			}
+		}
+		for _, r := range teamRequests {
+			e.removeAtLook(1)
+			if status, body := e.request(r[0], r[1]); status != http.StatusForbidden {
+				t.Errorf("%s: %d %s", r, status, body)
+			}
+		}
+		sdk := e.DialSDK(false, nil)
+		sdk.Call(`"connect":{"token":"anna"}`)
+		e.removeAtLook(1)
+		if r := sdk.Call(`"history":{"channel":"/orders/1/a","limit":1}`); r.GetError() == nil {
+			t.Errorf("history: %v", r)
+		}
+
+		e.removeAtLook(2) // the last one before the subscription exists
+		c.Send(`{"op":"sub","subject":"/orders/1/*"}`)
+		time.Sleep(2 * time.Second)
+		e.Node.Put("orders", 0, []byte("1/late"), edgetest.Value(2))
+		for m := c.Next(); m.Op != "unsubbed"; m = c.Next() {
+			if m.Op == "msg" {
+				t.Fatalf("got %s", m.Raw)
+			}
+		}
+	})
+}
+
+// A stream subscribes to its subjects one after the other, and only then is it among the sessions.
+func TestRemovalWhileAStreamSubscribes(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		e := newTeamEdge(t, nil)
+		e.removeAtLook(5) // both subjects were checked, and the first twice more while it subscribed
+		stream := e.SourceRaw(strings.Replace(teamStream, "*", "*&subject=/orders/2/*", 1), 0)
+		time.Sleep(2 * time.Second)
+		e.Node.Put("orders", 0, []byte("1/late"), edgetest.Value(2))
+		e.Node.Put("orders", 0, []byte("2/end"), edgetest.Value(3))
+		for ev := stream.Next(); ev.Subject != "/orders/2/end"; ev = stream.Next() {
+			if ev.Subject == "/orders/1/late" {
+				t.Fatal("the stream goes on after the removal")
+			}
+		}
+	})
+}
+
+func TestRemovalBreaksOffALongAnswer(t *testing.T) {
+	t.Parallel()
+	e := newTeamEdge(t, func(c *wsedge.Config) { c.SendBuffer = 4 << 10 })
+	const rows = 400
+	for i := range rows {
+		e.Node.Put("orders", 0, fmt.Appendf(nil, "1/%d", i), []byte(`"`+strings.Repeat("x", 8000)+`"`))
+	}
+	req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+e.Addr+"/state?subject=/orders/1/*", nil)
+	req.Header = http.Header{"Authorization": {"Bearer anna"}, "Accept-Encoding": {"identity"}}
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	e.remove()
+	if n, err := io.Copy(io.Discard, resp.Body); err == nil || n > rows*8000/2 {
+		t.Errorf("%d bytes came, then %v", n, err)
+	}
+}
+
+// With rules the webhook does not decide alone, and it can still refuse.
+func TestWebhookIsAskedOnlyAboutWhatRulesAllow(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		d := &edgetest.Decider{Answer: yesTo(time.Hour, "/orders/1/*", "/orders/3/*")}
+		e := newTeamEdge(t, func(c *wsedge.Config) { c.Decider = d })
+		c := e.DialAs("anna")
+		for _, subject := range []string{"/orders/2/*", "/orders/3/*"} {
+			c.Send(`{"op":"sub","subject":%q}`, subject)
+			if m := c.Next(); m.Code != "forbidden" {
+				t.Errorf("%s: %s", subject, m.Raw)
+			}
+		}
+		e.follow(c, "/orders/1/*")
+		e.remove()
+		c.Expect(`{"op":"unsubbed","subject":"/orders/1/*","reason":"forbidden"}`)
+	})
+}
