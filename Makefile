@@ -169,7 +169,7 @@ bench: ## measures Tidewire beside a bare writer and centrifuge, with a real Kaf
 SEEDS ?= 1-100
 .PHONY: storm
 storm: ## a whole cluster in virtual time, with faults that seeds choose (SEEDS=1-1000)
-	TIDEWIRE_TEST_STORM=$(SEEDS) $(GO) test ./replication ./cmd/internal/node -run '^TestStorm(OfStates)?$$' -timeout 0
+	TIDEWIRE_TEST_STORM=$(SEEDS) $(GO) test ./replication ./cmd/internal/node -run '^TestStorm(Of[A-Za-z]+)?$$' -timeout 0
 
 # RECORD=1 writes the events of MySQL and MongoDB again, which `make test` replays.
 DATABASES ?= postgres mysql mongodb

@@ -88,7 +88,7 @@ func (s *session) hold(op *rights.Request) *protocol.Error {
 
 // mayHold checks the client's rights first, so that the other answers tell nothing to a stranger.
 func (s *session) mayHold(op *rights.Request) *protocol.Error {
-	if oe := s.checkWrite(op.By, op.Subject); oe != nil {
+	if oe := s.srv.guard.CheckWrite(op.By, op.Subject); oe != nil {
 		return oe
 	}
 	if oe := s.srv.checkHoldTopic(op.Subject.Topic); oe != nil {
@@ -132,7 +132,7 @@ func (s *session) takeHold(op *rights.Request) *protocol.Error {
 		return nil
 	}
 	// The permission may have ended since mayHold, when checkHolds did not know of this hold.
-	if oe := s.checkWrite(op.By, op.Subject); oe != nil {
+	if oe := s.srv.guard.CheckWrite(op.By, op.Subject); oe != nil {
 		return oe
 	}
 	service := s.srv.cfg.Presence
@@ -211,21 +211,22 @@ func (s *session) HoldRefused(key string, err error) {
 	s.Enqueue()
 }
 
-// checkHolds takes away the holds that the session's rights no longer allow. The lock is held. The
-// caller must call Enqueue.
-func (s *session) checkHolds() {
-	if s.credentials == nil {
-		return
-	}
+// checkHolds takes away the holds that the session's credentials no longer allow, and reports whether
+// there were any. The lock is held. After true the caller must call Enqueue.
+func (s *session) checkHolds() (ended bool) {
+	before := len(s.held())
 	for _, h := range slices.Clone(s.held()) {
-		switch oe := s.checkWrite(s.credentials.id, h.subject()); {
+		switch oe := s.srv.guard.CheckWrite(s.credentials.id, h.subject()); {
 		case oe == nil:
 		case oe.Retry > 0:
 			s.unhold(h, protocol.CodeUnavailable, oe.Retry)
+		case oe.Code == protocol.CodeLimit: // the check needs too many keys of the tables
+			s.unhold(h, oe.Code, 0)
 		default:
 			s.unhold(h, protocol.CodeForbidden, 0)
 		}
 	}
+	return len(s.held()) < before
 }
 
 // adoptHolds decides about the holds after the session has got a new token in place of before. Records
@@ -296,11 +297,4 @@ func (s *session) askAboutHolds(id *auth.Identity, due []*hold) {
 	s.checkHoldGrants()
 	s.Unlock()
 	s.Enqueue()
-}
-
-func (s *session) checkWrite(id *auth.Identity, subject protocol.Subject) *protocol.Error {
-	if !s.srv.guard.MayWrite(id, subject) {
-		return rights.ForbiddenIn(id, rights.ToWrite, subject.Topic)
-	}
-	return nil
 }

@@ -61,6 +61,7 @@ func (s *session) recheck() (ended bool) {
 	if s.credentials == nil || s.srv.cfg.Tables == nil {
 		return false
 	}
+	ended = s.checkHolds()
 	for sub := range s.Readings() {
 		ended = s.recheckSubscription(sub) || ended
 	}

@@ -16,15 +16,16 @@ type roster struct {
 	self     run
 	sent     uint64 // the number of this run's last beat
 	returned uint64 // the highest number that it has read back
-	others   map[run]*silence
+	// counted is what sent was when a beat last counted as silence. Only one that was sent later counts
+	// next. So beats that were held up and arrive together count once, as the others had no time between
+	// them.
+	counted uint64
+	others  map[run]*silence
 }
 
 // A silence is how long nothing was heard of a run.
 type silence struct {
-	beats int // own beats that were read since
-	// after is the last own beat that does not count. A node may see a key in one partition, and then
-	// catch up in that of the beats, where its older ones say nothing about the key's run.
-	after uint64
+	beats int  // own beats that have counted since
 	keys  bool // the running comparison has met a key of the run
 }
 
@@ -46,14 +47,13 @@ func (r *roster) hear(b beat) {
 		}
 		return
 	}
-	if b.number <= r.returned {
+	r.returned = max(r.returned, b.number)
+	if b.number <= r.counted {
 		return
 	}
-	r.returned = b.number
+	r.counted = r.sent
 	for _, s := range r.others {
-		if b.number > s.after {
-			s.beats++
-		}
+		s.beats++
 	}
 }
 
@@ -62,7 +62,7 @@ func (r *roster) hear(b beat) {
 func (r *roster) find(other run) *silence {
 	s := r.others[other]
 	if s == nil && len(r.others) < maxRuns {
-		s = &silence{after: r.sent}
+		s = new(silence)
 		r.others[other] = s
 	}
 	return s

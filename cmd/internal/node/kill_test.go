@@ -42,8 +42,8 @@ type processes struct {
 	t *testing.T
 }
 
-// startProcesses starts three voters, and waits until they are ready.
-func startProcesses(t *testing.T, k *aKafka, topics string) processes {
+// startProcesses starts three voters, and waits until they are ready. env has more variables for them.
+func startProcesses(t *testing.T, k *aKafka, topics string, env ...string) processes {
 	t.Helper()
 	if race.Enabled {
 		t.Skip("these processes are built without the race detector")
@@ -55,7 +55,7 @@ func startProcesses(t *testing.T, k *aKafka, topics string) processes {
 	nodes, err := rig.Voters(rig.Config{
 		Program: bin, Dir: t.TempDir(), Topics: topics, Group: "tw-" + strconv.FormatUint(rand.Uint64(), 36),
 		Brokers: func(string) ([]string, error) { return k.brokers, nil },
-		Env:     []string{"TIDEWIRE_CACHE_BYTES=64MiB", "TIDEWIRE_KAFKA_START=latest", "TIDEWIRE_ISOLATION_GRACE=" + waitTime.String()},
+		Env:     append([]string{"TIDEWIRE_CACHE_BYTES=64MiB", "TIDEWIRE_KAFKA_START=latest", "TIDEWIRE_ISOLATION_GRACE=" + waitTime.String()}, env...),
 	}, 3)
 	if err != nil {
 		t.Fatal(err)

@@ -1,13 +1,16 @@
 package node
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"net/http"
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cmd/internal/config"
 	"github.com/tidewire/tidewire/internal/testutil/simnet"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
@@ -55,8 +58,32 @@ func (k *talk) hold(subject, data string) string {
 func (c *aCluster) awaitPresent(want map[string]string) {
 	c.t.Helper()
 	eventually(c.t, fmt.Sprintf("the keys to be %v", want), func() bool {
-		return maps.Equal(stateOf(c.t, c.nodes[0], "presence", presencePartitions), want)
+		got, err := presentOn(c.t.Context(), c.nodes[0], presencePartitions)
+		return err == nil && maps.Equal(got, want)
 	})
+}
+
+// presentOn returns the keys and values that a list on a node has now.
+func presentOn(ctx context.Context, a *aNode, partitions int) (map[string]string, error) {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	present := map[string]string{}
+	for p := range int32(partitions) {
+		query := bridge.StateQuery{TP: bridge.TopicPartition{Topic: "presence", Partition: p}, Prefix: true, Most: 1 << 20}
+		state, err := a.node.bridge.State(ctx, query)
+		if err != nil {
+			return nil, err
+		}
+		if err := state.Read(ctx, nil, func(run bridge.Replayed) error {
+			for _, r := range run.Records {
+				present[string(r.Key)] = string(r.Value)
+			}
+			return nil
+		}); err != nil {
+			return nil, err
+		}
+	}
+	return present, nil
 }
 
 func TestProtocolHold(t *testing.T) {

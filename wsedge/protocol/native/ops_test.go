@@ -116,6 +116,7 @@ func FuzzOp(f *testing.F) {
 	f.Add([]byte(`{"op":"pub","subject":"/a/b","data":{"x":"\ud83d\ude00"},"headers":{"a":"b"},"mid":"m","ack":"kafka"}`))
 	f.Add([]byte(`{"op":"pub","subject":"/a","mid":"m","sent":1800000000000,"tried":[0,1799999999000]}`))
 	f.Add([]byte(`{"op":"pub","subject":"/a","b64":"/w=="}`))
+	f.Add([]byte(`{"op":"hold","id":1,"subject":"/a/b","text":""}`))
 	f.Add([]byte("{\n{\n{"))
 	f.Fuzz(func(t *testing.T, frame []byte) {
 		total := 0

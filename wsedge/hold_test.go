@@ -1,0 +1,101 @@
+package wsedge_test
+
+import (
+	"context"
+	"runtime"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/cache"
+	"github.com/tidewire/tidewire/internal/testutil/simnet"
+	"github.com/tidewire/tidewire/wsedge"
+	"github.com/tidewire/tidewire/wsedge/internal/edgetest"
+	"github.com/tidewire/tidewire/wsedge/presence"
+)
+
+// Package node tests holds with tokens, tables and Kafka. This file has what needs a Decider.
+
+// anyWrite is a node that takes every write to the topic of presence.
+type anyWrite struct{ presence.Backend }
+
+func (anyWrite) Topic(string) (bridge.TopicView, bool) {
+	return bridge.TopicView{Partitions: 1, State: true}, true
+}
+
+func (anyWrite) PartitionOfKey([]byte, int32) int32 { return 0 }
+
+func (anyWrite) PublishPresence(context.Context, bridge.PublishRequest) (bridge.PublishResult, error) {
+	return bridge.PublishResult{}, nil
+}
+
+func newPresence(t *testing.T) *presence.Service {
+	service := presence.New("presence", anyWrite{}, zerolog.Nop())
+	t.Cleanup(func() { service.Close(context.Background()) })
+	return service
+}
+
+func hold(c *edgetest.Client, subject string) edgetest.Message {
+	c.Send(`{"op":"hold","subject":%q,"data":1}`, subject)
+	return c.Next()
+}
+
+func TestDeciderJudgesHolds(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		service := newPresence(t)
+		e, tokens, d := edgetest.NewWithDecider(t, func(c *wsedge.Config) { c.Presence = service })
+		tokens.Give(t, "first", "anna", 0, "pub:/presence/*")
+		tokens.Give(t, "second", "anna", 0, "pub:/presence/*")
+		c := e.DialAs("first")
+		if m := hold(c, "/presence/a"); m.Code != "forbidden" || m.RetryMS == 0 {
+			t.Fatalf("without a decision: %s", m.Raw)
+		}
+
+		d.Says(yesTo(time.Second, "/presence/a", "/presence/b"))
+		for subject, want := range map[string]string{"/presence/a": "held", "/presence/b": "held", "/presence/c": "error"} {
+			if m := hold(c, subject); m.Op != want {
+				t.Fatalf("%s: %s", subject, m.Raw)
+			}
+		}
+		time.Sleep(5 * time.Second) // virtual time, in which the permissions are renewed
+		d.Says(yesTo(time.Second, "/presence/a"))
+		c.Expect(`{"op":"unheld","subject":"/presence/b","reason":"forbidden"}`)
+		d.Says(edgetest.Unanswered)
+		c.Expect(`{"op":"unheld","subject":"/presence/a","reason":"unavailable","retry_ms":1000}`)
+
+		// A permission for the old token says nothing about the claims of the new one.
+		d.Says(yesTo(time.Hour, "/presence/a"))
+		hold(c, "/presence/a")
+		d.Says(yesTo(time.Hour))
+		c.Send(`{"op":"auth","token":"second"}`)
+		c.Next()
+		c.Expect(`{"op":"unheld","subject":"/presence/a","reason":"forbidden"}`)
+		if held := service.Stats().Held; held != 0 {
+			t.Errorf("%d keys are still held", held)
+		}
+	})
+}
+
+func TestIdleHoldsHaveNoGoroutine(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		service := newPresence(t)
+		e := edgetest.New(t, cache.Config{}, func(c *wsedge.Config) { c.Presence = service })
+		const holders = 50
+		var clients []*edgetest.Client
+		for range holders {
+			clients = append(clients, e.Dial())
+		}
+		synctest.Wait()
+		before := runtime.NumGoroutine()
+		for _, c := range clients {
+			hold(c, "/presence/a")
+		}
+		synctest.Wait()
+		if held, more := service.Stats().Held, runtime.NumGoroutine()-before; held != holders || more >= holders/2 {
+			t.Errorf("%d holds have %d goroutines", held, more)
+		}
+	})
+}
