@@ -168,6 +168,10 @@ func (t *thread) handshake(c *conn, b []byte) ([]byte, error) {
 	case speakCentrifuge:
 		t.sendText(c, []byte(`{"id":1,"connect":{}}`+"\n"+`{"id":2,"subscribe":{"channel":"`+c.subject+`"}}`))
 	case speakTidewire:
+		if c.holds {
+			t.sendText(c, []byte(`{"op":"hold","id":1,"subject":"`+c.subject+`","data":{"viewing":7}}`))
+			break
+		}
 		op := struct {
 			Op      string          `json:"op"`
 			ID      int             `json:"id"`
@@ -363,6 +367,8 @@ func (t *thread) text(c *conn, p []byte) error {
 		} else if m.Recovered != nil {
 			t.count.notResumed++
 		}
+		t.opened(c)
+	case "held":
 		t.opened(c)
 	case "live":
 		if c.list != nil && c.list.complete.IsZero() {

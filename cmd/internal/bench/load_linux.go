@@ -48,6 +48,7 @@ type client struct {
 	small   bool        // has a small receive buffer, which is soon full
 	several bool        // gets several keys, so missing records can only be found by their number
 	resumes bool        // keeps its vector for resuming
+	holds   bool        // holds its subject instead of subscribing to it
 	list    *listing    // not nil: it asks for the state, which is checked and not counted
 }
 

@@ -32,6 +32,8 @@ func (b *bench) measure(ctx context.Context, s *Scenario, server string) (_ map[
 		return b.memory(ctx, s, server)
 	case kindPeer:
 		return b.peer(ctx, s, server)
+	case kindPresence:
+		return b.presence(ctx, s)
 	}
 	sys, err := b.start(ctx, s, server)
 	if err != nil {

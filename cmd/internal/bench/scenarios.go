@@ -49,6 +49,7 @@ const (
 	kindEdges
 	kindFilter
 	kindPeer
+	kindPresence
 )
 
 // deadShare is the share of clients that stop reading in the scenario of dead readers.
@@ -109,6 +110,9 @@ func Scenarios() []Scenario {
 			}},
 		{Name: "storm", About: "10,000 clients with one key each move to another node at once, at 1,000 messages/s", Clients: 10000, Keys: 10000, Rate: 1000, kind: kindStorm, LocalOnly: true,
 			Targets: join([]Target{{Metric: "resume_s", AtMost: true, Bound: 5}, {Metric: "not_resumed", AtMost: true}}, whole)},
+		{Name: "presence", About: "a node with 15,000 holders of a key each is killed, while ten clients of another node get 200 records/s",
+			Clients: 15000, Keys: 1, Rate: 200, kind: kindPresence, LocalOnly: true, together: true, forms: []string{ServerTidewire},
+			Targets: join([]Target{{Metric: "right_s", AtMost: true, Bound: 60}}, whole[:2])},
 		{Name: "dead", About: "1 subject, 1,000 subscribers, 200 messages/s; one in ten stops reading", Clients: 1000, Keys: 1, Rate: 200, kind: kindDead,
 			Targets: join([]Target{{Metric: "p99_ratio", AtMost: true, Bound: 1.25}}, whole)},
 		{Name: "secure-50", About: "tokens and TLS: 1 subject, 1,000 subscribers, 50 messages/s", Clients: 1000, Keys: 1, Rate: 50, LocalOnly: true, forms: secure, Targets: whole},
@@ -151,6 +155,9 @@ func (o *Options) selected() []Scenario {
 	var out []Scenario
 	for _, s := range Scenarios() {
 		if o.Scenarios != "" && !match.MatchString(s.Name) || s.LocalOnly && !o.Local || s.kind == kindStorm && o.ClusterSize < 2 {
+			continue
+		}
+		if s.kind == kindPresence && o.ClusterSize < 3 { // those that are left need a majority
 			continue
 		}
 		out = append(out, s)
