@@ -19,6 +19,7 @@ import (
 // CheckConfig says what a node needs of Kafka.
 type CheckConfig struct {
 	Expose, Publish Selectors
+	Presence        string // as in TopicsConfig
 	GroupID         string // empty: the node joins no group
 	// NeedsSettings reports whether only Kafka's settings can tell if a topic has a state.
 	NeedsSettings func(topic string) bool
@@ -37,7 +38,7 @@ const checkStep = 10 * time.Second
 // Check logs in and tries what a node does, but writes nothing and joins no group. It returns the
 // topics that it found, sorted, and what is missing.
 func Check(ctx context.Context, client *Client, cfg CheckConfig) (topics []string, found []Finding) {
-	c := &checker{client: client, topics: NewTopics(client, TopicsConfig{Expose: cfg.Expose, Publish: cfg.Publish}), conns: map[string]*wire.Conn{}}
+	c := &checker{client: client, topics: NewTopics(client, TopicsConfig{Expose: cfg.Expose, Publish: cfg.Publish, Presence: cfg.Presence}), conns: map[string]*wire.Conn{}}
 	defer c.close()
 	if err := step(ctx, c.topics.askOnce); err != nil {
 		what := "cannot connect and list the topics: "

@@ -21,3 +21,11 @@ func Expiring(ctx context.Context, client *Client, topics []string) (map[string]
 	}
 	return expiring, err
 }
+
+// IsUncompacted reports whether Kafka says that it does not compact a topic. It does not say so of a
+// topic that is missing, or whose settings it hides.
+func IsUncompacted(ctx context.Context, client *Client, topic string) (bool, error) {
+	values, _, err := topicSettings(ctx, client, []string{topic}, cleanupPolicy)
+	policy, told := values[topic][cleanupPolicy]
+	return told && !compacts(policy), err
+}

@@ -61,6 +61,7 @@ type TopicsConfig struct {
 	Interval time.Duration // between requests; default 5 s
 	Listener bridge.TopicListener
 	Setting  string // the setting that lists the topics, for messages; default: the two above
+	Presence string // a topic that TIDEWIRE_PRESENCE has added to both lists, for messages
 }
 
 const (

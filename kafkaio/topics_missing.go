@@ -68,6 +68,10 @@ func (t *Topics) selectors() map[string]selector {
 	}
 	add(t.cfg.Expose, true, false)
 	add(t.cfg.Publish, false, true)
+	if s, ok := all[t.cfg.Presence]; ok {
+		s.setting = "TIDEWIRE_PRESENCE"
+		all[t.cfg.Presence] = s
+	}
 	return all
 }
 

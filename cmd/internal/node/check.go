@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"text/tabwriter"
 
 	"github.com/tidewire/tidewire/bridge"
@@ -25,13 +26,19 @@ func CheckKafka(ctx context.Context, cfg *config.Config, w io.Writer) (missing, 
 	}
 	defer func() { _ = client.Close() }()
 	needs := kafkaio.CheckConfig{
-		Expose: cfg.Topics, Publish: cfg.PublishTopics,
+		Expose: cfg.Topics, Publish: cfg.PublishTopics, Presence: cfg.Presence,
 		NeedsSettings: func(topic string) bool { return !cfg.NoState && !cfg.State.Match(topic, false) },
 	}
 	if !cfg.Edge {
 		needs.GroupID = cfg.KafkaGroupID
 	}
 	topics, found := kafkaio.Check(ctx, client, needs)
+	if slices.Contains(topics, cfg.Presence) {
+		warnings, _ := presenceWarnings(ctx, client, cfg.Presence) // Check has said if Kafka fails
+		for _, warning := range warnings {
+			found = append(found, kafkaio.Finding{Where: "topic " + warning.Topic, What: warning.Message, Minor: true})
+		}
+	}
 	t := tabwriter.NewWriter(w, 0, 4, 2, ' ', 0)
 	for _, f := range found {
 		mark := "MISSING"

@@ -121,7 +121,7 @@ func (n *Node) buildClient() error {
 }
 
 func (n *Node) buildOffsets() error {
-	n.topics = kafkaio.NewTopics(n.client, kafkaio.TopicsConfig{Expose: n.cfg.Topics, Publish: n.cfg.PublishTopics, Listener: n.topicsChanged})
+	n.topics = kafkaio.NewTopics(n.client, kafkaio.TopicsConfig{Expose: n.cfg.Topics, Publish: n.cfg.PublishTopics, Presence: n.cfg.Presence, Listener: n.topicsChanged})
 	n.reach = kafkaio.NewReach(n.client, n.topics, func(tp bridge.TopicPartition) bridge.GroupID { return bridge.GroupOf(tp, n.cfg.Groups) })
 	n.offsets = kafkaio.NewOffsets(n.client, n.topics)
 	return nil

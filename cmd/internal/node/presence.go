@@ -6,6 +6,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/kafkaio"
 	"github.com/tidewire/tidewire/wsedge/presence"
 )
 
@@ -36,6 +38,19 @@ func (n *Node) presenceStats() presence.Stats {
 		return presence.Stats{}
 	}
 	return n.presence.Stats()
+}
+
+// presenceWarnings asks Kafka whether the topic of presence is as it should be.
+func presenceWarnings(ctx context.Context, client *kafkaio.Client, topic string) ([]port.TopicWarning, error) {
+	ctx, cancel := context.WithTimeout(ctx, retentionTimeout)
+	defer cancel()
+	uncompacted, err := kafkaio.IsUncompacted(ctx, client, topic)
+	if !uncompacted {
+		return nil, err
+	}
+	message := "Kafka does not compact the topic of TIDEWIRE_PRESENCE, so it keeps records of connections that are long gone, " +
+		"and its retention removes keys that are held: set cleanup.policy=compact on " + topic
+	return []port.TopicWarning{{Topic: topic, Message: message}}, nil
 }
 
 // arriving implements bridge.Config.Arriving. No record arrives before all parts are built.

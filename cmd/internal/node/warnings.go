@@ -136,6 +136,13 @@ func (n *Node) namedTables() (topics []string) {
 func (n *Node) expiringTables(ctx context.Context, topics []string) (out []port.TopicWarning, err error) {
 	ctx, cancel := context.WithTimeout(ctx, retentionTimeout)
 	defer cancel()
+	if i := slices.Index(topics, n.cfg.Presence); i >= 0 {
+		topics = slices.Concat(topics[:i], topics[i+1:]) // nodes write its keys again, so none leaves a list
+		out, err = presenceWarnings(ctx, n.client, n.cfg.Presence)
+		if err != nil {
+			return nil, err
+		}
+	}
 	limits, err := kafkaio.Expiring(ctx, n.client, topics)
 	for topic, limit := range limits {
 		out = append(out, port.TopicWarning{Topic: topic, Message: fmt.Sprintf(
