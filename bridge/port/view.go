@@ -15,6 +15,16 @@ type TopicView struct {
 	// Strays: Kafka has records from before the cluster's start outside their keys' partitions, as
 	// in a topic that grew then. Only readers of the state get such old records.
 	Strays bool
+	// Sorted is zero unless the topic is a mapping that sorts by fields.
+	Sorted SortedKeys
+}
+
+// SortedKeys describes the keys of a sorted mapping, in which a row moves whenever its place in the order changes.
+type SortedKeys struct {
+	// KeyAt is how many segments precede the row's own key, which stays the same.
+	KeyAt int
+	// OnceFrom is how many segments a prefix needs so that no row has two keys with it. Without [*] it is 0.
+	OnceFrom int
 }
 
 // OfState returns the view for readers of the state.

@@ -33,7 +33,7 @@ func (s *Subscriber) idleAt(c *cursor) (done bridge.Position, idle bool) {
 // needs them now and then, because old deletions are forgotten. The lock is held.
 func (s *Subscriber) reportReached() {
 	for sub := range s.subs.all {
-		if sub.state && sub.waiting > 0 {
+		if sub.state && sub.waiting > 0 || sub.owesAt {
 			continue
 		}
 		var at protocol.Vector

@@ -54,6 +54,20 @@ func (m *Mapping) SortFields() (names []string) {
 	return names
 }
 
+// SortedKeys describes the keys of a mapping for its readers. m may be nil.
+func SortedKeys(m *Mapping) (keys port.SortedKeys) {
+	if m == nil || !m.isSorted() {
+		return keys
+	}
+	for _, p := range m.parts {
+		keys.KeyAt += strings.Count(p.text, "/")
+		if p.each {
+			keys.OnceFrom = keys.KeyAt + 1
+		}
+	}
+	return keys
+}
+
 // appendSorted appends the segment of a part with a direction. in is the JSON of the record's key or value,
 // if the part is a field of one. ok is false if the record is no row: a deletion, or not a JSON object.
 func (p *keyPart) appendSorted(key, in []byte, r *port.Record) (_ []byte, ok bool) {

@@ -13,7 +13,7 @@ export interface ListOptions {
   filter?: string;
   /**
    * `key`: by the bytes of the keys, so `10` comes before `9`. `-key`: the reverse. `-changed`: the latest change first.
-   * Default: `key`.
+   * Default: `key`. To order by a field, use a sorted mapping on the server.
    */
   order?: 'key' | '-key' | '-changed';
   /**

@@ -3,7 +3,7 @@ import type { Copy } from './layers.js';
 import type { ListOptions } from './list.js';
 import type { Message } from './message.js';
 import { after, places, vectorOf, type Places, type Position } from './position.js';
-import { Table, type Newest } from './table.js';
+import { isLater, Table, type Newest } from './table.js';
 
 const DAY_MS = 86_400_000;
 const SLACK = 3; // a list with a limit may start with this many times its rows, since to resume is cheaper
@@ -44,6 +44,7 @@ export class Rows extends Table {
   /** Only this many rows are shown, until the whole state comes. */
   _window = Infinity;
 
+  private _keyAt = 0; // if rows move within the list: how many segments precede their own keys
   private _wholeAt = 0; // when the server last sent the whole state
   private _firstNext: string | undefined; // the `next` of the first page, until `live`
   private _sorted: Newest[] = [];
@@ -66,9 +67,16 @@ export class Rows extends Table {
   override _begin(a: Answer): void {
     super._begin(a);
     this._isBounded = !!a.within && this._order !== '-changed';
+    this._keyAt = Number(a.key_at ?? 0);
     if (a.recovered) return;
     this._firstNext = a.next;
     this._wholeAt = Date.now();
+  }
+
+  override _receive(a: Answer, pos: Position, frame: string): Newest | undefined {
+    // The row may be moving. Its record comes before the next `at`, or not at all, so the changes wait for that.
+    if (a.null && this._keyAt) this._isSettled = false;
+    return super._receive(a, pos, frame);
   }
 
   override _settle(apply: (r: Newest) => void): void {
@@ -98,8 +106,22 @@ export class Rows extends Table {
     }
   }
 
+  /** A page may have a row at its new subject before the null of the old one has come, or the reverse. */
+  private _dropMoved(): void {
+    if (!this._keyAt) return;
+    const latest = new Map<string, Newest>();
+    for (const r of this._all.values()) {
+      r._ownKey ??= r._subject.split('/').slice(2 + this._keyAt).join('/');
+      const other = latest.get(r._ownKey);
+      const isKept = !other || isLater(r, other);
+      if (isKept) latest.set(r._ownKey, r);
+      if (other) this._all.delete((isKept ? other : r)._subject);
+    }
+  }
+
   /** Returns the rows in order: the same map as the last time if nothing has changed. */
   _records(): ReadonlyMap<string, Message> {
+    this._dropMoved();
     // Rows that were sorted before come first, which makes sorting fast.
     const kept = this._sorted.filter((r) => this._all.get(r._subject) === r);
     const before = this._sorted;
@@ -114,6 +136,7 @@ export class Rows extends Table {
   /** Returns what to store; undefined while the vector is ahead of the rows. */
   _copy(): Copy | undefined {
     if (!this._at || !this._isSettled || !this._asOf) return undefined;
+    this._dropMoved();
     return { _head: { at: vectorOf(this._at), next: this._next, asOf: this._asOf, wholeAt: this._wholeAt }, _all: new Map(this._all) };
   }
 

@@ -20,6 +20,8 @@ export class Newest {
   _row: Message | undefined;
   /** For a list: the key's bytes as hexadecimal digits, which sort as the bytes do. */
   _hex: string | undefined;
+  /** For a list of a sorted mapping: the end of the subject, which stays when the row moves. */
+  _ownKey: string | undefined;
 
   /**
    * Returns the record as a message for one subscription. Each call returns a new object, so that an application can
@@ -56,6 +58,9 @@ const deletion = (r: Newest): number => Number(r._isNull && !r._isLeft);
 
 /** Orders changes of one key in several partitions. */
 const byTime = (x: Newest, y: Newest): number => x._timestamp - y._timestamp || deletion(x) - deletion(y) || x._at[0] - y._at[0];
+
+/** Returns whether a record is a later change of a key than another. @internal */
+export const isLater = (r: Newest, than: Newest): boolean => (than._at[0] === r._at[0] ? after(r._at, than._at) : byTime(than, r) <= 0);
 
 /**
  * The current state of a subject: the newest record of each key. Records that arrive before the `live` op wait for it,
@@ -112,7 +117,7 @@ export class Table {
    */
   _apply(r: Newest): boolean {
     const had = this._all.get(r._subject);
-    if (had && (had._at[0] === r._at[0] ? !after(r._at, had._at) : byTime(had, r) > 0)) return false;
+    if (had && !isLater(r, had)) return false;
     this._all.delete(r._subject);
     if (!r._isNull) this._all.set(r._subject, r);
     return true;

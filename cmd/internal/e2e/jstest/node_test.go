@@ -44,19 +44,25 @@ func needNode(t *testing.T) {
 func install(t *testing.T) string {
 	t.Helper()
 	needNode(t)
-	ws, err := filepath.Abs(filepath.Join(clientDir, "node_modules", "ws"))
-	if err != nil {
-		t.Fatal(err)
-	}
 	dir := t.TempDir()
 	nodetest.BuildClient(t, clientDir)
 	packed := strings.Fields(run(t, clientDir, "npm", "pack", "--silent", "--ignore-scripts", "--pack-destination", dir))
 	write(t, filepath.Join(dir, "package.json"), `{"private":true,"type":"module"}`)
 	run(t, dir, "npm", "install", "--offline", "--no-audit", "--no-fund", filepath.Join(dir, packed[len(packed)-1]))
-	if err := os.Symlink(ws, filepath.Join(dir, "node_modules", "ws")); err != nil {
+	link(t, dir, "ws")
+	return dir
+}
+
+// link gives a project a package that `make js` has installed.
+func link(t *testing.T, dir, name string) {
+	t.Helper()
+	installed, err := filepath.Abs(filepath.Join(clientDir, "node_modules", name))
+	if err == nil {
+		err = os.Symlink(installed, filepath.Join(dir, "node_modules", name))
+	}
+	if err != nil {
 		t.Fatal(err)
 	}
-	return dir
 }
 
 func run(t *testing.T, dir, name string, args ...string) string {
