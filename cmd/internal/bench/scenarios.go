@@ -47,6 +47,7 @@ const (
 	kindStorm
 	kindDead
 	kindEdges
+	kindMembers
 	kindFilter
 	kindPeer
 	kindPresence
@@ -108,6 +109,9 @@ func Scenarios() []Scenario {
 			Clients: 2000, kind: kindMemory, LocalOnly: true, together: true, forms: []string{ServerTidewire + withMapping}, Targets: []Target{
 				{Metric: "key_bytes", Of: ServerTidewire + withMapping, AtMost: true, Bound: 130}, {Metric: "lists_quick", Of: ServerTidewire + withMapping, Bound: 99},
 			}},
+		{Name: "members", About: "a million memberships, 20,000 subscriptions by a rule with two conditions, and 100 removals a second; ten other clients get 200 records/s",
+			Clients: 20000, Keys: 1, Rate: 200, kind: kindMembers, LocalOnly: true, together: true, forms: []string{ServerTidewire},
+			Targets: join([]Target{{Metric: "ends_max_ms", AtMost: true, Bound: 1000}, {Metric: "ends_wrong", AtMost: true}}, whole[:2])},
 		{Name: "storm", About: "10,000 clients with one key each move to another node at once, at 1,000 messages/s", Clients: 10000, Keys: 10000, Rate: 1000, kind: kindStorm, LocalOnly: true,
 			Targets: join([]Target{{Metric: "resume_s", AtMost: true, Bound: 5}, {Metric: "not_resumed", AtMost: true}}, whole)},
 		{Name: "presence", About: "a node with 15,000 holders of a key each is killed, while ten clients of another node get 200 records/s",

@@ -40,7 +40,7 @@ func TestServersOfScenarios(t *testing.T) {
 	o := Options{Local: true, Servers: []string{ServerTidewire, ServerFloor, ServerCentrifuge}, Centrifuge: "x", Old: "x"}
 	secure := 0
 	for _, s := range Scenarios() {
-		if s.Name == "schemas" || s.Name == "edges" || s.Name == "presence" || strings.HasPrefix(s.Name, "compress-") {
+		if s.Name == "members" || s.Name == "schemas" || s.Name == "edges" || s.Name == "presence" || strings.HasPrefix(s.Name, "compress-") {
 			continue
 		}
 		if s.Name == "state" {
