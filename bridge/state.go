@@ -32,9 +32,10 @@ func (b *Bridge) Keys(topic string, key []byte, prefix bool, most int, visit fun
 	return b.state.Keys(topic, key, prefix, most, visit)
 }
 
-// OnNarrowed sets a function that is called when Keys may lack a key that it gave before, or be less sure
-// of it, or fail. It is called with locks held, so it must not wait. Call it before Run.
-func (b *Bridge) OnNarrowed(f func()) { b.state.OnNarrowed(f) }
+// OnKeyLost sets a function that is called with each key that Keys no longer gives. It is called with a nil key
+// if Keys may lack any key, or be less sure of one, or fail. Locks are held meanwhile, so it must not wait, nor
+// keep the key. Call it before Run.
+func (b *Bridge) OnKeyLost(f func(topic string, key []byte)) { b.state.OnKeyLost(f) }
 
 // StateService returns what answers other nodes about the state.
 func (b *Bridge) StateService() StateService { return b.state }

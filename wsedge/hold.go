@@ -36,9 +36,12 @@ type holdings struct {
 
 // A hold is a subject that a session holds.
 type hold struct {
-	key   string       // in Kafka
-	text  string       // the subject, as the client has named it
-	grant rights.Grant // guarded by the session's lock
+	key  string // in Kafka
+	text string // the subject, as the client has named it
+
+	// Guarded by the session's lock.
+	grant   rights.Grant
+	witness auth.Witness // zero until checkHolds has seen the hold
 }
 
 func (h *hold) subject() protocol.Subject {
@@ -213,10 +216,14 @@ func (s *session) HoldRefused(key string, err error) {
 
 // checkHolds takes away the holds that the session's credentials no longer allow, and reports whether
 // there were any. The lock is held. After true the caller must call Enqueue.
-func (s *session) checkHolds() (ended bool) {
+func (s *session) checkHolds(losses *auth.Losses) (ended bool) {
 	before := len(s.held())
 	for _, h := range slices.Clone(s.held()) {
-		switch oe := s.srv.guard.CheckWrite(s.credentials.id, h.subject()); {
+		var oe *protocol.Error
+		if losses.Touch(h.witness) {
+			h.witness, oe = s.srv.guard.Check(s.credentials.id, auth.ActionPub, h.subject())
+		}
+		switch {
 		case oe == nil:
 		case oe.Retry > 0:
 			s.unhold(h, protocol.CodeUnavailable, oe.Retry)
@@ -233,7 +240,7 @@ func (s *session) checkHolds() (ended bool) {
 // carry their user's name, so no hold passes to another user. The lock is held. The caller must call
 // Due and Enqueue.
 func (s *session) adoptHolds(before *auth.Identity) {
-	s.checkHolds()
+	s.checkHolds(auth.AnyLoss())
 	for _, h := range slices.Clone(s.held()) {
 		switch {
 		case userOf(before) == userOf(s.credentials.id):

@@ -1,18 +1,21 @@
 package wsedge
 
 import (
+	"sync"
 	"time"
 
 	"github.com/tidewire/tidewire/internal/mono"
+	"github.com/tidewire/tidewire/wsedge/auth"
 	"github.com/tidewire/tidewire/wsedge/delivery"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/rights"
 )
 
-// This file ends what a rule no longer allows. When a table has lost a key, one goroutine checks all
-// sessions again. So there is no cache of answers that could be wrong, and no index from keys to
-// subscriptions. No subscription slips through, because each is also checked after it was registered:
-// an earlier removal is seen then, and a later one starts a pass that finds it.
+// This file ends what a rule no longer allows. When a table has lost keys, one goroutine goes through all
+// sessions, and checks again what depended on one of them. So there is no cache of answers that could be
+// wrong, and no index from keys to subscriptions. No subscription slips through, because each is also
+// checked after it was registered: an earlier removal is seen then, and a later one starts a pass that
+// finds it.
 
 const (
 	// restFactor is how many times as long as a pass has taken the goroutine rests after it, so that a
@@ -22,11 +25,31 @@ const (
 	maxRest = 500 * time.Millisecond
 )
 
-// TablesChanged reports that Config.Tables may allow less than before. It never waits, and takes no lock.
-// Any goroutine may call it.
-func (srv *Server) TablesChanged() {
+// lossQueue has the losses for the next pass. No lock is taken under its own.
+type lossQueue struct {
+	wake chan struct{} // one slot
+
+	mu     sync.Mutex
+	losses auth.Losses
+}
+
+func (q *lossQueue) take() auth.Losses {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	taken := q.losses
+	q.losses = auth.Losses{}
+	return taken
+}
+
+// KeyLost reports that Config.Tables no longer has a key of a topic. A nil key means that it may lack any key,
+// or be less sure of it, or fail. KeyLost never waits, and keeps no key. Any goroutine may call it.
+func (srv *Server) KeyLost(topic string, key []byte) {
+	q := &srv.lost
+	q.mu.Lock()
+	q.losses.Add(topic, key)
+	q.mu.Unlock()
 	select {
-	case srv.tablesChanged <- struct{}{}:
+	case q.wake <- struct{}{}:
 	default:
 	}
 }
@@ -36,14 +59,15 @@ func (srv *Server) recheckSessions() {
 	ctx := srv.crew.Context
 	for {
 		select {
-		case <-srv.tablesChanged:
+		case <-srv.lost.wake:
 		case <-ctx.Done():
 			return
 		}
 		began := time.Now()
+		losses := srv.lost.take()
 		_ = srv.eachSession(ctx, func(s *session) {
 			s.Lock()
-			ended := s.recheck()
+			ended := s.recheck(&losses)
 			s.Unlock()
 			if ended {
 				s.Enqueue()
@@ -55,25 +79,30 @@ func (srv *Server) recheckSessions() {
 	}
 }
 
-// recheck ends what the session may no longer do, and reports whether there was anything. The lock is
-// held. After true the caller must call Enqueue.
-func (s *session) recheck() (ended bool) {
+// recheck ends what the session may no longer do after some losses, and reports whether there was anything.
+// The lock is held. After true the caller must call Enqueue.
+func (s *session) recheck(losses *auth.Losses) (ended bool) {
 	if s.credentials == nil || s.srv.cfg.Tables == nil {
 		return false
 	}
-	ended = s.checkHolds()
+	ended = s.checkHolds(losses)
 	for sub := range s.Readings() {
-		ended = s.recheckSubscription(sub) || ended
+		if losses.Touch(sub.Witness) && s.recheckSubscription(sub) {
+			ended = true
+		}
 	}
 	// A subscription that has ended may have left a part of a frame for the socket.
-	s.Withhold(func(sub *delivery.Subscription) bool { return !s.srv.guard.MayRead(s.credentials.id, sub.Subject) })
+	s.Withhold(func(sub *delivery.Subscription) bool {
+		return losses.Touch(sub.Witness) && !s.srv.guard.MayRead(s.credentials.id, sub.Subject)
+	})
 	return ended
 }
 
 // recheckSubscription ends a subscription that is no longer allowed, and reports whether it has. The
 // lock is held.
 func (s *session) recheckSubscription(sub *delivery.Subscription) (ended bool) {
-	oe := s.srv.guard.CheckRead(s.credentials.id, sub.Subject)
+	var oe *protocol.Error
+	sub.Witness, oe = s.srv.guard.Check(s.credentials.id, auth.ActionSub, sub.Subject)
 	switch {
 	case oe == nil || sub.Ended():
 		return false

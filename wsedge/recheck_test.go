@@ -66,15 +66,19 @@ func (e *teamEdge) Keys(_ string, key []byte, _ bool, _ int, visit func([]byte, 
 	return 1, nil
 }
 
-func (e *teamEdge) change(f func()) {
+func (e *teamEdge) remove() {
 	e.mu.Lock()
-	f()
-	e.mu.Unlock()
-	e.Server.TablesChanged()
+	defer e.mu.Unlock()
+	delete(e.members, "anna/1")
+	e.Server.KeyLost("members", []byte("anna/1"))
 }
 
-func (e *teamEdge) remove()           { e.change(func() { delete(e.members, "anna/1") }) }
-func (e *teamEdge) setDown(down bool) { e.change(func() { e.down = down }) }
+func (e *teamEdge) setDown(down bool) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.down = down
+	e.Server.KeyLost("members", nil)
+}
 
 // removeAtLook makes anna a member, and removes her right after the table has answered for the nth time from
 // now on. Who has asked goes on only after the pass that follows.
@@ -165,6 +169,19 @@ func TestRemovalEndsOnlyWhatDependsOnIt(t *testing.T) {
 				t.Errorf("%s: %v", command, r)
 			}
 		}
+	})
+}
+
+func TestRemovalsOfOthersCostNoLook(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		e := newTeamEdge(t, nil)
+		e.follow(e.DialAs("anna"), "/orders/1/*")
+		e.mu.Lock()
+		e.looked = func() { t.Error("the table was asked") }
+		e.mu.Unlock()
+		e.Server.KeyLost("members", []byte("ben/1"))
+		e.Server.KeyLost("tickets", []byte("anna/1"))
+		time.Sleep(time.Second)
 	})
 }
 

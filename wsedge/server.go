@@ -70,7 +70,7 @@ type Config struct {
 	Revoked func(*auth.Identity) bool
 
 	// Tables has the keys that the rules of identities look at (auth.Identity.Member). It has an effect only
-	// with Auth. Nil: rules allow nothing. See TablesChanged.
+	// with Auth. Nil: rules allow nothing. See KeyLost.
 	Tables auth.Tables
 
 	// Decider is asked about each subscription, history and publish that the client's rights allow.
@@ -158,7 +158,7 @@ type Server struct {
 	crew      *limits.Crew
 	poller    socket.Poller
 
-	tablesChanged chan struct{} // wakes recheckSessions; one slot
+	lost lossQueue // for recheckSessions
 
 	askers  limits.Slots // goroutines that ask the Decider in addition to the sessions' own
 	leaving atomic.Bool  // see Leave
@@ -180,8 +180,7 @@ func New(cfg Config) (*Server, error) {
 		log:      cfg.Logger.With().Str("component", "edge").Logger(),
 		sessions: make(map[*session]bool),
 		left:     make(chan struct{}),
-
-		tablesChanged: make(chan struct{}, 1),
+		lost:     lossQueue{wake: make(chan struct{}, 1)},
 	}
 	srv.limits, srv.crew = limits.New(&srv.cfg.Limits, srv.log), limits.NewCrew()
 	srv.users = &rights.Users{Limits: srv.limits}

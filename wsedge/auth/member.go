@@ -103,8 +103,9 @@ func (m Member) Dropped(action, topic string) string {
 	return ""
 }
 
-// Judge says whether a rule allows ActionSub or ActionPub for all of a subject or pattern.
-func (m Member) Judge(tables Tables, action string, s subject.Subject) Verdict {
+// Judge says whether a rule allows ActionSub or ActionPub for all of a subject or pattern. The witness is
+// zero unless it does.
+func (m Member) Judge(tables Tables, action string, s subject.Subject) (Verdict, Witness) {
 	return m.judge(tables, action, s, nil)
 }
 
@@ -112,7 +113,8 @@ func (m Member) Judge(tables Tables, action string, s subject.Subject) Verdict {
 // are there or missing. It shows what the member may not read, so it is not for them.
 func (m Member) Explain(tables Tables, action string, s subject.Subject) (Verdict, []Finding) {
 	var findings []Finding
-	return m.judge(tables, action, s, &findings), findings
+	verdict, _ := m.judge(tables, action, s, &findings)
+	return verdict, findings
 }
 
 // A Finding says how one rule judges a subject.
@@ -125,7 +127,7 @@ type Finding struct {
 // maxFacts limits the facts of a Finding. The last ones are kept, since they have decided.
 const maxFacts = 8
 
-func (m Member) judge(tables Tables, action string, s subject.Subject, findings *[]Finding) Verdict {
+func (m Member) judge(tables Tables, action string, s subject.Subject, findings *[]Finding) (Verdict, Witness) {
 	verdict := Refused
 	for _, r := range m.rulesTo(action) {
 		if r.target.topic != s.Topic {
@@ -143,11 +145,12 @@ func (m Member) judge(tables Tables, action string, s subject.Subject, findings 
 		if findings != nil {
 			*findings = append(*findings, Finding{r.text, own, t.facts[max(0, len(t.facts)-maxFacts):]})
 		}
-		if verdict = max(verdict, own); verdict == Allowed {
-			break
+		if own == Allowed {
+			return Allowed, t.witness
 		}
+		verdict = max(verdict, own)
 	}
-	return verdict
+	return verdict, Witness{}
 }
 
 // A trial is one rule at work on one question.
@@ -157,6 +160,8 @@ type trial struct {
 	tables Tables
 	values [maxNames][]byte // of the names; nil before a name has one
 	left   int              // keys that it may still look at
+	// witness has the keys of the candidates that are being tried, the last condition's first.
+	witness Witness
 
 	explains bool
 	facts    []string
@@ -219,6 +224,7 @@ func (t *trial) keyOf(segments []slot, prefix bool) []byte {
 type candidate struct {
 	value []byte // for the name that the condition binds, if it binds one
 	sure  bool
+	hash  uint32 // of a key that shows it, a sure one if there is any
 }
 
 // holds judges some conditions, with the values that the names have.
@@ -236,6 +242,7 @@ func (t *trial) holds(conditions []template) Verdict {
 		if c.binds {
 			t.values[c.segments[len(c.segments)-1].index] = found.value
 		}
+		t.witness[len(conditions)-1] = found.hash
 		own := t.holds(conditions[1:])
 		if !found.sure {
 			own = min(own, InDoubt)
@@ -263,10 +270,11 @@ func (t *trial) find(c *template) (candidates []candidate, otherwise Verdict) {
 			}
 		}
 		// Keys come in order, so those with the same value follow each other.
-		if last := len(candidates) - 1; last >= 0 && bytes.Equal(candidates[last].value, value) {
-			candidates[last].sure = candidates[last].sure || sure
-		} else {
-			candidates = append(candidates, candidate{bytes.Clone(value), sure})
+		if last := len(candidates) - 1; last < 0 || !bytes.Equal(candidates[last].value, value) {
+			candidates = append(candidates, candidate{value: bytes.Clone(value)})
+		}
+		if last := &candidates[len(candidates)-1]; sure && !last.sure {
+			last.sure, last.hash = true, hashKey(c.topic, found)
 		}
 		return c.binds || !sure
 	})

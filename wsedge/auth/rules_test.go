@@ -121,11 +121,11 @@ func TestRulesJudge(t *testing.T) {
 		"/late/1": auth.InDoubt, "/late/2": auth.Refused,
 		"/either/1": auth.Allowed, "/either/2": auth.InDoubt,
 	} {
-		if got := m.Judge(ts, auth.ActionSub, subjectOf(t, text)); got != want {
+		if got, _ := m.Judge(ts, auth.ActionSub, subjectOf(t, text)); got != want {
 			t.Errorf("%s: verdict %d, want %d", text, got, want)
 		}
 	}
-	if m.Judge(ts, auth.ActionPub, subjectOf(t, "/queue/1/7")) != auth.Refused {
+	if got, _ := m.Judge(ts, auth.ActionPub, subjectOf(t, "/queue/1/7")); got != auth.Refused {
 		t.Error("a rule to subscribe allows a publish")
 	}
 }
@@ -141,7 +141,8 @@ func TestRulesUseOnlyGoodClaims(t *testing.T) {
 		"not verified": {"https://example.com/user": "ben@example.com", "email": "ben@example.com", "email_verified": false},
 	} {
 		m := memberOf(t, claims, rule)
-		isAllowed := m.Judge(ts, auth.ActionSub, subjectOf(t, "/queue/*")) == auth.Allowed
+		verdict, _ := m.Judge(ts, auth.ActionSub, subjectOf(t, "/queue/*"))
+		isAllowed := verdict == auth.Allowed
 		if dropped := m.Dropped(auth.ActionSub, "queue"); isAllowed != (why == "") || !strings.Contains(dropped, why) {
 			t.Errorf("%v: allowed %t, dropped %q", claims, isAllowed, dropped)
 		}
@@ -154,10 +155,10 @@ func TestRuleHasABudget(t *testing.T) {
 		ts[fmt.Sprintf("/members/anna/%04d", i)] = true
 	}
 	const wide, narrow = "/doc/{d} if /members/${sub}/{team} /shares/{d}/{team}", "/doc/{d} if /shares/{d}/{team} /members/${sub}/{team}"
-	if got := memberOf(t, anna, wide).Judge(ts, auth.ActionSub, subjectOf(t, "/doc/b")); got != auth.TooWide {
+	if got, _ := memberOf(t, anna, wide).Judge(ts, auth.ActionSub, subjectOf(t, "/doc/b")); got != auth.TooWide {
 		t.Errorf("verdict %d", got)
 	}
-	if got := memberOf(t, anna, wide, narrow).Judge(ts, auth.ActionSub, subjectOf(t, "/doc/a")); got != auth.Allowed {
+	if got, _ := memberOf(t, anna, wide, narrow).Judge(ts, auth.ActionSub, subjectOf(t, "/doc/a")); got != auth.Allowed {
 		t.Errorf("one rule has used up the budget of the next: verdict %d", got)
 	}
 }
@@ -242,14 +243,43 @@ func TestRulesAgainstAModel(t *testing.T) {
 					want = max(want, own)
 				}
 			}
-			if got := m.Judge(ts, auth.ActionSub, subjectOf(t, asked)); got != want {
+			got, witness := m.Judge(ts, auth.ActionSub, subjectOf(t, asked))
+			if got != want {
 				t.Fatalf("seed %d: %v gives %d for %s, want %d, with %v", seed, rule, got, asked, want, ts)
+			}
+			if again, _ := m.Judge(ts.touching(witness), auth.ActionSub, subjectOf(t, asked)); got == auth.Allowed && again != got {
+				t.Fatalf("seed %d: the keys of its witness are not enough for %v to allow %s, with %v", seed, rule, asked, ts)
 			}
 			counts[want]++
 		}
 	}
 	if min(counts[auth.Allowed], counts[auth.InDoubt], counts[auth.Refused]) < 200 {
 		t.Errorf("the cases are one-sided: %v", counts)
+	}
+}
+
+// touching returns the keys whose loss would touch a witness.
+func (ts tables) touching(w auth.Witness) tables {
+	kept := tables{}
+	for text, sure := range ts {
+		var losses auth.Losses
+		topic, key, _ := strings.Cut(text[1:], "/")
+		losses.Add(topic, []byte(key))
+		if losses.Touch(w) {
+			kept[text] = sure
+		}
+	}
+	return kept
+}
+
+func TestManyLossesTouchEverything(t *testing.T) {
+	_, witness := memberOf(t, anna, queueRule).Judge(tables{"/members/anna/1": true}, auth.ActionSub, subjectOf(t, "/queue/1/*"))
+	var losses auth.Losses
+	for i := range 100_000 {
+		losses.Add("members", fmt.Append(nil, i))
+	}
+	if !losses.Touch(witness) {
+		t.Error("losses were dropped")
 	}
 }
 

@@ -14,31 +14,47 @@ import (
 // CheckRead returns why a client may not read all records of a subject, or nil. id may be nil. If
 // IsRefusal is false for the error, the node cannot decide now.
 func (g *Guard) CheckRead(id *auth.Identity, subject protocol.Subject) *protocol.Error {
-	verdict := g.judgeRead(id, subject)
-	if verdict == auth.InDoubt {
-		return inDoubt(protocol.CodeUnavailable)
-	}
-	return errorOf(verdict, id, ToSubscribe, subject.Topic)
+	_, oe := g.Check(id, auth.ActionSub, subject)
+	return oe
 }
 
 // CheckWrite is CheckRead for a publish.
 func (g *Guard) CheckWrite(id *auth.Identity, subject protocol.Subject) *protocol.Error {
-	verdict := g.judgeWrite(id, subject)
-	if verdict == auth.InDoubt {
+	_, oe := g.Check(id, auth.ActionPub, subject)
+	return oe
+}
+
+// Check is CheckRead for auth.ActionSub, and CheckWrite for auth.ActionPub. If it is a rule that allows
+// the action, Check also returns the keys on which that depends.
+func (g *Guard) Check(id *auth.Identity, action string, subject protocol.Subject) (auth.Witness, *protocol.Error) {
+	verdict, witness := g.judge(id, action, subject)
+	switch {
+	case verdict == auth.Allowed:
+		return witness, nil
+	case verdict == auth.TooWide:
+		message := fmt.Sprintf("a rule would have to look at more than %d keys to decide this: its first condition must be the one that has the fewest", auth.MaxVisits)
+		return witness, &protocol.Error{Code: protocol.CodeLimit, Message: message}
+	case verdict == auth.InDoubt && action == auth.ActionPub:
 		// The code is not `unavailable`, which would mean that the publish may have been written.
-		return inDoubt(protocol.CodeForbidden)
+		return witness, inDoubt(protocol.CodeForbidden)
+	case verdict == auth.InDoubt:
+		return witness, inDoubt(protocol.CodeUnavailable)
+	case action == auth.ActionPub:
+		return witness, ForbiddenIn(id, ToWrite, subject.Topic)
 	}
-	return errorOf(verdict, id, ToWrite, subject.Topic)
+	return witness, ForbiddenIn(id, ToSubscribe, subject.Topic)
 }
 
 // MayRead reports whether CheckRead would return nil.
 func (g *Guard) MayRead(id *auth.Identity, subject protocol.Subject) bool {
-	return g.judgeRead(id, subject) == auth.Allowed
+	verdict, _ := g.judge(id, auth.ActionSub, subject)
+	return verdict == auth.Allowed
 }
 
 // MayWrite reports whether CheckWrite would return nil.
 func (g *Guard) MayWrite(id *auth.Identity, subject protocol.Subject) bool {
-	return g.judgeWrite(id, subject) == auth.Allowed
+	verdict, _ := g.judge(id, auth.ActionPub, subject)
+	return verdict == auth.Allowed
 }
 
 // IsRefusal reports whether an error of CheckRead or CheckWrite says that the client has no permission.
@@ -47,32 +63,18 @@ func IsRefusal(oe *protocol.Error) bool {
 	return oe != nil && oe.Retry == 0 && oe.Code != protocol.CodeLimit
 }
 
-func (g *Guard) judgeRead(id *auth.Identity, subject protocol.Subject) auth.Verdict {
-	switch {
-	case g.Auth == nil, g.Anonymous.MaySubscribe(subject):
-		return auth.Allowed
-	case id == nil:
-		return auth.Refused
-	case id.Rights.MaySubscribe(subject), g.leavesToDecider(id):
-		return auth.Allowed
-	case g.Tables == nil:
-		return auth.Refused
+func (g *Guard) judge(id *auth.Identity, action string, subject protocol.Subject) (auth.Verdict, auth.Witness) {
+	allows := auth.Rights.MaySubscribe
+	if action == auth.ActionPub {
+		allows = auth.Rights.MayPublish
 	}
-	return id.Member.Judge(g.Tables, auth.ActionSub, subject)
-}
-
-func (g *Guard) judgeWrite(id *auth.Identity, subject protocol.Subject) auth.Verdict {
 	switch {
-	case g.Auth == nil, g.Anonymous.MayPublish(subject):
-		return auth.Allowed
-	case id == nil:
-		return auth.Refused
-	case id.Rights.MayPublish(subject), g.leavesToDecider(id):
-		return auth.Allowed
-	case g.Tables == nil:
-		return auth.Refused
+	case g.Auth == nil, allows(g.Anonymous, subject), id != nil && (allows(id.Rights, subject) || g.leavesToDecider(id)):
+		return auth.Allowed, auth.Witness{}
+	case id == nil, g.Tables == nil:
+		return auth.Refused, auth.Witness{}
 	}
-	return id.Member.Judge(g.Tables, auth.ActionPub, subject)
+	return id.Member.Judge(g.Tables, action, subject)
 }
 
 // RuleTargets returns what rules may add to TopicRights: see auth.Member.Targets. id may be nil.
@@ -96,18 +98,4 @@ func inDoubt(code string) *protocol.Error {
 		Reason:  protocol.CodeUnavailable,
 		Status:  http.StatusServiceUnavailable,
 	}
-}
-
-// errorOf returns the error for a verdict that is not in doubt.
-func errorOf(verdict auth.Verdict, id *auth.Identity, what, topic string) *protocol.Error {
-	switch verdict {
-	case auth.Allowed:
-		return nil
-	case auth.TooWide:
-		return &protocol.Error{
-			Code:    protocol.CodeLimit,
-			Message: fmt.Sprintf("a rule would have to look at more than %d keys to decide this: its first condition must be the one that has the fewest", auth.MaxVisits),
-		}
-	}
-	return ForbiddenIn(id, what, topic)
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tidewire/tidewire/bridge/internal/state/keyindex"
 	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/internal/mono"
 )
@@ -14,14 +15,22 @@ import (
 // state is better than none. For a permission it is worse: it would let a removed member in. So these
 // keys are given only while the index is current (see vouch.go).
 
-// OnNarrowed implements Bridge.OnNarrowed. Call it before Run.
-func (s *Service) OnNarrowed(f func()) { s.narrowed = f }
+// OnKeyLost implements Bridge.OnKeyLost. Call it before Run.
+func (s *Service) OnKeyLost(f func(topic string, key []byte)) { s.keyLost = f }
 
-// narrowed says that the table may allow less than before. Any lock may be held.
+// narrowed says that any key of the table may be lost or in doubt. Any lock may be held.
 func (t *table) narrowed() {
-	if t.decides && t.svc.narrowed != nil {
-		t.svc.narrowed()
+	if t.decides {
+		t.svc.keyLost(t.topic, nil)
 	}
+}
+
+// watched returns keys that report their losses, if permissions depend on the index.
+func (x *index) watched(keys *keyindex.Index) *keyindex.Index {
+	if svc := x.table.svc; svc.decides(x.name) {
+		keys.OnRemoval(func(key []byte) { svc.keyLost(x.name, key) })
+	}
+	return keys
 }
 
 // decides reports whether permissions depend on a topic or mapping.

@@ -38,7 +38,7 @@ func (n *shopNode) warns(of string) bool { return strings.Contains(fmt.Sprint(n.
 // countNarrowed returns a function that says whether the node has reported a loss since its last call.
 func countNarrowed(n *shopNode) func() bool {
 	var called atomic.Bool
-	n.OnNarrowed(func() { called.Store(true) })
+	n.OnKeyLost(func(string, []byte) { called.Store(true) })
 	return func() bool { return called.Swap(false) }
 }
 

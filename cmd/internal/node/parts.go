@@ -308,7 +308,7 @@ func (n *Node) buildEdge() error {
 	}
 	n.bridge.OnTopics(n.edge.TopicsChanged)
 	n.bridge.OnOutdated(n.edge.Outdated)
-	n.bridge.OnNarrowed(n.edge.TablesChanged)
+	n.bridge.OnKeyLost(n.edge.KeyLost)
 	n.bridge.OnRevoked(n.endRevoked)
 	return nil
 }

@@ -21,13 +21,12 @@ import (
 type Index struct {
 	keys keytree.Tree // the rows of each key that clients know
 	// moves has the rows of each key in Kafka, with their subjects, if a mapping makes them.
-	moves  keytree.Tree
-	mapped bool
-	parts  []Part
-	counts Counts
-	shares shares
-	// removals counts the changes after which readers no longer get a key.
-	removals uint64
+	moves   keytree.Tree
+	mapped  bool
+	parts   []Part
+	counts  Counts
+	shares  shares
+	removed func(key []byte) // see OnRemoval; may be nil
 
 	lists  []*changeList // the least recently used first
 	listed int64         // their bytes
@@ -62,8 +61,9 @@ func New(mapped bool) *Index { return &Index{mapped: mapped} }
 // Counts returns how many keys there are.
 func (x *Index) Counts() Counts { return x.counts }
 
-// Removals returns a number that grows whenever readers lose a key.
-func (x *Index) Removals() uint64 { return x.removals }
+// OnRemoval sets a function that is called with each key that readers no longer get. It must not keep the key
+// or use the index.
+func (x *Index) OnRemoval(f func(key []byte)) { x.removed = f }
 
 // Bytes returns how much memory the index uses.
 func (x *Index) Bytes() int64 { return x.keys.Bytes() + x.moves.Bytes() + x.listed }
@@ -135,8 +135,8 @@ func (x *Index) change(tree *keytree.Tree, key []byte, by share, f func(rows) ro
 		x.buffer = rs.encode(x.buffer[:0], key)
 		x.spare = rs
 		x.count(tree, rs, len(key)+len(x.buffer), 1)
-		if x.counts.Keys < keys {
-			x.removals++
+		if x.counts.Keys < keys && x.removed != nil {
+			x.removed(key)
 		}
 		return x.buffer
 	})
