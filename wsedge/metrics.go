@@ -33,7 +33,7 @@ func newMetrics() *metrics {
 		}),
 		rechecks: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name:    "tidewire_permission_recheck_seconds",
-			Help:    "Seconds that it took to check all subscriptions again after a table of permissions had lost a key.",
+			Help:    "Seconds that it took to end what was no longer allowed, after a table of permissions had lost a key.",
 			Buckets: prometheus.ExponentialBuckets(0.001, 4, 7),
 		}),
 		resumes:   counters("tidewire_resumes_total", "Partitions that clients resumed, by where their records came from: cache, kafka, or nowhere (lost, unknown).", "outcome"),

@@ -58,6 +58,8 @@
 //   - A doubt says which clients may hold something that no record will correct, such as a key that
 //     retention has removed. When they resume, they get the whole state. A doubt that is raised is open, and
 //     covers all clients. Some seconds later it closes, and covers only those with older positions.
+//   - A table decides if permissions depend on one of its indexes. Its round vouches for it while it keeps
+//     reaching the end of Kafka's log. A key is sure unless an unreadable record may have changed it.
 //   - A table is stale if it has not followed Kafka for longer than Kafka keeps deletions.
 //
 // # A table's phases
@@ -119,6 +121,8 @@
 //  10. All indexes together take at most seven eighths of the cache's budget, except while makeRoom frees
 //     memory. A topic that does not fit has no state, never a part of it. TestStateThatDoesNotFit,
 //     TestCacheGivesWayToIndexes.
+//  11. Whenever Keys stops giving a key as sure, the function of OnKeyLost is called, with that key or with nil.
+//     TestOnlyALostKeyIsReported, TestTableThatLagsDecidesNothing, TestUnreadableValuePutsItsRowInDoubt.
 //
 // # Goroutines
 //
@@ -132,7 +136,7 @@
 //	reader    any goroutine that answers a client or an edge node
 //
 // Run also starts one goroutine that calls makeRoom and compareSettings every few seconds, and one that
-// passes on outdated keys. Each round starts one that syncs the file.
+// passes on outdated keys. Each round starts one that syncs the file, and one that vouches if the table decides.
 //
 // # Locks
 //
@@ -148,7 +152,7 @@
 // index.mu is taken under it. Under the mutexes of this package's other types no further lock is taken.
 //
 // In package wsedge, a subscriber's lock comes before all of these: see outdatedQueue. But the locks of its
-// hub, and those of the cache, are taken under a partition's.
+// hub, and those of the cache, are taken under a partition's, and that of its lost keys under index.mu.
 //
 // # Files
 //
@@ -157,6 +161,7 @@
 //	live records   tap, recent, index; packages keyindex and keytree: the keys, without clock or lock
 //	disk           write, save, copy, note; package rowfile: the format
 //	resumes        doubt, outdated, settings, revision
+//	permissions    permit, vouch, unread
 //	readers        query, list, read, rows, fetch, page; peers: for edge nodes; status, unlisted: for operators
 //
 // # Changing it
