@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	. "github.com/tidewire/tidewire/bridge/internal/bridgetest"
+	"github.com/tidewire/tidewire/bridge/internal/state"
 )
 
 func deciding(c *bridge.Config) { c.Deciding = []string{"mine", "orders"} }
@@ -265,5 +266,30 @@ func TestKeysCountsMarksAndStops(t *testing.T) {
 				t.Errorf("at most %d: %s, want %s", most, got, want)
 			}
 		}
+	})
+}
+
+// An earlier release has not noted the records that it could not read, so its keys decide nothing.
+func TestIndexOfAnEarlierReleaseIsReadAgain(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		dir := t.TempDir()
+		s.order(0, "a", "anna")
+		s.write(0, "a", "not JSON")
+		voter := s.start(t.TempDir(), "", nil)
+		asReleased := withNotes(func(n *state.Note) error {
+			for name, saved := range n.Indexes {
+				saved.Unread.Known, saved.Unread.Keys = false, nil
+				n.Indexes[name] = saved
+			}
+			return nil
+		})
+		edge := s.start("", "", voter, asReleased, deciding)
+		withoutRules := s.start(dir, "", voter, asReleased) // it saves what it has got
+		time.Sleep(time.Second)
+		edge.wantKeys("an edge", "mine", "anna/a?")
+		withoutRules.Stop()
+		n := s.start(dir, "", nil, deciding)
+		time.Sleep(time.Second)
+		n.wantKeys("a voter", "mine", "anna/a?")
 	})
 }
