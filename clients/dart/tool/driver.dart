@@ -13,6 +13,7 @@ typedef Json = Map<String, Object?>;
 late Tidewire client;
 late FaultyStore faulty;
 final lists = <String, LiveList>{};
+final holds = <String, Hold>{};
 final listeners = <String, StreamSubscription<void>>{};
 
 Future<void> main() async {
@@ -51,7 +52,14 @@ Future<void> obey(String verb, String name, String subject, Json o) async {
       listen();
     case 'list':
       final order = Order.values.firstWhere((order) => order.wire == (o['order'] ?? 'key'));
-      lists[name] = client.list(subject, filter: filter, order: order, limit: o['limit'] as int?, conflate: conflate);
+      lists[name] = client.list(
+        subject,
+        filter: filter,
+        order: order,
+        limit: o['limit'] as int?,
+        conflate: conflate,
+        store: o['store'] != false,
+      );
       listeners[name] = lists[name]!.listen(
         (snapshot) => show(name, snapshot, isBrief: o['brief'] == true),
         onDone: () => say(name, 'closed'),
@@ -83,12 +91,28 @@ Future<void> obey(String verb, String name, String subject, Json o) async {
     case 'pub':
       unawaited(publish(name, subject, o));
       await client.pending.first;
+    case 'request':
+      unawaited(request(name, subject, o));
+      await client.pending.first;
+    case 'listen':
+      listeners[name] = client.replies.listen((reply) {
+        if (reply.error case final error?) return say(name, 'refused', failure(error));
+        say(name, 'replied', {...record(reply.message!), 'mid': reply.request.mid});
+      });
+    case 'holds':
+      holds[name] = client.hold(subject, data: o['data'], text: o['text'] as String?, bytes: bytesOf(o));
+      holds[name]!.states.listen((held) => say(name, 'held', {'subject': held.subject, 'error': held.error?.code}));
+    case 'sets':
+      holds[name]!.set(data: o['data'], text: o['text'] as String?, bytes: bytesOf(o));
+    case 'drops':
+      holds.remove(name)!.close();
     case 'pending':
       final all = await client.pending.first;
       say(name, 'pending', {
         'subjects': [for (final p in all) p.subject],
         'letters': [
-          for (final p in all) {'mid': p.mid, 'subject': p.subject, 'data': plain(p.value), 'stored': true},
+          for (final p in all)
+            {'mid': p.mid, 'subject': p.subject, 'data': plain(p.value), 'stored': true, 'state': p.state?.name},
         ],
       });
     case 'refused':
@@ -168,16 +192,39 @@ Tidewire connect(Json o) {
     token: o['token_file'] != null ? () => readToken(o['token_file'] as String) : (tokens.isEmpty ? null : token),
     store: folder == null ? null : openStore(folder, o),
     transport: ca == null ? null : IoTransport(HttpClient(context: SecurityContext()..setTrustedCertificates(ca))),
+    replies: o['replies'] as String?,
     inOrder: true,
     maxBackoff: Duration(milliseconds: o['backoff_ms'] as int),
   );
 }
 
+List<int>? bytesOf(Json o) => o['b64'] == null ? null : base64.decode(o['b64'] as String);
+
+Duration? timeOf(Object? ms) => ms == null ? null : Duration(milliseconds: ms as int);
+
+Future<void> request(String name, String subject, Json o) async {
+  try {
+    final reply = await client.request(
+      subject,
+      data: o['data'],
+      text: o['text'] as String?,
+      bytes: bytesOf(o),
+      headers: (o['headers'] as Json?)?.cast<String, String>(),
+      mid: o['mid'] as String?,
+      expires: timeOf(o['expires_ms']),
+      replyWithin: timeOf(o['reply_ms']) ?? const Duration(days: 1),
+    );
+    say(name, 'replied', {...record(reply), 'mid': o['mid']});
+  } on TidewireException catch (error) {
+    say(name, 'refused', failure(error));
+  }
+}
+
 Future<Acked> send(String subject, Json o) {
   final data = o['data'], text = o['text'] as String?, mid = o['mid'] as String?;
-  final bytes = o['b64'] == null ? null : base64.decode(o['b64'] as String);
+  final bytes = bytesOf(o);
   final headers = (o['headers'] as Json?)?.cast<String, String>();
-  final expires = o['expires_ms'] == null ? null : Duration(milliseconds: o['expires_ms'] as int);
+  final expires = timeOf(o['expires_ms']);
   if (lists[o['list']] case final list?) {
     return list.publish(subject, data: data, text: text, bytes: bytes, headers: headers, mid: mid, expires: expires);
   }

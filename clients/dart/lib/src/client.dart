@@ -3,18 +3,23 @@ import 'dart:collection';
 
 import 'catalog.dart';
 import 'cursor.dart';
+import 'escape.dart';
 import 'event.dart';
 import 'exception.dart';
+import 'hold.dart';
+import 'identity.dart';
 import 'letter.dart';
 import 'links.dart';
 import 'list.dart';
 import 'login.dart';
 import 'logouts.dart';
+import 'message.dart';
 import 'op.dart';
 import 'outbox.dart';
 import 'platform.dart';
 import 'publish.dart';
 import 'records.dart';
+import 'reply.dart';
 import 'shelf.dart';
 import 'snapshot.dart';
 import 'store.dart';
@@ -27,20 +32,27 @@ final class Tidewire {
   /// [nodes] are addresses such as `wss://live.example.com/ws`. The client starts with any of them, or with the first
   /// if [inOrder]. It waits at most [maxBackoff] between attempts. It calls [token] for each connection, and before a
   /// token expires. With a [store], lists and publishes outlive the process. The store belongs to the first user whom
-  /// a token names: with the token of another one, nothing of it is sent, shown or deleted.
+  /// a token names: with the token of another one, nothing of it is sent, shown or deleted. A [request] needs
+  /// [replies], the subject under which the backend answers this user, such as `subjectOf('replies', user)`.
   Tidewire(
     List<String> nodes, {
     FutureOr<String?> Function()? token,
     Store? store,
+    String? replies,
     Transport? transport,
     bool inOrder = false,
     Duration maxBackoff = const Duration(seconds: 20),
-  }) : _store = store {
+  }) : _store = store,
+       _replies = replies {
     final urls = [...nodes.map(Uri.parse)];
     if (urls.isEmpty || !urls.every((url) => url.isScheme('ws') || url.isScheme('wss'))) {
       throw ArgumentError.value(nodes, 'nodes', 'Name addresses such as wss://live.example.com/ws');
     }
+    if (replies != null && (!replies.startsWith('/') || replies.endsWith('/*'))) {
+      throw ArgumentError.value(replies, 'replies', 'Name a subject such as /replies/anna');
+    }
     _login = Login(token, ({required bool isOther}) {
+      _reviewHolds(isOther: isOther);
       _shelf.review(isOther: isOther);
       _outbox.noteAuthor();
     });
@@ -55,12 +67,14 @@ final class Tidewire {
     ));
     final catalog = Catalog(_shelf);
     _lists = Lists(_links, catalog, _publish);
-    _outbox = Outbox(_links, catalog, _outboxChanged);
+    _outbox = Outbox(_links, catalog, _replyListeners, _outboxChanged);
   }
 
   static const _longestDrain = Duration(seconds: 5);
+  static const _closed = TidewireException('closed', 'the client is closed');
 
   final Store? _store;
+  final String? _replies;
   late final Login _login;
   late final Shelf _shelf;
   late final Links _links;
@@ -68,6 +82,9 @@ final class Tidewire {
   late Outbox _outbox; // a new one after each change of the user
   final _outboxChanges = StreamController<void>.broadcast();
   final _records = <Records>{};
+  final _replyListeners = <Sink<Delivery>>{};
+  late final _holds = Holds(_links);
+  var _hasUser = false; // the latest token has named somebody
   late final StreamController<TidewireException> _errors = StreamController.broadcast(onListen: _reportUnheard);
   final _unheard = Queue<TidewireException>();
   var _isPaused = false, _isClosed = false;
@@ -94,6 +111,13 @@ final class Tidewire {
     }
   }
 
+  void _reviewHolds({required bool isOther}) {
+    final hadUser = _hasUser;
+    _hasUser = _login.hasToken && _login.current != nobody;
+    if (isOther) _holds.end(const TidewireException('other_user', 'another user has logged in'));
+    if (hadUser && !_hasUser) _holds.end(const TidewireException('unauthenticated', 'the user has logged out'));
+  }
+
   void _switchUser() {
     if (_isClosed) return;
     _outbox.stop();
@@ -102,7 +126,7 @@ final class Tidewire {
     final catalog = Catalog(_shelf);
     _lists.restart(catalog);
     _links.restart();
-    _outbox = Outbox(_links, catalog, _outboxChanged);
+    _outbox = Outbox(_links, catalog, _replyListeners, _outboxChanged);
     _outboxChanged();
   }
 
@@ -116,16 +140,24 @@ final class Tidewire {
   ///
   /// With a [filter] such as `state=open|paid,total>100`, only records that match. With a [limit] of 1 to 1,000 the
   /// list starts with that many, and [LiveList.more] loads as many again. The node sends at most one change of each key
-  /// in [conflate].
+  /// in [conflate]. With [store] false the list is neither stored nor filled from the store: use that for who is online.
   LiveList list(
     String subject, {
     String? filter,
     Order order = Order.key,
     int? limit,
     Duration conflate = Duration.zero,
+    bool store = true,
   }) {
     if (limit != null) RangeError.checkValueInInterval(limit, 1, 1000, 'limit');
-    return _lists.list((subject: subject, filter: _orNull(filter), order: order, limit: limit, conflate: conflate));
+    return _lists.list((
+      subject: subject,
+      filter: _orNull(filter),
+      order: order,
+      limit: limit,
+      conflate: conflate,
+      isStored: store,
+    ));
   }
 
   /// Every record of [subject] once, each partition in order, over any break. Each listener has its own subscription.
@@ -186,12 +218,59 @@ final class Tidewire {
     Duration? expires,
   }) => _publish(pubOp(subject, data: data, text: text, bytes: bytes, headers: headers, mid: mid, ack: ack), expires);
 
-  Future<Acked> _publish(Op op, Duration? expires) {
-    final deadline = expires == null ? null : DateTime.now().millisecondsSinceEpoch + expires.inMilliseconds;
-    return _outbox.add(Letter(op, deadline)..isHeld = _isPaused);
+  Future<Acked> _publish(Op op, Duration? expires) => _add(Letter(op, _deadline(expires)));
+
+  Future<T> _add<T>(Letter letter) async => await _outbox.add(letter..isHeld = _isPaused) as T;
+
+  static int? _deadline(Duration? wait) => wait == null ? null : DateTime.now().add(wait).millisecondsSinceEpoch;
+
+  /// Publishes, and completes with the backend's reply. If the process ends before that, the reply comes in [replies].
+  ///
+  /// Fails as [publish] does, and sends nothing if replies cannot be read. It fails with `uncertain` if no reply has
+  /// come [replyWithin] after it was sent. Throws a [StateError] if the client was made without `replies`.
+  Future<Message> request(
+    String subject, {
+    Object? data,
+    String? text,
+    List<int>? bytes,
+    Map<String, String>? headers,
+    String? mid,
+    Duration? expires,
+    Duration replyWithin = const Duration(days: 1),
+  }) {
+    if (_replies == null) throw StateError("A request needs the client's replies, such as subjectOf('replies', user)");
+    final op = pubOp(subject, data: data, text: text, bytes: bytes, headers: headers, mid: mid, ack: Ack.kafka);
+    final reply = _replies + subjectOf('t', op['mid']).substring('/t'.length);
+    return _add(Letter(op, _deadline(expires), reply: reply, replyMs: replyWithin.inMilliseconds));
   }
 
-  /// The publishes that are stored and not answered, oldest first: now, and after each change.
+  /// The ends of the requests from before a restart. Their replies wait until somebody listens.
+  Stream<Reply> get replies => Stream.multi((out) {
+    if (_isClosed) return out.close().ignore();
+    final queue = StreamController<Delivery>();
+    final taking = queue.stream.listen((deliver) => deliver(out.addSync), onDone: out.closeSync);
+    _replyListeners.add(queue);
+    _outbox.noteListeners(hasLeft: false);
+    out
+      ..onPause = taking.pause
+      ..onResume = taking.resume
+      ..onCancel = () {
+        _replyListeners.remove(queue);
+        _outbox.noteListeners(hasLeft: true);
+        return taking.cancel();
+      };
+  });
+
+  /// Holds a key in the cluster's topic of presence. It exists while the client is connected, so not during a [pause].
+  ///
+  /// The value is [data] as JSON, [text] or [bytes]. Holds of one subject share a key, with the value that was set last.
+  Hold hold(String subject, {Object? data, String? text, List<int>? bytes}) {
+    final hold = _holds.hold(subject, data, text, bytes);
+    if (_isClosed) _holds.end(_closed);
+    return hold;
+  }
+
+  /// The publishes and requests that are stored and not answered, oldest first: now, and after each change.
   Stream<List<Pending>> get pending => _watch(() => _outbox.pending);
 
   /// The stored publishes that were refused, are uncertain or have expired, oldest first: now, and after each change.
@@ -225,6 +304,7 @@ final class Tidewire {
   Future<void> pause() async {
     if (_isClosed) return _shelf.idle;
     _isPaused = true;
+    _holds.isPaused = true;
     _lists.save();
     _shelf.repeat();
     _outbox
@@ -257,6 +337,7 @@ final class Tidewire {
   void resume() {
     if (_isClosed) return;
     _isPaused = false;
+    _holds.isPaused = false;
     _endDrain();
     _login.askAgain();
     _shelf.repeat();
@@ -266,7 +347,7 @@ final class Tidewire {
     _lists.retry();
   }
 
-  /// Ends all streams, and completes when the store is not used any more. The outbox stays there.
+  /// Ends all streams and holds, and completes when the store is not used any more. The outbox stays there.
   Future<void> close() => _end(wipe: false);
 
   /// Closes the client, empties its lists, and deletes everything in the store, also publishes that wait.
@@ -281,7 +362,12 @@ final class Tidewire {
     for (final records in [..._records]) {
       records.close();
     }
+    _holds.end(_closed);
     _outbox.stop();
+    for (final listener in _replyListeners) {
+      listener.close();
+    }
+    _replyListeners.clear();
     if (!wipe) _outbox.restore();
     try {
       await _shelf.close();

@@ -106,6 +106,9 @@ final class Feed extends Subscription {
     attach(withFreshToken: const {'forbidden', 'unauthenticated'}.contains(_error?.code));
   }
 
+  void _retryLater(String code) =>
+      _retrying = Timer(_backoff.next(), () => links.mayRepeat(code) ? retry() : _retryLater(code));
+
   void _stopRetrying() {
     _retrying?.cancel();
     _retrying = null;
@@ -207,7 +210,7 @@ final class Feed extends Subscription {
   @override
   void onRefused(TidewireException error) {
     _error = error;
-    _retrying = Timer(_backoff.next(), retry);
+    _retryLater(error.code);
     // Only the first refusal deletes: what other lists have stored since then was permitted.
     if (!_isRevoked && (error.code == 'forbidden' || error.code == 'topic_gone')) {
       _isRevoked = true;

@@ -16,20 +16,29 @@ enum Stage { idle, waiting, storing, sent }
 /// Returns the bytes that publishes have together.
 int sizeOf(Iterable<Letter> letters) => letters.fold(0, (sum, letter) => sum + letter.size);
 
-/// A publish in the outbox.
+/// How the names of a publish's entries begin. If there are several, the last one counts.
+const letterPrefixes = ['out-', 'wait-', 'back-'];
+
+/// A publish in the outbox. With a [reply] it is a request.
 final class Letter {
-  Letter(this.op, this.expires)
+  Letter(this.op, this.expires, {this.reply, this.replyMs = 0})
     : subject = op['subject'] as String,
       mid = op['mid'] as String,
       _headers = Map.unmodifiable(op['headers'] as Op? ?? {}),
       _bytes = op['b64'] == null ? null : base64.decode(op['b64'] as String),
       size = utf8.encode(jsonEncode(op)).length;
 
-  /// Reads what [text] or [refusedText] has returned. Throws a [FormatException] if it is broken.
-  factory Letter.parse(String text, {required bool isRefused}) {
+  /// Reads what [text] or [refusedText] has returned for an entry. Throws a [FormatException] if it is broken.
+  factory Letter.parse(String text, {required String prefix}) {
     try {
       final json = parseOp(text);
-      final letter = Letter(json['op'] as Op, json['expires'] as int?);
+      final isRefused = prefix == 'back-';
+      final letter = Letter(
+        json['op'] as Op,
+        json['expires'] as int?,
+        reply: json['reply'] as String?,
+        replyMs: json['replyMs'] as int? ?? 0,
+      )..isMoved = prefix == 'wait-';
       letter.tried = switch (json) {
         {'tried': [final int first, final int last]} => (first, last),
         {'tried': null} => null,
@@ -41,6 +50,9 @@ final class Letter {
           json['code'] as String,
           json['message'] as String? ?? 'the publish was refused',
         );
+      } else if (letter.isMoved) {
+        if (letter.reply == null) throw const FormatException('not a request');
+        letter.until = json['until'] as int;
       }
       return letter;
     } on TypeError {
@@ -54,7 +66,24 @@ final class Letter {
   final int size;
   final Map<String, String> _headers;
   final List<int>? _bytes;
-  final done = Completer<Acked>()..future.ignore(); // nobody waits for that of an earlier process
+
+  /// Gets an [Acked], or the reply to a request. Nobody waits for that of an earlier process.
+  final done = Completer<Object>()..future.ignore();
+
+  /// The subject of the reply.
+  final String? reply;
+
+  /// For how long the request waits for its reply, once it is sent.
+  final int replyMs;
+
+  /// The request is sent, and waits for its reply until then: unix milliseconds by the device's clock.
+  int? until;
+
+  /// The store has it as sent, so it no longer holds up its subject.
+  var isMoved = false;
+
+  /// Its reply is on the way to a listener.
+  var isTold = false;
 
   /// From then on no attempt starts: unix milliseconds by the device's clock.
   final int? expires;
@@ -62,7 +91,7 @@ final class Letter {
   /// Ids sort in the order of the calls.
   late final String id;
 
-  /// Null: it is surely not written.
+  /// Null: a publish that is not sent as a request is surely not written.
   Tried? tried;
   Tried? _triedBefore;
 
@@ -83,23 +112,29 @@ final class Letter {
   /// It was published through this outbox, not found in the store.
   var isOwn = false;
 
-  /// Its refusal is in its `out` entry, because the store had no room for a second one.
+  /// Its refusal is in the entry in which it waited, because the store had no room for a second one.
   var isInPlace = false;
 
   /// A user was logged in while it waited.
   var hasAuthor = false;
 
   Tried? get traceable => isUntraceable ? null : tried;
-  bool get isActive => refusal == null && !isLeaving && !done.isCompleted;
+  bool get mayBeWritten => tried != null || until != null;
+  bool get isActive => refusal == null && until == null && !isLeaving && !done.isCompleted;
+  bool get awaitsReply => refusal == null && until != null && !isTold;
   bool get isExpired => expires != null && expires! <= DateTime.now().millisecondsSinceEpoch;
 
-  String get outName => 'out-$id';
+  String get outName => isMoved ? 'wait-$id' : 'out-$id';
+
+  /// The entries in which it may be waiting. A write that has failed may have taken effect.
+  List<String> get outNames => ['out-$id', if (until != null) 'wait-$id'];
   String get backName => isInPlace ? outName : 'back-$id';
 
   /// Spaces keep room for the times of attempts and the code of a refusal, or a full store could never be emptied.
   String get text {
     final notes = {'tried': _json(tried), if (expires != null) 'expires': expires};
-    return jsonEncode({'op': op, ...notes}) + ' ' * (80 - jsonEncode(notes).length);
+    final request = {'reply': reply, 'replyMs': replyMs, if (until != null) 'until': until};
+    return jsonEncode({'op': op, ...notes, if (reply != null) ...request}) + ' ' * (80 - jsonEncode(notes).length);
   }
 
   String get refusedText => jsonEncode({
@@ -111,7 +146,9 @@ final class Letter {
 
   Object? get _value => _bytes ?? op['data'] ?? op['text'];
 
-  Pending get pending => Pending(mid: mid, subject: subject, value: _value);
+  RequestState get _state => isMoved ? RequestState.sent : RequestState.queued;
+
+  Pending get pending => Pending(mid: mid, subject: subject, value: _value, state: reply == null ? null : _state);
 
   Refused get refused => Refused(
     mid: mid,

@@ -9,8 +9,8 @@ const maxLetters = 1000, maxLetterBytes = 32 << 20;
 
 /// The publishes that the store has. Call its functions in a job of the shelf.
 ///
-/// A publish waits in the entry `out-ID`. If there is an entry `back-ID`, it is refused, and the other does not count.
-/// A full store has the refusal in the first entry instead.
+/// A publish waits in the entry `out-ID`. A request that is sent moves to `wait-ID`, which earlier releases do not send.
+/// If there is an entry `back-ID`, it is refused. A full store has the refusal in the entry in which it waited instead.
 final class Letters {
   Letters(this._catalog);
 
@@ -33,15 +33,19 @@ final class Letters {
     final found = <Letter>[];
     final broken = <String>[];
     final awaited = <String>[];
-    for (final name in names.where((name) => name.startsWith('out-') || name.startsWith('back-'))) {
+    final replaced = <String>[];
+    for (final name in names.where((name) => letterPrefixes.any(name.startsWith))) {
       final id = name.substring(name.indexOf('-') + 1);
+      final entries = [...letterPrefixes.map((prefix) => '$prefix$id').where(names.contains)];
       final number = int.tryParse(id.split('-').first) ?? 0;
       if (number > _number) _number = number;
-      if (_shelf.discarded.contains(name) || (name == 'out-$id' && names.contains('back-$id'))) continue;
+      if (_shelf.discarded.contains(name) || name != entries.last) continue;
       try {
         final text = await _shelf.read(name);
         _failing.remove(name);
-        if (text != null) found.add(Letter.parse(text, isRefused: name == 'back-$id')..id = id);
+        if (text == null) continue;
+        found.add(Letter.parse(text, prefix: letterPrefixes.firstWhere(name.startsWith))..id = id);
+        replaced.addAll(entries..removeLast());
       } on FormatException {
         broken.add(name);
       } catch (_) {
@@ -52,8 +56,8 @@ final class Letters {
     }
     if (awaited.isNotEmpty) throw TidewireException('storage', 'cannot read ${awaited.first}, so publishes wait');
     _isLoaded = true;
+    replaced.forEach(_shelf.discard);
     for (final letter in found..sort(_byAge)) {
-      if (names.containsAll([letter.outName, 'back-${letter.id}'])) _shelf.discard(letter.outName);
       _replaceRefused(letter.mid);
       (letter.refusal == null ? waiting : refused).add(letter);
     }
@@ -83,7 +87,12 @@ final class Letters {
     _replaceRefused(letter.mid);
   }
 
-  Future<void> save(Letter letter) => _write(letter.outName, letter.text);
+  Future<void> save(Letter letter) async {
+    if (letter.until == null) return _write(letter.outName, letter.text);
+    await _write(letter.outNames.last, letter.text);
+    if (!letter.isMoved) _shelf.discard(letter.outName);
+    letter.isMoved = true;
+  }
 
   Future<void> _write(String name, String text) async {
     await _catalog.withRoom(() async {
@@ -118,7 +127,7 @@ final class Letters {
 
   void remove(Letter letter) {
     waiting.remove(letter);
-    _shelf.discard(letter.outName);
+    letter.outNames.forEach(_shelf.discard);
   }
 
   /// Deletes a waiting publish now. If that fails, it goes on waiting.
@@ -141,7 +150,8 @@ final class Letters {
       letter.isInPlace = true;
       await _write(letter.backName, letter.refusedText);
     }
-    letter.isInPlace ? waiting.remove(letter) : remove(letter);
+    waiting.remove(letter);
+    letter.outNames.where((name) => name != letter.backName).forEach(_shelf.discard);
     if (!_shelf.exists) return;
     _replaceRefused(letter.mid);
     refused

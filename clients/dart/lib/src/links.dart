@@ -9,6 +9,7 @@ final class Links {
   final Settings settings;
   final List<Link> _all;
   var _isPaused = false;
+  Stopwatch? _erred; // since [mayRepeat] has last allowed a bad request
 
   /// Carries the publishes, and stays open without riders.
   Link get first => _all.first;
@@ -18,6 +19,16 @@ final class Links {
     bool isFree(Link link) => !link.riders.whereType<Subscription>().any((s) => overlap(s.subject, subject));
     if (!_all.any(isFree)) _all.add(Link(settings, paused: _isPaused));
     return _all.firstWhere(isFree);
+  }
+
+  /// Returns whether a list that was refused with [code] may ask again now.
+  ///
+  /// A node forgives one bad request a second, and closes the connection after many.
+  bool mayRepeat(String code) {
+    if (!const {'bad_request', 'bad_subject', 'limit'}.contains(code)) return true;
+    if (_erred case final since? when since.elapsedMilliseconds < 2000) return false;
+    _erred = Stopwatch()..start();
+    return true;
   }
 
   void leave(Link link, Rider rider) {

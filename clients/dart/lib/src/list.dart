@@ -200,7 +200,8 @@ final class Lists {
   Feed? _covering(Query query) {
     if (!isOneKey(query.subject) || query.filter != null) return null;
     bool hasIt(Feed feed) => switch (feed.query) {
-      (:final subject, filter: null, order: _, limit: null, :final conflate) =>
+      (:final subject, filter: null, order: _, limit: null, :final conflate, :final isStored)
+          when isStored == query.isStored =>
         covers(subject, query.subject) && conflate <= query.conflate && feed.latest?.error == null,
       _ => false,
     };

@@ -34,11 +34,12 @@ final class LocalCopy {
   var isHeld = false;
 
   /// Nothing is saved any more.
-  var isForgotten = false;
+  late var isForgotten = !_query.isStored;
 
   Rows get rows => _list.rows;
 
   Future<void> load() async {
+    if (!_query.isStored) return;
     final found = await _catalog.shelf.attempt(() => _catalog.open(_query));
     if (_isClosed) return;
     if (found != null) {

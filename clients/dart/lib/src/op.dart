@@ -3,6 +3,9 @@ import 'dart:convert';
 /// A JSON object of the protocol.
 typedef Op = Map<String, Object?>;
 
+/// What id and times add to a frame at most, in bytes.
+const envelope = 96;
+
 /// Returns the object in [text]. Throws if there is none.
 Op parseOp(String text) => jsonDecode(text) as Op;
 

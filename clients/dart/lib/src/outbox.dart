@@ -10,9 +10,15 @@ import 'letters.dart';
 import 'link.dart';
 import 'links.dart';
 import 'login.dart';
+import 'message.dart';
 import 'op.dart';
 import 'publish.dart';
+import 'reply.dart';
 import 'shelf.dart';
+import 'watches.dart';
+
+/// Is called when a listener is ready for a reply, with the function that gives it one.
+typedef Delivery = void Function(void Function(Reply) give);
 
 /// The publishes of one user, from the call to the answer.
 ///
@@ -20,8 +26,11 @@ import 'shelf.dart';
 /// 2. Only the first publish of each subject is under way.
 /// 3. A missing or bad token never empties the outbox.
 /// 4. The app hears of a refusal, and the subject goes on, only when the store would not send that publish again.
-final class Outbox implements Rider {
-  Outbox(this._links, Catalog catalog, this._onChange) : _shelf = catalog.shelf, _letters = Letters(catalog) {
+/// 5. A request that may have been written does not end there. It waits for its reply, and its subject goes on.
+final class Outbox implements Rider, Asker {
+  Outbox(this._links, Catalog catalog, this._listeners, this._onChange)
+    : _shelf = catalog.shelf,
+      _letters = Letters(catalog) {
     _shelf.insist(() async {
       await _letters.load();
       _changed();
@@ -29,14 +38,16 @@ final class Outbox implements Rider {
     if (_shelf.isLocked) _link.add(this); // only a node can tell whom some tokens name
   }
 
-  static const _envelope = 96; // what id and times add to a frame at most
+  static const _unheard = Duration(days: 7); // after its time, a request that nobody listens for is deleted
   static const _pause = Duration(seconds: 5); // after a failure that names no time
   static const _ownerPause = Duration(seconds: 10); // between two looks for the owner of a locked store
 
   final Links _links;
   final Shelf _shelf;
   final Letters _letters;
+  final Set<Sink<Delivery>> _listeners; // for the replies to requests without a caller
   final void Function() _onChange;
+  late final _watches = Watches(_links, this);
   final _adding = <Letter>{}; // not stored yet
   var _turn = 0; // counts connections
   var _isStopped = false, _awaitsLogin = false;
@@ -44,16 +55,18 @@ final class Outbox implements Rider {
 
   Link get _link => _links.first;
   Login get _login => _links.settings.login;
+  Iterable<Letter> get _queued => _letters.waiting.where((letter) => !letter.isMoved);
   Set<Letter> get _all => {..._letters.waiting, ..._adding};
 
   List<Pending> get pending => [for (final letter in _letters.waiting) letter.pending];
   List<Refused> get refused => [for (final letter in _letters.refused) letter.refused];
 
-  /// Nothing waits, except what is held.
-  bool get isDrained => _all.every((letter) => letter.isHeld);
+  /// Nothing waits to be sent, except what is held.
+  bool get isDrained => _all.every((letter) => letter.isHeld || letter.isMoved);
 
-  Future<Acked> add(Letter letter) {
+  Future<Object> add(Letter letter) {
     if (_isStopped) return Future.error(letter.failure('closed', 'the client is closed'));
+    _dropUnheard();
     final all = _all;
     if (all.length >= maxLetters || sizeOf(all) + letter.size > maxLetterBytes) {
       return Future.error(letter.failure('queue_full', '${all.length} publishes wait: try later'));
@@ -63,6 +76,13 @@ final class Outbox implements Rider {
     noteAuthor();
     _store(letter);
     return letter.done.future;
+  }
+
+  /// An app that never listens for replies must not fill its outbox.
+  void _dropUnheard() {
+    final limit = DateTime.now().subtract(_unheard).millisecondsSinceEpoch;
+    bool isUnheard(Letter letter) => letter.awaitsReply && !_isAwaited(letter) && letter.until! < limit;
+    [..._letters.waiting.where(isUnheard)].forEach(_letters.remove);
   }
 
   Future<void> _store(Letter letter) async {
@@ -130,12 +150,13 @@ final class Outbox implements Rider {
     _isStopped = true;
     _abandonAttempts();
     _expiring?.cancel();
+    _watches.close();
     _links.leave(_link, this);
   }
 
   /// Takes out what was stored while the client took a stranger for the owner, under whom it would be written.
   void retract() => _shelf.despiteLock((store) async {
-    for (final letter in [..._letters.waiting.where((letter) => letter.isOwn && letter.tried == null)]) {
+    for (final letter in [..._letters.waiting.where((letter) => letter.isOwn && !letter.mayBeWritten)]) {
       _letters.waiting.remove(letter);
       var code = otherUser.code;
       try {
@@ -155,7 +176,7 @@ final class Outbox implements Rider {
     final entries = _all.isEmpty ? null : await _shelf.inventory();
     for (final letter in _letters.waiting) {
       final isStored = entries?.contains(letter.outName) ?? true;
-      final lost = letter.refusal ?? letter.failure(letter.tried == null ? code : 'uncertain', message);
+      final lost = letter.refusal ?? letter.failure(letter.mayBeWritten ? 'uncertain' : code, message);
       letter.done.completeError(isStored ? letter.failure('stored', message) : lost);
       if (!isStored && _shelf.exists) _shelf.report(lost); // its caller may have ended with an earlier process
     }
@@ -172,7 +193,8 @@ final class Outbox implements Rider {
   void _advance() {
     if (_isStopped) return;
     _expire();
-    _letters.waiting.isEmpty && !_shelf.isLocked ? _links.leave(_link, this) : _link.add(this);
+    _watches.review({..._letters.waiting.where((letter) => letter.awaitsReply && _isAwaited(letter))});
+    _queued.isEmpty && !_shelf.isLocked ? _links.leave(_link, this) : _link.add(this);
   }
 
   void _expire() {
@@ -201,7 +223,7 @@ final class Outbox implements Rider {
     }
     _expire();
     final subjects = <String>{};
-    for (final letter in _letters.waiting) {
+    for (final letter in _queued) {
       if (subjects.add(letter.subject) && letter.stage == Stage.idle && letter.isActive && !letter.isHeld) {
         _send(letter);
       }
@@ -222,9 +244,10 @@ final class Outbox implements Rider {
     if (letter.hasAuthor && _link.hasLost(_login.current)) {
       return _refuse(letter, 'unauthenticated', 'its author is not logged in any more');
     }
-    if (letter.size + _envelope > _link.maxFrameBytes) {
-      return _refuse(letter, 'too_large', 'a publish may have ${_link.maxFrameBytes - _envelope} bytes');
+    if (letter.size + envelope > _link.maxFrameBytes) {
+      return _refuse(letter, 'too_large', 'a publish may have ${_link.maxFrameBytes - envelope} bytes');
     }
+    if (!_watches.allow(letter)) return;
     final turn = _turn;
     final op = letter.attempt(DateTime.now().millisecondsSinceEpoch, _link.skew);
     if (op == null) return _refuse(letter, 'uncertain', 'this node cannot look for an earlier attempt: upgrade it');
@@ -241,6 +264,7 @@ final class Outbox implements Rider {
 
   void _answered(Letter letter, Op answer) {
     if (answer['op'] == 'acked') {
+      if (letter.reply != null) return _awaitReply(letter);
       letter.done.complete(
         Acked(
           mid: letter.mid,
@@ -274,8 +298,12 @@ final class Outbox implements Rider {
   }
 
   void _refuse(Letter letter, String code, String message) {
+    if (letter.reply != null && letter.until == null && (letter.mayBeWritten || code == 'uncertain')) {
+      if (code == 'uncertain') letter.tried = null; // a repeat that named these attempts would be refused too
+      return _awaitReply(letter);
+    }
     letter.stage = Stage.idle;
-    letter.refusal = letter.failure(letter.tried == null ? code : 'uncertain', message);
+    letter.refusal = letter.failure(letter.mayBeWritten ? 'uncertain' : code, message);
     letter.isUntraceable = code == 'uncertain';
     _shelf.insist(_handBack);
   }
@@ -285,7 +313,71 @@ final class Outbox implements Rider {
       await _letters.handBack(letter);
       letter.done.completeError(letter.refusal!);
       _shelf.report(letter.refusal!);
+      if (letter.reply != null && !letter.isOwn) _tell(Reply(letter.pending, error: letter.refusal), () {});
       _changed();
+    }
+  }
+
+  void _awaitReply(Letter request) {
+    request
+      ..stage = Stage.idle
+      ..until = DateTime.now().millisecondsSinceEpoch + request.replyMs;
+    _shelf.insist(_moveSent);
+  }
+
+  Future<void> _moveSent() async {
+    try {
+      await Future.forEach([..._queued.where((letter) => letter.awaitsReply)], _letters.save);
+    } finally {
+      _changed(); // a full store must not keep the replies away, which would make room
+    }
+  }
+
+  bool _isAwaited(Letter request) => request.isOwn || _listeners.isNotEmpty;
+
+  /// A listener has come or gone. What one has not taken is looked for again.
+  void noteListeners({required bool hasLeft}) {
+    for (final letter in _letters.waiting) {
+      if (hasLeft) letter.isTold = false;
+    }
+    _advance();
+  }
+
+  @override
+  bool isAuthor(Link link) => !link.hasLost(_shelf.exists ? _shelf.owner : _login.current);
+
+  @override
+  void checked() => _advance();
+
+  @override
+  void missed(Letter request, String code, String message) {
+    _refuse(request, code, message);
+    _advance();
+  }
+
+  @override
+  void replied(Letter request, Message reply) {
+    if (request.isOwn) {
+      request.done.complete(reply);
+      _letters.remove(request);
+      return _changed();
+    }
+    request.isTold = true;
+    _advance();
+    _tell(Reply(request.pending, message: reply), () {
+      _letters.remove(request);
+      _changed();
+    });
+  }
+
+  /// The store gets to what [taken] asks for only after the listener has run.
+  void _tell(Reply reply, void Function() taken) {
+    for (final listener in _listeners) {
+      listener.add((give) {
+        if (_isStopped) return;
+        taken();
+        give(reply);
+      });
     }
   }
 

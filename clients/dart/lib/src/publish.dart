@@ -34,12 +34,24 @@ final class Acked {
   final bool isDuplicate;
 }
 
-/// A publish that waits for its answer.
+/// How far a request is.
+enum RequestState {
+  /// It waits for the cluster.
+  queued,
+
+  /// It waits for the backend's reply.
+  sent,
+}
+
+/// A publish or a request that waits for its answer.
 final class Pending {
-  const Pending({required this.mid, required this.subject, this.value});
+  const Pending({required this.mid, required this.subject, this.value, this.state});
 
   final String mid;
   final String subject;
+
+  /// Null for a publish.
+  final RequestState? state;
 
   /// Decoded JSON, a `String`, a `Uint8List`, or null for a deletion.
   final Object? value;
@@ -73,6 +85,16 @@ final _random = Random.secure();
 /// Returns 128 random bits as hexadecimal digits.
 String randomId() => [for (var i = 0; i < 16; i++) _random.nextInt(256).toRadixString(16).padLeft(2, '0')].join();
 
+/// Returns the field of an op that has a value, or none.
+Op valueFields(Object? data, String? text, List<int>? bytes) {
+  if ([data, text, bytes].nonNulls.length > 1) throw ArgumentError('Pass only one of data, text and bytes');
+  return {
+    if (data != null) 'data': data,
+    if (text != null) 'text': text,
+    if (bytes != null) 'b64': base64.encode(bytes),
+  };
+}
+
 /// Returns a `pub` without its id and times. It shares nothing with the arguments, which the app may change later.
 Op pubOp(
   String subject, {
@@ -83,15 +105,12 @@ Op pubOp(
   required String? mid,
   required Ack ack,
 }) {
-  if ([data, text, bytes].nonNulls.length > 1) throw ArgumentError('Pass only one of data, text and bytes');
   return parseOp(
     jsonEncode({
       'op': 'pub',
       'subject': subject,
       'mid': mid ?? randomId(),
-      if (data != null) 'data': data,
-      if (text != null) 'text': text,
-      if (bytes != null) 'b64': base64.encode(bytes),
+      ...valueFields(data, text, bytes),
       if (headers != null) 'headers': headers,
       if (ack != Ack.kafka) 'ack': ack.name,
     }),

@@ -1,3 +1,4 @@
+import 'letter.dart';
 import 'store.dart';
 import 'stored_list.dart';
 
@@ -5,7 +6,7 @@ import 'stored_list.dart';
 Future<void> setAside(Store store) async {
   final names = await store.names();
   await Future.forEach(names.where((name) => listOf(name) != null), store.delete);
-  for (final name in names.where((name) => name.startsWith('out-') || name.startsWith('back-'))) {
+  for (final name in names.where((name) => letterPrefixes.any(name.startsWith))) {
     final text = await store.read(name);
     if (text != null) await store.write('unowned-$name', text);
     await store.delete(name);

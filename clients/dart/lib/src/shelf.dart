@@ -4,6 +4,7 @@ import 'dart:convert';
 import 'backoff.dart';
 import 'exception.dart';
 import 'identity.dart';
+import 'letter.dart';
 import 'login.dart';
 import 'logouts.dart';
 import 'salvage.dart';
@@ -203,7 +204,7 @@ final class Shelf implements Store {
   Future<void> wipe() => use(needsOwner: false, () async {
     if (!owner.mayBe(await _namedNow())) throw otherUser; // the next client may have the store by now
     final all = await names();
-    for (final name in {...all.where((name) => name.startsWith('out-')), ...all}) {
+    for (final name in {for (final prefix in letterPrefixes) ...all.where((name) => name.startsWith(prefix)), ...all}) {
       if (name != metaName) await delete(name);
     }
     await delete(metaName);

@@ -40,4 +40,4 @@ final class Snapshot {
 }
 
 /// What a list asks for. Lists with equal queries share a subscription.
-typedef Query = ({String subject, String? filter, Order order, int? limit, Duration conflate});
+typedef Query = ({String subject, String? filter, Order order, int? limit, Duration conflate, bool isStored});

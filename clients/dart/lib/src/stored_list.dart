@@ -24,7 +24,7 @@ String queryText(Query q) => jsonEncode([q.subject, q.filter, q.order.wire, q.li
 Query parseQuery(String text) {
   final [subject as String, filter as String?, wire, limit as int?] = jsonDecode(text) as List<Object?>;
   final order = Order.values.firstWhere((order) => order.wire == wire);
-  return (subject: subject, filter: filter, order: order, limit: limit, conflate: Duration.zero);
+  return (subject: subject, filter: filter, order: order, limit: limit, conflate: Duration.zero, isStored: true);
 }
 
 /// Returns the name of a list in the store. If two lists have the same, each takes the other's text for none.

@@ -21,6 +21,8 @@ final class Account {
     let tokens: Tokens
     /// Is told of each change of the access. With `isOtherUser`, nothing of before may be shown or sent any more.
     var changed: (_ isOtherUser: Bool) -> Void = { _ in }
+    /// Is told why the user is gone: another one has logged in, or nobody is any more.
+    var left: (TidewireError) -> Void = { _ in }
     /// Is told to show a fresh token to a node, since only a node knows whom an opaque token names.
     var verify: () -> Void = {}
 
@@ -34,6 +36,7 @@ final class Account {
     private var owner: Identity?  // nil until it is read
     private var obstacle = Access.opening  // why there is no owner
     private var awaitsToken = false
+    private var hasUser = false  // the latest token has named somebody
     private var verifiedToken: String?
     private var waiting: [Engine.Job] = []
     private var backoff = Backoff(from: 0.1, to: 5)
@@ -130,6 +133,9 @@ final class Account {
         let isOtherUser = !current.isSame(as: seen)
         if isOtherUser { current = seen } else { current.learn(from: seen) }
         first.learn(from: current)
+        if isOtherUser { left(TidewireError(.otherUser, "another user has logged in")) }
+        if hasUser && isNobody { left(TidewireError(.unauthenticated, "the user has logged out")) }
+        hasUser = !isNobody && !current.isUnknown
         decide(isOtherUser: isOtherUser)
     }
 

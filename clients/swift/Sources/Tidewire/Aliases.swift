@@ -7,6 +7,7 @@ extension Tidewire {
     public typealias Event = TidewireModule.TheEvent
     public typealias FileStore = TidewireModule.TheFileStore
     public typealias FilterValue = TidewireModule.TheFilterValue
+    public typealias Hold = TidewireModule.TheHold
     public typealias HTTPAnswer = TidewireModule.TheHTTPAnswer
     public typealias LiveList = TidewireModule.TheLiveList
     public typealias Message = TidewireModule.TheMessage
@@ -16,6 +17,9 @@ extension Tidewire {
     public typealias PublishOptions = TidewireModule.ThePublishOptions
     public typealias Records = TidewireModule.TheRecords
     public typealias Refused = TidewireModule.TheRefused
+    public typealias Replies = TidewireModule.TheReplies
+    public typealias Reply = TidewireModule.TheReply
+    public typealias RequestOptions = TidewireModule.TheRequestOptions
     public typealias Snapshot = TidewireModule.TheSnapshot
     public typealias Store = TidewireModule.TheStore
     public typealias TextSocket = TidewireModule.TheTextSocket
@@ -33,6 +37,7 @@ public enum TidewireModule {
     public typealias TheEvent = Event
     public typealias TheFileStore = FileStore
     public typealias TheFilterValue = FilterValue
+    public typealias TheHold = Hold
     public typealias TheHTTPAnswer = HTTPAnswer
     public typealias TheLiveList = LiveList
     public typealias TheMessage = Message
@@ -42,6 +47,9 @@ public enum TidewireModule {
     public typealias ThePublishOptions = PublishOptions
     public typealias TheRecords = Records
     public typealias TheRefused = Refused
+    public typealias TheReplies = Replies
+    public typealias TheReply = Reply
+    public typealias TheRequestOptions = RequestOptions
     public typealias TheSnapshot = Snapshot
     public typealias TheStore = Store
     public typealias TheTextSocket = TextSocket

@@ -24,7 +24,7 @@ final class Copy {
     func load(then: @escaping @Engine @Sendable (_ list: StoredList?, _ wasMarked: Bool) -> Void) {
         guard !isClosed else { return }
         shelf.use { [query, id] vault in
-            let found = try vault.lists.load(query, for: id)
+            let found = query.isStored ? try vault.lists.load(query, for: id) : nil
             if found != nil { try? vault.writing { vault.lists.touch(query, isMarked: true) } }
             return found
         } then: { [self] result in
@@ -35,7 +35,7 @@ final class Copy {
 
     /// Looks for rows in all stored lists. That includes the list's own copy, whose load may have failed.
     func borrow(then: @escaping @Engine @Sendable (Loan) -> Void) {
-        guard !isClosed else { return }
+        guard !isClosed, query.isStored else { return }
         shelf.use { [query] in
             try $0.lists.lend(to: query)
         } then: { [self] result in
@@ -55,7 +55,7 @@ final class Copy {
 
     /// Calls `again` some time after a failure.
     func save(_ list: StoredList, changed: Set<String>?, again: @escaping Engine.Job) {
-        guard !isClosed else { return }
+        guard !isClosed, query.isStored else { return }
         shelf.use { [query, id] vault in
             do {
                 try vault.writing { try vault.lists.save(list, changed: changed, of: query, by: id) }

@@ -14,8 +14,7 @@ extension Tidewire {
 
     /// Returns the subject of a topic's records whose key has these bytes.
     public static func subject(_ topic: String, key: Data) throws(TidewireError) -> String {
-        let segments = [UInt8](key).split(separator: UInt8(ascii: "/"), omittingEmptySubsequences: false)
-        return try subject(topic) + "/" + segments.map(escape).joined(separator: "/")
+        try subject(topic) + "/" + escape(key: key)
     }
 
     /// Returns the topic and the key of a subject. The key is nil for records without one.
@@ -33,6 +32,11 @@ extension Tidewire {
             }
         }
         return (String(decoding: topic, as: UTF8.self), key)
+    }
+
+    static func escape(key: Data) -> String {
+        let segments = [UInt8](key).split(separator: UInt8(ascii: "/"), omittingEmptySubsequences: false)
+        return segments.map(escape(segment:)).joined(separator: "/")
     }
 
     private static func escape(segment: ArraySlice<UInt8>) -> String {

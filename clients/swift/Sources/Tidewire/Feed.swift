@@ -22,7 +22,7 @@ final class Feed: Subscriber {
     private(set) var latest: Snapshot?
     private(set) var isLive = false
 
-    private let account: Account
+    private let links: Links
     private var copy: Copy
     private lazy var pager = Pager(self)
     private var asOf: Date?  // nil: it has no rows of its own
@@ -53,7 +53,7 @@ final class Feed: Subscriber {
     init(_ links: Links, _ shelf: Shelf, _ query: Query) {
         self.query = query
         self.shelf = shelf
-        account = links.account
+        self.links = links
         subscription = Subscription(links, query.subject)
         copy = Copy(shelf, query)
         rows = Rows(query.order)
@@ -73,7 +73,7 @@ final class Feed: Subscriber {
         isLoading = true
         isForbidden = false
         isPurged = false
-        account.whenDecided { [self, copy] in
+        links.account.whenDecided { [self, copy] in
             copy.load { self.begin(with: $0, wasMarked: $1) }
         }
     }
@@ -273,10 +273,16 @@ final class Feed: Subscriber {
             if !isPurged { lost() }  // not at each repeat: narrower lists may have proved since that they are allowed
             isPurged = shelf.isOpen
         }
-        retrying = after(backoff.next()) { self.retry() }
+        retryLater(error.code)
         show()
         pager.release()
         endGoals()
+    }
+
+    private func retryLater(_ code: TidewireError.Code) {
+        retrying = after(backoff.next()) { [self] in
+            if links.mayRepeat(code) { retry() } else { retryLater(code) }
+        }
     }
 
     /// Asks again, if the cluster has refused the list.

@@ -1,6 +1,6 @@
 import Foundation
 
-/// A publish in the outbox.
+/// A publish in the outbox. With a ``reply`` it is a request.
 @Engine
 final class Letter {
     /// The times of the first and the last attempt that may have been written, in unix milliseconds by the cluster's
@@ -19,24 +19,34 @@ final class Letter {
         case sent
         /// It is refused or withdrawn, which the store must learn first.
         case leaving
+        /// It is a request that may have been written, and waits for its reply.
+        case asked
+        /// Its reply is on the way to the app.
+        case told
     }
 
     /// Names the entries of a publish. Keys sort in the order of the calls.
     struct Key: Hashable, Comparable, Sendable {
+        /// How the names of its entries begin. If there are several, the last one counts.
+        static let prefixes = ["out-", "wait-", "back-"]
+
         private let text: String
 
         init(number: Int) { text = "\(String(format: "%012ld", number))-\(randomID())" }
 
         init?(name: String) {
-            guard let prefix = ["out-", "back-"].first(where: name.hasPrefix) else { return nil }
+            guard let prefix = Self.prefixes.first(where: name.hasPrefix) else { return nil }
             text = String(name.dropFirst(prefix.count))
         }
 
         var number: Int? { Int(text.prefix(12)) }
         /// The entry while it waits.
         var out: String { "out-" + text }
+        /// The entry of a request that is sent. Earlier releases do not send that again.
+        var wait: String { "wait-" + text }
         /// The entry when it is refused.
         var back: String { "back-" + text }
+        var names: [String] { [out, wait, back] }
 
         static func < (a: Key, b: Key) -> Bool { a.text < b.text }
     }
@@ -60,8 +70,20 @@ final class Letter {
     var isAnonymous = false
     /// Nobody waits for a publish of an earlier process.
     var done: (Result<Acked, any Error>) -> Void = { _ in }
-    /// Nil: it is surely not written.
     var tried: Tried?
+
+    /// The subject of the reply.
+    var reply: Subject?
+    /// For how long the request waits for its reply, once it is sent.
+    var replyMilliseconds: Int64 = 0
+    /// The request is sent, and waits for its reply until then: unix milliseconds by the device's clock.
+    var until: Int64?
+    /// The store has it as sent, so it no longer holds up its subject.
+    var isMoved = false
+    /// Nothing can keep its reply from the app any more.
+    var isHandedOver = false
+    /// Who waits for the reply. Failures go to ``done``.
+    var caller: (id: UUID, give: (Message) -> Void)?
 
     private let op: Op
     private var triedBefore: Tried?
@@ -81,6 +103,11 @@ final class Letter {
         self.key = key
         stage = .idle
         isLoaded = true
+        reply = all["reply"]?.string.map(Subject.init)
+        replyMilliseconds = all["replyMs"]?.integer ?? 0
+        until = reply == nil ? nil : all["until"]?.integer
+        isMoved = until != nil
+        if isMoved { stage = .asked }
         refusal = all["code"]?.string.map { error(.init(rawValue: $0), all["message"]?.string ?? $0) }
         guard let times = try all["tried"]?.elements().compactMap(\.integer) else { return }
         guard times.count == 2 else { throw Malformed("two times") }
@@ -95,7 +122,15 @@ final class Letter {
     var size: Int { op.json.bytes.count }
     var isResting: Bool { stage == .idle || stage == .waiting }
     var isExpired: Bool { expires.map { $0 <= Date().milliseconds } ?? false }
-    var pending: Pending { Pending(mid: mid, subject: subject.text, value: Value(in: op)) }
+    var mayBeWritten: Bool { tried != nil || until != nil }
+
+    var pending: Pending {
+        let state: Pending.State = isMoved ? .sent : .queued
+        return Pending(mid: mid, subject: subject.text, value: Value(in: op), state: reply == nil ? nil : state)
+    }
+
+    /// Returns whether the time for its reply is over at a time of the device.
+    func isLate(at time: Int64) -> Bool { time >= until ?? .max }
 
     var refused: Refused? {
         guard let refusal else { return nil }
@@ -106,17 +141,25 @@ final class Letter {
     }
 
     var stored: Data {
-        guard let refusal else { return entry([("expires", expires.map(String.init))]) }
+        guard let refusal else { return entry([("expires", expires.map(String.init))], request: requestFields) }
         return entry([("code", JSON.quote(refusal.code.rawValue)), ("message", JSON.quote(refusal.message))])
     }
 
     /// The refused publish in no more room than it took while it waited.
     var storedBriefly: Data { entry([("code", refusal.map { JSON.quote($0.code.rawValue) })]) }
 
+    private var requestFields: JSON.Fields {
+        guard let reply else { return [] }
+        return [
+            ("reply", JSON.quote(reply.text)), ("replyMs", "\(replyMilliseconds)"), ("until", until.map { "\($0)" }),
+        ]
+    }
+
     /// Spaces keep room for the times of attempts, or a store that is full of publishes could never send one.
-    private func entry(_ fields: JSON.Fields) -> Data {
-        let data = Data(JSON.object([("op", op.json.text), ("tried", Self.text(tried))] + fields).utf8)
-        return data + Data(repeating: UInt8(ascii: " "), count: max(0, size + Self.reserve - data.count))
+    private func entry(_ fields: JSON.Fields, request: JSON.Fields = []) -> Data {
+        let all: JSON.Fields = [("op", op.json.text), ("tried", Self.text(tried))] + fields
+        let padding = size + Self.reserve - JSON.object(all).utf8.count
+        return Data(JSON.object(all + request).utf8) + Data(repeating: UInt8(ascii: " "), count: max(0, padding))
     }
 
     func has(_ mid: String) -> Bool { self.mid.utf8.elementsEqual(mid.utf8) }

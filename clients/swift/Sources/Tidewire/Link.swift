@@ -35,6 +35,7 @@ extension Rider {
 /// A connection that comes back by itself, for as long as it has riders.
 @Engine
 final class Link {
+    static let envelope = 96  // what id and times add to a frame at most
     private static let patience: TimeInterval = 20  // for a connection and each step of the greeting
     private static let ourFault: Set<Int?> = [1007, 1009, 4001, 4009]  // close codes
 

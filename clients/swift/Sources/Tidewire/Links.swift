@@ -7,6 +7,7 @@ final class Links {
     let first: Link
     private var all: [Link]
     private(set) var isPaused = false
+    private var nextBadRequest = uptime()
     private lazy var probe = Probe(first)
 
     init(_ settings: Settings, _ account: Account) {
@@ -22,6 +23,16 @@ final class Links {
         let link = free ?? Link(settings, account, isPaused: isPaused)
         if free == nil { all.append(link) }
         return link
+    }
+
+    /// Returns whether a list that was refused with a code may ask again now.
+    ///
+    /// A node forgives one bad request a second, and closes the connection after many.
+    func mayRepeat(_ code: TidewireError.Code) -> Bool {
+        guard ["bad_request", "bad_subject", "limit"].contains(code.rawValue) else { return true }
+        guard uptime() >= nextBadRequest else { return false }
+        nextBadRequest = uptime() + 2
+        return true
     }
 
     func leave(_ link: Link, _ rider: any Rider) {

@@ -59,7 +59,7 @@ final class Lists {
         guard !query.subject.isPattern, query.subject.hasKey, query.filter == nil else { return nil }
         return feeds.first { wide, feed in
             wide.subject.covers(query.subject) && wide.filter == nil && wide.limit == nil
-                && wide.conflate <= query.conflate && feed.latest?.error == nil
+                && wide.isStored == query.isStored && wide.conflate <= query.conflate && feed.latest?.error == nil
         }?.value
     }
 

@@ -6,9 +6,10 @@ import Foundation
 /// 2. Only the first publish of each subject is under way, and none until all stored ones have been read.
 /// 3. A missing or bad token never empties a stored outbox.
 /// 4. The app hears of a refusal only when the store would not send that publish again.
+/// 5. A request that may have been written waits for its reply. Its subject goes on when the store knows that.
 @Engine
 final class Outbox: Rider {
-    private static let envelope = 96  // what id and times add to a frame at most
+    private static let unheard: Int64 = 7 * 86_400_000  // after its time, a request that nobody listens for is deleted
     private static let pause: TimeInterval = 5  // after a failure that names no time
     private static let storePause: TimeInterval = 1  // after a failure of the store
     private static let loadWait: TimeInterval = 3  // how long a new publish waits for a store that cannot be read
@@ -19,6 +20,8 @@ final class Outbox: Rider {
 
     private let links: Links
     private let shelf: Shelf
+    private let audience: Audience
+    private lazy var watches = Watches(links, self)
     private var letters: [Letter] = []
     private var early: [Letter] = []  // they get their keys when those in the store are known
     private var calls: [Engine.Job]? = []  // they wait for the first attempt to load
@@ -33,7 +36,8 @@ final class Outbox: Rider {
     private var link: Link { links.first }
     private var account: Account { links.account }
 
-    init(_ links: Links, _ shelf: Shelf) {
+    init(_ links: Links, _ shelf: Shelf, _ audience: Audience) {
+        self.audience = audience
         self.links = links
         self.shelf = shelf
         refusals = Refusals(shelf)
@@ -41,8 +45,8 @@ final class Outbox: Rider {
 
     var pending: [Pending] { letters.filter { $0.stage != .new }.map(\.pending) }
 
-    /// Some publish waits that is not held back by a pause.
-    var hasWork: Bool { (early + letters).contains { !$0.isHeld } }
+    /// Some publish waits to be sent, and is not held back by a pause.
+    var hasWork: Bool { (early + letters).contains { !$0.isHeld && !$0.isMoved } }
 
     // MARK: Loading
 
@@ -86,7 +90,9 @@ final class Outbox: Rider {
     private func adopt(_ entries: [String: Data]) {
         for (name, data) in entries.sorted(by: { $0.key < $1.key }) {
             guard let key = Letter.Key(name: name), known?.insert(key).inserted == true else { continue }
-            guard let letter = try? Letter(stored: data, key: key), name == key.out || letter.refusal != nil else {
+            guard let letter = try? Letter(stored: data, key: key),
+                letter.refusal != nil || name == (letter.isMoved ? key.wait : key.out)
+            else {
                 shelf.report(TidewireError(.storage, "the stored publish \(name) is broken, and is left alone"))
                 continue
             }
@@ -107,6 +113,9 @@ final class Outbox: Rider {
 
     func add(_ letter: Letter) {
         if case .denied(let error) = account.access { return letter.fail(error.code, error.message) }
+        // An app that never listens for replies must not fill its outbox.
+        let longAgo = Date().milliseconds - Self.unheard
+        for old in letters where old.stage == .asked && !isAwaited(old) && old.isLate(at: longAgo) { finish(old) }
         guard Letter.fit(early + letters + [letter]) else {
             return letter.fail(.queueFull, "\(early.count + letters.count) publishes wait: try later")
         }
@@ -150,9 +159,11 @@ final class Outbox: Rider {
 
     /// Stops using the store and the link. Publishes that have not got to the store fail with `reason`.
     func stop(_ reason: TidewireError) {
+        for request in letters where request.isHandedOver { finish(request) }  // or its reply would be told again
         isOver = true
         refusals.isOver = true
         expiry?.cancel()
+        watches.close()
         links.leave(link, self)
         failEarly(loadFailure ?? reason)
         loaded(failure: nil)
@@ -160,7 +171,7 @@ final class Outbox: Rider {
 
     /// Takes out what this client has stored while it took its user for the owner, or that would go as the owner's.
     func retract() {
-        let strays = letters.filter { !$0.isLoaded && $0.tried == nil }
+        let strays = letters.filter { !$0.isLoaded && !$0.mayBeWritten }
         letters.removeAll { letter in strays.contains { $0 === letter } }
         for letter in strays {
             erase(letter.key) { [shelf] isGone in
@@ -185,7 +196,7 @@ final class Outbox: Rider {
     /// Ends the other publishes for their callers, after ``stop(_:)`` and when the store is idle.
     func end(_ reason: TidewireError, areStored: Bool) {
         for letter in letters {
-            let code = letter.refusal?.code ?? (letter.tried == nil ? reason.code : .uncertain)
+            let code = letter.refusal?.code ?? (letter.mayBeWritten ? .uncertain : reason.code)
             let error = letter.error(areStored ? .stored : code, reason.message)
             letter.done(.failure(error))
             if !areStored && reason.code == .otherUser { shelf.report(error) }
@@ -227,10 +238,11 @@ final class Outbox: Rider {
 
     // MARK: Sending
 
-    private func advance() {
+    func advance() {
         guard !isOver else { return }
         expire()
-        if letters.contains(where: { $0.stage != .new && $0.refusal == nil }) {
+        watches.review(letters.filter { $0.stage == .asked && isAwaited($0) })
+        if letters.contains(where: { $0.stage != .new && $0.refusal == nil && !$0.isMoved }) {
             link.add(self)
         } else {
             links.leave(link, self)
@@ -252,7 +264,8 @@ final class Outbox: Rider {
     func opened() {
         guard known == nil else { return }
         var subjects = Set<Subject>()
-        for letter in letters where subjects.insert(letter.subject).inserted && letter.stage == .idle {
+        for letter in letters where !letter.isMoved && subjects.insert(letter.subject).inserted && letter.stage == .idle
+        {
             if !letter.isHeld { send(letter) }
         }
     }
@@ -264,8 +277,12 @@ final class Outbox: Rider {
             guard shelf.exists else { return refuse(letter, .otherUser, "its author is not logged in any more") }
             return awaitToken(letter, TidewireError(.unauthenticated, "publishes wait for a token of their author"))
         }
-        guard letter.size + Self.envelope <= link.maxFrameBytes else {
-            return refuse(letter, .tooLarge, "a publish may have \(link.maxFrameBytes - Self.envelope) bytes")
+        guard letter.size + Link.envelope <= link.maxFrameBytes else {
+            return refuse(letter, .tooLarge, "a publish may have \(link.maxFrameBytes - Link.envelope) bytes")
+        }
+        guard watches.allow(letter) else {
+            letter.stage = .idle  // the end of the check advances the outbox
+            return
         }
         guard let op = letter.attempt(now: Date().milliseconds, skew: link.skew) else {
             return refuse(letter, .uncertain, "this node cannot look for an earlier attempt: upgrade it")
@@ -296,6 +313,7 @@ final class Outbox: Rider {
 
     private func answered(_ letter: Letter, _ answer: Op) throws {
         if answer.kind == "acked" {
+            guard letter.reply == nil else { return awaitReply(letter) }
             guard let partition = answer["partition"]?.integer, let offset = answer["offset"]?.integer else {
                 throw Malformed("the place of a record")
             }
@@ -315,10 +333,11 @@ final class Outbox: Rider {
 
     private func refuse(_ letter: Letter, _ code: TidewireError.Code, _ message: String) {
         guard !isOver else { return }
-        let error = letter.error(letter.tried == nil ? code : .uncertain, message)
+        let error = letter.error(letter.mayBeWritten ? .uncertain : code, message)
+        if code == .uncertain { letter.tried = nil }  // a repeat that named these attempts would be refused too
+        if letter.reply != nil && letter.until == nil && error.code == .uncertain { return awaitReply(letter) }
         letter.stage = .leaving
         letter.refusal = error
-        if code == .uncertain { letter.tried = nil }  // a repeat that named these attempts would be refused too
         shelf.use { [key = letter.key, data = letter.stored, brief = letter.storedBriefly] in
             try $0.handBack(key, as: data, orAs: brief)
         } then: { [self] result in
@@ -328,12 +347,14 @@ final class Outbox: Rider {
             }
             letter.done(.failure(error))
             shelf.report(error)
+            if letter.reply != nil && letter.caller == nil { audience.tell(.failure(error), of: letter, in: self) }
             refusals.add(letter)
             remove(letter)
         }
     }
 
     private func remove(_ letter: Letter) {
+        letter.stage = .leaving
         early.removeAll { $0 === letter }
         letters.removeAll { $0 === letter }
         advance()
@@ -342,7 +363,7 @@ final class Outbox: Rider {
     func broke(closeCode: Int?) {
         turn += 1
         let largest = letters.filter { $0.stage == .sent }.max { $0.size < $1.size }
-        for letter in letters where letter.stage != .new && letter.stage != .leaving {
+        for letter in letters where letter.stage != .new && letter.stage != .leaving && letter.until == nil {
             if letter.stage == .storing { letter.takeBack() }
             letter.stage = .idle
         }
@@ -352,5 +373,72 @@ final class Outbox: Rider {
             refuse(largest, .tooLarge, "the connection was closed with \(closeCode) for this publish")
         }
         expire()
+    }
+
+    // MARK: Requests that are sent
+
+    private func awaitReply(_ request: Letter) {
+        request.stage = .asked
+        request.until = Date().milliseconds + request.replyMilliseconds
+        move(request)
+    }
+
+    private func move(_ request: Letter) {
+        guard !isOver, request.stage != .leaving else { return }
+        shelf.use { [key = request.key, data = request.stored] in
+            try $0.move(key, as: data)
+        } then: { [self] result in
+            request.isMoved = result.failure == nil
+            if !request.isMoved { after(Self.storePause) { self.move(request) } }
+            advance()  // a full store must not keep the replies away, which would make room
+        }
+    }
+
+    private func isAwaited(_ request: Letter) -> Bool { request.caller != nil || !audience.listeners.isEmpty }
+
+    /// The request stays until its receiver calls ``finish(_:)`` or ``leave(_:hasReply:)``.
+    func replied(_ request: Letter, _ reply: Message) {
+        request.stage = .told
+        request.isHandedOver = request.caller != nil
+        if let caller = request.caller {
+            caller.give(reply)
+        } else {
+            audience.tell(.success(reply), of: request, in: self)
+        }
+    }
+
+    /// Returns whether a listener may still hear of a request, which could be the previous user's by now.
+    func handOver(_ request: Letter) -> Bool {
+        if !isOver { request.isHandedOver = true }
+        return !isOver
+    }
+
+    /// The reply cannot be read, or has not come in time.
+    func missed(_ request: Letter, _ code: TidewireError.Code, _ message: String) {
+        guard request.stage != .leaving else { return }
+        refuse(request, code, message)
+        advance()
+    }
+
+    /// Deletes a request whose reply is no longer needed.
+    func finish(_ request: Letter) {
+        guard !isOver, request.stage != .leaving else { return }
+        shelf.use { [key = request.key] in try $0.discard(key) }
+        remove(request)
+    }
+
+    /// A caller waits no longer. If it has not got the reply, listeners will.
+    func leave(_ caller: UUID, hasReply: Bool) {
+        guard let request = (early + letters).first(where: { $0.caller?.id == caller }) else { return }
+        guard !hasReply else { return finish(request) }
+        request.caller = nil
+        request.isHandedOver = false
+        if request.stage == .told { request.stage = .asked }
+        advance()
+    }
+
+    /// Looks again for the replies that a listener has left behind.
+    func listenerLeft() {
+        for request in letters where request.stage == .told && request.caller == nil { request.stage = .asked }
     }
 }

@@ -10,12 +10,14 @@ final class Parts {
     let account: Account
     let links: Links
     let lists: Lists
+    let holds: Holds
     let pending = Listeners<[Pending]>()
     let refused = Listeners<[Refused]>()
     var readers: [UUID: Reader] = [:]
     private(set) var outbox: Outbox
     private(set) var isClosed = false
 
+    private let audience: Audience
     private var draining: Alarm?
     private var afterPause: [Engine.Job] = []
 
@@ -24,9 +26,12 @@ final class Parts {
         account = Account(settings, shelf)
         links = Links(settings, account)
         lists = Lists(links, shelf)
-        outbox = Outbox(links, shelf)
+        holds = Holds(links)
+        audience = Audience()
+        outbox = Outbox(links, shelf, audience)
         outbox.changed = { [weak self] in self?.outboxChanged() }
         account.changed = { [weak self] in self?.accessChanged(isOtherUser: $0) }
+        account.left = { [weak self] in self?.holds.endAll($0) }
         account.verify = { [weak self] in self?.links.verify() }
         account.start()
     }
@@ -42,6 +47,14 @@ final class Parts {
         outbox.whenReady { [self, outbox] in
             if outbox === self.outbox { job(outbox) } else { withOutbox(job) }
         }
+    }
+
+    /// Adds a listener, or with nil removes it.
+    func listenForReplies(_ out: AsyncStream<Delivery>.Continuation?, id: UUID) {
+        guard !isClosed else { return out?.finish() ?? () }
+        audience.listeners[id] = out
+        if out == nil { outbox.listenerLeft() }
+        outbox.advance()
     }
 
     func outboxChanged() {
@@ -73,7 +86,7 @@ final class Parts {
         old.stop(reason)
         if account.isLocked && account.tokens.isSteady { old.retract() }
         shelf.whenIdle { [shelf] in old.end(reason, areStored: shelf.exists) }
-        outbox = Outbox(links, shelf)
+        outbox = Outbox(links, shelf, audience)
         outbox.changed = old.changed
     }
 
@@ -133,6 +146,9 @@ final class Parts {
         isClosed = true
         disconnect()
         lists.close()
+        holds.close(Self.closed)
+        for listener in audience.listeners.values { listener.finish() }
+        audience.listeners = [:]
         for reader in readers.values { reader.close() }
         withOutbox { [self] outbox in
             outbox.stop(Self.closed)

@@ -19,11 +19,21 @@ public struct Acked: Equatable, Sendable {
     public let isDuplicate: Bool
 }
 
-/// A publish that waits for its answer.
+/// A publish or a request that waits for its answer.
 public struct Pending: Equatable, Sendable {
+    /// How far a request is.
+    public enum State: String, Sendable {
+        /// It waits for the cluster.
+        case queued
+        /// It waits for the backend's reply.
+        case sent
+    }
+
     public let mid: String
     public let subject: String
     public let value: Value
+    /// Nil for a publish.
+    public internal(set) var state: State?
 }
 
 /// A publish that is not sent any more. It was not written, unless its code is `uncertain`.

@@ -40,6 +40,7 @@ struct Query: Hashable, Sendable {
     let order: Order
     let limit: Int?
     let conflate: Int64  // milliseconds
+    var isStored = true
 
     var filter: String? { filterBytes.isEmpty ? nil : String(decoding: filterBytes, as: UTF8.self) }
 }

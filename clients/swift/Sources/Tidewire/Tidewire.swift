@@ -6,6 +6,7 @@ import Foundation
 public final class Tidewire: Sendable {
     private let reports = Listeners<TidewireError> { $0.mid != nil || $0.code == .storage || $0.code == .otherUser }
     private let lazyParts: LazyParts
+    let replyStem: String?
 
     /// Makes a client, which connects when there is something to do.
     ///
@@ -15,15 +16,21 @@ public final class Tidewire: Sendable {
     ///   - transport: How it reaches the nodes.
     ///   - inOrder: It starts with the first node, not with any.
     ///   - maxBackoff: The most seconds between two attempts to connect.
+    ///   - replies: The subject under which the backend answers this user's requests, such as `/replies/anna`.
     ///   - token: It is called for each connection, before a token expires, and at once if there is a store.
     public init(
         _ nodes: [String], store: (any Store)? = nil, transport: any Transport = URLSessionTransport(),
-        inOrder: Bool = false, maxBackoff: TimeInterval = 20, token: (@Sendable () async throws -> String?)? = nil
+        inOrder: Bool = false, maxBackoff: TimeInterval = 20, replies: String? = nil,
+        token: (@Sendable () async throws -> String?)? = nil
     ) throws(TidewireError) {
         let urls = nodes.compactMap { URL(string: $0) }.filter { $0.scheme == "ws" || $0.scheme == "wss" }
         guard !urls.isEmpty, urls.count == nodes.count else {
             throw TidewireError(.badRequest, "name addresses such as wss://live.example.com/ws, not \(nodes)")
         }
+        if let replies, !replies.hasPrefix("/") || Subject(replies).isPattern {
+            throw TidewireError(.badRequest, "name a subject such as /replies/anna, not \(replies)")
+        }
+        replyStem = replies
         let settings = Settings(
             nodes: urls, inOrder: inOrder, maxBackoff: maxBackoff, token: token, transport: transport,
             report: { [reports] in reports.send($0) })
@@ -56,12 +63,14 @@ public final class Tidewire: Sendable {
     ///   - order: Of the records.
     ///   - limit: The list starts with that many, 1 to 1,000, and ``LiveList/more()`` loads as many again.
     ///   - conflate: The node sends at most one change of each key in that many seconds.
+    ///   - store: If false, the list is neither stored nor filled from the store. Use that for who is online.
     public func list(
-        _ subject: String, filter: String? = nil, order: Order = .key, limit: Int? = nil, conflate: TimeInterval = 0
+        _ subject: String, filter: String? = nil, order: Order = .key, limit: Int? = nil, conflate: TimeInterval = 0,
+        store: Bool = true
     ) -> LiveList {
         let query = Query(
             subject: Subject(subject), filterBytes: Array((filter ?? "").utf8), order: order,
-            limit: limit.map { min(max($0, 1), 1000) }, conflate: Self.milliseconds(conflate))
+            limit: limit.map { min(max($0, 1), 1000) }, conflate: Self.milliseconds(conflate), isStored: store)
         return LiveList(client: self, query: query)
     }
 
@@ -128,7 +137,7 @@ public final class Tidewire: Sendable {
         }
     }
 
-    /// The publishes that are stored and not answered, oldest first: now, and after each change.
+    /// The publishes and requests that are stored and not answered, oldest first: now, and after each change.
     public var pending: AsyncStream<[Pending]> {
         AsyncStream(bufferingPolicy: .bufferingNewest(1)) { out in
             post { parts in
@@ -183,7 +192,7 @@ public final class Tidewire: Sendable {
     /// Connects at once, and asks again for refused lists. Call it when the app is shown or the network has changed.
     public func resume() { post { $0.resume() } }
 
-    /// Ends all loops, and returns when the store is not used any more. The outbox stays there.
+    /// Ends all loops and holds, and returns when the store is not used any more. The outbox stays there.
     public func close() async { _ = await close(wiping: false) }
 
     /// Closes the client, empties its lists, and deletes everything in the store, also the publishes that wait.
@@ -203,7 +212,7 @@ public final class Tidewire: Sendable {
         }
     }
 
-    private static func milliseconds(_ seconds: TimeInterval) -> Int64 {
+    static func milliseconds(_ seconds: TimeInterval) -> Int64 {
         seconds > 0 ? Int64((min(seconds, 1e9) * 1000).rounded()) : 0
     }
 }

@@ -88,8 +88,8 @@ final class Vault: @unchecked Sendable {
         let names = Set(try twice(store.names))
         for name in names where letters[name] == nil && !doubtful.contains(name) {
             guard let key = Letter.Key(name: name) else { continue }
-            if name == key.out && names.contains(key.back) && !doubtful.contains(key.back) {
-                doubtful.insert(name)  // a process has ended in the middle of `handBack`
+            if name != key.names.last(where: { names.contains($0) && !doubtful.contains($0) }) {
+                doubtful.insert(name)  // a process has ended in the middle of `move` or `handBack`
                 continue
             }
             do {
@@ -114,14 +114,23 @@ final class Vault: @unchecked Sendable {
 
     func save(_ data: Data, as key: Letter.Key) throws { try writing { try set(key.out, to: data) } }
 
+    /// Turns a queued request into one that is sent.
+    func move(_ key: Letter.Key, as data: Data) throws {
+        try writing {
+            try set(key.wait, to: data)
+            giveUp(key.out)
+        }
+    }
+
     /// Turns a waiting publish into a refused one. A store with no room for both gets `brief` in the old place.
     func handBack(_ key: Letter.Key, as data: Data, orAs brief: Data) throws {
         try writing {
             do {
                 try set(key.back, to: data)
                 giveUp(key.out)
+                if isUsed(key.wait) { giveUp(key.wait) }
             } catch {
-                try set(key.out, to: brief)
+                try set(letters[key.wait] == nil ? key.out : key.wait, to: brief)
             }
         }
     }
@@ -129,13 +138,13 @@ final class Vault: @unchecked Sendable {
     /// Deletes a publish, or throws and keeps it.
     func remove(_ key: Letter.Key) throws {
         try writing {
-            for name in [key.out, key.back] where isUsed(name) { try set(name, to: nil) }
+            for name in key.names where isUsed(name) { try set(name, to: nil) }
         }
     }
 
     /// Deletes a publish, now or when the store works again.
     func discard(_ key: Letter.Key) throws {
-        for name in [key.out, key.back] where isUsed(name) { giveUp(name) }
+        for name in key.names where isUsed(name) { giveUp(name) }
         try writing(settleDoubts)
     }
 
@@ -149,8 +158,11 @@ final class Vault: @unchecked Sendable {
         try twice { try store.delete(Self.metaName) }
     }
 
-    /// Puts `out` before `back`: a refused publish that has only its first entry left would be sent again.
-    private static func inSafeOrder(_ names: some Sequence<String>) -> [String] { names.sorted(by: >) }
+    /// Puts `out` before `wait` and `back`: a publish that has only its first entry left would be sent again.
+    private static func inSafeOrder(_ names: some Sequence<String>) -> [String] {
+        let all = names.sorted(by: >)
+        return all.filter { $0.hasPrefix("out-") } + all.filter { !$0.hasPrefix("out-") }
+    }
 
     private func check(_ meta: Meta, allows user: Identity) throws {
         if meta == .newer { throw Self.newer }

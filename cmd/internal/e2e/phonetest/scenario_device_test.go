@@ -1,6 +1,6 @@
 package phonetest
 
-// The lines of a scenario that are about the device: its login, its store and its outbox.
+// The lines of a scenario that are about the device: its login, its store, its outbox and its holds.
 
 import (
 	"encoding/base64"
@@ -35,13 +35,24 @@ func (s *scenario) setToken(token string) error {
 	return os.Rename(next, s.tokenFile())
 }
 
-// inStore waits until some entry of the store has a text, or none; or it writes an entry.
+// inStore waits until some entry of the store has a text, or none, or until there are so many
+// entries; or it writes an entry.
 func (s *scenario) inStore(what, rest string) error {
 	switch what {
 	case "has":
 		s.app.until("to store "+rest, func() bool { return s.isStored(rest) })
 	case "lacks":
 		s.app.until("to delete "+rest, func() bool { return !s.isStored(rest) })
+	case "counts":
+		want := s.parse(rest)
+		s.app.untilRight("to have the entries "+rest, func() error {
+			got := object{}
+			for prefix := range want {
+				files, _ := filepath.Glob(filepath.Join(s.store, prefix+"*"))
+				got[prefix] = float64(len(files))
+			}
+			return s.vars.match(want, got)
+		})
 	case "gets":
 		name, content, _ := strings.Cut(rest, " ")
 		return errors.Join(os.MkdirAll(s.store, 0o700), os.WriteFile(filepath.Join(s.store, name), []byte(content), 0o600))
@@ -74,5 +85,35 @@ func (s *scenario) awaitOutbox(want object) {
 			got[verb] = mids
 		}
 		return s.vars.match(want, got)
+	})
+}
+
+// awaitRequests waits until the requests that are queued and sent have these mids.
+func (s *scenario) awaitRequests(want object) {
+	s.app.untilRight("to have the requests "+text(want), func() error { return s.vars.match(want, s.app.requests()) })
+}
+
+// requests returns the mids of the requests that are queued and sent, under these two words.
+func (a *app) requests() object {
+	a.do("pending", "outbox", "", nil)
+	events := a.said("outbox")
+	letters, _ := events[len(events)-1].Fields["letters"].([]any)
+	mids := object{"queued": []any{}, "sent": []any{}}
+	for _, letter := range letters {
+		if state, ok := letter.(object)["state"].(string); ok {
+			mids[state] = append(mids[state].([]any), letter.(object)["mid"])
+		}
+	}
+	return mids
+}
+
+// awaitHeld waits until the newest state of a hold has these fields.
+func (s *scenario) awaitHeld(name string, want object) {
+	s.app.untilRight("to hold "+text(want), func() error {
+		all := s.app.said(name, "held")
+		if len(all) == 0 {
+			return errNotYet
+		}
+		return s.vars.match(want, all[len(all)-1].Fields)
 	})
 }

@@ -24,8 +24,6 @@ var notForPhones = map[string]string{
 	"17 24 27 30 31": "a client is one user, whose token comes from a function",
 	"32 36 42":       "subscriptions that overlap get a connection each",
 	"35 40":          "they keep looking for a node that is new enough, and report each old one",
-
-	"50 51 52 53 54 55 56 57 58": "they have no requests and no holds yet",
 }
 
 // TestScenarios runs the scenarios of all clients (clients/README.md), and those for phones.
@@ -45,6 +43,9 @@ func TestScenarios(t *testing.T) {
 					if slices.Contains(strings.Fields(numbers), name[:2]) {
 						t.Skip(why)
 					}
+				}
+				if l == "dart" && name == "request-cancelled" {
+					t.Skip("a future cannot be cancelled")
 				}
 				script, err := os.ReadFile(file)
 				if err != nil {
@@ -72,6 +73,7 @@ type scenario struct {
 	hasApp  bool   // the app has a client
 	taken   map[string]int
 	lists   map[string]*expectedList
+	verbs   map[string]string // the first command of each name
 	storage map[string]string // the last subscription with each storage, subject and filter
 	step    time.Time         // when the last line began
 	stalled bool              // the machine stood still, so the client's timers may have been first
@@ -87,7 +89,7 @@ func play(t *testing.T, a *app, script string) {
 	a.t, a.events = t, nil
 	a.mu.Unlock()
 	s := &scenario{t: t, app: a, vars: variables{}, nodes: map[string]*scriptedNode{}, folder: t.TempDir(),
-		taken: map[string]int{}, lists: map[string]*expectedList{}, storage: map[string]string{}}
+		taken: map[string]int{}, lists: map[string]*expectedList{}, storage: map[string]string{}, verbs: map[string]string{}}
 	for _, m := range nodeName.FindAllStringSubmatch(script, -1) {
 		if name := m[1] + m[2]; s.nodes[name] == nil {
 			s.nodes[name] = newScriptedNode(t)
@@ -109,10 +111,17 @@ func play(t *testing.T, a *app, script string) {
 	}
 	s.close()
 	for name, events := range before {
-		if s.lists[name] == nil && len(events) > s.taken[name] && name != "client" {
-			t.Errorf("at the end there was another event: %v", events[s.taken[name]])
+		if more := events[s.taken[name]:]; len(more) > 0 && !s.mayGoUnnamed(more[0]) {
+			t.Errorf("at the end there was another event: %v", more[0])
 		}
 	}
+}
+
+// mayGoUnnamed reports whether a scenario needs no line for an event. Lists and holds report states.
+// The scenarios of all clients do not say what a closed one tells the caller of a stored request.
+func (s *scenario) mayGoUnnamed(e event) bool {
+	isStoredRequest := s.verbs[e.Name] == "request" && e.Fields["code"] == "stored"
+	return s.lists[e.Name] != nil || e.What == "held" || e.Name == "client" || isStoredRequest
 }
 
 // nextIs reports whether the next line starts with these words.
@@ -146,6 +155,10 @@ func (s *scenario) do(line string) error {
 		return s.inStore(what, rest)
 	case who == "outbox":
 		s.awaitOutbox(s.parse(what + rest))
+	case who == "requests":
+		s.awaitRequests(s.parse(what + rest))
+	case what == "held":
+		s.awaitHeld(who, s.parse(rest))
 	case who == "app" && what == "begins":
 		s.app.tell(rest, "", "", nil)
 	case who == "app":
@@ -214,6 +227,7 @@ func (s *scenario) command(verb, rest string) {
 		s.storage[key] = name
 	}
 	s.taken[name] += 0
+	s.verbs[name] = cmp.Or(s.verbs[name], verb)
 	s.app.do(verb, name, subject, o)
 }
 

@@ -33,7 +33,7 @@ final class _ShakyStore extends MemoryStore {
 Future<void> layersAreRight(Order order) async {
   final random = Random(order.index);
   final store = _ShakyStore(random);
-  final query = (subject: '/k/*', filter: null, order: order, limit: null, conflate: Duration.zero);
+  final query = (subject: '/k/*', filter: null, order: order, limit: null, conflate: Duration.zero, isStored: true);
   final truth = <int, Row>{};
   final states = <String, List<Message>>{};
   var list = StoredList(query);

@@ -5,8 +5,8 @@ import Tidewire
 struct Command: Decodable {
     struct Options: Decodable {
         var nodes, tokens: [String]?
-        var ca, store, filter, order, text, b64, mid, ack, tokenFile, list: String?
-        var storeBytes, backoffMs, conflateMs, expiresMs, limit, history: Int?
+        var ca, filter, order, text, b64, mid, ack, tokenFile, list, replies: String?
+        var storeBytes, backoffMs, conflateMs, expiresMs, replyMs, limit, history: Int?
         var resume: [[Int64]]?
         var left, deaf, faulty, brief: Bool?
         var faults: Faults?
@@ -28,6 +28,7 @@ final class Driver {
     private var faulty: FaultyStore?
     private var tokens: [String] = []
     private var lists: [String: LiveList] = [:]
+    private var keys: [String: Hold] = [:]
     private var loops: [String: Task<Void, Never>] = [:]
     private var others: [Task<Void, Never>] = []  // they end when the client is closed
     private var holds: [String: (stream: AsyncStream<Never>, continuation: AsyncStream<Never>.Continuation)] = [:]
@@ -67,11 +68,13 @@ final class Driver {
         let (name, subject, o) = (command.name, command.subject, command.options)
         let conflate = TimeInterval(o.conflateMs ?? 0) / 1000
         switch command.do {
-        case "client": try connect(o)
+        case "client": try connect(o, directory: raw["store"] as? String)
         case "errors": listen()
         case "list":
             let order = Order(rawValue: o.order ?? "") ?? .key
-            let list = client.list(subject, filter: o.filter, order: order, limit: o.limit, conflate: conflate)
+            let list = client.list(
+                subject, filter: o.filter, order: order, limit: o.limit, conflate: conflate,
+                store: raw["store"] as? Bool ?? true)
             lists[name] = list
             await start(name) { started in
                 var snapshots = list.makeAsyncIterator()
@@ -105,6 +108,33 @@ final class Driver {
         case "pub":
             try publish(name, subject, o, raw)
             _ = await pending()
+        case "request":
+            try request(name, subject, o, raw)
+            _ = await pending()
+        case "listen":
+            let replies = client.replies
+            await start(name, saysClosed: false) { started in
+                var all = replies.makeAsyncIterator()
+                started()
+                while let reply = await all.next() { report(name, reply.result, mid: reply.request.mid) }
+            }
+        case "holds":
+            let hold = try client.hold(subject, value: value(o, raw))
+            keys[name] = hold
+            others.append(
+                Task { [states = hold.states] in
+                    for await state in states {
+                        say(
+                            name, "held", ["subject": quote(state.subject), "error": quote(state.error?.code.rawValue)])
+                    }
+                })
+            _ = await pending()
+        case "sets":
+            try keys[name]?.set(value: value(o, raw))
+            _ = await pending()
+        case "drops":
+            keys[name] = nil  // the end of the object lets go
+            _ = await pending()
         case "pending": say(name, "pending", fields(of: await pending()))
         case "refused":
             for await all in client.refused.prefix(1) { say(name, "refusals", fields(of: all)) }
@@ -130,7 +160,7 @@ final class Driver {
         (loops, others) = ([:], [])
     }
 
-    private func connect(_ o: Command.Options) throws {
+    private func connect(_ o: Command.Options, directory: String?) throws {
         #if os(Linux)
             let transport = LinuxTransport(ca: o.ca)
         #else
@@ -138,13 +168,13 @@ final class Driver {
         #endif
         tokens = o.tokens ?? []
         let token: @Sendable () async throws -> String? = { try await self.nextToken(file: o.tokenFile) }
-        let files = o.store.map { FileStore(URL(fileURLWithPath: $0), maxBytes: o.storeBytes ?? 0) }
+        let files = directory.map { FileStore(URL(fileURLWithPath: $0), maxBytes: o.storeBytes ?? 0) }
         faulty = o.faulty == true ? files.map(FaultyStore.init) : nil
         faulty?.obey(o.faults ?? Faults())
         client = try Tidewire(
             o.nodes ?? [], store: faulty ?? files,
             transport: transport, inOrder: true, maxBackoff: TimeInterval(o.backoffMs ?? 0) / 1000,
-            token: tokens.isEmpty && o.tokenFile == nil ? nil : token)
+            replies: o.replies, token: tokens.isEmpty && o.tokenFile == nil ? nil : token)
         if o.deaf != true { listen() }
     }
 
@@ -169,12 +199,15 @@ final class Driver {
     }
 
     /// Returns when a loop has subscribed, so that commands take effect in their order.
-    private func start(_ name: String, _ loop: @escaping @Sendable (_ started: () -> Void) async throws -> Void) async {
+    private func start(
+        _ name: String, saysClosed: Bool = true,
+        _ loop: @escaping @Sendable (_ started: () -> Void) async throws -> Void
+    ) async {
         await withCheckedContinuation { waiting in
             loops[name] = Task.detached {
                 do {
                     try await loop { waiting.resume() }
-                    say(name, "closed")
+                    if saysClosed { say(name, "closed") }
                 } catch {
                     say(name, "denied", fields(of: error))
                 }
@@ -182,12 +215,32 @@ final class Driver {
         }
     }
 
-    private func publish(_ name: String, _ subject: String, _ o: Command.Options, _ raw: [String: Any]) throws {
+    private func value(_ o: Command.Options, _ raw: [String: Any]) throws -> Value {
         let json = try raw["data"].map { try JSONSerialization.data(withJSONObject: $0, options: .fragmentsAllowed) }
         let bytes = o.b64.flatMap { Data(base64Encoded: $0) }
+        return json.map(Value.json) ?? o.text.map(Value.text) ?? bytes.map(Value.bytes) ?? .null
+    }
+
+    private func request(_ name: String, _ subject: String, _ o: Command.Options, _ raw: [String: Any]) throws {
+        var options = RequestOptions(
+            headers: raw["headers"] as? [String: String] ?? [:], mid: o.mid,
+            expires: o.expiresMs.map { TimeInterval($0) / 1000 })
+        if let ms = o.replyMs { options.replyWithin = TimeInterval(ms) / 1000 }
+        let answer = client.enqueueRequest(subject, value: try value(o, raw), options: options)
+        loops[name] = Task.detached {
+            let result = await withTaskCancellationHandler {
+                await answer.result
+            } onCancel: {
+                answer.cancel()
+            }
+            if Task.isCancelled { say(name, "closed") } else { report(name, result, mid: o.mid) }
+        }
+    }
+
+    private func publish(_ name: String, _ subject: String, _ o: Command.Options, _ raw: [String: Any]) throws {
         let enqueue = o.list.flatMap { lists[$0] }?.enqueue ?? client.enqueue
         let answer = enqueue(
-            subject, json.map(Value.json) ?? o.text.map(Value.text) ?? bytes.map(Value.bytes) ?? .null,
+            subject, try value(o, raw),
             PublishOptions(
                 headers: raw["headers"] as? [String: String] ?? [:], mid: o.mid,
                 ack: Ack(rawValue: o.ack ?? "") ?? .kafka, expires: o.expiresMs.map { TimeInterval($0) / 1000 }))

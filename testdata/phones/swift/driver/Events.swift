@@ -43,7 +43,10 @@ func fields(of error: any Error) -> Fields {
 
 func fields(of pending: [Pending]) -> Fields {
     let letters = pending.map {
-        object(["mid": quote($0.mid), "subject": quote($0.subject), "data": text(of: $0.value), "stored": "true"])
+        object([
+            "mid": quote($0.mid), "subject": quote($0.subject), "data": text(of: $0.value), "stored": "true",
+            "state": quote($0.state?.rawValue),
+        ])
     }
     return ["subjects": array(pending.map { quote($0.subject) }), "letters": array(letters)]
 }
@@ -79,6 +82,13 @@ func fields(of s: Snapshot, isBrief: Bool) -> Fields {
         "records": array(records.map { object(fields(of: $0)) }), "live": "\(s.isLive)", "more": "\(s.hasMore)",
         "as_of": text(of: s.asOf), "error": quote(s.error?.code.rawValue), "count": "\(s.records.count)",
     ]
+}
+
+func report(_ name: String, _ result: Result<Message, some Error>, mid: String?) {
+    switch result {
+    case .success(let reply): say(name, "replied", fields(of: reply).merging(["mid": quote(mid)]) { $1 })
+    case .failure(let error): say(name, "refused", fields(of: error))
+    }
 }
 
 func report(_ name: String, _ event: Event) {

@@ -23,6 +23,7 @@ import tidewire.Ack
 import tidewire.Cursor
 import tidewire.Event
 import tidewire.FileStore
+import tidewire.Hold
 import tidewire.LiveList
 import tidewire.Message
 import tidewire.Op
@@ -46,6 +47,7 @@ import javax.net.ssl.SSLContext
 import javax.net.ssl.TrustManagerFactory
 import javax.net.ssl.X509TrustManager
 import kotlin.system.exitProcess
+import kotlin.time.Duration.Companion.days
 import kotlin.time.Duration.Companion.milliseconds
 
 fun main(): Unit = runBlocking {
@@ -63,7 +65,9 @@ private class App(private val scope: CoroutineScope) {
     private lateinit var faulty: FaultyStore
     private var errors: Job? = null
     private val lists = HashMap<String, LiveList>()
+    private val holds = HashMap<String, Hold>()
     private val jobs = HashMap<String, Job>()
+    private val watchers = ArrayList<Job>() // of holds
     private val held = MutableStateFlow(emptySet<String>())
 
     suspend fun obey(verb: String, name: String, subject: String, o: Op) {
@@ -83,7 +87,8 @@ private class App(private val scope: CoroutineScope) {
             "errors" -> listen()
             "list" -> start(name, "denied") {
                 val order = Order.entries.first { it.wire == (o.text("order") ?: "key") }
-                lists[name] = client.list(subject, filter, order, o.number("limit")?.toInt(), conflate)
+                val limit = o.number("limit")?.toInt()
+                lists[name] = client.list(subject, filter, order, limit, conflate, o.flag("store") != false)
                 lists.getValue(name).collect { show(name, it, o.flag("brief") == true) }
                 say(name, "closed")
             }
@@ -112,9 +117,25 @@ private class App(private val scope: CoroutineScope) {
                 start(name, "refused") { publish(name, subject, o) }
                 client.pending.first()
             }
+            "request" -> {
+                start(name, "refused") { request(name, subject, o) }
+                client.pending.first()
+            }
+            "listen" -> start(name, "denied") {
+                client.replies.collect { reply ->
+                    reply.error?.let { say(name, "refused", failure(it)) }
+                    reply.message?.let { say(name, "replied", record(it).with("mid" to reply.request.mid)) }
+                }
+            }
+            "holds", "sets", "drops" -> {
+                hold(verb, name, subject, o)
+                client.pending.first()
+            }
             "pending" -> {
                 val all = client.pending.first()
-                val letters = all.map { content(it).with("mid" to it.mid, "stored" to true) }
+                val letters = all.map {
+                    content(it).with("mid" to it.mid, "stored" to true, "state" to it.state?.name?.lowercase())
+                }
                 say(name, "pending", opOf("subjects" to all.map { it.subject }, "letters" to letters))
             }
             "refused" -> {
@@ -141,6 +162,7 @@ private class App(private val scope: CoroutineScope) {
                 client.close().join()
                 jobs.values.forEach { it.join() }
                 errors?.cancelAndJoin()
+                watchers.forEach { it.cancelAndJoin() }
             }
         }
     }
@@ -157,6 +179,31 @@ private class App(private val scope: CoroutineScope) {
                 say(name, failed, failure(e))
             }
         }
+    }
+
+    private fun hold(verb: String, name: String, subject: String, o: Op) {
+        val bytes = o.text("b64")?.decodeBase64()
+        if (verb == "sets") return holds.getValue(name).set(o["data"], o.text("text"), bytes)
+        if (verb == "drops") return holds.getValue(name).close()
+        val hold = client.hold(subject, o["data"], o.text("text"), bytes)
+        holds[name] = hold
+        watchers += scope.launch {
+            hold.state.collect { say(name, "held", opOf("subject" to it.subject, "error" to it.error?.code)) }
+        }
+    }
+
+    private suspend fun request(name: String, subject: String, o: Op) {
+        val reply = client.request(
+            subject,
+            data = o["data"],
+            text = o.text("text"),
+            bytes = o.text("b64")?.decodeBase64(),
+            headers = o["headers"]?.jsonObject?.mapValues { it.value.jsonPrimitive.content },
+            mid = o.text("mid"),
+            expires = o.number("expires_ms")?.milliseconds,
+            replyWithin = o.number("reply_ms")?.milliseconds ?: 1.days,
+        )
+        say(name, "replied", record(reply).with("mid" to o.text("mid")))
     }
 
     private suspend fun publish(name: String, subject: String, o: Op) {
@@ -186,6 +233,7 @@ private fun connect(o: Op, store: Store?): Tidewire {
         http = o.text("ca")?.let(::trusting) ?: plainHttp,
         inOrder = true,
         maxBackoff = o.number("backoff_ms")!!.milliseconds,
+        replies = o.text("replies"),
     )
 }
 

@@ -14,7 +14,7 @@ internal class Copy(private val copies: Copies, private val query: Query, privat
     private var underWay: Set<String>? = emptySet() // flushed, but not known to be saved
     private var saving: Job? = null
     private var isMarked = false
-    private var isAbandoned = false
+    private var isAbandoned = !query.isStored
 
     /** The last app that showed these rows may have crashed on them. */
     var isSuspect: Boolean = false
@@ -22,6 +22,7 @@ internal class Copy(private val copies: Copies, private val query: Query, privat
 
     /** Returns the stored list, which is marked until [unmark] or a save. */
     suspend fun load(): StoredList? {
+        if (!query.isStored) return null
         val found = copies.read { load(query, layers)?.let { it to isMarked(query) } }.await().getOrNull()
         if (found == null || isAbandoned) return null
         isSuspect = found.second

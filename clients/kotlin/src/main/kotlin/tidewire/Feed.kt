@@ -60,7 +60,8 @@ internal class Feed(links: Links, private val copies: Copies, val query: Query) 
             copy.load()?.let(::restore)
             show()
             attach()
-            if (copies.isUsable && (asOf == null || isOneKey(subject))) borrowing = launch { borrow() }
+            val mayBorrow = query.isStored && copies.isUsable
+            if (mayBorrow && (asOf == null || isOneKey(subject))) borrowing = launch { borrow() }
             if (isHeld) {
                 links.awaitOffline(HOLD_MS)
                 isHeld = false
@@ -239,7 +240,9 @@ internal class Feed(links: Links, private val copies: Copies, val query: Query) 
 
     override fun onRefused(error: TidewireException) {
         retrying = scope.launch {
-            delay(refusals.nextMs())
+            do {
+                delay(refusals.nextMs())
+            } while (!links.mayRepeat(error.code))
             if (error.code == "forbidden" || error.code == "unauthenticated") links.take(subject).ready?.renew()?.join()
             retry()
         }

@@ -9,17 +9,32 @@ import kotlinx.serialization.json.long
 import okio.utf8Size
 
 /**
- * A publish in the outbox.
+ * A publish in the outbox. With a [reply] it is a request.
  *
  * @property expiresAt in unix milliseconds by the device's clock.
+ * @property reply the subject of the reply.
+ * @param replyMs for how long the request waits for its reply, once it is sent.
  */
-internal class Letter(val pending: Pending, val expiresAt: Long?, var author: Identity) {
+internal class Letter(
+    op: Op,
+    val expiresAt: Long?,
+    var author: Identity,
+    val reply: String? = null,
+    private val replyMs: Long? = null,
+) {
+    var pending = Pending(op, reply?.let { RequestState.Queued })
+        private set
+
+    /** The request is sent, and waits for its reply until then: unix milliseconds by the device's clock. */
+    var until: Long? = null
+        private set
+
     /** In the store. Ids sort in the order of the calls. */
     lateinit var id: String
 
     /**
      * The times of the first and the last attempt that may have been written, in unix milliseconds by the cluster's
-     * clock. A first of 0 is unknown, and then the last is by the device's clock. Null: it is surely not written.
+     * clock. A first of 0 is unknown, and then the last is by the device's clock.
      */
     var tried: Pair<Long, Long>? = null
         private set
@@ -29,7 +44,10 @@ internal class Letter(val pending: Pending, val expiresAt: Long?, var author: Id
         private set
 
     val size = pending.op.toString().utf8Size()
-    val done = CompletableDeferred<Acked>()
+    val done = CompletableDeferred<Any>() // gets an Acked, or the reply to a request
+    var hasCaller = false
+    var isTold = false // its reply is on the way to the app
+    var isHandedOver = false // nothing can keep its reply from the app any more
     var isStored = false
     var mayBeStored = false // a write that throws may have taken effect
     var isOutdated = false // the store has an attempt that was taken back
@@ -40,15 +58,39 @@ internal class Letter(val pending: Pending, val expiresAt: Long?, var author: Id
 
     val isExpired: Boolean get() = expiresAt != null && System.currentTimeMillis() >= expiresAt
 
+    val mayBeWritten: Boolean get() = tried != null || until != null
+
+    val awaitsReply: Boolean get() = until != null && refusal == null && !isTold
+
+    /** The store has it as sent, so it no longer holds up its subject. */
+    val isMoved: Boolean get() = pending.state == RequestState.Sent
+
+    val mustMove: Boolean get() = until != null && refusal == null && !isMoved
+
+    /** Returns whether the time for its reply is over at a time of the device. */
+    fun isLateAt(time: Long): Boolean = time >= (until ?: Long.MAX_VALUE)
+
+    fun awaitReply() {
+        until = System.currentTimeMillis() + (replyMs ?: 0)
+    }
+
+    fun moved() {
+        pending = Pending(pending.op, RequestState.Sent)
+    }
+
     /** Returns the text for the store. It is padded, so that a full store can still note an attempt or a refusal. */
     fun text(hasMessage: Boolean): String {
         val notes = author.json.with("tried" to tried?.toList(), "expires" to expiresAt, "code" to refusal?.code)
             .with("message" to refusal?.message?.takeIf { hasMessage })
-        return notes.with("op" to pending.op).toString() + " ".repeat(maxOf(0, NOTES_LENGTH - "$notes".length))
+        val all = if (refusal == null) notes.with("reply" to reply, "replyMs" to replyMs, "until" to until) else notes
+        return all.with("op" to pending.op).toString() + " ".repeat(maxOf(0, NOTES_LENGTH - "$notes".length))
     }
 
+    /** A request that may have been written does not end here: its reply may come. */
     fun refuse(code: String, message: String) {
-        refusal = Refused(pending, if (tried == null) code else "uncertain", message)
+        val told = if (mayBeWritten) "uncertain" else code
+        val mayBeAnswered = reply != null && until == null && told == "uncertain"
+        if (mayBeAnswered) awaitReply() else refusal = Refused(pending, told, message)
         if (code == "uncertain") tried = null // a repeat that named these attempts would be refused too
     }
 
@@ -89,10 +131,12 @@ internal class Letter(val pending: Pending, val expiresAt: Long?, var author: Id
         /** Reads what [text] has returned. Returns null if it is broken. */
         fun parse(text: String): Letter? = runCatching {
             val stored = Json.parseToJsonElement(text).jsonObject
-            val pending = Pending(stored.getValue("op").jsonObject)
-            val letter = Letter(pending, stored.number("expires"), Identity(stored))
+            val op = stored.getValue("op").jsonObject
+            val reply = stored.text("reply")
+            val letter = Letter(op, stored.number("expires"), Identity(stored), reply, stored.number("replyMs"))
+            letter.until = stored.number("until").takeIf { reply != null }
             letter.tried = stored["tried"]?.jsonArray?.map { it.jsonPrimitive.long }?.let { it[0] to it[1] }
-            letter.refusal = stored.text("code")?.let { Refused(pending, it, stored.text("message") ?: it) }
+            letter.refusal = stored.text("code")?.let { Refused(letter.pending, it, stored.text("message") ?: it) }
             letter
         }.getOrNull()
     }

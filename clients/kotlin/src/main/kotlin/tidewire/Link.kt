@@ -11,6 +11,8 @@ import kotlinx.coroutines.withTimeoutOrNull
 import okhttp3.HttpUrl
 import okhttp3.OkHttpClient
 import kotlin.random.Random
+import kotlin.time.Duration.Companion.seconds
+import kotlin.time.TimeSource
 
 /** What all connections of a client share. All of them run in [scope], one thing at a time. */
 internal class Settings(
@@ -137,6 +139,7 @@ internal class Link(
 internal class Links(val settings: Settings, val denied: (String) -> Unit) {
     private val isOffline = MutableStateFlow(false)
     private val all = mutableListOf(Link(settings, isOffline, isPaused = false))
+    private var nextBadRequest = TimeSource.Monotonic.markNow()
 
     var isPaused = false
         private set
@@ -148,6 +151,17 @@ internal class Links(val settings: Settings, val denied: (String) -> Unit) {
     fun take(subject: String): Link =
         all.find { link -> link.riders.none { it is Subscription && overlap(it.subject, subject) } }
             ?: Link(settings, isOffline, isPaused).also { all += it }
+
+    /**
+     * Returns whether a list that was refused with [code] may ask again now. A node forgives one bad request a second,
+     * and closes the connection after many.
+     */
+    fun mayRepeat(code: String): Boolean {
+        if (code !in setOf("bad_request", "bad_subject", "limit")) return true
+        if (nextBadRequest.hasNotPassedNow()) return false
+        nextBadRequest = TimeSource.Monotonic.markNow() + 2.seconds
+        return true
+    }
 
     fun leave(link: Link, rider: Rider) {
         link.riders -= rider

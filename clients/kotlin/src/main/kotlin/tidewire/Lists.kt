@@ -97,7 +97,8 @@ internal class Lists(private val links: Links, shelf: Shelf, private val confine
         if (!isOneKey(query.subject) || query.filter != null) return null
         return feeds.values.find {
             val isComplete = it.query.filter == null && it.query.limit == null && it.snapshots.value?.error == null
-            isComplete && covers(it.subject, query.subject) && it.query.conflateMs <= query.conflateMs
+            val isAlike = it.query.isStored == query.isStored && it.query.conflateMs <= query.conflateMs
+            isComplete && isAlike && covers(it.subject, query.subject)
         }
     }
 

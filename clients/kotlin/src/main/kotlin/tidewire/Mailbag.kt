@@ -3,9 +3,13 @@ package tidewire
 import java.util.UUID
 
 internal const val WAITING = "out-"
+internal const val SENT = "wait-"
 internal const val REFUSED = "back-"
 
-internal fun Store.letterNames(): List<String> = names().filter { it.startsWith(WAITING) || it.startsWith(REFUSED) }
+/** How the names of a letter's entries begin. If there are several, the last one counts. */
+internal val PREFIXES = listOf(WAITING, SENT, REFUSED)
+
+internal fun Store.letterNames(): List<String> = names().filter { name -> PREFIXES.any(name::startsWith) }
 
 /** Returns whose publishes a store without [META] has: it may have been emptied just before one was written. */
 internal fun Store.findAuthor(reader: LetterReader): Identity? {
@@ -24,8 +28,8 @@ internal fun Store.setAside() {
 }
 
 /**
- * The outbox's entries in the store. A letter's entry has its id after [WAITING] or [REFUSED]; if there are both, the
- * second counts. The outbox makes one call at a time.
+ * The outbox's entries in the store. A letter's entry has its id after one of the [PREFIXES]. A request that is sent
+ * moves to [SENT], which earlier releases do not send. The outbox makes one call at a time.
  */
 internal class Mailbag(private val shelf: Shelf, private val report: (TidewireException) -> Unit) {
     private val leftovers = LinkedHashSet<String>() // entries to delete, in this order
@@ -42,13 +46,15 @@ internal class Mailbag(private val shelf: Shelf, private val report: (TidewireEx
     private fun parse(texts: Map<String, String?>): List<Letter> =
         texts.keys.map { it.substringAfter('-') }.distinct().sorted().mapNotNull { id ->
             number = maxOf(number, id.substringBefore('-').toLongOrNull() ?: 0)
-            val name = if (REFUSED + id in texts) REFUSED + id else WAITING + id
+            val names = PREFIXES.map { it + id }.filter { it in texts }
+            val name = names.last()
             val letter = Letter.parse(texts[name] ?: return@mapNotNull null)
-            if (letter == null) {
+            if (letter == null || (name == SENT + id && letter.until == null && letter.refusal == null)) {
                 report(TidewireException("storage", "the stored publish $name cannot be read, and is left alone"))
                 return@mapNotNull null
             }
-            if (name.startsWith(REFUSED) && WAITING + id in texts) leftovers += WAITING + id
+            leftovers += names - name
+            if (name == SENT + id) letter.moved()
             letter.id = id
             letter.isStored = true
             letter.mayBeStored = true
@@ -64,11 +70,15 @@ internal class Mailbag(private val shelf: Shelf, private val report: (TidewireEx
     }
 
     suspend fun save(letter: Letter): Result<Unit?> {
-        if (letter.refusal == null) return write(WAITING, letter)
+        if (letter.mustMove) return move(SENT, letter).onSuccess { letter.moved() }
+        val place = if (letter.isMoved) SENT else WAITING
+        if (letter.refusal == null) return write(place, letter)
         // A full store has no room for a second entry, but the first has room for the code.
-        val moved = write(REFUSED, letter).onSuccess { leftovers += WAITING + letter.id }
-        return if (moved.isSuccess) moved else write(WAITING, letter)
+        return move(REFUSED, letter).takeIf { it.isSuccess } ?: move(place, letter)
     }
+
+    private suspend fun move(prefix: String, letter: Letter): Result<Unit?> =
+        write(prefix, letter).onSuccess { leftovers += openEntries(letter) - (prefix + letter.id) }
 
     private suspend fun write(prefix: String, letter: Letter): Result<Unit?> {
         val text = if (shelf.exists) letter.text(hasMessage = prefix == REFUSED) else ""
@@ -101,7 +111,11 @@ internal class Mailbag(private val shelf: Shelf, private val report: (TidewireEx
     }
 
     private fun entries(letter: Letter): List<String> =
-        listOfNotNull(WAITING + letter.id, letter.refusal?.let { REFUSED + letter.id })
+        openEntries(letter) + listOfNotNull(letter.refusal?.let { REFUSED + letter.id })
+
+    /** Returns the entries in which a letter may be waiting. A write that has failed may have taken effect. */
+    private fun openEntries(letter: Letter): List<String> =
+        listOfNotNull(WAITING + letter.id, (SENT + letter.id).takeIf { letter.until != null || letter.isMoved })
 
     /** A call that throws may have taken effect. */
     private fun Store.deleteSurely(name: String) {

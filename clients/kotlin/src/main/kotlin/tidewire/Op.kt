@@ -13,6 +13,9 @@ import kotlinx.serialization.json.longOrNull
 /** A JSON object of the protocol. */
 internal typealias Op = JsonObject
 
+/** What id and times add to a frame at most, in bytes. */
+internal const val ENVELOPE = 96
+
 /** Returns the object in [text]. Throws if there is none. */
 internal fun parseOp(text: String): Op {
     // The parser, toString and equals recurse, so a record could end the app. Such a value is given as text.

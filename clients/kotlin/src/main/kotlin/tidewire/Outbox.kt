@@ -18,10 +18,12 @@ import kotlinx.coroutines.yield
  * 1. A publish is pending only when it is stored, and none is stored before the earlier ones are loaded.
  * 2. A refused one stays pending, and holds up its subject, until the store would not send it again.
  * 3. Whatever touches the store runs [inTurn]. What has failed there is made up for by [mend].
+ * 4. A request that may have been written waits for its reply. Its subject goes on when the store knows that.
  */
 internal class Outbox(links: Links, private val shelf: Shelf) {
     val pending = MutableStateFlow(emptyList<Pending>())
     val refused = MutableStateFlow(emptyList<Refused>())
+    val replies = Replies(links, shelf, this)
 
     private val settings = links.settings
     private val bag = Mailbag(shelf, settings.report)
@@ -39,21 +41,28 @@ internal class Outbox(links: Links, private val shelf: Shelf) {
     private var wasResumed = false
     private var isClosed = false
 
+    /** The app may hear of the letters. */
+    val isOpen: Boolean get() = !shelf.isLocked && !isClosed
+
+    val shown: List<Letter> get() = if (isOpen) letters else emptyList()
+
     /** The letters that may be sent, or hold up those behind them. */
-    val due: List<Letter> get() = if (shelf.isLocked || isClosed) emptyList() else letters.filter { !it.isHeld }
+    val due: List<Letter> get() = shown.filter { !it.isHeld && !it.isMoved }
 
     /** Runs [job] after the earlier ones, and to its end whatever happens to the caller. */
     fun <T> inTurn(job: suspend () -> T): Deferred<T> =
         settings.scope.async(start = CoroutineStart.UNDISPATCHED) { turn.withLock { job() } }
 
-    fun add(publish: Pending, expiresAt: Long?): Letter {
-        val letter = Letter(publish, expiresAt, settings.login.present)
+    fun add(op: Op, expiresAt: Long?, reply: String? = null, replyMs: Long? = null): Letter {
+        val letter = Letter(op, expiresAt, settings.login.present, reply, replyMs)
+        shown.filter(replies::isUnheard).forEach(::discard) // an app that never listens must not fill its outbox
         val all = letters + arriving
         if (isClosed) throw letter.error("closed", "the client is closed")
         if (shelf.isLocked) throw letter.error("other_user", lockedError().message)
         if (isTooMuch(all + letter)) throw letter.error("queue_full", "${all.size} publishes wait: try later")
         letter.isHeld = isPaused
         letter.isOwn = true
+        letter.hasCaller = true
         arriving += letter
         val era = shelf.era
         inTurn {
@@ -101,9 +110,16 @@ internal class Outbox(links: Links, private val shelf: Shelf) {
     }
 
     fun acked(letter: Letter, acked: Acked) {
-        discard(letter)
+        if (letter.reply == null) discard(letter) else letter.awaitReply()
         changed()
-        letter.done.complete(acked)
+        if (letter.reply == null) letter.done.complete(acked)
+    }
+
+    /** The app has got the reply to a request. */
+    fun finish(request: Letter) {
+        if (isClosed || request !in letters) return
+        discard(request)
+        changed()
     }
 
     fun refuse(letter: Letter, code: String, message: String) {
@@ -114,7 +130,7 @@ internal class Outbox(links: Links, private val shelf: Shelf) {
     suspend fun withdraw(mid: String): Boolean = inTurn {
         if (isClosed || load().isFailure || shelf.isLocked) return@inTurn false
         val found = letters.filter { it.pending.mid == mid }
-        val isUnwritten = found.isNotEmpty() && found.all { it.tried == null && it.refusal == null }
+        val isUnwritten = found.isNotEmpty() && found.all { !it.mayBeWritten && it.refusal == null }
         val isGone = isUnwritten && found.all { bag.delete(it).isSuccess }
         for (letter in found) {
             if (isUnwritten) letter.isStored = false
@@ -165,11 +181,13 @@ internal class Outbox(links: Links, private val shelf: Shelf) {
     /** Stored letters are kept for their owner's return, but their callers wait no longer. */
     fun userChanged() {
         if (shelf.isLocked && settings.login.isSteady) {
-            letters.filterTo(strays) { it.isOwn && it.tried == null && it.refusal == null }
+            letters.filterTo(strays) { it.isOwn && !it.mayBeWritten && it.refusal == null }
             letters.removeAll(strays.toSet())
         }
         letters.forEach { release(it, "other_user", OTHER_USER) }
+        for (letter in letters) letter.isTold = false
         if (!shelf.exists) letters.clear()
+        replies.userChanged()
         changed()
     }
 
@@ -184,8 +202,10 @@ internal class Outbox(links: Links, private val shelf: Shelf) {
 
     suspend fun close(isLogout: Boolean) {
         val wasClosed = isClosed
+        shown.filter { it.isHandedOver }.forEach(::discard) // or the next client would tell their replies again
         isClosed = true
         timer?.cancel()
+        replies.close()
         inTurn {
             if (!wasClosed && !isLogout) checkAndMend() else retract()
             val failure = if (isLogout) shelf.erase().await().exceptionOrNull() else null
@@ -210,9 +230,10 @@ internal class Outbox(links: Links, private val shelf: Shelf) {
     private fun release(letter: Letter, code: String, message: String): TidewireException {
         val error = when {
             shelf.exists && letter.isStored -> letter.error("stored", message)
-            letter.tried == null && !letter.mayBeStored -> letter.error(letter.refusal?.code ?: code, message)
+            !letter.mayBeWritten && !letter.mayBeStored -> letter.error(letter.refusal?.code ?: code, message)
             else -> letter.error("uncertain", message)
         }
+        letter.hasCaller = false
         letter.done.completeExceptionally(error)
         return error
     }
@@ -222,9 +243,10 @@ internal class Outbox(links: Links, private val shelf: Shelf) {
         mendSoon()
     }
 
-    private fun show() {
+    fun show() {
         pending.value = if (shelf.isLocked) emptyList() else letters.map { it.pending }
         refused.value = if (shelf.isLocked) emptyList() else returned.mapNotNull { it.refusal }
+        replies.review()
         sender.wake()
     }
 
@@ -275,7 +297,8 @@ internal class Outbox(links: Links, private val shelf: Shelf) {
     }
 
     private fun plan() {
-        val areStored = letters.all { it.isStored && it.refusal == null } && returned.all { it.isStored }
+        val areStored = letters.all { it.isStored && it.refusal == null && !it.mustMove } &&
+            returned.all { it.isStored }
         val isMended = isLoaded && areStored && bag.isTidy && !shelf.isUnclaimed && strays.isEmpty()
         if (isMended) backoff.reset()
         val expiryMs = expiring().mapNotNull { it.expiresAt }.minOrNull()?.minus(System.currentTimeMillis())
@@ -287,11 +310,12 @@ internal class Outbox(links: Links, private val shelf: Shelf) {
         }
     }
 
-    private fun expiring(): List<Letter> = letters.filter { !shelf.isLocked && it.refusal == null && !it.isSent }
+    private fun expiring(): List<Letter> =
+        letters.filter { !shelf.isLocked && it.refusal == null && !it.isSent && it.until == null }
 
     /** Writes again what the store has lost, or has in an older form. */
     private suspend fun restore() {
-        for (letter in (letters + returned).filter { !it.isStored || it.isOutdated }) {
+        for (letter in (letters + returned).filter { !it.isStored || it.isOutdated || it.mustMove }) {
             if (bag.save(letter).isFailure) return
         }
     }
@@ -308,7 +332,9 @@ internal class Outbox(links: Links, private val shelf: Shelf) {
         show()
         val error = letter.error(refusal.code, refusal.message)
         letter.done.completeExceptionally(error)
-        if (!shelf.isLocked) settings.report(error)
+        if (shelf.isLocked) return
+        settings.report(error)
+        if (letter.reply != null && !letter.hasCaller) replies.tell(letter, null, error)
     }
 
     private fun isTooMuch(all: List<Letter>): Boolean = all.size > MAX_COUNT || all.sumOf { it.size } > MAX_BYTES

@@ -1,5 +1,8 @@
 package tidewire
 
+import kotlinx.serialization.json.JsonElement
+import okio.ByteString
+
 /** When a publish counts as done. */
 public enum class Ack {
     /** All in-sync replicas in Kafka have the record. */
@@ -23,8 +26,21 @@ public data class Acked(
     val isDuplicate: Boolean = false,
 )
 
-/** A publish that waits for its answer. */
-public class Pending internal constructor(op: Op) : Valued(op) {
+/** How far a request is. */
+public enum class RequestState {
+    /** It waits for the cluster. */
+    Queued,
+
+    /** It waits for the backend's reply. */
+    Sent,
+}
+
+/**
+ * A publish or a request that waits for its answer.
+ *
+ * @property state is null for a publish.
+ */
+public class Pending internal constructor(op: Op, public val state: RequestState? = null) : Valued(op) {
     public val mid: String = requireNotNull(op.text("mid")) { "a publish has no message id" }
 }
 
@@ -37,3 +53,8 @@ public class Refused internal constructor(publish: Pending, public val code: Str
     Valued(publish.op) {
     public val mid: String = publish.mid
 }
+
+/** Returns the field of an op that has a value, or none. */
+internal fun valueOf(data: JsonElement?, text: String?, bytes: ByteString?): Op =
+    opOf("data" to data, "text" to text, "b64" to bytes?.base64())
+        .also { require(it.size <= 1) { "pass only one of data, text and bytes" } }

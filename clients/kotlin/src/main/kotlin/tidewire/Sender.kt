@@ -42,6 +42,10 @@ internal class Sender(
         if (!mayGo(connection, letter)) return
         val most = connection.maxFrameBytes - ENVELOPE
         if (letter.size > most) return outbox.refuse(letter, "too_large", "a publish may have $most bytes")
+        if (!outbox.replies.allow(letter)) {
+            started -= letter // the end of the check wakes the sender
+            return
+        }
         val op = letter.attempt(System.currentTimeMillis(), connection.skew)
             ?: return outbox.refuse(letter, "uncertain", "this node cannot look for an earlier attempt: upgrade it")
         if (bag.save(letter).isFailure) {
@@ -56,6 +60,7 @@ internal class Sender(
     /** Returns whether an attempt may start now, and otherwise sees to what becomes of the letter. */
     private fun mayGo(connection: Connection, letter: Letter): Boolean {
         if (connection != links.first.ready || letter !in started || letter.refusal != null) return false
+        if (letter.until != null) return false
         if (shelf.exists) letter.author = shelf.owner
         when {
             letter.isExpired -> {
@@ -120,7 +125,6 @@ internal class Sender(
     }
 
     private companion object {
-        const val ENVELOPE = 96 // what id and times add to a frame at most
         const val STORE_PAUSE_MS = 2000L
         const val TOKEN_PAUSE_MS = 5000L
         const val NOBODY = "publishes wait until their author is logged in again"

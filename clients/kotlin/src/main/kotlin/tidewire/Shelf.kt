@@ -97,7 +97,8 @@ internal class Shelf(
         if (meta != null && !owner.matches(Identity(meta))) throw lockedError()
         blocking {
             val names = archive.store.names() - META
-            names.sortedBy { !it.startsWith(WAITING) }.forEach(archive.store::delete)
+            (PREFIXES.flatMap { prefix -> names.filter { it.startsWith(prefix) } } union names)
+                .forEach(archive.store::delete)
             archive.store.delete(META)
         }
     }

@@ -41,4 +41,5 @@ internal data class Query(
     val order: Order,
     val limit: Int?,
     val conflateMs: Long,
+    val isStored: Boolean = true,
 )

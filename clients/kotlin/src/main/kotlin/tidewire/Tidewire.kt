@@ -1,11 +1,13 @@
 package tidewire
 
+import kotlinx.coroutines.CancellationException
 import kotlinx.coroutines.CoroutineScope
 import kotlinx.coroutines.Dispatchers
 import kotlinx.coroutines.Job
 import kotlinx.coroutines.NonCancellable
 import kotlinx.coroutines.SupervisorJob
 import kotlinx.coroutines.channels.BufferOverflow
+import kotlinx.coroutines.channels.Channel
 import kotlinx.coroutines.flow.Flow
 import kotlinx.coroutines.flow.MutableSharedFlow
 import kotlinx.coroutines.flow.SharedFlow
@@ -23,6 +25,7 @@ import okio.ByteString.Companion.toByteString
 import java.security.SecureRandom
 import java.util.concurrent.Executors
 import kotlin.time.Duration
+import kotlin.time.Duration.Companion.days
 import kotlin.time.Duration.Companion.seconds
 
 /**
@@ -37,6 +40,7 @@ import kotlin.time.Duration.Companion.seconds
  *   that is how nodes know that they may compress.
  * @param inOrder start with the first of the nodes instead of any.
  * @param maxBackoff the longest wait between attempts to connect.
+ * @param replies the subject under which the backend answers this user's requests: `subjectOf("replies", user)`.
  */
 public class Tidewire(
     nodes: List<String>,
@@ -45,6 +49,7 @@ public class Tidewire(
     http: OkHttpClient = defaultHttp,
     inOrder: Boolean = false,
     maxBackoff: Duration = 20.seconds,
+    replies: String? = null,
 ) {
     // All state is confined to this dispatcher, which runs one thing at a time and in the order of the calls.
     private val confined = Dispatchers.Default.limitedParallelism(1)
@@ -57,12 +62,17 @@ public class Tidewire(
     private val links: Links = Links(settings) { lists.deny(it) }
     private val lists: Lists = Lists(links, shelf, confined)
     private val outbox: Outbox = Outbox(links, shelf)
+    private val holds: Holds = Holds(links)
+    private val replyStem = replies
     private val watch = OwnerWatch(links, shelf)
     private val records = HashSet<Records>()
     private var draining: Job? = null
     private var isClosed = false
 
     init {
+        require(replyStem == null || (replyStem.startsWith("/") && !replyStem.endsWith("/*"))) {
+            "replies is $replyStem: pass a subject such as /replies/anna"
+        }
         scope.launch { outbox.mendSoon() }
     }
 
@@ -72,7 +82,7 @@ public class Tidewire(
      */
     public val errors: SharedFlow<TidewireException> = reports.asSharedFlow()
 
-    /** The publishes that are stored and not answered, oldest first: now, and after each change. */
+    /** The publishes and requests that are stored and not answered, oldest first: now, and after each change. */
     public val pending: Flow<List<Pending>> = afterEarlierCalls(outbox.pending)
 
     /**
@@ -82,11 +92,33 @@ public class Tidewire(
     public val refused: Flow<List<Refused>> = afterEarlierCalls(outbox.refused)
 
     /**
+     * The ends of the requests whose caller is gone: cancelled, or of an earlier process. Their replies wait until
+     * somebody collects. The flow completes when the client is closed.
+     */
+    public val replies: Flow<Reply> = flow {
+        val inbox = Channel<Pair<Letter, Reply>>(Channel.UNLIMITED) // the outbox's limits hold for it
+        try {
+            withContext(confined) { if (isClosed) inbox.close() else outbox.replies.listen(inbox) }
+            for ((request, reply) in inbox) {
+                if (!withContext(confined) { outbox.replies.handOver(request) }) continue
+                try {
+                    emit(reply)
+                } finally {
+                    scope.launch { outbox.finish(request) }
+                }
+            }
+        } finally {
+            scope.launch { outbox.replies.leave(inbox) }
+        }
+    }
+
+    /**
      * The newest record of each key of [subject]: the stored ones at once, then the current ones, then each change.
      *
      * @param filter only the records that match, as in `state=open|paid,total>100`.
      * @param limit start with this many records, 1 to 1,000. [LiveList.more] loads as many again.
      * @param conflate the node sends at most one change of each key in this time.
+     * @param store if false, the list is neither stored nor filled from the store. Use that for who is online.
      */
     public fun list(
         subject: String,
@@ -94,9 +126,10 @@ public class Tidewire(
         order: Order = Order.Key,
         limit: Int? = null,
         conflate: Duration = Duration.ZERO,
+        store: Boolean = true,
     ): LiveList {
         require(limit == null || limit in 1..1000) { "limit is $limit: pass 1 to 1,000, or null for all records" }
-        val query = Query(subject, filter?.ifEmpty { null }, order, limit, conflate.inWholeMilliseconds)
+        val query = Query(subject, filter?.ifEmpty { null }, order, limit, conflate.inWholeMilliseconds, store)
         return LiveList(this, lists, query)
     }
 
@@ -155,14 +188,53 @@ public class Tidewire(
         ack: Ack = Ack.Kafka,
         expires: Duration? = null,
     ): Acked {
-        require(listOfNotNull(data, text, bytes).size <= 1) { "pass only one of data, text and bytes" }
-        val id = mid ?: ByteArray(16).also(random::nextBytes).toByteString().hex()
-        val op = opOf("op" to "pub", "subject" to subject, "mid" to id, "headers" to headers)
-            .with("data" to data, "text" to text, "b64" to bytes?.base64())
+        val op = pubOp(subject, valueOf(data, text, bytes), headers, mid ?: randomId())
             .with("ack" to "replicated".takeIf { ack == Ack.Replicated })
-        val expiresAt = expires?.takeIf { it.isFinite() }?.let { System.currentTimeMillis() + it.inWholeMilliseconds }
-        return withContext(confined + NonCancellable) { outbox.add(Pending(op), expiresAt) }.done.await()
+        val expiresAt = deadline(expires)
+        return withContext(confined + NonCancellable) { outbox.add(op, expiresAt) }.done.await() as Acked
     }
+
+    /**
+     * Publishes, and returns the backend's reply. If the caller is cancelled or the process ends, the request goes on,
+     * and its reply comes in [replies]. The client must have been made with `replies`.
+     *
+     * @param replyWithin if no reply has come so long after it was sent, the request fails with `uncertain`.
+     * @throws TidewireException as [publish] does. If replies cannot be read, nothing is sent.
+     */
+    public suspend fun request(
+        subject: String,
+        data: JsonElement? = null,
+        text: String? = null,
+        bytes: ByteString? = null,
+        headers: Map<String, String>? = null,
+        mid: String? = null,
+        expires: Duration? = null,
+        replyWithin: Duration = 1.days,
+    ): Message {
+        checkNotNull(replyStem) { "a request needs the client's replies, such as subjectOf(\"replies\", user)" }
+        val id = mid ?: randomId()
+        val op = pubOp(subject, valueOf(data, text, bytes), headers, id)
+        val reply = replyStem + subjectOf("t", id).removePrefix("/t")
+        val replyMs = minOf(replyWithin, 10_000.days).inWholeMilliseconds
+        val expiresAt = deadline(expires)
+        var added: Letter? = null
+        try {
+            withContext(confined + NonCancellable) { added = outbox.add(op, expiresAt, reply, replyMs) }
+            val letter = checkNotNull(added)
+            return (letter.done.await() as Message).also { scope.launch { outbox.finish(letter) } }
+        } catch (e: CancellationException) {
+            scope.launch { added?.let(outbox.replies::orphan) }
+            throw e
+        }
+    }
+
+    /**
+     * Holds a key in the cluster's topic of presence. It exists while the client is connected, so not during a [pause].
+     *
+     * The value is [data], [text] or [bytes]. Holds of one subject share a key, with the value that was set last.
+     */
+    public fun hold(subject: String, data: JsonElement? = null, text: String? = null, bytes: ByteString? = null): Hold =
+        Hold(holds, subject).also { holds.add(it, heldValue(data, text, bytes)) }
 
     /**
      * Takes a waiting publish back. Returns true if it was not written and never will be; its caller then gets
@@ -179,6 +251,7 @@ public class Tidewire(
      */
     public fun pause(): Job = scope.launch {
         draining?.cancel()
+        holds.isPaused = true
         lists.settle()
         if (!isClosed && outbox.pause()) {
             links.first.hurry()
@@ -201,6 +274,7 @@ public class Tidewire(
             if (isClosed) return@launch
             draining?.cancel()
             if (shelf.isRead) login.askEarly() // a client without a connection must notice another user too
+            holds.isPaused = false
             links.resume()
             outbox.resume()
             lists.retry()
@@ -208,7 +282,7 @@ public class Tidewire(
         }
     }
 
-    /** Ends all subscriptions. The job completes when the store is not used any more. The outbox stays there. */
+    /** Ends subscriptions and holds. The job completes when the store is not used any more. The outbox stays there. */
     public fun close(): Job = scope.launch { end(isLogout = false) }
 
     /**
@@ -225,6 +299,7 @@ public class Tidewire(
         links.pause()
         lists.close(isLogout)
         records.forEach { it.close() }
+        holds.close()
         outbox.close(isLogout)
         shelf.awaitIdle()
         login.dropEarly()
@@ -242,6 +317,7 @@ public class Tidewire(
     }
 
     private fun learned(isOtherUser: Boolean) {
+        holds.learned(isOtherUser)
         shelf.review(isOtherUser)
         outbox.learned()
     }
@@ -263,6 +339,14 @@ public class Tidewire(
             val threads = Executors.newCachedThreadPool { Thread(it, "Tidewire").apply { isDaemon = true } }
             OkHttpClient.Builder().dispatcher(Dispatcher(threads)).build()
         }
+
+        fun randomId() = ByteArray(16).also(random::nextBytes).toByteString().hex()
+
+        fun pubOp(subject: String, value: Op, headers: Map<String, String>?, mid: String) =
+            value.with("op" to "pub", "subject" to subject, "mid" to mid, "headers" to headers)
+
+        fun deadline(wait: Duration?) =
+            wait?.takeIf { it.isFinite() }?.let { System.currentTimeMillis() + it.inWholeMilliseconds }
 
         fun urls(nodes: List<String>) = nodes.mapNotNull(::nodeUrl).also {
             require(it.isNotEmpty() && it.size == nodes.size) { "$nodes: pass addresses such as wss://example.com/ws" }

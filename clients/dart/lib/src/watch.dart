@@ -1,0 +1,84 @@
+import 'dart:async';
+
+import 'exception.dart';
+import 'link.dart';
+import 'message.dart';
+import 'op.dart';
+import 'subscription.dart';
+
+/// A subscription to the key of one reply.
+final class Watch extends Subscription {
+  Watch(super.links, super.subject, {required this.isAuthor, required this.onSeen, required this.onDenied}) {
+    attach();
+  }
+
+  static const _loginPause = Duration(seconds: 5);
+
+  /// Returns whether a link speaks for the author of the request.
+  final bool Function(Link) isAuthor;
+
+  /// Is called at `live` and after each later record, with the reply if there is one.
+  final void Function(Message?) onSeen;
+  final void Function(TidewireException) onDenied;
+
+  /// By the device's clock, in unix milliseconds.
+  final begun = DateTime.now().millisecondsSinceEpoch;
+
+  /// Runs from the first `live`.
+  final lived = Stopwatch();
+
+  late Link _lastLink;
+  Message? _reply;
+  var _isLive = false;
+  Timer? _retrying;
+
+  @override
+  void attach({bool withFreshToken = false}) {
+    super.attach(withFreshToken: withFreshToken);
+    _lastLink = link!;
+  }
+
+  @override
+  Op request() => const {'state': true};
+
+  @override
+  void onSubbed(Op answer, String? gap) {}
+
+  @override
+  void onMessage(Message message) {
+    _reply = message.isNull ? null : message;
+    if (_isLive) onSeen(_reply);
+  }
+
+  @override
+  void onProgress(Op op) {
+    if (op['op'] != 'live') return;
+    _isLive = true;
+    lived.start();
+    onSeen(_reply);
+  }
+
+  @override
+  void onBreak() {
+    at = null; // one key costs less than a vector
+    _reply = null;
+    _isLive = false;
+  }
+
+  @override
+  void onDelayed(TidewireException error) {}
+
+  @override
+  void onRefused(TidewireException error) {
+    final awaitsLogin = !isAuthor(_lastLink) || (error.code == 'unauthenticated' && links.settings.login.canAsk);
+    if (!awaitsLogin) return onDenied(error);
+    links.settings.report(error);
+    _retrying = Timer(_loginPause, () => attach(withFreshToken: true));
+  }
+
+  @override
+  void close() {
+    _retrying?.cancel();
+    detach();
+  }
+}

@@ -1,0 +1,160 @@
+package tidewire
+
+import kotlinx.coroutines.launch
+import kotlinx.coroutines.yield
+import okio.utf8Size
+
+/** Brings the keys that the node has in line with those that the app holds. */
+internal class Holds(private val links: Links) : Rider {
+    /** A subject that is held. */
+    private class Key(val subject: String) {
+        val values = LinkedHashMap<Hold, Op>() // the last one counts
+        val backoff = Backoff()
+        var error: TidewireException? = null
+
+        // Of the current connection.
+        var full: String? = null // the subject, while the node has the key
+        var sent: Op? = null // the value that need not be sent again
+        var waits = 0 // for answers and timers; nothing is sent meanwhile
+        var isStuck = false // another value would be refused too, and count as a bad request
+
+        fun show(full: String?, error: TidewireException?) {
+            this.full = full
+            this.error = error
+            values.keys.forEach { it.show(Held(full, error)) }
+        }
+    }
+
+    private val keys = LinkedHashMap<String, Key>()
+    private var hadUser = false
+    private var closed: TidewireException? = null
+
+    /** No hold is sent, so an app in the background that connects for its outbox does not seem to be there. */
+    var isPaused = false
+
+    fun add(hold: Hold, value: Op): Unit = change {
+        if (closed != null) return@change hold.show(Held(error = closed))
+        val key = keys.getOrPut(hold.subject) { Key(hold.subject) }
+        key.values[hold] = value
+        hold.show(Held(key.full, key.error))
+    }
+
+    fun set(hold: Hold, value: Op): Unit = change {
+        val values = keys[hold.subject]?.values ?: return@change
+        if (values[hold] != value && values.remove(hold) != null) values[hold] = value
+    }
+
+    fun drop(hold: Hold): Unit = change { if (keys[hold.subject]?.values?.remove(hold) != null) hold.show(Held()) }
+
+    /** More is known of the user who is logged in. */
+    fun learned(isOtherUser: Boolean) {
+        val hasUser = links.settings.login.present.isKnown
+        if (isOtherUser) end(TidewireException("other_user", "another user has logged in"))
+        if (hadUser && !hasUser) end(TidewireException("unauthenticated", "the user has logged out"))
+        hadUser = hasUser
+    }
+
+    fun close() {
+        closed = TidewireException("closed", "the client is closed").also(::end)
+    }
+
+    private fun end(why: TidewireException) {
+        for (key in keys.values) {
+            key.values.keys.forEach { it.show(Held(error = why)) }
+            key.values.clear()
+        }
+        change {}
+    }
+
+    private fun change(job: () -> Unit) {
+        links.settings.scope.launch {
+            job()
+            yield() // a screen may close a hold and make the next one at once, and the key should outlast that
+            sendAll()
+        }
+    }
+
+    private fun sendAll() {
+        keys.values.removeAll { it.values.isEmpty() && it.full == null && it.waits == 0 && !it.isStuck }
+        if (keys.isEmpty()) links.leave(links.first, this) else links.first.add(this)
+    }
+
+    override fun opened(connection: Connection) {
+        if (!isPaused) keys.values.forEach { send(connection, it) }
+    }
+
+    private fun send(connection: Connection, key: Key) {
+        val value = key.values.values.lastOrNull()
+        val isDue = if (value == null) key.full != null else !key.isStuck && value != key.sent
+        if (key.waits > 0 || !isDue) return
+        val op = (value ?: opOf()).with("op" to "hold", "subject" to key.subject)
+        key.sent = value
+        // The node would close the connection, again and again.
+        if ("$op".utf8Size() + ENVELOPE > connection.maxFrameBytes) {
+            return key.show(key.full, TidewireException("too_large", "the value is too large for a hold"))
+        }
+        key.waits++
+        connection.ask(op) { answer ->
+            key.waits--
+            answered(key, answer, hasValue = value != null)
+            sendAll()
+        }
+    }
+
+    private fun answered(key: Key, answer: Op, hasValue: Boolean) {
+        if (answer.kind == "held" || (!hasValue && answer.retryMs == null)) {
+            key.backoff.reset()
+            key.show(answer.text("subject").takeIf { hasValue }, null)
+            if (!hasValue) useRoom()
+            return
+        }
+        val error = answer.toException()
+        if (answer.retryMs != null || error.code == "forbidden" || error.code == "unauthenticated") {
+            sendLater(key, answer.retryMs)
+        } else {
+            key.isStuck = error.code != "too_large"
+        }
+        key.show(key.full, error)
+    }
+
+    private fun sendLater(key: Key, waitMs: Long?) {
+        val connection = links.first.ready ?: return
+        key.sent = null
+        key.waits++
+        connection.launch(waitMs ?: key.backoff.nextMs()) {
+            // A fresher token may have the permission.
+            if (waitMs == null && key.values.isNotEmpty()) connection.renew()?.join()
+            key.waits--
+            sendAll()
+        }
+    }
+
+    /** The node has one key less, so one that was too many may fit. */
+    private fun useRoom() {
+        for (key in keys.values.filter { it.error?.code == "limit" }) {
+            key.isStuck = false
+            key.sent = null
+        }
+    }
+
+    override fun heard(op: Op, size: Int) {
+        if (op.kind != "unheld") return
+        val key = keys[op.text("subject")] ?: return
+        val reason = "${op.text("reason")}"
+        val isBadValue = op.retryMs == null && (reason == "bad_request" || reason == "too_large")
+        if (!isBadValue) sendLater(key, op.retryMs)
+        key.show(null, TidewireException(reason, "the node has ended the hold of ${key.subject}"))
+        useRoom()
+        sendAll()
+    }
+
+    override fun broke(closeCode: Int?) {
+        for (key in keys.values) {
+            key.sent = null
+            key.waits = 0
+            key.isStuck = false
+            key.show(null, key.error)
+        }
+        change {}
+    }
+}

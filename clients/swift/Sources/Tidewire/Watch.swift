@@ -1,0 +1,78 @@
+import Foundation
+
+/// A subscription to the key of one reply.
+@Engine
+final class Watch: Subscriber {
+    private static let loginPause: TimeInterval = 5
+
+    /// In unix milliseconds by the device's clock.
+    let begun = Date().milliseconds
+    /// When it was first live, by ``uptime()``.
+    private(set) var firstLive: TimeInterval?
+
+    private let links: Links
+    private let subscription: Subscription
+    private let seen: (Message?) -> Void
+    private let denied: (TidewireError) -> Void
+    private var lastLink: Link?
+    private var reply: Message?
+    private var isLive = false
+    private var retrying: Alarm?
+
+    /// `seen` is called at `live` and after each later record, with the reply if there is one.
+    init(
+        _ links: Links, _ subject: Subject, seen: @escaping (Message?) -> Void,
+        denied: @escaping (TidewireError) -> Void
+    ) {
+        self.links = links
+        self.seen = seen
+        self.denied = denied
+        subscription = Subscription(links, subject)
+        attach(withFreshToken: false)
+    }
+
+    func close() {
+        retrying?.cancel()
+        subscription.detach()
+    }
+
+    private func attach(withFreshToken: Bool) {
+        subscription.attach(self, withFreshToken: withFreshToken)
+        lastLink = subscription.link
+    }
+
+    var request: JSON.Fields { [("state", "true")] }
+
+    func preparation(on link: Link) -> (@Engine () async -> Void)? { nil }
+
+    func subbed(_ answer: Op, gap: String?) {}
+
+    func received(_ message: Message) {
+        reply = message.isNull ? nil : message
+        if isLive { seen(reply) }
+    }
+
+    func progressed(_ op: Op) {
+        guard op.kind == "live" else { return }
+        isLive = true
+        firstLive = firstLive ?? uptime()
+        seen(reply)
+    }
+
+    func broke() {
+        subscription.at = nil  // one key costs less than a vector
+        reply = nil
+        isLive = false
+    }
+
+    func offline() {}
+
+    func delayed(by error: TidewireError) {}
+
+    func refused(_ error: TidewireError) {
+        let needsToken = error.code == .unauthenticated && links.account.tokens.exist
+        guard needsToken || lastLink?.isAuthor != true else { return denied(error) }
+        links.settings.report(error)
+        retrying = after(Self.loginPause) { self.attach(withFreshToken: true) }
+    }
+}
