@@ -92,7 +92,9 @@ export class Holds {
   _unheld(a: Answer): void {
     const key = this._keys.get(a.subject as string);
     if (!key) return;
-    this._sendLater(key, a);
+    // Kafka or the topic's schema has refused this value, so only another one is worth sending.
+    const isBadValue = !retryMs(a) && (a.reason === 'bad_request' || a.reason === 'too_large');
+    if (!isBadValue) this._sendLater(key, a);
     this._show(key, undefined, new TidewireError(a.reason, `the server took away ${a.subject}: ${a.reason}`));
     this._useRoom();
   }

@@ -236,10 +236,10 @@ export class Publisher implements Postman, Asker<Publish> {
   }
 
   _missed(p: Publish, { code, message }: Pick<TidewireError, 'code' | 'message'>): void {
-    if (code !== 'unauthenticated' || !p._session) return this._refuse(p, code, message);
-    if (typeof this._settings.token !== 'function') return this._leave(p, code, message);
+    if (code !== 'unauthenticated') return this._refuse(p, code, message);
     p._on = this._link._conn;
-    this._againAfter(p, LOGIN_MS);
+    // A check can be refused before the store has taken the request.
+    void Promise.resolve(p._turn).then(() => this._isClosed || this._hasNoToken(p, code, message));
   }
 
   /** Called when a connection has ended. `blame` is the id of the op that was too large for the server, if there was one. */
@@ -493,10 +493,14 @@ export class Publisher implements Postman, Asker<Publish> {
   private _awaitLogin(p: Publish, c: Connection, a: Answer): void {
     c._refused(a, (hasToken) => {
       if (hasToken) this._again(p);
-      else if (!p._session) this._refuse(p, a.code, a.message);
-      else if (typeof this._settings.token === 'function') this._againAfter(p, LOGIN_MS);
-      else this._leave(p, a.code, a.message);
+      else this._hasNoToken(p, a.code, a.message);
     });
+  }
+
+  private _hasNoToken(p: Publish, code: string, message: string): void {
+    if (!p._session) this._refuse(p, code, message);
+    else if (typeof this._settings.token === 'function') this._againAfter(p, LOGIN_MS);
+    else this._leave(p, code, message);
   }
 
   private _again(p: Publish): void {

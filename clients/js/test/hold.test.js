@@ -70,6 +70,20 @@ test('new holds of a subject that an older node has refused do not ask again', a
   await node.hear('sub');
 });
 
+test('a value that the topic refuses is not sent again, but the next one is', async (t) => {
+  const { k, accept } = await stand(t);
+  const here = k.hold('/p/anna', 1);
+  const node = await accept();
+  await held(node);
+  node.say({ op: 'unheld', subject: '/p/anna', reason: 'bad_request' });
+  await eventually('refused', () => here.error);
+  k.hold('/p/other', 1);
+  node.say({ op: 'error', id: (await node.hear('hold')).id, code: 'unavailable', message: '', retry_ms: 1100 }); // later than a first retry
+  assert.equal((await held(node)).subject, '/p/other');
+  here.set(2);
+  assert.equal((await held(node)).data, 2);
+});
+
 test('a list with store: false is neither stored nor filled from the store', async (t) => {
   const { node, client } = await table(t);
   const store = memoryStore();

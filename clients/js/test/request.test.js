@@ -210,3 +210,21 @@ test('a reply waits for the login', async (t) => {
   await eventually('told', () => told.length);
   assert.deepEqual(told, ['a done']);
 });
+
+// The model of the outbox found this: the check was refused before the store had the request, which was then handed back.
+test('a request that is made before the login waits for it, also in a slow store', async (t) => {
+  const { node, open, ask, answer } = await desk(t);
+  let token = null;
+  let isRefused = false;
+  node.refuse = ({ op }) => op === 'sub' && !token && { code: 'unauthenticated' };
+  const k = open({ token: () => token, store: memoryStore(new Map(), () => eventually('refused', () => isRefused)) });
+  await once(k, 'live');
+  const asked = ask(k, 'a');
+  await once(k.subscribe('/other/1'), 'denied');
+  isRefused = true;
+  await eventually('stored', () => k.pending[0]?.isStored ?? true);
+  token = jwt('anna');
+  answer('a');
+  node.cut();
+  assert.equal(await asked, 'done');
+});

@@ -32,7 +32,7 @@ function open(o) {
   const tab = new Tab(process.argv[2], store, o.locks ? locks : undefined);
   const client = new tab.library.Tidewire({
     nodes: o.nodes, inOrder: true, backoffCapMs: o.backoff_ms, WebSocket: tab.WebSocket,
-    store: tab.store, storeKey: 'anna', maxStoreBytes: o.store_bytes,
+    store: tab.store, storeKey: 'anna', maxStoreBytes: o.store_bytes, replies: o.replies,
     token() {
       const text = readFileSync(o.token_file, 'utf8');
       if (text === 'throw') throw new Error('the login service is down');
@@ -40,6 +40,10 @@ function open(o) {
     },
   });
   client.on('error', (error) => say('client', 'error', { ...failure(error), tab: o.tab }));
+  client.on('reply', ({ request, reply, error }) => {
+    if (reply) say('client', 'replied', { mid: request.mid, data: reply.value });
+    else say('client', 'error', failure(error));
+  });
   tabs[o.tab ?? 0] = { tab, client };
 }
 
@@ -82,6 +86,10 @@ async function obey({ do: verb, name, subject, options: o }) {
     case 'pub':
       client.publish(subject, o.data, { mid: o.mid, headers: o.headers, expiresMs: o.expires_ms })
         .then((acked) => say(name, 'acked', acked), (error) => say(name, 'refused', failure(error)));
+      return store.idle();
+    case 'request':
+      client.request(subject, o.data, { mid: o.mid, headers: o.headers, expiresMs: o.expires_ms, replyMs: o.reply_ms })
+        .then((reply) => say(name, 'replied', { mid: o.mid, data: reply.value }), (error) => say(name, 'refused', failure(error)));
       return store.idle();
     case 'pending':
       await store.idle();

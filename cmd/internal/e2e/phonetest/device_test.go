@@ -53,7 +53,8 @@ func TestDevice(t *testing.T) {
 }
 
 // A backend is a Kafka, three nodes and their webhook. Everybody may write to the topic notes, so a
-// publish that is sent with the wrong token, or with none, shows in Kafka. Only Anna may read rows.
+// publish that is sent with the wrong token, or with none, shows in Kafka. Only Anna may read rows
+// and replies.
 type backend struct {
 	kafka    *kafkatest.Cluster
 	nodes    []string
@@ -65,16 +66,17 @@ func newBackend(t *testing.T) *backend {
 	b := &backend{kafka: kafkatest.Start(t, kafkatest.Options{})}
 	b.kafka.CreateTopic("notes", 2, nil)
 	// With one partition, a list's states are in one order. Nothing is compacted within a test.
-	for _, topic := range []string{"rows", "long"} {
+	for _, topic := range []string{"rows", "long", "replies"} {
 		b.kafka.CreateTopic(topic, 1, map[string]string{"cleanup.policy": "compact", "min.compaction.lag.ms": "86400000"})
 	}
+	b.answerRequests(t)
 	service := httptest.NewServer(http.HandlerFunc(b.decide))
 	t.Cleanup(service.Close)
 	anonymous, err := auth.ParseRights(nil, []string{"/notes/*"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, n := range nodetest.Serve(t, 3, b.kafka.Brokers(), "notes,rows,long", func(c *config.Config) {
+	for _, n := range nodetest.Serve(t, 3, b.kafka.Brokers(), "notes,rows,long,replies", func(c *config.Config) {
 		c.Auth = &jwtauth.Config{Secret: func() []byte { return []byte(secret) }, Claim: "tidewire"}
 		c.Webhook = &webhook.Config{URL: &url.URL{Scheme: "http", Host: service.Listener.Addr().String()}, Timeout: waitTime}
 		if c.NodeID != "n1" { // which requires a token
@@ -130,6 +132,9 @@ func (b *backend) newHandset(t *testing.T, l language) *handset {
 	}
 	h.options = object{"nodes": urls, "token_file": filepath.Join(t.TempDir(), "token"), "locks": true,
 		"store": t.TempDir(), "store_bytes": storeBytes, "faulty": true, "backoff_ms": 200}
+	if l.hasRequests() {
+		h.options["replies"] = strings.TrimSuffix(h.subject("replies", ""), "/")
+	}
 	h.logIn("anna", time.Hour)
 	b.handsets.Store(h.id, h)
 	return h
@@ -146,7 +151,7 @@ func (h *handset) newShop(topic string) *shop {
 func (h *handset) start() { phones{h.phone}.start() }
 
 func (h *handset) logIn(name string, life time.Duration) {
-	h.setToken(token(h.user(name), life, "notes", "rows", "long"))
+	h.setToken(token(h.user(name), life, "notes", "rows", "long", "replies"))
 }
 
 // setToken replaces the file as a whole, because an empty one means that nobody is logged in.

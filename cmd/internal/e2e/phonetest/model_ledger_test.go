@@ -16,6 +16,7 @@ type note struct {
 	mid, subject string
 	data         object
 	expires      bool
+	asks         bool // it is a request
 
 	owed      bool   // it was shown as pending and stored, so it must be written or handed back
 	unsafe    bool   // the app has heard that it is not stored, and has got its content
@@ -26,6 +27,8 @@ type note struct {
 	taken     bool   // the store may have deleted it at the app's request
 	dismissed bool   // it must not be among the refused ones after a restart
 	unordered bool   // its place among those of its subject is not promised
+	replied   bool   // the app has got its reply
+	mayRepeat bool   // it may get that again
 }
 
 // A ledger holds what an app was told about its publishes against the records in Kafka.
@@ -51,6 +54,8 @@ func (l *ledger) hear(e event) error {
 	switch n := l.find(e.Name); {
 	case e.What == "acked":
 		n.acked = true
+	case e.What == "replied":
+		return l.replied(e)
 	case e.What == "withdrawn" && e.Fields["ok"] == true:
 		n.never, n.owed = "it was withdrawn", false
 	case e.What == "refused":
@@ -164,6 +169,8 @@ func (l *ledger) judge(records []kafkatest.Record) (wrong, missing error) {
 	}
 	for _, n := range l.notes {
 		switch {
+		case written[n] && n.asks && n.owed && !n.replied && !n.taken && n.refusal == "":
+			missing = errors.Join(missing, fmt.Errorf("%s was written, but has neither its reply nor a refusal", n.mid))
 		case written[n]:
 		case n.acked:
 			missing = errors.Join(missing, fmt.Errorf("%s was acknowledged, but is not in Kafka", n.mid))

@@ -81,7 +81,12 @@ func (m *model) publish(key string, expires int) *note {
 		options["expires_ms"] = expires
 	}
 	mustRestore := m.fault == "none" && len(m.tabs) == 1
-	m.command("pub", n.mid, n.subject, options)
+	verb := "pub"
+	if m.language.hasRequests() && n.number%3 == 1 {
+		verb = "request"
+		m.makeRequest(n, options)
+	}
+	m.command(verb, n.mid, n.subject, options)
 	m.ask("pending", "pending")
 	if mustRestore && n.owed {
 		m.exposed = false
@@ -240,9 +245,13 @@ func (m *model) chooseFault() object {
 func (m *model) expect(fault object) {
 	m.fault = fault["fault"].(string)
 	m.mayDie = m.mayDie || m.fault == "die"
+	if m.fault != "none" {
+		m.ledger.forgiveRepeats()
+	}
 }
 
 func (m *model) setFault(fault object) {
+	m.ledger.forgiveRepeats()
 	m.fault = "changing" // an event of the last fault may still come
 	m.mayDie = m.mayDie || fault["fault"] == "die"
 	m.command("store", "", "", fault)
@@ -304,6 +313,7 @@ func (m *model) resume() {
 // restart ends the app, or one of its tabs, and starts it again.
 func (m *model) restart() {
 	if len(m.tabs) > 1 && oneOf(m, true, true, false) {
+		m.ledger.forgiveRepeats()
 		m.command(oneOf(m, "crash", "crash", "close"), "", "", nil)
 		if m.exposed {
 			m.ledger.excuse()

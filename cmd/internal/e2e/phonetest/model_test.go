@@ -111,6 +111,9 @@ func (m *model) finish() {
 	outcomes := map[string]int{}
 	for _, n := range m.ledger.notes {
 		outcomes[cmp.Or(n.refusal, n.never, "others")]++
+		if n.replied {
+			outcomes["with a reply"]++
+		}
 	}
 	m.t.Logf("%d of %d publishes are in Kafka: %v", len(m.written()), len(m.ledger.notes), outcomes)
 }
@@ -123,7 +126,7 @@ func (m *model) settle() {
 			m.shows(name, v.isCurrent)
 		}
 		for _, n := range tab.callers {
-			m.until("to answer the caller of "+n.mid, func() bool { return len(m.said(n.mid, "acked", "refused")) > 0 })
+			m.until("to answer the caller of "+n.mid, func() bool { return len(m.said(n.mid, "acked", "refused", "replied")) > 0 })
 		}
 	}
 	m.untilRight("to empty its outbox", func() error {
@@ -185,6 +188,11 @@ func (m *model) openTab(number int, fault object) {
 
 // stop kills the app.
 func (m *model) stop() {
+	m.ledger.forgiveRepeats()
+	m.endProcess()
+}
+
+func (m *model) endProcess() {
 	m.kill()
 	m.listen()
 	m.narrate("  the process has ended")
@@ -199,7 +207,7 @@ func (m *model) quit() {
 	isSound := m.fault == "none"
 	m.eachTab(func() { m.command("close", "", "", nil) })
 	m.exposed = m.exposed && !isSound
-	m.stop()
+	m.endProcess()
 }
 
 func (m *model) hasEnded() bool {
@@ -282,7 +290,7 @@ func (m *model) listen() {
 		if isNews(e, all[:m.heard]) {
 			m.narrate("      < %s %s %s", e.Name, e.What, gist(e))
 		}
-		if m.isBens && len(e.records())+len(e.letters()) > 0 {
+		if m.isBens && (len(e.records())+len(e.letters()) > 0 || e.What == "replied") {
 			m.t.Fatalf("Ben sees what is Anna's: %v", e)
 		}
 		switch e.What {
