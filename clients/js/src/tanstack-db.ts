@@ -19,9 +19,32 @@ export interface CollectionOptions<T extends object, K extends string | number> 
   getKey: (row: T) => K;
   /** Returns the subject to which a new row is published. Without it, rows can be updated and deleted, but not inserted. */
   getSubject?: (row: T) => string;
+  /**
+   * Asks the backend for each write, instead of publishing rows. If it throws, the write is rolled back. Otherwise the
+   * optimistic row stays until the list's row has changed, or until the returned function accepts that row, but for at
+   * most five seconds: a reply may come before the row, and a request may change nothing.
+   */
+  request?: (write: Write<T, K>) => Promise<((row: T | undefined) => boolean) | void>;
   /** The collection's name in TanStack DB. */
   id?: string;
 }
+
+/**
+ * An insert, update or delete of a collection.
+ *
+ * @example
+ * const request = async ({ key, changes }: Write<Order, string>) => void (await k.request(subject('commands', key), changes));
+ */
+export interface Write<T, K> {
+  readonly type: 'insert' | 'update' | 'delete';
+  readonly key: K;
+  /** The row as the user wants it; for a delete, as it was. */
+  readonly row: T;
+  /** The fields that an update changes. */
+  readonly changes: Partial<T>;
+}
+
+const ROW_MS = 5000; // how long an optimistic row outlives the reply to its request
 
 type Row<T> = Message<T> | Pending<T>;
 
@@ -50,18 +73,35 @@ function rebased(latest: unknown, before: unknown, after: unknown): unknown {
 /**
  * Returns the options for `createCollection`. The collection follows the list. Its `insert`, `update` and `delete`
  * publish, and the optimistic row stays until the list has the record, or the publish is refused. An update
- * keeps what it does not change, or is refused: see the option `edits` of a publish.
+ * keeps what it does not change, or is refused: see the option `edits` of a publish. With `request`, they ask the backend.
  *
  * @example
  * const orders = createCollection(tidewireCollectionOptions({ list: k.list<Order>('/orders/anna/*'), getKey: (order) => order.id }));
  */
 export function tidewireCollectionOptions<T extends object, K extends string | number = string | number>(
-  { list, getKey, getSubject, id }: CollectionOptions<T, K>,
+  { list, getKey, getSubject, request, id }: CollectionOptions<T, K>,
 ): CollectionConfig<T, K, never, { more: () => Promise<void> }> & { schema?: never } {
   let synced = new Map<K, Row<T>>();
+  const ask = async (write: Write<T, K>): Promise<void> => {
+    const before = synced.get(write.key);
+    const accepts = await request?.(write);
+    let timer: ReturnType<typeof setTimeout> | undefined;
+    let stop: (() => void) | undefined;
+    await new Promise<void>((resolve) => {
+      timer = setTimeout(resolve, ROW_MS);
+      // The collection has listened first, so `synced` has each snapshot by now.
+      stop = list.subscribe(() => {
+        const now = synced.get(write.key);
+        if (accepts ? accepts(now?.value) : now !== before) resolve();
+      });
+    });
+    clearTimeout(timer);
+    stop?.();
+  };
   const write: NonNullable<CollectionConfig<T, K>['onUpdate']> = async ({ transaction }) => {
     // Find all subjects first, so that nothing is published if one is missing.
     const writes = transaction.mutations.map(({ key, type, original, modified, changes }) => {
+      if (request) return () => ask({ type, key, row: ownFields(modified) as T, changes: ownFields(changes) });
       const latest = synced.get(key);
       const subject = latest?.subject ?? getSubject?.(modified);
       if (!subject) throw new TypeError('pass getSubject to tidewireCollectionOptions to insert rows');

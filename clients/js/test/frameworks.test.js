@@ -253,3 +253,55 @@ test('an update in TanStack DB keeps what others have changed beside it in a nes
   const to = { name: 'B', city: 'Kiel', geo: { x: 1, y: 7 }, tags: ['b'], doors: [3], zip: 24, since: '1970-01-01T00:00:00.000Z' };
   assert.deepEqual(list.get().records.get('/t/1').value, { id: 1, to });
 });
+
+test('TanStack DB asks the backend, waits for the row, and rolls back at a refusal', async (t) => {
+  const { node, k, put } = await orders(t, { replies: '/replies/anna' });
+  let replies = 0;
+  const all = createCollection(tidewireCollectionOptions({
+    list: k.list('/orders/*'),
+    getKey: (o) => o.id,
+    async request({ type, key, changes }) {
+      const { value } = await k.request(subject('commands', key), { type, changes });
+      replies++;
+      if (value.refused) throw new Error(value.refused);
+      return value.state && ((order) => order.state === value.state);
+    },
+  }));
+  t.after(() => all.cleanup());
+  await all.preload();
+  const answer = async (value) => {
+    const before = replies;
+    await eventually('sent', () => k.pending[0]?.state === 'sent');
+    node.put(`/replies/anna/${k.pending[0].mid}`, value);
+    await eventually('replied', () => replies > before);
+  };
+  const listed = (id, state) => eventually(state, () => k.list('/orders/*').get().records.get(`/orders/${id}`)?.value.state === state);
+
+  const refused = assert.rejects(all.update(1, (o) => void (o.state = 'mine')).isPersisted.promise, /Ben has it/);
+  assert.equal(all.get(1).state, 'mine');
+  await answer({ refused: 'Ben has it' });
+  await refused;
+  assert.equal(all.get(1).state, 'open');
+  assert.deepEqual(node.pubs.map((p) => [p.subject, p.data]), [['/commands/1', { type: 'update', changes: { state: 'mine' } }]]);
+
+  const update = all.update(1, (o) => void (o.state = 'mine'));
+  await answer({ state: 'mine' });
+  put(1, 'older');
+  await listed(1, 'older');
+  assert.equal(all.get(1).state, 'mine', 'the reply has overtaken the row');
+  put(1, 'mine');
+  await update.isPersisted.promise;
+
+  const removal = all.delete(2);
+  await answer({});
+  put(3, 'other');
+  await listed(3, 'other');
+  assert.ok(!all.has(2));
+  put(2, null);
+  await removal.isPersisted.promise;
+
+  const idle = all.insert({ id: 4, state: 'new' });
+  await answer({});
+  await idle.isPersisted.promise;
+  assert.ok(!all.has(4), 'the backend has written no row');
+});

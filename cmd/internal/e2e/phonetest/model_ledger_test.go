@@ -33,8 +33,9 @@ type note struct {
 
 // A ledger holds what an app was told about its publishes against the records in Kafka.
 type ledger struct {
-	author string
-	notes  []*note
+	author  string
+	hasTabs bool
+	notes   []*note
 }
 
 func (l *ledger) find(mid any) *note {
@@ -97,6 +98,7 @@ func (l *ledger) reported(failure object) error {
 		return n.failed(failure)
 	case n.differs(failure) == nil:
 		n.owed, n.unsafe = false, true
+		n.unordered = n.unordered || l.hasTabs // tabs know of each other's publishes only through the store
 	}
 	return nil
 }

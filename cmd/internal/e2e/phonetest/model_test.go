@@ -63,7 +63,7 @@ type modelTab struct {
 }
 
 func runModel(t *testing.T, h *handset, seed uint64, tabs int) {
-	m := &model{handset: h, ledger: ledger{author: h.user("anna")}, shop: h.newShop("rows"), views: newViews(h),
+	m := &model{handset: h, ledger: ledger{author: h.user("anna"), hasTabs: tabs > 1}, shop: h.newShop("rows"), views: newViews(h),
 		lists: map[string]*view{}, tabs: make([]*modelTab, tabs), random: rand.New(rand.NewPCG(seed, 0))}
 	defer func() {
 		if t.Failed() {
