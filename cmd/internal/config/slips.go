@@ -156,7 +156,7 @@ func (s *slips) cutAndWritten(c *Config) {
 		if i := slices.IndexFunc(c.Mappings, func(m *bridge.Mapping) bool { return m.Name == name }); i >= 0 {
 			topic = c.Mappings[i].Source
 		}
-		if c.PublishTopics.Match(topic, false) && (topic == name || c.Fields[topic] == nil) {
+		if c.PublishTopics.Match(topic, false) && topic != c.Presence && (topic == name || c.Fields[topic] == nil) {
 			s.add("TIDEWIRE_FIELDS", remedy, "apps see only a part of %s, and may publish to %s: one that writes a row back erases the hidden fields and headers", name, topic)
 		}
 	}

@@ -242,6 +242,28 @@ func TestPresenceWithoutCompaction(t *testing.T) {
 	})
 }
 
+// While the setting is rolled out, some voters lack it. The others take holds, and delete the keys of a
+// dead node, whoever leads.
+func TestPresenceBesideAVoterWithoutIt(t *testing.T) {
+	t.Parallel()
+	simnet.Bubble(t, func(t *testing.T) {
+		k := &aKafka{brokers: kafkatest.Fake(t).Brokers()}
+		k.create(t, "presence", presencePartitions, compacted)
+		k.create(t, "chat", 1, nil)
+		c := startCluster(t, k, 3, "chat", func(cfg *config.Config) {
+			cfg.Groups = 2
+			if cfg.NodeID != "n3" {
+				_ = cfg.SetPresence("presence")
+			}
+		})
+		dial(t, c.addr(2)).refused("bad_subject", `"op":"hold","subject":"/presence/eve","data":1`)
+		stays, dies := dial(t, c.addr(0)).hold("/presence/anna", "1"), dial(t, c.addr(1)).hold("/presence/ben", "2")
+		c.awaitPresent(map[string]string{stays: "1", dies: "2"})
+		c.kill(1)
+		c.awaitPresent(map[string]string{stays: "1"})
+	})
+}
+
 // Of three processes and an edge node, one is killed with kill -9, and the edge node is stopped with
 // SIGSTOP. Their keys leave the topic, while those of the others stay. When the edge node continues, its
 // key is back without its client's help. How long that takes is judged in virtual time, by the storm.

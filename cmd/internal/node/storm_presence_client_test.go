@@ -68,7 +68,8 @@ func (h *stormHolder) visit(ctx context.Context) {
 	}()
 	defer func() {
 		w.close()
-		<-answers
+		for range answers { // until the reader has ended
+		}
 	}()
 
 	ok := h.hold(ctx, w, answers, "/presence/"+alwaysHeld+h.name, true)
