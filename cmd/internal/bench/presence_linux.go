@@ -97,6 +97,7 @@ func (p *presenceRun) arrive(ctx context.Context, v map[string]float64) error {
 	if err := p.open(ctx, p.holders(1, count)); err != nil {
 		return err
 	}
+	v["open_s"] = time.Since(began).Seconds()
 	if err := p.awaitKeys(ctx, bystanders+count, func(int) {}); err != nil {
 		return err
 	}
