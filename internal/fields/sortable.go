@@ -93,6 +93,22 @@ func AppendSortableText(dst, text []byte, d Direction) []byte {
 	return d.apply(appendAscending(dst, text), len(dst))
 }
 
+// Describe says for people what kind of value has made a segment.
+func (d Direction) Describe(segment []byte) string {
+	if string(segment) == Last {
+		return "has no value and comes last"
+	}
+	switch class := d.apply([]byte{segment[0]}, 0)[0]; {
+	case class <= classTrue:
+		return "is a boolean"
+	case class <= classNaN:
+		return "is a number"
+	case class <= classMoment:
+		return "is a time"
+	}
+	return "is a text"
+}
+
 // apply gives the ascending segment at the end of a key this direction.
 func (d Direction) apply(key []byte, start int) []byte {
 	if d == Descending {

@@ -19,13 +19,14 @@ import (
 // A Mapping makes a topic for clients from another topic: the same records, under keys that are
 // built from their fields.
 type Mapping struct {
-	Name   string // the topic's name for clients; Kafka has no topic with this name
-	Source string
-	parts  []keyPart
-	keys   bool // it uses fields of the records' own keys
-	values bool // it uses fields of the values
-	each   bool // it makes a key for each element of an array
-	state  bool // clients get the state of its subjects, and learn what leaves them
+	Name     string // the topic's name for clients; Kafka has no topic with this name
+	Source   string
+	template string
+	parts    []keyPart
+	keys     bool // it uses fields of the records' own keys
+	values   bool // it uses fields of the values
+	each     bool // it makes a key for each element of an array
+	state    bool // clients get the state of its subjects, and learn what leaves them
 	// optional means that records may lack the fields. It changes no key, so it is not in Fingerprint.
 	optional bool
 }
@@ -44,6 +45,7 @@ type keyPart struct {
 	// direction is set if the part sorts the lists. Then name is the field as the template writes it.
 	direction fields.Direction
 	name      string
+	seen      *sighting
 }
 
 const (
@@ -81,6 +83,7 @@ func ParseMapping(text string) (*Mapping, error) {
 		return nil, errors.New("want name=topic:key, such as orders-by-customer=orders:${value.customerId}/${key}")
 	}
 	template = strings.TrimSpace(template)
+	m.template = template
 	if m.state && template != "${key}" && !strings.HasSuffix(template, "/${key}") {
 		return nil, fmt.Errorf("%s%s: want a template that ends in /${key}. Otherwise two records could share a subject, and a change of one could delete the other", m.Name, StateMark)
 	}
@@ -172,6 +175,9 @@ func OwnKey(m *Mapping, subject []byte) []byte {
 	}
 	return subject
 }
+
+// Template returns the text from which keys are made, such as ${customerId}/${key}.
+func (m *Mapping) Template() string { return m.template }
 
 // HasState reports whether clients can get the state of the mapping's subjects.
 func (m *Mapping) HasState() bool { return m.state }

@@ -35,6 +35,7 @@ func parseSortedPart(what string) (keyPart, error) {
 	}
 	p.direction = direction
 	p.name = name
+	p.seen = new(sighting)
 	p.byValue = false // ${due[asc]} and ${value.due[asc]} make the same keys
 	return p, nil
 }
@@ -75,7 +76,9 @@ func (p *keyPart) appendSorted(key, in []byte, r *port.Record) (_ []byte, ok boo
 	case r.Value == nil:
 		return key, false
 	case p.from == fromHeader:
-		if text := lastHeader(r.Headers, p.header); len(text) > 0 {
+		text := lastHeader(r.Headers, p.header)
+		p.seen.note(len(text) > 0, func() string { return headerFault(p.header, r.Headers).Why() })
+		if len(text) > 0 {
 			return fields.AppendSortableText(key, text, p.direction), true
 		}
 		return append(key, fields.Last...), true
@@ -86,5 +89,7 @@ func (p *keyPart) appendSorted(key, in []byte, r *port.Record) (_ []byte, ok boo
 	if len(in) == 0 || in[0] != '{' {
 		return key, false
 	}
-	return fields.AppendSortable(key, fieldIn(in, p.path), p.direction), true
+	value := fields.Unwrap(fieldIn(in, p.path))
+	p.seen.note(len(value) > 0 && value[0] != '{' && value[0] != '[', func() string { return p.whyUnsorted(in) })
+	return fields.AppendSortable(key, value, p.direction), true
 }

@@ -97,3 +97,48 @@ func TestDirectionIsInTheFingerprint(t *testing.T) {
 		}
 	}
 }
+
+func TestWarnsOfASortFieldThatNoRecordHasHad(t *testing.T) {
+	for _, c := range []struct{ mapping, before, want, cure string }{
+		{"q+state=t:${deu[asc]}", `{"due":1}`, `sorts q by deu, but no record of t has had a value there: they lack it; the fields of value are: "due"`, `{"deu":1}`},
+		{"q+state=t:${due[asc]}", `{"due":{"at":1}}`, `name one of its fields: "at"`, `{"due":{"$date":0}}`},
+		{"q+state=t:${due[asc]}", `{"due":[1]}`, "it is an array", `{"due":null}`},
+		{"q+state=t:${header.h[asc]}", `{}`, "they lack the header h", `{}`},
+		{"q+state+optional=t:${due[asc]}", `{}`, "", `{}`},
+	} {
+		m := mustParse(t, c.mapping+"/${key}")
+		if m.appendKeys(nil, port.Record{Key: []byte("k")}); m.SortWarnings() != nil {
+			t.Errorf("%s warns before its first row", c.mapping)
+		}
+		lacking := port.Record{Key: []byte("k"), Value: []byte(c.before)}
+		m.appendKeys(nil, lacking)
+		if got := strings.Join(m.SortWarnings(), ""); !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
+			t.Errorf("%s warns %q, want %q", c.mapping, got, c.want)
+		}
+		m.appendKeys(nil, port.Record{Key: []byte("k"), Value: []byte(c.cure), Headers: []port.Header{{Key: "h", Value: []byte("1")}}})
+		if m.appendKeys(nil, lacking); m.SortWarnings() != nil {
+			t.Errorf("%s still warns after %s", c.mapping, c.cure)
+		}
+	}
+}
+
+func TestExplainOrder(t *testing.T) {
+	m := mustParse(t, "q+state=t:${team}/${a[desc]}/${b[asc]}/${c[desc]}/${d[desc]}/${e[asc]}/${key}")
+	got := m.ExplainOrder(port.Record{Key: []byte("k"), Value: []byte(`{"a":"1.50","b":"2026-03-05","c":"05.03.2026","d":true}`)})
+	if want := "a[desc] is a number, b[asc] is a time, c[desc] is a text, d[desc] is a boolean, e[asc] has no value and comes last"; got != want {
+		t.Errorf("got  %s\nwant %s", got, want)
+	}
+}
+
+func TestSortedKeysForReaders(t *testing.T) {
+	for template, want := range map[string]port.SortedKeys{
+		"${team}":                     {},
+		"v1/${team}/${due[asc]}":      {KeyAt: 3},
+		"v1/${teams[*]}/${due[asc]}":  {KeyAt: 3, OnceFrom: 2},
+		"${due[asc]}/t-${teams[*]}/x": {KeyAt: 3, OnceFrom: 2},
+	} {
+		if got := SortedKeys(mustParse(t, "q+state=t:"+template+"/${key}")); got != want {
+			t.Errorf("%s: %+v, want %+v", template, got, want)
+		}
+	}
+}

@@ -116,6 +116,9 @@ func (e *explanation) find(ctx context.Context) bool {
 				why = "a deletion has no fields, so only a mapping with +state tells the previous subject"
 			}
 			e.show(m.Name, keys, why, &room)
+			if order := m.ExplainOrder(*e.record); order != "" && len(keys) > 0 {
+				e.note("", "its place: %s", order)
+			}
 		}
 	}
 	return true

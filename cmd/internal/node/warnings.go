@@ -81,6 +81,11 @@ func (n *Node) watchLists(ctx context.Context) {
 			}
 		}
 		wrong := n.bridge.WrongLists()
+		for _, m := range n.cfg.Mappings {
+			for _, message := range m.SortWarnings() {
+				wrong = append(wrong, port.TopicWarning{Topic: m.Name, Message: message})
+			}
+		}
 		for _, w := range wrong {
 			if isNew(w.Topic, w.Message) {
 				warn(w)

@@ -157,6 +157,11 @@ func (v *view) print(p *Preview) {
 			p.warn(where, "%s", text)
 		}
 	}
+	if v.mapping != nil {
+		for _, message := range v.mapping.SortWarnings() {
+			p.warn(where, "%s", message)
+		}
+	}
 	if unseen := v.unseenFields(); len(unseen) > 0 {
 		p.warn(where, "no row of the sample has %s: check the names in TIDEWIRE_FIELDS", strings.Join(unseen, ", "))
 	}
