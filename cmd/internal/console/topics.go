@@ -16,6 +16,8 @@ type Topic struct {
 	Partitions int      `json:"partitions"`
 	Lag        int64    `json:"lag"`
 	Rate       *float64 `json:"rate"`
+	// Mapping is how the node makes the topic from another, as in orders:${customerId}/${key}. Empty: it is in Kafka.
+	Mapping string `json:"mapping,omitempty"`
 }
 
 // Add adds a partition. Those of a topic must follow each other. A negative lag is not known.

@@ -69,7 +69,13 @@ type seenPartition struct {
 func (n *Node) consoleStatus(w http.ResponseWriter, r *http.Request, view *consoleView) {
 	view.refresh(r.Context(), n.ClusterStatus)
 	w.Header().Set("Cache-Control", "no-store")
-	writeJSON(w, view.status(r.URL.Query().Get("topic"), r.URL.Query().Get("order")))
+	status := view.status(r.URL.Query().Get("topic"), r.URL.Query().Get("order"))
+	for _, m := range n.cfg.Mappings {
+		if i := slices.IndexFunc(status.Topics.Shown, func(t console.Topic) bool { return t.Topic == m.Name }); i >= 0 {
+			status.Topics.Shown[i].Mapping = m.Source + ":" + m.Template()
+		}
+	}
+	writeJSON(w, status)
 }
 
 // refresh asks the cluster, unless that was done a moment ago.

@@ -140,7 +140,12 @@ export function showUnlisted(nodes) {
 }
 
 // Topics: the first ones by name.
-const topicRows = new Keyed($('topic-rows'), () => cells(['topic', 'partitions', 'records/s', 'lag', 'keys', 'index', 'room left'], [1, 2, 3, 4, 5, 6]));
+const topicRows = new Keyed($('topic-rows'), () => {
+  const row = cells(['topic', 'partitions', 'records/s', 'lag', 'keys', 'index', 'room left'], [1, 2, 3, 4, 5, 6]);
+  return { ...row, mapping: row.root.firstChild.appendChild(element('small', undefined, 'mapping dim')) };
+});
+
+const mappingRows = new Keyed($('mappings'), () => ({ root: element('li') }));
 
 // tightestIndexes returns each topic's index on the node where it does not fit, or else has the least room.
 function tightestIndexes(nodes) {
@@ -161,7 +166,9 @@ export function showTopics({ all, shown }, nodes) {
   topicRows.sync(shown, (t) => t.topic, (row, t) => {
     const keyCount = keys.has(t.topic) ? count(keys.get(t.topic)) : '–';
     row.fill([t.topic, count(t.partitions), rate(t.rate), count(t.lag), keyCount, ...indexCells(indexes.get(t.topic))]);
+    put(row.mapping, t.mapping ? 'mapping' : '');
   });
+  mappingRows.sync(shown.filter((t) => t.mapping), (t) => t.topic, (row, t) => put(row.root, `${t.topic} = ${t.mapping}`));
 }
 
 // Partitions: those that the node chose by the filter and the order.

@@ -7,6 +7,7 @@ const LINES = 200, SHOWN = 2000; // lines of the list, characters of a value
 let socket = null, welcome = null, id = 0, received = 0;
 const waiting = new Map(); // id of an op -> what was asked
 const subs = new Map(); // subject -> its chip
+const pages = new Map(); // subject -> the records of its first page, until live
 let lines = []; // to be added with the next frame of the screen
 
 // state shows the state of the connection: idle until it is needed, off after a failure.
@@ -67,6 +68,7 @@ function connected() {
       addLine('error', '', `connection closed${event.code === 1006 ? '' : ` (${event.code} ${event.reason})`}: subscribe again to continue`);
       for (const chip of subs.values()) chip.remove();
       subs.clear();
+      pages.clear();
       answer('sub', ''); // the subscription has ended
       for (const op of waiting.values()) answer(op.op, 'no answer: the connection ended', true);
       waiting.clear();
@@ -90,7 +92,29 @@ async function send(op) {
   }
 }
 
-const valueOf = (m, frame) => ('data' in m ? dataOf(frame) : m.text ?? (m.b64 !== undefined ? `(bytes) ${m.b64}` : m.null ? '(null)' : ''));
+const valueOf = (m, frame) => ('data' in m ? dataOf(frame) : m.text ?? (m.b64 !== undefined ? `(bytes) ${m.b64}` : m.left ? '(left the list)' : m.null ? '(null)' : ''));
+
+function showRecord(m, frame) {
+  addLine('msg', m.subject, valueOf(m, frame) + (m.headers ? `  ${JSON.stringify(m.headers)}` : ''), `[${m.pos.join(', ')}]`);
+}
+
+// A page arrives in the order of positions, so its records wait until they can be shown in that of their keys.
+function holdForPage(m, frame) {
+  const pattern = [...pages.keys()].find((subject) => subject.endsWith('/*') && m.subject.startsWith(subject.slice(0, -1)));
+  pages.get(pattern)?.push([m, frame]);
+  return pattern !== undefined;
+}
+
+// keyOf returns a text that sorts as the bytes of a subject's key do.
+const keyOf = (subject) => encodeURIComponent(subject).replace(/%(?:25)?([0-9A-F]{2})/g, (_, hex) => String.fromCharCode(parseInt(hex, 16)));
+
+// showPage adds the last key first, because new lines go to the top.
+function showPage(subject) {
+  const records = (pages.get(subject) ?? []).map(([m, frame]) => ({ key: keyOf(m.subject), m, frame }));
+  pages.delete(subject);
+  records.sort((a, b) => Number(a.key < b.key) - Number(a.key > b.key));
+  for (const { m, frame } of records) showRecord(m, frame);
+}
 
 function receive(m, frame) {
   const asked = waiting.get(m.id);
@@ -98,18 +122,23 @@ function receive(m, frame) {
   switch (m.op) {
     case 'msg':
       received++;
-      addLine('msg', m.subject, valueOf(m, frame) + (m.headers ? `  ${JSON.stringify(m.headers)}` : ''), `[${m.pos.join(', ')}]`);
+      if (!holdForPage(m, frame)) showRecord(m, frame);
       break;
     case 'subbed':
       chip(m.subject);
+      if (m.limit) pages.set(m.subject, []);
       addLine('note', m.subject, 'subscribed');
-      answer('sub', `subscribed to ${m.subject}`);
+      answer('sub', `subscribed to ${m.subject}${m.next ? `: the first page${m.total ? ` of ${counted(m.total, 'row')}` : ''}` : ''}`);
       break;
-    case 'live': addLine('note', m.subject, 'live: existing records were sent, new ones follow'); break;
+    case 'live':
+      showPage(m.subject);
+      addLine('note', m.subject, 'live: existing records were sent, new ones follow');
+      break;
     case 'gap': addLine('error', m.subject, `records lost: ${m.reason}`); break;
     case 'unsubbed':
       subs.get(m.subject)?.remove();
       subs.delete(m.subject);
+      showPage(m.subject);
       addLine('note', m.subject, `unsubscribed (${m.reason})`);
       break;
     case 'acked': {
@@ -140,8 +169,12 @@ function chip(subject) {
 
 $('sub').addEventListener('submit', (event) => {
   event.preventDefault();
-  const state = $('sub-state').checked;
-  send({ op: 'sub', subject: $('sub-subject').value, ...(state ? { state } : { history: Number($('sub-history').value) || 0 }) });
+  const op = { op: 'sub', subject: $('sub-subject').value, filter: $('sub-filter').value.trim() || undefined };
+  const limit = Number($('sub-limit').value);
+  if (limit) $('sub-state').checked = true; // only a state has pages
+  if ($('sub-state').checked) op.state = true;
+  else op.history = Number($('sub-history').value) || 0;
+  send(limit ? { ...op, limit, within: true } : op);
 });
 
 // headersOf reads "name: value" lines.
