@@ -39,9 +39,11 @@
 //
 // # Pages
 //
-// With [SubOptions.Limit] a state starts with one page, such as the last 30 messages of a chat:
+// With [SubOptions.Limit] a state starts with one page, such as the last 30 messages of a chat. Keys
+// sort by their bytes, so the nodes need a sorted mapping for that, as in
+// chat+state=messages:${room}/${id[desc]}/${key}.
 //
-//	opts := tidewire.SubOptions{State: true, Limit: 30, Order: tidewire.OrderKeyDescending}
+//	opts := tidewire.SubOptions{State: true, Limit: 30}
 //	chat, err := client.Subscribe(ctx, "/chat/7/*", opts)
 //	if chat.HasMore() { err = chat.More(ctx) }
 //	show(chat.Records())
