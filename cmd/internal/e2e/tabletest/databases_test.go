@@ -90,6 +90,12 @@ func (p product) judge(t *testing.T, seed uint64) {
 	random, recipe := rand.New(rand.NewPCG(seed, 0)), readRecipe(t, p.heading)
 	tables := generate(random, p.types, p.key)
 	changes := history(random, db, tables)
+	var ranked *ranking // the last table, of which no questions are asked
+	if p.name == "postgres" {
+		ranked = newRanking(random)
+		tables = append(tables, ranked.table)
+		changes[0].statements = append(changes[0].statements, ranked.fill(db)...)
+	}
 	db.prepare(t, tables, recipe)
 	db.execute(t, changes[0].statements)
 
@@ -110,6 +116,10 @@ func (p product) judge(t *testing.T, seed uint64) {
 	var questions []question
 	for i, topic := range run.topics() {
 		awaitTopic(t, brokers, topic)
+		if ranked != nil && tables[i] == ranked.table {
+			run.Variables["TIDEWIRE_SUBJECTS"] += ranked.mappings(topic)
+			continue
+		}
 		for _, q := range questionsFor(db, tables[i], topic) {
 			questions = append(questions, q)
 			if q.field != "" {
@@ -127,6 +137,9 @@ func (p product) judge(t *testing.T, seed uint64) {
 		if *update && p.recorded {
 			run.addStep(t, brokers, c.what, verdict)
 		}
+	}
+	if ranked != nil {
+		ranked.judge(t, db, node.Client)
 	}
 	wantNoFaultOfConnector(t, node)
 	if *update && p.recorded && !t.Failed() {
