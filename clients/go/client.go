@@ -23,6 +23,8 @@ type Client struct {
 	slots  chan struct{} // one token for each running publish
 	used   chan struct{} // one slot: the application uses a resting client
 
+	requests requests
+
 	// A token that the token source returned and that no connection has used yet, and when the
 	// source returned it. Only run uses both.
 	token   string
@@ -49,6 +51,9 @@ type Client struct {
 	ignored ignored
 	// lanes has the publishes of PublishAsync, by subject. The first of each is running.
 	lanes map[string][]*publish
+	held  map[string]*heldKey // by subject
+	// nextBadRequest is when a subscription whose refusal counts as a bad request may next ask again.
+	nextBadRequest time.Time
 }
 
 // New returns a client and starts to connect, without waiting for the connection. An error is
@@ -62,7 +67,8 @@ func New(cfg Config) (*Client, error) {
 		cfg: cfg, http: cfg.HTTPClient, done: make(chan struct{}), used: make(chan struct{}, 1),
 		slots: make(chan struct{}, cfg.MaxPublishes),
 		subs:  map[*Subscription]struct{}{}, feeds: map[string]*feed{}, under: map[string]int{}, served: map[string][]*Subscription{}, wants: map[string]wanted{},
-		pubs: map[int64]*publish{}, lanes: map[string][]*publish{},
+		pubs: map[int64]*publish{}, lanes: map[string][]*publish{}, held: map[string]*heldKey{},
+		requests: requests{checking: make(chan struct{}, 1), watches: make(chan struct{}, maxWatches)},
 	}
 	if c.http == nil {
 		c.http = &http.Client{Transport: &http.Transport{Proxy: http.ProxyFromEnvironment}}
@@ -72,7 +78,7 @@ func New(cfg Config) (*Client, error) {
 	return c, nil
 }
 
-// Close ends all subscriptions and publishes with ErrClosed, stores the vectors in their stores,
+// Close ends all subscriptions, publishes, requests and holds with ErrClosed, stores the vectors,
 // and waits for the client's goroutines. That takes at most about a second, for the server to close
 // the connection. The only possible error is ErrStore. Close may be called again.
 func (c *Client) Close() error {
@@ -121,8 +127,10 @@ func (c *Client) fail(why error) {
 	c.cancel(why)
 }
 
-// refuseAll ends every subscription and publish. mu is held.
+// refuseAll ends every subscription, publish, request and hold. mu is held.
 func (c *Client) refuseAll(why error) {
+	c.endRequests(why)
+	c.endHolds(why)
 	for s := range c.subs {
 		s.finish(why)
 	}
@@ -228,6 +236,9 @@ func (c *Client) attach(n *conn) {
 		f.start()
 	}
 	c.resendPublishes()
+	for _, k := range c.held {
+		k.send()
+	}
 }
 
 // detach removes a connection that has ended. Answers that were expected on it will not arrive.
@@ -252,6 +263,9 @@ func (c *Client) detach(n *conn, tooLarge bool) {
 	}
 	for s := range c.subs {
 		s.disconnected()
+	}
+	for _, k := range c.held {
+		k.disconnected()
 	}
 }
 

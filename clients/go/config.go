@@ -33,8 +33,11 @@ type Config struct {
 	//
 	// All tokens must belong to the same user. For another user, close the client and create a new
 	// one. If the user changes all the same, or logs out, the publishes that wait are not sent: they
-	// fail with CodeOtherUser.
+	// fail with CodeOtherUser. Requests and holds end too.
 	TokenSource func(context.Context) (string, error)
+	// Replies is the subject under which the backend writes this user's replies, such as
+	// Subject("replies", "anna"). Only Request needs it.
+	Replies string
 	// Log gets messages for operators. Nil: nothing is logged.
 	Log *slog.Logger
 	// OnState is called for each connection that is made or lost, and with the reason if the client
@@ -79,6 +82,9 @@ func (c Config) withDefaults() (Config, error) {
 		nodes[i] = u
 	}
 	c.Nodes = nodes
+	if c.Replies != "" && (c.Replies[0] != '/' || strings.HasSuffix(c.Replies, "/*") || strings.HasSuffix(c.Replies, "/")) {
+		return c, fmt.Errorf("tidewire: Config.Replies is %q: use a subject such as /replies/anna, without a pattern", c.Replies)
+	}
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)
 	}

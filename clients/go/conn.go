@@ -305,17 +305,23 @@ func (n *conn) renewed(a *answer, again func(), refuse func(error)) bool {
 		n.cancel(errors.New("connecting again with a fresh token"))
 		return true
 	}
-	n.refused = append(n.refused, func(accepted bool) {
+	n.afterRenewal(func(accepted bool) {
 		if accepted {
 			again()
 		} else {
 			refuse(a.err())
 		}
 	})
+	return true
+}
+
+// afterRenewal asks the token source for a token, and then tells f whether the server has accepted
+// one. mu is held.
+func (n *conn) afterRenewal(f func(accepted bool)) {
+	n.refused = append(n.refused, f)
 	if len(n.refused) == 1 { // otherwise renewLoop is already looking for a token
 		n.renewSoon()
 	}
-	return true
 }
 
 // answerRefused tells the refused ops whether a token was accepted since. mu is held.
@@ -351,6 +357,11 @@ func (n *conn) renewLoop() {
 				timer.Reset(wait)
 			}
 			sent = false
+			n.c.mu.Lock()
+			if wait == 0 && len(n.refused) > 0 { // it came after the answer, but may have been skipped below
+				n.renewSoon()
+			}
+			n.c.mu.Unlock()
 			continue
 		case <-n.warned:
 			if sent {
@@ -388,7 +399,7 @@ func (n *conn) sendFrame(id int64, frame []byte, then func(*answer)) {
 			Message: fmt.Sprintf("the op takes %d bytes; the server accepts frames of up to %d", len(frame), n.maxFrame)})
 		return
 	}
-	if len(n.out) > 2*(cap(n.c.slots)+len(n.c.subs))+64 {
+	if len(n.out) > 2*(cap(n.c.slots)+len(n.c.subs)+len(n.c.held))+64 {
 		// Only an application that starts and cancels ops again and again can reach this limit.
 		n.cancel(errors.New("too many ops are queued: the node does not read them"))
 		return
@@ -524,6 +535,10 @@ func (n *conn) handle(frame []byte) error {
 	case "unsubbed":
 		if f := c.feeds[a.Subject]; f != nil && a.Reason != "asked" {
 			f.unsubbed(&a)
+		}
+	case "unheld":
+		if k := c.held[a.Subject]; k != nil {
+			k.unheld(&a)
 		}
 	case "expiring":
 		n.renewSoon()

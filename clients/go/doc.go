@@ -50,6 +50,20 @@
 //
 // Next delivers the records of each page, and every change of the pages that are loaded.
 //
+// # Requests
+//
+// [Client.Request] publishes a message and waits for your backend's reply (see docs/requests.md):
+//
+//	client, err := tidewire.New(tidewire.Config{Nodes: nodes, Token: token, Replies: tidewire.Subject("replies", user)})
+//	reply, err := client.Request(ctx, "/commands/7", tidewire.Message{Value: tidewire.JSON(command)})
+//
+// # Presence
+//
+// [Client.Hold] keeps a key for as long as the client is connected. Others read such keys with State:
+//
+//	here, err := client.Hold("/presence/1/anna", tidewire.Text("ticket 7"))
+//	defer here.Close()
+//
 // # Guarantees
 //
 // A subscription has a [Vector]: everything up to it is in the application's queue. After an

@@ -15,6 +15,8 @@ var (
 	// ErrQueueFull: PublishAsync was called while Config.MaxPublishes publishes were running. Wait
 	// for some of them.
 	ErrQueueFull = errors.New("tidewire: too many publishes are under way")
+	// ErrNoReply: a request has no reply after Message.ReplyWithin. It is joined with ErrUncertain.
+	ErrNoReply = errors.New("tidewire: the backend has not replied in time")
 	// ErrStore: a vector could not be loaded from or saved to SubOptions.Store. It is joined with
 	// the store's error.
 	ErrStore = errors.New("tidewire: cannot load or save the vector")

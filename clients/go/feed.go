@@ -363,7 +363,7 @@ func (f *feed) unsubbed(a *answer) {
 	}
 	for s := range f.readers {
 		if s.subject == f.subject || a.Reason == "topic_gone" {
-			s.finish(&UnsubscribedError{Subject: s.subject, Reason: a.Reason})
+			s.refuse(a.Reason, &UnsubscribedError{Subject: s.subject, Reason: a.Reason})
 		}
 	}
 	f.start()

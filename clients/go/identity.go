@@ -72,6 +72,12 @@ func (l login) speaksFor(author identity) bool {
 func (c *Client) learn(l login) {
 	if !l.speaksFor(c.user) {
 		c.user = identity{}
+		why := &Error{Code: CodeOtherUser, Message: "the token names another user now: use a client for each user"}
+		if l.token == "" {
+			why = &Error{Code: CodeUnauthenticated, Message: "the user is not logged in any more"}
+		}
+		c.endRequests(why)
+		c.endHolds(why)
 	}
 	c.user = c.user.with(l.identity)
 	for _, p := range c.pubs {

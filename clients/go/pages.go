@@ -35,6 +35,8 @@ func (o *SubOptions) checkPaging() error {
 	switch {
 	case !o.State && (o.Limit != 0 || o.Order != ""):
 		return errors.New("tidewire: Limit and Order are for the current state: set State too")
+	case !o.State && o.KeepAsking:
+		return errors.New("tidewire: KeepAsking is for the current state: set State too")
 	case o.Limit < 0 || o.Limit > maxLimit:
 		return fmt.Errorf("tidewire: Limit is %d: use 1 to %d, or 0 for all records", o.Limit, maxLimit)
 	case !slices.Contains([]Order{"", OrderKey, OrderKeyDescending, OrderChangedDescending}, o.Order):

@@ -29,7 +29,7 @@ func (c *Client) PublishAsync(subject string, m Message) (*Pending, error) {
 		return nil, ErrQueueFull
 	}
 	p := &publish{c: c, mid: m.Mid, result: make(chan publishResult, 1)}
-	if err := p.begin(subject, m, "async "+subject); err != nil {
+	if err := p.begin(context.Background(), subject, m, "async "+subject); err != nil {
 		return nil, err
 	}
 	return &Pending{subject: subject, p: p}, nil

@@ -2,6 +2,7 @@ package tidewire
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -74,6 +75,10 @@ type Message struct {
 	// the same partition, are the same message, which is written once. Empty: an id is generated.
 	Mid string
 	Ack Ack
+	// ReplyWithin is how long Request waits for the reply once the message is written. Unlike a
+	// context's deadline it never ends a request without a last look for the reply, so it does not run
+	// out while there is no connection. Zero: a day.
+	ReplyWithin time.Duration
 }
 
 // Acked is an acknowledged publish.
@@ -142,7 +147,7 @@ func (c *Client) Publish(ctx context.Context, subject string, m Message) (Acked,
 	case <-c.ctx.Done():
 		return Acked{Mid: m.Mid}, context.Cause(c.ctx)
 	}
-	if err := p.begin(subject, m, ""); err != nil {
+	if err := p.begin(ctx, subject, m, ""); err != nil {
 		return Acked{Mid: m.Mid}, err
 	}
 	var result publishResult
@@ -167,11 +172,12 @@ func (r publishResult) of(subject, mid string) (Acked, error) {
 
 // begin registers the publish, and sends it if possible. If it fails it releases the slot, as
 // finish does.
-func (p *publish) begin(subject string, m Message, lane string) error {
+func (p *publish) begin(ctx context.Context, subject string, m Message, lane string) error {
 	c, v := p.c, m.Value
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err := c.reason(); err != nil {
+	// A change of the user ends a request's ctx under mu, so the request cannot get the next user as its author.
+	if err := cmp.Or(c.reason(), context.Cause(ctx)); err != nil {
 		<-c.slots
 		return err
 	}

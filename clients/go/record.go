@@ -11,6 +11,7 @@ import (
 )
 
 // Item is what a subscription delivers, in order: *[Record], *[Live], *[Gap] or *[Resumed].
+// With SubOptions.KeepAsking it may also be *[Refused].
 type Item interface{ item() }
 
 // Record is one Kafka record. Exactly one of Data, Text, Bytes and Null is set.

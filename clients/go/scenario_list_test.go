@@ -20,7 +20,7 @@ type scriptedList struct {
 }
 
 func (r *scenario) list(name, subject, text string) error {
-	opts := tidewire.SubOptions{State: true}
+	opts := tidewire.SubOptions{State: true, KeepAsking: true}
 	if err := json.Unmarshal([]byte(text), &opts); err != nil {
 		return err
 	}

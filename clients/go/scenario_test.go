@@ -24,9 +24,6 @@ import (
 	"github.com/tidewire/tidewire/internal/testutil/simnet"
 )
 
-// notYet has the numbers of the scenarios that this client cannot play.
-const notYet = "50 51 52 53 54 55 56 57 58"
-
 // The scenarios are the same for all clients (clients/README.md). Those in testdata are for this one alone.
 func TestScenarios(t *testing.T) {
 	files, err := filepath.Glob("../../testdata/protocol/*.txt")
@@ -36,12 +33,12 @@ func TestScenarios(t *testing.T) {
 	own, _ := filepath.Glob("testdata/*.txt")
 	for _, file := range append(files, own...) {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
-			if strings.Contains(notYet, filepath.Base(file)[:2]) {
-				t.Skip("this client has no requests and no holds yet")
-			}
 			text, err := os.ReadFile(file)
 			if err != nil {
 				t.Fatal(err)
+			}
+			if needsStore.Match(text) {
+				t.Skip("this client stores no publishes")
 			}
 			play(t, string(text))
 		})
@@ -53,7 +50,7 @@ func play(t *testing.T, text string) {
 		r := &scenario{
 			t: t, lines: strings.Split(text, "\n"), vars: map[string]any{}, nodes: map[string]*scriptedNode{},
 			stores: map[string]memoryStore{}, events: map[string]chan appEvent{"client": make(chan appEvent, 100)}, subs: map[string]chan *tidewire.Subscription{},
-			lists: map[string]*scriptedList{},
+			lists: map[string]*scriptedList{}, holds: map[string]*tidewire.Hold{},
 		}
 		r.run()
 	})
@@ -85,6 +82,7 @@ type scenario struct {
 	events map[string]chan appEvent               // by name of the subscription or publish
 	subs   map[string]chan *tidewire.Subscription // one slot each, filled when the node has accepted it
 	lists  map[string]*scriptedList
+	holds  map[string]*tidewire.Hold
 	wg     sync.WaitGroup
 	stop   context.CancelFunc
 	ctx    context.Context
@@ -92,8 +90,9 @@ type scenario struct {
 }
 
 var (
-	nodeName = regexp.MustCompile(`(?m)^(n\d+) |\$addr:(n\d+)`)
-	afterMS  = regexp.MustCompile(`^(.*?) ?after (\d+)$`)
+	nodeName   = regexp.MustCompile(`(?m)^(n\d+) |\$addr:(n\d+)`)
+	needsStore = regexp.MustCompile(`(?m)^client .*"store":`)
+	afterMS    = regexp.MustCompile(`^(.*?) ?after (\d+)$`)
 )
 
 func (r *scenario) run() {
@@ -154,6 +153,10 @@ func (r *scenario) do(line string, also []string) error {
 		// Subscribe waits in a goroutine. The client must know of it before the next line.
 		defer synctest.Wait()
 		return r.app(what, rest)
+	case who == "requests":
+		return r.requests(strings.TrimPrefix(line, "requests "))
+	case r.holds[who] != nil && what == "held":
+		return r.held(r.holds[who], rest)
 	case who == "wait":
 		ms, err := strconv.Atoi(what)
 		time.Sleep(time.Duration(ms) * time.Millisecond) // the scenario says so
@@ -198,13 +201,13 @@ func (r *scenario) tell(name, kind string, what any) {
 
 func (r *scenario) make(text string) error {
 	var o struct {
-		Nodes, Tokens []string
-		Token         string
+		Nodes, Tokens  []string
+		Token, Replies string
 	}
 	if err := json.Unmarshal([]byte(text), &o); err != nil {
 		return err
 	}
-	cfg := tidewire.Config{InOrder: true, Token: o.Token, BackoffBase: time.Millisecond, BackoffMax: 20 * time.Millisecond}
+	cfg := tidewire.Config{InOrder: true, Token: o.Token, Replies: o.Replies, BackoffBase: time.Millisecond, BackoffMax: 20 * time.Millisecond}
 	cfg.HTTPClient = &http.Client{Transport: simnet.Transport{}}
 	for _, name := range slices.Concat(o.Nodes, r.names)[:cmp.Or(len(o.Nodes), len(r.names))] {
 		cfg.Nodes = append(cfg.Nodes, r.nodes[name].url())
@@ -253,8 +256,25 @@ func (r *scenario) app(what, rest string) error {
 	case "more":
 		r.more(name)
 		return nil
+	case "drops":
+		r.holds[name].Close()
+		return nil
+	}
+	m, err := messageOf(text)
+	if err != nil {
+		return err
+	}
+	switch what {
 	case "pub":
-		return r.publish(name, subject, text)
+		return r.publish(name, subject, m)
+	case "request":
+		r.request(name, subject, m)
+		return nil
+	case "holds":
+		r.holds[name], err = r.client.Hold(subject, m.Value)
+		return err
+	case "sets":
+		return r.holds[name].Set(m.Value)
 	}
 	return fmt.Errorf("unknown: app %s", what)
 }
@@ -318,29 +338,7 @@ func (r *scenario) ended(name string, err error) {
 func (r *scenario) item(name string, item tidewire.Item) {
 	switch item := item.(type) {
 	case *tidewire.Record:
-		m := map[string]any{"subject": item.Subject, "pos": item.Position, "ts": item.Time.UnixMilli()}
-		switch {
-		case item.Null:
-			m["null"] = true
-			if item.Left {
-				m["left"] = true
-			}
-		case item.Data != nil:
-			m["data"] = item.Data
-		case item.Text != nil:
-			m["text"] = *item.Text
-		default:
-			m["b64"] = item.Bytes
-		}
-		headers := map[string]any{}
-		for k, v := range item.Headers {
-			headers[k] = string(v)
-			if !utf8.Valid(v) {
-				headers[k] = map[string]any{"b64": v}
-			}
-		}
-		m["headers"] = headers
-		r.tell(name, "msg", m)
+		r.tell(name, "msg", asMsg(item))
 	case *tidewire.Live:
 		r.tell(name, "live", map[string]any{})
 	case *tidewire.Resumed:
@@ -354,18 +352,46 @@ func (r *scenario) item(name string, item tidewire.Item) {
 	}
 }
 
-func (r *scenario) publish(name, subject, text string) error {
+func asMsg(item *tidewire.Record) map[string]any {
+	m := map[string]any{"subject": item.Subject, "pos": item.Position, "ts": item.Time.UnixMilli()}
+	switch {
+	case item.Null:
+		m["null"] = true
+		if item.Left {
+			m["left"] = true
+		}
+	case item.Data != nil:
+		m["data"] = item.Data
+	case item.Text != nil:
+		m["text"] = *item.Text
+	default:
+		m["b64"] = item.Bytes
+	}
+	headers := map[string]any{}
+	for k, v := range item.Headers {
+		headers[k] = string(v)
+		if !utf8.Valid(v) {
+			headers[k] = map[string]any{"b64": v}
+		}
+	}
+	m["headers"] = headers
+	return m
+}
+
+func messageOf(text string) (m tidewire.Message, err error) {
 	var o struct {
 		Data     json.RawMessage
 		Text     *string
 		B64      *string
 		Headers  map[string]string
 		Ack, Mid string
+		ReplyMS  int64 `json:"reply_ms"`
 	}
 	if err := json.Unmarshal([]byte(text), &o); err != nil {
-		return err
+		return m, err
 	}
-	m := tidewire.Message{Value: tidewire.Null(), Headers: o.Headers, Ack: tidewire.Ack(o.Ack), Mid: o.Mid}
+	m = tidewire.Message{Value: tidewire.Null(), Headers: o.Headers, Ack: tidewire.Ack(o.Ack), Mid: o.Mid}
+	m.ReplyWithin = time.Duration(o.ReplyMS) * time.Millisecond
 	switch {
 	case o.Data != nil:
 		m.Value = tidewire.JSON(o.Data)
@@ -374,10 +400,14 @@ func (r *scenario) publish(name, subject, text string) error {
 	case o.B64 != nil:
 		b, err := base64.StdEncoding.DecodeString(*o.B64)
 		if err != nil {
-			return err
+			return m, err
 		}
 		m.Value = tidewire.Bytes(b)
 	}
+	return m, nil
+}
+
+func (r *scenario) publish(name, subject string, m tidewire.Message) error {
 	r.events[name] = make(chan appEvent, 100)
 	pending, err := r.client.PublishAsync(subject, m)
 	if err != nil {
@@ -385,19 +415,25 @@ func (r *scenario) publish(name, subject, text string) error {
 	}
 	r.wg.Go(func() {
 		acked, err := pending.Wait(context.Background()) // ends with the client
-		var refused *tidewire.Error
-		switch {
-		case err == nil:
-			r.tell(name, "acked", acked)
-		case errors.Is(err, tidewire.ErrUncertain):
-			r.tell(name, "refused", map[string]any{"code": "uncertain"})
-		case errors.As(err, &refused):
-			r.tell(name, "refused", map[string]any{"code": refused.Code})
-		case errors.Is(err, tidewire.ErrClosed):
-			r.tell(name, "refused", map[string]any{"code": "closed"})
-		default:
-			r.t.Errorf("%s: %v", name, err)
+		if err != nil {
+			r.refused(name, err)
+			return
 		}
+		r.tell(name, "acked", acked)
 	})
 	return nil
+}
+
+func (r *scenario) refused(name string, err error) {
+	var refused *tidewire.Error
+	switch {
+	case errors.Is(err, tidewire.ErrUncertain):
+		r.tell(name, "refused", map[string]any{"code": "uncertain"})
+	case errors.As(err, &refused):
+		r.tell(name, "refused", map[string]any{"code": refused.Code})
+	case errors.Is(err, tidewire.ErrClosed):
+		r.tell(name, "refused", map[string]any{"code": "closed"})
+	default:
+		r.t.Errorf("%s: %v", name, err)
+	}
 }

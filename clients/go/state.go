@@ -321,7 +321,7 @@ func (s *Subscription) show(now []newest) {
 			s.push(r.copy())
 		}
 	}
-	s.placed, s.broken = true, false
+	s.placed, s.broken, s.refusals = true, false, 0
 	s.stir()
 	s.tellLive()
 	s.limit = len(s.queue) + max(s.opts.Buffer, 16)

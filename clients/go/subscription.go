@@ -18,6 +18,10 @@ type SubOptions struct {
 	// application can keep its data. If the application is so slow that Buffer is full, it gets
 	// only the newest record of each key. History, Resume and Store have no effect.
 	State bool
+	// KeepAsking keeps a subscription with State when the cluster refuses it, so that a user who is
+	// added to a team gets its list. Subscribe then succeeds, and Next delivers a Refused. The client
+	// asks again, at first after a second and later every 30 seconds.
+	KeepAsking bool
 	// Limit starts a State with a page of at most this many records, up to 1,000. More loads the
 	// next one. The pages that are loaded get every change, so they grow and shrink. With a Filter
 	// even the first may be short or empty while HasMore is true. Zero: the whole state.
@@ -85,6 +89,9 @@ type Subscription struct {
 	end   error
 	timer *time.Timer // runs until a refused sub is tried again
 	pace  pace
+	// again runs until a subscription with KeepAsking asks again. Unlike timer it outlasts a connection.
+	again    *time.Timer
+	refusals int // how many in a row
 	// stirred is closed at the next state or at the end; nil unless More waits for that.
 	stirred chan struct{}
 }
@@ -262,7 +269,7 @@ func (s *Subscription) waiting() int { return len(s.queue) - s.head }
 
 // start adds the subscription to a feed, unless it is paused or has ended. mu is held.
 func (s *Subscription) start() {
-	if s.feed != nil || s.end != nil || s.timer != nil {
+	if s.feed != nil || s.end != nil || s.timer != nil || s.again != nil {
 		return
 	}
 	if s.waiting() > s.limit/2 && !s.opts.State {
@@ -316,7 +323,7 @@ func (s *Subscription) answered(n *conn, a *answer, resumed bool) {
 			return
 		}
 		if a.Op == "error" {
-			s.finish(a.err())
+			s.refuse(a.Code, a.err())
 		} else {
 			s.finish(&Error{Code: CodeBadRequest, Message: "the server answered sub with " + a.Op + ": want subbed or error"})
 		}
@@ -491,6 +498,9 @@ func (s *Subscription) finish(why error) {
 	if s.timer != nil {
 		s.timer.Stop()
 		s.timer = nil
+	}
+	if s.again != nil {
+		s.again.Stop()
 	}
 	s.c.release(s)
 	if !s.subbed {

@@ -1,6 +1,7 @@
 // Package tidewiretest is a small cluster in memory that speaks Tidewire's protocol, for tests of
 // code that uses a client. It has several nodes and one log, and can produce faults. It keeps all
 // records, has no Kafka or Raft, and checks no limits. It knows filters, but ignores conflate_ms.
+// It takes holds, and with [Cluster.Reply] a test plays the backend of requests.
 package tidewiretest
 
 import (
@@ -18,6 +19,7 @@ import (
 	"github.com/coder/websocket"
 
 	"github.com/tidewire/tidewire/internal/freeport"
+	"github.com/tidewire/tidewire/wsedge/subject"
 )
 
 // Record is one record of the cluster.
@@ -81,6 +83,7 @@ type Node struct {
 	server  *http.Server
 	mu      sync.Mutex
 	conns   map[*conn]struct{}
+	served  int // how many connections it has had
 	wg      sync.WaitGroup
 }
 
@@ -162,6 +165,12 @@ func (c *Cluster) Append(subject string, partition int32, value any) Record {
 		panic(err)
 	}
 	return c.append(Record{Subject: subject, Partition: partition, Value: json.RawMessage(`"data":` + string(b))})
+}
+
+// Reply answers the request with this message id, with a JSON value. replies is the client's
+// Config.Replies. A test finds the id in Ops, or calls Reply from OnOp.
+func (c *Cluster) Reply(replies, mid string, value any) Record {
+	return c.Append(replies+"/"+string(subject.AppendKey(nil, []byte(mid))), 0, value)
 }
 
 // AppendRaw appends a record whose value is given as the fields of its msg.
@@ -262,8 +271,10 @@ func (n *Node) ws(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	c := &conn{node: n, ws: ws, ctx: ctx, subs: map[string]*sub{}}
+	c := &conn{node: n, ws: ws, ctx: ctx, subs: map[string]*sub{}, held: map[string]string{}}
 	n.mu.Lock()
+	n.served++
+	c.number = n.served
 	stopped := n.server == nil
 	n.conns[c] = struct{}{}
 	n.mu.Unlock()
@@ -271,6 +282,9 @@ func (n *Node) ws(w http.ResponseWriter, r *http.Request) {
 		ws.CloseNow()
 	}
 	c.serve()
+	for subject := range c.held {
+		c.letGo(subject)
+	}
 	cancel()
 	c.wg.Wait()
 	ws.CloseNow()

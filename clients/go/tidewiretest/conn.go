@@ -16,11 +16,13 @@ import (
 
 // conn is one client's connection to one node.
 type conn struct {
-	node *Node
-	ws   *websocket.Conn
-	ctx  context.Context
-	wg   sync.WaitGroup
-	subs map[string]*sub // by subject. Only the reading goroutine uses it
+	node   *Node
+	ws     *websocket.Conn
+	ctx    context.Context
+	wg     sync.WaitGroup
+	subs   map[string]*sub   // by subject. Only the reading goroutine uses it
+	held   map[string]string // the full subjects of its keys, by subject. The same holds for it
+	number int               // among the connections that the node has had
 }
 
 type sub struct {
@@ -100,23 +102,31 @@ func (c *conn) answer(op *Op, head int) {
 		c.write(object{"op": "unsubbed", "id": op.ID, "subject": op.Subject, "reason": "asked"})
 	case "pub":
 		c.publish(op)
+	case "hold":
+		c.hold(op)
 	default:
 		c.write(object{"op": "error", "id": op.ID, "code": "bad_request", "message": "unknown op " + op.Op})
 	}
 }
 
-func (c *conn) publish(op *Op) {
-	cl := c.node.cluster
-	r := Record{Subject: op.Subject, Headers: op.Headers}
+// value returns the op's value as the fields of a msg; nil if it has none.
+func (op *Op) value() json.RawMessage {
 	switch {
 	case op.Data != nil:
-		r.Value = json.RawMessage(`"data":` + string(op.Data))
+		return json.RawMessage(`"data":` + string(op.Data))
 	case op.Text != nil:
 		b, _ := json.Marshal(*op.Text)
-		r.Value = json.RawMessage(`"text":` + string(b))
+		return json.RawMessage(`"text":` + string(b))
 	case op.B64 != nil:
-		r.Value = json.RawMessage(`"b64":"` + *op.B64 + `"`)
-	default:
+		return json.RawMessage(`"b64":"` + *op.B64 + `"`)
+	}
+	return nil
+}
+
+func (c *conn) publish(op *Op) {
+	cl := c.node.cluster
+	r := Record{Subject: op.Subject, Headers: op.Headers, Value: op.value()}
+	if r.Value == nil {
 		r.Value = json.RawMessage(`"null":true`)
 	}
 	cl.mu.Lock()

@@ -1,0 +1,254 @@
+package tidewire
+
+import (
+	"cmp"
+	"errors"
+	"reflect"
+	"slices"
+	"time"
+)
+
+// Hold is a key that exists while the client is connected. Its methods may be called from any goroutine.
+type Hold struct {
+	key     *heldKey
+	changed chan struct{} // one slot
+
+	// Guarded by Client.mu.
+	value *Value
+	end   error
+}
+
+// heldKey brings what the node has of a subject in line with its holds. Client.mu guards it.
+type heldKey struct {
+	c        *Client
+	subject  string
+	holds    []*Hold // the value of the last one counts
+	err      error   // the last refusal
+	refusals int     // how many verdicts in a row
+
+	// These end with the connection.
+	full   string      // the key's subject, while the node has it
+	sent   *Value      // the value that need not be sent again
+	asking bool        // an op waits for its answer
+	stuck  string      // the code with which any other value would be refused too
+	retry  *time.Timer // set until the next op may be sent
+}
+
+// Hold puts a value under a key of the topic of TIDEWIRE_PRESENCE, for as long as the client is connected and
+// the hold is open. It does not wait for the cluster, and holds the key again on each new connection. Holds of
+// one subject share a key, which has the value that was set last. Errors: ErrClosed, or that the value is
+// invalid. For a refusal see [Hold.Status].
+func (c *Client) Hold(subject string, v Value) (*Hold, error) {
+	if err := v.checkHeld(); err != nil {
+		return nil, err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err := c.reason(); err != nil {
+		return nil, err
+	}
+	k := c.held[subject]
+	if k == nil {
+		k = &heldKey{c: c, subject: subject}
+		c.held[subject] = k
+	}
+	h := &Hold{key: k, changed: make(chan struct{}, 1), value: &v}
+	k.holds = append(k.holds, h)
+	if k.full != "" || k.err != nil {
+		h.notify()
+	}
+	k.send()
+	return h, nil
+}
+
+func (v Value) checkHeld() error {
+	if v.null || reflect.ValueOf(v).IsZero() {
+		return errors.New("tidewire: a hold needs a value: call Close to let go")
+	}
+	return (&Message{Value: v}).check()
+}
+
+// Set replaces the value. Of values that follow each other quickly, only the newest may be sent. Errors: why the
+// hold has ended, or that the value is invalid.
+func (h *Hold) Set(v Value) error {
+	if err := v.checkHeld(); err != nil {
+		return err
+	}
+	k := h.key
+	k.c.mu.Lock()
+	defer k.c.mu.Unlock()
+	if h.end != nil {
+		return h.end
+	}
+	h.value = &v
+	k.remove(h)
+	k.holds = append(k.holds, h)
+	k.send()
+	return nil
+}
+
+// Close lets go, without waiting for the cluster. It may be called again.
+func (h *Hold) Close() {
+	k := h.key
+	k.c.mu.Lock()
+	defer k.c.mu.Unlock()
+	if h.end == nil {
+		h.finish(ErrClosed)
+		k.remove(h)
+		k.send()
+	}
+}
+
+// Status returns the key's full subject, as subscribers get it. That differs for each connection, and is empty
+// while no node has the key. A lost connection is not an error. The error is an *Error if the cluster refuses the
+// hold or its newest value; the client tries again by itself where that may help. The hold ends for good with
+// ErrClosed, and with an *Error if its user is not logged in any more.
+func (h *Hold) Status() (subject string, err error) {
+	h.key.c.mu.Lock()
+	defer h.key.c.mu.Unlock()
+	if h.end != nil {
+		return "", h.end
+	}
+	return h.key.full, h.key.err
+}
+
+// Changed returns a channel that gets a value when Status may have changed. It is closed when the hold has ended.
+func (h *Hold) Changed() <-chan struct{} { return h.changed }
+
+func (h *Hold) notify() {
+	select {
+	case h.changed <- struct{}{}:
+	default:
+	}
+}
+
+func (h *Hold) finish(why error) {
+	h.end = why
+	close(h.changed)
+}
+
+// endHolds ends every hold. The connection that has their keys must have ended, or be about to. mu is held.
+func (c *Client) endHolds(why error) {
+	for _, k := range c.held {
+		k.stopRetry()
+		for _, h := range k.holds {
+			h.finish(why)
+		}
+		k.holds = nil
+	}
+	clear(c.held)
+}
+
+func (k *heldKey) remove(h *Hold) {
+	k.holds = slices.DeleteFunc(k.holds, func(other *Hold) bool { return other == h })
+}
+
+// send sends what the node lacks, if that is allowed now.
+func (k *heldKey) send() {
+	if k.c.held[k.subject] != k || k.asking {
+		return
+	}
+	var value *Value
+	if len(k.holds) > 0 {
+		value = k.holds[len(k.holds)-1].value
+	}
+	if value == nil && k.full == "" {
+		k.stopRetry()
+		if k.stuck == "" { // otherwise the next hold of the subject would be another bad request
+			delete(k.c.held, k.subject)
+		}
+		return
+	}
+	n := k.c.conn
+	if n == nil || k.retry != nil || value != nil && (k.stuck != "" || reflect.DeepEqual(value, k.sent)) {
+		return
+	}
+	r := request{Op: "hold", ID: k.c.id(), Subject: k.subject}
+	if value != nil {
+		r.Data, r.Text, r.B64 = value.data, value.text, value.b64
+	}
+	k.asking, k.sent = true, value
+	n.send(&r, func(a *answer) {
+		k.asking = false
+		k.answered(a, value != nil)
+		k.send()
+	})
+}
+
+func (k *heldKey) answered(a *answer, hasValue bool) {
+	switch {
+	case !hasValue && a.retry() == 0:
+		k.show("", nil)
+		k.c.useRoom()
+	case a.Op == "held":
+		k.refusals = 0
+		k.show(a.Subject, nil)
+	case a.retry() > 0 || a.Code == CodeForbidden || a.Code == CodeUnauthenticated:
+		k.sendLater(a)
+		k.show(k.full, a.err())
+	case a.Code == CodeTooLarge:
+		k.show(k.full, a.err())
+	default:
+		k.stuck = cmp.Or(a.Code, CodeBadRequest)
+		k.show(k.full, a.err())
+	}
+}
+
+// unheld is called when the node has taken the key away.
+func (k *heldKey) unheld(a *answer) {
+	k.sendLater(a)
+	k.show("", &Error{Code: a.Reason, Message: "the node has taken away " + k.subject, Retry: a.retry()})
+	k.c.useRoom()
+}
+
+func (k *heldKey) sendLater(a *answer) {
+	k.stopRetry()
+	k.sent = nil
+	wait, isVerdict := a.retry(), a.retry() == 0
+	if isVerdict {
+		wait = waitAfterRefusal(k.refusals)
+		k.refusals++
+	}
+	var timer *time.Timer
+	timer = k.c.later(wait, isVerdict, func() {
+		if k.retry == timer {
+			k.retry = nil
+			k.send()
+		}
+	})
+	k.retry = timer
+}
+
+func (k *heldKey) stopRetry() {
+	if k.retry != nil {
+		k.retry.Stop()
+		k.retry = nil
+	}
+}
+
+// useRoom is called when the node has one key less, so that one that was too many may fit. mu is held.
+func (c *Client) useRoom() {
+	for _, k := range c.held {
+		if k.stuck == CodeLimit {
+			k.stuck, k.sent = "", nil
+			k.send()
+		}
+	}
+}
+
+func (k *heldKey) disconnected() {
+	k.stopRetry()
+	k.sent, k.asking, k.stuck = nil, false, ""
+	k.show("", k.err)
+	k.send() // it forgets a key that nobody holds
+}
+
+func (k *heldKey) show(full string, err error) {
+	if full == k.full && err == k.err {
+		return
+	}
+	k.full, k.err = full, err
+	for _, h := range k.holds {
+		h.notify()
+	}
+}
