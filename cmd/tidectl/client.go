@@ -25,7 +25,7 @@ func (c *clientFlags) register(f *flagSet, e env) {
 		"`addresses` of the nodes' client ports, tried in this order (TIDECTL_NODES)")
 	// The default is not the token itself: -h prints defaults.
 	f.StringVar(&c.token, "token", "", "`token` to authenticate with (TIDECTL_TOKEN, TIDEWIRE_TOKEN); other users of this machine can see it in the process list")
-	f.StringVar(&c.tokenFile, "token-file", "", "`file` with the token; sub and pub reload it before the token expires")
+	f.StringVar(&c.tokenFile, "token-file", "", "`file` with the token; sub, pub and request reload it before the token expires")
 	f.BoolVar(&c.tls, "tls", false, "the client ports of -nodes speak TLS")
 	f.StringVar(&c.ca, "ca", "", "PEM `file` with the CA of their certificates; turns on -tls")
 }
@@ -93,6 +93,10 @@ func (c *clientFlags) client(e env) (*tidewire.Client, error) {
 	if err != nil {
 		return nil, err
 	}
+	return connect(cfg, e)
+}
+
+func connect(cfg tidewire.Config, e env) (*tidewire.Client, error) {
 	cfg.OnState = newConnectionLog(e.err).state
 	client, err := tidewire.New(cfg)
 	if err != nil {

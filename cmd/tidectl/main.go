@@ -60,6 +60,7 @@ const usage = `tidectl subscribes, publishes and manages a Tidewire cluster.
 
   tidectl sub SUBJECT...            print records as they come, one JSON object a line
   tidectl pub SUBJECT [VALUE | -]   publish one value, or each line of standard input
+  tidectl request SUBJECT VALUE     ask the backend, and print its reply
   tidectl status                    show nodes, groups and partitions
   tidectl explain SUBJECT -user U   say why a user has a record or lacks it
   tidectl members                   list, add and remove nodes
@@ -92,6 +93,8 @@ func run(ctx context.Context, args []string, e env) int {
 		err = runSub(ctx, args[1:], e)
 	case "pub":
 		err = runPub(ctx, args[1:], e)
+	case "request":
+		err = runRequest(ctx, args[1:], e)
 	case "status":
 		err = runStatus(ctx, args[1:], e)
 	case "explain":
@@ -113,7 +116,7 @@ func run(ctx context.Context, args []string, e env) int {
 		fmt.Fprint(e.out, usage)
 		return exitOK
 	default:
-		err = fmt.Errorf("%w: unknown command %q: use sub, pub, status, explain, members, token, revoke, verify, bench or version", errUsage, name)
+		err = fmt.Errorf("%w: unknown command %q: use sub, pub, request, status, explain, members, token, revoke, verify, bench or version", errUsage, name)
 	}
 	switch {
 	case err == nil || errors.Is(err, flag.ErrHelp):

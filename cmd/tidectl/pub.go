@@ -3,12 +3,10 @@ package main
 import (
 	"bufio"
 	"context"
-	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"strings"
 	"time"
 
 	tidewire "github.com/tidewire/tidewire/clients/go"
@@ -36,36 +34,19 @@ func runPub(ctx context.Context, args []string, e env) error {
 	f := flags("pub", pubSynopsis, e)
 	var c clientFlags
 	c.register(f, e)
-	asText := f.Bool("text", false, "the value is text")
-	asJSON := f.Bool("json", false, "the value must be JSON")
-	asB64 := f.Bool("b64", false, "the value is base64 of the bytes to publish")
+	var m messageFlags
+	m.register(f)
 	asNull := f.Bool("null", false, "publish Kafka's null, a tombstone")
-	mid := f.String("mid", "", "message `id` for deduplication; default: a random one")
 	ack := f.String("ack", "kafka", "`level` to wait for: kafka, or replicated")
 	timeout := f.Duration("timeout", 30*time.Second, "how long to try each message")
-	headers := map[string]string{}
-	f.Func("header", "a record header, `name=value`; may be repeated", func(s string) error {
-		name, value, ok := strings.Cut(s, "=")
-		if !ok || name == "" {
-			return fmt.Errorf("%q is not name=value", s)
-		}
-		headers[name] = value
-		return nil
-	})
 	rest, err := parse(f, args)
 	if err != nil {
 		return err
 	}
-	forms := 0
-	for _, set := range []bool{*asText, *asJSON, *asB64, *asNull} {
-		if set {
-			forms++
-		}
-	}
 	switch {
 	case len(rest) == 0:
 		return fmt.Errorf("%w: a subject is missing, such as /chat", errUsage)
-	case forms > 1:
+	case m.forms() > 1 || *asNull && m.forms() > 0:
 		return fmt.Errorf("%w: --text, --json, --b64 and --null exclude each other", errUsage)
 	case *asNull && len(rest) > 1:
 		return fmt.Errorf("%w: --null takes no value", errUsage)
@@ -77,28 +58,14 @@ func runPub(ctx context.Context, args []string, e env) error {
 		return fmt.Errorf("%w: -ack must be kafka or replicated, not %q", errUsage, *ack)
 	}
 	lines := !*asNull && rest[1] == "-"
-	if lines && *mid != "" {
+	if lines && m.mid != "" {
 		return fmt.Errorf("%w: -mid is for one message: lines with the same id would count as one", errUsage)
 	}
 	value := func(s string) (tidewire.Value, error) {
-		switch {
-		case *asNull:
+		if *asNull {
 			return tidewire.Null(), nil
-		case *asText:
-			return tidewire.Text(s), nil
-		case *asB64:
-			b, err := base64.StdEncoding.DecodeString(s)
-			if err != nil {
-				return tidewire.Value{}, fmt.Errorf("--b64: %w", err)
-			}
-			return tidewire.Bytes(b), nil
-		case json.Valid([]byte(s)):
-			return tidewire.JSON(json.RawMessage(s)), nil
-		case *asJSON:
-			return tidewire.Value{}, fmt.Errorf("--json: %.100q is not JSON", s)
-		default:
-			return tidewire.Text(s), nil
 		}
+		return m.value(s)
 	}
 	var first tidewire.Value
 	if !lines {
@@ -119,7 +86,7 @@ func runPub(ctx context.Context, args []string, e env) error {
 	publish := func(v tidewire.Value) error {
 		ctx, cancel := context.WithTimeout(ctx, *timeout)
 		defer cancel()
-		acked, err := client.Publish(ctx, rest[0], tidewire.Message{Value: v, Headers: headers, Mid: *mid, Ack: tidewire.Ack(*ack)})
+		acked, err := client.Publish(ctx, rest[0], tidewire.Message{Value: v, Headers: m.headers, Mid: m.mid, Ack: tidewire.Ack(*ack)})
 		if errors.Is(err, context.DeadlineExceeded) {
 			return fmt.Errorf("no acknowledgement within %s (message id %s): %w", *timeout, acked.Mid, err)
 		} else if err != nil {
@@ -130,7 +97,7 @@ func runPub(ctx context.Context, args []string, e env) error {
 	if !lines {
 		return publish(first)
 	}
-	values := joiner{plain: *asText || *asB64}
+	values := joiner{plain: m.asText || m.asB64}
 	publishLine := func(line string) error {
 		text, complete, err := values.add(line)
 		if !complete {

@@ -21,7 +21,7 @@ func TestHelpNamesVariablesThatExist(t *testing.T) {
 	for _, n := range name.FindAllString(known.String(), -1) {
 		names[n] = true
 	}
-	for _, command := range []string{"", "sub", "pub", "status", "members", "token", "revoke", "verify", "bench"} {
+	for _, command := range []string{"", "sub", "pub", "request", "status", "members", "token", "revoke", "verify", "bench"} {
 		r := startCmd(t, nil, nil, strings.Fields(command+" -h")...)
 		r.wait(t, exitOK)
 		for _, n := range name.FindAllString(r.out.String(), -1) {
