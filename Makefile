@@ -39,7 +39,7 @@ run: ## a three-node cluster with an embedded Kafka and a page: http://127.0.0.1
 
 # What needs other programs is for `test-all`.
 ALONE = TIDEWIRE_TEST_KAFKA=off TIDEWIRE_TEST_NODE=off TIDEWIRE_TEST_BROWSER=off TIDEWIRE_TEST_PROXIES=off \
-  TIDEWIRE_TEST_SDKS=off TIDEWIRE_TEST_REGISTRY=off TIDEWIRE_TEST_TABLES=off TIDEWIRE_TEST_DEPLOY=off
+  TIDEWIRE_TEST_SDKS=off TIDEWIRE_TEST_PYTHON=off TIDEWIRE_TEST_REGISTRY=off TIDEWIRE_TEST_TABLES=off TIDEWIRE_TEST_DEPLOY=off
 
 test: ## the tests that need nothing but Go: four minutes on two cores
 	$(ALONE) GO='$(GO)' testdata/gotest.sh test "$(LONGEST) ./..." -timeout 20m -p $(PACKAGES) -parallel $(PARALLEL)
@@ -61,8 +61,8 @@ timed:
 	@$(MAKE) --no-print-directory race
 
 .PHONY: patient
-patient: # lint and blindfuzz, for as long as it takes
-	@nice -n 19 $(MAKE) --no-print-directory lint blindfuzz
+patient: # lint, python and blindfuzz, for as long as it takes
+	@nice -n 19 $(MAKE) --no-print-directory lint python blindfuzz
 
 .PHONY: js
 js: ## clients/js: install, build, lint it and the pages' scripts, test; says so and goes on where Node.js is missing, unless TIDEWIRE_TEST_NODE=required
@@ -70,6 +70,12 @@ js: ## clients/js: install, build, lint it and the pages' scripts, test; says so
 	  echo "NOT RUN: clients/js needs Node.js 20 or newer and npm (Debian: apt-get install nodejs npm)"; \
 	  [ "$$TIDEWIRE_TEST_NODE" != required ]; \
 	else cd clients/js && npm ci --prefer-offline --ignore-scripts && npm test; fi
+
+.PHONY: python
+python: ## ruff and mypy on examples/backends; says so and goes on where they cannot be installed, unless TIDEWIRE_TEST_PYTHON=required
+	@if testdata/backends/run.sh >/dev/null; then testdata/backends/run.sh lint; else \
+	  echo "*** NOT RUN: the backend in Python and its linters, which cannot be installed (see CONTRIBUTING.md)"; \
+	  [ "$$TIDEWIRE_TEST_PYTHON" != required ]; fi
 
 # In the repository, so that `make run` needs Go alone; a test of clients/js fails while it is not up to date.
 .PHONY: page
@@ -100,7 +106,7 @@ missing:
 # Packages with tests that start other programs. They begin with the longest, so that no processor is idle at the end.
 # Only kafkatest is before them: on a new machine, it leaves an archive of classes with which brokers start twice as fast.
 REAL = ./kafkaio/kafkatest ./kafkaio ./cmd/internal/e2e/browsertest ./cmd/internal/node ./cmd/internal/e2e/sdktest ./cmd/internal/e2e/tabletest ./cmd/internal/e2e/jstest ./cmd/internal/e2e/registrytest \
-  ./cmd/internal/e2e/proxytest ./cmd/internal/e2e/deploytest ./cmd/internal/e2e/installtest ./cmd/tidewire ./cmd/internal/verify
+  ./cmd/internal/e2e/backendtest ./cmd/internal/e2e/proxytest ./cmd/internal/e2e/deploytest ./cmd/internal/e2e/installtest ./cmd/tidewire ./cmd/internal/verify
 
 .PHONY: real
 real: js missing ## tests with real Kafkas, browsers, proxies, SDKs, a registry and Kubernetes, where they are installed
