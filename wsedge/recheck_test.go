@@ -269,6 +269,7 @@ func TestRemovalWhileAStreamSubscribes(t *testing.T) {
 		stream := e.SourceRaw(strings.Replace(teamStream, "*", "*&subject=/orders/2/*", 1), 0)
 		time.Sleep(2 * time.Second)
 		e.Node.Put("orders", 0, []byte("1/late"), edgetest.Value(2))
+		time.Sleep(time.Second)
 		e.Node.Put("orders", 0, []byte("2/end"), edgetest.Value(3))
 		for ev := stream.Next(); ev.Subject != "/orders/2/end"; ev = stream.Next() {
 			if ev.Subject == "/orders/1/late" {

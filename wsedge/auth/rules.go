@@ -148,7 +148,7 @@ func parseSlot(text string) (slot, error) {
 		return slot{name: m[1]}, nil
 	}
 	switch m := claimSlot.FindStringSubmatch(text); {
-	case m != nil && strings.Contains(m[1], "[*]"):
+	case m != nil && countMarks(m[1]) > 0:
 		return slot{}, errors.New("a rule takes no array from the token: put the groups of users into a table, and look there with another condition")
 	case m != nil:
 		return slot{claim: m[1]}, nil
