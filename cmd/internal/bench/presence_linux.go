@@ -44,9 +44,7 @@ func (b *bench) presence(ctx context.Context, s *Scenario) (map[string]map[strin
 		return nil, fmt.Errorf("create topic %s: %w", p.topic, err)
 	}
 	defer deleteTopic(ctx, kafka, p.topic)
-	// All holders have one address, so they count as one user.
-	env := []string{"TIDEWIRE_PRESENCE=" + p.topic, "TIDEWIRE_MAX_USER_PUBLISHES_PER_SECOND=0"}
-	p.nodes, err = b.startTidewire(ctx, b.keysOf(s), walls{env: env})
+	p.nodes, err = b.startTidewire(ctx, b.keysOf(s), walls{env: []string{"TIDEWIRE_PRESENCE=" + p.topic}})
 	if err != nil {
 		return nil, err
 	}
