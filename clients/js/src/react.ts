@@ -61,8 +61,8 @@ export function useList<T = any>(client: Tidewire, subject: string, options: Lis
  * const pending = usePending(k);
  * return pending.length > 0 && <p>{pending.length} changes are not saved yet</p>;
  */
-export function usePending(client: Tidewire): readonly Pending[] {
-  return useSyncExternalStore(useEvent(client, 'pending'), () => client.pending, () => NONE);
+export function usePending<T = any>(client: Tidewire): readonly Pending<T>[] {
+  return useSyncExternalStore(useEvent(client, 'pending'), () => client.pending as readonly Pending<T>[], () => NONE);
 }
 
 /**
@@ -71,8 +71,8 @@ export function usePending(client: Tidewire): readonly Pending[] {
  * @example
  * return useRefused(k).map(({ mid, value }) => <p key={mid}>Not sent: {value.text} <button onClick={() => k.dismiss(mid)}>OK</button></p>);
  */
-export function useRefused(client: Tidewire): readonly Refused[] {
-  return useSyncExternalStore(useEvent(client, 'refused'), () => client.refused, () => NONE);
+export function useRefused<T = any>(client: Tidewire): readonly Refused<T>[] {
+  return useSyncExternalStore(useEvent(client, 'refused'), () => client.refused as readonly Refused<T>[], () => NONE);
 }
 
 /**
