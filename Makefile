@@ -37,6 +37,12 @@ run: ## a three-node cluster with an embedded Kafka and a page: http://127.0.0.1
 	@$(MAKE) --no-print-directory build
 	@exec ./bin/tidewire-demo $(DEMOFLAGS)
 
+.PHONY: helpdesk
+helpdesk: ## examples/helpdesk with an embedded Kafka and a node: http://127.0.0.1:3000/. Needs Node.js (PORT=)
+	@echo "Building; the first time this takes some minutes."
+	@GO='$(GO)' examples/helpdesk/build.sh bin
+	@exec ./bin/helpdesk $(if $(PORT),-port $(PORT))
+
 # What needs other programs is for `test-all`.
 ALONE = TIDEWIRE_TEST_KAFKA=off TIDEWIRE_TEST_NODE=off TIDEWIRE_TEST_BROWSER=off TIDEWIRE_TEST_PROXIES=off \
   TIDEWIRE_TEST_SDKS=off TIDEWIRE_TEST_PYTHON=off TIDEWIRE_TEST_REGISTRY=off TIDEWIRE_TEST_TABLES=off TIDEWIRE_TEST_DEPLOY=off

@@ -21,4 +21,9 @@ export default defineConfig(
     // What a server sends is any until it has been looked at.
     rules: off('no-explicit-any', 'no-unsafe-argument', 'no-unsafe-assignment', 'no-unsafe-call', 'no-unsafe-member-access'),
   },
+  {
+    files: ['examples/helpdesk/app/*.{ts,tsx}'],
+    extends: [configs.recommendedTypeChecked],
+    languageOptions: { parserOptions: { project: fileURLToPath(new URL('../../examples/helpdesk/app/tsconfig.json', import.meta.url)) } },
+  },
 );

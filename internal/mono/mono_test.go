@@ -40,6 +40,7 @@ var timesOfDay = map[string]int{
 	"cmd/internal/node/tls.go":                  1, // when a certificate ends
 	"cmd/tidectl/token.go":                      2, // when a token is issued, and expires
 	"cmd/tidectl/revoke.go":                     1, // when tokens expire
+	"examples/helpdesk/backend/tokens.go":       2, // when a token is issued, and expires
 	"examples/tokens/token.go":                  2, // when a token is issued, and expires
 	"internal/fields/time.go":                   2, // a time in a record or a filter
 	"kafkaio/group.go":                          1, // tells a process from an earlier one

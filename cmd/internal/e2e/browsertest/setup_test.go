@@ -78,7 +78,7 @@ func findBrowser(t *testing.T) *browser {
 func noticeFiles(t *testing.T) {
 	t.Helper()
 	folders := []string{scripts, root + "go.mod", root + "go.sum", root + "clients/js/src", root + "docs/clients.md"}
-	for _, dir := range []string{"bridge", "cache", "cmd", "kafkaio", "replication", "wsedge"} {
+	for _, dir := range []string{"bridge", "cache", "cmd", "examples/helpdesk", "kafkaio", "replication", "wsedge"} {
 		folders = append(folders, root+dir)
 	}
 	for _, dir := range folders {

@@ -1,0 +1,19 @@
+import { indexedDBStore, subject, Tidewire } from 'tidewire';
+
+// The address says who is logged in, so that you can be two agents in two windows.
+export const me = new URLSearchParams(location.search).get('as') ?? 'anna';
+
+async function token(): Promise<string | null> {
+  const response = await fetch(`/token?user=${encodeURIComponent(me)}`, { signal: AbortSignal.timeout(30_000) });
+  if (response.status === 401) return null;
+  if (!response.ok) throw new Error(`no token: ${response.status}`); // the client asks again
+  return response.text();
+}
+
+export const k = new Tidewire({
+  nodes: [`${location.origin}/live/`],
+  token,
+  store: indexedDBStore(),
+  storeKey: me,
+  replies: subject('replies', me),
+});

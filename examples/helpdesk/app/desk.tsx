@@ -1,0 +1,82 @@
+// An agent's screen: their teams, the queue of one team, and one ticket.
+import { useEffect, useMemo, useRef, useState, useSyncExternalStore } from 'react';
+import { subject } from 'tidewire';
+import { useList } from 'tidewire/react';
+import { Avatar } from './avatar';
+import { k, me } from './client';
+import { People, useHere, usePeople } from './presence';
+import { Queue } from './queue';
+import type { Member } from './rows';
+import { TicketPane } from './ticket';
+
+export function Desk() {
+  const { teams, isLoaded } = useTeams();
+  const [chosen, choose] = useState('');
+  const team = teams.includes(chosen) ? chosen : teams[0];
+  const open = useOpenTicket();
+  return (
+    <main className="desk">
+      <section className="card">
+        <div className="tabs">
+          {teams.map((name) => <TeamTab key={name} team={name} viewing={open} isCurrent={name === team} onClick={() => choose(name)} />)}
+        </div>
+        {team && <TeamQueue team={team} open={open} />}
+        {!team && isLoaded && <p className="empty">You are in no team. The admin can add you to one.</p>}
+      </section>
+      <section className="card ticket" aria-label="Ticket">
+        {open ? <TicketPane key={open} id={open} /> : <p className="empty">Choose a ticket.</p>}
+      </section>
+    </main>
+  );
+}
+
+// The same rows of members that give the permissions tell the app what to show.
+function useTeams() {
+  const { rows, asOf } = useList<Member>(k, `${subject('members', me)}/*`);
+  const teams = useMemo(() => rows.map((row) => row.value.team), [rows]);
+  const before = useRef(teams);
+  useEffect(() => {
+    // A refusal deletes the lists that are open. Those that were open earlier are on the device too.
+    for (const lost of before.current.filter((team) => !teams.includes(team))) {
+      for (const pattern of [`/queue/${lost}/*`, '/tickets/*', '/thread/*']) k.list(pattern).forget().catch(console.error);
+    }
+    // Refused lists would ask again within 30 seconds. With a new team it is worth asking now.
+    if (teams.some((team) => !before.current.includes(team))) k.resume();
+    before.current = teams;
+  }, [teams]);
+  return { teams, isLoaded: asOf !== undefined };
+}
+
+// The address has the open ticket, as in #1042, so it stays open over a reload.
+function useOpenTicket(): number {
+  return useSyncExternalStore(onHashChange, () => Number(location.hash.slice(1)) || 0);
+}
+
+function onHashChange(changed: () => void) {
+  addEventListener('hashchange', changed);
+  return () => removeEventListener('hashchange', changed);
+}
+
+function TeamTab({ team, viewing, isCurrent, onClick }: { team: string; viewing: number; isCurrent: boolean; onClick: () => void }) {
+  useHere(team, viewing);
+  return (
+    <button aria-current={isCurrent} onClick={onClick}>
+      <span className="name">{team}</span>
+      <People users={usePeople(team).online} />
+    </button>
+  );
+}
+
+function TeamQueue({ team, open }: { team: string; open: number }) {
+  const people = usePeople(team);
+  return (
+    <Queue team={team} open={open}>
+      {(ticket) => (
+        <>
+          <People users={people.viewing(ticket.id)} label="viewing" />
+          {ticket.assignee ? <Avatar user={ticket.assignee} /> : <span className="avatar nobody" title="not assigned" />}
+        </>
+      )}
+    </Queue>
+  );
+}

@@ -1,0 +1,45 @@
+// A team's tickets. The node sorts them, so the first page has the 30 most urgent ones.
+import type { ReactNode } from 'react';
+import { useList } from 'tidewire/react';
+import { k } from './client';
+import type { Ticket } from './rows';
+
+interface Props {
+  team: string;
+  /** The id of the open ticket, or 0. Without it, tickets cannot be opened. */
+  open?: number;
+  /** What a row shows at its end. */
+  children: (ticket: Ticket) => ReactNode;
+}
+
+export function Queue({ team, open, children }: Props) {
+  const { rows, hasMore, more, error } = useList<Ticket>(k, `/queue/${team}/*`, { limit: 30 });
+  return (
+    <div className="scroll">
+      {error && rows.length === 0 && <p className="empty">{error.message}</p>}
+      <ol className="queue" aria-label={`Queue of ${team}`}>
+        {rows.map(({ value: ticket }) => (
+          // A ticket gets another subject when it moves in the list, so its id is the key.
+          <li key={ticket.id} aria-current={ticket.id === open}>
+            <Priority of={ticket} />
+            <a href={open === undefined ? undefined : `#${ticket.id}`}>
+              <b>{ticket.title}</b>
+              <Facts of={ticket} />
+            </a>
+            {children(ticket)}
+          </li>
+        ))}
+      </ol>
+      {hasMore && <button className="more" onClick={() => void more()}>Show more</button>}
+    </div>
+  );
+}
+
+export function Priority({ of: { priority } }: { of: Ticket }) {
+  return <span className="priority" data-level={Math.ceil(priority / 3)} title="priority">{priority}</span>;
+}
+
+export function Facts({ of: { id, customer, due } }: { of: Ticket }) {
+  const day = due && new Date(due).toLocaleDateString('en', { month: 'short', day: 'numeric' });
+  return <small>#{id} · {customer} · {due ? <time dateTime={due}>due {day}</time> : 'no due date'}</small>;
+}

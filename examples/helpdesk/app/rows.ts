@@ -1,0 +1,39 @@
+// The rows of the backend's tables, and what the app and the backend say to each other.
+
+export interface Ticket {
+  id: number;
+  team: string;
+  title: string;
+  customer: string;
+  priority: number;
+  due?: string;
+  assignee?: string;
+}
+
+export interface Comment {
+  id: number;
+  author: string;
+  text: string;
+  created: string;
+  /** The message id of the request that has made it. */
+  mid?: string;
+}
+
+export interface Member {
+  user: string;
+  team: string;
+}
+
+export type Command =
+  | { do: 'assign' }
+  | { do: 'comment'; text: string }
+  | { do: 'move'; team: string }
+  | { do: 'add' | 'remove'; user: string; team: string };
+
+export interface Answer {
+  done?: string;
+  refused?: string;
+}
+
+export const AGENTS = ['anna', 'ben', 'chloe'];
+export const TEAMS = ['billing', 'technical'];

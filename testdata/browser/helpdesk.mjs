@@ -1,0 +1,243 @@
+// Anna, Ben and an admin use examples/helpdesk. Each agent has a network that can be taken away.
+import { readFileSync } from 'node:fs';
+import { isDeepStrictEqual } from 'node:util';
+import { patiently } from './lib.mjs';
+import { relay } from './relay.mjs';
+
+const WINDOW = { width: 1100, height: 620 };
+
+export async function run(it) {
+  const context = await it.browser();
+  await patiently(() => expect(printed(it).includes('The helpdesk is up'), true, 'the helpdesk is up'));
+  const admin = await it.page(context, `${it.args.page}?as=admin`);
+  await admin.setViewportSize(WINDOW);
+  const anna = await Agent.logIn(it, context, 'anna', it.args.relays[0]);
+  const ben = await Agent.logIn(it, context, 'ben', it.args.relays[1]);
+
+  const [first, second, third] = await order(it, anna);
+  await viewers(anna, ben, first, second);
+  await bothAssign(it, anna, ben, first);
+  await offlineOverAReload(it, anna, ben, second);
+  await removedAndAdded(it, anna, ben, admin, first, second);
+  await moved(it, anna, ben, admin, second);
+  await notified(it, anna, ben, third);
+}
+
+// The queue is in the order of the values, over its pages. Returns the most urgent tickets that nobody has.
+async function order(it, anna) {
+  await eventually('the first page', async () => (await anna.queue()).length, 30);
+  const firstPage = await anna.queue();
+  await anna.press('Show more');
+  await eventually('both pages', async () => (await anna.queue()).length, 48);
+  const all = await anna.queue();
+  const time = ({ due }) => (due ? Date.parse(due) : Number.MAX_SAFE_INTEGER);
+  expect(all, all.toSorted((a, b) => b.priority - a.priority || time(a) - time(b) || a.id - b.id), 'the order');
+  expect(firstPage, all.slice(0, 30), 'the first page has the most urgent');
+  expect([all[0].priority, all.at(-1).priority], [12, 1], 'the highest and the lowest priority');
+  it.check(firstPage.some(({ due }) => !due), 'tickets without a date are missing');
+  return all.filter(({ isFree }) => isFree).map(({ id }) => id);
+}
+
+async function viewers(anna, ben, first, second) {
+  await anna.open(first);
+  await ben.open(first);
+  await eventually('Anna sees Ben', () => anna.viewers(), ['ben']);
+  await eventually('Ben sees Anna', () => ben.viewers(), ['anna']);
+  await ben.open(second);
+  await eventually('Ben has gone on', () => anna.viewers(), []);
+  await ben.open(first);
+}
+
+// Both press while they are offline, so neither has seen the other win.
+async function bothAssign(it, anna, ben, ticket) {
+  for (const agent of [anna, ben]) {
+    await agent.goOffline();
+    await agent.press('Assign to me');
+    await eventually('the request waits', () => agent.texts('.state'), ['queued']);
+    expect(await agent.viewers(), [], 'viewers without a network');
+  }
+  await Promise.all([anna.goOnline(), ben.goOnline()]);
+  for (const agent of [anna, ben]) await eventually('one answer', async () => (await agent.notices()).length, 1);
+  const [winner, loser] = (await anna.notices())[0].includes('yours') ? [anna, ben] : [ben, anna];
+  expect(await winner.notices(), [`#${ticket} is yours.`], 'the first is told');
+  expect(await loser.notices(), [`${winner === anna ? 'Anna' : 'Ben'} has already taken #${ticket}.`], 'the second is told');
+  for (const agent of [anna, ben]) {
+    await eventually('the assignee', () => agent.texts('.assignee b'), [winner.name]);
+    expect(await agent.page.evaluate(() => [...window.states]), ['queued', 'sent'], 'the states of the request');
+  }
+
+  await eventually('the other is back', () => loser.viewers(), [winner.name]);
+  await loser.comment('I wanted this one too. They also rang today.');
+  await eventually('the comment', async () => (await winner.thread()).length, 2);
+  await winner.comment('Thanks! The refund is on its way.');
+  await eventually('the answer to it', async () => (await loser.thread()).length, 3);
+  await eventually('nothing waits', () => loser.texts('.state'), []);
+  await it.shot(loser.page, 'helpdesk');
+  for (const agent of [anna, ben]) await agent.press('OK');
+}
+
+async function offlineOverAReload(it, anna, ben, ticket) {
+  const text = 'Written in a tunnel.';
+  await anna.open(ticket);
+  await ben.open(ticket);
+  await ben.page.evaluate(() => navigator.serviceWorker.ready);
+  await eventually('the thread is stored', () => ben.hasStored(`/thread/${ticket}/`), true);
+  await eventually('the queue is stored', () => ben.hasStored('/queue/billing/'), true);
+  await eventually('the ticket is stored', () => ben.hasStored(`/tickets/${ticket}`), true);
+  await ben.goOffline();
+  await ben.press('Assign to me');
+  await ben.comment(text);
+  await eventually('the requests are stored', () => ben.hasStored(text), true);
+  await ben.page.reload();
+  await eventually('the requests after the reload', () => ben.texts('.state'), ['queued', 'queued']);
+  await eventually('the queue without a network', async () => (await ben.queue()).length, 30);
+  await it.shot(ben.page, 'helpdesk-offline');
+
+  await ben.goOnline();
+  await eventually('nothing waits', () => ben.texts('.state'), []);
+  expect(await ben.notices(), [`#${ticket} is yours.`], 'the answer');
+  await eventually('the outbox is empty', () => ben.hasStored('/commands/'), false);
+
+  // What comes again would come before the answer to a later request.
+  await ben.page.reload();
+  await ben.comment('Out of it.');
+  await eventually('each comment once', async () => (await anna.thread()).slice(1), [text, 'Out of it.']);
+  await eventually('nothing waits', () => ben.texts('.state'), []);
+  expect(await ben.notices(), [], 'answers after another reload');
+}
+
+async function removedAndAdded(it, anna, ben, admin, earlier, ticket) {
+  const membership = admin.getByRole('region', { name: 'billing' }).getByRole('checkbox', { name: 'ben' });
+  const stored = () => Promise.all(['/queue/billing/', `/thread/${ticket}/`, `/thread/${earlier}/`, `/tickets/${earlier}`].map((text) => ben.hasStored(text)));
+  await eventually('rows on the device', stored, [true, true, true, true]);
+  await membership.click();
+  await eventually('what Ben is told', () => ben.texts('.empty'), ['You are in no team. The admin can add you to one.', `#${ticket} is not in your teams.`]);
+  expect([await ben.queue(), await ben.thread()], [[], []], 'his queue and thread');
+  await eventually('rows on the device', stored, [false, false, false, false]);
+  await eventually('he is no viewer any more', () => anna.viewers(), []);
+  await it.shot(ben.page, 'helpdesk-removed');
+  await it.shot(admin, 'helpdesk-admin');
+
+  // His page still asks for the thread. By the time Anna has her second comment, the first would have reached him.
+  const secret = 'Only for the team.';
+  for (const text of [secret, 'Really.']) {
+    await anna.comment(text);
+    await eventually('the comment', async () => (await anna.thread()).at(-1), text);
+  }
+  expect(ben.received.includes(secret), false, 'the comment has reached him');
+
+  await membership.click();
+  await eventually('the queue is back', async () => (await ben.queue()).length, 30);
+  await eventually('the thread is back', async () => (await ben.thread()).at(-2), secret);
+  await eventually('the comment has reached him now', () => ben.received.includes(secret), true);
+  await eventually('he is a viewer again', () => anna.viewers(), ['ben']);
+}
+
+// Anna is in both teams, and Ben only in the first.
+async function moved(it, anna, ben, admin, ticket) {
+  const has = async (agent) => (await agent.queue()).some(({ id }) => id === ticket);
+  await admin.getByRole('listitem').filter({ hasText: `#${ticket}` }).getByRole('button', { name: 'Move to technical' }).click();
+  await eventually('Ben has lost it', () => ben.texts('.empty'), [`#${ticket} is not in your teams.`]);
+  await eventually('it has left his queue', () => has(ben), false);
+  await eventually('his queue has filled itself', async () => (await ben.queue()).length >= 30, true);
+  await eventually('its thread on his device', () => ben.hasStored(`/thread/${ticket}/`), false);
+  await anna.press('technical');
+  await anna.page.getByRole('list', { name: 'Queue of technical' }).waitFor();
+  await eventually('it is in the other queue', () => has(anna), true);
+  await anna.comment('Now with us.');
+  await eventually('her thread goes on', async () => (await anna.thread()).at(-1), 'Now with us.');
+  await it.shots(anna.page, 'helpdesk-moved');
+  await anna.press('billing');
+}
+
+// No earlier comment has caused a notification: their agents were online, or no longer in the team.
+async function notified(it, anna, ben, ticket) {
+  await anna.open(ticket);
+  await ben.open(ticket);
+  await ben.press('Assign to me');
+  await eventually('the assignee', () => anna.texts('.assignee b'), ['ben']);
+  await eventually('Ben is there', () => anna.viewers(), ['ben']);
+  await anna.comment('He reads this.');
+  await eventually('the comment', async () => (await ben.thread()).at(-1), 'He reads this.');
+  await ben.page.close();
+  await eventually('Ben has left', () => anna.viewers(), []);
+  await anna.comment('He misses this.');
+  await eventually('the notification', () => notifications(it), [`would notify ben, who is offline: anna wrote "He misses this." on #${ticket}`]);
+}
+
+class Agent {
+  received = ''; // all frames from the node
+
+  static async logIn(it, context, name, port) {
+    const agent = new Agent();
+    agent.name = name;
+    agent.network = await relay(it, port, new URL(it.args.page).host);
+    agent.page = await it.page(context);
+    agent.page.on('websocket', (socket) => socket.on('framereceived', ({ payload }) => (agent.received += payload)));
+    await agent.page.setViewportSize(WINDOW);
+    // A request is `sent` for too short a time to wait for it.
+    await agent.page.addInitScript(() => {
+      window.states = new Set();
+      const note = () => document.querySelectorAll('.state').forEach((state) => window.states.add(state.textContent));
+      new MutationObserver(note).observe(document, { subtree: true, childList: true, characterData: true });
+    });
+    await agent.page.goto(`${agent.network.url}/?as=${name}`);
+    return agent;
+  }
+
+  texts(selector) { return this.page.locator(selector).allTextContents(); }
+  notices() { return this.texts('.notices span'); }
+  thread() { return this.texts('.thread li:has(time) p'); } // without the comments that wait
+  viewers() { return this.page.locator('.ticket .people .avatar').evaluateAll((all) => all.map((avatar) => avatar.title)); }
+  press(name) { return this.page.getByRole('button', { name }).click(); }
+
+  queue() {
+    return this.page.locator('.queue li').evaluateAll((rows) => rows.map((row) => ({
+      id: Number(row.querySelector('a').hash.slice(1)),
+      priority: Number(row.querySelector('.priority').textContent),
+      due: row.querySelector('time')?.dateTime,
+      isFree: !!row.querySelector('.nobody'),
+    })));
+  }
+
+  async open(ticket) {
+    await this.page.locator(`.queue a[href="#${ticket}"]`).click();
+    await this.page.locator('.ticket', { hasText: `#${ticket} ·` }).locator('.thread li').first().waitFor();
+  }
+
+  async comment(text) {
+    await this.page.getByLabel('Comment').fill(text);
+    await this.press('Send');
+  }
+
+  async goOffline() {
+    this.network.down();
+    await eventually('offline', () => this.texts('.status'), ['offline']);
+  }
+
+  async goOnline() {
+    await this.network.up();
+    await this.page.evaluate(() => dispatchEvent(new Event('online')));
+  }
+
+  // hasStored returns whether a key or a value of the client's store has this text.
+  hasStored(text) {
+    return this.page.evaluate(async (text) => {
+      const result = (request) => new Promise((resolve, reject) => Object.assign(request, { onsuccess: () => resolve(request.result), onerror: reject }));
+      const database = await result(indexedDB.open('tidewire'));
+      const items = database.transaction('items').objectStore('items');
+      const all = await Promise.all([result(items.getAllKeys()), result(items.getAll())]);
+      database.close();
+      return JSON.stringify(all).includes(text);
+    }, text);
+  }
+}
+
+const printed = (it) => readFileSync(it.args.log, 'utf8');
+const notifications = (it) => printed(it).split('\n').filter((line) => line.startsWith('would notify'));
+
+function expect(got, want, what) {
+  if (!isDeepStrictEqual(got, want)) throw new Error(`${what}: got ${JSON.stringify(got)}, want ${JSON.stringify(want)}`);
+}
+
+const eventually = (what, get, want) => patiently(async () => expect(await get(), want, what));
