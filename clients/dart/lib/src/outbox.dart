@@ -327,7 +327,8 @@ final class Outbox implements Rider, Asker {
 
   Future<void> _moveSent() async {
     try {
-      await Future.forEach([..._queued.where((letter) => letter.awaitsReply)], _letters.save);
+      final sent = _queued.where((letter) => letter.until != null && letter.refusal == null);
+      await Future.forEach([...sent], _letters.save);
     } finally {
       _changed(); // a full store must not keep the replies away, which would make room
     }
