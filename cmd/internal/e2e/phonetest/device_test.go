@@ -132,9 +132,7 @@ func (b *backend) newHandset(t *testing.T, l language) *handset {
 	}
 	h.options = object{"nodes": urls, "token_file": filepath.Join(t.TempDir(), "token"), "locks": true,
 		"store": t.TempDir(), "store_bytes": storeBytes, "faulty": true, "backoff_ms": 200}
-	if l.hasRequests() {
-		h.options["replies"] = strings.TrimSuffix(h.subject("replies", ""), "/")
-	}
+	h.options["replies"] = strings.TrimSuffix(h.subject("replies", ""), "/")
 	h.logIn("anna", time.Hour)
 	b.handsets.Store(h.id, h)
 	return h

@@ -59,6 +59,8 @@ func (l *ledger) hear(e event) error {
 		return l.replied(e)
 	case e.What == "withdrawn" && e.Fields["ok"] == true:
 		n.never, n.owed = "it was withdrawn", false
+	case e.What == "refused" && e.Name == lateReplies:
+		return l.reported(e.Fields)
 	case e.What == "refused":
 		return n.failed(e.Fields)
 	case e.What == "error" && e.Name == "client":

@@ -10,8 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// hasRequests reports whether a driver has the command request.
-func (l language) hasRequests() bool { return l == javaScript }
+// lateReplies is the name under which a phone listens for the replies to requests without a caller.
+const lateReplies = "late"
 
 // askHeader marks the notes that are requests. Its value is the mid.
 const askHeader = "ask"

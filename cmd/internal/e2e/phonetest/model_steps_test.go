@@ -82,7 +82,7 @@ func (m *model) publish(key string, expires int) *note {
 	}
 	mustRestore := m.fault == "none" && len(m.tabs) == 1
 	verb := "pub"
-	if m.language.hasRequests() && n.number%3 == 1 {
+	if n.number%3 == 1 {
 		verb = "request"
 		m.makeRequest(n, options)
 	}

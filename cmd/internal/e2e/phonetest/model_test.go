@@ -183,7 +183,9 @@ func (m *model) openTab(number int, fault object) {
 		m.expect(fault)
 	}
 	m.narrate("  tab %d starts at n%d, store fault %s", number, first+1, text(fault))
-	m.obey("client", "", "", options)
+	if m.obey("client", "", "", options) && m.language != javaScript { // whose driver always listens
+		m.obey("listen", lateReplies, "", nil)
+	}
 }
 
 // stop kills the app.
