@@ -51,7 +51,7 @@ func (a *AdminAccess) Problem(listen string) (name, value, right string) {
 	case a.TLSClientCA != "" && a.TLSCert == "":
 		return "TIDEWIRE_ADMIN_TLS_CLIENT_CA", a.TLSClientCA, "client certificates need TLS: set TIDEWIRE_ADMIN_TLS_CERT and TIDEWIRE_ADMIN_TLS_KEY too"
 	case !a.Needed() && !replication.OnLoopback(listen):
-		return "TIDEWIRE_ADMIN_LISTEN", listen, "anyone who reaches this port can read everything and change the members: set TIDEWIRE_ADMIN_TOKEN, or TIDEWIRE_ADMIN_TLS_CLIENT_CA with TIDEWIRE_ADMIN_TLS_CERT and _KEY, or listen on 127.0.0.1"
+		return "TIDEWIRE_ADMIN_LISTEN", listen, "anyone who reaches this port can read everything and change the cluster's members: set TIDEWIRE_ADMIN_TOKEN, or TIDEWIRE_ADMIN_TLS_CLIENT_CA with TIDEWIRE_ADMIN_TLS_CERT and _KEY, or listen on 127.0.0.1"
 	}
 	return "", "", ""
 }

@@ -76,7 +76,7 @@ func (c *Config) Exposures() []Exposure {
 	}
 	switch admin := "admin port " + c.AdminListen; {
 	case !c.Admin.Needed():
-		add(false, admin, "every program on this machine may read everything and change the members", "TIDEWIRE_ADMIN_TOKEN requires a token")
+		add(false, admin, "every program on this machine may read everything and change the cluster's members", "TIDEWIRE_ADMIN_TOKEN requires a token")
 	case c.Admin.Token.IsSet() && c.Admin.TLSCert == "" && !replication.OnLoopback(c.AdminListen):
 		add(true, admin, "the admin token crosses the network unencrypted", "Set TIDEWIRE_ADMIN_TLS_CERT and TIDEWIRE_ADMIN_TLS_KEY")
 	}
