@@ -64,14 +64,15 @@ func replyOnce(db *bbolt.DB, key []byte, request *kgo.Record) (reply []byte, err
 	return reply, err
 }
 
-// replyKey returns nil for a record that nobody can be waiting for.
+// replyKey returns nil for a record that nobody can be waiting for. That includes a user such as anna/b,
+// whose replies would be among Anna's.
 func replyKey(request *kgo.Record) []byte {
 	headers := map[string]string{}
 	for _, h := range request.Headers {
 		headers[h.Key] = string(h.Value)
 	}
 	user, mid := headers["tidewire-user"], headers["tidewire-mid"]
-	if user == "" || mid == "" || len(user+mid) >= 2048 {
+	if user == "" || mid == "" || strings.Contains(user, "/") || len(user+mid) >= 2048 {
 		return nil
 	}
 	return []byte(user + "/" + mid)

@@ -45,9 +45,12 @@ def reply_key(request: Message) -> bytes | None:
     """Returns None for a record that nobody can be waiting for."""
     headers = dict(request.headers() or [])
     user, mid = headers.get("tidewire-user"), headers.get("tidewire-mid")
-    if isinstance(user, bytes) and isinstance(mid, bytes) and user and mid and len(user + mid) < 2048:
-        return user + b"/" + mid
-    return None
+    if not isinstance(user, bytes) or not isinstance(mid, bytes):
+        return None
+    # The replies to a user such as anna/b would be among Anna's.
+    if not user or not mid or b"/" in user or len(user + mid) >= 2048:
+        return None
+    return user + b"/" + mid
 
 
 def check_delivery(error: KafkaError | None, _: Message) -> None:

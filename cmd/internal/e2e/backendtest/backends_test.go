@@ -98,6 +98,7 @@ func (s *stage) run(show string) {
 		{header(bridge.HeaderMid, "anonymous")},
 		{header(bridge.HeaderUser, s.user), {Key: bridge.HeaderMid}},
 		{header(bridge.HeaderUser, strings.Repeat("u", 40_000)), header(bridge.HeaderMid, "long")},
+		{header(bridge.HeaderUser, s.user+"/b"), header(bridge.HeaderMid, "slash")}, // s.user could read this reply
 	} {
 		key := []byte(strings.TrimPrefix(show, "/commands/"))
 		kafkatest.NewProducer(t, s.brokers).Produce(&kafkatest.Record{Topic: "commands", Key: key, Value: []byte(`{"book":1}`), Headers: headers})
@@ -106,6 +107,9 @@ func (s *stage) run(show string) {
 		`{"book":` + strings.Repeat("9", 5000) + `}`, strings.Repeat("[", 20_000)}
 	for i, value := range junk {
 		s.ask(app, show, fmt.Sprint("junk", i), value, invalid)
+	}
+	if got := s.replies("b/slash"); len(got) > 0 {
+		t.Fatalf("the user can read the replies %q of another one, whose name has a slash", got)
 	}
 	s.ask(app, "/commands", "no key", `{"book":1}`, invalid)
 	s.expect(app, show, tidewire.Message{Mid: "null", Value: tidewire.Null()}, invalid)
