@@ -196,7 +196,11 @@ func (k *heldKey) answered(a *answer, hasValue bool) {
 
 // unheld is called when the node has taken the key away.
 func (k *heldKey) unheld(a *answer) {
-	k.sendLater(a)
+	// If Kafka or the topic's schema has refused this value, only another one is worth sending.
+	isBadValue := a.retry() == 0 && (a.Reason == CodeBadRequest || a.Reason == CodeTooLarge)
+	if !isBadValue {
+		k.sendLater(a)
+	}
 	k.show("", &Error{Code: a.Reason, Message: "the node has taken away " + k.subject, Retry: a.retry()})
 	k.c.useRoom()
 }
