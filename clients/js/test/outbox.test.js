@@ -126,6 +126,23 @@ test('an entry that cannot be read stays, and one that cannot be read yet is not
   assert.deepEqual([written(node), keysOf(store, 'out')], [[1, 2], ['tidewire//out/0/x']]);
 });
 
+test('a store that fails altogether holds up no publish, and its own are sent when it is back', async (t) => {
+  const { node, client } = await table(t);
+  const store = memoryStore();
+  const first = paused(client, { store });
+  void outcome(first.publish('/t/a', 1));
+  await first.close();
+  let isBroken = true;
+  const failing = (name) => (...args) => (isBroken ? Promise.reject(new Error('gone')) : store[name](...args));
+  const k = client({ store: Object.fromEntries(['getItem', 'setItem', 'removeItem', 'getAllKeys'].map((name) => [name, failing(name)])) });
+  const warned = [];
+  k.on('error', ({ code, mid, value }) => mid && warned.push([code, value, written(node).length]));
+  await k.publish('/t/a', 2);
+  isBroken = false;
+  await eventually('sent', () => written(node).length === 2);
+  assert.deepEqual([written(node), warned], [[2, 1], [['storage', 2, 0]]]);
+});
+
 for (const hasLocks of [true, false]) {
   test(`edits keep their order across tabs, ${hasLocks ? 'with' : 'without'} locks`, async (t) => {
     useLocks(t, hasLocks);

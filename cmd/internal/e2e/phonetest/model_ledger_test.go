@@ -17,6 +17,8 @@ type note struct {
 	data         object
 	expires      bool
 	asks         bool // it is a request
+	launch       int  // how often the app had been started when it was published
+	blind        bool // reads of the store could fail at that time
 
 	owed      bool   // it was shown as pending and stored, so it must be written or handed back
 	unsafe    bool   // the app has heard that it is not stored, and has got its content
@@ -33,9 +35,10 @@ type note struct {
 
 // A ledger holds what an app was told about its publishes against the records in Kafka.
 type ledger struct {
-	author  string
-	hasTabs bool
-	notes   []*note
+	author   string
+	hasTabs  bool
+	launches int // of the app, so far
+	notes    []*note
 }
 
 func (l *ledger) find(mid any) *note {
@@ -105,6 +108,13 @@ func (l *ledger) reported(failure object) error {
 	return nil
 }
 
+// mustPrecede reports whether a note must be in Kafka before another one. JavaScript sends a publish that
+// the store has not taken. If it cannot read the store either, it does not know what earlier starts have left.
+func (n *note) mustPrecede(other *note) bool {
+	isUnknown := other.unsafe && other.blind && n.launch < other.launch
+	return n.subject == other.subject && n.number < other.number && !isUnknown
+}
+
 func (n *note) isGated() bool { return strings.HasSuffix(n.subject, "/"+gatedKey) }
 
 func (n *note) differs(letter object) error {
@@ -145,7 +155,7 @@ func (l *ledger) excuse() {
 // judge compares the notes with Kafka's records. What is wrong stays so; what is missing may yet come.
 func (l *ledger) judge(records []kafkatest.Record) (wrong, missing error) {
 	written := map[*note]bool{}
-	last := map[string]*note{}
+	var ordered []*note // those that are written so far, and whose place is promised
 	for _, r := range records {
 		headers := map[string]string{}
 		for _, h := range r.Headers {
@@ -164,10 +174,11 @@ func (l *ledger) judge(records []kafkatest.Record) (wrong, missing error) {
 		case "/notes/"+string(r.Key) != n.subject || string(r.Value) != text(n.data) || headers["note"] != n.mid:
 			return fmt.Errorf("%s was written as %s: %s with %v", n.mid, r.Key, r.Value, headers), nil
 		case n.unordered:
-		case last[n.subject] != nil && last[n.subject].number > n.number:
-			return fmt.Errorf("%s has overtaken %s", last[n.subject].mid, n.mid), nil
 		default:
-			last[n.subject] = n
+			if i := slices.IndexFunc(ordered, n.mustPrecede); i >= 0 {
+				return fmt.Errorf("%s has overtaken %s", ordered[i].mid, n.mid), nil
+			}
+			ordered = append(ordered, n)
 		}
 		written[n] = true
 	}

@@ -73,6 +73,7 @@ func (m *model) publishSome() {
 func (m *model) publish(key string, expires int) *note {
 	n := &note{number: len(m.ledger.notes), subject: m.subject("notes", key), expires: expires > 0}
 	n.mid = fmt.Sprint(m.id, "-", n.number)
+	n.launch, n.blind = m.ledger.launches, strings.HasPrefix(m.fault, "fail")
 	n.data = object{"text": n.mid + strings.Repeat(" note", oneOf(m, 1, 10, 300))}
 	m.ledger.notes = append(m.ledger.notes, n)
 	m.tab.callers = append(m.tab.callers, n)

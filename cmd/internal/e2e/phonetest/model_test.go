@@ -164,6 +164,7 @@ func (m *model) written() []kafkatest.Record {
 // launch starts the app. fault is that of its store, or nil.
 func (m *model) launch(fault object) {
 	m.app = startApp(m.t, m.language)
+	m.ledger.launches++
 	m.heard, m.fault, m.mayDie = 0, "none", false
 	for i := range m.tabs {
 		m.openTab(i, fault)
