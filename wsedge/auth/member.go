@@ -262,6 +262,10 @@ func (t *trial) find(c *template) (candidates []candidate, otherwise Verdict) {
 	}
 	key := t.keyOf(known, prefix)
 	seen, err := t.tables.Keys(c.topic, key, prefix, max(t.left, 0), func(found []byte, sure bool) bool {
+		if c.isAmbiguous(found) {
+			t.noteAmbiguous(c, found)
+			return true
+		}
 		var value []byte
 		if c.binds {
 			var more bool
@@ -289,6 +293,14 @@ func (t *trial) find(c *template) (candidates []candidate, otherwise Verdict) {
 		t.note(c, key, prefix, candidates, err)
 	}
 	return candidates, otherwise
+}
+
+// noteAmbiguous adds the fact that a key was passed over.
+func (t *trial) noteAmbiguous(c *template, key []byte) {
+	if t.explains {
+		s := subject.Subject{Kind: subject.OneKey, Topic: c.topic, Key: key}
+		t.facts = append(t.facts, s.String()+" does not count, because ~0 and ~1 stand for other characters there: make a mapping of these columns")
+	}
 }
 
 // note adds the facts about one look at a table.
@@ -357,7 +369,7 @@ func (t *trial) mayHold(c *template) Verdict {
 	_, err := t.tables.Keys(c.topic, t.keyOf(known, prefix), prefix, MaxVisits, func(key []byte, sure bool) bool {
 		clear(t.values[:])
 		switch {
-		case !t.match(c.segments, c.prefix, key):
+		case !t.match(c.segments, c.prefix, key), c.isAmbiguous(key):
 		case sure:
 			verdict = Allowed
 		default:

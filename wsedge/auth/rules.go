@@ -40,6 +40,8 @@ type template struct {
 	prefix   bool   // it ends with /*
 	// binds means that the last of the segments of a condition is a name that has no value yet.
 	binds bool
+	// escaped is how many of the last segments of a condition lie in a key whose columns are escaped.
+	escaped int
 }
 
 // A slot is a segment of a template: a claim, a name, or else fixed bytes.

@@ -210,6 +210,7 @@ func (e *env) parse() (Config, error) {
 	e.parseMappings(&c, &p)
 	c.checkPresence(&p)
 	e.checkRuleTables(&c, &p)
+	c.markEscapes()
 	e.parseFields(&c, &p)
 	e.parseRegistry(&c, &p)
 	e.parseAudit(&c, &p)

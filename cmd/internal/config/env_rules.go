@@ -93,6 +93,31 @@ func (e *env) checkRuleTables(c *Config, p *problems) {
 	}
 }
 
+// markEscapes tells the rules which of their tables have escaped keys. The mappings must be parsed.
+func (c *Config) markEscapes() {
+	rules := c.Rules()
+	if rules == nil {
+		return
+	}
+	mark := func(plain []*auth.Rule) (marked []*auth.Rule) {
+		for _, rule := range plain {
+			marked = append(marked, rule.WithEscapes(c.escapesOf))
+		}
+		return marked
+	}
+	c.Auth.Rules = auth.NewRules(mark(rules.Sub), mark(rules.Pub))
+}
+
+// escapesOf returns how many segments of a table's keys precede the key in Kafka, and whether a format escapes
+// the columns of that key.
+func (c *Config) escapesOf(table string) (before int, escapes bool) {
+	if m := c.mappingNamed(table); m != nil {
+		table = m.Source
+		before = len(shapeOf(m.Template()).segments) - 1
+	}
+	return before, c.Records.joinsColumns(table)
+}
+
 func topicOf(subject string) string {
 	topic, _, _ := strings.Cut(strings.TrimPrefix(subject, "/"), "/")
 	return topic

@@ -5,6 +5,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/tidewire/tidewire/wsedge/auth"
+	"github.com/tidewire/tidewire/wsedge/subject"
 )
 
 func withRules(t *testing.T, more map[string]string) (Config, error) {
@@ -46,6 +49,65 @@ func TestWrongRulesStopTheStart(t *testing.T) {
 	} {
 		if _, err := withRules(t, more); err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "TIDEWIRE_MEMBER_") {
 			t.Errorf("%v: %v, want %q", more, err, want)
+		}
+	}
+}
+
+// sortedKeys has the keys of each table.
+type sortedKeys map[string][]string
+
+func (tables sortedKeys) Keys(topic string, key []byte, prefix bool, _ int, visit func([]byte, bool) bool) (int, error) {
+	for _, found := range tables[topic] {
+		if (found == string(key) || prefix && strings.HasPrefix(found, string(key))) && !visit([]byte(found), true) {
+			break
+		}
+	}
+	return 1, nil
+}
+
+// The format debezium writes the key of the member a~b as a~0b/1. Whoever took the name a~0b got that member's teams.
+func TestEscapedKeysAllowNobodyElse(t *testing.T) {
+	tables := sortedKeys{
+		"members": {"anna/1", "anna/x~0y", "a~0b/1", "a~1b/1"},
+		"active":  {"true/anna/1", "true/a~0b/1"},
+		"roles":   {"a~0b/1/a~00b/1"},
+		"staff":   {"a~0b"},
+		"plain":   {"a~0b/1", "x~0y/1"},
+	}
+	for _, c := range []struct {
+		condition, user string
+		want            auth.Verdict
+	}{
+		{"/members/${sub}/{team}", "anna", auth.Allowed},
+		{"/members/${sub}/{team}", "a~0b", auth.Refused},
+		{"/members/${sub}/{team}", "a~1b", auth.Refused},
+		{"/members/${sub}/{group} /plain/{group}/{team}", "anna", auth.Refused}, // her group is x~y
+		{"/active/true/${sub}/{team}", "anna", auth.Allowed},
+		{"/active/true/${sub}/{team}", "a~0b", auth.Refused},
+		{"/roles/${sub}/{team}/*", "a~0b", auth.Allowed},             // fields are not escaped
+		{"/staff/${sub} /plain/${sub}/{team}", "a~0b", auth.Allowed}, // nor is a single column, or a key without a format
+	} {
+		cfg, err := withRules(t, map[string]string{
+			"TIDEWIRE_KAFKA_TOPICS":  "members,tickets,staff,plain",
+			"TIDEWIRE_KAFKA_FORMATS": "/(members|staff)/=debezium",
+			"TIDEWIRE_SUBJECTS":      "active+state=members:${active}/${key},roles+state=members:${user}/${team}/${key}",
+			"TIDEWIRE_MEMBER_SUB":    "/tickets/{team} if " + c.condition,
+			"TIDEWIRE_MEMBER_PUB":    "",
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		member := cfg.Rules().Member(map[string]any{"sub": c.user})
+		asked := subject.Subject{Kind: subject.OneKey, Topic: "tickets", Key: []byte("1")}
+		got, findings := member.Explain(tables, auth.ActionSub, asked)
+		if got != c.want {
+			t.Errorf("%s for %s: verdict %d, want %d", c.condition, c.user, got, c.want)
+		}
+		if facts := strings.Join(findings[0].Facts, "; "); strings.Contains(facts, "make a mapping") != (c.want == auth.Refused) {
+			t.Errorf("%s for %s: %s", c.condition, c.user, facts)
+		}
+		if targets, _ := member.Targets(tables, auth.ActionSub, "tickets"); c.user != "anna" && (len(targets) > 0) != (c.want == auth.Allowed) {
+			t.Errorf("%s for %s: the description has %v", c.condition, c.user, targets)
 		}
 	}
 }

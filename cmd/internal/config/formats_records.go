@@ -56,6 +56,15 @@ func (r *RecordFormats) nameOf(topic string, key bool) string {
 	return found.name()
 }
 
+// joinsColumns reports whether a format makes a topic's keys from their columns. r may be nil.
+func (r *RecordFormats) joinsColumns(topic string) bool {
+	if r == nil {
+		return false
+	}
+	key := r.nameOf(topic, true)
+	return strings.HasSuffix(key, format.Connect) || key == "" && format.IsTable(r.nameOf(topic, false))
+}
+
 // Warnings returns what the formats have noticed in the records of these topics. r may be nil.
 func (r *RecordFormats) Warnings(topics map[string]port.TopicMeta) (out []port.TopicWarning) {
 	if r == nil {
