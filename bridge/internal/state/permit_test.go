@@ -1,6 +1,7 @@
 package state_test
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"sync/atomic"
@@ -10,6 +11,7 @@ import (
 	"github.com/tidewire/tidewire/bridge"
 	. "github.com/tidewire/tidewire/bridge/internal/bridgetest"
 	"github.com/tidewire/tidewire/bridge/internal/state"
+	"github.com/tidewire/tidewire/bridge/port"
 )
 
 func deciding(c *bridge.Config) { c.Deciding = []string{"mine", "orders"} }
@@ -229,6 +231,37 @@ func TestUnreadableKeyPutsAllOlderRowsInDoubt(t *testing.T) {
 		time.Sleep(time.Second)
 		n.wantKeys("afterwards", "mine", "anna/k(a)? anna/k(b)")
 		n.wantKeys("afterwards", "orders", "k(a)? k(b)")
+	})
+}
+
+// A connector reports a TRUNCATE in one record without a key. The node warned of it, and let all members in.
+func TestTruncatePutsAllOlderRowsInDoubt(t *testing.T) {
+	events := &port.RecordFormat{Name: "events", Key: port.Decoded, Value: port.Decoded}
+	events.Convert = func(r port.Record, _ func(port.SchemaID, bool) port.ValueReader) (port.Record, error) {
+		if string(r.Value) != "truncate" {
+			return r, nil
+		}
+		r.Key, r.Value = []byte(port.Withheld), []byte(port.Withheld)
+		return r, errors.New("the table was truncated")
+	}
+	format := func(c *bridge.Config) { c.Formats = func(string) *port.RecordFormat { return events } }
+	inShop(t, func(t *testing.T, s *shop) {
+		s.order(0, "a", "anna")
+		s.order(1, "b", "ben")
+		n := s.start(t.TempDir(), "", nil, deciding, format)
+		narrowed := countNarrowed(n)
+		time.Sleep(time.Second)
+		s.write(0, "", "truncate")
+		if !narrowed() {
+			t.Error("it is not reported")
+		}
+		s.order(1, "b", "ben")
+		later := s.start(t.TempDir(), "", nil, deciding, format)
+		time.Sleep(time.Second)
+		for _, n := range []*shopNode{n, later} {
+			n.wantKeys("afterwards", "orders", "a? b")
+			n.wantKeys("afterwards", "mine", "anna/a? ben/b")
+		}
 	})
 }
 

@@ -110,6 +110,9 @@ func (f *unreadFloor) covers(r *keyindex.Row, scale ledger.Scale) bool {
 
 // noteUnread notes a record that the index is about to get, unless it has it already. The caller holds mu.
 func (x *index) noteUnread(partition int32, own []byte, r *port.Record, fault mapping.Fault) {
+	if own == nil && string(r.Key) == port.NoRow { // a TRUNCATE is no fault of a list, but may have removed any row
+		fault = mapping.FaultKey
+	}
 	isNew := r.Offset >= x.keys.Part(partition).Next
 	isLeftToOwn := x.mapping != nil && own == nil
 	if isNew && !isLeftToOwn && x.unread.note(partition, x.scale().Kafka(r.Offset), own, r.Timestamp, fault.Reason) {
