@@ -1,16 +1,19 @@
 package kafkaio
 
 import (
+	"errors"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/segmentio/kafka-go/sasl/plain"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 )
 
@@ -69,6 +72,16 @@ func TestBusyBrokerIsAskedAgain(t *testing.T) {
 	must(t, err)
 	defer client.Close()
 	if _, err := client.DialAny(t.Context()); err == nil || !retriable(err) {
+		t.Errorf("error %v", err)
+	}
+}
+
+// Permissions outlast an outage of Kafka, but not a refusal, so callers must be able to tell the two apart.
+func TestEndSaysThatTheTopicMayNotBeRead(t *testing.T) {
+	k := kafkatest.Fake(t, kfake.SeedTopics(1, "t"))
+	r := newRig(t, k.Brokers(), "t")
+	k.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.ListOffsets, kmsg.OffsetForLeaderEpoch}, Err: kerr.TopicAuthorizationFailed, Count: -1})
+	if _, err := r.offsets.End(t.Context(), bridge.TopicPartition{Topic: "t"}); !errors.Is(err, port.ErrMayNotRead) {
 		t.Errorf("error %v", err)
 	}
 }

@@ -95,7 +95,8 @@ type Offsets interface {
 	// Latest is the last stable offset: the end that a read_committed reader can reach.
 	Latest(ctx context.Context, tp TopicPartition) (Offset, error)
 	// End is the end of the leader's log. It includes records that no consumer can read yet: those
-	// of open transactions and after them, and those that followers lack.
+	// of open transactions and after them, and those that followers lack. If Kafka refuses
+	// the topic to this client, the error is ErrMayNotRead.
 	End(ctx context.Context, tp TopicPartition) (Offset, error)
 	// AtTime is the first offset whose timestamp is at or after t, or the latest if there is none.
 	AtTime(ctx context.Context, tp TopicPartition, t time.Time) (Offset, error)
@@ -186,7 +187,7 @@ type ReplayRange struct {
 // ErrAnotherTopic: the topic was deleted, and another one was created with its name.
 var ErrAnotherTopic = errors.New("the topic was created again")
 
-// ErrMayNotRead ends a replay if Kafka does not allow this client to read the topic.
+// ErrMayNotRead means that Kafka does not allow this client to read the topic. It ends a replay.
 var ErrMayNotRead = errors.New("no permission to read")
 
 // ErrStop ends a replay without an error when an emit function returns it.

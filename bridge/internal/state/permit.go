@@ -41,7 +41,8 @@ var (
 	errNoTopic    = errors.New("the node does not know this topic yet, or Kafka does not have it")
 	errIndexing   = errors.New("the node is still reading the topic")
 	errUnverified = errors.New("the node has not yet read up to the end of the topic in Kafka")
-	errBehind     = fmt.Errorf("the node is more than %v behind Kafka in this topic: look for an open transaction in it, and at the lag", maxLag)
+	errBehind     = fmt.Errorf("the node is more than %v behind Kafka in this topic: "+
+		"look for an open transaction in it, at the lag, and whether the Kafka user may read it", maxLag)
 )
 
 // current returns the index of a topic or mapping, if permissions can rely on it.

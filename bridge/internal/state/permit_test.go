@@ -1,6 +1,7 @@
 package state_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -165,6 +166,47 @@ func TestLastKnownTableHoldsWithoutKafka(t *testing.T) {
 		n = s.start(dir, "", nil, deciding)
 		time.Sleep(time.Minute)
 		n.wantKeys("a node that starts", "orders", "error")
+	})
+}
+
+// refusingOffsets refuses to tell where logs end, as Kafka does to a user without a permission for the topic.
+type refusingOffsets struct {
+	port.Offsets
+	refuses atomic.Bool
+}
+
+func (o *refusingOffsets) End(ctx context.Context, tp port.TopicPartition) (port.Offset, error) {
+	if o.refuses.Load() {
+		return 0, port.ErrMayNotRead
+	}
+	return o.Offsets.End(ctx, tp)
+}
+
+// Somebody changes the ACLs of the table's topic. The node took Kafka's refusal for an outage, and delivered the
+// other topics by the old table for as long as it ran.
+func TestTableThatKafkaRefusesDecidesNothing(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		s.order(0, "a", "anna")
+		offsets := &refusingOffsets{Offsets: s.k}
+		n := s.start(t.TempDir(), "", nil, deciding, func(c *bridge.Config) { c.Offsets = offsets })
+		narrowed := countNarrowed(n)
+		refuseFor := func(d time.Duration) {
+			offsets.refuses.Store(true)
+			time.Sleep(d)
+			offsets.refuses.Store(false)
+		}
+		time.Sleep(time.Second)
+		refuseFor(20 * time.Second)
+		time.Sleep(time.Minute)
+		if n.wantKeys("after a short refusal", "mine", "anna/a"); narrowed() {
+			t.Error("clients were suspended")
+		}
+		refuseFor(35*time.Second + time.Millisecond)
+		if n.wantKeys("a long refusal", "mine", "error"); !narrowed() || !n.warns("the Kafka user may") {
+			t.Error("it is not reported")
+		}
+		time.Sleep(5 * time.Second)
+		n.wantKeys("after it", "mine", "anna/a")
 	})
 }
 

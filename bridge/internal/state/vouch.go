@@ -2,9 +2,12 @@ package state
 
 import (
 	"context"
+	"errors"
+	"slices"
 	"time"
 
 	"github.com/tidewire/tidewire/bridge/internal/replica"
+	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/internal/mono"
 )
 
@@ -63,11 +66,20 @@ func (r *round) fallBehind() {
 	}
 }
 
+// beyondAnyEnd is an offset that no log reaches, and that can still be scaled.
+const beyondAnyEnd port.Offset = 1 << 50
+
 // lookAtEnds asks where Kafka's logs end, including what no consumer can read yet. The look has no starts.
+//
+// A refusal is no outage: the table goes on changing, and the other topics still arrive. It gives ends that are
+// out of reach until a later answer lowers them, so it counts as lag.
 func (r *round) lookAtEnds() (*look, error) {
 	at := time.Now()
 	ctx, cancel := context.WithTimeout(r.ctx, replica.ResolveTimeout)
 	defer cancel()
 	ends, err := r.askOffsets(ctx, r.svc.cfg.Offsets.End)
+	if errors.Is(err, port.ErrMayNotRead) {
+		return &look{at: at, ends: slices.Repeat([]port.Offset{beyondAnyEnd}, len(ends))}, nil
+	}
 	return &look{at: at, ends: ends}, err
 }
