@@ -25,7 +25,7 @@ func (b *Bridge) OnOutdated(f func(topic string, keys [][]byte)) { b.state.OnOut
 // key that has a prefix, until visit returns false. sure is false if a record that could not be read may
 // have changed the key, which may then exist or not. visit must not keep the key or call the Bridge.
 //
-// Keys returns how many keys it has looked at, including deleted ones, and stops at the first after most.
+// Keys returns how many keys it has looked at, a deleted one counting as a fraction, and stops at the first after most.
 // It never waits. It fails unless the node has read all that Kafka had half a minute ago, and all that
 // Kafka had when the node started.
 func (b *Bridge) Keys(topic string, key []byte, prefix bool, most int, visit func(key []byte, sure bool) bool) (seen int, err error) {

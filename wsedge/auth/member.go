@@ -14,7 +14,7 @@ type Tables interface {
 	// visit returns false. It also calls it, with sure false, for a key of which it cannot tell whether it
 	// exists. visit must not keep the key or call Keys.
 	//
-	// Keys returns how many keys it has looked at, including deleted ones. It stops at the first after
+	// Keys returns how many keys it has looked at, and may count deleted ones. It stops at the first after
 	// most. An error means that the table is not known now. Keys never waits.
 	Keys(topic string, key []byte, prefix bool, most int, visit func(key []byte, sure bool) bool) (seen int, err error)
 }

@@ -32,7 +32,7 @@ func (g *Guard) Check(id *auth.Identity, action string, subject protocol.Subject
 	case verdict == auth.Allowed:
 		return witness, nil
 	case verdict == auth.TooWide:
-		message := fmt.Sprintf("a rule would have to look at more than %d keys to decide this: its first condition must be the one that has the fewest", auth.MaxVisits)
+		message := fmt.Sprintf("a rule would have to look at more than %d keys to decide this: its first condition must be the one that has the fewest, counting those deleted lately", auth.MaxVisits)
 		return witness, &protocol.Error{Code: protocol.CodeLimit, Message: message}
 	case verdict == auth.InDoubt && action == auth.ActionPub:
 		// The code is not `unavailable`, which would mean that the publish may have been written.

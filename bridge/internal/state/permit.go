@@ -78,6 +78,10 @@ func (s *Service) current(name string) (*index, error) {
 	return x, nil
 }
 
+// marksPerKey is how many deleted keys count as one in Keys. They lead to no further look, and a busy table
+// has many: they must not keep a member out.
+const marksPerKey = 32
+
 // Keys implements Bridge.Keys.
 func (s *Service) Keys(name string, key []byte, prefix bool, most int, visit func(key []byte, sure bool) bool) (seen int, err error) {
 	x, err := s.current(name)
@@ -95,15 +99,20 @@ func (s *Service) Keys(name string, key []byte, prefix bool, most int, visit fun
 	if r == nil || r.ctx.Err() != nil || currency(r.currency.Load()) != upToDate { // the next round may have replaced the keys
 		return 0, errIndexing
 	}
+	marks := 0
 	x.keys.Each(key, prefix, func(found []byte, exists bool) bool {
-		if seen++; seen > most {
-			return false
-		}
 		sure := x.isSure(found, exists, &floor)
 		if !sure {
 			x.unsureAt.Store(mono.Now())
 		}
-		return !exists && sure || visit(found, sure)
+		if !exists && sure {
+			if marks++; marks%marksPerKey == 0 {
+				seen++
+			}
+			return seen <= most
+		}
+		seen++
+		return seen <= most && visit(found, sure)
 	})
 	return seen, nil
 }

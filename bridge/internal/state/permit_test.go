@@ -325,13 +325,16 @@ func TestManyUnreadableValuesStayInDoubt(t *testing.T) {
 
 func TestKeysCountsMarksAndStops(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
-		for _, key := range []string{"a", "b", "c"} {
+		for _, key := range []string{"b", "c"} {
 			s.order(0, key, "anna")
 		}
 		n := s.start("", "", nil, deciding)
 		time.Sleep(time.Second)
-		s.order(0, "a", "")
-		for most, want := range []string{"1 []", "2 []", "3 [b]", "3 [b c]"} {
+		for i := range 64 {
+			s.order(0, fmt.Sprint("a", i), "anna")
+			s.order(0, fmt.Sprint("a", i), "")
+		}
+		for most, want := range []string{"1 []", "2 []", "3 []", "4 [b]", "4 [b c]"} {
 			var found []string
 			seen, _ := n.Keys("orders", nil, true, most, func(key []byte, _ bool) bool {
 				found = append(found, string(key))
