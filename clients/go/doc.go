@@ -48,6 +48,9 @@
 //	if chat.HasMore() { err = chat.More(ctx) }
 //	show(chat.Records())
 //
+// A row of a sorted mapping gets another subject when it moves. [Subscription.Records] always has it
+// once; Next delivers a null and a record.
+//
 // Next delivers the records of each page, and every change of the pages that are loaded.
 //
 // # Requests

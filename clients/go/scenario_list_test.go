@@ -83,11 +83,12 @@ type pageRequest struct {
 	answer chan pageAnswer // one slot
 }
 
-// pageAnswer is the line `n1 page {…}`. Asks is a pattern for the request.
+// pageAnswer is the line `n1 page {…}`. The scenarios of all clients have After and Records. This client's own
+// may have Asks, a pattern for the request, and any Body instead.
 type pageAnswer struct {
-	Asks, At, Body json.RawMessage
-	Status         int
-	Next           string
+	Asks, At, Records, Body json.RawMessage
+	Status                  int
+	After, Next             string
 }
 
 func (n *scriptedNode) servePage(w http.ResponseWriter, r *http.Request) {
@@ -107,6 +108,9 @@ func (r *scenario) answerPage(asked pageRequest, text string) error {
 	var a pageAnswer
 	if err := json.Unmarshal([]byte(text), &a); err != nil {
 		return err
+	}
+	if a.After != "" {
+		a.Asks, a.Body = fmt.Appendf(nil, `{"after":%q}`, a.After), a.Records
 	}
 	asked.answer <- a
 	return r.match(string(a.Asks), asked.asks, false)

@@ -163,7 +163,7 @@ func (r *scenario) do(line string, also []string) error {
 		return err
 	case r.nodes[who] != nil:
 		return r.node(r.nodes[who], what, rest, also)
-	case r.lists[who] != nil && what == "shows":
+	case r.lists[who] != nil && (what == "shows" || what == "has"):
 		return r.shows(r.lists[who], rest)
 	case r.events[who] != nil:
 		return r.expect(who, what, rest)

@@ -17,16 +17,20 @@ import (
 // or was too slow.
 //
 // Records that arrive before the live op wait for it, so no subscription delivers half a state.
+// Where rows move, a null and all after it wait for the at op in the same way.
 //
 // Client.mu guards it.
 type keys struct {
 	f       *feed
 	all     map[string]newest // by subject
-	coming  map[string]newest // by partition and subject, until live
+	coming  map[string]newest // by partition and subject, until live or at
 	latest  time.Time         // the latest time of all records
 	before  time.Time         // latest when the server answered the last sub
 	replace bool              // coming is the whole state, and not only what has changed
 	count   int               // how many records have arrived, to keep them in this order
+
+	keyAt    int               // how many segments precede a row's own key; 0: rows do not move
+	subjects map[string]string // of all, by own key; empty unless rows move
 
 	next      string                 // where the next page starts; empty: all keys are loaded
 	firstNext string                 // that of the first page, until live
@@ -121,6 +125,7 @@ func (k *keys) start() {
 		}
 		f.live = false
 		f.at, f.conflate, k.before = normal(a.At), conflate, k.latest
+		k.setKeyAt(a.KeyAt)
 		k.bounded = a.Within && r.Order != OrderChangedDescending
 		if a.Recovered == nil || !*a.Recovered {
 			k.replace, k.firstNext = true, a.Next
@@ -171,17 +176,32 @@ func (k *keys) record(r *Record) {
 	if now.time.After(k.latest) {
 		k.latest = now.time
 	}
-	if !f.live {
+	if !f.live || len(k.coming) > 0 || k.keyAt > 0 && r.Null {
 		k.coming[fmt.Sprint(r.Position.Partition, r.Subject)] = now
 		return
 	}
+	k.change(now)
+}
+
+// change applies a record of a live feed, and delivers it.
+func (k *keys) change(now newest) {
+	f, r := k.f, now.Record
 	for load := range k.loads {
 		load.changes[fmt.Sprint(r.Position.Partition, r.Subject)] = now
 	}
 	before := k.current(r.Subject)
+	twin := k.twinOf(now)
 	k.apply(now)
 	after := k.current(r.Subject)
 	if after == before {
+		return
+	}
+	if twin.Record != nil { // it is gone before its null has come
+		for s := range f.readers {
+			if s.placed {
+				k.show(s)
+			}
+		}
 		return
 	}
 	if after == nil {
@@ -200,10 +220,17 @@ func (k *keys) apply(r newest) {
 	if had, ok := k.all[r.Subject]; ok && k.isOutdated(r, had) || k.isBeyond(r.Subject) {
 		return
 	}
-	if delete(k.all, r.Subject); !r.Null {
-		k.all[r.Subject] = r
+	if twin := k.twinOf(r); twin.Record != nil {
+		if !isLater(r, twin) {
+			return
+		}
+		k.remove(twin.Subject)
+	}
+	if !r.Null {
+		k.put(r)
 		return
 	}
+	k.remove(r.Subject)
 	for _, s := range k.f.c.readersOf(r.Subject) {
 		if t, ok := s.has[r.Subject]; ok && t.left != r.Left {
 			t.left = r.Left
@@ -241,11 +268,16 @@ func (k *keys) caughtUp(at Vector, live bool) {
 		return
 	}
 	f.reached(at)
-	if f.live || !live {
+	if f.live {
+		k.endMoves()
+		return
+	}
+	if !live {
 		return
 	}
 	if k.replace {
 		clear(k.all)
+		clear(k.subjects)
 		k.next = k.firstNext
 	}
 	// The partitions arrive at the same time, so an older record may follow a deletion.

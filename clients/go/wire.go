@@ -68,6 +68,7 @@ type answer struct {
 	// subbed, gap
 	Next      string     `json:"next"`
 	Within    bool       `json:"within"`
+	KeyAt     int        `json:"key_at"`
 	At        Vector     `json:"at"`
 	Recovered *bool      `json:"recovered"`
 	State     bool       `json:"state"`

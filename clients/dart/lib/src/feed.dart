@@ -131,12 +131,13 @@ final class Feed extends Subscription {
   @override
   void onSubbed(Op answer, String? gap) {
     _isBounded = answer['within'] == true && query.order != Order.changedDescending;
-    _rows.begin(recovered: answer['recovered'] == true, next: answer['next'] as String?);
+    final keyAt = answer['key_at'] as int? ?? 0;
+    _rows.begin(recovered: answer['recovered'] == true, next: answer['next'] as String?, keyAt: keyAt);
   }
 
   void _paged(Cursor asked) {
     // The page's keys may have changed since it was made, and the node has left that out.
-    if (_isBounded) at = asked;
+    if (_isBounded) _rows.at = at = asked;
     _changed();
   }
 
@@ -150,14 +151,18 @@ final class Feed extends Subscription {
   @override
   void onMessage(Message message) {
     _rows.receive(message);
-    if (!isLive) return;
+    if (!isLive || _rows.isBehind) return;
     _changed();
     _pager.fill();
   }
 
   @override
   void onProgress(Op op) {
-    if (isLive) return _changed();
+    if (isLive) {
+      if (op['op'] != 'gap') _rows.settle();
+      _changed();
+      return _pager.fill();
+    }
     if (op['op'] != 'live') return;
     final hasResumedCopy = !_wasLive && !_rows.isWhole;
     final previewed = copy.preview?.records.length ?? 0;
@@ -245,9 +250,8 @@ final class Feed extends Subscription {
   }
 
   void _changed() {
-    _rows
-      ..at = at
-      ..asOf = link!.heardAt;
+    if (!_rows.isBehind) _rows.at = at;
+    _rows.asOf = link!.heardAt;
     copy.saveSoon();
     _showSoon();
   }
@@ -284,7 +288,7 @@ final class Feed extends Subscription {
       latest = next;
       _snapshots.add(next);
     }
-    if (isLive) _release(at!.has);
+    if (isLive) _release(_rows.at!.has);
   }
 
   static Record _content(Snapshot? s) => (s?.records, s?.isLive, s?.asOf, s?.hasMore, s?.error);

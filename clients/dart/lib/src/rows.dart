@@ -25,18 +25,21 @@ final class Row {
 /// 1. Records that come before `live` wait for it, so nobody sees half a state.
 /// 2. In one partition the later position wins. Only between partitions does the time count.
 /// 3. With pages it has only the keys up to [next]: a later one would leave a hole, and its page will bring it.
+/// 4. Where rows move, a null and all after it wait for `at`, and of two rows with one own key only the later stays.
 final class Rows {
   Rows(this._order);
 
   final Order _order;
   final _all = <String, Row>{};
   final _coming = <(int, String), Row>{};
+  final _byOwnKey = <String, Row>{}; // empty unless rows move
+  var _keyAt = 0; // how many segments precede a row's own key; 0: rows do not move
   var _latest = 0, _latestAtSubbed = 0;
   String? _firstNext; // of the first page, until `live`
   List<Row>? _sorted; // null: they must be sorted anew
   Map<String, Message>? _records;
 
-  /// The vector of the rows. That of the subscription is ahead of it until `live`.
+  /// The vector of the rows. That of the subscription is ahead of it while records wait.
   Cursor? at;
 
   /// When the rows were last known to be up to date. Null: they are not loaded.
@@ -48,7 +51,7 @@ final class Rows {
   /// Where the next page starts. Null: all keys are loaded.
   String? next;
 
-  /// No records wait for `live`, so the rows are the state at the subscription's vector.
+  /// No records wait for `live`.
   var isSettled = true;
 
   /// The records that wait are the whole state, not only what has changed.
@@ -56,6 +59,9 @@ final class Rows {
 
   /// While a page is loaded: the changes since it was asked for.
   Map<(int, String), Row>? during;
+
+  /// Records wait, so the subscription's vector is ahead of the rows.
+  bool get isBehind => _coming.isNotEmpty;
 
   int get length => _all.length;
   Iterable<String> get keys => _all.keys;
@@ -90,7 +96,12 @@ final class Rows {
   }
 
   /// Handles `subbed`.
-  void begin({required bool recovered, required String? next}) {
+  void begin({required bool recovered, required String? next, required int keyAt}) {
+    if (keyAt != _keyAt) {
+      _keyAt = keyAt;
+      _byOwnKey.clear();
+      if (keyAt > 0) _byOwnKey.addAll({for (final row in values) _ownKey(row): row});
+    }
     isSettled = false;
     _latestAtSubbed = _latest;
     if (recovered) return;
@@ -105,13 +116,15 @@ final class Rows {
     // A deletion at an unknown time has 0. It is later than all that came before this `subbed`.
     final row = Row(message, message.timestamp != 0 ? null : (isSettled ? _latest : _latestAtSubbed));
     _latest = max(_latest, row.time);
-    isSettled ? _apply(row) : _coming[row.place] = row;
+    final waits = !isSettled || isBehind || (_keyAt > 0 && message.isNull);
+    waits ? _coming[row.place] = row : _apply(row);
   }
 
-  /// Handles `live`.
+  /// Handles `live`, and each `at` after it.
   void settle() {
     if (isWhole) {
       _all.clear();
+      _byOwnKey.clear();
       _sorted = null;
       _records = null;
       unsaved = null;
@@ -140,6 +153,12 @@ final class Rows {
     if (_isBeyond(row)) return;
     final had = _all[row.key];
     if (had == null ? row.message.isNull : _byChange(had, row) >= 0) return;
+    final other = _keyAt > 0 && !row.message.isNull ? _byOwnKey[_ownKey(row)] : null;
+    if (other != null && other != had) {
+      if (_byChange(other, row) >= 0) return;
+      _put(other.key, null);
+      unsaved?.add(other.key);
+    }
     _put(row.key, row.message.isNull ? null : row);
     unsaved?.add(row.key);
     if ((unsaved?.length ?? 0) > 2 * length + 1000) unsaved = null; // keys come and go, and nobody saves
@@ -148,6 +167,8 @@ final class Rows {
   void _put(String key, Row? row) {
     final had = _all[key];
     row == null ? _all.remove(key) : _all[key] = row;
+    if (_keyAt > 0 && had != null) _byOwnKey.remove(_ownKey(had));
+    if (_keyAt > 0 && row != null) _byOwnKey[_ownKey(row)] = row;
     _records = null;
     final sorted = _sorted;
     if (sorted == null) return;
@@ -161,6 +182,8 @@ final class Rows {
     }
     if (row != null) sorted.insert(_placeIn(sorted, row), row);
   }
+
+  String _ownKey(Row row) => row.message.subject.split('/').skip(2 + _keyAt).join('/');
 
   /// Returns how many rows come before [row].
   int _placeIn(List<Row> sorted, Row row) {

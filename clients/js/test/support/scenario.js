@@ -80,6 +80,8 @@ class Run {
     if (this.holds.has(who)) return this.until(rest, () => ({ subject: this.holds.get(who).subject ?? null, error: this.holds.get(who).error?.code ?? null }));
     if (who === 'wait') return sleep(Number(what));
     if (this.nodes.has(who)) return this.node(this.nodes.get(who), what, rest, also.map((l) => l.split(' ').slice(2).join(' ')));
+    if (what === 'paged') return this.subs.get(who).paged;
+    if (what === 'has') return this.until(rest, () => ({ values: [...this.subs.get(who).list.get().records.values()].map((m) => m.value) }));
     if (this.subs.has(who)) return this.expect(this.subs.get(who).told, who, what, rest);
     if (this.pubs.has(who)) return this.expect(this.pubs.get(who), who, what, rest);
     throw new Error(`nobody is called ${who}`);
@@ -135,11 +137,17 @@ class Run {
     if (what === 'list') {
       const queue = new Queue();
       let last;
-      this.client.list(subject, o).subscribe(({ records, isLive, hasMore }) => {
+      const list = this.client.list(subject, o);
+      list.subscribe(({ records, isLive, hasMore }) => {
         const now = JSON.stringify({ values: [...records.values()].map((m) => m.value), more: hasMore });
         if (isLive && now !== last) queue.push(['shows', JSON.parse((last = now))]);
       });
-      this.subs.set(name, { told: queue });
+      this.subs.set(name, { list, told: queue });
+      return;
+    }
+    if (what === 'more') {
+      const s = this.subs.get(name);
+      s.paged = s.list.more();
       return;
     }
     if (what === 'holds') return void this.holds.set(name, this.client.hold(subject, valueOf(o)));
@@ -177,6 +185,8 @@ class Run {
         op: 'welcome', version: 1, node: node.name, session: `${node.name}-session`, heartbeat_ms: 25000, max_frame_bytes: 1048576, auth: 'none',
         ...JSON.parse(rest || '{}'),
       }));
+    } else if (what === 'page') {
+      await node.givePage(JSON.parse(rest));
     } else if (what === '<') {
       conn.send(rest.startsWith('{') ? JSON.stringify(fill(JSON.parse(rest), this.vars, (n) => this.nodes.get(n).url)) : rest);
     } else if (what === '>' || what === '>~') {

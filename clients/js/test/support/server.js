@@ -1,5 +1,6 @@
 // A node that sends what a test tells it to, and notes what it receives.
 import { once } from 'node:events';
+import { createServer } from 'node:http';
 import { performance } from 'node:perf_hooks'; // works even if a test has removed the global one
 import { WebSocketServer } from 'ws';
 import { Queue } from './queue.js';
@@ -38,6 +39,7 @@ class Conn {
 
 export class Node {
   accepted = new Queue();
+  pages = new Queue(); // requests for /state that wait for their answer
   conn = null;
 
   constructor(name) {
@@ -45,8 +47,13 @@ export class Node {
   }
 
   async start(port = 0) {
+    this.http = createServer((request, response) => {
+      const url = new URL(request.url, 'http://node');
+      if (url.pathname === '/state') this.pages.push({ after: url.searchParams.get('after'), response });
+      else response.writeHead(426).end();
+    }).listen(port, '127.0.0.1');
     this.server = new WebSocketServer({
-      host: '127.0.0.1', port, path: '/ws', handleProtocols: (names) => (names.has('tidewire.v1.json') ? 'tidewire.v1.json' : false),
+      server: this.http, path: '/ws', handleProtocols: (names) => (names.has('tidewire.v1.json') ? 'tidewire.v1.json' : false),
     });
     this.server.on('connection', (ws) => this.accepted.push({ conn: new Conn(ws), at: performance.now() }));
     await once(this.server, 'listening');
@@ -54,9 +61,17 @@ export class Node {
     this.url = `ws://127.0.0.1:${this.port}/ws`;
   }
 
+  async givePage({ after, records, next, at }) {
+    const asked = await this.pages.next(`a request for a page on ${this.name}`);
+    if (asked.after !== after) throw new Error(`the client asks for the page after ${asked.after}`);
+    asked.response.writeHead(200, { 'Tidewire-Vector': JSON.stringify(at), ...(next && { 'Tidewire-Next': next }) }).end(JSON.stringify(records));
+  }
+
   async stop() {
     for (const ws of this.server.clients) ws.terminate();
     this.server.close();
-    await once(this.server, 'close');
+    this.http.close();
+    this.http.closeAllConnections();
+    await Promise.all([once(this.server, 'close'), once(this.http, 'close')]);
   }
 }

@@ -17,6 +17,8 @@ final class Feed: Subscriber {
     /// Is told when the user may not have the subject's records any more.
     var lost: () -> Void = {}
     var rows: Rows
+    /// The vector of the rows while the list is live. That of the subscription may be ahead.
+    private(set) var rowsAt: Cursor?
     var error: TidewireError?
     /// Nil until the store has answered.
     private(set) var latest: Snapshot?
@@ -212,16 +214,20 @@ final class Feed: Subscriber {
 
     func subbed(_ answer: Op, gap: String?) {
         isBounded = answer.flag("within") == true && query.order != .changedDescending
-        rows.begin(isRecovered: answer.flag("recovered") == true, next: answer["next"]?.string)
+        let keyAt = Int(answer["key_at"]?.integer.flatMap { Int16(exactly: $0) } ?? 0)
+        rows.begin(isRecovered: answer.flag("recovered") == true, next: answer["next"]?.string, keyAt: keyAt)
     }
 
     func received(_ message: Message) {
         rows.receive(message)
-        if isLive { changed() }
+        if isLive && !rows.isBehind { changed() }
     }
 
     func progressed(_ op: Op) {
-        if isLive { return changed() }
+        if isLive {
+            if op.kind != "gap" { rows.settle() }
+            return changed()
+        }
         guard op.kind == "live" else { return }
         rows.settle()
         asOf = Date()
@@ -300,6 +306,7 @@ final class Feed: Subscriber {
         guard isBounded else { return changed() }
         // The page's keys may have changed since it was made, and the node has left that out.
         subscription.at = asked
+        rowsAt = asked
         (isAsking, continues) = (true, true)
         subscription.restart()
         (isAsking, continues) = (false, false)
@@ -307,9 +314,10 @@ final class Feed: Subscriber {
 
     /// The rows or the vector of the live list have changed.
     func changed() {
+        if isLive && !rows.isBehind { rowsAt = subscription.at }
         saving = saving ?? after(Self.saveEvery) { self.save() }
         pager.advance()
-        let reached = goals.filter { subscription.at?.has($0.value.position) == true }
+        let reached = goals.filter { rowsAt?.has($0.value.position) == true }
         guard showing == nil || !reached.isEmpty else { return }
         // The first change is shown at once, those that follow it together.
         show()
@@ -354,7 +362,7 @@ final class Feed: Subscriber {
     private func save() {
         saving?.cancel()
         saving = nil
-        guard isLive, let at = subscription.at, let heard = subscription.link?.heardOn else { return }
+        guard isLive, let at = rowsAt, let heard = subscription.link?.heardOn else { return }
         asOf = heard
         let list = StoredList(rows: rows.all, next: rows.next, at: at, asOf: heard)
         copy.save(list, changed: rows.takeUnsaved()) { [weak self] in self?.save() }

@@ -33,7 +33,7 @@ final class Pager {
     }
 
     func advance() {
-        guard let feed, feed.isLive, loading == nil, let link = feed.subscription.link, let asked = feed.subscription.at
+        guard let feed, feed.isLive, loading == nil, let link = feed.subscription.link, let asked = feed.rowsAt
         else { return }
         guard let next = feed.rows.next else { return answer(nil) }
         if callers.isEmpty {

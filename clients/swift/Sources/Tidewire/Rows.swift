@@ -21,9 +21,10 @@ struct Row: Sendable {
     /// Compares by time, as far as that tells them apart.
     func isOlder(than other: Row) -> Bool { rank < other.rank }
 
-    /// Returns whether this row is a later change than another one of its key.
+    /// Returns whether this row is a later change than another one of its key, or of its own key.
     func replaces(_ other: Row) -> Bool {
-        place == other.place ? message.position.isAfter(other.message.position) : other.isOlder(than: self)
+        guard place.partition == other.place.partition else { return other.isOlder(than: self) }
+        return message.position.isAfter(other.message.position)
     }
 
     private var rank: (Int64, Int, Int64, Int64, Int64) {
@@ -37,12 +38,15 @@ struct Row: Sendable {
 /// 1. Records that come before `live` wait for it, so nobody sees half a state.
 /// 2. In one partition the later position wins. Only between partitions does the time count.
 /// 3. With pages it has only the keys up to ``next``: a later one would leave a hole, and its page will bring it.
+/// 4. Where rows move, a null and all after it wait for `at`, and of two rows with one own key only the later stays.
 struct Rows {
     /// Each edit moves half of the rows in memory, so for more than these one sort is cheaper.
     private static let maxEdits = 1000
 
     private let order: Order
     private var coming: [Row.Place: Row] = [:]
+    private var byOwnKey: [ArraySlice<UInt8>: Row] = [:]  // empty unless rows move
+    private var keyAt = 0  // how many segments precede a row's own key; 0: rows do not move
     private var latest: Int64 = 0
     private var latestAtSubbed: Int64 = 0
     private var firstNext: String?  // of the first page, until `live`
@@ -67,6 +71,9 @@ struct Rows {
 
     var count: Int { all.count }
 
+    /// Records wait, so the subscription's vector is ahead of the rows.
+    var isBehind: Bool { !coming.isEmpty }
+
     /// The records have changed since the last call of ``records()``.
     var haveChanged: Bool { sorted == nil || edits > 0 }
 
@@ -84,7 +91,11 @@ struct Rows {
     }
 
     /// Handles `subbed`.
-    mutating func begin(isRecovered: Bool, next: String?) {
+    mutating func begin(isRecovered: Bool, next: String?, keyAt: Int = 0) {
+        if keyAt != self.keyAt {
+            (self.keyAt, byOwnKey) = (keyAt, [:])
+            for row in all.values where keyAt > 0 { byOwnKey[ownKey(of: row)] = row }
+        }
         (isSettled, latestAtSubbed) = (false, latest)
         if !isRecovered { (isWhole, firstNext, coming) = (true, next, [:]) }
     }
@@ -95,13 +106,15 @@ struct Rows {
         // A deletion at an unknown time has 0. It is later than all that came before this `subbed`.
         let row = Row(message, time: message.milliseconds != 0 ? nil : isSettled ? latest : latestAtSubbed)
         latest = max(latest, row.time)
-        if isSettled { apply(row) } else { coming[row.place] = row }
+        let waits = !isSettled || isBehind || keyAt > 0 && message.isNull
+        if waits { coming[row.place] = row } else { apply(row) }
     }
 
-    /// Handles `live`.
+    /// Handles `live`, and each `at` after it.
     mutating func settle() {
         if isWhole {
             all = [:]
+            byOwnKey = [:]
             sorted = nil
             unsaved = nil
             next = firstNext
@@ -123,13 +136,24 @@ struct Rows {
     private mutating func apply(_ row: Row) {
         during?[row.place] = row
         guard !isBeyond(row), all[row.key].map(row.replaces) ?? !row.message.isNull else { return }
-        let new = row.message.isNull ? nil : row
+        if keyAt > 0, !row.message.isNull, let other = byOwnKey[ownKey(of: row)], other.key != row.key {
+            guard row.replaces(other) else { return }
+            put(nil, in: other)
+        }
+        put(row.message.isNull ? nil : row, in: row)
+    }
+
+    /// Replaces what the list has under the key of `row`.
+    private mutating func put(_ new: Row?, in row: Row) {
+        if keyAt > 0 { byOwnKey[ownKey(of: row)] = new }
         edits += 1
         if edits > Self.maxEdits { sorted = nil }
         sorted?.replace(all[row.key], by: new)
         all[row.key] = new
         unsaved?.insert(row.key)
     }
+
+    private func ownKey(of row: Row) -> ArraySlice<UInt8> { row.message.id.subject.ownKey(after: keyAt) }
 
     private func isBeyond(_ row: Row) -> Bool {
         guard let next else { return false }

@@ -18,6 +18,11 @@ struct Subject: Hashable, Sendable {
     /// Returns whether a record can belong to both.
     func overlaps(_ other: Subject) -> Bool { covers(other) || other.covers(self) }
 
+    /// Returns what follows the topic and so many segments of the key.
+    func ownKey(after segments: Int) -> ArraySlice<UInt8> {
+        bytes.split(separator: Self.slash, maxSplits: 2 + segments, omittingEmptySubsequences: false).last ?? []
+    }
+
     /// The key in the form of a page's `next`, which sorts as the key's bytes do.
     var sortKey: String {
         var rest = bytes.dropFirst().drop { $0 != Self.slash }.dropFirst()

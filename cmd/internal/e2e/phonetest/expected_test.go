@@ -15,6 +15,7 @@ type state []object
 type expectedList struct {
 	states []state
 	now    state
+	pages  int // how many calls of more have ended
 }
 
 func (l *expectedList) expect(s *scenario, name, what string, want object) error {
@@ -31,6 +32,13 @@ func (l *expectedList) expect(s *scenario, name, what string, want object) error
 	switch what {
 	case "closed":
 		s.app.await(name, "closed")
+		return nil
+	case "paged":
+		l.pages++
+		s.app.until("to have another page of "+name, func() bool { return len(s.app.said(name, "paged")) >= l.pages })
+		return nil
+	case "has":
+		newest(want)
 		return nil
 	case "faultless":
 		for _, e := range s.app.said(name, "snapshot") {

@@ -27,6 +27,7 @@ internal class Feed(links: Links, private val copies: Copies, val query: Query) 
 
     // What the list has.
     private var rows = Rows(query.order)
+    private var rowsAt: Cursor? = null // their vector while the list is live; that of the subscription may be ahead
     private var copy = Copy(copies, query, scope)
     private var preview: Preview? = null // shown in place of the rows
     private var isHeld = false // the stored rows may break the screen, so they are not shown yet
@@ -182,16 +183,19 @@ internal class Feed(links: Links, private val copies: Copies, val query: Query) 
 
     override fun onSubbed(answer: Op, at: Cursor, gap: String?) {
         isBounded = answer.flag("within") == true && query.order != Order.ChangedDescending
-        rows.begin(answer.flag("recovered") == true, answer.text("next"))
+        rows.begin(answer.flag("recovered") == true, answer.text("next"), answer.number("key_at")?.toInt() ?: 0)
     }
 
     override fun onMessage(message: Message, at: Cursor, size: Int) {
         rows.receive(message)
-        if (liveOn != null) changed()
+        if (liveOn != null && !rows.isBehind) changed()
     }
 
     override fun onProgress(op: Op, at: Cursor) {
-        if (liveOn != null) return changed()
+        if (liveOn != null) {
+            if (op.kind != "gap") rows.settle()
+            return changed()
+        }
         if (op.kind != "live") return
         val hasResumedCopy = !wasLive && !rows.isWhole
         rows.settle()
@@ -251,6 +255,7 @@ internal class Feed(links: Links, private val copies: Copies, val query: Query) 
     }
 
     private fun changed() {
+        if (!rows.isBehind) rowsAt = at
         steps.value++
         loadPages()
         saving = saving ?: scope.launch {
@@ -282,12 +287,12 @@ internal class Feed(links: Links, private val copies: Copies, val query: Query) 
     private fun save() {
         saving?.cancel()
         saving = null
-        copy.save(StoredList(rows.records, checkNotNull(at), rows.next, checkNotNull(asOf)), rows.takeChanged())
+        copy.save(StoredList(rows.records, checkNotNull(rowsAt), rows.next, checkNotNull(asOf)), rows.takeChanged())
     }
 
     /** Returns when a snapshot has everything up to [position], or the list is refused or closed. */
     suspend fun reach(position: Position) {
-        fun isDone(): Boolean = !scope.isActive || retrying != null || (liveOn != null && at?.has(position) == true)
+        fun isDone() = !scope.isActive || retrying != null || (liveOn != null && rowsAt?.has(position) == true)
         val backoff = Backoff(500)
         while (withTimeoutOrNull(backoff.nextMs()) { steps.first { isDone() } } == null) {
             // No frame comes for a record that does not match the filter.
@@ -334,11 +339,14 @@ internal class Feed(links: Links, private val copies: Copies, val query: Query) 
     private suspend fun loadPage(connection: Connection) {
         val after = rows.next ?: return endMore(null)
         rows.during = HashMap()
-        val asked = checkNotNull(at)
+        val asked = checkNotNull(rowsAt)
         val page = connection.fetchPage(query, after, asked)
         rows.add(page)
         // The page's keys may have changed since it was made, and the node has left that out.
-        if (isBounded) at = asked
+        if (isBounded) {
+            at = asked
+            rowsAt = asked
+        }
         error = null
         changed()
         if (page.rows.isNotEmpty()) endMore(null) // with a filter, a page may be empty

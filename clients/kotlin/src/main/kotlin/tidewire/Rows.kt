@@ -19,6 +19,7 @@ internal class Row(val message: Message, val time: Long = message.timestamp) {
  * 1. Records that come before `live` wait for it, so nobody sees half a state.
  * 2. In one partition the later position wins. Only between partitions does the time count.
  * 3. With pages it has only the keys up to [next]: a later one would leave a hole, and its page will bring it.
+ * 4. Where rows move, a null and all after it wait for `at`, and of two rows with one own key only the later stays.
  */
 internal class Rows(private val order: Order) {
     private val all = HashMap<String, Row>()
@@ -31,6 +32,8 @@ internal class Rows(private val order: Order) {
     )
     private var changed: HashSet<String>? = null
     private val coming = HashMap<Pair<Int, String>, Row>()
+    private val byOwnKey = HashMap<String, Row>() // empty unless rows move
+    private var keyAt = 0 // how many segments precede a row's own key; 0: rows do not move
     private var latest = 0L
     private var latestAtSubbed = 0L
     private var firstNext: String? = null // of the first page, until `live`
@@ -50,6 +53,9 @@ internal class Rows(private val order: Order) {
 
     val size get() = all.size
 
+    /** Records wait, so the subscription's vector is ahead of the rows. */
+    val isBehind get() = coming.isNotEmpty()
+
     /** The records in order: the same map as long as none changes. */
     val records: Map<String, Message>
         get() = sorted ?: inOrder.associate { it.message.subject to it.message }.also { sorted = it }
@@ -58,7 +64,12 @@ internal class Rows(private val order: Order) {
     fun takeChanged(): Set<String>? = changed.also { changed = HashSet() }
 
     /** Handles `subbed`. */
-    fun begin(recovered: Boolean, next: String?) {
+    fun begin(recovered: Boolean, next: String?, keyAt: Int) {
+        if (keyAt != this.keyAt) {
+            this.keyAt = keyAt
+            byOwnKey.clear()
+            if (keyAt > 0) all.values.associateByTo(byOwnKey, ::ownKey)
+        }
         isSettled = false
         latestAtSubbed = latest
         if (recovered) return
@@ -73,13 +84,15 @@ internal class Rows(private val order: Order) {
         // A deletion at an unknown time has 0. It is later than all that came before this `subbed`.
         val row = if (message.timestamp != 0L) Row(message) else Row(message, if (isSettled) latest else latestAtSubbed)
         latest = maxOf(latest, row.time)
-        if (isSettled) put(row) else coming[row.place] = row
+        val waits = !isSettled || isBehind || (keyAt > 0 && message.isNull)
+        if (waits) coming[row.place] = row else put(row)
     }
 
-    /** Handles `live`. */
+    /** Handles `live`, and each `at` after it. */
     fun settle() {
         if (isWhole) {
             all.clear()
+            byOwnKey.clear()
             inOrder.clear()
             changed = null
             sorted = null
@@ -106,12 +119,29 @@ internal class Rows(private val order: Order) {
         during?.put(row.place, row)
         val had = all[row.key]
         if (isBeyond(row) || (if (had == null) row.message.isNull else !isAfter(row, had))) return
-        if (row.message.isNull) all -= row.key else all[row.key] = row
-        if (had != null) inOrder -= had
-        if (!row.message.isNull) inOrder += row
+        val other = if (keyAt > 0 && !row.message.isNull) byOwnKey[ownKey(row)] else null
+        if (other != null && other !== had) {
+            if (!isAfter(row, other)) return
+            remove(other)
+        }
+        if (had != null) remove(had)
+        if (row.message.isNull) return
+        all[row.key] = row
+        inOrder += row
+        if (keyAt > 0) byOwnKey[ownKey(row)] = row
         changed?.add(row.message.subject)
         sorted = null
     }
+
+    private fun remove(row: Row) {
+        all -= row.key
+        inOrder -= row
+        if (keyAt > 0) byOwnKey -= ownKey(row)
+        changed?.add(row.message.subject)
+        sorted = null
+    }
+
+    private fun ownKey(row: Row): String = row.message.subject.split('/').drop(2).drop(keyAt).joinToString("/")
 
     private fun isBeyond(row: Row): Boolean {
         val last = next ?: return false
