@@ -220,6 +220,23 @@ func TestSecondNodeWaitsForTheFirst(t *testing.T) {
 	s.writes("-ghost")
 }
 
+// On a busy cluster the second node once joined the first, and wrote most deletions a second time.
+func TestSecondNodeWaitsWhileTheFirstGetsOn(t *testing.T) {
+	s := withGhost(t, second)
+	const rounds = 2 * (silentBeats + standbyBeats)
+	for i := range rounds {
+		s.land(third.key([]byte("slow"), fmt.Sprint(i)), []byte("1"))
+	}
+	s.compare()
+	for i := range rounds {
+		s.land(third.key([]byte("slow"), fmt.Sprint(i)), nil)
+		s.rounds(1, first)
+		s.writes()
+	}
+	s.rounds(2, first)
+	s.writes("-ghost")
+}
+
 func TestRunThatReturnsKeepsWhatIsLeft(t *testing.T) {
 	s := withGhost(t, first)
 	s.rounds(silentBeats)

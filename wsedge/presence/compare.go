@@ -23,6 +23,7 @@ func (b *book) beginComparison() *comparison {
 		}
 	}
 	b.comparison++
+	b.roster.beginComparison()
 	return &comparison{book: b, patience: b.roster.patience(), room: maxWaiting}
 }
 
@@ -35,7 +36,7 @@ func (c *comparison) meet(key []byte, partition int32, offset bridge.Offset) {
 	}
 	c.anyKeys = true
 	if owner != b.roster.self {
-		if b.roster.meet(owner) >= c.patience && c.room > 0 {
+		if b.roster.meet(owner, c.patience) && c.room > 0 {
 			c.room--
 			lane := b.laneOf(string(key))
 			c.ghosts[lane] = append(c.ghosts[lane], string(key))

@@ -25,8 +25,11 @@ type roster struct {
 
 // A silence is how long nothing was heard of a run.
 type silence struct {
-	beats int  // own beats that have counted since
-	keys  bool // the running comparison has met a key of the run
+	beats int // own beats that have counted since
+
+	keys, keysBefore int  // of the run, in the running comparison and in the one before
+	shrinking        bool // the last comparison has met fewer than the one before it
+	deleting         bool // this node has begun to delete them
 }
 
 func newRoster(self run) *roster {
@@ -43,7 +46,7 @@ func (r *roster) nextBeat() beat {
 func (r *roster) hear(b beat) {
 	if b.run != r.self {
 		if s := r.find(b.run); s != nil {
-			s.beats = 0
+			s.beats, s.deleting = 0, false
 		}
 		return
 	}
@@ -82,14 +85,26 @@ func (r *roster) patience() int {
 	return beats
 }
 
-// meet notes that the state has a key of another run, and returns for how many beats that is silent.
-func (r *roster) meet(other run) int {
+// beginComparison forgets the counts of a comparison, also of one that has failed midway.
+func (r *roster) beginComparison() {
+	for _, s := range r.others {
+		s.keys = 0
+	}
+}
+
+// meet notes that the state has a key of another run, and reports whether this node must delete it. A
+// node that is not the first does not begin while the keys get fewer: it would double the work of a
+// cluster that is slow already.
+func (r *roster) meet(other run, patience int) bool {
 	s := r.find(other)
 	if s == nil {
-		return 0
+		return false
 	}
-	s.keys = true
-	return s.beats
+	s.keys++
+	if s.beats >= patience && (patience == silentBeats || !s.shrinking) {
+		s.deleting = true
+	}
+	return s.deleting
 }
 
 // isSilent reports whether a run is still silent.
@@ -102,9 +117,10 @@ func (r *roster) isSilent(other run) bool {
 // nobody beats, and it forgets all.
 func (r *roster) endComparison(anyKeys bool) {
 	for other, s := range r.others {
-		if !s.keys && (s.beats >= silentBeats || !anyKeys) {
+		if s.keys == 0 && (s.beats >= silentBeats || !anyKeys) {
 			delete(r.others, other)
 		}
-		s.keys = false
+		s.shrinking = s.keys < s.keysBefore
+		s.keysBefore = s.keys
 	}
 }
