@@ -39,7 +39,7 @@ type env struct {
 	NodeID  string `group:"This node" envconfig:"TIDEWIRE_NODE_ID" default:"" show:"host name" desc:"this node's name, unique in the cluster. Without TIDEWIRE_CLUSTER_PEERS a node keeps the name that its data directory has"`
 	Role    string `envconfig:"TIDEWIRE_ROLE" default:"voter" desc:"voter: keeps the cluster's log on its disk. edge: only serves clients, and may come and go at any time" words:"true"`
 	Listen  string `envconfig:"TIDEWIRE_LISTEN" default:":8080" desc:"address for clients: WebSocket, SSE and HTTP"`
-	DataDir string `envconfig:"TIDEWIRE_DATA_DIR" default:"./data" desc:"directory for Raft logs and snapshots; must outlive the process"`
+	DataDir string `envconfig:"TIDEWIRE_DATA_DIR" default:"./data" desc:"directory for a voter's Raft logs, snapshots and copies of states, and for certificates from Let's Encrypt; must outlive the process"`
 
 	ClusterPeers     string `group:"Cluster" envconfig:"TIDEWIRE_CLUSTER_PEERS" default:"" show:"a cluster of one" desc:"all nodes of a new cluster, this one included: n1=host:7070,n2=host:7070,n3=host:7070. Later the node uses the list to find the others. On an edge: some voters"`
 	ClusterSecret    string `envconfig:"TIDEWIRE_CLUSTER_SECRET" default:"" show:"none" desc:"protects the cluster port: the same on all nodes, at least 32 characters: openssl rand -base64 32" secret:"exact"`
