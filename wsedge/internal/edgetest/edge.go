@@ -32,7 +32,7 @@ type Edge struct {
 	TLS    *tls.Config // of its clients; nil: none
 	reg    *prometheus.Registry
 
-	MoreHeaders string // headers that dialByHand adds, each with its line break
+	MoreHeaders string // headers that DialByHand adds, each with its line break
 
 	Mux *http.Transport // not nil: the connection over HTTP/2 that all streams share, see OverHTTP2
 }

@@ -42,7 +42,7 @@ func (e *Edge) Muxed(request string) *EventSource {
 	return &EventSource{T: e.T, Conn: &bodyConn{body: resp.Body, cancel: cancel}, Body: bufio.NewReader(resp.Body), Status: resp.StatusCode, Header: resp.Header}
 }
 
-// bodyConn implements the methods of a connection that an eventSource uses.
+// bodyConn implements the methods of a connection that an EventSource uses.
 type bodyConn struct {
 	net.Conn
 	body   io.Closer
