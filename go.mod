@@ -3,7 +3,7 @@ module github.com/tidewire/tidewire
 go 1.26.0
 
 // What npm installs may hold Go files.
-ignore ./clients/js/node_modules
+ignore node_modules
 
 require (
 	github.com/MicahParks/jwkset v0.11.4

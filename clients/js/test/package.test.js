@@ -38,6 +38,11 @@ test('no dependencies, and no download addresses in the lock file', () => {
   assert.doesNotMatch(readFileSync(join(root, 'package-lock.json'), 'utf8'), /"resolved"|https?:\/\/[^"]*\.tgz/);
 });
 
+test('the manifest for installs from git describes the same package', () => {
+  const read = (path, ...own) => Object.entries(JSON.parse(readFileSync(join(root, path), 'utf8'))).filter(([name]) => !own.includes(name));
+  assert.deepEqual(read('../../package.json', '//', 'private', 'scripts'), read('package.json', 'scripts', 'allowScripts', 'devDependencies'));
+});
+
 test('every public name is documented with an example', () => {
   const dir = join(root, 'dist');
   const undocumented = [];
@@ -78,6 +83,12 @@ const USE = `
   void main;
 `;
 
+// ENTRIES needs the types of the entries for frameworks, without which `strict` refuses an import.
+const ENTRIES = `
+  export { useList } from 'tidewire/react';
+  export * from 'tidewire/tanstack-db';
+`;
+
 // copy makes a copy of the folder without the build output.
 function copy(dir) {
   for (const name of readdirSync(root)) if (!['node_modules', 'dist', 'test', 'examples'].includes(name)) cpSync(join(root, name), join(dir, 'js', name), { recursive: true });
@@ -85,34 +96,65 @@ function copy(dir) {
   return join(dir, 'js');
 }
 
+// installAndUse makes a project of dir, installs the package from spec, and uses it in each way that apps do.
+// It returns npm's warnings.
+function installAndUse(dir, spec) {
+  const run = (cmd, args) => execFileSync(cmd, args, { cwd: dir, encoding: 'utf8', stdio: ['ignore', 'pipe', 'pipe'] });
+  writeFileSync(join(dir, 'package.json'), '{"private":true,"type":"module"}');
+  const { status, stderr } = spawnSync('npm', ['install', '--offline', '--no-audit', '--no-fund', spec], { cwd: dir, encoding: 'utf8' });
+  assert.equal(status, 0, stderr);
+  const installed = join(dir, 'node_modules/tidewire');
+  for (const name of readdirSync(installed)) assert.match(name, /^(dist|react|tanstack-db|package\.json|README\.md|LICENSE)$/);
+  for (const entry of ['react', 'tanstack-db']) assert.ok(run(process.execPath, ['-p', `require.resolve('tidewire/${entry}')`]).includes(`cjs/${entry}.js`));
+  // A path leaves out `exports`, as Metro does before React Native 0.79.
+  for (const entry of ['react', 'tanstack-db']) assert.ok(run(process.execPath, ['-p', `require.resolve('./node_modules/tidewire/${entry}')`]).includes(`cjs/${entry}.js`));
+  writeFileSync(join(dir, 'use.ts'), USE);
+  writeFileSync(join(dir, 'use.cts'), USE);
+  writeFileSync(join(dir, 'entries.ts'), ENTRIES);
+  const tsc = (options, files = ['use.ts', 'use.cts']) => {
+    writeFileSync(join(dir, 'tsconfig.json'), JSON.stringify({
+      compilerOptions: { strict: true, noEmit: true, skipDefaultLibCheck: true, target: 'es2022', lib: ['es2022', 'dom'], types: [], ...options }, files,
+    }));
+    execFileSync(process.execPath, [join(root, 'node_modules/typescript/bin/tsc'), '-p', '.'], { cwd: dir, stdio: 'inherit' });
+  };
+  tsc({ module: 'node16' }); // use.cts is CommonJS there
+  tsc({ module: 'commonjs', moduleResolution: 'node10' }); // reads no exports
+  tsc({ module: 'esnext', moduleResolution: 'bundler' });
+  // The frameworks are not installed, so the declarations that name them are not checked.
+  for (const moduleResolution of ['node10', 'bundler']) tsc({ module: 'esnext', moduleResolution, skipLibCheck: true }, ['entries.ts']);
+  const call = "console.log(subject('orders', '50%'), subject === (await import('tidewire')).subject)";
+  assert.equal(run(process.execPath, ['--input-type=module', '-e', `import { subject } from 'tidewire'; ${call}`]).trim(), '/orders/50%25 true');
+  assert.equal(run(process.execPath, ['--input-type=commonjs', '-e', `const { subject } = require('tidewire'); (async () => ${call})()`]).trim(), '/orders/50%25 true');
+  return stderr;
+}
+
 test('installs into an empty project, of ES modules or CommonJS, with its types', () => {
   const dir = mkdtempSync(join(tmpdir(), 'tidewire-'));
   try {
-    const run = (cmd, args) => execFileSync(cmd, args, { cwd: dir, encoding: 'utf8', stdio: ['ignore', 'pipe', 'pipe'] });
     const source = copy(dir);
     const packed = JSON.parse(execFileSync('npm', ['pack', '--json', '--pack-destination', dir], { cwd: source, encoding: 'utf8' }));
     assert.equal(readFileSync(join(source, 'package.json'), 'utf8'), readFileSync(join(root, 'package.json'), 'utf8'));
     const { filename, files } = Array.isArray(packed) ? packed[0] : Object.values(packed)[0];
     assert.ok(files.every(({ path }) => /^(dist\/(cjs\/)?[\w.-]+|README\.md|((react|tanstack-db)\/)?package\.json)$/.test(path)), JSON.stringify(files.map((f) => f.path)));
-    writeFileSync(join(dir, 'package.json'), '{"private":true,"type":"module"}');
-    const { stderr } = spawnSync('npm', ['install', '--offline', '--no-audit', '--no-fund', join(dir, filename)], { cwd: dir, encoding: 'utf8' });
-    assert.equal(stderr, '', 'npm install warns');
-    // A path leaves out `exports`, as Metro does before React Native 0.79.
-    for (const entry of ['react', 'tanstack-db']) assert.ok(run(process.execPath, ['-p', `require.resolve('./node_modules/tidewire/${entry}')`]).includes(`cjs/${entry}.js`));
-    writeFileSync(join(dir, 'use.ts'), USE);
-    writeFileSync(join(dir, 'use.cts'), USE);
-    const tsc = (options) => {
-      writeFileSync(join(dir, 'tsconfig.json'), JSON.stringify({
-        compilerOptions: { strict: true, noEmit: true, skipDefaultLibCheck: true, target: 'es2022', lib: ['es2022', 'dom'], types: [], ...options }, files: ['use.ts', 'use.cts'],
-      }));
-      execFileSync(process.execPath, [join(root, 'node_modules/typescript/bin/tsc'), '-p', '.'], { cwd: dir, stdio: 'inherit' });
-    };
-    tsc({ module: 'node16' }); // use.cts is CommonJS there
-    tsc({ module: 'commonjs', moduleResolution: 'node10' }); // reads no exports
-    tsc({ module: 'esnext', moduleResolution: 'bundler' });
-    const call = "console.log(subject('orders', '50%'), subject === (await import('tidewire')).subject)";
-    assert.equal(run(process.execPath, ['--input-type=module', '-e', `import { subject } from 'tidewire'; ${call}`]).trim(), '/orders/50%25 true');
-    assert.equal(run(process.execPath, ['--input-type=commonjs', '-e', `const { subject } = require('tidewire'); (async () => ${call})()`]).trim(), '/orders/50%25 true');
+    assert.equal(installAndUse(dir, join(dir, filename)), '', 'npm install warns');
+  } finally {
+    rmSync(dir, { recursive: true });
+  }
+});
+
+test('installs from a git URL of the repository in the same way', () => {
+  const dir = mkdtempSync(join(tmpdir(), 'tidewire-'));
+  try {
+    const repository = join(dir, 'repository');
+    copy(join(repository, 'clients'));
+    for (const name of ['package.json', '.gitignore', 'README.md', 'go.mod']) cpSync(join(root, '../..', name), join(repository, name));
+    const git = (...args) => execFileSync('git', ['-c', 'user.name=test', '-c', 'user.email=test@example.com', '-c', 'commit.gpgsign=false', ...args], { cwd: repository });
+    git('init', '--quiet');
+    // The link to node_modules is committed too, so that nothing is downloaded. TestReadmeNewcomer does without it.
+    git('add', '--all');
+    git('commit', '--quiet', '-m', 'the client');
+    mkdirSync(join(dir, 'app'));
+    installAndUse(join(dir, 'app'), `git+file://${repository}`);
   } finally {
     rmSync(dir, { recursive: true });
   }

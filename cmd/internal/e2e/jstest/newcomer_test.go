@@ -18,9 +18,9 @@ import (
 const root = "../../../../"
 
 // The README's commands for newcomers work as they stand: clone, start, open the page, install the
-// packed client into an empty project, subscribe, see data. Only the ports differ, so that a demo
-// may run at the same time; there are fewer prices, which nobody reads here; and the clone comes
-// from this working tree.
+// client from git into an empty directory, subscribe, see data. Only the ports differ, so that a
+// demo may run at the same time; there are fewer prices, which nobody reads here; and the clone
+// and the client come from this working tree.
 func TestReadmeNewcomer(t *testing.T) {
 	needNode(t)
 	blocks := newcomerBlocks(t)
@@ -29,13 +29,14 @@ func TestReadmeNewcomer(t *testing.T) {
 		t.Fatal(err)
 	}
 	list := func(ports []int) string { return strings.Trim(strings.ReplaceAll(fmt.Sprint(ports), " ", ","), "[]") }
-	home := t.TempDir()
+	const github = "https://github.com/tidewire/tidewire"
+	repository := terminal.Copy(t, root)
 	env := terminal.Env("npm_config_prefer_offline=true",
-		"GIT_CONFIG_COUNT=1", "GIT_CONFIG_KEY_0=url."+terminal.Copy(t, root)+".insteadOf", "GIT_CONFIG_VALUE_0=https://github.com/tidewire/tidewire",
+		"GIT_CONFIG_COUNT=1", "GIT_CONFIG_KEY_0=url."+repository+".insteadOf", "GIT_CONFIG_VALUE_0="+github,
 		fmt.Sprintf("DEMOFLAGS=-rate 2 -client-ports %s -admin-ports %s -cluster-ports %s -kafka-port %d", list(ports[:3]), list(ports[3:6]), list(ports[6:9]), ports[9]))
 
 	// In the first terminal, a cluster runs and serves a page.
-	first := terminal.Start(t, home, env, blocks[0])
+	first := terminal.Start(t, t.TempDir(), env, blocks[0])
 	first.Until(t, "Tidewire is up", 1)
 	resp, err := http.Get(fmt.Sprintf("http://127.0.0.1:%d/", ports[0]))
 	if err != nil {
@@ -48,14 +49,18 @@ func TestReadmeNewcomer(t *testing.T) {
 	}
 
 	// In the second terminal, a program subscribes.
-	script := strings.Join(blocks[1:], "\n")
+	// npm downloads from GitHub without git, whatever form the URL has, so insteadOf would not keep it here.
+	if blocks[1] != "npm install git+"+github+"\n" {
+		t.Fatalf("the README does not install the client with one line, from git+%s:\n%s", github, blocks[1])
+	}
+	script := strings.Replace(blocks[1], github, "file://"+repository, 1) + blocks[2]
 	for i, port := range []string{"127.0.0.1:8080", "127.0.0.1:8180", "127.0.0.1:8280"} {
 		if strings.Count(script, port) != 1 {
 			t.Fatalf("the README's program does not connect to %s", port)
 		}
 		script = strings.Replace(script, port, fmt.Sprintf("127.0.0.1:%d", ports[i]), 1)
 	}
-	second := terminal.Start(t, home, env, script)
+	second := terminal.Start(t, t.TempDir(), env, script)
 	second.Until(t, `^/orders/[a-z]+/\d+ (new|paid|packed|sent|is gone)$`, 20) // more lines than there are orders, so some are changes
 	second.Interrupt(t)
 	first.Interrupt(t)
