@@ -237,9 +237,9 @@ PROGRAMS ?= ./cmd/tidewire ./cmd/tidectl
 programs: # into the folder TO, for GOOS and GOARCH
 	CGO_ENABLED=0 $(GO) build $(RELEASE) -o $(TO)/ $(PROGRAMS)
 
-# PLATFORMS=linux/amd64 makes fewer.
+# PLATFORMS=linux/amd64 makes fewer, and so does PACKAGERS=deb, or PACKAGERS= for neither deb nor rpm.
 .PHONY: release
-release: ## a release of this commit, into bin/release: archives, deb, rpm, the packed clients/js, SBOM and checksums. Its tag is the version (PLATFORMS=)
+release: ## a release of this commit, into bin/release: archives, deb, rpm, the packed clients/js, SBOM and checksums. A tag must match cmd/internal/version (PLATFORMS=)
 	@deploy/release/build.sh
 
 .PHONY: image
@@ -257,4 +257,4 @@ reproducible: ## builds the programs twice, from copies of the tree in two direc
 	$(GO) version; cd $$tmp/out1 && sha256sum *
 
 clean: ## what build made
-	rm -rf bin clients/js/dist clients/js/node_modules
+	rm -rf bin dist react tanstack-db clients/js/dist clients/js/node_modules

@@ -4,6 +4,7 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 
 platforms=${PLATFORMS:-linux/amd64 linux/arm64 darwin/amd64 darwin/arm64}
+packagers=${PACKAGERS-deb rpm}
 nfpm=github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.48.0
 out=${OUT:-$PWD/bin/release} # a full path
 umask 022
@@ -13,9 +14,11 @@ tar=$(command -v gtar || command -v tar)
 "$tar" --version | grep -q GNU && command -v sha256sum >/dev/null || die "this needs GNU tar and sha256sum (macOS: brew install gnu-tar coreutils)"
 command -v npm >/dev/null || die "clients/js needs Node.js 20 or newer and npm"
 
-# The tag's, or one that sorts before all releases.
+# The tag's. Without one it sorts after the release before, and before the release that this source becomes.
+number=$(sed -n 's/^const Number = "\(.*\)"$/\1/p' cmd/internal/version/version.go)
 export TZ=UTC
-tag=$(git describe --tags --exact-match --match 'v[0-9]*' 2>/dev/null) || tag=$(git log -1 --date=format-local:%Y%m%d%H%M%S --format=v0.0.0-%cd-%h --abbrev=12)
+tag=$(git describe --tags --exact-match --match 'v[0-9]*' 2>/dev/null) || tag=$(git log -1 --date=format-local:%Y%m%d%H%M%S --format="v$number-%cd-%h" --abbrev=12)
+[ "${tag%%-*}" = "v$number" ] || die "the tag is $tag, but the source is $number: change Number in cmd/internal/version, and run its tests"
 [ -z "$(git status --porcelain)" ] || tag=$tag+dirty
 version=${tag#v}
 SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
@@ -36,7 +39,7 @@ for platform in $platforms; do
   make --no-print-directory -s programs GOOS="$os" GOARCH="$arch" RELEASED="$tag" TO="$files"
   cp LICENSE "$tmp/THIRD-PARTY" "$files"
   if [ "$os" = linux ]; then
-    for packager in deb rpm; do
+    for packager in $packagers; do
       VERSION=$version ARCH=$arch FILES=$files go run "$nfpm" package -f deploy/release/nfpm.yaml -p $packager -t "$out/" >/dev/null
     done
     cp deploy/systemd/* "$files"

@@ -13,7 +13,7 @@
     <dependency>
       <groupId>io.github.tidewire</groupId>
       <artifactId>tidewire</artifactId>
-      <version>0.1.0</version>
+      <version>0.5.0</version>
     </dependency>
   </dependencies>
   <build>
