@@ -25,7 +25,8 @@ func (ts tables) Keys(topic string, key []byte, prefix bool, most int, visit fun
 		if !ok || !strings.HasPrefix(found, string(key)) || !prefix && found != string(key) {
 			continue
 		}
-		if seen++; seen > most || !visit([]byte(found), ts[text]) {
+		seen++
+		if seen > most || !visit([]byte(found), ts[text]) {
 			break
 		}
 	}

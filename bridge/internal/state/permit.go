@@ -106,7 +106,8 @@ func (s *Service) Keys(name string, key []byte, prefix bool, most int, visit fun
 			x.unsureAt.Store(mono.Now())
 		}
 		if !exists && sure {
-			if marks++; marks%marksPerKey == 0 {
+			marks++
+			if marks%marksPerKey == 0 {
 				seen++
 			}
 			return seen <= most
