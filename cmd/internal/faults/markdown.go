@@ -74,7 +74,7 @@ run. They need Go and a JVM, and fetch Kafka:
 
 `)
 	commands := rig.Table{Rows: [][]string{{"command", ""}}}
-	commands.Row(fmt.Sprintf("`make faults SEED=%d DOC=cmd/internal/faults/faults.md`", seed), "writes this page")
+	commands.Row(fmt.Sprintf("`make faults SEED=%d DOC=cmd/internal/faults/faults.md`", seed), "writes the report of faults")
 	commands.Row("`make faults SCENARIO=kill-coordinator`", "runs one scenario")
 	commands.Row("`make faults SOAK=2h`", "runs for two hours with new seeds")
 	commands.Row("`make faults SCENARIO=edges SOAK=10m`", "lets edges come and go for ten minutes")
