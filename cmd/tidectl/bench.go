@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -190,7 +191,10 @@ func localBench(o *bench.Options, bin string) (remove func(), err error) {
 		return nil, err
 	}
 	o.FloorCommand = []string{self, "bench", "floor"}
-	o.Tidewire, o.KafkaPath, o.Centrifuge = filepath.Join(bin, "tidewire"), filepath.Join(bin, "benchkafka"), filepath.Join(bin, "benchcentrifuge")
+	o.Tidewire, o.KafkaPath = filepath.Join(bin, "tidewire"), filepath.Join(bin, "benchkafka")
+	if len(o.Servers) == 0 || slices.Contains(o.Servers, bench.ServerCentrifuge) { // none means all
+		o.Centrifuge = filepath.Join(bin, "benchcentrifuge")
+	}
 	return remove, nil
 }
 
