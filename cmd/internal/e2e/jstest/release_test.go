@@ -4,6 +4,7 @@ package jstest
 
 import (
 	"fmt"
+	"os"
 	"path/filepath"
 	"runtime"
 	"strings"
@@ -73,4 +74,23 @@ func TestReleaseShowsAList(t *testing.T) {
 	app.Until(t, `^list: /orders/1=new /orders/2=paid$`, 1)
 	order("1", "sent")
 	app.Until(t, `^list: /orders/1=sent /orders/2=paid$`, 1)
+}
+
+// A release whose tag is not the source's number would ship clients and a chart that call
+// themselves by another version.
+func TestReleaseRefusesAnotherVersionsTag(t *testing.T) {
+	needNode(t)
+	if runtime.GOOS != "linux" {
+		t.Skip("NOT RUN: make release needs GNU's tools")
+	}
+	out := t.TempDir()
+	said := terminal.Start(t, terminal.Copy(t, root), terminal.Env("OUT="+out), `
+		git -c tag.gpgsign=false tag v99.0.0
+		if make release PACKAGERS= PLATFORMS=linux/`+runtime.GOARCH+` 2>&1; then exit 1; fi`).Output(t)
+	if want := "the tag is v99.0.0, but the source is " + version.Number; !strings.Contains(said, want) {
+		t.Errorf("make release does not say %q:\n%s", want, said)
+	}
+	if made, err := os.ReadDir(out); err != nil || len(made) > 0 {
+		t.Errorf("it has made %v (%v)", made, err)
+	}
 }
