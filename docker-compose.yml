@@ -186,6 +186,11 @@ x-node-environment: &node-environment
   TIDEWIRE_AUDIT:
   TIDEWIRE_LOG_LEVEL:
   OTEL_EXPORTER_OTLP_ENDPOINT:
+  OTEL_EXPORTER_OTLP_PROTOCOL:
+  OTEL_EXPORTER_OTLP_HEADERS:
+  OTEL_EXPORTER_OTLP_CERTIFICATE:
+  OTEL_TRACES_SAMPLER:
+  OTEL_TRACES_SAMPLER_ARG:
 
 services:
   kafka:
@@ -230,7 +235,7 @@ services:
         condition: service_healthy
     environment:
       NAMED: "${TIDEWIRE_KAFKA_TOPICS:-},${TIDEWIRE_KAFKA_PUBLISH_TOPICS:-}"
-      COMPACTED: "${COMPACTED_TOPICS:-}"
+      COMPACTED: "${COMPACTED_TOPICS:-},${TIDEWIRE_PRESENCE:-}"
     command:
       - /bin/bash
       - -ec

@@ -93,6 +93,19 @@ func TestComposePassesEverySetting(t *testing.T) {
 	}
 }
 
+// The variables that the manual names for traces reach the nodes. With the address alone, they would
+// send in the wrong protocol, or without their key.
+func TestComposePassesTraces(t *testing.T) {
+	for _, name := range []string{
+		"OTEL_EXPORTER_OTLP_ENDPOINT", "OTEL_EXPORTER_OTLP_PROTOCOL", "OTEL_EXPORTER_OTLP_HEADERS", "OTEL_EXPORTER_OTLP_CERTIFICATE",
+		"OTEL_TRACES_SAMPLER", "OTEL_TRACES_SAMPLER_ARG",
+	} {
+		if got := load(t, name+"=from .env").Services["n1"].Environment[name]; got == nil || *got != "from .env" {
+			t.Errorf("%s does not reach n1", name)
+		}
+	}
+}
+
 // The nodes start only after a check of their settings, which runs once.
 func TestComposeChecksFirst(t *testing.T) {
 	project := load(t)
@@ -155,13 +168,16 @@ func TestComposeWithOwnKafka(t *testing.T) {
 
 // The bundled Kafka gets each topic that the user names, once.
 func TestComposeCreatesNamedTopics(t *testing.T) {
-	for _, c := range []struct{ read, publish, compacted, want string }{
-		{"", "", "", ""},
-		{"orders,tickets", "tickets,out", "tickets", "out:delete tickets:compact "},
-		{" a.b , /x,y,z{1,2}/,ab,/.*/", "", "ab, abc", "a.b:delete ab:compact abc:compact "},
-		{"a", "", "ab", "a:delete ab:compact "},
+	for _, c := range []struct{ read, publish, compacted, presence, want string }{
+		{"", "", "", "", ""},
+		{"orders,tickets", "tickets,out", "tickets", "", "out:delete tickets:compact "},
+		{" a.b , /x,y,z{1,2}/,ab,/.*/", "", "ab, abc", "", "a.b:delete ab:compact abc:compact "},
+		{"a", "", "ab", "", "a:delete ab:compact "},
+		{"", "", "", "online", "online:compact "},
+		{"online", "", "ab", "online", "ab:compact online:compact "},
 	} {
-		s := load(t, "TIDEWIRE_KAFKA_TOPICS="+c.read, "TIDEWIRE_KAFKA_PUBLISH_TOPICS="+c.publish, "COMPACTED_TOPICS="+c.compacted).Services["topics"]
+		s := load(t, "TIDEWIRE_KAFKA_TOPICS="+c.read, "TIDEWIRE_KAFKA_PUBLISH_TOPICS="+c.publish, "COMPACTED_TOPICS="+c.compacted,
+			"TIDEWIRE_PRESENCE="+c.presence).Services["topics"]
 		cmd := exec.CommandContext(t.Context(), s.Command[0], "-ec", strings.ReplaceAll(s.Command[2], "/opt/kafka/bin/kafka-topics.sh", "echo"))
 		cmd.Env = append(environment(s), "PATH="+os.Getenv("PATH"))
 		out, err := cmd.CombinedOutput()
