@@ -16,7 +16,7 @@ concurrency:
 jobs:
   test:
     runs-on: ubuntu-24.04 # later images have neither conda nor Swift
-    timeout-minutes: 45 # .ci/run may take 35; the rest is for the steps around it
+    timeout-minutes: 60 # .ci/run may take 40; the rest is for the steps around it
     steps:
       - uses: actions/checkout@11d5960a326750d5838078e36cf38b85af677262 # v4.4.0
         with:
