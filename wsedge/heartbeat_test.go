@@ -48,7 +48,7 @@ func testHeartbeats(t *testing.T) {
 			hb++
 		}
 	}
-	if hb == 0 || pings == 0 {
+	if hb == 0 || pings == 0 || pings > wsedge.BeatsUntilDead {
 		t.Errorf("%d heartbeats and %d pings before the client that answers none was disconnected", hb, pings)
 	}
 	close(ended)

@@ -127,7 +127,7 @@ type env struct {
 	AdminTLSClientCA string `envconfig:"TIDEWIRE_ADMIN_TLS_CLIENT_CA" default:"" show:"none" desc:"PEM file of CAs whose client certificates may use the admin port; reloaded when it changes"`
 
 	CacheTTL   string `group:"Memory" envconfig:"TIDEWIRE_CACHE_TTL" default:"10m" desc:"how long records stay in memory"`
-	CacheBytes string `envconfig:"TIDEWIRE_CACHE_BYTES" default:"" show:"40% of memory, of which records take at most 25" desc:"memory for records of all partitions and for indexes of keys together, in bytes or as 512MiB, 512m or 2GB (steps of 1024)"`
+	CacheBytes string `envconfig:"TIDEWIRE_CACHE_BYTES" default:"" show:"40% of memory, of which records take at most 25%" desc:"memory for records of all partitions and for indexes of keys together, in bytes or as 512MiB, 512m or 2GB (steps of 1024)"`
 
 	MaxConnections       string `group:"Limits" envconfig:"TIDEWIRE_MAX_CONNECTIONS" default:"" show:"80% of file descriptors" desc:"client connections"`
 	MaxConnectionsPerIP  string `envconfig:"TIDEWIRE_MAX_CONNECTIONS_PER_IP" default:"" show:"a quarter of TIDEWIRE_MAX_CONNECTIONS" desc:"client connections from one address (IPv6: one /64); 0: no limit"`
