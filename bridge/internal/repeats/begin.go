@@ -21,9 +21,9 @@ func (s *search) begin(ctx context.Context, w window) error {
 	since := s.tried.First.Add(-lead).Truncate(askStep)
 	var older port.Offset
 	var sure, takesHints bool
-	if w.of != nil {
-		older, sure = w.of.OlderThan(since)
-		takesHints = w.of.WatchedSince().Before(s.tried.First.Add(maxUnseen))
+	if s.partition != nil {
+		older, sure = s.partition.OlderThan(since)
+		takesHints = s.partition.WatchedSince().Before(s.tried.First.Add(maxUnseen))
 	}
 	if !sure && !takesHints {
 		older = 0
@@ -78,7 +78,7 @@ func (s *search) beginAt(at port.Offset) {
 
 // isKnownFrom reports whether the ledger or the cache show that the record is not in [from, w.next).
 func (s *search) isKnownFrom(from port.Offset, w window) bool {
-	return w.of != nil && (from >= w.from || w.of.LacksKey(s.recordKey, from))
+	return s.partition != nil && (from >= w.from || s.partition.LacksKey(s.recordKey, from))
 }
 
 // startOf returns an offset before which every record in Kafka is older than a time.

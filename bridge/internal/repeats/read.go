@@ -94,8 +94,8 @@ func (s *search) rangeOf(n need, after *piece) port.ReplayRange {
 	// Kafka sends what follows the need too, and the next search may want that. But records that the
 	// ledger has not read are left out, because it would not notice if Kafka lost them.
 	r := port.ReplayRange{TP: s.in, From: n.from, To: -1, One: n.one, Impatient: true}
-	if p := s.ledgerOf(s.in); p != nil {
-		p.View(func(l *ledger.Ledger) { r.To = max(n.next, l.Next()) })
+	if s.partition != nil {
+		s.partition.View(func(l *ledger.Ledger) { r.To = max(n.next, l.Next()) })
 	}
 	if after != nil && after.from > n.from {
 		r.Bytes = s.digests.bytesOf(s.digest, after.from-n.from)

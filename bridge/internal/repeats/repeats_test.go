@@ -144,3 +144,41 @@ func TestAttemptThatOvertakesTheSearch(t *testing.T) {
 		})
 	}
 }
+
+// A node has started again, and has not applied its log yet. Kafka alone would give the repeat no
+// position, or no answer at all once the record is compacted.
+func TestRepeatAtANodeWhoseLedgerHasNotStarted(t *testing.T) {
+	for name, then := range map[string]func(w *world){
+		"Kafka has the record": func(*world) {},
+		"the record is compacted": func(w *world) {
+			w.compacted.Store(true)
+			w.remove(func(r bridge.Record) bool { return string(r.Key) == "written" })
+			w.Write(Orders0, "written", "newer")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(t *testing.T, w *world) {
+				w.publishOthers(10)
+				l := w.letter("written")
+				l.Ack = bridge.AckReplicated
+				first, err := w.send(l, w.nodes[0])
+				if err != nil || first.Pos == (bridge.Position{}) {
+					t.Fatalf("%+v, %v", first, err)
+				}
+				w.lose(l, false, 0)
+				then(w)
+
+				n := w.raft.HeldNode(t, w.Kafka, "n3", w.configure)
+				w.nodes[1] = n
+				w.announce()
+				if res, err := n.Publish(t.Context(), l.PublishRequest); !errors.As(err, new(*port.UnavailableError)) {
+					t.Errorf("without a ledger: %+v, %v", res, err)
+				}
+				w.raft.Hold(0, "n3", false)
+				if res, err := w.send(l, n); err != nil || !res.Duplicate || res.Pos != first.Pos || l.writes != 1 {
+					t.Errorf("%+v, %v after %d writes; want a duplicate at %v", res, err, l.writes, first.Pos)
+				}
+			})
+		})
+	}
+}

@@ -40,6 +40,7 @@ type attendance struct {
 	request   context.Context // see ownTime
 	recordKey []byte
 	in        port.TopicPartition // the partition that is being searched
+	partition *replica.Partition  // the same on this node; nil: no ledger reads it
 	digest    *digest             // and its digest
 	moved     bool                // the request has got further, or has waited for other searches
 }
@@ -98,7 +99,7 @@ func (s *search) find(ctx context.Context) (port.Offset, error) {
 			break
 		}
 		s.at = w.next
-		if w.of == nil {
+		if s.partition == nil {
 			break
 		}
 		w, err = s.window(ctx)
@@ -110,26 +111,32 @@ func (s *search) find(ctx context.Context) (port.Offset, error) {
 	return none, s.checkHole(ctx)
 }
 
-// A window is what a ledger knows of the message id: it is at found, or not in [from, next).
+// A window is what a ledger knows of the message id: it is at found, or not in [from, next). If no
+// ledger reads the topic, the range is empty.
 type window struct {
 	found, from, next port.Offset
-	of                *replica.Partition // nil: no ledger reads the topic, and the range is empty
-	whole             bool               // the ledger has forgotten no id since it started
-	began             port.Offset        // the cluster has read nothing before it; 0 if that is unknown
+	whole             bool        // the ledger has forgotten no id since it started
+	began             port.Offset // the cluster has read nothing before it; 0 if that is unknown
 }
 
-// ledgerOf returns a partition if a ledger reads it, or nil.
-func (f *Finder) ledgerOf(tp port.TopicPartition) *replica.Partition {
-	if m, _ := f.replica.TopicMeta(tp.Topic); !m.Exposed {
-		return nil
+// waitForLedger sets the search's partition. A node that has just started must not go on without its
+// ledger: Kafka alone knows neither whether the cluster has committed a record, nor one that compaction
+// has removed.
+func (s *search) waitForLedger(ctx context.Context) (err error) {
+	s.partition = nil
+	if m, _ := s.replica.TopicMeta(s.in.Topic); m.Exposed {
+		s.partition, err = s.replica.WaitStarted(ctx, s.in)
 	}
-	return f.replica.StartedPartition(tp)
+	return err
 }
 
 // window asks the partition's ledger. Unless that has the id, it first waits for it to read what
 // Kafka has, and sets the search's digest.
 func (s *search) window(ctx context.Context) (window, error) {
-	w := window{found: none, of: s.ledgerOf(s.in)}
+	w := window{found: none}
+	if err := s.waitForLedger(ctx); err != nil {
+		return w, err
+	}
 	var log logID
 	look := func(l *ledger.Ledger) {
 		if o, ok := l.FindMid(s.mid); ok {
@@ -140,8 +147,8 @@ func (s *search) window(ctx context.Context) (window, error) {
 		w.began, _ = l.Began()
 		log = logID{l.Topic(), l.LastReset()}
 	}
-	if w.of != nil {
-		if w.of.View(look); w.found != none {
+	if s.partition != nil {
+		if s.partition.View(look); w.found != none {
 			return w, nil
 		}
 	}
@@ -149,15 +156,15 @@ func (s *search) window(ctx context.Context) (window, error) {
 	if err != nil {
 		return w, err
 	}
-	if w.of == nil {
+	if s.partition == nil {
 		m, _ := s.replica.TopicMeta(s.in.Topic)
 		s.digest = s.digests.get(s.in, logID{topic: m.ID})
 		return window{found: none, from: end, next: end}, s.checkLog(ctx)
 	}
-	if err := w.of.Wait(ctx, func(l *ledger.Ledger) bool { return l.Next() >= end }); err != nil {
+	if err := s.partition.Wait(ctx, func(l *ledger.Ledger) bool { return l.Next() >= end }); err != nil {
 		return w, err
 	}
-	w.of.View(look)
+	s.partition.View(look)
 	s.digest = s.digests.get(s.in, log)
 	return w, nil
 }

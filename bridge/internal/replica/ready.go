@@ -14,6 +14,18 @@ import (
 // startedRetry is the pause before the next look at a partition that has not started.
 const startedRetry = 20 * time.Millisecond
 
+// WaitStarted returns a partition as soon as its ledger has started on this node, or ctx's error.
+func (b *Replica) WaitStarted(ctx context.Context, tp port.TopicPartition) (*Partition, error) {
+	for {
+		if p := b.StartedPartition(tp); p != nil {
+			return p, nil
+		}
+		if err := mono.Sleep(ctx, startedRetry); err != nil {
+			return nil, err
+		}
+	}
+}
+
 // Ready waits until this node knows whether Kafka has the topic, and then until the cluster reads
 // each of its partitions and this node has filled their caches. A subscription must wait for that:
 // reading may start at the latest record, and records from before would then be missing from a
@@ -29,11 +41,9 @@ func (b *Replica) Ready(ctx context.Context, topic string) error {
 	}
 	m, _ := b.TopicMeta(topic)
 	for i := int32(0); m.Exposed && i < m.Partitions; i++ {
-		p := b.StartedPartition(port.TopicPartition{Topic: topic, Partition: i})
-		for ; p == nil; p = b.StartedPartition(port.TopicPartition{Topic: topic, Partition: i}) {
-			if mono.Sleep(ctx, startedRetry) != nil {
-				return Unavailable(fmt.Errorf("the cluster has not started to read %s/%d: %w", topic, i, ctx.Err()))
-			}
+		p, err := b.WaitStarted(ctx, port.TopicPartition{Topic: topic, Partition: i})
+		if err != nil {
+			return Unavailable(fmt.Errorf("the cluster has not started to read %s/%d: %w", topic, i, err))
 		}
 		select {
 		case <-p.Ready():
