@@ -42,6 +42,11 @@ func TestDebianPackage(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// The user or the group may exist before. The rest of the test has a user from another group.
+	for _, before := range []string{"true", "groupadd --system tidewire"} {
+		m.run(before + `; dpkg -i /tidewire.deb; test "$(id -gn tidewire)" = tidewire; dpkg --purge tidewire; userdel tidewire`)
+	}
+	m.run("! getent group tidewire && useradd --system --gid nogroup tidewire")
 	if out := m.run("dpkg -i /tidewire.deb"); !strings.Contains(out, "edit /etc/tidewire/tidewire.env, then: systemctl enable --now tidewire") {
 		t.Errorf("the package does not say what to do: %s", out)
 	}
@@ -80,10 +85,23 @@ func TestDebianPackage(t *testing.T) {
 		settings = line.ReplaceAllString(settings, "TIDEWIRE_"+name+"="+value)
 	}
 	settings += fmt.Sprintf("TIDEWIRE_ADMIN_LISTEN=%s\nTIDEWIRE_CLUSTER_LISTEN=%s\nTIDEWIRE_CACHE_BYTES=16MiB\nTIDEWIRE_AUDIT=file:/var/log/tidewire/audit.jsonl\n", addr(1), addr(2))
-	if err := os.WriteFile(file, []byte(settings), 0o640); err != nil {
-		t.Fatal(err)
+	write := func(text string) {
+		if err := os.WriteFile(file, []byte(text), 0o640); err != nil {
+			t.Fatal(err)
+		}
 	}
-	m.run("set -a; . /etc/tidewire/tidewire.env; tidewire check")
+
+	// The file's own command checks what the service will get. A shell would take the line with export.
+	check := regexp.MustCompile(`(?m)^# +sudo (.* tidewire check)$`).FindStringSubmatch(settings)
+	if check == nil {
+		t.Fatal("tidewire.env does not say how to check it")
+	}
+	write(strings.Replace(settings, "\nTIDEWIRE_KAFKA_TOPICS=", "\nexport TIDEWIRE_KAFKA_TOPICS=", 1))
+	if out, err := m.try(check[1]); err == nil || !strings.Contains(out, "TIDEWIRE_KAFKA_TOPICS") {
+		t.Errorf("the check accepts a line that systemd ignores: %v\n%s", err, out)
+	}
+	write(settings)
+	m.run(check[1])
 	m.run("systemctl enable --now tidewire")
 	m.until("TIDECTL_ADMIN=" + addr(1) + " tidectl status")
 
@@ -128,7 +146,7 @@ func boot(t *testing.T) *machine {
 	}
 	mmdebstrap := need(t, "mmdebstrap", "apt-get install mmdebstrap")
 	m := &machine{t: t, dir: filepath.Join(t.TempDir(), "debian")}
-	install := exec.CommandContext(t.Context(), mmdebstrap, "--quiet", "--variant=essential", "--include=systemd,passwd,iproute2", "--dpkgopt=force-unsafe-io",
+	install := exec.CommandContext(t.Context(), mmdebstrap, "--quiet", "--variant=essential", "--include=systemd,dbus,passwd,iproute2", "--dpkgopt=force-unsafe-io",
 		"--dpkgopt=path-exclude=/usr/share/locale/*", "bookworm", m.dir)
 	if out, err := install.CombinedOutput(); err != nil {
 		t.Fatalf("mmdebstrap: %v\n%s", err, out)
