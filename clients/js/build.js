@@ -1,6 +1,7 @@
 // Makes dist/index.js: one minified ES module for pages, bundlers and React Native, and its source map. And
 // dist/cjs/index.js, with the names of the source, for Node.js, which shows the line of an error, and for whatever
 // cannot read ES modules, such as Jest. dist/node.js is the same code for `import`: a process has one copy of it.
+// A page has one copy too: by the condition `module`, bundlers take dist/index.js for `require` as well.
 import { build } from 'esbuild';
 import { cpSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';

@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { gzipSync } from 'node:zlib';
+import { buildSync } from 'esbuild';
 
 const root = fileURLToPath(new URL('../', import.meta.url));
 const LIMIT = 29700;
@@ -125,6 +126,12 @@ function installAndUse(dir, spec) {
   const call = "console.log(subject('orders', '50%'), subject === (await import('tidewire')).subject)";
   assert.equal(run(process.execPath, ['--input-type=module', '-e', `import { subject } from 'tidewire'; ${call}`]).trim(), '/orders/50%25 true');
   assert.equal(run(process.execPath, ['--input-type=commonjs', '-e', `const { subject } = require('tidewire'); (async () => ${call})()`]).trim(), '/orders/50%25 true');
+  // With two copies in a bundle, the errors of one would be no `instanceof` the other's class.
+  const contents = "import { TidewireError } from 'tidewire'; console.log(TidewireError === require('tidewire').TidewireError)";
+  for (const platform of ['browser', 'node']) {
+    buildSync({ stdin: { contents, resolveDir: dir }, bundle: true, platform, outfile: join(dir, 'bundle.cjs') });
+    assert.equal(run(process.execPath, ['bundle.cjs']).trim(), 'true', platform);
+  }
   return stderr;
 }
 
@@ -147,12 +154,14 @@ test('installs from a git URL of the repository in the same way', () => {
   try {
     const repository = join(dir, 'repository');
     copy(join(repository, 'clients'));
-    for (const name of ['package.json', '.gitignore', 'README.md', 'go.mod']) cpSync(join(root, '../..', name), join(repository, name));
+    for (const name of ['package.json', 'package-lock.json', '.gitignore', 'README.md', 'go.mod']) cpSync(join(root, '../..', name), join(repository, name));
     const git = (...args) => execFileSync('git', ['-c', 'user.name=test', '-c', 'user.email=test@example.com', '-c', 'commit.gpgsign=false', ...args], { cwd: repository });
     git('init', '--quiet');
     // The link to node_modules is committed too, so that nothing is downloaded. TestReadmeNewcomer does without it.
     git('add', '--all');
     git('commit', '--quiet', '-m', 'the client');
+    // Yarn 4 lets npm pack a repository that has this file. Otherwise it skips `prepare`, and installs no code.
+    git('cat-file', '-e', 'HEAD:package-lock.json');
     mkdirSync(join(dir, 'app'));
     installAndUse(join(dir, 'app'), `git+file://${repository}`);
   } finally {
