@@ -263,3 +263,35 @@ func TestPublishKnownWhenTheTopicGetsAnID(t *testing.T) {
 		}
 	}
 }
+
+// slowStartKafka answers a request for the end of a partition only when the test allows it.
+type slowStartKafka struct {
+	*Kafka
+	answer chan struct{}
+}
+
+func (k slowStartKafka) Latest(ctx context.Context, tp bridge.TopicPartition) (bridge.Offset, error) {
+	select {
+	case <-k.answer:
+		return k.Kafka.Latest(ctx, tp)
+	case <-ctx.Done():
+		return 0, ctx.Err()
+	}
+}
+
+// A partition that starts at the end of Kafka's log would never read a record from before that.
+func TestAckReplicatedBeforeThePartitionHasStarted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k := slowStartKafka{NewKafka(), make(chan struct{})}
+		n := NewRaft().AddNode(t, k.Kafka, "n1", func(c *bridge.Config) { c.Offsets, c.Start = k, bridge.StartPolicy{} })
+		n.TopicsChanged(TopicMap("orders", 1, 1))
+		n.TakeLead()
+		time.AfterFunc(time.Second, func() { close(k.answer) })
+		req := Pub("", "a")
+		req.Ack = bridge.AckReplicated
+		if res := MustPublish(t, n.Bridge, req); res.Pos == (bridge.Position{}) {
+			t.Errorf("no position: %+v", res)
+		}
+		n.WantShown(Orders0, "a@1,1")
+	})
+}

@@ -2,7 +2,10 @@ package repeats_test
 
 import (
 	"errors"
+	"fmt"
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/tidewire/tidewire/bridge"
@@ -181,4 +184,47 @@ func TestRepeatAtANodeWhoseLedgerHasNotStarted(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Only the ledgers say that keys have moved, so a node that has just started searched one partition.
+func TestRepeatAtAStartingNodeAfterTheTopicHasGrown(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		for i := range 10 {
+			w.lose(w.letter(fmt.Sprint("key", i)), true, 0)
+		}
+		w.publishOthers(many)
+		w.partitions = 5
+		w.announce()
+		w.settle()
+
+		w.nodes[1] = w.raft.HeldNode(t, w.Kafka, "n3", w.configure)
+		w.announce()
+		var wg sync.WaitGroup
+		for _, l := range w.letters {
+			wg.Go(func() { w.want(l, "duplicate", 1) })
+		}
+		synctest.Wait()
+		w.raft.Hold(0, "n3", false)
+		wg.Wait()
+	})
+}
+
+// A node whose ledger is still that of a deleted topic must not answer with that topic's record.
+func TestRepeatWhileItsTopicIsCreatedAgain(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		l := w.letter("written")
+		w.lose(l, true, 0)
+		w.settle()
+		n := w.nodes[1]
+		w.raft.Hold(0, n.ID, true)
+		w.Do(func() { w.Parts[Orders0] = new(KafkaPartition) })
+		for _, n := range w.nodes {
+			n.TopicsChanged(TopicMap("orders", 1, 2))
+		}
+		if res, err := n.Publish(t.Context(), l.PublishRequest); !errors.As(err, new(*port.UnavailableError)) {
+			t.Errorf("with the old ledger: %+v, %v", res, err)
+		}
+		w.raft.Hold(0, n.ID, false)
+		w.want(l, "written", 2)
+	})
 }

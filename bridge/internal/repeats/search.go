@@ -3,6 +3,7 @@ package repeats
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
@@ -31,7 +32,8 @@ type search struct {
 	attendance
 
 	spent int   // bytes
-	done  int32 // how many partitions do not have the record
+	among int32 // how many partitions may have the record
+	done  int32 // how many of them do not have it
 	progress
 }
 
@@ -60,10 +62,12 @@ type progress struct {
 
 // run returns the record as a duplicate, or the zero result if no attempt has written it.
 func (s *search) run(ctx context.Context) (port.PublishResult, error) {
-	t := s.replica.TopicInfo(s.tp.Topic)
-	n := int32(1)
-	if t.Scattered || !t.Exposed || s.cfg.Librdkafka || s.replica.KeysWithSchema(s.tp.Topic) {
-		n = max(t.Partitions, s.tp.Partition+1) // the key may have belonged to another partition
+	n, err := s.partitionsToSearch(ctx)
+	if err != nil {
+		return port.PublishResult{}, err
+	}
+	if n != s.among { // done and progress count in another order
+		s.among, s.done, s.progress = n, 0, progress{}
 	}
 	for {
 		// The key's present partition comes last, so that little can happen there before the write.
@@ -85,6 +89,23 @@ func (s *search) run(ctx context.Context) (port.PublishResult, error) {
 		}
 		s.done, s.progress = s.done+1, progress{}
 	}
+}
+
+// partitionsToSearch returns 1, or the number of all partitions if the key may have belonged to another.
+func (s *search) partitionsToSearch(ctx context.Context) (int32, error) {
+	p, err := s.ledgerOf(ctx, s.tp)
+	if err != nil {
+		return 0, err
+	}
+	t := s.replica.TopicInfo(s.tp.Topic)
+	moved := t.Scattered || p == nil || s.cfg.Librdkafka || s.replica.KeysWithSchema(s.tp.Topic)
+	if !moved { // a node that is still applying its log may not know yet that the topic has grown
+		p.View(func(l *ledger.Ledger) { moved = l.Scattered() || l.AtStart() < t.Partitions })
+	}
+	if !moved {
+		return 1, nil
+	}
+	return max(t.Partitions, s.tp.Partition+1), nil
 }
 
 // find returns the offset of the record in the partition s.in, or none.
@@ -119,22 +140,30 @@ type window struct {
 	began             port.Offset // the cluster has read nothing before it; 0 if that is unknown
 }
 
-// waitForLedger sets the search's partition. A node that has just started must not go on without its
-// ledger: Kafka alone knows neither whether the cluster has committed a record, nor one that compaction
-// has removed.
-func (s *search) waitForLedger(ctx context.Context) (err error) {
-	s.partition = nil
-	if m, _ := s.replica.TopicMeta(s.in.Topic); m.Exposed {
-		s.partition, err = s.replica.WaitStarted(ctx, s.in)
+// ledgerOf returns a partition once its ledger reads the topic that Kafka has now, or nil if no ledger
+// reads that topic. A node that has just started must wait: Kafka alone knows neither whether the cluster
+// has committed a record, nor one that compaction has removed.
+func (f *Finder) ledgerOf(ctx context.Context, tp port.TopicPartition) (*replica.Partition, error) {
+	m, _ := f.replica.TopicMeta(tp.Topic)
+	if !m.Exposed {
+		return nil, nil
 	}
-	return err
+	p, err := f.replica.WaitStarted(ctx, tp)
+	if err == nil {
+		err = p.Wait(ctx, func(l *ledger.Ledger) bool { return l.Topic() == m.ID || l.Topic().IsZero() || m.ID.IsZero() })
+	}
+	if err != nil {
+		return nil, fmt.Errorf("the cluster has not started to read %v, as far as this node knows: %w", tp, err)
+	}
+	return p, nil
 }
 
-// window asks the partition's ledger. Unless that has the id, it first waits for it to read what
-// Kafka has, and sets the search's digest.
+// window sets the search's partition, and asks its ledger. Unless that has the id, it first waits for it
+// to read what Kafka has, and sets the search's digest.
 func (s *search) window(ctx context.Context) (window, error) {
 	w := window{found: none}
-	if err := s.waitForLedger(ctx); err != nil {
+	var err error
+	if s.partition, err = s.ledgerOf(ctx, s.in); err != nil {
 		return w, err
 	}
 	var log logID
