@@ -63,7 +63,8 @@ type Ack string
 
 const (
 	AckKafka Ack = "kafka" // all in-sync replicas in Kafka; the default
-	// AckReplicated: also a majority of Tidewire's nodes. Acked.Position is then known.
+	// AckReplicated: also a majority of Tidewire's nodes. Acked.Position is then known, except for a very
+	// old duplicate.
 	AckReplicated Ack = "replicated"
 )
 

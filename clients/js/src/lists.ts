@@ -1,7 +1,6 @@
 import { backoff, now, unref } from './clock.js';
 import { isShut } from './drawer.js';
 import { EMPTY, type List, type ListOptions } from './list.js';
-import type { Position } from './position.js';
 import type { Acked, Pending, PublishOptions } from './publish.js';
 import { shown, type Publish } from './publisher.js';
 import { isOrder } from './rows.js';
@@ -62,7 +61,7 @@ export class Lists {
         const off = source._listen(() => {});
         try {
           const acked = await this._publishes._publish(to, value, { ...publishOptions, ack: 'replicated' }, filter ?? '');
-          await source._reach(acked.position as Position);
+          if (acked.position) await source._reach(acked.position);
           return acked;
         } finally {
           off();

@@ -263,6 +263,15 @@ test('publish resolves when the list shows the result', async (t) => {
   await last;
 });
 
+test('publish resolves for a duplicate that is too old to have a position', async (t) => {
+  const { node, client } = await table(t);
+  node.mids.set('old', { ...node.put('/t/a', { state: 'open' }), isTooOld: true });
+  const list = client().list('/t/*');
+  await live(watch(list));
+  const { duplicate, position } = await list.publish('/t/a', { state: 'open' }, { mid: 'old' });
+  assert.deepEqual([duplicate, position], [true, undefined]);
+});
+
 test('filter quotes what people type', () => {
   for (const [conditions, text] of [
     [{ name: 'Smith, John' }, 'name="Smith, John"'],

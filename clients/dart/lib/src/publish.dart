@@ -27,7 +27,7 @@ final class Acked {
   final int partition;
   final int offset;
 
-  /// Always there with [Ack.replicated].
+  /// There with [Ack.replicated], except for a very old duplicate.
   final Position? position;
 
   /// An earlier attempt had written the record.

@@ -159,8 +159,8 @@ export class TableNode {
         const duplicate = this.mids.has(mid);
         if (!duplicate) this.mids.set(mid, this.put(subject, data));
         if (!duplicate) this.authors.push(user);
-        const { pos } = this.mids.get(mid);
-        if (!this.losesAnswers) say({ op: 'acked', id, partition: pos[0], offset: pos[2] - 1, pos, duplicate });
+        const { pos, isTooOld } = this.mids.get(mid);
+        if (!this.losesAnswers) say({ op: 'acked', id, partition: pos[0], offset: pos[2] - 1, pos: isTooOld ? undefined : pos, duplicate });
       },
     };
     const pump = () => {

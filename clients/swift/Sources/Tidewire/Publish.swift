@@ -13,7 +13,7 @@ public struct Acked: Equatable, Sendable {
     public let mid: String
     public let partition: Int64
     public let offset: Int64
-    /// Always there with ``Ack/replicated``.
+    /// There with ``Ack/replicated``, except for a very old duplicate.
     public let position: Position?
     /// An earlier attempt had written the record.
     public let isDuplicate: Bool

@@ -15,7 +15,7 @@ public enum class Ack {
 /**
  * Where a published record is.
  *
- * @property position is always there with [Ack.Replicated].
+ * @property position is there with [Ack.Replicated], except for a very old duplicate.
  * @property isDuplicate an earlier attempt had written the record.
  */
 public data class Acked(
