@@ -3,7 +3,9 @@ package verify
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"sync"
@@ -96,10 +98,13 @@ func (o *Options) dial(ctx context.Context, addr string, pace *throttle) (*wire,
 	defer cancel()
 	transport := &http.Transport{DisableKeepAlives: true, TLSClientConfig: o.TLS, DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
 		c, err := o.Dial(ctx, network, addr)
-		if err == nil && pace != nil {
+		if err != nil {
+			return nil, err
+		}
+		if pace != nil {
 			c = pace.wrap(c)
 		}
-		return c, err
+		return noEOFConn{c}, nil
 	}}
 	options := &websocket.DialOptions{Subprotocols: []string{"tidewire.v1.json"}, HTTPClient: &http.Client{Transport: transport}, HTTPHeader: http.Header{}}
 	if o.Token != "" {
@@ -124,6 +129,20 @@ func (o *Options) dial(ctx context.Context, addr string, pace *throttle) (*wire,
 		w.silence = max(2*time.Duration(f.HeartbeatMS)*time.Millisecond, leastPatience)
 	}
 	return w, nil
+}
+
+// noEOFConn reports the end of a connection as errEnded. coder/websocket may take io.EOF within a frame
+// for the end of its message, and the last bytes of a killed node would count as a frame that is wrong.
+type noEOFConn struct{ net.Conn }
+
+var errEnded = errors.New("the connection has ended")
+
+func (c noEOFConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if errors.Is(err, io.EOF) {
+		err = errEnded
+	}
+	return n, err
 }
 
 // errFrame is the error for a frame that cannot be parsed.
