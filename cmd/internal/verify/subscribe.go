@@ -239,6 +239,10 @@ func (r *recorder) converse(ctx context.Context, w *wire, bye func(f *frame)) er
 			r.subbed(f, resume, resuming)
 		case "live":
 			r.live(f)
+		case "at": // it only spares a resume some scanning, so the vector stays at the last records
+			if _, ok := places(f.At); !ok {
+				r.violation("an invalid at: %v", f.At)
+			}
 		case "gap":
 			r.gap(f)
 		case "bye":

@@ -2,6 +2,7 @@ package verify
 
 import (
 	"errors"
+	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -9,16 +10,13 @@ import (
 	"testing"
 
 	"github.com/coder/websocket"
-
-	"github.com/tidewire/tidewire/cmd/internal/rig"
 )
 
 // A node that is killed may stop at any byte of a frame. That is a break, but a whole frame with the same
 // text is a breach of the protocol.
 func TestConnectionThatEndsWithinAFrame(t *testing.T) {
-	const text = 1
 	payload := []byte(`{"op":"msg","text":"` + strings.Repeat("x", 600) + `"}`)
-	whole := rig.AppendServerFrame(nil, text, payload)
+	whole := textFrame(payload)
 	head := len(whole) - len(payload)
 	for name, c := range map[string]struct {
 		last     []byte
@@ -28,11 +26,11 @@ func TestConnectionThatEndsWithinAFrame(t *testing.T) {
 		"after the header":          {whole[:head], false},
 		"within the payload":        {whole[:head+100], false},
 		"after a buffer's length":   {whole[:head+512], false},
-		"after a whole, empty one":  {rig.AppendServerFrame(nil, text, nil), true},
-		"after a whole, broken one": {rig.AppendServerFrame(nil, text, payload[:512]), true},
+		"after a whole, empty one":  {textFrame(nil), true},
+		"after a whole, broken one": {textFrame(payload[:512]), true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := dialDyingNode(t, append(rig.AppendServerFrame(nil, text, []byte(`{"op":"welcome"}`)), c.last...))
+			w := dialDyingNode(t, c.last)
 			if _, err := w.next(t.Context()); err == nil || errors.As(err, new(*errFrame)) != c.isBreach {
 				t.Errorf("got %v; a breach: want %v", err, c.isBreach)
 			}
@@ -40,7 +38,23 @@ func TestConnectionThatEndsWithinAFrame(t *testing.T) {
 	}
 }
 
-// dialDyingNode connects to a server that sends some bytes after its handshake, and then closes.
+// A node says how far it has read if the last records of a partition were not for the subscriber.
+func TestRecorderTakesAt(t *testing.T) {
+	for text, violations := range map[string]int{
+		`{"op":"at","subject":"/t/*","at":[[0,7,200]]}`:      0,
+		`{"op":"at","subject":"/t/*","at":[[0,7]]}`:          1,
+		`{"op":"unknown","subject":"/t/*","at":[[0,7,200]]}`: 1,
+	} {
+		r := &recorder{d: &Driver{}, sub: Subscriber{Subject: "/t/*"}}
+		err := r.converse(t.Context(), dialDyingNode(t, textFrame([]byte(text))), nil)
+		if !errors.Is(err, errEnded) || len(r.sub.Events) != violations {
+			t.Errorf("%s: %v after %+v; want %d violations", text, err, r.sub.Events, violations)
+		}
+	}
+}
+
+// dialDyingNode connects to a server that sends some bytes after its welcome, and then ends its side of the
+// connection.
 func dialDyingNode(t *testing.T, bytes []byte) *wire {
 	t.Helper()
 	hijacked := make(chan net.Conn, 1)
@@ -51,9 +65,12 @@ func dialDyingNode(t *testing.T, bytes []byte) *wire {
 			return
 		}
 		defer ws.CloseNow()
-		if _, err := (<-hijacked).Write(bytes); err != nil {
+		c := (<-hijacked).(*net.TCPConn)
+		_, err = c.Write(append(textFrame([]byte(`{"op":"welcome"}`)), bytes...))
+		if err = errors.Join(err, c.CloseWrite()); err != nil {
 			t.Error(err)
 		}
+		_, _ = io.Copy(io.Discard, c) // closing with unread bytes would reset the connection
 	}))
 	node.Config.ConnState = func(c net.Conn, state http.ConnState) {
 		if state == http.StateHijacked {
