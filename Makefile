@@ -197,7 +197,7 @@ faults: old ## breaks a cluster of real processes and judges what clients saw (S
 	@exec ./bin/tidewire-faults $(if $(SEED),-seed $(SEED)) $(if $(SCENARIO),-scenario '$(SCENARIO)') $(if $(SOAK),-soak $(SOAK)) \
 	  $(if $(SLICE),-slice $(SLICE)) $(if $(DOC),-o $(DOC)) $(if $(KAFKA),-kafka $(KAFKA)) -old bin/tidewire-$(OLD)
 
-# What `make abuse` passes on when given: ATTACK='half-open|pings', FOR=15s (each), QUIET=30s, DOC=cmd/internal/faults/abuse.md, JSON=abuse.json, KAFKA=3.9;
+# What `make abuse` passes on when given: ATTACK='half-open|pings', FOR=15s (each), QUIET=30s, DOC=abuse.md, JSON=abuse.json, KAFKA=3.9;
 # and ABUSEFLAGS for any other flag of tidewire-faults (`bin/tidewire-faults -h`).
 .PHONY: abuse
 abuse: ## the scenarios of `faults` that attack a cluster while it serves honest clients: ten minutes (ATTACK= FOR= QUIET= DOC= JSON=)

@@ -24,12 +24,12 @@ After the loss of all disks, or with older disks, a client may get records again
 `
 	attacksIntro = `# Attacks: what a hostile crowd did, and what honest clients felt
 
-Written by ` + "`make abuse DOC=cmd/internal/faults/abuse.md`" + `. The [threat model](../e2e/threats.md) says what protects against each attack.
-
-Three Tidewire processes with tokens and compression, and a real Kafka with three brokers, serve honest clients, while others attack. Afterwards a
-checker compares everything that every honest client saw with what Kafka has: nothing may be lost, repeated or out of order.
+A checker compares everything that every honest client saw with what Kafka has: nothing may be lost, repeated or out of order.
 `
 	attacksNote = `
+Three nodes with tokens and compression serve honest clients, while others attack. The [threat model](../e2e/threats.md) says what protects against
+each attack.
+
 During an attack no honest client may lose its connection. The nodes and the kernel keep to a limit of memory. Afterwards the nodes must have as many
 goroutines and file descriptors as before, or 64 more. The target for 99% of the honest clients' records is twice their time in the quiet before the attack
 (medians of seconds).
