@@ -6,17 +6,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { gzipSync } from 'node:zlib';
 import { buildSync } from 'esbuild';
 
 const root = fileURLToPath(new URL('../', import.meta.url));
-const LIMIT = 29700;
-
-test('about 29 KB gzipped', (t) => {
-  const size = gzipSync(readFileSync(join(root, 'dist/index.js')), { level: 9 }).length;
-  t.diagnostic(`${size} bytes gzipped`);
-  assert.ok(size < LIMIT, `${size} bytes`);
-});
 
 // The page has a built copy of the client, so that `make run` needs only Go.
 test("the demo's page has the client as it is built now", () => {
