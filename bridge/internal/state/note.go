@@ -13,37 +13,38 @@ import (
 // that is sent to an edge node. Other releases read it as JSON, so no field may be renamed, here or in
 // the types that it contains.
 type note struct {
-	Format int // keyindex.Format
+	Format int `json:"Format"` // keyindex.Format
 	// SchemaKeys and Records are KeysWithSchema and Name of the table's decoding. Another decoding may give
 	// other keys, and the file has only the newest record of each key as it was decoded then.
-	SchemaKeys bool
-	Records    string `json:",omitempty"`
+	SchemaKeys bool   `json:"SchemaKeys"`
+	Records    string `json:"Records,omitempty"`
 	// Revised is table.isRevised. KnowsRevision means that the writer has looked: see revision.go.
-	KnowsRevision, Revised bool `json:",omitempty"`
+	KnowsRevision bool `json:"KnowsRevision,omitempty"`
+	Revised       bool `json:"Revised,omitempty"`
 	// Followed is a time up to which the file, or the index that is sent, has all that Kafka had.
-	Followed time.Time
+	Followed time.Time `json:"Followed"`
 	// Age is the time since Followed. An edge node goes by this, because it has another clock.
-	Age   time.Duration `json:",omitempty"`
-	Keeps time.Duration // the topic's delete.retention.ms: see table.keeps
-	Saved time.Time     // what Followed was when the indexes were saved
-	Swept time.Time     // the file has no row that was replaced before this time
+	Age   time.Duration `json:"Age,omitempty"`
+	Keeps time.Duration `json:"Keeps"` // the topic's delete.retention.ms: see table.keeps
+	Saved time.Time     `json:"Saved"` // what Followed was when the indexes were saved
+	Swept time.Time     `json:"Swept"` // the file has no row that was replaced before this time
 	// Holes means that runs with holes were fetched from Kafka and appended since the indexes were saved.
-	Holes      bool
-	Strays     bool // the topic may have a stray
-	Partitions int  // how many partitions the topic had
+	Holes      bool `json:"Holes"`
+	Strays     bool `json:"Strays"`     // the topic may have a stray
+	Partitions int  `json:"Partitions"` // how many partitions the topic had
 	// Bytes is the memory of an index that is sent, so that an edge node without room can say how much it lacks.
-	Bytes   int64 `json:",omitempty"`
-	Schemas []schemaUse
-	Indexes map[string]indexNote // by their names; nil before the first save
+	Bytes   int64                `json:"Bytes,omitempty"`
+	Schemas []schemaUse          `json:"Schemas"`
+	Indexes map[string]indexNote `json:"Indexes"` // by their names; nil before the first save
 }
 
 // An indexNote has the fields of an index that are saved beside its keys.
 type indexNote struct {
-	Settings uint64
-	Places   []rowfile.Place
-	Doubt    doubt
-	Unlisted mapping.Tally `json:",omitzero"`
-	Unread   unread        `json:",omitzero"`
+	Settings uint64          `json:"Settings"`
+	Places   []rowfile.Place `json:"Places"`
+	Doubt    doubt           `json:"Doubt"`
+	Unlisted mapping.Tally   `json:"Unlisted,omitzero"`
+	Unread   unread          `json:"Unread,omitzero"`
 }
 
 // lacksUnread reports whether an earlier release has indexed records without noting those that it could not read.

@@ -17,9 +17,9 @@ type usedSchemas struct {
 
 // A schemaUse is a schema of keys or of values. It is saved in the note.
 type schemaUse struct {
-	ID     port.SchemaID
-	Key    bool `json:",omitempty"`
-	Missed bool // an index needed it and did not have it
+	ID     port.SchemaID `json:"ID"`
+	Key    bool          `json:"Key,omitempty"`
+	Missed bool          `json:"Missed"` // an index needed it and did not have it
 }
 
 // maxUsedSchemas limits usedSchemas: values that were written without a schema may seem to name any number of

@@ -20,24 +20,24 @@ import (
 // field may be renamed.
 type unread struct {
 	// Known is false if an earlier release, which did not note such records, has indexed a part of the topic.
-	Known bool
+	Known bool `json:"Known"`
 	// Keys has the hashes of the keys in Kafka whose newest record has a value that cannot be read.
-	Keys map[uint64]unreadValue `json:",omitempty"`
+	Keys map[uint64]unreadValue `json:"Keys,omitempty"`
 	unreadFloor
 }
 
 type unreadValue struct {
-	Partition int32
-	Time      int64
+	Partition int32 `json:"Partition"`
+	Time      int64 `json:"Time"`
 }
 
 // An unreadFloor stands for records whose keys are not known. They may have replaced any older record.
 type unreadFloor struct {
 	// Before has for each partition the offset in Kafka after the last such record. It is replaced, never changed.
-	Before []port.Offset `json:",omitempty"`
+	Before []port.Offset `json:"Before,omitempty"`
 	// Time is the latest timestamp of a record whose key cannot be decoded. That counts for all partitions,
 	// because a key that is encoded in another way goes to another partition.
-	Time int64 `json:",omitempty"`
+	Time int64 `json:"Time,omitempty"`
 }
 
 // maxUnreadKeys limits unread.Keys. Further records count as if their keys were not known.

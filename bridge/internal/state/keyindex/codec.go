@@ -24,8 +24,8 @@ const Format = 2
 const chunkBytes = 256 << 10
 
 type ending struct {
-	Chunks int // how many chunks come before the ending
-	Parts  []Part
+	Chunks int    `json:"Chunks"` // how many chunks come before the ending
+	Parts  []Part `json:"Parts"`
 }
 
 // Encode calls emit with the chunks of the index. A chunk is valid only during the call.

@@ -38,12 +38,12 @@ type Index struct {
 // A Part says which records of a partition the index has. Offsets are those of the partition as
 // clients see it.
 type Part struct {
-	Next port.Offset // the index has all records before this offset
+	Next port.Offset `json:"Next"` // the index has all records before this offset
 	// Begun is the offset from which on the index has got every record. Before it, the index has got only
 	// what compaction had left, so it may lack marks.
-	Begun port.Offset
+	Begun port.Offset `json:"Begun"`
 	// Trimmed is the offset from which on no mark was removed.
-	Trimmed port.Offset
+	Trimmed port.Offset `json:"Trimmed"`
 }
 
 // Counts say how many keys an index has.

@@ -56,15 +56,15 @@ type File struct {
 
 // Head says what a file has.
 type Head struct {
-	Format int
-	Parts  map[int32]Part
-	Shares Shares `json:",omitempty"`
+	Format int            `json:"Format"`
+	Parts  map[int32]Part `json:"Parts"`
+	Shares Shares         `json:"Shares,omitempty"`
 	// Note is data of the file's owner, which this package does not interpret. It is written with the rows
 	// and indexes that it is about.
-	Note json.RawMessage
+	Note json.RawMessage `json:"Note"`
 
-	Saves  uint64         // numbers the bucket of the indexes
-	Chunks map[string]int // how many chunks each saved index has, by its name
+	Saves  uint64         `json:"Saves"`  // numbers the bucket of the indexes
+	Chunks map[string]int `json:"Chunks"` // how many chunks each saved index has, by its name
 }
 
 func (h *Head) clone() *Head {
@@ -79,25 +79,25 @@ func (h *Head) clone() *Head {
 // storedHead is a head in bbolt.
 type storedHead struct {
 	*Head
-	Segments []extent
+	Segments []extent `json:"Segments"`
 }
 
 // A Part says which rows of a partition a file has.
 type Part struct {
 	Place
-	Rows  int64
-	Bytes int64
+	Rows  int64 `json:"Rows"`
+	Bytes int64 `json:"Bytes"`
 	// Whole is the lowest offset from which Scan can bring an index up to date. Before it, rows that an index
 	// would need may be missing: see Shares and Sweep.Lossy.
-	Whole port.Offset `json:",omitempty"`
+	Whole port.Offset `json:"Whole,omitempty"`
 }
 
 // A Place is the end of the records that were read of a partition. Its position shows whether the
 // log up to there is still the same.
 type Place struct {
-	Topic port.TopicID
-	Next  port.Offset
-	At    port.Position
+	Topic port.TopicID  `json:"Topic"`
+	Next  port.Offset   `json:"Next"`
+	At    port.Position `json:"At"`
 }
 
 // A file has the first format that is enough for it, so that a node can go back to an older build without

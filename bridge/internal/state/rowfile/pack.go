@@ -31,8 +31,9 @@ const (
 
 // A model says where the record of a model is in its segment.
 type model struct {
-	At        int64
-	Size, Sum uint32
+	At   int64  `json:"At"`
+	Size uint32 `json:"Size"`
+	Sum  uint32 `json:"Sum"`
 
 	record []byte
 	dict   *s2.Dict

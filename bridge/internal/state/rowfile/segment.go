@@ -206,9 +206,9 @@ func (s *segment) remove() error { return errors.Join(s.file.Close(), os.Remove(
 
 // An extent says how much of a segment was committed.
 type extent struct {
-	ID     uint64
-	Size   int64
-	Models []model `json:",omitempty"`
+	ID     uint64  `json:"ID"`
+	Size   int64   `json:"Size"`
+	Models []model `json:"Models,omitempty"`
 }
 
 // load opens a segment, and cuts off what was not committed.

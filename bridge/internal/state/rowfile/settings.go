@@ -19,8 +19,8 @@ func (d *Dir) settingsName(topic string) string {
 }
 
 type ranWith struct {
-	Hash    uint64
-	Changed int64
+	Hash    uint64 `json:"Hash"`
+	Changed int64  `json:"Changed"`
 }
 
 // RunsWith notes a hash of the settings of each index of a topic. It returns when each has last changed,
