@@ -15,81 +15,81 @@ import (
 
 // build is the second phase of a round. It brings the indexes up to the ledgers, waits until these
 // have what Kafka has, and then lets clients use the state.
-func (r *round) build() error {
-	if err := r.runBuilders(r.catchUp); err != nil {
+func (g *generation) build() error {
+	if err := g.runBuilders(g.catchUp); err != nil {
 		return err
 	}
-	look, err := r.lookUntilAnswered()
+	bounds, err := g.fetchBoundsWithRetry()
 	if err != nil {
 		return err
 	}
-	patience := watchEvery
-	if r.noteHoles(look) {
+	timeout := watchInterval
+	if g.markOffsetGaps(bounds) {
 		// Compaction may have removed a record for a newer one that the ledger has yet to get. Until then
 		// the index lacks that key altogether, so it is worth a longer wait.
-		patience = entriesWait
+		timeout = raftCatchUpTimeout
 	}
-	if r.followed.Load().IsZero() {
+	if g.syncedAt.Load().IsZero() {
 		// The build began with nothing, so the indexes count as being as old as their last records.
-		r.followed.Store(cmp.Or(r.lastRun.Load(), &look.at))
+		g.syncedAt.Store(cmp.Or(g.lastBatchAt.Load(), &bounds.at))
 	}
 	// If the ledgers do not reach Kafka's end offsets in time, the build ends anyway. A Raft group may have
 	// no leader, and an old state is better than none.
-	if r.reached(look, patience) {
-		r.followed.Store(&look.at)
-		r.expire(look)
+	if g.awaitBounds(bounds, timeout) {
+		g.syncedAt.Store(&bounds.at)
+		g.expire(bounds)
 	}
-	r.checkThinned()
-	r.svc.compareSettings(r.ctx) // before any client resumes
-	if err := r.ctx.Err(); err != nil {
+	g.rebuildIfTombstonesLost()
+	g.svc.compareSettings(g.ctx) // before any client resumes
+	if err := g.ctx.Err(); err != nil {
 		return err
 	}
-	r.holes.Clear()
-	clear(r.fresh)
-	r.serve()
-	// makeRoom may have set thinned since checkThinned. That did no harm, because the topic had been read.
-	r.thinned.Store(false)
+	g.offsetGaps.Clear()
+	clear(g.startedEmpty)
+	g.serve()
+	// reclaimMemory may have set thinned since rebuildIfTombstonesLost. That did no harm, because the topic had been read.
+	g.tombstonesEvicted.Store(false)
 	return nil
 }
 
-// lookUntilAnswered asks Kafka where the logs begin and end, until it gets an answer. It fails only if the
+// fetchBoundsWithRetry asks Kafka where the logs begin and end, until it gets an answer. It fails only if the
 // round ends.
-func (r *round) lookUntilAnswered() (*look, error) {
+func (g *generation) fetchBoundsWithRetry() (*offsetBounds, error) {
 	for {
-		look, err := r.look(replica.ResolveTimeout)
+		bounds, err := g.fetchBounds(replica.ResolveTimeout)
 		if err == nil {
-			return look, nil
+			return bounds, nil
 		}
-		r.warnOfRetry(err)
-		if err := mono.Sleep(r.ctx, time.Second); err != nil {
+		g.logRetry(err)
+		if err := mono.Sleep(g.ctx, time.Second); err != nil {
 			return nil, err
 		}
 	}
 }
 
-// warnOfRetry logs an error of Kafka, if none was logged lately.
-func (r *round) warnOfRetry(err error) {
-	if r.ctx.Err() == nil && r.warnings.allow() {
-		r.log.Warn().Err(err).Msg("cannot index the topic's keys yet, will try again")
+// logRetry logs an error of Kafka, if none was logged lately.
+func (g *generation) logRetry(err error) {
+	if g.ctx.Err() == nil && g.warnings.allow() {
+		g.log.Warn().Err(err).Msg("cannot index the topic's keys yet, will try again")
 	}
 }
 
-// noteHoles tells the indexes that they may lack marks in the partitions that had holes, up to the end
-// offsets in look. A client that resumes from an earlier offset gets the whole state. noteHoles reports
+// markOffsetGaps tells the indexes that they may lack marks in the partitions that had holes, up to the end
+// offsets in look. A client that resumes from an earlier offset gets the whole state. markOffsetGaps reports
 // whether there were any holes.
 //
 // A fresh index may lack deletions that Kafka has forgotten. A mapping's index never learns which
 // subjects the removed records had. Any other index has all deletions, or it would have been stale.
-func (r *round) noteHoles(look *look) (found bool) {
-	for i, p := range r.parts {
-		if _, holes := r.holes.Load(int32(i)); !holes {
+func (g *generation) markOffsetGaps(bounds *offsetBounds) (found bool) {
+	for i, p := range g.partitions {
+		if _, hasGaps := g.offsetGaps.Load(int32(i)); !hasGaps {
 			continue
 		}
 		found = true
-		for _, x := range r.indexes {
-			if r.fresh[x] || x.mapping != nil {
-				end := x.partitionOf(p).Scale.Edge(look.ends[i])
-				x.change(func(keys *keyindex.Index) { keys.Begin(int32(i), end) })
+		for _, x := range g.indexes {
+			if g.startedEmpty[x] || x.mapping != nil {
+				end := x.partitionOf(p).Scale.Edge(bounds.ends[i])
+				x.update(func(keys *keyindex.Index) { keys.MarkIncomplete(int32(i), end) })
 			}
 		}
 	}
@@ -97,39 +97,39 @@ func (r *round) noteHoles(look *look) (found bool) {
 }
 
 // serve lets clients get the state.
-func (r *round) serve() {
-	took := max(time.Since(r.begun), 1)
-	for _, x := range r.indexes {
+func (g *generation) serve() {
+	took := max(time.Since(g.startedAt), 1)
+	for _, x := range g.indexes {
 		x.established.Store(true)
 		counts, bytes := x.size()
-		r.svc.log.Info().Str("topic", x.name).Int("keys", counts.Keys).Int64("bytes", bytes).Dur("took_ms", took).
+		g.svc.log.Info().Str("topic", x.name).Int("keys", counts.Keys).Int64("bytes", bytes).Dur("took_ms", took).
 			Msg("clients can get the topic's state")
 	}
-	r.took.Store(int64(took))
-	r.copy.wakeWriter() // the writer saves the indexes only once they are built
-	r.svc.mu.Lock()
-	defer r.svc.mu.Unlock()
-	r.svc.signal()
+	g.buildDuration.Store(int64(took))
+	g.store.wakeWriter() // the writer saves the indexes only once they are built
+	g.svc.mu.Lock()
+	defer g.svc.mu.Unlock()
+	g.svc.notifyWaiters()
 }
 
 // catchUp gives the indexes the records of a partition that they lack, in order, until they can follow
 // its ledger. It takes them from the recent runs, and what is older from Kafka.
-func (r *round) catchUp(ctx context.Context, p *partition) error {
-	for ctx.Err() == nil && !r.attach(p) {
-		next := r.next(p)
-		runs, from := p.recentSince(next)
+func (g *generation) catchUp(ctx context.Context, p *partition) error {
+	for ctx.Err() == nil && !g.attach(p) {
+		next := g.nextOffset(p)
+		batches, from := p.recentSince(next)
 		if next < from {
-			err := r.pull(ctx, p, next, from, func(run rowfile.Run) { r.addMissed(ctx, p, &run, true) })
+			err := g.backfill(ctx, p, next, from, func(batch rowfile.Batch) { g.addMissed(ctx, p, &batch, true) })
 			if err != nil {
-				r.warnOfRetry(err)
+				g.logRetry(err)
 				_ = mono.Sleep(ctx, time.Second)
 			}
 			continue
 		}
-		for i := range runs {
-			r.addMissed(ctx, p, &runs[i], false)
+		for i := range batches {
+			g.addMissed(ctx, p, &batches[i], false)
 		}
-		if len(runs) == 0 { // a mapped partition is about to apply what its source has applied
+		if len(batches) == 0 { // a mapped partition is about to apply what its source has applied
 			_ = mono.Sleep(ctx, time.Millisecond)
 		}
 	}
@@ -138,101 +138,101 @@ func (r *round) catchUp(ctx context.Context, p *partition) error {
 
 // addMissed gives the indexes a run that the ledger has read without them, unless a deletion may be
 // missing from it. fromKafka means that it was fetched again, so compaction may have thinned it since.
-func (r *round) addMissed(ctx context.Context, p *partition, run *rowfile.Run, fromKafka bool) {
-	r.noteStall()
-	if r.isStale() {
-		r.stale.Store(true)
+func (g *generation) addMissed(ctx context.Context, p *partition, batch *rowfile.Batch, fromKafka bool) {
+	g.detectStall()
+	if g.isStale() {
+		g.stale.Store(true)
 	}
-	r.lastRun.Store(new(time.Now()))
-	if hasHoles(run) && r.stale.Load() {
-		r.forgetAll()
+	g.lastBatchAt.Store(new(time.Now()))
+	if hasOffsetGaps(batch) && g.stale.Load() {
+		g.discardStale()
 	}
-	if hasHoles(run) && fromKafka {
-		r.holes.Store(run.Partition, true)
+	if hasOffsetGaps(batch) && fromKafka {
+		g.offsetGaps.Store(batch.Partition, true)
 	}
 	if ctx.Err() == nil {
-		r.addOld(ctx, p, run, run.To.Next)
+		g.addHistorical(ctx, p, batch, batch.To.Next)
 	}
 }
 
-// addOld gives the records of a run to the indexes that lack them, and advances those indexes to the offset
+// addHistorical gives the records of a run to the indexes that lack them, and advances those indexes to the offset
 // next. It may wait for the schema registry, so the caller holds no lock.
-func (r *round) addOld(ctx context.Context, source *partition, run *rowfile.Run, next port.Offset) {
-	r.findStrays(source, run.Records)
-	schemas := r.svc.replica.Schemas()
-	find, cancel := schemas.FindOrAsk(ctx, source.Group, r.topic)
+func (g *generation) addHistorical(ctx context.Context, source *partition, batch *rowfile.Batch, next port.Offset) {
+	g.detectMispartitioned(source, batch.Records)
+	schemas := g.svc.replica.Schemas()
+	find, cancel := schemas.FindOrAsk(ctx, source.Group, g.topic)
 	defer cancel()
 	// The schemas are noted first. Else one could arrive after the decoding had failed for lack of it,
 	// and would not count as missed.
-	r.noteSchemas(run.Records, find)
-	schemas.GuessFormat(find, r.topic, run.Records)
+	g.trackSchemas(batch.Records, find)
+	schemas.GuessFormat(find, g.topic, batch.Records)
 
 	var decoded []port.Record // at most once for all indexes
-	for _, x := range r.indexes {
-		if x.next(source) >= next {
+	for _, x := range g.indexes {
+		if x.nextOffset(source) >= next {
 			continue
 		}
 		p := x.partitionOf(source)
-		x.expect(run.Partition, run.To)
+		x.setCheckpoint(batch.Partition, batch.To)
 		if x.mapping == nil {
-			records := run.Records
-			if r.decoding.Format.Convert != nil { // only the format knows which records are deletions
+			records := batch.Records
+			if g.decoding.Format.Convert != nil { // only the format knows which records are deletions
 				decoded = schemas.Decode(ctx, source.Partition, records)
 				records = decoded
 			}
-			x.add(run.Partition, records, schemas.OldKeys(ctx, source.Partition, records))
+			x.add(batch.Partition, records, schemas.OldKeys(ctx, source.Partition, records))
 		} else {
 			if decoded == nil {
-				decoded = schemas.Decode(ctx, source.Partition, run.Records)
+				decoded = schemas.Decode(ctx, source.Partition, batch.Records)
 			}
-			x.moveUnseen(p, p.Scale.Records(decoded))
+			x.addMappedUncached(p, p.Scale.Records(decoded))
 		}
 		x.advance(p, next)
 	}
-	r.svc.makeRoom()
-	r.reportProgress()
+	g.svc.reclaimMemory()
+	g.reportProgress()
 }
 
-// findStrays notes if a record is not in the partition that murmur2 selects for its key. The
+// detectMispartitioned notes if a record is not in the partition that murmur2 selects for its key. The
 // coordinator checks only the records that it reads, and the topic may be older than the cluster.
-func (r *round) findStrays(p *partition, records []port.Record) {
-	isStray := func(rec port.Record) bool {
-		return rec.Key != nil && port.PartitionFor(rec.Key, int32(len(r.parts))) != p.TP.Partition
+func (g *generation) detectMispartitioned(p *partition, records []port.Record) {
+	isMispartitioned := func(rec port.Record) bool {
+		return rec.Key != nil && port.PartitionFor(rec.Key, int32(len(g.partitions))) != p.TP.Partition
 	}
-	if len(r.parts) > 1 && !r.strays.Load() && slices.ContainsFunc(records, isStray) {
-		r.strays.Store(true)
+	if len(g.partitions) > 1 && !g.mispartitioned.Load() && slices.ContainsFunc(records, isMispartitioned) {
+		g.mispartitioned.Store(true)
 	}
 }
 
 // attach hands the indexes over to the applier of a partition, if they have exactly what its ledgers
 // have read, and reports whether it has. It holds the locks of the source and its mapped partitions
 // together, so that no record comes between the check and the handover (invariant 2).
-func (r *round) attach(source *partition) bool {
-	held := make([]replica.Locked, len(r.indexes))
-	for i, x := range r.indexes {
+func (g *generation) attach(source *partition) bool {
+	held := make([]replica.Locked, len(g.indexes))
+	for i, x := range g.indexes {
 		p := x.partitionOf(source)
 		held[i] = p.Lock()
 		defer held[i].Unlock()
-		if r.ctx.Err() != nil {
+		if g.ctx.Err() != nil {
 			return false
 		}
 		// In a grown round, the old partitions have their indexes already.
-		if p.index == nil && p.Scale.Kafka(held[i].Ledger().Next()) != x.next(source) {
+		if p.index == nil && p.Scale.Kafka(held[i].Ledger().Next()) != x.nextOffset(source) {
 			return false
 		}
 	}
-	r.noteSkipped(source.TP.Partition, skippedBefore(held[0].Ledger()))
-	for i, x := range r.indexes {
+	g.noteSkipped(source.TP.Partition, skippedBefore(held[0].Ledger()))
+	for i, x := range g.indexes {
 		p := x.partitionOf(source)
 		if p.MappedWithState() && p.index == nil {
 			held[i].OpenLog()
-			if r.grown && held[i].Ledger().Next() > 0 { // connected readers would miss the partition's first records
-				r.svc.outdated.addAll(x.name)
+			if g.afterGrowth && held[i].Ledger().Next() > 0 { // connected readers would miss the partition's first records
+				g.svc.invalidations.addAll(x.name)
 			}
 		}
 		p.index = x
 	}
-	source.recent.keep(r.copy.rows() != nil) // from now on only the writer needs the recent runs
-	r.attached.Add(1)
+	source.recent.setNeeded(g.store.usableFile() != nil) // from now on only the writer needs the recent runs
+	g.attached.Add(1)
 	return true
 }

@@ -78,7 +78,7 @@ func (s *shop) deleteMany(partition int32) {
 }
 
 // A node that runs forgets deleted keys when they do not fit. One that starts must do that too.
-func TestDeletionsDoNotTakeTheStateFromAStart(t *testing.T) {
+func TestTombstonesAreEvictedDuringABuild(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.order(port.PartitionFor([]byte("1"), 2), "1", "anna")
 		dir := t.TempDir()
@@ -97,7 +97,7 @@ func TestDeletionsDoNotTakeTheStateFromAStart(t *testing.T) {
 
 // A build has forgotten a deletion, and then finds an older record of its key in another partition. It
 // used to give no state at all if it knew beforehand that keys may be in several partitions.
-func TestBuildThatForgotADeletionGivesNoWrongState(t *testing.T) {
+func TestBuildThatEvictedATombstoneGivesNoWrongState(t *testing.T) {
 	decoded := &port.RecordFormat{Name: "keys", Key: port.Decoded, Convert: func(r port.Record, _ func(port.SchemaID, bool) port.ValueReader) (port.Record, error) {
 		return r, nil
 	}}
@@ -149,11 +149,11 @@ func (l lateReplays) Replay(ctx context.Context, r bridge.ReplayRange, emit func
 
 // A few deleted keys are not why the memory is full, so nobody reads a topic again to be rid of them. Those
 // of all indexes count together: each may have few, and yet a topic would not fit for them.
-func TestWhenDeletedKeysAreWorthAReading(t *testing.T) {
+func TestWhenTombstonesAreWorthASecondPass(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		const room = 2 << 20
 		n := s.start(t.TempDir(), "", nil, withIndexRoom(room))
-		for i := 0; !serviceOf(n).IsWorthAReading(); i++ {
+		for i := 0; !serviceOf(n).IsWorthSecondPass(); i++ {
 			key := fmt.Sprintf("%d-%0500d", i, 0)
 			s.order(0, key, "anna")
 			if s.order(0, key, ""); i == 1000 {

@@ -78,7 +78,7 @@ func TestOneUserCannotFillTheDisk(t *testing.T) {
 }
 
 // A user who changes the same keys all the time is over the share only until the next sweep.
-func TestReplacedRowsLeaveAShare(t *testing.T) {
+func TestReplacedRowsFreeTheQuota(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		n := s.start(t.TempDir(), "", nil, onShareWarning(func() {}))
 		for range 6 {
@@ -95,7 +95,7 @@ func TestReplacedRowsLeaveAShare(t *testing.T) {
 
 // One backend has published all of a log that Kafka has not compacted. Its replaced rows used to take its share at a first
 // start, and the newest were left out.
-func TestReplacedRowsLeaveAShareAtTheFirstStart(t *testing.T) {
+func TestReplacedRowsFreeTheQuotaAtTheFirstStart(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		for range 7 {
 			s.flood(40)
@@ -134,7 +134,7 @@ func TestReplacedRowLeavesDespiteRestarts(t *testing.T) {
 }
 
 // While the writer of the copy stands still, as on a disk that hangs, the node goes on with right lists.
-func TestCopyThatHangs(t *testing.T) {
+func TestStoreThatHangs(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
 		hangs, goOn := make(chan struct{}), make(chan struct{})
@@ -168,8 +168,8 @@ func TestOnlyBorrowedRecordsAreUsedAgain(t *testing.T) {
 			const order = `{"c":"anna","s":"seller"}`
 			var kept []byte
 			var records []bridge.ReplayedRecord
-			err = state.Read(Context(t), nil, func(run bridge.Replayed) error {
-				if records, kept = run.Records, run.Records[0].Value; string(kept) != order {
+			err = state.Read(Context(t), nil, func(batch bridge.Replayed) error {
+				if records, kept = batch.Records, batch.Records[0].Value; string(kept) != order {
 					t.Errorf("the order is %q", kept)
 				}
 				return nil
@@ -183,7 +183,7 @@ func TestOnlyBorrowedRecordsAreUsedAgain(t *testing.T) {
 
 // The file lacks some of eve's records after the saved indexes. A crash used to cost the whole topic then,
 // and every app its state. But Kafka's records are not enough if it may have forgotten a deletion since.
-func TestCrashAfterRecordsWereLeftOut(t *testing.T) {
+func TestCrashAfterRecordsWereSkipped(t *testing.T) {
 	for _, later := range []time.Duration{0, 6 * time.Minute} { // the next save is after ten
 		inShop(t, func(t *testing.T, s *shop) {
 			s.keeps = 5 * time.Minute
@@ -210,7 +210,7 @@ func TestCrashAfterRecordsWereLeftOut(t *testing.T) {
 
 // Eve has taken half of the disk while it was empty. When the shop's own orders need more than the rest,
 // her records must go, not everybody's.
-func TestUserWhoCameFirstMakesRoom(t *testing.T) {
+func TestEarlyUserIsEvictedFromAFullDisk(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		n := s.start(t.TempDir(), "", nil, onShareWarning(func() {}))
 		s.flood(300)
@@ -231,7 +231,7 @@ func TestUserWhoCameFirstMakesRoom(t *testing.T) {
 }
 
 // In a burst a ledger is locked most of the time. A writer that waited for each would fall behind.
-func TestWriterPassesALockedPartition(t *testing.T) {
+func TestWriterSkipsALockedPartition(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		n := s.start(t.TempDir(), "", nil)
 		new(app).mine("anna").want(n, whole, "")
@@ -239,18 +239,18 @@ func TestWriterPassesALockedPartition(t *testing.T) {
 		s.order(1, "2", "anna")
 		synctest.Wait()
 		states, complete := serviceOf(n), make(chan bool)
-		if states.Copied(orders(1)) != 0 {
+		if states.StoredRows(orders(1)) != 0 {
 			t.Fatal("the writer has woken by itself")
 		}
 		locked := n.Replica.Lookup(orders(0)).Lock()
 		go func() { complete <- states.Flush("orders") }()
-		for spins := 0; states.Copied(orders(1)) == 0; spins++ { // virtual time stands still during a wait for a lock
+		for spins := 0; states.StoredRows(orders(1)) == 0; spins++ { // virtual time stands still during a wait for a lock
 			if runtime.Gosched(); spins == 300_000_000 {
 				t.Error("the writer waits for the locked partition")
 				break
 			}
 		}
-		if locked.Unlock(); !<-complete || states.Copied(orders(0)) != 1 {
+		if locked.Unlock(); !<-complete || states.StoredRows(orders(0)) != 1 {
 			t.Error("the writer has not come back to the locked partition")
 		}
 	})

@@ -64,7 +64,7 @@
 //
 // # A table's phases
 //
-// A table waits until the cluster reads all partitions of the topic, and for up to entriesWait until the
+// A table waits until the cluster reads all partitions of the topic, and for up to raftCatchUpTimeout until the
 // node has caught up with Raft. Then it runs rounds, each in three phases:
 //
 //  1. Load (load.go) takes what there is without Kafka: the last round's indexes, the file, or the voter's
@@ -79,8 +79,8 @@
 //	cause                          call             the next round               connected readers
 //	the topic has grown            cancel           skips load, adds partitions  stay subscribed
 //	a ledger has jumped            interrupt        keeps what is of this log    subscribe again
-//	a stale table meets a hole     forgetAll        starts with nothing          get the whole state
-//	a build lost marks it needed   checkThinned     starts with nothing          get the whole state
+//	a stale table meets a hole     discardStale        starts with nothing          get the whole state
+//	a build lost marks it needed   rebuildIfTombstonesLost     starts with nothing          get the whole state
 //	a missed schema has arrived    heal             starts with nothing          get the whole state
 //
 // Growth before the watch has begun counts as an interrupt. And the readers of a mapping subscribe again
@@ -98,7 +98,7 @@
 //     its applier. None is missed at the handover. TestRecordsThatArriveDuringTheBuild.
 //  3. A jump ends the round under the same hold of the partition's lock. Offsets that a round has given
 //     are good only while it lasts, so whoever uses them checks its context afterwards, before anything
-//     reaches a client. TestStateModel, TestReadersOfARoundThatHasEnded.
+//     reaches a client. TestStateModel, TestReadersOfAnEndedGeneration.
 //  4. The cached log of a mapping has a deletion for each subject that a key leaves. Only the index knows
 //     these, so the log gets no records until the partition is attached. It goes on without the index only
 //     where no reader with state follows it: if the mapping's state was refused, and behind the gap of a jump,
@@ -111,16 +111,16 @@
 //     starts again with nothing. TestDeletionThatNobodySaw.
 //  7. A change that no record shows raises the doubt, and the connected readers of its keys are told to
 //     subscribe again. The doubt is there before they can resume. Settings that merely differ between nodes
-//     only raise it. TestRetention, TestDoubtIsRaisedBeforeReadersAreTold.
+//     only raise it. TestRetention, TestResyncPointOpensBeforeReadersAreNotified.
 //  8. The copy only saves time. If it is damaged, full or slow, records come from Kafka, and no applier
 //     ever waits for the disk. Only the runner does, in load, in build and at the end of a round.
-//     TestDiskThatFails, TestCopyThatHangs.
+//     TestDiskThatFails, TestStoreThatHangs.
 //  9. Rows are appended before the indexes that name them are saved. The file has all later rows, or says
 //     that it has not (rowfile.Part.Whole). So after a crash the indexes go on without missing a change.
-//     TestRowsReachAsFarAsTheSavedIndexes, TestCrashAfterRecordsWereLeftOut.
-//  10. All indexes together take at most seven eighths of the cache's budget, except while makeRoom frees
+//     TestRowsReachAsFarAsTheSavedIndexes, TestCrashAfterRecordsWereSkipped.
+//  10. All indexes together take at most seven eighths of the cache's budget, except while reclaimMemory frees
 //     memory. A topic that does not fit has no state, never a part of it. TestStateThatDoesNotFit,
-//     TestCacheGivesWayToIndexes.
+//     TestCacheShrinksForIndexes.
 //  11. Whenever Keys stops giving a key as sure, the function of OnKeyLost is called, with that key or with nil.
 //     TestOnlyALostKeyIsReported, TestTableThatLagsDecidesNothing, TestUnreadableValuePutsItsRowInDoubt.
 //
@@ -135,7 +135,7 @@
 //	applier   the goroutine of a Raft group, which calls the taps. It must never wait for Kafka or a disk
 //	reader    any goroutine that answers a client or an edge node
 //
-// Run also starts one goroutine that calls makeRoom and compareSettings every few seconds, and one that
+// Run also starts one goroutine that calls reclaimMemory and compareSettings every few seconds, and one that
 // passes on outdated keys. Each round starts one that syncs the file, and one that vouches if the table decides.
 //
 // # Locks
@@ -148,10 +148,10 @@
 //  4. a source's, then those of its mapped partitions in the order of the table's indexes
 //  5. index.mu
 //
-// diskCopy.mu is held while the disk works. So it is taken with none of these held, and of these only
+// diskStore.mu is held while the disk works. So it is taken with none of these held, and of these only
 // index.mu is taken under it. Under the mutexes of this package's other types no further lock is taken.
 //
-// In package wsedge, a subscriber's lock comes before all of these: see outdatedQueue. But the locks of its
+// In package wsedge, a subscriber's lock comes before all of these: see invalidationQueue. But the locks of its
 // hub, and those of the cache, are taken under a partition's, and that of its lost keys under index.mu.
 //
 // # Files

@@ -11,37 +11,37 @@ import (
 // This file has what they look at inside.
 
 const (
-	CopyRetry     = copyRetry
-	EntriesWait   = entriesWait
-	WatchEvery    = watchEvery
-	NotCompacted  = notCompacted
-	PolicyCheck   = policyCheck
-	PolicyUnknown = policyUnknown
-	StateTooLarge = stateTooLarge
+	StoreRetryInterval  = storeRetryInterval
+	RaftCatchUpTimeout  = raftCatchUpTimeout
+	WatchInterval       = watchInterval
+	NotCompacted        = reasonNotCompacted
+	PolicyCheckInterval = policyCheckInterval
+	PolicyUnknown       = reasonPolicyUnknown
+	StateTooLarge       = reasonTooLarge
 )
 
-type Note = note
+type Manifest = manifest
 
-// Refuse takes the state from a topic as if its index did not fit.
-func (s *Service) Refuse(topic string) {
+// DisableState takes the state from a topic as if its index did not fit.
+func (s *Service) DisableState(topic string) {
 	x := s.tableOf(topic).index(topic)
 	_, bytes := x.size()
-	s.refuse(x, bytes)
+	s.disableState(x, bytes)
 }
 
-// Admit undoes Refuse.
-func (s *Service) Admit(topic string) {
+// EnableState undoes Refuse.
+func (s *Service) EnableState(topic string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.decisions[topic].refusal = ""
+	s.decisions[topic].noStateReason = ""
 }
 
-// TrimMarks forgets all deleted keys of a topic, and returns how many marks it had.
-func (s *Service) TrimMarks(topic string) (marks int) {
+// EvictTombstones forgets all deleted keys of a topic, and returns how many marks it had.
+func (s *Service) EvictTombstones(topic string) (tombstones int) {
 	x := s.tableOf(topic).index(topic)
 	counts, _ := x.size()
-	x.trim(x.snapshot(), keyindex.Until(math.MaxInt64))
-	return counts.Marks
+	x.evictTombstones(x.snapshot(), keyindex.TombstonesUntil(math.MaxInt64))
+	return counts.Tombstones
 }
 
 // Interrupt ends the round of a topic's table, as a snapshot from another node does.
@@ -50,21 +50,21 @@ func (s *Service) Interrupt(topic string) { s.tableOf(topic).current.Load().inte
 // Flush does what the writer of a topic's copy does when it wakes.
 func (s *Service) Flush(topic string) bool { return s.tableOf(topic).current.Load().flush() }
 
-// Copied returns how many rows of a partition the copy has.
-func (s *Service) Copied(tp port.TopicPartition) int64 {
-	return s.tableOf(tp.Topic).copy.rows().Head().Parts[tp.Partition].Rows
+// StoredRows returns how many rows of a partition the copy has.
+func (s *Service) StoredRows(tp port.TopicPartition) int64 {
+	return s.tableOf(tp.Topic).store.usableFile().Header().Partitions[tp.Partition].Rows
 }
 
-func (s *Service) IsWorthAReading() bool { return s.isWorthAReading() }
+func (s *Service) IsWorthSecondPass() bool { return s.isWorthSecondPass() }
 
 // HoldScans lets no pass over a file or an index begin until end is called.
 func (s *Service) HoldScans() (end func()) {
-	for range cap(s.scans) {
-		s.scans <- struct{}{}
+	for range cap(s.scanPermits) {
+		s.scanPermits <- struct{}{}
 	}
 	return func() {
-		for range cap(s.scans) {
-			<-s.scans
+		for range cap(s.scanPermits) {
+			<-s.scanPermits
 		}
 	}
 }

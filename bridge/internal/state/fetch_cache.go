@@ -14,13 +14,13 @@ import (
 // A recordID identifies a record in Kafka. If a log is truncated or created again, its table begins a
 // new round, so the records that were fetched before are no longer found.
 type recordID struct {
-	round     uint64 // round.number
-	partition int32
-	offset    port.Offset
+	generation uint64 // round.number
+	partition  int32
+	offset     port.Offset
 }
 
-// A foundRecord is what Kafka has at an offset.
-type foundRecord struct {
+// A fetchResult is what Kafka has at an offset.
+type fetchResult struct {
 	port.Record
 	gone       bool // compaction or retention has removed it
 	unreadable bool
@@ -32,11 +32,11 @@ type foundRecord struct {
 type fetchCache struct {
 	reads atomic.Int64 // how many records were fetched
 
-	mu      sync.Mutex
-	byID    map[recordID]*list.Element // the elements of order
-	order   list.List                  // holds *cachedRecord, the most recently used first
-	bytes   int                        // about how much memory the cached records take
-	running map[recordID]*sharedFetch  // the fetches in progress, by their first records
+	mu       sync.Mutex
+	byID     map[recordID]*list.Element // the elements of order
+	order    list.List                  // holds *cachedRecord, the most recently used first
+	bytes    int                        // about how much memory the cached records take
+	inFlight map[recordID]*sharedFetch  // the fetches in progress, by their first records
 }
 
 // maxFetchedBytes limits a fetchCache.
@@ -44,7 +44,7 @@ const maxFetchedBytes = 16 << 20
 
 type cachedRecord struct {
 	id    recordID
-	found foundRecord
+	found fetchResult
 }
 
 func (r *cachedRecord) size() int {
@@ -58,25 +58,25 @@ func (r *cachedRecord) size() int {
 // A sharedFetch is a fetch that other readers may wait for.
 type sharedFetch struct {
 	done  chan struct{} // closed when found and err are set
-	found foundRecord
+	found fetchResult
 	err   error
 }
 
 func newFetchCache() *fetchCache {
-	return &fetchCache{byID: make(map[recordID]*list.Element), running: make(map[recordID]*sharedFetch)}
+	return &fetchCache{byID: make(map[recordID]*list.Element), inFlight: make(map[recordID]*sharedFetch)}
 }
 
 // peek returns a record if it is cached.
-func (c *fetchCache) peek(id recordID) (foundRecord, bool) {
+func (c *fetchCache) peek(id recordID) (fetchResult, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.peekLocked(id)
 }
 
-func (c *fetchCache) peekLocked(id recordID) (foundRecord, bool) {
+func (c *fetchCache) peekLocked(id recordID) (fetchResult, bool) {
 	e := c.byID[id]
 	if e == nil {
-		return foundRecord{}, false
+		return fetchResult{}, false
 	}
 	c.order.MoveToFront(e)
 	return e.Value.(*cachedRecord).found, true
@@ -84,16 +84,16 @@ func (c *fetchCache) peekLocked(id recordID) (foundRecord, bool) {
 
 // get returns a record. If it is not cached, one caller fetches it, together with the records that this
 // caller needs next. Other callers wait for the result. If Kafka cannot be read, all get the error.
-func (c *fetchCache) get(ctx context.Context, id recordID, fetch func() (map[recordID]foundRecord, error)) (foundRecord, error) {
+func (c *fetchCache) get(ctx context.Context, id recordID, fetch func() (map[recordID]fetchResult, error)) (fetchResult, error) {
 	for {
 		c.mu.Lock()
 		if found, ok := c.peekLocked(id); ok {
 			c.mu.Unlock()
 			return found, nil
 		}
-		shared := c.running[id]
+		shared := c.inFlight[id]
 		if shared == nil {
-			c.running[id] = &sharedFetch{done: make(chan struct{})}
+			c.inFlight[id] = &sharedFetch{done: make(chan struct{})}
 			c.mu.Unlock()
 			all, err := fetch()
 			c.finish(id, all, err)
@@ -103,7 +103,7 @@ func (c *fetchCache) get(ctx context.Context, id recordID, fetch func() (map[rec
 		select {
 		case <-shared.done:
 		case <-ctx.Done():
-			return foundRecord{}, ctx.Err()
+			return fetchResult{}, ctx.Err()
 		}
 		if shared.err == nil || errors.As(shared.err, new(*port.UnavailableError)) {
 			return shared.found, shared.err
@@ -114,11 +114,11 @@ func (c *fetchCache) get(ctx context.Context, id recordID, fetch func() (map[rec
 
 // finish ends the fetch that began at the record first. It wakes the callers that wait for that record, and
 // caches every readable result of the fetch.
-func (c *fetchCache) finish(first recordID, all map[recordID]foundRecord, err error) {
+func (c *fetchCache) finish(first recordID, all map[recordID]fetchResult, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	shared := c.running[first]
-	delete(c.running, first)
+	shared := c.inFlight[first]
+	delete(c.inFlight, first)
 	shared.found = all[first]
 	shared.err = err
 	close(shared.done)

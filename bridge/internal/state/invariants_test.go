@@ -77,7 +77,7 @@ func TestRecordsThatArriveDuringTheBuild(t *testing.T) {
 }
 
 // Invariant 3. Readers have begun before a truncation, and go on when their offsets have other records.
-func TestReadersOfARoundThatHasEnded(t *testing.T) {
+func TestReadersOfAnEndedGeneration(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
 		n := s.start(t.TempDir(), "", nil) // with a copy, since a fetch from Kafka has a check of its own
@@ -109,14 +109,14 @@ func TestReadersOfARoundThatHasEnded(t *testing.T) {
 		query.With = list
 		_, err = n.State(Context(t), query)
 		wantUnavailable("a list of the same moment", err)
-		wantUnavailable("the records of a list", list.Read(Context(t), nil, func(run bridge.Replayed) error {
-			return fmt.Errorf("the reader got %d records", len(run.Records))
+		wantUnavailable("the records of a list", list.Read(Context(t), nil, func(batch bridge.Replayed) error {
+			return fmt.Errorf("the reader got %d records", len(batch.Records))
 		}))
 	})
 }
 
 // Invariant 3. An edge node is one record ahead of its voter, whose round ends while it waits for that.
-func TestRowsOfARoundThatHasEnded(t *testing.T) {
+func TestRowsOfAnEndedGeneration(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
 		voter := s.start(t.TempDir(), "", nil)
@@ -158,7 +158,7 @@ func TestIndexOfAVoterWithAnotherLog(t *testing.T) {
 }
 
 // Invariant 7. A reader resumes at the very moment at which it is told to subscribe again.
-func TestDoubtIsRaisedBeforeReadersAreTold(t *testing.T) {
+func TestResyncPointOpensBeforeReadersAreNotified(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
 		n := s.start("", "", nil)
@@ -179,7 +179,7 @@ func TestDoubtIsRaisedBeforeReadersAreTold(t *testing.T) {
 		select {
 		case <-told:
 			all.want(n, whole, "2 3")
-		case <-time.After(2 * state.WatchEvery):
+		case <-time.After(2 * state.WatchInterval):
 			t.Error("the readers were not told")
 		}
 	})
@@ -194,7 +194,7 @@ func TestRowsReachAsFarAsTheSavedIndexes(t *testing.T) {
 		new(app).mine("ben").want(n, whole, "ben/3")
 		synctest.Wait()
 		s.order(0, "4", "ben")
-		if rows := serviceOf(n).Copied(Orders0); rows != 2 {
+		if rows := serviceOf(n).StoredRows(Orders0); rows != 2 {
 			t.Fatalf("the file has %d rows before the stop, want 2", rows)
 		}
 		n.Stop()
@@ -206,7 +206,7 @@ func TestRowsReachAsFarAsTheSavedIndexes(t *testing.T) {
 }
 
 // Invariant 10. The same indexes would take 85 and 90 percent of two budgets.
-func TestCacheGivesWayToIndexes(t *testing.T) {
+func TestCacheShrinksForIndexes(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.k.Do(func() {
 			for i := range 1000 {

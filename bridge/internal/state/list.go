@@ -12,25 +12,25 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// A moment has the keys that a reader has selected, as they were at one time. The lists that
+// A querySnapshot has the keys that a reader has selected, as they were at one time. The lists that
 // port.StateQuery.With joins share it, so that a key which moves between partitions is in only one of them.
-type moment struct {
+type querySnapshot struct {
 	// Set once.
-	round     *round
-	index     *index
-	keys      *keyindex.Moment
-	undoubted bool // the doubt of the index was never raised
+	generation    *generation
+	index         *index
+	keys          *keyindex.View
+	neverResynced bool // the doubt of the index was never raised
 
-	// asking is a lock that can be waited for with a context. Once lists are read, it guards the following.
-	asking chan struct{}
-	lists  []*stateList // those whose rows askEarly has yet to request
-	rows   int          // the number of rows in all lists together
+	// prefetching is a lock that can be waited for with a context. Once lists are read, it guards the following.
+	prefetching chan struct{}
+	lists       []*stateList // those whose rows prefetchRows has yet to request
+	rows        int          // the number of rows in all lists together
 }
 
 // add adds a list. All are added before any is read.
-func (m *moment) add(s *stateList) {
+func (m *querySnapshot) add(s *stateList) {
 	m.rows += s.Len()
-	if s.Len() > 0 && m.rows <= runRows {
+	if s.Len() > 0 && m.rows <= maxBatchRows {
 		m.lists = append(m.lists, s)
 	}
 }
@@ -38,17 +38,17 @@ func (m *moment) add(s *stateList) {
 // A stateList lists the records that a reader lacks in one partition, for the keys of a moment.
 type stateList struct {
 	// Set before the reader gets the list.
-	*moment
+	*querySnapshot
 	partition *partition
 	borrow    bool // port.StateQuery.Borrow
 	query     keyindex.Query
-	found     keyindex.Found
+	result    keyindex.ListResult
 	topic     port.TopicID
 	head      port.Position // the list has all changes up to here
 
-	// early has the list's first rows. Written in askEarly by the reader of any list of the moment, and
+	// prefetched has the list's first rows. Written in prefetchRows by the reader of any list of the moment, and
 	// taken by the reader of this one.
-	early atomic.Pointer[port.RowsFound]
+	prefetched atomic.Pointer[port.RowsFound]
 
 	// The entries are made on their first use, so that a list needs little memory while it waits for its turn.
 	listOnce sync.Once
@@ -66,14 +66,14 @@ type listEntry struct {
 	deleted bool
 }
 
-// A reader gets a list in runs. Each has at most runRows records, and maxRunBytes plus one record.
+// A reader gets a list in runs. Each has at most maxBatchRows records, and maxBatchBytes plus one record.
 const (
-	runRows     = 256
-	maxRunBytes = 256 << 10
+	maxBatchRows  = 256
+	maxBatchBytes = 256 << 10
 )
 
 // Len implements port.StateList.
-func (s *stateList) Len() int { return s.found.Rows }
+func (s *stateList) Len() int { return s.result.Rows }
 
 // Positions implements port.StateList.
 func (s *stateList) Positions() []port.Position {
@@ -86,7 +86,7 @@ func (s *stateList) Positions() []port.Position {
 
 // Undecoded implements port.StateList.
 func (s *stateList) Undecoded(ctx context.Context) []port.SchemaID {
-	return s.round.unknownSchemas(ctx)
+	return s.generation.unknownSchemas(ctx)
 }
 
 // entries returns the entries in the order of their positions.
@@ -115,9 +115,9 @@ func (s *stateList) entries() []listEntry {
 // cloneKey returns a copy that is never nil: an empty key is a key, and nil is none.
 func cloneKey(key []byte) []byte { return append([]byte{}, key...) }
 
-// nextOffsets returns the offsets in Kafka of the records that the first runRows entries need.
+// nextOffsets returns the offsets in Kafka of the records that the first maxBatchRows entries need.
 func (s *stateList) nextOffsets(entries []listEntry) []port.Offset {
-	entries = entries[:min(len(entries), runRows)]
+	entries = entries[:min(len(entries), maxBatchRows)]
 	offsets := make([]port.Offset, 0, len(entries))
 	for _, e := range entries {
 		if !e.deleted {
@@ -127,40 +127,40 @@ func (s *stateList) nextOffsets(entries []listEntry) []port.Offset {
 	return slices.Compact(offsets) // several subjects may be made from one record
 }
 
-// wanted returns the request for the rows at some offsets in Kafka.
-func (s *stateList) wanted(offsets []port.Offset) port.RowsWanted {
+// rowRequest returns the request for the rows at some offsets in Kafka.
+func (s *stateList) rowRequest(offsets []port.Offset) port.RowsWanted {
 	head := s.head
 	head.Seqno /= port.Seqno(s.partition.Scale)
 	return port.RowsWanted{Partition: s.partition.TP.Partition, Head: head, Offsets: offsets}
 }
 
-// askEarly gets the rows of all lists at once, if they fit into one run: a call to the voter, or a wait
+// prefetchRows gets the rows of all lists at once, if they fit into one run: a call to the voter, or a wait
 // for the disk, costs far more than a few rows do. Only its first call does that, and the others wait.
-func (m *moment) askEarly(ctx context.Context) {
+func (m *querySnapshot) prefetchRows(ctx context.Context) {
 	select {
-	case m.asking <- struct{}{}:
-		defer func() { <-m.asking }()
+	case m.prefetching <- struct{}{}:
+		defer func() { <-m.prefetching }()
 	case <-ctx.Done():
 		return
 	}
 	lists := m.lists
 	m.lists = nil
-	if len(lists) == 0 || m.rows > runRows {
+	if len(lists) == 0 || m.rows > maxBatchRows {
 		return
 	}
 	wants := make([]port.RowsWanted, len(lists))
 	for i, s := range lists {
-		wants[i] = s.wanted(s.nextOffsets(s.entries()))
+		wants[i] = s.rowRequest(s.nextOffsets(s.entries()))
 	}
-	all, _ := m.round.copiedRows(ctx, wants) // after an error each list asks for itself
+	all, _ := m.generation.storedRows(ctx, wants) // after an error each list asks for itself
 	for i := range min(len(all), len(lists)) {
-		lists[i].early.Store(&all[i])
+		lists[i].prefetched.Store(&all[i])
 	}
 }
 
-// roundHasEnded reports whether the list may no longer be of the log that Kafka has. It takes the
+// generationHasEnded reports whether the list may no longer be of the log that Kafka has. It takes the
 // partition's lock, so that it also sees a jump that is being applied (invariant 3).
-func (s *stateList) roundHasEnded() (ended bool) {
-	s.partition.View(func(*ledger.Ledger) { ended = s.round.ctx.Err() != nil })
+func (s *stateList) generationHasEnded() (ended bool) {
+	s.partition.View(func(*ledger.Ledger) { ended = s.generation.ctx.Err() != nil })
 	return ended
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/tidewire/tidewire/cache"
 )
 
-func TestRecordsGiveWayWhileAnIndexIsLoaded(t *testing.T) {
+func TestCacheShrinksWhileAnIndexIsLoaded(t *testing.T) {
 	saved := keyindex.New(false)
 	for i := range 2000 {
 		saved.Add(0, fmt.Appendf(nil, "%d-%01000d", i, 0), &port.Record{Offset: port.Offset(i), Value: []byte("1")})

@@ -97,7 +97,7 @@ func TestKeysWithoutSubjectsLeaveTheIndex(t *testing.T) {
 	if err := n.Ready(Context(t), "mine"); err != nil {
 		t.Fatal(err)
 	}
-	if first, second := serviceOf(n).TrimMarks("mine"), serviceOf(n).TrimMarks("mine"); first != 100 || second != 0 {
+	if first, second := serviceOf(n).EvictTombstones("mine"), serviceOf(n).EvictTombstones("mine"); first != 100 || second != 0 {
 		t.Errorf("the index had %d keys without a subject, and then %d", first, second)
 	}
 }
@@ -142,9 +142,9 @@ func TestIndexThatIsBuiltAgainMissesNothing(t *testing.T) {
 			if err := n.Ready(Context(t), "mine"); err != nil {
 				t.Fatal(err)
 			}
-			serviceOf(n).Refuse("mine")
+			serviceOf(n).DisableState("mine")
 			release := kafka.hold()
-			serviceOf(n).Admit("mine") // as at the next policyCheck, if there is room
+			serviceOf(n).EnableState("mine") // as at the next policyCheckInterval, if there is room
 			serviceOf(n).Changed()
 			p := n.Replica.StartedPartition(mine)
 			Eventually(t, func() bool { return kafka.held.Load() > 0 }, func() string { return "no new index" })

@@ -14,7 +14,7 @@ import (
 
 // A topic that fits takes most of the memory for indexes, and another is far too large. The first used to lose its
 // state for good, because it was the largest when the memory was full.
-func TestTopicThatIsTooLargeTakesNoState(t *testing.T) {
+func TestOversizedTopicDisablesNoOtherState(t *testing.T) {
 	for _, grows := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			const room = 512 << 10
@@ -40,7 +40,7 @@ func TestTopicThatIsTooLargeTakesNoState(t *testing.T) {
 			expose("large")
 			if time.Sleep(time.Minute); grows { // both have a state, so the first is without one for a while
 				write("large", 700, 100*time.Millisecond)
-				time.Sleep(2 * state.PolicyCheck)
+				time.Sleep(2 * state.PolicyCheckInterval)
 			}
 			if all := n.StateTopics(); all[0].Message != "" || all[0].Bytes < room/2 || all[1].Message != state.StateTooLarge {
 				t.Errorf("grows %v: %+v", grows, all)
@@ -97,9 +97,9 @@ func TestTopicThatIsTooLargeIsReadOnce(t *testing.T) {
 			}
 		})
 		n := s.start("", "", nil, withIndexRoom(512<<10))
-		time.Sleep(3 * state.PolicyCheck)
+		time.Sleep(3 * state.PolicyCheckInterval)
 		n.fetched.Store(0)
-		time.Sleep(3 * state.PolicyCheck)
+		time.Sleep(3 * state.PolicyCheckInterval)
 		if n.wantFetched("later", 0); n.StateTopics()[0].Message != state.StateTooLarge {
 			t.Errorf("%+v", n.StateTopics())
 		}
@@ -133,7 +133,7 @@ func TestManyBusyTopicsAreFetchedOnce(t *testing.T) {
 }
 
 // A topic that was too large is created again, between two listings.
-func TestNewTopicInheritsNoRefusal(t *testing.T) {
+func TestRecreatedTopicIsNotDisabled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := NewKafka()
 		for i := range 700 {
@@ -156,15 +156,15 @@ func TestNewTopicInheritsNoRefusal(t *testing.T) {
 }
 
 // A mapping comes back when there is room for it beside its source, which is in memory already.
-func TestRefusedMappingComesBack(t *testing.T) {
+func TestDisabledMappingComesBack(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		for i := range 130 {
 			s.order(0, fmt.Sprint(i, strings.Repeat("x", 1000)), "anna")
 		}
 		n := s.start(t.TempDir(), "", nil, withIndexRoom(512<<10))
 		time.Sleep(time.Minute)
-		serviceOf(n).Refuse("mine")
-		time.Sleep(2 * state.PolicyCheck)
+		serviceOf(n).DisableState("mine")
+		time.Sleep(2 * state.PolicyCheckInterval)
 		if all := n.StateTopics(); all[0].Message != "" {
 			t.Errorf("%+v", all)
 		}
@@ -172,7 +172,7 @@ func TestRefusedMappingComesBack(t *testing.T) {
 }
 
 // What a page by change leaves in the index must not cost a topic that just fits its state.
-func TestPagesByChangeTakeNoState(t *testing.T) {
+func TestPagesByChangeDisableNoState(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.k.Do(func() {
 			for i := range 10_000 {

@@ -50,10 +50,10 @@ func (c *stateReaderModel) follow(t *testing.T, n *Node, q bridge.StateQuery, st
 	if c.at == (bridge.Position{}) {
 		c.fresh, c.whole = true, s.Head
 	}
-	err = s.Read(Context(t), nil, func(run bridge.Replayed) error {
-		for _, r := range run.Records {
-			if !r.Pos.After(c.at) || r.Pos.After(run.At) {
-				t.Errorf("%v comes after %v, in a run to %v", r.Pos, c.at, run.At)
+	err = s.Read(Context(t), nil, func(batch bridge.Replayed) error {
+		for _, r := range batch.Records {
+			if !r.Pos.After(c.at) || r.Pos.After(batch.At) {
+				t.Errorf("%v comes after %v, in a run to %v", r.Pos, c.at, batch.At)
 			}
 			if r.Value == nil {
 				delete(c.held, string(r.Key))
@@ -61,7 +61,7 @@ func (c *stateReaderModel) follow(t *testing.T, n *Node, q bridge.StateQuery, st
 				c.held[string(r.Key)] = string(r.Value)
 			}
 		}
-		if c.at = run.At; stop() {
+		if c.at = batch.At; stop() {
 			return bridge.ErrStop
 		}
 		return nil

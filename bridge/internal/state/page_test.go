@@ -148,8 +148,8 @@ func stateOfKeys(t *testing.T, n *Node, tp bridge.TopicPartition, names ...strin
 	t.Helper()
 	s, err := n.StateOfKeys(t.Context(), tp, bytes.Fields([]byte(strings.Join(names, " "))))
 	if err == nil {
-		err = s.Read(t.Context(), nil, func(run bridge.Replayed) error {
-			for _, r := range run.Records {
+		err = s.Read(t.Context(), nil, func(batch bridge.Replayed) error {
+			for _, r := range batch.Records {
 				read = append(read, fmt.Sprintf("%s=%s", r.Key, r.Value))
 			}
 			return nil

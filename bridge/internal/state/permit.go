@@ -51,25 +51,25 @@ func (s *Service) current(name string) (*index, error) {
 	t := s.tables[s.sourceOf(name)]
 	d := s.decisions[name]
 	isDecided := d != nil
-	refusal := ""
+	noStateReason := ""
 	if isDecided {
-		refusal = d.refusal
+		noStateReason = d.noStateReason
 	}
 	s.mu.Unlock()
 
 	switch {
-	case refusal != "":
-		return nil, errors.New("it has no state, because " + refusal)
+	case noStateReason != "":
+		return nil, errors.New("it has no state, because " + noStateReason)
 	case !isDecided:
 		return nil, errNoTopic
 	case t == nil:
 		return nil, errIndexing
 	}
-	r, x := t.serving(), t.index(name)
-	if r == nil || x == nil {
+	g, x := t.serving(), t.index(name)
+	if g == nil || x == nil {
 		return nil, errIndexing
 	}
-	switch currency(r.currency.Load()) {
+	switch currency(g.currency.Load()) {
 	case unverified:
 		return nil, errUnverified
 	case behind:
@@ -78,9 +78,9 @@ func (s *Service) current(name string) (*index, error) {
 	return x, nil
 }
 
-// marksPerKey is how many deleted keys count as one in Keys. They lead to no further look, and a busy table
+// tombstonesPerKey is how many deleted keys count as one in Keys. They lead to no further look, and a busy table
 // has many: they must not keep a member out.
-const marksPerKey = 32
+const tombstonesPerKey = 32
 
 // Keys implements Bridge.Keys.
 func (s *Service) Keys(name string, key []byte, prefix bool, most int, visit func(key []byte, sure bool) bool) (seen int, err error) {
@@ -88,7 +88,7 @@ func (s *Service) Keys(name string, key []byte, prefix bool, most int, visit fun
 	if err != nil {
 		return 0, err
 	}
-	r := x.table.current.Load()
+	g := x.table.current.Load()
 	own := x.table.indexes[0]
 	own.mu.Lock()
 	floor := own.unread.unreadFloor
@@ -96,18 +96,18 @@ func (s *Service) Keys(name string, key []byte, prefix bool, most int, visit fun
 
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if r == nil || r.ctx.Err() != nil || currency(r.currency.Load()) != upToDate { // the next round may have replaced the keys
+	if g == nil || g.ctx.Err() != nil || currency(g.currency.Load()) != upToDate { // the next round may have replaced the keys
 		return 0, errIndexing
 	}
-	marks := 0
+	tombstones := 0
 	x.keys.Each(key, prefix, func(found []byte, exists bool) bool {
 		sure := x.isSure(found, exists, &floor)
 		if !sure {
 			x.unsureAt.Store(mono.Now())
 		}
 		if !exists && sure {
-			marks++
-			if marks%marksPerKey == 0 {
+			tombstones++
+			if tombstones%tombstonesPerKey == 0 {
 				seen++
 			}
 			return seen <= most
@@ -127,7 +127,7 @@ func (s *Service) permissionWarnings() (out []port.TopicWarning) {
 		x, err := s.current(name)
 		switch {
 		case errors.Is(err, errIndexing), errors.Is(err, errUnverified):
-		case errors.Is(err, errNoTopic) && s.cfg.Now().Sub(s.began) < policyPatience:
+		case errors.Is(err, errNoTopic) && s.cfg.Now().Sub(s.startedAt) < policyTimeout:
 		case err != nil:
 			out = append(out, port.TopicWarning{Topic: name, Message: fmt.Sprintf("clients get no permission that depends on %s: %v", name, err)})
 		case x.unsureAt.Load() != 0 && mono.Now()-x.unsureAt.Load() < int64(unsureFor):

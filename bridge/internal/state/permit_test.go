@@ -323,7 +323,7 @@ func TestManyUnreadableValuesStayInDoubt(t *testing.T) {
 	})
 }
 
-func TestKeysCountsMarksAndStops(t *testing.T) {
+func TestKeysCountsTombstonesAndStops(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		for _, key := range []string{"b", "c"} {
 			s.order(0, key, "anna")
@@ -354,7 +354,7 @@ func TestIndexOfAnEarlierReleaseIsReadAgain(t *testing.T) {
 		s.order(0, "a", "anna")
 		s.write(0, "a", "not JSON")
 		voter := s.start(t.TempDir(), "", nil)
-		asReleased := withNotes(func(n *state.Note) error {
+		asReleased := withManifests(func(n *state.Manifest) error {
 			for name, saved := range n.Indexes {
 				saved.Unread.Known, saved.Unread.Keys = false, nil
 				n.Indexes[name] = saved

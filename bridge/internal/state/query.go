@@ -19,11 +19,11 @@ import (
 // index is built. The errors are *port.NoStateError, port.ErrStateForgotten, port.ErrTooManyKeys and
 // *port.UnavailableError.
 func (s *Service) State(ctx context.Context, q port.StateQuery) (*port.State, error) {
-	return s.query(ctx, q, func(keys *keyindex.Index) *keyindex.Moment {
+	return s.query(ctx, q, func(keys *keyindex.Index) *keyindex.View {
 		if q.Prefix {
-			return keys.LookWithin(q.Key, q.Within)
+			return keys.ViewRange(q.Key, q.Within)
 		}
-		return keys.LookUp(q.Key)
+		return keys.ViewKeys(q.Key)
 	})
 }
 
@@ -33,18 +33,18 @@ func (s *Service) StateOfKeys(ctx context.Context, tp port.TopicPartition, keys 
 	keys = slices.CompactFunc(keys, bytes.Equal)
 	// A caller without keys only waits for the index, which does not count as a client's request.
 	q := port.StateQuery{TP: tp, Most: math.MaxInt, Again: len(keys) == 0}
-	return s.query(ctx, q, func(all *keyindex.Index) *keyindex.Moment { return all.LookUp(keys...) })
+	return s.query(ctx, q, func(all *keyindex.Index) *keyindex.View { return all.ViewKeys(keys...) })
 }
 
 // A selector selects the keys of a query. It is called with the lock of the index held.
-type selector func(*keyindex.Index) *keyindex.Moment
+type selector func(*keyindex.Index) *keyindex.View
 
 func (s *Service) query(ctx context.Context, q port.StateQuery, selectKeys selector) (*port.State, error) {
 	p := s.startedPartition(q.TP)
 	if p == nil {
 		return nil, errNotStarted(q.TP)
 	}
-	m, err := s.momentFor(ctx, p, q, selectKeys)
+	m, err := s.snapshotForQuery(ctx, p, q, selectKeys)
 	if err != nil {
 		return nil, err
 	}
@@ -55,11 +55,11 @@ func (s *Service) query(ctx context.Context, q port.StateQuery, selectKeys selec
 		return nil, replica.Unavailable(fmt.Errorf("the cache of %v is still being filled: %w", p.TP, ctx.Err()))
 	}
 
-	list := &stateList{moment: m, partition: p, borrow: q.Borrow}
+	list := &stateList{querySnapshot: m, partition: p, borrow: q.Borrow}
 	p.View(func(l *ledger.Ledger) {
-		if m.round.ctx.Err() != nil { // the ledger may be of another log than the keys (invariant 3)
+		if m.generation.ctx.Err() != nil { // the ledger may be of another log than the keys (invariant 3)
 			err = errIndexedAgain(q.TP)
-		} else if !list.locate(l, q) {
+		} else if !list.setOffsets(l, q) {
 			err = port.ErrStateForgotten
 		}
 	})
@@ -69,13 +69,13 @@ func (s *Service) query(ctx context.Context, q port.StateQuery, selectKeys selec
 	// A reader that has its changes in the cache needs no rows. But if keys have rivals, only the rows show
 	// whether those changes are enough.
 	if !q.Cached || m.index.Contested() {
-		list.found, err = m.keys.List(list.query, nil)
+		list.result, err = m.keys.List(list.query, nil)
 		if err != nil {
 			return nil, err
 		}
 	}
 	if q.Cached {
-		list.found = keyindex.Found{}
+		list.result = keyindex.ListResult{}
 		list.head = q.After
 	}
 	if !q.Again {
@@ -101,32 +101,32 @@ const (
 
 // await waits until a round serves a partition, and returns it with the partition's index. An edge node
 // also gets the index of a topic that has no state of its own, because the topic's mappings need it.
-func (s *Service) await(ctx context.Context, p *partition, isEdgeNode bool) (*round, *index, error) {
+func (s *Service) await(ctx context.Context, p *partition, isEdgeNode bool) (*generation, *index, error) {
 	if p.From != p.TP && !p.MappedWithState() {
-		return nil, nil, &port.NoStateError{Reason: stateOfSubject}
+		return nil, nil, &port.NoStateError{Reason: reasonStatelessMapping}
 	}
 	for {
 		s.mu.Lock()
 		changed := s.changed
 		d := s.decisions[p.TP.Topic]
 		t := s.tables[p.From.Topic]
-		ignoresRefusal := isEdgeNode && t != nil && p.source == p
-		refusal := ""
-		if d != nil && !ignoresRefusal {
-			refusal = d.refusal
+		ignoresReason := isEdgeNode && t != nil && p.source == p
+		noStateReason := ""
+		if d != nil && !ignoresReason {
+			noStateReason = d.noStateReason
 		}
 		s.mu.Unlock()
 
 		switch {
-		case refusal == noAnswer:
-			return nil, nil, replica.Unavailable(errors.New(refusal))
-		case refusal != "":
-			return nil, nil, &port.NoStateError{Reason: refusal}
+		case noStateReason == reasonNoAnswer:
+			return nil, nil, replica.Unavailable(errors.New(noStateReason))
+		case noStateReason != "":
+			return nil, nil, &port.NoStateError{Reason: noStateReason}
 		case t != nil && d != nil:
-			r := t.serving()
+			g := t.serving()
 			x := t.index(p.TP.Topic)
-			if r != nil && x != nil && int(p.TP.Partition) < len(r.parts) {
-				return r, x, nil
+			if g != nil && x != nil && int(p.TP.Partition) < len(g.partitions) {
+				return g, x, nil
 			}
 		}
 		select {
@@ -137,18 +137,18 @@ func (s *Service) await(ctx context.Context, p *partition, isEdgeNode bool) (*ro
 	}
 }
 
-// resumeWait is how long a resume waits for Kafka, and then for this node, if keys have rivals.
-const resumeWait = 500 * time.Millisecond
+// resumeTimeout is how long a resume waits for Kafka, and then for this node, if keys have rivals.
+const resumeTimeout = 500 * time.Millisecond
 
-// momentFor returns the keys of a query as they are now, or as they were for q.With.
-func (s *Service) momentFor(ctx context.Context, p *partition, q port.StateQuery, selectKeys selector) (*moment, error) {
+// snapshotForQuery returns the keys of a query as they are now, or as they were for q.With.
+func (s *Service) snapshotForQuery(ctx context.Context, p *partition, q port.StateQuery, selectKeys selector) (*querySnapshot, error) {
 	if q.With != nil {
 		with, ok := q.With.List.(*stateList)
-		if ok && int(p.TP.Partition) < len(with.round.parts) {
-			return with.moment, nil
+		if ok && int(p.TP.Partition) < len(with.generation.partitions) {
+			return with.querySnapshot, nil
 		}
 	}
-	r, x, err := s.await(ctx, p, forClient)
+	g, x, err := s.await(ctx, p, forClient)
 	if err != nil {
 		return nil, err
 	}
@@ -156,43 +156,43 @@ func (s *Service) momentFor(ctx context.Context, p *partition, q port.StateQuery
 		// The node that served the reader before may have left out a record because of a newer rival, which
 		// the reader has yet to get. The reader's positions do not show this, so this node first tries to
 		// catch up with Kafka.
-		if look, err := r.look(resumeWait); err == nil {
-			r.reached(look, resumeWait)
+		if bounds, err := g.fetchBounds(resumeTimeout); err == nil {
+			g.awaitBounds(bounds, resumeTimeout)
 		}
 	}
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if q.Held != nil && x.doubt.covers(q.Held) {
+	if q.Held != nil && x.resync.covers(q.Held) {
 		return nil, port.ErrStateForgotten
 	}
-	return &moment{
-		round:     r,
-		index:     x,
-		keys:      selectKeys(x.keys),
-		undoubted: x.doubt.wasNeverRaised(),
-		asking:    make(chan struct{}, 1),
+	return &querySnapshot{
+		generation:    g,
+		index:         x,
+		keys:          selectKeys(x.keys),
+		neverResynced: x.resync.wasNeverOpened(),
+		prefetching:   make(chan struct{}, 1),
 	}, nil
 }
 
-// locate turns the positions of a query into offsets, and sets the list's query, topic and head. It
+// setOffsets turns the positions of a query into offsets, and sets the list's query, topic and head. It
 // returns false if the index may lack the mark of a key that the reader holds.
-func (s *stateList) locate(l *ledger.Ledger, q port.StateQuery) bool {
-	part := s.keys.Part(q.TP.Partition)
+func (s *stateList) setOffsets(l *ledger.Ledger, q port.StateQuery) bool {
+	part := s.keys.Progress(q.TP.Partition)
 	s.topic = l.Topic()
 	s.head = l.Before(part.Next)
-	s.query = keyindex.Query{Partition: q.TP.Partition, Marks: part.Next, Resumed: q.Held != nil, Most: q.Most, Within: q.Within}
+	s.query = keyindex.Query{Partition: q.TP.Partition, TombstonesFrom: part.Next, Resumed: q.Held != nil, Limit: q.Most, Within: q.Within}
 
-	var nowhere port.Position
-	if q.After == nowhere && q.Whole == nowhere {
+	var zero port.Position
+	if q.After == zero && q.Whole == zero {
 		// A new reader needs no marks, unless this partition was added while it read the others: then it may
 		// hold keys that were deleted here.
 		if q.Again {
-			s.query.Marks = 0
+			s.query.TombstonesFrom = 0
 		}
 		return true
 	}
 	var from port.Offset
-	if q.After != nowhere {
+	if q.After != zero {
 		var known bool
 		from, known = l.StateNext(q.After)
 		if !known {
@@ -200,38 +200,38 @@ func (s *stateList) locate(l *ledger.Ledger, q port.StateQuery) bool {
 		}
 	}
 	s.query.From = from
-	s.query.Marks = from
+	s.query.TombstonesFrom = from
 	switch {
-	case q.Whole != nowhere:
+	case q.Whole != zero:
 		whole, known := l.StateNext(q.Whole)
-		s.query.Marks = max(from, whole)
+		s.query.TombstonesFrom = max(from, whole)
 		// Begun is after Next while the node is behind Kafka. The reader has got its keys from this index,
 		// so it needs no mark that the index lacks for that reason.
-		return known && s.query.Marks >= max(part.Trimmed, min(part.Begun, part.Next))
+		return known && s.query.TombstonesFrom >= max(part.EvictedBefore, min(part.CompleteFrom, part.Next))
 	case q.Cached:
 		// The cache has the deletions. But those of a mapping are made from the index, so before Begun they
 		// may lack subjects that the reader has got on another node.
-		return !s.partition.MappedWithState() || from >= part.Begun || q.Held == nil
+		return !s.partition.MappedWithState() || from >= part.CompleteFrom || q.Held == nil
 	}
-	return q.After.Epoch > 0 && from >= max(part.Trimmed, part.Begun)
+	return q.After.Epoch > 0 && from >= max(part.EvictedBefore, part.CompleteFrom)
 }
 
 // asState returns the list as readers get it.
 func (s *stateList) asState(tp port.TopicPartition) *port.State {
 	state := port.StateOf(tp, s.topic, s.head, s)
 	state.Ranks = s.index
-	if s.found.Hidden {
+	if s.result.Hidden {
 		state.Hidden = s.head
 	}
-	if s.round.voter() != nil {
-		state.Ask = s.askEarly
+	if s.generation.voter() != nil {
+		state.Ask = s.prefetchRows
 	}
 	// Settings go into ETags. They are named only if the encoder does not know them all, so that most
 	// topics keep the ETags that earlier releases gave.
-	d := s.round.decoding
+	d := s.generation.decoding
 	if d.Name != "" || s.index.mapping != nil || d.KeysWithSchema {
-		state.Settings = s.index.settingsIf(s.round.isRevised())
-		state.SameSettings = s.undoubted && d.Name == ""
+		state.Settings = s.index.settingsHashFor(s.generation.isRevised())
+		state.SameSettings = s.neverResynced && d.Name == ""
 	}
 	return state
 }

@@ -12,11 +12,11 @@ import (
 // A ledger pauses for a writer that is late, but not for one that is gone, nor for another partition's.
 func TestPause(t *testing.T) {
 	var all atomic.Int64
-	q, quiet, next, value := newRecentRuns(&all, 0), newRecentRuns(&all, 0), port.Offset(0), make([]byte, 1<<20)
-	quiet.add(rowfile.Run{To: rowfile.Place{Next: 1}, Records: []port.Record{{}}})
+	q, quiet, next, value := newRecentBatches(&all, 0), newRecentBatches(&all, 0), port.Offset(0), make([]byte, 1<<20)
+	quiet.add(rowfile.Batch{To: rowfile.Checkpoint{Next: 1}, Records: []port.Record{{}}})
 	add := func(megabytes int) {
 		for range megabytes {
-			q.add(rowfile.Run{From: next, To: rowfile.Place{Next: next + 1}, Records: []port.Record{{Offset: next, Value: value}}})
+			q.add(rowfile.Batch{From: next, To: rowfile.Checkpoint{Next: next + 1}, Records: []port.Record{{Offset: next, Value: value}}})
 			next++
 		}
 	}

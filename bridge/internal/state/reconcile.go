@@ -15,9 +15,9 @@ import (
 
 // A wantedTable is what the decisions say about a topic in Kafka.
 type wantedTable struct {
-	mappings []*mapping.Mapping // those that have a state
-	keeps    time.Duration      // only a default if policy is notTold
-	policy   policy
+	mappings        []*mapping.Mapping // those that have a state
+	deleteRetention time.Duration      // only a default if policy is policyNotReported
+	policy          cleanupPolicy
 }
 
 // reconcile makes the tables and files agree with the decisions, and the rounds with the partitions.
@@ -57,11 +57,11 @@ func (s *Service) wanted(catalog replica.Catalog) (tables map[string]*wantedTabl
 		if d == nil || d.mayHaveState() {
 			possible[topic] = true
 		}
-		if d == nil || d.refusal != "" {
+		if d == nil || d.noStateReason != "" {
 			continue
 		}
 		if tables[topic] == nil {
-			tables[topic] = &wantedTable{keeps: d.keeps, policy: d.policy}
+			tables[topic] = &wantedTable{deleteRetention: d.deleteRetention, policy: d.policy}
 		}
 		if m := s.replica.Mapping(name); m != nil {
 			tables[topic].mappings = append(tables[topic].mappings, m)
@@ -82,8 +82,8 @@ func (s *Service) replaceTables(ctx context.Context, wg *sync.WaitGroup, wanted 
 	for topic, w := range wanted {
 		if t := s.tables[topic]; t == nil {
 			s.start(ctx, wg, newTable(s, topic, w))
-		} else if w.policy != notTold {
-			t.keeps.Store(int64(w.keeps))
+		} else if w.policy != policyNotReported {
+			t.deleteRetention.Store(int64(w.deleteRetention))
 			t.policy.Store(uint64(w.policy))
 		}
 	}
@@ -96,11 +96,11 @@ func (s *Service) releasePartitions(catalog replica.Catalog, possible map[string
 		p := tapOf(of)
 		d := s.decisions[p.TP.Topic]
 		locked := p.Lock()
-		if p.MappedWithState() && locked.Filling() && d != nil && d.refusal != "" {
+		if p.MappedWithState() && locked.Filling() && d != nil && d.noStateReason != "" {
 			locked.OpenLog()
 		}
 		if possible != nil && !possible[p.TP.Topic] {
-			p.recent.keep(false)
+			p.recent.setNeeded(false)
 		}
 		locked.Unlock()
 	}

@@ -16,9 +16,9 @@ import (
 // Among newer nodes it makes no difference. They need not agree on it: one may have started after
 // compaction had removed the record.
 
-// revisionMark is a name that no index can have. Among the hashes that a node reports, it says that the node
+// revisionSentinel is a name that no index can have. Among the hashes that a node reports, it says that the node
 // is newer than that release. Among the changes in an answer, it says that all nodes are.
-const revisionMark = "/revision"
+const revisionSentinel = "/revision"
 
 func (t *table) mayBeRevised() bool { return t.decoding.Format.Revised != nil }
 
@@ -26,42 +26,42 @@ func (t *table) isRevised() bool {
 	return t.mayBeRevised() && (t.wasRevised.Load() || t.decoding.Format.Revised())
 }
 
-// settingsIf returns the hash of the index's settings, for a table that is revised or not.
-func (x *index) settingsIf(revised bool) uint64 {
+// settingsHashFor returns the hash of the index's settings, for a table that is revised or not.
+func (x *index) settingsHashFor(revised bool) uint64 {
 	if revised {
-		return x.settings + 1
+		return x.settingsHash + 1
 	}
-	return x.settings
+	return x.settingsHash
 }
 
 // checkRevision sets Revised in a note of that release, if the file's rows show it or some are missing.
 // The saved indexes then do not match the note.
-func (r *round) checkRevision(f *rowfile.File, n *note) error {
-	if n.KnowsRevision || n.Indexes == nil || !r.mayBeRevised() {
+func (g *generation) checkRevision(f *rowfile.File, m *manifest) error {
+	if m.KnowsRevision || m.Indexes == nil || !g.mayBeRevised() {
 		return nil
 	}
-	if f.Head().Chunks[r.topic] == 0 { // the copy had an outage
-		n.Revised = true
+	if f.Header().Chunks[g.topic] == 0 { // the copy had an outage
+		m.Revised = true
 		return nil
 	}
-	turn := fairsem.Slot{Of: r.svc.scans}
-	defer turn.End()
-	for _, p := range r.parts {
+	permit := fairsem.Slot{Of: g.svc.scanPermits}
+	defer permit.End()
+	for _, p := range g.partitions {
 		err := f.Scan(p.TP.Partition, 0, func(records []port.Record) error {
-			if r.isRevised() {
+			if g.isRevised() {
 				return port.ErrStop
 			}
-			r.svc.replica.Schemas().Decode(r.ctx, p.Partition, records)
-			return turn.Next(r.ctx)
+			g.svc.replica.Schemas().Decode(g.ctx, p.Partition, records)
+			return permit.Next(g.ctx)
 		})
-		if errors.Is(err, port.ErrStop) || errors.Is(err, rowfile.ErrLeftOut) {
-			n.Revised = true
+		if errors.Is(err, port.ErrStop) || errors.Is(err, rowfile.ErrRowsMissing) {
+			m.Revised = true
 			return nil
 		}
 		if err != nil {
 			return err
 		}
 	}
-	n.Revised = r.isRevised()
+	m.Revised = g.isRevised()
 	return nil
 }

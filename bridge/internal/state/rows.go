@@ -13,29 +13,29 @@ import (
 // This file finds records by their offsets without Kafka: in the recent runs and the file, of this node
 // or of its voter.
 
-// copiedRows returns the rows for one run of a list.
-func (r *round) copiedRows(ctx context.Context, wants []port.RowsWanted) ([]port.RowsFound, error) {
-	voter := r.voter()
+// storedRows returns the rows for one run of a list.
+func (g *generation) storedRows(ctx context.Context, wants []port.RowsWanted) ([]port.RowsFound, error) {
+	voter := g.voter()
 	if voter == nil {
-		return r.localRows(wants, maxRunBytes), nil
+		return g.localRows(wants, maxBatchBytes), nil
 	}
-	found, err := voter.Rows(ctx, r.topic, wants, maxRunBytes)
-	if err != nil && ctx.Err() == nil && r.warnings.allow() {
-		r.log.Warn().Err(err).Msg("the voter does not give the records of lists: they are read from Kafka, which is slow")
+	found, err := voter.Rows(ctx, g.topic, wants, maxBatchBytes)
+	if err != nil && ctx.Err() == nil && g.warnings.allow() {
+		g.log.Warn().Err(err).Msg("the voter does not give the records of lists: they are read from Kafka, which is slow")
 	}
 	return found, err
 }
 
 // voter returns where an edge node gets rows. On a voter it returns nil.
-func (r *round) voter() port.StatePeers {
-	if peers, ok := r.svc.cfg.Peers.(port.StatePeers); ok && r.svc.dir == nil {
+func (g *generation) voter() port.StatePeers {
+	if peers, ok := g.svc.cfg.Peers.(port.StatePeers); ok && g.svc.dir == nil {
 		return peers
 	}
 	return nil
 }
 
 // localRows returns what this node has of the wanted records. It stops once their total size reaches maxBytes.
-func (r *round) localRows(wants []port.RowsWanted, maxBytes int) []port.RowsFound {
+func (g *generation) localRows(wants []port.RowsWanted, maxBytes int) []port.RowsFound {
 	all := make([]port.RowsFound, len(wants))
 	bytesLeft := maxBytes
 	// take adds the record at the next offset of wants[i]. rec is nil if the node lacks it.
@@ -60,11 +60,11 @@ func (r *round) localRows(wants []port.RowsWanted, maxBytes int) []port.RowsFoun
 	recent := make([][]*port.Record, len(wants))
 	older := slices.Clone(wants)
 	for i, want := range wants {
-		p := r.parts[want.Partition]
+		p := g.partitions[want.Partition]
 		p.View(func(*ledger.Ledger) { recent[i] = p.recent.find(want.Offsets) })
 		older[i].Offsets = want.Offsets[:len(want.Offsets)-len(recent[i])]
 	}
-	fileFailed := !r.copy.get(older, take)
+	fileFailed := !g.store.get(older, take)
 	for i := range all {
 		if fileFailed { // the older records count as missing, so the reader fetches them from Kafka
 			all[i].Looked = len(older[i].Offsets)

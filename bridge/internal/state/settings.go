@@ -16,10 +16,10 @@ import (
 // notices that clients may have got their lists with other settings, here or on another node, and
 // raises the doubts.
 
-// settingsOf returns a hash of the settings that decide what clients see of a topic in Kafka, or of its
+// settingsHash returns a hash of the settings that decide what clients see of a topic in Kafka, or of its
 // mapping m if that is not nil. It is saved and compared between releases: if it changes for the same
 // settings, an upgrade builds every index again and sends every client its whole state.
-func (s *Service) settingsOf(topic string, m *mapping.Mapping) uint64 {
+func (s *Service) settingsHash(topic string, m *mapping.Mapping) uint64 {
 	h := fnv.New64a()
 	name := topic
 	if m != nil {
@@ -34,23 +34,23 @@ func (s *Service) settingsOf(topic string, m *mapping.Mapping) uint64 {
 	return h.Sum64()
 }
 
-// doubtUnknownSettings raises the doubt of each index for which no note says with which settings clients
+// resyncIfSettingsUnknown raises the doubt of each index for which no note says with which settings clients
 // got their lists before.
-func (r *round) doubtUnknownSettings() {
-	for _, x := range r.indexes {
+func (g *generation) resyncIfSettingsUnknown() {
+	for _, x := range g.indexes {
 		// The releases that kept no files could not hide fields. So if fields are hidden now, the settings
 		// have changed.
-		presumedSame := r.svc.upgraded && !r.svc.replica.Cuts(x.name)
-		if !x.informed && !presumedSame && r.clusterIsOlder() {
-			x.raiseDoubt()
+		presumedSame := g.svc.upgraded && !g.svc.replica.Cuts(x.name)
+		if !x.settingsChecked && !presumedSame && g.clusterIsOlder() {
+			x.openResyncPoint()
 		}
-		x.informed = true
+		x.settingsChecked = true
 	}
 }
 
 // clusterIsOlder reports whether the cluster read the topic before this node started.
-func (r *round) clusterIsOlder() (older bool) {
-	r.parts[0].View(func(l *ledger.Ledger) { older = l.Epochs().OpenedBefore(r.svc.began) })
+func (g *generation) clusterIsOlder() (older bool) {
+	g.partitions[0].View(func(l *ledger.Ledger) { older = l.Epochs().OpenedBefore(g.svc.startedAt) })
 	return older
 }
 
@@ -58,28 +58,28 @@ func (r *round) clusterIsOlder() (older bool) {
 // indexes. No index can have it.
 const policySetting = "/policy"
 
-// noteSettings writes the settings to a small file beside the copy, and raises the doubts if that file
+// saveSettings writes the settings to a small file beside the copy, and raises the doubts if that file
 // shows a change of them. The note is not enough, because it is written only with the indexes: a node may
 // serve lists with other settings, and be restarted with the old ones before it has saved anything.
-func (t *table) noteSettings() {
+func (t *table) saveSettings() {
 	hashes := make(map[string]uint64)
 	for _, x := range t.indexes {
-		hashes[x.name] = x.settings
+		hashes[x.name] = x.settingsHash
 	}
-	t.notedPolicy = policy(t.policy.Load())
-	if t.notedPolicy != notTold {
-		hashes[policySetting] = uint64(t.notedPolicy)
+	t.savedPolicy = cleanupPolicy(t.policy.Load())
+	if t.savedPolicy != policyNotReported {
+		hashes[policySetting] = uint64(t.savedPolicy)
 	}
-	changed, _ := t.svc.dir.RunsWith(t.topic, hashes) // the copy reports a disk that fails
+	changed, _ := t.svc.dir.SaveSettings(t.topic, hashes) // the copy reports a disk that fails
 	for _, x := range t.indexes {
-		x.change(func(*keyindex.Index) { x.doubt.learn(changed[x.name], math.MaxInt64) })
+		x.update(func(*keyindex.Index) { x.resync.noteSettingsChange(changed[x.name], math.MaxInt64) })
 	}
 }
 
 // CompareSettings implements port.StateService.
 func (s *Service) CompareSettings(own port.StateSettings) port.ComparedSettings {
-	out := s.board.compare(own)
-	out.WithState, out.Undecided = s.withState(own.Untold)
+	out := s.tracker.compare(own)
+	out.WithState, out.Undecided = s.topicsWithState(own.Untold)
 	return out
 }
 
@@ -90,39 +90,39 @@ func (s *Service) compareSettings(ctx context.Context) {
 	own := port.StateSettings{Hashes: make(map[string]uint64), Changed: make(map[string]int64)}
 	for _, x := range s.allIndexes() {
 		indexes[x.name] = x
-		own.Hashes[x.name] = x.settingsIf(s.hasOlderPeers.Load() && x.table.isRevised())
-		own.Changed[x.name] = x.currentDoubt().Changed
+		own.Hashes[x.name] = x.settingsHashFor(s.hasOlderPeers.Load() && x.table.isRevised())
+		own.Changed[x.name] = x.currentResyncPoint().SettingsChangedAt
 	}
 	if len(indexes) == 0 {
 		return
 	}
-	own.Hashes[revisionMark] = 1
-	others, answered := s.askBoard(ctx, own)
+	own.Hashes[revisionSentinel] = 1
+	others, answered := s.reportSettings(ctx, own)
 	if answered {
-		s.hasOlderPeers.Store(others.Changed[revisionMark] == 0)
+		s.hasOlderPeers.Store(others.Changed[revisionSentinel] == 0)
 	}
 	for _, name := range others.Differ {
 		if x := indexes[name]; x != nil {
-			x.raiseDoubt()
+			x.openResyncPoint()
 		}
 	}
 	for name, changed := range others.Changed {
 		x := indexes[name]
-		if x == nil || x.table.loaded.Load() == 0 { // its saved doubt is not loaded yet, and may know of this change
+		if x == nil || x.table.loadedAt.Load() == 0 { // its saved doubt is not loaded yet, and may know of this change
 			continue
 		}
-		x.change(func(*keyindex.Index) {
-			missed := x.doubt.learn(changed, x.table.loaded.Load())
+		x.update(func(*keyindex.Index) {
+			missed := x.resync.noteSettingsChange(changed, x.table.loadedAt.Load())
 			if missed && x.table.serving() != nil { // clients have resumed here that should not have
-				s.outdated.addAll(name)
+				s.invalidations.addAll(name)
 			}
 		})
 	}
 }
 
-// askBoard compares settings on the board of the leader of group 0. The answer is empty if the leader
+// reportSettings compares settings on the board of the leader of group 0. The answer is empty if the leader
 // cannot be asked now.
-func (s *Service) askBoard(ctx context.Context, own port.StateSettings) (answer port.ComparedSettings, answered bool) {
+func (s *Service) reportSettings(ctx context.Context, own port.StateSettings) (answer port.ComparedSettings, answered bool) {
 	if !isClosed(s.replica.Wired()) {
 		return answer, false
 	}
@@ -134,7 +134,7 @@ func (s *Service) askBoard(ctx context.Context, own port.StateSettings) (answer 
 		return s.CompareSettings(own), true
 	}
 	if peers, ok := s.cfg.Peers.(port.StatePeers); ok {
-		ctx, cancel := context.WithTimeout(ctx, watchEvery/2)
+		ctx, cancel := context.WithTimeout(ctx, watchInterval/2)
 		defer cancel()
 		answer, err := peers.CompareSettings(ctx, leader, own) // an older build does not know the call
 		return answer, err == nil

@@ -202,8 +202,8 @@ func (a *app) visit(n *shopNode) (recovered bool) {
 	a.at, a.got = map[int32]bridge.Position{}, 0
 	for p, state := range states {
 		a.at[int32(p)] = state.Head
-		if err := state.Read(Context(t), nil, func(run bridge.Replayed) error {
-			for _, r := range run.Records {
+		if err := state.Read(Context(t), nil, func(batch bridge.Replayed) error {
+			for _, r := range batch.Records {
 				if a.got++; r.Value == nil {
 					delete(a.held, string(r.Key))
 				} else {

@@ -18,7 +18,7 @@ import (
 	"github.com/tidewire/tidewire/cache"
 )
 
-// withState gives every topic of a node state.
+// topicsWithState gives every topic of a node state.
 func withState(c *bridge.Config) { c.State = func(string) bool { return true } }
 
 func TestStateHasTheNewestRecordOfEachKey(t *testing.T) {
@@ -61,7 +61,7 @@ func TestStateForgetsOldDeletions(t *testing.T) {
 	n1.TopicsChanged(TopicMap("orders", 1, 1))
 	n1.TakeLead()
 	n1.WantNext(tp, 1)
-	_, early := n1.StateOf(t, bridge.StateQuery{TP: tp, Prefix: true})
+	_, prefetched := n1.StateOf(t, bridge.StateQuery{TP: tp, Prefix: true})
 	k.Do(func() { k.Part(tp).Append(bridge.Record{Key: []byte("a")}) })
 	k.Write(tp, "b", "2")
 	n1.WantNext(tp, 3)
@@ -79,8 +79,8 @@ func TestStateForgetsOldDeletions(t *testing.T) {
 		after, whole bridge.Position
 		want         error
 	}{
-		{n1, early, bridge.Position{}, nil}, {n2, early, bridge.Position{}, bridge.ErrStateForgotten}, {n2, early, early, bridge.ErrStateForgotten},
-		{n2, early, late, nil}, {n2, late, bridge.Position{}, nil}, {n2, bridge.Position{Seqno: 1}, bridge.Position{}, bridge.ErrStateForgotten},
+		{n1, prefetched, bridge.Position{}, nil}, {n2, prefetched, bridge.Position{}, bridge.ErrStateForgotten}, {n2, prefetched, prefetched, bridge.ErrStateForgotten},
+		{n2, prefetched, late, nil}, {n2, late, bridge.Position{}, nil}, {n2, bridge.Position{Seqno: 1}, bridge.Position{}, bridge.ErrStateForgotten},
 	} {
 		if _, err := c.n.State(Context(t), bridge.StateQuery{TP: tp, Prefix: true, After: c.after, Whole: c.whole, Most: 9}); err != c.want {
 			t.Errorf("after %v, whole %v: %v, want %v", c.after, c.whole, err, c.want)
@@ -328,7 +328,7 @@ func TestStateOfANodeThatWasDown(t *testing.T) {
 				t.Errorf("before the node has caught up: %v, want unavailable", err)
 			}
 			if r.caughtUp.Store(catchesUp); !catchesUp {
-				time.Sleep(state.EntriesWait)
+				time.Sleep(state.RaftCatchUpTimeout)
 			}
 			if err := ask(); err != nil {
 				t.Errorf("caught up %v: %v", catchesUp, err)

@@ -13,10 +13,10 @@ import (
 
 // This file tells operators about the state.
 
-// reportEvery is how often a long build, or an error that lasts, is logged.
-const reportEvery = 10 * time.Second
+// logInterval is how often a long build, or an error that lasts, is logged.
+const logInterval = 10 * time.Second
 
-// A logLimiter allows one line in reportEvery. Any goroutine may use it.
+// A logLimiter allows one line in logInterval. Any goroutine may use it.
 type logLimiter struct {
 	last atomic.Int64 // when it last allowed one, by mono.Now, or 0
 }
@@ -24,7 +24,7 @@ type logLimiter struct {
 func (l *logLimiter) allow() bool {
 	last := l.last.Load()
 	now := mono.Now()
-	if last != 0 && now-last < int64(reportEvery) {
+	if last != 0 && now-last < int64(logInterval) {
 		return false
 	}
 	return l.last.CompareAndSwap(last, max(now, 1))
@@ -32,11 +32,11 @@ func (l *logLimiter) allow() bool {
 
 // percent returns how much of the offsets up to the ledgers' ends the indexes have. It is 99 at most,
 // because a build has more to do than that.
-func (r *round) percent() int {
+func (g *generation) percent() int {
 	var lacking, all port.Offset
-	for i, p := range r.parts {
-		next := r.next(p)
-		first := port.Offset(r.firsts[i].Load())
+	for i, p := range g.partitions {
+		next := g.nextOffset(p)
+		first := port.Offset(g.backfillStarts[i].Load())
 		p.View(func(l *ledger.Ledger) {
 			if l.Started() {
 				lacking += max(0, l.Next()-max(next, first))
@@ -48,10 +48,10 @@ func (r *round) percent() int {
 }
 
 // reportProgress logs the progress of a long build.
-func (r *round) reportProgress() {
-	if time.Since(r.begun) >= reportEvery && r.reports.allow() {
-		counts, _ := r.indexes[0].size()
-		r.log.Info().Int("percent", r.percent()).Int("keys", counts.Keys).Msg("indexing the topic's keys")
+func (g *generation) reportProgress() {
+	if time.Since(g.startedAt) >= logInterval && g.progressLogs.allow() {
+		counts, _ := g.indexes[0].size()
+		g.log.Info().Int("percent", g.percent()).Int("keys", counts.Keys).Msg("indexing the topic's keys")
 	}
 }
 
@@ -60,9 +60,9 @@ func (s *Service) StateTopics() (out []port.StateTopic) {
 	s.mu.Lock()
 	for name, d := range s.decisions {
 		if d.shouldHaveState() {
-			status := port.StateTopic{Topic: name, Message: d.refusal, Room: max(0, s.free())}
-			if d.refusal == stateTooLarge {
-				status.Needs = d.needs
+			status := port.StateTopic{Topic: name, Message: d.noStateReason, Room: max(0, s.freeMemory())}
+			if d.noStateReason == reasonTooLarge {
+				status.Needs = d.requiredBytes
 			}
 			out = append(out, status)
 		}
@@ -70,7 +70,7 @@ func (s *Service) StateTopics() (out []port.StateTopic) {
 	s.mu.Unlock()
 	slices.SortFunc(out, func(a, b port.StateTopic) int { return cmp.Compare(a.Topic, b.Topic) })
 
-	copyShown := make(map[*table]bool) // a topic and its mappings share a file, which must count once
+	storeShown := make(map[*table]bool) // a topic and its mappings share a file, which must count once
 	for i := range out {
 		status := &out[i]
 		if status.Message != "" {
@@ -83,9 +83,9 @@ func (s *Service) StateTopics() (out []port.StateTopic) {
 			continue
 		}
 		t.describe(status)
-		if !copyShown[t] {
-			t.copy.describe(status)
-			copyShown[t] = true
+		if !storeShown[t] {
+			t.store.describe(status)
+			storeShown[t] = true
 		}
 	}
 	return out
@@ -96,15 +96,15 @@ func (t *table) describe(status *port.StateTopic) {
 	counts, bytes := t.index(status.Topic).size()
 	status.Keys = int64(counts.Keys)
 	status.Bytes = bytes
-	status.Scattered = int64(counts.Rivals)
+	status.Scattered = int64(counts.Conflicts)
 	status.Tied = int64(counts.Tied)
-	status.Unlisted = max(0, t.index(status.Topic).unlistedRows())
-	if r := t.serving(); r != nil {
-		status.Waiting = max(0, status.Waiting-len(r.parts))
-		status.Seconds = time.Duration(r.took.Load()).Seconds()
-	} else if r := t.current.Load(); r != nil && r.ctx.Err() == nil {
-		status.Waiting = max(1, status.Waiting-int(r.attached.Load()))
-		status.Percent = r.percent()
+	status.Unlisted = max(0, t.index(status.Topic).unmappedRows())
+	if g := t.serving(); g != nil {
+		status.Waiting = max(0, status.Waiting-len(g.partitions))
+		status.Seconds = time.Duration(g.buildDuration.Load()).Seconds()
+	} else if g := t.current.Load(); g != nil && g.ctx.Err() == nil {
+		status.Waiting = max(1, status.Waiting-int(g.attached.Load()))
+		status.Percent = g.percent()
 	}
 }
 
@@ -113,14 +113,14 @@ func (s *Service) StateDisk() int64 {
 	if s.dir == nil {
 		return 0
 	}
-	_, most := s.dir.Usage()
-	return most
+	_, limit := s.dir.Usage()
+	return limit
 }
 
 // StatesServed returns how many requests for a state the node has answered since its start, and how many
 // records it has fetched from Kafka for them.
 func (s *Service) StatesServed() (states, records int64) {
-	return s.served.Load(), s.fetched.reads.Load()
+	return s.served.Load(), s.fetchCache.reads.Load()
 }
 
 // Unindexed returns the number of partitions whose index is not built yet, or whose topic is not

@@ -9,22 +9,22 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// releasedNote has every field, as release 01220a2f writes it.
-const releasedNote = `{"Format":2,"SchemaKeys":true,"Records":"debezium","Followed":"2026-12-01T02:03:04Z","Age":5,"Keeps":3600000000000,` +
+// releasedManifest has every field, as release 01220a2f writes it.
+const releasedManifest = `{"Format":2,"SchemaKeys":true,"Records":"debezium","Followed":"2026-12-01T02:03:04Z","Age":5,"Keeps":3600000000000,` +
 	`"Saved":"2026-12-01T02:02:04Z","Swept":"2026-12-01T01:03:04Z","Holes":true,"Strays":true,"Partitions":1,` +
 	`"Schemas":[{"ID":[0,0,0,0,0,0,0,0,0,0,0,0,0,0,0,7],"Key":true,"Missed":true}],` +
 	`"Indexes":{"orders":{"Settings":6,"Places":[{"Topic":[1,0,0,0,0,0,0,0,0,0,0,0,0,0,0,0],"Next":8,"At":{"Epoch":3,"Seqno":4}}],` +
 	`"Doubt":{"Open":true,"Heads":[{"Epoch":3,"Seqno":4}],"Changed":9}}}}`
 
 // JSON ignores names that it does not know, so a renamed field would silently lose a saved doubt.
-func TestNoteOfARelease(t *testing.T) {
-	var n note
-	if err := json.Unmarshal([]byte(releasedNote), &n); err != nil {
+func TestManifestOfARelease(t *testing.T) {
+	var m manifest
+	if err := json.Unmarshal([]byte(releasedManifest), &m); err != nil {
 		t.Fatal(err)
 	}
-	again, err := json.Marshal(n)
-	if err != nil || string(again) != releasedNote {
-		t.Errorf("it is written again as\n%s, %v; want\n%s", again, err, releasedNote)
+	again, err := json.Marshal(m)
+	if err != nil || string(again) != releasedManifest {
+		t.Errorf("it is written again as\n%s, %v; want\n%s", again, err, releasedManifest)
 	}
 }
 
@@ -53,7 +53,7 @@ func TestSettingsOfARelease(t *testing.T) {
 		"mapping": {replica.Config{Encoder: encoderWithSettings{}}, mine, 0x83d59df0858088d9},
 	} {
 		s := New(&c.cfg, replica.New(&c.cfg, nil))
-		if got := s.settingsOf("orders", c.mapping); got != c.want {
+		if got := s.settingsHash("orders", c.mapping); got != c.want {
 			t.Errorf("%s: %#x, want %#x", name, got, c.want)
 		}
 	}

@@ -20,10 +20,10 @@ type partition struct {
 	mapped []*partition // those that mappings make from this one
 
 	// The partition's lock guards the following.
-	round    *round      // is interrupted if the ledger jumps; nil if the partition is in no round
-	index    *index      // gets the live records; nil if there is none, or it has not caught up
-	recent   recentRuns  // the last records that the ledger has read; always empty in a mapped partition
-	batchEnd port.Offset // between Begin and End, the offset in Kafka to which End moves the index; else 0
+	generation *generation   // is interrupted if the ledger jumps; nil if the partition is in no round
+	index      *index        // gets the live records; nil if there is none, or it has not caught up
+	recent     recentBatches // the last records that the ledger has read; always empty in a mapped partition
+	batchEnd   port.Offset   // between Begin and End, the offset in Kafka to which End moves the index; else 0
 }
 
 var _ replica.Tap = (*partition)(nil)
@@ -33,7 +33,7 @@ func (s *Service) Added(of *replica.Partition) replica.Tap {
 	p := &partition{Partition: of}
 	if of.Source() == of {
 		p.source = p
-		p.recent = newRecentRuns(&s.recentBytes, s.cfg.Cache.Stats().Budget)
+		p.recent = newRecentBatches(&s.recentBytes, s.cfg.Cache.Stats().Budget)
 	} else {
 		p.source = tapOf(of.Source())
 		p.source.mapped = append(p.source.mapped, p)
@@ -58,40 +58,40 @@ func (s *Service) startedPartition(tp port.TopicPartition) *partition {
 // topic's own index. A mapping's index gets them by Move and Dropped.
 func (p *partition) Begin(l *ledger.Ledger, from port.Offset, raw, converted []port.Record) (indexing bool) {
 	x := p.index
-	run := rowfile.Run{Partition: p.TP.Partition, From: from, Records: raw}
+	batch := rowfile.Batch{Partition: p.TP.Partition, From: from, Records: raw}
 	if next := l.Next(); next > from && (x != nil || p.recent.needed) {
-		run.To = placeAt(l, p.Scale, next)
-		p.recent.add(run)
+		batch.To = checkpointAt(l, p.Scale, next)
+		p.recent.add(batch)
 	}
-	if x != nil && run.To.Next > 0 {
-		x.expect(run.Partition, run.To)
-		p.batchEnd = run.To.Next
+	if x != nil && batch.To.Next > 0 {
+		x.setCheckpoint(batch.Partition, batch.To)
+		p.batchEnd = batch.To.Next
 		if !p.MappedWithState() {
-			p.arrived(&run)
-			x.add(run.Partition, converted, p.Keys(converted))
+			p.onLiveBatch(&batch)
+			x.add(batch.Partition, converted, p.Keys(converted))
 		}
 	}
 	return x != nil
 }
 
-// arrived does the work for a live run that all indexes share: it checks whether a stale table has met a
+// onLiveBatch does the work for a live run that all indexes share: it checks whether a stale table has met a
 // hole, notes the schemas, and wakes the writer if enough records wait. p is an attached partition in Kafka.
-func (p *partition) arrived(run *rowfile.Run) {
-	r := p.round
-	if hasHoles(run) {
-		r.noteStall()
-		if r.isStale() {
-			r.forgetAll()
+func (p *partition) onLiveBatch(batch *rowfile.Batch) {
+	g := p.generation
+	if hasOffsetGaps(batch) {
+		g.detectStall()
+		if g.isStale() {
+			g.discardStale()
 		}
 	}
-	r.noteSchemas(run.Records, r.svc.replica.Schemas().InGroup(p.Group, r.topic))
-	p.dropWritten(r.copy.rows())
+	g.trackSchemas(batch.Records, g.svc.replica.Schemas().InGroup(p.Group, g.topic))
+	p.dropWritten(g.store.usableFile())
 
 	// The other partitions cannot be locked here, so each is assumed to have as many recent bytes as this
 	// one. Many topics may also fill the memory together, while none has enough for a write.
-	waiting := p.recent.bytes * int64(len(r.parts))
-	if waiting >= writeBytes || p.recent.isFilling() {
-		r.copy.wakeWriter()
+	waiting := p.recent.bytes * int64(len(g.partitions))
+	if waiting >= flushThresholdBytes || p.recent.needsFlush() {
+		g.store.wakeWriter()
 	}
 }
 
@@ -100,11 +100,11 @@ func (p *partition) Move(plain []port.Record, at []port.Position, to replica.Rek
 	if p.index == nil { // no reader with state follows the log now (invariant 4)
 		return to
 	}
-	return p.index.move(p, plain, at, to)
+	return p.index.addMapped(p, plain, at, to)
 }
 
 // Dropped implements replica.Tap.
-func (p *partition) Dropped(records []port.Record) { p.index.moveUnseen(p, records) }
+func (p *partition) Dropped(records []port.Record) { p.index.addMappedUncached(p, records) }
 
 // End implements replica.Tap.
 func (p *partition) End() {
@@ -116,12 +116,12 @@ func (p *partition) End() {
 
 // Skipped implements replica.Tap. The records count as an empty run, so that the runs have no gap.
 func (p *partition) Skipped(l *ledger.Ledger, from port.Offset) {
-	run := rowfile.Run{Partition: p.TP.Partition, From: from, To: placeAt(l, p.Scale, l.Next())}
-	p.recent.add(run)
+	batch := rowfile.Batch{Partition: p.TP.Partition, From: from, To: checkpointAt(l, p.Scale, l.Next())}
+	p.recent.add(batch)
 	if p.index != nil {
-		p.index.table.noteSkipped(run.Partition, run.To.Next)
-		p.index.expect(run.Partition, run.To)
-		p.index.advance(p, run.To.Next)
+		p.index.table.noteSkipped(batch.Partition, batch.To.Next)
+		p.index.setCheckpoint(batch.Partition, batch.To)
+		p.index.advance(p, batch.To.Next)
 	}
 }
 
@@ -129,8 +129,8 @@ func (p *partition) Skipped(l *ledger.Ledger, from port.Offset) {
 func (p *partition) Jumped() {
 	p.recent.clear()
 	p.index = nil
-	if p.round != nil {
-		p.round.interrupt()
+	if p.generation != nil {
+		p.generation.interrupt()
 	}
 }
 
@@ -144,17 +144,17 @@ func (p *partition) Pause(worked time.Duration) time.Duration {
 
 // recentSince returns the recent runs that end after the offset next. All that the ledger has read at or
 // after the offset from is in memory. If next < from, the records [next, from) must come from Kafka.
-func (p *partition) recentSince(next port.Offset) (runs []rowfile.Run, from port.Offset) {
-	p.View(func(l *ledger.Ledger) { runs, from = p.recentSinceLocked(l, next) })
-	return runs, from
+func (p *partition) recentSince(next port.Offset) (batches []rowfile.Batch, from port.Offset) {
+	p.View(func(l *ledger.Ledger) { batches, from = p.recentSinceLocked(l, next) })
+	return batches, from
 }
 
 // recentSinceLocked is recentSince for a caller that holds the partition's lock.
-func (p *partition) recentSinceLocked(l *ledger.Ledger, next port.Offset) (runs []rowfile.Run, from port.Offset) {
-	runs = slices.Clone(p.recent.after(next))
+func (p *partition) recentSinceLocked(l *ledger.Ledger, next port.Offset) (batches []rowfile.Batch, from port.Offset) {
+	batches = slices.Clone(p.recent.after(next))
 	switch {
-	case len(runs) > 0:
-		return runs, runs[0].From
+	case len(batches) > 0:
+		return batches, batches[0].From
 	case l.Started():
 		return nil, l.Next()
 	}
@@ -165,7 +165,7 @@ func (p *partition) recentSinceLocked(l *ledger.Ledger, next port.Offset) (runs 
 // caller holds the partition's lock.
 func (p *partition) dropWritten(f *rowfile.File) {
 	if f != nil && p.index != nil {
-		p.recent.drop(f.Head().Parts[p.TP.Partition].Next)
+		p.recent.drop(f.Header().Partitions[p.TP.Partition].Next)
 	}
 }
 
@@ -174,13 +174,13 @@ func (p *partition) awaitOffset(ctx context.Context, end port.Offset) error {
 	return p.Wait(ctx, func(l *ledger.Ledger) bool { return l.Started() && l.Next() >= p.Scale.Edge(end) })
 }
 
-// placeAt returns the place just before the ledger's offset next. A place is not scaled, so it is the same
+// checkpointAt returns the place just before the ledger's offset next. A place is not scaled, so it is the same
 // for a source and its mappings.
-func placeAt(l *ledger.Ledger, scale ledger.Scale, next port.Offset) rowfile.Place {
+func checkpointAt(l *ledger.Ledger, scale ledger.Scale, next port.Offset) rowfile.Checkpoint {
 	at := l.Before(next)
 	if at == (port.Position{}) { // the records are older than the first epoch: see Ledger.StateAt
 		at.Seqno = port.Seqno(next)
 	}
 	at.Seqno /= port.Seqno(scale)
-	return rowfile.Place{Topic: l.Topic(), Next: scale.Kafka(next), At: at}
+	return rowfile.Checkpoint{Topic: l.Topic(), Next: scale.Kafka(next), Position: at}
 }

@@ -12,7 +12,7 @@ import (
 
 // No reader gets a repeated publish, but compaction keeps it and removes the first. So the indexes must
 // name the repeat.
-func TestRepeatedPublishIsIndexed(t *testing.T) {
+func TestDuplicatePublishIsIndexed(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		n := s.start("", "", nil)
 		new(app).mine("anna").want(n, whole, "")

@@ -85,9 +85,9 @@ func TestTopicsWithState(t *testing.T) {
 			t.Errorf("%d partitions wait", n.Unindexed())
 		}
 		policies.set(ErrAway, nil)
-		want(2*state.PolicyCheck, all)
+		want(2*state.PolicyCheckInterval, all)
 		policies.set(nil, map[string]bool{"compacted": false, "deleted": true, "hidden": true})
-		want(2*state.PolicyCheck, map[string]string{"compacted": state.NotCompacted, "deleted": "", "hidden": "", "named": ""})
+		want(2*state.PolicyCheckInterval, map[string]string{"compacted": state.NotCompacted, "deleted": "", "hidden": "", "named": ""})
 	})
 }
 
@@ -133,7 +133,7 @@ func TestLargeIndexesDelayNobody(t *testing.T) {
 
 // Kafka refuses to show a topic's settings for a while, as when its permissions are set anew. That used
 // to remove the state and its file.
-func TestRefusedSettingsTakeNoState(t *testing.T) {
+func TestDeniedDescribeConfigsKeepsTheState(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
 		dir, policies, all := t.TempDir(), &fakePolicies{told: map[string]bool{"orders": true}}, &app{topic: "orders"}
@@ -142,7 +142,7 @@ func TestRefusedSettingsTakeNoState(t *testing.T) {
 		all.want(n, whole, "1 2 3")
 		policies.set(nil, nil)
 		for range 2 {
-			time.Sleep(2 * state.PolicyCheck)
+			time.Sleep(2 * state.PolicyCheckInterval)
 			all.want(n, changes, "1 2 3")
 			n.Stop()
 			n = s.start(dir, "", nil, plain)
@@ -165,7 +165,7 @@ func TestPolicyThatChangesIsSaved(t *testing.T) {
 				n := s.start(dir, "", nil, plain)
 				new(app).mine("anna").want(n, whole, "anna/1 anna/2")
 				policies.set(nil, c.last)
-				time.Sleep(2 * state.PolicyCheck)
+				time.Sleep(2 * state.PolicyCheckInterval)
 				n.Stop()
 				policies.set(nil, nil)
 				n = s.start(dir, "", nil, plain)
@@ -179,7 +179,7 @@ func TestPolicyThatChangesIsSaved(t *testing.T) {
 }
 
 // A state that a restart has kept during a refusal no longer depends on the disk.
-func TestLostDiskDuringARefusalTakesNoState(t *testing.T) {
+func TestLostDiskWhileDescribeConfigsIsDenied(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
 		dir, policies, all := filepath.Join(t.TempDir(), "state"), &fakePolicies{told: map[string]bool{"orders": true}}, &app{topic: "orders"}
@@ -192,7 +192,7 @@ func TestLostDiskDuringARefusalTakesNoState(t *testing.T) {
 		if err := errors.Join(os.RemoveAll(dir), os.RemoveAll(dir+".settings")); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(2 * state.PolicyCheck)
+		time.Sleep(2 * state.PolicyCheckInterval)
 		all.want(n, changes, "1 2 3")
 	})
 }

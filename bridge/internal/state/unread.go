@@ -113,7 +113,7 @@ func (x *index) noteUnread(partition int32, own []byte, r *port.Record, fault ma
 	if own == nil && string(r.Key) == port.NoRow { // a TRUNCATE is no fault of a list, but may have removed any row
 		fault = mapping.FaultKey
 	}
-	isNew := r.Offset >= x.keys.Part(partition).Next
+	isNew := r.Offset >= x.keys.Progress(partition).Next
 	isLeftToOwn := x.mapping != nil && own == nil
 	if isNew && !isLeftToOwn && x.unread.note(partition, x.scale().Kafka(r.Offset), own, r.Timestamp, fault.Reason) {
 		x.table.narrowed()

@@ -35,18 +35,18 @@ func TestEdgeOfAVoterWithoutKafka(t *testing.T) {
 	})
 }
 
-// notedPeers calls f with the note that a voter's index begins with.
-type notedPeers struct {
+// manifestPeers calls f with the note that a voter's index begins with.
+type manifestPeers struct {
 	statePeers
-	f func(*state.Note) error // an error breaks the call after the note
+	f func(*state.Manifest) error // an error breaks the call after the note
 }
 
-func withNotes(f func(*state.Note) error) Option {
-	return func(c *bridge.Config) { c.Peers = notedPeers{c.Peers.(statePeers), f} }
+func withManifests(f func(*state.Manifest) error) Option {
+	return func(c *bridge.Config) { c.Peers = manifestPeers{c.Peers.(statePeers), f} }
 }
 
-func (p notedPeers) Index(ctx context.Context, topic string, settings uint64, emit func([]byte) error) error {
-	var n *state.Note
+func (p manifestPeers) Index(ctx context.Context, topic string, settings uint64, emit func([]byte) error) error {
+	var n *state.Manifest
 	return p.statePeers.Index(ctx, topic, settings, func(chunk []byte) error {
 		if n != nil || len(chunk) == 0 {
 			return emit(chunk)
@@ -72,7 +72,7 @@ func TestEdgeAsksAgainAfterALongWait(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.fill(6)
 		voter, breaks := s.start(t.TempDir(), "", nil, func(c *bridge.Config) { c.Replayer = slowReplays{c.Replayer, 2 * time.Minute} }), ErrAway
-		edge := s.start("", "", voter, withNotes(func(*state.Note) (err error) { err, breaks = breaks, nil; return err }))
+		edge := s.start("", "", voter, withManifests(func(*state.Manifest) (err error) { err, breaks = breaks, nil; return err }))
 		time.Sleep(10 * time.Minute)
 		if new(app).mine("anna").visit(edge); breaks != nil {
 			t.Error("no transfer")
@@ -85,28 +85,28 @@ func TestEdgeAsksAgainAfterALongWait(t *testing.T) {
 func TestEdgeOfAVoterWithAnotherClock(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
-		voter, notes := s.start(t.TempDir(), "", nil), 0
+		voter, manifests := s.start(t.TempDir(), "", nil), 0
 		time.Sleep(time.Minute)
 		s.leader.Depose()
 		s.order(0, "9", "ben")
 		s.order(0, "9", "anna")
 		s.compact() // a hole
-		edge := s.start("", "", voter, withNotes(func(n *state.Note) error {
-			notes++
-			n.Followed = n.Followed.Add(-2 * s.keeps)
+		edge := s.start("", "", voter, withManifests(func(n *state.Manifest) error {
+			manifests++
+			n.SyncedAt = n.SyncedAt.Add(-2 * s.keeps)
 			return nil
 		}))
 		s.leader.TakeLead()
 		time.Sleep(time.Minute)
-		if new(app).mine("anna").want(edge, whole, "anna/1 anna/2 anna/9"); notes != 2 {
-			t.Errorf("%d transfers of two indexes", notes)
+		if new(app).mine("anna").want(edge, whole, "anna/1 anna/2 anna/9"); manifests != 2 {
+			t.Errorf("%d transfers of two indexes", manifests)
 		}
 	})
 }
 
 // A voter comes back with its clock set back by more than it was down. The file is from the future then, and used to
 // count as new.
-func TestGapWithAClockThatWasSetBack(t *testing.T) {
+func TestStaleFileWithAClockThatWasSetBack(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
 		dir := t.TempDir()
@@ -119,10 +119,10 @@ func TestGapWithAClockThatWasSetBack(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		var note state.Note
-		read := json.Unmarshal(f.Head().Note, &note)
-		note.Followed, note.Saved = note.Followed.Add(3*s.keeps), note.Saved.Add(3*s.keeps)
-		text, err := json.Marshal(note)
+		var saved state.Manifest
+		read := json.Unmarshal(f.Header().Manifest, &saved)
+		saved.SyncedAt, saved.SyncedAtSave = saved.SyncedAt.Add(3*s.keeps), saved.SyncedAtSave.Add(3*s.keeps)
+		text, err := json.Marshal(saved)
 		if err := errors.Join(read, err, f.Append(nil, text), f.Commit(), f.Close()); err != nil {
 			t.Fatal(err)
 		}
@@ -148,7 +148,7 @@ func (p cutPeers) CompareSettings(ctx context.Context, node bridge.NodeID, own p
 
 // An edge node starts while Kafka refuses DescribeConfigs. It has no file that shows which topics had a state, and
 // used to answer no_state, which is final for clients.
-func TestEdgeThatStartsDuringARefusal(t *testing.T) {
+func TestEdgeThatStartsWhileDescribeConfigsIsDenied(t *testing.T) {
 	compacted := map[string]bool{"orders": true}
 	for name, c := range map[string]struct {
 		told      map[string]bool // to the voter
@@ -189,7 +189,7 @@ func TestEdgeThatStartsDuringARefusal(t *testing.T) {
 				}
 				(&app{topic: "orders"}).want(edge, whole, "1 2 3")
 				refusing.set(nil, map[string]bool{"orders": false})
-				time.Sleep(2 * state.PolicyCheck)
+				time.Sleep(2 * state.PolicyCheckInterval)
 				if view, _ := edge.Topic("orders"); view.State {
 					t.Error("the voter counts for more than Kafka")
 				}

@@ -30,12 +30,12 @@ const maxLag = 30 * time.Second
 
 // vouch keeps the round's currency until the round ends. While Kafka does not answer, the currency stays
 // as it is: otherwise each outage of Kafka would end the delivery to all members.
-func (r *round) vouch() {
-	defer r.narrowed()
-	var pending []*look // the oldest first
-	for r.ctx.Err() == nil {
+func (g *generation) vouch() {
+	defer g.narrowed()
+	var pending []*offsetBounds // the oldest first
+	for g.ctx.Err() == nil {
 		began := time.Now()
-		if newest, err := r.lookAtEnds(); err == nil {
+		if newest, err := g.lookAtEnds(); err == nil {
 			for _, older := range pending {
 				for i, end := range newest.ends {
 					older.ends[i] = min(older.ends[i], end) // a new leader in Kafka may have dropped the last records
@@ -43,26 +43,26 @@ func (r *round) vouch() {
 			}
 			pending = append(pending, newest)
 		}
-		for len(pending) > 0 && r.reached(pending[0], watchEvery-time.Since(began)) {
+		for len(pending) > 0 && g.awaitBounds(pending[0], watchInterval-time.Since(began)) {
 			if time.Since(pending[0].at) <= maxLag {
-				r.currency.Store(int32(upToDate))
+				g.currency.Store(int32(upToDate))
 			}
 			pending = pending[1:]
 		}
 		for len(pending) > 0 && time.Since(pending[0].at) > maxLag {
-			r.fallBehind()
+			g.fallBehind()
 			pending = pending[1:]
 		}
-		_ = mono.Sleep(r.ctx, watchEvery-time.Since(began))
+		_ = mono.Sleep(g.ctx, watchInterval-time.Since(began))
 		if time.Since(began) > maxLag { // the process was paused
-			r.fallBehind()
+			g.fallBehind()
 		}
 	}
 }
 
-func (r *round) fallBehind() {
-	if currency(r.currency.Swap(int32(behind))) == upToDate {
-		r.narrowed()
+func (g *generation) fallBehind() {
+	if currency(g.currency.Swap(int32(behind))) == upToDate {
+		g.narrowed()
 	}
 }
 
@@ -73,13 +73,13 @@ const beyondAnyEnd port.Offset = 1 << 50
 //
 // A refusal is no outage: the table goes on changing, and the other topics still arrive. It gives ends that are
 // out of reach until a later answer lowers them, so it counts as lag.
-func (r *round) lookAtEnds() (*look, error) {
+func (g *generation) lookAtEnds() (*offsetBounds, error) {
 	at := time.Now()
-	ctx, cancel := context.WithTimeout(r.ctx, replica.ResolveTimeout)
+	ctx, cancel := context.WithTimeout(g.ctx, replica.ResolveTimeout)
 	defer cancel()
-	ends, err := r.askOffsets(ctx, r.svc.cfg.Offsets.End)
+	ends, err := g.fetchOffsets(ctx, g.svc.cfg.Offsets.End)
 	if errors.Is(err, port.ErrMayNotRead) {
-		return &look{at: at, ends: slices.Repeat([]port.Offset{beyondAnyEnd}, len(ends))}, nil
+		return &offsetBounds{at: at, ends: slices.Repeat([]port.Offset{beyondAnyEnd}, len(ends))}, nil
 	}
-	return &look{at: at, ends: ends}, err
+	return &offsetBounds{at: at, ends: ends}, err
 }

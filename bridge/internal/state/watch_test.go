@@ -58,7 +58,7 @@ func TestRetention(t *testing.T) {
 					n.Stop()
 				}
 				s.k.Evict(Orders0, 1)
-				time.Sleep(2 * state.WatchEvery)
+				time.Sleep(2 * state.WatchInterval)
 				switch node {
 				case "running":
 					if n.told() != "mine[anna/1] orders[1]" {
@@ -156,12 +156,12 @@ func TestMappingThatChanges(t *testing.T) {
 		s.threeOrders()
 		dirs := []string{t.TempDir(), t.TempDir()}
 		first, second := s.start(dirs[0], "", nil), s.start(dirs[1], "", nil)
-		early, late, all := &app{topic: "mine"}, &app{topic: "mine"}, &app{topic: "orders"}
-		early.visit(first)
+		prefetched, late, all := &app{topic: "mine"}, &app{topic: "mine"}, &app{topic: "orders"}
+		prefetched.visit(first)
 		all.visit(first)
 		first.Stop()
 		first = s.start(dirs[0], ofSeller, nil)
-		early.want(first, whole, "seller/1 seller/2 seller/3")
+		prefetched.want(first, whole, "seller/1 seller/2 seller/3")
 		first.wantFetched("for another mapping", 0)
 		time.Sleep(time.Minute)
 		s.order(0, "4", "ben")
@@ -240,7 +240,7 @@ func TestStateWhileKafkaDoesNotAnswer(t *testing.T) {
 			t.Errorf("without Kafka: %v", err)
 		}
 		s.k.Do(func() { s.k.Away = false })
-		time.Sleep(2 * state.WatchEvery)
+		time.Sleep(2 * state.WatchInterval)
 		(&app{topic: "orders"}).want(n, whole, "1 2 3")
 	})
 }
@@ -280,7 +280,7 @@ func TestOneUserCannotFillTheIndex(t *testing.T) {
 }
 
 // Deleted keys make room before a topic loses its state, and cached records make room for the index.
-func TestIndexesMakeRoom(t *testing.T) {
+func TestIndexesReclaimMemory(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
 		n, all := s.start(t.TempDir(), "", nil, withIndexRoom(512<<10)), &app{topic: "orders"}

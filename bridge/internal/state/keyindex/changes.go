@@ -19,13 +19,13 @@ const (
 	keysPerEntry = 512
 	minEntries   = 4096
 	maxEntries   = 32768
-	// minPartEntries is how many entries a list has of each partition, if there are very many partitions.
-	minPartEntries = 16
+	// minPartitionEntries is how many entries a list has of each partition, if there are very many partitions.
+	minPartitionEntries = 16
 
 	// maxLists limits what a change costs: its key is compared with the prefix of each list.
 	maxLists = 16
-	// All lists together may take listBytes, and one byte for every treeBytesPerByte of the keys.
-	listBytes        = 1 << 20
+	// All lists together may take baseListBytes, and one byte for every treeBytesPerByte of the keys.
+	baseListBytes    = 1 << 20
 	treeBytesPerByte = 32
 	entryBytes       = 32 // the size of a Change
 )
@@ -35,7 +35,7 @@ type ChangeQuery struct {
 	Prefix []byte
 	// Before has for each partition the offset that the records must be below.
 	Before []port.Offset
-	Most   int // keys of each partition; at least 1
+	Limit  int // keys of each partition; at least 1
 }
 
 // A Change is a key with the offset of the record that readers get.
@@ -54,15 +54,15 @@ type Changes struct {
 
 // A changeList has keys with a prefix in the order of their offsets.
 type changeList struct {
-	prefix    []byte
-	parts     []listPart // by partition
-	size      int        // how many entries a part keeps when it is cut, which it is at twice as many
-	unread    int        // changes since a query has last used it
-	searching bool       // a Search is still filling it
+	prefix          []byte
+	partitions      []partitionChanges // by partition
+	capacity        int                // how many entries a part keeps when it is cut, which it is at twice as many
+	changesSinceUse int                // changes since a query has last used it
+	searching       bool               // a Search is still filling it
 }
 
-// A listPart has every key whose record is in [low, high) of one partition.
-type listPart struct {
+// A partitionChanges has every key whose record is in [low, high) of one partition.
+type partitionChanges struct {
 	low, high port.Offset
 	entries   []Change // the lowest offset first
 	keyBytes  int
@@ -71,13 +71,13 @@ type listPart struct {
 // Newest answers a query from the lists, by partition. It returns nil if that needs a Search. A partition
 // may have fewer than q.Most keys although there are more, if the lists have no room for so many.
 func (x *Index) Newest(q ChangeQuery) []Changes {
-	for i, l := range slices.Backward(x.lists) {
-		if l.searching || !bytes.HasPrefix(q.Prefix, l.prefix) || len(q.Before) > len(l.parts) {
+	for i, l := range slices.Backward(x.changeLists) {
+		if l.searching || !bytes.HasPrefix(q.Prefix, l.prefix) || len(q.Before) > len(l.partitions) {
 			continue
 		}
-		if found := l.newest(q, min(q.Most, l.size/2)); found != nil {
-			l.unread = 0
-			x.lists = append(slices.Delete(x.lists, i, i+1), l)
+		if found := l.newest(q, min(q.Limit, l.capacity/2)); found != nil {
+			l.changesSinceUse = 0
+			x.changeLists = append(slices.Delete(x.changeLists, i, i+1), l)
 			return found
 		}
 	}
@@ -88,11 +88,11 @@ func (x *Index) Newest(q ChangeQuery) []Changes {
 func (l *changeList) newest(q ChangeQuery, enough int) []Changes {
 	all := make([]Changes, len(q.Before))
 	for i, before := range q.Before {
-		p := &l.parts[i]
+		p := &l.partitions[i]
 		if before > p.high {
 			return nil
 		}
-		all[i] = p.newest(q.Prefix, before, q.Most)
+		all[i] = p.newest(q.Prefix, before, q.Limit)
 		if all[i].More && len(all[i].Newest) < enough {
 			return nil
 		}
@@ -100,13 +100,13 @@ func (l *changeList) newest(q ChangeQuery, enough int) []Changes {
 	return all
 }
 
-func (p *listPart) newest(prefix []byte, before port.Offset, most int) (found Changes) {
+func (p *partitionChanges) newest(prefix []byte, before port.Offset, limit int) (found Changes) {
 	end, _ := p.find(before)
 	for _, c := range slices.Backward(p.entries[:end]) {
 		if c.replaced || len(c.Key) < len(prefix) || c.Key[:len(prefix)] != string(prefix) {
 			continue
 		}
-		if len(found.Newest) == most {
+		if len(found.Newest) == limit {
 			found.More = true
 			return found
 		}
@@ -116,14 +116,14 @@ func (p *listPart) newest(prefix []byte, before port.Offset, most int) (found Ch
 	return found
 }
 
-func (p *listPart) find(at port.Offset) (int, bool) {
+func (p *partitionChanges) find(at port.Offset) (int, bool) {
 	return slices.BinarySearchFunc(p.entries, at, func(c Change, at port.Offset) int { return cmp.Compare(c.Offset, at) })
 }
 
-func (p *listPart) covers(at port.Offset) bool { return p.low <= at && at < p.high }
+func (p *partitionChanges) covers(at port.Offset) bool { return p.low <= at && at < p.high }
 
 // add adds a key. It goes to the end, unless an old record has just won against its rivals.
-func (p *listPart) add(key []byte, at port.Offset) {
+func (p *partitionChanges) add(key []byte, at port.Offset) {
 	i, had := p.find(at)
 	if had {
 		p.entries[i].replaced = false
@@ -133,9 +133,9 @@ func (p *listPart) add(key []byte, at port.Offset) {
 	p.keyBytes += len(key)
 }
 
-// cut removes the replaced entries, and then all but the newest size. So a few keys that change all the time
+// trim removes the replaced entries, and then all but the newest size. So a few keys that change all the time
 // do not push the others out.
-func (p *listPart) cut(size int) {
+func (p *partitionChanges) trim(size int) {
 	p.entries = slices.DeleteFunc(p.entries, func(c Change) bool { return c.replaced })
 	if over := len(p.entries) - size; over > 0 {
 		p.entries = slices.Delete(p.entries, 0, over)
@@ -147,92 +147,92 @@ func (p *listPart) cut(size int) {
 	}
 }
 
-// A place is where the record is that readers get of a key.
-type place struct {
+// A location is where the record is that readers get of a key.
+type location struct {
 	partition int32
 	offset    port.Offset
 }
 
-// nowhere is the place of a key that readers do not get.
-var nowhere = place{partition: -1}
+// noLocation is the place of a key that readers do not get.
+var noLocation = location{partition: -1}
 
-func (rs rows) place() place {
+func (rs rows) location() location {
 	for i := range rs {
-		if rs[i].isShown() {
-			return place{rs[i].Partition, rs[i].Offset}
+		if rs[i].isVisible() {
+			return location{rs[i].Partition, rs[i].Offset}
 		}
 	}
-	return nowhere
+	return noLocation
 }
 
-// partAt returns the part that covers a place, or nil.
-func (l *changeList) partAt(at place) *listPart {
-	if at == nowhere || int(at.partition) >= len(l.parts) || !l.parts[at.partition].covers(at.offset) {
+// partitionCovering returns the part that covers a place, or nil.
+func (l *changeList) partitionCovering(at location) *partitionChanges {
+	if at == noLocation || int(at.partition) >= len(l.partitions) || !l.partitions[at.partition].covers(at.offset) {
 		return nil
 	}
-	return &l.parts[at.partition]
+	return &l.partitions[at.partition]
 }
 
-// relist tells the lists that a key has moved from one place to another.
-func (x *Index) relist(key []byte, from, to place) {
+// updateChangeLists tells the lists that a key has moved from one place to another.
+func (x *Index) updateChangeLists(key []byte, from, to location) {
 	if from == to {
 		return
 	}
-	for _, l := range x.lists {
-		l.unread++
+	for _, l := range x.changeLists {
+		l.changesSinceUse++
 		if !bytes.HasPrefix(key, l.prefix) {
 			continue
 		}
-		if p := l.partAt(from); p != nil {
+		if p := l.partitionCovering(from); p != nil {
 			if i, had := p.find(from.offset); had {
 				p.entries[i].replaced = true
 			}
 		}
-		if p := l.partAt(to); p != nil {
-			x.listed -= p.bytes()
+		if p := l.partitionCovering(to); p != nil {
+			x.listBytes -= p.bytes()
 			p.add(key, to.offset)
-			if len(p.entries) >= 2*l.size {
-				p.cut(l.size)
+			if len(p.entries) >= 2*l.capacity {
+				p.trim(l.capacity)
 			}
-			x.listed += p.bytes()
+			x.listBytes += p.bytes()
 		}
 	}
-	x.dropLists()
+	x.evictChangeLists()
 }
 
-// dropLists removes the lists that have cost more since their last use than a new search would, and the least
+// evictChangeLists removes the lists that have cost more since their last use than a new search would, and the least
 // recently used while there are too many.
-func (x *Index) dropLists() {
-	for i := 0; i < len(x.lists); {
-		l := x.lists[i]
-		tooMany := len(x.lists) > maxLists || x.listed > listBytes+x.keys.Bytes()/treeBytesPerByte
-		if !l.searching && (tooMany || l.unread > 2*x.keys.Len()) {
-			x.dropList(l)
+func (x *Index) evictChangeLists() {
+	for i := 0; i < len(x.changeLists); {
+		l := x.changeLists[i]
+		tooMany := len(x.changeLists) > maxLists || x.listBytes > baseListBytes+x.keys.Bytes()/treeBytesPerByte
+		if !l.searching && (tooMany || l.changesSinceUse > 2*x.keys.Len()) {
+			x.removeChangeList(l)
 		} else {
 			i++
 		}
 	}
 }
 
-// ForgetChanges frees the memory of the lists. The next query needs a Search again.
-func (x *Index) ForgetChanges() {
-	for _, l := range slices.Clone(x.lists) {
+// ClearChangeLists frees the memory of the lists. The next query needs a Search again.
+func (x *Index) ClearChangeLists() {
+	for _, l := range slices.Clone(x.changeLists) {
 		if !l.searching {
-			x.dropList(l)
+			x.removeChangeList(l)
 		}
 	}
 }
 
-func (x *Index) dropList(l *changeList) {
-	x.listed -= l.bytes()
-	x.lists = slices.DeleteFunc(x.lists, func(other *changeList) bool { return other == l })
+func (x *Index) removeChangeList(l *changeList) {
+	x.listBytes -= l.bytes()
+	x.changeLists = slices.DeleteFunc(x.changeLists, func(other *changeList) bool { return other == l })
 }
 
-func (p *listPart) bytes() int64 { return int64(cap(p.entries)*entryBytes + p.keyBytes) }
+func (p *partitionChanges) bytes() int64 { return int64(cap(p.entries)*entryBytes + p.keyBytes) }
 
 func (l *changeList) bytes() (n int64) {
-	for i := range l.parts {
-		n += l.parts[i].bytes()
+	for i := range l.partitions {
+		n += l.partitions[i].bytes()
 	}
 	return n
 }

@@ -11,16 +11,16 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// A changing has an index, and writes random records to it.
-type changing struct {
+// A randomIndex has an index, and writes random records to it.
+type randomIndex struct {
 	*Index
 	rng      *rand.Rand
 	next     []port.Offset // by partition
 	searches int
 }
 
-func newChanging(seed uint64, mapped bool, partitions, keys int) *changing {
-	c := &changing{Index: New(mapped), rng: rand.New(rand.NewPCG(seed, 56)), next: make([]port.Offset, partitions)}
+func newRandomIndex(seed uint64, mapped bool, partitions, keys int) *randomIndex {
+	c := &randomIndex{Index: New(mapped), rng: rand.New(rand.NewPCG(seed, 56)), next: make([]port.Offset, partitions)}
 	for key := range keys {
 		c.put(key, key%partitions, []byte("v"))
 	}
@@ -28,19 +28,19 @@ func newChanging(seed uint64, mapped bool, partitions, keys int) *changing {
 }
 
 // put writes a record with a random time, so that old records win against newer rivals now and then.
-func (c *changing) put(key, partition int, value []byte) {
+func (c *randomIndex) put(key, partition int, value []byte) {
 	c.next[partition] += 8
 	r := &port.Record{Offset: c.next[partition], Timestamp: c.rng.Int64N(1000), Value: value}
-	own := fmt.Appendf(nil, "%d/%d", key%2, key)
+	sourceKey := fmt.Appendf(nil, "%d/%d", key%2, key)
 	if c.mapped {
-		c.Move(int32(partition), own, r, [][]byte{fmt.Appendf(nil, "%d/%s", c.rng.IntN(2), own)})
+		c.AddMapped(int32(partition), sourceKey, r, [][]byte{fmt.Appendf(nil, "%d/%s", c.rng.IntN(2), sourceKey)})
 	} else {
-		c.Add(int32(partition), own, r)
+		c.Add(int32(partition), sourceKey, r)
 	}
 }
 
 // write changes or deletes n of the first keys, some in another partition than their own.
-func (c *changing) write(n, keys int) {
+func (c *randomIndex) write(n, keys int) {
 	for range n {
 		key := c.rng.IntN(keys)
 		partition := (key + c.rng.IntN(5)/4) % len(c.next)
@@ -48,12 +48,12 @@ func (c *changing) write(n, keys int) {
 	}
 }
 
-func (c *changing) firstPage(prefix string, most int) ChangeQuery {
-	return ChangeQuery{Prefix: []byte(prefix), Before: slices.Repeat([]port.Offset{math.MaxInt64}, len(c.next)), Most: most}
+func (c *randomIndex) firstPage(prefix string, limit int) ChangeQuery {
+	return ChangeQuery{Prefix: []byte(prefix), Before: slices.Repeat([]port.Offset{math.MaxInt64}, len(c.next)), Limit: limit}
 }
 
-// ask answers a query, and calls between after each step of a search.
-func (c *changing) ask(q ChangeQuery, between func()) []Changes {
+// query answers a query, and calls between after each step of a search.
+func (c *randomIndex) query(q ChangeQuery, between func()) []Changes {
 	if found := c.Newest(q); found != nil {
 		return found
 	}
@@ -66,7 +66,7 @@ func (c *changing) ask(q ChangeQuery, between func()) []Changes {
 }
 
 // all is the model: it sorts all keys that a query selects.
-func (c *changing) all(q ChangeQuery) [][]Change {
+func (c *randomIndex) all(q ChangeQuery) [][]Change {
 	all := make([][]Change, len(q.Before))
 	c.Walk(nil, false, func(key []byte, r *Row) bool {
 		if r != nil && bytes.HasPrefix(key, q.Prefix) && r.Offset < q.Before[r.Partition] {
@@ -83,20 +83,20 @@ func (c *changing) all(q ChangeQuery) [][]Change {
 func TestNewestAgainstAllKeys(t *testing.T) {
 	const keys = 10_000
 	for seed := range uint64(6) {
-		c := newChanging(seed, seed%2 == 1, 1+int(seed%3), keys)
+		c := newRandomIndex(seed, seed%2 == 1, 1+int(seed%3), keys)
 		var q ChangeQuery
 		for step := range 60 {
 			if step%4 == 0 {
 				q = c.firstPage([]string{"", "", "0/", "1/", "1/1", "2"}[c.rng.IntN(6)], 1+c.rng.IntN(1500))
 			}
 			c.write(c.rng.IntN(1500), []int{20, keys}[c.rng.IntN(2)])
-			found := c.ask(q, func() { c.write(c.rng.IntN(50), keys) })
+			found := c.query(q, func() { c.write(c.rng.IntN(50), keys) })
 			for p, want := range c.all(q) {
 				got := found[p].Newest
-				if len(got) > min(q.Most, len(want)) || !slices.Equal(got, want[:len(got)]) {
+				if len(got) > min(q.Limit, len(want)) || !slices.Equal(got, want[:len(got)]) {
 					t.Fatalf("seed %d, step %d: the %d keys of partition %d are not the newest", seed, step, len(got), p)
 				}
-				if len(got) < len(want) && (!found[p].More || len(got) < min(q.Most, 500)) {
+				if len(got) < len(want) && (!found[p].More || len(got) < min(q.Limit, 500)) {
 					t.Fatalf("seed %d, step %d: %d keys of %d, more: %v", seed, step, len(got), len(want), found[p].More)
 				}
 				if len(got) > 0 {
@@ -104,10 +104,10 @@ func TestNewestAgainstAllKeys(t *testing.T) {
 				}
 			}
 			var listed int64
-			for _, l := range c.lists {
+			for _, l := range c.changeLists {
 				listed += l.bytes()
 			}
-			if counted := c.Bytes() - c.keys.Bytes() - c.moves.Bytes(); counted != listed || listed > listBytes+c.keys.Bytes()/treeBytesPerByte {
+			if counted := c.Bytes() - c.keys.Bytes() - c.sourceKeys.Bytes(); counted != listed || listed > baseListBytes+c.keys.Bytes()/treeBytesPerByte {
 				t.Fatalf("seed %d, step %d: the lists have %d bytes, and %d are counted", seed, step, listed, counted)
 			}
 		}
@@ -116,7 +116,7 @@ func TestNewestAgainstAllKeys(t *testing.T) {
 
 func TestPagesByChangeRarelySearch(t *testing.T) {
 	const keys = 20_000
-	c := newChanging(1, false, 2, keys)
+	c := newRandomIndex(1, false, 2, keys)
 	searches := func(what string, want int) {
 		t.Helper()
 		if c.searches != want {
@@ -124,22 +124,22 @@ func TestPagesByChangeRarelySearch(t *testing.T) {
 		}
 		c.searches = 0
 	}
-	c.ask(c.firstPage("1/11", 20), func() {})
+	c.query(c.firstPage("1/11", 20), func() {})
 	searches("a short prefix", 1)
-	if len(c.lists) > 0 {
+	if len(c.changeLists) > 0 {
 		t.Error("a short search has left a list")
 	}
 	for _, changed := range []int{keys, 10, keys} {
-		c.ask(c.firstPage("", 20), func() {})
+		c.query(c.firstPage("", 20), func() {})
 		c.write(keys, changed)
 	}
-	c.ask(c.firstPage("1/", 20), func() {})
+	c.query(c.firstPage("1/", 20), func() {})
 	searches("first pages while keys change", 1)
 
 	q := c.firstPage("", 20)
 	for more := true; more; {
 		more = false
-		for p, found := range c.ask(q, func() {}) {
+		for p, found := range c.query(q, func() {}) {
 			more = more || found.More
 			if n := len(found.Newest); n > 0 {
 				q.Before[p] = found.Newest[n-1].Offset
@@ -150,7 +150,7 @@ func TestPagesByChangeRarelySearch(t *testing.T) {
 		t.Errorf("all pages have needed %d searches", c.searches)
 	}
 	c.write(4*keys, keys)
-	if len(c.lists) > 0 || c.listed != 0 {
-		t.Errorf("%d lists of %d bytes are kept up, though nobody reads them", len(c.lists), c.listed)
+	if len(c.changeLists) > 0 || c.listBytes != 0 {
+		t.Errorf("%d lists of %d bytes are kept up, though nobody reads them", len(c.changeLists), c.listBytes)
 	}
 }

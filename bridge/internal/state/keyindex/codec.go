@@ -12,9 +12,9 @@ import (
 
 // An index is saved, and sent to edge nodes, as chunks. The first byte of each says what it has.
 const (
-	chunkKeys  = 'k' // leaves of Index.keys, each after its length
-	chunkMoves = 'm'
-	chunkEnd   = 'e' // an ending, as JSON
+	chunkKeys       = 'k' // leaves of Index.keys, each after its length
+	chunkSourceKeys = 'm'
+	chunkTrailer    = 'e' // an ending, as JSON
 )
 
 // Format changes whenever chunks do. An index of another format is built again.
@@ -23,14 +23,14 @@ const Format = 2
 // chunkBytes is the size at which a chunk ends. Its last leaf may exceed it.
 const chunkBytes = 256 << 10
 
-type ending struct {
-	Chunks int    `json:"Chunks"` // how many chunks come before the ending
-	Parts  []Part `json:"Parts"`
+type trailer struct {
+	Chunks   int        `json:"Chunks"` // how many chunks come before the ending
+	Progress []Progress `json:"Parts"`
 }
 
 // Encode calls emit with the chunks of the index. A chunk is valid only during the call.
 func (s *Snapshot) Encode(emit func(chunk []byte) error) error {
-	end := ending{Parts: s.parts}
+	end := trailer{Progress: s.progress}
 	var chunk []byte
 	flush := func() error {
 		if len(chunk) == 0 {
@@ -41,8 +41,8 @@ func (s *Snapshot) Encode(emit func(chunk []byte) error) error {
 		chunk = chunk[:0]
 		return err
 	}
-	for i, view := range []keytree.View{s.keys, s.moves} {
-		kind := []byte{chunkKeys, chunkMoves}[i]
+	for i, view := range []keytree.View{s.keys, s.sourceKeys} {
+		kind := []byte{chunkKeys, chunkSourceKeys}[i]
 		for leaf := range view.Leaves {
 			if len(chunk) == 0 {
 				chunk = append(chunk, kind)
@@ -63,7 +63,7 @@ func (s *Snapshot) Encode(emit func(chunk []byte) error) error {
 	if err != nil {
 		return err
 	}
-	return emit(append([]byte{chunkEnd}, text...))
+	return emit(append([]byte{chunkTrailer}, text...))
 }
 
 // ErrMalformed means that chunks are not those of an index.
@@ -74,7 +74,7 @@ var ErrMalformed = errors.New("malformed index")
 func Decode(mapped bool, read func(emit func(chunk []byte) error) error, grown func(bytes int64) error) (*Index, error) {
 	x := New(mapped)
 	chunks := 0
-	var end *ending
+	var end *trailer
 	err := read(func(chunk []byte) error {
 		if len(chunk) == 0 || end != nil {
 			return ErrMalformed
@@ -86,9 +86,9 @@ func Decode(mapped bool, read func(emit func(chunk []byte) error) error, grown f
 		switch chunk[0] {
 		case chunkKeys:
 			return loadLeaves(&x.keys, chunk[1:])
-		case chunkMoves:
-			return loadLeaves(&x.moves, chunk[1:])
-		case chunkEnd:
+		case chunkSourceKeys:
+			return loadLeaves(&x.sourceKeys, chunk[1:])
+		case chunkTrailer:
 			if json.Unmarshal(chunk[1:], &end) == nil {
 				return nil
 			}
@@ -101,8 +101,8 @@ func Decode(mapped bool, read func(emit func(chunk []byte) error) error, grown f
 	if end == nil || end.Chunks != chunks-1 {
 		return nil, fmt.Errorf("%w: chunks are missing", ErrMalformed)
 	}
-	x.parts = end.Parts
-	for _, tree := range []*keytree.Tree{&x.keys, &x.moves} {
+	x.progress = end.Progress
+	for _, tree := range []*keytree.Tree{&x.keys, &x.sourceKeys} {
 		if !x.recount(tree) {
 			return nil, ErrMalformed
 		}
@@ -127,7 +127,7 @@ func (x *Index) recount(tree *keytree.Tree) bool {
 	for key, value := range tree.View(nil).All {
 		var ok bool
 		rs, ok = rs[:0].decode(value, key)
-		if !ok || slices.ContainsFunc(rs, func(r Row) bool { return int(r.Partition) >= len(x.parts) }) {
+		if !ok || slices.ContainsFunc(rs, func(r Row) bool { return int(r.Partition) >= len(x.progress) }) {
 			return false
 		}
 		x.count(tree, rs, len(key)+len(value), 1)

@@ -20,39 +20,39 @@ import (
 // each partition in order.
 type Index struct {
 	keys keytree.Tree // the rows of each key that clients know
-	// moves has the rows of each key in Kafka, with their subjects, if a mapping makes them.
-	moves   keytree.Tree
-	mapped  bool
-	parts   []Part
-	counts  Counts
-	shares  shares
-	removed func(key []byte) // see OnRemoval; may be nil
+	// sourceKeys has the rows of each key in Kafka, with their subjects, if a mapping makes them.
+	sourceKeys keytree.Tree
+	mapped     bool
+	progress   []Progress
+	counts     Counts
+	userBytes  bytesByUser
+	onRemoval  func(key []byte) // see OnRemoval; may be nil
 
-	lists  []*changeList // the least recently used first
-	listed int64         // their bytes
+	changeLists []*changeList // the least recently used first
+	listBytes   int64         // their bytes
 
-	buffer []byte // scratch space in which change encodes rows
-	spare  rows
+	buffer      []byte // scratch space in which change encodes rows
+	scratchRows rows
 }
 
-// A Part says which records of a partition the index has. Offsets are those of the partition as
+// A Progress says which records of a partition the index has. Offsets are those of the partition as
 // clients see it.
-type Part struct {
+type Progress struct {
 	Next port.Offset `json:"Next"` // the index has all records before this offset
-	// Begun is the offset from which on the index has got every record. Before it, the index has got only
+	// CompleteFrom is the offset from which on the index has got every record. Before it, the index has got only
 	// what compaction had left, so it may lack marks.
-	Begun port.Offset `json:"Begun"`
-	// Trimmed is the offset from which on no mark was removed.
-	Trimmed port.Offset `json:"Trimmed"`
+	CompleteFrom port.Offset `json:"Begun"`
+	// EvictedBefore is the offset from which on no mark was removed.
+	EvictedBefore port.Offset `json:"Trimmed"`
 }
 
 // Counts say how many keys an index has.
 type Counts struct {
-	Keys   int // keys that have a value
-	Marks  int // deleted keys, which Trim could remove
-	Rivals int // keys with records in several partitions
-	Tied   int // those of them whose timestamps do not say which record is the newest
-	Listed int // keys in Kafka that readers get, under however many subjects
+	Keys              int // keys that have a value
+	Tombstones        int // deleted keys, which Trim could remove
+	Conflicts         int // keys with records in several partitions
+	Tied              int // those of them whose timestamps do not say which record is the newest
+	VisibleSourceKeys int // keys in Kafka that readers get, under however many subjects
 }
 
 // New returns an empty index. One for a mapping gets its records by Move, the other by Add.
@@ -63,36 +63,36 @@ func (x *Index) Counts() Counts { return x.counts }
 
 // OnRemoval sets a function that is called with each key that readers no longer get. It must not keep the key
 // or use the index.
-func (x *Index) OnRemoval(f func(key []byte)) { x.removed = f }
+func (x *Index) OnRemoval(f func(key []byte)) { x.onRemoval = f }
 
 // Bytes returns how much memory the index uses.
-func (x *Index) Bytes() int64 { return x.keys.Bytes() + x.moves.Bytes() + x.listed }
+func (x *Index) Bytes() int64 { return x.keys.Bytes() + x.sourceKeys.Bytes() + x.listBytes }
 
-// Part describes a partition.
-func (x *Index) Part(partition int32) Part { return *x.part(partition) }
+// Progress describes a partition.
+func (x *Index) Progress(partition int32) Progress { return *x.progressOf(partition) }
 
-func (x *Index) part(partition int32) *Part {
-	for int(partition) >= len(x.parts) {
-		x.parts = append(x.parts, Part{})
+func (x *Index) progressOf(partition int32) *Progress {
+	for int(partition) >= len(x.progress) {
+		x.progress = append(x.progress, Progress{})
 	}
-	return &x.parts[partition]
+	return &x.progress[partition]
 }
 
 // Advance notes that the index has all records of a partition before an offset.
 func (x *Index) Advance(partition int32, next port.Offset) {
-	p := x.part(partition)
+	p := x.progressOf(partition)
 	p.Next = max(p.Next, next)
 }
 
-// Begin notes that the index may have missed records of a partition before an offset.
-func (x *Index) Begin(partition int32, at port.Offset) {
-	p := x.part(partition)
-	p.Begun = max(p.Begun, at)
+// MarkIncomplete notes that the index may have missed records of a partition before an offset.
+func (x *Index) MarkIncomplete(partition int32, at port.Offset) {
+	p := x.progressOf(partition)
+	p.CompleteFrom = max(p.CompleteFrom, at)
 }
 
-// takes reports whether a record is new, and moves the partition past it.
-func (x *Index) takes(partition int32, r *port.Record) bool {
-	p := x.part(partition)
+// accept reports whether a record is new, and moves the partition past it.
+func (x *Index) accept(partition int32, r *port.Record) bool {
+	p := x.progressOf(partition)
 	if r.Offset < p.Next || r.Offset > maxOffset {
 		return false
 	}
@@ -102,85 +102,87 @@ func (x *Index) takes(partition int32, r *port.Record) bool {
 
 // Add adds a record under the key that clients know. If key is nil, the record only advances the partition.
 // If upset is true, readers may hold something of the key that no record will replace.
-func (x *Index) Add(partition int32, key []byte, r *port.Record) (upset bool) {
-	if !x.takes(partition, r) || key == nil {
+func (x *Index) Add(partition int32, key []byte, r *port.Record) (invalidated bool) {
+	if !x.accept(partition, r) || key == nil {
 		return false
 	}
-	x.change(&x.keys, key, shareOfRecord(r), func(rs rows) rows {
-		rs, upset = rs.contest(Row{Partition: partition, Offset: r.Offset, Time: r.Timestamp, Deleted: r.Value == nil})
+	x.update(&x.keys, key, bucketOfRecord(r), func(rs rows) rows {
+		rs, invalidated = rs.resolveConflict(Row{Partition: partition, Offset: r.Offset, Time: r.Timestamp, Deleted: r.Value == nil})
 		return rs
 	})
-	return upset
+	return invalidated
 }
 
-// change replaces the rows of a key by what f returns. A new key is charged to the share by, and an existing
+// update replaces the rows of a key by what f returns. A new key is charged to the share by, and an existing
 // key keeps its share. f must not call change.
-func (x *Index) change(tree *keytree.Tree, key []byte, by share, f func(rows) rows) {
-	hasLists := len(x.lists) > 0 && tree == &x.keys
-	var from place
-	tree.Change(key, func(old []byte) []byte {
-		rs, _ := x.spare[:0].decode(old, key)
+func (x *Index) update(tree *keytree.Tree, key []byte, user userBucket, f func(rows) rows) {
+	hasLists := len(x.changeLists) > 0 && tree == &x.keys
+	var from location
+	tree.Update(key, func(old []byte) []byte {
+		rs, _ := x.scratchRows[:0].decode(old, key)
 		if hasLists {
-			from = rs.place()
+			from = rs.location()
 		}
 		keys := x.counts.Keys
 		x.count(tree, rs, len(key)+len(old), -1)
 		if len(rs) > 0 {
-			by, rs[0].share = rs[0].share, noUser
+			user, rs[0].user = rs[0].user, noUser
 		}
 		rs = f(rs)
 		if len(rs) > 0 {
-			rs[0].share = by
+			rs[0].user = user
 		}
 		x.buffer = rs.encode(x.buffer[:0], key)
-		x.spare = rs
+		x.scratchRows = rs
 		x.count(tree, rs, len(key)+len(x.buffer), 1)
-		if x.counts.Keys < keys && x.removed != nil {
-			x.removed(key)
+		if x.counts.Keys < keys && x.onRemoval != nil {
+			x.onRemoval(key)
 		}
 		return x.buffer
 	})
 	if hasLists {
-		x.relist(key, from, x.spare.place())
+		x.updateChangeLists(key, from, x.scratchRows.location())
 	}
 }
 
-func (x *Index) count(tree *keytree.Tree, rs rows, bytes, by int) {
+func (x *Index) count(tree *keytree.Tree, rs rows, bytes, sign int) {
 	if len(rs) == 0 {
 		return
 	}
-	x.shares[rs[0].share] += int64(by * bytes)
-	moves := tree == &x.moves
-	if moves == x.mapped { // the tree has the keys in Kafka
+	x.userBytes[rs[0].user] += int64(sign * bytes)
+	isSourceTree := tree == &x.sourceKeys
+	if isSourceTree == x.mapped { // the tree has the keys in Kafka
 		if len(rs) > 1 {
-			x.counts.Rivals += by
+			x.counts.Conflicts += sign
 		}
 		if rs.isTied() {
-			x.counts.Tied += by
+			x.counts.Tied += sign
 		}
-		if winner := rs.winner(); winner != nil && winner.hasValue(moves) {
-			x.counts.Listed += by
+		if winner := rs.winner(); winner != nil && winner.hasValue(isSourceTree) {
+			x.counts.VisibleSourceKeys += sign
 		}
 	}
 	switch {
-	case rs.isMark(moves):
-		x.counts.Marks += by
-	case !moves && slices.ContainsFunc(rs, Row.isShown):
-		x.counts.Keys += by
+	case rs.isTombstone(isSourceTree):
+		x.counts.Tombstones += sign
+	case !isSourceTree && slices.ContainsFunc(rs, Row.isVisible):
+		x.counts.Keys += sign
 	}
 }
 
-// isMark reports whether no partition has anything to show for a key. Until then a deletion must
+// isTombstone reports whether no partition has anything to show for a key. Until then a deletion must
 // stay, or the record that it has beaten would come back.
-func (rs rows) isMark(moves bool) bool {
-	return !slices.ContainsFunc(rs, func(r Row) bool { return r.hasValue(moves) })
+func (rs rows) isTombstone(isSourceTree bool) bool {
+	return !slices.ContainsFunc(rs, func(r Row) bool { return r.hasValue(isSourceTree) })
 }
 
-func (r Row) hasValue(moves bool) bool { return len(r.subjects) > 0 || !moves && !r.Deleted }
+func (r Row) hasValue(isSourceTree bool) bool {
+	return len(r.subjects) > 0 || !isSourceTree && !r.Deleted
+}
 
 func (x *Index) rowsOf(key []byte) rows {
-	rs, _ := x.spare[:0].decode(x.keys.Get(key), key)
-	x.spare = rs
+	rs, _ := x.scratchRows[:0].decode(x.keys.Get(key), key)
+	x.scratchRows = rs
 	return rs
 }
 
@@ -191,12 +193,12 @@ func (x *Index) Has(key []byte) bool { return x.keys.Get(key) != nil }
 // means that the record is a deletion.
 func (x *Index) Rank(partition int32, key []byte, deletes bool) port.Rank {
 	rs := x.rowsOf(key)
-	own := rs.of(partition)
-	shownElsewhere := func(r Row) bool { return r.Partition != partition && r.isShown() }
+	own := rs.inPartition(partition)
+	visibleElsewhere := func(r Row) bool { return r.Partition != partition && r.isVisible() }
 	switch {
-	case deletes && slices.ContainsFunc(rs, shownElsewhere):
+	case deletes && slices.ContainsFunc(rs, visibleElsewhere):
 		return port.RankLoses
-	case !deletes && own != nil && (own.lost || own.foreign): // the partition's log may have no deletion for it
+	case !deletes && own != nil && (own.lost || own.crossPartition): // the partition's log may have no deletion for it
 		return port.RankLoses
 	case len(rs) > 1:
 		return port.RankWins

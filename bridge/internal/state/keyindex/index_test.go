@@ -15,24 +15,24 @@ import (
 
 // write adds the next record of a partition. A mapping shows it under its value; "": it is a deletion.
 func write(x *Index, partition int32, key, value string, time int64, headers ...port.Header) {
-	r := &port.Record{Offset: x.Part(partition).Next + 1, Key: []byte(key), Timestamp: time, Headers: headers}
+	r := &port.Record{Offset: x.Progress(partition).Next + 1, Key: []byte(key), Timestamp: time, Headers: headers}
 	var subjects [][]byte
 	if value != "" {
 		r.Value, subjects = []byte(value), [][]byte{[]byte(value + "/" + key)}
 	}
 	if x.mapped {
-		x.Move(partition, r.Key, r, subjects)
+		x.AddMapped(partition, r.Key, r, subjects)
 	} else {
 		x.Add(partition, r.Key, r)
 	}
 }
 
-// shown returns the keys that a new reader gets, without what a mapping has put before them.
-func shown(t *testing.T, x *Index) string {
+// visibleKeys returns the keys that a new reader gets, without what a mapping has put before them.
+func visibleKeys(t *testing.T, x *Index) string {
 	t.Helper()
 	var keys []string
-	for p := range int32(len(x.parts)) {
-		if _, err := x.Look(nil).List(Query{Partition: p, Marks: math.MaxInt64, Most: 100}, func(key []byte, _ Row) {
+	for p := range int32(len(x.progress)) {
+		if _, err := x.ViewPrefix(nil).List(Query{Partition: p, TombstonesFrom: math.MaxInt64, Limit: 100}, func(key []byte, _ Row) {
 			keys = append(keys, string(key[bytes.IndexByte(key, '/')+1:]))
 		}); err != nil {
 			t.Fatal(err)
@@ -45,33 +45,33 @@ func shown(t *testing.T, x *Index) string {
 	return strings.Join(keys, " ")
 }
 
-func both(t *testing.T, test func(t *testing.T, x *Index)) {
+func forTopicAndMapping(t *testing.T, test func(t *testing.T, x *Index)) {
 	t.Run("topic", func(t *testing.T) { test(t, New(false)) })
 	t.Run("mapping", func(t *testing.T) { test(t, New(true)) })
 }
 
-func trim(x *Index, until int64) {
-	for key := range x.Snapshot().Marked(Until(until)) {
-		x.Trim(key, Until(until))
+func evictTombstones(x *Index, until int64) {
+	for key := range x.Snapshot().Tombstones(TombstonesUntil(until)) {
+		x.EvictTombstone(key, TombstonesUntil(until))
 	}
 }
 
 // A deletion stays for as long as another partition has a record of its key.
-func TestTrim(t *testing.T) {
-	both(t, func(t *testing.T, x *Index) {
+func TestEvictTombstone(t *testing.T) {
+	forTopicAndMapping(t, func(t *testing.T, x *Index) {
 		write(x, 0, "old", "anna", 1)
 		write(x, 0, "old", "", 2)
 		write(x, 0, "beaten", "anna", 1)
 		write(x, 1, "beaten", "", 2)
 		write(x, 1, "new", "anna", 8)
 		write(x, 1, "new", "", 9)
-		trim(x, 5)
-		if got := shown(t, x); got != "" || x.Part(0).Trimmed == 0 || x.Part(1).Trimmed != 0 || x.Counts().Marks == 0 {
-			t.Errorf("keys %q, %+v, %+v", got, x.parts, x.Counts())
+		evictTombstones(x, 5)
+		if got := visibleKeys(t, x); got != "" || x.Progress(0).EvictedBefore == 0 || x.Progress(1).EvictedBefore != 0 || x.Counts().Tombstones == 0 {
+			t.Errorf("keys %q, %+v, %+v", got, x.progress, x.Counts())
 		}
-		trim(x, 10)
+		evictTombstones(x, 10)
 		write(x, 0, "beaten", "ben", 1)
-		if got := shown(t, x); got != "" || x.Counts().Rivals != 1 {
+		if got := visibleKeys(t, x); got != "" || x.Counts().Conflicts != 1 {
 			t.Errorf("keys %q, %+v", got, x.Counts())
 		}
 	})
@@ -79,21 +79,21 @@ func TestTrim(t *testing.T) {
 
 // Retention ends a key whose winner it removes, and changes nothing for readers if it removes a loser.
 func TestExpire(t *testing.T) {
-	both(t, func(t *testing.T, x *Index) {
+	forTopicAndMapping(t, func(t *testing.T, x *Index) {
 		write(x, 0, "alone", "anna", 1)
 		write(x, 0, "loser", "anna", 5)
 		write(x, 1, "loser", "anna", 5)
 		write(x, 1, "winner", "ben", 1)
 		write(x, 0, "winner", "anna", 2)
-		start := x.Part(0).Next
+		start := x.Progress(0).Next
 		write(x, 0, "stays", "anna", 3)
-		gone := Gone(func(p int32, at port.Offset) bool { return p == 0 && at < start })
-		var ended [][]byte
-		for own := range x.Snapshot().Expired(gone) {
-			ended = append(ended, x.Expire(own, gone)...)
+		isDeleted := DeletedInKafka(func(p int32, at port.Offset) bool { return p == 0 && at < start })
+		var removed [][]byte
+		for sourceKey := range x.Snapshot().Expired(isDeleted) {
+			removed = append(removed, x.Expire(sourceKey, isDeleted)...)
 		}
-		if got := shown(t, x); got != "loser stays" || len(ended) != 2 || x.Counts().Rivals != 1 {
-			t.Errorf("keys %q, ended %q, %+v", got, ended, x.Counts())
+		if got := visibleKeys(t, x); got != "loser stays" || len(removed) != 2 || x.Counts().Conflicts != 1 {
+			t.Errorf("keys %q, ended %q, %+v", got, removed, x.Counts())
 		}
 	})
 }
@@ -101,12 +101,12 @@ func TestExpire(t *testing.T) {
 // Anna's order is deleted in another partition, and Kafka forgets that. A node that reads the topic anew
 // shows the order again, and its client resumes on a node that knows the deletion. That node must
 // send a null for the subject when the key changes again.
-func TestRecordThatCameBackIsDeletedAgain(t *testing.T) {
+func TestResurrectedRecordIsDeletedAgain(t *testing.T) {
 	for partition := range int32(3) { // of the order, of the deletion, and another
 		for _, customer := range []string{"ben", ""} {
 			tp := &topic{mapped: true}
 			add := func(p int32, time int64, customer string) {
-				w := written{Record: port.Record{Key: []byte("1"), Timestamp: time, Offset: port.Offset(len(tp.logs[p])+1)*scale - 1}}
+				w := testRecord{Record: port.Record{Key: []byte("1"), Timestamp: time, Offset: port.Offset(len(tp.logs[p])+1)*scale - 1}}
 				if customer != "" {
 					w.Value, w.customers = []byte(customer), []string{customer}
 				}
@@ -139,24 +139,24 @@ func TestRecordThatCameBackIsDeletedAgain(t *testing.T) {
 }
 
 // Readers may hold a record that a deletion has beaten, as above. They are told when retention removes it.
-func TestExpireOfARecordThatCameBack(t *testing.T) {
-	both(t, func(t *testing.T, x *Index) {
+func TestExpireOfAResurrectedRecord(t *testing.T) {
+	forTopicAndMapping(t, func(t *testing.T, x *Index) {
 		write(x, 0, "1", "anna", 1)
 		write(x, 1, "1", "", 2)
-		ended := x.Expire([]byte("1"), func(p int32, _ port.Offset) bool { return p == 0 })
-		if want := map[bool]string{false: "1", true: "anna/1"}[x.mapped]; len(ended) != 1 || string(ended[0]) != want {
-			t.Errorf("ended %q, want %s", ended, want)
+		removed := x.Expire([]byte("1"), func(p int32, _ port.Offset) bool { return p == 0 })
+		if want := map[bool]string{false: "1", true: "anna/1"}[x.mapped]; len(removed) != 1 || string(removed[0]) != want {
+			t.Errorf("ended %q, want %s", removed, want)
 		}
 	})
 }
 
-func TestMedianMark(t *testing.T) {
+func TestMedianTombstoneTime(t *testing.T) {
 	x := New(false)
 	for i := range 30_000 {
 		write(x, 0, fmt.Sprint(i), "", int64(i))
 	}
-	trim(x, x.Snapshot().MedianMark())
-	if n := x.Counts().Marks; n < 14_000 || n > 16_000 {
+	evictTombstones(x, x.Snapshot().MedianTombstoneTime())
+	if n := x.Counts().Tombstones; n < 14_000 || n > 16_000 {
 		t.Errorf("%d marks are left", n)
 	}
 }
@@ -168,21 +168,21 @@ func TestListIsLimited(t *testing.T) {
 		write(x, 0, fmt.Sprint("gone/", i), "", 1)
 		write(x, 0, fmt.Sprint("there/", i), "v", 1)
 	}
-	write(x, 0, "long/"+strings.Repeat("x", 10*longKey), "v", 1)
+	write(x, 0, "long/"+strings.Repeat("x", 10*longKeyBytes), "v", 1)
 	for prefix, want := range map[string]error{"gone/": port.ErrStateForgotten, "there/": port.ErrTooManyKeys, "long/": port.ErrTooManyKeys, "there/1": nil} {
-		if _, err := x.Look([]byte(prefix)).List(Query{Most: 10}, nil); !errors.Is(err, want) {
+		if _, err := x.ViewPrefix([]byte(prefix)).List(Query{Limit: 10}, nil); !errors.Is(err, want) {
 			t.Errorf("%s: %v, want %v", prefix, err, want)
 		}
 	}
 }
 
 func TestBytesOfAUser(t *testing.T) {
-	both(t, func(t *testing.T, x *Index) {
+	forTopicAndMapping(t, func(t *testing.T, x *Index) {
 		for i := range 1000 {
 			write(x, 0, fmt.Sprint(i), "backend", 1)
 			write(x, 0, fmt.Sprint(i, strings.Repeat("x", 500)), "eve", 1, port.Header{Key: port.HeaderUser, Value: []byte("eve")})
 		}
-		if x = again(t, x); x.BytesOf("eve") < x.Bytes()*9/10 || x.BytesOf("anna") != 0 {
+		if x = roundTrip(t, x); x.BytesOf("eve") < x.Bytes()*9/10 || x.BytesOf("anna") != 0 {
 			t.Errorf("of %d bytes eve has %d, anna %d", x.Bytes(), x.BytesOf("eve"), x.BytesOf("anna"))
 		}
 	})
@@ -191,7 +191,7 @@ func TestBytesOfAUser(t *testing.T) {
 // A user's bytes are those of the keys that the index has now, whatever has come and gone before.
 func TestBytesOfAUserAfterChurn(t *testing.T) {
 	of := func(user string) port.Header { return port.Header{Key: port.HeaderUser, Value: []byte(user)} }
-	both(t, func(t *testing.T, x *Index) {
+	forTopicAndMapping(t, func(t *testing.T, x *Index) {
 		for i := range 20_000 {
 			write(x, 0, fmt.Sprint("cart", i), "anna", 1, of("anna"))
 			write(x, 0, fmt.Sprint("cart", i), "", 2)
@@ -199,13 +199,13 @@ func TestBytesOfAUserAfterChurn(t *testing.T) {
 		if x.BytesOf("anna") < x.Bytes()*9/10 {
 			t.Errorf("of %d bytes of marks anna has %d", x.Bytes(), x.BytesOf("anna"))
 		}
-		trim(x, 2)
+		evictTombstones(x, 2)
 		for i := range 100 {
 			write(x, 0, fmt.Sprint(i), "backend", 3)
 			write(x, 0, fmt.Sprint(i, strings.Repeat("x", 500)), "eve", 3, of("eve"))
 			write(x, 1, fmt.Sprint(i), "backend", 4, of("anna")) // not her key
 		}
-		for _, x := range []*Index{x, again(t, x)} {
+		for _, x := range []*Index{x, roundTrip(t, x)} {
 			if x.BytesOf("eve") < x.Bytes()*8/10 || x.BytesOf("anna") != 0 {
 				t.Errorf("of %d bytes eve has %d, anna %d", x.Bytes(), x.BytesOf("eve"), x.BytesOf("anna"))
 			}
@@ -244,9 +244,9 @@ func FuzzDecode(f *testing.F) {
 		}
 		write(x, 1, "1", "carl", 7)
 		x.Expire([]byte("1"), func(int32, port.Offset) bool { return true })
-		trim(x, x.Snapshot().MedianMark())
+		evictTombstones(x, x.Snapshot().MedianTombstoneTime())
 		x.Snapshot().Offsets(true)
-		again(t, x)
+		roundTrip(t, x)
 	})
 }
 

@@ -8,26 +8,26 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// A Moment has some keys of an index as they were at one time, in all partitions. It needs no lock,
+// A View has some keys of an index as they were at one time, in all partitions. It needs no lock,
 // and little memory until the index has changed much.
-type Moment struct {
-	keys  keytree.View
-	parts []Part
+type View struct {
+	keys     keytree.View
+	progress []Progress
 }
 
-// Look returns all keys with a prefix.
-func (x *Index) Look(prefix []byte) *Moment {
-	return &Moment{x.keys.View(prefix), slices.Clone(x.parts)}
+// ViewPrefix returns all keys with a prefix.
+func (x *Index) ViewPrefix(prefix []byte) *View {
+	return &View{x.keys.View(prefix), slices.Clone(x.progress)}
 }
 
-// maxWithin is how many keys and marks LookWithin copies.
-const maxWithin = 8192
+// maxRangeKeys is how many keys and marks ViewRange copies.
+const maxRangeKeys = 8192
 
-// LookWithin returns at least the keys with a prefix that are in a range. If they are few, it returns no
+// ViewRange returns at least the keys with a prefix that are in a range. If they are few, it returns no
 // others, so that its cost does not depend on the keys around them.
-func (x *Index) LookWithin(prefix []byte, within port.KeyRange) *Moment {
+func (x *Index) ViewRange(prefix []byte, within port.KeyRange) *View {
 	if within.IsAll() {
-		return x.Look(prefix)
+		return x.ViewPrefix(prefix)
 	}
 	from := slices.MaxFunc([][]byte{prefix, within.Low}, bytes.Compare)
 	var keys [][]byte
@@ -36,17 +36,17 @@ func (x *Index) LookWithin(prefix []byte, within port.KeyRange) *Moment {
 			return false
 		}
 		keys = append(keys, slices.Clone(key))
-		return len(keys) <= maxWithin
+		return len(keys) <= maxRangeKeys
 	})
-	if len(keys) > maxWithin {
-		return x.Look(prefix)
+	if len(keys) > maxRangeKeys {
+		return x.ViewPrefix(prefix)
 	}
-	return x.LookUp(keys...)
+	return x.ViewKeys(keys...)
 }
 
-// LookUp returns those of the given keys that the index has. The caller passes them sorted.
-func (x *Index) LookUp(keys ...[]byte) *Moment {
-	return &Moment{x.keys.ViewKeys(keys...), slices.Clone(x.parts)}
+// ViewKeys returns those of the given keys that the index has. The caller passes them sorted.
+func (x *Index) ViewKeys(keys ...[]byte) *View {
+	return &View{x.keys.ViewKeys(keys...), slices.Clone(x.progress)}
 }
 
 // Walk calls f with each key >= from in ascending order, until f returns false. With backward it visits the
@@ -58,9 +58,9 @@ func (x *Index) Walk(from []byte, backward bool, f func(key []byte, r *Row) bool
 		walk = x.keys.Backward
 	}
 	walk(from, func(key, value []byte) bool {
-		x.spare, _ = x.spare[:0].decode(value, key)
-		if i := slices.IndexFunc(x.spare, Row.isShown); i >= 0 {
-			return f(key, &x.spare[i])
+		x.scratchRows, _ = x.scratchRows[:0].decode(value, key)
+		if i := slices.IndexFunc(x.scratchRows, Row.isVisible); i >= 0 {
+			return f(key, &x.scratchRows[i])
 		}
 		return f(key, nil)
 	})
@@ -72,84 +72,84 @@ func (x *Index) Each(key []byte, prefix bool, f func(key []byte, exists bool) bo
 	if prefix {
 		x.Walk(key, false, func(found []byte, r *Row) bool { return bytes.HasPrefix(found, key) && f(found, r != nil) })
 	} else if rs := x.rowsOf(key); len(rs) > 0 {
-		f(key, slices.ContainsFunc(rs, Row.isShown))
+		f(key, slices.ContainsFunc(rs, Row.isVisible))
 	}
 }
 
 // Winner returns the row that decides a key in Kafka, or nil. It may be called during a walk.
-func (x *Index) Winner(own []byte) *Row {
+func (x *Index) Winner(sourceKey []byte) *Row {
 	tree := &x.keys
 	if x.mapped {
-		tree = &x.moves
+		tree = &x.sourceKeys
 	}
-	rs, _ := rows(nil).decode(tree.Get(own), own)
+	rs, _ := rows(nil).decode(tree.Get(sourceKey), sourceKey)
 	return rs.winner()
 }
 
-// Part describes a partition as it was.
-func (m *Moment) Part(partition int32) Part {
-	if int(partition) >= len(m.parts) {
-		return Part{}
+// Progress describes a partition as it was.
+func (m *View) Progress(partition int32) Progress {
+	if int(partition) >= len(m.progress) {
+		return Progress{}
 	}
-	return m.parts[partition]
+	return m.progress[partition]
 }
 
 // A Query selects the rows of a partition that a reader lacks.
 type Query struct {
-	Partition int32
-	From      port.Offset // the reader has the records before this offset
-	Marks     port.Offset // the reader holds no key that was deleted before this offset
+	Partition      int32
+	From           port.Offset // the reader has the records before this offset
+	TombstonesFrom port.Offset // the reader holds no key that was deleted before this offset
 	// Resumed means that the reader may have got its records from another node, which read the partitions in
 	// another order. The index must have all records that the other node had.
 	Resumed bool
-	Most    int           // as in port.StateQuery
+	Limit   int           // as in port.StateQuery
 	Within  port.KeyRange // the reader lacks no key beyond it
 }
 
-// Found counts what a query selects.
-type Found struct {
+// ListResult counts what a query selects.
+type ListResult struct {
 	Rows int
 	// Hidden means that a key is left out because another partition has its winner.
 	Hidden bool
 }
 
-// A key counts once against Query.Most, and once more for every longKey bytes of its length.
-const longKey = 256
+// A key counts once against Query.Most, and once more for every longKeyBytes bytes of its length.
+const longKeyBytes = 256
 
 // List calls each, which may be nil, with the rows that a query selects, in the order of their keys.
 // A key is valid only during the call. The errors are port.ErrTooManyKeys, and
 // port.ErrStateForgotten if rows cannot bring the reader up to date.
-func (m *Moment) List(q Query, each func(key []byte, r Row)) (found Found, err error) {
+func (m *View) List(q Query, each func(key []byte, r Row)) (found ListResult, err error) {
 	// Unchanged keys count too: with too many, the reader could not get their changes either.
-	keys, marks := 0, 0
+	keys, tombstones := 0, 0
 	var rs rows
 	for key, value := range m.keys.All {
-		if onlyElsewhere(value, q.Partition) {
+		if isOnlyInOtherPartition(value, q.Partition) {
 			continue
 		}
 		rs, _ = rs[:0].decode(value, key)
-		r := rs.of(q.Partition)
+		r := rs.inPartition(q.Partition)
 		if r == nil {
 			continue
 		}
-		lacks := r.Offset >= q.From && (!r.Deleted || r.Offset >= q.Marks) && q.Within.Contains(key)
+		isNeeded := r.Offset >= q.From && (!r.Deleted || r.Offset >= q.TombstonesFrom) && q.Within.Contains(key)
 		switch {
-		case lacks && (r.lost && q.Resumed || r.foreign && !r.lost):
+		case isNeeded && (r.lost && q.Resumed || r.crossPartition && !r.lost):
 			return found, port.ErrStateForgotten
 		case r.lost:
-			found.Hidden = found.Hidden || lacks
+			found.Hidden = found.Hidden || isNeeded
 			continue
 		case !r.Deleted:
-			keys += 1 + len(key)/longKey
-		case lacks:
-			marks += 1 + len(key)/longKey
+			keys += 1 + len(key)/longKeyBytes
+		case isNeeded:
+			tombstones += 1 + len(key)/longKeyBytes
 		}
 		switch {
-		case keys > q.Most:
+		case keys > q.Limit:
 			return found, port.ErrTooManyKeys
-		case marks > q.Most:
+		case tombstones > q.Limit:
 			return found, port.ErrStateForgotten
-		case lacks:
+		case isNeeded:
 			found.Rows++
 			if each != nil {
 				each(key, *r)

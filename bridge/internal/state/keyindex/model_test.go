@@ -17,13 +17,13 @@ const (
 	scale      = 4 // offsets of a mapping for each record: two subjects, and two that it leaves
 )
 
-// A written is a record in Kafka, with the customers that a mapping finds in it.
-type written struct {
+// A testRecord is a record in Kafka, with the customers that a mapping finds in it.
+type testRecord struct {
 	port.Record
 	customers []string
 }
 
-func (w *written) subjects() (subjects [][]byte) {
+func (w *testRecord) subjects() (subjects [][]byte) {
 	for _, c := range w.customers {
 		subjects = append(subjects, []byte(c+"/"+string(w.Key)))
 	}
@@ -32,7 +32,7 @@ func (w *written) subjects() (subjects [][]byte) {
 
 type topic struct {
 	mapped bool
-	logs   [partitions][]written
+	logs   [partitions][]testRecord
 }
 
 func newTopic(r *rand.Rand) *topic {
@@ -40,7 +40,7 @@ func newTopic(r *rand.Rand) *topic {
 	used, skew := 1+r.IntN(partitions), r.IntN(3)*r.IntN(10)
 	for i := range 30 {
 		p := r.IntN(used)
-		w := written{Record: port.Record{Key: []byte{byte('a' + r.IntN(4))}, Timestamp: int64(i/2 - r.IntN(skew+1)), Offset: tp.offset(len(tp.logs[p]))}}
+		w := testRecord{Record: port.Record{Key: []byte{byte('a' + r.IntN(4))}, Timestamp: int64(i/2 - r.IntN(skew+1)), Offset: tp.offset(len(tp.logs[p]))}}
 		if r.IntN(4) > 0 {
 			w.Value = fmt.Appendf(nil, "v%d", i)
 		}
@@ -62,11 +62,11 @@ func (tp *topic) offset(i int) port.Offset {
 	return port.Offset(i)
 }
 
-// truth is the model: what clients must hold when these many records of each partition are read.
-func (tp *topic) truth(read [partitions]int) map[string]string {
-	winners := map[string]written{}
+// expectedState is the model: what clients must hold when these many records of each partition are read.
+func (tp *topic) expectedState(read [partitions]int) map[string]string {
+	winners := map[string]testRecord{}
 	for p, log := range tp.logs {
-		newest := map[string]written{}
+		newest := map[string]testRecord{}
 		for _, w := range log[:read[p]] {
 			newest[string(w.Key)] = w
 		}
@@ -94,10 +94,10 @@ func (tp *topic) truth(read [partitions]int) map[string]string {
 // A node reads the partitions in an order of its own.
 type node struct {
 	*topic
-	x      *Index
-	read   [partitions]int
-	cache  [partitions][]port.Record
-	upsets int
+	x             *Index
+	read          [partitions]int
+	cache         [partitions][]port.Record
+	invalidations int
 }
 
 func (n *node) step(p int) {
@@ -108,12 +108,12 @@ func (n *node) step(p int) {
 	n.read[p]++
 	if !n.mapped {
 		if n.cache[p] = append(n.cache[p], w.Record); n.x.Add(int32(p), w.Key, &w.Record) {
-			n.upsets++
+			n.invalidations++
 		}
 		return
 	}
-	moved := n.x.Move(int32(p), w.Key, &w.Record, w.subjects())
-	n.cache[p], n.upsets = append(n.cache[p], moved.Left...), n.upsets+len(moved.Upset)
+	moved := n.x.AddMapped(int32(p), w.Key, &w.Record, w.subjects())
+	n.cache[p], n.invalidations = append(n.cache[p], moved.Deletions...), n.invalidations+len(moved.Invalidated)
 	for i, subject := range w.subjects() {
 		n.cache[p] = append(n.cache[p], port.Record{Key: subject, Value: w.Value, Offset: w.Offset - port.Offset(len(w.customers)-1-i)})
 	}
@@ -134,15 +134,15 @@ func (c *client) take(key, value []byte) {
 
 // list gives a client what it lacks, or the whole state.
 func (n *node) list(t *testing.T, c *client, resumed bool) error {
-	m := n.x.Look([]byte(c.prefix))
+	m := n.x.ViewPrefix([]byte(c.prefix))
 	got := &client{state: map[string]string{}}
 	if resumed {
 		got.state = maps.Clone(c.state)
 	}
 	for p := range int32(partitions) {
-		q := Query{Partition: p, Marks: m.Part(p).Next, Most: 100}
+		q := Query{Partition: p, TombstonesFrom: m.Progress(p).Next, Limit: 100}
 		if resumed {
-			q.From, q.Marks, q.Resumed = c.next[p], c.next[p], true
+			q.From, q.TombstonesFrom, q.Resumed = c.next[p], c.next[p], true
 		}
 		offsets := map[port.Offset]bool{}
 		_, err := m.List(q, func(key []byte, r Row) {
@@ -161,7 +161,7 @@ func (n *node) list(t *testing.T, c *client, resumed bool) error {
 		if err != nil {
 			return err
 		}
-		got.next[p] = m.Part(p).Next
+		got.next[p] = m.Progress(p).Next
 	}
 	c.state, c.next = got.state, got.next
 	return nil
@@ -183,7 +183,7 @@ func (n *node) deliver(c *client, p int) bool {
 
 func (n *node) check(t *testing.T, c *client, when string) {
 	t.Helper()
-	want := n.truth(n.read)
+	want := n.expectedState(n.read)
 	maps.DeleteFunc(want, func(key, _ string) bool { return key[:len(c.prefix)] != c.prefix })
 	if !maps.Equal(c.state, want) {
 		for p, log := range n.logs {
@@ -198,7 +198,7 @@ func (n *node) check(t *testing.T, c *client, when string) {
 // Two nodes read a topic in different orders. A client that follows one of them, however slowly, and
 // goes on at the other holds what the model says, unless a node has reported an upset.
 func TestIndexAgainstModel(t *testing.T) {
-	resumes, wholes := 0, 0
+	resumes, resyncs := 0, 0
 	for seed := range uint64(3000) {
 		r := rand.New(rand.NewPCG(seed, 37))
 		tp := newTopic(r)
@@ -208,22 +208,22 @@ func TestIndexAgainstModel(t *testing.T) {
 			c.prefix = []string{"", "0/"}[r.IntN(2)]
 		}
 		when := func(what string) string { return fmt.Sprintf("seed %d: %s", seed, what) }
-		whole := func() {
+		resync := func() {
 			if err := here.list(t, c, false); err != nil {
 				t.Fatal(when("a new client:"), err)
 			}
-			here.upsets = 0
+			here.invalidations = 0
 			// A node doubts its clients until the others have read as far.
 			if !slices.ContainsFunc([]int{0, 1, 2}, func(p int) bool { return here.read[p] < other.read[p] }) {
-				other.upsets = 0
+				other.invalidations = 0
 			}
 			here.check(t, c, when("at first"))
 		}
 		for range 120 {
 			switch p := r.IntN(partitions); r.IntN(12) {
 			case 0, 1, 2, 3:
-				if here.step(p); here.upsets > 0 {
-					whole()
+				if here.step(p); here.invalidations > 0 {
+					resync()
 				}
 			case 4, 5:
 				other.step(p)
@@ -243,26 +243,26 @@ func TestIndexAgainstModel(t *testing.T) {
 					}
 				}
 				err := here.list(t, c, true)
-				if here.upsets > 0 || errors.Is(err, port.ErrStateForgotten) {
-					wholes++
-					whole()
+				if here.invalidations > 0 || errors.Is(err, port.ErrStateForgotten) {
+					resyncs++
+					resync()
 				}
 				resumes++
 				here.check(t, c, when("after a resume"))
 			case 10:
 				if r.IntN(4) == 0 {
-					here.x = again(t, here.x)
+					here.x = roundTrip(t, here.x)
 				}
 			}
 		}
 	}
-	if wholes > resumes/3 {
-		t.Errorf("%d of %d resumes needed the whole state", wholes, resumes)
+	if resyncs > resumes/3 {
+		t.Errorf("%d of %d resumes needed the whole state", resyncs, resumes)
 	}
 }
 
-// again encodes and decodes an index.
-func again(t *testing.T, x *Index) *Index {
+// roundTrip encodes and decodes an index.
+func roundTrip(t *testing.T, x *Index) *Index {
 	t.Helper()
 	y, err := Decode(x.mapped, x.Snapshot().Encode, anySize)
 	if err != nil || y.Counts() != x.Counts() {

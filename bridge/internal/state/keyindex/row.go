@@ -19,16 +19,16 @@ type Row struct {
 
 	// lost means that the key's row in another partition wins.
 	lost bool
-	// foreign is set in a deletion for a subject that the key had in another partition. Whether the
+	// crossPartition is set in a deletion for a subject that the key had in another partition. Whether the
 	// log has such a deletion depends on which partition a node has read first.
-	foreign bool
-	// fell is how far the row's rank is below the highest rank of the key's earlier records in this
+	crossPartition bool
+	// rankDrop is how far the row's rank is below the highest rank of the key's earlier records in this
 	// partition. It is 0 unless a record has ranked below an earlier one: see contest.
-	fell uint64
+	rankDrop uint64
 	// subjects are what the mapping has made from the record. Only rows in Index.moves have them.
 	subjects [][]byte
-	// share says who is charged for the key's memory. Index.change keeps it in the key's first row only.
-	share share
+	// user says who is charged for the key's memory. Index.change keeps it in the key's first row only.
+	user userBucket
 }
 
 // maxTime limits timestamps, so that no rank overflows. Producers may send any.
@@ -42,14 +42,14 @@ func (r *Row) rank() int64 {
 	return 2 * r.Time
 }
 
-// isShown reports whether readers get the row's value.
-func (r Row) isShown() bool { return !r.Deleted && !r.lost }
+// isVisible reports whether readers get the row's value.
+func (r Row) isVisible() bool { return !r.Deleted && !r.lost }
 
 // rows has the rows of a key, by partition.
 type rows []Row
 
-// of returns the row of a partition, or nil.
-func (rs rows) of(partition int32) *Row {
+// inPartition returns the row of a partition, or nil.
+func (rs rows) inPartition(partition int32) *Row {
 	for i := range rs {
 		if rs[i].Partition == partition {
 			return &rs[i]
@@ -85,8 +85,8 @@ func (rs rows) bestValue() (best *Row) {
 	return best
 }
 
-// with returns the rows with r in the place of its partition's.
-func (rs rows) with(r Row) rows {
+// upsert returns the rows with r in the place of its partition's.
+func (rs rows) upsert(r Row) rows {
 	i, had := slices.BinarySearchFunc(rs, r.Partition, func(r Row, p int32) int { return cmp.Compare(r.Partition, p) })
 	if had {
 		rs[i] = r
@@ -95,15 +95,15 @@ func (rs rows) with(r Row) rows {
 	return slices.Insert(rs, i, r)
 }
 
-// contest adds the row of a new record and chooses the winner. upset is true if a row has lost whose
+// resolveConflict adds the row of a new record and chooses the winner. upset is true if a row has lost whose
 // predecessor would have won, because times have gone back: a reader may hold that predecessor, and
 // no record that it gets will replace it.
-func (rs rows) contest(r Row) (_ rows, upset bool) {
+func (rs rows) resolveConflict(r Row) (_ rows, invalidated bool) {
 	r.Time = min(max(r.Time, -maxTime), maxTime)
-	if old := rs.of(r.Partition); old != nil {
-		r.fell = uint64(max(0, old.rank()+int64(old.fell)-r.rank()))
+	if old := rs.inPartition(r.Partition); old != nil {
+		r.rankDrop = uint64(max(0, old.rank()+int64(old.rankDrop)-r.rank()))
 	}
-	rs = rs.with(r)
+	rs = rs.upsert(r)
 	best := &rs[0]
 	for i := range rs {
 		if rs[i].rank() >= best.rank() { // in a tie the higher partition wins
@@ -113,26 +113,26 @@ func (rs rows) contest(r Row) (_ rows, upset bool) {
 	for i := range rs {
 		r := &rs[i]
 		r.lost = r != best
-		if r.lost && r.fell > 0 && r.rank()+int64(r.fell) >= best.rank() {
-			upset, r.fell = true, 0 // readers start again, so once is enough
+		if r.lost && r.rankDrop > 0 && r.rank()+int64(r.rankDrop) >= best.rank() {
+			invalidated, r.rankDrop = true, 0 // readers start again, so once is enough
 		}
 	}
-	return rs, upset
+	return rs, invalidated
 }
 
-// A row is encoded as varints: partition, offset with two bits, time. If the bit rowMore is set, a
+// A row is encoded as varints: partition, offset with two bits, time. If the bit rowHasFlags is set, a
 // byte of flags follows, and what they announce.
 const (
 	rowDeleted = 1 << iota
-	rowMore
+	rowHasFlags
 )
 
 const (
 	flagLost = 1 << iota
-	flagForeign
-	flagFell
+	flagCrossPartition
+	flagRankDrop
 	flagSubjects
-	flagShare
+	flagUser
 )
 
 // maxOffset is the highest offset that fits into a row. No partition reaches it.
@@ -149,19 +149,19 @@ func bit(set bool, value byte) byte {
 func (rs rows) encode(b, key []byte) []byte {
 	for i := range rs {
 		r := &rs[i]
-		flags := bit(r.lost, flagLost) | bit(r.foreign, flagForeign) | bit(r.fell > 0, flagFell) | bit(len(r.subjects) > 0, flagSubjects) |
-			bit(r.share != noUser, flagShare)
+		flags := bit(r.lost, flagLost) | bit(r.crossPartition, flagCrossPartition) | bit(r.rankDrop > 0, flagRankDrop) | bit(len(r.subjects) > 0, flagSubjects) |
+			bit(r.user != noUser, flagUser)
 		b = binary.AppendUvarint(b, uint64(r.Partition))
-		b = binary.AppendUvarint(b, uint64(r.Offset)<<2|uint64(bit(r.Deleted, rowDeleted)|bit(flags != 0, rowMore)))
+		b = binary.AppendUvarint(b, uint64(r.Offset)<<2|uint64(bit(r.Deleted, rowDeleted)|bit(flags != 0, rowHasFlags)))
 		b = binary.AppendVarint(b, r.Time)
 		if flags != 0 {
 			b = append(b, flags)
 		}
-		if r.fell > 0 {
-			b = binary.AppendUvarint(b, r.fell)
+		if r.rankDrop > 0 {
+			b = binary.AppendUvarint(b, r.rankDrop)
 		}
-		if r.share != noUser {
-			b = binary.AppendUvarint(b, uint64(r.share))
+		if r.user != noUser {
+			b = binary.AppendUvarint(b, uint64(r.user))
 		}
 		for k, subject := range r.subjects {
 			start, cut := bytes.CutSuffix(subject, key)
@@ -171,9 +171,9 @@ func (rs rows) encode(b, key []byte) []byte {
 	return b
 }
 
-// onlyElsewhere reports whether encoded rows are a single plain one of another partition, as most are.
+// isOnlyInOtherPartition reports whether encoded rows are a single plain one of another partition, as most are.
 // It is several times quicker than decode.
-func onlyElsewhere(b []byte, partition int32) bool {
+func isOnlyInOtherPartition(b []byte, partition int32) bool {
 	first, n := binary.Uvarint(b)
 	if n <= 0 || first == uint64(partition) {
 		return false
@@ -185,9 +185,9 @@ func onlyElsewhere(b []byte, partition int32) bool {
 	return varints == 2
 }
 
-// placeIn returns the place of a key from its encoded rows. For a single plain row it is several times quicker
+// decodeLocation returns the place of a key from its encoded rows. For a single plain row it is several times quicker
 // than decode.
-func (x *Index) placeIn(b, key []byte) place {
+func (x *Index) decodeLocation(b, key []byte) location {
 	partition, n := binary.Uvarint(b)
 	offset, m := binary.Uvarint(b[n:])
 	varints := 0
@@ -196,12 +196,12 @@ func (x *Index) placeIn(b, key []byte) place {
 	}
 	switch {
 	case varints != 1:
-		x.spare, _ = x.spare[:0].decode(b, key)
-		return x.spare.place()
+		x.scratchRows, _ = x.scratchRows[:0].decode(b, key)
+		return x.scratchRows.location()
 	case offset&rowDeleted != 0:
-		return nowhere
+		return noLocation
 	}
-	return place{int32(partition & math.MaxInt32), port.Offset(offset >> 2)}
+	return location{int32(partition & math.MaxInt32), port.Offset(offset >> 2)}
 }
 
 // decode appends the rows of a key. They share no memory with b. ok is false if b is malformed.
@@ -221,18 +221,18 @@ func (rs rows) decode(b, key []byte) (_ rows, ok bool) {
 		offset := next()
 		time := next()
 		flags := uint64(0)
-		if offset&rowMore != 0 {
+		if offset&rowHasFlags != 0 {
 			flags = next()
 		}
 		r := Row{
 			Partition: int32(partition & math.MaxInt32), Offset: port.Offset(offset >> 2), Time: int64(time>>1) ^ -int64(time&1),
-			Deleted: offset&rowDeleted != 0, lost: flags&flagLost != 0, foreign: flags&flagForeign != 0,
+			Deleted: offset&rowDeleted != 0, lost: flags&flagLost != 0, crossPartition: flags&flagCrossPartition != 0,
 		}
-		if flags&flagFell != 0 {
-			r.fell = next()
+		if flags&flagRankDrop != 0 {
+			r.rankDrop = next()
 		}
-		if flags&flagShare != 0 {
-			r.share = share(min(next(), uint64(lastShare)))
+		if flags&flagUser != 0 {
+			r.user = userBucket(min(next(), uint64(lastUserBucket)))
 		}
 		for more := flags&flagSubjects != 0; more; {
 			head := next()

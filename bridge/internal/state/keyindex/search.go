@@ -6,17 +6,17 @@ import (
 	"slices"
 )
 
-// shortSearch is up to how many keys and marks a search is so cheap that it leaves no list.
-const shortSearch = 4096
+// maxUncachedSearch is up to how many keys and marks a search is so cheap that it leaves no list.
+const maxUncachedSearch = 4096
 
 // A Search answers a ChangeQuery by visiting all keys with its prefix. It does so in steps, between which the
 // index may change. Step must be called until it returns true, and then End.
 type Search struct {
 	index   *Index
 	query   ChangeQuery
-	list    *changeList // gets the changes between the steps
-	found   []listPart  // what the steps have found, in no order
-	before  []byte      // the keys from here on were visited; nil: there are no later keys
+	list    *changeList        // gets the changes between the steps
+	found   []partitionChanges // what the steps have found, in no order
+	before  []byte             // the keys from here on were visited; nil: there are no later keys
 	visited int
 }
 
@@ -24,22 +24,22 @@ type Search struct {
 func (x *Index) Search(q ChangeQuery) *Search {
 	s := &Search{index: x, query: q, before: AfterPrefix(q.Prefix)}
 	for _, before := range q.Before {
-		s.found = append(s.found, listPart{high: before})
+		s.found = append(s.found, partitionChanges{high: before})
 	}
 	s.list = &changeList{
-		prefix:    slices.Clone(q.Prefix),
-		parts:     slices.Clone(s.found),
-		size:      max(x.partEntries(len(q.Before)), q.Most),
-		searching: true,
+		prefix:     slices.Clone(q.Prefix),
+		partitions: slices.Clone(s.found),
+		capacity:   max(x.entriesPerPartition(len(q.Before)), q.Limit),
+		searching:  true,
 	}
-	x.lists = append(x.lists, s.list)
+	x.changeLists = append(x.changeLists, s.list)
 	return s
 }
 
-// partEntries returns how many entries a list keeps of each of so many partitions.
-func (x *Index) partEntries(partitions int) int {
+// entriesPerPartition returns how many entries a list keeps of each of so many partitions.
+func (x *Index) entriesPerPartition(partitions int) int {
 	entries := min(max(x.keys.Len()/keysPerEntry, minEntries), maxEntries)
-	return max(entries/partitions, minPartEntries)
+	return max(entries/partitions, minPartitionEntries)
 }
 
 // AfterPrefix returns the first possible key after all with a prefix, or nil if there is none.
@@ -61,7 +61,7 @@ func (s *Search) Step(n int) (done bool) {
 		if !bytes.HasPrefix(key, s.query.Prefix) {
 			return false
 		}
-		s.visit(key, x.placeIn(value, key))
+		s.visit(key, x.decodeLocation(value, key))
 		n--
 		if n == 0 {
 			s.before = append([]byte{}, key...)
@@ -72,9 +72,9 @@ func (s *Search) Step(n int) (done bool) {
 	return done
 }
 
-func (s *Search) visit(key []byte, at place) {
+func (s *Search) visit(key []byte, at location) {
 	s.visited++
-	if at == nowhere || int(at.partition) >= len(s.found) {
+	if at == noLocation || int(at.partition) >= len(s.found) {
 		return
 	}
 	p := &s.found[at.partition]
@@ -82,9 +82,9 @@ func (s *Search) visit(key []byte, at place) {
 		return
 	}
 	p.entries = append(p.entries, Change{Key: string(key), Offset: at.offset})
-	if len(p.entries) >= 2*s.list.size {
+	if len(p.entries) >= 2*s.list.capacity {
 		slices.SortFunc(p.entries, byOffset)
-		p.cut(s.list.size)
+		p.trim(s.list.capacity)
 	}
 }
 
@@ -94,37 +94,37 @@ func byOffset(a, b Change) int { return cmp.Compare(a.Offset, b.Offset) }
 // may have fewer than the query's Most although there are more.
 func (s *Search) End() []Changes {
 	x, l := s.index, s.list
-	x.dropList(l)
-	for i := range l.parts {
+	x.removeChangeList(l)
+	for i := range l.partitions {
 		s.merge(int32(i))
 	}
 	answer := l.newest(s.query, 0)
-	if s.visited <= shortSearch {
+	if s.visited <= maxUncachedSearch {
 		return answer
 	}
-	l.size = x.partEntries(len(l.parts))
+	l.capacity = x.entriesPerPartition(len(l.partitions))
 	l.searching = false
-	l.unread = 0
-	for i := range l.parts {
-		p := &l.parts[i]
-		p.cut(l.size)
+	l.changesSinceUse = 0
+	for i := range l.partitions {
+		p := &l.partitions[i]
+		p.trim(l.capacity)
 		p.entries = slices.Clone(p.entries) // without the room that the search needed
 	}
-	x.lists = append(x.lists, l)
-	x.listed += l.bytes()
-	x.dropLists()
+	x.changeLists = append(x.changeLists, l)
+	x.listBytes += l.bytes()
+	x.evictChangeLists()
 	return answer
 }
 
 // merge adds to the list what the steps have found in a partition, as far as it is still true.
 func (s *Search) merge(partition int32) {
-	p, found := &s.list.parts[partition], &s.found[partition]
+	p, found := &s.list.partitions[partition], &s.found[partition]
 	p.low = max(p.low, found.low)
 	p.entries = slices.DeleteFunc(append(p.entries, found.entries...), func(c Change) bool {
 		if c.replaced || c.Offset < p.low {
 			return true
 		}
-		return s.list.unread > 0 && s.index.rowsOf([]byte(c.Key)).place() != place{partition, c.Offset}
+		return s.list.changesSinceUse > 0 && s.index.rowsOf([]byte(c.Key)).location() != location{partition, c.Offset}
 	})
 	slices.SortFunc(p.entries, byOffset)
 	p.entries = slices.Compact(p.entries) // a step may have found a change that the list had got

@@ -13,123 +13,123 @@ import (
 //
 // The keys are in leaves of about a kilobyte (leaf.go). No leaf and no block is empty.
 type Tree struct {
-	blocks [][]leaf // in blocks of at most maxLeaves
-	n      int
-	bytes  int64
-	room   []byte // in which Change unpacks a value
+	blocks   [][]leaf // in blocks of at most maxLeavesPerBlock
+	keyCount int
+	bytes    int64
+	scratch  []byte // in which Change unpacks a value
 }
 
 type leaf struct {
-	b      []byte
-	shared bool  // a View has b, so a change must copy it
-	start  start // of its first key
+	b              []byte
+	shared         bool      // a View has b, so a change must copy it
+	firstKeyPrefix keyPrefix // of its first key
 }
 
-// A start has the first bytes of a key, filled up with zeros. Most steps of a search compare only these,
+// A keyPrefix has the first bytes of a key, filled up with zeros. Most steps of a search compare only these,
 // which avoids a CPU cache miss for the leaf's bytes.
-type start [7]byte
+type keyPrefix [7]byte
 
 func newLeaf(b []byte) leaf {
 	l := leaf{b: b}
 	if len(b) > 0 { // a leaf without entries is about to be removed
-		var room [usual]byte
-		copy(l.start[:], firstKey(b, room[:]))
+		var scratch [stackBufferSize]byte
+		copy(l.firstKeyPrefix[:], firstKey(b, scratch[:]))
 	}
 	return l
 }
 
-func (s *start) number() uint64 {
+func (s *keyPrefix) asUint64() uint64 {
 	return uint64(binary.BigEndian.Uint32(s[:]))<<32 | uint64(binary.BigEndian.Uint32(s[3:]))
 }
 
 const (
-	maxLeaf    = 1 << 10 // bytes; a leaf with a single key may have more
-	minLeaf    = maxLeaf / 8
-	maxLeaves  = 256
-	leafBytes  = 32 // size of a leaf in its block
-	blockBytes = 24
+	maxLeafBytes      = 1 << 10 // bytes; a leaf with a single key may have more
+	minLeafBytes      = maxLeafBytes / 8
+	maxLeavesPerBlock = 256
+	leafStructBytes   = 32 // size of a leaf in its block
+	blockHeaderBytes  = 24
 )
 
 // Len returns the number of keys.
-func (t *Tree) Len() int { return t.n }
+func (t *Tree) Len() int { return t.keyCount }
 
 // Bytes returns how much memory the tree uses.
 func (t *Tree) Bytes() int64 { return t.bytes }
 
 // Get returns the value of a key, or nil. It is valid until the tree changes.
 func (t *Tree) Get(key []byte) []byte {
-	if t.n == 0 {
+	if t.keyCount == 0 {
 		return nil
 	}
-	bi, li := t.find(key)
+	bi, li := t.findLeaf(key)
 	b := t.blocks[bi][li].b
 	p := seek(b, key)
 	if !p.found {
 		return nil
 	}
-	return entryAt(b, p.at).value.plain(nil)
+	return entryAt(b, p.at).value.decode(nil)
 }
 
-// Change replaces the value of a key by what f makes of it. An empty value means that there is no
+// Update replaces the value of a key by what f makes of it. An empty value means that there is no
 // such key. The result of f must not share memory with its argument.
-func (t *Tree) Change(key []byte, f func(old []byte) []byte) {
-	var valueRoom, entryRoom [usual]byte
-	if t.n == 0 {
+func (t *Tree) Update(key []byte, f func(old []byte) []byte) {
+	var valueBuf, entryBuf [stackBufferSize]byte
+	if t.keyCount == 0 {
 		if value := f(nil); len(value) > 0 {
-			t.appendLeaf(allocate(appendEntry(entryRoom[:0], 0, key, pack(valueRoom[:0], value))), 1)
+			t.appendLeaf(allocate(appendEntry(entryBuf[:0], 0, key, pack(valueBuf[:0], value))), 1)
 		}
 		return
 	}
-	bi, li := t.find(key)
+	bi, li := t.findLeaf(key)
 	b := t.blocks[bi][li].b
 	p := seek(b, key)
 	if !p.found {
 		if value := f(nil); len(value) > 0 {
-			t.insert(bi, li, p, key, pack(valueRoom[:0], value))
+			t.insert(bi, li, p, key, pack(valueBuf[:0], value))
 		}
 		return
 	}
 	e := entryAt(b, p.at)
-	old := e.value.plain(t.room)
-	if e.value.packed && cap(old) <= maxLeaf {
-		t.room = old
+	old := e.value.decode(t.scratch)
+	if e.value.packed && cap(old) <= maxLeafBytes {
+		t.scratch = old
 	}
 	switch value := f(old); {
 	case bytes.Equal(value, old):
 	case len(value) == 0:
 		t.remove(bi, li, p.at, key)
 	default:
-		t.put(bi, li, p.at, e.end, appendEntry(entryRoom[:0], e.shared, key[e.shared:], pack(valueRoom[:0], value)))
+		t.replaceAndSplit(bi, li, p.at, e.end, appendEntry(entryBuf[:0], e.shared, key[e.shared:], pack(valueBuf[:0], value)))
 	}
 }
 
 // insert adds a new key at its place in a leaf.
-func (t *Tree) insert(bi, li int, p place, key []byte, value text) {
-	t.n++
+func (t *Tree) insert(bi, li int, p seekResult, key []byte, value encodedBytes) {
+	t.keyCount++
 	b := t.blocks[bi][li].b
 	// The key may also go to the start of the next leaf. That is better than copying a huge one.
-	if p.at == len(b) && len(b) > maxLeaf {
-		if nb, nl := t.after(bi, li); nb < len(t.blocks) && len(t.blocks[nb][nl].b) < len(b) {
+	if p.at == len(b) && len(b) > maxLeafBytes {
+		if nb, nl := t.nextLeaf(bi, li); nb < len(t.blocks) && len(t.blocks[nb][nl].b) < len(b) {
 			bi, li, b = nb, nl, t.blocks[nb][nl].b
 			p = seek(b, key)
 		}
 	}
-	var room [2 * usual]byte
-	entries := appendEntry(room[:0], p.before, key[p.before:], value)
+	var scratch [2 * stackBufferSize]byte
+	entries := appendEntry(scratch[:0], p.sharedWithPrevious, key[p.sharedWithPrevious:], value)
 	end := p.at
 	if p.at < len(b) {
-		if next := entryAt(b, p.at); p.after > next.shared { // it has more in common with the new key than with the one before
-			var restRoom [usual]byte
-			entries = appendEntry(entries, p.after, next.rest.plain(restRoom[:])[p.after-next.shared:], next.value)
+		if next := entryAt(b, p.at); p.sharedWithNext > next.shared { // it has more in common with the new key than with the one before
+			var suffixBuf [stackBufferSize]byte
+			entries = appendEntry(entries, p.sharedWithNext, next.suffix.decode(suffixBuf[:])[p.sharedWithNext-next.shared:], next.value)
 			end = next.end
 		}
 	}
-	t.put(bi, li, p.at, end, entries)
+	t.replaceAndSplit(bi, li, p.at, end, entries)
 }
 
-// put replaces the bytes [at, end) of a leaf by some entries.
-func (t *Tree) put(bi, li, at, end int, entries []byte) {
-	if b := t.replace(bi, li, at, end, entries); len(b) > maxLeaf {
+// replaceAndSplit replaces the bytes [at, end) of a leaf by some entries.
+func (t *Tree) replaceAndSplit(bi, li, at, end int, entries []byte) {
+	if b := t.replace(bi, li, at, end, entries); len(b) > maxLeafBytes {
 		t.split(bi, li)
 	}
 }
@@ -140,7 +140,7 @@ func (t *Tree) replace(bi, li, at, end int, by []byte) []byte {
 	size := len(l.b) - (end - at) + len(by)
 	switch {
 	case l.shared || size > cap(l.b) || size < cap(l.b)/2:
-		t.set(bi, li, allocate(l.b[:at], by, l.b[end:]))
+		t.setLeaf(bi, li, allocate(l.b[:at], by, l.b[end:]))
 	case at == 0:
 		*l = newLeaf(slices.Replace(l.b, at, end, by...))
 	case size == len(l.b):
@@ -151,23 +151,23 @@ func (t *Tree) replace(bi, li, at, end int, by []byte) []byte {
 	return l.b
 }
 
-func (t *Tree) set(bi, li int, b []byte) {
+func (t *Tree) setLeaf(bi, li int, b []byte) {
 	t.bytes += int64(cap(b) - cap(t.blocks[bi][li].b))
 	t.blocks[bi][li] = newLeaf(b)
 }
 
 // remove removes the entry at an index of a leaf, which has a key.
 func (t *Tree) remove(bi, li, at int, key []byte) {
-	t.n--
+	t.keyCount--
 	b := t.blocks[bi][li].b
 	e := entryAt(b, at)
 	end := e.end
 	var by []byte
 	if end < len(b) {
 		if next := entryAt(b, end); next.shared > e.shared { // it leaves out bytes that only the removed entry has
-			var restRoom, entryRoom [usual]byte
-			rest := next.rest.appendTo(append(restRoom[:0], key[e.shared:next.shared]...))
-			by = appendEntry(entryRoom[:0], e.shared, rest, next.value)
+			var suffixBuf, entryBuf [stackBufferSize]byte
+			rest := next.suffix.appendTo(append(suffixBuf[:0], key[e.shared:next.shared]...))
+			by = appendEntry(entryBuf[:0], e.shared, rest, next.value)
 			end = next.end
 		}
 	}
@@ -175,23 +175,23 @@ func (t *Tree) remove(bi, li, at int, key []byte) {
 	switch {
 	case len(b) == 0:
 		t.removeLeaf(bi, li)
-	case len(b) < minLeaf && len(t.blocks)+len(t.blocks[0]) > 2: // there is another leaf
+	case len(b) < minLeafBytes && len(t.blocks)+len(t.blocks[0]) > 2: // there is another leaf
 		t.removeLeaf(bi, li)
 		for c := (cursor{leaf: b}); c.next(); { // move the remaining keys to the leaves next to it
-			t.Change(c.key, func([]byte) []byte { return c.value })
-			t.n--
+			t.Update(c.key, func([]byte) []byte { return c.value })
+			t.keyCount--
 		}
 	}
 }
 
-// find returns the leaf in which a key is, or would be: the last one whose first key is not
+// findLeaf returns the leaf in which a key is, or would be: the last one whose first key is not
 // greater, or else the first leaf.
-func (t *Tree) find(key []byte) (bi, li int) {
-	var s start
+func (t *Tree) findLeaf(key []byte) (bi, li int) {
+	var s keyPrefix
 	copy(s[:], key)
-	own := s.number()
+	own := s.asUint64()
 	after := func(l *leaf) bool {
-		first := l.start.number()
+		first := l.firstKeyPrefix.asUint64()
 		return first > own || first == own && beginsAfter(l.b, key)
 	}
 	bi = max(sort.Search(len(t.blocks), func(i int) bool { return after(&t.blocks[i][0]) })-1, 0)
@@ -199,16 +199,16 @@ func (t *Tree) find(key []byte) (bi, li int) {
 	return bi, max(sort.Search(len(block), func(i int) bool { return after(&block[i]) })-1, 0)
 }
 
-// after returns the next leaf. After the last one, bi is the number of blocks.
-func (t *Tree) after(bi, li int) (int, int) {
+// nextLeaf returns the next leaf. After the last one, bi is the number of blocks.
+func (t *Tree) nextLeaf(bi, li int) (int, int) {
 	if li+1 < len(t.blocks[bi]) {
 		return bi, li + 1
 	}
 	return bi + 1, 0
 }
 
-// before returns the previous leaf. Before the first one, bi is negative.
-func (t *Tree) before(bi, li int) (int, int) {
+// previousLeaf returns the previous leaf. Before the first one, bi is negative.
+func (t *Tree) previousLeaf(bi, li int) (int, int) {
 	switch {
 	case li > 0:
 		return bi, li - 1
@@ -238,10 +238,10 @@ func (t *Tree) split(bi, li int) {
 	if cut == 0 {
 		return
 	}
-	var keyRoom, entryRoom [usual]byte
+	var keyBuf, entryBuf [stackBufferSize]byte
 	first := entryAt(b, cut)
-	whole := appendEntry(entryRoom[:0], 0, lastKey(b[:first.end], keyRoom[:]), first.value)
-	t.set(bi, li, allocate(b[:cut]))
+	whole := appendEntry(entryBuf[:0], 0, lastKey(b[:first.end], keyBuf[:]), first.value)
+	t.setLeaf(bi, li, allocate(b[:cut]))
 	t.insertLeaf(bi, li+1, allocate(whole, b[first.end:]))
 }
 
@@ -250,16 +250,16 @@ func (t *Tree) appendLeaf(b []byte, n int) {
 	if len(t.blocks) == 0 {
 		t.replaceBlocks(0, 0, nil)
 	}
-	t.n += n
+	t.keyCount += n
 	last := len(t.blocks) - 1
 	t.insertLeaf(last, len(t.blocks[last]), b)
 }
 
 func (t *Tree) insertLeaf(bi, li int, b []byte) {
 	block := slices.Insert(t.blocks[bi], li, newLeaf(b))
-	t.bytes += int64(cap(b)) + leafBytes*int64(cap(block)-cap(t.blocks[bi]))
+	t.bytes += int64(cap(b)) + leafStructBytes*int64(cap(block)-cap(t.blocks[bi]))
 	t.blocks[bi] = block
-	if n := len(block); n > maxLeaves {
+	if n := len(block); n > maxLeavesPerBlock {
 		t.replaceBlocks(bi, bi+1, slices.Clone(block[:n/2]), slices.Clone(block[n/2:]))
 	}
 }
@@ -267,13 +267,13 @@ func (t *Tree) insertLeaf(bi, li int, b []byte) {
 // replaceBlocks replaces some blocks by others, which have the same leaves, and updates t.bytes.
 func (t *Tree) replaceBlocks(from, to int, by ...[]leaf) {
 	for _, b := range t.blocks[from:to] {
-		t.bytes -= leafBytes * int64(cap(b))
+		t.bytes -= leafStructBytes * int64(cap(b))
 	}
-	t.bytes -= blockBytes * int64(cap(t.blocks))
+	t.bytes -= blockHeaderBytes * int64(cap(t.blocks))
 	t.blocks = slices.Replace(t.blocks, from, to, by...)
-	t.bytes += blockBytes * int64(cap(t.blocks))
+	t.bytes += blockHeaderBytes * int64(cap(t.blocks))
 	for _, b := range by {
-		t.bytes += leafBytes * int64(cap(b))
+		t.bytes += leafStructBytes * int64(cap(b))
 	}
 }
 
@@ -286,9 +286,9 @@ func (t *Tree) removeLeaf(bi, li int) {
 	switch {
 	case len(b) == 0:
 		t.replaceBlocks(bi, bi+1)
-	case len(b) < maxLeaves/8 && len(t.blocks) > 1:
+	case len(b) < maxLeavesPerBlock/8 && len(t.blocks) > 1:
 		bi = min(bi, len(t.blocks)-2)
-		if len(t.blocks[bi])+len(t.blocks[bi+1]) <= maxLeaves {
+		if len(t.blocks[bi])+len(t.blocks[bi+1]) <= maxLeavesPerBlock {
 			t.replaceBlocks(bi, bi+2, slices.Concat(t.blocks[bi], t.blocks[bi+1]))
 		}
 	}

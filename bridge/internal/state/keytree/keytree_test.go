@@ -12,7 +12,7 @@ import (
 )
 
 func put(tree *Tree, key, value []byte) (was string) {
-	tree.Change(key, func(old []byte) []byte { was = string(old); return value })
+	tree.Update(key, func(old []byte) []byte { was = string(old); return value })
 	return was
 }
 
@@ -39,9 +39,9 @@ func check(t *testing.T, tree *Tree, want map[string]string) {
 	if tree.Len() != len(want) {
 		t.Fatalf("Len is %d, want %d", tree.Len(), len(want))
 	}
-	held := blockBytes * int64(cap(tree.blocks))
+	held := blockHeaderBytes * int64(cap(tree.blocks))
 	for _, b := range tree.blocks {
-		held += leafBytes * int64(cap(b))
+		held += leafStructBytes * int64(cap(b))
 		for _, leaf := range b {
 			held += int64(cap(leaf.b))
 			if len(leaf.b) == 0 {
@@ -164,8 +164,8 @@ func FuzzTree(f *testing.F) {
 	})
 }
 
-// five is a value that takes six bytes with its length.
-var five = []byte("12345")
+// fiveBytes is a value that takes six bytes with its length.
+var fiveBytes = []byte("12345")
 
 // The memory for each key decides how many keys fit into a node. This measures it with a million
 // orders.
@@ -188,7 +188,7 @@ func TestBytesPerKey(t *testing.T) {
 		runtime.ReadMemStats(&before)
 		tree := new(Tree)
 		for i := range n {
-			put(tree, kind.key(i), five)
+			put(tree, kind.key(i), fiveBytes)
 		}
 		runtime.GC()
 		runtime.ReadMemStats(&after)
@@ -203,11 +203,11 @@ func TestBytesPerKey(t *testing.T) {
 
 // Keys that expire in the order in which they were added must not leave empty leaves behind. A huge
 // key must not be copied each time another key is added next to it.
-func TestLeavesGo(t *testing.T) {
+func TestEmptyLeavesAreRemoved(t *testing.T) {
 	tree := new(Tree)
 	key := func(i int) []byte { return fmt.Appendf(nil, "event-%09d", i) }
 	for i := range 100_000 {
-		put(tree, key(i), five)
+		put(tree, key(i), fiveBytes)
 		if old := i - 1000; old >= 0 && old%100 != 0 {
 			put(tree, key(old), nil)
 		}
@@ -215,9 +215,9 @@ func TestLeavesGo(t *testing.T) {
 	if tree.Bytes() > 40*int64(tree.Len()) {
 		t.Errorf("%d keys take %d bytes", tree.Len(), tree.Bytes())
 	}
-	put(tree, []byte("event-000050000a"+strings.Repeat("x", 4<<20)), five)
+	put(tree, []byte("event-000050000a"+strings.Repeat("x", 4<<20)), fiveBytes)
 	for i := range 50_000 { // 200 GB, if each copied it
-		put(tree, fmt.Appendf(nil, "event-000050000b%06d", 50_000-i), five)
+		put(tree, fmt.Appendf(nil, "event-000050000b%06d", 50_000-i), fiveBytes)
 	}
 }
 
@@ -227,7 +227,7 @@ func BenchmarkPut(b *testing.B) {
 	var key []byte
 	for b.Loop() {
 		key = fmt.Appendf(key[:0], "order-%08d", r.IntN(1_000_000))
-		put(tree, key, five)
+		put(tree, key, fiveBytes)
 	}
 }
 
@@ -239,6 +239,6 @@ func BenchmarkPutUUID(b *testing.B) {
 	}
 	tree := new(Tree)
 	for i := 0; b.Loop(); i++ {
-		put(tree, keys[i%len(keys)], five)
+		put(tree, keys[i%len(keys)], fiveBytes)
 	}
 }

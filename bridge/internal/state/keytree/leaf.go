@@ -11,23 +11,23 @@ import (
 //
 //	size      uvarint   the number of bytes that follow in this entry
 //	shared    uvarint   the number of bytes that are left out; 0 in the first entry
-//	form      uvarint   the length of rest, times 4, and the bits restPacked and valuePacked
+//	form      uvarint   the length of rest, times 4, and the bits suffixPacked and valuePacked
 //	rest                the end of the key, as a text (uuid.go)
 //	value               a text too
 
 const (
-	restPacked = 1 << iota
+	suffixPacked = 1 << iota
 	valuePacked
-	formBits = iota
+	flagBits = iota
 )
 
-// usual is a length that few keys and values exceed. Buffers of this size are on the stack.
-const usual = 128
+// stackBufferSize is a length that few keys and values exceed. Buffers of this size are on the stack.
+const stackBufferSize = 128
 
 type entry struct {
-	shared      int
-	rest, value text
-	end         int // the index of the next entry in the leaf
+	shared        int
+	suffix, value encodedBytes
+	end           int // the index of the next entry in the leaf
 }
 
 func uvarint(b []byte, at int) (n, end int) {
@@ -45,39 +45,39 @@ func entryAt(leaf []byte, at int) (e entry) {
 	size, at := uvarint(leaf, at)
 	e.end = at + size
 	e.shared, at = uvarint(leaf, at)
-	form, at := uvarint(leaf, at)
-	value := at + form>>formBits
-	e.rest = text{leaf[at:value], form&restPacked != 0}
-	e.value = text{leaf[value:e.end], form&valuePacked != 0}
+	header, at := uvarint(leaf, at)
+	value := at + header>>flagBits
+	e.suffix = encodedBytes{leaf[at:value], header&suffixPacked != 0}
+	e.value = encodedBytes{leaf[value:e.end], header&valuePacked != 0}
 	return e
 }
 
 // key turns the key before the entry into the entry's own, in place.
-func (e *entry) key(before []byte) []byte { return e.rest.appendTo(before[:e.shared]) }
+func (e *entry) key(before []byte) []byte { return e.suffix.appendTo(before[:e.shared]) }
 
 // appendEntry appends an entry for a key that ends with rest.
-func appendEntry(b []byte, shared int, rest []byte, value text) []byte {
-	var room [usual]byte
-	end := pack(room[:0], rest)
-	form := len(end.b) << formBits
+func appendEntry(b []byte, shared int, rest []byte, value encodedBytes) []byte {
+	var scratch [stackBufferSize]byte
+	end := pack(scratch[:0], rest)
+	header := len(end.b) << flagBits
 	if end.packed {
-		form |= restPacked
+		header |= suffixPacked
 	}
 	if value.packed {
-		form |= valuePacked
+		header |= valuePacked
 	}
-	b = binary.AppendUvarint(b, uint64(uvarintLen(shared)+uvarintLen(form)+len(end.b)+len(value.b)))
+	b = binary.AppendUvarint(b, uint64(uvarintLen(shared)+uvarintLen(header)+len(end.b)+len(value.b)))
 	b = binary.AppendUvarint(b, uint64(shared))
-	b = binary.AppendUvarint(b, uint64(form))
+	b = binary.AppendUvarint(b, uint64(header))
 	return append(append(b, end.b...), value.b...)
 }
 
 // firstKey returns the first key of a leaf. It unpacks it into room if it must.
-func firstKey(leaf, room []byte) []byte { return entryAt(leaf, 0).rest.plain(room) }
+func firstKey(leaf, scratch []byte) []byte { return entryAt(leaf, 0).suffix.decode(scratch) }
 
 // lastKey returns the last key of a leaf, in room if it fits.
-func lastKey(leaf, room []byte) []byte {
-	key := room[:0]
+func lastKey(leaf, scratch []byte) []byte {
+	key := scratch[:0]
 	for at := 0; at < len(leaf); {
 		e := entryAt(leaf, at)
 		key = e.key(key)
@@ -88,50 +88,50 @@ func lastKey(leaf, room []byte) []byte {
 
 // beginsAfter reports whether a leaf's first key is greater than a key.
 func beginsAfter(leaf, key []byte) bool {
-	var room [usual]byte
-	return bytes.Compare(firstKey(leaf, room[:]), key) > 0
+	var scratch [stackBufferSize]byte
+	return bytes.Compare(firstKey(leaf, scratch[:]), key) > 0
 }
 
 // beginsWith reports whether a leaf's first key has a prefix.
 func beginsWith(leaf, prefix []byte) bool {
-	var room [usual]byte
-	return bytes.HasPrefix(firstKey(leaf, room[:]), prefix)
+	var scratch [stackBufferSize]byte
+	return bytes.HasPrefix(firstKey(leaf, scratch[:]), prefix)
 }
 
-// A place is where a key is in a leaf, or belongs.
-type place struct {
+// A seekResult is where a key is in a leaf, or belongs.
+type seekResult struct {
 	at    int  // the index of the first entry that is not less than the key, or the leaf's length
 	found bool // that entry has the key
 	// How many bytes the key has in common with the key of the entry before at, and with that of the entry at it.
-	before, after int
+	sharedWithPrevious, sharedWithNext int
 }
 
 // seek finds the place of a key. It reads few of the leaf's keys: one that shares more with its predecessor than
 // the sought key does is less than the sought key, and one that shares less is greater.
-func seek(leaf, key []byte) (p place) {
-	var room [usual]byte
+func seek(leaf, key []byte) (p seekResult) {
+	var scratch [stackBufferSize]byte
 	for p.at < len(leaf) {
-		if size, shared := leaf[p.at], leaf[p.at+1]; size|shared < 0x80 && int(shared) > p.before { // as below, but quicker
+		if size, shared := leaf[p.at], leaf[p.at+1]; size|shared < 0x80 && int(shared) > p.sharedWithPrevious { // as below, but quicker
 			p.at += 1 + int(size)
 			continue
 		}
 		e := entryAt(leaf, p.at)
-		wanted := key[p.before:]
+		wanted := key[p.sharedWithPrevious:]
 		switch {
-		case e.shared > p.before:
-		case e.shared < p.before:
-			p.after = e.shared
+		case e.shared > p.sharedWithPrevious:
+		case e.shared < p.sharedWithPrevious:
+			p.sharedWithNext = e.shared
 			return p
-		case len(wanted) > 0 && len(e.rest.b) > 0 && e.rest.first() < wanted[0]:
+		case len(wanted) > 0 && len(e.suffix.b) > 0 && e.suffix.firstByte() < wanted[0]:
 		default:
-			rest := e.rest.plain(room[:])
-			n := common(rest, wanted)
+			rest := e.suffix.decode(scratch[:])
+			n := commonPrefixLen(rest, wanted)
 			if n == len(wanted) || n < len(rest) && rest[n] > wanted[n] {
 				p.found = n == len(rest)
-				p.after = p.before + n
+				p.sharedWithNext = p.sharedWithPrevious + n
 				return p
 			}
-			p.before += n
+			p.sharedWithPrevious += n
 		}
 		p.at = e.end
 	}
@@ -143,17 +143,17 @@ type cursor struct {
 	leaf       []byte
 	at         int    // the index of the next entry
 	key, value []byte // of the last entry; valid until the next
-	room       []byte // for values that are packed
+	scratch    []byte // for values that are packed
 }
 
-// start makes the cursor read a leaf, from the first key that is not less than from.
-func (c *cursor) start(leaf, from []byte) {
+// reset makes the cursor read a leaf, from the first key that is not less than from.
+func (c *cursor) reset(leaf, from []byte) {
 	c.leaf = leaf
 	c.at = 0
 	if len(from) > 0 {
 		p := seek(leaf, from)
 		c.at = p.at
-		c.key = append(c.key[:0], from[:p.before]...) // has all that the next entry leaves out
+		c.key = append(c.key[:0], from[:p.sharedWithPrevious]...) // has all that the next entry leaves out
 	}
 }
 
@@ -165,14 +165,14 @@ func (c *cursor) next() bool {
 	e := entryAt(c.leaf, c.at)
 	c.at = e.end
 	c.key = e.key(c.key)
-	c.value = e.value.plain(c.room)
+	c.value = e.value.decode(c.scratch)
 	if e.value.packed {
-		c.room = c.value
+		c.scratch = c.value
 	}
 	return true
 }
 
-func common(a, b []byte) int {
+func commonPrefixLen(a, b []byte) int {
 	n := min(len(a), len(b))
 	for i := range n {
 		if a[i] != b[i] {

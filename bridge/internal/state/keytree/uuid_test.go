@@ -31,11 +31,11 @@ func FuzzPack(f *testing.F) {
 	f.Add(append(bytes.Repeat([]byte{0xff, '-'}, 200), aUUID...))
 	f.Fuzz(func(t *testing.T, plain []byte) {
 		packed := pack(nil, plain)
-		if got := packed.plain(nil); !bytes.Equal(got, plain) || len(packed.b) > len(plain) {
+		if got := packed.decode(nil); !bytes.Equal(got, plain) || len(packed.b) > len(plain) {
 			t.Fatalf("%q is packed as %x, which gives %q", plain, packed.b, got)
 		}
-		if len(plain) > 0 && packed.first() != plain[0] {
-			t.Fatalf("%q begins with %q", plain, packed.first())
+		if len(plain) > 0 && packed.firstByte() != plain[0] {
+			t.Fatalf("%q begins with %q", plain, packed.firstByte())
 		}
 	})
 }

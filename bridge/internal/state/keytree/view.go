@@ -13,10 +13,10 @@ type View struct {
 // them.
 func (t *Tree) View(prefix []byte) View {
 	v := View{prefix: prefix}
-	if t.n == 0 {
+	if t.keyCount == 0 {
 		return v
 	}
-	for bi, li := t.find(prefix); bi < len(t.blocks); bi, li = t.after(bi, li) {
+	for bi, li := t.findLeaf(prefix); bi < len(t.blocks); bi, li = t.nextLeaf(bi, li) {
 		l := &t.blocks[bi][li]
 		if len(v.leaves) > 0 && !beginsWith(l.b, prefix) {
 			break
@@ -31,7 +31,7 @@ func (t *Tree) View(prefix []byte) View {
 func (t *Tree) ViewKeys(keys ...[]byte) (v View) {
 	for _, key := range keys {
 		if value := t.Get(key); value != nil {
-			v.leaves = append(v.leaves, appendEntry(nil, 0, key, text{b: value}))
+			v.leaves = append(v.leaves, appendEntry(nil, 0, key, encodedBytes{b: value}))
 		}
 	}
 	return v
@@ -43,7 +43,7 @@ func (v View) All(yield func(key, value []byte) bool) {
 	from := v.prefix
 	for i, leaf := range v.leaves {
 		isLast := i == len(v.leaves)-1
-		for c.start(leaf, from); c.next(); {
+		for c.reset(leaf, from); c.next(); {
 			if isLast && !bytes.HasPrefix(c.key, v.prefix) || !yield(c.key, c.value) {
 				return
 			}

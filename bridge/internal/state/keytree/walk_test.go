@@ -14,7 +14,7 @@ func TestWalks(t *testing.T) {
 	for _, size := range []int{0, 1, 100, 60_000} { // the last has several blocks
 		for len(keys) < size {
 			keys = append(keys, fmt.Sprintf("%x", r.Uint64()))
-			put(&tree, []byte(keys[len(keys)-1]), five)
+			put(&tree, []byte(keys[len(keys)-1]), fiveBytes)
 		}
 		slices.Sort(keys)
 		befores := [][]byte{nil, {}, []byte("8"), []byte("z")}

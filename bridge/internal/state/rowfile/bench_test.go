@@ -10,10 +10,10 @@ import (
 )
 
 // eachKind runs a benchmark with rows that share a schema, and with rows of 1,000 bytes that share too little.
-func eachKind(b *testing.B, rows port.Offset, run func(b *testing.B, all Run)) {
-	b.Run("debezium", func(b *testing.B) { run(b, debeziumRun("orders", 0, rows)) })
+func eachKind(b *testing.B, rows port.Offset, run func(b *testing.B, all Batch)) {
+	b.Run("debezium", func(b *testing.B) { run(b, debeziumBatch("orders", 0, rows)) })
 	b.Run("json", func(b *testing.B) {
-		r, all := rand.New(rand.NewPCG(1, 1)), Run{To: Place{Next: rows}}
+		r, all := rand.New(rand.NewPCG(1, 1)), Batch{To: Checkpoint{Next: rows}}
 		for at := range rows {
 			var value []byte
 			for len(value) < 950 {
@@ -36,28 +36,28 @@ func openForBenchmark(b *testing.B) *File {
 
 // BenchmarkAppend appends 100 rows at a time, without syncs.
 func BenchmarkAppend(b *testing.B) {
-	eachKind(b, 100, func(b *testing.B, run Run) {
+	eachKind(b, 100, func(b *testing.B, batch Batch) {
 		f := openForBenchmark(b)
 		for b.Loop() {
-			if err := f.Append([]Run{run}, nil); err != nil {
+			if err := f.Append([]Batch{batch}, nil); err != nil {
 				b.Fatal(err)
 			}
-			run.From += 100
-			run.To.Next += 100
-			for i := range run.Records {
-				run.Records[i].Offset += 100
+			batch.From += 100
+			batch.To.Next += 100
+			for i := range batch.Records {
+				batch.Records[i].Offset += 100
 			}
 		}
-		b.ReportMetric(float64(f.RowBytes())/float64(run.From), "bytes/row")
+		b.ReportMetric(float64(f.RowBytes())/float64(batch.From), "bytes/row")
 	})
 }
 
 // BenchmarkList reads 50 rows that are scattered over a file in the kernel's cache.
 func BenchmarkList(b *testing.B) {
 	const rows = 10_000
-	eachKind(b, rows, func(b *testing.B, run Run) {
+	eachKind(b, rows, func(b *testing.B, batch Batch) {
 		f := openForBenchmark(b)
-		if err := f.Append([]Run{run}, nil); err != nil {
+		if err := f.Append([]Batch{batch}, nil); err != nil {
 			b.Fatal(err)
 		}
 		r, offsets := rand.New(rand.NewPCG(1, 2)), make([]port.Offset, 50)

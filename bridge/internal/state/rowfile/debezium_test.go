@@ -34,12 +34,12 @@ func debeziumRow(table string, at port.Offset) (_ port.Record, row string) {
 	return port.Record{Offset: at, Timestamp: now, Key: fmt.Appendf(nil, `{"id":%q}`, id), Value: []byte(value)}, row
 }
 
-// debeziumRun returns the changes of [from, next) in partition 0.
-func debeziumRun(table string, from, next port.Offset) Run {
-	run := Run{From: from, To: Place{Next: next}}
+// debeziumBatch returns the changes of [from, next) in partition 0.
+func debeziumBatch(table string, from, next port.Offset) Batch {
+	batch := Batch{From: from, To: Checkpoint{Next: next}}
 	for at := from; at < next; at++ {
 		r, _ := debeziumRow(table, at)
-		run.Records = append(run.Records, r)
+		batch.Records = append(batch.Records, r)
 	}
-	return run
+	return batch
 }

@@ -16,22 +16,22 @@ import (
 
 // A Dir has the files of all topics, and keeps them within a limit. Any goroutine may use it.
 type Dir struct {
-	path   string
-	most   int64
-	free   func(path string) (int64, error)
-	remove func(path string) error
+	path      string
+	maxBytes  int64
+	freeSpace func(path string) (int64, error)
+	remove    func(path string) error
 
 	segmentBytes int64
 
-	crowded atomic.Bool   // see ErrCrowded
-	readers chan struct{} // a slot for each GetAll
+	strictQuota atomic.Bool   // see ErrUsersFillDisk
+	readers     chan struct{} // a slot for each GetAll
 
 	removing sync.Mutex // is taken before mu; no file is opened while KeepOnly holds it
 
 	// mu is never held while the disk is waited for: writers take it while their readers wait.
-	mu     sync.Mutex
-	sizes  map[string]int64  // of the open files, by topic
-	shares map[string]Shares // Head.Shares of the open files, by topic
+	mu        sync.Mutex
+	sizes     map[string]int64     // of the open files, by topic
+	userBytes map[string]UserBytes // Head.Shares of the open files, by topic
 }
 
 const (
@@ -41,19 +41,19 @@ const (
 
 // NewDir returns the directory at a path, which is made when it is needed. most limits the total bytes of its
 // files, and 0 sets no limit. They never take more than they leave free on the disk.
-func NewDir(path string, most int64) *Dir {
-	if most <= 0 {
-		most = math.MaxInt64
+func NewDir(path string, limit int64) *Dir {
+	if limit <= 0 {
+		limit = math.MaxInt64
 	}
 	return &Dir{
-		path: path, most: most, free: freeBytes, remove: os.RemoveAll, segmentBytes: segmentBytes,
-		readers: make(chan struct{}, maxReaders), sizes: make(map[string]int64), shares: make(map[string]Shares),
+		path: path, maxBytes: limit, freeSpace: freeBytes, remove: os.RemoveAll, segmentBytes: segmentBytes,
+		readers: make(chan struct{}, maxReaders), sizes: make(map[string]int64), userBytes: make(map[string]UserBytes),
 	}
 }
 
-// name returns the path of a topic's file. The hash tells topics apart that differ only in case, or
+// filePath returns the path of a topic's file. The hash tells topics apart that differ only in case, or
 // at the end of a name that is too long for a file.
-func (d *Dir) name(topic string) string {
+func (d *Dir) filePath(topic string) string {
 	sum := sha256.Sum256([]byte(topic))
 	return filepath.Join(d.path, fmt.Sprintf("%.100s-%x%s", topic, sum[:8], suffix))
 }
@@ -70,19 +70,19 @@ func syncDir(path string) error {
 	return errors.Join(dir.Sync(), dir.Close())
 }
 
-// used returns the path of the empty file that WasUsed looks for. It lies beside the directory, so it stays
+// usedMarkerPath returns the path of the empty file that WasUsed looks for. It lies beside the directory, so it stays
 // if the directory is removed.
-func (d *Dir) used() string { return d.path + ".used" }
+func (d *Dir) usedMarkerPath() string { return d.path + ".used" }
 
 // WasUsed reports whether the directory has ever had a file.
 func (d *Dir) WasUsed() bool {
-	_, err := os.Stat(d.used())
+	_, err := os.Stat(d.usedMarkerPath())
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
 // Has reports whether a topic has a file.
 func (d *Dir) Has(topic string) bool {
-	_, err := os.Stat(d.name(topic))
+	_, err := os.Stat(d.filePath(topic))
 	return err == nil
 }
 
@@ -92,11 +92,11 @@ func (d *Dir) KeepOnly(topics []string) error {
 	defer d.removing.Unlock()
 	keep := make(map[string]bool)
 	for _, topic := range topics {
-		keep[d.name(topic)] = true
+		keep[d.filePath(topic)] = true
 	}
 	d.mu.Lock()
 	for topic := range d.sizes {
-		keep[d.name(topic)] = true
+		keep[d.filePath(topic)] = true
 	}
 	d.mu.Unlock()
 	return errors.Join(d.keepIn(d.path, keep), d.keepIn(d.settingsPath(), keep))
@@ -116,39 +116,39 @@ func (d *Dir) keepIn(path string, keep map[string]bool) error {
 }
 
 // Usage returns how many bytes the open files have, and how many they may have.
-func (d *Dir) Usage() (used, most int64) {
+func (d *Dir) Usage() (used, limit int64) {
 	d.mu.Lock()
 	for _, size := range d.sizes {
 		used += size
 	}
 	d.mu.Unlock()
-	free, err := d.free(d.path)
+	free, err := d.freeSpace(d.path)
 	if err != nil { // the free space is unknown, so only a failed write will show a full disk
-		return used, d.most
+		return used, d.maxBytes
 	}
-	return used, min(d.most, (used+free)/2)
+	return used, min(d.maxBytes, (used+free)/2)
 }
 
 // A FullError means that the files are too large, and that this one is the largest.
-type FullError struct{ Bytes, Most int64 }
+type FullError struct{ Bytes, Limit int64 }
 
 func (e *FullError) Error() string {
-	return fmt.Sprintf("the file needs more than %d bytes, and all topics together may have %d", e.Bytes, e.Most)
+	return fmt.Sprintf("the file needs more than %d bytes, and all topics together may have %d", e.Bytes, e.Limit)
 }
 
-// room returns ErrCrowded or a *FullError if a topic's file must go before it grows by some bytes.
-func (d *Dir) room(topic string, more int64) error {
-	used, most := d.Usage()
-	if used+more <= most {
+// checkSpace returns ErrUsersFillDisk or a *FullError if a topic's file must go before it grows by some bytes.
+func (d *Dir) checkSpace(topic string, more int64) error {
+	used, limit := d.Usage()
+	if used+more <= limit {
 		return nil
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if crowding, found := d.crowding(most); found && crowding != topic {
+	if filled, found := d.topicFilledByUsers(limit); found && filled != topic {
 		return nil
 	} else if found {
-		d.crowded.Store(true)
-		return ErrCrowded
+		d.strictQuota.Store(true)
+		return ErrUsersFillDisk
 	}
 	own := d.sizes[topic] + more
 	for _, size := range d.sizes {
@@ -156,26 +156,26 @@ func (d *Dir) room(topic string, more int64) error {
 			return nil
 		}
 	}
-	d.crowded.Store(false) // the largest file goes, so there is room again
-	return &FullError{own, most}
+	d.strictQuota.Store(false) // the largest file goes, so there is room again
+	return &FullError{own, limit}
 }
 
-func (d *Dir) resize(topic string, size int64, shares Shares) {
+func (d *Dir) setSize(topic string, size int64, userBytes UserBytes) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.sizes[topic], d.shares[topic] = size, shares
+	d.sizes[topic], d.userBytes[topic] = size, userBytes
 }
 
-// opens registers a topic's file as open, so that KeepOnly does not remove it.
-func (d *Dir) opens(topic string) {
+// register registers a topic's file as open, so that KeepOnly does not remove it.
+func (d *Dir) register(topic string) {
 	d.removing.Lock()
 	defer d.removing.Unlock()
-	d.resize(topic, 0, nil)
+	d.setSize(topic, 0, nil)
 }
 
-func (d *Dir) closed(topic string) {
+func (d *Dir) unregister(topic string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	delete(d.sizes, topic)
-	delete(d.shares, topic)
+	delete(d.userBytes, topic)
 }

@@ -28,87 +28,87 @@ import (
 // Its buckets are "head", "blocks N" for segment N, and "index N" for the indexes of one Save. bbolt does not
 // notice damaged values, so each starts with a checksum of its content, its key and its bucket's number.
 type File struct {
-	dir   *Dir
-	topic string
-	db    *bbolt.DB
-	raw   *os.File             // the one that db has opened
-	head  atomic.Pointer[Head] // replaced with mu held, never changed
+	dir    *Dir
+	topic  string
+	db     *bbolt.DB
+	raw    *os.File               // the one that db has opened
+	header atomic.Pointer[Header] // replaced with mu held, never changed
 	// failed is the first error. After a panic bbolt may still hold its locks, so nothing may call it.
-	failed   atomic.Pointer[error]
-	panicked atomic.Bool
-	leftOut  atomic.Bool
+	failed           atomic.Pointer[error]
+	panicked         atomic.Bool
+	skippedOverQuota atomic.Bool
 
 	// Only the writing goroutine uses these.
-	lastID   uint64 // the highest id that a segment has got
-	replaced uint64 // how often sweeps have replaced segments
-	packer   packer // of the last Append
+	lastID       uint64     // the highest id that a segment has got
+	segmentSwaps uint64     // how often sweeps have replaced segments
+	compressor   compressor // of the last Append
 
 	committing sync.Mutex // is held during a commit, and taken before mu
-	committed  *Head
+	committed  *Header
 
 	// mu is never held while the disk is waited for. The writer needs it only for changes.
-	mu       sync.RWMutex
-	segments []*segment
-	spans    map[int32][]*span // of each partition, in order
-	dbBytes  int64
-	aside    int64 // see setAside
+	mu              sync.RWMutex
+	segments        []*segment
+	spans           map[int32][]*span // of each partition, in order
+	dbBytes         int64
+	compactionBytes int64 // see setCompactionBytes
 }
 
-// Head says what a file has.
-type Head struct {
-	Format int            `json:"Format"`
-	Parts  map[int32]Part `json:"Parts"`
-	Shares Shares         `json:"Shares,omitempty"`
-	// Note is data of the file's owner, which this package does not interpret. It is written with the rows
+// Header says what a file has.
+type Header struct {
+	Format     int                     `json:"Format"`
+	Partitions map[int32]PartitionInfo `json:"Parts"`
+	UserBytes  UserBytes               `json:"Shares,omitempty"`
+	// Manifest is data of the file's owner, which this package does not interpret. It is written with the rows
 	// and indexes that it is about.
-	Note json.RawMessage `json:"Note"`
+	Manifest json.RawMessage `json:"Note"`
 
-	Saves  uint64         `json:"Saves"`  // numbers the bucket of the indexes
-	Chunks map[string]int `json:"Chunks"` // how many chunks each saved index has, by its name
+	SaveCount uint64         `json:"Saves"`  // numbers the bucket of the indexes
+	Chunks    map[string]int `json:"Chunks"` // how many chunks each saved index has, by its name
 }
 
-func (h *Head) clone() *Head {
+func (h *Header) clone() *Header {
 	c := *h
-	c.Parts = make(map[int32]Part, len(h.Parts))
-	maps.Copy(c.Parts, h.Parts)
-	c.Shares = make(Shares, len(h.Shares))
-	maps.Copy(c.Shares, h.Shares)
+	c.Partitions = make(map[int32]PartitionInfo, len(h.Partitions))
+	maps.Copy(c.Partitions, h.Partitions)
+	c.UserBytes = make(UserBytes, len(h.UserBytes))
+	maps.Copy(c.UserBytes, h.UserBytes)
 	return &c
 }
 
-// storedHead is a head in bbolt.
-type storedHead struct {
-	*Head
-	Segments []extent `json:"Segments"`
+// storedHeader is a head in bbolt.
+type storedHeader struct {
+	*Header
+	Segments []segmentInfo `json:"Segments"`
 }
 
-// A Part says which rows of a partition a file has.
-type Part struct {
-	Place
+// A PartitionInfo says which rows of a partition a file has.
+type PartitionInfo struct {
+	Checkpoint
 	Rows  int64 `json:"Rows"`
 	Bytes int64 `json:"Bytes"`
-	// Whole is the lowest offset from which Scan can bring an index up to date. Before it, rows that an index
+	// CompleteFrom is the lowest offset from which Scan can bring an index up to date. Before it, rows that an index
 	// would need may be missing: see Shares and Sweep.Lossy.
-	Whole port.Offset `json:"Whole,omitempty"`
+	CompleteFrom port.Offset `json:"Whole,omitempty"`
 }
 
-// A Place is the end of the records that were read of a partition. Its position shows whether the
+// A Checkpoint is the end of the records that were read of a partition. Its position shows whether the
 // log up to there is still the same.
-type Place struct {
-	Topic port.TopicID  `json:"Topic"`
-	Next  port.Offset   `json:"Next"`
-	At    port.Position `json:"At"`
+type Checkpoint struct {
+	Topic    port.TopicID  `json:"Topic"`
+	Next     port.Offset   `json:"Next"`
+	Position port.Position `json:"At"`
 }
 
 // A file has the first format that is enough for it, so that a node can go back to an older build without
 // reading its other topics again. A build removes a file whose format it does not know.
 const (
-	format       = 2
-	formatPacked = 3 // it may have packed rows
+	formatPlain      = 2
+	formatCompressed = 3 // it may have packed rows
 )
 
 var (
-	headKey = []byte("head")
+	headerKey = []byte("head")
 	// ErrDamaged means that a file is not as it was written.
 	ErrDamaged = errors.New("the file is damaged")
 )
@@ -118,18 +118,18 @@ func (d *Dir) Open(topic string) (*File, error) {
 	if err := os.MkdirAll(d.path, 0o700); err != nil {
 		return nil, err
 	}
-	if err := os.WriteFile(d.used(), nil, 0o600); err != nil {
+	if err := os.WriteFile(d.usedMarkerPath(), nil, 0o600); err != nil {
 		return nil, err
 	}
 	f := &File{dir: d, topic: topic, spans: make(map[int32][]*span)}
-	f.head.Store(&Head{Format: format})
+	f.header.Store(&Header{Format: formatPlain})
 	// Some damage makes bbolt ask for more memory than there is, which nothing can recover from. So that this
 	// does not end the node at every start, a marker file exists during the opening. If a start finds the
 	// marker, the file counts as damaged.
-	opening := d.name(topic) + ".opening"
+	opening := d.filePath(topic) + ".opening"
 	err := fmt.Errorf("%w: the node has ended while it opened it", ErrDamaged)
 	if _, missing := os.Stat(opening); missing != nil {
-		d.opens(topic)
+		d.register(topic)
 		err = os.WriteFile(opening, nil, 0o600)
 		if err == nil {
 			err = f.open()
@@ -152,8 +152,8 @@ func (f *File) open() error {
 	err := f.guard(func() (err error) {
 		// The list of free pages stays in the file: without it bbolt searches all pages in a goroutine of
 		// its own, whose panic nobody can recover from.
-		f.db, err = bbolt.Open(f.dir.name(f.topic), 0o600, &bbolt.Options{
-			Timeout: time.Second, PageSize: pageSize, FreelistType: bbolt.FreelistMapType, InitialMmapSize: firstMapping,
+		f.db, err = bbolt.Open(f.dir.filePath(f.topic), 0o600, &bbolt.Options{
+			Timeout: time.Second, PageSize: pageSize, FreelistType: bbolt.FreelistMapType, InitialMmapSize: initialMmapSize,
 			OpenFile: func(name string, flag int, mode os.FileMode) (_ *os.File, err error) {
 				f.raw, err = os.OpenFile(name, flag, mode)
 				return f.raw, err
@@ -166,20 +166,20 @@ func (f *File) open() error {
 	}
 	err = f.view(func(tx *bbolt.Tx) error {
 		f.dbBytes = tx.Size()
-		b := tx.Bucket(headKey)
+		b := tx.Bucket(headerKey)
 		if b == nil {
 			return nil
 		}
-		head := storedHead{Head: new(Head)}
-		if text, ok := unseal(0, headKey, b.Get(headKey)); !ok || json.Unmarshal(text, &head) != nil {
+		header := storedHeader{Header: new(Header)}
+		if text, ok := verifyChecksum(0, headerKey, b.Get(headerKey)); !ok || json.Unmarshal(text, &header) != nil {
 			return ErrDamaged
 		}
-		if head.Format != format && head.Format != formatPacked {
-			return fmt.Errorf("the file has format %d, this build reads %d and %d", head.Format, format, formatPacked)
+		if header.Format != formatPlain && header.Format != formatCompressed {
+			return fmt.Errorf("the file has format %d, this build reads %d and %d", header.Format, formatPlain, formatCompressed)
 		}
-		f.head.Store(head.Head)
-		for _, x := range head.Segments {
-			if err := f.load(tx, x); err != nil {
+		f.header.Store(header.Header)
+		for _, x := range header.Segments {
+			if err := f.loadSegment(tx, x); err != nil {
 				return err
 			}
 		}
@@ -189,26 +189,26 @@ func (f *File) open() error {
 		return err
 	}
 	// A process may have been killed before it synced its last commit. Until that is on the disk, a loss of
-	// power brings back the previous commit, whose segments removeLeftovers may be about to remove.
+	// power brings back the previous commit, whose segments removeOrphanedSegments may be about to remove.
 	if err := f.guard(f.db.Sync); err != nil {
 		return err
 	}
-	f.committed = f.Head()
-	f.resize()
-	return f.removeLeftovers()
+	f.committed = f.Header()
+	f.reportSize()
+	return f.removeOrphanedSegments()
 }
 
-// resize tells the directory the size. The caller holds mu.
-func (f *File) resize() {
-	size := f.dbBytes + f.aside
+// reportSize tells the directory the size. The caller holds mu.
+func (f *File) reportSize() {
+	size := f.dbBytes + f.compactionBytes
 	for _, s := range f.segments {
 		size += s.size
 	}
-	f.dir.resize(f.topic, size, f.Head().Shares)
+	f.dir.setSize(f.topic, size, f.Header().UserBytes)
 }
 
-// Head returns what the file has. The caller must not change it.
-func (f *File) Head() *Head { return f.head.Load() }
+// Header returns what the file has. The caller must not change it.
+func (f *File) Header() *Header { return f.header.Load() }
 
 // Size returns how many bytes of the disk the file uses.
 func (f *File) Size() int64 {
@@ -222,10 +222,10 @@ func (f *File) Check() error {
 	if err := f.failed.Load(); err != nil {
 		return *err
 	}
-	if len(f.Head().Parts) == 0 { // to remove it would free nothing
+	if len(f.Header().Partitions) == 0 { // to remove it would free nothing
 		return nil
 	}
-	return f.dir.room(f.topic, 0)
+	return f.dir.checkSpace(f.topic, 0)
 }
 
 // Close commits, and closes the file. Reads fail from then on. Only the writing goroutine may call it.
@@ -240,7 +240,7 @@ func (f *File) Close() error {
 func (f *File) close() error {
 	f.committing.Lock()
 	defer f.committing.Unlock()
-	defer f.dir.closed(f.topic)
+	defer f.dir.unregister(f.topic)
 	f.failed.CompareAndSwap(nil, &os.ErrClosed)
 	for _, s := range f.segments {
 		_ = s.file.Close() // all committed rows were synced already
@@ -253,7 +253,7 @@ func (f *File) close() error {
 
 // Remove closes and removes the file.
 func (f *File) Remove() error {
-	name := f.dir.name(f.topic)
+	name := f.dir.filePath(f.topic)
 	_ = f.close()
 	if f.panicked.Load() { // bbolt keeps the file open after a panic, so only truncation frees its space
 		_ = os.Truncate(name, 0)
@@ -262,7 +262,7 @@ func (f *File) Remove() error {
 	if errors.Is(err, os.ErrNotExist) {
 		err = nil
 	}
-	return errors.Join(err, os.RemoveAll(f.rowsPath()))
+	return errors.Join(err, os.RemoveAll(f.segmentsPath()))
 }
 
 // guard runs call unless the file has failed, and remembers the first error. It turns panics and memory
@@ -295,68 +295,68 @@ func (f *File) Commit() error { return f.update(nil) }
 
 // update commits what was appended. If change is not nil, it runs in the same transaction, and the caller
 // must be the writing goroutine.
-func (f *File) update(change func(*bbolt.Tx, *Head) error) error {
+func (f *File) update(change func(*bbolt.Tx, *Header) error) error {
 	f.committing.Lock()
 	defer f.committing.Unlock()
 	return f.commit(change)
 }
 
 // commit is update for a caller that holds committing.
-func (f *File) commit(change func(*bbolt.Tx, *Head) error) error {
+func (f *File) commit(change func(*bbolt.Tx, *Header) error) error {
 	return f.guard(func() error {
-		head, grown := f.uncommitted()
+		header, pending := f.uncommitted()
 		if change != nil {
-			head.Head = head.clone()
-		} else if head.Head == f.committed {
+			header.Header = header.clone()
+		} else if header.Header == f.committed {
 			return nil
 		}
-		if err := f.sync(grown); err != nil {
+		if err := f.sync(pending); err != nil {
 			return err
 		}
-		if err := f.db.Update(func(tx *bbolt.Tx) error { return f.store(tx, head, grown, change) }); err != nil {
+		if err := f.db.Update(func(tx *bbolt.Tx) error { return f.store(tx, header, pending, change) }); err != nil {
 			return err
 		}
-		f.committed = head.Head
+		f.committed = header.Header
 		return f.db.View(func(tx *bbolt.Tx) error {
 			f.mu.Lock()
 			defer f.mu.Unlock()
 			f.dbBytes = tx.Size()
 			if change != nil {
-				f.head.Store(head.Head)
+				f.header.Store(header.Header)
 			}
-			f.resize()
+			f.reportSize()
 			return nil
 		})
 	})
 }
 
-// A growth is the blocks that a segment has got since the last commit.
-type growth struct {
-	of      *segment
+// A pendingBlocks is the blocks that a segment has got since the last commit.
+type pendingBlocks struct {
+	segment *segment
 	at      int64
 	entries []byte
 }
 
 // uncommitted returns the file as it is now, and takes the entries that bbolt lacks.
-func (f *File) uncommitted() (head storedHead, grown []growth) {
+func (f *File) uncommitted() (header storedHeader, pending []pendingBlocks) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	head.Head = f.Head()
+	header.Header = f.Header()
 	for _, s := range f.segments {
-		head.Segments = append(head.Segments, extent{s.id, s.size, s.models})
+		header.Segments = append(header.Segments, segmentInfo{s.id, s.size, s.dictionaries})
 		if s.size > s.committed {
-			grown = append(grown, growth{s, s.committed, s.entries})
+			pending = append(pending, pendingBlocks{s, s.committed, s.entries})
 			s.committed, s.entries = s.size, nil
 		}
 	}
-	return head, grown
+	return header, pending
 }
 
 // sync brings blocks to the disk, and the names of new segments.
-func (f *File) sync(grown []growth) error {
+func (f *File) sync(pending []pendingBlocks) error {
 	isNew := false
-	for _, g := range grown {
-		if err := g.of.file.Sync(); err != nil {
+	for _, g := range pending {
+		if err := g.segment.file.Sync(); err != nil {
 			return err
 		}
 		isNew = isNew || g.at == 0
@@ -364,10 +364,10 @@ func (f *File) sync(grown []growth) error {
 	if !isNew {
 		return nil
 	}
-	return syncDir(f.rowsPath())
+	return syncDir(f.segmentsPath())
 }
 
-func (f *File) store(tx *bbolt.Tx, head storedHead, grown []growth, change func(*bbolt.Tx, *Head) error) error {
+func (f *File) store(tx *bbolt.Tx, header storedHeader, pending []pendingBlocks, change func(*bbolt.Tx, *Header) error) error {
 	f.db.AllocSize = int(min(tx.Size()/4, 64<<20)) // each growth of the file costs a sync
 	put := func(bucket []byte, number uint32, key, value []byte) error {
 		b, err := tx.CreateBucketIfNotExists(bucket)
@@ -375,26 +375,26 @@ func (f *File) store(tx *bbolt.Tx, head storedHead, grown []growth, change func(
 			return err
 		}
 		b.FillPercent = 1 // nothing is ever put between keys
-		return b.Put(key, seal(number, key, append(make([]byte, sealBytes), value...)))
+		return b.Put(key, putChecksum(number, key, append(make([]byte, checksumBytes), value...)))
 	}
-	for _, g := range grown {
-		if err := put(entriesBucket(g.of.id), uint32(g.of.id), entriesKey(g.at), g.entries); err != nil {
+	for _, g := range pending {
+		if err := put(entriesBucket(g.segment.id), uint32(g.segment.id), entriesKey(g.at), g.entries); err != nil {
 			return err
 		}
 	}
 	if change != nil {
-		if err := change(tx, head.Head); err != nil {
+		if err := change(tx, header.Header); err != nil {
 			return err
 		}
 	}
-	text, err := json.Marshal(head)
+	text, err := json.Marshal(header)
 	if err != nil {
 		return err
 	}
-	return put(headKey, 0, headKey, text)
+	return put(headerKey, 0, headerKey, text)
 }
 
-const sealBytes = 4
+const checksumBytes = 4
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
@@ -402,15 +402,15 @@ func checksum(bucket uint32, key, value []byte) uint32 {
 	return crc32.Update(crc32.Update(bucket, castagnoli, key), castagnoli, value)
 }
 
-// seal writes the checksum into the first sealBytes of a value.
-func seal(bucket uint32, key, value []byte) []byte {
-	binary.LittleEndian.PutUint32(value, checksum(bucket, key, value[sealBytes:]))
+// putChecksum writes the checksum into the first checksumBytes of a value.
+func putChecksum(bucket uint32, key, value []byte) []byte {
+	binary.LittleEndian.PutUint32(value, checksum(bucket, key, value[checksumBytes:]))
 	return value
 }
 
-func unseal(bucket uint32, key, value []byte) (_ []byte, ok bool) {
-	if len(value) < sealBytes || binary.LittleEndian.Uint32(value) != checksum(bucket, key, value[sealBytes:]) {
+func verifyChecksum(bucket uint32, key, value []byte) (_ []byte, ok bool) {
+	if len(value) < checksumBytes || binary.LittleEndian.Uint32(value) != checksum(bucket, key, value[checksumBytes:]) {
 		return nil, false
 	}
-	return value[sealBytes:], true
+	return value[checksumBytes:], true
 }

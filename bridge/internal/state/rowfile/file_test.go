@@ -34,20 +34,20 @@ func open(t *testing.T, d *Dir, topic string) *File {
 	return f
 }
 
-// newRun returns n records with holes between their offsets.
-func newRun(r *rand.Rand, partition int32, from port.Offset, n, size int) Run {
-	run := Run{Partition: partition, From: from, To: Place{Next: from}}
+// newBatch returns n records with holes between their offsets.
+func newBatch(r *rand.Rand, partition int32, from port.Offset, n, size int) Batch {
+	batch := Batch{Partition: partition, From: from, To: Checkpoint{Next: from}}
 	for range n {
-		rec := port.Record{Offset: run.To.Next + port.Offset(r.IntN(2)), Timestamp: r.Int64() - r.Int64(), Key: fmt.Append([]byte{}, r.IntN(99))[r.IntN(2):]}
+		rec := port.Record{Offset: batch.To.Next + port.Offset(r.IntN(2)), Timestamp: r.Int64() - r.Int64(), Key: fmt.Append([]byte{}, r.IntN(99))[r.IntN(2):]}
 		if r.IntN(5) > 0 {
 			rec.Value = bytes.Repeat([]byte{byte(r.IntN(256))}, r.IntN(size))
 		}
 		if r.IntN(5) == 0 {
 			rec.Headers = []port.Header{{Key: "null"}, {Key: "", Value: []byte{}}}
 		}
-		run.Records, run.To.Next = append(run.Records, rec), rec.Offset+1
+		batch.Records, batch.To.Next = append(batch.Records, rec), rec.Offset+1
 	}
-	return run
+	return batch
 }
 
 func scan(f *File, partition int32, from port.Offset) (all []port.Record, err error) {
@@ -80,9 +80,9 @@ func offsetsOf(records []port.Record) (offsets []port.Offset) {
 	return offsets
 }
 
-func sweep(w *Sweep) (err error) {
+func compact(c *Compaction) (err error) {
 	for more := true; more && err == nil; {
-		more, err = w.Step()
+		more, err = c.Step()
 	}
 	return err
 }
@@ -90,7 +90,7 @@ func sweep(w *Sweep) (err error) {
 // checkSegments fails unless the disk has the segments of a file and no more, and the head counts their rows.
 func checkSegments(t *testing.T, f *File, rows int) {
 	t.Helper()
-	files, err := os.ReadDir(f.rowsPath())
+	files, err := os.ReadDir(f.segmentsPath())
 	must(t, err)
 	size := int64(0)
 	for _, file := range files {
@@ -98,9 +98,9 @@ func checkSegments(t *testing.T, f *File, rows int) {
 		must(t, err)
 		size += info.Size()
 	}
-	a, b := f.Head().Parts[0], f.Head().Parts[1]
+	a, b := f.Header().Partitions[0], f.Header().Partitions[1]
 	if len(files) != len(f.segments) || size != a.Bytes+b.Bytes || a.Rows+b.Rows != int64(rows) {
-		t.Fatalf("%d files with %d bytes for %d segments with %d rows: %+v", len(files), size, len(f.segments), rows, f.Head().Parts)
+		t.Fatalf("%d files with %d bytes for %d segments with %d rows: %+v", len(files), size, len(f.segments), rows, f.Header().Partitions)
 	}
 }
 
@@ -111,7 +111,7 @@ func TestFileAgainstModel(t *testing.T) {
 		d.segmentBytes = []int64{50 << 10, 1 << 20, segmentBytes}[seed%3]
 		f := open(t, d, "orders")
 		var want, committed [2][]port.Record
-		var next, committedNext, swept [2]port.Offset
+		var next, committedNext, compactedTo [2]port.Offset
 		commit := func() {
 			must(t, f.Commit())
 			committed, committedNext = want, next
@@ -128,28 +128,28 @@ func TestFileAgainstModel(t *testing.T) {
 			case 2:
 				commit()
 			case 3:
-				w := &Sweep{File: f}
-				for p, most := range next {
-					to, from := port.Offset(r.Int64N(int64(2*most+1))), port.Offset(r.Int64N(int64(most+1)))
-					to, oneIn := min(to, most), 1+r.IntN(3)
+				c := &Compaction{File: f}
+				for p, limit := range next {
+					to, from := port.Offset(r.Int64N(int64(2*limit+1))), port.Offset(r.Int64N(int64(limit+1)))
+					to, oneIn := min(to, limit), 1+r.IntN(3)
 					want[p] = slices.DeleteFunc(slices.Clone(want[p]), func(x port.Record) bool { return x.Offset < to && x.Offset >= from && r.IntN(oneIn) == 0 })
 					n, _ := slices.BinarySearch(offsetsOf(want[p]), to)
-					w.To, w.Keep, swept[p] = append(w.To, to), append(w.Keep, offsetsOf(want[p][:n])), to
+					c.To, c.Keep, compactedTo[p] = append(c.To, to), append(c.Keep, offsetsOf(want[p][:n])), to
 				}
-				must(t, sweep(w))
+				must(t, compact(c))
 				commit()
 			default:
-				run := newRun(r, p, next[p], 1+r.IntN(200), []int{10, 1000, 40_000}[r.IntN(3)])
-				other := newRun(r, 1-p, next[1-p], r.IntN(20), 100)
+				batch := newBatch(r, p, next[p], 1+r.IntN(200), []int{10, 1000, 40_000}[r.IntN(3)])
+				other := newBatch(r, 1-p, next[1-p], r.IntN(20), 100)
 				// A run that is there already and one that leaves a gap change nothing.
-				must(t, f.Append([]Run{run, other, run, newRun(r, p, run.To.Next+1, 1, 9)}, nil))
-				want[p], next[p] = slices.Concat(want[p], run.Records), run.To.Next
+				must(t, f.Append([]Batch{batch, other, batch, newBatch(r, p, batch.To.Next+1, 1, 9)}, nil))
+				want[p], next[p] = slices.Concat(want[p], batch.Records), batch.To.Next
 				want[1-p], next[1-p] = slices.Concat(want[1-p], other.Records), other.To.Next
 			}
 			checkSegments(t, f, len(want[0])+len(want[1]))
 		}
 		for p := range int32(2) {
-			for _, from := range []port.Offset{0, swept[p]} {
+			for _, from := range []port.Offset{0, compactedTo[p]} {
 				got, err := scan(f, p, from)
 				rest := slices.DeleteFunc(slices.Clone(want[p]), func(r port.Record) bool { return r.Offset < from })
 				if must(t, err); len(got)+len(rest) > 0 && !reflect.DeepEqual(got, rest) {
@@ -221,14 +221,14 @@ func checkWants(t *testing.T, r *rand.Rand, f *File, has [2][]port.Record, next 
 
 // Readers find a row while it is moved and while others are appended and committed. Sweeps leave few
 // segments, and do not touch those that have nothing to remove.
-func TestReadsDuringSweeps(t *testing.T) {
+func TestReadsDuringCompaction(t *testing.T) {
 	r, d := rand.New(rand.NewPCG(1, 4)), NewDir(t.TempDir(), 0)
 	d.segmentBytes = 64 << 10
 	f := open(t, d, "orders")
 	add := func(n int) []port.Offset {
-		run := newRun(r, 0, f.Head().Parts[0].Next, n, 1000)
-		must(t, f.Append([]Run{run}, nil))
-		return offsetsOf(run.Records)
+		batch := newBatch(r, 0, f.Header().Partitions[0].Next, n, 1000)
+		must(t, f.Append([]Batch{batch}, nil))
+		return offsetsOf(batch.Records)
 	}
 	keep := add(300)
 	untouched := f.segments[0]
@@ -255,7 +255,7 @@ func TestReadsDuringSweeps(t *testing.T) {
 		add(200)
 		others.Go(func() { _ = f.Commit() }) // an error stays
 		keep = append(keep, add(200)[7])
-		must(t, sweep(&Sweep{File: f, To: []port.Offset{f.Head().Parts[0].Next}, Keep: [][]port.Offset{keep}, Pause: func(time.Duration) {}}))
+		must(t, compact(&Compaction{File: f, To: []port.Offset{f.Header().Partitions[0].Next}, Keep: [][]port.Offset{keep}, Pause: func(time.Duration) {}}))
 	}
 	if checkSegments(t, f, len(keep)); len(f.segments) > 3 || f.segments[0] != untouched {
 		t.Errorf("%d segments, the first is number %d", len(f.segments), f.segments[0].id)
@@ -264,16 +264,16 @@ func TestReadsDuringSweeps(t *testing.T) {
 
 // An index may name rows that the file lacks: deletions that Kafka had forgotten when the file was written
 // again. They must not hide replaced records from a sweep, and are no reason to write a segment again.
-func TestSweepWithRowsThatTheFileLacks(t *testing.T) {
+func TestCompactionWithRowsThatTheFileLacks(t *testing.T) {
 	d := NewDir(t.TempDir(), 0)
 	d.segmentBytes = 1
 	f := open(t, d, "orders")
 	for from := port.Offset(0); from < 9; from += 3 {
 		rows := []port.Record{{Offset: from, Key: []byte("a")}, {Offset: from + 2, Key: []byte("b")}}
-		must(t, f.Append([]Run{{From: from, To: Place{Next: from + 3}, Records: rows}}, nil))
+		must(t, f.Append([]Batch{{From: from, To: Checkpoint{Next: from + 3}, Records: rows}}, nil))
 	}
 	before := slices.Clone(f.segments)
-	must(t, sweep(&Sweep{File: f, To: []port.Offset{9}, Keep: [][]port.Offset{{0, 1, 2, 4, 5, 6, 7, 8}}}))
+	must(t, compact(&Compaction{File: f, To: []port.Offset{9}, Keep: [][]port.Offset{{0, 1, 2, 4, 5, 6, 7, 8}}}))
 	got, err := scan(f, 0, 0)
 	if must(t, err); !slices.Equal(offsetsOf(got), []port.Offset{0, 2, 5, 6, 8}) {
 		t.Fatalf("the file has the rows %v", offsetsOf(got))
@@ -284,13 +284,13 @@ func TestSweepWithRowsThatTheFileLacks(t *testing.T) {
 }
 
 // The size of a file includes the segment that a sweep is writing.
-func TestSizeDuringASweep(t *testing.T) {
-	f, run := open(t, NewDir(t.TempDir(), 0), "orders"), newRun(rand.New(rand.NewPCG(1, 8)), 0, 0, 10, 100)
-	must(t, errors.Join(f.Append([]Run{run}, nil), f.Commit()))
+func TestSizeDuringCompaction(t *testing.T) {
+	f, batch := open(t, NewDir(t.TempDir(), 0), "orders"), newBatch(rand.New(rand.NewPCG(1, 8)), 0, 0, 10, 100)
+	must(t, errors.Join(f.Append([]Batch{batch}, nil), f.Commit()))
 	before, done := f.Size(), make(chan error)
 	f.committing.Lock() // the sweep waits here with both segments
 	go func() {
-		done <- sweep(&Sweep{File: f, To: []port.Offset{run.To.Next}, Keep: [][]port.Offset{offsetsOf(run.Records[1:])}})
+		done <- compact(&Compaction{File: f, To: []port.Offset{batch.To.Next}, Keep: [][]port.Offset{offsetsOf(batch.Records[1:])}})
 	}()
 	for begun := time.Now(); f.Size() == before && time.Since(begun) < 2*time.Minute; {
 		time.Sleep(time.Millisecond)
@@ -298,15 +298,15 @@ func TestSizeDuringASweep(t *testing.T) {
 	during := f.Size()
 	f.committing.Unlock()
 	must(t, <-done)
-	if rows := f.Head().Parts[0].Bytes; during != before+rows || f.Size() != f.dbBytes+rows {
+	if rows := f.Header().Partitions[0].Bytes; during != before+rows || f.Size() != f.dbBytes+rows {
 		t.Errorf("%d bytes before, %d during and %d after a sweep that leaves %d", before, during, f.Size(), rows)
 	}
 }
 
 // A reader whose segment is closed before it reads looks for the block again.
 func TestReaderFollowsItsBlock(t *testing.T) {
-	f, run := open(t, NewDir(t.TempDir(), 0), "orders"), newRun(rand.New(rand.NewPCG(1, 6)), 0, 0, 1, 100)
-	must(t, f.Append([]Run{run}, nil))
+	f, batch := open(t, NewDir(t.TempDir(), 0), "orders"), newBatch(rand.New(rand.NewPCG(1, 6)), 0, 0, 1, 100)
+	must(t, f.Append([]Batch{batch}, nil))
 	s := f.segments[0]
 	moved, err := os.OpenFile(s.file.Name(), os.O_RDWR, 0)
 	must(t, errors.Join(err, s.file.Close()))
@@ -316,7 +316,7 @@ func TestReaderFollowsItsBlock(t *testing.T) {
 		s.file = moved
 	})
 	found := false
-	if err := get(f, 0, offsetsOf(run.Records), func(r *port.Record) bool { found = r != nil; return true }); err != nil || !found {
+	if err := get(f, 0, offsetsOf(batch.Records), func(r *port.Record) bool { found = r != nil; return true }); err != nil || !found {
 		t.Fatal(found, err)
 	}
 }
@@ -327,7 +327,7 @@ func TestSegmentsOfAnotherFile(t *testing.T) {
 	var paths []string
 	for _, topic := range []string{"a", "b"} {
 		f := open(t, d, topic)
-		must(t, f.Append([]Run{{To: Place{Next: 1}, Records: []port.Record{{Key: []byte(topic)}}}}, nil))
+		must(t, f.Append([]Batch{{To: Checkpoint{Next: 1}, Records: []port.Record{{Key: []byte(topic)}}}}, nil))
 		must(t, f.Close())
 		paths = append(paths, f.segments[0].file.Name())
 	}
@@ -352,8 +352,8 @@ func TestSaveIsAtomic(t *testing.T) {
 	}
 	must(t, f.Close())
 	f = open(t, d, "orders")
-	if got, err := index(f, "a"); err != nil || string(got) != "12" || string(f.Head().Note) != `"first"` {
-		t.Fatalf("%.9q, %v, note %s", got, err, f.Head().Note)
+	if got, err := index(f, "a"); err != nil || string(got) != "12" || string(f.Header().Manifest) != `"first"` {
+		t.Fatalf("%.9q, %v, note %s", got, err, f.Header().Manifest)
 	}
 	must(t, f.Save(map[string]Chunks{"a": chunksOf([]byte("3"))}, []byte(`"third"`)))
 	if got, err := index(f, "a"); err != nil || string(got) != "3" {
@@ -367,11 +367,11 @@ func TestDamagedFiles(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	d := NewDir(t.TempDir(), 0)
 	f := open(t, d, "orders")
-	run := newRun(r, 0, 0, 600, 600)
-	must(t, f.Append([]Run{run}, nil))
+	batch := newBatch(r, 0, 0, 600, 600)
+	must(t, f.Append([]Batch{batch}, nil))
 	must(t, f.Save(map[string]Chunks{"a": chunksOf([]byte("index"))}, nil))
 	must(t, errors.Join(f.Append(nil, nil), f.Close())) // bbolt goes back to the commit before if the last one is damaged
-	names := []string{d.name("orders"), f.segments[0].file.Name()}
+	names := []string{d.filePath("orders"), f.segments[0].file.Name()}
 	var whole [2][]byte
 	for i, size := range []int64{f.dbBytes, f.segments[0].size} {
 		b, err := os.ReadFile(names[i])
@@ -404,16 +404,16 @@ func TestDamagedFiles(t *testing.T) {
 			}
 			continue
 		}
-		if len(f.Head().Parts) > 0 {
+		if len(f.Header().Partitions) > 0 {
 			if got, err := index(f, "a"); err == nil && string(got) != "index" {
 				t.Fatalf("damage %d: the index is %q", i, got)
 			}
-			from := run.Records[i%2*300].Offset
-			if got, err := scan(f, 0, from); err == nil && !reflect.DeepEqual(got, run.Records[i%2*300:]) {
+			from := batch.Records[i%2*300].Offset
+			if got, err := scan(f, 0, from); err == nil && !reflect.DeepEqual(got, batch.Records[i%2*300:]) {
 				t.Fatalf("damage %d: %d records from %d, and no error", i, len(got), from)
 			}
-			_ = f.Append([]Run{newRun(r, 0, run.To.Next, 10, 100)}, nil)
-			_ = sweep(&Sweep{File: f, To: []port.Offset{run.To.Next}, Keep: [][]port.Offset{{0, 1}}})
+			_ = f.Append([]Batch{newBatch(r, 0, batch.To.Next, 10, 100)}, nil)
+			_ = compact(&Compaction{File: f, To: []port.Offset{batch.To.Next}, Keep: [][]port.Offset{{0, 1}}})
 		}
 		if f.Check() != nil {
 			noticed++
@@ -428,7 +428,7 @@ func TestDamagedFiles(t *testing.T) {
 func TestFileOfAnotherFormat(t *testing.T) {
 	d := NewDir(t.TempDir(), 0)
 	f := open(t, d, "orders")
-	f.head.Store(&Head{Format: format - 1})
+	f.header.Store(&Header{Format: formatPlain - 1})
 	must(t, f.Close())
 	if _, err := d.Open("orders"); err == nil || d.Has("orders") {
 		t.Fatal(err)
@@ -439,14 +439,14 @@ func TestFileOfAnotherFormat(t *testing.T) {
 // Rows that could not be written are not counted, and the file says that it has failed.
 func TestWriteThatFails(t *testing.T) {
 	r, d := rand.New(rand.NewPCG(1, 5)), NewDir(t.TempDir(), 0)
-	f, run := open(t, d, "orders"), newRun(r, 0, 0, 10, 100)
-	must(t, errors.Join(f.Append([]Run{run}, nil), f.Commit()))
+	f, batch := open(t, d, "orders"), newBatch(r, 0, 0, 10, 100)
+	must(t, errors.Join(f.Append([]Batch{batch}, nil), f.Commit()))
 	s := f.segments[0]
 	readOnly, err := os.Open(s.file.Name())
 	must(t, errors.Join(err, s.file.Close()))
 	s.file = readOnly
-	if err := f.Append([]Run{newRun(r, 0, run.To.Next, 10, 100)}, nil); err == nil || f.Check() == nil || f.Head().Parts[0].Next != run.To.Next {
-		t.Fatalf("%v, %v, %+v", err, f.Check(), f.Head())
+	if err := f.Append([]Batch{newBatch(r, 0, batch.To.Next, 10, 100)}, nil); err == nil || f.Check() == nil || f.Header().Partitions[0].Next != batch.To.Next {
+		t.Fatalf("%v, %v, %+v", err, f.Check(), f.Header())
 	}
 	must(t, f.Remove())
 	if left, _ := os.ReadDir(d.path); len(left) > 0 {
@@ -455,10 +455,10 @@ func TestWriteThatFails(t *testing.T) {
 }
 
 // A file that ended the node while it was opened does not do so again.
-func TestFileThatEndedTheNode(t *testing.T) {
+func TestFileThatCrashedTheNode(t *testing.T) {
 	d := NewDir(t.TempDir(), 0)
 	must(t, open(t, d, "orders").Close())
-	must(t, os.WriteFile(d.name("orders")+".opening", nil, 0o600))
+	must(t, os.WriteFile(d.filePath("orders")+".opening", nil, 0o600))
 	if _, err := d.Open("orders"); !errors.Is(err, ErrDamaged) || d.Has("orders") {
 		t.Fatal(err)
 	}
@@ -470,36 +470,36 @@ func TestLimit(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 3))
 	d := NewDir(t.TempDir(), 4<<20)
 	small, large := open(t, d, "Orders"), open(t, d, "orders")
-	must(t, small.Append([]Run{newRun(r, 0, 0, 10, 100)}, nil))
+	must(t, small.Append([]Batch{newBatch(r, 0, 0, 10, 100)}, nil))
 	var full *FullError
-	for !errors.As(large.Append([]Run{newRun(r, 0, large.Head().Parts[0].Next, 100, 4000)}, nil), &full) {
-		if used, most := d.Usage(); used > most*5/4 || large.Check() != nil && !errors.As(large.Check(), &full) {
-			t.Fatalf("%d of %d bytes: %v", used, most, large.Check())
+	for !errors.As(large.Append([]Batch{newBatch(r, 0, large.Header().Partitions[0].Next, 100, 4000)}, nil), &full) {
+		if used, limit := d.Usage(); used > limit*5/4 || large.Check() != nil && !errors.As(large.Check(), &full) {
+			t.Fatalf("%d of %d bytes: %v", used, limit, large.Check())
 		}
 	}
-	d.free = func(string) (int64, error) { return 1 << 20, nil }
+	d.freeSpace = func(string) (int64, error) { return 1 << 20, nil }
 	if small.Check() != nil || !errors.As(large.Check(), &full) {
 		t.Fatalf("the small file: %v; the large one: %v", small.Check(), large.Check())
 	}
 	must(t, large.Close())
 	must(t, d.KeepOnly(nil))
-	if _, err := os.Stat(large.rowsPath()); err == nil || d.Has("orders") || !d.Has("Orders") {
+	if _, err := os.Stat(large.segmentsPath()); err == nil || d.Has("orders") || !d.Has("Orders") {
 		t.Error("only the file that is not open must go")
 	}
 	checkSegments(t, small, 10)
 }
 
 // To remove a large file takes long. Other topics are written and read meanwhile.
-func TestRemovalStopsNoOtherTopic(t *testing.T) {
+func TestRemovalBlocksNoOtherTopic(t *testing.T) {
 	d := NewDir(t.TempDir(), 0)
 	must(t, open(t, d, "old").Close())
-	f, run := open(t, d, "orders"), newRun(rand.New(rand.NewPCG(1, 7)), 0, 0, 10, 100)
+	f, batch := open(t, d, "orders"), newBatch(rand.New(rand.NewPCG(1, 7)), 0, 0, 10, 100)
 	var other sync.WaitGroup
 	defer other.Wait()
 	use := sync.OnceFunc(func() {
 		done := make(chan error, 1)
 		other.Go(func() {
-			done <- errors.Join(f.Append([]Run{run}, nil), get(f, 0, offsetsOf(run.Records), func(*port.Record) bool { return true }))
+			done <- errors.Join(f.Append([]Batch{batch}, nil), get(f, 0, offsetsOf(batch.Records), func(*port.Record) bool { return true }))
 		})
 		select {
 		case err := <-done:
@@ -511,8 +511,8 @@ func TestRemovalStopsNoOtherTopic(t *testing.T) {
 		}
 	})
 	d.remove = func(path string) error { use(); return os.RemoveAll(path) }
-	if must(t, d.KeepOnly(nil)); d.Has("old") || f.Head().Parts[0].Rows != 10 {
-		t.Errorf("the old file is there: %v; the other has %+v", d.Has("old"), f.Head().Parts)
+	if must(t, d.KeepOnly(nil)); d.Has("old") || f.Header().Partitions[0].Rows != 10 {
+		t.Errorf("the old file is there: %v; the other has %+v", d.Has("old"), f.Header().Partitions)
 	}
 }
 
@@ -539,25 +539,25 @@ func FuzzRecord(f *testing.F) {
 }
 
 // A lazy sweep does not write a segment again for a few rows.
-func TestLazySweep(t *testing.T) {
+func TestLazyCompaction(t *testing.T) {
 	d := NewDir(t.TempDir(), 0)
 	d.segmentBytes = 1
 	f, keep, pauses := open(t, d, "orders"), []port.Offset{}, 0
 	for i, dead := range []port.Offset{1, 20} {
-		run := Run{From: port.Offset(100 * i), To: Place{Next: port.Offset(100 * (i + 1))}}
-		for at := run.From; at < run.To.Next; at++ {
-			if run.Records = append(run.Records, port.Record{Offset: at, Key: []byte("k")}); at >= run.From+dead {
+		batch := Batch{From: port.Offset(100 * i), To: Checkpoint{Next: port.Offset(100 * (i + 1))}}
+		for at := batch.From; at < batch.To.Next; at++ {
+			if batch.Records = append(batch.Records, port.Record{Offset: at, Key: []byte("k")}); at >= batch.From+dead {
 				keep = append(keep, at)
 			}
 		}
-		must(t, f.Append([]Run{run}, nil))
+		must(t, f.Append([]Batch{batch}, nil))
 	}
-	w := &Sweep{File: f, To: []port.Offset{200}, Keep: [][]port.Offset{keep}, Lazy: true, Pause: func(time.Duration) { pauses++ }}
-	if must(t, sweep(w)); f.Head().Parts[0].Rows != 180 || pauses == 0 {
-		t.Errorf("%d rows stay, want 180; %d pauses", f.Head().Parts[0].Rows, pauses)
+	c := &Compaction{File: f, To: []port.Offset{200}, Keep: [][]port.Offset{keep}, Lazy: true, Pause: func(time.Duration) { pauses++ }}
+	if must(t, compact(c)); f.Header().Partitions[0].Rows != 180 || pauses == 0 {
+		t.Errorf("%d rows stay, want 180; %d pauses", f.Header().Partitions[0].Rows, pauses)
 	}
 	// The first segment may have a value whose deletion was in the second.
-	if _, err := scan(f, 0, 199); !errors.Is(err, ErrLeftOut) {
+	if _, err := scan(f, 0, 199); !errors.Is(err, ErrRowsMissing) {
 		t.Errorf("a scan of the swept rows: %v", err)
 	}
 }
@@ -566,10 +566,10 @@ func TestLazySweep(t *testing.T) {
 func TestSegmentIsFreedInPieces(t *testing.T) {
 	d := NewDir(t.TempDir(), 0)
 	d.segmentBytes = 256 << 10
-	f, run := open(t, d, "orders"), newRun(rand.New(rand.NewPCG(1, 7)), 0, 0, 500, 1000)
-	must(t, f.Append([]Run{run}, nil))
+	f, batch := open(t, d, "orders"), newBatch(rand.New(rand.NewPCG(1, 7)), 0, 0, 500, 1000)
+	must(t, f.Append([]Batch{batch}, nil))
 	name, size := f.segments[0].file.Name(), f.segments[0].size
-	must(t, sweep(&Sweep{File: f, To: []port.Offset{run.To.Next}, Keep: [][]port.Offset{nil}, Pause: func(time.Duration) {
+	must(t, compact(&Compaction{File: f, To: []port.Offset{batch.To.Next}, Keep: [][]port.Offset{nil}, Pause: func(time.Duration) {
 		var now int64
 		if info, err := os.Stat(name); err == nil {
 			now = info.Size()
@@ -585,34 +585,34 @@ func TestSegmentIsFreedInPieces(t *testing.T) {
 }
 
 // To weigh a large file takes long too, even if nothing in it can go.
-func TestSweepPausesAfterEachSegmentThatStays(t *testing.T) {
+func TestCompactionPausesAfterEachUnchangedSegment(t *testing.T) {
 	d := NewDir(t.TempDir(), 0)
 	d.segmentBytes = 1
 	f, pauses := open(t, d, "orders"), 0
 	for at := range port.Offset(5) {
-		must(t, f.Append([]Run{{From: at, To: Place{Next: at + 1}, Records: []port.Record{{Offset: at, Key: []byte("k")}}}}, nil))
+		must(t, f.Append([]Batch{{From: at, To: Checkpoint{Next: at + 1}, Records: []port.Record{{Offset: at, Key: []byte("k")}}}}, nil))
 	}
-	must(t, sweep(&Sweep{File: f, To: []port.Offset{5}, Keep: [][]port.Offset{{0, 1, 2, 3, 4}}, Lazy: true, Pause: func(time.Duration) { pauses++ }}))
+	must(t, compact(&Compaction{File: f, To: []port.Offset{5}, Keep: [][]port.Offset{{0, 1, 2, 3, 4}}, Lazy: true, Pause: func(time.Duration) { pauses++ }}))
 	if pauses != 5 {
 		t.Errorf("%d pauses for %d segments", pauses, len(f.segments))
 	}
 }
 
 // A sweep misses no segment when another has made them fewer between its steps.
-func TestSweepsInTurn(t *testing.T) {
+func TestInterleavedCompactions(t *testing.T) {
 	d := NewDir(t.TempDir(), 0)
 	d.segmentBytes = 1
 	f := open(t, d, "orders")
 	for at := range port.Offset(4) {
-		must(t, f.Append([]Run{{From: at, To: Place{Next: at + 1}, Records: []port.Record{{Offset: at, Key: []byte("k")}}}}, nil))
+		must(t, f.Append([]Batch{{From: at, To: Checkpoint{Next: at + 1}, Records: []port.Record{{Offset: at, Key: []byte("k")}}}}, nil))
 	}
-	slow := &Sweep{File: f, To: []port.Offset{4}, Keep: [][]port.Offset{{0, 1, 3}}}
+	slow := &Compaction{File: f, To: []port.Offset{4}, Keep: [][]port.Offset{{0, 1, 3}}}
 	for range 2 {
 		_, err := slow.Step()
 		must(t, err)
 	}
-	must(t, sweep(&Sweep{File: f, To: []port.Offset{1}, Keep: [][]port.Offset{nil}}))
-	must(t, sweep(slow))
+	must(t, compact(&Compaction{File: f, To: []port.Offset{1}, Keep: [][]port.Offset{nil}}))
+	must(t, compact(slow))
 	if left, err := scan(f, 0, 0); err != nil || !slices.Equal(offsetsOf(left), []port.Offset{1, 3}) {
 		t.Errorf("left are %v; %v", offsetsOf(left), err)
 	}
@@ -620,20 +620,20 @@ func TestSweepsInTurn(t *testing.T) {
 
 // Bytes decide, not rows: one large record that changes all the time must not fill the disk between
 // small ones that stay.
-func TestLazySweepOfLargeRows(t *testing.T) {
-	f, run, keep := open(t, NewDir(t.TempDir(), 0), "orders"), Run{To: Place{Next: 1000}}, []port.Offset{}
-	for at := range run.To.Next {
+func TestLazyCompactionOfLargeRows(t *testing.T) {
+	f, batch, keep := open(t, NewDir(t.TempDir(), 0), "orders"), Batch{To: Checkpoint{Next: 1000}}, []port.Offset{}
+	for at := range batch.To.Next {
 		r := port.Record{Offset: at, Key: []byte("k")}
 		if at%50 == 7 {
 			r.Value = make([]byte, 100_000)
 		} else {
 			keep = append(keep, at)
 		}
-		run.Records = append(run.Records, r)
+		batch.Records = append(batch.Records, r)
 	}
-	must(t, f.Append([]Run{run}, nil))
-	must(t, sweep(&Sweep{File: f, To: []port.Offset{run.To.Next}, Keep: [][]port.Offset{keep}, Lazy: true}))
-	if part := f.Head().Parts[0]; part.Rows != int64(len(keep)) {
+	must(t, f.Append([]Batch{batch}, nil))
+	must(t, compact(&Compaction{File: f, To: []port.Offset{batch.To.Next}, Keep: [][]port.Offset{keep}, Lazy: true}))
+	if part := f.Header().Partitions[0]; part.Rows != int64(len(keep)) {
 		t.Errorf("%d rows of %d bytes stay, want %d", part.Rows, part.Bytes, len(keep))
 	}
 }
@@ -641,11 +641,13 @@ func TestLazySweepOfLargeRows(t *testing.T) {
 // Readers that hang keep their threads. Further ones give up, and the file stays.
 func TestReadersThatHangAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f, run, goOn := open(t, NewDir(t.TempDir(), 0), "t"), newRun(rand.New(rand.NewPCG(1, 5)), 0, 0, 1, 10), make(chan struct{})
-		must(t, f.Append([]Run{run}, nil))
+		f, batch, goOn := open(t, NewDir(t.TempDir(), 0), "t"), newBatch(rand.New(rand.NewPCG(1, 5)), 0, 0, 1, 10), make(chan struct{})
+		must(t, f.Append([]Batch{batch}, nil))
 		results := make(chan error, maxReaders+10)
 		for range cap(results) {
-			go func() { results <- get(f, 0, offsetsOf(run.Records), func(*port.Record) bool { <-goOn; return true }) }()
+			go func() {
+				results <- get(f, 0, offsetsOf(batch.Records), func(*port.Record) bool { <-goOn; return true })
+			}()
 		}
 		if time.Sleep(readerWait + time.Second); len(results) != 10 {
 			t.Errorf("%d readers have given up, want 10", len(results))

@@ -30,19 +30,19 @@ func dropBucket(tx *bbolt.Tx, name []byte) error {
 }
 
 // Save replaces the indexes and the note: all of them, or after a crash none.
-func (f *File) Save(indexes map[string]Chunks, note json.RawMessage) error {
-	saves := f.Head().Saves + 1
+func (f *File) Save(indexes map[string]Chunks, manifest json.RawMessage) error {
+	saves := f.Header().SaveCount + 1
 	counts := make(map[string]int)
 	var keys, values [][]byte
 	size, first := 0, true
 	flush := func(last bool) error {
 		if size > 0 {
-			if err := f.dir.room(f.topic, int64(size)); err != nil {
+			if err := f.dir.checkSpace(f.topic, int64(size)); err != nil {
 				return err
 			}
 		}
 		defer func() { keys, values, size, first = nil, nil, 0, false }()
-		return f.update(func(tx *bbolt.Tx, head *Head) error {
+		return f.update(func(tx *bbolt.Tx, header *Header) error {
 			if first { // a crash may have left an unfinished save in the bucket
 				if err := dropBucket(tx, indexBucket(saves)); err != nil {
 					return err
@@ -55,7 +55,7 @@ func (f *File) Save(indexes map[string]Chunks, note json.RawMessage) error {
 			if err != nil || !last {
 				return err
 			}
-			head.Saves, head.Chunks, head.Note = saves, counts, note
+			header.SaveCount, header.Chunks, header.Manifest = saves, counts, manifest
 			return dropBucket(tx, indexBucket(saves-1))
 		})
 	}
@@ -64,7 +64,7 @@ func (f *File) Save(indexes map[string]Chunks, note json.RawMessage) error {
 			key := chunkKey(name, counts[name])
 			counts[name]++
 			keys = append(keys, key)
-			values = append(values, seal(uint32(saves), key, slices.Concat(make([]byte, sealBytes), chunk)))
+			values = append(values, putChecksum(uint32(saves), key, slices.Concat(make([]byte, checksumBytes), chunk)))
 			size += len(chunk)
 			if size < 4*stepBytes {
 				return nil
@@ -81,14 +81,14 @@ func (f *File) Save(indexes map[string]Chunks, note json.RawMessage) error {
 // Index returns the chunks of a saved index.
 func (f *File) Index(name string) Chunks {
 	return func(emit func([]byte) error) error {
-		head := f.Head()
+		header := f.Header()
 		var chunk []byte
-		for i := range head.Chunks[name] {
+		for i := range header.Chunks[name] {
 			err := f.view(func(tx *bbolt.Tx) error {
 				key := chunkKey(name, i)
-				if b := tx.Bucket(indexBucket(head.Saves)); b != nil {
+				if b := tx.Bucket(indexBucket(header.SaveCount)); b != nil {
 					f.preload(b, key)
-					if value, ok := unseal(uint32(head.Saves), key, b.Get(key)); ok {
+					if value, ok := verifyChecksum(uint32(header.SaveCount), key, b.Get(key)); ok {
 						chunk = append(chunk[:0], value...)
 						return nil
 					}

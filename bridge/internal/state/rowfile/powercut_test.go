@@ -18,40 +18,40 @@ import (
 
 // content is all that a file with two partitions and one index has.
 type content struct {
-	rows        [2][]port.Record
-	next        [2]port.Offset
-	note, index string
+	rows            [2][]port.Record
+	next            [2]port.Offset
+	manifest, index string
 
-	// swept: a sweep is under way, so of the rows before these offsets only those that stay must be there.
-	swept [2]port.Offset
+	// compactedTo: a sweep is under way, so of the rows before these offsets only those that stay must be there.
+	compactedTo [2]port.Offset
 }
 
 func (c content) String() string {
-	return fmt.Sprintf("%d and %d rows before %v, the note %q and an index of %d bytes", len(c.rows[0]), len(c.rows[1]), c.next, c.note, len(c.index))
+	return fmt.Sprintf("%d and %d rows before %v, the note %q and an index of %d bytes", len(c.rows[0]), len(c.rows[1]), c.next, c.manifest, len(c.index))
 }
 
-// stays reports whether a row outlasts a sweep up to an offset.
-func stays(r port.Record, to port.Offset) bool { return r.Offset >= to || (r.Offset+to)%3 == 0 }
+// isKept reports whether a row outlasts a sweep up to an offset.
+func isKept(r port.Record, to port.Offset) bool { return r.Offset >= to || (r.Offset+to)%3 == 0 }
 
 func contentOf(f *File) (c content, err error) {
 	for p := range int32(len(c.rows)) {
-		c.next[p] = f.Head().Parts[p].Next
+		c.next[p] = f.Header().Partitions[p].Next
 		c.rows[p], err = scan(f, p, 0)
 		if err != nil {
 			return c, err
 		}
 	}
 	chunks, err := index(f, "keys")
-	c.note, c.index = string(f.Head().Note), string(chunks)
+	c.manifest, c.index = string(f.Header().Manifest), string(chunks)
 	return c, err
 }
 
-func (c content) fits(want content) bool {
+func (c content) matches(want content) bool {
 	for p, rest := range c.rows {
 		for _, r := range want.rows[p] {
 			if len(rest) > 0 && reflect.DeepEqual(rest[0], r) {
 				rest = rest[1:]
-			} else if stays(r, want.swept[p]) {
+			} else if isKept(r, want.compactedTo[p]) {
 				return false
 			}
 		}
@@ -59,7 +59,7 @@ func (c content) fits(want content) bool {
 			return false
 		}
 	}
-	return c.next == want.next && c.note == want.note && c.index == want.index
+	return c.next == want.next && c.manifest == want.manifest && c.index == want.index
 }
 
 // An owner writes to a file, and notes what a loss of power may leave of it.
@@ -108,38 +108,38 @@ func (o *owner) commit(write func() error) error {
 
 func (o *owner) append() error {
 	p := o.r.Int32N(2)
-	run := newRun(o.r, p, o.has.next[p], 1+o.r.IntN(12), 2000)
-	if run.From%3 == 0 { // some rows are packed
-		for i, r := range run.Records {
-			run.Records[i], _ = debeziumRow("orders", r.Offset)
+	batch := newBatch(o.r, p, o.has.next[p], 1+o.r.IntN(12), 2000)
+	if batch.From%3 == 0 { // some rows are packed
+		for i, r := range batch.Records {
+			batch.Records[i], _ = debeziumRow("orders", r.Offset)
 		}
 	}
-	o.has.rows[p] = slices.Concat(o.has.rows[p], run.Records)
-	o.has.next[p] = run.To.Next
-	o.has.note = fmt.Sprint(o.r.Int())
-	return o.file.Append([]Run{run}, []byte(o.has.note))
+	o.has.rows[p] = slices.Concat(o.has.rows[p], batch.Records)
+	o.has.next[p] = batch.To.Next
+	o.has.manifest = fmt.Sprint(o.r.Int())
+	return o.file.Append([]Batch{batch}, []byte(o.has.manifest))
 }
 
 func (o *owner) save(chunks ...[]byte) error {
-	o.has.note, o.has.index = fmt.Sprint(o.r.Int()), string(slices.Concat(chunks...))
+	o.has.manifest, o.has.index = fmt.Sprint(o.r.Int()), string(slices.Concat(chunks...))
 	return o.commit(func() error {
-		return o.file.Save(map[string]Chunks{"keys": chunksOf(chunks...)}, []byte(o.has.note))
+		return o.file.Save(map[string]Chunks{"keys": chunksOf(chunks...)}, []byte(o.has.manifest))
 	})
 }
 
-func (o *owner) sweep() error {
-	w := &Sweep{File: o.file, Pause: func(time.Duration) {}} // with pauses it frees segments piece by piece
+func (o *owner) compact() error {
+	c := &Compaction{File: o.file, Pause: func(time.Duration) {}} // with pauses it frees segments piece by piece
 	during := o.has
 	for p, rows := range during.rows {
 		to := port.Offset(o.r.Int64N(int64(o.has.next[p]) + 1))
-		during.swept[p] = to
-		o.has.rows[p] = slices.DeleteFunc(slices.Clone(rows), func(r port.Record) bool { return !stays(r, to) })
+		during.compactedTo[p] = to
+		o.has.rows[p] = slices.DeleteFunc(slices.Clone(rows), func(r port.Record) bool { return !isKept(r, to) })
 		offsets := offsetsOf(o.has.rows[p])
 		before, _ := slices.BinarySearch(offsets, to)
-		w.To, w.Keep = append(w.To, to), append(w.Keep, offsets[:before])
+		c.To, c.Keep = append(c.To, to), append(c.Keep, offsets[:before])
 	}
 	o.safe.May(during)
-	if err := sweep(w); err != nil {
+	if err := compact(c); err != nil {
 		return err
 	}
 	return o.commit(o.file.Commit)
@@ -154,7 +154,7 @@ func (o *owner) work() (err error) {
 		case 2:
 			err = o.save(slices.Repeat([]byte{byte(i)}, o.r.IntN(9000)), []byte("another chunk"))
 		case 3:
-			err = o.sweep()
+			err = o.compact()
 		default:
 			err = o.append()
 		}
@@ -168,7 +168,7 @@ func (o *owner) work() (err error) {
 // read returns what a file has, and an error unless the model allows that after a step.
 func (o *owner) read(f *File, step int) (content, error) {
 	got, err := contentOf(f)
-	if allowed := o.safe.At(step); err == nil && !slices.ContainsFunc(allowed, got.fits) {
+	if allowed := o.safe.At(step); err == nil && !slices.ContainsFunc(allowed, got.matches) {
 		err = fmt.Errorf("the file has %v, want one of %v", got, allowed)
 	}
 	return got, err
@@ -217,7 +217,7 @@ func TestCommitsSurviveAPowerCut(t *testing.T) {
 
 // A process is killed at each step of a sweep. The next one may find a commit that was written and not
 // synced. If it removes the old segments on the strength of that, a loss of power takes the whole file.
-func TestPowerCutAfterAKilledSweep(t *testing.T) {
+func TestPowerCutAfterAKilledCompaction(t *testing.T) {
 	powercut.Run(t, func() {
 		for steps, killed := 0, true; killed; steps++ {
 			path := t.TempDir()
@@ -225,7 +225,7 @@ func TestPowerCutAfterAKilledSweep(t *testing.T) {
 			o.open(t, path)
 			must(t, errors.Join(o.append(), o.append(), o.commit(o.file.Commit)))
 			o.disk.KillAfter(steps)
-			err := errors.Join(o.sweep(), o.file.close())
+			err := errors.Join(o.compact(), o.file.close())
 			killed = o.disk.Restart()
 			if !killed {
 				must(t, err)
@@ -261,17 +261,17 @@ func TestSettingsSurviveAPowerCut(t *testing.T) {
 			noted := powercut.NewModel(disk, uint64(0))
 			for _, hash := range []uint64{1, 22222, 3} {
 				noted.May(hash)
-				_, err := stateDir(path).RunsWith("orders", map[string]uint64{"keys": hash})
+				_, err := stateDir(path).SaveSettings("orders", map[string]uint64{"keys": hash})
 				must(t, err)
 				noted.Must(hash)
 			}
 			disk.Check(rand.New(rand.NewPCG(seed, 0)), func(path string, step int) error {
 				d, allowed := stateDir(path), noted.At(step)
 				writing := len(allowed) > 1 // then the file may have anything, which counts as a change
-				if got := d.RanWith("orders", "keys"); !writing && got != allowed[0] {
+				if got := d.SavedSettings("orders", "keys"); !writing && got != allowed[0] {
 					return fmt.Errorf("the hash is %d, want %d", got, allowed[0])
 				}
-				changed, err := d.RunsWith("orders", map[string]uint64{"keys": 4})
+				changed, err := d.SaveSettings("orders", map[string]uint64{"keys": 4})
 				if allowed[0] != 0 && changed["keys"] == 0 {
 					return errors.New("new settings do not count as a change")
 				}

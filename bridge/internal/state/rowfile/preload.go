@@ -56,7 +56,7 @@ func (f *File) preload(b *bbolt.Bucket, key []byte) {
 func (f *File) preloadPages(into *page, first, n int64) {
 	const atOnce = 8 // pages for each hint; the kernel may cut a longer read-ahead short
 	for i := int64(0); i < n; i += atOnce {
-		willRead(f.raw, (first+i)*pageSize, min(atOnce, n-i)*pageSize)
+		adviseWillNeed(f.raw, (first+i)*pageSize, min(atOnce, n-i)*pageSize)
 	}
 	for i := range n {
 		_, _ = f.raw.ReadAt(into[:], (first+i)*pageSize)

@@ -15,14 +15,14 @@ import (
 // page faults. This also notices if bbolt changes its pages.
 func TestColdFileIsPreloaded(t *testing.T) {
 	r, d := rand.New(rand.NewPCG(1, 0)), NewDir(t.TempDir(), 0)
-	f, run := open(t, d, "t"), newRun(r, 0, 0, 20_000, 2000)
-	must(t, f.Append([]Run{run}, nil))
+	f, batch := open(t, d, "t"), newBatch(r, 0, 0, 20_000, 2000)
+	must(t, f.Append([]Batch{batch}, nil))
 	chunk := bytes.Repeat([]byte("x"), 256<<10)
 	must(t, f.Save(map[string]Chunks{"i": chunksOf(chunk, chunk, chunk, chunk, chunk, chunk)}, nil))
 	must(t, f.Close())
 	var scattered []port.Offset
-	for i := 0; i < len(run.Records); i += 50 {
-		scattered = append(scattered, run.Records[i].Offset)
+	for i := 0; i < len(batch.Records); i += 50 {
+		scattered = append(scattered, batch.Records[i].Offset)
 	}
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()

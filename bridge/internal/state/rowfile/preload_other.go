@@ -4,10 +4,10 @@ package rowfile
 
 import "os"
 
-const firstMapping = 0 // on Windows, bbolt would grow the file to the size of its memory map
+const initialMmapSize = 0 // on Windows, bbolt would grow the file to the size of its memory map
 
-func willRead(*os.File, int64, int64) {}
+func adviseWillNeed(*os.File, int64, int64) {}
 
-func noReadAhead(*os.File) {}
+func adviseRandom(*os.File) {}
 
 func readCached(*os.File, []byte, int64) bool { return false }

@@ -18,27 +18,27 @@ import (
 // stepBytes is how many bytes of rows or chunks are read at a time, plus one block or chunk.
 const stepBytes = 2 << 20
 
-// A spot is a block and its file.
-type spot struct {
-	file   *os.File
-	models []model
+// A blockRef is a block and its file.
+type blockRef struct {
+	file         *os.File
+	dictionaries []dictionary
 	block
 }
 
-// moved reports whether a sweep has moved a block. A read that began before may have got anything.
-func (s spot) moved() bool {
+// wasMoved reports whether a sweep has moved a block. A read that began before may have got anything.
+func (s blockRef) wasMoved() bool {
 	_, err := s.file.Stat()
 	return errors.Is(err, os.ErrClosed)
 }
 
-// spots calls yield with the blocks of a partition, beginning with the first that ends at or after the offset
+// eachBlockFrom calls yield with the blocks of a partition, beginning with the first that ends at or after the offset
 // from. The caller holds mu.
-func (f *File) spots(partition int32, from port.Offset, yield func(spot) bool) {
+func (f *File) eachBlockFrom(partition int32, from port.Offset, yield func(blockRef) bool) {
 	spans := f.spans[partition]
 	after := sort.Search(len(spans), func(i int) bool { return spans[i].first > from })
 	for _, s := range spans[max(after-1, 0):] {
 		for _, b := range s.blocks[s.find(from):] {
-			if !yield(spot{s.in.file, s.in.models, b}) {
+			if !yield(blockRef{s.segment.file, s.segment.dictionaries, b}) {
 				return
 			}
 		}
@@ -67,7 +67,7 @@ const stepBlocks = 64
 
 // A lookup is a step of GetAll.
 type lookup struct {
-	spots  []spot
+	blocks []blockRef
 	size   int // the bytes of all spots together
 	b      []byte
 	record []byte // the last one that was unpacked
@@ -76,9 +76,9 @@ type lookup struct {
 
 // A lookupPart is what a lookup has for one of the wants.
 type lookupPart struct {
-	want        int
-	offsets     []port.Offset
-	spots, size int
+	want         int
+	offsets      []port.Offset
+	blocks, size int
 }
 
 var lookups = sync.Pool{New: func() any { return new(lookup) }}
@@ -86,22 +86,22 @@ var lookups = sync.Pool{New: func() any { return new(lookup) }}
 // locate adds to l the blocks that may contain the offsets, until l is full or the offsets stop rising. It
 // returns how many offsets it has covered. The caller holds mu.
 func (f *File) locate(l *lookup, want int, partition int32, offsets []port.Offset) (n int) {
-	before := len(l.spots)
+	before := len(l.blocks)
 	size := l.size
 	for ; n < len(offsets) && (n == 0 || offsets[n] > offsets[n-1]); n++ {
-		if len(l.spots) > before && offsets[n] <= l.spots[len(l.spots)-1].last {
+		if len(l.blocks) > before && offsets[n] <= l.blocks[len(l.blocks)-1].last {
 			continue
 		}
-		if len(l.spots) == stepBlocks || l.size >= stepBytes {
+		if len(l.blocks) == stepBlocks || l.size >= stepBytes {
 			break
 		}
-		f.spots(partition, offsets[n], func(s spot) bool {
-			l.spots = append(l.spots, s)
+		f.eachBlockFrom(partition, offsets[n], func(s blockRef) bool {
+			l.blocks = append(l.blocks, s)
 			l.size += int(s.size)
 			return false
 		})
 	}
-	l.parts = append(l.parts, lookupPart{want, offsets[:n], len(l.spots) - before, l.size - size})
+	l.parts = append(l.parts, lookupPart{want, offsets[:n], len(l.blocks) - before, l.size - size})
 	return n
 }
 
@@ -110,7 +110,7 @@ type cursor struct{ want, offset int }
 
 // plan makes a lookup for the offsets after a cursor, and returns how far it reaches.
 func (f *File) plan(l *lookup, wants []port.RowsWanted, at cursor) cursor {
-	l.spots, l.size, l.parts = l.spots[:0], 0, l.parts[:0]
+	l.blocks, l.size, l.parts = l.blocks[:0], 0, l.parts[:0]
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	for ; at.want < len(wants); at = (cursor{want: at.want + 1}) {
@@ -133,8 +133,8 @@ const (
 // ErrBusy means that the disk is slow. The file is as good as before.
 var ErrBusy = errors.New("too many readers wait for the disk")
 
-// enter takes a slot of readers.
-func (d *Dir) enter() error {
+// acquireReader takes a slot of readers.
+func (d *Dir) acquireReader() error {
 	select {
 	case d.readers <- struct{}{}:
 		return nil
@@ -154,7 +154,7 @@ func (f *File) GetAll(wants []port.RowsWanted, found func(want int, r *port.Reco
 	if !slices.ContainsFunc(wants, func(w port.RowsWanted) bool { return len(w.Offsets) > 0 }) {
 		return nil
 	}
-	if err := f.dir.enter(); err != nil {
+	if err := f.dir.acquireReader(); err != nil {
 		return err
 	}
 	defer func() { <-f.dir.readers }()
@@ -164,18 +164,18 @@ func (f *File) GetAll(wants []port.RowsWanted, found func(want int, r *port.Reco
 		for at := (cursor{}); at.want < len(wants); {
 			next := f.plan(l, wants, at)
 			l.b = slices.Grow(l.b[:0], l.size)[:l.size]
-			err := readBlocks(l.spots, l.b)
-			if err != nil && f.failed.Load() == nil && slices.ContainsFunc(l.spots, spot.moved) {
+			err := readBlocks(l.blocks, l.b)
+			if err != nil && f.failed.Load() == nil && slices.ContainsFunc(l.blocks, blockRef.wasMoved) {
 				continue
 			} else if err != nil {
 				return err
 			}
-			spots, b := l.spots, l.b
+			refs, b := l.blocks, l.b
 			for _, p := range l.parts {
-				if more, err := l.pick(spots[:p.spots], b[:p.size], p.offsets, func(r *port.Record) bool { return found(p.want, r) }); err != nil || !more {
+				if more, err := l.emitRecords(refs[:p.blocks], b[:p.size], p.offsets, func(r *port.Record) bool { return found(p.want, r) }); err != nil || !more {
 					return err
 				}
-				spots, b = spots[p.spots:], b[p.size:]
+				refs, b = refs[p.blocks:], b[p.size:]
 			}
 			at = next
 		}
@@ -183,18 +183,18 @@ func (f *File) GetAll(wants []port.RowsWanted, found func(want int, r *port.Reco
 	})
 }
 
-var errEnough = errors.New("no more rows are wanted")
+var errStopReading = errors.New("no more rows are wanted")
 
-// pick is GetAll for one partition, in blocks that were read. It returns what found has last returned.
-func (l *lookup) pick(spots []spot, b []byte, offsets []port.Offset, found func(*port.Record) bool) (more bool, _ error) {
+// emitRecords is GetAll for one partition, in blocks that were read. It returns what found has last returned.
+func (l *lookup) emitRecords(refs []blockRef, b []byte, offsets []port.Offset, found func(*port.Record) bool) (more bool, _ error) {
 	more = true
 	var r port.Record
-	err := eachRow(spots, b, func(at port.Offset, row storedRow) (err error) {
+	err := eachRow(refs, b, func(at port.Offset, row storedRow) (err error) {
 		for ; more && len(offsets) > 0 && offsets[0] < at; offsets = offsets[1:] {
 			more = found(nil)
 		}
 		if !more || len(offsets) == 0 {
-			return errEnough
+			return errStopReading
 		}
 		if offsets[0] > at {
 			return nil
@@ -206,7 +206,7 @@ func (l *lookup) pick(spots []spot, b []byte, offsets []port.Offset, found func(
 		}
 		return err
 	})
-	if err == errEnough {
+	if err == errStopReading {
 		return more, nil
 	}
 	for ; err == nil && more && len(offsets) > 0; offsets = offsets[1:] {
@@ -224,58 +224,58 @@ func decodeRow(at port.Offset, row storedRow, buffer *[]byte) (port.Record, erro
 	r, _, ok := ReadRecord(record)
 	r.Offset = at
 	if !ok {
-		return r, errRow
+		return r, errDamagedRow
 	}
 	return r, nil
 }
 
-// step returns the blocks of a partition that are read next, up to the one that has until.
-func (f *File) step(partition int32, from, until port.Offset) (spots []spot, size int) {
+// nextBlocks returns the blocks of a partition that are read next, up to the one that has until.
+func (f *File) nextBlocks(partition int32, from, until port.Offset) (refs []blockRef, size int) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	f.spots(partition, from, func(s spot) bool {
-		spots = append(spots, s)
+	f.eachBlockFrom(partition, from, func(s blockRef) bool {
+		refs = append(refs, s)
 		size += int(s.size)
-		most := stepBytes
-		if len(s.models) > 0 { // packed rows grow tenfold
-			most /= 16
+		limit := stepBytes
+		if len(s.dictionaries) > 0 { // packed rows grow tenfold
+			limit /= 16
 		}
-		return size < most && s.last < until
+		return size < limit && s.last < until
 	})
-	return spots, size
+	return refs, size
 }
 
 // readBlocks reads blocks into b, which has their size, and checks them.
-func readBlocks(spots []spot, b []byte) error {
+func readBlocks(refs []blockRef, b []byte) error {
 	type read struct {
 		file *os.File
 		at   int64
 		into []byte
 	}
 	waiting := make([]read, 0, stepBlocks)
-	for i, rest := 0, b; i < len(spots); {
-		file := spots[i].file
-		at := spots[i].at
+	for i, rest := 0, b; i < len(refs); {
+		file := refs[i].file
+		at := refs[i].at
 		size := int64(0)
-		for ; i < len(spots) && spots[i].file == file && spots[i].at == at+size; i++ { // neighbours are read together
-			size += int64(spots[i].size)
+		for ; i < len(refs) && refs[i].file == file && refs[i].at == at+size; i++ { // neighbours are read together
+			size += int64(refs[i].size)
 		}
 		if !readCached(file, rest[:size], at) {
-			willRead(file, at, size) // the disk reads them side by side
+			adviseWillNeed(file, at, size) // the disk reads them side by side
 			waiting = append(waiting, read{file, at, rest[:size]})
 		}
 		rest = rest[size:]
 	}
 	for _, r := range waiting {
 		if _, err := r.file.ReadAt(r.into, r.at); err == io.EOF {
-			return errRow
+			return errDamagedRow
 		} else if err != nil {
 			return err
 		}
 	}
-	for _, s := range spots {
-		if crc32.Checksum(b[:s.size], castagnoli) != s.sum {
-			return errRow
+	for _, s := range refs {
+		if crc32.Checksum(b[:s.size], castagnoli) != s.checksum {
+			return errDamagedRow
 		}
 		b = b[s.size:]
 	}
@@ -283,23 +283,23 @@ func readBlocks(spots []spot, b []byte) error {
 }
 
 // eachRow calls row with each offset and row in blocks that were read.
-func eachRow(spots []spot, all []byte, row func(port.Offset, storedRow) error) error {
-	for _, s := range spots {
+func eachRow(refs []blockRef, all []byte, row func(port.Offset, storedRow) error) error {
+	for _, s := range refs {
 		b := all[:s.size]
 		at := port.Offset(0)
 		for all = all[s.size:]; len(b) > 0; {
 			distance, n := binary.Uvarint(b)
 			if n <= 0 || len(b) < n+4 {
-				return errRow
+				return errDamagedRow
 			}
 			length := binary.LittleEndian.Uint32(b[n:])
-			size := int(length &^ packedFlag)
+			size := int(length &^ compressedFlag)
 			if size > len(b)-n-4 {
-				return errRow
+				return errDamagedRow
 			}
 			end := n + 4 + size
 			at += port.Offset(distance)
-			if err := row(at, storedRow{b[n+4 : end : end], length&packedFlag != 0, s.models}); err != nil {
+			if err := row(at, storedRow{b[n+4 : end : end], length&compressedFlag != 0, s.dictionaries}); err != nil {
 				return err
 			}
 			b = b[end:]
@@ -308,30 +308,30 @@ func eachRow(spots []spot, all []byte, row func(port.Offset, storedRow) error) e
 	return nil
 }
 
-var errRow = fmt.Errorf("%w: a row is not as it was written", ErrDamaged)
+var errDamagedRow = fmt.Errorf("%w: a row is not as it was written", ErrDamaged)
 
 // readRows is readBlocks and eachRow.
-func readRows(spots []spot, b []byte, row func(port.Offset, storedRow) error) error {
-	if err := readBlocks(spots, b); err != nil {
+func readRows(refs []blockRef, b []byte, row func(port.Offset, storedRow) error) error {
+	if err := readBlocks(refs, b); err != nil {
 		return err
 	}
-	return eachRow(spots, b, row)
+	return eachRow(refs, b, row)
 }
 
 // Scan calls emit with the records of a partition from an offset on, some at a time. Nothing may
 // write meanwhile.
 func (f *File) Scan(partition int32, from port.Offset, emit func([]port.Record) error) error {
-	if from < f.Head().Parts[partition].Whole {
-		return ErrLeftOut
+	if from < f.Header().Partitions[partition].CompleteFrom {
+		return ErrRowsMissing
 	}
-	for end := f.Head().Parts[partition].Next; ; {
-		spots, size := f.step(partition, from, end)
-		if len(spots) == 0 {
+	for end := f.Header().Partitions[partition].Next; ; {
+		refs, size := f.nextBlocks(partition, from, end)
+		if len(refs) == 0 {
 			return f.guard(func() error { return nil })
 		}
 		var records []port.Record
 		var err error
-		records, from, err = f.scanStep(spots, size, from)
+		records, from, err = f.scanStep(refs, size, from)
 		if err != nil {
 			return err
 		}
@@ -343,25 +343,25 @@ func (f *File) Scan(partition int32, from port.Offset, emit func([]port.Record) 
 
 // scanStep reads blocks of a size, and returns their records in [from, next). It ends early when it has
 // unpacked stepBytes bytes.
-func (f *File) scanStep(spots []spot, size int, from port.Offset) (records []port.Record, next port.Offset, err error) {
-	next = spots[len(spots)-1].last + 1
-	unpacked := 0
+func (f *File) scanStep(refs []blockRef, size int, from port.Offset) (records []port.Record, next port.Offset, err error) {
+	next = refs[len(refs)-1].last + 1
+	decompressed := 0
 	add := func(at port.Offset, row storedRow) error {
 		if at < from {
 			return nil
 		}
-		if unpacked >= stepBytes {
+		if decompressed >= stepBytes {
 			next = at
-			return errEnough
+			return errStopReading
 		}
 		var buffer []byte
 		r, err := decodeRow(at, row, &buffer)
 		records = append(records, r)
-		unpacked += len(buffer)
+		decompressed += len(buffer)
 		return err
 	}
 	err = f.guard(func() error {
-		if err := readRows(spots, make([]byte, size), add); err != errEnough {
+		if err := readRows(refs, make([]byte, size), add); err != errStopReading {
 			return err
 		}
 		return nil

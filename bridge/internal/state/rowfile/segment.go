@@ -28,16 +28,16 @@ type segment struct {
 	file *os.File
 
 	// File.mu guards these once the file has the segment.
-	size      int64
-	spans     map[int32]*span
-	models    []model // only appended to
-	committed int64   // bytes of the blocks whose entries bbolt has, or is getting
-	entries   []byte  // the encoded entries of the blocks that are not committed yet
+	size         int64
+	spans        map[int32]*span
+	dictionaries []dictionary // only appended to
+	committed    int64        // bytes of the blocks whose entries bbolt has, or is getting
+	entries      []byte       // the encoded entries of the blocks that are not committed yet
 }
 
 // A span is the blocks of a partition in a segment. It has at least one.
 type span struct {
-	in          *segment
+	segment     *segment
 	first       port.Offset
 	rows, bytes int64
 	blocks      []block
@@ -46,16 +46,16 @@ type span struct {
 func (s *span) last() port.Offset { return s.blocks[len(s.blocks)-1].last }
 
 type block struct {
-	last      port.Offset
-	at        int64
-	size, sum uint32
+	last           port.Offset
+	at             int64
+	size, checksum uint32
 }
 
-// An entry describes the next block of a segment.
-type entry struct {
-	partition       int32
-	first, last     port.Offset
-	rows, size, sum uint32
+// An blockEntry describes the next block of a segment.
+type blockEntry struct {
+	partition            int32
+	first, last          port.Offset
+	rows, size, checksum uint32
 }
 
 const (
@@ -67,58 +67,58 @@ const (
 	blockBytes = 4 << 10
 )
 
-func (e *entry) append(b []byte) []byte {
-	for _, n := range [...]uint64{uint64(e.partition), uint64(e.first), uint64(e.last - e.first), uint64(e.rows), uint64(e.size), uint64(e.sum)} {
+func (e *blockEntry) append(b []byte) []byte {
+	for _, n := range [...]uint64{uint64(e.partition), uint64(e.first), uint64(e.last - e.first), uint64(e.rows), uint64(e.size), uint64(e.checksum)} {
 		b = binary.AppendUvarint(b, n)
 	}
 	return b
 }
 
-func readEntry(b []byte) (_ entry, rest []byte, ok bool) {
+func readEntry(b []byte) (_ blockEntry, rest []byte, ok bool) {
 	var v [6]uint64
 	for i := range v {
 		n := 0
 		v[i], n = binary.Uvarint(b)
 		if n <= 0 {
-			return entry{}, nil, false
+			return blockEntry{}, nil, false
 		}
 		b = b[n:]
 	}
-	return entry{int32(v[0]), port.Offset(v[1]), port.Offset(v[1] + v[2]), uint32(v[3]), uint32(v[4]), uint32(v[5])}, b, v[4] > 0
+	return blockEntry{int32(v[0]), port.Offset(v[1]), port.Offset(v[1] + v[2]), uint32(v[3]), uint32(v[4]), uint32(v[5])}, b, v[4] > 0
 }
 
 // add notes a block at the end. It returns the partition's span if that is new.
-func (s *segment) add(e entry) (added *span) {
+func (s *segment) add(e blockEntry) (added *span) {
 	p := s.spans[e.partition]
 	if p == nil {
-		p = &span{in: s, first: e.first}
+		p = &span{segment: s, first: e.first}
 		s.spans[e.partition], added = p, p
 	}
-	p.blocks = append(p.blocks, block{e.last, s.size, e.size, e.sum})
+	p.blocks = append(p.blocks, block{e.last, s.size, e.size, e.checksum})
 	p.rows += int64(e.rows)
 	p.bytes += int64(e.size)
 	s.size += int64(e.size)
 	return added
 }
 
-// A batch is blocks that are about to be written.
-type batch struct {
+// A blockWriter is blocks that are about to be written.
+type blockWriter struct {
 	b       []byte
-	entries []entry
-	open    entry // the block that gets the next row, if it has rows
+	entries []blockEntry
+	open    blockEntry // the block that gets the next row, if it has rows
 
-	packer *packer // of the segment that gets the blocks
-	at     int64   // where they begin in it
+	compressor *compressor // of the segment that gets the blocks
+	at         int64       // where they begin in it
 }
 
-// row begins a row, whose record the caller appends to b. It returns where the record begins in b, which the
+// beginRow begins a row, whose record the caller appends to b. It returns where the record begins in b, which the
 // caller then passes to end.
-func (w *batch) row(partition int32, at port.Offset) (from int) {
+func (w *blockWriter) beginRow(partition int32, at port.Offset) (from int) {
 	if w.open.partition != partition || w.open.size >= blockBytes {
-		w.close()
+		w.closeBlock()
 	}
 	if w.open.rows == 0 {
-		w.open = entry{partition: partition, first: at}
+		w.open = blockEntry{partition: partition, first: at}
 	}
 	before := len(w.b)
 	w.b = append(binary.AppendUvarint(w.b, uint64(at-w.open.last)), 0, 0, 0, 0)
@@ -128,58 +128,58 @@ func (w *batch) row(partition int32, at port.Offset) (from int) {
 	return len(w.b)
 }
 
-// end ends a row. If mayPack is true, the batch's packer may replace its record.
-func (w *batch) end(from int, mayPack bool) {
+// endRow ends a row. If mayCompress is true, the batch's packer may replace its record.
+func (w *blockWriter) endRow(from int, mayCompress bool) {
 	flag := uint32(0)
-	if mayPack {
-		if packed := w.packer.pack(w.b[from:], w.at+int64(from)); packed != nil {
-			w.b = append(w.b[:from], packed...)
-			flag = packedFlag
+	if mayCompress {
+		if compressed := w.compressor.compress(w.b[from:], w.at+int64(from)); compressed != nil {
+			w.b = append(w.b[:from], compressed...)
+			flag = compressedFlag
 		}
 	}
 	binary.LittleEndian.PutUint32(w.b[from-4:], uint32(len(w.b)-from)|flag)
 	w.open.size += uint32(len(w.b) - from)
 }
 
-// close ends the open block.
-func (w *batch) close() {
+// closeBlock ends the open block.
+func (w *blockWriter) closeBlock() {
 	if w.open.rows > 0 {
-		w.open.sum = crc32.Checksum(w.b[len(w.b)-int(w.open.size):], castagnoli)
+		w.open.checksum = crc32.Checksum(w.b[len(w.b)-int(w.open.size):], castagnoli)
 		w.entries = append(w.entries, w.open)
 	}
-	w.open = entry{}
+	w.open = blockEntry{}
 }
 
 // write puts a batch after the blocks of a segment. They are part of it after take.
-func (s *segment) write(w *batch) error {
-	w.close()
+func (s *segment) write(w *blockWriter) error {
+	w.closeBlock()
 	_, err := s.file.WriteAt(w.b, s.size)
 	return err
 }
 
-// take adds the blocks that were written, and calls added with each new span.
-func (s *segment) take(w *batch, added func(int32, *span)) {
+// addWritten adds the blocks that were written, and calls added with each new span.
+func (s *segment) addWritten(w *blockWriter, added func(int32, *span)) {
 	for _, e := range w.entries {
 		if p := s.add(e); p != nil {
 			added(e.partition, p)
 		}
 		s.entries = e.append(s.entries)
 	}
-	for _, m := range w.packer.models[len(s.models):] {
-		s.models = append(s.models, m.fresh())
+	for _, d := range w.compressor.dictionaries[len(s.dictionaries):] {
+		s.dictionaries = append(s.dictionaries, d.withoutEncoderState())
 	}
 }
 
-// fullAt returns the size at which a segment is full. One with packed rows is smaller, because a sweep packs
+// maxSegmentBytes returns the size at which a segment is full. One with packed rows is smaller, because a sweep packs
 // them again, and new rows wait for each of its steps.
-func (f *File) fullAt(s *segment) int64 {
-	if len(s.models) > 0 {
+func (f *File) maxSegmentBytes(s *segment) int64 {
+	if len(s.dictionaries) > 0 {
 		return f.dir.segmentBytes / 4
 	}
 	return f.dir.segmentBytes
 }
 
-func (f *File) rowsPath() string { return f.dir.name(f.topic) + rowsSuffix }
+func (f *File) segmentsPath() string { return f.dir.filePath(f.topic) + rowsSuffix }
 
 func segmentName(id uint64) string { return strconv.FormatUint(id, 10) }
 
@@ -189,9 +189,9 @@ func entriesBucket(id uint64) []byte { return []byte("blocks " + segmentName(id)
 func entriesKey(at int64) []byte { return binary.BigEndian.AppendUint64(nil, uint64(at)) }
 
 func (f *File) openSegment(id uint64, flags int) (*segment, error) {
-	file, err := os.OpenFile(filepath.Join(f.rowsPath(), segmentName(id)), os.O_RDWR|flags, 0o600)
+	file, err := os.OpenFile(filepath.Join(f.segmentsPath(), segmentName(id)), os.O_RDWR|flags, 0o600)
 	if err == nil {
-		noReadAhead(file)
+		adviseRandom(file)
 	}
 	return &segment{id: id, file: file, spans: make(map[int32]*span)}, err
 }
@@ -204,15 +204,15 @@ func (f *File) newSegment() (*segment, error) {
 
 func (s *segment) remove() error { return errors.Join(s.file.Close(), os.Remove(s.file.Name())) }
 
-// An extent says how much of a segment was committed.
-type extent struct {
-	ID     uint64  `json:"ID"`
-	Size   int64   `json:"Size"`
-	Models []model `json:"Models,omitempty"`
+// An segmentInfo says how much of a segment was committed.
+type segmentInfo struct {
+	ID           uint64       `json:"ID"`
+	Size         int64        `json:"Size"`
+	Dictionaries []dictionary `json:"Models,omitempty"`
 }
 
-// load opens a segment, and cuts off what was not committed.
-func (f *File) load(tx *bbolt.Tx, x extent) error {
+// loadSegment opens a segment, and cuts off what was not committed.
+func (f *File) loadSegment(tx *bbolt.Tx, x segmentInfo) error {
 	s, err := f.openSegment(x.ID, 0)
 	if err != nil {
 		return err
@@ -230,12 +230,12 @@ func (f *File) load(tx *bbolt.Tx, x extent) error {
 	}
 	for s.size < x.Size {
 		key := entriesKey(s.size)
-		entries, ok := unseal(uint32(x.ID), key, b.Get(key))
+		entries, ok := verifyChecksum(uint32(x.ID), key, b.Get(key))
 		if !ok {
 			return damaged
 		}
 		for more := true; more; more = len(entries) > 0 {
-			var e entry
+			var e blockEntry
 			e, entries, ok = readEntry(entries)
 			if !ok {
 				return damaged
@@ -249,7 +249,7 @@ func (f *File) load(tx *bbolt.Tx, x extent) error {
 	if s.size != x.Size {
 		return damaged
 	}
-	if err := s.loadModels(x.Models); err != nil {
+	if err := s.loadDictionaries(x.Dictionaries); err != nil {
 		return err
 	}
 	if info.Size() > x.Size {
@@ -260,19 +260,19 @@ func (f *File) load(tx *bbolt.Tx, x extent) error {
 
 func (f *File) addSpan(partition int32, p *span) { f.spans[partition] = append(f.spans[partition], p) }
 
-// removeLeftovers removes the segments that were never committed, or that a sweep has replaced.
-func (f *File) removeLeftovers() error {
-	if err := os.MkdirAll(f.rowsPath(), 0o700); err != nil {
+// removeOrphanedSegments removes the segments that were never committed, or that a sweep has replaced.
+func (f *File) removeOrphanedSegments() error {
+	if err := os.MkdirAll(f.segmentsPath(), 0o700); err != nil {
 		return err
 	}
 	known := make(map[string]bool)
 	for _, s := range f.segments {
 		known[segmentName(s.id)] = true
 	}
-	files, err := os.ReadDir(f.rowsPath())
+	files, err := os.ReadDir(f.segmentsPath())
 	for _, file := range files {
 		if !known[file.Name()] {
-			err = errors.Join(err, os.RemoveAll(filepath.Join(f.rowsPath(), file.Name())))
+			err = errors.Join(err, os.RemoveAll(filepath.Join(f.segmentsPath(), file.Name())))
 		}
 	}
 	return err

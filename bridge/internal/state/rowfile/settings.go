@@ -15,23 +15,23 @@ import (
 func (d *Dir) settingsPath() string { return d.path + ".settings" }
 
 func (d *Dir) settingsName(topic string) string {
-	return filepath.Join(d.settingsPath(), filepath.Base(d.name(topic)))
+	return filepath.Join(d.settingsPath(), filepath.Base(d.filePath(topic)))
 }
 
-type ranWith struct {
+type savedSettings struct {
 	Hash    uint64 `json:"Hash"`
 	Changed int64  `json:"Changed"`
 }
 
-// RunsWith notes a hash of the settings of each index of a topic. It returns when each has last changed,
+// SaveSettings notes a hash of the settings of each index of a topic. It returns when each has last changed,
 // in unix milliseconds; 0: never. The times are valid after an error too.
-func (d *Dir) RunsWith(topic string, hashes map[string]uint64) (changed map[string]int64, _ error) {
+func (d *Dir) SaveSettings(topic string, hashes map[string]uint64) (changed map[string]int64, _ error) {
 	name := d.settingsName(topic)
-	all := make(map[string]ranWith)
+	all := make(map[string]savedSettings)
 	text, err := os.ReadFile(name)
 	unknown := !errors.Is(err, fs.ErrNotExist) && (err != nil || json.Unmarshal(text, &all) != nil || all == nil)
 	if unknown {
-		all = make(map[string]ranWith)
+		all = make(map[string]savedSettings)
 	}
 	changed = make(map[string]int64)
 	same := true
@@ -41,7 +41,7 @@ func (d *Dir) RunsWith(topic string, hashes map[string]uint64) (changed map[stri
 			last.Changed = max(last.Changed+1, time.Now().UnixMilli())
 		}
 		same = same && had && last.Hash == hash
-		all[index], changed[index] = ranWith{hash, last.Changed}, last.Changed
+		all[index], changed[index] = savedSettings{hash, last.Changed}, last.Changed
 	}
 	if same {
 		return changed, nil
@@ -62,9 +62,9 @@ func (d *Dir) RunsWith(topic string, hashes map[string]uint64) (changed map[stri
 	return changed, errors.Join(syncDir(d.settingsPath()), syncDir(filepath.Dir(d.path)))
 }
 
-// RanWith returns one of the hashes that RunsWith has noted, or 0 if it is not known.
-func (d *Dir) RanWith(topic, index string) uint64 {
-	var all map[string]ranWith
+// SavedSettings returns one of the hashes that SaveSettings has noted, or 0 if it is not known.
+func (d *Dir) SavedSettings(topic, index string) uint64 {
+	var all map[string]savedSettings
 	if text, err := os.ReadFile(d.settingsName(topic)); err != nil || json.Unmarshal(text, &all) != nil {
 		return 0
 	}

@@ -1,0 +1,118 @@
+package state_test
+
+import (
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/tidewire/tidewire/bridge"
+	. "github.com/tidewire/tidewire/bridge/internal/bridgetest"
+	"github.com/tidewire/tidewire/bridge/port"
+)
+
+func longOrder(i int) bridge.PublishRequest {
+	return bridge.PublishRequest{Topic: "orders", Key: fmt.Append(nil, i, strings.Repeat("x", 2000)), Value: []byte(`{"c":"eve"}`), User: "eve"}
+}
+
+// useUpShare publishes long orders until they are refused.
+func useUpShare(t *testing.T, n *Node) {
+	t.Helper()
+	for i := range 400 {
+		if _, err := n.Publish(Context(t), longOrder(i)); err == bridge.ErrOverShare {
+			return
+		} else if err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(10 * time.Millisecond)
+	}
+	t.Error("she is never refused")
+}
+
+// A user repeats a publish after her share is used up. She used to be told that nothing was written, though Kafka had
+// the record or was about to get it.
+func TestRetryOverTheQuotaGetsItsAnswer(t *testing.T) {
+	for _, full := range []string{"the node that takes it", "the coordinator"} {
+		t.Run(full, func(t *testing.T) {
+			inShop(t, func(t *testing.T, s *shop) {
+				n := s.start("", "", nil, withIndexRoom(512<<10)).Node
+				if full == "the coordinator" {
+					n.TakeLead()
+					n = s.leader
+				}
+				time.Sleep(time.Minute)
+				written, slow, fresh := longOrder(-1), longOrder(-2), longOrder(-3)
+				written.Mid, slow.Mid, fresh.Mid = "written", "slow", "fresh"
+				tried := &port.Attempts{First: time.Now(), Last: time.Now(), By: "eve"}
+				first, err := n.Publish(Context(t), written)
+				if err != nil {
+					t.Fatal(err)
+				}
+				s.k.Do(func() {
+					s.k.OnProduce = func(_ bridge.TopicPartition, r bridge.Record) (bool, error) {
+						if string(r.Key) == string(slow.Key) {
+							time.Sleep(30 * time.Second)
+						}
+						return true, nil
+					}
+				})
+				arrives := time.Now().Add(30 * time.Second)
+				if _, err := n.Publish(Context(t), slow); err == nil {
+					t.Fatal("Kafka has answered")
+				}
+				useUpShare(t, n)
+				var writes int
+				s.k.Do(func() { writes = s.k.Writes })
+
+				time.Sleep(time.Until(arrives) - time.Second)
+				var repeats sync.WaitGroup
+				for _, tried := range []*port.Attempts{nil, tried} {
+					repeats.Go(func() {
+						written, slow, fresh := written, slow, fresh
+						written.Tried, slow.Tried, fresh.Tried = tried, tried, tried
+						if res, err := n.Publish(Context(t), slow); err != nil || !res.Duplicate {
+							t.Errorf("tried %v, on its way: %+v, %v", tried != nil, res, err)
+						}
+						if res, err := n.Publish(Context(t), written); err != nil || !res.Duplicate || res.Offset != first.Offset {
+							t.Errorf("tried %v, written: %+v, %v", tried != nil, res, err)
+						}
+						if _, err := n.Publish(Context(t), fresh); err != bridge.ErrOverShare {
+							t.Errorf("tried %v, not written: %v", tried != nil, err)
+						}
+					})
+				}
+				repeats.Wait()
+				time.Sleep(2 * time.Second)
+				s.k.Do(func() {
+					if s.k.Writes != writes+1 {
+						t.Errorf("%d writes, want only the slow one", s.k.Writes-writes)
+					}
+				})
+			})
+		})
+	}
+}
+
+// The coordinator has less memory than the node that takes the publishes, and gets their keys encoded. It used to let
+// them pass, and lost the state.
+func TestOneUserCannotFillTheIndexWithSchemaKeys(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k, raft, keys := NewKafka(), NewRaft(), WithSchemaKeys(NewSchemaRegistry("A"))
+		small, large := raft.AddNode(t, k, "small", withState, keys, withIndexRoom(512<<10)), raft.AddNode(t, k, "large", withState, keys, withCache(8<<20))
+		small.TopicsChanged(TopicMap("orders", 1, 1))
+		large.TopicsChanged(TopicMap("orders", 1, 1))
+		small.TakeLead()
+		time.Sleep(time.Minute)
+		useUpShare(t, large)
+		for _, n := range []*Node{large, small} {
+			if _, err := n.Publish(Context(t), longOrder(0)); err != nil {
+				t.Errorf("a change of a key that exists, at %s: %v", n.ID, err)
+			}
+		}
+		if all := small.StateTopics(); all[0].Message != "" {
+			t.Errorf("%+v", all)
+		}
+	})
+}

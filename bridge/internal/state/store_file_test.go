@@ -1,0 +1,144 @@
+package state
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/tidewire/tidewire/bridge/internal/state/keyindex"
+	"github.com/tidewire/tidewire/bridge/internal/state/rowfile"
+	"github.com/tidewire/tidewire/bridge/port"
+)
+
+// The tests of whole nodes in copy_test.go and sweep_test.go cover the rest.
+
+// lastRow is an owner whose records all have one key.
+type lastRow struct{}
+
+func (lastRow) refreshManifest(*manifest) {}
+
+func (lastRow) planForcedCompaction(f *rowfile.File) *rowfile.Compaction {
+	next := f.Header().Partitions[0].Next
+	return &rowfile.Compaction{File: f, To: []port.Offset{next}, Keep: [][]port.Offset{{next - 1}}}
+}
+
+func (d *diskStore) grow(ctx context.Context, bytes int) {
+	for range bytes >> 16 {
+		at := d.usableFile().Header().Partitions[0].Next
+		d.append(ctx, []rowfile.Batch{{From: at, To: rowfile.Checkpoint{Next: at + 1}, Records: []port.Record{{Offset: at, Key: []byte("k"), Value: make([]byte, 1<<16)}}}}, false)
+	}
+}
+
+func openStore(t *testing.T, most int64, log zerolog.Logger) *diskStore {
+	d := newDiskStore(rowfile.NewDir(t.TempDir(), most), "orders", log, lastRow{})
+	d.open()
+	t.Cleanup(d.close)
+	return d
+}
+
+func (d *diskStore) unusableReason() string {
+	var s port.StateTopic
+	d.describe(&s)
+	return s.NoCopy
+}
+
+// A slow disk costs no file, but the log, the status and so the alarm show it for as long as it lasts.
+func TestSlowDiskIsReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log strings.Builder
+		d := openStore(t, 0, zerolog.New(&log))
+		for range 5 {
+			d.readFailed(rowfile.ErrBusy)
+			if time.Sleep(slowDiskPeriod / 2); d.unusableReason() != reasonSlowDisk || d.usableFile() == nil {
+				t.Fatalf("the status says %q", d.unusableReason())
+			}
+		}
+		if time.Sleep(slowDiskPeriod); d.unusableReason() != "" || strings.Count(log.String(), reasonSlowDisk) != 1 {
+			t.Errorf("afterwards the status says %q, and the log %s", d.unusableReason(), &log)
+		}
+	})
+}
+
+// A copy that has had to go comes back once there is a little more room than it has needed.
+func TestStoreComesBackWhenItFits(t *testing.T) {
+	for needed, back := range map[int64]bool{3 << 20: true, 4 << 20: false} {
+		synctest.Test(t, func(t *testing.T) {
+			d := openStore(t, 4<<20, zerolog.Nop())
+			d.fail(&rowfile.FullError{Bytes: needed})
+			if d.check(t.Context()); d.unusableReason() == "" {
+				t.Error("it is back at once")
+			}
+			time.Sleep(storeRetryInterval)
+			if d.check(t.Context()); (d.unusableReason() == "") != back {
+				t.Errorf("with %d bytes the status says %q", needed, d.unusableReason())
+			}
+		})
+	}
+}
+
+// A file of replaced rows is swept, not given up, whatever needs the room.
+func TestFileIsCompactedBeforeItIsDiscarded(t *testing.T) {
+	const most = 8 << 20
+	index := map[string]rowfile.Chunks{"orders": func(emit func([]byte) error) error { return emit(make([]byte, most/4)) }}
+	stopped, stop := context.WithCancel(t.Context())
+	stop()
+	for name, need := range map[string]func(d *diskStore){
+		"more rows":   func(d *diskStore) { d.grow(t.Context(), most) },
+		"its indexes": func(d *diskStore) { d.save(t.Context(), index, manifest{}, func() bool { return true }) },
+		"its indexes, while the node stops": func(d *diskStore) {
+			d.save(stopped, index, manifest{Mispartitioned: true}, func() bool { return true })
+			if _, m, _ := d.read(); m.Mispartitioned {
+				t.Error("the note is that of indexes which were not saved")
+			}
+		},
+		"another topic, after its rows have died without new ones": func(d *diskStore) {
+			d.bytesAfterForced, d.forcedAt = d.usableFile().RowBytes(), time.Now().Add(-2*forcedCompactionInterval)
+			other := newDiskStore(d.dir, "other", zerolog.Nop(), lastRow{})
+			other.open()
+			defer other.close()
+			if err := other.usableFile().Save(index, nil); err != nil {
+				t.Fatal(err)
+			}
+			d.check(t.Context())
+		},
+	} {
+		d := openStore(t, most, zerolog.Nop())
+		d.grow(t.Context(), most*8/10)
+		if need(d); d.unusableReason() != "" || d.usableFile().RowBytes() == 0 {
+			t.Errorf("%s: %q", name, d.unusableReason())
+		}
+	}
+}
+
+// A round may end after it has read the error of a damaged file, and before it has replaced that file. The
+// next round used to get neither a file nor an error, so the voter had no copy until it restarted.
+func TestFileThatCannotBeOpenedIsReportedUntilItIsReplaced(t *testing.T) {
+	d := newDiskStore(rowfile.NewDir(t.TempDir(), 0), "orders", zerolog.Nop(), lastRow{})
+	t.Cleanup(d.close)
+	d.opened, d.openErr = true, rowfile.ErrDamaged
+	for generation := range 2 {
+		if _, _, err := d.read(); err == nil {
+			t.Fatalf("round %d gets no error", generation)
+		}
+	}
+	d.reset()
+	if f, _, err := d.read(); f == nil || err != nil {
+		t.Errorf("afterwards: %v, %v", f, err)
+	}
+}
+
+// Records go on arriving between a note's beginning and the snapshot of the keys. If the note lacked a schema
+// that these missed, their keys would stay out of the restored index for good.
+func TestManifestHasTheSchemasOfItsSnapshot(t *testing.T) {
+	x := &index{table: new(table), keys: keyindex.New(false)}
+	m := &manifest{Indexes: make(map[string]indexManifest)}
+	x.table.schemas.merge([]schemaUse{{Missed: true}})
+	x.snapshotFor(m)
+	if len(m.Schemas) != 1 {
+		t.Errorf("the note has the schemas %v", m.Schemas)
+	}
+}
