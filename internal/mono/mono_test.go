@@ -26,8 +26,8 @@ var timesOfDay = map[string]int{
 	"bridge/internal/ledger/number.go":          6, // the number of an epoch, and whether it is older than a start
 	"bridge/internal/state/watch.go":            1, // Kafka's timestamp
 	"bridge/internal/state/unread.go":           1, // is compared with Kafka's timestamps
-	"bridge/internal/repeats/begin.go":          2, // a time that Kafka is asked about, and when it was asked
-	"bridge/internal/repeats/search.go":         1, // is compared with Kafka's timestamps
+	"bridge/internal/dedup/start.go":            2, // a time that Kafka is asked about, and when it was asked
+	"bridge/internal/dedup/search.go":           1, // is compared with Kafka's timestamps
 	"bridge/internal/replica/timeline.go":       4, // the same, and with the times of clients' attempts
 	"bridge/publish.go":                         1, // Kafka's timestamp
 	"bridge/internal/ledger/revocations.go":     1, // when a token was issued

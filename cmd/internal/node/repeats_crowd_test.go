@@ -64,7 +64,7 @@ func crowdHistory(topic string, lost time.Time, phones int) (records []*kafkates
 
 // Phones repeat their publishes at once, an hour after they tried. All that Kafka sends to the node meanwhile
 // is counted at the sockets. TIDEWIRE_TEST_REPEATS says how many phones there are.
-// TestCrowdOfPhones in bridge/internal/repeats has more cases, in virtual time.
+// TestThunderingHerdOfRetries in bridge/internal/dedup has more cases, in virtual time.
 func TestCrowdRepeats(t *testing.T) {
 	t.Parallel()
 	phones, err := strconv.Atoi(cmp.Or(os.Getenv("TIDEWIRE_TEST_REPEATS"), "500"))

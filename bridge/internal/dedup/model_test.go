@@ -1,4 +1,4 @@
-package repeats_test
+package dedup_test
 
 import (
 	"errors"
@@ -13,26 +13,27 @@ import (
 	"github.com/tidewire/tidewire/internal/testutil/simnet"
 )
 
-// Clients lose publishes and answers while seeds choose what else happens. No publish is written
-// twice, every answer is true, and "uncertain" comes only after Kafka has removed records.
+// Clients lose publishes and their acknowledgements, while a seed chooses failovers, compaction and retention.
+// No publish may be written twice, every answer must be true, and "uncertain" is allowed only if Kafka removes
+// records.
 func TestModel(t *testing.T) {
 	for seed := range uint64(race.Less(24, 3)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			simnet.Bubble(t, func(t *testing.T) { runModel(t, newWorld(t, seed%2 == 1), seed) })
+			simnet.Bubble(t, func(t *testing.T) { runModel(t, newCluster(t, seed%2 == 1), seed) })
 		})
 	}
 }
 
-func runModel(t *testing.T, w *world, seed uint64) {
+func runModel(t *testing.T, w *cluster, seed uint64) {
 	r := rand.New(rand.NewPCG(seed, 40))
 	compacts, expires := seed%3 == 1, seed%3 == 2
 	w.compacted.Store(compacts)
-	var open []*letter
-	// A client's time may be off by what nodes accept, and nodes' clocks by nearly a minute.
+	var open []*outboxEntry
+	// A reported time may be off by as much as nodes accept, plus nearly a minute of clock skew between nodes.
 	off := func() time.Duration {
 		return []time.Duration{0, port.MaxEarly + 59*time.Second, -port.MaxLate - 59*time.Second}[r.IntN(3)]
 	}
-	answer := func(l *letter) {
+	answer := func(l *outboxEntry) {
 		before := l.writes
 		res, err := w.send(l, w.nodes[r.IntN(2)])
 		switch {
@@ -49,16 +50,16 @@ func runModel(t *testing.T, w *world, seed uint64) {
 			if !compacts && r.IntN(4) == 0 {
 				key = ""
 			}
-			l := w.letter(key)
+			l := w.newPublish(key)
 			if r.IntN(5) == 0 {
 				l.Value = nil
 			}
-			if w.lose(l, r.IntN(3) > 0, off()); r.IntN(8) == 0 {
+			if w.attemptWithoutAck(l, r.IntN(3) > 0, off()); r.IntN(8) == 0 {
 				l.Tried = &port.Attempts{}
 			}
 			open = append(open, l)
 		case step == 3 && len(open) > 0:
-			w.lose(open[r.IntN(len(open))], r.IntN(2) == 0, off())
+			w.attemptWithoutAck(open[r.IntN(len(open))], r.IntN(2) == 0, off())
 		case step == 4 && len(open) > 0:
 			answer(open[0])
 			open = open[1:]
@@ -66,11 +67,12 @@ func runModel(t *testing.T, w *world, seed uint64) {
 			floods++
 			w.publishOthers(many - r.IntN(100))
 		case step == 6:
-			w.pass([]time.Duration{time.Minute, 6 * time.Minute, 3 * time.Hour}[r.IntN(3)])
+			w.advance([]time.Duration{time.Minute, 6 * time.Minute, 3 * time.Hour}[r.IntN(3)])
 			w.publishOthers(r.IntN(5))
 		case step == 7:
 			w.nodes[r.IntN(2)].TakeLead()
-		case step == 8: // another producer, whose clock may be far ahead
+		// Another producer writes, and its clock may be far ahead.
+		case step == 8:
 			w.each(func(tp bridge.TopicPartition) {
 				ts := time.Now().Add(time.Duration(r.IntN(2)) * 100 * time.Hour).UnixMilli()
 				w.Do(func() { w.Part(tp).Append(bridge.Record{Key: []byte("k0"), Value: []byte("b"), Timestamp: ts}) })
@@ -85,20 +87,20 @@ func runModel(t *testing.T, w *world, seed uint64) {
 				w.Evict(tp, max(w.startOf(tp), bridge.Offset(r.Int64N(int64(w.EndOf(tp))+1))))
 			})
 		}
-		w.settle()
+		w.waitConsumed()
 	}
 	for _, l := range open {
 		answer(l)
 	}
 }
 
-func (w *world) startOf(tp bridge.TopicPartition) bridge.Offset {
+func (w *cluster) startOf(tp bridge.TopicPartition) bridge.Offset {
 	start, _ := w.Earliest(w.t.Context(), tp)
 	return start
 }
 
-// compact removes most records that have a successor, and the deletions of more than a day ago.
-func (w *world) compact(tp bridge.TopicPartition, r *rand.Rand) {
+// compact removes most records whose key has a later record, and the tombstones that are older than a day.
+func (w *cluster) compact(tp bridge.TopicPartition, r *rand.Rand) {
 	w.Do(func() {
 		p, last := w.Part(tp), map[string]bridge.Offset{}
 		for _, rec := range p.Records {

@@ -1,4 +1,4 @@
-package repeats_test
+package dedup_test
 
 import (
 	"context"
@@ -25,10 +25,10 @@ const (
 	batchRecords = 16
 )
 
-// A slowBroker answers fetches late, and as a broker does: with whole batches up to a megabyte, wherever
-// the range ends.
+// A slowBroker delays each fetch. Like a real broker it returns whole batches, up to a megabyte, even beyond
+// the end of the requested range.
 type slowBroker struct {
-	*world
+	*cluster
 	delay time.Duration
 	sent  atomic.Int64
 }
@@ -62,36 +62,37 @@ func (k *slowBroker) Replay(ctx context.Context, r bridge.ReplayRange, emit func
 	return nil
 }
 
-// Phones lose their connections within a minute, each with a publish on its way, of which every second has
-// arrived. They all come back at once. Each once fetched the time in question for itself, and with slow
-// fetches most got no answer, because their turns came when their requests were nearly over.
-func TestCrowdOfPhones(t *testing.T) {
-	for _, c := range []crowd{
+// Many phones disconnect within a minute, each with a publish in flight, and half of these publishes reach
+// Kafka. Then all phones retry at once. The searches must share their fetches, and each must finish even if
+// fetches are so slow that its permit comes just before its deadline.
+func TestThunderingHerdOfRetries(t *testing.T) {
+	for _, c := range []herd{
 		{phones: 500, cached: true, fetch: 5 * time.Millisecond, ago: time.Hour},
 		{phones: 500, fetch: 200 * time.Millisecond, ago: time.Hour},
 		{phones: 500, fetch: 4 * time.Second, ago: time.Hour},
-		{phones: 500, fetch: 200 * time.Millisecond, ago: time.Minute, hidden: true},
+		{phones: 500, fetch: 200 * time.Millisecond, ago: time.Minute, publishOnly: true},
 		{phones: 5000, cached: true, fetch: 200 * time.Millisecond, ago: time.Hour},
 		{phones: 5000, fetch: 200 * time.Millisecond, ago: time.Hour},
 		{phones: 5000, fetch: 200 * time.Millisecond, ago: time.Minute},
 		{phones: 5000, fetch: 2500 * time.Millisecond, ago: time.Minute},
 	}[:race.Less(8, 2)] {
-		t.Run(fmt.Sprintf("%d,cached=%t,hidden=%t,fetch=%v,ago=%v", c.phones, c.cached, c.hidden, c.fetch, c.ago), func(t *testing.T) {
+		t.Run(fmt.Sprintf("%d,cached=%t,hidden=%t,fetch=%v,ago=%v", c.phones, c.cached, c.publishOnly, c.fetch, c.ago), func(t *testing.T) {
 			simnet.Bubble(t, c.run)
 		})
 	}
 }
 
-type crowd struct {
-	phones int
-	cached bool // the node's cache has the time in question
-	hidden bool // the topic is only for publishing
-	fetch  time.Duration
-	ago    time.Duration // since the first connection was lost
+type herd struct {
+	phones      int
+	cached      bool // whether the record cache reaches back to the attempts
+	publishOnly bool // whether the topic is publish-only, so that it has no ledger
+	fetch       time.Duration
+	ago         time.Duration // the time since the first disconnect
 }
 
-// history writes what Kafka got from five minutes before the loss to ten after it, and returns the repeats.
-func (c crowd) history(w *world, lost time.Time) (repeats []bridge.PublishRequest) {
+// history fills Kafka with the records from five minutes before the first disconnect to ten minutes after it,
+// and returns the phones' retries.
+func (c herd) history(w *cluster, lost time.Time) (retries []bridge.PublishRequest) {
 	var records []bridge.Record
 	for at := lost.Add(-5 * time.Minute); at.Before(lost.Add(min(c.ago, 10*time.Minute))); at = at.Add(100 * time.Millisecond) {
 		r := MidRecord(0, "other", fmt.Sprint(len(records)))
@@ -103,7 +104,7 @@ func (c crowd) history(w *world, lost time.Time) (repeats []bridge.PublishReques
 		req := Pub("m", fmt.Sprint("phone ", i))
 		req.User, req.Key = string(req.Value), req.Value
 		req.Tried = &port.Attempts{First: at, Last: at, By: req.User}
-		repeats = append(repeats, req)
+		retries = append(retries, req)
 		if i%2 == 0 {
 			r := MidRecord(0, req.User, req.Mid)
 			r.Key, r.Value, r.Timestamp = req.Key, req.Value, at.UnixMilli()
@@ -116,23 +117,24 @@ func (c crowd) history(w *world, lost time.Time) (repeats []bridge.PublishReques
 			w.Part(Orders0).Append(r)
 		}
 	})
-	w.settle()
-	return repeats
+	w.waitConsumed()
+	return retries
 }
 
-func (c crowd) run(t *testing.T) {
-	w := newWorld(t, c.cached)
-	kafka := &slowBroker{world: w, delay: c.fetch}
+func (c herd) run(t *testing.T) {
+	w := newCluster(t, c.cached)
+	kafka := &slowBroker{cluster: w, delay: c.fetch}
 	n := w.raft.AddNode(t, w.Kafka, "n3", w.configure, func(cfg *bridge.Config) { cfg.Replayer = kafka })
 	w.nodes = append(w.nodes, n)
-	w.exposed = !c.hidden
+	w.exposed = !c.publishOnly
 	w.announce()
 	n.TakeLead()
 	lost := time.Now().Add(-c.ago)
-	repeats := c.history(w, lost)
+	retries := c.history(w, lost)
 	w.Do(func() {
 		w.OnProduce = func(bridge.TopicPartition, bridge.Record) (bool, error) {
-			time.Sleep(10 * time.Millisecond) // so that writes overlap
+			// The delay makes writes overlap.
+			time.Sleep(10 * time.Millisecond)
 			return true, nil
 		}
 	})
@@ -140,7 +142,7 @@ func (c crowd) run(t *testing.T) {
 	began := time.Now()
 	var phones sync.WaitGroup
 	r := rand.New(rand.NewPCG(1, 2))
-	for i, req := range repeats {
+	for i, req := range retries {
 		wait := time.Duration(r.Int64N(int64(time.Second)))
 		phones.Go(func() {
 			for time.Since(began) < 2*time.Minute {
@@ -162,24 +164,24 @@ func (c crowd) run(t *testing.T) {
 	phones.Wait()
 
 	copies := make(map[string]int)
-	inQuestion := int64(0)
+	relevantBytes := int64(0)
 	w.Locked(func() {
 		for _, r := range w.Part(Orders0).Records {
 			copies[string(r.Value)]++
 			if after := time.UnixMilli(r.Timestamp).Sub(lost); after >= -90*time.Second && after <= 6*time.Minute {
-				inQuestion += wireBytes
+				relevantBytes += wireBytes
 			}
 		}
 	})
-	for _, req := range repeats {
+	for _, req := range retries {
 		if n := copies[string(req.Value)]; n != 1 {
 			t.Fatalf("Kafka has the publish of %s %d times", req.User, n)
 		}
 	}
 	sent := kafka.sent.Load()
 	t.Logf("answered after %v; Kafka sent %d KB, %.2f times the %d KB of the time in question",
-		time.Since(began).Round(100*time.Millisecond), sent/1000, float64(sent)/float64(inQuestion), inQuestion/1000)
-	if sent > 2*inQuestion {
+		time.Since(began).Round(100*time.Millisecond), sent/1000, float64(sent)/float64(relevantBytes), relevantBytes/1000)
+	if sent > 2*relevantBytes {
 		t.Error("that is too much")
 	}
 }

@@ -1,4 +1,4 @@
-package repeats_test
+package dedup_test
 
 import (
 	"context"
@@ -19,11 +19,12 @@ import (
 
 func TestMain(m *testing.M) { leaktest.Main(m) }
 
-// many is more publishes than a ledger remembers.
+// many is more publishes than fit into the ledger's deduplication window.
 const many = ledger.MidWindowSize + 76
 
-// A world is two nodes and the topic "orders". Time passes by making all that happened older.
-type world struct {
+// A cluster is two nodes and a fake Kafka with the topic "orders". It simulates long periods by backdating all
+// records and attempts.
+type cluster struct {
 	*Kafka
 	t          *testing.T
 	raft       *Raft
@@ -31,28 +32,29 @@ type world struct {
 	partitions int32
 	exposed    bool
 	cached     bool
-	letters    []*letter
+	outbox     []*outboxEntry
 	others     int
 
 	compacted  atomic.Bool
-	fetchBytes atomic.Int64 // what each fetch counts as, if not 0
+	fetchBytes atomic.Int64 // the size that each fetch reports, if not 0
 	fetches    atomic.Int64
 	forbidden  atomic.Bool
 	retention  atomic.Int64 // of the topic, as a time.Duration
 	forwarding func()       // called once, before a node forwards a publish
 }
 
-// A letter is a publish in a client's outbox.
-type letter struct {
+// An outboxEntry is a publish that a client may retry. writes counts how often it was written to Kafka.
+type outboxEntry struct {
 	bridge.PublishRequest
 	writes int
 }
 
-// newWorld returns a world. Unless cached is true, its nodes' caches have no record that is asked about.
-func newWorld(t *testing.T, cached bool) *world {
-	w := &world{Kafka: NewKafka(), t: t, raft: NewRaft(), partitions: 1, exposed: true, cached: cached}
+// newCluster starts a cluster. Unless cached is true, the nodes' record caches are too small to answer a
+// search.
+func newCluster(t *testing.T, cached bool) *cluster {
+	w := &cluster{Kafka: NewKafka(), t: t, raft: NewRaft(), partitions: 1, exposed: true, cached: cached}
 	w.OnProduce = func(_ bridge.TopicPartition, r bridge.Record) (bool, error) {
-		for _, l := range w.letters {
+		for _, l := range w.outbox {
 			if mid, _ := ledger.MidOf("orders", r); mid == ledger.KeyOfMid(l.User, l.Mid) {
 				l.writes++
 			}
@@ -64,21 +66,22 @@ func newWorld(t *testing.T, cached bool) *world {
 	}
 	w.announce()
 	w.nodes[0].TakeLead()
-	w.settle()
+	w.waitConsumed()
 	return w
 }
 
-func (w *world) configure(c *bridge.Config) {
+func (w *cluster) configure(c *bridge.Config) {
 	c.Replayer, c.Policies, c.NoState, c.Peers = w, w, true, olderPeers{c.Peers, w}
 	if !w.cached {
 		c.Cache = cache.NewStore(cache.Config{Budget: 1})
 	}
 }
 
-// olderPeers forwards only what every release knows of a publish.
+// olderPeers strips the attempt times from forwarded publishes, as a coordinator of an older release would
+// ignore them.
 type olderPeers struct {
 	bridge.Peers
-	w *world
+	w *cluster
 }
 
 func (p olderPeers) Publish(ctx context.Context, node bridge.NodeID, tp bridge.TopicPartition, req bridge.PublishRequest) (bridge.PublishResult, error) {
@@ -90,17 +93,17 @@ func (p olderPeers) Publish(ctx context.Context, node bridge.NodeID, tp bridge.T
 	return p.Peers.Publish(ctx, node, tp, req)
 }
 
-func (w *world) Compacted(context.Context, []string) (map[string]bool, error) { return nil, nil }
+func (w *cluster) Compacted(context.Context, []string) (map[string]bool, error) { return nil, nil }
 
-func (w *world) Cleanups(context.Context, []string) (map[string]port.Cleanup, error) {
+func (w *cluster) Cleanups(context.Context, []string) (map[string]port.Cleanup, error) {
 	return map[string]port.Cleanup{"orders": {Compacted: w.compacted.Load(), KeepsDeletions: 24 * time.Hour}}, nil
 }
 
-func (w *world) Retention(context.Context, string) (time.Duration, error) {
+func (w *cluster) Retention(context.Context, string) (time.Duration, error) {
 	return time.Duration(w.retention.Load()), nil
 }
 
-func (w *world) Replay(ctx context.Context, r bridge.ReplayRange, emit func(bridge.Fetched) error) error {
+func (w *cluster) Replay(ctx context.Context, r bridge.ReplayRange, emit func(bridge.Fetched) error) error {
 	if w.forbidden.Load() {
 		return port.ErrMayNotRead
 	}
@@ -114,21 +117,21 @@ func (w *world) Replay(ctx context.Context, r bridge.ReplayRange, emit func(brid
 	})
 }
 
-func (w *world) announce() {
+func (w *cluster) announce() {
 	topics := map[string]bridge.TopicMeta{"orders": {ID: bridge.TopicID{1}, Partitions: w.partitions, Exposed: w.exposed, Publish: true, Initial: true}}
 	for _, n := range w.nodes {
 		n.TopicsChanged(topics)
 	}
 }
 
-func (w *world) each(f func(tp bridge.TopicPartition)) {
+func (w *cluster) each(f func(tp bridge.TopicPartition)) {
 	for p := range w.partitions {
 		f(bridge.TopicPartition{Topic: "orders", Partition: p})
 	}
 }
 
-// settle waits until the nodes have read all records.
-func (w *world) settle() {
+// waitConsumed waits until the nodes have read all records.
+func (w *cluster) waitConsumed() {
 	w.t.Helper()
 	for _, n := range w.nodes {
 		if w.exposed {
@@ -138,7 +141,7 @@ func (w *world) settle() {
 }
 
 // publishOthers adds n publishes of other users to each partition.
-func (w *world) publishOthers(n int) {
+func (w *cluster) publishOthers(n int) {
 	w.each(func(tp bridge.TopicPartition) {
 		w.Do(func() {
 			for range n {
@@ -149,13 +152,13 @@ func (w *world) publishOthers(n int) {
 			}
 		})
 	})
-	w.settle()
+	w.waitConsumed()
 }
 
-// pass lets a minute or more pass. The first minute passes on the nodes' clocks, so that they forget the
-// timestamps that they have fetched.
-func (w *world) pass(d time.Duration) {
-	w.settle()
+// advance simulates d passing, which must be a minute or more. The first minute passes on the nodes' clocks, so
+// that their search caches expire. The rest is simulated by backdating.
+func (w *cluster) advance(d time.Duration) {
+	w.waitConsumed()
 	time.Sleep(time.Minute)
 	d -= time.Minute
 	w.Do(func() {
@@ -166,7 +169,7 @@ func (w *world) pass(d time.Duration) {
 			}
 		}
 	})
-	for _, l := range w.letters {
+	for _, l := range w.outbox {
 		if a := l.Tried; a != nil && !a.First.IsZero() {
 			a.First, a.Last = a.First.Add(-d), a.Last.Add(-d)
 		}
@@ -174,8 +177,8 @@ func (w *world) pass(d time.Duration) {
 }
 
 // remove removes records, as compaction does.
-func (w *world) remove(gone func(bridge.Record) bool) {
-	w.settle()
+func (w *cluster) remove(gone func(bridge.Record) bool) {
+	w.waitConsumed()
 	w.Do(func() {
 		for _, p := range w.Parts {
 			p.Records = slices.DeleteFunc(slices.Clone(p.Records), gone)
@@ -183,17 +186,18 @@ func (w *world) remove(gone func(bridge.Record) bool) {
 	})
 }
 
-func (w *world) letter(key string) *letter {
-	l := &letter{PublishRequest: Pub(fmt.Sprint("m", len(w.letters)), "v")}
+func (w *cluster) newPublish(key string) *outboxEntry {
+	l := &outboxEntry{PublishRequest: Pub(fmt.Sprint("m", len(w.outbox)), "v")}
 	if l.Key = []byte(key); key == "" {
 		l.Key = nil
 	}
-	w.letters = append(w.letters, l)
+	w.outbox = append(w.outbox, l)
 	return l
 }
 
-// lose makes an attempt whose answer the client does not get. off is how wrong its time is.
-func (w *world) lose(l *letter, arrives bool, off time.Duration) {
+// attemptWithoutAck makes an attempt whose acknowledgement is lost. arrives says whether it reaches Kafka, and
+// off is the error of the time that the client records for it.
+func (w *cluster) attemptWithoutAck(l *outboxEntry, arrives bool, off time.Duration) {
 	if arrives {
 		_, _ = w.send(l, w.nodes[0])
 	}
@@ -209,8 +213,8 @@ func (w *world) lose(l *letter, arrives bool, off time.Duration) {
 	}
 }
 
-// send publishes until the answer is a final one.
-func (w *world) send(l *letter, n *Node) (res bridge.PublishResult, err error) {
+// send retries a publish until it gets a result or an error that is not retryable.
+func (w *cluster) send(l *outboxEntry, n *Node) (res bridge.PublishResult, err error) {
 	w.t.Helper()
 	Eventually(w.t, func() bool {
 		res, err = n.Publish(w.t.Context(), l.PublishRequest)
@@ -219,8 +223,9 @@ func (w *world) send(l *letter, n *Node) (res bridge.PublishResult, err error) {
 	return res, err
 }
 
-// want repeats a publish at the node that was not its coordinator.
-func (w *world) want(l *letter, outcome string, writes int) {
+// want retries a publish at the second node, which did not handle the first attempt, and checks the outcome and
+// the number of writes.
+func (w *cluster) want(l *outboxEntry, outcome string, writes int) {
 	w.t.Helper()
 	res, err := w.send(l, w.nodes[1])
 	got := "written"

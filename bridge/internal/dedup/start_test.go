@@ -1,4 +1,4 @@
-package repeats_test
+package dedup_test
 
 import (
 	"testing"
@@ -9,24 +9,24 @@ import (
 	"github.com/tidewire/tidewire/internal/testutil/simnet"
 )
 
-// Retention has emptied a partition, so no older record shows that it has left the time of the attempt
-// alone. The repeat was "uncertain", seconds after the attempt.
-func TestRepeatToAnEmptiedPartition(t *testing.T) {
-	for name, quiet := range map[string]func(w *world){
-		"the node has seen the time pass": func(w *world) {
+// Retention has emptied the partition, so no older record proves that the records from the time of the attempt
+// are intact. A retry a few seconds after the attempt must still get a definite answer, not "uncertain".
+func TestRetryToAnEmptiedPartition(t *testing.T) {
+	for name, quiet := range map[string]func(w *cluster){
+		"the node has seen the time pass": func(w *cluster) {
 			w.publishOthers(many)
 			time.Sleep(2 * time.Minute)
 		},
-		"the node has seen old timestamps": func(w *world) { w.publishOld(many, 2*time.Hour) },
+		"the node has seen old timestamps": func(w *cluster) { w.publishOld(many, 2*time.Hour) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, func(t *testing.T, w *world) {
+			withCluster(t, func(t *testing.T, w *cluster) {
 				quiet(w)
 				w.Evict(Orders0, w.EndOf(Orders0))
-				first, second, written := w.letter("a"), w.letter("b"), w.letter("c")
-				w.lose(first, false, 0)
-				w.lose(second, false, 0)
-				w.lose(written, true, 0)
+				first, second, written := w.newPublish("a"), w.newPublish("b"), w.newPublish("c")
+				w.attemptWithoutAck(first, false, 0)
+				w.attemptWithoutAck(second, false, 0)
+				w.attemptWithoutAck(written, true, 0)
 				w.want(first, "written", 1)
 				if w.fetches.Load() > 0 {
 					t.Error("the ledger's ids reach back to the attempt, but Kafka was read")
@@ -40,7 +40,7 @@ func TestRepeatToAnEmptiedPartition(t *testing.T) {
 }
 
 // publishOld adds publishes of other users that were made some time ago.
-func (w *world) publishOld(n int, ago time.Duration) {
+func (w *cluster) publishOld(n int, ago time.Duration) {
 	w.Do(func() {
 		for i := range n {
 			r := MidRecord(0, "old", time.Duration(i).String())
@@ -48,35 +48,36 @@ func (w *world) publishOld(n int, ago time.Duration) {
 			w.Part(Orders0).Append(r)
 		}
 	})
-	w.settle()
+	w.waitConsumed()
 }
 
-// The cluster is younger than the last record, and even than the attempt.
-func TestRepeatToAPartitionThatWasEmptiedBeforeTheCluster(t *testing.T) {
+// The cluster started to consume the partition after its last record was deleted, and even after the attempt.
+// Only the topic's retention can show that the attempt wrote nothing.
+func TestRetryToAPartitionThatWasEmptiedBeforeTheCluster(t *testing.T) {
 	for retention, outcome := range map[time.Duration]string{time.Hour: "written", 2 * time.Minute: "uncertain", 0: "uncertain"} {
-		inWorld(t, func(t *testing.T, w *world) {
+		withCluster(t, func(t *testing.T, w *cluster) {
 			w.retention.Store(int64(retention))
 			added := bridge.TopicPartition{Topic: "orders", Partition: 1}
 			w.Evict(added, 7)
 			w.partitions = 2
 			w.announce()
-			w.settle()
-			l := w.letter("k")
-			w.lose(l, false, 0)
+			w.waitConsumed()
+			l := w.newPublish("k")
+			w.attemptWithoutAck(l, false, 0)
 			w.want(l, outcome, map[string]int{"written": 1}[outcome])
 		})
 	}
 }
 
-// Somebody deletes a record long before its retention ends. Neither that setting, nor a record that is
-// backdated, nor a node's late start may pass for proof that it was never written.
+// An operator deletes a record long before its retention ends. Neither the retention setting, nor a backdated
+// record, nor a node's late start may count as proof that it was never written.
 func TestRecordThatWasDeletedEarly(t *testing.T) {
 	for _, joins := range []bool{false, true} {
 		simnet.Bubble(t, func(t *testing.T) {
-			w := newWorld(t, false)
+			w := newCluster(t, false)
 			w.retention.Store(int64(time.Hour))
-			l := w.letter("k")
-			w.lose(l, true, 0)
+			l := w.newPublish("k")
+			w.attemptWithoutAck(l, true, 0)
 			w.publishOthers(many)
 			w.publishOld(1, 2*time.Hour)
 			if joins {
@@ -89,19 +90,20 @@ func TestRecordThatWasDeletedEarly(t *testing.T) {
 	}
 }
 
-// join replaces the second node by one that starts from a snapshot.
-func (w *world) join() {
+// join replaces the second node by one that starts from a Raft snapshot.
+func (w *cluster) join() {
 	w.nodes[1] = w.raft.HeldNode(w.t, w.Kafka, "n3", w.configure)
 	w.announce()
 	w.nodes[1].Join(w.nodes[0].TakeSnapshot())
 }
 
-// A node that has not seen the attempt does not take a backdated record for the time of the earlier ones.
+// A node that joined after the attempt must not conclude from a backdated record that all records before it are
+// old too.
 func TestBackdatedRecordsAfterASnapshot(t *testing.T) {
 	simnet.Bubble(t, func(t *testing.T) {
-		w := newWorld(t, true)
-		l := w.letter("written")
-		w.lose(l, true, 0)
+		w := newCluster(t, true)
+		l := w.newPublish("written")
+		w.attemptWithoutAck(l, true, 0)
 		w.publishOthers(many)
 		w.join()
 		w.publishOld(3, 2*time.Hour)
@@ -111,10 +113,10 @@ func TestBackdatedRecordsAfterASnapshot(t *testing.T) {
 
 func TestCacheShowsThatAKeyWasNotWritten(t *testing.T) {
 	simnet.Bubble(t, func(t *testing.T) {
-		w := newWorld(t, true)
-		written, lost := w.letter("written"), w.letter("lost")
-		w.lose(written, true, 0)
-		w.lose(lost, false, 0)
+		w := newCluster(t, true)
+		written, lost := w.newPublish("written"), w.newPublish("lost")
+		w.attemptWithoutAck(written, true, 0)
+		w.attemptWithoutAck(lost, false, 0)
 		w.publishOthers(many)
 		if w.want(lost, "written", 1); w.fetches.Load() > 0 {
 			t.Errorf("%d fetches", w.fetches.Load())
@@ -123,51 +125,53 @@ func TestCacheShowsThatAKeyWasNotWritten(t *testing.T) {
 	})
 }
 
-// What one search has fetched is void for the next, if Kafka has other records there by then.
+// After Kafka has truncated the log, a search must not use what an earlier search has cached.
 func TestSearchAfterKafkaHasLostRecords(t *testing.T) {
 	for _, exposed := range []bool{true, false} {
-		inWorld(t, func(t *testing.T, w *world) {
+		withCluster(t, func(t *testing.T, w *cluster) {
 			w.exposed = exposed
 			w.announce()
 			w.Elect(Orders0, 0)
-			first, second := w.letter("a"), w.letter("b")
-			w.lose(first, false, 0)
+			first, second := w.newPublish("a"), w.newPublish("b")
+			w.attemptWithoutAck(first, false, 0)
 			w.publishOthers(many)
 			w.want(first, "written", 1)
 
 			w.Elect(Orders0, 5)
-			w.settle()
-			w.lose(second, true, 0)
+			w.waitConsumed()
+			w.attemptWithoutAck(second, true, 0)
 			w.publishOthers(many)
-			w.nodes[1].TakeLead() // which has no memory of its own publishes
+			// This node has not handled the first attempt, so it cannot remember it.
+			w.nodes[1].TakeLead()
 			w.want(second, "duplicate", 1)
 		})
 	}
 }
 
-// The first copy is from long before the cluster read the partition, and somebody has emptied that since.
-// The topic's retention says nothing about such a purge.
+// The first attempt wrote its record long before the cluster consumed the partition, and an operator has purged
+// the partition since. The topic's retention says nothing about such a purge.
 func TestOldAttemptToAPartitionThatWasPurgedBeforeTheCluster(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	withCluster(t, func(t *testing.T, w *cluster) {
 		w.retention.Store(int64(7 * 24 * time.Hour))
 		added := bridge.TopicPartition{Topic: "orders", Partition: 1}
-		l := w.letter("k")
-		w.lose(l, false, 0)
+		l := w.newPublish("k")
+		w.attemptWithoutAck(l, false, 0)
 		w.Evict(added, 7)
-		l.writes++ // among those seven
+		l.writes++ // its record was among the seven purged ones
 		time.Sleep(10 * time.Minute)
 		w.partitions = 2
 		w.announce()
-		w.settle()
+		w.waitConsumed()
 		w.want(l, "uncertain", 1)
 	})
 }
 
-// A node starts long after the attempt and sees only backdated records. Then all are deleted.
+// A node starts long after the attempt and sees only backdated records. Then all records are deleted, so the
+// outcome must be uncertain.
 func TestOldAttemptBeforeBackdatedRecordsThatWereDeleted(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		l := w.letter("k")
-		w.lose(l, true, 0)
+	withCluster(t, func(t *testing.T, w *cluster) {
+		l := w.newPublish("k")
+		w.attemptWithoutAck(l, true, 0)
 		w.publishOthers(many)
 		time.Sleep(10 * time.Minute)
 		w.join()
