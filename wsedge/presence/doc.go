@@ -1,27 +1,29 @@
-// Package presence keeps keys in a compacted topic for as long as the connections that hold them
-// exist.
+// Package presence implements holds: ephemeral keys in a compacted Kafka topic that exist for as long as a
+// client's connection does.
 //
-// A run is a node from one start to its end, and has a random name. Each key ends with the run and
-// the connection that hold it (key.go). So no two connections share a key, and everybody can tell
-// from a key alone who must delete it. Two rules keep the topic right, whatever has gone wrong:
+// An incarnation is one run of a node process, from start to exit, and has a random id. Each key ends with the
+// ids of the incarnation and the connection that hold it (key.go). So no two connections share a key, and any
+// node can tell from a key alone who owns it. Two mechanisms keep the topic correct after any failure:
 //
-//  1. A node repairs its own keys (book.go). It writes each change at once. Every few seconds it also
-//     compares the topic's state with what its connections hold, and writes what differs. That covers
-//     a write that timed out and landed after a later one, a deletion by a node that took this one for
-//     dead, retention, and a topic that was created again.
-//  2. The keys of a silent run are deleted by the others (roster.go). While the topic has keys, every
-//     node writes a beat every few seconds, and reads the beats of all. A run is silent if a node has
-//     read several beats of its own and none of that run.
+//  1. Each node reconciles its own keys (localkeys.go, reconcile.go). It writes every change at once. Every few
+//     seconds it also compares the topic's state, which is the newest record of each key, with what its
+//     connections hold, and rewrites what differs. That repairs a write that timed out and landed after a later
+//     one, a deletion by a node that wrongly considered this one dead, retention, and a re-created topic.
+//  2. The other nodes delete the orphaned keys of a dead incarnation (detector.go). While the topic has keys,
+//     every node writes a node heartbeat to it every few seconds, and reads the heartbeats of all nodes. A node
+//     considers an incarnation dead once it has read several of its own heartbeats and none from that
+//     incarnation.
 //
-// All beats have one key, and thus one partition and one order. Silence is counted in that order, not
-// by a clock. So nobody expires because Kafka is down, because a partition lags, or because the judge
-// itself was paused or cut off. A wrong verdict costs little, as rule 1 undoes it.
+// All heartbeats have the same key, so they are in one partition and totally ordered. The failure detector
+// counts heartbeats in that order instead of measuring time. So no incarnation is declared dead because Kafka
+// is down, because a partition lags, or because the observing node was itself paused or partitioned. A false
+// positive costs little, since the owner's reconciliation restores the keys.
 //
-// A beat is a deletion of BeatKey, with the run in a header. No list has it, compaction removes it,
-// and a consumer that keeps a table of the topic needs no code for it.
+// A heartbeat is a tombstone for HeartbeatKey, with the incarnation in a header. So it appears in no client's
+// list, compaction removes it, and a consumer that materializes the topic needs no code for it.
 //
-// Nothing here depends on who leads in Raft, or on what a node has on its disk.
+// Nothing here depends on Raft leadership, or on a node's disk.
 //
-// The book and the roster are deterministic: they have no clock, no lock and no goroutine. A Service
-// (service.go) gives them those, and Kafka.
+// localKeys and failureDetector are deterministic: they have no clock, no lock and no goroutine. Service
+// (service.go) adds those, and the calls to Kafka.
 package presence

@@ -11,66 +11,74 @@ import (
 )
 
 const (
-	// BeatKey is the key of all beats. No connection can hold it, as it has no run at its end.
-	BeatKey = "tidewire-beat"
-	// beatHeader has the run that wrote a beat, a dot, and the beat's number.
-	beatHeader = "tidewire-beat"
+	// HeartbeatKey is the record key of all node heartbeats. It cannot collide with a held key, because those
+	// end with an incarnation id.
+	HeartbeatKey = "tidewire-beat"
+	// BeatKey is the former name of HeartbeatKey.
+	//
+	// Deprecated: Use HeartbeatKey.
+	BeatKey = HeartbeatKey
+	// heartbeatHeader names the record header whose value is "<incarnation>.<sequence number>".
+	heartbeatHeader = "tidewire-beat"
 
-	runDigits = 16
+	incarnationDigits = 16
 )
 
-// A run names a node from one start to its end, in runDigits hexadecimal digits.
-type run string
+// An incarnation identifies one run of a node process, from start to exit. It is a random number in
+// hexadecimal.
+type incarnation string
 
-func newRun() run { return run(fmt.Sprintf("%0*x", runDigits, rand.Uint64())) }
-
-// key returns the key in Kafka that a connection gets for the key of a subject.
-func (r run) key(subjectKey []byte, connection string) string {
-	return string(subjectKey) + "/" + string(r) + "." + connection
+func newIncarnation() incarnation {
+	return incarnation(fmt.Sprintf("%0*x", incarnationDigits, rand.Uint64()))
 }
 
-// runOf returns the run that holds a key. It returns false for keys that somebody else has written to
-// the topic, which are left alone.
-func runOf(key []byte) (run, bool) {
+// key returns the Kafka key for a hold: "<subject's key>/<incarnation>.<connection>".
+func (id incarnation) key(subjectKey []byte, connection string) string {
+	return string(subjectKey) + "/" + string(id) + "." + connection
+}
+
+// ownerOf returns the incarnation that holds a key. It returns false for a key in any other format: another
+// producer has written that, and nodes never delete it.
+func ownerOf(key []byte) (incarnation, bool) {
 	slash := bytes.LastIndexByte(key, '/')
 	if slash < 0 {
 		return "", false
 	}
-	r, _, ok := cutRun(string(key[slash+1:]))
-	return r, ok
+	id, _, ok := cutIncarnation(string(key[slash+1:]))
+	return id, ok
 }
 
-// cutRun splits a text into a run and what follows the dot after it.
-func cutRun(text string) (r run, rest string, ok bool) {
+// cutIncarnation parses "<incarnation>.<rest>".
+func cutIncarnation(text string) (id incarnation, rest string, ok bool) {
 	name, rest, _ := strings.Cut(text, ".")
-	if len(name) != runDigits || rest == "" || strings.Trim(name, "0123456789abcdef") != "" {
+	if len(name) != incarnationDigits || rest == "" || strings.Trim(name, "0123456789abcdef") != "" {
 		return "", "", false
 	}
-	return run(name), rest, true
+	return incarnation(name), rest, true
 }
 
-// A beat says that a run is alive. The beats of a run are numbered from 1.
-type beat struct {
-	run    run
+// A heartbeat shows that an incarnation is alive. Each incarnation numbers its heartbeats from 1.
+type heartbeat struct {
+	sender incarnation
 	number uint64
 }
 
-func (b beat) headers() []bridge.Header {
-	value := strconv.AppendUint([]byte(b.run+"."), b.number, 10)
-	return []bridge.Header{{Key: beatHeader, Value: value}}
+func (h heartbeat) headers() []bridge.Header {
+	value := strconv.AppendUint([]byte(h.sender+"."), h.number, 10)
+	return []bridge.Header{{Key: heartbeatHeader, Value: value}}
 }
 
-// beatOf returns the beat that a record is, or false if it is none.
-func beatOf(record *bridge.Record) (beat, bool) {
-	if string(record.Key) != BeatKey {
-		return beat{}, false
+// parseHeartbeat decodes a heartbeat record. It returns false for any other record.
+func parseHeartbeat(record *bridge.Record) (heartbeat, bool) {
+	if string(record.Key) != HeartbeatKey {
+		return heartbeat{}, false
 	}
 	for _, h := range record.Headers {
-		if h.Key == beatHeader {
-			r, digits, ok := cutRun(string(h.Value))
+		if h.Key == heartbeatHeader {
+			id, digits, ok := cutIncarnation(string(h.Value))
 			number, err := strconv.ParseUint(digits, 10, 64)
-			return beat{r, number}, ok && err == nil
+			return heartbeat{id, number}, ok && err == nil
 		}
 	}
-	return beat{}, false
+	return heartbeat{}, false
 }

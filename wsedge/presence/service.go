@@ -15,26 +15,27 @@ import (
 )
 
 const (
-	// beatEvery is the time between two beats, and between two comparisons. With silentBeats, the
-	// deletion of a dead run's keys begins at most 35 s after its last beat.
-	beatEvery = 5 * time.Second
-	// laneWriters is how many writes of a lane are on their way to Kafka at once.
-	laneWriters = 64
-	// retryPause is how long a writer rests after a failure.
-	retryPause = 500 * time.Millisecond
-	// pageKeys is how many keys a comparison takes from the state at a time.
+	// heartbeatInterval is the time between two heartbeats, and between two reconciliations. With
+	// deadAfterHeartbeats, the deletion of a dead incarnation's keys begins at most 35 s after its last
+	// heartbeat.
+	heartbeatInterval = 5 * time.Second
+	// writersPerQueue limits the writes of one queue that are in flight to Kafka.
+	writersPerQueue = 64
+	// retryBackoff is how long a writer waits after a failed write.
+	retryBackoff = 500 * time.Millisecond
+	// pageKeys is how many keys a reconciliation reads from the state at a time.
 	pageKeys = 1024
-	// flushTime limits how long Close waits for deletions. Other nodes delete what is left.
-	flushTime = 3 * time.Second
+	// flushTimeout limits how long Close waits for pending deletions. Other nodes delete the keys that remain.
+	flushTimeout = 3 * time.Second
 )
 
-// ErrBusy means that too many writes wait for Kafka, so no new key is taken now.
+// ErrBusy means that too many writes to Kafka are pending, so new keys are refused for now.
 var ErrBusy = errors.New("too many held keys wait for Kafka")
 
 // Backend is what a Service needs from its node. Package bridge implements it.
 type Backend interface {
 	Topic(name string) (t bridge.TopicView, ok bool)
-	// PublishPresence is Publish for the topic of presence, which takes no other publishes.
+	// PublishPresence publishes to the presence topic, which rejects ordinary publishes.
 	PublishPresence(ctx context.Context, req bridge.PublishRequest) (bridge.PublishResult, error)
 	// PartitionOfKey returns the partition to which a key is published. It must take no lock.
 	PartitionOfKey(key []byte, partitions int32) int32
@@ -43,64 +44,64 @@ type Backend interface {
 
 // A Holder is a connection that holds keys.
 type Holder interface {
-	// HoldRefused says that a key's value will not be written, with the error of its publish. The
-	// holder must release the key. No lock is held during the call.
+	// HoldRefused reports that the write of a key's value has failed permanently with err. The holder must
+	// release the key. The Service holds no lock during the call.
 	HoldRefused(key string, err error)
 }
 
-// A Service keeps the keys of a node's connections in Kafka, and deletes those of dead nodes. Any
-// goroutine may call its methods, also with a session's lock held.
+// A Service writes the keys that a node's connections hold to Kafka, and deletes the keys of dead nodes. Its
+// methods are safe for concurrent use, and may be called with a session's lock held.
 //
-// Goroutines: one writes beats, one compares, and a lane has writers while it has writes. Close waits
-// for all of them.
+// One goroutine writes heartbeats, one reconciles, and each write queue has writer goroutines while it has
+// work. Close waits for all of them.
 type Service struct {
-	// Set once.
-	topic   string
-	backend Backend
-	log     zerolog.Logger
-	crew    *limits.Crew
-	flushed chan struct{} // one slot: no write of this run's keys is pending
-	failed  limits.Tally  // writes
+	// New sets these fields, and they are not reassigned.
+	topic      string
+	backend    Backend
+	log        zerolog.Logger
+	goroutines *limits.Crew
+	flushed    chan struct{} // signalled when no write of a local key is pending
+	failureLog limits.Tally  // throttles the warning about failed writes
 
-	partitions atomic.Int32 // of the topic, as View has last seen them
+	partitions atomic.Int32 // the topic's partition count, as View last saw it
 
-	// mu is taken under the locks of sessions and of the topic's partitions, so no other lock may be
-	// taken under it.
-	mu      sync.Mutex
-	roster  *roster
-	book    *book
-	writers [lanes]int
-	expired int64
+	// mu guards the fields below. Callers may hold the lock of a session or of a partition, so no other lock
+	// may be acquired while mu is held.
+	mu       sync.Mutex
+	detector *failureDetector
+	local    *localKeys
+	writers  [numQueues]int
+	expired  int64
 }
 
-// New returns the service for a topic. Close must follow.
+// New returns the Service for a presence topic. The caller must call Close.
 func New(topic string, backend Backend, log zerolog.Logger) *Service {
 	s := &Service{
-		topic:   topic,
-		backend: backend,
-		log:     log,
-		crew:    limits.NewCrew(),
-		flushed: make(chan struct{}, 1),
-		roster:  newRoster(newRun()),
+		topic:      topic,
+		backend:    backend,
+		log:        log,
+		goroutines: limits.NewCrew(),
+		flushed:    make(chan struct{}, 1),
+		detector:   newFailureDetector(newIncarnation()),
 	}
-	s.book = newBook(s.roster, s.laneOf)
+	s.local = newLocalKeys(s.detector, s.queueOf)
 	return s
 }
 
-func (s *Service) laneOf(key string) int {
-	return int(s.backend.PartitionOfKey([]byte(key), max(s.partitions.Load(), 1))) % lanes
+func (s *Service) queueOf(key string) int {
+	return int(s.backend.PartitionOfKey([]byte(key), max(s.partitions.Load(), 1))) % numQueues
 }
 
-// Start starts the beats and the comparisons.
+// Start starts the goroutines that write heartbeats and reconcile.
 func (s *Service) Start() {
-	s.log.Info().Str("topic", s.topic).Str("run", string(s.roster.self)).Msg("keeping the keys that connections hold")
-	s.crew.Go(func() { s.repeat(s.beat) })
-	s.crew.Go(func() { s.repeat(s.compare) })
+	s.log.Info().Str("topic", s.topic).Str("run", string(s.detector.self)).Msg("keeping the keys that connections hold")
+	s.goroutines.Go(func() { s.runPeriodically(s.sendHeartbeat) })
+	s.goroutines.Go(func() { s.runPeriodically(s.reconcile) })
 }
 
-// Close waits a short time for the writes that are pending, or until ctx ends, and then stops.
+// Close waits for pending writes, for at most flushTimeout or until ctx ends, and then stops all goroutines.
 func (s *Service) Close(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, flushTime)
+	ctx, cancel := context.WithTimeout(ctx, flushTimeout)
 	defer cancel()
 	for s.Stats().Pending > 0 && ctx.Err() == nil {
 		select {
@@ -108,8 +109,8 @@ func (s *Service) Close(ctx context.Context) {
 		case <-ctx.Done():
 		}
 	}
-	s.crew.Close()
-	s.crew.Wait()
+	s.goroutines.Close()
+	s.goroutines.Wait()
 	if left := s.Stats().Pending; left > 0 {
 		s.log.Info().Int64("keys", left).Msg("could not delete all held keys: other nodes will")
 	}
@@ -127,17 +128,17 @@ func (s *Service) View() (bridge.TopicView, bool) {
 	return view, ok
 }
 
-// Key returns the key in Kafka that a connection gets for the key of a subject.
+// Key returns the Kafka key under which a connection holds a subject's key. It is unique to that connection.
 func (s *Service) Key(subjectKey []byte, connection string) string {
-	return s.roster.self.key(subjectKey, connection)
+	return s.detector.self.key(subjectKey, connection)
 }
 
-// Hold gives a result of Key a value, which is not nil and must not change afterwards. It does not wait
-// for Kafka. The only error is ErrBusy.
+// Hold sets the value of a key that Key has returned. The value must not be nil, and must not be modified
+// afterwards. Hold does not wait for Kafka. Its only error is ErrBusy.
 func (s *Service) Hold(key string, value []byte, user string, holder Holder) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.book.hold(key, value, user, holder) {
+	if !s.local.hold(key, value, user, holder) {
 		return ErrBusy
 	}
 	s.startWriters()
@@ -148,66 +149,68 @@ func (s *Service) Hold(key string, value []byte, user string, holder Holder) err
 func (s *Service) Release(key string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.book.release(key)
+	s.local.release(key)
 	s.startWriters()
 }
 
-// Arriving must get the records that the node reads, in the order of each partition. It does not block.
+// Arriving passes the node heartbeats among records to the failure detector. The node must call it with all
+// records that it consumes, in each partition's order. It does not block.
 func (s *Service) Arriving(tp bridge.TopicPartition, records []bridge.Record) {
 	if tp.Topic != s.topic {
 		return
 	}
 	for i := range records {
-		if b, ok := beatOf(&records[i]); ok {
+		if h, ok := parseHeartbeat(&records[i]); ok {
 			s.mu.Lock()
-			s.roster.hear(b)
+			s.detector.receive(h)
 			s.mu.Unlock()
 		}
 	}
 }
 
-// Stats are a service's numbers at one moment.
+// Stats is a snapshot of a Service's gauges and counters.
 type Stats struct {
 	Held     int64 // keys that connections hold
 	Pending  int64 // keys of this node whose newest value or deletion is not in Kafka yet
 	Repaired int64 // keys of this node that were written again, because the state differed
-	Expired  int64 // keys of silent runs that this node has deleted
+	Expired  int64 // orphaned keys that this node has deleted
 }
 
 // Stats returns the current numbers.
 func (s *Service) Stats() Stats {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return Stats{Held: int64(s.book.held), Pending: int64(s.book.pending), Repaired: s.book.repairs, Expired: s.expired}
+	return Stats{Held: int64(s.local.held), Pending: int64(s.local.pending), Repaired: s.local.repairs, Expired: s.expired}
 }
 
-// repeat calls step until the service is closed. A pause of the process causes no burst of calls, which
-// would make a short silence of others look long.
-func (s *Service) repeat(step func(context.Context)) {
-	for rest := beatEvery; mono.Sleep(s.crew.Context, rest) == nil; {
+// runPeriodically calls step every heartbeatInterval until the Service is closed. It does not catch up after a
+// pause of the process, because a burst of heartbeats would make live peers look dead.
+func (s *Service) runPeriodically(step func(context.Context)) {
+	for rest := heartbeatInterval; mono.Sleep(s.goroutines.Context, rest) == nil; {
 		began := time.Now()
-		step(s.crew.Context)
-		rest = max(beatEvery-time.Since(began), retryPause)
+		step(s.goroutines.Context)
+		rest = max(heartbeatInterval-time.Since(began), retryBackoff)
 	}
 }
 
-// beat writes a beat, if one is needed. One that fails is not repeated, as the next one does as well.
-func (s *Service) beat(ctx context.Context) {
+// sendHeartbeat writes a heartbeat if one is needed. A failed heartbeat is not retried, since the next one
+// serves the same purpose.
+func (s *Service) sendHeartbeat(ctx context.Context) {
 	s.mu.Lock()
-	if !s.book.needsBeats() {
+	if !s.local.needsHeartbeats() {
 		s.mu.Unlock()
 		return
 	}
-	b := s.roster.nextBeat()
+	h := s.detector.nextHeartbeat()
 	s.mu.Unlock()
-	_, err := s.backend.PublishPresence(ctx, bridge.PublishRequest{Topic: s.topic, Key: []byte(BeatKey), Headers: b.headers()})
+	_, err := s.backend.PublishPresence(ctx, bridge.PublishRequest{Topic: s.topic, Key: []byte(HeartbeatKey), Headers: h.headers()})
 	s.warn(err)
 }
 
-// compare walks through the state, and starts the writes that follow from it.
-func (s *Service) compare(ctx context.Context) {
+// reconcile scans the topic's state, and starts the repairs and deletions that the scan finds necessary.
+func (s *Service) reconcile(ctx context.Context) {
 	s.mu.Lock()
-	c := s.book.beginComparison()
+	r := s.local.beginReconciliation()
 	s.mu.Unlock()
 	view, ok := s.View()
 	if !ok {
@@ -231,7 +234,7 @@ func (s *Service) compare(ctx context.Context) {
 		}
 		s.mu.Lock()
 		for _, k := range page.Keys {
-			c.meet(k.Key, query.Partitions[k.Part], k.Offset)
+			r.observe(k.Key, query.Partitions[k.Part], k.Offset)
 		}
 		s.mu.Unlock()
 		query.After = page.End
@@ -239,28 +242,29 @@ func (s *Service) compare(ctx context.Context) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	c.end(heads)
+	r.end(heads)
 	s.startWriters()
 }
 
 func (s *Service) page(ctx context.Context, query bridge.KeyQuery) (*bridge.KeyList, error) {
-	ctx, cancel := context.WithTimeout(ctx, beatEvery)
+	ctx, cancel := context.WithTimeout(ctx, heartbeatInterval)
 	defer cancel()
 	return s.backend.StateKeys(ctx, query)
 }
 
-// startWriters gives the writes that wait to new writers, as far as their lanes have room. mu is held.
+// startWriters starts a writer goroutine for each queued write, up to writersPerQueue for each queue. The
+// caller holds mu.
 func (s *Service) startWriters() {
-	for lane := range lanes {
-		for s.writers[lane] < laneWriters && s.crew.Context.Err() == nil {
-			w, ok := s.book.next(lane)
-			if !ok || !s.crew.TryGo(func() { s.runWriter(lane, w) }) {
+	for queue := range numQueues {
+		for s.writers[queue] < writersPerQueue && s.goroutines.Context.Err() == nil {
+			w, ok := s.local.next(queue)
+			if !ok || !s.goroutines.TryGo(func() { s.runWriter(queue, w) }) {
 				break
 			}
-			s.writers[lane]++
+			s.writers[queue]++
 		}
 	}
-	if s.book.pending == 0 {
+	if s.local.pending == 0 {
 		select {
 		case s.flushed <- struct{}{}:
 		default:
@@ -268,45 +272,47 @@ func (s *Service) startWriters() {
 	}
 }
 
-// runWriter carries out a write, and then those that wait in its lane.
-func (s *Service) runWriter(lane int, w write) {
+// runWriter performs w, and then further writes from the same queue until that is empty.
+func (s *Service) runWriter(queue int, w write) {
 	for more := true; more; {
-		s.write(s.crew.Context, w)
+		s.write(s.goroutines.Context, w)
 		s.mu.Lock()
-		more = s.crew.Context.Err() == nil
+		more = s.goroutines.Context.Err() == nil
 		if more {
-			w, more = s.book.next(lane)
+			w, more = s.local.next(queue)
 		}
 		if !more {
-			s.writers[lane]--
+			s.writers[queue]--
 		}
-		s.startWriters() // if the topic has grown, the key may now wait in another lane
+		// If the topic has gained partitions, the key may have been queued again in another queue.
+		s.startWriters()
 		s.mu.Unlock()
 	}
 }
 
-// write writes a record, and tells the book the outcome. It waits until the cluster has read the record
-// back: only then has it a position, by which a comparison knows whether to expect it.
+// write produces one record and reports the outcome to localKeys. It waits until the cluster has consumed the
+// record, because only then does the record have a position, which tells a reconciliation whether the state
+// should include it.
 func (s *Service) write(ctx context.Context, w write) {
 	at, err := s.backend.PublishPresence(ctx, bridge.PublishRequest{
 		Topic: s.topic, Key: []byte(w.key), Value: w.value, User: w.user, Ack: bridge.AckReplicated,
 	})
 	s.warn(err)
-	if err != nil && !isFinal(err) {
-		_ = mono.Sleep(ctx, retryPause)
+	if err != nil && !isPermanent(err) {
+		_ = mono.Sleep(ctx, retryBackoff)
 	}
 	var holder Holder
 	s.mu.Lock()
 	switch {
 	case err == nil:
-		s.book.wrote(w, at)
+		s.local.completed(w, at)
 		if w.entry == nil {
 			s.expired++
 		}
-	case isFinal(err):
-		holder = s.book.refused(w)
+	case isPermanent(err):
+		holder = s.local.refused(w)
 	default:
-		s.book.failed(w)
+		s.local.failed(w)
 	}
 	s.mu.Unlock()
 	if holder != nil {
@@ -314,18 +320,19 @@ func (s *Service) write(ctx context.Context, w write) {
 	}
 }
 
-// isFinal reports whether a publish would fail in the same way if it were repeated.
-func isFinal(err error) bool {
-	return isFaultOfValue(err) || errors.As(err, new(*bridge.RejectedError)) || errors.As(err, new(*bridge.SchemaError))
+// isPermanent reports whether a retry of the publish would fail in the same way.
+func isPermanent(err error) bool {
+	return isClientError(err) || errors.As(err, new(*bridge.RejectedError)) || errors.As(err, new(*bridge.SchemaError))
 }
 
-// isFaultOfValue reports whether a publish has failed for what its client has sent.
-func isFaultOfValue(err error) bool {
+// isClientError reports whether the client caused the failure: its value is too large, does not fit the schema,
+// or exceeds the user's quota.
+func isClientError(err error) bool {
 	return errors.Is(err, bridge.ErrOverShare) || errors.Is(err, bridge.ErrTooLarge) || errors.As(err, new(*bridge.UnfitError))
 }
 
 func (s *Service) warn(err error) {
-	if err != nil && !isFaultOfValue(err) && s.crew.Context.Err() == nil {
-		s.failed.Warn(&s.log).Err(err).Str("topic", s.topic).Msg("could not write to the topic of presence; logged at most once a minute")
+	if err != nil && !isClientError(err) && s.goroutines.Context.Err() == nil {
+		s.failureLog.Warn(&s.log).Err(err).Str("topic", s.topic).Msg("could not write to the topic of presence; logged at most once a minute")
 	}
 }

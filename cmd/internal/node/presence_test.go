@@ -148,7 +148,7 @@ func TestIdleHoldersWriteNothing(t *testing.T) {
 	inPresenceBubble(t, func(cfg *config.Config) { cfg.Heartbeat = time.Hour }, func(t *testing.T, c *aCluster) {
 		written := func() (beats, others int) {
 			for _, r := range kafkatest.ReadCommitted(t, c.kafka.brokers, "presence") {
-				if string(r.Key) == presence.BeatKey {
+				if string(r.Key) == presence.HeartbeatKey {
 					beats++
 				} else {
 					others++

@@ -206,7 +206,7 @@ func (s *presenceStorm) judgeKafka() {
 		default:
 			delete(got, key)
 		}
-		if key == presence.BeatKey && r.Value != nil {
+		if key == presence.HeartbeatKey && r.Value != nil {
 			s.t.Errorf("a beat has the value %q", r.Value)
 		}
 	}
