@@ -46,20 +46,52 @@ func TestReleasedNames(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	objects := load(t, "../../../..")
+	for file, facts := range releasedFacts(t) {
+		for _, b := range broken(facts, objects) {
+			t.Errorf("programs may rely on this line of %s:\n\twas: %s", file, b)
+		}
+	}
+}
+
+// Each exported name of an importable package is a promise, so the server gets no more such packages.
+func TestNoNewImportablePackage(t *testing.T) {
+	packageOf := func(name string) string {
+		path, _, _ := strings.Cut(name, ".")
+		return path
+	}
+	added := map[string]bool{}
+	for name := range load(t, "../../../..") {
+		added[packageOf(name)] = true
+	}
+	for _, facts := range releasedFacts(t) {
+		for _, fact := range facts {
+			delete(added, packageOf(fact))
+		}
+	}
+	for path := range added {
+		if !strings.HasPrefix(path, "clients/") {
+			t.Errorf("other modules can import %s, which no release has: move it below a directory named internal", path)
+		}
+	}
+}
+
+// releasedFacts returns the lines of each list in testdata, by the name of its file.
+func releasedFacts(t *testing.T) map[string][]string {
+	t.Helper()
 	files, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(files) == 0 {
 		t.Fatal("no lists in testdata: ", err)
 	}
-	objects := load(t, "../../../..")
+	facts := map[string][]string{}
 	for _, file := range files {
 		list, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, b := range broken(strings.Split(strings.TrimSpace(string(list)), "\n"), objects) {
-			t.Errorf("programs may rely on this line of %s:\n\twas: %s", file, b)
-		}
+		facts[file] = strings.Split(strings.TrimSpace(string(list)), "\n")
 	}
+	return facts
 }
 
 // Each name in package a shows one kind of change. Those that start with Bad break a program.
