@@ -71,6 +71,8 @@ func (m *Mapping) appendKeys(keys [][]byte, r port.Record) [][]byte {
 			continue
 		case p.from == fromHeader:
 			found = lastHeader(r.Headers, p.header)
+		case p.isKeySegment():
+			found = fields.KeySegment(r.Key, p.keySegment)
 		case p.path == nil: // the record's own key
 			found = r.Key
 			if last := i == len(m.parts)-1; last && bytes.HasSuffix(key, []byte("/")) && len(found) > 0 {

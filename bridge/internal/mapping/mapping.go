@@ -39,12 +39,14 @@ type keyPart struct {
 	path   []string // field names, the outermost first; nil for a whole key
 	each   bool     // path leads to an array, and inner from each element to the text
 	inner  []string
+	// keySegment is N for ${key[N]}, and fields.NoSegment for other placeholders.
+	keySegment int
 	// byValue: equal numbers make the same key, as they fit the same filter. Released mappings, which
 	// all write value. before a field, keep a number as it is written.
 	byValue bool
-	// direction is set if the part sorts the lists. Then name is the field as the template writes it.
+	// direction is set if the part sorts the lists.
 	direction fields.Direction
-	name      string
+	name      string // as the template writes it, without the direction
 	seen      *sighting
 }
 
@@ -54,10 +56,7 @@ const (
 	fromValue  = 'v'
 )
 
-var (
-	topicName   = regexp.MustCompile(`^[a-zA-Z0-9._-]{1,249}$`)
-	placeholder = regexp.MustCompile(`\$\{[^}]*\}`)
-)
+var topicName = regexp.MustCompile(`^[a-zA-Z0-9._-]{1,249}$`)
 
 // StateMark follows the name of a mapping whose subjects have state.
 const StateMark = "+state"
@@ -88,7 +87,7 @@ func ParseMapping(text string) (*Mapping, error) {
 		return nil, fmt.Errorf("%s%s: want a template that ends in /${key}. Otherwise two records could share a subject, and a change of one could delete the other", m.Name, StateMark)
 	}
 	at := 0
-	for _, found := range placeholder.FindAllStringIndex(template, -1) {
+	for _, found := range fields.FindPlaceholders(template) {
 		if found[0] > at {
 			m.parts = append(m.parts, keyPart{text: template[at:found[0]]})
 		} else if at > 0 { // without it 4 and 21 would be the same key as 42 and 1
@@ -121,36 +120,38 @@ func ParseMapping(text string) (*Mapping, error) {
 var errTwoArrays = errors.New("want [*] once in a key, as in ${value.members[*].id}")
 
 // parsePart parses what is between the braces of a placeholder.
-func parsePart(what string) (p keyPart, err error) {
-	if nearDirection.MatchString(what) {
-		return parseSortedPart(what)
+func parsePart(text string) (keyPart, error) {
+	ref, err := fields.ParseRef(text)
+	if err != nil {
+		return keyPart{}, err
 	}
-	name, err := fields.Parse(what)
-	switch {
-	case err != nil && strings.Contains(strings.ReplaceAll(what, fields.Each, ""), "["):
-		return p, fmt.Errorf("${%s}: %w. To sort by a field, write ${due[asc]} or ${due[desc]}", what, err)
-	case err != nil:
-		return p, fmt.Errorf("${%s}: %w", what, err)
-	case name.In == fields.Subject:
-		return p, errors.New("want ${key} for the record's key, or ${value.subject} for a field of the value")
-	case what == "sub" || strings.HasPrefix(what, "claim."): // as in a right
-		return p, fmt.Errorf("a key is made from the record, not from a token: want a field such as ${customerId}, or ${value.%s} if it is called so", what)
-	case name.In == fields.Header:
-		return keyPart{from: fromHeader, header: name.Path[0]}, nil
-	case name.In == fields.Key:
-		p.from = fromKey
+	p := keyPart{name: ref.Text, keySegment: ref.KeySegment, direction: ref.Direction}
+	switch ref.In {
+	case fields.Header:
+		p.from, p.header = fromHeader, ref.Path[0]
+	case fields.Key:
+		p.from, p.path = fromKey, ref.Path
 	default:
-		p.from, p.byValue = fromValue, !strings.HasPrefix(what, "value.")
+		p.from, p.path = fromValue, ref.Path
+		// ${due[asc]} and ${value.due[asc]} make the same keys, so they must have the same fingerprint.
+		p.byValue = !p.isSorted() && !strings.HasPrefix(text, "value.")
 	}
-	p.path = name.Path
 	if i := slices.Index(p.path, fields.Each); i >= 0 {
 		p.path, p.each, p.inner = p.path[:i], true, append([]string(nil), p.path[i+1:]...)
 	}
-	if slices.Contains(p.inner, fields.Each) {
+	switch {
+	case slices.Contains(p.inner, fields.Each):
 		return p, errTwoArrays
+	case p.isSorted() && p.each:
+		return p, fmt.Errorf("${%s} would put a row into one list several times: sort by a field outside the array, as in ${members[*].id}/${updated%s}/${key}", text, p.direction)
+	case p.isSorted():
+		p.seen = new(sighting)
 	}
 	return p, nil
 }
+
+// isKeySegment reports whether the part is one segment of the record's key, as in ${key[0]}.
+func (p *keyPart) isKeySegment() bool { return p.from == fromKey && p.keySegment != fields.NoSegment }
 
 // Scale returns how many positions a record has in the mapped partitions: one for each of its keys,
 // and with state another one for each that it may leave.
@@ -194,6 +195,9 @@ func Fingerprint(m *Mapping) string {
 		parts[i] = fmt.Sprintf("bridge.keyPart{text:%q, from:%#v, header:%q, path:%#v, each:%t, inner:%#v}", p.text, p.from, p.header, p.path, p.each, p.inner)
 		if p.byValue {
 			parts[i] += " by value"
+		}
+		if p.isKeySegment() {
+			parts[i] += fmt.Sprintf(" segment %d", p.keySegment)
 		}
 		parts[i] += string(p.direction)
 	}

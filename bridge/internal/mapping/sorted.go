@@ -1,8 +1,6 @@
 package mapping
 
 import (
-	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -12,33 +10,6 @@ import (
 
 // Lists are in the order of their keys' bytes. A part with a direction, as in ${due[asc]}, becomes a
 // segment whose bytes sort as the field's values do. Unlike other parts it never keeps a row out of its list.
-
-// nearDirection finds what is probably meant as a direction.
-var nearDirection = regexp.MustCompile(`(?i)\[\s*(asc|desc)[^\]]*\]`)
-
-// parseSortedPart parses a placeholder in which nearDirection finds something.
-func parseSortedPart(what string) (keyPart, error) {
-	name := strings.TrimSpace(nearDirection.ReplaceAllString(what, ""))
-	direction := fields.Direction("[" + strings.ToLower(nearDirection.FindStringSubmatch(what)[1]) + "]")
-	if name == "" {
-		return keyPart{}, fmt.Errorf("${%s}: want a field before the direction, as in ${due%s}", what, direction)
-	}
-	if what != name+string(direction) {
-		return keyPart{}, fmt.Errorf("${%s}: write ${%s%s}. A direction is [asc] or [desc], once, at the end of the name; nulls always come last", what, name, direction)
-	}
-	p, err := parsePart(name)
-	if err != nil {
-		return p, err
-	}
-	if p.each {
-		return p, fmt.Errorf("${%s} would put a row into one list several times: sort by a field outside the array, as in ${members[*].id}/${updated%s}/${key}", what, direction)
-	}
-	p.direction = direction
-	p.name = name
-	p.seen = new(sighting)
-	p.byValue = false // ${due[asc]} and ${value.due[asc]} make the same keys
-	return p, nil
-}
 
 func (p keyPart) isSorted() bool { return p.direction != "" }
 
@@ -82,6 +53,9 @@ func (p *keyPart) appendSorted(key, in []byte, r *port.Record) (_ []byte, ok boo
 			return fields.AppendSortableText(key, text, p.direction), true
 		}
 		return append(key, fields.Last...), true
+	case p.isKeySegment():
+		text := fields.KeySegment(r.Key, p.keySegment)
+		return fields.AppendSortableText(key, text, p.direction), len(text) > 0
 	case p.path == nil:
 		return fields.AppendSortableText(key, r.Key, p.direction), len(r.Key) > 0
 	}

@@ -34,7 +34,7 @@ func (m *Mapping) Excuses(r port.Record) bool { return m.optional && FaultOf(m, 
 func (m *Mapping) SourceKey(key []byte) (own []byte, ok bool) {
 	n := len(m.parts)
 	last := m.parts[n-1]
-	return OwnKey(m, key), last.from == fromKey && last.path == nil && (n == 1 || strings.HasSuffix(m.parts[n-2].text, "/"))
+	return OwnKey(m, key), last.from == fromKey && last.path == nil && !last.isKeySegment() && (n == 1 || strings.HasSuffix(m.parts[n-2].text, "/"))
 }
 
 // FaultOf says why KeysOf makes no key for a record. The fault shares the record's memory.
@@ -55,6 +55,8 @@ func FaultOf(m *Mapping, r port.Record) (fault Fault) {
 			fault = FaultNoKey
 		case p.path != nil:
 			fault = fieldFault("key", r.Key, p)
+		case p.isKeySegment():
+			fault = p.keySegmentFault(r.Key)
 		case p.isSorted():
 		case !single(r.Key) && (i == 0 || i < len(m.parts)-1 || !strings.HasSuffix(m.parts[i-1].text, "/")):
 			fault = Fault{Reason: Slash, text: "their keys have a slash, which only /${key} at the end may have"}
@@ -64,6 +66,18 @@ func FaultOf(m *Mapping, r port.Record) (fault Fault) {
 		}
 	}
 	return fault
+}
+
+// keySegmentFault says why a record's key has no usable segment for a part such as ${key[1]}.
+func (p *keyPart) keySegmentFault(key []byte) Fault {
+	text := fields.KeySegment(key, p.keySegment)
+	switch {
+	case bytes.Count(key, []byte("/")) < p.keySegment:
+		return Fault{Reason: Missing, text: "their keys have too few segments for " + p.name + "; key[0] is the first segment"}
+	case p.isSorted() && len(text) > 0:
+		return Fault{}
+	}
+	return textFault(p.name, text)
 }
 
 // textFault says why a text cannot be one level of a key.

@@ -16,6 +16,8 @@ var withoutKeys = []struct{ template, key, value, want string }{
 	{"${key.id}", `{"schema":{},"payload":{"id":1}}`, `1`, "Kafka Connect's, so write ${key.payload.id}"},
 	{"${value.c}/${key}", "", `{"c":1}`, "no keys"},
 	{"${key}/${value.c}", "secret/1", `{"c":1}`, "keys have a slash"},
+	{"${key[2]}", "secret/1", `1`, "too few segments for key[2]"},
+	{"${key[1]}", "secret//1", `1`, "key[1] is null or empty"},
 	{"${value.c}", "1", "\x00\x00secret", "not JSON objects"},
 	{"${value.c}", "1", `{"c":"secret/1"}`, "value.c has a slash"},
 	{"${value.c}", "1", `{"c":null}`, "value.c is null or empty"},

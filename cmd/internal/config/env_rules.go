@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/internal/fields"
 	"github.com/tidewire/tidewire/internal/usertext"
 	"github.com/tidewire/tidewire/wsedge/auth"
 	"github.com/tidewire/tidewire/wsedge/jwtauth"
@@ -108,14 +109,22 @@ func (c *Config) markEscapes() {
 	c.Auth.Rules = auth.NewRules(mark(rules.Sub), mark(rules.Pub))
 }
 
-// escapesOf returns how many segments of a table's keys precede the key in Kafka, and whether a format escapes
-// the columns of that key.
+// escapesOf returns how many segments of a table's keys precede the first one that is copied from the key in Kafka,
+// and whether a format escapes the columns of that key.
 func (c *Config) escapesOf(table string) (before int, escapes bool) {
 	if m := c.mappingNamed(table); m != nil {
 		table = m.Source
-		before = len(shapeOf(m.Template()).segments) - 1
+		segments := fields.TemplateSegments(m.Template())
+		before = slices.IndexFunc(segments, hasKeySegment)
+		if before < 0 {
+			before = len(segments) - 1
+		}
 	}
 	return before, c.Records.joinsColumns(table)
+}
+
+func hasKeySegment(segment fields.TemplateSegment) bool {
+	return slices.ContainsFunc(segment.Refs, func(ref fields.Ref) bool { return ref.KeySegment != fields.NoSegment })
 }
 
 func topicOf(subject string) string {

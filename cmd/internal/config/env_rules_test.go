@@ -71,6 +71,7 @@ func TestEscapedKeysAllowNobodyElse(t *testing.T) {
 		"members": {"anna/1", "anna/x~0y", "a~0b/1", "a~1b/1"},
 		"active":  {"true/anna/1", "true/a~0b/1"},
 		"roles":   {"a~0b/1/a~00b/1"},
+		"columns": {"anna/1/anna/1", "a~0b/1/a~0b/1"},
 		"staff":   {"a~0b"},
 		"plain":   {"a~0b/1", "x~0y/1"},
 	}
@@ -84,13 +85,15 @@ func TestEscapedKeysAllowNobodyElse(t *testing.T) {
 		{"/members/${sub}/{group} /plain/{group}/{team}", "anna", auth.Refused}, // her group is x~y
 		{"/active/true/${sub}/{team}", "anna", auth.Allowed},
 		{"/active/true/${sub}/{team}", "a~0b", auth.Refused},
+		{"/columns/${sub}/{team}/*", "anna", auth.Allowed},
+		{"/columns/${sub}/{team}/*", "a~0b", auth.Refused},
 		{"/roles/${sub}/{team}/*", "a~0b", auth.Allowed},             // fields are not escaped
 		{"/staff/${sub} /plain/${sub}/{team}", "a~0b", auth.Allowed}, // nor is a single column, or a key without a format
 	} {
 		cfg, err := withRules(t, map[string]string{
 			"TIDEWIRE_KAFKA_TOPICS":  "members,tickets,staff,plain",
 			"TIDEWIRE_KAFKA_FORMATS": "/(members|staff)/=debezium",
-			"TIDEWIRE_SUBJECTS":      "active+state=members:${active}/${key},roles+state=members:${user}/${team}/${key}",
+			"TIDEWIRE_SUBJECTS":      "active+state=members:${active}/${key},roles+state=members:${user}/${team}/${key},columns+state=members:${key[0]}/${key[1]}/${key}",
 			"TIDEWIRE_MEMBER_SUB":    "/tickets/{team} if " + c.condition,
 			"TIDEWIRE_MEMBER_PUB":    "",
 		})
