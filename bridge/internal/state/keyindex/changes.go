@@ -8,68 +8,73 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// The index is in the order of keys, and a second order for all keys would double its memory. So the keys
-// that changed last are found by a Search, which visits all keys of a prefix. A long search leaves a
-// changeList behind, which every change keeps right from then on, and which answers the next queries.
-// An index that nobody asks has no lists. They are not saved.
+// This file answers queries for the most recently changed keys. The index is sorted by key, and a second sort order
+// over all keys would double its memory. So such a query is answered by a Search, which scans all keys with a prefix.
+// The result of a long search is cached as a changeList, which every later update keeps current, and which answers the
+// following queries. Change lists exist only while they are queried, and are not saved.
 
 const (
-	// A list has an entry for every keysPerEntry keys of the index, within these limits. So a reader that
-	// pages through all keys needs a search only now and then, however many there are.
+	// A change list has one entry for every keysPerEntry keys of the index, but between minEntries and maxEntries.
+	// Because it grows with the index, a reader that pages through all keys needs only a limited number of searches.
 	keysPerEntry = 512
 	minEntries   = 4096
 	maxEntries   = 32768
-	// minPartitionEntries is how many entries a list has of each partition, if there are very many partitions.
+	// minPartitionEntries is the least capacity of a change list for each partition, however many partitions there are.
 	minPartitionEntries = 16
 
-	// maxLists limits what a change costs: its key is compared with the prefix of each list.
+	// maxLists limits the number of change lists, because every update compares its key with the prefix of each list.
 	maxLists = 16
-	// All lists together may take baseListBytes, and one byte for every treeBytesPerByte of the keys.
+	// All change lists together may take baseListBytes, plus one byte for every treeBytesPerByte bytes of the key tree.
 	baseListBytes    = 1 << 20
 	treeBytesPerByte = 32
-	entryBytes       = 32 // the size of a Change
+	entryBytes       = 32 // This is the size of a Change in memory.
 )
 
-// A ChangeQuery selects the keys with a prefix whose records have the highest offsets.
+// A ChangeQuery selects the most recently changed keys with a prefix: in each partition, those whose records have the
+// highest offsets.
 type ChangeQuery struct {
 	Prefix []byte
-	// Before has for each partition the offset that the records must be below.
+	// Before is indexed by partition. Only records with a lower offset are selected.
 	Before []port.Offset
-	Limit  int // keys of each partition; at least 1
+	Limit  int // Limit is the most keys to return for each partition. It must be at least 1.
 }
 
-// A Change is a key with the offset of the record that readers get.
+// A Change is a key with the offset of its current record.
 type Change struct {
 	Key    string
 	Offset port.Offset
 
-	replaced bool // the key has changed again. To remove the entry at once would move all later ones
+	// replaced means that the key has changed again since. The entry is only flagged, because removing it at once would
+	// move all later entries.
+	replaced bool
 }
 
-// Changes are what a ChangeQuery finds in one partition.
+// Changes is the result of a ChangeQuery for one partition.
 type Changes struct {
-	Newest []Change // the highest offset first
-	More   bool     // there may be older ones
+	Newest []Change // Newest is sorted by descending offset.
+	More   bool     // More means that there may be older keys.
 }
 
-// A changeList has keys with a prefix in the order of their offsets.
+// A changeList caches the most recently changed keys with a prefix, sorted by offset.
 type changeList struct {
 	prefix          []byte
-	partitions      []partitionChanges // by partition
-	capacity        int                // how many entries a part keeps when it is cut, which it is at twice as many
-	changesSinceUse int                // changes since a query has last used it
-	searching       bool               // a Search is still filling it
+	partitions      []partitionChanges // partitions is indexed by partition number.
+	capacity        int                // A partition is trimmed to capacity entries whenever it has reached twice as many.
+	changesSinceUse int                // changesSinceUse counts the index's updates since a query last used the list.
+	searching       bool               // searching means that a Search is still filling the list.
 }
 
-// A partitionChanges has every key whose record is in [low, high) of one partition.
+// partitionChanges is one partition of a changeList. It has every key with the list's prefix whose current record has
+// an offset in [low, high).
 type partitionChanges struct {
 	low, high port.Offset
-	entries   []Change // the lowest offset first
+	entries   []Change // entries is sorted by ascending offset.
 	keyBytes  int
 }
 
-// Newest answers a query from the lists, by partition. It returns nil if that needs a Search. A partition
-// may have fewer than q.Most keys although there are more, if the lists have no room for so many.
+// Newest answers a query from the cached change lists, with one result for each partition. It returns nil if no list
+// can answer it, and the caller must then run a Search. If the lists are too short for q.Limit, a result may have fewer
+// keys although more exist.
 func (x *Index) Newest(q ChangeQuery) []Changes {
 	for i, l := range slices.Backward(x.changeLists) {
 		if l.searching || !bytes.HasPrefix(q.Prefix, l.prefix) || len(q.Before) > len(l.partitions) {
@@ -84,7 +89,8 @@ func (x *Index) Newest(q ChangeQuery) []Changes {
 	return nil
 }
 
-// newest returns nil unless the list has at least enough keys in each partition, or all that there are.
+// newest answers a query from this list. It returns nil if in any partition the list has fewer than enough matching
+// keys while older ones may exist, or does not reach up to q.Before.
 func (l *changeList) newest(q ChangeQuery, enough int) []Changes {
 	all := make([]Changes, len(q.Before))
 	for i, before := range q.Before {
@@ -122,7 +128,8 @@ func (p *partitionChanges) find(at port.Offset) (int, bool) {
 
 func (p *partitionChanges) covers(at port.Offset) bool { return p.low <= at && at < p.high }
 
-// add adds a key. It goes to the end, unless an old record has just won against its rivals.
+// add inserts a key at its offset. That is normally the end, unless an older record has just become the winner among
+// the key's conflicting records.
 func (p *partitionChanges) add(key []byte, at port.Offset) {
 	i, had := p.find(at)
 	if had {
@@ -133,8 +140,8 @@ func (p *partitionChanges) add(key []byte, at port.Offset) {
 	p.keyBytes += len(key)
 }
 
-// trim removes the replaced entries, and then all but the newest size. So a few keys that change all the time
-// do not push the others out.
+// trim removes the replaced entries, and then all but the newest size entries. Replaced entries go first so that a few
+// keys that change constantly do not push out the others.
 func (p *partitionChanges) trim(size int) {
 	p.entries = slices.DeleteFunc(p.entries, func(c Change) bool { return c.replaced })
 	if over := len(p.entries) - size; over > 0 {
@@ -147,13 +154,13 @@ func (p *partitionChanges) trim(size int) {
 	}
 }
 
-// A location is where the record is that readers get of a key.
+// A location is the partition and offset of the record that readers get for a key.
 type location struct {
 	partition int32
 	offset    port.Offset
 }
 
-// noLocation is the place of a key that readers do not get.
+// noLocation is the location of a key that is absent or deleted.
 var noLocation = location{partition: -1}
 
 func (rs rows) location() location {
@@ -165,7 +172,8 @@ func (rs rows) location() location {
 	return noLocation
 }
 
-// partitionCovering returns the part that covers a place, or nil.
+// partitionCovering returns the list's entries for the location's partition, or nil if the location is outside the
+// offsets that the list covers.
 func (l *changeList) partitionCovering(at location) *partitionChanges {
 	if at == noLocation || int(at.partition) >= len(l.partitions) || !l.partitions[at.partition].covers(at.offset) {
 		return nil
@@ -173,7 +181,7 @@ func (l *changeList) partitionCovering(at location) *partitionChanges {
 	return &l.partitions[at.partition]
 }
 
-// updateChangeLists tells the lists that a key has moved from one place to another.
+// updateChangeLists updates all change lists after the current record of a key has moved from one location to another.
 func (x *Index) updateChangeLists(key []byte, from, to location) {
 	if from == to {
 		return
@@ -200,8 +208,8 @@ func (x *Index) updateChangeLists(key []byte, from, to location) {
 	x.evictChangeLists()
 }
 
-// evictChangeLists removes the lists that have cost more since their last use than a new search would, and the least
-// recently used while there are too many.
+// evictChangeLists removes each list whose upkeep since its last use has cost more than a new search would. While the
+// lists exceed their limits in number or memory, it also removes the least recently used.
 func (x *Index) evictChangeLists() {
 	for i := 0; i < len(x.changeLists); {
 		l := x.changeLists[i]
@@ -214,7 +222,7 @@ func (x *Index) evictChangeLists() {
 	}
 }
 
-// ClearChangeLists frees the memory of the lists. The next query needs a Search again.
+// ClearChangeLists removes the cached change lists to free their memory. The next query needs a Search again.
 func (x *Index) ClearChangeLists() {
 	for _, l := range slices.Clone(x.changeLists) {
 		if !l.searching {

@@ -11,11 +11,11 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// A randomIndex has an index, and writes random records to it.
+// A randomIndex is an index with helpers that write random records to it.
 type randomIndex struct {
 	*Index
 	rng      *rand.Rand
-	next     []port.Offset // by partition
+	next     []port.Offset // next has the last offset that was used in each partition.
 	searches int
 }
 
@@ -27,7 +27,7 @@ func newRandomIndex(seed uint64, mapped bool, partitions, keys int) *randomIndex
 	return c
 }
 
-// put writes a record with a random time, so that old records win against newer rivals now and then.
+// put writes a record with a random timestamp, so that an older record sometimes wins a conflict against a newer one.
 func (c *randomIndex) put(key, partition int, value []byte) {
 	c.next[partition] += 8
 	r := &port.Record{Offset: c.next[partition], Timestamp: c.rng.Int64N(1000), Value: value}
@@ -39,7 +39,8 @@ func (c *randomIndex) put(key, partition int, value []byte) {
 	}
 }
 
-// write changes or deletes n of the first keys, some in another partition than their own.
+// write makes n random updates or deletions among the keys numbered below keys. Some go to another partition than the
+// key's usual one.
 func (c *randomIndex) write(n, keys int) {
 	for range n {
 		key := c.rng.IntN(keys)
@@ -52,7 +53,7 @@ func (c *randomIndex) firstPage(prefix string, limit int) ChangeQuery {
 	return ChangeQuery{Prefix: []byte(prefix), Before: slices.Repeat([]port.Offset{math.MaxInt64}, len(c.next)), Limit: limit}
 }
 
-// query answers a query, and calls between after each step of a search.
+// query answers q from the change lists or by a search. It calls between after each step of a search.
 func (c *randomIndex) query(q ChangeQuery, between func()) []Changes {
 	if found := c.Newest(q); found != nil {
 		return found
@@ -65,7 +66,7 @@ func (c *randomIndex) query(q ChangeQuery, between func()) []Changes {
 	return s.End()
 }
 
-// all is the model: it sorts all keys that a query selects.
+// all is the reference implementation: it collects and sorts all keys that a query selects.
 func (c *randomIndex) all(q ChangeQuery) [][]Change {
 	all := make([][]Change, len(q.Before))
 	c.Walk(nil, false, func(key []byte, r *Row) bool {

@@ -10,25 +10,27 @@ import (
 	"github.com/tidewire/tidewire/bridge/internal/state/keytree"
 )
 
-// An index is saved, and sent to edge nodes, as chunks. The first byte of each says what it has.
+// An index is serialized as a sequence of chunks, both for the disk and for edge nodes. The first byte of a chunk is
+// its type.
 const (
-	chunkKeys       = 'k' // leaves of Index.keys, each after its length
+	chunkKeys       = 'k' // The chunk has leaves of Index.keys, each preceded by its length.
 	chunkSourceKeys = 'm'
-	chunkTrailer    = 'e' // an ending, as JSON
+	chunkTrailer    = 'e' // The chunk is the last one, and has a trailer as JSON.
 )
 
-// Format changes whenever chunks do. An index of another format is built again.
+// Format is the version of the chunk format. An index that was saved with another version is rebuilt.
 const Format = 2
 
 // chunkBytes is the size at which a chunk ends. Its last leaf may exceed it.
 const chunkBytes = 256 << 10
 
+// A trailer ends a serialized index, and has the index's progress in each partition.
 type trailer struct {
-	Chunks   int        `json:"Chunks"` // how many chunks come before the ending
+	Chunks   int        `json:"Chunks"` // Chunks is the number of chunks before the trailer.
 	Progress []Progress `json:"Parts"`
 }
 
-// Encode calls emit with the chunks of the index. A chunk is valid only during the call.
+// Encode serializes the snapshot, and calls emit with each chunk. A chunk is valid only during the call.
 func (s *Snapshot) Encode(emit func(chunk []byte) error) error {
 	end := trailer{Progress: s.progress}
 	var chunk []byte
@@ -66,11 +68,11 @@ func (s *Snapshot) Encode(emit func(chunk []byte) error) error {
 	return emit(append([]byte{chunkTrailer}, text...))
 }
 
-// ErrMalformed means that chunks are not those of an index.
+// ErrMalformed means that the chunks given to Decode are not a complete serialized index.
 var ErrMalformed = errors.New("malformed index")
 
-// Decode builds an index from the chunks that Encode has made. read must call emit with each, in order. Before
-// each chunk grown gets the index's memory so far, and may end the work with an error.
+// Decode builds an index from the chunks that Encode has made. read must call emit with each chunk, in order. Before
+// each chunk, Decode calls grown with the memory that the index uses so far. An error from grown aborts the decoding.
 func Decode(mapped bool, read func(emit func(chunk []byte) error) error, grown func(bytes int64) error) (*Index, error) {
 	x := New(mapped)
 	chunks := 0
@@ -121,7 +123,7 @@ func loadLeaves(tree *keytree.Tree, b []byte) error {
 	return nil
 }
 
-// recount counts the keys of a tree that was loaded, and reports whether their rows are valid.
+// recount adds the keys of a freshly loaded tree to the index's counters, and reports whether all their rows are valid.
 func (x *Index) recount(tree *keytree.Tree) bool {
 	var rs rows
 	for key, value := range tree.View(nil).All {

@@ -8,11 +8,11 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// Keys leave an index without a record if Kafka has removed them, and marks when they are old or
-// many. Both take a search of all keys. That is done in a Snapshot, so that the index is locked
-// only for the changes.
+// This file removes entries from an index: keys whose records Kafka has deleted, and tombstones that are too old or too
+// many. Finding them takes a scan of all keys. The scan runs on a Snapshot, so the caller needs its lock only for the
+// removals.
 
-// A Snapshot is a whole index at one time. It needs no lock.
+// A Snapshot is an immutable copy-on-write image of a whole index. It can be read without a lock.
 type Snapshot struct {
 	View
 	sourceKeys keytree.View
@@ -24,7 +24,7 @@ func (x *Index) Snapshot() *Snapshot {
 	return &Snapshot{*x.ViewPrefix(nil), x.sourceKeys.View(nil), x.mapped}
 }
 
-// sourceView returns the keys that records have in Kafka.
+// sourceView returns the tree that is keyed by the records' keys in Kafka.
 func (s *Snapshot) sourceView() keytree.View {
 	if s.mapped {
 		return s.sourceKeys
@@ -32,7 +32,7 @@ func (s *Snapshot) sourceView() keytree.View {
 	return s.keys
 }
 
-// keysWhere yields the keys of a view whose rows pass a test.
+// keysWhere yields a copy of each key in a view for whose rows test returns true.
 func keysWhere(view keytree.View, test func(key []byte, rs rows) bool) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		var rs rows
@@ -45,7 +45,7 @@ func keysWhere(view keytree.View, test func(key []byte, rs rows) bool) iter.Seq[
 	}
 }
 
-// Chunks yields n keys at a time.
+// Chunks groups keys into slices of at most n.
 func Chunks(keys iter.Seq[[]byte], n int) iter.Seq[[][]byte] {
 	return func(yield func([][]byte) bool) {
 		var some [][]byte
@@ -64,27 +64,28 @@ func Chunks(keys iter.Seq[[]byte], n int) iter.Seq[[][]byte] {
 	}
 }
 
-// DeletedInKafka reports whether Kafka has removed the record at an offset.
+// DeletedInKafka reports whether Kafka no longer has the record at an offset, for example because of retention.
 type DeletedInKafka func(partition int32, at port.Offset) bool
 
 func (isDeleted DeletedInKafka) hasRow(r Row) bool {
 	return !r.Deleted && isDeleted(r.Partition, r.Offset)
 }
 
-// Expired yields the keys in Kafka that have a record that is gone.
+// Expired yields the source keys that have a value whose record Kafka has deleted.
 func (s *Snapshot) Expired(isDeleted DeletedInKafka) iter.Seq[[]byte] {
 	return keysWhere(s.sourceView(), func(_ []byte, rs rows) bool { return slices.ContainsFunc(rs, isDeleted.hasRow) })
 }
 
-// Expire removes the records of a key in Kafka that are gone, and returns the keys that clients no
-// longer get. A winner becomes a mark, so that the records that it has beaten do not come back.
+// Expire removes the rows of a source key whose records Kafka has deleted. It returns the keys or subjects that readers
+// may have and must now drop. An expired winner becomes a tombstone, so that the conflicting records that it has beaten
+// do not reappear.
 func (x *Index) Expire(sourceKey []byte, isDeleted DeletedInKafka) (removed [][]byte) {
 	tree := &x.keys
 	if x.mapped {
 		tree = &x.sourceKeys
 	}
 	var expired rows
-	deleted := false // whether the winner is a deletion; then readers may hold a loser, see bestValue
+	deleted := false // deleted means that the winner is a deletion. Readers may then have a losing value: see bestValue.
 	x.update(tree, sourceKey, noUser, func(rs rows) rows {
 		for i := range rs {
 			if r := &rs[i]; isDeleted.hasRow(*r) {
@@ -117,17 +118,17 @@ func (x *Index) Expire(sourceKey []byte, isDeleted DeletedInKafka) (removed [][]
 	return removed
 }
 
-// TombstoneFilter selects some of the marks.
+// A TombstoneFilter selects tombstones for eviction.
 type TombstoneFilter func(key []byte, rs rows) bool
 
-// TombstonesUntil selects the marks whose deletions are not later than a time in Unix milliseconds.
+// TombstonesUntil selects the tombstones whose timestamps are not later than a time in Unix milliseconds.
 func TombstonesUntil(time int64) TombstoneFilter {
 	return func(_ []byte, rs rows) bool {
 		return !slices.ContainsFunc(rs, func(r Row) bool { return r.Time > time })
 	}
 }
 
-// Tombstones yields the keys that Trim would remove.
+// Tombstones yields the keys of the tombstones that a filter selects, to be passed to EvictTombstone.
 func (s *Snapshot) Tombstones(filter TombstoneFilter) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		for i, view := range []keytree.View{s.keys, s.sourceKeys} {
@@ -140,7 +141,8 @@ func (s *Snapshot) Tombstones(filter TombstoneFilter) iter.Seq[[]byte] {
 	}
 }
 
-// MedianTombstoneTime returns the time up to which about half of the marks were made.
+// MedianTombstoneTime estimates the median timestamp of the tombstones from a sample. If there are none, it returns a
+// time before all timestamps.
 func (s *Snapshot) MedianTombstoneTime() int64 {
 	const sample = 4096
 	var times []int64
@@ -156,7 +158,7 @@ func (s *Snapshot) MedianTombstoneTime() int64 {
 			if seen%step == 0 {
 				times = append(times, slices.MaxFunc(rs, func(a, b Row) int { return int(min(max(a.Time-b.Time, -1), 1)) }).Time)
 			}
-			if len(times) == 2*sample { // halve the sample, and sample half as often from now on
+			if len(times) == 2*sample { // The sample is full, so it is halved, and so is the sampling rate.
 				for k := range sample {
 					times[k] = times[2*k]
 				}
@@ -171,7 +173,7 @@ func (s *Snapshot) MedianTombstoneTime() int64 {
 	return times[len(times)/2]
 }
 
-// EvictTombstone removes a key if it is one of the selected marks.
+// EvictTombstone removes a key if it is still a tombstone that the filter selects.
 func (x *Index) EvictTombstone(key []byte, filter TombstoneFilter) {
 	for _, tree := range []*keytree.Tree{&x.keys, &x.sourceKeys} {
 		x.update(tree, key, noUser, func(rs rows) rows {
@@ -189,8 +191,8 @@ func (x *Index) EvictTombstone(key []byte, filter TombstoneFilter) {
 	}
 }
 
-// Offsets returns for each partition the offsets of its rows, in order. The rows of marks are included only
-// if marks is true.
+// Offsets returns the sorted offsets of the rows in each partition. The rows of deleted keys are included only if
+// tombstones is true.
 func (s *Snapshot) Offsets(tombstones bool) [][]port.Offset {
 	offsets := make([][]port.Offset, len(s.progress))
 	var rs rows

@@ -13,7 +13,8 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// write adds the next record of a partition. A mapping shows it under its value; "": it is a deletion.
+// write adds the next record of a partition. In a mapping's index its subject is value/key. An empty value makes it a
+// deletion.
 func write(x *Index, partition int32, key, value string, time int64, headers ...port.Header) {
 	r := &port.Record{Offset: x.Progress(partition).Next + 1, Key: []byte(key), Timestamp: time, Headers: headers}
 	var subjects [][]byte
@@ -27,7 +28,7 @@ func write(x *Index, partition int32, key, value string, time int64, headers ...
 	}
 }
 
-// visibleKeys returns the keys that a new reader gets, without what a mapping has put before them.
+// visibleKeys returns the keys that a new reader gets, without the prefix that a mapping adds.
 func visibleKeys(t *testing.T, x *Index) string {
 	t.Helper()
 	var keys []string
@@ -56,7 +57,7 @@ func evictTombstones(x *Index, until int64) {
 	}
 }
 
-// A deletion stays for as long as another partition has a record of its key.
+// A tombstone cannot be evicted while another partition has a value for its key.
 func TestEvictTombstone(t *testing.T) {
 	forTopicAndMapping(t, func(t *testing.T, x *Index) {
 		write(x, 0, "old", "anna", 1)
@@ -77,7 +78,7 @@ func TestEvictTombstone(t *testing.T) {
 	})
 }
 
-// Retention ends a key whose winner it removes, and changes nothing for readers if it removes a loser.
+// A key disappears if retention deletes its winning record. Nothing changes for readers if it deletes a losing one.
 func TestExpire(t *testing.T) {
 	forTopicAndMapping(t, func(t *testing.T, x *Index) {
 		write(x, 0, "alone", "anna", 1)
@@ -98,11 +99,11 @@ func TestExpire(t *testing.T) {
 	})
 }
 
-// Anna's order is deleted in another partition, and Kafka forgets that. A node that reads the topic anew
-// shows the order again, and its client resumes on a node that knows the deletion. That node must
-// send a null for the subject when the key changes again.
+// Anna's order is deleted by a tombstone in another partition, and Kafka later removes that tombstone. A node that
+// reads the topic from scratch shows the order again, and its client resumes on a node that knows of the deletion. That
+// node must send a deletion for the subject when the key changes again.
 func TestResurrectedRecordIsDeletedAgain(t *testing.T) {
-	for partition := range int32(3) { // of the order, of the deletion, and another
+	for partition := range int32(3) { // The next record goes to the order's partition, the tombstone's, or a third one.
 		for _, customer := range []string{"ben", ""} {
 			tp := &topic{mapped: true}
 			add := func(p int32, time int64, customer string) {
@@ -138,7 +139,8 @@ func TestResurrectedRecordIsDeletedAgain(t *testing.T) {
 	}
 }
 
-// Readers may hold a record that a deletion has beaten, as above. They are told when retention removes it.
+// Readers may have a value that a deletion has beaten, as in the test above. They must be notified when retention
+// deletes that value.
 func TestExpireOfAResurrectedRecord(t *testing.T) {
 	forTopicAndMapping(t, func(t *testing.T, x *Index) {
 		write(x, 0, "1", "anna", 1)
@@ -161,7 +163,7 @@ func TestMedianTombstoneTime(t *testing.T) {
 	}
 }
 
-// Deleted keys count towards the size of a list, or a resume could need any memory.
+// Tombstones count against the size limit of a list. Otherwise a resume could need unlimited memory.
 func TestListIsLimited(t *testing.T) {
 	x := New(false)
 	for i := range 11 {
@@ -188,7 +190,7 @@ func TestBytesOfAUser(t *testing.T) {
 	})
 }
 
-// A user's bytes are those of the keys that the index has now, whatever has come and gone before.
+// A user is charged for the keys that the index has now, not for those that were evicted.
 func TestBytesOfAUserAfterChurn(t *testing.T) {
 	of := func(user string) port.Header { return port.Header{Key: port.HeaderUser, Value: []byte(user)} }
 	forTopicAndMapping(t, func(t *testing.T, x *Index) {
@@ -203,7 +205,8 @@ func TestBytesOfAUserAfterChurn(t *testing.T) {
 		for i := range 100 {
 			write(x, 0, fmt.Sprint(i), "backend", 3)
 			write(x, 0, fmt.Sprint(i, strings.Repeat("x", 500)), "eve", 3, of("eve"))
-			write(x, 1, fmt.Sprint(i), "backend", 4, of("anna")) // not her key
+			// Anna changes a key that she did not add, so she is not charged.
+			write(x, 1, fmt.Sprint(i), "backend", 4, of("anna"))
 		}
 		for _, x := range []*Index{x, roundTrip(t, x)} {
 			if x.BytesOf("eve") < x.Bytes()*8/10 || x.BytesOf("anna") != 0 {
@@ -213,7 +216,8 @@ func TestBytesOfAUserAfterChurn(t *testing.T) {
 	})
 }
 
-// The backend's keys have a long prefix, which takes almost no memory. A user's keys have none.
+// The backend's keys share a long prefix and so compress well. That must not lower the estimate for a user whose keys
+// do not.
 func TestBytesOfAUserBesideKeysThatCompress(t *testing.T) {
 	x := New(false)
 	for i := range 10_000 {
@@ -228,7 +232,7 @@ func TestBytesOfAUserBesideKeysThatCompress(t *testing.T) {
 	}
 }
 
-// Whatever Decode accepts can be used.
+// Any index that Decode accepts must be usable without a panic.
 func FuzzDecode(f *testing.F) {
 	x := New(true)
 	write(x, 0, "1", "anna", 5)

@@ -8,23 +8,24 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// A View has some keys of an index as they were at one time, in all partitions. It needs no lock,
-// and little memory until the index has changed much.
+// A View is an immutable snapshot of some keys of an index, across all partitions. It can be read without a lock. It
+// shares memory with the index, so it costs little until the index has changed much.
 type View struct {
 	keys     keytree.View
 	progress []Progress
 }
 
-// ViewPrefix returns all keys with a prefix.
+// ViewPrefix returns a snapshot of all keys with a prefix.
 func (x *Index) ViewPrefix(prefix []byte) *View {
 	return &View{x.keys.View(prefix), slices.Clone(x.progress)}
 }
 
-// maxRangeKeys is how many keys and marks ViewRange copies.
+// maxRangeKeys is the most keys, including tombstones, that ViewRange copies.
 const maxRangeKeys = 8192
 
-// ViewRange returns at least the keys with a prefix that are in a range. If they are few, it returns no
-// others, so that its cost does not depend on the keys around them.
+// ViewRange returns a snapshot that includes the keys with a prefix that lie in a range. If there are at most
+// maxRangeKeys, it has only these, so that its cost does not depend on the keys outside the range. Otherwise it has all
+// keys with the prefix.
 func (x *Index) ViewRange(prefix []byte, within port.KeyRange) *View {
 	if within.IsAll() {
 		return x.ViewPrefix(prefix)
@@ -44,14 +45,14 @@ func (x *Index) ViewRange(prefix []byte, within port.KeyRange) *View {
 	return x.ViewKeys(keys...)
 }
 
-// ViewKeys returns those of the given keys that the index has. The caller passes them sorted.
+// ViewKeys returns a snapshot of those of the given keys that the index has. The keys must be sorted.
 func (x *Index) ViewKeys(keys ...[]byte) *View {
 	return &View{x.keys.ViewKeys(keys...), slices.Clone(x.progress)}
 }
 
-// Walk calls f with each key >= from in ascending order, until f returns false. With backward it visits the
-// keys < from in descending order. A nil from selects all keys. r is the row that readers get, or nil if the
-// key is gone. key and r are valid only during the call.
+// Walk calls f with each key >= from in ascending order, until f returns false. With backward it visits the keys < from
+// in descending order. A nil from selects all keys. r is the row that readers get, or nil if the key is deleted. key
+// and r are valid only during the call.
 func (x *Index) Walk(from []byte, backward bool, f func(key []byte, r *Row) bool) {
 	walk := x.keys.Forward
 	if backward {
@@ -66,8 +67,8 @@ func (x *Index) Walk(from []byte, backward bool, f func(key []byte, r *Row) bool
 	})
 }
 
-// Each calls f with a key if the index has it or its mark, or in order with each such key that has a prefix,
-// until f returns false. exists says whether readers get the key, which is valid only during the call.
+// Each calls f for one key or, if prefix is true, for each key that begins with it, in order and until f returns false.
+// Tombstones are included, with exists set to false. The key passed to f is valid only during the call.
 func (x *Index) Each(key []byte, prefix bool, f func(key []byte, exists bool) bool) {
 	if prefix {
 		x.Walk(key, false, func(found []byte, r *Row) bool { return bytes.HasPrefix(found, key) && f(found, r != nil) })
@@ -76,7 +77,8 @@ func (x *Index) Each(key []byte, prefix bool, f func(key []byte, exists bool) bo
 	}
 }
 
-// Winner returns the row that decides a key in Kafka, or nil. It may be called during a walk.
+// Winner returns the winning row of a source key, or nil if the index lacks the key. It may be called from within Walk
+// and Each.
 func (x *Index) Winner(sourceKey []byte) *Row {
 	tree := &x.keys
 	if x.mapped {
@@ -86,7 +88,7 @@ func (x *Index) Winner(sourceKey []byte) *Row {
 	return rs.winner()
 }
 
-// Progress describes a partition as it was.
+// Progress returns the index's progress in a partition at the time of the snapshot.
 func (m *View) Progress(partition int32) Progress {
 	if int(partition) >= len(m.progress) {
 		return Progress{}
@@ -94,33 +96,33 @@ func (m *View) Progress(partition int32) Progress {
 	return m.progress[partition]
 }
 
-// A Query selects the rows of a partition that a reader lacks.
+// A Query selects the rows of one partition that a reader needs in order to be up to date.
 type Query struct {
 	Partition      int32
-	From           port.Offset // the reader has the records before this offset
-	TombstonesFrom port.Offset // the reader holds no key that was deleted before this offset
-	// Resumed means that the reader may have got its records from another node, which read the partitions in
-	// another order. The index must have all records that the other node had.
+	From           port.Offset // The reader already has the records before From.
+	TombstonesFrom port.Offset // The reader needs no tombstone before this offset.
+	// Resumed means that the reader may have got its records from another node, which read the partitions in another
+	// order. This index must have seen all records that the other node had seen.
 	Resumed bool
-	Limit   int           // as in port.StateQuery
-	Within  port.KeyRange // the reader lacks no key beyond it
+	Limit   int           // Limit is the most keys that the view may have in the partition.
+	Within  port.KeyRange // Only keys in this range are selected.
 }
 
-// ListResult counts what a query selects.
+// A ListResult summarizes what a query has selected.
 type ListResult struct {
 	Rows int
-	// Hidden means that a key is left out because another partition has its winner.
+	// Hidden means that a row was left out because a conflicting record in another partition wins.
 	Hidden bool
 }
 
-// A key counts once against Query.Most, and once more for every longKeyBytes bytes of its length.
+// A key counts once against Query.Limit, and once more for every longKeyBytes of its length.
 const longKeyBytes = 256
 
-// List calls each, which may be nil, with the rows that a query selects, in the order of their keys.
-// A key is valid only during the call. The errors are port.ErrTooManyKeys, and
-// port.ErrStateForgotten if rows cannot bring the reader up to date.
+// List calls each, which may be nil, with the rows that a query selects, in key order. A key is valid only during the
+// call. List returns port.ErrTooManyKeys if there are more keys than q.Limit, and port.ErrStateForgotten if the reader
+// cannot be brought up to date incrementally and needs the whole state.
 func (m *View) List(q Query, each func(key []byte, r Row)) (found ListResult, err error) {
-	// Unchanged keys count too: with too many, the reader could not get their changes either.
+	// Keys that have not changed count against the limit too, so that a resume fails wherever a first read would.
 	keys, tombstones := 0, 0
 	var rs rows
 	for key, value := range m.keys.All {

@@ -6,18 +6,22 @@ import (
 	"slices"
 )
 
-// While a topic is being read, a mark may yet meet an older value of its key in another partition. If
-// the mark was removed, that value wins. But values are never removed, so the index still knows which
-// keys end with a value in any partition. Only these can be wrong. A second reading that keeps their
-// marks is right, and needs no more memory than an index that has followed the topic all the time.
+// This file supports building an index in two passes, when a topic's tombstones do not fit into memory.
+//
+// During a build, a tombstone may be needed to beat an older value of its key that is read later from another
+// partition. If the tombstone was evicted, that value wrongly wins. But values are never evicted, so after the first
+// pass the index knows every key whose last record in some partition is a value, and only these keys can be wrong. A
+// second pass that keeps just their tombstones is correct, and needs no more memory than an index that has followed the
+// topic from the start.
 
-// LiveKeys are the keys in Kafka that had a value in any partition, after a topic was read to its end.
+// LiveKeys is the set of source keys that had a value in at least one partition at the end of the first pass.
 type LiveKeys struct {
-	hashes    []uint32 // sorted. Another key with the same hash only keeps its mark too
-	firstPass View     // how far the first reading got in each partition; it has no keys
+	hashes    []uint32 // hashes is sorted. A hash collision is harmless: it only keeps one more tombstone.
+	firstPass View     // firstPass says how far the first pass read each partition. It has no keys.
 }
 
-// LiveKeys returns the survivors of the snapshot. They are right even if marks were removed from the index.
+// LiveKeys returns the source keys that have a value in at least one partition. Evicted tombstones cannot make the set
+// lack a key.
 func (s *Snapshot) LiveKeys() *LiveKeys {
 	live := &LiveKeys{firstPass: View{progress: s.progress}}
 	for key := range s.withValue(func(Row) bool { return true }) {
@@ -27,7 +31,7 @@ func (s *Snapshot) LiveKeys() *LiveKeys {
 	return live
 }
 
-// withValue yields the keys in Kafka that have something to show in a row that passes a test.
+// withValue yields the source keys that have a row with a value for which test returns true.
 func (s *Snapshot) withValue(test func(Row) bool) iter.Seq[[]byte] {
 	return keysWhere(s.sourceView(), func(_ []byte, rs rows) bool {
 		return slices.ContainsFunc(rs, func(r Row) bool { return r.hasValue(s.mapped) && test(r) })
@@ -39,17 +43,18 @@ func (live *LiveKeys) has(key []byte) bool {
 	return has
 }
 
-// isNew reports whether a row was written after the first reading, which says nothing about it.
+// isNew reports whether a row's record lies beyond the end of the first pass, so that the set knows nothing about it.
 func (live *LiveKeys) isNew(r Row) bool { return r.Offset >= live.firstPass.Progress(r.Partition).Next }
 
-// UnneededTombstones selects the marks that a second reading does not need.
+// UnneededTombstones selects the tombstones that the second pass may evict: those of keys that are not in the set, and
+// that have had no record since the first pass.
 func (live *LiveKeys) UnneededTombstones() TombstoneFilter {
 	return func(key []byte, rs rows) bool { return !live.has(key) && !slices.ContainsFunc(rs, live.isNew) }
 }
 
-// Covers reports whether the survivors include every key for which the second reading has found an old value.
-// The first reading may have missed such a key if a schema was not available, and then a mark that the key
-// needs may have been removed.
+// Covers reports whether the set includes every key for which the second pass has found a value among the first pass's
+// records. The first pass may have missed such a key if its schema was unavailable. The second pass may then have
+// evicted a tombstone that the key needs, and cannot be trusted.
 func (live *LiveKeys) Covers(second *Snapshot) bool {
 	for key := range second.withValue(func(r Row) bool { return !live.isNew(r) }) {
 		if !live.has(key) {

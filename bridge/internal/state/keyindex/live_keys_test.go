@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// readWithEviction reads so many records of each partition in any order, and removes marks after each.
+// readWithEviction reads until[p] records of each partition p in random order. After each record it evicts the
+// tombstones that the filter selects.
 func (tp *topic) readWithEviction(r *rand.Rand, until [partitions]int, filter TombstoneFilter) *node {
 	n := &node{topic: tp, x: New(tp.mapped)}
 	for n.read != until {
@@ -29,8 +30,8 @@ func (n *node) matchesModel(t *testing.T) bool {
 	return maps.Equal(c.state, n.expectedState(n.read))
 }
 
-// The first reading forgets all marks. The second is right, in whatever order it reads, and also if the
-// topic has got more records whose times are later.
+// The first pass evicts all tombstones. The second pass must be correct in whatever order it reads, even if the topic
+// has meanwhile got more records with later timestamps.
 func TestSecondPassAgainstModel(t *testing.T) {
 	wrong, saved := 0, 0
 	for seed := range uint64(300) {
@@ -64,7 +65,8 @@ func TestSecondPassAgainstModel(t *testing.T) {
 	}
 }
 
-// The first reading could not decode a key, so the second may have forgotten its deletion.
+// The first pass could not decode a key, so the second pass may have evicted that key's tombstone and must not be
+// trusted.
 func TestLiveKeysThatLackAKey(t *testing.T) {
 	first, second := New(false), New(false)
 	w := testRecord{}

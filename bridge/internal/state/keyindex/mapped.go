@@ -7,24 +7,27 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// A mapping shows a key under subjects that are made from its record. If order 42 moves from
-// customer 7 to customer 8, or is deleted, the subject 7/42 needs a deletion. So the index of a
-// mapping also has the subjects of each key in Kafka, and chooses the winner there.
+// This file maintains the index of a mapping, which is a secondary index: it lists a record under subjects that are
+// derived from the record's fields. If order 42 moves from customer 7 to customer 8, or is deleted, readers of the old
+// subject 7/42 need a deletion, although Kafka has no such record. To generate it, the index also keeps the current
+// subjects of each source key. Conflicts between partitions are resolved by source key.
 //
-// Each subject and each such deletion has an offset of its own. The last subject gets the record's offset.
-// The other subjects get the offsets just before it, and the deletions those before the subjects.
+// A mapped partition has several offsets for each record in Kafka, so that each subject and each generated deletion has
+// its own. The last subject gets the record's offset, the other subjects get the offsets just before it, and the
+// deletions come before the subjects.
 
-// MappedResult is what a record has changed.
+// A MappedResult says what a record has changed in a mapping's index.
 type MappedResult struct {
-	// Deletions has the deletions that readers must get before the record, in order.
+	// Deletions has a generated deletion for each subject that the record's key no longer has. Readers must get them in
+	// order, before the record itself.
 	Deletions []port.Record
-	// Invalidated has the subjects of which readers may hold something that no record will replace, or lack
-	// something that no record will bring.
+	// Invalidated has the subjects whose readers must resync, because they may have a wrong value, or lack one, and no
+	// later record will correct that.
 	Invalidated [][]byte
 }
 
-// AddMapped adds a record under its subjects. own is its key in Kafka. A record without a value is itself
-// the deletion for its subjects.
+// AddMapped indexes a record under the subjects that the mapping has derived from it. sourceKey is the record's key in
+// Kafka. A record without a value deletes the given subjects.
 func (x *Index) AddMapped(partition int32, sourceKey []byte, r *port.Record, subjects [][]byte) (m MappedResult) {
 	if !x.accept(partition, r) || sourceKey == nil {
 		return m
@@ -34,9 +37,9 @@ func (x *Index) AddMapped(partition int32, sourceKey []byte, r *port.Record, sub
 		now.subjects = subjects
 	}
 
-	// First the record competes with its key's rows in other partitions.
-	var former, held Row // the partition's row before, and the one that readers may hold
-	var all rows         // the key's rows afterwards, if there are several
+	// First the record is compared with the rows of its source key in other partitions, to find the winner.
+	var former, held Row // former is this partition's previous row, and held is the row that readers may have.
+	var all rows         // all has the key's rows after the update, if there are several.
 	invalidated := false
 	user := bucketOfRecord(r)
 	x.update(&x.sourceKeys, sourceKey, user, func(rs rows) rows {
@@ -57,10 +60,11 @@ func (x *Index) AddMapped(partition int32, sourceKey []byte, r *port.Record, sub
 		x.update(&x.keys, subject, user, func(rs rows) rows { return rs.upsert(row) })
 	}
 
-	// The subjects that the key has left get marks.
+	// The subjects that the key no longer has get tombstones.
 	tombstone := Row{Partition: partition, Offset: now.offsetBeforeSubjects(len(subjects)), Time: now.Time, Deleted: true, lost: former.lost}
 	left := without(former.subjects, subjects)
-	if !now.lost && (held.Partition != partition || held.lost) { // another partition has decided the key so far
+	if !now.lost && (held.Partition != partition || held.lost) {
+		// The record wins, but readers have the subjects of another partition's record. Those are the ones to delete.
 		for _, subject := range left {
 			put(subject, tombstone)
 		}
@@ -74,7 +78,7 @@ func (x *Index) AddMapped(partition int32, sourceKey []byte, r *port.Record, sub
 		m.Deletions = append(m.Deletions, port.Record{Offset: tombstone.Offset, Timestamp: r.Timestamp, Key: subject})
 	}
 
-	// The record's own subjects get its rows.
+	// Each of the record's subjects gets a row.
 	for i, subject := range subjects {
 		row := Row{Partition: partition, Offset: r.Offset - port.Offset(len(subjects)-1-i), Deleted: now.Deleted, lost: now.lost}
 		if now.Deleted {
@@ -83,7 +87,7 @@ func (x *Index) AddMapped(partition int32, sourceKey []byte, r *port.Record, sub
 		put(subject, row)
 	}
 
-	// The winner may have changed, so the subjects of all rivals must agree with it.
+	// The winner may have changed, so the subjects of all conflicting records are brought in line with it.
 	for _, row := range all {
 		for _, subject := range row.subjects {
 			x.alignWithWinner(subject, all.winner(), row.Partition == partition)
@@ -98,14 +102,17 @@ func (x *Index) AddMapped(partition int32, sourceKey []byte, r *port.Record, sub
 	return m
 }
 
-// offsetBeforeSubjects returns the last offset before those of a record's subjects.
+// offsetBeforeSubjects returns the highest offset that lies before those of a record's subjects. Generated deletions
+// end there.
 func (r *Row) offsetBeforeSubjects(subjects int) port.Offset {
 	return r.Offset - port.Offset(max(subjects, 1))
 }
 
-// alignWithWinner makes the rows of a subject agree with the winner of its key. isNew means that the subject has just
-// got a value. If that value has lost, readers may have got it from a node that did not have the winner yet,
-// so an earlier deletion is not enough.
+// alignWithWinner updates the rows of a subject so that the subject is visible only if the winning record of its source
+// key has it.
+//
+// isNew means that the subject has just got a value. If that value loses, the subject gets a new tombstone even if it
+// has an older one, because readers may have got the value from a node that had not seen the winner yet.
 func (x *Index) alignWithWinner(subject []byte, winner *Row, isNew bool) {
 	visible := contains(winner.subjects, subject)
 	x.update(&x.keys, subject, noUser, func(rs rows) rows {
@@ -118,7 +125,8 @@ func (x *Index) alignWithWinner(subject []byte, winner *Row, isNew bool) {
 		}
 		if !visible && (isNew || rs.winner() == nil) {
 			at := winner.offsetBeforeSubjects(len(winner.subjects))
-			if own := rs.inPartition(winner.Partition); own != nil { // the winner may be a deletion for this subject
+			// The winner may already have a deletion for this subject.
+			if own := rs.inPartition(winner.Partition); own != nil {
 				at = max(at, own.Offset)
 			}
 			rs = rs.upsert(Row{Partition: winner.Partition, Offset: at, Time: winner.Time, Deleted: true, crossPartition: true})

@@ -14,10 +14,10 @@ import (
 
 const (
 	partitions = 3
-	scale      = 4 // offsets of a mapping for each record: two subjects, and two that it leaves
+	scale      = 4 // A mapping has four offsets for each record: two for subjects and two for deletions.
 )
 
-// A testRecord is a record in Kafka, with the customers that a mapping finds in it.
+// A testRecord is a record in Kafka, with the customers from which the mapping derives its subjects.
 type testRecord struct {
 	port.Record
 	customers []string
@@ -44,7 +44,7 @@ func newTopic(r *rand.Rand) *topic {
 		if r.IntN(4) > 0 {
 			w.Value = fmt.Appendf(nil, "v%d", i)
 		}
-		if w.Value != nil || r.IntN(3) == 0 { // a header may name the customer of a deletion
+		if w.Value != nil || r.IntN(3) == 0 { // Even a deletion may have subjects, if a header names the customer.
 			for _, c := range r.Perm(3)[:r.IntN(3)] {
 				w.customers = append(w.customers, fmt.Sprint(c))
 			}
@@ -54,7 +54,7 @@ func newTopic(r *rand.Rand) *topic {
 	return tp
 }
 
-// offset returns that of a partition's record number i.
+// offset returns the offset of a partition's i-th record.
 func (tp *topic) offset(i int) port.Offset {
 	if tp.mapped {
 		return port.Offset(i*scale + scale - 1)
@@ -62,7 +62,8 @@ func (tp *topic) offset(i int) port.Offset {
 	return port.Offset(i)
 }
 
-// expectedState is the model: what clients must hold when these many records of each partition are read.
+// expectedState is the reference implementation. It returns what clients must have once read[p] records of each
+// partition p have been read.
 func (tp *topic) expectedState(read [partitions]int) map[string]string {
 	winners := map[string]testRecord{}
 	for p, log := range tp.logs {
@@ -91,7 +92,7 @@ func (tp *topic) expectedState(read [partitions]int) map[string]string {
 	return state
 }
 
-// A node reads the partitions in an order of its own.
+// A node indexes a topic, and reads its partitions in an order of its own.
 type node struct {
 	*topic
 	x             *Index
@@ -119,7 +120,7 @@ func (n *node) step(p int) {
 	}
 }
 
-// A client holds the keys with a prefix. It takes whatever it gets last.
+// A client keeps the keys with a prefix. For each key it keeps the last record that it received.
 type client struct {
 	prefix string
 	state  map[string]string
@@ -132,7 +133,7 @@ func (c *client) take(key, value []byte) {
 	}
 }
 
-// list gives a client what it lacks, or the whole state.
+// list sends a client the changes since its last position if resumed is true, and else the whole state.
 func (n *node) list(t *testing.T, c *client, resumed bool) error {
 	m := n.x.ViewPrefix([]byte(c.prefix))
 	got := &client{state: map[string]string{}}
@@ -195,8 +196,8 @@ func (n *node) check(t *testing.T, c *client, when string) {
 	}
 }
 
-// Two nodes read a topic in different orders. A client that follows one of them, however slowly, and
-// goes on at the other holds what the model says, unless a node has reported an upset.
+// Two nodes read a topic's partitions in different orders. A client follows one node at any speed, and resumes on the
+// other. It must end up with the expected state, unless a node has reported an invalidation, after which it resyncs.
 func TestIndexAgainstModel(t *testing.T) {
 	resumes, resyncs := 0, 0
 	for seed := range uint64(3000) {
@@ -213,7 +214,7 @@ func TestIndexAgainstModel(t *testing.T) {
 				t.Fatal(when("a new client:"), err)
 			}
 			here.invalidations = 0
-			// A node doubts its clients until the others have read as far.
+			// A real node forces resuming clients to resync until the other nodes have read as far as it has.
 			if !slices.ContainsFunc([]int{0, 1, 2}, func(p int) bool { return here.read[p] < other.read[p] }) {
 				other.invalidations = 0
 			}
@@ -237,7 +238,7 @@ func TestIndexAgainstModel(t *testing.T) {
 				here.check(t, c, when("after all records"))
 			case 9:
 				here, other = other, here
-				for _, p := range r.Perm(partitions) { // a node first catches up, see Query.Resumed
+				for _, p := range r.Perm(partitions) { // The new node first catches up, as Query.Resumed requires.
 					for here.read[p] < other.read[p] {
 						here.step(p)
 					}

@@ -10,31 +10,32 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// A Row is the newest record of a key in one partition.
+// A Row describes the newest record of a key in one partition.
 type Row struct {
 	Partition int32
 	Offset    port.Offset
-	Time      int64 // the record's timestamp; not kept for the values of a mapping's subjects
+	Time      int64 // Time is the record's timestamp. It is 0 for a mapping's subject that has a value.
 	Deleted   bool
 
 	// lost means that the key's row in another partition wins.
 	lost bool
-	// crossPartition is set in a deletion for a subject that the key had in another partition. Whether the
-	// log has such a deletion depends on which partition a node has read first.
+	// crossPartition is set in a generated deletion for a subject that the key had in another partition. Whether a node
+	// generates such a deletion depends on which partition it read first, so nodes may differ.
 	crossPartition bool
-	// rankDrop is how far the row's rank is below the highest rank of the key's earlier records in this
-	// partition. It is 0 unless a record has ranked below an earlier one: see contest.
+	// rankDrop is how far this row's rank is below the highest rank among the key's earlier records in this partition.
+	// It is 0 unless timestamps have gone backwards. See resolveConflict.
 	rankDrop uint64
-	// subjects are what the mapping has made from the record. Only rows in Index.moves have them.
+	// subjects are the subjects that the mapping has derived from the record. Only rows in Index.sourceKeys have them.
 	subjects [][]byte
-	// user says who is charged for the key's memory. Index.change keeps it in the key's first row only.
+	// user says whose quota is charged for the key's memory. Index.update stores it only in the key's first row.
 	user userBucket
 }
 
-// maxTime limits timestamps, so that no rank overflows. Producers may send any.
+// maxTime clamps timestamps so that rank cannot overflow. A producer may send any timestamp.
 const maxTime = 1 << 60
 
-// rank orders the rows of a key as clients do: by time, and a deletion after a value.
+// rank orders conflicting rows as clients do: the later timestamp ranks higher, and for equal timestamps a deletion
+// ranks above a value.
 func (r *Row) rank() int64 {
 	if r.Deleted {
 		return 2*r.Time + 1
@@ -45,7 +46,7 @@ func (r *Row) rank() int64 {
 // isVisible reports whether readers get the row's value.
 func (r Row) isVisible() bool { return !r.Deleted && !r.lost }
 
-// rows has the rows of a key, by partition.
+// rows has the rows of one key, sorted by partition.
 type rows []Row
 
 // inPartition returns the row of a partition, or nil.
@@ -58,7 +59,7 @@ func (rs rows) inPartition(partition int32) *Row {
 	return nil
 }
 
-// winner returns the row that decides what the key is, or nil.
+// winner returns the row that wins among the key's partitions, or nil if there is none.
 func (rs rows) winner() *Row {
 	for i := range rs {
 		if !rs[i].lost {
@@ -74,8 +75,9 @@ func (rs rows) isTied() bool {
 	return winner != nil && slices.ContainsFunc(rs, func(r Row) bool { return r.lost && !r.Deleted && r.Time == winner.Time })
 }
 
-// bestValue returns the best row that is no deletion, or nil. Readers may hold it even if a deletion has beaten
-// it: Kafka forgets deletions, and a node that reads the topic after that takes that row for the winner.
+// bestValue returns the highest-ranking row that is not a deletion, or nil. Readers may have that value even if a
+// deletion beats it: Kafka eventually removes tombstones, and a node that reads the topic after that sees the value as
+// the winner.
 func (rs rows) bestValue() (best *Row) {
 	for i := range rs {
 		if r := &rs[i]; !r.Deleted && (best == nil || r.rank() >= best.rank()) {
@@ -85,7 +87,7 @@ func (rs rows) bestValue() (best *Row) {
 	return best
 }
 
-// upsert returns the rows with r in the place of its partition's.
+// upsert inserts r, or replaces the row of the same partition.
 func (rs rows) upsert(r Row) rows {
 	i, had := slices.BinarySearchFunc(rs, r.Partition, func(r Row, p int32) int { return cmp.Compare(r.Partition, p) })
 	if had {
@@ -95,9 +97,11 @@ func (rs rows) upsert(r Row) rows {
 	return slices.Insert(rs, i, r)
 }
 
-// resolveConflict adds the row of a new record and chooses the winner. upset is true if a row has lost whose
-// predecessor would have won, because times have gone back: a reader may hold that predecessor, and
-// no record that it gets will replace it.
+// resolveConflict adds the row of a new record, and chooses the key's winner by last-write-wins.
+//
+// invalidated is true if a losing row has replaced an earlier record of its partition that would have won, which
+// happens when timestamps go backwards. A reader may still have that earlier record, and would discard the real winner
+// as older, so it must resync.
 func (rs rows) resolveConflict(r Row) (_ rows, invalidated bool) {
 	r.Time = min(max(r.Time, -maxTime), maxTime)
 	if old := rs.inPartition(r.Partition); old != nil {
@@ -106,7 +110,7 @@ func (rs rows) resolveConflict(r Row) (_ rows, invalidated bool) {
 	rs = rs.upsert(r)
 	best := &rs[0]
 	for i := range rs {
-		if rs[i].rank() >= best.rank() { // in a tie the higher partition wins
+		if rs[i].rank() >= best.rank() { // In a tie the higher partition wins.
 			best = &rs[i]
 		}
 	}
@@ -114,14 +118,14 @@ func (rs rows) resolveConflict(r Row) (_ rows, invalidated bool) {
 		r := &rs[i]
 		r.lost = r != best
 		if r.lost && r.rankDrop > 0 && r.rank()+int64(r.rankDrop) >= best.rank() {
-			invalidated, r.rankDrop = true, 0 // readers start again, so once is enough
+			invalidated, r.rankDrop = true, 0 // Readers resync now, so the drop need not be reported again.
 		}
 	}
 	return rs, invalidated
 }
 
-// A row is encoded as varints: partition, offset with two bits, time. If the bit rowHasFlags is set, a
-// byte of flags follows, and what they announce.
+// A row is encoded as three varints: the partition, the offset with these two bits below it, and the timestamp. If
+// rowHasFlags is set, a byte of flags follows, and then the optional fields that the flags announce.
 const (
 	rowDeleted = 1 << iota
 	rowHasFlags
@@ -145,7 +149,8 @@ func bit(set bool, value byte) byte {
 	return 0
 }
 
-// encode appends the rows of a key. Subjects end with the key, which is left out.
+// encode appends the encoded rows of a key to b. A subject usually ends with its source key, and that suffix is not
+// stored.
 func (rs rows) encode(b, key []byte) []byte {
 	for i := range rs {
 		r := &rs[i]
@@ -171,8 +176,8 @@ func (rs rows) encode(b, key []byte) []byte {
 	return b
 }
 
-// isOnlyInOtherPartition reports whether encoded rows are a single plain one of another partition, as most are.
-// It is several times quicker than decode.
+// isOnlyInOtherPartition reports whether b encodes exactly one row without flags, and that row is in another partition.
+// Most keys are like that, and this check is several times faster than decode.
 func isOnlyInOtherPartition(b []byte, partition int32) bool {
 	first, n := binary.Uvarint(b)
 	if n <= 0 || first == uint64(partition) {
@@ -185,8 +190,8 @@ func isOnlyInOtherPartition(b []byte, partition int32) bool {
 	return varints == 2
 }
 
-// decodeLocation returns the place of a key from its encoded rows. For a single plain row it is several times quicker
-// than decode.
+// decodeLocation returns the location of a key from its encoded rows. For a single row without flags it is several
+// times faster than decode.
 func (x *Index) decodeLocation(b, key []byte) location {
 	partition, n := binary.Uvarint(b)
 	offset, m := binary.Uvarint(b[n:])
@@ -204,7 +209,7 @@ func (x *Index) decodeLocation(b, key []byte) location {
 	return location{int32(partition & math.MaxInt32), port.Offset(offset >> 2)}
 }
 
-// decode appends the rows of a key. They share no memory with b. ok is false if b is malformed.
+// decode appends the rows that b encodes to rs. They share no memory with b. ok is false if b is malformed.
 func (rs rows) decode(b, key []byte) (_ rows, ok bool) {
 	ok = true
 	next := func() uint64 {

@@ -6,17 +6,19 @@ import (
 	"slices"
 )
 
-// maxUncachedSearch is up to how many keys and marks a search is so cheap that it leaves no list.
+// maxUncachedSearch is the most keys, including tombstones, that a search may visit without its result being cached as
+// a change list. Such a search is cheap enough to repeat.
 const maxUncachedSearch = 4096
 
-// A Search answers a ChangeQuery by visiting all keys with its prefix. It does so in steps, between which the
-// index may change. Step must be called until it returns true, and then End.
+// A Search answers a ChangeQuery by scanning all keys with the query's prefix. It works in steps, so that the caller
+// can release its lock and the index may change between them. The caller must call Step until it returns true, and then
+// End.
 type Search struct {
 	index   *Index
 	query   ChangeQuery
-	list    *changeList        // gets the changes between the steps
-	found   []partitionChanges // what the steps have found, in no order
-	before  []byte             // the keys from here on were visited; nil: there are no later keys
+	list    *changeList        // list collects the updates that happen between the steps.
+	found   []partitionChanges // found has what the steps have found in each partition, unsorted.
+	before  []byte             // The next step scans the keys below before. Nil stands for the end of the index.
 	visited int
 }
 
@@ -36,13 +38,13 @@ func (x *Index) Search(q ChangeQuery) *Search {
 	return s
 }
 
-// entriesPerPartition returns how many entries a list keeps of each of so many partitions.
+// entriesPerPartition returns the capacity of a change list for each partition, given the number of partitions.
 func (x *Index) entriesPerPartition(partitions int) int {
 	entries := min(max(x.keys.Len()/keysPerEntry, minEntries), maxEntries)
 	return max(entries/partitions, minPartitionEntries)
 }
 
-// AfterPrefix returns the first possible key after all with a prefix, or nil if there is none.
+// AfterPrefix returns the smallest key that is greater than all keys with a prefix, or nil if there is none.
 func AfterPrefix(prefix []byte) []byte {
 	for i, b := range slices.Backward(prefix) {
 		if b < 0xff {
@@ -52,11 +54,11 @@ func AfterPrefix(prefix []byte) []byte {
 	return nil
 }
 
-// Step visits at most n keys, and reports whether all were visited.
+// Step scans at most n keys, and reports whether the scan is complete.
 func (s *Search) Step(n int) (done bool) {
 	x := s.index
 	done = true
-	// It goes backward, because higher keys are often newer: then few have to be copied.
+	// The scan goes backward because higher keys are often newer. Older keys are then rejected without being copied.
 	x.keys.Backward(s.before, func(key, value []byte) bool {
 		if !bytes.HasPrefix(key, s.query.Prefix) {
 			return false
@@ -90,8 +92,8 @@ func (s *Search) visit(key []byte, at location) {
 
 func byOffset(a, b Change) int { return cmp.Compare(a.Offset, b.Offset) }
 
-// End returns the answer as of now, by partition. If many keys have changed during the search, a partition
-// may have fewer than the query's Most although there are more.
+// End returns the result for each partition, including the updates during the search. If many keys have changed
+// meanwhile, a result may have fewer keys than the query's Limit although more exist.
 func (s *Search) End() []Changes {
 	x, l := s.index, s.list
 	x.removeChangeList(l)
@@ -108,7 +110,7 @@ func (s *Search) End() []Changes {
 	for i := range l.partitions {
 		p := &l.partitions[i]
 		p.trim(l.capacity)
-		p.entries = slices.Clone(p.entries) // without the room that the search needed
+		p.entries = slices.Clone(p.entries) // The clone frees the extra capacity that the search needed.
 	}
 	x.changeLists = append(x.changeLists, l)
 	x.listBytes += l.bytes()
@@ -116,7 +118,7 @@ func (s *Search) End() []Changes {
 	return answer
 }
 
-// merge adds to the list what the steps have found in a partition, as far as it is still true.
+// merge adds what the steps have found in a partition to the change list, except for keys that have changed since.
 func (s *Search) merge(partition int32) {
 	p, found := &s.list.partitions[partition], &s.found[partition]
 	p.low = max(p.low, found.low)
@@ -127,5 +129,5 @@ func (s *Search) merge(partition int32) {
 		return s.list.changesSinceUse > 0 && s.index.rowsOf([]byte(c.Key)).location() != location{partition, c.Offset}
 	})
 	slices.SortFunc(p.entries, byOffset)
-	p.entries = slices.Compact(p.entries) // a step may have found a change that the list had got
+	p.entries = slices.Compact(p.entries) // A key may have been both scanned and collected as an update.
 }

@@ -15,11 +15,12 @@ func uuid(kind, i int) []byte {
 	return fmt.Appendf(nil, "%08x-%04x-4%03x-%04x-%012x", r.Uint32(), r.IntN(1<<16), r.IntN(1<<12), r.IntN(1<<16), r.Uint64()>>16)
 }
 
-// An order with UUIDs is in the topic's index and in a mapping's. docs/production.md has these sizes.
+// An order with UUID keys takes memory in both the topic's index and a mapping's. The manual quotes the sizes that this
+// test limits.
 func TestBytesOfAnOrder(t *testing.T) {
 	const orders, partitions = 24_000, 12
 	for _, c := range []struct {
-		ordersEach int // of a customer
+		ordersEach int // ordersEach is the number of orders of each customer.
 		most       int64
 	}{{50, 125}, {5, 130}, {1, 145}} {
 		own, mapped := New(false), New(true)
@@ -27,7 +28,7 @@ func TestBytesOfAnOrder(t *testing.T) {
 			key := uuid(0, i)
 			r := port.Record{Offset: port.Offset(200_000 + i/partitions), Timestamp: 1_800_000_000_000, Value: []byte("{}")}
 			own.Add(int32(i%partitions), key, &r)
-			r.Offset *= 128 // a mapping has many offsets for each of Kafka's
+			r.Offset *= 128 // A mapping has many offsets for each offset in Kafka.
 			mapped.AddMapped(int32(i%partitions), key, &r, [][]byte{fmt.Appendf(nil, "%s/%s", uuid(1, i%(orders/c.ordersEach)), key)})
 		}
 		bytes := (own.Bytes() + mapped.Bytes()) / orders
@@ -40,7 +41,7 @@ func TestBytesOfAnOrder(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if loaded.Bytes() > mapped.Bytes() { // or what fitted before a restart would not fit after it
+		if loaded.Bytes() > mapped.Bytes() { // Otherwise an index that fitted before a restart might not fit after it.
 			t.Errorf("the index had %d bytes, and has %d when it is loaded", mapped.Bytes(), loaded.Bytes())
 		}
 	}
@@ -48,7 +49,7 @@ func TestBytesOfAnOrder(t *testing.T) {
 
 func anySize(int64) error { return nil }
 
-// BenchmarkDecode loads a mapping's index of 100,000 orders, as a start does.
+// BenchmarkDecode loads a mapping's index of 100,000 orders, as a node does when it starts.
 func BenchmarkDecode(b *testing.B) {
 	mapped := New(true)
 	for i := range 100_000 {

@@ -6,8 +6,8 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// A userBucket stands for the user who has added a key by publishing. Users are not listed, because there may be
-// millions: those with the same hash count as one.
+// A userBucket identifies the user whose publish has added a key, for the per-user memory quota. There may be millions
+// of users, so they are hashed into 256 buckets, and the users of one bucket share a quota.
 type userBucket uint16
 
 const (
@@ -15,8 +15,8 @@ const (
 	lastUserBucket userBucket = 256
 )
 
-// bytesByUser has the bytes of the keys that an index holds for each share, with their rows and before
-// compression. A key stays with the share that has added it, also as a mark.
+// bytesByUser has, for each user bucket, the size of its keys and their rows before compression. A key stays charged to
+// the user who added it, even after it has become a tombstone.
 type bytesByUser [lastUserBucket + 1]int64
 
 func bucketOfUser(user []byte) userBucket {
@@ -32,8 +32,8 @@ func bucketOfRecord(r *port.Record) (user userBucket) {
 	return user
 }
 
-// BytesOf estimates how much of the index's memory is for the keys that a user has added. The estimate is not
-// lowered when the index as a whole compresses well, because this user's keys may not.
+// BytesOf estimates how much of the index's memory is used by the keys that a user has added. The estimate is not
+// reduced when the index as a whole compresses well, because this user's keys may not.
 func (x *Index) BytesOf(user string) int64 {
 	all := int64(1)
 	for _, n := range x.userBytes {

@@ -23,7 +23,7 @@ func TestListWithinARange(t *testing.T) {
 			want := slices.DeleteFunc(list(c.ViewPrefix([]byte(prefix)), q), func(key string) bool { return !within.Contains([]byte(key)) })
 			q.Within = within
 			if len(want) < 1000 {
-				q.Limit = 1000 // the keys around a short range do not count
+				q.Limit = 1000 // The keys outside a short range must not count against the limit.
 			}
 			if got := list(c.ViewRange([]byte(prefix), within), q); !slices.Equal(got, want) {
 				t.Errorf("%q within %q: %d keys, want %d", prefix, within, len(got), len(want))

@@ -1,4 +1,5 @@
-// Package keytree stores a few bytes for each of millions of keys in little memory.
+// Package keytree is a sorted in-memory map for millions of keys with short values. It saves memory by prefix
+// compression of the keys, and by storing UUIDs in binary.
 package keytree
 
 import (
@@ -8,45 +9,49 @@ import (
 	"sort"
 )
 
-// A Tree is a sorted map from keys to short values. The zero Tree is empty. Several goroutines may
-// call Get at the same time, but not while one changes the tree or takes a View.
+// A Tree is a sorted map from keys to short values. The zero Tree is empty. Several goroutines may call Get at the same
+// time, but not while one changes the tree or takes a View.
 //
-// The keys are in leaves of about a kilobyte (leaf.go). No leaf and no block is empty.
+// It is a B+ tree of fixed depth: a list of blocks, each of which is a list of leaves. A leaf stores about a kilobyte
+// of keys and values (leaf.go). No leaf and no block is empty. In this package, bi is the index of a block and li the
+// index of a leaf within that block.
 type Tree struct {
-	blocks   [][]leaf // in blocks of at most maxLeavesPerBlock
+	blocks   [][]leaf // Each block has at most maxLeavesPerBlock leaves.
 	keyCount int
 	bytes    int64
-	scratch  []byte // in which Change unpacks a value
+	scratch  []byte // Update decodes packed values into this buffer.
 }
 
+// A leaf is a sorted sequence of encoded entries. leaf.go describes the encoding.
 type leaf struct {
 	b              []byte
-	shared         bool      // a View has b, so a change must copy it
-	firstKeyPrefix keyPrefix // of its first key
+	shared         bool      // shared is set once a View refers to b. A change must then copy b first (copy-on-write).
+	firstKeyPrefix keyPrefix // firstKeyPrefix has the first bytes of the leaf's first key.
 }
 
-// A keyPrefix has the first bytes of a key, filled up with zeros. Most steps of a search compare only these,
-// which avoids a CPU cache miss for the leaf's bytes.
+// A keyPrefix has the first bytes of a key, padded with zeros. Most steps of a binary search compare only these
+// prefixes, which avoids a CPU cache miss on the bytes of the leaf.
 type keyPrefix [7]byte
 
 func newLeaf(b []byte) leaf {
 	l := leaf{b: b}
-	if len(b) > 0 { // a leaf without entries is about to be removed
+	if len(b) > 0 { // An empty leaf has no first key. It is about to be removed.
 		var scratch [stackBufferSize]byte
 		copy(l.firstKeyPrefix[:], firstKey(b, scratch[:]))
 	}
 	return l
 }
 
+// asUint64 returns a number that sorts in the same order as the prefix.
 func (s *keyPrefix) asUint64() uint64 {
 	return uint64(binary.BigEndian.Uint32(s[:]))<<32 | uint64(binary.BigEndian.Uint32(s[3:]))
 }
 
 const (
-	maxLeafBytes      = 1 << 10 // bytes; a leaf with a single key may have more
+	maxLeafBytes      = 1 << 10 // A leaf is split above this size, unless it has only one key.
 	minLeafBytes      = maxLeafBytes / 8
 	maxLeavesPerBlock = 256
-	leafStructBytes   = 32 // size of a leaf in its block
+	leafStructBytes   = 32 // This is the size of the leaf struct, for memory accounting.
 	blockHeaderBytes  = 24
 )
 
@@ -56,7 +61,7 @@ func (t *Tree) Len() int { return t.keyCount }
 // Bytes returns how much memory the tree uses.
 func (t *Tree) Bytes() int64 { return t.bytes }
 
-// Get returns the value of a key, or nil. It is valid until the tree changes.
+// Get returns the value of a key, or nil. The value is valid until the tree changes.
 func (t *Tree) Get(key []byte) []byte {
 	if t.keyCount == 0 {
 		return nil
@@ -70,8 +75,8 @@ func (t *Tree) Get(key []byte) []byte {
 	return entryAt(b, p.at).value.decode(nil)
 }
 
-// Update replaces the value of a key by what f makes of it. An empty value means that there is no
-// such key. The result of f must not share memory with its argument.
+// Update calls f with the value of a key, or with nil if the key is absent, and stores the result. An empty result
+// deletes the key. The result of f must not share memory with its argument.
 func (t *Tree) Update(key []byte, f func(old []byte) []byte) {
 	var valueBuf, entryBuf [stackBufferSize]byte
 	if t.keyCount == 0 {
@@ -103,11 +108,12 @@ func (t *Tree) Update(key []byte, f func(old []byte) []byte) {
 	}
 }
 
-// insert adds a new key at its place in a leaf.
+// insert adds a new key to a leaf, at the position that seek has found.
 func (t *Tree) insert(bi, li int, p seekResult, key []byte, value encodedBytes) {
 	t.keyCount++
 	b := t.blocks[bi][li].b
-	// The key may also go to the start of the next leaf. That is better than copying a huge one.
+	// A key that belongs at the end of an oversized leaf can just as well go to the start of the next leaf. That avoids
+	// copying the oversized one.
 	if p.at == len(b) && len(b) > maxLeafBytes {
 		if nb, nl := t.nextLeaf(bi, li); nb < len(t.blocks) && len(t.blocks[nb][nl].b) < len(b) {
 			bi, li, b = nb, nl, t.blocks[nb][nl].b
@@ -118,7 +124,9 @@ func (t *Tree) insert(bi, li int, p seekResult, key []byte, value encodedBytes) 
 	entries := appendEntry(scratch[:0], p.sharedWithPrevious, key[p.sharedWithPrevious:], value)
 	end := p.at
 	if p.at < len(b) {
-		if next := entryAt(b, p.at); p.sharedWithNext > next.shared { // it has more in common with the new key than with the one before
+		if next := entryAt(b, p.at); p.sharedWithNext > next.shared {
+			// The next key shares a longer prefix with the new key than with its old predecessor, so its entry is
+			// encoded again.
 			var suffixBuf [stackBufferSize]byte
 			entries = appendEntry(entries, p.sharedWithNext, next.suffix.decode(suffixBuf[:])[p.sharedWithNext-next.shared:], next.value)
 			end = next.end
@@ -127,7 +135,8 @@ func (t *Tree) insert(bi, li int, p seekResult, key []byte, value encodedBytes) 
 	t.replaceAndSplit(bi, li, p.at, end, entries)
 }
 
-// replaceAndSplit replaces the bytes [at, end) of a leaf by some entries.
+// replaceAndSplit replaces the bytes [at, end) of a leaf by encoded entries, and splits the leaf if it has become too
+// large.
 func (t *Tree) replaceAndSplit(bi, li, at, end int, entries []byte) {
 	if b := t.replace(bi, li, at, end, entries); len(b) > maxLeafBytes {
 		t.split(bi, li)
@@ -156,7 +165,7 @@ func (t *Tree) setLeaf(bi, li int, b []byte) {
 	t.blocks[bi][li] = newLeaf(b)
 }
 
-// remove removes the entry at an index of a leaf, which has a key.
+// remove deletes the entry that begins at byte at of a leaf. key is the full key of that entry.
 func (t *Tree) remove(bi, li, at int, key []byte) {
 	t.keyCount--
 	b := t.blocks[bi][li].b
@@ -164,7 +173,8 @@ func (t *Tree) remove(bi, li, at int, key []byte) {
 	end := e.end
 	var by []byte
 	if end < len(b) {
-		if next := entryAt(b, end); next.shared > e.shared { // it leaves out bytes that only the removed entry has
+		if next := entryAt(b, end); next.shared > e.shared {
+			// The next entry omits prefix bytes that only the removed entry stores, so it is encoded again with them.
 			var suffixBuf, entryBuf [stackBufferSize]byte
 			rest := next.suffix.appendTo(append(suffixBuf[:0], key[e.shared:next.shared]...))
 			by = appendEntry(entryBuf[:0], e.shared, rest, next.value)
@@ -175,17 +185,18 @@ func (t *Tree) remove(bi, li, at int, key []byte) {
 	switch {
 	case len(b) == 0:
 		t.removeLeaf(bi, li)
-	case len(b) < minLeafBytes && len(t.blocks)+len(t.blocks[0]) > 2: // there is another leaf
+	case len(b) < minLeafBytes && len(t.blocks)+len(t.blocks[0]) > 2:
+		// The leaf has become too small, and it is not the only leaf of the tree.
 		t.removeLeaf(bi, li)
-		for c := (cursor{leaf: b}); c.next(); { // move the remaining keys to the leaves next to it
+		for c := (cursor{leaf: b}); c.next(); { // Its remaining keys are inserted into the neighbouring leaves.
 			t.Update(c.key, func([]byte) []byte { return c.value })
 			t.keyCount--
 		}
 	}
 }
 
-// findLeaf returns the leaf in which a key is, or would be: the last one whose first key is not
-// greater, or else the first leaf.
+// findLeaf returns the leaf that contains a key or would contain it. That is the last leaf whose first key is not
+// greater than the key, or the tree's first leaf if there is none.
 func (t *Tree) findLeaf(key []byte) (bi, li int) {
 	var s keyPrefix
 	copy(s[:], key)
@@ -199,7 +210,7 @@ func (t *Tree) findLeaf(key []byte) (bi, li int) {
 	return bi, max(sort.Search(len(block), func(i int) bool { return after(&block[i]) })-1, 0)
 }
 
-// nextLeaf returns the next leaf. After the last one, bi is the number of blocks.
+// nextLeaf returns the indexes of the following leaf. After the last leaf, bi is the number of blocks.
 func (t *Tree) nextLeaf(bi, li int) (int, int) {
 	if li+1 < len(t.blocks[bi]) {
 		return bi, li + 1
@@ -207,7 +218,7 @@ func (t *Tree) nextLeaf(bi, li int) (int, int) {
 	return bi + 1, 0
 }
 
-// previousLeaf returns the previous leaf. Before the first one, bi is negative.
+// previousLeaf returns the indexes of the preceding leaf. Before the first leaf, bi is negative.
 func (t *Tree) previousLeaf(bi, li int) (int, int) {
 	switch {
 	case li > 0:
@@ -223,7 +234,7 @@ func (t *Tree) split(bi, li int) {
 	b := t.blocks[bi][li].b
 	half := len(b) / 2
 	if bi == len(t.blocks)-1 && li == len(t.blocks[bi])-1 {
-		// Keys are often added in order. Then nothing more is added to the left leaf, so leave it
+		// Keys are often inserted in ascending order. The left half then gets no more keys, so the split leaves it
 		// almost full.
 		half = len(b) * 9 / 10
 	}
@@ -264,7 +275,7 @@ func (t *Tree) insertLeaf(bi, li int, b []byte) {
 	}
 }
 
-// replaceBlocks replaces some blocks by others, which have the same leaves, and updates t.bytes.
+// replaceBlocks replaces the blocks [from, to) by blocks that contain the same leaves, and updates the memory count.
 func (t *Tree) replaceBlocks(from, to int, by ...[]leaf) {
 	for _, b := range t.blocks[from:to] {
 		t.bytes -= leafStructBytes * int64(cap(b))
@@ -277,7 +288,7 @@ func (t *Tree) replaceBlocks(from, to int, by ...[]leaf) {
 	}
 }
 
-// removeLeaf removes a leaf. If its block has become small, it is merged with the next one.
+// removeLeaf removes a leaf. If its block has become small, the block is merged with a neighbour.
 func (t *Tree) removeLeaf(bi, li int) {
 	b := t.blocks[bi]
 	t.bytes -= int64(cap(b[li].b))

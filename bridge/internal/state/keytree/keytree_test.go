@@ -32,7 +32,7 @@ func checkView(t *testing.T, v View, prefix string, want map[string]string) {
 	}
 }
 
-// check compares a tree with a map, and the sizes that it reports with its leaves.
+// check compares a tree with a map, and checks that Len and Bytes agree with the tree's leaves.
 func check(t *testing.T, tree *Tree, want map[string]string) {
 	t.Helper()
 	checkView(t, tree.View(nil), "", want)
@@ -54,7 +54,7 @@ func check(t *testing.T, tree *Tree, want map[string]string) {
 	}
 }
 
-// randomKey returns keys that often have the same prefix, and sometimes a huge one.
+// randomKey returns a random key. Many of the keys share a prefix, and some are larger than a leaf.
 func randomKey(r *rand.Rand) []byte {
 	switch r.IntN(20) {
 	case 0:
@@ -73,8 +73,8 @@ func randomUUID(r *rand.Rand) string {
 	return fmt.Sprintf("%08x-%04x-4%03x-%04x-%012x", r.Uint32(), r.IntN(1<<16), r.IntN(1<<12), r.IntN(1<<16), r.Uint64()>>16)
 }
 
-// nearUUID returns one of a few UUIDs, often cut, in upper case or with one other character. So keys part at any place
-// of a UUID.
+// nearUUID returns one of four UUIDs, often truncated, in upper case, or with one character replaced. So two keys may
+// begin to differ at any character of a UUID.
 func nearUUID(r *rand.Rand) string {
 	uuid := []byte(randomUUID(rand.New(rand.NewPCG(r.Uint64N(4), 0))))
 	switch r.IntN(6) {
@@ -89,7 +89,8 @@ func nearUUID(r *rand.Rand) string {
 	return string(uuid)
 }
 
-// A tree is like a map, a view like a copy of it, and the leaves make the same tree again.
+// After random changes a tree must equal a map, an earlier view must equal an earlier copy of the map, and the
+// serialized leaves must load into an equal tree.
 func TestTreeIsLikeAMap(t *testing.T) {
 	for seed := range uint64(6) {
 		r := rand.New(rand.NewPCG(seed, 1))
@@ -98,7 +99,7 @@ func TestTreeIsLikeAMap(t *testing.T) {
 			prefix := randomKey(r)
 			prefix = prefix[:r.IntN(len(prefix)+1)]
 			view, then := tree.View(prefix), maps.Clone(want)
-			removes := []int{1, 9, 5, 10}[phase%4] // of ten operations
+			removes := []int{1, 9, 5, 10}[phase%4] // This many of ten operations delete a key.
 			for range 2000 {
 				key, value := randomKey(r), ""
 				if got := tree.Get(key); string(got) != want[string(key)] {
@@ -141,7 +142,7 @@ func FuzzTree(f *testing.F) {
 	f.Add(bytes.Repeat([]byte("\x0fcustomer/order-1\x0fcustomer/order-2\x8fcustomer/order-1"), 40))
 	f.Fuzz(func(t *testing.T, ops []byte) {
 		tree, want := new(Tree), map[string]string{}
-		if tree.Load(ops) == nil { // whatever it accepts is a tree
+		if tree.Load(ops) == nil { // If Load accepts the input, the result must be a valid tree.
 			for key, value := range tree.View(nil).All {
 				want[string(key)] = string(value)
 			}
@@ -149,7 +150,7 @@ func FuzzTree(f *testing.F) {
 		for len(ops) > 0 {
 			remove, n := ops[0] >= 0x80, min(int(ops[0]&0x7f), len(ops)-1)
 			key := ops[1 : 1+n]
-			if n > 100 { // longer than a leaf
+			if n > 100 { // This makes the key longer than a leaf.
 				key = bytes.Repeat(key, 20)
 			}
 			if ops = ops[1+n:]; remove {
@@ -164,11 +165,11 @@ func FuzzTree(f *testing.F) {
 	})
 }
 
-// fiveBytes is a value that takes six bytes with its length.
+// fiveBytes is a value that takes six bytes together with its length.
 var fiveBytes = []byte("12345")
 
-// The memory for each key decides how many keys fit into a node. This measures it with a million
-// orders.
+// The memory for each key decides how many keys fit into a node. This test limits it for typical kinds of keys, and
+// checks that Tree.Bytes agrees with the heap.
 func TestBytesPerKey(t *testing.T) {
 	const n = 50_000
 	for _, kind := range []struct {
@@ -216,7 +217,7 @@ func TestEmptyLeavesAreRemoved(t *testing.T) {
 		t.Errorf("%d keys take %d bytes", tree.Len(), tree.Bytes())
 	}
 	put(tree, []byte("event-000050000a"+strings.Repeat("x", 4<<20)), fiveBytes)
-	for i := range 50_000 { // 200 GB, if each copied it
+	for i := range 50_000 { // If each insert copied the huge key, this loop would copy 200 GB.
 		put(tree, fmt.Appendf(nil, "event-000050000b%06d", 50_000-i), fiveBytes)
 	}
 }

@@ -6,14 +6,14 @@ import (
 	"math/bits"
 )
 
-// The bytes of a leaf have no pointers, so the garbage collector does not search them. They have an
-// entry for each key, in order. An entry leaves out all that its key has in common with the key before it:
+// A leaf is one byte slice without pointers, so the garbage collector does not scan it. It has one entry for each key,
+// in key order. Keys are prefix-compressed: an entry omits the bytes that its key shares with the previous key.
 //
-//	size      uvarint   the number of bytes that follow in this entry
-//	shared    uvarint   the number of bytes that are left out; 0 in the first entry
-//	form      uvarint   the length of rest, times 4, and the bits suffixPacked and valuePacked
-//	rest                the end of the key, as a text (uuid.go)
-//	value               a text too
+//	size     uvarint   the number of bytes that follow in this entry
+//	shared   uvarint   the length of the omitted prefix; 0 in the first entry
+//	header   uvarint   the length of suffix times 4, plus the flags suffixPacked and valuePacked
+//	suffix   bytes     the rest of the key, plain or packed (uuid.go)
+//	value    bytes     the value, plain or packed
 
 const (
 	suffixPacked = 1 << iota
@@ -21,13 +21,15 @@ const (
 	flagBits = iota
 )
 
-// stackBufferSize is a length that few keys and values exceed. Buffers of this size are on the stack.
+// stackBufferSize is the size of temporary buffers on the stack. Few keys and values are longer, so most need no
+// allocation.
 const stackBufferSize = 128
 
+// An entry is one parsed key and value of a leaf. shared is the length of the prefix that it omits.
 type entry struct {
 	shared        int
 	suffix, value encodedBytes
-	end           int // the index of the next entry in the leaf
+	end           int // end is the byte offset of the next entry in the leaf.
 }
 
 func uvarint(b []byte, at int) (n, end int) {
@@ -40,7 +42,7 @@ func uvarint(b []byte, at int) (n, end int) {
 
 func uvarintLen(n int) int { return (bits.Len(uint(n)|1) + 6) / 7 }
 
-// entryAt returns the entry at an index of a leaf.
+// entryAt parses the entry that begins at byte at of a leaf.
 func entryAt(leaf []byte, at int) (e entry) {
 	size, at := uvarint(leaf, at)
 	e.end = at + size
@@ -52,10 +54,11 @@ func entryAt(leaf []byte, at int) (e entry) {
 	return e
 }
 
-// key turns the key before the entry into the entry's own, in place.
+// key returns the entry's full key. It builds that from the previous key, whose memory it overwrites.
 func (e *entry) key(before []byte) []byte { return e.suffix.appendTo(before[:e.shared]) }
 
-// appendEntry appends an entry for a key that ends with rest.
+// appendEntry appends an encoded entry. Its key consists of the first shared bytes of the previous key, followed by
+// rest.
 func appendEntry(b []byte, shared int, rest []byte, value encodedBytes) []byte {
 	var scratch [stackBufferSize]byte
 	end := pack(scratch[:0], rest)
@@ -72,10 +75,10 @@ func appendEntry(b []byte, shared int, rest []byte, value encodedBytes) []byte {
 	return append(append(b, end.b...), value.b...)
 }
 
-// firstKey returns the first key of a leaf. It unpacks it into room if it must.
+// firstKey returns the first key of a leaf. If the key is packed, it is decoded into scratch.
 func firstKey(leaf, scratch []byte) []byte { return entryAt(leaf, 0).suffix.decode(scratch) }
 
-// lastKey returns the last key of a leaf, in room if it fits.
+// lastKey returns the last key of a leaf. It builds the key in scratch if it fits.
 func lastKey(leaf, scratch []byte) []byte {
 	key := scratch[:0]
 	for at := 0; at < len(leaf); {
@@ -98,20 +101,23 @@ func beginsWith(leaf, prefix []byte) bool {
 	return bytes.HasPrefix(firstKey(leaf, scratch[:]), prefix)
 }
 
-// A seekResult is where a key is in a leaf, or belongs.
+// A seekResult says where a key is in a leaf, or where it would be inserted.
 type seekResult struct {
-	at    int  // the index of the first entry that is not less than the key, or the leaf's length
-	found bool // that entry has the key
-	// How many bytes the key has in common with the key of the entry before at, and with that of the entry at it.
+	at    int  // at is the byte offset of the first entry whose key is not less than the key, or else the leaf's length.
+	found bool // found means that the entry there has exactly the key.
+	// These are the lengths of the prefixes that the key shares with the entry before at, and with the entry that
+	// begins at at.
 	sharedWithPrevious, sharedWithNext int
 }
 
-// seek finds the place of a key. It reads few of the leaf's keys: one that shares more with its predecessor than
-// the sought key does is less than the sought key, and one that shares less is greater.
+// seek finds the position of a key in a leaf. It decodes few keys, because the length of an entry's omitted prefix
+// usually decides the comparison. If the entry shares more bytes with its predecessor than the sought key does, it is
+// less than the sought key. If it shares fewer, it is greater.
 func seek(leaf, key []byte) (p seekResult) {
 	var scratch [stackBufferSize]byte
 	for p.at < len(leaf) {
-		if size, shared := leaf[p.at], leaf[p.at+1]; size|shared < 0x80 && int(shared) > p.sharedWithPrevious { // as below, but quicker
+		// This is a fast path for the first case of the switch below, when both varints are single bytes.
+		if size, shared := leaf[p.at], leaf[p.at+1]; size|shared < 0x80 && int(shared) > p.sharedWithPrevious {
 			p.at += 1 + int(size)
 			continue
 		}
@@ -141,23 +147,24 @@ func seek(leaf, key []byte) (p seekResult) {
 // A cursor reads the entries of a leaf in order.
 type cursor struct {
 	leaf       []byte
-	at         int    // the index of the next entry
-	key, value []byte // of the last entry; valid until the next
-	scratch    []byte // for values that are packed
+	at         int    // at is the byte offset of the next entry.
+	key, value []byte // These belong to the current entry, and are valid until next is called again.
+	scratch    []byte // Packed values are decoded into this buffer.
 }
 
-// reset makes the cursor read a leaf, from the first key that is not less than from.
+// reset positions the cursor in a leaf, so that next reads the first key that is not less than from.
 func (c *cursor) reset(leaf, from []byte) {
 	c.leaf = leaf
 	c.at = 0
 	if len(from) > 0 {
 		p := seek(leaf, from)
 		c.at = p.at
-		c.key = append(c.key[:0], from[:p.sharedWithPrevious]...) // has all that the next entry leaves out
+		// These bytes include the prefix that the next entry omits.
+		c.key = append(c.key[:0], from[:p.sharedWithPrevious]...)
 	}
 }
 
-// next reads an entry, and reports whether there was one.
+// next reads the next entry, and reports whether there was one.
 func (c *cursor) next() bool {
 	if c.at == len(c.leaf) {
 		return false
@@ -182,8 +189,8 @@ func commonPrefixLen(a, b []byte) int {
 	return n
 }
 
-// allocate returns the parts as one slice. Unlike with make, its capacity includes the bytes by which the
-// allocator rounds up. So Tree.bytes counts the memory that is really used.
+// allocate concatenates the parts into a new slice. Unlike with make, the capacity of the slice includes the bytes by
+// which the allocator rounds up, so Tree.bytes counts the memory that is really used.
 func allocate(parts ...[]byte) []byte {
 	n := 0
 	for _, part := range parts {

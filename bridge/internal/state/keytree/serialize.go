@@ -6,11 +6,11 @@ import (
 	"errors"
 )
 
-// Files and other nodes get a tree's leaves in a plainer form, which all releases read:
+// Leaves are saved on disk and sent to other nodes in a simpler format than the one in memory. All releases read it:
 //
-//	prefix, then for each key in order: the rest of the key, value
+//	the prefix that all keys of the leaf share; then for each key in order: the rest of the key, the value
 //
-// The prefix is common to the leaf's keys. Each field is preceded by its length, a uvarint.
+// Each field is preceded by its length as a uvarint.
 
 func appendField(b, field []byte) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(field))), field...)
@@ -26,7 +26,8 @@ func cutField(b []byte) (field, rest []byte, ok bool) {
 	return b[width:end], b[end:], true
 }
 
-// Leaves yields the leaves of a View of all keys, for Load. A leaf is valid only until the next one.
+// Leaves yields each leaf in its serialized format, which Load reads. The View must have all keys of its tree. The
+// yielded bytes are valid only until the next leaf.
 func (v View) Leaves(yield func(saved []byte) bool) {
 	var c cursor
 	var saved []byte
@@ -49,10 +50,11 @@ func (v View) Leaves(yield func(saved []byte) bool) {
 	}
 }
 
-// ErrMalformed means that bytes are not the next leaf of a tree.
+// ErrMalformed means that the bytes given to Load are not a serialized leaf, or that its keys are out of order.
 var ErrMalformed = errors.New("malformed leaf of a tree of keys")
 
-// Load adds the keys of a leaf from Leaves after all keys of the tree. After an error the tree is unchanged.
+// Load appends a serialized leaf, as Leaves yields it, to the tree. Its keys must be greater than all keys of the tree.
+// After an error the tree is unchanged.
 func (t *Tree) Load(saved []byte) error {
 	prefix, fields, ok := cutField(saved)
 	if !ok || len(fields) == 0 {
@@ -61,7 +63,7 @@ func (t *Tree) Load(saved []byte) error {
 	var leafBuf [2 * maxLeafBytes]byte
 	var scratch [stackBufferSize]byte
 	leaf := leafBuf[:0]
-	var before []byte // the rest of the key before
+	var before []byte // before is the previous key without the leaf's prefix.
 	n := 0
 	for ; len(fields) > 0; n++ {
 		rest, after, ok := cutField(fields)
@@ -86,8 +88,8 @@ func (t *Tree) Load(saved []byte) error {
 	return t.appendKeys(leaf, n)
 }
 
-// appendKeys adds a copy of a leaf with n keys after all others. It joins the last leaf if both fit into one:
-// a saved leaf of UUIDs shrinks to less than half, and each leaf has its overhead.
+// appendKeys copies a leaf with n keys to the end of the tree. It merges it into the last leaf if both fit into one,
+// because each leaf has a memory overhead, and a serialized leaf of UUIDs shrinks to less than half when it is packed.
 func (t *Tree) appendKeys(leaf []byte, n int) error {
 	if t.keyCount == 0 {
 		t.appendLeaf(allocate(leaf), n)

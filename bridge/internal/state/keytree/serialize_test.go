@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// Released nodes read these bytes from files and from their voter, and have written them.
+// Released versions write these bytes to their files and send them to edge nodes, so the format must not change.
 func TestSerializedLeafFormatIsStable(t *testing.T) {
 	const other = "3fa85f64-5717-4562-b3fc-2c963f66b000"
 	const saved = "\x20" + "3fa85f64-5717-4562-b3fc-2c963f66" + "\x04afa6" + "\x24" + other + "\x04b000" + "\x01x"

@@ -2,33 +2,33 @@ package keytree
 
 import "bytes"
 
-// Keys are often UUIDs, and the values of a mapping's index have them too. As text a UUID takes 36 bytes,
-// and packed 17. A packed text is a sequence of pieces, each after one byte that describes it:
+// Keys are often UUIDs, and so are parts of the values in a mapping's index. A UUID takes 36 bytes as text, and 17 when
+// it is packed. Packed bytes are a sequence of pieces, each of which begins with a tag byte:
 //
-//	0nnnnnnn   n+1 bytes as they are
-//	1unnnnnn   the last n characters of a UUID, two digits in a byte and without the dashes; u: in upper case
+//	0nnnnnnn   n+1 literal bytes follow
+//	1unnnnnn   the last n characters of a UUID follow, two hex digits to a byte and without dashes; u means upper case
 //
-// It must be possible to pack the end of a UUID, because a leaf leaves out the start of most keys.
+// The format can pack the end of a UUID without its start, because prefix compression removes the start of most keys.
 
 const (
 	uuidChars = 36
-	// lastGroupChars is the number of characters of a UUID's last dash and the digits after it. No shorter end is packed.
+	// lastGroupChars is the length of a UUID's last dash and the 12 digits after it. A shorter suffix is not packed.
 	lastGroupChars = 13
 
 	tagUUID         = 0x80
 	tagUpper        = 0x40
-	maxLiteralBytes = 0x80 // bytes in a piece that is no UUID
+	maxLiteralBytes = 0x80 // This is the most bytes in one literal piece.
 )
 
-// A encodedBytes is a key's end or a value, as a leaf has it.
+// encodedBytes is a key suffix or a value as a leaf stores it: either plain, or with its UUIDs packed.
 type encodedBytes struct {
 	b      []byte
 	packed bool
 }
 
-// pack returns the shorter form of some bytes. That is either plain itself, or is appended to room.
+// pack returns plain with its UUIDs packed, appended to scratch. If packing saves nothing, it returns plain itself.
 func pack(scratch, plain []byte) encodedBytes {
-	done := 0 // how much of plain is in room
+	done := 0 // done is how many bytes of plain have been encoded into scratch.
 	for at := 0; at+lastGroupChars <= len(plain); {
 		dash := bytes.IndexByte(plain[at:len(plain)-lastGroupChars+1], '-')
 		if dash < 0 {
@@ -36,12 +36,14 @@ func pack(scratch, plain []byte) encodedBytes {
 		}
 		end := at + dash + lastGroupChars
 		at += dash + 1
-		if plain[at+4] == '-' { // as after the first three dashes of a UUID
+		if plain[at+4] == '-' { // Another dash follows four digits later, so this cannot be the last dash of a UUID.
 			continue
 		}
 		n := min(end-done, uuidChars)
 		pairs, seen := parseUUIDSuffix(plain[end-n : end])
-		if seen >= isLower|isUpper { // the end of a UUID seldom follows other text, so this is the slower way
+		if seen >= isLower|isUpper {
+			// The n characters are not all part of one UUID, so the suffix is measured character by character. That is
+			// slower, but it is rare that other text directly precedes a partial UUID.
 			n = uuidSuffixLen(plain[done:end])
 			if n < lastGroupChars {
 				continue
@@ -67,16 +69,17 @@ func pack(scratch, plain []byte) encodedBytes {
 	return encodedBytes{b: scratch, packed: true}
 }
 
-// isDash reports whether a UUID has a dash before its last n characters.
+// isDash reports whether the character before the last n characters of a UUID is a dash.
 func isDash(n int) bool { return (1<<12|1<<17|1<<22|1<<27)>>uint(n)&1 != 0 }
 
-// hexDigitsIn returns how many of a UUID's last n characters are digits. n is at least lastGroupChars.
+// hexDigitsIn returns how many of a UUID's last n characters are hex digits. n is at least lastGroupChars.
 func hexDigitsIn(n int) int { return n - min((n-lastGroupChars)/5+1, 4) }
 
-// packedLen returns how many bytes these digits take. An odd number of them begins with half a byte.
+// packedLen returns how many bytes the last n characters of a UUID take when packed. If the number of digits is odd,
+// only the low half of the first byte is used.
 func packedLen(n int) int { return (hexDigitsIn(n) + 1) / 2 }
 
-// The classes of characters. The low four bits of a digit's class are its value.
+// These flags classify characters in charClasses. For a hex digit, the low four bits of its entry are its value.
 const (
 	isLower = 0x10 << iota
 	isUpper
@@ -103,7 +106,8 @@ var charClasses = func() (all [256]byte) {
 	return all
 }()
 
-// uuidSuffixLen returns how many of the last bytes of b are the end of a UUID whose letters have one case.
+// uuidSuffixLen returns the length of the longest suffix of b that is also the suffix of a UUID with all letters in the
+// same case.
 func uuidSuffixLen(b []byte) (n int) {
 	var seen byte
 	for ; n < min(len(b), uuidChars); n++ {
@@ -132,8 +136,8 @@ func appendLiteral(b, plain []byte) []byte {
 	return b
 }
 
-// parseUUIDSuffix returns the 16 bytes of a UUID that ends with some characters, and has zeros before them. seen has the
-// classes of the characters, and isNotHex if they are not the end of a UUID.
+// parseUUIDSuffix returns the 16 bytes of the UUID that ends with the given characters and has zeros before them. seen
+// combines the class flags of the characters. It includes isNotHex if they are not the suffix of a UUID.
 func parseUUIDSuffix(end []byte) (pairs [16]byte, seen byte) {
 	uuid := [uuidChars]byte([]byte("00000000-0000-0000-0000-000000000000"))
 	copy(uuid[uuidChars-len(end):], end)
@@ -148,7 +152,7 @@ func parseUUIDSuffix(end []byte) (pairs [16]byte, seen byte) {
 	return pairs, seen &^ 0xf
 }
 
-// parseUUIDTag returns the length of a UUID's piece in characters, and the digits of its case.
+// parseUUIDTag returns how many characters a packed UUID suffix stands for, and the hex digits in its letter case.
 func parseUUIDTag(tag byte) (n int, digits string) {
 	n = int(tag &^ (tagUUID | tagUpper))
 	if tag&tagUpper != 0 {
@@ -157,10 +161,10 @@ func parseUUIDTag(tag byte) (n int, digits string) {
 	return n, lowerDigits
 }
 
-// hexPairOffsets says where the digits of each of a UUID's 16 bytes are in its text.
+// hexPairOffsets has, for each of a UUID's 16 bytes, the offset of its two hex digits in the text.
 var hexPairOffsets = [16]uint8{0, 2, 4, 6, 9, 11, 14, 16, 19, 21, 24, 26, 28, 30, 32, 34}
 
-// appendTo appends the bytes that the text stands for.
+// appendTo appends the decoded bytes to b.
 func (t encodedBytes) appendTo(b []byte) []byte {
 	if !t.packed {
 		return append(b, t.b...)
@@ -185,7 +189,7 @@ func (t encodedBytes) appendTo(b []byte) []byte {
 	return b
 }
 
-// decode returns the bytes that the text stands for. It unpacks them into room if it must.
+// decode returns the decoded bytes. If they are packed, it unpacks them into scratch.
 func (t encodedBytes) decode(scratch []byte) []byte {
 	if !t.packed {
 		return t.b
@@ -193,7 +197,7 @@ func (t encodedBytes) decode(scratch []byte) []byte {
 	return t.appendTo(scratch[:0])
 }
 
-// firstByte returns the first byte of a text that is not empty, without unpacking the others.
+// firstByte returns the first decoded byte without unpacking the others. t must not be empty.
 func (t encodedBytes) firstByte() byte {
 	if !t.packed {
 		return t.b[0]

@@ -10,7 +10,7 @@ const aUUID = "3fa85f64-5717-4562-b3fc-2c963f66afa6"
 func TestPackedSizes(t *testing.T) {
 	for plain, want := range map[string]int{
 		aUUID:                                  17,
-		"3FA85F64-5717-4562-B3FC-2C963F66AFA6": 17, // as Swift writes it
+		"3FA85F64-5717-4562-B3FC-2C963F66AFA6": 17, // Swift writes UUIDs in upper case.
 		aUUID[5:]:                              15,
 		aUUID + "/" + aUUID:                    36,
 		"order-" + aUUID + ".json":             30,

@@ -2,15 +2,15 @@ package keytree
 
 import "bytes"
 
-// A View has the keys with a prefix as they were at one moment. It shares its memory with the tree
-// until that changes, and needs no lock.
+// A View is an immutable snapshot of the keys with a prefix, and can be read without a lock. It shares the tree's
+// leaves, which the tree copies before it changes them.
 type View struct {
 	prefix []byte
 	leaves [][]byte
 }
 
-// View returns the keys that begin with a prefix. It takes a few nanoseconds for each kilobyte of
-// them.
+// View returns a snapshot of the keys that begin with a prefix. It copies no keys, and so takes only a few nanoseconds
+// for each leaf.
 func (t *Tree) View(prefix []byte) View {
 	v := View{prefix: prefix}
 	if t.keyCount == 0 {

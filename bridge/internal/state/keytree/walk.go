@@ -22,8 +22,8 @@ func (t *Tree) Forward(from []byte, f func(key, value []byte) bool) {
 	}
 }
 
-// Backward is Forward in the opposite order. It starts at the last key that is less than before, or at
-// the very last if before is nil.
+// Backward is like Forward, but visits the keys in descending order. It starts at the last key that is less than
+// before, or at the last key of the tree if before is nil.
 func (t *Tree) Backward(before []byte, f func(key, value []byte) bool) {
 	if t.keyCount == 0 {
 		return
@@ -33,7 +33,7 @@ func (t *Tree) Backward(before []byte, f func(key, value []byte) bool) {
 	if before != nil {
 		bi, li = t.findLeaf(before)
 	}
-	// A leaf can be read only forward, so its keys and values are collected first.
+	// Prefix compression allows a leaf to be read only forward, so its keys and values are collected first.
 	type span struct{ key, value, end int }
 	var spans []span
 	var all []byte

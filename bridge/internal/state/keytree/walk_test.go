@@ -11,7 +11,7 @@ func TestWalks(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	var tree Tree
 	var keys []string
-	for _, size := range []int{0, 1, 100, 60_000} { // the last has several blocks
+	for _, size := range []int{0, 1, 100, 60_000} { // The largest tree has several blocks.
 		for len(keys) < size {
 			keys = append(keys, fmt.Sprintf("%x", r.Uint64()))
 			put(&tree, []byte(keys[len(keys)-1]), fiveBytes)

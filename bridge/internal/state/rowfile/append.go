@@ -10,7 +10,8 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// A Batch is the records of a partition from an offset up to a place.
+// A Batch has the records of a partition with offsets in [From, To.Next). Some offsets in that range may have no
+// record.
 type Batch struct {
 	Partition int32
 	From      port.Offset
@@ -18,7 +19,7 @@ type Batch struct {
 	Records   []port.Record
 }
 
-// bytes returns the most bytes that the rows of a run take.
+// maxBytes returns an upper bound on the disk space that the batch's rows take.
 func (batch *Batch) maxBytes() (n int) {
 	for i := range batch.Records {
 		n += binary.MaxVarintLen64 + 4 + RecordBytes(&batch.Records[i])
@@ -26,7 +27,7 @@ func (batch *Batch) maxBytes() (n int) {
 	return n
 }
 
-// MaxBytesOf returns the most bytes that the rows of some runs take.
+// MaxBytesOf returns an upper bound on the disk space that the rows of the batches take.
 func MaxBytesOf(batches []Batch) (n int64) {
 	for i := range batches {
 		n += int64(batches[i].maxBytes())
@@ -34,7 +35,7 @@ func MaxBytesOf(batches []Batch) (n int64) {
 	return n
 }
 
-// RowBytes returns how many bytes the rows of the file have.
+// RowBytes returns the total size of the file's rows in bytes.
 func (f *File) RowBytes() (bytes int64) {
 	for _, part := range f.Header().Partitions {
 		bytes += part.Bytes
@@ -42,11 +43,11 @@ func (f *File) RowBytes() (bytes int64) {
 	return bytes
 }
 
-// maxAppendBytes is how many bytes of rows one Append should get; the last run may exceed it. It is limited
-// because Append copies the rows into a buffer.
+// maxAppendBytes limits the rows for one call of Append, because Append copies them into a buffer. The last batch may
+// exceed it.
 const maxAppendBytes = 1 << 20
 
-// SplitForAppend divides runs among calls of Append.
+// SplitForAppend divides batches into groups of a suitable size for one call of Append.
 func SplitForAppend(batches []Batch) iter.Seq[[]Batch] {
 	return func(yield func([]Batch) bool) {
 		from, size := 0, 0
@@ -63,10 +64,10 @@ func SplitForAppend(batches []Batch) iter.Seq[[]Batch] {
 	}
 }
 
-// blockWriters keeps unused batches for reuse. New memory costs more than copying rows into it.
+// blockWriters pools the write buffers, because allocating a new one costs more than copying rows into it.
 var blockWriters = sync.Pool{New: func() any { return new(blockWriter) }}
 
-// reset empties a batch for the blocks that follow those of a packer's segment.
+// reset empties the writer, and prepares it to append to the compressor's segment.
 func (w *blockWriter) reset(c *compressor) {
 	*w = blockWriter{b: w.b[:0], entries: w.entries[:0], compressor: c}
 	if c.segment != nil {
@@ -74,13 +75,14 @@ func (w *blockWriter) reset(c *compressor) {
 	}
 }
 
-// release gives a batch back for reuse.
+// release returns the writer to the pool.
 func (w *blockWriter) release() {
 	w.compressor = nil
 	blockWriters.Put(w)
 }
 
-// nextCompressor returns a packer for the segment that gets the next rows. It is a copy, because they may be refused.
+// nextCompressor returns a compressor for the segment that gets the next rows. It returns a copy, so that the file's
+// own is unchanged if the rows are then rejected for lack of space.
 func (f *File) nextCompressor() compressor {
 	if len(f.segments) == 0 {
 		return newCompressor(nil)
@@ -94,9 +96,11 @@ func (f *File) nextCompressor() compressor {
 	return f.compressor
 }
 
-// Append adds the runs that continue what the file has, and replaces the note unless that is nil.
-// Records without a key have no state, and are left out. Readers get the rows at once, but a crash
-// undoes all that was appended since the last Commit.
+// Append adds batches to the file, and replaces the manifest unless that is nil. It ignores a batch that the file
+// already has, or that begins beyond the file's end in its partition. It skips records without a key, which are not
+// part of a state, and records of users who are over quota.
+//
+// Readers see the new rows at once, but they are durable only after the next Commit.
 func (f *File) Append(batches []Batch, manifest json.RawMessage) error {
 	size := int(MaxBytesOf(batches))
 	w := blockWriters.Get().(*blockWriter)
@@ -104,7 +108,7 @@ func (f *File) Append(batches []Batch, manifest json.RawMessage) error {
 	compressor := f.nextCompressor()
 	defer w.release()
 	w.reset(&compressor)
-	if size > cap(w.b) { // else it would grow step by step in each burst
+	if size > cap(w.b) { // The buffer is allocated at once, or it would be regrown many times in each burst.
 		w.b = make([]byte, 0, 1<<bits.Len(uint(size)))
 	}
 	if manifest != nil {
@@ -145,10 +149,11 @@ func (f *File) Append(batches []Batch, manifest json.RawMessage) error {
 	return f.guard(func() error { return f.append(w, header) })
 }
 
-// SkippedOverQuota reports whether Append has left out a user's record since the last call.
+// SkippedOverQuota reports whether, since the last call, Append has skipped a record because its user was over quota.
 func (f *File) SkippedOverQuota() bool { return f.skippedOverQuota.Swap(false) }
 
-// append writes a batch, and then makes its rows and the new head visible to readers together.
+// append writes the buffered blocks to a segment, and then makes their rows and the new header visible to readers
+// atomically.
 func (f *File) append(w *blockWriter, header *Header) (err error) {
 	last := w.compressor.segment
 	s := last

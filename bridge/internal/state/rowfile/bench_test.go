@@ -9,7 +9,8 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// eachKind runs a benchmark with rows that share a schema, and with rows of 1,000 bytes that share too little.
+// eachKind runs a benchmark twice: with Debezium rows, which compress well, and with JSON rows of about 1,000 bytes,
+// which do not.
 func eachKind(b *testing.B, rows port.Offset, run func(b *testing.B, all Batch)) {
 	b.Run("debezium", func(b *testing.B) { run(b, debeziumBatch("orders", 0, rows)) })
 	b.Run("json", func(b *testing.B) {
@@ -52,7 +53,7 @@ func BenchmarkAppend(b *testing.B) {
 	})
 }
 
-// BenchmarkList reads 50 rows that are scattered over a file in the kernel's cache.
+// BenchmarkList reads 50 rows that are scattered over a file in the kernel's page cache.
 func BenchmarkList(b *testing.B) {
 	const rows = 10_000
 	eachKind(b, rows, func(b *testing.B, batch Batch) {

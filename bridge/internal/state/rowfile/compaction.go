@@ -12,30 +12,33 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// A Compaction removes rows: it copies the rows that stay into new segments, and removes the old segments. The
-// file needs the space of one more segment meanwhile.
+// A Compaction removes obsolete rows from a file. It copies the rows to keep into new segments and deletes the old
+// segments, so it temporarily needs the disk space of one more segment. The caller sets the exported fields, and calls
+// Step until that returns false.
 type Compaction struct {
 	File *File
-	// By partition: the rows before To are removed, unless they are in Keep, which is sorted.
+	// To and Keep are indexed by partition. The rows before the offset To are removed, except those whose offsets are
+	// in Keep, which must be sorted.
 	To   []port.Offset
 	Keep [][]port.Offset
-	// Lazy means that a segment stays as it is unless an eighth of it can go.
+	// Lazy means that a segment is rewritten only if that frees at least an eighth of it.
 	Lazy bool
-	// Lossy means that the rows which stay before To are not enough to build the state: see Part.Whole. A
-	// lazy sweep becomes lossy when it skips a segment, because that segment may have the value of a key
-	// whose deletion is about to be removed.
+	// Lossy means that the rows that remain before To are not enough to rebuild an index, so PartitionInfo.CompleteFrom
+	// is advanced. A lazy compaction becomes lossy when it skips a segment, because that segment may keep an old value
+	// of a key whose tombstone is removed from a later one.
 	Lossy bool
-	// Pause, if not nil, is called after each piece of work, with the time that it took.
+	// Pause, if not nil, is called after each unit of work with the time that the work took. It may sleep to throttle
+	// the compaction.
 	Pause func(worked time.Duration)
 
-	began     time.Time // when the current piece of work began
-	next      int       // the segments before this one are done
-	seenSwaps uint64    // File.replaced as this sweep last saw it; if that changes, next is invalid
-	found     *segment  // search has found rows in it that must go
-	b         []byte    // the buffer into which staying reads blocks
+	began     time.Time // began is when the current unit of work began.
+	next      int       // next is the index of the first segment that is not done yet.
+	seenSwaps uint64    // seenSwaps is File.segmentSwaps as last seen. If that has changed, next is invalid.
+	found     *segment  // found is a segment in which verifySegment has found rows to remove.
+	b         []byte    // eachKeptRow reads blocks into this buffer.
 }
 
-// boundsFor returns To and Keep for a span.
+// boundsFor returns the partition's To, and the part of its Keep that falls within a span.
 func (c *Compaction) boundsFor(partition int32, p *span) (to port.Offset, keep []port.Offset) {
 	if int(partition) >= len(c.To) {
 		return 0, nil
@@ -46,7 +49,8 @@ func (c *Compaction) boundsFor(partition int32, p *span) (to port.Offset, keep [
 	return to, keep[from:until]
 }
 
-// estimate estimates how many bytes of a segment stay, and reports whether any may go. See also search.
+// estimate guesses from row counts how many bytes of a segment will be kept, and reports whether the segment should be
+// rewritten. It reads nothing from disk, and may miss removable rows: see verifySegment.
 func (c *Compaction) estimate(s *segment) (keptBytes int64, due bool) {
 	due = s == c.found
 	for partition, p := range s.spans {
@@ -61,9 +65,9 @@ func (c *Compaction) estimate(s *segment) (keptBytes int64, due bool) {
 	return keptBytes, due
 }
 
-// sampleRemovableBytes estimates how many bytes of a segment can go, where rows differ in size and counts mislead. A block
-// ends with the row that fills it, which is more likely a large one, so that row decides whether the whole
-// block is counted.
+// sampleRemovableBytes estimates how many bytes of a segment can be removed, for the case that rows differ so much in
+// size that row counts mislead. It counts a whole block if the block's last row is removable. That row filled the
+// block, so large rows are sampled in proportion to their size.
 func (c *Compaction) sampleRemovableBytes(s *segment) (bytes int64) {
 	for partition, p := range s.spans {
 		to, keep := c.boundsFor(partition, p)
@@ -83,12 +87,14 @@ func (c *Compaction) pause() {
 	}
 }
 
-// deleteSegment removes a segment that was replaced, a piece at a time: a disk that discards what is freed does
-// nothing else meanwhile, and live records wait for it.
+// deleteSegment deletes a segment that has been replaced. If the compaction is throttled, it truncates the file piece
+// by piece first, because a disk that discards (TRIMs) freed space stalls all other I/O meanwhile, which delays live
+// records.
 func (c *Compaction) deleteSegment(s *segment) error {
 	name := s.file.Name()
 	piece := max(blockBytes, c.File.dir.segmentBytes/16)
-	err := s.file.Close() // before it is truncated, so that readers can tell why a read fails: see moved
+	// The file is closed before it is truncated, so that readers can tell why a read has failed: see wasMoved.
+	err := s.file.Close()
 	for size := s.size - piece; size > 0 && err == nil && c.Pause != nil; size -= piece {
 		err = os.Truncate(name, size)
 		c.pause()
@@ -96,9 +102,10 @@ func (c *Compaction) deleteSegment(s *segment) error {
 	return errors.Join(err, os.Remove(name))
 }
 
-// verifySegment looks for rows to remove in a segment in which weigh has found none. weigh only compares counts, and
-// Keep may name rows that the file never had because Kafka had removed them. Each of those would hide a row
-// that must go. search sets found if there is such a row, and else moves on to the next segment.
+// verifySegment reads a segment in which estimate has found nothing to remove, and checks that. estimate only compares
+// counts, and Keep may list offsets that the file never had because Kafka had already removed them. Each such offset
+// can hide a row that must be removed. verifySegment sets found if there is such a row, and else advances to the next
+// segment.
 func (c *Compaction) verifySegment(s *segment) error {
 	for partition, p := range s.spans {
 		if to, _ := c.boundsFor(partition, p); c.Lazy || p.first >= to || p.rows == int64(p.last()+1-p.first) {
@@ -118,7 +125,7 @@ func (c *Compaction) verifySegment(s *segment) error {
 	return nil
 }
 
-// eachKeptRow calls row with the rows of a span that stay, and subtracts the bytes of the others from shares.
+// eachKeptRow calls row for each row of a span that the compaction keeps. It subtracts the removed rows from userBytes.
 func (c *Compaction) eachKeptRow(partition int32, p *span, userBytes UserBytes, row func(port.Offset, storedRow) error) error {
 	to, keep := c.boundsFor(partition, p)
 	for from := p.first; from <= p.last() && (len(keep) > 0 || p.last() >= to || len(userBytes) > 0); {
@@ -144,8 +151,8 @@ func (c *Compaction) eachKeptRow(partition int32, p *span, userBytes UserBytes, 
 	return nil
 }
 
-// pickSegments returns the range [from, to) of the segments to merge into one. weigh must have found the segment at
-// w.next due. Small neighbours are included, so that small segments do not pile up.
+// pickSegments returns the range [from, to) of the segments to merge into one. It begins with the segment at index
+// next, which estimate must have found due. Small neighbours are included, so that small segments do not pile up.
 func (c *Compaction) pickSegments() (from, to int) {
 	all := c.File.segments
 	limit := c.File.maxSegmentBytes(all[c.next])
@@ -169,11 +176,11 @@ func (c *Compaction) pickSegments() (from, to int) {
 	return from, to
 }
 
-// Step searches a segment, or replaces some and commits. It returns false if all were done. Only the writing
-// goroutine may call it.
+// Step does the next piece of the compaction: it either checks one segment, or rewrites a few and commits. It returns
+// false once all segments are done. Only the writing goroutine may call it.
 func (c *Compaction) Step() (more bool, _ error) {
 	f := c.File
-	if c.seenSwaps != f.segmentSwaps { // another sweep has moved the segments
+	if c.seenSwaps != f.segmentSwaps { // Another compaction has replaced segments, so this one starts over.
 		c.next, c.seenSwaps = 0, f.segmentSwaps
 	}
 	if c.next >= len(f.segments) {
@@ -199,7 +206,7 @@ func (c *Compaction) Step() (more bool, _ error) {
 		if len(s.dictionaries) > 0 {
 			header.Format = formatCompressed
 		}
-		f.compressor = compressor{} // it may have a row that goes
+		f.compressor = compressor{} // The file's compressor may refer to a row that is being removed.
 		by := []*segment{s}
 		if s.size == 0 {
 			old = append(old, s)
@@ -214,7 +221,9 @@ func (c *Compaction) Step() (more bool, _ error) {
 		f.segmentSwaps++
 		c.next = from + len(by)
 		c.seenSwaps = f.segmentSwaps
-		f.committing.Lock() // no commit may forget the old segments and keep their entries
+		// The swap and its commit happen under one lock. Otherwise a concurrent Commit could drop the old segments from
+		// the header but leave their entries in bbolt.
+		f.committing.Lock()
 		f.replaceSegments(header, from, to, by)
 		err = f.commit(func(tx *bbolt.Tx, _ *Header) (err error) {
 			for _, s := range old {
@@ -223,18 +232,18 @@ func (c *Compaction) Step() (more bool, _ error) {
 			return err
 		})
 		f.committing.Unlock()
-		for _, s := range old { // also after an error, which is the end of the whole file
+		for _, s := range old { // They are deleted even after an error, because the whole file is then discarded.
 			err = errors.Join(err, c.deleteSegment(s))
 		}
 		return err
 	})
 }
 
-// syncBytes is how much a sweep writes between syncs. Live records wait for a sync of the same disk, and
-// would wait behind a whole segment.
+// syncBytes is how many bytes a compaction writes between syncs. Live records wait for syncs on the same disk, and
+// would be delayed if a whole segment were flushed at once.
 const syncBytes = 1 << 20
 
-// copyKeptRows writes the rows that stay of some segments into a new one.
+// copyKeptRows copies the rows to keep from the old segments into a new one.
 func (c *Compaction) copyKeptRows(old []*segment, into *segment, userBytes UserBytes) error {
 	out := blockWriters.Get().(*blockWriter)
 	compressor := newCompressor(into)
@@ -276,7 +285,7 @@ func (c *Compaction) copyKeptRows(old []*segment, into *segment, userBytes UserB
 	return flush()
 }
 
-// setCompactionBytes notes how many bytes a sweep has on the disk beside the file's segments.
+// setCompactionBytes records how much disk space a compaction uses in addition to the file's segments.
 func (f *File) setCompactionBytes(bytes int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -284,8 +293,9 @@ func (f *File) setCompactionBytes(bytes int64) {
 	f.reportSize()
 }
 
-// replaceSegments replaces the segments [from, to). The old ones still count in the file's size until the caller has
-// removed them. head must be a clone, because replace changes it and makes it the file's head.
+// replaceSegments replaces the segments [from, to) by others. The old ones still count towards the file's size until
+// the caller has deleted them. header must be a clone, because replaceSegments changes it and makes it the file's
+// header.
 func (f *File) replaceSegments(header *Header, from, to int, by []*segment) {
 	count := func(segments []*segment, sign int64) {
 		for _, s := range segments {

@@ -7,29 +7,32 @@ import (
 	"github.com/klauspost/compress/s2"
 )
 
-// Records often share most of their bytes: Debezium puts the table's schema into each. A block is too small to
-// gain from that, and often has a single row. So rows are compressed one by one, with an earlier row of
-// their segment as the dictionary. That row is a model, and the others are packed.
+// This file compresses rows. Records often share most of their bytes: Debezium, for example, puts the table's schema
+// into each. Compressing a block would not exploit that, because a block is small and often has a single row. So each
+// row is compressed by itself with S2, and an earlier row of the same segment serves as the dictionary.
 //
-// A model is an ordinary row, and the file has no other copy of it. So it goes when its row goes: a sweep
-// writes the segment again, and finds new models among the rows that stay.
+// A dictionary is an ordinary uncompressed row, and is stored nowhere else, so its data leaves the disk when the row
+// does. A compaction rewrites the segment, and chooses new dictionaries among the remaining rows.
 //
-// A packed row has the number of its model in one byte, and then a block of S2.
+// A compressed row consists of one byte with the number of its dictionary, followed by an S2 block.
 
 const (
-	// Only records of minCompressBytes to maxCompressBytes bytes are packed, or are models. A smaller one saves too little
-	// for the work, and S2 has no larger dictionary.
+	// Only records whose size is within these limits are compressed or used as dictionaries. A smaller record saves too
+	// little for the work, and S2 supports no larger dictionary.
 	minCompressBytes = 384
 	maxCompressBytes = s2.MaxDictSize
-	// maxDictionaries limits the models of a segment. They stay in memory, and a row may be tried with each.
+	// maxDictionaries limits the dictionaries of a segment, because they stay in memory and a row may be tried with
+	// each.
 	maxDictionaries = 4
-	// maxTrialInterval is the most rows between two trials of a new model. A trial costs as much as a dozen plain rows.
+	// maxTrialInterval is the most rows between two trials of a new dictionary. A trial costs as much CPU as writing a
+	// dozen uncompressed rows.
 	maxTrialInterval = 1024
-	// compressedFlag is set in the length of a packed row.
+	// compressedFlag is set in the length field of a compressed row.
 	compressedFlag = 1 << 31
 )
 
-// A dictionary says where the record of a model is in its segment.
+// A dictionary is a record that other rows of its segment are compressed against. The exported fields are stored, and
+// locate the record in the segment file.
 type dictionary struct {
 	Offset   int64  `json:"At"`
 	Size     uint32 `json:"Size"`
@@ -39,22 +42,22 @@ type dictionary struct {
 	dict   *s2.Dict
 }
 
-// newDictionary returns the model of a record at a place. It copies the record.
+// newDictionary makes a dictionary from a copy of a record, which begins at byte at of its segment.
 func newDictionary(record []byte, at int64) dictionary {
-	const slack = 16 // without it S2 makes a copy for each dictionary
+	const slack = 16 // Without this spare capacity, S2 copies the record for each s2.Dict.
 	d := dictionary{Offset: at, Size: uint32(len(record)), Checksum: crc32.Checksum(record, castagnoli)}
 	d.record = append(make([]byte, 0, len(record)+slack), record...)
 	return d.withoutEncoderState()
 }
 
-// withoutEncoderState returns the model with a dictionary of its own. One that has been used to pack keeps a table of
-// 32 KiB, which readers do not need.
+// withoutEncoderState returns the dictionary with a new s2.Dict. One that has been used for compression keeps a 32 KiB
+// hash table, which readers do not need.
 func (d dictionary) withoutEncoderState() dictionary {
 	d.dict = s2.MakeDictManual(d.record, 0)
 	return d
 }
 
-// loadDictionaries reads the models of a segment.
+// loadDictionaries reads the records of a segment's dictionaries from disk, and verifies their checksums.
 func (s *segment) loadDictionaries(dictionaries []dictionary) error {
 	if len(dictionaries) > maxDictionaries {
 		return errDamagedRow
@@ -76,14 +79,15 @@ func (s *segment) loadDictionaries(dictionaries []dictionary) error {
 	return nil
 }
 
-// A storedRow is the content of a row as a block has it.
+// A storedRow is the payload of a row as it is stored in a block, possibly compressed.
 type storedRow struct {
 	b            []byte
 	compressed   bool
-	dictionaries []dictionary // of its segment
+	dictionaries []dictionary // These are the dictionaries of the row's segment.
 }
 
-// record returns the row's record. If the row is packed, that is in buffer, which grows to maxCompressBytes at most.
+// record returns the row's encoded record. A compressed row is decompressed into buffer, which grows to
+// maxCompressBytes at most.
 func (r storedRow) record(buffer *[]byte) ([]byte, error) {
 	if !r.compressed {
 		return r.b, nil
@@ -102,24 +106,24 @@ func (r storedRow) record(buffer *[]byte) ([]byte, error) {
 	return record, nil
 }
 
-// A compressor packs the rows of one segment, and chooses its models. While rows do not shrink to a quarter, it now
-// and then leaves one plain, and tries it as the model of the next. Where that never pays, the trials are all
-// that it costs.
+// A compressor compresses the rows of one segment, and chooses the segment's dictionaries. As long as rows do not
+// shrink to a quarter, it occasionally runs a trial: it leaves one row uncompressed, and tries it as the dictionary for
+// the next row. Failed trials back off exponentially, so incompressible data costs little.
 //
-// A copy of a packer may pack rows that are never written: the original stays valid.
+// A compressor may be copied by value to compress rows that might never be written. The original stays valid.
 type compressor struct {
-	segment      *segment     // nil: a new one
-	dictionaries []dictionary // those of the segment, and then those that it lacks yet
-	last         int          // the model that the last packed row has
+	segment      *segment     // segment is nil if the rows go to a segment that does not exist yet.
+	dictionaries []dictionary // These are the segment's dictionaries, followed by those not yet added to it.
+	last         int          // last is the number of the dictionary that the last compressed row used.
 
-	candidate     dictionary // has no dict unless a trial is under way
-	trialInterval int        // how many rows lay between the last two trials
-	untilTrial    int        // how many are left until the next
+	candidate     dictionary // candidate is the dictionary on trial. Its dict is nil if there is no trial.
+	trialInterval int        // trialInterval is how many rows to skip after the next failed trial.
+	untilTrial    int        // untilTrial is how many rows remain before the next trial.
 
-	best, attempt []byte // work space
+	best, attempt []byte // These buffers hold the best and the latest compression of the current row.
 }
 
-// newCompressor returns the packer of a segment, which may be nil.
+// newCompressor returns a compressor for a segment, or for a new segment if s is nil.
 func newCompressor(s *segment) compressor {
 	c := compressor{segment: s}
 	if s != nil {
@@ -130,8 +134,8 @@ func newCompressor(s *segment) compressor {
 	return c
 }
 
-// compress returns the content of a packed row, which is valid until the next call, or nil if the record is to
-// be written as it is. at is where in the segment it then begins.
+// compress returns the payload of a compressed row, which is valid until the next call. It returns nil if the record
+// should be stored uncompressed. at is the byte offset in the segment at which the record will begin.
 func (c *compressor) compress(record []byte, at int64) []byte {
 	if len(record) < minCompressBytes || len(record) > maxCompressBytes {
 		return nil
@@ -170,23 +174,23 @@ func (c *compressor) compress(record []byte, at int64) []byte {
 	return c.best
 }
 
-// try packs a record into other, and returns its size.
+// try compresses a record with one dictionary into attempt, and returns the compressed size.
 func (c *compressor) try(d dictionary, number int, record []byte) int {
 	c.attempt = slices.Grow(c.attempt[:0], 1+s2.MaxEncodedLen(len(record)))
 	c.attempt = append(c.attempt, byte(number))
-	block := d.dict.Encode(c.attempt[1:], record) // it has the room, so it does not move
+	block := d.dict.Encode(c.attempt[1:], record) // The buffer is large enough, so Encode writes in place.
 	c.attempt = c.attempt[:1+len(block)]
 	return len(c.attempt)
 }
 
-// keepAttempt makes the last try the best.
+// keepAttempt makes the result of the last call of try the best one so far.
 func (c *compressor) keepAttempt(number int) {
 	c.best, c.attempt = c.attempt, c.best
 	c.last = number
 }
 
-// dictionaryPaysOff reports whether a record is packed to a size because of its model, and not because it repeats
-// itself. What any JSON saves by itself is not worth the time that the writer would lose in a burst.
+// dictionaryPaysOff reports whether a record owes its compressed size to the dictionary, and not to repetition within
+// itself. What any JSON saves without a dictionary is not worth the time that the writer would lose in a burst.
 func dictionaryPaysOff(record []byte, compressed int) bool {
 	alone := len(s2.Encode(nil, record))
 	return compressed <= alone/2 && alone-compressed >= minCompressBytes/3

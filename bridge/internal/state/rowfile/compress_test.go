@@ -17,7 +17,7 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// checkRows fails unless both ways to read give exactly some records of partition 0.
+// checkRows checks that both Scan and GetAll return exactly the wanted records of partition 0.
 func checkRows(t *testing.T, f *File, want []port.Record) {
 	t.Helper()
 	got, err := scan(f, 0, 0)
@@ -33,7 +33,8 @@ func checkRows(t *testing.T, f *File, want []port.Record) {
 	}))
 }
 
-// Each row once took the bytes of its schema, ten times its own.
+// A Debezium event is about ten times as large as its table row, because it includes the schema. On disk it must take
+// at most twice the row's size.
 func TestDebeziumRowsCompressWell(t *testing.T) {
 	other := strings.Repeat("abc", 5) + " height width depth weight colour material origin supplier shelf barcode tax discount"
 	for name, atOnce := range map[string]port.Offset{"one at a time": 1, "in batches": 100} {
@@ -61,7 +62,8 @@ func TestDebeziumRowsCompressWell(t *testing.T) {
 	}
 }
 
-// A model is user data. It leaves the disk with its row, and the rows that were packed with it stay.
+// A dictionary is user data, so it must leave the disk when its row is removed. The rows that were compressed with it
+// must stay readable.
 func TestDictionaryIsRemovedWithItsRow(t *testing.T) {
 	d := NewDir(t.TempDir(), 0)
 	f, batch := open(t, d, "orders"), debeziumBatch("orders", 0, 100)
@@ -90,7 +92,7 @@ func TestDictionaryIsRemovedWithItsRow(t *testing.T) {
 	checkRows(t, open(t, d, "orders"), batch.Records[1:])
 }
 
-// The rows of an Append that is refused must not be the models of later ones.
+// The rows of an Append that was rejected are not on disk, so they must not become dictionaries for later rows.
 func TestRejectedRowsAreNoDictionaries(t *testing.T) {
 	d := NewDir(t.TempDir(), 0)
 	f := open(t, d, "orders")
@@ -106,7 +108,8 @@ func TestRejectedRowsAreNoDictionaries(t *testing.T) {
 	checkRows(t, open(t, d, "orders"), append(small.Records, batch.Records...))
 }
 
-// Rows that share little, and those of users, are written as before, in the format that older builds read.
+// Rows that compress badly, and rows that users have published, are stored uncompressed, in the format that older
+// builds can read.
 func TestRowsThatAreNotCompressed(t *testing.T) {
 	published := debeziumBatch("orders", 0, 50)
 	for i := range published.Records {
@@ -122,7 +125,7 @@ func TestRowsThatAreNotCompressed(t *testing.T) {
 	}
 }
 
-// releasedFile returns a directory with what release 01220a2f wrote for debeziumBatch("orders", 0, 10).
+// releasedFile returns a directory with the file that release 01220a2f wrote for debeziumBatch("orders", 0, 10).
 func releasedFile(t *testing.T) *Dir {
 	b, err := os.ReadFile("testdata/01220a2f.tar.gz")
 	must(t, err)
@@ -145,7 +148,8 @@ func releasedFile(t *testing.T) *Dir {
 	}
 }
 
-// A released file opens as it is. Once it has packed rows it has another format, for which releases remove it.
+// A file that a release has written opens unchanged. Once it has compressed rows, its format version must change, so
+// that the release discards it after a downgrade instead of misreading it.
 func TestFileOfARelease(t *testing.T) {
 	for name, change := range map[string]func(*File, []port.Record) []port.Record{
 		"append": func(f *File, has []port.Record) []port.Record {
@@ -175,7 +179,7 @@ func TestFileOfARelease(t *testing.T) {
 	}
 }
 
-// A packed row has no checksum of its model's block, so the model is checked when the file is opened.
+// The checksum of a compressed row does not cover its dictionary, so dictionaries are verified when the file is opened.
 func TestDamagedDictionary(t *testing.T) {
 	d := NewDir(t.TempDir(), 0)
 	f := open(t, d, "orders")
@@ -187,7 +191,7 @@ func TestDamagedDictionary(t *testing.T) {
 	}
 }
 
-// Rows that are all alike grow a thousandfold when they are unpacked.
+// Identical rows grow a thousandfold when they are decompressed, and Scan must still limit its memory.
 func TestScanDecompressesLittleAtATime(t *testing.T) {
 	f, batch, value := open(t, NewDir(t.TempDir(), 0), "orders"), Batch{To: Checkpoint{Next: 300}}, make([]byte, 60_000)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(value)
@@ -204,7 +208,8 @@ func TestScanDecompressesLittleAtATime(t *testing.T) {
 	}))
 }
 
-// Any bytes are unpacked within the limit or refused, and any record that is packed comes back.
+// Arbitrary bytes either decompress within the size limit or are rejected, and any compressed record decompresses to
+// the original.
 func FuzzCompressed(f *testing.F) {
 	first, _ := debeziumRow("orders", 0)
 	second, _ := debeziumRow("orders", 1)

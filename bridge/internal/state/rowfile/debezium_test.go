@@ -8,7 +8,8 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// debeziumRow returns a change as Debezium writes it, with the schema of a table, and the row in it.
+// debeziumRow returns a change event as Debezium writes it, including the table's schema. It also returns the JSON of
+// the table row alone.
 func debeziumRow(table string, at port.Offset) (_ port.Record, row string) {
 	r := rand.New(rand.NewPCG(uint64(at), 9))
 	uuid := func() string {
@@ -34,7 +35,7 @@ func debeziumRow(table string, at port.Offset) (_ port.Record, row string) {
 	return port.Record{Offset: at, Timestamp: now, Key: fmt.Appendf(nil, `{"id":%q}`, id), Value: []byte(value)}, row
 }
 
-// debeziumBatch returns the changes of [from, next) in partition 0.
+// debeziumBatch returns change events for the offsets [from, next) of partition 0.
 func debeziumBatch(table string, from, next port.Offset) Batch {
 	batch := Batch{From: from, To: Checkpoint{Next: next}}
 	for at := from; at < next; at++ {

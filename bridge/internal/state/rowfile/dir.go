@@ -14,7 +14,8 @@ import (
 	"sync/atomic"
 )
 
-// A Dir has the files of all topics, and keeps them within a limit. Any goroutine may use it.
+// A Dir is the directory with the Files of all topics. It enforces a limit on their total size. Any goroutine may use
+// it.
 type Dir struct {
 	path      string
 	maxBytes  int64
@@ -23,24 +24,26 @@ type Dir struct {
 
 	segmentBytes int64
 
-	strictQuota atomic.Bool   // see ErrUsersFillDisk
-	readers     chan struct{} // a slot for each GetAll
+	strictQuota atomic.Bool   // While strictQuota is set, each user gets only the minimum quota: see quota.go.
+	readers     chan struct{} // readers is a semaphore that limits the concurrent calls of GetAll.
 
-	removing sync.Mutex // is taken before mu; no file is opened while KeepOnly holds it
+	removing sync.Mutex // KeepOnly holds removing, so that no file is opened meanwhile. It is locked before mu.
 
-	// mu is never held while the disk is waited for: writers take it while their readers wait.
+	// mu guards the maps below. It is never held during disk I/O, because a File's writer locks it while it blocks that
+	// File's readers.
 	mu        sync.Mutex
-	sizes     map[string]int64     // of the open files, by topic
-	userBytes map[string]UserBytes // Head.Shares of the open files, by topic
+	sizes     map[string]int64     // sizes has the size in bytes of each open file, by topic.
+	userBytes map[string]UserBytes // userBytes has Header.UserBytes of each open file, by topic.
 }
 
 const (
 	suffix     = ".db"
-	rowsSuffix = ".rows" // after the name of a file: the directory of its segments
+	rowsSuffix = ".rows" // A file's segments are in a directory with the file's name plus this suffix.
 )
 
-// NewDir returns the directory at a path, which is made when it is needed. most limits the total bytes of its
-// files, and 0 sets no limit. They never take more than they leave free on the disk.
+// NewDir returns the Dir at a path. The directory is created on first use. limit is the most bytes that all its files
+// may take together, or 0 for no fixed limit. In either case the files never take more than the free space that they
+// leave on the disk.
 func NewDir(path string, limit int64) *Dir {
 	if limit <= 0 {
 		limit = math.MaxInt64
@@ -51,16 +54,16 @@ func NewDir(path string, limit int64) *Dir {
 	}
 }
 
-// filePath returns the path of a topic's file. The hash tells topics apart that differ only in case, or
-// at the end of a name that is too long for a file.
+// filePath returns the path of a topic's bbolt file. The name includes a hash to distinguish topics that differ only in
+// case, or only in the part that is cut off from a long name.
 func (d *Dir) filePath(topic string) string {
 	sum := sha256.Sum256([]byte(topic))
 	return filepath.Join(d.path, fmt.Sprintf("%.100s-%x%s", topic, sum[:8], suffix))
 }
 
-// syncDir brings the names in a directory to the disk.
+// syncDir makes a directory's entries durable.
 func syncDir(path string) error {
-	if runtime.GOOS == "windows" { // which cannot sync a directory
+	if runtime.GOOS == "windows" { // Windows cannot sync a directory.
 		return nil
 	}
 	dir, err := os.Open(path)
@@ -70,11 +73,11 @@ func syncDir(path string) error {
 	return errors.Join(dir.Sync(), dir.Close())
 }
 
-// usedMarkerPath returns the path of the empty file that WasUsed looks for. It lies beside the directory, so it stays
-// if the directory is removed.
+// usedMarkerPath returns the path of the empty marker file that WasUsed checks. The marker lies outside the directory,
+// so it survives if the directory is deleted.
 func (d *Dir) usedMarkerPath() string { return d.path + ".used" }
 
-// WasUsed reports whether the directory has ever had a file.
+// WasUsed reports whether a File was ever opened in the directory, even by an earlier process.
 func (d *Dir) WasUsed() bool {
 	_, err := os.Stat(d.usedMarkerPath())
 	return !errors.Is(err, fs.ErrNotExist)
@@ -86,7 +89,7 @@ func (d *Dir) Has(topic string) bool {
 	return err == nil
 }
 
-// KeepOnly removes the files of all other topics, except open ones.
+// KeepOnly deletes the files and saved settings of all topics that are neither listed nor open.
 func (d *Dir) KeepOnly(topics []string) error {
 	d.removing.Lock()
 	defer d.removing.Unlock()
@@ -115,7 +118,7 @@ func (d *Dir) keepIn(path string, keep map[string]bool) error {
 	return err
 }
 
-// Usage returns how many bytes the open files have, and how many they may have.
+// Usage returns the total size of the open files, and the current limit on it, in bytes.
 func (d *Dir) Usage() (used, limit int64) {
 	d.mu.Lock()
 	for _, size := range d.sizes {
@@ -123,20 +126,23 @@ func (d *Dir) Usage() (used, limit int64) {
 	}
 	d.mu.Unlock()
 	free, err := d.freeSpace(d.path)
-	if err != nil { // the free space is unknown, so only a failed write will show a full disk
+	if err != nil { // The free space is unknown, so only a failed write will reveal a full disk.
 		return used, d.maxBytes
 	}
 	return used, min(d.maxBytes, (used+free)/2)
 }
 
-// A FullError means that the files are too large, and that this one is the largest.
+// A FullError means that the directory is over its limit, and that this file must be removed because it is the largest.
+// Bytes is the size that the file needs.
 type FullError struct{ Bytes, Limit int64 }
 
 func (e *FullError) Error() string {
 	return fmt.Sprintf("the file needs more than %d bytes, and all topics together may have %d", e.Bytes, e.Limit)
 }
 
-// checkSpace returns ErrUsersFillDisk or a *FullError if a topic's file must go before it grows by some bytes.
+// checkSpace checks whether a topic's file may grow by more bytes. If the directory would exceed its limit, one file
+// must be removed: the one that users' publishes have filled, which gets ErrUsersFillDisk, or else the largest, which
+// gets a *FullError. All other files may go on growing.
 func (d *Dir) checkSpace(topic string, more int64) error {
 	used, limit := d.Usage()
 	if used+more <= limit {
@@ -156,7 +162,7 @@ func (d *Dir) checkSpace(topic string, more int64) error {
 			return nil
 		}
 	}
-	d.strictQuota.Store(false) // the largest file goes, so there is room again
+	d.strictQuota.Store(false) // Removing the largest file frees space, so the strict quota ends.
 	return &FullError{own, limit}
 }
 
@@ -166,7 +172,7 @@ func (d *Dir) setSize(topic string, size int64, userBytes UserBytes) {
 	d.sizes[topic], d.userBytes[topic] = size, userBytes
 }
 
-// register registers a topic's file as open, so that KeepOnly does not remove it.
+// register records a topic's file as open, so that KeepOnly does not delete it.
 func (d *Dir) register(topic string) {
 	d.removing.Lock()
 	defer d.removing.Unlock()

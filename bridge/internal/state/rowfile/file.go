@@ -1,6 +1,8 @@
-// Package rowfile keeps records of a topic on disk, by partition and offset, together with
-// the indexes that say which of them are current. The file is only a copy of what Kafka has: after
-// any error its owner removes it and starts again.
+// Package rowfile is a log-structured store for the records of a topic, addressed by partition and offset. A stored
+// record is called a row. Rows are appended to segment files, and a Compaction removes those that are obsolete. The
+// store also saves the serialized key indexes, which say which rows are current.
+//
+// The store is only a cache of Kafka. It is never repaired: after any error its owner removes it and starts a new one.
 package rowfile
 
 import (
@@ -22,49 +24,53 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// A File is the file of a topic: a bbolt file, and beside it a directory of segments. One goroutine at a
-// time may write to it, while any may read or Commit.
+// A File is the store of one topic. It consists of a bbolt database for metadata and indexes, and a directory of
+// segments with the rows. Only one goroutine at a time may write to it, while any goroutine may read or call Commit.
 //
-// Its buckets are "head", "blocks N" for segment N, and "index N" for the indexes of one Save. bbolt does not
-// notice damaged values, so each starts with a checksum of its content, its key and its bucket's number.
+// The bbolt buckets are "head" for the Header, "blocks N" for the block entries of segment N, and "index N" for the
+// indexes of one Save. bbolt does not detect corrupted values, so each value starts with a checksum of its content, its
+// key and its bucket's number.
 type File struct {
 	dir    *Dir
 	topic  string
 	db     *bbolt.DB
-	raw    *os.File               // the one that db has opened
-	header atomic.Pointer[Header] // replaced with mu held, never changed
-	// failed is the first error. After a panic bbolt may still hold its locks, so nothing may call it.
+	raw    *os.File               // raw is the file that bbolt has opened, for direct reads in preload.
+	header atomic.Pointer[Header] // The Header is immutable. The pointer is replaced with mu held.
+	// failed is the first error, after which every operation fails. That includes a recovered panic, after which bbolt
+	// may still hold its locks and must not be called again.
 	failed           atomic.Pointer[error]
 	panicked         atomic.Bool
 	skippedOverQuota atomic.Bool
 
 	// Only the writing goroutine uses these.
-	lastID       uint64     // the highest id that a segment has got
-	segmentSwaps uint64     // how often sweeps have replaced segments
-	compressor   compressor // of the last Append
+	lastID       uint64     // lastID is the highest segment id so far.
+	segmentSwaps uint64     // segmentSwaps counts how often a compaction has replaced segments.
+	compressor   compressor // compressor has the state that the last Append left.
 
-	committing sync.Mutex // is held during a commit, and taken before mu
+	committing sync.Mutex // committing is held during a commit. It is locked before mu.
 	committed  *Header
 
-	// mu is never held while the disk is waited for. The writer needs it only for changes.
+	// mu guards the fields below, and is never held during disk I/O. The writing goroutine locks it to change segments
+	// and spans, but may read them without it.
 	mu              sync.RWMutex
 	segments        []*segment
-	spans           map[int32][]*span // of each partition, in order
+	spans           map[int32][]*span // spans has each partition's spans, sorted by offset.
 	dbBytes         int64
-	compactionBytes int64 // see setCompactionBytes
+	compactionBytes int64 // compactionBytes is the disk space that a running compaction uses beyond the segments.
 }
 
-// Header says what a file has.
+// A Header is the metadata of a File. It is stored as JSON.
 type Header struct {
 	Format     int                     `json:"Format"`
 	Partitions map[int32]PartitionInfo `json:"Parts"`
 	UserBytes  UserBytes               `json:"Shares,omitempty"`
-	// Manifest is data of the file's owner, which this package does not interpret. It is written with the rows
-	// and indexes that it is about.
+	// Manifest is the owner's metadata, which this package does not interpret. It is committed atomically with the rows
+	// and indexes that it describes.
 	Manifest json.RawMessage `json:"Note"`
 
-	SaveCount uint64         `json:"Saves"`  // numbers the bucket of the indexes
-	Chunks    map[string]int `json:"Chunks"` // how many chunks each saved index has, by its name
+	// SaveCount counts the calls of Save, and selects the bucket with the current indexes.
+	SaveCount uint64         `json:"Saves"`
+	Chunks    map[string]int `json:"Chunks"` // Chunks has the number of chunks of each saved index, by name.
 }
 
 func (h *Header) clone() *Header {
@@ -76,44 +82,46 @@ func (h *Header) clone() *Header {
 	return &c
 }
 
-// storedHeader is a head in bbolt.
+// A storedHeader is a Header as bbolt stores it, together with the list of segments.
 type storedHeader struct {
 	*Header
 	Segments []segmentInfo `json:"Segments"`
 }
 
-// A PartitionInfo says which rows of a partition a file has.
+// A PartitionInfo says how far a file has the rows of a partition, and how many rows and bytes these are.
 type PartitionInfo struct {
 	Checkpoint
 	Rows  int64 `json:"Rows"`
 	Bytes int64 `json:"Bytes"`
-	// CompleteFrom is the lowest offset from which Scan can bring an index up to date. Before it, rows that an index
-	// would need may be missing: see Shares and Sweep.Lossy.
+	// CompleteFrom is the lowest offset from which Scan returns every row that an index needs. Before it, rows may be
+	// missing because a user was over quota, or because of a lossy compaction.
 	CompleteFrom port.Offset `json:"Whole,omitempty"`
 }
 
-// A Checkpoint is the end of the records that were read of a partition. Its position shows whether the
-// log up to there is still the same.
+// A Checkpoint says how far a partition has been read: Next is the first unread offset. Topic and Position, the
+// ledger's position of the last record read, let the owner check later that Kafka's log has not been truncated or
+// recreated since.
 type Checkpoint struct {
 	Topic    port.TopicID  `json:"Topic"`
 	Next     port.Offset   `json:"Next"`
 	Position port.Position `json:"At"`
 }
 
-// A file has the first format that is enough for it, so that a node can go back to an older build without
-// reading its other topics again. A build removes a file whose format it does not know.
+// These are the format versions. A file keeps the oldest version that can express its content, so that a downgrade
+// discards only the files that use a newer feature. A build removes a file whose version it does not know.
 const (
 	formatPlain      = 2
-	formatCompressed = 3 // it may have packed rows
+	formatCompressed = 3 // A file of this version may contain compressed rows.
 )
 
 var (
 	headerKey = []byte("head")
-	// ErrDamaged means that a file is not as it was written.
+	// ErrDamaged means that a file is corrupt.
 	ErrDamaged = errors.New("the file is damaged")
 )
 
-// Open opens the file of a topic, or makes an empty one. After an error there is no file.
+// Open opens the file of a topic, or creates an empty one. If the file cannot be opened, Open removes it and returns
+// the error.
 func (d *Dir) Open(topic string) (*File, error) {
 	if err := os.MkdirAll(d.path, 0o700); err != nil {
 		return nil, err
@@ -123,9 +131,9 @@ func (d *Dir) Open(topic string) (*File, error) {
 	}
 	f := &File{dir: d, topic: topic, spans: make(map[int32][]*span)}
 	f.header.Store(&Header{Format: formatPlain})
-	// Some damage makes bbolt ask for more memory than there is, which nothing can recover from. So that this
-	// does not end the node at every start, a marker file exists during the opening. If a start finds the
-	// marker, the file counts as damaged.
+	// Some corruption makes bbolt allocate more memory than exists, which crashes the process and cannot be recovered.
+	// To avoid a crash loop, a marker file exists while the database is being opened. If the marker is already there,
+	// the last attempt crashed, and the file counts as damaged.
 	opening := d.filePath(topic) + ".opening"
 	err := fmt.Errorf("%w: the node has ended while it opened it", ErrDamaged)
 	if _, missing := os.Stat(opening); missing != nil {
@@ -136,13 +144,13 @@ func (d *Dir) Open(topic string) (*File, error) {
 		}
 	}
 	if err == nil {
-		// The directories are synced before any commit. Otherwise a loss of power could bring the marker
-		// back, or lose the directory entries of the new file.
+		// The directories are synced before any commit. Otherwise a power failure could bring the marker back, or lose
+		// the directory entries of the new file.
 		err = errors.Join(os.Remove(opening), syncDir(d.path), syncDir(filepath.Dir(d.path)))
 	}
 	if err != nil {
 		err = errors.Join(err, f.Remove())
-		_ = os.Remove(opening) // it may be gone already
+		_ = os.Remove(opening) // The marker may be gone already.
 		return nil, err
 	}
 	return f, nil
@@ -150,8 +158,8 @@ func (d *Dir) Open(topic string) (*File, error) {
 
 func (f *File) open() error {
 	err := f.guard(func() (err error) {
-		// The list of free pages stays in the file: without it bbolt searches all pages in a goroutine of
-		// its own, whose panic nobody can recover from.
+		// NoFreelistSync is left off on purpose. Without a stored freelist, bbolt scans all pages in a goroutine of its
+		// own, where a panic on a corrupt page could not be recovered.
 		f.db, err = bbolt.Open(f.dir.filePath(f.topic), 0o600, &bbolt.Options{
 			Timeout: time.Second, PageSize: pageSize, FreelistType: bbolt.FreelistMapType, InitialMmapSize: initialMmapSize,
 			OpenFile: func(name string, flag int, mode os.FileMode) (_ *os.File, err error) {
@@ -188,8 +196,8 @@ func (f *File) open() error {
 	if err != nil {
 		return err
 	}
-	// A process may have been killed before it synced its last commit. Until that is on the disk, a loss of
-	// power brings back the previous commit, whose segments removeOrphanedSegments may be about to remove.
+	// The previous process may have been killed before it synced its last commit. Until that commit is durable, a power
+	// failure would bring back the one before, whose segments removeOrphanedSegments may be about to delete.
 	if err := f.guard(f.db.Sync); err != nil {
 		return err
 	}
@@ -198,7 +206,7 @@ func (f *File) open() error {
 	return f.removeOrphanedSegments()
 }
 
-// reportSize tells the directory the size. The caller holds mu.
+// reportSize tells the Dir the file's current size. The caller holds mu.
 func (f *File) reportSize() {
 	size := f.dbBytes + f.compactionBytes
 	for _, s := range f.segments {
@@ -207,7 +215,7 @@ func (f *File) reportSize() {
 	f.dir.setSize(f.topic, size, f.Header().UserBytes)
 }
 
-// Header returns what the file has. The caller must not change it.
+// Header returns the file's current metadata. The caller must not change it.
 func (f *File) Header() *Header { return f.header.Load() }
 
 // Size returns how many bytes of the disk the file uses.
@@ -217,12 +225,13 @@ func (f *File) Size() int64 {
 	return f.dir.sizes[f.topic]
 }
 
-// Check returns the file's first error, or a *FullError.
+// Check returns the file's first error, if it has failed. It returns a *FullError or ErrUsersFillDisk if the file must
+// be removed to free disk space.
 func (f *File) Check() error {
 	if err := f.failed.Load(); err != nil {
 		return *err
 	}
-	if len(f.Header().Partitions) == 0 { // to remove it would free nothing
+	if len(f.Header().Partitions) == 0 { // Removing an empty file would free nothing.
 		return nil
 	}
 	return f.dir.checkSpace(f.topic, 0)
@@ -243,7 +252,7 @@ func (f *File) close() error {
 	defer f.dir.unregister(f.topic)
 	f.failed.CompareAndSwap(nil, &os.ErrClosed)
 	for _, s := range f.segments {
-		_ = s.file.Close() // all committed rows were synced already
+		_ = s.file.Close() // All committed rows have been synced already.
 	}
 	if f.db == nil || f.panicked.Load() {
 		return nil
@@ -251,11 +260,11 @@ func (f *File) close() error {
 	return f.db.Close()
 }
 
-// Remove closes and removes the file.
+// Remove closes the file and deletes it with its segments.
 func (f *File) Remove() error {
 	name := f.dir.filePath(f.topic)
 	_ = f.close()
-	if f.panicked.Load() { // bbolt keeps the file open after a panic, so only truncation frees its space
+	if f.panicked.Load() { // bbolt keeps the file open after a panic, so only truncation frees its space.
 		_ = os.Truncate(name, 0)
 	}
 	err := os.Remove(name)
@@ -265,8 +274,8 @@ func (f *File) Remove() error {
 	return errors.Join(err, os.RemoveAll(f.segmentsPath()))
 }
 
-// guard runs call unless the file has failed, and remembers the first error. It turns panics and memory
-// faults, which a damaged file causes in bbolt, into ErrDamaged.
+// guard runs call unless the file has already failed, and remembers the first error. A corrupt file can cause panics
+// and memory faults in bbolt, which guard turns into ErrDamaged.
 func (f *File) guard(call func() error) (err error) {
 	if failed := f.failed.Load(); failed != nil {
 		return *failed
@@ -284,24 +293,23 @@ func (f *File) guard(call func() error) (err error) {
 	return call()
 }
 
-// view calls read in a read-only transaction. The file cannot grow meanwhile, so read must not wait for
-// anything.
+// view calls read in a read-only bbolt transaction. The database cannot grow meanwhile, so read must not block.
 func (f *File) view(read func(*bbolt.Tx) error) error {
 	return f.guard(func() error { return f.db.View(read) })
 }
 
-// Commit makes what was appended outlast a crash. The writer and readers do not wait for it.
+// Commit makes everything that was appended durable. It blocks neither Append nor readers.
 func (f *File) Commit() error { return f.update(nil) }
 
-// update commits what was appended. If change is not nil, it runs in the same transaction, and the caller
-// must be the writing goroutine.
+// update commits what was appended. If change is not nil, it runs in the same bbolt transaction, and the caller must be
+// the writing goroutine.
 func (f *File) update(change func(*bbolt.Tx, *Header) error) error {
 	f.committing.Lock()
 	defer f.committing.Unlock()
 	return f.commit(change)
 }
 
-// commit is update for a caller that holds committing.
+// commit is like update, for a caller that already holds committing.
 func (f *File) commit(change func(*bbolt.Tx, *Header) error) error {
 	return f.guard(func() error {
 		header, pending := f.uncommitted()
@@ -330,14 +338,16 @@ func (f *File) commit(change func(*bbolt.Tx, *Header) error) error {
 	})
 }
 
-// A pendingBlocks is the blocks that a segment has got since the last commit.
+// pendingBlocks describes the blocks that were appended to a segment since the last commit: the byte offset at which
+// they begin, and their encoded entries.
 type pendingBlocks struct {
 	segment *segment
 	at      int64
 	entries []byte
 }
 
-// uncommitted returns the file as it is now, and takes the entries that bbolt lacks.
+// uncommitted returns the current header, and the block entries that bbolt does not have yet. It counts these as
+// committed from now on, so the caller must store them.
 func (f *File) uncommitted() (header storedHeader, pending []pendingBlocks) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -352,7 +362,7 @@ func (f *File) uncommitted() (header storedHeader, pending []pendingBlocks) {
 	return header, pending
 }
 
-// sync brings blocks to the disk, and the names of new segments.
+// sync makes the pending blocks durable, and also the directory entries of new segments.
 func (f *File) sync(pending []pendingBlocks) error {
 	isNew := false
 	for _, g := range pending {
@@ -368,13 +378,13 @@ func (f *File) sync(pending []pendingBlocks) error {
 }
 
 func (f *File) store(tx *bbolt.Tx, header storedHeader, pending []pendingBlocks, change func(*bbolt.Tx, *Header) error) error {
-	f.db.AllocSize = int(min(tx.Size()/4, 64<<20)) // each growth of the file costs a sync
+	f.db.AllocSize = int(min(tx.Size()/4, 64<<20)) // bbolt grows its file in large steps, because each step costs a sync.
 	put := func(bucket []byte, number uint32, key, value []byte) error {
 		b, err := tx.CreateBucketIfNotExists(bucket)
 		if err != nil {
 			return err
 		}
-		b.FillPercent = 1 // nothing is ever put between keys
+		b.FillPercent = 1 // Keys are only appended, so pages can be filled completely.
 		return b.Put(key, putChecksum(number, key, append(make([]byte, checksumBytes), value...)))
 	}
 	for _, g := range pending {
@@ -402,7 +412,7 @@ func checksum(bucket uint32, key, value []byte) uint32 {
 	return crc32.Update(crc32.Update(bucket, castagnoli, key), castagnoli, value)
 }
 
-// putChecksum writes the checksum into the first checksumBytes of a value.
+// putChecksum writes the checksum into the first checksumBytes of a value, which the caller has reserved for it.
 func putChecksum(bucket uint32, key, value []byte) []byte {
 	binary.LittleEndian.PutUint32(value, checksum(bucket, key, value[checksumBytes:]))
 	return value

@@ -34,7 +34,7 @@ func open(t *testing.T, d *Dir, topic string) *File {
 	return f
 }
 
-// newBatch returns n records with holes between their offsets.
+// newBatch returns a batch of n random records, with gaps between some of their offsets.
 func newBatch(r *rand.Rand, partition int32, from port.Offset, n, size int) Batch {
 	batch := Batch{Partition: partition, From: from, To: Checkpoint{Next: from}}
 	for range n {
@@ -87,7 +87,8 @@ func compact(c *Compaction) (err error) {
 	return err
 }
 
-// checkSegments fails unless the disk has the segments of a file and no more, and the head counts their rows.
+// checkSegments checks that the directory has exactly the file's segments, and that the header counts their rows and
+// bytes correctly.
 func checkSegments(t *testing.T, f *File, rows int) {
 	t.Helper()
 	files, err := os.ReadDir(f.segmentsPath())
@@ -122,7 +123,7 @@ func TestFileAgainstModel(t *testing.T) {
 				must(t, f.Close())
 				f = open(t, d, "orders")
 				commit()
-			case 1: // a crash
+			case 1: // The process crashes.
 				must(t, f.close())
 				f, want, next = open(t, d, "orders"), committed, committedNext
 			case 2:
@@ -141,7 +142,7 @@ func TestFileAgainstModel(t *testing.T) {
 			default:
 				batch := newBatch(r, p, next[p], 1+r.IntN(200), []int{10, 1000, 40_000}[r.IntN(3)])
 				other := newBatch(r, 1-p, next[1-p], r.IntN(20), 100)
-				// A run that is there already and one that leaves a gap change nothing.
+				// Append must ignore a batch that the file already has, and one that begins beyond its end.
 				must(t, f.Append([]Batch{batch, other, batch, newBatch(r, p, batch.To.Next+1, 1, 9)}, nil))
 				want[p], next[p] = slices.Concat(want[p], batch.Records), batch.To.Next
 				want[1-p], next[1-p] = slices.Concat(want[1-p], other.Records), other.To.Next
@@ -177,8 +178,8 @@ func TestFileAgainstModel(t *testing.T) {
 	}
 }
 
-// checkWants asks for rows of both partitions and of one that has none: near each other or far apart, in
-// order or not, with repeats, and not to the end.
+// checkWants calls GetAll with random requests, and compares the answers with has. The requests cover both partitions
+// and an empty third one. Their offsets may be dense or sparse, unsorted and duplicated, and the reader may stop early.
 func checkWants(t *testing.T, r *rand.Rand, f *File, has [2][]port.Record, next [2]port.Offset) {
 	t.Helper()
 	type answer struct {
@@ -219,8 +220,8 @@ func checkWants(t *testing.T, r *rand.Rand, f *File, has [2][]port.Record, next 
 	}
 }
 
-// Readers find a row while it is moved and while others are appended and committed. Sweeps leave few
-// segments, and do not touch those that have nothing to remove.
+// Readers must find a row while a compaction moves it, and while other rows are appended and committed. Compactions
+// must leave few segments, and must not rewrite those that have nothing to remove.
 func TestReadsDuringCompaction(t *testing.T) {
 	r, d := rand.New(rand.NewPCG(1, 4)), NewDir(t.TempDir(), 0)
 	d.segmentBytes = 64 << 10
@@ -253,7 +254,7 @@ func TestReadsDuringCompaction(t *testing.T) {
 	})
 	for range 30 {
 		add(200)
-		others.Go(func() { _ = f.Commit() }) // an error stays
+		others.Go(func() { _ = f.Commit() }) // The file remembers an error, so the next call would report it.
 		keep = append(keep, add(200)[7])
 		must(t, compact(&Compaction{File: f, To: []port.Offset{f.Header().Partitions[0].Next}, Keep: [][]port.Offset{keep}, Pause: func(time.Duration) {}}))
 	}
@@ -262,8 +263,8 @@ func TestReadsDuringCompaction(t *testing.T) {
 	}
 }
 
-// An index may name rows that the file lacks: deletions that Kafka had forgotten when the file was written
-// again. They must not hide replaced records from a sweep, and are no reason to write a segment again.
+// An index may list rows that the file lacks, such as tombstones that Kafka had removed before the file was rebuilt.
+// They must not hide obsolete rows from a compaction, and must not cause a segment to be rewritten.
 func TestCompactionWithRowsThatTheFileLacks(t *testing.T) {
 	d := NewDir(t.TempDir(), 0)
 	d.segmentBytes = 1
@@ -283,12 +284,12 @@ func TestCompactionWithRowsThatTheFileLacks(t *testing.T) {
 	}
 }
 
-// The size of a file includes the segment that a sweep is writing.
+// The size of a file includes the segment that a compaction is writing.
 func TestSizeDuringCompaction(t *testing.T) {
 	f, batch := open(t, NewDir(t.TempDir(), 0), "orders"), newBatch(rand.New(rand.NewPCG(1, 8)), 0, 0, 10, 100)
 	must(t, errors.Join(f.Append([]Batch{batch}, nil), f.Commit()))
 	before, done := f.Size(), make(chan error)
-	f.committing.Lock() // the sweep waits here with both segments
+	f.committing.Lock() // The compaction blocks on this lock while both the old and the new segment exist.
 	go func() {
 		done <- compact(&Compaction{File: f, To: []port.Offset{batch.To.Next}, Keep: [][]port.Offset{offsetsOf(batch.Records[1:])}})
 	}()
@@ -303,7 +304,7 @@ func TestSizeDuringCompaction(t *testing.T) {
 	}
 }
 
-// A reader whose segment is closed before it reads looks for the block again.
+// If a segment is closed just before a reader reads it, as after a compaction, the reader looks the block up again.
 func TestReaderFollowsItsBlock(t *testing.T) {
 	f, batch := open(t, NewDir(t.TempDir(), 0), "orders"), newBatch(rand.New(rand.NewPCG(1, 6)), 0, 0, 1, 100)
 	must(t, f.Append([]Batch{batch}, nil))
@@ -321,7 +322,7 @@ func TestReaderFollowsItsBlock(t *testing.T) {
 	}
 }
 
-// The segments of another file are not taken for this one's, even if they look alike.
+// A segment that belongs to another topic's file is detected as damage, even if it has the same layout.
 func TestSegmentsOfAnotherFile(t *testing.T) {
 	d := NewDir(t.TempDir(), 0)
 	var paths []string
@@ -340,7 +341,7 @@ func TestSegmentsOfAnotherFile(t *testing.T) {
 	}
 }
 
-// A Save that is interrupted leaves the one before whole.
+// An interrupted Save leaves the previous one intact.
 func TestSaveIsAtomic(t *testing.T) {
 	d := NewDir(t.TempDir(), 0)
 	f := open(t, d, "orders")
@@ -361,8 +362,8 @@ func TestSaveIsAtomic(t *testing.T) {
 	}
 }
 
-// A file that is cut or garbled gives an error, or what it had at some time. It never gives anything
-// else, and never ends the process.
+// A truncated or corrupted file returns either an error or data that it really had at some time. It never returns
+// anything else, and never crashes the process.
 func TestDamagedFiles(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	d := NewDir(t.TempDir(), 0)
@@ -370,7 +371,8 @@ func TestDamagedFiles(t *testing.T) {
 	batch := newBatch(r, 0, 0, 600, 600)
 	must(t, f.Append([]Batch{batch}, nil))
 	must(t, f.Save(map[string]Chunks{"a": chunksOf([]byte("index"))}, nil))
-	must(t, errors.Join(f.Append(nil, nil), f.Close())) // bbolt goes back to the commit before if the last one is damaged
+	// This adds a commit, because bbolt falls back to the previous one if the last is damaged.
+	must(t, errors.Join(f.Append(nil, nil), f.Close()))
 	names := []string{d.filePath("orders"), f.segments[0].file.Name()}
 	var whole [2][]byte
 	for i, size := range []int64{f.dbBytes, f.segments[0].size} {
@@ -436,7 +438,7 @@ func TestFileOfAnotherFormat(t *testing.T) {
 	open(t, d, "orders")
 }
 
-// Rows that could not be written are not counted, and the file says that it has failed.
+// After a failed write the header must not count the rows, and Check must report the failure.
 func TestWriteThatFails(t *testing.T) {
 	r, d := rand.New(rand.NewPCG(1, 5)), NewDir(t.TempDir(), 0)
 	f, batch := open(t, d, "orders"), newBatch(r, 0, 0, 10, 100)
@@ -454,7 +456,7 @@ func TestWriteThatFails(t *testing.T) {
 	}
 }
 
-// A file that ended the node while it was opened does not do so again.
+// If the node crashed while it was opening a file, the next start discards that file instead of crashing again.
 func TestFileThatCrashedTheNode(t *testing.T) {
 	d := NewDir(t.TempDir(), 0)
 	must(t, open(t, d, "orders").Close())
@@ -465,7 +467,7 @@ func TestFileThatCrashedTheNode(t *testing.T) {
 	open(t, d, "orders")
 }
 
-// The largest file goes when the limit is reached, or when others need the disk.
+// The largest file must be removed when the directory reaches its limit, or when other programs fill the disk.
 func TestLimit(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 3))
 	d := NewDir(t.TempDir(), 4<<20)
@@ -489,7 +491,7 @@ func TestLimit(t *testing.T) {
 	checkSegments(t, small, 10)
 }
 
-// To remove a large file takes long. Other topics are written and read meanwhile.
+// Deleting a large file takes long, and must not block writes and reads of other topics.
 func TestRemovalBlocksNoOtherTopic(t *testing.T) {
 	d := NewDir(t.TempDir(), 0)
 	must(t, open(t, d, "old").Close())
@@ -538,7 +540,7 @@ func FuzzRecord(f *testing.F) {
 	})
 }
 
-// A lazy sweep does not write a segment again for a few rows.
+// A lazy compaction does not rewrite a segment to remove only a few rows.
 func TestLazyCompaction(t *testing.T) {
 	d := NewDir(t.TempDir(), 0)
 	d.segmentBytes = 1
@@ -556,13 +558,13 @@ func TestLazyCompaction(t *testing.T) {
 	if must(t, compact(c)); f.Header().Partitions[0].Rows != 180 || pauses == 0 {
 		t.Errorf("%d rows stay, want 180; %d pauses", f.Header().Partitions[0].Rows, pauses)
 	}
-	// The first segment may have a value whose deletion was in the second.
+	// Scan must refuse, because the skipped first segment may have a value whose tombstone was in the second.
 	if _, err := scan(f, 0, 199); !errors.Is(err, ErrRowsMissing) {
 		t.Errorf("a scan of the swept rows: %v", err)
 	}
 }
 
-// A sweep that pauses also does so while it frees the space of a segment.
+// A throttled compaction also pauses while it frees the disk space of an old segment.
 func TestSegmentIsFreedInPieces(t *testing.T) {
 	d := NewDir(t.TempDir(), 0)
 	d.segmentBytes = 256 << 10
@@ -584,7 +586,7 @@ func TestSegmentIsFreedInPieces(t *testing.T) {
 	}
 }
 
-// To weigh a large file takes long too, even if nothing in it can go.
+// Even a compaction that removes nothing takes long on a large file, so it must pause too.
 func TestCompactionPausesAfterEachUnchangedSegment(t *testing.T) {
 	d := NewDir(t.TempDir(), 0)
 	d.segmentBytes = 1
@@ -598,7 +600,7 @@ func TestCompactionPausesAfterEachUnchangedSegment(t *testing.T) {
 	}
 }
 
-// A sweep misses no segment when another has made them fewer between its steps.
+// A compaction must miss no segment if another compaction removes segments between its steps.
 func TestInterleavedCompactions(t *testing.T) {
 	d := NewDir(t.TempDir(), 0)
 	d.segmentBytes = 1
@@ -618,8 +620,8 @@ func TestInterleavedCompactions(t *testing.T) {
 	}
 }
 
-// Bytes decide, not rows: one large record that changes all the time must not fill the disk between
-// small ones that stay.
+// A lazy compaction decides by bytes, not by row counts. Otherwise the old versions of one large record that changes
+// constantly could fill the disk between small rows that stay.
 func TestLazyCompactionOfLargeRows(t *testing.T) {
 	f, batch, keep := open(t, NewDir(t.TempDir(), 0), "orders"), Batch{To: Checkpoint{Next: 1000}}, []port.Offset{}
 	for at := range batch.To.Next {
@@ -638,7 +640,8 @@ func TestLazyCompactionOfLargeRows(t *testing.T) {
 	}
 }
 
-// Readers that hang keep their threads. Further ones give up, and the file stays.
+// Readers that hang on the disk block OS threads. Readers beyond the limit must give up, and the file must remain
+// usable.
 func TestReadersThatHangAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, batch, goOn := open(t, NewDir(t.TempDir(), 0), "t"), newBatch(rand.New(rand.NewPCG(1, 5)), 0, 0, 1, 10), make(chan struct{})

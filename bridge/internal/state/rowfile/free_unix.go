@@ -4,7 +4,7 @@ package rowfile
 
 import "syscall"
 
-// freeBytes returns how much a process without privileges may still write to the disk of a path.
+// freeBytes returns how many bytes an unprivileged process can still write to the file system of a path.
 func freeBytes(path string) (int64, error) {
 	var s syscall.Statfs_t
 	err := syscall.Statfs(path, &s)

@@ -12,10 +12,12 @@ import (
 	bolterrors "go.etcd.io/bbolt/errors"
 )
 
-// Chunks passes the chunks of an index to emit. A chunk is valid only during the call.
+// Chunks is a serialized index: a function that calls emit with each chunk in order. A chunk is valid only during the
+// call.
 type Chunks = func(emit func(chunk []byte) error) error
 
-// Saves use two buckets in turn, so that the previous save stays intact until the next one is complete.
+// indexBucket returns the bbolt bucket for the n-th Save. Saves alternate between two buckets, so that the previous one
+// stays intact until the next is complete.
 func indexBucket(saves uint64) []byte { return strconv.AppendUint([]byte("index "), saves%2, 10) }
 
 func chunkKey(name string, i int) []byte {
@@ -29,7 +31,8 @@ func dropBucket(tx *bbolt.Tx, name []byte) error {
 	return nil
 }
 
-// Save replaces the indexes and the note: all of them, or after a crash none.
+// Save atomically replaces the saved indexes and the manifest. After a crash the file has either all the old ones or
+// all the new ones.
 func (f *File) Save(indexes map[string]Chunks, manifest json.RawMessage) error {
 	saves := f.Header().SaveCount + 1
 	counts := make(map[string]int)
@@ -43,7 +46,7 @@ func (f *File) Save(indexes map[string]Chunks, manifest json.RawMessage) error {
 		}
 		defer func() { keys, values, size, first = nil, nil, 0, false }()
 		return f.update(func(tx *bbolt.Tx, header *Header) error {
-			if first { // a crash may have left an unfinished save in the bucket
+			if first { // A crash may have left an unfinished save in the bucket.
 				if err := dropBucket(tx, indexBucket(saves)); err != nil {
 					return err
 				}

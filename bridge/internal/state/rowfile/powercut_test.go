@@ -16,13 +16,14 @@ import (
 	"github.com/tidewire/tidewire/internal/testutil/simnet"
 )
 
-// content is all that a file with two partitions and one index has.
+// content is everything that a file with two partitions and one index contains.
 type content struct {
 	rows            [2][]port.Record
 	next            [2]port.Offset
 	manifest, index string
 
-	// compactedTo: a sweep is under way, so of the rows before these offsets only those that stay must be there.
+	// compactedTo is set while a compaction runs. Before these offsets, only the rows that it keeps are required to
+	// exist.
 	compactedTo [2]port.Offset
 }
 
@@ -30,7 +31,7 @@ func (c content) String() string {
 	return fmt.Sprintf("%d and %d rows before %v, the note %q and an index of %d bytes", len(c.rows[0]), len(c.rows[1]), c.next, c.manifest, len(c.index))
 }
 
-// isKept reports whether a row outlasts a sweep up to an offset.
+// isKept reports whether the test's compaction up to an offset keeps a row.
 func isKept(r port.Record, to port.Offset) bool { return r.Offset >= to || (r.Offset+to)%3 == 0 }
 
 func contentOf(f *File) (c content, err error) {
@@ -62,14 +63,14 @@ func (c content) matches(want content) bool {
 	return c.next == want.next && c.manifest == want.manifest && c.index == want.index
 }
 
-// An owner writes to a file, and notes what a loss of power may leave of it.
+// An owner writes to a file, and records which contents are allowed after a power failure at each step.
 type owner struct {
 	r       *rand.Rand
 	disk    *powercut.Disk
 	file    *File
-	has     content // with what was not committed
+	has     content // has includes what is not committed yet.
 	safe    *powercut.Model[content]
-	opening *powercut.Model[bool] // Open gives up a file that it was opening when the node ended
+	opening *powercut.Model[bool] // opening is true during Open. A crash at that time may lose the whole file.
 }
 
 func newOwner(t *testing.T, path string, seed uint64) *owner {
@@ -86,7 +87,7 @@ func stateDir(path string) *Dir {
 	return d
 }
 
-// open opens the file, and continues with what that has.
+// open opens the file, and takes its content as the new starting point.
 func (o *owner) open(t *testing.T, path string) {
 	o.opening.Must(true)
 	o.file = open(t, stateDir(path), "orders")
@@ -96,7 +97,8 @@ func (o *owner) open(t *testing.T, path string) {
 	must(t, err)
 }
 
-// commit runs a write that commits all that the file has.
+// commit calls write, which must commit everything. A power failure during the call may leave the old or the new
+// content, and afterwards only the new.
 func (o *owner) commit(write func() error) error {
 	o.safe.May(o.has)
 	if err := write(); err != nil {
@@ -109,7 +111,7 @@ func (o *owner) commit(write func() error) error {
 func (o *owner) append() error {
 	p := o.r.Int32N(2)
 	batch := newBatch(o.r, p, o.has.next[p], 1+o.r.IntN(12), 2000)
-	if batch.From%3 == 0 { // some rows are packed
+	if batch.From%3 == 0 { // Some batches get rows that will be compressed.
 		for i, r := range batch.Records {
 			batch.Records[i], _ = debeziumRow("orders", r.Offset)
 		}
@@ -128,7 +130,7 @@ func (o *owner) save(chunks ...[]byte) error {
 }
 
 func (o *owner) compact() error {
-	c := &Compaction{File: o.file, Pause: func(time.Duration) {}} // with pauses it frees segments piece by piece
+	c := &Compaction{File: o.file, Pause: func(time.Duration) {}} // With Pause set, segments are freed piece by piece.
 	during := o.has
 	for p, rows := range during.rows {
 		to := port.Offset(o.r.Int64N(int64(o.has.next[p]) + 1))
@@ -165,7 +167,8 @@ func (o *owner) work() (err error) {
 	return o.commit(o.file.Close)
 }
 
-// read returns what a file has, and an error unless the model allows that after a step.
+// read returns a file's content. It returns an error if that content is not allowed after a power failure at the given
+// step.
 func (o *owner) read(f *File, step int) (content, error) {
 	got, err := contentOf(f)
 	if allowed := o.safe.At(step); err == nil && !slices.ContainsFunc(allowed, got.matches) {
@@ -186,15 +189,15 @@ func (o *owner) check(path string, step int) error {
 	if _, err := o.read(f, step); err != nil {
 		return err
 	}
-	next, err := f.newSegment() // no leftover may have its name
+	next, err := f.newSegment() // This fails if an orphaned segment file still has the next id.
 	if err != nil {
 		return err
 	}
 	return next.remove()
 }
 
-// A file gets rows, indexes and sweeps, in processes that stop or are killed. The power fails after each
-// system call. The file is then as after the last commit, or the one that was under way.
+// Several processes in turn append rows, save indexes and compact, and then stop or are killed. A power failure is
+// simulated after each system call. The file must then have the content of the last commit, or of the one in progress.
 func TestCommitsSurviveAPowerCut(t *testing.T) {
 	powercut.Run(t, func() {
 		simnet.Seeds(t, race.Less[uint64](6, 1), func(t *testing.T, seed uint64) {
@@ -215,8 +218,8 @@ func TestCommitsSurviveAPowerCut(t *testing.T) {
 	})
 }
 
-// A process is killed at each step of a sweep. The next one may find a commit that was written and not
-// synced. If it removes the old segments on the strength of that, a loss of power takes the whole file.
+// A process is killed at each step of a compaction. The next process may find a commit that was written but not synced.
+// If it deleted the old segments without syncing that commit first, a power failure would destroy the file.
 func TestPowerCutAfterAKilledCompaction(t *testing.T) {
 	powercut.Run(t, func() {
 		for steps, killed := 0, true; killed; steps++ {
@@ -240,7 +243,7 @@ func TestPowerCutAfterAKilledCompaction(t *testing.T) {
 	})
 }
 
-// A large index needs several commits. The old one stays whole until the last of them.
+// Saving a large index takes several commits. The old index must stay intact until the last of them.
 func TestLargeIndexSurvivesAPowerCut(t *testing.T) {
 	powercut.Run(t, func() {
 		path := t.TempDir()
@@ -252,7 +255,7 @@ func TestLargeIndexSurvivesAPowerCut(t *testing.T) {
 	})
 }
 
-// A node that has run with some settings knows after a loss of power that others are a change.
+// Saved settings survive a power failure, so that the node still detects different settings as a change.
 func TestSettingsSurviveAPowerCut(t *testing.T) {
 	powercut.Run(t, func() {
 		simnet.Seeds(t, race.Less[uint64](6, 1), func(t *testing.T, seed uint64) {
@@ -267,7 +270,7 @@ func TestSettingsSurviveAPowerCut(t *testing.T) {
 			}
 			disk.Check(rand.New(rand.NewPCG(seed, 0)), func(path string, step int) error {
 				d, allowed := stateDir(path), noted.At(step)
-				writing := len(allowed) > 1 // then the file may have anything, which counts as a change
+				writing := len(allowed) > 1 // During a write the file may contain anything, which must count as a change.
 				if got := d.SavedSettings("orders", "keys"); !writing && got != allowed[0] {
 					return fmt.Errorf("the hash is %d, want %d", got, allowed[0])
 				}

@@ -9,19 +9,19 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// bbolt reads through mmap. A page that is not in memory then costs a fault for each 4 KiB, one after the
-// other, and Go cannot run anything else on that core meanwhile: an index on a cold disk would stop live
-// records. So its pages are first read by system calls.
+// This file prefetches bbolt's pages. bbolt reads through mmap, so data that is not in the page cache costs one
+// blocking page fault for each 4 KiB, and the Go scheduler cannot use the core meanwhile. Loading an index from a cold
+// disk would then stall the delivery of live records. Reading the pages with system calls first avoids the faults.
 //
-// To find them this file looks into bbolt's branch pages. It is only a hint: if it misreads them, reads
-// are slower, not wrong.
+// To find the pages, the code parses bbolt's branch pages. That is only an optimization: if it misreads them, reads get
+// slower but stay correct.
 
 const (
 	pageSize = 16 << 10
 
-	// A page's header has its id (8 bytes), flags (2), number of elements (2) and number of overflow pages
-	// (4). In a branch page the elements follow, each with the distance to its key (4), the key's length (4)
-	// and the id of a child page (8).
+	// A bbolt page begins with its id (8 bytes), flags (2), number of elements (2) and number of overflow pages (4). In
+	// a branch page the elements follow, each with the distance to its key (4), the key's length (4) and the id of a
+	// child page (8).
 	pageHeader    = 16
 	branchFlag    = 1
 	branchElement = 16
@@ -32,9 +32,9 @@ type page [pageSize]byte
 
 var pages = sync.Pool{New: func() any { return new(page) }}
 
-// preload brings the leaf of a key into memory.
+// preload reads the bbolt leaf page that contains a key into the kernel's page cache.
 func (f *File) preload(b *bbolt.Bucket, key []byte) {
-	if b.Root() == 0 { // a small bucket is within its parent's page
+	if b.Root() == 0 { // A small bucket is stored inline in its parent's page.
 		return
 	}
 	p := pages.Get().(*page)
@@ -42,7 +42,7 @@ func (f *File) preload(b *bbolt.Bucket, key []byte) {
 	defer pages.Put(p)
 	for range maxDepth {
 		if _, err := f.raw.ReadAt(p[:], id*pageSize); err != nil {
-			return // bbolt will get the same error
+			return // bbolt will get the same error.
 		}
 		if !p.isBranch() {
 			f.preloadPages(p, id+1, min(int64(binary.NativeEndian.Uint32(p[12:])), stepBytes/pageSize))
@@ -52,9 +52,9 @@ func (f *File) preload(b *bbolt.Bucket, key []byte) {
 	}
 }
 
-// preloadPages reads pages that follow each other.
+// preloadPages reads n consecutive pages into the kernel's page cache.
 func (f *File) preloadPages(into *page, first, n int64) {
-	const atOnce = 8 // pages for each hint; the kernel may cut a longer read-ahead short
+	const atOnce = 8 // Each hint covers this many pages, because the kernel may shorten a longer read-ahead.
 	for i := int64(0); i < n; i += atOnce {
 		adviseWillNeed(f.raw, (first+i)*pageSize, min(atOnce, n-i)*pageSize)
 	}
@@ -73,7 +73,7 @@ func (p *page) child(i int) uint64 {
 	return binary.NativeEndian.Uint64(p[pageHeader+i*branchElement+8:])
 }
 
-// find returns the element of a branch below which a key is.
+// find returns the index of the element in a branch page whose subtree contains a key.
 func (p *page) find(key []byte) int {
 	return max(0, sort.Search(p.count(), func(i int) bool {
 		element := p[pageHeader+i*branchElement:]

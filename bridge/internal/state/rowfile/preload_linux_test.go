@@ -11,8 +11,8 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// With a file that is not in memory, readers wait for the disk in system calls and hardly ever in
-// page faults. This also notices if bbolt changes its pages.
+// When a file is not in the page cache, readers must wait for the disk in system calls, and hardly ever in page faults.
+// This test also fails if bbolt changes its page layout.
 func TestColdFileIsPreloaded(t *testing.T) {
 	r, d := rand.New(rand.NewPCG(1, 0)), NewDir(t.TempDir(), 0)
 	f, batch := open(t, d, "t"), newBatch(r, 0, 0, 20_000, 2000)

@@ -4,7 +4,7 @@ package rowfile
 
 import "os"
 
-const initialMmapSize = 0 // on Windows, bbolt would grow the file to the size of its memory map
+const initialMmapSize = 0 // On Windows, bbolt would grow the file to the size of its memory map.
 
 func adviseWillNeed(*os.File, int64, int64) {}
 

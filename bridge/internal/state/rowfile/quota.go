@@ -9,25 +9,27 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// One user's publishes must not fill the directory, which would cost everybody the copy. So a user's rows
-// are left out once they take more than is free, and only those are read from Kafka. If other rows
-// need that room later, the file is written again, and from then on each user has only a small share.
+// This file enforces a per-user disk quota, so that one user's publishes cannot fill the directory and leave everybody
+// without the disk store. Once a user's rows take more space than is still free, Append skips that user's further
+// records, and readers fetch those from Kafka. If other rows later need the space, the affected file is rebuilt, and
+// from then on each user gets only the minimum quota.
 
-// UserBytes has the bytes of the records that users have published. Users are not listed, because there may
-// be millions: those with the same hash count as one.
+// UserBytes has the size of the stored records that users have published, by a hash of the user. There may be millions
+// of users, so those with the same hash share a quota.
 type UserBytes map[uint8]int64
 
-// A user may always have 1/minQuotaDivisor of the directory's limit.
+// minQuotaDivisor defines the minimum quota: a user may always use 1/minQuotaDivisor of the directory's limit.
 const minQuotaDivisor = 64
 
-// ErrRowsMissing means that Scan cannot emit all records.
+// ErrRowsMissing means that Scan was asked for offsets at which the file may lack rows. See PartitionInfo.CompleteFrom.
 var ErrRowsMissing = errors.New("it has no saved index, and has left out records to save space")
 
-// ErrUsersFillDisk means that the files are too large, and that this one must be written again with less of a
-// user's records.
+// ErrUsersFillDisk means that the directory is over its limit because of users' publishes. The file must be removed and
+// rebuilt, which then happens under the minimum quota.
 var ErrUsersFillDisk = errors.New("the disk for states is full, and a user has published much of it: for now each gets a 64th. Raise TIDEWIRE_STATE_DISK_BYTES")
 
-// userBucket returns whose share a record counts for, if a user has published it.
+// userBucket returns the hash of the user who has published a record. ok is false if the record names no user, as when
+// a backend has produced it.
 func userBucket(r *port.Record) (bucket uint8, ok bool) {
 	for _, h := range r.Headers {
 		if h.Key == port.HeaderUser {
@@ -38,26 +40,26 @@ func userBucket(r *port.Record) (bucket uint8, ok bool) {
 	return bucket, ok
 }
 
-// isPublished reports whether a user has published a record. Such records are not packed, so that a share
-// counts what the disk has.
+// isPublished reports whether a user has published a record. Such records are not compressed, so that the quota counts
+// the bytes that are really on disk.
 func isPublished(r *port.Record) bool {
 	_, ok := userBucket(r)
 	return ok
 }
 
-// isPublishedEncoded is isPublished for a record as AppendRecord writes it.
+// isPublishedEncoded is like isPublished, for a record that AppendRecord has encoded.
 func isPublishedEncoded(record []byte) bool {
 	r, _, _ := ReadRecord(record)
 	return isPublished(&r)
 }
 
-// An quotaCheck decides about the records of one Append.
+// A quotaCheck applies the per-user quota to the records of one Append.
 type quotaCheck struct {
 	file        *File
-	used, most  int64 // of the directory, before the Append
+	used, most  int64 // These are the directory's size and limit before the Append.
 	strictQuota bool
-	own         UserBytes // of the file
-	others      UserBytes // of the other files together, as far as they were needed
+	own         UserBytes // own has the users' bytes in this file. admit updates it.
+	others      UserBytes // others caches the users' bytes in all other files, filled on demand.
 }
 
 func (f *File) newQuotaCheck(own UserBytes) *quotaCheck {
@@ -65,8 +67,8 @@ func (f *File) newQuotaCheck(own UserBytes) *quotaCheck {
 	return &quotaCheck{file: f, used: used, most: limit, strictQuota: f.dir.strictQuota.Load(), own: own, others: UserBytes{}}
 }
 
-// admit counts a record and returns true, unless its user has too much. before is how many bytes the same
-// Append adds ahead of this record.
+// admit charges a record to its user and returns true, or returns false if the user would exceed the quota. before is
+// how many bytes the same Append has already added.
 func (a *quotaCheck) admit(r *port.Record, before int) bool {
 	bucket, ok := userBucket(r)
 	if !ok {
@@ -83,7 +85,7 @@ func (a *quotaCheck) admit(r *port.Record, before int) bool {
 	return true
 }
 
-// bytesInOtherTopics returns how many bytes a share has in the files of all other topics.
+// bytesInOtherTopics returns how many bytes a user bucket has in the files of all other topics.
 func (d *Dir) bytesInOtherTopics(topic string, bucket uint8) (bytes int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -95,8 +97,8 @@ func (d *Dir) bytesInOtherTopics(topic string, bucket uint8) (bytes int64) {
 	return bytes
 }
 
-// MaxUserBytes returns the most bytes that a user has in the file. At least so many must be free for that
-// user's next row.
+// MaxUserBytes returns the most bytes that any one user has in the file. At least that much space must be free for that
+// user's next row to be stored.
 func (f *File) MaxUserBytes() (bytes int64) {
 	for _, has := range f.Header().UserBytes {
 		bytes = max(bytes, has)
@@ -104,10 +106,12 @@ func (f *File) MaxUserBytes() (bytes int64) {
 	return bytes
 }
 
-// topicFilledByUsers returns the topic whose file has the most bytes of one large share. found is true if the large
-// shares together take more than an eighth of the limit most; otherwise users are not why the directory is
-// full. A share is large above twice the small share. The limit moves with the disk's free space, and without
-// that margin a file could be rewritten again and again. The caller holds mu.
+// topicFilledByUsers returns the topic whose file has the most bytes of one heavy user. found is true if the heavy
+// users together take more than an eighth of limit. Otherwise users are not the reason why the directory is full. The
+// caller holds mu.
+//
+// A user is heavy above twice the minimum quota. That margin is needed because the limit varies with the disk's free
+// space, and a file could otherwise be rebuilt again and again.
 func (d *Dir) topicFilledByUsers(limit int64) (topic string, found bool) {
 	all := UserBytes{}
 	for _, userBytes := range d.userBytes {
@@ -116,7 +120,8 @@ func (d *Dir) topicFilledByUsers(limit int64) (topic string, found bool) {
 		}
 	}
 	var largest, together int64
-	for _, name := range slices.Sorted(maps.Keys(d.userBytes)) { // all files must find the same one
+	// The order is fixed, so that every caller picks the same topic.
+	for _, name := range slices.Sorted(maps.Keys(d.userBytes)) {
 		for bucket, bytes := range d.userBytes[name] {
 			if all[bucket] <= 2*(limit/minQuotaDivisor) {
 				continue
@@ -130,7 +135,7 @@ func (d *Dir) topicFilledByUsers(limit int64) (topic string, found bool) {
 	return topic, together > limit/8
 }
 
-// subtract takes back what admit has counted for a row.
+// subtract undoes the charge that admit has made for an encoded record.
 func (s UserBytes) subtract(record []byte) {
 	r, _, _ := ReadRecord(record)
 	if bucket, ok := userBucket(&r); ok {

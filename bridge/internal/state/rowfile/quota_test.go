@@ -11,15 +11,15 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// Three users and a backend write, one user far too much, between sweeps and restarts. The shares are
-// always those of the rows that the file has, and Scan emits all records or none.
+// Three users and a backend write between compactions and restarts, and one user writes far too much. Header.UserBytes
+// must always match the stored rows, and Scan must either return all records or fail.
 func TestUserBytesMatchTheRows(t *testing.T) {
 	const limit = 4 << 20
 	for seed := range uint64(5) {
 		r, d := rand.New(rand.NewPCG(seed, 9)), NewDir(t.TempDir(), limit)
 		d.segmentBytes = 128 << 10
 		f := open(t, d, "orders")
-		var written []port.Record // but for those that a sweep may remove
+		var written []port.Record // written has all records that no compaction was allowed to remove.
 		refused := 0
 		for step := range 80 {
 			user, n := []string{"eve", "eve", "anna", "ben", ""}[r.IntN(5)], 3
@@ -108,7 +108,8 @@ func writeAs(f *File, user string, n port.Offset) error {
 	return f.Append([]Batch{batch}, nil)
 }
 
-// The file with the user's records goes, not the largest, and only once.
+// When a user has filled the disk, the file with that user's records is removed instead of the largest file, and only
+// once.
 func TestDirectoryFilledByOneUser(t *testing.T) {
 	d := NewDir(t.TempDir(), 8<<20)
 	notes, orders := open(t, d, "notes"), open(t, d, "orders")
@@ -134,7 +135,8 @@ func TestDirectoryFilledByOneUser(t *testing.T) {
 	}
 }
 
-// A topic that can never fit costs neither another topic's file, nor the share of a user with a few records.
+// A topic that can never fit must cause neither the removal of another topic's file, nor a stricter quota for a user
+// with a few records.
 func TestOversizedTopicAffectsNoOther(t *testing.T) {
 	d := NewDir(t.TempDir(), 8<<20)
 	notes, orders := open(t, d, "notes"), open(t, d, "orders")

@@ -15,24 +15,26 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// stepBytes is how many bytes of rows or chunks are read at a time, plus one block or chunk.
+// stepBytes limits how many bytes of rows or index chunks are read at a time. The last block or chunk may exceed it.
 const stepBytes = 2 << 20
 
-// A blockRef is a block and its file.
+// A blockRef has all that is needed to read a block without a lock: its location, its segment's file and that segment's
+// dictionaries.
 type blockRef struct {
 	file         *os.File
 	dictionaries []dictionary
 	block
 }
 
-// wasMoved reports whether a sweep has moved a block. A read that began before may have got anything.
+// wasMoved reports whether a compaction has closed the block's segment. A read that overlapped with that may have
+// returned garbage, and must be retried.
 func (s blockRef) wasMoved() bool {
 	_, err := s.file.Stat()
 	return errors.Is(err, os.ErrClosed)
 }
 
-// eachBlockFrom calls yield with the blocks of a partition, beginning with the first that ends at or after the offset
-// from. The caller holds mu.
+// eachBlockFrom calls yield with the blocks of a partition in order, beginning with the first that ends at or after the
+// offset from. The caller holds mu.
 func (f *File) eachBlockFrom(partition int32, from port.Offset, yield func(blockRef) bool) {
 	spans := f.spans[partition]
 	after := sort.Search(len(spans), func(i int) bool { return spans[i].first > from })
@@ -45,8 +47,8 @@ func (f *File) eachBlockFrom(partition int32, from port.Offset, yield func(block
 	}
 }
 
-// find returns the number of blocks that end before an offset. It first guesses the block as if all rows had
-// the same size, because each step of a binary search costs a CPU cache miss.
+// find returns the index of the first block that ends at or after an offset. It narrows the binary search by
+// interpolation, as if all rows had the same size, because each step of the search costs a CPU cache miss.
 func (s *span) find(at port.Offset) int {
 	from := 0
 	to := len(s.blocks)
@@ -65,16 +67,17 @@ func (s *span) find(at port.Offset) int {
 // stepBlocks is how many blocks GetAll reads at a time.
 const stepBlocks = 64
 
-// A lookup is a step of GetAll.
+// A lookup is one step of GetAll: the blocks that it reads together, and the buffers for them.
 type lookup struct {
 	blocks []blockRef
-	size   int // the bytes of all spots together
+	size   int // size is the total size of the blocks in bytes.
 	b      []byte
-	record []byte // the last one that was unpacked
+	record []byte // record is the buffer into which compressed rows are decompressed.
 	parts  []lookupPart
 }
 
-// A lookupPart is what a lookup has for one of the wants.
+// A lookupPart is the portion of a lookup that serves one of GetAll's requests: the request's index, its offsets, and
+// the number and total size of its blocks.
 type lookupPart struct {
 	want         int
 	offsets      []port.Offset
@@ -83,8 +86,8 @@ type lookupPart struct {
 
 var lookups = sync.Pool{New: func() any { return new(lookup) }}
 
-// locate adds to l the blocks that may contain the offsets, until l is full or the offsets stop rising. It
-// returns how many offsets it has covered. The caller holds mu.
+// locate adds to l the blocks that may contain the offsets. It stops when l is full, or at an offset that is not
+// greater than the one before. It returns how many offsets it has covered. The caller holds mu.
 func (f *File) locate(l *lookup, want int, partition int32, offsets []port.Offset) (n int) {
 	before := len(l.blocks)
 	size := l.size
@@ -108,7 +111,7 @@ func (f *File) locate(l *lookup, want int, partition int32, offsets []port.Offse
 // A cursor points to the next offset to look up: wants[want].Offsets[offset].
 type cursor struct{ want, offset int }
 
-// plan makes a lookup for the offsets after a cursor, and returns how far it reaches.
+// plan fills l with the blocks for the next offsets, starting at a cursor. It returns the cursor for the next step.
 func (f *File) plan(l *lookup, wants []port.RowsWanted, at cursor) cursor {
 	l.blocks, l.size, l.parts = l.blocks[:0], 0, l.parts[:0]
 	f.mu.RLock()
@@ -123,17 +126,18 @@ func (f *File) plan(l *lookup, wants []port.RowsWanted, at cursor) cursor {
 	return at
 }
 
-// On a disk that hangs each reader keeps a thread, and Go ends a process that has 10,000. So there are only
-// maxReaders, and others give up after readerWait.
+// On a disk that hangs, each reader blocks an OS thread, and the Go runtime aborts a process that has 10,000 threads.
+// So at most maxReaders read at the same time, and others give up after readerWait.
 const (
 	maxReaders = 256
 	readerWait = 2 * time.Second
 )
 
-// ErrBusy means that the disk is slow. The file is as good as before.
+// ErrBusy means that too many readers are waiting for the disk. The file remains usable.
 var ErrBusy = errors.New("too many readers wait for the disk")
 
-// acquireReader takes a slot of readers.
+// acquireReader takes a permit from the semaphore of readers. It returns ErrBusy if none becomes free within
+// readerWait.
 func (d *Dir) acquireReader() error {
 	select {
 	case d.readers <- struct{}{}:
@@ -148,8 +152,9 @@ func (d *Dir) acquireReader() error {
 	}
 }
 
-// GetAll calls found with the record at each offset, or with nil, until that returns false. found must
-// keep nothing of the record. The rows of several partitions need only one wait for the disk.
+// GetAll looks up the offsets of each request in wants. For each offset it calls found with the index of the request
+// and the record, or with nil if the file lacks the record, until found returns false. The record is valid only during
+// the call. The reads for all partitions are issued together, so they share one wait for the disk.
 func (f *File) GetAll(wants []port.RowsWanted, found func(want int, r *port.Record) bool) error {
 	if !slices.ContainsFunc(wants, func(w port.RowsWanted) bool { return len(w.Offsets) > 0 }) {
 		return nil
@@ -185,7 +190,8 @@ func (f *File) GetAll(wants []port.RowsWanted, found func(want int, r *port.Reco
 
 var errStopReading = errors.New("no more rows are wanted")
 
-// emitRecords is GetAll for one partition, in blocks that were read. It returns what found has last returned.
+// emitRecords calls found for each offset of one request, with its record from blocks that were already read into b, or
+// with nil. more is false if found has asked to stop.
 func (l *lookup) emitRecords(refs []blockRef, b []byte, offsets []port.Offset, found func(*port.Record) bool) (more bool, _ error) {
 	more = true
 	var r port.Record
@@ -229,7 +235,8 @@ func decodeRow(at port.Offset, row storedRow, buffer *[]byte) (port.Record, erro
 	return r, nil
 }
 
-// nextBlocks returns the blocks of a partition that are read next, up to the one that has until.
+// nextBlocks returns the next blocks of a partition to read, and their total size. They begin at the offset from, and
+// end at the block that contains until, or earlier at a size limit.
 func (f *File) nextBlocks(partition int32, from, until port.Offset) (refs []blockRef, size int) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
@@ -237,7 +244,7 @@ func (f *File) nextBlocks(partition int32, from, until port.Offset) (refs []bloc
 		refs = append(refs, s)
 		size += int(s.size)
 		limit := stepBytes
-		if len(s.dictionaries) > 0 { // packed rows grow tenfold
+		if len(s.dictionaries) > 0 { // Compressed rows grow about tenfold when they are decompressed.
 			limit /= 16
 		}
 		return size < limit && s.last < until
@@ -245,7 +252,7 @@ func (f *File) nextBlocks(partition int32, from, until port.Offset) (refs []bloc
 	return refs, size
 }
 
-// readBlocks reads blocks into b, which has their size, and checks them.
+// readBlocks reads blocks into b, which must have their total size, and verifies their checksums.
 func readBlocks(refs []blockRef, b []byte) error {
 	type read struct {
 		file *os.File
@@ -257,11 +264,12 @@ func readBlocks(refs []blockRef, b []byte) error {
 		file := refs[i].file
 		at := refs[i].at
 		size := int64(0)
-		for ; i < len(refs) && refs[i].file == file && refs[i].at == at+size; i++ { // neighbours are read together
+		// Adjacent blocks are read with one call.
+		for ; i < len(refs) && refs[i].file == file && refs[i].at == at+size; i++ {
 			size += int64(refs[i].size)
 		}
 		if !readCached(file, rest[:size], at) {
-			adviseWillNeed(file, at, size) // the disk reads them side by side
+			adviseWillNeed(file, at, size) // The hints let the disk read all missing blocks in parallel.
 			waiting = append(waiting, read{file, at, rest[:size]})
 		}
 		rest = rest[size:]
@@ -282,7 +290,7 @@ func readBlocks(refs []blockRef, b []byte) error {
 	return nil
 }
 
-// eachRow calls row with each offset and row in blocks that were read.
+// eachRow parses blocks that were read into all, and calls row with the offset and payload of each row.
 func eachRow(refs []blockRef, all []byte, row func(port.Offset, storedRow) error) error {
 	for _, s := range refs {
 		b := all[:s.size]
@@ -310,7 +318,7 @@ func eachRow(refs []blockRef, all []byte, row func(port.Offset, storedRow) error
 
 var errDamagedRow = fmt.Errorf("%w: a row is not as it was written", ErrDamaged)
 
-// readRows is readBlocks and eachRow.
+// readRows reads blocks into b, and calls row for each of their rows.
 func readRows(refs []blockRef, b []byte, row func(port.Offset, storedRow) error) error {
 	if err := readBlocks(refs, b); err != nil {
 		return err
@@ -318,8 +326,8 @@ func readRows(refs []blockRef, b []byte, row func(port.Offset, storedRow) error)
 	return eachRow(refs, b, row)
 }
 
-// Scan calls emit with the records of a partition from an offset on, some at a time. Nothing may
-// write meanwhile.
+// Scan calls emit with the stored records of a partition from an offset on, a batch at a time. It returns
+// ErrRowsMissing if from is before PartitionInfo.CompleteFrom. Nothing may write to the file meanwhile.
 func (f *File) Scan(partition int32, from port.Offset, emit func([]port.Record) error) error {
 	if from < f.Header().Partitions[partition].CompleteFrom {
 		return ErrRowsMissing
@@ -341,8 +349,8 @@ func (f *File) Scan(partition int32, from port.Offset, emit func([]port.Record) 
 	}
 }
 
-// scanStep reads blocks of a size, and returns their records in [from, next). It ends early when it has
-// unpacked stepBytes bytes.
+// scanStep reads blocks with a total of size bytes, and returns their records from the offset from on, and the offset
+// at which to continue. It stops early once it has decompressed stepBytes bytes.
 func (f *File) scanStep(refs []blockRef, size int, from port.Offset) (records []port.Record, next port.Offset, err error) {
 	next = refs[len(refs)-1].last + 1
 	decompressed := 0

@@ -6,8 +6,9 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// AppendRecord appends a record without its offset: time, key, value, the number of headers, and their keys
-// and values. Each key and value is preceded by its length plus one; 0 stands for Kafka's null.
+// AppendRecord appends the encoding of a record without its offset: the timestamp, key, value, number of headers, and
+// each header's key and value. Each key and value is preceded by its length plus one, and a length of 0 stands for
+// Kafka's null.
 func AppendRecord(b []byte, r *port.Record) []byte {
 	b = appendBytes(appendBytes(binary.AppendVarint(b, r.Timestamp), r.Key), r.Value)
 	b = binary.AppendUvarint(b, uint64(len(r.Headers)))
@@ -17,13 +18,13 @@ func AppendRecord(b []byte, r *port.Record) []byte {
 	return b
 }
 
-// AppendRow appends a record after its offset. Edge nodes get records in this form.
+// AppendRow appends a record's offset and then the record. Voters send records to edge nodes in this format.
 func AppendRow(b []byte, r *port.Record) []byte {
 	return AppendRecord(binary.AppendUvarint(b, uint64(r.Offset)), r)
 }
 
-// ReadRows appends the records that AppendRow wrote, up to the first that it cannot read. They share
-// memory with b.
+// ReadRows decodes what AppendRow has written, and appends it to records. It stops at the first malformed row. The
+// records share memory with b.
 func ReadRows(records []port.Record, b []byte) []port.Record {
 	for {
 		at, n := binary.Uvarint(b)
@@ -37,7 +38,7 @@ func ReadRows(records []port.Record, b []byte) []port.Record {
 	}
 }
 
-// RecordBytes returns the most bytes that AppendRecord or AppendRow appends.
+// RecordBytes returns an upper bound on the bytes that AppendRecord or AppendRow appends.
 func RecordBytes(r *port.Record) int {
 	n := 2*binary.MaxVarintLen64 + 3*binary.MaxVarintLen32 + len(r.Key) + len(r.Value)
 	for _, h := range r.Headers {
@@ -53,7 +54,8 @@ func appendBytes(b, field []byte) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(field))+1), field...)
 }
 
-// ReadRecord reads what AppendRecord wrote, and returns the rest. The record shares memory with b.
+// ReadRecord decodes one record that AppendRecord has written, and returns the remaining bytes. The record shares
+// memory with b.
 func ReadRecord(b []byte) (r port.Record, rest []byte, ok bool) {
 	ok = true
 	number := func() uint64 {

@@ -14,28 +14,29 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// Rows are not in bbolt, which would copy each once more, write every page with a call of its own, and show
-// nothing before a sync. Under load a writer that uses bbolt falls behind, and must read Kafka again.
+// A segment is an append-only file of blocks. Only the last segment grows, and none is ever overwritten. The offsets of
+// each partition increase from segment to segment.
 //
-// A segment is a plain file of blocks. A block has rows of one partition, and a row has three fields: its offset
-// minus that of the block's previous row, the record's length in 4 bytes, and the record, which may be
-// packed (pack.go). Each partition's offsets grow from segment to segment. Only the last segment grows, and
-// none is ever overwritten.
+// A block has rows of one partition. A row has three fields: the difference between its offset and that of the block's
+// previous row, the payload's length in 4 bytes, and the payload, which is the record and may be compressed
+// (compress.go).
 //
-// bbolt has the entries of the blocks. Whatever they do not name is removed when the file is opened.
+// bbolt stores a blockEntry for each committed block. Data without such an entry is removed when the file is opened.
+// The rows themselves are not in bbolt, which would copy each row once more, write every page with its own system call,
+// and make nothing readable before a sync. Under load such a writer falls behind, and must read Kafka again.
 type segment struct {
 	id   uint64
 	file *os.File
 
-	// File.mu guards these once the file has the segment.
+	// File.mu guards the following fields once the segment has been added to the File.
 	size         int64
 	spans        map[int32]*span
-	dictionaries []dictionary // only appended to
-	committed    int64        // bytes of the blocks whose entries bbolt has, or is getting
-	entries      []byte       // the encoded entries of the blocks that are not committed yet
+	dictionaries []dictionary // Dictionaries are only appended, so readers may keep the slice.
+	committed    int64        // committed is the size of the blocks whose entries are in bbolt or being committed.
+	entries      []byte       // entries has the encoded entries of the blocks that are not committed yet.
 }
 
-// A span is the blocks of a partition in a segment. It has at least one.
+// A span lists the blocks that one partition has in one segment. It has at least one block.
 type span struct {
 	segment     *segment
 	first       port.Offset
@@ -45,13 +46,16 @@ type span struct {
 
 func (s *span) last() port.Offset { return s.blocks[len(s.blocks)-1].last }
 
+// A block is the in-memory index entry for a block on disk: the offset of its last row, and its position, size and
+// checksum in the segment file.
 type block struct {
 	last           port.Offset
 	at             int64
 	size, checksum uint32
 }
 
-// An blockEntry describes the next block of a segment.
+// A blockEntry is the stored description of a block. It has no file position, because each block follows the previous
+// one.
 type blockEntry struct {
 	partition            int32
 	first, last          port.Offset
@@ -59,11 +63,11 @@ type blockEntry struct {
 }
 
 const (
-	// segmentBytes is the size at which a segment is full; its last Append may exceed it. Each segment costs
-	// a file descriptor, and is one step of a sweep.
+	// segmentBytes is the size at which a segment is full. The last Append may exceed it. Smaller segments would cost
+	// more file descriptors, and larger ones would lengthen each step of a compaction.
 	segmentBytes = 32 << 20
-	// blockBytes is the size at which a block is full; its last row may exceed it. Each block costs 24 bytes
-	// of memory, and is read whole for any of its rows.
+	// blockBytes is the size at which a block is full. Its last row may exceed it. Each block costs 24 bytes of memory,
+	// and must be read whole to get any of its rows.
 	blockBytes = 4 << 10
 )
 
@@ -87,7 +91,8 @@ func readEntry(b []byte) (_ blockEntry, rest []byte, ok bool) {
 	return blockEntry{int32(v[0]), port.Offset(v[1]), port.Offset(v[1] + v[2]), uint32(v[3]), uint32(v[4]), uint32(v[5])}, b, v[4] > 0
 }
 
-// add notes a block at the end. It returns the partition's span if that is new.
+// add registers a block at the end of the segment. If it is the partition's first block there, add returns the new
+// span.
 func (s *segment) add(e blockEntry) (added *span) {
 	p := s.spans[e.partition]
 	if p == nil {
@@ -101,18 +106,18 @@ func (s *segment) add(e blockEntry) (added *span) {
 	return added
 }
 
-// A blockWriter is blocks that are about to be written.
+// A blockWriter encodes rows into blocks in memory, before they are written to a segment.
 type blockWriter struct {
 	b       []byte
 	entries []blockEntry
-	open    blockEntry // the block that gets the next row, if it has rows
+	open    blockEntry // open describes the unfinished block. It has no rows if there is none.
 
-	compressor *compressor // of the segment that gets the blocks
-	at         int64       // where they begin in it
+	compressor *compressor // compressor belongs to the segment that gets the blocks.
+	at         int64       // at is the byte offset in that segment at which the blocks will begin.
 }
 
-// beginRow begins a row, whose record the caller appends to b. It returns where the record begins in b, which the
-// caller then passes to end.
+// beginRow starts a row, whose record the caller then appends to b. It returns the index in b at which the record
+// begins, which the caller passes to endRow.
 func (w *blockWriter) beginRow(partition int32, at port.Offset) (from int) {
 	if w.open.partition != partition || w.open.size >= blockBytes {
 		w.closeBlock()
@@ -128,7 +133,7 @@ func (w *blockWriter) beginRow(partition int32, at port.Offset) (from int) {
 	return len(w.b)
 }
 
-// endRow ends a row. If mayCompress is true, the batch's packer may replace its record.
+// endRow finishes a row by writing its length. If mayCompress is true, it first tries to compress the record.
 func (w *blockWriter) endRow(from int, mayCompress bool) {
 	flag := uint32(0)
 	if mayCompress {
@@ -141,7 +146,7 @@ func (w *blockWriter) endRow(from int, mayCompress bool) {
 	w.open.size += uint32(len(w.b) - from)
 }
 
-// closeBlock ends the open block.
+// closeBlock finishes the open block, and computes its checksum.
 func (w *blockWriter) closeBlock() {
 	if w.open.rows > 0 {
 		w.open.checksum = crc32.Checksum(w.b[len(w.b)-int(w.open.size):], castagnoli)
@@ -150,14 +155,14 @@ func (w *blockWriter) closeBlock() {
 	w.open = blockEntry{}
 }
 
-// write puts a batch after the blocks of a segment. They are part of it after take.
+// write writes the buffered blocks to the end of the segment file. Readers see them only after addWritten.
 func (s *segment) write(w *blockWriter) error {
 	w.closeBlock()
 	_, err := s.file.WriteAt(w.b, s.size)
 	return err
 }
 
-// addWritten adds the blocks that were written, and calls added with each new span.
+// addWritten registers the blocks and dictionaries that write has written, and calls added with each new span.
 func (s *segment) addWritten(w *blockWriter, added func(int32, *span)) {
 	for _, e := range w.entries {
 		if p := s.add(e); p != nil {
@@ -170,8 +175,8 @@ func (s *segment) addWritten(w *blockWriter, added func(int32, *span)) {
 	}
 }
 
-// maxSegmentBytes returns the size at which a segment is full. One with packed rows is smaller, because a sweep packs
-// them again, and new rows wait for each of its steps.
+// maxSegmentBytes returns the size at which a segment is full. A segment with compressed rows is kept smaller, because
+// a compaction must compress them again, and new rows wait for each of its steps.
 func (f *File) maxSegmentBytes(s *segment) int64 {
 	if len(s.dictionaries) > 0 {
 		return f.dir.segmentBytes / 4
@@ -185,7 +190,8 @@ func segmentName(id uint64) string { return strconv.FormatUint(id, 10) }
 
 func entriesBucket(id uint64) []byte { return []byte("blocks " + segmentName(id)) }
 
-// entriesKey returns the key of the entries that one commit has added, by where their blocks begin.
+// entriesKey returns the bbolt key for the block entries of one commit: the byte offset at which their first block
+// begins.
 func entriesKey(at int64) []byte { return binary.BigEndian.AppendUint64(nil, uint64(at)) }
 
 func (f *File) openSegment(id uint64, flags int) (*segment, error) {
@@ -196,7 +202,7 @@ func (f *File) openSegment(id uint64, flags int) (*segment, error) {
 	return &segment{id: id, file: file, spans: make(map[int32]*span)}, err
 }
 
-// newSegment makes an empty segment, which the file does not have yet.
+// newSegment creates an empty segment file. The caller must add the segment to the File.
 func (f *File) newSegment() (*segment, error) {
 	f.lastID++
 	return f.openSegment(f.lastID, os.O_CREATE|os.O_EXCL)
@@ -204,14 +210,14 @@ func (f *File) newSegment() (*segment, error) {
 
 func (s *segment) remove() error { return errors.Join(s.file.Close(), os.Remove(s.file.Name())) }
 
-// An segmentInfo says how much of a segment was committed.
+// A segmentInfo is the stored description of a segment. Size is the number of committed bytes.
 type segmentInfo struct {
 	ID           uint64       `json:"ID"`
 	Size         int64        `json:"Size"`
 	Dictionaries []dictionary `json:"Models,omitempty"`
 }
 
-// loadSegment opens a segment, and cuts off what was not committed.
+// loadSegment opens a segment, reads its block entries, and truncates what was not committed.
 func (f *File) loadSegment(tx *bbolt.Tx, x segmentInfo) error {
 	s, err := f.openSegment(x.ID, 0)
 	if err != nil {
@@ -260,7 +266,8 @@ func (f *File) loadSegment(tx *bbolt.Tx, x segmentInfo) error {
 
 func (f *File) addSpan(partition int32, p *span) { f.spans[partition] = append(f.spans[partition], p) }
 
-// removeOrphanedSegments removes the segments that were never committed, or that a sweep has replaced.
+// removeOrphanedSegments deletes the segment files that the header does not list: those that were never committed, and
+// those that a compaction has replaced.
 func (f *File) removeOrphanedSegments() error {
 	if err := os.MkdirAll(f.segmentsPath(), 0o700); err != nil {
 		return err
