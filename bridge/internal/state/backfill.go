@@ -11,9 +11,9 @@ import (
 	"github.com/tidewire/tidewire/internal/fairsem"
 )
 
-// backfill reads the records [from, to) of a partition from Kafka, and gives each run to the copy and then to
-// emit. If retention removes records before they are read, pull returns early without an error, and the
-// caller calls again.
+// backfill fetches the records [from, to) of a partition from Kafka. It appends each batch to the disk store, and then
+// passes it to emit. If retention deletes records before they are fetched, it returns early without an error, and the
+// caller must call it again.
 func (g *generation) backfill(ctx context.Context, p *partition, from, to port.Offset, emit func(rowfile.Batch)) error {
 	take := func(f port.Fetched) error {
 		batch, err := g.batchOf(p, from, f)
@@ -35,8 +35,8 @@ func (g *generation) backfill(ctx context.Context, p *partition, from, to port.O
 		return err
 	}
 	if first > from {
-		// Retention has removed records, and other nodes may have given clients their keys. The doubt is
-		// raised first, so that the file never moves past these records without it.
+		// Retention has deleted records that this node never indexed, and clients may have got their keys from other
+		// nodes. The resync point is opened first, so that the file never advances past these records without it.
 		removedTo := min(first, to)
 		for _, x := range g.indexes {
 			if x.nextOffset(p) < removedTo {
@@ -68,8 +68,8 @@ func (g *generation) backfill(ctx context.Context, p *partition, from, to port.O
 	return err
 }
 
-// batchOf returns an answer of Kafka as a run that begins at an offset. It fails if the answer may be of
-// another log than the one that the ledger has read.
+// batchOf converts a fetch response into a batch that begins at the offset from. It fails if the response may not match
+// the log that the ledger has read, as after a truncation.
 func (g *generation) batchOf(p *partition, from port.Offset, f port.Fetched) (batch rowfile.Batch, err error) {
 	batch = rowfile.Batch{
 		Partition: p.TP.Partition,
@@ -89,16 +89,17 @@ func (g *generation) batchOf(p *partition, from port.Offset, f port.Fetched) (ba
 	return batch, err
 }
 
-// A fetchPermits has the slots that a pull holds. It queues again for each fetch, so that tables fetch in
-// turn and a large topic does not delay small ones.
+// fetchPermits holds the semaphore permits of one backfill. The backfill queues again for each fetch, so that tables
+// take turns and a large topic does not starve small ones.
 //
-// A fetch may bring nothing although the log goes on, as where its last record is gone. The next one
-// is then likely to wait at the broker, so it takes a slot of another kind, and holds up no build.
+// A fetch may return nothing although the end offset is higher, for example if the log's last records were removed. The
+// next fetch is then likely to block at the broker, so it takes a permit from a separate semaphore, and does not hold
+// up other builds.
 type fetchPermits struct {
-	table    fairsem.Slot // held until the answer was handled, which limits a table's memory
-	node     fairsem.Slot // held until the answer has come
-	idle     fairsem.Slot // held instead of both, after a fetch that brought nothing
-	wasEmpty bool         // the last fetch brought nothing
+	table    fairsem.Slot // table is held until the response has been processed, which limits a table's memory.
+	node     fairsem.Slot // node is held until the response has arrived.
+	idle     fairsem.Slot // idle is held instead of the other two after an empty fetch.
+	wasEmpty bool         // wasEmpty means that the last fetch returned nothing.
 }
 
 func (t *table) newFetchPermits() *fetchPermits {
@@ -109,7 +110,7 @@ func (t *table) newFetchPermits() *fetchPermits {
 	}
 }
 
-// acquire waits for the turn of the next fetch.
+// acquire waits for the permits for the next fetch.
 func (p *fetchPermits) acquire(ctx context.Context) error {
 	if p.wasEmpty {
 		return p.idle.Next(ctx)
@@ -123,7 +124,7 @@ func (p *fetchPermits) acquire(ctx context.Context) error {
 }
 
 func (p *fetchPermits) gotRecords() {
-	p.node.End() // other topics need not wait for this one's file
+	p.node.End() // Other topics need not wait while this one writes to its disk store.
 	p.wasEmpty = false
 }
 

@@ -13,8 +13,8 @@ import (
 	"github.com/tidewire/tidewire/internal/mono"
 )
 
-// build is the second phase of a round. It brings the indexes up to the ledgers, waits until these
-// have what Kafka has, and then lets clients use the state.
+// build is the second phase of a generation. It indexes the records that the ledgers have already read, waits for the
+// ledgers to reach Kafka's end offsets, and then starts serving the state to clients.
 func (g *generation) build() error {
 	if err := g.runBuilders(g.catchUp); err != nil {
 		return err
@@ -25,35 +25,36 @@ func (g *generation) build() error {
 	}
 	timeout := watchInterval
 	if g.markOffsetGaps(bounds) {
-		// Compaction may have removed a record for a newer one that the ledger has yet to get. Until then
-		// the index lacks that key altogether, so it is worth a longer wait.
+		// Kafka's log compaction may have removed a record in favour of a newer one that the ledger has not read yet.
+		// Until it has, the index lacks that key entirely, which justifies a longer wait.
 		timeout = raftCatchUpTimeout
 	}
 	if g.syncedAt.Load().IsZero() {
-		// The build began with nothing, so the indexes count as being as old as their last records.
+		// The build started from scratch, so the indexes count as up to date as of the last batch that they got.
 		g.syncedAt.Store(cmp.Or(g.lastBatchAt.Load(), &bounds.at))
 	}
-	// If the ledgers do not reach Kafka's end offsets in time, the build ends anyway. A Raft group may have
-	// no leader, and an old state is better than none.
+	// If the ledgers do not reach Kafka's end offsets in time, the build ends anyway. A Raft group may have no leader,
+	// and an outdated state is better than none.
 	if g.awaitBounds(bounds, timeout) {
 		g.syncedAt.Store(&bounds.at)
 		g.expire(bounds)
 	}
 	g.rebuildIfTombstonesLost()
-	g.svc.compareSettings(g.ctx) // before any client resumes
+	g.svc.compareSettings(g.ctx) // A difference in settings must be known before any client resumes.
 	if err := g.ctx.Err(); err != nil {
 		return err
 	}
 	g.offsetGaps.Clear()
 	clear(g.startedEmpty)
 	g.serve()
-	// reclaimMemory may have set thinned since rebuildIfTombstonesLost. That did no harm, because the topic had been read.
+	// reclaimMemory may have evicted tombstones since the check above. That is harmless, because the whole topic had
+	// been read by then.
 	g.tombstonesEvicted.Store(false)
 	return nil
 }
 
-// fetchBoundsWithRetry asks Kafka where the logs begin and end, until it gets an answer. It fails only if the
-// round ends.
+// fetchBoundsWithRetry fetches the topic's offset bounds from Kafka, and retries until it succeeds. It fails only if
+// the generation ends.
 func (g *generation) fetchBoundsWithRetry() (*offsetBounds, error) {
 	for {
 		bounds, err := g.fetchBounds(replica.ResolveTimeout)
@@ -67,19 +68,20 @@ func (g *generation) fetchBoundsWithRetry() (*offsetBounds, error) {
 	}
 }
 
-// logRetry logs an error of Kafka, if none was logged lately.
+// logRetry logs a Kafka error that will be retried. The log line is throttled.
 func (g *generation) logRetry(err error) {
 	if g.ctx.Err() == nil && g.warnings.allow() {
 		g.log.Warn().Err(err).Msg("cannot index the topic's keys yet, will try again")
 	}
 }
 
-// markOffsetGaps tells the indexes that they may lack marks in the partitions that had holes, up to the end
-// offsets in look. A client that resumes from an earlier offset gets the whole state. markOffsetGaps reports
-// whether there were any holes.
+// markOffsetGaps handles the partitions in which the build met offset gaps, and reports whether there were any. It
+// marks the affected indexes as possibly lacking tombstones up to the end offsets in bounds, so a client that resumes
+// from an earlier offset gets the whole state.
 //
-// A fresh index may lack deletions that Kafka has forgotten. A mapping's index never learns which
-// subjects the removed records had. Any other index has all deletions, or it would have been stale.
+// An index that started empty is affected, because Kafka may have removed tombstones. So is a mapping's index, because
+// it cannot know which subjects the removed records had. Any other index has seen all deletions, or the table would
+// have been stale.
 func (g *generation) markOffsetGaps(bounds *offsetBounds) (found bool) {
 	for i, p := range g.partitions {
 		if _, hasGaps := g.offsetGaps.Load(int32(i)); !hasGaps {
@@ -96,7 +98,7 @@ func (g *generation) markOffsetGaps(bounds *offsetBounds) (found bool) {
 	return found
 }
 
-// serve lets clients get the state.
+// serve marks the build as complete, and wakes the queries that wait for it.
 func (g *generation) serve() {
 	took := max(time.Since(g.startedAt), 1)
 	for _, x := range g.indexes {
@@ -106,14 +108,14 @@ func (g *generation) serve() {
 			Msg("clients can get the topic's state")
 	}
 	g.buildDuration.Store(int64(took))
-	g.store.wakeWriter() // the writer saves the indexes only once they are built
+	g.store.wakeWriter() // The writer saves the indexes only once they are built.
 	g.svc.mu.Lock()
 	defer g.svc.mu.Unlock()
 	g.svc.notifyWaiters()
 }
 
-// catchUp gives the indexes the records of a partition that they lack, in order, until they can follow
-// its ledger. It takes them from the recent runs, and what is older from Kafka.
+// catchUp feeds the indexes the records of one partition that they lack, in order, until the partition can be attached.
+// It takes the records from the recent batches in memory, and older ones from Kafka.
 func (g *generation) catchUp(ctx context.Context, p *partition) error {
 	for ctx.Err() == nil && !g.attach(p) {
 		next := g.nextOffset(p)
@@ -129,15 +131,16 @@ func (g *generation) catchUp(ctx context.Context, p *partition) error {
 		for i := range batches {
 			g.addMissed(ctx, p, &batches[i], false)
 		}
-		if len(batches) == 0 { // a mapped partition is about to apply what its source has applied
+		if len(batches) == 0 { // The mapped partitions lag behind their source for a moment, so attach is retried.
 			_ = mono.Sleep(ctx, time.Millisecond)
 		}
 	}
 	return ctx.Err()
 }
 
-// addMissed gives the indexes a run that the ledger has read without them, unless a deletion may be
-// missing from it. fromKafka means that it was fetched again, so compaction may have thinned it since.
+// addMissed indexes a batch that the ledger read before the partition was attached. If the table is stale and the batch
+// has offset gaps, a deletion may be missing, so it discards the state instead. fromKafka means that the batch was
+// fetched again, and that Kafka's log compaction may have removed records from it since.
 func (g *generation) addMissed(ctx context.Context, p *partition, batch *rowfile.Batch, fromKafka bool) {
 	g.detectStall()
 	if g.isStale() {
@@ -155,19 +158,19 @@ func (g *generation) addMissed(ctx context.Context, p *partition, batch *rowfile
 	}
 }
 
-// addHistorical gives the records of a run to the indexes that lack them, and advances those indexes to the offset
-// next. It may wait for the schema registry, so the caller holds no lock.
+// addHistorical adds the records of a batch to each index that lacks them, and advances those indexes to the offset
+// next. It may wait for the schema registry, so the caller must hold no lock.
 func (g *generation) addHistorical(ctx context.Context, source *partition, batch *rowfile.Batch, next port.Offset) {
 	g.detectMispartitioned(source, batch.Records)
 	schemas := g.svc.replica.Schemas()
 	find, cancel := schemas.FindOrAsk(ctx, source.Group, g.topic)
 	defer cancel()
-	// The schemas are noted first. Else one could arrive after the decoding had failed for lack of it,
-	// and would not count as missed.
+	// The schemas are tracked before the records are decoded. Otherwise a schema could arrive just after decoding had
+	// failed without it, and would not be recorded as missed.
 	g.trackSchemas(batch.Records, find)
 	schemas.GuessFormat(find, g.topic, batch.Records)
 
-	var decoded []port.Record // at most once for all indexes
+	var decoded []port.Record // The batch is decoded at most once, for all indexes.
 	for _, x := range g.indexes {
 		if x.nextOffset(source) >= next {
 			continue
@@ -176,7 +179,7 @@ func (g *generation) addHistorical(ctx context.Context, source *partition, batch
 		x.setCheckpoint(batch.Partition, batch.To)
 		if x.mapping == nil {
 			records := batch.Records
-			if g.decoding.Format.Convert != nil { // only the format knows which records are deletions
+			if g.decoding.Format.Convert != nil { // Only the record format knows which records are deletions.
 				decoded = schemas.Decode(ctx, source.Partition, records)
 				records = decoded
 			}
@@ -193,8 +196,9 @@ func (g *generation) addHistorical(ctx context.Context, source *partition, batch
 	g.reportProgress()
 }
 
-// detectMispartitioned notes if a record is not in the partition that murmur2 selects for its key. The
-// coordinator checks only the records that it reads, and the topic may be older than the cluster.
+// detectMispartitioned sets table.mispartitioned if a record is not in the partition that Kafka's default partitioner
+// (murmur2) selects for its key. The coordinator checks this too, but only for the records that it reads, and the topic
+// may be older than the cluster.
 func (g *generation) detectMispartitioned(p *partition, records []port.Record) {
 	isMispartitioned := func(rec port.Record) bool {
 		return rec.Key != nil && port.PartitionFor(rec.Key, int32(len(g.partitions))) != p.TP.Partition
@@ -204,9 +208,9 @@ func (g *generation) detectMispartitioned(p *partition, records []port.Record) {
 	}
 }
 
-// attach hands the indexes over to the applier of a partition, if they have exactly what its ledgers
-// have read, and reports whether it has. It holds the locks of the source and its mapped partitions
-// together, so that no record comes between the check and the handover (invariant 2).
+// attach switches the indexes from the builder to the partition's live records, if they have exactly the records that
+// its ledgers have read. It reports whether it did. It holds the locks of the source partition and all its mapped
+// partitions together, so that no record can arrive between the check and the switch (invariant 2).
 func (g *generation) attach(source *partition) bool {
 	held := make([]replica.Locked, len(g.indexes))
 	for i, x := range g.indexes {
@@ -216,7 +220,7 @@ func (g *generation) attach(source *partition) bool {
 		if g.ctx.Err() != nil {
 			return false
 		}
-		// In a grown round, the old partitions have their indexes already.
+		// After the topic has grown, the old partitions are still attached and need no check.
 		if p.index == nil && p.Scale.Kafka(held[i].Ledger().Next()) != x.nextOffset(source) {
 			return false
 		}
@@ -226,13 +230,15 @@ func (g *generation) attach(source *partition) bool {
 		p := x.partitionOf(source)
 		if p.MappedWithState() && p.index == nil {
 			held[i].OpenLog()
-			if g.afterGrowth && held[i].Ledger().Next() > 0 { // connected readers would miss the partition's first records
+			if g.afterGrowth && held[i].Ledger().Next() > 0 {
+				// The new partition already has records, which connected readers would miss, so they must subscribe
+				// again.
 				g.svc.invalidations.addAll(x.name)
 			}
 		}
 		p.index = x
 	}
-	source.recent.setNeeded(g.store.usableFile() != nil) // from now on only the writer needs the recent runs
+	source.recent.setNeeded(g.store.usableFile() != nil) // From now on only the writer needs the recent batches.
 	g.attached.Add(1)
 	return true
 }

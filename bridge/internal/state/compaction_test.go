@@ -19,8 +19,8 @@ import (
 
 func withDisk(bytes int64) Option { return func(c *bridge.Config) { c.StateDiskBytes = bytes } }
 
-// A sweep passes the quiet segment with an order, and removes its deletion from a busy one. A new mapping
-// used to make its index from what was left.
+// A lazy compaction skips the segment with an order, but removes that order's tombstone from another segment. A new
+// mapping must not build its index from the remaining rows, or the order would reappear.
 func TestCompactedTombstoneResurrectsNoOrder(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		dir := t.TempDir()
@@ -43,8 +43,8 @@ func TestCompactedTombstoneResurrectsNoOrder(t *testing.T) {
 	})
 }
 
-// Kafka has not compacted a log that is several times the disk. Its state fits, whether a first start reads
-// the log, or a node whose disk works again.
+// Kafka has not compacted a log that is several times as large as the disk, but the state itself fits. The disk store
+// must cope, both at a first start and when it is rebuilt after a disk failure.
 func TestLogThatIsLongerThanTheDisk(t *testing.T) {
 	for _, failed := range []bool{false, true} {
 		inShop(t, func(t *testing.T, s *shop) {
@@ -75,7 +75,8 @@ func TestLogThatIsLongerThanTheDisk(t *testing.T) {
 	}
 }
 
-// On a disk that is always nearly full, whatever was swept out when, and whatever a crash has left.
+// On a disk that is always nearly full, clients must get the correct state after any sequence of writes, compactions
+// and crashes.
 func TestTightDiskAgainstModel(t *testing.T) {
 	for seed := range uint64(12) {
 		inShop(t, func(t *testing.T, s *shop) {
@@ -127,8 +128,8 @@ func TestTightDiskAgainstModel(t *testing.T) {
 	}
 }
 
-// Kafka loses a record while the writer waits for the disk. It used to go on with the new log, so that
-// the file kept the lost record, and looked right.
+// Kafka truncates a record while the writer is blocked on the disk. The writer must not then append records of the new
+// log, or the file would keep the lost record while its checkpoint looked valid.
 func TestTruncationWhileTheWriterWaits(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.order(1, "1", "anna")
@@ -147,7 +148,7 @@ func TestTruncationWhileTheWriterWaits(t *testing.T) {
 	})
 }
 
-// The operator of an edge node learns why its lists are slow.
+// An edge node logs a warning when its voter provides no rows, so that the operator learns why lists are slow.
 func TestEdgeSaysThatItsVoterGivesNoRows(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()

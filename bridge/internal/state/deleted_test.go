@@ -32,7 +32,8 @@ func hasOnDisk(t *testing.T, dir, text string) (has bool) {
 	return has
 }
 
-// Debezium's event for a deletion has the old row, and no tombstone need follow it.
+// A Debezium delete event contains the deleted row, and need not be followed by a tombstone. Compaction must still
+// remove it from the disk.
 func TestDeleteEventLeavesTheDisk(t *testing.T) {
 	events := &port.RecordFormat{Name: "events", Value: port.Decoded, Convert: func(r port.Record, _ func(port.SchemaID, bool) port.ValueReader) (port.Record, error) {
 		if bytes.Contains(r.Value, []byte("deleted")) {
@@ -46,9 +47,9 @@ func TestDeleteEventLeavesTheDisk(t *testing.T) {
 		dir := t.TempDir()
 		n, all := s.start(dir, "", nil, format), &app{topic: "orders"}
 		all.visit(n)
-		time.Sleep(time.Second) // else the sweep after the first save may remove the event
+		time.Sleep(time.Second) // Without this wait, the compaction after the first save might remove the event too early.
 		s.order(0, "1", "deleted alone")
-		s.order(0, "2", "deleted with a rival") // partition 1 has its row
+		s.order(0, "2", "deleted with a rival") // Partition 1 has a conflicting record for this key.
 		if time.Sleep(time.Minute); !hasOnDisk(t, dir, "deleted alone") {
 			t.Fatal("the event was never on the disk")
 		}
@@ -63,7 +64,7 @@ func TestDeleteEventLeavesTheDisk(t *testing.T) {
 	})
 }
 
-// deleteMany deletes more keys of a partition than a cache of a megabyte can remember.
+// deleteMany writes more tombstones to a partition than fit into a megabyte of index memory.
 func (s *shop) deleteMany(partition int32) {
 	for i := range 40 {
 		s.k.Do(func() {
@@ -77,7 +78,8 @@ func (s *shop) deleteMany(partition int32) {
 	}
 }
 
-// A node that runs forgets deleted keys when they do not fit. One that starts must do that too.
+// A running node evicts tombstones when they do not fit into memory. A starting node must do so too, instead of
+// disabling the state.
 func TestTombstonesAreEvictedDuringABuild(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.order(port.PartitionFor([]byte("1"), 2), "1", "anna")
@@ -95,8 +97,8 @@ func TestTombstonesAreEvictedDuringABuild(t *testing.T) {
 	})
 }
 
-// A build has forgotten a deletion, and then finds an older record of its key in another partition. It
-// used to give no state at all if it knew beforehand that keys may be in several partitions.
+// A build evicts a tombstone, and then finds an older record of that key in another partition. It must read the topic a
+// second time and serve the correct state, whether or not it knew beforehand that keys may be in several partitions.
 func TestBuildThatEvictedATombstoneGivesNoWrongState(t *testing.T) {
 	decoded := &port.RecordFormat{Name: "keys", Key: port.Decoded, Convert: func(r port.Record, _ func(port.SchemaID, bool) port.ValueReader) (port.Record, error) {
 		return r, nil
@@ -114,7 +116,8 @@ func TestBuildThatEvictedATombstoneGivesNoWrongState(t *testing.T) {
 				s.order(own, "1", "")
 				s.order(own, "2", "anna")
 				s.deleteMany(own)
-				s.k.Do(func() { // the cluster begins after all that, so it knows of no key in another partition
+				// The cluster starts consuming after these records, so the coordinator sees no mispartitioned record.
+				s.k.Do(func() {
 					for tp, p := range s.k.Parts {
 						s.k.Commits[tp] = bridge.CommitOffset{Offset: p.End}
 					}
@@ -147,8 +150,8 @@ func (l lateReplays) Replay(ctx context.Context, r bridge.ReplayRange, emit func
 	return l.Replayer.Replay(ctx, r, emit)
 }
 
-// A few deleted keys are not why the memory is full, so nobody reads a topic again to be rid of them. Those
-// of all indexes count together: each may have few, and yet a topic would not fit for them.
+// A few tombstones are not the reason why memory is full, so they do not justify reading a topic again. But the
+// tombstones of all indexes count together, because each index may have few while their sum keeps a topic from fitting.
 func TestWhenTombstonesAreWorthASecondPass(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		const room = 2 << 20

@@ -19,7 +19,7 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// flood writes orders of 10 KB that eve has published.
+// flood writes orders of 10 KB each that the user eve has published.
 func (s *shop) flood(keys int) {
 	s.k.Do(func() {
 		for i := range keys {
@@ -43,7 +43,7 @@ func onLog(text string, f func()) Option {
 	}
 }
 
-// onShareWarning calls f when a node with a disk of 4 MiB logs that a user has too much of it.
+// onShareWarning limits a node's disk to 4 MiB, and calls f when the node logs that a user is over the disk quota.
 func onShareWarning(f func()) Option {
 	return func(c *bridge.Config) {
 		c.StateDiskBytes = 4 << 20
@@ -51,7 +51,8 @@ func onShareWarning(f func()) Option {
 	}
 }
 
-// Only the user who publishes too much gets lists from Kafka. These are whole, also after a crash.
+// Only the records of the user who is over quota are read from Kafka. That user's lists are still complete, even after
+// a crash.
 func TestOneUserCannotFillTheDisk(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
@@ -60,7 +61,7 @@ func TestOneUserCannotFillTheDisk(t *testing.T) {
 		n := s.start(dir, "", nil, small)
 		s.flood(600)
 		<-warned
-		s.flood(610) // after the save that the warning brings
+		s.flood(610) // These records come after the save that the warning triggers.
 		s.order(0, "4", "anna")
 		for _, when := range []string{"at first", "after a crash"} {
 			time.Sleep(time.Minute)
@@ -77,7 +78,7 @@ func TestOneUserCannotFillTheDisk(t *testing.T) {
 	})
 }
 
-// A user who changes the same keys all the time is over the share only until the next sweep.
+// A user who keeps overwriting the same keys is over quota only until the next compaction.
 func TestReplacedRowsFreeTheQuota(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		n := s.start(t.TempDir(), "", nil, onShareWarning(func() {}))
@@ -93,8 +94,8 @@ func TestReplacedRowsFreeTheQuota(t *testing.T) {
 	})
 }
 
-// One backend has published all of a log that Kafka has not compacted. Its replaced rows used to take its share at a first
-// start, and the newest were left out.
+// One user has published an entire log that Kafka has not compacted. At a first start, the overwritten records must not
+// use up that user's quota, or the newest records would be skipped.
 func TestReplacedRowsFreeTheQuotaAtTheFirstStart(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		for range 7 {
@@ -110,12 +111,13 @@ func TestReplacedRowsFreeTheQuotaAtTheFirstStart(t *testing.T) {
 	})
 }
 
-// One replaced record is not worth a sweep at each start, but restarts must not keep it on the disk either.
+// One overwritten record does not justify a compaction at each start. But frequent restarts must not postpone the full
+// compaction that removes it.
 func TestReplacedRowLeavesDespiteRestarts(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		dir := t.TempDir()
 		s.order(0, "1", "forget-me")
-		s.fill(100) // replaces it
+		s.fill(100) // This overwrites the order.
 		for hours := 0; hours <= 12; hours += 4 {
 			n := s.start(dir, "", nil)
 			time.Sleep(time.Hour)
@@ -133,20 +135,20 @@ func TestReplacedRowLeavesDespiteRestarts(t *testing.T) {
 	})
 }
 
-// While the writer of the copy stands still, as on a disk that hangs, the node goes on with right lists.
+// While the writer is blocked, as on a disk that hangs, the node keeps serving correct lists.
 func TestStoreThatHangs(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
 		hangs, goOn := make(chan struct{}), make(chan struct{})
 		defer close(goOn)
-		// That line is logged by the writer, with the copy's lock held.
+		// The writer logs this warning with the store's lock held, so blocking in the hook blocks the store.
 		n := s.start(t.TempDir(), "", nil, withCache(8<<20), onShareWarning(sync.OnceFunc(func() { close(hangs); <-goOn })))
 		anna := new(app).mine("anna")
 		anna.want(n, whole, "anna/1 anna/2")
 		s.flood(300)
 		<-hangs
 		s.order(0, "4", "anna")
-		s.flood(4000) // more than waits in memory for the writer
+		s.flood(4000) // This overflows the buffer of recent batches.
 		s.order(0, "1", "")
 		n.fetched.Store(0)
 		if anna.want(n, changes, "anna/2 anna/4"); n.fetched.Load() == 0 {
@@ -155,7 +157,7 @@ func TestStoreThatHangs(t *testing.T) {
 	})
 }
 
-// A reader may keep the records, unless it has said that it only borrows them.
+// A reader may keep the records that it gets. Their memory is reused only if it has set Borrow.
 func TestOnlyBorrowedRecordsAreUsedAgain(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.order(0, "1", "anna")
@@ -181,16 +183,16 @@ func TestOnlyBorrowedRecordsAreUsedAgain(t *testing.T) {
 	})
 }
 
-// The file lacks some of eve's records after the saved indexes. A crash used to cost the whole topic then,
-// and every app its state. But Kafka's records are not enough if it may have forgotten a deletion since.
+// The file has skipped some of eve's records that are newer than the saved indexes. After a crash the node fetches only
+// those from Kafka, and clients resume. But if Kafka may have removed a tombstone since the save, clients must resync.
 func TestCrashAfterRecordsWereSkipped(t *testing.T) {
-	for _, later := range []time.Duration{0, 6 * time.Minute} { // the next save is after ten
+	for _, later := range []time.Duration{0, 6 * time.Minute} { // The next save would come after ten minutes.
 		inShop(t, func(t *testing.T, s *shop) {
 			s.keeps = 5 * time.Minute
 			s.threeOrders()
 			dir, small := t.TempDir(), onShareWarning(func() {})
 			n, anna := s.start(dir, "", nil, small), new(app).mine("anna")
-			s.flood(600) // and the warning brings a save
+			s.flood(600) // The quota warning triggers a save.
 			anna.visit(n)
 			s.order(0, "1", "")
 			s.flood(100)
@@ -200,7 +202,8 @@ func TestCrashAfterRecordsWereSkipped(t *testing.T) {
 			}
 			n = s.start(dir, "", nil, small)
 			time.Sleep(time.Second)
-			if got := n.fetched.Load(); later < s.keeps && got > 600 { // the save has at least the share of 200
+			// The save covers at least the 200 records that fit into the quota.
+			if got := n.fetched.Load(); later < s.keeps && got > 600 {
 				t.Errorf("%d of 704 records were read from Kafka", got)
 			}
 			anna.want(n, later < s.keeps, "anna/2")
@@ -208,8 +211,8 @@ func TestCrashAfterRecordsWereSkipped(t *testing.T) {
 	}
 }
 
-// Eve has taken half of the disk while it was empty. When the shop's own orders need more than the rest,
-// her records must go, not everybody's.
+// Eve has taken half of the disk while it was empty. When the shop's own orders need more than the rest, only her
+// records must be evicted, not everybody's.
 func TestEarlyUserIsEvictedFromAFullDisk(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		n := s.start(t.TempDir(), "", nil, onShareWarning(func() {}))
@@ -230,7 +233,8 @@ func TestEarlyUserIsEvictedFromAFullDisk(t *testing.T) {
 	})
 }
 
-// In a burst a ledger is locked most of the time. A writer that waited for each would fall behind.
+// In a burst a partition is locked most of the time. The writer must write the other partitions meanwhile, or it would
+// fall behind.
 func TestWriterSkipsALockedPartition(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		n := s.start(t.TempDir(), "", nil)
@@ -244,7 +248,8 @@ func TestWriterSkipsALockedPartition(t *testing.T) {
 		}
 		locked := n.Replica.Lookup(orders(0)).Lock()
 		go func() { complete <- states.Flush("orders") }()
-		for spins := 0; states.StoredRows(orders(1)) == 0; spins++ { // virtual time stands still during a wait for a lock
+		// The test spins, because virtual time does not advance while a goroutine waits for a mutex.
+		for spins := 0; states.StoredRows(orders(1)) == 0; spins++ {
 			if runtime.Gosched(); spins == 300_000_000 {
 				t.Error("the writer waits for the locked partition")
 				break

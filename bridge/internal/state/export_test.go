@@ -7,8 +7,8 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// Most tests here run whole nodes. These need package bridge, so the tests are outside this package.
-// This file has what they look at inside.
+// Most tests here run whole nodes. They need package bridge, which imports this package, so they are in package
+// state_test. This file exports the internals that they use.
 
 const (
 	StoreRetryInterval  = storeRetryInterval
@@ -22,21 +22,21 @@ const (
 
 type Manifest = manifest
 
-// DisableState takes the state from a topic as if its index did not fit.
+// DisableState disables the state of a topic as if its index did not fit into memory.
 func (s *Service) DisableState(topic string) {
 	x := s.tableOf(topic).index(topic)
 	_, bytes := x.size()
 	s.disableState(x, bytes)
 }
 
-// EnableState undoes Refuse.
+// EnableState undoes DisableState.
 func (s *Service) EnableState(topic string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.decisions[topic].noStateReason = ""
 }
 
-// EvictTombstones forgets all deleted keys of a topic, and returns how many marks it had.
+// EvictTombstones evicts all tombstones of a topic, and returns how many there were.
 func (s *Service) EvictTombstones(topic string) (tombstones int) {
 	x := s.tableOf(topic).index(topic)
 	counts, _ := x.size()
@@ -44,20 +44,20 @@ func (s *Service) EvictTombstones(topic string) (tombstones int) {
 	return counts.Tombstones
 }
 
-// Interrupt ends the round of a topic's table, as a snapshot from another node does.
+// Interrupt ends the current generation of a topic's table, as a Raft snapshot from another node does.
 func (s *Service) Interrupt(topic string) { s.tableOf(topic).current.Load().interrupt() }
 
-// Flush does what the writer of a topic's copy does when it wakes.
+// Flush appends a topic's recent batches to its disk store, as the writer does when it wakes.
 func (s *Service) Flush(topic string) bool { return s.tableOf(topic).current.Load().flush() }
 
-// StoredRows returns how many rows of a partition the copy has.
+// StoredRows returns how many rows of a partition the disk store has.
 func (s *Service) StoredRows(tp port.TopicPartition) int64 {
 	return s.tableOf(tp.Topic).store.usableFile().Header().Partitions[tp.Partition].Rows
 }
 
 func (s *Service) IsWorthSecondPass() bool { return s.isWorthSecondPass() }
 
-// HoldScans lets no pass over a file or an index begin until end is called.
+// HoldScans takes all scan permits, so that no scan of a file or an index can begin until end is called.
 func (s *Service) HoldScans() (end func()) {
 	for range cap(s.scanPermits) {
 		s.scanPermits <- struct{}{}
@@ -79,5 +79,5 @@ func (s *Service) IndexedKeys(topic string) func() int {
 	}
 }
 
-// RecentBytes returns how much memory the recent runs of all partitions take.
+// RecentBytes returns the memory of the recent batches of all partitions.
 func (s *Service) RecentBytes() int64 { return s.recentBytes.Load() }

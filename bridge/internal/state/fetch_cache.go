@@ -11,35 +11,35 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// A recordID identifies a record in Kafka. If a log is truncated or created again, its table begins a
-// new round, so the records that were fetched before are no longer found.
+// A recordID identifies a record in Kafka. It includes the table's generation, which changes when a log is truncated or
+// recreated, so that cached records of the old log are no longer found.
 type recordID struct {
-	generation uint64 // round.number
+	generation uint64 // generation is the value of generation.number.
 	partition  int32
 	offset     port.Offset
 }
 
-// A fetchResult is what Kafka has at an offset.
+// A fetchResult is what Kafka has at an offset: a record, nothing, or data that cannot be read.
 type fetchResult struct {
 	port.Record
-	gone       bool // compaction or retention has removed it
+	gone       bool // gone means that log compaction or retention has removed the record.
 	unreadable bool
 }
 
-// A fetchCache has the records that lists have last fetched from Kafka. If several clients need the same
-// record at the same time, it is fetched once: a thousand may subscribe to the same old key. Any
-// goroutine may use it.
+// A fetchCache is an LRU cache of the records that readers of lists have fetched from Kafka. It also merges concurrent
+// fetches of the same record into one, because a thousand clients may subscribe to the same old key. Any goroutine may
+// use it.
 type fetchCache struct {
-	reads atomic.Int64 // how many records were fetched
+	reads atomic.Int64 // reads counts the records that were fetched, for metrics.
 
 	mu       sync.Mutex
-	byID     map[recordID]*list.Element // the elements of order
-	order    list.List                  // holds *cachedRecord, the most recently used first
-	bytes    int                        // about how much memory the cached records take
-	inFlight map[recordID]*sharedFetch  // the fetches in progress, by their first records
+	byID     map[recordID]*list.Element // byID points to the elements of order.
+	order    list.List                  // order holds *cachedRecord values, the most recently used first.
+	bytes    int                        // bytes estimates the memory of the cached records.
+	inFlight map[recordID]*sharedFetch  // inFlight has the running fetches, by the first record of each.
 }
 
-// maxFetchedBytes limits a fetchCache.
+// maxFetchedBytes limits the memory of a fetchCache.
 const maxFetchedBytes = 16 << 20
 
 type cachedRecord struct {
@@ -55,9 +55,9 @@ func (r *cachedRecord) size() int {
 	return n
 }
 
-// A sharedFetch is a fetch that other readers may wait for.
+// A sharedFetch is a running fetch for whose result other readers can wait.
 type sharedFetch struct {
-	done  chan struct{} // closed when found and err are set
+	done  chan struct{} // done is closed once found and err are set.
 	found fetchResult
 	err   error
 }
@@ -82,8 +82,8 @@ func (c *fetchCache) peekLocked(id recordID) (fetchResult, bool) {
 	return e.Value.(*cachedRecord).found, true
 }
 
-// get returns a record. If it is not cached, one caller fetches it, together with the records that this
-// caller needs next. Other callers wait for the result. If Kafka cannot be read, all get the error.
+// get returns a record. On a cache miss, one caller runs fetch, which may also return further records for the cache.
+// Concurrent callers wait for its result. If Kafka is unavailable, they all get that error.
 func (c *fetchCache) get(ctx context.Context, id recordID, fetch func() (map[recordID]fetchResult, error)) (fetchResult, error) {
 	for {
 		c.mu.Lock()
@@ -108,12 +108,12 @@ func (c *fetchCache) get(ctx context.Context, id recordID, fetch func() (map[rec
 		if shared.err == nil || errors.As(shared.err, new(*port.UnavailableError)) {
 			return shared.found, shared.err
 		}
-		// The client of the caller that fetched has gone, so another caller takes over.
+		// The fetch failed for a reason of its own caller, such as a disconnected client, so another caller retries.
 	}
 }
 
-// finish ends the fetch that began at the record first. It wakes the callers that wait for that record, and
-// caches every readable result of the fetch.
+// finish completes the fetch that began at the record first. It wakes the callers that wait for that record, and caches
+// all results except unreadable ones.
 func (c *fetchCache) finish(first recordID, all map[recordID]fetchResult, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -139,7 +139,7 @@ func (c *fetchCache) finish(first recordID, all map[recordID]fetchResult, err er
 	}
 }
 
-// cloneRecord returns a copy of a record that does not keep the batch that it came in alive.
+// cloneRecord returns a deep copy of a record, so that caching it does not keep its whole Kafka record batch in memory.
 func cloneRecord(r port.Record) port.Record {
 	r.Key = slices.Clone(r.Key)
 	r.Value = slices.Clone(r.Value)

@@ -12,48 +12,50 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// A generation is a table's work while its partitions and their logs stay the same.
+// A generation is one incarnation of a table's work. It lasts as long as the topic keeps its number of partitions and
+// no ledger jumps. The offsets that it gives to readers are valid only until it ends.
 type generation struct {
-	// Set once, before other goroutines use them.
+	// These fields are set once, before other goroutines can use them.
 	*table
-	ctx         context.Context // ends with the round
-	cancel      func()          // ends the round and leaves the table intact; see also interrupt
-	number      uint64          // no other round on this node has it
-	partitions  []*partition    // the sources, indexed by partition number
-	startedAt   time.Time
-	afterGrowth bool // it continues an intact round, with more partitions
+	ctx        context.Context // ctx is cancelled when the generation ends.
+	cancel     func()          // cancel ends the generation and leaves the table intact, unlike interrupt.
+	number     uint64          // number is unique among all generations on this node.
+	partitions []*partition    // partitions has the source partitions, indexed by partition number.
+	startedAt  time.Time
+	// afterGrowth means that the topic has gained partitions, and the previous generation's indexes are still valid.
+	afterGrowth bool
 
-	// Any goroutine may read the following. Each comment ends with those who write it.
+	// Any goroutine may read the following fields. Each comment says who writes the field.
 
-	// buildDuration is the time.Duration from begun to the end of the build, and 0 before that. Written once by
-	// the runner, in serve.
+	// buildDuration is the time.Duration from startedAt to the end of the build, and 0 until then. The runner writes it
+	// once, in serve.
 	buildDuration atomic.Int64
-	// stale means that the table was stale at some time of this round's load or build: see gap.go. Set by
-	// the runner in load, and by builders in addMissed.
+	// stale means that the table was stale at some time during this generation's load or build: see stale.go. The
+	// runner sets it in load, and builders set it in addMissed.
 	stale atomic.Bool
-	// logStarts has for each partition the start of Kafka's log at the last look that the ledgers have reached.
-	// The keys whose records are before it have expired. Written by the runner, in expire.
+	// logStarts has each partition's log start offset, from the last offset bounds that the ledgers have reached. Keys
+	// whose records lie before it have expired. The runner writes it in expire.
 	logStarts []atomic.Int64
-	// backfillStarts has for each partition the start of Kafka's log at the last pull, to show the progress.
-	// Written in pull, by builders and the writer.
+	// backfillStarts has each partition's log start offset as of its last backfill, for reporting progress. Builders
+	// and the writer write it in backfill.
 	backfillStarts []atomic.Int64
-	// attached counts the partitions that have caught up, to show the progress. Written by builders, in
-	// attach.
+	// attached counts the partitions that have caught up, for reporting progress. Builders write it in attach.
 	attached atomic.Int32
 	// currency is a currency. It stays unverified unless the table decides permissions. Written in vouch.
 	currency atomic.Int32
 
-	progressLogs logLimiter // limits the log lines about the build's progress
+	progressLogs logLimiter // progressLogs throttles the log lines about the build's progress.
 	warnings     logLimiter
 }
 
 func newGeneration(ctx context.Context, t *table, partitions []*partition) *generation {
 	g := &generation{
-		table:          t,
-		number:         t.svc.generations.Add(1),
-		partitions:     partitions,
-		startedAt:      time.Now(),
-		afterGrowth:    t.current.Load() != nil, // the last round was not detached
+		table:      t,
+		number:     t.svc.generations.Add(1),
+		partitions: partitions,
+		startedAt:  time.Now(),
+		// The previous generation was not detached, so it has ended only because the topic grew.
+		afterGrowth:    t.current.Load() != nil,
 		logStarts:      make([]atomic.Int64, len(partitions)),
 		backfillStarts: make([]atomic.Int64, len(partitions)),
 	}
@@ -61,7 +63,7 @@ func newGeneration(ctx context.Context, t *table, partitions []*partition) *gene
 	return g
 }
 
-// activate makes r the round of its table and its partitions. From then on a ledger that jumps ends it.
+// activate makes g the current generation of its table and its partitions. From then on, a ledger that jumps ends it.
 func (g *generation) activate() {
 	if !g.afterGrowth {
 		g.intact.Store(true)
@@ -74,20 +76,21 @@ func (g *generation) activate() {
 		}
 		p.recent.setNeeded(p.source == p)
 	})
-	if g.afterGrowth && !g.intact.Load() { // a ledger has jumped just now, and has interrupted only the last round
+	if g.afterGrowth && !g.intact.Load() { // A ledger has jumped just now, and interrupted only the previous generation.
 		g.cancel()
 	}
-	g.svc.Changed() // the topic may have grown since the partitions were counted
+	g.svc.Changed() // The topic may have grown since its partitions were counted.
 }
 
-// run takes the round through its phases. It returns nil if the round was ended, else the error that
-// keeps it from going on.
+// run takes the generation through its phases: load, build and watch. It returns nil if the generation was cancelled or
+// interrupted, and else the error that stopped it.
 func (g *generation) run() (err error) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer g.cancel()
 	if g.afterGrowth {
-		g.mispartitioned.Store(true) // keys now belong into other partitions than their old records are in
+		// With more partitions, keys hash to other partitions than the ones that have their old records.
+		g.mispartitioned.Store(true)
 	} else {
 		err = g.load()
 	}
@@ -110,17 +113,18 @@ func (g *generation) run() (err error) {
 	return err
 }
 
-// interrupt ends the round. The next one checks all that the table has against the ledgers, and
-// readers must subscribe again. Any goroutine may call it, with any lock held.
+// interrupt ends the generation and marks the table as not intact. The next generation validates the indexes and the
+// disk store against the ledgers, and connected readers must subscribe again. Any goroutine may call it, with any lock
+// held.
 func (g *generation) interrupt() {
 	g.intact.Store(false)
 	g.cancel()
 }
 
-// isBuilt reports whether the build was completed. The round may have ended since.
+// isBuilt reports whether the build has completed. The generation may have ended since.
 func (g *generation) isBuilt() bool { return g.buildDuration.Load() != 0 }
 
-// nextOffset returns the first offset of a partition in Kafka that any of the indexes lacks.
+// nextOffset returns the first Kafka offset of a partition that at least one of the indexes has not seen.
 func (g *generation) nextOffset(p *partition) port.Offset {
 	next := g.indexes[0].nextOffset(p)
 	for _, x := range g.indexes[1:] {
@@ -129,7 +133,7 @@ func (g *generation) nextOffset(p *partition) port.Offset {
 	return next
 }
 
-// eachLocked calls f with each partition of each index, with that partition's lock held.
+// eachLocked calls f for each source partition and each mapped partition of the table, with that partition's lock held.
 func (g *generation) eachLocked(f func(*partition, replica.Locked)) {
 	for _, source := range g.partitions {
 		for _, x := range g.indexes {
@@ -141,8 +145,8 @@ func (g *generation) eachLocked(f func(*partition, replica.Locked)) {
 	}
 }
 
-// runBuilders calls f for all partitions in Kafka at the same time, and waits for them. The first
-// error ends the context of the others, and is returned.
+// runBuilders calls f concurrently for all source partitions, and waits for the calls to return. It returns the first
+// error, which also cancels the other calls.
 func (g *generation) runBuilders(f func(ctx context.Context, p *partition) error) error {
 	builders, ctx := errgroup.WithContext(g.ctx)
 	for _, p := range g.partitions {

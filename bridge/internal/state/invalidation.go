@@ -6,18 +6,20 @@ import (
 	"sync"
 )
 
-// An invalidationQueue tells package wsedge of keys whose readers must subscribe again. An index cannot do
-// that itself, because a subscriber's lock comes before those of partitions. Any goroutine may use it.
+// An invalidationQueue tells package wsedge which keys have changed without a record, so that their connected readers
+// subscribe again. An index cannot call wsedge directly, because that takes a subscriber's lock, which comes before the
+// partitions' locks in the lock order. Any goroutine may use the queue.
 type invalidationQueue struct {
-	// listener gets keys of a topic or mapping; nil stands for all its keys. It is set before run, or never.
+	// listener gets the invalidated keys of a topic or mapping, where nil stands for all keys. It is set before run
+	// starts, or never.
 	listener func(topic string, keys [][]byte)
-	wake     chan struct{} // wakes run; one slot
+	wake     chan struct{} // wake wakes run. It has a buffer of one.
 
 	mu      sync.Mutex
-	pending map[string][][]byte // the arguments that the listener has yet to get
+	pending map[string][][]byte // pending has the keys that the listener has yet to get, by topic.
 }
 
-// maxInvalidatedKeys is how many keys of a topic may wait. With more, all its keys count as outdated.
+// maxInvalidatedKeys limits the queued keys of one topic. Beyond it, all the topic's keys are invalidated instead.
 const maxInvalidatedKeys = 4096
 
 func newInvalidationQueue() *invalidationQueue {
@@ -41,14 +43,15 @@ func (q *invalidationQueue) add(topic string, keys [][]byte) {
 // addAll queues all keys of a topic.
 func (q *invalidationQueue) addAll(topic string) { q.add(topic, nil) }
 
-// notify passes keys on at once, however many they are. The caller holds no lock, and can wait.
+// notify calls the listener synchronously, with any number of keys. The caller must hold no lock, and must be allowed
+// to block.
 func (q *invalidationQueue) notify(topic string, keys [][]byte) {
 	if q.listener != nil {
 		q.listener(topic, keys)
 	}
 }
 
-// run passes on what is added, until ctx ends.
+// run passes the queued keys to the listener until ctx ends.
 func (q *invalidationQueue) run(ctx context.Context) {
 	for {
 		select {
@@ -61,7 +64,8 @@ func (q *invalidationQueue) run(ctx context.Context) {
 		clear(q.pending)
 		q.mu.Unlock()
 		for topic, keys := range all {
-			if ctx.Err() == nil { // tables also detach when the node stops, and that outdates no list
+			// Tables also detach when the node shuts down, and that must not invalidate clients' lists.
+			if ctx.Err() == nil {
 				q.notify(topic, keys)
 			}
 		}

@@ -16,10 +16,9 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// Some invariants in doc.go are about a moment that a random history rarely meets. Each test here brings
-// a node to such a moment.
+// Some invariants in doc.go concern races that random histories rarely hit. Each test here forces one of those races.
 
-// Invariant 1. Config.Arriving is called right before records go into the cache.
+// This tests invariant 1. The hook Config.Arriving is called right before records go into the cache.
 func TestIndexChangesBeforeTheCache(t *testing.T) {
 	for _, topic := range []string{"orders", "mine"} {
 		t.Run(topic, func(t *testing.T) {
@@ -56,7 +55,7 @@ func TestIndexChangesBeforeTheCache(t *testing.T) {
 	}
 }
 
-// Invariant 2. The records come from Kafka, then from the recent runs, and then from the applier.
+// This tests invariant 2. The index gets records from Kafka, then from the recent batches, and then from the applier.
 func TestRecordsThatArriveDuringTheBuild(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
@@ -76,11 +75,12 @@ func TestRecordsThatArriveDuringTheBuild(t *testing.T) {
 	})
 }
 
-// Invariant 3. Readers have begun before a truncation, and go on when their offsets have other records.
+// This tests invariant 3. Readers start before a truncation, and continue when their offsets hold other records.
 func TestReadersOfAnEndedGeneration(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
-		n := s.start(t.TempDir(), "", nil) // with a copy, since a fetch from Kafka has a check of its own
+		// The node has a disk store, because a fetch from Kafka would detect the truncation by itself.
+		n := s.start(t.TempDir(), "", nil)
 		query := bridge.StateQuery{TP: Orders0, Prefix: true, Most: 10}
 		list, err := n.State(Context(t), query)
 		if err != nil {
@@ -115,7 +115,8 @@ func TestReadersOfAnEndedGeneration(t *testing.T) {
 	})
 }
 
-// Invariant 3. An edge node is one record ahead of its voter, whose round ends while it waits for that.
+// This tests invariant 3. An edge node is one record ahead of its voter, and the voter's generation ends while it waits
+// for that record.
 func TestRowsOfAnEndedGeneration(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
@@ -136,8 +137,8 @@ func TestRowsOfAnEndedGeneration(t *testing.T) {
 	})
 }
 
-// Invariant 5. The voter has not learnt of a truncation. It got all records of that partition live, so
-// only its tap has given the index a place there.
+// This tests invariant 5. The voter has not learned of a truncation, so an edge node must reject its index. The voter
+// got all records of that partition live, so the checkpoint there was set by the tap alone.
 func TestIndexOfAVoterWithAnotherLog(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.order(1, "3", "ben")
@@ -151,13 +152,13 @@ func TestIndexOfAVoterWithAnotherLog(t *testing.T) {
 		s.order(0, "5", "ben")
 
 		edge := s.start("", "", voter)
-		time.Sleep(5 * time.Minute) // it asks for each index for a minute, and then reads Kafka
+		time.Sleep(5 * time.Minute) // The edge node retries each index for a minute, and then reads Kafka.
 		s.raft.Hold(0, voter.ID, false)
 		new(app).mine("ben").want(edge, whole, "ben/3 ben/4 ben/5")
 	})
 }
 
-// Invariant 7. A reader resumes at the very moment at which it is told to subscribe again.
+// This tests invariant 7. A reader resumes at the very moment at which it is told to subscribe again.
 func TestResyncPointOpensBeforeReadersAreNotified(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
@@ -185,7 +186,8 @@ func TestResyncPointOpensBeforeReadersAreNotified(t *testing.T) {
 	})
 }
 
-// Invariant 9. A node saves its indexes when it stops, before the writer would have appended the last record.
+// This tests invariant 9. A node saves its indexes when it stops, before the writer would have appended the last
+// record.
 func TestRowsReachAsFarAsTheSavedIndexes(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
@@ -205,7 +207,7 @@ func TestRowsReachAsFarAsTheSavedIndexes(t *testing.T) {
 	})
 }
 
-// Invariant 10. The same indexes would take 85 and 90 percent of two budgets.
+// This tests invariant 10. The same indexes fit if they take 85 percent of the cache's budget, but not at 90 percent.
 func TestCacheShrinksForIndexes(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.k.Do(func() {

@@ -12,22 +12,24 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// A querySnapshot has the keys that a reader has selected, as they were at one time. The lists that
-// port.StateQuery.With joins share it, so that a key which moves between partitions is in only one of them.
+// A querySnapshot is a snapshot of the keys that a query has selected, across all partitions. The per-partition lists
+// that port.StateQuery.With links together share one snapshot, so that a key which moves between partitions appears in
+// only one of them.
 type querySnapshot struct {
-	// Set once.
+	// These fields are set once.
 	generation    *generation
 	index         *index
 	keys          *keyindex.View
-	neverResynced bool // the doubt of the index was never raised
+	neverResynced bool // neverResynced means that the index's resync point has never been opened.
 
-	// prefetching is a lock that can be waited for with a context. Once lists are read, it guards the following.
+	// prefetching is a mutex whose wait can be cancelled by a context. Once the lists are being read, it guards the
+	// fields below.
 	prefetching chan struct{}
-	lists       []*stateList // those whose rows prefetchRows has yet to request
-	rows        int          // the number of rows in all lists together
+	lists       []*stateList // lists has the lists whose rows prefetchRows has yet to request.
+	rows        int          // rows is the total number of rows in all lists.
 }
 
-// add adds a list. All are added before any is read.
+// add registers a list for prefetching. All lists must be added before any is read.
 func (m *querySnapshot) add(s *stateList) {
 	m.rows += s.Len()
 	if s.Len() > 0 && m.rows <= maxBatchRows {
@@ -35,22 +37,23 @@ func (m *querySnapshot) add(s *stateList) {
 	}
 }
 
-// A stateList lists the records that a reader lacks in one partition, for the keys of a moment.
+// A stateList is the result of a query in one partition: the records of a querySnapshot that the reader does not have
+// yet.
 type stateList struct {
-	// Set before the reader gets the list.
+	// These fields are set before the reader gets the list.
 	*querySnapshot
 	partition *partition
-	borrow    bool // port.StateQuery.Borrow
+	borrow    bool // borrow means that the reader keeps no record, so buffers can be reused.
 	query     keyindex.Query
 	result    keyindex.ListResult
 	topic     port.TopicID
-	head      port.Position // the list has all changes up to here
+	head      port.Position // The list has all changes up to this position.
 
-	// prefetched has the list's first rows. Written in prefetchRows by the reader of any list of the moment, and
-	// taken by the reader of this one.
+	// prefetched has the list's first rows. prefetchRows stores them, possibly on behalf of another list of the
+	// snapshot, and the reader of this list takes them.
 	prefetched atomic.Pointer[port.RowsFound]
 
-	// The entries are made on their first use, so that a list needs little memory while it waits for its turn.
+	// The entries are built on first use, so that a list needs little memory while it is queued for reading.
 	listOnce sync.Once
 	listed   []listEntry
 }
@@ -61,12 +64,12 @@ var _ port.StateList = (*stateList)(nil)
 type listEntry struct {
 	key     []byte
 	pos     port.Position
-	offset  port.Offset // scaled, in a mapped partition
-	time    int64       // the record's timestamp; only used for a deletion, whose record is not read
+	offset  port.Offset // In a mapped partition this is a scaled offset: see ledger.Scale.
+	time    int64       // time is the record's timestamp. It is used only for a deletion, whose record is not read.
 	deleted bool
 }
 
-// A reader gets a list in runs. Each has at most maxBatchRows records, and maxBatchBytes plus one record.
+// A reader gets a list in batches. A batch ends at maxBatchRows records, or with the record that reaches maxBatchBytes.
 const (
 	maxBatchRows  = 256
 	maxBatchBytes = 256 << 10
@@ -89,14 +92,14 @@ func (s *stateList) Undecoded(ctx context.Context) []port.SchemaID {
 	return s.generation.unknownSchemas(ctx)
 }
 
-// entries returns the entries in the order of their positions.
+// entries returns the list's entries, sorted by position.
 func (s *stateList) entries() []listEntry {
 	s.listOnce.Do(func() {
 		if s.Len() == 0 {
 			return
 		}
 		all := make([]listEntry, 0, s.Len())
-		// This cannot fail: the same call has succeeded in query, and a moment does not change.
+		// This cannot fail: the same call has succeeded in query, and the snapshot is immutable.
 		_, _ = s.keys.List(s.query, func(key []byte, r keyindex.Row) {
 			all = append(all, listEntry{key: cloneKey(key), offset: r.Offset, time: r.Time, deleted: r.Deleted})
 		})
@@ -112,10 +115,11 @@ func (s *stateList) entries() []listEntry {
 	return s.listed
 }
 
-// cloneKey returns a copy that is never nil: an empty key is a key, and nil is none.
+// cloneKey returns a copy that is never nil, because an empty key is valid while nil means that there is no key.
 func cloneKey(key []byte) []byte { return append([]byte{}, key...) }
 
-// nextOffsets returns the offsets in Kafka of the records that the first maxBatchRows entries need.
+// nextOffsets returns the Kafka offsets of the records to read for the first maxBatchRows entries. Deletions need no
+// record.
 func (s *stateList) nextOffsets(entries []listEntry) []port.Offset {
 	entries = entries[:min(len(entries), maxBatchRows)]
 	offsets := make([]port.Offset, 0, len(entries))
@@ -124,18 +128,19 @@ func (s *stateList) nextOffsets(entries []listEntry) []port.Offset {
 			offsets = append(offsets, s.partition.Scale.Kafka(e.offset))
 		}
 	}
-	return slices.Compact(offsets) // several subjects may be made from one record
+	return slices.Compact(offsets) // Several subjects may come from the same record.
 }
 
-// rowRequest returns the request for the rows at some offsets in Kafka.
+// rowRequest returns a request for the rows at some Kafka offsets of the list's partition.
 func (s *stateList) rowRequest(offsets []port.Offset) port.RowsWanted {
 	head := s.head
 	head.Seqno /= port.Seqno(s.partition.Scale)
 	return port.RowsWanted{Partition: s.partition.TP.Partition, Head: head, Offsets: offsets}
 }
 
-// prefetchRows gets the rows of all lists at once, if they fit into one run: a call to the voter, or a wait
-// for the disk, costs far more than a few rows do. Only its first call does that, and the others wait.
+// prefetchRows reads the rows of all the snapshot's lists in one request, if together they fit into one batch. A call
+// to the voter or a wait for the disk costs far more than a few extra rows. Only the first call does the work, and
+// concurrent calls wait for it.
 func (m *querySnapshot) prefetchRows(ctx context.Context) {
 	select {
 	case m.prefetching <- struct{}{}:
@@ -152,14 +157,14 @@ func (m *querySnapshot) prefetchRows(ctx context.Context) {
 	for i, s := range lists {
 		wants[i] = s.rowRequest(s.nextOffsets(s.entries()))
 	}
-	all, _ := m.generation.storedRows(ctx, wants) // after an error each list asks for itself
+	all, _ := m.generation.storedRows(ctx, wants) // After an error each list requests its own rows.
 	for i := range min(len(all), len(lists)) {
 		lists[i].prefetched.Store(&all[i])
 	}
 }
 
-// generationHasEnded reports whether the list may no longer be of the log that Kafka has. It takes the
-// partition's lock, so that it also sees a jump that is being applied (invariant 3).
+// generationHasEnded reports whether the list's offsets may no longer match Kafka's log. It takes the partition's lock,
+// so that it also sees a ledger jump that is being applied right now (invariant 3).
 func (s *stateList) generationHasEnded() (ended bool) {
 	s.partition.View(func(*ledger.Ledger) { ended = s.generation.ctx.Err() != nil })
 	return ended

@@ -7,15 +7,16 @@ import (
 	"github.com/tidewire/tidewire/bridge/internal/state/rowfile"
 )
 
-// errTooLarge means that an index was not decoded to its end, because it takes too much memory.
+// errTooLarge means that decoding an index was aborted because it exceeded the memory limit.
 var errTooLarge = errors.New("the index does not fit into memory")
 
-// decode makes keys for the index from chunks, unless they take more than maxBytes. Cached records give way while
-// the keys grow: a node that takes in a backlog meanwhile has a full cache already.
+// decode deserializes an index from chunks, and fails with errTooLarge if that takes more than maxBytes. It reserves
+// memory from the record cache as the index grows, and not only at the end, because a node that is working off a
+// backlog has a full cache already.
 func (x *index) decode(chunks rowfile.Chunks, maxBytes int64) (*keyindex.Index, error) {
 	cache := x.table.svc.cfg.Cache
 	var reserved int64
-	defer func() { cache.Reserve(-reserved) }() // replace reserves them again, if the keys are used
+	defer func() { cache.Reserve(-reserved) }() // If the keys are used, replace reserves their memory again.
 	return keyindex.Decode(x.mapping != nil, chunks, func(bytes int64) error {
 		if bytes > maxBytes {
 			return errTooLarge

@@ -13,14 +13,14 @@ import (
 	"github.com/tidewire/tidewire/internal/fairsem"
 )
 
-// loadFile gives the indexes what a voter's file has: the saved indexes, then the rows that were
-// appended after them. After an error neither the indexes nor the file can be used.
+// loadFile restores the indexes from a voter's disk store: it loads the saved indexes, and then replays the rows that
+// were appended after them. After an error the caller must discard both the indexes and the file.
 func (g *generation) loadFile() error {
 	f, m, err := g.store.read()
 	if f == nil || err != nil {
 		return err
 	}
-	if time.Until(m.SyncedAt) > minDeleteRetention { // the clock was set back, so the file may be of any age
+	if time.Until(m.SyncedAt) > minDeleteRetention { // The clock was set back, so the file may be of any age.
 		m.SyncedAt = time.Unix(0, 0)
 		if !m.SyncedAtSave.IsZero() {
 			m.SyncedAtSave = m.SyncedAt
@@ -35,7 +35,7 @@ func (g *generation) loadFile() error {
 	if err := g.checkRevision(f, m); err != nil {
 		return err
 	}
-	g.loadResyncPoints(m) // the saved doubts apply even if the rest of the file cannot be used
+	g.loadResyncPoints(m) // The saved resync points apply even if the rest of the file cannot be used.
 	if !g.fileMatchesLogs(f) {
 		if g.ctx.Err() == nil {
 			g.log.Info().Msg("the topic's log is not the one that was saved: reading it from Kafka again")
@@ -54,7 +54,8 @@ func (g *generation) loadFile() error {
 	return g.runBuilders(func(ctx context.Context, p *partition) error { return g.scanFile(ctx, p, f, m) })
 }
 
-// loadResyncPoints gives each empty index its saved doubt, or a new one if its settings have changed since.
+// loadResyncPoints restores the saved resync point of each empty index. If the index's settings have changed since it
+// was saved, it opens the resync point instead.
 func (g *generation) loadResyncPoints(m *manifest) {
 	for _, x := range g.indexes {
 		if !x.isEmpty() {
@@ -70,7 +71,8 @@ func (g *generation) loadResyncPoints(m *manifest) {
 	}
 }
 
-// fileMatchesLogs reports whether the rows of a file came from the logs that the partitions have now.
+// fileMatchesLogs reports whether the rows of a file came from the partitions' current logs, and not from logs that
+// were since truncated or recreated.
 func (g *generation) fileMatchesLogs(f *rowfile.File) bool {
 	for i, part := range f.Header().Partitions {
 		if i < 0 || int(i) >= len(g.partitions) || !g.matchesLog(g.partitions[i], part.Checkpoint) {
@@ -80,7 +82,7 @@ func (g *generation) fileMatchesLogs(f *rowfile.File) bool {
 	return true
 }
 
-// loadIndex gives an empty index its saved keys, if the file has any that can be used.
+// loadIndex restores an empty index from the file. It loads the saved keys only if they are still usable.
 func (g *generation) loadIndex(x *index, f *rowfile.File, m *manifest) error {
 	if !x.isEmpty() {
 		return nil
@@ -88,7 +90,8 @@ func (g *generation) loadIndex(x *index, f *rowfile.File, m *manifest) error {
 	var keys *keyindex.Index
 	if f.Header().Chunks[x.name] > 0 && g.canRestore(x, m) {
 		var err error
-		// No limit: an error would cost the file, and reclaimMemory may yet remove marks or refuse another index.
+		// There is no size limit here, because an error would discard the whole file, while reclaimMemory may still
+		// make room by evicting tombstones or disabling another index.
 		keys, err = x.decode(f.Index(x.name), math.MaxInt64)
 		if err != nil {
 			return fmt.Errorf("the index of %s: %w", x.name, err)
@@ -105,7 +108,7 @@ func (g *generation) loadIndex(x *index, f *rowfile.File, m *manifest) error {
 	return nil
 }
 
-// scanFile gives the indexes the rows of a partition that the file has and they lack.
+// scanFile replays those rows of a partition from the file that the indexes do not have yet.
 func (g *generation) scanFile(ctx context.Context, p *partition, f *rowfile.File, m *manifest) error {
 	part := f.Header().Partitions[p.TP.Partition]
 	from := g.nextOffset(p)
@@ -113,12 +116,13 @@ func (g *generation) scanFile(ctx context.Context, p *partition, f *rowfile.File
 		return nil
 	}
 	if from < part.CompleteFrom && !m.SyncedAtSave.IsZero() {
-		// The file has left out some of these rows to save space, so the build must get them from Kafka.
-		// The indexes are then only as new as their last save.
+		// The file has skipped or removed some of these rows to save space, so the build must fetch them from Kafka.
+		// The indexes are then only as up to date as at their last save.
 		g.syncedAt.Store(&m.SyncedAtSave)
 		return nil
 	}
-	if from == 0 || m.HasOffsetGaps { // sweeps leave holes in the old rows, as compaction does
+	// Disk compaction leaves offset gaps among old rows, just as Kafka's log compaction does.
+	if from == 0 || m.HasOffsetGaps {
 		g.offsetGaps.Store(p.TP.Partition, true)
 	}
 
@@ -139,6 +143,6 @@ func (g *generation) scanFile(ctx context.Context, p *partition, f *rowfile.File
 	if err != nil {
 		return err
 	}
-	add(nil, part.Next) // the last offsets may have no row
+	add(nil, part.Next) // This advances the indexes past any last offsets that have no row.
 	return nil
 }

@@ -12,16 +12,16 @@ import (
 	"github.com/tidewire/tidewire/internal/mono"
 )
 
-// An edge node has no file. It loads its indexes from the voter that it follows (peers.go), so that
-// many edges do not each read the whole topic from Kafka.
+// An edge node has no disk store. It loads its indexes from the voter that it follows, so that many edge nodes do not
+// each read the whole topic from Kafka. peers.go has the voter's side.
 
-// voterTimeout is how long an edge node waits for a voter that is silent, or whose transfers keep failing.
-// Then it reads the topic from Kafka. It waits longer for a voter that says that it is still building
-// the index, and for a silent one while it cannot reach Kafka itself.
+// voterTimeout is how long an edge node waits for a voter that does not respond, or whose transfers keep failing. After
+// that it reads the topic from Kafka. It waits longer if the voter reports that it is still building the index, or if
+// the voter is silent and the edge node cannot reach Kafka either.
 const voterTimeout = time.Minute
 
-// loadFromVoter gives an empty index of an edge node what the voter has. If the voter gives nothing,
-// the index stays empty. It fails only if the round ends.
+// loadFromVoter fills an empty index on an edge node with the voter's index. If the voter cannot provide one, the index
+// stays empty. It fails only if the generation ends.
 func (g *generation) loadFromVoter(x *index) error {
 	peers, ok := g.svc.cfg.Peers.(port.StatePeers)
 	if !ok {
@@ -29,8 +29,8 @@ func (g *generation) loadFromVoter(x *index) error {
 	}
 	var (
 		silentSince  = time.Now()
-		failingSince time.Time // when a transfer that had begun failed for the first time
-		lacksKafka   bool      // Kafka did not answer at the end of the last voterTimeout
+		failingSince time.Time // failingSince is when a transfer first failed after it had begun.
+		lacksKafka   bool      // lacksKafka means that Kafka was unreachable when voterTimeout last expired.
 	)
 	for x.isEmpty() {
 		keys, m, err := g.receiveIndex(peers, x, func() { silentSince = time.Now() })
@@ -52,14 +52,15 @@ func (g *generation) loadFromVoter(x *index) error {
 		if time.Since(silentSince) >= voterTimeout {
 			lackedKafka := lacksKafka
 			lacksKafka = !g.canReachKafka()
-			if lacksKafka || lackedKafka { // when Kafka is back, the voter gets one more wait to recover
+			if lacksKafka || lackedKafka { // Once Kafka is back, the voter gets one more timeout period to recover.
 				silentSince = time.Now()
 			}
 		}
 		isSilent := time.Since(silentSince) >= voterTimeout
 		keepsFailing := hadBegun && time.Since(failingSince) >= voterTimeout
 		if errors.Is(err, port.ErrNoCopy) || isSilent || keepsFailing {
-			if err != port.ErrNoCopy { // the bare error means that this node is a voter, and follows none
+			// The unwrapped error means that this node is itself a voter, which is not worth a log line.
+			if err != port.ErrNoCopy {
 				g.log.Info().Err(err).Str("subjects", x.name).Msg("the voter does not give its index: reading the topic from Kafka")
 			}
 			return nil
@@ -71,11 +72,11 @@ func (g *generation) loadFromVoter(x *index) error {
 	return nil
 }
 
-// receiveIndex asks the voter once for an index. It calls heard for each sign of life. The note is not
-// nil if the transfer has begun, also with an error.
+// receiveIndex makes one attempt to get an index from the voter. It calls onProgress for each chunk or heartbeat. The
+// returned manifest is not nil if the transfer had begun, even with an error.
 func (g *generation) receiveIndex(peers port.StatePeers, x *index, onProgress func()) (*keyindex.Index, *manifest, error) {
 	var m *manifest
-	limit := g.svc.cfg.Cache.Budget() // more could exhaust the node's memory
+	limit := g.svc.cfg.Cache.Budget() // A larger index could exhaust the node's memory.
 	keys, err := x.decode(func(emit func([]byte) error) error {
 		ctx, cancel := context.WithCancel(g.ctx)
 		defer cancel()
@@ -85,7 +86,7 @@ func (g *generation) receiveIndex(peers port.StatePeers, x *index, onProgress fu
 			onProgress()
 			silence.Reset(voterTimeout)
 			switch {
-			case len(chunk) == 0: // the voter is still building the index
+			case len(chunk) == 0: // An empty chunk is a heartbeat: the voter is still building the index.
 				return nil
 			case m == nil:
 				m = new(manifest)
@@ -103,7 +104,8 @@ func (g *generation) receiveIndex(peers port.StatePeers, x *index, onProgress fu
 	return keys, m, err
 }
 
-// decodeVoterManifest reads the note with which a transfer begins.
+// decodeVoterManifest decodes the manifest with which a transfer begins. It returns an error if the manifest shows that
+// this node cannot use the voter's index.
 func (g *generation) decodeVoterManifest(text []byte, m *manifest) error {
 	if err := json.Unmarshal(text, m); err != nil {
 		return err

@@ -9,7 +9,7 @@ import (
 	. "github.com/tidewire/tidewire/bridge/internal/bridgetest"
 )
 
-// A list takes as much memory as its keys, so long ones count more.
+// A list takes as much memory as its keys, so long keys count more against its limit.
 func TestLongKeysCountMore(t *testing.T) {
 	k, tp := NewKafka(), bridge.TopicPartition{Topic: "orders", Partition: 0}
 	for i := range 3 {

@@ -10,7 +10,7 @@ import (
 
 func TestMain(m *testing.M) { leaktest.Main(m) }
 
-// serviceOf returns the state of a node, with what export_test.go adds to it.
+// serviceOf returns a node's state.Service, including the methods that export_test.go adds.
 func serviceOf(n interface{ StateService() bridge.StateService }) *state.Service {
 	return n.StateService().(*state.Service)
 }

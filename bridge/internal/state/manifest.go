@@ -9,36 +9,40 @@ import (
 	"github.com/tidewire/tidewire/bridge/internal/state/rowfile"
 )
 
-// A manifest describes the saved indexes and rows of a table. It is in the file, and comes before an index
-// that is sent to an edge node. Other releases read it as JSON, so no field may be renamed, here or in
-// the types that it contains.
+// A manifest describes the saved indexes and rows of a table. It is stored in the disk store, and is also sent ahead of
+// an index that a voter transfers to an edge node. Other releases read it as JSON, so the JSON names must not change,
+// here or in the types that it contains.
 type manifest struct {
-	Format int `json:"Format"` // keyindex.Format
-	// SchemaKeys and Records are KeysWithSchema and Name of the table's decoding. Another decoding may give
-	// other keys, and the file has only the newest record of each key as it was decoded then.
+	Format int `json:"Format"` // Format is the keyindex.Format of the saved indexes.
+	// SchemaKeys and RecordFormat are KeysWithSchema and Name of the table's replica.Decoding. If they change, the file
+	// is unusable: records may then decode to other keys, and the file has kept only the newest record of each old key.
 	SchemaKeys   bool   `json:"SchemaKeys"`
 	RecordFormat string `json:"Records,omitempty"`
-	// Revised is table.isRevised. KnowsRevision means that the writer has looked: see revision.go.
+	// KnowsRevision means that the writer has checked for revised records, and Revised that it has found some. See
+	// revision.go.
 	KnowsRevision bool `json:"KnowsRevision,omitempty"`
 	Revised       bool `json:"Revised,omitempty"`
-	// SyncedAt is a time up to which the file, or the index that is sent, has all that Kafka had.
+	// SyncedAt is a time at which the file, or the transferred index, had all records that Kafka had.
 	SyncedAt time.Time `json:"Followed"`
-	// Age is the time since Followed. An edge node goes by this, because it has another clock.
-	Age             time.Duration `json:"Age,omitempty"`
-	DeleteRetention time.Duration `json:"Keeps"` // the topic's delete.retention.ms: see table.keeps
-	SyncedAtSave    time.Time     `json:"Saved"` // what Followed was when the indexes were saved
-	CompactedAt     time.Time     `json:"Swept"` // the file has no row that was replaced before this time
-	// HasOffsetGaps means that runs with holes were fetched from Kafka and appended since the indexes were saved.
+	// Age is the time since SyncedAt. An edge node uses this instead, because its clock may differ from the voter's.
+	Age time.Duration `json:"Age,omitempty"`
+	// DeleteRetention is the topic's delete.retention.ms: see table.deleteRetention.
+	DeleteRetention time.Duration `json:"Keeps"`
+	SyncedAtSave    time.Time     `json:"Saved"` // SyncedAtSave is the value that SyncedAt had when the indexes were saved.
+	CompactedAt     time.Time     `json:"Swept"` // Compaction has removed every row that became obsolete before CompactedAt.
+	// HasOffsetGaps means that batches with offset gaps were fetched from Kafka and appended since the indexes were
+	// saved.
 	HasOffsetGaps  bool `json:"Holes"`
-	Mispartitioned bool `json:"Strays"`     // the topic may have a stray
-	Partitions     int  `json:"Partitions"` // how many partitions the topic had
-	// Bytes is the memory of an index that is sent, so that an edge node without room can say how much it lacks.
+	Mispartitioned bool `json:"Strays"`     // Mispartitioned is table.mispartitioned.
+	Partitions     int  `json:"Partitions"` // Partitions is the number of partitions that the topic had.
+	// Bytes is the memory of a transferred index, so that an edge node without room for it can report how much it
+	// needs.
 	Bytes   int64                    `json:"Bytes,omitempty"`
 	Schemas []schemaUse              `json:"Schemas"`
-	Indexes map[string]indexManifest `json:"Indexes"` // by their names; nil before the first save
+	Indexes map[string]indexManifest `json:"Indexes"` // Indexes is keyed by index name. It is nil before the first save.
 }
 
-// An indexManifest has the fields of an index that are saved beside its keys.
+// An indexManifest has the fields of an index that are saved along with its keys.
 type indexManifest struct {
 	SettingsHash uint64               `json:"Settings"`
 	Checkpoints  []rowfile.Checkpoint `json:"Places"`
@@ -47,7 +51,7 @@ type indexManifest struct {
 	Unread       unread               `json:"Unread,omitzero"`
 }
 
-// lacksUnread reports whether an earlier release has indexed records without noting those that it could not read.
+// lacksUnread reports whether an index was built by an earlier release that did not track unreadable records.
 func (m *manifest) lacksUnread() bool {
 	for _, saved := range m.Indexes {
 		if !saved.Unread.Known {
@@ -57,7 +61,7 @@ func (m *manifest) lacksUnread() bool {
 	return false
 }
 
-// newManifest describes the table as it is now. snapshotFor adds the indexes and their schemas.
+// newManifest returns a manifest for the table as it is now. snapshotFor adds the indexes and their schemas.
 func (g *generation) newManifest() *manifest {
 	return &manifest{
 		Format:          keyindex.Format,
@@ -73,8 +77,8 @@ func (g *generation) newManifest() *manifest {
 	}
 }
 
-// snapshotFor returns the keys as they are now, and adds the places, the doubt and the schemas of the same
-// moment to a note. An earlier list of schemas could lack one that these keys have missed.
+// snapshotFor returns a snapshot of the keys, and adds the index's metadata and the table's schemas to a manifest. It
+// takes all of them under one lock, because an earlier list of schemas could lack one that these keys have missed.
 func (x *index) snapshotFor(m *manifest) *keyindex.Snapshot {
 	x.mu.Lock()
 	defer x.mu.Unlock()

@@ -15,8 +15,8 @@ import (
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
 )
 
-// If a record moves to another subject, subscribers of the old subject learn that it has left,
-// right before it appears under the new one.
+// If a record moves to another subject, subscribers get a deletion for the old subject right before the record under
+// the new one.
 func TestSubscribersLearnWhatLeavesASubject(t *testing.T) {
 	k := NewKafka()
 	k.Write(Orders0, "o1", `{"c":7}`)
@@ -66,7 +66,8 @@ func TestSubjectsOfATopicThatGrew(t *testing.T) {
 	n.TopicsChanged(TopicMap("orders", 2, 1))
 	k.Write(home, key, `{"c":8}`)
 	n.WantNext(home, 1)
-	n.StateOf(t, bridge.StateQuery{TP: bridge.TopicPartition{Topic: "mine", Partition: 1}, Prefix: true}) // returns when the index has the partition
+	// This call returns once the index includes the new partition.
+	n.StateOf(t, bridge.StateQuery{TP: bridge.TopicPartition{Topic: "mine", Partition: 1}, Prefix: true})
 	if got, _ := n.StateOf(t, bridge.StateQuery{TP: bridge.TopicPartition{Topic: "mine", Partition: 0}, Prefix: true}); len(got) > 0 {
 		t.Errorf("the old partition has %q", got)
 	}
@@ -82,7 +83,7 @@ func TestSubjectsOfATopicThatGrew(t *testing.T) {
 	}
 }
 
-// The index remembers keys without a subject only as long as it remembers deleted keys.
+// A source key without a subject stays in a mapping's index only as a tombstone, and is evicted like one.
 func TestKeysWithoutSubjectsLeaveTheIndex(t *testing.T) {
 	k := NewKafka()
 	k.Do(func() {
@@ -102,12 +103,12 @@ func TestKeysWithoutSubjectsLeaveTheIndex(t *testing.T) {
 	}
 }
 
-// A heldReplayer can make the replays of one partition wait.
+// A heldReplayer can block the replays of one partition.
 type heldReplayer struct {
 	bridge.Replayer
 	tp   bridge.TopicPartition
 	gate atomic.Pointer[chan struct{}]
-	held atomic.Int32 // replays that have waited
+	held atomic.Int32 // held counts the replays that reached the gate.
 }
 
 func (h *heldReplayer) hold() (release func()) {
@@ -128,8 +129,8 @@ func (h *heldReplayer) Replay(ctx context.Context, r bridge.ReplayRange, emit fu
 	return h.Replayer.Replay(ctx, r, emit)
 }
 
-// An index is dropped for its size, and built again before the next record comes. The new index
-// must get that record.
+// An index is disabled for its size, and then rebuilt. The new index must get the next record, whether that arrives
+// during the build or after it.
 func TestIndexThatIsBuiltAgainMissesNothing(t *testing.T) {
 	for name, built := range map[string]bool{"while it is built": false, "after it is built": true} {
 		t.Run(name, func(t *testing.T) {
@@ -144,7 +145,7 @@ func TestIndexThatIsBuiltAgainMissesNothing(t *testing.T) {
 			}
 			serviceOf(n).DisableState("mine")
 			release := kafka.hold()
-			serviceOf(n).EnableState("mine") // as at the next policyCheckInterval, if there is room
+			serviceOf(n).EnableState("mine") // The next policy check would do this if there were enough memory.
 			serviceOf(n).Changed()
 			p := n.Replica.StartedPartition(mine)
 			Eventually(t, func() bool { return kafka.held.Load() > 0 }, func() string { return "no new index" })

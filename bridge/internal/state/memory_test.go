@@ -12,8 +12,8 @@ import (
 	"github.com/tidewire/tidewire/bridge/internal/state"
 )
 
-// A topic that fits takes most of the memory for indexes, and another is far too large. The first used to lose its
-// state for good, because it was the largest when the memory was full.
+// One topic takes most of the index memory but fits, and another is far too large. The first must not lose its state
+// for good just because it is the largest at the moment when memory runs out.
 func TestOversizedTopicDisablesNoOtherState(t *testing.T) {
 	for _, grows := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
@@ -38,7 +38,7 @@ func TestOversizedTopicDisablesNoOtherState(t *testing.T) {
 			expose("fits")
 			time.Sleep(time.Minute)
 			expose("large")
-			if time.Sleep(time.Minute); grows { // both have a state, so the first is without one for a while
+			if time.Sleep(time.Minute); grows { // Both states are established, so the first one is disabled for a while.
 				write("large", 700, 100*time.Millisecond)
 				time.Sleep(2 * state.PolicyCheckInterval)
 			}
@@ -49,7 +49,8 @@ func TestOversizedTopicDisablesNoOtherState(t *testing.T) {
 	}
 }
 
-// The node that takes a user's publishes has more memory than the coordinator, which used to lose the state.
+// The node that receives a user's publishes has more memory than the coordinator. The coordinator must enforce its own
+// quota, or its state would be disabled.
 func TestOneUserCannotFillTheIndexOfASmallerNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k, raft := NewKafka(), NewRaft()
@@ -69,7 +70,7 @@ func TestOneUserCannotFillTheIndexOfASmallerNode(t *testing.T) {
 	})
 }
 
-// An edge node used to take all of its voter's index before it found that it has no room for it.
+// An edge node aborts the transfer of its voter's index as soon as that exceeds its memory.
 func TestSmallEdgeStopsTakingAnIndex(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.k.Do(func() {
@@ -88,7 +89,7 @@ func TestSmallEdgeStopsTakingAnIndex(t *testing.T) {
 	})
 }
 
-// Each of a topic's two indexes would fit alone. The node must not read it again and again.
+// Each of a topic's two indexes would fit alone, but not both. The node must not keep retrying the build.
 func TestTopicThatIsTooLargeIsReadOnce(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.k.Do(func() {
@@ -106,8 +107,8 @@ func TestTopicThatIsTooLargeIsReadOnce(t *testing.T) {
 	})
 }
 
-// No topic has enough new records to wake its writer, and together they have more than may wait. They used to be dropped,
-// and fetched again.
+// No single topic buffers enough records to wake its writer, but together they would overflow the node's buffer. The
+// writers must wake anyway, so that no record is dropped and fetched again.
 func TestManyBusyTopicsAreFetchedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k, topics := NewKafka(), map[string]bridge.TopicMeta{}
@@ -132,7 +133,7 @@ func TestManyBusyTopicsAreFetchedOnce(t *testing.T) {
 	})
 }
 
-// A topic that was too large is created again, between two listings.
+// A topic that was too large is deleted and recreated between two metadata refreshes. The new topic must get a state.
 func TestRecreatedTopicIsNotDisabled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := NewKafka()
@@ -155,7 +156,8 @@ func TestRecreatedTopicIsNotDisabled(t *testing.T) {
 	})
 }
 
-// A mapping comes back when there is room for it beside its source, which is in memory already.
+// A disabled mapping is enabled again when there is room for it. Its source topic's index is already in memory, and
+// must not be counted twice.
 func TestDisabledMappingComesBack(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		for i := range 130 {
@@ -171,7 +173,8 @@ func TestDisabledMappingComesBack(t *testing.T) {
 	})
 }
 
-// What a page by change leaves in the index must not cost a topic that just fits its state.
+// A page in order of change caches a change list in the index. That extra memory must not disable the state of a topic
+// that only just fits.
 func TestPagesByChangeDisableNoState(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.k.Do(func() {

@@ -21,7 +21,7 @@ import (
 type stateReaderModel struct {
 	held      map[string]string
 	at, whole bridge.Position
-	fresh     bool // it started without a state, and has not read all of it yet
+	fresh     bool // fresh means that the client started without a state, and has not read all of it yet.
 }
 
 // follow requests the state once, and reads it until stop returns true. It reports whether it got
@@ -86,11 +86,11 @@ func TestStateModel(t *testing.T) {
 	}
 }
 
-// modelMappings have subjects that the clients of the model follow, besides the topic itself.
+// modelMappings are the mappings whose states the model's clients follow, in addition to the topic itself.
 var modelMappings = []string{"by-customer+state=orders:${value.c}/${key}", "by-member+state=orders:${value.m[*]}/${key}"}
 
-// subjects returns the state of a mapped topic, for a state of its source: the same records under
-// their new keys.
+// subjects returns the expected state of a mapping for a given state of its source topic: the same values, keyed by
+// subject.
 func subjects(t *testing.T, m *bridge.Mapping, state map[string]string) map[string]string {
 	out := map[string]string{}
 	for key, value := range state {
@@ -105,7 +105,7 @@ func subjects(t *testing.T, m *bridge.Mapping, state map[string]string) map[stri
 	return out
 }
 
-// A follower has a state, and applies every record that its node shows to readers.
+// A follower starts from a complete state, and then applies every live record that its node delivers.
 type follower struct {
 	n    *Node
 	tp   bridge.TopicPartition
@@ -159,7 +159,7 @@ func stateModel(t *testing.T, r *rand.Rand) {
 		}
 		mappings = append(mappings, m)
 	}
-	var seen []*arrivals // what each node has shown
+	var seen []*arrivals // seen has the live records that each node has delivered.
 	withMappings := func(c *bridge.Config) {
 		a := &arrivals{list: map[bridge.TopicPartition][]bridge.ReplayedRecord{}}
 		seen = append(seen, a)
@@ -217,7 +217,7 @@ func stateModel(t *testing.T, r *rand.Rand) {
 		}
 	}
 	for i := range 300 {
-		if i == 100 { // this node does not know earlier deletions
+		if i == 100 { // A second node joins, which does not know the earlier deletions.
 			time.Sleep(time.Second)
 			for range 5 {
 				k.Compact(tp, nodes[0].Next(tp), r)
@@ -226,7 +226,7 @@ func stateModel(t *testing.T, r *rand.Rand) {
 			n := raft.AddNode(t, k, "n2", withState, withMappings)
 			n.TopicsChanged(TopicMap("orders", 1, 1))
 			raft.Join(t, n, nodes[0])
-			for range 5 { // while the node reads older records
+			for range 5 { // These records arrive while the node is still reading older ones.
 				write()
 				time.Sleep(time.Millisecond)
 			}
@@ -253,7 +253,7 @@ func stateModel(t *testing.T, r *rand.Rand) {
 			clients[c].follow(t, nodes[r.IntN(len(nodes))], query(c), func() bool { step(); return r.IntN(3) == 0 })
 		}
 	}
-	time.Sleep(time.Minute) // until the nodes have noticed everything
+	time.Sleep(time.Minute) // This gives the nodes time to notice all changes.
 	synctest.Wait()
 	for i, f := range followers {
 		if held, ok := f.state(t); ok && !maps.Equal(held, wanted(i)) {

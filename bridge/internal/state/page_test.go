@@ -14,8 +14,8 @@ import (
 	. "github.com/tidewire/tidewire/bridge/internal/bridgetest"
 )
 
-// Lists of keys, one after the other, have each key of the state once and in order. The second
-// topic is longer than one turn with the lock, and begins with more deleted keys than one list passes.
+// Consecutive pages must contain each key of the state exactly once and in order. The second topic has more keys than a
+// walk visits under one lock, and begins with more tombstones than one page may skip.
 func TestStateKeysAgainstTheLog(t *testing.T) {
 	for _, size := range []struct{ keys, marks, most int }{{60, 0, 7}, {15_000, 66_000, 4500}} {
 		const partitions = 3
@@ -89,7 +89,7 @@ func TestStateKeysAgainstTheLog(t *testing.T) {
 	}
 }
 
-// allKeys asks for one list after the other. With ByChange it returns one partition after the other.
+// allKeys reads all pages of a query. With ByChange the result is sorted by partition first.
 func allKeys(t *testing.T, n *Node, q bridge.KeyQuery) (all []bridge.ListedKey, total int) {
 	t.Helper()
 	for {
@@ -118,7 +118,7 @@ func allKeys(t *testing.T, n *Node, q bridge.KeyQuery) (all []bridge.ListedKey, 
 	}
 }
 
-// A page of a mapping has its keys, without those that a record has left.
+// A page of a mapping has the current subjects, and not those that a record had earlier.
 func TestStateKeysOfAMapping(t *testing.T) {
 	k := NewKafka()
 	k.Write(Orders0, "o1", `{"c":7}`, `{"c":8}`)
@@ -138,7 +138,8 @@ func TestStateKeysOfAMapping(t *testing.T) {
 	if got := stateOfKeys(t, n, bridge.TopicPartition{Topic: "mine"}, "7/o3", "7/o1"); !slices.Equal(got, []string{`7/o3={"c":7,"new":true}`}) {
 		t.Errorf("the records are %q", got)
 	}
-	stateOfKeys(t, n, bridge.TopicPartition{Topic: "mine"}) // as a page waits for the index
+	// A page calls it without keys to wait for the index, which must not be counted.
+	stateOfKeys(t, n, bridge.TopicPartition{Topic: "mine"})
 	if served, _ := n.StatesServed(); served != 1 {
 		t.Errorf("%d states were counted, want 1", served)
 	}
@@ -161,7 +162,7 @@ func stateOfKeys(t *testing.T, n *Node, tp bridge.TopicPartition, names ...strin
 	return read
 }
 
-// A key that changes while a page by change waits for its turn used to be on no page.
+// A key that changes while a page in order of change waits for its scan permit must still be on that page.
 func TestPageByChangeHasAKeyThatHasJustChanged(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
@@ -180,7 +181,7 @@ func TestPageByChangeHasAKeyThatHasJustChanged(t *testing.T) {
 	})
 }
 
-// Such queries used to panic.
+// Malformed queries must return an error instead of causing a panic.
 func TestStateKeysWithOddQueries(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()

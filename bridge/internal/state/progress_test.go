@@ -11,7 +11,7 @@ import (
 	"github.com/tidewire/tidewire/bridge"
 )
 
-// A long build says how far it is, in the node's status and in its log.
+// A long build reports its progress in the node's status and in its log.
 func TestBuildShowsItsProgress(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()

@@ -15,8 +15,8 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// State returns which records a query selects, without reading them. It waits until the topic's
-// index is built. The errors are *port.NoStateError, port.ErrStateForgotten, port.ErrTooManyKeys and
+// State runs a query against the index, and returns the list of matching records without reading them. It waits until
+// the topic's index is built. The errors are *port.NoStateError, port.ErrStateForgotten, port.ErrTooManyKeys and
 // *port.UnavailableError.
 func (s *Service) State(ctx context.Context, q port.StateQuery) (*port.State, error) {
 	return s.query(ctx, q, func(keys *keyindex.Index) *keyindex.View {
@@ -31,12 +31,12 @@ func (s *Service) State(ctx context.Context, q port.StateQuery) (*port.State, er
 func (s *Service) StateOfKeys(ctx context.Context, tp port.TopicPartition, keys [][]byte) (*port.State, error) {
 	keys = slices.SortedFunc(slices.Values(keys), bytes.Compare)
 	keys = slices.CompactFunc(keys, bytes.Equal)
-	// A caller without keys only waits for the index, which does not count as a client's request.
+	// A call without keys only waits for the index, so the metrics do not count it as a client's request.
 	q := port.StateQuery{TP: tp, Most: math.MaxInt, Again: len(keys) == 0}
 	return s.query(ctx, q, func(all *keyindex.Index) *keyindex.View { return all.ViewKeys(keys...) })
 }
 
-// A selector selects the keys of a query. It is called with the lock of the index held.
+// A selector takes a snapshot of the keys that a query asks for. It is called with the index's lock held.
 type selector func(*keyindex.Index) *keyindex.View
 
 func (s *Service) query(ctx context.Context, q port.StateQuery, selectKeys selector) (*port.State, error) {
@@ -48,7 +48,8 @@ func (s *Service) query(ctx context.Context, q port.StateQuery, selectKeys selec
 	if err != nil {
 		return nil, err
 	}
-	// The reader goes on in the cache after its list, and the cache is behind the index until it is filled.
+	// After the list, the reader continues from the record cache. That lags behind the index until its initial fill is
+	// complete, so the query waits for it.
 	select {
 	case <-p.Ready():
 	case <-ctx.Done():
@@ -57,7 +58,7 @@ func (s *Service) query(ctx context.Context, q port.StateQuery, selectKeys selec
 
 	list := &stateList{querySnapshot: m, partition: p, borrow: q.Borrow}
 	p.View(func(l *ledger.Ledger) {
-		if m.generation.ctx.Err() != nil { // the ledger may be of another log than the keys (invariant 3)
+		if m.generation.ctx.Err() != nil { // The ledger may now describe another log than the keys do (invariant 3).
 			err = errIndexedAgain(q.TP)
 		} else if !list.setOffsets(l, q) {
 			err = port.ErrStateForgotten
@@ -66,8 +67,8 @@ func (s *Service) query(ctx context.Context, q port.StateQuery, selectKeys selec
 	if err != nil {
 		return nil, err
 	}
-	// A reader that has its changes in the cache needs no rows. But if keys have rivals, only the rows show
-	// whether those changes are enough.
+	// A reader whose missing changes are all in the cache needs no rows. But if keys have conflicting records, only the
+	// index's rows show whether those changes are enough.
 	if !q.Cached || m.index.Contested() {
 		list.result, err = m.keys.List(list.query, nil)
 		if err != nil {
@@ -93,14 +94,14 @@ func errIndexedAgain(tp port.TopicPartition) error {
 	return replica.Unavailable(fmt.Errorf("the state of %v is being indexed again", tp))
 }
 
-// The values of the last argument of await.
+// These name the values of await's last argument.
 const (
 	forEdgeNode = true
 	forClient   = false
 )
 
-// await waits until a round serves a partition, and returns it with the partition's index. An edge node
-// also gets the index of a topic that has no state of its own, because the topic's mappings need it.
+// await waits until a generation serves a partition, and returns that generation and the partition's index. An edge
+// node gets a topic's index even if only the topic's mappings have a state, because they need that index.
 func (s *Service) await(ctx context.Context, p *partition, isEdgeNode bool) (*generation, *index, error) {
 	if p.From != p.TP && !p.MappedWithState() {
 		return nil, nil, &port.NoStateError{Reason: reasonStatelessMapping}
@@ -137,10 +138,12 @@ func (s *Service) await(ctx context.Context, p *partition, isEdgeNode bool) (*ge
 	}
 }
 
-// resumeTimeout is how long a resume waits for Kafka, and then for this node, if keys have rivals.
+// resumeTimeout limits each of the two waits of a resume when keys have conflicting records: for Kafka's end offsets,
+// and for this node to reach them.
 const resumeTimeout = 500 * time.Millisecond
 
-// snapshotForQuery returns the keys of a query as they are now, or as they were for q.With.
+// snapshotForQuery returns a snapshot of the query's keys, or the snapshot that q.With already has. It returns
+// port.ErrStateForgotten if the reader resumes and must resync.
 func (s *Service) snapshotForQuery(ctx context.Context, p *partition, q port.StateQuery, selectKeys selector) (*querySnapshot, error) {
 	if q.With != nil {
 		with, ok := q.With.List.(*stateList)
@@ -153,9 +156,8 @@ func (s *Service) snapshotForQuery(ctx context.Context, p *partition, q port.Sta
 		return nil, err
 	}
 	if q.Held != nil && x.Contested() {
-		// The node that served the reader before may have left out a record because of a newer rival, which
-		// the reader has yet to get. The reader's positions do not show this, so this node first tries to
-		// catch up with Kafka.
+		// The reader's previous node may have withheld a record because a newer, conflicting one wins, which the reader
+		// has yet to get. The reader's positions do not show this, so this node first tries to catch up with Kafka.
 		if bounds, err := g.fetchBounds(resumeTimeout); err == nil {
 			g.awaitBounds(bounds, resumeTimeout)
 		}
@@ -174,8 +176,9 @@ func (s *Service) snapshotForQuery(ctx context.Context, p *partition, q port.Sta
 	}, nil
 }
 
-// setOffsets turns the positions of a query into offsets, and sets the list's query, topic and head. It
-// returns false if the index may lack the mark of a key that the reader holds.
+// setOffsets translates the positions of a query into offsets, and sets the list's query, topic and head. It returns
+// false if the reader needs the whole state, because its position is unknown or the index may lack the tombstone of a
+// key that it has.
 func (s *stateList) setOffsets(l *ledger.Ledger, q port.StateQuery) bool {
 	part := s.keys.Progress(q.TP.Partition)
 	s.topic = l.Topic()
@@ -184,8 +187,8 @@ func (s *stateList) setOffsets(l *ledger.Ledger, q port.StateQuery) bool {
 
 	var zero port.Position
 	if q.After == zero && q.Whole == zero {
-		// A new reader needs no marks, unless this partition was added while it read the others: then it may
-		// hold keys that were deleted here.
+		// A new reader needs no tombstones. The exception is a partition that was added while the reader was reading
+		// the others: it may then have got keys that were deleted in this one.
 		if q.Again {
 			s.query.TombstonesFrom = 0
 		}
@@ -205,18 +208,18 @@ func (s *stateList) setOffsets(l *ledger.Ledger, q port.StateQuery) bool {
 	case q.Whole != zero:
 		whole, known := l.StateNext(q.Whole)
 		s.query.TombstonesFrom = max(from, whole)
-		// Begun is after Next while the node is behind Kafka. The reader has got its keys from this index,
-		// so it needs no mark that the index lacks for that reason.
+		// CompleteFrom is beyond Next while the node lags behind Kafka. The reader got its keys from this index, so it
+		// cannot need a tombstone that the index has not reached yet.
 		return known && s.query.TombstonesFrom >= max(part.EvictedBefore, min(part.CompleteFrom, part.Next))
 	case q.Cached:
-		// The cache has the deletions. But those of a mapping are made from the index, so before Begun they
-		// may lack subjects that the reader has got on another node.
+		// The cache has the deletions. But a mapping's deletions are generated from the index, so before CompleteFrom
+		// they may lack subjects that the reader got from another node.
 		return !s.partition.MappedWithState() || from >= part.CompleteFrom || q.Held == nil
 	}
 	return q.After.Epoch > 0 && from >= max(part.EvictedBefore, part.CompleteFrom)
 }
 
-// asState returns the list as readers get it.
+// asState wraps the list in the port.State that readers get.
 func (s *stateList) asState(tp port.TopicPartition) *port.State {
 	state := port.StateOf(tp, s.topic, s.head, s)
 	state.Ranks = s.index
@@ -226,8 +229,8 @@ func (s *stateList) asState(tp port.TopicPartition) *port.State {
 	if s.generation.voter() != nil {
 		state.Ask = s.prefetchRows
 	}
-	// Settings go into ETags. They are named only if the encoder does not know them all, so that most
-	// topics keep the ETags that earlier releases gave.
+	// The settings hash goes into HTTP ETags. It is set only if there are settings that the encoder does not already
+	// cover, so that most topics keep the ETags of earlier releases.
 	d := s.generation.decoding
 	if d.Name != "" || s.index.mapping != nil || d.KeysWithSchema {
 		state.Settings = s.index.settingsHashFor(s.generation.isRevised())

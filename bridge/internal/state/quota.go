@@ -7,11 +7,12 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// A user who may publish could fill the indexes' memory with new keys, and the topic would lose its state for
-// everybody. So each user has a share: that user's keys may take only as many bytes as are still free.
+// This file enforces a per-user quota on the memory of the indexes. Without it, a user who may publish could fill that
+// memory with new keys, and the topic's state would be disabled for everybody. A user's keys may take at most as many
+// bytes as are still free.
 
-// IsOverShare reports whether a publish could make the indexes grow, and its user has no share left.
-// req is as Kafka will get it.
+// IsOverShare reports whether a publish must be rejected because it could grow the indexes and its user is over quota.
+// req must have its key and value encoded as Kafka will get them.
 func (s *Service) IsOverShare(ctx context.Context, tp port.TopicPartition, req *port.PublishRequest) bool {
 	t := s.tableOf(tp.Topic)
 	switch {
@@ -19,20 +20,21 @@ func (s *Service) IsOverShare(ctx context.Context, tp port.TopicPartition, req *
 		return false
 	case !t.decoding.KeysWithSchema:
 		return t.mayGrow(req.Key, req.Value) && !s.isWithinQuota(req.User)
-	case s.isWithinQuota(req.User): // checked first, so that only users without a share wait for the registry
+	case s.isWithinQuota(req.User):
+		// This is checked first, so that only users who are over quota wait for the schema registry.
 		return false
 	}
 	schemas := s.replica.Schemas()
 	find, cancel := schemas.FindOrAsk(ctx, s.replica.GroupOf(tp), tp.Topic)
 	defer cancel()
 	key := schemas.TextKeys(find, []port.Record{{Key: req.Key}})[0]
-	if key == nil { // it cannot be decoded now, but may become a new key later
+	if key == nil { // The key cannot be decoded now, but may turn out to be a new key later.
 		return true
 	}
 	return t.mayGrow(key, req.Value)
 }
 
-// mayGrow reports whether a record may add a key, or a subject of a mapping.
+// mayGrow reports whether a record may add a key to the topic's index, or a subject to a mapping's.
 func (t *table) mayGrow(key, value []byte) bool {
 	known := false
 	t.indexes[0].update(func(keys *keyindex.Index) { known = keys.Has(key) })
@@ -41,12 +43,12 @@ func (t *table) mayGrow(key, value []byte) bool {
 
 func (s *Service) isWithinQuota(user string) bool {
 	free := s.freeMemory()
-	if free >= s.memoryLimit()/2 { // more is free than all users have together
+	if free >= s.memoryLimit()/2 { // More memory is free than all users together have taken.
 		return true
 	}
 	if user == "" {
-		// Records do not show whether an anonymous client has written them. So these clients may publish
-		// until only an eighth of the indexes' memory is free.
+		// Records do not show that an anonymous client wrote them, so these clients' keys cannot be counted. They may
+		// publish until only an eighth of the indexes' memory is free.
 		return s.memoryLimit()/8 <= free
 	}
 	var held int64

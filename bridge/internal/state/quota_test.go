@@ -17,7 +17,7 @@ func longOrder(i int) bridge.PublishRequest {
 	return bridge.PublishRequest{Topic: "orders", Key: fmt.Append(nil, i, strings.Repeat("x", 2000)), Value: []byte(`{"c":"eve"}`), User: "eve"}
 }
 
-// useUpShare publishes long orders until they are refused.
+// useUpShare publishes orders with long keys until the user is over quota.
 func useUpShare(t *testing.T, n *Node) {
 	t.Helper()
 	for i := range 400 {
@@ -31,8 +31,8 @@ func useUpShare(t *testing.T, n *Node) {
 	t.Error("she is never refused")
 }
 
-// A user repeats a publish after her share is used up. She used to be told that nothing was written, though Kafka had
-// the record or was about to get it.
+// A user retries a publish after she has gone over quota. If Kafka has the record or is about to get it, she must get
+// the result of the first attempt, and not an error that says that nothing was written.
 func TestRetryOverTheQuotaGetsItsAnswer(t *testing.T) {
 	for _, full := range []string{"the node that takes it", "the coordinator"} {
 		t.Run(full, func(t *testing.T) {
@@ -95,8 +95,8 @@ func TestRetryOverTheQuotaGetsItsAnswer(t *testing.T) {
 	}
 }
 
-// The coordinator has less memory than the node that takes the publishes, and gets their keys encoded. It used to let
-// them pass, and lost the state.
+// The coordinator has less memory than the node that receives the publishes, and gets their keys encoded with a schema.
+// It must decode them to enforce the quota, or its state would be disabled.
 func TestOneUserCannotFillTheIndexWithSchemaKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k, raft, keys := NewKafka(), NewRaft(), WithSchemaKeys(NewSchemaRegistry("A"))

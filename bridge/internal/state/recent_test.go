@@ -9,7 +9,8 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// A ledger pauses for a writer that is late, but not for one that is gone, nor for another partition's.
+// An applier pauses when its partition's writer lags. It does not pause once the buffer has overflowed, or for the
+// backlog of another partition.
 func TestPause(t *testing.T) {
 	var all atomic.Int64
 	q, quiet, next, value := newRecentBatches(&all, 0), newRecentBatches(&all, 0), port.Offset(0), make([]byte, 1<<20)

@@ -11,17 +11,17 @@ import (
 	"github.com/tidewire/tidewire/bridge/internal/replica"
 )
 
-// This file starts and stops tables, so that they agree with the decisions of topics.go.
+// This file starts and stops tables, so that the running tables match the decisions made in topics.go.
 
-// A wantedTable is what the decisions say about a topic in Kafka.
+// A wantedTable is the desired configuration of the table for one Kafka topic.
 type wantedTable struct {
-	mappings        []*mapping.Mapping // those that have a state
-	deleteRetention time.Duration      // only a default if policy is policyNotReported
+	mappings        []*mapping.Mapping // mappings has the topic's mappings that have a state.
+	deleteRetention time.Duration      // deleteRetention is only a default if policy is policyNotReported.
 	policy          cleanupPolicy
 }
 
-// reconcile makes the tables and files agree with the decisions, and the rounds with the partitions.
-// wg waits for the tables that it starts.
+// reconcile starts and stops tables to match the decisions, ends generations whose topic has another number of
+// partitions, and deletes the files of topics without a state. The tables that it starts run in wg.
 func (s *Service) reconcile(ctx context.Context, wg *sync.WaitGroup) {
 	catalog := s.replica.Catalog()
 	s.mu.Lock()
@@ -42,9 +42,8 @@ func (s *Service) reconcile(ctx context.Context, wg *sync.WaitGroup) {
 	}
 }
 
-// wanted returns the tables that there should be, by their topics in Kafka. possible has these topics,
-// and those that may yet get a table. Both are nil before Kafka has listed its topics. The caller
-// holds mu.
+// wanted returns the tables that should be running, by Kafka topic. possible has these topics, plus the undecided ones
+// that may still get a table. Both are nil until Kafka has listed its topics. The caller holds mu.
 func (s *Service) wanted(catalog replica.Catalog) (tables map[string]*wantedTable, possible map[string]bool) {
 	if !isClosed(s.replica.Listed()) {
 		return nil, nil
@@ -70,8 +69,8 @@ func (s *Service) wanted(catalog replica.Catalog) (tables map[string]*wantedTabl
 	return tables, possible
 }
 
-// replaceTables stops the tables that are not wanted, and starts those that are missing. A table never
-// gains or loses an index: a new table takes its place. The caller holds mu.
+// replaceTables stops the tables that are not wanted, and starts those that are missing. A table's set of indexes is
+// fixed, so a table whose mappings have changed is replaced by a new one. The caller holds mu.
 func (s *Service) replaceTables(ctx context.Context, wg *sync.WaitGroup, wanted map[string]*wantedTable) {
 	isFor := func(x *index, m *mapping.Mapping) bool { return x.mapping == m }
 	for topic, t := range s.tables {
@@ -89,8 +88,9 @@ func (s *Service) replaceTables(ctx context.Context, wg *sync.WaitGroup, wanted 
 	}
 }
 
-// releasePartitions stops partitions from waiting for indexes that will not come. Readers of a mapping whose
-// state was refused get its live records, and a topic without a table keeps no recent ones. The caller holds mu.
+// releasePartitions stops partitions from waiting for indexes that will not be built. A mapping whose state is disabled
+// starts delivering live records without an index, and a topic without a table stops buffering recent batches. The
+// caller holds mu.
 func (s *Service) releasePartitions(catalog replica.Catalog, possible map[string]bool) {
 	for of := range catalog.Partitions() {
 		p := tapOf(of)
@@ -106,8 +106,8 @@ func (s *Service) releasePartitions(catalog replica.Catalog, possible map[string
 	}
 }
 
-// start runs a table, after the one before it has released the partitions and the file. The caller
-// holds mu.
+// start runs a table in a new goroutine, once the topic's previous table has released the partitions and the file. The
+// caller holds mu.
 func (s *Service) start(ctx context.Context, wg *sync.WaitGroup, t *table) {
 	before := s.stopped[t.topic]
 	delete(s.stopped, t.topic)
@@ -119,11 +119,11 @@ func (s *Service) start(ctx context.Context, wg *sync.WaitGroup, t *table) {
 		}
 		t.run(ctx)
 		close(t.done)
-		s.Changed() // reconcile could not remove the file while it was open
+		s.Changed() // reconcile runs again, because it could not delete the file while that was open.
 	})
 }
 
-// stop makes a table end, and does not wait for that. The caller holds mu.
+// stop tells a table to stop, and does not wait for it. The caller holds mu.
 func (s *Service) stop(t *table) {
 	t.stop()
 	if s.tables[t.topic] == t {

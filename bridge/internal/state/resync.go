@@ -9,41 +9,44 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// A resyncPoint decides which clients that resume must get the whole state of a topic or mapping.
+// A resyncPoint decides which resuming clients must resync, that is, get the whole state of a topic or mapping instead
+// of only the changes.
 //
-// A client's vector (its position in each partition) says which records it has got. It does not say whether
-// the client has learned of a change that has no record, or with which settings it got them. So after such a
-// change a node doubts every client that resumes. Other nodes may notice the change a little later, so the
-// doubt stays open for a while. Then it closes at the partitions' heads: a client with any later position was
-// connected afterwards, and was told if it had to be.
+// Some changes of a state have no record in the log: retention deletes a key, or the settings change. A client's
+// positions do not show whether it has learned of such a change. So the node opens the resync point, and while that is
+// open every resuming client must resync. It stays open for a few seconds, because other nodes may notice the change a
+// little later. Then it closes at the current head of each partition. A client with a later position in any partition
+// was connected after that, and has been notified if necessary. All other clients must still resync.
 //
-// The zero doubt covers nobody. The lock of its index guards it, and it is saved in the note.
+// The zero value makes no client resync. The lock of its index guards it, and it is saved in the manifest.
 type resyncPoint struct {
 	IsOpen bool `json:"Open"`
-	// Heads has each partition's head at the time when the doubt last closed. Copies of the doubt share the
-	// slice, so it is never changed in place.
+	// Heads has the position of each partition's last record at the time when the resync point last closed. Copies of
+	// the struct share the slice, so it is never changed in place.
 	Heads []port.Position `json:"Heads"`
-	// SettingsChangedAt is the last change of the settings on any node that this one knows of, in Unix
-	// milliseconds, or 0.
+	// SettingsChangedAt is the time of the latest change of settings on any node, as far as this node knows, in Unix
+	// milliseconds. It is 0 if there was none.
 	SettingsChangedAt int64 `json:"Changed,omitempty"`
 
-	openUntil time.Time // when it may close
+	openUntil time.Time // openUntil is the earliest time at which the resync point may close.
 }
 
-// resyncOpenTime is how long a raised doubt covers every client that resumes. Nodes look at retention and
-// compare their settings every watchInterval, so within this time the others have noticed the same change.
+// resyncOpenTime is how long a resync point stays open. Nodes check retention and compare their settings every
+// watchInterval, so within this time the other nodes have noticed the same change.
 const resyncOpenTime = 3 * watchInterval
 
-// open opens the doubt, or keeps it open for longer.
+// open opens the resync point, or extends the time for which it stays open.
 func (p *resyncPoint) open() {
 	p.IsOpen = true
 	p.openUntil = time.Now().Add(resyncOpenTime)
 }
 
-// noteSettingsChange notes that some node's settings changed at the time changed. This node has compared its settings with
-// the others' since comparesSince; both times are in Unix milliseconds. If the change is new to the doubt and
-// not later than comparesSince, the node has missed it. The settings may have been changed back since, and
-// then nothing else shows the change. So learn raises the doubt, and returns true.
+// noteSettingsChange records that some node's settings changed at the time changed. This node has been comparing its
+// settings with the others' since comparesSince. Both times are in Unix milliseconds.
+//
+// If the change was unknown so far and is not later than comparesSince, this node has missed it. The settings may have
+// been changed back since, in which case no comparison would reveal it. So the method opens the resync point, and
+// returns true.
 func (p *resyncPoint) noteSettingsChange(changed, comparesSince int64) (missed bool) {
 	missed = changed > p.SettingsChangedAt && changed <= comparesSince
 	if missed {
@@ -53,10 +56,10 @@ func (p *resyncPoint) noteSettingsChange(changed, comparesSince int64) (missed b
 	return missed
 }
 
-// mayClose reports whether the doubt is open and its time is over.
+// mayClose reports whether the resync point is open and has been for long enough.
 func (p *resyncPoint) mayClose() bool { return p.IsOpen && time.Now().After(p.openUntil) }
 
-// close closes the doubt at the heads of all partitions.
+// close closes the resync point at the given heads, which are indexed by partition.
 func (p *resyncPoint) close(heads []port.Position) {
 	p.IsOpen = false
 	p.Heads = heads
@@ -64,7 +67,7 @@ func (p *resyncPoint) close(heads []port.Position) {
 
 func (p *resyncPoint) wasNeverOpened() bool { return !p.IsOpen && p.Heads == nil }
 
-// covers reports whether a client with these positions must get the whole state.
+// covers reports whether a client that resumes from these positions must resync.
 func (p *resyncPoint) covers(held map[int32]port.Position) bool {
 	if p.IsOpen || p.Heads == nil {
 		return p.IsOpen
@@ -77,7 +80,8 @@ func (p *resyncPoint) covers(held map[int32]port.Position) bool {
 	return true
 }
 
-// merge makes the doubt cover the clients of another too: a saved one, or that of an edge node's voter.
+// merge extends the resync point to also cover the clients that another one covers. The other one comes from the disk
+// store, or from an edge node's voter.
 func (p *resyncPoint) merge(other resyncPoint) {
 	if other.IsOpen {
 		p.open()
@@ -108,7 +112,7 @@ func (x *index) currentResyncPoint() resyncPoint {
 	return x.resync
 }
 
-// closeResyncPoint closes the doubt of an index if its time is over.
+// closeResyncPoint closes the resync point of an index if it has been open for long enough.
 func (g *generation) closeResyncPoint(x *index) {
 	if p := x.currentResyncPoint(); !p.mayClose() || g.ctx.Err() != nil {
 		return
@@ -121,7 +125,7 @@ func (g *generation) closeResyncPoint(x *index) {
 			}
 		})
 	}
-	// The order of locks forbids holding mu while the heads are read, so the doubt may have been raised again.
+	// The lock order forbids holding mu while the heads are read, so the resync point may have been opened again since.
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if x.resync.mayClose() && g.ctx.Err() == nil {

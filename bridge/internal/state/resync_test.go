@@ -6,7 +6,7 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// An edge node with an old doubt gets its voter's newer one, or the other way round.
+// An edge node merges its own resync point with its voter's, and either of them may be the newer one.
 func TestMergedResyncPointCoversTheClientsOfBoth(t *testing.T) {
 	at := func(seqno port.Seqno) port.Position { return port.Position{Epoch: 1, Seqno: seqno} }
 	older, newer := resyncPoint{Heads: []port.Position{at(5)}}, resyncPoint{Heads: []port.Position{at(9), at(3)}}

@@ -8,16 +8,17 @@ import (
 	"github.com/tidewire/tidewire/internal/fairsem"
 )
 
-// Release 01220a2f read some records of a format wrongly, such as the keys of MongoDB. A table is revised if
-// it has had such a record. Towards that release's files and nodes, it then counts as having other settings.
-// So its indexes are built again from the copy, and clients get their whole lists. Most tables are not
-// revised, and their clients notice nothing of an upgrade.
+// This file handles upgrades from release 01220a2f, which decoded some records of a record format wrongly, such as the
+// keys of MongoDB. A table is "revised" if it has met a record that is now decoded differently. Compared with that
+// release's files and nodes, a revised table then has another settings hash. So its indexes are rebuilt from the disk
+// store, and its clients resync. Most tables are not revised, and their clients notice nothing of the upgrade.
 //
-// Among newer nodes it makes no difference. They need not agree on it: one may have started after
-// compaction had removed the record.
+// Among newer nodes the flag does not affect the comparison of settings. They need not agree on it, because one of them
+// may have started after Kafka's log compaction had removed the record.
 
-// revisionSentinel is a name that no index can have. Among the hashes that a node reports, it says that the node
-// is newer than that release. Among the changes in an answer, it says that all nodes are.
+// revisionSentinel is a name that no index can have, used as a flag in the comparison of settings. Among the hashes
+// that a node reports, it means that the node is newer than release 01220a2f. In the leader's response it means that
+// all nodes are.
 const revisionSentinel = "/revision"
 
 func (t *table) mayBeRevised() bool { return t.decoding.Format.Revised != nil }
@@ -26,7 +27,7 @@ func (t *table) isRevised() bool {
 	return t.mayBeRevised() && (t.wasRevised.Load() || t.decoding.Format.Revised())
 }
 
-// settingsHashFor returns the hash of the index's settings, for a table that is revised or not.
+// settingsHashFor returns the index's settings hash, which differs if the table is revised.
 func (x *index) settingsHashFor(revised bool) uint64 {
 	if revised {
 		return x.settingsHash + 1
@@ -34,13 +35,14 @@ func (x *index) settingsHashFor(revised bool) uint64 {
 	return x.settingsHash
 }
 
-// checkRevision sets Revised in a note of that release, if the file's rows show it or some are missing.
-// The saved indexes then do not match the note.
+// checkRevision examines a file that release 01220a2f wrote. It sets Revised in the manifest if a stored row is now
+// decoded differently, or if rows are missing so that this cannot be ruled out. The settings hashes of the saved
+// indexes then no longer match, so the indexes are rebuilt.
 func (g *generation) checkRevision(f *rowfile.File, m *manifest) error {
 	if m.KnowsRevision || m.Indexes == nil || !g.mayBeRevised() {
 		return nil
 	}
-	if f.Header().Chunks[g.topic] == 0 { // the copy had an outage
+	if f.Header().Chunks[g.topic] == 0 { // The disk store had an outage, and has no rows to check.
 		m.Revised = true
 		return nil
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// releasedPeers report settings as release 01220a2f does.
+// releasedPeers reports settings as release 01220a2f does, without the revision sentinel.
 type releasedPeers struct{ statePeers }
 
 func (p releasedPeers) CompareSettings(ctx context.Context, to bridge.NodeID, own port.StateSettings) (port.ComparedSettings, error) {
@@ -31,7 +31,7 @@ func withConverter(c *bridge.Config, revised func() bool, ofKey4 func() string) 
 	c.Formats = func(string) *port.RecordFormat { return format }
 }
 
-// garbling is a node that makes x of the key 4.
+// garbling configures a node that, like release 01220a2f, decodes a key wrongly: it turns the key 4 into x.
 func garbling(c *bridge.Config) {
 	withConverter(c, nil, func() string { return "x" })
 	c.Peers = releasedPeers{c.Peers.(statePeers)}
@@ -45,7 +45,8 @@ func upgraded(c *bridge.Config) {
 	})
 }
 
-// An upgrade corrects the keys from the disk alone, and only once.
+// An upgrade corrects wrongly decoded keys from the disk store alone, without reading Kafka, and makes clients resync
+// only once.
 func TestRevisionOfStoredKeys(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.order(0, "4", "ben")
@@ -70,7 +71,7 @@ func TestRevisionOfStoredKeys(t *testing.T) {
 	})
 }
 
-// Apps move between old and new nodes without a new list, until these read a record differently.
+// Clients move between old and new nodes without a resync, until the nodes decode some record differently.
 func TestRevisionBesideAnOlderNode(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()

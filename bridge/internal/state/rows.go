@@ -10,10 +10,10 @@ import (
 	"github.com/tidewire/tidewire/internal/bufpool"
 )
 
-// This file finds records by their offsets without Kafka: in the recent runs and the file, of this node
-// or of its voter.
+// This file looks up records by offset without asking Kafka. A voter finds them in its recent batches and its disk
+// store, and an edge node asks its voter.
 
-// storedRows returns the rows for one run of a list.
+// storedRows returns the rows for one batch of a list, from this node or from its voter.
 func (g *generation) storedRows(ctx context.Context, wants []port.RowsWanted) ([]port.RowsFound, error) {
 	voter := g.voter()
 	if voter == nil {
@@ -26,7 +26,7 @@ func (g *generation) storedRows(ctx context.Context, wants []port.RowsWanted) ([
 	return found, err
 }
 
-// voter returns where an edge node gets rows. On a voter it returns nil.
+// voter returns the client with which an edge node calls its voter. On a voter it returns nil.
 func (g *generation) voter() port.StatePeers {
 	if peers, ok := g.svc.cfg.Peers.(port.StatePeers); ok && g.svc.dir == nil {
 		return peers
@@ -34,17 +34,18 @@ func (g *generation) voter() port.StatePeers {
 	return nil
 }
 
-// localRows returns what this node has of the wanted records. It stops once their total size reaches maxBytes.
+// localRows returns those of the wanted records that this node has. It stops once their total size reaches maxBytes.
 func (g *generation) localRows(wants []port.RowsWanted, maxBytes int) []port.RowsFound {
 	all := make([]port.RowsFound, len(wants))
 	bytesLeft := maxBytes
-	// take adds the record at the next offset of wants[i]. rec is nil if the node lacks it.
+	// take appends the record for the next offset of wants[i] to the response. rec is nil if the node lacks that
+	// record.
 	take := func(i int, rec *port.Record) (more bool) {
 		found := &all[i]
 		if rec != nil {
 			size := rowfile.RecordBytes(rec)
 			if size > cap(found.Rows)-len(found.Rows) {
-				// The other records are likely to be as large, so the slice grows once for all.
+				// The remaining records are likely to be of similar size, so the slice is grown once for all of them.
 				recordsLeft := len(wants[i].Offsets) - found.Looked
 				found.Rows = bufpool.Grow(found.Rows, max(size, min(bytesLeft, size*recordsLeft)))
 			}
@@ -55,8 +56,8 @@ func (g *generation) localRows(wants []port.RowsWanted, maxBytes int) []port.Row
 		return bytesLeft > 0
 	}
 
-	// The recent runs are searched first. In the other order, a record could move from them into the file
-	// between the two searches, and be found in neither.
+	// The recent batches are searched before the file. In the other order, a record could move from the batches to the
+	// file between the two searches, and be found in neither.
 	recent := make([][]*port.Record, len(wants))
 	older := slices.Clone(wants)
 	for i, want := range wants {
@@ -66,10 +67,11 @@ func (g *generation) localRows(wants []port.RowsWanted, maxBytes int) []port.Row
 	}
 	fileFailed := !g.store.get(older, take)
 	for i := range all {
-		if fileFailed { // the older records count as missing, so the reader fetches them from Kafka
+		if fileFailed { // The older records are reported as missing, so the reader fetches them from Kafka.
 			all[i].Looked = len(older[i].Offsets)
 		}
-		if all[i].Looked != len(older[i].Offsets) { // the answer is full, and must skip no offset
+		// The response filled up before the older offsets were done, and it must not skip any.
+		if all[i].Looked != len(older[i].Offsets) {
 			continue
 		}
 		for _, rec := range recent[i] {

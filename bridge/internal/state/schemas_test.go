@@ -7,8 +7,8 @@ import (
 	. "github.com/tidewire/tidewire/bridge/internal/bridgetest"
 )
 
-// A schema comes after its records were indexed. The voter reads them again, and its edge node takes the new index. That
-// used to read the topic too.
+// A schema becomes available after its records were indexed. The voter reads them again, and its edge node must take
+// the voter's new index instead of reading the topic itself.
 func TestLateSchemaOnAnEdge(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		near, far := NewSchemaRegistry(), NewSchemaRegistry()
@@ -18,7 +18,7 @@ func TestLateSchemaOnAnEdge(t *testing.T) {
 		edge := s.start("", "", voter, WithSchemas(near))
 		time.Sleep(time.Minute)
 		new(app).mine("anna").want(edge, whole, "")
-		for _, f := range []*SchemaRegistry{near, far} { // the edge node learns of it first
+		for _, f := range []*SchemaRegistry{near, far} { // The edge node gets the schema first.
 			f.Do(func() { f.By[1] = `{"c":"anna"}` })
 			time.Sleep(10 * time.Second)
 		}

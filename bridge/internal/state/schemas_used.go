@@ -8,30 +8,30 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// usedSchemas has the schemas that a table's records name. What clients get of these records changes when
-// one of them becomes known. Any goroutine may use it.
+// usedSchemas is the set of schemas that a table's records refer to. It is tracked because what clients get for these
+// records changes when a missing schema becomes available. Any goroutine may use it.
 type usedSchemas struct {
 	mu  sync.Mutex
 	all []schemaUse
 }
 
-// A schemaUse is a schema of keys or of values. It is saved in the note.
+// A schemaUse says that a schema is used for keys, or for values. It is saved in the manifest.
 type schemaUse struct {
 	ID     port.SchemaID `json:"ID"`
 	Key    bool          `json:"Key,omitempty"`
-	Missed bool          `json:"Missed"` // an index needed it and did not have it
+	Missed bool          `json:"Missed"` // Missed means that the schema was unavailable when an index needed it.
 }
 
-// maxUsedSchemas limits usedSchemas: values that were written without a schema may seem to name any number of
-// ids.
+// maxUsedSchemas limits the size of usedSchemas, because values that were written without a schema can look like any
+// number of schema ids.
 const maxUsedSchemas = 256
 
-// indexOfSchema returns where a list has a schema, or -1.
+// indexOfSchema returns the index of a schema in uses, or -1.
 func indexOfSchema(uses []schemaUse, id port.SchemaID, key bool) int {
 	return slices.IndexFunc(uses, func(u schemaUse) bool { return u.ID == id && u.Key == key })
 }
 
-// merge adds schemas. One that was missed stays so.
+// merge adds schemas to the set. A schema that was once missed stays flagged as missed.
 func (u *usedSchemas) merge(uses []schemaUse) {
 	u.mu.Lock()
 	defer u.mu.Unlock()

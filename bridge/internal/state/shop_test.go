@@ -26,14 +26,14 @@ const (
 	ofSeller   = "mine+state=orders:${value.s}/${key}"
 )
 
-// A shop is a compacted topic with two partitions and a coordinator without state, in virtual time.
-// Tests add the nodes that they are about.
+// A shop is the test fixture: a compacted topic "orders" with two partitions, and a coordinator that keeps no state,
+// all in virtual time. Each test adds the nodes that it examines.
 type shop struct {
 	t       *testing.T
 	k       *Kafka
 	raft    *Raft
 	leader  *Node
-	keeps   time.Duration // delete.retention.ms
+	keeps   time.Duration // keeps is the topic's delete.retention.ms.
 	started int
 }
 
@@ -62,7 +62,7 @@ func orders(partition int32) bridge.TopicPartition {
 	return bridge.TopicPartition{Topic: "orders", Partition: partition}
 }
 
-// order writes an order of a customer, or deletes it if that is empty.
+// order writes an order for a customer, or a tombstone if customer is empty.
 func (s *shop) order(partition int32, key, customer string) {
 	r := bridge.Record{Key: []byte(key)}
 	if customer != "" {
@@ -72,10 +72,10 @@ func (s *shop) order(partition int32, key, customer string) {
 	time.Sleep(10 * time.Millisecond)
 }
 
-// compact leaves the newest record of each key, and no deletion.
+// compact runs Kafka's log compaction. It leaves the newest record of each key, and removes all tombstones.
 func (s *shop) compact() { s.compactUntil(math.MaxInt64) }
 
-// compactUntil is compact, but deletions with a later timestamp stay.
+// compactUntil is like compact, but keeps the tombstones with a later timestamp.
 func (s *shop) compactUntil(timestamp int64) {
 	s.k.Do(func() {
 		for _, p := range s.k.Parts {
@@ -87,14 +87,14 @@ func (s *shop) compactUntil(timestamp int64) {
 	})
 }
 
-// A shopNode is a node that counts what it reads from Kafka, and notes which keys it calls outdated.
+// A shopNode is a node that counts the records that it reads from Kafka, and records which keys it invalidates.
 type shopNode struct {
 	*Node
 	s          *shop
-	voter      *shopNode // of an edge node
+	voter      *shopNode // voter is set if this is an edge node.
 	fetched    atomic.Int64
-	calls      atomic.Int64 // for rows
-	indexBytes atomic.Int64 // that it has got from its voter
+	calls      atomic.Int64 // calls counts the requests for rows.
+	indexBytes atomic.Int64 // indexBytes counts the bytes of indexes that the node has got from its voter.
 
 	mu       sync.Mutex
 	outdated []string
@@ -104,7 +104,7 @@ func (n *shopNode) Replay(ctx context.Context, r bridge.ReplayRange, emit func(b
 	return n.s.k.Replay(ctx, r, func(f bridge.Fetched) error { n.fetched.Add(int64(len(f.Records))); return emit(f) })
 }
 
-// statePeers are the calls of a shopNode about the state.
+// statePeers routes a shopNode's calls about the state to its voter and to the leader.
 type statePeers struct {
 	bridge.Peers
 	n *shopNode
@@ -131,13 +131,14 @@ func (p statePeers) CompareSettings(_ context.Context, _ bridge.NodeID, settings
 	return p.n.s.leader.StateService().CompareSettings(settings), nil
 }
 
-// start starts a node from a snapshot, with an empty cache. With a voter it is an edge node.
+// start starts a node from a Raft snapshot, with an empty cache. If voter is not nil, the node is an edge node.
 func (s *shop) start(dir, mapping string, voter *shopNode, more ...Option) *shopNode {
 	time.Sleep(time.Second)
 	s.started++
 	n := &shopNode{s: s, voter: voter}
 	n.Node = s.raft.HeldNode(s.t, s.k, bridge.NodeID(fmt.Sprint("n", s.started)), append([]Option{WithMapping(s.t, cmp.Or(mapping, ofCustomer)), func(c *bridge.Config) {
-		c.Now = func() time.Time { return NumberOrigin } // unless a test says otherwise, it is one of the cluster's first nodes
+		// By default the node counts as having started together with the cluster.
+		c.Now = func() time.Time { return NumberOrigin }
 		c.StateDir, c.Policies, c.Replayer, c.Peers, c.CacheTTL = dir, s, n, statePeers{c.Peers, n}, time.Millisecond
 	}}, more...)...)
 	n.OnOutdated(func(topic string, keys [][]byte) {
@@ -145,7 +146,8 @@ func (s *shop) start(dir, mapping string, voter *shopNode, more ...Option) *shop
 		defer n.mu.Unlock()
 		n.outdated = append(n.outdated, fmt.Sprintf("%s%s", topic, keys))
 	})
-	n.TopicsChanged(TopicMap("orders", 2, 1)) // first: the harness has listed one partition, which the file does not match
+	// This must come before Join, because the harness has listed only one partition, which would not match the file.
+	n.TopicsChanged(TopicMap("orders", 2, 1))
 	n.Join(s.leader.TakeSnapshot())
 	synctest.Wait()
 	return n
@@ -157,7 +159,7 @@ func (n *shopNode) told() string {
 	return strings.Join(slices.Sorted(slices.Values(n.outdated)), " ")
 }
 
-// crash stops a node and returns its directory as it was right before.
+// crash stops a node, and returns a copy of its directory from just before the stop, as a crash would have left it.
 func (n *shopNode) crash(dir string) string {
 	synctest.Wait()
 	left := n.s.t.TempDir()
@@ -168,15 +170,15 @@ func (n *shopNode) crash(dir string) string {
 	return left
 }
 
-// An app holds the keys of a topic with a prefix.
+// An app is a client that keeps the keys of a topic with a prefix.
 type app struct {
 	topic, prefix string
 	held          map[string]bool
 	at            map[int32]bridge.Position
-	got           int // records in its last visit
+	got           int // got is the number of records in its last sync.
 }
 
-// visit brings an app up to date, and reports whether the changes were enough.
+// visit brings an app up to date, and reports whether it could resume without getting the whole state.
 func (a *app) visit(n *shopNode) (recovered bool) {
 	t := n.s.t
 	t.Helper()
@@ -223,7 +225,7 @@ const (
 	whole   = false
 )
 
-// want visits a node, and checks how the app got its keys and which it holds.
+// want syncs the app with a node, and checks whether it could resume and which keys it then has.
 func (a *app) want(n *shopNode, recovered bool, keys string) {
 	n.s.t.Helper()
 	got := a.visit(n)

@@ -7,38 +7,40 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// Compaction keeps a deletion only for the topic's delete.retention.ms. Whoever does not read the topic
-// for longer may miss one, and would keep its key for ever. Such a table is stale. That alone does no
-// harm: as long as each offset has its record, nothing was removed. But a stale table that meets a hole
-// must forget all, and read the topic again (invariant 6).
+// This file detects that a table may have missed a deletion. Kafka's log compaction keeps a tombstone only for the
+// topic's delete.retention.ms. A consumer that falls further behind may miss it, and would keep the deleted key for
+// ever. A table that is so far behind is called stale.
+//
+// Staleness alone is harmless: as long as every offset has its record, Kafka has removed nothing. But a stale table
+// that meets an offset gap must discard its state and read the topic again (invariant 6).
 
 const (
-	// defaultDeleteRetention is Kafka's default of delete.retention.ms.
+	// defaultDeleteRetention is Kafka's default for delete.retention.ms.
 	defaultDeleteRetention = 24 * time.Hour
-	// minDeleteRetention is the least time for which Kafka is expected to keep a deletion. No consumer can rely on
-	// a shorter one.
+	// minDeleteRetention is the shortest time for which Kafka is assumed to keep a tombstone, whatever the topic's
+	// setting says. No consumer could rely on a shorter one.
 	minDeleteRetention = 5 * watchInterval
-	// minStall is how long a build that began with nothing must at least go without records to become stale.
-	// Kafka's quotas, and logs whose last records are gone, cause shorter waits in every build. If those
-	// counted, the build could start again for ever.
+	// minStall is the shortest time without records after which a build from scratch can become stale. Kafka's quotas,
+	// and logs whose last records were removed, cause shorter waits in every build. If those counted, the build could
+	// restart for ever.
 	minStall = time.Minute
 )
 
-// hasOffsetGaps reports whether offsets of a run have no record. Compaction may have removed them.
+// hasOffsetGaps reports whether some offsets in a batch's range have no record. Kafka's log compaction may have removed
+// them.
 func hasOffsetGaps(batch *rowfile.Batch) bool {
 	return port.Offset(len(batch.Records)) < batch.To.Next-batch.From
 }
 
-// isStale reports whether the table has not followed Kafka for so long that it may have missed a
-// deletion.
+// isStale reports whether the table was last up to date with Kafka so long ago that it may have missed a tombstone.
 func (t *table) isStale() bool {
 	deleteRetention := time.Duration(t.deleteRetention.Load())
 	syncedAt := t.syncedAt.Load()
 	return deleteRetention > 0 && !syncedAt.IsZero() && time.Since(*syncedAt) > max(deleteRetention, minDeleteRetention)
 }
 
-// detectStall lets a table that has begun with nothing become stale, if its build has got no records for too
-// long. It has never followed Kafka, so the time of its last records is stored in followed instead.
+// detectStall lets a build from scratch become stale if it has got no records for too long. Such a table has never been
+// up to date, so isStale has no time to measure from. detectStall sets syncedAt to the time of the last batch.
 func (t *table) detectStall() {
 	syncedAt := t.syncedAt.Load()
 	last := t.lastBatchAt.Load()
@@ -47,7 +49,7 @@ func (t *table) detectStall() {
 	}
 }
 
-// discardStale ends the round, and makes the next one start with nothing.
+// discardStale ends the generation, and makes the next one rebuild the state from scratch.
 func (g *generation) discardStale() {
 	if !g.mustRebuild.Swap(true) {
 		g.log.Warn().Dur("keeps_ms", time.Duration(g.deleteRetention.Load())).

@@ -11,7 +11,7 @@ import (
 	. "github.com/tidewire/tidewire/bridge/internal/bridgetest"
 )
 
-// missDeletion deletes an order while the cluster reads nothing, and lets Kafka forget that.
+// missDeletion deletes an order while the cluster is not consuming, and lets Kafka remove the tombstone.
 func (s *shop) missDeletion(key string) {
 	s.leader.Depose()
 	s.order(0, key, "")
@@ -20,15 +20,16 @@ func (s *shop) missDeletion(key string) {
 	s.compact()
 }
 
-// All nodes were down for long, and one has loaded its file before the cluster reads on. It took the
-// holes that came then for new ones, and kept the deleted key for ever.
+// All nodes were down for a long time, and one loads its file before the cluster resumes consuming. It must still count
+// as stale when the offset gaps arrive, or it would keep the deleted key for ever.
 func TestStalenessThatShowsAfterTheStart(t *testing.T) {
-	for _, later := range []time.Duration{0, time.Minute} { // while it waits for the cluster, and after that
+	// The cluster resumes either during the node's build or after it.
+	for _, later := range []time.Duration{0, time.Minute} {
 		inShop(t, func(t *testing.T, s *shop) {
 			s.threeOrders()
 			dir := t.TempDir()
 			n := s.start(dir, "", nil)
-			(&app{topic: "orders"}).visit(n) // else it has no file yet
+			(&app{topic: "orders"}).visit(n) // This waits for the build. Otherwise the node would have no file yet.
 			n.Stop()
 			s.missDeletion("1")
 			n = s.start(dir, "", nil)
@@ -40,47 +41,48 @@ func TestStalenessThatShowsAfterTheStart(t *testing.T) {
 	}
 }
 
-// A node without a file gets records from before a long gap from Raft's log. It used to index those,
-// although Kafka no longer had them.
+// A node without a file replays records from the Raft log that date from before a long outage. It must not index them,
+// because Kafka may have deleted their keys since.
 func TestOldEntriesDoNotBringKeysBack(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
-		time.Sleep(time.Second) // until the cluster reads the topic
+		time.Sleep(time.Second) // This waits until the cluster consumes the topic.
 		n := &shopNode{s: s}
 		n.Node = s.raft.AddNode(t, s.k, "n1", func(c *bridge.Config) { c.StateDir, c.Policies = t.TempDir(), s })
 		s.threeOrders()
 		s.missDeletion("1")
 		s.leader.TakeLead()
 		n.WantNext(Orders0, 4)
-		n.TopicsChanged(TopicMap("orders", 2, 1)) // only now does it build the index
+		n.TopicsChanged(TopicMap("orders", 2, 1)) // The node starts to build the index only now.
 		(&app{topic: "orders"}).want(n, whole, "2 3 9")
 	})
 }
 
-// The mapping changes while the files are lost, as on nodes without lasting disks. Nothing says what it
-// was before, and apps were told to keep their lists.
+// The mapping changes while the files are lost, as on nodes with ephemeral disks. The old settings are unknown, so
+// clients must resync.
 func TestMappingThatChangesWithoutAFile(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		later := func(c *bridge.Config) { c.Now = func() time.Time { return NumberOrigin.Add(time.Hour) } }
 		time.Sleep(time.Second)
-		s.leader.TakeLead() // the first epoch has no time
+		s.leader.TakeLead() // This starts a second epoch, because the first has no start time.
 		s.threeOrders()
 		n, all := s.start(t.TempDir(), "", nil), &app{topic: "mine"}
 		all.visit(n)
 		n.Stop()
-		s.leader.Depose() // nobody compares settings
+		s.leader.Depose() // Without a leader, no node compares settings.
 		n = s.start(t.TempDir(), ofSeller, nil, later)
 		all.want(n, whole, "seller/1 seller/2 seller/3")
 	})
 }
 
-// A release has left no files. Apps go on after the upgrade, but not after the files were lost.
+// After an upgrade from a release without a disk store, clients resume normally. But they must resync if the files are
+// lost later.
 func TestStateGoesOnAfterAnUpgrade(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		later := func(c *bridge.Config) {
 			c.Restarted, c.Now = true, func() time.Time { return NumberOrigin.Add(time.Hour) }
 		}
 		time.Sleep(time.Second)
-		s.leader.TakeLead() // the first epoch has no time
+		s.leader.TakeLead() // This starts a second epoch, because the first has no start time.
 		s.threeOrders()
 		n, all := s.start(t.TempDir(), "", nil), &app{topic: "mine"}
 		all.visit(n)
@@ -100,11 +102,12 @@ type cuttingEncoder struct{ bridge.Encoder }
 
 func (cuttingEncoder) Cuts(string) bool { return true }
 
-// No release without files hid fields, so apps start again if the upgrade comes with a list of them.
+// Releases without a disk store could not project fields. So if the upgrade also configures a projection, the settings
+// have changed and clients must resync.
 func TestStateStartsAgainAfterAnUpgradeWithFields(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		time.Sleep(time.Second)
-		s.leader.TakeLead() // the first epoch has no time
+		s.leader.TakeLead() // This starts a second epoch, because the first has no start time.
 		s.threeOrders()
 		n, all := s.start(t.TempDir(), "", nil), &app{topic: "mine"}
 		all.visit(n)
@@ -115,7 +118,7 @@ func TestStateStartsAgainAfterAnUpgradeWithFields(t *testing.T) {
 	})
 }
 
-// The gap is short when the node starts, and grows while it cannot reach Kafka.
+// The node is not yet stale when it starts, but becomes stale while it cannot reach Kafka.
 func TestOutageThatContinuesAfterTheStart(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
@@ -135,7 +138,8 @@ func TestOutageThatContinuesAfterTheStart(t *testing.T) {
 	})
 }
 
-// stallingReplays gives the first record of the first partition, and then calls stall, once.
+// stallingReplays returns only the first record of the first partition, and then calls stall. Later replays work
+// normally.
 type stallingReplays struct {
 	bridge.Replayer
 	stall func()
@@ -152,7 +156,8 @@ func (s *stallingReplays) Replay(ctx context.Context, r bridge.ReplayRange, emit
 	return err
 }
 
-// A new node has read an order when it loses Kafka, which forgets the order's deletion meanwhile.
+// A new node has read an order when it loses its connection to Kafka. During the outage Kafka removes that order's
+// tombstone.
 func TestOutageWithinTheFirstBuild(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
@@ -166,7 +171,8 @@ func TestOutageWithinTheFirstBuild(t *testing.T) {
 	})
 }
 
-// The same, but the node gets a snapshot before it reads on. That used to stop the clock.
+// This is like the test above, but the node also gets a Raft snapshot during the outage. The new generation must not
+// reset the measurement of staleness.
 func TestOutageAndSnapshotWithinTheFirstBuild(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
@@ -185,7 +191,7 @@ func TestOutageAndSnapshotWithinTheFirstBuild(t *testing.T) {
 	})
 }
 
-// blindOffsets does not say where partitions end until a time.
+// blindOffsets fails all requests for end offsets until a given time.
 type blindOffsets struct {
 	bridge.Offsets
 	until time.Time
@@ -198,9 +204,11 @@ func (b blindOffsets) Latest(ctx context.Context, tp bridge.TopicPartition) (bri
 	return b.Offsets.Latest(ctx, tp)
 }
 
-// The first build has all records when the whole cluster loses Kafka. The hole comes through the ledger then.
+// The first build has read all records when the whole cluster loses Kafka. The offset gap then arrives as a live batch,
+// through the ledger.
 func TestOutageAtTheEndOfTheFirstBuild(t *testing.T) {
-	for _, blind := range []time.Duration{-time.Minute, time.Minute} { // the node finds Kafka before the cluster, and after it
+	// The node reaches Kafka again either before the cluster does or after it.
+	for _, blind := range []time.Duration{-time.Minute, time.Minute} {
 		inShop(t, func(t *testing.T, s *shop) {
 			s.threeOrders()
 			n := s.start(t.TempDir(), "", nil, func(c *bridge.Config) {
@@ -214,7 +222,7 @@ func TestOutageAtTheEndOfTheFirstBuild(t *testing.T) {
 	}
 }
 
-// The node finds Kafka again before the gap is too long, and the cluster only after that.
+// The node reaches Kafka again within delete.retention.ms, but the cluster resumes consuming only after that time.
 func TestOutageThatContinuesAfterTheFirstBuild(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
@@ -230,7 +238,7 @@ func TestOutageThatContinuesAfterTheFirstBuild(t *testing.T) {
 	})
 }
 
-// Kafka is away when a node starts, so only the file says how long it keeps deletions.
+// Kafka is unreachable when a node starts, so the node knows delete.retention.ms only from its manifest.
 func TestStaleFileWhileKafkaIsUnreachable(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()

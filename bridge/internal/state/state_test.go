@@ -18,7 +18,7 @@ import (
 	"github.com/tidewire/tidewire/cache"
 )
 
-// topicsWithState gives every topic of a node state.
+// withState enables the state for all topics of a node.
 func withState(c *bridge.Config) { c.State = func(string) bool { return true } }
 
 func TestStateHasTheNewestRecordOfEachKey(t *testing.T) {
@@ -96,7 +96,7 @@ func TestStateForgetsOldDeletions(t *testing.T) {
 func TestStateOfANodeThatIsBehindCompaction(t *testing.T) {
 	compact := func(k *Kafka, tp bridge.TopicPartition) { k.Do(func() { k.Part(tp).Records = k.Part(tp).Records[1:] }) }
 	for name, c := range map[string]struct {
-		indexed bool // before the removal
+		indexed bool // indexed means that the node has built its index before the removal.
 		remove  func(*Kafka, bridge.TopicPartition)
 	}{
 		"compacted": {true, compact}, "compacted before the index": {false, compact},
@@ -148,7 +148,7 @@ func TestStateIsReadOnceForAll(t *testing.T) {
 	n.TopicsChanged(TopicMap("orders", 1, 1))
 	n.TakeLead()
 	n.WantNext(tp, 1)
-	n.StateOf(t, bridge.StateQuery{TP: tp, Key: []byte("none")}) // returns when the index is complete
+	n.StateOf(t, bridge.StateQuery{TP: tp, Key: []byte("none")}) // This call returns once the index is complete.
 	k.Do(func() { k.Away = true })
 	var wg sync.WaitGroup
 	for range 1000 {
@@ -193,7 +193,7 @@ func TestStateOfATopicThatGrew(t *testing.T) {
 	k.Write(home, key, "new")
 	n.WantNext(home, 1)
 	Eventually(t, func() bool { v, _ := n.Topic("orders"); return v.Scattered }, func() string { return "the topic has not grown" })
-	n.StateOf(t, bridge.StateQuery{TP: home, Prefix: true}) // returns when the index has the partition
+	n.StateOf(t, bridge.StateQuery{TP: home, Prefix: true}) // This call returns once the index includes the new partition.
 	got, _ := n.StateOf(t, bridge.StateQuery{TP: old, Prefix: true})
 	if want := []string{key + "+=also old"}; !slices.Equal(got, want) {
 		t.Errorf("partition 0 has %q, want %q", got, want)
@@ -203,8 +203,8 @@ func TestStateOfATopicThatGrew(t *testing.T) {
 	}
 }
 
-// A producer knows of an added partition before the node does, and writes a key to its new home.
-// The node used to take that record for the older one, and left it out.
+// A producer learns of an added partition before the node does, and writes a key to the partition that it now hashes
+// to. The node must treat that record as the newer one.
 func TestStateBeforeTheNodeKnowsOfGrowth(t *testing.T) {
 	k, key := NewKafka(), "a"
 	for i := 0; bridge.PartitionFor([]byte(key), 2) != 0 || bridge.PartitionFor([]byte(key), 3) != 1; i++ {
@@ -216,7 +216,7 @@ func TestStateBeforeTheNodeKnowsOfGrowth(t *testing.T) {
 	n.TopicsChanged(TopicMap("orders", 2, 1))
 	n.TakeLead()
 	n.WantNext(Orders0, 1)
-	n.StateOf(t, bridge.StateQuery{TP: home, Prefix: true}) // returns when the index is complete
+	n.StateOf(t, bridge.StateQuery{TP: home, Prefix: true}) // This call returns once the index is complete.
 	k.Write(home, key, "new")
 	n.WantNext(home, 1)
 	if got, _ := n.StateOf(t, bridge.StateQuery{TP: home, Prefix: true}); !slices.Equal(got, []string{key + "=new"}) {

@@ -11,14 +11,14 @@ import (
 	"github.com/tidewire/tidewire/internal/mono"
 )
 
-// This file tells operators about the state.
+// This file reports the status of the states to operators, through logs, metrics and the node's status.
 
-// logInterval is how often a long build, or an error that lasts, is logged.
+// logInterval is how often the progress of a long build, or a persistent error, is logged.
 const logInterval = 10 * time.Second
 
-// A logLimiter allows one line in logInterval. Any goroutine may use it.
+// A logLimiter throttles a log line to one in each logInterval. Any goroutine may use it.
 type logLimiter struct {
-	last atomic.Int64 // when it last allowed one, by mono.Now, or 0
+	last atomic.Int64 // last is the mono.Now time of the last allowed line, or 0.
 }
 
 func (l *logLimiter) allow() bool {
@@ -30,8 +30,8 @@ func (l *logLimiter) allow() bool {
 	return l.last.CompareAndSwap(last, max(now, 1))
 }
 
-// percent returns how much of the offsets up to the ledgers' ends the indexes have. It is 99 at most,
-// because a build has more to do than that.
+// percent returns the build's progress: the percentage of the offsets up to the ledgers' ends that the indexes have
+// seen. It returns at most 99, because the build has more to do after that.
 func (g *generation) percent() int {
 	var lacking, all port.Offset
 	for i, p := range g.partitions {
@@ -55,7 +55,8 @@ func (g *generation) reportProgress() {
 	}
 }
 
-// StateTopics returns, sorted, the topics that have state, and those whose keys do not fit into memory.
+// StateTopics returns the status of the topics and mappings that have a state, and of those whose state is disabled for
+// lack of memory, sorted by name.
 func (s *Service) StateTopics() (out []port.StateTopic) {
 	s.mu.Lock()
 	for name, d := range s.decisions {
@@ -70,7 +71,7 @@ func (s *Service) StateTopics() (out []port.StateTopic) {
 	s.mu.Unlock()
 	slices.SortFunc(out, func(a, b port.StateTopic) int { return cmp.Compare(a.Topic, b.Topic) })
 
-	storeShown := make(map[*table]bool) // a topic and its mappings share a file, which must count once
+	storeShown := make(map[*table]bool) // A topic and its mappings share one disk store, which must be counted once.
 	for i := range out {
 		status := &out[i]
 		if status.Message != "" {
@@ -108,7 +109,7 @@ func (t *table) describe(status *port.StateTopic) {
 	}
 }
 
-// StateDisk returns how many bytes the files of all states may have now, or 0 if the node has no disk.
+// StateDisk returns the current size limit for all disk stores together, or 0 if the node has no disk.
 func (s *Service) StateDisk() int64 {
 	if s.dir == nil {
 		return 0
@@ -123,8 +124,8 @@ func (s *Service) StatesServed() (states, records int64) {
 	return s.served.Load(), s.fetchCache.reads.Load()
 }
 
-// Unindexed returns the number of partitions whose index is not built yet, or whose topic is not
-// decided yet.
+// Unindexed returns the number of partitions whose index is not built yet, including those of topics for which it is
+// not yet decided whether they have a state.
 func (s *Service) Unindexed() (waiting int) {
 	for _, t := range s.StateTopics() {
 		waiting += t.Waiting

@@ -16,59 +16,60 @@ import (
 	"github.com/tidewire/tidewire/internal/mono"
 )
 
-// A diskStore owns the file with the newest records of a topic. It decides when the file is given up, and
-// when it is written again. Nothing depends on it (invariant 8): if the file fails or does not fit, it
-// is emptied, and lists get their records from Kafka for a while. Any goroutine may use it.
+// A diskStore keeps the newest records of a topic on a voter's disk. It owns a rowfile.File, and decides when that file
+// is discarded and when it is rebuilt. The store is only a cache (invariant 8): if the file fails or does not fit, it
+// is emptied, and readers get their records from Kafka for a while. Any goroutine may use it.
 type diskStore struct {
-	// Set once.
-	dir      *rowfile.Dir // nil if the node has no disk: then there is never a file
+	// These fields are set once.
+	dir      *rowfile.Dir // dir is nil if the node has no disk. There is then never a file.
 	topic    string
 	log      zerolog.Logger
 	owner    storeOwner
-	wake     chan struct{} // wakes the writer; one slot
-	appended chan struct{} // wakes runCommits; one slot
+	wake     chan struct{} // wake wakes the writer. It has a buffer of one.
+	appended chan struct{} // appended wakes runCommits. It has a buffer of one.
 
-	// These two are written with mu held, or by close. Readers and appliers must not wait for a write to
-	// the disk, so they take no lock.
+	// file and outage are written with mu held, or by close. They are atomic because readers and appliers must not wait
+	// for mu, which is held during disk writes.
 	file atomic.Pointer[rowfile.File]
-	// outage is set while the copy keeps no rows. The file then has only the note, from which the next
-	// start must still learn whether the settings have changed.
+	// outage is set while the store keeps no rows. The file then has only the manifest, from which the next start must
+	// still learn whether the settings have changed.
 	outage atomic.Pointer[outage]
 
-	// slowAt is when a reader last gave up waiting for the disk, by mono.Now, or 0. Written by readers.
+	// slowAt is the mono.Now time at which a reader last gave up waiting for the disk, or 0. Readers write it.
 	slowAt atomic.Int64
 
-	mu               sync.Mutex // held while the file is written, but not by runCommits
+	mu               sync.Mutex // mu guards the fields below. It is held while the file is written, except by runCommits.
 	opened           bool
-	openErr          error     // why the file found at the start cannot be used; renew clears it
-	manifest         manifest  // the one that the file has
-	needsSave        bool      // the indexes should be saved soon
-	bytesAfterForced int64     // the fewest bytes that the rows have had since the last squeeze
-	forcedAt         time.Time // of the last squeeze
-	failedAt         time.Time // when a file was last given up
-	warnedAt         time.Time // of the last warning that a user's records are left out
+	openErr          error     // openErr says why the file that was found at the start cannot be used. recreate clears it.
+	manifest         manifest  // manifest is the one that the file has.
+	needsSave        bool      // needsSave asks the writer to save the indexes soon.
+	bytesAfterForced int64     // bytesAfterForced is the smallest size of the rows since the last forced compaction.
+	forcedAt         time.Time // forcedAt is the time of the last forced compaction.
+	failedAt         time.Time // failedAt is when a file was last discarded.
+	warnedAt         time.Time // warnedAt is when the last warning about a user's quota was logged.
 }
 
-// An outage says why a copy keeps no rows.
+// An outage is a period in which a disk store keeps no rows, because its file has failed or did not fit.
 type outage struct {
-	reason string // for operators, with the remedy
+	reason string // reason is the message for operators, including the remedy.
 	since  time.Time
-	bytes  int64 // the size that the file would have needed; 0 after other errors
+	bytes  int64 // bytes is the size that the file would have needed, or 0 if space was not the problem.
 }
 
-// storeRetryInterval is the least time for which a copy keeps no rows after its file has failed. It is long, because
-// a new file costs a read of the whole topic from Kafka.
+// storeRetryInterval is the minimum length of an outage. It is long because rebuilding the file means reading the whole
+// topic from Kafka.
 const storeRetryInterval = 10 * time.Minute
 
-// A storeOwner has the indexes of a topic. It is called with the copy's lock held.
+// A storeOwner gives a disk store the information that only the topic's indexes have. The store calls it with its lock
+// held.
 type storeOwner interface {
-	// refreshManifest updates the fields of a note that may change between two saves.
+	// refreshManifest updates those fields of a manifest that may change between two saves of the indexes.
 	refreshManifest(*manifest)
-	// planForcedCompaction returns a sweep of all rows that the topic's own index does not name now.
+	// planForcedCompaction returns a compaction that removes all rows to which the topic's index no longer points.
 	planForcedCompaction(*rowfile.File) *rowfile.Compaction
 }
 
-// newDiskStore returns a copy that is not open yet.
+// newDiskStore returns a store that is not open yet.
 func newDiskStore(dir *rowfile.Dir, topic string, log zerolog.Logger, owner storeOwner) *diskStore {
 	return &diskStore{
 		dir:      dir,
@@ -80,7 +81,7 @@ func newDiskStore(dir *rowfile.Dir, topic string, log zerolog.Logger, owner stor
 	}
 }
 
-// usableFile returns the file if it keeps rows, else nil.
+// usableFile returns the file, or nil if there is none or the store is in an outage.
 func (d *diskStore) usableFile() *rowfile.File {
 	if d.outage.Load() != nil {
 		return nil
@@ -90,7 +91,7 @@ func (d *diskStore) usableFile() *rowfile.File {
 
 func (d *diskStore) wakeWriter() { nudge(d.wake) }
 
-// open opens the file, unless that was done.
+// open opens the file and reads its manifest. Later calls do nothing.
 func (d *diskStore) open() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -113,15 +114,15 @@ func (d *diskStore) open() {
 	}
 }
 
-// close closes the file, when nothing writes it any more.
+// close closes the file. The caller must have stopped all writers.
 func (d *diskStore) close() {
 	if f := d.file.Swap(nil); f != nil {
-		_ = f.Close() // if this fails, the next start only reads more from Kafka
+		_ = f.Close() // If this fails, the next start only has to read more from Kafka.
 	}
 }
 
-// read returns the file, which may be nil, and a copy of its note. It returns an error if there was a file
-// that could not be opened, until that is replaced: a round may end before it acts on the error.
+// read returns the file, which may be nil, and a copy of its manifest. If an existing file could not be opened, read
+// keeps returning that error until the file is replaced, because a generation may end before it has acted on the error.
 func (d *diskStore) read() (*rowfile.File, *manifest, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -140,7 +141,8 @@ func (d *diskStore) reset() {
 	}
 }
 
-// recreate replaces the file by one that has only the note, with the settings and doubts. The caller holds mu.
+// recreate replaces the file by one that has only the manifest, which preserves the settings hashes and resync points.
+// The caller holds mu.
 func (d *diskStore) recreate() error {
 	d.openErr = nil
 	if f := d.file.Swap(nil); f != nil {
@@ -160,7 +162,8 @@ func (d *diskStore) recreate() error {
 	return errors.Join(f.Append(nil, d.encodeManifest(&d.manifest)), f.Commit())
 }
 
-// fail gives up the file, and begins an outage unless a new file is likely to work. The caller holds mu.
+// fail discards the file after an error. It starts an outage unless a new file is likely to work, which is the case
+// after a one-off corruption, or if users' publishes had filled the disk. The caller holds mu.
 func (d *diskStore) fail(err error) {
 	out := &outage{reason: err.Error() + ": check the disk of TIDEWIRE_DATA_DIR", since: time.Now()}
 	var full *rowfile.FullError
@@ -180,7 +183,8 @@ func (d *diskStore) fail(err error) {
 	d.log.Error().Str("reason", out.reason).Msg("cannot keep the topic's state on disk: lists are read from Kafka, which is slow")
 }
 
-// check gives up a file that has failed or must make room, or ends an outage if a file may work now.
+// check is the writer's periodic health check. It discards the file if that has failed or must free disk space, and
+// ends an outage if a new file may work now.
 func (d *diskStore) check(ctx context.Context) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -196,18 +200,21 @@ func (d *diskStore) check(ctx context.Context) {
 		d.fail(err)
 	} else if time.Since(d.warnedAt) > storeRetryInterval && f.SkippedOverQuota() {
 		d.warnedAt = time.Now()
-		// Some user's rows have filled a share. Many may be replaced ones, so this forces a save and its sweep.
+		// A user is over quota, but many of that user's rows may be obsolete. A save is followed by a compaction, which
+		// frees them.
 		d.needsSave = true
 		d.log.Warn().Msg("a user has published more than a share of the disk for states: that user's records are read from Kafka. Raise TIDEWIRE_STATE_DISK_BYTES")
 	}
 }
 
-// tryEndOutage ends an outage if it has lasted for storeRetryInterval, and the disk has room for the file. The caller holds mu.
+// tryEndOutage ends an outage if it has lasted for storeRetryInterval and the disk has room for the file. The caller
+// holds mu.
 func (d *diskStore) tryEndOutage(out *outage) {
 	if time.Since(out.since) < storeRetryInterval {
 		return
 	}
-	// Each try needs an eighth more room than the last one had, so Kafka is not read in vain for ever.
+	// Each attempt requires an eighth more space than the last one needed, so that the node does not keep rereading the
+	// topic from Kafka only to fail again.
 	if used, limit := d.dir.Usage(); limit-used < out.bytes+out.bytes/8 {
 		return
 	}
@@ -219,22 +226,22 @@ func (d *diskStore) tryEndOutage(out *outage) {
 	d.log.Info().Msg("writing the topic's state to disk again")
 }
 
-// encodeManifest brings a note up to date, and returns it as the JSON that the file stores. The caller holds mu.
+// encodeManifest refreshes a manifest, and returns it as the JSON that the file stores. The caller holds mu.
 func (d *diskStore) encodeManifest(m *manifest) []byte {
-	m.Indexes = maps.Clone(m.Indexes) // the caller of read may still use the old map
+	m.Indexes = maps.Clone(m.Indexes) // A caller of read may still be using the old map.
 	d.owner.refreshManifest(m)
-	text, _ := json.Marshal(m) // cannot fail
+	text, _ := json.Marshal(m) // Marshalling this type cannot fail.
 	return text
 }
 
-// The values of write's first argument.
+// These name the values of write's first argument.
 const (
 	evenInOutage = true
 	notInOutage  = false
 )
 
-// write calls f with the file and mu held, and gives the file up if f fails. It reports whether f was
-// called and has succeeded.
+// write calls f with the file and with mu held, and discards the file if f fails. During an outage it calls f only if
+// inOutage is true. It reports whether f was called and succeeded.
 func (d *diskStore) write(inOutage bool, f func(*rowfile.File) error) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -250,11 +257,12 @@ func (d *diskStore) write(inOutage bool, f func(*rowfile.File) error) bool {
 	return err == nil
 }
 
-// commitInterval is the least time between commits. After a crash, the rows since the last commit are read again.
+// commitInterval is the minimum time between two commits. After a crash, the rows since the last commit are read from
+// Kafka again.
 const commitInterval = time.Second
 
-// runCommits commits what is appended, until ctx ends. It has a goroutine of its own, because the
-// writer would fall behind if it waited for syncs.
+// runCommits syncs appended rows to disk until ctx ends. It runs in its own goroutine, because the writer would fall
+// behind if it waited for the syncs.
 func (d *diskStore) runCommits(ctx context.Context) {
 	for {
 		select {
@@ -263,27 +271,28 @@ func (d *diskStore) runCommits(ctx context.Context) {
 			return
 		}
 		if f := d.file.Load(); f != nil && f.Commit() != nil && d.usableFile() == f {
-			d.wakeWriter() // the file keeps its error, and check gives it up
+			d.wakeWriter() // The file remembers its error, so the writer's next check discards it.
 		}
 		_ = mono.Sleep(ctx, commitInterval)
 	}
 }
 
-// append adds runs to the file. holes means that compaction may have removed records from them since
+// append adds batches to the file. hasGaps means that Kafka's log compaction may have removed records from them since
 // the ledger read them.
 func (d *diskStore) append(ctx context.Context, batches []rowfile.Batch, hasGaps bool) {
 	d.write(notInOutage, func(f *rowfile.File) error {
 		if hasGaps {
 			d.manifest.HasOffsetGaps = true
 		}
-		if d.manifest.SyncedAt.IsZero() { // a new file is as old as its first rows
+		if d.manifest.SyncedAt.IsZero() { // A new file counts as up to date as of its first rows.
 			d.manifest.SyncedAt = time.Now()
 		}
 		return d.withSpace(ctx, f, rowfile.MaxBytesOf(batches), func() error { return f.Append(batches, d.encodeManifest(&d.manifest)) })
 	})
 }
 
-// stepCompaction takes a step of a sweep, and reports whether there may be more. A sweep ends if its file was replaced.
+// stepCompaction runs one step of a compaction, and reports whether more steps remain. A compaction ends early if its
+// file has been replaced.
 func (d *diskStore) stepCompaction(compaction *rowfile.Compaction) (more bool) {
 	d.write(notInOutage, func(f *rowfile.File) (err error) {
 		if f == compaction.File {
@@ -294,16 +303,15 @@ func (d *diskStore) stepCompaction(compaction *rowfile.Compaction) (more bool) {
 	return more
 }
 
-// saveStatus reports whether the indexes should be saved soon, and returns the time up to which replaced rows have
-// been swept out.
+// saveStatus reports whether the indexes should be saved soon, and returns manifest.CompactedAt.
 func (d *diskStore) saveStatus() (indexes bool, compactedAt time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.needsSave && d.usableFile() != nil, d.manifest.CompactedAt
 }
 
-// save saves indexes with their note, and reports whether it has. It first calls isValid, with mu held,
-// and saves nothing if that returns false.
+// save writes serialized indexes and their manifest to the file, and reports whether it did. It first calls isValid
+// with mu held, and saves nothing if that returns false.
 func (d *diskStore) save(ctx context.Context, indexes map[string]rowfile.Chunks, m manifest, isValid func() bool) bool {
 	valid := false
 	written := d.write(evenInOutage, func(f *rowfile.File) error {
@@ -315,7 +323,7 @@ func (d *diskStore) save(ctx context.Context, indexes map[string]rowfile.Chunks,
 		m.CompactedAt = d.manifest.CompactedAt
 		return d.withSpace(ctx, f, 0, func() error {
 			if err := f.Save(indexes, d.encodeManifest(&m)); err != nil {
-				return err // the file may stay with its old indexes, so the old note must stay too
+				return err // The file may be kept with its old indexes, so the old manifest must be kept too.
 			}
 			d.manifest = m
 			d.needsSave = false
@@ -325,7 +333,7 @@ func (d *diskStore) save(ctx context.Context, indexes map[string]rowfile.Chunks,
 	return valid && written
 }
 
-// updateManifest changes and refreshes the note, and writes it if it then differs from the file's.
+// updateManifest applies change to the manifest and refreshes it. It writes the result if that differs from the file's.
 func (d *diskStore) updateManifest(change func(*manifest)) {
 	d.write(evenInOutage, func(f *rowfile.File) error {
 		change(&d.manifest)

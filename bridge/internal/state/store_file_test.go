@@ -14,9 +14,9 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// The tests of whole nodes in copy_test.go and sweep_test.go cover the rest.
+// These are unit tests of the disk store. store_test.go and compaction_test.go test it within whole nodes.
 
-// lastRow is an owner whose records all have one key.
+// lastRow is a storeOwner whose records all have the same key, so only the last row is current.
 type lastRow struct{}
 
 func (lastRow) refreshManifest(*manifest) {}
@@ -46,7 +46,8 @@ func (d *diskStore) unusableReason() string {
 	return s.NoCopy
 }
 
-// A slow disk costs no file, but the log, the status and so the alarm show it for as long as it lasts.
+// A slow disk does not cause the file to be discarded. But it is logged once, and the status, which drives the alert,
+// shows it for as long as it lasts.
 func TestSlowDiskIsReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log strings.Builder
@@ -63,7 +64,7 @@ func TestSlowDiskIsReported(t *testing.T) {
 	})
 }
 
-// A copy that has had to go comes back once there is a little more room than it has needed.
+// A store that was discarded for lack of space is rebuilt once there is a little more space than it needed.
 func TestStoreComesBackWhenItFits(t *testing.T) {
 	for needed, back := range map[int64]bool{3 << 20: true, 4 << 20: false} {
 		synctest.Test(t, func(t *testing.T) {
@@ -80,7 +81,7 @@ func TestStoreComesBackWhenItFits(t *testing.T) {
 	}
 }
 
-// A file of replaced rows is swept, not given up, whatever needs the room.
+// A file that is full of obsolete rows is compacted instead of discarded, whatever it is that needs the space.
 func TestFileIsCompactedBeforeItIsDiscarded(t *testing.T) {
 	const most = 8 << 20
 	index := map[string]rowfile.Chunks{"orders": func(emit func([]byte) error) error { return emit(make([]byte, most/4)) }}
@@ -114,8 +115,8 @@ func TestFileIsCompactedBeforeItIsDiscarded(t *testing.T) {
 	}
 }
 
-// A round may end after it has read the error of a damaged file, and before it has replaced that file. The
-// next round used to get neither a file nor an error, so the voter had no copy until it restarted.
+// A generation may end after it has got the error of a damaged file, but before it has replaced that file. The next
+// generation must get the error too. Otherwise the voter would have no disk store until it restarts.
 func TestFileThatCannotBeOpenedIsReportedUntilItIsReplaced(t *testing.T) {
 	d := newDiskStore(rowfile.NewDir(t.TempDir(), 0), "orders", zerolog.Nop(), lastRow{})
 	t.Cleanup(d.close)
@@ -131,8 +132,8 @@ func TestFileThatCannotBeOpenedIsReportedUntilItIsReplaced(t *testing.T) {
 	}
 }
 
-// Records go on arriving between a note's beginning and the snapshot of the keys. If the note lacked a schema
-// that these missed, their keys would stay out of the restored index for good.
+// Records keep arriving between the creation of a manifest and the snapshot of the keys. If the manifest lacked a
+// schema that these records missed, their keys would be absent from the restored index for good.
 func TestManifestHasTheSchemasOfItsSnapshot(t *testing.T) {
 	x := &index{table: new(table), keys: keyindex.New(false)}
 	m := &manifest{Indexes: make(map[string]indexManifest)}

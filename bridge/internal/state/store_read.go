@@ -9,14 +9,15 @@ import (
 	"github.com/tidewire/tidewire/internal/mono"
 )
 
-// This file reads the records of clients' lists from the copy, and tells operators why when that fails.
+// This file reads records from the disk store for clients, and tells operators why when that is not possible.
 
-// slowDiskPeriod is how long a disk counts as slow after a reader has given up waiting for it.
+// slowDiskPeriod is how long the disk is reported as slow after a reader has given up waiting for it.
 const slowDiskPeriod = time.Minute
 
 const reasonSlowDisk = "lists wait too long for the disk: give TIDEWIRE_DATA_DIR a faster one"
 
-// get is rowfile.File.GetAll. It returns false if the rows must come from Kafka.
+// get looks up records like rowfile.File.GetAll. It returns false if the store cannot be read, and the caller must then
+// fetch them from Kafka.
 func (d *diskStore) get(wants []port.RowsWanted, found func(want int, r *port.Record) bool) bool {
 	f := d.usableFile()
 	if f == nil {
@@ -31,10 +32,10 @@ func (d *diskStore) get(wants []port.RowsWanted, found func(want int, r *port.Re
 
 func (d *diskStore) readFailed(err error) {
 	if !errors.Is(err, rowfile.ErrBusy) {
-		d.wakeWriter() // the file keeps its error, and check gives it up
+		d.wakeWriter() // The file remembers its error, so the writer's next check discards it.
 		return
 	}
-	// Many readers give up together, and only one of them warns.
+	// Many readers give up at the same time, and only one of them logs the warning.
 	last := d.slowAt.Load()
 	wasSlow := d.isSlow()
 	if d.slowAt.CompareAndSwap(last, max(1, mono.Now())) && !wasSlow {
@@ -47,7 +48,7 @@ func (d *diskStore) isSlow() bool {
 	return at != 0 && mono.Now()-at < int64(slowDiskPeriod)
 }
 
-// describe adds the size of the copy to a status, and the reason if lists do not come from it.
+// describe adds the store's size to a topic's status, and the reason if readers cannot use the store.
 func (d *diskStore) describe(s *port.StateTopic) {
 	if out := d.outage.Load(); out != nil {
 		s.NoCopy = out.reason

@@ -23,8 +23,8 @@ func (s *shop) threeOrders() {
 	s.order(0, "3", "ben")
 }
 
-// A first start reads the topic once, for all its mappings. Lists read nothing. A restart reads what
-// it has missed, and apps get only the changes, although Kafka has forgotten the deletions.
+// A first start reads the topic from Kafka once for all its mappings, and queries read nothing from Kafka. A restart
+// reads only what the node has missed. Clients then get only the changes, even though Kafka has removed the tombstones.
 func TestRestartReadsWhatItMissed(t *testing.T) {
 	for _, crashes := range []bool{false, true} {
 		inShop(t, func(t *testing.T, s *shop) {
@@ -72,8 +72,8 @@ func TestRowsSurviveACrash(t *testing.T) {
 	})
 }
 
-// An order moves on twice while a node is down, and Kafka compacts. The node never sees the customer in
-// between, whose app has got the order from another node.
+// An order changes its customer twice while a node is down, and Kafka compacts the log. The node never sees the
+// intermediate customer, whose client got the order from another node. That client must resync.
 func TestOrderThatMovedWhileANodeWasDown(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
@@ -92,7 +92,7 @@ func TestOrderThatMovedWhileANodeWasDown(t *testing.T) {
 
 func (a *app) mine(customer string) *app { a.topic, a.prefix = "mine", customer+"/"; return a }
 
-// Whatever has happened to the file, the node reads Kafka again and the lists are right.
+// However the file is damaged or outdated, the node reads Kafka again and serves correct lists.
 func TestFilesThatCannotBeUsed(t *testing.T) {
 	for name, spoil := range map[string]func(s *shop, file []byte) []byte{
 		"empty":   func(*shop, []byte) []byte { return nil },
@@ -145,8 +145,8 @@ func (s *shop) fill(keys int) {
 	time.Sleep(time.Second)
 }
 
-// A topic that does not fit on the disk is served from Kafka, and the node says so. It still notices
-// another mapping.
+// A topic that does not fit on the disk is served from Kafka, and the status says so. The node must still detect a
+// changed mapping after a restart.
 func TestStoreThatDoesNotFit(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		small := func(c *bridge.Config) { c.StateDiskBytes = 1 << 20 }
@@ -166,12 +166,12 @@ func TestStoreThatDoesNotFit(t *testing.T) {
 	})
 }
 
-// A disk that fails costs the copy, which comes back when the disk works again.
+// While the disk fails, the node serves lists without its disk store. It rebuilds the store when the disk works again.
 func TestDiskThatFails(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
 		dir := filepath.Join(t.TempDir(), "state")
-		if err := os.WriteFile(dir, nil, 0o600); err != nil { // where the directory should be
+		if err := os.WriteFile(dir, nil, 0o600); err != nil { // A plain file blocks the path of the directory.
 			t.Fatal(err)
 		}
 		n := s.start(dir, "", nil)
@@ -192,12 +192,13 @@ func TestDiskThatFails(t *testing.T) {
 	})
 }
 
-// The file does not grow with changes of the same keys, and a start after the sweeps has all of them.
+// The file does not keep growing when the same keys are overwritten, and a start after the compactions finds all keys
+// in it.
 func TestReplacedRowsAreCompacted(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		dir := t.TempDir()
 		n := s.start(dir, "", nil)
-		for range 25 { // 75 MB
+		for range 25 { // This writes 75 MB.
 			s.fill(300)
 			time.Sleep(time.Minute)
 			s.compact()
@@ -214,8 +215,8 @@ func TestReplacedRowsAreCompacted(t *testing.T) {
 	})
 }
 
-// An edge node reads nothing from Kafka, and asks its voter once for a short list. It knows the
-// deletions from before its start. With other settings than the voter's it reads the topic itself.
+// An edge node reads nothing from Kafka, and needs one call to its voter for a short list. It knows the deletions from
+// before its own start. If its settings differ from the voter's, it reads the topic itself.
 func TestEdgeGetsTheStateFromItsVoter(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
@@ -237,7 +238,8 @@ func TestEdgeGetsTheStateFromItsVoter(t *testing.T) {
 	})
 }
 
-// Without a copy, records in different batches are fetched side by side, and close ones together.
+// Without a disk store, records in different Kafka record batches are fetched in parallel, and adjacent records in one
+// fetch.
 func TestFetchesOfAList(t *testing.T) {
 	for apart, most := range map[int]int{100: 12, 1: 15} {
 		inShop(t, func(t *testing.T, s *shop) {
@@ -258,8 +260,8 @@ func TestFetchesOfAList(t *testing.T) {
 	}
 }
 
-// A first build is interrupted after it has read one partition. The node still knows that it has not
-// seen that partition's deletions.
+// A first build is interrupted after it has read one partition. The node must remember that it may have missed that
+// partition's tombstones.
 func TestBuildThatIsInterrupted(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
@@ -278,7 +280,8 @@ func TestBuildThatIsInterrupted(t *testing.T) {
 	})
 }
 
-// While a table starts again, the log of a mapping does not go on without its deletions.
+// While a table is being rebuilt, a mapping's cached log must get no records, because their deletions cannot be
+// generated.
 func TestMappingWaitsForItsIndex(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
@@ -295,14 +298,15 @@ func TestMappingWaitsForItsIndex(t *testing.T) {
 	})
 }
 
-// otherFormat is a voter of a release whose indexes have another format.
+// otherFormat simulates a voter of a release with another index format.
 type otherFormat struct{ statePeers }
 
 func (otherFormat) Index(_ context.Context, _ string, _ uint64, emit func([]byte) error) error {
 	return cmp.Or(emit([]byte(`{"Format":1000}`)), emit([]byte("?")))
 }
 
-// During an upgrade an edge node reads Kafka at once. It used to ask its voter again and again for a minute.
+// If the voter has another index format, as during an upgrade, an edge node reads Kafka at once instead of retrying for
+// a minute.
 func TestEdgeOfAVoterWithAnotherFormat(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()

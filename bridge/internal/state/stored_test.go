@@ -9,14 +9,14 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// releasedManifest has every field, as release 01220a2f writes it.
+// releasedManifest is a manifest with every field that release 01220a2f writes.
 const releasedManifest = `{"Format":2,"SchemaKeys":true,"Records":"debezium","Followed":"2026-12-01T02:03:04Z","Age":5,"Keeps":3600000000000,` +
 	`"Saved":"2026-12-01T02:02:04Z","Swept":"2026-12-01T01:03:04Z","Holes":true,"Strays":true,"Partitions":1,` +
 	`"Schemas":[{"ID":[0,0,0,0,0,0,0,0,0,0,0,0,0,0,0,7],"Key":true,"Missed":true}],` +
 	`"Indexes":{"orders":{"Settings":6,"Places":[{"Topic":[1,0,0,0,0,0,0,0,0,0,0,0,0,0,0,0],"Next":8,"At":{"Epoch":3,"Seqno":4}}],` +
 	`"Doubt":{"Open":true,"Heads":[{"Epoch":3,"Seqno":4}],"Changed":9}}}}`
 
-// JSON ignores names that it does not know, so a renamed field would silently lose a saved doubt.
+// JSON decoding ignores unknown names, so a changed JSON name would silently lose saved data such as a resync point.
 func TestManifestOfARelease(t *testing.T) {
 	var m manifest
 	if err := json.Unmarshal([]byte(releasedManifest), &m); err != nil {
@@ -32,7 +32,7 @@ type encoderWithSettings struct{ replica.Encoder }
 
 func (encoderWithSettings) Settings(topic string) string { return "fields of " + topic }
 
-// The hashes are those of release 01220a2f. With others, an upgrade would build all indexes again.
+// The expected hashes are those of release 01220a2f. If they changed, an upgrade would rebuild all indexes.
 func TestSettingsOfARelease(t *testing.T) {
 	mine, err := mapping.ParseMapping("mine+state=orders:${value.customer}/${key}")
 	if err != nil {

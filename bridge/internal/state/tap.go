@@ -11,19 +11,21 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// A partition is a partition of the replica, with what the state keeps of it. It is that partition's
-// Tap: this file is the way by which live records reach the indexes and the copy.
+// A partition wraps a replica.Partition with the data that this package keeps for it. It implements replica.Tap, the
+// hook through which live records reach the indexes and the disk store.
 type partition struct {
-	// Set before other goroutines can find the partition.
+	// These fields are set before other goroutines can find the partition.
 	*replica.Partition
-	source *partition   // the partition in Kafka: this one, unless a mapping makes it
-	mapped []*partition // those that mappings make from this one
+	source *partition   // source is the Kafka partition behind this one. It is the partition itself unless this one is mapped.
+	mapped []*partition // mapped has the partitions that mappings derive from this one.
 
-	// The partition's lock guards the following.
-	generation *generation   // is interrupted if the ledger jumps; nil if the partition is in no round
-	index      *index        // gets the live records; nil if there is none, or it has not caught up
-	recent     recentBatches // the last records that the ledger has read; always empty in a mapped partition
-	batchEnd   port.Offset   // between Begin and End, the offset in Kafka to which End moves the index; else 0
+	// The partition's lock guards the following fields.
+	generation *generation // generation is interrupted if the ledger jumps. It is nil if the partition belongs to none.
+	index      *index      // index gets the live records. It is nil unless the partition is attached.
+	// recent buffers the last records that the ledger has read. It is always empty in a mapped partition.
+	recent recentBatches
+	// batchEnd is the Kafka offset to which End will advance the index. It is 0 outside of Begin and End.
+	batchEnd port.Offset
 }
 
 var _ replica.Tap = (*partition)(nil)
@@ -41,11 +43,11 @@ func (s *Service) Added(of *replica.Partition) replica.Tap {
 	return p
 }
 
-// tapOf returns what Added has made for a partition.
+// tapOf returns the partition that Added has created for a partition of the replica.
 func tapOf(p *replica.Partition) *partition { return p.Tap().(*partition) }
 
-// startedPartition returns a partition by the name that clients use, or nil if the cluster has not
-// started to read it.
+// startedPartition returns a partition by the topic or mapping name that clients use. It returns nil if the cluster has
+// not started to consume it.
 func (s *Service) startedPartition(tp port.TopicPartition) *partition {
 	p := s.replica.StartedPartition(tp)
 	if p == nil {
@@ -54,8 +56,8 @@ func (s *Service) startedPartition(tp port.TopicPartition) *partition {
 	return tapOf(p)
 }
 
-// Begin implements replica.Tap. It keeps the records for builder and writer, and adds them to the
-// topic's own index. A mapping's index gets them by Move and Dropped.
+// Begin implements replica.Tap. It buffers the records for the builder and the writer, and adds them to the topic's own
+// index. A mapping's index gets them through Move and Dropped instead.
 func (p *partition) Begin(l *ledger.Ledger, from port.Offset, raw, converted []port.Record) (indexing bool) {
 	x := p.index
 	batch := rowfile.Batch{Partition: p.TP.Partition, From: from, Records: raw}
@@ -74,8 +76,9 @@ func (p *partition) Begin(l *ledger.Ledger, from port.Offset, raw, converted []p
 	return x != nil
 }
 
-// onLiveBatch does the work for a live run that all indexes share: it checks whether a stale table has met a
-// hole, notes the schemas, and wakes the writer if enough records wait. p is an attached partition in Kafka.
+// onLiveBatch does the work for a live batch that is needed only once for all indexes. It checks whether a stale table
+// has met an offset gap, tracks the schemas, and wakes the writer if enough records are buffered. p must be an attached
+// source partition.
 func (p *partition) onLiveBatch(batch *rowfile.Batch) {
 	g := p.generation
 	if hasOffsetGaps(batch) {
@@ -87,8 +90,8 @@ func (p *partition) onLiveBatch(batch *rowfile.Batch) {
 	g.trackSchemas(batch.Records, g.svc.replica.Schemas().InGroup(p.Group, g.topic))
 	p.dropWritten(g.store.usableFile())
 
-	// The other partitions cannot be locked here, so each is assumed to have as many recent bytes as this
-	// one. Many topics may also fill the memory together, while none has enough for a write.
+	// The other partitions cannot be locked here, so each is assumed to have buffered as much as this one. needsFlush
+	// covers the case that many topics fill the node's buffer together, while none reaches the threshold alone.
 	waiting := p.recent.bytes * int64(len(g.partitions))
 	if waiting >= flushThresholdBytes || p.recent.needsFlush() {
 		g.store.wakeWriter()
@@ -97,7 +100,8 @@ func (p *partition) onLiveBatch(batch *rowfile.Batch) {
 
 // Move implements replica.Tap.
 func (p *partition) Move(plain []port.Record, at []port.Position, to replica.Rekeyed) replica.Rekeyed {
-	if p.index == nil { // no reader with state follows the log now (invariant 4)
+	// Without an index, no reader with state is following this log, so it needs no deletions (invariant 4).
+	if p.index == nil {
 		return to
 	}
 	return p.index.addMapped(p, plain, at, to)
@@ -114,7 +118,8 @@ func (p *partition) End() {
 	}
 }
 
-// Skipped implements replica.Tap. The records count as an empty run, so that the runs have no gap.
+// Skipped implements replica.Tap. The unreadable records are added as an empty batch, so that the recent batches stay
+// contiguous.
 func (p *partition) Skipped(l *ledger.Ledger, from port.Offset) {
 	batch := rowfile.Batch{Partition: p.TP.Partition, From: from, To: checkpointAt(l, p.Scale, l.Next())}
 	p.recent.add(batch)
@@ -125,7 +130,7 @@ func (p *partition) Skipped(l *ledger.Ledger, from port.Offset) {
 	}
 }
 
-// Jumped implements replica.Tap. See invariant 3.
+// Jumped implements replica.Tap. It detaches the partition and ends the generation at once (invariant 3).
 func (p *partition) Jumped() {
 	p.recent.clear()
 	p.index = nil
@@ -134,22 +139,22 @@ func (p *partition) Jumped() {
 	}
 }
 
-// Pause implements replica.Tap. In a burst it leaves the cores to the writer for a moment.
+// Pause implements replica.Tap. In a burst it pauses the applier briefly, to leave CPU time to the writer.
 func (p *partition) Pause(worked time.Duration) time.Duration {
-	if p.index == nil { // the runs wait for the build, so a quicker writer would free none
+	if p.index == nil { // The batches are waiting for the build, so a faster writer would not free them.
 		return 0
 	}
 	return p.recent.pause(worked)
 }
 
-// recentSince returns the recent runs that end after the offset next. All that the ledger has read at or
-// after the offset from is in memory. If next < from, the records [next, from) must come from Kafka.
+// recentSince returns the recent batches that end after the offset next. from is the offset from which all records that
+// the ledger has read are in memory. If next < from, the caller must fetch the records [next, from) from Kafka.
 func (p *partition) recentSince(next port.Offset) (batches []rowfile.Batch, from port.Offset) {
 	p.View(func(l *ledger.Ledger) { batches, from = p.recentSinceLocked(l, next) })
 	return batches, from
 }
 
-// recentSinceLocked is recentSince for a caller that holds the partition's lock.
+// recentSinceLocked is like recentSince, for a caller that holds the partition's lock.
 func (p *partition) recentSinceLocked(l *ledger.Ledger, next port.Offset) (batches []rowfile.Batch, from port.Offset) {
 	batches = slices.Clone(p.recent.after(next))
 	switch {
@@ -161,24 +166,24 @@ func (p *partition) recentSinceLocked(l *ledger.Ledger, next port.Offset) (batch
 	return nil, 0
 }
 
-// dropWritten drops the recent runs that a file has, if the indexes have them too. f may be nil. The
-// caller holds the partition's lock.
+// dropWritten drops the recent batches that are already in the file, provided that the partition is attached so that
+// the indexes have them too. f may be nil. The caller holds the partition's lock.
 func (p *partition) dropWritten(f *rowfile.File) {
 	if f != nil && p.index != nil {
 		p.recent.drop(f.Header().Partitions[p.TP.Partition].Next)
 	}
 }
 
-// awaitOffset waits until the ledger has read all records before an offset in Kafka.
+// awaitOffset waits until the ledger has read all records before a Kafka offset.
 func (p *partition) awaitOffset(ctx context.Context, end port.Offset) error {
 	return p.Wait(ctx, func(l *ledger.Ledger) bool { return l.Started() && l.Next() >= p.Scale.Edge(end) })
 }
 
-// checkpointAt returns the place just before the ledger's offset next. A place is not scaled, so it is the same
-// for a source and its mappings.
+// checkpointAt returns the checkpoint for having read everything before the ledger's offset next. A checkpoint is in
+// Kafka's offsets and not scaled, so it is the same for a source partition and its mapped partitions.
 func checkpointAt(l *ledger.Ledger, scale ledger.Scale, next port.Offset) rowfile.Checkpoint {
 	at := l.Before(next)
-	if at == (port.Position{}) { // the records are older than the first epoch: see Ledger.StateAt
+	if at == (port.Position{}) { // The records are older than the ledger's first epoch: see Ledger.StateAt.
 		at.Seqno = port.Seqno(next)
 	}
 	at.Seqno /= port.Seqno(scale)

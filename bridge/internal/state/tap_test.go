@@ -10,8 +10,8 @@ import (
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
 )
 
-// No reader gets a repeated publish, but compaction keeps it and removes the first. So the indexes must
-// name the repeat.
+// Readers never get the duplicate of a publish. But Kafka's log compaction keeps the duplicate and removes the
+// original, so the indexes must point to the duplicate.
 func TestDuplicatePublishIsIndexed(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		n := s.start("", "", nil)
@@ -31,7 +31,7 @@ func TestDuplicatePublishIsIndexed(t *testing.T) {
 	})
 }
 
-// A batch may end with an offset that has no record, such as the marker of a transaction.
+// A batch may end with an offset that has no record, such as a transaction marker.
 func TestStateEndsWhereTheBatchEnds(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		n := s.start("", "", nil)
@@ -48,7 +48,7 @@ func TestStateEndsWhereTheBatchEnds(t *testing.T) {
 	})
 }
 
-// Indexes and copy move past an unreadable record together with the ledger, and neither asks Kafka for it.
+// The indexes and the disk store skip an unreadable record together with the ledger, and neither fetches it from Kafka.
 func TestStateMovesPastAnUnreadableRecord(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
@@ -73,7 +73,8 @@ func TestStateMovesPastAnUnreadableRecord(t *testing.T) {
 	})
 }
 
-// The next batch may come before the runner has noticed the jump. It must meet nothing of the old log.
+// After a ledger jumps, the next batch may arrive before the runner has reacted. It must not reach the index or the
+// recent batches of the old log.
 func TestJumpDetachesAtOnce(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		n := s.start(t.TempDir(), "", nil)
@@ -98,7 +99,8 @@ func TestJumpDetachesAtOnce(t *testing.T) {
 	})
 }
 
-// Ten megabytes of recent runs wait on two nodes: on one for the writer, on the other for the build.
+// Two nodes each buffer ten megabytes of recent batches: one for its writer, and the other for its build. Only the
+// first may pause its applier.
 func TestApplierPausesOnlyForTheWriter(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
@@ -106,7 +108,7 @@ func TestApplierPausesOnlyForTheWriter(t *testing.T) {
 		defer close(goOn)
 		writing := s.start(t.TempDir(), "", nil, withCache(8<<20), onShareWarning(sync.OnceFunc(func() { <-goOn })))
 		new(app).mine("ben").want(writing, whole, "ben/3")
-		s.flood(300) // the writer warns of these, and hangs
+		s.flood(300) // The writer logs a quota warning for these, and blocks in the hook.
 
 		kafka := &heldReplayer{Replayer: s.k, tp: Orders0}
 		defer kafka.hold()()

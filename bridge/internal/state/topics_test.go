@@ -91,14 +91,14 @@ func TestTopicsWithState(t *testing.T) {
 	})
 }
 
-// A large topic does not delay small ones: topics are indexed in turns. New records of both arrive
-// without delay meanwhile.
+// A large topic does not delay the indexing of small ones, because topics take turns fetching. Live records of both are
+// delivered without delay meanwhile.
 func TestLargeIndexesDelayNobody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k, large, small := NewKafka(), bridge.TopicPartition{Topic: "large", Partition: 0}, bridge.TopicPartition{Topic: "small", Partition: 0}
 		k.Do(func() {
 			k.Slow = time.Millisecond
-			for i := range 9000 { // 3000 fetches
+			for i := range 9000 { // Reading these takes 3000 fetches.
 				k.Part(large).Append(bridge.Record{Key: fmt.Appendf(nil, "%d", i), Value: []byte("x")})
 			}
 		})
@@ -131,8 +131,8 @@ func TestLargeIndexesDelayNobody(t *testing.T) {
 	})
 }
 
-// Kafka refuses to show a topic's settings for a while, as when its permissions are set anew. That used
-// to remove the state and its file.
+// Kafka denies DescribeConfigs for a while, as when its ACLs are being replaced. The topic must keep its state and its
+// file.
 func TestDeniedDescribeConfigsKeepsTheState(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
@@ -150,7 +150,8 @@ func TestDeniedDescribeConfigsKeepsTheState(t *testing.T) {
 	})
 }
 
-// A restart goes by what Kafka has said last, not by what it said when the table started.
+// After a restart, a node relies on the last cleanup policy that Kafka reported, not on the one from when the table
+// started.
 func TestPolicyThatChangesIsSaved(t *testing.T) {
 	for name, c := range map[string]struct{ first, last map[string]bool }{
 		"permitted later":     {nil, map[string]bool{"orders": true}},
@@ -178,7 +179,8 @@ func TestPolicyThatChangesIsSaved(t *testing.T) {
 	}
 }
 
-// A state that a restart has kept during a refusal no longer depends on the disk.
+// A node restarts while DescribeConfigs is denied, and keeps a topic's state because of its saved policy. It must keep
+// the state even if it then loses its disk.
 func TestLostDiskWhileDescribeConfigsIsDenied(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
@@ -197,7 +199,8 @@ func TestLostDiskWhileDescribeConfigsIsDenied(t *testing.T) {
 	})
 }
 
-// If Kafka has never said that it compacts a topic, the file of a mapping gives it no state.
+// If Kafka has never reported a topic as compacted, a file that exists for a mapping must not give the topic itself a
+// state.
 func TestFileAloneGivesNoState(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
@@ -213,7 +216,7 @@ func TestFileAloneGivesNoState(t *testing.T) {
 	})
 }
 
-// dryReplays finds no record of one topic for an hour, as behind a removed tail that it may not pass.
+// dryReplays returns empty fetches for one topic for an hour, as Kafka may when the last records of a log were removed.
 type dryReplays struct {
 	bridge.Replayer
 	topic string
@@ -228,7 +231,7 @@ func (d dryReplays) Replay(ctx context.Context, r bridge.ReplayRange, emit func(
 	return d.Replayer.Replay(ctx, r, emit)
 }
 
-// A build that waits for records in vain keeps no other from Kafka.
+// A build whose fetches return nothing must not keep other builds from fetching.
 func TestBuildWithoutRecordsDelaysNobody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k, other := NewKafka(), bridge.TopicPartition{Topic: "other"}
@@ -236,7 +239,7 @@ func TestBuildWithoutRecordsDelaysNobody(t *testing.T) {
 		for p := range int32(4) {
 			k.Write(orders(p), "a", "1")
 		}
-		for i := range 300 { // 100 fetches
+		for i := range 300 { // Reading these takes 100 fetches.
 			k.Write(other, fmt.Sprint(i), "1")
 		}
 		n := NewRaft().AddNode(t, k, "n1", withState, func(c *bridge.Config) { c.Start, c.Replayer = bridge.StartPolicy{}, dryReplays{k, "orders"} })
@@ -251,7 +254,7 @@ func TestBuildWithoutRecordsDelaysNobody(t *testing.T) {
 	})
 }
 
-// A user's share of the memory for keys is one for all topics.
+// A user has one quota of index memory for all topics together.
 func TestOneUserCannotFillTheIndexesOfManyTopics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const room = 512 << 10
@@ -275,7 +278,7 @@ func TestOneUserCannotFillTheIndexesOfManyTopics(t *testing.T) {
 		for _, topic := range n.StateTopics() {
 			bytes += topic.Bytes
 		}
-		if bytes < room*2/5 || bytes > room*2/3 { // she may have half
+		if bytes < room*2/5 || bytes > room*2/3 { // One user may take half of the memory.
 			t.Errorf("her keys take %d bytes", bytes)
 		}
 	})

@@ -8,11 +8,12 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// A topic must not lose its state because a node starts while Kafka does not say whether it compacts
-// it. A voter then goes by what it has saved. An edge node has no disk, and asks the leader of group 0.
+// This file keeps a topic from losing its state when a node starts while Kafka does not report the topic's cleanup
+// policy. A voter then relies on the policy that it saved to disk. An edge node has no disk, and asks the leader of
+// Raft group 0.
 
-// hadState returns which topics had a state before the node started, of those that neither the
-// settings nor Kafka's cleanups decide. With an error the result may be incomplete.
+// hadState returns which topics had a state before this node started. It considers only topics that neither the
+// settings nor the reported cleanup policies decide. With an error the result may be incomplete.
 func (s *Service) hadState(ctx context.Context, names []string, cleanups map[string]port.Cleanup) (map[string]bool, error) {
 	had := make(map[string]bool)
 	var unknown []string
@@ -24,7 +25,8 @@ func (s *Service) hadState(ctx context.Context, names []string, cleanups map[str
 		if s.dir == nil {
 			unknown = append(unknown, name)
 		} else if s.dir.Has(name) {
-			// The file alone is no proof: it may be there for a mapping, or for an earlier TIDEWIRE_STATE.
+			// A file alone proves nothing, because it may exist for a mapping, or for an earlier value of
+			// TIDEWIRE_STATE.
 			had[name] = cleanupPolicy(s.dir.SavedSettings(name, policySetting)) == policyCompact
 		}
 	}
@@ -44,7 +46,7 @@ func (s *Service) hadState(ctx context.Context, names []string, cleanups map[str
 	return had, nil
 }
 
-// askLeader asks the leader of group 0 which of some topics have a state there.
+// askLeader asks the leader of Raft group 0 which of the given topics have a state on that node.
 func (s *Service) askLeader(ctx context.Context, unknown []string) (none port.ComparedSettings, _ error) {
 	if !isClosed(s.replica.Wired()) {
 		return none, errors.New("the node has not joined its cluster yet")
@@ -62,8 +64,8 @@ func (s *Service) askLeader(ctx context.Context, unknown []string) (none port.Co
 	return peers.CompareSettings(ctx, leader, port.StateSettings{Untold: unknown})
 }
 
-// topicsWithState is the leader's answer to askLeader. undecided means that the leader has not yet decided about
-// all of these topics.
+// topicsWithState computes the leader's response to askLeader. undecided means that the leader has not yet decided
+// about all of the topics.
 func (s *Service) topicsWithState(unknown []string) (names []string, undecided bool) {
 	if !isClosed(s.replica.Listed()) {
 		return nil, len(unknown) > 0
@@ -73,7 +75,8 @@ func (s *Service) topicsWithState(unknown []string) (names []string, undecided b
 		s.mu.Lock()
 		if d := s.decisions[name]; d == nil || d.noStateReason == reasonNoAnswer {
 			undecided = undecided || m.Exposed
-		} else if d.shouldHaveState() { // also if it does not fit here: the node that asks may have more memory
+		} else if d.shouldHaveState() {
+			// A topic that is too large for this node counts too, because the asking node may have more memory.
 			names = append(names, name)
 		}
 		s.mu.Unlock()

@@ -18,14 +18,15 @@ func blindFor(d time.Duration) Option {
 	return func(c *bridge.Config) { c.Offsets = blindOffsets{c.Offsets, time.Now().Add(d)} }
 }
 
-// A voter cannot finish its index without Kafka. Its edge node used to wait for it for ever. It still does if it has
-// no Kafka either, or all would read the topic when that is back.
+// A voter cannot finish its index without Kafka, so an edge node that can reach Kafka builds its own. An edge node that
+// cannot reach Kafka either keeps waiting. Otherwise all edge nodes would read the topic when Kafka is back.
 func TestEdgeOfAVoterWithoutKafka(t *testing.T) {
 	const outage = time.Hour
 	inShop(t, func(t *testing.T, s *shop) {
 		s.keeps = 24 * time.Hour
 		s.threeOrders()
-		voter := s.start(t.TempDir(), "", nil, blindFor(outage+50*time.Second)) // it finds Kafka later
+		// The voter reaches Kafka later than its edge nodes.
+		voter := s.start(t.TempDir(), "", nil, blindFor(outage+50*time.Second))
 		seeing, blind := s.start("", "", voter), s.start("", "", voter, blindFor(outage))
 		time.Sleep(5 * time.Minute)
 		new(app).mine("anna").want(seeing, whole, "anna/1 anna/2")
@@ -35,10 +36,10 @@ func TestEdgeOfAVoterWithoutKafka(t *testing.T) {
 	})
 }
 
-// manifestPeers calls f with the note that a voter's index begins with.
+// manifestPeers calls f with the manifest at the start of each index transfer. f may change the manifest.
 type manifestPeers struct {
 	statePeers
-	f func(*state.Manifest) error // an error breaks the call after the note
+	f func(*state.Manifest) error // An error from f aborts the transfer after the manifest.
 }
 
 func withManifests(f func(*state.Manifest) error) Option {
@@ -57,7 +58,7 @@ func (p manifestPeers) Index(ctx context.Context, topic string, settings uint64,
 	})
 }
 
-// slowReplays takes a time for each fetch.
+// slowReplays delays each fetch.
 type slowReplays struct {
 	bridge.Replayer
 	each time.Duration
@@ -67,7 +68,8 @@ func (s slowReplays) Replay(ctx context.Context, r bridge.ReplayRange, emit func
 	return s.Replayer.Replay(ctx, r, func(f bridge.Fetched) error { time.Sleep(s.each); return emit(f) })
 }
 
-// The first transfer breaks after a long wait for the voter's build. The wait used to count against it.
+// The first transfer fails after a long wait for the voter's build. That wait must not count against the timeout for
+// failing transfers.
 func TestEdgeAsksAgainAfterALongWait(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.fill(6)
@@ -81,7 +83,8 @@ func TestEdgeAsksAgainAfterALongWait(t *testing.T) {
 	})
 }
 
-// A voter's clock is hours behind. Its edge node used to take each index for too old, and asked again.
+// A voter's clock is hours behind. Its edge node must not take the transferred indexes for stale and request them
+// again.
 func TestEdgeOfAVoterWithAnotherClock(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
@@ -90,7 +93,7 @@ func TestEdgeOfAVoterWithAnotherClock(t *testing.T) {
 		s.leader.Depose()
 		s.order(0, "9", "ben")
 		s.order(0, "9", "anna")
-		s.compact() // a hole
+		s.compact() // This leaves an offset gap.
 		edge := s.start("", "", voter, withManifests(func(n *state.Manifest) error {
 			manifests++
 			n.SyncedAt = n.SyncedAt.Add(-2 * s.keeps)
@@ -104,8 +107,8 @@ func TestEdgeOfAVoterWithAnotherClock(t *testing.T) {
 	})
 }
 
-// A voter comes back with its clock set back by more than it was down. The file is from the future then, and used to
-// count as new.
+// A voter restarts with its clock set back by more than its downtime. The file's timestamps then lie in the future, and
+// the file must count as stale instead of new.
 func TestStaleFileWithAClockThatWasSetBack(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
@@ -132,7 +135,7 @@ func TestStaleFileWithAClockThatWasSetBack(t *testing.T) {
 	})
 }
 
-// cutPeers cannot reach the leader until a time.
+// cutPeers fails all calls to the leader until a given time.
 type cutPeers struct {
 	statePeers
 	until time.Time
@@ -146,13 +149,13 @@ func (p cutPeers) CompareSettings(ctx context.Context, node bridge.NodeID, own p
 	return p.n.voter.StateService().CompareSettings(own), nil
 }
 
-// An edge node starts while Kafka refuses DescribeConfigs. It has no file that shows which topics had a state, and
-// used to answer no_state, which is final for clients.
+// An edge node starts while Kafka denies DescribeConfigs, and has no file that shows which topics had a state. It must
+// ask the leader instead of answering no_state, which clients do not retry.
 func TestEdgeThatStartsWhileDescribeConfigsIsDenied(t *testing.T) {
 	compacted := map[string]bool{"orders": true}
 	for name, c := range map[string]struct {
-		told      map[string]bool // to the voter
-		undecided bool            // the voter has no Kafka at first
+		told      map[string]bool // told is what Kafka reports to the voter.
+		undecided bool            // undecided means that the voter cannot reach Kafka at first.
 		cut       time.Duration
 		err       error
 		state     bool

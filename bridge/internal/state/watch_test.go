@@ -15,7 +15,8 @@ import (
 	"github.com/tidewire/tidewire/cache"
 )
 
-// The later record of a key wins, in whichever partition it is, before the mapping sees it.
+// The record with the later timestamp wins, in whichever partition it is. A mapping shows only the subjects of that
+// winner.
 func TestKeyInTwoPartitions(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.order(1, "1", "anna")
@@ -43,8 +44,8 @@ func TestKeyInTwoPartitions(t *testing.T) {
 	})
 }
 
-// Retention removes a key within seconds, for new apps, connected ones and those that come back, also
-// to a node that was down or is new.
+// A key that retention has deleted disappears within seconds for new, connected and resuming clients. That also holds
+// on a node that was down or is new.
 func TestRetention(t *testing.T) {
 	for _, node := range []string{"running", "restarted", "new"} {
 		t.Run(node, func(t *testing.T) {
@@ -70,7 +71,7 @@ func TestRetention(t *testing.T) {
 					n = s.start(dir, "", nil)
 				}
 				time.Sleep(time.Minute)
-				if node == "running" { // the doubt outlives the process
+				if node == "running" { // The resync point must survive a crash.
 					n = s.start(n.crash(dir), "", nil)
 					time.Sleep(time.Minute)
 				}
@@ -83,7 +84,8 @@ func TestRetention(t *testing.T) {
 	}
 }
 
-// A key comes and goes while a node is down, and an app gets it from another. No key of the node expires.
+// A key is written and then deleted by retention while a node is down, and a client gets it from another node. The
+// client must resync on the first node, even though none of that node's own keys has expired.
 func TestRetentionOfAKeyThatANodeNeverHad(t *testing.T) {
 	for _, interrupted := range []bool{false, true} {
 		inShop(t, func(t *testing.T, s *shop) {
@@ -100,7 +102,7 @@ func TestRetentionOfAKeyThatANodeNeverHad(t *testing.T) {
 			anna.want(other, whole, "anna/1 anna/2")
 			other.Stop()
 			s.k.Evict(Orders0, 2)
-			if interrupted { // its file is past the removed records, but it has not caught up
+			if interrupted { // The node's file advances past the deleted records, but its build does not finish.
 				n = s.start(dir, "", nil, func(c *bridge.Config) { c.Replayer = dryReplays{c.Replayer, "orders"} })
 				time.Sleep(time.Minute)
 				n.Stop()
@@ -113,7 +115,7 @@ func TestRetentionOfAKeyThatANodeNeverHad(t *testing.T) {
 	}
 }
 
-// Kafka forgets a deletion that the node has not read: it was down, or the cluster was cut off.
+// Kafka removes a tombstone that the node has not read, because the node was down or the cluster was not consuming.
 func TestDeletionThatNobodySaw(t *testing.T) {
 	for _, down := range []string{"the node", "the cluster", "neither"} {
 		for _, away := range []time.Duration{time.Minute, 2 * time.Hour} {
@@ -132,10 +134,10 @@ func TestDeletionThatNobodySaw(t *testing.T) {
 				time.Sleep(away)
 				if away > s.keeps {
 					s.compact()
-				} else { // a hole alone is no reason to read all again
+				} else { // An offset gap alone, without staleness, must not cause a rebuild.
 					s.k.Do(func() { p := s.k.Part(Orders0); p.Records = append(p.Records[:3:3], p.Records[4]) })
 				}
-				if down == "the cluster" { // the node has loaded its file before the coordinator reads
+				if down == "the cluster" { // The node loads its file before the coordinator resumes consuming.
 					n = s.start(dir, "", nil)
 					time.Sleep(time.Second)
 				}
@@ -149,8 +151,8 @@ func TestDeletionThatNobodySaw(t *testing.T) {
 	}
 }
 
-// After a mapping has changed, apps start again: on a node that restarts, and on all nodes while others
-// have another mapping, however far their apps get meanwhile.
+// After a mapping has changed, clients must resync on the node that restarted with it. They must also resync on every
+// node for as long as the nodes' mappings differ, whatever positions they reach meanwhile.
 func TestMappingThatChanges(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
@@ -175,7 +177,7 @@ func TestMappingThatChanges(t *testing.T) {
 	})
 }
 
-// A single node notices by its file alone that its mapping has changed.
+// A single node detects from its own disk that its mapping has changed.
 func TestMappingThatChangesOnOneNode(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
@@ -183,13 +185,14 @@ func TestMappingThatChangesOnOneNode(t *testing.T) {
 		n, anna := s.start(dir, "", nil), new(app).mine("anna")
 		anna.visit(n)
 		n.Stop()
-		s.leader.Depose() // nobody compares settings
+		s.leader.Depose() // Without a leader, no node compares settings.
 		anna.want(s.start(dir, ofSeller, nil), whole, "")
 	})
 }
 
-// A mapping is changed and changed back, and an app has got its list in between. A voter that was down
-// all that time learns of it from another, and one whose files were replaced by older ones from its disk.
+// A mapping is changed and then changed back, and a client has got its list in between. A voter that was down the whole
+// time must learn of that from another voter. A voter whose files were replaced by older ones must learn of it from its
+// saved settings.
 func TestMappingThatChangesBack(t *testing.T) {
 	for _, voter := range []string{"was down", "has old files"} {
 		inShop(t, func(t *testing.T, s *shop) {
@@ -211,13 +214,13 @@ func TestMappingThatChangesBack(t *testing.T) {
 				s.start(other, "", nil)
 				time.Sleep(time.Minute)
 			} else {
-				s.leader.Depose() // nobody compares settings
+				s.leader.Depose() // Without a leader, no node compares settings.
 				if err := errors.Join(os.RemoveAll(dir), os.CopyFS(dir, os.DirFS(old))); err != nil {
 					t.Fatal(err)
 				}
 			}
 			n = s.start(dir, "", nil)
-			if all.want(n, whole, "anna/1 anna/2 ben/3"); voter == "was down" { // and once is enough
+			if all.want(n, whole, "anna/1 anna/2 ben/3"); voter == "was down" { // The client must have to resync only once.
 				time.Sleep(time.Minute)
 				s.order(0, "4", "ben")
 				all.visit(n)
@@ -249,11 +252,11 @@ func withCache(bytes int64) Option {
 	return func(c *bridge.Config) { c.Cache = cache.NewStore(cache.Config{Budget: bytes}) }
 }
 
-// withIndexRoom gives a node a cache in which the indexes may take some bytes.
+// withIndexRoom sizes a node's cache so that its indexes may take the given number of bytes.
 func withIndexRoom(bytes int64) Option { return withCache(bytes / 7 * 8) }
 
-// A user who publishes long keys is refused before the topic loses its state. Others go on, and so do
-// that user's changes of keys that exist.
+// A user who publishes long keys is rejected before the topic's state is disabled. Other users can still publish, and
+// that user can still change existing keys.
 func TestOneUserCannotFillTheIndex(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
@@ -279,13 +282,13 @@ func TestOneUserCannotFillTheIndex(t *testing.T) {
 	})
 }
 
-// Deleted keys make room before a topic loses its state, and cached records make room for the index.
+// Tombstones are evicted before a topic's state is disabled, and cached records are evicted to make room for the index.
 func TestIndexesReclaimMemory(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
 		n, all := s.start(t.TempDir(), "", nil, withIndexRoom(512<<10)), &app{topic: "orders"}
 		all.visit(n)
-		s.fill(300) // more than the cache holds
+		s.fill(300) // This is more than the cache can hold.
 		for i := range 40 {
 			s.k.Do(func() {
 				for k := range 1000 {

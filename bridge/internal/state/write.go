@@ -8,16 +8,16 @@ import (
 	"github.com/tidewire/tidewire/bridge/internal/state/rowfile"
 )
 
-// The writer is the goroutine of a round that keeps the copy up to date. It appends the recent runs
-// every few seconds. Now and then it saves the indexes and sweeps the file (save.go).
+// The writer is the goroutine of a generation that keeps the disk store up to date. It appends the recent batches every
+// few seconds, and occasionally saves the indexes and compacts the file (save.go).
 
 const (
 	writeInterval = 5 * time.Second
-	// flushThresholdBytes is how many bytes of recent runs wake the writer before its time.
+	// flushThresholdBytes is the size of buffered batches at which the writer is woken early.
 	flushThresholdBytes = 4 << 20
 )
 
-// runWriter is the writer. It returns when the round ends, or at once on a node without a disk.
+// runWriter is the writer's loop. It returns when the generation ends, or at once on a node without a disk.
 func (g *generation) runWriter() {
 	if g.svc.dir == nil {
 		return
@@ -33,8 +33,8 @@ func (g *generation) runWriter() {
 		if g.flush() && g.isBuilt() {
 			s.saveIfDue()
 			if s.stepCompaction() {
-				// The next flush comes at once. A wakeup left in the channel would cut all pauses of the
-				// sweep short.
+				// The loop flushes again at once, so a pending wakeup is discarded. Left in the channel, it would cut
+				// all pauses of the compaction short.
 				select {
 				case <-g.store.wake:
 				default:
@@ -50,11 +50,11 @@ func (g *generation) runWriter() {
 	}
 }
 
-// flush appends the recent runs to the file. It returns false if the file first needs older records, or
-// the round was interrupted. It does not report a write that fails, which the copy deals with.
+// flush appends the recent batches to the file. It returns false if the file first needs older records from Kafka, or
+// if the generation was interrupted. It does not report a failed write, which the disk store handles itself.
 //
-// In a burst the appliers hold the partitions' locks most of the time. A writer that waited for one after the
-// other would fall behind, and have to read Kafka again. So it writes the unlocked partitions first.
+// In a burst the appliers hold the partitions' locks most of the time. A writer that waited for each lock in turn would
+// fall behind, and would have to read Kafka again. So it writes the unlocked partitions first.
 func (g *generation) flush() (complete bool) {
 	f := g.store.usableFile()
 	free := g.flushPartitions(f, g.partitions, (*partition).TryLock)
@@ -65,15 +65,15 @@ func (g *generation) flush() (complete bool) {
 	return free.complete && rest.complete
 }
 
-// flushResult is the result of flushPartitions.
+// A flushResult is the result of flushPartitions.
 type flushResult struct {
-	busy     []*partition // were left out, because their locks were held
-	behind   []*partition // were left out, because the file first needs older records from Kafka
-	complete bool         // all partitions were written, except the busy ones
+	busy     []*partition // These partitions were skipped because their locks were held.
+	behind   []*partition // These were skipped because the file first needs older records from Kafka.
+	complete bool         // complete means that all partitions except the busy ones were written.
 }
 
-// flushPartitions appends the recent runs of those partitions that it can lock. f is nil if the copy keeps
-// no rows: then it only drops the runs that nobody needs.
+// flushPartitions appends the recent batches of those partitions for which lock succeeds. f is nil during an outage of
+// the disk store, and the method then only drops the batches that nobody needs.
 func (g *generation) flushPartitions(f *rowfile.File, partitions []*partition, lock func(*partition) (replica.Locked, bool)) flushResult {
 	result := flushResult{complete: true}
 	var all []rowfile.Batch
@@ -83,7 +83,7 @@ func (g *generation) flushPartitions(f *rowfile.File, partitions []*partition, l
 			result.busy = append(result.busy, p)
 			continue
 		}
-		if !g.intact.Load() { // the runs may be of another log than the file's
+		if !g.intact.Load() { // A ledger may have jumped, so the batches may not continue the file's log.
 			locked.Unlock()
 			return flushResult{}
 		}
@@ -103,7 +103,7 @@ func (g *generation) flushPartitions(f *rowfile.File, partitions []*partition, l
 			continue
 		}
 		result.complete = false
-		if attached { // before that, the partition's builder pulls the older records
+		if attached { // Until the partition is attached, its builder backfills the older records.
 			result.behind = append(result.behind, p)
 		}
 	}
@@ -111,15 +111,16 @@ func (g *generation) flushPartitions(f *rowfile.File, partitions []*partition, l
 	return result
 }
 
-// appendRecent appends runs, which are in the order of their partitions, and frees their memory step
-// by step.
+// appendRecent appends batches, which must be sorted by partition, in several steps. It frees the memory of the written
+// batches after each step.
 func (g *generation) appendRecent(f *rowfile.File, all []rowfile.Batch) {
 	for batches := range rowfile.SplitForAppend(all) {
 		g.store.append(g.ctx, batches, false)
 		first := batches[0].Partition
 		last := batches[len(batches)-1].Partition
 		for _, p := range g.partitions[first : last+1] {
-			// The writer does not wait for a busy partition. Its applier drops the runs with the next batch.
+			// The writer does not wait for a locked partition. That partition's applier drops the written batches when
+			// the next one arrives.
 			if locked, ok := p.TryLock(); ok {
 				p.dropWritten(f)
 				locked.Unlock()
@@ -129,8 +130,8 @@ func (g *generation) appendRecent(f *rowfile.File, all []rowfile.Batch) {
 	}
 }
 
-// backfillStore reads from Kafka what the file lacks of a partition before its recent runs. It stops if the
-// copy gives up the file.
+// backfillStore fetches from Kafka the records of a partition that lie between the end of the file and the recent
+// batches. It stops if the disk store discards the file.
 func (g *generation) backfillStore(f *rowfile.File, p *partition) {
 	ctx, cancel := context.WithCancel(g.ctx)
 	defer cancel()
