@@ -1,4 +1,4 @@
-import { FORMAT, type Drawer } from './drawer.js';
+import { FORMAT, type UserStore } from './user-store.js';
 import { newID } from './id.js';
 import { places, type Vector } from './position.js';
 import { newest, type Newest } from './table.js';
@@ -12,7 +12,7 @@ export interface Head {
 }
 
 /** A list as it is stored. @internal */
-export interface Copy {
+export interface StoredList {
   readonly _head: Head;
   readonly _all: ReadonlyMap<string, Newest>;
 }
@@ -26,7 +26,7 @@ interface Layer {
 }
 
 /** What it takes to store a list as it is now. @internal */
-export interface Plan {
+export interface WritePlan {
   _ids: string;
   _size: number;
   /** The last one is the layer itself: until it is written, the list is as it was before. */
@@ -37,13 +37,13 @@ export interface Plan {
 }
 
 /** Each store can give back this many characters. On Android, AsyncStorage takes over 2 MB, but cannot read them. @internal */
-export const PIECE = 600_000;
+export const CHUNK_LENGTH = 600_000;
 
 /** Returns the pieces of a long text. A piece does not end in the middle of a character. */
-function piecesOf(text: string): string[] {
+function chunksOf(text: string): string[] {
   const pieces: string[] = [];
   for (let from = 0; from < text.length;) {
-    const to = from + PIECE + Number(/[\udc00-\udfff]/.test(text.charAt(from + PIECE)));
+    const to = from + CHUNK_LENGTH + Number(/[\udc00-\udfff]/.test(text.charAt(from + CHUNK_LENGTH)));
     pieces.push(text.slice(from, to));
     from = to;
   }
@@ -66,9 +66,9 @@ export class Layers {
   private _stack: Layer[] = [];
   private _all = new Map<string, Newest>();
 
-  constructor(private _drawer: Drawer, private _key: string) {}
+  constructor(private _userStore: UserStore, private _key: string) {}
 
-  get _copy(): Copy | undefined {
+  get _storedList(): StoredList | undefined {
     const top = this._stack.at(-1);
     return top && { _head: top._head, _all: this._all };
   }
@@ -81,14 +81,14 @@ export class Layers {
       this._all = new Map();
       for (const layer of this._stack.splice(0).slice(0, stale)) this._push(layer);
     }
-    while (keys.has(this._place(this._stack.length))) {
-      const layer = await this._next().catch(this._drawer._report);
+    while (keys.has(this._layerKey(this._stack.length))) {
+      const layer = await this._readNextLayer().catch(this._userStore._report);
       if (!layer) return;
       this._push(layer);
     }
   }
 
-  _plan({ _head: head, _all: all }: Copy): Plan {
+  _plan({ _head: head, _all: all }: StoredList): WritePlan {
     const subjects = new Set<string>();
     for (const [subject, r] of all) {
       if (r._isLike(this._all.get(subject))) this._all.set(subject, r); // so that the next comparison is quick
@@ -107,9 +107,9 @@ export class Layers {
     const frames = [...rows.values()].flatMap((r) => r?._frame ?? []);
     const gone = [...rows.keys()].filter((subject) => !all.has(subject));
     const text = JSON.stringify({ format: FORMAT, id, below: below.at(-1)?._id, ...head, frames, gone });
-    const pieces = text.length > PIECE ? piecesOf(text) : [];
-    const writes = pieces.map((piece, n): [string, string] => [this._piece(id, n), piece]);
-    writes.push([this._place(below.length), pieces.length ? JSON.stringify({ format: FORMAT, id, pieces: pieces.length }) : text]);
+    const pieces = text.length > CHUNK_LENGTH ? chunksOf(text) : [];
+    const writes = pieces.map((chunk, n): [string, string] => [this._chunkKey(id, n), chunk]);
+    writes.push([this._layerKey(below.length), pieces.length ? JSON.stringify({ format: FORMAT, id, pieces: pieces.length }) : text]);
 
     const layer = { _id: id, _head: head, _rows: rows, _keys: writes.map(([key]) => key), _size: text.length };
     const stack = [...below, layer];
@@ -125,11 +125,11 @@ export class Layers {
     };
   }
 
-  private _place(n: number): string {
+  private _layerKey(n: number): string {
     return n ? `more/${n}/${this._key}` : `list/${this._key}`;
   }
 
-  private _piece(id: string, n: number): string {
+  private _chunkKey(id: string, n: number): string {
     return `more/${id}.${n}/${this._key}`;
   }
 
@@ -142,19 +142,19 @@ export class Layers {
   }
 
   /** Returns the layer above the known ones; undefined if there is none that fits. Throws if it is broken. */
-  private async _next(): Promise<Layer | undefined> {
-    const keys = [this._place(this._stack.length)];
-    let text = await this._drawer._get(keys[0] as string);
+  private async _readNextLayer(): Promise<Layer | undefined> {
+    const keys = [this._layerKey(this._stack.length)];
+    let text = await this._userStore._get(keys[0] as string);
     if (!text) return undefined;
     let stored = JSON.parse(text);
     if (stored.pieces) {
       text = '';
       for (let n = 0; n < stored.pieces; n++) {
-        const key = this._piece(stored.id, n);
-        const piece = await this._drawer._get(key);
-        if (!piece) return undefined;
+        const key = this._chunkKey(stored.id, n);
+        const chunk = await this._userStore._get(key);
+        if (!chunk) return undefined;
         keys.push(key);
-        text += piece;
+        text += chunk;
       }
       stored = JSON.parse(text);
     }

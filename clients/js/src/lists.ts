@@ -1,10 +1,10 @@
 import { backoff, now, unref } from './clock.js';
-import { isShut } from './drawer.js';
+import { isAccessDenied } from './user-store.js';
 import { EMPTY, type List, type ListOptions } from './list.js';
 import type { Acked, Pending, PublishOptions } from './publish.js';
-import { shown, type Publish } from './publisher.js';
+import { asPending, type Publish } from './publisher.js';
 import { isOrder } from './rows.js';
-import { keyOf } from './shelf.js';
+import { keyOf } from './list-cache.js';
 import { Source, type ListOwner } from './source.js';
 import { covers, overlap } from './subject.js';
 
@@ -37,7 +37,7 @@ export class Lists {
     if (typeof (filter ?? '') !== 'string') throw new TypeError('the filter must be text: pass filter({ … })');
     if (!isOrder(order)) throw new TypeError(`the order is ${order}: pass key, -key or -changed`);
     const options = { filter: filter || undefined, order, limit: limit || undefined, conflateMs: conflateMs || undefined, store: store === false ? store : undefined };
-    const owner = store === false ? { ...this._owner, _shelf: undefined } : this._owner;
+    const owner = store === false ? { ...this._owner, _listCache: undefined } : this._owner;
     const key = keyOf(subject, options);
     const entry = (): [List, Source] => {
       const found = this._all.get(key) ?? [list, new Source(owner, key, subject, options)];
@@ -51,8 +51,8 @@ export class Lists {
       more: () => entry()[1]._more(),
       onPending: (listener) => this._onPending(() => entry()[1], listener),
       forget: async () => {
-        const deleted = this._owner._shelf?._delete((other) => covers(subject, other));
-        this._each((source) => covers(subject, source._subject) && source._unstore());
+        const deleted = this._owner._listCache?._delete((other) => covers(subject, other));
+        this._each((source) => covers(subject, source._subject) && source._stopStoring());
         await deleted;
       },
       publish: async (to, value, publishOptions) => {
@@ -85,8 +85,8 @@ export class Lists {
   /** Drops every copy that may have records of a subject. A list that is live has a permission of its own. */
   _forbidden(subject: string): void {
     const remove = (failures: number): void => {
-      this._owner._shelf?._delete((other, key) => overlap(subject, other) && !this._all.get(key)?.[1]._isLive).catch((error: unknown) => {
-        if (!isShut(error)) unref(setTimeout(() => this._owner._isClosed() || remove(failures + 1), backoff(failures)));
+      this._owner._listCache?._delete((other, key) => overlap(subject, other) && !this._all.get(key)?.[1]._isLive).catch((error: unknown) => {
+        if (!isAccessDenied(error)) unref(setTimeout(() => this._owner._isClosed() || remove(failures + 1), backoff(failures)));
       });
     };
     remove(0);
@@ -96,7 +96,7 @@ export class Lists {
   private _onPending(source: () => Source, listener: (pending: readonly Pending[]) => void): () => void {
     const { _subject: subject, _options: { filter } } = source();
     // Only the node knows what a filter matches, so a list with one takes only what was published through it.
-    const isMine = (p: Publish): boolean => covers(subject, p._subject) && p._letter.filter !== undefined && (!filter || p._letter.filter === filter);
+    const isMine = (p: Publish): boolean => covers(subject, p._subject) && p._entry.filter !== undefined && (!filter || p._entry.filter === filter);
     const arriving = new Set<Publish>(); // acknowledged, but in no snapshot yet
     let waiting: Publish[] = [];
     let last: Pending[] | undefined;
@@ -111,7 +111,7 @@ export class Lists {
         void source()._reach(p._acked.position).then(() => arriving.delete(p) && tell());
       }
       waiting = this._publishes._waiting().filter(isMine);
-      const all = [...arriving, ...waiting].map(shown);
+      const all = [...arriving, ...waiting].map(asPending);
       if (!isOn || (all.length === last?.length && all.every((p, i) => p === last?.[i]))) return;
       last = all;
       listener(all);

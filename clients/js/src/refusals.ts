@@ -1,11 +1,11 @@
 import type { TidewireError } from './errors.js';
-import { errorFor, pendingOf, type Letter } from './letter.js';
+import { errorFor, pendingOf, type OutboxEntry } from './outbox-entry.js';
 import type { Settings } from './options.js';
-import type { Outbox } from './outbox.js';
+import type { OutboxStore } from './outbox-store.js';
 import type { Refused } from './publish.js';
 
-interface Entry {
-  _letter: Letter;
+interface Refusal {
+  _entry: OutboxEntry;
   _refused: Refused;
   _session: string | undefined; // in which it is stored
 }
@@ -18,28 +18,28 @@ interface Entry {
  */
 export class Refusals {
   /** By key in the outbox. */
-  readonly _all = new Map<string, Entry>();
+  readonly _all = new Map<string, Refusal>();
 
   private _listed: readonly Refused[] | undefined;
   private _bytes = 0;
 
-  constructor(private _settings: Settings, private _outbox: Outbox | undefined, private _changed: () => void, private _failed: (error: TidewireError) => void) {}
+  constructor(private _settings: Settings, private _outboxStore: OutboxStore | undefined, private _changed: () => void, private _failed: (error: TidewireError) => void) {}
 
   get _list(): readonly Refused[] {
-    return (this._listed ??= [...this._all].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, entry]) => entry._refused));
+    return (this._listed ??= [...this._all].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, kept]) => kept._refused));
   }
 
-  _add(key: string, letter: Letter, session: string | undefined): void {
-    const { code = 'uncertain', message = '' } = letter.refusal ?? {};
-    const refused = Object.assign(pendingOf(letter, !!session), { error: errorFor(letter, code, message) });
-    if (!this._all.has(key)) this._bytes += letter.op.length;
-    this._all.set(key, { _letter: letter, _refused: refused, _session: session });
-    for (const [oldest, entry] of this._all) {
+  _add(key: string, entry: OutboxEntry, session: string | undefined): void {
+    const { code = 'uncertain', message = '' } = entry.refusal ?? {};
+    const refused = Object.assign(pendingOf(entry, !!session), { error: errorFor(entry, code, message) });
+    if (!this._all.has(key)) this._bytes += entry.op.length;
+    this._all.set(key, { _entry: entry, _refused: refused, _session: session });
+    for (const [oldest, kept] of this._all) {
       if (this._all.size <= this._settings.maxPublishes && this._bytes <= this._settings.maxPublishBytes) break;
       this._drop(oldest);
-      if (!this._outbox) continue; // its caller has got it back
-      this._failed(errorFor(entry._letter, 'queue_full', 'the oldest refused publish is dropped: call dismiss for those that you have handled'));
-      this._outbox._dismiss(oldest).catch(this._failed);
+      if (!this._outboxStore) continue; // its caller has got it back
+      this._failed(errorFor(kept._entry, 'queue_full', 'the oldest refused publish is dropped: call dismiss for those that you have handled'));
+      this._outboxStore._dismiss(oldest).catch(this._failed);
     }
     this._listed = undefined;
     this._changed();
@@ -47,29 +47,29 @@ export class Refusals {
 
   /** Deletes the publishes with this id. Rejects if the store fails. */
   async _dismiss(mid: string): Promise<void> {
-    for (const [key, entry] of [...this._all]) {
-      if (entry._refused.mid !== mid) continue;
-      await this._outbox?._dismiss(key);
+    for (const [key, kept] of [...this._all]) {
+      if (kept._refused.mid !== mid) continue;
+      await this._outboxStore?._dismiss(key);
       this._drop(key);
     }
   }
 
   /** Forgets one that is not in the store any more. */
   _drop(key: string): void {
-    this._bytes -= this._all.get(key)?._letter.op.length ?? 0;
+    this._bytes -= this._all.get(key)?._entry.op.length ?? 0;
     if (!this._all.delete(key)) return;
     this._listed = undefined;
     this._changed();
   }
 
   /** Stores those that are not in this session of the store. */
-  async _mend(session: string): Promise<void> {
-    const outbox = this._outbox as Outbox;
-    for (const [key, entry] of this._all) {
-      if (entry._session === session) continue;
-      const stored = await outbox._write(key, entry._letter);
-      if (this._all.has(key)) this._add(key, entry._letter, stored);
-      else await outbox._dismiss(key);
+  async _repair(session: string): Promise<void> {
+    const outboxStore = this._outboxStore as OutboxStore;
+    for (const [key, kept] of this._all) {
+      if (kept._session === session) continue;
+      const stored = await outboxStore._write(key, kept._entry);
+      if (this._all.has(key)) this._add(key, kept._entry, stored);
+      else await outboxStore._dismiss(key);
     }
   }
 }

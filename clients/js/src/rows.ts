@@ -1,5 +1,5 @@
 import type { Answer } from './connection.js';
-import type { Copy } from './layers.js';
+import type { StoredList } from './layers.js';
 import type { ListOptions } from './list.js';
 import type { Message } from './message.js';
 import { after, places, vectorOf, type Places, type Position } from './position.js';
@@ -134,13 +134,13 @@ export class Rows extends Table {
   }
 
   /** Returns what to store; undefined while the vector is ahead of the rows. */
-  _copy(): Copy | undefined {
+  _storedList(): StoredList | undefined {
     if (!this._at || !this._isSettled || !this._asOf) return undefined;
     this._dropMoved();
     return { _head: { at: vectorOf(this._at), next: this._next, asOf: this._asOf, wholeAt: this._wholeAt }, _all: new Map(this._all) };
   }
 
-  _restore({ _head: head, _all: all }: Copy): void {
+  _restore({ _head: head, _all: all }: StoredList): void {
     this._during = new Map();
     this._addPage([...all.values()], head.next);
     this._at = places(head.at);

@@ -7,12 +7,12 @@ import type { Follower, ListFeed } from './listfeed.js';
 import { Pager, type Paged } from './pager.js';
 import type { Position } from './position.js';
 import { reaches, Rows } from './rows.js';
-import type { Shelf } from './shelf.js';
+import type { ListCache } from './list-cache.js';
 import type { Subscription } from './subscription.js';
 
 /** What a list needs of the client. @internal */
 export interface ListOwner {
-  readonly _shelf: Shelf | undefined;
+  readonly _listCache: ListCache | undefined;
   _isClosed(): boolean;
   /** The client is closed, or its only token was refused. */
   _hasEnded(): boolean;
@@ -30,9 +30,9 @@ export interface ListOwner {
 const FIRST_PAUSE_MS = 16;
 const LONGEST_PAUSE_MS = 250;
 const SAVE_MS = 2000;
-const BORROW_MS = 1000; // how long a list waits for the cluster before it shows the rows of another one
-const SUSPECT_MS = 10_000; // and how long before it shows rows that may have broken the screen the last time
-const ACQUIT_MS = 2000; // stored rows whose listener has stayed for this time have not broken it
+const FALLBACK_AFTER_MS = 1000; // how long a list waits for the cluster before it shows the rows of another one
+const WITHHOLD_MS = 10_000; // and how long before it shows rows that may have broken the screen the last time
+const CONFIRM_AFTER_MS = 2000; // stored rows whose listener has stayed for this time have not broken it
 
 /** Returns whether an error says that the user may no longer have the records. @internal */
 export const takesRecords = ({ code }: TidewireError): boolean => code === 'forbidden' || code === 'topic_gone';
@@ -55,12 +55,12 @@ export class Source extends Emitter<{ snapshot: Snapshot; checked: void }> imple
   private _refusals = 0;
   private _retry: Timer;
 
-  private _borrowed: Rows | undefined; // shown until the list is live
-  private _isBorrowing = false;
-  private _nextLook: Timer; // for rows to borrow
-  private _isSuspect = false; // the stored rows are held back
-  private _patience: Timer; // set while the list waits for the cluster, and shows neither
-  private _trial: Timer; // set while the store has the rows as suspect
+  private _fallback: Rows | undefined; // shown until the list is live
+  private _isFindingFallback = false;
+  private _fallbackRetry: Timer; // for rows to borrow
+  private _isWithheld = false; // the stored rows are held back
+  private _offlineTimer: Timer; // set while the list waits for the cluster, and shows neither
+  private _confirmTimer: Timer; // set while the store has the rows as suspect
   private _isForgotten = false; // it is not stored
   private _saving: Timer; // set while a change waits to be stored
 
@@ -116,16 +116,16 @@ export class Source extends Emitter<{ snapshot: Snapshot; checked: void }> imple
     this._run = run;
     this._error = undefined;
     clearTimeout(this._retry);
-    const shelf = this._owner._shelf;
-    shelf?._open.add(this._key);
-    if (!shelf || this._rows._asOf || this._refusal || this._owner._isClosed()) return this._follow(run);
+    const listCache = this._owner._listCache;
+    listCache?._open.add(this._key);
+    if (!listCache || this._rows._asOf || this._refusal || this._owner._isClosed()) return this._follow(run);
     const rows = this._rows;
-    void shelf._load(this._key).then((stored) => {
+    void listCache._load(this._key).then((stored) => {
       if (this._run !== run) return;
       if (stored && rows === this._rows) {
         rows._restore(stored[0]);
-        this._isSuspect = stored[1];
-        if (!this._isSuspect) this._try();
+        this._isWithheld = stored[1];
+        if (!this._isWithheld) this._confirmLater();
       }
       this._follow(run);
     });
@@ -135,7 +135,7 @@ export class Source extends Emitter<{ snapshot: Snapshot; checked: void }> imple
     this._rows._shorten(this._wanted);
     this._isResuming = !!this._rows._at;
     this._touch();
-    if (this._owner._shelf && !this._refusal) this._patience = unref(setTimeout(() => this._offline(), this._isSuspect ? SUSPECT_MS : BORROW_MS));
+    if (this._owner._listCache && !this._refusal) this._offlineTimer = unref(setTimeout(() => this._offline(), this._isWithheld ? WITHHOLD_MS : FALLBACK_AFTER_MS));
     if (this._owner._isOffline()) this._offline();
     try {
       run._sub = this._owner._follow(this._subject, this);
@@ -147,55 +147,55 @@ export class Source extends Emitter<{ snapshot: Snapshot; checked: void }> imple
 
   /** The cluster does not answer, so the list shows the best that the device has. */
   _offline(): void {
-    if (!this._patience) return;
+    if (!this._offlineTimer) return;
     this._stopWaiting();
-    if (this._isSuspect) {
-      this._isSuspect = false;
-      this._try();
+    if (this._isWithheld) {
+      this._isWithheld = false;
+      this._confirmLater();
       this._touch();
     }
-    this._borrow(0);
+    this._findFallback(0);
   }
 
   /** A list without rows keeps looking: the store may have failed, or another tab may save them. */
-  private _borrow(misses: number): void {
+  private _findFallback(misses: number): void {
     const rows = this._rows;
     const asOf = rows._asOf;
     if ((asOf && this._subject.endsWith('/*')) || (this._refusal && takesRecords(this._refusal))) return;
-    this._isBorrowing = true;
-    void this._owner._shelf?._borrow(this._key, asOf ?? 0).then((copy) => {
-      this._isBorrowing = false;
+    this._isFindingFallback = true;
+    void this._owner._listCache?._findFallback(this._key, asOf ?? 0).then((list) => {
+      this._isFindingFallback = false;
       if (!this._run || rows !== this._rows || asOf !== rows._asOf) return;
-      clearTimeout(this._nextLook);
-      if (!copy) {
-        if (!asOf) this._nextLook = unref(setTimeout(() => this._borrow(misses + 1), backoff(misses)));
+      clearTimeout(this._fallbackRetry);
+      if (!list) {
+        if (!asOf) this._fallbackRetry = unref(setTimeout(() => this._findFallback(misses + 1), backoff(misses)));
         return;
       }
-      this._borrowed = this._newRows();
-      this._borrowed._restore(copy);
-      this._borrowed._window = this._wanted;
+      this._fallback = this._newRows();
+      this._fallback._restore(list);
+      this._fallback._window = this._wanted;
       this._touch();
     });
   }
 
   private _stopWaiting(): void {
-    clearTimeout(this._nextLook);
-    clearTimeout(this._patience);
-    this._patience = undefined;
+    clearTimeout(this._fallbackRetry);
+    clearTimeout(this._offlineTimer);
+    this._offlineTimer = undefined;
   }
 
   /**
    * A row may make the screen throw, which ends the list or the whole app before the mended row can come. The store has
    * the rows as suspect until their listener has survived them, and suspect rows wait for the cluster at the next start.
    */
-  private _try(): void {
-    this._trial = unref(setTimeout(() => this._endTrial(), ACQUIT_MS));
+  private _confirmLater(): void {
+    this._confirmTimer = unref(setTimeout(() => this._confirmNow(), CONFIRM_AFTER_MS));
   }
 
-  private _endTrial(): void {
-    if (this._trial && this._users) this._owner._shelf?._acquit(this._key);
-    clearTimeout(this._trial);
-    this._trial = undefined;
+  private _confirmNow(): void {
+    if (this._confirmTimer && this._users) this._owner._listCache?._confirm(this._key);
+    clearTimeout(this._confirmTimer);
+    this._confirmTimer = undefined;
   }
 
   /**
@@ -210,8 +210,8 @@ export class Source extends Emitter<{ snapshot: Snapshot; checked: void }> imple
     clearTimeout(this._retry);
     this._pager._stop();
     this._stopWaiting();
-    this._endTrial();
-    this._owner._shelf?._open.delete(this._key);
+    this._confirmNow();
+    this._owner._listCache?._open.delete(this._key);
     this._broken(why && (this._rows._asOf ? this._error : why), 0);
     this._isForgotten = false;
     this._show();
@@ -222,7 +222,7 @@ export class Source extends Emitter<{ snapshot: Snapshot; checked: void }> imple
   /** Drops the rows, which the user may no longer see. */
   _forget(): void {
     if (!this._run?._sub || this._isOver) this._empty();
-    else if (this._rows._asOf || this._borrowed || this._isBorrowing) this._restart();
+    else if (this._rows._asOf || this._fallback || this._isFindingFallback) this._restart();
   }
 
   /** Starts from nothing. */
@@ -234,13 +234,13 @@ export class Source extends Emitter<{ snapshot: Snapshot; checked: void }> imple
 
   private _empty(): void {
     this._rows = this._newRows();
-    this._borrowed = undefined;
-    this._isLive = this._isSuspect = false;
+    this._fallback = undefined;
+    this._isLive = this._isWithheld = false;
     this._show();
   }
 
   /** Keeps a list out of the store until it starts anew. One that is not live also loses its rows. */
-  _unstore(): void {
+  _stopStoring(): void {
     if (this._isLive) this._isForgotten = true;
     else this._forget();
   }
@@ -253,13 +253,13 @@ export class Source extends Emitter<{ snapshot: Snapshot; checked: void }> imple
 
   _live(): void {
     this._isLive = true;
-    this._isSuspect = false;
-    this._error = this._refusal = this._borrowed = undefined;
+    this._isWithheld = false;
+    this._error = this._refusal = this._fallback = undefined;
     this._refusals = 0;
     this._stopWaiting();
-    this._endTrial();
+    this._confirmNow();
     this._rows._asOf = Date.now();
-    if (this._owner._shelf) this._saving ??= setTimeout(() => this._save(), SAVE_MS);
+    if (this._owner._listCache) this._saving ??= setTimeout(() => this._save(), SAVE_MS);
     this._touch();
   }
 
@@ -295,7 +295,7 @@ export class Source extends Emitter<{ snapshot: Snapshot; checked: void }> imple
 
   /** Stores what the next start should know, because the app may end. */
   _flush(): void {
-    this._endTrial();
+    this._confirmNow();
     this._save();
   }
 
@@ -304,8 +304,8 @@ export class Source extends Emitter<{ snapshot: Snapshot; checked: void }> imple
     if (!this._saving) return;
     clearTimeout(this._saving);
     this._saving = undefined;
-    const copy = this._isForgotten ? undefined : this._rows._copy();
-    if (copy) this._owner._shelf?._save(this._key, copy);
+    const list = this._isForgotten ? undefined : this._rows._storedList();
+    if (list) this._owner._listCache?._save(this._key, list);
   }
 
   private _newRows(): Rows {
@@ -332,7 +332,7 @@ export class Source extends Emitter<{ snapshot: Snapshot; checked: void }> imple
     this._isDue = false;
     this._pager._fill();
     const was = this._snapshot;
-    const rows = this._isSuspect ? this._newRows() : this._borrowed ?? this._rows;
+    const rows = this._isWithheld ? this._newRows() : this._fallback ?? this._rows;
     const error = this._refusal ?? this._error ?? this._pager._error;
     const next: Snapshot = { records: rows._records(), isLive: this._isLive, asOf: rows._asOf, hasMore: !!rows._next || rows._hasHidden, error };
     // While the list is live, a later time alone is no news.
@@ -375,7 +375,7 @@ export class Source extends Emitter<{ snapshot: Snapshot; checked: void }> imple
 
   /** Shows more of the rows that are on the device, or else loads the next page. */
   async _more(): Promise<void> {
-    const rows = this._borrowed ?? this._rows;
+    const rows = this._fallback ?? this._rows;
     const { limit = 0 } = this._options;
     if (rows._hasHidden) {
       rows._window += limit;

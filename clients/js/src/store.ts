@@ -14,7 +14,7 @@ export interface Store {
   getAllKeys(): readonly string[] | Promise<readonly string[]>;
 }
 
-const OPEN_MS = 3000; // Safari may never answer the first request to open a database, but answers the next
+const OPEN_TIMEOUT_MS = 3000; // Safari may never answer the first request to open a database, but answers the next
 
 /**
  * Returns a store in the browser's IndexedDB. It opens its database when it is first used. Tabs may share it.
@@ -24,13 +24,13 @@ const OPEN_MS = 3000; // Safari may never answer the first request to open a dat
  */
 export function indexedDBStore(database = 'tidewire'): Store {
   let opened: Promise<IDBDatabase> | undefined;
-  const open = (patienceMs = OPEN_MS): Promise<IDBDatabase> => new Promise((resolve, reject) => {
+  const open = (timeoutMs = OPEN_TIMEOUT_MS): Promise<IDBDatabase> => new Promise((resolve, reject) => {
     const request = indexedDB.open(database, 1);
     let isLate = false;
     const timer = unref(setTimeout(() => {
       isLate = true;
-      resolve(open(Math.min(2 * patienceMs, 2 ** 30)));
-    }, patienceMs));
+      resolve(open(Math.min(2 * timeoutMs, 2 ** 30)));
+    }, timeoutMs));
     request.onupgradeneeded = () => request.result.createObjectStore('items');
     request.onerror = () => {
       clearTimeout(timer);

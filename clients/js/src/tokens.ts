@@ -4,7 +4,7 @@ import type { Options } from './options.js';
 import { isKnown, isSame, merged, subOf, type Identity } from './user.js';
 
 const FRESH_MS = 60_000; // a token that was kept for longer may have expired
-const GLANCE_MS = 300; // how long what is stored waits for the first token: without a network there may be none
+const FIRST_TOKEN_WAIT_MS = 300; // how long what is stored waits for the first token: without a network there may be none
 
 /**
  * Gets tokens from the application. The token function is not called again until it has returned, however long that
@@ -42,10 +42,10 @@ export class Tokens {
   }
 
   /** Resolves when the token function has answered once, or has had a moment for it. */
-  async _glance(): Promise<void> {
+  async _awaitFirstToken(): Promise<void> {
     if (this._hasAnswered) return;
     await new Promise<void>((resolve) => {
-      const timer = setTimeout(resolve, GLANCE_MS);
+      const timer = setTimeout(resolve, FIRST_TOKEN_WAIT_MS);
       void this._fetch().catch(() => {}).then(resolve).then(() => clearTimeout(timer));
     });
   }

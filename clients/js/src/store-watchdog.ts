@@ -1,5 +1,5 @@
 // The time is counted in steps, so that a frozen tab or a device that has slept does not blame the store.
-const PATIENCE_MS = 5000;
+const TIMEOUT_MS = 5000;
 const STEP_MS = 250;
 
 /**
@@ -7,11 +7,11 @@ const STEP_MS = 250;
  *
  * @internal
  */
-export class Patience {
+export class StoreWatchdog {
   private _calls = new Set<object>(); // without an answer, the oldest first
   private _progress = 0; // how often the oldest has got its answer
 
-  constructor(private _silent: () => Error) {}
+  constructor(private _timeoutError: () => Error) {}
 
   /** Makes a call of the store. A write is never given up, because the next one of its key must not overtake it. */
   async _call<T>(f: () => T | Promise<T>, isRead = false): Promise<T> {
@@ -22,22 +22,22 @@ export class Patience {
         const [oldest] = this._calls;
         if (oldest === call) this._progress++;
       });
-      return await (isRead ? this._bear(answer) : answer);
+      return await (isRead ? this._withTimeout(answer) : answer);
     } finally {
       this._calls.delete(call);
     }
   }
 
   /** Waits for a job, until the store has made no progress for five seconds. */
-  _bear<T>(job: Promise<T>): Promise<T> {
+  _withTimeout<T>(job: Promise<T>): Promise<T> {
     return new Promise((resolve, reject) => {
       let progress = this._progress;
-      let silentMs = 0;
+      let stalledMs = 0;
       const step = (): void => {
-        silentMs = progress === this._progress ? silentMs + STEP_MS : 0;
+        stalledMs = progress === this._progress ? stalledMs + STEP_MS : 0;
         progress = this._progress;
-        if (silentMs < PATIENCE_MS) timer = setTimeout(step, STEP_MS);
-        else reject(this._silent());
+        if (stalledMs < TIMEOUT_MS) timer = setTimeout(step, STEP_MS);
+        else reject(this._timeoutError());
       };
       let timer = setTimeout(step, STEP_MS);
       void job.then(resolve, reject).then(() => clearTimeout(timer));

@@ -7,7 +7,7 @@ import type { Pending } from './publish.js';
 export type Tried = [first: number, last: number] | null;
 
 /** A publish as it is stored. @internal */
-export interface Letter {
+export interface OutboxEntry {
   /** The `pub` op without its `id`. */
   op: string;
   /** The option `repeat: false`. */
@@ -33,10 +33,10 @@ export interface Letter {
 }
 
 /** Returns the times of all attempts of both. @internal */
-export const widen = (a: Tried | undefined, b: NonNullable<Tried>): Tried => (!a ? b : a[0] ? [Math.min(a[0], b[0]), Math.max(a[1], b[1])] : a);
+export const mergeTried = (a: Tried | undefined, b: NonNullable<Tried>): Tried => (!a ? b : a[0] ? [Math.min(a[0], b[0]), Math.max(a[1], b[1])] : a);
 
 /** Returns a publish as the application sees it. Throws if the letter is none. @internal */
-export function pendingOf({ op, reply, until }: Letter, isStored: boolean): Pending {
+export function pendingOf({ op, reply, until }: OutboxEntry, isStored: boolean): Pending {
   const a = JSON.parse(op) as Answer;
   if (typeof a.subject !== 'string' || typeof a.mid !== 'string') throw new TypeError('not a publish');
   const m = message({ null: true, ...a }, [0, 0, 0], op);
@@ -45,6 +45,6 @@ export function pendingOf({ op, reply, until }: Letter, isStored: boolean): Pend
 }
 
 /** Returns an error that hands a publish back. @internal */
-export function errorFor(letter: Letter, code: string, text: string, cause?: unknown): TidewireError {
-  return new TidewireError(code, text, { ...pendingOf(letter, false), cause });
+export function errorFor(entry: OutboxEntry, code: string, text: string, cause?: unknown): TidewireError {
+  return new TidewireError(code, text, { ...pendingOf(entry, false), cause });
 }
