@@ -2,7 +2,7 @@ import { backoff, now, unref } from './clock.js';
 import { isAccessDenied } from './user-store.js';
 import { EMPTY, type List, type ListOptions } from './list.js';
 import type { Acked, Pending, PublishOptions } from './publish.js';
-import { asPending, type Publish } from './publisher.js';
+import { asPending, type Publish } from './outbox.js';
 import { isOrder } from './rows.js';
 import { keyOf } from './list-cache.js';
 import { Source, type ListOwner } from './source.js';

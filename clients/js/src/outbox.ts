@@ -53,7 +53,7 @@ export interface Publish {
 }
 
 /** What a publisher needs of the client, and reports to it. @internal */
-export interface PublisherEvents {
+export interface OutboxEvents {
   _changed(what: 'pending' | 'refused'): void;
   _failed(error: TidewireError): void;
   /** Subscribes with `state`. */
@@ -99,7 +99,7 @@ export const asPending = (p: Publish): Pending => (p._pending ??= pendingOf(p._e
  *
  * @internal
  */
-export class Publisher implements EntrySender, ReplyHandler<Publish> {
+export class Outbox implements EntrySender, ReplyHandler<Publish> {
   readonly _refusals: Refusals;
   readonly _all = new Set<Publish>();
 
@@ -114,7 +114,7 @@ export class Publisher implements EntrySender, ReplyHandler<Publish> {
   private _repairing: Promise<void> | undefined;
   private _isClosed = false;
 
-  constructor(private _link: Sender, private _settings: Settings, private _outboxStore: OutboxStore | undefined, private _events: PublisherEvents) {
+  constructor(private _link: Sender, private _settings: Settings, private _outboxStore: OutboxStore | undefined, private _events: OutboxEvents) {
     this._refusals = new Refusals(_settings, _outboxStore, () => _events._changed('refused'), (error) => _events._failed(error));
   }
 
