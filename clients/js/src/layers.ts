@@ -1,9 +1,14 @@
-import { FORMAT, type UserStore } from './user-store.js';
 import { newID } from './id.js';
 import { places, type Vector } from './position.js';
 import { newest, type Newest } from './table.js';
+import { FORMAT, type UserStore } from './user-store.js';
 
-/** How far a stored list is. These names are stored. @internal */
+/**
+ * The head describes a stored list: its vector, where its next page starts, when it was last up to date, and when the
+ * node last sent it in full. It is saved as JSON, so the field names must not change.
+ *
+ * @internal
+ */
 export interface Head {
   at: Vector;
   next: string | undefined;
@@ -11,7 +16,7 @@ export interface Head {
   wholeAt: number;
 }
 
-/** A list as it is stored. @internal */
+/** A stored list consists of its head and of its rows by subject. @internal */
 export interface StoredList {
   readonly _head: Head;
   readonly _all: ReadonlyMap<string, Newest>;
@@ -20,26 +25,31 @@ export interface StoredList {
 interface Layer {
   _id: string;
   _head: Head;
-  _rows: Map<string, Newest | undefined>; // undefined: the key is gone
-  _keys: string[]; // in the store
+  _rows: Map<string, Newest | undefined>; // A row that was deleted maps to undefined.
+  _keys: string[]; // The layer's items have these keys in the store.
   _size: number;
 }
 
-/** What it takes to store a list as it is now. @internal */
+/** A write plan holds the writes that bring a stored list up to date. @internal */
 export interface WritePlan {
   _ids: string;
   _size: number;
-  /** The last one is the layer itself: until it is written, the list is as it was before. */
+  /** The last write commits the layer. Until it succeeds, readers see the list as it was before. */
   _writes: [key: string, text: string][];
-  /** The keys that the list has then. */
+  /** These are the keys of all the list's layers and chunks after the writes. */
   _keys: string[];
   _done(): void;
 }
 
-/** Each store can give back this many characters. On Android, AsyncStorage takes over 2 MB, but cannot read them. @internal */
+/**
+ * A longer text is stored in chunks of about this many characters. On Android, AsyncStorage accepts a value of over 2
+ * MB, but cannot read it back.
+ *
+ * @internal
+ */
 export const CHUNK_LENGTH = 600_000;
 
-/** Returns the pieces of a long text. A piece does not end in the middle of a character. */
+/** Splits a long text into chunks, without splitting a surrogate pair. */
 function chunksOf(text: string): string[] {
   const pieces: string[] = [];
   for (let from = 0; from < text.length;) {
@@ -53,12 +63,14 @@ function chunksOf(text: string): string[] {
 const magnitude = (rows: number): number => Math.floor(Math.log2(rows || 1));
 
 /**
- * One stored list: a stack of layers, so that a change costs about what has changed.
+ * Stores one list as a stack of layers, like a log-structured merge tree, so that a small change causes a small write.
  *
- * `list/KEY` has all rows at some vector, as in format 1. `more/N/KEY` has what changed after the layer below, whose id it
- * names. So the layers up to any that is missing or does not fit are a true state, only an older one. A new layer takes in
- * those below it that are not larger by a power of two. A row is thus written about log2(rows) times, and a list has as
- * many layers at most.
+ * The base layer, `list/KEY`, holds all rows at some vector, as in format 1. Each further layer, `more/N/KEY`, holds
+ * the changes since the layer below, and names that layer's id. A reader stops at the first layer that is missing or
+ * names another id, and still has a consistent list, only an older one.
+ *
+ * A new layer is merged with the layers below it until the next one's row count reaches a higher power of two. So a row
+ * is written about log2(rows) times, and a list has at most about that many layers.
  *
  * @internal
  */
@@ -73,7 +85,10 @@ export class Layers {
     return top && { _head: top._head, _all: this._all };
   }
 
-  /** Reads the layers that this tab does not know. `ids` names those that the last writer has left in the store. */
+  /**
+   * Reads the layers that are not in memory yet. `ids` lists the layers that the last writer left in the store, which
+   * may have been another tab. `keys` are the keys that the store has now.
+   */
   async _read(ids: string, keys: Set<string>): Promise<void> {
     const stored = ids.split(',');
     const stale = this._stack.findIndex((layer, n) => layer._id !== stored[n] || !layer._keys.every((key) => keys.has(key)));
@@ -91,7 +106,8 @@ export class Layers {
   _plan({ _head: head, _all: all }: StoredList): WritePlan {
     const subjects = new Set<string>();
     for (const [subject, r] of all) {
-      if (r._isLike(this._all.get(subject))) this._all.set(subject, r); // so that the next comparison is quick
+      // Keeping the same object makes the next comparison fast.
+      if (r._isLike(this._all.get(subject))) this._all.set(subject, r);
       else subjects.add(subject);
     }
     for (const subject of this._all.keys()) if (!all.has(subject)) subjects.add(subject);
@@ -100,7 +116,8 @@ export class Layers {
     while (below.length && magnitude((below.at(-1) as Layer)._rows.size) <= magnitude(subjects.size)) {
       for (const subject of (below.pop() as Layer)._rows.keys()) subjects.add(subject);
     }
-    if (!below[0]?._id) below.length = 0; // a list of format 1 has no id that a layer could name
+    // A base layer of format 1 has no id that a new layer could name, so it is rewritten.
+    if (!below[0]?._id) below.length = 0;
     const rows = new Map(below.length ? Array.from(subjects, (subject) => [subject, all.get(subject)]) : all);
 
     const id = newID();
@@ -141,7 +158,10 @@ export class Layers {
     }
   }
 
-  /** Returns the layer above the known ones; undefined if there is none that fits. Throws if it is broken. */
+  /**
+   * Reads the layer above those in memory. Returns undefined if it is missing or belongs to another stack, and throws
+   * if it is corrupt.
+   */
   private async _readNextLayer(): Promise<Layer | undefined> {
     const keys = [this._layerKey(this._stack.length)];
     let text = await this._userStore._get(keys[0] as string);

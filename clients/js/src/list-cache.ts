@@ -1,31 +1,32 @@
-import { mayBeFull, type UserStore } from './user-store.js';
 import { Layers, type StoredList } from './layers.js';
 import type { ListOptions } from './list.js';
 import { covers } from './subject.js';
+import { mayBeFull, type UserStore } from './user-store.js';
 
-const MAX_LISTS = 500; // a search field makes one for each letter, and making room reads the entries of all
-const MAX_CLOSED_IN_MEMORY = 4; // lists that are not open, and whose layers stay in memory for those that borrow from them
-const MAX_LAUNCHES = 8; // so a list that the app no longer opens loses its lead within a week
+const MAX_LISTS = 500; // A search field creates a list for each keystroke, and eviction reads the usage of every list.
+// This many closed lists keep their layers in memory, so that they can serve as fallbacks without being read again.
+const MAX_CLOSED_IN_MEMORY = 4;
+const MAX_LAUNCHES = 8; // This cap makes a list that the app no longer opens lose its advantage after about a week.
 const DAY_MS = 86_400_000;
 
-/** The entry `used/KEY`: these fields in this order, with spaces between them. Format 1 has the first two. */
+/** The item `used/KEY` holds these fields in this order, separated by spaces. Format 1 has only the first two. */
 interface ListUsage {
   _time: number;
   _size: number;
-  _launches: number; // how many clients have used the list
-  _unconfirmed: number; // 1: its rows were shown, and may have ended the screen
+  _launches: number; // This many client instances, usually one for each launch of the app, have used the list.
+  _unconfirmed: number; // It is 1 if the rows were loaded for display, and the app is not known to have survived that.
   _asOf: number;
-  _ids: string; // of its layers
+  _ids: string; // These are the ids of the list's layers, separated by commas.
 }
 
-/** What this client has of a stored list. */
+/** A slot holds what this client keeps in memory for one stored list. */
 interface Slot {
   _layers: Layers;
-  _reservedSize: number; // its size when room was last made for it
-  _unsaved?: StoredList; // waits to be saved
+  _reservedSize: number; // The list had this size when eviction last made room for it.
+  _unsaved?: StoredList; // This version of the list is queued to be saved.
 }
 
-/** Returns the key of a list. @internal */
+/** Returns the key that identifies a list in the cache. @internal */
 export const keyOf = (subject: string, options: ListOptions): string => JSON.stringify([subject, options]);
 
 function queryOf(key: string): [string, ListOptions] {
@@ -37,24 +38,32 @@ function queryOf(key: string): [string, ListOptions] {
   }
 }
 
-/** Returns the key of the list to which an entry of the store belongs. */
+/** Returns the key of the list to which an item belongs, or undefined if the item is not part of a list. */
 const listOf = (itemKey: string): string | undefined => /^(?:list|used|more\/[^/]*)\/(.*)/s.exec(itemKey)?.[1];
 
 const listsOf = (itemKeys: string[]): string[] => [...new Set(itemKeys.flatMap((itemKey) => listOf(itemKey) ?? []))];
 
-/** The stored lists, and which of them go when room is short. A list works without its copy, so failures are only reported. @internal */
+/**
+ * Caches lists in the store, and evicts them when space runs out. A list also works without the cache, so a failed load
+ * or save is reported but does not reject.
+ *
+ * @internal
+ */
 export class ListCache {
-  /** The keys of the lists that have listeners. */
+  /** The lists with these keys have listeners. */
   readonly _open = new Set<string>();
 
-  private _slots = new Map<string, Slot>(); // the last one that was used is last
-  private _launchCounted = new Set<string>(); // the lists in whose `_starts` this client is
-  private _queues = new Map<string, Promise<unknown>>(); // by key: the last job that has not ended
+  private _slots = new Map<string, Slot>(); // The most recently used slot comes last.
+  private _launchCounted = new Set<string>(); // This client has already raised the launch count of these lists.
+  private _queues = new Map<string, Promise<unknown>>(); // This map holds the last unfinished job of each list.
   private _deleting: Promise<unknown> = Promise.resolve();
 
   constructor(private _userStore: UserStore, private _maxBytes: number) {}
 
-  /** Returns a stored list and whether it was suspect. From now on it is, until `_acquit` is called. */
+  /**
+   * Returns a stored list, and whether it was unconfirmed: the last time its rows were loaded, they may have crashed
+   * the app. The list is then marked as unconfirmed until `_confirm` is called or it is saved.
+   */
   _load(key: string): Promise<[StoredList, boolean] | undefined> {
     return this._enqueue(key, async (slot, usage) => {
       const list = slot._layers._storedList;
@@ -64,12 +73,14 @@ export class ListCache {
     });
   }
 
+  /** Records that the app has survived showing the stored rows of a list. */
   _confirm(key: string): void {
     void this._enqueue(key, async (_, usage) => usage._unconfirmed && this._writeUsage(key, { ...usage, _unconfirmed: 0 }));
   }
 
   _save(key: string, list: StoredList): void {
-    if (this._userStore._isLocked) return; // the owner may be back before this save has its turn
+    // The rows are another user's, and the store could be unlocked again before a queued save runs.
+    if (this._userStore._isLocked) return;
     const slot = this._slot(key);
     const isQueued = slot._unsaved;
     slot._unsaved = list;
@@ -84,11 +95,14 @@ export class ListCache {
     });
   }
 
-  /** Returns the rows of a list from the newest stored one that has them, if that is newer than `asOf`. */
+  /**
+   * Returns fallback rows for a list, taken from the newest stored list that covers its subject with the same filter.
+   * Only lists that are newer than `asOf` count.
+   */
   async _findFallback(key: string, asOf: number): Promise<StoredList | undefined> {
     const [subject, { filter, order }] = queryOf(key);
     const mayHaveRows = (other: string): boolean => covers(queryOf(other)[0], subject) && queryOf(other)[1].filter === filter;
-    await this._idle(); // at a break, open lists save their latest changes
+    await this._idle(); // Open lists save their latest changes when the connection is lost, so we wait for those saves.
     const candidates = await this._userStore._keys().then((itemKeys) => this._readUsages(listsOf(itemKeys).filter(mayHaveRows))).catch(this._userStore._report);
     for (const [other] of (candidates ?? []).sort(([, a], [, b]) => b._asOf - a._asOf)) {
       const list = await this._enqueue(other, (slot) => Promise.resolve(slot._layers._storedList));
@@ -100,7 +114,7 @@ export class ListCache {
     return undefined;
   }
 
-  /** Deletes the lists that `isMeant` picks. Rejects if the store fails. */
+  /** Deletes the lists for which `matches` returns true. Rejects if the store fails. */
   _delete(matches: (subject: string, key: string) => boolean): Promise<void> {
     const deleted = this._idle().then(async () => {
       const itemKeys = await this._userStore._keys();
@@ -110,7 +124,10 @@ export class ListCache {
     return deleted;
   }
 
-  /** Repeats a write that fails, and each time gives up a list for it that is worth less than `worth`. */
+  /**
+   * Runs a write, and evicts one list before each retry. Only lists with an eviction score below `score` are evicted,
+   * and never the list `key`.
+   */
   async _withEviction<T>(write: () => Promise<T>, key = '', score = Infinity): Promise<T> {
     let victims: string[] | undefined;
     let itemKeys: string[] = [];
@@ -130,7 +147,7 @@ export class ListCache {
     }
   }
 
-  /** Resolves when all jobs so far have ended. */
+  /** Resolves when all jobs that are queued now have finished. */
   async _idle(): Promise<void> {
     await Promise.all([this._deleting, ...this._queues.values()]);
   }
@@ -147,7 +164,8 @@ export class ListCache {
     try {
       for (const [itemKey, text] of plan._writes) await this._withEviction(() => this._userStore._set(itemKey, text), key, score);
     } catch (error) {
-      // Pieces take room beside the layers that they replace. Without both, the next save may succeed.
+      // New chunks need space in addition to the layers that they replace. Deleting the whole list lets the next save
+      // fit.
       if (plan._writes.length > 1) await this._remove(key, await this._userStore._keys());
       throw error;
     }
@@ -155,7 +173,7 @@ export class ListCache {
     await this._remove(key, itemKeys.filter((itemKey) => itemKey.startsWith('more/') && !plan._keys.includes(itemKey)));
   }
 
-  /** Deletes lists that are worth less, until this one fits. Returns false if it does not. */
+  /** Evicts lists with a lower score until this one fits within the limits. Returns false if it cannot fit. */
   private async _evictToFit(key: string, score: number, size: number, itemKeys: string[]): Promise<boolean> {
     if (size > this._maxBytes) return false;
     let count = 1;
@@ -169,7 +187,7 @@ export class ListCache {
     return true;
   }
 
-  /** Returns all lists but one, the most valuable first. */
+  /** Returns all other lists, the highest eviction score first. An open list gets a bonus of one day. */
   private async _otherLists(except: string, itemKeys: string[]): Promise<{ _key: string; _evictionScore: number; _size: number }[]> {
     const usages = await this._readUsages(listsOf(itemKeys).filter((key) => key !== except));
     return usages
@@ -177,9 +195,12 @@ export class ListCache {
       .sort((a, b) => b._evictionScore - a._evictionScore);
   }
 
-  /** A search has a filter and is seldom made again, so what the app opens at each start gets a lead over it. */
+  /**
+   * Returns the time of the last use, plus a day for each launch that used the list and a day if it has no filter. The
+   * lowest score is evicted first, so one-off searches do not displace the lists that the app opens at each launch.
+   */
   private _evictionScore(key: string, usage: ListUsage): number {
-    const time = Math.min(usage._time, Date.now()); // the clock may have been set back
+    const time = Math.min(usage._time, Date.now()); // The clock may have been set back.
     return time + DAY_MS * (usage._launches + Number(!queryOf(key)[1].filter));
   }
 
@@ -193,7 +214,7 @@ export class ListCache {
     return { _time: time, _size: size, _launches: launches, _unconfirmed: unconfirmed, _asOf: asOf, _ids: fields[5] ?? '' };
   }
 
-  /** Returns the entry of a list that is used now. */
+  /** Returns the usage updated for a use at this moment. Each client raises the launch count once. */
   private _touched(key: string, usage: ListUsage): ListUsage {
     const launches = usage._launches + Number(!this._launchCounted.has(key)) || 1;
     if (this._launchCounted.size > 10 * MAX_LISTS) this._launchCounted.clear();
@@ -218,7 +239,10 @@ export class ListCache {
     return slot;
   }
 
-  /** Runs a job after the earlier ones of its list, and with the layers as they are in the store now. */
+  /**
+   * Runs a job after the earlier jobs of the same list. The layers are read again first, because another tab may have
+   * changed them.
+   */
   private _enqueue<T>(key: string, job: (slot: Slot, usage: ListUsage, itemKeys: string[]) => Promise<T>): Promise<T | undefined> {
     const slot = this._slot(key);
     const run = async (): Promise<T> => {

@@ -1,12 +1,12 @@
 import { backoff, now, unref } from './clock.js';
-import { isAccessDenied } from './user-store.js';
 import { EMPTY, type List, type ListOptions } from './list.js';
-import type { Acked, Pending, PublishOptions } from './publish.js';
-import { asPending, type Publish } from './outbox.js';
-import { isOrder } from './rows.js';
 import { keyOf } from './list-cache.js';
+import { asPending, type Publish } from './outbox.js';
+import type { Acked, Pending, PublishOptions } from './publish.js';
+import { isOrder } from './rows.js';
 import { Source, type ListOwner } from './source.js';
 import { covers, overlap } from './subject.js';
+import { isAccessDenied } from './user-store.js';
 
 /** What lists need of the client's publishes. @internal */
 export interface Publishes {

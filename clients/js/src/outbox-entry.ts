@@ -6,36 +6,48 @@ import type { Pending } from './publish.js';
 /** @internal */
 export type Tried = [first: number, last: number] | null;
 
-/** A publish as it is stored. @internal */
+/**
+ * An outbox entry is a publish in the form in which it is stored. It is saved as JSON, so the field names must not
+ * change.
+ *
+ * @internal
+ */
 export interface OutboxEntry {
-  /** The `pub` op without its `id`. */
+  /** This is the JSON text of the `pub` op, without its `id`. */
   op: string;
-  /** The option `repeat: false`. */
+  /** The application passed `repeat: false`, so the publish is not retried once it may have been written. */
   once?: boolean;
-  /** With `once`: it may have been sent. Earlier releases read this. */
+  /**
+   * A publish with `once` may have been sent. Only entries without `tried`, and earlier releases, rely on this field.
+   */
   sent?: boolean;
   /**
-   * When the first and the last attempt were sent that may have been written, by the cluster's clock; or 0 and the
-   * device's time, if the first went to a node of an older release. Null: there is none. Earlier releases leave it out.
+   * These are the send times of the first and the last attempt that may have been written, by the cluster's clock. If
+   * the first attempt went to a node older than 0.4.0, they are 0 and the device's time. Null means that there is no
+   * such attempt. Entries from earlier releases lack the field.
    */
   tried?: Tried;
-  /** After this time of the device no attempt starts. */
+  /** No attempt starts after this time, in unix milliseconds by the device's clock. */
   expires?: number;
-  /** It was published through a list with this filter, which may be empty. */
+  /** The publish was made through a list with this filter. The text is empty for a list without a filter. */
   filter?: string;
-  /** It is a request, whose reply has this subject. Earlier releases send it as a plain publish. */
+  /** The publish is a request, and its reply will have this subject. Earlier releases send it as a plain publish. */
   reply?: string;
   replyMs?: number;
-  /** The request is sent, and waits for its reply until this time of the device. */
+  /** The request has been sent, and waits for its reply until this time by the device's clock. */
   until?: number;
-  /** Why it has ended without an acknowledgement. */
+  /** The publish has ended without an acknowledgement, for this reason. */
   refusal?: { code: string; message: string };
 }
 
-/** Returns the times of all attempts of both. @internal */
+/**
+ * Returns the time range that covers the attempts of both ranges. If `a` starts at 0 (unknown), it stays as it is.
+ *
+ * @internal
+ */
 export const mergeTried = (a: Tried | undefined, b: NonNullable<Tried>): Tried => (!a ? b : a[0] ? [Math.min(a[0], b[0]), Math.max(a[1], b[1])] : a);
 
-/** Returns a publish as the application sees it. Throws if the letter is none. @internal */
+/** Converts an entry to the public type `Pending`. Throws if the entry does not hold a valid publish. @internal */
 export function pendingOf({ op, reply, until }: OutboxEntry, isStored: boolean): Pending {
   const a = JSON.parse(op) as Answer;
   if (typeof a.subject !== 'string' || typeof a.mid !== 'string') throw new TypeError('not a publish');
@@ -44,7 +56,11 @@ export function pendingOf({ op, reply, until }: OutboxEntry, isStored: boolean):
   return Object.defineProperty(pending, 'json', { get: () => m.json });
 }
 
-/** Returns an error that hands a publish back. @internal */
+/**
+ * Returns an error that carries the content of the publish, so that the application can show it or send it again.
+ *
+ * @internal
+ */
 export function errorFor(entry: OutboxEntry, code: string, text: string, cause?: unknown): TidewireError {
   return new TidewireError(code, text, { ...pendingOf(entry, false), cause });
 }

@@ -1,50 +1,56 @@
 import { now } from './clock.js';
-import type { UserStore } from './user-store.js';
 import { newID } from './id.js';
 import { CHUNK_LENGTH } from './layers.js';
-import { pendingOf, type OutboxEntry } from './outbox-entry.js';
 import type { ListCache } from './list-cache.js';
+import { pendingOf, type OutboxEntry } from './outbox-entry.js';
 import type { Identity } from './user.js';
+import type { UserStore } from './user-store.js';
 
-/** Sends what an outbox finds. @internal */
+/** An `EntrySender` takes over the entries that a scan finds in the store. `Outbox` implements it. @internal */
 export interface EntrySender {
-  /** Returns whether it has a publish to this subject that is later than that of this key. */
+  /** Returns whether the sender has queued a publish to this subject that was made after the one with this key. */
   _waitsFor(subject: string, key: string): boolean;
-  /** Takes over a publish, waiting or refused, which is stored in this session. They come the oldest first. */
+  /** Takes over a waiting or refused entry that is stored in this session. Entries of each kind arrive oldest first. */
   _adopt(key: string, entry: OutboxEntry, session: string): void;
 }
 
-const UNREADABLE_TIMEOUT_MS = 30_000; // after this time, an entry that the store cannot give no longer holds up the others
+// After this time, an item that the store fails to read no longer blocks the other publishes.
+const UNREADABLE_TIMEOUT_MS = 30_000;
 
 /**
- * Stores publishes, and finds those of other pages and processes.
+ * Persists outbox entries, and finds those that other tabs or earlier page loads have left in the store.
  *
- * A key is `TIME-NUMBER/CLIENT`, so keys sort in the order of the calls. A publish waits under `out/KEY`, and is under
- * `back/KEY` when it was refused; if there are both, that counts. While a client has publishes, it holds a Web Lock of its
- * name. Others take them over when they get that lock, or when they have a later publish to the same subject: the tab may
- * be frozen. Without Web Locks they take over all. The message id keeps Kafka from getting one twice.
+ * An entry's key is `TIME-NUMBER/CLIENT`, so keys sort in the order of the calls. The key of its item in the store adds
+ * a prefix: `out/` while it waits, `wait/` for a request that has been sent, and `back/` once it is refused. If an
+ * entry has several items, `back/` wins over `wait/`, and `wait/` over `out/`. Earlier releases ignore `wait/`.
  *
- * A request that is sent moves to `wait/KEY`, which earlier releases leave alone. That counts before `out/KEY`, and after
- * `back/KEY`. Only the tab with the lock takes it over, so only one tells of the reply.
+ * A client holds a Web Lock named after its id while it has entries. Another client takes them over when it gets that
+ * lock. It also does so when it has a later publish to the same subject, because the lock's holder may be frozen.
+ * Without Web Locks, every client takes over all entries. In each case the message id prevents duplicates in Kafka.
+ *
+ * A request under `wait/` is only taken over together with the lock, so that only one tab reports its reply.
  *
  * @internal
  */
 export class OutboxStore {
-  /** The last scan has seen all that is stored. */
+  /** This is false if the last scan failed, in which case the store may hold entries that this client does not know. */
   _isRead = true;
 
   private _id = newID();
   private _count = 0;
   private _time = 0;
-  private _ownKeys = new Set<string>(); // the keys that this client sends
-  private _refusedKeys = new Set<string>(); // the keys of the refused publishes that it knows
-  private _requestKeys = new Set<string>(); // the keys that may be under `wait/` too
-  private _pendingDeletes = new Set<string>(); // the keys of ended publishes that the store has failed to delete
-  private _parsed = new Map<string, [OutboxEntry, string] | undefined>(); // by entry: another client's letter and its subject; undefined if it is broken
-  private _tooLong = new WeakMap<OutboxEntry, unknown>(); // why the store cannot give a letter back
-  private _failingSince: number | undefined; // since when each scan has failed to read an entry
-  private _locks = new Map<string, () => void>(); // by client: releases its lock
-  private _requestedLocks = new Set<string>(); // the clients whose lock was asked for
+  private _ownKeys = new Set<string>(); // This client is responsible for sending the entries with these keys.
+  private _refusedKeys = new Set<string>(); // This client knows the refused entries with these keys.
+  private _requestKeys = new Set<string>(); // These entries are requests, so they may also have an item under `wait/`.
+  private _pendingDeletes = new Set<string>(); // These entries have ended, but their items are still in the store.
+  // This map caches each scanned entry and its subject by item key. A corrupt item maps to undefined.
+  private _parsed = new Map<string, [OutboxEntry, string] | undefined>();
+  // The store accepted these entries, but failed to read them back with this error.
+  private _tooLong = new WeakMap<OutboxEntry, unknown>();
+  private _failingSince: number | undefined; // Every scan since this time has failed to read some item.
+  // This map holds the release function of each lock that we hold, by client id.
+  private _locks = new Map<string, () => void>();
+  private _requestedLocks = new Set<string>(); // We are waiting for the locks of these clients.
   private _closed = new AbortController();
   private _lastScan = Promise.resolve();
   private _isScanDue = false;
@@ -52,12 +58,14 @@ export class OutboxStore {
 
   constructor(readonly _userStore: UserStore, private _listCache: ListCache, readonly _author: Identity) {}
 
-  /** A scan has something to mend. */
+  /** Another scan is needed, because a read or a deletion has failed. */
   get _needsScan(): boolean {
     return !this._isRead || this._failingSince !== undefined || !!this._pendingDeletes.size;
   }
 
-  /** Looks for the publishes of others. Calls that come before a scan has begun share it. */
+  /**
+   * Scans the store for the entries of other clients. A call joins the next scan if one is queued and has not started.
+   */
   _scan(sender: EntrySender): Promise<void> {
     if (this._isScanDue) return this._lastScan;
     this._isScanDue = true;
@@ -73,7 +81,7 @@ export class OutboxStore {
     }));
   }
 
-  /** Returns a key after all that the last scan has seen. */
+  /** Returns a new key that sorts after all waiting entries that the last scan saw. */
   _newKey(): string {
     this._time = Math.max(this._time, Date.now());
     const key = `${String(this._time).padStart(15, '0')}-${String(++this._count).padStart(9, '0')}/${this._id}`;
@@ -82,7 +90,9 @@ export class OutboxStore {
     return key;
   }
 
-  /** Stores a publish, if need be in the room of lists. Returns the session. */
+  /**
+   * Writes an entry, and evicts cached lists if the store is full. Returns the session in which the entry is stored.
+   */
   async _write(key: string, entry: OutboxEntry): Promise<string> {
     if (entry.refusal) this._refusedKeys.add(key);
     if (entry.reply) this._requestKeys.add(key);
@@ -102,9 +112,9 @@ export class OutboxStore {
     return session;
   }
 
-  /** Returns a waiting publish as it is stored now. */
+  /** Reads the current version of a waiting entry, which another tab may have changed. */
   async _read(key: string): Promise<OutboxEntry | undefined> {
-    // In this order, a request that another tab moves meanwhile is not missed.
+    // Reading `out/` first ensures that we find a request that another tab is moving to `wait/`.
     const queued = await this._userStore._get(`out/${key}`);
     const text = (this._requestKeys.has(key) && (await this._userStore._get(`wait/${key}`))) || queued;
     return text ? (JSON.parse(text) as OutboxEntry) : undefined;
@@ -115,17 +125,17 @@ export class OutboxStore {
     if (this._requestKeys.has(key)) await this._userStore._remove(`wait/${key}`);
   }
 
-  /** Returns whether no other tab can have the lock of a publish. */
+  /** Returns whether this client holds the lock that covers an entry. */
   _hasLock(key: string): boolean {
     return this._locks.has(clientOf(key));
   }
 
-  /** Deletes a publish from the store of another user. */
+  /** Deletes an entry that was written before the client knew that the store is another user's. */
   async _removeForeign(key: string): Promise<void> {
     await this._userStore._removeForeign(`out/${key}`);
   }
 
-  /** Deletes a publish that has ended, now or in a later scan. */
+  /** Deletes an entry that has ended. If the store fails, a later scan retries. */
   async _discard(key: string): Promise<void> {
     try {
       await this._userStore._tabs._withLock(key, () => this._remove(key));
@@ -140,7 +150,7 @@ export class OutboxStore {
     this._releaseLock(clientOf(key));
   }
 
-  /** Deletes a refused publish. */
+  /** Deletes a refused entry, and tells the other tabs. */
   async _dismiss(key: string): Promise<void> {
     await this._remove(key);
     await this._userStore._remove(`back/${key}`);
@@ -148,7 +158,7 @@ export class OutboxStore {
     this._userStore._tabs._broadcast({ key });
   }
 
-  /** Leaves the remaining publishes to others. */
+  /** Releases all locks, so that other clients can take over the remaining entries. */
   _close(): void {
     this._closed.abort();
     for (const release of this._locks.values()) release();
@@ -161,10 +171,12 @@ export class OutboxStore {
     for (const key of under('wait/')) this._requestKeys.add(key);
     const open = [...new Set([...under('out/'), ...under('wait/')])].sort();
     for (const key of open) {
-      this._time = Math.max(this._time, parseInt(key) + 1 || 0); // the clock may have been set back
+      this._time = Math.max(this._time, parseInt(key) + 1 || 0); // The clock may have been set back.
       if (itemKeys.has(`back/${key}`) && !this._ownKeys.has(key)) this._pendingDeletes.add(key);
     }
-    const waiting = open.filter((key) => !this._ownKeys.has(key) && !this._pendingDeletes.has(key)).map((key) => (itemKeys.has(`wait/${key}`) ? 'wait/' : 'out/') + key);
+    const waiting = open
+      .filter((key) => !this._ownKeys.has(key) && !this._pendingDeletes.has(key))
+      .map((key) => (itemKeys.has(`wait/${key}`) ? 'wait/' : 'out/') + key);
     const refused = under('back/').filter((key) => !this._refusedKeys.has(key)).map((key) => `back/${key}`);
     await Promise.all(Array.from(this._pendingDeletes, (key) => this._discard(key)));
     await this._readItems([...waiting, ...refused]);
@@ -172,7 +184,10 @@ export class OutboxStore {
     for (const id of [...this._locks.keys()]) this._releaseLock(id);
   }
 
-  /** Reads the entries that no scan has read. One that is broken stays: a later release may understand it. */
+  /**
+   * Reads the items that are not cached yet. A corrupt item stays in the store, because a later release may be able to
+   * read it.
+   */
   private async _readItems(itemKeys: string[]): Promise<void> {
     const results = await Promise.allSettled(itemKeys.filter((itemKey) => !this._parsed.has(itemKey)).map(async (itemKey) => {
       const text = await this._userStore._get(itemKey);
@@ -191,7 +206,7 @@ export class OutboxStore {
     if (failed && now() - (this._failingSince as number) < UNREADABLE_TIMEOUT_MS) throw failed.reason;
   }
 
-  /** `waiting` and `refused` are entries, the oldest first. */
+  /** Passes the entries that this client may take over to the sender. Both arrays hold item keys, the oldest first. */
   private async _adoptEntries(sender: EntrySender, waiting: string[], refused: string[]): Promise<void> {
     const session = await this._userStore._currentSession(true);
     const readable = waiting.filter((itemKey) => this._parsed.get(itemKey));
@@ -203,8 +218,8 @@ export class OutboxStore {
         if (isMine) void this._scan(sender);
       });
     }
-    const left = new Set(await this._userStore._keys()); // the store may have vanished before this session
-    // The latest first, because each that is taken needs the earlier ones of its subject.
+    const left = new Set(await this._userStore._keys()); // The store may have been wiped since the items were read.
+    // We go from newest to oldest, because taking over an entry means taking over all earlier ones of its subject.
     const subjects = new Set<string>();
     const taken = readable.reverse().filter((itemKey) => {
       const key = keyOf(itemKey);
@@ -228,7 +243,7 @@ export class OutboxStore {
     adopt(refused, this._refusedKeys);
   }
 
-  /** Returns whether it got the lock of a client. */
+  /** Requests the lock of a client, and resolves to whether it was granted. */
   private _lock(id: string, options: LockOptions): Promise<boolean> {
     return new Promise((resolve) => {
       const hold = (lock: unknown): Promise<void> | undefined => {
@@ -237,23 +252,26 @@ export class OutboxStore {
         return isMine ? new Promise((release) => this._locks.set(id, release)) : undefined;
       };
       const locks = globalThis.navigator?.locks;
-      // A page may be denied locks, as in a sandboxed frame.
+      // A page may be denied locks, as in a sandboxed frame. It then acts as if it had the lock.
       void (locks ? locks.request(this._userStore._prefix + id, options, hold).catch(() => hold(true)) : hold(true));
     });
   }
 
-  /** Releases a lock when it is not needed: a page that holds one is not kept for the back button. */
+  /**
+   * Releases a lock that covers none of our entries, because a held lock keeps a page out of the back/forward cache.
+   */
   private _releaseLock(id: string): void {
     for (const key of this._ownKeys) if (clientOf(key) === id) return;
     this._locks.get(id)?.();
     this._locks.delete(id);
     if (id !== this._id) return;
     this._ownLock = undefined;
-    this._id = newID(); // a tab that has waited for the old lock may get it and then be frozen
+    // We need a new id, because a tab that was waiting for the old lock may get it and then be frozen.
+    this._id = newID();
   }
 }
 
 const keyOf = (itemKey: string): string => itemKey.slice(itemKey.indexOf('/') + 1);
 
-/** Returns the client that has stored a publish. @internal */
+/** Returns the id of the client that created an entry. @internal */
 export const clientOf = (key: string): string => key.slice(key.indexOf('/') + 1);

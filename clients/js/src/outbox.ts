@@ -1,12 +1,11 @@
 import { unref, type Timer } from './clock.js';
 import { errorOf, retryMs, type Answer, type Connection, type Sender } from './connection.js';
-import { isAccessDenied } from './user-store.js';
 import { edited } from './edit.js';
 import { TidewireError } from './errors.js';
 import { newID } from './id.js';
-import { errorFor, pendingOf, mergeTried, type OutboxEntry, type Tried } from './outbox-entry.js';
 import type { Message } from './message.js';
 import type { Settings } from './options.js';
+import { errorFor, pendingOf, mergeTried, type OutboxEntry, type Tried } from './outbox-entry.js';
 import { clientOf, type OutboxStore, type EntrySender } from './outbox-store.js';
 import { position } from './position.js';
 import type { Acked, Pending, PublishOptions } from './publish.js';
@@ -17,9 +16,14 @@ import { subject as subjectOf, utf8Length } from './subject.js';
 import type { Subscription } from './subscription.js';
 import type { TabMessage } from './tabs.js';
 import { isKnown } from './user.js';
+import { isAccessDenied } from './user-store.js';
 import { field, headersOf } from './value.js';
 
-/** A publish, from its call or its adoption to its end. @internal */
+/**
+ * A `Publish` holds the in-memory state of an outbox entry, from when it is created or taken over until it ends.
+ *
+ * @internal
+ */
 export interface Publish {
   id: number;
   mid: string;
@@ -29,30 +33,31 @@ export interface Publish {
   _pending?: Pending;
   _acked?: Acked;
 
-  // Sending.
-  _connection?: Connection; // the connection that it uses, from the start of an attempt to that of the next
-  _isSent?: boolean; // and waits for the answer
-  _tried?: Tried; // the attempts that may have been written
-  _triedBefore?: Tried; // the value of _tried before the last attempt
+  // These fields track the sending.
+  _connection?: Connection; // The current attempt uses this connection. It is cleared for a retry.
+  _isSent?: boolean; // An attempt has been sent, and its answer is outstanding.
+  _tried?: Tried; // The attempts in this time range may have been written.
+  _triedBefore?: Tried; // `_tried` had this value before the last attempt.
   _timer?: Timer;
-  _waitsForResume?: boolean; // it was made during a pause
-  _isEnding?: boolean; // no attempt starts
+  _waitsForResume?: boolean; // The publish was made while the client was paused.
+  _isEnding?: boolean; // The publish is being refused, withdrawn or aborted, so no attempt may start.
   _isFinished?: boolean;
 
-  // Storing.
+  // These fields track the entry in the store.
   _key?: string;
-  _session?: string; // of the store, while it is stored
-  _isKnownUnstored?: boolean; // the application knows that it is not stored
-  _isDeletedByOtherTab?: boolean; // another tab has ended this request in the store, but its caller still waits for the reply
-  _lastJob?: Promise<unknown>; // its last job with the store
+  _session?: string; // The entry is stored in this session. It is undefined if the entry is not stored.
+  _isKnownUnstored?: boolean; // The entry is not stored, and that needs no further report.
+  // Another tab has deleted this request from the store, but the caller in this tab still waits for the reply.
+  _isDeletedByOtherTab?: boolean;
+  _lastJob?: Promise<unknown>; // The next store job of this publish waits for this promise.
 
-  // The caller. A publish of another page or process has none.
+  // These functions reach the caller. A publish that was taken over from another client has none.
   _resolve?(result: Acked | Message): void;
   _reject?(error: TidewireError): void;
   _unlisten?(): void;
 }
 
-/** What a publisher needs of the client, and reports to it. @internal */
+/** The outbox calls these methods of the client. @internal */
 export interface OutboxEvents {
   _changed(what: 'pending' | 'refused'): void;
   _failed(error: TidewireError): void;
@@ -63,39 +68,43 @@ export interface OutboxEvents {
   _replied(reply: Reply): void;
 }
 
-/** How a publish was made, beyond its options. @internal */
+/** An origin says how a publish was made, which its options do not. @internal */
 export interface Origin {
-  /** The filter of the list through which it was published. */
+  /** The publish was made through a list with this filter. */
   _filter?: string;
   _isRequest?: boolean;
 }
 
-const LOGIN_POLL_MS = 5000; // how often a stored publish asks whether the user has logged in
-const OLD_NODE_RETRY_MS = 60_000; // how long a publish is repeated at nodes that cannot search for earlier attempts
-const TICK_MS = 1000; // how often expiry is checked, and a store that has failed is tried again
-const MAX_REPAIR_FAILURES = 3; // how many writes may fail each time
+const LOGIN_POLL_MS = 5000; // A stored publish checks this often whether the user has logged in.
+// Nodes before 0.4.0 cannot search Kafka for earlier attempts, so they get retries only for this long.
+const OLD_NODE_RETRY_MS = 60_000;
+const TICK_MS = 1000; // The outbox checks this often for expired publishes, and retries a store that has failed.
+const MAX_REPAIR_FAILURES = 3; // One repair stops writing after this many failures.
 const REPLY_MS = 86_400_000;
-const ABANDONED_MS = 7 * REPLY_MS; // an application that never listens for replies must not fill its outbox
-const TICKS_PER_CHECK = 10; // after how many of those a store that works is checked for having vanished
+// A request that nobody listens for is deleted this long after its deadline, so that such requests cannot fill the
+// outbox.
+const ABANDONED_MS = 7 * REPLY_MS;
+const TICKS_PER_CHECK = 10; // Every so many ticks, the outbox checks whether a working store was wiped.
 
-/** Those without a key yet are the latest. */
+/** Orders publishes by age. Those that have no key yet are the newest. */
 const byKey = ({ _key: a = '~' }: Publish, { _key: b = '~' }: Publish): number => (a < b ? -1 : Number(a > b));
 
 const isExpired = (p: Publish): boolean => Date.now() > (p._entry.expires ?? Infinity);
 
-/** Returns a publish as the application sees it. @internal */
+/** Returns the public view of a publish. @internal */
 export const asPending = (p: Publish): Pending => (p._pending ??= pendingOf(p._entry, !!p._session));
 
 /**
- * The publishes of one user.
+ * Queues, sends and retries the publishes of one user.
  *
- * 1. Only one publish of each subject runs at a time. It is repeated with the same message id until it is acknowledged or
- *    refused.
- * 2. With a store, a publish and each attempt are written there first. If that fails, the application is told, and the
- *    publish goes on without the store. But while the store has a publish, it gets no attempt that the store does not know.
- * 3. A refusal is told only when the store would not send the publish again.
- * 4. Another tab may send a publish too, so each job with the store first reads what has become of it.
- * 5. A request that may have been written does not end. It leaves its lane and waits for the reply.
+ * 1. Each subject has a queue, and only its first publish is in flight. That publish is retried with the same message
+ *    id until it is acknowledged or refused.
+ * 2. With a store, a publish and the time of each attempt are written there before the attempt is sent. If the write
+ *    fails, the application gets an error, and the publish continues in memory only. A publish that cannot be removed
+ *    from the store is not sent until its attempt can be recorded.
+ * 3. The application learns of a refusal only once the stored entry can no longer be sent by a later client.
+ * 4. Another tab may be sending the same entry, so each store job first reads the entry's current version.
+ * 5. A request that may have been written does not end. It leaves its subject's queue and waits for the reply.
  *
  * @internal
  */
@@ -103,10 +112,11 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
   readonly _refusals: Refusals;
   readonly _all = new Set<Publish>();
 
-  private _queues = new Map<string, Publish[]>(); // by subject; the first of each is running
+  private _queues = new Map<string, Publish[]>(); // Each subject has a queue, of which only the first publish is sent.
   private _replies = new Replies<Publish>(this);
-  private _leftInStore = 0; // how many have ended here, but still take room in the outbox
-  private _bytes = 0; // of those and of _all
+  // This many publishes have ended in this client, but are still stored and count towards the limits.
+  private _leftInStore = 0;
+  private _bytes = 0; // This is the size of those publishes and of the ones in `_all`.
   private _listed: readonly Pending[] | undefined;
   private _jobs = new Set<Promise<unknown>>();
   private _ticker: Timer;
@@ -122,7 +132,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     return (this._listed ??= this._inOrder().map(asPending));
   }
 
-  /** The publishes that wait for the cluster, and not for a reply. */
+  /** These publishes wait for an acknowledgement. Requests that wait for a reply are not among them. */
   get _unsent(): Publish[] {
     return [...this._queues.values()].flat();
   }
@@ -138,7 +148,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
       throw new TidewireError(code, message, { mid, subject, value });
     };
     if (typeof mid !== 'string' || utf8Length(mid) > 128) fail('bad_request', 'a message id is a text of at most 128 bytes');
-    if (o.signal?.aborted) fail('aborted', 'given up before it was sent');
+    if (o.signal?.aborted) fail('aborted', 'aborted before it was sent');
     for (const name of ['expiresMs', 'replyMs'] as const) {
       if (!((o[name] ?? 1) > 0)) throw new TypeError(`${name} is ${o[name]}: pass a time above 0`);
     }
@@ -168,7 +178,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     });
   }
 
-  /** Ends a publish if it was surely not written. Returns whether it has. */
+  /** Cancels a publish if it has certainly not been written. Returns whether it was cancelled. */
   async _withdraw(mid: string): Promise<boolean> {
     const find = (): Publish | undefined => [...this._all].find((p) => p.mid === mid);
     if (!find() && this._outboxStore) await this._scan();
@@ -185,7 +195,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
       try {
         await outboxStore._remove(key);
       } catch (error) {
-        await this._store(p); // the store may have deleted it nevertheless
+        await this._store(p); // The failed call may have deleted the entry anyway.
         throw error;
       }
       return end();
@@ -194,14 +204,14 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     return !!isDone;
   }
 
-  /** Sends the first publish of each subject. `all`: a pause is over. */
+  /** Sends the first publish of each subject. With `all`, the publishes that were made during a pause are sent too. */
   _resend(all = false): void {
     if (all) for (const p of this._all) p._waitsForResume = false;
     for (const subject of [...this._queues.keys()]) this._send(subject);
     this._watchReplies();
   }
 
-  /** Watches wait for a connection: while nobody is logged in, they would only be refused. */
+  /** Subscribes to replies, but only while connected: if nobody is logged in, the subscriptions would be refused. */
   _watchReplies(): void {
     if (this._link._conn && !this._isClosed) this._replies._updateWatches();
   }
@@ -227,7 +237,8 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
       p._resolve(reply);
       return end();
     }
-    // It is deleted within its turn, so that the next tab does not find it.
+    // The listener is called and the entry is deleted under the entry's lock, so that no other tab reports the reply
+    // too.
     void this._enqueue(p, async (outboxStore, key) => {
       if (this._isClosed || !this._events._listens()) return;
       this._events._replied({ request: asPending(p), reply });
@@ -238,11 +249,13 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
   _missed(p: Publish, { code, message }: Pick<TidewireError, 'code' | 'message'>): void {
     if (code !== 'unauthenticated') return this._refuse(p, code, message);
     p._connection = this._link._conn;
-    // A check can be refused before the store has taken the request.
+    // The permission check can be refused before the request is stored, so we wait for that write.
     void Promise.resolve(p._lastJob).then(() => this._isClosed || this._hasNoToken(p, code, message));
   }
 
-  /** Called when a connection has ended. `blame` is the id of the op that was too large for the server, if there was one. */
+  /**
+   * Handles the end of a connection. `blame` is the id of the op that was too large for the server, if there was one.
+   */
   _dropped(c: Connection, blame: number | undefined): void {
     for (const p of [...this._all]) {
       if (p._connection !== c) continue;
@@ -253,8 +266,9 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
   }
 
   /**
-   * Ends every publish for its caller. Stored ones stay in the outbox. Resolves when the next client can have them.
-   * `isStranger`: the callers have turned out not to be the store's owner, who must not send what they have published.
+   * Rejects every caller's promise. Stored entries stay in the store, and the result resolves when another client can
+   * take them over. `isForeign` means that the callers turned out not to be the store's owner: their entries are
+   * deleted, or they would later be sent in the owner's name.
    */
   async _close(code: string, message: string, isForeign = false): Promise<void> {
     this._isClosed = true;
@@ -269,14 +283,14 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     this._outboxStore?._close();
   }
 
-  /** Looks for what other pages or processes have stored. */
+  /** Takes over the entries that other tabs or earlier page loads have stored. */
   async _scan(): Promise<void> {
     await this._outboxStore?._scan(this);
     this._watchReplies();
     this._tickLater();
   }
 
-  /** Stores what the store has failed to take, or has lost. */
+  /** Writes the entries that are missing from the store, because a write failed or the store was wiped. */
   _repair(): Promise<void> {
     const repair = async (outboxStore: OutboxStore): Promise<void> => {
       if (this._all.size || this._refusals._all.size) {
@@ -286,7 +300,8 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
         for (const p of lost) {
           const before = p._session;
           if (before === session) continue;
-          // One may be too large. After more failures the others would fail as well.
+          // One failure may mean that an entry is too large. After several, the remaining writes would most likely fail
+          // too.
           if (failures < MAX_REPAIR_FAILURES) await this._enqueue(p, async () => p._session !== before || this._store(p));
           if (p._isFinished || (p._session && p._session !== before)) continue;
           failures++;
@@ -318,7 +333,8 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     if (this._isClosed) return;
     if (entry.refusal) return this._refusals._add(key, entry, session);
     const { subject, mid } = pendingOf(entry, true);
-    // Earlier releases did not store their attempts. Only each client's first publish of a subject can have been sent.
+    // Earlier releases did not record attempts. Of their entries, only each client's first one for a subject can have
+    // been sent.
     const isFirst = (): boolean => !this._queues.get(subject)?.some((p) => clientOf(p._key ?? '') === clientOf(key));
     const { tried = (entry.once ? entry.sent : isFirst()) ? [0, parseInt(key)] : null } = entry;
     this._add({ ...this._make(subject, mid, entry), _key: key, _session: session, _tried: tried });
@@ -333,14 +349,15 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     return { id: this._link._nextID(), mid, _subject: subject, _entry: entry, _bytes: utf8Length(entry.op) };
   }
 
-  /** Stores a new publish behind all that other tabs have stored. It replaces a refused one with its id. */
+  /** Stores a new publish after all entries of other tabs. It replaces a refused publish with the same message id. */
   private async _storeNew(p: Publish, mayReplace: boolean): Promise<void> {
     if (this._outboxStore) {
       await this._scan();
       p._key = this._outboxStore._newKey();
       if (!(await this._store(p))) return;
       const [oldest] = this._all;
-      if (oldest?._session && oldest._session !== p._session) void this._repair(); // the store has vanished since
+      // The session has changed, so the store was wiped.
+      if (oldest?._session && oldest._session !== p._session) void this._repair();
     }
     if (mayReplace) await this._refusals._dismiss(p.mid).catch(this._outboxStore?._userStore._report);
   }
@@ -362,7 +379,9 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     queue.splice(later < 0 ? queue.length : later, 0, p);
   }
 
-  /** Takes a publish out of its lane. The next one waits until the store has learned of that. */
+  /**
+   * Removes a publish from its subject's queue. The next publish waits for `stored`, the store job that records this.
+   */
   private _removeFromQueue(p: Publish, stored?: Promise<unknown>): void {
     clearTimeout(p._timer);
     p._connection?._forget(p.id);
@@ -370,7 +389,8 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     if (!queue.includes(p)) return;
     queue.splice(queue.indexOf(p), 1);
     const [next] = queue;
-    // If the next one were written while this one is still stored, a reload could send this one after it.
+    // If the next publish reached Kafka while this one is still stored, a reload could send this one again, out of
+    // order.
     if (!next) this._queues.delete(p._subject);
     else if (stored) next._lastJob = Promise.all([next._lastJob, stored]);
     this._send(p._subject);
@@ -391,7 +411,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
       for (const p of [...this._all]) if (this._isAbandoned(p)) this._finish(p);
       this._watchReplies();
       this._ticks++;
-      // A store that never works, as in some private windows, is not asked each second while nothing waits.
+      // A store that never works, as in some private windows, is not retried every second while no publish waits.
       if ((this._all.size && needsRepair()) || this._ticks < TICKS_PER_CHECK || this._ticks % TICKS_PER_CHECK === 0) void this._repair();
       this._tickLater();
     }, TICK_MS));
@@ -417,14 +437,16 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     });
   }
 
-  /** Returns false if it must be tried again. */
+  /** Records an attempt in the store and then sends it. Returns false if the caller must retry later. */
   private async _sendStored(p: Publish, c: Connection, outboxStore: OutboxStore): Promise<boolean> {
     const isDue = (): boolean => {
-      if (this._queues.get(p._subject)?.[0] !== p) p._connection = undefined; // it is over, or an adopted publish has come before it
+      // The publish has ended, or an older one was taken over and now comes first.
+      if (this._queues.get(p._subject)?.[0] !== p) p._connection = undefined;
       return p._connection === c && !p._isEnding && !p._isSent && !this._isClosed;
     };
     if (!isDue()) return true;
-    if (p._session && !outboxStore._isRead) return false; // the store may have earlier ones
+    // The last scan failed, so the store may hold older publishes.
+    if (p._session && !outboxStore._isRead) return false;
     if ([outboxStore._userStore._owner, outboxStore._author].some(isKnown) && !c._hasUser) {
       this._awaitLogin(p, c, { op: 'error', code: 'unauthenticated', message: "the store's user is not logged in" });
       return true;
@@ -438,8 +460,8 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
   }
 
   /**
-   * Returns the attempts with one more, and a function that sends that. If it is too late, or a repeat could write a second
-   * copy, it ends the publish instead.
+   * Prepares an attempt. Returns the time range of all attempts including this one, and a function that sends it. If
+   * the publish has expired, or a retry could write a duplicate, it refuses the publish instead.
    */
   private _attempt(p: Publish, c: Connection): [Tried, () => void] | void {
     if (isExpired(p)) return this._expire(p);
@@ -466,22 +488,24 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
       this._outboxStore?._userStore._tabs._broadcast({ key: p._key, answer: a });
       return this._endAs(p, a);
     }
-    if (a.code !== 'unavailable') p._tried = p._triedBefore; // this attempt has written nothing
+    if (a.code !== 'unavailable') p._tried = p._triedBefore; // The node did not write this attempt.
     const { code, message } = errorOf(a);
     if (a.op === 'error' && (a.retry_ms > 0 || code === 'unavailable' || code === 'rate_limited')) this._retryAfter(p, Math.max(50, retryMs(a)));
     else if (code === 'unauthenticated') this._awaitLogin(p, p._connection as Connection, a);
     else this._refuse(p, code, message);
   }
 
-  /** Lets a request that may have been written wait for its reply. */
+  /** Moves a request that may have been written from sending to waiting for its reply. */
   private _awaitReply(p: Publish): void {
     if (p._isFinished || p._entry.until) return;
-    p._tried ??= [0, Date.now()]; // another tab has sent it
+    p._tried ??= [0, Date.now()]; // If this client made no attempt, another tab has sent the request.
     p._entry = { ...p._entry, tried: p._tried, until: Date.now() + (p._entry.replyMs ?? REPLY_MS) };
     p._isEnding = p._isSent = false;
     p._pending = undefined;
-    // If the store fails, it keeps the request as queued. The next client repeats that, and finds the reply as well.
-    const store = async (outboxStore: OutboxStore, key: string): Promise<unknown> => p._isDeletedByOtherTab || (p._session ? outboxStore._write(key, p._entry) : this._store(p));
+    // If this write fails, the store keeps the request as queued. The next client then retries it, and also finds the
+    // reply.
+    const store = async (outboxStore: OutboxStore, key: string): Promise<unknown> =>
+      p._isDeletedByOtherTab || (p._session ? outboxStore._write(key, p._entry) : this._store(p));
     this._replies._add(p);
     this._removeFromQueue(p, this._outboxStore && this._enqueue(p, store));
     p._connection = undefined;
@@ -489,7 +513,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     this._changed();
   }
 
-  /** A missing token never empties the outbox. */
+  /** Handles `unauthenticated`. A stored publish is never dropped just because there is no token. */
   private _awaitLogin(p: Publish, c: Connection, a: Answer): void {
     c._refused(a, (hasToken) => {
       if (hasToken) this._retry(p);
@@ -518,7 +542,10 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     this._refuse(p, 'expired', 'it was not sent within expiresMs');
   }
 
-  /** Hands a publish back. */
+  /**
+   * Moves a publish to the refused ones and reports its error. A request that may have been written waits for its reply
+   * instead.
+   */
   private _refuse(p: Publish, code: string, message: string): void {
     if (p._isEnding || p._isFinished) return;
     p._isEnding = true;
@@ -552,18 +579,18 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     void store();
   }
 
-  /** Ends a publish whose caller has given up, whatever has become of it. */
+  /** Ends a publish whose abort signal has fired, even if it may have been written. */
   private _abort(p: Publish): void {
     p._isEnding = true;
-    const end = (): void => this._fail(p, this._errorOf(p, 'aborted', 'given up'));
+    const end = (): void => this._fail(p, this._errorOf(p, 'aborted', 'aborted by its signal'));
     if (!this._outboxStore) return end();
     void this._enqueue(p, async (outboxStore, key) => {
       if (p._session) await outboxStore._remove(key);
       end();
-    }).then(() => this._fail(p, errorFor(p._entry, 'uncertain', 'given up, but the store has failed to delete it')));
+    }).then(() => this._fail(p, errorFor(p._entry, 'uncertain', 'aborted, but the store has failed to delete it')));
   }
 
-  /** Ends a publish in this client. If it is stored, a later client sends it. */
+  /** Ends a publish in this client only. If it is stored, a later client sends it. */
   private _release(p: Publish, code: string, message: string): void {
     if (p._isFinished) return;
     if (!p._session) return this._fail(p, this._errorOf(p, code, message));
@@ -587,7 +614,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     this._outboxStore?._userStore._tabs._broadcast({ key: p._key, answer });
   }
 
-  /** Ends a publish with the answer of the server, or with that which another tab has got. */
+  /** Ends a publish with the server's answer, which may have been relayed by another tab. */
   private _endAs(p: Publish, a: Answer): void {
     if (a.op === 'acked') {
       if (p._entry.reply) return this._awaitReply(p);
@@ -613,7 +640,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     this._changed();
   }
 
-  /** Returns whether the publish is stored now. If not, the application knows. */
+  /** Writes the entry and returns whether it is stored. A failure is reported to the application. */
   private async _store(p: Publish): Promise<boolean> {
     try {
       this._setSession(p, await (this._outboxStore as OutboxStore)._write(p._key as string, p._entry));
@@ -623,7 +650,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     return !!p._session;
   }
 
-  /** Rejects if the store keeps the publish as it was. */
+  /** Updates the stored entry, or removes it if the update fails. Rejects if the old version stays in the store. */
   private async _storeOrRemove(p: Publish): Promise<void> {
     try {
       this._setSession(p, await (this._outboxStore as OutboxStore)._write(p._key as string, p._entry));
@@ -632,7 +659,10 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     }
   }
 
-  /** Takes a publish out of a store that cannot change it. The application hears first, since the process may end at any time. */
+  /**
+   * Removes an entry that the store has failed to update. The application is told first, because the process may end at
+   * any moment.
+   */
   private async _removeFromStore(p: Publish, cause: unknown): Promise<undefined> {
     const session = p._session;
     this._reportUnstored(p, cause);
@@ -658,7 +688,10 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     this._changed();
   }
 
-  /** Runs a job with the store after the earlier ones of this publish. Gives undefined if it fails, or the publish is over. */
+  /**
+   * Runs a store job under the entry's lock, after the earlier jobs of this publish. Resolves to undefined if the job
+   * fails or the publish has ended.
+   */
   private _enqueue<T>(p: Publish, job: (outboxStore: OutboxStore, key: string) => Promise<T>): Promise<T | undefined> {
     const outboxStore = this._outboxStore as OutboxStore;
     const run = async (): Promise<T | undefined> => {
@@ -670,7 +703,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     return this._track(queued);
   }
 
-  /** Learns what has happened to a publish in the store. */
+  /** Reads the stored entry, and applies what another tab or a wipe has done to it. */
   private async _syncFromStore(p: Publish, outboxStore: OutboxStore): Promise<void> {
     const stored = await outboxStore._read(p._key as string);
     if (stored?.tried && stored.tried.join() !== p._entry.tried?.join()) {

@@ -66,7 +66,7 @@ export function usePending<T = any>(client: Tidewire): readonly Pending<T>[] {
 }
 
 /**
- * Returns the publishes that were handed back, also those from before a reload.
+ * Returns the publishes that were refused, also those from before a reload.
  *
  * @example
  * return useRefused(k).map(({ mid, value }) => <p key={mid}>Not sent: {value.text} <button onClick={() => k.dismiss(mid)}>OK</button></p>);

@@ -1,29 +1,34 @@
 import type { TidewireError } from './errors.js';
-import { errorFor, pendingOf, type OutboxEntry } from './outbox-entry.js';
 import type { Settings } from './options.js';
+import { errorFor, pendingOf, type OutboxEntry } from './outbox-entry.js';
 import type { OutboxStore } from './outbox-store.js';
 import type { Refused } from './publish.js';
 
 interface Refusal {
   _entry: OutboxEntry;
   _refused: Refused;
-  _session: string | undefined; // in which it is stored
+  _session: string | undefined; // The entry is stored in this session of the store, if any.
 }
 
 /**
- * The publishes that were refused, until the application has taken them. They have limits of their own, so an application
- * that never takes one can still publish.
+ * Keeps refused publishes until the application dismisses them. They are limited separately from waiting publishes, so
+ * an application that never dismisses any can still publish.
  *
  * @internal
  */
 export class Refusals {
-  /** By key in the outbox. */
+  /** This map is indexed by the key of the outbox entry. */
   readonly _all = new Map<string, Refusal>();
 
   private _listed: readonly Refused[] | undefined;
   private _bytes = 0;
 
-  constructor(private _settings: Settings, private _outboxStore: OutboxStore | undefined, private _changed: () => void, private _failed: (error: TidewireError) => void) {}
+  constructor(
+    private _settings: Settings,
+    private _outboxStore: OutboxStore | undefined,
+    private _changed: () => void,
+    private _failed: (error: TidewireError) => void,
+  ) {}
 
   get _list(): readonly Refused[] {
     return (this._listed ??= [...this._all].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, kept]) => kept._refused));
@@ -37,7 +42,8 @@ export class Refusals {
     for (const [oldest, kept] of this._all) {
       if (this._all.size <= this._settings.maxPublishes && this._bytes <= this._settings.maxPublishBytes) break;
       this._drop(oldest);
-      if (!this._outboxStore) continue; // its caller has got it back
+      // Without a store every publish has a caller, who has already received the error.
+      if (!this._outboxStore) continue;
       this._failed(errorFor(kept._entry, 'queue_full', 'the oldest refused publish is dropped: call dismiss for those that you have handled'));
       this._outboxStore._dismiss(oldest).catch(this._failed);
     }
@@ -45,7 +51,7 @@ export class Refusals {
     this._changed();
   }
 
-  /** Deletes the publishes with this id. Rejects if the store fails. */
+  /** Deletes the refused publishes with this message id. Rejects if the store fails. */
   async _dismiss(mid: string): Promise<void> {
     for (const [key, kept] of [...this._all]) {
       if (kept._refused.mid !== mid) continue;
@@ -54,7 +60,7 @@ export class Refusals {
     }
   }
 
-  /** Forgets one that is not in the store any more. */
+  /** Removes a refused publish from memory, but not from the store. */
   _drop(key: string): void {
     this._bytes -= this._all.get(key)?._entry.op.length ?? 0;
     if (!this._all.delete(key)) return;
@@ -62,7 +68,7 @@ export class Refusals {
     this._changed();
   }
 
-  /** Stores those that are not in this session of the store. */
+  /** Writes the refused publishes that are missing from this session of the store. */
   async _repair(session: string): Promise<void> {
     const outboxStore = this._outboxStore as OutboxStore;
     for (const [key, kept] of this._all) {

@@ -1,49 +1,50 @@
 import { now } from './clock.js';
 import type { TidewireError } from './errors.js';
-import type { OutboxEntry } from './outbox-entry.js';
 import type { Message } from './message.js';
+import type { OutboxEntry } from './outbox-entry.js';
 import type { Subscription } from './subscription.js';
 
-/** What replies need of their publisher, and report to it. `R` is a request. @internal */
+/** `Replies` calls these methods of the outbox. `R` is the type of a request. @internal */
 export interface ReplyHandler<R> {
   /** Subscribes with `state`. Throws if that needs too many connections. */
   _watch(subject: string): Subscription;
-  /** Returns whether this client could tell somebody of the reply now. */
+  /** Returns whether a caller or a listener in this client could receive the reply now. */
   _isAwaited(request: R): boolean;
-  /** A check has ended, so other requests can be sent, or check for themselves. */
+  /** The permission check has ended, so waiting requests can be sent, or start a check of their own. */
   _checked(): void;
   _replied(request: R, reply: Message): void;
   /** The reply cannot be read, or has not come in time. */
   _missed(request: R, why: Pick<TidewireError, 'code' | 'message'>): void;
 }
 
-/** A request that waits for its reply. Times are by `now`. */
+/** A watch tracks one request that waits for its reply. Its times come from the monotonic clock `now`. */
 interface Watch {
   _sub?: Subscription;
-  _isLast?: boolean; // the watch has begun after the request's time was over
+  _isLast?: boolean; // The subscription began after the request's deadline.
   _liveSince?: number;
   _notBefore?: number;
 }
 
-const MAX_WATCHES = 64; // the application needs subscriptions too, and a session has a limit
-const ROTATE_MS = 5000; // how long a watch keeps its place while others wait, and how long a request rests after a failure
+const MAX_WATCHES = 64; // A node limits the subscriptions of a session, and the application needs some too.
+// A live watch gives way to waiting requests after this time. It is also the delay after a failure.
+const ROTATE_MS = 5000;
 
 /**
- * Watches the keys at which the replies to requests will be. A reply is state, so it does not matter when, or on which
- * node, a watch begins.
+ * Subscribes to the subjects at which replies will appear. A reply is the current state of its key, so a subscription
+ * finds it no matter when or on which node it begins.
  *
  * @internal
  */
 export class Replies<R extends { _entry: OutboxEntry }> {
-  /** A watch has been live, and none was refused since: this user can read replies. */
+  /** This user may read replies: a subscription has become live, and none has been refused since. */
   _areReadable = false;
 
-  private _watches = new Map<R, Watch>(); // the one that has waited longest is first
+  private _watches = new Map<R, Watch>(); // The request that has waited longest comes first.
   private _checking: Subscription | undefined;
 
   constructor(private _handler: ReplyHandler<R>) {}
 
-  /** Finds out whether the reply to a request could be read, before that is sent. */
+  /** Checks that the user may read the reply to a request, before the request is sent. */
   _check(request: R): void {
     const end = (): void => {
       void this._checking?.close();
@@ -62,7 +63,7 @@ export class Replies<R extends { _entry: OutboxEntry }> {
     return this._watches.delete(request);
   }
 
-  /** Ends the watches whose turn is over, and begins those that are due. */
+  /** Rotates the limited number of subscriptions among the requests that wait for a reply. */
   _updateWatches(): void {
     const isDue = (request: R, watch: Watch): boolean => !(now() < (watch._notBefore ?? 0)) && this._handler._isAwaited(request);
     const isLate = (request: R): boolean => Date.now() > (request._entry.until as number);
@@ -87,7 +88,7 @@ export class Replies<R extends { _entry: OutboxEntry }> {
   }
 
   private _begin(request: R, watch: Watch, isLast: boolean): void {
-    // If the store fails while the request is ended, it comes up again after this rest.
+    // If the store fails while the request is being ended, the request is watched again after this delay.
     const requeue = (): void => this._requeue(request, ROTATE_MS);
     watch._isLast = isLast;
     watch._sub = this._watch(request, (reply) => {
@@ -99,7 +100,7 @@ export class Replies<R extends { _entry: OutboxEntry }> {
     }, requeue);
   }
 
-  /** Ends a watch, and puts its request behind the others. */
+  /** Ends the subscription of a request, and moves the request to the back of the queue for at least `ms`. */
   private _requeue(request: R, ms: number): void {
     if (this._remove(request)) this._watches.set(request, { _notBefore: now() + ms });
   }

@@ -133,7 +133,10 @@ export class Rows extends Table {
     return this._shown;
   }
 
-  /** Returns what to store; undefined while the vector is ahead of the rows. */
+  /**
+   * Returns the list in the form in which it is cached, or undefined if it is not loaded or its vector is ahead of its
+   * rows.
+   */
   _storedList(): StoredList | undefined {
     if (!this._at || !this._isSettled || !this._asOf) return undefined;
     this._dropMoved();

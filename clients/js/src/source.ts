@@ -3,11 +3,11 @@ import type { Connection } from './connection.js';
 import { Emitter } from './emitter.js';
 import { TidewireError } from './errors.js';
 import { EMPTY, type ListOptions, type Snapshot } from './list.js';
+import type { ListCache } from './list-cache.js';
 import type { Follower, ListFeed } from './listfeed.js';
 import { Pager, type Paged } from './pager.js';
 import type { Position } from './position.js';
 import { reaches, Rows } from './rows.js';
-import type { ListCache } from './list-cache.js';
 import type { Subscription } from './subscription.js';
 
 /** What a list needs of the client. @internal */
@@ -30,9 +30,11 @@ export interface ListOwner {
 const FIRST_PAUSE_MS = 16;
 const LONGEST_PAUSE_MS = 250;
 const SAVE_MS = 2000;
-const FALLBACK_AFTER_MS = 1000; // how long a list waits for the cluster before it shows the rows of another one
-const WITHHOLD_MS = 10_000; // and how long before it shows rows that may have broken the screen the last time
-const CONFIRM_AFTER_MS = 2000; // stored rows whose listener has stayed for this time have not broken it
+// A list waits this long for the cluster before it falls back to the rows of another cached list.
+const FALLBACK_AFTER_MS = 1000;
+// A list waits this long for the cluster before it shows unconfirmed rows, which may have crashed the app last time.
+const WITHHOLD_MS = 10_000;
+const CONFIRM_AFTER_MS = 2000; // Cached rows are confirmed if the list still has a listener after this time.
 
 /** Returns whether an error says that the user may no longer have the records. @internal */
 export const takesRecords = ({ code }: TidewireError): boolean => code === 'forbidden' || code === 'topic_gone';
@@ -55,14 +57,15 @@ export class Source extends Emitter<{ snapshot: Snapshot; checked: void }> imple
   private _refusals = 0;
   private _retry: Timer;
 
-  private _fallback: Rows | undefined; // shown until the list is live
+  private _fallback: Rows | undefined; // These rows of another cached list are shown until this list is live.
   private _isFindingFallback = false;
-  private _fallbackRetry: Timer; // for rows to borrow
-  private _isWithheld = false; // the stored rows are held back
-  private _offlineTimer: Timer; // set while the list waits for the cluster, and shows neither
-  private _confirmTimer: Timer; // set while the store has the rows as suspect
-  private _isForgotten = false; // it is not stored
-  private _saving: Timer; // set while a change waits to be stored
+  private _fallbackRetry: Timer; // This timer starts the next search for fallback rows.
+  private _isWithheld = false; // The cached rows are unconfirmed, so they are not shown yet.
+  // It runs while the list waits for the cluster before it shows fallback or unconfirmed rows.
+  private _offlineTimer: Timer;
+  private _confirmTimer: Timer; // It runs from when cached rows are shown until they are confirmed.
+  private _isForgotten = false; // The application has called `forget`, so the list is not saved.
+  private _saving: Timer; // It runs while a change waits to be saved.
 
   private _isDue = false; // something may have changed since the last snapshot
   private _pause: Timer;
@@ -145,7 +148,7 @@ export class Source extends Emitter<{ snapshot: Snapshot; checked: void }> imple
     }
   }
 
-  /** The cluster does not answer, so the list shows the best that the device has. */
+  /** The cluster does not answer, so the list shows unconfirmed or fallback rows if the cache has any. */
   _offline(): void {
     if (!this._offlineTimer) return;
     this._stopWaiting();
@@ -157,7 +160,10 @@ export class Source extends Emitter<{ snapshot: Snapshot; checked: void }> imple
     this._findFallback(0);
   }
 
-  /** A list without rows keeps looking: the store may have failed, or another tab may save them. */
+  /**
+   * Looks for fallback rows. A list without rows keeps retrying, because the store may have failed, or another tab may
+   * save them later.
+   */
   private _findFallback(misses: number): void {
     const rows = this._rows;
     const asOf = rows._asOf;
@@ -185,8 +191,9 @@ export class Source extends Emitter<{ snapshot: Snapshot; checked: void }> imple
   }
 
   /**
-   * A row may make the screen throw, which ends the list or the whole app before the mended row can come. The store has
-   * the rows as suspect until their listener has survived them, and suspect rows wait for the cluster at the next start.
+   * Guards against a crash loop. A cached row may make the UI throw, which ends the list or the whole app before a
+   * corrected row can arrive. So the cache marks rows as unconfirmed until their listener has survived them, and at the
+   * next launch unconfirmed rows are withheld while the list waits for the cluster.
    */
   private _confirmLater(): void {
     this._confirmTimer = unref(setTimeout(() => this._confirmNow(), CONFIRM_AFTER_MS));
@@ -239,7 +246,7 @@ export class Source extends Emitter<{ snapshot: Snapshot; checked: void }> imple
     this._show();
   }
 
-  /** Keeps a list out of the store until it starts anew. One that is not live also loses its rows. */
+  /** Keeps the list out of the cache until it is started again. A list that is not live also drops its rows. */
   _stopStoring(): void {
     if (this._isLive) this._isForgotten = true;
     else this._forget();
@@ -293,7 +300,7 @@ export class Source extends Emitter<{ snapshot: Snapshot; checked: void }> imple
     }, ms));
   }
 
-  /** Stores what the next start should know, because the app may end. */
+  /** Confirms and saves the rows now, because the app may be about to end. */
   _flush(): void {
     this._confirmNow();
     this._save();

@@ -1,19 +1,24 @@
-// The time is counted in steps, so that a frozen tab or a device that has slept does not blame the store.
+// The timeout is counted in timer steps and not by the clock, so that it does not expire while a tab is frozen or the
+// device sleeps.
 const TIMEOUT_MS = 5000;
 const STEP_MS = 250;
 
 /**
- * Tells a store that hangs from one that has much to do: the latter keeps answering its oldest call.
+ * Times out calls to a store that hangs. A store that is only busy keeps completing its oldest call, and each such
+ * completion restarts the timeout.
  *
  * @internal
  */
 export class StoreWatchdog {
-  private _calls = new Set<object>(); // without an answer, the oldest first
-  private _progress = 0; // how often the oldest has got its answer
+  private _calls = new Set<object>(); // These calls are pending, the oldest first.
+  private _progress = 0; // This counter rises whenever the oldest pending call completes.
 
   constructor(private _timeoutError: () => Error) {}
 
-  /** Makes a call of the store. A write is never given up, because the next one of its key must not overtake it. */
+  /**
+   * Calls the store. Only a read times out here: a write must be awaited to its end, or the next write to its key could
+   * overtake it.
+   */
   async _call<T>(f: () => T | Promise<T>, isRead = false): Promise<T> {
     const call = {};
     this._calls.add(call);
@@ -28,7 +33,7 @@ export class StoreWatchdog {
     }
   }
 
-  /** Waits for a job, until the store has made no progress for five seconds. */
+  /** Waits for a job, and rejects if the store makes no progress for five seconds. */
   _withTimeout<T>(job: Promise<T>): Promise<T> {
     return new Promise((resolve, reject) => {
       let progress = this._progress;

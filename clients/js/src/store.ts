@@ -14,7 +14,8 @@ export interface Store {
   getAllKeys(): readonly string[] | Promise<readonly string[]>;
 }
 
-const OPEN_TIMEOUT_MS = 3000; // Safari may never answer the first request to open a database, but answers the next
+// Safari may never answer the first request to open a database, but it answers the next one.
+const OPEN_TIMEOUT_MS = 3000;
 
 /**
  * Returns a store in the browser's IndexedDB. It opens its database when it is first used. Tabs may share it.
@@ -40,9 +41,10 @@ export function indexedDBStore(database = 'tidewire'): Store {
       clearTimeout(timer);
       const db = request.result;
       if (isLate) return db.close();
-      // Whoever opens a deleted database without an upgrade, as developer tools do, leaves an empty one.
+      // Opening a deleted database without an upgrade, as developer tools do, leaves it without object stores. Deleting
+      // it lets the next attempt create it properly.
       if (!db.objectStoreNames.length) indexedDB.deleteDatabase(database);
-      db.onclose = db.onversionchange = () => { // so that it does not keep another tab from deleting the database
+      db.onclose = db.onversionchange = () => { // An open connection would block another tab that deletes the database.
         db.close();
         opened = undefined;
       };
@@ -52,17 +54,19 @@ export function indexedDBStore(database = 'tidewire'): Store {
   const run = async <T>(mode: IDBTransactionMode, f: (items: IDBObjectStore) => IDBRequest, key = ''): Promise<T> => {
     const used = (opened ??= open());
     try {
-      // A list can be loaded again after a loss of power, but what the user has typed cannot.
+      // Publishes and sessions are flushed to disk, because they cannot be downloaded again after a power loss. Lists
+      // can.
       const durability = /^tidewire\/[^/]*\/(out|back|session)\//.test(key) ? 'strict' : 'default';
       const transaction = (await used).transaction('items', mode, { durability });
       const request = f(transaction.objectStore('items'));
-      transaction.commit?.(); // without waiting for another task: the page may be closing
+      transaction.commit?.(); // The page may be closing, so we do not wait for the automatic commit.
       return await new Promise((resolve, reject) => {
         transaction.oncomplete = () => resolve(request.result);
         transaction.onabort = () => reject(transaction.error ?? new Error('the transaction was aborted'));
       });
     } catch (error) {
-      void used.then((db) => db.close(), () => {}); // Safari loses connections to databases
+      // Safari can lose its connection to a database, so the next call reopens it.
+      void used.then((db) => db.close(), () => {});
       if (opened === used) opened = undefined;
       throw error;
     }

@@ -1,20 +1,29 @@
 import { unref } from './clock.js';
 
-const LOCK_TIMEOUT_MS = 2000; // the tab that holds the lock may be frozen
+const LOCK_TIMEOUT_MS = 2000; // The tab that holds a lock may be frozen, so nobody waits longer than this.
 
-/** What the clients of one store tell each other. Tabs may run different releases, so the names stay. @internal */
+/**
+ * The clients that share a store send each other these messages. Tabs may run different releases, so the field names
+ * must not change.
+ *
+ * @internal
+ */
 export interface TabMessage {
-  /** The sessions that a logout ends. */
+  /** A logout has ended these sessions. */
   logout?: string[];
-  /** The key of a publish that has ended, or was dismissed. */
+  /** The publish with this key has ended, or was dismissed if there is no `answer`. */
   key?: string;
-  /** How that publish has ended: an `acked` or an `error`. */
+  /** This is the result of that publish: `acked`, `error`, or `replied` for a request. */
   answer?: { op: string };
 }
 
-const inThisPage = new Set<Tabs>(); // React Native has no BroadcastChannel, but may have several clients
+const inThisPage = new Set<Tabs>(); // React Native has no BroadcastChannel, but an app may have several clients.
 
-/** The other clients with the same part of a store, in this page and in others. News may come twice. @internal */
+/**
+ * Connects the clients that use the same key prefix, in this page and in other tabs. A message may arrive twice.
+ *
+ * @internal
+ */
 export class Tabs {
   private _channel: BroadcastChannel | undefined;
 
@@ -41,7 +50,10 @@ export class Tabs {
     this._channel = undefined;
   }
 
-  /** Runs a job while no other tab runs one for this key, as far as Web Locks can see to that. */
+  /**
+   * Runs a job under the Web Lock for a key. The job runs without the lock if Web Locks are unavailable or the wait
+   * times out.
+   */
   async _withLock<T>(key: string, job: () => Promise<T>): Promise<T> {
     let run: Promise<T> | undefined;
     const timeout = new AbortController();

@@ -4,7 +4,8 @@ import type { Options } from './options.js';
 import { isKnown, isSame, merged, subOf, type Identity } from './user.js';
 
 const FRESH_MS = 60_000; // a token that was kept for longer may have expired
-const FIRST_TOKEN_WAIT_MS = 300; // how long what is stored waits for the first token: without a network there may be none
+// The store waits only this long for the first token, because without a network there may be none.
+const FIRST_TOKEN_WAIT_MS = 300;
 
 /**
  * Gets tokens from the application. The token function is not called again until it has returned, however long that

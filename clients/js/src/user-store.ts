@@ -1,47 +1,51 @@
 import { TidewireError } from './errors.js';
 import { newID } from './id.js';
-import { StoreWatchdog } from './store-watchdog.js';
 import type { Store } from './store.js';
+import { StoreWatchdog } from './store-watchdog.js';
 import { Tabs, type TabMessage } from './tabs.js';
 import type { Tokens } from './tokens.js';
 import { isKnown, isSame, merged, type Identity } from './user.js';
 
-/** The format of what this release stores. Format 1 has no owner, no layers and no refused publishes. @internal */
+/** This release writes format 2. Format 1 had no owner, no layers and no refused publishes. @internal */
 export const FORMAT = 2;
 
 const ACCESS_DENIED = "it is another user's, or a logout has deleted it";
 const DELETED = 'it was deleted';
 const TIMED_OUT = 'it does not answer';
 
-/** Returns whether a write that has failed in this way may succeed with more room. @internal */
+/** Returns whether a failed write may have failed for lack of space, so that evicting a list could help. @internal */
 export const mayBeFull = (error: unknown): boolean => ![ACCESS_DENIED, DELETED, TIMED_OUT].includes((error as Error).cause as string);
 
-/** Returns whether a call has failed because the client may not use the store. @internal */
+/** Returns whether a call failed because the store belongs to another user, or the user has logged out. @internal */
 export const isAccessDenied = (error: unknown): boolean => (error as Error).cause === ACCESS_DENIED;
 
 const failure = (cause: unknown): TidewireError =>
   cause instanceof TidewireError ? cause : new TidewireError('storage', `cannot use the store: ${String(cause)}`, { cause });
 
-const runningLogouts = new Map<string, Promise<unknown>>(); // by prefix: the one that is under way in this page
+// This map holds the logout that is in progress in this page for each key prefix.
+const runningLogouts = new Map<string, Promise<unknown>>();
 
-/** What a drawer reports to the client. @internal */
+/** A `UserStore` reports these events to the client. @internal */
 export interface UserStoreEvents {
   _failed(error: TidewireError): void;
-  /** The owner was read, so `_isLocked` may have changed. */
+  /** The owner was read from the store, so `_isLocked` may have changed. */
   _ownerRead(): void;
   _loggedOut(): void;
   _onTabMessage(message: TabMessage): void;
 }
 
 /**
- * One user's part of a store. Its methods reject with the code `storage`.
+ * Gives access to one user's items in the application's `Store`. They share a key prefix. Its methods reject with the
+ * code `storage`.
  *
- * 1. A key `session/…` exists from the first use until the logout. It has the format and the owner. What is learned of
- *    the owner later is in `session/…/owner`: to write the session again could hide that the store has just vanished.
- * 2. While the client's user is not the owner, nothing of the owner's is read, written or deleted.
- * 3. Nothing is written until the session names the client's user, as far as that is known.
- * 4. If the session is gone and no tab has told of a logout, only a publish starts a new one. Lists stay away: the user
- *    may have cleared the site's data on purpose.
+ * 1. A session item, `session/ID`, exists from the first use until the logout, and holds the format and the owner. If
+ *    it is missing later, the store was wiped. What the client learns about the owner later goes into
+ *    `session/ID/owner`, because rewriting the session item could hide a wipe that has just happened.
+ * 2. The store is locked while the client's user is not the owner: no list or publish is read, written or deleted.
+ * 3. Before a list or publish is written, the store must name the client's user as its owner, as far as that user is
+ *    known.
+ * 4. If the session item is gone and no tab has announced a logout, only a publish creates a new session. A list does
+ *    not, because the user may have cleared the site's data on purpose.
  *
  * @internal
  */
@@ -51,14 +55,15 @@ export class UserStore {
   _owner: Identity = {};
 
   private _session: Promise<string> | undefined;
-  private _sessions: string[] = []; // all that this client knows; it uses the last
-  private _recreatedSession: string | undefined; // the session that it has started by rule 4
+  private _sessions: string[] = []; // These are all the sessions that this client has seen. It uses the last one.
+  private _recreatedSession: string | undefined; // This client created this session after a wipe (rule 4).
   private _isLoggedOut = false;
   private _firstUser: Identity;
   private _earlierLogout: Promise<unknown> | undefined;
   private _watchdog = new StoreWatchdog(() => failure(TIMED_OUT));
-  private _queuedReads = new Map<string, Promise<unknown>>(); // by key: the last call, if that is a read that has not begun
-  private _queues = new Map<string, Promise<unknown>>(); // by key: the last call that has not ended
+  // This map holds the last queued call for a key, if that call is a read that has not started yet.
+  private _queuedReads = new Map<string, Promise<unknown>>();
+  private _queues = new Map<string, Promise<unknown>>(); // This map holds the last unfinished call for each key.
 
   constructor(private _store: Store, name: string, private _tokens: Tokens, private _events: UserStoreEvents) {
     this._prefix = `tidewire/${encodeURIComponent(name)}/`;
@@ -71,7 +76,7 @@ export class UserStore {
     return !isSame(this._owner, this._tokens._who);
   }
 
-  /** Returns all keys, in order. */
+  /** Returns this user's keys, sorted and without the prefix. */
   _keys(): Promise<string[]> {
     return this._sharedRead('', () => this._list(''));
   }
@@ -84,7 +89,10 @@ export class UserStore {
     });
   }
 
-  /** Returns the session in which the text is stored. A publish has an author, who may no longer be the client's user. */
+  /**
+   * Writes an item, and returns the session in which it is stored. A publish passes its `author`, who may no longer be
+   * the client's user. The write is rejected if the author is not the owner.
+   */
   _set(key: string, text: string, author?: Identity): Promise<string> {
     return this._enqueue(key, async () => {
       const session = await this._ensureOwner(!!author);
@@ -98,28 +106,34 @@ export class UserStore {
     return this._enqueue(key, () => this._delete(key));
   }
 
-  /** Deletes what this client has written before it knew that the store is another user's. */
+  /**
+   * Deletes an item even though the store is locked. This client wrote it before it knew that the store is another
+   * user's.
+   */
   _removeForeign(key: string): Promise<unknown> {
     return this._withTimeout(this._delete(key));
   }
 
-  /** Makes the client's user the owner, if there is none. */
+  /** Records the client's user as the owner, unless the store belongs to somebody else. */
   _claim(): Promise<string> {
     return this._enqueue('session', () => this._ensureOwner(false));
   }
 
-  /** Returns the session. If it is another one than before, all that was stored is gone. */
+  /** Returns the current session. If it differs from an earlier result, the store was wiped in between. */
   _currentSession(isPublish: boolean): Promise<string> {
     return this._enqueue('session', async () => (await this._verifySession(isPublish))[0]);
   }
 
-  /** Resolves when all calls so far have ended. */
+  /** Waits for all queued calls, and then stops listening to other tabs. */
   async _close(): Promise<void> {
     await this._withTimeout(Promise.all(this._queues.values())).catch(this._report);
     this._tabs._leave();
   }
 
-  /** Deletes everything once the client is closed, unless it is another user's. Clients that are made meanwhile wait. */
+  /**
+   * Deletes all items once the client is closed, unless they belong to another user. A client that this page creates in
+   * the meantime waits for the deletion.
+   */
   async _logout(closed: Promise<void>): Promise<void> {
     const clear = (): Promise<void> => this._clear();
     const cleared = closed.then(() => this._withTimeout(clear().catch(clear)));
@@ -130,12 +144,17 @@ export class UserStore {
     return cleared;
   }
 
-  /** Tells the application of a failure, unless it knows the reason already. */
+  /**
+   * Reports a failure to the application. Denied access is left out, because the application has been told its reason.
+   */
   readonly _report = (error: unknown): undefined => {
     if (!isAccessDenied(error)) this._events._failed(failure(error));
   };
 
-  /** The owner stays for as long as anything else does. */
+  /**
+   * Deletes all items. The session items go after the others, so that an interrupted logout leaves no data without an
+   * owner.
+   */
   private async _clear(): Promise<void> {
     this._isLoggedOut = true;
     let logout: string[] = [];
@@ -153,21 +172,22 @@ export class UserStore {
     const remove = (keys: string[]): Promise<unknown> => Promise.all(keys.map((key) => this._delete(key)));
     await remove((await this._list('')).filter((key) => !logout.includes(key)));
     await remove(logout);
-    await remove(await this._list('')); // what another tab has written in the meantime
+    await remove(await this._list('')); // Another tab may have written items in the meantime.
   }
 
   private _onTabMessage(message: TabMessage): void {
     if (this._isLoggedOut || this._isLocked) return;
     if (!message.logout) return this._events._onTabMessage(message);
     if (!message.logout.some((session) => this._sessions.includes(session))) {
-      // It is about another store with this name, unless this one has vanished and a newer tab has started it anew.
+      // The logout names none of our sessions, so it concerns a different store with the same name. The exception is
+      // that our store was wiped and a newer tab has created a new session, so we check whether ours still exists.
       const session = this._sessions.at(-1);
       if (session) this._read(session).then((text) => text || this._onTabMessage({ logout: [session] }), this._report);
       return;
     }
     this._isLoggedOut = true;
     this._events._loggedOut();
-    // The news may have come after this client had taken the logout for a lost database.
+    // This client may have mistaken the logout for a wipe and stored its publishes again, so it must delete them.
     const undo = async (): Promise<void> => {
       await this._close();
       if (this._recreatedSession && (await this._read(this._recreatedSession))) await this._clear();
@@ -197,13 +217,13 @@ export class UserStore {
     return all.filter((key) => key.startsWith(prefix)).map((key) => key.slice(this._prefix.length)).sort();
   }
 
-  /** Returns what an entry under `session/` says; undefined if it is gone. */
+  /** Reads an item under `session/` and updates `_owner` from it. Returns its text, or undefined if it is missing. */
   private async _readOwner(session: string): Promise<string | undefined> {
     const text = await this._read(session);
     if (!text) return undefined;
     let stored: Identity & { format: number };
     try {
-      stored = JSON.parse(text); // format 1 has the number 1 here
+      stored = JSON.parse(text); // In format 1 the text is just the number 1.
     } catch {
       if (this._isLoggedOut) return text;
       throw failure('its owner cannot be read: call logout to empty it');
@@ -224,7 +244,7 @@ export class UserStore {
     await this._earlierLogout;
     this._checkAccess();
     this._tabs._join();
-    const found = await this._list('session/'); // tabs that start together make one each
+    const found = await this._list('session/'); // Tabs that start at the same time may each create a session.
     const session = found[0] ?? `session/${newID()}`;
     if (!found.length) {
       if (this._sessions.length) this._recreatedSession = session;
@@ -238,7 +258,10 @@ export class UserStore {
     return session;
   }
 
-  /** Reads the session again, since another tab may have claimed or deleted it. Returns it and what it says. */
+  /**
+   * Reads the session again, because another tab may have claimed or deleted it. Returns the session and its stored
+   * text about the owner, which is empty if the session had to be replaced.
+   */
   private async _verifySession(isPublish: boolean): Promise<[string, string]> {
     const opened = this._openSession();
     const session = await opened;
@@ -265,11 +288,14 @@ export class UserStore {
   private async _put(session: string, key: string, text: string): Promise<void> {
     await this._write(key, text);
     if (await this._read(session)) return;
-    await this._delete(key); // a logout may have missed it
+    await this._delete(key); // A logout may have listed the keys before this write.
     throw failure(DELETED);
   }
 
-  /** Reads in turn. Each list that is saved looks at all others, so those that wait for the same read share it. */
+  /**
+   * Queues a read, or joins one that is queued for the same key. Saving a list reads the usage of all other lists, so
+   * concurrent saves would otherwise make the same reads many times.
+   */
   private _sharedRead<T>(key: string, f: () => Promise<T>): Promise<T> {
     if (this._queuedReads.has(key)) return this._queuedReads.get(key) as Promise<T>;
     const unshare = (): unknown => this._queuedReads.get(key) === read && this._queuedReads.delete(key);
@@ -281,14 +307,14 @@ export class UserStore {
     return read;
   }
 
-  /** Calls `f` after the earlier calls for this key, so that an older text never replaces a newer one. */
+  /** Runs `f` after the earlier calls for the same key, so that an older value never overwrites a newer one. */
   private _enqueue<T>(key: string, f: () => Promise<T>): Promise<T> {
     const run = async (): Promise<T> => {
       await this._openSession();
       this._checkAccess();
       return f();
     };
-    // One more try is all that a database needs whose connection was lost.
+    // A failed call is retried once, which is enough for a database that only has to reopen its connection.
     const call = (this._queues.get(key) ?? Promise.resolve()).then(run).catch(run);
     const ended = call.catch(() => {}).then(() => {
       if (this._queues.get(key) === ended) this._queues.delete(key);

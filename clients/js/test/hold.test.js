@@ -94,6 +94,6 @@ test('a list with store: false is neither stored nor filled from the store', asy
   const k = client({ store });
   k.pause();
   const [people, control] = [{ store: false }, {}].map((options) => watch(k.list('/p/anna/*', options)));
-  await eventually('borrowed', () => control.keys);
+  await eventually('the fallback rows', () => control.keys);
   assert.equal(people.keys, '');
 });

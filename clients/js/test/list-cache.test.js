@@ -1,4 +1,4 @@
-// Stored lists: what a change costs, which list they serve, which one goes, and how lists heal.
+// These tests cover the list cache: the size of writes, fallback rows, eviction, and recovery from errors.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { useLocks } from './support/locks.js';
@@ -46,7 +46,7 @@ for (const seed of [1, 2, 3, 4]) {
   });
 }
 
-test('a long list is stored in pieces, and a change writes little', async (t) => {
+test('a long list is stored in chunks, and a change writes little', async (t) => {
   const { node, client } = await table(t);
   const store = memoryStore();
   for (let i = 0; i < 700; i++) node.put(`/t/${i}`, '😀'.repeat(1000));
@@ -152,7 +152,7 @@ test('a refused second connection reaches its subscription', async (t) => {
   await eventually('live', () => s.state === 'live');
 });
 
-test('a stored row that has ended its screen waits for the cluster the next time', async (t) => {
+test('a stored row that has crashed the UI waits for the cluster the next time', async (t) => {
   const { node, client } = await table(t);
   const store = memoryStore();
   node.put('/t/a', 'bad');
@@ -207,7 +207,7 @@ test('a list starts again with about its limit', async (t) => {
   assert.deepEqual([w.keys, w.now.hasMore], ['19,18,17,16', true]);
 });
 
-test('searches push out neither a list without a filter nor an open one', async (t) => {
+test('searches evict neither a list without a filter nor an open one', async (t) => {
   const { node, client } = await table(t);
   const store = memoryStore();
   for (let n = 0; n < 6; n++) node.put(`/t/${n}`, { n, text: 'x'.repeat(1000) });

@@ -1,4 +1,4 @@
-// A publish that waits is written, or handed back with its content.
+// A publish that waits is either written, or reported as refused with its content.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { useLocks } from './support/locks.js';
@@ -68,7 +68,7 @@ test('a publish expires without a network, and after a reload', async (t) => {
   assert.deepEqual([k.refused.map((r) => [r.value, r.error.code]), written(node)], [[[1, 'expired'], [2, 'expired']], [3]]);
 });
 
-test('a full store gives up lists for a publish, and otherwise says that it is not stored', async (t) => {
+test('a full store evicts lists for a publish, and otherwise says that it is not stored', async (t) => {
   const { node, client } = await table(t);
   const store = memoryStore();
   for (const key of 'aab') {
@@ -88,7 +88,7 @@ test('a full store gives up lists for a publish, and otherwise says that it is n
   await stored(k, 2);
 });
 
-test('a store that has vanished gets the waiting and the refused publishes again', async (t) => {
+test('a store that was wiped gets the waiting and the refused publishes again', async (t) => {
   const { node, client } = await table(t);
   const store = memoryStore();
   const first = paused(client, { store });

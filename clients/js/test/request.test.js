@@ -211,7 +211,7 @@ test('a reply waits for the login', async (t) => {
   assert.deepEqual(told, ['a done']);
 });
 
-// The model of the outbox found this: the check was refused before the store had the request, which was then handed back.
+// The model of the outbox found this: the check was refused before the store had the request, which was then refused.
 test('a request that is made before the login waits for it, also in a slow store', async (t) => {
   const { node, open, ask, answer } = await desk(t);
   let token = null;

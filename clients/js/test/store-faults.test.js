@@ -1,4 +1,4 @@
-// Stores that hang, crawl or break for a while, and what many publishes and lists cost.
+// These tests cover stores that hang, are slow or fail for a while, and the cost of many publishes and lists.
 import 'fake-indexeddb/auto';
 import { createCollection } from '@tanstack/db';
 import assert from 'node:assert/strict';
@@ -72,7 +72,7 @@ test('a store that works through a long queue is not taken for dead', async (t) 
   assert.equal(errors.length, 0);
 });
 
-test('a publish that the store takes but cannot give back, as on Android, blocks nothing', async (t) => {
+test('a publish that the store takes but cannot read back, as on Android, blocks nothing', async (t) => {
   const { node, client } = await table(t);
   const store = memoryStore();
   const { getItem } = store;
@@ -144,7 +144,7 @@ test('a logout empties a store whose owner is garbled, over a lost connection', 
   assert.equal(store.items.size, 0);
 });
 
-test('a waiting publish is written, at whichever call its store vanishes', async (t) => {
+test('a waiting publish is written, at whichever call its store is wiped', async (t) => {
   const { node, client } = await table(t);
   node.namesUsers = true;
   const lost = [];
@@ -196,7 +196,7 @@ test('in TanStack DB a waiting publish costs one row, and a withdrawn one gives 
   assert.ok(looks < 2000, `${looks} rows were looked at`);
 });
 
-test('a logout reaches a tab from before the store vanished, but not the client of another store', async (t) => {
+test('a logout reaches a tab from before the store was wiped, but not the client of another store', async (t) => {
   const { client } = await table(t);
   const store = memoryStore();
   const [old, apart] = [client({ store }), client({ store: memoryStore() })];

@@ -87,7 +87,7 @@ test('forbidden deletes the stored list, and a missing login does not', async (t
   }
 });
 
-test('a full store drops the lists that were used longest ago', async (t) => {
+test('a full store evicts the lists that were used longest ago', async (t) => {
   const { node, client } = await table(t);
   const store = memoryStore();
   let time = Date.now();
@@ -185,7 +185,7 @@ test('refusals of stored publishes are reported, and a missing token keeps them'
   assert.deepEqual([errors, written(node)], [['m1 forbidden', 'm2 forbidden'], [3]]);
 });
 
-test('a node of an older release gets no late repeat, also of what an earlier release has stored', async (t) => {
+test('a node of an older release gets no late retry, also of what an earlier release has stored', async (t) => {
   const { node, client } = await table(t);
   const store = memoryStore();
   node.losesAnswers = true;

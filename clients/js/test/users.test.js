@@ -76,7 +76,7 @@ test("Anna's publish does not go without her name", async (t) => {
   assert.deepEqual(node.authors, ['anna']);
 });
 
-test('without a store, a waiting publish is handed back when the user changes', async (t) => {
+test('without a store, a waiting publish is refused when the user changes', async (t) => {
   for (const [next, code] of [[jwt('ben'), 'other_user'], [null, 'unauthenticated']]) {
     const { node, client } = await table(t);
     let token = jwt('anna');
