@@ -112,9 +112,9 @@ func (srv *Server) Inquire(ctx context.Context, q Inquiry) (a InquiryAnswer, err
 		if id := s.identity(); q.User != "" && q.User != s.Name() && (id == nil || id.Subject != q.User) {
 			return
 		}
-		standings := s.Standings(q.Topics, q.Partition)
-		covered := make([]int, len(standings)) // indexes in subjects
-		for i, st := range standings {
+		statuses := s.Statuses(q.Topics, q.Partition)
+		covered := make([]int, len(statuses)) // indexes in subjects
+		for i, st := range statuses {
 			covered[i] = slices.IndexFunc(subjects, func(o subject.Subject) bool {
 				return st.Reads && o.Topic == st.Subject.Topic && st.Subject.Matches(o.Key)
 			})
@@ -127,7 +127,7 @@ func (srv *Server) Inquire(ctx context.Context, q Inquiry) (a InquiryAnswer, err
 		}
 		found := s.inquired(q.Topics, subjects)
 		for _, covering := range []bool{true, false} {
-			for i, st := range standings {
+			for i, st := range statuses {
 				if covered[i] >= 0 != covering || len(found.Subscriptions) == maxInquired {
 					continue
 				}

@@ -14,9 +14,9 @@ import (
 	"github.com/tidewire/tidewire/wsedge/wsframe"
 )
 
-// Current returns the current state of a subject for a client that does not subscribe: the records
-// that fit a filter, or all if it is nil. It is the state of one moment, in all partitions.
-func (svc *Service) Current(ctx context.Context, subject *protocol.Subject, wants *filter.Filter) (*protocol.CurrentState, *protocol.Error) {
+// Current returns a snapshot of a subject's state without subscribing, as for GET /state. It has the records
+// that match the filter, or all if the filter is nil. The snapshot is of the same moment in all partitions.
+func (svc *Service) Current(ctx context.Context, subject *protocol.Subject, match *filter.Filter) (*protocol.CurrentState, *protocol.Error) {
 	if subject.Kind == protocol.NullSubject {
 		return nil, errKeyless
 	}
@@ -24,70 +24,73 @@ func (svc *Service) Current(ctx context.Context, subject *protocol.Subject, want
 	if oe != nil {
 		return nil, oe
 	}
-	now := new(protocol.CurrentState)
+	snapshot := new(protocol.CurrentState)
 	var lists []*bridge.State
 	for _, p := range protocol.PartitionsOf(subject, view.OfState()) {
 		q := stateQuery(subject, p, bridge.Position{})
-		if q.Most = maxStateKeys - now.Keys; len(lists) > 0 {
+		if q.Most = maxStateKeys - snapshot.Keys; len(lists) > 0 {
 			q.With = lists[0]
 		}
-		list, err := svc.find(ctx, q, now.Keys)
+		list, err := svc.queryState(ctx, q, snapshot.Keys)
 		if err != nil {
-			return nil, refuseState(err)
+			return nil, stateError(err)
 		}
 		lists = append(lists, list)
-		now.At = append(now.At, protocol.PartitionPosition{Partition: p, Position: list.Head})
-		now.Keys += list.Len()
+		snapshot.At = append(snapshot.At, protocol.PartitionPosition{Partition: p, Position: list.Head})
+		snapshot.Keys += list.Len()
 	}
 	if later, _ := svc.Backend.Topic(subject.Topic); later != view && later.Exposed {
-		return svc.Current(ctx, subject, wants) // it has changed while State waited: a key may be elsewhere
+		// The topic's partitions changed while the queries waited, so a key may be in one that was not queried.
+		return svc.Current(ctx, subject, match)
 	}
-	r := &currentReader{listReader: listReader{svc: svc, who: rights.UserIn(ctx), place: placeOf(now.Keys)}, topic: subject.Topic, filter: wants}
+	r := &currentReader{listReader: listReader{svc: svc, who: rights.UserIn(ctx), priority: listPriority(snapshot.Keys)}, topic: subject.Topic, filter: match}
 	var err error
-	if now.Tag, now.FormerTag, err = r.tags(ctx, lists); err != nil {
-		return nil, refuseState(err)
+	if snapshot.Tag, snapshot.FormerTag, err = r.etags(ctx, lists); err != nil {
+		return nil, stateError(err)
 	}
-	now.Read = func(ctx context.Context, emit func([]byte) error) error {
+	snapshot.Read = func(ctx context.Context, emit func([]byte) error) error {
 		for i, list := range lists {
-			if err := r.readAll(ctx, now.At[i].Partition, list, emit); err != nil {
+			if err := r.readAll(ctx, snapshot.At[i].Partition, list, emit); err != nil {
 				return err
 			}
 		}
 		return nil
 	}
-	return now, nil
+	return snapshot, nil
 }
 
-// A currentReader reads a CurrentState.
+// A currentReader reads the records of a protocol.CurrentState and computes its ETag.
 type currentReader struct {
 	listReader
 	topic  string
-	filter *filter.Filter // nil: all records
+	filter *filter.Filter // nil selects all records
 	frames []byte
 }
 
-// tags returns CurrentState.Tag and FormerTag.
-func (r *currentReader) tags(ctx context.Context, lists []*bridge.State) (tag, former string, _ error) {
+// etags computes the ETag of the snapshot. former is the ETag that older releases computed, without the
+// settings; it is empty if the settings have changed since.
+func (r *currentReader) etags(ctx context.Context, lists []*bridge.State) (tag, former string, _ error) {
 	undecoded := lists[0].List.Undecoded(ctx)
-	if r.place == 0 {
-		end, err := r.svc.lists.tags.Take(ctx, r.who, nil)
+	if r.priority == 0 {
+		end, err := r.svc.lists.etags.Take(ctx, r.who, nil)
 		if err != nil {
 			return "", "", err
 		}
 		defer end()
 	}
-	if err := r.takeTurn(ctx); err != nil {
+	if err := r.acquire(ctx); err != nil {
 		return "", "", err
 	}
-	defer r.giveTurn()
+	defer r.release()
 	if lists[0].SameSettings {
-		former = r.tag(lists, 0, undecoded)
+		former = r.etag(lists, 0, undecoded)
 	}
-	return r.tag(lists, lists[0].Settings, undecoded), former, nil
+	return r.etag(lists, lists[0].Settings, undecoded), former, nil
 }
 
-// tag returns a hash of all that decides about the answer.
-func (r *currentReader) tag(lists []*bridge.State, settings uint64, undecoded []bridge.SchemaID) string {
+// etag hashes everything that determines the response, so that the records need not be read: their positions,
+// the encoder, the filter, the settings, and the schemas that are unavailable.
+func (r *currentReader) etag(lists []*bridge.State, settings uint64, undecoded []bridge.SchemaID) string {
 	tag := fnv.New128a()
 	_, _ = tag.Write([]byte(r.svc.Encoder.GoString()))
 	if r.filter != nil {
@@ -105,21 +108,23 @@ func (r *currentReader) tag(lists []*bridge.State, settings uint64, undecoded []
 	return hex.EncodeToString(tag.Sum(nil))
 }
 
-// errReplaced ends an answer. To send the newer record instead would be wrong: it is after the answer's
-// vector, so a subscription from there could bring an older one.
+// errReplaced aborts a response when compaction has removed a listed record. Sending the key's newer record
+// instead would be wrong: it lies after the response's vector, so a subscription from that vector could then
+// deliver an older record of the key.
 var errReplaced = errors.New("a record of the state was removed from Kafka after it was listed")
 
-// readAll emits the frames of a list's records.
+// readAll emits a frame for each record of a list, except for tombstones and records that do not match the
+// filter.
 func (r *currentReader) readAll(ctx context.Context, partition int32, list *bridge.State, emit func([]byte) error) error {
 	if list.Len() == 0 {
 		return nil
 	}
 	tp := bridge.TopicPartition{Topic: r.topic, Partition: partition}
-	return r.read(ctx, list, func(run bridge.Replayed) error {
+	return r.read(ctx, list, func(batch bridge.Replayed) error {
 		if list.Lacks() {
 			return errReplaced
 		}
-		for records := run.Records; len(records) > 0; {
+		for records := batch.Records; len(records) > 0; {
 			for r.frames = r.frames[:0]; len(records) > 0 && len(r.frames) < maxPending; records = records[1:] {
 				from := len(r.frames)
 				r.frames = r.svc.Encoder.AppendMsg(r.frames, tp, records[0].Record, records[0].Pos, bridge.Position{}, false)
@@ -127,7 +132,7 @@ func (r *currentReader) readAll(ctx context.Context, partition int32, list *brid
 					r.frames = r.frames[:from]
 				}
 			}
-			r.giveTurn()
+			r.release()
 			for b := r.frames; len(b) > 0; b = b[wsframe.Len(b):] {
 				if err := emit(b[:wsframe.Len(b)]); err != nil {
 					return err

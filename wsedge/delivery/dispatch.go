@@ -31,16 +31,18 @@ type dispatcher struct {
 	resets uint64
 	before [8]bridge.Position
 
-	begun atomic.Uint64 // the highest cursor.begun of subscriptions that learn which keys left, see judge
+	// begun is the highest cursor.begun among the subscriptions that are told when a key no longer matches
+	// their filter. See evaluator.evaluate.
+	begun atomic.Uint64
 
 	// Owned by run.
-	index   cache.Index
-	head    bridge.Position // position that a reader at index has reached
-	entries []cache.Entry
-	ready   [][]*Subscriber // subscribers to queue, by shard
-	key     []byte          // of the record that is being dispatched
-	judge   judge
-	late    bool // it tests no records, see maxUntested
+	index      cache.Index
+	head       bridge.Position // position that a reader at index has reached
+	entries    []cache.Entry
+	ready      [][]*Subscriber // subscribers to queue, by shard
+	key        []byte          // of the record that is being dispatched
+	evaluator  evaluator
+	overloaded bool // whether it has stopped evaluating filters, see maxEvalBacklog
 }
 
 // dispatchStep is how many entries are dispatched each time the topic's lock is taken.
@@ -79,7 +81,7 @@ func (d *dispatcher) run() {
 			default:
 			}
 		}
-		d.judge.clear()
+		d.evaluator.clear()
 	}
 }
 
@@ -130,12 +132,12 @@ func (d *dispatcher) step() bool {
 		return d.log.Bounds().End > d.index
 	}
 	d.th.mu.RLock()
-	d.late = d.isLate()
+	d.overloaded = d.isOverloaded()
 	for i := range entries {
-		if d.judge.spent > maxCompressed { // others want the lock, or a turn
+		if d.evaluator.cost > maxCompressed { // others want the lock, or a turn
 			d.th.mu.RUnlock()
 			d.queue()
-			d.judge.spent = 0
+			d.evaluator.cost = 0
 			d.th.mu.RLock()
 		}
 		d.dispatch(&entries[i])
@@ -187,7 +189,7 @@ func (d *dispatcher) wakeAll(b *bucket, found uint64, i cache.Index, record bool
 		if sub.onlyPartition != 0 && sub.onlyPartition != d.log.Partition()+1 {
 			continue
 		}
-		if record && sub.pages.lacks(d.key) {
+		if record && sub.pages.excludes(d.key) {
 			continue
 		}
 		c := sub.cursorFor(d.log.Partition())

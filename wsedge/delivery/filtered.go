@@ -12,43 +12,44 @@ import (
 	"github.com/tidewire/tidewire/wsedge/wsframe"
 )
 
-// This file is for subscriptions with a filter, whose clients get only the records that fit.
+// This file implements subscriptions with a filter, whose clients get only the records that match.
 //
-// A dispatcher tests each new record once for each distinct filter of the topic, and wakes only the
-// subscribers of those that it fits. A turn then reads on from there. It tests what it reads, as
-// records that do not fit may follow, but the fields of a record are read only once for all
-// subscribers of a worker.
+// The dispatcher evaluates each new record once for each distinct filter on the topic, and wakes only the
+// subscribers whose filter matches. A subscriber's flush then reads on from that record. It evaluates the
+// filter again, because records that do not match may follow, but a record is parsed only once for all
+// subscribers of a shard.
 //
-// A record that does not fit is sent as a frame without bytes: the cursor moves over it in the same
-// way. So a position always means that the client has everything up to there that fits.
+// A record that does not match is treated as a frame of zero bytes, so the cursor advances over it as over any
+// other. A position therefore always means that the client has every matching record up to there.
 
-// A want is what subscriptions with a filter get. All subscriptions of a topic that want the same
-// share one.
-type want struct {
+// A sharedFilter is one distinct filter on a topic. All subscriptions with an equal filter share it, so that it
+// is evaluated once for them all.
+type sharedFilter struct {
 	*filter.Filter
-	user rights.User // who asked for it first. Its conditions count for this user while it exists
-	left bool        // a client also learns that a key no longer fits
-	subs int         // how many subscriptions share it. Guarded by topicHub.mu
+	user        rights.User // the first user to ask for it, whose quota it counts against
+	reportsLeft bool        // whether clients are told when a key no longer matches
+	subs        int         // how many subscriptions share it; guarded by topicHub.mu
 }
 
-type wantKey struct {
-	filter string
-	left   bool
+type filterKey struct {
+	filter      string
+	reportsLeft bool
 }
 
-func (w *want) key() wantKey { return wantKey{w.String(), w.left} }
+func (w *sharedFilter) key() filterKey { return filterKey{w.String(), w.reportsLeft} }
 
-// maxConditions is how many conditions all filters of a topic may have together. Each new record is
-// tested against all of them, which takes about a millisecond then.
+// maxConditions limits the conditions of all filters on a topic together. Each new record is evaluated against
+// all of them, which takes about a millisecond at this limit.
 const maxConditions = 10_000
 
-// want returns what the subscription of an op wants, or nil if it wants every record. mu is held.
-func (th *topicHub) want(op *protocol.Op, who rights.User) (*want, *protocol.Error) {
+// filterFor returns the shared filter for a new subscription, or nil if it has no filter. It fails if a new
+// filter would exceed the quota of conditions. The caller holds th.mu.
+func (th *topicHub) filterFor(op *protocol.Op, who rights.User) (*sharedFilter, *protocol.Error) {
 	if op.Filter == nil {
 		return nil, nil
 	}
-	w := &want{Filter: op.Filter, user: who, left: op.Left || op.State}
-	if shared := th.wants[w.key()]; shared != nil {
+	w := &sharedFilter{Filter: op.Filter, user: who, reportsLeft: op.Left || op.State}
+	if shared := th.filters[w.key()]; shared != nil {
 		return shared, nil
 	}
 	if !th.conditions.Allows(who, int64(w.Size()), maxConditions) {
@@ -59,26 +60,27 @@ func (th *topicHub) want(op *protocol.Op, who rights.User) (*want, *protocol.Err
 	return w, nil
 }
 
-// share counts one subscription more, or with -1 one less, that wants w. mu is held for writing.
-func (th *topicHub) share(w *want, by int) {
+// addFilterRef changes a filter's reference count by 1 or -1. The first reference registers the filter and the
+// last one removes it. The caller holds th.mu for writing.
+func (th *topicHub) addFilterRef(w *sharedFilter, by int) {
 	if w.subs == 0 {
-		th.wants[w.key()] = w
+		th.filters[w.key()] = w
 		th.conditions.Add(w.user, int64(w.Size()))
 		th.fields.Store(nil)
 	}
 	if w.subs += by; w.subs == 0 {
-		delete(th.wants, w.key())
+		delete(th.filters, w.key())
 		th.conditions.Release(w.user, int64(w.Size()))
 		th.fields.Store(nil)
 	}
 }
 
-// namedFields returns the fields that the topic's filters name. mu is held.
+// namedFields returns the record fields that any filter on the topic refers to. The caller holds th.mu.
 func (th *topicHub) namedFields() *filter.Fields {
 	fields := th.fields.Load()
 	if fields == nil {
-		all := make([]*filter.Filter, 0, len(th.wants))
-		for _, w := range th.wants {
+		all := make([]*filter.Filter, 0, len(th.filters))
+		for _, w := range th.filters {
 			all = append(all, w.Filter)
 		}
 		fields = filter.FieldsOf(all)
@@ -87,32 +89,34 @@ func (th *topicHub) namedFields() *filter.Fields {
 	return fields
 }
 
-// maxUntested is how many tests of one condition may be ahead of a dispatcher. They delay records
-// by some 0.3 s, also for subscribers without a filter. If there are more, it wakes all
-// subscribers, who test the records in their turns. That takes longer, but others need not wait.
-const maxUntested = 1 << 22
+// maxEvalBacklog limits a dispatcher's backlog, measured in records times conditions. A backlog of this size
+// delays records by about 0.3 s, even for subscribers without a filter. Above it the dispatcher stops
+// evaluating and wakes all subscribers, which evaluate their filters during their flushes. That costs more in
+// total, but does not delay the subscribers without a filter.
+const maxEvalBacklog = 1 << 22
 
-// isLate reports whether there are too many records to test. th.mu is held.
-func (d *dispatcher) isLate() bool {
-	return int64(d.log.Bounds().End-d.index)*d.th.conditions.InUse() > maxUntested
+// isOverloaded reports whether the dispatcher's backlog exceeds maxEvalBacklog. The caller holds th.mu.
+func (d *dispatcher) isOverloaded() bool {
+	return int64(d.log.Bounds().End-d.index)*d.th.conditions.InUse() > maxEvalBacklog
 }
 
-// wakeFor marks the cursors of a bucket that the record at an index is for. th.mu is held for
-// reading.
+// wakeFor wakes the cursors in a bucket that need the record at index i: those without a filter, and those
+// whose filter has something to send. The caller holds th.mu for reading.
 func (d *dispatcher) wakeFor(b *bucket, found uint64, i cache.Index) {
 	d.wakeAll(b, found, i, true)
 	for w, some := range b.filtered {
-		if d.late || d.judge.judge(w, d.th.namedFields(), d.log, cache.Index(d.begun.Load()), i, nil) != skipped ||
-			w.left && d.th.rank(d.log, i, nil) != bridge.RankAlone {
+		if d.overloaded || d.evaluator.evaluate(w, d.th.namedFields(), d.log, cache.Index(d.begun.Load()), i, nil) != sendNothing ||
+			w.reportsLeft && d.th.rank(d.log, i, nil) != bridge.RankAlone {
 			d.wakeAll(some, found, i, true)
 		}
 	}
 }
 
-// begin records that a cursor reads the log from an index on. Subscriber.mu or topicHub.mu is held.
+// begin records that the cursor reads the cache from index i on, which evaluator.evaluate needs to know. The
+// caller holds Subscriber.mu or topicHub.mu.
 func (c *cursor) begin(i cache.Index) {
 	c.begun = i
-	if w := c.sub.want; w == nil || !w.left {
+	if w := c.sub.filter; w == nil || !w.reportsLeft {
 		return
 	}
 	for {
@@ -123,41 +127,43 @@ func (c *cursor) begin(i cache.Index) {
 	}
 }
 
-// filter returns what a cursor's client gets of a cached record. Subscriber.mu is held.
-func (f *flusher) filter(c *cursor, it *cache.Item) verdict {
-	if c.sub.pages.lacksCached(c.log, it.Index) {
-		return skipped
+// filter decides what a cursor's client gets for a cached record, given its key range, conflicts between
+// partitions, and its filter. The caller holds Subscriber.mu.
+func (f *flusher) filter(c *cursor, it *cache.Item) filterResult {
+	if c.sub.pages.excludesCached(c.log, it.Index) {
+		return sendNothing
 	}
-	w, rank := c.sub.want, bridge.RankAlone
+	w, rank := c.sub.filter, bridge.RankAlone
 	if c.sub.state {
 		rank = c.sub.th.rank(c.log, it.Index, it.Frame)
 	}
 	if rank == bridge.RankLoses {
-		c.sub.passedOver = true
-		return skipped
+		c.sub.skippedConflict = true
+		return sendNothing
 	}
 	if w == nil {
-		return fits
+		return sendRecord
 	}
 	fields := c.sub.th.fields.Load()
-	if fields == nil { // no record has come since the topic's filters have changed
+	// No record has been dispatched since the topic's filters last changed.
+	if fields == nil {
 		fields = w.Fields()
 	}
-	f.judge.spent = 0
-	v := f.judge.judge(w, fields, c.log, c.begun, it.Index, it.Frame)
-	// A turn tests no more records than a judge keeps. So where many subscribers lag behind, the first
-	// one reads the fields for all of them, which takes far longer than to compare them.
-	f.effort.turn += f.judge.spent + maxCompressed/judgedRecords
-	// The client may not have the records between the last one that fitted and this one, or may have the
-	// key from another partition.
-	if v == skipped && w.left && (c.conflate != nil || rank == bridge.RankWins) {
-		return leaves
+	f.evaluator.cost = 0
+	v := f.evaluator.evaluate(w, fields, c.log, c.begun, it.Index, it.Frame)
+	// The added cost ends a flush before it has evaluated more records than the evaluator caches. So when many
+	// subscribers lag, the first one parses the records for all of them, and parsing is the expensive part.
+	f.effort.turn += f.evaluator.cost + maxCompressed/cachedRecords
+	// The client must be told even though the key's previous record did not match either. Conflation may have
+	// dropped that record, or the client may have the key from another partition.
+	if v == sendNothing && w.reportsLeft && (c.conflate != nil || rank == bridge.RankWins) {
+		return sendLeft
 	}
 	return v
 }
 
-// pass moves a cursor over a record that is not sent.
-func (f *flusher) pass(c *cursor, it *cache.Item) {
+// skip advances a cursor over a record that is not sent.
+func (f *flusher) skip(c *cursor, it *cache.Item) {
 	if n := len(f.pieces); n > 0 {
 		if p := &f.pieces[n-1]; p.c == c && p.kind == pieceFrame && p.len() == 0 {
 			p.index, p.pos = it.Index+1, it.Pos
@@ -167,16 +173,17 @@ func (f *flusher) pass(c *cursor, it *cache.Item) {
 	f.add(piece{kind: pieceFrame, c: c, index: it.Index + 1, pos: it.Pos})
 }
 
-// appendFitting appends what a replay sends of a record: its frame, or nothing, or that its key no
-// longer fits.
-func (r *replay) appendFitting(dst []byte, rec *bridge.ReplayedRecord) []byte {
+// appendFiltered appends what a replay sends for a record: its frame if it matches, and otherwise either
+// nothing or a notice that its key no longer matches.
+func (r *replay) appendFiltered(dst []byte, rec *bridge.ReplayedRecord) []byte {
 	from := len(dst)
 	dst = r.s.svc.Encoder.AppendMsg(dst, r.tp, rec.Record, rec.Pos, bridge.Position{}, false)
-	w := r.c.sub.want
+	w := r.c.sub.filter
 	switch {
 	case w == nil || w.Test(wsframe.Payload(dst[from:])):
 		return dst
-	case !w.left || !rec.Pos.After(r.whole): // a client without a state has none of its keys
+	// A record of the initial snapshot needs no notice, because the client has never had its key.
+	case !w.reportsLeft || !rec.Pos.After(r.snapshotHead):
 		return dst[:from]
 	}
 	return append(dst[:from], r.s.svc.Encoder.Left(dst[from:])...)

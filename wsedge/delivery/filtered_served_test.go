@@ -16,13 +16,13 @@ import (
 const (
 	// onlyOpen is the filter state=open, as an SDK sends it.
 	onlyOpen = `"tf":{"key":"value.state","cmp":"eq","val":"open"}`
-	// tooManyPassed records that do not fit are enough for an SDK to need a new position.
-	tooManyPassed = 10_001
+	// tooManyUnreported is a number of non-matching records after which a Centrifuge SDK needs a newer position.
+	tooManyUnreported = 10_001
 )
 
 func pingOften(c *wsedge.Config) { c.Centrifuge, c.Heartbeat = true, 5*time.Second }
 
-// putOthers writes records that do not fit state=open.
+// putOthers writes records that do not match state=open.
 func putOthers(e *edgetest.Edge, topic string, partition int32, n int) {
 	for i := range n {
 		e.Node.Put(topic, partition, []byte("k"), edgetest.Value(i))
@@ -43,8 +43,8 @@ func renewed(c *edgetest.SDKClient) bool {
 	return false
 }
 
-// An SDK resumes, and none of the many records since then fits. It gets no `live`, so it still has
-// its old position. It must get a new one, once, even if no further record comes.
+// A Centrifuge SDK resumes, and none of the many records since its position matches. Its protocol has no `live`
+// message, so it still has the old position. It must get a newer one, once, even if no further record arrives.
 func TestSDKPositionAfterLongResume(t *testing.T) {
 	for _, from := range []string{"cache", "Kafka"} {
 		for _, later := range []int{0, 1} {
@@ -57,7 +57,7 @@ func TestSDKPositionAfterLongResume(t *testing.T) {
 					epoch := c.Call(command + `}`).Subscribe.GetEpoch()
 					c.WS.CloseNow()
 					edgetest.Until(t, "the subscription to end", func() bool { return e.Server.Stats().Subscriptions == 0 })
-					if putOthers(e, "one", 0, tooManyPassed); from == "Kafka" {
+					if putOthers(e, "one", 0, tooManyUnreported); from == "Kafka" {
 						e.Node.Evict("one", 0)
 					}
 					c = e.Connected(false)
@@ -76,7 +76,7 @@ func TestSDKPositionAfterLongResume(t *testing.T) {
 					if putOthers(e, "one", 0, later); !renewed(c) {
 						t.Fatalf("the client keeps its position %s", epoch)
 					}
-					if resume(); !strings.HasPrefix(epoch, fmt.Sprintf("0.1.%d/", 1+tooManyPassed+later)) {
+					if resume(); !strings.HasPrefix(epoch, fmt.Sprintf("0.1.%d/", 1+tooManyUnreported+later)) {
 						t.Errorf("the new position is %s", epoch)
 					}
 					if renewed(c) {
@@ -88,8 +88,8 @@ func TestSDKPositionAfterLongResume(t *testing.T) {
 	}
 }
 
-// The replay of a state that is older than the cache ends exactly at the cache's head. Records for
-// others never wake the cursor after that. The client must still get newer positions.
+// The replay of a state that is older than the cache ends exactly at the cache's head, and records that do not
+// match never wake the cursor afterwards. The client must still get newer positions.
 func TestPositionAfterReplayToTheHead(t *testing.T) {
 	for name, follow := range map[string]func(*testing.T, *edgetest.Edge){
 		"native": func(t *testing.T, e *edgetest.Edge) {
@@ -130,8 +130,9 @@ func TestPositionAfterReplayToTheHead(t *testing.T) {
 	}
 }
 
-// An app takes its second `subscribed` for the end of the first state. So an old position in one
-// partition is no reason to subscribe again while the state of another is still read.
+// An app with a Centrifuge SDK takes its second `subscribed` event for the end of the snapshot. So an old
+// position in one partition must not trigger a resubscribe while another partition's snapshot is still being
+// read.
 func TestSDKKeepsPositionDuringState(t *testing.T) {
 	simnet.Bubble(t, func(t *testing.T) {
 		e := edgetest.NewWithState(t, cache.Config{}, pingOften)
@@ -141,7 +142,7 @@ func TestSDKKeepsPositionDuringState(t *testing.T) {
 		e.Node.OnStateRead = func() { <-read }
 		c := e.Connected(false)
 		c.Call(`"subscribe":{"channel":"/orders/7/*","flag":1,"data":{"state":true},` + onlyOpen + `}`)
-		putOthers(e, "orders", 0, tooManyPassed)
+		putOthers(e, "orders", 0, tooManyUnreported)
 		early := renewed(c)
 		if close(read); early {
 			t.Fatal("the client must subscribe again before it has the state")
@@ -152,7 +153,7 @@ func TestSDKKeepsPositionDuringState(t *testing.T) {
 	})
 }
 
-// A lost record may have fitted, so a filter hides no gap.
+// A lost record might have matched, so a filter must not hide a gap.
 func TestGapWithFilter(t *testing.T) {
 	for _, subject := range []string{"/one/k", "/one/*"} {
 		for _, from := range []string{"cache", "Kafka"} {
@@ -188,7 +189,7 @@ func TestGapWithFilter(t *testing.T) {
 	}
 }
 
-// GET /state has the keys whose newest record fits, and each filter has an ETag of its own.
+// GET /state returns the keys whose newest record matches the filter, and each filter has its own ETag.
 func TestStateOverHTTPWithFilter(t *testing.T) {
 	e := edgetest.NewWithState(t, cache.Config{}, nil)
 	for _, r := range [][2]string{{"a", "open"}, {"b", "open"}, {"c", "paid"}, {"b", "paid"}, {"c", "open"}} {

@@ -18,25 +18,26 @@ import (
 	"github.com/tidewire/tidewire/wsedge/protocol"
 )
 
-// The part of TestWindows that is about filters.
+// The helpers below add filters to the model of TestWindows.
 
-// wishes are filters on the values that fair.put makes.
-var wishes = []string{"n>2000000000", "n<3000000000,state=REGULAR", "!n", "n=7", "symbol=a|b"}
+// modelFilters are filters on the values that the model writes.
+var modelFilters = []string{"n>2000000000", "n<3000000000,state=REGULAR", "!n", "n=7", "symbol=a|b"}
 
-// judge notes which filters a record fits. It does not use the package filter for that.
-func (m *fair) judge(name, value string) {
+// recordMatches notes which filters a record matches. It does not use package filter, so that the check is
+// independent.
+func (m *fair) recordMatches(name, value string) {
 	var v struct {
 		N      *uint32
 		Symbol string
 	}
 	_ = json.Unmarshal([]byte(value), &v)
 	for i, fits := range []bool{v.N != nil && *v.N > 2000000000, v.N != nil && *v.N < 3000000000, v.N == nil, v.N != nil && *v.N == 7, v.Symbol == "a" || v.Symbol == "b"} {
-		m.fits[name+wishes[i]] = fits
+		m.fits[name+modelFilters[i]] = fits
 	}
 }
 
-// beginList ends all subscriptions of a guest to a topic, and empties its list for this topic.
-// Records do not say for which subscription they are, so a guest has one list for each topic.
+// beginList ends a client's subscriptions to a topic and empties its list for that topic. A client has only one
+// list per topic, because a record does not say which subscription it is for.
 func (m *fair) beginList(g *guest, topic string) {
 	if g.list == nil {
 		return
@@ -62,8 +63,8 @@ func (m *fair) beginList(g *guest, topic string) {
 	}
 }
 
-// left reports whether a message says that a subject has left. If so, it removes the subject from
-// the guest's list.
+// left reports whether a message says that a subject no longer matches. If so, it removes the subject from the
+// client's list.
 func (m *fair) left(g *guest, text []byte) bool {
 	text = bytes.ToLower(text)
 	if !bytes.Contains(text, []byte(`"left":true`)) {
@@ -85,7 +86,7 @@ func (m *fair) subjectOf(name string) string {
 	return fmt.Sprintf("/%s/%s", name[:1], m.records[name[:1]][offset].Key)
 }
 
-// checkList fails if a guest still has a record that was replaced.
+// checkList fails if a client still has a record that was replaced.
 func (m *fair) checkList(i int, g *guest) {
 	if g.gone {
 		return
@@ -117,9 +118,8 @@ func (r *room) filtered(s *Subscriber, op protocol.Op, conditions string) *Subsc
 	return r.sub(s, op)
 }
 
-// A replay that collects the newest record of each key keeps nothing of those that do not fit,
-// however long they are.
-func TestReplayKeepsNoRecordThatDoesNotFit(t *testing.T) {
+// A conflating replay keeps no memory for records that do not match, however large they are.
+func TestReplayKeepsNoRecordThatDoesNotMatch(t *testing.T) {
 	r := newRoom(t)
 	r.log.Reset(bridge.Position{Epoch: 1, Seqno: 1000}) // the replay does not reach the cache yet
 	s := r.client()
@@ -145,9 +145,9 @@ func TestReplayKeepsNoRecordThatDoesNotFit(t *testing.T) {
 	}
 }
 
-// A client for which nothing fits still gets heartbeats, and its position: once, after it has
-// changed.
-func TestPositionWhereNothingFits(t *testing.T) {
+// A client whose filter matches nothing still gets heartbeats. It also gets its position, once after each
+// change.
+func TestPositionWhereNothingMatches(t *testing.T) {
 	simnet.Bubble(t, func(t *testing.T) {
 		r := newRoom(t)
 		defer func() {
@@ -162,7 +162,8 @@ func TestPositionWhereNothingFits(t *testing.T) {
 			time.Sleep(time.Second)
 			r.put("k")
 		}
-		s.Lock() // a turn that sends nothing, as after a reset
+		// This simulates a flush that sends nothing, as after a reset.
+		s.Lock()
 		c := (*sub.cursors.Load())[0]
 		c.more = true
 		s.activate(c)
@@ -189,15 +190,15 @@ func TestPositionWhereNothingFits(t *testing.T) {
 	})
 }
 
-// The fields of a record are not used for a record of another log with the same index.
-func TestJudgeKnowsLogs(t *testing.T) {
+// The evaluator must not reuse a record's parsed fields for the record at the same index of another partition.
+func TestEvaluatorKeepsPartitionsApart(t *testing.T) {
 	r := newRoom(t)
 	f, err := filter.Parse("x=1")
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := &want{Filter: f}
-	var j judge
+	w := &sharedFilter{Filter: f}
+	var j evaluator
 	for p, value := range []string{`{"x":1}`, `{"x":2}`} {
 		tp := bridge.TopicPartition{Topic: "t", Partition: int32(p)}
 		record := bridge.Record{Key: []byte("k"), Value: []byte(value)}
@@ -209,14 +210,14 @@ func TestJudgeKnowsLogs(t *testing.T) {
 				return r.svc.Encoder.AppendMsg(dst, tp, record, at, prev, hasPrev)
 			},
 		})
-		if got, want := j.judge(w, f.Fields(), l, 0, i, nil), []verdict{fits, skipped}[p]; got != want {
+		if got, want := j.evaluate(w, f.Fields(), l, 0, i, nil), []filterResult{sendRecord, sendNothing}[p]; got != want {
 			t.Errorf("partition %d: verdict %d, want %d", p, got, want)
 		}
 	}
 }
 
-// putAll appends records of one key at once. made is called when the frame of one is made, which is
-// when it is first read.
+// putAll appends n records of one key in a batch. made is called when a record's frame is encoded, which
+// happens when it is first read.
 func (r *room) putAll(n int, key, value string, made func()) {
 	batch := cache.Batch{
 		Keep: func(dst []byte, _ int) []byte { return append(dst, value...) },
@@ -237,10 +238,9 @@ func (r *room) putAll(n int, key, value string, made func()) {
 	r.log.Append(batch)
 }
 
-// Filters may cost more time than the dispatcher has. Then subscribers test the records themselves,
-// and the records of others are not delayed. Before, one client with many conditions made all
-// clients of a busy topic wait, longer and longer.
-func TestSubscribersTestWhatTheDispatcherCannot(t *testing.T) {
+// When filters cost more time than the dispatcher has, subscribers evaluate them themselves. So one client with
+// many conditions cannot delay the other clients of a busy topic.
+func TestSubscribersEvaluateFiltersWhenTheDispatcherIsOverloaded(t *testing.T) {
 	r := newRoom(t)
 	s := r.client()
 	conditions := 0
@@ -250,7 +250,7 @@ func TestSubscribersTestWhatTheDispatcherCannot(t *testing.T) {
 			all = append(all, fmt.Sprintf("f!=%d", i*60+k))
 		}
 		c := r.filtered(s, protocol.Op{Text: fmt.Sprintf("/t/%d", i)}, strings.Join(all, ",")+",no")
-		conditions += c.want.Size()
+		conditions += c.filter.Size()
 	}
 	c := (*r.filtered(s, protocol.Op{Text: "/t/*"}, "no").cursors.Load())[0]
 	at := func() bridge.Position {
@@ -264,18 +264,18 @@ func TestSubscribersTestWhatTheDispatcherCannot(t *testing.T) {
 	if at() != (bridge.Position{}) {
 		t.Error("a subscriber was woken for records that do not fit")
 	}
-	r.putAll(maxUntested/conditions+1, "k", "{}", func() {})
+	r.putAll(maxEvalBacklog/conditions+1, "k", "{}", func() {})
 	until(t, "the subscriber to test the records", func() bool { return at() == r.head })
 }
 
-// While many or long records are tested, other clients can subscribe to the topic. A sub holds its
-// subscriber's lock, so if it had to wait, a worker would wait too.
-func TestSubscribeWhileRecordsAreTested(t *testing.T) {
+// While the dispatcher evaluates many or large records, other clients can still subscribe to the topic. A
+// subscribe holds its subscriber's lock, so if it blocked, it would block a shard too.
+func TestSubscribeWhileFiltersAreEvaluated(t *testing.T) {
 	r := newRoom(t)
 	s := r.client()
 	sub := r.filtered(s, protocol.Op{Text: "/t/*"}, "no")
 	made, locked := 0, make(chan int, 1)
-	r.putAll(10, "k", `{"a":"`+strings.Repeat("x", readPart*maxCompressed)+`"}`, func() {
+	r.putAll(10, "k", `{"a":"`+strings.Repeat("x", parseCostDivisor*maxCompressed)+`"}`, func() {
 		if made++; made > 1 {
 			return
 		}
@@ -293,37 +293,37 @@ func TestSubscribeWhileRecordsAreTested(t *testing.T) {
 	}
 }
 
-// However many subscribers test a record, it is read once, and so is the one before it, which
-// decides whether its key has left.
-func TestRecordsAreReadOnce(t *testing.T) {
+// However many subscribers evaluate a record, it is parsed once. So is its key's previous record, which decides
+// whether the key has stopped matching.
+func TestRecordsAreParsedOnce(t *testing.T) {
 	r := newRoom(t)
 	r.putAll(1, "k", `{"a":"`+strings.Repeat("x", 1000)+`"}`, func() {})
-	r.putAll(len(judge{}.recent)-1, "other", "{}", func() {})
+	r.putAll(len(evaluator{}.recent)-1, "other", "{}", func() {})
 	r.putAll(1, "k", `{"a":"`+strings.Repeat("x", 1000)+`"}`, func() {})
 	f, err := filter.Parse("a=1")
 	if err != nil {
 		t.Fatal(err)
 	}
-	w, last := &want{Filter: f, left: true}, r.log.Bounds().End-1
-	if before, ok := r.log.Previous(last); !ok || before != last-cache.Index(len(judge{}.recent)) {
+	w, last := &sharedFilter{Filter: f, reportsLeft: true}, r.log.Bounds().End-1
+	if before, ok := r.log.Previous(last); !ok || before != last-cache.Index(len(evaluator{}.recent)) {
 		t.Fatalf("the record before %d is %d", last, before)
 	}
-	var j judge
+	var j evaluator
 	for i := range 10 {
-		if got := j.judge(w, f.Fields(), r.log, 0, last, nil); got != skipped {
+		if got := j.evaluate(w, f.Fields(), r.log, 0, last, nil); got != sendNothing {
 			t.Fatalf("verdict %d", got)
 		}
 		if i == 0 {
-			j.spent = 0
+			j.cost = 0
 		}
 	}
-	if most := 9 * 2 * (testEach + testCondition); j.spent > most {
-		t.Errorf("ten tests cost %d, want %d at most", j.spent, most)
+	if most := 9 * 2 * (costPerFilter + costPerCondition); j.cost > most {
+		t.Errorf("ten tests cost %d, want %d at most", j.cost, most)
 	}
 }
 
-// The fields of thousands of filters are not kept for many records: each may have a hundred bytes
-// for each field.
+// With thousands of filtered fields the evaluator caches only a few records, because each record may take a
+// hundred bytes per field.
 func TestFewRecordsAreKeptWithManyFields(t *testing.T) {
 	var filters []*filter.Filter
 	for i := range 2000 {
@@ -335,10 +335,10 @@ func TestFewRecordsAreKeptWithManyFields(t *testing.T) {
 	}
 	r := newRoom(t)
 	r.putAll(100, "k", "{}", func() {})
-	w, fields := &want{Filter: filters[0]}, filter.FieldsOf(filters)
-	var j judge
+	w, fields := &sharedFilter{Filter: filters[0]}, filter.FieldsOf(filters)
+	var j evaluator
 	for i := range r.log.Bounds().End {
-		j.judge(w, fields, r.log, 0, i, nil)
+		j.evaluate(w, fields, r.log, 0, i, nil)
 	}
 	kept := 0
 	for i := range j.recent {
@@ -351,8 +351,8 @@ func TestFewRecordsAreKeptWithManyFields(t *testing.T) {
 	}
 }
 
-// A subscription that begins while its client is sent to another node gets no records. Its position
-// must stay before them, or the client would miss them there.
+// A subscription that begins while the node drains gets no records. Its position must not advance, or the
+// client would miss those records on the next node.
 func TestPositionStaysWhileLeaving(t *testing.T) {
 	r := newRoom(t)
 	s := r.client()

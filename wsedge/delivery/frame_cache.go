@@ -172,5 +172,5 @@ func (f *flusher) converted(key frameKey, pos bridge.Position, cached []byte) []
 func (f *flusher) clearRecent() {
 	f.recentConverted.clear()
 	f.recentCompressed.clear()
-	f.judge.clear()
+	f.evaluator.clear()
 }

@@ -32,8 +32,8 @@ func (s *Subscriber) Lag(each func(SubscriptionLag)) (records int64, subscriptio
 		subscriptions++
 		cursors := *sub.cursors.Load()
 		lag := SubscriptionLag{Subject: sub.Text, Partitions: len(cursors), State: sub.state}
-		if sub.want != nil {
-			lag.Filter = sub.want.String()
+		if sub.filter != nil {
+			lag.Filter = sub.filter.String()
 		}
 		for _, c := range cursors {
 			n, fromKafka := c.lag()

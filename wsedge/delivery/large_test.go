@@ -104,7 +104,7 @@ func TestSlowReadersOfLargeListsGiveWay(t *testing.T) {
 					user = ""
 				}
 				r.readLarge(&quick, user, 0)
-				if quick.Wait(); time.Since(begun) > 3*largePatience {
+				if quick.Wait(); time.Since(begun) > 3*yieldAfter {
 					t.Errorf("a quick client's list took %v", time.Since(begun))
 				}
 				slow.Wait()

@@ -13,140 +13,153 @@ import (
 	"github.com/tidewire/tidewire/wsedge/rights"
 )
 
-// This file decides whose state is read next. Lists come from the node itself, as fast as the
-// processors allow, so they get half of them: the other half is for live records.
+// This file schedules the reading of lists, the snapshots that subscriptions with state start with. Lists are
+// read from the node's own memory and disk, so they are CPU-bound. A reader needs a CPU permit, and there are
+// permits for half of the cores, which leaves the other half for live records.
 //
-// A short list keeps its place in the queue for all its partitions. So in a crowd the lists are complete
-// one after the other, and not all at the end. A long one queues again for each run of records, behind
-// the short ones that come within a second.
+// A short list keeps its arrival time as its priority for all its partitions. So under load lists complete one
+// after the other, instead of all finishing late. A long list queues again after each batch of records, behind
+// the short lists that arrive within the next second.
 
 const (
-	// shortList is the most records of a short list.
-	shortList = 1024
-	// longHandicap is how long a run of a long list lets short ones pass.
-	longHandicap = time.Second
-	// A list of more than largeList records takes much memory while it is read, so only maxLargeLists are.
+	// maxShortList is the most records that a list may have and still be scheduled as short.
+	maxShortList = 1024
+	// longListDelay is added to the arrival time of each batch of a long list, so that short lists overtake it.
+	longListDelay = time.Second
+	// A list of more than largeList records takes much memory while it is read, so at most maxLargeLists of
+	// them are read concurrently.
 	largeList     = 4096
 	maxLargeLists = 16
-	// largePatience is how long in all a large list waits for its client before it gives way to one that waits.
-	// It is listed again then, so this must be far longer than that takes.
-	largePatience = 2 * time.Second
-	// A turn ends after maxTurn: its reader is waiting for a disk, a voter or the schema registry then.
-	maxTurn = 20 * time.Millisecond
-	// maxAsking is how many readers of an edge node may wait for its voter, or with the answer for a turn.
-	maxAsking = 64
-	// maxPages is how many pages are made at a time without Kafka, and how many with it. Each may take
-	// megabytes that count in no other limit.
+	// yieldAfter is how long in total a large list may wait for its client before it yields its permit to a
+	// waiting list. The query must then run again, so this has to be far longer than a query takes.
+	yieldAfter = 2 * time.Second
+	// maxPermitTime is when a CPU permit is taken back. A reader that takes this long is not computing, but
+	// waiting for a disk, another node or the schema registry.
+	maxPermitTime = 20 * time.Millisecond
+	// maxPrefetches limits the readers on an edge node that are fetching records from a voter, or that have
+	// those records and wait for a CPU permit.
+	maxPrefetches = 64
+	// maxPages limits the pages that are built concurrently. It applies separately to pages that need Kafka and
+	// to those that do not. Each page may take megabytes that no other limit accounts for.
 	maxPages = 32
 )
 
-// A listQueue has the turns to read lists.
-type listQueue struct {
-	large *fairsem.Turns[rights.User] // one for each large list that is being read
+// A listScheduler has the semaphores that limit the reading of lists and pages. They are separate so that work
+// that waits for one resource, such as a slow broker, does not block work that needs only another.
+type listScheduler struct {
+	large *fairsem.Turns[rights.User] // a permit for each large list that is being read
 
-	pages, fetchingPages *fairsem.Turns[rights.User] // see pageTurn
-	// tags has one for each long list whose tag is being made. That takes longer than a turn, and memory that
-	// counts in no limit yet.
-	tags *fairsem.Turns[rights.User]
-	// walks has one for each page by change that passes over its subject's keys. The node's own limit for that
-	// allows all processors, and knows no users.
-	walks  *fairsem.Turns[rights.User]
-	asking placeQueue
-	placeQueue
+	pages, fetchingPages *fairsem.Turns[rights.User] // see pagePermit
+	// etags has a permit for each long list whose ETag is being computed. That outlasts a CPU permit, and takes
+	// memory that no other limit accounts for yet.
+	etags *fairsem.Turns[rights.User]
+	// keyScans has a permit for each page in order of change that scans its subject's keys. The index has its
+	// own limit for such scans, but that one allows all cores and is not fair between users.
+	keyScans   *fairsem.Turns[rights.User]
+	prefetches prioritySemaphore
+	prioritySemaphore
 }
 
-func newListQueue() *listQueue {
+func newListScheduler() *listScheduler {
 	half := max(2, runtime.GOMAXPROCS(0)/2)
-	return &listQueue{
-		large: fairsem.New[rights.User](maxLargeLists), tags: fairsem.New[rights.User](half), walks: fairsem.New[rights.User](half),
+	return &listScheduler{
+		large: fairsem.New[rights.User](maxLargeLists), etags: fairsem.New[rights.User](half), keyScans: fairsem.New[rights.User](half),
 		pages: fairsem.New[rights.User](maxPages), fetchingPages: fairsem.New[rights.User](maxPages),
-		asking: placeQueue{free: maxAsking}, placeQueue: placeQueue{free: half},
+		prefetches: prioritySemaphore{free: maxPrefetches}, prioritySemaphore: prioritySemaphore{free: half},
 	}
 }
 
-// placeOf returns the place in the queue for a state with so many records in all its partitions. 0: it
-// is long.
-func placeOf(records int) int64 {
-	if records > shortList {
+// listPriority returns the scheduling priority of a list with that many records in all its partitions. For a
+// short list it is the current time, and earlier times go first. For a long list it is 0, which means that each
+// batch gets a priority of its own.
+func listPriority(records int) int64 {
+	if records > maxShortList {
 		return 0
 	}
 	return max(mono.Now(), 1)
 }
 
-// A listReader reads lists in turns. It has no turn while it waits for Kafka or for its client. What it
-// fetches from Kafka counts like a replay.
+// A listReader reads lists under a CPU permit. It releases the permit while it waits for Kafka or for its
+// client. Its fetches from Kafka count towards the same limits as replays.
 type listReader struct {
-	svc   *Service
-	who   rights.User
-	place int64
-	turn  atomic.Bool
-	over  *time.Timer // ends the turn
+	svc       *Service
+	who       rights.User
+	priority  int64
+	hasPermit atomic.Bool
+	expiry    *time.Timer // releases the permit after maxPermitTime
 
-	convoy *convoy   // that reads with it; may be nil
-	page   *pageTurn // of the page that it reads for; may be nil
+	group *replayGroup // the replay group that uses this reader, or nil
+	page  *pagePermit  // the permit of the page that is being built, or nil
 }
 
-func (r *listReader) takeTurn(ctx context.Context) error {
-	place := r.place
-	if place == 0 {
-		r.giveTurn()
-		place = mono.Now() + int64(longHandicap)
+// acquire waits for a CPU permit. A short list keeps one that it already has, while a long list releases it and
+// queues again.
+func (r *listReader) acquire(ctx context.Context) error {
+	priority := r.priority
+	if priority == 0 {
+		r.release()
+		priority = mono.Now() + int64(longListDelay)
 	}
-	if r.turn.Load() {
+	if r.hasPermit.Load() {
 		return nil
 	}
-	if err := r.svc.lists.take(ctx, r.who, place); err != nil {
+	if err := r.svc.lists.acquire(ctx, r.who, priority); err != nil {
 		return err
 	}
-	r.turn.Store(true)
-	r.over = time.AfterFunc(maxTurn, r.endTurn)
+	r.hasPermit.Store(true)
+	r.expiry = time.AfterFunc(maxPermitTime, r.revoke)
 	return nil
 }
 
-// firstTurn is takeTurn, after an edge node has got a short list from its voter.
-func (r *listReader) firstTurn(ctx context.Context, list *bridge.State) error {
-	if r.place != 0 && list.Ask != nil && !r.turn.Load() {
-		if err := r.svc.lists.asking.take(ctx, r.who, r.place); err != nil {
+// prefetchAndAcquire acquires a CPU permit. On an edge node it first fetches a short list's records from the
+// voter, so that no permit is held during that round trip.
+func (r *listReader) prefetchAndAcquire(ctx context.Context, list *bridge.State) error {
+	if r.priority != 0 && list.Ask != nil && !r.hasPermit.Load() {
+		if err := r.svc.lists.prefetches.acquire(ctx, r.who, r.priority); err != nil {
 			return err
 		}
-		defer r.svc.lists.asking.give()
+		defer r.svc.lists.prefetches.release()
 		list.Ask(ctx)
 	}
-	return r.takeTurn(ctx)
+	return r.acquire(ctx)
 }
 
-// giveTurn must be called before the reader waits for its client.
-func (r *listReader) giveTurn() {
-	if r.over != nil {
-		r.over.Stop()
+// release gives up the CPU permit, if the reader has one. It must be called before the reader waits for its
+// client.
+func (r *listReader) release() {
+	if r.expiry != nil {
+		r.expiry.Stop()
 	}
-	r.endTurn()
+	r.revoke()
 }
 
-func (r *listReader) endTurn() {
-	if r.turn.Swap(false) {
-		r.svc.lists.give()
+// revoke returns the permit to the scheduler and splits the replay group. The timer calls it too, from another
+// goroutine.
+func (r *listReader) revoke() {
+	if r.hasPermit.Swap(false) {
+		r.svc.lists.release()
 	}
-	r.convoy.breakUp()
+	r.group.split()
 }
 
-// find is Backend.State for one of several partitions, after those before it had so many records. To
-// look through a long list takes time too.
-func (svc *Service) find(ctx context.Context, q bridge.StateQuery, records int) (*bridge.State, error) {
-	if records > shortList {
-		r := listReader{svc: svc, who: rights.UserIn(ctx), place: mono.Now()}
-		if err := r.takeTurn(ctx); err != nil {
+// queryState calls Backend.State for one partition of a list. records is how many the earlier partitions had.
+// Once the list has turned out to be long, the query itself is costly and needs a CPU permit.
+func (svc *Service) queryState(ctx context.Context, q bridge.StateQuery, records int) (*bridge.State, error) {
+	if records > maxShortList {
+		r := listReader{svc: svc, who: rights.UserIn(ctx), priority: mono.Now()}
+		if err := r.acquire(ctx); err != nil {
 			return nil, err
 		}
-		defer r.giveTurn()
+		defer r.release()
 	}
 	return svc.Backend.State(ctx, q)
 }
 
-// read is State.Read.
+// read calls list.Read under the node's limits: it holds a CPU permit while it reads locally, and a replay
+// permit and the replay rate apply while it fetches from Kafka.
 func (r *listReader) read(ctx context.Context, list *bridge.State, emit func(bridge.Replayed) error) error {
 	svc := r.svc
-	var endFetch func() // nil: it is not fetching
+	var endFetch func() // nil unless a replay permit is held
 	pace := svc.replayPace.Reader(func() { svc.Limits.Reached(limits.ReplayBytes) })
 	fetched := func() {
 		if endFetch != nil {
@@ -155,17 +168,17 @@ func (r *listReader) read(ctx context.Context, list *bridge.State, emit func(bri
 		}
 	}
 	defer func() {
-		if !r.convoy.goesOn() {
-			r.giveTurn()
+		if !r.group.isIntact() {
+			r.release()
 		}
 		fetched()
 		pace.End()
 	}()
-	if err := r.firstTurn(ctx, list); err != nil {
+	if err := r.prefetchAndAcquire(ctx, list); err != nil {
 		return err
 	}
 	return list.Read(ctx, func(ctx context.Context) (err error) {
-		if r.giveTurn(); r.page != nil {
+		if r.release(); r.page != nil {
 			if err := r.page.beforeFetch(ctx); err != nil {
 				return err
 			}
@@ -176,14 +189,14 @@ func (r *listReader) read(ctx context.Context, list *bridge.State, emit func(bri
 			}
 		}
 		return pace.Before(ctx)
-	}, func(run bridge.Replayed) error {
+	}, func(batch bridge.Replayed) error {
 		if endFetch != nil {
-			pace.Read(replayedBytes(run))
+			pace.Read(replayedBytes(batch))
 			fetched()
 		}
-		if err := emit(run); err != nil || run.At == list.Head {
+		if err := emit(batch); err != nil || batch.At == list.Head {
 			return err
 		}
-		return r.takeTurn(ctx)
+		return r.acquire(ctx)
 	})
 }

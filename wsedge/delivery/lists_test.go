@@ -21,8 +21,8 @@ import (
 	"github.com/tidewire/tidewire/wsedge/rights"
 )
 
-// listOf returns a list whose runs take a millisecond each. With fetched, each is from Kafka and has cost
-// so many bytes.
+// listOf returns a list whose batches take a millisecond each. If fetched is not 0, each batch comes from Kafka
+// and costs that many bytes.
 func listOf(runs, fetched int) *bridge.State {
 	head := bridge.Position{Epoch: 1, Seqno: bridge.Seqno(runs)}
 	return bridge.NewState(bridge.TopicPartition{}, bridge.TopicID{}, head, nil, func(ctx context.Context, before func(context.Context) error, emit func(bridge.Replayed) error) error {
@@ -42,23 +42,23 @@ func listOf(runs, fetched int) *bridge.State {
 	})
 }
 
-// Short lists are complete in the order in which they came, with all their partitions, and before a
-// long one that came earlier.
-func TestListsTakeTurns(t *testing.T) {
+// Short lists complete in order of arrival, with all their partitions, and overtake a long list that arrived
+// earlier.
+func TestShortListsAreReadInOrderOfArrival(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		svc := newRoom(t).svc
 		svc.lists.free = 1
 		var wg sync.WaitGroup
 		var mu sync.Mutex
 		var done []string
-		for i, records := range []int{shortList + 1, 50, 50, 50, 50} {
-			place := placeOf(records)
+		for i, records := range []int{maxShortList + 1, 50, 50, 50, 50} {
+			place := listPriority(records)
 			wg.Go(func() {
 				var partitions sync.WaitGroup
 				for range 2 {
 					partitions.Go(func() {
 						for range 3 {
-							r := listReader{svc: svc, place: place}
+							r := listReader{svc: svc, priority: place}
 							_ = r.read(t.Context(), listOf(3, 0), func(bridge.Replayed) error { return nil })
 						}
 					})
@@ -72,7 +72,7 @@ func TestListsTakeTurns(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Millisecond)
 		defer cancel()
-		if svc.lists.take(ctx, rights.User{}, placeOf(1)) == nil {
+		if svc.lists.acquire(ctx, rights.User{}, listPriority(1)) == nil {
 			t.Error("a reader has passed the others")
 		}
 		if wg.Wait(); strings.Join(done, ", ") != "1 true, 2 true, 3 true, 4 true, 0 false" || svc.lists.free != 1 {
@@ -81,8 +81,7 @@ func TestListsTakeTurns(t *testing.T) {
 	})
 }
 
-// A list counts towards the limit for reads from Kafka with the bytes that were fetched for it, and
-// with no others.
+// Only the bytes that a list fetches from Kafka count towards the replay rate limit. Local reads are free.
 func TestOnlyFetchesOfAListCount(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		svc := newRoom(t).svc
@@ -97,62 +96,63 @@ func TestOnlyFetchesOfAListCount(t *testing.T) {
 	})
 }
 
-// A reader that waits for its disk or its voter does not keep the others waiting.
-func TestStalledListLosesItsTurn(t *testing.T) {
+// A reader that is blocked on the disk or on another node loses its CPU permit, so that other lists can
+// proceed.
+func TestStalledListLosesItsPermit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		svc := newRoom(t).svc
 		svc.lists.free = 1
 		stalled, next, begun := listReader{svc: svc}, listReader{svc: svc}, time.Now()
-		_, _ = stalled.takeTurn(t.Context()), next.takeTurn(t.Context())
+		_, _ = stalled.acquire(t.Context()), next.acquire(t.Context())
 		synctest.Wait()
-		stalled.giveTurn()
-		if next.giveTurn(); time.Since(begun) != maxTurn || svc.lists.free != 1 {
+		stalled.release()
+		if next.release(); time.Since(begun) != maxPermitTime || svc.lists.free != 1 {
 			t.Errorf("the next one waited %v, and %d turns are free", time.Since(begun), svc.lists.free)
 		}
 	})
 }
 
-// Lists wait for an edge node's voter side by side, and no more than maxAsking of them.
-func TestListsWaitForTheVoterWithoutATurn(t *testing.T) {
+// On an edge node, lists fetch from the voter concurrently and without a CPU permit, up to maxPrefetches at a time.
+func TestListsWaitForTheVoterWithoutAPermit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const voter = 100 * time.Millisecond
 		svc := newRoom(t).svc
 		svc.lists.free = 1
 		var wg sync.WaitGroup
 		var asked atomic.Int64
-		for range 2 * maxAsking {
-			list, r := listOf(1, 0), listReader{svc: svc, place: placeOf(50)}
+		for range 2 * maxPrefetches {
+			list, r := listOf(1, 0), listReader{svc: svc, priority: listPriority(50)}
 			list.Ask = func(context.Context) { asked.Add(1); time.Sleep(voter) }
 			wg.Go(func() { _ = r.read(t.Context(), list, func(bridge.Replayed) error { return nil }) })
 		}
-		if time.Sleep(voter / 2); asked.Load() != maxAsking {
-			t.Errorf("%d lists wait for the voter, want %d", asked.Load(), maxAsking)
+		if time.Sleep(voter / 2); asked.Load() != maxPrefetches {
+			t.Errorf("%d lists wait for the voter, want %d", asked.Load(), maxPrefetches)
 		}
-		if wg.Wait(); svc.lists.free != 1 || svc.lists.asking.free != maxAsking {
-			t.Errorf("%d turns and %d places to ask are free", svc.lists.free, svc.lists.asking.free)
+		if wg.Wait(); svc.lists.free != 1 || svc.lists.prefetches.free != maxPrefetches {
+			t.Errorf("%d turns and %d places to ask are free", svc.lists.free, svc.lists.prefetches.free)
 		}
 	})
 }
 
-// slowPager has a list of one run for any keys.
+// slowPager returns a list of one batch for any keys.
 type slowPager struct{ Pager }
 
 func (slowPager) StateOfKeys(context.Context, bridge.TopicPartition, [][]byte) (*bridge.State, error) {
 	return listOf(1, 0), nil
 }
 
-// A page that searches many records for a filter is a long list, which lets short ones pass.
-func TestSearchLosesItsPlace(t *testing.T) {
+// A page that reads many records to satisfy a filter is scheduled as a long list, so short lists overtake it.
+func TestFilteredPageIsScheduledAsALongList(t *testing.T) {
 	r := newPageReader(t.Context(), newRoom(t).svc, slowPager{}, "t", []int32{0}, nil)
-	keys := slices.Repeat([]bridge.ListedKey{{Key: []byte("k")}}, shortList*2/3)
+	keys := slices.Repeat([]bridge.ListedKey{{Key: []byte("k")}}, maxShortList*2/3)
 	for i, short := range []bool{true, false} {
-		if _, err := r.read(t.Context(), keys, maxPageBytes); err != nil || (r.lists.place != 0) != short {
-			t.Errorf("read %d: place %d, %v", i, r.lists.place, err)
+		if _, err := r.read(t.Context(), keys, maxPageBytes); err != nil || (r.lists.priority != 0) != short {
+			t.Errorf("read %d: place %d, %v", i, r.lists.priority, err)
 		}
 	}
 }
 
-// slowList takes a second to give its positions, and notes how many do so at a time.
+// slowList takes a second to return its positions, and records how many such calls run concurrently.
 type slowList struct {
 	port.StateList
 	now, most *atomic.Int32
@@ -167,8 +167,9 @@ func (l slowList) Positions() []bridge.Position {
 	return nil
 }
 
-// A crowd asks for long lists over HTTP. All used to have their keys in memory at once, since turns end after maxTurn.
-func TestFewLongListsGetTheirTagsAtOnce(t *testing.T) {
+// Many clients request long lists over HTTP. Only a few ETags may be computed at a time, since each keeps its
+// keys in memory. The CPU permit cannot ensure that, because it expires after maxPermitTime.
+func TestConcurrentETagsOfLongListsAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		svc := newRoom(t).svc
 		var now, most atomic.Int32
@@ -177,8 +178,8 @@ func TestFewLongListsGetTheirTagsAtOnce(t *testing.T) {
 			wg.Go(func() {
 				list := listOf(1, 0)
 				list.List = slowList{list.List, &now, &most}
-				r := &currentReader{listReader: listReader{svc: svc, place: placeOf(shortList + 1)}}
-				if _, _, err := r.tags(t.Context(), []*bridge.State{list}); err != nil {
+				r := &currentReader{listReader: listReader{svc: svc, priority: listPriority(maxShortList + 1)}}
+				if _, _, err := r.etags(t.Context(), []*bridge.State{list}); err != nil {
 					t.Error(err)
 				}
 			})
@@ -189,13 +190,13 @@ func TestFewLongListsGetTheirTagsAtOnce(t *testing.T) {
 	})
 }
 
-// One user asks for a thousand lists at once. Another's used to wait for all of them.
+// One user requests a thousand lists at once. Another user's list must not wait for all of them.
 func TestFloodOfListsLetsOthersPass(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		svc := newRoom(t).svc
 		svc.lists.free = 1
 		read := func(user string) {
-			r := listReader{svc: svc, who: rights.User{Name: user}, place: placeOf(50)}
+			r := listReader{svc: svc, who: rights.User{Name: user}, priority: listPriority(50)}
 			if err := r.read(t.Context(), listOf(1, 0), func(bridge.Replayed) error { return nil }); err != nil {
 				t.Error(err)
 			}
@@ -215,8 +216,8 @@ func TestFloodOfListsLetsOthersPass(t *testing.T) {
 	})
 }
 
-// busyPager takes a second for each list of keys, one after the other. Each partition has a key that has changed
-// after its head.
+// busyPager answers one index query at a time, and takes a second for each. Every partition has a key that
+// changed after the partition's head.
 type busyPager struct {
 	oneTopic
 	busy    chan struct{}
@@ -240,7 +241,8 @@ func (p busyPager) StateKeys(ctx context.Context, q bridge.KeyQuery) (*bridge.Ke
 }
 
 func (busyPager) StateOfKeys(ctx context.Context, tp bridge.TopicPartition, keys [][]byte) (*bridge.State, error) {
-	if tp.Topic == "building" && tp.Partition > 0 { // it has grown, and the index lacks the new partition
+	// The topic has gained a partition that is not indexed yet.
+	if tp.Topic == "building" && tp.Partition > 0 {
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
@@ -250,7 +252,8 @@ func (busyPager) StateOfKeys(ctx context.Context, tp bridge.TopicPartition, keys
 	}), nil
 }
 
-// One user asks for many pages. Few are made at a time, and another user waits for few of them.
+// One user requests many pages. Only a few are built at a time, and another user's page waits for only a few of
+// them.
 func TestFloodOfPagesLetsOthersPass(t *testing.T) {
 	for order, patience := range map[bridge.Order]int{bridge.ByKey: maxPages/2 + 1, bridge.ByChange: min(max(2, runtime.GOMAXPROCS(0)/2), maxPages/2+1)} {
 		synctest.Test(t, func(t *testing.T) {
@@ -258,7 +261,7 @@ func TestFloodOfPagesLetsOthersPass(t *testing.T) {
 			svc.Backend = pager
 			ask := func(user string) *page {
 				subject := &protocol.Subject{Topic: "t", Kind: protocol.TopicPattern}
-				p, oe := svc.makePage(rights.WithUser(t.Context(), rights.User{Name: user}), subject, nil, protocol.Page{Limit: 1, Order: order}, bridge.TopicView{Partitions: 2})
+				p, oe := svc.buildPage(rights.WithUser(t.Context(), rights.User{Name: user}), subject, nil, protocol.Page{Limit: 1, Order: order}, bridge.TopicView{Partitions: 2})
 				if oe != nil {
 					t.Error(oe)
 				}
@@ -268,9 +271,10 @@ func TestFloodOfPagesLetsOthersPass(t *testing.T) {
 			defer wg.Wait()
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
-			for range maxPages { // they wait without a turn
+			// These requests wait for the index without holding a permit.
+			for range maxPages {
 				wg.Go(func() {
-					_, _ = svc.makePage(ctx, &protocol.Subject{Topic: "building", Kind: protocol.TopicPattern}, nil, protocol.Page{Limit: 1, Order: order}, bridge.TopicView{Partitions: 2})
+					_, _ = svc.buildPage(ctx, &protocol.Subject{Topic: "building", Kind: protocol.TopicPattern}, nil, protocol.Page{Limit: 1, Order: order}, bridge.TopicView{Partitions: 2})
 				})
 			}
 			synctest.Wait()
@@ -292,8 +296,9 @@ func TestFloodOfPagesLetsOthersPass(t *testing.T) {
 	}
 }
 
-// A long list waits for a client that does not read. It used to keep its part of the index in memory for ever.
-func TestWaitingListIsLetGo(t *testing.T) {
+// A long list waits for a client that does not read. The list must be freed after maxListWait, because it pins
+// an old version of the index.
+func TestWaitingListIsFreed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newRoom(t).client()
 		s.mu.Lock()

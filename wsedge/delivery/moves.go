@@ -7,13 +7,15 @@ import (
 	"github.com/tidewire/tidewire/wsedge/protocol"
 )
 
-// A row that moves in a sorted mapping is two frames: a null at its old subject, and then its record at the
-// new one. The record may not come at all, as the row may have left the subject or the client's pages. With
-// conflation, other records lie between the two. So a client cannot tell when it has a whole change, and the
-// node tells it: `at` follows the nulls, once no cursor is in the middle of what it has to send.
+// In a sorted mapping the sort fields are part of the key. So a row that changes its place in the order is sent
+// as two frames: a tombstone for its old key, and then the record under its new key. The second frame may never
+// come, because the row may have left the subject or the client's pages, and with conflation other records come
+// between the two. So the client cannot tell when a move is complete. The node tells it: after tombstones it
+// sends an `at` message, as soon as no cursor is in the middle of a move.
 
-// keyAtOf returns Subbed.KeyAt for a subscription: zero unless rows move within its subject, and each is
-// there only once. Other protocols have no `at`.
+// keyAtOf returns Subbed.KeyAt: the number of key segments before the row's own key, by which a client
+// recognizes a moved row. It is zero unless rows can move within the subject and each appears there only once.
+// It is also zero for protocols other than the native one, since they have no `at` message.
 func (s *Subscriber) keyAtOf(op *protocol.Op, view bridge.TopicView) int {
 	fixed := bytes.Count(op.Subject.Key, []byte("/"))
 	if !op.State || !op.Subject.IsPattern() || s.wrapper != nil || fixed < view.Sorted.OnceFrom || fixed >= view.Sorted.KeyAt {
@@ -22,14 +24,15 @@ func (s *Subscriber) keyAtOf(op *protocol.Op, view bridge.TopicView) int {
 	return view.Sorted.KeyAt
 }
 
-// isMidway reports whether the last frame of a cursor may be the first half of a move. Both halves enter the
-// cache together. Subscriber.mu is held.
-func (c *cursor) isMidway() bool {
+// mayBeMidMove reports whether the cursor's last frame may be the first half of a move. Both halves enter the
+// cache together, so a cursor that has read all there is has sent both. The caller holds Subscriber.mu.
+func (c *cursor) mayBeMidMove() bool {
 	return c.replay != nil || c.more && (c.conflate == nil || c.conflate.running)
 }
 
-// endMoves sends the `at` for which a client waits, unless it is too early. It is called after each turn in
-// which a cursor of the subscription was read. Subscriber.mu is held.
+// endMoves sends the `at` message that tells the client that all moves are complete, unless a cursor is still
+// in the middle of one. It is called after each flush that read a cursor of the subscription. The caller holds
+// Subscriber.mu.
 func (s *Subscriber) endMoves(sub *Subscription) {
 	if sub.waiting > 0 || sub.ended || s.closing {
 		return
@@ -37,7 +40,7 @@ func (s *Subscriber) endMoves(sub *Subscription) {
 	var at protocol.Vector
 	cursors := *sub.cursors.Load()
 	for _, c := range cursors {
-		if c.isMidway() {
+		if c.mayBeMidMove() {
 			return
 		}
 	}
@@ -47,10 +50,11 @@ func (s *Subscriber) endMoves(sub *Subscription) {
 			at = append(at, protocol.PartitionPosition{Partition: c.partition, Position: c.pos})
 		}
 	}
-	if at == nil { // the frame counts, also if it has no news
+	// The client waits for this message, so it is sent even if no position has advanced.
+	if at == nil {
 		at = protocol.Vector{{Partition: cursors[0].partition, Position: cursors[0].pos}}
 	}
 	protocol.SortVector(at)
-	sub.owesAt = false
+	sub.needsMoveEnd = false
 	s.SendLocked(protocol.Reached{Subject: sub.Text, At: at})
 }

@@ -17,7 +17,8 @@ func newSortedEdge(t *testing.T, keys port.SortedKeys) *edgetest.Edge {
 	return e
 }
 
-// moveRows appends the first batch to a partition's cache: the nulls of so many rows, and then their records.
+// moveRows appends a partition's first batch to the cache: the tombstones for the old keys of that many rows,
+// and then their records under the new keys.
 func moveRows(e *edgetest.Edge, partition int32, rows int) {
 	tp := bridge.TopicPartition{Topic: "queue", Partition: partition}
 	log := e.Node.Store.Log(tp.Topic, partition)
@@ -37,7 +38,8 @@ func moveRows(e *edgetest.Edge, partition int32, rows int) {
 	log.Append(batch)
 }
 
-// The nulls alone take several turns, and the short partition ends long before the other.
+// The tombstones alone take several flushes, and the short partition finishes long before the other. The `at`
+// message must still wait for both.
 func TestAtNeverComesInTheMiddleOfAMove(t *testing.T) {
 	for _, options := range []string{`"/queue/*"`, `"/queue/7/*"`, `"/queue/7/*","conflate_ms":10`} {
 		e := newSortedEdge(t, port.SortedKeys{KeyAt: 2})
@@ -70,7 +72,7 @@ func TestKeyAtIsOnlyForListsInWhichRowsMove(t *testing.T) {
 	for options, want := range map[string]bool{
 		`"/queue/7/*","state":true`:      true,
 		`"/queue/7/*"`:                   false,
-		`"/queue/*","state":true`:        false, // a row may be there for each of its teams
+		`"/queue/*","state":true`:        false, // a row may appear once for each of its teams
 		`"/queue/7/null/*","state":true`: false,
 		`"/queue/7/null","state":true`:   false,
 	} {

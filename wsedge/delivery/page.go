@@ -14,11 +14,12 @@ import (
 	"github.com/tidewire/tidewire/wsedge/rights"
 )
 
-// A page is some keys of a state, in an order. The node's index lists the keys, and their records
-// are read until enough match the filter or the budget is spent. So a page may be short, or empty,
-// and still have a next one.
+// A page is a slice of a state, ordered by key or by time of change. The node's index supplies the keys, and
+// their records are read until enough of them match the filter or a work limit is reached. So a page may be
+// short, or even empty, and still have a next page.
 //
-// A page is right at the heads of its first list. What changes while it is read is after them.
+// A page's vector is the position of each partition at the first index query. Every change that happens while
+// the page is read comes after that vector.
 
 // A Pager is a Backend that can divide a state into pages. See bridge.Bridge for its methods.
 type Pager interface {
@@ -28,24 +29,24 @@ type Pager interface {
 
 var _ Pager = (*bridge.Bridge)(nil)
 
-// The budget of a page.
+// These constants limit the size of one page and the work to build it.
 const (
-	maxPageBytes   = 4 << 20  // of its frames; it has at least one
-	maxPageKeys    = 5000     // whose records it reads
-	maxPageRead    = 32 << 20 // bytes of these records
-	maxPageLists   = 20       // queries of the index
-	maxCountedKeys = 10_000   // for its total
+	maxPageBytes   = 4 << 20  // bytes of frames; one frame is always allowed
+	maxPageKeys    = 5000     // keys whose records are read
+	maxPageRead    = 32 << 20 // bytes of the records that are read
+	maxPageQueries = 20       // queries of the index
+	maxCountedKeys = 10_000   // keys that are counted for the total
 )
 
-// A page is what a pageMaker has found.
+// A page is the result of a pageBuilder.
 type page struct {
 	protocol.PageEnd
 	partitions []int32
-	parts      []bridge.ListedPart // by index of partitions
+	parts      []bridge.ListedPart // parallel to partitions
 	rows       []pageRow
 	ranks      bridge.Ranks
 	bytes      int
-	cheap      bool // it has read few records, and none from Kafka
+	cheap      bool // whether it was built from few records, none of them from Kafka
 }
 
 // A pageRow is a key with its record.
@@ -53,20 +54,21 @@ type pageRow struct {
 	bridge.ListedKey
 	pos   bridge.Position
 	time  int64
-	frame []byte // nil: the record does not match the filter, or is gone
+	frame []byte // nil if the record does not match the filter or no longer exists
 }
 
-// pageAttempts is how often a cheap page is made whose keys change meanwhile. Some never stand still.
+// pageAttempts limits how often a cheap page is built because its keys changed during the read. Without a
+// limit, a page with a key that changes constantly would never be returned.
 const pageAttempts = 3
 
-// isAhead reports whether a row is newer than the page's vector. The changes from there may then begin with
-// an older record of its key.
+// isAhead reports whether a row is newer than the page's vector. A subscription from that vector could then
+// deliver an older record of the row's key.
 func (p *page) isAhead() bool {
 	return slices.ContainsFunc(p.rows, func(r pageRow) bool { return r.pos.After(p.parts[r.Part].Head) })
 }
 
-// Page is Current for one page of a state.
-func (svc *Service) Page(ctx context.Context, subject *protocol.Subject, wants *filter.Filter, which protocol.Page) (*protocol.CurrentState, *protocol.Error) {
+// Page returns one page of a subject's state without subscribing. It is the paginated form of Current.
+func (svc *Service) Page(ctx context.Context, subject *protocol.Subject, match *filter.Filter, which protocol.Page) (*protocol.CurrentState, *protocol.Error) {
 	if subject.Kind == protocol.NullSubject {
 		return nil, errKeyless
 	}
@@ -74,30 +76,35 @@ func (svc *Service) Page(ctx context.Context, subject *protocol.Subject, wants *
 	if oe != nil {
 		return nil, oe
 	}
-	p, oe := svc.makePage(ctx, subject, wants, which, view.OfState())
+	p, oe := svc.buildPage(ctx, subject, match, which, view.OfState())
 	if oe != nil {
 		return nil, oe
 	}
 	for attempt := 1; p.cheap && p.isAhead() && attempt < pageAttempts; attempt++ {
-		if again, oe := svc.makePage(ctx, subject, wants, which, view.OfState()); oe == nil {
+		if again, oe := svc.buildPage(ctx, subject, match, which, view.OfState()); oe == nil {
 			p = again
 		}
 	}
 	if later, _ := svc.Backend.Topic(subject.Topic); later.Strays && !view.Strays {
-		return svc.Page(ctx, subject, wants, which) // see Current
+		// The index has meanwhile found keys outside their expected partitions, so more partitions must be
+		// read.
+		return svc.Page(ctx, subject, match, which)
 	}
-	const listedKey = 64 // about the bytes that a key of another state needs until it is sent
-	now, tag := &protocol.CurrentState{PageEnd: p.PageEnd, Keys: p.bytes / listedKey}, fnv.New128a()
+	// The memory limit for responses counts keys, so the page's bytes are converted at about what one listed
+	// key costs.
+	const listedKey = 64
+	snapshot, tag := &protocol.CurrentState{PageEnd: p.PageEnd, Keys: p.bytes / listedKey}, fnv.New128a()
 	for i, partition := range p.partitions {
-		now.At = append(now.At, protocol.PartitionPosition{Partition: partition, Position: p.parts[i].Head})
+		snapshot.At = append(snapshot.At, protocol.PartitionPosition{Partition: partition, Position: p.parts[i].Head})
 	}
-	// A browser keeps the headers that a 304 does not repeat, so they count too.
+	// The pagination headers are part of the ETag, because after a 304 a browser reuses the headers that it has
+	// cached.
 	_, _ = tag.Write([]byte(p.Next + " " + strconv.FormatBool(p.Counted) + strconv.Itoa(p.Total)))
 	for i := range p.rows {
 		_, _ = tag.Write(p.rows[i].frame)
 	}
-	now.Tag = hex.EncodeToString(tag.Sum(nil))
-	now.Read = func(_ context.Context, emit func([]byte) error) error {
+	snapshot.Tag = hex.EncodeToString(tag.Sum(nil))
+	snapshot.Read = func(_ context.Context, emit func([]byte) error) error {
 		for i := range p.rows {
 			if err := emit(p.rows[i].frame); err != nil {
 				return err
@@ -105,194 +112,208 @@ func (svc *Service) Page(ctx context.Context, subject *protocol.Subject, wants *
 		}
 		return nil
 	}
-	return now, nil
+	return snapshot, nil
 }
 
-// A pageMaker makes one page.
-type pageMaker struct {
+// A pageBuilder builds one page.
+type pageBuilder struct {
 	page
 	pageReader
 	query bridge.KeyQuery
 	limit int
 }
 
-func (svc *Service) makePage(ctx context.Context, subject *protocol.Subject, wants *filter.Filter, which protocol.Page, view bridge.TopicView) (*page, *protocol.Error) {
+func (svc *Service) buildPage(ctx context.Context, subject *protocol.Subject, match *filter.Filter, which protocol.Page, view bridge.TopicView) (*page, *protocol.Error) {
 	pager, ok := svc.Backend.(Pager)
 	if !ok {
 		return nil, protocol.BadRequest("this node has no pages: leave out limit and order")
 	}
 	partitions := protocol.PartitionsOf(subject, view)
-	// This waits for the index, which must not take a turn from the pages of other topics. The last
-	// partition may be new, and not in it yet.
+	// This empty query waits until the index is ready. It comes before the permit, so that the wait does not
+	// block the pages of other topics. It names the last partition because that may be new and not indexed yet.
 	if _, err := pager.StateOfKeys(ctx, bridge.TopicPartition{Topic: subject.Topic, Partition: slices.Max(partitions)}, nil); err != nil {
-		return nil, refuseState(err)
+		return nil, stateError(err)
 	}
-	var m *pageMaker
-	turn := &pageTurn{lists: svc.lists, who: rights.UserIn(ctx)}
+	var b *pageBuilder
+	permit := &pagePermit{lists: svc.lists, who: rights.UserIn(ctx)}
 	attempt := func() error {
-		m = nil // it waits without its records
-		if err := turn.take(ctx); err != nil {
+		// The records of an earlier attempt are freed before the wait.
+		b = nil
+		if err := permit.acquire(ctx); err != nil {
 			return err
 		}
-		defer func() { turn.end() }() // it may be another by then
-		m = &pageMaker{
+		// The closure reads the field late, because beforeFetch may swap the permit.
+		defer func() { permit.release() }()
+		b = &pageBuilder{
 			page:       page{partitions: partitions},
-			pageReader: newPageReader(ctx, svc, pager, subject.Topic, partitions, wants),
+			pageReader: newPageReader(ctx, svc, pager, subject.Topic, partitions, match),
 			query:      bridge.KeyQuery{Topic: subject.Topic, Partitions: partitions, Key: subject.Key, Prefix: subject.IsPattern(), Order: which.Order, After: which.After},
 			limit:      which.Limit,
 		}
-		m.lists.page = turn
-		if wants == nil { // else only the records show which keys count
-			m.query.Count = maxCountedKeys
+		b.lists.page = permit
+		// With a filter the index cannot count the total, since only the records show which keys match.
+		if match == nil {
+			b.query.Count = maxCountedKeys
 		}
 		if which.Order == bridge.ByChange {
-			return m.byChange(ctx, which.Before)
+			return b.byChange(ctx, which.Before)
 		}
-		return m.byKey(ctx)
+		return b.byKey(ctx)
 	}
 	err := attempt()
 	if errors.Is(err, errMustQueue) {
 		err = attempt()
 	}
 	if err != nil {
-		return nil, refuseState(err)
+		return nil, stateError(err)
 	}
-	if m.Next == "" && which.After == nil && which.Before == nil {
-		m.Total, m.Counted = len(m.rows), true
+	if b.Next == "" && which.After == nil && which.Before == nil {
+		b.Total, b.Counted = len(b.rows), true
 	}
-	m.cheap = m.lists.place != 0 && !m.fetched
-	found := m.page // a copy, which holds nothing of the maker
+	b.cheap = b.lists.priority != 0 && !b.fetched
+	// The copy lets the builder be garbage-collected.
+	found := b.page
 	return &found, nil
 }
 
-// list asks the index for the next keys.
-func (m *pageMaker) list(ctx context.Context, most int) (*bridge.KeyList, error) {
-	m.query.Most = most
-	list, err := m.pager.StateKeys(ctx, m.query)
-	if err == nil && m.parts == nil {
-		m.parts, m.Total, m.Counted = list.Parts, max(0, list.Total), list.Total >= 0
-		m.query.Count, m.ranks = 0, list.Ranks
+// list queries the index for the next keys. The first query also fixes the page's vector and total.
+func (b *pageBuilder) list(ctx context.Context, most int) (*bridge.KeyList, error) {
+	b.query.Most = most
+	list, err := b.pager.StateKeys(ctx, b.query)
+	if err == nil && b.parts == nil {
+		b.parts, b.Total, b.Counted = list.Parts, max(0, list.Total), list.Total >= 0
+		b.query.Count, b.ranks = 0, list.Ranks
 	}
 	return list, err
 }
 
-func (m *pageMaker) add(r pageRow) {
+func (b *pageBuilder) add(r pageRow) {
 	if r.frame != nil {
-		m.rows = append(m.rows, r)
-		m.bytes += len(r.frame)
+		b.rows = append(b.rows, r)
+		b.bytes += len(r.frame)
 	}
 }
 
-func (m *pageMaker) isFull() bool { return len(m.rows) >= m.limit || m.bytes >= maxPageBytes }
+func (b *pageBuilder) isFull() bool { return len(b.rows) >= b.limit || b.bytes >= maxPageBytes }
 
-func (m *pageMaker) isSpent() bool { return m.readKeys >= maxPageKeys || m.readBytes >= maxPageRead }
+func (b *pageBuilder) reachedReadLimit() bool {
+	return b.readKeys >= maxPageKeys || b.readBytes >= maxPageRead
+}
 
-func (m *pageMaker) byKey(ctx context.Context) error {
-	for lists := 0; lists < maxPageLists && !m.isFull() && !m.isSpent(); lists++ {
-		// The fewer records have matched, the more are read next.
-		list, err := m.list(ctx, min(max(m.limit-len(m.rows), m.readKeys-len(m.rows)), maxPageKeys-m.readKeys))
+// byKey fills the page in key order.
+func (b *pageBuilder) byKey(ctx context.Context) error {
+	for queries := 0; queries < maxPageQueries && !b.isFull() && !b.reachedReadLimit(); queries++ {
+		// The more records the filter has rejected so far, the more keys the next query asks for.
+		list, err := b.list(ctx, min(max(b.limit-len(b.rows), b.readKeys-len(b.rows)), maxPageKeys-b.readKeys))
 		if err != nil {
 			return err
 		}
 		var ahead []pageRow
 		for i := range list.Keys {
-			if i > 0 && (m.isFull() || len(ahead) == 0 && m.isSpent()) {
-				m.Next = protocol.AfterKey(list.Keys[i-1].Key)
+			if i > 0 && (b.isFull() || len(ahead) == 0 && b.reachedReadLimit()) {
+				b.Next = protocol.AfterKey(list.Keys[i-1].Key)
 				return nil
 			}
 			if len(ahead) == 0 {
-				if ahead, err = m.read(ctx, list.Keys[i:], maxPageBytes); err != nil {
+				if ahead, err = b.read(ctx, list.Keys[i:], maxPageBytes); err != nil {
 					return err
 				}
 			}
-			m.add(ahead[0])
+			b.add(ahead[0])
 			ahead = ahead[1:]
 		}
-		if m.query.After = list.End; list.End == nil {
+		if b.query.After = list.End; list.End == nil {
 			return nil
 		}
 	}
-	m.Next = protocol.AfterKey(m.query.After)
+	b.Next = protocol.AfterKey(b.query.After)
 	return nil
 }
 
-// A changeQueue has the keys of one partition that a page by change has not taken yet, the newest
-// first.
+// A changeQueue holds one partition's keys that have not been merged into the page yet, newest first.
 type changeQueue struct {
 	keys  []bridge.ListedKey
-	ahead []pageRow // the first of keys, as far as they were read
+	ahead []pageRow // the rows that were read ahead for the first keys
 }
 
-// byChange merges the partitions by the times of their records. Each keeps its own order. before
-// is by partition.
-func (m *pageMaker) byChange(ctx context.Context, before []bridge.Offset) error {
-	next := make([]bridge.Offset, m.partitions[len(m.partitions)-1]+1)
-	copy(next, before) // a partition that was added since has only later changes
-	for lists := 0; lists < maxPageLists && !m.isFull() && !m.isSpent(); lists++ {
-		more, err := m.mergeChanges(ctx, next, before == nil && lists == 0)
+// byChange fills the page with the most recently changed keys. It merges the partitions by record timestamp,
+// and keeps the offset order within each. before has, for each partition, the offset at which the previous page
+// ended.
+func (b *pageBuilder) byChange(ctx context.Context, before []bridge.Offset) error {
+	next := make([]bridge.Offset, b.partitions[len(b.partitions)-1]+1)
+	// A partition that was added since the previous page keeps offset 0, because all its changes are newer.
+	copy(next, before)
+	for queries := 0; queries < maxPageQueries && !b.isFull() && !b.reachedReadLimit(); queries++ {
+		more, err := b.mergeChanges(ctx, next, before == nil && queries == 0)
 		if err != nil || !more {
 			return err
 		}
-		if m.filter != nil {
-			break // a rare filter would pass the newest keys that the index remembers, and make it search each time
+		if b.filter != nil {
+			// A selective filter would read past the recent changes that the index caches, and each further
+			// query would scan all keys.
+			break
 		}
 	}
-	m.Next = protocol.BeforeOffsets(next)
+	b.Next = protocol.BeforeOffsets(next)
 	return nil
 }
 
-// mergeChanges lists the keys before the offsets in next, or the newest if isFirst is set. It adds them until the
-// page is full or a partition needs another list, moves next past them, and reports whether there may be more.
-func (m *pageMaker) mergeChanges(ctx context.Context, next []bridge.Offset, isFirst bool) (more bool, _ error) {
-	m.query.Before = nil
+// mergeChanges queries the keys before the offsets in next, or the newest keys if isFirst is set. It adds them
+// to the page until the page is full or a partition needs another query, and moves next past them. It reports
+// whether more keys may follow.
+func (b *pageBuilder) mergeChanges(ctx context.Context, next []bridge.Offset, isFirst bool) (more bool, _ error) {
+	b.query.Before = nil
 	if !isFirst {
-		for _, p := range m.partitions {
-			m.query.Before = append(m.query.Before, next[p])
+		for _, p := range b.partitions {
+			b.query.Before = append(b.query.Before, next[p])
 		}
 	}
-	most := m.limit
-	if m.filter != nil {
-		most = max(most, maxPageKeys/len(m.partitions))
+	most := b.limit
+	if b.filter != nil {
+		most = max(most, maxPageKeys/len(b.partitions))
 	}
-	endWalk, err := m.lists.svc.lists.walks.Take(ctx, m.lists.who, nil)
+	endScan, err := b.lists.svc.lists.keyScans.Take(ctx, b.lists.who, nil)
 	if err != nil {
 		return false, err
 	}
-	list, err := m.list(ctx, most)
-	if endWalk(); err != nil {
+	list, err := b.list(ctx, most)
+	if endScan(); err != nil {
 		return false, err
 	}
-	queues := make([]changeQueue, len(m.partitions))
+	queues := make([]changeQueue, len(b.partitions))
 	for _, k := range list.Keys {
 		queues[k.Part].keys = append(queues[k.Part].keys, k)
 	}
-	for i, p := range m.partitions {
+	for i, p := range b.partitions {
 		if isFirst {
-			if next[p] = list.Parts[i].Next; len(queues[i].keys) > 0 { // it may have changed since
+			// The newest key may have changed after the partition's end offset was read.
+			if next[p] = list.Parts[i].Next; len(queues[i].keys) > 0 {
 				next[p] = max(next[p], queues[i].keys[0].Offset+1)
 			}
 		}
 	}
 	for taken := 0; ; taken++ {
 		var newest *changeQueue
-		isDry := false // a partition has keys that were not listed, which may be the next
+		// The merge must stop when a partition has run out of listed keys but has more, since one of those may
+		// be next.
+		mustStop := false
 		for i := range queues {
-			isDry = isDry || len(queues[i].keys) == 0 && list.Parts[i].More
+			mustStop = mustStop || len(queues[i].keys) == 0 && list.Parts[i].More
 		}
-		if !isDry && !slices.ContainsFunc(queues, func(q changeQueue) bool { return len(q.keys) > 0 }) {
+		if !mustStop && !slices.ContainsFunc(queues, func(q changeQueue) bool { return len(q.keys) > 0 }) {
 			return false, nil
 		}
-		for i := 0; i < len(queues) && !isDry && !m.isFull(); i++ {
+		for i := 0; i < len(queues) && !mustStop && !b.isFull(); i++ {
 			q := &queues[i]
 			if len(q.keys) == 0 {
 				continue
 			}
 			if len(q.ahead) == 0 {
-				if isDry = taken > 0 && m.isSpent(); isDry {
+				if mustStop = taken > 0 && b.reachedReadLimit(); mustStop {
 					break
 				}
-				n := min(len(q.keys), 1+max(m.limit, taken)/len(queues))
-				if q.ahead, err = m.read(ctx, q.keys[:n], maxPageBytes/len(queues)); err != nil {
+				n := min(len(q.keys), 1+max(b.limit, taken)/len(queues))
+				if q.ahead, err = b.read(ctx, q.keys[:n], maxPageBytes/len(queues)); err != nil {
 					return false, err
 				}
 			}
@@ -300,11 +321,11 @@ func (m *pageMaker) mergeChanges(ctx context.Context, next []bridge.Offset, isFi
 				newest = q
 			}
 		}
-		if isDry || newest == nil {
+		if mustStop || newest == nil {
 			return true, nil
 		}
-		m.add(newest.ahead[0])
-		next[m.partitions[newest.keys[0].Part]] = newest.keys[0].Offset
+		b.add(newest.ahead[0])
+		next[b.partitions[newest.keys[0].Part]] = newest.keys[0].Offset
 		newest.keys, newest.ahead = newest.keys[1:], newest.ahead[1:]
 	}
 }

@@ -16,34 +16,35 @@ type pageReader struct {
 	lists   *listReader
 	pager   Pager
 	topic   string
-	numbers []int32        // of the partitions, by ListedKey.Part
-	filter  *filter.Filter // nil: all records
+	numbers []int32        // the partition numbers, indexed by ListedKey.Part
+	filter  *filter.Filter // nil selects all records
 
-	atOnce              int // how many keys to read at a time; fewer when records have been large
+	batchKeys           int // how many keys to read at a time; reduced if records turn out to be large
 	readKeys, readBytes int
-	fetched             bool // from Kafka
+	fetched             bool // whether any record came from Kafka
 }
 
-func newPageReader(ctx context.Context, svc *Service, pager Pager, topic string, partitions []int32, wants *filter.Filter) pageReader {
-	return pageReader{lists: &listReader{svc: svc, who: rights.UserIn(ctx), place: placeOf(0)}, pager: pager, topic: topic, numbers: partitions, filter: wants, atOnce: maxPageKeys}
+func newPageReader(ctx context.Context, svc *Service, pager Pager, topic string, partitions []int32, match *filter.Filter) pageReader {
+	return pageReader{lists: &listReader{svc: svc, who: rights.UserIn(ctx), priority: listPriority(0)}, pager: pager, topic: topic, numbers: partitions, filter: match, batchKeys: maxPageKeys}
 }
 
 var (
-	errLargeRecords = errors.New("the records are too large to read together")
-	errKeysChange   = errors.New("the records of a page are compacted away while they are read")
+	errLargeRecords     = errors.New("the records are too large to read together")
+	errKeysKeepChanging = errors.New("the records of a page are compacted away while they are read")
 )
 
-// read returns rows for the first of some keys: at least one, and only so many that their frames
-// have no more than about most bytes.
+// read returns the rows for a prefix of keys. It returns at least one row, and otherwise only as many as fit
+// into about most bytes of frames.
 func (r *pageReader) read(ctx context.Context, keys []bridge.ListedKey, most int) ([]pageRow, error) {
 	for {
-		rows := make([]pageRow, min(len(keys), r.atOnce))
-		if r.readKeys+len(rows) > shortList || r.readBytes > maxPageBytes {
-			r.lists.place = 0 // a search lets short lists pass
+		rows := make([]pageRow, min(len(keys), r.batchKeys))
+		if r.readKeys+len(rows) > maxShortList || r.readBytes > maxPageBytes {
+			// A page that reads this much is scheduled as a long list, so that short lists overtake it.
+			r.lists.priority = 0
 		}
 		byPart := make(map[int][]*pageRow)
 		for i := range rows {
-			// A key without a record is passed at once, also in an order by time.
+			// A key whose record is gone keeps the maximum time, so a merge by time skips it at once.
 			rows[i] = pageRow{ListedKey: keys[i], time: math.MaxInt64}
 			byPart[keys[i].Part] = append(byPart[keys[i].Part], &rows[i])
 		}
@@ -61,12 +62,12 @@ func (r *pageReader) read(ctx context.Context, keys []bridge.ListedKey, most int
 			r.readKeys += len(rows)
 			return rows, err
 		}
-		r.atOnce = max(1, len(rows)/4)
+		r.batchKeys = max(1, len(rows)/4)
 	}
 }
 
-// fill reads the records of rows in one partition, and takes their bytes from room. Kafka may
-// compact a record away after it was listed; then the key's newer one is read.
+// fill reads the records of rows in one partition, and subtracts their size from room. If compaction has
+// removed a record since it was listed, fill retries with the key's newer record.
 func (r *pageReader) fill(ctx context.Context, tp bridge.TopicPartition, rows []*pageRow, room *int) error {
 	unread := make(map[string]*pageRow, len(rows))
 	for _, row := range rows {
@@ -83,11 +84,11 @@ func (r *pageReader) fill(ctx context.Context, tp bridge.TopicPartition, rows []
 			return err
 		}
 		read := 0
-		err = r.lists.read(ctx, state, func(run bridge.Replayed) error {
-			r.fetched = r.fetched || run.Fetched > 0
-			r.readBytes += replayedBytes(bridge.Replayed{Records: run.Records})
-			for i := range run.Records {
-				rec := &run.Records[i]
+		err = r.lists.read(ctx, state, func(batch bridge.Replayed) error {
+			r.fetched = r.fetched || batch.Fetched > 0
+			r.readBytes += replayedBytes(bridge.Replayed{Records: batch.Records})
+			for i := range batch.Records {
+				rec := &batch.Records[i]
 				if row := unread[string(rec.Key)]; row != nil {
 					delete(unread, string(rec.Key))
 					row.pos, row.time, row.frame = rec.Pos, rec.Timestamp, r.frameOf(tp, rec)
@@ -96,7 +97,7 @@ func (r *pageReader) fill(ctx context.Context, tp bridge.TopicPartition, rows []
 					}
 				}
 			}
-			if read += len(run.Records); run.Gap != "" {
+			if read += len(batch.Records); batch.Gap != "" {
 				read++
 			}
 			if r.readBytes > 2*maxPageRead && len(rows) > 1 {
@@ -108,10 +109,10 @@ func (r *pageReader) fill(ctx context.Context, tp bridge.TopicPartition, rows []
 			return err
 		}
 	}
-	return errKeysChange
+	return errKeysKeepChanging
 }
 
-// frameOf returns the frame of a record, or nil if it is not for the page.
+// frameOf encodes a record. It returns nil for a tombstone, and for a record that does not match the filter.
 func (r *pageReader) frameOf(tp bridge.TopicPartition, rec *bridge.ReplayedRecord) []byte {
 	frame := r.lists.svc.Encoder.AppendMsg(nil, tp, rec.Record, rec.Pos, bridge.Position{}, false)
 	if r.lists.svc.Encoder.IsNull(frame) || r.filter != nil && !r.filter.Test(wsframe.Payload(frame)) {

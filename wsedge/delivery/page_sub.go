@@ -9,31 +9,33 @@ import (
 	"github.com/tidewire/tidewire/wsedge/protocol"
 )
 
-// A subscription with a limit starts with the first page instead of the whole state, and then gets
-// every change, or with `within` those of the page's keys. Its replays send the page's records in the order
-// of their positions, as for any state. So a client that resumes from the middle of the page gets the rest
-// of it, and more.
+// A subscription with a limit starts with the first page instead of the whole state. It then gets every change,
+// or with `within` only the changes to the page's key range. The page's records are sent in position order, as
+// for any state. So a client that resumes in the middle of the page gets the rest of it, along with every other
+// key that changed after its position.
 
-// A firstPage has the keys of a page in one partition. It does not keep their records, which may
-// have to wait long for a slow client.
+// A firstPage holds the keys of a page that are in one partition. It does not hold their records, because a
+// slow client could keep those in memory for a long time.
 type firstPage struct {
 	keys [][]byte
-	head bridge.Position // the changes after it follow
+	head bridge.Position // the position after which the changes follow
 }
 
-// openPage is openState for a subscription with a limit.
+// openPage finds where a subscription with a limit starts. It resumes if it can, and otherwise builds the first
+// page.
 func (svc *Service) openPage(ctx context.Context, op *protocol.Op, view bridge.TopicView, partitions []int32, positions []resolved) (*Opening, *protocol.Error) {
-	// Where the client has nothing, to resume would send the whole partition.
+	// A resume needs a position in every partition. Without one it would send all keys of that partition
+	// instead of a page.
 	if op.Resumed && !slices.ContainsFunc(positions, func(r resolved) bool { return r.at == bridge.Position{} }) {
 		o, err := svc.stateAfter(ctx, op, view, partitions, positions)
 		if err == nil {
 			return o, nil
 		}
 		if !errors.Is(err, bridge.ErrStateForgotten) && !errors.Is(err, bridge.ErrTooManyKeys) {
-			return nil, refuseState(err)
+			return nil, stateError(err)
 		}
 	}
-	p, oe := svc.makePage(ctx, &op.Subject, op.Filter, op.Page, view)
+	p, oe := svc.buildPage(ctx, &op.Subject, op.Filter, op.Page, view)
 	if oe != nil {
 		return nil, oe
 	}
@@ -42,50 +44,52 @@ func (svc *Service) openPage(ctx context.Context, op *protocol.Op, view bridge.T
 		o.gap = gapState
 	}
 	if op.Within {
-		o.within, _ = protocol.KeysUpTo(op.Page.Order, p.Next) // the node's own next is valid
+		// This cannot fail, because the node has just made this page token itself.
+		o.within, _ = protocol.KeysUpTo(op.Page.Order, p.Next)
 	}
 	keys := make([][][]byte, len(p.partitions))
 	for _, r := range p.rows {
 		keys[r.Part] = append(keys[r.Part], r.Key)
 	}
-	place := placeOf(len(p.rows))
+	priority := listPriority(len(p.rows))
 	for i, partition := range p.partitions {
 		st := &o.starts[i]
 		*st = start{partition: partition, log: svc.Cache.Log(op.Subject.Topic, partition), from: fromReplay}
 		if keys[i] == nil {
 			st.startAfter(p.parts[i].Head)
 		} else {
-			st.page, st.whole, st.place = &firstPage{keys[i], p.parts[i].Head}, p.parts[i].Head, place
+			st.page, st.snapshotHead, st.priority = &firstPage{keys[i], p.parts[i].Head}, p.parts[i].Head, priority
 		}
 	}
 	return o, nil
 }
 
-// nextList lists what the client of a replay lacks: the rest of its first page, or what a query
-// finds.
+// nextList returns what the replay must send next: the rest of the first page, or else the result of the query
+// q.
 func (r *replay) nextList(q bridge.StateQuery) (*bridge.State, error) {
 	page := r.page
 	if page == nil || !page.head.After(r.at) {
 		r.page = nil
 		return r.s.svc.Backend.State(r.ctx, q)
 	}
-	now, err := r.s.svc.Backend.(Pager).StateOfKeys(r.ctx, r.tp, page.keys)
+	current, err := r.s.svc.Backend.(Pager).StateOfKeys(r.ctx, r.tp, page.keys)
 	if err != nil {
 		return nil, err
 	}
-	// A key that has changed since the page was made comes with the other changes.
+	// A key that has changed since the page was built is left out here, and arrives with the changes that
+	// follow the page.
 	list := bridge.NewState(r.tp, bridge.TopicID{}, page.head, nil, func(ctx context.Context, before func(context.Context) error, emit func(bridge.Replayed) error) error {
-		return now.Read(ctx, before, func(run bridge.Replayed) error {
-			if !run.At.After(page.head) {
-				return emit(run)
+		return current.Read(ctx, before, func(batch bridge.Replayed) error {
+			if !batch.At.After(page.head) {
+				return emit(batch)
 			}
-			records := slices.DeleteFunc(run.Records, func(rec bridge.ReplayedRecord) bool { return rec.Pos.After(page.head) })
+			records := slices.DeleteFunc(batch.Records, func(rec bridge.ReplayedRecord) bool { return rec.Pos.After(page.head) })
 			if err := emit(bridge.Replayed{Records: records, At: page.head}); err != nil {
 				return err
 			}
 			return bridge.ErrStop
 		})
 	})
-	list.Hidden = now.Hidden
+	list.Hidden = current.Hidden
 	return list, nil
 }

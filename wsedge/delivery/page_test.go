@@ -18,7 +18,7 @@ import (
 	"github.com/tidewire/tidewire/wsedge/internal/edgetest"
 )
 
-// A table writes the topic orders, and knows what is true.
+// A table writes to the topic orders, and keeps the expected state to compare pages with.
 type table struct {
 	e          *edgetest.Edge
 	partitions int32
@@ -47,7 +47,7 @@ func (tb *table) put(key, value string) {
 	tb.e.Node.PutRecord("orders", bridge.PartitionFor(r.Key, tb.partitions), r)
 }
 
-// want returns the subjects with a prefix whose value contains a text, in an order.
+// want returns, in the given order, the subjects that have the prefix and whose value contains the text.
 func (tb *table) want(prefix, contains, order string) []string {
 	all := slices.DeleteFunc(slices.Sorted(maps.Keys(tb.rows)), func(s string) bool {
 		return !strings.HasPrefix(s, prefix) || !strings.Contains(tb.rows[s].value, contains)
@@ -121,7 +121,7 @@ func TestPagesAreTheTable(t *testing.T) {
 	}
 }
 
-// The index may list fewer keys than a page asks for. The page is full all the same.
+// The index may return fewer keys than were asked for. The page must still be filled, by further queries.
 func TestPageOfSeveralLists(t *testing.T) {
 	tb := newTable(t, 2)
 	tb.e.Node.MostKeys = 3
@@ -133,7 +133,7 @@ func TestPageOfSeveralLists(t *testing.T) {
 	}
 }
 
-func TestPagesHaveABudget(t *testing.T) {
+func TestWorkForAPageIsLimited(t *testing.T) {
 	tb := newTable(t, 2)
 	for i := range 12 {
 		tb.put(fmt.Sprint("large/", i), `"`+strings.Repeat("x", 900<<10)+`"`)
@@ -179,7 +179,7 @@ func TestPagesThatAreRefused(t *testing.T) {
 }
 
 // The ETag of a page changes with its records and with its headers.
-func TestTagOfAPage(t *testing.T) {
+func TestETagOfAPage(t *testing.T) {
 	tb := newTable(t, 1)
 	tags := make(map[string]bool)
 	for _, key := range []string{"a", "a", "b", "c", "c"} {
@@ -244,7 +244,7 @@ func TestSubscriptionStartsWithAPage(t *testing.T) {
 	holds("after a long break", tb.want("/", "", "-key")[:9]...)
 }
 
-// Keys change at each step of reading a first page. The client still holds what is true.
+// Keys change at every step of reading a first page. The client must still end up with the current records.
 func TestPageWhileKeysChange(t *testing.T) {
 	for seed := range uint64(30) {
 		r := rand.New(rand.NewPCG(seed, 2))
@@ -294,7 +294,8 @@ func TestPageWhileKeysChange(t *testing.T) {
 	}
 }
 
-// An EventSource that is cut after any event of its first page gets the rest of it.
+// An EventSource that is disconnected after any event of its first page gets the rest of the page when it
+// resumes.
 func TestStreamResumesWithinAPage(t *testing.T) {
 	tb := newTable(t, 2)
 	for i := range 30 {
@@ -322,14 +323,15 @@ func TestStreamResumesWithinAPage(t *testing.T) {
 	}
 }
 
-// A key changes twice while its page is read. The changes from the page's vector used to begin with an older
-// record than the page had.
+// A key changes twice while its page is read. The page must not be ahead of its vector, or the changes from
+// that vector would begin with an older record than the page has.
 func TestPageIsNotAheadOfItsVector(t *testing.T) {
 	tb := newTable(t, 2)
 	for i := range 20 {
 		tb.put(strconv.Itoa(i), `{"n":0}`)
 	}
-	tb.e.Node.OnStateRead = sync.OnceFunc(func() { // with the first partition, so the other is read afterwards
+	// This runs when the first partition is read, before the other one.
+	tb.e.Node.OnStateRead = sync.OnceFunc(func() {
 		for i := range 40 {
 			tb.put(strconv.Itoa(i%20), fmt.Sprintf(`{"n":%d}`, 1+i/20))
 		}
@@ -340,8 +342,9 @@ func TestPageIsNotAheadOfItsVector(t *testing.T) {
 	}
 }
 
-// A page that is ahead of its vector is better than none, if it cannot be made again.
-func TestPageWhoseSecondMakingFails(t *testing.T) {
+// If a page is ahead of its vector and the attempt to rebuild it fails, the first result is returned instead of
+// an error.
+func TestPageWhoseRebuildFails(t *testing.T) {
 	tb := newTable(t, 2)
 	putAll := func(n int) {
 		for i := range 20 {
@@ -351,7 +354,8 @@ func TestPageWhoseSecondMakingFails(t *testing.T) {
 	putAll(0)
 	tb.e.Node.OnStateRead = sync.OnceFunc(func() {
 		putAll(1)
-		tb.e.Node.SetTopic("orders", bridge.TopicView{Partitions: 2, Exposed: true}) // no keys are listed from now on
+		// Index queries fail from now on.
+		tb.e.Node.SetTopic("orders", bridge.TopicView{Partitions: 2, Exposed: true})
 	})
 	if subjects, _ := tb.page("subject=/orders/*&limit=20"); len(subjects) != 20 {
 		t.Errorf("%d rows", len(subjects))

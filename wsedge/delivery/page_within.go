@@ -6,77 +6,82 @@ import (
 	"github.com/tidewire/tidewire/wsedge/protocol"
 )
 
-// A subscription with `within` gets only the changes of the keys that its client's pages cover. These keys are
-// fixed: a client that has loaded another page subscribes again, from a vector that the page has reached. So
-// nothing about pages changes under a cursor, and any node can take over.
+// A subscription with `within` gets only the changes to the key range that its client's loaded pages cover.
+// That range is fixed: after loading another page, the client subscribes again with the wider range, from a
+// vector that is not later than that page. So the range never changes under a running cursor, and any node can
+// resume the subscription.
 
-// heldPages describes what the client of a subscription with `within` holds.
-type heldPages struct {
+// A loadedRange is the key range that the client of a subscription with `within` has loaded.
+type loadedRange struct {
 	keys  bridge.KeyRange
 	since uint64 // see protocol.Op.Since
 }
 
-// lacks reports whether a key is beyond the pages. h is nil for a subscription without `within`, and key for a
-// record without a key.
-func (h *heldPages) lacks(key []byte) bool { return h != nil && key != nil && !h.keys.Contains(key) }
-
-// lacksCached is lacks for a record in the cache.
-func (h *heldPages) lacksCached(l *cache.Log, i cache.Index) bool {
-	return h != nil && h.lacks(l.Key(i))
+// excludes reports whether a key is outside the range. It returns false if h is nil, as for a subscription
+// without `within`, and for the nil key of a record without a key.
+func (h *loadedRange) excludes(key []byte) bool {
+	return h != nil && key != nil && !h.keys.Contains(key)
 }
 
-// leftPages is the subscription with `within` that a client has ended last.
-type leftPages struct {
+// excludesCached reports whether the key of a cached record is outside the range.
+func (h *loadedRange) excludesCached(l *cache.Log, i cache.Index) bool {
+	return h != nil && h.excludes(l.Key(i))
+}
+
+// An endedPagedSub identifies the last subscription with `within` that a client has unsubscribed from.
+type endedPagedSub struct {
 	text  string
 	since uint64
 }
 
-// Continue gives a sub with `continues` what the node knows of the subscription before it: its client has not
-// been away. Otherwise a doubt about the state would send the client back to its first page whenever it
-// loads another.
+// Continue links a subscription with `continues` to the one that the client has just ended, which proves that
+// the client stayed connected and missed no invalidation. Otherwise, after a resync point, the client would be
+// sent back to its first page whenever it loads another.
 func (s *Subscriber) Continue(op *protocol.Op) {
 	if !op.Continues {
 		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.left != nil && s.left.text == op.Text {
-		op.Since = s.left.since
+	if s.endedSub != nil && s.endedSub.text == op.Text {
+		op.Since = s.endedSub.since
 	}
-	s.left = nil
+	s.endedSub = nil
 }
 
 const (
-	// minResumedChanges is how many changes a resume with `within` may bring, however small its limit.
+	// minResumedChanges is how many changes a resume with `within` may always deliver, however small the page
+	// size.
 	minResumedChanges = 100
-	// maxKeysByChange is how many keys of a partition are searched for the changes of a list by change. Its
-	// pages may cover any key, and in a larger subject a first page is cheaper than that search.
+	// maxKeysByChange limits the keys per partition that are scanned to resume a list that is ordered by
+	// change. Its pages may cover any key, and for a larger subject a new first page is cheaper than that scan.
 	maxKeysByChange = 10_000
 )
 
-// A resumeBudget ends a resume with `within` that would cost much more than a first page. It is nil for other
-// subscriptions, and for one that continues: its client would never get beyond a page that overdraws it.
-type resumeBudget struct {
-	keys    int // bridge.StateQuery.Most
-	changes int // that lists may have together
-	cached  int // how many more entries of the cache the subscription may have to read
+// A resumeLimit aborts a resume with `within` that would cost much more than sending the first page again. It
+// is nil for other subscriptions. It is also nil for one with `continues`, whose client could otherwise never
+// get past a page that exceeds the limit.
+type resumeLimit struct {
+	keys    int // the limit for bridge.StateQuery.Most
+	changes int // the most changes in all partitions together
+	cached  int // how many more entries of the record cache the subscription may read
 }
 
-func budgetOf(op *protocol.Op) *resumeBudget {
+func resumeLimitOf(op *protocol.Op) *resumeLimit {
 	if !op.Within || op.Since != 0 || !op.Subject.IsPattern() {
 		return nil
 	}
 	changes := max(2*op.Page.Limit, minResumedChanges)
-	b := &resumeBudget{keys: maxStateKeys, changes: changes, cached: changes}
+	b := &resumeLimit{keys: maxStateKeys, changes: changes, cached: changes}
 	if op.Page.Order == bridge.ByChange {
 		b.keys = maxKeysByChange
 	}
 	return b
 }
 
-// limit makes a start read a list if the cache has many later entries. Only a list says beforehand how many of
-// them are for the client.
-func (b *resumeBudget) limit(st *start) {
+// apply makes a partition start from an index query if the record cache has too many later entries. Only the
+// index can tell in advance how many changes are in the client's range.
+func (b *resumeLimit) apply(st *start) {
 	if b == nil || st.from == fromReplay {
 		return
 	}
@@ -87,13 +92,13 @@ func (b *resumeBudget) limit(st *start) {
 	}
 }
 
-// mostKeys returns the Most of a query after lists with so many records.
-func (b *resumeBudget) mostKeys(records int) int {
+// maxKeys returns StateQuery.Most for the next partition, given how many records the earlier partitions had.
+func (b *resumeLimit) maxKeys(records int) int {
 	if b == nil {
 		return maxStateKeys - records
 	}
 	return b.keys
 }
 
-// isSpent reports whether lists with so many records are too long.
-func (b *resumeBudget) isSpent(records int) bool { return b != nil && records > b.changes }
+// isExceeded reports whether that many changed records are too many for a resume.
+func (b *resumeLimit) isExceeded(records int) bool { return b != nil && records > b.changes }

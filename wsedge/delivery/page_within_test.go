@@ -13,23 +13,23 @@ import (
 	"github.com/tidewire/tidewire/wsedge/internal/edgetest"
 )
 
-// A phone follows the rules of docs/protocol.md for a list with `within`.
-type phone struct {
+// A pagingClient implements the rules of docs/protocol.md for a subscription with `within`.
+type pagingClient struct {
 	tb                    *table
 	prefix, order, filter string
 	limit                 int
 
 	conn      *edgetest.Client
 	rows      map[string]string          // values by subject
-	rowAt     map[string]bridge.Position // of the last record of each subject
+	rowAt     map[string]bridge.Position // the position of each subject's last record
 	vector    map[int32]bridge.Position
 	next      string
 	recovered bool
 	got       int // records since the last subbed
 }
 
-// phoneFrame has what a phone reads of a frame.
-type phoneFrame struct {
+// pagingFrame has the fields of a frame that a pagingClient reads.
+type pagingFrame struct {
 	Op, Subject, Next string
 	At                [][3]uint64
 	Pos               [3]uint64
@@ -37,17 +37,17 @@ type phoneFrame struct {
 	Recovered, Within bool
 }
 
-func placeOf(at [3]uint64) (int32, bridge.Position) {
+func positionOf(at [3]uint64) (int32, bridge.Position) {
 	return int32(at[0]), bridge.Position{Epoch: bridge.Epoch(at[1]), Seqno: bridge.Seqno(at[2])}
 }
 
-func (p *phone) covers(subject string) bool {
+func (p *pagingClient) covers(subject string) bool {
 	key := fmt.Sprintf("k%x", strings.TrimPrefix(subject, "/orders/"))
 	return p.next == "" || p.order == "-changed" || p.order == "key" && key <= p.next || p.order == "-key" && key >= p.next
 }
 
-func (p *phone) put(f *phoneFrame) {
-	_, pos := placeOf(f.Pos)
+func (p *pagingClient) put(f *pagingFrame) {
+	_, pos := positionOf(f.Pos)
 	if !pos.After(p.rowAt[f.Subject]) {
 		return
 	}
@@ -58,13 +58,13 @@ func (p *phone) put(f *phoneFrame) {
 	}
 }
 
-// readUntil takes frames up to one with an op.
-func (p *phone) readUntil(op string) {
+// readUntil processes frames up to and including the first one with that op.
+func (p *pagingClient) readUntil(op string) {
 	t := p.tb.e.T
 	t.Helper()
 	for {
 		raw := p.conn.Next().Raw
-		var f phoneFrame
+		var f pagingFrame
 		if err := json.Unmarshal([]byte(raw), &f); err != nil || f.Op == "error" || f.Op == "subbed" && !f.Within {
 			t.Fatalf("%s: %v", raw, err)
 		}
@@ -75,7 +75,7 @@ func (p *phone) readUntil(op string) {
 				p.rows, p.rowAt, p.next = make(map[string]string), make(map[string]bridge.Position), f.Next
 			}
 		case "msg":
-			if partition, pos := placeOf(f.Pos); !p.covers(f.Subject) || !pos.After(p.vector[partition]) {
+			if partition, pos := positionOf(f.Pos); !p.covers(f.Subject) || !pos.After(p.vector[partition]) {
 				t.Fatalf("%s is beyond %s by %s, or not after %v", raw, p.next, p.order, p.vector)
 			}
 			p.put(&f)
@@ -83,7 +83,7 @@ func (p *phone) readUntil(op string) {
 			f.At = append(f.At, f.Pos)
 		}
 		for _, at := range f.At {
-			partition, pos := placeOf(at)
+			partition, pos := positionOf(at)
 			p.vector[partition] = pos
 		}
 		if f.Op == op {
@@ -92,7 +92,7 @@ func (p *phone) readUntil(op string) {
 	}
 }
 
-func (p *phone) subscribe(more string) {
+func (p *pagingClient) subscribe(more string) {
 	p.tb.e.T.Helper()
 	if p.vector != nil {
 		var vector [][3]uint64
@@ -106,20 +106,20 @@ func (p *phone) subscribe(more string) {
 	p.readUntil("live")
 }
 
-func (p *phone) connect() {
+func (p *pagingClient) connect() {
 	p.tb.e.T.Helper()
 	p.conn = p.tb.e.Dial()
 	p.subscribe("")
 }
 
-func (p *phone) unsubscribe() {
+func (p *pagingClient) unsubscribe() {
 	p.tb.e.T.Helper()
 	p.conn.Send(`{"op":"unsub","subject":"%s*"}`, p.prefix)
 	p.readUntil("unsubbed")
 }
 
-// more loads the next page, and calls meanwhile before it has arrived.
-func (p *phone) more(meanwhile func()) {
+// more loads the next page. It calls meanwhile before the client has applied the page.
+func (p *pagingClient) more(meanwhile func()) {
 	t := p.tb.e.T
 	t.Helper()
 	if p.next == "" {
@@ -127,7 +127,7 @@ func (p *phone) more(meanwhile func()) {
 	}
 	asked := maps.Clone(p.vector)
 	resp, body := p.tb.e.Get(fmt.Sprintf("/state?subject=%s*&order=%s&limit=%d&filter=%s&after=%s", p.prefix, p.order, p.limit, url.QueryEscape(p.filter), p.next))
-	var page []phoneFrame
+	var page []pagingFrame
 	if err := json.Unmarshal([]byte(body), &page); err != nil {
 		t.Fatal(body)
 	}
@@ -140,8 +140,8 @@ func (p *phone) more(meanwhile func()) {
 	p.subscribe(`,"continues":true`)
 }
 
-// wrong returns a row that the phone has wrong, or lacks.
-func (p *phone) wrong() string {
+// wrong describes a row that the client lacks or has a stale value for. It returns "" if there is none.
+func (p *pagingClient) wrong() string {
 	for subject, value := range p.rows {
 		if p.tb.rows[subject].value != value {
 			return subject
@@ -155,8 +155,8 @@ func (p *phone) wrong() string {
 	return ""
 }
 
-// Phones load pages, leave and come back, while keys change and the node loses its cache and its deletions.
-// They get nothing beyond their pages, and hold what is true within them.
+// Clients load pages, disconnect and resume, while keys change and the node loses its cache and its tombstones.
+// They must get nothing outside their pages, and have the current records within them.
 func TestWithinAgainstTheTable(t *testing.T) {
 	for seed := range uint64(36) {
 		r := rand.New(rand.NewPCG(seed, 56))
@@ -168,7 +168,7 @@ func TestWithinAgainstTheTable(t *testing.T) {
 			}
 		}
 		write(200)
-		p := &phone{
+		p := &pagingClient{
 			tb: tb, limit: 1 + r.IntN(12), prefix: []string{"/orders/", "/orders/b/"}[r.IntN(2)],
 			order: []string{"key", "-key", "-changed"}[seed%3], filter: []string{"", "n=true"}[seed/3%2],
 		}
@@ -178,7 +178,8 @@ func TestWithinAgainstTheTable(t *testing.T) {
 			switch r.IntN(4) {
 			case 0:
 				write(changes)
-				for p.wrong() != "" { // a change that never comes fails the read
+				// If an expected change never arrives, the read times out and fails the test.
+				for p.wrong() != "" {
 					p.readUntil("msg")
 				}
 			case 1:
@@ -201,7 +202,8 @@ func TestWithinAgainstTheTable(t *testing.T) {
 	}
 }
 
-// After a new snapshot of the table, a page of 20 used to resume with every row.
+// After every row of a table was rewritten, a client with a page of 20 must get a new first page, not every
+// changed row.
 func TestResumeWithinCostsAPage(t *testing.T) {
 	for _, order := range []string{"key", "-key", "-changed"} {
 		for _, isCached := range []bool{true, false} {
@@ -212,7 +214,7 @@ func TestResumeWithinCostsAPage(t *testing.T) {
 				}
 			}
 			snapshot("1")
-			p := &phone{tb: tb, prefix: "/orders/", order: order, limit: 20}
+			p := &pagingClient{tb: tb, prefix: "/orders/", order: order, limit: 20}
 			p.connect()
 			p.unsubscribe()
 			snapshot("2")
@@ -228,14 +230,15 @@ func TestResumeWithinCostsAPage(t *testing.T) {
 	}
 }
 
-// A doubt is about clients that were away. One that only loads a page keeps its pages.
-func TestPageIsAddedDespiteADoubt(t *testing.T) {
+// A resync point concerns only clients that were disconnected. A client that resubscribes just to add a page
+// keeps its pages.
+func TestPageIsAddedDespiteAResyncPoint(t *testing.T) {
 	tb := newTable(t, 1)
 	for i := range 30 {
 		tb.put(fmt.Sprint(i), "1")
 	}
 	tb.e.Node.Doubts = true
-	p := &phone{tb: tb, prefix: "/orders/", order: "key", limit: 5}
+	p := &pagingClient{tb: tb, prefix: "/orders/", order: "key", limit: 5}
 	p.connect()
 	p.more(func() {})
 	if !p.recovered || len(p.rows) != 10 {

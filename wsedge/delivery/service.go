@@ -36,20 +36,20 @@ import (
 type Service struct {
 	Config
 
-	hub        hub
-	wheel      wheel
-	shards     []*shard
-	replays    *fairsem.Turns[rights.User] // one for each replay that reads from Kafka
-	replayPace *limits.ReplayRate
-	rarely     zerolog.Logger // for replays that keep failing: a line a minute
-	frames     *frameCache
-	lists      *listQueue
-	outdatings outdatings
+	hub           hub
+	wheel         wheel
+	shards        []*shard
+	replays       *fairsem.Turns[rights.User] // one for each replay that reads from Kafka
+	replayPace    *limits.ReplayRate
+	rarely        zerolog.Logger // for replays that keep failing: a line a minute
+	frames        *frameCache
+	lists         *listScheduler
+	invalidations invalidations
 
 	Deflated native.Deflated // counts what compression saves
 
 	turns         atomic.Uint64 // assigns subscribers to shards in turn
-	waiting       rights.Budget // see waiting.go
+	replayQuota   rights.Budget // see replay_quota.go
 	replaying     atomic.Int64  // cursors that get records from Kafka, or wait for them
 	subscriptions atomic.Int64
 	slowCloses    atomic.Int64
@@ -123,7 +123,7 @@ func New(cfg Config) *Service {
 		Config:     cfg,
 		replays:    fairsem.New[rights.User](cfg.Limits.Replays),
 		replayPace: limits.NewReplayRate(cfg.Limits.ReplayBytes, mono.Now),
-		lists:      newListQueue(),
+		lists:      newListScheduler(),
 		frames:     newFrameCache(frameCacheBytes),
 		rarely:     cfg.Log.Sample(&zerolog.BurstSampler{Burst: 1, Period: time.Minute}),
 	}

@@ -14,25 +14,27 @@ import (
 	"github.com/tidewire/tidewire/wsedge/protocol"
 )
 
-// A subscription with state starts with the newest record of each key. The client holds these
-// records, and each later one replaces that of its key.
+// A subscription with state, or list, starts with a snapshot: the newest record of each key. The client keeps
+// these records, and each later record replaces the one with its key.
 //
-// Such a subscription differs from others in what its replays read: the node's list of newest
-// records, never the whole log. Kafka may have removed the tombstone of a key that the client
-// holds, while the list names deleted keys. The list is in the order of positions. So the client
-// has everything up to the last record that it got, and at the list's end the cursor joins the cache.
+// Unlike other subscriptions, it never catches up by reading the Kafka log, because compaction may have removed
+// the tombstone of a key that the client still has. Its replays query the node's index of newest records
+// instead, which also knows deleted keys. The result is in position order. So a client that is interrupted has
+// everything up to the last record that it received, and at the end of the result the cursor continues in the
+// record cache.
 
-// maxStateKeys is how many keys a subscription may start with.
+// maxStateKeys limits the keys in the initial snapshot of a subscription.
 const maxStateKeys = 100_000
 
-// gapState is the reason of a gap after which the client gets the whole state again.
+// gapState is the gap reason that tells a client to discard its records, because a full snapshot follows.
 const gapState = "state"
 
-// stateLost ends a subscription that cannot continue from what its client holds. The client
-// subscribes again, and the answer says what follows.
+// stateLost ends a subscription that cannot continue from what its client has. The client then subscribes
+// again, and the answer tells it whether changes or a full snapshot follow.
 var stateLost = protocol.Wrapped{End: gapState}
 
-// openState is open for a subscription with state.
+// openState finds where a subscription with state starts. If a resume is no longer possible, it falls back to a
+// full snapshot, unless the client asked for a strict resume.
 func (svc *Service) openState(ctx context.Context, op *protocol.Op, view bridge.TopicView) (*Opening, *protocol.Error) {
 	if op.Subject.Kind == protocol.NullSubject {
 		return nil, errKeyless
@@ -56,38 +58,39 @@ func (svc *Service) openState(ctx context.Context, op *protocol.Op, view bridge.
 		}
 	}
 	if err != nil {
-		return nil, refuseState(err)
+		return nil, stateError(err)
 	}
 	return o, nil
 }
 
-// stateAfter finds where to start for a client that holds the state at its positions. If they are
-// nil, it holds nothing.
+// stateAfter finds where each partition starts for a client that has the state up to positions. If positions is
+// nil, the client has nothing and gets a full snapshot.
 func (svc *Service) stateAfter(ctx context.Context, op *protocol.Op, view bridge.TopicView, partitions []int32, positions []resolved) (*Opening, error) {
 	if positions != nil && op.Gap != "" {
 		return nil, bridge.ErrStateForgotten
 	}
 	var held map[int32]bridge.Position
-	// A client that has not left this node since it got the state would have been told of any doubt.
-	if positions != nil && (op.Since == 0 || svc.outdatings.since(op.Subject.Topic, op.Since)) {
+	// The query must check the client's positions against the state's resync points, unless the client has
+	// stayed connected to this node and the topic has had no invalidation since it subscribed.
+	if positions != nil && (op.Since == 0 || svc.invalidations.since(op.Subject.Topic, op.Since)) {
 		held = make(map[int32]bridge.Position, len(op.Resume))
 		for _, at := range op.Resume {
 			held[at.Partition] = at.Position
 		}
 	}
 	o, records := &Opening{within: op.Held}, 0
-	budget := budgetOf(op)
+	limit := resumeLimitOf(op)
 	var first *bridge.State
 	for i, p := range partitions {
 		st := start{partition: p, log: svc.Cache.Log(op.Subject.Topic, p), from: fromReplay}
 		if positions != nil && !svc.resumeState(&st, positions[i], view) {
 			return nil, bridge.ErrStateForgotten
 		}
-		budget.limit(&st)
+		limit.apply(&st)
 		q := stateQuery(&op.Subject, p, st.pos)
 		q.Within = op.Held
-		q.Most, q.Held, q.Cached, q.With, q.Borrow = budget.mostKeys(records), held, st.from != fromReplay, first, true
-		state, err := svc.find(ctx, q, records)
+		q.Most, q.Held, q.Cached, q.With, q.Borrow = limit.maxKeys(records), held, st.from != fromReplay, first, true
+		state, err := svc.queryState(ctx, q, records)
 		if err != nil {
 			return nil, err
 		}
@@ -96,8 +99,11 @@ func (svc *Service) stateAfter(ctx context.Context, op *protocol.Op, view bridge
 		}
 		if !q.Cached {
 			if q.After == (bridge.Position{}) {
-				if st.whole = state.Head; positions != nil && op.NoLive && op.Since == 0 && state.Len() > 0 {
-					return nil, bridge.ErrStateForgotten // it may have left before its first record
+				if st.snapshotHead = state.Head; positions != nil && op.NoLive && op.Since == 0 && state.Len() > 0 {
+					// This client gets no `live` message, and would take a successful resume for a complete
+					// snapshot. But it may have disconnected before it received the first record of this
+					// partition.
+					return nil, bridge.ErrStateForgotten
 				}
 			}
 			if records += state.Len(); state.Len() > 0 {
@@ -106,44 +112,48 @@ func (svc *Service) stateAfter(ctx context.Context, op *protocol.Op, view bridge
 				st.startAfter(state.Head)
 			}
 		}
-		if budget.isSpent(records) {
+		if limit.isExceeded(records) {
 			return nil, bridge.ErrTooManyKeys
 		}
 		st.skipQuiet(&op.Subject)
 		o.starts = append(o.starts, st)
 	}
-	place := placeOf(records)
+	priority := listPriority(records)
 	for i := range o.starts {
-		o.starts[i].place = place
+		o.starts[i].priority = priority
 	}
 	return o, nil
 }
 
-// resumeState sets the start of a partition for a client that holds the state at a position. It
-// returns false if it is not known what has changed since.
+// resumeState sets the start of one partition for a resuming client. It returns false if the node cannot tell
+// what has changed since the client's position.
 func (svc *Service) resumeState(st *start, client resolved, view bridge.TopicView) bool {
 	at, how := client.at, &client.how
 	if at == (bridge.Position{}) {
-		// The client has nothing of this partition, so its list would name no deleted keys. But
-		// after a topic has grown, the client may hold one of them from another partition.
+		// The client has nothing from this partition, so it would get a snapshot without tombstones. That is
+		// wrong if keys have moved between partitions, since the client may have a deleted key from another
+		// one.
 		return !view.Scattered
 	}
 	svc.Resumes.WithLabelValues(outcome(how)).Inc()
 	st.pos = at
 	switch {
-	case at.Epoch == 0: // the record is older than the cluster, and so may be deletions after it
+	// The client's last record predates the cluster, which may therefore have missed later tombstones.
+	case at.Epoch == 0:
 		return false
 	case how.Verdict == bridge.FromCache && !how.Filled:
-		// Not how.At: it may be in a topic that was created again, which lacks the client's keys.
+		// The start is at, not how.At. The latter may lie in a re-created topic, which no longer has the
+		// client's keys.
 		st.startAfter(at)
 	case how.Verdict == bridge.Lost:
-		return how.Reason == bridge.ReasonUnreadable // a new client would not get those records either
+		// Unreadable records are no reason to resync, because a full snapshot would lack them too.
+		return how.Reason == bridge.ReasonUnreadable
 	}
 	return true
 }
 
-// startAfter starts after the position at which a client holds the state: in the cache, if that has
-// all later changes.
+// startAfter makes the subscription start after a position. It reads from the record cache if that has every
+// later change.
 func (st *start) startAfter(at bridge.Position) {
 	st.pos = at
 	if index, ok := seekState(st.log, at); ok {
@@ -151,23 +161,23 @@ func (st *start) startAfter(at bridge.Position) {
 	}
 }
 
-// seekState is Log.Seek for a client that holds the state at a position. If records after that
-// position are lost, the cache does not show which of the client's records are outdated. The node's
-// list does.
+// seekState is Log.Seek for a subscription with state. It also fails if the cache has a gap after the position,
+// because only the index can then tell which of the client's records are stale.
 func seekState(l *cache.Log, at bridge.Position) (cache.Index, bool) {
 	if at.Epoch == 0 && at.Seqno > 0 {
-		return 0, false // the cluster began after this record, perhaps long after
+		// The cluster started to consume after this record, so the cache may lack the changes in between.
+		return 0, false
 	}
 	index, ok := l.Seek(at)
-	return index, ok && !slices.ContainsFunc(l.Gaps(index), loses)
+	return index, ok && !slices.ContainsFunc(l.Gaps(index), losesState)
 }
 
-// loses reports whether records are lost that a client with state may hold. One that cannot be read
-// is not part of a state.
-func loses(g cache.Gap) bool { return g.Reason != bridge.ReasonUnreadable }
+// losesState reports whether a gap may hide changes to the state. Unreadable records do not count, because they
+// are never part of a state.
+func losesState(g cache.Gap) bool { return g.Reason != bridge.ReasonUnreadable }
 
-// stateQuery selects the records of a subject in one partition that a client lacks if it holds the
-// state at a position.
+// stateQuery returns the query for the keys of a subject that have changed in one partition after a position.
+// The zero position selects all keys.
 func stateQuery(subject *protocol.Subject, partition int32, after bridge.Position) bridge.StateQuery {
 	return bridge.StateQuery{
 		TP:  bridge.TopicPartition{Topic: subject.Topic, Partition: partition},
@@ -175,11 +185,11 @@ func stateQuery(subject *protocol.Subject, partition int32, after bridge.Positio
 	}
 }
 
-// A liveObserver is a SubscriptionWrapper that is called when its subscription is live. The client
-// may have to subscribe again then.
+// A liveObserver is a SubscriptionWrapper that wants to know when its subscription has caught up. Its result
+// can tell the client to subscribe again.
 type liveObserver interface{ Live() protocol.Wrapped }
 
-// afterLive is called when a subscription is live. Subscriber.mu is held.
+// afterLive notifies the subscription's protocol that it has caught up. The caller holds Subscriber.mu.
 func (s *Subscriber) afterLive(sub *Subscription) {
 	if t, ok := sub.wrapper.(liveObserver); ok {
 		if d := t.Live(); d.End != "" {
@@ -188,24 +198,27 @@ func (s *Subscriber) afterLive(sub *Subscription) {
 	}
 }
 
-// maxListWait is how long a long list is kept for a client that does not read. It keeps old parts of the
-// index in memory, more with each change.
+// maxListWait is how long a replay keeps a long query result while it waits for a slow client. The result pins
+// an old version of the index, which costs more memory with every change.
 const maxListWait = 30 * time.Second
 
-// beginWithList is begin, and takes the list that the replay has got. Nil: it must ask for one.
+// beginWithList waits as begin does, and returns the query result that the replay was created with. It returns
+// nil if there was none or if it has expired, and the caller must then query again.
 func (r *replay) beginWithList() (_ *bridge.State, end func(), err error) {
 	var list atomic.Pointer[bridge.State]
 	list.Store(r.list)
-	r.list = nil // once it is read it may take megabytes, and the replay may then wait for its client
-	if r.lists.place == 0 {
+	// The replay drops its reference, because a list that has been read can take megabytes while the client is
+	// slow.
+	r.list = nil
+	if r.lists.priority == 0 {
 		defer time.AfterFunc(maxListWait, func() { list.Store(nil) }).Stop()
 	}
 	end, err = r.begin()
 	return list.Load(), end, err
 }
 
-// replayState replays the newest record of each key that the client lacks. It returns nil when the
-// cursor has joined the cache.
+// replayState sends the newest record of each key that the client lacks. It returns nil once the cursor has
+// switched to the record cache.
 func (r *replay) replayState() error {
 	list, end, err := r.beginWithList()
 	if err != nil {
@@ -214,14 +227,14 @@ func (r *replay) replayState() error {
 	defer end()
 	if list == nil {
 		q := stateQuery(&r.c.sub.Subject, r.tp.Partition, r.at)
-		q.Whole, q.Again, q.Borrow = r.whole, true, true
+		q.Whole, q.Again, q.Borrow = r.snapshotHead, true, true
 		if pages := r.c.sub.pages; pages != nil {
 			q.Within = pages.keys
 		}
 		if list, err = r.nextList(q); err != nil {
 			return err
 		}
-		r.passedOver = r.passedOver || list.Hidden != bridge.Position{}
+		r.skippedConflict = r.skippedConflict || list.Hidden != bridge.Position{}
 	}
 	if list.Len() > largeList {
 		err = r.readLarge(list)
@@ -231,40 +244,43 @@ func (r *replay) replayState() error {
 	if err != nil {
 		return err
 	}
-	// Not earlier: a cache that was filled from Kafka may lack deletions that the list has.
+	// The cursor switches to the cache only after the whole list. A cache that was filled from a compacted
+	// topic may lack tombstones that the list has.
 	if !r.join() {
 		return errNotYet
 	}
 	return nil
 }
 
-var errGivesWay = errors.New("others wait while the client reads a large list slowly")
+var errYielded = errors.New("others wait while the client reads a large list slowly")
 
-// readLarge reads a large list in one of the turns for those. If its client is slow and others wait, it
-// ends early, and the next attempt queues for the rest. A smaller share for each user would not do: there
-// may be more slow phones than turns.
+// readLarge reads a large list under one of the maxLargeLists permits. If the client is slow and other lists
+// are waiting, it stops with errYielded, and the next attempt queues again for the remainder. A per-user quota
+// alone would not help, because there may be more slow users than permits.
 func (r *replay) readLarge(list *bridge.State) error {
 	svc := r.s.svc
-	r.lists.giveTurn()
+	r.lists.release()
 	end, err := svc.lists.large.Take(r.ctx, r.lists.who, svc.replayWaits)
 	if err != nil {
 		return err
 	}
 	defer end()
-	var waited time.Duration // only for the client: on a busy node, lists are to finish one after the other
-	return r.lists.read(r.ctx, list, func(run bridge.Replayed) error {
+	// waited counts only the time spent on the client, not on the queue. So on a busy node lists finish one
+	// after the other instead of preempting each other.
+	var waited time.Duration
+	return r.lists.read(r.ctx, list, func(batch bridge.Replayed) error {
 		begun := time.Now()
-		if err := r.emit(run); err != nil || run.At == list.Head {
+		if err := r.emit(batch); err != nil || batch.At == list.Head {
 			return err
 		}
-		if waited += time.Since(begun); waited >= largePatience && svc.lists.large.Wanted(r.lists.who) {
-			return errGivesWay
+		if waited += time.Since(begun); waited >= yieldAfter && svc.lists.large.Wanted(r.lists.who) {
+			return errYielded
 		}
 		return nil
 	})
 }
 
-// isStateLost reports whether an error of State means that a subscription cannot continue.
+// isStateLost reports whether an error of Backend.State means that the client must subscribe again.
 func isStateLost(err error) bool {
 	var none *bridge.NoStateError
 	return errors.Is(err, bridge.ErrStateForgotten) || errors.Is(err, bridge.ErrTooManyKeys) || errors.As(err, &none)
@@ -272,8 +288,8 @@ func isStateLost(err error) bool {
 
 var errKeyless = &protocol.Error{Code: protocol.CodeBadSubject, Message: "records without a key have no state: name a key or a pattern"}
 
-// refuseState makes an answer from an error of State.
-func refuseState(err error) *protocol.Error {
+// stateError converts an error of Backend.State into the error for the client.
+func stateError(err error) *protocol.Error {
 	var none *bridge.NoStateError
 	switch {
 	case errors.As(err, &none):

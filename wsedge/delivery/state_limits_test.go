@@ -16,7 +16,7 @@ import (
 	"github.com/tidewire/tidewire/wsedge/internal/edgetest"
 )
 
-// GET /state counts in the rate of an address's requests.
+// GET /state counts towards the request rate limit of the client's address.
 func TestStateRequestsHaveARate(t *testing.T) {
 	simnet.Bubble(t, func(t *testing.T) {
 		e := edgetest.NewWithState(t, cache.Config{}, func(c *wsedge.Config) { c.Limits.Frames = 5 })
@@ -101,7 +101,8 @@ func TestStateInTheAuditLog(t *testing.T) {
 	tokens.Give(t, "a", "alice", time.Hour, "/orders/7/*", "/one/*")
 	c := e.DialAs("a")
 	var want []string
-	step := func(line string) { // one at a time, because requests could swap their lines
+	// The requests are sequential, because concurrent ones could be logged in either order.
+	step := func(line string) {
 		t.Helper()
 		want = append(want, line)
 		if got := noted(len(want)); !slices.Equal(got, want) {

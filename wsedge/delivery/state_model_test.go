@@ -19,10 +19,10 @@ import (
 	"github.com/tidewire/tidewire/wsedge/protocol"
 )
 
-// Writers put and delete keys while everything fails that can: the cache is too small or empty,
-// deletions are forgotten, Kafka is unavailable, the topic is created again; clients are slow,
-// disconnect at any point, resume or start again. What each client gets is compared with what was
-// written, record by record, and its state at each `live` and at the end.
+// Writers put and delete keys under every fault there is: the cache is too small or empty, tombstones are
+// forgotten, Kafka is unavailable, the topic is re-created, and clients are slow, disconnect at any point,
+// resume or start over. Each record that a client gets is compared with what was written, and so is its whole
+// state at each `live` and at the end.
 func TestStateModel(t *testing.T) {
 	simnet.Seeds(t, 12, func(t *testing.T, seed uint64) { newStateModel(t, seed).run() })
 }
@@ -33,8 +33,8 @@ const modelPartitions = 2
 type written struct {
 	pos   bridge.Position
 	key   string
-	value string // empty: deleted
-	lost  bool   // Kafka was truncated
+	value string // empty for a tombstone
+	lost  bool   // whether a truncation of the log has removed it
 }
 
 type stateModel struct {
@@ -125,7 +125,8 @@ func (m *stateModel) run() {
 	for _, c := range m.clients {
 		c.stall(false)
 	}
-	time.Sleep(5 * time.Second) // for those that lose their right only now
+	// This gives clients whose permission was just removed the time to notice.
+	time.Sleep(5 * time.Second)
 	for _, c := range m.clients {
 		if c.conn() == nil || c.is(&c.barred) {
 			c.cut()
@@ -137,7 +138,7 @@ func (m *stateModel) run() {
 	for _, c := range m.clients {
 		m.mu.Lock()
 		if want := m.state(c); !c.live || fmt.Sprint(want) != fmt.Sprint(c.held) {
-			m.t.Errorf("%s (live: %v) holds %v, want %v", &c.subject, c.live, placesOf(c.held), placesOf(want))
+			m.t.Errorf("%s (live: %v) holds %v, want %v", &c.subject, c.live, positionsOf(c.held), positionsOf(want))
 		}
 		m.mu.Unlock()
 		c.cut()
@@ -148,7 +149,7 @@ func (m *stateModel) run() {
 	m.t.Logf("%d times live, %d times from the start, %d times without the right, %d lists, %d reads", m.lives, m.anew, m.barred, m.e.Node.Lists, m.e.Node.StateReads)
 }
 
-func placesOf(held map[string]written) string {
+func positionsOf(held map[string]written) string {
 	var s []string
 	for subject, w := range held {
 		s = append(s, fmt.Sprint(subject, w.pos))
@@ -163,7 +164,7 @@ func (m *stateModel) away(down bool) {
 	m.e.Node.Unlock()
 }
 
-// truncate makes Kafka lose the newest records, or all: as after the topic was created again.
+// truncate makes Kafka lose a partition's newest records, or all of them, as when the topic is re-created.
 func (m *stateModel) truncate(p int32) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -209,8 +210,8 @@ func (m *stateModel) newest(s *protocol.Subject) map[string]written {
 	return newest
 }
 
-// state returns what a client should hold: the newest records without the deleted ones, and without
-// those that do not fit. mu is held.
+// state returns what a client should have: the newest record of each key, except for tombstones and records
+// that do not match its filter. The caller holds mu.
 func (m *stateModel) state(c *modelClient) map[string]written {
 	newest := m.newest(&c.subject)
 	for subject, w := range newest {
@@ -231,7 +232,7 @@ type modelClient struct {
 	// Guarded by m.mu.
 	c       *edgetest.Client
 	stalled bool
-	barred  bool // it has lost the right to its subject
+	barred  bool // whether it has lost the permission for its subject
 	live    bool
 	held    map[string]written
 	vector  map[int32]bridge.Position
@@ -261,7 +262,7 @@ func (c *modelClient) stall(yes bool) {
 	c.m.mu.Unlock()
 }
 
-// act does one of the things that a client may do.
+// act performs one random client action.
 func (c *modelClient) act() {
 	rng := c.m.rng
 	synctest.Wait() // its reader may be about to connect again
@@ -352,7 +353,8 @@ func (c *modelClient) subscribe(conn *edgetest.Client) {
 	c.send(conn, `{"op":"sub","subject":%q,"state":true,"filter":%q,"conflate_ms":%d%s}`, c.subject.String(), c.filter, c.conflate, resume)
 }
 
-// take checks a message against the model. It reports whether to subscribe again. m.mu is held.
+// take checks a message against the model, and reports whether the client must subscribe again. The caller
+// holds m.mu.
 func (c *modelClient) take(msg *edgetest.Message) (again bool) {
 	m := c.m
 	switch msg.Op {
@@ -414,9 +416,8 @@ func (c *modelClient) take(msg *edgetest.Message) (again bool) {
 
 func (w *written) partition() int32 { return bridge.PartitionFor([]byte(w.key), modelPartitions) }
 
-// lacks reports whether a live client lacks a key that existed when it subscribed. need was the
-// key's newest record then. A later record may stand for it, or may have removed the key. m.mu is
-// held.
+// lacks reports whether a live client is missing a key that existed when it subscribed. need was the key's
+// newest record at that time; a later record may have replaced or deleted it. The caller holds m.mu.
 func (c *modelClient) lacks(need, held *written) bool {
 	for _, w := range c.m.log[need.partition()] {
 		if w.key == need.key && !need.pos.After(w.pos) && (w.lost || w.pos == held.pos || held.key == "" && !c.wants(&w)) {
@@ -426,8 +427,8 @@ func (c *modelClient) lacks(need, held *written) bool {
 	return true
 }
 
-// replaced reports whether there was a newer record of the same key. If Kafka has lost that, the
-// client has to start again. mu is held.
+// replaced reports whether a newer record of the same key was written. If Kafka has since lost that record, the
+// client has to resync. The caller holds mu.
 func (m *stateModel) replaced(p int32, i int) bool {
 	return slices.ContainsFunc(m.log[p][i+1:], func(w written) bool { return w.key == m.log[p][i].key })
 }

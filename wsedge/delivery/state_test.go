@@ -54,12 +54,13 @@ func textOf(vector map[int32]bridge.Position) string {
 	return string(native.AppendVector(nil, v))
 }
 
-// A key that changes while a client loads its state is there at `live`, although its old record
-// never comes.
+// A key that changes while a client loads its snapshot is present by `live`, although its old record is never
+// sent.
 func TestLiveHasKeysThatHaveJustChanged(t *testing.T) {
 	const keys = 9
 	change := func(n *edgetest.Node) {
-		for range 40 { // more than a turn sends, so that `live` could come between them
+		// This is more than one flush sends, so `live` could wrongly come in between.
+		for range 40 {
 			n.Put("orders", 0, []byte("1"), []byte(strings.Repeat("x", 16<<10)))
 		}
 		n.Put("orders", 0, []byte("0"), edgetest.Value(100))
@@ -95,7 +96,7 @@ func TestLiveHasKeysThatHaveJustChanged(t *testing.T) {
 	}
 }
 
-// What a client gets when it resumes, by its position and what the node still knows.
+// The outcome of a resume depends on the client's position and on what the node still knows.
 func TestStateResumed(t *testing.T) {
 	const whole = "/orders/0 /orders/1 /orders/3 /orders/old"
 	for _, tt := range []struct {
@@ -126,7 +127,8 @@ func TestStateResumed(t *testing.T) {
 				tt.meanwhile(e.Node)
 			}
 			c, h := e.Dial(), &edgetest.Holder{Held: map[string]string{"/orders/2": "gone"}}
-			if tt.vector == `[[0,0,0]]` { // such a client has got nothing
+			// A client with the zero vector has received nothing.
+			if tt.vector == `[[0,0,0]]` {
 				clear(h.Held)
 			}
 			c.Send(`{"op":"sub","subject":"/orders/*","state":true,"resume":%s}`, tt.vector)
@@ -191,8 +193,8 @@ func TestStateLost(t *testing.T) {
 	}
 }
 
-// A slow client reads a long list in pieces. It does not matter that deletions before the list are
-// forgotten. Otherwise the client would start again and again, and never be live.
+// A slow client reads a long list in several attempts. Tombstones from before its snapshot may be forgotten in
+// the meantime, and that must not force a resync, or the client would start over for ever.
 func TestStateOfASlowClient(t *testing.T) {
 	simnet.Bubble(t, func(t *testing.T) {
 		e := edgetest.NewWithState(t, cache.Config{}, nil)

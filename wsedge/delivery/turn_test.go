@@ -80,7 +80,7 @@ func TestOthersHaveTurnsWhileFramesAreMade(t *testing.T) {
 // them again.
 func TestATurnTestsWhatAWorkerKeeps(t *testing.T) {
 	r := newRoom(t)
-	for range 10 * judgedRecords {
+	for range 10 * cachedRecords {
 		r.put("k")
 	}
 	wish, err := filter.Parse("state=open")
@@ -104,7 +104,7 @@ func TestATurnTestsWhatAWorkerKeeps(t *testing.T) {
 	f.most = turnBytes
 	all := r.log.ReadAll(0, turnBytes)
 	next := f.chunkFrames((*sub.cursors.Load())[0], all)
-	if all.Count() < 2*judgedRecords || next < judgedRecords/2 || next > judgedRecords {
+	if all.Count() < 2*cachedRecords || next < cachedRecords/2 || next > cachedRecords {
 		t.Errorf("of %d records a turn tested %d", all.Count(), next)
 	}
 }

@@ -129,7 +129,7 @@ func (m *fair) enter() {
 		c.Hold() // the service's workers leave it alone
 	}
 	if m.r.IntN(2) == 0 {
-		g.wish = wishes[m.r.IntN(len(wishes))]
+		g.wish = modelFilters[m.r.IntN(len(modelFilters))]
 		if m.r.IntN(2) == 0 {
 			g.list = make(map[string]string)
 		}
@@ -211,7 +211,7 @@ func (m *fair) put() {
 	m.mu.Lock()
 	m.records[topic] = append(m.records[topic], r)
 	m.mu.Unlock()
-	m.judge(fmt.Sprint(topic, r.Offset), value)
+	m.recordMatches(fmt.Sprint(topic, r.Offset), value)
 	m.append(topic, r)
 }
 

@@ -14,17 +14,18 @@ import (
 	"github.com/tidewire/tidewire/wsedge/protocol"
 )
 
-// twelve has a list of one record in each of twelve partitions. read is called before each is read.
-type twelve struct {
+// twelvePartitions is a backend whose list has one record in each of twelve partitions. It calls read before it
+// reads a partition.
+type twelvePartitions struct {
 	oneTopic
 	read func(ctx context.Context, partition int32, beforeFetch func(context.Context) error) error
 }
 
-func (twelve) Topic(string) (bridge.TopicView, bool) {
+func (twelvePartitions) Topic(string) (bridge.TopicView, bool) {
 	return bridge.TopicView{Partitions: 12, Exposed: true, State: true}, true
 }
 
-func (b twelve) State(_ context.Context, q bridge.StateQuery) (*bridge.State, error) {
+func (b twelvePartitions) State(_ context.Context, q bridge.StateQuery) (*bridge.State, error) {
 	at := bridge.Position{Epoch: 1, Seqno: 1}
 	return bridge.NewState(q.TP, bridge.TopicID{}, at, []bridge.Position{at}, func(ctx context.Context, before func(context.Context) error, emit func(bridge.Replayed) error) error {
 		if err := b.read(ctx, q.TP.Partition, before); err != nil {
@@ -35,20 +36,21 @@ func (b twelve) State(_ context.Context, q bridge.StateQuery) (*bridge.State, er
 	}), nil
 }
 
-// The partitions of a short list reach the client in one write. One that has to wait keeps no other waiting.
-func TestConvoy(t *testing.T) {
+// All partitions of a short list reach the client in one write. If one partition has to wait, the others are
+// not delayed.
+func TestReplayGroup(t *testing.T) {
 	const slow = 3
 	for _, test := range []struct {
 		waitsFor string
-		early    time.Duration // by then the client has the other partitions
-	}{{"nothing", maxTurn - 1}, {"Kafka", maxTurn - 1}, {"another attempt", maxTurn - 1}, {"its disk", 2*maxTurn - 1}} {
+		early    time.Duration // the time by which the client has the other partitions
+	}{{"nothing", maxPermitTime - 1}, {"Kafka", maxPermitTime - 1}, {"another attempt", maxPermitTime - 1}, {"its disk", 2*maxPermitTime - 1}} {
 		synctest.Test(t, func(t *testing.T) {
 			r := newRoom(t)
 			for p := range int32(12) {
 				r.svc.Cache.Log("t", p).Reset(bridge.Position{Epoch: 1, Seqno: 1})
 			}
 			free, failed := r.svc.lists.free, false
-			r.svc.Backend = twelve{read: func(ctx context.Context, partition int32, beforeFetch func(context.Context) error) (err error) {
+			r.svc.Backend = twelvePartitions{read: func(ctx context.Context, partition int32, beforeFetch func(context.Context) error) (err error) {
 				switch time.Sleep(time.Microsecond); {
 				case partition != slow || test.waitsFor == "nothing":
 					return nil

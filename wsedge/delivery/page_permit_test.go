@@ -14,13 +14,14 @@ import (
 	"github.com/tidewire/tidewire/wsedge/rights"
 )
 
-// farPager has a key in each partition. The records of the topic "far" take a minute to come from Kafka.
-type farPager struct {
+// slowKafkaPager has one key in each partition. The records of the topic "far" take a minute to come from
+// Kafka.
+type slowKafkaPager struct {
 	oneTopic
-	reading atomic.Int32 // pages that hold what they have read so far
+	reading atomic.Int32 // the pages that are keeping what they have read in memory
 }
 
-func (*farPager) StateKeys(_ context.Context, q bridge.KeyQuery) (*bridge.KeyList, error) {
+func (*slowKafkaPager) StateKeys(_ context.Context, q bridge.KeyQuery) (*bridge.KeyList, error) {
 	list := &bridge.KeyList{Parts: make([]bridge.ListedPart, len(q.Partitions))}
 	for i := range q.Partitions {
 		list.Keys = append(list.Keys, bridge.ListedKey{Key: []byte{byte(i)}, Part: i})
@@ -28,7 +29,7 @@ func (*farPager) StateKeys(_ context.Context, q bridge.KeyQuery) (*bridge.KeyLis
 	return list, nil
 }
 
-func (p *farPager) StateOfKeys(ctx context.Context, tp bridge.TopicPartition, keys [][]byte) (*bridge.State, error) {
+func (p *slowKafkaPager) StateOfKeys(ctx context.Context, tp bridge.TopicPartition, keys [][]byte) (*bridge.State, error) {
 	near, err := busyPager{}.StateOfKeys(ctx, tp, keys)
 	if tp.Topic != "far" {
 		return near, err
@@ -44,15 +45,15 @@ func (p *farPager) StateOfKeys(ctx context.Context, tp bridge.TopicPartition, ke
 	}), nil
 }
 
-// Many pages wait for a slow Kafka. They used to keep all turns from pages that need no Kafka.
+// Many pages wait for a slow Kafka. They must not hold the permits that pages need which are read locally.
 func TestPagesDoNotWaitForTheFetchesOfOthers(t *testing.T) {
 	for _, order := range []bridge.Order{bridge.ByKey, bridge.ByChange} {
 		synctest.Test(t, func(t *testing.T) {
-			svc, pager := newRoom(t).svc, new(farPager)
+			svc, pager := newRoom(t).svc, new(slowKafkaPager)
 			svc.Backend = pager
 			ask := func(ctx context.Context, user, topic string) {
 				subject := &protocol.Subject{Topic: topic, Kind: protocol.TopicPattern}
-				p, oe := svc.makePage(rights.WithUser(ctx, rights.User{Name: user}), subject, nil, protocol.Page{Limit: 5, Order: order}, bridge.TopicView{Partitions: 2})
+				p, oe := svc.buildPage(rights.WithUser(ctx, rights.User{Name: user}), subject, nil, protocol.Page{Limit: 5, Order: order}, bridge.TopicView{Partitions: 2})
 				if ctx.Err() == nil && (oe != nil || len(p.rows) != 2) {
 					t.Errorf("order %d, a page of %s: %+v, %v", order, topic, p, oe)
 				}

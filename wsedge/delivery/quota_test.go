@@ -26,7 +26,7 @@ func answer(c *edgetest.Client, subject, more string) string {
 	}
 }
 
-// One user's filters on the user's own subjects once used up the conditions of the whole topic.
+// One user's filters must not use up the limit on conditions for the whole topic.
 func TestOneUserLeavesConditionsForOthers(t *testing.T) {
 	e, tokens := edgetest.NewWithAuth(t, cache.Config{}, nil)
 	tokens.Give(t, "alice", "alice", 0, "/one/alice/*")
@@ -78,8 +78,8 @@ func TestOneUserLeavesConditionsForOthers(t *testing.T) {
 	fill(e.DialAs("alice"))
 }
 
-// A user's replays count whether they began with a resume or because the cache lost records. Neither
-// kind keeps other users from resuming.
+// A user's replays count towards the quota whether a resume or a cache eviction started them. Neither kind may
+// keep other users from resuming.
 func TestOneUserLeavesReplaysForOthers(t *testing.T) {
 	for _, resume := range []bool{true, false} {
 		t.Run(fmt.Sprint("resume=", resume), func(t *testing.T) {
@@ -117,8 +117,8 @@ func TestOneUserLeavesReplaysForOthers(t *testing.T) {
 	}
 }
 
-// However many connections a user has, half of the turns to read from Kafka are left for others.
-func TestOneUserLeavesTurnsForOthers(t *testing.T) {
+// However many connections a user has, half of the permits to read from Kafka remain for other users.
+func TestOneUserLeavesReplayPermitsForOthers(t *testing.T) {
 	const most, from = 4, `"resume":[[0,1,1]]`
 	e, tokens := edgetest.NewWithAuth(t, cache.Config{Budget: 64 << 10, SegmentBytes: 16 << 10}, func(c *wsedge.Config) {
 		c.Limits.Replays, c.Limits.ReplayBytes = most, 1 // no replay gets far

@@ -12,7 +12,7 @@ import (
 	"github.com/tidewire/tidewire/wsedge/internal/edgetest"
 )
 
-// winners has the partition that wins for each key that is in several.
+// winners is a fake bridge.Ranks. It maps each conflicting key to the partition that has its newest record.
 type winners struct{ sync.Map }
 
 func (*winners) Contested() bool { return true }
@@ -28,8 +28,8 @@ func (w *winners) Rank(partition int32, key []byte, _ bool) bridge.Rank {
 	return bridge.RankLoses
 }
 
-// withRivals returns an edge whose topic has two partitions.
-func withRivals(t *testing.T) (*edgetest.Edge, *winners) {
+// withConflicts returns a server whose topic has two partitions, and the fake that resolves their conflicts.
+func withConflicts(t *testing.T) (*edgetest.Edge, *winners) {
 	e, w := edgetest.NewWithState(t, cache.Config{}, nil), new(winners)
 	e.Node.SetTopic("orders", bridge.TopicView{Partitions: 2, Exposed: true, State: true, Scattered: true})
 	e.Node.Ranks = w
@@ -39,7 +39,7 @@ func withRivals(t *testing.T) (*edgetest.Edge, *winners) {
 // A client with state does not get a record whose key has a newer one in another partition. One without
 // state gets every record.
 func TestLosersAreNotSent(t *testing.T) {
-	e, w := withRivals(t)
+	e, w := withConflicts(t)
 	c, plain := e.Dial(), e.Dial()
 	c.Send(`{"op":"sub","subject":"/orders/*","state":true}`)
 	plain.Send(`{"op":"sub","subject":"/orders/*"}`)
@@ -53,11 +53,11 @@ func TestLosersAreNotSent(t *testing.T) {
 	}
 }
 
-// A key leaves a filter although the record before it in its partition did not match either: the client
-// has the key from another partition.
+// The client is told that a key no longer matches its filter even though the key's previous record in that
+// partition did not match either, because the client has the key from another partition.
 func TestKeyOfAnotherPartitionLeavesAFilter(t *testing.T) {
 	simnet.Bubble(t, func(t *testing.T) {
-		e, w := withRivals(t)
+		e, w := withConflicts(t)
 		c := e.Dial()
 		c.Send(`{"op":"sub","subject":"/orders/*","state":true,"filter":"state=open"}`)
 		new(edgetest.Holder).UntilLive(c)
@@ -71,11 +71,12 @@ func TestKeyOfAnotherPartitionLeavesAFilter(t *testing.T) {
 	})
 }
 
-// A key gets a newer record in another partition while the list is read, so the list leaves it out.
-// `live` waits for the newer one, also if that partition had caught up and waits for its interval.
+// A key gets a newer record in another partition while the snapshot is read, so the snapshot skips it. `live`
+// must wait for the newer record, even if that partition had caught up and is waiting for its conflation
+// interval.
 func TestLiveWaitsForTheWinner(t *testing.T) {
 	simnet.Bubble(t, func(t *testing.T) {
-		e, w := withRivals(t)
+		e, w := withConflicts(t)
 		e.Node.Put("orders", 0, []byte("a"), []byte("1"))
 		e.Node.OnStateRead = sync.OnceFunc(func() {
 			e.Node.Put("orders", 1, []byte("b"), []byte("2"))
@@ -91,15 +92,16 @@ func TestLiveWaitsForTheWinner(t *testing.T) {
 	})
 }
 
-// A conflated round leaves out a record for a newer one that came after the subscription. `live` waits
-// for that one, although the round takes several turns.
+// Conflation skips a record in favour of a newer one that arrived after the subscription began. `live` must
+// wait for the newer one, even though sending takes several flushes.
 func TestLiveWaitsForTheEndOfARound(t *testing.T) {
 	simnet.Bubble(t, func(t *testing.T) {
 		e, large := edgetest.NewWithState(t, cache.Config{}, nil), []byte(`"`+strings.Repeat("x", 300<<10)+`"`)
 		c, h := e.Dial(), &edgetest.Holder{Held: map[string]string{}}
 		c.Send(`{"op":"sub","subject":"/one/*"}`)
 		h.UntilLive(c)
-		for range 20 { // the client does not read, so the first round begins late
+		// The client does not read, so the first conflation pass starts late.
+		for range 20 {
 			e.Node.Put("one", 0, []byte("k"), large)
 		}
 		e.Node.Put("orders", 0, []byte("a"), []byte("1"))
@@ -117,8 +119,8 @@ func TestLiveWaitsForTheEndOfARound(t *testing.T) {
 	})
 }
 
-// Only those who may hold an outdated key subscribe again, and a subscription that is just being made
-// does not miss it.
+// Only the subscriptions that cover an invalidated key are ended, and one that is still being set up does not
+// miss the invalidation.
 func TestOutdatedKeys(t *testing.T) {
 	simnet.Bubble(t, func(t *testing.T) {
 		e := edgetest.NewWithState(t, cache.Config{}, nil)
@@ -154,8 +156,8 @@ func TestOutdatedKeys(t *testing.T) {
 	})
 }
 
-// A client whose keys are quiet learns now and then how far the topic is, or it would come back with a
-// position whose deletions are forgotten.
+// A client whose keys do not change still gets a newer position now and then. Otherwise it would resume from a
+// position whose tombstones the index has forgotten.
 func TestQuietStateGetsItsPosition(t *testing.T) {
 	simnet.Bubble(t, func(t *testing.T) {
 		e := edgetest.NewWithState(t, cache.Config{}, nil)

@@ -2,31 +2,33 @@ package delivery
 
 import "sync"
 
-// A state may change without a record, as when retention removes a key. The protocol has no position
-// for that, so those who may hold the key subscribe again, and get the whole state.
+// A state can change without a new record, as when retention removes a key. The protocol has no position for
+// such a change, so the node invalidates the subscriptions that may have the key. Their clients subscribe again
+// and get a full snapshot.
 
-// outdatings numbers such changes, so that a subscription which is just being made misses none.
-type outdatings struct {
+// invalidations gives each invalidation a sequence number. A subscription that is still being set up compares
+// these numbers, so that it cannot miss one.
+type invalidations struct {
 	mu     sync.Mutex
 	count  uint64
-	topics map[string]uint64 // the number of the last change of each
+	topics map[string]uint64 // the number of each topic's last invalidation
 }
 
-// next returns the number that the next change will have.
-func (o *outdatings) next() uint64 {
+// next returns the number that the next invalidation will get.
+func (o *invalidations) next() uint64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.count + 1
 }
 
-// since reports whether a topic has had a change with this number or a later one.
-func (o *outdatings) since(topic string, number uint64) bool {
+// since reports whether a topic has had an invalidation with this number or a later one.
+func (o *invalidations) since(topic string, number uint64) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.topics[topic] >= number
 }
 
-func (o *outdatings) add(topic string) {
+func (o *invalidations) add(topic string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.topics == nil {
@@ -36,10 +38,10 @@ func (o *outdatings) add(topic string) {
 	o.topics[topic] = o.count
 }
 
-// Outdated ends the subscriptions with state that cover any of these keys of a topic; nil: all of them.
-// Their clients subscribe again. Any goroutine may call it.
+// Outdated invalidates keys of a topic, or all its keys if keys is nil. It ends the subscriptions with state
+// that cover any of them, and their clients subscribe again. It is safe for concurrent use.
 func (svc *Service) Outdated(topic string, keys [][]byte) {
-	svc.outdatings.add(topic)
+	svc.invalidations.add(topic)
 	svc.hub.mu.RLock()
 	th := svc.hub.topics[topic]
 	svc.hub.mu.RUnlock()
@@ -56,7 +58,8 @@ func (svc *Service) Outdated(topic string, keys [][]byte) {
 	}
 }
 
-// covering returns the subscriptions that cover any of some keys; nil: of all keys.
+// covering returns the subscriptions whose subject matches any of the keys, or all subscriptions if keys is
+// nil.
 func (th *topicHub) covering(keys [][]byte) (subs []*Subscription) {
 	if keys == nil {
 		return th.subscriptions()
