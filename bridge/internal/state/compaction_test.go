@@ -29,14 +29,14 @@ func TestCompactedTombstoneResurrectsNoOrder(t *testing.T) {
 		s.flood(4200)
 		s.order(0, "deleted", "")
 		if serviceOf(n).EvictTombstones("orders") != 1 {
-			t.Fatal("no mark")
+			t.Fatal("no tombstone")
 		}
 		for range 10 {
 			s.fill(300)
 		}
 		time.Sleep(time.Minute)
 		if size := n.StateTopics()[0].DiskBytes; size > 60<<20 {
-			t.Fatalf("no sweep: 45 MB of records take %d bytes", size)
+			t.Fatalf("no compaction: 45 MB of records take %d bytes", size)
 		}
 		n.Stop()
 		new(app).mine("seller").want(s.start(dir, ofSeller, nil), whole, "")
@@ -154,7 +154,7 @@ func TestEdgeSaysThatItsVoterGivesNoRows(t *testing.T) {
 		s.threeOrders()
 		var said []string
 		voter := s.start(t.TempDir(), "", nil)
-		edge := s.start("", "", voter, onLog("does not give the records", func() { said = append(said, "it") }))
+		edge := s.start("", "", voter, onLog("cannot get the records of lists", func() { said = append(said, "it") }))
 		new(app).mine("anna").want(edge, whole, "anna/1 anna/2")
 		said = append(said, "stop")
 		voter.Stop()

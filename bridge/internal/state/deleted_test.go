@@ -49,7 +49,7 @@ func TestDeleteEventLeavesTheDisk(t *testing.T) {
 		all.visit(n)
 		time.Sleep(time.Second) // Without this wait, the compaction after the first save might remove the event too early.
 		s.order(0, "1", "deleted alone")
-		s.order(0, "2", "deleted with a rival") // Partition 1 has a conflicting record for this key.
+		s.order(0, "2", "deleted with a conflict") // Partition 1 has a conflicting record for this key.
 		if time.Sleep(time.Minute); !hasOnDisk(t, dir, "deleted alone") {
 			t.Fatal("the event was never on the disk")
 		}
@@ -60,7 +60,7 @@ func TestDeleteEventLeavesTheDisk(t *testing.T) {
 		n = s.start(dir, ofSeller, nil, format)
 		all.want(n, changes, "3")
 		(&app{topic: "mine"}).want(n, whole, "seller/3")
-		n.wantFetched("after the sweep", 0)
+		n.wantFetched("after the compaction", 0)
 	})
 }
 
@@ -130,7 +130,7 @@ func TestBuildThatEvictedATombstoneGivesNoWrongState(t *testing.T) {
 				(&app{topic: "orders"}).want(n, whole, "2")
 				(&app{topic: "mine"}).want(n, whole, "anna/2")
 				if told.Load() != 1 {
-					t.Errorf("the log gives the reason for another reading %d times", told.Load())
+					t.Errorf("the log gives the reason for a second pass %d times", told.Load())
 				}
 			})
 		})

@@ -53,7 +53,7 @@ func (c *stateReaderModel) follow(t *testing.T, n *Node, q bridge.StateQuery, st
 	err = s.Read(Context(t), nil, func(batch bridge.Replayed) error {
 		for _, r := range batch.Records {
 			if !r.Pos.After(c.at) || r.Pos.After(batch.At) {
-				t.Errorf("%v comes after %v, in a run to %v", r.Pos, c.at, batch.At)
+				t.Errorf("%v comes after %v, in a batch up to %v", r.Pos, c.at, batch.At)
 			}
 			if r.Value == nil {
 				delete(c.held, string(r.Key))

@@ -21,7 +21,7 @@ func (g *generation) storedRows(ctx context.Context, wants []port.RowsWanted) ([
 	}
 	found, err := voter.Rows(ctx, g.topic, wants, maxBatchBytes)
 	if err != nil && ctx.Err() == nil && g.warnings.allow() {
-		g.log.Warn().Err(err).Msg("the voter does not give the records of lists: they are read from Kafka, which is slow")
+		g.log.Warn().Err(err).Msg("cannot get the records of lists from the voter: they are read from Kafka, which is slow")
 	}
 	return found, err
 }

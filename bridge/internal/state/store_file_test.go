@@ -93,7 +93,7 @@ func TestFileIsCompactedBeforeItIsDiscarded(t *testing.T) {
 		"its indexes, while the node stops": func(d *diskStore) {
 			d.save(stopped, index, manifest{Mispartitioned: true}, func() bool { return true })
 			if _, m, _ := d.read(); m.Mispartitioned {
-				t.Error("the note is that of indexes which were not saved")
+				t.Error("the manifest is that of indexes which were not saved")
 			}
 		},
 		"another topic, after its rows have died without new ones": func(d *diskStore) {
@@ -123,7 +123,7 @@ func TestFileThatCannotBeOpenedIsReportedUntilItIsReplaced(t *testing.T) {
 	d.opened, d.openErr = true, rowfile.ErrDamaged
 	for generation := range 2 {
 		if _, _, err := d.read(); err == nil {
-			t.Fatalf("round %d gets no error", generation)
+			t.Fatalf("generation %d gets no error", generation)
 		}
 	}
 	d.reset()
@@ -140,6 +140,6 @@ func TestManifestHasTheSchemasOfItsSnapshot(t *testing.T) {
 	x.table.schemas.merge([]schemaUse{{Missed: true}})
 	x.snapshotFor(m)
 	if len(m.Schemas) != 1 {
-		t.Errorf("the note has the schemas %v", m.Schemas)
+		t.Errorf("the manifest has the schemas %v", m.Schemas)
 	}
 }

@@ -18,7 +18,7 @@ const forcedCompactionInterval = time.Minute
 
 // errStopped means that the context ended before a forced compaction had freed enough space. Nothing was written, and
 // the file remains usable.
-var errStopped = errors.New("stopped before it had made room")
+var errStopped = errors.New("the forced compaction was stopped before it had freed enough space")
 
 func isFull(err error) bool { return errors.As(err, new(*rowfile.FullError)) }
 

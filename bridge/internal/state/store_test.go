@@ -211,7 +211,7 @@ func TestReplacedRowsAreCompacted(t *testing.T) {
 		if all.visit(n); len(all.held) != 300 {
 			t.Errorf("%d keys", len(all.held))
 		}
-		n.wantFetched("after the sweeps", 0)
+		n.wantFetched("after the compactions", 0)
 	})
 }
 

@@ -86,11 +86,11 @@ func TestJumpDetachesAtOnce(t *testing.T) {
 		locked := p.Lock()
 		defer locked.Unlock()
 		if serviceOf(n).RecentBytes() == 0 {
-			t.Fatal("there is no recent run before the jump")
+			t.Fatal("there is no recent batch before the jump")
 		}
 		p.Tap().Jumped()
 		if serviceOf(n).RecentBytes() != 0 {
-			t.Error("the recent runs are still there")
+			t.Error("the recent batches are still there")
 		}
 		if indexing := p.Tap().Begin(locked.Ledger(), 1, nil, nil); indexing {
 			t.Error("the index still gets records")

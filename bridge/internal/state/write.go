@@ -148,6 +148,6 @@ func (g *generation) backfillStore(f *rowfile.File, p *partition) {
 	if err == nil {
 		g.store.wakeWriter()
 	} else if ctx.Err() == nil && g.warnings.allow() {
-		g.log.Warn().Err(err).Msg("cannot read what the copy of the topic's state lacks yet, will try again")
+		g.log.Warn().Err(err).Msg("cannot backfill the topic's disk store from Kafka yet, will try again")
 	}
 }

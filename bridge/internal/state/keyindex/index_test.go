@@ -159,7 +159,7 @@ func TestMedianTombstoneTime(t *testing.T) {
 	}
 	evictTombstones(x, x.Snapshot().MedianTombstoneTime())
 	if n := x.Counts().Tombstones; n < 14_000 || n > 16_000 {
-		t.Errorf("%d marks are left", n)
+		t.Errorf("%d tombstones are left", n)
 	}
 }
 
@@ -199,7 +199,7 @@ func TestBytesOfAUserAfterChurn(t *testing.T) {
 			write(x, 0, fmt.Sprint("cart", i), "", 2)
 		}
 		if x.BytesOf("anna") < x.Bytes()*9/10 {
-			t.Errorf("of %d bytes of marks anna has %d", x.Bytes(), x.BytesOf("anna"))
+			t.Errorf("of %d bytes of tombstones anna has %d", x.Bytes(), x.BytesOf("anna"))
 		}
 		evictTombstones(x, 2)
 		for i := range 100 {

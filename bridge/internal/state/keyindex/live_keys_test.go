@@ -54,14 +54,14 @@ func TestSecondPassAgainstModel(t *testing.T) {
 		liveKeys := first.x.Snapshot().LiveKeys()
 		second := tp.readWithEviction(r, all, liveKeys.UnneededTombstones())
 		if !second.matchesModel(t) || !liveKeys.Covers(second.x.Snapshot()) {
-			t.Fatalf("seed %d: the second reading is wrong, or is taken to be", seed)
+			t.Fatalf("seed %d: the second pass is wrong, or is taken to be", seed)
 		}
 		if second.x.Counts().Tombstones < tp.readWithEviction(r, all, TombstonesUntil(math.MinInt64)).x.Counts().Tombstones {
 			saved++
 		}
 	}
 	if wrong < 20 || saved < 20 {
-		t.Errorf("%d first readings were wrong, and %d second ones have forgotten a mark", wrong, saved)
+		t.Errorf("%d first passes were wrong, and %d second ones have evicted a tombstone", wrong, saved)
 	}
 }
 
@@ -74,6 +74,6 @@ func TestLiveKeysThatLackAKey(t *testing.T) {
 	first.Add(0, nil, &w.Record)
 	second.Add(0, []byte("a"), &w.Record)
 	if first.Snapshot().LiveKeys().Covers(second.Snapshot()) {
-		t.Error("the second reading is trusted")
+		t.Error("the second pass is trusted")
 	}
 }

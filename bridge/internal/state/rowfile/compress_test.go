@@ -81,7 +81,7 @@ func TestDictionaryIsRemovedWithItsRow(t *testing.T) {
 	}
 	secret := batch.Records[0].Key
 	if !bytes.Contains(f.segments[0].dictionaries[0].record, secret) || !onDisk(secret) {
-		t.Fatal("the first row is not the model")
+		t.Fatal("the first row is not the dictionary")
 	}
 	before := f.RowBytes()
 	must(t, compact(&Compaction{File: f, To: []port.Offset{100}, Keep: [][]port.Offset{offsetsOf(batch.Records[1:])}}))
@@ -120,7 +120,7 @@ func TestRowsThatAreNotCompressed(t *testing.T) {
 		must(t, f.Append([]Batch{batch}, nil))
 		must(t, compact(&Compaction{File: f, To: []port.Offset{batch.To.Next}, Keep: [][]port.Offset{offsetsOf(batch.Records[1:])}}))
 		if f.Header().Format != formatPlain || len(f.segments[0].dictionaries) > 0 {
-			t.Errorf("format %d, with %d models", f.Header().Format, len(f.segments[0].dictionaries))
+			t.Errorf("format %d, with %d dictionaries", f.Header().Format, len(f.segments[0].dictionaries))
 		}
 	}
 }
@@ -157,7 +157,7 @@ func TestFileOfARelease(t *testing.T) {
 			must(t, f.Append([]Batch{batch}, nil))
 			return append(has, batch.Records...)
 		},
-		"sweep": func(f *File, has []port.Record) []port.Record {
+		"compaction": func(f *File, has []port.Record) []port.Record {
 			must(t, compact(&Compaction{File: f, To: []port.Offset{10}, Keep: [][]port.Offset{offsetsOf(has[1:])}}))
 			return has[1:]
 		},

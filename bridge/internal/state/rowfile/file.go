@@ -135,7 +135,7 @@ func (d *Dir) Open(topic string) (*File, error) {
 	// To avoid a crash loop, a marker file exists while the database is being opened. If the marker is already there,
 	// the last attempt crashed, and the file counts as damaged.
 	opening := d.filePath(topic) + ".opening"
-	err := fmt.Errorf("%w: the node has ended while it opened it", ErrDamaged)
+	err := fmt.Errorf("%w: the node crashed while opening it", ErrDamaged)
 	if _, missing := os.Stat(opening); missing != nil {
 		d.register(topic)
 		err = os.WriteFile(opening, nil, 0o600)

@@ -300,7 +300,7 @@ func TestSizeDuringCompaction(t *testing.T) {
 	f.committing.Unlock()
 	must(t, <-done)
 	if rows := f.Header().Partitions[0].Bytes; during != before+rows || f.Size() != f.dbBytes+rows {
-		t.Errorf("%d bytes before, %d during and %d after a sweep that leaves %d", before, during, f.Size(), rows)
+		t.Errorf("%d bytes before, %d during and %d after a compaction that leaves %d", before, during, f.Size(), rows)
 	}
 }
 
@@ -354,7 +354,7 @@ func TestSaveIsAtomic(t *testing.T) {
 	must(t, f.Close())
 	f = open(t, d, "orders")
 	if got, err := index(f, "a"); err != nil || string(got) != "12" || string(f.Header().Manifest) != `"first"` {
-		t.Fatalf("%.9q, %v, note %s", got, err, f.Header().Manifest)
+		t.Fatalf("%.9q, %v, manifest %s", got, err, f.Header().Manifest)
 	}
 	must(t, f.Save(map[string]Chunks{"a": chunksOf([]byte("3"))}, []byte(`"third"`)))
 	if got, err := index(f, "a"); err != nil || string(got) != "3" {
@@ -560,7 +560,7 @@ func TestLazyCompaction(t *testing.T) {
 	}
 	// Scan must refuse, because the skipped first segment may have a value whose tombstone was in the second.
 	if _, err := scan(f, 0, 199); !errors.Is(err, ErrRowsMissing) {
-		t.Errorf("a scan of the swept rows: %v", err)
+		t.Errorf("a scan of the compacted rows: %v", err)
 	}
 }
 

@@ -28,7 +28,7 @@ type content struct {
 }
 
 func (c content) String() string {
-	return fmt.Sprintf("%d and %d rows before %v, the note %q and an index of %d bytes", len(c.rows[0]), len(c.rows[1]), c.next, c.manifest, len(c.index))
+	return fmt.Sprintf("%d and %d rows before %v, the manifest %q and an index of %d bytes", len(c.rows[0]), len(c.rows[1]), c.next, c.manifest, len(c.index))
 }
 
 // isKept reports whether the test's compaction up to an offset keeps a row.

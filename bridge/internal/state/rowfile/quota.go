@@ -22,11 +22,11 @@ type UserBytes map[uint8]int64
 const minQuotaDivisor = 64
 
 // ErrRowsMissing means that Scan was asked for offsets at which the file may lack rows. See PartitionInfo.CompleteFrom.
-var ErrRowsMissing = errors.New("it has no saved index, and has left out records to save space")
+var ErrRowsMissing = errors.New("it has no saved index, and lacks records that were skipped or compacted to save space")
 
 // ErrUsersFillDisk means that the directory is over its limit because of users' publishes. The file must be removed and
 // rebuilt, which then happens under the minimum quota.
-var ErrUsersFillDisk = errors.New("the disk for states is full, and a user has published much of it: for now each gets a 64th. Raise TIDEWIRE_STATE_DISK_BYTES")
+var ErrUsersFillDisk = errors.New("the disk for states is full, and a user has published much of it: for now each user's quota is 1/64 of it. Raise TIDEWIRE_STATE_DISK_BYTES")
 
 // userBucket returns the hash of the user who has published a record. ok is false if the record names no user, as when
 // a backend has produced it.

@@ -35,7 +35,7 @@ func TestUserBytesMatchTheRows(t *testing.T) {
 			must(t, f.Append([]Batch{batch}, nil))
 			if written = append(written, batch.Records...); f.SkippedOverQuota() {
 				if refused++; user != "eve" {
-					t.Fatalf("seed %d, step %d: a record of %q was left out", seed, step, user)
+					t.Fatalf("seed %d, step %d: a record of %q was skipped", seed, step, user)
 				}
 			}
 			switch r.IntN(20) {
@@ -63,16 +63,16 @@ func TestUserBytesMatchTheRows(t *testing.T) {
 				return true
 			}))
 			if got := f.Header().UserBytes; !maps.Equal(got, want) || f.Size() > limit*5/8 {
-				t.Fatalf("seed %d, step %d: the shares of %d bytes are %v, want %v", seed, step, f.Size(), got, want)
+				t.Fatalf("seed %d, step %d: in %d bytes the users have %v, want %v", seed, step, f.Size(), got, want)
 			}
 			if _, err := scan(f, 0, whole-1); whole > 0 && !errors.Is(err, ErrRowsMissing) {
-				t.Fatalf("seed %d, step %d: a scan from a record that was left out: %v", seed, step, err)
+				t.Fatalf("seed %d, step %d: a scan from a record that was skipped: %v", seed, step, err)
 			}
 			_, err := scan(f, 0, batch.To.Next)
 			must(t, err)
 		}
 		if refused == 0 {
-			t.Errorf("seed %d: no record was left out", seed)
+			t.Errorf("seed %d: no record was skipped", seed)
 		}
 	}
 }
@@ -131,7 +131,7 @@ func TestDirectoryFilledByOneUser(t *testing.T) {
 	}
 	must(t, orders.Remove())
 	if must(t, writeAs(notes, "eve", 100)); notes.Header().Partitions[0].Bytes < 1_000_000 {
-		t.Error("the shares stay small though there is room again")
+		t.Error("the quota stays strict though there is room again")
 	}
 }
 
