@@ -193,9 +193,10 @@ tables: ## generated tables through the real Debezium, judged by PostgreSQL, MyS
 # What `make faults` passes on when given: SOAK=2h, SEED=7, SCENARIO=kill-.*, SLICE=3m, DOC=cmd/internal/faults/faults.md, KAFKA=3.9
 .PHONY: faults
 faults: old ## breaks a cluster of real processes and judges what clients saw (SCENARIO= SEED= SOAK= SLICE= DOC=)
+	@$(if $(SLICE),:,$(MAKE) --no-print-directory old OLD=$(OLDEST))
 	CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-X $(VERSION)=$(shell git describe --always --dirty --abbrev=12 2>/dev/null)' -o bin/ ./cmd/tidewire ./cmd/tidewire-faults
 	@exec ./bin/tidewire-faults $(if $(SEED),-seed $(SEED)) $(if $(SCENARIO),-scenario '$(SCENARIO)') $(if $(SOAK),-soak $(SOAK)) \
-	  $(if $(SLICE),-slice $(SLICE)) $(if $(DOC),-o $(DOC)) $(if $(KAFKA),-kafka $(KAFKA)) -old bin/tidewire-$(OLD)
+	  $(if $(SLICE),-slice $(SLICE)) $(if $(DOC),-o $(DOC)) $(if $(KAFKA),-kafka $(KAFKA)) -old bin/tidewire-$(OLD) -oldest bin/tidewire-$(OLDEST)
 
 # What `make abuse` passes on when given: ATTACK='half-open|pings', FOR=15s (each), QUIET=30s, DOC=abuse.md, JSON=abuse.json, KAFKA=3.9;
 # and ABUSEFLAGS for any other flag of tidewire-faults (`bin/tidewire-faults -h`).
@@ -207,14 +208,15 @@ abuse: ## the scenarios of `faults` that attack a cluster while it serves honest
 
 VERSION = github.com/tidewire/tidewire/cmd/internal/version.release
 
-# The earlier build that a scenario upgrades from, node by node: a commit of this repository's history.
-OLD ?= 1add8f4dbd05
+# The commits from which scenarios upgrade, node by node. OLD is the last release, 0.5.0. OLDEST is 0.1.0, which a SLICE leaves out.
+OLD ?= deec826a
+OLDEST = 1add8f4dbd05
 .PHONY: old
 old:
 	@test -e bin/tidewire-$(OLD) || { git cat-file -e '$(OLD)^{commit}' 2>/dev/null || { \
 	  echo "commit $(OLD) is not in this clone: the scenario that upgrades from it will not be run"; exit 0; } && \
 	  src=$$(mktemp -d) && git archive $(OLD) | tar -x -C $$src && mkdir -p bin && out=$$PWD/bin/tidewire-$(OLD) && \
-	  (cd $$src && CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-X github.com/tidewire/tidewire/cmd/internal/node.version=$(OLD)' -o $$out ./cmd/tidewire); status=$$?; rm -rf $$src; exit $$status; }
+	  (cd $$src && CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-X github.com/tidewire/tidewire/cmd/internal/node.version=$(OLD) -X $(VERSION)=$(OLD)' -o $$out ./cmd/tidewire); status=$$?; rm -rf $$src; exit $$status; }
 
 # The pinned scanner is fetched like any module. Without its database, which is on the Internet, nothing was looked at: that is
 # said, and is no failure.

@@ -69,7 +69,8 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	data := f.String("json", "", "write the results as JSON to this `file`")
 	dir := f.String("dir", "", "`directory` for logs; default: a new temporary one")
 	bin := f.String("tidewire", "bin/tidewire", "the `program` to run as nodes")
-	old := f.String("old", "", "an earlier build of the `program`, for the scenario that upgrades from it")
+	old := f.String("old", "", "the `program` of the last release, for the scenario upgrade")
+	oldest := f.String("oldest", "", "the `program` of the first release, for the scenario upgrade-oldest")
 	root := f.String("root", ".", "the source `tree`")
 	kafka := f.String("kafka", "4", "release `line` of Kafka")
 	keep := f.Bool("keep", false, "keep the directories of runs that passed")
@@ -144,14 +145,18 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	case *seed == 0:
 		*seed = rand.Uint64N(1 << 32)
 	}
-	if *old != "" {
-		if *old, err = filepath.Abs(*old); err != nil {
+	for _, path := range []*string{old, oldest} {
+		if *path == "" {
+			continue
+		}
+		*path, err = filepath.Abs(*path)
+		if err != nil {
 			fmt.Fprintln(stderr, "tidewire-faults:", err)
 			return exitUsage
 		}
 	}
 	passed, failed := 0, 0
-	r := &faults.Runner{Root: *root, Tidewire: program, Old: *old, Version: *kafka, Dir: *dir, Progress: stderr, Keep: *keep, Loopback: *loopback, Soak: *soak, Brief: *slice > 0}
+	r := &faults.Runner{Root: *root, Tidewire: program, Old: *old, Oldest: *oldest, Version: *kafka, Dir: *dir, Progress: stderr, Keep: *keep, Loopback: *loopback, Soak: *soak, Brief: *slice > 0}
 	defer func() {
 		if err := r.Close(); err != nil {
 			fmt.Fprintln(stderr, "tidewire-faults: clean up:", err)

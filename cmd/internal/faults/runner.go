@@ -20,7 +20,8 @@ import (
 type Runner struct {
 	Root     string // source tree; its get-kafka.sh finds Kafka
 	Tidewire string // path of the program
-	Old      string // path of an earlier build; empty: there is none
+	Old      string // path of the last release's program; empty: there is none
+	Oldest   string // path of the first release's program; empty: there is none
 	Version  string // Kafka's release line: 4 or 3.9
 	Dir      string // folder for logs and data; each run gets a folder in it
 	Progress io.Writer
@@ -269,10 +270,14 @@ func (r *Runner) equip(s Scenario, nodes *rig.Nodes, dir string) (disks disks, e
 			disks, n.Dir = append(disks, d), d.path()
 		}
 		if s.Old {
-			if _, err := os.Stat(r.Old); r.Old == "" || err != nil {
-				return disks, fmt.Errorf("%w: there is no earlier build (-old %q): `make faults` builds one if the repository has its history", ErrNotRun, r.Old)
+			flag, program := "-old", r.Old
+			if s.Oldest {
+				flag, program = "-oldest", r.Oldest
 			}
-			n.Program = r.Old
+			if _, err := os.Stat(program); program == "" || err != nil {
+				return disks, fmt.Errorf("%w: there is no earlier build (%s %q): `make faults` builds one if the repository has its history", ErrNotRun, flag, program)
+			}
+			n.Program = program
 		}
 	}
 	return disks, nil

@@ -42,8 +42,8 @@ type Scenario struct {
 	DiskHangs bool
 	// Clock gives each node a clock that the scenario can change with setClock.
 	Clock bool
-	// Old makes all nodes start with an earlier build.
-	Old bool
+	// Old makes all nodes start with an earlier build: the last release, or with Oldest the first one.
+	Old, Oldest bool
 	// Run breaks the cluster while it is under load, and repairs it.
 	Run func(ctx context.Context, r *Rig) error
 	// Measure, if not nil, returns figures from the history for the report.

@@ -10,8 +10,10 @@ import (
 // changeScenarios are changes that people make to a healthy cluster.
 func changeScenarios() []Scenario {
 	return []Scenario{
-		{Name: "upgrade", About: "an earlier build is replaced node by node, and one is killed while both are at work; then edges are added and restarted",
+		{Name: "upgrade", About: "the last release is replaced node by node, and one is killed while both are at work; then edges are added and restarted",
 			Slice: true, Silence: 4 * time.Second, Old: true, Edges: 2, Run: upgrade},
+		{Name: "upgrade-oldest", About: "the same upgrade from the first release, 0.1.0",
+			Silence: 4 * time.Second, Old: true, Oldest: true, Edges: 2, Run: upgrade},
 		{Name: "new-settings", About: "one node after the other is restarted with another cache and another heartbeat", Slice: true, Silence: 2 * time.Second,
 			Run: newSettings},
 	}
