@@ -64,6 +64,11 @@ func segment(claim any) (value, why string) {
 // CheckTemplate checks a permission that an operator gives to all tokens, and returns the names of
 // its claims. It is stricter than NewRights, because nobody reviews the values that it will meet.
 func CheckTemplate(text string) (claims []string, err error) {
+	claims, err = checkTemplate(text)
+	return claims, explainNegation(text, err)
+}
+
+func checkTemplate(text string) (claims []string, err error) {
 	plain, parts, ok := split(text)
 	if !ok && countMarks(text) > 0 {
 		return nil, errors.New("want [*] once, after the name of a claim: /queue/${groups[*]}/* or /queue/${organization[*].id}/*")

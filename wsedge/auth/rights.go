@@ -4,6 +4,7 @@
 package auth
 
 import (
+	"errors"
 	"fmt"
 	"iter"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/tidewire/tidewire/internal/usertext"
 	"github.com/tidewire/tidewire/wsedge/subject"
 )
 
@@ -90,13 +92,22 @@ func NewRights(sub, pub []string, claims map[string]any) (Rights, error) {
 func ParseRights(sub, pub []string) (Rights, error) {
 	for _, text := range slices.Concat(sub, pub) {
 		if strings.Contains(text, "${") {
-			return Rights{}, fmt.Errorf("%q: without a token there are no claims to fill in", text)
+			return Rights{}, fmt.Errorf("%q: without a token there are no claims to fill in, so make it a permission for every user instead", text)
 		}
 		if _, err := subject.Parse(text); err != nil {
-			return Rights{}, fmt.Errorf("%q: %w", text, err)
+			return Rights{}, fmt.Errorf("%q: %w", text, explainNegation(text, err))
 		}
 	}
 	return NewRights(sub, pub, nil)
+}
+
+// explainNegation replaces the error of a permission that tries to exclude something. An operator who only
+// corrected its syntax would allow those subjects.
+func explainNegation(text string, err error) error {
+	if err != nil && usertext.HasNegation(text) {
+		return errors.New("a permission cannot exclude anything: remove what it excludes, and narrow the permissions that cover those subjects")
+	}
+	return err
 }
 
 const notVerified = "is not verified, as the token says: verify it, and get a new token"

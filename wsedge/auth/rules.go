@@ -8,6 +8,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/tidewire/tidewire/internal/usertext"
 	"github.com/tidewire/tidewire/wsedge/subject"
 )
 
@@ -65,17 +66,11 @@ var (
 // ParseRule parses a rule. The error says what would be right.
 func ParseRule(text string) (*Rule, error) {
 	words := strings.Fields(text)
-	switch {
-	case !utf8.ValidString(text) || strings.ContainsRune(text, utf8.RuneError):
+	if !utf8.ValidString(text) || strings.ContainsRune(text, utf8.RuneError) {
 		return nil, errors.New("it is not valid UTF-8")
-	case len(words) < 3 || words[1] != "if":
-		return nil, errors.New("want a subject or pattern, the word if, and the key that must exist")
-	case slices.Contains(words[2:], "if"):
-		return nil, errors.New("want a comma between two rules")
-	case slices.ContainsFunc(words[2:], isOperator):
-		return nil, errors.New("all conditions must hold, so write only spaces between them; for an alternative write a second rule")
-	case len(words)-2 > maxConditions:
-		return nil, fmt.Errorf("want at most %d conditions", maxConditions)
+	}
+	if err := checkWords(words); err != nil {
+		return nil, err
 	}
 	r := &Rule{text: strings.Join(words, " ")}
 	var err error
@@ -98,8 +93,51 @@ func ParseRule(text string) (*Rule, error) {
 	return r, nil
 }
 
-func isOperator(word string) bool {
-	return slices.Contains([]string{"and", "or", "not", "&&", "||", "&", "|", "!"}, strings.ToLower(word))
+// spaceInBraces matches a claim or name with a space, which splits it into two words.
+var spaceInBraces = regexp.MustCompile(`\{[^{}/]* [^{}/]*\}`)
+
+// checkWords refuses a rule that is not a target, the word if, and conditions. Operators follow the advice
+// of an error literally, so none may lead to a rule that allows more than they have written. That is why
+// a word that may be a negation is reported before all words that can simply be removed.
+func checkWords(words []string) error {
+	text := strings.Join(words, " ")
+	switch {
+	case usertext.HasNegation(text):
+		return errors.New("rules have no negation, and without it this rule would allow exactly those whom it should exclude: " + banAdvice)
+	case spaceInBraces.MatchString(text):
+		return errors.New("want no spaces between braces, as in ${sub} and {team}")
+	case len(words) < 3 || words[1] != "if":
+		return errors.New("want a subject or pattern, the word if, and the key that must exist; a comma ends a rule, and spaces separate its conditions")
+	}
+	conditions := words[2:]
+	for _, word := range conditions {
+		if !strings.HasPrefix(word, "/") && !isAnd(word) && !isOr(word) && word != "if" {
+			return fmt.Errorf("%s: a condition must begin with a slash, and allows if its key exists. If it is meant to exclude users, %s", word, banAdvice)
+		}
+	}
+	secondIf := slices.Index(conditions, "if")
+	switch {
+	case slices.ContainsFunc(conditions, isOr):
+		return errors.New("a rule has no alternatives: write a second rule after a comma, and give each rule all the conditions that it needs")
+	case slices.ContainsFunc(conditions, isAnd), secondIf == 0, secondIf == 1:
+		return errors.New("all conditions must hold, so write if once, and only spaces between them")
+	case secondIf >= 0:
+		return errors.New("want a comma between two rules, and if once in each")
+	case len(conditions) > maxConditions:
+		return fmt.Errorf("want at most %d conditions: let your backend combine two tables into one, because a second rule would allow more, not less", maxConditions)
+	}
+	return nil
+}
+
+// banAdvice says how to exclude users without a negation.
+const banAdvice = "give the member's row a status, and let the rule require the status active (see Bans in docs/authentication.md)"
+
+func isAnd(word string) bool {
+	return slices.Contains([]string{"and", "&&", "&"}, strings.ToLower(word))
+}
+
+func isOr(word string) bool {
+	return slices.Contains([]string{"or", "||", "|"}, strings.ToLower(word))
 }
 
 func parseTemplate(text string) (template, error) {
@@ -157,7 +195,7 @@ func parseSlot(text string) (slot, error) {
 	case text == "":
 		return slot{}, errors.New("a segment is empty: if a shell has replaced ${…}, use single quotes; in a Compose file write $${…}")
 	case strings.ContainsAny(text, "${}"), foreignSlot.MatchString(text):
-		return slot{}, fmt.Errorf("%s: a claim is written ${sub} and a name {team}, each as a whole segment, and the only wildcard is /* at the end", text)
+		return slot{}, fmt.Errorf("%s: a claim is written ${sub} and a name {team}, each as a whole segment, and the only wildcard is /* at the end, which matches every key that begins with the segments before it", text)
 	}
 	s, err := subject.Parse("/topic/" + text)
 	return slot{fixed: s.Key}, err
@@ -184,7 +222,7 @@ func (r *Rule) numberNames() error {
 				continue
 			}
 			if at > 0 && i < len(t.segments)-1 {
-				return fmt.Errorf("%s: {%s} has no value yet, and only the last segment of a condition can give it one: check its spelling, or the order of the conditions", t.text, s.name)
+				return fmt.Errorf("%s: {%s} has no value yet, and only the last segment of a condition can give it one: check its spelling, or the order of the conditions. A claim of the token is written ${%[2]s}", t.text, s.name)
 			}
 			t.binds = at > 0
 			s.index = len(names)
@@ -194,7 +232,7 @@ func (r *Rule) numberNames() error {
 	}
 	for _, name := range names {
 		if !isShared[name] {
-			return fmt.Errorf("nothing restricts {%s}, because no later condition has it: check its spelling, or write /* at the end for any key", name)
+			return fmt.Errorf("nothing restricts {%s}, because no later condition has it: check its spelling, or add the condition that restricts it. A claim of the token is written ${%[1]s}", name)
 		}
 	}
 	if r.names = len(names); r.names > maxNames {

@@ -96,6 +96,52 @@ func TestWrongRulesSayWhatIsRight(t *testing.T) {
 	}
 }
 
+// An operator who removes a stray word, as most errors advise, would turn a ban into a permission.
+func TestErrorsOfRulesNeverAdviseAWiderRule(t *testing.T) {
+	const ban = "/bans/{team}/${sub}"
+	errorOf := func(text string) string {
+		_, err := auth.ParseRule(text)
+		if err == nil {
+			t.Fatalf("%q is accepted", text)
+		}
+		return err.Error()
+	}
+	for _, word := range []string{
+		"not ", "NOT ", "Not ", "! ", "!", "-", "~", "and not ", "AND NOT ", "&& !", "&&!", "or not ", "but not ", "unless ", "UNLESS ",
+		"except ", "except if ", "without ", "if not ", "not(", "not", "not in ", "not exists ", "nicht ", "and nicht ", "xor ",
+	} {
+		for _, text := range []string{queueRule + " " + word + ban, "/queue/{team}/* if " + word + ban} {
+			if got := errorOf(text); !strings.Contains(got, "require the status active") || strings.Contains(got, "only spaces") {
+				t.Errorf("%q: %s", text, got)
+			}
+		}
+	}
+	for text, want := range map[string]struct{ has, lacks string }{
+		"/queue/{team}/* unless " + ban:           {"no negation", "the word if"},
+		"!/queue/secret/* if /members/${sub}":     {"no negation", "slash"},
+		queueRule + " AND /staff/${sub}":          {"only spaces", "second rule"},
+		queueRule + " if /staff/${sub}":           {"only spaces", "comma"},
+		queueRule + " and if /staff/${sub}":       {"only spaces", "comma"},
+		queueRule + " OR /staff/${sub}":           {"all the conditions that it needs", "only spaces"},
+		queueRule + " /a/{team} /b/{team} /c/1":   {"a second rule would allow more", "comma"},
+		"/queue/{team}/* if /members/${sub}/{t}":  {"add the condition", "/* at the end"},
+		"/queue/{team}/* if /teams/{team}/{sub}":  {"is written ${sub}", "/* at the end"},
+		"/queue/{team}/* if /m/${ sub }/{team}":   {"no spaces between braces", "slash"},
+		"/queue/{ team }/* if /m/${sub}/{ team }": {"no spaces between braces", "the word if"},
+	} {
+		if got := errorOf(text); !strings.Contains(got, want.has) || strings.Contains(got, want.lacks) {
+			t.Errorf("%q: %s; want %q and not %q", text, got, want.has, want.lacks)
+		}
+	}
+	for _, text := range []string{"!/orders/secret/*", "-/orders/secret", "not /orders/${sub}", "/orders/* except /orders/secret/*/x"} {
+		_, ofUsers := auth.CheckTemplate(text)
+		_, anonymous := auth.ParseRights([]string{strings.ReplaceAll(text, "${sub}", "x")}, nil)
+		if got := fmt.Sprint(ofUsers, anonymous); strings.Count(got, "cannot exclude") != 2 {
+			t.Errorf("%q: %s", text, got)
+		}
+	}
+}
+
 func TestRulesJudge(t *testing.T) {
 	ts := tables{
 		"/members/anna/1": true, "/members/anna/3": false, "/members/anna/*": true, "/members/anna/4/admin": true, "/members/ben/2": true,
