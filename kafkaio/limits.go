@@ -79,6 +79,8 @@ const cleanupPolicy = "cleanup.policy"
 
 func compacts(policy string) bool { return strings.Contains(policy, "compact") }
 
+func deletes(policy string) bool { return strings.Contains(policy, "delete") }
+
 // forever stands for a retention without an end. It can be added to a time without an overflow.
 const forever = 100 * 365 * 24 * time.Hour
 

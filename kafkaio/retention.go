@@ -2,15 +2,16 @@ package kafkaio
 
 import "context"
 
-// Expiring returns those of the topics that Kafka does not compact and whose old records it
-// deletes, each with the setting that says when, such as retention.ms=604800000. Topics whose
-// settings Kafka hides are left out, and after an error those that it did not answer for.
+// Expiring returns those of the topics whose old records Kafka deletes, each with the setting that
+// says when, such as retention.ms=604800000. With the policy compact,delete Kafka also deletes the
+// newest record of a key, so such a topic is among them. Topics whose settings Kafka hides are left
+// out, and after an error those that it did not answer for.
 func Expiring(ctx context.Context, client *Client, topics []string) (map[string]string, error) {
 	limits := []string{"retention.bytes", "retention.ms"}
 	values, _, err := topicSettings(ctx, client, topics, append(limits, cleanupPolicy)...)
 	expiring := make(map[string]string)
 	for topic, v := range values {
-		if policy, told := v[cleanupPolicy]; !told || compacts(policy) {
+		if !deletes(v[cleanupPolicy]) {
 			continue
 		}
 		for _, name := range limits {

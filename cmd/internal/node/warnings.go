@@ -3,7 +3,6 @@ package node
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
@@ -11,7 +10,6 @@ import (
 
 	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/internal/mono"
-	"github.com/tidewire/tidewire/kafkaio"
 )
 
 const (
@@ -53,7 +51,7 @@ func (n *Node) watchLists(ctx context.Context) {
 	}
 	warn := func(w port.TopicWarning) { n.log.Warn().Str("topic", w.Topic).Msg(w.Message) }
 	for mono.Sleep(ctx, listsEvery) == nil {
-		if topics := n.namedTables(); !slices.Equal(topics, asked) || time.Since(askedAt) >= retentionEvery {
+		if topics := n.watchedTables(); !slices.Equal(topics, asked) || time.Since(askedAt) >= retentionEvery {
 			asked, askedAt = topics, time.Now()
 			if now, err := n.expiringTables(ctx, topics); err == nil { // other parts log that Kafka fails
 				for _, w := range now {
@@ -112,48 +110,6 @@ func (n *Node) watchLists(ctx context.Context) {
 		}
 		n.listWarnings.Store(&all)
 	}
-}
-
-// namedTables returns, sorted, the topics in Kafka that have a state because a setting says so, and
-// so may not be compacted.
-func (n *Node) namedTables() (topics []string) {
-	if n.cfg.NoState {
-		return nil
-	}
-	mapped := map[string]bool{}
-	for _, m := range n.cfg.Mappings {
-		mapped[m.Name] = true
-		if _, exists := n.bridge.Topic(m.Source); exists && m.HasState() {
-			topics = append(topics, m.Source)
-		}
-	}
-	if !n.cfg.State.Empty() {
-		for _, name := range n.bridge.Topics() {
-			if !mapped[name] && n.cfg.State.Match(name, false) {
-				topics = append(topics, name)
-			}
-		}
-	}
-	slices.Sort(topics)
-	return slices.Compact(topics)
-}
-
-func (n *Node) expiringTables(ctx context.Context, topics []string) (out []port.TopicWarning, err error) {
-	ctx, cancel := context.WithTimeout(ctx, retentionTimeout)
-	defer cancel()
-	if i := slices.Index(topics, n.cfg.Presence); i >= 0 {
-		topics = slices.Concat(topics[:i], topics[i+1:]) // nodes write its keys again, so none leaves a list
-		out, err = presenceWarnings(ctx, n.client, n.cfg.Presence)
-		if err != nil {
-			return nil, err
-		}
-	}
-	limits, err := kafkaio.Expiring(ctx, n.client, topics)
-	for topic, limit := range limits {
-		out = append(out, port.TopicWarning{Topic: topic, Message: fmt.Sprintf(
-			"Kafka does not compact topic %s, so rows that do not change leave the lists when Kafka deletes their records (%s): set cleanup.policy=compact on it", topic, limit)})
-	}
-	return out, err
 }
 
 // warningsMetric counts the warnings of each topic.

@@ -13,7 +13,9 @@ import (
 	"github.com/tidewire/tidewire/cmd/internal/config"
 	"github.com/tidewire/tidewire/internal/testutil/printed"
 	"github.com/tidewire/tidewire/internal/testutil/simnet"
+	"github.com/tidewire/tidewire/kafkaio"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
+	"github.com/tidewire/tidewire/wsedge/auth"
 )
 
 // warnedNode is a node with the topic orders, whose warnings a test reads in all their places.
@@ -24,6 +26,8 @@ type warnedNode struct {
 	expect func(topic, text string, now bool, logged int)
 	// has checks that an answer of the admin port, without its white space, has a text.
 	has func(path, text string)
+	// configure changes settings of the topic in Kafka.
+	configure func(settings map[string]string)
 }
 
 func withWarnings(t *testing.T, settings map[string]string, mapped bool, test func(warnedNode), changes ...func(*config.Config)) {
@@ -70,6 +74,10 @@ func withWarnings(t *testing.T, settings map[string]string, mapped bool, test fu
 			t.Helper()
 			if _, answer := c.nodes[0].ask(path); !strings.Contains(strings.Join(strings.Fields(answer), ""), text) {
 				t.Errorf("want %s in\n%s", text, answer)
+			}
+		}, func(settings map[string]string) {
+			if err := kafkatest.Admin(k.brokers).SetTopicConfig(t.Context(), "orders", settings); err != nil {
+				t.Fatal(err)
 			}
 		}})
 	})
@@ -121,6 +129,51 @@ func TestWarnsOfTableThatExpires(t *testing.T) {
 	for _, mapped := range []bool{false, true} {
 		withWarnings(t, map[string]string{"cleanup.policy": "delete", "retention.ms": "604800000"}, mapped, func(n warnedNode) {
 			n.expect("orders", "(retention.ms=604800000): set cleanup.policy=compact", true, 1)
+		})
+	}
+}
+
+// Kafka applies its retention to a topic with compact,delete too, so a membership that nobody rewrites is lost.
+func TestWarnsOfCompactedTableThatExpires(t *testing.T) {
+	t.Parallel()
+	ruleOn := func(table string) func(*config.Config) {
+		rule, err := auth.ParseRule("/orders/1 if /" + table + "/${sub}/*")
+		if err != nil {
+			t.Fatal(err)
+		}
+		return func(cfg *config.Config) {
+			withTokens(cfg)
+			cfg.Auth.Rules = auth.NewRules([]*auth.Rule{rule}, nil)
+			cfg.State = kafkaio.Selectors{}
+		}
+	}
+	const ofRule, ofList = "users lose the permissions", "rows that do not change leave the lists"
+	for _, c := range []struct {
+		name   string
+		mapped bool
+		change func(*config.Config)
+		want   string // empty: the topic is like that of replies
+	}{
+		{"table of a rule", false, ruleOn("orders"), ofRule},
+		{"source of a rule's mapping", true, ruleOn("mine"), ofRule},
+		{"source of a mapping with state", true, func(*config.Config) {}, ofList},
+		{"only named in TIDEWIRE_STATE", false, func(*config.Config) {}, ""},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			week := map[string]string{"cleanup.policy": "compact,delete", "retention.ms": "604800000"}
+			withWarnings(t, week, c.mapped, func(n warnedNode) {
+				if c.want == "" {
+					n.expect("orders", "cleanup.policy", false, 0)
+					return
+				}
+				n.expect("orders", c.want, true, 1)
+				n.configure(map[string]string{"cleanup.policy": "compact,delete", "retention.ms": "-1"})
+				n.expect("orders", c.want, false, 1)
+				n.configure(map[string]string{"cleanup.policy": "compact,delete", "retention.ms": "-1", "retention.bytes": "1000000"})
+				n.expect("orders", "(retention.bytes=1000000)", true, 1)
+				n.configure(map[string]string{"cleanup.policy": "compact", "retention.ms": "604800000"})
+				n.expect("orders", c.want, false, 2)
+			}, c.change)
 		})
 	}
 }
