@@ -76,7 +76,10 @@ func TestCheckKafka(t *testing.T) {
 }
 
 func TestCheckShowsWhatAppsGet(t *testing.T) {
-	kafka := kafkatest.Fake(t, kfake.SeedTopics(3, "orders", "avro", "long", "empty"))
+	kafka := kafkatest.Fake(t, kfake.SeedTopics(3, "avro", "long", "empty"))
+	if err := kafkatest.Admin(kafka.Brokers()).CreateTopic(t.Context(), "orders", 3, 1, map[string]string{"cleanup.policy": "compact"}); err != nil {
+		t.Fatal(err)
+	}
 	var records []*kafkatest.Record
 	write := func(topic, key, value string) {
 		records = append(records, &kafkatest.Record{Topic: topic, Partition: 1, Key: []byte(key), Value: []byte(value)})

@@ -111,6 +111,9 @@ type Config struct {
 	oddSecrets   [][2]string          // see secrets.odd
 	Traces       bool                 // send them as OpenTelemetry's variables say
 
+	// PermissionTopics are the topics in Kafka that the permissions and rules of the settings name, sorted.
+	PermissionTopics []string
+
 	// Shared has a digest of each variable that should be the same on all nodes, by its name.
 	Shared map[string]string
 
@@ -218,6 +221,7 @@ func (e *env) parse() (Config, error) {
 	if len(p) == 0 {
 		c.Ineffective = e.findIneffective(&c)
 		c.Slips = e.findSlips(&c)
+		c.PermissionTopics = e.permissionTopics(&c)
 		c.Shared = e.shared()
 		c.oddSecrets = e.secrets.odd
 	}

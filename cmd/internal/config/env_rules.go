@@ -1,7 +1,6 @@
 package config
 
 import (
-	"regexp"
 	"slices"
 	"strings"
 
@@ -56,12 +55,22 @@ func parseRules(variable, value string, cfg *jwtauth.Config, p *problems) (rules
 			p.add(variable, text, "%v. A rule looks like %s", err, auth.RuleExample)
 			continue
 		}
+		if lacksDollar(rule) {
+			p.add(variable, text, "{sub} is a name that matches any user, so the rule allows the same to everybody: write ${sub} for the user of the token. "+
+				"If it is meant for everybody, choose another name")
+		}
 		rules = append(rules, rule)
 	}
 	if missing := uncheckedClaims(cfg); missing != "" && len(rules) > 0 {
 		p.add(variable, value, "tokens for other apps would get these permissions too, if the key set has their key: set %s", missing)
 	}
 	return rules
+}
+
+// lacksDollar reports whether a rule has the name {sub} and no claim. Such a rule gives each user the
+// permissions of all others, so a warning would not be enough.
+func lacksDollar(rule *auth.Rule) bool {
+	return strings.Contains(rule.String(), "{sub}") && !strings.Contains(rule.String(), "${")
 }
 
 // checkRuleTables refuses conditions that could never hold, and those that clients could make true themselves.
@@ -137,35 +146,4 @@ func (c *Config) mappingNamed(name string) *bridge.Mapping {
 		return c.Mappings[i]
 	}
 	return nil
-}
-
-// ruleSlots matches the claims and names of a rule.
-var ruleSlots = regexp.MustCompile(`\$?\{[^}]*\}`)
-
-// inRules finds rules that fit no subject of a mapping, or that the permissions of all users make useless.
-func (s *slips) inRules(c *Config, forAll []string, mappings map[string]keyShape) {
-	for variable, rule := range c.eachRule {
-		target, topic := rule.Target()
-		for _, text := range append(rule.Conditions(), target) {
-			mapping, isMapped := mappings[topicOf(text)]
-			segments := strings.Split(ruleSlots.ReplaceAllString(text, hole), "/")[2:]
-			isPattern := strings.HasSuffix(text, "/*")
-			if isPattern {
-				segments = segments[:len(segments)-1]
-			}
-			if isMapped && !mapping.mayMatch(segments, isPattern) {
-				s.add(variable, "Give it the segments of the mapping, with /* in the place of the last ones",
-					"%s matches no subject of %s, which look like /%[2]s/%s", text, topicOf(text), shown(strings.Join(mapping.segments, "/")))
-			}
-		}
-		open := []string{"/" + topic + "/*"}
-		if m := c.mappingNamed(topic); m != nil && c.Fields[m.Source] == nil { // a source that is cut may be public
-			open = append(open, "/"+m.Source+"/*")
-		}
-		for _, all := range open {
-			if variable == memberSub && slices.Contains(forAll, all) {
-				s.add(variable, "Remove "+all+", unless the rows are public", "%s is for members, but %s gives all users all rows", target, all)
-			}
-		}
-	}
 }

@@ -28,24 +28,17 @@ func (s *slips) add(variable, remedy, what string, args ...any) {
 // findSlips checks a configuration that parse has accepted.
 func (e *env) findSlips(c *Config) []Slip {
 	var s slips
-	shapes := make(map[string]keyShape)
-	for i, item := range usertext.List(e.Subjects) {
-		_, template, _ := strings.Cut(item, ":")
-		m := c.Mappings[i]
-		shapes[m.Name] = shapeOf(strings.TrimSpace(template))
-		s.inMapping(m, shapes[m.Name])
+	for _, m := range c.Mappings {
+		s.inMapping(m, shapeOf(m.Template()))
 	}
-	for _, v := range [][2]string{
-		{"TIDEWIRE_USER_SUB", e.UserSub}, {"TIDEWIRE_USER_PUB", e.UserPub},
-		{"TIDEWIRE_ANONYMOUS_SUB", e.AnonymousSub}, {"TIDEWIRE_ANONYMOUS_PUB", e.AnonymousPub},
-	} {
-		for _, permission := range usertext.List(v[1]) {
-			s.inPermission(v[0], permission, shapes)
-		}
+	permissions := e.permissions(c)
+	for _, p := range permissions {
+		s.inPermission(c, p)
 	}
-	s.inRules(c, slices.Concat(usertext.List(e.UserSub), usertext.List(e.AnonymousSub)), shapes)
+	s.inRules(c, slices.Concat(usertext.List(e.UserSub), usertext.List(e.AnonymousSub)))
 	s.bypassed(c, usertext.List(e.UserSub), usertext.List(e.AnonymousSub))
 	s.cutAndWritten(c)
+	s.chosenByPublishers(c, permissions)
 	return s
 }
 
@@ -63,7 +56,6 @@ var (
 	// foreignPlaceholder matches a segment with a placeholder as other programs write it.
 	foreignPlaceholder = regexp.MustCompile(`[${}]|<.+>|^:\w|^%[\w.]+%$|%\(|^(value|key|header)\.\w`)
 	strayDirection     = regexp.MustCompile(`(?i)\x00\W(asc|desc)\b`)
-	recordPlaceholder  = regexp.MustCompile(`\$\{(key\}|(value|key|header|claim)\.)`)
 )
 
 func shapeOf(template string) keyShape {
@@ -87,30 +79,6 @@ func (s *slips) inMapping(m *bridge.Mapping, key keyShape) {
 		case strings.Count(segment, hole) > 1:
 			s.add(variable, "Put a / between them", "%s has two fields in one segment, so records of different users can get the same subject", m.Name)
 		}
-	}
-}
-
-func (s *slips) inPermission(variable, permission string, mappings map[string]keyShape) {
-	topic, key, _ := strings.Cut(strings.TrimPrefix(permission, "/"), "/")
-	segments := shapeOf(key).segments
-	isPattern := segments[len(segments)-1] == "*"
-	if isPattern {
-		segments = segments[:len(segments)-1]
-	}
-	isWildcard := func(segment string) bool {
-		return slices.Contains([]string{"*", "**", "+", "#", ">"}, segment) || strings.HasSuffix(segment, hole+"*")
-	}
-	mapping, isMapped := mappings[topic]
-	switch {
-	case slices.ContainsFunc(segments, foreignPlaceholder.MatchString):
-		s.add(variable, "Write a claim as ${name}", "%s has fixed text that looks like a placeholder, and is the same for all users", permission)
-	case recordPlaceholder.MatchString(key):
-		s.add(variable, "Write the claim's name alone, such as ${sub}, and /* for all keys", "%s is filled from the token, which hardly has such a claim", permission)
-	case slices.ContainsFunc(segments, isWildcard):
-		s.add(variable, "The only wildcard is /* at the end", "%s has fixed text that looks like a wildcard", permission)
-	case isMapped && (key == "" || !mapping.mayMatch(segments, isPattern)):
-		s.add(variable, "Give it the segments of the mapping, with /* in the place of the last ones",
-			"%s matches no subject of %s, which look like /%[2]s/%s", permission, topic, shown(strings.Join(mapping.segments, "/")))
 	}
 }
 

@@ -39,6 +39,14 @@ func CheckKafka(ctx context.Context, cfg *config.Config, w io.Writer) (missing, 
 			found = append(found, kafkaio.Finding{Where: "topic " + warning.Topic, What: warning.Message, Minor: true})
 		}
 	}
+	sources := slices.DeleteFunc(tableSources(cfg), func(topic string) bool { return !slices.Contains(topics, topic) })
+	warnings, _ := expiryWarnings(ctx, client, cfg, sources) // Check has said if Kafka fails
+	for _, warning := range warnings {
+		found = append(found, kafkaio.Finding{Where: "topic " + warning.Topic, What: warning.Message, Minor: true})
+	}
+	if !slices.ContainsFunc(found, func(f kafkaio.Finding) bool { return !f.Minor }) { // Otherwise the cause is reported already.
+		found = append(found, unknownInPermissions(cfg, topics)...)
+	}
 	t := tabwriter.NewWriter(w, 0, 4, 2, ' ', 0)
 	for _, f := range found {
 		mark := "MISSING"
@@ -59,4 +67,17 @@ func CheckKafka(ctx context.Context, cfg *config.Config, w io.Writer) (missing, 
 	p := preview.Preview{Config: cfg, Decoding: decoding, Registry: registry, Out: t}
 	p.Run(ctx, client)
 	return p.Missing, warned || p.Warned, t.Flush()
+}
+
+// unknownInPermissions finds permissions for topics that Kafka lacks. The check of the settings cannot
+// see such a typing error if an expression selects the topics.
+func unknownInPermissions(cfg *config.Config, topics []string) (found []kafkaio.Finding) {
+	for _, topic := range cfg.PermissionTopics {
+		isSelected := cfg.Topics.Match(topic, false) || cfg.PublishTopics.Match(topic, false)
+		if isSelected && !slices.Contains(topics, topic) {
+			found = append(found, kafkaio.Finding{Where: "topic " + topic, Minor: true,
+				What: "a permission or rule names it, but Kafka has no such topic: correct the name, or create it"})
+		}
+	}
+	return found
 }

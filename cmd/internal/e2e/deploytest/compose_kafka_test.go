@@ -60,6 +60,7 @@ func TestComposeAgainstKafka(t *testing.T) {
 	registry := freeAddress(t)
 	_, registryPort, _ := strings.Cut(registry, ":")
 	variables := joinEnv(envFile(t, "demo.env", "none"), exampleEnv(t, `\w+_TOPICS|TIDEWIRE_SUBJECTS|TIDEWIRE_KAFKA_FORMATS`))
+	variables = joinEnv(variables, []string{"TIDEWIRE_KAFKA_PUBLISH_TOPICS=tickets"}) // listTickets stands in for the backend
 	for i, v := range variables {
 		variables[i] = strings.NewReplacer("demo:8085", registry, "=8085", "="+registryPort).Replace(v)
 	}
