@@ -14,7 +14,8 @@ import (
 )
 
 func segmentOf(value string, d Direction) string {
-	return string(AppendSortable(nil, []byte(value), d))
+	segment, _ := AppendSortable(nil, []byte(value), d)
+	return string(segment)
 }
 
 // examples returns the lines of testdata/sortable.txt: a value, and its two segments.

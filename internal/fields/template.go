@@ -77,14 +77,27 @@ func cutDirection(text string) (name string, direction Direction, err error) {
 		return text, "", nil
 	}
 	name = strings.TrimSpace(directionPattern.ReplaceAllString(text, ""))
-	direction = Direction("[" + strings.ToLower(match[1]) + "]")
+	direction = Direction("[" + strings.ToLower(match[1]) + intendedCollation(match[2]) + "]")
 	if name == "" {
 		return "", "", fmt.Errorf("${%s}: want a field before the direction, as in ${due%s}", text, direction)
 	}
 	if text != name+string(direction) {
-		return "", "", fmt.Errorf("${%s}: write ${%s%s}. A direction is [asc] or [desc], once, at the end of the name; nulls always come last", text, name, direction)
+		return "", "", fmt.Errorf("${%s}: write ${%s%s}. A direction is [asc] or [desc], once, at the end of the name; nulls always come last. "+
+			"[asc:text] compares all values as text, and [asc:nocase] also ignores case and accents", text, name, direction)
 	}
 	return name, direction, nil
+}
+
+// intendedCollation returns the collation that the text after asc or desc probably means, or an empty string.
+func intendedCollation(text string) string {
+	text = strings.ToLower(text)
+	switch {
+	case strings.Contains(text, "case"):
+		return collateNoCase
+	case strings.Contains(text, "text"):
+		return collateText
+	}
+	return ""
 }
 
 // A TemplateSegment is the part of a template between two slashes.

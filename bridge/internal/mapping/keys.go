@@ -19,25 +19,26 @@ import (
 // can name has 64 KiB.
 const maxKeyBytes = 1 << 20
 
-// KeysOf appends the keys under which clients see a record. Every node has the record in its Raft
-// log and applies it again after each start, so a panic must cost only this record, not the node.
-func KeysOf(m *Mapping, keys [][]byte, r port.Record) (_ [][]byte, err error) {
+// KeysOf appends the keys under which clients see a record, and returns the kinds of its sort fields.
+// Every node has the record in its Raft log and applies it again after each start, so a panic must cost only this record, not the node.
+func KeysOf(m *Mapping, keys [][]byte, r port.Record) (_ [][]byte, kinds Kinds, err error) {
 	defer func() {
 		if fault := recover(); fault != nil {
 			err = fmt.Errorf("a bug in this release, please report it: %v", fault)
 		}
 	}()
-	if keys = m.appendKeys(keys, r); tooManyKeys(keys) {
-		return nil, fmt.Errorf("the record has more than %d subjects, or their keys have more than %d bytes in total", ledger.MaxKeys, maxKeyBytes)
+	keys = m.buildKeys(keys, r, &kinds)
+	if tooManyKeys(keys) {
+		return nil, 0, fmt.Errorf("the record has more than %d subjects, or their keys have more than %d bytes in total", ledger.MaxKeys, maxKeyBytes)
 	}
-	return keys, nil
+	return keys, kinds, nil
 }
 
-// appendKeys appends the keys of a record: one, or with [*] one for each distinct element. It stops
+// buildKeys appends the keys of a record: one, or with [*] one for each distinct element. It stops
 // after the first key over the limit. A record has no key if a part is missing, empty or not a
 // single value, or has a slash, which would put the record into other clients' subjects. Only the
-// record's own key may have slashes, at the end and after a slash.
-func (m *Mapping) appendKeys(keys [][]byte, r port.Record) [][]byte {
+// record's own key may have slashes, at the end and after a slash. It adds the kinds of the sort fields to kinds.
+func (m *Mapping) buildKeys(keys [][]byte, r port.Record, kinds *Kinds) [][]byte {
 	var value, recordKey []byte
 	if m.values {
 		value = fields.Open(fields.JSON(r.Value))
@@ -58,10 +59,12 @@ func (m *Mapping) appendKeys(keys [][]byte, r port.Record) [][]byte {
 			key = append(key, p.text...)
 			continue
 		case p.isSorted():
-			var isRow bool
-			if key, isRow = p.appendSorted(key, in, &r); !isRow {
+			var kind fields.Kind
+			key, kind = p.appendSorted(key, in, &r)
+			if kind == fields.KindUnknown {
 				return keys
 			}
+			kinds.set(p.sortIndex, kind)
 			continue
 		case p.each:
 			array, hole = fields.Open(fieldIn(in, p.path)), len(key)

@@ -29,6 +29,10 @@ type Mapping struct {
 	state    bool // clients get the state of its subjects, and learn what leaves them
 	// optional means that records may lack the fields. It changes no key, so it is not in Fingerprint.
 	optional bool
+	// hasConditions means that AddCondition was called.
+	hasConditions bool
+	// explained counts the rows that Explain has seen, for SortWarnings.
+	explained *sharedKindCounts
 }
 
 // keyPart is a part of a key: a fixed text, or where to find the text in a record.
@@ -48,6 +52,12 @@ type keyPart struct {
 	direction fields.Direction
 	name      string // as the template writes it, without the direction
 	seen      *sighting
+	// segment is the index of the segment that has this part in the mapping's keys.
+	segment int
+	// sortIndex is how many parts with a direction come before this one.
+	sortIndex int
+	// comparedWith says what the conditions of rules compare the part's segment with.
+	comparedWith operands
 }
 
 const (
@@ -72,7 +82,7 @@ func IsOptional(m *Mapping) bool { return m.optional }
 func ParseMapping(text string) (*Mapping, error) {
 	name, rest, ok := strings.Cut(text, "=")
 	source, template, also := strings.Cut(rest, ":")
-	m := &Mapping{Name: strings.TrimSpace(name), Source: strings.TrimSpace(source)}
+	m := &Mapping{Name: strings.TrimSpace(name), Source: strings.TrimSpace(source), explained: new(sharedKindCounts)}
 	if before, after, found := strings.Cut(m.Name, optionalMark); found && (after == "" || after == StateMark) {
 		m.Name = before + after
 		m.optional = true
@@ -114,7 +124,21 @@ func ParseMapping(text string) (*Mapping, error) {
 	if m.isSorted() && !m.state {
 		return nil, fmt.Errorf("only the lists of a state have an order: write %s%s=, and end the template in /${key}", m.Name, StateMark)
 	}
+	m.numberParts()
 	return m, nil
+}
+
+// numberParts sets segment and sortIndex of each part.
+func (m *Mapping) numberParts() {
+	segment, sortIndex := 0, 0
+	for i := range m.parts {
+		p := &m.parts[i]
+		p.segment, p.sortIndex = segment, sortIndex
+		segment += strings.Count(p.text, "/")
+		if p.isSorted() {
+			sortIndex++
+		}
+	}
 }
 
 var errTwoArrays = errors.New("want [*] once in a key, as in ${value.members[*].id}")

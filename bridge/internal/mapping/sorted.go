@@ -40,30 +40,35 @@ func SortedKeys(m *Mapping) (keys port.SortedKeys) {
 	return keys
 }
 
-// appendSorted appends the segment of a part with a direction. in is the JSON of the record's key or value,
-// if the part is a field of one. ok is false if the record is no row: a deletion, or not a JSON object.
-func (p *keyPart) appendSorted(key, in []byte, r *port.Record) (_ []byte, ok bool) {
+// appendSorted appends the segment of a part with a direction, and returns the kind of its value. in is the JSON of
+// the record's key or value, if the part is a field of one. The kind is KindUnknown if the record is not a row,
+// such as a deletion or a value that is not a JSON object.
+func (p *keyPart) appendSorted(key, in []byte, r *port.Record) ([]byte, fields.Kind) {
 	switch {
 	case r.Value == nil:
-		return key, false
+		return key, fields.KindUnknown
 	case p.from == fromHeader:
 		text := lastHeader(r.Headers, p.header)
 		p.seen.note(len(text) > 0, func() string { return headerFault(p.header, r.Headers).Why() })
 		if len(text) > 0 {
-			return fields.AppendSortableText(key, text, p.direction), true
+			return fields.AppendSortableText(key, text, p.direction)
 		}
-		return append(key, fields.Last...), true
-	case p.isKeySegment():
-		text := fields.KeySegment(r.Key, p.keySegment)
-		return fields.AppendSortableText(key, text, p.direction), len(text) > 0
+		return append(key, fields.Last...), fields.KindMissing
 	case p.path == nil:
-		return fields.AppendSortableText(key, r.Key, p.direction), len(r.Key) > 0
+		text := r.Key
+		if p.isKeySegment() {
+			text = fields.KeySegment(r.Key, p.keySegment)
+		}
+		if len(text) == 0 {
+			return key, fields.KindUnknown
+		}
+		return fields.AppendSortableText(key, text, p.direction)
 	}
 	in = fields.Open(in)
 	if len(in) == 0 || in[0] != '{' {
-		return key, false
+		return key, fields.KindUnknown
 	}
 	value := fields.Unwrap(fieldIn(in, p.path))
 	p.seen.note(len(value) > 0 && value[0] != '{' && value[0] != '[', func() string { return p.whyUnsorted(in) })
-	return fields.AppendSortable(key, value, p.direction), true
+	return fields.AppendSortable(key, value, p.direction)
 }

@@ -17,6 +17,11 @@ func mustParse(t *testing.T, text string) *Mapping {
 	return m
 }
 
+// appendKeys is buildKeys for tests that do not look at the kinds.
+func (m *Mapping) appendKeys(keys [][]byte, r port.Record) [][]byte {
+	return m.buildKeys(keys, r, new(Kinds))
+}
+
 func TestSortedKeys(t *testing.T) {
 	r := port.Record{
 		Key:     []byte("12"),
@@ -25,20 +30,21 @@ func TestSortedKeys(t *testing.T) {
 	}
 	const up, down = "f1a112-", "f8y887z"
 	for template, want := range map[string]string{
-		"${n[asc]}":                   up + "/12",
-		"${value.n[desc]}":            down + "/12",
-		"${n}/${n[desc]}/${n[asc]}":   "12/" + down + "/" + up + "/12",
-		"${in.n[asc]}":                up + "/12",
-		"${column.n[asc]}":            up + "/12",
-		"${header.h[desc]}":           down + "/12",
-		"${key[desc]}":                down + "/12",
-		"${path[asc]}":                "kgbcpgc-/12",
-		"${m[*].id}/${n[desc]}":       "a/" + down + "/12 b/" + down + "/12",
-		"${n[asc]}/${m[*].id}":        up + "/a/12 " + up + "/b/12",
-		"${none[asc]}/${none[desc]}":  "null/null/12",
-		"${lack[asc]}/${n.lack[asc]}": "null/null/12",
-		"${in[asc]}/${m[desc]}":       "null/null/12",
-		"${header.lack[desc]}":        "null/12",
+		"${n[asc]}":                        up + "/12",
+		"${value.n[desc]}":                 down + "/12",
+		"${n}/${n[desc]}/${n[asc]}":        "12/" + down + "/" + up + "/12",
+		"${in.n[asc]}":                     up + "/12",
+		"${column.n[asc]}":                 up + "/12",
+		"${header.h[desc]}":                down + "/12",
+		"${key[desc]}":                     down + "/12",
+		"${path[asc]}":                     "kgbcpgc-/12",
+		"${n[asc:text]}/${n[desc:nocase]}": "kdbdc-/avxvwz/12",
+		"${m[*].id}/${n[desc]}":            "a/" + down + "/12 b/" + down + "/12",
+		"${n[asc]}/${m[*].id}":             up + "/a/12 " + up + "/b/12",
+		"${none[asc]}/${none[desc]}":       "null/null/12",
+		"${lack[asc]}/${n.lack[asc]}":      "null/null/12",
+		"${in[asc]}/${m[desc]}":            "null/null/12",
+		"${header.lack[desc]}":             "null/12",
 	} {
 		m := mustParse(t, "out+state=in:"+template+"/${key}")
 		keys, why := m.Explain(r)
@@ -75,6 +81,9 @@ func TestWrongDirectionsShowTheRightForm(t *testing.T) {
 		"q+state=t:${[desc]due}/${key}":           "write ${due[desc]}",
 		"q+state=t:${a[desc].b}/${key}":           "write ${a.b[desc]}",
 		"q+state=t:${header.h[Desc]}/${key}":      "write ${header.h[desc]}",
+		"q+state=t:${due[asc text]}/${key}":       "write ${due[asc:text]}",
+		"q+state=t:${due[desc:NoCase]}/${key}":    "write ${due[desc:nocase]}",
+		"q+state=t:${due[asc:de]}/${key}":         "[asc:nocase] also ignores case",
 		"q+state=t:${[asc]}/${key}":               "${due[asc]}",
 		"q+state=t:${due[up]}/${key}":             "${due[asc]}",
 		"q+state=t:${m[*].at[asc]}/${key}":        "${members[*].id}/${updated[asc]}/${key}",
@@ -91,7 +100,7 @@ func TestWrongDirectionsShowTheRightForm(t *testing.T) {
 func TestDirectionIsInTheFingerprint(t *testing.T) {
 	of := func(part string) string { return Fingerprint(mustParse(t, "q+state=t:"+part+"/${key}")) }
 	plain := of("${value.due}")
-	for part, direction := range map[string]string{"${due[asc]}": "[asc]", "${value.due[asc]}": "[asc]", "${due[desc]}": "[desc]"} {
+	for part, direction := range map[string]string{"${due[asc]}": "[asc]", "${value.due[asc]}": "[asc]", "${due[desc]}": "[desc]", "${due[asc:text]}": "[asc:text]"} {
 		if got, want := of(part), strings.Replace(plain, "(nil)}", "(nil)}"+direction, 1); got != want || got == plain {
 			t.Errorf("got  %s\nwant %s", got, want)
 		}
@@ -125,7 +134,7 @@ func TestWarnsOfASortFieldThatNoRecordHasHad(t *testing.T) {
 func TestExplainOrder(t *testing.T) {
 	m := mustParse(t, "q+state=t:${team}/${a[desc]}/${b[asc]}/${c[desc]}/${d[desc]}/${e[asc]}/${key}")
 	got := m.ExplainOrder(port.Record{Key: []byte("k"), Value: []byte(`{"a":"1.50","b":"2026-03-05","c":"05.03.2026","d":true}`)})
-	if want := "a[desc] is a number, b[asc] is a time, c[desc] is a text, d[desc] is a boolean, e[asc] has no value and comes last"; got != want {
+	if want := "a[desc] is a number, b[asc] is a time, c[desc] is a text, d[desc] is a boolean, e[asc] is missing and comes last"; got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
 }

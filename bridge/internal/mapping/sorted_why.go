@@ -1,6 +1,7 @@
 package mapping
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"sync/atomic"
@@ -46,18 +47,62 @@ func (p *keyPart) whyUnsorted(root []byte) string {
 	return "it is an array"
 }
 
-// SortWarnings names the sort fields that no record has had since the mapping was parsed.
-func (m *Mapping) SortWarnings() (all []string) {
-	for _, p := range m.parts {
-		if !p.isSorted() || m.optional || p.seen.found.Load() {
-			continue
+// SortWarnings returns the result of Warnings for the rows that Explain has seen.
+func (m *Mapping) SortWarnings() []string { return Warnings(m, m.explained.snapshot()) }
+
+// Warnings says which fields of a mapping do not sort, or do not work in rules, as the operator probably expects.
+// rows has the number of rows for each combination of kinds. Only the numbers in a warning change while its cause lasts.
+func Warnings(m *Mapping, rows map[Kinds]int) (all []string) {
+	add := func(warning string) {
+		if warning != "" {
+			all = append(all, warning)
 		}
-		if why := p.seen.why.Load(); why != nil {
-			all = append(all, fmt.Sprintf("TIDEWIRE_SUBJECTS sorts %s by %s, but no record of %s has had a value there: %s. If that is normal, write %s after the mapping's name",
-				m.Name, p.name, m.Source, *why, optionalMark))
+	}
+	for i := range m.parts {
+		p := &m.parts[i]
+		counts := countKinds(rows, p.sortIndex)
+		add(m.conditionWarning(p, counts))
+		if p.isSorted() {
+			add(cmp.Or(m.neverSeenWarning(p), m.noOrderWarning(p, counts)))
+			add(m.mixedKindsWarning(p, counts))
 		}
 	}
 	return all
+}
+
+// neverSeenWarning warns of a sort field that no record has had since the mapping was parsed.
+func (m *Mapping) neverSeenWarning(p *keyPart) string {
+	why := p.seen.why.Load()
+	if m.optional || p.seen.found.Load() || why == nil {
+		return ""
+	}
+	return fmt.Sprintf("TIDEWIRE_SUBJECTS sorts %s by %s, but no record of %s has had a value there: %s. If that is normal, write %s after the mapping's name",
+		m.Name, p.name, m.Source, *why, optionalMark)
+}
+
+// noOrderWarning warns of rows that come last although their sort field has a value.
+func (m *Mapping) noOrderWarning(p *keyPart, counts kindCounts) string {
+	found := counts.only(func(k fields.Kind) bool {
+		return k == fields.KindArray || k == fields.KindObject || k == fields.KindPlaceholder
+	})
+	if len(found) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("TIDEWIRE_SUBJECTS sorts %s by %s, but some values have no order and come last: it is %s. %s", m.Name, p.name, found, found.remedies(p))
+}
+
+// mixedKindsWarning warns of a sort field whose rows are grouped by their kinds before they are sorted by their values.
+func (m *Mapping) mixedKindsWarning(p *keyPart, counts kindCounts) string {
+	found := counts.only(fields.Kind.HasOrder).byBase()
+	distinct := len(found)
+	if found[fields.KindNonFinite] > 0 && found[fields.KindNumber]+found[fields.KindMoment] > 0 {
+		distinct-- // Infinity is a normal value among numbers and among times.
+	}
+	if distinct < 2 {
+		return ""
+	}
+	return fmt.Sprintf("TIDEWIRE_SUBJECTS sorts %s by %s, which has values of several kinds, and each kind sorts by itself: it is %s. "+
+		"Write ${%[2]s%[4]s} to compare all of them as text, or let the producer write one kind", m.Name, p.name, found, p.direction.AsText())
 }
 
 // ExplainOrder says as what each sort field of a row counts. It is empty for other mappings and records.
@@ -71,11 +116,18 @@ func (m *Mapping) ExplainOrder(r port.Record) string {
 		if p.from == fromKey {
 			in = r.Key
 		}
-		segment, isRow := p.appendSorted(nil, fields.JSON(in), &r)
-		if !isRow {
+		_, kind := p.appendSorted(nil, fields.JSON(in), &r)
+		if kind == fields.KindUnknown {
 			return ""
 		}
-		all = append(all, fmt.Sprintf("%s%s %s", p.name, p.direction, p.direction.Describe(segment)))
+		text := fmt.Sprintf("%s%s is %s", p.name, p.direction, kind)
+		if !kind.HasOrder() {
+			text += " and comes last"
+		}
+		if p.comparedWith != 0 && !kind.IsExact() {
+			text += " (no rule matches this segment)"
+		}
+		all = append(all, text)
 	}
 	return strings.Join(all, ", ")
 }

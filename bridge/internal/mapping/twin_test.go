@@ -327,7 +327,7 @@ func TestMappingReadsValuesOnce(t *testing.T) {
 // not exist.
 func TestMappingContainsPanics(t *testing.T) {
 	m := &Mapping{each: true, values: true}
-	if keys, err := KeysOf(m, nil, port.Record{Value: []byte("{}")}); err == nil || keys != nil {
+	if keys, _, err := KeysOf(m, nil, port.Record{Value: []byte("{}")}); err == nil || keys != nil {
 		t.Errorf("%q %v", keys, err)
 	}
 }

@@ -14,13 +14,14 @@ import (
 // maxNames limits the names of fields or headers in a reason.
 const maxNames = 20
 
-// Explain returns the keys of a decoded record, or why it has none.
+// Explain returns the keys of a decoded record, or why it has none. SortWarnings counts the record.
 func (m *Mapping) Explain(r port.Record) (keys [][]byte, why string) {
-	keys, err := KeysOf(m, nil, r)
+	keys, kinds, err := KeysOf(m, nil, r)
 	switch {
 	case err != nil:
 		return nil, err.Error()
 	case len(keys) > 0:
+		m.explained.add(kinds)
 		return keys, ""
 	}
 	return nil, FaultOf(m, r).Why()

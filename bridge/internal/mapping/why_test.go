@@ -60,7 +60,7 @@ func FuzzWhyNoKeys(f *testing.F) {
 			return
 		}
 		r := port.Record{Key: key, Value: value}
-		keys, err := KeysOf(m, nil, r)
+		keys, _, err := KeysOf(m, nil, r)
 		if why := FaultOf(m, r).Why(); strings.HasPrefix(why, "a bug") || err == nil && (len(keys) == 0) == (why == "") {
 			t.Fatalf("keys %q, reason %q", keys, why)
 		}

@@ -103,6 +103,10 @@ func (g *generation) loadIndex(x *index, f *rowfile.File, m *manifest) error {
 	if keys != nil {
 		x.established.Store(true)
 	}
+	if keys != nil && x.lacksKinds(keys) {
+		g.log.Info().Str("subjects", x.name).Msg("an earlier release has saved the index without what rules need: building it again")
+		keys = nil
+	}
 	g.restore(x, m, keys)
 	g.startedEmpty[x] = keys == nil
 	return nil

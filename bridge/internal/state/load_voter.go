@@ -37,6 +37,9 @@ func (g *generation) loadFromVoter(x *index) error {
 		if g.ctx.Err() != nil {
 			return g.ctx.Err()
 		}
+		if err == nil && x.lacksKinds(keys) {
+			err = fmt.Errorf("%w: an earlier release has built its index without what rules need", port.ErrNoCopy)
+		}
 		if err == nil && g.canRestore(x, m) {
 			g.restore(x, m, keys)
 			return nil

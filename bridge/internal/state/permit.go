@@ -1,6 +1,7 @@
 package state
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"slices"
@@ -28,7 +29,7 @@ func (t *table) narrowed() {
 // watched returns keys that report their losses, if permissions depend on the index.
 func (x *index) watched(keys *keyindex.Index) *keyindex.Index {
 	if svc := x.table.svc; svc.decides(x.name) {
-		keys.OnRemoval(func(key []byte) { svc.keyLost(x.name, key) })
+		keys.OnRemoval(func(key []byte, tag keyindex.Tag) { svc.keyLost(x.name, x.keyForRules(key, tag)) })
 	}
 	return keys
 }
@@ -100,10 +101,14 @@ func (s *Service) Keys(name string, key []byte, prefix bool, most int, visit fun
 		return 0, errIndexing
 	}
 	tombstones := 0
-	x.keys.Each(key, prefix, func(found []byte, exists bool) bool {
+	x.keys.Each(key, prefix, func(found []byte, exists bool, tag keyindex.Tag) bool {
 		sure := x.isSure(found, exists, &floor)
 		if !sure {
 			x.unsureAt.Store(mono.Now())
+		}
+		if exists && sure { // A row that the lookup matches only in a hidden segment counts like a deleted one.
+			found = x.keyForRules(found, tag)
+			exists = bytes.HasPrefix(found, key)
 		}
 		if !exists && sure {
 			tombstones++

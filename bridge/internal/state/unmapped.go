@@ -111,6 +111,7 @@ func (s *Service) Warnings() (out []port.TopicWarning) {
 			out = append(out, port.TopicWarning{Topic: t.topic, Message: fmt.Sprintf(tiedWarning, t.topic)})
 		}
 		for _, x := range t.indexes[1:] {
+			out = append(out, x.kindWarnings()...)
 			mayBeUnmapped := x.scale() >= ledger.MaxKeys || mapping.IsOptional(x.mapping)
 			if !mayBeUnmapped && x.unmappedRows() > 0 && len(x.currentTally().Counts) == 0 {
 				out = append(out, port.TopicWarning{Topic: x.name, Message: fmt.Sprintf(uncountedWarning, x.name, t.topic)})

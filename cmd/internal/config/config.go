@@ -214,6 +214,7 @@ func (e *env) parse() (Config, error) {
 	c.checkPresence(&p)
 	e.checkRuleTables(&c, &p)
 	c.markEscapes()
+	c.addConditionsToMappings()
 	e.parseFields(&c, &p)
 	e.parseRegistry(&c, &p)
 	e.parseAudit(&c, &p)

@@ -118,6 +118,27 @@ func (c *Config) markEscapes() {
 	c.Auth.Rules = auth.NewRules(mark(rules.Sub), mark(rules.Pub))
 }
 
+// addConditionsToMappings tells each mapping which of its segments the rules compare.
+func (c *Config) addConditionsToMappings() {
+	for _, rule := range c.eachRule {
+		for _, condition := range rule.Conditions() {
+			if m := c.mappingNamed(topicOf(condition)); m != nil {
+				m.AddCondition(condition)
+			}
+		}
+	}
+}
+
+// inConditionOperands reports conditions that no row of a mapping can match. A mapping that has seen no rows warns only of these.
+func (s *slips) inConditionOperands(c *Config) {
+	for _, m := range c.Mappings {
+		for _, warning := range m.SortWarnings() {
+			what, remedy, _ := strings.Cut(warning, ". ")
+			s.add("TIDEWIRE_SUBJECTS", remedy, "%s", what)
+		}
+	}
+}
+
 // escapesOf returns how many segments of a table's keys precede the first one that is copied from the key in Kafka,
 // and whether a format escapes the columns of that key.
 func (c *Config) escapesOf(table string) (before int, escapes bool) {

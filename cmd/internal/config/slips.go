@@ -39,6 +39,7 @@ func (e *env) findSlips(c *Config) []Slip {
 	s.bypassed(c, usertext.List(e.UserSub), usertext.List(e.AnonymousSub))
 	s.cutAndWritten(c)
 	s.chosenByPublishers(c, permissions)
+	s.inConditionOperands(c)
 	return s
 }
 

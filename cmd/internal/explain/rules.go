@@ -21,6 +21,19 @@ func (e *explanation) noteRules(findings []wsedge.RuleFinding) {
 			verdict = "cannot decide about"
 		}
 		e.Sessions = append(e.Sessions, report.Factf("rule", "%s %s %s: %s", f.Rule, verdict, f.Subject, strings.Join(f.Facts, "; ")))
+		if !f.Allows {
+			e.noteTableWarnings(f.Rule)
+		}
+	}
+}
+
+// noteTableWarnings adds the node's warnings about the tables of a rule. They may say why a row does not count.
+func (e *explanation) noteTableWarnings(rule string) {
+	for _, w := range e.Bridge.WrongLists() {
+		fact := report.Factf("warning", "%s", w.Message)
+		if strings.Contains(rule, " /"+w.Topic+"/") && !slices.Contains(e.Sessions, fact) {
+			e.Sessions = append(e.Sessions, fact)
+		}
 	}
 }
 

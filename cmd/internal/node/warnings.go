@@ -3,6 +3,7 @@ package node
 import (
 	"cmp"
 	"context"
+	"regexp"
 	"slices"
 	"time"
 
@@ -32,6 +33,9 @@ func (n *Node) topicWarnings() []port.TopicWarning {
 	})
 	return all
 }
+
+// rowCounts matches the numbers in a warning that change while its cause stays the same.
+var rowCounts = regexp.MustCompile(`\d+ rows?`)
 
 // watchLists finds out why lists are empty or will lose rows, until ctx ends. It logs each reason
 // when it appears. What producers send can change the reasons of records again and again, so those
@@ -79,13 +83,8 @@ func (n *Node) watchLists(ctx context.Context) {
 			}
 		}
 		wrong := n.bridge.WrongLists()
-		for _, m := range n.cfg.Mappings {
-			for _, message := range m.SortWarnings() {
-				wrong = append(wrong, port.TopicWarning{Topic: m.Name, Message: message})
-			}
-		}
 		for _, w := range wrong {
-			if isNew(w.Topic, w.Message) {
+			if isNew(w.Topic, rowCounts.ReplaceAllString(w.Message, "")) {
 				warn(w)
 			}
 		}

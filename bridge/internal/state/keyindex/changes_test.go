@@ -33,7 +33,7 @@ func (c *randomIndex) put(key, partition int, value []byte) {
 	r := &port.Record{Offset: c.next[partition], Timestamp: c.rng.Int64N(1000), Value: value}
 	sourceKey := fmt.Appendf(nil, "%d/%d", key%2, key)
 	if c.mapped {
-		c.AddMapped(int32(partition), sourceKey, r, [][]byte{fmt.Appendf(nil, "%d/%s", c.rng.IntN(2), sourceKey)})
+		c.AddMapped(int32(partition), sourceKey, r, [][]byte{fmt.Appendf(nil, "%d/%s", c.rng.IntN(2), sourceKey)}, 0)
 	} else {
 		c.Add(int32(partition), sourceKey, r)
 	}

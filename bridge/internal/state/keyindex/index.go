@@ -29,8 +29,9 @@ type Index struct {
 	mapped     bool
 	progress   []Progress
 	counts     Counts
+	tagged     map[Tag]int // tagged counts the visible keys of each tag other than zero.
 	userBytes  bytesByUser
-	onRemoval  func(key []byte) // OnRemoval sets this callback. It may be nil.
+	onRemoval  func(key []byte, tag Tag) // OnRemoval sets this callback. It may be nil.
 
 	changeLists []*changeList // The least recently used list comes first.
 	listBytes   int64         // listBytes is the memory of all change lists.
@@ -66,9 +67,9 @@ func New(mapped bool) *Index { return &Index{mapped: mapped} }
 // Counts returns how many keys there are.
 func (x *Index) Counts() Counts { return x.counts }
 
-// OnRemoval sets a callback for each key that stops being visible to readers. The callback must not keep the key or use
-// the index.
-func (x *Index) OnRemoval(f func(key []byte)) { x.onRemoval = f }
+// OnRemoval sets a callback for each key that stops being visible to readers, or gets another tag. The callback gets
+// the tag that the key had. It must not keep the key or use the index.
+func (x *Index) OnRemoval(f func(key []byte, tag Tag)) { x.onRemoval = f }
 
 // Bytes returns how much memory the index uses.
 func (x *Index) Bytes() int64 { return x.keys.Bytes() + x.sourceKeys.Bytes() + x.listBytes }
@@ -132,7 +133,7 @@ func (x *Index) update(tree *keytree.Tree, key []byte, user userBucket, f func(r
 		if hasLists {
 			from = rs.location()
 		}
-		keys := x.counts.Keys
+		keys, tag := x.counts.Keys, rs.visibleTag()
 		x.count(tree, rs, len(key)+len(old), -1)
 		if len(rs) > 0 {
 			user, rs[0].user = rs[0].user, noUser
@@ -144,8 +145,9 @@ func (x *Index) update(tree *keytree.Tree, key []byte, user userBucket, f func(r
 		x.buffer = rs.encode(x.buffer[:0], key)
 		x.scratchRows = rs
 		x.count(tree, rs, len(key)+len(x.buffer), 1)
-		if x.counts.Keys < keys && x.onRemoval != nil {
-			x.onRemoval(key)
+		isRetagged := x.counts.Keys == keys && rs.visibleTag() != tag
+		if (x.counts.Keys < keys || isRetagged) && x.onRemoval != nil {
+			x.onRemoval(key, tag)
 		}
 		return x.buffer
 	})
@@ -178,6 +180,7 @@ func (x *Index) count(tree *keytree.Tree, rs rows, bytes, sign int) {
 		x.counts.Tombstones += sign
 	case !isSourceTree && slices.ContainsFunc(rs, Row.isVisible):
 		x.counts.Keys += sign
+		x.countTag(rs.visibleTag(), sign)
 	}
 }
 

@@ -22,7 +22,7 @@ func write(x *Index, partition int32, key, value string, time int64, headers ...
 		r.Value, subjects = []byte(value), [][]byte{[]byte(value + "/" + key)}
 	}
 	if x.mapped {
-		x.AddMapped(partition, r.Key, r, subjects)
+		x.AddMapped(partition, r.Key, r, subjects, 0)
 	} else {
 		x.Add(partition, r.Key, r)
 	}

@@ -69,11 +69,11 @@ func (x *Index) Walk(from []byte, backward bool, f func(key []byte, r *Row) bool
 
 // Each calls f for one key or, if prefix is true, for each key that begins with it, in order and until f returns false.
 // Tombstones are included, with exists set to false. The key passed to f is valid only during the call.
-func (x *Index) Each(key []byte, prefix bool, f func(key []byte, exists bool) bool) {
+func (x *Index) Each(key []byte, prefix bool, f func(key []byte, exists bool, tag Tag) bool) {
 	if prefix {
-		x.Walk(key, false, func(found []byte, r *Row) bool { return bytes.HasPrefix(found, key) && f(found, r != nil) })
+		x.Walk(key, false, func(found []byte, r *Row) bool { return bytes.HasPrefix(found, key) && f(found, r != nil, r.tag()) })
 	} else if rs := x.rowsOf(key); len(rs) > 0 {
-		f(key, slices.ContainsFunc(rs, Row.isVisible))
+		f(key, slices.ContainsFunc(rs, Row.isVisible), rs.visibleTag())
 	}
 }
 

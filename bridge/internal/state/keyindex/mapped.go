@@ -27,8 +27,8 @@ type MappedResult struct {
 }
 
 // AddMapped indexes a record under the subjects that the mapping has derived from it. sourceKey is the record's key in
-// Kafka. A record without a value deletes the given subjects.
-func (x *Index) AddMapped(partition int32, sourceKey []byte, r *port.Record, subjects [][]byte) (m MappedResult) {
+// Kafka. A record without a value deletes the given subjects. Each subject gets the tag.
+func (x *Index) AddMapped(partition int32, sourceKey []byte, r *port.Record, subjects [][]byte, tag Tag) (m MappedResult) {
 	if !x.accept(partition, r) || sourceKey == nil {
 		return m
 	}
@@ -80,7 +80,7 @@ func (x *Index) AddMapped(partition int32, sourceKey []byte, r *port.Record, sub
 
 	// Each of the record's subjects gets a row.
 	for i, subject := range subjects {
-		row := Row{Partition: partition, Offset: r.Offset - port.Offset(len(subjects)-1-i), Deleted: now.Deleted, lost: now.lost}
+		row := Row{Partition: partition, Offset: r.Offset - port.Offset(len(subjects)-1-i), Deleted: now.Deleted, Tag: tag, lost: now.lost}
 		if now.Deleted {
 			row.Time = now.Time
 		}

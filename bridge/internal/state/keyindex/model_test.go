@@ -113,7 +113,7 @@ func (n *node) step(p int) {
 		}
 		return
 	}
-	moved := n.x.AddMapped(int32(p), w.Key, &w.Record, w.subjects())
+	moved := n.x.AddMapped(int32(p), w.Key, &w.Record, w.subjects(), 0)
 	n.cache[p], n.invalidations = append(n.cache[p], moved.Deletions...), n.invalidations+len(moved.Invalidated)
 	for i, subject := range w.subjects() {
 		n.cache[p] = append(n.cache[p], port.Record{Key: subject, Value: w.Value, Offset: w.Offset - port.Offset(len(w.customers)-1-i)})

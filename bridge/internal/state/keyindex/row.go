@@ -16,6 +16,7 @@ type Row struct {
 	Offset    port.Offset
 	Time      int64 // Time is the record's timestamp. It is 0 for a mapping's subject that has a value.
 	Deleted   bool
+	Tag       Tag // Only the rows of a mapping's subjects have a tag.
 
 	// lost means that the key's row in another partition wins.
 	lost bool
@@ -154,13 +155,14 @@ func bit(set bool, value byte) byte {
 func (rs rows) encode(b, key []byte) []byte {
 	for i := range rs {
 		r := &rs[i]
-		flags := bit(r.lost, flagLost) | bit(r.crossPartition, flagCrossPartition) | bit(r.rankDrop > 0, flagRankDrop) | bit(len(r.subjects) > 0, flagSubjects) |
+		flagBits := bit(r.lost, flagLost) | bit(r.crossPartition, flagCrossPartition) | bit(r.rankDrop > 0, flagRankDrop) | bit(len(r.subjects) > 0, flagSubjects) |
 			bit(r.user != noUser, flagUser)
+		flags := uint64(flagBits) | uint64(r.Tag)<<tagShift
 		b = binary.AppendUvarint(b, uint64(r.Partition))
 		b = binary.AppendUvarint(b, uint64(r.Offset)<<2|uint64(bit(r.Deleted, rowDeleted)|bit(flags != 0, rowHasFlags)))
 		b = binary.AppendVarint(b, r.Time)
 		if flags != 0 {
-			b = append(b, flags)
+			b = binary.AppendUvarint(b, flags)
 		}
 		if r.rankDrop > 0 {
 			b = binary.AppendUvarint(b, r.rankDrop)
@@ -187,7 +189,7 @@ func isOnlyInOtherPartition(b []byte, partition int32) bool {
 	for _, c := range b[n:] {
 		varints += int(^c >> 7)
 	}
-	return varints == 2
+	return varints == 2 || varints == 3 // The third varint has the flags and the tag.
 }
 
 // decodeLocation returns the location of a key from its encoded rows. For a single row without flags it is several
@@ -232,6 +234,7 @@ func (rs rows) decode(b, key []byte) (_ rows, ok bool) {
 		r := Row{
 			Partition: int32(partition & math.MaxInt32), Offset: port.Offset(offset >> 2), Time: int64(time>>1) ^ -int64(time&1),
 			Deleted: offset&rowDeleted != 0, lost: flags&flagLost != 0, crossPartition: flags&flagCrossPartition != 0,
+			Tag: Tag(flags >> tagShift),
 		}
 		if flags&flagRankDrop != 0 {
 			r.rankDrop = next()

@@ -29,7 +29,7 @@ func TestBytesOfAnOrder(t *testing.T) {
 			r := port.Record{Offset: port.Offset(200_000 + i/partitions), Timestamp: 1_800_000_000_000, Value: []byte("{}")}
 			own.Add(int32(i%partitions), key, &r)
 			r.Offset *= 128 // A mapping has many offsets for each offset in Kafka.
-			mapped.AddMapped(int32(i%partitions), key, &r, [][]byte{fmt.Appendf(nil, "%s/%s", uuid(1, i%(orders/c.ordersEach)), key)})
+			mapped.AddMapped(int32(i%partitions), key, &r, [][]byte{fmt.Appendf(nil, "%s/%s", uuid(1, i%(orders/c.ordersEach)), key)}, 0)
 		}
 		bytes := (own.Bytes() + mapped.Bytes()) / orders
 		t.Logf("with %d orders a customer, one takes %d bytes, %d of them for the mapping", c.ordersEach, bytes, mapped.Bytes()/orders)
@@ -55,7 +55,7 @@ func BenchmarkDecode(b *testing.B) {
 	for i := range 100_000 {
 		key := uuid(0, i)
 		r := port.Record{Offset: port.Offset(128 * i), Timestamp: 1_800_000_000_000, Value: []byte("{}")}
-		mapped.AddMapped(0, key, &r, [][]byte{fmt.Appendf(nil, "%s/%s", uuid(1, i%2000), key)})
+		mapped.AddMapped(0, key, &r, [][]byte{fmt.Appendf(nil, "%s/%s", uuid(1, i%2000), key)}, 0)
 	}
 	var chunks [][]byte
 	_ = mapped.Snapshot().Encode(func(chunk []byte) error {
