@@ -41,8 +41,9 @@ type generation struct {
 	backfillStarts []atomic.Int64
 	// attached counts the partitions that have caught up, for reporting progress. Builders write it in attach.
 	attached atomic.Int32
-	// currency is a currency. It stays unverified unless the table decides permissions. Written in vouch.
-	currency atomic.Int32
+	// freshness says whether permissions can rely on the indexes. Only checkFreshness writes it, and only for
+	// a permission table.
+	freshness atomic.Int32
 
 	progressLogs logLimiter // progressLogs throttles the log lines about the build's progress.
 	warnings     logLimiter
@@ -101,7 +102,7 @@ func (g *generation) run() (err error) {
 	}
 	if err == nil {
 		if g.decides {
-			wg.Go(g.vouch)
+			wg.Go(g.checkFreshness)
 		}
 		g.watch()
 	} else {

@@ -14,7 +14,7 @@ import (
 
 // Permissions may depend on the keys of some topics and mappings (Config.Deciding). For a list an old
 // state is better than none. For a permission it is worse: it would let a removed member in. So these
-// keys are given only while the index is current (see vouch.go).
+// keys are given only while the index is current (see freshness.go).
 
 // OnKeyLost implements Bridge.OnKeyLost. Call it before Run.
 func (s *Service) OnKeyLost(f func(topic string, key []byte)) { s.keyLost = f }
@@ -70,7 +70,7 @@ func (s *Service) current(name string) (*index, error) {
 	if g == nil || x == nil {
 		return nil, errIndexing
 	}
-	switch currency(g.currency.Load()) {
+	switch freshness(g.freshness.Load()) {
 	case unverified:
 		return nil, errUnverified
 	case behind:
@@ -97,7 +97,7 @@ func (s *Service) Keys(name string, key []byte, prefix bool, most int, visit fun
 
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if g == nil || g.ctx.Err() != nil || currency(g.currency.Load()) != upToDate { // the next round may have replaced the keys
+	if g == nil || g.ctx.Err() != nil || freshness(g.freshness.Load()) != upToDate { // the next round may have replaced the keys
 		return 0, errIndexing
 	}
 	tombstones := 0

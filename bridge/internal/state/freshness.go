@@ -15,11 +15,11 @@ import (
 // open transaction hides all records after it, also from a node that has caught up. So a round that decides
 // permissions keeps asking Kafka where the logs really end, and sees how long the indexes take to get there.
 
-// A currency says whether permissions can rely on a round's indexes.
-type currency int32
+// A freshness says whether permissions can rely on a round's indexes.
+type freshness int32
 
 const (
-	unverified currency = iota // they have reached no end that Kafka told in this round
+	unverified freshness = iota // they have reached no end that Kafka told in this round
 	upToDate
 	behind // they have not reached an end within maxLag
 )
@@ -28,14 +28,14 @@ const (
 // transactions, because all clients that depend on the table lose their delivery.
 const maxLag = 30 * time.Second
 
-// vouch keeps the round's currency until the round ends. While Kafka does not answer, the currency stays
+// checkFreshness keeps the round's freshness until the round ends. While Kafka does not answer, the freshness stays
 // as it is: otherwise each outage of Kafka would end the delivery to all members.
-func (g *generation) vouch() {
+func (g *generation) checkFreshness() {
 	defer g.narrowed()
 	var pending []*offsetBounds // the oldest first
 	for g.ctx.Err() == nil {
 		began := time.Now()
-		if newest, err := g.lookAtEnds(); err == nil {
+		if newest, err := g.fetchLogEnds(); err == nil {
 			for _, older := range pending {
 				for i, end := range newest.ends {
 					older.ends[i] = min(older.ends[i], end) // a new leader in Kafka may have dropped the last records
@@ -45,7 +45,7 @@ func (g *generation) vouch() {
 		}
 		for len(pending) > 0 && g.awaitBounds(pending[0], watchInterval-time.Since(began)) {
 			if time.Since(pending[0].at) <= maxLag {
-				g.currency.Store(int32(upToDate))
+				g.freshness.Store(int32(upToDate))
 			}
 			pending = pending[1:]
 		}
@@ -61,7 +61,7 @@ func (g *generation) vouch() {
 }
 
 func (g *generation) fallBehind() {
-	if currency(g.currency.Swap(int32(behind))) == upToDate {
+	if freshness(g.freshness.Swap(int32(behind))) == upToDate {
 		g.narrowed()
 	}
 }
@@ -69,11 +69,11 @@ func (g *generation) fallBehind() {
 // beyondAnyEnd is an offset that no log reaches, and that can still be scaled.
 const beyondAnyEnd port.Offset = 1 << 50
 
-// lookAtEnds asks where Kafka's logs end, including what no consumer can read yet. The look has no starts.
+// fetchLogEnds asks where Kafka's logs end, including what no consumer can read yet. The look has no starts.
 //
 // A refusal is no outage: the table goes on changing, and the other topics still arrive. It gives ends that are
 // out of reach until a later answer lowers them, so it counts as lag.
-func (g *generation) lookAtEnds() (*offsetBounds, error) {
+func (g *generation) fetchLogEnds() (*offsetBounds, error) {
 	at := time.Now()
 	ctx, cancel := context.WithTimeout(g.ctx, replica.ResolveTimeout)
 	defer cancel()
