@@ -11,34 +11,39 @@ import (
 	"github.com/tidewire/tidewire/internal/mono"
 )
 
-// An index that serves is not always a current one. A build ends even if the ledgers are behind, and an
-// open transaction hides all records after it, also from a node that has caught up. So a round that decides
-// permissions keeps asking Kafka where the logs really end, and sees how long the indexes take to get there.
+// An index that answers queries may still be stale. A build ends even if the ledgers lag, and an open
+// transaction hides all later records, also from a node that has caught up. So a permission table polls Kafka
+// for the end of its committed records, and measures how long the indexes take to get there.
 
-// A freshness says whether permissions can rely on a round's indexes.
+// A freshness says whether permissions can rely on a generation's indexes.
 type freshness int32
 
 const (
-	unverified freshness = iota // they have reached no end that Kafka told in this round
+	unverified freshness = iota // The indexes have not yet reached any end offsets that this generation has polled.
 	upToDate
-	behind // they have not reached an end within maxLag
+	behind // The indexes have not reached some end offsets within maxLag.
 )
 
-// maxLag is how long the indexes may take to reach an end. It is well above a failover and the usual
-// transactions, because all clients that depend on the table lose their delivery.
+// maxLag is how long the indexes may take to reach an end offset. It is well above the time of a failover,
+// because delivery pauses for all clients that depend on the table.
 const maxLag = 30 * time.Second
 
-// checkFreshness keeps the round's freshness until the round ends. While Kafka does not answer, the freshness stays
-// as it is: otherwise each outage of Kafka would end the delivery to all members.
+// checkFreshness updates the generation's freshness until the generation ends. While Kafka does not answer, the freshness
+// stays as it is: otherwise each outage of Kafka would pause delivery to all members.
 func (g *generation) checkFreshness() {
 	defer g.narrowed()
-	var pending []*offsetBounds // the oldest first
+	var pending []*offsetBounds // The oldest is first.
+	transactions := make([]uncommittedRange, len(g.partitions))
 	for g.ctx.Err() == nil {
 		began := time.Now()
 		if newest, err := g.fetchLogEnds(); err == nil {
+			if len(pending) > 0 { // Most transactions end before the next poll, and need no extra fetch.
+				g.excludeUncommitted(newest.ends, transactions)
+			}
+			// An end offset falls if a new leader in Kafka has dropped records, or if they turn out to be uncommitted.
 			for _, older := range pending {
 				for i, end := range newest.ends {
-					older.ends[i] = min(older.ends[i], end) // a new leader in Kafka may have dropped the last records
+					older.ends[i] = min(older.ends[i], end)
 				}
 			}
 			pending = append(pending, newest)
@@ -54,7 +59,7 @@ func (g *generation) checkFreshness() {
 			pending = pending[1:]
 		}
 		_ = mono.Sleep(g.ctx, watchInterval-time.Since(began))
-		if time.Since(began) > maxLag { // the process was paused
+		if time.Since(began) > maxLag { // The process was paused.
 			g.fallBehind()
 		}
 	}
@@ -69,10 +74,10 @@ func (g *generation) fallBehind() {
 // beyondAnyEnd is an offset that no log reaches, and that can still be scaled.
 const beyondAnyEnd port.Offset = 1 << 50
 
-// fetchLogEnds asks where Kafka's logs end, including what no consumer can read yet. The look has no starts.
+// fetchLogEnds asks Kafka for the log end offsets, which include records that no consumer can read yet.
 //
-// A refusal is no outage: the table goes on changing, and the other topics still arrive. It gives ends that are
-// out of reach until a later answer lowers them, so it counts as lag.
+// An authorization error is no outage: the table goes on changing, and the other topics still arrive. So it
+// counts as lag. It gives end offsets that are out of reach until a later answer lowers them.
 func (g *generation) fetchLogEnds() (*offsetBounds, error) {
 	at := time.Now()
 	ctx, cancel := context.WithTimeout(g.ctx, replica.ResolveTimeout)

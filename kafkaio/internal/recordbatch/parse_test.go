@@ -328,6 +328,9 @@ func FuzzRecordBatch(f *testing.F) {
 			rest = rest[size:]
 		}
 		before := bytes.Clone(raw)
+		if next, _ := SkipUncommitted(raw, bridge.Offset(from)); next < bridge.Offset(from) {
+			t.Fatalf("skipped back from %d to %d", from, next)
+		}
 		var p Parser
 		var aborted []wire.AbortedTxn
 		if producer >= 0 {

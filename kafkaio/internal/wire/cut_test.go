@@ -86,7 +86,7 @@ func TestFetchCut(t *testing.T) {
 		}
 		// Another implementation can read the request.
 		var e writer
-		encodeFetch(&e, version, 250*time.Millisecond, 99, []FetchAsk{
+		encodeFetch(&e, version, readCommitted, 250*time.Millisecond, 99, []FetchAsk{
 			{TP: bridge.TopicPartition{Topic: "a", Partition: 1}, Topic: id, Epoch: 5, Offset: 10, Last: 4, MaxBytes: 100},
 			{TP: bridge.TopicPartition{Topic: "a", Partition: 2}, Topic: id, Epoch: -1, Offset: 20, Last: -1, MaxBytes: 100},
 			{TP: bridge.TopicPartition{Topic: "b"}, Topic: bridge.TopicID{9}, Epoch: 6, Offset: 30, Last: 6, MaxBytes: 100},

@@ -35,7 +35,14 @@ const (
 	// replicaConsumer and noSession are the fixed values of an ordinary consumer.
 	replicaConsumer = -1
 	noSession       = -1
-	readCommitted   = 1
+)
+
+// isolation is the isolation level of a fetch.
+type isolation int8
+
+const (
+	readUncommitted isolation = 0
+	readCommitted   isolation = 1
 )
 
 // FetchAsk is a partition in a fetch request.
@@ -84,9 +91,18 @@ func (w *Conn) Fetch(ctx context.Context, maxWait time.Duration, maxBytes int32,
 
 // AppendFetch is Fetch for a caller that reuses the slice: it appends the partitions to got.
 func (w *Conn) AppendFetch(ctx context.Context, got []FetchGot, maxWait time.Duration, maxBytes int32, asks []FetchAsk) ([]FetchGot, error) {
+	return w.fetch(ctx, got, readCommitted, maxWait, maxBytes, asks)
+}
+
+// FetchUncommitted requests one partition up to its high watermark, including the records of open transactions.
+func (w *Conn) FetchUncommitted(ctx context.Context, maxWait time.Duration, ask FetchAsk) ([]FetchGot, error) {
+	return w.fetch(ctx, nil, readUncommitted, maxWait, FetchMaxBytes, []FetchAsk{ask})
+}
+
+func (w *Conn) fetch(ctx context.Context, got []FetchGot, level isolation, maxWait time.Duration, maxBytes int32, asks []FetchAsk) ([]FetchGot, error) {
 	version := min(w.versions[protocol.Fetch], fetchVersion(asks))
 	body, err := w.do(ctx, protocol.Fetch, version, version >= fetchFlexible, maxWait, func(e *writer) {
-		encodeFetch(e, version, maxWait, maxBytes, asks)
+		encodeFetch(e, version, level, maxWait, maxBytes, asks)
 	})
 	if err != nil {
 		return nil, err
@@ -104,13 +120,13 @@ func fetchVersion(asks []FetchAsk) int16 {
 	return fetchByID
 }
 
-func encodeFetch(w *writer, version int16, maxWait time.Duration, maxBytes int32, asks []FetchAsk) {
+func encodeFetch(w *writer, version int16, level isolation, maxWait time.Duration, maxBytes int32, asks []FetchAsk) {
 	e := versionedWriter{w, version >= fetchFlexible}
 	e.i32(replicaConsumer)
 	e.i32(int32(maxWait / time.Millisecond))
 	e.i32(1) // min bytes
 	e.i32(maxBytes)
-	e.i8(readCommitted)
+	e.i8(int8(level))
 	e.i32(0) // session id
 	e.i32(noSession)
 	// The broker fills its answer in the order of asks. So a topic may appear more than once, and
