@@ -44,10 +44,7 @@ func (b *Replica) Apply(group port.GroupID, term port.Term, index uint64, entry 
 			continue
 		}
 		began := mono.Now()
-		res := p.apply(term, o)
-		for _, v := range p.mapped {
-			v.apply(term, o)
-		}
+		res := p.applyWithMappings(term, o)
 		p.giveWay(time.Duration(mono.Now() - began))
 		results = append(results, res)
 		if starts { // this begins the fill, which needs the recall that may follow in the entry

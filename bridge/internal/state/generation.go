@@ -44,6 +44,9 @@ type generation struct {
 	// freshness says whether permissions can rely on the indexes. Only checkFreshness writes it, and only for
 	// a permission table.
 	freshness atomic.Int32
+	// lacksPartition means that the topic has a partition that this generation does not index. Written in
+	// onPartitionAdded.
+	lacksPartition atomic.Bool
 
 	progressLogs logLimiter // progressLogs throttles the log lines about the build's progress.
 	warnings     logLimiter
@@ -120,6 +123,7 @@ func (g *generation) run() (err error) {
 func (g *generation) interrupt() {
 	g.intact.Store(false)
 	g.cancel()
+	g.narrowed() // The indexes miss the next records, so permissions must end before those are delivered.
 }
 
 // isBuilt reports whether the build has completed. The generation may have ended since.

@@ -26,6 +26,21 @@ func (t *table) narrowed() {
 	}
 }
 
+// onPartitionAdded stops the permissions that depend on a topic that has grown, before the new partition gets
+// its first record. That record may remove a key, and only the next generation indexes it.
+func (s *Service) onPartitionAdded(tp port.TopicPartition) {
+	s.mu.Lock()
+	t := s.tables[tp.Topic]
+	s.mu.Unlock()
+	if t == nil {
+		return
+	}
+	if g := t.current.Load(); g != nil && int(tp.Partition) >= len(g.partitions) {
+		g.lacksPartition.Store(true)
+		t.narrowed()
+	}
+}
+
 // watched returns keys that report their losses, if permissions depend on the index.
 func (x *index) watched(keys *keyindex.Index) *keyindex.Index {
 	if svc := x.table.svc; svc.decides(x.name) {
@@ -43,7 +58,7 @@ var (
 	errIndexing   = errors.New("the node is still reading the topic")
 	errUnverified = errors.New("the node has not yet read up to the end of the topic in Kafka")
 	errBehind     = fmt.Errorf("the node is more than %v behind Kafka in this topic: "+
-		"look for an open transaction in it, at the lag, and whether the Kafka user may read it", maxLag)
+		"look for an open transaction that hides the records of other producers, at the lag, and whether the Kafka user may read it", maxLag)
 )
 
 // current returns the index of a topic or mapping, if permissions can rely on it.
@@ -70,13 +85,21 @@ func (s *Service) current(name string) (*index, error) {
 	if g == nil || x == nil {
 		return nil, errIndexing
 	}
+	return x, g.whyNotFresh()
+}
+
+// whyNotFresh returns why permissions cannot rely on the generation's indexes, or nil if they can.
+func (g *generation) whyNotFresh() error {
+	if g.ctx.Err() != nil || g.lacksPartition.Load() {
+		return errIndexing
+	}
 	switch freshness(g.freshness.Load()) {
 	case unverified:
-		return nil, errUnverified
+		return errUnverified
 	case behind:
-		return nil, errBehind
+		return errBehind
 	}
-	return x, nil
+	return nil
 }
 
 // tombstonesPerKey is how many deleted keys count as one in Keys. They lead to no further look, and a busy table
@@ -97,7 +120,7 @@ func (s *Service) Keys(name string, key []byte, prefix bool, most int, visit fun
 
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if g == nil || g.ctx.Err() != nil || freshness(g.freshness.Load()) != upToDate { // the next round may have replaced the keys
+	if g == nil || g.whyNotFresh() != nil { // the next round may have replaced the keys
 		return 0, errIndexing
 	}
 	tombstones := 0

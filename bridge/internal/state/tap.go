@@ -36,6 +36,7 @@ func (s *Service) Added(of *replica.Partition) replica.Tap {
 	if of.Source() == of {
 		p.source = p
 		p.recent = newRecentBatches(&s.recentBytes, s.cfg.Cache.Stats().Budget)
+		s.onPartitionAdded(of.TP)
 	} else {
 		p.source = tapOf(of.Source())
 		p.source.mapped = append(p.source.mapped, p)

@@ -1,0 +1,82 @@
+package replica
+
+import (
+	"time"
+
+	"github.com/tidewire/tidewire/bridge/internal/ledger"
+	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/cache"
+)
+
+// One record can both remove a key from a permission table and carry data that this key protected, such as the
+// update that moves a ticket to another team. So no reader may see a batch before every permission table that
+// is made from it has the batch in its index (guarantee I8).
+//
+// A partition updates its own index before its cache, which is enough for a table that is a topic. For a table
+// that is a mapping, the source and these mappings apply the batch with all their locks held, and write to the
+// cache only at the end. Queries of the state and replays take one of these locks, so they wait too.
+
+// applyWithMappings applies a committed operation to a source partition and to all that are mapped from it.
+func (p *Partition) applyWithMappings(term port.Term, o ledger.Op) OpResult {
+	_, isBatch := o.(*ledger.BatchOp)
+	together := isBatch && len(p.permissionTables) > 0
+	var res OpResult
+	if together {
+		res = p.applyWithPermissionTables(term, o)
+	} else {
+		res = p.apply(term, o)
+	}
+	for _, mapped := range p.mapped {
+		if !together || !mapped.isPermissionTable {
+			mapped.apply(term, o)
+		}
+	}
+	return res
+}
+
+func (p *Partition) applyWithPermissionTables(term port.Term, o ledger.Op) OpResult {
+	p.deferCacheWrites()
+	defer p.flushCacheWrites()
+	res := p.applyLocked(term, o)
+	for _, table := range p.permissionTables {
+		table.deferCacheWrites()
+		defer table.flushCacheWrites()
+		table.applyLocked(term, o)
+	}
+	return res
+}
+
+// A cacheWrite is a change of a partition's log in the cache: a gap if it has one, else the records.
+type cacheWrite struct {
+	gap     cache.Gap
+	records ledger.Stamped
+	arrived time.Time // Zero means that the records arrive now.
+}
+
+// deferCacheWrites locks the partition, and makes writeCache collect the writes until flushCacheWrites.
+func (p *Partition) deferCacheWrites() {
+	p.mu.Lock()
+	p.deferring = true
+}
+
+// flushCacheWrites carries out the deferred writes, and unlocks the partition.
+func (p *Partition) flushCacheWrites() {
+	defer p.mu.Unlock()
+	p.deferring = false
+	for _, w := range p.deferred {
+		p.writeCache(w)
+	}
+	p.deferred = nil
+}
+
+// writeCache changes the log, now or in flushCacheWrites. The caller holds mu.
+func (p *Partition) writeCache(w cacheWrite) {
+	switch {
+	case p.deferring:
+		p.deferred = append(p.deferred, w)
+	case w.gap.Reason != "":
+		p.Log.AppendGap(w.gap)
+	default:
+		p.put(w.records, w.arrived)
+	}
+}
