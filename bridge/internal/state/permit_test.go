@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -370,4 +371,84 @@ func TestIndexOfAnEarlierReleaseIsReadAgain(t *testing.T) {
 		time.Sleep(time.Second)
 		n.wantKeys("a voter", "mine", "anna/a?")
 	})
+}
+
+// One record moves an order to another customer. The cache of the topic got it before the mapping had lost the old
+// key, so the old customer could read it.
+func TestRemovalIsReportedBeforeAnyReaderSeesItsRecord(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		s.order(0, "a", "anna")
+		var mu sync.Mutex
+		var events []string
+		note := func(event string) {
+			mu.Lock()
+			defer mu.Unlock()
+			events = append(events, event)
+		}
+		sold, err := bridge.ParseMapping("sold+state=orders:${s}/${c}/${key}")
+		if err != nil {
+			t.Fatal(err)
+		}
+		n := s.start("", "", nil, func(c *bridge.Config) {
+			c.Mappings = append(c.Mappings, sold)
+			c.Deciding = []string{"mine", "sold"}
+			c.Arriving = func(_ bridge.TopicPartition, records []bridge.Record, _ []bridge.Position) {
+				if len(records) > 0 {
+					note("cached")
+				}
+			}
+		})
+		n.OnKeyLost(func(string, []byte) { note("removed") })
+		time.Sleep(time.Second)
+		events = nil
+		s.order(0, "a", "ben")
+		if got, want := strings.Join(events, " "), "removed removed cached cached cached"; got != want {
+			t.Errorf("the events are %q, want %q", got, want)
+		}
+	})
+}
+
+// A removal may be the first record of a new partition, or follow lost records. No index sees it at first.
+func TestUnindexedRecordEndsPermissionsBeforeItIsCached(t *testing.T) {
+	for name, write := range map[string]func(s *shop){
+		"new partition": func(s *shop) {
+			s.k.Write(orders(2), "a", `{"c":"ben"}`)
+			s.leader.TopicsChanged(TopicMap("orders", 3, 1))
+		},
+		"lost records": func(s *shop) {
+			s.k.Truncate(Orders0, 0)
+			s.order(0, "a", "ben")
+			s.order(0, "a", "ben")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inShop(t, func(t *testing.T, s *shop) {
+				s.order(0, "a", "anna")
+				var reported, armed atomic.Bool
+				var cached atomic.Int32
+				n := s.start("", "", nil, deciding, func(c *bridge.Config) {
+					c.Arriving = func(tp bridge.TopicPartition, records []bridge.Record, _ []bridge.Position) {
+						if !armed.Load() || len(records) == 0 {
+							return
+						}
+						cached.Add(1)
+						if !reported.Load() {
+							t.Errorf("%v gets a record before anything is reported", tp)
+						}
+					}
+				})
+				n.OnKeyLost(func(string, []byte) { reported.Store(armed.Load()) })
+				time.Sleep(time.Second)
+				armed.Store(true)
+				write(s)
+				time.Sleep(10 * time.Second)
+				if cached.Load() == 0 {
+					t.Error("no record has arrived")
+				}
+				if got := n.keys("mine", "anna/"); got != "" && !strings.HasPrefix(got, "error") {
+					t.Errorf("anna still has %s", got)
+				}
+			})
+		})
+	}
 }
