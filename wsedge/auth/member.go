@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/tidewire/tidewire/wsedge/internal/removals"
 	"github.com/tidewire/tidewire/wsedge/subject"
 )
 
@@ -19,7 +20,14 @@ type Tables interface {
 	Keys(topic string, key []byte, prefix bool, most int, visit func(key []byte, sure bool) bool) (seen int, err error)
 }
 
-// MaxVisits is how many keys one rule may look at for one question.
+// A limitObserver is a Tables that wants to know when a rule exceeds MaxVisits, to tell the operator.
+type limitObserver interface {
+	// RuleExceededLimit is called for each request that is denied for this reason. It must not wait.
+	RuleExceededLimit(rule *Rule)
+}
+
+// MaxVisits is how many keys one rule may go through for one request. Checking a further condition for one of
+// these keys does not count again.
 const MaxVisits = 1024
 
 // A Verdict is what rules say of a subject. Of several, the greatest counts.
@@ -129,6 +137,7 @@ const maxFacts = 8
 
 func (m Member) judge(tables Tables, action string, s subject.Subject, findings *[]Finding) (Verdict, Witness) {
 	verdict := Refused
+	var overLimit *Rule
 	for _, r := range m.rulesTo(action) {
 		if r.target.topic != s.Topic {
 			continue
@@ -138,7 +147,7 @@ func (m Member) judge(tables Tables, action string, s subject.Subject, findings 
 		if why := m.unusable(r); why != "" {
 			t.facts = []string{why}
 		} else if t.covers(s) {
-			own = t.holds(r.conditions)
+			own = t.holds(1<<len(r.conditions) - 1)
 		} else {
 			continue
 		}
@@ -148,7 +157,13 @@ func (m Member) judge(tables Tables, action string, s subject.Subject, findings 
 		if own == Allowed {
 			return Allowed, t.witness
 		}
+		if own == TooWide {
+			overLimit = r
+		}
 		verdict = max(verdict, own)
+	}
+	if observer, ok := tables.(limitObserver); ok && verdict == TooWide {
+		observer.RuleExceededLimit(overLimit)
 	}
 	return verdict, Witness{}
 }
@@ -160,7 +175,7 @@ type trial struct {
 	tables Tables
 	values [maxNames][]byte // of the names; nil before a name has one
 	left   int              // keys that it may still look at
-	// witness has the keys of the candidates that are being tried, the last condition's first.
+	// witness has the keys of the candidates that are being tried, by condition.
 	witness Witness
 
 	explains bool
@@ -227,23 +242,29 @@ type candidate struct {
 	hash  uint32 // of a key that shows it, a sure one if there is any
 }
 
-// holds judges some conditions, with the values that the names have.
-func (t *trial) holds(conditions []template) Verdict {
-	if len(conditions) == 0 {
+// A conditionSet has a bit for each condition of a rule.
+type conditionSet uint8
+
+// holds evaluates the remaining conditions, with the values that the names have.
+func (t *trial) holds(remaining conditionSet) Verdict {
+	if remaining == 0 {
 		return Allowed
 	}
-	c := &conditions[0]
-	candidates, verdict := t.find(c)
-	if verdict == InDoubt && !c.binds {
+	i := t.choose(remaining)
+	c := &t.rule.conditions[i]
+	last := &c.segments[len(c.segments)-1]
+	binds := t.valueOf(last) == nil
+	candidates, verdict := t.find(c, binds)
+	if verdict == InDoubt && !binds {
 		candidates = []candidate{{}} // a later condition may refuse all the same
 		verdict = Refused
 	}
 	for _, found := range candidates {
-		if c.binds {
-			t.values[c.segments[len(c.segments)-1].index] = found.value
+		if binds {
+			t.values[last.index] = found.value
 		}
-		t.witness[len(conditions)-1] = found.hash
-		own := t.holds(conditions[1:])
+		t.witness[i] = found.hash
+		own := t.holds(remaining &^ (1 << i))
 		if !found.sure {
 			own = min(own, InDoubt)
 		}
@@ -251,23 +272,60 @@ func (t *trial) holds(conditions []template) Verdict {
 			break
 		}
 	}
+	if binds {
+		t.values[last.index] = nil
+	}
 	return verdict
 }
 
-// find returns the ways in which a condition holds, and the verdict if none of them leads further.
-func (t *trial) find(c *template) (candidates []candidate, otherwise Verdict) {
+// choose returns the remaining condition that is cheapest now: one whose names all have values, or else the
+// one that has the fewest keys for its last name. The order of conditions does not change a rule's meaning.
+func (t *trial) choose(remaining conditionSet) int {
+	open := make([]int, 0, maxConditions) // These conditions lack a value only in their last segment.
+	for i := range t.rule.conditions {
+		if remaining&(1<<i) == 0 {
+			continue
+		}
+		segments := t.rule.conditions[i].segments
+		switch slices.IndexFunc(segments, func(s slot) bool { return t.valueOf(&s) == nil }) {
+		case -1:
+			return i
+		case len(segments) - 1:
+			open = append(open, i)
+		}
+	}
+	// The parser ensures that the first remaining condition is among them. They are counted up to a limit that
+	// grows, so that the work is proportional to the smallest number of keys.
+	for limit := 4; len(open) > 1 && limit <= MaxVisits; limit *= 4 {
+		for _, i := range open {
+			c := &t.rule.conditions[i]
+			prefix := t.keyOf(c.segments[:len(c.segments)-1], true)
+			seen, err := t.tables.Keys(c.topic, prefix, true, limit, func([]byte, bool) bool { return true })
+			if err == nil && seen <= limit {
+				return i
+			}
+		}
+	}
+	return open[0]
+}
+
+// find returns the ways in which a condition holds, and the verdict if none of them leads further. binds means
+// that the condition's last segment is a name without a value.
+func (t *trial) find(c *template, binds bool) (candidates []candidate, otherwise Verdict) {
 	known, prefix := c.segments, c.prefix
-	if c.binds {
+	if binds {
 		known, prefix = known[:len(known)-1], true
+	} else {
+		t.left++ // The first key of a mere check is free.
 	}
 	key := t.keyOf(known, prefix)
-	seen, err := t.tables.Keys(c.topic, key, prefix, max(t.left, 0), func(found []byte, sure bool) bool {
+	seen, err := t.tables.Keys(c.topic, key, prefix, t.left, func(found []byte, sure bool) bool {
 		if c.isAmbiguous(found) {
 			t.noteAmbiguous(c, found)
 			return true
 		}
 		var value []byte
-		if c.binds {
+		if binds {
 			var more bool
 			if value, _, more = bytes.Cut(found[len(key):], []byte("/")); more != c.prefix || len(value) == 0 {
 				return true
@@ -278,16 +336,16 @@ func (t *trial) find(c *template) (candidates []candidate, otherwise Verdict) {
 			candidates = append(candidates, candidate{value: bytes.Clone(value)})
 		}
 		if last := &candidates[len(candidates)-1]; sure && !last.sure {
-			last.sure, last.hash = true, hashKey(c.topic, found)
+			last.sure, last.hash = true, removals.Hash(c.topic, found)
 		}
-		return c.binds || !sure
+		return binds || !sure
 	})
 	t.left -= max(seen, 1)
 	switch {
 	case err != nil:
 		otherwise = InDoubt
 	case t.left < 0:
-		otherwise = TooWide
+		candidates, otherwise = nil, TooWide
 	}
 	if t.explains {
 		t.note(c, key, prefix, candidates, err)
@@ -322,7 +380,7 @@ func (t *trial) note(c *template, key []byte, prefix bool, candidates []candidat
 	}
 	for _, found := range candidates {
 		whole := slices.Concat(key, found.value)
-		if c.binds && c.prefix {
+		if found.value != nil && c.prefix {
 			whole = append(whole, '/')
 		}
 		if found.sure {

@@ -16,8 +16,8 @@ import (
 //
 //	/thread/{ticket}/* if /team-of/{ticket}/{team}/* /members/${sub}/{team}
 //
-// The subject that a client asks for gives the names of the target their values. The conditions are
-// checked from left to right. Each may give one new name the values that its table has in that place.
+// The subject that a client asks for gives the names of the target their values. From left to right,
+// each condition may introduce one new name, which takes the values that its table has in that place.
 // A Rule never changes.
 type Rule struct {
 	text       string
@@ -39,8 +39,6 @@ type template struct {
 	topic    string
 	segments []slot // without the * of a pattern
 	prefix   bool   // it ends with /*
-	// binds means that the last of the segments of a condition is a name that has no value yet.
-	binds bool
 	// escaped is how many of the last segments of a condition lie in a key whose columns are escaped.
 	escaped int
 }
@@ -224,7 +222,6 @@ func (r *Rule) numberNames() error {
 			if at > 0 && i < len(t.segments)-1 {
 				return fmt.Errorf("%s: {%s} has no value yet, and only the last segment of a condition can give it one: check its spelling, or the order of the conditions. A claim of the token is written ${%[2]s}", t.text, s.name)
 			}
-			t.binds = at > 0
 			s.index = len(names)
 			names = append(names, s.name)
 			firstIn = append(firstIn, at)

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/tidewire/tidewire/wsedge/auth"
+	"github.com/tidewire/tidewire/wsedge/internal/removals"
 	"github.com/tidewire/tidewire/wsedge/subject"
 )
 
@@ -20,9 +21,13 @@ func (ts tables) Keys(topic string, key []byte, prefix bool, most int, visit fun
 	if topic == "down" {
 		return 0, errors.New("it is down")
 	}
-	for _, text := range slices.Sorted(maps.Keys(ts)) {
+	texts := []string{"/" + topic + "/" + string(key)}
+	if prefix {
+		texts = slices.Sorted(maps.Keys(ts))
+	}
+	for _, text := range texts {
 		found, ok := strings.CutPrefix(text, "/"+topic+"/")
-		if !ok || !strings.HasPrefix(found, string(key)) || !prefix && found != string(key) {
+		if _, exists := ts[text]; !ok || !exists || !strings.HasPrefix(found, string(key)) {
 			continue
 		}
 		seen++
@@ -197,17 +202,54 @@ func TestRulesUseOnlyGoodClaims(t *testing.T) {
 }
 
 func TestRuleHasABudget(t *testing.T) {
-	ts := tables{"/shares/a/0000": true, "/shares/b/zzzz": true}
+	ts := tables{"/shares/a/0000": true}
 	for i := range 2 * auth.MaxVisits {
 		ts[fmt.Sprintf("/members/anna/%04d", i)] = true
+		ts[fmt.Sprintf("/shares/b/z%04d", i)] = true
 	}
-	const wide, narrow = "/doc/{d} if /members/${sub}/{team} /shares/{d}/{team}", "/doc/{d} if /shares/{d}/{team} /members/${sub}/{team}"
+	const wide, narrow = "/doc/{d} if /members/${sub}/{team} /shares/{d}/{team}", "/doc/{d} if /shares/{d}/z0000"
 	if got, _ := memberOf(t, anna, wide).Judge(ts, auth.ActionSub, subjectOf(t, "/doc/b")); got != auth.TooWide {
 		t.Errorf("verdict %d", got)
 	}
-	if got, _ := memberOf(t, anna, wide, narrow).Judge(ts, auth.ActionSub, subjectOf(t, "/doc/a")); got != auth.Allowed {
+	if got, _ := memberOf(t, anna, wide, narrow).Judge(ts, auth.ActionSub, subjectOf(t, "/doc/b")); got != auth.Allowed {
 		t.Errorf("one rule has used up the budget of the next: verdict %d", got)
 	}
+}
+
+// An agent in 600 teams could not read a profile in her last team, and got no denial for a former teammate.
+func TestRuleStartsFromTheSideWithFewerKeys(t *testing.T) {
+	m := memberOf(t, anna, "/profile/{user} if /members/${sub}/{team} /members/{user}/{team}")
+	for _, teams := range [][2]int{{600, 1}, {1, 600}, {1000, 1000}, {5000, 3}, {3, 5000}} {
+		ts := countingTables{tables: tables{}, seen: new(int)}
+		for i, user := range []string{"anna", "ben"} {
+			for team := range teams[i] - 1 {
+				ts.tables[fmt.Sprintf("/members/%s/%s%d", user, user, team)] = true
+			}
+			ts.tables["/members/"+user+"/last"] = true
+		}
+		for _, want := range []auth.Verdict{auth.Allowed, auth.Refused} {
+			*ts.seen = 0
+			if got, _ := m.Judge(ts, auth.ActionSub, subjectOf(t, "/profile/ben")); got != want {
+				t.Errorf("%v teams: verdict %d, want %d", teams, got, want)
+			}
+			if most := 16 * min(teams[0], teams[1]); *ts.seen > most {
+				t.Errorf("%v teams: %d keys were read, want at most %d", teams, *ts.seen, most)
+			}
+			delete(ts.tables, "/members/ben/last")
+		}
+	}
+}
+
+// countingTables counts the keys that a rule reads.
+type countingTables struct {
+	tables
+	seen *int
+}
+
+func (ts countingTables) Keys(topic string, key []byte, prefix bool, most int, visit func([]byte, bool) bool) (int, error) {
+	seen, err := ts.tables.Keys(topic, key, prefix, most, visit)
+	*ts.seen += seen
+	return seen, err
 }
 
 func TestExplainNamesRuleAndKeys(t *testing.T) {
@@ -309,10 +351,8 @@ func TestRulesAgainstAModel(t *testing.T) {
 func (ts tables) touching(w auth.Witness) tables {
 	kept := tables{}
 	for text, sure := range ts {
-		var losses auth.Losses
 		topic, key, _ := strings.Cut(text[1:], "/")
-		losses.Add(topic, []byte(key))
-		if losses.Touch(w) {
+		if slices.Contains(w[:], removals.Hash(topic, []byte(key))) {
 			kept[text] = sure
 		}
 	}

@@ -1,18 +1,10 @@
 package auth
 
-import "hash/maphash"
+import "github.com/tidewire/tidewire/wsedge/internal/removals"
 
 // A Witness has the hashes of the keys by which a rule has allowed something, one for each condition. The
-// permission holds for as long as these keys do, so most removals need no second look at the tables. The
-// zero value has no keys, and vouches for nothing.
-type Witness [maxConditions]uint32
-
-var witnessSeed = maphash.MakeSeed()
-
-// hashKey never returns 0. Two keys with the same hash cost only a needless check.
-func hashKey(topic string, key []byte) uint32 {
-	return uint32(maphash.String(witnessSeed, topic)+maphash.Bytes(witnessSeed, key)) | 1
-}
+// permission holds for as long as these keys exist. The zero value has no keys.
+type Witness = removals.Dependencies
 
 // Losses has keys that tables have lost. The zero value has none. Its owner guards it.
 type Losses struct {
@@ -33,9 +25,9 @@ func (l *Losses) Add(topic string, key []byte) {
 	case key == nil || len(l.hashes) == maxLosses:
 		*l = Losses{all: true}
 	case l.hashes == nil:
-		l.hashes = map[uint32]struct{}{hashKey(topic, key): {}}
+		l.hashes = map[uint32]struct{}{removals.Hash(topic, key): {}}
 	default:
-		l.hashes[hashKey(topic, key)] = struct{}{}
+		l.hashes[removals.Hash(topic, key)] = struct{}{}
 	}
 }
 

@@ -32,8 +32,9 @@ func (g *Guard) Check(id *auth.Identity, action string, subject protocol.Subject
 	case verdict == auth.Allowed:
 		return witness, nil
 	case verdict == auth.TooWide:
-		message := fmt.Sprintf("a rule would have to look at more than %d keys to decide this: its first condition must be the one that has the fewest, counting those deleted lately", auth.MaxVisits)
-		return witness, &protocol.Error{Code: protocol.CodeLimit, Message: message}
+		// This is a denial, so that apps delete what they have stored: a retry would give the same answer.
+		message := fmt.Sprintf("the permission is denied because a rule would have to go through more than %d keys to decide it; the node's log names the rule", auth.MaxVisits)
+		return witness, &protocol.Error{Code: protocol.CodeForbidden, Message: message}
 	case verdict == auth.InDoubt && action == auth.ActionPub:
 		// The code is not `unavailable`, which would mean that the publish may have been written.
 		return witness, inDoubt(protocol.CodeForbidden)
@@ -60,7 +61,7 @@ func (g *Guard) MayWrite(id *auth.Identity, subject protocol.Subject) bool {
 // IsRefusal reports whether an error of CheckRead or CheckWrite says that the client has no permission.
 // Apps delete what they have stored then.
 func IsRefusal(oe *protocol.Error) bool {
-	return oe != nil && oe.Retry == 0 && oe.Code != protocol.CodeLimit
+	return oe != nil && oe.Retry == 0
 }
 
 func (g *Guard) judge(id *auth.Identity, action string, subject protocol.Subject) (auth.Verdict, auth.Witness) {

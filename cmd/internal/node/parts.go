@@ -284,7 +284,8 @@ func (n *Node) buildEdge() error {
 	}
 	var tables auth.Tables
 	if cfg.Rules() != nil {
-		tables = n.bridge
+		n.ruleTables.Tables = n.bridge
+		tables = &n.ruleTables
 	}
 	var tracer delivery.Tracer
 	if n.traces != nil {

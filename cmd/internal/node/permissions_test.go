@@ -15,6 +15,7 @@ import (
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cmd/internal/config"
 	"github.com/tidewire/tidewire/cmd/internal/explain/report"
+	"github.com/tidewire/tidewire/internal/testutil/simnet"
 	"github.com/tidewire/tidewire/kafkaio"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 	"github.com/tidewire/tidewire/wsedge/auth"
@@ -211,5 +212,74 @@ func TestPermissionsFromTables(t *testing.T) {
 		}
 		producer.Produce(row(d.members, "anna/2", "{}"))
 		wantStatus(edge, "anna", http.StatusOK)
+	})
+}
+
+// Kafka Connect can keep a transaction open for a minute. All dependent deliveries paused for half of that time.
+func TestSlowTransactionsPauseNothing(t *testing.T) {
+	t.Parallel()
+	eachKafka(t, func(t *testing.T, k *aKafka) {
+		d := newDesk(t, k, kafkatest.Topic(t)+"-")
+		producer := kafkatest.NewManualProducer(t, k.brokers)
+		producer.Produce(row(d.members, "anna/1", "{}"), row(d.tickets, "7", `{"team":1}`))
+		abort := openTransaction(t, k, d.members)
+		defer abort()
+		c := startCluster(t, k, 1, d.topics(), func(cfg *config.Config) { d.configure(t, cfg) })
+		status := func(user string) int {
+			status, _ := getAs(t, c.addr(0), user, "/state?subject=/queue/1/*")
+			return status
+		}
+		eventually(t, "a node that starts behind the transaction to allow a member", func() bool { return status("anna") == http.StatusOK })
+		if got := status("eve"); got != http.StatusForbidden {
+			t.Errorf("a member whose row is not committed gets %d", got)
+		}
+		if k.real != nil { // The rest takes minutes, so it needs virtual time.
+			return
+		}
+		for range 3 * 60 {
+			time.Sleep(time.Second)
+			if got := status("anna"); got != http.StatusOK {
+				t.Fatalf("during the transaction a member gets %d", got)
+			}
+		}
+		producer.Produce(row(d.members, "anna/1", ""))
+		time.Sleep(lagTime)
+		if got := status("anna"); got != http.StatusServiceUnavailable {
+			t.Errorf("a member whose removal the transaction hides gets %d", got)
+		}
+	})
+}
+
+// The answer was `limit`, at which apps keep their stored lists, and the operator learned nothing.
+func TestRuleOverItsLimitDeniesAndWarns(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		k := &aKafka{brokers: kafkatest.Fake(t).Brokers()}
+		d := newDesk(t, k, "")
+		rows := []*kafkatest.Record{row(d.members, "anna/common", "{}"), row(d.members, "ben/common", "{}")}
+		for team := range auth.MaxVisits + 1 {
+			rows = append(rows, row(d.members, fmt.Sprint("anna/a", team), "{}"), row(d.members, fmt.Sprint("cleo/c", team), "{}"))
+		}
+		kafkatest.NewManualProducer(t, k.brokers).Produce(rows...)
+		rule, err := auth.ParseRule("/comments/{user} if /members/${sub}/{team} /members/{user}/{team}")
+		if err != nil {
+			t.Fatal(err)
+		}
+		c := startCluster(t, k, 1, d.topics(), func(cfg *config.Config) {
+			withTokens(cfg)
+			cfg.Auth.Rules = auth.NewRules([]*auth.Rule{rule}, nil)
+		})
+		eventually(t, "anna to read the profile of a teammate", func() bool {
+			status, _ := getAs(t, c.addr(0), "anna", "/state?subject=/comments/ben")
+			return status == http.StatusOK
+		})
+		if status, body := getAs(t, c.addr(0), "anna", "/state?subject=/comments/cleo"); status != http.StatusForbidden || !strings.Contains(body, "1024 keys") {
+			t.Errorf("%d %s", status, body)
+		}
+		warns := func() bool { return strings.Contains(fmt.Sprint(c.nodes[0].node.topicWarnings()), rule.String()) }
+		eventually(t, "a warning that names the rule", warns)
+		time.Sleep(ruleLimitWarningTime + 2*listsEvery)
+		if warns() {
+			t.Error("the warning stays")
+		}
 	})
 }

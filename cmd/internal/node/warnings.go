@@ -82,7 +82,7 @@ func (n *Node) watchLists(ctx context.Context) {
 				warn(w)
 			}
 		}
-		wrong := n.bridge.WrongLists()
+		wrong := append(n.bridge.WrongLists(), n.ruleTables.warnings()...)
 		for _, w := range wrong {
 			if isNew(w.Topic, rowCounts.ReplaceAllString(w.Message, "")) {
 				warn(w)
