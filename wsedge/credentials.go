@@ -1,6 +1,7 @@
 package wsedge
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -8,6 +9,7 @@ import (
 	"github.com/tidewire/tidewire/wsedge/audit"
 	"github.com/tidewire/tidewire/wsedge/auth"
 	"github.com/tidewire/tidewire/wsedge/delivery"
+	"github.com/tidewire/tidewire/wsedge/internal/removals"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/rights"
 )
@@ -34,6 +36,9 @@ type credentials struct {
 	// authBy is when the session ends if the client has not shown its token, by mono.Milliseconds.
 	// 0: never.
 	authBy int64
+
+	// checked is the last removal that recheckRemovals has handled for all of the session's accesses.
+	checked removals.Version
 
 	// See decide.go.
 
@@ -64,6 +69,9 @@ func (s *session) admit(id *auth.Identity) *protocol.Error {
 	cfg := &s.srv.cfg
 	if cfg.Auth != nil || cfg.Decider != nil {
 		s.credentials, s.Revocable = new(credentials), true
+	}
+	if s.srv.removals != nil {
+		s.credentials.checked = s.srv.removals.Version()
 	}
 	s.Lock()
 	defer s.Unlock()
@@ -110,11 +118,13 @@ func (s *session) checkOp(ctx context.Context, op *rights.Request) *protocol.Err
 	if oe != nil {
 		return oe
 	}
-	switch op.Kind {
-	case protocol.OpSub:
+	switch {
+	case op.Kind == protocol.OpSub:
 		oe = s.MaySubscribe(op.Text)
-	case protocol.OpPub:
+	case op.Kind == protocol.OpPub:
 		oe = s.mayPublishNow(op)
+	case op.Kind == protocol.OpHold && op.Value != nil:
+		oe = s.mayHoldNow(op)
 	}
 	if oe != nil {
 		return oe
@@ -129,39 +139,55 @@ func (s *session) checkRights(op *rights.Request) *protocol.Error {
 	}
 	id := s.identity()
 	op.By = id
-	switch {
-	case op.Reads():
-		return s.srv.guard.CheckRead(id, op.Subject)
-	case op.Kind == protocol.OpPub:
-		return s.srv.guard.CheckWrite(id, op.Subject)
+	switch action := actionOf(op); {
+	case action != "":
+		_, oe := s.srv.guard.Check(id, action, op.Subject)
+		return oe
 	case op.Kind == protocol.OpUnsub && id == nil && s.srv.cfg.Auth != nil && s.srv.cfg.Anonymous.Empty():
 		return rights.ForbiddenError(id, "do anything")
 	}
 	return nil
 }
 
-// recheckPublish checks a publish again that has waited for its turn. Meanwhile its token may have
-// expired or been revoked, or the session may have lost the permission.
+// recheckPublish checks a publish again that has waited for its turn. Meanwhile its token may have expired or
+// been revoked, or the session may have lost the permission.
 func (s *session) recheckPublish(ctx context.Context, op *rights.Request) *protocol.Error {
 	if s.credentials == nil {
 		return nil
 	}
-	still := func() *protocol.Error {
-		if oe := s.srv.guard.Invalid(op.By); oe != nil {
-			return oe
-		}
-		return s.srv.guard.CheckWrite(s.identity(), op.Subject)
-	}
-	oe := still()
+	oe := s.mayStillPublish(op)
 	if oe != nil || s.srv.cfg.Decider == nil {
 		return oe
 	}
-	if oe = s.askDecider(ctx, op); oe != nil {
+	oe = s.askDecider(ctx, op)
+	if current := s.identity(); oe == nil && current != op.By {
+		_, oe = s.srv.guard.Ask(ctx, current, s.Name(), auth.ActionPub, op.Text)
+	}
+	if oe != nil {
 		return oe
 	}
-	// Usually the permission is cached. If not, the token may have ended while the Decider was
-	// asked.
-	return still()
+	// Usually the Decider's answer is cached. If not, the permission may have ended while it was asked.
+	return s.mayStillPublish(op)
+}
+
+// mayStillPublish checks a waiting publish against the session's current token and the rules. A renewed token
+// takes the publish over, as it does subscriptions and holds. A token of another user does not: the record
+// carries its author's name, so then both users need the permission.
+func (s *session) mayStillPublish(op *rights.Request) *protocol.Error {
+	guard, current := s.srv.guard, s.identity()
+	if isSameUser(op.By, current) && !guard.IsRevoked(op.By) {
+		op.By = current
+	}
+	oe := cmp.Or(guard.Invalid(op.By), guard.CheckWrite(op.By, op.Subject))
+	if oe == nil && current != op.By {
+		oe = cmp.Or(guard.Invalid(current), guard.CheckWrite(current, op.Subject))
+	}
+	return oe
+}
+
+// isSameUser reports whether two tokens name the same user. Either may be nil.
+func isSameUser(a, b *auth.Identity) bool {
+	return a != nil && b != nil && a.Subject != "" && a.Subject == b.Subject
 }
 
 // authenticate carries out an auth. Only the reader calls it.
@@ -206,9 +232,9 @@ func (s *session) authenticate(op *rights.Request) *protocol.Error {
 	return nil
 }
 
-// adopt replaces the rights of a session and ends the subscriptions that they do not cover. allowed
+// adopt replaces the rights of a session and ends the accesses that they do not cover. allowed
 // is the result of grantsFor.
-func (s *session) adopt(opID uint64, id *auth.Identity, allowed map[*delivery.Subscription]rights.Grant) {
+func (s *session) adopt(opID uint64, id *auth.Identity, allowed map[access]rights.Grant) {
 	s.Lock()
 	if s.Ending() {
 		s.Unlock()
@@ -217,23 +243,23 @@ func (s *session) adopt(opID uint64, id *auth.Identity, allowed map[*delivery.Su
 	before := s.credentials.id
 	s.credentials.setIdentity(id)
 	s.SendLocked(protocol.Authed{ID: opID, Expires: s.credentials.expiresAt, RenewAt: s.credentials.warnAt, User: &id.Subject})
-	s.adoptHolds(before)
-	for sub := range s.Subscriptions() {
-		grant, ok := allowed[sub]
+	for a := range s.accesses() {
+		grant, ok := allowed[a]
+		h, isHold := a.(*hold)
 		switch {
-		case s.recheckSubscription(sub):
+		case s.reauthorize(a):
+		case isHold && userOf(before) != userOf(id):
+			h.endForOtherUser(s, before)
 		case s.srv.cfg.Decider != nil && !ok:
-			s.Forbid(sub)
+			a.deny(s)
 		case ok && grant.Until == 0:
-			s.Suspend(sub)
+			a.suspend(s)
 		default:
-			sub.Grant = grant
+			s.setGrant(a, grant)
 		}
 	}
-	s.Withhold(func(sub *delivery.Subscription) bool { return !s.srv.guard.MayRead(id, sub.Subject) })
-	if len(allowed) > 0 {
-		s.credentials.nextAsk = 1
-	}
+	// A subscription that has ended may have left a part of a frame for the socket.
+	s.Withhold(func(sub *delivery.Subscription) bool { return s.authorize(readAccess{sub}) != nil })
 	s.Due()
 	s.Unlock()
 	s.Enqueue()
@@ -289,7 +315,6 @@ func (s *session) checkExpiry() {
 func (s *session) Due() {
 	s.checkExpiry()
 	s.checkGrants()
-	s.checkHoldGrants()
 }
 
 // checkRevoked ends the session if its token has been revoked. Call it after the session has

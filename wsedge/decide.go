@@ -8,18 +8,16 @@ import (
 
 	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/wsedge/auth"
-	"github.com/tidewire/tidewire/wsedge/delivery"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/rights"
 )
 
 // This file asks Config.Decider whether a client may do what its rights allow. If its token has no
 // claim about rights (auth.Identity.NoRightsClaim), the Decider alone decides. Its permission holds
-// for a limited time. Before it ends, the Decider is asked again about subscriptions, and about
-// histories that are still being sent. After a refusal they end in the same way as when the client
-// loses its rights (Subscriber.Forbid). After an error the question is repeated until the last
-// permission ends. Then delivery stops too, but the client is told to ask again (Subscriber.Suspend):
-// after a refusal it would give up, and delete what it has stored.
+// for a limited time. Before it ends, the Decider is asked again about each access. A refusal ends the
+// access in the same way as the loss of a right (access.deny). After an error the question is retried
+// until the last permission ends. Then the access ends too, but the client is told to retry
+// (access.suspend): after a refusal it would give up, and delete what it has stored.
 
 const (
 	// askers is how many questions a session asks at the same time.
@@ -31,27 +29,32 @@ const (
 
 // askDecider asks the Decider about an op of the session.
 func (s *session) askDecider(ctx context.Context, op *rights.Request) (oe *protocol.Error) {
-	switch {
+	switch action := actionOf(op); {
 	case s.srv.cfg.Decider == nil:
-	case op.Reads():
+	case action == auth.ActionSub:
 		// op.Text may name only a part of the subject.
-		op.Grant, oe = s.srv.guard.Ask(ctx, op.By, s.Name(), auth.ActionSub, op.Subject.String())
-	case op.Kind == protocol.OpPub:
-		_, oe = s.srv.guard.Ask(ctx, op.By, s.Name(), auth.ActionPub, op.Text)
+		op.Grant, oe = s.srv.guard.Ask(ctx, op.By, s.Name(), action, op.Subject.String())
+	case action == auth.ActionPub:
+		op.Grant, oe = s.srv.guard.Ask(ctx, op.By, s.Name(), action, op.Text)
 	}
 	return oe
 }
 
-// checkGrantsBy makes sure that permissions are checked at this time or earlier, by
-// mono.Milliseconds. The lock is held.
-func (s *session) checkGrantsBy(at int64) {
-	if c := s.credentials; c.nextAsk == 0 || at < c.nextAsk {
+// setGrant gives an access the Decider's permission, and schedules its renewal. Without a Decider the grant is
+// zero. The lock is held.
+func (s *session) setGrant(a access, grant rights.Grant) {
+	*a.grant() = grant
+	if grant.Until == 0 {
+		return
+	}
+	c, at := s.credentials, min(grant.AskAt, grant.Until)
+	if c.nextAsk == 0 || at < c.nextAsk {
 		c.nextAsk = max(1, at)
 	}
-	s.WakeAt(s.credentials.nextAsk)
+	s.WakeAt(c.nextAsk)
 }
 
-// checkGrants ends the subscriptions whose permission is over, and asks again about those whose
+// checkGrants ends the accesses whose permission is over, and asks again about those whose
 // permission ends soon. The lock is held. The caller must call Enqueue.
 func (s *session) checkGrants() {
 	c := s.credentials
@@ -64,19 +67,20 @@ func (s *session) checkGrants() {
 		return
 	}
 	next := int64(0)
-	var due []*delivery.Subscription
-	for sub := range s.Readings() {
-		at := sub.Grant.Until
+	var due []access
+	for a := range s.accesses() {
+		grant := a.grant()
+		at := grant.Until
 		switch {
 		case at == 0:
 			continue
 		case now >= at:
-			s.Suspend(sub)
+			a.suspend(s)
 			continue
-		case now < sub.Grant.AskAt:
-			at = min(at, sub.Grant.AskAt)
+		case now < grant.AskAt:
+			at = min(at, grant.AskAt)
 		case !c.asking:
-			due = append(due, sub)
+			due = append(due, a)
 		}
 		if next == 0 || at < next {
 			next = at
@@ -93,18 +97,18 @@ func (s *session) checkGrants() {
 	s.srv.crew.TryGo(func() { s.askAgain(id, due) })
 }
 
-// askAgain asks the Decider again about subscriptions that it has allowed.
-func (s *session) askAgain(id *auth.Identity, due []*delivery.Subscription) {
-	s.askAll(id, due, true, func(sub *delivery.Subscription, d auth.Decision, err error) {
+// askAgain asks the Decider again about accesses that it has allowed.
+func (s *session) askAgain(id *auth.Identity, due []access) {
+	s.askAll(id, due, true, func(a access, d auth.Decision, err error) {
 		s.Lock()
 		switch {
-		case sub.Ended() || s.credentials.id != id: // a new token has its own questions
+		case a.ended(s) || s.credentials.id != id: // a new token has its own questions
 		case err != nil:
-			sub.Grant.AskAt = mono.Milliseconds() + rights.RetryPause.Milliseconds()
+			a.grant().AskAt = mono.Milliseconds() + rights.RetryPause.Milliseconds()
 		case d.Allow:
-			sub.Grant = s.srv.guard.GrantFor(d)
+			*a.grant() = s.srv.guard.GrantFor(d)
 		default:
-			s.Forbid(sub)
+			a.deny(s)
 		}
 		s.Unlock()
 		s.Enqueue()
@@ -117,17 +121,18 @@ func (s *session) askAgain(id *auth.Identity, due []*delivery.Subscription) {
 	s.Enqueue()
 }
 
-// askAll asks about each of the subscriptions and calls use with each answer. It stops early when
-// the session ends.
-func (s *session) askAll(id *auth.Identity, subs []*delivery.Subscription, fresh bool, use func(*delivery.Subscription, auth.Decision, error)) {
-	s.inParallel(len(subs), func(i int) bool {
+// askAll asks about each of the accesses and calls use with each answer. It stops early when the
+// session ends.
+func (s *session) askAll(id *auth.Identity, all []access, fresh bool, use func(access, auth.Decision, error)) {
+	s.inParallel(len(all), func(i int) bool {
 		if s.isClosing() {
 			return false
 		}
-		q := rights.Question(id, s.Name(), auth.ActionSub, subs[i].Subject.String())
+		action, subject := all[i].question()
+		q := rights.Question(id, s.Name(), action, subject)
 		q.Fresh = fresh
 		d, err := s.srv.cfg.Decider.Decide(s.srv.crew.Context, q)
-		use(subs[i], d, err)
+		use(all[i], d, err)
 		return true
 	})
 }
@@ -158,49 +163,50 @@ func (s *session) inParallel(n int, ask func(i int) bool) {
 	wg.Wait()
 }
 
-// grantsFor asks about all subscriptions of the session on behalf of id, its next identity, and
+// grantsFor asks about all accesses of the session on behalf of id, its next identity, and
 // returns those that are not refused. A zero Grant means that there is neither an answer nor an earlier
 // permission. Meanwhile the session keeps its previous permissions.
-func (s *session) grantsFor(id *auth.Identity) map[*delivery.Subscription]rights.Grant {
+func (s *session) grantsFor(id *auth.Identity) map[access]rights.Grant {
 	if s.srv.cfg.Decider == nil {
 		return nil
 	}
 	s.Lock()
-	subs := make([]*delivery.Subscription, 0, s.Subscribed())
-	for sub := range s.Subscriptions() {
-		if !rights.IsRefusal(s.srv.guard.CheckRead(id, sub.Subject)) {
-			subs = append(subs, sub)
+	var all []access
+	for a := range s.accesses() {
+		action, subject := a.request()
+		if _, oe := s.srv.guard.Check(id, action, subject); !rights.IsRefusal(oe) {
+			all = append(all, a)
 		}
 	}
 	s.Unlock()
 	var mu sync.Mutex
-	allowed := make(map[*delivery.Subscription]rights.Grant, len(subs))
-	s.askAll(id, subs, false, func(sub *delivery.Subscription, d auth.Decision, err error) {
+	allowed := make(map[access]rights.Grant, len(all))
+	s.askAll(id, all, false, func(a access, d auth.Decision, err error) {
 		var grant rights.Grant
 		switch {
 		case err != nil:
-			grant = s.lastGrant(sub, id)
+			grant = s.lastGrant(a, id)
 		case d.Allow:
 			grant = s.srv.guard.GrantFor(d)
 		}
 		if err != nil || d.Allow {
 			mu.Lock()
-			allowed[sub] = grant
+			allowed[a] = grant
 			mu.Unlock()
 		}
 	})
 	return allowed
 }
 
-// lastGrant returns for how long the last permission for a subscription holds while the Decider
+// lastGrant returns for how long the last permission for an access holds while the Decider
 // does not answer for the session's next token. A permission of another user is worth nothing. One
 // that was given without a token also holds for the user who logs in. The Decider has not judged
 // the new token's claims yet, so the permission ends no later than with the old token.
-func (s *session) lastGrant(sub *delivery.Subscription, next *auth.Identity) rights.Grant {
+func (s *session) lastGrant(a access, next *auth.Identity) rights.Grant {
 	s.Lock()
 	defer s.Unlock()
-	id, grant, now := s.credentials.id, sub.Grant, mono.Milliseconds()
-	if id != nil && (id.Subject == "" || id.Subject != next.Subject) {
+	id, grant, now := s.credentials.id, *a.grant(), mono.Milliseconds()
+	if id != nil && !isSameUser(id, next) {
 		return rights.Grant{}
 	}
 	if id != nil && !id.Expires.IsZero() {

@@ -95,3 +95,6 @@ func (s *session) Unsent() delivery.Kept {
 	defer s.Unlock()
 	return s.Kept()
 }
+
+// KeyLostWithoutPass is KeyLost at a time when the goroutine that goes through all sessions does not get to run.
+func (srv *Server) KeyLostWithoutPass(topic string, key []byte) { srv.removals.Add(topic, key) }

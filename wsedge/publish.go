@@ -29,12 +29,17 @@ func (s *session) mayPublishNow(op *rights.Request) *protocol.Error {
 		oe = s.checkEdit(&op.Op)
 	}
 	if oe == nil {
-		oe = s.publishQueue().CheckRate()
-	}
-	if oe == nil {
-		oe = s.srv.publisher.CheckRate(op, s.addr)
+		oe = s.checkPublishRates(op)
 	}
 	return oe
+}
+
+// checkPublishRates counts a publish or a hold in the rates of its session and its user.
+func (s *session) checkPublishRates(op *rights.Request) *protocol.Error {
+	if oe := s.publishQueue().CheckRate(); oe != nil {
+		return oe
+	}
+	return s.srv.publisher.CheckRate(op, s.addr)
 }
 
 // checkEdit refuses to write a client's copy of a record over the whole record. Only lists of fields

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -81,18 +82,19 @@ func (e *teamEdge) setDown(down bool) {
 }
 
 // removeAtLook makes anna a member, and removes her right after the table has answered for the nth time from
-// now on. Who has asked goes on only after the pass that follows.
-func (e *teamEdge) removeAtLook(n int) {
+// now on. The caller of the table continues only after a pause, in which the pass over all sessions runs. The pause
+// must be 0 if the caller holds the lock of a session, because virtual time would stand still.
+func (e *teamEdge) removeAtLook(n int, pause time.Duration) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.members["anna/1"] = true
 	e.looked = func() {
 		if n > 1 {
-			e.removeAtLook(n - 1)
+			e.removeAtLook(n-1, pause)
 			return
 		}
 		e.remove()
-		time.Sleep(time.Second)
+		time.Sleep(pause)
 	}
 }
 
@@ -172,6 +174,50 @@ func TestRemovalEndsOnlyWhatDependsOnIt(t *testing.T) {
 	})
 }
 
+// A record follows the removal at once, before the pass over all sessions. It used to be delivered.
+func TestNoRecordOvertakesARemoval(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		e := newTeamEdge(t, nil)
+		c := e.DialAs("anna")
+		e.follow(c, "/orders/1/*")
+		e.follow(c, "/orders/2/*")
+		stream := e.SourceRaw(strings.Replace(teamStream, "*", "*&subject=/orders/2/*", 1), 0)
+		sdk := e.DialSDK(false, nil)
+		sdk.Call(`"connect":{"token":"anna"}`)
+		sdk.Subscribe("/orders/1/secret", nil)
+		time.Sleep(time.Second)
+
+		e.mu.Lock()
+		delete(e.members, "anna/1")
+		e.mu.Unlock()
+		e.Server.KeyLostWithoutPass("members", []byte("anna/1"))
+		e.Node.Put("orders", 0, []byte("1/secret"), edgetest.Value(2))
+		e.Node.Put("orders", 0, []byte("2/first"), edgetest.Value(3))
+		time.Sleep(time.Second)
+		e.Node.Put("orders", 0, []byte("2/last"), edgetest.Value(4))
+
+		// The other subscription shares the flush that is dropped, and must lose nothing.
+		c.Expect(`{"op":"unsubbed","subject":"/orders/1/*","reason":"forbidden"}`)
+		for _, want := range []string{"/orders/2/first", "/orders/2/last"} {
+			if m := c.Next(); m.Subject != want {
+				t.Errorf("got %s, want %s", m.Raw, want)
+			}
+		}
+		var subjects []string
+		for !slices.Contains(subjects, "/orders/2/last") {
+			if subject := stream.Next().Subject; !strings.HasSuffix(subject, "*") {
+				subjects = append(subjects, subject)
+			}
+		}
+		if want := []string{"/orders/2/first", "/orders/2/last"}; !slices.Equal(subjects, want) {
+			t.Errorf("the stream has got %v", subjects)
+		}
+		if r := sdk.Next(); r.GetPush().GetUnsubscribe() == nil {
+			t.Errorf("the SDK gets %v", r)
+		}
+	})
+}
+
 func TestRemovalsOfOthersCostNoLook(t *testing.T) {
 	simnet.Bubble(t, func(t *testing.T) {
 		e := newTeamEdge(t, nil)
@@ -230,26 +276,26 @@ func TestRemovalDuringARequest(t *testing.T) {
 		e := newTeamEdge(t, nil)
 		c := e.DialAs("anna")
 		for _, op := range []string{`{"op":"sub","subject":"/orders/1/*","state":true}`, `{"op":"pub","subject":"/orders/1/b","data":1}`} {
-			e.removeAtLook(1)
+			e.removeAtLook(1, time.Second)
 			c.Send("%s", op)
 			if m := c.Next(); m.Code != "forbidden" {
 				t.Errorf("%s: %s", op, m.Raw)
 			}
 		}
 		for _, r := range teamRequests {
-			e.removeAtLook(1)
+			e.removeAtLook(1, time.Second)
 			if status, body := e.request(r[0], r[1]); status != http.StatusForbidden {
 				t.Errorf("%s: %d %s", r, status, body)
 			}
 		}
 		sdk := e.DialSDK(false, nil)
 		sdk.Call(`"connect":{"token":"anna"}`)
-		e.removeAtLook(1)
+		e.removeAtLook(1, time.Second)
 		if r := sdk.Call(`"history":{"channel":"/orders/1/a","limit":1}`); r.GetError() == nil {
 			t.Errorf("history: %v", r)
 		}
 
-		e.removeAtLook(2) // the last one before the subscription exists
+		e.removeAtLook(2, 0) // the last one before the subscription exists
 		c.Send(`{"op":"sub","subject":"/orders/1/*"}`)
 		time.Sleep(2 * time.Second)
 		e.Node.Put("orders", 0, []byte("1/late"), edgetest.Value(2))
@@ -265,7 +311,7 @@ func TestRemovalDuringARequest(t *testing.T) {
 func TestRemovalWhileAStreamSubscribes(t *testing.T) {
 	simnet.Bubble(t, func(t *testing.T) {
 		e := newTeamEdge(t, nil)
-		e.removeAtLook(5) // both subjects were checked, and the first twice more while it subscribed
+		e.removeAtLook(4, time.Second) // Both subjects were checked, and then each again as it subscribed.
 		stream := e.SourceRaw(strings.Replace(teamStream, "*", "*&subject=/orders/2/*", 1), 0)
 		time.Sleep(2 * time.Second)
 		e.Node.Put("orders", 0, []byte("1/late"), edgetest.Value(2))

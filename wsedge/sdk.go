@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/internal/mono"
+	"github.com/tidewire/tidewire/wsedge/auth"
 	"github.com/tidewire/tidewire/wsedge/httpapi"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/protocol/centrifuge"
@@ -81,16 +82,16 @@ func (s *session) history(op *rights.Request) *protocol.Error {
 	}
 	frame := s.Protocol.Append(nil, past) // made without the lock, because it may be long
 	s.Lock()
-	if oe := s.recheckRead(op); oe != nil {
-		s.Unlock()
+	defer s.Enqueue()
+	defer s.Unlock()
+	keys, oe := s.srv.guard.Check(op.By, auth.ActionSub, op.Subject) // A key may have been removed meanwhile.
+	if oe != nil {
 		return oe
 	}
-	if answer := s.SendRecordsLocked(&op.Op, frame); answer != nil && op.Grant.Until != 0 {
-		answer.Grant = op.Grant
-		s.checkGrantsBy(op.Grant.AskAt)
+	if answer := s.SendRecordsLocked(&op.Op, frame); answer != nil {
+		answer.Witness = keys
+		s.setGrant(readAccess{answer}, op.Grant)
 	}
-	s.Unlock()
-	s.Enqueue()
 	return nil
 }
 

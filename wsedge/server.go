@@ -21,6 +21,7 @@ import (
 	"github.com/tidewire/tidewire/wsedge/delivery"
 	"github.com/tidewire/tidewire/wsedge/door"
 	"github.com/tidewire/tidewire/wsedge/httpapi"
+	"github.com/tidewire/tidewire/wsedge/internal/removals"
 	"github.com/tidewire/tidewire/wsedge/limits"
 	"github.com/tidewire/tidewire/wsedge/presence"
 	"github.com/tidewire/tidewire/wsedge/protocol/native"
@@ -158,7 +159,8 @@ type Server struct {
 	crew      *limits.Crew
 	poller    socket.Poller
 
-	lost lossQueue // for recheckSessions
+	removals *removals.Log // the keys that Config.Tables has lost; nil without tables
+	removed  chan struct{} // has one slot, and wakes recheckSessions
 
 	askers  limits.Slots // goroutines that ask the Decider in addition to the sessions' own
 	leaving atomic.Bool  // see Leave
@@ -180,7 +182,10 @@ func New(cfg Config) (*Server, error) {
 		log:      cfg.Logger.With().Str("component", "edge").Logger(),
 		sessions: make(map[*session]bool),
 		left:     make(chan struct{}),
-		lost:     lossQueue{wake: make(chan struct{}, 1)},
+		removed:  make(chan struct{}, 1),
+	}
+	if cfg.Tables != nil {
+		srv.removals = new(removals.Log)
 	}
 	srv.limits, srv.crew = limits.New(&srv.cfg.Limits, srv.log), limits.NewCrew()
 	srv.users = &rights.Users{Limits: srv.limits}
