@@ -6,16 +6,14 @@ import (
 	"time"
 )
 
-// A rowVersion is what a key of members or tickets was from one write on.
+// A rowVersion is what a key was from one write on.
 type rowVersion struct {
-	value     string // of a ticket its team; empty: the row is deleted
+	generatedRow
 	place     topicPartition
 	offset    int64
+	sent      time.Time // No node can have applied the record before this time.
 	confirmed time.Time // zero while it is under way
 }
-
-// garbled is the value of a ticket that cannot be read.
-const garbled = "not JSON"
 
 type topicPartition struct {
 	topic     string
@@ -49,12 +47,18 @@ const (
 	reconnectTime = 10 * time.Second
 )
 
-// isDue reports whether guarantee I8 makes a node know a version by now.
-func (n *deskNode) isDue(v *rowVersion) bool {
+// isDue reports whether guarantee I8 makes a node know a version by now. delivered is a record that the node has
+// just delivered, or nil. The node must know that record, and all that it had applied before it.
+func (n *deskNode) isDue(v, delivered *rowVersion) bool {
+	if v == delivered {
+		return true
+	}
 	if v.confirmed.IsZero() {
 		return false
 	}
-	hasRead := func(r reading) bool { return r.next > v.offset && time.Since(r.at) > removalTime }
+	hasRead := func(r reading) bool {
+		return r.next > v.offset && (time.Since(r.at) > removalTime || delivered != nil && r.at.Before(delivered.sent))
+	}
 	isOld := time.Since(v.confirmed) > lagTime && time.Since(n.blindUntil) > lagTime+reconnectTime
 	return v.confirmed.Before(n.started) || isOld || slices.ContainsFunc(n.read[v.place], hasRead)
 }
@@ -63,21 +67,26 @@ func (n *deskNode) isDue(v *rowVersion) bool {
 type deskModel map[string][]*rowVersion
 
 // values returns what a node may take a row for now.
-func (m deskModel) values(n *deskNode, row string) (values []string) {
+func (m deskModel) values(n *deskNode, row string, delivered *rowVersion) (values []string) {
 	for _, v := range slices.Backward(m[row]) {
-		if values = append(values, v.value); n.isDue(v) {
+		values = append(values, v.meaning)
+		if n.isDue(v, delivered) {
 			return values
 		}
 	}
 	return append(values, "")
 }
 
-// A deskView is something that a user may want: the queue of a team, or the comments of a ticket.
+// A deskView is something that a user may want: the queue of a team, or the comments or the row of a ticket.
 type deskView struct {
 	user, team, ticket string
+	isRow              bool
 }
 
 func (v deskView) subject() string {
+	if v.isRow {
+		return "/tickets/" + v.ticket
+	}
 	if v.ticket != "" {
 		return "/comments/" + v.ticket + "/*"
 	}
@@ -88,13 +97,13 @@ func (v deskView) String() string { return fmt.Sprintf("%s at %s", v.user, v.sub
 
 // answers returns whether a node may now allow a view, and whether it may refuse it for good. Topics have no
 // common order, so any version of a ticket goes with any of a membership.
-func (m deskModel) answers(n *deskNode, v deskView) (mayAllow, mayRefuse bool) {
+func (m deskModel) answers(n *deskNode, v deskView, delivered *rowVersion) (mayAllow, mayRefuse bool) {
 	teams := []string{v.team}
 	if v.ticket != "" {
-		teams = m.values(n, "tickets/"+v.ticket)
+		teams = m.values(n, "tickets/"+v.ticket, delivered)
 	}
 	for _, team := range teams {
-		for _, membership := range m.values(n, "members/"+v.user+"/"+team) {
+		for _, membership := range m.values(n, "members/"+v.user+"/"+team, delivered) {
 			mayAllow = mayAllow || membership != ""
 			mayRefuse = mayRefuse || membership == ""
 		}
@@ -106,7 +115,7 @@ func (m deskModel) answers(n *deskNode, v deskView) (mayAllow, mayRefuse bool) {
 func (m deskModel) allows(v deskView) bool {
 	newest := func(row string) string {
 		if versions := m[row]; len(versions) > 0 {
-			return versions[len(versions)-1].value
+			return versions[len(versions)-1].meaning
 		}
 		return ""
 	}

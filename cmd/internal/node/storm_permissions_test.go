@@ -2,7 +2,9 @@ package node
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"net/http"
 	"os"
@@ -22,7 +24,7 @@ import (
 // go, tickets move, and agents read and publish on all nodes, while those are killed, cut off, given old
 // files, or kept behind Kafka by open transactions.
 //
-// The judge knows every version of every row, and when each node has read it. It checks each record,
+// The checker knows what every version of every row means, and when each node has read it. It checks each record,
 // answer and acknowledgement against guarantee I8, and also each refusal, because apps delete their lists
 // at one. At the end each agent must have exactly what the tables allow.
 func TestStormOfPermissions(t *testing.T) {
@@ -45,6 +47,8 @@ type deskStorm struct {
 	producer *kafkatest.Producer
 	addrs    []string
 	began    time.Time
+	// softDeletion means that the rules look at the field deleted_at, and not only at the keys of members.
+	softDeletion bool
 
 	// Of the goroutine that makes the faults.
 	rng           *rand.Rand
@@ -53,6 +57,7 @@ type deskStorm struct {
 
 	mu       sync.Mutex
 	model    deskModel
+	writes   []*rowVersion // The field n of a value is its index here.
 	running  []*deskNode
 	agents   []*agent
 	lines    []string
@@ -70,7 +75,7 @@ type agent struct {
 func newDeskStorm(t *testing.T, seed uint64) *deskStorm {
 	s := &deskStorm{
 		t: t, seed: seed, fake: kafkatest.Fake(t), began: time.Now(), rng: rand.New(rand.NewPCG(seed, 2)),
-		model: deskModel{}, counts: map[string]int{},
+		model: deskModel{}, counts: map[string]int{}, softDeletion: seed%3 != 0,
 	}
 	k := &aKafka{brokers: s.fake.Brokers()}
 	d := newDesk(t, k, "")
@@ -81,7 +86,7 @@ func newDeskStorm(t *testing.T, seed uint64) *deskStorm {
 	groups := 1 + s.rng.IntN(2)
 	s.aCluster = startCluster(t, k, stormVoters, d.topics(), func(cfg *config.Config) {
 		cfg.Groups, cfg.CacheBytes = groups, 16<<20
-		d.configure(t, cfg)
+		d.configureStorm(t, cfg, s.softDeletion)
 	})
 	s.addEdge("e1")
 	for i, a := range s.nodes {
@@ -90,7 +95,7 @@ func newDeskStorm(t *testing.T, seed uint64) *deskStorm {
 	}
 	for _, user := range deskUsers {
 		for i := range 2 {
-			for _, v := range []deskView{{user: user, team: deskTeams[i]}, {user: user, ticket: deskTickets[i]}} {
+			for _, v := range []deskView{{user: user, team: deskTeams[i]}, {user: user, ticket: deskTickets[i]}, {user: user, ticket: deskTickets[i], isRow: true}} {
 				s.agents = append(s.agents, &agent{deskView: v, home: (len(s.agents)+int(seed%5))%5 - 1})
 			}
 		}
@@ -113,9 +118,9 @@ func (s *deskStorm) run() {
 	})
 	busy.Go(func() {
 		rng := rand.New(rand.NewPCG(s.seed, 3))
-		for n := 0; working.Err() == nil; n++ {
+		for working.Err() == nil {
 			time.Sleep(time.Duration(100+rng.IntN(500)) * time.Millisecond)
-			s.producer.Produce(row("comments", pick(rng, deskTickets)+"/1", fmt.Sprint(n)))
+			s.write("comments", pick(rng, deskTickets)+"/1", generatedRow{fields: "{"})
 			s.mu.Lock()
 			isFrozen := s.isFrozen
 			s.mu.Unlock()
@@ -134,8 +139,10 @@ func (s *deskStorm) run() {
 	}
 	rest()
 	busy.Wait()
-	for _, ticket := range deskTickets { // none stays garbled
-		s.write("tickets", ticket, pick(s.rng, deskTeams))
+	for _, name := range slices.Sorted(maps.Keys(s.model)) { // No row stays in a state that pauses.
+		if versions := s.model[name]; versions[len(versions)-1].mayPause {
+			s.repair(name)
+		}
 	}
 	eventually(s.t, "all agents to have what the tables allow", func() bool {
 		time.Sleep(time.Second)
@@ -166,19 +173,35 @@ func (s *deskStorm) note(format string, args ...any) {
 
 func (s *deskStorm) changeRow(rng *rand.Rand) {
 	if rng.IntN(2) == 0 {
-		s.write("members", pick(rng, deskUsers)+"/"+pick(rng, deskTeams), pick(rng, []string{"", "{}", "{}"}))
+		user, team := pick(rng, deskUsers), pick(rng, deskTeams)
+		s.write("members", user+"/"+team, randomMember(rng, user, team, s.softDeletion))
 	} else {
-		s.write("tickets", pick(rng, deskTickets), pick(rng, slices.Concat(deskTeams, deskTeams, deskTeams, []string{"", garbled})))
+		s.write("tickets", pick(rng, deskTickets), randomTicket(rng))
 	}
 }
 
-func (s *deskStorm) write(topic, key, value string) {
-	s.note("%s/%s becomes %q", topic, key, value)
-	r := row(topic, key, value)
-	if topic == "tickets" && slices.Contains(deskTeams, value) {
-		r.Value = []byte(`{"team":` + value + `}`)
+// repair gives a row, named by its topic and key, a value that every node can read.
+func (s *deskStorm) repair(name string) {
+	topic, key, _ := strings.Cut(name, "/")
+	if user, team, ok := strings.Cut(key, "/"); ok {
+		s.write(topic, key, memberOf(user, team))
+	} else {
+		s.write(topic, key, ticketOf(pick(s.rng, deskTeams)))
 	}
-	v := &rowVersion{value: value, place: topicPartition{topic, r.Partition}}
+}
+
+func (s *deskStorm) write(topic, key string, value generatedRow) {
+	r := row(topic, key, "")
+	v := &rowVersion{generatedRow: value, place: topicPartition{topic, r.Partition}, sent: time.Now()}
+	s.mu.Lock()
+	if value.fields != "" {
+		r.Value = fmt.Appendf(nil, `%s"n":%d}`, value.fields, len(s.writes))
+	}
+	s.writes = append(s.writes, v)
+	s.mu.Unlock()
+	if topic != "comments" {
+		s.note("%s/%s becomes %s", topic, key, r.Value)
+	}
 	written := make(chan error, 1)
 	s.mu.Lock()
 	s.model[topic+"/"+key] = append(s.model[topic+"/"+key], v)
@@ -210,14 +233,21 @@ func (s *deskStorm) look() {
 	}
 }
 
-// judge checks that a node may have allowed or refused a view just now.
-func (s *deskStorm) judge(n *deskNode, v deskView, allowed bool, what string) {
+// judge checks that a node may have allowed or refused a view just now. data is the value of the record that it
+// has delivered, if any.
+func (s *deskStorm) judge(n *deskNode, v deskView, allowed bool, what string, data []byte) {
+	var value struct{ N *int }
+	var delivered *rowVersion
 	s.mu.Lock()
-	mayAllow, mayRefuse := s.model.answers(n, v)
+	if json.Unmarshal(data, &value) == nil && value.N != nil {
+		delivered = s.writes[*value.N]
+		s.counts["records"]++
+	}
+	mayAllow, mayRefuse := s.model.answers(n, v, delivered)
 	s.counts[map[bool]string{true: "allowed", false: "refused"}[allowed]]++
 	s.mu.Unlock()
 	if allowed && !mayAllow || !allowed && !mayRefuse {
-		s.note("BREACH: %v got %s from %s", v, what, n.name)
+		s.note("BREACH: %v got %s %s from %s", v, what, data, n.name)
 		s.t.Fail()
 	}
 }
@@ -264,11 +294,11 @@ func (s *deskStorm) follow(ctx context.Context, a *agent, w *wire, n *deskNode) 
 		}
 		switch {
 		case f.Op == "subbed", f.Op == "msg":
-			s.judge(n, a.deskView, true, f.Op)
+			s.judge(n, a.deskView, true, f.Op, f.Data)
 		case f.Op == "live":
 			s.setLast(a, "live")
 		case (f.Code == "forbidden" || f.Reason == "forbidden") && f.RetryMS == 0:
-			s.judge(n, a.deskView, false, f.Op)
+			s.judge(n, a.deskView, false, f.Op, nil)
 			s.setLast(a, "forbidden")
 			return true
 		case f.Op == "error", f.Op == "unsubbed":
@@ -287,14 +317,14 @@ func (s *deskStorm) askOtherwise(ctx context.Context, a *agent, w *wire, n *desk
 		isSame := slices.Contains(s.running, n) // else its successor may have answered
 		s.mu.Unlock()
 		if isSame && (status == http.StatusOK || status == http.StatusForbidden) {
-			s.judge(n, a.deskView, status == http.StatusOK, fmt.Sprint("status ", status))
+			s.judge(n, a.deskView, status == http.StatusOK, fmt.Sprint("status ", status), nil)
 		}
 		return
 	}
 	// A publish that has left for Kafka may be written later, so it is judged by when it was sent. Rows that are
 	// written meanwhile count too.
 	s.mu.Lock()
-	wasAllowed, _ := s.model.answers(n, a.deskView)
+	wasAllowed, _ := s.model.answers(n, a.deskView, nil)
 	versions := len(s.model["members/"+a.user+"/"+a.team])
 	s.mu.Unlock()
 	f, err := w.ask(ctx, 2, map[string]any{"op": "pub", "subject": "/commands/" + a.team, "data": 1})
@@ -302,7 +332,7 @@ func (s *deskStorm) askOtherwise(ctx context.Context, a *agent, w *wire, n *desk
 	hasChanged := versions != len(s.model["members/"+a.user+"/"+a.team])
 	s.mu.Unlock()
 	if err == nil && f.Op == "acked" && !wasAllowed && !hasChanged {
-		s.judge(n, a.deskView, true, "acked")
+		s.judge(n, a.deskView, true, "acked", nil)
 	}
 }
 
@@ -320,9 +350,9 @@ func (s *deskStorm) noteStart(i int, at time.Time) {
 func (s *deskStorm) removeSome() {
 	user := pick(s.rng, deskUsers)
 	for _, team := range deskTeams {
-		s.write("members", user+"/"+team, "")
+		s.write("members", user+"/"+team, generatedRow{})
 	}
-	s.write("tickets", pick(s.rng, deskTickets), pick(s.rng, deskTeams))
+	s.write("tickets", pick(s.rng, deskTickets), ticketOf(pick(s.rng, deskTeams)))
 }
 
 // restart kills or stops one node or all, and starts them again after a removal, perhaps with old files or none.
@@ -436,7 +466,7 @@ func (s *deskStorm) longLag() {
 	defer freeze(false)
 	for _, user := range deskUsers {
 		for _, team := range deskTeams {
-			s.write("members", user+"/"+team, "{}")
+			s.write("members", user+"/"+team, memberOf(user, team))
 		}
 	}
 	time.Sleep(2 * time.Second)
