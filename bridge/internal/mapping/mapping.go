@@ -32,7 +32,7 @@ type Mapping struct {
 	// hasConditions means that AddCondition was called.
 	hasConditions bool
 	// explained counts the rows that Explain has seen, for SortWarnings.
-	explained *sharedKindCounts
+	explained sharedKindCounts
 }
 
 // keyPart is a part of a key: a fixed text, or where to find the text in a record.
@@ -82,7 +82,7 @@ func IsOptional(m *Mapping) bool { return m.optional }
 func ParseMapping(text string) (*Mapping, error) {
 	name, rest, ok := strings.Cut(text, "=")
 	source, template, also := strings.Cut(rest, ":")
-	m := &Mapping{Name: strings.TrimSpace(name), Source: strings.TrimSpace(source), explained: new(sharedKindCounts)}
+	m := &Mapping{Name: strings.TrimSpace(name), Source: strings.TrimSpace(source)}
 	if before, after, found := strings.Cut(m.Name, optionalMark); found && (after == "" || after == StateMark) {
 		m.Name = before + after
 		m.optional = true
