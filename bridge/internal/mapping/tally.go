@@ -11,18 +11,18 @@ import (
 // A Tally counts the records of a topic or mapping that are in nobody's list. Its owner gives it each
 // record once, and guards it. It is saved as JSON with an index, so no field may be renamed.
 type Tally struct {
-	Counts    []Count // one for each Reason that has occurred
-	AnyListed bool    // a record has had a subject
+	Counts    []Count `json:"Counts"`    // one for each Reason that has occurred
+	AnyListed bool    `json:"AnyListed"` // a record has had a subject
 }
 
 // A Count has the records with one reason, and describes the last of them.
 type Count struct {
-	Reason    Reason
-	Records   int64
-	Partition int32
-	Offset    port.Offset // in Kafka
-	Seen      time.Time
-	Why       string
+	Reason    Reason      `json:"Reason"`
+	Records   int64       `json:"Records"`
+	Partition int32       `json:"Partition"`
+	Offset    port.Offset `json:"Offset"` // in Kafka
+	Seen      time.Time   `json:"Seen"`
+	Why       string      `json:"Why"`
 
 	// last is the fault of the last record, while Why still describes an earlier one.
 	last Fault
