@@ -46,7 +46,7 @@ type InquiredSession struct {
 	Subscriptions    []InquiredSubscription // those to the record first
 }
 
-// A RuleFinding says how a rule judges one of the record's subjects.
+// A RuleFinding has the verdict of a rule for one of the record's subjects.
 type RuleFinding struct {
 	Subject, Rule   string
 	Allows, InDoubt bool
@@ -65,7 +65,7 @@ func ExplainRules(member auth.Member, tables auth.Tables, subjects []subject.Sub
 				Subject: limits.Shorten(s.String(), maxSubjectListed),
 				Rule:    f.Rule,
 				Allows:  f.Verdict == auth.Allowed,
-				InDoubt: f.Verdict == auth.InDoubt,
+				InDoubt: f.Verdict == auth.Indeterminate,
 				Facts:   f.Facts,
 			})
 		}

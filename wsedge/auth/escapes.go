@@ -5,13 +5,14 @@ import (
 	"slices"
 )
 
-// The formats of tables join a key's columns with slashes, and write ~0 for a ~ in them, and ~1 for a slash.
-// The key a~0b/7 then belongs to the user a~b, and must not let in somebody who is called a~0b. To escape the
-// claim would not do either: the same formats leave a key of one column as it is, even if it has slashes, and
-// its bytes do not show which kind it is. So such keys allow nobody.
+// The formats for database tables, such as Debezium's, join the columns of a key with slashes. Within a column
+// they escape ~ as ~0 and a slash as ~1. So the key a~0b/7 belongs to the user a~b, and must not admit a user who
+// is called a~0b. Escaping the claim in the same way would not be safe either: these formats leave a key of one
+// column unescaped, even if it has slashes, and a key's bytes do not show which kind it is. So a key with an
+// escape sequence allows nobody.
 
-// WithEscapes returns the rule for tables that may have escaped columns. plain returns how many segments of a
-// table's keys come before those, and false if there are none.
+// WithEscapes returns a copy of the rule that ignores keys with escape sequences. plain reports whether a table's
+// keys have escaped columns, and how many unescaped segments come before those.
 func (r *Rule) WithEscapes(plain func(table string) (segments int, escapes bool)) *Rule {
 	with := *r
 	with.conditions = slices.Clone(r.conditions)
@@ -26,7 +27,7 @@ func (r *Rule) WithEscapes(plain func(table string) (segments int, escapes bool)
 	return &with
 }
 
-// isAmbiguous reports whether a key has an escape in a segment that the condition compares or binds.
+// isAmbiguous reports whether a key has an escape sequence in a segment that the condition compares or binds.
 func (c *template) isAmbiguous(key []byte) bool {
 	if c.escaped == 0 {
 		return false

@@ -1,7 +1,6 @@
 package auth
 
 import (
-	"bytes"
 	"fmt"
 	"slices"
 
@@ -9,15 +8,16 @@ import (
 	"github.com/tidewire/tidewire/wsedge/subject"
 )
 
-// Tables has the keys that rules look at. Any goroutine may call it.
+// Tables has the keys of the permission tables, which are the topics and mappings that conditions name. Any
+// goroutine may call it.
 type Tables interface {
-	// Keys calls visit with a key if it exists in a topic or mapping, or with each that has a prefix, until
-	// visit returns false. It also calls it, with sure false, for a key of which it cannot tell whether it
-	// exists. visit must not keep the key or call Keys.
+	// Keys calls visit with a key if it exists in a table, or with each key that has a prefix, until visit returns
+	// false. If an unreadable record may have added or removed a key, visit gets that key with certain false.
+	// visit must not keep the key or call Keys.
 	//
-	// Keys returns how many keys it has looked at, and may count deleted ones. It stops at the first after
-	// most. An error means that the table is not known now. Keys never waits.
-	Keys(topic string, key []byte, prefix bool, most int, visit func(key []byte, sure bool) bool) (seen int, err error)
+	// Keys returns how many keys it has read, which may include tombstones. It stops as soon as that number exceeds
+	// limit. An error means that the table is stale or not loaded. Keys never waits.
+	Keys(topic string, key []byte, prefix bool, limit int, visit func(key []byte, certain bool) bool) (seen int, err error)
 }
 
 // A limitObserver is a Tables that wants to know when a rule exceeds MaxVisits, to tell the operator.
@@ -30,26 +30,30 @@ type limitObserver interface {
 // these keys does not count again.
 const MaxVisits = 1024
 
-// A Verdict is what rules say of a subject. Of several, the greatest counts.
+// A Verdict is the result of evaluating rules for a subject. If rules have different verdicts, the greatest wins.
 type Verdict uint8
 
 const (
-	Refused Verdict = iota
-	TooWide         // a rule would have to look at more than MaxVisits keys
-	InDoubt         // the answer depends on a table or key that is not known now
+	Denied        Verdict = iota
+	OverLimit             // A rule would have to go through more than MaxVisits keys.
+	Indeterminate         // The answer depends on a stale table, or on a key that an unreadable record may have changed.
 	Allowed
 )
 
-// A Member is a user as rules see them: the rules, with the values of their claims. It never changes.
-// The zero value is allowed nothing.
+// Dependencies has the hashes of the keys by which a rule allows something, one for each condition. The
+// permission lasts for as long as these keys exist. The zero value has no keys.
+type Dependencies = removals.Dependencies
+
+// A Member evaluates the rules for one user, with the claims of that user's token. It never changes. The zero
+// value is allowed nothing.
 type Member struct {
 	rules  *Rules
-	claims []claimValue // in the order of rules.claims
+	claims []claimValue // The values are in the order of rules.claims.
 }
 
 type claimValue struct {
 	value []byte
-	why   string // the claim cannot be used; empty if it can
+	why   string // why is the reason why the claim cannot be used, or empty if it can.
 }
 
 // Member returns the user of a verified token. rules may be nil.
@@ -69,8 +73,8 @@ func (rules *Rules) Member(claims map[string]any) Member {
 	return m
 }
 
-// rulesTo returns the rules for ActionSub or ActionPub.
-func (m Member) rulesTo(action string) []*Rule {
+// rulesFor returns the rules for ActionSub or ActionPub.
+func (m Member) rulesFor(action string) []*Rule {
 	switch {
 	case m.rules == nil:
 		return nil
@@ -85,8 +89,8 @@ func (m Member) claim(name string) claimValue {
 	return m.claims[i]
 }
 
-// unusable says why the member cannot use a rule. Empty: they can.
-func (m Member) unusable(r *Rule) string {
+// whyUnusable returns why the user's token lacks a valid claim that a rule needs, or "" if it has them all.
+func (m Member) whyUnusable(r *Rule) string {
 	for i := range len(r.conditions) + 1 {
 		t := &r.target
 		if i > 0 {
@@ -101,342 +105,102 @@ func (m Member) unusable(r *Rule) string {
 	return ""
 }
 
-// Dropped says why a rule for a topic was ignored, without any claim's value. Empty: none was.
+// Dropped returns why a rule for a topic was ignored for this user, or "" if none was. The text never contains
+// the value of a claim.
 func (m Member) Dropped(action, topic string) string {
-	for _, r := range m.rulesTo(action) {
-		if why := m.unusable(r); r.target.topic == topic && why != "" {
+	for _, r := range m.rulesFor(action) {
+		if why := m.whyUnusable(r); r.target.topic == topic && why != "" {
 			return "a rule was ignored because " + why
 		}
 	}
 	return ""
 }
 
-// Judge says whether a rule allows ActionSub or ActionPub for all of a subject or pattern. The witness is
-// zero unless it does.
-func (m Member) Judge(tables Tables, action string, s subject.Subject) (Verdict, Witness) {
-	return m.judge(tables, action, s, nil)
+// Evaluate returns whether a rule allows ActionSub or ActionPub for a subject, or for all that a pattern matches.
+// If so, it also returns the keys on which that permission depends.
+func (m Member) Evaluate(tables Tables, action string, s subject.Subject) (Verdict, Dependencies) {
+	return m.evaluate(tables, action, s, nil)
 }
 
-// Explain returns for operators what Judge finds: each rule that covers the subject, and the keys that
-// are there or missing. It shows what the member may not read, so it is not for them.
-func (m Member) Explain(tables Tables, action string, s subject.Subject) (Verdict, []Finding) {
-	var findings []Finding
-	verdict, _ := m.judge(tables, action, s, &findings)
-	return verdict, findings
-}
-
-// A Finding says how one rule judges a subject.
-type Finding struct {
-	Rule    string
-	Verdict Verdict
-	Facts   []string // such as "/members/anna/7 is missing"
-}
-
-// maxFacts limits the facts of a Finding. The last ones are kept, since they have decided.
-const maxFacts = 8
-
-func (m Member) judge(tables Tables, action string, s subject.Subject, findings *[]Finding) (Verdict, Witness) {
-	verdict := Refused
+func (m Member) evaluate(tables Tables, action string, s subject.Subject, findings *[]Finding) (Verdict, Dependencies) {
+	verdict := Denied
 	var overLimit *Rule
-	for _, r := range m.rulesTo(action) {
+	for _, r := range m.rulesFor(action) {
 		if r.target.topic != s.Topic {
 			continue
 		}
-		t := trial{member: m, rule: r, tables: tables, left: MaxVisits, explains: findings != nil}
-		own := Refused
-		if why := m.unusable(r); why != "" {
-			t.facts = []string{why}
-		} else if t.covers(s) {
-			own = t.holds(1<<len(r.conditions) - 1)
+		e := evaluation{member: m, rule: r, tables: tables, budget: MaxVisits, explaining: findings != nil}
+		result := Denied
+		if why := m.whyUnusable(r); why != "" {
+			e.facts = []string{why}
+		} else if e.covers(s) {
+			result = e.satisfy(1<<len(r.conditions) - 1)
 		} else {
 			continue
 		}
 		if findings != nil {
-			*findings = append(*findings, Finding{r.text, own, t.facts[max(0, len(t.facts)-maxFacts):]})
+			*findings = append(*findings, Finding{r.text, result, e.facts[max(0, len(e.facts)-maxFacts):]})
 		}
-		if own == Allowed {
-			return Allowed, t.witness
+		if result == Allowed {
+			return Allowed, e.dependencies
 		}
-		if own == TooWide {
+		if result == OverLimit {
 			overLimit = r
 		}
-		verdict = max(verdict, own)
+		verdict = max(verdict, result)
 	}
-	if observer, ok := tables.(limitObserver); ok && verdict == TooWide {
+	if observer, ok := tables.(limitObserver); ok && verdict == OverLimit {
 		observer.RuleExceededLimit(overLimit)
 	}
-	return verdict, Witness{}
+	return verdict, Dependencies{}
 }
 
-// A trial is one rule at work on one question.
-type trial struct {
-	member Member
-	rule   *Rule
-	tables Tables
-	values [maxNames][]byte // of the names; nil before a name has one
-	left   int              // keys that it may still look at
-	// witness has the keys of the candidates that are being tried, by condition.
-	witness Witness
-
-	explains bool
-	facts    []string
-}
-
-// valueOf returns the bytes of a segment, or nil for a name that has none yet.
-func (t *trial) valueOf(s *slot) []byte {
-	switch {
-	case s.claim != "":
-		return t.member.claim(s.claim).value
-	case s.name != "":
-		return t.values[s.index]
-	}
-	return s.fixed
-}
-
-// covers reports whether the rule's target covers a subject, and gives its names their values.
-func (t *trial) covers(s subject.Subject) bool {
-	target := &t.rule.target
-	if len(target.segments) == 0 {
-		return target.prefix || s.Kind == subject.NullKey
-	}
-	if s.Key == nil || s.IsPattern() && !target.prefix {
-		return false
-	}
-	return t.match(target.segments, target.prefix, s.Key)
-}
-
-// match reports whether a key has these segments, or with prefix begins with them. It gives a value to
-// each name that has none.
-func (t *trial) match(segments []slot, prefix bool, key []byte) bool {
-	for i := range segments {
-		segment, rest, more := bytes.Cut(key, []byte("/"))
-		if more != (prefix || i < len(segments)-1) || len(segment) == 0 {
-			return false
-		}
-		if want := t.valueOf(&segments[i]); want == nil {
-			t.values[segments[i].index] = segment
-		} else if !bytes.Equal(want, segment) {
-			return false
-		}
-		key = rest
-	}
-	return true
-}
-
-// keyOf joins segments. With prefix a slash follows the last one too.
-func (t *trial) keyOf(segments []slot, prefix bool) []byte {
-	key := make([]byte, 0, 96)
-	for i := range segments {
-		key = append(key, t.valueOf(&segments[i])...)
-		if prefix || i < len(segments)-1 {
-			key = append(key, '/')
-		}
-	}
-	return key
-}
-
-// A candidate is a way in which a condition holds.
-type candidate struct {
-	value []byte // for the name that the condition binds, if it binds one
-	sure  bool
-	hash  uint32 // of a key that shows it, a sure one if there is any
-}
-
-// A conditionSet has a bit for each condition of a rule.
-type conditionSet uint8
-
-// holds evaluates the remaining conditions, with the values that the names have.
-func (t *trial) holds(remaining conditionSet) Verdict {
-	if remaining == 0 {
-		return Allowed
-	}
-	i := t.choose(remaining)
-	c := &t.rule.conditions[i]
-	last := &c.segments[len(c.segments)-1]
-	binds := t.valueOf(last) == nil
-	candidates, verdict := t.find(c, binds)
-	if verdict == InDoubt && !binds {
-		candidates = []candidate{{}} // a later condition may refuse all the same
-		verdict = Refused
-	}
-	for _, found := range candidates {
-		if binds {
-			t.values[last.index] = found.value
-		}
-		t.witness[i] = found.hash
-		own := t.holds(remaining &^ (1 << i))
-		if !found.sure {
-			own = min(own, InDoubt)
-		}
-		if verdict = max(verdict, own); verdict == Allowed || t.left < 0 {
-			break
-		}
-	}
-	if binds {
-		t.values[last.index] = nil
-	}
-	return verdict
-}
-
-// choose returns the remaining condition that is cheapest now: one whose names all have values, or else the
-// one that has the fewest keys for its last name. The order of conditions does not change a rule's meaning.
-func (t *trial) choose(remaining conditionSet) int {
-	open := make([]int, 0, maxConditions) // These conditions lack a value only in their last segment.
-	for i := range t.rule.conditions {
-		if remaining&(1<<i) == 0 {
-			continue
-		}
-		segments := t.rule.conditions[i].segments
-		switch slices.IndexFunc(segments, func(s slot) bool { return t.valueOf(&s) == nil }) {
-		case -1:
-			return i
-		case len(segments) - 1:
-			open = append(open, i)
-		}
-	}
-	// The parser ensures that the first remaining condition is among them. They are counted up to a limit that
-	// grows, so that the work is proportional to the smallest number of keys.
-	for limit := 4; len(open) > 1 && limit <= MaxVisits; limit *= 4 {
-		for _, i := range open {
-			c := &t.rule.conditions[i]
-			prefix := t.keyOf(c.segments[:len(c.segments)-1], true)
-			seen, err := t.tables.Keys(c.topic, prefix, true, limit, func([]byte, bool) bool { return true })
-			if err == nil && seen <= limit {
-				return i
-			}
-		}
-	}
-	return open[0]
-}
-
-// find returns the ways in which a condition holds, and the verdict if none of them leads further. binds means
-// that the condition's last segment is a name without a value.
-func (t *trial) find(c *template, binds bool) (candidates []candidate, otherwise Verdict) {
-	known, prefix := c.segments, c.prefix
-	if binds {
-		known, prefix = known[:len(known)-1], true
-	} else {
-		t.left++ // The first key of a mere check is free.
-	}
-	key := t.keyOf(known, prefix)
-	seen, err := t.tables.Keys(c.topic, key, prefix, t.left, func(found []byte, sure bool) bool {
-		if c.isAmbiguous(found) {
-			t.noteAmbiguous(c, found)
-			return true
-		}
-		var value []byte
-		if binds {
-			var more bool
-			if value, _, more = bytes.Cut(found[len(key):], []byte("/")); more != c.prefix || len(value) == 0 {
-				return true
-			}
-		}
-		// Keys come in order, so those with the same value follow each other.
-		if last := len(candidates) - 1; last < 0 || !bytes.Equal(candidates[last].value, value) {
-			candidates = append(candidates, candidate{value: bytes.Clone(value)})
-		}
-		if last := &candidates[len(candidates)-1]; sure && !last.sure {
-			last.sure, last.hash = true, removals.Hash(c.topic, found)
-		}
-		return binds || !sure
-	})
-	t.left -= max(seen, 1)
-	switch {
-	case err != nil:
-		otherwise = InDoubt
-	case t.left < 0:
-		candidates, otherwise = nil, TooWide
-	}
-	if t.explains {
-		t.note(c, key, prefix, candidates, err)
-	}
-	return candidates, otherwise
-}
-
-// noteAmbiguous adds the fact that a key was passed over.
-func (t *trial) noteAmbiguous(c *template, key []byte) {
-	if t.explains {
-		s := subject.Subject{Kind: subject.OneKey, Topic: c.topic, Key: key}
-		t.facts = append(t.facts, s.String()+" does not count, because ~0 and ~1 stand for other characters there: make a mapping of these columns")
-	}
-}
-
-// note adds the facts about one look at a table.
-func (t *trial) note(c *template, key []byte, prefix bool, candidates []candidate, err error) {
-	name := func(key []byte, prefix bool) string {
-		s := subject.Subject{Kind: subject.OneKey, Topic: c.topic, Key: key}
-		if prefix {
-			s.Kind = subject.KeyPrefix
-		}
-		return s.String()
-	}
-	switch {
-	case err != nil:
-		t.facts = append(t.facts, fmt.Sprintf("%s is not known: %v", name(key, prefix), err))
-	case t.left < 0:
-		t.facts = append(t.facts, fmt.Sprintf("at %s the rule has looked at more than %d keys", name(key, prefix), MaxVisits))
-	case len(candidates) == 0:
-		t.facts = append(t.facts, name(key, prefix)+" is missing")
-	}
-	for _, found := range candidates {
-		whole := slices.Concat(key, found.value)
-		if found.value != nil && c.prefix {
-			whole = append(whole, '/')
-		}
-		if found.sure {
-			t.facts = append(t.facts, name(whole, c.prefix)+" is there")
-		} else {
-			t.facts = append(t.facts, name(whole, c.prefix)+" is not known: a record that cannot be read may have changed it")
-		}
-	}
-}
-
-// Targets returns the targets in a topic, as they are written, that rules may allow to the member for some
-// values of their names: each condition that names the member has a key. Tables cannot be searched for
-// more than that. The verdict is InDoubt if a target is left out because a table is not known.
+// Targets returns the targets in a topic, as the rules spell them, that this user may have access to for some values
+// of their names. It checks only that each condition with a claim has a matching key, because the tables cannot be
+// searched for more. The verdict is Indeterminate if a target is left out because its table is stale.
 func (m Member) Targets(tables Tables, action, topic string) (targets []string, verdict Verdict) {
-	for _, r := range m.rulesTo(action) {
-		if r.target.topic != topic || m.unusable(r) != "" {
+	for _, r := range m.rulesFor(action) {
+		if r.target.topic != topic || m.whyUnusable(r) != "" {
 			continue
 		}
-		own := Allowed
+		result := Allowed
 		for i := range r.conditions {
-			t := trial{member: m, rule: r, tables: tables}
-			own = min(own, t.mayHold(&r.conditions[i]))
+			e := evaluation{member: m, rule: r, tables: tables}
+			result = min(result, e.satisfyAny(&r.conditions[i]))
 		}
-		if own == Allowed {
+		if result == Allowed {
 			targets = append(targets, r.target.text)
 		} else {
-			verdict = max(verdict, own)
+			verdict = max(verdict, result)
 		}
 	}
 	return targets, verdict
 }
 
-// mayHold judges a condition for any values of its names.
-func (t *trial) mayHold(c *template) Verdict {
-	isClaim := func(s slot) bool { return s.claim != "" }
+// satisfyAny returns whether a condition has a matching key for any values of its names.
+func (e *evaluation) satisfyAny(c *template) Verdict {
+	isClaim := func(s templateSegment) bool { return s.claim != "" }
 	known, prefix := c.segments, c.prefix
-	if i := slices.IndexFunc(known, func(s slot) bool { return s.name != "" }); i >= 0 {
+	if i := slices.IndexFunc(known, func(s templateSegment) bool { return s.name != "" }); i >= 0 {
 		if !slices.ContainsFunc(c.segments, isClaim) {
 			return Allowed
 		}
 		known, prefix = known[:i], true
 	}
-	verdict := Refused
-	_, err := t.tables.Keys(c.topic, t.keyOf(known, prefix), prefix, MaxVisits, func(key []byte, sure bool) bool {
-		clear(t.values[:])
+	verdict := Denied
+	_, err := e.tables.Keys(c.topic, e.keyOf(known, prefix), prefix, MaxVisits, func(key []byte, certain bool) bool {
+		clear(e.values[:])
 		switch {
-		case !t.match(c.segments, c.prefix, key), c.isAmbiguous(key):
-		case sure:
+		case !e.match(c.segments, c.prefix, key), c.isAmbiguous(key):
+		case certain:
 			verdict = Allowed
 		default:
-			verdict = InDoubt
+			verdict = Indeterminate
 		}
 		return verdict != Allowed
 	})
 	if err != nil {
-		return InDoubt
+		return Indeterminate
 	}
 	return verdict
 }

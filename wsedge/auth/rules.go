@@ -16,52 +16,53 @@ import (
 //
 //	/thread/{ticket}/* if /team-of/{ticket}/{team}/* /members/${sub}/{team}
 //
-// The subject that a client asks for gives the names of the target their values. From left to right,
-// each condition may introduce one new name, which takes the values that its table has in that place.
+// The part before the word if is the target, and the others are conditions. Names such as {ticket} are
+// variables. The subject that a client requests binds those of the target. From left to right, each condition
+// may introduce one new name, which is bound to the values that its table has in that segment.
 // A Rule never changes.
 type Rule struct {
 	text       string
 	target     template
 	conditions []template
-	names      int // how many it has
+	names      int // names counts the distinct names in the rule.
 }
 
 // Limits of rules.
 const (
-	MaxRules      = 64 // to subscribe, and as many to publish
+	MaxRules      = 64 // A node may have this many rules to subscribe, and as many to publish.
 	maxConditions = 3
 	maxNames      = 8
 )
 
-// A template is a subject or pattern, some of whose segments are filled in.
+// A template is a rule's target or one of its conditions: a subject or pattern whose segments may be placeholders.
 type template struct {
 	text     string
 	topic    string
-	segments []slot // without the * of a pattern
-	prefix   bool   // it ends with /*
-	// escaped is how many of the last segments of a condition lie in a key whose columns are escaped.
+	segments []templateSegment // The final * of a pattern is not among them.
+	prefix   bool              // The template is a pattern, which ends with /*.
+	// escaped is how many of the last segments of a condition come from a key with escaped columns (escapes.go).
 	escaped int
 }
 
-// A slot is a segment of a template: a claim, a name, or else fixed bytes.
-type slot struct {
+// A templateSegment is a claim such as ${sub}, a name such as {team}, or else literal bytes.
+type templateSegment struct {
 	fixed []byte
 	claim string
 	name  string
-	index int // of the name in its rule
+	index int // index is the name's number within its rule.
 }
 
 // RuleExample is a rule that error messages can show.
 const RuleExample = "/queue/{team}/* if /members/${sub}/{team}"
 
 var (
-	nameSlot  = regexp.MustCompile(`^\{([A-Za-z_][A-Za-z0-9_-]*)\}$`)
-	claimSlot = regexp.MustCompile(`^\$\{([^{}]+)\}$`)
-	// foreignSlot matches a placeholder or wildcard as other programs write it.
-	foreignSlot = regexp.MustCompile(`^(:\w+|<.+>|\*+|\+|#|>)$`)
+	namePattern  = regexp.MustCompile(`^\{([A-Za-z_][A-Za-z0-9_-]*)\}$`)
+	claimPattern = regexp.MustCompile(`^\$\{([^{}]+)\}$`)
+	// foreignPlaceholder matches a placeholder or wildcard as other programs write it.
+	foreignPlaceholder = regexp.MustCompile(`^(:\w+|<.+>|\*+|\+|#|>)$`)
 )
 
-// ParseRule parses a rule. The error says what would be right.
+// ParseRule parses a rule. An error says how to correct it.
 func ParseRule(text string) (*Rule, error) {
 	words := strings.Fields(text)
 	if !utf8.ValidString(text) || strings.ContainsRune(text, utf8.RuneError) {
@@ -157,7 +158,7 @@ func parseTemplate(text string) (template, error) {
 		segments = segments[:len(segments)-1]
 	}
 	for _, segment := range segments {
-		s, err := parseSlot(segment)
+		s, err := parseSegment(segment)
 		if err != nil {
 			return t, err
 		}
@@ -166,7 +167,7 @@ func parseTemplate(text string) (template, error) {
 	return t, nil
 }
 
-// splitSegments splits at slashes, except at those between braces: Auth0's claims are named by addresses.
+// splitSegments splits at slashes, except at those between braces, because the names of Auth0's claims are URLs.
 func splitSegments(key string) (segments []string) {
 	start, inside := 0, false
 	for i := range len(key) {
@@ -181,29 +182,29 @@ func splitSegments(key string) (segments []string) {
 	return append(segments, key[start:])
 }
 
-func parseSlot(text string) (slot, error) {
-	if m := nameSlot.FindStringSubmatch(text); m != nil {
-		return slot{name: m[1]}, nil
+func parseSegment(text string) (templateSegment, error) {
+	if m := namePattern.FindStringSubmatch(text); m != nil {
+		return templateSegment{name: m[1]}, nil
 	}
-	switch m := claimSlot.FindStringSubmatch(text); {
+	switch m := claimPattern.FindStringSubmatch(text); {
 	case m != nil && countMarks(m[1]) > 0:
-		return slot{}, errors.New("a rule takes no array from the token: put the groups of users into a table, and look there with another condition")
+		return templateSegment{}, errors.New("a rule takes no array from the token: put the groups of users into a table, and look there with another condition")
 	case m != nil:
-		return slot{claim: m[1]}, nil
+		return templateSegment{claim: m[1]}, nil
 	case text == "":
-		return slot{}, errors.New("a segment is empty: if a shell has replaced ${…}, use single quotes; in a Compose file write $${…}")
-	case strings.ContainsAny(text, "${}"), foreignSlot.MatchString(text):
-		return slot{}, fmt.Errorf("%s: a claim is written ${sub} and a name {team}, each as a whole segment, and the only wildcard is /* at the end, which matches every key that begins with the segments before it", text)
+		return templateSegment{}, errors.New("a segment is empty: if a shell has replaced ${…}, use single quotes; in a Compose file write $${…}")
+	case strings.ContainsAny(text, "${}"), foreignPlaceholder.MatchString(text):
+		return templateSegment{}, fmt.Errorf("%s: a claim is written ${sub} and a name {team}, each as a whole segment, and the only wildcard is /* at the end, which matches every key that begins with the segments before it", text)
 	}
 	s, err := subject.Parse("/topic/" + text)
-	return slot{fixed: s.Key}, err
+	return templateSegment{fixed: s.Key}, err
 }
 
-// numberNames numbers the names, and finds where each gets its value. It refuses a name that only one
-// template has. That is how a typing error looks, and the rule would then allow far more than was meant.
+// numberNames numbers the names, and checks that each can be bound. It rejects a name that occurs in only one
+// template: that is probably a typing error, and the rule would then allow far more than was meant.
 func (r *Rule) numberNames() error {
 	var names []string
-	var firstIn []int // for each name the template that has it first; 0 is the target
+	var firstIn []int // firstIn has for each name the first template that uses it, where 0 is the target.
 	isShared := make(map[string]bool)
 	templates := []*template{&r.target}
 	for i := range r.conditions {
@@ -255,8 +256,8 @@ func (r *Rule) Conditions() (texts []string) {
 // Rules are the rules of a node. They never change.
 type Rules struct {
 	Sub, Pub []*Rule
-	claims   []string // sorted
-	tables   []string // sorted
+	claims   []string // claims has the sorted names of all claims that the rules use.
+	tables   []string // tables has the sorted names of all permission tables.
 }
 
 // NewRules returns nil if there are no rules.

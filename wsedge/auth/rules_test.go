@@ -14,7 +14,7 @@ import (
 	"github.com/tidewire/tidewire/wsedge/subject"
 )
 
-// tables has keys as subjects. The value says whether a key is sure. The table "down" is not known.
+// tables has keys as subjects. The value says whether a key is certain. The table "down" is not known.
 type tables map[string]bool
 
 func (ts tables) Keys(topic string, key []byte, prefix bool, most int, visit func([]byte, bool) bool) (seen int, err error) {
@@ -147,7 +147,7 @@ func TestErrorsOfRulesNeverAdviseAWiderRule(t *testing.T) {
 	}
 }
 
-func TestRulesJudge(t *testing.T) {
+func TestRuleVerdicts(t *testing.T) {
 	ts := tables{
 		"/members/anna/1": true, "/members/anna/3": false, "/members/anna/*": true, "/members/anna/4/admin": true, "/members/ben/2": true,
 		"/team-of/7/1/7": true, "/team-of/8/2/8": true, "/team-of/9/1/9": false, "/team-of/70/2/70": true,
@@ -161,23 +161,23 @@ func TestRulesJudge(t *testing.T) {
 		"/either/{team} if /down/{team}", "/either/{team} if /members/${sub}/{team}")
 	for text, want := range map[string]auth.Verdict{
 		"/queue/1/*": auth.Allowed, "/queue/1/open/*": auth.Allowed, "/queue/1/7": auth.Allowed, "/queue/1/": auth.Allowed,
-		"/queue/1": auth.Refused, "/queue/*": auth.Refused, "/queue": auth.Refused, "/queue//*": auth.Refused,
-		"/queue/2/*": auth.Refused, "/queue/11/*": auth.Refused, "/other/1/*": auth.Refused,
-		"/queue/4/*":   auth.Refused, // a longer key is another key
+		"/queue/1": auth.Denied, "/queue/*": auth.Denied, "/queue": auth.Denied, "/queue//*": auth.Denied,
+		"/queue/2/*": auth.Denied, "/queue/11/*": auth.Denied, "/other/1/*": auth.Denied,
+		"/queue/4/*":   auth.Denied,  // a longer key is another key
 		"/queue/%2A/*": auth.Allowed, // the team's name is a star
-		"/queue/3/*":   auth.InDoubt,
-		"/thread/7/*":  auth.Allowed, "/thread/8/*": auth.Refused, "/thread/6/*": auth.Refused, "/thread/9/*": auth.InDoubt,
-		"/doc/a": auth.Allowed, "/doc/b": auth.Refused, "/doc/a/*": auth.Refused, "/doc/a/1": auth.Refused,
+		"/queue/3/*":   auth.Indeterminate,
+		"/thread/7/*":  auth.Allowed, "/thread/8/*": auth.Denied, "/thread/6/*": auth.Denied, "/thread/9/*": auth.Indeterminate,
+		"/doc/a": auth.Allowed, "/doc/b": auth.Denied, "/doc/a/*": auth.Denied, "/doc/a/1": auth.Denied,
 		"/audit/*": auth.Allowed, "/audit": auth.Allowed,
-		"/here/1/anna": auth.Allowed, "/here/1/ben": auth.Refused,
-		"/late/1": auth.InDoubt, "/late/2": auth.Refused,
-		"/either/1": auth.Allowed, "/either/2": auth.InDoubt,
+		"/here/1/anna": auth.Allowed, "/here/1/ben": auth.Denied,
+		"/late/1": auth.Indeterminate, "/late/2": auth.Denied,
+		"/either/1": auth.Allowed, "/either/2": auth.Indeterminate,
 	} {
-		if got, _ := m.Judge(ts, auth.ActionSub, subjectOf(t, text)); got != want {
+		if got, _ := m.Evaluate(ts, auth.ActionSub, subjectOf(t, text)); got != want {
 			t.Errorf("%s: verdict %d, want %d", text, got, want)
 		}
 	}
-	if got, _ := m.Judge(ts, auth.ActionPub, subjectOf(t, "/queue/1/7")); got != auth.Refused {
+	if got, _ := m.Evaluate(ts, auth.ActionPub, subjectOf(t, "/queue/1/7")); got != auth.Denied {
 		t.Error("a rule to subscribe allows a publish")
 	}
 }
@@ -193,7 +193,7 @@ func TestRulesUseOnlyGoodClaims(t *testing.T) {
 		"not verified": {"https://example.com/user": "ben@example.com", "email": "ben@example.com", "email_verified": false},
 	} {
 		m := memberOf(t, claims, rule)
-		verdict, _ := m.Judge(ts, auth.ActionSub, subjectOf(t, "/queue/*"))
+		verdict, _ := m.Evaluate(ts, auth.ActionSub, subjectOf(t, "/queue/*"))
 		isAllowed := verdict == auth.Allowed
 		if dropped := m.Dropped(auth.ActionSub, "queue"); isAllowed != (why == "") || !strings.Contains(dropped, why) {
 			t.Errorf("%v: allowed %t, dropped %q", claims, isAllowed, dropped)
@@ -201,17 +201,17 @@ func TestRulesUseOnlyGoodClaims(t *testing.T) {
 	}
 }
 
-func TestRuleHasABudget(t *testing.T) {
+func TestRuleHasAKeyLimit(t *testing.T) {
 	ts := tables{"/shares/a/0000": true}
 	for i := range 2 * auth.MaxVisits {
 		ts[fmt.Sprintf("/members/anna/%04d", i)] = true
 		ts[fmt.Sprintf("/shares/b/z%04d", i)] = true
 	}
 	const wide, narrow = "/doc/{d} if /members/${sub}/{team} /shares/{d}/{team}", "/doc/{d} if /shares/{d}/z0000"
-	if got, _ := memberOf(t, anna, wide).Judge(ts, auth.ActionSub, subjectOf(t, "/doc/b")); got != auth.TooWide {
+	if got, _ := memberOf(t, anna, wide).Evaluate(ts, auth.ActionSub, subjectOf(t, "/doc/b")); got != auth.OverLimit {
 		t.Errorf("verdict %d", got)
 	}
-	if got, _ := memberOf(t, anna, wide, narrow).Judge(ts, auth.ActionSub, subjectOf(t, "/doc/b")); got != auth.Allowed {
+	if got, _ := memberOf(t, anna, wide, narrow).Evaluate(ts, auth.ActionSub, subjectOf(t, "/doc/b")); got != auth.Allowed {
 		t.Errorf("one rule has used up the budget of the next: verdict %d", got)
 	}
 }
@@ -227,9 +227,9 @@ func TestRuleStartsFromTheSideWithFewerKeys(t *testing.T) {
 			}
 			ts.tables["/members/"+user+"/last"] = true
 		}
-		for _, want := range []auth.Verdict{auth.Allowed, auth.Refused} {
+		for _, want := range []auth.Verdict{auth.Allowed, auth.Denied} {
 			*ts.seen = 0
-			if got, _ := m.Judge(ts, auth.ActionSub, subjectOf(t, "/profile/ben")); got != want {
+			if got, _ := m.Evaluate(ts, auth.ActionSub, subjectOf(t, "/profile/ben")); got != want {
 				t.Errorf("%v teams: verdict %d, want %d", teams, got, want)
 			}
 			if most := 16 * min(teams[0], teams[1]); *ts.seen > most {
@@ -271,13 +271,13 @@ func TestExplainNamesRuleAndKeys(t *testing.T) {
 
 func TestTargetsAreThoseOfMembers(t *testing.T) {
 	ts := tables{"/members/anna/1": true, "/members/cleo/1": false, "/crews/1/anna": true}
-	for user, want := range map[string]string{"anna": "/thread/{ticket}/* /ship/{crew}", "ben": "", "cleo": "in doubt"} {
+	for user, want := range map[string]string{"anna": "/thread/{ticket}/* /ship/{crew}", "ben": "", "cleo": "indeterminate"} {
 		m := memberOf(t, map[string]any{"sub": user}, threadRule, "/ship/{crew} if /crews/{crew}/${sub}")
 		threads, verdict := m.Targets(ts, auth.ActionSub, "thread")
 		ships, _ := m.Targets(ts, auth.ActionSub, "ship")
 		got := strings.Join(append(threads, ships...), " ")
-		if verdict == auth.InDoubt {
-			got += "in doubt"
+		if verdict == auth.Indeterminate {
+			got += "indeterminate"
 		}
 		if got != want {
 			t.Errorf("%s: %q, want %q", user, got, want)
@@ -318,11 +318,11 @@ func TestRulesAgainstAModel(t *testing.T) {
 		m := auth.NewRules([]*auth.Rule{rule}, nil).Member(map[string]any{"sub": "a"})
 		for range 6 {
 			asked := text("t", values, true)
-			want := auth.Refused
+			want := auth.Denied
 			for _, x := range values {
 				for _, y := range values {
 					fill := strings.NewReplacer("${sub}", "a", "{x}", x, "{y}", y).Replace
-					own := auth.Refused
+					own := auth.Denied
 					if coversText(fill(words[0]), asked) {
 						own = auth.Allowed
 					}
@@ -332,40 +332,40 @@ func TestRulesAgainstAModel(t *testing.T) {
 					want = max(want, own)
 				}
 			}
-			got, witness := m.Judge(ts, auth.ActionSub, subjectOf(t, asked))
+			got, dependencies := m.Evaluate(ts, auth.ActionSub, subjectOf(t, asked))
 			if got != want {
 				t.Fatalf("seed %d: %v gives %d for %s, want %d, with %v", seed, rule, got, asked, want, ts)
 			}
-			if again, _ := m.Judge(ts.touching(witness), auth.ActionSub, subjectOf(t, asked)); got == auth.Allowed && again != got {
-				t.Fatalf("seed %d: the keys of its witness are not enough for %v to allow %s, with %v", seed, rule, asked, ts)
+			if again, _ := m.Evaluate(ts.onlyKeysOf(dependencies), auth.ActionSub, subjectOf(t, asked)); got == auth.Allowed && again != got {
+				t.Fatalf("seed %d: the keys of its dependencies are not enough for %v to allow %s, with %v", seed, rule, asked, ts)
 			}
 			counts[want]++
 		}
 	}
-	if min(counts[auth.Allowed], counts[auth.InDoubt], counts[auth.Refused]) < 200 {
+	if min(counts[auth.Allowed], counts[auth.Indeterminate], counts[auth.Denied]) < 200 {
 		t.Errorf("the cases are one-sided: %v", counts)
 	}
 }
 
-// touching returns the keys whose loss would touch a witness.
-func (ts tables) touching(w auth.Witness) tables {
+// onlyKeysOf returns the keys whose hashes are among some dependencies.
+func (ts tables) onlyKeysOf(w auth.Dependencies) tables {
 	kept := tables{}
-	for text, sure := range ts {
+	for text, certain := range ts {
 		topic, key, _ := strings.Cut(text[1:], "/")
 		if slices.Contains(w[:], removals.Hash(topic, []byte(key))) {
-			kept[text] = sure
+			kept[text] = certain
 		}
 	}
 	return kept
 }
 
 func TestManyLossesTouchEverything(t *testing.T) {
-	_, witness := memberOf(t, anna, queueRule).Judge(tables{"/members/anna/1": true}, auth.ActionSub, subjectOf(t, "/queue/1/*"))
+	_, dependencies := memberOf(t, anna, queueRule).Evaluate(tables{"/members/anna/1": true}, auth.ActionSub, subjectOf(t, "/queue/1/*"))
 	var losses auth.Losses
 	for i := range 100_000 {
 		losses.Add("members", fmt.Append(nil, i))
 	}
-	if !losses.Touch(witness) {
+	if !losses.Touch(dependencies) {
 		t.Error("losses were dropped")
 	}
 }
@@ -376,13 +376,13 @@ func coversText(pattern, text string) bool {
 }
 
 func (ts tables) naively(condition string) (verdict auth.Verdict) {
-	for key, sure := range ts {
+	for key, certain := range ts {
 		switch {
 		case !coversText(condition, key):
-		case sure:
+		case certain:
 			return auth.Allowed
 		default:
-			verdict = auth.InDoubt
+			verdict = auth.Indeterminate
 		}
 	}
 	return verdict

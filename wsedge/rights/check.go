@@ -8,8 +8,8 @@ import (
 	"github.com/tidewire/tidewire/wsedge/protocol"
 )
 
-// This file decides about subjects: by what everybody may do, then by the token, then by the rules that
-// look at tables. No error names a key of a table, which the client may not be allowed to read.
+// This file authorizes subjects: first by the anonymous permissions, then by the token's, and then by the rules.
+// No error names a key of a permission table, because the client may not be allowed to read that key.
 
 // CheckRead returns why a client may not read all records of a subject, or nil. id may be nil. If
 // IsRefusal is false for the error, the node cannot decide now.
@@ -26,35 +26,35 @@ func (g *Guard) CheckWrite(id *auth.Identity, subject protocol.Subject) *protoco
 
 // Check is CheckRead for auth.ActionSub, and CheckWrite for auth.ActionPub. If it is a rule that allows
 // the action, Check also returns the keys on which that depends.
-func (g *Guard) Check(id *auth.Identity, action string, subject protocol.Subject) (auth.Witness, *protocol.Error) {
-	verdict, witness := g.judge(id, action, subject)
+func (g *Guard) Check(id *auth.Identity, action string, subject protocol.Subject) (auth.Dependencies, *protocol.Error) {
+	verdict, dependencies := g.evaluate(id, action, subject)
 	switch {
 	case verdict == auth.Allowed:
-		return witness, nil
-	case verdict == auth.TooWide:
+		return dependencies, nil
+	case verdict == auth.OverLimit:
 		// This is a denial, so that apps delete what they have stored: a retry would give the same answer.
 		message := fmt.Sprintf("the permission is denied because a rule would have to go through more than %d keys to decide it; the node's log names the rule", auth.MaxVisits)
-		return witness, &protocol.Error{Code: protocol.CodeForbidden, Message: message}
-	case verdict == auth.InDoubt && action == auth.ActionPub:
+		return dependencies, &protocol.Error{Code: protocol.CodeForbidden, Message: message}
+	case verdict == auth.Indeterminate && action == auth.ActionPub:
 		// The code is not `unavailable`, which would mean that the publish may have been written.
-		return witness, inDoubt(protocol.CodeForbidden)
-	case verdict == auth.InDoubt:
-		return witness, inDoubt(protocol.CodeUnavailable)
+		return dependencies, indeterminateError(protocol.CodeForbidden)
+	case verdict == auth.Indeterminate:
+		return dependencies, indeterminateError(protocol.CodeUnavailable)
 	case action == auth.ActionPub:
-		return witness, ForbiddenIn(id, ToWrite, subject.Topic)
+		return dependencies, ForbiddenIn(id, ToWrite, subject.Topic)
 	}
-	return witness, ForbiddenIn(id, ToSubscribe, subject.Topic)
+	return dependencies, ForbiddenIn(id, ToSubscribe, subject.Topic)
 }
 
 // MayRead reports whether CheckRead would return nil.
 func (g *Guard) MayRead(id *auth.Identity, subject protocol.Subject) bool {
-	verdict, _ := g.judge(id, auth.ActionSub, subject)
+	verdict, _ := g.evaluate(id, auth.ActionSub, subject)
 	return verdict == auth.Allowed
 }
 
 // MayWrite reports whether CheckWrite would return nil.
 func (g *Guard) MayWrite(id *auth.Identity, subject protocol.Subject) bool {
-	verdict, _ := g.judge(id, auth.ActionPub, subject)
+	verdict, _ := g.evaluate(id, auth.ActionPub, subject)
 	return verdict == auth.Allowed
 }
 
@@ -64,18 +64,18 @@ func IsRefusal(oe *protocol.Error) bool {
 	return oe != nil && oe.Retry == 0
 }
 
-func (g *Guard) judge(id *auth.Identity, action string, subject protocol.Subject) (auth.Verdict, auth.Witness) {
+func (g *Guard) evaluate(id *auth.Identity, action string, subject protocol.Subject) (auth.Verdict, auth.Dependencies) {
 	allows := auth.Rights.MaySubscribe
 	if action == auth.ActionPub {
 		allows = auth.Rights.MayPublish
 	}
 	switch {
 	case g.Auth == nil, allows(g.Anonymous, subject), id != nil && (allows(id.Rights, subject) || g.leavesToDecider(id)):
-		return auth.Allowed, auth.Witness{}
+		return auth.Allowed, auth.Dependencies{}
 	case id == nil, g.Tables == nil:
-		return auth.Refused, auth.Witness{}
+		return auth.Denied, auth.Dependencies{}
 	}
-	return id.Member.Judge(g.Tables, action, subject)
+	return id.Member.Evaluate(g.Tables, action, subject)
 }
 
 // RuleTargets returns what rules may add to TopicRights: see auth.Member.Targets. id may be nil.
@@ -85,13 +85,13 @@ func (g *Guard) RuleTargets(id *auth.Identity, topic string) (sub, pub []string,
 	}
 	sub, ofSub := id.Member.Targets(g.Tables, auth.ActionSub, topic)
 	pub, ofPub := id.Member.Targets(g.Tables, auth.ActionPub, topic)
-	if ofSub == auth.InDoubt || ofPub == auth.InDoubt {
-		return nil, nil, inDoubt(protocol.CodeUnavailable)
+	if ofSub == auth.Indeterminate || ofPub == auth.Indeterminate {
+		return nil, nil, indeterminateError(protocol.CodeUnavailable)
 	}
 	return sub, pub, nil
 }
 
-func inDoubt(code string) *protocol.Error {
+func indeterminateError(code string) *protocol.Error {
 	return &protocol.Error{
 		Code:    code,
 		Message: "the node cannot tell now whether the token has this permission, because a table that decides it is not known; try again",

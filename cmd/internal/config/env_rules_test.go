@@ -81,13 +81,13 @@ func TestEscapedKeysAllowNobodyElse(t *testing.T) {
 		want            auth.Verdict
 	}{
 		{"/members/${sub}/{team}", "anna", auth.Allowed},
-		{"/members/${sub}/{team}", "a~0b", auth.Refused},
-		{"/members/${sub}/{team}", "a~1b", auth.Refused},
-		{"/members/${sub}/{group} /plain/{group}/{team}", "anna", auth.Refused}, // her group is x~y
+		{"/members/${sub}/{team}", "a~0b", auth.Denied},
+		{"/members/${sub}/{team}", "a~1b", auth.Denied},
+		{"/members/${sub}/{group} /plain/{group}/{team}", "anna", auth.Denied}, // her group is x~y
 		{"/active/true/${sub}/{team}", "anna", auth.Allowed},
-		{"/active/true/${sub}/{team}", "a~0b", auth.Refused},
+		{"/active/true/${sub}/{team}", "a~0b", auth.Denied},
 		{"/columns/${sub}/{team}/*", "anna", auth.Allowed},
-		{"/columns/${sub}/{team}/*", "a~0b", auth.Refused},
+		{"/columns/${sub}/{team}/*", "a~0b", auth.Denied},
 		{"/roles/${sub}/{team}/*", "a~0b", auth.Allowed},             // fields are not escaped
 		{"/staff/${sub} /plain/${sub}/{team}", "a~0b", auth.Allowed}, // nor is a single column, or a key without a format
 	} {
@@ -107,7 +107,7 @@ func TestEscapedKeysAllowNobodyElse(t *testing.T) {
 		if got != c.want {
 			t.Errorf("%s for %s: verdict %d, want %d", c.condition, c.user, got, c.want)
 		}
-		if facts := strings.Join(findings[0].Facts, "; "); strings.Contains(facts, "make a mapping") != (c.want == auth.Refused) {
+		if facts := strings.Join(findings[0].Facts, "; "); strings.Contains(facts, "make a mapping") != (c.want == auth.Denied) {
 			t.Errorf("%s for %s: %s", c.condition, c.user, facts)
 		}
 		if targets, _ := member.Targets(tables, auth.ActionSub, "tickets"); c.user != "anna" && (len(targets) > 0) != (c.want == auth.Allowed) {
