@@ -1,29 +1,29 @@
 import 'dart:async';
 import 'dart:collection';
 
-import 'catalog.dart';
 import 'cursor.dart';
 import 'escape.dart';
 import 'event.dart';
 import 'exception.dart';
 import 'hold.dart';
 import 'identity.dart';
-import 'letter.dart';
 import 'links.dart';
 import 'list.dart';
+import 'list_cache.dart';
 import 'login.dart';
 import 'logouts.dart';
 import 'message.dart';
 import 'op.dart';
 import 'outbox.dart';
+import 'outbox_entry.dart';
 import 'platform.dart';
 import 'publish.dart';
 import 'records.dart';
 import 'reply.dart';
-import 'shelf.dart';
 import 'snapshot.dart';
 import 'store.dart';
 import 'transport.dart';
+import 'user_store.dart';
 
 /// The client of one user. At the end of the login call [logout], and make another client for the next one.
 final class Tidewire {
@@ -53,10 +53,10 @@ final class Tidewire {
     }
     _login = Login(token, ({required bool isOther}) {
       _reviewHolds(isOther: isOther);
-      _shelf.review(isOther: isOther);
+      _userStore.checkOwner(isOther: isOther);
       _outbox.noteAuthor();
     });
-    _shelf = Shelf(store, _login, report: _report, onSwitch: _switchUser, onClaim: () => _outbox.doubt());
+    _userStore = UserStore(store, _login, report: _report, onSwitch: _switchUser, onClaim: () => _outbox.notePossibleLoss());
     _links = Links((
       nodes: urls,
       inOrder: inOrder,
@@ -65,9 +65,9 @@ final class Tidewire {
       transport: transport ?? defaultTransport(),
       report: _report,
     ));
-    final catalog = Catalog(_shelf);
-    _lists = Lists(_links, catalog, _publish);
-    _outbox = Outbox(_links, catalog, _replyListeners, _outboxChanged);
+    final listCache = ListCache(_userStore);
+    _lists = Lists(_links, listCache, _publish);
+    _outbox = Outbox(_links, listCache, _replyListeners, _outboxChanged);
   }
 
   static const _longestDrain = Duration(seconds: 5);
@@ -76,7 +76,7 @@ final class Tidewire {
   final Store? _store;
   final String? _replies;
   late final Login _login;
-  late final Shelf _shelf;
+  late final UserStore _userStore;
   late final Links _links;
   late final Lists _lists;
   late Outbox _outbox; // a new one after each change of the user
@@ -121,12 +121,12 @@ final class Tidewire {
   void _switchUser() {
     if (_isClosed) return;
     _outbox.stop();
-    if (_shelf.isLocked && _login.isSteady) _outbox.retract();
+    if (_userStore.isLocked && _login.isSteady) _outbox.removeForeign();
     _outbox.end('other_user', 'another user has logged in before the answer');
-    final catalog = Catalog(_shelf);
-    _lists.restart(catalog);
+    final listCache = ListCache(_userStore);
+    _lists.restart(listCache);
     _links.restart();
-    _outbox = Outbox(_links, catalog, _replyListeners, _outboxChanged);
+    _outbox = Outbox(_links, listCache, _replyListeners, _outboxChanged);
     _outboxChanged();
   }
 
@@ -218,9 +218,9 @@ final class Tidewire {
     Duration? expires,
   }) => _publish(pubOp(subject, data: data, text: text, bytes: bytes, headers: headers, mid: mid, ack: ack), expires);
 
-  Future<Acked> _publish(Op op, Duration? expires) => _add(Letter(op, _deadline(expires)));
+  Future<Acked> _publish(Op op, Duration? expires) => _add(OutboxEntry(op, _deadline(expires)));
 
-  Future<T> _add<T>(Letter letter) async => await _outbox.add(letter..isHeld = _isPaused) as T;
+  Future<T> _add<T>(OutboxEntry entry) async => await _outbox.add(entry..waitsForResume = _isPaused) as T;
 
   static int? _deadline(Duration? wait) => wait == null ? null : DateTime.now().add(wait).millisecondsSinceEpoch;
 
@@ -241,7 +241,7 @@ final class Tidewire {
     if (_replies == null) throw StateError("A request needs the client's replies, such as subjectOf('replies', user)");
     final op = pubOp(subject, data: data, text: text, bytes: bytes, headers: headers, mid: mid, ack: Ack.kafka);
     final reply = _replies + subjectOf('t', op['mid']).substring('/t'.length);
-    return _add(Letter(op, _deadline(expires), reply: reply, replyMs: replyWithin.inMilliseconds));
+    return _add(OutboxEntry(op, _deadline(expires), reply: reply, replyMs: replyWithin.inMilliseconds));
   }
 
   /// The ends of the requests from before a restart. Their replies wait until somebody listens.
@@ -286,7 +286,7 @@ final class Tidewire {
     }
 
     final changes = _outboxChanges.stream.listen((_) => give(), onDone: out.close);
-    changes.pause(_shelf.idle.then((_) => give()));
+    changes.pause(_userStore.idle.then((_) => give()));
     out
       ..onResume = (() => isStale ? give() : null)
       ..onCancel = changes.cancel;
@@ -302,11 +302,11 @@ final class Tidewire {
   ///
   /// Call it when the app goes to the background. Later publishes wait for [resume], or for another [pause].
   Future<void> pause() async {
-    if (_isClosed) return _shelf.idle;
+    if (_isClosed) return _userStore.idle;
     _isPaused = true;
     _holds.isPaused = true;
     _lists.save();
-    _shelf.repeat();
+    _userStore.retryFailed();
     _outbox
       ..restore()
       ..release();
@@ -318,7 +318,7 @@ final class Tidewire {
       _links.first.hurry();
       await drain.future;
     }
-    await _shelf.idle;
+    await _userStore.idle;
   }
 
   void _disconnect() {
@@ -340,9 +340,9 @@ final class Tidewire {
     _holds.isPaused = false;
     _endDrain();
     _login.askAgain();
-    _shelf.repeat();
+    _userStore.retryFailed();
     _links.resume();
-    if (_shelf.exists) _login.token().ignore(); // a client without a connection must notice another user too
+    if (_userStore.exists) _login.token().ignore(); // a client without a connection must notice another user too
     _outbox.release();
     _lists.retry();
   }
@@ -370,8 +370,8 @@ final class Tidewire {
     _replyListeners.clear();
     if (!wipe) _outbox.restore();
     try {
-      await _shelf.close();
-      if (wipe) await _shelf.wipe();
+      await _userStore.close();
+      if (wipe) await _userStore.wipe();
     } finally {
       await _outbox.end('closed', 'the client was closed before the answer');
       _login.close();

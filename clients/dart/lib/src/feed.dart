@@ -2,11 +2,11 @@ import 'dart:async';
 import 'dart:math';
 
 import 'backoff.dart';
-import 'catalog.dart';
+import 'cache_handle.dart';
 import 'cursor.dart';
 import 'exception.dart';
 import 'links.dart';
-import 'local_copy.dart';
+import 'list_cache.dart';
 import 'message.dart';
 import 'op.dart';
 import 'pager.dart';
@@ -16,7 +16,7 @@ import 'subscription.dart';
 
 /// Keeps the rows of one query up to date, and shows them.
 final class Feed extends Subscription {
-  Feed(Links links, this._catalog, this.query, this._onRevoked) : super(links, query.subject) {
+  Feed(Links links, this._listCache, this.query, this._onRevoked) : super(links, query.subject) {
     _load();
   }
 
@@ -35,8 +35,8 @@ final class Feed extends Subscription {
     onEnd: _show,
     report: links.settings.report,
   );
-  late LocalCopy copy = LocalCopy(_catalog, query, _show);
-  Catalog _catalog;
+  late CacheHandle cache = CacheHandle(_listCache, query, _show);
+  ListCache _listCache;
   TidewireException? _error;
   Stopwatch? _tokenRefused; // since the first refusal of a token after the list was live
   var _wasLive = false, _isRevoked = false, _isDue = false;
@@ -55,22 +55,22 @@ final class Feed extends Subscription {
   /// The cluster has refused the list, which waits to ask again.
   bool get isRefused => _retrying != null;
 
-  Rows get _rows => copy.rows;
+  Rows get _rows => cache.rows;
 
   Future<void> _load() async {
-    final loading = copy;
+    final loading = cache;
     await loading.load();
-    if (_snapshots.isClosed || loading != copy) return;
+    if (_snapshots.isClosed || loading != cache) return;
     at = _rows.at;
     attach();
-    if (link!.isOffline) copy.goOffline();
+    if (link!.isOffline) cache.goOffline();
     _show();
   }
 
   /// Drops the rows, which the user may no longer see, and goes on without them.
   void empty() {
     if (link != null && _rows.asOf == null) {
-      copy.endPreview(); // it has no rows of its own yet, so its subscription can stay
+      cache.endFallback(); // it has no rows of its own yet, so its subscription can stay
       return _show();
     }
     _reset();
@@ -78,8 +78,8 @@ final class Feed extends Subscription {
   }
 
   /// Starts as a new list, for another user.
-  void restart(Catalog catalog) {
-    _catalog = catalog;
+  void restart(ListCache listCache) {
+    _listCache = listCache;
     _error = null;
     _isRevoked = false;
     _stopRetrying();
@@ -89,11 +89,11 @@ final class Feed extends Subscription {
   }
 
   void _reset() {
-    copy
+    cache
       ..isForgotten = true
       ..close();
     detach();
-    copy = LocalCopy(_catalog, query, _show);
+    cache = CacheHandle(_listCache, query, _show);
     at = null;
     _wasLive = false;
     _show();
@@ -117,7 +117,7 @@ final class Feed extends Subscription {
   @override
   Op request() {
     // If the node cannot resume, the list should not become shorter under the user's eyes.
-    final shown = min(copy.preview?.records.length ?? _rows.length, 1000);
+    final shown = min(cache.fallback?.records.length ?? _rows.length, 1000);
     return {
       'state': true,
       if (query.filter != null) 'filter': query.filter,
@@ -164,18 +164,18 @@ final class Feed extends Subscription {
       return _pager.fill();
     }
     if (op['op'] != 'live') return;
-    final hasResumedCopy = !_wasLive && !_rows.isWhole;
-    final previewed = copy.preview?.records.length ?? 0;
+    final hasResumedFromCache = !_wasLive && !_rows.isWhole;
+    final fallbackRows = cache.fallback?.records.length ?? 0;
     _rows
       ..settle()
       ..asOf = link!.heardAt;
-    copy.endPreview();
+    cache.endFallback();
     _wasLive = true;
     _isRevoked = false;
     _error = null;
     _tokenRefused = null;
     _backoff.reset();
-    if (hasResumedCopy && copy.shorten()) {
+    if (hasResumedFromCache && cache.shorten()) {
       at = null;
       return subscribeAgain();
     }
@@ -183,7 +183,7 @@ final class Feed extends Subscription {
     _rows.at = at;
     _pager.start(link!, _rows);
     _changed();
-    if (_rows.length < previewed) _pager.more();
+    if (_rows.length < fallbackRows) _pager.more();
   }
 
   @override
@@ -194,9 +194,9 @@ final class Feed extends Subscription {
       isLive = false;
       _rows.asOf = link!.heardAt;
       _pager.stop();
-      copy.save();
+      cache.save();
     }
-    if (link!.isOffline) copy.goOffline();
+    if (link!.isOffline) cache.goOffline();
     if (!_isChecking && !_continues) _show();
   }
 
@@ -230,7 +230,7 @@ final class Feed extends Subscription {
     if (_snapshots.isClosed) return;
     detach();
     _pager.stop();
-    copy.close();
+    cache.close();
     _stopRetrying();
     _show();
     _endWaits();
@@ -252,7 +252,7 @@ final class Feed extends Subscription {
   void _changed() {
     if (!_rows.isBehind) _rows.at = at;
     _rows.asOf = link!.heardAt;
-    copy.saveSoon();
+    cache.saveSoon();
     _showSoon();
   }
 
@@ -272,16 +272,16 @@ final class Feed extends Subscription {
     _showing = null;
     _isDue = false;
     final error = _error ?? _pager.error;
-    if (copy.isHeld && error == null) return;
-    final preview = copy.preview;
+    if (cache.isWithheld && error == null) return;
+    final fallback = cache.fallback;
     final next =
-        copy.isHeld
+        cache.isWithheld
             ? Snapshot(error: error)
             : Snapshot(
-              records: preview?.records ?? _rows.records,
+              records: fallback?.records ?? _rows.records,
               isLive: isLive,
-              asOf: preview?.asOf ?? _rows.asOf,
-              hasMore: preview?.hasMore ?? _rows.next != null,
+              asOf: fallback?.asOf ?? _rows.asOf,
+              hasMore: fallback?.hasMore ?? _rows.next != null,
               error: error,
             );
     if (_content(next) != _content(latest)) {
@@ -295,7 +295,7 @@ final class Feed extends Subscription {
 
   /// Shows more of what the device has, or else loads the next page as soon as the list is live.
   Future<void> more() async {
-    if (copy.preview?.grow() ?? false) return _show();
+    if (cache.fallback?.grow() ?? false) return _show();
     if (!isRefused) await _pager.more();
   }
 

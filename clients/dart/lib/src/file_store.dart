@@ -3,10 +3,10 @@ import 'dart:io';
 import 'dart:isolate';
 import 'dart:math';
 
-import 'shelf.dart';
+import 'list_usage.dart';
 import 'store.dart';
 import 'stored_list.dart';
-import 'usage.dart';
+import 'user_store.dart';
 
 /// A store in a directory of its own. All its work happens in other isolates.
 ///
@@ -78,13 +78,13 @@ final class FileStore implements Store {
     }
     final sizes = files.map((list, own) => MapEntry(list, own.fold(0, (sum, file) => sum + file.lengthSync())));
     if (sizes.values.fold(0, (sum, size) => sum + size) <= maxBytes) return;
-    final run = _usage(saved)?.run;
-    final values = {
+    final launch = _usage(saved)?.launch;
+    final scores = {
       for (final list in files.keys)
-        list: _usage(list)?.value(run, isBeingSaved: list == saved) ?? _lastUse(files[list]!),
+        list: _usage(list)?.evictionScore(launch, isBeingSaved: list == saved) ?? _lastUse(files[list]!),
     };
     var room = maxBytes;
-    for (final list in [...files.keys]..sort((a, b) => values[b]!.compareTo(values[a]!))) {
+    for (final list in [...files.keys]..sort((a, b) => scores[b]!.compareTo(scores[a]!))) {
       if (sizes[list]! > room) {
         files[list]!.forEach(_remove);
       } else {
@@ -97,8 +97,8 @@ final class FileStore implements Store {
   static int _lastUse(List<File> files) =>
       files.map((file) => file.statSync().modified.millisecondsSinceEpoch).reduce(max);
 
-  Usage? _usage(String list) {
+  ListUsage? _usage(String list) {
     String read(File file) => file.existsSync() ? utf8.decode(file.readAsBytesSync(), allowMalformed: true) : '';
-    return Usage.parse(read(_file(Usage.nameOf(list)))) ?? Usage.ofLayer(read(_file(list)));
+    return ListUsage.parse(read(_file(ListUsage.nameOf(list)))) ?? ListUsage.ofLayer(read(_file(list)));
   }
 }

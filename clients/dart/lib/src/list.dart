@@ -1,9 +1,9 @@
 import 'dart:async';
 
-import 'catalog.dart';
 import 'exception.dart';
 import 'feed.dart';
 import 'links.dart';
+import 'list_cache.dart';
 import 'op.dart';
 import 'publish.dart';
 import 'snapshot.dart';
@@ -76,11 +76,11 @@ final class LiveList extends Stream<Snapshot> {
 
 /// The lists of a client that have listeners.
 final class Lists {
-  Lists(this._links, this._catalog, this._publish);
+  Lists(this._links, this._listCache, this._publish);
 
   final Links _links;
   final Future<Acked> Function(Op, Duration? expires) _publish;
-  Catalog _catalog;
+  ListCache _listCache;
   final _feeds = <Query, Feed>{};
   final _listeners = <Feed, int>{};
   var _isClosed = false;
@@ -96,24 +96,24 @@ final class Lists {
   /// Saves all lists now. They have listeners, so their screens have survived their rows.
   void save() {
     for (final feed in _feeds.values) {
-      feed.copy
+      feed.cache
         ..save()
-        ..trust();
+        ..confirm();
     }
   }
 
   /// Drops all rows, and starts the lists again with the stored ones of [catalog].
-  void restart(Catalog catalog) {
-    _catalog = catalog;
+  void restart(ListCache listCache) {
+    _listCache = listCache;
     for (final feed in _feeds.values) {
-      feed.restart(catalog);
+      feed.restart(listCache);
     }
   }
 
   void close({required bool empty}) {
     _isClosed = true;
     for (final feed in _feeds.values) {
-      empty ? feed.empty() : feed.copy.trust();
+      empty ? feed.empty() : feed.cache.confirm();
       feed.close();
     }
     _feeds.clear();
@@ -125,16 +125,16 @@ final class Lists {
     for (final feed in _feeds.values.where((feed) => overlap(feed.subject, subject))) {
       feed.isLive ? spared.add(queryText(feed.query)) : feed.empty();
     }
-    _catalog.purge((query) => overlap(query.subject, subject) && !spared.contains(queryText(query))).ignore();
+    _listCache.purge((query) => overlap(query.subject, subject) && !spared.contains(queryText(query))).ignore();
   }
 
   Future<void> _forget(String subject) async {
     if (_isClosed) throw const TidewireException('closed', 'the client is closed');
     for (final feed in _feeds.values.where((feed) => covers(subject, feed.subject))) {
       if (!feed.isLive) feed.empty();
-      feed.copy.isForgotten = true;
+      feed.cache.isForgotten = true;
     }
-    await _catalog.purge((query) => covers(subject, query.subject));
+    await _listCache.purge((query) => covers(subject, query.subject));
   }
 
   Future<Acked> _publishInto(Query query, Op op, Duration? expires) async {
@@ -150,7 +150,7 @@ final class Lists {
   }
 
   Feed _join(Query query) {
-    final feed = _feeds[query] ?? _covering(query) ?? Feed(_links, _catalog, query, _revoke);
+    final feed = _feeds[query] ?? _covering(query) ?? Feed(_links, _listCache, query, _revoke);
     _feeds[feed.query] = feed;
     _listeners.update(feed, (n) => n + 1, ifAbsent: () => 1);
     return feed..retry();

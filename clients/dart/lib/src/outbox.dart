@@ -1,20 +1,20 @@
 import 'dart:async';
 import 'dart:math';
 
-import 'catalog.dart';
 import 'cursor.dart';
 import 'exception.dart';
 import 'identity.dart';
-import 'letter.dart';
-import 'letters.dart';
 import 'link.dart';
 import 'links.dart';
+import 'list_cache.dart';
 import 'login.dart';
 import 'message.dart';
 import 'op.dart';
+import 'outbox_entry.dart';
+import 'outbox_store.dart';
 import 'publish.dart';
 import 'reply.dart';
-import 'shelf.dart';
+import 'user_store.dart';
 import 'watches.dart';
 
 /// Is called when a listener is ready for a reply, with the function that gives it one.
@@ -27,100 +27,100 @@ typedef Delivery = void Function(void Function(Reply) give);
 /// 3. A missing or bad token never empties the outbox.
 /// 4. The app hears of a refusal, and the subject goes on, only when the store would not send that publish again.
 /// 5. A request that may have been written does not end there. It waits for its reply, and its subject goes on.
-final class Outbox implements Rider, Asker {
-  Outbox(this._links, Catalog catalog, this._listeners, this._onChange)
-    : _shelf = catalog.shelf,
-      _letters = Letters(catalog) {
-    _shelf.insist(() async {
-      await _letters.load();
+final class Outbox implements Rider, ReplyHandler {
+  Outbox(this._links, ListCache listCache, this._listeners, this._onChange)
+    : _userStore = listCache.userStore,
+      _outboxStore = OutboxStore(listCache) {
+    _userStore.runWithRetry(() async {
+      await _outboxStore.load();
       _changed();
     });
-    if (_shelf.isLocked) _link.add(this); // only a node can tell whom some tokens name
+    if (_userStore.isLocked) _link.add(this); // only a node can tell whom some tokens name
   }
 
-  static const _unheard = Duration(days: 7); // after its time, a request that nobody listens for is deleted
+  static const _abandonAfter = Duration(days: 7); // after its time, a request that nobody listens for is deleted
   static const _pause = Duration(seconds: 5); // after a failure that names no time
   static const _ownerPause = Duration(seconds: 10); // between two looks for the owner of a locked store
 
   final Links _links;
-  final Shelf _shelf;
-  final Letters _letters;
+  final UserStore _userStore;
+  final OutboxStore _outboxStore;
   final Set<Sink<Delivery>> _listeners; // for the replies to requests without a caller
   final void Function() _onChange;
   late final _watches = Watches(_links, this);
-  final _adding = <Letter>{}; // not stored yet
-  var _turn = 0; // counts connections
+  final _adding = <OutboxEntry>{}; // not stored yet
+  var _connectionGeneration = 0; // counts connections
   var _isStopped = false, _awaitsLogin = false;
   Timer? _expiring;
 
   Link get _link => _links.first;
   Login get _login => _links.settings.login;
-  Iterable<Letter> get _queued => _letters.waiting.where((letter) => !letter.isMoved);
-  Set<Letter> get _all => {..._letters.waiting, ..._adding};
+  Iterable<OutboxEntry> get _queued => _outboxStore.waiting.where((entry) => !entry.isStoredAsSent);
+  Set<OutboxEntry> get _all => {..._outboxStore.waiting, ..._adding};
 
-  List<Pending> get pending => [for (final letter in _letters.waiting) letter.pending];
-  List<Refused> get refused => [for (final letter in _letters.refused) letter.refused];
+  List<Pending> get pending => [for (final entry in _outboxStore.waiting) entry.pending];
+  List<Refused> get refused => [for (final entry in _outboxStore.refused) entry.refused];
 
   /// Nothing waits to be sent, except what is held.
-  bool get isDrained => _all.every((letter) => letter.isHeld || letter.isMoved);
+  bool get isDrained => _all.every((entry) => entry.waitsForResume || entry.isStoredAsSent);
 
-  Future<Object> add(Letter letter) {
-    if (_isStopped) return Future.error(letter.failure('closed', 'the client is closed'));
-    _dropUnheard();
+  Future<Object> add(OutboxEntry entry) {
+    if (_isStopped) return Future.error(entry.failure('closed', 'the client is closed'));
+    _dropAbandoned();
     final all = _all;
-    if (all.length >= maxLetters || sizeOf(all) + letter.size > maxLetterBytes) {
-      return Future.error(letter.failure('queue_full', '${all.length} publishes wait: try later'));
+    if (all.length >= maxEntries || sizeOf(all) + entry.size > maxEntryBytes) {
+      return Future.error(entry.failure('queue_full', '${all.length} publishes wait: try later'));
     }
-    _adding.add(letter..isOwn = true);
+    _adding.add(entry..isOwn = true);
     _login.start(); // so that it has an author also if no connection is tried
     noteAuthor();
-    _store(letter);
-    return letter.done.future;
+    _store(entry);
+    return entry.done.future;
   }
 
   /// An app that never listens for replies must not fill its outbox.
-  void _dropUnheard() {
-    final limit = DateTime.now().subtract(_unheard).millisecondsSinceEpoch;
-    bool isUnheard(Letter letter) => letter.awaitsReply && !_isAwaited(letter) && letter.until! < limit;
-    [..._letters.waiting.where(isUnheard)].forEach(_letters.remove);
+  void _dropAbandoned() {
+    final limit = DateTime.now().subtract(_abandonAfter).millisecondsSinceEpoch;
+    bool isAbandoned(OutboxEntry entry) => entry.awaitsReply && !_isAwaited(entry) && entry.until! < limit;
+    [..._outboxStore.waiting.where(isAbandoned)].forEach(_outboxStore.remove);
   }
 
-  Future<void> _store(Letter letter) async {
+  Future<void> _store(OutboxEntry entry) async {
     try {
-      await _shelf.use(() => _letters.add(letter));
+      await _userStore.use(() => _outboxStore.add(entry));
     } on TidewireException catch (error) {
-      letter.done.completeError(letter.failure(error.code, error.message));
+      entry.done.completeError(entry.failure(error.code, error.message));
     }
-    _adding.remove(letter);
+    _adding.remove(entry);
     _changed();
   }
 
   /// If somebody is logged in, the publishes that wait are theirs.
   void noteAuthor() {
     if (!_login.hasToken || _login.current == nobody) return;
-    for (final letter in _all) {
-      letter.hasAuthor = true;
+    for (final entry in _all) {
+      entry.hasAuthor = true;
     }
   }
 
-  Future<bool> withdraw(String mid) async => !_isStopped && await _shelf.attempt(() => _withdraw(mid)) == true;
+  Future<bool> withdraw(String mid) async => !_isStopped && await _userStore.attempt(() => _withdraw(mid)) == true;
 
   Future<bool> _withdraw(String mid) async {
-    await _letters.load();
-    final meant = [..._letters.waiting.where((letter) => letter.mid == mid)];
-    if (meant.isEmpty || meant.any((letter) => letter.tried != null || !letter.isActive)) return false;
-    for (final letter in meant) {
-      letter.isLeaving = true;
+    await _outboxStore.load();
+    final matching = [..._outboxStore.waiting.where((entry) => entry.mid == mid)];
+    if (matching.isEmpty || matching.any((entry) => entry.tried != null || !entry.isActive)) return false;
+    for (final entry in matching) {
+      entry.isWithdrawing = true;
     }
     try {
-      for (final letter in meant) {
-        await _letters.erase(letter);
-        letter.done.completeError(letter.failure('aborted', 'the publish was withdrawn'));
+      for (final entry in matching) {
+        await _outboxStore.erase(entry);
+        entry.done.completeError(entry.failure('aborted', 'the publish was withdrawn'));
       }
       return true;
     } finally {
-      for (final letter in meant) {
-        letter.isLeaving = false;
+      for (final entry in matching) {
+        entry.isWithdrawing = false;
       }
       _changed();
     }
@@ -128,22 +128,22 @@ final class Outbox implements Rider, Asker {
 
   Future<void> dismiss(String mid) async {
     if (_isStopped) throw const TidewireException('closed', 'the client is closed');
-    await _shelf.use(() => _letters.dismiss(mid)).whenComplete(_changed);
+    await _userStore.use(() => _outboxStore.dismiss(mid)).whenComplete(_changed);
   }
 
   /// Lets the publishes go that were made after `pause`.
   void release() {
-    for (final letter in _all) {
-      letter.isHeld = false;
+    for (final entry in _all) {
+      entry.waitsForResume = false;
     }
     _advance();
   }
 
   /// Writes all publishes again if the store has vanished.
-  void restore() => _shelf.insist(_letters.restore);
+  void restore() => _userStore.runWithRetry(_outboxStore.restore);
 
   /// Writes again those that the store lacks.
-  void doubt() => _letters.doubt();
+  void notePossibleLoss() => _outboxStore.notePossibleLoss();
 
   /// Sends nothing more. The caller drops the connection, so no answer comes either.
   void stop() {
@@ -155,33 +155,33 @@ final class Outbox implements Rider, Asker {
   }
 
   /// Takes out what was stored while the client took a stranger for the owner, under whom it would be written.
-  void retract() => _shelf.despiteLock((store) async {
-    for (final letter in [..._letters.waiting.where((letter) => letter.isOwn && !letter.mayBeWritten)]) {
-      _letters.waiting.remove(letter);
+  void removeForeign() => _userStore.despiteLock((store) async {
+    for (final entry in [..._outboxStore.waiting.where((entry) => entry.isOwn && !entry.mayBeWritten)]) {
+      _outboxStore.waiting.remove(entry);
       var code = otherUser.code;
       try {
-        await store!.delete(letter.outName).catchError((Object _) => store.delete(letter.outName));
+        await store!.delete(entry.outName).catchError((Object _) => store.delete(entry.outName));
       } catch (_) {
-        _shelf.discarded.add(letter.outName);
+        _userStore.pendingDeletes.add(entry.outName);
         code = 'uncertain';
       }
-      final error = letter.failure(code, otherUser.message);
-      letter.done.completeError(error);
-      _shelf.report(error);
+      final error = entry.failure(code, otherUser.message);
+      entry.done.completeError(error);
+      _userStore.report(error);
     }
   });
 
   /// Ends the wait of all callers after [stop]. Those whose publish is neither stored nor sent get [code].
   Future<void> end(String code, String message) async {
-    final entries = _all.isEmpty ? null : await _shelf.inventory();
-    for (final letter in _letters.waiting) {
-      final isStored = entries?.contains(letter.outName) ?? true;
-      final lost = letter.refusal ?? letter.failure(letter.mayBeWritten ? 'uncertain' : code, message);
-      letter.done.completeError(isStored ? letter.failure('stored', message) : lost);
-      if (!isStored && _shelf.exists) _shelf.report(lost); // its caller may have ended with an earlier process
+    final items = _all.isEmpty ? null : await _userStore.namesDespiteLock();
+    for (final entry in _outboxStore.waiting) {
+      final isStored = items?.contains(entry.outName) ?? true;
+      final lost = entry.refusal ?? entry.failure(entry.mayBeWritten ? 'uncertain' : code, message);
+      entry.done.completeError(isStored ? entry.failure('stored', message) : lost);
+      if (!isStored && _userStore.exists) _userStore.report(lost); // its caller may have ended with an earlier process
     }
-    _letters.waiting.clear();
-    _letters.refused.clear();
+    _outboxStore.waiting.clear();
+    _outboxStore.refused.clear();
   }
 
   void _changed() {
@@ -193,20 +193,20 @@ final class Outbox implements Rider, Asker {
   void _advance() {
     if (_isStopped) return;
     _expire();
-    _watches.review({..._letters.waiting.where((letter) => letter.awaitsReply && _isAwaited(letter))});
-    _queued.isEmpty && !_shelf.isLocked ? _links.leave(_link, this) : _link.add(this);
+    _watches.update({..._outboxStore.waiting.where((entry) => entry.awaitsReply && _isAwaited(entry))});
+    _queued.isEmpty && !_userStore.isLocked ? _links.leave(_link, this) : _link.add(this);
   }
 
   void _expire() {
     _expiring?.cancel();
-    final mortal = _letters.waiting.where((letter) => letter.isActive && letter.expires != null);
+    final expiring = _outboxStore.waiting.where((entry) => entry.isActive && entry.expires != null);
     final now = DateTime.now().millisecondsSinceEpoch;
     int? wait;
-    for (final letter in mortal) {
-      if (letter.expires! > now) {
-        wait = min(wait ?? 60000, letter.expires! - now); // timers stand still while the device sleeps
-      } else if (letter.stage == Stage.idle || letter.stage == Stage.waiting) {
-        _refuse(letter, 'expired', 'the publish could not be sent in its time');
+    for (final entry in expiring) {
+      if (entry.expires! > now) {
+        wait = min(wait ?? 60000, entry.expires! - now); // timers stand still while the device sleeps
+      } else if (entry.stage == Stage.idle || entry.stage == Stage.waiting) {
+        _refuse(entry, 'expired', 'the publish could not be sent in its time');
       }
     }
     if (wait != null) _expiring = Timer(Duration(milliseconds: wait), _expire);
@@ -214,18 +214,18 @@ final class Outbox implements Rider, Asker {
 
   @override
   void opened() {
-    if (_shelf.isLocked) return _awaitLogin(_ownerPause);
-    if (_link.hasLost(_shelf.owner)) {
+    if (_userStore.isLocked) return _awaitLogin(_ownerPause);
+    if (_link.hasLost(_userStore.owner)) {
       if (!_awaitsLogin) {
-        _shelf.report(const TidewireException('unauthenticated', 'publishes wait for their author to log in'));
+        _userStore.report(const TidewireException('unauthenticated', 'publishes wait for their author to log in'));
       }
       return _awaitLogin(_pause);
     }
     _expire();
     final subjects = <String>{};
-    for (final letter in _queued) {
-      if (subjects.add(letter.subject) && letter.stage == Stage.idle && letter.isActive && !letter.isHeld) {
-        _send(letter);
+    for (final entry in _queued) {
+      if (subjects.add(entry.subject) && entry.stage == Stage.idle && entry.isActive && !entry.waitsForResume) {
+        _send(entry);
       }
     }
   }
@@ -240,139 +240,139 @@ final class Outbox implements Rider, Asker {
     });
   }
 
-  Future<void> _send(Letter letter) async {
-    if (letter.hasAuthor && _link.hasLost(_login.current)) {
-      return _refuse(letter, 'unauthenticated', 'its author is not logged in any more');
+  Future<void> _send(OutboxEntry entry) async {
+    if (entry.hasAuthor && _link.hasLost(_login.current)) {
+      return _refuse(entry, 'unauthenticated', 'its author is not logged in any more');
     }
-    if (letter.size + envelope > _link.maxFrameBytes) {
-      return _refuse(letter, 'too_large', 'a publish may have ${_link.maxFrameBytes - envelope} bytes');
+    if (entry.size + envelope > _link.maxFrameBytes) {
+      return _refuse(entry, 'too_large', 'a publish may have ${_link.maxFrameBytes - envelope} bytes');
     }
-    if (!_watches.allow(letter)) return;
-    final turn = _turn;
-    final op = letter.attempt(DateTime.now().millisecondsSinceEpoch, _link.skew);
-    if (op == null) return _refuse(letter, 'uncertain', 'this node cannot look for an earlier attempt: upgrade it');
-    letter.stage = Stage.storing;
-    final isSaved = await _shelf.use(() => _letters.save(letter)).then((_) => true, onError: (Object _) => false);
-    if (turn != _turn) return;
-    if (!isSaved || letter.isExpired) {
-      letter.takeBack();
-      return _repeat(letter, _pause);
+    if (!_watches.allow(entry)) return;
+    final generation = _connectionGeneration;
+    final op = entry.attempt(DateTime.now().millisecondsSinceEpoch, _link.skew);
+    if (op == null) return _refuse(entry, 'uncertain', 'this node cannot look for an earlier attempt: upgrade it');
+    entry.stage = Stage.storing;
+    final isSaved = await _userStore.use(() => _outboxStore.save(entry)).then((_) => true, onError: (Object _) => false);
+    if (generation != _connectionGeneration) return;
+    if (!isSaved || entry.isExpired) {
+      entry.undoAttempt();
+      return _retryAfter(entry, _pause);
     }
-    letter.stage = Stage.sent;
-    _link.ask(op, (answer) => _answered(letter, answer));
+    entry.stage = Stage.sent;
+    _link.ask(op, (answer) => _answered(entry, answer));
   }
 
-  void _answered(Letter letter, Op answer) {
+  void _answered(OutboxEntry entry, Op answer) {
     if (answer['op'] == 'acked') {
-      if (letter.reply != null) return _awaitReply(letter);
-      letter.done.complete(
+      if (entry.reply != null) return _awaitReply(entry);
+      entry.done.complete(
         Acked(
-          mid: letter.mid,
+          mid: entry.mid,
           partition: answer['partition'] as int,
           offset: answer['offset'] as int,
           position: answer['pos'] == null ? null : parsePosition(answer['pos']),
           isDuplicate: answer['duplicate'] == true,
         ),
       );
-      _letters.remove(letter);
+      _outboxStore.remove(entry);
       return _changed();
     }
     final error = TidewireException.from(answer);
-    if (error.code != 'unavailable') letter.takeBack();
-    if (retryAfter(answer) case final wait?) return _repeat(letter, wait);
+    if (error.code != 'unavailable') entry.undoAttempt();
+    if (retryAfter(answer) case final wait?) return _retryAfter(entry, wait);
     if (error.code != 'unauthenticated' || !_login.canAsk) {
-      return _refuse(letter, error.code, error.message);
+      return _refuse(entry, error.code, error.message);
     }
     _links.settings.report(error);
     _link.renew();
-    _repeat(letter, _pause);
+    _retryAfter(entry, _pause);
   }
 
-  void _repeat(Letter letter, Duration wait) {
-    letter.stage = Stage.waiting;
+  void _retryAfter(OutboxEntry entry, Duration wait) {
+    entry.stage = Stage.waiting;
     _expire();
     _link.later(wait, () {
-      letter.stage = Stage.idle;
+      entry.stage = Stage.idle;
       _advance();
     });
   }
 
-  void _refuse(Letter letter, String code, String message) {
-    if (letter.reply != null && letter.until == null && (letter.mayBeWritten || code == 'uncertain')) {
-      if (code == 'uncertain') letter.tried = null; // a repeat that named these attempts would be refused too
-      return _awaitReply(letter);
+  void _refuse(OutboxEntry entry, String code, String message) {
+    if (entry.reply != null && entry.until == null && (entry.mayBeWritten || code == 'uncertain')) {
+      if (code == 'uncertain') entry.tried = null; // a repeat that named these attempts would be refused too
+      return _awaitReply(entry);
     }
-    letter.stage = Stage.idle;
-    letter.refusal = letter.failure(letter.mayBeWritten ? 'uncertain' : code, message);
-    letter.isUntraceable = code == 'uncertain';
-    _shelf.insist(_handBack);
+    entry.stage = Stage.idle;
+    entry.refusal = entry.failure(entry.mayBeWritten ? 'uncertain' : code, message);
+    entry.isUntraceable = code == 'uncertain';
+    _userStore.runWithRetry(_markRefused);
   }
 
-  Future<void> _handBack() async {
-    for (final letter in [..._letters.waiting.where((letter) => letter.refusal != null)]) {
-      await _letters.handBack(letter);
-      letter.done.completeError(letter.refusal!);
-      _shelf.report(letter.refusal!);
-      if (letter.reply != null && !letter.isOwn) _tell(Reply(letter.pending, error: letter.refusal), () {});
+  Future<void> _markRefused() async {
+    for (final entry in [..._outboxStore.waiting.where((entry) => entry.refusal != null)]) {
+      await _outboxStore.markRefused(entry);
+      entry.done.completeError(entry.refusal!);
+      _userStore.report(entry.refusal!);
+      if (entry.reply != null && !entry.isOwn) _deliver(Reply(entry.pending, error: entry.refusal), () {});
       _changed();
     }
   }
 
-  void _awaitReply(Letter request) {
+  void _awaitReply(OutboxEntry request) {
     request
       ..stage = Stage.idle
       ..until = DateTime.now().millisecondsSinceEpoch + request.replyMs;
-    _shelf.insist(_moveSent);
+    _userStore.runWithRetry(_markSent);
   }
 
-  Future<void> _moveSent() async {
+  Future<void> _markSent() async {
     try {
-      final sent = _queued.where((letter) => letter.until != null && letter.refusal == null);
-      await Future.forEach([...sent], _letters.save);
+      final sent = _queued.where((entry) => entry.until != null && entry.refusal == null);
+      await Future.forEach([...sent], _outboxStore.save);
     } finally {
       _changed(); // a full store must not keep the replies away, which would make room
     }
   }
 
-  bool _isAwaited(Letter request) => request.isOwn || _listeners.isNotEmpty;
+  bool _isAwaited(OutboxEntry request) => request.isOwn || _listeners.isNotEmpty;
 
   /// A listener has come or gone. What one has not taken is looked for again.
   void noteListeners({required bool hasLeft}) {
-    for (final letter in _letters.waiting) {
-      if (hasLeft) letter.isTold = false;
+    for (final entry in _outboxStore.waiting) {
+      if (hasLeft) entry.isDelivering = false;
     }
     _advance();
   }
 
   @override
-  bool isAuthor(Link link) => !link.hasLost(_shelf.exists ? _shelf.owner : _login.current);
+  bool isAuthor(Link link) => !link.hasLost(_userStore.exists ? _userStore.owner : _login.current);
 
   @override
   void checked() => _advance();
 
   @override
-  void missed(Letter request, String code, String message) {
+  void missed(OutboxEntry request, String code, String message) {
     _refuse(request, code, message);
     _advance();
   }
 
   @override
-  void replied(Letter request, Message reply) {
+  void replied(OutboxEntry request, Message reply) {
     if (request.isOwn) {
       request.done.complete(reply);
-      _letters.remove(request);
+      _outboxStore.remove(request);
       return _changed();
     }
-    request.isTold = true;
+    request.isDelivering = true;
     _advance();
-    _tell(Reply(request.pending, message: reply), () {
-      _letters.remove(request);
+    _deliver(Reply(request.pending, message: reply), () {
+      _outboxStore.remove(request);
       _changed();
     });
   }
 
   /// The store gets to what [taken] asks for only after the listener has run.
-  void _tell(Reply reply, void Function() taken) {
+  void _deliver(Reply reply, void Function() taken) {
     for (final listener in _listeners) {
       listener.add((give) {
         if (_isStopped) return;
@@ -383,21 +383,21 @@ final class Outbox implements Rider, Asker {
   }
 
   void _abandonAttempts() {
-    _turn++;
-    for (final letter in _letters.waiting) {
-      if (letter.stage == Stage.storing) letter.takeBack();
-      letter.stage = Stage.idle;
+    _connectionGeneration++;
+    for (final entry in _outboxStore.waiting) {
+      if (entry.stage == Stage.storing) entry.undoAttempt();
+      entry.stage = Stage.idle;
     }
   }
 
   @override
   void broke(int? closeCode) {
     _awaitsLogin = false;
-    final sent = [..._letters.waiting.where((letter) => letter.stage == Stage.sent)]..sort((a, b) => a.size - b.size);
+    final sent = [..._outboxStore.waiting.where((entry) => entry.stage == Stage.sent)]..sort((a, b) => a.size - b.size);
     _abandonAttempts();
     // A proxy may have a lower limit than the node. That publish would block the others for ever.
     if ((closeCode == 1009 || closeCode == 1007) && sent.isNotEmpty) {
-      _refuse(sent.last..takeBack(), 'too_large', 'the connection was closed with $closeCode for this publish');
+      _refuse(sent.last..undoAttempt(), 'too_large', 'the connection was closed with $closeCode for this publish');
     }
     _expire();
   }

@@ -11,9 +11,9 @@ import 'op.dart';
 import 'platform.dart';
 import 'publish.dart';
 import 'rows.dart';
-import 'shelf.dart';
 import 'snapshot.dart';
 import 'store.dart';
+import 'user_store.dart';
 
 const _separator = '\x1e'; // JSON has no such character
 
@@ -34,7 +34,7 @@ String storedName(Query query) {
 }
 
 /// Returns the name of the list to which an entry belongs, if any.
-String? listOf(String entry) => entry.startsWith('list-') ? entry.split('-').take(2).join('-') : null;
+String? listOf(String item) => item.startsWith('list-') ? item.split('-').take(2).join('-') : null;
 
 String _layerName(String list, int place) => place == 0 ? list : '$list-$place';
 
@@ -99,8 +99,8 @@ final class StoredList {
 
   /// Writes what has changed as one layer, which swallows those that are not of a greater magnitude. So a row is
   /// written again only when its layer doubles. [entries] are the names that the store has.
-  Future<void> write(Store store, Set<String> entries) async {
-    final isIntact = Iterable<int>.generate(_layers.length).every((i) => entries.contains(_layerName(name, i)));
+  Future<void> write(Store store, Set<String> items) async {
+    final isIntact = Iterable<int>.generate(_layers.length).every((i) => items.contains(_layerName(name, i)));
     if (!isIntact || rows.unsaved == null) _layers.clear();
     var keys = rows.unsaved ?? {};
     while (_layers.isNotEmpty && _magnitude(_layers.last.keys) <= _magnitude(keys)) {
@@ -116,9 +116,9 @@ final class StoredList {
       rethrow;
     }
     _layers.add((id: id, keys: keys));
-    for (final entry in entries.where((entry) => entry.startsWith('$name-'))) {
-      final place = int.tryParse(entry.substring(name.length + 1));
-      if (place != null && place >= _layers.length) await store.delete(entry);
+    for (final item in items.where((item) => item.startsWith('$name-'))) {
+      final place = int.tryParse(item.substring(name.length + 1));
+      if (place != null && place >= _layers.length) await store.delete(item);
     }
   }
 

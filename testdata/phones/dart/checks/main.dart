@@ -20,17 +20,17 @@ Future<void> main() async {
   try {
     await screenShowsOddRecordsAndPauses();
     await Future.forEach(Order.values, layersAreRight);
-    await searchesPushOutNoDailyList(FileStore('${folder.path}/small', maxBytes: 35000), searches: 5, kept: 3);
-    await searchesPushOutNoDailyList(MemoryStore(), searches: 505, kept: 500);
-    await rowsThatBrokeTheScreenAreHeldBack();
+    await searchesDoNotEvictADailyList(FileStore('${folder.path}/small', maxBytes: 35000), searches: 5, kept: 3);
+    await searchesDoNotEvictADailyList(MemoryStore(), searches: 505, kept: 500);
+    await rowsAreWithheldAfterACrash();
     await refusedPublishesAreBounded();
     await recordsOutlastARefusedConnection();
     await oneKeyOutlastsTheRefusalOfItsList();
     await anIdleClientNoticesAnotherUserAtResume();
-    await aStrangersPublishLeavesTheStore();
+    await anotherUsersPublishIsRemoved();
     await aFullOutboxCanBeEmptied();
     await theNextClientWaitsForALogout('${folder.path}/shared');
-    await encryptedListsGoByTheirLastUse('${folder.path}/encrypted');
+    await encryptedListsAreEvictedByLastUse('${folder.path}/encrypted');
     await aLoginRightAfterTheStartCounts();
     subjectsGiveTheirKeysBack();
   } finally {
@@ -70,7 +70,7 @@ Future<void> screenShowsOddRecordsAndPauses() async {
   await screen.live.close();
 }
 
-Future<void> searchesPushOutNoDailyList(Store store, {required int searches, required int kept}) async {
+Future<void> searchesDoNotEvictADailyList(Store store, {required int searches, required int kept}) async {
   final node = nodeWith('x' * 10000);
   for (var start = 0; start < 2; start++) {
     final client = node.client(store);
@@ -87,7 +87,7 @@ Future<void> searchesPushOutNoDailyList(Store store, {required int searches, req
   expect((await store.names()).where(RegExp(r'^list-\w+$').hasMatch).length, kept, 'the number of lists');
 }
 
-Future<void> rowsThatBrokeTheScreenAreHeldBack() async {
+Future<void> rowsAreWithheldAfterACrash() async {
   final store = MemoryStore();
 
   // The listener leaves at its first snapshot, as a screen does that fails.
@@ -151,7 +151,7 @@ Future<void> anIdleClientNoticesAnotherUserAtResume() async {
 }
 
 /// Ben publishes before his slow token shows that the store is not his. That must not be written as Anna's later.
-Future<void> aStrangersPublishLeavesTheStore() async {
+Future<void> anotherUsersPublishIsRemoved() async {
   final annas = {'meta': '{"format":2,"sub":"anna"}', 'out-1-a': '{"op":{"subject":"/k","mid":"a"},"tried":null}'};
   final store = MemoryStore()..texts.addAll(annas);
   final token = Completer<String>();
@@ -196,11 +196,11 @@ Future<void> theNextClientWaitsForALogout(String folder) async {
   await ben.pause();
   await logout;
   ben.publish('/k', text: 'by Ben').ignore();
-  expect([for (final letter in await ben.pending.first) letter.value], ['by Ben'], 'the pending publishes');
+  expect([for (final entry in await ben.pending.first) entry.value], ['by Ben'], 'the pending publishes');
   await ben.close();
 }
 
-Future<void> encryptedListsGoByTheirLastUse(String folder) async {
+Future<void> encryptedListsAreEvictedByLastUse(String folder) async {
   final store = FileStore(folder, maxBytes: 25);
   for (var i = 0; i < 9; i++) {
     await store.read('list-0');

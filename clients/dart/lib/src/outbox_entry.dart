@@ -14,14 +14,14 @@ typedef Tried = (int first, int last);
 enum Stage { idle, waiting, storing, sent }
 
 /// Returns the bytes that publishes have together.
-int sizeOf(Iterable<Letter> letters) => letters.fold(0, (sum, letter) => sum + letter.size);
+int sizeOf(Iterable<OutboxEntry> entries) => entries.fold(0, (sum, entry) => sum + entry.size);
 
 /// How the names of a publish's entries begin. If there are several, the last one counts.
-const letterPrefixes = ['out-', 'wait-', 'back-'];
+const outboxPrefixes = ['out-', 'wait-', 'back-'];
 
 /// A publish in the outbox. With a [reply] it is a request.
-final class Letter {
-  Letter(this.op, this.expires, {this.reply, this.replyMs = 0})
+final class OutboxEntry {
+  OutboxEntry(this.op, this.expires, {this.reply, this.replyMs = 0})
     : subject = op['subject'] as String,
       mid = op['mid'] as String,
       _headers = Map.unmodifiable(op['headers'] as Op? ?? {}),
@@ -29,32 +29,32 @@ final class Letter {
       size = utf8.encode(jsonEncode(op)).length;
 
   /// Reads what [text] or [refusedText] has returned for an entry. Throws a [FormatException] if it is broken.
-  factory Letter.parse(String text, {required String prefix}) {
+  factory OutboxEntry.parse(String text, {required String prefix}) {
     try {
       final json = parseOp(text);
       final isRefused = prefix == 'back-';
-      final letter = Letter(
+      final entry = OutboxEntry(
         json['op'] as Op,
         json['expires'] as int?,
         reply: json['reply'] as String?,
         replyMs: json['replyMs'] as int? ?? 0,
-      )..isMoved = prefix == 'wait-';
-      letter.tried = switch (json) {
+      )..isStoredAsSent = prefix == 'wait-';
+      entry.tried = switch (json) {
         {'tried': [final int first, final int last]} => (first, last),
         {'tried': null} => null,
         _ => throw const FormatException('not a publish'),
       };
-      letter.isInPlace = !isRefused && json['code'] != null;
-      if (isRefused || letter.isInPlace) {
-        letter.refusal = letter.failure(
+      entry.isInPlace = !isRefused && json['code'] != null;
+      if (isRefused || entry.isInPlace) {
+        entry.refusal = entry.failure(
           json['code'] as String,
           json['message'] as String? ?? 'the publish was refused',
         );
-      } else if (letter.isMoved) {
-        if (letter.reply == null) throw const FormatException('not a request');
-        letter.until = json['until'] as int;
+      } else if (entry.isStoredAsSent) {
+        if (entry.reply == null) throw const FormatException('not a request');
+        entry.until = json['until'] as int;
       }
-      return letter;
+      return entry;
     } on TypeError {
       throw const FormatException('not a publish');
     }
@@ -80,10 +80,10 @@ final class Letter {
   int? until;
 
   /// The store has it as sent, so it no longer holds up its subject.
-  var isMoved = false;
+  var isStoredAsSent = false;
 
   /// Its reply is on the way to a listener.
-  var isTold = false;
+  var isDelivering = false;
 
   /// From then on no attempt starts: unix milliseconds by the device's clock.
   final int? expires;
@@ -104,10 +104,10 @@ final class Letter {
   var isUntraceable = false;
 
   /// It is being deleted for `withdraw`.
-  var isLeaving = false;
+  var isWithdrawing = false;
 
   /// It was published after `pause`.
-  var isHeld = false;
+  var waitsForResume = false;
 
   /// It was published through this outbox, not found in the store.
   var isOwn = false;
@@ -120,11 +120,11 @@ final class Letter {
 
   Tried? get traceable => isUntraceable ? null : tried;
   bool get mayBeWritten => tried != null || until != null;
-  bool get isActive => refusal == null && until == null && !isLeaving && !done.isCompleted;
-  bool get awaitsReply => refusal == null && until != null && !isTold;
+  bool get isActive => refusal == null && until == null && !isWithdrawing && !done.isCompleted;
+  bool get awaitsReply => refusal == null && until != null && !isDelivering;
   bool get isExpired => expires != null && expires! <= DateTime.now().millisecondsSinceEpoch;
 
-  String get outName => isMoved ? 'wait-$id' : 'out-$id';
+  String get outName => isStoredAsSent ? 'wait-$id' : 'out-$id';
 
   /// The entries in which it may be waiting. A write that has failed may have taken effect.
   List<String> get outNames => ['out-$id', if (until != null) 'wait-$id'];
@@ -146,7 +146,7 @@ final class Letter {
 
   Object? get _value => _bytes ?? op['data'] ?? op['text'];
 
-  RequestState get _state => isMoved ? RequestState.sent : RequestState.queued;
+  RequestState get _state => isStoredAsSent ? RequestState.sent : RequestState.queued;
 
   Pending get pending => Pending(mid: mid, subject: subject, value: _value, state: reply == null ? null : _state);
 
@@ -179,7 +179,7 @@ final class Letter {
   }
 
   /// The latest attempt has written nothing.
-  void takeBack() => tried = _triedBefore;
+  void undoAttempt() => tried = _triedBefore;
 
   static List<int>? _json(Tried? tried) => tried == null ? null : [tried.$1, tried.$2];
 }

@@ -8,18 +8,18 @@ import 'stored_list.dart';
 import 'subject.dart';
 
 /// What a list shows until it is live, in place of its own rows. It has no vector, and is not saved.
-final class Preview {
-  Preview._(this._messages, this.asOf, this._isComplete, int? limit) : _step = limit ?? _messages.length {
+final class Fallback {
+  Fallback._(this._messages, this.asOf, this._isComplete, int? limit) : _step = limit ?? _messages.length {
     grow();
   }
 
   /// Returns the rows of [list] that [query] asks for; null if the list cannot tell with which ones it starts.
-  static Preview? of(StoredList list, Query query) {
+  static Fallback? of(StoredList list, Query query) {
     final rows = [...list.rows.values.where((row) => covers(query.subject, row.message.subject))];
     final isComplete = list.rows.next == null || (isOneKey(query.subject) && rows.isNotEmpty);
     if (!isComplete && (list.query.order != query.order || rows.isEmpty)) return null;
     rows.sort(Rows.comparator(query.order));
-    return Preview._([for (final row in rows) row.message], list.rows.asOf!, isComplete, query.limit);
+    return Fallback._([for (final row in rows) row.message], list.rows.asOf!, isComplete, query.limit);
   }
 
   final List<Message> _messages;

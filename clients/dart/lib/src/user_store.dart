@@ -4,10 +4,10 @@ import 'dart:convert';
 import 'backoff.dart';
 import 'exception.dart';
 import 'identity.dart';
-import 'letter.dart';
 import 'login.dart';
 import 'logouts.dart';
-import 'salvage.dart';
+import 'outbox_entry.dart';
+import 'quarantine.dart';
 import 'store.dart';
 
 /// The entry that has a store's format and owner.
@@ -28,8 +28,8 @@ const otherUser = TidewireException(
 /// 3. Nothing is written before the store names its owner.
 ///
 /// Without a store the jobs run all the same, and find nothing.
-final class Shelf implements Store {
-  Shelf(this._store, this._login, {required this.report, required this.onSwitch, required this.onClaim})
+final class UserStore implements Store {
+  UserStore(this._store, this._login, {required this.report, required this.onSwitch, required this.onClaim})
     : _last = afterLogout(_store);
 
   final Store? _store;
@@ -43,16 +43,16 @@ final class Shelf implements Store {
   final void Function() onClaim;
 
   Future<void> _last;
-  var _era = 0; // counts the calls of onSwitch
-  var _jobEra = 0; // in which the running job was given
+  var _userGeneration = 0; // counts the calls of onSwitch
+  var _jobGeneration = 0; // in which the running job was given
   var _isRead = false, _isClosed = false;
   Identity? _claimed; // whom `meta` names; null: there is none
   final _failed = <Future<void> Function()>{}; // jobs to repeat
   final _backoff = Backoff();
-  Timer? _repeating;
+  Timer? _retryTimer;
 
   /// Entries that no longer count, in the order in which they must be deleted.
-  final discarded = <String>{};
+  final pendingDeletes = <String>{};
 
   /// Whom the store names, or else the first user.
   Identity owner = nobody;
@@ -67,10 +67,10 @@ final class Shelf implements Store {
 
   /// Runs [job] after the earlier ones. Fails with the code `storage` or `other_user`.
   Future<T> use<T>(Future<T> Function() job, {bool needsOwner = true}) {
-    final era = _era;
+    final generation = _userGeneration;
     final result = _last.then((_) async {
       try {
-        _jobEra = era;
+        _jobGeneration = generation;
         if (!_isRead && exists) await _readMeta(needsOwner);
         _check();
         return await job();
@@ -89,35 +89,35 @@ final class Shelf implements Store {
   Future<T?> attempt<T>(Future<T> Function() job) => use<T?>(job).catchError((Object _) => null);
 
   /// Repeats [job] until it succeeds, the user changes or the client is closed. Equal jobs are repeated as one.
-  void insist(Future<void> Function() job) {
+  void runWithRetry(Future<void> Function() job) {
     if (_isClosed) return;
-    final era = _era;
+    final generation = _userGeneration;
     use(job).then(
       (_) {
         _failed.remove(job);
         if (_failed.isEmpty) _backoff.reset();
       },
       onError: (Object _) {
-        if (era != _era || isLocked || _isClosed) return;
+        if (generation != _userGeneration || isLocked || _isClosed) return;
         _failed.add(job);
-        _repeating ??= Timer(_backoff.next(), repeat);
+        _retryTimer ??= Timer(_backoff.next(), retryFailed);
       },
     );
   }
 
   /// Repeats the failed jobs now.
-  void repeat() {
-    _repeating?.cancel();
-    _repeating = null;
-    _failed.forEach(insist);
+  void retryFailed() {
+    _retryTimer?.cancel();
+    _retryTimer = null;
+    _failed.forEach(runWithRetry);
   }
 
   /// Gives the failed jobs a last try, and completes when no job is left.
   Future<void> close() async {
-    repeat();
+    retryFailed();
     await idle; // these jobs may give others
     _isClosed = true;
-    _repeating?.cancel();
+    _retryTimer?.cancel();
     await idle;
   }
 
@@ -127,7 +127,7 @@ final class Shelf implements Store {
       if (text != null) _claimed = _parseMeta(text);
     } on FormatException {
       if (!needsOwner) return;
-      await setAside(_store!);
+      await quarantine(_store!);
       await _store.delete(metaName);
       report(
         const TidewireException('storage', 'the store has lost its owner: its publishes stay unsent in unowned-*'),
@@ -138,7 +138,7 @@ final class Shelf implements Store {
       owner = claimed;
     }
     _isRead = true;
-    review(isOther: false);
+    checkOwner(isOther: false);
   }
 
   static Identity _parseMeta(String text) {
@@ -153,22 +153,22 @@ final class Shelf implements Store {
   }
 
   /// Compares the current user with the owner. [isOther] says that the user has just changed.
-  void review({required bool isOther}) {
+  void checkOwner({required bool isOther}) {
     final wasLocked = isLocked;
     final isOwner = owner.mayBe(_login.current);
     if (exists && isOwner) owner = owner.merge(_login.current);
     isLocked = _isRead && !isOwner;
     if (isOther || isLocked != wasLocked) {
-      _era++;
+      _userGeneration++;
       _failed.clear();
       if (isLocked) report(otherUser);
       onSwitch();
     }
-    if (_isRead && !isLocked && owner != (_claimed ?? nobody)) insist(_claim);
+    if (_isRead && !isLocked && owner != (_claimed ?? nobody)) runWithRetry(_claim);
   }
 
   void _check() {
-    if (isLocked || _jobEra != _era) throw otherUser;
+    if (isLocked || _jobGeneration != _userGeneration) throw otherUser;
   }
 
   Future<void> _claim() async {
@@ -189,14 +189,14 @@ final class Shelf implements Store {
 
   /// Deletes an entry as soon as the store lets it.
   void discard(String name) {
-    discarded.add(name);
-    insist(sweep);
+    pendingDeletes.add(name);
+    runWithRetry(flushDeletes);
   }
 
-  Future<void> sweep() async {
-    for (final name in [...discarded]) {
+  Future<void> flushDeletes() async {
+    for (final name in [...pendingDeletes]) {
       await delete(name);
-      discarded.remove(name);
+      pendingDeletes.remove(name);
     }
   }
 
@@ -204,7 +204,7 @@ final class Shelf implements Store {
   Future<void> wipe() => use(needsOwner: false, () async {
     if (!owner.mayBe(await _namedNow())) throw otherUser; // the next client may have the store by now
     final all = await names();
-    for (final name in {for (final prefix in letterPrefixes) ...all.where((name) => name.startsWith(prefix)), ...all}) {
+    for (final name in {for (final prefix in outboxPrefixes) ...all.where((name) => name.startsWith(prefix)), ...all}) {
       if (name != metaName) await delete(name);
     }
     await delete(metaName);
@@ -219,7 +219,7 @@ final class Shelf implements Store {
   }
 
   /// Returns what the store has after all earlier jobs, whoever is logged in; null if it fails.
-  Future<Set<String>?> inventory() => despiteLock((store) async => {...?await store?.names()});
+  Future<Set<String>?> namesDespiteLock() => despiteLock((store) async => {...?await store?.names()});
 
   /// Runs [job] after the earlier ones, whoever is logged in. A failure gives null.
   Future<T?> despiteLock<T>(Future<T> Function(Store?) job) {
