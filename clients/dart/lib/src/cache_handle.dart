@@ -8,7 +8,10 @@ import 'snapshot.dart';
 import 'stored_list.dart';
 import 'subject.dart';
 
-/// What the device has of an open list: it loads and saves the rows, and decides what is shown until the list is live.
+/// Loads and saves one open list, and decides what it shows until it is live.
+///
+/// A cached row may crash the app at every launch, before the network can replace it. So a list is marked as
+/// unconfirmed before it is shown, and confirmed once the app has survived that.
 final class CacheHandle {
   CacheHandle(this._listCache, this._query, this._onChange) : _list = StoredList(_query);
 
@@ -27,13 +30,13 @@ final class CacheHandle {
   var _isUnsaved = false, _isOffline = false, _isClosed = false;
   var _mayFallBack = false;
 
-  /// Is shown in place of [rows].
+  /// These rows are shown in place of [rows].
   Fallback? fallback;
 
-  /// The stored rows may have broken the screen last time, so they wait for the node to replace them.
+  /// The cached rows are unconfirmed, so they are not shown while the list waits for the node.
   var isWithheld = false;
 
-  /// Nothing is saved any more.
+  /// The list is not saved any more.
   late var isForgotten = !_query.isStored;
 
   Rows get rows => _list.rows;
@@ -48,12 +51,12 @@ final class CacheHandle {
       isWithheld = found.wasUnconfirmed;
       _confirmTimer = isWithheld ? Timer(_withholdAtMost, _reveal) : Timer(_confirmAfter, confirm);
     }
-    // If the store has failed, borrowing finds the list's own copy later.
+    // If the load has failed, the search for a fallback also finds the list itself.
     _mayFallBack = _listCache.userStore.exists && (found == null || isOneKey(_query.subject));
     if (_mayFallBack) _fallbackTimer = Timer(_fallbackAfter, () => _listCache.userStore.runWithRetry(_findFallback));
   }
 
-  /// Turns rows that have grown far beyond the limit into a preview, and returns whether it did.
+  /// Turns rows that have grown far beyond the limit into a fallback, and returns whether it did.
   bool shorten() {
     final limit = _query.limit;
     if (limit == null || rows.length <= 3 * limit) return false;
@@ -62,7 +65,7 @@ final class CacheHandle {
     return true;
   }
 
-  /// No node will answer soon, so anything is better than an empty screen.
+  /// Shows unconfirmed or fallback rows, because no node will answer soon.
   void goOffline() {
     if (_isOffline || _isClosed) return;
     _isOffline = true;
@@ -86,7 +89,7 @@ final class CacheHandle {
     _onChange();
   }
 
-  /// Notes that the screen has survived the stored rows.
+  /// Records that the app has survived showing the stored rows.
   void confirm() {
     if (_confirmTimer == null || isWithheld) return;
     _confirmTimer?.cancel();
@@ -96,7 +99,11 @@ final class CacheHandle {
 
   Future<void> _findFallback() async {
     if (!_mayFallBack) return;
-    final found = await _listCache.findFallback(_query, after: fallback?.asOf ?? rows.asOf, includeUnconfirmed: _isOffline);
+    final found = await _listCache.findFallback(
+      _query,
+      after: fallback?.asOf ?? rows.asOf,
+      includeUnconfirmed: _isOffline,
+    );
     if (found == null || !_mayFallBack) return;
     fallback = found;
     _onChange();
@@ -114,7 +121,7 @@ final class CacheHandle {
     if (!_isUnsaved) return;
     _isUnsaved = false;
     final isKept = await _listCache.userStore.attempt(() async => isForgotten || await _listCache.save(_list));
-    // A list for which there is no room is written whole each time.
+    // A list that does not fit would be written in full each time, so its saves back off.
     if (isKept == true) _backoff.reset();
     _savePause = isKept == true ? _saveEvery : _saveEvery + _backoff.next();
     if (isKept == null) saveSoon();

@@ -56,7 +56,13 @@ final class Tidewire {
       _userStore.checkOwner(isOther: isOther);
       _outbox.noteAuthor();
     });
-    _userStore = UserStore(store, _login, report: _report, onSwitch: _switchUser, onClaim: () => _outbox.notePossibleLoss());
+    _userStore = UserStore(
+      store,
+      _login,
+      report: _report,
+      onSwitch: _switchUser,
+      onClaim: () => _outbox.notePossibleLoss(),
+    );
     _links = Links((
       nodes: urls,
       inOrder: inOrder,

@@ -7,13 +7,13 @@ import 'snapshot.dart';
 import 'stored_list.dart';
 import 'subject.dart';
 
-/// What a list shows until it is live, in place of its own rows. It has no vector, and is not saved.
+/// Holds cached rows that a list shows in place of its own until it is live. They have no vector, and are not saved.
 final class Fallback {
   Fallback._(this._messages, this.asOf, this._isComplete, int? limit) : _step = limit ?? _messages.length {
     grow();
   }
 
-  /// Returns the rows of [list] that [query] asks for; null if the list cannot tell with which ones it starts.
+  /// Returns the rows of [list] that [query] asks for, or null if [list] may lack the first of them.
   static Fallback? of(StoredList list, Query query) {
     final rows = [...list.rows.values.where((row) => covers(query.subject, row.message.subject))];
     final isComplete = list.rows.next == null || (isOneKey(query.subject) && rows.isNotEmpty);

@@ -8,7 +8,7 @@ import 'store.dart';
 import 'stored_list.dart';
 import 'user_store.dart';
 
-/// A store in a directory of its own. All its work happens in other isolates.
+/// Keeps each item as a file in a directory of its own. All its work happens in other isolates.
 ///
 /// Keep the directory out of backups, or a restored phone sends an old outbox.
 final class FileStore implements Store {
@@ -16,12 +16,13 @@ final class FileStore implements Store {
 
   final String folder;
 
-  /// What the lists may take together. Passing searches, and lists that were used long ago, are dropped first.
+  /// This limits the total size of the cached lists. One-off searches and lists that were used long ago are evicted
+  /// first.
   final int maxBytes;
 
   File _file(String name) => File('$folder/$name');
 
-  /// One name for all texts that are being written, so that killed processes leave one such file at most.
+  /// All writes use the same temporary file, so killed processes leave at most one behind.
   File get _draft => _file('text.new');
 
   List<File> get _files => [if (Directory(folder).existsSync()) ...Directory(folder).listSync().whereType<File>()];
@@ -43,7 +44,7 @@ final class FileStore implements Store {
     try {
       file.setLastModifiedSync(DateTime.now());
     } on FileSystemException {
-      // The list can be shown all the same.
+      // The time only affects eviction, so the list can still be shown.
     }
   }
 
@@ -55,14 +56,14 @@ final class FileStore implements Store {
         ..writeAsStringSync(text, flush: true)
         ..renameSync(_file(name).path);
     } finally {
-      _remove(_draft); // half a text would keep a full disk full
+      _remove(_draft); // A partial file would keep a full disk full.
     }
     if (listOf(name) case final list?) _trim(list);
   });
 
   @override
   Future<void> delete(String name) => Isolate.run(() {
-    if (name == metaName) _remove(_draft); // a logout leaves nothing
+    if (name == metaName) _remove(_draft); // A logout must leave no data behind.
     _remove(_file(name));
   });
 
@@ -70,7 +71,7 @@ final class FileStore implements Store {
     if (file.existsSync()) file.deleteSync();
   }
 
-  /// Keeps the most valuable lists that fit, each with all its entries.
+  /// Keeps the lists with the highest eviction scores that fit, and deletes all items of the others.
   void _trim(String saved) {
     final files = <String, List<File>>{};
     for (final file in _files) {
@@ -93,7 +94,7 @@ final class FileStore implements Store {
     }
   }
 
-  /// Stands in for the value of a list that the app has encrypted.
+  /// The time of its files stands in for the eviction score of a list that the app has encrypted.
   static int _lastUse(List<File> files) =>
       files.map((file) => file.statSync().modified.millisecondsSinceEpoch).reduce(max);
 

@@ -93,7 +93,7 @@ final class Lists {
     }
   }
 
-  /// Saves all lists now. They have listeners, so their screens have survived their rows.
+  /// Saves and confirms all lists. They still have listeners, so the app has survived their rows.
   void save() {
     for (final feed in _feeds.values) {
       feed.cache
@@ -102,7 +102,7 @@ final class Lists {
     }
   }
 
-  /// Drops all rows, and starts the lists again with the stored ones of [catalog].
+  /// Drops all rows, and starts the lists again with the stored ones of [listCache].
   void restart(ListCache listCache) {
     _listCache = listCache;
     for (final feed in _feeds.values) {

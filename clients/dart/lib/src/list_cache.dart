@@ -6,7 +6,8 @@ import 'stored_list.dart';
 import 'subject.dart';
 import 'user_store.dart';
 
-/// The stored lists: which there are, and which go first. Except for [purge], call its functions in a job of the shelf.
+/// Caches lists in the store, and evicts them when space runs out. Except for [purge], its methods must be called
+/// within a job of the [UserStore].
 final class ListCache {
   ListCache(this.userStore);
 
@@ -14,21 +15,21 @@ final class ListCache {
 
   final UserStore userStore;
   final _launch = randomId();
-  final _usages = <String, ListUsage>{}; // by list, as far as they have been read
-  final _purges = <bool Function(Query)>[]; // nothing is loaded or saved before these are done
+  final _usages = <String, ListUsage>{}; // The usages are cached by list name once they have been read.
+  final _purges = <bool Function(Query)>[]; // No list is loaded or saved until these purges have succeeded.
 
-  /// Returns the copy of a query, and marks it as suspect until [note] or [save] says otherwise.
+  /// Returns the stored list for a query, and marks it as unconfirmed until [recordUse] or [save] clears the mark.
   Future<({StoredList list, bool wasUnconfirmed})?> open(Query query) async {
     await _finishPurges();
     final list = await StoredList.read(userStore, query);
     if (list == null) return null;
     final wasUnconfirmed = (await _usage(list.name))?.isUnconfirmed ?? false;
-    // A full store still shows its lists.
+    // A failed write is ignored, so that a full store still shows its lists.
     await recordUse(query, isOpen: true, isUnconfirmed: true).catchError((Object _) {});
     return (list: list, wasUnconfirmed: wasUnconfirmed);
   }
 
-  /// Notes a use of a list, if that is stored.
+  /// Records a use of a list, if the list is stored.
   Future<void> recordUse(Query query, {required bool isOpen, bool? isUnconfirmed}) async {
     final name = storedName(query);
     final usage = _usages[name];
@@ -48,7 +49,7 @@ final class ListCache {
       final items = await _items();
       _usages[list.name] = usage;
       if (!items.contains(metaName)) await userStore.verify();
-      // A FileStore needs the list's value before its rows.
+      // A FileStore evicts by the usage item, so that must be written before the rows.
       if (!items.contains(ListUsage.nameOf(list.name)) || !usage.isOpen) await recordUse(list.query, isOpen: true);
       await list.write(userStore, items);
     });
@@ -61,8 +62,8 @@ final class ListCache {
     return items.contains(list.name) && !victims.contains(list.name);
   }
 
-  /// Tries [write] twice, and then again after each list that it gives up. A list that is [saving] pushes out only
-  /// less valuable ones.
+  /// Tries [write] twice, and then once more after each list that it evicts. If the write is for the list named
+  /// [saving], only lists with a lower eviction score are evicted.
   Future<void> withEviction(Future<void> Function() write, {String? saving}) async {
     Iterator<String>? victims;
     for (var attempt = 1; ; attempt++) {
@@ -77,7 +78,7 @@ final class ListCache {
     }
   }
 
-  /// Returns rows for [query] from the newest list that has them, if that is newer than [after].
+  /// Returns fallback rows for [query] from the newest stored list that can answer it, if that is newer than [after].
   Future<Fallback?> findFallback(Query query, {required DateTime? after, required bool includeUnconfirmed}) async {
     await _finishPurges();
     Fallback? best;
@@ -93,10 +94,11 @@ final class ListCache {
     return best;
   }
 
-  /// Deletes the lists that [isMeant]. If that fails, so does the result, but it is tried again.
+  /// Deletes the lists for which [matches] returns true. If the store fails, the future fails, and the deletion is
+  /// retried.
   Future<void> purge(bool Function(Query) matches) {
-    if (userStore.isLocked) return Future.evictionScore();
-    // It takes its turn, or a save that was given before it would come after it.
+    if (userStore.isLocked) return Future.value();
+    // The purge waits for the queued jobs, or a save that was queued earlier could bring the list back.
     userStore.idle.then((_) => _purges.add(matches));
     userStore.runWithRetry(_finishPurges);
     return userStore.use(_finishPurges);
@@ -106,7 +108,7 @@ final class ListCache {
     while (_purges.isNotEmpty) {
       for (final name in _listsIn(await _items())) {
         final usage = await _usage(name);
-        if (usage == null || _purges.first(usage.query)) await _delete(name); // a broken list may have any rows
+        if (usage == null || _purges.first(usage.query)) await _delete(name); // A corrupt list could hold any rows.
       }
       _purges.removeAt(0);
     }
@@ -114,7 +116,7 @@ final class ListCache {
 
   static Set<String> _listsIn(Set<String> items) => {...items.map(listOf).nonNulls};
 
-  /// Returns the store's names, and forgets the lists that it has dropped.
+  /// Returns the names of all items, and forgets the usage of lists that the store no longer has.
   Future<Set<String>> _items() async {
     final items = {...await userStore.names()};
     final lists = _listsIn(items);
@@ -124,12 +126,13 @@ final class ListCache {
 
   Future<ListUsage?> _usage(String list) async {
     Future<String> read(String name) async => await userStore.read(name).onError<FormatException>((_, _) => null) ?? '';
-    final usage = _usages[list] ?? ListUsage.parse(await read(ListUsage.nameOf(list))) ?? ListUsage.ofLayer(await read(list));
+    final usage =
+        _usages[list] ?? ListUsage.parse(await read(ListUsage.nameOf(list))) ?? ListUsage.ofLayer(await read(list));
     if (usage != null) _usages[list] = usage;
     return usage;
   }
 
-  /// Returns the names of the lists, the least valuable first.
+  /// Returns the names of the lists, the lowest eviction score first.
   Future<List<String>> _inEvictionOrder(String? saving) async {
     final scores = {
       for (final name in _listsIn({...await userStore.names(), if (saving != null) saving}))
@@ -139,7 +142,7 @@ final class ListCache {
   }
 
   Future<void> _delete(String list) async {
-    // Layer 0 sorts first, and without it nothing is shown of what a kill leaves.
+    // The base layer sorts first. Once it is deleted, the items that a kill leaves behind are never shown.
     final items = [...(await userStore.names()).where((item) => listOf(item) == list)]..sort();
     await Future.forEach(items, userStore.delete);
     _usages.remove(list);

@@ -5,11 +5,11 @@ import 'op.dart';
 import 'snapshot.dart';
 import 'stored_list.dart';
 
-/// The small entry beside a stored list, which says how the app uses it.
+/// Records how the app uses a stored list, in a small item of its own.
 final class ListUsage {
   ListUsage(this.query);
 
-  /// Reads what [text] has returned; null if it is broken.
+  /// Parses the result of [text]. Returns null if it is corrupt.
   static ListUsage? parse(String text) {
     try {
       final json = parseOp(text);
@@ -24,7 +24,8 @@ final class ListUsage {
     }
   }
 
-  /// Stands in for the entry of a list that has none, as in the first format; null if its layer is broken.
+  /// Derives the usage from a layer, for a list without a usage item, as in format 1. Returns null if the layer is
+  /// corrupt.
   static ListUsage? ofLayer(String text) {
     try {
       final head = headOf(text);
@@ -38,19 +39,19 @@ final class ListUsage {
 
   final Query query;
 
-  /// The last use, in unix milliseconds.
+  /// This is the time of the last use, in unix milliseconds.
   var used = 0;
 
-  /// How many starts of the app have used the list before [run].
+  /// This many launches of the app used the list before [launch].
   var launches = 0;
 
-  /// The id of the last start that has used the list.
+  /// This is the id of the last launch that used the list.
   String? launch;
 
-  /// The list has listeners in [run].
+  /// The list has listeners in [launch].
   var isOpen = false;
 
-  /// The stored rows were shown, and the screen may not have survived them.
+  /// The rows were loaded for display, and the app is not known to have survived that.
   var isUnconfirmed = false;
 
   String get text => jsonEncode({
@@ -68,7 +69,8 @@ final class ListUsage {
     used = DateTime.now().millisecondsSinceEpoch;
   }
 
-  /// Returns the time of the last use, plus a day for each sign that the list is no passing search.
+  /// Returns the time of the last use plus a bonus of some days. The lowest score is evicted first, so one-off searches
+  /// do not displace the lists that the app opens at each launch.
   int evictionScore(String? currentLaunch, {required bool isBeingSaved}) {
     final isInUse = isOpen && launch == currentLaunch;
     final days = min<int>(launches, 7) + (query.filter == null ? 1 : 0) + (isInUse && !isBeingSaved ? 1 : 0);

@@ -1,12 +1,13 @@
 import 'file_store.dart';
 import 'store.dart';
 
-// Apps make the next client without awaiting the logout. It would find the old owner, and stay locked.
+// Apps may create the next client without awaiting the logout. That client must wait for it, or it would find the old
+// owner and stay locked.
 final _running = <Object?, Future<void>>{};
 
 Object? _place(Store? store) => store is FileStore ? store.folder : store;
 
-/// Notes that [store] is being emptied until [logout] completes.
+/// Records that [store] is being emptied until [logout] completes.
 Future<void> noteLogout(Store? store, Future<void> logout) async {
   final place = _place(store);
   final over = logout.catchError((Object _) {});
@@ -18,5 +19,5 @@ Future<void> noteLogout(Store? store, Future<void> logout) async {
   }
 }
 
-/// Completes when no earlier client empties [store] any more.
+/// Completes when the logout that is emptying [store] has ended, if there is one.
 Future<void> afterLogout(Store? store) => _running[_place(store)] ?? Future.value();

@@ -17,16 +17,19 @@ import 'reply.dart';
 import 'user_store.dart';
 import 'watches.dart';
 
-/// Is called when a listener is ready for a reply, with the function that gives it one.
+/// A delivery is called when a listener is ready for a reply. Its argument passes the reply to that listener.
 typedef Delivery = void Function(void Function(Reply) give);
 
-/// The publishes of one user, from the call to the answer.
+/// Queues, sends and retries the publishes of one user.
 ///
-/// 1. A publish is stored before it is sent, and so is the time of each attempt: the node looks for repeats there.
-/// 2. Only the first publish of each subject is under way.
-/// 3. A missing or bad token never empties the outbox.
-/// 4. The app hears of a refusal, and the subject goes on, only when the store would not send that publish again.
-/// 5. A request that may have been written does not end there. It waits for its reply, and its subject goes on.
+/// 1. A publish is stored before it is sent, and so is the time of each attempt. The node needs these times to search
+///    Kafka for a duplicate.
+/// 2. Only the first publish of each subject is in flight.
+/// 3. A stored publish is never dropped for a missing or bad token.
+/// 4. The app learns of a refusal, and the next publish to the subject is sent, only once the refusal is stored.
+///    Otherwise a restart could send the refused publish again.
+/// 5. A request that may have been written waits for its reply. The next publish to its subject is sent once the
+///    request is stored as sent.
 final class Outbox implements Rider, ReplyHandler {
   Outbox(this._links, ListCache listCache, this._listeners, this._onChange)
     : _userStore = listCache.userStore,
@@ -35,21 +38,23 @@ final class Outbox implements Rider, ReplyHandler {
       await _outboxStore.load();
       _changed();
     });
-    if (_userStore.isLocked) _link.add(this); // only a node can tell whom some tokens name
+    if (_userStore.isLocked) _link.add(this); // Only a node can tell whom an opaque token names.
   }
 
-  static const _abandonAfter = Duration(days: 7); // after its time, a request that nobody listens for is deleted
-  static const _pause = Duration(seconds: 5); // after a failure that names no time
-  static const _ownerPause = Duration(seconds: 10); // between two looks for the owner of a locked store
+  // A request that nobody listens for is deleted this long after its deadline.
+  static const _abandonAfter = Duration(days: 7);
+  static const _pause = Duration(seconds: 5); // A retry waits this long if the failure names no delay.
+  // While the store is locked, the client checks this often whether its owner is back.
+  static const _ownerPause = Duration(seconds: 10);
 
   final Links _links;
   final UserStore _userStore;
   final OutboxStore _outboxStore;
-  final Set<Sink<Delivery>> _listeners; // for the replies to requests without a caller
+  final Set<Sink<Delivery>> _listeners; // They receive the replies to requests without a caller.
   final void Function() _onChange;
   late final _watches = Watches(_links, this);
-  final _adding = <OutboxEntry>{}; // not stored yet
-  var _connectionGeneration = 0; // counts connections
+  final _adding = <OutboxEntry>{}; // These entries are not stored yet.
+  var _connectionGeneration = 0; // This counter rises whenever a connection ends.
   var _isStopped = false, _awaitsLogin = false;
   Timer? _expiring;
 
@@ -61,7 +66,7 @@ final class Outbox implements Rider, ReplyHandler {
   List<Pending> get pending => [for (final entry in _outboxStore.waiting) entry.pending];
   List<Refused> get refused => [for (final entry in _outboxStore.refused) entry.refused];
 
-  /// Nothing waits to be sent, except what is held.
+  /// No publish waits to be sent, apart from those that wait for the end of a pause.
   bool get isDrained => _all.every((entry) => entry.waitsForResume || entry.isStoredAsSent);
 
   Future<Object> add(OutboxEntry entry) {
@@ -72,13 +77,13 @@ final class Outbox implements Rider, ReplyHandler {
       return Future.error(entry.failure('queue_full', '${all.length} publishes wait: try later'));
     }
     _adding.add(entry..isOwn = true);
-    _login.start(); // so that it has an author also if no connection is tried
+    _login.start(); // The token is fetched now, so that the entry gets an author even if no connection is attempted.
     noteAuthor();
     _store(entry);
     return entry.done.future;
   }
 
-  /// An app that never listens for replies must not fill its outbox.
+  /// Requests that nobody listens for are dropped, so that they cannot fill the outbox.
   void _dropAbandoned() {
     final limit = DateTime.now().subtract(_abandonAfter).millisecondsSinceEpoch;
     bool isAbandoned(OutboxEntry entry) => entry.awaitsReply && !_isAwaited(entry) && entry.until! < limit;
@@ -95,7 +100,7 @@ final class Outbox implements Rider, ReplyHandler {
     _changed();
   }
 
-  /// If somebody is logged in, the publishes that wait are theirs.
+  /// Records that the waiting entries have an author, if a user is logged in.
   void noteAuthor() {
     if (!_login.hasToken || _login.current == nobody) return;
     for (final entry in _all) {
@@ -131,7 +136,7 @@ final class Outbox implements Rider, ReplyHandler {
     await _userStore.use(() => _outboxStore.dismiss(mid)).whenComplete(_changed);
   }
 
-  /// Lets the publishes go that were made after `pause`.
+  /// Allows the publishes that were made during a pause to be sent.
   void release() {
     for (final entry in _all) {
       entry.waitsForResume = false;
@@ -139,13 +144,13 @@ final class Outbox implements Rider, ReplyHandler {
     _advance();
   }
 
-  /// Writes all publishes again if the store has vanished.
+  /// Writes all entries again if the store was wiped.
   void restore() => _userStore.runWithRetry(_outboxStore.restore);
 
-  /// Writes again those that the store lacks.
+  /// Checks which entries the store has lost, and writes them again.
   void notePossibleLoss() => _outboxStore.notePossibleLoss();
 
-  /// Sends nothing more. The caller drops the connection, so no answer comes either.
+  /// Stops sending. The caller drops the connection, so no further answer arrives either.
   void stop() {
     _isStopped = true;
     _abandonAttempts();
@@ -154,7 +159,7 @@ final class Outbox implements Rider, ReplyHandler {
     _links.leave(_link, this);
   }
 
-  /// Takes out what was stored while the client took a stranger for the owner, under whom it would be written.
+  /// Deletes and fails the publishes of a user who is not the owner, because they would be sent in the owner's name.
   void removeForeign() => _userStore.despiteLock((store) async {
     for (final entry in [..._outboxStore.waiting.where((entry) => entry.isOwn && !entry.mayBeWritten)]) {
       _outboxStore.waiting.remove(entry);
@@ -171,14 +176,15 @@ final class Outbox implements Rider, ReplyHandler {
     }
   });
 
-  /// Ends the wait of all callers after [stop]. Those whose publish is neither stored nor sent get [code].
+  /// Fails all calls that still wait, after [stop]. An error has [code] only if its entry is not stored, not refused,
+  /// and certainly not written.
   Future<void> end(String code, String message) async {
     final items = _all.isEmpty ? null : await _userStore.namesDespiteLock();
     for (final entry in _outboxStore.waiting) {
       final isStored = items?.contains(entry.outName) ?? true;
       final lost = entry.refusal ?? entry.failure(entry.mayBeWritten ? 'uncertain' : code, message);
       entry.done.completeError(isStored ? entry.failure('stored', message) : lost);
-      if (!isStored && _userStore.exists) _userStore.report(lost); // its caller may have ended with an earlier process
+      if (!isStored && _userStore.exists) _userStore.report(lost); // The caller may have ended with an earlier process.
     }
     _outboxStore.waiting.clear();
     _outboxStore.refused.clear();
@@ -204,7 +210,8 @@ final class Outbox implements Rider, ReplyHandler {
     int? wait;
     for (final entry in expiring) {
       if (entry.expires! > now) {
-        wait = min(wait ?? 60000, entry.expires! - now); // timers stand still while the device sleeps
+        // Timers do not run while the device sleeps, so the wait is capped.
+        wait = min(wait ?? 60000, entry.expires! - now);
       } else if (entry.stage == Stage.idle || entry.stage == Stage.waiting) {
         _refuse(entry, 'expired', 'the publish could not be sent in its time');
       }
@@ -252,7 +259,9 @@ final class Outbox implements Rider, ReplyHandler {
     final op = entry.attempt(DateTime.now().millisecondsSinceEpoch, _link.skew);
     if (op == null) return _refuse(entry, 'uncertain', 'this node cannot look for an earlier attempt: upgrade it');
     entry.stage = Stage.storing;
-    final isSaved = await _userStore.use(() => _outboxStore.save(entry)).then((_) => true, onError: (Object _) => false);
+    final isSaved = await _userStore
+        .use(() => _outboxStore.save(entry))
+        .then((_) => true, onError: (Object _) => false);
     if (generation != _connectionGeneration) return;
     if (!isSaved || entry.isExpired) {
       entry.undoAttempt();
@@ -299,7 +308,8 @@ final class Outbox implements Rider, ReplyHandler {
 
   void _refuse(OutboxEntry entry, String code, String message) {
     if (entry.reply != null && entry.until == null && (entry.mayBeWritten || code == 'uncertain')) {
-      if (code == 'uncertain') entry.tried = null; // a repeat that named these attempts would be refused too
+      // The node cannot check these attempts, so it would also refuse a retry that lists them.
+      if (code == 'uncertain') entry.tried = null;
       return _awaitReply(entry);
     }
     entry.stage = Stage.idle;
@@ -330,13 +340,14 @@ final class Outbox implements Rider, ReplyHandler {
       final sent = _queued.where((entry) => entry.until != null && entry.refusal == null);
       await Future.forEach([...sent], _outboxStore.save);
     } finally {
-      _changed(); // a full store must not keep the replies away, which would make room
+      _changed(); // Replies are watched even if the write failed, because receiving them frees space in a full store.
     }
   }
 
   bool _isAwaited(OutboxEntry request) => request.isOwn || _listeners.isNotEmpty;
 
-  /// A listener has come or gone. What one has not taken is looked for again.
+  /// Is called when a listener was added or removed. The replies that a removed one has not taken are watched for
+  /// again.
   void noteListeners({required bool hasLeft}) {
     for (final entry in _outboxStore.waiting) {
       if (hasLeft) entry.isDelivering = false;
@@ -371,7 +382,8 @@ final class Outbox implements Rider, ReplyHandler {
     });
   }
 
-  /// The store gets to what [taken] asks for only after the listener has run.
+  /// Passes a reply to the listeners. [taken] only queues a deletion, so the store deletes the request after the
+  /// listener has run.
   void _deliver(Reply reply, void Function() taken) {
     for (final listener in _listeners) {
       listener.add((give) {
@@ -395,7 +407,8 @@ final class Outbox implements Rider, ReplyHandler {
     _awaitsLogin = false;
     final sent = [..._outboxStore.waiting.where((entry) => entry.stage == Stage.sent)]..sort((a, b) => a.size - b.size);
     _abandonAttempts();
-    // A proxy may have a lower limit than the node. That publish would block the others for ever.
+    // A proxy may have a lower frame limit than the node. Unless it is refused, the oversized publish would close every
+    // new connection and block the others.
     if ((closeCode == 1009 || closeCode == 1007) && sent.isNotEmpty) {
       _refuse(sent.last..undoAttempt(), 'too_large', 'the connection was closed with $closeCode for this publish');
     }

@@ -6,20 +6,20 @@ import 'exception.dart';
 import 'op.dart';
 import 'publish.dart';
 
-/// The times of the first and the last attempt that may have been written, in unix milliseconds by the cluster's clock.
-/// A first of 0 is unknown, and then the last is by the device's clock.
+/// These are the send times of the first and the last attempt that may have been written, in unix milliseconds by the
+/// cluster's clock. If the first is 0, it is unknown, and the last is by the device's clock.
 typedef Tried = (int first, int last);
 
-/// How far a publish is on the current connection.
+/// An entry is in one of these stages on the current connection.
 enum Stage { idle, waiting, storing, sent }
 
-/// Returns the bytes that publishes have together.
+/// Returns the total size of the entries, in bytes.
 int sizeOf(Iterable<OutboxEntry> entries) => entries.fold(0, (sum, entry) => sum + entry.size);
 
-/// How the names of a publish's entries begin. If there are several, the last one counts.
+/// The name of an entry's item starts with one of these prefixes. If an entry has several items, the later prefix wins.
 const outboxPrefixes = ['out-', 'wait-', 'back-'];
 
-/// A publish in the outbox. With a [reply] it is a request.
+/// An outbox entry is one publish, with its attempts and its state. With a [reply] it is a request.
 final class OutboxEntry {
   OutboxEntry(this.op, this.expires, {this.reply, this.replyMs = 0})
     : subject = op['subject'] as String,
@@ -28,7 +28,7 @@ final class OutboxEntry {
       _bytes = op['b64'] == null ? null : base64.decode(op['b64'] as String),
       size = utf8.encode(jsonEncode(op)).length;
 
-  /// Reads what [text] or [refusedText] has returned for an entry. Throws a [FormatException] if it is broken.
+  /// Parses the result of [text] or [refusedText]. Throws a [FormatException] if it is corrupt.
   factory OutboxEntry.parse(String text, {required String prefix}) {
     try {
       final json = parseOp(text);
@@ -46,10 +46,7 @@ final class OutboxEntry {
       };
       entry.isInPlace = !isRefused && json['code'] != null;
       if (isRefused || entry.isInPlace) {
-        entry.refusal = entry.failure(
-          json['code'] as String,
-          json['message'] as String? ?? 'the publish was refused',
-        );
+        entry.refusal = entry.failure(json['code'] as String, json['message'] as String? ?? 'the publish was refused');
       } else if (entry.isStoredAsSent) {
         if (entry.reply == null) throw const FormatException('not a request');
         entry.until = json['until'] as int;
@@ -67,55 +64,57 @@ final class OutboxEntry {
   final Map<String, String> _headers;
   final List<int>? _bytes;
 
-  /// Gets an [Acked], or the reply to a request. Nobody waits for that of an earlier process.
+  /// It completes with an [Acked], or with the reply to a request. Errors are ignored by default, because an entry from
+  /// an earlier process has no caller.
   final done = Completer<Object>()..future.ignore();
 
-  /// The subject of the reply.
+  /// The reply to the request will have this subject.
   final String? reply;
 
-  /// For how long the request waits for its reply, once it is sent.
+  /// The request waits this long for its reply once it has been sent.
   final int replyMs;
 
-  /// The request is sent, and waits for its reply until then: unix milliseconds by the device's clock.
+  /// If this is set, the request has been sent, and waits for its reply until this time, in unix milliseconds by the
+  /// device's clock.
   int? until;
 
-  /// The store has it as sent, so it no longer holds up its subject.
+  /// The request is stored as sent, so it no longer blocks later publishes to its subject.
   var isStoredAsSent = false;
 
-  /// Its reply is on the way to a listener.
+  /// The reply is on its way to a listener.
   var isDelivering = false;
 
-  /// From then on no attempt starts: unix milliseconds by the device's clock.
+  /// No attempt starts from this time on, in unix milliseconds by the device's clock.
   final int? expires;
 
   /// Ids sort in the order of the calls.
   late final String id;
 
-  /// Null: a publish that is not sent as a request is surely not written.
+  /// If this and [until] are null, the publish has certainly not been written.
   Tried? tried;
   Tried? _triedBefore;
 
   var stage = Stage.idle;
 
-  /// Why it is not sent any more.
+  /// If this is set, the publish was refused and is never sent again.
   TidewireException? refusal;
 
-  /// The node cannot find out about its attempts, so a new publish with its mid must not name them.
+  /// The node cannot check this entry's attempts, so a new publish with the same message id must not list them.
   var isUntraceable = false;
 
-  /// It is being deleted for `withdraw`.
+  /// The entry is being deleted because the app has called `withdraw`.
   var isWithdrawing = false;
 
-  /// It was published after `pause`.
+  /// The publish was made while the client was paused.
   var waitsForResume = false;
 
-  /// It was published through this outbox, not found in the store.
+  /// The publish was made through this outbox, and not loaded from the store.
   var isOwn = false;
 
-  /// Its refusal is in the entry in which it waited, because the store had no room for a second one.
+  /// The refusal overwrote the waiting item, because the store had no space for a second one.
   var isInPlace = false;
 
-  /// A user was logged in while it waited.
+  /// A user was logged in at some point while the entry waited.
   var hasAuthor = false;
 
   Tried? get traceable => isUntraceable ? null : tried;
@@ -126,11 +125,12 @@ final class OutboxEntry {
 
   String get outName => isStoredAsSent ? 'wait-$id' : 'out-$id';
 
-  /// The entries in which it may be waiting. A write that has failed may have taken effect.
+  /// The entry may be stored as waiting under these names. A failed write may have created one.
   List<String> get outNames => ['out-$id', if (until != null) 'wait-$id'];
   String get backName => isInPlace ? outName : 'back-$id';
 
-  /// Spaces keep room for the times of attempts and the code of a refusal, or a full store could never be emptied.
+  /// The text is padded with spaces, so that attempts and an error code can be recorded without growing it. Otherwise
+  /// the outbox of a full store could never be emptied.
   String get text {
     final notes = {'tried': _json(tried), if (expires != null) 'expires': expires};
     final request = {'reply': reply, 'replyMs': replyMs, if (until != null) 'until': until};
@@ -162,10 +162,11 @@ final class OutboxEntry {
   TidewireException failure(String code, String message) =>
       TidewireException(code, message, mid: mid, subject: subject, value: _value);
 
-  /// Notes an attempt and returns its op; null if the node could not tell it from a new publish.
+  /// Records an attempt and returns the op to send. Returns null if the node might not recognise the retry, and so
+  /// could write a duplicate.
   ///
-  /// [skew] is null for a node of a release that does not search Kafka for earlier attempts. It remembers ids only for a
-  /// short time.
+  /// [skew] is how far the cluster's clock is ahead of the device's. It is null for a node before 0.4.0, which
+  /// remembers message ids only briefly and does not search Kafka for earlier attempts.
   Op? attempt(int now, int? skew) {
     final before = _triedBefore = tried;
     if (skew == null) {
@@ -178,7 +179,7 @@ final class OutboxEntry {
     return {...op, 'sent': sent, if (before != null) 'tried': _json(before)};
   }
 
-  /// The latest attempt has written nothing.
+  /// Removes the latest attempt from [tried], because it is known to have written nothing.
   void undoAttempt() => tried = _triedBefore;
 
   static List<int>? _json(Tried? tried) => tried == null ? null : [tried.$1, tried.$2];

@@ -4,29 +4,32 @@ import 'outbox_entry.dart';
 import 'publish.dart';
 import 'user_store.dart';
 
-/// The most publishes that may wait, and their most bytes. Refused ones have the same limits for themselves.
+/// These limit the number and the total size of the waiting entries. Refused entries are limited separately, by the
+/// same values.
 const maxEntries = 1000, maxEntryBytes = 32 << 20;
 
-/// The publishes that the store has. Call its functions in a job of the shelf.
+/// Persists outbox entries. Its methods must be called within a job of the [UserStore].
 ///
-/// A publish waits in the entry `out-ID`. A request that is sent moves to `wait-ID`, which earlier releases do not send.
-/// If there is an entry `back-ID`, it is refused. A full store has the refusal in the entry in which it waited instead.
+/// A waiting entry is stored in the item `out-ID`. A request that has been sent moves to `wait-ID`, which earlier
+/// releases ignore. A refused entry moves to `back-ID`. If the store is too full for that, the refusal overwrites the
+/// waiting item.
 final class OutboxStore {
   OutboxStore(this._listCache);
 
-  static const _unreadableTimeout = Duration(seconds: 5); // with an entry that fails in a store that works
+  // An item counts as corrupt if reading it fails for this long while the store works.
+  static const _unreadableTimeout = Duration(seconds: 5);
 
   final ListCache _listCache;
-  final _failing = <String, Stopwatch>{}; // for how long each such entry has
+  final _failing = <String, Stopwatch>{}; // Each stopwatch measures how long an item has been failing.
   final waiting = <OutboxEntry>[];
   final refused = <OutboxEntry>[];
-  var _number = 0; // the highest in an id
+  var _number = 0; // This is the highest sequence number in an id.
   var _isLoaded = false;
-  var _possibleLosses = 0; // how often the store may have lost entries since it was last restored
+  var _possibleLosses = 0; // This counts the possible losses since the entries were last restored.
 
   UserStore get _userStore => _listCache.userStore;
 
-  /// Loads all publishes or none, so that none overtakes another.
+  /// Loads all entries or none, so that publishes keep their order. Only corrupt items are skipped.
   Future<void> load() async {
     if (_isLoaded) return;
     final names = {...await _userStore.names()};
@@ -49,7 +52,7 @@ final class OutboxStore {
       } on FormatException {
         broken.add(name);
       } catch (_) {
-        await _userStore.verify(); // it throws if the whole store fails, as on a locked phone
+        await _userStore.verify(); // This throws if the whole store fails, as on a locked phone.
         final failing = _failing[name] ??= Stopwatch()..start();
         (failing.elapsed < _unreadableTimeout ? awaited : broken).add(name);
       }
@@ -62,7 +65,9 @@ final class OutboxStore {
       (entry.refusal == null ? waiting : refused).add(entry);
     }
     for (final name in broken) {
-      _userStore.report(TidewireException('storage', 'the publish $name cannot be read: it stays in the store, unsent'));
+      _userStore.report(
+        TidewireException('storage', 'the publish $name cannot be read: it stays in the store, unsent'),
+      );
     }
     if (_userStore.pendingDeletes.isNotEmpty) _userStore.runWithRetry(_userStore.flushDeletes);
   }
@@ -73,13 +78,12 @@ final class OutboxStore {
     await load().catchError((Object _) => load());
     _number++;
     entry.id = '${'$_number'.padLeft(12, '0')}-${randomId()}';
-    // The node must look for the attempts of the publish that this one repeats.
-    entry.tried =
-        refused.where((old) => old.mid == entry.mid && old.subject == entry.subject).firstOrNull?.traceable;
+    // If this entry retries a refused one, the node must check that one's attempts for a duplicate.
+    entry.tried = refused.where((old) => old.mid == entry.mid && old.subject == entry.subject).firstOrNull?.traceable;
     try {
       await save(entry);
     } catch (_) {
-      _userStore.discard(entry.outName); // a write that fails may have taken effect
+      _userStore.discard(entry.outName); // A failed write may have taken effect.
       await _userStore.flushDeletes().catchError((Object _) {});
       rethrow;
     }
@@ -99,17 +103,18 @@ final class OutboxStore {
       await _userStore.verify();
       await _userStore.write(name, text);
     });
-    // If the store has vanished just before the write, the publish would go to whoever logs in next.
+    // If the store was wiped just before the write, the entry has no owner, and would be sent as whoever logs in next.
     await _userStore.verify().catchError((Object _) => _userStore.runWithRetry(restore));
   }
 
-  /// Notes that the store may have lost entries.
+  /// Records that the store may have lost items, and schedules [restore].
   void notePossibleLoss() {
     _possibleLosses++;
     if (_possibleLosses == 1) _userStore.runWithRetry(restore);
   }
 
-  /// Writes again what the store has lost. Without a [doubt], a store that names its owner has lost nothing.
+  /// Writes the entries that are missing from the store. If the store names its owner and [notePossibleLoss] was not
+  /// called, none is missing.
   Future<void> restore() async {
     if (waiting.isNotEmpty || refused.isNotEmpty) await _userStore.verify();
     final possibleLosses = _possibleLosses;
@@ -121,7 +126,9 @@ final class OutboxStore {
     for (final entry in refused.where((entry) => !names.contains(entry.backName))) {
       await _write(entry.backName, entry.refusedText);
     }
-    if (_possibleLosses != possibleLosses) throw const TidewireException('storage', 'the store keeps losing what it is given');
+    if (_possibleLosses != possibleLosses) {
+      throw const TidewireException('storage', 'the store keeps losing what it is given');
+    }
     _possibleLosses = 0;
   }
 
@@ -130,7 +137,7 @@ final class OutboxStore {
     entry.outNames.forEach(_userStore.discard);
   }
 
-  /// Deletes a waiting publish now. If that fails, it goes on waiting.
+  /// Deletes a waiting entry now. If that fails, the entry keeps waiting.
   Future<void> erase(OutboxEntry entry) async {
     try {
       await _userStore.delete(entry.outName).catchError((Object _) => _userStore.delete(entry.outName));
@@ -141,12 +148,13 @@ final class OutboxStore {
     waiting.remove(entry);
   }
 
-  /// Moves a publish that has its refusal from [waiting] to [refused].
+  /// Stores the refusal of an entry, and moves the entry from [waiting] to [refused].
   Future<void> markRefused(OutboxEntry entry) async {
     try {
       await _write(entry.backName, entry.refusedText);
     } catch (_) {
-      if (await _userStore.read(entry.backName) != null) rethrow; // the store does not lack room for this entry
+      // The item exists, so the write did not fail for lack of space.
+      if (await _userStore.read(entry.backName) != null) rethrow;
       entry.isInPlace = true;
       await _write(entry.backName, entry.refusedText);
     }

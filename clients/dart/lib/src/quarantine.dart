@@ -2,7 +2,8 @@ import 'outbox_entry.dart';
 import 'store.dart';
 import 'stored_list.dart';
 
-/// Clears a store whose owner is unknown. Its publishes get names under which nobody sends or sees them.
+/// Handles a store whose owner item is corrupt. It deletes the lists, and renames the publishes to `unowned-*`, where
+/// no client sends or shows them.
 Future<void> quarantine(Store store) async {
   final names = await store.names();
   await Future.forEach(names.where((name) => listOf(name) != null), store.delete);

@@ -1,14 +1,15 @@
-/// Texts that outlive the process, for one user of one cluster. One client uses it at a time, one call after the other.
+/// A persistent key-value store for one user of one cluster. Only one client uses it at a time, and makes one call at a
+/// time.
 ///
-/// Names consist of letters, digits and `-`. A store may drop texts whose names begin with `list-`, and no others.
+/// Names consist of letters, digits and `-`. A store may evict texts whose names begin with `list-`, and no others.
 abstract interface class Store {
   Future<List<String>> names();
 
-  /// Returns null if there is no such text. Throws a [FormatException] if it is broken for good: other failures are
-  /// tried again.
+  /// Returns null if there is no such text. Throw a [FormatException] if the text is permanently corrupt. The client
+  /// retries after other failures.
   Future<String?> read(String name);
 
-  /// Replaces all of a text or nothing, and completes when it would survive a crash.
+  /// Replaces a text atomically, and completes once the write would survive a crash.
   Future<void> write(String name, String text);
 
   Future<void> delete(String name);

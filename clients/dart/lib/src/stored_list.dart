@@ -1,5 +1,6 @@
-/// A stored list is a stack of layers, one entry each. Layer 0 has all rows, and each other one what has changed since
-/// the layer whose id it names. Each has its vector, so the stack is right up to any layer, however old that is.
+/// A list is stored as a stack of layers, like a log-structured merge tree, with one item for each layer. The base
+/// layer holds all rows. Each further layer holds the changes since the layer below, and names that layer's id. Each
+/// layer has its own vector, so the layers up to any point form a consistent list.
 library;
 
 import 'dart:convert';
@@ -15,36 +16,37 @@ import 'snapshot.dart';
 import 'store.dart';
 import 'user_store.dart';
 
-const _separator = '\x1e'; // JSON has no such character
+const _separator = '\x1e'; // This character cannot occur in JSON text.
 
-/// Returns all of a query that decides its rows.
+/// Returns the parts of a query that determine its rows, as text.
 String queryText(Query q) => jsonEncode([q.subject, q.filter, q.order.wire, q.limit]);
 
-/// Reads what [queryText] has returned. Throws if it is broken.
+/// Parses the result of [queryText]. Throws if it is corrupt.
 Query parseQuery(String text) {
   final [subject as String, filter as String?, wire, limit as int?] = jsonDecode(text) as List<Object?>;
   final order = Order.values.firstWhere((order) => order.wire == wire);
   return (subject: subject, filter: filter, order: order, limit: limit, conflate: Duration.zero, isStored: true);
 }
 
-/// Returns the name of a list in the store. If two lists have the same, each takes the other's text for none.
+/// Returns the name of a list in the store, which is a hash of its query. If two queries collide, each treats the
+/// other's data as missing.
 String storedName(Query query) {
   final hash = queryText(query).codeUnits.fold(0, (hash, unit) => (hash * 8191 + unit) % 1099511627689);
   return 'list-${hash.toRadixString(36)}';
 }
 
-/// Returns the name of the list to which an entry belongs, if any.
+/// Returns the name of the list to which an item belongs, if any.
 String? listOf(String item) => item.startsWith('list-') ? item.split('-').take(2).join('-') : null;
 
 String _layerName(String list, int place) => place == 0 ? list : '$list-$place';
 
-/// Returns what a layer says before its rows. Throws if it is broken.
+/// Returns the header that precedes a layer's rows. Throws if it is corrupt.
 Op headOf(String text) {
   final end = text.indexOf(_separator);
   return parseOp(end < 0 ? text : text.substring(0, end));
 }
 
-/// The rows of a list, and which of them are in which layer.
+/// Holds the rows of a list, and tracks which of them are in which layer.
 final class StoredList {
   StoredList(this.query) : name = storedName(query), rows = Rows(query.order);
 
@@ -53,7 +55,7 @@ final class StoredList {
   final Rows rows;
   final _layers = <({String id, Set<String> keys})>[];
 
-  /// Returns null if the store has no such list, or a broken one.
+  /// Returns null if the list's base layer is missing or corrupt.
   static Future<StoredList?> read(Store store, Query query) async {
     final texts = <String>[];
     while (true) {
@@ -64,7 +66,7 @@ final class StoredList {
     }
   }
 
-  /// Parses in the background, because a long list would cost the screen some frames.
+  /// Parses in the background, because a long list would make the UI drop frames.
   static Future<StoredList?> _parse(Query query, List<String> texts) => inBackground(() {
     final list = StoredList(query);
     for (final text in texts) {
@@ -73,7 +75,7 @@ final class StoredList {
     return list._layers.isEmpty ? null : list;
   });
 
-  /// Applies all of a layer, or nothing if it is broken or belongs on another one.
+  /// Applies a layer and returns true. If the layer is corrupt or builds on another one, nothing changes.
   bool _push(String text) {
     try {
       final [first, ...frames] = text.split(_separator);
@@ -89,7 +91,8 @@ final class StoredList {
         next: head['next'] as String?,
         asOf: DateTime.fromMillisecondsSinceEpoch(head['asOf'] as int),
       );
-      // The first format has no id. Its time tells it from what a downgraded app writes in its place.
+      // Format 1 has no id, so the layer's time serves as one. It differs from that of a layer that a downgraded app
+      // writes in its place.
       _layers.add((id: '${head['id'] ?? head['asOf']}', keys: {...gone, ...changed.map((row) => row.key)}));
       return true;
     } catch (_) {
@@ -97,8 +100,8 @@ final class StoredList {
     }
   }
 
-  /// Writes what has changed as one layer, which swallows those that are not of a greater magnitude. So a row is
-  /// written again only when its layer doubles. [entries] are the names that the store has.
+  /// Writes the changes as one layer, which is merged with the layers below it until the next one's size reaches a
+  /// higher power of two. So a row is written about log2(rows) times. [items] are the names that the store has.
   Future<void> write(Store store, Set<String> items) async {
     final isIntact = Iterable<int>.generate(_layers.length).every((i) => items.contains(_layerName(name, i)));
     if (!isIntact || rows.unsaved == null) _layers.clear();
@@ -112,7 +115,8 @@ final class StoredList {
     try {
       await store.write(_layerName(name, _layers.length), _encode(id, keys));
     } catch (_) {
-      rows.unsaved?.addAll(keys); // the write may have taken effect, so the swallowed layers do not come back
+      // The write may have taken effect, so the merged layers count as lost and their rows as unsaved.
+      rows.unsaved?.addAll(keys);
       rethrow;
     }
     _layers.add((id: id, keys: keys));

@@ -10,10 +10,10 @@ import 'outbox_entry.dart';
 import 'quarantine.dart';
 import 'store.dart';
 
-/// The entry that has a store's format and owner.
+/// The item with this name holds the store's format and its owner.
 const metaName = 'meta';
 
-/// The first format had no number and no owner, and its entries are valid in this one.
+/// This release writes format 2. Format 1 had no number and no owner, and its items are still valid.
 const storeFormat = 2;
 
 const otherUser = TidewireException(
@@ -21,13 +21,15 @@ const otherUser = TidewireException(
   'the store belongs to another user: give each user a store of their own, or call logout before the next one logs in',
 );
 
-/// The client's access to its store. Jobs run one after the other, and only they call the four functions.
+/// Serializes all access to the app's [Store], and keeps other users out of it. Jobs run one at a time, and only jobs
+/// may call the four methods of [Store].
 ///
-/// 1. No job runs before the owner is known, or while another user is logged in.
-/// 2. A job that was given before a change of the user cannot touch the store after it.
-/// 3. Nothing is written before the store names its owner.
+/// 1. A job runs only after the owner has been read. It fails if the store is locked, which means that the current user
+///    is not the owner.
+/// 2. A job that was queued before the user changed cannot access the store afterwards.
+/// 3. An item is written only after the store names its owner.
 ///
-/// Without a store the jobs run all the same, and find nothing.
+/// Without a store the jobs still run, and find no items.
 final class UserStore implements Store {
   UserStore(this._store, this._login, {required this.report, required this.onSwitch, required this.onClaim})
     : _last = afterLogout(_store);
@@ -36,33 +38,33 @@ final class UserStore implements Store {
   final Login _login;
   final void Function(TidewireException) report;
 
-  /// Is called when the user or the lock has changed.
+  /// It is called when the user has changed, or the store was locked or unlocked.
   final void Function() onSwitch;
 
-  /// Is called before `meta` is written, which would hide that the store has vanished.
+  /// It is called before `meta` is written, because that write could hide that the store was just wiped.
   final void Function() onClaim;
 
   Future<void> _last;
-  var _userGeneration = 0; // counts the calls of onSwitch
-  var _jobGeneration = 0; // in which the running job was given
+  var _userGeneration = 0; // This counter rises with each call of onSwitch.
+  var _jobGeneration = 0; // The running job was queued in this generation.
   var _isRead = false, _isClosed = false;
-  Identity? _claimed; // whom `meta` names; null: there is none
-  final _failed = <Future<void> Function()>{}; // jobs to repeat
+  Identity? _claimed; // The item `meta` names this owner. It is null if there is no such item.
+  final _failed = <Future<void> Function()>{}; // These jobs have failed and will be retried.
   final _backoff = Backoff();
   Timer? _retryTimer;
 
-  /// Entries that no longer count, in the order in which they must be deleted.
+  /// These items are obsolete, and must be deleted in this order.
   final pendingDeletes = <String>{};
 
-  /// Whom the store names, or else the first user.
+  /// The owner is the user whom the store names, or else the first user whom this client has seen.
   Identity owner = nobody;
 
-  /// Somebody else than the owner is logged in.
+  /// The current user is not the owner.
   var isLocked = false;
 
   bool get exists => _store != null;
 
-  /// Completes when all earlier jobs have.
+  /// Completes when all earlier jobs have finished.
   Future<void> get idle => _last;
 
   /// Runs [job] after the earlier ones. Fails with the code `storage` or `other_user`.
@@ -85,10 +87,10 @@ final class UserStore implements Store {
     return result;
   }
 
-  /// Like [use], but a failure is only reported, and gives null.
+  /// Works like [use], but a failure is only reported, and the result is then null.
   Future<T?> attempt<T>(Future<T> Function() job) => use<T?>(job).catchError((Object _) => null);
 
-  /// Repeats [job] until it succeeds, the user changes or the client is closed. Equal jobs are repeated as one.
+  /// Retries [job] until it succeeds, the user changes or the client is closed. Equal jobs share their retries.
   void runWithRetry(Future<void> Function() job) {
     if (_isClosed) return;
     final generation = _userGeneration;
@@ -105,17 +107,17 @@ final class UserStore implements Store {
     );
   }
 
-  /// Repeats the failed jobs now.
+  /// Retries the failed jobs now.
   void retryFailed() {
     _retryTimer?.cancel();
     _retryTimer = null;
     _failed.forEach(runWithRetry);
   }
 
-  /// Gives the failed jobs a last try, and completes when no job is left.
+  /// Retries the failed jobs one last time, and completes when no job is left.
   Future<void> close() async {
     retryFailed();
-    await idle; // these jobs may give others
+    await idle; // These jobs may queue further ones.
     _isClosed = true;
     _retryTimer?.cancel();
     await idle;
@@ -152,7 +154,8 @@ final class UserStore implements Store {
     throw const FormatException('no format and owner');
   }
 
-  /// Compares the current user with the owner. [isOther] says that the user has just changed.
+  /// Compares the current user with the owner, and locks or unlocks the store. [isOther] says that the user has just
+  /// changed.
   void checkOwner({required bool isOther}) {
     final wasLocked = isLocked;
     final isOwner = owner.mayBe(_login.current);
@@ -181,13 +184,13 @@ final class UserStore implements Store {
     }
   }
 
-  /// Makes sure that the store names its owner, also if it has vanished.
+  /// Makes sure that the store names its owner, even if it was wiped.
   Future<void> verify() async {
     if (await read(metaName) == null) _claimed = null;
     await _claim();
   }
 
-  /// Deletes an entry as soon as the store lets it.
+  /// Deletes an item, and retries if the store fails.
   void discard(String name) {
     pendingDeletes.add(name);
     runWithRetry(flushDeletes);
@@ -200,9 +203,10 @@ final class UserStore implements Store {
     }
   }
 
-  /// Deletes everything. Whatever a kill leaves of it still has its owner, and no refused publish waits again.
+  /// Deletes all items. The order ensures that a kill in between leaves no publish without its owner, and turns no
+  /// refused publish back into a waiting one.
   Future<void> wipe() => use(needsOwner: false, () async {
-    if (!owner.mayBe(await _namedNow())) throw otherUser; // the next client may have the store by now
+    if (!owner.mayBe(await _namedNow())) throw otherUser; // Another user's client may have claimed the store by now.
     final all = await names();
     for (final name in {for (final prefix in outboxPrefixes) ...all.where((name) => name.startsWith(prefix)), ...all}) {
       if (name != metaName) await delete(name);
@@ -218,10 +222,11 @@ final class UserStore implements Store {
     }
   }
 
-  /// Returns what the store has after all earlier jobs, whoever is logged in; null if it fails.
+  /// Returns the names of all items after the earlier jobs, even if the store is locked. Returns null if the store
+  /// fails.
   Future<Set<String>?> namesDespiteLock() => despiteLock((store) async => {...?await store?.names()});
 
-  /// Runs [job] after the earlier ones, whoever is logged in. A failure gives null.
+  /// Runs [job] after the earlier ones, even if the store is locked. The result is null if it fails.
   Future<T?> despiteLock<T>(Future<T> Function(Store?) job) {
     final result = _last.then<T?>((_) => job(_store)).catchError((Object _) => null);
     _last = result;

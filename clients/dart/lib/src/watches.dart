@@ -7,12 +7,12 @@ import 'message.dart';
 import 'outbox_entry.dart';
 import 'watch.dart';
 
-/// What [Watches] need of their outbox, and tell it.
+/// [Watches] calls these methods of the outbox.
 abstract interface class ReplyHandler {
-  /// Returns whether a link speaks for the author of the requests.
+  /// Returns whether a connection is authenticated as the author of the requests.
   bool isAuthor(Link link);
 
-  /// Replies can be read, so requests may be sent.
+  /// The permission check has passed, so requests may be sent.
   void checked();
 
   void replied(OutboxEntry request, Message reply);
@@ -21,30 +21,32 @@ abstract interface class ReplyHandler {
   void missed(OutboxEntry request, String code, String message);
 }
 
-/// Looks for the replies to requests. A reply is state, so it does not matter when or on which node a watch begins.
+/// Subscribes to the subjects at which replies will appear. A reply is the current state of its key, so a subscription
+/// (a watch) finds it no matter when or on which node it begins.
 final class Watches {
   Watches(this._links, this._handler);
 
-  static const _maxWatches = 64; // a session has a limit, and the app needs subscriptions too
-  static const _rotateMs = 5000; // for how long a watch keeps its place while others wait
+  static const _maxWatches = 64; // A node limits the subscriptions of a session, and the app needs some too.
+  static const _rotateMs = 5000; // A live watch gives way to waiting requests after this time.
 
   final Links _links;
   final ReplyHandler _handler;
-  final _slots = <OutboxEntry, Watch?>{}; // the request that has waited longest is first
+  final _slots = <OutboxEntry, Watch?>{}; // The request that has waited longest comes first.
   ({OutboxEntry request, Watch watch})? _check;
   Timer? _timer;
 
-  /// A watch has been live, and none was refused since.
+  /// This user may read replies: a watch has become live, and none has been refused since.
   var _areReadable = false;
 
-  /// Returns whether a publish may be sent. If not, its reply could be unreadable, and that is being found out.
+  /// Returns whether a publish may be sent now. A request must wait until a check has shown that the user may read
+  /// replies, and this call starts that check.
   bool allow(OutboxEntry entry) {
     if (entry.reply == null || _areReadable) return true;
     _check ??= (request: entry, watch: _watch(entry, (_) {}));
     return false;
   }
 
-  /// Ends the watches whose turn is over, and begins those that are due. [awaited] are the requests that need one.
+  /// Rotates the limited number of watches among the requests that wait for a reply. [awaited] lists these requests.
   void update(Set<OutboxEntry> awaited) {
     if (_check?.request.isActive == false) _endCheck();
     [..._slots.keys.where((request) => !awaited.contains(request))].forEach(_end);
@@ -77,7 +79,7 @@ final class Watches {
     }
     _timer?.cancel();
     if (_slots.isEmpty) return;
-    // Timers stand still while the device sleeps, so none is trusted for long.
+    // Timers do not run while the device sleeps, so the wait is capped.
     final waitMs = _slots.keys.map((request) => request.until! - now).where((ms) => ms > 0).fold(_rotateMs, min);
     _timer = Timer(Duration(milliseconds: waitMs), _rotate);
   }

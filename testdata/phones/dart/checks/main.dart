@@ -101,8 +101,8 @@ Future<void> rowsAreWithheldAfterACrash() async {
 
   await firstShown('bad');
   expect(await firstShown('good', isOffline: true), 'bad', 'the stored row');
-  expect(await firstShown('good', isOffline: true), 'bad', 'a suspect row without a network');
-  expect(await firstShown('good'), 'good', 'a suspect row with a network');
+  expect(await firstShown('good', isOffline: true), 'bad', 'an unconfirmed row without a network');
+  expect(await firstShown('good'), 'good', 'an unconfirmed row with a network');
   expect(await firstShown('newer'), 'good', 'a row that was saved live');
 }
 
