@@ -36,19 +36,19 @@ fun main(): Unit = repeat(20) { seed ->
         history += rows
         if (random.nextInt(20) == 0) store.names().randomOrNull(random)?.let(store::delete)
         val list = StoredList(rows, Cursor.parse("[[0,1,$step]]"), null, step.toLong())
-        val needless = runCatching {
+        val obsolete = runCatching {
             layers.save(list, changed, store.names().toSet()) { name, text ->
                 if (random.nextInt(10) == 0) throw IOException("before the write")
                 store.write(name, text)
                 if (random.nextInt(10) == 0) throw IOException("after the write")
             }
         }.getOrNull()
-        if (random.nextBoolean()) needless?.forEach(store::delete)
+        if (random.nextBoolean()) obsolete?.forEach(store::delete)
 
         val restarted = Layers("list-a")
         val found = restarted.read(store)
         check(found == null || found.records == history[found.asOf.toInt()]) { "seed $seed, step $step: wrong rows" }
-        check(needless == null || found?.at == list.at) { "seed $seed, step $step: a save is lost" }
-        if (needless != null && random.nextInt(5) == 0) layers = restarted
+        check(obsolete == null || found?.at == list.at) { "seed $seed, step $step: a save is lost" }
+        if (obsolete != null && random.nextInt(5) == 0) layers = restarted
     }
 }

@@ -14,7 +14,7 @@ import java.util.concurrent.atomic.AtomicReference
 suspend fun main(): Unit = withTimeout(120_000) {
     ServerSocket(0, 8, InetAddress.getByName("127.0.0.1")).use { silent ->
         val nodes = listOf("ws://127.0.0.1:${silent.localPort}/ws")
-        strangerGetsHisPublishBack(nodes)
+        anotherUsersPublishIsRemoved(nodes)
         idleClientAsksAtResume(nodes)
     }
 }
@@ -24,7 +24,7 @@ private fun jwt(name: String): String = "a." + """{"sub":"$name"}""".encodeUtf8(
 private fun annasStore(): Store = MemoryStore().apply { write("meta", """{"format":2,"sub":"anna"}""") }
 
 /** Ben's token is slow, so his publish is stored as Anna's. Left there, it would be written under her name. */
-private suspend fun strangerGetsHisPublishBack(nodes: List<String>): Unit = coroutineScope {
+private suspend fun anotherUsersPublishIsRemoved(nodes: List<String>): Unit = coroutineScope {
     val store = annasStore()
     store.write("out-1-a", """{"op":{"subject":"/k","mid":"a"}}""")
     val token = CompletableDeferred<String>()

@@ -1,6 +1,6 @@
 import kotlinx.coroutines.flow.first
 import kotlinx.coroutines.withTimeout
-import tidewire.Archive
+import tidewire.ListCache
 import tidewire.Cursor
 import tidewire.FileStore
 import tidewire.Layers
@@ -11,7 +11,7 @@ import tidewire.Query
 import tidewire.Store
 import tidewire.StoredList
 import tidewire.Tidewire
-import tidewire.borrow
+import tidewire.findFallback
 import tidewire.storedName
 import java.net.InetAddress
 import java.net.ServerSocket
@@ -21,10 +21,10 @@ private val daily = Query("/k/*", null, Order.Key, null, 0)
 private val row = Message.parse("""{"subject":"/k/a/1","pos":[0,1,1],"ts":1,"text":"${"x".repeat(5000)}"}""")
 
 suspend fun main() {
-    withStore { searchesGoFirst(it) }
-    encryptedListsGoByTheirLastUse()
+    withStore { searchesAreEvictedFirst(it) }
+    encryptedListsAreEvictedByLastUse()
     withStore { firstFormatIsFound(it) }
-    withStore { crashHoldsRowsBack(it) }
+    withStore { rowsAreWithheldAfterACrash(it) }
 }
 
 private suspend fun withStore(test: suspend (Store) -> Unit) {
@@ -36,23 +36,23 @@ private suspend fun withStore(test: suspend (Store) -> Unit) {
     }
 }
 
-private fun Archive.put(query: Query): Boolean {
+private fun ListCache.put(query: Query): Boolean {
     val list = StoredList(mapOf(row.subject to row), Cursor.parse("[[0,1,1]]"), null, 1)
     return save(query, Layers(query.storedName), list, null)
 }
 
-private fun searchesGoFirst(store: Store) {
-    val archive = Archive(store)
+private fun searchesAreEvictedFirst(store: Store) {
+    val listCache = ListCache(store)
     val searches = List(4) { daily.copy(filter = "n=$it") }
     fun stored(): List<Query> = (searches + daily).filter { it.storedName in store.names() }
-    (listOf(daily) + searches).forEach(archive::put)
+    (listOf(daily) + searches).forEach(listCache::put)
     check(stored() == listOf(searches[3], daily)) { "the store has ${stored()}" }
-    Archive(store).put(searches[3]) // a second start makes it a habit
-    check(!Archive(store).put(searches[0]) && stored() == listOf(searches[3], daily)) { "a habit was pushed out" }
+    ListCache(store).put(searches[3]) // a second start makes it a habit
+    check(!ListCache(store).put(searches[0]) && stored() == listOf(searches[3], daily)) { "a habit was pushed out" }
 }
 
 /** An app's own store may pass its calls on to a [FileStore], and rely on that to make room. */
-private fun encryptedListsGoByTheirLastUse() {
+private fun encryptedListsAreEvictedByLastUse() {
     val folder = createTempDirectory().toFile()
     val store = FileStore(folder, maxBytes = 25)
     repeat(9) {
@@ -68,22 +68,22 @@ private fun encryptedListsGoByTheirLastUse() {
 private fun firstFormatIsFound(store: Store) {
     val name = daily.copy(order = Order.KeyDescending, limit = 30).storedName
     store.write(name, """{"at":[[0,1,1]],"asOf":7,"count":1}""" + "\n$row")
-    val archive = Archive(store)
-    archive.purge(Purge("/k/b/*", includesWider = true))
-    check(archive.borrow(daily.copy(subject = row.subject))?.records == mapOf(row.subject to row))
-    check(archive.borrow(daily.copy(filter = "n=1")) == null) { "filters are the node's" }
-    archive.purge(Purge("/k/a/*", includesWider = true))
+    val listCache = ListCache(store)
+    listCache.purge(Purge("/k/b/*", includesWider = true))
+    check(listCache.findFallback(daily.copy(subject = row.subject))?.records == mapOf(row.subject to row))
+    check(listCache.findFallback(daily.copy(filter = "n=1")) == null) { "filters are the node's" }
+    listCache.purge(Purge("/k/a/*", includesWider = true))
     check(store.names().isEmpty()) { "a forbidden row is still stored" }
 }
 
-private suspend fun crashHoldsRowsBack(store: Store) {
-    Archive(store).put(daily)
+private suspend fun rowsAreWithheldAfterACrash(store: Store) {
+    ListCache(store).put(daily)
     ServerSocket(0, 8, InetAddress.getByName("127.0.0.1")).use { silent ->
         val nodes = listOf("ws://127.0.0.1:${silent.localPort}/ws")
         // This store is left as a process leaves it that dies on the first rows that it is shown.
         val untilCrash = object : Store by store {
             override fun write(name: String, text: String) {
-                if (!Archive(store).isMarked(daily)) store.write(name, text)
+                if (!ListCache(store).isUnconfirmed(daily)) store.write(name, text)
             }
         }
         val first = Tidewire(nodes, store = untilCrash)

@@ -16,7 +16,7 @@ import kotlin.time.TimeMark
 import kotlin.time.TimeSource
 
 /** Keeps the rows of one query up to date, shows them and stores them. */
-internal class Feed(links: Links, private val copies: Copies, val query: Query) : Subscription(links, query.subject) {
+internal class Feed(links: Links, private val cacheQueue: ListCacheQueue, val query: Query) : Subscription(links, query.subject) {
     /** Null until the store has answered. */
     val snapshots = MutableStateFlow<Snapshot?>(null)
     val storedName: String = query.storedName
@@ -28,9 +28,9 @@ internal class Feed(links: Links, private val copies: Copies, val query: Query) 
     // What the list has.
     private var rows = Rows(query.order)
     private var rowsAt: Cursor? = null // their vector while the list is live; that of the subscription may be ahead
-    private var copy = Copy(copies, query, scope)
-    private var preview: Preview? = null // shown in place of the rows
-    private var isHeld = false // the stored rows may break the screen, so they are not shown yet
+    private var cache = CacheHandle(cacheQueue, query, scope)
+    private var fallback: Fallback? = null // shown in place of the rows
+    private var isWithheld = false // the stored rows may break the screen, so they are not shown yet
     private var asOf: Long? = null
     private var error: TidewireException? = null
 
@@ -44,32 +44,32 @@ internal class Feed(links: Links, private val copies: Copies, val query: Query) 
     private var tokenRefusedAt: TimeMark? = null // for the first time since the list was live
     private val refusals = Backoff()
 
-    private var borrowing: Job? = null
+    private var findingFallback: Job? = null
     private var showing: Job? = null
     private var saving: Job? = null
     private var paging: Job? = null
     private var resting: Job? = null // the list loads no page by itself meanwhile
     private val rests = Backoff()
     private var pagesInARow = 0 // that it has loaded by itself
-    private var previewed = 0 // rows that the user has seen, and that pages have yet to bring back
+    private var fallbackRows = 0 // rows that the user has seen, and that pages have yet to bring back
     private var more: CompletableDeferred<Unit>? = null
 
     val isLive: Boolean get() = liveOn != null || askingOn != null
 
     fun start() {
         scope.launch {
-            copy.load()?.let(::restore)
+            cache.load()?.let(::restore)
             show()
             attach()
-            val mayBorrow = query.isStored && copies.isUsable
-            if (mayBorrow && (asOf == null || isOneKey(subject))) borrowing = launch { borrow() }
-            if (isHeld) {
-                links.awaitOffline(HOLD_MS)
-                isHeld = false
+            val mayFallBack = query.isStored && cacheQueue.isUsable
+            if (mayFallBack && (asOf == null || isOneKey(subject))) findingFallback = launch { findFallback() }
+            if (isWithheld) {
+                links.awaitOffline(WITHHOLD_MS)
+                isWithheld = false
                 show()
             }
-            delay(SURVIVED_MS)
-            copy.unmark()
+            delay(CONFIRM_AFTER_MS)
+            cache.confirm()
         }
     }
 
@@ -78,25 +78,25 @@ internal class Feed(links: Links, private val copies: Copies, val query: Query) 
         rows.takeChanged()
         at = list.at
         asOf = list.asOf
-        isHeld = copy.isSuspect
+        isWithheld = cache.wasUnconfirmed
         cutToLimit(list.asOf)
     }
 
     /** Starts from a first page if the list has grown far beyond its limit, and returns whether it has. */
     private fun cutToLimit(time: Long): Boolean {
         if (query.limit == null || rows.size <= 3 * query.limit) return false
-        preview = Preview(rows.records.values, rows.next != null, time, query.limit)
+        fallback = Fallback(rows.records.values, rows.next != null, time, query.limit)
         rows = Rows(query.order)
         at = null
         return true
     }
 
-    private suspend fun borrow() {
-        links.awaitOffline(BORROW_AFTER_MS)
+    private suspend fun findFallback() {
+        links.awaitOffline(FALLBACK_AFTER_MS)
         val backoff = Backoff()
         while (true) {
-            copies.read { borrow(query) }.await().onSuccess { found ->
-                if (found != null && found.asOf > (asOf ?: 0)) preview = found
+            cacheQueue.read { findFallback(query) }.await().onSuccess { found ->
+                if (found != null && found.asOf > (asOf ?: 0)) fallback = found
                 return show()
             }
             delay(backoff.nextMs())
@@ -114,13 +114,13 @@ internal class Feed(links: Links, private val copies: Copies, val query: Query) 
     /** Saves now. The app has survived the rows, because it pauses or closes the client in good order. */
     fun settle() {
         if (saving != null) save()
-        copy.flush()
-        if (!isHeld) copy.unmark()
+        cache.flush()
+        if (!isWithheld) cache.confirm()
     }
 
     fun close() {
         detach()
-        copy.flush()
+        cache.flush()
         scope.cancel()
         more?.complete(Unit)
         steps.value++
@@ -143,7 +143,7 @@ internal class Feed(links: Links, private val copies: Copies, val query: Query) 
 
     /** The stored copy is being deleted. A live list stays on the screen, but is not stored again. */
     fun forget() {
-        if (isLive) return copy.abandon()
+        if (isLive) return cache.abandon()
         val hasResumed = asOf != null
         if (hasResumed) dropRows() else dropStored()
         if (hasResumed) subscribeAgain()
@@ -158,15 +158,15 @@ internal class Feed(links: Links, private val copies: Copies, val query: Query) 
     }
 
     private fun dropStored() {
-        copy.abandon()
-        copy = Copy(copies, query, scope)
-        endPreview()
+        cache.abandon()
+        cache = CacheHandle(cacheQueue, query, scope)
+        endFallback()
     }
 
-    private fun endPreview() {
-        borrowing?.cancel()
-        preview = null
-        isHeld = false
+    private fun endFallback() {
+        findingFallback?.cancel()
+        fallback = null
+        isWithheld = false
     }
 
     override fun request() = opOf(
@@ -174,7 +174,7 @@ internal class Feed(links: Links, private val copies: Copies, val query: Query) 
         "filter" to query.filter,
         "conflate_ms" to query.conflateMs.takeIf { it > 0 },
         // If the node cannot resume, the list should not become shorter under the user's eyes.
-        "limit" to query.limit?.coerceAtLeast(minOf(preview?.records?.size ?: rows.size, MAX_LIMIT)),
+        "limit" to query.limit?.coerceAtLeast(minOf(fallback?.records?.size ?: rows.size, MAX_LIMIT)),
         "order" to query.order.wire.takeIf { query.limit != null },
         "within" to true.takeIf { query.limit != null },
         "next" to rows.next.takeIf { query.limit != null && at != null },
@@ -197,15 +197,15 @@ internal class Feed(links: Links, private val copies: Copies, val query: Query) 
             return changed()
         }
         if (op.kind != "live") return
-        val hasResumedCopy = !wasLive && !rows.isWhole
+        val hasResumedFromCache = !wasLive && !rows.isWhole
         rows.settle()
         wasLive = true
         error = null
         tokenRefusedAt = null
         refusals.reset()
-        if (askingOn == null) previewed = preview?.records?.size ?: 0
-        endPreview()
-        if (hasResumedCopy && cutToLimit(System.currentTimeMillis())) {
+        if (askingOn == null) fallbackRows = fallback?.records?.size ?: 0
+        endFallback()
+        if (hasResumedFromCache && cutToLimit(System.currentTimeMillis())) {
             subscribeAgain()
             return show()
         }
@@ -275,10 +275,10 @@ internal class Feed(links: Links, private val copies: Copies, val query: Query) 
 
     private fun show() {
         asOf = liveOn?.lastFrameAt ?: asOf
-        val preview = preview
+        val fallback = fallback
         snapshots.value = when {
-            isHeld -> Snapshot(error = error)
-            preview != null -> Snapshot(preview.records, false, preview.asOf, preview.hasMore, error)
+            isWithheld -> Snapshot(error = error)
+            fallback != null -> Snapshot(fallback.records, false, fallback.asOf, fallback.hasMore, error)
             else -> Snapshot(rows.records, isLive, asOf, rows.next != null, error)
         }
         steps.value++
@@ -287,7 +287,7 @@ internal class Feed(links: Links, private val copies: Copies, val query: Query) 
     private fun save() {
         saving?.cancel()
         saving = null
-        copy.save(StoredList(rows.records, checkNotNull(rowsAt), rows.next, checkNotNull(asOf)), rows.takeChanged())
+        cache.save(StoredList(rows.records, checkNotNull(rowsAt), rows.next, checkNotNull(asOf)), rows.takeChanged())
     }
 
     /** Returns when a snapshot has everything up to [position], or the list is refused or closed. */
@@ -304,7 +304,7 @@ internal class Feed(links: Links, private val copies: Copies, val query: Query) 
 
     /** Shows more of the rows that are at hand, or loads the next page as soon as the list is live. */
     suspend fun more() {
-        if (preview?.extend() == true) return show()
+        if (fallback?.extend() == true) return show()
         if (retrying != null) return
         val done = more ?: CompletableDeferred()
         more = done
@@ -312,12 +312,12 @@ internal class Feed(links: Links, private val copies: Copies, val query: Query) 
         done.await()
     }
 
-    private val isShort: Boolean get() = rows.next != null && rows.size < maxOf(query.limit ?: 0, previewed)
+    private val isShort: Boolean get() = rows.next != null && rows.size < maxOf(query.limit ?: 0, fallbackRows)
 
     private fun loadPages() {
         val connection = liveOn ?: return
         if (!isShort) {
-            previewed = 0
+            fallbackRows = 0
             pagesInARow = 0
             rests.reset()
         }
@@ -380,10 +380,10 @@ internal class Feed(links: Links, private val copies: Copies, val query: Query) 
     private companion object {
         const val SHOW_EVERY_MS = 100L
         const val SAVE_EVERY_MS = 2000L
-        const val BORROW_AFTER_MS = 1000L
+        const val FALLBACK_AFTER_MS = 1000L
         const val TOKEN_GRACE_MS = 5000L // for the app to replace an expired token
-        const val HOLD_MS = 10_000L
-        const val SURVIVED_MS = 2000L
+        const val WITHHOLD_MS = 10_000L
+        const val CONFIRM_AFTER_MS = 2000L
         const val MAX_PAGES_IN_A_ROW = 20
     }
 }

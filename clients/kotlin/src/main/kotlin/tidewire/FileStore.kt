@@ -19,7 +19,7 @@ public class FileStore(private val folder: File, private val maxBytes: Long = 50
 
     override fun read(name: String): String? {
         val file = File(folder, name).takeIf { it.exists() } ?: return null
-        if (name.startsWith(LIST) && listOfEntry(name) == name) file.setLastModified(System.currentTimeMillis())
+        if (name.startsWith(LIST) && listOfItem(name) == name) file.setLastModified(System.currentTimeMillis())
         return file.readText()
     }
 
@@ -29,9 +29,9 @@ public class FileStore(private val folder: File, private val maxBytes: Long = 50
     }
 
     /** Throws a [NoRoomException] instead of dropping lists, for a client that knows which of them are open. */
-    internal fun writeIfRoom(name: String, text: String) {
+    internal fun writeIfFits(name: String, text: String) {
         val bytes = text.toByteArray()
-        if (name.startsWith(LIST) && !name.endsWith(CARD)) checkRoom(name, bytes.size)
+        if (name.startsWith(LIST) && !name.endsWith(USAGE_SUFFIX)) checkFits(name, bytes.size)
         replace(name, bytes)
     }
 
@@ -57,26 +57,26 @@ public class FileStore(private val folder: File, private val maxBytes: Long = 50
     private fun trim() {
         val files = names().filter { it.startsWith(LIST) }.sorted().map { File(folder, it) }
         if (files.sumOf { it.length() } <= maxBytes) return
-        val lists = files.groupBy { listOfEntry(it.name) }.values.map { it to worthOf(it) }
+        val lists = files.groupBy { listOfItem(it.name) }.values.map { it to evictionScore(it) }
         var room = maxBytes
-        for ((entries, _) in lists.sortedByDescending { it.second }) {
-            val size = entries.sumOf { it.length() }
-            if (size > room) entries.forEach { it.delete() } else room -= size
+        for ((items, _) in lists.sortedByDescending { it.second }) {
+            val size = items.sumOf { it.length() }
+            if (size > room) items.forEach { it.delete() } else room -= size
         }
     }
 
     /** A list that is new, or that the app has encrypted, has no card to read. It counts as one without a filter. */
-    private fun worthOf(entries: List<File>): Long {
-        val card = entries.find { it.name.endsWith(CARD) }?.readText()?.let(Card::parse)
-        return if (card == null) entries.maxOf { it.lastModified() } + DAY_MS else card.usedAt + card.bonusMs
+    private fun evictionScore(items: List<File>): Long {
+        val usage = items.find { it.name.endsWith(USAGE_SUFFIX) }?.readText()?.let(ListUsage::parse)
+        return if (usage == null) items.maxOf { it.lastModified() } + DAY_MS else usage.usedAt + usage.bonusMs
     }
 
-    private fun checkRoom(name: String, size: Int) {
+    private fun checkFits(name: String, size: Int) {
         // A list's lowest layer replaces the others.
-        val kept = names().filter { it.startsWith(LIST) && it != name && listOfEntry(it) != name }
-        if (size + kept.sumOf { File(folder, it).length() } > maxBytes) throw NoRoomException(size > maxBytes)
+        val kept = names().filter { it.startsWith(LIST) && it != name && listOfItem(it) != name }
+        if (size + kept.sumOf { File(folder, it).length() } > maxBytes) throw CacheFullException(size > maxBytes)
     }
 }
 
 /** The lists have used up their room. [isTooLarge] says that it would not help to delete others. */
-internal class NoRoomException(val isTooLarge: Boolean) : IOException("the lists need more than maxBytes")
+internal class CacheFullException(val isTooLarge: Boolean) : IOException("the lists need more than maxBytes")

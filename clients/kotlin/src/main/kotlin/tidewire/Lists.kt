@@ -11,11 +11,11 @@ import kotlinx.coroutines.withContext
 import kotlin.coroutines.CoroutineContext
 
 /** The lists of a client that have collectors. [confined] is the client's own context. */
-internal class Lists(private val links: Links, shelf: Shelf, private val confined: CoroutineContext) {
+internal class Lists(private val links: Links, userStore: UserStore, private val confined: CoroutineContext) {
     private enum class State { Open, Closed, LoggedOut }
 
     private val feeds = HashMap<Query, Feed>()
-    private val copies = Copies(shelf, links.settings) { feeds.values.map { it.storedName }.toSet() }
+    private val cacheQueue = ListCacheQueue(userStore, links.settings) { feeds.values.map { it.storedName }.toSet() }
     private val state = MutableStateFlow(State.Open)
 
     suspend fun collect(query: Query, collector: FlowCollector<Snapshot>) {
@@ -42,14 +42,14 @@ internal class Lists(private val links: Links, shelf: Shelf, private val confine
         if (state.value != State.Open) throw TidewireException("closed", "the client is closed")
         val purge = Purge(subject, includesWider = false)
         feeds.values.filter { purge.hits(it.subject) }.forEach { it.forget() }
-        copies.purge(purge)?.await()?.onFailure { throw it.withCode("storage") }
+        cacheQueue.purge(purge)?.await()?.onFailure { throw it.withCode("storage") }
     }
 
     /** The user may not see [subject] any more. A list that is live shows by that that it is still allowed. */
     fun deny(subject: String) {
         val (live, others) = feeds.values.filter { overlap(it.subject, subject) }.partition { it.isLive }
         others.forEach { it.forget() }
-        copies.purge(Purge(subject, includesWider = true, spared = live.map { it.storedName }.toSet()))
+        cacheQueue.purge(Purge(subject, includesWider = true, spared = live.map { it.storedName }.toSet()))
     }
 
     fun retry(): Unit = feeds.values.forEach { it.retry() }
@@ -58,7 +58,7 @@ internal class Lists(private val links: Links, shelf: Shelf, private val confine
 
     /** Starts all lists anew, for another user. */
     fun restart() {
-        copies.stop(isSameUser = false)
+        cacheQueue.stop(isSameUser = false)
         feeds.values.forEach { it.reset() }
         feeds.values.forEach { it.start() }
     }
@@ -68,7 +68,7 @@ internal class Lists(private val links: Links, shelf: Shelf, private val confine
         settle()
         feeds.values.forEach { it.close() }
         feeds.clear()
-        copies.stop(isSameUser = true)
+        cacheQueue.stop(isSameUser = true)
     }
 
     /** Keeps a list running during [job], which is skipped if the client is closed. */
@@ -83,7 +83,7 @@ internal class Lists(private val links: Links, shelf: Shelf, private val confine
     }
 
     private fun join(query: Query): Feed {
-        val feed = feeds[query] ?: covering(query) ?: Feed(links, copies, query).also { feeds[query] = it }
+        val feed = feeds[query] ?: covering(query) ?: Feed(links, cacheQueue, query).also { feeds[query] = it }
         if (feed.collectors++ == 0) feed.start() else feed.retry()
         return feed
     }

@@ -20,68 +20,68 @@ import kotlinx.coroutines.yield
  * 3. Whatever touches the store runs [inTurn]. What has failed there is made up for by [mend].
  * 4. A request that may have been written waits for its reply. Its subject goes on when the store knows that.
  */
-internal class Outbox(links: Links, private val shelf: Shelf) {
+internal class Outbox(links: Links, private val userStore: UserStore) {
     val pending = MutableStateFlow(emptyList<Pending>())
     val refused = MutableStateFlow(emptyList<Refused>())
-    val replies = Replies(links, shelf, this)
+    val replies = Replies(links, userStore, this)
 
     private val settings = links.settings
-    private val bag = Mailbag(shelf, settings.report)
-    private val sender = Sender(links, shelf, bag, this)
-    private val turn = Mutex() // it is fair
-    private val arriving = ArrayList<Letter>() // not stored yet
-    private val letters = ArrayList<Letter>()
-    private val returned = ArrayList<Letter>()
-    private val strays = ArrayList<Letter>() // stored while a stranger was taken for the owner
+    private val outboxStore = OutboxStore(userStore, settings.report)
+    private val sender = Sender(links, userStore, outboxStore, this)
+    private val mutex = Mutex() // it is fair
+    private val adding = ArrayList<OutboxEntry>() // not stored yet
+    private val entries = ArrayList<OutboxEntry>()
+    private val refusedEntries = ArrayList<OutboxEntry>()
+    private val foreign = ArrayList<OutboxEntry>() // stored while a stranger was taken for the owner
     private val backoff = Backoff(250)
     private var timer: Job? = null
-    private var isMendDue = false
+    private var isRepairDue = false
     private var isLoaded = false
     private var isPaused = false
     private var wasResumed = false
     private var isClosed = false
 
     /** The app may hear of the letters. */
-    val isOpen: Boolean get() = !shelf.isLocked && !isClosed
+    val isOpen: Boolean get() = !userStore.isLocked && !isClosed
 
-    val shown: List<Letter> get() = if (isOpen) letters else emptyList()
+    val visible: List<OutboxEntry> get() = if (isOpen) entries else emptyList()
 
     /** The letters that may be sent, or hold up those behind them. */
-    val due: List<Letter> get() = shown.filter { !it.isHeld && !it.isMoved }
+    val sendable: List<OutboxEntry> get() = visible.filter { !it.waitsForResume && !it.isStoredAsSent }
 
     /** Runs [job] after the earlier ones, and to its end whatever happens to the caller. */
-    fun <T> inTurn(job: suspend () -> T): Deferred<T> =
-        settings.scope.async(start = CoroutineStart.UNDISPATCHED) { turn.withLock { job() } }
+    fun <T> enqueue(job: suspend () -> T): Deferred<T> =
+        settings.scope.async(start = CoroutineStart.UNDISPATCHED) { mutex.withLock { job() } }
 
-    fun add(op: Op, expiresAt: Long?, reply: String? = null, replyMs: Long? = null): Letter {
-        val letter = Letter(op, expiresAt, settings.login.present, reply, replyMs)
-        shown.filter(replies::isUnheard).forEach(::discard) // an app that never listens must not fill its outbox
-        val all = letters + arriving
-        if (isClosed) throw letter.error("closed", "the client is closed")
-        if (shelf.isLocked) throw letter.error("other_user", lockedError().message)
-        if (isTooMuch(all + letter)) throw letter.error("queue_full", "${all.size} publishes wait: try later")
-        letter.isHeld = isPaused
-        letter.isOwn = true
-        letter.hasCaller = true
-        arriving += letter
-        val era = shelf.era
-        inTurn {
-            val failure = runCatching { admit(letter, era) }.exceptionOrNull()?.withCode("storage")
-            if (failure != null) letter.done.completeExceptionally(letter.error(failure.code, failure.message, failure))
-            arriving -= letter
+    fun add(op: Op, expiresAt: Long?, reply: String? = null, replyMs: Long? = null): OutboxEntry {
+        val entry = OutboxEntry(op, expiresAt, settings.login.present, reply, replyMs)
+        visible.filter(replies::isAbandoned).forEach(::discard) // an app that never listens must not fill its outbox
+        val all = entries + adding
+        if (isClosed) throw entry.error("closed", "the client is closed")
+        if (userStore.isLocked) throw entry.error("other_user", lockedError().message)
+        if (exceedsLimits(all + entry)) throw entry.error("queue_full", "${all.size} publishes wait: try later")
+        entry.waitsForResume = isPaused
+        entry.isOwn = true
+        entry.hasCaller = true
+        adding += entry
+        val userGeneration = userStore.userGeneration
+        enqueue {
+            val failure = runCatching { storeNew(entry, userGeneration) }.exceptionOrNull()?.withCode("storage")
+            if (failure != null) entry.done.completeExceptionally(entry.error(failure.code, failure.message, failure))
+            adding -= entry
             changed()
         }
-        return letter
+        return entry
     }
 
-    private suspend fun admit(letter: Letter, era: Int) {
+    private suspend fun storeNew(entry: OutboxEntry, userGeneration: Int) {
         load().getOrThrow()
-        if (era != shelf.era) throw if (shelf.isLocked) lockedError() else TidewireException("other_user", OTHER_USER)
-        if (shelf.exists) letter.author = shelf.owner
-        returned.forEach(letter::inheritAttempts)
-        bag.add(letter).getOrThrow()
-        letters += letter
-        if (era != shelf.era) return userChanged()
+        if (userGeneration != userStore.userGeneration) throw if (userStore.isLocked) lockedError() else TidewireException("other_user", OTHER_USER)
+        if (userStore.exists) entry.author = userStore.owner
+        refusedEntries.forEach(entry::inheritAttempts)
+        outboxStore.add(entry).getOrThrow()
+        entries += entry
+        if (userGeneration != userStore.userGeneration) return userChanged()
         dropRepublished()
         restore()
     }
@@ -89,137 +89,137 @@ internal class Outbox(links: Links, private val shelf: Shelf) {
     private suspend fun load(): Result<Unit> = if (isLoaded) {
         Result.success(Unit)
     } else {
-        bag.load().map { all ->
-            all.filterTo(letters) { it.refusal == null }
-            all.filterTo(returned) { it.refusal != null }
+        outboxStore.load().map { all ->
+            all.filterTo(entries) { it.refusal == null }
+            all.filterTo(refusedEntries) { it.refusal != null }
             isLoaded = true
             dropRepublished()
         }
     }
 
     private fun dropRepublished() {
-        if (returned.isEmpty()) return
-        val newest = (letters + returned).sortedBy { it.id }.associateBy { it.pending.mid }
-        returned.filter { newest[it.pending.mid] != it }.forEach(::discard)
+        if (refusedEntries.isEmpty()) return
+        val newest = (entries + refusedEntries).sortedBy { it.id }.associateBy { it.pending.mid }
+        refusedEntries.filter { newest[it.pending.mid] != it }.forEach(::discard)
     }
 
-    private fun discard(letter: Letter) {
-        letters -= letter
-        returned -= letter
-        bag.discard(letter)
+    private fun discard(entry: OutboxEntry) {
+        entries -= entry
+        refusedEntries -= entry
+        outboxStore.discard(entry)
     }
 
-    fun acked(letter: Letter, acked: Acked) {
-        if (letter.reply == null) discard(letter) else letter.awaitReply()
+    fun acked(entry: OutboxEntry, acked: Acked) {
+        if (entry.reply == null) discard(entry) else entry.awaitReply()
         changed()
-        if (letter.reply == null) letter.done.complete(acked)
+        if (entry.reply == null) entry.done.complete(acked)
     }
 
     /** The app has got the reply to a request. */
-    fun finish(request: Letter) {
-        if (isClosed || request !in letters) return
+    fun finish(request: OutboxEntry) {
+        if (isClosed || request !in entries) return
         discard(request)
         changed()
     }
 
-    fun refuse(letter: Letter, code: String, message: String) {
-        letter.refuse(code, message)
-        mendSoon()
+    fun refuse(entry: OutboxEntry, code: String, message: String) {
+        entry.refuse(code, message)
+        repairSoon()
     }
 
-    suspend fun withdraw(mid: String): Boolean = inTurn {
-        if (isClosed || load().isFailure || shelf.isLocked) return@inTurn false
-        val found = letters.filter { it.pending.mid == mid }
+    suspend fun withdraw(mid: String): Boolean = enqueue {
+        if (isClosed || load().isFailure || userStore.isLocked) return@enqueue false
+        val found = entries.filter { it.pending.mid == mid }
         val isUnwritten = found.isNotEmpty() && found.all { !it.mayBeWritten && it.refusal == null }
-        val isGone = isUnwritten && found.all { bag.delete(it).isSuccess }
-        for (letter in found) {
-            if (isUnwritten) letter.isStored = false
+        val isGone = isUnwritten && found.all { outboxStore.delete(it).isSuccess }
+        for (entry in found) {
+            if (isUnwritten) entry.isStored = false
             if (!isGone) continue
-            letters -= letter
-            letter.done.completeExceptionally(letter.error("aborted", "the publish was withdrawn"))
+            entries -= entry
+            entry.done.completeExceptionally(entry.error("aborted", "the publish was withdrawn"))
         }
         restore()
         changed()
         isGone
     }.await()
 
-    suspend fun dismiss(mid: String): Unit = inTurn {
-        if (isClosed || load().isFailure || shelf.isLocked) return@inTurn
-        returned.filter { it.pending.mid == mid }.forEach(::discard)
-        bag.tidy()
+    suspend fun dismiss(mid: String): Unit = enqueue {
+        if (isClosed || load().isFailure || userStore.isLocked) return@enqueue
+        refusedEntries.filter { it.pending.mid == mid }.forEach(::discard)
+        outboxStore.flushDeletes()
         changed()
     }.await()
 
     /** Holds back later publishes. Returns whether there may be earlier ones to [drain]. */
     fun pause(): Boolean {
-        releaseHeld(isPaused = true)
-        return due.isNotEmpty() || arriving.isNotEmpty() || (wasResumed && !isLoaded)
+        releasePaused(isPaused = true)
+        return sendable.isNotEmpty() || adding.isNotEmpty() || (wasResumed && !isLoaded)
     }
 
     suspend fun drain() {
-        inTurn {}.await()
-        pending.first { due.isEmpty() }
+        enqueue {}.await()
+        pending.first { sendable.isEmpty() }
     }
 
     fun resume() {
         wasResumed = true
-        releaseHeld(isPaused = false)
+        releasePaused(isPaused = false)
     }
 
-    private fun releaseHeld(isPaused: Boolean) {
+    private fun releasePaused(isPaused: Boolean) {
         this.isPaused = isPaused
-        for (letter in letters + arriving) letter.isHeld = false
+        for (entry in entries + adding) entry.waitsForResume = false
         changed()
     }
 
     /** More is known of the user who is logged in. */
     fun learned() {
-        if (shelf.isUnclaimed) mendSoon()
-        if (!shelf.exists) (letters + arriving).forEach { it.author += settings.login.present }
+        if (userStore.isUnclaimed) repairSoon()
+        if (!userStore.exists) (entries + adding).forEach { it.author += settings.login.present }
     }
 
     /** Stored letters are kept for their owner's return, but their callers wait no longer. */
     fun userChanged() {
-        if (shelf.isLocked && settings.login.isSteady) {
-            letters.filterTo(strays) { it.isOwn && !it.mayBeWritten && it.refusal == null }
-            letters.removeAll(strays.toSet())
+        if (userStore.isLocked && settings.login.isSteady) {
+            entries.filterTo(foreign) { it.isOwn && !it.mayBeWritten && it.refusal == null }
+            entries.removeAll(foreign.toSet())
         }
-        letters.forEach { release(it, "other_user", OTHER_USER) }
-        for (letter in letters) letter.isTold = false
-        if (!shelf.exists) letters.clear()
+        entries.forEach { release(it, "other_user", OTHER_USER) }
+        for (entry in entries) entry.isDelivering = false
+        if (!userStore.exists) entries.clear()
         replies.userChanged()
         changed()
     }
 
-    fun vanished() {
-        val lost = (letters + returned).filter { it.isStored }
-        for (letter in lost) letter.isStored = false
-        if (lost.isNotEmpty()) mendSoon()
+    fun onPossibleLoss() {
+        val lost = (entries + refusedEntries).filter { it.isStored }
+        for (entry in lost) entry.isStored = false
+        if (lost.isNotEmpty()) repairSoon()
     }
 
     /** Makes sure that the store has all letters, because the process may end soon. */
-    suspend fun secure(): Unit = inTurn { if (!isClosed) checkAndMend() }.await()
+    suspend fun ensureStored(): Unit = enqueue { if (!isClosed) verifyAndRepair() }.await()
 
     suspend fun close(isLogout: Boolean) {
         val wasClosed = isClosed
-        shown.filter { it.isHandedOver }.forEach(::discard) // or the next client would tell their replies again
+        visible.filter { it.isDelivered }.forEach(::discard) // or the next client would tell their replies again
         isClosed = true
         timer?.cancel()
         replies.close()
-        inTurn {
-            if (!wasClosed && !isLogout) checkAndMend() else retract()
-            val failure = if (isLogout) shelf.erase().await().exceptionOrNull() else null
-            for (letter in letters) {
+        enqueue {
+            if (!wasClosed && !isLogout) verifyAndRepair() else removeForeign()
+            val failure = if (isLogout) userStore.erase().await().exceptionOrNull() else null
+            for (entry in entries) {
                 if (isLogout && failure == null) {
-                    letter.isStored = false
-                    letter.mayBeStored = false
+                    entry.isStored = false
+                    entry.mayBeStored = false
                 }
-                val error = release(letter, "closed", "the client was closed before the answer")
-                if (shelf.exists && !shelf.isLocked && !letter.isStored && !isLogout) settings.report(error)
+                val error = release(entry, "closed", "the client was closed before the answer")
+                if (userStore.exists && !userStore.isLocked && !entry.isStored && !isLogout) settings.report(error)
             }
             if (isLogout) {
-                letters.clear()
-                returned.clear()
+                entries.clear()
+                refusedEntries.clear()
                 show()
             }
             if (failure != null) throw failure.withCode("storage")
@@ -227,117 +227,117 @@ internal class Outbox(links: Links, private val shelf: Shelf) {
     }
 
     /** Ends the wait of a letter's caller, with [code] if it is neither stored nor may have been written. */
-    private fun release(letter: Letter, code: String, message: String): TidewireException {
+    private fun release(entry: OutboxEntry, code: String, message: String): TidewireException {
         val error = when {
-            shelf.exists && letter.isStored -> letter.error("stored", message)
-            !letter.mayBeWritten && !letter.mayBeStored -> letter.error(letter.refusal?.code ?: code, message)
-            else -> letter.error("uncertain", message)
+            userStore.exists && entry.isStored -> entry.error("stored", message)
+            !entry.mayBeWritten && !entry.mayBeStored -> entry.error(entry.refusal?.code ?: code, message)
+            else -> entry.error("uncertain", message)
         }
-        letter.hasCaller = false
-        letter.done.completeExceptionally(error)
+        entry.hasCaller = false
+        entry.done.completeExceptionally(error)
         return error
     }
 
     private fun changed() {
         show()
-        mendSoon()
+        repairSoon()
     }
 
     fun show() {
-        pending.value = if (shelf.isLocked) emptyList() else letters.map { it.pending }
-        refused.value = if (shelf.isLocked) emptyList() else returned.mapNotNull { it.refusal }
-        replies.review()
+        pending.value = if (userStore.isLocked) emptyList() else entries.map { it.pending }
+        refused.value = if (userStore.isLocked) emptyList() else refusedEntries.mapNotNull { it.refusal }
+        replies.updateWatches()
         sender.wake()
     }
 
-    fun mendSoon() {
-        if (isMendDue) return
-        isMendDue = true
-        inTurn {
+    fun repairSoon() {
+        if (isRepairDue) return
+        isRepairDue = true
+        enqueue {
             yield() // the caller may be in the middle of a change
-            isMendDue = false
-            if (!isClosed) mend()
+            isRepairDue = false
+            if (!isClosed) repair()
         }
     }
 
-    private suspend fun checkAndMend() {
-        if (letters.isNotEmpty() || returned.isNotEmpty()) shelf.write {}.await()
-        mend()
+    private suspend fun verifyAndRepair() {
+        if (entries.isNotEmpty() || refusedEntries.isNotEmpty()) userStore.write {}.await()
+        repair()
     }
 
     /** Brings the store in line with the letters, and plans the next time. */
-    private suspend fun mend() {
+    private suspend fun repair() {
         timer?.cancel()
-        retract()
-        if (shelf.isLocked && strays.isEmpty()) return
-        if (!shelf.isLocked && load().isSuccess) {
-            bag.tidy()
-            if (shelf.isUnclaimed) shelf.write {}.await()
-            for (letter in expiring()) if (letter.isExpired) letter.refuse("expired", "the publish has expired")
-            for (letter in letters.filter { it.refusal != null }) {
-                if (bag.save(letter).isFailure) break
-                handBack(letter)
+        removeForeign()
+        if (userStore.isLocked && foreign.isEmpty()) return
+        if (!userStore.isLocked && load().isSuccess) {
+            outboxStore.flushDeletes()
+            if (userStore.isUnclaimed) userStore.write {}.await()
+            for (entry in expiring()) if (entry.isExpired) entry.refuse("expired", "the publish has expired")
+            for (entry in entries.filter { it.refusal != null }) {
+                if (outboxStore.save(entry).isFailure) break
+                markRefused(entry)
             }
             restore()
-            bag.tidy()
+            outboxStore.flushDeletes()
             show()
-        } else if (shelf.isUnclaimed) {
-            shelf.write {}.await() // by its owner's entry the next load sees whether the store works
+        } else if (userStore.isUnclaimed) {
+            userStore.write {}.await() // by its owner's entry the next load sees whether the store works
         }
-        plan()
+        scheduleRepair()
     }
 
     /** Hands a stranger's publishes back, because they would be written as the owner's. */
-    private suspend fun retract() {
-        for (letter in strays.toList()) {
-            if (bag.retract(letter)) strays -= letter
-            val error = letter.error(if (letter in strays) "uncertain" else "other_user", lockedError().message)
-            if (letter.done.completeExceptionally(error)) settings.report(error)
+    private suspend fun removeForeign() {
+        for (entry in foreign.toList()) {
+            if (outboxStore.removeForeign(entry)) foreign -= entry
+            val error = entry.error(if (entry in foreign) "uncertain" else "other_user", lockedError().message)
+            if (entry.done.completeExceptionally(error)) settings.report(error)
         }
     }
 
-    private fun plan() {
-        val areStored = letters.all { it.isStored && it.refusal == null && !it.mustMove } &&
-            returned.all { it.isStored }
-        val isMended = isLoaded && areStored && bag.isTidy && !shelf.isUnclaimed && strays.isEmpty()
-        if (isMended) backoff.reset()
+    private fun scheduleRepair() {
+        val areStored = entries.all { it.isStored && it.refusal == null && !it.mustStoreAsSent } &&
+            refusedEntries.all { it.isStored }
+        val isRepaired = isLoaded && areStored && outboxStore.hasNoPendingDeletes && !userStore.isUnclaimed && foreign.isEmpty()
+        if (isRepaired) backoff.reset()
         val expiryMs = expiring().mapNotNull { it.expiresAt }.minOrNull()?.minus(System.currentTimeMillis())
-        val waitMs = listOfNotNull(expiryMs, if (isMended) null else backoff.nextMs()).minOrNull()
+        val waitMs = listOfNotNull(expiryMs, if (isRepaired) null else backoff.nextMs()).minOrNull()
         if (waitMs == null || isClosed) return
         timer = settings.scope.launch {
             delay(minOf(waitMs, 30_000)) // timers stand still while the device sleeps
-            mendSoon()
+            repairSoon()
         }
     }
 
-    private fun expiring(): List<Letter> =
-        letters.filter { !shelf.isLocked && it.refusal == null && !it.isSent && it.until == null }
+    private fun expiring(): List<OutboxEntry> =
+        entries.filter { !userStore.isLocked && it.refusal == null && !it.isSent && it.until == null }
 
     /** Writes again what the store has lost, or has in an older form. */
     private suspend fun restore() {
-        for (letter in (letters + returned).filter { !it.isStored || it.isOutdated || it.mustMove }) {
-            if (bag.save(letter).isFailure) return
+        for (entry in (entries + refusedEntries).filter { !it.isStored || it.isOutdated || it.mustStoreAsSent }) {
+            if (outboxStore.save(entry).isFailure) return
         }
     }
 
-    private fun handBack(letter: Letter) {
-        val refusal = checkNotNull(letter.refusal)
-        letters -= letter
-        if (shelf.exists) returned += letter
-        while (!shelf.isLocked && isTooMuch(returned)) {
-            settings.report(returned[0].error("queue_full", "too many refused publishes are kept: call dismiss"))
-            discard(returned[0])
+    private fun markRefused(entry: OutboxEntry) {
+        val refusal = checkNotNull(entry.refusal)
+        entries -= entry
+        if (userStore.exists) refusedEntries += entry
+        while (!userStore.isLocked && exceedsLimits(refusedEntries)) {
+            settings.report(refusedEntries[0].error("queue_full", "too many refused publishes are kept: call dismiss"))
+            discard(refusedEntries[0])
         }
-        returned.sortBy { it.id }
+        refusedEntries.sortBy { it.id }
         show()
-        val error = letter.error(refusal.code, refusal.message)
-        letter.done.completeExceptionally(error)
-        if (shelf.isLocked) return
+        val error = entry.error(refusal.code, refusal.message)
+        entry.done.completeExceptionally(error)
+        if (userStore.isLocked) return
         settings.report(error)
-        if (letter.reply != null && !letter.hasCaller) replies.tell(letter, null, error)
+        if (entry.reply != null && !entry.hasCaller) replies.deliver(entry, null, error)
     }
 
-    private fun isTooMuch(all: List<Letter>): Boolean = all.size > MAX_COUNT || all.sumOf { it.size } > MAX_BYTES
+    private fun exceedsLimits(all: List<OutboxEntry>): Boolean = all.size > MAX_COUNT || all.sumOf { it.size } > MAX_BYTES
 
     private companion object {
         const val MAX_COUNT = 1000

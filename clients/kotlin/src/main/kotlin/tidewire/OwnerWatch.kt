@@ -6,13 +6,13 @@ import kotlinx.coroutines.ensureActive
 import kotlinx.coroutines.launch
 
 /** Asks for tokens while the store is locked, to notice that its owner is back. */
-internal class OwnerWatch(private val links: Links, private val shelf: Shelf) : Rider {
+internal class OwnerWatch(private val links: Links, private val userStore: UserStore) : Rider {
     private val login = links.settings.login
     private var asking: Job? = null
 
     fun start(isUrgent: Boolean) {
         stop()
-        if (!shelf.isLocked) return
+        if (!userStore.isLocked) return
         asking = links.settings.scope.launch {
             val backoff = Backoff(5000)
             if (!isUrgent) delay(backoff.nextMs())

@@ -9,117 +9,117 @@ package tidewire
  */
 internal class Sender(
     private val links: Links,
-    private val shelf: Shelf,
-    private val bag: Mailbag,
+    private val userStore: UserStore,
+    private val outboxStore: OutboxStore,
     private val outbox: Outbox,
 ) : Rider {
     private val settings = links.settings
-    private val started = HashSet<Letter>() // on the current connection
+    private val started = HashSet<OutboxEntry>() // on the current connection
 
     /** The letters that are due have changed. */
     fun wake() {
-        val due = outbox.due
-        if (due.isEmpty()) {
+        val sendable = outbox.sendable
+        if (sendable.isEmpty()) {
             broke(null)
             links.leave(links.first, this)
         } else {
-            started.retainAll(due.toSet())
+            started.retainAll(sendable.toSet())
             links.first.add(this)
         }
     }
 
     override fun opened(connection: Connection) {
-        for (letter in outbox.due.distinctBy { it.pending.subject }) {
-            if (started.add(letter)) sendAfter(0, connection, letter)
+        for (entry in outbox.sendable.distinctBy { it.pending.subject }) {
+            if (started.add(entry)) sendAfter(0, connection, entry)
         }
     }
 
-    private fun sendAfter(ms: Long, connection: Connection, letter: Letter) {
-        connection.launch(ms) { outbox.inTurn { send(connection, letter) }.await() }
+    private fun sendAfter(ms: Long, connection: Connection, entry: OutboxEntry) {
+        connection.launch(ms) { outbox.enqueue { send(connection, entry) }.await() }
     }
 
-    private suspend fun send(connection: Connection, letter: Letter) {
-        if (!mayGo(connection, letter)) return
+    private suspend fun send(connection: Connection, entry: OutboxEntry) {
+        if (!maySend(connection, entry)) return
         val most = connection.maxFrameBytes - ENVELOPE
-        if (letter.size > most) return outbox.refuse(letter, "too_large", "a publish may have $most bytes")
-        if (!outbox.replies.allow(letter)) {
-            started -= letter // the end of the check wakes the sender
+        if (entry.size > most) return outbox.refuse(entry, "too_large", "a publish may have $most bytes")
+        if (!outbox.replies.allow(entry)) {
+            started -= entry // the end of the check wakes the sender
             return
         }
-        val op = letter.attempt(System.currentTimeMillis(), connection.skew)
-            ?: return outbox.refuse(letter, "uncertain", "this node cannot look for an earlier attempt: upgrade it")
-        if (bag.save(letter).isFailure) {
-            letter.takeBack()
-            return sendAfter(STORE_PAUSE_MS, connection, letter)
+        val op = entry.attempt(System.currentTimeMillis(), connection.skew)
+            ?: return outbox.refuse(entry, "uncertain", "this node cannot look for an earlier attempt: upgrade it")
+        if (outboxStore.save(entry).isFailure) {
+            entry.undoAttempt()
+            return sendAfter(STORE_PAUSE_MS, connection, entry)
         }
-        if (!mayGo(connection, letter)) return takeBack(letter)
-        letter.isSent = true
-        connection.ask(op) { if (it.kind == "acked") acked(letter, it) else failed(connection, letter, it) }
+        if (!maySend(connection, entry)) return undoAttempt(entry)
+        entry.isSent = true
+        connection.ask(op) { if (it.kind == "acked") acked(entry, it) else failed(connection, entry, it) }
     }
 
     /** Returns whether an attempt may start now, and otherwise sees to what becomes of the letter. */
-    private fun mayGo(connection: Connection, letter: Letter): Boolean {
-        if (connection != links.first.ready || letter !in started || letter.refusal != null) return false
-        if (letter.until != null) return false
-        if (shelf.exists) letter.author = shelf.owner
+    private fun maySend(connection: Connection, entry: OutboxEntry): Boolean {
+        if (connection != links.first.ready || entry !in started || entry.refusal != null) return false
+        if (entry.until != null) return false
+        if (userStore.exists) entry.author = userStore.owner
         when {
-            letter.isExpired -> {
-                started -= letter
-                outbox.mendSoon()
+            entry.isExpired -> {
+                started -= entry
+                outbox.repairSoon()
             }
-            connection.speaksFor(letter.author) -> return true
-            shelf.exists -> awaitToken(connection, letter, TidewireException("unauthenticated", NOBODY))
-            else -> outbox.refuse(letter, "other_user", "the author of the publish has logged out")
+            connection.speaksFor(entry.author) -> return true
+            userStore.exists -> awaitToken(connection, entry, TidewireException("unauthenticated", NOBODY))
+            else -> outbox.refuse(entry, "other_user", "the author of the publish has logged out")
         }
         return false
     }
 
     /** The store learns it too, or the next process would take the publish for uncertain. */
-    private fun takeBack(letter: Letter) {
-        letter.takeBack()
-        letter.isOutdated = true
-        outbox.mendSoon()
+    private fun undoAttempt(entry: OutboxEntry) {
+        entry.undoAttempt()
+        entry.isOutdated = true
+        outbox.repairSoon()
     }
 
-    private fun acked(letter: Letter, answer: Op) {
+    private fun acked(entry: OutboxEntry, answer: Op) {
         val acked = Acked(
-            mid = letter.pending.mid,
+            mid = entry.pending.mid,
             partition = requireNotNull(answer.number("partition")).toInt(),
             offset = requireNotNull(answer.number("offset")),
             position = answer["pos"]?.let(::parsePosition),
             isDuplicate = answer.flag("duplicate") == true,
         )
-        letter.isSent = false
-        outbox.acked(letter, acked)
+        entry.isSent = false
+        outbox.acked(entry, acked)
     }
 
-    private fun failed(connection: Connection, letter: Letter, answer: Op) {
+    private fun failed(connection: Connection, entry: OutboxEntry, answer: Op) {
         val error = answer.toException()
         val waitMs = answer.retryMs
-        letter.isSent = false
-        if (error.code == "unavailable") outbox.mendSoon() else takeBack(letter)
+        entry.isSent = false
+        if (error.code == "unavailable") outbox.repairSoon() else undoAttempt(entry)
         when {
-            waitMs != null -> sendAfter(waitMs, connection, letter)
-            error.code == "unauthenticated" && settings.login.hasFunction -> awaitToken(connection, letter, error)
-            else -> outbox.refuse(letter, error.code, error.message)
+            waitMs != null -> sendAfter(waitMs, connection, entry)
+            error.code == "unauthenticated" && settings.login.hasFunction -> awaitToken(connection, entry, error)
+            else -> outbox.refuse(entry, error.code, error.message)
         }
     }
 
-    private fun awaitToken(connection: Connection, letter: Letter, error: TidewireException) {
+    private fun awaitToken(connection: Connection, entry: OutboxEntry, error: TidewireException) {
         settings.report(error)
         connection.renew()
-        sendAfter(TOKEN_PAUSE_MS, connection, letter)
+        sendAfter(TOKEN_PAUSE_MS, connection, entry)
     }
 
     override fun broke(closeCode: Int?) {
         val sent = started.filter { it.isSent }
         started.clear()
-        for (letter in sent) letter.isSent = false
+        for (entry in sent) entry.isSent = false
         val largest = sent.maxByOrNull { it.size } ?: return
-        outbox.mendSoon() // they may have expired while they waited for their answers
+        outbox.repairSoon() // they may have expired while they waited for their answers
         // A proxy may have a lower limit than the node. That publish would block the others for ever.
         if (closeCode == 1009 || closeCode == 1007) {
-            largest.takeBack()
+            largest.undoAttempt()
             outbox.refuse(largest, "too_large", "the connection was closed with $closeCode for this publish")
         }
     }

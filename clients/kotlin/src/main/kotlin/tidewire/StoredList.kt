@@ -13,7 +13,7 @@ internal val Query.storedName: String
     get() = LIST + "${jsonOf(listOf(subject, filter, order.wire, limit))}".encodeUtf8().sha256().hex().take(HASH_LENGTH)
 
 /** Returns the [storedName] of the list to which an entry belongs. */
-internal fun listOfEntry(name: String): String = name.take(LIST.length + HASH_LENGTH)
+internal fun listOfItem(name: String): String = name.take(LIST.length + HASH_LENGTH)
 
 /** A list at one moment. Rows and vector belong together, so it is right however old it is. */
 internal class StoredList(val records: Map<String, Message>, val at: Cursor, val next: String?, val asOf: Long)
@@ -42,7 +42,7 @@ internal class Layers(private val name: String) {
         val records = LinkedHashMap<String, Message>()
         var list: StoredList? = null
         while (true) {
-            val text = twice { store.read(entry(stack.size)) } ?: return list
+            val text = retryOnce { store.read(item(stack.size)) } ?: return list
             list = runCatching { push(text.split('\n'), records) }.getOrNull() ?: return list
         }
     }
@@ -72,10 +72,10 @@ internal class Layers(private val name: String) {
     fun save(
         list: StoredList,
         changed: Set<String>?,
-        entries: Set<String>,
+        items: Set<String>,
         write: (name: String, text: String) -> Unit,
     ): Set<String> {
-        if (changed == null || stack.indices.any { entry(it) !in entries }) stack.clear()
+        if (changed == null || stack.indices.any { item(it) !in items }) stack.clear()
         unsaved.addAll(changed.orEmpty())
         while (stack.isNotEmpty() && magnitude(stack.last().size) <= magnitude(unsaved.size)) {
             unsaved.addAll(stack.removeAt(stack.lastIndex).subjects)
@@ -86,14 +86,14 @@ internal class Layers(private val name: String) {
         val id = UUID.randomUUID().toString()
         val head = opOf("at" to list.at.json, "next" to list.next, "asOf" to list.asOf, "count" to rows.size)
             .with("format" to FORMAT, "id" to id, "below" to stack.lastOrNull()?.id, "gone" to gone.ifEmpty { null })
-        write(entry(stack.size), (listOf(head) + rows).joinToString("\n"))
+        write(item(stack.size), (listOf(head) + rows).joinToString("\n"))
         stack += Layer(id, rows.size + gone.size, unsaved)
         unsaved = HashSet()
         lastId = id
-        return entries - stack.indices.map(::entry).toSet()
+        return items - stack.indices.map(::item).toSet()
     }
 
-    private fun entry(level: Int): String = if (level == 0) name else "$name-$level"
+    private fun item(level: Int): String = if (level == 0) name else "$name-$level"
 
     private fun magnitude(size: Int): Int = maxOf(size, 1).takeHighestOneBit()
 }

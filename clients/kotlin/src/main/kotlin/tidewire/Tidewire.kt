@@ -58,13 +58,13 @@ public class Tidewire(
     private val login: Login = Login(token, scope, ::learned)
     private val settings =
         Settings(urls(nodes), inOrder, maxBackoff.inWholeMilliseconds, login, http, scope, ::report)
-    private val shelf: Shelf = Shelf(store, settings, ::userChanged) { outbox.vanished() }
+    private val userStore: UserStore = UserStore(store, settings, ::userChanged) { outbox.onPossibleLoss() }
     private val links: Links = Links(settings) { lists.deny(it) }
-    private val lists: Lists = Lists(links, shelf, confined)
-    private val outbox: Outbox = Outbox(links, shelf)
+    private val lists: Lists = Lists(links, userStore, confined)
+    private val outbox: Outbox = Outbox(links, userStore)
     private val holds: Holds = Holds(links)
     private val replyStem = replies
-    private val watch = OwnerWatch(links, shelf)
+    private val watch = OwnerWatch(links, userStore)
     private val records = HashSet<Records>()
     private var draining: Job? = null
     private var isClosed = false
@@ -73,7 +73,7 @@ public class Tidewire(
         require(replyStem == null || (replyStem.startsWith("/") && !replyStem.endsWith("/*"))) {
             "replies is $replyStem: pass a subject such as /replies/anna"
         }
-        scope.launch { outbox.mendSoon() }
+        scope.launch { outbox.repairSoon() }
     }
 
     /**
@@ -96,11 +96,11 @@ public class Tidewire(
      * somebody collects. The flow completes when the client is closed.
      */
     public val replies: Flow<Reply> = flow {
-        val inbox = Channel<Pair<Letter, Reply>>(Channel.UNLIMITED) // the outbox's limits hold for it
+        val inbox = Channel<Pair<OutboxEntry, Reply>>(Channel.UNLIMITED) // the outbox's limits hold for it
         try {
             withContext(confined) { if (isClosed) inbox.close() else outbox.replies.listen(inbox) }
             for ((request, reply) in inbox) {
-                if (!withContext(confined) { outbox.replies.handOver(request) }) continue
+                if (!withContext(confined) { outbox.replies.markDelivered(request) }) continue
                 try {
                     emit(reply)
                 } finally {
@@ -217,11 +217,11 @@ public class Tidewire(
         val reply = replyStem + subjectOf("t", id).removePrefix("/t")
         val replyMs = minOf(replyWithin, 10_000.days).inWholeMilliseconds
         val expiresAt = deadline(expires)
-        var added: Letter? = null
+        var added: OutboxEntry? = null
         try {
             withContext(confined + NonCancellable) { added = outbox.add(op, expiresAt, reply, replyMs) }
-            val letter = checkNotNull(added)
-            return (letter.done.await() as Message).also { scope.launch { outbox.finish(letter) } }
+            val entry = checkNotNull(added)
+            return (entry.done.await() as Message).also { scope.launch { outbox.finish(entry) } }
         } catch (e: CancellationException) {
             scope.launch { added?.let(outbox.replies::orphan) }
             throw e
@@ -264,8 +264,8 @@ public class Tidewire(
             links.pause()
         }
         lists.settle()
-        outbox.secure()
-        shelf.awaitIdle()
+        outbox.ensureStored()
+        userStore.awaitIdle()
     }
 
     /** Connects at once, and asks again for refused lists. Call it when the app is shown or the network has changed. */
@@ -273,7 +273,7 @@ public class Tidewire(
         scope.launch {
             if (isClosed) return@launch
             draining?.cancel()
-            if (shelf.isRead) login.askEarly() // a client without a connection must notice another user too
+            if (userStore.isRead) login.askEarly() // a client without a connection must notice another user too
             holds.isPaused = false
             links.resume()
             outbox.resume()
@@ -301,29 +301,29 @@ public class Tidewire(
         records.forEach { it.close() }
         holds.close()
         outbox.close(isLogout)
-        shelf.awaitIdle()
+        userStore.awaitIdle()
         login.dropEarly()
     }
 
     private fun <T> afterEarlierCalls(values: Flow<T>): Flow<T> = flow {
-        withContext(confined) { outbox.inTurn {}.await() }
+        withContext(confined) { outbox.enqueue {}.await() }
         emitAll(values)
     }
 
     private fun report(error: TidewireException) {
         reports.tryEmit(error)
         // A late collector must hear of the lock, however many errors have followed.
-        if (shelf.isLocked && reports.replayCache.none { it.code == "other_user" }) reports.tryEmit(lockedError())
+        if (userStore.isLocked && reports.replayCache.none { it.code == "other_user" }) reports.tryEmit(lockedError())
     }
 
     private fun learned(isOtherUser: Boolean) {
         holds.learned(isOtherUser)
-        shelf.review(isOtherUser)
+        userStore.checkOwner(isOtherUser)
         outbox.learned()
     }
 
     private fun userChanged() {
-        if (shelf.isLocked) report(lockedError())
+        if (userStore.isLocked) report(lockedError())
         if (isClosed) return
         lists.restart() // first, because a list that loses its connection saves itself
         links.reconnect()

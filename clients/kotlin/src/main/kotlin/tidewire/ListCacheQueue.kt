@@ -22,15 +22,15 @@ internal class Purge(val subject: String, val includesWider: Boolean, val spared
  *
  * @param open returns the stored names of the lists that have collectors.
  */
-internal class Copies(private val shelf: Shelf, private val settings: Settings, private val open: () -> Set<String>) {
+internal class ListCacheQueue(private val userStore: UserStore, private val settings: Settings, private val open: () -> Set<String>) {
     private val purges = ArrayList<Purge>()
     private var retrying: Job? = null
 
-    val isUsable: Boolean get() = shelf.exists && !shelf.isLocked
+    val isUsable: Boolean get() = userStore.exists && !userStore.isLocked
 
-    fun <T> read(job: Archive.() -> T): Deferred<Result<T?>> = shelf.read(afterPurges(job))
+    fun <T> read(job: ListCache.() -> T): Deferred<Result<T?>> = userStore.read(afterPurges(job))
 
-    fun <T> write(job: Archive.() -> T): Deferred<Result<T?>> = shelf.write(afterPurges(job))
+    fun <T> write(job: ListCache.() -> T): Deferred<Result<T?>> = userStore.write(afterPurges(job))
 
     fun purge(purge: Purge): Deferred<Result<Unit?>>? {
         if (!isUsable) return null
@@ -56,7 +56,7 @@ internal class Copies(private val shelf: Shelf, private val settings: Settings, 
         purges.clear()
     }
 
-    private fun <T> afterPurges(job: Archive.() -> T): Archive.() -> T {
+    private fun <T> afterPurges(job: ListCache.() -> T): ListCache.() -> T {
         purges.removeAll { it.isDone }
         val due = purges.toList()
         val names = open()

@@ -5,7 +5,7 @@ import kotlin.time.TimeMark
 import kotlin.time.TimeSource
 
 /** Reads all publishes of a store or none, so that none overtakes another. Only a damaged entry is passed over. */
-internal class LetterReader {
+internal class OutboxReader {
     private val failingSince = HashMap<String, TimeMark>()
 
     /**
@@ -13,11 +13,11 @@ internal class LetterReader {
      * it counts as broken. On a locked phone nothing works.
      */
     fun read(store: Store, works: () -> Boolean): Map<String, String?> {
-        val results = twice { store.letterNames() }.associateWith { name ->
-            runCatching { twice { store.read(name) } }.onSuccess { failingSince -= name }.recoverCatching { failure ->
+        val results = retryOnce { store.outboxItemNames() }.associateWith { name ->
+            runCatching { retryOnce { store.read(name) } }.onSuccess { failingSince -= name }.recoverCatching { failure ->
                 if (!works()) throw failure
                 val since = failingSince.getOrPut(name) { TimeSource.Monotonic.markNow() }
-                if (since.elapsedNow() < PATIENCE) throw failure
+                if (since.elapsedNow() < UNREADABLE_TIMEOUT) throw failure
                 ""
             }
         }
@@ -25,6 +25,6 @@ internal class LetterReader {
     }
 
     private companion object {
-        val PATIENCE = 5.seconds
+        val UNREADABLE_TIMEOUT = 5.seconds
     }
 }

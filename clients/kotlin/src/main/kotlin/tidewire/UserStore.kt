@@ -29,17 +29,17 @@ internal fun lockedError(): TidewireException = TidewireException(
  * @param changed is called when the user has changed or the lock has flipped.
  * @param vanished is called when the store may have lost its entries.
  */
-internal class Shelf(
+internal class UserStore(
     store: Store?,
     private val settings: Settings,
     private val changed: () -> Unit,
-    private val vanished: () -> Unit,
+    private val onPossibleLoss: () -> Unit,
 ) {
-    private val archive = store?.let(::Archive)
-    private val turn = Mutex() // it is fair
-    private val reader = LetterReader()
+    private val listCache = store?.let(::ListCache)
+    private val mutex = Mutex() // it is fair
+    private val reader = OutboxReader()
     private var firstToken: Job? = null
-    private var named: Identity? = null // by META
+    private var storedOwner: Identity? = null // by META
 
     val exists: Boolean = store != null
 
@@ -55,14 +55,14 @@ internal class Shelf(
         private set
 
     /** Counts the calls of [changed]. */
-    var era: Int = 0
+    var userGeneration: Int = 0
         private set
 
     /** The store does not say yet all that is known of its owner. */
-    val isUnclaimed: Boolean get() = exists && named != owner
+    val isUnclaimed: Boolean get() = exists && storedOwner != owner
 
     /** Compares the owner with the user who is logged in. */
-    fun review(isOtherUser: Boolean) {
+    fun checkOwner(isOtherUser: Boolean) {
         val identity = settings.login.identity
         val isOwner = owner.matches(identity)
         // What a node has said of the owner is only added to with a node's word.
@@ -70,96 +70,96 @@ internal class Shelf(
         val wasLocked = isLocked
         isLocked = isRead && !isOwner
         if (!isOtherUser && isLocked == wasLocked) return
-        era++
+        userGeneration++
         changed()
     }
 
-    fun <T> read(job: Archive.() -> T): Deferred<Result<T?>> = inTurn { archive, check ->
+    fun <T> read(job: ListCache.() -> T): Deferred<Result<T?>> = enqueue { listCache, check ->
         check()
-        blocking { archive.job() }
+        blocking { listCache.job() }
     }
 
-    fun <T> write(job: Archive.() -> T): Deferred<Result<T?>> = inTurn { archive, check ->
+    fun <T> write(job: ListCache.() -> T): Deferred<Result<T?>> = enqueue { listCache, check ->
         check()
-        claim(archive)
+        claim(listCache)
         check()
-        blocking { archive.job() }
+        blocking { listCache.job() }
     }
 
     /** The one exception to the lock: it takes out what this client should not have put in. */
-    fun undo(job: Store.() -> Unit): Deferred<Result<Unit?>> = inTurn { archive, _ -> blocking { archive.store.job() } }
+    fun despiteLock(job: Store.() -> Unit): Deferred<Result<Unit?>> = enqueue { listCache, _ -> blocking { listCache.store.job() } }
 
     /** Deletes everything. A kill in between leaves no publish without its owner or its refusal. */
-    fun erase(): Deferred<Result<Unit?>> = inTurn(isErasing = true) { archive, check ->
+    fun erase(): Deferred<Result<Unit?>> = enqueue(isErasing = true) { listCache, check ->
         check()
         // The next client may have the store by now.
-        val meta = blocking { twice { archive.store.read(META) } }?.let(::parseMeta)
+        val meta = blocking { retryOnce { listCache.store.read(META) } }?.let(::parseMeta)
         if (meta != null && !owner.matches(Identity(meta))) throw lockedError()
         blocking {
-            val names = archive.store.names() - META
-            (PREFIXES.flatMap { prefix -> names.filter { it.startsWith(prefix) } } union names)
-                .forEach(archive.store::delete)
-            archive.store.delete(META)
+            val names = listCache.store.names() - META
+            (OUTBOX_PREFIXES.flatMap { prefix -> names.filter { it.startsWith(prefix) } } union names)
+                .forEach(listCache.store::delete)
+            listCache.store.delete(META)
         }
     }
 
     /** Returns when all earlier jobs have. */
-    suspend fun awaitIdle(): Unit = turn.withLock {}
+    suspend fun awaitIdle(): Unit = mutex.withLock {}
 
-    private fun <T> inTurn(
+    private fun <T> enqueue(
         isErasing: Boolean = false,
-        job: suspend (Archive, check: () -> Unit) -> T,
+        job: suspend (ListCache, check: () -> Unit) -> T,
     ): Deferred<Result<T?>> = settings.scope.async(start = CoroutineStart.UNDISPATCHED) {
-        if (archive == null) return@async Result.success(null)
-        val given = era
-        turn.withLock {
+        if (listCache == null) return@async Result.success(null)
+        val queuedGeneration = userGeneration
+        mutex.withLock {
             runCatching {
-                if (!isRead) open(archive.store, isErasing)
-                job(archive) { if (isLocked || era != given) throw lockedError() }
-            }.onFailure { if (!isLocked && era == given) settings.report(it.withCode("storage")) }
+                if (!isRead) open(listCache.store, isErasing)
+                job(listCache) { if (isLocked || userGeneration != queuedGeneration) throw lockedError() }
+            }.onFailure { if (!isLocked && userGeneration == queuedGeneration) settings.report(it.withCode("storage")) }
         }
     }
 
     private suspend fun open(store: Store, isErasing: Boolean) {
         val asking = firstToken ?: settings.login.askEarly()
         firstToken = asking
-        val text = blocking { twice { store.read(META) } }
+        val text = blocking { retryOnce { store.read(META) } }
         val meta = text?.let(::parseMeta)
         if (text != null && meta == null && !isErasing) {
-            blocking { store.setAside() }
+            blocking { store.quarantine() }
             settings.report(TidewireException("storage", OWNER_LOST))
         }
         check((meta?.number("format") ?: 0) <= FORMAT) { "the store has a newer format: update the app" }
-        named = meta?.let(::Identity)
-        val stored = named ?: blocking { store.findAuthor(reader) }
-        withTimeoutOrNull(TOKEN_WAIT_MS) { asking.join() }
+        storedOwner = meta?.let(::Identity)
+        val stored = storedOwner ?: blocking { store.findAuthor(reader) }
+        withTimeoutOrNull(FIRST_TOKEN_WAIT_MS) { asking.join() }
         if (stored?.isKnown == true) owner = stored
         isRead = true
-        review(isOtherUser = false)
+        checkOwner(isOtherUser = false)
     }
 
     private fun parseMeta(text: String): Op? = runCatching { parseOp(text) }.getOrNull()?.takeIf { "format" in it }
 
-    private suspend fun claim(archive: Archive) {
-        if (blocking { twice { archive.store.read(META) } } == null) {
-            named = null
-            vanished()
+    private suspend fun claim(listCache: ListCache) {
+        if (blocking { retryOnce { listCache.store.read(META) } } == null) {
+            storedOwner = null
+            onPossibleLoss()
         }
         while (isUnclaimed && !isLocked) {
             val known = owner
-            blocking { archive.writeOverLists(META, known.json.with("format" to FORMAT).toString()) }
-            named = known
-            vanished() // it may have just now, and the new entry would hide that
+            blocking { listCache.writeWithEviction(META, known.json.with("format" to FORMAT).toString()) }
+            storedOwner = known
+            onPossibleLoss() // it may have just now, and the new entry would hide that
         }
     }
 
     private suspend fun <T> blocking(job: () -> T): T = withContext(Dispatchers.IO) { job() }
 
     private companion object {
-        const val TOKEN_WAIT_MS = 300L
+        const val FIRST_TOKEN_WAIT_MS = 300L
         const val OWNER_LOST = "the store has lost its owner: its publishes stay unsent in unowned-*"
     }
 }
 
 /** Tries once more at once, because a store may open a lost database again by itself. */
-internal inline fun <T> twice(call: () -> T): T = runCatching(call).getOrElse { call() }
+internal inline fun <T> retryOnce(call: () -> T): T = runCatching(call).getOrElse { call() }

@@ -15,7 +15,7 @@ import okio.utf8Size
  * @property reply the subject of the reply.
  * @param replyMs for how long the request waits for its reply, once it is sent.
  */
-internal class Letter(
+internal class OutboxEntry(
     op: Op,
     val expiresAt: Long?,
     var author: Identity,
@@ -46,12 +46,12 @@ internal class Letter(
     val size = pending.op.toString().utf8Size()
     val done = CompletableDeferred<Any>() // gets an Acked, or the reply to a request
     var hasCaller = false
-    var isTold = false // its reply is on the way to the app
-    var isHandedOver = false // nothing can keep its reply from the app any more
+    var isDelivering = false // its reply is on the way to the app
+    var isDelivered = false // nothing can keep its reply from the app any more
     var isStored = false
     var mayBeStored = false // a write that throws may have taken effect
     var isOutdated = false // the store has an attempt that was taken back
-    var isHeld = false // it was published during a pause
+    var waitsForResume = false // it was published during a pause
     var isOwn = false // it was published through this client, not found in the store
     var isSent = false // an attempt waits for its answer
     private var triedBefore: Pair<Long, Long>? = null
@@ -60,12 +60,12 @@ internal class Letter(
 
     val mayBeWritten: Boolean get() = tried != null || until != null
 
-    val awaitsReply: Boolean get() = until != null && refusal == null && !isTold
+    val awaitsReply: Boolean get() = until != null && refusal == null && !isDelivering
 
     /** The store has it as sent, so it no longer holds up its subject. */
-    val isMoved: Boolean get() = pending.state == RequestState.Sent
+    val isStoredAsSent: Boolean get() = pending.state == RequestState.Sent
 
-    val mustMove: Boolean get() = until != null && refusal == null && !isMoved
+    val mustStoreAsSent: Boolean get() = until != null && refusal == null && !isStoredAsSent
 
     /** Returns whether the time for its reply is over at a time of the device. */
     fun isLateAt(time: Long): Boolean = time >= (until ?: Long.MAX_VALUE)
@@ -74,7 +74,7 @@ internal class Letter(
         until = System.currentTimeMillis() + (replyMs ?: 0)
     }
 
-    fun moved() {
+    fun markStoredAsSent() {
         pending = Pending(pending.op, RequestState.Sent)
     }
 
@@ -88,14 +88,14 @@ internal class Letter(
 
     /** A request that may have been written does not end here: its reply may come. */
     fun refuse(code: String, message: String) {
-        val told = if (mayBeWritten) "uncertain" else code
-        val mayBeAnswered = reply != null && until == null && told == "uncertain"
-        if (mayBeAnswered) awaitReply() else refusal = Refused(pending, told, message)
+        val reportedCode = if (mayBeWritten) "uncertain" else code
+        val mayBeAnswered = reply != null && until == null && reportedCode == "uncertain"
+        if (mayBeAnswered) awaitReply() else refusal = Refused(pending, reportedCode, message)
         if (code == "uncertain") tried = null // a repeat that named these attempts would be refused too
     }
 
     /** If this publish repeats the [refused] one, the node must look for the attempts of that. */
-    fun inheritAttempts(refused: Letter) {
+    fun inheritAttempts(refused: OutboxEntry) {
         if (refused.pending.mid == pending.mid && refused.pending.subject == pending.subject) tried = refused.tried
     }
 
@@ -121,7 +121,7 @@ internal class Letter(
     }
 
     /** The latest attempt has written nothing. */
-    fun takeBack() {
+    fun undoAttempt() {
         tried = triedBefore
     }
 
@@ -129,15 +129,15 @@ internal class Letter(
         private const val NOTES_LENGTH = 192
 
         /** Reads what [text] has returned. Returns null if it is broken. */
-        fun parse(text: String): Letter? = runCatching {
+        fun parse(text: String): OutboxEntry? = runCatching {
             val stored = Json.parseToJsonElement(text).jsonObject
             val op = stored.getValue("op").jsonObject
             val reply = stored.text("reply")
-            val letter = Letter(op, stored.number("expires"), Identity(stored), reply, stored.number("replyMs"))
-            letter.until = stored.number("until").takeIf { reply != null }
-            letter.tried = stored["tried"]?.jsonArray?.map { it.jsonPrimitive.long }?.let { it[0] to it[1] }
-            letter.refusal = stored.text("code")?.let { Refused(letter.pending, it, stored.text("message") ?: it) }
-            letter
+            val entry = OutboxEntry(op, stored.number("expires"), Identity(stored), reply, stored.number("replyMs"))
+            entry.until = stored.number("until").takeIf { reply != null }
+            entry.tried = stored["tried"]?.jsonArray?.map { it.jsonPrimitive.long }?.let { it[0] to it[1] }
+            entry.refusal = stored.text("code")?.let { Refused(entry.pending, it, stored.text("message") ?: it) }
+            entry
         }.getOrNull()
     }
 }

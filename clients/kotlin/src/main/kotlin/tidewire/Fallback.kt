@@ -1,7 +1,7 @@
 package tidewire
 
 /** Rows without a vector, which a list shows until it is live: the first of too many, or those of another list. */
-internal class Preview(
+internal class Fallback(
     private val rows: Collection<Message>,
     private val isPartial: Boolean,
     val asOf: Long,
@@ -25,12 +25,12 @@ internal class Preview(
 }
 
 /** Returns what the newest stored list that can answer [query] has for it. */
-internal fun Archive.borrow(query: Query): Preview? = covering(query).asSequence().mapNotNull { lender ->
-    val list = Layers(lender.storedName).read(store) ?: return@mapNotNull null
+internal fun ListCache.findFallback(query: Query): Fallback? = covering(query).asSequence().mapNotNull { source ->
+    val list = Layers(source.storedName).read(store) ?: return@mapNotNull null
     val found = list.records.values.filter { covers(query.subject, it.subject) }
     val isComplete = list.next == null || query.subject in list.records
-    if (!isComplete && (lender.order != query.order || found.isEmpty())) return@mapNotNull null
+    if (!isComplete && (source.order != query.order || found.isEmpty())) return@mapNotNull null
     val rows = Rows(query.order)
     rows.add(Page(found.map(::Row), null, list.at))
-    Preview(rows.records.values, !isComplete, list.asOf, query.limit)
+    Fallback(rows.records.values, !isComplete, list.asOf, query.limit)
 }.maxByOrNull { it.asOf }

@@ -1,0 +1,142 @@
+package tidewire
+
+/** The lists in a [store]: which there are, and which go when room is needed. Only jobs of the [Shelf] use it. */
+internal class ListCache(val store: Store) {
+    /** What this client remembers of a stored list. */
+    private class ListInfo(var usage: ListUsage?) {
+        var isUsed = false // by this start of the app
+        var lastId: String? = null // lists that differ only in conflation write to the same entries
+        var asOf: Long? = null // stands in for a missing card
+    }
+
+    private val known = HashMap<String, ListInfo>()
+
+    /** The stored names of the lists that had collectors at the last load or save. */
+    var open: Set<String> = emptySet()
+
+    fun load(query: Query, layers: Layers): StoredList? =
+        layers.read(store)?.also { infoOf(query.storedName).lastId = layers.lastId }
+
+    fun isUnconfirmed(query: Query): Boolean = infoOf(query.storedName).usage?.isUnconfirmed == true
+
+    /** Notes a use of a list, if it is stored. */
+    fun recordUse(query: Query, isUnconfirmed: Boolean) {
+        if (query.storedName in known) writeUsage(touchedUsage(query, isUnconfirmed))
+    }
+
+    /** Returns false if the list is not worth the room that it needs. */
+    fun save(query: Query, layers: Layers, list: StoredList, changed: Set<String>?): Boolean {
+        val name = query.storedName
+        val all = lists()
+        val items = all[name].orEmpty().toSet()
+        val own = infoOf(name)
+        val usage = touchedUsage(query, isUnconfirmed = false)
+        val score = usage.usedAt + usage.bonusMs
+        val victims = lazy { inEvictionOrder(all - name).filter { evictionScore(it.first()) <= score }.iterator() }
+        repeat((all - name).size + 1 - MAX_LISTS) {
+            if (!victims.value.hasNext()) return false
+            deleteItems(victims.value.next())
+        }
+        val obsolete = try {
+            layers.save(list, changed.takeIf { own.lastId == layers.lastId }, items - (name + USAGE_SUFFIX)) { item, text ->
+                writeEvicting(victims, item, text)
+            }
+        } catch (_: CacheFullException) {
+            deleteItems(items)
+            return false
+        }
+        own.lastId = layers.lastId
+        obsolete.forEach(store::delete)
+        val isUsageFresh = own.usage?.let { !it.isUnconfirmed && usage.usedAt - it.usedAt in 0..60_000 } == true
+        if (!isUsageFresh || !own.isUsed || name + USAGE_SUFFIX !in items) writeUsage(usage)
+        return true
+    }
+
+    /** Writes what is worth more than any list. */
+    fun writeWithEviction(name: String, text: String): Unit = writeEvicting(lazy { inEvictionOrder(lists()).iterator() }, name, text)
+
+    /** Returns the queries of the stored lists that have the filter of [query] and cover its subject. */
+    fun covering(query: Query): List<Query> {
+        val (described, unknown) = lists().keys.partition { infoOf(it).usage != null }
+        val queries = described.mapNotNull { infoOf(it).usage?.query } + guessQueries(query, unknown.toSet())
+        return queries.filter { it.filter == query.filter && covers(it.subject, query.subject) }
+    }
+
+    /** Without a card there is only the hash of a query, but few queries can cover a given one. */
+    private fun guessQueries(query: Query, names: Set<String>): List<Query> {
+        if (names.isEmpty()) return emptyList()
+        val limits = listOf(null) + (1..MAX_LIMIT)
+        return coveringSubjects(query.subject).flatMap { subject ->
+            Order.entries.flatMap { order ->
+                limits.map { Query(subject, query.filter, order, it, 0) }.filter { it.storedName in names }
+            }
+        }
+    }
+
+    fun purge(purge: Purge) {
+        for ((name, items) in lists() - purge.spared) {
+            val subject = infoOf(name).usage?.query?.subject
+            val isHit = subject?.let(purge::hits) ?: purge.hitsRows(Layers(name).read(store)?.records?.keys)
+            if (isHit) deleteItems(items)
+        }
+    }
+
+    /** Returns the entries of each list. */
+    private fun lists(): Map<String, List<String>> {
+        val all = retryOnce { store.names() }.filter { it.startsWith(LIST) }.groupBy(::listOfItem)
+        known.keys.retainAll(all.keys)
+        return all
+    }
+
+    private fun infoOf(name: String): ListInfo =
+        known.getOrPut(name) { ListInfo(retryOnce { store.read(name + USAGE_SUFFIX) }?.let(ListUsage::parse)) }
+
+    private fun touchedUsage(query: Query, isUnconfirmed: Boolean): ListUsage {
+        val own = infoOf(query.storedName)
+        val launches = own.usage?.let { if (own.isUsed) it.launches else it.launches + 1 } ?: 0
+        return ListUsage(query, System.currentTimeMillis(), launches, isUnconfirmed)
+    }
+
+    private fun writeItem(name: String, text: String) {
+        if (store is FileStore) store.writeIfFits(name, text) else store.write(name, text)
+    }
+
+    private fun writeUsage(usage: ListUsage) {
+        val name = usage.query.storedName
+        retryOnce { writeItem(name + USAGE_SUFFIX, usage.json.toString()) }
+        infoOf(name).usage = usage
+        infoOf(name).isUsed = true
+    }
+
+    private fun inEvictionOrder(lists: Map<String, List<String>>): List<List<String>> =
+        lists.map { (name, items) -> items to evictionScore(name) }.sortedBy { it.second }.map { it.first }
+
+    private fun evictionScore(item: String): Long {
+        val name = listOfItem(item)
+        val list = infoOf(name)
+        if (list.usage == null && list.asOf == null) list.asOf = Layers(name).read(store)?.asOf
+        val usedAt = if (name in open) System.currentTimeMillis() + DAY_MS else list.usage?.usedAt ?: list.asOf ?: 0
+        return usedAt + (list.usage?.bonusMs ?: DAY_MS)
+    }
+
+    private fun writeEvicting(victims: Lazy<Iterator<List<String>>>, name: String, text: String) {
+        var failure = runCatching { retryOnce { writeItem(name, text) } }.exceptionOrNull() ?: return
+        while ((failure as? CacheFullException)?.isTooLarge != true && victims.value.hasNext()) {
+            deleteItems(victims.value.next())
+            failure = runCatching { writeItem(name, text) }.exceptionOrNull() ?: return
+        }
+        throw failure
+    }
+
+    /** The lowest layer goes first and the card last, so what a kill leaves is never shown, and is found again. */
+    private fun deleteItems(items: Collection<String>) {
+        for (item in items.sorted()) {
+            retryOnce { store.delete(item) }
+            known -= item
+        }
+    }
+
+    private companion object {
+        const val MAX_LISTS = 500
+    }
+}

@@ -1,0 +1,124 @@
+package tidewire
+
+import java.util.UUID
+
+internal const val WAITING = "out-"
+internal const val SENT = "wait-"
+internal const val REFUSED = "back-"
+
+/** How the names of a letter's entries begin. If there are several, the last one counts. */
+internal val OUTBOX_PREFIXES = listOf(WAITING, SENT, REFUSED)
+
+internal fun Store.outboxItemNames(): List<String> = names().filter { name -> OUTBOX_PREFIXES.any(name::startsWith) }
+
+/** Returns whose publishes a store without [META] has: it may have been emptied just before one was written. */
+internal fun Store.findAuthor(reader: OutboxReader): Identity? {
+    val texts = reader.read(this) { true }.values.filterNotNull()
+    return texts.firstNotNullOfOrNull { text -> OutboxEntry.parse(text)?.author?.takeIf { it.isKnown } }
+}
+
+/** Clears a store whose owner is unknown. Its publishes get names under which nobody sends or sees them. */
+internal fun Store.quarantine() {
+    names().filter { it.startsWith(LIST) }.forEach(::delete)
+    for (name in outboxItemNames()) {
+        read(name)?.let { write("unowned-$name", it) }
+        delete(name)
+    }
+    delete(META)
+}
+
+/**
+ * The outbox's entries in the store. A letter's entry has its id after one of the [PREFIXES]. A request that is sent
+ * moves to [SENT], which earlier releases do not send. The outbox makes one call at a time.
+ */
+internal class OutboxStore(private val userStore: UserStore, private val report: (TidewireException) -> Unit) {
+    private val pendingDeletes = LinkedHashSet<String>() // entries to delete, in this order
+    private val reader = OutboxReader()
+    private var number = 0L // of the last id
+
+    val hasNoPendingDeletes: Boolean get() = pendingDeletes.isEmpty()
+
+    /** Returns all letters, oldest first. */
+    suspend fun load(): Result<List<OutboxEntry>> = userStore.read {
+        reader.read(store) { store.read(META) != null }
+    }.await().map { texts -> parse(texts.orEmpty()) }
+
+    private fun parse(texts: Map<String, String?>): List<OutboxEntry> =
+        texts.keys.map { it.substringAfter('-') }.distinct().sorted().mapNotNull { id ->
+            number = maxOf(number, id.substringBefore('-').toLongOrNull() ?: 0)
+            val names = OUTBOX_PREFIXES.map { it + id }.filter { it in texts }
+            val name = names.last()
+            val entry = OutboxEntry.parse(texts[name] ?: return@mapNotNull null)
+            if (entry == null || (name == SENT + id && entry.until == null && entry.refusal == null)) {
+                report(TidewireException("storage", "the stored publish $name cannot be read, and is left alone"))
+                return@mapNotNull null
+            }
+            pendingDeletes += names - name
+            if (name == SENT + id) entry.markStoredAsSent()
+            entry.id = id
+            entry.isStored = true
+            entry.mayBeStored = true
+            entry
+        }
+
+    suspend fun add(entry: OutboxEntry): Result<Unit?> {
+        entry.id = "${++number}".padStart(12, '0') + "-" + UUID.randomUUID()
+        return save(entry).onFailure {
+            if (entry.mayBeStored) pendingDeletes += WAITING + entry.id
+            flushDeletes()
+        }
+    }
+
+    suspend fun save(entry: OutboxEntry): Result<Unit?> {
+        if (entry.mustStoreAsSent) return move(SENT, entry).onSuccess { entry.markStoredAsSent() }
+        val place = if (entry.isStoredAsSent) SENT else WAITING
+        if (entry.refusal == null) return write(place, entry)
+        // A full store has no room for a second entry, but the first has room for the code.
+        return move(REFUSED, entry).takeIf { it.isSuccess } ?: move(place, entry)
+    }
+
+    private suspend fun move(prefix: String, entry: OutboxEntry): Result<Unit?> =
+        write(prefix, entry).onSuccess { pendingDeletes += waitingItems(entry) - (prefix + entry.id) }
+
+    private suspend fun write(prefix: String, entry: OutboxEntry): Result<Unit?> {
+        val text = if (userStore.exists) entry.text(hasMessage = prefix == REFUSED) else ""
+        entry.isOutdated = false
+        return userStore.write {
+            entry.mayBeStored = true
+            writeWithEviction(prefix + entry.id, text)
+        }.await().onSuccess { entry.isStored = true }
+    }
+
+    /** Deletes a letter now. After a failure it is unknown whether the store has it. */
+    suspend fun delete(entry: OutboxEntry): Result<Unit?> {
+        val names = items(entry)
+        return userStore.read { names.forEach { store.deleteOrVerify(it) } }.await().onFailure { entry.isStored = false }
+    }
+
+    /** Deletes a waiting letter although the store is locked. */
+    suspend fun removeForeign(entry: OutboxEntry): Boolean = userStore.despiteLock { deleteOrVerify(WAITING + entry.id) }.await().isSuccess
+
+    /** Leaves the deletion of a letter to [tidy]. */
+    fun discard(entry: OutboxEntry) {
+        pendingDeletes += items(entry)
+    }
+
+    suspend fun flushDeletes() {
+        for (name in pendingDeletes.toList()) {
+            if (userStore.read { store.deleteOrVerify(name) }.await().isFailure) return
+            pendingDeletes -= name
+        }
+    }
+
+    private fun items(entry: OutboxEntry): List<String> =
+        waitingItems(entry) + listOfNotNull(entry.refusal?.let { REFUSED + entry.id })
+
+    /** Returns the entries in which a letter may be waiting. A write that has failed may have taken effect. */
+    private fun waitingItems(entry: OutboxEntry): List<String> =
+        listOfNotNull(WAITING + entry.id, (SENT + entry.id).takeIf { entry.until != null || entry.isStoredAsSent })
+
+    /** A call that throws may have taken effect. */
+    private fun Store.deleteOrVerify(name: String) {
+        runCatching { retryOnce { delete(name) } }.onFailure { if (read(name) != null) throw it }
+    }
+}
