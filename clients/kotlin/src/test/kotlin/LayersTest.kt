@@ -20,7 +20,10 @@ internal class MemoryStore : Store {
     }
 }
 
-/** Whatever fails or is lost, a stored list has the rows of its vector, and after a good save the newest. */
+/**
+ * Whatever fails or is lost, a stored list has the rows that match its vector. After a successful save it has the
+ * newest rows.
+ */
 fun main(): Unit = repeat(20) { seed ->
     val random = Random(seed)
     val store = MemoryStore()

@@ -1,9 +1,9 @@
 import kotlinx.coroutines.flow.first
 import kotlinx.coroutines.withTimeout
-import tidewire.ListCache
 import tidewire.Cursor
 import tidewire.FileStore
 import tidewire.Layers
+import tidewire.ListCache
 import tidewire.Message
 import tidewire.Order
 import tidewire.Purge
@@ -47,8 +47,10 @@ private fun searchesAreEvictedFirst(store: Store) {
     fun stored(): List<Query> = (searches + daily).filter { it.storedName in store.names() }
     (listOf(daily) + searches).forEach(listCache::put)
     check(stored() == listOf(searches[3], daily)) { "the store has ${stored()}" }
-    ListCache(store).put(searches[3]) // a second start makes it a habit
-    check(!ListCache(store).put(searches[0]) && stored() == listOf(searches[3], daily)) { "a habit was pushed out" }
+    ListCache(store).put(searches[3]) // A second launch raises its score.
+    check(!ListCache(store).put(searches[0]) && stored() == listOf(searches[3], daily)) {
+        "a list of two launches was evicted"
+    }
 }
 
 /** An app's own store may pass its calls on to a [FileStore], and rely on that to make room. */

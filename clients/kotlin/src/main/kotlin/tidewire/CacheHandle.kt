@@ -5,22 +5,33 @@ import kotlinx.coroutines.Job
 import kotlinx.coroutines.delay
 import kotlinx.coroutines.launch
 
-/** The stored copy of one running list. A failed save is repeated for as long as [scope] lives. */
-internal class CacheHandle(private val cacheQueue: ListCacheQueue, private val query: Query, private val scope: CoroutineScope) {
+/**
+ * Loads and saves one open list. A failed save is retried for as long as [scope] is active.
+ *
+ * A cached row may crash the app at every launch, before the network can replace it. So a list is marked as unconfirmed
+ * before it is shown, and confirmed once the app has survived that.
+ */
+internal class CacheHandle(
+    private val cacheQueue: ListCacheQueue,
+    private val query: Query,
+    private val scope: CoroutineScope,
+) {
     private val layers = Layers(query.storedName)
     private val backoff = Backoff()
     private var unsaved: StoredList? = null
-    private var changed: Set<String>? = emptySet() // since the last flush; null: any row
-    private var inFlight: Set<String>? = emptySet() // flushed, but not known to be saved
+
+    // These subjects have changed since the last flush. Null means that any may have.
+    private var changed: Set<String>? = emptySet()
+    private var inFlight: Set<String>? = emptySet() // These changes were flushed, but their save has not succeeded yet.
     private var saving: Job? = null
     private var isUnconfirmed = false
     private var isAbandoned = !query.isStored
 
-    /** The last app that showed these rows may have crashed on them. */
+    /** The list was unconfirmed when it was loaded, so its rows may have crashed the app last time. */
     var wasUnconfirmed: Boolean = false
         private set
 
-    /** Returns the stored list, which is marked until [unmark] or a save. */
+    /** Returns the stored list, and marks it as unconfirmed until [confirm] is called or it is saved. */
     suspend fun load(): StoredList? {
         if (!query.isStored) return null
         val found = cacheQueue.read { load(query, layers)?.let { it to isUnconfirmed(query) } }.await().getOrNull()
@@ -36,7 +47,10 @@ internal class CacheHandle(private val cacheQueue: ListCacheQueue, private val q
         isUnconfirmed = false
     }
 
-    /** Saves [list], in which these [subjects] have changed, after the save that is under way or waits. */
+    /**
+     * Saves [list], in which these [subjects] have changed. If a save or its backoff is in progress, this one follows
+     * it.
+     */
     fun save(list: StoredList, subjects: Set<String>?) {
         if (isAbandoned || !cacheQueue.isUsable) return
         unsaved = list
@@ -44,10 +58,10 @@ internal class CacheHandle(private val cacheQueue: ListCacheQueue, private val q
         if (saving?.isActive != true) flush()
     }
 
-    /** Gives the store what is not saved yet, without waiting. */
+    /** Queues a save of the unsaved changes now, and does not wait for it. */
     fun flush() {
         val list = unsaved ?: return
-        // If the save under way fails, this one must bring its changes too.
+        // The save in flight may fail, so this one includes its changes too.
         val all = inFlight?.let { changed?.plus(it) }?.takeIf { it.size <= list.records.size }
         unsaved = null
         changed = emptySet()
@@ -68,7 +82,7 @@ internal class CacheHandle(private val cacheQueue: ListCacheQueue, private val q
         }
     }
 
-    /** Nothing more is loaded or saved. */
+    /** Stops all further loading and saving. */
     fun abandon() {
         isAbandoned = true
         unsaved = null

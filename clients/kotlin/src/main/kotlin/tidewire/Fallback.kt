@@ -1,6 +1,9 @@
 package tidewire
 
-/** Rows without a vector, which a list shows until it is live: the first of too many, or those of another list. */
+/**
+ * Holds cached rows that a list shows until it is live. They come from another list, or are the start of a list that
+ * has outgrown its limit. They have no vector, so the list cannot resume from them.
+ */
 internal class Fallback(
     private val rows: Collection<Message>,
     private val isPartial: Boolean,
@@ -24,7 +27,7 @@ internal class Fallback(
     }
 }
 
-/** Returns what the newest stored list that can answer [query] has for it. */
+/** Returns fallback rows for [query] from the newest stored list that can answer it, or null if there is none. */
 internal fun ListCache.findFallback(query: Query): Fallback? = covering(query).asSequence().mapNotNull { source ->
     val list = Layers(source.storedName).read(store) ?: return@mapNotNull null
     val found = list.records.values.filter { covers(query.subject, it.subject) }

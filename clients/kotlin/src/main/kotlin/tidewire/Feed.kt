@@ -16,7 +16,8 @@ import kotlin.time.TimeMark
 import kotlin.time.TimeSource
 
 /** Keeps the rows of one query up to date, shows them and stores them. */
-internal class Feed(links: Links, private val cacheQueue: ListCacheQueue, val query: Query) : Subscription(links, query.subject) {
+internal class Feed(links: Links, private val cacheQueue: ListCacheQueue, val query: Query) :
+    Subscription(links, query.subject) {
     /** Null until the store has answered. */
     val snapshots = MutableStateFlow<Snapshot?>(null)
     val storedName: String = query.storedName
@@ -29,8 +30,8 @@ internal class Feed(links: Links, private val cacheQueue: ListCacheQueue, val qu
     private var rows = Rows(query.order)
     private var rowsAt: Cursor? = null // their vector while the list is live; that of the subscription may be ahead
     private var cache = CacheHandle(cacheQueue, query, scope)
-    private var fallback: Fallback? = null // shown in place of the rows
-    private var isWithheld = false // the stored rows may break the screen, so they are not shown yet
+    private var fallback: Fallback? = null // These rows are shown in place of the list's own.
+    private var isWithheld = false // The cached rows are unconfirmed, so they are not shown yet.
     private var asOf: Long? = null
     private var error: TidewireException? = null
 
@@ -51,7 +52,9 @@ internal class Feed(links: Links, private val cacheQueue: ListCacheQueue, val qu
     private var resting: Job? = null // the list loads no page by itself meanwhile
     private val rests = Backoff()
     private var pagesInARow = 0 // that it has loaded by itself
-    private var fallbackRows = 0 // rows that the user has seen, and that pages have yet to bring back
+
+    // The user has seen this many fallback rows, so pages are loaded until the list is as long.
+    private var fallbackRows = 0
     private var more: CompletableDeferred<Unit>? = null
 
     val isLive: Boolean get() = liveOn != null || askingOn != null
@@ -111,7 +114,7 @@ internal class Feed(links: Links, private val cacheQueue: ListCacheQueue, val qu
         attach()
     }
 
-    /** Saves now. The app has survived the rows, because it pauses or closes the client in good order. */
+    /** Saves and confirms the rows. An app that pauses or closes the client has evidently survived them. */
     fun settle() {
         if (saving != null) save()
         cache.flush()
@@ -141,7 +144,7 @@ internal class Feed(links: Links, private val cacheQueue: ListCacheQueue, val qu
         if (snapshots.value != null) endMore(null)
     }
 
-    /** The stored copy is being deleted. A live list stays on the screen, but is not stored again. */
+    /** Is called when the cached list is being deleted. A live list stays on the screen, but is not saved again. */
     fun forget() {
         if (isLive) return cache.abandon()
         val hasResumed = asOf != null

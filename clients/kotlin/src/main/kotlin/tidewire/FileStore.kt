@@ -4,12 +4,12 @@ import java.io.File
 import java.io.IOException
 
 /**
- * A store in a directory of its own. Put that under `noBackupFilesDir`.
+ * Keeps each item as a file in a directory of its own. Put that directory under `noBackupFilesDir`.
  *
- * @param maxBytes what the lists may take together. Beyond that, those that are worth least are dropped.
+ * @param maxBytes limits the total size of the cached lists. Beyond it, lists that are rarely used are evicted first.
  */
 public class FileStore(private val folder: File, private val maxBytes: Long = 50L shl 20) : Store {
-    // One name for all, so that killed processes leave one such file at most.
+    // All writes use the same temporary file, so killed processes leave at most one behind.
     private val next = File(folder, "text.new")
 
     override fun names(): List<String> {
@@ -28,7 +28,10 @@ public class FileStore(private val folder: File, private val maxBytes: Long = 50
         if (name.startsWith(LIST)) trim()
     }
 
-    /** Throws a [NoRoomException] instead of dropping lists, for a client that knows which of them are open. */
+    /**
+     * Throws a [CacheFullException] instead of evicting lists, so that the client can choose: only the client knows
+     * which lists are open.
+     */
     internal fun writeIfFits(name: String, text: String) {
         val bytes = text.toByteArray()
         if (name.startsWith(LIST) && !name.endsWith(USAGE_SUFFIX)) checkFits(name, bytes.size)
@@ -41,19 +44,19 @@ public class FileStore(private val folder: File, private val maxBytes: Long = 50
             it.write(bytes)
             it.fd.sync()
         }
-        // Only Windows does not rename over a file, and Android 5 has no Files.move.
+        // Windows cannot rename over an existing file, and Android 5 has no Files.move.
         val file = File(folder, name)
         val isRenamed = next.renameTo(file) || (File.separatorChar == '\\' && file.delete() && next.renameTo(file))
         if (!isRenamed) throw IOException("cannot replace $file")
     }
 
     override fun delete(name: String) {
-        next.delete() // it may have the same text
+        next.delete() // A leftover temporary file may hold the same data.
         val file = File(folder, name)
         if (!file.delete() && file.exists()) throw IOException("cannot delete $file")
     }
 
-    /** Keeps the most valuable lists that fit, each with all its entries. */
+    /** Keeps the lists with the highest eviction scores that fit, and deletes all items of the others. */
     private fun trim() {
         val files = names().filter { it.startsWith(LIST) }.sorted().map { File(folder, it) }
         if (files.sumOf { it.length() } <= maxBytes) return
@@ -65,18 +68,21 @@ public class FileStore(private val folder: File, private val maxBytes: Long = 50
         }
     }
 
-    /** A list that is new, or that the app has encrypted, has no card to read. It counts as one without a filter. */
+    /**
+     * A list that is new, or that the app has encrypted, has no readable usage item. It is scored by the time of its
+     * files, like a list without a filter.
+     */
     private fun evictionScore(items: List<File>): Long {
         val usage = items.find { it.name.endsWith(USAGE_SUFFIX) }?.readText()?.let(ListUsage::parse)
         return if (usage == null) items.maxOf { it.lastModified() } + DAY_MS else usage.usedAt + usage.bonusMs
     }
 
     private fun checkFits(name: String, size: Int) {
-        // A list's lowest layer replaces the others.
+        // A new base layer replaces all layers of its list, so those do not count.
         val kept = names().filter { it.startsWith(LIST) && it != name && listOfItem(it) != name }
         if (size + kept.sumOf { File(folder, it).length() } > maxBytes) throw CacheFullException(size > maxBytes)
     }
 }
 
-/** The lists have used up their room. [isTooLarge] says that it would not help to delete others. */
+/** The cached lists would exceed their size limit. With [isTooLarge], evicting other lists would not help. */
 internal class CacheFullException(val isTooLarge: Boolean) : IOException("the lists need more than maxBytes")

@@ -1,17 +1,20 @@
 package tidewire
 
-/** The lists in a [store]: which there are, and which go when room is needed. Only jobs of the [Shelf] use it. */
+/** Caches lists in a [store], and evicts them when space runs out. It is only used within jobs of the [UserStore]. */
 internal class ListCache(val store: Store) {
-    /** What this client remembers of a stored list. */
+    /** Holds what this client keeps in memory about one stored list. */
     private class ListInfo(var usage: ListUsage?) {
-        var isUsed = false // by this start of the app
-        var lastId: String? = null // lists that differ only in conflation write to the same entries
-        var asOf: Long? = null // stands in for a missing card
+        var isUsed = false // This launch of the app has used the list.
+
+        // This layer was read or written last. Lists that differ only in conflation share their items, so a save
+        // compares it.
+        var lastId: String? = null
+        var asOf: Long? = null // This time stands in for the last use if the list has no usage item.
     }
 
     private val known = HashMap<String, ListInfo>()
 
-    /** The stored names of the lists that had collectors at the last load or save. */
+    /** These are the stored names of the lists that had collectors at the last load or save. */
     var open: Set<String> = emptySet()
 
     fun load(query: Query, layers: Layers): StoredList? =
@@ -19,12 +22,12 @@ internal class ListCache(val store: Store) {
 
     fun isUnconfirmed(query: Query): Boolean = infoOf(query.storedName).usage?.isUnconfirmed == true
 
-    /** Notes a use of a list, if it is stored. */
+    /** Records a use of a list, if the list is stored. */
     fun recordUse(query: Query, isUnconfirmed: Boolean) {
         if (query.storedName in known) writeUsage(touchedUsage(query, isUnconfirmed))
     }
 
-    /** Returns false if the list is not worth the room that it needs. */
+    /** Saves a list. Returns false if it does not fit even after evicting the lists that have no higher score. */
     fun save(query: Query, layers: Layers, list: StoredList, changed: Set<String>?): Boolean {
         val name = query.storedName
         val all = lists()
@@ -38,9 +41,11 @@ internal class ListCache(val store: Store) {
             deleteItems(victims.value.next())
         }
         val obsolete = try {
-            layers.save(list, changed.takeIf { own.lastId == layers.lastId }, items - (name + USAGE_SUFFIX)) { item, text ->
-                writeEvicting(victims, item, text)
-            }
+            layers.save(
+                list,
+                changed.takeIf { own.lastId == layers.lastId },
+                items - (name + USAGE_SUFFIX),
+            ) { item, text -> writeEvicting(victims, item, text) }
         } catch (_: CacheFullException) {
             deleteItems(items)
             return false
@@ -52,8 +57,9 @@ internal class ListCache(val store: Store) {
         return true
     }
 
-    /** Writes what is worth more than any list. */
-    fun writeWithEviction(name: String, text: String): Unit = writeEvicting(lazy { inEvictionOrder(lists()).iterator() }, name, text)
+    /** Writes an item that takes priority over all lists, and evicts lists until the write succeeds. */
+    fun writeWithEviction(name: String, text: String): Unit =
+        writeEvicting(lazy { inEvictionOrder(lists()).iterator() }, name, text)
 
     /** Returns the queries of the stored lists that have the filter of [query] and cover its subject. */
     fun covering(query: Query): List<Query> {
@@ -62,7 +68,10 @@ internal class ListCache(val store: Store) {
         return queries.filter { it.filter == query.filter && covers(it.subject, query.subject) }
     }
 
-    /** Without a card there is only the hash of a query, but few queries can cover a given one. */
+    /**
+     * Recovers the queries of lists without a usage item. Their names are only hashes, so it hashes each query that
+     * could cover [query] and compares.
+     */
     private fun guessQueries(query: Query, names: Set<String>): List<Query> {
         if (names.isEmpty()) return emptyList()
         val limits = listOf(null) + (1..MAX_LIMIT)
@@ -81,7 +90,7 @@ internal class ListCache(val store: Store) {
         }
     }
 
-    /** Returns the entries of each list. */
+    /** Returns the names of the items of each stored list. */
     private fun lists(): Map<String, List<String>> {
         val all = retryOnce { store.names() }.filter { it.startsWith(LIST) }.groupBy(::listOfItem)
         known.keys.retainAll(all.keys)
@@ -128,7 +137,10 @@ internal class ListCache(val store: Store) {
         throw failure
     }
 
-    /** The lowest layer goes first and the card last, so what a kill leaves is never shown, and is found again. */
+    /**
+     * The base layer is deleted first and the usage item last. If the process is killed in between, the rest is never
+     * shown, and can still be found and deleted.
+     */
     private fun deleteItems(items: Collection<String>) {
         for (item in items.sorted()) {
             retryOnce { store.delete(item) }

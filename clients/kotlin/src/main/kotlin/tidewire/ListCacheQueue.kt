@@ -5,24 +5,35 @@ import kotlinx.coroutines.Job
 import kotlinx.coroutines.delay
 import kotlinx.coroutines.launch
 
-/** The deletion of the lists that [subject] covers, and maybe of wider ones, except those with the [spared] names. */
+/**
+ * A purge deletes the cached lists that [subject] covers, or with [includesWider] all that overlap it. It keeps the
+ * lists whose names are in [spared].
+ */
 internal class Purge(val subject: String, val includesWider: Boolean, val spared: Set<String> = emptySet()) {
     @Volatile
     var isDone: Boolean = false
 
     fun hits(list: String): Boolean = if (includesWider) overlap(subject, list) else covers(subject, list)
 
-    /** Judges a list whose subject is unknown by those of its [rows]. Null stands for a broken list. */
+    /**
+     * Returns whether to delete a list whose subject is unknown, by the subjects of its [rows]. Null stands for a
+     * corrupt list, which is always deleted.
+     */
     fun hitsRows(rows: Set<String>?): Boolean =
         rows == null || if (includesWider) rows.any(::hits) else rows.isNotEmpty() && rows.all(::hits)
 }
 
 /**
- * The lists' way to the [Shelf]. Nothing is loaded or saved before all earlier purges have succeeded.
+ * Queues jobs for the [ListCache] in the [UserStore]. No list is loaded or saved until all earlier purges have
+ * succeeded, so that revoked rows are never shown again.
  *
  * @param open returns the stored names of the lists that have collectors.
  */
-internal class ListCacheQueue(private val userStore: UserStore, private val settings: Settings, private val open: () -> Set<String>) {
+internal class ListCacheQueue(
+    private val userStore: UserStore,
+    private val settings: Settings,
+    private val open: () -> Set<String>,
+) {
     private val purges = ArrayList<Purge>()
     private var retrying: Job? = null
 
@@ -49,7 +60,7 @@ internal class ListCacheQueue(private val userStore: UserStore, private val sett
         return first
     }
 
-    /** Gives up the purges that have failed, after a last attempt if they are still this user's. */
+    /** Drops the purges that have not succeeded. If the user has not changed, they get one last attempt. */
     fun stop(isSameUser: Boolean) {
         retrying?.cancel()
         if (isSameUser && purges.any { !it.isDone }) read {}

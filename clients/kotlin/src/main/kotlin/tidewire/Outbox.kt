@@ -13,12 +13,14 @@ import kotlinx.coroutines.sync.withLock
 import kotlinx.coroutines.yield
 
 /**
- * Publishes, from the call until they are written or the app has taken them back.
+ * Keeps each publish from the call until it is acknowledged, withdrawn or dismissed.
  *
- * 1. A publish is pending only when it is stored, and none is stored before the earlier ones are loaded.
- * 2. A refused one stays pending, and holds up its subject, until the store would not send it again.
- * 3. Whatever touches the store runs [inTurn]. What has failed there is made up for by [mend].
- * 4. A request that may have been written waits for its reply. Its subject goes on when the store knows that.
+ * 1. A publish appears in [pending] only once it is stored, and none is stored before the earlier ones are loaded.
+ * 2. A refused publish stays pending, and blocks its subject, until the refusal is stored. Otherwise a restart could
+ *    send it again.
+ * 3. All work with the store goes through [enqueue], and [repair] retries what has failed.
+ * 4. A request that may have been written waits for its reply. The next publish to its subject is sent once the request
+ *    is stored as sent.
  */
 internal class Outbox(links: Links, private val userStore: UserStore) {
     val pending = MutableStateFlow(emptyList<Pending>())
@@ -28,11 +30,13 @@ internal class Outbox(links: Links, private val userStore: UserStore) {
     private val settings = links.settings
     private val outboxStore = OutboxStore(userStore, settings.report)
     private val sender = Sender(links, userStore, outboxStore, this)
-    private val mutex = Mutex() // it is fair
-    private val adding = ArrayList<OutboxEntry>() // not stored yet
+    private val mutex = Mutex() // The mutex is fair, so jobs keep their order.
+    private val adding = ArrayList<OutboxEntry>() // These entries are not stored yet.
     private val entries = ArrayList<OutboxEntry>()
     private val refusedEntries = ArrayList<OutboxEntry>()
-    private val foreign = ArrayList<OutboxEntry>() // stored while a stranger was taken for the owner
+
+    // These entries were stored while the client mistook another user for the owner.
+    private val foreign = ArrayList<OutboxEntry>()
     private val backoff = Backoff(250)
     private var timer: Job? = null
     private var isRepairDue = false
@@ -41,21 +45,22 @@ internal class Outbox(links: Links, private val userStore: UserStore) {
     private var wasResumed = false
     private var isClosed = false
 
-    /** The app may hear of the letters. */
+    /** The entries may be shown to the app. */
     val isOpen: Boolean get() = !userStore.isLocked && !isClosed
 
     val visible: List<OutboxEntry> get() = if (isOpen) entries else emptyList()
 
-    /** The letters that may be sent, or hold up those behind them. */
+    /** These entries may be sent now, or block the later ones of their subject. */
     val sendable: List<OutboxEntry> get() = visible.filter { !it.waitsForResume && !it.isStoredAsSent }
 
-    /** Runs [job] after the earlier ones, and to its end whatever happens to the caller. */
+    /** Runs [job] after the earlier jobs. It runs to its end even if the caller is cancelled. */
     fun <T> enqueue(job: suspend () -> T): Deferred<T> =
         settings.scope.async(start = CoroutineStart.UNDISPATCHED) { mutex.withLock { job() } }
 
     fun add(op: Op, expiresAt: Long?, reply: String? = null, replyMs: Long? = null): OutboxEntry {
         val entry = OutboxEntry(op, expiresAt, settings.login.present, reply, replyMs)
-        visible.filter(replies::isAbandoned).forEach(::discard) // an app that never listens must not fill its outbox
+        // Requests that nobody listens for are dropped, so that they cannot fill the outbox.
+        visible.filter(replies::isAbandoned).forEach(::discard)
         val all = entries + adding
         if (isClosed) throw entry.error("closed", "the client is closed")
         if (userStore.isLocked) throw entry.error("other_user", lockedError().message)
@@ -76,7 +81,9 @@ internal class Outbox(links: Links, private val userStore: UserStore) {
 
     private suspend fun storeNew(entry: OutboxEntry, userGeneration: Int) {
         load().getOrThrow()
-        if (userGeneration != userStore.userGeneration) throw if (userStore.isLocked) lockedError() else TidewireException("other_user", OTHER_USER)
+        if (userGeneration != userStore.userGeneration) {
+            throw if (userStore.isLocked) lockedError() else TidewireException("other_user", OTHER_USER)
+        }
         if (userStore.exists) entry.author = userStore.owner
         refusedEntries.forEach(entry::inheritAttempts)
         outboxStore.add(entry).getOrThrow()
@@ -115,7 +122,7 @@ internal class Outbox(links: Links, private val userStore: UserStore) {
         if (entry.reply == null) entry.done.complete(acked)
     }
 
-    /** The app has got the reply to a request. */
+    /** Deletes a request whose reply the app has received. */
     fun finish(request: OutboxEntry) {
         if (isClosed || request !in entries) return
         discard(request)
@@ -150,7 +157,7 @@ internal class Outbox(links: Links, private val userStore: UserStore) {
         changed()
     }.await()
 
-    /** Holds back later publishes. Returns whether there may be earlier ones to [drain]. */
+    /** Makes later publishes wait for [resume]. Returns whether there may be earlier ones to [drain]. */
     fun pause(): Boolean {
         releasePaused(isPaused = true)
         return sendable.isNotEmpty() || adding.isNotEmpty() || (wasResumed && !isLoaded)
@@ -172,13 +179,13 @@ internal class Outbox(links: Links, private val userStore: UserStore) {
         changed()
     }
 
-    /** More is known of the user who is logged in. */
+    /** Is called when the client has learned more about the current user's identity. */
     fun learned() {
         if (userStore.isUnclaimed) repairSoon()
         if (!userStore.exists) (entries + adding).forEach { it.author += settings.login.present }
     }
 
-    /** Stored letters are kept for their owner's return, but their callers wait no longer. */
+    /** Ends the wait of all callers. Stored entries are kept until their owner logs in again. */
     fun userChanged() {
         if (userStore.isLocked && settings.login.isSteady) {
             entries.filterTo(foreign) { it.isOwn && !it.mayBeWritten && it.refusal == null }
@@ -197,12 +204,13 @@ internal class Outbox(links: Links, private val userStore: UserStore) {
         if (lost.isNotEmpty()) repairSoon()
     }
 
-    /** Makes sure that the store has all letters, because the process may end soon. */
+    /** Makes sure that all entries are stored, because the process may end soon. */
     suspend fun ensureStored(): Unit = enqueue { if (!isClosed) verifyAndRepair() }.await()
 
     suspend fun close(isLogout: Boolean) {
         val wasClosed = isClosed
-        visible.filter { it.isDelivered }.forEach(::discard) // or the next client would tell their replies again
+        // Otherwise the next client would deliver their replies again.
+        visible.filter { it.isDelivered }.forEach(::discard)
         isClosed = true
         timer?.cancel()
         replies.close()
@@ -226,7 +234,10 @@ internal class Outbox(links: Links, private val userStore: UserStore) {
         }.await()
     }
 
-    /** Ends the wait of a letter's caller, with [code] if it is neither stored nor may have been written. */
+    /**
+     * Fails the call that waits for an entry. The error has [code] only if the entry is not stored, not refused, and
+     * certainly not written.
+     */
     private fun release(entry: OutboxEntry, code: String, message: String): TidewireException {
         val error = when {
             userStore.exists && entry.isStored -> entry.error("stored", message)
@@ -254,7 +265,7 @@ internal class Outbox(links: Links, private val userStore: UserStore) {
         if (isRepairDue) return
         isRepairDue = true
         enqueue {
-            yield() // the caller may be in the middle of a change
+            yield() // The caller may be in the middle of a change.
             isRepairDue = false
             if (!isClosed) repair()
         }
@@ -265,7 +276,7 @@ internal class Outbox(links: Links, private val userStore: UserStore) {
         repair()
     }
 
-    /** Brings the store in line with the letters, and plans the next time. */
+    /** Brings the store in line with the entries in memory, and schedules the next repair. */
     private suspend fun repair() {
         timer?.cancel()
         removeForeign()
@@ -282,12 +293,15 @@ internal class Outbox(links: Links, private val userStore: UserStore) {
             outboxStore.flushDeletes()
             show()
         } else if (userStore.isUnclaimed) {
-            userStore.write {}.await() // by its owner's entry the next load sees whether the store works
+            // The next load reads the owner item to tell a damaged entry from a store that fails.
+            userStore.write {}.await()
         }
         scheduleRepair()
     }
 
-    /** Hands a stranger's publishes back, because they would be written as the owner's. */
+    /**
+     * Deletes and fails the publishes of a user who is not the owner, because they would be sent in the owner's name.
+     */
     private suspend fun removeForeign() {
         for (entry in foreign.toList()) {
             if (outboxStore.removeForeign(entry)) foreign -= entry
@@ -299,13 +313,17 @@ internal class Outbox(links: Links, private val userStore: UserStore) {
     private fun scheduleRepair() {
         val areStored = entries.all { it.isStored && it.refusal == null && !it.mustStoreAsSent } &&
             refusedEntries.all { it.isStored }
-        val isRepaired = isLoaded && areStored && outboxStore.hasNoPendingDeletes && !userStore.isUnclaimed && foreign.isEmpty()
+        val isRepaired = isLoaded &&
+            areStored &&
+            outboxStore.hasNoPendingDeletes &&
+            !userStore.isUnclaimed &&
+            foreign.isEmpty()
         if (isRepaired) backoff.reset()
         val expiryMs = expiring().mapNotNull { it.expiresAt }.minOrNull()?.minus(System.currentTimeMillis())
         val waitMs = listOfNotNull(expiryMs, if (isRepaired) null else backoff.nextMs()).minOrNull()
         if (waitMs == null || isClosed) return
         timer = settings.scope.launch {
-            delay(minOf(waitMs, 30_000)) // timers stand still while the device sleeps
+            delay(minOf(waitMs, 30_000)) // Timers do not run while the device sleeps, so the wait is capped.
             repairSoon()
         }
     }
@@ -313,7 +331,7 @@ internal class Outbox(links: Links, private val userStore: UserStore) {
     private fun expiring(): List<OutboxEntry> =
         entries.filter { !userStore.isLocked && it.refusal == null && !it.isSent && it.until == null }
 
-    /** Writes again what the store has lost, or has in an older form. */
+    /** Writes the entries that are missing from the store or outdated there. */
     private suspend fun restore() {
         for (entry in (entries + refusedEntries).filter { !it.isStored || it.isOutdated || it.mustStoreAsSent }) {
             if (outboxStore.save(entry).isFailure) return
@@ -337,11 +355,12 @@ internal class Outbox(links: Links, private val userStore: UserStore) {
         if (entry.reply != null && !entry.hasCaller) replies.deliver(entry, null, error)
     }
 
-    private fun exceedsLimits(all: List<OutboxEntry>): Boolean = all.size > MAX_COUNT || all.sumOf { it.size } > MAX_BYTES
+    private fun exceedsLimits(all: List<OutboxEntry>): Boolean =
+        all.size > MAX_COUNT || all.sumOf { it.size } > MAX_BYTES
 
     private companion object {
         const val MAX_COUNT = 1000
-        const val MAX_BYTES = 8 shl 20 // OkHttp closes a WebSocket for which 16 MiB wait
+        const val MAX_BYTES = 8 shl 20 // OkHttp closes a WebSocket that has 16 MiB queued.
         const val OTHER_USER = "another user has logged in before the answer"
     }
 }

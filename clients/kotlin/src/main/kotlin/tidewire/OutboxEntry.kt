@@ -9,11 +9,11 @@ import kotlinx.serialization.json.long
 import okio.utf8Size
 
 /**
- * A publish in the outbox. With a [reply] it is a request.
+ * An outbox entry is one publish, with its attempts and its state. With a [reply] it is a request.
  *
- * @property expiresAt in unix milliseconds by the device's clock.
+ * @property expiresAt the time from which no attempt starts, in unix milliseconds by the device's clock.
  * @property reply the subject of the reply.
- * @param replyMs for how long the request waits for its reply, once it is sent.
+ * @param replyMs how long the request waits for its reply once it has been sent.
  */
 internal class OutboxEntry(
     op: Op,
@@ -25,35 +25,38 @@ internal class OutboxEntry(
     var pending = Pending(op, reply?.let { RequestState.Queued })
         private set
 
-    /** The request is sent, and waits for its reply until then: unix milliseconds by the device's clock. */
+    /**
+     * If this is set, the request has been sent, and waits for its reply until this time, in unix milliseconds by the
+     * device's clock.
+     */
     var until: Long? = null
         private set
 
-    /** In the store. Ids sort in the order of the calls. */
+    /** This id is part of the names of the entry's items. Ids sort in the order of the calls. */
     lateinit var id: String
 
     /**
-     * The times of the first and the last attempt that may have been written, in unix milliseconds by the cluster's
-     * clock. A first of 0 is unknown, and then the last is by the device's clock.
+     * These are the send times of the first and the last attempt that may have been written, in unix milliseconds by
+     * the cluster's clock. If the first is 0, it is unknown, and the last is by the device's clock.
      */
     var tried: Pair<Long, Long>? = null
         private set
 
-    /** Not null: it is never sent again. */
+    /** If this is set, the publish was refused and is never sent again. */
     var refusal: Refused? = null
         private set
 
     val size = pending.op.toString().utf8Size()
-    val done = CompletableDeferred<Any>() // gets an Acked, or the reply to a request
+    val done = CompletableDeferred<Any>() // It completes with an Acked, or with the reply to a request.
     var hasCaller = false
-    var isDelivering = false // its reply is on the way to the app
-    var isDelivered = false // nothing can keep its reply from the app any more
+    var isDelivering = false // The reply is on its way to the app.
+    var isDelivered = false // The app is certain to receive the reply.
     var isStored = false
-    var mayBeStored = false // a write that throws may have taken effect
-    var isOutdated = false // the store has an attempt that was taken back
-    var waitsForResume = false // it was published during a pause
-    var isOwn = false // it was published through this client, not found in the store
-    var isSent = false // an attempt waits for its answer
+    var mayBeStored = false // A write was started, and may have taken effect even if it threw.
+    var isOutdated = false // The stored entry still lists an attempt that was undone.
+    var waitsForResume = false // The publish was made while the client was paused.
+    var isOwn = false // The publish was made through this client, and not loaded from the store.
+    var isSent = false // An attempt has been sent, and its answer is outstanding.
     private var triedBefore: Pair<Long, Long>? = null
 
     val isExpired: Boolean get() = expiresAt != null && System.currentTimeMillis() >= expiresAt
@@ -62,12 +65,12 @@ internal class OutboxEntry(
 
     val awaitsReply: Boolean get() = until != null && refusal == null && !isDelivering
 
-    /** The store has it as sent, so it no longer holds up its subject. */
+    /** The request is stored as sent, so it no longer blocks later publishes to its subject. */
     val isStoredAsSent: Boolean get() = pending.state == RequestState.Sent
 
     val mustStoreAsSent: Boolean get() = until != null && refusal == null && !isStoredAsSent
 
-    /** Returns whether the time for its reply is over at a time of the device. */
+    /** Returns whether the deadline for the reply has passed at [time], which is by the device's clock. */
     fun isLateAt(time: Long): Boolean = time >= (until ?: Long.MAX_VALUE)
 
     fun awaitReply() {
@@ -78,7 +81,10 @@ internal class OutboxEntry(
         pending = Pending(pending.op, RequestState.Sent)
     }
 
-    /** Returns the text for the store. It is padded, so that a full store can still note an attempt or a refusal. */
+    /**
+     * Returns the text to store. It is padded with spaces, so that an attempt or a refusal can be recorded without
+     * growing the item in a full store.
+     */
     fun text(hasMessage: Boolean): String {
         val notes = author.json.with("tried" to tried?.toList(), "expires" to expiresAt, "code" to refusal?.code)
             .with("message" to refusal?.message?.takeIf { hasMessage })
@@ -86,15 +92,16 @@ internal class OutboxEntry(
         return all.with("op" to pending.op).toString() + " ".repeat(maxOf(0, NOTES_LENGTH - "$notes".length))
     }
 
-    /** A request that may have been written does not end here: its reply may come. */
+    /** Marks the publish as refused. A request that may have been written waits for its reply instead. */
     fun refuse(code: String, message: String) {
         val reportedCode = if (mayBeWritten) "uncertain" else code
         val mayBeAnswered = reply != null && until == null && reportedCode == "uncertain"
         if (mayBeAnswered) awaitReply() else refusal = Refused(pending, reportedCode, message)
-        if (code == "uncertain") tried = null // a repeat that named these attempts would be refused too
+        // The node cannot check these attempts, so it would also refuse a retry that lists them.
+        if (code == "uncertain") tried = null
     }
 
-    /** If this publish repeats the [refused] one, the node must look for the attempts of that. */
+    /** Copies the attempts of a [refused] entry that this one retries, so that the node checks them for a duplicate. */
     fun inheritAttempts(refused: OutboxEntry) {
         if (refused.pending.mid == pending.mid && refused.pending.subject == pending.subject) tried = refused.tried
     }
@@ -103,10 +110,11 @@ internal class OutboxEntry(
         TidewireException(code, message, pending.mid, cause).also { it.publish = pending }
 
     /**
-     * Notes an attempt and returns its op; null if the node could not tell it from a new publish.
+     * Records an attempt and returns the op to send. Returns null if the node might not recognise the retry, and so
+     * could write a duplicate.
      *
-     * [skew] is null for a node of a release that does not search Kafka for earlier attempts. It remembers ids only for
-     * a short time.
+     * [skew] is how far the cluster's clock is ahead of the device's. It is null for a node before 0.4.0, which
+     * remembers message ids only briefly and does not search Kafka for earlier attempts.
      */
     fun attempt(now: Long, skew: Long?): Op? {
         triedBefore = tried
@@ -120,7 +128,7 @@ internal class OutboxEntry(
         return pending.op.with("sent" to sent, "tried" to triedBefore?.toList())
     }
 
-    /** The latest attempt has written nothing. */
+    /** Removes the latest attempt from [tried], because it is known to have written nothing. */
     fun undoAttempt() {
         tried = triedBefore
     }
@@ -128,7 +136,7 @@ internal class OutboxEntry(
     companion object {
         private const val NOTES_LENGTH = 192
 
-        /** Reads what [text] has returned. Returns null if it is broken. */
+        /** Parses the result of [text]. Returns null if it is corrupt. */
         fun parse(text: String): OutboxEntry? = runCatching {
             val stored = Json.parseToJsonElement(text).jsonObject
             val op = stored.getValue("op").jsonObject

@@ -4,17 +4,19 @@ import kotlin.time.Duration.Companion.seconds
 import kotlin.time.TimeMark
 import kotlin.time.TimeSource
 
-/** Reads all publishes of a store or none, so that none overtakes another. Only a damaged entry is passed over. */
+/** Reads all outbox items of a store or none, so that publishes keep their order. Only a damaged item is skipped. */
 internal class OutboxReader {
     private val failingSince = HashMap<String, TimeMark>()
 
     /**
-     * Returns the texts by their names. That of an entry which keeps failing although the store [works] is empty, so
-     * it counts as broken. On a locked phone nothing works.
+     * Returns the texts by item name. If an item keeps failing although the store [works], its text is empty, so that
+     * it counts as corrupt. On a locked phone the whole store fails, and then this function throws.
      */
     fun read(store: Store, works: () -> Boolean): Map<String, String?> {
         val results = retryOnce { store.outboxItemNames() }.associateWith { name ->
-            runCatching { retryOnce { store.read(name) } }.onSuccess { failingSince -= name }.recoverCatching { failure ->
+            runCatching {
+                retryOnce { store.read(name) }
+            }.onSuccess { failingSince -= name }.recoverCatching { failure ->
                 if (!works()) throw failure
                 val since = failingSince.getOrPut(name) { TimeSource.Monotonic.markNow() }
                 if (since.elapsedNow() < UNREADABLE_TIMEOUT) throw failure

@@ -6,18 +6,26 @@ internal const val WAITING = "out-"
 internal const val SENT = "wait-"
 internal const val REFUSED = "back-"
 
-/** How the names of a letter's entries begin. If there are several, the last one counts. */
+/**
+ * The name of an entry's item starts with one of these prefixes. If an entry has several items, the later prefix wins.
+ */
 internal val OUTBOX_PREFIXES = listOf(WAITING, SENT, REFUSED)
 
 internal fun Store.outboxItemNames(): List<String> = names().filter { name -> OUTBOX_PREFIXES.any(name::startsWith) }
 
-/** Returns whose publishes a store without [META] has: it may have been emptied just before one was written. */
+/**
+ * Returns the author of the stored publishes. A store can have publishes but no [META] if it was wiped just before one
+ * was written.
+ */
 internal fun Store.findAuthor(reader: OutboxReader): Identity? {
     val texts = reader.read(this) { true }.values.filterNotNull()
     return texts.firstNotNullOfOrNull { text -> OutboxEntry.parse(text)?.author?.takeIf { it.isKnown } }
 }
 
-/** Clears a store whose owner is unknown. Its publishes get names under which nobody sends or sees them. */
+/**
+ * Handles a store whose owner item is corrupt. It deletes the lists, and renames the publishes to `unowned-*`, where no
+ * client sends or shows them.
+ */
 internal fun Store.quarantine() {
     names().filter { it.startsWith(LIST) }.forEach(::delete)
     for (name in outboxItemNames()) {
@@ -28,17 +36,17 @@ internal fun Store.quarantine() {
 }
 
 /**
- * The outbox's entries in the store. A letter's entry has its id after one of the [PREFIXES]. A request that is sent
- * moves to [SENT], which earlier releases do not send. The outbox makes one call at a time.
+ * Persists outbox entries. The name of an entry's item is one of the [OUTBOX_PREFIXES] followed by the entry's id. A
+ * request that has been sent moves to [SENT], which earlier releases ignore. The outbox makes one call at a time.
  */
 internal class OutboxStore(private val userStore: UserStore, private val report: (TidewireException) -> Unit) {
-    private val pendingDeletes = LinkedHashSet<String>() // entries to delete, in this order
+    private val pendingDeletes = LinkedHashSet<String>() // These items must be deleted, in this order.
     private val reader = OutboxReader()
-    private var number = 0L // of the last id
+    private var number = 0L // This is the sequence number in the newest id.
 
     val hasNoPendingDeletes: Boolean get() = pendingDeletes.isEmpty()
 
-    /** Returns all letters, oldest first. */
+    /** Returns all stored entries, the oldest first. */
     suspend fun load(): Result<List<OutboxEntry>> = userStore.read {
         reader.read(store) { store.read(META) != null }
     }.await().map { texts -> parse(texts.orEmpty()) }
@@ -73,7 +81,7 @@ internal class OutboxStore(private val userStore: UserStore, private val report:
         if (entry.mustStoreAsSent) return move(SENT, entry).onSuccess { entry.markStoredAsSent() }
         val place = if (entry.isStoredAsSent) SENT else WAITING
         if (entry.refusal == null) return write(place, entry)
-        // A full store has no room for a second entry, but the first has room for the code.
+        // A full store has no space for a second item, but the padding of the first has space for the error code.
         return move(REFUSED, entry).takeIf { it.isSuccess } ?: move(place, entry)
     }
 
@@ -89,16 +97,18 @@ internal class OutboxStore(private val userStore: UserStore, private val report:
         }.await().onSuccess { entry.isStored = true }
     }
 
-    /** Deletes a letter now. After a failure it is unknown whether the store has it. */
+    /** Deletes an entry now. After a failure it is unknown whether the entry is still stored. */
     suspend fun delete(entry: OutboxEntry): Result<Unit?> {
         val names = items(entry)
-        return userStore.read { names.forEach { store.deleteOrVerify(it) } }.await().onFailure { entry.isStored = false }
+        return userStore.read { names.forEach { store.deleteOrVerify(it) } }.await()
+            .onFailure { entry.isStored = false }
     }
 
-    /** Deletes a waiting letter although the store is locked. */
-    suspend fun removeForeign(entry: OutboxEntry): Boolean = userStore.despiteLock { deleteOrVerify(WAITING + entry.id) }.await().isSuccess
+    /** Deletes a waiting entry even though the store is locked. */
+    suspend fun removeForeign(entry: OutboxEntry): Boolean =
+        userStore.despiteLock { deleteOrVerify(WAITING + entry.id) }.await().isSuccess
 
-    /** Leaves the deletion of a letter to [tidy]. */
+    /** Schedules an entry for deletion by [flushDeletes]. */
     fun discard(entry: OutboxEntry) {
         pendingDeletes += items(entry)
     }
@@ -113,11 +123,13 @@ internal class OutboxStore(private val userStore: UserStore, private val report:
     private fun items(entry: OutboxEntry): List<String> =
         waitingItems(entry) + listOfNotNull(entry.refusal?.let { REFUSED + entry.id })
 
-    /** Returns the entries in which a letter may be waiting. A write that has failed may have taken effect. */
+    /** Returns the items in which an entry may be stored as waiting. A failed write may have created one. */
     private fun waitingItems(entry: OutboxEntry): List<String> =
         listOfNotNull(WAITING + entry.id, (SENT + entry.id).takeIf { entry.until != null || entry.isStoredAsSent })
 
-    /** A call that throws may have taken effect. */
+    /**
+     * Deletes an item. A call that throws may have taken effect, so it counts as failed only if the item still exists.
+     */
     private fun Store.deleteOrVerify(name: String) {
         runCatching { retryOnce { delete(name) } }.onFailure { if (read(name) != null) throw it }
     }

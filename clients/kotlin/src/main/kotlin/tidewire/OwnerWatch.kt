@@ -5,7 +5,7 @@ import kotlinx.coroutines.delay
 import kotlinx.coroutines.ensureActive
 import kotlinx.coroutines.launch
 
-/** Asks for tokens while the store is locked, to notice that its owner is back. */
+/** Polls the token function while the store is locked, to notice when its owner logs in again. */
 internal class OwnerWatch(private val links: Links, private val userStore: UserStore) : Rider {
     private val login = links.settings.login
     private var asking: Job? = null

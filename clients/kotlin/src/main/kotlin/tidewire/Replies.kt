@@ -6,14 +6,17 @@ import kotlinx.coroutines.delay
 import kotlinx.coroutines.launch
 
 /**
- * Looks for the replies to requests, and gives them to callers and listeners. A reply is state, so it does not matter
- * when or on which node a watch begins. A request stays in the outbox until its receiver calls [Outbox.finish].
+ * Subscribes to the subjects at which replies will appear. A reply is the current state of its key, so a subscription
+ * (a watch) finds it no matter when or on which node it begins. A request stays in the outbox until the receiver of its
+ * reply calls [Outbox.finish].
  */
 internal class Replies(private val links: Links, private val userStore: UserStore, private val outbox: Outbox) {
     private val listeners = LinkedHashSet<SendChannel<Pair<OutboxEntry, Reply>>>()
-    private val watches = LinkedHashMap<OutboxEntry, Watch?>() // the request that has waited longest is first
+    private val watches = LinkedHashMap<OutboxEntry, Watch?>() // The request that has waited longest comes first.
     private var check: Pair<OutboxEntry, Watch>? = null
-    private var areReadable = false // a watch has been live, and none was refused since
+
+    // This user may read replies: a watch has become live, and none has been refused since.
+    private var areReadable = false
     private var timer: Job? = null
 
     fun listen(inbox: SendChannel<Pair<OutboxEntry, Reply>>) {
@@ -21,14 +24,14 @@ internal class Replies(private val links: Links, private val userStore: UserStor
         updateWatches()
     }
 
-    /** What a listener has not taken is looked for again. */
+    /** Removes a listener. The replies that it has not taken are watched for again. */
     fun leave(inbox: SendChannel<Pair<OutboxEntry, Reply>>) {
         listeners -= inbox
         for (request in outbox.visible) if (!request.hasCaller) request.isDelivering = false
         updateWatches()
     }
 
-    /** The caller was cancelled, so listeners get the reply. */
+    /** Passes a request whose caller was cancelled on to the listeners. */
     fun orphan(request: OutboxEntry) {
         request.hasCaller = false
         request.isDelivered = false
@@ -36,7 +39,10 @@ internal class Replies(private val links: Links, private val userStore: UserStor
         updateWatches()
     }
 
-    /** Returns whether a listener may still hear of a request. */
+    /**
+     * Marks a reply as delivered. Returns false if the listener must not get it, because the outbox is closed or
+     * locked.
+     */
     fun markDelivered(request: OutboxEntry): Boolean {
         if (outbox.isOpen) request.isDelivered = true
         return outbox.isOpen
@@ -46,11 +52,14 @@ internal class Replies(private val links: Links, private val userStore: UserStor
         for (inbox in listeners) inbox.trySend(request to Reply(request.pending, message, error))
     }
 
-    /** Returns whether a request has waited so long for a listener that it only takes room. */
+    /** Returns whether a request is a week past its deadline with nobody listening, so that it only takes up space. */
     fun isAbandoned(request: OutboxEntry): Boolean =
         request.awaitsReply && !isAwaited(request) && request.isLateAt(System.currentTimeMillis() - ABANDONED_MS)
 
-    /** Returns whether a publish may be sent. If not, its reply could be unreadable, and that is being found out. */
+    /**
+     * Returns whether a publish may be sent now. A request must wait until a check has shown that the user may read
+     * replies, and this call starts that check.
+     */
     fun allow(entry: OutboxEntry): Boolean {
         if (entry.reply == null || areReadable) return true
         if (check == null) check = entry to watch(entry) {}
@@ -67,7 +76,7 @@ internal class Replies(private val links: Links, private val userStore: UserStor
         listeners.forEach { it.close() }
     }
 
-    /** Ends the watches whose turn is over, and begins those that are due. */
+    /** Rotates the limited number of watches among the requests that wait for a reply. */
     fun updateWatches() {
         val all = outbox.visible
         check?.let { (request) -> if (request !in all || request.refusal != null || request.until != null) endCheck() }
@@ -82,7 +91,7 @@ internal class Replies(private val links: Links, private val userStore: UserStor
         }
         timer?.cancel()
         if (watches.isEmpty()) return
-        // Timers stand still while the device sleeps, so none is trusted for long.
+        // Timers do not run while the device sleeps, so the wait is capped.
         val waitMs = watches.keys.mapNotNull { it.until?.minus(now) }.filter { it > 0 }.fold(ROTATE_MS, ::minOf)
         timer = links.settings.scope.launch {
             delay(waitMs)
@@ -138,8 +147,8 @@ internal class Replies(private val links: Links, private val userStore: UserStor
     }
 
     private companion object {
-        const val MAX_WATCHES = 64 // a session has a limit, and the app needs subscriptions too
-        const val ROTATE_MS = 5000L // for how long a watch keeps its place while others wait
+        const val MAX_WATCHES = 64 // A node limits the subscriptions of a session, and the app needs some too.
+        const val ROTATE_MS = 5000L // A live watch gives way to waiting requests after this time.
         const val ABANDONED_MS = 7 * 86_400_000L
     }
 }

@@ -1,11 +1,12 @@
 package tidewire
 
 /**
- * Sends the letters of the outbox.
+ * Sends the entries of the outbox.
  *
- * 1. The time of each attempt is stored before it is made: the node looks for repeats there.
- * 2. Only the first publish of each subject is under way.
- * 3. A publish is sent only under its author, and a missing or bad token never empties a stored outbox.
+ * 1. The time of each attempt is stored before the attempt is made. The node needs these times to search Kafka for a
+ *    duplicate.
+ * 2. Only the first publish of each subject is in flight.
+ * 3. A publish is sent only in its author's name, and a stored publish is never dropped for a missing or bad token.
  */
 internal class Sender(
     private val links: Links,
@@ -14,9 +15,9 @@ internal class Sender(
     private val outbox: Outbox,
 ) : Rider {
     private val settings = links.settings
-    private val started = HashSet<OutboxEntry>() // on the current connection
+    private val started = HashSet<OutboxEntry>() // Sending has started for these entries on the current connection.
 
-    /** The letters that are due have changed. */
+    /** Is called when the sendable entries have changed. */
     fun wake() {
         val sendable = outbox.sendable
         if (sendable.isEmpty()) {
@@ -43,7 +44,7 @@ internal class Sender(
         val most = connection.maxFrameBytes - ENVELOPE
         if (entry.size > most) return outbox.refuse(entry, "too_large", "a publish may have $most bytes")
         if (!outbox.replies.allow(entry)) {
-            started -= entry // the end of the check wakes the sender
+            started -= entry // The sender is woken again when the permission check ends.
             return
         }
         val op = entry.attempt(System.currentTimeMillis(), connection.skew)
@@ -57,7 +58,10 @@ internal class Sender(
         connection.ask(op) { if (it.kind == "acked") acked(entry, it) else failed(connection, entry, it) }
     }
 
-    /** Returns whether an attempt may start now, and otherwise sees to what becomes of the letter. */
+    /**
+     * Returns whether an attempt may start now. If the entry has expired or its author is not logged in, this also
+     * handles that.
+     */
     private fun maySend(connection: Connection, entry: OutboxEntry): Boolean {
         if (connection != links.first.ready || entry !in started || entry.refusal != null) return false
         if (entry.until != null) return false
@@ -74,7 +78,7 @@ internal class Sender(
         return false
     }
 
-    /** The store learns it too, or the next process would take the publish for uncertain. */
+    /** Undoes the attempt in the store too, or the next process would consider the publish uncertain. */
     private fun undoAttempt(entry: OutboxEntry) {
         entry.undoAttempt()
         entry.isOutdated = true
@@ -116,8 +120,9 @@ internal class Sender(
         started.clear()
         for (entry in sent) entry.isSent = false
         val largest = sent.maxByOrNull { it.size } ?: return
-        outbox.repairSoon() // they may have expired while they waited for their answers
-        // A proxy may have a lower limit than the node. That publish would block the others for ever.
+        outbox.repairSoon() // The entries may have expired while they waited for their answers.
+        // A proxy may have a lower frame limit than the node. Unless it is refused, the oversized publish would close
+        // every new connection and block the others.
         if (closeCode == 1009 || closeCode == 1007) {
             largest.undoAttempt()
             outbox.refuse(largest, "too_large", "the connection was closed with $closeCode for this publish")

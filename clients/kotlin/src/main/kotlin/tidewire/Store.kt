@@ -1,11 +1,11 @@
 package tidewire
 
 /**
- * Texts that outlive the process, for one user of one cluster. One client uses it at a time, one call after the other,
- * on a thread that may block.
+ * A persistent key-value store for one user of one cluster. Only one client uses it at a time. The client makes one
+ * call at a time, on a thread that may block.
  *
- * Names consist of letters, digits and `-`. A store may drop texts whose names begin with `list-`, and no others.
- * If it is full it had better throw: the client then gives up the lists that are worth least.
+ * Names consist of letters, digits and `-`. A store may evict texts whose names begin with `list-`, and no others. A
+ * full store should throw instead: the client then evicts the lists that it needs least.
  */
 public interface Store {
     public fun names(): List<String>
@@ -13,7 +13,7 @@ public interface Store {
     /** Returns null if there is no such text. */
     public fun read(name: String): String?
 
-    /** Replaces all of a text or nothing, and returns when it would survive a crash. */
+    /** Replaces a text atomically, and returns once the write would survive a crash. */
     public fun write(name: String, text: String)
 
     public fun delete(name: String)

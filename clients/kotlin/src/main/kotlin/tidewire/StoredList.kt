@@ -8,36 +8,39 @@ import java.util.UUID
 internal const val LIST = "list-"
 private const val HASH_LENGTH = 32
 
-/** The name of a list's lowest layer. Those of its other entries begin with it. */
+/** This is the name of a list's base layer. The names of its other items begin with it. */
 internal val Query.storedName: String
     get() = LIST + "${jsonOf(listOf(subject, filter, order.wire, limit))}".encodeUtf8().sha256().hex().take(HASH_LENGTH)
 
-/** Returns the [storedName] of the list to which an entry belongs. */
+/** Returns the [storedName] of the list to which an item belongs. */
 internal fun listOfItem(name: String): String = name.take(LIST.length + HASH_LENGTH)
 
-/** A list at one moment. Rows and vector belong together, so it is right however old it is. */
+/** Holds a list's rows together with their vector, so the client can resume from it however old it is. */
 internal class StoredList(val records: Map<String, Message>, val at: Cursor, val next: String?, val asOf: Long)
 
 /**
- * A list in the store: a stack of entries, of which the lowest has all rows and each other one what has changed since.
+ * Stores one list as a stack of layers, like a log-structured merge tree. The base layer holds all rows, and each
+ * further layer holds the changes since the one below.
  *
- * 1. Each layer has its vector and names the one below. So whatever is lost or left over, what fits together is right.
- * 2. A new layer swallows those that are not larger by a power of two. So a change is written about log(rows) times.
+ * 1. Each layer has its own vector and names the layer below. A reader stops at the first one that is missing or does
+ *    not match, and still has a consistent list.
+ * 2. A new layer is merged with the layers below it until the next one's size reaches a higher power of two. So a
+ *    change is written about log2(rows) times.
  *
- * Only jobs of the [Shelf] use it.
+ * It is only used within jobs of the [UserStore].
  */
 internal class Layers(private val name: String) {
-    /** The lowest layer keeps no [subjects], because to replace it is to write all rows. */
+    /** The base layer does not track its [subjects], because replacing it writes all rows anyway. */
     private class Layer(val id: String, val size: Int, val subjects: Set<String>)
 
     private val stack = ArrayList<Layer>()
-    private var unsaved = HashSet<String>() // the subjects in which the list differs from the stack
+    private var unsaved = HashSet<String>() // The list differs from the stored layers in these subjects.
 
-    /** The id of the last layer that was read or written. */
+    /** This is the id of the last layer that was read or written. */
     var lastId: String? = null
         private set
 
-    /** Throws if the store does. A broken list is no list. */
+    /** Returns null if the base layer is missing or corrupt. Throws if the store does. */
     fun read(store: Store): StoredList? {
         val records = LinkedHashMap<String, Message>()
         var list: StoredList? = null
@@ -47,7 +50,7 @@ internal class Layers(private val name: String) {
         }
     }
 
-    /** Changes nothing if it throws. */
+    /** Applies a layer to [records]. If it throws, nothing has changed. */
     private fun push(lines: List<String>, records: MutableMap<String, Message>): StoredList {
         val head = parseOp(lines[0])
         check(head.number("count") == lines.size - 1L && head.text("below") == lastId)
@@ -55,7 +58,7 @@ internal class Layers(private val name: String) {
         val gone = head["gone"]?.jsonArray.orEmpty().map { it.jsonPrimitive.content }.toSet()
         val asOf = checkNotNull(head.number("asOf"))
         val list = StoredList(records, Cursor.of(head.getValue("at")), head.text("next"), asOf)
-        val id = head.text("id") ?: lines[0].encodeUtf8().sha256().hex() // the first format has no ids
+        val id = head.text("id") ?: lines[0].encodeUtf8().sha256().hex() // Format 1 has no ids.
         records -= gone
         records += rows
         stack += Layer(id, rows.size + gone.size, if (stack.isEmpty()) emptySet() else rows.keys + gone)
@@ -64,10 +67,10 @@ internal class Layers(private val name: String) {
     }
 
     /**
-     * Saves [list] with one call of [write], which may throw. Returns the [entries] that are needless now.
+     * Saves [list] with one call of [write], which may throw. Returns those of the [items] that are now obsolete.
      *
-     * @param changed the subjects that have changed since the last call. Null: any may have.
-     * @param entries the layers that the store still has.
+     * @param changed the subjects that have changed since the last call, or null if any may have.
+     * @param items the names of the list's layers that the store still has.
      */
     fun save(
         list: StoredList,

@@ -10,7 +10,7 @@ import kotlinx.coroutines.sync.withLock
 import kotlinx.coroutines.withContext
 import kotlinx.coroutines.withTimeoutOrNull
 
-/** The entry that names a store's format and its owner. */
+/** The item with this name holds the store's format and its owner. */
 internal const val META = "meta"
 internal const val FORMAT = 2
 
@@ -20,14 +20,15 @@ internal fun lockedError(): TidewireException = TidewireException(
 )
 
 /**
- * The only way to the store, which belongs to one user.
+ * Serializes all access to the app's [Store], and keeps other users out of it.
  *
- * 1. Jobs run in their order, also if nobody waits for them. Without a store their result is null.
- * 2. No job runs before [META] was read, while another user is logged in, or if the user has changed meanwhile.
- * 3. No job writes before [META] names the owner.
+ * 1. Jobs run in the order in which they were queued, even if nobody awaits them. Without a store their result is null.
+ * 2. A job runs only after [META] has been read. It fails if the store is locked, which means that the current user is
+ *    not the owner, or if the user has changed since the job was queued.
+ * 3. A write job runs only after [META] names the owner.
  *
- * @param changed is called when the user has changed or the lock has flipped.
- * @param vanished is called when the store may have lost its entries.
+ * @param changed is called when the user has changed, or the store was locked or unlocked.
+ * @param onPossibleLoss is called when the store may have been wiped.
  */
 internal class UserStore(
     store: Store?,
@@ -36,36 +37,36 @@ internal class UserStore(
     private val onPossibleLoss: () -> Unit,
 ) {
     private val listCache = store?.let(::ListCache)
-    private val mutex = Mutex() // it is fair
+    private val mutex = Mutex() // The mutex is fair, so jobs keep their order.
     private val reader = OutboxReader()
     private var firstToken: Job? = null
-    private var storedOwner: Identity? = null // by META
+    private var storedOwner: Identity? = null // META names this owner.
 
     val exists: Boolean = store != null
 
-    /** The first user who was seen, unless the store names one. */
+    /** The owner is the user whom the store names, or else the first user whom this client has seen. */
     var owner: Identity = Identity()
         private set
 
-    /** It is known whom the store names. */
+    /** The owner has been read from the store. */
     var isRead: Boolean = false
         private set
 
     var isLocked: Boolean = false
         private set
 
-    /** Counts the calls of [changed]. */
+    /** This counter rises with each call of [changed]. */
     var userGeneration: Int = 0
         private set
 
-    /** The store does not say yet all that is known of its owner. */
+    /** [META] must be written, because it lacks something that is known about the owner. */
     val isUnclaimed: Boolean get() = exists && storedOwner != owner
 
-    /** Compares the owner with the user who is logged in. */
+    /** Compares the owner with the current user, and locks or unlocks the store. */
     fun checkOwner(isOtherUser: Boolean) {
         val identity = settings.login.identity
         val isOwner = owner.matches(identity)
-        // What a node has said of the owner is only added to with a node's word.
+        // Once a node has named the owner, only an identity that a node has confirmed may update it.
         if (isOwner && (owner.user == null || identity.user != null)) owner += identity
         val wasLocked = isLocked
         isLocked = isRead && !isOwner
@@ -86,13 +87,17 @@ internal class UserStore(
         blocking { listCache.job() }
     }
 
-    /** The one exception to the lock: it takes out what this client should not have put in. */
-    fun despiteLock(job: Store.() -> Unit): Deferred<Result<Unit?>> = enqueue { listCache, _ -> blocking { listCache.store.job() } }
+    /** Runs a job even if the store is locked. It serves only to delete what this client should not have written. */
+    fun despiteLock(job: Store.() -> Unit): Deferred<Result<Unit?>> =
+        enqueue { listCache, _ -> blocking { listCache.store.job() } }
 
-    /** Deletes everything. A kill in between leaves no publish without its owner or its refusal. */
+    /**
+     * Deletes all items. The order ensures that a kill in between leaves no publish without its owner, and turns no
+     * refused publish back into a waiting one.
+     */
     fun erase(): Deferred<Result<Unit?>> = enqueue(isErasing = true) { listCache, check ->
         check()
-        // The next client may have the store by now.
+        // Another user's client may have claimed the store by now.
         val meta = blocking { retryOnce { listCache.store.read(META) } }?.let(::parseMeta)
         if (meta != null && !owner.matches(Identity(meta))) throw lockedError()
         blocking {
@@ -103,7 +108,7 @@ internal class UserStore(
         }
     }
 
-    /** Returns when all earlier jobs have. */
+    /** Returns when all earlier jobs have finished. */
     suspend fun awaitIdle(): Unit = mutex.withLock {}
 
     private fun <T> enqueue(
@@ -149,7 +154,7 @@ internal class UserStore(
             val known = owner
             blocking { listCache.writeWithEviction(META, known.json.with("format" to FORMAT).toString()) }
             storedOwner = known
-            onPossibleLoss() // it may have just now, and the new entry would hide that
+            onPossibleLoss() // The store may have been wiped just before this write, which would hide the wipe.
         }
     }
 
@@ -161,5 +166,5 @@ internal class UserStore(
     }
 }
 
-/** Tries once more at once, because a store may open a lost database again by itself. */
+/** Retries a call once without a delay, because a store may reopen a lost database connection by itself. */
 internal inline fun <T> retryOnce(call: () -> T): T = runCatching(call).getOrElse { call() }
