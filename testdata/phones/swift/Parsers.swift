@@ -34,14 +34,14 @@ struct Parsers: RandomNumberGenerator {
         try await Promises.loopsThatEndAtOnceLeaveNothing()
         try await Promises.anUnreadablePublishHidesNoOther()
         try await Promises.aRefusedConnectionReachesItsListeners()
-        try await Promises.rowsThatMayHaveBrokenTheScreenWait()
-        try await Promises.aStrangersPublishLeavesTheStore()
-        try await Promises.theOldestRefusalMakesRoom()
+        try await Promises.rowsAreWithheldAfterACrash()
+        try await Promises.anotherUsersPublishIsRemoved()
+        try await Promises.theOldestRefusalIsEvicted()
         try await Stores.aFullOutboxCanBeEmptied()
-        try Stores.searchesDoNotPushOutADailyList()
-        try await Promises.encryptedListsGoByTheirLastUse()
+        try Stores.searchesDoNotEvictADailyList()
+        try await Promises.encryptedListsAreEvictedByLastUse()
         try Stores.aNewNameOfTheOwnerHidesNoLoss()
-        try Stores.aVanishedStoreGetsItsOwnerBack()
+        try Stores.aWipedStoreGetsItsOwnerBack()
         var random = Parsers()
         for _ in 0..<1000 { try random.round() }
         for _ in 0..<1000 { try random.keyAndToken() }
@@ -77,12 +77,12 @@ struct Parsers: RandomNumberGenerator {
         var stored = Layer(id: "b", below: "a", list: list, gone: ["k31"]).encode(for: query)
         let read = try Layer.decode(stored, for: query)
         precondition(read?.list.rows.values.map(\.message) == [message] && read?.list.at == at, frame)
-        precondition(Card(stored: stored)?.query == query, frame)
+        precondition(ListUsage(stored: stored)?.query == query, frame)
 
         for _ in 0..<8 {  // only a crash fails
             stored[below(stored.count)] = Array(#""\{}[],:-9"#.utf8)[below(10)]
             let damaged = stored.prefix(below(2 * stored.count))
-            _ = Card(stored: damaged)?.value(isOpen: true)
+            _ = ListUsage(stored: damaged)?.evictionScore(isOpen: true)
             for (_, row) in (try? Layer.decode(damaged, for: query))?.list.rows ?? [:] {
                 _ = (row.message.value, row.message.headers)
             }

@@ -67,14 +67,14 @@ enum Promises {
         await client.close()
     }
 
-    static func rowsThatMayHaveBrokenTheScreenWait() async throws {
+    static func rowsAreWithheldAfterACrash() async throws {
         let store = MemoryStore()
         let row = Row(try Message(frame: #"{"subject":"/t/1","pos":[0,1,1],"ts":1,"data":1}"#))
-        try Catalog(store).save(Stores.list([row.key: row]), changed: nil, of: Stores.query(), by: UUID())
+        try ListCache(store).save(Stores.list([row.key: row]), changed: nil, of: Stores.query(), by: UUID())
         // A client that is offline shows held rows in its second snapshot.
         for (survives, expected) in [(false, [1]), (true, [0, 1]), (true, [1])] {
             let client = try paused(store: store)
-            let feed = Feed(client.parts.links, client.parts.shelf, Stores.query())
+            let feed = Feed(client.parts.links, client.parts.userStore, Stores.query())
             var counts: [Int] = []
             var atCrash: [String: Data] = [:]
             await withCheckedContinuation { shown in
@@ -95,10 +95,10 @@ enum Promises {
     }
 
     /// Ben publishes into Anna's store before a node has said whom his token names. That was later written as Anna's.
-    static func aStrangersPublishLeavesTheStore() async throws {
+    static func anotherUsersPublishIsRemoved() async throws {
         let store = MemoryStore()
         store.entries["out-000000000001-a"] = Data(#"{"op":{"op":"pub","subject":"/chat","mid":"a"}}"#.utf8)
-        try Vault(store).claim(for: Identity(user: "anna"))
+        try OutboxStore(store).claim(for: Identity(user: "anna"))
         let before = store.entries
         let client = try Tidewire(["ws://127.0.0.1/ws"], store: store, transport: NoNetwork()) { "opaque" }
         client.parts.links.pause()
@@ -112,7 +112,7 @@ enum Promises {
     }
 
     /// An app's own store may pass its calls on to a `FileStore`, and rely on that to make room.
-    static func encryptedListsGoByTheirLastUse() throws {
+    static func encryptedListsAreEvictedByLastUse() throws {
         let files = FileManager.default
         let folder = files.temporaryDirectory.appendingPathComponent(UUID().uuidString)
         defer { try? files.removeItem(at: folder) }
@@ -128,12 +128,12 @@ enum Promises {
     }
 
     /// Released apps never dismiss.
-    static func theOldestRefusalMakesRoom() async throws {
+    static func theOldestRefusalIsEvicted() async throws {
         let (errors, out) = AsyncStream.makeStream(of: TidewireError.self)
-        let refusals = Refusals(Shelf(nil) { out.yield($0) })
+        let refusals = Refusals(UserStore(nil) { out.yield($0) })
         for number in 0...1000 {
             let entry = #"{"op":{"subject":"/t","mid":"\#(number)","text":"note"},"code":"forbidden"}"#
-            refusals.add(try Letter(stored: Data(entry.utf8), key: Letter.Key(number: number)))
+            refusals.add(try OutboxEntry(stored: Data(entry.utf8), key: OutboxEntry.Key(number: number)))
         }
         out.finish()
         var dropped: [TidewireError] = []

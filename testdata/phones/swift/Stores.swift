@@ -49,7 +49,7 @@ enum Stores {
     static func layersAreAlwaysRight(in order: Order, random: inout Parsers) throws {
         let store = MemoryStore()
         let query = query(order: order)
-        let catalog = Catalog(store)
+        let listCache = ListCache(store)
         let writer = UUID()
         var rows = Rows(order)
         var history: [String?: [String: Message]] = [:]
@@ -70,72 +70,72 @@ enum Stores {
                 if goodCalls < 0 { throw POSIXError(.EIO) }
             }
             let now = try list(rows.all, step: step)
-            let isSaved = (try? catalog.save(now, changed: rows.takeUnsaved(), of: query, by: writer)) != nil
+            let isSaved = (try? listCache.save(now, changed: rows.takeUnsaved(), of: query, by: writer)) != nil
             store.fault = { _ in }
-            let loaded = try Stack.load(query, from: store)?.0
+            let loaded = try Layers.load(query, from: store)?.0
             precondition(loaded?.rows.mapValues(\.message) == history[loaded?.next], "wrong rows at step \(step)")
             precondition(!isSaved || loaded?.at == now.at, "an old list at step \(step)")
         }
     }
 
-    static func searchesDoNotPushOutADailyList() throws {
+    static func searchesDoNotEvictADailyList() throws {
         let store = MemoryStore()
         let daily = query(filter: "state=open")
-        for _ in 0..<2 { try Catalog(store).save(list(), changed: nil, of: daily, by: UUID()) }
+        for _ in 0..<2 { try ListCache(store).save(list(), changed: nil, of: daily, by: UUID()) }
         store.room = 4 * store.size
-        let catalog = Catalog(store)
+        let listCache = ListCache(store)
         for word in 0..<20 {
             let search = query(filter: "name^=\(word)")
-            try catalog.save(list(), changed: nil, of: search, by: UUID())
+            try listCache.save(list(), changed: nil, of: search, by: UUID())
             precondition(store.entries[search.name] != nil && store.entries[daily.name] != nil, "at search \(word)")
         }
     }
 
     /// A publish in a store without an owner would go to whoever comes next.
-    static func aVanishedStoreGetsItsOwnerBack() throws {
+    static func aWipedStoreGetsItsOwnerBack() throws {
         for call in 0..<2 {  // before the look at the owner, and between that and the write
             let store = MemoryStore()
-            let vault = Vault(store)
-            try vault.claim(for: Identity(user: "anna"))
-            try vault.save(Data(), as: Letter.Key(number: 1))
+            let outboxStore = OutboxStore(store)
+            try outboxStore.claim(for: Identity(user: "anna"))
+            try outboxStore.save(Data(), as: OutboxEntry.Key(number: 1))
             var calls = 0
             store.fault = { [unowned store] _ in
                 if calls == call { store.entries = [:] }
                 calls += 1
             }
-            try vault.save(Data(), as: Letter.Key(number: 2))
-            let meta = try Vault(store).readMeta()
+            try outboxStore.save(Data(), as: OutboxEntry.Key(number: 2))
+            let meta = try OutboxStore(store).readMeta()
             precondition(meta == .owned(Identity(user: "anna")) && store.entries.count == 3, "\(store.entries)")
         }
     }
 
     static func aNewNameOfTheOwnerHidesNoLoss() throws {
         let store = MemoryStore()
-        let vault = Vault(store)
-        try vault.save(Data(), as: Letter.Key(number: 1))
+        let outboxStore = OutboxStore(store)
+        try outboxStore.save(Data(), as: OutboxEntry.Key(number: 1))
         var calls = 0
         store.fault = { [unowned store] _ in
             if calls == 1 { store.entries = [:] }  // between the read of the owner and the write
             calls += 1
         }
-        try vault.claim(for: Identity(user: "anna"))
+        try outboxStore.claim(for: Identity(user: "anna"))
         precondition(store.entries.count == 2, "the store has \(store.entries)")
     }
 
     @Engine
     static func aFullOutboxCanBeEmptied() throws {
         let store = MemoryStore()
-        let vault = Vault(store)
+        let outboxStore = OutboxStore(store)
         let now = Date().milliseconds
-        let letter = try Letter(JSON(text: #"{"subject":"/t/1","mid":"a","text":"note"}"#), expires: now)
-        try vault.save(letter.stored, as: letter.key)
+        let entry = try OutboxEntry(JSON(text: #"{"subject":"/t/1","mid":"a","text":"note"}"#), expires: now)
+        try outboxStore.save(entry.stored, as: entry.key)
         store.room = store.size
-        _ = letter.attempt(now: now, skew: 0)
-        try vault.save(letter.stored, as: letter.key)
-        letter.refusal = letter.error(.forbidden, "not you")
-        try vault.handBack(letter.key, as: letter.stored, orAs: letter.storedBriefly)
-        let found = try Vault(store).loadLetters().entries.values.map {
-            try Letter(stored: $0, key: letter.key).refused
+        _ = entry.attempt(now: now, skew: 0)
+        try outboxStore.save(entry.stored, as: entry.key)
+        entry.refusal = entry.error(.forbidden, "not you")
+        try outboxStore.markRefused(entry.key, as: entry.stored, orAs: entry.storedWithoutMessage)
+        let found = try OutboxStore(store).loadEntries().items.values.map {
+            try OutboxEntry(stored: $0, key: entry.key).refused
         }
         precondition(found.count == 1 && found[0]?.code == .forbidden && found[0]?.value == .text("note"), "\(found)")
     }

@@ -30,7 +30,7 @@ final class Account {
     /// The latest token was missing, or named nobody.
     private(set) var isNobody = false
 
-    private let shelf: Shelf
+    private let userStore: UserStore
     private var current = Identity()
     private var first = Identity()  // gets a store that has no owner
     private var owner: Identity?  // nil until it is read
@@ -43,8 +43,8 @@ final class Account {
     private var alarm: Alarm?  // for the next look at the store or at the token
     private(set) var isClosed = false
 
-    init(_ settings: Settings, _ shelf: Shelf) {
-        self.shelf = shelf
+    init(_ settings: Settings, _ userStore: UserStore) {
+        self.userStore = userStore
         tokens = Tokens(settings.token)
         tokens.look = { [weak self] token in
             self?.isNobody = token == nil
@@ -55,7 +55,7 @@ final class Account {
     var isLocked: Bool { access == .denied(Self.otherUser) }
 
     func start() {
-        guard shelf.exists else { return decide() }
+        guard userStore.exists else { return decide() }
         readOwner()
         guard tokens.exist else { return }
         awaitsToken = true
@@ -70,7 +70,7 @@ final class Account {
     func close() {
         isClosed = true
         alarm?.cancel()
-        shelf.isOpen = false
+        userStore.isOpen = false
     }
 
     /// Runs a job as soon as the access is not ``Access/opening``.
@@ -96,7 +96,7 @@ final class Account {
     /// Deletes everything in the store, unless it is somebody else's.
     func wipe(then done: @escaping @Engine @Sendable (TidewireError?) -> Void) {
         guard !isLocked else { return done(Self.otherUser) }
-        shelf.run { [current] in
+        userStore.run { [current] in
             try $0.wipe(as: current)
         } then: {
             done($0.failure)
@@ -104,7 +104,7 @@ final class Account {
     }
 
     private func readOwner() {
-        shelf.run {
+        userStore.run {
             try $0.open()
         } then: { [self] result in
             guard !isClosed else { return }
@@ -112,9 +112,9 @@ final class Account {
             case .failure(let error):
                 obstacle = .failing(error)
                 alarm = after(backoff.next()) { self.readOwner() }
-            case .success(.newer): obstacle = .denied(Vault.newer)
+            case .success(.newer): obstacle = .denied(OutboxStore.newer)
             case .success(.broken):
-                shelf.report(Vault.broken)
+                userStore.report(OutboxStore.broken)
                 claim(for: first)
             case .success(.owned(let stored)) where !stored.isUnknown: owner = stored
             case .success: claim(for: first)
@@ -125,7 +125,7 @@ final class Account {
 
     private func claim(for identity: Identity) {
         owner = identity
-        if !identity.isUnknown { shelf.run { try $0.claim(for: identity) } }
+        if !identity.isUnknown { userStore.run { try $0.claim(for: identity) } }
     }
 
     private func see(_ seen: Identity) {
@@ -148,11 +148,11 @@ final class Account {
             if known != owner { claim(for: known) }
             access = !known.isSame(as: current) ? .denied(Self.otherUser) : awaitsToken ? .opening : .open
         } else {
-            access = !shelf.exists ? .open : awaitsToken ? .opening : obstacle
+            access = !userStore.exists ? .open : awaitsToken ? .opening : obstacle
         }
         guard access != before || isOtherUser else { return }
-        shelf.isOpen = access == .open
-        if case .denied(let error) = access { shelf.report(error) }
+        userStore.isOpen = access == .open
+        if case .denied(let error) = access { userStore.report(error) }
         if isLocked { waitForOwner() }
         changed(isOtherUser || before != .opening && isLocked != wasLocked)
         let jobs = waiting

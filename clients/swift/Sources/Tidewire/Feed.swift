@@ -5,13 +5,13 @@ import Foundation
 final class Feed: Subscriber {
     private static let showEvery: TimeInterval = 0.1
     private static let saveEvery: TimeInterval = 2
-    private static let borrowAfter: TimeInterval = 1
-    private static let holdAtMost: TimeInterval = 10
+    private static let fallbackAfter: TimeInterval = 1
+    private static let withholdAtMost: TimeInterval = 10
     private static let tokenGrace: TimeInterval = 5  // for the app to replace an expired token
 
     let query: Query
     let subscription: Subscription
-    let shelf: Shelf
+    let userStore: UserStore
     /// Each is called with every snapshot, and with nil at the end.
     var listeners: [UUID: (Snapshot?) -> Void] = [:]
     /// Is told when the user may not have the subject's records any more.
@@ -25,7 +25,7 @@ final class Feed: Subscriber {
     private(set) var isLive = false
 
     private let links: Links
-    private var copy: Copy
+    private var cache: CacheHandle
     private lazy var pager = Pager(self)
     private var asOf: Date?  // nil: it has no rows of its own
     private var start: Start? = Start()  // nil: it has been live
@@ -45,19 +45,19 @@ final class Feed: Subscriber {
     /// What stands between the rows and the screen until the list is first live.
     private struct Start {
         /// See ``Copy``.
-        var isHeld = false
-        var wantsLoan = false
-        var loan: Loan?
+        var isWithheld = false
+        var wantsFallback = false
+        var fallback: Fallback?
         /// Only so many rows are shown.
         var window: Int?
     }
 
-    init(_ links: Links, _ shelf: Shelf, _ query: Query) {
+    init(_ links: Links, _ userStore: UserStore, _ query: Query) {
         self.query = query
-        self.shelf = shelf
+        self.userStore = userStore
         self.links = links
         subscription = Subscription(links, query.subject)
-        copy = Copy(shelf, query)
+        cache = CacheHandle(userStore, query)
         rows = Rows(query.order)
         load()
     }
@@ -75,46 +75,46 @@ final class Feed: Subscriber {
         isLoading = true
         isForbidden = false
         isPurged = false
-        links.account.whenDecided { [self, copy] in
-            copy.load { self.begin(with: $0, wasMarked: $1) }
+        links.account.whenDecided { [self, cache] in
+            cache.load { self.begin(with: $0, wasUnconfirmed: $1) }
         }
     }
 
-    private func begin(with stored: StoredList?, wasMarked: Bool) {
+    private func begin(with stored: StoredList?, wasUnconfirmed: Bool) {
         isLoading = false
         if let stored {
             rows.add(page: Array(stored.rows.values), next: stored.next)
             _ = rows.takeUnsaved()
             subscription.at = stored.at
             asOf = stored.asOf
-            start?.isHeld = wasMarked
-            if !wasMarked { copy.shown() }
+            start?.isWithheld = wasUnconfirmed
+            if !wasUnconfirmed { cache.confirmLater() }
             if isOvergrown { cut() }
         }
         show()
         subscription.attach(self)
-        after(wasMarked ? Self.holdAtMost : Self.borrowAfter) { [weak self, copy] in
-            if self?.copy === copy { self?.makeDo() }
+        after(wasUnconfirmed ? Self.withholdAtMost : Self.fallbackAfter) { [weak self, cache] in
+            if self?.cache === cache { self?.stopWaitingForNode() }
         }
     }
 
     /// Shows what the device has, since the network takes its time.
-    private func makeDo() {
-        guard let before = start, !before.wantsLoan else { return }
-        start?.wantsLoan = true
-        start?.isHeld = false
-        if before.isHeld {
-            copy.shown()
+    private func stopWaitingForNode() {
+        guard let before = start, !before.wantsFallback else { return }
+        start?.wantsFallback = true
+        start?.isWithheld = false
+        if before.isWithheld {
+            cache.confirmLater()
             show()
         }
-        borrow()
+        findFallback()
     }
 
-    private func borrow() {
-        guard start?.wantsLoan == true, !isForbidden, asOf == nil || !query.subject.isPattern else { return }
-        copy.borrow { [self] loan in
-            guard start != nil, loan.asOf > asOf ?? .distantPast else { return }
-            start?.loan = loan
+    private func findFallback() {
+        guard start?.wantsFallback == true, !isForbidden, asOf == nil || !query.subject.isPattern else { return }
+        cache.findFallback { [self] fallback in
+            guard start != nil, fallback.asOf > asOf ?? .distantPast else { return }
+            start?.fallback = fallback
             start?.window = query.limit
             show()
         }
@@ -122,7 +122,7 @@ final class Feed: Subscriber {
 
     /// The store can be used, later than the list has started.
     func storeOpened() {
-        borrow()
+        findFallback()
         save()
     }
 
@@ -138,8 +138,8 @@ final class Feed: Subscriber {
 
     /// Drops all rows without saving them. The caller sees to it that the subscription does not go on.
     func clear() {
-        copy.close()
-        copy = Copy(shelf, query)
+        cache.close()
+        cache = CacheHandle(userStore, query)
         pager.interrupt()
         rows = Rows(query.order)
         subscription.at = nil
@@ -152,7 +152,7 @@ final class Feed: Subscriber {
 
     /// Drops what has come from the store, whose copy is being deleted. A live list only stops saving.
     func forget() {
-        if isLive { return copy.close() }
+        if isLive { return cache.close() }
         if isLoading {
             clear()
             load()
@@ -160,8 +160,8 @@ final class Feed: Subscriber {
             clear()
             subscription.restart()
         } else {  // its subscription owes nothing to the store
-            copy.close()
-            copy = Copy(shelf, query)
+            cache.close()
+            cache = CacheHandle(userStore, query)
             start = Start()
             show()
         }
@@ -169,13 +169,13 @@ final class Feed: Subscriber {
 
     /// The app is alive and well, but may be ended soon.
     func checkpoint() {
-        copy.survived()
+        cache.confirm()
         if saving != nil { save() }
     }
 
     func close() {
         subscription.detach()
-        copy.close()
+        cache.close()
         retrying?.cancel()
         show()
         pager.release()
@@ -257,7 +257,7 @@ final class Feed: Subscriber {
         if latest?.isLive == true && !isAsking { show() }
     }
 
-    func offline() { makeDo() }
+    func offline() { stopWaitingForNode() }
 
     func delayed(by error: TidewireError) {
         // Apps give up at a list's error, so it does not get what a healthy cluster does routinely.
@@ -277,7 +277,7 @@ final class Feed: Subscriber {
             isForbidden = true
             clear()
             if !isPurged { lost() }  // not at each repeat: narrower lists may have proved since that they are allowed
-            isPurged = shelf.isOpen
+            isPurged = userStore.isOpen
         }
         retryLater(error.code)
         show()
@@ -333,10 +333,10 @@ final class Feed: Subscriber {
         showing = nil
         if isLive { asOf = subscription.link?.heardOn }
         var snapshot = Snapshot()
-        if start?.isHeld != true {
-            snapshot.records = start?.loan?.records ?? rows.records()
-            snapshot.hasMore = start?.loan?.hasMore ?? (rows.next != nil)
-            snapshot.asOf = start?.loan?.asOf ?? asOf
+        if start?.isWithheld != true {
+            snapshot.records = start?.fallback?.records ?? rows.records()
+            snapshot.hasMore = start?.fallback?.hasMore ?? (rows.next != nil)
+            snapshot.asOf = start?.fallback?.asOf ?? asOf
         }
         if let window = start?.window, snapshot.records.count > window {
             snapshot.records = Array(snapshot.records.prefix(window))
@@ -365,14 +365,14 @@ final class Feed: Subscriber {
         guard isLive, let at = rowsAt, let heard = subscription.link?.heardOn else { return }
         asOf = heard
         let list = StoredList(rows: rows.all, next: rows.next, at: at, asOf: heard)
-        copy.save(list, changed: rows.takeUnsaved()) { [weak self] in self?.save() }
+        cache.save(list, changed: rows.takeUnsaved()) { [weak self] in self?.save() }
     }
 
     // MARK: Calls of the app
 
     /// Shows more of the rows that it has, or loads the next page as soon as the list is live.
     func more(then done: @escaping Engine.Job) {
-        let count = start?.loan?.records.count ?? rows.count
+        let count = start?.fallback?.records.count ?? rows.count
         if let window = start?.window, let limit = query.limit, window < count {
             start?.window = min(window + limit, count)
             show()

@@ -31,7 +31,7 @@ public struct FileStore: Store {
 
     public func read(_ name: String) throws -> Data? {
         guard files.fileExists(atPath: path(name)) else { return nil }
-        if Stack.list(of: name) == name {
+        if Layers.list(of: name) == name {
             try? files.setAttributes([.modificationDate: Date()], ofItemAtPath: path(name))
         }
         return try Data(contentsOf: folder.appendingPathComponent(name))
@@ -39,12 +39,12 @@ public struct FileStore: Store {
 
     public func write(_ data: Data, to name: String) throws {
         try replace(name, by: data)
-        if Stack.list(of: name) != nil { try trim() }
+        if Layers.list(of: name) != nil { try trim() }
     }
 
     /// Throws ``Full`` instead of dropping lists, for a client that knows which of them are open.
-    func writeIfRoom(_ data: Data, to name: String) throws {
-        try checkRoom(for: data.count, at: name)
+    func writeIfFits(_ data: Data, to name: String) throws {
+        try checkFits(for: data.count, at: name)
         try replace(name, by: data)
     }
 
@@ -65,7 +65,7 @@ public struct FileStore: Store {
     }
 
     public func delete(_ name: String) throws {
-        if name == Vault.metaName { try delete(Self.draft) }  // a logout leaves nothing behind
+        if name == OutboxStore.metaName { try delete(Self.draft) }  // a logout leaves nothing behind
         if files.fileExists(atPath: path(name)) { try files.removeItem(atPath: path(name)) }
     }
 
@@ -75,36 +75,36 @@ public struct FileStore: Store {
 
     /// Keeps the most valuable lists that fit, each with all its entries.
     private func trim() throws {
-        let groups = Dictionary(grouping: try names(), by: Stack.list(of:)).filter { $0.key != nil }.values
-        let lists = try groups.map { (entries: $0.sorted(), size: try $0.map(size(of:)).reduce(0, +)) }
+        let groups = Dictionary(grouping: try names(), by: Layers.list(of:)).filter { $0.key != nil }.values
+        let lists = try groups.map { (items: $0.sorted(), size: try $0.map(size(of:)).reduce(0, +)) }
         guard lists.map(\.size).reduce(0, +) > maxBytes else { return }
-        let valued = try lists.map { (list: $0, value: try value(of: $0.entries)) }
+        let scored = try lists.map { (list: $0, score: try evictionScore(of: $0.items)) }
         var room = maxBytes
-        for (list, _) in valued.sorted(by: { $0.value > $1.value }) {
+        for (list, _) in scored.sorted(by: { $0.score > $1.score }) {
             if list.size <= room {
                 room -= list.size
             } else {
-                for entry in list.entries { try delete(entry) }
+                for item in list.items { try delete(item) }
             }
         }
     }
 
     /// A list that is new, or that the app has encrypted, has no card to read. It counts as one without a filter.
-    private func value(of entries: [String]) throws -> Int64 {
-        let card = try entries.first { $0.hasSuffix(Card.suffix) }.flatMap(read).flatMap(Card.init(stored:))
-        if let card { return card.value(isOpen: false) }
-        let times = try entries.compactMap { try files.attributesOfItem(atPath: path($0))[.modificationDate] as? Date }
-        return (times.max()?.milliseconds ?? 0) + Card.day
+    private func evictionScore(of items: [String]) throws -> Int64 {
+        let usage = try items.first { $0.hasSuffix(ListUsage.suffix) }.flatMap(read).flatMap(ListUsage.init(stored:))
+        if let usage { return usage.evictionScore(isOpen: false) }
+        let times = try items.compactMap { try files.attributesOfItem(atPath: path($0))[.modificationDate] as? Date }
+        return (times.max()?.milliseconds ?? 0) + ListUsage.day
     }
 
-    private func checkRoom(for bytes: Int, at name: String) throws {
-        guard let list = Stack.list(of: name), !name.hasSuffix(Card.suffix) else { return }
+    private func checkFits(for bytes: Int, at name: String) throws {
+        guard let list = Layers.list(of: name), !name.hasSuffix(ListUsage.suffix) else { return }
         var own = bytes
         var others = 0
-        for entry in try names() where entry != name {
+        for item in try names() where item != name {
             // A new layer 0 replaces all layers of its list.
-            guard let owner = Stack.list(of: entry), owner != name else { continue }
-            let size = try size(of: entry)
+            guard let owner = Layers.list(of: item), owner != name else { continue }
+            let size = try size(of: item)
             if owner == list { own += size } else { others += size }
         }
         if own + others > maxBytes { throw Full(canFit: own <= maxBytes) }

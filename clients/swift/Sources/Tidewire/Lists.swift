@@ -4,12 +4,12 @@ import Foundation
 @Engine
 final class Lists {
     private let links: Links
-    private let shelf: Shelf
+    private let userStore: UserStore
     private var feeds: [Query: Feed] = [:]
 
-    init(_ links: Links, _ shelf: Shelf) {
+    init(_ links: Links, _ userStore: UserStore) {
         self.links = links
-        self.shelf = shelf
+        self.userStore = userStore
     }
 
     /// Adds a listener. Without a stream it only keeps the list running.
@@ -36,10 +36,10 @@ final class Lists {
     }
 
     private func open(_ query: Query) -> Feed {
-        let feed = Feed(links, shelf, query)
+        let feed = Feed(links, userStore, query)
         feed.lost = { [weak self] in self?.lose(query.subject) }
         feeds[query] = feed
-        shelf.note { $0.lists.open.insert(query.name) }
+        userStore.note { $0.lists.open.insert(query.name) }
         return feed
     }
 
@@ -51,7 +51,7 @@ final class Lists {
         guard feed.listeners.isEmpty else { return }
         feeds[feed.query] = nil
         feed.close()
-        shelf.note { [query = feed.query] in $0.lists.open.remove(query.name) }
+        userStore.note { [query = feed.query] in $0.lists.open.remove(query.name) }
     }
 
     /// Returns a list that has the one key of a query. A detail screen then needs no second connection.
@@ -74,14 +74,14 @@ final class Lists {
     /// Deletes all copies that may have records of a refused subject. A live list shows that it is still allowed.
     private func lose(_ subject: Subject) {
         let live = Set(feeds.values.filter(\.isLive).map(\.query.name))
-        let purge = Catalog.Purge(subject: subject, includesWider: true, spared: live)
-        shelf.use { try $0.lists.purge(purge) }
+        let purge = ListCache.Purge(subject: subject, includesWider: true, spared: live)
+        userStore.use { try $0.lists.purge(purge) }
         for feed in feeds.values where !feed.isLive && purge.hits(feed.query.subject) { feed.forget() }
     }
 
     func forget(_ subject: Subject, then done: @escaping @Engine @Sendable (TidewireError?) -> Void) {
-        let purge = Catalog.Purge(subject: subject, includesWider: false)
-        shelf.use {
+        let purge = ListCache.Purge(subject: subject, includesWider: false)
+        userStore.use {
             try $0.lists.purge(purge)
         } then: {
             done($0.failure)

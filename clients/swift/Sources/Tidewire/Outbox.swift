@@ -9,7 +9,7 @@ import Foundation
 /// 5. A request that may have been written waits for its reply. Its subject goes on when the store knows that.
 @Engine
 final class Outbox: Rider {
-    private static let unheard: Int64 = 7 * 86_400_000  // after its time, a request that nobody listens for is deleted
+    private static let abandonAfter: Int64 = 7 * 86_400_000  // after its time, a request that nobody listens for is deleted
     private static let pause: TimeInterval = 5  // after a failure that names no time
     private static let storePause: TimeInterval = 1  // after a failure of the store
     private static let loadWait: TimeInterval = 3  // how long a new publish waits for a store that cannot be read
@@ -19,34 +19,34 @@ final class Outbox: Rider {
     var changed: () -> Void = {}
 
     private let links: Links
-    private let shelf: Shelf
-    private let audience: Audience
+    private let userStore: UserStore
+    private let replyListeners: ReplyListeners
     private lazy var watches = Watches(links, self)
-    private var letters: [Letter] = []
-    private var early: [Letter] = []  // they get their keys when those in the store are known
+    private var entries: [OutboxEntry] = []
+    private var early: [OutboxEntry] = []  // they get their keys when those in the store are known
     private var calls: [Engine.Job]? = []  // they wait for the first attempt to load
-    private var known: Set<Letter.Key>? = []  // what another load must skip; nil: all is loaded
+    private var known: Set<OutboxEntry.Key>? = []  // what another load must skip; nil: all is loaded
     private var number: Int?  // of the last key
     private var loadFailure: TidewireError?
     private var backoff = Backoff(from: 0.1, to: 5)
     private var expiry: Alarm?
-    private var turn = 0  // counts connections
+    private var connectionGeneration = 0  // counts connections
     private var isOver = false
 
     private var link: Link { links.first }
     private var account: Account { links.account }
 
-    init(_ links: Links, _ shelf: Shelf, _ audience: Audience) {
-        self.audience = audience
+    init(_ links: Links, _ userStore: UserStore, _ replyListeners: ReplyListeners) {
+        self.replyListeners = replyListeners
         self.links = links
-        self.shelf = shelf
-        refusals = Refusals(shelf)
+        self.userStore = userStore
+        refusals = Refusals(userStore)
     }
 
-    var pending: [Pending] { letters.filter { $0.stage != .new }.map(\.pending) }
+    var pending: [Pending] { entries.filter { $0.stage != .new }.map(\.pending) }
 
     /// Some publish waits to be sent, and is not held back by a pause.
-    var hasWork: Bool { (early + letters).contains { !$0.isHeld && !$0.isMoved } }
+    var hasWork: Bool { (early + entries).contains { !$0.waitsForResume && !$0.isStoredAsSent } }
 
     // MARK: Loading
 
@@ -64,22 +64,22 @@ final class Outbox: Rider {
 
     /// Runs a job when the store has answered, and earlier publishes are in it if it works.
     func whenReady(_ job: @escaping Engine.Job) {
-        if calls == nil { shelf.whenIdle(job) } else { calls?.append(job) }
+        if calls == nil { userStore.whenIdle(job) } else { calls?.append(job) }
     }
 
     private func load() {
         guard !isOver else { return }
-        shelf.use {
-            try $0.loadLetters()
+        userStore.use {
+            try $0.loadEntries()
         } then: { [self] result in
             guard !isOver else { return }
             var failure = result.failure
             if case .success(let found) = result {
                 number = max(number ?? 0, found?.lastNumber ?? 0)
-                adopt(found?.entries ?? [:])
+                adopt(found?.items ?? [:])
                 failure = found?.failure
-                if let failure, failure != loadFailure { shelf.report(failure) }
-                for letter in early { store(letter) }
+                if let failure, failure != loadFailure { userStore.report(failure) }
+                for entry in early { store(entry) }
                 early = []
             }
             if failure == nil { known = nil } else { after(backoff.next()) { self.load() } }
@@ -87,70 +87,70 @@ final class Outbox: Rider {
         }
     }
 
-    private func adopt(_ entries: [String: Data]) {
-        for (name, data) in entries.sorted(by: { $0.key < $1.key }) {
-            guard let key = Letter.Key(name: name), known?.insert(key).inserted == true else { continue }
-            guard let letter = try? Letter(stored: data, key: key),
-                letter.refusal != nil || name == (letter.isMoved ? key.wait : key.out)
+    private func adopt(_ items: [String: Data]) {
+        for (name, data) in items.sorted(by: { $0.key < $1.key }) {
+            guard let key = OutboxEntry.Key(name: name), known?.insert(key).inserted == true else { continue }
+            guard let entry = try? OutboxEntry(stored: data, key: key),
+                entry.refusal != nil || name == (entry.isStoredAsSent ? key.wait : key.out)
             else {
-                shelf.report(TidewireError(.storage, "the stored publish \(name) is broken, and is left alone"))
+                userStore.report(TidewireError(.storage, "the stored publish \(name) is broken, and is left alone"))
                 continue
             }
-            if letter.refusal == nil { letters.append(letter) } else { refusals.add(letter) }
+            if entry.refusal == nil { entries.append(entry) } else { refusals.add(entry) }
         }
-        letters.sort { $0.key < $1.key }
-        for letter in letters where letter.stage != .new { refusals.replace(by: letter) }
+        entries.sort { $0.key < $1.key }
+        for entry in entries where entry.stage != .new { refusals.replace(by: entry) }
     }
 
     private func loaded(failure: TidewireError?) {
         loadFailure = failure
-        for call in calls ?? [] { shelf.whenIdle(call) }
+        for call in calls ?? [] { userStore.whenIdle(call) }
         calls = nil
         advance()
     }
 
     // MARK: Calls of the app
 
-    func add(_ letter: Letter) {
-        if case .denied(let error) = account.access { return letter.fail(error.code, error.message) }
+    func add(_ entry: OutboxEntry) {
+        if case .denied(let error) = account.access { return entry.fail(error.code, error.message) }
         // An app that never listens for replies must not fill its outbox.
-        let longAgo = Date().milliseconds - Self.unheard
-        for old in letters where old.stage == .asked && !isAwaited(old) && old.isLate(at: longAgo) { finish(old) }
-        guard Letter.fit(early + letters + [letter]) else {
-            return letter.fail(.queueFull, "\(early.count + letters.count) publishes wait: try later")
+        let longAgo = Date().milliseconds - Self.abandonAfter
+        for old in entries where old.stage == .awaitingReply && !isAwaited(old) && old.isLate(at: longAgo) { finish(old) }
+        guard OutboxEntry.fit(early + entries + [entry]) else {
+            return entry.fail(.queueFull, "\(early.count + entries.count) publishes wait: try later")
         }
-        letter.isAnonymous = !shelf.exists && account.isNobody
-        guard number == nil else { return store(letter) }
-        early.append(letter)
+        entry.isAnonymous = !userStore.exists && account.isNobody
+        guard number == nil else { return store(entry) }
+        early.append(entry)
         after(Self.loadWait) { [self] in
             whenReady { [self] in
-                guard let loadFailure, early.contains(where: { $0 === letter }) else { return }
-                letter.fail(loadFailure.code, loadFailure.message)
-                remove(letter)
+                guard let loadFailure, early.contains(where: { $0 === entry }) else { return }
+                entry.fail(loadFailure.code, loadFailure.message)
+                remove(entry)
             }
         }
     }
 
     /// Lets the publishes go that were made during a pause.
     func release() {
-        for letter in early + letters { letter.isHeld = false }
+        for entry in early + entries { entry.waitsForResume = false }
         advance()
     }
 
     func withdraw(_ mid: String, then done: @escaping @Engine @Sendable (Bool) -> Void) {
-        let named = letters.filter { $0.has(mid) }
-        guard !isOver, named.count == 1, let letter = named.first, letter.isResting, letter.tried == nil else {
+        let named = entries.filter { $0.has(mid) }
+        guard !isOver, named.count == 1, let entry = named.first, entry.isBetweenAttempts, entry.tried == nil else {
             return done(false)
         }
-        letter.stage = .leaving
-        shelf.use { [key = letter.key] in
+        entry.stage = .ending
+        userStore.use { [key = entry.key] in
             try $0.remove(key)
         } then: { [self] result in
             if result.failure == nil {
-                letter.fail(.aborted, "the publish was withdrawn")
-                remove(letter)
+                entry.fail(.aborted, "the publish was withdrawn")
+                remove(entry)
             } else {
-                letter.stage = .idle
+                entry.stage = .idle
                 advance()
             }
             done(result.failure == nil)
@@ -159,7 +159,7 @@ final class Outbox: Rider {
 
     /// Stops using the store and the link. Publishes that have not got to the store fail with `reason`.
     func stop(_ reason: TidewireError) {
-        for request in letters where request.isHandedOver { finish(request) }  // or its reply would be told again
+        for request in entries where request.isDelivered { finish(request) }  // or its reply would be told again
         isOver = true
         refusals.isOver = true
         expiry?.cancel()
@@ -170,22 +170,22 @@ final class Outbox: Rider {
     }
 
     /// Takes out what this client has stored while it took its user for the owner, or that would go as the owner's.
-    func retract() {
-        let strays = letters.filter { !$0.isLoaded && !$0.mayBeWritten }
-        letters.removeAll { letter in strays.contains { $0 === letter } }
-        for letter in strays {
-            erase(letter.key) { [shelf] isGone in
-                let error = letter.error(isGone ? .otherUser : .uncertain, Account.otherUser.message)
-                letter.done(.failure(error))
-                shelf.report(error)
+    func removeForeign() {
+        let foreign = entries.filter { !$0.isLoaded && !$0.mayBeWritten }
+        entries.removeAll { entry in foreign.contains { $0 === entry } }
+        for entry in foreign {
+            erase(entry.key) { [userStore] isGone in
+                let error = entry.error(isGone ? .otherUser : .uncertain, Account.otherUser.message)
+                entry.done(.failure(error))
+                userStore.report(error)
             }
         }
     }
 
     /// The shelf repairs no store that is locked, so this tries again by itself.
-    private func erase(_ key: Letter.Key, then done: @escaping @Engine @Sendable (Bool) -> Void) {
+    private func erase(_ key: OutboxEntry.Key, then done: @escaping @Engine @Sendable (Bool) -> Void) {
         guard !account.isClosed else { return }
-        shelf.run {
+        userStore.run {
             try $0.discard(key)
         } then: { [self] result in
             if result.failure != nil { after(Self.storePause) { self.erase(key) { _ in } } }
@@ -195,41 +195,41 @@ final class Outbox: Rider {
 
     /// Ends the other publishes for their callers, after ``stop(_:)`` and when the store is idle.
     func end(_ reason: TidewireError, areStored: Bool) {
-        for letter in letters {
-            let code = letter.refusal?.code ?? (letter.mayBeWritten ? .uncertain : reason.code)
-            let error = letter.error(areStored ? .stored : code, reason.message)
-            letter.done(.failure(error))
-            if !areStored && reason.code == .otherUser { shelf.report(error) }
+        for entry in entries {
+            let code = entry.refusal?.code ?? (entry.mayBeWritten ? .uncertain : reason.code)
+            let error = entry.error(areStored ? .stored : code, reason.message)
+            entry.done(.failure(error))
+            if !areStored && reason.code == .otherUser { userStore.report(error) }
         }
-        letters = []
+        entries = []
         refusals.unload()
     }
 
     private func failEarly(_ error: TidewireError) {
-        for letter in early { letter.fail(error.code, error.message) }
+        for entry in early { entry.fail(error.code, error.message) }
         early = []
     }
 
-    private func store(_ letter: Letter) {
+    private func store(_ entry: OutboxEntry) {
         let next = (number ?? 0) + 1
         number = next
-        letter.key = Letter.Key(number: next)
-        letter.tried = refusals.attempts(before: letter)
-        known?.insert(letter.key)
-        letters.append(letter)
-        save(letter) { [self] error in
+        entry.key = OutboxEntry.Key(number: next)
+        entry.tried = refusals.attempts(before: entry)
+        known?.insert(entry.key)
+        entries.append(entry)
+        save(entry) { [self] error in
             if let error {
-                letter.fail(error.code, error.message)
-                return remove(letter)
+                entry.fail(error.code, error.message)
+                return remove(entry)
             }
-            letter.stage = .idle
-            refusals.replace(by: letter)
+            entry.stage = .idle
+            refusals.replace(by: entry)
             advance()
         }
     }
 
-    private func save(_ letter: Letter, then: @escaping @Engine @Sendable (TidewireError?) -> Void) {
-        shelf.use { [key = letter.key, data = letter.stored] in
+    private func save(_ entry: OutboxEntry, then: @escaping @Engine @Sendable (TidewireError?) -> Void) {
+        userStore.use { [key = entry.key, data = entry.stored] in
             try $0.save(data, as: key)
         } then: {
             then($0.failure)
@@ -241,8 +241,8 @@ final class Outbox: Rider {
     func advance() {
         guard !isOver else { return }
         expire()
-        watches.review(letters.filter { $0.stage == .asked && isAwaited($0) })
-        if letters.contains(where: { $0.stage != .new && $0.refusal == nil && !$0.isMoved }) {
+        watches.update(entries.filter { $0.stage == .awaitingReply && isAwaited($0) })
+        if entries.contains(where: { $0.stage != .new && $0.refusal == nil && !$0.isStoredAsSent }) {
             link.add(self)
         } else {
             links.leave(link, self)
@@ -253,10 +253,10 @@ final class Outbox: Rider {
     private func expire() {
         expiry?.cancel()
         guard !isOver else { return }
-        for letter in letters where letter.isResting && letter.isExpired {
-            refuse(letter, .expired, "the publish has expired before it was answered")
+        for entry in entries where entry.isBetweenAttempts && entry.isExpired {
+            refuse(entry, .expired, "the publish has expired before it was answered")
         }
-        guard let next = letters.filter(\.isResting).compactMap(\.expires).min() else { return }
+        guard let next = entries.filter(\.isBetweenAttempts).compactMap(\.expires).min() else { return }
         // Timers stand still while the device sleeps, so none is trusted for long.
         expiry = after(min(Date(milliseconds: next).timeIntervalSinceNow, 10)) { self.expire() }
     }
@@ -264,112 +264,112 @@ final class Outbox: Rider {
     func opened() {
         guard known == nil else { return }
         var subjects = Set<Subject>()
-        for letter in letters where !letter.isMoved && subjects.insert(letter.subject).inserted && letter.stage == .idle
+        for entry in entries where !entry.isStoredAsSent && subjects.insert(entry.subject).inserted && entry.stage == .idle
         {
-            if !letter.isHeld { send(letter) }
+            if !entry.waitsForResume { send(entry) }
         }
     }
 
-    private func send(_ letter: Letter) {
-        guard !isOver, letter.isResting else { return }
-        guard !letter.isExpired else { return expire() }
-        guard link.isAuthor || letter.isAnonymous else {
-            guard shelf.exists else { return refuse(letter, .otherUser, "its author is not logged in any more") }
-            return awaitToken(letter, TidewireError(.unauthenticated, "publishes wait for a token of their author"))
+    private func send(_ entry: OutboxEntry) {
+        guard !isOver, entry.isBetweenAttempts else { return }
+        guard !entry.isExpired else { return expire() }
+        guard link.isAuthor || entry.isAnonymous else {
+            guard userStore.exists else { return refuse(entry, .otherUser, "its author is not logged in any more") }
+            return awaitToken(entry, TidewireError(.unauthenticated, "publishes wait for a token of their author"))
         }
-        guard letter.size + Link.envelope <= link.maxFrameBytes else {
-            return refuse(letter, .tooLarge, "a publish may have \(link.maxFrameBytes - Link.envelope) bytes")
+        guard entry.size + Link.envelope <= link.maxFrameBytes else {
+            return refuse(entry, .tooLarge, "a publish may have \(link.maxFrameBytes - Link.envelope) bytes")
         }
-        guard watches.allow(letter) else {
-            letter.stage = .idle  // the end of the check advances the outbox
+        guard watches.allow(entry) else {
+            entry.stage = .idle  // the end of the check advances the outbox
             return
         }
-        guard let op = letter.attempt(now: Date().milliseconds, skew: link.skew) else {
-            return refuse(letter, .uncertain, "this node cannot look for an earlier attempt: upgrade it")
+        guard let op = entry.attempt(now: Date().milliseconds, skew: link.skew) else {
+            return refuse(entry, .uncertain, "this node cannot look for an earlier attempt: upgrade it")
         }
-        letter.stage = .storing
-        save(letter) { [self, turn] error in
-            guard turn == self.turn else { return }
-            guard error == nil, !isOver, !letter.isExpired, link.isAuthor || letter.isAnonymous else {
-                letter.takeBack()
-                return send(letter, after: Self.storePause)
+        entry.stage = .storing
+        save(entry) { [self, connectionGeneration] error in
+            guard connectionGeneration == self.connectionGeneration else { return }
+            guard error == nil, !isOver, !entry.isExpired, link.isAuthor || entry.isAnonymous else {
+                entry.undoAttempt()
+                return send(entry, after: Self.storePause)
             }
-            letter.stage = .sent
-            link.ask(op) { try self.answered(letter, $0) }
+            entry.stage = .sent
+            link.ask(op) { try self.answered(entry, $0) }
         }
     }
 
-    private func send(_ letter: Letter, after wait: TimeInterval) {
-        letter.stage = .waiting
-        link.later(wait) { self.send(letter) }
+    private func send(_ entry: OutboxEntry, after wait: TimeInterval) {
+        entry.stage = .waiting
+        link.later(wait) { self.send(entry) }
         expire()
     }
 
-    private func awaitToken(_ letter: Letter, _ error: TidewireError) {
-        shelf.report(error)
+    private func awaitToken(_ entry: OutboxEntry, _ error: TidewireError) {
+        userStore.report(error)
         link.renew()
-        send(letter, after: Self.pause)
+        send(entry, after: Self.pause)
     }
 
-    private func answered(_ letter: Letter, _ answer: Op) throws {
+    private func answered(_ entry: OutboxEntry, _ answer: Op) throws {
         if answer.kind == "acked" {
-            guard letter.reply == nil else { return awaitReply(letter) }
+            guard entry.reply == nil else { return awaitReply(entry) }
             guard let partition = answer["partition"]?.integer, let offset = answer["offset"]?.integer else {
                 throw Malformed("the place of a record")
             }
             let acked = Acked(
-                mid: letter.mid, partition: partition, offset: offset, position: try answer["pos"].map(Position.init),
+                mid: entry.mid, partition: partition, offset: offset, position: try answer["pos"].map(Position.init),
                 isDuplicate: answer.flag("duplicate") == true)
-            letter.done(.success(acked))
-            shelf.use { [key = letter.key] in try $0.discard(key) }
-            return remove(letter)
+            entry.done(.success(acked))
+            userStore.use { [key = entry.key] in try $0.discard(key) }
+            return remove(entry)
         }
         let error = answer.error
-        if error.code != .unavailable { letter.takeBack() }
-        if let wait = answer.retryAfter { return send(letter, after: wait) }
-        if error.code == .unauthenticated && account.tokens.exist { return awaitToken(letter, error) }
-        refuse(letter, error.code, error.message)
+        if error.code != .unavailable { entry.undoAttempt() }
+        if let wait = answer.retryAfter { return send(entry, after: wait) }
+        if error.code == .unauthenticated && account.tokens.exist { return awaitToken(entry, error) }
+        refuse(entry, error.code, error.message)
     }
 
-    private func refuse(_ letter: Letter, _ code: TidewireError.Code, _ message: String) {
+    private func refuse(_ entry: OutboxEntry, _ code: TidewireError.Code, _ message: String) {
         guard !isOver else { return }
-        let error = letter.error(letter.mayBeWritten ? .uncertain : code, message)
-        if code == .uncertain { letter.tried = nil }  // a repeat that named these attempts would be refused too
-        if letter.reply != nil && letter.until == nil && error.code == .uncertain { return awaitReply(letter) }
-        letter.stage = .leaving
-        letter.refusal = error
-        shelf.use { [key = letter.key, data = letter.stored, brief = letter.storedBriefly] in
-            try $0.handBack(key, as: data, orAs: brief)
+        let error = entry.error(entry.mayBeWritten ? .uncertain : code, message)
+        if code == .uncertain { entry.tried = nil }  // a repeat that named these attempts would be refused too
+        if entry.reply != nil && entry.until == nil && error.code == .uncertain { return awaitReply(entry) }
+        entry.stage = .ending
+        entry.refusal = error
+        userStore.use { [key = entry.key, data = entry.stored, brief = entry.storedWithoutMessage] in
+            try $0.markRefused(key, as: data, orAs: brief)
         } then: { [self] result in
             guard result.failure == nil else {
-                after(Self.storePause) { self.refuse(letter, code, message) }
+                after(Self.storePause) { self.refuse(entry, code, message) }
                 return
             }
-            letter.done(.failure(error))
-            shelf.report(error)
-            if letter.reply != nil && letter.caller == nil { audience.tell(.failure(error), of: letter, in: self) }
-            refusals.add(letter)
-            remove(letter)
+            entry.done(.failure(error))
+            userStore.report(error)
+            if entry.reply != nil && entry.caller == nil { replyListeners.deliver(.failure(error), of: entry, in: self) }
+            refusals.add(entry)
+            remove(entry)
         }
     }
 
-    private func remove(_ letter: Letter) {
-        letter.stage = .leaving
-        early.removeAll { $0 === letter }
-        letters.removeAll { $0 === letter }
+    private func remove(_ entry: OutboxEntry) {
+        entry.stage = .ending
+        early.removeAll { $0 === entry }
+        entries.removeAll { $0 === entry }
         advance()
     }
 
     func broke(closeCode: Int?) {
-        turn += 1
-        let largest = letters.filter { $0.stage == .sent }.max { $0.size < $1.size }
-        for letter in letters where letter.stage != .new && letter.stage != .leaving && letter.until == nil {
-            if letter.stage == .storing { letter.takeBack() }
-            letter.stage = .idle
+        connectionGeneration += 1
+        let largest = entries.filter { $0.stage == .sent }.max { $0.size < $1.size }
+        for entry in entries where entry.stage != .new && entry.stage != .ending && entry.until == nil {
+            if entry.stage == .storing { entry.undoAttempt() }
+            entry.stage = .idle
         }
         // A proxy may have a lower limit than the node. That publish would block the others for ever.
         if let closeCode, let largest, closeCode == 1009 || closeCode == 1007 {
-            largest.takeBack()
+            largest.undoAttempt()
             refuse(largest, .tooLarge, "the connection was closed with \(closeCode) for this publish")
         }
         expire()
@@ -377,68 +377,68 @@ final class Outbox: Rider {
 
     // MARK: Requests that are sent
 
-    private func awaitReply(_ request: Letter) {
-        request.stage = .asked
+    private func awaitReply(_ request: OutboxEntry) {
+        request.stage = .awaitingReply
         request.until = Date().milliseconds + request.replyMilliseconds
-        move(request)
+        markSent(request)
     }
 
-    private func move(_ request: Letter) {
-        guard !isOver, request.stage != .leaving else { return }
-        shelf.use { [key = request.key, data = request.stored] in
-            try $0.move(key, as: data)
+    private func markSent(_ request: OutboxEntry) {
+        guard !isOver, request.stage != .ending else { return }
+        userStore.use { [key = request.key, data = request.stored] in
+            try $0.markSent(key, as: data)
         } then: { [self] result in
-            request.isMoved = result.failure == nil
-            if !request.isMoved { after(Self.storePause) { self.move(request) } }
+            request.isStoredAsSent = result.failure == nil
+            if !request.isStoredAsSent { after(Self.storePause) { self.markSent(request) } }
             advance()  // a full store must not keep the replies away, which would make room
         }
     }
 
-    private func isAwaited(_ request: Letter) -> Bool { request.caller != nil || !audience.listeners.isEmpty }
+    private func isAwaited(_ request: OutboxEntry) -> Bool { request.caller != nil || !replyListeners.listeners.isEmpty }
 
     /// The request stays until its receiver calls ``finish(_:)`` or ``leave(_:hasReply:)``.
-    func replied(_ request: Letter, _ reply: Message) {
-        request.stage = .told
-        request.isHandedOver = request.caller != nil
+    func replied(_ request: OutboxEntry, _ reply: Message) {
+        request.stage = .delivering
+        request.isDelivered = request.caller != nil
         if let caller = request.caller {
             caller.give(reply)
         } else {
-            audience.tell(.success(reply), of: request, in: self)
+            replyListeners.deliver(.success(reply), of: request, in: self)
         }
     }
 
     /// Returns whether a listener may still hear of a request, which could be the previous user's by now.
-    func handOver(_ request: Letter) -> Bool {
-        if !isOver { request.isHandedOver = true }
+    func markDelivered(_ request: OutboxEntry) -> Bool {
+        if !isOver { request.isDelivered = true }
         return !isOver
     }
 
     /// The reply cannot be read, or has not come in time.
-    func missed(_ request: Letter, _ code: TidewireError.Code, _ message: String) {
-        guard request.stage != .leaving else { return }
+    func missed(_ request: OutboxEntry, _ code: TidewireError.Code, _ message: String) {
+        guard request.stage != .ending else { return }
         refuse(request, code, message)
         advance()
     }
 
     /// Deletes a request whose reply is no longer needed.
-    func finish(_ request: Letter) {
-        guard !isOver, request.stage != .leaving else { return }
-        shelf.use { [key = request.key] in try $0.discard(key) }
+    func finish(_ request: OutboxEntry) {
+        guard !isOver, request.stage != .ending else { return }
+        userStore.use { [key = request.key] in try $0.discard(key) }
         remove(request)
     }
 
     /// A caller waits no longer. If it has not got the reply, listeners will.
     func leave(_ caller: UUID, hasReply: Bool) {
-        guard let request = (early + letters).first(where: { $0.caller?.id == caller }) else { return }
+        guard let request = (early + entries).first(where: { $0.caller?.id == caller }) else { return }
         guard !hasReply else { return finish(request) }
         request.caller = nil
-        request.isHandedOver = false
-        if request.stage == .told { request.stage = .asked }
+        request.isDelivered = false
+        if request.stage == .delivering { request.stage = .awaitingReply }
         advance()
     }
 
     /// Looks again for the replies that a listener has left behind.
     func listenerLeft() {
-        for request in letters where request.stage == .told && request.caller == nil { request.stage = .asked }
+        for request in entries where request.stage == .delivering && request.caller == nil { request.stage = .awaitingReply }
     }
 }

@@ -74,7 +74,7 @@ final class Pager {
     private func fail(_ error: TidewireError?) {
         interrupt()
         rest()
-        if callers.isEmpty, let error { feed?.shelf.report(error) }
+        if callers.isEmpty, let error { feed?.userStore.report(error) }
         answer(error)
     }
 

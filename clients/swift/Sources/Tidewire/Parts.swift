@@ -6,7 +6,7 @@ final class Parts {
     private static let drainAtMost: TimeInterval = 5
     private static let closed = TidewireError(.closed, "the client is closed")
 
-    let shelf: Shelf
+    let userStore: UserStore
     let account: Account
     let links: Links
     let lists: Lists
@@ -17,18 +17,18 @@ final class Parts {
     private(set) var outbox: Outbox
     private(set) var isClosed = false
 
-    private let audience: Audience
+    private let replyListeners: ReplyListeners
     private var draining: Alarm?
     private var afterPause: [Engine.Job] = []
 
     init(settings: Settings, store: (any Store)?) {
-        shelf = Shelf(store, report: settings.report)
-        account = Account(settings, shelf)
+        userStore = UserStore(store, report: settings.report)
+        account = Account(settings, userStore)
         links = Links(settings, account)
-        lists = Lists(links, shelf)
+        lists = Lists(links, userStore)
         holds = Holds(links)
-        audience = Audience()
-        outbox = Outbox(links, shelf, audience)
+        replyListeners = ReplyListeners()
+        outbox = Outbox(links, userStore, replyListeners)
         outbox.changed = { [weak self] in self?.outboxChanged() }
         account.changed = { [weak self] in self?.accessChanged(isOtherUser: $0) }
         account.left = { [weak self] in self?.holds.endAll($0) }
@@ -36,10 +36,10 @@ final class Parts {
         account.start()
     }
 
-    func publish(_ letter: Letter) {
-        guard !isClosed else { return letter.fail(Self.closed.code, Self.closed.message) }
-        letter.isHeld = links.isPaused
-        outbox.add(letter)
+    func publish(_ entry: OutboxEntry) {
+        guard !isClosed else { return entry.fail(Self.closed.code, Self.closed.message) }
+        entry.waitsForResume = links.isPaused
+        outbox.add(entry)
     }
 
     /// Runs a job when the outbox of the current user is ready.
@@ -52,7 +52,7 @@ final class Parts {
     /// Adds a listener, or with nil removes it.
     func listenForReplies(_ out: AsyncStream<Delivery>.Continuation?, id: UUID) {
         guard !isClosed else { return out?.finish() ?? () }
-        audience.listeners[id] = out
+        replyListeners.listeners[id] = out
         if out == nil { outbox.listenerLeft() }
         outbox.advance()
     }
@@ -74,7 +74,7 @@ final class Parts {
             links.reconnect()
             lists.each { $0.load() }
             outboxChanged()
-        } else if shelf.isOpen {
+        } else if userStore.isOpen {
             lists.each { $0.storeOpened() }
         }
         outbox.start()
@@ -84,9 +84,9 @@ final class Parts {
         let old = outbox
         let reason = TidewireError(.otherUser, "the user has changed before the answer")
         old.stop(reason)
-        if account.isLocked && account.tokens.isSteady { old.retract() }
-        shelf.whenIdle { [shelf] in old.end(reason, areStored: shelf.exists) }
-        outbox = Outbox(links, shelf, audience)
+        if account.isLocked && account.tokens.isSteady { old.removeForeign() }
+        userStore.whenIdle { [userStore] in old.end(reason, areStored: userStore.exists) }
+        outbox = Outbox(links, userStore, replyListeners)
         outbox.changed = old.changed
     }
 
@@ -117,13 +117,13 @@ final class Parts {
         outbox.release()
         lists.each { $0.retry() }
         if account.isLocked { links.verify() }
-        if shelf.isOpen && links.first.riders.isEmpty {
+        if userStore.isOpen && links.first.riders.isEmpty {
             Task { try? await account.tokens.fetch() }  // a client without a connection must notice another user too
         }
     }
 
     private func checkpoint() {
-        shelf.use { try $0.repair() }
+        userStore.use { try $0.repair() }
         lists.each { $0.checkpoint() }
     }
 
@@ -135,7 +135,7 @@ final class Parts {
     private func endDraining() {
         draining?.cancel()
         draining = nil
-        for done in afterPause { shelf.whenIdle(done) }
+        for done in afterPause { userStore.whenIdle(done) }
         afterPause = []
     }
 
@@ -147,8 +147,8 @@ final class Parts {
         disconnect()
         lists.close()
         holds.close(Self.closed)
-        for listener in audience.listeners.values { listener.finish() }
-        audience.listeners = [:]
+        for listener in replyListeners.listeners.values { listener.finish() }
+        replyListeners.listeners = [:]
         for reader in readers.values { reader.close() }
         withOutbox { [self] outbox in
             outbox.stop(Self.closed)
@@ -156,13 +156,13 @@ final class Parts {
             let finish: @Engine @Sendable (TidewireError?) -> Void = { [self] failure in
                 // After a logout that has failed, nobody knows which publishes the next client will find.
                 let reason = failure.map { TidewireError(.uncertain, $0.message) } ?? Self.closed
-                outbox.end(reason, areStored: shelf.exists && !wiping)
+                outbox.end(reason, areStored: userStore.exists && !wiping)
                 if wiping { outboxChanged() }
                 pending.finish()
                 refused.finish()
                 done(failure)
             }
-            if wiping { account.wipe(then: finish) } else { shelf.whenIdle { finish(nil) } }
+            if wiping { account.wipe(then: finish) } else { userStore.whenIdle { finish(nil) } }
         }
     }
 }

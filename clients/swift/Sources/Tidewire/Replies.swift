@@ -19,7 +19,7 @@ public struct Replies: AsyncSequence, Sendable {
         public mutating func next() async -> Reply? {
             receipt = nil
             while let delivery = await deliveries.next() {
-                guard await delivery.outbox.handOver(delivery.request) else { continue }
+                guard await delivery.outbox.markDelivered(delivery.request) else { continue }
                 receipt = Receipt(delivery)
                 return delivery.reply
             }
@@ -39,16 +39,16 @@ public struct Replies: AsyncSequence, Sendable {
 /// A reply on its way to a listener.
 struct Delivery: Sendable {
     let reply: Reply
-    let request: Letter
+    let request: OutboxEntry
     let outbox: Outbox
 }
 
 /// The loops over a client's ``Replies``. They outlive its outboxes.
 @Engine
-final class Audience {
+final class ReplyListeners {
     var listeners: [UUID: AsyncStream<Delivery>.Continuation] = [:]
 
-    func tell(_ result: Result<Message, TidewireError>, of request: Letter, in outbox: Outbox) {
+    func deliver(_ result: Result<Message, TidewireError>, of request: OutboxEntry, in outbox: Outbox) {
         let delivery = Delivery(
             reply: Reply(request: request.pending, result: result), request: request, outbox: outbox)
         for listener in listeners.values { listener.yield(delivery) }

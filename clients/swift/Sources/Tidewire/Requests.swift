@@ -63,12 +63,12 @@ extension Tidewire {
         post { parts in
             do {
                 let op = try PublishOptions(headers: options.headers, mid: mid).op(subject, value)
-                let letter = try Letter(JSON(text: JSON.object(op)), expires: expires)
-                letter.reply = Subject(replyStem + "/" + Self.escape(key: Data(mid.utf8)))
-                letter.replyMilliseconds = Self.milliseconds(options.replyWithin)
-                letter.caller = (caller, { out.yield($0) })
-                letter.done = { out.finish(throwing: $0.failure) }
-                parts.publish(letter)
+                let entry = try OutboxEntry(JSON(text: JSON.object(op)), expires: expires)
+                entry.reply = Subject(replyStem + "/" + Self.escape(key: Data(mid.utf8)))
+                entry.replyMilliseconds = Self.milliseconds(options.replyWithin)
+                entry.caller = (caller, { out.yield($0) })
+                entry.done = { out.finish(throwing: $0.failure) }
+                parts.publish(entry)
             } catch {
                 out.finish(throwing: error)
             }

@@ -18,7 +18,7 @@ public protocol Store: Sendable {
 }
 
 /// Gives a call of a store a second chance.
-func twice<T>(_ call: () throws -> T) throws -> T {
+func retryOnce<T>(_ call: () throws -> T) throws -> T {
     do {
         return try call()
     } catch {

@@ -26,7 +26,7 @@ struct Layer {
         let head = try Op(JSON(parts.first ?? []))
         guard head["list"]?.bytes.elementsEqual(query.stored.utf8) == true else { return nil }
         guard head["count"]?.integer == Int64(parts.count - 1), let asOf = head["asOf"]?.integer,
-            head["format"]?.integer ?? 1 <= Vault.format
+            head["format"]?.integer ?? 1 <= OutboxStore.format
         else { throw Malformed("a whole list") }
         let rows = try parts.dropFirst().map { Row(try Message(frame: JSON($0).text)) }
         let list = StoredList(
@@ -39,7 +39,7 @@ struct Layer {
     func encode(for query: Query) -> Data {
         let head = JSON.object([
             ("list", query.stored), ("at", list.at.description), ("next", list.next.map(JSON.quote)),
-            ("asOf", "\(list.asOf.milliseconds)"), ("count", "\(list.rows.count)"), ("format", "\(Vault.format)"),
+            ("asOf", "\(list.asOf.milliseconds)"), ("count", "\(list.rows.count)"), ("format", "\(OutboxStore.format)"),
             ("id", id.map(JSON.quote)), ("below", below.map(JSON.quote)),
             ("gone", gone.isEmpty ? nil : "[\(gone.map(JSON.quote).joined(separator: ","))]"),
         ])

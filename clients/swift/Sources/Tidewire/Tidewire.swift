@@ -126,9 +126,9 @@ public final class Tidewire: Sendable {
         let expires = options.expires.map { Date().milliseconds + Self.milliseconds($0) }
         post { parts in
             do {
-                let letter = try Letter(JSON(text: JSON.object(options.op(subject, value))), expires: expires)
-                letter.done = { out.yield(with: $0) }
-                parts.publish(letter)
+                let entry = try OutboxEntry(JSON(text: JSON.object(options.op(subject, value))), expires: expires)
+                entry.done = { out.yield(with: $0) }
+                parts.publish(entry)
             } catch {
                 out.finish(throwing: error)
             }

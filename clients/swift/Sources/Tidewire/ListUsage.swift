@@ -1,7 +1,7 @@
 import Foundation
 
 /// The small entry beside a stored list, which says how it has been used.
-struct Card {
+struct ListUsage {
     static let suffix = "-use"
     static let day: Int64 = 86_400_000
 
@@ -9,9 +9,9 @@ struct Card {
     /// The time of the last use, in unix milliseconds.
     var used: Int64 = 0
     /// How many starts of the app had used the list before the one that used it last.
-    var earlierStarts: Int64 = 0
+    var earlierLaunches: Int64 = 0
     /// Its rows were shown, and the app is not known to have survived that.
-    var isMarked = false
+    var isUnconfirmed = false
 
     init(_ query: Query) { self.query = query }
 
@@ -22,20 +22,20 @@ struct Card {
         else { return nil }
         self.query = query
         used = (head["used"] ?? head["asOf"])?.integer ?? 0
-        earlierStarts = head["starts"]?.integer ?? 0
-        isMarked = head.flag("marked") == true
+        earlierLaunches = head["starts"]?.integer ?? 0
+        isUnconfirmed = head.flag("marked") == true
     }
 
     var stored: Data {
         let fields: JSON.Fields = [
-            ("list", query.stored), ("used", "\(used)"), ("starts", "\(earlierStarts)"), ("marked", "\(isMarked)"),
+            ("list", query.stored), ("used", "\(used)"), ("starts", "\(earlierLaunches)"), ("marked", "\(isUnconfirmed)"),
         ]
         return Data(JSON.object(fields).utf8)
     }
 
     /// Lists of the lowest value go first, so passing searches do not push out what the app opens every day.
-    func value(isOpen: Bool) -> Int64 {
-        var days = min(earlierStarts, 7)
+    func evictionScore(isOpen: Bool) -> Int64 {
+        var days = min(earlierLaunches, 7)
         if query.filter == nil { days += 1 }
         if isOpen { days += 1 }
         return used + days * Self.day

@@ -2,7 +2,7 @@ import Foundation
 
 /// The layers of a stored list. They merge as the digits of a binary counter carry, so a list of n rows has at most
 /// log2(n) + 1 of them, and a change is written about that often.
-struct Stack {
+struct Layers {
     private static let maxLayers = 64
 
     private let query: Query
@@ -14,17 +14,17 @@ struct Stack {
     var names: [String] { layers.indices.map(name) }
 
     /// Returns the name of the list that an entry belongs to, if any.
-    static func list(of entry: String) -> String? {
-        entry.hasPrefix("list-") ? "list-" + entry.dropFirst(5).prefix { $0 != "-" } : nil
+    static func list(of item: String) -> String? {
+        item.hasPrefix("list-") ? "list-" + item.dropFirst(5).prefix { $0 != "-" } : nil
     }
 
     /// Reads layers up to the first that is missing, broken or left from another stack. The result is only older then.
-    static func load(_ query: Query, from store: any Store) throws -> (StoredList, Stack)? {
-        var stack = Stack(query)
+    static func load(_ query: Query, from store: any Store) throws -> (StoredList, Layers)? {
+        var stack = Layers(query)
         var rows: [String: Row] = [:]
         var top: StoredList?
         for level in 0..<maxLayers {
-            guard let data = try twice({ try store.read(stack.name(level)) }),
+            guard let data = try retryOnce({ try store.read(stack.name(level)) }),
                 let layer = try? Layer.decode(data, for: query), layer.below == stack.layers.last?.id
             else { break }
             rows.merge(layer.list.rows) { $1 }

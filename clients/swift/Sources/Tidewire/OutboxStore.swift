@@ -5,7 +5,7 @@ import Foundation
 /// 1. Only the queue of ``Shelf`` uses it.
 /// 2. Nothing is written unless the entry `meta` names the owner.
 /// 3. A call that has failed may have taken effect. Its entry is doubtful until it is as `letters` says again.
-final class Vault: @unchecked Sendable {
+final class OutboxStore: @unchecked Sendable {
     enum Meta: Equatable {
         case missing, broken, newer
         case owned(Identity)
@@ -15,26 +15,26 @@ final class Vault: @unchecked Sendable {
     static let metaName = "meta"
     static let newer = TidewireError(.storage, "the store has a newer format, and is left alone: update the app")
     static let broken = TidewireError(.storage, "the store has lost its owner: its publishes stay unsent in unowned-*")
-    private static let patience: TimeInterval = 5  // with an entry that fails in a store that works
+    private static let unreadableTimeout: TimeInterval = 5  // with an entry that fails in a store that works
 
-    let lists: Catalog
+    let lists: ListCache
 
     private let store: any Store
     private var owner = Identity()
-    private var isMetaDoubtful = false
-    private var letters: [String: Data] = [:]  // what the entries of publishes should have, by their names
-    private var doubtful: Set<String> = []
+    private var isMetaDirty = false
+    private var expected: [String: Data] = [:]  // what the entries of publishes should have, by their names
+    private var dirty: Set<String> = []
     private var failingSince: [String: TimeInterval] = [:]  // by the names of entries that cannot be read
 
     init(_ store: any Store) {
         self.store = store
-        lists = Catalog(store)
+        lists = ListCache(store)
     }
 
-    var needsRepair: Bool { isMetaDoubtful || !doubtful.isEmpty || lists.needsRepair }
+    var needsRepair: Bool { isMetaDirty || !dirty.isEmpty || lists.needsRepair }
 
     func readMeta() throws -> Meta {
-        guard let data = try twice({ try store.read(Self.metaName) }) else { return .missing }
+        guard let data = try retryOnce({ try store.read(Self.metaName) }) else { return .missing }
         guard let meta = try? Op(JSON(ArraySlice(data))), let format = meta["format"]?.integer else { return .broken }
         guard format <= Self.format else { return .newer }
         let stored = Identity(user: meta["user"]?.string, sub: meta["sub"]?.string)
@@ -47,8 +47,8 @@ final class Vault: @unchecked Sendable {
         let meta = try readMeta()
         guard meta == .broken else { return meta }
         let names = try store.names()
-        for name in names where Stack.list(of: name) != nil { try store.delete(name) }
-        for name in names where Letter.Key(name: name) != nil {
+        for name in names where Layers.list(of: name) != nil { try store.delete(name) }
+        for name in names where OutboxEntry.Key(name: name) != nil {
             if let data = try store.read(name) { try store.write(data, to: "unowned-" + name) }
             try store.delete(name)
         }
@@ -59,7 +59,7 @@ final class Vault: @unchecked Sendable {
     func claim(for identity: Identity) throws {
         owner = identity
         try ensureMeta()
-        try settleDoubts()
+        try flushDirty()
     }
 
     /// Runs a job that writes. If the store vanishes meanwhile, what the job wrote must not stay without an owner.
@@ -67,41 +67,41 @@ final class Vault: @unchecked Sendable {
         try ensureMeta()
         defer {
             try? ensureMeta()
-            try? settleDoubts()
+            try? flushDirty()
         }
         return try job()
     }
 
     /// Makes up for calls that have failed, and fills a store that has vanished.
     func repair() throws {
-        guard needsRepair || !letters.isEmpty else { return }
+        guard needsRepair || !expected.isEmpty else { return }
         try ensureMeta()
-        try settleDoubts()
+        try flushDirty()
         try lists.repair()
     }
 
     /// Returns the entries of all publishes that can be read, and why others cannot.
-    func loadLetters() throws -> (entries: [String: Data], lastNumber: Int, failure: TidewireError?) {
+    func loadEntries() throws -> (items: [String: Data], lastNumber: Int, failure: TidewireError?) {
         try? repair()
         var failure: TidewireError?
         var damaged: [String: Data] = [:]  // they count as empty, so as broken
-        let names = Set(try twice(store.names))
-        for name in names where letters[name] == nil && !doubtful.contains(name) {
-            guard let key = Letter.Key(name: name) else { continue }
-            if name != key.names.last(where: { names.contains($0) && !doubtful.contains($0) }) {
-                doubtful.insert(name)  // a process has ended in the middle of `move` or `handBack`
+        let names = Set(try retryOnce(store.names))
+        for name in names where expected[name] == nil && !dirty.contains(name) {
+            guard let key = OutboxEntry.Key(name: name) else { continue }
+            if name != key.names.last(where: { names.contains($0) && !dirty.contains($0) }) {
+                dirty.insert(name)  // a process has ended in the middle of `move` or `handBack`
                 continue
             }
             do {
-                letters[name] = try twice { try store.read(name) }
+                expected[name] = try retryOnce { try store.read(name) }
             } catch _ where isDamaged(name) {
                 damaged[name] = Data()
             } catch {
                 failure = TidewireError(.storage, "cannot read a stored publish, so the others wait: \(error)")
             }
         }
-        let numbers = names.union(letters.keys).compactMap { Letter.Key(name: $0)?.number }
-        return (letters.merging(damaged) { read, _ in read }, numbers.max() ?? 0, failure)
+        let numbers = names.union(expected.keys).compactMap { OutboxEntry.Key(name: $0)?.number }
+        return (expected.merging(damaged) { read, _ in read }, numbers.max() ?? 0, failure)
     }
 
     /// Notes a failed read. Returns whether the entry keeps failing although the store works, unlike a locked phone's.
@@ -109,53 +109,53 @@ final class Vault: @unchecked Sendable {
         guard (try? ensureMeta()) != nil else { return false }
         let since = failingSince[name] ?? uptime()
         failingSince[name] = since
-        return uptime() - since >= Self.patience
+        return uptime() - since >= Self.unreadableTimeout
     }
 
-    func save(_ data: Data, as key: Letter.Key) throws { try writing { try set(key.out, to: data) } }
+    func save(_ data: Data, as key: OutboxEntry.Key) throws { try writing { try set(key.out, to: data) } }
 
     /// Turns a queued request into one that is sent.
-    func move(_ key: Letter.Key, as data: Data) throws {
+    func markSent(_ key: OutboxEntry.Key, as data: Data) throws {
         try writing {
             try set(key.wait, to: data)
-            giveUp(key.out)
+            scheduleDelete(key.out)
         }
     }
 
     /// Turns a waiting publish into a refused one. A store with no room for both gets `brief` in the old place.
-    func handBack(_ key: Letter.Key, as data: Data, orAs brief: Data) throws {
+    func markRefused(_ key: OutboxEntry.Key, as data: Data, orAs brief: Data) throws {
         try writing {
             do {
                 try set(key.back, to: data)
-                giveUp(key.out)
-                if isUsed(key.wait) { giveUp(key.wait) }
+                scheduleDelete(key.out)
+                if isUsed(key.wait) { scheduleDelete(key.wait) }
             } catch {
-                try set(letters[key.wait] == nil ? key.out : key.wait, to: brief)
+                try set(expected[key.wait] == nil ? key.out : key.wait, to: brief)
             }
         }
     }
 
     /// Deletes a publish, or throws and keeps it.
-    func remove(_ key: Letter.Key) throws {
+    func remove(_ key: OutboxEntry.Key) throws {
         try writing {
             for name in key.names where isUsed(name) { try set(name, to: nil) }
         }
     }
 
     /// Deletes a publish, now or when the store works again.
-    func discard(_ key: Letter.Key) throws {
-        for name in key.names where isUsed(name) { giveUp(name) }
-        try writing(settleDoubts)
+    func discard(_ key: OutboxEntry.Key) throws {
+        for name in key.names where isUsed(name) { scheduleDelete(name) }
+        try writing(flushDirty)
     }
 
     func wipe(as user: Identity) throws {
         try check(readMeta(), allows: user)
-        letters = [:]
-        doubtful = []
-        for name in Self.inSafeOrder(try twice(store.names)) where name != Self.metaName {
-            try twice { try store.delete(name) }
+        expected = [:]
+        dirty = []
+        for name in Self.inSafeOrder(try retryOnce(store.names)) where name != Self.metaName {
+            try retryOnce { try store.delete(name) }
         }
-        try twice { try store.delete(Self.metaName) }
+        try retryOnce { try store.delete(Self.metaName) }
     }
 
     /// Puts `out` before `wait` and `back`: a publish that has only its first entry left would be sent again.
@@ -170,40 +170,40 @@ final class Vault: @unchecked Sendable {
     }
 
     private func ensureMeta() throws {
-        isMetaDoubtful = true
+        isMetaDirty = true
         let meta = try readMeta()
         try check(meta, allows: owner)
         if meta != .owned(owner) {
             // Also if it was there: the store may vanish just now, and the new entry would hide that.
-            doubtful.formUnion(letters.keys)
+            dirty.formUnion(expected.keys)
             try put(Data(JSON.object([("format", "\(Self.format)")] + owner.fields).utf8), at: Self.metaName)
         }
-        isMetaDoubtful = false
+        isMetaDirty = false
     }
 
-    private func settleDoubts() throws {
-        for name in Self.inSafeOrder(doubtful) where letters[name] == nil { try set(name, to: nil) }
-        guard !doubtful.isEmpty, !isMetaDoubtful else { return }
-        for name in doubtful.sorted() { try set(name, to: letters[name]) }
+    private func flushDirty() throws {
+        for name in Self.inSafeOrder(dirty) where expected[name] == nil { try set(name, to: nil) }
+        guard !dirty.isEmpty, !isMetaDirty else { return }
+        for name in dirty.sorted() { try set(name, to: expected[name]) }
         try ensureMeta()
     }
 
-    private func isUsed(_ name: String) -> Bool { letters[name] != nil || doubtful.contains(name) }
+    private func isUsed(_ name: String) -> Bool { expected[name] != nil || dirty.contains(name) }
 
-    private func giveUp(_ name: String) {
-        letters[name] = nil
-        doubtful.insert(name)
+    private func scheduleDelete(_ name: String) {
+        expected[name] = nil
+        dirty.insert(name)
     }
 
     private func set(_ name: String, to data: Data?) throws {
-        doubtful.insert(name)
+        dirty.insert(name)
         try put(data, at: name)
-        letters[name] = data
-        doubtful.remove(name)
+        expected[name] = data
+        dirty.remove(name)
     }
 
     private func put(_ data: Data?, at name: String) throws {
-        guard let data else { return try twice { try store.delete(name) } }
-        try lists.makingRoom { try store.write(data, to: name) }
+        guard let data else { return try retryOnce { try store.delete(name) } }
+        try lists.withEviction { try store.write(data, to: name) }
     }
 }

@@ -2,36 +2,36 @@ import Foundation
 
 /// The engine's way to the store: calls take effect in their order, and so do their results.
 @Engine
-final class Shelf {
+final class UserStore {
     typealias Then<T> = @Engine @Sendable (Result<T?, TidewireError>) -> Void
 
     let report: @Engine @Sendable (TidewireError) -> Void
     /// The store is the current user's. ``Account`` decides that.
     var isOpen = false
 
-    private let vault: Vault?
+    private let outboxStore: OutboxStore?
     private let queue = DispatchQueue(label: "Tidewire.Store")
     private var lastFailure: TidewireError?
     private var repairing: Alarm?
     private var backoff = Backoff(from: 0.25, to: 10)
 
     init(_ store: (any Store)?, report: @escaping @Engine @Sendable (TidewireError) -> Void) {
-        vault = store.map(Vault.init)
+        outboxStore = store.map(OutboxStore.init)
         self.report = report
     }
 
-    var exists: Bool { vault != nil }
+    var exists: Bool { outboxStore != nil }
 
     /// Runs a job after the earlier ones. Its result is nil unless there is a store, and that is open.
-    func use<T: Sendable>(_ job: @escaping @Sendable (Vault) throws -> T, then: @escaping Then<T> = { _ in }) {
+    func use<T: Sendable>(_ job: @escaping @Sendable (OutboxStore) throws -> T, then: @escaping Then<T> = { _ in }) {
         if isOpen { run(job, then: then) } else { whenIdle { then(.success(nil)) } }
     }
 
     /// Runs a job, whoever owns the store. A failure is also reported, unless it only repeats the one before.
-    func run<T: Sendable>(_ job: @escaping @Sendable (Vault) throws -> T, then: @escaping Then<T> = { _ in }) {
-        queue.async { [self, vault] in
-            let result = Result { try vault.map(job) }.mapError(TidewireError.init(ofStore:))
-            let needsRepair = vault?.needsRepair == true
+    func run<T: Sendable>(_ job: @escaping @Sendable (OutboxStore) throws -> T, then: @escaping Then<T> = { _ in }) {
+        queue.async { [self, outboxStore] in
+            let result = Result { try outboxStore.map(job) }.mapError(TidewireError.init(ofStore:))
+            let needsRepair = outboxStore?.needsRepair == true
             Engine.post { [self] in
                 if let error = result.failure, error != lastFailure { report(error) }
                 lastFailure = result.failure
@@ -42,8 +42,8 @@ final class Shelf {
     }
 
     /// Runs a job that does not call the store.
-    func note(_ job: @escaping @Sendable (Vault) -> Void) {
-        if let vault { queue.async { job(vault) } }
+    func note(_ job: @escaping @Sendable (OutboxStore) -> Void) {
+        if let outboxStore { queue.async { job(outboxStore) } }
     }
 
     /// Runs a job when all earlier calls have ended.

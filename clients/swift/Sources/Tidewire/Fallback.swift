@@ -1,7 +1,7 @@
 import Foundation
 
 /// Rows of another stored list, which a list shows until it has its own. They have no vector, and are not saved.
-struct Loan: Sendable {
+struct Fallback: Sendable {
     let records: [Message]
     let hasMore: Bool
     let asOf: Date

@@ -2,7 +2,7 @@ import Foundation
 
 /// A publish in the outbox. With a ``reply`` it is a request.
 @Engine
-final class Letter {
+final class OutboxEntry {
     /// The times of the first and the last attempt that may have been written, in unix milliseconds by the cluster's
     /// clock. A first of 0 is unknown, and then the last is by the device's clock.
     typealias Tried = (first: Int64, last: Int64)
@@ -18,11 +18,11 @@ final class Letter {
         case storing
         case sent
         /// It is refused or withdrawn, which the store must learn first.
-        case leaving
+        case ending
         /// It is a request that may have been written, and waits for its reply.
-        case asked
+        case awaitingReply
         /// Its reply is on the way to the app.
-        case told
+        case delivering
     }
 
     /// Names the entries of a publish. Keys sort in the order of the calls.
@@ -65,7 +65,7 @@ final class Letter {
     /// It was found in the store, not published through this outbox.
     private(set) var isLoaded = false
     /// It was published during a pause.
-    var isHeld = false
+    var waitsForResume = false
     /// Nobody was logged in when it was published, and there is no store whose owner would be its author.
     var isAnonymous = false
     /// Nobody waits for a publish of an earlier process.
@@ -79,9 +79,9 @@ final class Letter {
     /// The request is sent, and waits for its reply until then: unix milliseconds by the device's clock.
     var until: Int64?
     /// The store has it as sent, so it no longer holds up its subject.
-    var isMoved = false
+    var isStoredAsSent = false
     /// Nothing can keep its reply from the app any more.
-    var isHandedOver = false
+    var isDelivered = false
     /// Who waits for the reply. Failures go to ``done``.
     var caller: (id: UUID, give: (Message) -> Void)?
 
@@ -106,8 +106,8 @@ final class Letter {
         reply = all["reply"]?.string.map(Subject.init)
         replyMilliseconds = all["replyMs"]?.integer ?? 0
         until = reply == nil ? nil : all["until"]?.integer
-        isMoved = until != nil
-        if isMoved { stage = .asked }
+        isStoredAsSent = until != nil
+        if isStoredAsSent { stage = .awaitingReply }
         refusal = all["code"]?.string.map { error(.init(rawValue: $0), all["message"]?.string ?? $0) }
         guard let times = try all["tried"]?.elements().compactMap(\.integer) else { return }
         guard times.count == 2 else { throw Malformed("two times") }
@@ -115,17 +115,17 @@ final class Letter {
     }
 
     /// Returns whether these are within the limits, which waiting and refused publishes each have for themselves.
-    static func fit(_ letters: [Letter]) -> Bool {
-        letters.count <= maxCount && letters.reduce(0) { $0 + $1.size } <= maxBytes
+    static func fit(_ entries: [OutboxEntry]) -> Bool {
+        entries.count <= maxCount && entries.reduce(0) { $0 + $1.size } <= maxBytes
     }
 
     var size: Int { op.json.bytes.count }
-    var isResting: Bool { stage == .idle || stage == .waiting }
+    var isBetweenAttempts: Bool { stage == .idle || stage == .waiting }
     var isExpired: Bool { expires.map { $0 <= Date().milliseconds } ?? false }
     var mayBeWritten: Bool { tried != nil || until != nil }
 
     var pending: Pending {
-        let state: Pending.State = isMoved ? .sent : .queued
+        let state: Pending.State = isStoredAsSent ? .sent : .queued
         return Pending(mid: mid, subject: subject.text, value: Value(in: op), state: reply == nil ? nil : state)
     }
 
@@ -141,12 +141,12 @@ final class Letter {
     }
 
     var stored: Data {
-        guard let refusal else { return entry([("expires", expires.map(String.init))], request: requestFields) }
-        return entry([("code", JSON.quote(refusal.code.rawValue)), ("message", JSON.quote(refusal.message))])
+        guard let refusal else { return item([("expires", expires.map(String.init))], request: requestFields) }
+        return item([("code", JSON.quote(refusal.code.rawValue)), ("message", JSON.quote(refusal.message))])
     }
 
     /// The refused publish in no more room than it took while it waited.
-    var storedBriefly: Data { entry([("code", refusal.map { JSON.quote($0.code.rawValue) })]) }
+    var storedWithoutMessage: Data { item([("code", refusal.map { JSON.quote($0.code.rawValue) })]) }
 
     private var requestFields: JSON.Fields {
         guard let reply else { return [] }
@@ -156,7 +156,7 @@ final class Letter {
     }
 
     /// Spaces keep room for the times of attempts, or a store that is full of publishes could never send one.
-    private func entry(_ fields: JSON.Fields, request: JSON.Fields = []) -> Data {
+    private func item(_ fields: JSON.Fields, request: JSON.Fields = []) -> Data {
         let all: JSON.Fields = [("op", op.json.text), ("tried", Self.text(tried))] + fields
         let padding = size + Self.reserve - JSON.object(all).utf8.count
         return Data(JSON.object(all + request).utf8) + Data(repeating: UInt8(ascii: " "), count: max(0, padding))
@@ -183,7 +183,7 @@ final class Letter {
     }
 
     /// The latest attempt has written nothing.
-    func takeBack() { tried = triedBefore }
+    func undoAttempt() { tried = triedBefore }
 
     func fail(_ code: TidewireError.Code, _ message: String) { done(.failure(error(code, message))) }
 
