@@ -71,7 +71,7 @@ enum Promises {
         let store = MemoryStore()
         let row = Row(try Message(frame: #"{"subject":"/t/1","pos":[0,1,1],"ts":1,"data":1}"#))
         try ListCache(store).save(Stores.list([row.key: row]), changed: nil, of: Stores.query(), by: UUID())
-        // A client that is offline shows held rows in its second snapshot.
+        // A client that is offline shows withheld rows in its second snapshot.
         for (survives, expected) in [(false, [1]), (true, [0, 1]), (true, [1])] {
             let client = try paused(store: store)
             let feed = Feed(client.parts.links, client.parts.userStore, Stores.query())
@@ -107,7 +107,7 @@ enum Promises {
         client.parts.account.authenticated("opaque", as: "ben")
         let error = await answer.result.failure as? TidewireError
         await client.close()
-        precondition(error?.code == .otherUser && error?.value == .text("by Ben"), "it is not handed back")
+        precondition(error?.code == .otherUser && error?.value == .text("by Ben"), "it is not refused with its content")
         precondition(store.entries == before, "the store has \(store.entries)")
     }
 

@@ -1,6 +1,6 @@
 import Foundation
 
-/// Knows who uses the client and who owns the store, and opens the store only if they are the same.
+/// Tracks the current user and the store's owner, and opens the store only if they are the same.
 @Engine
 final class Account {
     enum Access: Equatable {
@@ -19,11 +19,11 @@ final class Account {
     private static let tokenWait: TimeInterval = 0.3
 
     let tokens: Tokens
-    /// Is told of each change of the access. With `isOtherUser`, nothing of before may be shown or sent any more.
+    /// It is called after each change of the access. With `isOtherUser`, nothing from before may be shown or sent.
     var changed: (_ isOtherUser: Bool) -> Void = { _ in }
-    /// Is told why the user is gone: another one has logged in, or nobody is any more.
+    /// It is called when the user is gone, because another one has logged in or the user has logged out.
     var left: (TidewireError) -> Void = { _ in }
-    /// Is told to show a fresh token to a node, since only a node knows whom an opaque token names.
+    /// It is called to send a fresh token to a node, because only a node knows whom an opaque token names.
     var verify: () -> Void = {}
 
     private(set) var access = Access.opening
@@ -32,15 +32,16 @@ final class Account {
 
     private let userStore: UserStore
     private var current = Identity()
-    private var first = Identity()  // gets a store that has no owner
-    private var owner: Identity?  // nil until it is read
-    private var obstacle = Access.opening  // why there is no owner
+    // The first user whom the client has seen becomes the owner of a store that has none.
+    private var first = Identity()
+    private var owner: Identity?  // It is nil until it has been read from the store.
+    private var obstacle = Access.opening  // This is the access for as long as the owner is unknown.
     private var awaitsToken = false
-    private var hasUser = false  // the latest token has named somebody
+    private var hasUser = false  // The latest token has named a user.
     private var verifiedToken: String?
     private var waiting: [Engine.Job] = []
     private var backoff = Backoff(from: 0.1, to: 5)
-    private var alarm: Alarm?  // for the next look at the store or at the token
+    private var alarm: Alarm?  // This timer reads the store or polls the token again.
     private(set) var isClosed = false
 
     init(_ settings: Settings, _ userStore: UserStore) {
@@ -78,18 +79,18 @@ final class Account {
         if access == .opening { waiting.append(job) } else { job() }
     }
 
-    /// A node has accepted a token.
+    /// Records that a node has accepted a token.
     func authenticated(_ token: String, as user: String?) {
         verifiedToken = token
         isNobody = user == ""
         see(Identity(token: token, user: user))
     }
 
-    /// Returns whether a connection would write the outbox under the name of its author.
+    /// Returns whether a connection would send the outbox's publishes in the name of their author.
     func isAuthor(token: String?, user: String?) -> Bool {
         let author = owner ?? current
         guard token == nil || user == "" else { return author.isSame(as: Identity(token: token, user: user)) }
-        // A cluster may take its names from a claim that this user's tokens have never had.
+        // A cluster may take user names from a claim that this user's tokens have never had.
         return author.isUnknown || author == Identity(token: token)
     }
 

@@ -1,9 +1,10 @@
 import Foundation
 
-/// What one run of a list does with the store. After ``close()`` nothing is written, and no answer comes.
+/// Loads and saves one open list. After ``close()`` it starts no write and delivers no rows.
 ///
-/// A stored row may crash the screen before the network can replace it, at each start again. So a list is marked
-/// before it is shown, and one that is found marked gives the network a head start.
+/// A cached row may crash the app at every launch, before the network can replace it. So a list is marked as
+/// unconfirmed before it is shown, and confirmed once the app has survived that. A list that is loaded as unconfirmed
+/// waits for the network before it shows its rows.
 @Engine
 final class CacheHandle {
     private static let confirmAfter: TimeInterval = 2
@@ -33,7 +34,7 @@ final class CacheHandle {
         }
     }
 
-    /// Looks for rows in all stored lists. That includes the list's own copy, whose load may have failed.
+    /// Looks for fallback rows in all stored lists. That includes this list itself, whose load may have failed.
     func findFallback(then: @escaping @Engine @Sendable (Fallback) -> Void) {
         guard !isClosed, query.isStored else { return }
         userStore.use { [query] in
@@ -44,7 +45,7 @@ final class CacheHandle {
         }
     }
 
-    /// The stored rows go to the screen now.
+    /// Is called when the stored rows are shown. It confirms them if the app is still running a little later.
     func confirmLater() { confirming = after(Self.confirmAfter) { self.confirm() } }
 
     func confirm() {
@@ -53,14 +54,15 @@ final class CacheHandle {
         userStore.use { [query] storage in try storage.writing { storage.lists.touch(query, isUnconfirmed: false) } }
     }
 
-    /// Calls `again` some time after a failure.
+    /// Saves the list. After a failure it calls `again` with a backoff.
     func save(_ list: StoredList, changed: Set<String>?, again: @escaping Engine.Job) {
         guard !isClosed, query.isStored else { return }
         userStore.use { [query, id] storage in
             do {
                 try storage.writing { try storage.lists.save(list, changed: changed, of: query, by: id) }
             } catch {
-                storage.lists.release(query, by: id)  // no later layer may build on a stack that lacks these changes
+                // A later layer must not build on layers that lack these changes.
+                storage.lists.release(query, by: id)
                 throw error
             }
         } then: { [self] result in

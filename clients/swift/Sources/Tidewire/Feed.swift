@@ -44,7 +44,7 @@ final class Feed: Subscriber {
 
     /// What stands between the rows and the screen until the list is first live.
     private struct Start {
-        /// See ``Copy``.
+        /// The cached rows are unconfirmed, so they are not shown yet. See ``CacheHandle``.
         var isWithheld = false
         var wantsFallback = false
         var fallback: Fallback?
@@ -98,7 +98,7 @@ final class Feed: Subscriber {
         }
     }
 
-    /// Shows what the device has, since the network takes its time.
+    /// Shows unconfirmed or fallback rows, because the network is slow or unavailable.
     private func stopWaitingForNode() {
         guard let before = start, !before.wantsFallback else { return }
         start?.wantsFallback = true
@@ -150,7 +150,7 @@ final class Feed: Subscriber {
         endGoals()
     }
 
-    /// Drops what has come from the store, whose copy is being deleted. A live list only stops saving.
+    /// Drops the rows that came from the cache, where they are being deleted. A live list only stops saving.
     func forget() {
         if isLive { return cache.close() }
         if isLoading {
@@ -167,7 +167,7 @@ final class Feed: Subscriber {
         }
     }
 
-    /// The app is alive and well, but may be ended soon.
+    /// Confirms and saves the rows, because the app has survived them but may be ended soon.
     func checkpoint() {
         cache.confirm()
         if saving != nil { save() }

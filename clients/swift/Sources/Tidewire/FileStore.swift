@@ -1,18 +1,18 @@
 import Foundation
 
-/// A store in a directory of its own, which it keeps out of backups.
+/// Keeps each item as a file in a directory of its own, which it excludes from backups.
 public struct FileStore: Store {
     /// The lists would take more than ``maxBytes``.
     struct Full: Error {
-        /// It would help to delete other lists.
+        /// Evicting other lists would make enough space.
         let canFit: Bool
     }
 
-    /// One name for all, so that killed processes leave one such file at most.
+    /// All writes use the same temporary file, so killed processes leave at most one behind.
     private static let draft = "data.new"
 
     public let folder: URL
-    /// What the lists may take together. Beyond that, the least valuable are dropped.
+    /// This limits the total size of the cached lists. Beyond it, lists that are rarely used are evicted first.
     public let maxBytes: Int
 
     public init(_ folder: URL, maxBytes: Int = 50 << 20) {
@@ -42,7 +42,8 @@ public struct FileStore: Store {
         if Layers.list(of: name) != nil { try trim() }
     }
 
-    /// Throws ``Full`` instead of dropping lists, for a client that knows which of them are open.
+    /// Throws ``Full`` instead of evicting lists, so that the client can choose: only the client knows which lists are
+    /// open.
     func writeIfFits(_ data: Data, to name: String) throws {
         try checkFits(for: data.count, at: name)
         try replace(name, by: data)
@@ -52,11 +53,11 @@ public struct FileStore: Store {
         try files.createDirectory(at: folder, withIntermediateDirectories: true)
         #if canImport(Darwin)
             var (folder, values) = (folder, URLResourceValues())
-            values.isExcludedFromBackup = true  // a restored outbox would be sent again
+            values.isExcludedFromBackup = true  // An outbox that is restored from a backup would be sent again.
             try folder.setResourceValues(values)
         #endif
         let draft = folder.appendingPathComponent(Self.draft)
-        defer { try? delete(Self.draft) }  // after a failure it would take the last room
+        defer { try? delete(Self.draft) }  // After a failure the temporary file could fill the disk.
         try data.write(to: draft)
         let file = try FileHandle(forWritingTo: draft)
         defer { try? file.close() }
@@ -65,7 +66,7 @@ public struct FileStore: Store {
     }
 
     public func delete(_ name: String) throws {
-        if name == OutboxStore.metaName { try delete(Self.draft) }  // a logout leaves nothing behind
+        if name == OutboxStore.metaName { try delete(Self.draft) }  // A logout must leave no data behind.
         if files.fileExists(atPath: path(name)) { try files.removeItem(atPath: path(name)) }
     }
 
@@ -73,7 +74,7 @@ public struct FileStore: Store {
         (try files.attributesOfItem(atPath: path(name))[.size] as? NSNumber)?.intValue ?? 0
     }
 
-    /// Keeps the most valuable lists that fit, each with all its entries.
+    /// Keeps the lists with the highest eviction scores that fit, and deletes all items of the others.
     private func trim() throws {
         let groups = Dictionary(grouping: try names(), by: Layers.list(of:)).filter { $0.key != nil }.values
         let lists = try groups.map { (items: $0.sorted(), size: try $0.map(size(of:)).reduce(0, +)) }
@@ -89,7 +90,8 @@ public struct FileStore: Store {
         }
     }
 
-    /// A list that is new, or that the app has encrypted, has no card to read. It counts as one without a filter.
+    /// A list that is new, or that the app has encrypted, has no readable usage item. It is scored by the time of its
+    /// files, like a list without a filter.
     private func evictionScore(of items: [String]) throws -> Int64 {
         let usage = try items.first { $0.hasSuffix(ListUsage.suffix) }.flatMap(read).flatMap(ListUsage.init(stored:))
         if let usage { return usage.evictionScore(isOpen: false) }
@@ -102,7 +104,7 @@ public struct FileStore: Store {
         var own = bytes
         var others = 0
         for item in try names() where item != name {
-            // A new layer 0 replaces all layers of its list.
+            // A new base layer replaces all layers of its list, so those do not count.
             guard let owner = Layers.list(of: item), owner != name else { continue }
             let size = try size(of: item)
             if owner == list { own += size } else { others += size }

@@ -1,13 +1,13 @@
 import Foundation
 
-/// The lists in a store: which there are, and which go first. Only the queue of ``Shelf`` uses it.
+/// Caches lists in a store, and evicts them when space runs out. It is only used on the queue of ``UserStore``.
 final class ListCache {
-    /// An order to delete the lists that a subject covers.
+    /// A purge deletes the cached lists that a subject covers.
     struct Purge: Hashable, Sendable {
         let subject: Subject
-        /// Also those that cover the subject.
+        /// The purge also deletes the lists that cover the subject.
         let includesWider: Bool
-        /// The names of lists that stay.
+        /// The lists with these names are kept.
         var spared: Set<String> = []
 
         func hits(_ other: Subject) -> Bool { includesWider ? subject.overlaps(other) : subject.covers(other) }
@@ -15,20 +15,20 @@ final class ListCache {
 
     private static let maxLists = 500
 
-    /// The names of the lists that have listeners.
+    /// The lists with these names have listeners.
     var open: Set<String> = []
 
     private let store: any Store
-    private var usages: [String: ListUsage] = [:]  // those that have been read
-    private var used: Set<String> = []  // the stored lists that this start of the app has used
+    private var usages: [String: ListUsage] = [:]  // The usages are cached here once they have been read.
+    private var used: Set<String> = []  // This launch of the app has used these stored lists.
     private var stacks: [String: (writer: UUID, stack: Layers)] = [:]
-    private var purges: Set<Purge> = []  // not carried out yet
+    private var purges: Set<Purge> = []  // These purges have not succeeded yet.
 
     init(_ store: any Store) { self.store = store }
 
     var needsRepair: Bool { !purges.isEmpty }
 
-    /// Loads a list whose rows are about to be shown. The next save of `writer` may build on it.
+    /// Loads a list whose rows are about to be shown. The next save by `writer` may add a layer to it.
     func load(_ query: Query, for writer: UUID) throws -> (list: StoredList, wasUnconfirmed: Bool)? {
         try repair()
         guard let (list, stack) = try Layers.load(query, from: store) else { return nil }
@@ -36,7 +36,7 @@ final class ListCache {
         return (list, usage(of: query.name)?.isUnconfirmed == true)
     }
 
-    /// Notes a use of a list, if that is stored.
+    /// Records a use of a list, if the list is stored.
     func touch(_ query: Query, isUnconfirmed: Bool) {
         guard var usage = usage(of: query.name) else { return }
         let now = Date().milliseconds
@@ -48,15 +48,16 @@ final class ListCache {
         write(usage)
     }
 
-    /// Frees the memory of a writer that saves no more.
+    /// Frees the memory that was kept for a writer's next save.
     func release(_ query: Query, by writer: UUID) {
         if stacks[query.name]?.writer == writer { stacks[query.name] = nil }
     }
 
-    /// Saves a list in which these keys have changed since the writer's last save or load. Nil: any may have.
+    /// Saves a list. `changed` has the keys that have changed since the writer's last save or load, or is nil if any
+    /// may have.
     func save(_ list: StoredList, changed: Set<String>?, of query: Query, by writer: UUID) throws {
         let name = query.name
-        let known = stacks.removeValue(forKey: name)  // after a failure the next save starts from nothing
+        let known = stacks.removeValue(forKey: name)  // If this save fails, the next one writes the whole list.
         try repair()
         let all = try items()
         let present = all[name] ?? []
@@ -84,7 +85,7 @@ final class ListCache {
         for stale in present.subtracting(stack.names + [name + ListUsage.suffix]) { try store.delete(stale) }
     }
 
-    /// Returns the rows for a query from the newest list that has them.
+    /// Returns fallback rows for a query from the newest stored list that can answer it.
     func findFallback(to query: Query) throws -> Fallback? {
         try repair()
         var best: Fallback?
@@ -98,7 +99,7 @@ final class ListCache {
         return best
     }
 
-    /// Deletes lists. If that fails, no list is loaded or saved until it has succeeded.
+    /// Deletes lists. If that fails, no list is loaded or saved until a retry has succeeded.
     func purge(_ purge: Purge) throws {
         purges.insert(purge)
         try repair()
@@ -108,14 +109,15 @@ final class ListCache {
         for purge in purges {
             let all = try items()
             for name in all.keys where !purge.spared.contains(name) {
-                // A list that cannot be read may be one of them.
+                // A list whose subject cannot be read may be affected, so it is deleted too.
                 if usage(of: name).map({ purge.hits($0.query.subject) }) ?? true { try delete(name, of: all) }
             }
             purges.remove(purge)
         }
     }
 
-    /// Gives up one list after the other until a write succeeds. For a list, only less valuable ones go.
+    /// Runs a write, and evicts one list after another until it succeeds. If the write is for a list, `usage` describes
+    /// it, and lists with a higher eviction score are kept.
     func withEviction(for usage: ListUsage? = nil, _ write: () throws -> Void) throws {
         guard let failure = Result(catching: { try retryOnce(write) }).failure else { return }
         if (failure as? FileStore.Full)?.canFit == false { throw failure }
@@ -127,13 +129,13 @@ final class ListCache {
         throw failure
     }
 
-    /// Returns the names of all entries by the name of their list.
+    /// Returns the names of the items of each stored list.
     private func items() throws -> [String: Set<String>] {
         var all: [String: Set<String>] = [:]
         for name in try retryOnce(store.names) {
             if let list = Layers.list(of: name) { all[list, default: []].insert(name) }
         }
-        usages = usages.filter { all[$0.key] != nil }  // a store may drop lists by itself
+        usages = usages.filter { all[$0.key] != nil }  // A store may evict lists by itself.
         used.formIntersection(all.keys)
         return all
     }
@@ -148,13 +150,13 @@ final class ListCache {
     private func delete(_ name: String, of all: [String: Set<String>]) throws {
         usages[name] = nil
         stacks[name] = nil
-        // Layer 0 is first, and without it the others are never shown.
+        // The base layer sorts first, and once it is deleted the other layers are never shown.
         for item in all[name]?.sorted() ?? [] { try retryOnce { try store.delete(item) } }
     }
 
     private func usage(of name: String) -> ListUsage? { try? readUsage(of: name) }
 
-    /// A list of format 1 has no card, but its head says enough.
+    /// A list of format 1 has no usage item, so its usage is derived from its base layer.
     private func readUsage(of name: String) throws -> ListUsage? {
         for item in [name + ListUsage.suffix, name] where usages[name] == nil {
             usages[name] = try retryOnce { try store.read(item) }.flatMap(ListUsage.init(stored:))
@@ -169,6 +171,7 @@ final class ListCache {
 
     private func write(_ usage: ListUsage) {
         usages[usage.query.name] = usage
-        try? retryOnce { try put(usage.stored, at: usage.query.name + ListUsage.suffix) }  // a list is right without it
+        // A list is still valid without its usage item.
+        try? retryOnce { try put(usage.stored, at: usage.query.name + ListUsage.suffix) }
     }
 }

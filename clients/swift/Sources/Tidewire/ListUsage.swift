@@ -1,21 +1,21 @@
 import Foundation
 
-/// The small entry beside a stored list, which says how it has been used.
+/// Records how the app uses a stored list, in a small item of its own.
 struct ListUsage {
     static let suffix = "-use"
     static let day: Int64 = 86_400_000
 
     let query: Query
-    /// The time of the last use, in unix milliseconds.
+    /// This is the time of the last use, in unix milliseconds.
     var used: Int64 = 0
-    /// How many starts of the app had used the list before the one that used it last.
+    /// This many launches of the app used the list before the launch that used it last.
     var earlierLaunches: Int64 = 0
-    /// Its rows were shown, and the app is not known to have survived that.
+    /// The rows were loaded for display, and the app is not known to have survived that.
     var isUnconfirmed = false
 
     init(_ query: Query) { self.query = query }
 
-    /// Reads a card, or the head of a list.
+    /// Parses a usage item, or derives the usage from the head of a list's layer.
     init?(stored: Data) {
         guard let head = try? Op(JSON(ArraySlice(stored.prefix { $0 != Layer.separator }))),
             let query = head["list"].flatMap(Query.init(stored:))
@@ -28,12 +28,14 @@ struct ListUsage {
 
     var stored: Data {
         let fields: JSON.Fields = [
-            ("list", query.stored), ("used", "\(used)"), ("starts", "\(earlierLaunches)"), ("marked", "\(isUnconfirmed)"),
+            ("list", query.stored), ("used", "\(used)"), ("starts", "\(earlierLaunches)"),
+            ("marked", "\(isUnconfirmed)"),
         ]
         return Data(JSON.object(fields).utf8)
     }
 
-    /// Lists of the lowest value go first, so passing searches do not push out what the app opens every day.
+    /// Returns the time of the last use plus a bonus of some days. The lowest score is evicted first, so one-off
+    /// searches do not displace the lists that the app opens at each launch.
     func evictionScore(isOpen: Bool) -> Int64 {
         var days = min(earlierLaunches, 7)
         if query.filter == nil { days += 1 }

@@ -1,21 +1,24 @@
 import Foundation
 
-/// The publishes of one user, from the call to the answer. When the user changes, the client makes another outbox.
+/// Queues, sends and retries the publishes of one user. When the user changes, the client makes a new outbox.
 ///
-/// 1. A publish is stored before it is sent, and so is the time of each attempt: the node looks for repeats there.
-/// 2. Only the first publish of each subject is under way, and none until all stored ones have been read.
-/// 3. A missing or bad token never empties a stored outbox.
-/// 4. The app hears of a refusal only when the store would not send that publish again.
-/// 5. A request that may have been written waits for its reply. Its subject goes on when the store knows that.
+/// 1. A publish is stored before it is sent, and so is the time of each attempt. The node needs these times to search
+///    Kafka for a duplicate.
+/// 2. Only the first publish of each subject is in flight, and none is sent until all stored ones have been read.
+/// 3. A stored publish is never dropped for a missing or bad token.
+/// 4. The app learns of a refusal only once it is stored, so that a restart cannot send that publish again.
+/// 5. A request that may have been written waits for its reply. The next publish to its subject is sent once the
+///    request is stored as sent.
 @Engine
 final class Outbox: Rider {
-    private static let abandonAfter: Int64 = 7 * 86_400_000  // after its time, a request that nobody listens for is deleted
-    private static let pause: TimeInterval = 5  // after a failure that names no time
-    private static let storePause: TimeInterval = 1  // after a failure of the store
-    private static let loadWait: TimeInterval = 3  // how long a new publish waits for a store that cannot be read
+    // A request that nobody listens for is deleted this many milliseconds after its deadline.
+    private static let abandonAfter: Int64 = 7 * 86_400_000
+    private static let pause: TimeInterval = 5  // A retry waits this long if the failure names no delay.
+    private static let storePause: TimeInterval = 1  // A retry waits this long after the store has failed.
+    private static let loadWait: TimeInterval = 3  // A new publish waits this long for a store that cannot be read.
 
     let refusals: Refusals
-    /// Is told when ``pending``, ``hasWork`` or the refusals may have changed.
+    /// It is called when ``pending``, ``hasWork`` or the refusals may have changed.
     var changed: () -> Void = {}
 
     private let links: Links
@@ -23,14 +26,15 @@ final class Outbox: Rider {
     private let replyListeners: ReplyListeners
     private lazy var watches = Watches(links, self)
     private var entries: [OutboxEntry] = []
-    private var early: [OutboxEntry] = []  // they get their keys when those in the store are known
-    private var calls: [Engine.Job]? = []  // they wait for the first attempt to load
-    private var known: Set<OutboxEntry.Key>? = []  // what another load must skip; nil: all is loaded
-    private var number: Int?  // of the last key
+    private var early: [OutboxEntry] = []  // These entries get their keys once the stored keys are known.
+    private var calls: [Engine.Job]? = []  // These jobs wait for the first attempt to load the store.
+    // The next load skips these keys. It is nil once all entries are loaded.
+    private var known: Set<OutboxEntry.Key>? = []
+    private var number: Int?  // This is the sequence number in the newest key.
     private var loadFailure: TidewireError?
     private var backoff = Backoff(from: 0.1, to: 5)
     private var expiry: Alarm?
-    private var connectionGeneration = 0  // counts connections
+    private var connectionGeneration = 0  // This counter rises whenever a connection ends.
     private var isOver = false
 
     private var link: Link { links.first }
@@ -45,12 +49,12 @@ final class Outbox: Rider {
 
     var pending: [Pending] { entries.filter { $0.stage != .new }.map(\.pending) }
 
-    /// Some publish waits to be sent, and is not held back by a pause.
+    /// At least one publish waits to be sent, apart from those that wait for the end of a pause.
     var hasWork: Bool { (early + entries).contains { !$0.waitsForResume && !$0.isStoredAsSent } }
 
     // MARK: Loading
 
-    /// Follows the access to the store.
+    /// Reacts to the current access to the store.
     func start() {
         switch account.access {
         case .opening: break
@@ -62,7 +66,7 @@ final class Outbox: Rider {
         }
     }
 
-    /// Runs a job when the store has answered, and earlier publishes are in it if it works.
+    /// Runs a job after the first attempt to load, and after the writes that are queued by then.
     func whenReady(_ job: @escaping Engine.Job) {
         if calls == nil { userStore.whenIdle(job) } else { calls?.append(job) }
     }
@@ -113,9 +117,11 @@ final class Outbox: Rider {
 
     func add(_ entry: OutboxEntry) {
         if case .denied(let error) = account.access { return entry.fail(error.code, error.message) }
-        // An app that never listens for replies must not fill its outbox.
+        // Requests that nobody listens for are dropped, so that they cannot fill the outbox.
         let longAgo = Date().milliseconds - Self.abandonAfter
-        for old in entries where old.stage == .awaitingReply && !isAwaited(old) && old.isLate(at: longAgo) { finish(old) }
+        for old in entries where old.stage == .awaitingReply && !isAwaited(old) && old.isLate(at: longAgo) {
+            finish(old)
+        }
         guard OutboxEntry.fit(early + entries + [entry]) else {
             return entry.fail(.queueFull, "\(early.count + entries.count) publishes wait: try later")
         }
@@ -131,7 +137,7 @@ final class Outbox: Rider {
         }
     }
 
-    /// Lets the publishes go that were made during a pause.
+    /// Allows the publishes that were made during a pause to be sent.
     func release() {
         for entry in early + entries { entry.waitsForResume = false }
         advance()
@@ -157,9 +163,10 @@ final class Outbox: Rider {
         }
     }
 
-    /// Stops using the store and the link. Publishes that have not got to the store fail with `reason`.
+    /// Stops using the store and the connection. Publishes that have not reached the store fail with `reason`.
     func stop(_ reason: TidewireError) {
-        for request in entries where request.isDelivered { finish(request) }  // or its reply would be told again
+        // Otherwise the next client would deliver their replies again.
+        for request in entries where request.isDelivered { finish(request) }
         isOver = true
         refusals.isOver = true
         expiry?.cancel()
@@ -169,7 +176,7 @@ final class Outbox: Rider {
         loaded(failure: nil)
     }
 
-    /// Takes out what this client has stored while it took its user for the owner, or that would go as the owner's.
+    /// Deletes and fails the publishes of a user who is not the owner, because they would be sent in the owner's name.
     func removeForeign() {
         let foreign = entries.filter { !$0.isLoaded && !$0.mayBeWritten }
         entries.removeAll { entry in foreign.contains { $0 === entry } }
@@ -182,7 +189,7 @@ final class Outbox: Rider {
         }
     }
 
-    /// The shelf repairs no store that is locked, so this tries again by itself.
+    /// ``UserStore`` does not repair a locked store, so this function retries by itself.
     private func erase(_ key: OutboxEntry.Key, then done: @escaping @Engine @Sendable (Bool) -> Void) {
         guard !account.isClosed else { return }
         userStore.run {
@@ -193,7 +200,7 @@ final class Outbox: Rider {
         }
     }
 
-    /// Ends the other publishes for their callers, after ``stop(_:)`` and when the store is idle.
+    /// Fails the calls that still wait. Call it after ``stop(_:)``, when the store is idle.
     func end(_ reason: TidewireError, areStored: Bool) {
         for entry in entries {
             let code = entry.refusal?.code ?? (entry.mayBeWritten ? .uncertain : reason.code)
@@ -257,15 +264,15 @@ final class Outbox: Rider {
             refuse(entry, .expired, "the publish has expired before it was answered")
         }
         guard let next = entries.filter(\.isBetweenAttempts).compactMap(\.expires).min() else { return }
-        // Timers stand still while the device sleeps, so none is trusted for long.
+        // Timers do not run while the device sleeps, so the wait is capped.
         expiry = after(min(Date(milliseconds: next).timeIntervalSinceNow, 10)) { self.expire() }
     }
 
     func opened() {
         guard known == nil else { return }
         var subjects = Set<Subject>()
-        for entry in entries where !entry.isStoredAsSent && subjects.insert(entry.subject).inserted && entry.stage == .idle
-        {
+        for entry in entries
+        where !entry.isStoredAsSent && subjects.insert(entry.subject).inserted && entry.stage == .idle {
             if !entry.waitsForResume { send(entry) }
         }
     }
@@ -281,7 +288,7 @@ final class Outbox: Rider {
             return refuse(entry, .tooLarge, "a publish may have \(link.maxFrameBytes - Link.envelope) bytes")
         }
         guard watches.allow(entry) else {
-            entry.stage = .idle  // the end of the check advances the outbox
+            entry.stage = .idle  // The outbox advances again when the permission check ends.
             return
         }
         guard let op = entry.attempt(now: Date().milliseconds, skew: link.skew) else {
@@ -334,7 +341,8 @@ final class Outbox: Rider {
     private func refuse(_ entry: OutboxEntry, _ code: TidewireError.Code, _ message: String) {
         guard !isOver else { return }
         let error = entry.error(entry.mayBeWritten ? .uncertain : code, message)
-        if code == .uncertain { entry.tried = nil }  // a repeat that named these attempts would be refused too
+        // The node cannot check these attempts, so it would also refuse a retry that lists them.
+        if code == .uncertain { entry.tried = nil }
         if entry.reply != nil && entry.until == nil && error.code == .uncertain { return awaitReply(entry) }
         entry.stage = .ending
         entry.refusal = error
@@ -347,7 +355,9 @@ final class Outbox: Rider {
             }
             entry.done(.failure(error))
             userStore.report(error)
-            if entry.reply != nil && entry.caller == nil { replyListeners.deliver(.failure(error), of: entry, in: self) }
+            if entry.reply != nil && entry.caller == nil {
+                replyListeners.deliver(.failure(error), of: entry, in: self)
+            }
             refusals.add(entry)
             remove(entry)
         }
@@ -367,7 +377,8 @@ final class Outbox: Rider {
             if entry.stage == .storing { entry.undoAttempt() }
             entry.stage = .idle
         }
-        // A proxy may have a lower limit than the node. That publish would block the others for ever.
+        // A proxy may have a lower frame limit than the node. Unless it is refused, the oversized publish would close
+        // every new connection and block the others.
         if let closeCode, let largest, closeCode == 1009 || closeCode == 1007 {
             largest.undoAttempt()
             refuse(largest, .tooLarge, "the connection was closed with \(closeCode) for this publish")
@@ -390,13 +401,16 @@ final class Outbox: Rider {
         } then: { [self] result in
             request.isStoredAsSent = result.failure == nil
             if !request.isStoredAsSent { after(Self.storePause) { self.markSent(request) } }
-            advance()  // a full store must not keep the replies away, which would make room
+            // Replies are watched even if the write failed, because receiving them frees space in a full store.
+            advance()
         }
     }
 
-    private func isAwaited(_ request: OutboxEntry) -> Bool { request.caller != nil || !replyListeners.listeners.isEmpty }
+    private func isAwaited(_ request: OutboxEntry) -> Bool {
+        request.caller != nil || !replyListeners.listeners.isEmpty
+    }
 
-    /// The request stays until its receiver calls ``finish(_:)`` or ``leave(_:hasReply:)``.
+    /// Delivers a reply. The request stays until the receiver calls ``finish(_:)`` or ``leave(_:hasReply:)``.
     func replied(_ request: OutboxEntry, _ reply: Message) {
         request.stage = .delivering
         request.isDelivered = request.caller != nil
@@ -407,13 +421,14 @@ final class Outbox: Rider {
         }
     }
 
-    /// Returns whether a listener may still hear of a request, which could be the previous user's by now.
+    /// Marks a reply as delivered. Returns false if the listener must not get it, because the client is closed or its
+    /// user has changed.
     func markDelivered(_ request: OutboxEntry) -> Bool {
         if !isOver { request.isDelivered = true }
         return !isOver
     }
 
-    /// The reply cannot be read, or has not come in time.
+    /// Is called when the reply cannot be read, or has not come in time.
     func missed(_ request: OutboxEntry, _ code: TidewireError.Code, _ message: String) {
         guard request.stage != .ending else { return }
         refuse(request, code, message)
@@ -427,7 +442,7 @@ final class Outbox: Rider {
         remove(request)
     }
 
-    /// A caller waits no longer. If it has not got the reply, listeners will.
+    /// Is called when a caller stops waiting. If it has not received the reply, the listeners will.
     func leave(_ caller: UUID, hasReply: Bool) {
         guard let request = (early + entries).first(where: { $0.caller?.id == caller }) else { return }
         guard !hasReply else { return finish(request) }
@@ -437,8 +452,10 @@ final class Outbox: Rider {
         advance()
     }
 
-    /// Looks again for the replies that a listener has left behind.
+    /// Watches again for the replies that a listener did not take before it left.
     func listenerLeft() {
-        for request in entries where request.stage == .delivering && request.caller == nil { request.stage = .awaitingReply }
+        for request in entries where request.stage == .delivering && request.caller == nil {
+            request.stage = .awaitingReply
+        }
     }
 }

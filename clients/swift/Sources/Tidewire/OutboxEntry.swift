@@ -1,33 +1,34 @@
 import Foundation
 
-/// A publish in the outbox. With a ``reply`` it is a request.
+/// An outbox entry is one publish, with its attempts and its state. With a ``reply`` it is a request.
 @Engine
 final class OutboxEntry {
-    /// The times of the first and the last attempt that may have been written, in unix milliseconds by the cluster's
-    /// clock. A first of 0 is unknown, and then the last is by the device's clock.
+    /// These are the send times of the first and the last attempt that may have been written, in unix milliseconds by
+    /// the cluster's clock. If the first is 0, it is unknown, and the last is by the device's clock.
     typealias Tried = (first: Int64, last: Int64)
 
-    /// How far a publish is.
+    /// An entry is in one of these stages.
     enum Stage {
-        /// It is not in the store yet.
+        /// The entry is not stored yet.
         case new
         case idle
-        /// Its next attempt on this connection is planned.
+        /// The next attempt on this connection is scheduled.
         case waiting
         /// The time of an attempt is being stored.
         case storing
         case sent
-        /// It is refused or withdrawn, which the store must learn first.
+        /// The entry is ending. A refusal or a withdrawal must be stored before the app learns of it.
         case ending
-        /// It is a request that may have been written, and waits for its reply.
+        /// The entry is a request that may have been written, and waits for its reply.
         case awaitingReply
-        /// Its reply is on the way to the app.
+        /// The reply is on its way to the app.
         case delivering
     }
 
-    /// Names the entries of a publish. Keys sort in the order of the calls.
+    /// A key names the items of an entry in the store. Keys sort in the order of the calls.
     struct Key: Hashable, Comparable, Sendable {
-        /// How the names of its entries begin. If there are several, the last one counts.
+        /// The name of an entry's item starts with one of these prefixes. If an entry has several items, the later
+        /// prefix wins.
         static let prefixes = ["out-", "wait-", "back-"]
 
         private let text: String
@@ -40,11 +41,11 @@ final class OutboxEntry {
         }
 
         var number: Int? { Int(text.prefix(12)) }
-        /// The entry while it waits.
+        /// The entry is stored under this name while it waits to be sent.
         var out: String { "out-" + text }
-        /// The entry of a request that is sent. Earlier releases do not send that again.
+        /// A request that has been sent is stored under this name, which earlier releases ignore.
         var wait: String { "wait-" + text }
-        /// The entry when it is refused.
+        /// A refused entry is stored under this name.
         var back: String { "back-" + text }
         var names: [String] { [out, wait, back] }
 
@@ -53,36 +54,37 @@ final class OutboxEntry {
 
     private static let maxCount = 1000
     private static let maxBytes = 32 << 20
-    private static let reserve = 72  // what an entry has besides its op, at most
+    private static let reserve = 72  // An item is padded to the size of its op plus this many bytes.
 
     var key = Key(number: 0)
     let subject: Subject
     let mid: String
-    /// From when no attempt starts, in unix milliseconds by the device's clock.
+    /// No attempt starts from this time on, in unix milliseconds by the device's clock.
     let expires: Int64?
     var stage = Stage.new
     var refusal: TidewireError?
-    /// It was found in the store, not published through this outbox.
+    /// The entry was loaded from the store, and not published through this outbox.
     private(set) var isLoaded = false
-    /// It was published during a pause.
+    /// The publish was made while the client was paused.
     var waitsForResume = false
-    /// Nobody was logged in when it was published, and there is no store whose owner would be its author.
+    /// The publish has no author: nobody was logged in when it was made, and there is no store that has an owner.
     var isAnonymous = false
-    /// Nobody waits for a publish of an earlier process.
+    /// It receives the result. The default does nothing, because a publish from an earlier process has no caller.
     var done: (Result<Acked, any Error>) -> Void = { _ in }
     var tried: Tried?
 
-    /// The subject of the reply.
+    /// The reply to the request will have this subject.
     var reply: Subject?
-    /// For how long the request waits for its reply, once it is sent.
+    /// The request waits this long for its reply once it has been sent.
     var replyMilliseconds: Int64 = 0
-    /// The request is sent, and waits for its reply until then: unix milliseconds by the device's clock.
+    /// If this is set, the request has been sent, and waits for its reply until this time, in unix milliseconds by the
+    /// device's clock.
     var until: Int64?
-    /// The store has it as sent, so it no longer holds up its subject.
+    /// The request is stored as sent, so it no longer blocks later publishes to its subject.
     var isStoredAsSent = false
-    /// Nothing can keep its reply from the app any more.
+    /// The app is certain to receive the reply.
     var isDelivered = false
-    /// Who waits for the reply. Failures go to ``done``.
+    /// This caller waits for the reply. Failures go to ``done``.
     var caller: (id: UUID, give: (Message) -> Void)?
 
     private let op: Op
@@ -96,7 +98,7 @@ final class OutboxEntry {
         self.expires = expires
     }
 
-    /// Reads what ``stored`` has returned.
+    /// Parses the result of ``stored``.
     convenience init(stored: Data, key: Key) throws {
         let all = try Op(JSON(ArraySlice(stored)))
         try self.init(all["op"], expires: all["expires"]?.integer)
@@ -114,7 +116,7 @@ final class OutboxEntry {
         tried = (times[0], times[1])
     }
 
-    /// Returns whether these are within the limits, which waiting and refused publishes each have for themselves.
+    /// Returns whether these entries are within the limits. Waiting and refused entries are limited separately.
     static func fit(_ entries: [OutboxEntry]) -> Bool {
         entries.count <= maxCount && entries.reduce(0) { $0 + $1.size } <= maxBytes
     }
@@ -129,7 +131,7 @@ final class OutboxEntry {
         return Pending(mid: mid, subject: subject.text, value: Value(in: op), state: reply == nil ? nil : state)
     }
 
-    /// Returns whether the time for its reply is over at a time of the device.
+    /// Returns whether the deadline for the reply has passed at `time`, which is by the device's clock.
     func isLate(at time: Int64) -> Bool { time >= until ?? .max }
 
     var refused: Refused? {
@@ -145,7 +147,7 @@ final class OutboxEntry {
         return item([("code", JSON.quote(refusal.code.rawValue)), ("message", JSON.quote(refusal.message))])
     }
 
-    /// The refused publish in no more room than it took while it waited.
+    /// This form of a refused entry omits the message, so that it fits into the space that the waiting entry took.
     var storedWithoutMessage: Data { item([("code", refusal.map { JSON.quote($0.code.rawValue) })]) }
 
     private var requestFields: JSON.Fields {
@@ -155,7 +157,8 @@ final class OutboxEntry {
         ]
     }
 
-    /// Spaces keep room for the times of attempts, or a store that is full of publishes could never send one.
+    /// The item is padded with spaces, so that attempts can be recorded without growing it. Otherwise a store that is
+    /// full of publishes could never send one.
     private func item(_ fields: JSON.Fields, request: JSON.Fields = []) -> Data {
         let all: JSON.Fields = [("op", op.json.text), ("tried", Self.text(tried))] + fields
         let padding = size + Self.reserve - JSON.object(all).utf8.count
@@ -164,10 +167,11 @@ final class OutboxEntry {
 
     func has(_ mid: String) -> Bool { self.mid.utf8.elementsEqual(mid.utf8) }
 
-    /// Notes an attempt and returns its op; nil if the node could not tell it from a new publish.
+    /// Records an attempt and returns the op to send. Returns nil if the node might not recognise the retry, and so
+    /// could write a duplicate.
     ///
-    /// `skew` is nil for a node of a release that does not search Kafka for earlier attempts. It remembers ids only for
-    /// a short time.
+    /// `skew` is how far the cluster's clock is ahead of the device's. It is nil for a node before 0.4.0, which
+    /// remembers message ids only briefly and does not search Kafka for earlier attempts.
     func attempt(now: Int64, skew: Int64?) -> JSON.Fields? {
         let fields = ["op", "subject", "mid", "headers", "ack", "data", "text", "b64"].map { ($0, op[$0]?.text) }
         triedBefore = tried
@@ -182,7 +186,7 @@ final class OutboxEntry {
         return fields + [("sent", "\(sent)"), ("tried", Self.text(triedBefore))]
     }
 
-    /// The latest attempt has written nothing.
+    /// Removes the latest attempt from ``tried``, because it is known to have written nothing.
     func undoAttempt() { tried = triedBefore }
 
     func fail(_ code: TidewireError.Code, _ message: String) { done(.failure(error(code, message))) }

@@ -1,10 +1,11 @@
 import Foundation
 
-/// Keeps the owner and the publishes in a store that may fail, be full or vanish at any call.
+/// Persists the owner and the outbox entries in a store that may fail, be full or be wiped at any call. It also holds
+/// the ``ListCache``, because writing an entry may evict lists.
 ///
-/// 1. Only the queue of ``Shelf`` uses it.
-/// 2. Nothing is written unless the entry `meta` names the owner.
-/// 3. A call that has failed may have taken effect. Its entry is doubtful until it is as `letters` says again.
+/// 1. It is only used on the queue of ``UserStore``.
+/// 2. An entry or a list is written only after the item `meta` names the owner.
+/// 3. A failed call may have taken effect. Its item counts as dirty until it is known to match `expected` again.
 final class OutboxStore: @unchecked Sendable {
     enum Meta: Equatable {
         case missing, broken, newer
@@ -15,16 +16,17 @@ final class OutboxStore: @unchecked Sendable {
     static let metaName = "meta"
     static let newer = TidewireError(.storage, "the store has a newer format, and is left alone: update the app")
     static let broken = TidewireError(.storage, "the store has lost its owner: its publishes stay unsent in unowned-*")
-    private static let unreadableTimeout: TimeInterval = 5  // with an entry that fails in a store that works
+    // An item counts as damaged if reading it fails for this long while the store works.
+    private static let unreadableTimeout: TimeInterval = 5
 
     let lists: ListCache
 
     private let store: any Store
     private var owner = Identity()
     private var isMetaDirty = false
-    private var expected: [String: Data] = [:]  // what the entries of publishes should have, by their names
+    private var expected: [String: Data] = [:]  // The outbox's items should have these contents, by name.
     private var dirty: Set<String> = []
-    private var failingSince: [String: TimeInterval] = [:]  // by the names of entries that cannot be read
+    private var failingSince: [String: TimeInterval] = [:]  // Reading each of these items has failed since this time.
 
     init(_ store: any Store) {
         self.store = store
@@ -42,7 +44,8 @@ final class OutboxStore: @unchecked Sendable {
         return .owned(stored)
     }
 
-    /// Reads the owner. If that entry is broken, lists go, and publishes get names under which nobody sends them.
+    /// Reads the owner. If that item is corrupt, it deletes the lists, and renames the publishes to `unowned-*`, where
+    /// no client sends them.
     func open() throws -> Meta {
         let meta = try readMeta()
         guard meta == .broken else { return meta }
@@ -62,7 +65,8 @@ final class OutboxStore: @unchecked Sendable {
         try flushDirty()
     }
 
-    /// Runs a job that writes. If the store vanishes meanwhile, what the job wrote must not stay without an owner.
+    /// Runs a job that writes. The owner is checked before and after, so that a wipe in between leaves no data without
+    /// an owner.
     func writing<T>(_ job: () throws -> T) throws -> T {
         try ensureMeta()
         defer {
@@ -72,7 +76,7 @@ final class OutboxStore: @unchecked Sendable {
         return try job()
     }
 
-    /// Makes up for calls that have failed, and fills a store that has vanished.
+    /// Retries the calls that have failed, and writes the entries again if the store was wiped.
     func repair() throws {
         guard needsRepair || !expected.isEmpty else { return }
         try ensureMeta()
@@ -80,16 +84,17 @@ final class OutboxStore: @unchecked Sendable {
         try lists.repair()
     }
 
-    /// Returns the entries of all publishes that can be read, and why others cannot.
+    /// Returns the outbox's items that can be read, the highest sequence number, and the error if some item cannot be
+    /// read yet.
     func loadEntries() throws -> (items: [String: Data], lastNumber: Int, failure: TidewireError?) {
         try? repair()
         var failure: TidewireError?
-        var damaged: [String: Data] = [:]  // they count as empty, so as broken
+        var damaged: [String: Data] = [:]  // These items are returned as empty, so the outbox treats them as corrupt.
         let names = Set(try retryOnce(store.names))
         for name in names where expected[name] == nil && !dirty.contains(name) {
             guard let key = OutboxEntry.Key(name: name) else { continue }
             if name != key.names.last(where: { names.contains($0) && !dirty.contains($0) }) {
-                dirty.insert(name)  // a process has ended in the middle of `move` or `handBack`
+                dirty.insert(name)  // A process was killed in the middle of `markSent` or `markRefused`.
                 continue
             }
             do {
@@ -104,7 +109,8 @@ final class OutboxStore: @unchecked Sendable {
         return (expected.merging(damaged) { read, _ in read }, numbers.max() ?? 0, failure)
     }
 
-    /// Notes a failed read. Returns whether the entry keeps failing although the store works, unlike a locked phone's.
+    /// Records a failed read. Returns whether the item keeps failing although the store works. On a locked phone the
+    /// whole store fails, and no item counts as damaged.
     private func isDamaged(_ name: String) -> Bool {
         guard (try? ensureMeta()) != nil else { return false }
         let since = failingSince[name] ?? uptime()
@@ -114,7 +120,7 @@ final class OutboxStore: @unchecked Sendable {
 
     func save(_ data: Data, as key: OutboxEntry.Key) throws { try writing { try set(key.out, to: data) } }
 
-    /// Turns a queued request into one that is sent.
+    /// Stores a request as sent instead of queued.
     func markSent(_ key: OutboxEntry.Key, as data: Data) throws {
         try writing {
             try set(key.wait, to: data)
@@ -122,7 +128,8 @@ final class OutboxStore: @unchecked Sendable {
         }
     }
 
-    /// Turns a waiting publish into a refused one. A store with no room for both gets `brief` in the old place.
+    /// Stores an entry as refused instead of waiting. If that write fails, as in a full store, `brief` overwrites the
+    /// waiting item.
     func markRefused(_ key: OutboxEntry.Key, as data: Data, orAs brief: Data) throws {
         try writing {
             do {
@@ -135,14 +142,14 @@ final class OutboxStore: @unchecked Sendable {
         }
     }
 
-    /// Deletes a publish, or throws and keeps it.
+    /// Deletes an entry now. If this throws, the entry is kept.
     func remove(_ key: OutboxEntry.Key) throws {
         try writing {
             for name in key.names where isUsed(name) { try set(name, to: nil) }
         }
     }
 
-    /// Deletes a publish, now or when the store works again.
+    /// Deletes an entry now, or later when the store works again.
     func discard(_ key: OutboxEntry.Key) throws {
         for name in key.names where isUsed(name) { scheduleDelete(name) }
         try writing(flushDirty)
@@ -158,7 +165,8 @@ final class OutboxStore: @unchecked Sendable {
         try retryOnce { try store.delete(Self.metaName) }
     }
 
-    /// Puts `out` before `wait` and `back`: a publish that has only its first entry left would be sent again.
+    /// Orders `out` items before `wait` and `back` items for deletion. If a kill left only an entry's `out` item, the
+    /// entry would be sent again.
     private static func inSafeOrder(_ names: some Sequence<String>) -> [String] {
         let all = names.sorted(by: >)
         return all.filter { $0.hasPrefix("out-") } + all.filter { !$0.hasPrefix("out-") }
@@ -174,7 +182,8 @@ final class OutboxStore: @unchecked Sendable {
         let meta = try readMeta()
         try check(meta, allows: owner)
         if meta != .owned(owner) {
-            // Also if it was there: the store may vanish just now, and the new entry would hide that.
+            // The entries become dirty even if `meta` existed: the store may be wiped right now, and writing `meta`
+            // would hide that.
             dirty.formUnion(expected.keys)
             try put(Data(JSON.object([("format", "\(Self.format)")] + owner.fields).utf8), at: Self.metaName)
         }

@@ -1,17 +1,17 @@
-/// The publishes that were handed back, until the app has taken them.
+/// Keeps refused publishes until the app dismisses them.
 @Engine
 final class Refusals {
-    /// The store is closed, or may be another user's by now.
+    /// The outbox has stopped, because the client is closed or its user has changed.
     var isOver = false
 
     private let userStore: UserStore
-    private var entries: [OutboxEntry] = []  // in the order in which they were published
+    private var entries: [OutboxEntry] = []  // They are in the order in which they were published.
 
     init(_ userStore: UserStore) { self.userStore = userStore }
 
     var all: [Refused] { entries.compactMap(\.refused) }
 
-    /// An app may never dismiss any, so the oldest make room.
+    /// Adds an entry. An app may never dismiss any, so the oldest are dropped at the limits.
     func add(_ entry: OutboxEntry) {
         entries.insert(entry, at: entries.lastIndex { $0.key < entry.key }.map { $0 + 1 } ?? 0)
         while !isOver, !OutboxEntry.fit(entries), let oldest = entries.first {
@@ -22,12 +22,12 @@ final class Refusals {
         }
     }
 
-    /// Returns the attempts of the publish that a new one repeats. The node must look for them.
+    /// Returns the attempts of the refused entry that a new one retries, so that the node checks them for a duplicate.
     func attempts(before entry: OutboxEntry) -> OutboxEntry.Tried? {
         entries.last { $0.has(entry.mid) && $0.subject == entry.subject }?.tried
     }
 
-    /// Drops what the app has published again.
+    /// Drops the refused entries whose message id the app has published again.
     func replace(by entry: OutboxEntry) {
         for old in entries where !isOver && old.key < entry.key && old.has(entry.mid) { discard(old) }
     }
@@ -43,7 +43,7 @@ final class Refusals {
         }
     }
 
-    /// Empties the memory, not the store.
+    /// Removes all entries from memory, but not from the store.
     func unload() { entries = [] }
 
     private func discard(_ entry: OutboxEntry) {

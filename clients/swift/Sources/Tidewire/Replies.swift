@@ -43,7 +43,8 @@ struct Delivery: Sendable {
     let outbox: Outbox
 }
 
-/// The loops over a client's ``Replies``. They outlive its outboxes.
+/// Holds the loops over a client's ``Replies``. They are kept apart from the outbox, which is replaced when the user
+/// changes.
 @Engine
 final class ReplyListeners {
     var listeners: [UUID: AsyncStream<Delivery>.Continuation] = [:]

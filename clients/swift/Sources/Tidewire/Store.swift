@@ -1,23 +1,23 @@
 import Foundation
 
-/// Data that outlives the process, for one user of one cluster. One client uses it at a time, one call after the
-/// other, and never on the main thread.
+/// A persistent key-value store for one user of one cluster. Only one client uses it at a time. The client makes one
+/// call at a time, and never on the main thread.
 ///
-/// Names consist of letters, digits and `-`. A store may drop what has a name that begins with `list-`, and no more.
+/// Names consist of letters, digits and `-`. A store may evict items whose names begin with `list-`, and no others.
 public protocol Store: Sendable {
     func names() throws -> [String]
 
     /// Returns nil if there is no such name.
     func read(_ name: String) throws -> Data?
 
-    /// Replaces all or nothing, and returns when that would survive a crash. If it throws, the client deletes lists
-    /// and tries again.
+    /// Replaces an item atomically, and returns once the write would survive a crash. If it throws, the client evicts
+    /// lists and retries.
     func write(_ data: Data, to name: String) throws
 
     func delete(_ name: String) throws
 }
 
-/// Gives a call of a store a second chance.
+/// Retries a failed call to the store once, without a delay.
 func retryOnce<T>(_ call: () throws -> T) throws -> T {
     do {
         return try call()

@@ -1,26 +1,27 @@
 import Foundation
 
-/// A list at one moment. Rows and vector are stored together, so a stored list is right, however old it is.
+/// Holds a list's rows together with their vector, so the client can resume from it however old it is.
 struct StoredList: Sendable {
-    /// By ``Row/key``.
+    /// The rows are indexed by ``Row/key``.
     var rows: [String: Row]
     let next: String?
     let at: Cursor
     let asOf: Date
 }
 
-/// One entry of a stored list: what has changed since the layers below it. A list of format 1 is a lone layer 0.
+/// A layer is one item of a stored list, and holds the changes since the layers below it. A list of format 1 has only a
+/// base layer.
 struct Layer {
-    static let separator: UInt8 = 0x1e  // JSON has no such character
+    static let separator: UInt8 = 0x1e  // This character cannot occur in JSON text.
 
     let id: String?
-    /// The id of the layer that this one builds on.
+    /// This layer builds on the layer with this id.
     let below: String?
-    /// Has only the rows that have changed.
+    /// This list has only the rows that have changed.
     let list: StoredList
     let gone: [String]
 
-    /// Returns nil for the text of another list. Throws if it is broken.
+    /// Returns nil if the data belongs to another list. Throws if it is corrupt.
     static func decode(_ data: Data, for query: Query) throws -> Layer? {
         let parts = [UInt8](data).split(separator: separator)
         let head = try Op(JSON(parts.first ?? []))
@@ -53,7 +54,8 @@ struct Layer {
 }
 
 extension Query {
-    /// The list's name in the store. If two lists have the same, each takes the other's text for none.
+    /// The list's name in the store is a hash of the query. If two queries collide, each treats the other's data as
+    /// missing.
     var name: String {
         let hash = stored.utf8.reduce(Int64(0)) { ($0 * 8191 + Int64($1)) % 1_099_511_627_689 }
         return "list-\(String(hash, radix: 36))"

@@ -1,12 +1,13 @@
 import Foundation
 
-/// The engine's way to the store: calls take effect in their order, and so do their results.
+/// Serializes all access to the app's ``Store``. Jobs run on a background queue, and their results reach the engine in
+/// the same order.
 @Engine
 final class UserStore {
     typealias Then<T> = @Engine @Sendable (Result<T?, TidewireError>) -> Void
 
     let report: @Engine @Sendable (TidewireError) -> Void
-    /// The store is the current user's. ``Account`` decides that.
+    /// The store belongs to the current user. ``Account`` decides that.
     var isOpen = false
 
     private let outboxStore: OutboxStore?
@@ -22,12 +23,14 @@ final class UserStore {
 
     var exists: Bool { outboxStore != nil }
 
-    /// Runs a job after the earlier ones. Its result is nil unless there is a store, and that is open.
+    /// Runs a job after the earlier ones. If there is no store or it is not open, the job is skipped and the result is
+    /// nil.
     func use<T: Sendable>(_ job: @escaping @Sendable (OutboxStore) throws -> T, then: @escaping Then<T> = { _ in }) {
         if isOpen { run(job, then: then) } else { whenIdle { then(.success(nil)) } }
     }
 
-    /// Runs a job, whoever owns the store. A failure is also reported, unless it only repeats the one before.
+    /// Runs a job even if the store is not open. A failure is also reported to the app, unless the previous job failed
+    /// in the same way.
     func run<T: Sendable>(_ job: @escaping @Sendable (OutboxStore) throws -> T, then: @escaping Then<T> = { _ in }) {
         queue.async { [self, outboxStore] in
             let result = Result { try outboxStore.map(job) }.mapError(TidewireError.init(ofStore:))
@@ -41,12 +44,12 @@ final class UserStore {
         }
     }
 
-    /// Runs a job that does not call the store.
+    /// Runs a job that only changes memory, on the store's queue.
     func note(_ job: @escaping @Sendable (OutboxStore) -> Void) {
         if let outboxStore { queue.async { job(outboxStore) } }
     }
 
-    /// Runs a job when all earlier calls have ended.
+    /// Runs a job on the engine when all earlier jobs have finished.
     func whenIdle(_ job: @escaping Engine.Job) { queue.async { Engine.post(job) } }
 
     private func planRepair() {

@@ -1,18 +1,20 @@
 import Foundation
 
-/// Looks for the replies to requests. A reply is state, so it does not matter when or on which node a watch begins.
+/// Subscribes to the subjects at which replies will appear. A reply is the current state of its key, so a subscription
+/// (a watch) finds it no matter when or on which node it begins.
 @Engine
 final class Watches {
     private typealias Slot = (request: OutboxEntry, watch: Watch?)
 
-    private static let maxWatches = 64  // a session has a limit, and the app needs subscriptions too
-    private static let rotateAfter: TimeInterval = 5  // for how long a watch keeps its place while others wait
+    private static let maxCount = 64  // A node limits the subscriptions of a session, and the app needs some too.
+    private static let rotateAfter: TimeInterval = 5  // A live watch gives way to waiting requests after this time.
 
     private let links: Links
     private weak var outbox: Outbox?
-    private var slots: [Slot] = []  // the request that has waited longest is first
+    private var slots: [Slot] = []  // The request that has waited longest comes first.
     private var check: Slot?
-    private var areReadable = false  // a watch has been live, and none was refused since
+    // This user may read replies: a watch has become live, and none has been refused since.
+    private var areReadable = false
     private var alarm: Alarm?
 
     init(_ links: Links, _ outbox: Outbox) {
@@ -20,14 +22,15 @@ final class Watches {
         self.outbox = outbox
     }
 
-    /// Returns whether a publish may be sent. If not, its reply could be unreadable, and that is being found out.
+    /// Returns whether a publish may be sent now. A request must wait until a check has shown that the user may read
+    /// replies, and this call starts that check.
     func allow(_ entry: OutboxEntry) -> Bool {
         guard entry.reply != nil, !areReadable else { return true }
         if check == nil { check = (entry, watch(entry)) }
         return false
     }
 
-    /// Ends the watches whose turn is over, and begins those that are due. `awaited` are the requests that need one.
+    /// Rotates the limited number of watches among the requests that wait for a reply. `awaited` lists these requests.
     func update(_ awaited: [OutboxEntry]) {
         if check?.request.isBetweenAttempts == false { endCheck() }
         let wanted = Set(awaited.map(\.key))
@@ -47,19 +50,21 @@ final class Watches {
         let now = Date().milliseconds
         endStaleWatches(now: now)
         let free = slots.indices.filter { slots[$0].watch == nil }
-        for i in free.prefix(Self.maxWatches - (slots.count - free.count)) {
+        for i in free.prefix(Self.maxCount - (slots.count - free.count)) {
             let next = watch(slots[i].request)
             slots[i].watch = next
         }
         alarm?.cancel()
         guard !slots.isEmpty else { return }
-        // Timers stand still while the device sleeps, so none is trusted for long.
+        // Timers do not run while the device sleeps, so the wait is capped.
         let next = slots.compactMap(\.request.until).filter { $0 > now }.min()
-        alarm = after(min(next.map { TimeInterval($0 - now) / 1000 } ?? Self.rotateAfter, Self.rotateAfter)) { self.rotate() }
+        alarm = after(min(next.map { TimeInterval($0 - now) / 1000 } ?? Self.rotateAfter, Self.rotateAfter)) {
+            self.rotate()
+        }
     }
 
     private func endStaleWatches(now: Int64) {
-        var excess = slots.count - Self.maxWatches
+        var excess = slots.count - Self.maxCount
         var staying: [Slot] = []
         var requeued: [Slot] = []
         for (request, watch) in slots {
