@@ -166,7 +166,7 @@ func TestExplainNamesWhyAnOrderIsMissing(t *testing.T) {
 		t.Error("the report does not say that voters and the edge node were asked")
 	}
 	s.explain("/events/old -user gus", "is older than the subscription of gus")
-	if out := s.explain("/events/text -user gus", "cannot be cut"); strings.Contains(out, "\x1b") {
+	if out := s.explain("/events/text -user gus", "cannot be projected"); strings.Contains(out, "\x1b") {
 		t.Error("a value controls the terminal")
 	}
 	s.explain("/orders/old -user anna", "Nothing holds the record back from anna, so look at the app: it gets it as /mine/42/old")

@@ -17,7 +17,7 @@ const pubSynopsis = `pub [flags] SUBJECT [VALUE | -]
 
 Publishes VALUE to the subject, or with - each line of standard input, and prints one acknowledgement
 a line. A value that is valid JSON is published as JSON, other text as text. --json, --text and --b64
-set the format, --null publishes a tombstone. tidectl repeats a message with the same id until the
+set the format, --null publishes a tombstone. tidectl retries a message with the same id until the
 cluster has acknowledged or refused it, so it is written once.
 
 In an input of JSON objects or arrays, each is one value, also if it is indented over several lines.

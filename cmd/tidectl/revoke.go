@@ -24,7 +24,7 @@ the revocations.
                                         issued later are valid
   tidectl revoke -token-id 7c1f         revoke the token with this id (claim jti)
 
-When it succeeds, a majority of the nodes has the revocation on disk. Repeating it is safe.
+When it succeeds, a majority of the nodes has the revocation on disk. It is idempotent.
 See docs/authentication.md.`
 
 // revocation is one entry in the answer to GET /admin/revocations, and a part of the answer to POST

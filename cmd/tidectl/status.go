@@ -157,7 +157,7 @@ func printStatus(w io.Writer, s *clusterStatus) error {
 		}
 	}
 	if all := unlisted(s); len(all) > 0 {
-		fmt.Fprintln(t, "\nIN NOBODY'S LIST\tREASON\tRECORDS\tLAST PARTITION\tLAST OFFSET")
+		fmt.Fprintln(t, "\nUNMAPPED RECORDS OF\tREASON\tRECORDS\tLAST PARTITION\tLAST OFFSET")
 		for _, u := range all {
 			fmt.Fprintf(t, "%s\t%s\t%d\t%d\t%d\n", u.Topic, u.Reason, u.Records, u.Partition, u.Offset)
 		}

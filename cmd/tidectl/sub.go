@@ -15,7 +15,7 @@ import (
 const subSynopsis = `sub [flags] SUBJECT...
 
 Prints new records of the subjects, one JSON object a line: the protocol's "msg", or only the value with
--o value. If a node dies, it continues on another one, without gaps or repeats. If records are lost, it reports
+-o value. If a node dies, it continues on another one, without gaps or duplicates. If records are lost, it reports
 that on standard error. It ends with Ctrl-C, or after -n records.
 
   tidectl sub /prices/EURUSD

@@ -24,7 +24,7 @@ import (
 const verifySynopsis = `verify [flags]
 
 Puts load on a cluster and compares what Kafka has with what every client got. It reports records that were lost,
-repeated or out of order, positions that differ between nodes, acknowledged publishes that are missing or arrived
+duplicated or out of order, positions that differ between nodes, acknowledged publishes that are missing or arrived
 twice, and gaps that were reported wrongly or not at all. It also measures the longest time without records and the
 time that clients took to resume.
 

@@ -123,18 +123,18 @@ func TestCheckShowsWhatAppsGet(t *testing.T) {
 		code int
 		want string
 	}{
-		"a table":               {table("${team[*]}/${key}", "orders=id|team"), exitOK, "mapping mine rows: 2, in nobody's list: 1, deletions: 1 a subject: /mine/7/18 fields: id, team 1 of 2"},
+		"a table":               {table("${team[*]}/${key}", "orders=id|team"), exitOK, "mapping mine rows: 2, unmapped: 1, tombstones: 1 a subject: /mine/7/18 fields: id, team 1 of 2"},
 		"a null":                {table("${customer}/${key}", ""), exitFaults, "1 of 2 rows, the last at offset 0 of partition 1: value.customer is null"},
 		"a null that is meant":  {optional("${customer}"), exitOK, "value.customer is null"},
 		"optional, misspelt":    {optional("${client}"), exitFaults, "they lack value.client"},
 		"a misspelt mapping":    {table("${client}/${key}", ""), exitFaults, "2 of 2 rows, the last at offset 1 of partition 1: they lack value.client"},
-		"a sorted list":         {table("${customer[desc]}/${key}", ""), exitOK, "rows: 2, in nobody's list: 0"},
+		"a sorted list":         {table("${customer[desc]}/${key}", ""), exitOK, "rows: 2, unmapped: 0"},
 		"a misspelt sort field": {table("${client[desc]}/${key}", ""), exitFaults, "sorts mine by client, but no record of orders has had a value"},
 		"a misspelt field":      {table("${key}", "orders=id|taem"), exitFaults, "taem: check the names"},
 		"no format":             {set{"KAFKA_TOPICS": "orders"}, exitFaults, "add orders=debezium"},
 		"envelopes on purpose":  {set{"KAFKA_TOPICS": "orders", "KAFKA_FORMATS": "orders=json"}, exitOK, "fields: op, before, after"},
 		"a wrong format":        {set{"KAFKA_TOPICS": "avro", "KAFKA_FORMATS": "avro=debezium"}, exitFaults, "nothing of its content: the value: "},
-		"both ends":             {set{"KAFKA_TOPICS": "long"}, exitOK, "rows: 1000, in nobody's list: 0, deletions: 0 a subject: /long/last fields: old, new"},
+		"both ends":             {set{"KAFKA_TOPICS": "long"}, exitOK, "rows: 1000, unmapped: 0, tombstones: 0 a subject: /long/last fields: old, new"},
 		"a schema":              {avro("avro", ""), exitOK, "/mine/42 fields: customer"},
 		"another registry":      {avro("avro", "/other"), exitFaults, "their values cannot be read"},
 		"no registry":           {avro("empty", "/elsewhere"), exitFailure, "no schema registry answers"},

@@ -47,14 +47,14 @@ export async function run(it) {
   topics = [];
 
   const unlisted = page.locator('#unlisted');
-  it.check(await unlisted.isHidden(), "the table of records in nobody's list is shown without any");
+  it.check(await unlisted.isHidden(), "the table of unmapped records is shown without any");
   const nulls = (records, offset) => ({ topic: 'mine', reason: 'null_or_empty', records, partition: 0, offset, warns: false });
-  await shows("records in nobody's list", [
+  await shows("unmapped records", [
     { ...node('a', 12, null), unlisted: [nulls(47, 90)], state: [{ topic: 'mine', unlisted: 2 }] },
     { ...node('b', 12, null), unlisted: [nulls(5, 80), { topic: '<b>x</b>', reason: 'slash', records: 1, partition: 2, offset: 0, warns: true }] },
   ], ['–', '–']);
   const rows = await unlisted.locator('tbody tr').evaluateAll((all) => all.map((row) => [...[...row.cells].map((cell) => cell.textContent), row.classList.contains('bad')]).join('; '));
-  it.check(rows === '<b>x</b>,slash,1,2,0,true; mine,null or empty,47,0,90,false', `the records in nobody's list are ${rows}`);
+  it.check(rows === '<b>x</b>,slash,1,2,0,true; mine,null or empty,47,0,90,false', `the unmapped records are ${rows}`);
   it.check(await unlisted.getByText('mine lacks 2 rows now').isVisible(), 'the page does not say how many rows are missing now');
 
   await shows('one that counts, for the first time', [node('a', 20, 1e9), node('b', 20, null)], ['–', '–']);

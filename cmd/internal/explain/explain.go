@@ -113,11 +113,11 @@ func (e *explanation) find(ctx context.Context) bool {
 		if m.Source == s.topic {
 			keys, why := m.Explain(*e.record)
 			if e.record.Value == nil {
-				why = "a deletion has no fields, so only a mapping with +state tells the previous subject"
+				why = "a tombstone has no fields, so only a mapping with +state tells the previous subject"
 			}
 			e.show(m.Name, keys, why, &room)
 			if order := m.ExplainOrder(*e.record); order != "" && len(keys) > 0 {
-				e.note("", "its place: %s", order)
+				e.note("", "its sort order: %s", order)
 			}
 		}
 	}
@@ -162,7 +162,7 @@ func (e *explanation) describe(s *search) {
 	}
 	switch {
 	case r.Value == nil:
-		e.note("value", "none: it is a deletion")
+		e.note("value", "none: it is a tombstone")
 	case string(r.Value) == port.Withheld:
 		e.note("value", "withheld")
 		e.Conclude(report.Unreadable, "The value goes to nobody, because it cannot be read in the format that TIDEWIRE_KAFKA_FORMATS gives %s: the node's log says why.", tp.Topic)
@@ -180,7 +180,7 @@ func (e *explanation) describe(s *search) {
 	case pos == bridge.Position{}:
 		e.Conclude(report.Unreadable, "The cluster skipped the record, because it is too large or its batch is damaged: see the coordinator's log.")
 	case r.Value == nil:
-		e.Conclude(report.Deleted, "The record was deleted at %s: the newest one with its key, at offset %d of %v, is a deletion.", written, r.Offset, tp)
+		e.Conclude(report.Deleted, "The record was deleted at %s: the newest one with its key, at offset %d of %v, is a tombstone.", written, r.Offset, tp)
 	}
 }
 
@@ -239,8 +239,8 @@ func (e *explanation) show(topic string, keys [][]byte, why string, room *int) {
 		if cut, ok := list.Cut(nil, e.record.Value); ok {
 			e.note("", "clients see %s", cut)
 		} else {
-			t.cause, t.why = report.Unreadable, fmt.Sprintf("The value goes to no client of %s, because it is not a JSON object and so cannot be cut to TIDEWIRE_FIELDS: if it has a schema, see TIDEWIRE_KAFKA_FORMATS.", topic)
-			e.note("", "clients see nothing: it cannot be cut")
+			t.cause, t.why = report.Unreadable, fmt.Sprintf("The value goes to no client of %s, because it is not a JSON object and so cannot be projected to TIDEWIRE_FIELDS: if it has a schema, see TIDEWIRE_KAFKA_FORMATS.", topic)
+			e.note("", "clients see nothing: it cannot be projected")
 		}
 	}
 }

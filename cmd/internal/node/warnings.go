@@ -128,10 +128,10 @@ func (warnings warningsMetric) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-// unlistedMetric counts the records that are in nobody's list.
+// unlistedMetric counts the unmapped records.
 type unlistedMetric func() []port.Unlisted
 
-var unlistedDesc = prometheus.NewDesc("tidewire_unlisted_records_total", "Records of a topic or mapping that are in nobody's list.", []string{"topic", "reason"}, nil)
+var unlistedDesc = prometheus.NewDesc("tidewire_unlisted_records_total", "Unmapped records of a topic or mapping: those that appear in no list.", []string{"topic", "reason"}, nil)
 
 func (unlistedMetric) Describe(ch chan<- *prometheus.Desc) { ch <- unlistedDesc }
 

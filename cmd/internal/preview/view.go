@@ -113,7 +113,7 @@ func (v *view) show(r bridge.Record) (_ bridge.Record, why string) {
 	if v.cut != nil {
 		cut, ok := v.cut.Cut(nil, r.Value)
 		if !ok {
-			return r, "their values are not JSON objects, so they cannot be cut to TIDEWIRE_FIELDS"
+			return r, "their values are not JSON objects, so they cannot be projected to TIDEWIRE_FIELDS"
 		}
 		r.Value = cut
 	}
@@ -144,7 +144,7 @@ func (v *view) print(p *Preview) {
 	if v.mapping != nil {
 		where = "mapping " + v.name
 	}
-	p.print("sample", where, "rows: %d, in nobody's list: %d, deletions: %d", v.rows, v.unlisted, v.deletions)
+	p.print("sample", where, "rows: %d, unmapped: %d, tombstones: %d", v.rows, v.unlisted, v.deletions)
 	if v.subject != "" {
 		p.print("", "", "a subject: %.200s", v.subject)
 		p.print("", "", "fields: %s", v.fieldList())

@@ -68,7 +68,7 @@ export function showNodes(nodes, unreachable, rates, groups) {
     field(row, 'delivered', r ? `${rate(r.delivered)}/s` : '–');
     field(row, 'publishes', r ? `${rate(r.publishes)}/s` : '–');
     field(row, 'coordinates', counted(groups.filter((g) => g.leader === n.node).length, 'group'));
-    field(row, 'closed as slow', n.counters ? count(n.counters.slow_closes) : '–');
+    field(row, 'slow clients closed', n.counters ? count(n.counters.slow_closes) : '–');
     field(row, 'uptime', span(n.uptime_seconds));
     field(row, 'version', n.version);
     const used = n.cache.budget > 0 ? n.cache.bytes / n.cache.budget : 0;
@@ -123,7 +123,7 @@ export function showMissing(nodes) {
   $('missing').hidden = all.length === 0;
 }
 
-// Records in nobody's list. All nodes count the same ones, but some have begun later, so the highest count is shown.
+// This table shows the unmapped records. All nodes count the same ones, but some have begun later, so the highest count is shown.
 const unlistedRows = new Keyed($('unlisted-rows'), () => cells(['topic or mapping', 'reason', 'records', 'last partition', 'last offset'], [2, 3, 4]));
 
 export function showUnlisted(nodes) {
@@ -141,7 +141,7 @@ export function showUnlisted(nodes) {
 
 // Topics: the first ones by name.
 const topicRows = new Keyed($('topic-rows'), () => {
-  const row = cells(['topic', 'partitions', 'records/s', 'lag', 'keys', 'index', 'room left'], [1, 2, 3, 4, 5, 6]);
+  const row = cells(['topic', 'partitions', 'records/s', 'lag', 'keys', 'index', 'memory left'], [1, 2, 3, 4, 5, 6]);
   return { ...row, mapping: row.root.firstChild.appendChild(element('small', undefined, 'mapping dim')) };
 });
 
