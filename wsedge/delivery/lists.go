@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/bridge"
-	"github.com/tidewire/tidewire/internal/fairsem"
+	"github.com/tidewire/tidewire/internal/limiter"
 	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/wsedge/limits"
 	"github.com/tidewire/tidewire/wsedge/rights"
@@ -47,25 +47,31 @@ const (
 // A listScheduler has the semaphores that limit the reading of lists and pages. They are separate so that work
 // that waits for one resource, such as a slow broker, does not block work that needs only another.
 type listScheduler struct {
-	large *fairsem.Turns[rights.User] // a permit for each large list that is being read
+	large *limiter.FairSemaphore[rights.User] // a permit for each large list that is being read
 
-	pages, fetchingPages *fairsem.Turns[rights.User] // see pagePermit
+	pages, fetchingPages *limiter.FairSemaphore[rights.User] // see pagePermit
 	// etags has a permit for each long list whose ETag is being computed. That outlasts a CPU permit, and takes
 	// memory that no other limit accounts for yet.
-	etags *fairsem.Turns[rights.User]
+	etags *limiter.FairSemaphore[rights.User]
 	// keyScans has a permit for each page in order of change that scans its subject's keys. The index has its
 	// own limit for such scans, but that one allows all cores and is not fair between users.
-	keyScans   *fairsem.Turns[rights.User]
-	prefetches prioritySemaphore
-	prioritySemaphore
+	keyScans *limiter.FairSemaphore[rights.User]
+	// prefetches has a permit for each short list that an edge node fetches from its voter.
+	prefetches *limiter.PrioritySemaphore[rights.User]
+	// cpu has a permit for each list that is being read locally.
+	cpu *limiter.PrioritySemaphore[rights.User]
 }
 
 func newListScheduler() *listScheduler {
 	half := max(2, runtime.GOMAXPROCS(0)/2)
 	return &listScheduler{
-		large: fairsem.New[rights.User](maxLargeLists), etags: fairsem.New[rights.User](half), keyScans: fairsem.New[rights.User](half),
-		pages: fairsem.New[rights.User](maxPages), fetchingPages: fairsem.New[rights.User](maxPages),
-		prefetches: prioritySemaphore{free: maxPrefetches}, prioritySemaphore: prioritySemaphore{free: half},
+		large:         limiter.NewFairSemaphore[rights.User](maxLargeLists),
+		etags:         limiter.NewFairSemaphore[rights.User](half),
+		keyScans:      limiter.NewFairSemaphore[rights.User](half),
+		pages:         limiter.NewFairSemaphore[rights.User](maxPages),
+		fetchingPages: limiter.NewFairSemaphore[rights.User](maxPages),
+		prefetches:    limiter.NewPrioritySemaphore[rights.User](maxPrefetches),
+		cpu:           limiter.NewPrioritySemaphore[rights.User](half),
 	}
 }
 
@@ -103,7 +109,7 @@ func (r *listReader) acquire(ctx context.Context) error {
 	if r.hasPermit.Load() {
 		return nil
 	}
-	if err := r.svc.lists.acquire(ctx, r.who, priority); err != nil {
+	if err := r.svc.lists.cpu.Acquire(ctx, r.who, priority); err != nil {
 		return err
 	}
 	r.hasPermit.Store(true)
@@ -115,10 +121,10 @@ func (r *listReader) acquire(ctx context.Context) error {
 // voter, so that no permit is held during that round trip.
 func (r *listReader) prefetchAndAcquire(ctx context.Context, list *bridge.State) error {
 	if r.priority != 0 && list.Ask != nil && !r.hasPermit.Load() {
-		if err := r.svc.lists.prefetches.acquire(ctx, r.who, r.priority); err != nil {
+		if err := r.svc.lists.prefetches.Acquire(ctx, r.who, r.priority); err != nil {
 			return err
 		}
-		defer r.svc.lists.prefetches.release()
+		defer r.svc.lists.prefetches.Release()
 		list.Ask(ctx)
 	}
 	return r.acquire(ctx)
@@ -137,7 +143,7 @@ func (r *listReader) release() {
 // goroutine.
 func (r *listReader) revoke() {
 	if r.hasPermit.Swap(false) {
-		r.svc.lists.release()
+		r.svc.lists.cpu.Release()
 	}
 	r.group.split()
 }
@@ -184,7 +190,7 @@ func (r *listReader) read(ctx context.Context, list *bridge.State, emit func(bri
 			}
 		}
 		if endFetch == nil {
-			if endFetch, err = svc.replays.Take(ctx, r.who, svc.replayWaits); err != nil {
+			if endFetch, err = svc.replays.Acquire(ctx, r.who, svc.replayWaits); err != nil {
 				return err
 			}
 		}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/internal/limiter"
 	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/wsedge/limits"
 	"github.com/tidewire/tidewire/wsedge/protocol"
@@ -47,7 +48,7 @@ func listOf(runs, fetched int) *bridge.State {
 func TestShortListsAreReadInOrderOfArrival(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		svc := newRoom(t).svc
-		svc.lists.free = 1
+		svc.lists.cpu = limiter.NewPrioritySemaphore[rights.User](1)
 		var wg sync.WaitGroup
 		var mu sync.Mutex
 		var done []string
@@ -72,11 +73,11 @@ func TestShortListsAreReadInOrderOfArrival(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Millisecond)
 		defer cancel()
-		if svc.lists.acquire(ctx, rights.User{}, listPriority(1)) == nil {
+		if svc.lists.cpu.Acquire(ctx, rights.User{}, listPriority(1)) == nil {
 			t.Error("a reader has passed the others")
 		}
-		if wg.Wait(); strings.Join(done, ", ") != "1 true, 2 true, 3 true, 4 true, 0 false" || svc.lists.free != 1 {
-			t.Errorf("the lists were complete in the order %v, and %d turns are free", done, svc.lists.free)
+		if wg.Wait(); strings.Join(done, ", ") != "1 true, 2 true, 3 true, 4 true, 0 false" || svc.lists.cpu.Available() != 1 {
+			t.Errorf("the lists were complete in the order %v, and %d permits are free", done, svc.lists.cpu.Available())
 		}
 	})
 }
@@ -101,13 +102,13 @@ func TestOnlyFetchesOfAListCount(t *testing.T) {
 func TestStalledListLosesItsPermit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		svc := newRoom(t).svc
-		svc.lists.free = 1
+		svc.lists.cpu = limiter.NewPrioritySemaphore[rights.User](1)
 		stalled, next, begun := listReader{svc: svc}, listReader{svc: svc}, time.Now()
 		_, _ = stalled.acquire(t.Context()), next.acquire(t.Context())
 		synctest.Wait()
 		stalled.release()
-		if next.release(); time.Since(begun) != maxPermitTime || svc.lists.free != 1 {
-			t.Errorf("the next one waited %v, and %d turns are free", time.Since(begun), svc.lists.free)
+		if next.release(); time.Since(begun) != maxPermitTime || svc.lists.cpu.Available() != 1 {
+			t.Errorf("the next one waited %v, and %d permits are free", time.Since(begun), svc.lists.cpu.Available())
 		}
 	})
 }
@@ -117,7 +118,7 @@ func TestListsWaitForTheVoterWithoutAPermit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const voter = 100 * time.Millisecond
 		svc := newRoom(t).svc
-		svc.lists.free = 1
+		svc.lists.cpu = limiter.NewPrioritySemaphore[rights.User](1)
 		var wg sync.WaitGroup
 		var asked atomic.Int64
 		for range 2 * maxPrefetches {
@@ -128,8 +129,8 @@ func TestListsWaitForTheVoterWithoutAPermit(t *testing.T) {
 		if time.Sleep(voter / 2); asked.Load() != maxPrefetches {
 			t.Errorf("%d lists wait for the voter, want %d", asked.Load(), maxPrefetches)
 		}
-		if wg.Wait(); svc.lists.free != 1 || svc.lists.prefetches.free != maxPrefetches {
-			t.Errorf("%d turns and %d places to ask are free", svc.lists.free, svc.lists.prefetches.free)
+		if wg.Wait(); svc.lists.cpu.Available() != 1 || svc.lists.prefetches.Available() != maxPrefetches {
+			t.Errorf("%d permits and %d permits to prefetch are free", svc.lists.cpu.Available(), svc.lists.prefetches.Available())
 		}
 	})
 }
@@ -147,7 +148,7 @@ func TestFilteredPageIsScheduledAsALongList(t *testing.T) {
 	keys := slices.Repeat([]bridge.ListedKey{{Key: []byte("k")}}, maxShortList*2/3)
 	for i, short := range []bool{true, false} {
 		if _, err := r.read(t.Context(), keys, maxPageBytes); err != nil || (r.lists.priority != 0) != short {
-			t.Errorf("read %d: place %d, %v", i, r.lists.priority, err)
+			t.Errorf("read %d: priority %d, %v", i, r.lists.priority, err)
 		}
 	}
 }
@@ -194,7 +195,7 @@ func TestConcurrentETagsOfLongListsAreLimited(t *testing.T) {
 func TestFloodOfListsLetsOthersPass(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		svc := newRoom(t).svc
-		svc.lists.free = 1
+		svc.lists.cpu = limiter.NewPrioritySemaphore[rights.User](1)
 		read := func(user string) {
 			r := listReader{svc: svc, who: rights.User{Name: user}, priority: listPriority(50)}
 			if err := r.read(t.Context(), listOf(1, 0), func(bridge.Replayed) error { return nil }); err != nil {
@@ -210,8 +211,8 @@ func TestFloodOfListsLetsOthersPass(t *testing.T) {
 		if read("anna"); time.Since(begun) > 5*time.Millisecond {
 			t.Errorf("anna's list took %v", time.Since(begun))
 		}
-		if wg.Wait(); svc.lists.free != 1 || len(svc.lists.waiters) > 0 {
-			t.Errorf("%d turns are free, and %v wait", svc.lists.free, svc.lists.waiters)
+		if wg.Wait(); svc.lists.cpu.Available() != 1 || svc.lists.cpu.WaitingUsers() > 0 {
+			t.Errorf("%d permits are free, and %d users wait", svc.lists.cpu.Available(), svc.lists.cpu.WaitingUsers())
 		}
 	})
 }

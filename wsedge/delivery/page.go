@@ -272,7 +272,7 @@ func (b *pageBuilder) mergeChanges(ctx context.Context, next []bridge.Offset, is
 	if b.filter != nil {
 		most = max(most, maxPageKeys/len(b.partitions))
 	}
-	endScan, err := b.lists.svc.lists.keyScans.Take(ctx, b.lists.who, nil)
+	endScan, err := b.lists.svc.lists.keyScans.Acquire(ctx, b.lists.who, nil)
 	if err != nil {
 		return false, err
 	}

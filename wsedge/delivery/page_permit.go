@@ -25,7 +25,7 @@ func (p *pagePermit) acquire(ctx context.Context) (err error) {
 	if p.fetches {
 		sem = p.lists.fetchingPages
 	}
-	p.release, err = sem.Take(ctx, p.who, nil)
+	p.release, err = sem.Acquire(ctx, p.who, nil)
 	return err
 }
 
@@ -38,7 +38,7 @@ func (p *pagePermit) beforeFetch(ctx context.Context) error {
 	p.fetches = true
 	ctx, giveUp := context.WithCancel(ctx)
 	defer giveUp()
-	end, err := p.lists.fetchingPages.Take(ctx, p.who, giveUp)
+	end, err := p.lists.fetchingPages.Acquire(ctx, p.who, giveUp)
 	if err != nil {
 		return errMustQueue
 	}

@@ -49,7 +49,7 @@ func TestReplayGroup(t *testing.T) {
 			for p := range int32(12) {
 				r.svc.Cache.Log("t", p).Reset(bridge.Position{Epoch: 1, Seqno: 1})
 			}
-			free, failed := r.svc.lists.free, false
+			free, failed := r.svc.lists.cpu.Available(), false
 			r.svc.Backend = twelvePartitions{read: func(ctx context.Context, partition int32, beforeFetch func(context.Context) error) (err error) {
 				switch time.Sleep(time.Microsecond); {
 				case partition != slow || test.waitsFor == "nothing":
@@ -87,8 +87,8 @@ func TestReplayGroup(t *testing.T) {
 			mu.Unlock()
 			time.Sleep(5 * time.Second)
 			synctest.Wait()
-			if records != 12 || !live || r.svc.lists.free != free || r.svc.replaying.Load() != 0 {
-				t.Errorf("after waiting for %s: %d records, live %v, %d of %d turns free, %d replays", test.waitsFor, records, live, r.svc.lists.free, free, r.svc.replaying.Load())
+			if records != 12 || !live || r.svc.lists.cpu.Available() != free || r.svc.replaying.Load() != 0 {
+				t.Errorf("after waiting for %s: %d records, live %v, %d of %d permits free, %d replays", test.waitsFor, records, live, r.svc.lists.cpu.Available(), free, r.svc.replaying.Load())
 			}
 		})
 	}

@@ -13,7 +13,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cache"
-	"github.com/tidewire/tidewire/internal/fairsem"
+	"github.com/tidewire/tidewire/internal/limiter"
 	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/wsedge/limits"
 	"github.com/tidewire/tidewire/wsedge/protocol"
@@ -39,7 +39,7 @@ type Service struct {
 	hub           hub
 	wheel         wheel
 	shards        []*shard
-	replays       *fairsem.Turns[rights.User] // one for each replay that reads from Kafka
+	replays       *limiter.FairSemaphore[rights.User] // one for each replay that reads from Kafka
 	replayPace    *limits.ReplayRate
 	rarely        zerolog.Logger // for replays that keep failing: a line a minute
 	frames        *frameCache
@@ -48,9 +48,9 @@ type Service struct {
 
 	Deflated native.Deflated // counts what compression saves
 
-	turns         atomic.Uint64 // assigns subscribers to shards in turn
-	replayQuota   rights.Budget // see replay_quota.go
-	replaying     atomic.Int64  // cursors that get records from Kafka, or wait for them
+	turns         atomic.Uint64              // assigns subscribers to shards in turn
+	replayQuota   limiter.Quota[rights.User] // see replay_quota.go
+	replaying     atomic.Int64               // cursors that get records from Kafka, or wait for them
 	subscriptions atomic.Int64
 	slowCloses    atomic.Int64
 	blocked       atomic.Int64 // subscribers whose socket is full
@@ -121,7 +121,7 @@ type Backend interface {
 func New(cfg Config) *Service {
 	svc := &Service{
 		Config:     cfg,
-		replays:    fairsem.New[rights.User](cfg.Limits.Replays),
+		replays:    limiter.NewFairSemaphore[rights.User](cfg.Limits.Replays),
 		replayPace: limits.NewReplayRate(cfg.Limits.ReplayBytes, mono.Now),
 		lists:      newListScheduler(),
 		frames:     newFrameCache(frameCacheBytes),

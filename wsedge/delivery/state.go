@@ -260,7 +260,7 @@ var errYielded = errors.New("others wait while the client reads a large list slo
 func (r *replay) readLarge(list *bridge.State) error {
 	svc := r.s.svc
 	r.lists.release()
-	end, err := svc.lists.large.Take(r.ctx, r.lists.who, svc.replayWaits)
+	end, err := svc.lists.large.Acquire(r.ctx, r.lists.who, svc.replayWaits)
 	if err != nil {
 		return err
 	}
@@ -273,7 +273,7 @@ func (r *replay) readLarge(list *bridge.State) error {
 		if err := r.emit(batch); err != nil || batch.At == list.Head {
 			return err
 		}
-		if waited += time.Since(begun); waited >= yieldAfter && svc.lists.large.Wanted(r.lists.who) {
+		if waited += time.Since(begun); waited >= yieldAfter && svc.lists.large.HasWaiters(r.lists.who) {
 			return errYielded
 		}
 		return nil

@@ -4,8 +4,8 @@ import (
 	"hash/maphash"
 
 	"github.com/tidewire/tidewire/cache"
+	"github.com/tidewire/tidewire/internal/limiter"
 	"github.com/tidewire/tidewire/internal/mono"
-	"github.com/tidewire/tidewire/wsedge/limits"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/wsframe"
 )
@@ -178,7 +178,7 @@ func (f *flusher) find(t text) []byte {
 // An effort limits how much a worker compresses. Most records go to many clients, and need far
 // less. But if each has a record of its own, compression could take more time than sending.
 type effort struct {
-	rate        limits.Rate
+	rate        limiter.Rate
 	pausedUntil int64 // no new frames are compressed until this time; 0: not paused
 	turn        int   // bytes in this turn
 }

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/netip"
 
+	"github.com/tidewire/tidewire/internal/limiter"
 	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/wsedge/limits"
 	"github.com/tidewire/tidewire/wsedge/protocol"
@@ -103,8 +104,8 @@ const (
 )
 
 type refusals struct {
-	active limits.Slots
-	rate   limits.Rates[struct{}]
+	active limiter.Slots
+	rate   limiter.Rates[struct{}]
 }
 
 func (t *refusals) begin() bool {

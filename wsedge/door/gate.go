@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/tidewire/tidewire/internal/limiter"
 	"github.com/tidewire/tidewire/wsedge/limits"
 )
 
@@ -14,7 +15,7 @@ import (
 // they began.
 type gate struct {
 	limits *limits.Limits
-	all    limits.Slots // connections
+	all    limiter.Slots // connections
 
 	mu         sync.Mutex
 	addresses  map[netip.Addr]int

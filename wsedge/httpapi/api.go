@@ -17,6 +17,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cache"
+	"github.com/tidewire/tidewire/internal/limiter"
 	"github.com/tidewire/tidewire/wsedge/audit"
 	"github.com/tidewire/tidewire/wsedge/auth"
 	"github.com/tidewire/tidewire/wsedge/door"
@@ -134,10 +135,10 @@ type API struct {
 	// PlaintextTokens counts tokens that were sent unencrypted, see WarnPlaintextToken.
 	PlaintextTokens limits.Tally
 
-	misspelled  limits.Tally  // unknown parameters, see queryOf
-	compressing rights.Budget // answers that are being compressed
-	listed      rights.Budget // keys of the states that are being sent
-	describing  rights.Budget // descriptions that are being made
+	misspelled  limits.Tally               // unknown parameters, see queryOf
+	compressing limiter.Quota[rights.User] // answers that are being compressed
+	listed      limiter.Quota[rights.User] // keys of the states that are being sent
+	describing  limiter.Quota[rights.User] // descriptions that are being made
 }
 
 // New makes an API. It starts no goroutines.

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/tidewire/tidewire/internal/limiter"
 	"github.com/tidewire/tidewire/internal/mono"
 )
 
@@ -21,7 +22,7 @@ type ReplayRate struct {
 	turn      chan struct{} // one slot: its holder waits for the rate, the others for the slot
 
 	mu   sync.Mutex
-	rate Rate
+	rate limiter.Rate
 }
 
 const (

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"testing"
 	"time"
+
+	"github.com/tidewire/tidewire/internal/limiter"
 )
 
 // Replays that each read as fast as they may keep to the common rate together: no more, and no
@@ -41,11 +43,14 @@ func TestReplaysThatEndOweNothing(t *testing.T) {
 	p := NewReplayRate(1<<10, func() int64 { return 0 })
 	reader := func() *ReplayReader { return p.Reader(func() {}) }
 	unread := reader()
-	owes := func() time.Duration { return time.Duration(p.rate.empty) }
+	owes := func() time.Duration {
+		rate := p.rate // The copy can be charged without changing p.
+		return rate.ChargeWithBurst(0, 0, 0, 1)
+	}
 	if err := unread.Before(t.Context()); err != nil || owes() == 0 {
 		t.Errorf("nothing was counted before it was read: %v", err)
 	}
-	if unread.End(); owes() != 0 {
+	if unread.End(); p.rate != (limiter.Rate{}) {
 		t.Fatalf("%v are owed for nothing", owes())
 	}
 	first := reader()

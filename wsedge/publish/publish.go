@@ -15,6 +15,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/internal/limiter"
 	"github.com/tidewire/tidewire/wsedge/audit"
 	"github.com/tidewire/tidewire/wsedge/limits"
 	"github.com/tidewire/tidewire/wsedge/protocol"
@@ -44,9 +45,9 @@ type Publisher struct {
 	Outcomes        *prometheus.CounterVec // by outcome, see Count
 	Acked, NotAcked atomic.Int64
 
-	inFlight rights.Budget
-	bytes    rights.Budget // of the publishes under way
-	refused  limits.Tally  // by Kafka
+	inFlight limiter.Quota[rights.User]
+	bytes    limiter.Quota[rights.User] // of the publishes under way
+	refused  limits.Tally               // by Kafka
 }
 
 const (

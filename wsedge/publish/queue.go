@@ -3,6 +3,7 @@ package publish
 import (
 	"sync"
 
+	"github.com/tidewire/tidewire/internal/limiter"
 	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/wsedge/limits"
 	"github.com/tidewire/tidewire/wsedge/protocol"
@@ -18,7 +19,7 @@ type Queue struct {
 	publisher *Publisher
 	publish   func(*rights.Request) protocol.Message
 	answer    func(protocol.Message)
-	pace      limits.Rate // owned by the reader
+	pace      limiter.Rate // owned by the reader
 
 	mu sync.Mutex
 	// room: signalled when there is more room, or when the Queue is closed.

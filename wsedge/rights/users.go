@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/tidewire/tidewire/internal/limiter"
 	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/wsedge/auth"
 	"github.com/tidewire/tidewire/wsedge/limits"
@@ -16,7 +17,7 @@ import (
 // the moment are not stored. Any goroutine may call its methods.
 type Users struct {
 	Limits *limits.State
-	users  limits.PerKey[User, usage]
+	users  limiter.PerKey[User, usage]
 }
 
 // A User is the unit for which connections, subscriptions and publishes are counted: the user named
@@ -40,7 +41,7 @@ func UserOf(id *auth.Identity, addr netip.Addr) User {
 
 type usage struct {
 	connections, subscriptions int
-	publishes, bytes           limits.Rate
+	publishes, bytes           limiter.Rate
 }
 
 // Quota returns the limits of a user. Below 1 there is no limit.

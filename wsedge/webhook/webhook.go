@@ -16,7 +16,7 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/tidewire/tidewire/internal/fairsem"
+	"github.com/tidewire/tidewire/internal/limiter"
 	"github.com/tidewire/tidewire/internal/trust"
 	"github.com/tidewire/tidewire/wsedge/auth"
 )
@@ -41,7 +41,7 @@ type Config struct {
 type Client struct {
 	cfg   Config
 	http  *http.Client
-	turns *fairsem.Turns[string] // one for each question that was sent
+	turns *limiter.FairSemaphore[string] // one for each question that was sent
 
 	mu      sync.Mutex
 	answers map[[32]byte]answer
@@ -77,7 +77,7 @@ func New(cfg Config) *Client {
 		cfg.Cache = 100_000
 	}
 	return &Client{
-		cfg: cfg, turns: fairsem.New[string](maxAsking), answers: make(map[[32]byte]answer),
+		cfg: cfg, turns: limiter.NewFairSemaphore[string](maxAsking), answers: make(map[[32]byte]answer),
 		http: &http.Client{
 			Transport: trust.Transport(&http.Transport{
 				Proxy: http.ProxyFromEnvironment, MaxIdleConnsPerHost: maxAsking, MaxConnsPerHost: maxAsking, IdleConnTimeout: time.Minute,
@@ -119,7 +119,7 @@ func (c *Client) Decide(ctx context.Context, q auth.Question) (auth.Decision, er
 func (c *Client) ask(ctx context.Context, user string, body []byte) (auth.Decision, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
 	defer cancel()
-	end, err := c.turns.Take(ctx, user, nil)
+	end, err := c.turns.Acquire(ctx, user, nil)
 	if err != nil {
 		return auth.Decision{}, fmt.Errorf("%d other requests are waiting for an answer: %w", c.turns.InUse(), err)
 	}

@@ -228,7 +228,7 @@ func TestWaitingInVainIsReported(t *testing.T) {
 	s := newService(t, Config{Timeout: 10 * time.Millisecond}, say(`{"allow":true}`))
 	var end func()
 	for range maxAsking {
-		end, _ = s.c.turns.Take(t.Context(), "", nil)
+		end, _ = s.c.turns.Acquire(t.Context(), "", nil)
 	}
 	gone, cancel := context.WithCancel(context.Background())
 	cancel()

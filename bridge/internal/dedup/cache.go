@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/bridge/port"
-	"github.com/tidewire/tidewire/internal/fairsem"
+	"github.com/tidewire/tidewire/internal/limiter"
 )
 
 const (
@@ -33,9 +33,9 @@ type partitionCache struct {
 
 	// fetching allows one fetch at a time, because two fetches from nearby offsets would return the same
 	// records.
-	fetching  *fairsem.Turns[string]
-	lookingUp *fairsem.Turns[string] // has one permit, which guards lookups
-	writing   *fairsem.Turns[string]
+	fetching  *limiter.FairSemaphore[string]
+	lookingUp *limiter.FairSemaphore[string] // has one permit, which guards lookups
+	writing   *limiter.FairSemaphore[string]
 	lookups   map[lookupKey]int64
 
 	// searchCache.mu guards the fields below.
@@ -86,9 +86,9 @@ func (c *searchCache) get(tp port.TopicPartition, log logID) *partitionCache {
 	}
 	pc := &partitionCache{
 		log:       log,
-		fetching:  fairsem.New[string](1),
-		lookingUp: fairsem.New[string](1),
-		writing:   fairsem.New[string](maxWrites),
+		fetching:  limiter.NewFairSemaphore[string](1),
+		lookingUp: limiter.NewFairSemaphore[string](1),
+		writing:   limiter.NewFairSemaphore[string](maxWrites),
 		lookups:   make(map[lookupKey]int64),
 	}
 	pc.expiry = time.AfterFunc(cacheTTL, func() { c.drop(tp, pc) })

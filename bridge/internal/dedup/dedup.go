@@ -27,7 +27,7 @@ import (
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
 	"github.com/tidewire/tidewire/bridge/internal/replica"
 	"github.com/tidewire/tidewire/bridge/port"
-	"github.com/tidewire/tidewire/internal/fairsem"
+	"github.com/tidewire/tidewire/internal/limiter"
 )
 
 const (
@@ -52,7 +52,7 @@ const (
 type Finder struct {
 	cfg     *replica.Config
 	replica *replica.Replica
-	fetches *fairsem.Turns[string]
+	fetches *limiter.FairSemaphore[string]
 	quotas  readQuotas
 	cache   searchCache
 
@@ -69,7 +69,7 @@ type searchKey struct {
 
 // New returns the Finder of a node.
 func New(cfg *replica.Config, r *replica.Replica) *Finder {
-	return &Finder{cfg: cfg, replica: r, fetches: fairsem.New[string](maxFetches), paused: make(map[searchKey]*search)}
+	return &Finder{cfg: cfg, replica: r, fetches: limiter.NewFairSemaphore[string](maxFetches), paused: make(map[searchKey]*search)}
 }
 
 // Once makes a retried publish idempotent. If one of the attempts in req.Tried has written the record, Once
@@ -119,7 +119,7 @@ func (s *search) runAndAcquireWrite(ctx context.Context) (res port.PublishResult
 		return res, nil, err
 	}
 	waited := false
-	endWrite, err = s.cached.writing.Take(ctx, s.tried.By, func() { waited = true })
+	endWrite, err = s.cached.writing.Acquire(ctx, s.tried.By, func() { waited = true })
 	s.progressed = s.progressed || waited
 	if err != nil {
 		return res, nil, err

@@ -7,7 +7,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
 	"github.com/tidewire/tidewire/bridge/port"
-	"github.com/tidewire/tidewire/internal/fairsem"
+	"github.com/tidewire/tidewire/internal/limiter"
 )
 
 var (
@@ -80,8 +80,8 @@ func (s *search) readThrough(ctx context.Context, n readRequest) (*summary, erro
 
 // acquire waits for a permit. Waiting behind other searches counts as progress, so a timeout here pauses the
 // search instead of failing it.
-func (s *search) acquire(ctx context.Context, sem *fairsem.Turns[string]) (end func(), err error) {
-	return sem.Take(ctx, s.tried.By, func() { s.progressed = true })
+func (s *search) acquire(ctx context.Context, sem *limiter.FairSemaphore[string]) (end func(), err error) {
+	return sem.Acquire(ctx, s.tried.By, func() { s.progressed = true })
 }
 
 // fetchContext returns the context for a call to Kafka, with a fresh timeout that excludes the wait for the

@@ -8,7 +8,7 @@ import (
 	"github.com/tidewire/tidewire/bridge/internal/replica"
 	"github.com/tidewire/tidewire/bridge/internal/state/rowfile"
 	"github.com/tidewire/tidewire/bridge/port"
-	"github.com/tidewire/tidewire/internal/fairsem"
+	"github.com/tidewire/tidewire/internal/limiter"
 )
 
 // backfill fetches the records [from, to) of a partition from Kafka. It appends each batch to the disk store, and then
@@ -96,35 +96,35 @@ func (g *generation) batchOf(p *partition, from port.Offset, f port.Fetched) (ba
 // next fetch is then likely to block at the broker, so it takes a permit from a separate semaphore, and does not hold
 // up other builds.
 type fetchPermits struct {
-	table    fairsem.Slot // table is held until the response has been processed, which limits a table's memory.
-	node     fairsem.Slot // node is held until the response has arrived.
-	idle     fairsem.Slot // idle is held instead of the other two after an empty fetch.
-	wasEmpty bool         // wasEmpty means that the last fetch returned nothing.
+	table    limiter.Permit // table is held until the response has been processed, which limits a table's memory.
+	node     limiter.Permit // node is held until the response has arrived.
+	idle     limiter.Permit // idle is held instead of the other two after an empty fetch.
+	wasEmpty bool           // wasEmpty means that the last fetch returned nothing.
 }
 
 func (t *table) newFetchPermits() *fetchPermits {
 	return &fetchPermits{
-		table: fairsem.Slot{Of: t.backfillPermits},
-		node:  fairsem.Slot{Of: t.svc.fetchPermits},
-		idle:  fairsem.Slot{Of: t.svc.idleFetchPermits},
+		table: limiter.Permit{Of: t.backfillPermits},
+		node:  limiter.Permit{Of: t.svc.fetchPermits},
+		idle:  limiter.Permit{Of: t.svc.idleFetchPermits},
 	}
 }
 
 // acquire waits for the permits for the next fetch.
 func (p *fetchPermits) acquire(ctx context.Context) error {
 	if p.wasEmpty {
-		return p.idle.Next(ctx)
+		return p.idle.Acquire(ctx)
 	}
-	p.idle.End()
-	p.node.End()
-	if err := p.table.Next(ctx); err != nil {
+	p.idle.Release()
+	p.node.Release()
+	if err := p.table.Acquire(ctx); err != nil {
 		return err
 	}
-	return p.node.Next(ctx)
+	return p.node.Acquire(ctx)
 }
 
 func (p *fetchPermits) gotRecords() {
-	p.node.End() // Other topics need not wait while this one writes to its disk store.
+	p.node.Release() // Other topics need not wait while this one writes to its disk store.
 	p.wasEmpty = false
 }
 
@@ -134,7 +134,7 @@ func (p *fetchPermits) gotNothing() {
 }
 
 func (p *fetchPermits) release() {
-	p.table.End()
-	p.node.End()
-	p.idle.End()
+	p.table.Release()
+	p.node.Release()
+	p.idle.Release()
 }

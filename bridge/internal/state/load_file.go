@@ -10,7 +10,7 @@ import (
 	"github.com/tidewire/tidewire/bridge/internal/state/keyindex"
 	"github.com/tidewire/tidewire/bridge/internal/state/rowfile"
 	"github.com/tidewire/tidewire/bridge/port"
-	"github.com/tidewire/tidewire/internal/fairsem"
+	"github.com/tidewire/tidewire/internal/limiter"
 )
 
 // loadFile restores the indexes from a voter's disk store: it loads the saved indexes, and then replays the rows that
@@ -130,9 +130,9 @@ func (g *generation) scanFile(ctx context.Context, p *partition, f *rowfile.File
 		g.offsetGaps.Store(p.TP.Partition, true)
 	}
 
-	permit := fairsem.Slot{Of: g.svc.scanPermits}
-	defer permit.End()
-	if err := permit.Next(ctx); err != nil {
+	permit := limiter.Permit{Of: g.svc.scanPermits}
+	defer permit.Release()
+	if err := permit.Acquire(ctx); err != nil {
 		return err
 	}
 	add := func(records []port.Record, next port.Offset) {
@@ -142,7 +142,7 @@ func (g *generation) scanFile(ctx context.Context, p *partition, f *rowfile.File
 		if len(records) > 0 {
 			add(records, records[len(records)-1].Offset+1)
 		}
-		return permit.Next(ctx)
+		return permit.Acquire(ctx)
 	})
 	if err != nil {
 		return err

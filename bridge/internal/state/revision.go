@@ -5,7 +5,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge/internal/state/rowfile"
 	"github.com/tidewire/tidewire/bridge/port"
-	"github.com/tidewire/tidewire/internal/fairsem"
+	"github.com/tidewire/tidewire/internal/limiter"
 )
 
 // This file handles upgrades from release 01220a2f, which decoded some records of a record format wrongly, such as the
@@ -46,15 +46,15 @@ func (g *generation) checkRevision(f *rowfile.File, m *manifest) error {
 		m.Revised = true
 		return nil
 	}
-	permit := fairsem.Slot{Of: g.svc.scanPermits}
-	defer permit.End()
+	permit := limiter.Permit{Of: g.svc.scanPermits}
+	defer permit.Release()
 	for _, p := range g.partitions {
 		err := f.Scan(p.TP.Partition, 0, func(records []port.Record) error {
 			if g.isRevised() {
 				return port.ErrStop
 			}
 			g.svc.replica.Schemas().Decode(g.ctx, p.Partition, records)
-			return permit.Next(g.ctx)
+			return permit.Acquire(g.ctx)
 		})
 		if errors.Is(err, port.ErrStop) || errors.Is(err, rowfile.ErrRowsMissing) {
 			m.Revised = true

@@ -30,6 +30,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/internal/limiter"
 	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/wsedge/limits"
 )
@@ -57,8 +58,8 @@ type Traces struct {
 	tracer   trace.Tracer
 
 	failed limits.Tally
-	users  limits.Rates[string]
-	all    limits.Rates[limit]
+	users  limiter.Rates[string]
+	all    limiter.Rates[limit]
 	pending
 }
 

@@ -1,29 +1,32 @@
-package delivery
+package limiter
 
 import (
 	"container/heap"
 	"context"
 	"sync"
-
-	"github.com/tidewire/tidewire/wsedge/rights"
 )
 
 // maxNormalWaiters is how many waiters a user may have in the normal queue. Further ones go to the overflow
 // queue.
 const maxNormalWaiters = 16
 
-// A prioritySemaphore grants permits in order of priority. While the normal queue has waiters, the overflow
+// A PrioritySemaphore grants permits in order of priority. While the normal queue has waiters, the overflow
 // queue gets at most every second permit, so a user who floods the node cannot starve the others.
-type prioritySemaphore struct {
+type PrioritySemaphore[User comparable] struct {
 	mu               sync.Mutex
 	free             int
 	normal, overflow waiterHeap
-	waiters          map[rights.User]int
+	waiters          map[User]int
 	overflowWentLast bool
 }
 
+// NewPrioritySemaphore returns a semaphore with n permits.
+func NewPrioritySemaphore[User comparable](n int) *PrioritySemaphore[User] {
+	return &PrioritySemaphore[User]{free: n}
+}
+
 type waiter struct {
-	priority int64 // a time by mono.Now; the earliest goes first
+	priority int64 // the lowest goes first
 	index    int   // the index in the heap; negative once the permit is granted
 	granted  chan struct{}
 }
@@ -41,8 +44,8 @@ func (w *waiterHeap) Pop() any {
 	return last
 }
 
-// acquire waits for a permit. If it returns nil, the caller must call release.
-func (q *prioritySemaphore) acquire(ctx context.Context, who rights.User, priority int64) error {
+// Acquire waits for a permit. If it returns nil, the caller must call Release.
+func (q *PrioritySemaphore[User]) Acquire(ctx context.Context, who User, priority int64) error {
 	q.mu.Lock()
 	if q.free > 0 {
 		q.free--
@@ -50,7 +53,7 @@ func (q *prioritySemaphore) acquire(ctx context.Context, who rights.User, priori
 		return nil
 	}
 	if q.waiters == nil {
-		q.waiters = make(map[rights.User]int)
+		q.waiters = make(map[User]int)
 	}
 	w, in := &waiter{priority: priority, granted: make(chan struct{})}, &q.normal
 	if q.waiters[who]++; q.waiters[who] > maxNormalWaiters {
@@ -74,12 +77,13 @@ func (q *prioritySemaphore) acquire(ctx context.Context, who rights.User, priori
 	}
 	q.mu.Unlock()
 	if got && err != nil {
-		q.release()
+		q.Release()
 	}
 	return err
 }
 
-func (q *prioritySemaphore) release() {
+// Release returns a permit, and grants it to the next waiter.
+func (q *PrioritySemaphore[User]) Release() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.overflowWentLast = len(q.overflow) > 0 && (len(q.normal) == 0 || !q.overflowWentLast && q.overflow[0].priority < q.normal[0].priority)
@@ -91,4 +95,18 @@ func (q *prioritySemaphore) release() {
 	default:
 		q.free++
 	}
+}
+
+// Available returns how many permits are free.
+func (q *PrioritySemaphore[User]) Available() int {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.free
+}
+
+// WaitingUsers returns how many users are waiting for a permit.
+func (q *PrioritySemaphore[User]) WaitingUsers() int {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return len(q.waiters)
 }

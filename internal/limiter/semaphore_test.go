@@ -1,4 +1,4 @@
-package fairsem
+package limiter
 
 import (
 	"context"
@@ -9,9 +9,9 @@ import (
 	"testing/synctest"
 )
 
-// Users take, give up and end turns at random. Nobody has more than a share, and nobody waits who
-// could have a turn.
-func TestTurnsAgainstModel(t *testing.T) {
+// Users acquire, cancel and release at random. No user holds more than half of the permits, and no request
+// waits that could have one.
+func TestFairSemaphoreAgainstModel(t *testing.T) {
 	type request struct {
 		who      int
 		cancel   func()
@@ -22,7 +22,7 @@ func TestTurnsAgainstModel(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 0))
 			size := 1 + r.IntN(8)
-			turns := New[int](size)
+			sem := NewFairSemaphore[int](size)
 			var all []*request
 			var running sync.WaitGroup
 			for range 200 {
@@ -35,7 +35,7 @@ func TestTurnsAgainstModel(t *testing.T) {
 					q := &request{who: r.IntN(2) * r.IntN(3), cancel: cancel}
 					all = append(all, q)
 					running.Go(func() {
-						if end, err := turns.Take(ctx, q.who, func() { q.reported++ }); err == nil {
+						if end, err := sem.Acquire(ctx, q.who, func() { q.reported++ }); err == nil {
 							q.has = true
 							<-ctx.Done()
 							end()
@@ -57,13 +57,13 @@ func TestTurnsAgainstModel(t *testing.T) {
 					if q.who == 0 {
 						most = size
 					}
-					if held[q.who] > most || sum > size || turns.InUse() != sum || !q.has && sum < size && held[q.who] < most {
+					if held[q.who] > most || sum > size || sem.InUse() != sum || !q.has && sum < size && held[q.who] < most {
 						t.Fatalf("seed %d: of %d turns the users have %v, and user %d waits: %v", seed, size, held, q.who, !q.has)
 					}
 					wanted := slices.ContainsFunc(all, func(w *request) bool {
 						return !w.has && (w.who == q.who || w.who == 0 || held[w.who] < (size+1)/2)
 					})
-					if q.has && turns.Wanted(q.who) != wanted {
+					if q.has && sem.HasWaiters(q.who) != wanted {
 						t.Fatalf("seed %d: of %d turns the users have %v; one of user %d is wanted: %v", seed, size, held, q.who, wanted)
 					}
 				}
@@ -71,8 +71,8 @@ func TestTurnsAgainstModel(t *testing.T) {
 			for _, q := range all {
 				q.cancel()
 			}
-			if running.Wait(); len(turns.users) != 0 || turns.InUse() != 0 {
-				t.Errorf("seed %d: %d users and %d turns are left", seed, len(turns.users), turns.InUse())
+			if running.Wait(); len(sem.users) != 0 || sem.InUse() != 0 {
+				t.Errorf("seed %d: %d users and %d turns are left", seed, len(sem.users), sem.InUse())
 			}
 		})
 	}

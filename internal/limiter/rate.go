@@ -1,15 +1,14 @@
-package limits
+package limiter
 
 import (
 	"maps"
 	"sync"
-	"sync/atomic"
 	"time"
 )
 
-// A Rate limits how often something happens, and allows a burst after a pause. It is the generic
-// cell rate algorithm (ITU-T I.371). That needs only the time when the bucket will be empty: eight
-// bytes for each client.
+// A Rate is a rate limiter that allows a burst after a pause. It implements the generic cell rate algorithm
+// (ITU-T I.371), a leaky bucket whose only state is the time at which it will be empty: eight bytes for each
+// client.
 type Rate struct{ empty int64 } // in nanoseconds, by the clock of the parameter now
 
 // rateBurst is how much unused time can be saved for a burst.
@@ -44,7 +43,7 @@ func (r *Rate) ChargeWithBurst(burst time.Duration, now int64, cost, perSecond i
 	return time.Duration(max(0, r.empty-now-int64(burst)))
 }
 
-// Idle reports whether the Rate has nothing to remember.
+// Idle reports whether the bucket is empty, so that the Rate is equivalent to a new one.
 func (r *Rate) Idle(now int64) bool { return r.empty <= now }
 
 // Rates has a Rate for each client, by key. A Rate with an empty bucket is equivalent to a new one,
@@ -58,7 +57,7 @@ func (rs *Rates[K]) Allow(who K, now int64, cost, perSecond int) (wait time.Dura
 	return wait
 }
 
-// PerKey has a value for each key. Any goroutine may use it.
+// PerKey has a value for each key, and evicts idle values as it grows. It is safe for concurrent use.
 type PerKey[K comparable, V any] struct {
 	mu    sync.Mutex
 	of    map[K]*V
@@ -86,22 +85,3 @@ func (e *PerKey[K, V]) Use(who K, idle func(*V) bool, f func(*V)) {
 	}
 	f(v)
 }
-
-// Slots limit how many things happen at the same time.
-type Slots struct{ inUse atomic.Int64 }
-
-// Acquire acquires n slots, unless more than most would then be in use. After true, Release must
-// follow. A limit below 1 means none.
-func (s *Slots) Acquire(n, most int64) bool {
-	if taken := s.inUse.Add(n); taken <= most || most < 1 {
-		return true
-	}
-	s.Release(n)
-	return false
-}
-
-// Release releases n slots.
-func (s *Slots) Release(n int64) { s.inUse.Add(-n) }
-
-// InUse returns how many slots are in use.
-func (s *Slots) InUse() int64 { return s.inUse.Load() }
