@@ -11,6 +11,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/internal/limiter"
 	"github.com/tidewire/tidewire/kafkaio/internal/wire"
 )
 
@@ -84,7 +85,7 @@ func newHoles(client *Client) *holes {
 
 // rarely returns a logger for what goes on failing. It writes one line in complainEvery.
 func rarely(log zerolog.Logger) zerolog.Logger {
-	return log.Sample(&zerolog.BurstSampler{Burst: 1, Period: complainEvery})
+	return log.Sample(limiter.LogSampler(1, complainEvery))
 }
 
 // storedWait returns how long a broker may take to find existing records of a topic. Without tiered

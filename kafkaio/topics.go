@@ -12,6 +12,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/internal/limiter"
 	"github.com/tidewire/tidewire/kafkaio/internal/wire"
 )
 
@@ -45,8 +46,8 @@ type Topics struct {
 	initial        map[string]bridge.TopicID   // nil before the first answer
 	reported       map[string]bridge.TopicMeta // the topics that the listener got last
 	failing        bool
-	refused        bool      // the last logged failure was that Kafka refused us
-	failureLogged  time.Time // when the last failure was logged
+	refused        bool // the last logged failure was that Kafka refused us
+	failureLog     limiter.LogThrottle
 	missing        map[string]*missing
 	featuresLogged bool // logged that Kafka does not report truncated logs
 }
@@ -297,10 +298,13 @@ func (t *Topics) ask(ctx context.Context) error {
 // because other parts that need Kafka may be idle at the time.
 func (t *Topics) complain(err error) {
 	refused := wire.IsRefused(err)
-	if t.failing && refused == t.refused && time.Since(t.failureLogged) < complainEvery {
+	if !t.failing || refused != t.refused {
+		t.failureLog.Reset()
+	}
+	t.failing, t.refused = true, refused
+	if !t.failureLog.Allow(complainEvery) {
 		return
 	}
-	t.failing, t.refused, t.failureLogged = true, refused, time.Now()
 	if refused {
 		t.log.Error().Err(err).Msg("Kafka refuses this node's credentials, trying again")
 		return

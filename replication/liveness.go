@@ -16,6 +16,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/internal/limiter"
 	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/replication/peertls"
 )
@@ -105,8 +106,8 @@ type watcher struct {
 	known        uint64       // the peer's last incarnation
 	logged       string       // the last error that was logged about it
 
-	authFailures int       // how often in a row the authentication between the two nodes has failed
-	loggedAt     time.Time // when that was last logged
+	authFailures int // how often in a row the authentication between the two nodes has failed
+	authLog      limiter.LogThrottle
 }
 
 // alive returns for how long the peer has been alive, and whether it is.
@@ -186,8 +187,7 @@ var errOtherNode = errors.New("another node answers")
 func (w *watcher) logFailure(err error) {
 	if errors.Is(err, peertls.ErrNotAuthenticated) {
 		// A single failure may come from a node that was just shutting down.
-		if w.authFailures++; w.authFailures > 1 && time.Since(w.loggedAt) >= refusalsEvery {
-			w.loggedAt = time.Now()
+		if w.authFailures++; w.authFailures > 1 && w.authLog.Allow(refusalsEvery) {
 			w.log.Error().Str("peer", string(w.id)).Err(err).Msg("cannot connect to a node")
 		}
 		return

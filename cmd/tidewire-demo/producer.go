@@ -9,6 +9,8 @@ import (
 
 	"github.com/rs/zerolog"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/tidewire/tidewire/internal/limiter"
 )
 
 // quote is the value of a record in topic prices.
@@ -61,7 +63,7 @@ func (k *kafka) producePrices(ctx context.Context, rate int, log zerolog.Logger)
 	all := instruments()
 	tick := time.NewTicker(time.Second / time.Duration(rate))
 	defer tick.Stop()
-	var complained time.Time // used only by the callbacks, which kgo calls one at a time
+	var throttle limiter.LogThrottle
 	for {
 		select {
 		case <-ctx.Done():
@@ -75,8 +77,7 @@ func (k *kafka) producePrices(ctx context.Context, rate int, log zerolog.Logger)
 			continue
 		}
 		k.client.TryProduce(ctx, &kgo.Record{Topic: "prices", Key: []byte(i.symbol), Value: value}, func(_ *kgo.Record, err error) {
-			if err != nil && ctx.Err() == nil && time.Since(complained) > 10*time.Second {
-				complained = time.Now()
+			if err != nil && ctx.Err() == nil && throttle.Allow(10*time.Second) {
 				log.Warn().Err(err).Msg("could not write a sample price to Kafka")
 			}
 		})

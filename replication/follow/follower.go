@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/internal/limiter"
 	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/replication/peerpb"
 )
@@ -95,8 +96,8 @@ type Follower struct {
 
 // refusal is why a voter could not be followed the last time.
 type refusal struct {
-	why    string
-	logged time.Time // when a reason was last logged
+	why string
+	log *limiter.LogThrottle
 }
 
 // logProgress is how far this node has followed a group's log. Only the group's goroutine changes
@@ -177,12 +178,14 @@ func (f *Follower) setRefused(id bridge.NodeID, err error, lasted bool) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	old := f.refused[id]
-	if lasted || time.Since(old.logged) > logEvery {
-		old.logged = time.Now()
+	throttle := f.refused[id].log
+	if throttle == nil || lasted {
+		throttle = new(limiter.LogThrottle)
+	}
+	if throttle.Allow(logEvery) {
 		f.cfg.Log.Warn().Str("voter", string(id)).Str("why", why).Msg("cannot follow a voter")
 	}
-	f.refused[id] = refusal{why, old.logged}
+	f.refused[id] = refusal{why, throttle}
 }
 
 // follow follows one voter for as long as possible, and returns why it stopped.

@@ -16,6 +16,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/tidewire/tidewire/internal/limiter"
 	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/wsedge/limits"
 )
@@ -197,7 +198,8 @@ func (l *Log) swap(spare bytes.Buffer) (lines bytes.Buffer, closing bool) {
 // write gives lines to the sink until it has stored all. It returns false if Close has stopped
 // waiting for that.
 func (l *Log) write(lines []byte) bool {
-	var warned time.Time
+	var throttle limiter.LogThrottle
+	warned := false
 	for len(lines) > 0 {
 		n, err := l.sink.Write(l.ctx, lines)
 		l.mu.Lock()
@@ -210,13 +212,13 @@ func (l *Log) write(lines []byte) bool {
 			l.giveUp(lines, err)
 			return false
 		}
-		if time.Since(warned) >= warnEvery {
-			warned = time.Now()
+		if throttle.Allow(warnEvery) {
+			warned = true
 			l.report.Error().Err(err).Msg("cannot write the audit log (TIDEWIRE_AUDIT): trying again; lines that do not fit into memory are left out")
 		}
 		_ = mono.Sleep(l.ctx, l.pause)
 	}
-	if !warned.IsZero() {
+	if warned {
 		l.report.Info().Msg("writing the audit log works again")
 	}
 	return true

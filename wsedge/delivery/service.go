@@ -125,7 +125,7 @@ func New(cfg Config) *Service {
 		replayPace: limits.NewReplayRate(cfg.Limits.ReplayBytes, mono.Now),
 		lists:      newListScheduler(),
 		frames:     newFrameCache(frameCacheBytes),
-		rarely:     cfg.Log.Sample(&zerolog.BurstSampler{Burst: 1, Period: time.Minute}),
+		rarely:     cfg.Log.Sample(limiter.LogSampler(1, time.Minute)),
 	}
 	svc.hub.init(svc)
 	cfg.Cache.OnAppend(svc.hub.appended)

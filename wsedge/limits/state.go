@@ -6,7 +6,7 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/tidewire/tidewire/internal/mono"
+	"github.com/tidewire/tidewire/internal/limiter"
 )
 
 // State is the limits of a server, how often each was reached, and the memory that all clients
@@ -45,18 +45,17 @@ func (b *State) Full() bool { return b.PendingBytes > 0 && b.Held.Load() > b.Pen
 // logEvery is how often a repeated event is logged.
 const logEvery = time.Minute
 
-// Tally counts a repeated event.
+// A Tally counts a recurring event for the metrics, and throttles its warning in the log.
 type Tally struct {
-	Count  atomic.Int64
-	logged atomic.Int64 // when it was last logged, by mono.Now
+	Count    atomic.Int64
+	throttle limiter.LogThrottle
 }
 
 // Warn counts the event. It returns a line for the log, or nil if the last one is less than
 // logEvery ago. The methods of a nil Event do nothing.
 func (t *Tally) Warn(log *zerolog.Logger) *zerolog.Event {
 	times := t.Count.Add(1)
-	now, last := mono.Now(), t.logged.Load()
-	if now-last < int64(logEvery) || !t.logged.CompareAndSwap(last, now) {
+	if !t.throttle.Allow(logEvery) {
 		return nil
 	}
 	return log.Warn().Int64("times", times)

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/tidewire/tidewire/internal/limiter"
 	"github.com/tidewire/tidewire/internal/mono"
 )
 
@@ -22,30 +23,29 @@ const (
 
 // readQuotas rate-limits the bytes that each user's searches read from Kafka. The zero value is ready to use.
 type readQuotas struct {
-	mu sync.Mutex
-	// refilledAt is the time, by mono.Now, at which each user's token bucket is full again.
-	refilledAt map[string]int64
-	// prunedAt is when users with a full bucket were last removed from the map.
+	mu    sync.Mutex
+	rates map[string]limiter.Rate
+	// prunedAt is when idle users were last removed from rates, by mono.Now.
 	prunedAt int64
 }
 
 // charge counts bytes that were read for a user, and returns how long that user must wait before the next read.
-func (b *readQuotas) charge(user string, bytes int) time.Duration {
+func (q *readQuotas) charge(user string, bytes int) time.Duration {
 	now := mono.Now()
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.refilledAt == nil {
-		b.refilledAt = make(map[string]int64)
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.rates == nil {
+		q.rates = make(map[string]limiter.Rate)
 	}
-	if now-b.prunedAt > int64(time.Second) {
-		maps.DeleteFunc(b.refilledAt, func(_ string, at int64) bool { return at <= now })
-		b.prunedAt = now
+	if now-q.prunedAt > int64(time.Second) {
+		maps.DeleteFunc(q.rates, func(_ string, r limiter.Rate) bool { return r.Idle(now) })
+		q.prunedAt = now
 	}
-	at, known := b.refilledAt[user]
-	if !known && len(b.refilledAt) >= maxUsers {
+	rate, known := q.rates[user]
+	if !known && len(q.rates) >= maxUsers {
 		return time.Second
 	}
-	at = max(at, now) + int64(bytes)*int64(time.Second)/userBytesPerSecond
-	b.refilledAt[user] = at
-	return max(0, time.Duration(at-now)-burst)
+	wait := rate.ChargeWithBurst(burst, now, bytes, userBytesPerSecond)
+	q.rates[user] = rate
+	return wait
 }

@@ -5,10 +5,9 @@ import (
 	"context"
 	"time"
 
-	"github.com/rs/zerolog"
-
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
 	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/internal/limiter"
 )
 
 // For keys and values that cannot be decoded see the constant undecoded. A record that a mapping
@@ -43,11 +42,11 @@ const (
 func (s *Schemas) report(u unreadable) {
 	name := cmp.Or(u.mapping, u.Topic)
 	s.b.cfg.Metrics.Undecoded(name)
-	sampler, known := s.samplers.Load(name)
+	throttle, known := s.throttles.Load(name)
 	if !known {
-		sampler, _ = s.samplers.LoadOrStore(name, &zerolog.BurstSampler{Burst: maxReports, Period: time.Minute})
+		throttle, _ = s.throttles.LoadOrStore(name, new(limiter.LogThrottle))
 	}
-	if !sampler.(*zerolog.BurstSampler).Sample(zerolog.WarnLevel) {
+	if !throttle.(*limiter.LogThrottle).AllowBurst(maxReports, time.Minute) {
 		return
 	}
 	select {

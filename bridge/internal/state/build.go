@@ -70,7 +70,7 @@ func (g *generation) fetchBoundsWithRetry() (*offsetBounds, error) {
 
 // logRetry logs a Kafka error that will be retried. The log line is throttled.
 func (g *generation) logRetry(err error) {
-	if g.ctx.Err() == nil && g.warnings.allow() {
+	if g.ctx.Err() == nil && g.warnings.Allow(logInterval) {
 		g.log.Warn().Err(err).Msg("cannot index the topic's keys yet, will try again")
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge/internal/replica"
 	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/internal/limiter"
 )
 
 // A generation is one incarnation of a table's work. It lasts as long as the topic keeps its number of partitions and
@@ -48,8 +49,8 @@ type generation struct {
 	// onPartitionAdded.
 	lacksPartition atomic.Bool
 
-	progressLogs logLimiter // progressLogs throttles the log lines about the build's progress.
-	warnings     logLimiter
+	progressLogs limiter.LogThrottle // progressLogs throttles the log lines about the build's progress.
+	warnings     limiter.LogThrottle
 }
 
 func newGeneration(ctx context.Context, t *table, partitions []*partition) *generation {

@@ -36,7 +36,7 @@ func (s *Service) reconcile(ctx context.Context, wg *sync.WaitGroup) {
 	}
 	if s.dir != nil && possible != nil {
 		err := s.dir.KeepOnly(slices.Collect(maps.Keys(possible)))
-		if err != nil && s.warnings.allow() {
+		if err != nil && s.warnings.Allow(logInterval) {
 			s.log.Warn().Err(err).Msg("cannot remove the saved state of topics that have none any more")
 		}
 	}

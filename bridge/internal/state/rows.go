@@ -20,7 +20,7 @@ func (g *generation) storedRows(ctx context.Context, wants []port.RowsWanted) ([
 		return g.localRows(wants, maxBatchBytes), nil
 	}
 	found, err := voter.Rows(ctx, g.topic, wants, maxBatchBytes)
-	if err != nil && ctx.Err() == nil && g.warnings.allow() {
+	if err != nil && ctx.Err() == nil && g.warnings.Allow(logInterval) {
 		g.log.Warn().Err(err).Msg("cannot get the records of lists from the voter: they are read from Kafka, which is slow")
 	}
 	return found, err

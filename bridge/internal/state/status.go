@@ -3,32 +3,16 @@ package state
 import (
 	"cmp"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
 	"github.com/tidewire/tidewire/bridge/port"
-	"github.com/tidewire/tidewire/internal/mono"
 )
 
 // This file reports the status of the states to operators, through logs, metrics and the node's status.
 
 // logInterval is how often the progress of a long build, or a persistent error, is logged.
 const logInterval = 10 * time.Second
-
-// A logLimiter throttles a log line to one in each logInterval. Any goroutine may use it.
-type logLimiter struct {
-	last atomic.Int64 // last is the mono.Now time of the last allowed line, or 0.
-}
-
-func (l *logLimiter) allow() bool {
-	last := l.last.Load()
-	now := mono.Now()
-	if last != 0 && now-last < int64(logInterval) {
-		return false
-	}
-	return l.last.CompareAndSwap(last, max(now, 1))
-}
 
 // percent returns the build's progress: the percentage of the offsets up to the ledgers' ends that the indexes have
 // seen. It returns at most 99, because the build has more to do after that.
@@ -49,7 +33,7 @@ func (g *generation) percent() int {
 
 // reportProgress logs the progress of a long build.
 func (g *generation) reportProgress() {
-	if time.Since(g.startedAt) >= logInterval && g.progressLogs.allow() {
+	if time.Since(g.startedAt) >= logInterval && g.progressLogs.Allow(logInterval) {
 		counts, _ := g.indexes[0].size()
 		g.log.Info().Int("percent", g.percent()).Int("keys", counts.Keys).Msg("indexing the topic's keys")
 	}

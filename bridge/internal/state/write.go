@@ -147,7 +147,7 @@ func (g *generation) backfillStore(f *rowfile.File, p *partition) {
 	})
 	if err == nil {
 		g.store.wakeWriter()
-	} else if ctx.Err() == nil && g.warnings.allow() {
+	} else if ctx.Err() == nil && g.warnings.Allow(logInterval) {
 		g.log.Warn().Err(err).Msg("cannot backfill the topic's disk store from Kafka yet, will try again")
 	}
 }

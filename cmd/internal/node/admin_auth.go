@@ -21,6 +21,7 @@ import (
 
 	"github.com/tidewire/tidewire/cmd/internal/certs"
 	"github.com/tidewire/tidewire/cmd/internal/config"
+	"github.com/tidewire/tidewire/internal/limiter"
 	"github.com/tidewire/tidewire/internal/secret"
 )
 
@@ -66,7 +67,7 @@ const (
 )
 
 func newGuard(access *config.AdminAccess) *guard {
-	return &guard{access: access, sampler: &zerolog.BurstSampler{Burst: 10, Period: time.Minute}}
+	return &guard{access: access, sampler: limiter.LogSampler(10, time.Minute)}
 }
 
 // authenticated reports whether a request is authenticated for what it asks.
