@@ -26,7 +26,7 @@ func TestCollations(t *testing.T) {
 			}
 		}
 		for _, value := range []string{``, `null`, `[1]`, `{}`, `"` + Placeholder + `"`} {
-			if segmentOf(value, up) != Last || segmentOf(value, down) != Last {
+			if segmentOf(value, up) != NullSegment || segmentOf(value, down) != NullSegment {
 				t.Errorf("%s: %s does not come last", collation, value)
 			}
 		}
@@ -48,7 +48,7 @@ func TestFoldingIsFrozen(t *testing.T) {
 }
 
 func TestFoldingAgainstPackageUnicode(t *testing.T) {
-	fold := func(r rune) string { return string(appendFolded(nil, utf8.AppendRune(nil, r), sortedBytes)) }
+	fold := func(r rune) string { return string(appendFolded(nil, utf8.AppendRune(nil, r), maxSortBytes)) }
 	for _, block := range [][2]rune{{0, 0x24f}, {0x386, 0x3ce}, {0x400, 0x556}, {0x1e00, 0x1eff}} {
 		for r := block[0]; r <= block[1]; r++ {
 			if lower := unicode.ToLower(r); fold(r) != fold(lower) {
@@ -79,7 +79,7 @@ func checkCollatedPair(t *testing.T, a, b string) {
 	t.Helper()
 	for collation, prepare := range map[string]func(string) string{collateText: strings.Clone, collateNoCase: naiveFold} {
 		x, y := prepare(a), prepare(b)
-		want := strings.Compare(x[:min(len(x), sortedBytes)], y[:min(len(y), sortedBytes)])
+		want := strings.Compare(x[:min(len(x), maxSortBytes)], y[:min(len(y), maxSortBytes)])
 		for word, sign := range map[string]int{"[asc": 1, "[desc": -1} {
 			d := Direction(word + collation + "]")
 			first, firstKind := AppendSortableText(nil, []byte(a), d)
@@ -87,7 +87,7 @@ func checkCollatedPair(t *testing.T, a, b string) {
 			// What follows a segment in a key must matter only among equal values.
 			got := slices.Compare(first, second)
 			withRest := strings.Compare(string(first)+"/\xff", string(second)+"/")
-			if got != want*sign || want != 0 && withRest != got || !segmentForm.Match(first) || string(first) >= Last {
+			if got != want*sign || want != 0 && withRest != got || !segmentForm.Match(first) || string(first) >= NullSegment {
 				t.Fatalf("%s: %q (%s) and %q (%s) compare as %d, want %d", d, a, first, b, second, got, want*sign)
 			}
 			if got == 0 && a != b && firstKind.IsExact() && secondKind.IsExact() {
@@ -129,7 +129,7 @@ func FuzzCollations(f *testing.F) {
 
 // Rules rely on this: values that share a segment and are both exact are the same value.
 func TestExactValuesDoNotShareASegment(t *testing.T) {
-	digits, letters := strings.Repeat("7", sortedDigits), strings.Repeat("x", sortedBytes)
+	digits, letters := strings.Repeat("7", maxSortDigits), strings.Repeat("x", maxSortBytes)
 	for _, group := range [][]string{
 		{`null`, ``, `[]`, `{}`, `{"$date":null}`, `"` + Placeholder + `"`},
 		{`"7"`, `"007"`, `"+7"`, `"7."`, `"7.0"`, `"7e0"`, `"70E-1"`},
@@ -167,7 +167,7 @@ func FuzzExactSegments(f *testing.F) {
 		a, b = strings.TrimSpace(a), strings.TrimSpace(b)
 		first, firstKind := AppendSortable(nil, []byte(a), Ascending)
 		second, secondKind := AppendSortable(nil, []byte(b), Ascending)
-		isTime := firstKind == KindMoment || firstKind == KindTimeOfDay
+		isTime := firstKind == KindTimestamp || firstKind == KindTimeOfDay
 		if string(first) != string(second) || !firstKind.IsExact() || !secondKind.IsExact() || isTime || a[0] == '{' || b[0] == '{' {
 			return
 		}

@@ -1,12 +1,11 @@
 package fields
 
-// A Kind says what sort of value has made a segment of a sorted key. The segment alone does not show that:
-// null, a missing field and an array all make the segment Last. Indexes store kinds, so no number may change.
+// A Kind is the type of the value from which a sort segment was built. The segment alone does not show it: null, a
+// missing field and an array all give NullSegment. Indexes store kinds, so their numbers must not change.
 type Kind uint8
 
-// The kinds.
 const (
-	KindUnknown Kind = iota // the row was indexed by a release that stored no kinds
+	KindUnknown Kind = iota // The row was indexed by a release that stored no kinds.
 	KindNull
 	KindMissing
 	KindArray
@@ -14,9 +13,9 @@ const (
 	KindPlaceholder
 	KindBoolean
 	KindNumber
-	KindNonFinite // NaN or an infinity, which columns of numbers and of times may have
+	KindNonFinite // The value is NaN or an infinity, which columns of numbers and of times may have.
 	KindTimeOfDay
-	KindMoment
+	KindTimestamp
 	KindText
 
 	// Lossy is added to a kind if a different value can make the same segment. Examples are a text that was
@@ -33,8 +32,8 @@ func (k Kind) Base() Kind { return k &^ Lossy }
 // HasOrder reports whether values of this kind sort by their value. All others come last.
 func (k Kind) HasOrder() bool { return k.Base() >= KindBoolean }
 
-// IsExact reports whether the segment identifies the value: two exact values with the same segment are equal.
-// Of the values that make the segment Last, only null is exact.
+// IsExact reports whether the segment identifies the value: two exact values with the same segment are equal. Of the
+// values that give NullSegment, only null is exact.
 func (k Kind) IsExact() bool { return k == KindNull || k.HasOrder() && k&Lossy == 0 }
 
 var kindNames = map[Kind]string{
@@ -47,7 +46,7 @@ var kindNames = map[Kind]string{
 	KindNumber:      "a number",
 	KindNonFinite:   "NaN or infinite",
 	KindTimeOfDay:   "a time of day",
-	KindMoment:      "a time",
+	KindTimestamp:   "a time",
 	KindText:        "a text",
 }
 

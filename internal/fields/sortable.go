@@ -10,9 +10,9 @@ import (
 	"github.com/tidewire/tidewire/internal/jsontext"
 )
 
-// This file turns a value into a segment of a key whose bytes sort as the values do. Nodes, apps and page
-// tokens store such keys, so THE ENCODING MUST NOT CHANGE, and neither may what it takes for a number or
-// a time. testdata/sortable.txt has examples.
+// This file implements an order-preserving encoding: it turns a value into a key segment whose bytes sort like the
+// values. Nodes, apps and page tokens store such keys, so THE ENCODING MUST NOT CHANGE, and neither may the rules for
+// which texts count as numbers or times. testdata/sortable.txt has examples.
 //
 //	segment = class body | "null"
 //	body    = integer digits "-"   a number: the exponent of its first digit, and its digits
@@ -25,22 +25,21 @@ import (
 // The digits before a "-" have no zeros at their end, so equal values have equal segments. The body of a
 // negative number is inverted. A descending segment has its class and its body inverted.
 //
-// No segment begins with another one. So what follows it in a key matters only among equal values.
+// The encoding is prefix-free, so the rest of a key affects the order only among equal values.
 
 // A Direction is the order of a sorted mapping's field. The zero value means that the field is not sorted.
 type Direction string
 
-// The directions, as they follow the name of a field. Between the word and the closing bracket there may be a
-// collation, as in [asc:text].
+// A direction follows the name of a field. It may have a collation before its closing bracket, as in [asc:text].
 const (
 	Ascending  Direction = "[asc]"
 	Descending Direction = "[desc]"
 )
 
-// The collations. Both treat every text, number and boolean as a text.
+// Both collations treat every string, number and boolean as text.
 const (
-	collateText   = ":text"   // compares the bytes
-	collateNoCase = ":nocase" // compares the bytes after appendFolded
+	collateText   = ":text"   // This collation compares the bytes.
+	collateNoCase = ":nocase" // This collation compares the bytes after appendFolded.
 )
 
 func (d Direction) isDescending() bool { return strings.HasPrefix(string(d), "[desc") }
@@ -61,11 +60,12 @@ func (d Direction) AsText() Direction {
 	return "[asc" + collateText + "]"
 }
 
-// Last is the segment of what has no order: null, a missing field, an object or an array. It comes after
-// all others, in both directions.
-const Last = "null"
+// NullSegment is the segment of null, a missing field, an object, an array and Debezium's placeholder. It sorts after
+// all other segments, in both directions.
+const NullSegment = "null"
 
-// The classes, in ascending order. All come before the first letter of Last.
+// A class is the first byte of a segment. The classes are in ascending order, and all sort before the first letter of
+// NullSegment.
 const (
 	classFalse byte = 'a' + iota
 	classTrue
@@ -74,20 +74,20 @@ const (
 	classZero
 	classPositive
 	classInfinity
-	classNaN // above all numbers, as in PostgreSQL
+	classNaN // NaN sorts above all numbers, as in PostgreSQL.
 	classTimeOfDay
-	classMoment
+	classTimestamp
 	classText
 )
 
-// Values that differ only after so many digits or bytes are equal. Every node has each key in memory.
+// Longer values are truncated to these lengths, because every node keeps each key in memory.
 const (
-	sortedDigits = 100
-	sortedBytes  = 64
+	maxSortDigits = 100
+	maxSortBytes  = 64
 )
 
-// endOfBody is less than every digit and letter, and its inverse is greater.
-const endOfBody = '-'
+// bodyTerminator is less than every digit and letter, and its inverse is greater.
+const bodyTerminator = '-'
 
 // AppendSortable appends the segment of a valid JSON value, and returns the value's kind. An empty value stands
 // for a missing field.
@@ -95,17 +95,17 @@ func AppendSortable(dst, value []byte, d Direction) ([]byte, Kind) {
 	value = Unwrap(value)
 	switch {
 	case len(value) == 0:
-		return append(dst, Last...), KindMissing
+		return append(dst, NullSegment...), KindMissing
 	case value[0] == 'n':
-		return append(dst, Last...), KindNull
+		return append(dst, NullSegment...), KindNull
 	case value[0] == '"':
 		return appendString(dst, value, d)
 	case Unavailable(value):
-		return append(dst, Last...), KindPlaceholder
+		return append(dst, NullSegment...), KindPlaceholder
 	case value[0] == '[':
-		return append(dst, Last...), KindArray
+		return append(dst, NullSegment...), KindArray
 	case value[0] == '{':
-		return append(dst, Last...), KindObject
+		return append(dst, NullSegment...), KindObject
 	case d.collation() != "":
 		return AppendSortableText(dst, value, d)
 	case value[0] == 'f':
@@ -132,15 +132,15 @@ func appendString(dst, quoted []byte, d Direction) ([]byte, Kind) {
 // text that looks like a number or a time counts as one, as in filters: JSON has no other form for decimals and times.
 func AppendSortableText(dst, text []byte, d Direction) (_ []byte, kind Kind) {
 	if IsPlaceholder(text) {
-		return append(dst, Last...), KindPlaceholder
+		return append(dst, NullSegment...), KindPlaceholder
 	}
 	start := len(dst)
 	switch d.collation() {
 	case collateText:
 		dst, kind = appendText(dst, text)
 	case collateNoCase:
-		var buffer [sortedBytes + utf8.UTFMax]byte
-		lower := appendFolded(buffer[:0], text, sortedBytes)
+		var buffer [maxSortBytes + utf8.UTFMax]byte
+		lower := appendFolded(buffer[:0], text, maxSortBytes)
 		dst, kind = appendText(dst, lower)
 		kind |= lossyIf(!bytes.Equal(lower, text))
 	default:
@@ -156,7 +156,7 @@ func lossyIf(isLossy bool) Kind {
 	return 0
 }
 
-// apply gives the ascending segment at the end of a key this direction.
+// apply converts the ascending segment at key[start:] to this direction, in place.
 func (d Direction) apply(key []byte, start int) []byte {
 	if d.isDescending() {
 		key[start] = classFalse + (classText - key[start])
@@ -165,14 +165,14 @@ func (d Direction) apply(key []byte, start int) []byte {
 	return key
 }
 
-// invert reverses the order of bodies.
+// invert replaces each byte of a body with its complement, which reverses the sort order.
 func invert(body []byte) {
 	for i, c := range body {
 		switch {
-		case c == endOfBody:
+		case c == bodyTerminator:
 			body[i] = 'z'
 		case c == 'z':
-			body[i] = endOfBody
+			body[i] = bodyTerminator
 		case isDigit(c):
 			body[i] = '0' + ('9' - c)
 		default:
@@ -188,7 +188,7 @@ func appendAscending(dst, text []byte) ([]byte, Kind) {
 	if n, ok := ParseInfinity(text); ok {
 		return n.appendSortable(dst), KindNonFinite | Lossy
 	}
-	if string(text) == "NaN" || string(text) == "NAN" { // the second is Debezium's, for a decimal
+	if string(text) == "NaN" || string(text) == "NAN" { // Debezium writes NAN for a decimal.
 		return append(dst, classNaN), KindNonFinite | Lossy
 	}
 	if t, ok := ParseTime(text); ok {
@@ -199,10 +199,10 @@ func appendAscending(dst, text []byte) ([]byte, Kind) {
 
 func appendText(dst, text []byte) ([]byte, Kind) {
 	dst = append(dst, classText)
-	for _, c := range text[:min(len(text), sortedBytes)] {
+	for _, c := range text[:min(len(text), maxSortBytes)] {
 		dst = append(dst, 'a'+c>>4, 'a'+c&0xf)
 	}
-	return append(dst, endOfBody), KindText | lossyIf(len(text) > sortedBytes)
+	return append(dst, bodyTerminator), KindText | lossyIf(len(text) > maxSortBytes)
 }
 
 // isPlainDecimal reports whether the text of a number is in its shortest form without an exponent. Each number has only
@@ -220,7 +220,7 @@ func isPlainDecimal(number []byte) bool {
 
 // isTruncated reports whether the number's segment lacks some of its digits or of its exponent.
 func (d *Number) isTruncated() bool {
-	return d.Huge() || topDigits+len(d.rest)-bytes.Count(d.rest, []byte(".")) > sortedDigits
+	return d.Huge() || topDigits+len(d.rest)-bytes.Count(d.rest, []byte(".")) > maxSortDigits
 }
 
 // kind returns the kind of a time that was parsed from text.
@@ -234,7 +234,7 @@ func (t Time) kind(text []byte) Kind {
 	case t.ofDay:
 		return KindTimeOfDay | truncated
 	}
-	return KindMoment | truncated
+	return KindTimestamp | truncated
 }
 
 func (d *Number) appendSortable(dst []byte) []byte {
@@ -251,14 +251,14 @@ func (d *Number) appendSortable(dst []byte) []byte {
 	digits := len(dst)
 	dst = strconv.AppendUint(dst, d.top, 10)
 	for _, c := range d.rest {
-		if len(dst)-digits == sortedDigits {
+		if len(dst)-digits == maxSortDigits {
 			break
 		}
 		if c != '.' {
 			dst = append(dst, c)
 		}
 	}
-	dst = endDigits(dst, digits)
+	dst = terminateDigits(dst, digits)
 	if d.sign < 0 {
 		dst[class] = classNegative
 		invert(dst[class+1:])
@@ -267,22 +267,22 @@ func (d *Number) appendSortable(dst []byte) []byte {
 }
 
 func (t Time) appendSortable(dst []byte) []byte {
-	class := classMoment
+	class := classTimestamp
 	if t.ofDay {
 		class = classTimeOfDay
 	}
 	dst = appendInteger(append(dst, class), t.seconds)
 	digits := len(dst)
-	for worth := int32(1e8); worth > 0; worth /= 10 {
-		dst = append(dst, '0'+byte(t.nanos/worth%10))
+	for placeValue := int32(1e8); placeValue > 0; placeValue /= 10 {
+		dst = append(dst, '0'+byte(t.nanos/placeValue%10))
 	}
-	return endDigits(dst, digits)
+	return terminateDigits(dst, digits)
 }
 
-// endDigits ends a body whose digits begin at start.
-func endDigits(key []byte, start int) []byte {
+// terminateDigits removes the trailing zeros from the digits at key[start:], and appends bodyTerminator.
+func terminateDigits(key []byte, start int) []byte {
 	digits := bytes.TrimRight(key[start:], "0")
-	return append(key[:start+len(digits)], endOfBody)
+	return append(key[:start+len(digits)], bodyTerminator)
 }
 
 func appendInteger(dst []byte, n int64) []byte {

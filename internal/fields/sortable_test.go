@@ -18,8 +18,9 @@ func segmentOf(value string, d Direction) string {
 	return string(segment)
 }
 
-// examples returns the lines of testdata/sortable.txt: a value, and its two segments.
-func examples(t testing.TB) (lines [][]string) {
+// goldenSegments returns the lines of testdata/sortable.txt. Each has a value, and its ascending and descending
+// segments.
+func goldenSegments(t testing.TB) (lines [][]string) {
 	text, err := os.ReadFile("testdata/sortable.txt")
 	if err != nil {
 		t.Fatal(err)
@@ -34,7 +35,7 @@ func examples(t testing.TB) (lines [][]string) {
 
 // Subjects and page tokens are stored, and nodes of different releases serve one list.
 func TestSortableEncodingIsFrozen(t *testing.T) {
-	lines := examples(t)
+	lines := goldenSegments(t)
 	for i, line := range lines {
 		if up, down := segmentOf(line[0], Ascending), segmentOf(line[0], Descending); up != line[1] || down != line[2] {
 			t.Errorf("%s has the segments %s and %s, but releases make %s and %s", line[0], up, down, line[1], line[2])
@@ -45,7 +46,7 @@ func TestSortableEncodingIsFrozen(t *testing.T) {
 	}
 }
 
-func TestSortableHasALimit(t *testing.T) {
+func TestSortableTruncatesLongValues(t *testing.T) {
 	for _, c := range []struct {
 		fill  string
 		limit int
@@ -59,7 +60,7 @@ func TestSortableHasALimit(t *testing.T) {
 	}
 }
 
-// checkPair checks the segments of two values, of which the first is less, equal or greater as want says.
+// checkPair checks that the segments of a and b compare as want says: -1, 0 or 1.
 func checkPair(t *testing.T, a, b string, want int) {
 	t.Helper()
 	for d, sign := range map[Direction]int{Ascending: 1, Descending: -1} {
@@ -70,7 +71,7 @@ func checkPair(t *testing.T, a, b string, want int) {
 		if want != 0 && (strings.HasPrefix(first, second) || strings.HasPrefix(second, first)) {
 			t.Fatalf("%s: one of %s and %s begins with the other, so the rest of the key would decide", d, first, second)
 		}
-		if first >= Last || !segmentForm.MatchString(first) {
+		if first >= NullSegment || !segmentForm.MatchString(first) {
 			t.Fatalf("%s: %s has the segment %q", d, a, first)
 		}
 	}
@@ -80,7 +81,7 @@ var segmentForm = regexp.MustCompile(`^[a-z0-9-]{1,130}$`)
 
 func TestSortableNumbersAgainstFractions(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
-	digits := func() string { // of few kinds, so that many numbers are equal or begin alike
+	digits := func() string { // Only three different digits are used, so that many numbers are equal or share a prefix.
 		text := make([]byte, 1+random.IntN([]int{2, 2, 25}[random.IntN(3)]))
 		for i := range text {
 			text[i] = "0019"[random.IntN(4)]
@@ -116,7 +117,7 @@ func TestSortableTimesAgainstPackageTime(t *testing.T) {
 	}
 }
 
-// naiveCompare is the order as docs/topics.md tells it. ok is false if a value has no order, or is too long.
+// naiveCompare implements the order that docs/topics.md describes. ok is false if a value has no order, or is too long.
 func naiveCompare(a, b string) (order int, ok bool) {
 	type parsed struct {
 		kind   int
@@ -131,7 +132,7 @@ func naiveCompare(a, b string) (order int, ok bool) {
 		if quoted {
 			text = string(content([]byte(text)))
 		}
-		if len(text) > sortedBytes || IsPlaceholder([]byte(text)) || !quoted && strings.ContainsAny(text[:1], "n{[") {
+		if len(text) > maxSortBytes || IsPlaceholder([]byte(text)) || !quoted && strings.ContainsAny(text[:1], "n{[") {
 			return 0, false
 		}
 		number, isNumber := ParseNumber([]byte(text))
@@ -157,7 +158,7 @@ func naiveCompare(a, b string) (order int, ok bool) {
 }
 
 func FuzzSortable(f *testing.F) {
-	lines := examples(f)
+	lines := goldenSegments(f)
 	for i, line := range lines {
 		f.Add(line[0], lines[(i+1)%len(lines)][0])
 	}

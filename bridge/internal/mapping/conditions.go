@@ -50,7 +50,7 @@ func operandOf(segment string) operands {
 		return operandClaim
 	case strings.HasPrefix(segment, "{"):
 		return operandName
-	case text == fields.Last:
+	case text == fields.NullSegment:
 		return operandNull
 	}
 	return operandLiteral
@@ -79,9 +79,9 @@ func KeyForRules(m *Mapping, key []byte, kinds Kinds) []byte {
 }
 
 // isHiddenFromRules reports whether no condition may match the part's segment in a key.
-func (p *keyPart) isHiddenFromRules(key []byte, kinds Kinds) bool {
+func (p *templatePart) isHiddenFromRules(key []byte, kinds Kinds) bool {
 	if !p.isSorted() {
-		return p.expectsNullWithoutDirection() && string(fields.KeySegment(key, p.segment)) == fields.Last
+		return p.expectsNullWithoutDirection() && string(fields.KeySegment(key, p.segment)) == fields.NullSegment
 	}
 	kind := kinds.at(p.sortIndex)
 	switch {
@@ -95,12 +95,12 @@ func (p *keyPart) isHiddenFromRules(key []byte, kinds Kinds) bool {
 
 // expectsNullWithoutDirection reports whether a condition wants null from a field or header that has no direction.
 // A null gives such a part no key, so only the text "null" could match.
-func (p *keyPart) expectsNullWithoutDirection() bool {
+func (p *templatePart) expectsNullWithoutDirection() bool {
 	isKeyText := p.from == fromKey && p.path == nil
 	return p.comparedWith&operandNull != 0 && !p.isSorted() && !isKeyText
 }
 
-func (p *keyPart) isComparedOnlyWithClaims() bool { return p.comparedWith == operandClaim }
+func (p *templatePart) isComparedOnlyWithClaims() bool { return p.comparedWith == operandClaim }
 
 // RulesNeedKinds reports whether rules on the mapping may compare a segment with a direction. If so, they cannot use an
 // index that was saved without kinds.
@@ -114,7 +114,7 @@ func RulesNeedKinds(m *Mapping) bool {
 }
 
 // conditionWarning warns of a part whose segment a condition compares, but cannot match in some or all rows.
-func (m *Mapping) conditionWarning(p *keyPart, counts kindCounts) string {
+func (m *Mapping) conditionWarning(p *templatePart, counts kindCounts) string {
 	switch {
 	case p.expectsNullWithoutDirection():
 		return fmt.Sprintf("a rule wants null for %s in %s and allows nobody, because a null makes a segment only in a field with a direction. "+

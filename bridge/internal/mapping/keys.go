@@ -11,16 +11,16 @@ import (
 	"github.com/tidewire/tidewire/internal/jsontext"
 )
 
-// Every node makes the keys of every record while it applies the log, so the cost must grow only
-// with the record's size: its JSON is checked once, each path is followed once, and only the part
-// that differs is repeated for each element of an array.
+// Every node builds the keys of every record while it applies the Raft log, so the cost must be linear in the record's
+// size. The JSON is validated once and each path is followed once. For an array, only the element's own segment is
+// computed per element.
 
-// maxKeyBytes is how long the keys of one record may be in total. The text of a key that a client
-// can name has 64 KiB.
+// maxKeyBytes limits the total size of one record's keys. A client can name keys of at most 64 KiB.
 const maxKeyBytes = 1 << 20
 
-// KeysOf appends the keys under which clients see a record, and returns the kinds of its sort fields.
-// Every node has the record in its Raft log and applies it again after each start, so a panic must cost only this record, not the node.
+// KeysOf appends the keys under which clients see a record, and returns the kinds of its sort fields. It turns a panic
+// into an error. Every node applies the record from its Raft log again after each start, so a panic would otherwise
+// crash the whole cluster repeatedly.
 func KeysOf(m *Mapping, keys [][]byte, r port.Record) (_ [][]byte, kinds Kinds, err error) {
 	defer func() {
 		if fault := recover(); fault != nil {
@@ -34,20 +34,20 @@ func KeysOf(m *Mapping, keys [][]byte, r port.Record) (_ [][]byte, kinds Kinds, 
 	return keys, kinds, nil
 }
 
-// buildKeys appends the keys of a record: one, or with [*] one for each distinct element. It stops
-// after the first key over the limit. A record has no key if a part is missing, empty or not a
-// single value, or has a slash, which would put the record into other clients' subjects. Only the
-// record's own key may have slashes, at the end and after a slash. It adds the kinds of the sort fields to kinds.
+// buildKeys appends one key for a record, or with [*] one for each distinct array element, and adds the kinds of the
+// sort fields to kinds. It stops after the first key that exceeds the limit. A record gets no key if a field without a
+// direction is missing, empty, not a scalar, or contains a slash. A slash would move the record into other clients'
+// subjects, so only a final /${key} may contain one.
 func (m *Mapping) buildKeys(keys [][]byte, r port.Record, kinds *Kinds) [][]byte {
 	var value, recordKey []byte
-	if m.values {
+	if m.usesValue {
 		value = fields.Open(fields.JSON(r.Value))
 	}
-	if m.keys {
+	if m.usesKey {
 		recordKey = fields.JSON(r.Key)
 	}
-	var key, array []byte // key lacks the text of the array's element, which belongs at hole
-	hole := 0
+	var key, array []byte // Each array element is later inserted into key at elementAt.
+	elementAt := 0
 	for i, p := range m.parts {
 		in := value
 		if p.from == fromKey {
@@ -66,8 +66,8 @@ func (m *Mapping) buildKeys(keys [][]byte, r port.Record, kinds *Kinds) [][]byte
 			}
 			kinds.set(p.sortIndex, kind)
 			continue
-		case p.each:
-			array, hole = fields.Open(fieldIn(in, p.path)), len(key)
+		case p.expandsArray:
+			array, elementAt = fields.Open(lookupField(in, p.path)), len(key)
 			if len(array) == 0 || array[0] != '[' || fields.Unavailable(array) {
 				return keys
 			}
@@ -76,32 +76,32 @@ func (m *Mapping) buildKeys(keys [][]byte, r port.Record, kinds *Kinds) [][]byte
 			found = lastHeader(r.Headers, p.header)
 		case p.isKeySegment():
 			found = fields.KeySegment(r.Key, p.keySegment)
-		case p.path == nil: // the record's own key
+		case p.path == nil: // The part is the whole Kafka key.
 			found = r.Key
 			if last := i == len(m.parts)-1; last && bytes.HasSuffix(key, []byte("/")) && len(found) > 0 {
 				key = append(key, found...)
 				continue
 			}
 		default:
-			found = p.textOf(fieldIn(in, p.path))
+			found = p.segmentText(lookupField(in, p.path))
 		}
-		if !single(found) {
+		if !isValidSegment(found) {
 			return keys
 		}
 		key = append(key, found...)
 	}
-	if !m.each {
+	if !m.expandsArray {
 		return append(keys, key)
 	}
-	each := &m.parts[slices.IndexFunc(m.parts, func(p keyPart) bool { return p.each })]
+	arrayPart := &m.parts[slices.IndexFunc(m.parts, func(p templatePart) bool { return p.expandsArray })]
 	seen := make(map[string]struct{})
 	_ = jsontext.EachElement(array, func(element []byte) error {
-		element = each.textOf(fieldIn(element, each.inner))
-		if _, again := seen[string(element)]; again || !single(element) {
+		element = arrayPart.segmentText(lookupField(element, arrayPart.elementPath))
+		if _, isDuplicate := seen[string(element)]; isDuplicate || !isValidSegment(element) {
 			return nil
 		}
 		seen[string(element)] = struct{}{}
-		if keys = append(keys, slices.Concat(key[:hole], element, key[hole:])); tooManyKeys(keys) {
+		if keys = append(keys, slices.Concat(key[:elementAt], element, key[elementAt:])); tooManyKeys(keys) {
 			return port.ErrStop
 		}
 		return nil
@@ -118,9 +118,9 @@ func tooManyKeys(keys [][]byte) bool {
 	return len(keys) > ledger.MaxKeys || len(keys) > 1 && size > maxKeyBytes
 }
 
-// single reports whether a text may be one level of a key: it is not empty, has no slash, and does not
-// stand for a value that Debezium lacked.
-func single(text []byte) bool {
+// isValidSegment reports whether a text may be one segment of a key. It must not be empty, contain a slash, or be
+// Debezium's placeholder for an unavailable value.
+func isValidSegment(text []byte) bool {
 	return len(text) > 0 && bytes.IndexByte(text, '/') < 0 && !fields.IsPlaceholder(text)
 }
 
@@ -133,8 +133,8 @@ func lastHeader(headers []port.Header, name string) (value []byte) {
 	return value
 }
 
-// fieldIn returns a field of a JSON value from fields.JSON, or nil if there is none.
-func fieldIn(value []byte, path []string) []byte {
+// lookupField returns the field at a path in a valid JSON value, or nil if the field is missing.
+func lookupField(value []byte, path []string) []byte {
 	for _, name := range path {
 		value = fields.Open(value)
 		if len(value) == 0 || value[0] != '{' {
@@ -142,8 +142,8 @@ func fieldIn(value []byte, path []string) []byte {
 		}
 		var found []byte
 		_ = jsontext.EachField(value, func(quoted, of []byte) error {
-			if isName(quoted, name) {
-				found = of // the last one counts, as in most JSON parsers
+			if nameEquals(quoted, name) {
+				found = of // Of duplicate names the last one wins, as in most JSON parsers.
 			}
 			return nil
 		})
@@ -152,21 +152,21 @@ func fieldIn(value []byte, path []string) []byte {
 	return value
 }
 
-// textOf returns what a JSON value becomes in a key. An id of plain digits stays as it is, however long:
-// tokens have it so.
-func (p *keyPart) textOf(value []byte) []byte {
+// segmentText returns the text that a JSON value has in a key. An integer without a point or an exponent is never
+// normalized, however long it is, because it must match the same id in a token's claim.
+func (p *templatePart) segmentText(value []byte) []byte {
 	value = fields.Unwrap(value)
-	if p.byValue && (bytes.ContainsAny(value, ".eE") || string(value) == "-0") {
+	if p.normalizesNumbers && (bytes.ContainsAny(value, ".eE") || string(value) == "-0") {
 		if n, ok := fields.ParseNumber(value); ok && !n.Huge() {
 			return []byte(n.String())
 		}
 	}
-	return text(value)
+	return scalarText(value)
 }
 
-// text returns the text of a JSON value: of a string its content, of a number, true or false the
-// literal. Other values have none: nil.
-func text(value []byte) []byte {
+// scalarText returns the content of a JSON string, or the literal text of a number or boolean. It returns nil for null,
+// objects and arrays.
+func scalarText(value []byte) []byte {
 	switch {
 	case len(value) == 0 || value[0] == '{' || value[0] == '[' || string(value) == "null":
 		return nil
@@ -180,9 +180,9 @@ func text(value []byte) []byte {
 	return value
 }
 
-// isName reports whether a JSON string has this text. Each node calls it for each field of each
-// record, so it copies only if it must.
-func isName(quoted []byte, name string) bool {
+// nameEquals reports whether a quoted JSON string equals name. It runs for each field of each record, so it allocates
+// only if the string has escapes.
+func nameEquals(quoted []byte, name string) bool {
 	if bytes.IndexByte(quoted, '\\') < 0 {
 		return string(quoted[1:len(quoted)-1]) == name
 	}

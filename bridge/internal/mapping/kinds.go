@@ -95,7 +95,7 @@ func (c kindCounts) String() string {
 }
 
 // remedies says what the operator can do about values of these kinds, none of which is exact.
-func (c kindCounts) remedies(p *keyPart) string {
+func (c kindCounts) remedies(p *templatePart) string {
 	var texts []string
 	for _, kind := range slices.Sorted(maps.Keys(c)) {
 		if text := p.remedy(kind); !slices.Contains(texts, text) {
@@ -105,7 +105,7 @@ func (c kindCounts) remedies(p *keyPart) string {
 	return strings.Join(texts, ". ")
 }
 
-func (p *keyPart) remedy(kind fields.Kind) string {
+func (p *templatePart) remedy(kind fields.Kind) string {
 	switch kind.Base() {
 	case fields.KindUnknown:
 		return fmt.Sprintf("Write these rows again, and use one of the first %d sort fields", maxKinds)

@@ -18,7 +18,7 @@ func TestMappingKeys(t *testing.T) {
 		"${value.customerId}/${key}":           "12345678901234567890/o/7",
 		"${header.region}-${value.yes}":        "us-true",
 		"by/${value.who.name}/end":             `by/Jörg "x"/end`,
-		"${key}":                               "", // a key with a slash would be in other clients' subjects
+		"${key}":                               "", // A key with a slash would be in other clients' subjects.
 		"${key}/${value.yes}":                  "",
 		"${value.path}":                        "",
 		"${value.empty}":                       "",
@@ -30,7 +30,7 @@ func TestMappingKeys(t *testing.T) {
 		"${header.none}":                       "",
 		"${header.nobody}":                     "",
 		"${value.customerId}-${value.missing}": "",
-		"${value.yes}-${key}":                  "", // true-o could be another client's key
+		"${value.yes}-${key}":                  "", // The segment true-o could belong to another client.
 	} {
 		m, err := ParseMapping(" out = orders:" + template)
 		if err != nil {
@@ -124,8 +124,8 @@ func TestMappingOfArrays(t *testing.T) {
 	}
 }
 
-// A node copies the cache of another only if their mappings have the same fingerprint, also while
-// a cluster is upgraded. This is the text of the releases so far.
+// A node copies another node's cache only if their mappings have the same fingerprint, also during a rolling upgrade.
+// The expected text is the one that all releases produce.
 func TestFingerprintIsThatOfEarlierReleases(t *testing.T) {
 	m, err := ParseMapping("mine+state=orders:${value.who[*].id}/${header.h}/${key}")
 	if err != nil {

@@ -8,13 +8,14 @@ import (
 	"github.com/tidewire/tidewire/internal/fields"
 )
 
-// Lists are in the order of their keys' bytes. A part with a direction, as in ${due[asc]}, becomes a
-// segment whose bytes sort as the field's values do. Unlike other parts it never keeps a row out of its list.
+// Lists are ordered by the bytes of their keys. A part with a direction, as in ${due[asc]}, becomes a segment whose
+// bytes sort like the field's values. Unlike other fields, a sort field that is null or missing does not make the row
+// unmapped.
 
-func (p keyPart) isSorted() bool { return p.direction != "" }
+func (p templatePart) isSorted() bool { return p.direction != "" }
 
 // isSorted reports whether a part of the mapping has a direction.
-func (m *Mapping) isSorted() bool { return slices.ContainsFunc(m.parts, keyPart.isSorted) }
+func (m *Mapping) isSorted() bool { return slices.ContainsFunc(m.parts, templatePart.isSorted) }
 
 // SortFields returns the names of the fields that have a direction, as the template writes them.
 func (m *Mapping) SortFields() (names []string) {
@@ -26,14 +27,15 @@ func (m *Mapping) SortFields() (names []string) {
 	return names
 }
 
-// SortedKeys describes the keys of a mapping for its readers. m may be nil.
+// SortedKeys returns the layout of a sorted mapping's keys, which delivery needs to recognize a row that has moved. It
+// returns the zero value if m is nil or not sorted.
 func SortedKeys(m *Mapping) (keys port.SortedKeys) {
 	if m == nil || !m.isSorted() {
 		return keys
 	}
 	for _, p := range m.parts {
 		keys.KeyAt += strings.Count(p.text, "/")
-		if p.each {
+		if p.expandsArray {
 			keys.OnceFrom = keys.KeyAt + 1
 		}
 	}
@@ -43,17 +45,17 @@ func SortedKeys(m *Mapping) (keys port.SortedKeys) {
 // appendSorted appends the segment of a part with a direction, and returns the kind of its value. in is the JSON of
 // the record's key or value, if the part is a field of one. The kind is KindUnknown if the record is not a row,
 // such as a deletion or a value that is not a JSON object.
-func (p *keyPart) appendSorted(key, in []byte, r *port.Record) ([]byte, fields.Kind) {
+func (p *templatePart) appendSorted(key, in []byte, r *port.Record) ([]byte, fields.Kind) {
 	switch {
 	case r.Value == nil:
 		return key, fields.KindUnknown
 	case p.from == fromHeader:
 		text := lastHeader(r.Headers, p.header)
-		p.seen.note(len(text) > 0, func() string { return headerFault(p.header, r.Headers).Why() })
+		p.seen.observe(len(text) > 0, func() string { return headerFault(p.header, r.Headers).Message() })
 		if len(text) > 0 {
 			return fields.AppendSortableText(key, text, p.direction)
 		}
-		return append(key, fields.Last...), fields.KindMissing
+		return append(key, fields.NullSegment...), fields.KindMissing
 	case p.path == nil:
 		text := r.Key
 		if p.isKeySegment() {
@@ -68,7 +70,7 @@ func (p *keyPart) appendSorted(key, in []byte, r *port.Record) ([]byte, fields.K
 	if len(in) == 0 || in[0] != '{' {
 		return key, fields.KindUnknown
 	}
-	value := fields.Unwrap(fieldIn(in, p.path))
-	p.seen.note(len(value) > 0 && value[0] != '{' && value[0] != '[', func() string { return p.whyUnsorted(in) })
+	value := fields.Unwrap(lookupField(in, p.path))
+	p.seen.observe(len(value) > 0 && value[0] != '{' && value[0] != '[', func() string { return p.describeUnsortable(in) })
 	return fields.AppendSortable(key, value, p.direction)
 }

@@ -62,7 +62,7 @@ func TestSortedKeys(t *testing.T) {
 	}
 }
 
-func TestSortedPartIsNeverBlamedForAnotherFault(t *testing.T) {
+func TestFaultNeverNamesASortField(t *testing.T) {
 	m := mustParse(t, "out+state=in:${due[asc]}/${header.h[asc]}/${key[asc]}/${team}/${key}")
 	for value, want := range map[string]string{`{"id":1}`: "they lack value.team", `7`: "their values are not JSON objects"} {
 		if keys, why := m.Explain(port.Record{Key: []byte("a/b"), Value: []byte(value)}); len(keys) > 0 || !strings.HasPrefix(why, want) {

@@ -20,7 +20,7 @@ type Omission struct {
 // A sharedTally is for all partitions of a topic or mapping.
 type sharedTally struct {
 	mu sync.Mutex
-	mapping.Tally
+	mapping.UnmappedCounts
 }
 
 func (b *Replica) tallyOf(topic string) *sharedTally {
@@ -34,7 +34,7 @@ func (p *Partition) count(records []port.Record, positions []port.Position, to R
 	p.tally.mu.Lock()
 	defer p.tally.mu.Unlock()
 	if len(to.Records) > 0 && len(to.Omitted) < to.Used {
-		p.tally.AnyListed = true
+		p.tally.AnyMapped = true
 	}
 	for _, o := range to.Omitted {
 		if i, _ := Search(records, o.Offset); positions[i].After(p.counted) {
@@ -69,7 +69,7 @@ func (p *Partition) countUncut(records []port.Record, positions []port.Position)
 	to := Rekeyed{Records: records, Used: len(records)}
 	for _, r := range records {
 		if p.decoding.CannotCut(r.Value) {
-			to.Omitted = append(to.Omitted, Omission{r.Offset, mapping.FaultCut})
+			to.Omitted = append(to.Omitted, Omission{r.Offset, mapping.FaultProjection})
 		}
 	}
 	p.count(records, positions, to)

@@ -29,7 +29,7 @@ func (s *Service) ForgetKinds(topic, name string) {
 		untagged := keyindex.New(true)
 		for _, e := range entries {
 			record := port.Record{Offset: e.row.Offset, Value: []byte("{}")}
-			untagged.AddMapped(e.row.Partition, mapping.OwnKey(x.mapping, e.key), &record, [][]byte{e.key}, 0)
+			untagged.AddMapped(e.row.Partition, mapping.SourceKeyOf(x.mapping, e.key), &record, [][]byte{e.key}, 0)
 		}
 		for partition := range int32(2) {
 			untagged.Advance(partition, tagged.Progress(partition).Next)

@@ -44,11 +44,11 @@ type manifest struct {
 
 // An indexManifest has the fields of an index that are saved along with its keys.
 type indexManifest struct {
-	SettingsHash uint64               `json:"Settings"`
-	Checkpoints  []rowfile.Checkpoint `json:"Places"`
-	Resync       resyncPoint          `json:"Doubt"`
-	Unmapped     mapping.Tally        `json:"Unlisted,omitzero"`
-	Unread       unread               `json:"Unread,omitzero"`
+	SettingsHash uint64                 `json:"Settings"`
+	Checkpoints  []rowfile.Checkpoint   `json:"Places"`
+	Resync       resyncPoint            `json:"Doubt"`
+	Unmapped     mapping.UnmappedCounts `json:"Unlisted,omitzero"`
+	Unread       unread                 `json:"Unread,omitzero"`
 }
 
 // lacksUnread reports whether an index was built by an earlier release that did not track unreadable records.

@@ -19,7 +19,7 @@ func (x *index) countUnmapped(partition int32, r *port.Record, fault mapping.Fau
 	case fault.Reason != "":
 		x.tally.Add(partition, x.scale().Kafka(r.Offset), fault)
 	case r.Value != nil && string(r.Key) != port.NoRow:
-		x.tally.AnyListed = true
+		x.tally.AnyMapped = true
 	}
 }
 
@@ -30,11 +30,11 @@ func (t *table) faultOf(r *port.Record, known []byte) mapping.Fault {
 		return mapping.FaultNoKey
 	case known == nil && string(r.Key) == port.NoRow: // its format warns of it
 	case known == nil:
-		return mapping.FaultKey
+		return mapping.FaultUnreadableKey
 	case string(r.Value) == port.Withheld && t.decoding.Format.Value != port.Unchanged:
-		return mapping.FaultValue
+		return mapping.FaultUnreadableValue
 	case t.decoding.CannotCut(r.Value):
-		return mapping.FaultCut
+		return mapping.FaultProjection
 	}
 	return mapping.Fault{}
 }
@@ -71,7 +71,7 @@ func (x *index) unmappedRows() int64 {
 	return x.unmapped.Load()
 }
 
-func (x *index) currentTally() mapping.Tally {
+func (x *index) currentTally() mapping.UnmappedCounts {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	return x.tally.Snapshot()

@@ -111,7 +111,7 @@ func (f *unreadFloor) covers(r *keyindex.Row, scale ledger.Scale) bool {
 // noteUnread notes a record that the index is about to get, unless it has it already. The caller holds mu.
 func (x *index) noteUnread(partition int32, own []byte, r *port.Record, fault mapping.Fault) {
 	if own == nil && string(r.Key) == port.NoRow { // a TRUNCATE is no fault of a list, but may have removed any row
-		fault = mapping.FaultKey
+		fault = mapping.FaultUnreadableKey
 	}
 	isNew := r.Offset >= x.keys.Progress(partition).Next
 	isLeftToOwn := x.mapping != nil && own == nil
@@ -151,7 +151,7 @@ func (x *index) isSure(key []byte, exists bool, floor *unreadFloor) bool {
 		return true
 	}
 	if x.mapping != nil {
-		key = mapping.OwnKey(x.mapping, key)
+		key = mapping.SourceKeyOf(x.mapping, key)
 	}
 	if _, hidden := u.Keys[hashOfKey(key)]; hidden {
 		return false

@@ -7,7 +7,7 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-var withoutKeys = []struct{ template, key, value, want string }{
+var unmappedRecords = []struct{ template, key, value, want string }{
 	{"${value.c}/${key}", "1", `{"id":"secret","C":2}`, `lack value.c; the fields of value are: "id", "C"`},
 	{"${value.who.c}", "1", `{"who":{"id":"secret"}}`, `the fields of value.who are: "id"`},
 	{"${value.c}", "1", `{"after":{"c":"secret"},"op":"c"}`, "Debezium's, so give their topic the format debezium"},
@@ -35,22 +35,22 @@ var withoutKeys = []struct{ template, key, value, want string }{
 	{"${value.c}", "1", `{` + strings.Repeat(`"`+strings.Repeat("n", 500)+`":1,`, 500) + `"z":1}`, "…"},
 }
 
-func TestWhyNoKeys(t *testing.T) {
-	for _, c := range withoutKeys {
+func TestFaultsOfUnmappedRecords(t *testing.T) {
+	for _, c := range unmappedRecords {
 		m, err := ParseMapping("mine=orders:" + c.template)
 		if err != nil {
 			t.Fatal(err)
 		}
 		r := port.Record{Key: []byte(c.key), Value: []byte(c.value), Headers: []port.Header{{Key: "h", Value: []byte("secret")}}}
-		if why := FaultOf(m, r).Why(); !strings.Contains(why, c.want) || strings.Contains(why, "secret") || len(why) > 2000 {
+		if why := FaultOf(m, r).Message(); !strings.Contains(why, c.want) || strings.Contains(why, "secret") || len(why) > 2000 {
 			t.Errorf("%s of %.80s: %q, want %q", c.template, c.value, why, c.want)
 		}
 	}
 }
 
 // A record has either a key or a reason.
-func FuzzWhyNoKeys(f *testing.F) {
-	for _, c := range withoutKeys {
+func FuzzFaultOf(f *testing.F) {
+	for _, c := range unmappedRecords {
 		f.Add(c.template, []byte(c.key), []byte(c.value))
 	}
 	f.Add("${value.c}/${key}", []byte("a/1"), []byte(`{"c":1}`))
@@ -61,7 +61,7 @@ func FuzzWhyNoKeys(f *testing.F) {
 		}
 		r := port.Record{Key: key, Value: value}
 		keys, _, err := KeysOf(m, nil, r)
-		if why := FaultOf(m, r).Why(); strings.HasPrefix(why, "a bug") || err == nil && (len(keys) == 0) == (why == "") {
+		if why := FaultOf(m, r).Message(); strings.HasPrefix(why, "a bug") || err == nil && (len(keys) == 0) == (why == "") {
 			t.Fatalf("keys %q, reason %q", keys, why)
 		}
 	})

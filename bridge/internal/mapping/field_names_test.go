@@ -7,8 +7,8 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// Mappings read the names, numbers and byte-order marks that filters do.
-func TestNamesOfFilters(t *testing.T) {
+// Mappings treat field names, numbers and byte-order marks in the same way as filters.
+func TestFieldNamesMatchThoseOfFilters(t *testing.T) {
 	r := port.Record{Key: []byte("\ufeff" + `{"id":7}`), Value: []byte("\ufeff" + `{"n":4.20e1,"s":"042","key":"k","m":[{"id":1},{"id":1.0},{"id":2}]}`)}
 	prints := map[string]bool{}
 	for template, want := range map[string]string{
@@ -28,7 +28,7 @@ func TestNamesOfFilters(t *testing.T) {
 	}
 }
 
-// A long id that ends in zeros got an exponent, and so a subject to which its owner has no right.
+// A long id that ends in zeros was written with an exponent, so its owner had no permission for the subject.
 func TestLongIDsKeepTheirDigits(t *testing.T) {
 	m, err := ParseMapping("out=in:${id}")
 	if err != nil {

@@ -11,10 +11,11 @@ import (
 	"github.com/tidewire/tidewire/internal/jsontext"
 )
 
-// maxNames limits the names of fields or headers in a reason.
+// maxNames limits how many names of fields or headers a message lists.
 const maxNames = 20
 
-// Explain returns the keys of a decoded record, or why it has none. SortWarnings counts the record.
+// Explain returns the keys of a decoded record, or the reason why the record is unmapped. It counts a mapped record for
+// SortWarnings.
 func (m *Mapping) Explain(r port.Record) (keys [][]byte, why string) {
 	keys, kinds, err := KeysOf(m, nil, r)
 	switch {
@@ -24,23 +25,24 @@ func (m *Mapping) Explain(r port.Record) (keys [][]byte, why string) {
 		m.explained.add(kinds)
 		return keys, ""
 	}
-	return nil, FaultOf(m, r).Why()
+	return nil, FaultOf(m, r).Message()
 }
 
-// Excuses reports whether a decoded record has no subject for a reason that the operator has called normal.
+// Excuses reports whether a decoded record is unmapped only because a field is missing or empty, which +optional
+// declares normal.
 func (m *Mapping) Excuses(r port.Record) bool { return m.optional && FaultOf(m, r).Reason.isAbsence() }
 
-// SourceKey returns the key in Kafka of the record that has a key of the mapping. ok is false if the
-// key does not show it.
+// SourceKey returns the Kafka key of the record from which a key of the mapping was built. ok is false if the template
+// does not end in the whole Kafka key.
 func (m *Mapping) SourceKey(key []byte) (own []byte, ok bool) {
 	n := len(m.parts)
 	last := m.parts[n-1]
-	return OwnKey(m, key), last.from == fromKey && last.path == nil && !last.isKeySegment() && (n == 1 || strings.HasSuffix(m.parts[n-2].text, "/"))
+	return SourceKeyOf(m, key), last.from == fromKey && last.path == nil && !last.isKeySegment() && (n == 1 || strings.HasSuffix(m.parts[n-2].text, "/"))
 }
 
-// FaultOf says why KeysOf makes no key for a record. The fault shares the record's memory.
+// FaultOf returns the reason why KeysOf builds no key for a record. The fault refers to the record's memory.
 func FaultOf(m *Mapping, r port.Record) (fault Fault) {
-	defer func() { // see KeysOf
+	defer func() { // KeysOf explains why a panic is recovered.
 		if bug := recover(); bug != nil {
 			fault = Fault{Reason: UnreadableValue, text: fmt.Sprint("a bug in this release, please report it: ", bug)}
 		}
@@ -59,7 +61,7 @@ func FaultOf(m *Mapping, r port.Record) (fault Fault) {
 		case p.isKeySegment():
 			fault = p.keySegmentFault(r.Key)
 		case p.isSorted():
-		case !single(r.Key) && (i == 0 || i < len(m.parts)-1 || !strings.HasSuffix(m.parts[i-1].text, "/")):
+		case !isValidSegment(r.Key) && (i == 0 || i < len(m.parts)-1 || !strings.HasSuffix(m.parts[i-1].text, "/")):
 			fault = Fault{Reason: Slash, text: "their keys have a slash, which only /${key} at the end may have"}
 		}
 		if fault.Reason != "" {
@@ -70,7 +72,7 @@ func FaultOf(m *Mapping, r port.Record) (fault Fault) {
 }
 
 // keySegmentFault says why a record's key has no usable segment for a part such as ${key[1]}.
-func (p *keyPart) keySegmentFault(key []byte) Fault {
+func (p *templatePart) keySegmentFault(key []byte) Fault {
 	text := fields.KeySegment(key, p.keySegment)
 	switch {
 	case bytes.Count(key, []byte("/")) < p.keySegment:
@@ -81,10 +83,10 @@ func (p *keyPart) keySegmentFault(key []byte) Fault {
 	return textFault(p.name, text)
 }
 
-// textFault says why a text cannot be one level of a key.
+// textFault returns the reason why a text cannot be a segment of a key, or the zero Fault if it can.
 func textFault(name string, text []byte) Fault {
 	switch {
-	case single(text):
+	case isValidSegment(text):
 		return Fault{}
 	case len(text) == 0:
 		return Fault{Reason: Empty, text: name + " is null or empty"}
@@ -109,12 +111,13 @@ func headerFault(name string, headers []port.Header) Fault {
 		for _, h := range headers {
 			names = append(names, h.Key)
 		}
-		return list(names)
+		return quoteNames(names)
 	}}
 }
 
-// fieldFault says why a record's key or value has no text at a part's path.
-func fieldFault(what string, raw []byte, p keyPart) Fault {
+// fieldFault returns the reason why a part's field cannot be a segment of a key, or the zero Fault if it can. what is
+// "key" or "value", and raw is that part of the record.
+func fieldFault(what string, raw []byte, p templatePart) Fault {
 	root := fields.Object(raw)
 	if root == nil {
 		why := "their " + what + "s are not JSON objects: if they have a schema, see TIDEWIRE_KAFKA_FORMATS"
@@ -127,31 +130,31 @@ func fieldFault(what string, raw []byte, p keyPart) Fault {
 		return Fault{}
 	}
 	for i := range p.path {
-		if fields.Unavailable(fieldIn(root, p.path[:i+1])) {
+		if fields.Unavailable(lookupField(root, p.path[:i+1])) {
 			return placeholderFault(what + "." + p.path[i])
 		}
 	}
-	name, found := what+"."+strings.Join(p.path, "."), fieldIn(root, p.path)
-	if p.each {
+	name, found := what+"."+strings.Join(p.path, "."), lookupField(root, p.path)
+	if p.expandsArray {
 		found = fields.Open(found)
 	}
 	switch {
 	case found == nil:
-		return Fault{Missing, "they lack " + name + "; ", func() string { return instead(what, root, p.path) }}
-	case !p.each || string(found) == "null":
+		return Fault{Missing, "they lack " + name + "; ", func() string { return describeMissingField(what, root, p.path) }}
+	case !p.expandsArray || string(found) == "null":
 		return p.valueFault(name, found)
 	case found[0] != '[':
 		return Fault{Reason: WrongType, text: name + " is not an array"}
 	}
 	fault := Fault{Reason: EmptyArray, text: port.WhyEmptyArray}
-	name = strings.Join(append([]string{name + "[*]"}, p.inner...), ".")
+	name = strings.Join(append([]string{name + "[*]"}, p.elementPath...), ".")
 	_ = jsontext.EachElement(found, func(element []byte) error {
-		if inner := fieldIn(element, p.inner); inner != nil {
+		if inner := lookupField(element, p.elementPath); inner != nil {
 			fault = p.valueFault(name, inner)
 		} else {
-			fault = Fault{Missing, "they lack " + name + "; the elements' fields are: ", func() string { return list(fieldNames(element)) }}
+			fault = Fault{Missing, "they lack " + name + "; the elements' fields are: ", func() string { return quoteNames(fieldNames(element)) }}
 		}
-		if fault.Reason == "" { // one element is enough for a key
+		if fault.Reason == "" { // One valid element is enough to map the record.
 			return port.ErrStop
 		}
 		return nil
@@ -159,45 +162,47 @@ func fieldFault(what string, raw []byte, p keyPart) Fault {
 	return fault
 }
 
-// valueFault says why a JSON value cannot be one level of a key.
-func (p *keyPart) valueFault(name string, value []byte) Fault {
-	text := p.textOf(value)
+// valueFault returns the reason why a JSON value cannot be a segment of a key, or the zero Fault if it can.
+func (p *templatePart) valueFault(name string, value []byte) Fault {
+	text := p.segmentText(value)
 	switch {
 	case len(text) > 0:
 	case value[0] == '{':
-		return Fault{WrongType, name + " is an object: name one of its fields: ", func() string { return list(fieldNames(value)) }}
+		return Fault{WrongType, name + " is an object: name one of its fields: ", func() string { return quoteNames(fieldNames(value)) }}
 	case value[0] == '[':
 		return Fault{Reason: WrongType, text: name + " is an array: write [*] after it"}
 	}
 	return textFault(name, text)
 }
 
-// instead says what an object has in the place of a missing path.
-func instead(what string, root []byte, path []string) string {
+// describeMissingField helps the operator to correct a path that root lacks. It names the envelope that contains the
+// field, if there is one, and otherwise lists the fields that exist.
+func describeMissingField(what string, root []byte, path []string) string {
 	for _, in := range []struct{ envelope, whose, format string }{
 		{"after", "Debezium's", "debezium"}, {"payload.after", "Debezium's", "debezium"}, {"payload", "Kafka Connect's", "connect"},
 	} {
-		if fieldIn(fieldIn(root, strings.Split(in.envelope, ".")), path) != nil {
-			if what == "key" { // the format makes text of a key
+		if lookupField(lookupField(root, strings.Split(in.envelope, ".")), path) != nil {
+			if what == "key" { // A format would turn the key into text, which has no fields.
 				return fmt.Sprintf("they look like %s, so write ${key.%s.%s}", in.whose, in.envelope, strings.Join(path, "."))
 			}
-			if in.envelope == "payload" && fieldIn(root, []string{"schema"}) == nil { // as the outbox router writes it
+			if in.envelope == "payload" && lookupField(root, []string{"schema"}) == nil { // Debezium's outbox router writes a payload without a schema.
 				return "it is inside their field payload, so write payload." + strings.Join(path, ".")
 			}
 			return fmt.Sprintf("they look like %s, so give their topic the format %s in TIDEWIRE_KAFKA_FORMATS", in.whose, in.format)
 		}
 	}
 	for _, step := range path {
-		inner := fields.Open(fieldIn(root, []string{step}))
+		inner := fields.Open(lookupField(root, []string{step}))
 		if len(inner) == 0 || inner[0] != '{' {
 			break
 		}
 		root, what = inner, what+"."+step
 	}
-	return "the fields of " + what + " are: " + list(fieldNames(root))
+	return "the fields of " + what + " are: " + quoteNames(fieldNames(root))
 }
 
-// fieldNames returns the first names of an object: one more than list shows.
+// fieldNames returns the first field names of an object. It returns up to maxNames+1, so that quoteNames can tell that
+// there are more.
 func fieldNames(value []byte) (names []string) {
 	if value[0] != '{' {
 		return nil
@@ -212,8 +217,8 @@ func fieldNames(value []byte) (names []string) {
 	return names
 }
 
-// list quotes names, so that a producer's text cannot control a terminal.
-func list(names []string) string {
+// quoteNames joins names for a message. It quotes them, so that a producer's text cannot control a terminal.
+func quoteNames(names []string) string {
 	if len(names) == 0 {
 		return "none"
 	}

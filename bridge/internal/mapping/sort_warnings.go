@@ -10,20 +10,20 @@ import (
 	"github.com/tidewire/tidewire/internal/fields"
 )
 
-// A row that lacks a sort field stays in its list, so a misspelt name empties nothing: the list is just in
-// the order of its keys. This file tells operators of that, and why a row is where it is.
+// A row that lacks a sort field stays in its list, so a misspelt name has no obvious symptom: the list is merely in the
+// order of the Kafka keys. This file builds the warnings about such mistakes, and explains a row's place in its list.
 
-// A sighting is what the records since the start have shown of one sort field. Any goroutine may use it.
-type sighting struct {
-	// found: a record has had the field. A null counts, because it shows that the name is right.
+// A fieldPresence tracks whether any record since the node's start has had a sort field. It is safe for concurrent use.
+type fieldPresence struct {
+	// found means that a record has had the field. A null counts, because it shows that the name is right.
 	found atomic.Bool
-	why   atomic.Pointer[string] // what was wrong with the first record that lacked it
+	why   atomic.Pointer[string] // why describes the first record that lacked the field.
 }
 
-// note notes a record. why is called at most a few times.
-func (s *sighting) note(found bool, why func() string) {
+// observe notes whether a record has the field. It calls why, which is slow, only until one description is stored.
+func (s *fieldPresence) observe(found bool, why func() string) {
 	switch {
-	case s.found.Load(): // mostly only read, because all partitions share it
+	case s.found.Load(): // All partitions share the flag, so the common case avoids a write.
 	case found:
 		s.found.Store(true)
 	case s.why.Load() == nil:
@@ -32,17 +32,18 @@ func (s *sighting) note(found bool, why func() string) {
 	}
 }
 
-// whyUnsorted says why the field of a part has no order in a record's key or value.
-func (p *keyPart) whyUnsorted(root []byte) string {
+// describeUnsortable says whether a part's field is missing, an object or an array in root, which is a record's key or
+// value.
+func (p *templatePart) describeUnsortable(root []byte) string {
 	what := "value"
 	if p.from == fromKey {
 		what = "key"
 	}
-	switch found := fieldIn(root, p.path); {
+	switch found := lookupField(root, p.path); {
 	case found == nil:
-		return "they lack it; " + instead(what, root, p.path)
+		return "they lack it; " + describeMissingField(what, root, p.path)
 	case found[0] == '{':
-		return "it is an object: name one of its fields: " + list(fieldNames(found))
+		return "it is an object: name one of its fields: " + quoteNames(fieldNames(found))
 	}
 	return "it is an array"
 }
@@ -71,17 +72,17 @@ func Warnings(m *Mapping, rows map[Kinds]int) (all []string) {
 }
 
 // neverSeenWarning warns of a sort field that no record has had since the mapping was parsed.
-func (m *Mapping) neverSeenWarning(p *keyPart) string {
+func (m *Mapping) neverSeenWarning(p *templatePart) string {
 	why := p.seen.why.Load()
 	if m.optional || p.seen.found.Load() || why == nil {
 		return ""
 	}
 	return fmt.Sprintf("TIDEWIRE_SUBJECTS sorts %s by %s, but no record of %s has had a value there: %s. If that is normal, write %s after the mapping's name",
-		m.Name, p.name, m.Source, *why, optionalMark)
+		m.Name, p.name, m.Source, *why, optionalSuffix)
 }
 
 // noOrderWarning warns of rows that come last although their sort field has a value.
-func (m *Mapping) noOrderWarning(p *keyPart, counts kindCounts) string {
+func (m *Mapping) noOrderWarning(p *templatePart, counts kindCounts) string {
 	found := counts.only(func(k fields.Kind) bool {
 		return k == fields.KindArray || k == fields.KindObject || k == fields.KindPlaceholder
 	})
@@ -92,10 +93,10 @@ func (m *Mapping) noOrderWarning(p *keyPart, counts kindCounts) string {
 }
 
 // mixedKindsWarning warns of a sort field whose rows are grouped by their kinds before they are sorted by their values.
-func (m *Mapping) mixedKindsWarning(p *keyPart, counts kindCounts) string {
+func (m *Mapping) mixedKindsWarning(p *templatePart, counts kindCounts) string {
 	found := counts.only(fields.Kind.HasOrder).byBase()
 	distinct := len(found)
-	if found[fields.KindNonFinite] > 0 && found[fields.KindNumber]+found[fields.KindMoment] > 0 {
+	if found[fields.KindNonFinite] > 0 && found[fields.KindNumber]+found[fields.KindTimestamp] > 0 {
 		distinct-- // Infinity is a normal value among numbers and among times.
 	}
 	if distinct < 2 {
@@ -105,7 +106,8 @@ func (m *Mapping) mixedKindsWarning(p *keyPart, counts kindCounts) string {
 		"Write ${%[2]s%[4]s} to compare all of them as text, or let the producer write one kind", m.Name, p.name, found, p.direction.AsText())
 }
 
-// ExplainOrder says as what each sort field of a row counts. It is empty for other mappings and records.
+// ExplainOrder describes the kind of value in each sort field of a row. The result is empty if the mapping is not
+// sorted or the record is not a row.
 func (m *Mapping) ExplainOrder(r port.Record) string {
 	var all []string
 	for _, p := range m.parts {

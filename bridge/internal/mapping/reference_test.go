@@ -14,11 +14,11 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// plainKeys does what Mapping.appendKeys does, in the simplest way: it parses everything with
-// encoding/json, and again for each element.
-func plainKeys(m *Mapping, r port.Record) (keys [][]byte) {
-	if !m.each {
-		if key, ok := plainKey(m, r, nil); ok {
+// referenceKeys is a naive implementation of Mapping.buildKeys. It parses everything with encoding/json, and does so
+// again for each array element.
+func referenceKeys(m *Mapping, r port.Record) (keys [][]byte) {
+	if !m.expandsArray {
+		if key, ok := referenceKey(m, r, nil); ok {
 			keys = append(keys, key)
 		}
 		return keys
@@ -26,13 +26,13 @@ func plainKeys(m *Mapping, r port.Record) (keys [][]byte) {
 	var elements []json.RawMessage
 	var inner []string
 	for _, p := range m.parts {
-		if p.each {
-			inner = p.inner
-			_ = json.Unmarshal(plainInside(plainField(plainSource(p, r), p.path)), &elements)
+		if p.expandsArray {
+			inner = p.elementPath
+			_ = json.Unmarshal(referenceUnquote(referenceField(referenceSource(p, r), p.path)), &elements)
 		}
 	}
 	for _, e := range elements {
-		key, ok := plainKey(m, r, plainText(plainField(e, inner)))
+		key, ok := referenceKey(m, r, referenceText(referenceField(e, inner)))
 		if !ok || slices.ContainsFunc(keys, func(k []byte) bool { return bytes.Equal(k, key) }) {
 			continue
 		}
@@ -43,14 +43,14 @@ func plainKeys(m *Mapping, r port.Record) (keys [][]byte) {
 	return keys
 }
 
-func plainKey(m *Mapping, r port.Record, element []byte) (key []byte, ok bool) {
+func referenceKey(m *Mapping, r port.Record, element []byte) (key []byte, ok bool) {
 	for i, p := range m.parts {
 		found, mayHoldSlash := element, false
 		switch {
 		case p.from == 0:
 			key = append(key, p.text...)
 			continue
-		case p.each:
+		case p.expandsArray:
 		case p.from == fromHeader:
 			found = nil
 			for _, h := range r.Headers {
@@ -61,7 +61,7 @@ func plainKey(m *Mapping, r port.Record, element []byte) (key []byte, ok bool) {
 		case p.path == nil:
 			found, mayHoldSlash = r.Key, i == len(m.parts)-1 && bytes.HasSuffix(key, []byte("/"))
 		default:
-			found = plainText(plainField(plainSource(p, r), p.path))
+			found = referenceText(referenceField(referenceSource(p, r), p.path))
 		}
 		if len(found) == 0 || !mayHoldSlash && bytes.Contains(found, []byte("/")) {
 			return nil, false
@@ -71,14 +71,14 @@ func plainKey(m *Mapping, r port.Record, element []byte) (key []byte, ok bool) {
 	return key, true
 }
 
-func plainSource(p keyPart, r port.Record) []byte {
+func referenceSource(p templatePart, r port.Record) []byte {
 	if p.from == fromKey {
 		return bytes.TrimPrefix(r.Key, []byte("\ufeff"))
 	}
 	return bytes.TrimPrefix(r.Value, []byte("\ufeff"))
 }
 
-func plainInside(value []byte) []byte {
+func referenceUnquote(value []byte) []byte {
 	var text string
 	if json.Unmarshal(value, &text) != nil {
 		return value
@@ -86,10 +86,10 @@ func plainInside(value []byte) []byte {
 	return []byte(text)
 }
 
-func plainField(value []byte, path []string) []byte {
+func referenceField(value []byte, path []string) []byte {
 	for _, name := range path {
 		var object map[string]json.RawMessage
-		if json.Unmarshal(plainInside(value), &object) != nil {
+		if json.Unmarshal(referenceUnquote(value), &object) != nil {
 			return nil
 		}
 		value = object[name]
@@ -97,7 +97,7 @@ func plainField(value []byte, path []string) []byte {
 	return value
 }
 
-func plainText(value []byte) []byte {
+func referenceText(value []byte) []byte {
 	var v any
 	d := json.NewDecoder(bytes.NewReader(value))
 	d.UseNumber()
@@ -106,7 +106,7 @@ func plainText(value []byte) []byte {
 	}
 	switch v := v.(type) {
 	case string:
-		if !strings.ContainsRune(v, utf8.RuneError) { // half of a surrogate pair is not text
+		if !strings.ContainsRune(v, utf8.RuneError) { // Half of a surrogate pair is not valid text.
 			return []byte(v)
 		}
 	case json.Number, bool:
@@ -115,14 +115,14 @@ func plainText(value []byte) []byte {
 	return nil
 }
 
-// A mappingMaker makes random mappings, and records that fit them more often than by chance.
-type mappingMaker struct{ *rand.Rand }
+// A mappingGenerator generates random mappings, and records that usually have their fields.
+type mappingGenerator struct{ *rand.Rand }
 
-func (g mappingMaker) one(of ...string) string { return of[g.IntN(len(of))] }
+func (g mappingGenerator) one(of ...string) string { return of[g.IntN(len(of))] }
 
-func (g mappingMaker) name() string { return g.one("a", "b", "c", "ü", `q"`) }
+func (g mappingGenerator) name() string { return g.one("a", "b", "c", "ü", `q"`) }
 
-func (g mappingMaker) path() string {
+func (g mappingGenerator) path() string {
 	path := g.name()
 	for g.IntN(4) == 0 {
 		path += "." + g.name()
@@ -130,7 +130,7 @@ func (g mappingMaker) path() string {
 	return path
 }
 
-func (g mappingMaker) mapping(t testing.TB) *Mapping {
+func (g mappingGenerator) mapping(t testing.TB) *Mapping {
 	text, each := "out=in:", false
 	for i := range 1 + g.IntN(3) {
 		if i > 0 {
@@ -159,12 +159,12 @@ func (g mappingMaker) mapping(t testing.TB) *Mapping {
 	return m
 }
 
-func (g mappingMaker) space() string { return g.one("", "", "", " ", "\n\t ") }
+func (g mappingGenerator) space() string { return g.one("", "", "", " ", "\n\t ") }
 
-func (g mappingMaker) fields(depth int) (fields []string) {
+func (g mappingGenerator) fields(depth int) (fields []string) {
 	for range g.IntN(4) {
 		name, _ := json.Marshal(g.name())
-		if g.IntN(4) == 0 { // the same name with other escapes
+		if g.IntN(4) == 0 { // The same name is written with other escapes.
 			name = []byte(strings.NewReplacer("a", `\u0061`, "ü", `\u00FC`, `\"`, `\u0022`).Replace(string(name)))
 		}
 		fields = append(fields, g.space()+string(name)+g.space()+":"+g.space()+g.value(depth)+g.space())
@@ -172,7 +172,7 @@ func (g mappingMaker) fields(depth int) (fields []string) {
 	return fields
 }
 
-func (g mappingMaker) value(depth int) string {
+func (g mappingGenerator) value(depth int) string {
 	k := g.IntN(12)
 	if depth == 0 {
 		k = 5 + g.IntN(7)
@@ -195,22 +195,22 @@ func (g mappingMaker) value(depth int) string {
 }
 
 // at returns an object that has the result of make at this path, written in one of several ways.
-func (g mappingMaker) at(path []string, make func() string) string {
+func (g mappingGenerator) at(path []string, make func() string) string {
 	if len(path) == 0 {
 		return make()
 	}
-	fields := g.fields(0) // the last field with a name counts
+	fields := g.fields(0) // Of duplicate names the last one wins.
 	name, _ := json.Marshal(path[0])
 	inner := []byte(g.at(path[1:], make))
-	if g.IntN(8) == 0 { // as in a JSON column
+	if g.IntN(8) == 0 { // The value is JSON inside a string, as in a JSON column.
 		inner, _ = json.Marshal(string(inner))
 	}
 	return "{" + strings.Join(append(fields, string(name)+g.space()+":"+string(inner)), ",") + "}"
 }
 
 // record returns a record that mostly has the fields of a mapping.
-func (g mappingMaker) record(m *Mapping) port.Record {
-	var in [2][]string // fields of the key and the value
+func (g mappingGenerator) record(m *Mapping) port.Record {
+	var in [2][]string // The first list has the key's fields, and the second the value's.
 	r := port.Record{Key: []byte(g.one("o1", "a/b", "", "7"))}
 	for _, p := range m.parts {
 		if p.from == fromHeader && g.IntN(10) > 0 {
@@ -220,7 +220,7 @@ func (g mappingMaker) record(m *Mapping) port.Record {
 			continue
 		}
 		object := g.at(p.path, func() string {
-			if !p.each {
+			if !p.expandsArray {
 				return g.value(0)
 			}
 			most := 12
@@ -229,7 +229,7 @@ func (g mappingMaker) record(m *Mapping) port.Record {
 			}
 			var elements []string
 			for range g.IntN(most) {
-				elements = append(elements, g.at(p.inner, func() string { return g.value(0) }))
+				elements = append(elements, g.at(p.elementPath, func() string { return g.value(0) }))
 			}
 			return "[" + strings.Join(elements, ",") + "]"
 		})
@@ -249,22 +249,22 @@ func (g mappingMaker) record(m *Mapping) port.Record {
 	return r
 }
 
-func samePlainKeys(t *testing.T, m *Mapping, r port.Record) (found int) {
-	got, want := m.appendKeys(nil, r), plainKeys(m, r)
+func checkAgainstReference(t *testing.T, m *Mapping, r port.Record) (found int) {
+	got, want := m.appendKeys(nil, r), referenceKeys(m, r)
 	if !slices.EqualFunc(got, want, bytes.Equal) {
 		t.Fatalf("%+v of key %q, value %q, headers %q:\n%q, want\n%q", m.parts, r.Key, r.Value, r.Headers, got, want)
 	}
 	return len(got)
 }
 
-// Random mappings make the same keys from random records as their plain twin.
-func TestMappingAgainstPlainTwin(t *testing.T) {
-	g := mappingMaker{rand.New(rand.NewPCG(26, 1))}
+// Random mappings build the same keys from random records as the reference implementation.
+func TestMappingAgainstReference(t *testing.T) {
+	g := mappingGenerator{rand.New(rand.NewPCG(26, 1))}
 	some, several := 0, 0
 	for range 1000 {
 		m := g.mapping(t)
 		for range 3 {
-			if n := samePlainKeys(t, m, g.record(m)); n > 1 {
+			if n := checkAgainstReference(t, m, g.record(m)); n > 1 {
 				several++
 			} else if n > 0 {
 				some++
@@ -276,9 +276,9 @@ func TestMappingAgainstPlainTwin(t *testing.T) {
 	}
 }
 
-// FuzzMappingTwin looks for a difference between a mapping and its plain twin.
-func FuzzMappingTwin(f *testing.F) {
-	g := mappingMaker{rand.New(rand.NewPCG(26, 2))}
+// FuzzMappingAgainstReference looks for a difference between a mapping and the reference implementation.
+func FuzzMappingAgainstReference(f *testing.F) {
+	g := mappingGenerator{rand.New(rand.NewPCG(26, 2))}
 	for range 20 {
 		r := g.record(g.mapping(f))
 		f.Add(g.path(), g.path(), r.Key, r.Value)
@@ -289,15 +289,15 @@ func FuzzMappingTwin(f *testing.F) {
 	f.Fuzz(func(t *testing.T, path, inner string, key, value []byte) {
 		for _, text := range []string{path, inner, string(key), string(value)} {
 			if !utf8.ValidString(text) || strings.ContainsRune(text, utf8.RuneError) || strings.Contains(strings.ToLower(text), `\ufffd`) {
-				return // encoding/json replaces invalid text by that character
+				return // Package encoding/json replaces invalid text with that character.
 			}
 		}
 		if strings.Contains(path+inner, "}") {
-			return // that makes other templates than those below
+			return // A brace would change the structure of the templates below.
 		}
 		for _, text := range []string{"${value." + path + "}/${key." + inner + "}", "${value." + path + "[*]." + inner + "}/${key}", "${key." + path + "[*]}-${value." + inner + "}"} {
 			if m, err := ParseMapping("out=in:" + text); err == nil {
-				samePlainKeys(t, m, port.Record{Key: key, Value: value})
+				checkAgainstReference(t, m, port.Record{Key: key, Value: value})
 			}
 		}
 	})
@@ -323,10 +323,10 @@ func TestMappingReadsValuesOnce(t *testing.T) {
 	}
 }
 
-// A panic in a mapping affects only one record. The test causes it with a kind of part that does
-// not exist.
-func TestMappingContainsPanics(t *testing.T) {
-	m := &Mapping{each: true, values: true}
+// A panic in a mapping affects only one record. The test causes one with a Mapping that expands an array but has no
+// parts.
+func TestMappingRecoversFromPanics(t *testing.T) {
+	m := &Mapping{expandsArray: true, usesValue: true}
 	if keys, _, err := KeysOf(m, nil, port.Record{Value: []byte("{}")}); err == nil || keys != nil {
 		t.Errorf("%q %v", keys, err)
 	}
