@@ -40,7 +40,7 @@ var (
 	FaultNoKey           = Fault{Reason: NoKey, text: "they have no keys: let the producer set them"}
 	FaultUnreadableKey   = Fault{Reason: UnreadableKey, text: "their keys" + seeLog}
 	FaultUnreadableValue = Fault{Reason: UnreadableValue, text: "their values" + seeLog}
-	FaultProjection      = Fault{Reason: CannotProject, text: "their values are not JSON objects, so they cannot be cut to TIDEWIRE_FIELDS: if they have a schema, see TIDEWIRE_KAFKA_FORMATS"}
+	FaultProjection      = Fault{Reason: CannotProject, text: "their values are not JSON objects, so they cannot be projected to TIDEWIRE_FIELDS: if they have a schema, see TIDEWIRE_KAFKA_FORMATS"}
 )
 
 // FaultOfError returns the fault of a record for which KeysOf has returned an error.

@@ -69,7 +69,7 @@ func (t UnmappedCounts) Report(topic string, m *Mapping, rows int64) (out []port
 	}
 	optional := m != nil && m.optional
 	for _, c := range t.Counts {
-		message := fmt.Sprintf("%s records of topic %s are in nobody's list: %s", which, topic, c.Message)
+		message := fmt.Sprintf("%s records of topic %s are unmapped, so no list shows them: %s", which, topic, c.Message)
 		if m != nil && c.Reason != CannotProject {
 			message = fmt.Sprintf("TIDEWIRE_SUBJECTS makes no subjects of %s from %s records of %s: %s", m.Name, which, m.Source, c.Message)
 		}
