@@ -63,14 +63,20 @@ x-node-environment: &node-environment
   TIDEWIRE_KAFKA_TOPICS: "${TIDEWIRE_KAFKA_TOPICS:-prices,chat,orders}"
   TIDEWIRE_KAFKA_PUBLISH_TOPICS: "${TIDEWIRE_KAFKA_PUBLISH_TOPICS-chat}" # set it to nothing for none
   TIDEWIRE_CACHE_BYTES: "${TIDEWIRE_CACHE_BYTES:-64MiB}" # of each of the three
-  # All other settings come from .env or your shell, if they are set there. A test holds this list against the program.
+  # All other settings come from .env or your shell, if they are set there.
+  OTEL_EXPORTER_OTLP_PROTOCOL:
+  OTEL_EXPORTER_OTLP_HEADERS:
+  OTEL_EXPORTER_OTLP_CERTIFICATE:
+  OTEL_TRACES_SAMPLER:
+  OTEL_TRACES_SAMPLER_ARG:
+  # The rest of this list is generated: go test ./cmd/internal/e2e/deploytest -run TestComposeList -update
   TIDEWIRE_KAFKA_START:
   TIDEWIRE_KAFKA_FORMATS:
   TIDEWIRE_SUBJECTS:
   TIDEWIRE_FIELDS:
   TIDEWIRE_STATE:
-  TIDEWIRE_PRESENCE:
   TIDEWIRE_STATE_DISK_BYTES:
+  TIDEWIRE_PRESENCE:
   TIDEWIRE_KAFKA_PARTITIONER:
   TIDEWIRE_CLUSTER_TLS_CA:
   TIDEWIRE_CLUSTER_TLS_CERT:
@@ -186,11 +192,6 @@ x-node-environment: &node-environment
   TIDEWIRE_AUDIT:
   TIDEWIRE_LOG_LEVEL:
   OTEL_EXPORTER_OTLP_ENDPOINT:
-  OTEL_EXPORTER_OTLP_PROTOCOL:
-  OTEL_EXPORTER_OTLP_HEADERS:
-  OTEL_EXPORTER_OTLP_CERTIFICATE:
-  OTEL_TRACES_SAMPLER:
-  OTEL_TRACES_SAMPLER_ARG:
 
 services:
   kafka:

@@ -58,11 +58,11 @@ func (a *AdminAccess) Problem(listen string) (name, value, right string) {
 
 // parseAdmin reads who may use the admin port.
 func (e *env) parseAdmin(c *Config, p *problems) {
-	c.Admin = AdminAccess{Token: e.secret("TIDEWIRE_ADMIN_TOKEN"), ReadToken: e.secret("TIDEWIRE_ADMIN_READ_TOKEN"), TLSCert: e.AdminTLSCert, TLSKey: e.AdminTLSKey, TLSClientCA: e.AdminTLSClientCA}
+	c.Admin = AdminAccess{Token: e.secret(e.AdminToken), ReadToken: e.secret(e.AdminReadToken), TLSCert: e.AdminTLSCert.value, TLSKey: e.AdminTLSKey.value, TLSClientCA: e.AdminTLSClientCA.value}
 	before := len(*p)
-	p.pair("TIDEWIRE_ADMIN_TLS_CERT", e.AdminTLSCert, "TIDEWIRE_ADMIN_TLS_KEY", e.AdminTLSKey)
-	p.caFile("TIDEWIRE_ADMIN_TLS_CLIENT_CA", e.AdminTLSClientCA)
-	if _, _, err := net.SplitHostPort(e.AdminListen); err != nil || len(*p) > before {
+	p.pair(e.AdminTLSCert, e.AdminTLSKey)
+	p.caFile(e.AdminTLSClientCA)
+	if _, _, err := net.SplitHostPort(e.AdminListen.value); err != nil || len(*p) > before {
 		return // reported already
 	}
 	if name, value, right := c.Admin.Problem(c.AdminListen); name != "" {

@@ -11,10 +11,10 @@ import (
 type Audit struct{ File, Topic string }
 
 func (e *env) parseAudit(c *Config, p *problems) {
-	kind, place, _ := strings.Cut(e.Audit, ":")
-	wrong := func(format string, args ...any) { p.add("TIDEWIRE_AUDIT", e.Audit, format, args...) }
+	kind, place, _ := strings.Cut(e.Audit.value, ":")
+	wrong := func(format string, args ...any) { p.refuse(e.Audit, format, args...) }
 	switch {
-	case e.Audit == "":
+	case !e.Audit.isSet():
 	case kind == "file" && filepath.IsAbs(place):
 		c.Audit.File = place
 	case kind == "topic" && place != "":

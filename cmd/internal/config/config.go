@@ -21,7 +21,6 @@ import (
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/internal/fields"
 	"github.com/tidewire/tidewire/internal/secret"
-	"github.com/tidewire/tidewire/internal/usertext"
 	"github.com/tidewire/tidewire/kafkaio"
 	"github.com/tidewire/tidewire/kafkaio/schema"
 	"github.com/tidewire/tidewire/replication"
@@ -143,7 +142,7 @@ type Network struct {
 func Defaults() Config {
 	var e env
 	e.complete()
-	e.DrainDelay = "0s" // a node inside another program is no pod of its own
+	e.DrainDelay.value = "0s" // a node inside another program is no pod of its own
 	c := ofMachine()
 	var p problems // that the required settings are missing
 	e.parseNode(&c, &p)
@@ -179,22 +178,19 @@ func ValidNodeName(s string) bool { return nodeName.MatchString(s) }
 
 var nodeName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
 
-// maxGroups limits the Raft groups: each costs every node about 9 goroutines and 0.5 MB.
-const maxGroups = 256
-
 // parse returns a Config, or one error for each problem.
 func (e *env) parse() (Config, error) {
 	var p problems
 	c := ofMachine()
 	e.readSecrets(&p)
 	switch {
-	case e.NodeID != "":
-		c.NodeID = bridge.NodeID(e.NodeID)
-	case e.ClusterPeers == "": // a new container has a new host name, but the old folder
-		c.NodeID = cmp.Or(disk.FolderOf(e.DataDir), c.NodeID)
+	case e.NodeID.isSet():
+		c.NodeID = bridge.NodeID(e.NodeID.value)
+	case !e.ClusterPeers.isSet(): // a new container has a new host name, but the old folder
+		c.NodeID = cmp.Or(disk.FolderOf(e.DataDir.value), c.NodeID)
 	}
 	if !ValidNodeName(string(c.NodeID)) {
-		p.add("TIDEWIRE_NODE_ID", string(c.NodeID), "want 1 to 63 letters, digits, dots, dashes or underscores, such as n1")
+		p.add(e.NodeID.name, string(c.NodeID), "want 1 to 63 letters, digits, dots, dashes or underscores, such as n1")
 	}
 	e.parseNode(&c, &p)
 	e.parseAdmin(&c, &p)
@@ -230,28 +226,25 @@ func (e *env) parse() (Config, error) {
 }
 
 func (e *env) parseNode(c *Config, p *problems) {
-	c.Listen = p.address("TIDEWIRE_LISTEN", e.Listen)
-	c.AdminListen = p.address("TIDEWIRE_ADMIN_LISTEN", e.AdminListen)
-	var err error
-	if c.Groups, err = strconv.Atoi(e.Groups); err != nil || c.Groups < 1 || c.Groups > maxGroups {
-		p.add("TIDEWIRE_GROUPS", e.Groups, "want a number from 1 to %d", maxGroups)
-	}
-	c.DataDir = e.DataDir
+	c.Listen = p.address(e.Listen)
+	c.AdminListen = p.address(e.AdminListen)
+	c.Groups = p.count(e.Groups) // Each group costs every node about 9 goroutines and 0.5 MB, so their number has a limit.
+	c.DataDir = e.DataDir.value
 }
 
 func (e *env) parseCluster(c *Config, p *problems) {
 	before := len(*p)
 	self := false
 	seen := map[string]bool{}
-	for _, item := range usertext.List(e.ClusterPeers) {
+	for _, item := range e.ClusterPeers.list() {
 		id, addr, ok := strings.Cut(item, "=")
 		id, addr = strings.TrimSpace(id), strings.TrimSpace(addr)
 		if !ok || !ValidNodeName(id) || !Dialable(addr) {
-			p.add("TIDEWIRE_CLUSTER_PEERS", item, "want name=host:port for each node, such as n1=10.0.0.1:7070")
+			p.add(e.ClusterPeers.name, item, "want name=host:port for each node, such as n1=10.0.0.1:7070")
 			continue
 		}
 		if seen[id] || seen[addr] {
-			p.add("TIDEWIRE_CLUSTER_PEERS", item, "each node needs a unique name and a unique address")
+			p.add(e.ClusterPeers.name, item, "each node needs a unique name and a unique address")
 			continue
 		}
 		seen[id], seen[addr] = true, true
@@ -265,16 +258,16 @@ func (e *env) parseCluster(c *Config, p *problems) {
 		return
 	}
 	if len(c.Peers) > 0 && !self {
-		p.add("TIDEWIRE_CLUSTER_PEERS", e.ClusterPeers, "this node, %s (TIDEWIRE_NODE_ID), is missing: the list must name this node too", c.NodeID)
+		p.refuse(e.ClusterPeers, "this node, %s (TIDEWIRE_NODE_ID), is missing: the list must name this node too", c.NodeID)
 	}
-	if e.ClusterAdvertise != "" {
-		c.ClusterAdvertise = e.ClusterAdvertise
-		if !Dialable(e.ClusterAdvertise) {
-			p.add("TIDEWIRE_CLUSTER_ADVERTISE", e.ClusterAdvertise, "want host:port that the other nodes can dial")
+	if e.ClusterAdvertise.isSet() {
+		c.ClusterAdvertise = e.ClusterAdvertise.value
+		if !Dialable(e.ClusterAdvertise.value) {
+			p.refuse(e.ClusterAdvertise, "want host:port that the other nodes can dial")
 		}
 	}
-	if e.ClusterListen != "" {
-		c.ClusterListen = p.address("TIDEWIRE_CLUSTER_LISTEN", e.ClusterListen)
+	if e.ClusterListen.isSet() {
+		c.ClusterListen = p.address(e.ClusterListen)
 	}
 	e.parseClusterSecurity(c, p)
 	if len(*p) == before {
@@ -286,63 +279,63 @@ func (e *env) parseCluster(c *Config, p *problems) {
 }
 
 func (e *env) parseKafka(c *Config, p *problems) {
-	for _, item := range usertext.List(e.KafkaBrokers) {
+	for _, item := range e.KafkaBrokers.list() {
 		b, tls := broker(item)
-		switch on, _ := onOff(e.KafkaTLS); {
+		switch on, _ := onOff(e.KafkaTLS.value); {
 		case !Dialable(b):
-			p.add("TIDEWIRE_KAFKA_BROKERS", item, "want host:port, such as kafka:9092")
+			p.add(e.KafkaBrokers.name, item, "want host:port, such as kafka:9092")
 		case tls && !on:
-			p.add("TIDEWIRE_KAFKA_BROKERS", item, "this is an address for TLS: set TIDEWIRE_KAFKA_TLS=on too")
+			p.add(e.KafkaBrokers.name, item, "this is an address for TLS: set TIDEWIRE_KAFKA_TLS=on too")
 		}
 		c.KafkaBrokers = append(c.KafkaBrokers, b)
 	}
 	if len(c.KafkaBrokers) == 0 {
-		p.add("TIDEWIRE_KAFKA_BROKERS", e.KafkaBrokers, "required: the addresses of some brokers, such as kafka:9092")
+		p.refuse(e.KafkaBrokers, "required: the addresses of some brokers, such as kafka:9092")
 	}
 	var err error
-	if c.Topics, err = kafkaio.ParseSelectors(e.KafkaTopics); err != nil {
-		p.add("TIDEWIRE_KAFKA_TOPICS", e.KafkaTopics, "%v", err)
+	if c.Topics, err = kafkaio.ParseSelectors(e.KafkaTopics.value); err != nil {
+		p.refuse(e.KafkaTopics, "%v", err)
 	} else if c.Topics.Empty() {
-		p.add("TIDEWIRE_KAFKA_TOPICS", e.KafkaTopics, "required: topics to expose, such as prices,/^public[.].*/")
+		p.refuse(e.KafkaTopics, "required: topics to expose, such as prices,/^public[.].*/")
 	}
-	if c.PublishTopics, err = kafkaio.ParseSelectors(e.KafkaPublishTopics); err != nil {
-		p.add("TIDEWIRE_KAFKA_PUBLISH_TOPICS", e.KafkaPublishTopics, "%v", err)
+	if c.PublishTopics, err = kafkaio.ParseSelectors(e.KafkaPublishTopics.value); err != nil {
+		p.refuse(e.KafkaPublishTopics, "%v", err)
 	}
-	if c.NoState = strings.EqualFold(e.State, "off"); !c.NoState {
-		if c.State, err = kafkaio.ParseSelectors(e.State); err != nil {
-			p.add("TIDEWIRE_STATE", e.State, "%v", err)
+	if c.NoState = strings.EqualFold(e.State.value, "off"); !c.NoState {
+		if c.State, err = kafkaio.ParseSelectors(e.State.value); err != nil {
+			p.refuse(e.State, "%v", err)
 		}
 	}
-	if n, ok := parseBytes(e.StateDiskBytes); ok && n > 0 {
+	if n, ok := parseBytes(e.StateDiskBytes.value); ok && n > 0 {
 		c.StateDiskBytes = n
-	} else if e.StateDiskBytes != "" {
-		p.add("TIDEWIRE_STATE_DISK_BYTES", e.StateDiskBytes, "want a number of bytes above 0, or one with KiB, MiB or GiB")
+	} else if e.StateDiskBytes.isSet() {
+		p.refuse(e.StateDiskBytes, "want a number of bytes above 0, or one with KiB, MiB or GiB")
 	}
 	e.parsePresence(c, p)
-	c.KafkaGroupID = e.KafkaGroupID
-	if c.Start, err = bridge.ParseStart(e.KafkaStart); err != nil {
-		p.add("TIDEWIRE_KAFKA_START", e.KafkaStart, "want earliest, latest or an age such as 10m")
+	c.KafkaGroupID = e.KafkaGroupID.value
+	if c.Start, err = bridge.ParseStart(e.KafkaStart.value); err != nil {
+		p.refuse(e.KafkaStart, "want earliest, latest or an age such as 10m")
 	}
 	e.parseFormats(c, p)
-	switch e.KafkaPartitioner {
+	switch e.KafkaPartitioner.value {
 	case "murmur2":
 	case "any":
 		c.AnyPartition = true
 	case "librdkafka":
 		c.Librdkafka = true
 	default:
-		p.add("TIDEWIRE_KAFKA_PARTITIONER", e.KafkaPartitioner, "want librdkafka, murmur2 or any")
+		p.refuse(e.KafkaPartitioner, "want librdkafka, murmur2 or any")
 	}
 	c.Security = e.security(p)
 }
 
 func (e *env) parseCache(c *Config, p *problems) {
-	c.CacheTTL = p.duration("TIDEWIRE_CACHE_TTL", e.CacheTTL, time.Second, 7*24*time.Hour)
+	c.CacheTTL = p.duration(e.CacheTTL)
 	const minCache = 1 << 20
-	if e.CacheBytes != "" {
-		n, ok := parseBytes(e.CacheBytes)
+	if e.CacheBytes.isSet() {
+		n, ok := parseBytes(e.CacheBytes.value)
 		if !ok || n < minCache {
-			p.add("TIDEWIRE_CACHE_BYTES", e.CacheBytes, "want at least 1048576 (1MiB): a number of bytes, or one with KiB, MiB or GiB")
+			p.refuse(e.CacheBytes, "want at least 1048576 (1MiB): a number of bytes, or one with KiB, MiB or GiB")
 		}
 		c.CacheBytes = n
 		c.CacheRecordBytes = n
@@ -350,42 +343,39 @@ func (e *env) parseCache(c *Config, p *problems) {
 }
 
 func (e *env) parseEdge(c *Config, p *problems) {
-	n, ok := parseBytes(e.MaxFrameBytes)
-	if !ok || n < 1024 || n > 64<<20 {
-		p.add("TIDEWIRE_MAX_FRAME_BYTES", e.MaxFrameBytes, "want a number of bytes from 1024 to 67108864")
+	c.MaxFrameBytes = p.bytes(e.MaxFrameBytes)
+	c.Heartbeat = p.duration(e.Heartbeat)
+	c.IsolationGrace = p.duration(e.IsolationGrace)
+	if !e.DrainDelay.isSet() {
+		e.DrainDelay.value = defaultDrainDelay()
 	}
-	c.MaxFrameBytes = int(n)
-	c.Heartbeat = p.duration("TIDEWIRE_HEARTBEAT", e.Heartbeat, 100*time.Millisecond, time.Hour)
-	c.IsolationGrace = p.duration("TIDEWIRE_ISOLATION_GRACE", e.IsolationGrace, 0, 24*time.Hour)
-	if e.DrainDelay == "" {
-		e.DrainDelay = defaultDrainDelay()
+	c.DrainDelay = p.duration(e.DrainDelay)
+	var ok bool
+	if c.Centrifuge, ok = onOff(e.Centrifuge.value); !ok {
+		p.refuse(e.Centrifuge, "want on or off")
 	}
-	c.DrainDelay = p.duration("TIDEWIRE_DRAIN_DELAY", e.DrainDelay, 0, 10*time.Minute)
-	if c.Centrifuge, ok = onOff(e.Centrifuge); !ok {
-		p.add("TIDEWIRE_CENTRIFUGE", e.Centrifuge, "want on or off")
-	}
-	if on, ok := onOff(e.Compression); on {
+	if on, ok := onOff(e.Compression.value); on {
 		c.Compression = wsedge.CompressAll
 	} else if ok {
 		c.Compression = wsedge.CompressNone
-	} else if strings.EqualFold(e.Compression, "auto") {
+	} else if strings.EqualFold(e.Compression.value, "auto") {
 		c.Compression = wsedge.CompressProven
 	} else {
-		p.add("TIDEWIRE_COMPRESSION", e.Compression, "want auto, on or off")
+		p.refuse(e.Compression, "want auto, on or off")
 	}
 	var err error
-	if c.Uncompressed, err = kafkaio.ParseSelectors(e.Uncompressed); err != nil {
-		p.add("TIDEWIRE_UNCOMPRESSED_TOPICS", e.Uncompressed, "%v", err)
+	if c.Uncompressed, err = kafkaio.ParseSelectors(e.Uncompressed.value); err != nil {
+		p.refuse(e.Uncompressed, "%v", err)
 	}
-	for _, h := range usertext.List(e.Hosts) {
+	for _, h := range e.Hosts.list() {
 		if strings.ContainsAny(h, ":/@[] ") || strings.Contains(strings.TrimPrefix(h, "*."), "*") {
-			p.add("TIDEWIRE_HOSTS", h, "want names without scheme and port, such as live.example.com or *.example.com")
+			p.add(e.Hosts.name, h, "want names without scheme and port, such as live.example.com or *.example.com")
 		}
 		c.Hosts = append(c.Hosts, h)
 	}
-	for _, o := range usertext.List(e.AllowedOrigins) {
+	for _, o := range e.AllowedOrigins.list() {
 		if u, err := url.Parse(o); o != "*" && (err != nil || u.Scheme == "" || u.Host == "" || strings.Trim(u.Path, "/") != "") {
-			p.add("TIDEWIRE_ALLOWED_ORIGINS", o, "want * or origins such as https://app.example.com")
+			p.add(e.AllowedOrigins.name, o, "want * or origins such as https://app.example.com")
 			continue
 		}
 		c.AllowedOrigins = append(c.AllowedOrigins, strings.TrimSuffix(o, "/"))
@@ -393,34 +383,19 @@ func (e *env) parseEdge(c *Config, p *problems) {
 }
 
 func (e *env) logger(c *Config, p *problems) zerolog.Logger {
-	level, err := zerolog.ParseLevel(e.LogLevel)
-	if err != nil || e.LogLevel == "" {
-		p.add("TIDEWIRE_LOG_LEVEL", e.LogLevel, "want trace, debug, info, warn or error")
+	level, err := zerolog.ParseLevel(e.LogLevel.value)
+	if err != nil || !e.LogLevel.isSet() {
+		p.refuse(e.LogLevel, "want trace, debug, info, warn or error")
 	}
 	log := zerolog.New(os.Stderr)
-	switch e.LogFormat {
+	switch e.LogFormat.value {
 	case "json":
 	case "console":
 		log = zerolog.New(zerolog.ConsoleWriter{Out: os.Stderr, TimeFormat: time.TimeOnly})
 	default:
-		p.add("TIDEWIRE_LOG_FORMAT", e.LogFormat, "want json or console")
+		p.refuse(e.LogFormat, "want json or console")
 	}
 	return log.Level(level).With().Timestamp().Str("node", string(c.NodeID)).Logger()
-}
-
-func (p *problems) address(name, s string) string {
-	if _, port, err := net.SplitHostPort(s); err != nil || !validPort(port) {
-		p.add(name, s, "want host:port or :port")
-	}
-	return s
-}
-
-func (p *problems) duration(name, s string, low, high time.Duration) time.Duration {
-	d, err := time.ParseDuration(s)
-	if err != nil || d < low || d > high {
-		p.add(name, s, "want a duration such as 30s, from %v to %v", low, high)
-	}
-	return d
 }
 
 // broker removes the scheme from a broker's address, and reports whether the scheme means TLS.

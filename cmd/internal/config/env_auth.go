@@ -4,11 +4,9 @@ import (
 	"crypto"
 	"errors"
 	"os"
-	"time"
 
 	"github.com/tidewire/tidewire/cmd/internal/certs"
 	"github.com/tidewire/tidewire/internal/reload"
-	"github.com/tidewire/tidewire/internal/usertext"
 	"github.com/tidewire/tidewire/wsedge/auth"
 	"github.com/tidewire/tidewire/wsedge/jwtauth"
 	"github.com/tidewire/tidewire/wsedge/webhook"
@@ -17,65 +15,63 @@ import (
 // parseAuth reads who may do what. If settings for tokens are given but tokens are off, the node
 // does not start: the person who set them believes that the topics are not open to everybody.
 func (e *env) parseAuth(c *Config, p *problems) {
-	switch e.Auth {
+	switch e.Auth.value {
 	case "jwt":
 	case "none":
-		for _, v := range []struct{ name, value string }{
-			{"TIDEWIRE_AUTH_JWT_SECRET", e.maskedSecret("TIDEWIRE_AUTH_JWT_SECRET")}, {"TIDEWIRE_AUTH_JWT_SECRET_2", e.maskedSecret("TIDEWIRE_AUTH_JWT_SECRET_2")}, {"TIDEWIRE_AUTH_JWT_KEY_FILE", e.AuthJWTKeyFile}, {"TIDEWIRE_AUTH_JWKS_URL", e.AuthJWKSURL},
-			{"TIDEWIRE_AUTH_JWT_ISSUER", e.AuthJWTIssuer}, {"TIDEWIRE_AUTH_JWT_AUDIENCE", e.AuthJWTAudience}, {"TIDEWIRE_AUTH_JWT_ALGORITHMS", e.AuthJWTAlgorithms},
-			{"TIDEWIRE_ANONYMOUS_SUB", e.AnonymousSub}, {"TIDEWIRE_ANONYMOUS_PUB", e.AnonymousPub}, {"TIDEWIRE_USER_SUB", e.UserSub}, {"TIDEWIRE_USER_PUB", e.UserPub},
-			{memberSub, e.MemberSub}, {memberPub, e.MemberPub},
+		for _, s := range []setting{
+			e.masked(e.AuthJWTSecret), e.masked(e.AuthJWTSecret2), e.AuthJWTKeyFile, e.AuthJWKSURL, e.AuthJWTIssuer, e.AuthJWTAudience, e.AuthJWTAlgorithms,
+			e.AnonymousSub, e.AnonymousPub, e.UserSub, e.UserPub, e.MemberSub, e.MemberPub,
 		} {
-			if v.value != "" {
-				p.add(v.name, v.value, "clients need no token, so everything is open to everybody: set TIDEWIRE_AUTH=jwt too, or leave this out")
+			if s.isSet() {
+				p.refuse(s, "clients need no token, so everything is open to everybody: set TIDEWIRE_AUTH=jwt too, or leave this out")
 			}
 		}
 		return
 	default:
-		p.add("TIDEWIRE_AUTH", e.Auth, "want none or jwt")
+		p.refuse(e.Auth, "want none or jwt")
 		return
 	}
 	before := len(*p)
 	cfg := &jwtauth.Config{
-		Algorithms: usertext.List(e.AuthJWTAlgorithms), Issuer: e.AuthJWTIssuer, Audience: usertext.List(e.AuthJWTAudience), Claim: e.AuthJWTClaim,
-		Leeway:      p.duration("TIDEWIRE_AUTH_JWT_LEEWAY", e.AuthJWTLeeway, 0, 10*time.Minute),
-		MaxLifetime: p.duration("TIDEWIRE_AUTH_MAX_LIFETIME", e.AuthMaxLifetime, 0, 10*365*24*time.Hour),
+		Algorithms: e.AuthJWTAlgorithms.list(), Issuer: e.AuthJWTIssuer.value, Audience: e.AuthJWTAudience.list(), Claim: e.AuthJWTClaim.value,
+		Leeway:      p.duration(e.AuthJWTLeeway),
+		MaxLifetime: p.duration(e.AuthMaxLifetime),
 		Log:         c.Log.With().Str("component", "auth").Logger(),
 	}
-	if key := e.secret("TIDEWIRE_AUTH_JWT_SECRET"); key.IsSet() {
+	if key := e.secret(e.AuthJWTSecret); key.IsSet() {
 		cfg.Secret = func() []byte { return []byte(key.Value()) }
 	}
-	if key := e.secret("TIDEWIRE_AUTH_JWT_SECRET_2"); key.IsSet() {
+	if key := e.secret(e.AuthJWTSecret2); key.IsSet() {
 		cfg.SecondSecret = func() []byte { return []byte(key.Value()) }
 		if n := len(key.Value()); n < jwtauth.MinSecret {
-			p.add("TIDEWIRE_AUTH_JWT_SECRET_2", mask, "it has %d bytes: want at least %d, as for TIDEWIRE_AUTH_JWT_SECRET", n, jwtauth.MinSecret)
+			p.add(e.AuthJWTSecret2.name, mask, "it has %d bytes: want at least %d, as for TIDEWIRE_AUTH_JWT_SECRET", n, jwtauth.MinSecret)
 		}
 	}
 	e.parseKeyFile(cfg, p)
-	if e.AuthJWKSURL != "" {
+	if e.AuthJWKSURL.isSet() {
 		var err error
-		if cfg.JWKS, err = jwtauth.CheckAddress(e.AuthJWKSURL); err != nil {
-			p.add("TIDEWIRE_AUTH_JWKS_URL", e.AuthJWKSURL, "%v", err)
+		if cfg.JWKS, err = jwtauth.CheckAddress(e.AuthJWKSURL.value); err != nil {
+			p.refuse(e.AuthJWKSURL, "%v", err)
 		}
 	}
 	cfg.Roots = c.AuthRoots
 	e.parseAnonymous(c, p)
-	cfg.UserSub = parseUserRights("TIDEWIRE_USER_SUB", e.UserSub, cfg, p)
-	cfg.UserPub = parseUserRights("TIDEWIRE_USER_PUB", e.UserPub, cfg, p)
-	cfg.Rules = auth.NewRules(parseRules(memberSub, e.MemberSub, cfg, p), parseRules(memberPub, e.MemberPub, cfg, p))
-	if len(*p) > before || cfg.Secret == nil && os.Getenv("TIDEWIRE_AUTH_JWT_SECRET"+fileSuffix) != "" {
+	cfg.UserSub = parseUserRights(e.UserSub, cfg, p)
+	cfg.UserPub = parseUserRights(e.UserPub, cfg, p)
+	cfg.Rules = auth.NewRules(parseRules(e.MemberSub, cfg, p), parseRules(e.MemberPub, cfg, p))
+	if len(*p) > before || cfg.Secret == nil && os.Getenv(e.AuthJWTSecret.name+fileSuffix) != "" {
 		return // the problems have been reported, and missing keys would only repeat them
 	}
 	for _, err := range parts(cfg.Check()) {
 		switch {
 		case errors.Is(err, jwtauth.ErrSecret):
-			p.add("TIDEWIRE_AUTH_JWT_SECRET", mask, "%v", err)
+			p.add(e.AuthJWTSecret.name, mask, "%v", err)
 		case errors.Is(err, jwtauth.ErrAlgorithm):
-			p.add("TIDEWIRE_AUTH_JWT_ALGORITHMS", e.AuthJWTAlgorithms, "%v", err)
+			p.refuse(e.AuthJWTAlgorithms, "%v", err)
 		case errors.Is(err, jwtauth.ErrNoKeys):
-			p.add("TIDEWIRE_AUTH", e.Auth, "want TIDEWIRE_AUTH_JWT_SECRET, TIDEWIRE_AUTH_JWT_KEY_FILE or TIDEWIRE_AUTH_JWKS_URL to verify tokens with")
+			p.refuse(e.Auth, "want TIDEWIRE_AUTH_JWT_SECRET, TIDEWIRE_AUTH_JWT_KEY_FILE or TIDEWIRE_AUTH_JWKS_URL to verify tokens with")
 		default:
-			p.add("TIDEWIRE_AUTH", e.Auth, "%v", err)
+			p.refuse(e.Auth, "%v", err)
 		}
 	}
 	c.Auth = cfg
@@ -83,16 +79,16 @@ func (e *env) parseAuth(c *Config, p *problems) {
 
 // parseAuthTLS reads which authorities to trust for the sources of keys and decisions.
 func (e *env) parseAuthTLS(c *Config, p *problems) {
-	if e.AuthTLSCA == "" {
+	if !e.AuthTLSCA.isSet() {
 		return
 	}
-	if e.AuthJWKSURL == "" && e.AuthWebhook == "" && e.KafkaOAuthTokenURL == "" && e.SchemaRegistry == "" {
-		p.add("TIDEWIRE_AUTH_TLS_CA", e.AuthTLSCA, "it is for TIDEWIRE_AUTH_JWKS_URL, TIDEWIRE_AUTH_WEBHOOK, TIDEWIRE_KAFKA_OAUTH_TOKEN_URL and TIDEWIRE_SCHEMA_REGISTRY: set one of them too, or leave this out")
+	if !e.AuthJWKSURL.isSet() && !e.AuthWebhook.isSet() && !e.KafkaOAuthTokenURL.isSet() && !e.SchemaRegistry.isSet() {
+		p.refuse(e.AuthTLSCA, "it is for TIDEWIRE_AUTH_JWKS_URL, TIDEWIRE_AUTH_WEBHOOK, TIDEWIRE_KAFKA_OAUTH_TOKEN_URL and TIDEWIRE_SCHEMA_REGISTRY: set one of them too, or leave this out")
 		return
 	}
-	cas, err := certs.LoadMoreCAs(e.AuthTLSCA, c.Log.With().Str("component", "auth").Logger())
+	cas, err := certs.LoadMoreCAs(e.AuthTLSCA.value, c.Log.With().Str("component", "auth").Logger())
 	if err != nil {
-		p.add("TIDEWIRE_AUTH_TLS_CA", e.AuthTLSCA, "want a file of PEM certificates: %v", err)
+		p.refuse(e.AuthTLSCA, "want a file of PEM certificates: %v", err)
 		return
 	}
 	c.AuthRoots = cas.Get
@@ -102,7 +98,7 @@ func (e *env) parseAuthTLS(c *Config, p *problems) {
 // parseKeyFile reads the public keys and follows changes of their file. Keys that would prevent a
 // start do not replace valid ones either.
 func (e *env) parseKeyFile(cfg *jwtauth.Config, p *problems) {
-	file := e.AuthJWTKeyFile
+	file := e.AuthJWTKeyFile.value
 	if file == "" {
 		return
 	}
@@ -122,53 +118,49 @@ func (e *env) parseKeyFile(cfg *jwtauth.Config, p *problems) {
 		cfg.Log.Info().Str("file", file).Int("keys", len(keys)).Msg("loaded new public keys for tokens")
 	})
 	if err != nil {
-		p.add("TIDEWIRE_AUTH_JWT_KEY_FILE", file, "want a PEM file of public keys: %v", err)
+		p.refuse(e.AuthJWTKeyFile, "want a PEM file of public keys: %v", err)
 		return
 	}
 	cfg.Keys = keys.Get
 }
 
 func (e *env) parseAnonymous(c *Config, p *problems) {
-	sub, pub := usertext.List(e.AnonymousSub), usertext.List(e.AnonymousPub)
-	for _, v := range []struct {
-		name, value string
-		sub, pub    []string
-	}{{"TIDEWIRE_ANONYMOUS_SUB", e.AnonymousSub, sub, nil}, {"TIDEWIRE_ANONYMOUS_PUB", e.AnonymousPub, nil, pub}} {
-		if _, err := auth.ParseRights(v.sub, v.pub); err != nil {
-			p.add(v.name, v.value, "want subjects and patterns such as /prices/*: %v", err)
+	for _, s := range []setting{e.AnonymousSub, e.AnonymousPub} {
+		if _, err := auth.ParseRights(s.list(), nil); err != nil {
+			p.refuse(s, "want subjects and patterns such as /prices/*: %v", err)
 		}
 	}
-	c.Anonymous, _ = auth.ParseRights(sub, pub) // the problems have been reported
+	c.Anonymous, _ = auth.ParseRights(e.AnonymousSub.list(), e.AnonymousPub.list()) // the problems have been reported
 }
 
 // parseUserRights reads permissions that every valid token gets. With them a token needs no claim
 // of ours, so a key set alone would let in the users of other apps.
-func parseUserRights(name, value string, cfg *jwtauth.Config, p *problems) []string {
-	templates := usertext.List(value)
+func parseUserRights(s setting, cfg *jwtauth.Config, p *problems) []string {
+	templates := s.list()
 	for _, text := range templates {
 		if _, err := auth.CheckTemplate(text); err != nil {
-			p.add(name, value, "want subjects and patterns such as /my-orders/${sub}/*: %q: %v", text, err)
+			p.refuse(s, "want subjects and patterns such as /my-orders/${sub}/*: %q: %v", text, err)
 			return nil
 		}
 	}
 	if missing := uncheckedClaims(cfg); missing != "" && len(templates) > 0 {
-		p.add(name, value, "tokens for other apps would get these permissions too, if the key set has their key: set %s", missing)
+		p.refuse(s, "tokens for other apps would get these permissions too, if the key set has their key: set %s", missing)
 	}
 	return templates
 }
 
 func (e *env) parseWebhook(c *Config, p *problems) {
-	timeout := p.duration("TIDEWIRE_AUTH_WEBHOOK_TIMEOUT", e.AuthWebhookTimeout, 10*time.Millisecond, 10*time.Second)
-	token := e.secret("TIDEWIRE_AUTH_WEBHOOK_TOKEN")
-	if e.AuthWebhook == "" {
+	timeout := p.duration(e.AuthWebhookTimeout)
+	token := e.secret(e.AuthWebhookToken)
+	if !e.AuthWebhook.isSet() {
 		if token.IsSet() {
-			p.add("TIDEWIRE_AUTH_WEBHOOK_TOKEN", mask, "given without TIDEWIRE_AUTH_WEBHOOK")
+			p.add(e.AuthWebhookToken.name, mask, "given without TIDEWIRE_AUTH_WEBHOOK")
 		}
 		return
 	}
-	u, err := jwtauth.CheckAddress(e.AuthWebhook)
+	u, err := jwtauth.CheckAddress(e.AuthWebhook.value)
 	if err != nil {
-		p.add("TIDEWIRE_AUTH_WEBHOOK", e.AuthWebhook, "%v", err)
+		p.refuse(e.AuthWebhook, "%v", err)
 		return
 	}
 	c.Webhook = &webhook.Config{URL: u, Timeout: timeout, Log: c.Log.With().Str("component", "auth").Logger()}
@@ -179,14 +171,6 @@ func (e *env) parseWebhook(c *Config, p *problems) {
 	if c.Auth != nil {
 		c.Auth.KeepClaims = true
 	}
-}
-
-// maskedSecret returns the mask if the secret is set, and nothing if it is not.
-func (e *env) maskedSecret(name string) string {
-	if e.secret(name).IsSet() {
-		return mask
-	}
-	return ""
 }
 
 // parts splits joined errors.

@@ -7,7 +7,6 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/tidewire/tidewire/internal/usertext"
 	"github.com/tidewire/tidewire/replication"
 	"github.com/tidewire/tidewire/replication/peertls"
 )
@@ -22,37 +21,35 @@ const (
 // parseClusterSecurity reads how the cluster port is protected.
 func (e *env) parseClusterSecurity(c *Config, p *problems) {
 	var ok bool
-	if c.ClusterInsecure, ok = onOff(e.ClusterInsecure); !ok {
-		p.add("TIDEWIRE_CLUSTER_INSECURE", e.ClusterInsecure, "want true or false")
+	if c.ClusterInsecure, ok = onOff(e.ClusterInsecure.value); !ok {
+		p.refuse(e.ClusterInsecure, "want true or false")
 	}
-	c.ClusterSecret = e.secret("TIDEWIRE_CLUSTER_SECRET")
+	c.ClusterSecret = e.secret(e.ClusterSecret)
 	var given, missing []string
-	for _, f := range [][2]string{
-		{"TIDEWIRE_CLUSTER_TLS_CA", e.ClusterTLSCA}, {"TIDEWIRE_CLUSTER_TLS_CERT", e.ClusterTLSCert}, {"TIDEWIRE_CLUSTER_TLS_KEY", e.ClusterTLSKey},
-	} {
-		if f[1] == "" {
-			missing = append(missing, f[0])
+	for _, s := range []setting{e.ClusterTLSCA, e.ClusterTLSCert, e.ClusterTLSKey} {
+		if s.isSet() {
+			given = append(given, s.name)
 		} else {
-			given = append(given, f[0])
+			missing = append(missing, s.name)
 		}
 	}
 	switch {
 	case c.ClusterSecret.IsSet() && len(given) > 0:
-		p.add("TIDEWIRE_CLUSTER_SECRET", mask, "given together with %s: want the secret or certificates, not both", given[0])
+		p.add(e.ClusterSecret.name, mask, "given together with %s: want the secret or certificates, not both", given[0])
 	case c.ClusterSecret.IsSet():
 		if err := peertls.CheckSecret(c.ClusterSecret); err != nil {
-			p.add("TIDEWIRE_CLUSTER_SECRET", mask, "%v", err)
+			p.add(e.ClusterSecret.name, mask, "%v", err)
 		}
 	case len(given) > 0 && len(missing) > 0:
 		p.add(missing[0], "", "required with %s: want TIDEWIRE_CLUSTER_TLS_CA, _TLS_CERT and _TLS_KEY", given[0])
 	case len(given) > 0:
-		c.ClusterTLS = peertls.Files{CA: e.ClusterTLSCA, Cert: e.ClusterTLSCert, Key: e.ClusterTLSKey, Names: usertext.List(e.ClusterTLSNames), Self: c.names()}
+		c.ClusterTLS = peertls.Files{CA: e.ClusterTLSCA.value, Cert: e.ClusterTLSCert.value, Key: e.ClusterTLSKey.value, Names: e.ClusterTLSNames.list(), Self: c.names()}
 		if _, err := peertls.FromFiles(c.ClusterTLS, zerolog.Nop()); err != nil {
 			*p = append(*p, fmt.Errorf("TIDEWIRE_CLUSTER_TLS_CA, _TLS_CERT, _TLS_KEY: %w", err))
 		}
 	}
-	if e.ClusterTLSNames != "" && len(given) == 0 {
-		p.add("TIDEWIRE_CLUSTER_TLS_NAMES", e.ClusterTLSNames, "it selects certificates by name: set TIDEWIRE_CLUSTER_TLS_CA, TIDEWIRE_CLUSTER_TLS_CERT and TIDEWIRE_CLUSTER_TLS_KEY too, or leave this out")
+	if e.ClusterTLSNames.isSet() && len(given) == 0 {
+		p.refuse(e.ClusterTLSNames, "it selects certificates by name: set TIDEWIRE_CLUSTER_TLS_CA, TIDEWIRE_CLUSTER_TLS_CERT and TIDEWIRE_CLUSTER_TLS_KEY too, or leave this out")
 	}
 }
 
@@ -81,17 +78,17 @@ func (c *Config) listed() []string {
 // protected or explicitly insecure.
 func (e *env) chooseClusterListen(c *Config, p *problems) {
 	// An unreadable file of a secret has been reported already.
-	open := !c.ClusterSecret.IsSet() && os.Getenv("TIDEWIRE_CLUSTER_SECRET"+fileSuffix) == "" && c.ClusterTLS.CA == "" && !c.ClusterInsecure
+	open := !c.ClusterSecret.IsSet() && os.Getenv(e.ClusterSecret.name+fileSuffix) == "" && c.ClusterTLS.CA == "" && !c.ClusterInsecure
 	switch {
-	case e.ClusterListen != "":
-		if open && !replication.OnLoopback(e.ClusterListen) {
-			p.add("TIDEWIRE_CLUSTER_LISTEN", e.ClusterListen, unprotected)
+	case e.ClusterListen.isSet():
+		if open && !replication.OnLoopback(e.ClusterListen.value) {
+			p.refuse(e.ClusterListen, unprotected)
 		}
 	case open:
 		c.ClusterListen = clusterListenSelf
 		for _, peer := range c.Peers {
 			if !replication.OnLoopback(peer.Addr) { // that peer would wait for this node for ever
-				p.add("TIDEWIRE_CLUSTER_PEERS", e.ClusterPeers, unprotected)
+				p.refuse(e.ClusterPeers, unprotected)
 				return
 			}
 		}

@@ -7,16 +7,15 @@ import (
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/internal/fields"
-	"github.com/tidewire/tidewire/internal/usertext"
 	"github.com/tidewire/tidewire/wsedge/subject"
 )
 
 // parseFields must run after the mappings were parsed. A list for a topic that is not served is an
 // error, because the topic that was meant would show everything.
 func (e *env) parseFields(c *Config, p *problems) {
-	const name = "TIDEWIRE_FIELDS"
+	name := e.Fields.name
 	c.Fields = make(map[string]*fields.List)
-	for _, item := range usertext.List(e.Fields) {
+	for _, item := range e.Fields.list() {
 		topic, names, ok := strings.Cut(item, "=")
 		topic = strings.TrimSpace(topic)
 		mapped := slices.ContainsFunc(c.Mappings, func(m *bridge.Mapping) bool { return m.Name == topic })

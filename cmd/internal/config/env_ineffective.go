@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/tidewire/tidewire/bridge"
-	"github.com/tidewire/tidewire/internal/usertext"
 	"github.com/tidewire/tidewire/wsedge"
 	"github.com/tidewire/tidewire/wsedge/subject"
 )
@@ -31,9 +30,9 @@ func (s IneffectiveSetting) String() string {
 type ineffective []IneffectiveSetting
 
 // add adds a variable if it was given. Defaults are never reported.
-func (i *ineffective) add(name, why string, args ...any) {
-	if value := os.Getenv(name); value != "" {
-		i.value(name, value, why, args...)
+func (i *ineffective) add(s setting, why string, args ...any) {
+	if value := os.Getenv(s.name); value != "" {
+		i.value(s.name, value, why, args...)
 	}
 }
 
@@ -53,26 +52,26 @@ func (e *env) findIneffective(c *Config) []IneffectiveSetting {
 	e.ineffectiveRights(c, &i)
 	e.ineffectiveLimits(c, &i)
 	if c.Compression == wsedge.CompressNone {
-		i.add("TIDEWIRE_UNCOMPRESSED_TOPICS", "TIDEWIRE_COMPRESSION=off compresses no records")
+		i.add(e.Uncompressed, "TIDEWIRE_COMPRESSION=off compresses no records")
 	}
 	if c.Edge || c.NoState {
-		i.add("TIDEWIRE_STATE_DISK_BYTES", "only voters with state keep records on disk")
+		i.add(e.StateDiskBytes, "only voters with state keep records on disk")
 	}
 	if c.Edge {
 		const voters = "the voters do this for their edges. Leave it out on an edge"
-		for _, name := range []string{"TIDEWIRE_KAFKA_GROUP_ID", "TIDEWIRE_KAFKA_START", "TIDEWIRE_CLUSTER_LISTEN", "TIDEWIRE_CLUSTER_ADVERTISE", "TIDEWIRE_CLUSTER_INSECURE"} {
-			i.add(name, voters)
+		for _, s := range []setting{e.KafkaGroupID, e.KafkaStart, e.ClusterListen, e.ClusterAdvertise, e.ClusterInsecure} {
+			i.add(s, voters)
 		}
 	}
 	if c.Registry != nil && !slices.ContainsFunc(c.Registry.URLs, isHTTPS) {
-		i.add("TIDEWIRE_SCHEMA_REGISTRY_TLS_CERT", "the registry's address is not https")
-		if e.AuthJWKSURL == "" && e.AuthWebhook == "" && e.KafkaOAuthTokenURL == "" && e.SchemaRegistryTokenURL == "" {
-			i.add("TIDEWIRE_AUTH_TLS_CA", "the registry's address is not https, and there is no other service to trust")
+		i.add(e.SchemaRegistryTLSCert, "the registry's address is not https")
+		if !e.AuthJWKSURL.isSet() && !e.AuthWebhook.isSet() && !e.KafkaOAuthTokenURL.isSet() && !e.SchemaRegistryTokenURL.isSet() {
+			i.add(e.AuthTLSCA, "the registry's address is not https, and there is no other service to trust")
 		}
 	}
-	for _, item := range usertext.List(e.KafkaBrokers) {
+	for _, item := range e.KafkaBrokers.list() {
 		if scheme, _, ok := strings.Cut(item, "://"); ok && c.Security.TLS && strings.HasSuffix(strings.ToLower(scheme), "plaintext") {
-			i.value("TIDEWIRE_KAFKA_BROKERS", item, "of %s://: connections are encrypted, as TIDEWIRE_KAFKA_TLS=on says. Use the brokers' TLS port, or set TIDEWIRE_KAFKA_TLS=off", scheme)
+			i.value(e.KafkaBrokers.name, item, "of %s://: connections are encrypted, as TIDEWIRE_KAFKA_TLS=on says. Use the brokers' TLS port, or set TIDEWIRE_KAFKA_TLS=off", scheme)
 		}
 	}
 	return i
@@ -89,21 +88,21 @@ func (e *env) ineffectiveFormats(c *Config, i *ineffective) {
 	for _, f := range c.formatEntries {
 		mapped := slices.ContainsFunc(c.Mappings, func(m *bridge.Mapping) bool { return m.Name == f.topic })
 		if !f.isPattern() && !mapped && !c.Topics.Match(f.topic, false) && !c.PublishTopics.Match(f.topic, false) {
-			i.value("TIDEWIRE_KAFKA_FORMATS", f.text, "neither TIDEWIRE_KAFKA_TOPICS nor TIDEWIRE_KAFKA_PUBLISH_TOPICS selects a topic %s. Correct the name", f.topic)
+			i.value(e.KafkaFormats.name, f.text, "neither TIDEWIRE_KAFKA_TOPICS nor TIDEWIRE_KAFKA_PUBLISH_TOPICS selects a topic %s. Correct the name", f.topic)
 		}
 	}
 }
 
 // ineffectiveState finds topics of TIDEWIRE_STATE that clients cannot read.
 func (e *env) ineffectiveState(c *Config, i *ineffective) {
-	for _, item := range usertext.List(e.State) {
+	for _, item := range e.State.list() {
 		mapped := slices.ContainsFunc(c.Mappings, func(m *bridge.Mapping) bool { return m.Name == item })
 		switch {
 		case c.NoState || strings.Contains(item, "/"): // an expression, or a part of one
 		case mapped:
-			i.value("TIDEWIRE_STATE", item, "its keys are made from records: write %s+state in TIDEWIRE_SUBJECTS", item)
+			i.value(e.State.name, item, "its keys are made from records: write %s+state in TIDEWIRE_SUBJECTS", item)
 		case !c.Topics.Match(item, false):
-			i.value("TIDEWIRE_STATE", item, "TIDEWIRE_KAFKA_TOPICS selects no topic %s. Correct one of the two", item)
+			i.value(e.State.name, item, "TIDEWIRE_KAFKA_TOPICS selects no topic %s. Correct one of the two", item)
 		}
 	}
 }
@@ -113,27 +112,28 @@ func (e *env) ineffectiveState(c *Config, i *ineffective) {
 func (e *env) ineffectiveRights(c *Config, i *ineffective) {
 	if c.Auth == nil {
 		const none = "clients need no token. Set TIDEWIRE_AUTH=jwt, or leave this out"
-		for _, name := range []string{"TIDEWIRE_AUTH_JWT_LEEWAY", "TIDEWIRE_AUTH_JWT_CLAIM", "TIDEWIRE_AUTH_MAX_LIFETIME", "TIDEWIRE_MAX_USER_CONNECTIONS"} {
-			i.add(name, none)
+		for _, s := range []setting{e.AuthJWTLeeway, e.AuthJWTClaim, e.AuthMaxLifetime, e.MaxUserConnections} {
+			i.add(s, none)
 		}
 	}
 	if c.Webhook == nil {
-		i.add("TIDEWIRE_AUTH_WEBHOOK_TIMEOUT", "there is no TIDEWIRE_AUTH_WEBHOOK")
+		i.add(e.AuthWebhookTimeout, "there is no TIDEWIRE_AUTH_WEBHOOK")
 	}
 	readable := func(topic string) bool {
 		return c.Topics.Match(topic, false) || slices.ContainsFunc(c.Mappings, func(m *bridge.Mapping) bool { return m.Name == topic })
 	}
 	writable := func(topic string) bool { return c.PublishTopics.Match(topic, false) }
 	for _, v := range []struct {
-		name, value, topics string
-		served              func(topic string) bool
+		setting
+		topics string
+		served func(topic string) bool
 	}{
-		{"TIDEWIRE_ANONYMOUS_SUB", e.AnonymousSub, "TIDEWIRE_KAFKA_TOPICS", readable},
-		{"TIDEWIRE_ANONYMOUS_PUB", e.AnonymousPub, "TIDEWIRE_KAFKA_PUBLISH_TOPICS", writable},
-		{"TIDEWIRE_USER_SUB", e.UserSub, "TIDEWIRE_KAFKA_TOPICS", readable},
-		{"TIDEWIRE_USER_PUB", e.UserPub, "TIDEWIRE_KAFKA_PUBLISH_TOPICS", writable},
+		{e.AnonymousSub, e.KafkaTopics.name, readable},
+		{e.AnonymousPub, e.KafkaPublishTopics.name, writable},
+		{e.UserSub, e.KafkaTopics.name, readable},
+		{e.UserPub, e.KafkaPublishTopics.name, writable},
 	} {
-		for _, item := range usertext.List(v.value) {
+		for _, item := range v.list() {
 			if s, err := subject.Parse(placeholders.ReplaceAllString(item, "x")); err == nil && !v.served(s.Topic) {
 				i.value(v.name, item, "%s selects no topic %s. Correct one of the two", v.topics, s.Topic)
 			}
@@ -153,19 +153,19 @@ func (e *env) ineffectiveRights(c *Config, i *ineffective) {
 func (e *env) ineffectiveLimits(c *Config, i *ineffective) {
 	l := &c.Limits
 	for _, v := range []struct {
-		name  string
+		limit setting
 		value int
 		wider string
 		most  int
 	}{
-		{"TIDEWIRE_MAX_CONNECTIONS_PER_IP", l.ConnectionsPerAddress, "TIDEWIRE_MAX_CONNECTIONS", l.Connections},
-		{"TIDEWIRE_MAX_USER_CONNECTIONS", l.UserConnections, "TIDEWIRE_MAX_CONNECTIONS", l.Connections},
-		{"TIDEWIRE_MAX_SESSION_REPLAYS", l.SessionReplays, "TIDEWIRE_MAX_REPLAYS", l.Replays},
-		{"TIDEWIRE_MAX_REPLAYS", l.Replays, "TIDEWIRE_MAX_WAITING_REPLAYS", l.WaitingReplays},
-		{"TIDEWIRE_MAX_RECORD_HEADER_BYTES", l.RecordHeaderBytes, "TIDEWIRE_MAX_FRAME_BYTES", c.MaxFrameBytes},
+		{e.MaxConnectionsPerIP, l.ConnectionsPerAddress, e.MaxConnections.name, l.Connections},
+		{e.MaxUserConnections, l.UserConnections, e.MaxConnections.name, l.Connections},
+		{e.MaxSessionReplays, l.SessionReplays, e.MaxReplays.name, l.Replays},
+		{e.MaxReplays, l.Replays, e.MaxWaitingReplays.name, l.WaitingReplays},
+		{e.MaxRecordHeaderBytes, l.RecordHeaderBytes, e.MaxFrameBytes.name, c.MaxFrameBytes},
 	} {
 		if v.value > v.most {
-			i.add(v.name, "%s=%d is reached first", v.wider, v.most)
+			i.add(v.limit, "%s=%d is reached first", v.wider, v.most)
 		}
 	}
 }

@@ -23,8 +23,8 @@ func (c *Config) SetPresence(topic string) error {
 }
 
 func (e *env) parsePresence(c *Config, p *problems) {
-	if e.Presence != "" && c.SetPresence(e.Presence) != nil {
-		p.add("TIDEWIRE_PRESENCE", e.Presence, "want the name of one topic, such as presence")
+	if e.Presence.isSet() && c.SetPresence(e.Presence.value) != nil {
+		p.refuse(e.Presence, "want the name of one topic, such as presence")
 	}
 }
 

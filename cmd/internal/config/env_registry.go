@@ -23,45 +23,43 @@ import (
 
 // parseRegistry must run after the formats and the authorities were parsed.
 func (e *env) parseRegistry(c *Config, p *problems) {
-	const name = "TIDEWIRE_SCHEMA_REGISTRY"
 	some := c.hasSchemas()
 	switch {
-	case e.SchemaUnions != "plain" && e.SchemaUnions != "named":
-		p.add("TIDEWIRE_SCHEMA_UNIONS", e.SchemaUnions, "want plain or named")
-	case e.SchemaUnions == "named" && e.SchemaRegistry == "":
-		p.add("TIDEWIRE_SCHEMA_UNIONS", e.SchemaUnions, "given without TIDEWIRE_SCHEMA_REGISTRY")
+	case e.SchemaUnions.value != "plain" && e.SchemaUnions.value != "named":
+		p.refuse(e.SchemaUnions, "want plain or named")
+	case e.SchemaUnions.value == "named" && !e.SchemaRegistry.isSet():
+		p.refuse(e.SchemaUnions, "given without TIDEWIRE_SCHEMA_REGISTRY")
 	}
-	if e.SchemaRegistry == "" {
-		for _, v := range [][2]string{
-			{"_USERNAME", e.SchemaRegistryUsername}, {"_PASSWORD", e.maskedSecret(name + "_PASSWORD")}, {"_TOKEN_URL", e.SchemaRegistryTokenURL},
-			{"_SCOPE", e.SchemaRegistryScope}, {"_TOKEN", e.maskedSecret(name + "_TOKEN")}, {"_HEADERS", e.maskedSecret(name + "_HEADERS")},
-			{"_TLS_CERT", e.SchemaRegistryTLSCert}, {"_TLS_KEY", e.SchemaRegistryTLSKey},
+	if !e.SchemaRegistry.isSet() {
+		for _, s := range []setting{
+			e.SchemaRegistryUsername, e.masked(e.SchemaRegistryPassword), e.SchemaRegistryTokenURL, e.SchemaRegistryScope,
+			e.masked(e.SchemaRegistryToken), e.masked(e.SchemaRegistryHeaders), e.SchemaRegistryTLSCert, e.SchemaRegistryTLSKey,
 		} {
-			if v[1] != "" {
-				p.add(name+v[0], v[1], "given without TIDEWIRE_SCHEMA_REGISTRY")
+			if s.isSet() {
+				p.refuse(s, "given without TIDEWIRE_SCHEMA_REGISTRY")
 			}
 		}
 		if some {
-			p.add(name, "", "the form schema in TIDEWIRE_KAFKA_FORMATS needs the registry's address, such as http://registry:8081")
+			p.add(e.SchemaRegistry.name, "", "the form schema in TIDEWIRE_KAFKA_FORMATS needs the registry's address, such as http://registry:8081")
 		}
 		return
 	}
 	log := c.Log.With().Str("component", "schemas").Logger()
-	r := schema.RegistryConfig{Pinned: c.pinned, NamedUnions: e.SchemaUnions == "named", Headers: e.registryHeaders(p), Log: log}
-	for _, address := range usertext.List(e.SchemaRegistry) {
+	r := schema.RegistryConfig{Pinned: c.pinned, NamedUnions: e.SchemaUnions.value == "named", Headers: e.registryHeaders(p), Log: log}
+	for _, address := range e.SchemaRegistry.list() {
 		u, err := url.Parse(address)
 		switch {
 		case err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "":
-			p.add(name, address, "want an address such as https://registry.example.com")
+			p.add(e.SchemaRegistry.name, address, "want an address such as https://registry.example.com")
 			continue
 		case u.User != nil:
-			p.add(name, address, "want the user in TIDEWIRE_SCHEMA_REGISTRY_USERNAME and _PASSWORD")
+			p.add(e.SchemaRegistry.name, address, "want the user in TIDEWIRE_SCHEMA_REGISTRY_USERNAME and _PASSWORD")
 			continue
 		}
 		r.URLs = append(r.URLs, strings.TrimSuffix(address, "/"))
 	}
 	if !some && !c.mayHaveSchemas() {
-		p.add(name, e.SchemaRegistry, "no topic has schemas: name those that do, as in TIDEWIRE_KAFKA_FORMATS=orders=schema")
+		p.refuse(e.SchemaRegistry, "no topic has schemas: name those that do, as in TIDEWIRE_KAFKA_FORMATS=orders=schema")
 	}
 	e.registryLogin(c, &r, p)
 	transport := &http.Transport{
@@ -70,11 +68,11 @@ func (e *env) parseRegistry(c *Config, p *problems) {
 		Proxy:       http.ProxyFromEnvironment, MaxIdleConnsPerHost: 4, IdleConnTimeout: time.Minute, TLSHandshakeTimeout: 5 * time.Second, ForceAttemptHTTP2: true,
 	}
 	before := len(*p)
-	p.pair(name+"_TLS_CERT", e.SchemaRegistryTLSCert, name+"_TLS_KEY", e.SchemaRegistryTLSKey)
-	if e.SchemaRegistryTLSCert != "" && len(*p) == before {
-		files, err := certs.Load(e.SchemaRegistryTLSCert, e.SchemaRegistryTLSKey, log)
+	p.pair(e.SchemaRegistryTLSCert, e.SchemaRegistryTLSKey)
+	if e.SchemaRegistryTLSCert.isSet() && len(*p) == before {
+		files, err := certs.Load(e.SchemaRegistryTLSCert.value, e.SchemaRegistryTLSKey.value, log)
 		if err != nil {
-			p.add(name+"_TLS_CERT", e.SchemaRegistryTLSCert, "%v", err)
+			p.refuse(e.SchemaRegistryTLSCert, "%v", err)
 			return
 		}
 		transport.TLSClientConfig = &tls.Config{MinVersion: tls.VersionTLS12, GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
@@ -88,25 +86,24 @@ func (e *env) parseRegistry(c *Config, p *problems) {
 // registryLogin reads how to authenticate to the registry: as a user, with a token, or as a client
 // of a token endpoint.
 func (e *env) registryLogin(c *Config, r *schema.RegistryConfig, p *problems) {
-	const name = "TIDEWIRE_SCHEMA_REGISTRY"
-	user, password, token := e.SchemaRegistryUsername, e.secret(name+"_PASSWORD"), e.secret(name+"_TOKEN")
+	user, password, token := e.SchemaRegistryUsername.value, e.secret(e.SchemaRegistryPassword), e.secret(e.SchemaRegistryToken)
 	switch {
-	case token.IsSet() && (user != "" || password.IsSet() || e.SchemaRegistryTokenURL != ""):
-		p.add(name+"_TOKEN", mask, "a user is given too: want one of them")
-	case (user != "") != password.IsSet() || e.SchemaRegistryTokenURL != "" && user == "":
-		p.add(name+"_USERNAME", user, "want %s_USERNAME and %[1]s_PASSWORD, or neither", name)
-	case e.SchemaRegistryScope != "" && e.SchemaRegistryTokenURL == "":
-		p.add(name+"_SCOPE", e.SchemaRegistryScope, "given without %s_TOKEN_URL", name)
+	case token.IsSet() && (user != "" || password.IsSet() || e.SchemaRegistryTokenURL.isSet()):
+		p.add(e.SchemaRegistryToken.name, mask, "a user is given too: want one of them")
+	case (user != "") != password.IsSet() || e.SchemaRegistryTokenURL.isSet() && user == "":
+		p.add(e.SchemaRegistryUsername.name, user, "want %s_USERNAME and %[1]s_PASSWORD, or neither", e.SchemaRegistry.name)
+	case e.SchemaRegistryScope.isSet() && !e.SchemaRegistryTokenURL.isSet():
+		p.refuse(e.SchemaRegistryScope, "given without %s_TOKEN_URL", e.SchemaRegistry.name)
 	case token.IsSet():
 		r.Token = func(context.Context) (string, error) { return token.Value(), nil }
-	case e.SchemaRegistryTokenURL != "":
-		if err := kafkaio.CheckTokenURL(e.SchemaRegistryTokenURL); err != nil {
-			p.add(name+"_TOKEN_URL", e.SchemaRegistryTokenURL, "%v", err)
+	case e.SchemaRegistryTokenURL.isSet():
+		if err := kafkaio.CheckTokenURL(e.SchemaRegistryTokenURL.value); err != nil {
+			p.refuse(e.SchemaRegistryTokenURL, "%v", err)
 		}
 		token, _ := kafkaio.OAuth{
 			// It works until the process ends, because an edge node that starts again keeps this
 			// configuration.
-			TokenURL: e.SchemaRegistryTokenURL, ClientID: user, ClientSecret: password, Scope: e.SchemaRegistryScope, Roots: c.AuthRoots,
+			TokenURL: e.SchemaRegistryTokenURL.value, ClientID: user, ClientSecret: password, Scope: e.SchemaRegistryScope.value, Roots: c.AuthRoots,
 		}.Tokens()
 		r.Token = func(ctx context.Context) (string, error) {
 			t, err := token(ctx)
@@ -125,8 +122,7 @@ var headerName = regexp.MustCompile(`^[A-Za-z0-9-]+$`)
 // registryHeaders returns a function that reads the headers for the registry. They may have
 // secrets, and change with their file.
 func (e *env) registryHeaders(p *problems) func() http.Header {
-	const variable = "TIDEWIRE_SCHEMA_REGISTRY_HEADERS"
-	given := e.secret(variable)
+	given := e.secret(e.SchemaRegistryHeaders)
 	read := func() (headers http.Header, ok bool) {
 		headers, ok = make(http.Header), true
 		for _, item := range usertext.List(usertext.Value(given.Value())) {
@@ -140,7 +136,7 @@ func (e *env) registryHeaders(p *problems) func() http.Header {
 		return headers, ok
 	}
 	if _, ok := read(); !ok {
-		p.add(variable, mask, "want name=value, and a comma before the next. Passwords and tokens have variables of their own")
+		p.add(e.SchemaRegistryHeaders.name, mask, "want name=value, and a comma before the next. Passwords and tokens have variables of their own")
 	}
 	return func() http.Header {
 		headers, _ := read()

@@ -6,7 +6,6 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/internal/fields"
-	"github.com/tidewire/tidewire/internal/usertext"
 	"github.com/tidewire/tidewire/wsedge/auth"
 	"github.com/tidewire/tidewire/wsedge/jwtauth"
 )
@@ -43,26 +42,26 @@ func (c *Config) eachRule(yield func(variable string, rule *auth.Rule) bool) {
 	}
 }
 
-func parseRules(variable, value string, cfg *jwtauth.Config, p *problems) (rules []*auth.Rule) {
-	texts := usertext.List(value)
+func parseRules(s setting, cfg *jwtauth.Config, p *problems) (rules []*auth.Rule) {
+	texts := s.list()
 	if len(texts) > auth.MaxRules {
-		p.add(variable, value, "want at most %d rules", auth.MaxRules)
+		p.refuse(s, "want at most %d rules", auth.MaxRules)
 		return nil
 	}
 	for _, text := range texts {
 		rule, err := auth.ParseRule(text)
 		if err != nil {
-			p.add(variable, text, "%v. A rule looks like %s", err, auth.RuleExample)
+			p.add(s.name, text, "%v. A rule looks like %s", err, auth.RuleExample)
 			continue
 		}
 		if lacksDollar(rule) {
-			p.add(variable, text, "{sub} is a name that matches any user, so the rule allows the same to everybody: write ${sub} for the user of the token. "+
+			p.add(s.name, text, "{sub} is a name that matches any user, so the rule allows the same to everybody: write ${sub} for the user of the token. "+
 				"If it is meant for everybody, choose another name")
 		}
 		rules = append(rules, rule)
 	}
 	if missing := uncheckedClaims(cfg); missing != "" && len(rules) > 0 {
-		p.add(variable, value, "tokens for other apps would get these permissions too, if the key set has their key: set %s", missing)
+		p.refuse(s, "tokens for other apps would get these permissions too, if the key set has their key: set %s", missing)
 	}
 	return rules
 }

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tidewire/tidewire/internal/usertext"
 	"github.com/tidewire/tidewire/kafkaio"
 )
 
@@ -21,13 +20,13 @@ type saslVariable struct {
 // sasl reads into s how to authenticate to Kafka.
 func (e *env) sasl(s *kafkaio.Security, p *problems) {
 	s.OAuth = kafkaio.OAuth{
-		Token: e.secret("TIDEWIRE_KAFKA_OAUTH_TOKEN"), TokenURL: e.KafkaOAuthTokenURL, ClientID: e.KafkaOAuthClientID,
-		ClientSecret: e.secret("TIDEWIRE_KAFKA_OAUTH_CLIENT_SECRET"), Scope: e.KafkaOAuthScope,
+		Token: e.secret(e.KafkaOAuthToken), TokenURL: e.KafkaOAuthTokenURL.value, ClientID: e.KafkaOAuthClientID.value,
+		ClientSecret: e.secret(e.KafkaOAuthSecret), Scope: e.KafkaOAuthScope.value,
 	}
-	for _, item := range usertext.List(e.KafkaOAuthExtra) {
+	for _, item := range e.KafkaOAuthExtra.list() {
 		name, value, ok := strings.Cut(item, "=")
 		if !ok {
-			p.add("TIDEWIRE_KAFKA_OAUTH_EXTENSIONS", item, "want name=value")
+			p.add(e.KafkaOAuthExtra.name, item, "want name=value")
 			continue
 		}
 		if s.OAuth.Extensions == nil {
@@ -36,11 +35,11 @@ func (e *env) sasl(s *kafkaio.Security, p *problems) {
 		s.OAuth.Extensions[strings.TrimSpace(name)] = strings.TrimSpace(value)
 	}
 	if s.Mechanism != "" && !slices.Contains(kafkaio.Mechanisms, s.Mechanism) {
-		p.add("TIDEWIRE_KAFKA_SASL_MECHANISM", s.Mechanism, "want %s", or(kafkaio.Mechanisms))
+		p.add(e.KafkaSASLMechanism.name, s.Mechanism, "want %s", or(kafkaio.Mechanisms))
 		return
 	}
 	if s.Mechanism == kafkaio.MechanismAWSMSKIAM {
-		s.AWSRegion = cmp.Or(e.KafkaAWSRegion, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"))
+		s.AWSRegion = cmp.Or(e.KafkaAWSRegion.value, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"))
 	}
 	for _, v := range e.saslVariables(s) {
 		belongs := slices.Contains(v.mechanisms, s.Mechanism)
@@ -61,15 +60,15 @@ func (e *env) saslVariables(s *kafkaio.Security) []saslVariable {
 	oauth := []string{kafkaio.MechanismOAuthBearer}
 	endpoint := !s.OAuth.Token.IsSet() // the token comes from an endpoint
 	return []saslVariable{
-		{"TIDEWIRE_KAFKA_SASL_USERNAME", s.Username, login, true},
-		{"TIDEWIRE_KAFKA_SASL_PASSWORD", s.Password.String(), login, true},
-		{"TIDEWIRE_KAFKA_OAUTH_TOKEN", s.OAuth.Token.String(), oauth, false},
-		{"TIDEWIRE_KAFKA_OAUTH_TOKEN_URL", s.OAuth.TokenURL, oauth, endpoint},
-		{"TIDEWIRE_KAFKA_OAUTH_CLIENT_ID", s.OAuth.ClientID, oauth, endpoint},
-		{"TIDEWIRE_KAFKA_OAUTH_CLIENT_SECRET", s.OAuth.ClientSecret.String(), oauth, endpoint},
-		{"TIDEWIRE_KAFKA_OAUTH_SCOPE", s.OAuth.Scope, oauth, false},
-		{"TIDEWIRE_KAFKA_OAUTH_EXTENSIONS", e.KafkaOAuthExtra, oauth, false},
-		{"TIDEWIRE_KAFKA_AWS_REGION", cmp.Or(e.KafkaAWSRegion, s.AWSRegion), []string{kafkaio.MechanismAWSMSKIAM}, true},
+		{e.KafkaSASLUsername.name, s.Username, login, true},
+		{e.KafkaSASLPassword.name, s.Password.String(), login, true},
+		{e.KafkaOAuthToken.name, s.OAuth.Token.String(), oauth, false},
+		{e.KafkaOAuthTokenURL.name, s.OAuth.TokenURL, oauth, endpoint},
+		{e.KafkaOAuthClientID.name, s.OAuth.ClientID, oauth, endpoint},
+		{e.KafkaOAuthSecret.name, s.OAuth.ClientSecret.String(), oauth, endpoint},
+		{e.KafkaOAuthScope.name, s.OAuth.Scope, oauth, false},
+		{e.KafkaOAuthExtra.name, e.KafkaOAuthExtra.value, oauth, false},
+		{e.KafkaAWSRegion.name, cmp.Or(e.KafkaAWSRegion.value, s.AWSRegion), []string{kafkaio.MechanismAWSMSKIAM}, true},
 	}
 }
 

@@ -7,7 +7,6 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cmd/internal/format"
-	"github.com/tidewire/tidewire/internal/usertext"
 	"github.com/tidewire/tidewire/kafkaio"
 	"github.com/tidewire/tidewire/wsedge/protocol/native"
 )
@@ -18,9 +17,9 @@ var formats = map[string]native.Format{"json": native.FormatJSON, "text": native
 // have schemas, as in orders/key=schema. The schema for publishes may be pinned by its number, as
 // in orders=schema:17. A regular expression may replace the topic, as in /^orders[.].*/=schema.
 func (e *env) parseFormats(c *Config, p *problems) {
-	const name = "TIDEWIRE_KAFKA_FORMATS"
+	name := e.KafkaFormats.name
 	c.Formats, c.SchemaKeys, c.pinned = make(map[string]native.Format), make(map[string]bool), make(map[string]uint32)
-	c.formatEntries = formatEntries(e.KafkaFormats)
+	c.formatEntries = formatEntries(e.KafkaFormats.value)
 	for i := range c.formatEntries {
 		item := &c.formatEntries[i]
 		form, number, pinned := strings.Cut(item.form, ":")
@@ -30,7 +29,7 @@ func (e *env) parseFormats(c *Config, p *problems) {
 		item.topics, wrong = kafkaio.ParseSelectors(item.topic)
 		if item.converts() {
 			f, known, pinned = native.FormatJSON, true, false
-			c.Records = &RecordFormats{entries: c.formatEntries, registry: e.SchemaRegistry != ""}
+			c.Records = &RecordFormats{entries: c.formatEntries, registry: e.SchemaRegistry.isSet()}
 		}
 		switch {
 		case item.topic == "" || !known || item.key && f != native.FormatSchema && !item.converts():
@@ -86,9 +85,9 @@ func (c *Config) SchemaTopics() map[string]bool {
 
 // parseMappings must run after the topics and their formats were parsed.
 func (e *env) parseMappings(c *Config, p *problems) {
-	const name = "TIDEWIRE_SUBJECTS"
+	name := e.Subjects.name
 	taken := make(map[string]bool)
-	for _, item := range usertext.List(e.Subjects) {
+	for _, item := range e.Subjects.list() {
 		m, err := bridge.ParseMapping(item)
 		if err != nil {
 			p.add(name, item, "%v", err)
@@ -112,17 +111,17 @@ func (e *env) parseMappings(c *Config, p *problems) {
 		}
 		for _, f := range c.formatEntries {
 			if f.topic == m.Name && f.converts() {
-				p.add("TIDEWIRE_KAFKA_FORMATS", f.text, "%s is made of the records of %s: give that topic the format", m.Name, m.Source)
+				p.add(e.KafkaFormats.name, f.text, "%s is made of the records of %s: give that topic the format", m.Name, m.Source)
 			}
 		}
 		if c.SchemaKeys[m.Name] {
-			p.add("TIDEWIRE_KAFKA_FORMATS", m.Name+"/key=schema", "%s is made of the records of %s: want %[2]s/key=schema", m.Name, m.Source)
+			p.add(e.KafkaFormats.name, m.Name+"/key=schema", "%s is made of the records of %s: want %[2]s/key=schema", m.Name, m.Source)
 		}
 		switch form := c.Format(m.Source); {
 		case form != native.FormatByContent && c.Formats[m.Name] == native.FormatByContent:
 			c.Formats[m.Name] = form
 		case c.Formats[m.Name] == native.FormatSchema && form != native.FormatSchema:
-			p.add("TIDEWIRE_KAFKA_FORMATS", m.Name+"=schema", "%s is made of the records of %s: want %[2]s=schema", m.Name, m.Source)
+			p.add(e.KafkaFormats.name, m.Name+"=schema", "%s is made of the records of %s: want %[2]s=schema", m.Name, m.Source)
 		}
 	}
 }

@@ -2,7 +2,6 @@ package config
 
 import (
 	"os"
-	"reflect"
 	"regexp"
 	"strings"
 	"sync/atomic"
@@ -52,7 +51,7 @@ func (e *env) readSecrets(p *problems) {
 		if !f.secret {
 			continue
 		}
-		value, name := reflect.ValueOf(e).Elem().Field(f.index).String(), f.Name+fileSuffix
+		value, name := e.at(f).value, f.Name+fileSuffix
 		if !f.exact {
 			value = usertext.Secret(value)
 		}
@@ -64,7 +63,7 @@ func (e *env) readSecrets(p *problems) {
 		case value != "":
 			p.add(name, path, "%s is given too: want one of them", f.Name)
 		}
-		s, err := secret.File{Path: path, Exact: f.exact, Least: minSecretBytes[f.Name], Report: e.secrets.report(name), Odd: e.secrets.reportOdd(name)}.Secret()
+		s, err := secret.File{Path: path, Exact: f.exact, Least: e.minSecretBytes(f.Name), Report: e.secrets.report(name), Odd: e.secrets.reportOdd(name)}.Secret()
 		if err != nil {
 			p.add(name, path, "want a file that holds the secret: %v", err)
 		}
@@ -72,11 +71,16 @@ func (e *env) readSecrets(p *problems) {
 	}
 }
 
-// minSecretBytes are the minimum lengths of secrets. A shorter secret prevents the start. If a file
-// is truncated while a node runs, the old value stays.
-var minSecretBytes = map[string]int{
-	"TIDEWIRE_ADMIN_TOKEN": minAdminToken, "TIDEWIRE_ADMIN_READ_TOKEN": minAdminToken,
-	"TIDEWIRE_AUTH_JWT_SECRET": jwtauth.MinSecret, "TIDEWIRE_AUTH_JWT_SECRET_2": jwtauth.MinSecret,
+// minSecretBytes returns the minimum length of a secret, or 0. A shorter secret prevents the start. If a
+// file is truncated while a node runs, the old value stays.
+func (e *env) minSecretBytes(name string) int {
+	switch name {
+	case e.AdminToken.name, e.AdminReadToken.name:
+		return minAdminToken
+	case e.AuthJWTSecret.name, e.AuthJWTSecret2.name:
+		return jwtauth.MinSecret
+	}
+	return 0
 }
 
 // keep stores a secret by the name without _FILE. from is the variable that it came from.
@@ -119,5 +123,14 @@ func (s *secrets) report(name string) func(error) {
 	}
 }
 
-// secret returns the value of a secret variable, by its name without _FILE.
-func (e *env) secret(name string) secret.Secret { return e.secrets.by[name] }
+// secret returns the value of a secret variable, which may come from its file.
+func (e *env) secret(s setting) secret.Secret { return e.secrets.by[s.name] }
+
+// masked returns a secret variable with the mask as its value if it or its file is given, and otherwise without a value.
+func (e *env) masked(s setting) setting {
+	s.value = ""
+	if e.secret(s).IsSet() {
+		s.value = mask
+	}
+	return s
+}

@@ -38,14 +38,14 @@ func TestSecretsFromFiles(t *testing.T) {
 				return e, p.err()
 			}
 			e, err := read(map[string]string{f.Name + fileSuffix: file})
-			if err != nil || e.secret(f.Name).Value() != planted {
-				t.Errorf("from the file: %q, %v", e.secret(f.Name).Value(), err)
+			if err != nil || e.secrets.by[f.Name].Value() != planted {
+				t.Errorf("from the file: %q, %v", e.secrets.by[f.Name].Value(), err)
 			}
-			if e, err = read(map[string]string{f.Name: planted}); err != nil || e.secret(f.Name).Value() != planted {
-				t.Errorf("from the environment: %q, %v", e.secret(f.Name).Value(), err)
+			if e, err = read(map[string]string{f.Name: planted}); err != nil || e.secrets.by[f.Name].Value() != planted {
+				t.Errorf("from the environment: %q, %v", e.secrets.by[f.Name].Value(), err)
 			}
-			if e, err = read(nil); err != nil || e.secret(f.Name).IsSet() {
-				t.Errorf("from nowhere: %q, %v", e.secret(f.Name).Value(), err)
+			if e, err = read(nil); err != nil || e.secrets.by[f.Name].IsSet() {
+				t.Errorf("from nowhere: %q, %v", e.secrets.by[f.Name].Value(), err)
 			}
 			for want, set := range map[string]map[string]string{
 				"want one of them": {f.Name: planted, f.Name + fileSuffix: file},

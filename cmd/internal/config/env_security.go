@@ -10,23 +10,21 @@ import (
 // the start, with the variable's name in the error. Problems never contain secrets.
 func (e *env) security(p *problems) kafkaio.Security {
 	before := len(*p)
-	on, ok := onOff(e.KafkaTLS)
+	on, ok := onOff(e.KafkaTLS.value)
 	if !ok {
-		p.add("TIDEWIRE_KAFKA_TLS", e.KafkaTLS, "want on or off")
+		p.refuse(e.KafkaTLS, "want on or off")
 	}
 	s := kafkaio.Security{
-		TLS: on, CA: e.KafkaTLSCA, Cert: e.KafkaTLSCert, Key: e.KafkaTLSKey,
-		Mechanism: mechanism(e.KafkaSASLMechanism), Username: e.KafkaSASLUsername, Password: e.secret("TIDEWIRE_KAFKA_SASL_PASSWORD"),
+		TLS: on, CA: e.KafkaTLSCA.value, Cert: e.KafkaTLSCert.value, Key: e.KafkaTLSKey.value,
+		Mechanism: mechanism(e.KafkaSASLMechanism.value), Username: e.KafkaSASLUsername.value, Password: e.secret(e.KafkaSASLPassword),
 	}
 	if on {
-		p.caFile("TIDEWIRE_KAFKA_TLS_CA", e.KafkaTLSCA)
-		p.pair("TIDEWIRE_KAFKA_TLS_CERT", e.KafkaTLSCert, "TIDEWIRE_KAFKA_TLS_KEY", e.KafkaTLSKey)
+		p.caFile(e.KafkaTLSCA)
+		p.pair(e.KafkaTLSCert, e.KafkaTLSKey)
 	} else if ok {
-		for _, f := range [][2]string{
-			{"TIDEWIRE_KAFKA_TLS_CA", e.KafkaTLSCA}, {"TIDEWIRE_KAFKA_TLS_CERT", e.KafkaTLSCert}, {"TIDEWIRE_KAFKA_TLS_KEY", e.KafkaTLSKey},
-		} {
-			if f[1] != "" {
-				p.add(f[0], f[1], "TLS is off: set TIDEWIRE_KAFKA_TLS=on too, or leave this out")
+		for _, file := range []setting{e.KafkaTLSCA, e.KafkaTLSCert, e.KafkaTLSKey} {
+			if file.isSet() {
+				p.refuse(file, "TLS is off: set TIDEWIRE_KAFKA_TLS=on too, or leave this out")
 			}
 		}
 	}

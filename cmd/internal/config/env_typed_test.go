@@ -110,7 +110,7 @@ func TestSecretsAsTheyAreSaved(t *testing.T) {
 	for name, want := range map[string]string{
 		"TIDEWIRE_CLUSTER_SECRET": "\ufeff" + clusterSecret, "TIDEWIRE_ADMIN_TOKEN": clusterSecret, "TIDEWIRE_AUTH_WEBHOOK_TOKEN": `"s3cret"`,
 	} {
-		if got := e.secret(name).Value(); got != want {
+		if got := e.secrets.by[name].Value(); got != want {
 			t.Errorf("%s: %q, want %q", name, got, want)
 		}
 	}

@@ -4,8 +4,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-
-	"github.com/tidewire/tidewire/internal/usertext"
 )
 
 // A permission is a subject or pattern of the settings, split for the checks that compare it with
@@ -42,12 +40,9 @@ func splitPermission(variable, text string) permission {
 // permissions returns what the settings allow: to every user, to anonymous clients, and by rules. The
 // permissions in tokens are not known before a client connects.
 func (e *env) permissions(c *Config) (all []permission) {
-	for _, v := range [][2]string{
-		{"TIDEWIRE_USER_SUB", e.UserSub}, {"TIDEWIRE_USER_PUB", e.UserPub},
-		{"TIDEWIRE_ANONYMOUS_SUB", e.AnonymousSub}, {"TIDEWIRE_ANONYMOUS_PUB", e.AnonymousPub},
-	} {
-		for _, text := range usertext.List(v[1]) {
-			all = append(all, splitPermission(v[0], text))
+	for _, s := range []setting{e.UserSub, e.UserPub, e.AnonymousSub, e.AnonymousPub} {
+		for _, text := range s.list() {
+			all = append(all, splitPermission(s.name, text))
 		}
 	}
 	for variable, rule := range c.eachRule {

@@ -1,6 +1,8 @@
 package config
 
 import (
+	"crypto/sha256"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -25,8 +27,11 @@ func TestSharedSettings(t *testing.T) {
 		return c.Shared
 	}
 	usual := digests(nil)
-	if len(usual) != len(sharedVariables) {
-		t.Errorf("%d of %d variables exist", len(usual), len(sharedVariables))
+	// Nodes of different releases compare the digests, so those of release 0.5.0 must stay as they are. A
+	// variable that is shared since then must be left out of this hash.
+	const released = "e6ccca14541d9472c9561ace8509cd39479ea7c8770863a57e2608f92f4b33d5"
+	if got := fmt.Sprintf("%x", sha256.Sum256(fmt.Append(nil, usual))); len(usual) != 30 || got != released {
+		t.Errorf("the digests of %d variables have the hash %s, want 30 and %s: %v", len(usual), got, released, usual)
 	}
 	for _, tc := range []struct {
 		name, value string

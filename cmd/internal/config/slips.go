@@ -35,8 +35,8 @@ func (e *env) findSlips(c *Config) []Slip {
 	for _, p := range permissions {
 		s.inPermission(c, p)
 	}
-	s.inRules(c, slices.Concat(usertext.List(e.UserSub), usertext.List(e.AnonymousSub)))
-	s.bypassed(c, usertext.List(e.UserSub), usertext.List(e.AnonymousSub))
+	s.inRules(c, slices.Concat(e.UserSub.list(), e.AnonymousSub.list()))
+	s.bypassed(c, e.UserSub.list(), e.AnonymousSub.list())
 	s.cutAndWritten(c)
 	s.chosenByPublishers(c, permissions)
 	s.inConditionOperands(c)

@@ -128,6 +128,7 @@ func TestWarnsOfSpacesInAReplacedSecret(t *testing.T) {
 		}
 		write(key + "\n")
 		var e env
+		e.complete()
 		e.readSecrets(new(problems))
 		var told strings.Builder
 		log := zerolog.New(&told)
@@ -135,7 +136,7 @@ func TestWarnsOfSpacesInAReplacedSecret(t *testing.T) {
 		write(key + " \n")
 		for range 3 {
 			time.Sleep(time.Minute)
-			if e.secret("TIDEWIRE_AUTH_JWT_SECRET").Value() != key+" " || strings.Count(told.String(), "white space") != 1 {
+			if e.secrets.by["TIDEWIRE_AUTH_JWT_SECRET"].Value() != key+" " || strings.Count(told.String(), "white space") != 1 {
 				t.Fatalf("want the new secret as it is, and one warning: %s", &told)
 			}
 		}

@@ -73,19 +73,52 @@ func TestComposeTakesTheExampleEnv(t *testing.T) {
 	}
 }
 
-// Every setting in .env reaches the nodes and their check, except those that make the nodes a cluster.
-func TestComposePassesEverySetting(t *testing.T) {
-	own := []string{
+// isSetByCompose reports whether a variable makes the nodes a cluster, so that .env must not change it.
+func isSetByCompose(name string) bool {
+	return slices.Contains([]string{
 		"NODE_ID", "ROLE", "DATA_DIR", "LISTEN", "ADMIN_LISTEN", "CLUSTER_LISTEN", "CLUSTER_ADVERTISE", "CLUSTER_PEERS",
 		"ADMIN_TOKEN", "ADMIN_TOKEN_FILE", "CLUSTER_SECRET", "CLUSTER_SECRET_FILE", // these go through the service secrets
+	}, strings.TrimPrefix(name, "TIDEWIRE_"))
+}
+
+// The nodes' environment in docker-compose.yml ends with all variables that the file gives no value of its own.
+// With -update this test writes that list.
+func TestComposeList(t *testing.T) {
+	const file, marker = root + "docker-compose.yml", "-run TestComposeList -update\n"
+	text := exactText(t, file)
+	before, rest, hasMarker := strings.Cut(text, marker)
+	_, after, hasEnd := strings.Cut(rest, "\n\n")
+	if !hasMarker || !hasEnd {
+		t.Fatalf("the file lacks a comment that ends with %q, or an empty line after the list", marker)
 	}
+	_, written, _ := strings.Cut(before, "\nx-node-environment:")
+	var list strings.Builder
+	for _, v := range config.Variables() {
+		if line := "  " + v.Name + ":"; !isSetByCompose(v.Name) && !strings.Contains(written, "\n"+line) {
+			list.WriteString(line + "\n")
+		}
+	}
+	want := before + marker + list.String() + "\n" + after
+	if want == text {
+		return
+	}
+	if !*update {
+		t.Fatal("the file's variables are not those of tidewire -h: run go test ./cmd/internal/e2e/deploytest -run TestComposeList -update")
+	}
+	if err := os.WriteFile(file, []byte(want), 0o644); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// Every setting in .env reaches the nodes and their check, except those that make the nodes a cluster.
+func TestComposePassesEverySetting(t *testing.T) {
 	var variables []string
 	for _, v := range config.Variables() {
 		variables = append(variables, v.Name+"=from .env")
 	}
 	project := load(t, variables...)
 	for _, v := range config.Variables() {
-		want := !slices.Contains(own, strings.TrimPrefix(v.Name, "TIDEWIRE_"))
+		want := !isSetByCompose(v.Name)
 		for _, service := range []string{"check", "n1", "n2", "n3"} {
 			got := project.Services[service].Environment[v.Name]
 			if arrives := got != nil && *got == "from .env"; arrives != want {

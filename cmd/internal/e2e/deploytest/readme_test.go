@@ -11,7 +11,7 @@ import (
 	"github.com/tidewire/tidewire/cmd/internal/config"
 )
 
-var update = flag.Bool("update", false, "write the tables of docs/configuration.md")
+var update = flag.Bool("update", false, "write the tables of docs/configuration.md, and the list of variables in docker-compose.yml")
 
 // The tables of docs/configuration.md list the variables of `tidewire -h`. After you change a
 // variable, run:
