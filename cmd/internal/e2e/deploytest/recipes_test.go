@@ -60,10 +60,12 @@ func TestRecipeForEndDates(t *testing.T) {
 		n.write("members", user+"/billing", fmt.Sprintf(`{"user":%q,"team":"billing",%s}`, user, dates))
 	}
 	n.write("tickets", "7", `{"team":"billing","title":"Charged twice"}`)
+	seat("cleo", `"ends_at":null`)
 	seat("anna", `"ends_at":"2099-01-31T00:00:00Z","ended_at":null`)
 	seat("ben", `"ends_at":null,"ended_at":null`)
 	n.waitList("anna", queue, "Charged twice")
 	n.waitList("ben", queue, "Charged twice")
+	n.waitRefused("cleo", queue) // her row lacks ended_at
 
 	seat("anna", `"ends_at":"2099-01-31T00:00:00Z","ended_at":"2099-01-31T00:00:00Z"`) // as the job writes it
 	n.waitRefused("anna", queue)
