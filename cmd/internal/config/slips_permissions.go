@@ -95,10 +95,10 @@ func (s *slips) againstMapping(c *Config, p permission) {
 		}
 		isSorted := refs[0].Direction != ""
 		switch {
-		case isSorted && segment != fields.Last && plainValue.MatchString(segment):
+		case isSorted && segment != fields.NullSegment && plainValue.MatchString(segment):
 			s.add(p.variable, "Only null, in lower case, matches there. For another value, give the field no direction in the mapping",
 				"%s has the segment %s, but %s encodes the values of %s to sort them", p.text, segment, m.Name, refs[0].Text)
-		case !isSorted && segment == fields.Last && refs[0].In == fields.Value:
+		case !isSorted && segment == fields.NullSegment && refs[0].In == fields.Value:
 			s.add(p.variable, "Write ${"+refs[0].Text+"[asc]} in the mapping",
 				"%s has the segment null, but a row whose %s is null has no subject in %s", p.text, refs[0].Text, m.Name)
 		}
