@@ -21,7 +21,7 @@ func TestConditionThatNoRowCanMatchIsASlip(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if !strings.Contains(fmt.Sprint(cfg.Slips), remedy) || (len(cfg.Slips) == 0) != (remedy == "") {
+		if !strings.Contains(fmt.Sprint(cfg.Slips), remedy) || len(cfg.Slips) != min(len(remedy), 1) {
 			t.Errorf("%s: %v", template, cfg.Slips)
 		}
 	}

@@ -133,7 +133,12 @@ func (s *slips) inConditionOperands(c *Config) {
 	for _, m := range c.Mappings {
 		for _, warning := range m.SortWarnings() {
 			what, remedy, _ := strings.Cut(warning, ". ")
-			s.add("TIDEWIRE_SUBJECTS", remedy, "%s", what)
+			// againstMapping has already reported a value's field that lacks its direction.
+			advice, _, _ := strings.Cut(remedy, " in ")
+			isReported := func(slip Slip) bool { return strings.HasPrefix(slip.Remedy, advice) }
+			if !slices.ContainsFunc(*s, isReported) {
+				s.add("TIDEWIRE_SUBJECTS", remedy, "%s", what)
+			}
 		}
 	}
 }
