@@ -46,7 +46,7 @@ type generation struct {
 	// a permission table.
 	freshness atomic.Int32
 	// lacksPartition means that the topic has a partition that this generation does not index. Written in
-	// onPartitionAdded.
+	// onRecordsOutsideGeneration.
 	lacksPartition atomic.Bool
 
 	progressLogs limiter.LogThrottle // progressLogs throttles the log lines about the build's progress.

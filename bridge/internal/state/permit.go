@@ -26,18 +26,17 @@ func (t *table) narrowed() {
 	}
 }
 
-// onPartitionAdded stops the permissions that depend on a topic that has grown, before the new partition gets
-// its first record. That record may remove a key, and only the next generation indexes it.
-func (s *Service) onPartitionAdded(tp port.TopicPartition) {
-	s.mu.Lock()
-	t := s.tables[tp.Topic]
-	s.mu.Unlock()
-	if t == nil {
+// onRecordsOutsideGeneration stops the permissions that depend on a topic that has grown, before readers see the
+// records of its new partition. These may remove keys, and only the next generation indexes them. The caller holds
+// the partition's lock.
+func (s *Service) onRecordsOutsideGeneration(tp port.TopicPartition) {
+	t, ok := s.permissionTables.Load(tp.Topic)
+	if !ok {
 		return
 	}
-	if g := t.current.Load(); g != nil && int(tp.Partition) >= len(g.partitions) {
-		g.lacksPartition.Store(true)
-		t.narrowed()
+	g := t.(*table).current.Load()
+	if g != nil && int(tp.Partition) >= len(g.partitions) && !g.lacksPartition.Swap(true) {
+		g.narrowed()
 	}
 }
 

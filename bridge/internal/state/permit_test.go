@@ -416,9 +416,11 @@ func TestUnindexedRecordEndsPermissionsBeforeItIsCached(t *testing.T) {
 			s.leader.TopicsChanged(TopicMap("orders", 3, 1))
 		},
 		"lost records": func(s *shop) {
-			s.k.Truncate(Orders0, 0)
+			s.hold(0, true)
 			s.order(0, "a", "ben")
-			s.order(0, "a", "ben")
+			s.order(0, "b", "ben")
+			s.k.Evict(Orders0, 2) // Retention deletes the first of them before any node has read it.
+			s.hold(0, false)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -16,6 +16,7 @@ import (
 type partition struct {
 	// These fields are set before other goroutines can find the partition.
 	*replica.Partition
+	svc    *Service
 	source *partition   // source is the Kafka partition behind this one. It is the partition itself unless this one is mapped.
 	mapped []*partition // mapped has the partitions that mappings derive from this one.
 
@@ -32,11 +33,10 @@ var _ replica.Tap = (*partition)(nil)
 
 // Added implements replica.Observer.
 func (s *Service) Added(of *replica.Partition) replica.Tap {
-	p := &partition{Partition: of}
+	p := &partition{Partition: of, svc: s}
 	if of.Source() == of {
 		p.source = p
 		p.recent = newRecentBatches(&s.recentBytes, s.cfg.Cache.Stats().Budget)
-		s.onPartitionAdded(of.TP)
 	} else {
 		p.source = tapOf(of.Source())
 		p.source.mapped = append(p.source.mapped, p)
@@ -60,6 +60,9 @@ func (s *Service) startedPartition(tp port.TopicPartition) *partition {
 // Begin implements replica.Tap. It buffers the records for the builder and the writer, and adds them to the topic's own
 // index. A mapping's index gets them through Move and Dropped instead.
 func (p *partition) Begin(l *ledger.Ledger, from port.Offset, raw, converted []port.Record) (indexing bool) {
+	if p.generation == nil && p.source == p {
+		p.svc.onRecordsOutsideGeneration(p.TP)
+	}
 	x := p.index
 	batch := rowfile.Batch{Partition: p.TP.Partition, From: from, Records: raw}
 	if next := l.Next(); next > from && (x != nil || p.recent.needed) {
