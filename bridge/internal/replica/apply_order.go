@@ -13,8 +13,8 @@ import (
 // is made from it has the batch in its index (guarantee I8).
 //
 // A partition updates its own index before its cache, which is enough for a table that is a topic. For a table
-// that is a mapping, the source and these mappings apply the batch with all their locks held, and write to the
-// cache only at the end. Queries of the state and replays take one of these locks, so they wait too.
+// that is a mapping, the source and these mappings keep their locks until all have applied the batch, and write
+// to the cache only then. Queries of the state and replays take one of these locks, so they wait too.
 
 // applyWithMappings applies a committed operation to a source partition and to all that are mapped from it.
 func (p *Partition) applyWithMappings(term port.Term, o ledger.Op) OpResult {
@@ -38,11 +38,14 @@ func (p *Partition) applyWithPermissionTables(term port.Term, o ledger.Op) OpRes
 	p.deferCacheWrites()
 	defer p.flushCacheWrites()
 	res := p.applyLocked(term, o)
-	for _, table := range p.permissionTables {
+	last := len(p.permissionTables) - 1
+	for _, table := range p.permissionTables[:last] {
 		table.deferCacheWrites()
 		defer table.flushCacheWrites()
 		table.applyLocked(term, o)
 	}
+	// All other indexes have the batch now. So the last table need not keep its decoded values in memory.
+	p.permissionTables[last].apply(term, o)
 	return res
 }
 
