@@ -138,17 +138,20 @@ func (e *evaluation) choose(remaining conditionSet) int {
 	}
 	// The parser ensures that the first remaining condition is among them. They are counted up to a limit that
 	// grows, so that the work is proportional to the smallest number of keys.
+	chosen := open[0]
 	for limit := 4; len(open) > 1 && limit <= MaxVisits; limit *= 4 {
 		for _, i := range open {
 			c := &e.rule.conditions[i]
 			prefix := e.keyOf(c.segments[:len(c.segments)-1], true)
 			seen, err := e.tables.Keys(c.topic, prefix, true, limit, func([]byte, bool) bool { return true })
-			if err == nil && seen <= limit {
+			if err != nil {
+				chosen = i // The stale table may be the one with few keys, so the rule must not count as over its limit.
+			} else if seen <= limit {
 				return i
 			}
 		}
 	}
-	return open[0]
+	return chosen
 }
 
 // lookUp reads the candidates for a condition from its table. fallback is the verdict if none of them satisfies

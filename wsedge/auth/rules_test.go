@@ -211,6 +211,10 @@ func TestRuleHasAKeyLimit(t *testing.T) {
 	if got, _ := memberOf(t, anna, wide).Evaluate(ts, auth.ActionSub, subjectOf(t, "/doc/b")); got != auth.OverLimit {
 		t.Errorf("verdict %d", got)
 	}
+	const stale = "/doc/{d} if /members/${sub}/{team} /down/{d}/{team}"
+	if got, _ := memberOf(t, anna, stale).Evaluate(ts, auth.ActionSub, subjectOf(t, "/doc/b")); got != auth.Indeterminate {
+		t.Errorf("while the other table is stale: verdict %d", got)
+	}
 	if got, _ := memberOf(t, anna, wide, narrow).Evaluate(ts, auth.ActionSub, subjectOf(t, "/doc/b")); got != auth.Allowed {
 		t.Errorf("one rule has used up the budget of the next: verdict %d", got)
 	}
