@@ -85,10 +85,10 @@ func (p *templatePart) isHiddenFromRules(key []byte, kinds Kinds) bool {
 	}
 	kind := kinds.at(p.sortIndex)
 	switch {
-	case p.isComparedOnlyWithClaims(): // A user who is called "b" would match every row that has true.
+	case p.isComparedWith(operandClaim): // A user who is called "b" would match every row that has true.
 		return true
 	case kind == fields.KindNull: // As in SQL, a null does not equal the value of a name.
-		return p.comparedWith&operandName != 0 && p.comparedWith&operandNull == 0
+		return p.isComparedWith(operandName)
 	}
 	return !kind.IsExact()
 }
@@ -97,10 +97,12 @@ func (p *templatePart) isHiddenFromRules(key []byte, kinds Kinds) bool {
 // A null gives such a part no key, so only the text "null" could match.
 func (p *templatePart) expectsNullWithoutDirection() bool {
 	isKeyText := p.from == fromKey && p.path == nil
-	return p.comparedWith&operandNull != 0 && !p.isSorted() && !isKeyText
+	return p.isComparedWith(operandNull) && !p.isSorted() && !isKeyText
 }
 
-func (p *templatePart) isComparedOnlyWithClaims() bool { return p.comparedWith == operandClaim }
+// isComparedWith reports whether any condition compares the part's segment with an operand. All conditions see the
+// same key, so a segment that must be hidden from one is hidden from all.
+func (p *templatePart) isComparedWith(o operands) bool { return p.comparedWith&o != 0 }
 
 // RulesNeedKinds reports whether rules on the mapping may compare a segment with a direction. If so, they cannot use an
 // index that was saved without kinds.
@@ -121,8 +123,11 @@ func (m *Mapping) conditionWarning(p *templatePart, counts kindCounts) string {
 			"Write ${%[1]s[asc]} in TIDEWIRE_SUBJECTS", p.name, m.Name)
 	case !p.isSorted() || p.comparedWith == 0:
 		return ""
-	case p.isComparedOnlyWithClaims():
-		return fmt.Sprintf("a rule compares a claim with %s in %s and allows nobody, because a direction encodes the value. "+
+	case p.isComparedWith(operandNull) && p.isComparedWith(operandName):
+		return fmt.Sprintf("a rule wants null for %s in %s and allows nobody, because another condition compares that segment with a name, "+
+			"which no null may match. Give one of the two conditions a mapping of its own", p.name, m.Name)
+	case p.isComparedWith(operandClaim):
+		return fmt.Sprintf("a rule compares a claim with %s in %s, so no condition matches that segment: a direction encodes the value. "+
 			"Write ${%[1]s} in TIDEWIRE_SUBJECTS", p.name, m.Name)
 	}
 	found := counts.only(func(k fields.Kind) bool {

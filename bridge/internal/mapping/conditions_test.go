@@ -56,6 +56,22 @@ func TestRulesSeeOnlySegmentsThatIdentifyTheirValue(t *testing.T) {
 	}
 }
 
+// A second rule that wanted null made a claim or a name with the value "null" match every row that has a null.
+func TestSecondConditionUncoversNoSegment(t *testing.T) {
+	for operand, warning := range map[string]string{"${sub}": "compares a claim", "{x}": "a mapping of its own"} {
+		m := mustParse(t, "q+state=t:${f[asc]}/${key}")
+		m.AddCondition("/q/null/*")
+		m.AddCondition("/q/" + operand + "/*")
+		keys, kinds, _ := KeysOf(m, nil, port.Record{Key: []byte("0"), Value: []byte(`{"f":null}`)})
+		if got := KeyForRules(m, keys[0], kinds); string(got) != "/0" {
+			t.Errorf("%s: rules see %s", operand, got)
+		}
+		if got := strings.Join(m.SortWarnings(), "\n"); !strings.Contains(got, warning) {
+			t.Errorf("%s: the warnings are %q", operand, got)
+		}
+	}
+}
+
 func TestKeyWithoutKindsMatchesNoSortSegment(t *testing.T) {
 	m := mustParse(t, "q+state=t:${user}/${gone[asc]}/${key}")
 	if got := KeyForRules(m, []byte("anna/null/a/b"), 0); string(got) != "anna//a/b" {
