@@ -14,9 +14,10 @@ type permission struct {
 	topic    string
 	// segments are those of the key, without the * of a pattern. Each claim, and in a rule each name, is
 	// replaced by hole.
-	segments  []string
-	isPattern bool
-	publishes bool // false if it allows reading
+	segments    []string
+	isPattern   bool
+	publishes   bool // false if it allows reading
+	isCondition bool // It is a condition of a rule, and so allows nothing by itself.
 }
 
 // ruleSlots matches the claims and names of a rule.

@@ -95,6 +95,10 @@ func (s *slips) againstMapping(c *Config, p permission) {
 		}
 		isSorted := refs[0].Direction != ""
 		switch {
+		case !p.isCondition && refs[0].In == fields.Value && (segment == fields.NullSegment || isSorted && plainValue.MatchString(segment)):
+			s.add(p.variable, "Give every row a field that says who may see it, such as a boolean, and map that field without a direction",
+				"%s cannot select rows by %s: a direction encodes values, and gives arrays, objects and missing fields the segment null too. "+
+					"Without a direction, a null gives no subject", p.text, refs[0].Text)
 		case isSorted && segment != fields.NullSegment && plainValue.MatchString(segment):
 			s.add(p.variable, "Only null, in lower case, matches there. For another value, give the field no direction in the mapping",
 				"%s has the segment %s, but %s encodes the values of %s to sort them", p.text, segment, m.Name, refs[0].Text)
@@ -109,7 +113,9 @@ func (s *slips) againstMapping(c *Config, p permission) {
 func (s *slips) inRules(c *Config, forAll []string) {
 	for variable, rule := range c.eachRule {
 		for _, condition := range rule.Conditions() {
-			s.inPermission(c, splitPermission(variable, condition))
+			p := splitPermission(variable, condition)
+			p.isCondition = true
+			s.inPermission(c, p)
 		}
 		if name := claimAsName(rule.String()); name != "" {
 			s.add(variable, "Write ${"+name+"} for the claim of the token. If any user is meant, choose another name",

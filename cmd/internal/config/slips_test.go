@@ -92,6 +92,8 @@ func TestCheckNoticesSlips(t *testing.T) {
 		{set{"MEMBER_SUB": "/mine/{email}/* if /orders/${org}/{email}"}, ""},
 		{set{"MEMBER_SUB": "/mine/{c}/* if /orders/public/{c}"}, ""},
 		{set{"SUBJECTS": "mine+state=orders:${c}/${gone[asc]}/${key}", "MEMBER_SUB": "/orders/1 if /mine/${sub}/null/*"}, ""},
+		{set{"SUBJECTS": "mine+state=orders:${c}/${gone[asc]}/${key}", "USER_SUB": "/mine/${sub}/null/*"}, "cannot select rows by gone"},
+		{set{"SUBJECTS": "mine+state=orders:${c}/${gone[asc]}/${key}", "MEMBER_SUB": "/mine/{c}/null/* if /orders/${sub}/{c}"}, "cannot select rows by gone"},
 		{set{"SUBJECTS": "mine+state=orders:${c}/${gone[asc]}/${key}", "MEMBER_SUB": "/orders/1 if /mine/${sub}/NULL/*"}, "encodes the values of gone"},
 		{set{"SUBJECTS": "mine+state=orders:${c}/${gone[asc]}/${key}", "MEMBER_SUB": "/orders/1 if /mine/${sub}/false/*"}, "encodes the values of gone"},
 		{set{"SUBJECTS": "mine+state=orders:${c}/${gone}/${key}", "MEMBER_SUB": "/orders/1 if /mine/${sub}/null/*"}, "Write ${gone[asc]}"},
