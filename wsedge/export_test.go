@@ -98,3 +98,10 @@ func (s *session) Unsent() delivery.Kept {
 
 // KeyLostWithoutPass is KeyLost at a time when the goroutine that goes through all sessions does not get to run.
 func (srv *Server) KeyLostWithoutPass(topic string, key []byte) { srv.removals.Add(topic, key) }
+
+// WithoutFlushes calls f while no session is flushed, so that one flush finds all that f has appended.
+func (srv *Server) WithoutFlushes(f func()) {
+	_ = srv.eachSession(context.Background(), func(s *session) { s.Hold() })
+	f()
+	_ = srv.eachSession(context.Background(), func(s *session) { s.Release() })
+}

@@ -74,6 +74,13 @@ func (e *teamEdge) remove() {
 	e.Server.KeyLost("members", []byte("anna/1"))
 }
 
+func (e *teamEdge) removeWithoutPass() {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	delete(e.members, "anna/1")
+	e.Server.KeyLostWithoutPass("members", []byte("anna/1"))
+}
+
 func (e *teamEdge) setDown(down bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -187,10 +194,7 @@ func TestNoRecordOvertakesARemoval(t *testing.T) {
 		sdk.Subscribe("/orders/1/secret", nil)
 		time.Sleep(time.Second)
 
-		e.mu.Lock()
-		delete(e.members, "anna/1")
-		e.mu.Unlock()
-		e.Server.KeyLostWithoutPass("members", []byte("anna/1"))
+		e.removeWithoutPass()
 		e.Node.Put("orders", 0, []byte("1/secret"), edgetest.Value(2))
 		e.Node.Put("orders", 0, []byte("2/first"), edgetest.Value(3))
 		time.Sleep(time.Second)
@@ -214,6 +218,56 @@ func TestNoRecordOvertakesARemoval(t *testing.T) {
 		}
 		if r := sdk.Next(); r.GetPush().GetUnsubscribe() == nil {
 			t.Errorf("the SDK gets %v", r)
+		}
+	})
+}
+
+// The same holds for every kind of subscription, each of which reads records in another way.
+func TestNoKindOfSubscriptionOvertakesARemoval(t *testing.T) {
+	for _, options := range []string{
+		`"history":1`, `"conflate_ms":100`, `"state":true,"limit":5`, `"state":true,"limit":5,"within":true`, `"filter":"n=2"`,
+	} {
+		simnet.Bubble(t, func(t *testing.T) {
+			e := newTeamEdge(t, nil)
+			c := e.DialAs("anna")
+			c.Send(`{"op":"sub","subject":"/orders/1/*",%s}`, options)
+			for m := c.Next(); m.Op != "live"; m = c.Next() {
+				if m.Op == "error" {
+					t.Fatal(m.Raw)
+				}
+			}
+			e.removeWithoutPass()
+			e.Node.Put("orders", 0, []byte("1/secret"), []byte(`{"n":2}`))
+			if m := c.Next(); m.Op != "unsubbed" || m.Reason != "forbidden" {
+				t.Errorf("%s: %s", options, m.Raw)
+			}
+		})
+	}
+}
+
+// A subscription resumes at a position that this node has not reached yet. The flush that finds its place is
+// dropped for another subscription's sake. The next one began before that place, and sent records again.
+func TestDroppedFlushRepeatsNoRecord(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		e := newTeamEdge(t, nil)
+		at := e.Node.Put("orders", 0, []byte("2/first"), edgetest.Value(0))
+		c := e.DialAs("anna")
+		e.follow(c, "/orders/1/*")
+		c.Send(`{"op":"sub","subject":"/orders/2/*","resume":[[0,%d,%d]]}`, at.Epoch, at.Seqno+2)
+		time.Sleep(time.Second)
+		e.removeWithoutPass()
+		e.Server.WithoutFlushes(func() {
+			for _, key := range []string{"2/seen", "2/seen", "2/new", "1/secret"} {
+				e.Node.Put("orders", 0, []byte(key), edgetest.Value(1))
+			}
+			time.Sleep(time.Second)
+		})
+		m := c.Next()
+		for m.Op != "msg" {
+			m = c.Next()
+		}
+		if m.Subject != "/orders/2/new" {
+			t.Errorf("got %s", m.Raw)
 		}
 	})
 }

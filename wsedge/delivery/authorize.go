@@ -29,8 +29,8 @@ func (s *Subscriber) authorize(sub *Subscription) *protocol.Error {
 // After false the flush writes and commits nothing, as if the socket were full. The next one collects the
 // records of the remaining subscriptions again. Subscriber.mu is held.
 func (f *flusher) stillAuthorized(s *Subscriber) bool {
-	for _, c := range f.cursors {
-		if c.sub.Witness == (removals.Dependencies{}) {
+	for i, c := range f.cursors {
+		if c.sub.Witness == (removals.Dependencies{}) || i > 0 && f.cursors[i-1].sub == c.sub {
 			continue
 		}
 		if owner, ok := s.owner.(authorizer); ok && !owner.ReauthorizeSubscription(c.sub) {
