@@ -222,8 +222,21 @@ func TestSlowTransactionsPauseNothing(t *testing.T) {
 		d := newDesk(t, k, kafkatest.Topic(t)+"-")
 		producer := kafkatest.NewManualProducer(t, k.brokers)
 		producer.Produce(row(d.members, "anna/1", "{}"), row(d.tickets, "7", `{"team":1}`))
-		abort := openTransaction(t, k, d.members)
-		defer abort()
+		connector := kafkatest.NewTransactionalProducer(t, k.brokers, d.members,
+			kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.TransactionTimeout(5*time.Minute))
+		begin := func(user string) {
+			if err := connector.Client.BeginTransaction(); err != nil {
+				t.Fatal(err)
+			}
+			connector.Produce(row(d.members, user+"/1", "{}"), row(d.members, "anna/1", "{}"))
+		}
+		commit := func() {
+			if err := connector.Client.EndTransaction(t.Context(), kgo.TryCommit); err != nil {
+				t.Fatal(err)
+			}
+		}
+		begin("eve")
+		defer commit()
 		c := startCluster(t, k, 1, d.topics(), func(cfg *config.Config) { d.configure(t, cfg) })
 		status := func(user string) int {
 			status, _ := getAs(t, c.addr(0), user, "/state?subject=/queue/1/*")
@@ -233,13 +246,20 @@ func TestSlowTransactionsPauseNothing(t *testing.T) {
 		if got := status("eve"); got != http.StatusForbidden {
 			t.Errorf("a member whose row is not committed gets %d", got)
 		}
+		commit()
+		begin("fay")
+		eventually(t, "the commit to admit its member", func() bool { return status("eve") == http.StatusOK })
 		if k.real != nil { // The rest takes minutes, so it needs virtual time.
 			return
 		}
-		for range 3 * 60 {
+		for second := 1; second < 3*60; second++ {
 			time.Sleep(time.Second)
 			if got := status("anna"); got != http.StatusOK {
-				t.Fatalf("during the transaction a member gets %d", got)
+				t.Fatalf("after %d seconds of transactions a member gets %d", second, got)
+			}
+			if second%60 == 0 {
+				commit()
+				begin(fmt.Sprint("user", second))
 			}
 		}
 		producer.Produce(row(d.members, "anna/1", ""))

@@ -312,12 +312,18 @@ func (s *deskStorm) follow(ctx context.Context, a *agent, w *wire, n *deskNode) 
 // askOtherwise asks for the view over HTTP, or publishes a command.
 func (s *deskStorm) askOtherwise(ctx context.Context, a *agent, w *wire, n *deskNode, rng *rand.Rand) {
 	if a.team == "" || rng.IntN(2) == 0 {
-		status, _ := getAs(s.t, n.cfg.Listen, a.user, pick(rng, []string{"/state?", "/state?limit=1&", "/history?"})+"subject="+a.subject())
+		status, body := getAs(s.t, n.cfg.Listen, a.user, pick(rng, []string{"/state?", "/state?limit=1&", "/history?"})+"subject="+a.subject())
 		s.mu.Lock()
 		isSame := slices.Contains(s.running, n) // else its successor may have answered
 		s.mu.Unlock()
 		if isSame && (status == http.StatusOK || status == http.StatusForbidden) {
 			s.judge(n, a.deskView, status == http.StatusOK, fmt.Sprint("status ", status), nil)
+		}
+		var records []frame
+		if isSame && json.Unmarshal([]byte(body), &records) == nil {
+			for _, r := range records {
+				s.judge(n, a.deskView, true, "a record over HTTP", r.Data)
+			}
 		}
 		return
 	}
