@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cache"
 	"github.com/tidewire/tidewire/internal/testutil/simnet"
 	"github.com/tidewire/tidewire/wsedge"
@@ -253,14 +254,25 @@ func TestDroppedFlushRepeatsNoRecord(t *testing.T) {
 		at := e.Node.Put("orders", 0, []byte("2/first"), edgetest.Value(0))
 		c := e.DialAs("anna")
 		e.follow(c, "/orders/1/*")
+		setHead := func(seqno bridge.Seqno) {
+			e.Node.Lock()
+			defer e.Node.Unlock()
+			e.Node.Part(bridge.TopicPartition{Topic: "orders"}).Head.Seqno = seqno
+		}
+		setHead(at.Seqno + 2) // The cluster has two records that this node's cache lacks.
 		c.Send(`{"op":"sub","subject":"/orders/2/*","resume":[[0,%d,%d]]}`, at.Epoch, at.Seqno+2)
 		time.Sleep(time.Second)
+		setHead(at.Seqno)
 		e.removeWithoutPass()
 		e.Server.WithoutFlushes(func() {
 			for _, key := range []string{"2/seen", "2/seen", "2/new", "1/secret"} {
 				e.Node.Put("orders", 0, []byte(key), edgetest.Value(1))
 			}
 			time.Sleep(time.Second)
+			// A flush that has to encode frames ends after one cursor, so they are encoded now.
+			for log, next := e.Node.Store.Log("orders", 0), cache.Index(0); next < log.Bounds().End; {
+				next = log.ReadAll(next, 1<<20).Next
+			}
 		})
 		m := c.Next()
 		for m.Op != "msg" {
