@@ -14,10 +14,12 @@ type permission struct {
 	topic    string
 	// segments are those of the key, without the * of a pattern. Each claim, and in a rule each name, is
 	// replaced by hole.
-	segments    []string
-	isPattern   bool
-	publishes   bool // false if it allows reading
-	isCondition bool // It is a condition of a rule, and so allows nothing by itself.
+	segments []string
+	// placeholders has for each segment the claims and names that it contains, as they are written.
+	placeholders []string
+	isPattern    bool
+	publishes    bool // false if it allows reading
+	isCondition  bool // It is a condition of a rule, and so allows nothing by itself.
 }
 
 // ruleSlots matches the claims and names of a rule.
@@ -34,6 +36,12 @@ func splitPermission(variable, text string) permission {
 	p.isPattern = strings.HasSuffix(text, "/*")
 	if p.isPattern {
 		p.segments = p.segments[:len(p.segments)-1]
+	}
+	written := slots.FindAllString(text, -1)
+	for _, segment := range p.segments {
+		n := min(strings.Count(segment, hole), len(written))
+		p.placeholders = append(p.placeholders, strings.Join(written[:n], ""))
+		written = written[n:]
 	}
 	return p
 }

@@ -22,8 +22,6 @@ var (
 	// strayCharacter matches a segment with a space that is not between two words, an invisible character,
 	// or punctuation of another syntax.
 	strayCharacter = regexp.MustCompile(`(^|[^\pL\pN.]) | ($|[^\pL\pN(])|[^\PZ ]|\p{Cf}|^["'“‘]|["'”’;|\\]$`)
-	// plainValue matches a segment that was written as a field's value, where a sort field has its encoding.
-	plainValue = regexp.MustCompile(`(?i)^(null|nil|none|true|false|[\d.-]+)$`)
 	// elementMarks removes what may follow the name of a claim that is an array.
 	elementMarks = strings.NewReplacer("[*]", "", "[/*]", "")
 )
@@ -93,13 +91,13 @@ func (s *slips) againstMapping(c *Config, p permission) {
 		if len(refs) != 1 {
 			continue
 		}
-		isSorted := refs[0].Direction != ""
+		isSorted, isFixed := refs[0].Direction != "", p.placeholders[i] == ""
 		switch {
-		case !p.isCondition && refs[0].In == fields.Value && (segment == fields.NullSegment || isSorted && plainValue.MatchString(segment)):
+		case !p.isCondition && refs[0].In == fields.Value && (segment == fields.NullSegment || isSorted && isFixed):
 			s.add(p.variable, "Give every row a field that says who may see it, such as a boolean, and map that field without a direction",
 				"%s cannot select rows by %s: a direction encodes values, and gives arrays, objects and missing fields the segment null too. "+
 					"Without a direction, a null gives no subject", p.text, refs[0].Text)
-		case isSorted && segment != fields.NullSegment && plainValue.MatchString(segment):
+		case isSorted && isFixed && segment != fields.NullSegment:
 			s.add(p.variable, "Only null, in lower case, matches there. For another value, give the field no direction in the mapping",
 				"%s has the segment %s, but %s encodes the values of %s to sort them", p.text, segment, m.Name, refs[0].Text)
 		case !isSorted && segment == fields.NullSegment && refs[0].In == fields.Value:

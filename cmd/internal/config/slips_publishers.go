@@ -37,8 +37,10 @@ func (s *slips) chosenByPublishers(c *Config, permissions []permission) {
 
 // inList reports the first segment of a mapping that a permission to read depends on, and that publishers choose.
 func (s *slips) inList(m *bridge.Mapping, read permission, publishes []permission) {
-	for i, segment := range read.segments {
-		if !strings.Contains(segment, hole) {
+	// A rule without placeholders, such as /chat/board/* if /admins/${sub}, restricts its list by fixed text.
+	isFixedRule := read.variable == memberSub && strings.Join(read.placeholders, "") == ""
+	for i, placeholder := range read.placeholders {
+		if placeholder == "" && !isFixedRule {
 			continue
 		}
 		for _, ref := range refsOfSegment(m, i) {
@@ -56,8 +58,33 @@ func (s *slips) inList(m *bridge.Mapping, read permission, publishes []permissio
 					"%s lets clients choose %s, which selects the lists of %s: a user can write into the lists of others", publishes[open].text, ref.Text, read.text)
 				return
 			}
+			if p, found := withOtherClaim(publishes, ref, placeholder); found {
+				s.add(p.variable, "Give "+placeholder+" the same place in the keys of all permissions to publish, and map that segment",
+					"%s has %s in %s, which %s takes for %s: if the two are equal, a user can write into the lists of others",
+					p.text, p.placeholders[ref.KeySegment], ref.Text, read.text, placeholder)
+				return
+			}
 		}
 	}
+}
+
+// withOtherClaim finds a permission to publish that has a claim in the segment of the key where readers expect a
+// placeholder. That is a slip only if a permission to publish uses the placeholder too. Otherwise it may be another
+// word for the same thing, as {user} is for ${sub}.
+func withOtherClaim(publishes []permission, ref fields.Ref, placeholder string) (permission, bool) {
+	isUsed := slices.ContainsFunc(publishes, func(p permission) bool { return slices.Contains(p.placeholders, placeholder) })
+	if placeholder == "" || !isUsed || ref.KeySegment == fields.NoSegment {
+		return permission{}, false
+	}
+	for _, p := range publishes {
+		if ref.KeySegment >= len(p.placeholders) {
+			continue
+		}
+		if other := p.placeholders[ref.KeySegment]; other != placeholder && strings.HasPrefix(other, "$") {
+			return p, true
+		}
+	}
+	return permission{}, false
 }
 
 func unrestrictedFieldRemedy(m *bridge.Mapping, ref fields.Ref) string {

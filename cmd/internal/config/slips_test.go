@@ -92,6 +92,7 @@ func TestCheckNoticesSlips(t *testing.T) {
 		{set{"MEMBER_SUB": "/mine/{email}/* if /orders/${org}/{email}"}, ""},
 		{set{"MEMBER_SUB": "/mine/{c}/* if /orders/public/{c}"}, ""},
 		{set{"SUBJECTS": "mine+state=orders:${c}/${gone[asc]}/${key}", "MEMBER_SUB": "/orders/1 if /mine/${sub}/null/*"}, ""},
+		{set{"SUBJECTS": "mine+state=orders:${c}/${status[asc:nocase]}/${key}", "MEMBER_SUB": "/orders/1 if /mine/${sub}/active/*"}, "give the field no direction"},
 		{set{"SUBJECTS": "mine+state=orders:${c}/${gone[asc]}/${key}", "USER_SUB": "/mine/${sub}/null/*"}, "cannot select rows by gone"},
 		{set{"SUBJECTS": "mine+state=orders:${c}/${gone[asc]}/${key}", "MEMBER_SUB": "/mine/{c}/null/* if /orders/${sub}/{c}"}, "cannot select rows by gone"},
 		{set{"SUBJECTS": "mine+state=orders:${c}/${gone[asc]}/${key}", "MEMBER_SUB": "/orders/1 if /mine/${sub}/NULL/*"}, "encodes the values of gone"},
