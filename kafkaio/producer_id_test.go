@@ -86,9 +86,9 @@ func TestProducerIDPastASilentBroker(t *testing.T) {
 // and could not join the consumer group again.
 func TestBootstrapAddressesThatMoved(t *testing.T) {
 	k := kafkatest.Fake(t, kfake.SeedTopics(1, "a"))
-	old := newGate(t, k.Brokers()[0])
-	w := newWriter(t, Config{Brokers: []string{old.addr}}, "a")
-	old.shut()
+	old := brokerProxy(t, k.Brokers()[0])
+	w := newWriter(t, Config{Brokers: []string{old.Addr()}}, "a")
+	old.Refuse()
 	w.produce(tp("a", 0), "x")
 	g, err := NewGroup(GroupConfig{Client: w.client, GroupID: "g", Node: "n",
 		Coordinator: func(bridge.TopicPartition) (bridge.NodeID, bool) { return "n", true }})

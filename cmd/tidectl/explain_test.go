@@ -11,13 +11,13 @@ import (
 	"time"
 
 	"github.com/coder/websocket"
-	"github.com/golang-jwt/jwt/v5"
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cmd/internal/config"
 	"github.com/tidewire/tidewire/cmd/internal/e2e/nodetest"
 	"github.com/tidewire/tidewire/internal/fields"
 	"github.com/tidewire/tidewire/internal/secret"
+	"github.com/tidewire/tidewire/internal/testutil/tokentest"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 	"github.com/tidewire/tidewire/wsedge/jwtauth"
 )
@@ -80,12 +80,9 @@ func (s *shop) write(topic, key, value string) {
 // and then nothing.
 func (s *shop) connect(node int, user, right, sub string) {
 	s.t.Helper()
-	token, err := jwt.NewWithClaims(jwt.SigningMethodHS256, jwt.MapClaims{
+	token := tokentest.HS256(shopSecret, tokentest.Claims{
 		"sub": user, "exp": time.Now().Add(time.Hour).Unix(), "tidewire": map[string]any{"sub": []string{right}},
-	}).SignedString(shopSecret)
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	})
 	eventually(s.t, "a session of "+user, func() bool {
 		ws, _, err := websocket.Dial(s.t.Context(), "ws://"+s.nodes[node].Addr()+"/ws", &websocket.DialOptions{HTTPHeader: http.Header{"Authorization": {"Bearer " + token}}})
 		if err != nil {

@@ -6,10 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/golang-jwt/jwt/v5"
-
 	"github.com/tidewire/tidewire/cmd/internal/config"
 	"github.com/tidewire/tidewire/cmd/internal/e2e/nodetest"
+	"github.com/tidewire/tidewire/internal/testutil/tokentest"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 	"github.com/tidewire/tidewire/wsedge/jwtauth"
 )
@@ -26,13 +25,10 @@ func TestRequest(t *testing.T) {
 		c.Groups = 1
 		c.Auth = &jwtauth.Config{Secret: func() []byte { return shopSecret }, Claim: "tidewire", MaxLifetime: 2 * time.Hour}
 	})[0]
-	token, err := jwt.NewWithClaims(jwt.SigningMethodHS256, jwt.MapClaims{
+	token := tokentest.HS256(shopSecret, tokentest.Claims{
 		"sub": "anna 100%", "exp": time.Now().Add(time.Hour).Unix(),
 		"tidewire": map[string][]string{"sub": {"/replies/${sub}/*", "/commands/*", "/absent/*"}, "pub": {"/commands/7"}},
-	}).SignedString(shopSecret)
-	if err != nil {
-		t.Fatal(err)
-	}
+	})
 	vars := map[string]string{"TIDECTL_NODES": node.Addr(), "TIDECTL_TOKEN": token}
 	request := func(args string) *result { return startCmd(t, vars, nil, strings.Fields("request "+args)...) }
 	written := func() int { return len(kafkatest.ReadCommitted(t, brokers, "commands")) }

@@ -14,12 +14,12 @@ import (
 	"time"
 
 	"github.com/coder/websocket"
-	"github.com/golang-jwt/jwt/v5"
 	"github.com/twmb/franz-go/pkg/kfake"
 
 	"github.com/tidewire/tidewire/internal/freeport"
 	"github.com/tidewire/tidewire/internal/testutil/certtest"
 	"github.com/tidewire/tidewire/internal/testutil/printed"
+	"github.com/tidewire/tidewire/internal/testutil/tokentest"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 )
 
@@ -49,12 +49,9 @@ func worksInFIPS(t *testing.T, mode string) {
 	}
 	keys := filepath.Join(dir, "keys.pem")
 	certtest.WriteFile(t, keys, pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: public}))
-	token, err := jwt.NewWithClaims(jwt.SigningMethodES256, jwt.MapClaims{
+	token := tokentest.Sign("ES256", signer, nil, tokentest.Claims{
 		"sub": "u", "exp": time.Now().Add(time.Hour).Unix(), "tidewire": map[string]any{"sub": []string{"/x"}, "pub": []string{"/x"}},
-	}).SignedString(signer)
-	if err != nil {
-		t.Fatal(err)
-	}
+	})
 
 	ports, err := freeport.Take(3)
 	if err != nil {

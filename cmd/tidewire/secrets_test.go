@@ -26,11 +26,11 @@ import (
 	"time"
 
 	"github.com/coder/websocket"
-	"github.com/golang-jwt/jwt/v5"
 
 	"github.com/tidewire/tidewire/cmd/internal/config"
 	"github.com/tidewire/tidewire/internal/freeport"
 	"github.com/tidewire/tidewire/internal/testutil/printed"
+	"github.com/tidewire/tidewire/internal/testutil/tokentest"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 )
 
@@ -121,13 +121,9 @@ var (
 
 // signed returns a client's token that is valid for an hour.
 func signed(secret string) string {
-	t, err := jwt.NewWithClaims(jwt.SigningMethodHS256, jwt.MapClaims{
+	return tokentest.HS256(secret, tokentest.Claims{
 		"sub": "pl4nted", "iat": time.Now().Unix(), "exp": time.Now().Add(time.Hour).Unix(), "tidewire": map[string]any{"sub": []string{"/x/*"}},
-	}).SignedString([]byte(secret))
-	if err != nil {
-		panic(err)
-	}
-	return t
+	})
 }
 
 // ask returns the answer to a request, with its headers, and unpacked if it was compressed.

@@ -17,6 +17,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/tidewire/tidewire/internal/testutil/printed"
+	"github.com/tidewire/tidewire/internal/testutil/tokentest"
 	"github.com/tidewire/tidewire/wsedge/auth"
 )
 
@@ -132,7 +133,7 @@ func (v fetching) putsOff(t *testing.T, token string) {
 
 func tokenOf(t *testing.T, alg, key, kid string) string {
 	t.Helper()
-	return sign(t, alg, keyring()[key], claims{"kid": kid}, claims{"sub": "alice"})
+	return tokentest.Sign(alg, keyring()[key], claims{"kid": kid}, claims{"sub": "alice"})
 }
 
 // A provider changes its keys, and is unreachable in between.
@@ -145,8 +146,8 @@ func TestJWKSRotationAndOutage(t *testing.T) {
 	v.takes(t, tokenOf(t, "PS384", "RS", "k1"))
 	v.takes(t, tokenOf(t, "ES256", "ES256", "e1"))
 	v.takes(t, tokenOf(t, "EdDSA", "EdDSA", "d1"))
-	v.takes(t, sign(t, "RS512", keyring()["RS"], nil, claims{"sub": "alice"})) // names no key
-	v.takes(t, sign(t, "HS256", []byte(secret), nil, claims{"sub": "alice"}))
+	v.takes(t, tokentest.Sign("RS512", keyring()["RS"], nil, claims{"sub": "alice"})) // names no key
+	v.takes(t, tokentest.Sign("HS256", []byte(secret), nil, claims{"sub": "alice"}))
 	refusal(t, v.Verifier, tokenOf(t, "RS256", "RS2", "k1"), "signature")
 	refusal(t, v.Verifier, tokenOf(t, "RS256", "RS", "e1"), "no key")
 
@@ -310,7 +311,7 @@ func TestJWKSStrangeSets(t *testing.T) {
 	v.patient()
 	refusal(t, v.Verifier, tokenOf(t, "ES384", "ES384", "alg"), "kid")
 	v.patient()
-	refusal(t, v.Verifier, sign(t, "HS256", []byte(secret+"x"), claims{"kid": "hmac"}, claims{"sub": "alice"}), "signature")
+	refusal(t, v.Verifier, tokentest.Sign("HS256", []byte(secret+"x"), claims{"kid": "hmac"}, claims{"sub": "alice"}), "signature")
 }
 
 // If an answer as a whole is wrong, the known keys stay in use.

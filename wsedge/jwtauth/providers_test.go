@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidewire/tidewire/internal/testutil/tokentest"
 	"github.com/tidewire/tidewire/wsedge/auth"
 	"github.com/tidewire/tidewire/wsedge/subject"
 )
@@ -78,7 +79,7 @@ func TestTokensOfProviders(t *testing.T) {
 				header[name] = value
 			}
 			c.token["iat"], c.token["exp"] = in(0), in(time.Hour)
-			token := sign(t, "RS256", keyring()["RS"], header, c.token)
+			token := tokentest.Sign("RS256", keyring()["RS"], header, c.token)
 			id, err := v.Authenticate(ctx, token)
 			if err != nil {
 				t.Fatalf("%d bytes: %v", len(token), err)
@@ -96,7 +97,7 @@ func TestTokensOfProviders(t *testing.T) {
 			} else {
 				c.token["client_id"] = "somebody else"
 			}
-			refusal(t, v, sign(t, "RS256", keyring()["RS"], header, c.token), "audience")
+			refusal(t, v, tokentest.Sign("RS256", keyring()["RS"], header, c.token), "audience")
 		})
 	}
 }
@@ -105,7 +106,7 @@ func TestTokensOfProviders(t *testing.T) {
 func TestRightsAsText(t *testing.T) {
 	v := newVerifier(t, Config{Secret: secretOf(secret)})
 	for text, ok := range map[string]bool{`{"sub":["/a/*"],"pub":[]}`: true, `{}`: true, ``: false, `null`: false, `[]`: false, `/a/*`: false, `{"sub":"/a/*"}`: false, `{"sub":["/a/*"]} x`: false} {
-		token := sign(t, "HS256", []byte(secret), nil, claims{"sub": "alice", "tidewire": text})
+		token := tokentest.Sign("HS256", []byte(secret), nil, claims{"sub": "alice", "tidewire": text})
 		if ok {
 			if _, err := v.Authenticate(context.Background(), token); err != nil {
 				t.Errorf("%s: %v", text, err)
@@ -127,13 +128,13 @@ func TestQuotas(t *testing.T) {
 	} {
 		text := `{"sub":["/a/*"],"max":` + max + `}`
 		for _, rights := range []any{text, json.RawMessage(text)} {
-			id, err := v.Authenticate(context.Background(), sign(t, "HS256", []byte(secret), nil, claims{"sub": "alice", "tidewire": rights}))
+			id, err := v.Authenticate(context.Background(), tokentest.Sign("HS256", []byte(secret), nil, claims{"sub": "alice", "tidewire": rights}))
 			if err != nil || id.Quota != want {
 				t.Errorf("%s: %+v, %v", max, id, err)
 			}
 		}
 	}
 	for _, max := range []string{`5`, `[]`, `{"connections":0}`, `{"connections":-1}`, `{"subscriptions":1.5}`, `{"bytes_per_second":"64KiB"}`, `{"publishes_per_second":1e99}`, `{"connections":null}`} {
-		refusal(t, v, sign(t, "HS256", []byte(secret), nil, claims{"sub": "alice", "tidewire": json.RawMessage(`{"max":` + max + `}`)}), "max")
+		refusal(t, v, tokentest.Sign("HS256", []byte(secret), nil, claims{"sub": "alice", "tidewire": json.RawMessage(`{"max":` + max + `}`)}), "max")
 	}
 }

@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"strings"
 	"testing"
+
+	"github.com/tidewire/tidewire/internal/testutil/tokentest"
 )
 
 // A user types somebody else's address into their profile, and the provider signs it with a flag.
@@ -46,7 +48,7 @@ func TestUnverifiedClaimsGiveNoPermission(t *testing.T) {
 		if err := json.Unmarshal([]byte(c.token), &token); err != nil {
 			t.Fatal(err)
 		}
-		id, err := v.Authenticate(t.Context(), sign(t, "HS256", []byte(secret), nil, token))
+		id, err := v.Authenticate(t.Context(), tokentest.Sign("HS256", []byte(secret), nil, token))
 		if err != nil {
 			t.Fatal(c.token, err)
 		}
@@ -62,9 +64,9 @@ func TestUnverifiedClaimsGiveNoPermission(t *testing.T) {
 func TestUnverifiedAddressNamesNoUser(t *testing.T) {
 	v := newVerifier(t, Config{Secret: secretOf(secret)})
 	token := claims{"sub": "a@x", "email": "a@x", "email_verified": false}
-	refusal(t, v, sign(t, "HS256", []byte(secret), nil, token), "not verified")
+	refusal(t, v, tokentest.Sign("HS256", []byte(secret), nil, token), "not verified")
 	token["email_verified"] = true
-	if _, err := v.Authenticate(t.Context(), sign(t, "HS256", []byte(secret), nil, token)); err != nil {
+	if _, err := v.Authenticate(t.Context(), tokentest.Sign("HS256", []byte(secret), nil, token)); err != nil {
 		t.Error(err)
 	}
 }

@@ -1,6 +1,10 @@
 package jwtauth
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/tidewire/tidewire/internal/testutil/tokentest"
+)
 
 func TestPermissionsOfEveryUser(t *testing.T) {
 	v := newVerifier(t, Config{Secret: secretOf(secret), Claim: "app_metadata.tidewire",
@@ -15,7 +19,7 @@ func TestPermissionsOfEveryUser(t *testing.T) {
 		{"its own too", claims{"sub": "u", "app_metadata": claims{"customer": "c", "tidewire": claims{"sub": []string{"/news"}}}}, "/news, /orders/c/*", "/carts/u"},
 		{"no user", claims{"role": "anon"}, "", ""},
 	} {
-		id, err := v.Authenticate(t.Context(), sign(t, "HS256", []byte(secret), nil, c.token))
+		id, err := v.Authenticate(t.Context(), tokentest.Sign("HS256", []byte(secret), nil, c.token))
 		if err != nil {
 			t.Fatal(c.name, err)
 		}
@@ -30,7 +34,7 @@ func TestPermissionsOfEveryUser(t *testing.T) {
 func TestAuthorizedParty(t *testing.T) {
 	const shop = "https://shop.example"
 	v := newVerifier(t, Config{Secret: secretOf(secret), Audience: []string{shop}})
-	token := func(c claims) string { return sign(t, "HS256", []byte(secret), nil, c) }
+	token := func(c claims) string { return tokentest.Sign("HS256", []byte(secret), nil, c) }
 	if _, err := v.Authenticate(t.Context(), token(claims{"azp": shop})); err != nil {
 		t.Error(err)
 	}

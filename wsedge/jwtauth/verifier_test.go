@@ -22,6 +22,7 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 
 	"github.com/tidewire/tidewire/internal/testutil/leaktest"
+	"github.com/tidewire/tidewire/internal/testutil/tokentest"
 	"github.com/tidewire/tidewire/wsedge/auth"
 	"github.com/tidewire/tidewire/wsedge/subject"
 )
@@ -62,20 +63,6 @@ func keyFor(alg string) crypto.Signer {
 type claims = map[string]any
 
 func in(d time.Duration) int64 { return time.Now().Add(d).Unix() }
-
-// sign makes a token. key is []byte for HMAC and a crypto.Signer for all others.
-func sign(t testing.TB, alg string, key any, header claims, body claims) string {
-	t.Helper()
-	token := jwt.NewWithClaims(jwt.GetSigningMethod(alg), jwt.MapClaims(body))
-	for name, v := range header {
-		token.Header[name] = v
-	}
-	s, err := token.SignedString(key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return s
-}
 
 func newVerifier(t testing.TB, cfg Config) *Verifier {
 	t.Helper()
@@ -127,7 +114,7 @@ func TestAlgorithms(t *testing.T) {
 			cfg.Keys = func() []crypto.PublicKey { return []crypto.PublicKey{keyFor(alg).Public()} }
 		}
 		v := newVerifier(t, cfg)
-		id, err := v.Authenticate(context.Background(), sign(t, alg, key, nil, body))
+		id, err := v.Authenticate(context.Background(), tokentest.Sign(alg, key, nil, body))
 		if err != nil || id.Subject != "alice" {
 			t.Errorf("%s: %+v, %v", alg, id, err)
 		}
@@ -145,7 +132,7 @@ func TestAlgorithms(t *testing.T) {
 		case "EdDSA":
 			_, foreign, _ = ed25519.GenerateKey(rand.Reader)
 		}
-		refusal(t, v, sign(t, alg, foreign, nil, body), "signature")
+		refusal(t, v, tokentest.Sign(alg, foreign, nil, body), "signature")
 		// Every other algorithm, signed as it should be.
 		for _, other := range Algorithms {
 			if family(other) == family(alg) || family(other)+family(alg) == "RSPS" || family(other)+family(alg) == "PSRS" {
@@ -155,7 +142,7 @@ func TestAlgorithms(t *testing.T) {
 			if family(other) != hmacFamily {
 				k = keyFor(other)
 			}
-			refusal(t, v, sign(t, other, k, nil, body), "algorithm")
+			refusal(t, v, tokentest.Sign(other, k, nil, body), "algorithm")
 		}
 	}
 }
@@ -185,12 +172,12 @@ func TestAlgorithmConfusion(t *testing.T) {
 			v := newVerifier(t, cfg)
 			for _, alg := range []string{"HS256", "HS384", "HS512"} {
 				for _, s := range secrets {
-					refusal(t, v, sign(t, alg, s, nil, body), "")
+					refusal(t, v, tokentest.Sign(alg, s, nil, body), "")
 				}
 			}
-			none := sign(t, "none", jwt.UnsafeAllowNoneSignatureType, nil, body)
+			none := tokentest.Sign("none", jwt.UnsafeAllowNoneSignatureType, nil, body)
 			refusal(t, v, none, "algorithm")
-			good := sign(t, "RS256", keyring()["RS"], nil, body)
+			good := tokentest.Sign("RS256", keyring()["RS"], nil, body)
 			payload := strings.Split(good, ".")[1]
 			for _, header := range []string{
 				`{"alg":"none"}`, `{"alg":"None"}`, `{"alg":"NONE","typ":"JWT"}`, `{"alg":""}`, `{}`, `{"alg":null}`, `{"alg":["RS256"]}`,
@@ -206,9 +193,9 @@ func TestAlgorithmConfusion(t *testing.T) {
 	evil := keyring()["RS2"]
 	n := base64.RawURLEncoding.EncodeToString(evil.Public().(*rsa.PublicKey).N.Bytes())
 	v := newVerifier(t, Config{Keys: publicKeys("RS")})
-	refusal(t, v, sign(t, "RS256", evil, claims{"jwk": claims{"kty": "RSA", "n": n, "e": "AQAB"}}, body), "signature")
-	refusal(t, v, sign(t, "RS256", evil, claims{"jku": "http://127.0.0.1:1/", "x5u": "http://127.0.0.1:1/", "kid": "../../dev/null"}, body), "signature")
-	refusal(t, v, sign(t, "RS256", keyring()["RS"], claims{"crit": []string{"exp"}}, body), "crit")
+	refusal(t, v, tokentest.Sign("RS256", evil, claims{"jwk": claims{"kty": "RSA", "n": n, "e": "AQAB"}}, body), "signature")
+	refusal(t, v, tokentest.Sign("RS256", evil, claims{"jku": "http://127.0.0.1:1/", "x5u": "http://127.0.0.1:1/", "kid": "../../dev/null"}, body), "signature")
+	refusal(t, v, tokentest.Sign("RS256", keyring()["RS"], claims{"crit": []string{"exp"}}, body), "crit")
 }
 
 func TestClaims(t *testing.T) {
@@ -224,7 +211,7 @@ func TestClaims(t *testing.T) {
 		}
 	}
 	body := good()
-	id, err := v.Authenticate(context.Background(), sign(t, "HS256", []byte(secret), nil, body))
+	id, err := v.Authenticate(context.Background(), tokentest.Sign("HS256", []byte(secret), nil, body))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -289,7 +276,7 @@ func TestClaims(t *testing.T) {
 		{"tidewire", claims{"pub": []any{1}}, "tidewire"},
 		{"tidewire", []any{"/planted/*"}, "tidewire"},
 	} {
-		token := sign(t, "HS256", []byte(secret), nil, with(c.name, c.value))
+		token := tokentest.Sign("HS256", []byte(secret), nil, with(c.name, c.value))
 		if c.name == "exp" && (c.value == json.Number("1e300") || c.value == "planted") {
 			refusal(t, v, token, "") // whatever the reason
 			continue
@@ -300,7 +287,7 @@ func TestClaims(t *testing.T) {
 			t.Errorf("%s = %v: %v", c.name, c.value, err)
 		}
 	}
-	quiet, err := v.Authenticate(context.Background(), sign(t, "HS256", []byte(secret), nil, with("tidewire", nil)))
+	quiet, err := v.Authenticate(context.Background(), tokentest.Sign("HS256", []byte(secret), nil, with("tidewire", nil)))
 	if err != nil || !quiet.NoRightsClaim || !quiet.Rights.Empty() {
 		t.Errorf("%+v, %v", quiet, err)
 	}
@@ -308,7 +295,7 @@ func TestClaims(t *testing.T) {
 	cfg.MaxLifetime = 0
 	v = newVerifier(t, cfg)
 	for _, exp := range []any{nil, in(200 * 365 * 24 * time.Hour)} {
-		if id, err := v.Authenticate(context.Background(), sign(t, "HS256", []byte(secret), nil, with("exp", exp))); err != nil || id.Expires.IsZero() != (exp == nil) {
+		if id, err := v.Authenticate(context.Background(), tokentest.Sign("HS256", []byte(secret), nil, with("exp", exp))); err != nil || id.Expires.IsZero() != (exp == nil) {
 			t.Errorf("%+v, %v", id, err)
 		}
 	}
@@ -317,7 +304,7 @@ func TestClaims(t *testing.T) {
 // A text that is not a valid token is refused.
 func TestGarbage(t *testing.T) {
 	v := newVerifier(t, Config{Secret: secretOf(secret)})
-	good := sign(t, "HS256", []byte(secret), nil, claims{"sub": "alice"})
+	good := tokentest.Sign("HS256", []byte(secret), nil, claims{"sub": "alice"})
 	if _, err := v.Authenticate(context.Background(), good); err != nil {
 		t.Fatal(err)
 	}
@@ -330,7 +317,7 @@ func TestGarbage(t *testing.T) {
 	} {
 		refusal(t, v, token, "")
 	}
-	big := sign(t, "HS256", []byte(secret), nil, claims{"sub": "alice", "x": strings.Repeat("x", maxToken)})
+	big := tokentest.Sign("HS256", []byte(secret), nil, claims{"sub": "alice", "x": strings.Repeat("x", maxToken)})
 	refusal(t, v, big, "16384")
 	// A payload that is not UTF-8, signed as it should be.
 	signing := parts[0] + "." + base64.RawURLEncoding.EncodeToString([]byte("{\"sub\":\"a\xff\"}"))
@@ -345,14 +332,14 @@ func TestGarbage(t *testing.T) {
 func TestSecretIsReplaced(t *testing.T) {
 	now := secret
 	v := newVerifier(t, Config{Secret: func() []byte { return []byte(now) }})
-	old := sign(t, "HS256", []byte(secret), nil, claims{"sub": "alice"})
+	old := tokentest.Sign("HS256", []byte(secret), nil, claims{"sub": "alice"})
 	if _, err := v.Authenticate(context.Background(), old); err != nil {
 		t.Fatal(err)
 	}
 	now = strings.Repeat("n", 64)
 	refusal(t, v, old, "signature")
 	now = "short"
-	refusal(t, v, sign(t, "HS256", []byte(now), nil, claims{"sub": "alice"}), "algorithm")
+	refusal(t, v, tokentest.Sign("HS256", []byte(now), nil, claims{"sub": "alice"}), "algorithm")
 }
 
 // A secret is replaced by another, of any length. While both are configured, tokens with either are
@@ -362,27 +349,27 @@ func TestTwoSecrets(t *testing.T) {
 	v := newVerifier(t, Config{Secret: func() []byte { return []byte(first) }, SecondSecret: func() []byte { return []byte(second) }})
 	taken := func(alg, key string) {
 		t.Helper()
-		if _, err := v.Authenticate(context.Background(), sign(t, alg, []byte(key), nil, claims{"sub": "alice"})); err != nil {
+		if _, err := v.Authenticate(context.Background(), tokentest.Sign(alg, []byte(key), nil, claims{"sub": "alice"})); err != nil {
 			t.Error(err)
 		}
 	}
 	young := strings.Repeat("n", 64)
 	taken("HS256", secret[:32])
-	refusal(t, v, sign(t, "HS512", []byte(young), nil, claims{"sub": "alice"}), "algorithm")
+	refusal(t, v, tokentest.Sign("HS512", []byte(young), nil, claims{"sub": "alice"}), "algorithm")
 	second = young
 	taken("HS256", secret[:32])
 	taken("HS256", young)
 	taken("HS512", young)
 	first = young
 	taken("HS512", young)
-	refusal(t, v, sign(t, "HS256", []byte(secret[:32]), nil, claims{"sub": "alice"}), "signature")
+	refusal(t, v, tokentest.Sign("HS256", []byte(secret[:32]), nil, claims{"sub": "alice"}), "signature")
 }
 
 // Public keys can be replaced while the server runs, also by keys of another kind.
 func TestPublicKeysAreReplaced(t *testing.T) {
 	now := publicKeys("RS")
 	v := newVerifier(t, Config{Keys: func() []crypto.PublicKey { return now() }})
-	old, young := sign(t, "RS256", keyring()["RS"], nil, claims{"sub": "alice"}), sign(t, "ES256", keyring()["ES256"], nil, claims{"sub": "alice"})
+	old, young := tokentest.Sign("RS256", keyring()["RS"], nil, claims{"sub": "alice"}), tokentest.Sign("ES256", keyring()["ES256"], nil, claims{"sub": "alice"})
 	refusal(t, v, young, "algorithm")
 	for _, names := range [][]string{{"RS", "ES256"}, {"ES256"}} {
 		now = publicKeys(names...)
@@ -463,10 +450,10 @@ func TestParseKeys(t *testing.T) {
 // are refused.
 func FuzzToken(f *testing.F) {
 	v := newVerifier(f, Config{Secret: secretOf(secret), Keys: publicKeys("ES256", "EdDSA")})
-	good := sign(f, "HS256", []byte(secret), nil, claims{"sub": "alice"})
+	good := tokentest.Sign("HS256", []byte(secret), nil, claims{"sub": "alice"})
 	f.Add(good)
-	f.Add(sign(f, "RS256", keyring()["RS"], nil, claims{"sub": "alice"}))
-	f.Add(sign(f, "none", jwt.UnsafeAllowNoneSignatureType, nil, claims{"exp": 1}))
+	f.Add(tokentest.Sign("RS256", keyring()["RS"], nil, claims{"sub": "alice"}))
+	f.Add(tokentest.Sign("none", jwt.UnsafeAllowNoneSignatureType, nil, claims{"exp": 1}))
 	f.Fuzz(func(t *testing.T, token string) {
 		id, err := v.Authenticate(context.Background(), token)
 		if err == nil && token != good {

@@ -10,11 +10,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/golang-jwt/jwt/v5"
 	"github.com/rs/zerolog"
 
 	"github.com/tidewire/tidewire/internal/testutil/certtest"
 	"github.com/tidewire/tidewire/internal/testutil/printed"
+	"github.com/tidewire/tidewire/internal/testutil/tokentest"
 	"github.com/tidewire/tidewire/wsedge/jwtauth"
 )
 
@@ -45,22 +45,18 @@ func TestKeysOfTokensAreReplaced(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	takes := func(method jwt.SigningMethod, key any) bool {
-		token, err := jwt.NewWithClaims(method, jwt.MapClaims{"sub": "alice"}).SignedString(key)
-		if err != nil {
-			t.Fatal(err)
-		}
-		_, err = v.Authenticate(t.Context(), token)
+	takes := func(alg string, key any) bool {
+		_, err := v.Authenticate(t.Context(), tokentest.Sign(alg, key, nil, tokentest.Claims{"sub": "alice"}))
 		return err == nil
 	}
 	old := func() bool {
-		return takes(jwt.SigningMethodHS256, []byte(oldSecret)) && takes(jwt.SigningMethodES256, oldKey)
+		return takes("HS256", []byte(oldSecret)) && takes("ES256", oldKey)
 	}
-	if !old() || takes(jwt.SigningMethodHS512, []byte(newSecret)) || takes(jwt.SigningMethodES384, newKey) {
+	if !old() || takes("HS512", []byte(newSecret)) || takes("ES384", newKey) {
 		t.Fatal("before the files change, only tokens with the old keys must be accepted")
 	}
 	certtest.WriteFile(t, two, []byte(newSecret))
-	eventually(t, "tokens with the second secret to be accepted", func() bool { return takes(jwt.SigningMethodHS512, []byte(newSecret)) })
+	eventually(t, "tokens with the second secret to be accepted", func() bool { return takes("HS512", []byte(newSecret)) })
 	certtest.WriteFile(t, public, oldPEM[:40])
 	certtest.WriteFile(t, one, []byte(oldSecret[:8]))
 	eventually(t, "the log to report the broken file", func() bool { return !old() || strings.Contains(logged.String(), "the old ones stay in use") })
@@ -68,16 +64,16 @@ func TestKeysOfTokensAreReplaced(t *testing.T) {
 		t.Fatal("the old keys are not in use while the files are broken")
 	}
 	certtest.WriteFile(t, public, append(append([]byte{}, oldPEM...), newPEM...))
-	eventually(t, "tokens with the new key to be accepted", func() bool { return takes(jwt.SigningMethodES384, newKey) })
+	eventually(t, "tokens with the new key to be accepted", func() bool { return takes("ES384", newKey) })
 	if !old() {
 		t.Error("with both keys in the file, tokens with the old one are refused")
 	}
 	certtest.WriteFile(t, public, newPEM)
 	certtest.WriteFile(t, one, []byte(newSecret))
 	eventually(t, "tokens with the old keys to be refused", func() bool {
-		return !takes(jwt.SigningMethodHS256, []byte(oldSecret)) && !takes(jwt.SigningMethodES256, oldKey)
+		return !takes("HS256", []byte(oldSecret)) && !takes("ES256", oldKey)
 	})
-	if !takes(jwt.SigningMethodES384, newKey) || !takes(jwt.SigningMethodHS512, []byte(newSecret)) {
+	if !takes("ES384", newKey) || !takes("HS512", []byte(newSecret)) {
 		t.Error("without the old keys, tokens with the new ones are refused")
 	}
 }

@@ -9,13 +9,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/golang-jwt/jwt/v5"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cmd/internal/config"
 	"github.com/tidewire/tidewire/cmd/internal/explain/report"
 	"github.com/tidewire/tidewire/internal/testutil/simnet"
+	"github.com/tidewire/tidewire/internal/testutil/tokentest"
 	"github.com/tidewire/tidewire/kafkaio"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 	"github.com/tidewire/tidewire/wsedge/auth"
@@ -68,12 +68,8 @@ func (d desk) configure(t *testing.T, cfg *config.Config) {
 
 // plainToken returns a token that names a user and has no permissions of its own.
 func plainToken(t *testing.T, user string) string {
-	claims := jwt.MapClaims{"sub": user, "exp": time.Now().Add(time.Hour).Unix()}
-	token, err := jwt.NewWithClaims(jwt.SigningMethodHS256, claims).SignedString([]byte(tokenSecret))
-	if err != nil {
-		t.Fatal(err)
-	}
-	return token
+	claims := tokentest.Claims{"sub": user, "exp": time.Now().Add(time.Hour).Unix()}
+	return tokentest.HS256(tokenSecret, claims)
 }
 
 func getAs(t *testing.T, addr, user, path string) (status int, body string) {

@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/golang-jwt/jwt/v5"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -18,6 +17,7 @@ import (
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cmd/internal/config"
 	"github.com/tidewire/tidewire/internal/testutil/simnet"
+	"github.com/tidewire/tidewire/internal/testutil/tokentest"
 	"github.com/tidewire/tidewire/internal/wait"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 	"github.com/tidewire/tidewire/wsedge/auth"
@@ -27,12 +27,9 @@ import (
 // logIn shows a token that lasts half a minute. rights is its claim about permissions.
 func (k *talk) logIn(user string, rights map[string]any) *talk {
 	k.t.Helper()
-	token, err := jwt.NewWithClaims(jwt.SigningMethodHS256, jwt.MapClaims{
+	token := tokentest.HS256(tokenSecret, tokentest.Claims{
 		"sub": user, "iat": time.Now().Unix(), "exp": time.Now().Add(30 * time.Second).Unix(), "tidewire": rights,
-	}).SignedString([]byte(tokenSecret))
-	if err != nil {
-		k.t.Fatal(err)
-	}
+	})
 	if f := k.ask(`"op":"auth","token":%q`, token); f.Op != "authed" {
 		k.t.Fatalf("auth: answered %+v", f)
 	}

@@ -15,10 +15,10 @@ import (
 	"testing"
 
 	"github.com/coder/websocket"
-	"github.com/golang-jwt/jwt/v5"
 
 	"github.com/tidewire/tidewire/cmd/internal/config"
 	"github.com/tidewire/tidewire/internal/testutil/certtest"
+	"github.com/tidewire/tidewire/internal/testutil/tokentest"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 	"github.com/tidewire/tidewire/wsedge/auth"
 	"github.com/tidewire/tidewire/wsedge/jwtauth"
@@ -125,10 +125,7 @@ func TestClientsWithCertificates(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), waitTime)
 	defer cancel()
-	token, err := jwt.NewWithClaims(jwt.SigningMethodHS256, jwt.MapClaims{"sub": "alice"}).SignedString([]byte(longSecret))
-	if err != nil {
-		t.Fatal(err)
-	}
+	token := tokentest.HS256(longSecret, tokentest.Claims{"sub": "alice"})
 	ws, _, err := websocket.Dial(ctx, "wss://"+a.node.Addr()+"/ws", &websocket.DialOptions{HTTPClient: client(0, false, good), HTTPHeader: http.Header{"Authorization": {"Bearer " + token}}})
 	if err != nil {
 		t.Fatal(err)
@@ -188,12 +185,7 @@ func TestPrivateAuthorityOfAuth(t *testing.T) {
 	done := make(chan struct{})
 	go func() { defer close(done); v.Run(ctx) }()
 	defer func() { cancel(); <-done }()
-	unsigned := jwt.NewWithClaims(jwt.SigningMethodES256, jwt.MapClaims{"sub": "alice"})
-	unsigned.Header["kid"] = "k"
-	token, err := unsigned.SignedString(key)
-	if err != nil {
-		t.Fatal(err)
-	}
+	token := tokentest.Sign("ES256", key, tokentest.Claims{"kid": "k"}, tokentest.Claims{"sub": "alice"})
 	eventually(t, "a token with a key of the key set to be accepted", func() bool { _, err := v.Authenticate(t.Context(), token); return err == nil })
 	eventually(t, "a decision of the service", answers)
 	next := after.Pair(t, 2)

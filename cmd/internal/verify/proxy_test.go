@@ -4,14 +4,13 @@ import (
 	"bufio"
 	"bytes"
 	"io"
-	"net"
 	"net/http"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"testing"
 
 	"github.com/tidewire/tidewire/cmd/internal/rig"
+	"github.com/tidewire/tidewire/internal/testutil/tcpproxy"
 )
 
 // fault is what a proxy does to one msg frame.
@@ -20,62 +19,22 @@ type fault func(frame, payload []byte) [][]byte
 // proxy stands between recorders and a node, and applies a fault to one msg frame of one
 // connection.
 type proxy struct {
-	l      net.Listener
-	to     string
+	addr   string
 	fault  fault
 	after  int64 // msg frames that pass first
 	passed atomic.Int64
 	done   atomic.Bool
-	wg     sync.WaitGroup
-
-	mu    sync.Mutex
-	conns []net.Conn
 }
 
 func startProxy(t *testing.T, to string, after int64, f fault) *proxy {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	p := &proxy{l: l, to: to, fault: f, after: after}
-	p.wg.Go(func() {
-		for {
-			c, err := l.Accept()
-			if err != nil {
-				return
-			}
-			p.wg.Go(func() { p.serve(c) })
-		}
-	})
-	t.Cleanup(func() {
-		l.Close()
-		p.mu.Lock()
-		for _, c := range p.conns {
-			c.Close()
-		}
-		p.mu.Unlock()
-		p.wg.Wait()
-	})
+	p := &proxy{fault: f, after: after}
+	p.addr = tcpproxy.Start(t, tcpproxy.Config{To: to, ToClient: p.copyFrames}).Addr()
 	return p
 }
 
-func (p *proxy) addr() string { return p.l.Addr().String() }
-
-func (p *proxy) serve(client net.Conn) {
-	defer client.Close()
-	server, err := net.Dial("tcp", p.to)
-	if err != nil {
-		return
-	}
-	defer server.Close()
-	p.mu.Lock()
-	p.conns = append(p.conns, client, server)
-	p.mu.Unlock()
-	var up sync.WaitGroup
-	up.Go(func() { io.Copy(server, client); server.Close() })
-	defer up.Wait()
-	defer client.Close()
+// copyFrames passes a node's handshake response and frames on to the client, and applies the fault.
+func (p *proxy) copyFrames(client io.Writer, server io.Reader) {
 	in := bufio.NewReader(server)
 	res, err := http.ReadResponse(in, nil)
 	if err != nil || res.Write(client) != nil {
@@ -141,7 +100,7 @@ func brokenStreams(t *testing.T, c *aCluster) {
 					return f.do(frame, payload)
 				}
 			}
-			o.Nodes = []string{p.addr()}
+			o.Nodes = []string{p.addr}
 			o.CutEvery = -1
 			o.Publishers, o.SlowSubs, o.Histories, o.Roamers = 1, -1, -1, -1
 			_, h := runWhile(t, o, func(wait func(func(Counters) bool) bool) {

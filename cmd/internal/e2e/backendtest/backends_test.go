@@ -11,13 +11,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/golang-jwt/jwt/v5"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/tidewire/tidewire/bridge"
 	tidewire "github.com/tidewire/tidewire/clients/go"
 	"github.com/tidewire/tidewire/cmd/internal/e2e/nodetest"
 	"github.com/tidewire/tidewire/internal/child"
+	"github.com/tidewire/tidewire/internal/testutil/tokentest"
 	"github.com/tidewire/tidewire/internal/wait"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 )
@@ -133,11 +133,8 @@ func (s *stage) start(stdout io.Writer) *child.Process {
 }
 
 func (s *stage) client(user string) *tidewire.Client {
-	claims := jwt.MapClaims{"sub": user, "exp": time.Now().Add(time.Hour).Unix()}
-	token, err := jwt.NewWithClaims(jwt.SigningMethodHS256, claims).SignedString([]byte(secret))
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	claims := tokentest.Claims{"sub": user, "exp": time.Now().Add(time.Hour).Unix()}
+	token := tokentest.HS256(secret, claims)
 	client, err := tidewire.New(tidewire.Config{Nodes: s.nodes, Token: token, Replies: tidewire.Subject("replies", user)})
 	if err != nil {
 		s.t.Fatal(err)

@@ -11,12 +11,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/golang-jwt/jwt/v5"
 	"github.com/rs/zerolog"
 
 	tidewire "github.com/tidewire/tidewire/clients/go"
 	"github.com/tidewire/tidewire/cmd/internal/config"
 	"github.com/tidewire/tidewire/cmd/internal/e2e/nodetest"
+	"github.com/tidewire/tidewire/internal/testutil/tokentest"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 )
 
@@ -226,12 +226,8 @@ func (n recipeNode) write(topic, key, value string) {
 }
 
 func (n recipeNode) token(user string) string {
-	claims := jwt.MapClaims{"sub": user, "exp": time.Now().Add(time.Hour).Unix()}
-	token, err := jwt.NewWithClaims(jwt.SigningMethodHS256, claims).SignedString([]byte(recipeSecret))
-	if err != nil {
-		n.t.Fatal(err)
-	}
-	return token
+	claims := tokentest.Claims{"sub": user, "exp": time.Now().Add(time.Hour).Unix()}
+	return tokentest.HS256(recipeSecret, claims)
 }
 
 func (n recipeNode) publish(user, subject, room, text string) error {

@@ -9,11 +9,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/golang-jwt/jwt/v5"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cmd/internal/e2e/nodetest"
+	"github.com/tidewire/tidewire/internal/testutil/tokentest"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 )
 
@@ -31,7 +31,7 @@ func TestRequests(t *testing.T) {
 	nodes := nodetest.Start(t, 3, brokers, "commands,replies,absent", "TIDEWIRE_AUTH=jwt", "TIDEWIRE_AUTH_JWT_SECRET="+requestSecret)
 	store := t.TempDir()
 	app := func(name string, users ...string) lines {
-		args := map[string]any{"start": name, "nodes": nodetest.Addresses(nodes), "store": store, "tokens": requestTokens(t, users)}
+		args := map[string]any{"start": name, "nodes": nodetest.Addresses(nodes), "store": store, "tokens": requestTokens(users)}
 		return startLines(t, dir, "requests.js", args)
 	}
 
@@ -100,15 +100,12 @@ func kill(t *testing.T, nodes []*nodetest.Node, name string) {
 }
 
 // requestTokens returns the tokens of users by their names.
-func requestTokens(t *testing.T, users []string) map[string]string {
+func requestTokens(users []string) map[string]string {
 	rights := map[string][]string{"sub": {"/replies/${sub}/*", "/commands/*", "/absent/*", "/hidden/*"}, "pub": {"/commands/*"}}
 	tokens := map[string]string{}
 	for _, user := range users {
-		claims := jwt.MapClaims{"sub": user, "exp": jwt.NewNumericDate(time.Now().Add(time.Hour)), "tidewire": rights}
-		token, err := jwt.NewWithClaims(jwt.SigningMethodHS256, claims).SignedString([]byte(requestSecret))
-		if err != nil {
-			t.Fatal(err)
-		}
+		claims := tokentest.Claims{"sub": user, "exp": time.Now().Add(time.Hour).Unix(), "tidewire": rights}
+		token := tokentest.HS256(requestSecret, claims)
 		tokens[user] = token
 	}
 	return tokens

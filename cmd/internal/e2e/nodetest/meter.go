@@ -2,10 +2,10 @@ package nodetest
 
 import (
 	"io"
-	"net"
-	"sync"
 	"sync/atomic"
 	"testing"
+
+	"github.com/tidewire/tidewire/internal/testutil/tcpproxy"
 )
 
 // A Meter forwards connections of clients to a node, and counts the bytes that the node sends.
@@ -17,42 +17,10 @@ type Meter struct {
 // Measure starts a Meter for the node at an address. It stops when the test ends.
 func Measure(t testing.TB, node string) *Meter {
 	t.Helper()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	m := &Meter{Addr: ln.Addr().String()}
-	var pairs sync.WaitGroup
-	pairs.Go(func() {
-		for {
-			client, err := ln.Accept()
-			if err != nil {
-				return // closed
-			}
-			pairs.Go(func() { m.copy(client, node) })
-		}
-	})
-	t.Cleanup(func() {
-		_ = ln.Close()
-		pairs.Wait() // tests stop their clients before this cleanup runs
-	})
+	m := new(Meter)
+	count := func(client io.Writer, server io.Reader) { _, _ = io.Copy(io.MultiWriter(client, m), server) }
+	m.Addr = tcpproxy.Start(t, tcpproxy.Config{To: node, ToClient: count}).Addr()
 	return m
-}
-
-func (m *Meter) copy(client net.Conn, node string) {
-	defer func() { _ = client.Close() }()
-	server, err := net.Dial("tcp", node)
-	if err != nil {
-		return // the client notices that its connection was closed
-	}
-	var sent sync.WaitGroup
-	sent.Go(func() {
-		_, _ = io.Copy(server, client)
-		_ = server.Close()
-	})
-	_, _ = io.Copy(io.MultiWriter(client, m), server)
-	_ = client.Close()
-	sent.Wait()
 }
 
 // Write counts the bytes.

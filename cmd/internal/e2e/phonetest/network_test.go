@@ -1,11 +1,13 @@
 package phonetest
 
 import (
+	"errors"
 	"io"
 	"net"
-	"sync"
 	"sync/atomic"
 	"testing"
+
+	"github.com/tidewire/tidewire/internal/testutil/tcpproxy"
 )
 
 // A network is what lies between one phone and the nodes. It passes TLS through.
@@ -19,63 +21,32 @@ type network struct {
 	only     atomic.Pointer[string] // if set, no other node can be reached
 	lost     atomic.Int64           // bytes
 
-	mu   sync.Mutex
-	open map[net.Conn]bool
+	proxies []*tcpproxy.Proxy // one for each node
 }
 
 func newNetwork(t *testing.T, nodes []string) *network {
-	n := &network{open: map[net.Conn]bool{}}
-	var running sync.WaitGroup
-	t.Cleanup(func() {
-		n.flightMode(true)
-		running.Wait()
-	})
+	n := new(network)
 	for _, node := range nodes {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { l.Close() })
-		n.addrs = append(n.addrs, l.Addr().String())
-		running.Go(func() {
-			for {
-				phone, err := l.Accept()
-				if err != nil {
-					return
-				}
-				running.Go(func() { n.carry(phone, node) })
-			}
+		proxy := tcpproxy.Start(t, tcpproxy.Config{
+			Dial:     func() (net.Conn, error) { return n.dial(node) },
+			ToServer: func(node io.Writer, phone io.Reader) { n.copy(node, phone, &n.mute, new(atomic.Int64)) },
+			ToClient: func(phone io.Writer, node io.Reader) { n.copy(phone, node, &n.deaf, &n.received) },
 		})
+		n.proxies = append(n.proxies, proxy)
+		n.addrs = append(n.addrs, proxy.Addr())
 	}
 	return n
 }
 
-func (n *network) carry(phone net.Conn, addr string) {
-	defer phone.Close()
-	n.mu.Lock()
-	n.open[phone] = true
-	n.mu.Unlock()
-	defer func() {
-		n.mu.Lock()
-		defer n.mu.Unlock()
-		delete(n.open, phone)
-	}()
+func (n *network) dial(addr string) (net.Conn, error) {
 	if only := n.only.Load(); n.off.Load() || only != nil && *only != addr {
-		return
+		return nil, errors.New("the phone cannot reach this node")
 	}
 	node, err := net.Dial("tcp", addr)
-	if err != nil {
-		return
+	if err == nil {
+		n.dialed.Add(1)
 	}
-	n.dialed.Add(1)
-	var up sync.WaitGroup
-	up.Go(func() {
-		n.copy(node, phone, &n.mute, new(atomic.Int64))
-		node.Close()
-	})
-	n.copy(phone, node, &n.deaf, &n.received)
-	phone.Close()
-	up.Wait()
+	return node, err
 }
 
 func (n *network) copy(to io.Writer, from io.Reader, lose *atomic.Bool, count *atomic.Int64) {
@@ -97,10 +68,8 @@ func (n *network) copy(to io.Writer, from io.Reader, lose *atomic.Bool, count *a
 
 // cut breaks all connections.
 func (n *network) cut() {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	for phone := range n.open {
-		phone.Close()
+	for _, proxy := range n.proxies {
+		proxy.Disconnect()
 	}
 }
 
@@ -112,8 +81,9 @@ func (n *network) flightMode(on bool) {
 }
 
 // connections returns how many are open.
-func (n *network) connections() int {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return len(n.open)
+func (n *network) connections() (open int) {
+	for _, proxy := range n.proxies {
+		open += proxy.Connections()
+	}
+	return open
 }

@@ -7,10 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/golang-jwt/jwt/v5"
-
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cmd/internal/e2e/nodetest"
+	"github.com/tidewire/tidewire/internal/testutil/tokentest"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 )
 
@@ -52,11 +51,8 @@ func newAgent(t *testing.T, l language, brokers, nodes []string) *agent {
 		urls = append(urls, "ws://"+addr+"/ws")
 	}
 	rights := object{"sub": []string{"/replies/${sub}/*", "/missing/*", "/commands/*", "/presence/*"}, "pub": []string{"/commands/*", "/presence/*"}}
-	claims := jwt.MapClaims{"sub": a.name, "exp": jwt.NewNumericDate(time.Now().Add(time.Hour)), "tidewire": rights}
-	signed, err := jwt.NewWithClaims(jwt.SigningMethodHS256, claims).SignedString([]byte(secret))
-	if err != nil {
-		t.Fatal(err)
-	}
+	claims := tokentest.Claims{"sub": a.name, "exp": time.Now().Add(time.Hour).Unix(), "tidewire": rights}
+	signed := tokentest.HS256(secret, claims)
 	a.options = object{"nodes": urls, "tokens": []string{signed}, "replies": "/replies/" + a.name,
 		"store": t.TempDir(), "store_bytes": storeBytes, "backoff_ms": 200}
 	phones{a.phone}.start()

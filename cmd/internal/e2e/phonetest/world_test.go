@@ -17,10 +17,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/golang-jwt/jwt/v5"
-
 	"github.com/tidewire/tidewire/cmd/internal/e2e/nodetest"
 	"github.com/tidewire/tidewire/internal/testutil/certtest"
+	"github.com/tidewire/tidewire/internal/testutil/tokentest"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 )
 
@@ -65,12 +64,8 @@ func token(user string, life time.Duration, topics ...string) string {
 		rights = append(rights, "/"+topic+"/*")
 	}
 	now := time.Now()
-	signed, err := jwt.NewWithClaims(jwt.SigningMethodHS256, jwt.MapClaims{"sub": user, "iat": jwt.NewNumericDate(now),
-		"exp": jwt.NewNumericDate(now.Add(life)), "tidewire": object{"sub": rights, "pub": rights}}).SignedString([]byte(secret))
-	if err != nil {
-		panic(err) // the claims are the test's own
-	}
-	return signed
+	return tokentest.HS256(secret, tokentest.Claims{"sub": user, "iat": now.Unix(),
+		"exp": now.Add(life).Unix(), "tidewire": object{"sub": rights, "pub": rights}})
 }
 
 // request asks a node as another user, and returns the body of a good answer, or nil. mid is for a

@@ -2,10 +2,6 @@ package sdktest
 
 import (
 	"bytes"
-	"crypto/hmac"
-	"crypto/sha256"
-	"encoding/base64"
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"os"
@@ -14,6 +10,7 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/cmd/internal/e2e/nodetest"
+	"github.com/tidewire/tidewire/internal/testutil/tokentest"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 	"github.com/tidewire/tidewire/wsedge"
 )
@@ -25,22 +22,11 @@ const (
 )
 
 // mint returns a token for a topic that expires after tokenLife.
-func mint(t *testing.T, user, topic string) string {
-	t.Helper()
-	part := func(v any) string {
-		b, err := json.Marshal(v)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return base64.RawURLEncoding.EncodeToString(b)
-	}
+func mint(user, topic string) string {
 	now := time.Now()
-	text := part(map[string]any{"alg": "HS256", "typ": "JWT"}) + "." + part(map[string]any{
+	return tokentest.HS256(tokenSecret, tokentest.Claims{
 		"sub": user, "iat": now.Unix(), "exp": now.Add(tokenLife).Unix(), "tidewire": map[string]any{"sub": []string{"/" + topic + "/*"}},
 	})
-	mac := hmac.New(sha256.New, []byte(tokenSecret))
-	mac.Write([]byte(text))
-	return text + "." + base64.RawURLEncoding.EncodeToString(mac.Sum(nil))
 }
 
 // A session outlives its first token, because each SDK renews its token in time. When a user's
@@ -59,7 +45,7 @@ func TestTokens(t *testing.T) {
 	give := func() {
 		for _, s := range usable {
 			file := filepath.Join(dir, s.String())
-			if err := os.WriteFile(file+".new", []byte(mint(t, s.String(), topic)), 0o600); err != nil {
+			if err := os.WriteFile(file+".new", []byte(mint(s.String(), topic)), 0o600); err != nil {
 				t.Fatal(err)
 			}
 			if err := os.Rename(file+".new", file); err != nil {

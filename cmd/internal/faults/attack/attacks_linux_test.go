@@ -13,7 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/golang-jwt/jwt/v5"
 	"github.com/twmb/franz-go/pkg/kfake"
 	"golang.org/x/sys/unix"
 
@@ -21,6 +20,7 @@ import (
 	"github.com/tidewire/tidewire/cmd/internal/e2e/nodetest"
 	"github.com/tidewire/tidewire/cmd/internal/verify"
 	"github.com/tidewire/tidewire/internal/secret"
+	"github.com/tidewire/tidewire/internal/testutil/tokentest"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 	"github.com/tidewire/tidewire/wsedge"
 	"github.com/tidewire/tidewire/wsedge/jwtauth"
@@ -33,15 +33,10 @@ const (
 
 // token returns a token for a user who may subscribe to the topics prices and archive, and publish
 // to prices.
-func token(t *testing.T, user string) string {
-	t.Helper()
+func token(user string) string {
 	now := time.Now()
-	text, err := jwt.NewWithClaims(jwt.SigningMethodHS256, jwt.MapClaims{"sub": user, "iat": now.Unix(), "exp": now.Add(time.Hour).Unix(),
-		"tidewire": map[string]any{"sub": []string{"/prices", "/prices/*", "/archive/*"}, "pub": []string{"/prices", "/prices/*"}}}).SignedString([]byte(tokenSecret))
-	if err != nil {
-		t.Fatal(err)
-	}
-	return text
+	return tokentest.HS256(tokenSecret, tokentest.Claims{"sub": user, "iat": now.Unix(), "exp": now.Add(time.Hour).Unix(),
+		"tidewire": map[string]any{"sub": []string{"/prices", "/prices/*", "/archive/*"}, "pub": []string{"/prices", "/prices/*"}}})
 }
 
 // sources returns the attackers' addresses. Honest clients have another one.
@@ -63,13 +58,13 @@ func TestAttacks(t *testing.T) {
 		c.Auth = &jwtauth.Config{Secret: func() []byte { return []byte(tokenSecret) }, Claim: "tidewire", MaxLifetime: 720 * time.Hour}
 		cluster = c.ClusterListen
 	})[0]
-	target := Target{Sources: sources(), Clients: []string{n.Addr()}, Cluster: []string{cluster}, Token: token(t, "mallory"), Topic: "prices", Archive: "archive",
+	target := Target{Sources: sources(), Clients: []string{n.Addr()}, Cluster: []string{cluster}, Token: token("mallory"), Topic: "prices", Archive: "archive",
 		Keys: keys, Processes: 50}
 	producer := kafkatest.NewProducer(t, brokers)
 	for i := range 3 * keys {
 		producer.Produce(&kafkatest.Record{Topic: "archive", Key: fmt.Appendf(nil, "k%d", i%keys), Value: []byte("1")})
 	}
-	honest, err := verify.New(verify.Options{Nodes: target.Clients, Brokers: brokers, Topics: []string{"prices"}, Token: token(t, "honest"), Duration: time.Hour,
+	honest, err := verify.New(verify.Options{Nodes: target.Clients, Brokers: brokers, Topics: []string{"prices"}, Token: token("honest"), Duration: time.Hour,
 		KeySubs: 100, PublishRate: 5, Publishers: 1, Roamers: -1, SlowSubs: -1, Histories: -1, CutEvery: -1, Settle: waitTime})
 	if err != nil {
 		t.Fatal(err)
