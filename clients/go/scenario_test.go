@@ -21,6 +21,7 @@ import (
 	"unicode/utf8"
 
 	tidewire "github.com/tidewire/tidewire/clients/go"
+	"github.com/tidewire/tidewire/internal/testutil/scenariotest"
 	"github.com/tidewire/tidewire/internal/testutil/simnet"
 )
 
@@ -188,7 +189,11 @@ func (r *scenario) match(pattern string, value any, exact bool) error {
 	if err := json.Unmarshal([]byte(cmp.Or(pattern, "{}")), &p); err != nil {
 		return err
 	}
-	return matches(p, plain(value), r.vars, exact, "")
+	matcher := scenariotest.Matcher{Vars: r.vars}
+	if exact {
+		return matcher.MatchOp(p, plain(value))
+	}
+	return matcher.Match(p, plain(value))
 }
 
 func (r *scenario) tell(name, kind string, what any) {

@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"reflect"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -16,6 +14,8 @@ import (
 	"time"
 
 	"github.com/coder/websocket"
+
+	"github.com/tidewire/tidewire/internal/testutil/scenariotest"
 )
 
 // A scriptedNode does nothing by itself: the lines of a scenario play it.
@@ -139,69 +139,14 @@ func (c *scriptedConn) send(ctx context.Context, frame string) {
 // variables are the placeholders of a scenario that have a value.
 type variables map[string]any
 
-// match returns why a value does not fit a pattern, or nil. The value may have more fields.
+// match returns why a value does not match a pattern, or nil. The value may have more fields.
 func (vars variables) match(pattern, value any) error {
-	switch p := pattern.(type) {
-	case string:
-		if p == "$_" {
-			return nil
-		}
-		if strings.HasPrefix(p, "$") {
-			if vars[p] == nil {
-				vars[p] = value
-			}
-			if pattern = vars[p]; value == nil {
-				return fmt.Errorf("%s is missing", p)
-			}
-		}
-	case []any:
-		if v, ok := value.([]any); ok && len(v) == len(p) {
-			p, v = inOrder(p), inOrder(v)
-			for i := range p {
-				if err := vars.match(p[i], v[i]); err != nil {
-					return err
-				}
-			}
-			return nil
-		}
-	case object:
-		if v, ok := value.(object); ok {
-			for field := range p {
-				if err := vars.match(p[field], v[field]); err != nil {
-					return fmt.Errorf("%s: %w", field, err)
-				}
-			}
-			return nil
-		}
-	}
-	if !reflect.DeepEqual(pattern, value) {
-		return fmt.Errorf("%.300s is not %.300s", text(value), text(pattern))
-	}
-	return nil
+	return scenariotest.Matcher{Vars: vars, MissingIsNull: true}.Match(pattern, value)
 }
-
-// inOrder sorts a vector, whose positions may be in any order, and leaves other lists as they are.
-func inOrder(list []any) []any {
-	if slices.ContainsFunc(list, func(v any) bool { _, ok := v.([]any); return !ok }) {
-		return list
-	}
-	return slices.SortedFunc(slices.Values(list), func(a, b any) int { return strings.Compare(text(a), text(b)) })
-}
-
-// defaults are the fields that an op may have although its line lacks them.
-var defaults = object{"history": 0.0, "conflate_ms": 0.0, "ack": "kafka", "headers": object{}}
 
 // matchOp is match for an op, which may have no more fields.
 func (vars variables) matchOp(pattern object, op any) error {
-	if err := vars.match(pattern, op); err != nil {
-		return err
-	}
-	for field, value := range op.(object) {
-		if _, named := pattern[field]; !named && !reflect.DeepEqual(value, defaults[field]) {
-			return fmt.Errorf("%s should not be there", field)
-		}
-	}
-	return nil
+	return scenariotest.Matcher{Vars: vars, MissingIsNull: true}.MatchOp(pattern, op)
 }
 
 // fill replaces the placeholders in a node's frame.
