@@ -20,7 +20,7 @@ func TestNow(t *testing.T) {
 // timesOfDay has the files that make a number from the time of day, and how often each does.
 var timesOfDay = map[string]int{
 	"bridge/internal/bridgetest/kafka.go":       2, // Kafka's timestamps
-	"bridge/internal/state/settings_board.go":   1, // when settings have changed, for other nodes and later starts
+	"bridge/internal/state/settings_tracker.go": 1, // when settings have changed, for other nodes and later starts
 	"bridge/internal/state/load.go":             1, // is compared with that
 	"bridge/internal/state/rowfile/settings.go": 1, // the same
 	"bridge/internal/ledger/number.go":          6, // the number of an epoch, and whether it is older than a start
