@@ -12,14 +12,15 @@ import (
 	"github.com/tidewire/tidewire/internal/mono"
 )
 
-// Permissions may depend on the keys of some topics and mappings (Config.Deciding). For a list an old
-// state is better than none. For a permission it is worse: it would let a removed member in. So these
-// keys are given only while the index is current (see freshness.go).
+// This file serves the lookups of rules in permission tables, which are the topics and mappings in Config.Deciding. For
+// a list, an outdated state is better than none. For a permission it is worse, because it would admit a removed member.
+// So lookups fail closed unless the index is fresh (freshness.go).
 
 // OnKeyLost implements Bridge.OnKeyLost. Call it before Run.
 func (s *Service) OnKeyLost(f func(topic string, key []byte)) { s.keyLost = f }
 
-// narrowed says that any key of the table may be lost or in doubt. Any lock may be held.
+// narrowed reports that any key of the table may have been removed or become uncertain, so that the permissions that
+// depend on it are evaluated again. The caller may hold any lock.
 func (t *table) narrowed() {
 	if t.decides {
 		t.svc.keyLost(t.topic, nil)
@@ -40,7 +41,7 @@ func (s *Service) onRecordsOutsideGeneration(tp port.TopicPartition) {
 	}
 }
 
-// watched returns keys that report their losses, if permissions depend on the index.
+// watched makes keys report each removed key, if the index is a permission table. It returns keys.
 func (x *index) watched(keys *keyindex.Index) *keyindex.Index {
 	if svc := x.table.svc; svc.decides(x.name) {
 		keys.OnRemoval(func(key []byte, tag keyindex.Tag) { svc.keyLost(x.name, x.keyForRules(key, tag)) })
@@ -48,10 +49,10 @@ func (x *index) watched(keys *keyindex.Index) *keyindex.Index {
 	return keys
 }
 
-// decides reports whether permissions depend on a topic or mapping.
+// decides reports whether a topic or mapping is a permission table, which means that rules depend on it.
 func (s *Service) decides(name string) bool { return slices.Contains(s.cfg.Deciding, name) }
 
-// Why the keys of a table are not given.
+// These errors say why a permission table cannot be used.
 var (
 	errNoTopic    = errors.New("the node does not know this topic yet, or Kafka does not have it")
 	errIndexing   = errors.New("the node is still reading the topic")
@@ -60,7 +61,8 @@ var (
 		"look for an open transaction that hides the records of other producers, at the lag, and whether the Kafka user may read it", maxLag)
 )
 
-// current returns the index of a topic or mapping, if permissions can rely on it.
+// current returns the index of a topic or mapping if it is fresh enough for permissions, and else an error that says
+// why not.
 func (s *Service) current(name string) (*index, error) {
 	s.mu.Lock()
 	t := s.tables[s.sourceOf(name)]
@@ -101,8 +103,8 @@ func (g *generation) whyNotFresh() error {
 	return nil
 }
 
-// tombstonesPerKey is how many deleted keys count as one in Keys. They lead to no further look, and a busy table
-// has many: they must not keep a member out.
+// tombstonesPerKey is how many tombstones count as one key against the limit in Keys. A tombstone causes no further
+// lookup, and a busy table has many, which must not use up the limit and so deny a member.
 const tombstonesPerKey = 32
 
 // Keys implements Bridge.Keys.
@@ -119,7 +121,7 @@ func (s *Service) Keys(name string, key []byte, prefix bool, most int, visit fun
 
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if g == nil || g.whyNotFresh() != nil { // the next round may have replaced the keys
+	if g == nil || g.whyNotFresh() != nil { // The next generation may have replaced the keys since the check above.
 		return 0, errIndexing
 	}
 	tombstones := 0
@@ -145,10 +147,11 @@ func (s *Service) Keys(name string, key []byte, prefix bool, most int, visit fun
 	return seen, nil
 }
 
-// unsureFor is how long a key that was not sure is worth a warning.
+// unsureFor is how long the warning lasts after a rule has looked up an uncertain key.
 const unsureFor = time.Minute
 
-// permissionWarnings says which tables keep clients out, unless they are only being read.
+// permissionWarnings returns a warning for each permission table that causes clients to be denied, except while the
+// table is still being loaded.
 func (s *Service) permissionWarnings() (out []port.TopicWarning) {
 	for _, name := range s.cfg.Deciding {
 		x, err := s.current(name)

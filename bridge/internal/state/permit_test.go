@@ -18,7 +18,7 @@ import (
 
 func deciding(c *bridge.Config) { c.Deciding = []string{"mine", "orders"} }
 
-// keys returns the keys with a prefix, with a ? after each that is not sure; or else the error.
+// keys returns the keys with a prefix, with a ? after each uncertain one. If the lookup fails, it returns the error.
 func (n *shopNode) keys(topic, prefix string) string {
 	var found []string
 	_, err := n.Keys(topic, []byte(prefix), true, 100, func(key []byte, sure bool) bool {
@@ -40,14 +40,15 @@ func (n *shopNode) wantKeys(when, topic, want string) {
 
 func (n *shopNode) warns(of string) bool { return strings.Contains(fmt.Sprint(n.WrongLists()), of) }
 
-// countNarrowed returns a function that says whether the node has reported a loss since its last call.
+// countNarrowed returns a function that reports whether the node has called the OnKeyLost callback since that
+// function's last call.
 func countNarrowed(n *shopNode) func() bool {
 	var called atomic.Bool
 	n.OnKeyLost(func(string, []byte) { called.Store(true) })
 	return func() bool { return called.Swap(false) }
 }
 
-// hold hides what is written to a partition from now on, as an open transaction does.
+// hold starts or stops hiding what is written to a partition, as an open transaction does.
 func (s *shop) hold(partition int32, held bool) {
 	s.k.Do(func() {
 		p := s.k.Part(orders(partition))
@@ -87,8 +88,8 @@ func TestOnlyALostKeyIsReported(t *testing.T) {
 	})
 }
 
-// A member is removed while a node is down, behind an open transaction. The node starts, has read all that
-// it can, and serves lists. It let the member in once.
+// A member is removed while a node is down, and an open transaction hides the removal. The restarted node has read all
+// that it can, and serves lists. It must not grant permissions yet.
 func TestRestartedNodeDecidesNothingBeforeTheEnd(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		dir := t.TempDir()
@@ -136,7 +137,8 @@ func TestTableThatLagsDecidesNothing(t *testing.T) {
 	})
 }
 
-// The last records of a leader in Kafka may never reach its followers. Their end is never reached.
+// The last records of a Kafka leader may never reach its followers, and be truncated. The end offset that included them
+// must not count as lag.
 func TestEndThatKafkaDropsIsNoLag(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.order(0, "a", "anna")
@@ -170,7 +172,7 @@ func TestLastKnownTableHoldsWithoutKafka(t *testing.T) {
 	})
 }
 
-// refusingOffsets refuses to tell where logs end, as Kafka does to a user without a permission for the topic.
+// refusingOffsets denies requests for end offsets, as Kafka does for a user without access to the topic.
 type refusingOffsets struct {
 	port.Offsets
 	refuses atomic.Bool
@@ -183,8 +185,8 @@ func (o *refusingOffsets) End(ctx context.Context, tp port.TopicPartition) (port
 	return o.Offsets.End(ctx, tp)
 }
 
-// Somebody changes the ACLs of the table's topic. The node took Kafka's refusal for an outage, and delivered the
-// other topics by the old table for as long as it ran.
+// Somebody changes the ACLs of a permission table's topic. The node must not take Kafka's denial for an outage, or it
+// would keep delivering other topics according to the outdated table.
 func TestTableThatKafkaRefusesDecidesNothing(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.order(0, "a", "anna")
@@ -211,8 +213,8 @@ func TestTableThatKafkaRefusesDecidesNothing(t *testing.T) {
 	})
 }
 
-// The record that cannot be read may say anything, so its row is neither there nor gone. That outlasts a
-// restart, goes to edge nodes, and ends when the row is written again.
+// An unreadable value may say anything, so its key is uncertain. That survives a restart, is transferred to edge nodes,
+// and ends when the key is written again.
 func TestUnreadableValuePutsItsRowInDoubt(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		dir := t.TempDir()
@@ -237,7 +239,7 @@ func TestUnreadableValuePutsItsRowInDoubt(t *testing.T) {
 	})
 }
 
-// A batch that cannot be read may have changed any older row of its partition.
+// An unreadable batch may have changed any older key of its partition.
 func TestUnreadableBatchPutsOlderRowsInDoubt(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.order(0, "a", "anna")
@@ -263,7 +265,7 @@ func TestUnreadableBatchPutsOlderRowsInDoubt(t *testing.T) {
 	})
 }
 
-// A key that is encoded in another way goes to any partition.
+// A key that is encoded differently may hash to any partition, so it makes the older keys of all partitions uncertain.
 func TestUnreadableKeyPutsAllOlderRowsInDoubt(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		const row = `{"c":"anna"}`
@@ -277,7 +279,8 @@ func TestUnreadableKeyPutsAllOlderRowsInDoubt(t *testing.T) {
 	})
 }
 
-// A connector reports a TRUNCATE in one record without a key. The node warned of it, and let all members in.
+// A connector reports a TRUNCATE in one record without a key. All older rows may be gone, so they must stop granting
+// permissions.
 func TestTruncatePutsAllOlderRowsInDoubt(t *testing.T) {
 	events := &port.RecordFormat{Name: "events", Key: port.Decoded, Value: port.Decoded}
 	events.Convert = func(r port.Record, _ func(port.SchemaID, bool) port.ValueReader) (port.Record, error) {
@@ -308,7 +311,8 @@ func TestTruncatePutsAllOlderRowsInDoubt(t *testing.T) {
 	})
 }
 
-// When a registry is down, no value of a table can be read, and that must not count as the removal of all.
+// While the schema registry is down, no value of a table can be read. The keys must then be uncertain and not count as
+// removed, even beyond maxUnreadKeys.
 func TestManyUnreadableValuesStayInDoubt(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		n := s.start("", "", nil, deciding)
@@ -348,7 +352,7 @@ func TestKeysCountsTombstonesAndStops(t *testing.T) {
 	})
 }
 
-// An earlier release has not noted the records that it could not read, so its keys decide nothing.
+// An earlier release did not track unreadable records, so its index must be rebuilt before permissions rely on it.
 func TestIndexOfAnEarlierReleaseIsReadAgain(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		dir := t.TempDir()
@@ -363,7 +367,7 @@ func TestIndexOfAnEarlierReleaseIsReadAgain(t *testing.T) {
 			return nil
 		})
 		edge := s.start("", "", voter, asReleased, deciding)
-		withoutRules := s.start(dir, "", voter, asReleased) // it saves what it has got
+		withoutRules := s.start(dir, "", voter, asReleased) // This node saves the index that it gets.
 		time.Sleep(time.Second)
 		edge.wantKeys("an edge", "mine", "anna/a?")
 		withoutRules.Stop()
@@ -373,8 +377,8 @@ func TestIndexOfAnEarlierReleaseIsReadAgain(t *testing.T) {
 	})
 }
 
-// One record moves an order to another customer. The cache of the topic got it before the mapping had lost the old
-// key, so the old customer could read it.
+// One record moves an order to another customer. The mapping must report the removal of the old subject before the
+// record enters the topic's cache, or the old customer could read it.
 func TestRemovalIsReportedBeforeAnyReaderSeesItsRecord(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.order(0, "a", "anna")
@@ -408,7 +412,8 @@ func TestRemovalIsReportedBeforeAnyReaderSeesItsRecord(t *testing.T) {
 	})
 }
 
-// A removal may be the first record of a new partition, or follow lost records. No index sees it at first.
+// A removal may be the first record of a new partition, or follow lost records. No index sees it at first, so
+// permissions must end before it is cached.
 func TestUnindexedRecordEndsPermissionsBeforeItIsCached(t *testing.T) {
 	for name, write := range map[string]func(s *shop){
 		"new partition": func(s *shop) {

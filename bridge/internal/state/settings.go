@@ -12,13 +12,13 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// With another mapping, format or list of fields, the same positions stand for another state. This file
-// notices that clients may have got their lists with other settings, here or on another node, and
-// raises the doubts.
+// This file detects changes of the settings that shape a state: the mapping, the record format and the projection of
+// fields. With other settings, the same positions stand for another state. So if clients may have got their lists under
+// other settings, on this node or on another, the resync point is opened.
 
-// settingsHash returns a hash of the settings that decide what clients see of a topic in Kafka, or of its
-// mapping m if that is not nil. It is saved and compared between releases: if it changes for the same
-// settings, an upgrade builds every index again and sends every client its whole state.
+// settingsHash returns a hash of the settings that determine what clients see of a Kafka topic, or of its mapping m if
+// that is not nil. The hash is saved and compared across releases. If it changed for the same settings, an upgrade
+// would rebuild every index and make every client resync.
 func (s *Service) settingsHash(topic string, m *mapping.Mapping) uint64 {
 	h := fnv.New64a()
 	name := topic
@@ -34,11 +34,11 @@ func (s *Service) settingsHash(topic string, m *mapping.Mapping) uint64 {
 	return h.Sum64()
 }
 
-// resyncIfSettingsUnknown raises the doubt of each index for which no note says with which settings clients
-// got their lists before.
+// resyncIfSettingsUnknown opens the resync point of each index for which no manifest says under which settings clients
+// got their lists before this node started.
 func (g *generation) resyncIfSettingsUnknown() {
 	for _, x := range g.indexes {
-		// The releases that kept no files could not hide fields. So if fields are hidden now, the settings
+		// The releases without a disk store could not project fields. So if there is a projection now, the settings
 		// have changed.
 		presumedSame := g.svc.upgraded && !g.svc.replica.Cuts(x.name)
 		if !x.settingsChecked && !presumedSame && g.clusterIsOlder() {
@@ -48,19 +48,19 @@ func (g *generation) resyncIfSettingsUnknown() {
 	}
 }
 
-// clusterIsOlder reports whether the cluster read the topic before this node started.
+// clusterIsOlder reports whether the cluster was already consuming the topic before this node started.
 func (g *generation) clusterIsOlder() (older bool) {
 	g.partitions[0].View(func(l *ledger.Ledger) { older = l.Epochs().OpenedBefore(g.svc.startedAt) })
 	return older
 }
 
-// policySetting is the name under which the topic's cleanup.policy is saved among the settings of the
-// indexes. No index can have it.
+// policySetting is the name under which the topic's cleanup.policy is saved among the settings hashes of the indexes.
+// No index can have this name.
 const policySetting = "/policy"
 
-// saveSettings writes the settings to a small file beside the copy, and raises the doubts if that file
-// shows a change of them. The note is not enough, because it is written only with the indexes: a node may
-// serve lists with other settings, and be restarted with the old ones before it has saved anything.
+// saveSettings writes the settings hashes to a small file outside the disk store, and opens the resync points if that
+// file shows that they have changed. The manifest is not enough, because it gets the hashes only when the indexes are
+// saved. A node may serve lists under new settings, and be restarted with the old ones before any save.
 func (t *table) saveSettings() {
 	hashes := make(map[string]uint64)
 	for _, x := range t.indexes {
@@ -70,7 +70,8 @@ func (t *table) saveSettings() {
 	if t.savedPolicy != policyNotReported {
 		hashes[policySetting] = uint64(t.savedPolicy)
 	}
-	changed, _ := t.svc.dir.SaveSettings(t.topic, hashes) // the copy reports a disk that fails
+	// The error is ignored, because the disk store reports a failing disk.
+	changed, _ := t.svc.dir.SaveSettings(t.topic, hashes)
 	for _, x := range t.indexes {
 		x.update(func(*keyindex.Index) { x.resync.noteSettingsChange(changed[x.name], math.MaxInt64) })
 	}
@@ -83,8 +84,8 @@ func (s *Service) CompareSettings(own port.StateSettings) port.ComparedSettings 
 	return out
 }
 
-// compareSettings tells the leader of group 0 this node's settings, and raises the doubts of the indexes
-// for which other nodes have, or have had, different ones.
+// compareSettings reports this node's settings to the leader of Raft group 0. It opens the resync point of each index
+// for which other nodes have, or have had, different settings.
 func (s *Service) compareSettings(ctx context.Context) {
 	indexes := make(map[string]*index)
 	own := port.StateSettings{Hashes: make(map[string]uint64), Changed: make(map[string]int64)}
@@ -108,20 +109,21 @@ func (s *Service) compareSettings(ctx context.Context) {
 	}
 	for name, changed := range others.Changed {
 		x := indexes[name]
-		if x == nil || x.table.loadedAt.Load() == 0 { // its saved doubt is not loaded yet, and may know of this change
+		// The saved resync point is not loaded yet, and may already cover this change.
+		if x == nil || x.table.loadedAt.Load() == 0 {
 			continue
 		}
 		x.update(func(*keyindex.Index) {
 			missed := x.resync.noteSettingsChange(changed, x.table.loadedAt.Load())
-			if missed && x.table.serving() != nil { // clients have resumed here that should not have
+			if missed && x.table.serving() != nil { // Clients may have resumed here that should have resynced.
 				s.invalidations.addAll(name)
 			}
 		})
 	}
 }
 
-// reportSettings compares settings on the board of the leader of group 0. The answer is empty if the leader
-// cannot be asked now.
+// reportSettings sends this node's settings to the settingsTracker on the leader of Raft group 0, and returns the
+// comparison. answered is false if the leader cannot be asked now.
 func (s *Service) reportSettings(ctx context.Context, own port.StateSettings) (answer port.ComparedSettings, answered bool) {
 	if !isClosed(s.replica.Wired()) {
 		return answer, false
@@ -136,7 +138,8 @@ func (s *Service) reportSettings(ctx context.Context, own port.StateSettings) (a
 	if peers, ok := s.cfg.Peers.(port.StatePeers); ok {
 		ctx, cancel := context.WithTimeout(ctx, watchInterval/2)
 		defer cancel()
-		answer, err := peers.CompareSettings(ctx, leader, own) // an older build does not know the call
+		// An older release does not have this call, and returns an error.
+		answer, err := peers.CompareSettings(ctx, leader, own)
 		return answer, err == nil
 	}
 	return answer, false

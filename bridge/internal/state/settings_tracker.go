@@ -7,29 +7,30 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// A settingsTracker has the settings that nodes have last reported. Any goroutine may use it.
+// A settingsTracker runs on the leader of Raft group 0, and has the settings hashes that nodes have last reported. Any
+// goroutine may use it.
 //
-// While a cluster restarts with other settings, its nodes give different states for the same positions,
-// and clients move between them. So each node keeps telling the leader of group 0 its settings, and
-// doubts its clients for as long as they differ from any other node's. The board need not know who has
-// reported what: while any two nodes differ, the last hash keeps changing.
+// During a rolling restart with new settings, nodes serve different states for the same positions, and clients move
+// between them. So each node keeps reporting its settings, and makes resuming clients resync for as long as any other
+// node's differ. The tracker need not know which node reported what: while any two nodes differ, the last reported hash
+// keeps changing.
 type settingsTracker struct {
 	mu              sync.Mutex
-	topics          map[string]reportedSettings // by the names of topics and mappings
-	olderNodeSeenAt time.Time                   // when a node last reported hashes without revisionSentinel
+	topics          map[string]reportedSettings // topics is keyed by the names of topics and mappings.
+	olderNodeSeenAt time.Time                   // olderNodeSeenAt is when a node last reported hashes without revisionSentinel.
 }
 
 type reportedSettings struct {
-	hash       uint64    // the last one, from any node
-	differedAt time.Time // when a hash last differed from the one before
-	changedAt  int64     // as doubt.Changed
+	hash       uint64    // hash is the last one that any node has reported.
+	differedAt time.Time // differedAt is when a reported hash last differed from the one before.
+	changedAt  int64     // changedAt is the latest known resyncPoint.SettingsChangedAt.
 }
 
-// maxTrackedTopics limits the number of topics in a settingsTracker. A board that exceeds it is emptied, and the nodes'
-// next reports fill it again.
+// maxTrackedTopics limits the number of topics in a settingsTracker. A tracker that exceeds it is cleared, and the
+// nodes' next reports fill it again.
 const maxTrackedTopics = 100_000
 
-// compare takes a node's settings, and answers as port.StateService.CompareSettings.
+// compare records one node's settings, and returns the response for port.StateService.CompareSettings.
 func (t *settingsTracker) compare(own port.StateSettings) port.ComparedSettings {
 	t.mu.Lock()
 	defer t.mu.Unlock()

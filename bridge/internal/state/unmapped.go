@@ -9,10 +9,12 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// This file tells operators which rows the lists lack, or may have wrong. An index gets each record once,
-// so it counts those that are in nobody's list. The tally goes with its keys into the file and to edge nodes.
+// This file tells operators about records that lists lack or may show wrongly. An index sees each record once, so it
+// counts the unmapped records, which are in no list. The counts are saved with the index, and are transferred to edge
+// nodes with it.
 
-// countUnmapped notes a record that the index is about to get, unless it has it already. The caller holds mu.
+// countUnmapped counts a record that is about to be indexed if it has a fault, unless the index has already seen it.
+// The caller holds mu.
 func (x *index) countUnmapped(partition int32, r *port.Record, fault mapping.Fault) {
 	switch {
 	case r.Offset < x.keys.Progress(partition).Next:
@@ -23,12 +25,14 @@ func (x *index) countUnmapped(partition int32, r *port.Record, fault mapping.Fau
 	}
 }
 
-// faultOf returns why a record gives no row in its topic's own state. known is the key that clients know.
+// faultOf returns why a record is missing from its topic's own state, or the zero Fault. known is the record's key as
+// clients see it.
 func (t *table) faultOf(r *port.Record, known []byte) mapping.Fault {
 	switch {
 	case r.Key == nil:
 		return mapping.FaultNoKey
-	case known == nil && string(r.Key) == port.NoRow: // its format warns of it
+	case known == nil && string(r.Key) == port.NoRow:
+		// The record is about a whole database table, and its format logs a warning itself.
 	case known == nil:
 		return mapping.FaultUnreadableKey
 	case string(r.Value) == port.Withheld && t.decoding.Format.Value != port.Unchanged:
@@ -46,7 +50,7 @@ func (x *index) scale() ledger.Scale {
 	return mapping.Scale(x.mapping)
 }
 
-// visibleRows returns how many keys in Kafka the index shows, and the offsets up to which it has read.
+// visibleRows returns how many source keys are visible in the index, and up to which Kafka offsets it has read.
 func (x *index) visibleRows() (rows int, read []port.Offset) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -56,9 +60,9 @@ func (x *index) visibleRows() (rows int, read []port.Offset) {
 	return x.keys.Counts().VisibleSourceKeys, read
 }
 
-// unmappedRows returns how many rows of the table have no subject in a mapping's index. That index forgets
-// such rows like deleted ones, so it is compared with the topic's own. While one of them is ahead, the last
-// result stays.
+// unmappedRows returns how many of the topic's current keys have no subject in a mapping's index. That index treats
+// such keys like deleted ones, so the number is the difference to the topic's own index. While the two indexes are at
+// different offsets, it returns the previous result.
 func (x *index) unmappedRows() int64 {
 	if x.mapping == nil {
 		return mapping.RowsUnknown
@@ -77,7 +81,7 @@ func (x *index) currentTally() mapping.UnmappedCounts {
 	return x.tally.Snapshot()
 }
 
-// Unlisted returns the counts of each topic and mapping with state.
+// Unlisted returns the counts of unmapped records for each topic and mapping that has a state.
 func (s *Service) Unlisted() map[string][]port.Unlisted {
 	all := make(map[string][]port.Unlisted)
 	for _, t := range s.allTables() {
@@ -91,20 +95,20 @@ func (s *Service) Unlisted() map[string][]port.Unlisted {
 }
 
 const (
-	// The order of such records may be in their values, as Debezium's source has it. But clients apply the
-	// same rule as the index, and would drop the record that a node had chosen by another.
+	// The true order of tied records may be in their values, as in Debezium's source field. The index does not use
+	// that, because clients break ties by the index's rule, and would drop a record that a node had chosen by another.
 	tiedWarning = "keys of topic %s have records with the same timestamp in several partitions, so lists may show the older one, " +
 		"also to its former owner: let the producer choose partitions by the key alone (in Debezium, remove PartitionRouting), " +
 		"and then write these rows again"
-	// An earlier release has saved the index, without a tally.
+	// This applies to an index that an earlier release has saved without counts of unmapped records.
 	uncountedWarning = "TIDEWIRE_SUBJECTS makes no subjects of %s from some old rows of %s: tidewire check --kafka or tidectl explain says why. " +
 		"If they are meant for nobody, write +optional after the mapping's name"
 )
 
-// Warnings returns what the indexes know of wrong lists, beyond Unlisted.
+// Warnings returns the indexes' warnings about wrong lists and denied permissions, other than those of Unlisted.
 func (s *Service) Warnings() (out []port.TopicWarning) {
 	for _, t := range s.allTables() {
-		if t.serving() == nil { // later records may yet settle it
+		if t.serving() == nil { // The build is not complete, and later records may still resolve the problem.
 			continue
 		}
 		if counts, _ := t.indexes[0].size(); counts.Tied > 0 {

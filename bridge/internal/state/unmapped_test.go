@@ -15,7 +15,7 @@ func (s *shop) writeValue(partition int32, key, value string) {
 	time.Sleep(10 * time.Millisecond)
 }
 
-// wantUnlisted checks the counts, each as "reason records partition/offset warns".
+// wantUnlisted checks the counts of unmapped records, each written as "reason records partition/offset warns".
 func (n *shopNode) wantUnlisted(want string) {
 	n.s.t.Helper()
 	time.Sleep(10 * time.Second)
@@ -67,7 +67,8 @@ func TestUnmappedRecordsAreCountedOnce(t *testing.T) {
 	})
 }
 
-// Without a state, or with rows that are meant for nobody, nothing tells whether a row was mended.
+// Without a state, or if some rows are meant to be unmapped, the node cannot tell whether a row was fixed. The warning
+// then ends after a time.
 func TestWarningOfUnmappedRecordsEnds(t *testing.T) {
 	for _, name := range []string{"mine", "mine+state"} {
 		inShop(t, func(t *testing.T, s *shop) {
@@ -126,18 +127,18 @@ func TestUnreadableRecordsAreCounted(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		write()
 		const each = "unreadable_value 2 0/2 true, unreadable_key 2 0/3 true"
-		n.wantUnlisted(each + ", " + each) // of the mapping and of the topic
+		n.wantUnlisted(each + ", " + each) // Both the mapping and the topic count them.
 	})
 }
 
-// A ticket that is not assigned yet kept the alarm ringing for ever.
+// With +optional, a row without the field, such as an unassigned ticket, is counted but must not keep the alert firing.
 func TestOptionalMappingCountsWithoutWarning(t *testing.T) {
 	for _, name := range []string{"mine+optional", "mine+state+optional", "mine+optional+state"} {
 		inShop(t, func(t *testing.T, s *shop) {
 			n := s.start("", name+"=orders:${c}/${key}", nil)
 			time.Sleep(10 * time.Second)
 			s.writeValue(0, "1", `{}`)
-			n.wantUnlisted("missing 1 0/0 true") // the field's name may be wrong
+			n.wantUnlisted("missing 1 0/0 true") // The warning is on at first, because the field's name may be misspelt.
 			s.order(0, "2", "a/b")
 			s.order(0, "2", "anna")
 			s.writeValue(0, "3", `{"c":null}`)

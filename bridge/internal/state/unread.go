@@ -12,38 +12,45 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// A record that cannot be read may be the removal of a member. So an index remembers which of its keys
-// such a record may have changed, and permissions do not rely on these. A key is sure again when it is
-// written again. Every index keeps this, because rules may be added later, or on an edge node only.
+// This file tracks unreadable records, because such a record may be the one that removes a member. An index remembers
+// which of its keys an unreadable record may have changed. These keys are uncertain, and permissions do not rely on
+// them. A key becomes certain again when it is next written. Every index tracks this, because rules may be added later,
+// or only on an edge node.
 
-// unread describes the records that an index could not read. It is saved as JSON with the index, so no
-// field may be renamed.
+// unread describes the records that an index could not read. It is saved in the manifest, so its JSON names must not
+// change.
 type unread struct {
-	// Known is false if an earlier release, which did not note such records, has indexed a part of the topic.
+	// Known is false if part of the topic was indexed by an earlier release, which did not track such records.
 	Known bool `json:"Known"`
-	// Keys has the hashes of the keys in Kafka whose newest record has a value that cannot be read.
+	// Keys has the hashes of the source keys whose newest record has an unreadable value.
 	Keys map[uint64]unreadValue `json:"Keys,omitempty"`
 	unreadFloor
 }
 
+// An unreadValue has the partition and timestamp of a record with an unreadable value, to tell which later record
+// replaces it.
 type unreadValue struct {
 	Partition int32 `json:"Partition"`
 	Time      int64 `json:"Time"`
 }
 
-// An unreadFloor stands for records whose keys are not known. They may have replaced any older record.
+// An unreadFloor is a watermark for the unreadable records whose keys are unknown. Such a record may have overwritten
+// any older one.
 type unreadFloor struct {
-	// Before has for each partition the offset in Kafka after the last such record. It is replaced, never changed.
+	// Before has, for each partition, the Kafka offset after the last such record. Copies share the slice, so it is
+	// never changed in place.
 	Before []port.Offset `json:"Before,omitempty"`
-	// Time is the latest timestamp of a record whose key cannot be decoded. That counts for all partitions,
-	// because a key that is encoded in another way goes to another partition.
+	// Time is the latest timestamp of a record whose key cannot be decoded. It applies to all partitions, because a key
+	// that is encoded differently may hash to another partition.
 	Time int64 `json:"Time,omitempty"`
 }
 
-// maxUnreadKeys limits unread.Keys. Further records count as if their keys were not known.
+// maxUnreadKeys limits the number of tracked keys. Further unreadable records are treated as if their keys were
+// unknown.
 const maxUnreadKeys = 4096
 
-// hidingReasons are the faults that say nothing about whose a row is. A missing or null field does: nobody's.
+// hidingReasons are the faults that leave a record's subjects unknown. A missing or null field is not among them,
+// because it shows that the record has no subject.
 var hidingReasons = []mapping.Reason{mapping.UnreadableValue, mapping.WrongType, mapping.Unavailable, mapping.TooMany}
 
 func hashOfKey(key []byte) uint64 {
@@ -56,8 +63,8 @@ func (u *unread) clone() unread {
 	return unread{Known: u.Known, Keys: maps.Clone(u.Keys), unreadFloor: u.unreadFloor}
 }
 
-// note takes in a record at an offset in Kafka, and reports whether it puts keys in doubt. own is its key
-// before any mapping.
+// note updates the tracking for one record at a Kafka offset, and reports whether the record makes keys uncertain. A
+// readable record makes its key certain again. own is the record's source key, or nil.
 func (u *unread) note(partition int32, at port.Offset, own []byte, timestamp int64, reason mapping.Reason) bool {
 	hidesValue := slices.Contains(hidingReasons, reason)
 	switch {
@@ -70,7 +77,8 @@ func (u *unread) note(partition int32, at port.Offset, own []byte, timestamp int
 	case hidesValue:
 		return u.raise(partition, at+1)
 	case reason == mapping.UnreadableKey:
-		u.Time = max(u.Time, min(timestamp, time.Now().UnixMilli())) // no row could be written after a time far ahead
+		// The time is clamped to now, because no row could be rewritten after a timestamp far in the future.
+		u.Time = max(u.Time, min(timestamp, time.Now().UnixMilli()))
 		u.raise(partition, at+1)
 		return true
 	case len(u.Keys) > 0 && own != nil:
@@ -82,7 +90,7 @@ func (u *unread) note(partition int32, at port.Offset, own []byte, timestamp int
 	return false
 }
 
-// raise puts the records of a partition before an offset in doubt, and reports whether that is new.
+// raise makes all records of a partition before an offset uncertain, and reports whether the watermark has moved.
 func (f *unreadFloor) raise(partition int32, before port.Offset) bool {
 	if before <= f.before(partition) {
 		return false
@@ -103,14 +111,15 @@ func (f *unreadFloor) before(partition int32) port.Offset {
 	return f.Before[partition]
 }
 
-// covers reports whether one of the records may have replaced a row.
+// covers reports whether a row lies below the watermark, so that an unreadable record may have overwritten it.
 func (f *unreadFloor) covers(r *keyindex.Row, scale ledger.Scale) bool {
 	return scale.Kafka(r.Offset) < f.before(r.Partition) || f.Time != 0 && r.Time <= f.Time
 }
 
-// noteUnread notes a record that the index is about to get, unless it has it already. The caller holds mu.
+// noteUnread tracks a record that is about to be indexed, unless the index has already seen it. The caller holds mu.
 func (x *index) noteUnread(partition int32, own []byte, r *port.Record, fault mapping.Fault) {
-	if own == nil && string(r.Key) == port.NoRow { // a TRUNCATE is no fault of a list, but may have removed any row
+	// A TRUNCATE event is not a fault for lists, but it may have removed any row.
+	if own == nil && string(r.Key) == port.NoRow {
 		fault = mapping.FaultUnreadableKey
 	}
 	isNew := r.Offset >= x.keys.Progress(partition).Next
@@ -120,7 +129,7 @@ func (x *index) noteUnread(partition int32, own []byte, r *port.Record, fault ma
 	}
 }
 
-// noteSkipped notes that records of a partition before an offset in Kafka could not be fetched or parsed.
+// noteSkipped records that some records of a partition before a Kafka offset could not be fetched or parsed.
 func (t *table) noteSkipped(partition int32, before port.Offset) {
 	own := t.indexes[0]
 	own.mu.Lock()
@@ -130,8 +139,8 @@ func (t *table) noteSkipped(partition int32, before port.Offset) {
 	}
 }
 
-// skippedBefore returns the offset after the last records that a ledger has passed without reading them,
-// or 0. If Kafka had deleted them, no older row is left that this could put in doubt.
+// skippedBefore returns the offset after the last records that a ledger has skipped without reading them, or 0. If they
+// were skipped because retention had deleted them, no older record is left that this could make uncertain.
 func skippedBefore(l *ledger.Ledger) (before port.Offset) {
 	for l.Started() {
 		_, next, found := l.Epochs().Hole(before, l.Next())
@@ -143,8 +152,9 @@ func skippedBefore(l *ledger.Ledger) (before port.Offset) {
 	return before
 }
 
-// isSure reports whether no unreadable record may have changed a key of the index, or its mark. floor is that
-// of the topic's own index, which alone has seen all records without a known key. The caller holds mu.
+// isSure reports whether a key or its tombstone is certain, which means that no unreadable record may have changed it.
+// floor is the watermark of the topic's own index, because only that index tracks the records with unknown keys. The
+// caller holds mu.
 func (x *index) isSure(key []byte, exists bool, floor *unreadFloor) bool {
 	u := &x.unread
 	if len(u.Keys) == 0 && u.Before == nil && floor.Before == nil {
@@ -159,10 +169,11 @@ func (x *index) isSure(key []byte, exists bool, floor *unreadFloor) bool {
 	switch r := x.keys.Winner(key); {
 	case r == nil:
 		return true
-	case x.mapping != nil && u.covers(r, x.scale()): // an unreadable value has taken its subjects away
+	case x.mapping != nil && u.covers(r, x.scale()):
+		// An unreadable value may be the reason why the key has lost its subjects.
 		return false
 	default:
-		// Nobody writes a deleted row again, so a doubt about it would never end.
+		// A deleted key counts as certain, because nobody writes it again and so it would stay uncertain for ever.
 		return !exists || !floor.covers(r, x.scale())
 	}
 }

@@ -126,7 +126,8 @@ func (rs rows) resolveConflict(r Row) (_ rows, invalidated bool) {
 }
 
 // A row is encoded as three varints: the partition, the offset with these two bits below it, and the timestamp. If
-// rowHasFlags is set, a byte of flags follows, and then the optional fields that the flags announce.
+// rowHasFlags is set, a varint with the flags and the tag follows, and then the optional fields that the flags
+// announce.
 const (
 	rowDeleted = 1 << iota
 	rowHasFlags
@@ -178,8 +179,8 @@ func (rs rows) encode(b, key []byte) []byte {
 	return b
 }
 
-// isOnlyInOtherPartition reports whether b encodes exactly one row without flags, and that row is in another partition.
-// Most keys are like that, and this check is several times faster than decode.
+// isOnlyInOtherPartition reports whether b encodes exactly one row without optional fields, and that row is in another
+// partition. Most keys are like that, and this check is several times faster than decode.
 func isOnlyInOtherPartition(b []byte, partition int32) bool {
 	first, n := binary.Uvarint(b)
 	if n <= 0 || first == uint64(partition) {
