@@ -25,7 +25,7 @@ var timesOfDay = map[string]int{
 	"bridge/internal/state/rowfile/settings.go": 1, // the same
 	"bridge/internal/ledger/number.go":          6, // the number of an epoch, and whether it is older than a start
 	"bridge/internal/state/watch.go":            1, // Kafka's timestamp
-	"bridge/internal/state/unread.go":           1, // is compared with Kafka's timestamps
+	"bridge/internal/state/unreadable.go":       1, // is compared with Kafka's timestamps
 	"bridge/internal/dedup/start.go":            2, // a time that Kafka is asked about, and when it was asked
 	"bridge/internal/dedup/search.go":           1, // is compared with Kafka's timestamps
 	"bridge/internal/replica/timeline.go":       4, // the same, and with the times of clients' attempts

@@ -22,7 +22,7 @@ func (g *generation) backfill(ctx context.Context, p *partition, from, to port.O
 		}
 		from = f.Next
 		if f.Unreadable != nil {
-			g.noteSkipped(p.TP.Partition, f.Next)
+			g.trackSkipped(p.TP.Partition, f.Next)
 		}
 		g.store.append(g.ctx, []rowfile.Batch{batch}, hasOffsetGaps(&batch))
 		emit(batch)

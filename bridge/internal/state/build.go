@@ -46,7 +46,7 @@ func (g *generation) build() error {
 	}
 	g.offsetGaps.Clear()
 	clear(g.startedEmpty)
-	g.serve()
+	g.startServing()
 	// reclaimMemory may have evicted tombstones since the check above. That is harmless, because the whole topic had
 	// been read by then.
 	g.tombstonesEvicted.Store(false)
@@ -98,11 +98,11 @@ func (g *generation) markOffsetGaps(bounds *offsetBounds) (found bool) {
 	return found
 }
 
-// serve marks the build as complete, and wakes the queries that wait for it.
-func (g *generation) serve() {
+// startServing marks the build as complete, and wakes the queries that wait for it.
+func (g *generation) startServing() {
 	took := max(time.Since(g.startedAt), 1)
 	for _, x := range g.indexes {
-		x.established.Store(true)
+		x.wasFullyBuilt.Store(true)
 		counts, bytes := x.size()
 		g.svc.log.Info().Str("topic", x.name).Int("keys", counts.Keys).Int64("bytes", bytes).Dur("took_ms", took).
 			Msg("clients can get the topic's state")
@@ -121,7 +121,7 @@ func (g *generation) catchUp(ctx context.Context, p *partition) error {
 		next := g.nextOffset(p)
 		batches, from := p.recentSince(next)
 		if next < from {
-			err := g.backfill(ctx, p, next, from, func(batch rowfile.Batch) { g.addMissed(ctx, p, &batch, true) })
+			err := g.backfill(ctx, p, next, from, func(batch rowfile.Batch) { g.addCatchUpBatch(ctx, p, &batch, true) })
 			if err != nil {
 				g.logRetry(err)
 				_ = mono.Sleep(ctx, time.Second)
@@ -129,7 +129,7 @@ func (g *generation) catchUp(ctx context.Context, p *partition) error {
 			continue
 		}
 		for i := range batches {
-			g.addMissed(ctx, p, &batches[i], false)
+			g.addCatchUpBatch(ctx, p, &batches[i], false)
 		}
 		if len(batches) == 0 { // The mapped partitions lag behind their source for a moment, so attach is retried.
 			_ = mono.Sleep(ctx, time.Millisecond)
@@ -138,10 +138,10 @@ func (g *generation) catchUp(ctx context.Context, p *partition) error {
 	return ctx.Err()
 }
 
-// addMissed indexes a batch that the ledger read before the partition was attached. If the table is stale and the batch
-// has offset gaps, a deletion may be missing, so it discards the state instead. fromKafka means that the batch was
-// fetched again, and that Kafka's log compaction may have removed records from it since.
-func (g *generation) addMissed(ctx context.Context, p *partition, batch *rowfile.Batch, fromKafka bool) {
+// addCatchUpBatch indexes a batch that the ledger read before the partition was attached. If the table is stale and the
+// batch has offset gaps, a deletion may be missing, so it discards the state instead. fromKafka means that the batch
+// was fetched again, and that Kafka's log compaction may have removed records from it since.
+func (g *generation) addCatchUpBatch(ctx context.Context, p *partition, batch *rowfile.Batch, fromKafka bool) {
 	g.detectStall()
 	if g.isStale() {
 		g.stale.Store(true)
@@ -225,7 +225,7 @@ func (g *generation) attach(source *partition) bool {
 			return false
 		}
 	}
-	g.noteSkipped(source.TP.Partition, skippedBefore(held[0].Ledger()))
+	g.trackSkipped(source.TP.Partition, skippedBefore(held[0].Ledger()))
 	for i, x := range g.indexes {
 		p := x.partitionOf(source)
 		if p.MappedWithState() && p.index == nil {

@@ -26,20 +26,20 @@ func TestCompactedTombstoneResurrectsNoOrder(t *testing.T) {
 		dir := t.TempDir()
 		n := s.start(dir, "", nil)
 		s.order(0, "deleted", "ben")
-		s.flood(4200)
+		s.publishAsEve(4200)
 		s.order(0, "deleted", "")
 		if serviceOf(n).EvictTombstones("orders") != 1 {
 			t.Fatal("no tombstone")
 		}
 		for range 10 {
-			s.fill(300)
+			s.writeLargeOrders(300)
 		}
 		time.Sleep(time.Minute)
 		if size := n.StateTopics()[0].DiskBytes; size > 60<<20 {
 			t.Fatalf("no compaction: 45 MB of records take %d bytes", size)
 		}
 		n.Stop()
-		new(app).mine("seller").want(s.start(dir, ofSeller, nil), whole, "")
+		new(app).mine("seller").want(s.start(dir, ofSeller, nil), viaResync, "")
 	})
 }
 
@@ -49,14 +49,14 @@ func TestLogThatIsLongerThanTheDisk(t *testing.T) {
 	for _, failed := range []bool{false, true} {
 		inShop(t, func(t *testing.T, s *shop) {
 			for range 20 {
-				s.fill(100)
+				s.writeLargeOrders(100)
 			}
 			dir := filepath.Join(t.TempDir(), "state")
 			if failed && os.WriteFile(dir, nil, 0o600) != nil {
 				t.Fatal("cannot block the directory")
 			}
 			n := s.start(dir, "", nil, withDisk(4<<20))
-			new(app).mine("ben").visit(n)
+			new(app).mine("ben").sync(n)
 			if n.wantFetched("at the first start", 2000); failed && os.Remove(dir) != nil {
 				t.Fatal("cannot unblock the directory")
 			}
@@ -64,7 +64,7 @@ func TestLogThatIsLongerThanTheDisk(t *testing.T) {
 			n.fetched.Store(0)
 			for _, when := range []string{"for a list", "after a restart"} {
 				anna := new(app).mine("anna")
-				if anna.visit(n); len(anna.held) != 100 || n.StateTopics()[0].NoCopy != "" {
+				if anna.sync(n); len(anna.held) != 100 || n.StateTopics()[0].NoCopy != "" {
 					t.Errorf("%s: %d keys; %+v", when, len(anna.held), n.StateTopics())
 				}
 				n.wantFetched(when, 0)
@@ -81,7 +81,7 @@ func TestTightDiskAgainstModel(t *testing.T) {
 	for seed := range uint64(12) {
 		inShop(t, func(t *testing.T, s *shop) {
 			r, dir, disk := rand.New(rand.NewPCG(seed, 37)), t.TempDir(), withDisk(6<<20)
-			s.keeps = []time.Duration{20 * time.Second, time.Hour}[seed%2]
+			s.deleteRetention = []time.Duration{20 * time.Second, time.Hour}[seed%2]
 			owners, field := map[string][2]string{}, 0
 			write := func(records int) {
 				s.k.Do(func() {
@@ -102,18 +102,18 @@ func TestTightDiskAgainstModel(t *testing.T) {
 				case 0:
 					serviceOf(n).EvictTombstones("orders")
 				case 1:
-					s.compactUntil(time.Now().Add(-s.keeps).UnixMilli())
+					s.compactUntil(time.Now().Add(-s.deleteRetention).UnixMilli())
 				case 2, 3:
 					dir = n.crash(dir)
 					write(r.IntN(2) * r.IntN(400))
 					if r.IntN(2) == 0 {
-						s.compactUntil(time.Now().Add(-s.keeps).UnixMilli())
+						s.compactUntil(time.Now().Add(-s.deleteRetention).UnixMilli())
 					}
 					field = (field + r.IntN(3)/2) % 2
 					n = s.start(dir, []string{ofCustomer, ofSeller}[field], nil, disk)
 				}
 				a := apps[r.IntN(3)]
-				a.visit(n)
+				a.sync(n)
 				want := map[string]bool{}
 				for key, to := range owners {
 					if to[field]+"/" == a.prefix {
@@ -135,8 +135,8 @@ func TestTruncationWhileTheWriterWaits(t *testing.T) {
 		s.order(1, "1", "anna")
 		s.order(1, "lost", "anna")
 		hangs, goOn := make(chan struct{}), make(chan struct{})
-		n := s.start(t.TempDir(), "", nil, onShareWarning(sync.OnceFunc(func() { close(hangs); <-goOn })))
-		s.flood(300)
+		n := s.start(t.TempDir(), "", nil, onQuotaWarning(sync.OnceFunc(func() { close(hangs); <-goOn })))
+		s.publishAsEve(300)
 		<-hangs
 		s.k.Truncate(orders(1), 1)
 		time.Sleep(time.Minute)
@@ -144,7 +144,7 @@ func TestTruncationWhileTheWriterWaits(t *testing.T) {
 		s.order(1, "3", "anna")
 		close(goOn)
 		time.Sleep(time.Minute)
-		new(app).mine("anna").want(n, whole, "anna/1 anna/2 anna/3")
+		new(app).mine("anna").want(n, viaResync, "anna/1 anna/2 anna/3")
 	})
 }
 
@@ -155,10 +155,10 @@ func TestEdgeSaysThatItsVoterGivesNoRows(t *testing.T) {
 		var said []string
 		voter := s.start(t.TempDir(), "", nil)
 		edge := s.start("", "", voter, onLog("cannot get the records of lists", func() { said = append(said, "it") }))
-		new(app).mine("anna").want(edge, whole, "anna/1 anna/2")
+		new(app).mine("anna").want(edge, viaResync, "anna/1 anna/2")
 		said = append(said, "stop")
 		voter.Stop()
-		new(app).mine("anna").want(edge, whole, "anna/1 anna/2")
+		new(app).mine("anna").want(edge, viaResync, "anna/1 anna/2")
 		if got := strings.Join(said, " "); got != "stop it" {
 			t.Errorf("in order: %s", got)
 		}

@@ -46,7 +46,7 @@ func TestDeleteEventLeavesTheDisk(t *testing.T) {
 		s.threeOrders()
 		dir := t.TempDir()
 		n, all := s.start(dir, "", nil, format), &app{topic: "orders"}
-		all.visit(n)
+		all.sync(n)
 		time.Sleep(time.Second) // Without this wait, the compaction after the first save might remove the event too early.
 		s.order(0, "1", "deleted alone")
 		s.order(0, "2", "deleted with a conflict") // Partition 1 has a conflicting record for this key.
@@ -58,8 +58,8 @@ func TestDeleteEventLeavesTheDisk(t *testing.T) {
 			t.Error("the deleted row is still on the disk")
 		}
 		n = s.start(dir, ofSeller, nil, format)
-		all.want(n, changes, "3")
-		(&app{topic: "mine"}).want(n, whole, "seller/3")
+		all.want(n, viaResume, "3")
+		(&app{topic: "mine"}).want(n, viaResync, "seller/3")
 		n.wantFetched("after the compaction", 0)
 	})
 }
@@ -84,14 +84,14 @@ func TestTombstonesAreEvictedDuringABuild(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.order(port.PartitionFor([]byte("1"), 2), "1", "anna")
 		dir := t.TempDir()
-		n, all := s.start(dir, "", nil, withIndexRoom(512<<10)), &app{topic: "mine"}
-		all.want(n, whole, "anna/1")
+		n, all := s.start(dir, "", nil, withIndexMemory(512<<10)), &app{topic: "mine"}
+		all.want(n, viaResync, "anna/1")
 		s.deleteMany(0)
 		time.Sleep(time.Minute)
 		for _, dir := range []string{n.crash(dir), t.TempDir()} {
-			n = s.start(dir, "", nil, withIndexRoom(512<<10))
-			(&app{topic: "orders"}).want(n, whole, "1")
-			(&app{topic: "mine"}).want(n, whole, "anna/1")
+			n = s.start(dir, "", nil, withIndexMemory(512<<10))
+			(&app{topic: "orders"}).want(n, viaResync, "1")
+			(&app{topic: "mine"}).want(n, viaResync, "anna/1")
 			n.Stop()
 		}
 	})
@@ -124,11 +124,11 @@ func TestBuildThatEvictedATombstoneGivesNoWrongState(t *testing.T) {
 				})
 				s.leader.TakeLead()
 				var told atomic.Int32
-				n := s.start(t.TempDir(), "", nil, withIndexRoom(512<<10), setting, onLog("a second time", func() { told.Add(1) }),
-					func(c *bridge.Config) { c.Replayer = lateReplays{c.Replayer, 1 - own} })
+				n := s.start(t.TempDir(), "", nil, withIndexMemory(512<<10), setting, onLog("a second time", func() { told.Add(1) }),
+					func(c *bridge.Config) { c.Replayer = delayedReplays{c.Replayer, 1 - own} })
 				time.Sleep(2 * time.Minute)
-				(&app{topic: "orders"}).want(n, whole, "2")
-				(&app{topic: "mine"}).want(n, whole, "anna/2")
+				(&app{topic: "orders"}).want(n, viaResync, "2")
+				(&app{topic: "mine"}).want(n, viaResync, "anna/2")
 				if told.Load() != 1 {
 					t.Errorf("the log gives the reason for a second pass %d times", told.Load())
 				}
@@ -137,13 +137,13 @@ func TestBuildThatEvictedATombstoneGivesNoWrongState(t *testing.T) {
 	}
 }
 
-// lateReplays delays the replays of one partition.
-type lateReplays struct {
+// delayedReplays delays the replays of one partition.
+type delayedReplays struct {
 	bridge.Replayer
 	partition int32
 }
 
-func (l lateReplays) Replay(ctx context.Context, r bridge.ReplayRange, emit func(bridge.Fetched) error) error {
+func (l delayedReplays) Replay(ctx context.Context, r bridge.ReplayRange, emit func(bridge.Fetched) error) error {
 	if r.TP.Partition == l.partition {
 		time.Sleep(20 * time.Second)
 	}
@@ -155,7 +155,7 @@ func (l lateReplays) Replay(ctx context.Context, r bridge.ReplayRange, emit func
 func TestWhenTombstonesAreWorthASecondPass(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		const room = 2 << 20
-		n := s.start(t.TempDir(), "", nil, withIndexRoom(room))
+		n := s.start(t.TempDir(), "", nil, withIndexMemory(room))
 		for i := 0; !serviceOf(n).IsWorthSecondPass(); i++ {
 			key := fmt.Sprintf("%d-%0500d", i, 0)
 			s.order(0, key, "anna")

@@ -19,8 +19,8 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// flood writes orders of 10 KB each that the user eve has published.
-func (s *shop) flood(keys int) {
+// publishAsEve writes orders of 10 KB each that the user eve has published.
+func (s *shop) publishAsEve(keys int) {
 	s.k.Do(func() {
 		for i := range keys {
 			s.k.Part(Orders0).Append(bridge.Record{
@@ -43,8 +43,8 @@ func onLog(text string, f func()) Option {
 	}
 }
 
-// onShareWarning limits a node's disk to 4 MiB, and calls f when the node logs that a user is over the disk quota.
-func onShareWarning(f func()) Option {
+// onQuotaWarning limits a node's disk to 4 MiB, and calls f when the node logs that a user is over the disk quota.
+func onQuotaWarning(f func()) Option {
 	return func(c *bridge.Config) {
 		c.StateDiskBytes = 4 << 20
 		onLog("more than a share of the disk", f)(c)
@@ -57,19 +57,19 @@ func TestOneUserCannotFillTheDisk(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
 		dir, warned := t.TempDir(), make(chan struct{})
-		small := onShareWarning(sync.OnceFunc(func() { close(warned) }))
+		small := onQuotaWarning(sync.OnceFunc(func() { close(warned) }))
 		n := s.start(dir, "", nil, small)
-		s.flood(600)
+		s.publishAsEve(600)
 		<-warned
-		s.flood(610) // These records come after the save that the warning triggers.
+		s.publishAsEve(610) // These records come after the save that the warning triggers.
 		s.order(0, "4", "anna")
 		for _, when := range []string{"at first", "after a crash"} {
 			time.Sleep(time.Minute)
 			n.fetched.Store(0)
-			new(app).mine("anna").want(n, whole, "anna/1 anna/2 anna/4")
+			new(app).mine("anna").want(n, viaResync, "anna/1 anna/2 anna/4")
 			n.wantFetched(when, 0)
 			eve := new(app).mine("eve")
-			if eve.visit(n); len(eve.held) != 610 || n.fetched.Load() == 0 || n.StateTopics()[0].NoCopy != "" {
+			if eve.sync(n); len(eve.held) != 610 || n.fetched.Load() == 0 || n.StateTopics()[0].NoCopy != "" {
 				t.Errorf("%s: eve has %d keys, %d from Kafka; %+v", when, len(eve.held), n.fetched.Load(), n.StateTopics())
 			}
 			dir = n.crash(dir)
@@ -81,13 +81,13 @@ func TestOneUserCannotFillTheDisk(t *testing.T) {
 // A user who keeps overwriting the same keys is over quota only until the next compaction.
 func TestReplacedRowsFreeTheQuota(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
-		n := s.start(t.TempDir(), "", nil, onShareWarning(func() {}))
+		n := s.start(t.TempDir(), "", nil, onQuotaWarning(func() {}))
 		for range 6 {
-			s.flood(50)
+			s.publishAsEve(50)
 		}
 		n.fetched.Store(0)
 		eve := new(app).mine("eve")
-		if eve.visit(n); len(eve.held) != 50 {
+		if eve.sync(n); len(eve.held) != 50 {
 			t.Errorf("eve has %d keys", len(eve.held))
 		}
 		n.wantFetched("after 3 MB of changes", 0)
@@ -99,12 +99,12 @@ func TestReplacedRowsFreeTheQuota(t *testing.T) {
 func TestReplacedRowsFreeTheQuotaAtTheFirstStart(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		for range 7 {
-			s.flood(40)
+			s.publishAsEve(40)
 		}
 		n, eve := s.start(t.TempDir(), "", nil, withDisk(4<<20)), new(app).mine("eve")
 		time.Sleep(time.Minute)
 		n.wantFetched("at the first start", 280)
-		if eve.visit(n); len(eve.held) != 40 {
+		if eve.sync(n); len(eve.held) != 40 {
 			t.Errorf("eve has %d keys", len(eve.held))
 		}
 		n.wantFetched("for her list", 0)
@@ -117,7 +117,7 @@ func TestReplacedRowLeavesDespiteRestarts(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		dir := t.TempDir()
 		s.order(0, "1", "forget-me")
-		s.fill(100) // This overwrites the order.
+		s.writeLargeOrders(100) // This overwrites the order.
 		for hours := 0; hours <= 12; hours += 4 {
 			n := s.start(dir, "", nil)
 			time.Sleep(time.Hour)
@@ -142,16 +142,16 @@ func TestStoreThatHangs(t *testing.T) {
 		hangs, goOn := make(chan struct{}), make(chan struct{})
 		defer close(goOn)
 		// The writer logs this warning with the store's lock held, so blocking in the hook blocks the store.
-		n := s.start(t.TempDir(), "", nil, withCache(8<<20), onShareWarning(sync.OnceFunc(func() { close(hangs); <-goOn })))
+		n := s.start(t.TempDir(), "", nil, withCache(8<<20), onQuotaWarning(sync.OnceFunc(func() { close(hangs); <-goOn })))
 		anna := new(app).mine("anna")
-		anna.want(n, whole, "anna/1 anna/2")
-		s.flood(300)
+		anna.want(n, viaResync, "anna/1 anna/2")
+		s.publishAsEve(300)
 		<-hangs
 		s.order(0, "4", "anna")
-		s.flood(4000) // This overflows the buffer of recent batches.
+		s.publishAsEve(4000) // This overflows the buffer of recent batches.
 		s.order(0, "1", "")
 		n.fetched.Store(0)
-		if anna.want(n, changes, "anna/2 anna/4"); n.fetched.Load() == 0 {
+		if anna.want(n, viaResume, "anna/2 anna/4"); n.fetched.Load() == 0 {
 			t.Error("order 4 was still in memory")
 		}
 	})
@@ -188,25 +188,25 @@ func TestOnlyBorrowedRecordsAreUsedAgain(t *testing.T) {
 func TestCrashAfterRecordsWereSkipped(t *testing.T) {
 	for _, later := range []time.Duration{0, 6 * time.Minute} { // The next save would come after ten minutes.
 		inShop(t, func(t *testing.T, s *shop) {
-			s.keeps = 5 * time.Minute
+			s.deleteRetention = 5 * time.Minute
 			s.threeOrders()
-			dir, small := t.TempDir(), onShareWarning(func() {})
+			dir, small := t.TempDir(), onQuotaWarning(func() {})
 			n, anna := s.start(dir, "", nil, small), new(app).mine("anna")
-			s.flood(600) // The quota warning triggers a save.
-			anna.visit(n)
+			s.publishAsEve(600) // The quota warning triggers a save.
+			anna.sync(n)
 			s.order(0, "1", "")
-			s.flood(100)
+			s.publishAsEve(100)
 			time.Sleep(later)
-			if dir = n.crash(dir); later > s.keeps {
+			if dir = n.crash(dir); later > s.deleteRetention {
 				s.compact()
 			}
 			n = s.start(dir, "", nil, small)
 			time.Sleep(time.Second)
 			// The save covers at least the 200 records that fit into the quota.
-			if got := n.fetched.Load(); later < s.keeps && got > 600 {
+			if got := n.fetched.Load(); later < s.deleteRetention && got > 600 {
 				t.Errorf("%d of 704 records were read from Kafka", got)
 			}
-			anna.want(n, later < s.keeps, "anna/2")
+			anna.want(n, later < s.deleteRetention, "anna/2")
 		})
 	}
 }
@@ -215,8 +215,8 @@ func TestCrashAfterRecordsWereSkipped(t *testing.T) {
 // records must be evicted, not everybody's.
 func TestEarlyUserIsEvictedFromAFullDisk(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
-		n := s.start(t.TempDir(), "", nil, onShareWarning(func() {}))
-		s.flood(300)
+		n := s.start(t.TempDir(), "", nil, onQuotaWarning(func() {}))
+		s.publishAsEve(300)
 		s.k.Do(func() {
 			for i := range 280 {
 				s.k.Part(Orders0).Append(bridge.Record{Key: fmt.Append(nil, i), Value: fmt.Appendf(nil, `{"c":"anna","text":"%010000d"}`, i)})
@@ -225,9 +225,9 @@ func TestEarlyUserIsEvictedFromAFullDisk(t *testing.T) {
 		time.Sleep(time.Minute)
 		n.fetched.Store(0)
 		anna, eve := new(app).mine("anna"), new(app).mine("eve")
-		anna.visit(n)
+		anna.sync(n)
 		n.wantFetched("for anna", 0)
-		if eve.visit(n); len(anna.held) != 280 || len(eve.held) != 300 {
+		if eve.sync(n); len(anna.held) != 280 || len(eve.held) != 300 {
 			t.Errorf("anna has %d keys, eve %d", len(anna.held), len(eve.held))
 		}
 	})
@@ -238,7 +238,7 @@ func TestEarlyUserIsEvictedFromAFullDisk(t *testing.T) {
 func TestWriterSkipsALockedPartition(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		n := s.start(t.TempDir(), "", nil)
-		new(app).mine("anna").want(n, whole, "")
+		new(app).mine("anna").want(n, viaResync, "")
 		s.order(0, "1", "anna")
 		s.order(1, "2", "anna")
 		synctest.Wait()

@@ -109,8 +109,9 @@
 //  10. All indexes together take at most seven eighths of the cache's budget, except while reclaimMemory is
 //     freeing memory. A topic that does not fit has no state at all, never a partial one.
 //     TestStateThatDoesNotFit, TestCacheShrinksForIndexes.
-//  11. Whenever Keys stops giving a key as sure, the function of OnKeyLost is called, with that key or with nil.
-//     TestOnlyALostKeyIsReported, TestTableThatLagsDecidesNothing, TestUnreadableValuePutsItsRowInDoubt.
+//  11. Whenever permissions can no longer rely on a key, because it was removed, has become uncertain or its table is
+//     no longer fresh, the OnKeyLost callback is called with that key or with nil. TestOnlyARemovedKeyIsReported,
+//     TestTableThatLagsFailsClosed, TestUnreadableValueMakesItsKeyUncertain.
 //
 // # Goroutines
 //
@@ -151,7 +152,7 @@
 //	live records   tap, recent, index; packages keyindex and keytree: the data structures of an index
 //	disk store     write, save, store, manifest; package rowfile: the format on disk
 //	resumes        resync, invalidation, settings, revision
-//	permissions    permit, freshness, unread
+//	permissions    permissions, freshness, unreadable, kinds
 //	readers        query, list, read, rows, fetch, page; peers: for edge nodes; status, unmapped: for operators
 //
 // # Changing it

@@ -28,10 +28,10 @@ const (
 // because delivery pauses for all clients that depend on the table.
 const maxLag = 30 * time.Second
 
-// checkFreshness updates the generation's freshness until the generation ends. While Kafka does not answer, the freshness
-// stays as it is: otherwise each outage of Kafka would pause delivery to all members.
+// checkFreshness updates the generation's freshness until the generation ends. While Kafka does not answer, the
+// freshness stays as it is: otherwise each outage of Kafka would pause delivery to all members.
 func (g *generation) checkFreshness() {
-	defer g.narrowed()
+	defer g.invalidatePermissions()
 	var pending []*offsetBounds // The oldest is first.
 	transactions := make([]uncommittedRange, len(g.partitions))
 	for g.ctx.Err() == nil {
@@ -67,7 +67,7 @@ func (g *generation) checkFreshness() {
 
 func (g *generation) fallBehind() {
 	if freshness(g.freshness.Swap(int32(behind))) == upToDate {
-		g.narrowed()
+		g.invalidatePermissions()
 	}
 }
 

@@ -20,7 +20,7 @@ type transactionReader interface {
 // An uncommittedRange is a part of a log, [stable, next), in which nothing is committed. It is kept from one poll
 // to the next, so that each batch is fetched once.
 type uncommittedRange struct {
-	stable port.Offset // the last stable offset
+	stable port.Offset // stable is the last stable offset.
 	next   port.Offset
 }
 

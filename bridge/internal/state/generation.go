@@ -29,10 +29,10 @@ type generation struct {
 	// Any goroutine may read the following fields. Each comment says who writes the field.
 
 	// buildDuration is the time.Duration from startedAt to the end of the build, and 0 until then. The runner writes it
-	// once, in serve.
+	// once, in startServing.
 	buildDuration atomic.Int64
 	// stale means that the table was stale at some time during this generation's load or build: see stale.go. The
-	// runner sets it in load, and builders set it in addMissed.
+	// runner sets it in load, and builders set it in addCatchUpBatch.
 	stale atomic.Bool
 	// logStarts has each partition's log start offset, from the last offset bounds that the ledgers have reached. Keys
 	// whose records lie before it have expired. The runner writes it in expire.
@@ -71,7 +71,7 @@ func newGeneration(ctx context.Context, t *table, partitions []*partition) *gene
 // activate makes g the current generation of its table and its partitions. From then on, a ledger that jumps ends it.
 func (g *generation) activate() {
 	if !g.afterGrowth {
-		g.intact.Store(true)
+		g.indexesIntact.Store(true)
 	}
 	g.current.Store(g)
 	g.eachLocked(func(p *partition, locked replica.Locked) {
@@ -81,7 +81,7 @@ func (g *generation) activate() {
 		}
 		p.recent.setNeeded(p.source == p)
 	})
-	if g.afterGrowth && !g.intact.Load() { // A ledger has jumped just now, and interrupted only the previous generation.
+	if g.afterGrowth && !g.indexesIntact.Load() { // A ledger has jumped just now, and interrupted only the previous generation.
 		g.cancel()
 	}
 	g.svc.Changed() // The topic may have grown since its partitions were counted.
@@ -105,12 +105,12 @@ func (g *generation) run() (err error) {
 		err = g.build()
 	}
 	if err == nil {
-		if g.decides {
+		if g.isPermissionTable {
 			wg.Go(g.checkFreshness)
 		}
 		g.watch()
 	} else {
-		g.intact.Store(false)
+		g.indexesIntact.Store(false)
 	}
 	if g.ctx.Err() != nil {
 		return nil
@@ -122,9 +122,9 @@ func (g *generation) run() (err error) {
 // disk store against the ledgers, and connected readers must subscribe again. Any goroutine may call it, with any lock
 // held.
 func (g *generation) interrupt() {
-	g.intact.Store(false)
+	g.indexesIntact.Store(false)
 	g.cancel()
-	g.narrowed() // The indexes miss the next records, so permissions must end before those are delivered.
+	g.invalidatePermissions() // The indexes miss the next records, so permissions must end before those are delivered.
 }
 
 // isBuilt reports whether the build has completed. The generation may have ended since.

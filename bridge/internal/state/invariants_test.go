@@ -32,7 +32,7 @@ func TestIndexChangesBeforeTheCache(t *testing.T) {
 						}
 					}
 				})
-				(&app{topic: topic}).want(n, whole, "")
+				(&app{topic: topic}).want(n, viaResync, "")
 
 				p := n.Replica.StartedPartition(tp)
 				indexedKeys := serviceOf(n).IndexedKeys(topic)
@@ -59,7 +59,7 @@ func TestIndexChangesBeforeTheCache(t *testing.T) {
 func TestRecordsThatArriveDuringTheBuild(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
-		kafka := &heldReplayer{Replayer: s.k, tp: Orders0}
+		kafka := &blockingReplayer{Replayer: s.k, tp: Orders0}
 		release := kafka.hold()
 		n := s.start("", "", nil, func(c *bridge.Config) { c.Replayer = kafka })
 		time.Sleep(time.Second)
@@ -69,9 +69,9 @@ func TestRecordsThatArriveDuringTheBuild(t *testing.T) {
 		release()
 
 		all := &app{topic: "mine"}
-		all.want(n, whole, "anna/2 anna/4 ben/3 carl/1")
+		all.want(n, viaResync, "anna/2 anna/4 ben/3 carl/1")
 		s.order(0, "4", "")
-		all.want(n, changes, "anna/2 ben/3 carl/1")
+		all.want(n, viaResume, "anna/2 ben/3 carl/1")
 	})
 }
 
@@ -143,7 +143,7 @@ func TestIndexOfAVoterWithAnotherLog(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.order(1, "3", "ben")
 		voter := s.start(t.TempDir(), "", nil)
-		new(app).mine("ben").want(voter, whole, "ben/3")
+		new(app).mine("ben").want(voter, viaResync, "ben/3")
 		s.order(0, "4", "ben")
 		s.order(0, "lost", "ben")
 		s.raft.Hold(0, voter.ID, true)
@@ -154,7 +154,7 @@ func TestIndexOfAVoterWithAnotherLog(t *testing.T) {
 		edge := s.start("", "", voter)
 		time.Sleep(5 * time.Minute) // The edge node retries each index for a minute, and then reads Kafka.
 		s.raft.Hold(0, voter.ID, false)
-		new(app).mine("ben").want(edge, whole, "ben/3 ben/4 ben/5")
+		new(app).mine("ben").want(edge, viaResync, "ben/3 ben/4 ben/5")
 	})
 }
 
@@ -173,13 +173,13 @@ func TestResyncPointOpensBeforeReadersAreNotified(t *testing.T) {
 			}
 		})
 		all := &app{topic: "orders"}
-		all.want(n, whole, "1 2 3")
-		all.want(n, changes, "1 2 3")
+		all.want(n, viaResync, "1 2 3")
+		all.want(n, viaResume, "1 2 3")
 
 		s.k.Evict(Orders0, 1)
 		select {
 		case <-told:
-			all.want(n, whole, "2 3")
+			all.want(n, viaResync, "2 3")
 		case <-time.After(2 * state.WatchInterval):
 			t.Error("the readers were not told")
 		}
@@ -193,7 +193,7 @@ func TestRowsReachAsFarAsTheSavedIndexes(t *testing.T) {
 		s.threeOrders()
 		dir := t.TempDir()
 		n := s.start(dir, "", nil)
-		new(app).mine("ben").want(n, whole, "ben/3")
+		new(app).mine("ben").want(n, viaResync, "ben/3")
 		synctest.Wait()
 		s.order(0, "4", "ben")
 		if rows := serviceOf(n).StoredRows(Orders0); rows != 2 {
@@ -202,7 +202,7 @@ func TestRowsReachAsFarAsTheSavedIndexes(t *testing.T) {
 		n.Stop()
 
 		n = s.start(dir, "", nil)
-		new(app).mine("ben").want(n, whole, "ben/3 ben/4")
+		new(app).mine("ben").want(n, viaResync, "ben/3 ben/4")
 		n.wantFetched("after the restart", 0)
 	})
 }

@@ -21,7 +21,7 @@ func (x *index) keyForRules(key []byte, tag keyindex.Tag) []byte {
 // lacksKinds reports whether rules need the kinds of keys that a release up to 0.5.0 has indexed without them. Such
 // keys would give no permission, so the index must be built again.
 func (x *index) lacksKinds(keys *keyindex.Index) bool {
-	return x.mapping != nil && x.table.svc.decides(x.name) && mapping.RulesNeedKinds(x.mapping) && keys.TagCounts()[0] > 0
+	return x.mapping != nil && x.table.svc.isPermissionTable(x.name) && mapping.RulesNeedKinds(x.mapping) && keys.TagCounts()[0] > 0
 }
 
 // kindWarnings returns the warnings about the sort fields and conditions of a mapping's index.

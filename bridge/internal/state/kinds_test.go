@@ -36,7 +36,8 @@ func (s *shop) writeSeats() {
 
 const seatsWarning = "gone is missing in 1 row, an array in 1 row, an object in 1 row"
 
-// Jackson writes times as arrays. Such a row keeps its key when it is soft-deleted, and the removed member kept reading.
+// Jackson writes times as arrays. Such a row keeps its key when it is soft-deleted, but must stop granting
+// the permission.
 func TestOnlyNullMatchesNullInARule(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		n := s.start(t.TempDir(), softDeleted, nil, withNullRule)
@@ -68,10 +69,11 @@ func TestOnlyNullMatchesNullInARule(t *testing.T) {
 			wantRemoved(rest, "anna/null/a")
 		}
 
-		// A rule that ignores the sort field gets the key with an empty segment, and must learn of its removal in that form.
+		// A rule that ignores the sort field gets the key with an empty segment, and must learn of its removal in that
+		// form.
 		s.write(0, "a", `{"c":"anna","gone":[1]}`)
 		n.wantKeys("an array", "mine", "anna//a")
-		(&app{topic: "mine"}).want(n, whole, "anna/null/a")
+		(&app{topic: "mine"}).want(n, viaResync, "anna/null/a")
 		s.order(0, "a", "")
 		wantRemoved("a deletion", "anna//a")
 
@@ -129,7 +131,7 @@ func TestIndexWithoutKindsIsBuiltAgainForRules(t *testing.T) {
 		if plainEdge.fetched.Load() > 0 {
 			t.Error("a node without rules has not used the index")
 		}
-		(&app{topic: "mine"}).want(withoutRules, whole, "anna/null/a anna/null/b anna/null/c anna/null/d")
+		(&app{topic: "mine"}).want(withoutRules, viaResync, "anna/null/a anna/null/b anna/null/c anna/null/d")
 		withoutRules.Stop()
 
 		upgraded := s.start(dir, softDeleted, nil, withNullRule)

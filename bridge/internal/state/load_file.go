@@ -16,7 +16,7 @@ import (
 // loadFile restores the indexes from a voter's disk store: it loads the saved indexes, and then replays the rows that
 // were appended after them. After an error the caller must discard both the indexes and the file.
 func (g *generation) loadFile() error {
-	f, m, err := g.store.read()
+	f, m, err := g.store.fileAndManifest()
 	if f == nil || err != nil {
 		return err
 	}
@@ -29,7 +29,7 @@ func (g *generation) loadFile() error {
 	if m.Indexes != nil && (m.SchemaKeys != g.decoding.KeysWithSchema || m.RecordFormat != g.decoding.Name) {
 		return errors.New("its keys were decoded in another way")
 	}
-	if g.decides && m.lacksUnread() {
+	if g.isPermissionTable && m.lacksUnreadableTracking() {
 		return errors.New("permissions now depend on it, and an earlier release has not noted which records it could not read")
 	}
 	if err := g.checkRevision(f, m); err != nil {
@@ -101,7 +101,7 @@ func (g *generation) loadIndex(x *index, f *rowfile.File, m *manifest) error {
 		return err
 	}
 	if keys != nil {
-		x.established.Store(true)
+		x.wasFullyBuilt.Store(true)
 	}
 	if keys != nil && x.lacksKinds(keys) {
 		g.log.Info().Str("subjects", x.name).Msg("an earlier release has saved the index without what rules need: building it again")

@@ -114,10 +114,10 @@ func (g *generation) decodeVoterManifest(text []byte, m *manifest) error {
 		return err
 	}
 	m.SyncedAt = time.Now().Add(-m.Age)
-	if g.mayBeRevised() && !m.KnowsRevision {
+	if g.mayHaveRevisedRecords() && !m.KnowsRevision {
 		return fmt.Errorf("%w: it runs a release that reads some records in another way", port.ErrNoCopy)
 	}
-	if g.decides && m.lacksUnread() {
+	if g.isPermissionTable && m.lacksUnreadableTracking() {
 		return fmt.Errorf("%w: it has not noted which records it could not read", port.ErrNoCopy)
 	}
 	if g.schemaArrived(m.Schemas) {

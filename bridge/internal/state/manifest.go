@@ -48,13 +48,14 @@ type indexManifest struct {
 	Checkpoints  []rowfile.Checkpoint   `json:"Places"`
 	Resync       resyncPoint            `json:"Doubt"`
 	Unmapped     mapping.UnmappedCounts `json:"Unlisted,omitzero"`
-	Unread       unread                 `json:"Unread,omitzero"`
+	Unreadable   unreadableRecords      `json:"Unread,omitzero"`
 }
 
-// lacksUnread reports whether an index was built by an earlier release that did not track unreadable records.
-func (m *manifest) lacksUnread() bool {
+// lacksUnreadableTracking reports whether an index was built by an earlier release that did not track unreadable
+// records.
+func (m *manifest) lacksUnreadableTracking() bool {
 	for _, saved := range m.Indexes {
-		if !saved.Unread.Known {
+		if !saved.Unreadable.Complete {
 			return true
 		}
 	}
@@ -67,8 +68,8 @@ func (g *generation) newManifest() *manifest {
 		Format:          keyindex.Format,
 		SchemaKeys:      g.decoding.KeysWithSchema,
 		RecordFormat:    g.decoding.Name,
-		KnowsRevision:   g.mayBeRevised(),
-		Revised:         g.isRevised(),
+		KnowsRevision:   g.mayHaveRevisedRecords(),
+		Revised:         g.hasRevisedRecords(),
 		SyncedAt:        *g.syncedAt.Load(),
 		DeleteRetention: time.Duration(g.deleteRetention.Load()),
 		Partitions:      len(g.partitions),
@@ -86,8 +87,8 @@ func (x *index) snapshotFor(m *manifest) *keyindex.Snapshot {
 		SettingsHash: x.settingsHashFor(m.Revised),
 		Checkpoints:  slices.Clone(x.checkpoints),
 		Resync:       x.resync,
-		Unmapped:     x.tally.Snapshot(),
-		Unread:       x.unread.clone(),
+		Unmapped:     x.unmappedCounts.Snapshot(),
+		Unreadable:   x.unreadable.clone(),
 	}
 	m.Schemas = x.table.schemas.list()
 	return x.keys.Snapshot()

@@ -20,7 +20,7 @@ import (
 func TestSubscribersLearnWhatLeavesASubject(t *testing.T) {
 	k := NewKafka()
 	k.Write(Orders0, "o1", `{"c":7}`)
-	seen := &arrivals{list: map[bridge.TopicPartition][]bridge.ReplayedRecord{}}
+	seen := &deliveredRecords{list: map[bridge.TopicPartition][]bridge.ReplayedRecord{}}
 	n := NewRaft().AddNode(t, k, "n1", WithMapping(t, "mine+state=orders:${value.c}/${key}"), func(c *bridge.Config) { c.Start, c.Arriving = bridge.StartPolicy{}, seen.add })
 	n.TopicsChanged(TopicMap("orders", 1, 1))
 	n.TakeLead()
@@ -103,21 +103,21 @@ func TestKeysWithoutSubjectsLeaveTheIndex(t *testing.T) {
 	}
 }
 
-// A heldReplayer can block the replays of one partition.
-type heldReplayer struct {
+// A blockingReplayer can block the replays of one partition.
+type blockingReplayer struct {
 	bridge.Replayer
 	tp   bridge.TopicPartition
 	gate atomic.Pointer[chan struct{}]
 	held atomic.Int32 // held counts the replays that reached the gate.
 }
 
-func (h *heldReplayer) hold() (release func()) {
+func (h *blockingReplayer) hold() (release func()) {
 	gate := make(chan struct{})
 	h.gate.Store(&gate)
 	return sync.OnceFunc(func() { close(gate) })
 }
 
-func (h *heldReplayer) Replay(ctx context.Context, r bridge.ReplayRange, emit func(bridge.Fetched) error) error {
+func (h *blockingReplayer) Replay(ctx context.Context, r bridge.ReplayRange, emit func(bridge.Fetched) error) error {
 	if gate := h.gate.Load(); gate != nil && r.TP == h.tp {
 		h.held.Add(1)
 		select {
@@ -136,7 +136,7 @@ func TestIndexThatIsBuiltAgainMissesNothing(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			k, mine := NewKafka(), bridge.TopicPartition{Topic: "mine", Partition: 0}
 			k.Write(Orders0, "o1", `{"c":7}`)
-			kafka := &heldReplayer{Replayer: k, tp: Orders0}
+			kafka := &blockingReplayer{Replayer: k, tp: Orders0}
 			n := NewRaft().AddNode(t, k, "n1", WithMapping(t, "mine+state=orders:${value.c}/${key}"), func(c *bridge.Config) { c.Start, c.Replayer = bridge.StartPolicy{}, kafka })
 			n.TopicsChanged(TopicMap("orders", 1, 1))
 			n.TakeLead()

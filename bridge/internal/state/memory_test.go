@@ -20,7 +20,7 @@ func TestOversizedTopicDisablesNoOtherState(t *testing.T) {
 			const room = 512 << 10
 			k, topics := NewKafka(), map[string]bridge.TopicMeta{}
 			k.Slow = 10 * time.Millisecond
-			n := NewRaft().AddNode(t, k, "n1", withState, withIndexRoom(room))
+			n := NewRaft().AddNode(t, k, "n1", withState, withIndexMemory(room))
 			n.TakeLead()
 			write := func(topic string, keys int, pause time.Duration) {
 				for i := range keys {
@@ -54,7 +54,7 @@ func TestOversizedTopicDisablesNoOtherState(t *testing.T) {
 func TestOneUserCannotFillTheIndexOfASmallerNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k, raft := NewKafka(), NewRaft()
-		small, large := raft.AddNode(t, k, "small", withState, withIndexRoom(512<<10)), raft.AddNode(t, k, "large", withState, withCache(8<<20))
+		small, large := raft.AddNode(t, k, "small", withState, withIndexMemory(512<<10)), raft.AddNode(t, k, "large", withState, withCache(8<<20))
 		small.TopicsChanged(TopicMap("orders", 1, 1))
 		large.TopicsChanged(TopicMap("orders", 1, 1))
 		small.TakeLead()
@@ -80,7 +80,7 @@ func TestSmallEdgeStopsTakingAnIndex(t *testing.T) {
 		})
 		voter := s.start(t.TempDir(), "", nil)
 		time.Sleep(time.Minute)
-		edge := s.start("", "", voter, withIndexRoom(512<<10))
+		edge := s.start("", "", voter, withIndexMemory(512<<10))
 		time.Sleep(time.Minute)
 		if got, all := edge.indexBytes.Load(), edge.StateTopics(); got > 2<<20 || all[len(all)-1].Message != state.StateTooLarge {
 			t.Errorf("it has taken %d bytes: %+v", got, all)
@@ -97,7 +97,7 @@ func TestTopicThatIsTooLargeIsReadOnce(t *testing.T) {
 				s.k.Part(Orders0).Append(bridge.Record{Key: fmt.Append(nil, i, strings.Repeat("x", 1000)), Value: []byte(`{"c":"anna"}`)})
 			}
 		})
-		n := s.start("", "", nil, withIndexRoom(512<<10))
+		n := s.start("", "", nil, withIndexMemory(512<<10))
 		time.Sleep(3 * state.PolicyCheckInterval)
 		n.fetched.Store(0)
 		time.Sleep(3 * state.PolicyCheckInterval)
@@ -140,7 +140,7 @@ func TestRecreatedTopicIsNotDisabled(t *testing.T) {
 		for i := range 700 {
 			k.Write(Orders0, fmt.Sprint(i, strings.Repeat("x", 1000)), "1")
 		}
-		n := NewRaft().AddNode(t, k, "n1", withState, withIndexRoom(512<<10))
+		n := NewRaft().AddNode(t, k, "n1", withState, withIndexMemory(512<<10))
 		n.TopicsChanged(TopicMap("orders", 1, 1))
 		n.TakeLead()
 		time.Sleep(time.Minute)
@@ -163,7 +163,7 @@ func TestDisabledMappingComesBack(t *testing.T) {
 		for i := range 130 {
 			s.order(0, fmt.Sprint(i, strings.Repeat("x", 1000)), "anna")
 		}
-		n := s.start(t.TempDir(), "", nil, withIndexRoom(512<<10))
+		n := s.start(t.TempDir(), "", nil, withIndexMemory(512<<10))
 		time.Sleep(time.Minute)
 		serviceOf(n).DisableState("mine")
 		time.Sleep(2 * state.PolicyCheckInterval)
@@ -184,7 +184,7 @@ func TestPagesByChangeDisableNoState(t *testing.T) {
 		})
 		large := s.start("", "", nil)
 		time.Sleep(time.Minute)
-		n := s.start("", "", nil, withIndexRoom(large.Store.Reserved()*21/20))
+		n := s.start("", "", nil, withIndexMemory(large.Store.Reserved()*21/20))
 		time.Sleep(time.Minute)
 		if _, err := n.StateKeys(Context(t), bridge.KeyQuery{Topic: "orders", Partitions: []int32{0}, Prefix: true, Order: bridge.ByChange, Most: 20}); err != nil {
 			t.Fatal(err)

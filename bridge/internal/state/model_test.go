@@ -111,15 +111,15 @@ type follower struct {
 	tp   bridge.TopicPartition
 	held map[string]string
 	from bridge.Position
-	seen *arrivals
+	seen *deliveredRecords
 }
 
-type arrivals struct {
+type deliveredRecords struct {
 	mu   sync.Mutex
 	list map[bridge.TopicPartition][]bridge.ReplayedRecord
 }
 
-func (a *arrivals) add(tp bridge.TopicPartition, records []bridge.Record, positions []bridge.Position) {
+func (a *deliveredRecords) add(tp bridge.TopicPartition, records []bridge.Record, positions []bridge.Position) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for i, r := range records {
@@ -159,9 +159,9 @@ func stateModel(t *testing.T, r *rand.Rand) {
 		}
 		mappings = append(mappings, m)
 	}
-	var seen []*arrivals // seen has the live records that each node has delivered.
+	var seen []*deliveredRecords // seen has the live records that each node has delivered.
 	withMappings := func(c *bridge.Config) {
-		a := &arrivals{list: map[bridge.TopicPartition][]bridge.ReplayedRecord{}}
+		a := &deliveredRecords{list: map[bridge.TopicPartition][]bridge.ReplayedRecord{}}
 		seen = append(seen, a)
 		c.Mappings, c.Arriving = mappings, a.add
 	}

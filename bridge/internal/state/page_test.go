@@ -167,7 +167,7 @@ func TestPageByChangeHasAKeyThatHasJustChanged(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
 		n := s.start(t.TempDir(), "", nil)
-		new(app).mine("anna").visit(n)
+		new(app).mine("anna").sync(n)
 		end := serviceOf(n).HoldScans()
 		go func() {
 			time.Sleep(time.Second)
@@ -186,7 +186,7 @@ func TestStateKeysWithOddQueries(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
 		n := s.start(t.TempDir(), "", nil)
-		new(app).mine("anna").visit(n)
+		new(app).mine("anna").sync(n)
 		for _, q := range []bridge.KeyQuery{{}, {Partitions: []int32{-1, 0}}, {Partitions: []int32{0}, Before: []bridge.Offset{}}} {
 			q.Topic, q.Prefix, q.Order = "orders", true, bridge.ByChange
 			if _, err := n.StateKeys(Context(t), q); err == nil {
@@ -205,7 +205,7 @@ func TestStateWithinARange(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
 		n := s.start(t.TempDir(), "", nil)
-		new(app).mine("anna").visit(n)
+		new(app).mine("anna").sync(n)
 		state, err := n.State(Context(t), bridge.StateQuery{TP: Orders0, Prefix: true, Within: bridge.KeyRange{High: []byte("1\x00")}, Most: 1})
 		if err != nil || state.Len() != 1 {
 			t.Errorf("%+v, %v", state, err)

@@ -17,7 +17,7 @@ func TestBuildShowsItsProgress(t *testing.T) {
 		s.threeOrders()
 		var logged atomic.Bool
 		n := s.start(t.TempDir(), "", nil, func(c *bridge.Config) {
-			c.Replayer = lateReplays{c.Replayer, 1}
+			c.Replayer = delayedReplays{c.Replayer, 1}
 			c.Log = zerolog.New(nil).Hook(zerolog.HookFunc(func(_ *zerolog.Event, _ zerolog.Level, message string) {
 				logged.CompareAndSwap(false, strings.HasPrefix(message, "indexing"))
 			}))

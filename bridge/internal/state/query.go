@@ -36,10 +36,10 @@ func (s *Service) StateOfKeys(ctx context.Context, tp port.TopicPartition, keys 
 	return s.query(ctx, q, func(all *keyindex.Index) *keyindex.View { return all.ViewKeys(keys...) })
 }
 
-// A selector takes a snapshot of the keys that a query asks for. It is called with the index's lock held.
-type selector func(*keyindex.Index) *keyindex.View
+// A keySelector takes a snapshot of the keys that a query asks for. It is called with the index's lock held.
+type keySelector func(*keyindex.Index) *keyindex.View
 
-func (s *Service) query(ctx context.Context, q port.StateQuery, selectKeys selector) (*port.State, error) {
+func (s *Service) query(ctx context.Context, q port.StateQuery, selectKeys keySelector) (*port.State, error) {
 	p := s.startedPartition(q.TP)
 	if p == nil {
 		return nil, errNotStarted(q.TP)
@@ -80,7 +80,7 @@ func (s *Service) query(ctx context.Context, q port.StateQuery, selectKeys selec
 		list.head = q.After
 	}
 	if !q.Again {
-		s.served.Add(1)
+		s.queriesServed.Add(1)
 	}
 	m.add(list)
 	return list.asState(q.TP), nil
@@ -94,15 +94,15 @@ func errIndexedAgain(tp port.TopicPartition) error {
 	return replica.Unavailable(fmt.Errorf("the state of %v is being indexed again", tp))
 }
 
-// These name the values of await's last argument.
+// These name the values of awaitServing's last argument.
 const (
 	forEdgeNode = true
 	forClient   = false
 )
 
-// await waits until a generation serves a partition, and returns that generation and the partition's index. An edge
-// node gets a topic's index even if only the topic's mappings have a state, because they need that index.
-func (s *Service) await(ctx context.Context, p *partition, isEdgeNode bool) (*generation, *index, error) {
+// awaitServing waits until a generation serves a partition, and returns that generation and the partition's index. An
+// edge node gets a topic's index even if only the topic's mappings have a state, because they need that index.
+func (s *Service) awaitServing(ctx context.Context, p *partition, isEdgeNode bool) (*generation, *index, error) {
 	if p.From != p.TP && !p.MappedWithState() {
 		return nil, nil, &port.NoStateError{Reason: reasonStatelessMapping}
 	}
@@ -144,14 +144,14 @@ const resumeTimeout = 500 * time.Millisecond
 
 // snapshotForQuery returns a snapshot of the query's keys, or the snapshot that q.With already has. It returns
 // port.ErrStateForgotten if the reader resumes and must resync.
-func (s *Service) snapshotForQuery(ctx context.Context, p *partition, q port.StateQuery, selectKeys selector) (*querySnapshot, error) {
+func (s *Service) snapshotForQuery(ctx context.Context, p *partition, q port.StateQuery, selectKeys keySelector) (*querySnapshot, error) {
 	if q.With != nil {
 		with, ok := q.With.List.(*stateList)
 		if ok && int(p.TP.Partition) < len(with.generation.partitions) {
 			return with.querySnapshot, nil
 		}
 	}
-	g, x, err := s.await(ctx, p, forClient)
+	g, x, err := s.awaitServing(ctx, p, forClient)
 	if err != nil {
 		return nil, err
 	}
@@ -233,7 +233,7 @@ func (s *stateList) asState(tp port.TopicPartition) *port.State {
 	// cover, so that most topics keep the ETags of earlier releases.
 	d := s.generation.decoding
 	if d.Name != "" || s.index.mapping != nil || d.KeysWithSchema {
-		state.Settings = s.index.settingsHashFor(s.generation.isRevised())
+		state.Settings = s.index.settingsHashFor(s.generation.hasRevisedRecords())
 		state.SameSettings = s.neverResynced && d.Name == ""
 	}
 	return state

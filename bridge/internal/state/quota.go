@@ -19,7 +19,7 @@ func (s *Service) IsOverShare(ctx context.Context, tp port.TopicPartition, req *
 	case t == nil || req.Key == nil:
 		return false
 	case !t.decoding.KeysWithSchema:
-		return t.mayGrow(req.Key, req.Value) && !s.isWithinQuota(req.User)
+		return t.mayGrowIndex(req.Key, req.Value) && !s.isWithinQuota(req.User)
 	case s.isWithinQuota(req.User):
 		// This is checked first, so that only users who are over quota wait for the schema registry.
 		return false
@@ -31,11 +31,11 @@ func (s *Service) IsOverShare(ctx context.Context, tp port.TopicPartition, req *
 	if key == nil { // The key cannot be decoded now, but may turn out to be a new key later.
 		return true
 	}
-	return t.mayGrow(key, req.Value)
+	return t.mayGrowIndex(key, req.Value)
 }
 
-// mayGrow reports whether a record may add a key to the topic's index, or a subject to a mapping's.
-func (t *table) mayGrow(key, value []byte) bool {
+// mayGrowIndex reports whether a record may add a key to the topic's index, or a subject to a mapping's.
+func (t *table) mayGrowIndex(key, value []byte) bool {
 	known := false
 	t.indexes[0].update(func(keys *keyindex.Index) { known = keys.Has(key) })
 	return !known || len(t.indexes) > 1 && value != nil

@@ -17,8 +17,8 @@ func longOrder(i int) bridge.PublishRequest {
 	return bridge.PublishRequest{Topic: "orders", Key: fmt.Append(nil, i, strings.Repeat("x", 2000)), Value: []byte(`{"c":"eve"}`), User: "eve"}
 }
 
-// useUpShare publishes orders with long keys until the user is over quota.
-func useUpShare(t *testing.T, n *Node) {
+// exhaustQuota publishes orders with long keys until the user is over quota.
+func exhaustQuota(t *testing.T, n *Node) {
 	t.Helper()
 	for i := range 400 {
 		if _, err := n.Publish(Context(t), longOrder(i)); err == bridge.ErrOverShare {
@@ -37,7 +37,7 @@ func TestRetryOverTheQuotaGetsItsAnswer(t *testing.T) {
 	for _, full := range []string{"the node that takes it", "the coordinator"} {
 		t.Run(full, func(t *testing.T) {
 			inShop(t, func(t *testing.T, s *shop) {
-				n := s.start("", "", nil, withIndexRoom(512<<10)).Node
+				n := s.start("", "", nil, withIndexMemory(512<<10)).Node
 				if full == "the coordinator" {
 					n.TakeLead()
 					n = s.leader
@@ -62,7 +62,7 @@ func TestRetryOverTheQuotaGetsItsAnswer(t *testing.T) {
 				if _, err := n.Publish(Context(t), slow); err == nil {
 					t.Fatal("Kafka has answered")
 				}
-				useUpShare(t, n)
+				exhaustQuota(t, n)
 				var writes int
 				s.k.Do(func() { writes = s.k.Writes })
 
@@ -100,12 +100,12 @@ func TestRetryOverTheQuotaGetsItsAnswer(t *testing.T) {
 func TestOneUserCannotFillTheIndexWithSchemaKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k, raft, keys := NewKafka(), NewRaft(), WithSchemaKeys(NewSchemaRegistry("A"))
-		small, large := raft.AddNode(t, k, "small", withState, keys, withIndexRoom(512<<10)), raft.AddNode(t, k, "large", withState, keys, withCache(8<<20))
+		small, large := raft.AddNode(t, k, "small", withState, keys, withIndexMemory(512<<10)), raft.AddNode(t, k, "large", withState, keys, withCache(8<<20))
 		small.TopicsChanged(TopicMap("orders", 1, 1))
 		large.TopicsChanged(TopicMap("orders", 1, 1))
 		small.TakeLead()
 		time.Sleep(time.Minute)
-		useUpShare(t, large)
+		exhaustQuota(t, large)
 		for _, n := range []*Node{large, small} {
 			if _, err := n.Publish(Context(t), longOrder(0)); err != nil {
 				t.Errorf("a change of a key that exists, at %s: %v", n.ID, err)

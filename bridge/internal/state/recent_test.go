@@ -34,7 +34,7 @@ func TestPause(t *testing.T) {
 	want("after a stall", time.Minute, maxPause)
 	add(30)
 	want("after records were dropped", time.Millisecond, 0)
-	q.drop(q.after(0)[0].From)
+	q.drop(q.endingAfter(0)[0].From)
 	want("while the writer reads them from Kafka", time.Millisecond, 0)
 	q.drop(next - 20)
 	want("when it is back", time.Millisecond, 2*time.Millisecond)

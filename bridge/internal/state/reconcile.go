@@ -13,8 +13,8 @@ import (
 
 // This file starts and stops tables, so that the running tables match the decisions made in topics.go.
 
-// A wantedTable is the desired configuration of the table for one Kafka topic.
-type wantedTable struct {
+// A desiredTable is the desired configuration of the table for one Kafka topic.
+type desiredTable struct {
 	mappings        []*mapping.Mapping // mappings has the topic's mappings that have a state.
 	deleteRetention time.Duration      // deleteRetention is only a default if policy is policyNotReported.
 	policy          cleanupPolicy
@@ -25,7 +25,7 @@ type wantedTable struct {
 func (s *Service) reconcile(ctx context.Context, wg *sync.WaitGroup) {
 	catalog := s.replica.Catalog()
 	s.mu.Lock()
-	wanted, possible := s.wanted(catalog)
+	wanted, possible := s.desiredTables(catalog)
 	s.replaceTables(ctx, wg, wanted)
 	s.releasePartitions(catalog, possible)
 	s.mu.Unlock()
@@ -42,13 +42,13 @@ func (s *Service) reconcile(ctx context.Context, wg *sync.WaitGroup) {
 	}
 }
 
-// wanted returns the tables that should be running, by Kafka topic. possible has these topics, plus the undecided ones
-// that may still get a table. Both are nil until Kafka has listed its topics. The caller holds mu.
-func (s *Service) wanted(catalog replica.Catalog) (tables map[string]*wantedTable, possible map[string]bool) {
+// desiredTables returns the tables that should be running, by Kafka topic. possible has these topics, plus the
+// undecided ones that may still get a table. Both are nil until Kafka has listed its topics. The caller holds mu.
+func (s *Service) desiredTables(catalog replica.Catalog) (tables map[string]*desiredTable, possible map[string]bool) {
 	if !isClosed(s.replica.Listed()) {
 		return nil, nil
 	}
-	tables = make(map[string]*wantedTable)
+	tables = make(map[string]*desiredTable)
 	possible = make(map[string]bool)
 	for _, name := range catalog.Stateful() {
 		d := s.decisions[name]
@@ -60,7 +60,7 @@ func (s *Service) wanted(catalog replica.Catalog) (tables map[string]*wantedTabl
 			continue
 		}
 		if tables[topic] == nil {
-			tables[topic] = &wantedTable{deleteRetention: d.deleteRetention, policy: d.policy}
+			tables[topic] = &desiredTable{deleteRetention: d.deleteRetention, policy: d.policy}
 		}
 		if m := s.replica.Mapping(name); m != nil {
 			tables[topic].mappings = append(tables[topic].mappings, m)
@@ -71,7 +71,7 @@ func (s *Service) wanted(catalog replica.Catalog) (tables map[string]*wantedTabl
 
 // replaceTables stops the tables that are not wanted, and starts those that are missing. A table's set of indexes is
 // fixed, so a table whose mappings have changed is replaced by a new one. The caller holds mu.
-func (s *Service) replaceTables(ctx context.Context, wg *sync.WaitGroup, wanted map[string]*wantedTable) {
+func (s *Service) replaceTables(ctx context.Context, wg *sync.WaitGroup, wanted map[string]*desiredTable) {
 	isFor := func(x *index, m *mapping.Mapping) bool { return x.mapping == m }
 	for topic, t := range s.tables {
 		if w := wanted[topic]; w == nil || !slices.EqualFunc(t.indexes[1:], w.mappings, isFor) {

@@ -21,10 +21,10 @@ import (
 // all nodes are.
 const revisionSentinel = "/revision"
 
-func (t *table) mayBeRevised() bool { return t.decoding.Format.Revised != nil }
+func (t *table) mayHaveRevisedRecords() bool { return t.decoding.Format.Revised != nil }
 
-func (t *table) isRevised() bool {
-	return t.mayBeRevised() && (t.wasRevised.Load() || t.decoding.Format.Revised())
+func (t *table) hasRevisedRecords() bool {
+	return t.mayHaveRevisedRecords() && (t.hadRevisedRecords.Load() || t.decoding.Format.Revised())
 }
 
 // settingsHashFor returns the index's settings hash, which differs if the table is revised.
@@ -39,7 +39,7 @@ func (x *index) settingsHashFor(revised bool) uint64 {
 // decoded differently, or if rows are missing so that this cannot be ruled out. The settings hashes of the saved
 // indexes then no longer match, so the indexes are rebuilt.
 func (g *generation) checkRevision(f *rowfile.File, m *manifest) error {
-	if m.KnowsRevision || m.Indexes == nil || !g.mayBeRevised() {
+	if m.KnowsRevision || m.Indexes == nil || !g.mayHaveRevisedRecords() {
 		return nil
 	}
 	if f.Header().Chunks[g.topic] == 0 { // The disk store had an outage, and has no rows to check.
@@ -50,7 +50,7 @@ func (g *generation) checkRevision(f *rowfile.File, m *manifest) error {
 	defer permit.Release()
 	for _, p := range g.partitions {
 		err := f.Scan(p.TP.Partition, 0, func(records []port.Record) error {
-			if g.isRevised() {
+			if g.hasRevisedRecords() {
 				return port.ErrStop
 			}
 			g.svc.replica.Schemas().Decode(g.ctx, p.Partition, records)
@@ -64,6 +64,6 @@ func (g *generation) checkRevision(f *rowfile.File, m *manifest) error {
 			return err
 		}
 	}
-	m.Revised = g.isRevised()
+	m.Revised = g.hasRevisedRecords()
 	return nil
 }

@@ -31,13 +31,13 @@ func withConverter(c *bridge.Config, revised func() bool, ofKey4 func() string) 
 	c.Formats = func(string) *port.RecordFormat { return format }
 }
 
-// garbling configures a node that, like release 01220a2f, decodes a key wrongly: it turns the key 4 into x.
-func garbling(c *bridge.Config) {
+// withOldDecoder configures a node that, like release 01220a2f, decodes a key wrongly: it turns the key 4 into x.
+func withOldDecoder(c *bridge.Config) {
 	withConverter(c, nil, func() string { return "x" })
 	c.Peers = releasedPeers{c.Peers.(statePeers)}
 }
 
-func upgraded(c *bridge.Config) {
+func withFixedDecoder(c *bridge.Config) {
 	var revised atomic.Bool
 	withConverter(c, revised.Load, func() string {
 		revised.Store(true)
@@ -52,22 +52,22 @@ func TestRevisionOfStoredKeys(t *testing.T) {
 		s.order(0, "4", "ben")
 		s.threeOrders()
 		dir, mine := t.TempDir(), &app{topic: "mine"}
-		n := s.start(dir, "", nil, garbling)
-		mine.want(n, whole, "anna/1 anna/2 ben/3 ben/x")
-		edge := s.start("", "", n, upgraded)
-		(&app{topic: "mine"}).want(edge, whole, "anna/1 anna/2 ben/3 ben/4")
+		n := s.start(dir, "", nil, withOldDecoder)
+		mine.want(n, viaResync, "anna/1 anna/2 ben/3 ben/x")
+		edge := s.start("", "", n, withFixedDecoder)
+		(&app{topic: "mine"}).want(edge, viaResync, "anna/1 anna/2 ben/3 ben/4")
 		edge.Stop()
 		n.Stop()
-		n = s.start(dir, "", nil, upgraded)
-		mine.want(n, whole, "anna/1 anna/2 ben/3 ben/4")
+		n = s.start(dir, "", nil, withFixedDecoder)
+		mine.want(n, viaResync, "anna/1 anna/2 ben/3 ben/4")
 		n.wantFetched("after the upgrade", 0)
 
 		time.Sleep(2 * time.Minute)
 		s.order(0, "5", "ben")
-		mine.visit(n)
+		mine.sync(n)
 		n.Stop()
-		n = s.start(dir, "", nil, upgraded)
-		mine.want(n, changes, "anna/1 anna/2 ben/3 ben/4 ben/5")
+		n = s.start(dir, "", nil, withFixedDecoder)
+		mine.want(n, viaResume, "anna/1 anna/2 ben/3 ben/4 ben/5")
 	})
 }
 
@@ -76,21 +76,21 @@ func TestRevisionBesideAnOlderNode(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
 		dir, all := t.TempDir(), &app{topic: "orders"}
-		first, second := s.start(dir, "", nil, garbling), s.start(t.TempDir(), "", nil, garbling)
-		all.want(first, whole, "1 2 3")
+		first, second := s.start(dir, "", nil, withOldDecoder), s.start(t.TempDir(), "", nil, withOldDecoder)
+		all.want(first, viaResync, "1 2 3")
 		first.Stop()
-		first = s.start(dir, "", nil, upgraded)
+		first = s.start(dir, "", nil, withFixedDecoder)
 		time.Sleep(time.Minute)
-		all.want(first, changes, "1 2 3")
+		all.want(first, viaResume, "1 2 3")
 		first.wantFetched("after the upgrade", 0)
 
 		s.order(0, "4", "ben")
 		time.Sleep(time.Minute)
-		all.want(second, whole, "1 2 3 x")
+		all.want(second, viaResync, "1 2 3 x")
 		second.Stop()
 		time.Sleep(2 * time.Minute)
 		s.order(0, "5", "ben")
-		all.want(first, whole, "1 2 3 4 5")
-		all.want(first, changes, "1 2 3 4 5")
+		all.want(first, viaResync, "1 2 3 4 5")
+		all.want(first, viaResume, "1 2 3 4 5")
 	})
 }

@@ -17,13 +17,13 @@ func TestLateSchemaOnAnEdge(t *testing.T) {
 		voter := s.start(t.TempDir(), "", nil, WithSchemas(far))
 		edge := s.start("", "", voter, WithSchemas(near))
 		time.Sleep(time.Minute)
-		new(app).mine("anna").want(edge, whole, "")
+		new(app).mine("anna").want(edge, viaResync, "")
 		for _, f := range []*SchemaRegistry{near, far} { // The edge node gets the schema first.
 			f.Do(func() { f.By[1] = `{"c":"anna"}` })
 			time.Sleep(10 * time.Second)
 		}
 		time.Sleep(5 * time.Minute)
-		new(app).mine("anna").want(edge, whole, "anna/1")
+		new(app).mine("anna").want(edge, viaResync, "anna/1")
 		edge.wantFetched("in all", 0)
 	})
 }

@@ -40,16 +40,16 @@ func (g *generation) resyncIfSettingsUnknown() {
 	for _, x := range g.indexes {
 		// The releases without a disk store could not project fields. So if there is a projection now, the settings
 		// have changed.
-		presumedSame := g.svc.upgraded && !g.svc.replica.Cuts(x.name)
-		if !x.settingsChecked && !presumedSame && g.clusterIsOlder() {
+		presumedSame := g.svc.upgradedWithoutStore && !g.svc.replica.Cuts(x.name)
+		if !x.settingsChecked && !presumedSame && g.clusterPredatesNode() {
 			x.openResyncPoint()
 		}
 		x.settingsChecked = true
 	}
 }
 
-// clusterIsOlder reports whether the cluster was already consuming the topic before this node started.
-func (g *generation) clusterIsOlder() (older bool) {
+// clusterPredatesNode reports whether the cluster was already consuming the topic before this node started.
+func (g *generation) clusterPredatesNode() (older bool) {
 	g.partitions[0].View(func(l *ledger.Ledger) { older = l.Epochs().OpenedBefore(g.svc.startedAt) })
 	return older
 }
@@ -91,7 +91,7 @@ func (s *Service) compareSettings(ctx context.Context) {
 	own := port.StateSettings{Hashes: make(map[string]uint64), Changed: make(map[string]int64)}
 	for _, x := range s.allIndexes() {
 		indexes[x.name] = x
-		own.Hashes[x.name] = x.settingsHashFor(s.hasOlderPeers.Load() && x.table.isRevised())
+		own.Hashes[x.name] = x.settingsHashFor(s.hasOlderPeers.Load() && x.table.hasRevisedRecords())
 		own.Changed[x.name] = x.currentResyncPoint().SettingsChangedAt
 	}
 	if len(indexes) == 0 {

@@ -29,17 +29,17 @@ const (
 // A shop is the test fixture: a compacted topic "orders" with two partitions, and a coordinator that keeps no state,
 // all in virtual time. Each test adds the nodes that it examines.
 type shop struct {
-	t       *testing.T
-	k       *Kafka
-	raft    *Raft
-	leader  *Node
-	keeps   time.Duration // keeps is the topic's delete.retention.ms.
-	started int
+	t               *testing.T
+	k               *Kafka
+	raft            *Raft
+	leader          *Node
+	deleteRetention time.Duration // This is the topic's delete.retention.ms.
+	started         int
 }
 
 func inShop(t *testing.T, test func(t *testing.T, s *shop)) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &shop{t: t, k: NewKafka(), raft: NewRaft(), keeps: time.Hour}
+		s := &shop{t: t, k: NewKafka(), raft: NewRaft(), deleteRetention: time.Hour}
 		s.leader = s.raft.AddNode(t, s.k, "leader")
 		s.leader.TopicsChanged(TopicMap("orders", 2, 1))
 		s.leader.TakeLead()
@@ -55,7 +55,7 @@ func (s *shop) Cleanups(context.Context, []string) (map[string]port.Cleanup, err
 	if _, err := s.k.Earliest(s.t.Context(), Orders0); err != nil {
 		return nil, err
 	}
-	return map[string]port.Cleanup{"orders": {Compacted: true, KeepsDeletions: s.keeps}}, nil
+	return map[string]port.Cleanup{"orders": {Compacted: true, KeepsDeletions: s.deleteRetention}}, nil
 }
 
 func orders(partition int32) bridge.TopicPartition {
@@ -96,8 +96,8 @@ type shopNode struct {
 	calls      atomic.Int64 // calls counts the requests for rows.
 	indexBytes atomic.Int64 // indexBytes counts the bytes of indexes that the node has got from its voter.
 
-	mu       sync.Mutex
-	outdated []string
+	mu          sync.Mutex
+	invalidated []string
 }
 
 func (n *shopNode) Replay(ctx context.Context, r bridge.ReplayRange, emit func(bridge.Fetched) error) error {
@@ -144,7 +144,7 @@ func (s *shop) start(dir, mapping string, voter *shopNode, more ...Option) *shop
 	n.OnOutdated(func(topic string, keys [][]byte) {
 		n.mu.Lock()
 		defer n.mu.Unlock()
-		n.outdated = append(n.outdated, fmt.Sprintf("%s%s", topic, keys))
+		n.invalidated = append(n.invalidated, fmt.Sprintf("%s%s", topic, keys))
 	})
 	// This must come before Join, because the harness has listed only one partition, which would not match the file.
 	n.TopicsChanged(TopicMap("orders", 2, 1))
@@ -153,10 +153,10 @@ func (s *shop) start(dir, mapping string, voter *shopNode, more ...Option) *shop
 	return n
 }
 
-func (n *shopNode) told() string {
+func (n *shopNode) invalidatedKeys() string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return strings.Join(slices.Sorted(slices.Values(n.outdated)), " ")
+	return strings.Join(slices.Sorted(slices.Values(n.invalidated)), " ")
 }
 
 // crash stops a node, and returns a copy of its directory from just before the stop, as a crash would have left it.
@@ -178,8 +178,8 @@ type app struct {
 	got           int // got is the number of records in its last sync.
 }
 
-// visit brings an app up to date, and reports whether it could resume without getting the whole state.
-func (a *app) visit(n *shopNode) (recovered bool) {
+// sync brings an app up to date, and reports whether it could resume without getting the whole state.
+func (a *app) sync(n *shopNode) (recovered bool) {
 	t := n.s.t
 	t.Helper()
 	var states []*bridge.State
@@ -191,7 +191,7 @@ func (a *app) visit(n *shopNode) (recovered bool) {
 		state, err := n.State(Context(t), q)
 		if errors.Is(err, bridge.ErrStateForgotten) && a.at != nil {
 			a.at = nil
-			return a.visit(n)
+			return a.sync(n)
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -221,14 +221,14 @@ func (a *app) visit(n *shopNode) (recovered bool) {
 }
 
 const (
-	changes = true
-	whole   = false
+	viaResume = true
+	viaResync = false
 )
 
 // want syncs the app with a node, and checks whether it could resume and which keys it then has.
 func (a *app) want(n *shopNode, recovered bool, keys string) {
 	n.s.t.Helper()
-	got := a.visit(n)
+	got := a.sync(n)
 	if held := strings.Join(slices.Sorted(maps.Keys(a.held)), " "); got != recovered || held != keys {
 		n.s.t.Errorf("an app of %s/%s* holds %q, by changes %v; want %q, %v", a.topic, a.prefix, held, got, keys, recovered)
 	}

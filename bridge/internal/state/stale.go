@@ -20,10 +20,10 @@ const (
 	// minDeleteRetention is the shortest time for which Kafka is assumed to keep a tombstone, whatever the topic's
 	// setting says. No consumer could rely on a shorter one.
 	minDeleteRetention = 5 * watchInterval
-	// minStall is the shortest time without records after which a build from scratch can become stale. Kafka's quotas,
-	// and logs whose last records were removed, cause shorter waits in every build. If those counted, the build could
-	// restart for ever.
-	minStall = time.Minute
+	// minStallForStale is the shortest time without records after which a build from scratch can become stale. Kafka's
+	// quotas, and logs whose last records were removed, cause shorter waits in every build. If those counted, the build
+	// could restart for ever.
+	minStallForStale = time.Minute
 )
 
 // hasOffsetGaps reports whether some offsets in a batch's range have no record. Kafka's log compaction may have removed
@@ -44,7 +44,7 @@ func (t *table) isStale() bool {
 func (t *table) detectStall() {
 	syncedAt := t.syncedAt.Load()
 	last := t.lastBatchAt.Load()
-	if syncedAt.IsZero() && last != nil && time.Since(*last) > max(time.Duration(t.deleteRetention.Load()), minStall) {
+	if syncedAt.IsZero() && last != nil && time.Since(*last) > max(time.Duration(t.deleteRetention.Load()), minStallForStale) {
 		t.syncedAt.CompareAndSwap(syncedAt, last)
 	}
 }

@@ -16,7 +16,7 @@ func (s *shop) missDeletion(key string) {
 	s.leader.Depose()
 	s.order(0, key, "")
 	s.order(0, "9", "ben")
-	time.Sleep(2 * s.keeps)
+	time.Sleep(2 * s.deleteRetention)
 	s.compact()
 }
 
@@ -29,14 +29,14 @@ func TestStalenessThatShowsAfterTheStart(t *testing.T) {
 			s.threeOrders()
 			dir := t.TempDir()
 			n := s.start(dir, "", nil)
-			(&app{topic: "orders"}).visit(n) // This waits for the build. Otherwise the node would have no file yet.
+			(&app{topic: "orders"}).sync(n) // This waits for the build. Otherwise the node would have no file yet.
 			n.Stop()
 			s.missDeletion("1")
 			n = s.start(dir, "", nil)
 			time.Sleep(later)
 			s.leader.TakeLead()
 			time.Sleep(time.Minute)
-			(&app{topic: "orders"}).want(n, whole, "2 3 9")
+			(&app{topic: "orders"}).want(n, viaResync, "2 3 9")
 		})
 	}
 }
@@ -53,7 +53,7 @@ func TestOldEntriesDoNotBringKeysBack(t *testing.T) {
 		s.leader.TakeLead()
 		n.WantNext(Orders0, 4)
 		n.TopicsChanged(TopicMap("orders", 2, 1)) // The node starts to build the index only now.
-		(&app{topic: "orders"}).want(n, whole, "2 3 9")
+		(&app{topic: "orders"}).want(n, viaResync, "2 3 9")
 	})
 }
 
@@ -66,11 +66,11 @@ func TestMappingThatChangesWithoutAFile(t *testing.T) {
 		s.leader.TakeLead() // This starts a second epoch, because the first has no start time.
 		s.threeOrders()
 		n, all := s.start(t.TempDir(), "", nil), &app{topic: "mine"}
-		all.visit(n)
+		all.sync(n)
 		n.Stop()
 		s.leader.Depose() // Without a leader, no node compares settings.
 		n = s.start(t.TempDir(), ofSeller, nil, later)
-		all.want(n, whole, "seller/1 seller/2 seller/3")
+		all.want(n, viaResync, "seller/1 seller/2 seller/3")
 	})
 }
 
@@ -85,22 +85,22 @@ func TestStateGoesOnAfterAnUpgrade(t *testing.T) {
 		s.leader.TakeLead() // This starts a second epoch, because the first has no start time.
 		s.threeOrders()
 		n, all := s.start(t.TempDir(), "", nil), &app{topic: "mine"}
-		all.visit(n)
+		all.sync(n)
 		n.Stop()
 		dir := t.TempDir()
 		n = s.start(dir, "", nil, later)
-		all.want(n, changes, "anna/1 anna/2 ben/3")
+		all.want(n, viaResume, "anna/1 anna/2 ben/3")
 		n.Stop()
 		if err := os.RemoveAll(dir); err != nil {
 			t.Fatal(err)
 		}
-		all.want(s.start(dir, "", nil, later), whole, "anna/1 anna/2 ben/3")
+		all.want(s.start(dir, "", nil, later), viaResync, "anna/1 anna/2 ben/3")
 	})
 }
 
-type cuttingEncoder struct{ bridge.Encoder }
+type projectingEncoder struct{ bridge.Encoder }
 
-func (cuttingEncoder) Cuts(string) bool { return true }
+func (projectingEncoder) Cuts(string) bool { return true }
 
 // Releases without a disk store could not project fields. So if the upgrade also configures a projection, the settings
 // have changed and clients must resync.
@@ -110,11 +110,11 @@ func TestStateStartsAgainAfterAnUpgradeWithFields(t *testing.T) {
 		s.leader.TakeLead() // This starts a second epoch, because the first has no start time.
 		s.threeOrders()
 		n, all := s.start(t.TempDir(), "", nil), &app{topic: "mine"}
-		all.visit(n)
+		all.sync(n)
 		n.Stop()
 		all.want(s.start(t.TempDir(), "", nil, func(c *bridge.Config) {
-			c.Restarted, c.Now, c.Encoder = true, func() time.Time { return NumberOrigin.Add(time.Hour) }, cuttingEncoder{c.Encoder}
-		}), whole, "anna/1 anna/2 ben/3")
+			c.Restarted, c.Now, c.Encoder = true, func() time.Time { return NumberOrigin.Add(time.Hour) }, projectingEncoder{c.Encoder}
+		}), viaResync, "anna/1 anna/2 ben/3")
 	})
 }
 
@@ -124,17 +124,17 @@ func TestOutageThatContinuesAfterTheStart(t *testing.T) {
 		s.threeOrders()
 		dir := t.TempDir()
 		n, all := s.start(dir, "", nil), &app{topic: "orders"}
-		all.visit(n)
+		all.sync(n)
 		n.Stop()
 		s.order(0, "1", "")
 		s.order(0, "9", "ben")
 		s.k.Do(func() { s.k.Away = true })
 		n = s.start(dir, "", nil)
-		time.Sleep(2 * s.keeps)
+		time.Sleep(2 * s.deleteRetention)
 		s.compact()
 		s.k.Do(func() { s.k.Away = false })
 		time.Sleep(time.Minute)
-		all.want(n, whole, "2 3 9")
+		all.want(n, viaResync, "2 3 9")
 	})
 }
 
@@ -164,10 +164,10 @@ func TestOutageWithinTheFirstBuild(t *testing.T) {
 		s.order(0, "1", "")
 		s.order(0, "9", "ben")
 		n := s.start(t.TempDir(), "", nil, func(c *bridge.Config) {
-			c.Replayer = &stallingReplays{c.Replayer, func() { time.Sleep(2 * s.keeps); s.compact() }}
+			c.Replayer = &stallingReplays{c.Replayer, func() { time.Sleep(2 * s.deleteRetention); s.compact() }}
 		})
-		time.Sleep(2*s.keeps + time.Minute)
-		(&app{topic: "orders"}).want(n, whole, "2 3 9")
+		time.Sleep(2*s.deleteRetention + time.Minute)
+		(&app{topic: "orders"}).want(n, viaResync, "2 3 9")
 	})
 }
 
@@ -182,22 +182,22 @@ func TestOutageAndSnapshotWithinTheFirstBuild(t *testing.T) {
 		n := s.start(t.TempDir(), "", nil, func(c *bridge.Config) { c.Replayer = &stallingReplays{c.Replayer, func() { <-back }} })
 		s.raft.Hold(0, n.ID, true)
 		s.order(0, "8", "ben")
-		time.Sleep(2 * s.keeps)
+		time.Sleep(2 * s.deleteRetention)
 		s.compact()
 		n.Join(s.leader.TakeSnapshot())
 		close(back)
 		time.Sleep(time.Minute)
-		(&app{topic: "orders"}).want(n, whole, "2 3 8 9")
+		(&app{topic: "orders"}).want(n, viaResync, "2 3 8 9")
 	})
 }
 
-// blindOffsets fails all requests for end offsets until a given time.
-type blindOffsets struct {
+// failingOffsets fails all requests for end offsets until a given time.
+type failingOffsets struct {
 	bridge.Offsets
 	until time.Time
 }
 
-func (b blindOffsets) Latest(ctx context.Context, tp bridge.TopicPartition) (bridge.Offset, error) {
+func (b failingOffsets) Latest(ctx context.Context, tp bridge.TopicPartition) (bridge.Offset, error) {
 	if time.Now().Before(b.until) {
 		return 0, errors.New("Kafka is away")
 	}
@@ -212,12 +212,12 @@ func TestOutageAtTheEndOfTheFirstBuild(t *testing.T) {
 		inShop(t, func(t *testing.T, s *shop) {
 			s.threeOrders()
 			n := s.start(t.TempDir(), "", nil, func(c *bridge.Config) {
-				c.Offsets = blindOffsets{c.Offsets, time.Now().Add(2*s.keeps + blind)}
+				c.Offsets = failingOffsets{c.Offsets, time.Now().Add(2*s.deleteRetention + blind)}
 			})
 			s.missDeletion("1")
 			s.leader.TakeLead()
 			time.Sleep(2 * time.Minute)
-			(&app{topic: "orders"}).want(n, whole, "2 3 9")
+			(&app{topic: "orders"}).want(n, viaResync, "2 3 9")
 		})
 	}
 }
@@ -226,15 +226,15 @@ func TestOutageAtTheEndOfTheFirstBuild(t *testing.T) {
 func TestOutageThatContinuesAfterTheFirstBuild(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
-		n := s.start(t.TempDir(), "", nil, blindFor(s.keeps*9/10))
+		n := s.start(t.TempDir(), "", nil, failOffsetsFor(s.deleteRetention*9/10))
 		s.leader.Depose()
 		s.order(0, "1", "")
 		s.order(0, "9", "ben")
-		time.Sleep(s.keeps * 3 / 2)
+		time.Sleep(s.deleteRetention * 3 / 2)
 		s.compact()
 		s.leader.TakeLead()
 		time.Sleep(2 * time.Minute)
-		(&app{topic: "orders"}).want(n, whole, "2 3 9")
+		(&app{topic: "orders"}).want(n, viaResync, "2 3 9")
 	})
 }
 
@@ -244,17 +244,17 @@ func TestStaleFileWhileKafkaIsUnreachable(t *testing.T) {
 		s.threeOrders()
 		dir := t.TempDir()
 		n, all := s.start(dir, "", nil), &app{topic: "orders"}
-		all.visit(n)
+		all.sync(n)
 		n.Stop()
 		s.order(0, "1", "")
 		s.order(0, "9", "ben")
-		time.Sleep(2 * s.keeps)
+		time.Sleep(2 * s.deleteRetention)
 		s.compact()
 		s.k.Do(func() { s.k.Away = true })
 		n = s.start(dir, "", nil)
 		time.Sleep(time.Minute)
 		s.k.Do(func() { s.k.Away = false })
 		time.Sleep(time.Minute)
-		all.want(n, whole, "2 3 9")
+		all.want(n, viaResync, "2 3 9")
 	})
 }

@@ -14,9 +14,9 @@ import (
 // logInterval is how often the progress of a long build, or a persistent error, is logged.
 const logInterval = 10 * time.Second
 
-// percent returns the build's progress: the percentage of the offsets up to the ledgers' ends that the indexes have
-// seen. It returns at most 99, because the build has more to do after that.
-func (g *generation) percent() int {
+// buildPercent returns the build's progress: the percentage of the offsets up to the ledgers' ends that the indexes
+// have seen. It returns at most 99, because the build has more to do after that.
+func (g *generation) buildPercent() int {
 	var lacking, all port.Offset
 	for i, p := range g.partitions {
 		next := g.nextOffset(p)
@@ -35,7 +35,7 @@ func (g *generation) percent() int {
 func (g *generation) reportProgress() {
 	if time.Since(g.startedAt) >= logInterval && g.progressLogs.Allow(logInterval) {
 		counts, _ := g.indexes[0].size()
-		g.log.Info().Int("percent", g.percent()).Int("keys", counts.Keys).Msg("indexing the topic's keys")
+		g.log.Info().Int("percent", g.buildPercent()).Int("keys", counts.Keys).Msg("indexing the topic's keys")
 	}
 }
 
@@ -82,14 +82,14 @@ func (t *table) describe(status *port.StateTopic) {
 	status.Keys = int64(counts.Keys)
 	status.Bytes = bytes
 	status.Scattered = int64(counts.Conflicts)
-	status.Tied = int64(counts.Tied)
+	status.Tied = int64(counts.TiedConflicts)
 	status.Unlisted = max(0, t.index(status.Topic).unmappedRows())
 	if g := t.serving(); g != nil {
 		status.Waiting = max(0, status.Waiting-len(g.partitions))
 		status.Seconds = time.Duration(g.buildDuration.Load()).Seconds()
 	} else if g := t.current.Load(); g != nil && g.ctx.Err() == nil {
 		status.Waiting = max(1, status.Waiting-int(g.attached.Load()))
-		status.Percent = g.percent()
+		status.Percent = g.buildPercent()
 	}
 }
 
@@ -105,7 +105,7 @@ func (s *Service) StateDisk() int64 {
 // StatesServed returns how many requests for a state the node has answered since its start, and how many
 // records it has fetched from Kafka for them.
 func (s *Service) StatesServed() (states, records int64) {
-	return s.served.Load(), s.fetchCache.reads.Load()
+	return s.queriesServed.Load(), s.fetchCache.reads.Load()
 }
 
 // Unindexed returns the number of partitions whose index is not built yet, including those of topics for which it is

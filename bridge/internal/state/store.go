@@ -33,7 +33,7 @@ type diskStore struct {
 	file atomic.Pointer[rowfile.File]
 	// outage is set while the store keeps no rows. The file then has only the manifest, from which the next start must
 	// still learn whether the settings have changed.
-	outage atomic.Pointer[outage]
+	outage atomic.Pointer[storeOutage]
 
 	// slowAt is the mono.Now time at which a reader last gave up waiting for the disk, or 0. Readers write it.
 	slowAt atomic.Int64
@@ -49,8 +49,8 @@ type diskStore struct {
 	warnedAt         time.Time // warnedAt is when the last warning about a user's quota was logged.
 }
 
-// An outage is a period in which a disk store keeps no rows, because its file has failed or did not fit.
-type outage struct {
+// A storeOutage is a period in which a disk store keeps no rows, because its file has failed or did not fit.
+type storeOutage struct {
 	reason string // reason is the message for operators, including the remedy.
 	since  time.Time
 	bytes  int64 // bytes is the size that the file would have needed, or 0 if space was not the problem.
@@ -110,7 +110,7 @@ func (d *diskStore) open() {
 	case err != nil && existed:
 		d.openErr = err
 	case err != nil:
-		d.fail(err)
+		d.discardAfterError(err)
 	}
 }
 
@@ -121,9 +121,10 @@ func (d *diskStore) close() {
 	}
 }
 
-// read returns the file, which may be nil, and a copy of its manifest. If an existing file could not be opened, read
-// keeps returning that error until the file is replaced, because a generation may end before it has acted on the error.
-func (d *diskStore) read() (*rowfile.File, *manifest, error) {
+// fileAndManifest returns the file, which may be nil, and a copy of its manifest. If an existing file could not be
+// opened, read keeps returning that error until the file is replaced, because a generation may end before it has acted
+// on the error.
+func (d *diskStore) fileAndManifest() (*rowfile.File, *manifest, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.file.Load(), new(d.manifest), d.openErr
@@ -137,7 +138,7 @@ func (d *diskStore) reset() {
 		return
 	}
 	if err := d.recreate(); err != nil {
-		d.fail(err)
+		d.discardAfterError(err)
 	}
 }
 
@@ -162,10 +163,10 @@ func (d *diskStore) recreate() error {
 	return errors.Join(f.Append(nil, d.encodeManifest(&d.manifest)), f.Commit())
 }
 
-// fail discards the file after an error. It starts an outage unless a new file is likely to work, which is the case
-// after a one-off corruption, or if users' publishes had filled the disk. The caller holds mu.
-func (d *diskStore) fail(err error) {
-	out := &outage{reason: err.Error() + ": check the disk of TIDEWIRE_DATA_DIR", since: time.Now()}
+// discardAfterError discards the file after an error. It starts an outage unless a new file is likely to work, which is
+// the case after a one-off corruption, or if users' publishes had filled the disk. The caller holds mu.
+func (d *diskStore) discardAfterError(err error) {
+	out := &storeOutage{reason: err.Error() + ": check the disk of TIDEWIRE_DATA_DIR", since: time.Now()}
 	var full *rowfile.FullError
 	if errors.As(err, &full) {
 		out.reason = err.Error() + ": give TIDEWIRE_DATA_DIR a larger disk, or raise TIDEWIRE_STATE_DISK_BYTES"
@@ -183,9 +184,9 @@ func (d *diskStore) fail(err error) {
 	d.log.Error().Str("reason", out.reason).Msg("cannot keep the topic's state on disk: lists are read from Kafka, which is slow")
 }
 
-// check is the writer's periodic health check. It discards the file if that has failed or must free disk space, and
-// ends an outage if a new file may work now.
-func (d *diskStore) check(ctx context.Context) {
+// checkHealth is the writer's periodic health check. It discards the file if that has failed or must free disk space,
+// and ends an outage if a new file may work now.
+func (d *diskStore) checkHealth(ctx context.Context) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if out := d.outage.Load(); out != nil {
@@ -197,7 +198,7 @@ func (d *diskStore) check(ctx context.Context) {
 		return
 	}
 	if err := d.withSpace(ctx, f, 0, f.Check); err != nil && err != errStopped {
-		d.fail(err)
+		d.discardAfterError(err)
 	} else if time.Since(d.warnedAt) > storeRetryInterval && f.SkippedOverQuota() {
 		d.warnedAt = time.Now()
 		// A user is over quota, but many of that user's rows may be obsolete. A save is followed by a compaction, which
@@ -209,7 +210,7 @@ func (d *diskStore) check(ctx context.Context) {
 
 // tryEndOutage ends an outage if it has lasted for storeRetryInterval and the disk has room for the file. The caller
 // holds mu.
-func (d *diskStore) tryEndOutage(out *outage) {
+func (d *diskStore) tryEndOutage(out *storeOutage) {
 	if time.Since(out.since) < storeRetryInterval {
 		return
 	}
@@ -219,7 +220,7 @@ func (d *diskStore) tryEndOutage(out *outage) {
 		return
 	}
 	if err := d.recreate(); err != nil {
-		d.fail(err)
+		d.discardAfterError(err)
 		return
 	}
 	d.outage.Store(nil)
@@ -228,21 +229,21 @@ func (d *diskStore) tryEndOutage(out *outage) {
 
 // encodeManifest refreshes a manifest, and returns it as the JSON that the file stores. The caller holds mu.
 func (d *diskStore) encodeManifest(m *manifest) []byte {
-	m.Indexes = maps.Clone(m.Indexes) // A caller of read may still be using the old map.
+	m.Indexes = maps.Clone(m.Indexes) // A caller of fileAndManifest may still be using the old map.
 	d.owner.refreshManifest(m)
 	text, _ := json.Marshal(m) // Marshalling this type cannot fail.
 	return text
 }
 
-// These name the values of write's first argument.
+// These name the values of withFile's first argument.
 const (
 	evenInOutage = true
 	notInOutage  = false
 )
 
-// write calls f with the file and with mu held, and discards the file if f fails. During an outage it calls f only if
-// inOutage is true. It reports whether f was called and succeeded.
-func (d *diskStore) write(inOutage bool, f func(*rowfile.File) error) bool {
+// withFile calls f with the file and with mu held, and discards the file if f fails. During an outage it calls f only
+// if inOutage is true. It reports whether f was called and succeeded.
+func (d *diskStore) withFile(inOutage bool, f func(*rowfile.File) error) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	file := d.file.Load()
@@ -251,7 +252,7 @@ func (d *diskStore) write(inOutage bool, f func(*rowfile.File) error) bool {
 	}
 	err := f(file)
 	if err != nil && err != errStopped && d.usableFile() != nil {
-		d.fail(err)
+		d.discardAfterError(err)
 	}
 	nudge(d.appended)
 	return err == nil
@@ -280,7 +281,7 @@ func (d *diskStore) runCommits(ctx context.Context) {
 // append adds batches to the file. hasGaps means that Kafka's log compaction may have removed records from them since
 // the ledger read them.
 func (d *diskStore) append(ctx context.Context, batches []rowfile.Batch, hasGaps bool) {
-	d.write(notInOutage, func(f *rowfile.File) error {
+	d.withFile(notInOutage, func(f *rowfile.File) error {
 		if hasGaps {
 			d.manifest.HasOffsetGaps = true
 		}
@@ -294,7 +295,7 @@ func (d *diskStore) append(ctx context.Context, batches []rowfile.Batch, hasGaps
 // stepCompaction runs one step of a compaction, and reports whether more steps remain. A compaction ends early if its
 // file has been replaced.
 func (d *diskStore) stepCompaction(compaction *rowfile.Compaction) (more bool) {
-	d.write(notInOutage, func(f *rowfile.File) (err error) {
+	d.withFile(notInOutage, func(f *rowfile.File) (err error) {
 		if f == compaction.File {
 			more, err = compaction.Step()
 		}
@@ -314,7 +315,7 @@ func (d *diskStore) saveStatus() (indexes bool, compactedAt time.Time) {
 // with mu held, and saves nothing if that returns false.
 func (d *diskStore) save(ctx context.Context, indexes map[string]rowfile.Chunks, m manifest, isValid func() bool) bool {
 	valid := false
-	written := d.write(evenInOutage, func(f *rowfile.File) error {
+	written := d.withFile(evenInOutage, func(f *rowfile.File) error {
 		valid = isValid()
 		if !valid {
 			return nil
@@ -335,7 +336,7 @@ func (d *diskStore) save(ctx context.Context, indexes map[string]rowfile.Chunks,
 
 // updateManifest applies change to the manifest and refreshes it. It writes the result if that differs from the file's.
 func (d *diskStore) updateManifest(change func(*manifest)) {
-	d.write(evenInOutage, func(f *rowfile.File) error {
+	d.withFile(evenInOutage, func(f *rowfile.File) error {
 		change(&d.manifest)
 		if text := d.encodeManifest(&d.manifest); !bytes.Equal(text, f.Header().Manifest) {
 			return f.Append(nil, text)

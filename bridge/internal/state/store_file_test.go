@@ -16,12 +16,12 @@ import (
 
 // These are unit tests of the disk store. store_test.go and compaction_test.go test it within whole nodes.
 
-// lastRow is a storeOwner whose records all have the same key, so only the last row is current.
-type lastRow struct{}
+// singleKeyOwner is a storeOwner whose records all have the same key, so only the last row is current.
+type singleKeyOwner struct{}
 
-func (lastRow) refreshManifest(*manifest) {}
+func (singleKeyOwner) refreshManifest(*manifest) {}
 
-func (lastRow) planForcedCompaction(f *rowfile.File) *rowfile.Compaction {
+func (singleKeyOwner) planForcedCompaction(f *rowfile.File) *rowfile.Compaction {
 	next := f.Header().Partitions[0].Next
 	return &rowfile.Compaction{File: f, To: []port.Offset{next}, Keep: [][]port.Offset{{next - 1}}}
 }
@@ -34,7 +34,7 @@ func (d *diskStore) grow(ctx context.Context, bytes int) {
 }
 
 func openStore(t *testing.T, most int64, log zerolog.Logger) *diskStore {
-	d := newDiskStore(rowfile.NewDir(t.TempDir(), most), "orders", log, lastRow{})
+	d := newDiskStore(rowfile.NewDir(t.TempDir(), most), "orders", log, singleKeyOwner{})
 	d.open()
 	t.Cleanup(d.close)
 	return d
@@ -69,12 +69,12 @@ func TestStoreComesBackWhenItFits(t *testing.T) {
 	for needed, back := range map[int64]bool{3 << 20: true, 4 << 20: false} {
 		synctest.Test(t, func(t *testing.T) {
 			d := openStore(t, 4<<20, zerolog.Nop())
-			d.fail(&rowfile.FullError{Bytes: needed})
-			if d.check(t.Context()); d.unusableReason() == "" {
+			d.discardAfterError(&rowfile.FullError{Bytes: needed})
+			if d.checkHealth(t.Context()); d.unusableReason() == "" {
 				t.Error("it is back at once")
 			}
 			time.Sleep(storeRetryInterval)
-			if d.check(t.Context()); (d.unusableReason() == "") != back {
+			if d.checkHealth(t.Context()); (d.unusableReason() == "") != back {
 				t.Errorf("with %d bytes the status says %q", needed, d.unusableReason())
 			}
 		})
@@ -92,19 +92,19 @@ func TestFileIsCompactedBeforeItIsDiscarded(t *testing.T) {
 		"its indexes": func(d *diskStore) { d.save(t.Context(), index, manifest{}, func() bool { return true }) },
 		"its indexes, while the node stops": func(d *diskStore) {
 			d.save(stopped, index, manifest{Mispartitioned: true}, func() bool { return true })
-			if _, m, _ := d.read(); m.Mispartitioned {
+			if _, m, _ := d.fileAndManifest(); m.Mispartitioned {
 				t.Error("the manifest is that of indexes which were not saved")
 			}
 		},
 		"another topic, after its rows have died without new ones": func(d *diskStore) {
 			d.bytesAfterForced, d.forcedAt = d.usableFile().RowBytes(), time.Now().Add(-2*forcedCompactionInterval)
-			other := newDiskStore(d.dir, "other", zerolog.Nop(), lastRow{})
+			other := newDiskStore(d.dir, "other", zerolog.Nop(), singleKeyOwner{})
 			other.open()
 			defer other.close()
 			if err := other.usableFile().Save(index, nil); err != nil {
 				t.Fatal(err)
 			}
-			d.check(t.Context())
+			d.checkHealth(t.Context())
 		},
 	} {
 		d := openStore(t, most, zerolog.Nop())
@@ -118,16 +118,16 @@ func TestFileIsCompactedBeforeItIsDiscarded(t *testing.T) {
 // A generation may end after it has got the error of a damaged file, but before it has replaced that file. The next
 // generation must get the error too. Otherwise the voter would have no disk store until it restarts.
 func TestFileThatCannotBeOpenedIsReportedUntilItIsReplaced(t *testing.T) {
-	d := newDiskStore(rowfile.NewDir(t.TempDir(), 0), "orders", zerolog.Nop(), lastRow{})
+	d := newDiskStore(rowfile.NewDir(t.TempDir(), 0), "orders", zerolog.Nop(), singleKeyOwner{})
 	t.Cleanup(d.close)
 	d.opened, d.openErr = true, rowfile.ErrDamaged
 	for generation := range 2 {
-		if _, _, err := d.read(); err == nil {
+		if _, _, err := d.fileAndManifest(); err == nil {
 			t.Fatalf("generation %d gets no error", generation)
 		}
 	}
 	d.reset()
-	if f, _, err := d.read(); f == nil || err != nil {
+	if f, _, err := d.fileAndManifest(); f == nil || err != nil {
 		t.Errorf("afterwards: %v, %v", f, err)
 	}
 }

@@ -32,8 +32,8 @@ func TestRestartReadsWhatItMissed(t *testing.T) {
 			dir := t.TempDir()
 			n := s.start(dir, "", nil)
 			all, anna := &app{topic: "orders"}, &app{topic: "mine", prefix: "anna/"}
-			all.want(n, whole, "1 2 3")
-			anna.want(n, whole, "anna/1 anna/2")
+			all.want(n, viaResync, "1 2 3")
+			anna.want(n, viaResync, "anna/1 anna/2")
 			n.wantFetched("at the first start", 3)
 			s.order(0, "1", "ben")
 			s.order(1, "2", "")
@@ -46,8 +46,8 @@ func TestRestartReadsWhatItMissed(t *testing.T) {
 			s.compact()
 			s.order(0, "5", "anna")
 			n = s.start(dir, "", nil)
-			all.want(n, changes, "1 3 4 5")
-			anna.want(n, changes, "anna/4 anna/5")
+			all.want(n, viaResume, "1 3 4 5")
+			anna.want(n, viaResume, "anna/4 anna/5")
 			n.wantFetched("after the restart", 1)
 		})
 	}
@@ -59,7 +59,7 @@ func TestRowsSurviveACrash(t *testing.T) {
 		dir := t.TempDir()
 		n := s.start(dir, "", nil)
 		time.Sleep(time.Minute)
-		s.fill(3)
+		s.writeLargeOrders(3)
 		time.Sleep(10 * time.Second)
 		f, err := rowfile.NewDir(n.crash(dir), 0).Open("orders")
 		if err != nil {
@@ -79,14 +79,14 @@ func TestOrderThatMovedWhileANodeWasDown(t *testing.T) {
 		s.threeOrders()
 		dir := t.TempDir()
 		down, other := s.start(dir, "", nil), s.start(t.TempDir(), "", nil)
-		new(app).mine("anna").want(down, whole, "anna/1 anna/2")
+		new(app).mine("anna").want(down, viaResync, "anna/1 anna/2")
 		down.Stop()
 		s.order(0, "1", "carl")
 		carl := new(app).mine("carl")
-		carl.want(other, whole, "carl/1")
+		carl.want(other, viaResync, "carl/1")
 		s.order(0, "1", "dora")
 		s.compact()
-		carl.want(s.start(dir, "", nil), whole, "")
+		carl.want(s.start(dir, "", nil), viaResync, "")
 	})
 }
 
@@ -112,7 +112,7 @@ func TestFilesThatCannotBeUsed(t *testing.T) {
 				s.threeOrders()
 				dir := t.TempDir()
 				n := s.start(dir, "", nil)
-				new(app).mine("ben").want(n, whole, "ben/3")
+				new(app).mine("ben").want(n, viaResync, "ben/3")
 				n.Stop()
 				files, _ := filepath.Glob(filepath.Join(dir, "*.db"))
 				if name == "a value" {
@@ -123,19 +123,19 @@ func TestFilesThatCannotBeUsed(t *testing.T) {
 					t.Fatal(err)
 				}
 				n = s.start(dir, "", nil)
-				new(app).mine("anna").want(n, whole, "anna/1 anna/2")
+				new(app).mine("anna").want(n, viaResync, "anna/1 anna/2")
 				time.Sleep(time.Minute)
 				n.fetched.Store(0)
-				new(app).mine("anna").want(n, whole, "anna/1 anna/2")
-				new(app).mine("carl").want(n, whole, map[bool]string{true: "carl/3"}[name == "truncated"])
+				new(app).mine("anna").want(n, viaResync, "anna/1 anna/2")
+				new(app).mine("carl").want(n, viaResync, map[bool]string{true: "carl/3"}[name == "truncated"])
 				n.wantFetched("when the file was written again", 0)
 			})
 		})
 	}
 }
 
-// fill writes values of 10 KB for some keys.
-func (s *shop) fill(keys int) {
+// writeLargeOrders writes values of 10 KB for some keys.
+func (s *shop) writeLargeOrders(keys int) {
 	s.k.Do(func() {
 		for i := range keys {
 			value := fmt.Appendf(nil, `{"c":"anna","text":"%010000d"}`, i)
@@ -152,9 +152,9 @@ func TestStoreThatDoesNotFit(t *testing.T) {
 		small := func(c *bridge.Config) { c.StateDiskBytes = 1 << 20 }
 		dir := t.TempDir()
 		n, anna := s.start(dir, "", nil, small), new(app).mine("anna")
-		s.fill(200)
+		s.writeLargeOrders(200)
 		time.Sleep(time.Minute)
-		if anna.visit(n); len(anna.held) != 200 || n.fetched.Load() == 0 {
+		if anna.sync(n); len(anna.held) != 200 || n.fetched.Load() == 0 {
 			t.Errorf("%d keys, %d records from Kafka", len(anna.held), n.fetched.Load())
 		}
 		if st := n.StateTopics()[0]; !strings.Contains(st.NoCopy, "TIDEWIRE_STATE_DISK_BYTES") {
@@ -162,7 +162,7 @@ func TestStoreThatDoesNotFit(t *testing.T) {
 		}
 		n.Stop()
 		time.Sleep(time.Minute)
-		anna.want(s.start(dir, ofSeller, nil, small), whole, "")
+		anna.want(s.start(dir, ofSeller, nil, small), viaResync, "")
 	})
 }
 
@@ -175,7 +175,7 @@ func TestDiskThatFails(t *testing.T) {
 			t.Fatal(err)
 		}
 		n := s.start(dir, "", nil)
-		new(app).mine("anna").want(n, whole, "anna/1 anna/2")
+		new(app).mine("anna").want(n, viaResync, "anna/1 anna/2")
 		if st := n.StateTopics()[0]; !strings.Contains(st.NoCopy, "check the disk") {
 			t.Errorf("the status is %+v", st)
 		}
@@ -185,7 +185,7 @@ func TestDiskThatFails(t *testing.T) {
 		time.Sleep(state.StoreRetryInterval + time.Minute)
 		s.order(1, "4", "ben")
 		n.fetched.Store(0)
-		new(app).mine("ben").want(n, whole, "ben/3 ben/4")
+		new(app).mine("ben").want(n, viaResync, "ben/3 ben/4")
 		if n.wantFetched("with the disk", 0); n.StateTopics()[0].NoCopy != "" {
 			t.Errorf("the status is %+v", n.StateTopics())
 		}
@@ -199,7 +199,7 @@ func TestReplacedRowsAreCompacted(t *testing.T) {
 		dir := t.TempDir()
 		n := s.start(dir, "", nil)
 		for range 25 { // This writes 75 MB.
-			s.fill(300)
+			s.writeLargeOrders(300)
 			time.Sleep(time.Minute)
 			s.compact()
 		}
@@ -208,7 +208,7 @@ func TestReplacedRowsAreCompacted(t *testing.T) {
 		}
 		n = s.start(n.crash(dir), ofSeller, nil)
 		all := &app{topic: "orders"}
-		if all.visit(n); len(all.held) != 300 {
+		if all.sync(n); len(all.held) != 300 {
 			t.Errorf("%d keys", len(all.held))
 		}
 		n.wantFetched("after the compactions", 0)
@@ -221,20 +221,20 @@ func TestEdgeGetsTheStateFromItsVoter(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
 		voter, anna := s.start(t.TempDir(), "", nil), new(app).mine("anna")
-		anna.want(voter, whole, "anna/1 anna/2")
+		anna.want(voter, viaResync, "anna/1 anna/2")
 		s.order(0, "1", "")
 		s.compact()
 		edge := s.start("", "", voter)
 		s.order(0, "4", "anna")
-		anna.want(edge, changes, "anna/2 anna/4")
+		anna.want(edge, viaResume, "anna/2 anna/4")
 		edge.calls.Store(0)
-		new(app).mine("anna").want(edge, whole, "anna/2 anna/4")
+		new(app).mine("anna").want(edge, viaResync, "anna/2 anna/4")
 		if edge.wantFetched("on the edge", 0); edge.calls.Load() != 1 {
 			t.Errorf("%d calls for one list", edge.calls.Load())
 		}
 		voter.Stop()
-		new(app).mine("ben").want(edge, whole, "ben/3")
-		new(app).mine("seller").want(s.start("", ofSeller, s.start(t.TempDir(), "", nil)), whole, "seller/2 seller/3 seller/4")
+		new(app).mine("ben").want(edge, viaResync, "ben/3")
+		new(app).mine("seller").want(s.start("", ofSeller, s.start(t.TempDir(), "", nil)), viaResync, "seller/2 seller/3 seller/4")
 	})
 }
 
@@ -250,10 +250,10 @@ func TestFetchesOfAList(t *testing.T) {
 				}
 			})
 			n, anna := s.start("", "", nil), new(app).mine("anna")
-			new(app).mine("nobody").visit(n)
+			new(app).mine("nobody").sync(n)
 			s.k.Do(func() { s.k.Slow = time.Second })
 			begun := time.Now()
-			if anna.visit(n); len(anna.held) != 40 || time.Since(begun) > time.Duration(most)*time.Second {
+			if anna.sync(n); len(anna.held) != 40 || time.Since(begun) > time.Duration(most)*time.Second {
 				t.Errorf("%d orders that are %d apart took %v", len(anna.held), apart, time.Since(begun))
 			}
 		})
@@ -266,17 +266,17 @@ func TestBuildThatIsInterrupted(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
 		all := &app{topic: "orders"}
-		all.visit(s.start(t.TempDir(), "", nil))
+		all.sync(s.start(t.TempDir(), "", nil))
 		s.order(0, "1", "")
 		s.compact()
-		kafka := &heldReplayer{Replayer: s.k, tp: orders(1)}
+		kafka := &blockingReplayer{Replayer: s.k, tp: orders(1)}
 		release := kafka.hold()
 		n := s.start("", "", nil, func(c *bridge.Config) { c.Replayer = kafka })
 		time.Sleep(time.Second)
 		serviceOf(n).Interrupt("orders")
 		time.Sleep(time.Second)
 		release()
-		all.want(n, whole, "2 3")
+		all.want(n, viaResync, "2 3")
 	})
 }
 
@@ -285,9 +285,9 @@ func TestBuildThatIsInterrupted(t *testing.T) {
 func TestMappingWaitsForItsIndex(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
-		kafka, mine := &heldReplayer{Replayer: s.k, tp: Orders0}, bridge.TopicPartition{Topic: "mine"}
+		kafka, mine := &blockingReplayer{Replayer: s.k, tp: Orders0}, bridge.TopicPartition{Topic: "mine"}
 		n := s.start("", "", nil, func(c *bridge.Config) { c.Replayer = kafka })
-		new(app).mine("anna").visit(n)
+		new(app).mine("anna").sync(n)
 		defer kafka.hold()()
 		s.k.Truncate(orders(1), 0)
 		time.Sleep(time.Minute)
@@ -312,7 +312,7 @@ func TestEdgeOfAVoterWithAnotherFormat(t *testing.T) {
 		s.threeOrders()
 		edge := s.start("", "", nil, func(c *bridge.Config) { c.Peers = otherFormat{c.Peers.(statePeers)} })
 		began := time.Now()
-		if (&app{topic: "orders"}).want(edge, whole, "1 2 3"); time.Since(began) > time.Second {
+		if (&app{topic: "orders"}).want(edge, viaResync, "1 2 3"); time.Since(began) > time.Second {
 			t.Errorf("after %v", time.Since(began))
 		}
 	})

@@ -128,7 +128,7 @@ func (p *partition) Skipped(l *ledger.Ledger, from port.Offset) {
 	batch := rowfile.Batch{Partition: p.TP.Partition, From: from, To: checkpointAt(l, p.Scale, l.Next())}
 	p.recent.add(batch)
 	if p.index != nil {
-		p.index.table.noteSkipped(batch.Partition, batch.To.Next)
+		p.index.table.trackSkipped(batch.Partition, batch.To.Next)
 		p.index.setCheckpoint(batch.Partition, batch.To)
 		p.index.advance(p, batch.To.Next)
 	}
@@ -160,7 +160,7 @@ func (p *partition) recentSince(next port.Offset) (batches []rowfile.Batch, from
 
 // recentSinceLocked is like recentSince, for a caller that holds the partition's lock.
 func (p *partition) recentSinceLocked(l *ledger.Ledger, next port.Offset) (batches []rowfile.Batch, from port.Offset) {
-	batches = slices.Clone(p.recent.after(next))
+	batches = slices.Clone(p.recent.endingAfter(next))
 	switch {
 	case len(batches) > 0:
 		return batches, batches[0].From

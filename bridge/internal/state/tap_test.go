@@ -15,7 +15,7 @@ import (
 func TestDuplicatePublishIsIndexed(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		n := s.start("", "", nil)
-		new(app).mine("anna").want(n, whole, "")
+		new(app).mine("anna").want(n, viaResync, "")
 		publish := MidRecord(0, "anna", "m1")
 		publish.Value = []byte(`{"c":"anna"}`)
 		for range 2 {
@@ -26,8 +26,8 @@ func TestDuplicatePublishIsIndexed(t *testing.T) {
 			t.Fatalf("readers got %q, want one record", shown)
 		}
 		s.compact()
-		(&app{topic: "orders"}).want(n, whole, "k")
-		new(app).mine("anna").want(n, whole, "anna/k")
+		(&app{topic: "orders"}).want(n, viaResync, "k")
+		new(app).mine("anna").want(n, viaResync, "anna/k")
 	})
 }
 
@@ -35,7 +35,7 @@ func TestDuplicatePublishIsIndexed(t *testing.T) {
 func TestStateEndsWhereTheBatchEnds(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		n := s.start("", "", nil)
-		new(app).mine("anna").want(n, whole, "")
+		new(app).mine("anna").want(n, viaResync, "")
 		s.k.Do(func() {
 			p := s.k.Part(Orders0)
 			p.Append(bridge.Record{Key: []byte("1"), Value: []byte(`{"c":"anna"}`)})
@@ -52,10 +52,10 @@ func TestStateEndsWhereTheBatchEnds(t *testing.T) {
 func TestStateMovesPastAnUnreadableRecord(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
-		kafka := &heldReplayer{Replayer: s.k, tp: Orders0}
+		kafka := &blockingReplayer{Replayer: s.k, tp: Orders0}
 		n := s.start(t.TempDir(), "", nil, func(c *bridge.Config) { c.Replayer = kafka })
 		ben := new(app).mine("ben")
-		ben.want(n, whole, "ben/3")
+		ben.want(n, viaResync, "ben/3")
 		defer kafka.hold()()
 
 		s.k.Damage(Orders0, 2, true)
@@ -69,7 +69,7 @@ func TestStateMovesPastAnUnreadableRecord(t *testing.T) {
 			t.Error("the node has asked Kafka for the record")
 		}
 		s.order(0, "5", "ben")
-		ben.want(n, changes, "ben/3 ben/5")
+		ben.want(n, viaResume, "ben/3 ben/5")
 	})
 }
 
@@ -78,7 +78,7 @@ func TestStateMovesPastAnUnreadableRecord(t *testing.T) {
 func TestJumpDetachesAtOnce(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		n := s.start(t.TempDir(), "", nil)
-		new(app).mine("anna").want(n, whole, "")
+		new(app).mine("anna").want(n, viaResync, "")
 		time.Sleep(time.Second)
 		s.order(0, "1", "anna")
 
@@ -106,15 +106,15 @@ func TestApplierPausesOnlyForTheWriter(t *testing.T) {
 		s.threeOrders()
 		goOn := make(chan struct{})
 		defer close(goOn)
-		writing := s.start(t.TempDir(), "", nil, withCache(8<<20), onShareWarning(sync.OnceFunc(func() { <-goOn })))
-		new(app).mine("ben").want(writing, whole, "ben/3")
-		s.flood(300) // The writer logs a quota warning for these, and blocks in the hook.
+		writing := s.start(t.TempDir(), "", nil, withCache(8<<20), onQuotaWarning(sync.OnceFunc(func() { <-goOn })))
+		new(app).mine("ben").want(writing, viaResync, "ben/3")
+		s.publishAsEve(300) // The writer logs a quota warning for these, and blocks in the hook.
 
-		kafka := &heldReplayer{Replayer: s.k, tp: Orders0}
+		kafka := &blockingReplayer{Replayer: s.k, tp: Orders0}
 		defer kafka.hold()()
 		building := s.start("", "", nil, withCache(8<<20), func(c *bridge.Config) { c.Replayer = kafka })
 		time.Sleep(time.Second)
-		s.flood(1000)
+		s.publishAsEve(1000)
 
 		pauseOf := func(n *shopNode) (pause time.Duration) {
 			p := n.Replica.StartedPartition(Orders0)

@@ -20,21 +20,21 @@ import (
 
 // fakePolicies answers which topics Kafka compacts.
 type fakePolicies struct {
-	mu   sync.Mutex
-	told map[string]bool
-	err  error
+	mu        sync.Mutex
+	compacted map[string]bool
+	err       error
 }
 
 func (f *fakePolicies) set(err error, told map[string]bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.err, f.told = err, told
+	f.err, f.compacted = err, told
 }
 
 func (f *fakePolicies) Compacted(context.Context, []string) (map[string]bool, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.told, f.err
+	return f.compacted, f.err
 }
 
 // Topics have state if Kafka compacts them or the configuration names them. While Kafka is
@@ -136,14 +136,14 @@ func TestLargeIndexesDelayNobody(t *testing.T) {
 func TestDeniedDescribeConfigsKeepsTheState(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
-		dir, policies, all := t.TempDir(), &fakePolicies{told: map[string]bool{"orders": true}}, &app{topic: "orders"}
+		dir, policies, all := t.TempDir(), &fakePolicies{compacted: map[string]bool{"orders": true}}, &app{topic: "orders"}
 		plain := func(c *bridge.Config) { c.Policies = policies }
 		n := s.start(dir, "", nil, plain)
-		all.want(n, whole, "1 2 3")
+		all.want(n, viaResync, "1 2 3")
 		policies.set(nil, nil)
 		for range 2 {
 			time.Sleep(2 * state.PolicyCheckInterval)
-			all.want(n, changes, "1 2 3")
+			all.want(n, viaResume, "1 2 3")
 			n.Stop()
 			n = s.start(dir, "", nil, plain)
 		}
@@ -161,16 +161,16 @@ func TestPolicyThatChangesIsSaved(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inShop(t, func(t *testing.T, s *shop) {
 				s.threeOrders()
-				dir, policies := t.TempDir(), &fakePolicies{told: c.first}
+				dir, policies := t.TempDir(), &fakePolicies{compacted: c.first}
 				plain := func(c *bridge.Config) { c.Policies = policies }
 				n := s.start(dir, "", nil, plain)
-				new(app).mine("anna").want(n, whole, "anna/1 anna/2")
+				new(app).mine("anna").want(n, viaResync, "anna/1 anna/2")
 				policies.set(nil, c.last)
 				time.Sleep(2 * state.PolicyCheckInterval)
 				n.Stop()
 				policies.set(nil, nil)
 				n = s.start(dir, "", nil, plain)
-				new(app).mine("anna").want(n, whole, "anna/1 anna/2")
+				new(app).mine("anna").want(n, viaResync, "anna/1 anna/2")
 				if view, _ := n.Topic("orders"); view.State != c.last["orders"] {
 					t.Errorf("the topic has a state: %v", view.State)
 				}
@@ -184,10 +184,10 @@ func TestPolicyThatChangesIsSaved(t *testing.T) {
 func TestLostDiskWhileDescribeConfigsIsDenied(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
-		dir, policies, all := filepath.Join(t.TempDir(), "state"), &fakePolicies{told: map[string]bool{"orders": true}}, &app{topic: "orders"}
+		dir, policies, all := filepath.Join(t.TempDir(), "state"), &fakePolicies{compacted: map[string]bool{"orders": true}}, &app{topic: "orders"}
 		plain := func(c *bridge.Config) { c.Policies = policies }
 		n := s.start(dir, "", nil, plain)
-		all.want(n, whole, "1 2 3")
+		all.want(n, viaResync, "1 2 3")
 		n.Stop()
 		policies.set(nil, nil)
 		n = s.start(dir, "", nil, plain)
@@ -195,7 +195,7 @@ func TestLostDiskWhileDescribeConfigsIsDenied(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(2 * state.PolicyCheckInterval)
-		all.want(n, changes, "1 2 3")
+		all.want(n, viaResume, "1 2 3")
 	})
 }
 
@@ -207,7 +207,7 @@ func TestFileAloneGivesNoState(t *testing.T) {
 		dir := t.TempDir()
 		for range 2 {
 			n := s.start(dir, "", nil, func(c *bridge.Config) { c.Policies = &fakePolicies{} })
-			new(app).mine("anna").want(n, whole, "anna/1 anna/2")
+			new(app).mine("anna").want(n, viaResync, "anna/1 anna/2")
 			if view, _ := n.Topic("orders"); view.State {
 				t.Error("the topic has a state")
 			}
@@ -216,13 +216,14 @@ func TestFileAloneGivesNoState(t *testing.T) {
 	})
 }
 
-// dryReplays returns empty fetches for one topic for an hour, as Kafka may when the last records of a log were removed.
-type dryReplays struct {
+// emptyReplays returns empty fetches for one topic for an hour, as Kafka may when the last records of a log were
+// removed.
+type emptyReplays struct {
 	bridge.Replayer
 	topic string
 }
 
-func (d dryReplays) Replay(ctx context.Context, r bridge.ReplayRange, emit func(bridge.Fetched) error) error {
+func (d emptyReplays) Replay(ctx context.Context, r bridge.ReplayRange, emit func(bridge.Fetched) error) error {
 	for end := time.Now().Add(time.Hour); r.TP.Topic == d.topic && r.Dry != nil && time.Now().Before(end); r.Dry() {
 		if err := errors.Join(r.Before(ctx), mono.Sleep(ctx, 5*time.Second)); err != nil {
 			return err
@@ -242,7 +243,7 @@ func TestBuildWithoutRecordsDelaysNobody(t *testing.T) {
 		for i := range 300 { // Reading these takes 100 fetches.
 			k.Write(other, fmt.Sprint(i), "1")
 		}
-		n := NewRaft().AddNode(t, k, "n1", withState, func(c *bridge.Config) { c.Start, c.Replayer = bridge.StartPolicy{}, dryReplays{k, "orders"} })
+		n := NewRaft().AddNode(t, k, "n1", withState, func(c *bridge.Config) { c.Start, c.Replayer = bridge.StartPolicy{}, emptyReplays{k, "orders"} })
 		n.TopicsChanged(map[string]bridge.TopicMeta{
 			"orders": {ID: bridge.TopicID{1}, Partitions: 4, Exposed: true, Initial: true}, "other": {ID: bridge.TopicID{2}, Partitions: 1, Exposed: true, Initial: true},
 		})
@@ -258,7 +259,7 @@ func TestBuildWithoutRecordsDelaysNobody(t *testing.T) {
 func TestOneUserCannotFillTheIndexesOfManyTopics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const room = 512 << 10
-		n, topics := NewRaft().AddNode(t, NewKafka(), "n1", withState, withIndexRoom(room)), map[string]bridge.TopicMeta{}
+		n, topics := NewRaft().AddNode(t, NewKafka(), "n1", withState, withIndexMemory(room)), map[string]bridge.TopicMeta{}
 		for i := range 5 {
 			topics[fmt.Sprint("t", i)] = bridge.TopicMeta{ID: bridge.TopicID{byte(1 + i)}, Partitions: 1, Exposed: true, Publish: true}
 		}

@@ -12,9 +12,9 @@ import (
 // policy. A voter then relies on the policy that it saved to disk. An edge node has no disk, and asks the leader of
 // Raft group 0.
 
-// hadState returns which topics had a state before this node started. It considers only topics that neither the
-// settings nor the reported cleanup policies decide. With an error the result may be incomplete.
-func (s *Service) hadState(ctx context.Context, names []string, cleanups map[string]port.Cleanup) (map[string]bool, error) {
+// hadStateBeforeStart returns which topics had a state before this node started. It considers only topics that neither
+// the settings nor the reported cleanup policies decide. With an error the result may be incomplete.
+func (s *Service) hadStateBeforeStart(ctx context.Context, names []string, cleanups map[string]port.Cleanup) (map[string]bool, error) {
 	had := make(map[string]bool)
 	var unknown []string
 	for _, name := range names {

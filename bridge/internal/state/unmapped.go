@@ -19,21 +19,21 @@ func (x *index) countUnmapped(partition int32, r *port.Record, fault mapping.Fau
 	switch {
 	case r.Offset < x.keys.Progress(partition).Next:
 	case fault.Reason != "":
-		x.tally.Add(partition, x.scale().Kafka(r.Offset), fault)
+		x.unmappedCounts.Add(partition, x.scale().Kafka(r.Offset), fault)
 	case r.Value != nil && string(r.Key) != port.NoRow:
-		x.tally.AnyMapped = true
+		x.unmappedCounts.AnyMapped = true
 	}
 }
 
-// faultOf returns why a record is missing from its topic's own state, or the zero Fault. known is the record's key as
-// clients see it.
-func (t *table) faultOf(r *port.Record, known []byte) mapping.Fault {
+// faultOf returns why a record is missing from its topic's own state, or the zero Fault. clientKey is the record's key
+// as clients see it.
+func (t *table) faultOf(r *port.Record, clientKey []byte) mapping.Fault {
 	switch {
 	case r.Key == nil:
 		return mapping.FaultNoKey
-	case known == nil && string(r.Key) == port.NoRow:
+	case clientKey == nil && string(r.Key) == port.NoRow:
 		// The record is about a whole database table, and its format logs a warning itself.
-	case known == nil:
+	case clientKey == nil:
 		return mapping.FaultUnreadableKey
 	case string(r.Value) == port.Withheld && t.decoding.Format.Value != port.Unchanged:
 		return mapping.FaultUnreadableValue
@@ -70,15 +70,15 @@ func (x *index) unmappedRows() int64 {
 	all, there := x.table.indexes[0].visibleRows()
 	listed, here := x.visibleRows()
 	if slices.Equal(here, there) {
-		x.unmapped.Store(int64(max(0, all-listed)))
+		x.lastUnmappedRows.Store(int64(max(0, all-listed)))
 	}
-	return x.unmapped.Load()
+	return x.lastUnmappedRows.Load()
 }
 
-func (x *index) currentTally() mapping.UnmappedCounts {
+func (x *index) currentUnmappedCounts() mapping.UnmappedCounts {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	return x.tally.Snapshot()
+	return x.unmappedCounts.Snapshot()
 }
 
 // Unlisted returns the counts of unmapped records for each topic and mapping that has a state.
@@ -87,7 +87,7 @@ func (s *Service) Unlisted() map[string][]port.Unlisted {
 	for _, t := range s.allTables() {
 		for _, x := range t.indexes {
 			if s.mayHaveState(x.name) {
-				all[x.name] = x.currentTally().Report(x.name, x.mapping, x.unmappedRows())
+				all[x.name] = x.currentUnmappedCounts().Report(x.name, x.mapping, x.unmappedRows())
 			}
 		}
 	}
@@ -111,13 +111,13 @@ func (s *Service) Warnings() (out []port.TopicWarning) {
 		if t.serving() == nil { // The build is not complete, and later records may still resolve the problem.
 			continue
 		}
-		if counts, _ := t.indexes[0].size(); counts.Tied > 0 {
+		if counts, _ := t.indexes[0].size(); counts.TiedConflicts > 0 {
 			out = append(out, port.TopicWarning{Topic: t.topic, Message: fmt.Sprintf(tiedWarning, t.topic)})
 		}
 		for _, x := range t.indexes[1:] {
 			out = append(out, x.kindWarnings()...)
 			mayBeUnmapped := x.scale() >= ledger.MaxKeys || mapping.IsOptional(x.mapping)
-			if !mayBeUnmapped && x.unmappedRows() > 0 && len(x.currentTally().Counts) == 0 {
+			if !mayBeUnmapped && x.unmappedRows() > 0 && len(x.currentUnmappedCounts().Counts) == 0 {
 				out = append(out, port.TopicWarning{Topic: x.name, Message: fmt.Sprintf(uncountedWarning, x.name, t.topic)})
 			}
 		}

@@ -15,8 +15,8 @@ func (s *shop) writeValue(partition int32, key, value string) {
 	time.Sleep(10 * time.Millisecond)
 }
 
-// wantUnlisted checks the counts of unmapped records, each written as "reason records partition/offset warns".
-func (n *shopNode) wantUnlisted(want string) {
+// wantUnmapped checks the counts of unmapped records, each written as "reason records partition/offset warns".
+func (n *shopNode) wantUnmapped(want string) {
 	n.s.t.Helper()
 	time.Sleep(10 * time.Second)
 	var all []string
@@ -34,23 +34,23 @@ func TestUnmappedRecordsAreCountedOnce(t *testing.T) {
 		s.writeValue(0, "2", `{"c":null}`)
 		dir := t.TempDir()
 		n := s.start(dir, "", nil)
-		n.wantUnlisted("null_or_empty 1 0/1 true")
+		n.wantUnmapped("null_or_empty 1 0/1 true")
 		s.writeValue(1, "3", `{"c":""}`)
 		s.order(1, "4", "a/b")
 		s.order(1, "5", "anna")
-		(&app{topic: "mine"}).want(n, whole, "anna/1 anna/5")
+		(&app{topic: "mine"}).want(n, viaResync, "anna/1 anna/5")
 		const all = "null_or_empty 2 1/0 true, slash 1 1/1 true"
-		n.wantUnlisted(all)
+		n.wantUnmapped(all)
 
 		dir = n.crash(dir)
 		n = s.start(dir, "", nil)
-		n.wantUnlisted(all)
+		n.wantUnmapped(all)
 		n.Stop()
 		n = s.start(dir, "", nil)
 		edge := s.start("", "", n)
 		time.Sleep(2 * time.Hour)
-		n.wantUnlisted(all)
-		edge.wantUnlisted(all)
+		n.wantUnmapped(all)
+		edge.wantUnmapped(all)
 		if got := edge.Unlisted()[1].Message; !strings.HasSuffix(got, "value.c has a slash") {
 			t.Errorf("the message is %q", got)
 		}
@@ -61,9 +61,9 @@ func TestUnmappedRecordsAreCountedOnce(t *testing.T) {
 			t.Errorf("%+v, want one unlisted row", got)
 		}
 		s.order(1, "4", "ben")
-		edge.wantUnlisted(strings.ReplaceAll(all, "true", "false"))
+		edge.wantUnmapped(strings.ReplaceAll(all, "true", "false"))
 		n.Stop()
-		s.start(dir, "mine+state=orders:all/${key}", nil).wantUnlisted("")
+		s.start(dir, "mine+state=orders:all/${key}", nil).wantUnmapped("")
 	})
 }
 
@@ -77,9 +77,9 @@ func TestWarningOfUnmappedRecordsEnds(t *testing.T) {
 			s.writeValue(0, "1", `{"c":[]}`)
 			s.writeValue(0, "2", `{"c":1}`)
 			s.writeValue(0, "2", `{"c":[1,2]}`)
-			n.wantUnlisted("empty_array 1 0/0 false, wrong_type 1 0/1 true")
+			n.wantUnmapped("empty_array 1 0/0 false, wrong_type 1 0/1 true")
 			time.Sleep(time.Hour)
-			n.wantUnlisted("empty_array 1 0/0 false, wrong_type 1 0/1 false")
+			n.wantUnmapped("empty_array 1 0/0 false, wrong_type 1 0/1 false")
 		})
 	}
 }
@@ -127,7 +127,7 @@ func TestUnreadableRecordsAreCounted(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		write()
 		const each = "unreadable_value 2 0/2 true, unreadable_key 2 0/3 true"
-		n.wantUnlisted(each + ", " + each) // Both the mapping and the topic count them.
+		n.wantUnmapped(each + ", " + each) // Both the mapping and the topic count them.
 	})
 }
 
@@ -138,13 +138,13 @@ func TestOptionalMappingCountsWithoutWarning(t *testing.T) {
 			n := s.start("", name+"=orders:${c}/${key}", nil)
 			time.Sleep(10 * time.Second)
 			s.writeValue(0, "1", `{}`)
-			n.wantUnlisted("missing 1 0/0 true") // The warning is on at first, because the field's name may be misspelt.
+			n.wantUnmapped("missing 1 0/0 true") // The warning is on at first, because the field's name may be misspelt.
 			s.order(0, "2", "a/b")
 			s.order(0, "2", "anna")
 			s.writeValue(0, "3", `{"c":null}`)
-			n.wantUnlisted("missing 1 0/0 false, slash 1 0/1 true, null_or_empty 1 0/3 false")
+			n.wantUnmapped("missing 1 0/0 false, slash 1 0/1 true, null_or_empty 1 0/3 false")
 			time.Sleep(time.Hour)
-			n.wantUnlisted("missing 1 0/0 false, slash 1 0/1 false, null_or_empty 1 0/3 false")
+			n.wantUnmapped("missing 1 0/0 false, slash 1 0/1 false, null_or_empty 1 0/3 false")
 		})
 	}
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-func blindFor(d time.Duration) Option {
-	return func(c *bridge.Config) { c.Offsets = blindOffsets{c.Offsets, time.Now().Add(d)} }
+func failOffsetsFor(d time.Duration) Option {
+	return func(c *bridge.Config) { c.Offsets = failingOffsets{c.Offsets, time.Now().Add(d)} }
 }
 
 // A voter cannot finish its index without Kafka, so an edge node that can reach Kafka builds its own. An edge node that
@@ -23,15 +23,15 @@ func blindFor(d time.Duration) Option {
 func TestEdgeOfAVoterWithoutKafka(t *testing.T) {
 	const outage = time.Hour
 	inShop(t, func(t *testing.T, s *shop) {
-		s.keeps = 24 * time.Hour
+		s.deleteRetention = 24 * time.Hour
 		s.threeOrders()
 		// The voter reaches Kafka later than its edge nodes.
-		voter := s.start(t.TempDir(), "", nil, blindFor(outage+50*time.Second))
-		seeing, blind := s.start("", "", voter), s.start("", "", voter, blindFor(outage))
+		voter := s.start(t.TempDir(), "", nil, failOffsetsFor(outage+50*time.Second))
+		seeing, blind := s.start("", "", voter), s.start("", "", voter, failOffsetsFor(outage))
 		time.Sleep(5 * time.Minute)
-		new(app).mine("anna").want(seeing, whole, "anna/1 anna/2")
+		new(app).mine("anna").want(seeing, viaResync, "anna/1 anna/2")
 		time.Sleep(outage)
-		new(app).mine("anna").want(blind, whole, "anna/1 anna/2")
+		new(app).mine("anna").want(blind, viaResync, "anna/1 anna/2")
 		blind.wantFetched("without Kafka at first", 0)
 	})
 }
@@ -72,11 +72,11 @@ func (s slowReplays) Replay(ctx context.Context, r bridge.ReplayRange, emit func
 // failing transfers.
 func TestEdgeAsksAgainAfterALongWait(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
-		s.fill(6)
+		s.writeLargeOrders(6)
 		voter, breaks := s.start(t.TempDir(), "", nil, func(c *bridge.Config) { c.Replayer = slowReplays{c.Replayer, 2 * time.Minute} }), ErrAway
 		edge := s.start("", "", voter, withManifests(func(*state.Manifest) (err error) { err, breaks = breaks, nil; return err }))
 		time.Sleep(10 * time.Minute)
-		if new(app).mine("anna").visit(edge); breaks != nil {
+		if new(app).mine("anna").sync(edge); breaks != nil {
 			t.Error("no transfer")
 		}
 		edge.wantFetched("in all", 0)
@@ -96,12 +96,12 @@ func TestEdgeOfAVoterWithAnotherClock(t *testing.T) {
 		s.compact() // This leaves an offset gap.
 		edge := s.start("", "", voter, withManifests(func(n *state.Manifest) error {
 			manifests++
-			n.SyncedAt = n.SyncedAt.Add(-2 * s.keeps)
+			n.SyncedAt = n.SyncedAt.Add(-2 * s.deleteRetention)
 			return nil
 		}))
 		s.leader.TakeLead()
 		time.Sleep(time.Minute)
-		if new(app).mine("anna").want(edge, whole, "anna/1 anna/2 anna/9"); manifests != 2 {
+		if new(app).mine("anna").want(edge, viaResync, "anna/1 anna/2 anna/9"); manifests != 2 {
 			t.Errorf("%d transfers of two indexes", manifests)
 		}
 	})
@@ -114,7 +114,7 @@ func TestStaleFileWithAClockThatWasSetBack(t *testing.T) {
 		s.threeOrders()
 		dir := t.TempDir()
 		n := s.start(dir, "", nil)
-		(&app{topic: "orders"}).visit(n)
+		(&app{topic: "orders"}).sync(n)
 		n.Stop()
 		s.missDeletion("1")
 		s.leader.TakeLead()
@@ -124,25 +124,25 @@ func TestStaleFileWithAClockThatWasSetBack(t *testing.T) {
 		}
 		var saved state.Manifest
 		read := json.Unmarshal(f.Header().Manifest, &saved)
-		saved.SyncedAt, saved.SyncedAtSave = saved.SyncedAt.Add(3*s.keeps), saved.SyncedAtSave.Add(3*s.keeps)
+		saved.SyncedAt, saved.SyncedAtSave = saved.SyncedAt.Add(3*s.deleteRetention), saved.SyncedAtSave.Add(3*s.deleteRetention)
 		text, err := json.Marshal(saved)
 		if err := errors.Join(read, err, f.Append(nil, text), f.Commit(), f.Close()); err != nil {
 			t.Fatal(err)
 		}
 		n = s.start(dir, "", nil)
 		time.Sleep(time.Minute)
-		(&app{topic: "orders"}).want(n, whole, "2 3 9")
+		(&app{topic: "orders"}).want(n, viaResync, "2 3 9")
 	})
 }
 
-// cutPeers fails all calls to the leader until a given time.
-type cutPeers struct {
+// unreachablePeers fails all calls to the leader until a given time.
+type unreachablePeers struct {
 	statePeers
 	until time.Time
 	err   error
 }
 
-func (p cutPeers) CompareSettings(ctx context.Context, node bridge.NodeID, own port.StateSettings) (port.ComparedSettings, error) {
+func (p unreachablePeers) CompareSettings(ctx context.Context, node bridge.NodeID, own port.StateSettings) (port.ComparedSettings, error) {
 	if time.Now().Before(p.until) {
 		return port.ComparedSettings{}, p.err
 	}
@@ -171,13 +171,13 @@ func TestEdgeThatStartsWhileDescribeConfigsIsDenied(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inShop(t, func(t *testing.T, s *shop) {
 				s.threeOrders()
-				before, refusing := &fakePolicies{told: c.told}, &fakePolicies{}
+				before, refusing := &fakePolicies{compacted: c.told}, &fakePolicies{}
 				if c.undecided {
 					before.set(ErrAway, nil)
 				}
 				voter := s.start(t.TempDir(), "", nil, func(c *bridge.Config) { c.Policies = before })
 				edge := s.start("", "", voter, func(cfg *bridge.Config) {
-					cfg.Policies, cfg.Peers = refusing, cutPeers{cfg.Peers.(statePeers), time.Now().Add(c.cut), c.err}
+					cfg.Policies, cfg.Peers = refusing, unreachablePeers{cfg.Peers.(statePeers), time.Now().Add(c.cut), c.err}
 				})
 				for i := range 40 {
 					if view, _ := edge.Topic("orders"); view.State != c.state {
@@ -190,7 +190,7 @@ func TestEdgeThatStartsWhileDescribeConfigsIsDenied(t *testing.T) {
 				if !c.state {
 					return
 				}
-				(&app{topic: "orders"}).want(edge, whole, "1 2 3")
+				(&app{topic: "orders"}).want(edge, viaResync, "1 2 3")
 				refusing.set(nil, map[string]bool{"orders": false})
 				time.Sleep(2 * state.PolicyCheckInterval)
 				if view, _ := edge.Topic("orders"); view.State {

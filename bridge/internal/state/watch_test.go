@@ -24,22 +24,22 @@ func TestKeyInTwoPartitions(t *testing.T) {
 		s.order(0, "2", "anna")
 		s.order(1, "2", "")
 		n, all, ben := s.start(t.TempDir(), "", nil), &app{topic: "orders"}, new(app).mine("ben")
-		if all.want(n, whole, "1"); all.got != 1 || n.StateTopics()[1].Scattered != 2 {
+		if all.want(n, viaResync, "1"); all.got != 1 || n.StateTopics()[1].Scattered != 2 {
 			t.Errorf("%d records; %+v", all.got, n.StateTopics())
 		}
-		new(app).mine("anna").want(n, whole, "")
-		ben.want(n, whole, "ben/1")
+		new(app).mine("anna").want(n, viaResync, "")
+		ben.want(n, viaResync, "ben/1")
 		s.order(1, "1", "carl")
-		ben.want(n, whole, "")
-		all.want(n, changes, "1")
-		if view, _ := n.Topic("orders"); !view.Strays || n.told() != "" {
-			t.Errorf("%+v, outdated %s", view, n.told())
+		ben.want(n, viaResync, "")
+		all.want(n, viaResume, "1")
+		if view, _ := n.Topic("orders"); !view.Strays || n.invalidatedKeys() != "" {
+			t.Errorf("%+v, outdated %s", view, n.invalidatedKeys())
 		}
 		// A producer whose clock is behind makes the older record win again.
 		s.k.Do(func() { s.k.Part(orders(1)).Append(bridge.Record{Key: []byte("1"), Value: []byte(`{}`), Timestamp: 1}) })
 		time.Sleep(time.Second)
-		if ben.want(n, whole, "ben/1"); n.told() != "mine[ben/1 carl/1] orders[1]" {
-			t.Errorf("outdated: %s", n.told())
+		if ben.want(n, viaResync, "ben/1"); n.invalidatedKeys() != "mine[ben/1 carl/1] orders[1]" {
+			t.Errorf("outdated: %s", n.invalidatedKeys())
 		}
 	})
 }
@@ -53,8 +53,8 @@ func TestRetention(t *testing.T) {
 				s.threeOrders()
 				dir := t.TempDir()
 				n, all, anna := s.start(dir, "", nil), &app{topic: "orders"}, new(app).mine("anna")
-				all.visit(n)
-				anna.visit(n)
+				all.sync(n)
+				anna.sync(n)
 				if node != "running" {
 					n.Stop()
 				}
@@ -62,8 +62,8 @@ func TestRetention(t *testing.T) {
 				time.Sleep(2 * state.WatchInterval)
 				switch node {
 				case "running":
-					if n.told() != "mine[anna/1] orders[1]" {
-						t.Errorf("outdated: %s", n.told())
+					if n.invalidatedKeys() != "mine[anna/1] orders[1]" {
+						t.Errorf("outdated: %s", n.invalidatedKeys())
 					}
 				case "new":
 					n = s.start(t.TempDir(), "", nil)
@@ -76,9 +76,9 @@ func TestRetention(t *testing.T) {
 					time.Sleep(time.Minute)
 				}
 				s.order(1, "4", "ben")
-				all.want(n, whole, "2 3 4")
-				anna.want(n, whole, "anna/2")
-				all.want(n, changes, "2 3 4")
+				all.want(n, viaResync, "2 3 4")
+				anna.want(n, viaResync, "anna/2")
+				all.want(n, viaResume, "2 3 4")
 			})
 		})
 	}
@@ -93,24 +93,24 @@ func TestRetentionOfAKeyThatANodeNeverHad(t *testing.T) {
 			s.order(0, "1", "anna")
 			dir, all, anna := t.TempDir(), &app{topic: "orders"}, new(app).mine("anna")
 			n := s.start(dir, "", nil)
-			new(app).mine("anna").want(n, whole, "anna/1")
+			new(app).mine("anna").want(n, viaResync, "anna/1")
 			n.Stop()
 			s.order(0, "2", "anna")
 			s.order(0, "1", "anna")
 			other := s.start(t.TempDir(), "", nil)
-			all.want(other, whole, "1 2 3")
-			anna.want(other, whole, "anna/1 anna/2")
+			all.want(other, viaResync, "1 2 3")
+			anna.want(other, viaResync, "anna/1 anna/2")
 			other.Stop()
 			s.k.Evict(Orders0, 2)
 			if interrupted { // The node's file advances past the deleted records, but its build does not finish.
-				n = s.start(dir, "", nil, func(c *bridge.Config) { c.Replayer = dryReplays{c.Replayer, "orders"} })
+				n = s.start(dir, "", nil, func(c *bridge.Config) { c.Replayer = emptyReplays{c.Replayer, "orders"} })
 				time.Sleep(time.Minute)
 				n.Stop()
 			}
 			n = s.start(dir, "", nil)
 			time.Sleep(time.Minute)
-			all.want(n, whole, "1 3")
-			anna.want(n, whole, "anna/1")
+			all.want(n, viaResync, "1 3")
+			anna.want(n, viaResync, "anna/1")
 		})
 	}
 }
@@ -123,7 +123,7 @@ func TestDeletionThatNobodySaw(t *testing.T) {
 				s.threeOrders()
 				dir := t.TempDir()
 				n, all := s.start(dir, "", nil), &app{topic: "orders"}
-				all.visit(n)
+				all.sync(n)
 				if down != "neither" {
 					n.Stop()
 				}
@@ -132,7 +132,7 @@ func TestDeletionThatNobodySaw(t *testing.T) {
 				s.order(0, "4", "ben")
 				s.order(0, "4", "ben")
 				time.Sleep(away)
-				if away > s.keeps {
+				if away > s.deleteRetention {
 					s.compact()
 				} else { // An offset gap alone, without staleness, must not cause a rebuild.
 					s.k.Do(func() { p := s.k.Part(Orders0); p.Records = append(p.Records[:3:3], p.Records[4]) })
@@ -145,7 +145,7 @@ func TestDeletionThatNobodySaw(t *testing.T) {
 				if time.Sleep(time.Second); down == "the node" {
 					n = s.start(dir, "", nil)
 				}
-				all.want(n, away < s.keeps, "2 3 4")
+				all.want(n, away < s.deleteRetention, "2 3 4")
 			})
 		}
 	}
@@ -159,21 +159,21 @@ func TestMappingThatChanges(t *testing.T) {
 		dirs := []string{t.TempDir(), t.TempDir()}
 		first, second := s.start(dirs[0], "", nil), s.start(dirs[1], "", nil)
 		prefetched, late, all := &app{topic: "mine"}, &app{topic: "mine"}, &app{topic: "orders"}
-		prefetched.visit(first)
-		all.visit(first)
+		prefetched.sync(first)
+		all.sync(first)
 		first.Stop()
 		first = s.start(dirs[0], ofSeller, nil)
-		prefetched.want(first, whole, "seller/1 seller/2 seller/3")
+		prefetched.want(first, viaResync, "seller/1 seller/2 seller/3")
 		first.wantFetched("for another mapping", 0)
 		time.Sleep(time.Minute)
 		s.order(0, "4", "ben")
-		late.want(second, whole, "anna/1 anna/2 ben/3 ben/4")
+		late.want(second, viaResync, "anna/1 anna/2 ben/3 ben/4")
 		second.Stop()
 		time.Sleep(time.Minute)
 		s.order(0, "4", "")
-		late.want(first, whole, "seller/1 seller/2 seller/3")
-		late.want(first, changes, "seller/1 seller/2 seller/3")
-		all.want(first, changes, "1 2 3")
+		late.want(first, viaResync, "seller/1 seller/2 seller/3")
+		late.want(first, viaResume, "seller/1 seller/2 seller/3")
+		all.want(first, viaResume, "1 2 3")
 	})
 }
 
@@ -183,10 +183,10 @@ func TestMappingThatChangesOnOneNode(t *testing.T) {
 		s.threeOrders()
 		dir := t.TempDir()
 		n, anna := s.start(dir, "", nil), new(app).mine("anna")
-		anna.visit(n)
+		anna.sync(n)
 		n.Stop()
 		s.leader.Depose() // Without a leader, no node compares settings.
-		anna.want(s.start(dir, ofSeller, nil), whole, "")
+		anna.want(s.start(dir, ofSeller, nil), viaResync, "")
 	})
 }
 
@@ -208,7 +208,7 @@ func TestMappingThatChangesBack(t *testing.T) {
 			}
 			n = s.start(other, ofSeller, nil)
 			all := &app{topic: "mine"}
-			all.want(n, whole, "seller/1 seller/2 seller/3")
+			all.want(n, viaResync, "seller/1 seller/2 seller/3")
 			n.Stop()
 			if voter == "was down" {
 				s.start(other, "", nil)
@@ -220,12 +220,12 @@ func TestMappingThatChangesBack(t *testing.T) {
 				}
 			}
 			n = s.start(dir, "", nil)
-			if all.want(n, whole, "anna/1 anna/2 ben/3"); voter == "was down" { // The client must have to resync only once.
+			if all.want(n, viaResync, "anna/1 anna/2 ben/3"); voter == "was down" { // The client must have to resync only once.
 				time.Sleep(time.Minute)
 				s.order(0, "4", "ben")
-				all.visit(n)
+				all.sync(n)
 				n.Stop()
-				all.want(s.start(dir, "", nil), changes, "anna/1 anna/2 ben/3 ben/4")
+				all.want(s.start(dir, "", nil), viaResume, "anna/1 anna/2 ben/3 ben/4")
 			}
 		})
 	}
@@ -244,7 +244,7 @@ func TestStateWhileKafkaDoesNotAnswer(t *testing.T) {
 		}
 		s.k.Do(func() { s.k.Away = false })
 		time.Sleep(2 * state.WatchInterval)
-		(&app{topic: "orders"}).want(n, whole, "1 2 3")
+		(&app{topic: "orders"}).want(n, viaResync, "1 2 3")
 	})
 }
 
@@ -252,15 +252,15 @@ func withCache(bytes int64) Option {
 	return func(c *bridge.Config) { c.Cache = cache.NewStore(cache.Config{Budget: bytes}) }
 }
 
-// withIndexRoom sizes a node's cache so that its indexes may take the given number of bytes.
-func withIndexRoom(bytes int64) Option { return withCache(bytes / 7 * 8) }
+// withIndexMemory sizes a node's cache so that its indexes may take the given number of bytes.
+func withIndexMemory(bytes int64) Option { return withCache(bytes / 7 * 8) }
 
 // A user who publishes long keys is rejected before the topic's state is disabled. Other users can still publish, and
 // that user can still change existing keys.
 func TestOneUserCannotFillTheIndex(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
-		n := s.start(t.TempDir(), "", nil, withIndexRoom(512<<10))
+		n := s.start(t.TempDir(), "", nil, withIndexMemory(512<<10))
 		publish := func(user, key string, value []byte) error {
 			_, err := n.Publish(Context(t), bridge.PublishRequest{Topic: "orders", Key: []byte(key), Value: value, User: user})
 			time.Sleep(10 * time.Millisecond)
@@ -278,7 +278,7 @@ func TestOneUserCannotFillTheIndex(t *testing.T) {
 		if err := errors.Join(publish("anna", "4", []byte(`{"c":"anna"}`)), publish("eve", long(0)+"eve", nil)); err != nil {
 			t.Error(err)
 		}
-		new(app).mine("anna").want(n, whole, "anna/1 anna/2 anna/4")
+		new(app).mine("anna").want(n, viaResync, "anna/1 anna/2 anna/4")
 	})
 }
 
@@ -286,9 +286,9 @@ func TestOneUserCannotFillTheIndex(t *testing.T) {
 func TestIndexesReclaimMemory(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
-		n, all := s.start(t.TempDir(), "", nil, withIndexRoom(512<<10)), &app{topic: "orders"}
-		all.visit(n)
-		s.fill(300) // This is more than the cache can hold.
+		n, all := s.start(t.TempDir(), "", nil, withIndexMemory(512<<10)), &app{topic: "orders"}
+		all.sync(n)
+		s.writeLargeOrders(300) // This is more than the cache can hold.
 		for i := range 40 {
 			s.k.Do(func() {
 				for k := range 1000 {
@@ -297,7 +297,7 @@ func TestIndexesReclaimMemory(t *testing.T) {
 			})
 			time.Sleep(time.Second)
 		}
-		if recovered := all.visit(n); recovered || len(all.held) != 300 {
+		if recovered := all.sync(n); recovered || len(all.held) != 300 {
 			t.Errorf("%d keys, by changes %v", len(all.held), recovered)
 		}
 	})

@@ -22,14 +22,14 @@ func (g *generation) runWriter() {
 	if g.svc.dir == nil {
 		return
 	}
-	s := &saver{generation: g, savedBytes: -1}
+	s := &saveScheduler{generation: g, savedBytes: -1}
 	tick := time.NewTicker(writeInterval)
 	defer tick.Stop()
 	for g.ctx.Err() == nil {
 		if cleanupPolicy(g.policy.Load()) != g.savedPolicy {
 			g.saveSettings()
 		}
-		g.store.check(g.ctx)
+		g.store.checkHealth(g.ctx)
 		if g.flush() && g.isBuilt() {
 			s.saveIfDue()
 			if s.stepCompaction() {
@@ -58,8 +58,8 @@ func (g *generation) runWriter() {
 func (g *generation) flush() (complete bool) {
 	f := g.store.usableFile()
 	free := g.flushPartitions(f, g.partitions, (*partition).TryLock)
-	rest := g.flushPartitions(f, free.busy, func(p *partition) (replica.Locked, bool) { return p.Lock(), true })
-	for _, p := range append(free.behind, rest.behind...) {
+	rest := g.flushPartitions(f, free.locked, func(p *partition) (replica.Locked, bool) { return p.Lock(), true })
+	for _, p := range append(free.needBackfill, rest.needBackfill...) {
 		g.backfillStore(f, p)
 	}
 	return free.complete && rest.complete
@@ -67,9 +67,9 @@ func (g *generation) flush() (complete bool) {
 
 // A flushResult is the result of flushPartitions.
 type flushResult struct {
-	busy     []*partition // These partitions were skipped because their locks were held.
-	behind   []*partition // These were skipped because the file first needs older records from Kafka.
-	complete bool         // complete means that all partitions except the busy ones were written.
+	locked       []*partition // These partitions were skipped because their locks were held.
+	needBackfill []*partition // These were skipped because the file first needs older records from Kafka.
+	complete     bool         // complete means that all partitions except the busy ones were written.
 }
 
 // flushPartitions appends the recent batches of those partitions for which lock succeeds. f is nil during an outage of
@@ -80,10 +80,10 @@ func (g *generation) flushPartitions(f *rowfile.File, partitions []*partition, l
 	for _, p := range partitions {
 		locked, ok := lock(p)
 		if !ok {
-			result.busy = append(result.busy, p)
+			result.locked = append(result.locked, p)
 			continue
 		}
-		if !g.intact.Load() { // A ledger may have jumped, so the batches may not continue the file's log.
+		if !g.indexesIntact.Load() { // A ledger may have jumped, so the batches may not continue the file's log.
 			locked.Unlock()
 			return flushResult{}
 		}
@@ -104,7 +104,7 @@ func (g *generation) flushPartitions(f *rowfile.File, partitions []*partition, l
 		}
 		result.complete = false
 		if attached { // Until the partition is attached, its builder backfills the older records.
-			result.behind = append(result.behind, p)
+			result.needBackfill = append(result.needBackfill, p)
 		}
 	}
 	g.appendRecent(f, all)

@@ -14,20 +14,23 @@ import (
 // following queries. Change lists exist only while they are queried, and are not saved.
 
 const (
-	// A change list has one entry for every keysPerEntry keys of the index, but between minEntries and maxEntries.
-	// Because it grows with the index, a reader that pages through all keys needs only a limited number of searches.
-	keysPerEntry = 512
-	minEntries   = 4096
-	maxEntries   = 32768
+	// A change list has one entry for every keysPerChangeListEntry keys of the index, but between minChangeListEntries
+	// and maxChangeListEntries. Because it grows with the index, a reader that pages through all keys needs only a
+	// limited number of searches.
+	keysPerChangeListEntry = 512
+	minChangeListEntries   = 4096
+	maxChangeListEntries   = 32768
 	// minPartitionEntries is the least capacity of a change list for each partition, however many partitions there are.
 	minPartitionEntries = 16
 
-	// maxLists limits the number of change lists, because every update compares its key with the prefix of each list.
-	maxLists = 16
-	// All change lists together may take baseListBytes, plus one byte for every treeBytesPerByte bytes of the key tree.
-	baseListBytes    = 1 << 20
-	treeBytesPerByte = 32
-	entryBytes       = 32 // This is the size of a Change in memory.
+	// maxChangeLists limits the number of change lists, because every update compares its key with the prefix of each
+	// list.
+	maxChangeLists = 16
+	// All change lists together may take baseListBytes, plus one byte for every treeBytesPerListByte bytes of the key
+	// tree.
+	baseListBytes        = 1 << 20
+	treeBytesPerListByte = 32
+	changeBytes          = 32 // This is the size of a Change in memory.
 )
 
 // A ChangeQuery selects the most recently changed keys with a prefix: in each partition, those whose records have the
@@ -213,7 +216,7 @@ func (x *Index) updateChangeLists(key []byte, from, to location) {
 func (x *Index) evictChangeLists() {
 	for i := 0; i < len(x.changeLists); {
 		l := x.changeLists[i]
-		tooMany := len(x.changeLists) > maxLists || x.listBytes > baseListBytes+x.keys.Bytes()/treeBytesPerByte
+		tooMany := len(x.changeLists) > maxChangeLists || x.listBytes > baseListBytes+x.keys.Bytes()/treeBytesPerListByte
 		if !l.searching && (tooMany || l.changesSinceUse > 2*x.keys.Len()) {
 			x.removeChangeList(l)
 		} else {
@@ -236,7 +239,7 @@ func (x *Index) removeChangeList(l *changeList) {
 	x.changeLists = slices.DeleteFunc(x.changeLists, func(other *changeList) bool { return other == l })
 }
 
-func (p *partitionChanges) bytes() int64 { return int64(cap(p.entries)*entryBytes + p.keyBytes) }
+func (p *partitionChanges) bytes() int64 { return int64(cap(p.entries)*changeBytes + p.keyBytes) }
 
 func (l *changeList) bytes() (n int64) {
 	for i := range l.partitions {

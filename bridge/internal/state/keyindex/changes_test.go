@@ -108,7 +108,7 @@ func TestNewestAgainstAllKeys(t *testing.T) {
 			for _, l := range c.changeLists {
 				listed += l.bytes()
 			}
-			if counted := c.Bytes() - c.keys.Bytes() - c.sourceKeys.Bytes(); counted != listed || listed > baseListBytes+c.keys.Bytes()/treeBytesPerByte {
+			if counted := c.Bytes() - c.keys.Bytes() - c.sourceKeys.Bytes(); counted != listed || listed > baseListBytes+c.keys.Bytes()/treeBytesPerListByte {
 				t.Fatalf("seed %d, step %d: the lists have %d bytes, and %d are counted", seed, step, listed, counted)
 			}
 		}
@@ -147,7 +147,7 @@ func TestPagesByChangeRarelySearch(t *testing.T) {
 			}
 		}
 	}
-	if c.searches > keys/minEntries+1 {
+	if c.searches > keys/minChangeListEntries+1 {
 		t.Errorf("all pages have needed %d searches", c.searches)
 	}
 	c.write(4*keys, keys)

@@ -132,7 +132,7 @@ func (x *Index) recount(tree *keytree.Tree) bool {
 		if !ok || slices.ContainsFunc(rs, func(r Row) bool { return int(r.Partition) >= len(x.progress) }) {
 			return false
 		}
-		x.count(tree, rs, len(key)+len(value), 1)
+		x.updateCounts(tree, rs, len(key)+len(value), 1)
 	}
 	return true
 }

@@ -85,12 +85,12 @@ func (x *Index) Expire(sourceKey []byte, isDeleted DeletedInKafka) (removed [][]
 		tree = &x.sourceKeys
 	}
 	var expired rows
-	deleted := false // deleted means that the winner is a deletion. Readers may then have a losing value: see bestValue.
+	deleted := false // deleted means that the winner is a deletion. Readers may then have a losing value: see bestNonDeletion.
 	x.update(tree, sourceKey, noUser, func(rs rows) rows {
 		for i := range rs {
 			if r := &rs[i]; isDeleted.hasRow(*r) {
 				expired = append(expired, *r)
-				r.Deleted, r.subjects = !r.lost, nil
+				r.Deleted, r.subjects = !r.lostConflict, nil
 			}
 		}
 		if winner := rs.winner(); winner != nil {
@@ -100,7 +100,7 @@ func (x *Index) Expire(sourceKey []byte, isDeleted DeletedInKafka) (removed [][]
 	})
 	for _, r := range expired {
 		switch {
-		case r.lost && !deleted:
+		case r.lostConflict && !deleted:
 		case x.mapped:
 			removed = append(removed, r.subjects...)
 		default:

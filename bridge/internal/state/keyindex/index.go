@@ -56,7 +56,7 @@ type Counts struct {
 	Keys              int // Keys counts the keys that have a value.
 	Tombstones        int // Tombstones counts the deleted keys, which EvictTombstone can remove.
 	Conflicts         int // Conflicts counts the keys that have records in several partitions.
-	Tied              int // Tied counts the conflicts in which a losing value has the winner's timestamp.
+	TiedConflicts     int // Tied counts the conflicts in which a losing value has the winner's timestamp.
 	VisibleSourceKeys int // VisibleSourceKeys counts the source keys that readers get under at least one subject.
 }
 
@@ -134,7 +134,7 @@ func (x *Index) update(tree *keytree.Tree, key []byte, user userBucket, f func(r
 			from = rs.location()
 		}
 		keys, tag := x.counts.Keys, rs.visibleTag()
-		x.count(tree, rs, len(key)+len(old), -1)
+		x.updateCounts(tree, rs, len(key)+len(old), -1)
 		if len(rs) > 0 {
 			user, rs[0].user = rs[0].user, noUser
 		}
@@ -144,7 +144,7 @@ func (x *Index) update(tree *keytree.Tree, key []byte, user userBucket, f func(r
 		}
 		x.buffer = rs.encode(x.buffer[:0], key)
 		x.scratchRows = rs
-		x.count(tree, rs, len(key)+len(x.buffer), 1)
+		x.updateCounts(tree, rs, len(key)+len(x.buffer), 1)
 		isRetagged := x.counts.Keys == keys && rs.visibleTag() != tag
 		if (x.counts.Keys < keys || isRetagged) && x.onRemoval != nil {
 			x.onRemoval(key, tag)
@@ -156,9 +156,9 @@ func (x *Index) update(tree *keytree.Tree, key []byte, user userBucket, f func(r
 	}
 }
 
-// count adds one key to the counters if sign is 1, and subtracts it if sign is -1. bytes is the size of the key and its
-// rows.
-func (x *Index) count(tree *keytree.Tree, rs rows, bytes, sign int) {
+// updateCounts adds one key to the counters if sign is 1, and subtracts it if sign is -1. bytes is the size of the key
+// and its rows.
+func (x *Index) updateCounts(tree *keytree.Tree, rs rows, bytes, sign int) {
 	if len(rs) == 0 {
 		return
 	}
@@ -169,7 +169,7 @@ func (x *Index) count(tree *keytree.Tree, rs rows, bytes, sign int) {
 			x.counts.Conflicts += sign
 		}
 		if rs.isTied() {
-			x.counts.Tied += sign
+			x.counts.TiedConflicts += sign
 		}
 		if winner := rs.winner(); winner != nil && winner.hasValue(isSourceTree) {
 			x.counts.VisibleSourceKeys += sign
@@ -214,7 +214,7 @@ func (x *Index) Rank(partition int32, key []byte, deletes bool) port.Rank {
 	switch {
 	case deletes && slices.ContainsFunc(rs, visibleElsewhere):
 		return port.RankLoses
-	case !deletes && own != nil && (own.lost || own.crossPartition):
+	case !deletes && own != nil && (own.lostConflict || own.crossPartition):
 		// The value must not be delivered, because this partition may never deliver a deletion for it.
 		return port.RankLoses
 	case len(rs) > 1:

@@ -136,9 +136,9 @@ func (m *View) List(q Query, each func(key []byte, r Row)) (found ListResult, er
 		}
 		isNeeded := r.Offset >= q.From && (!r.Deleted || r.Offset >= q.TombstonesFrom) && q.Within.Contains(key)
 		switch {
-		case isNeeded && (r.lost && q.Resumed || r.crossPartition && !r.lost):
+		case isNeeded && (r.lostConflict && q.Resumed || r.crossPartition && !r.lostConflict):
 			return found, port.ErrStateForgotten
-		case r.lost:
+		case r.lostConflict:
 			found.Hidden = found.Hidden || isNeeded
 			continue
 		case !r.Deleted:

@@ -46,7 +46,7 @@ func (x *Index) AddMapped(partition int32, sourceKey []byte, r *port.Record, sub
 		if old := rs.inPartition(partition); old != nil {
 			former = *old
 		}
-		if old := rs.bestValue(); old != nil {
+		if old := rs.bestNonDeletion(); old != nil {
 			held = *old
 		}
 		rs, invalidated = rs.resolveConflict(now)
@@ -61,15 +61,15 @@ func (x *Index) AddMapped(partition int32, sourceKey []byte, r *port.Record, sub
 	}
 
 	// The subjects that the key no longer has get tombstones.
-	tombstone := Row{Partition: partition, Offset: now.offsetBeforeSubjects(len(subjects)), Time: now.Time, Deleted: true, lost: former.lost}
+	tombstone := Row{Partition: partition, Offset: now.offsetBeforeSubjects(len(subjects)), Time: now.Time, Deleted: true, lostConflict: former.lostConflict}
 	left := without(former.subjects, subjects)
-	if !now.lost && (held.Partition != partition || held.lost) {
+	if !now.lostConflict && (held.Partition != partition || held.lostConflict) {
 		// The record wins, but readers have the subjects of another partition's record. Those are the ones to delete.
 		for _, subject := range left {
 			put(subject, tombstone)
 		}
 		left = without(held.subjects, subjects)
-		tombstone.lost = false
+		tombstone.lostConflict = false
 		tombstone.crossPartition = true
 	}
 	for i, subject := range left {
@@ -80,7 +80,7 @@ func (x *Index) AddMapped(partition int32, sourceKey []byte, r *port.Record, sub
 
 	// Each of the record's subjects gets a row.
 	for i, subject := range subjects {
-		row := Row{Partition: partition, Offset: r.Offset - port.Offset(len(subjects)-1-i), Deleted: now.Deleted, Tag: tag, lost: now.lost}
+		row := Row{Partition: partition, Offset: r.Offset - port.Offset(len(subjects)-1-i), Deleted: now.Deleted, Tag: tag, lostConflict: now.lostConflict}
 		if now.Deleted {
 			row.Time = now.Time
 		}
@@ -118,9 +118,9 @@ func (x *Index) alignWithWinner(subject []byte, winner *Row, isNew bool) {
 	x.update(&x.keys, subject, noUser, func(rs rows) rows {
 		for i := range rs {
 			if r := &rs[i]; visible {
-				r.lost = r.Partition != winner.Partition
+				r.lostConflict = r.Partition != winner.Partition
 			} else if !r.Deleted {
-				r.lost = true
+				r.lostConflict = true
 			}
 		}
 		if !visible && (isNew || rs.winner() == nil) {

@@ -18,8 +18,8 @@ type Row struct {
 	Deleted   bool
 	Tag       Tag // Only the rows of a mapping's subjects have a tag.
 
-	// lost means that the key's row in another partition wins.
-	lost bool
+	// lostConflict means that the key's row in another partition wins.
+	lostConflict bool
 	// crossPartition is set in a generated deletion for a subject that the key had in another partition. Whether a node
 	// generates such a deletion depends on which partition it read first, so nodes may differ.
 	crossPartition bool
@@ -45,7 +45,7 @@ func (r *Row) rank() int64 {
 }
 
 // isVisible reports whether readers get the row's value.
-func (r Row) isVisible() bool { return !r.Deleted && !r.lost }
+func (r Row) isVisible() bool { return !r.Deleted && !r.lostConflict }
 
 // rows has the rows of one key, sorted by partition.
 type rows []Row
@@ -63,7 +63,7 @@ func (rs rows) inPartition(partition int32) *Row {
 // winner returns the row that wins among the key's partitions, or nil if there is none.
 func (rs rows) winner() *Row {
 	for i := range rs {
-		if !rs[i].lost {
+		if !rs[i].lostConflict {
 			return &rs[i]
 		}
 	}
@@ -73,13 +73,13 @@ func (rs rows) winner() *Row {
 // isTied reports whether a value has lost against a record with the same timestamp.
 func (rs rows) isTied() bool {
 	winner := rs.winner()
-	return winner != nil && slices.ContainsFunc(rs, func(r Row) bool { return r.lost && !r.Deleted && r.Time == winner.Time })
+	return winner != nil && slices.ContainsFunc(rs, func(r Row) bool { return r.lostConflict && !r.Deleted && r.Time == winner.Time })
 }
 
-// bestValue returns the highest-ranking row that is not a deletion, or nil. Readers may have that value even if a
+// bestNonDeletion returns the highest-ranking row that is not a deletion, or nil. Readers may have that value even if a
 // deletion beats it: Kafka eventually removes tombstones, and a node that reads the topic after that sees the value as
 // the winner.
-func (rs rows) bestValue() (best *Row) {
+func (rs rows) bestNonDeletion() (best *Row) {
 	for i := range rs {
 		if r := &rs[i]; !r.Deleted && (best == nil || r.rank() >= best.rank()) {
 			best = r
@@ -117,8 +117,8 @@ func (rs rows) resolveConflict(r Row) (_ rows, invalidated bool) {
 	}
 	for i := range rs {
 		r := &rs[i]
-		r.lost = r != best
-		if r.lost && r.rankDrop > 0 && r.rank()+int64(r.rankDrop) >= best.rank() {
+		r.lostConflict = r != best
+		if r.lostConflict && r.rankDrop > 0 && r.rank()+int64(r.rankDrop) >= best.rank() {
 			invalidated, r.rankDrop = true, 0 // Readers resync now, so the drop need not be reported again.
 		}
 	}
@@ -134,7 +134,7 @@ const (
 )
 
 const (
-	flagLost = 1 << iota
+	flagLostConflict = 1 << iota
 	flagCrossPartition
 	flagRankDrop
 	flagSubjects
@@ -144,7 +144,7 @@ const (
 // maxOffset is the highest offset that fits into a row. No partition reaches it.
 const maxOffset = math.MaxInt64 >> 2
 
-func bit(set bool, value byte) byte {
+func bitIf(set bool, value byte) byte {
 	if set {
 		return value
 	}
@@ -156,11 +156,11 @@ func bit(set bool, value byte) byte {
 func (rs rows) encode(b, key []byte) []byte {
 	for i := range rs {
 		r := &rs[i]
-		flagBits := bit(r.lost, flagLost) | bit(r.crossPartition, flagCrossPartition) | bit(r.rankDrop > 0, flagRankDrop) | bit(len(r.subjects) > 0, flagSubjects) |
-			bit(r.user != noUser, flagUser)
+		flagBits := bitIf(r.lostConflict, flagLostConflict) | bitIf(r.crossPartition, flagCrossPartition) | bitIf(r.rankDrop > 0, flagRankDrop) | bitIf(len(r.subjects) > 0, flagSubjects) |
+			bitIf(r.user != noUser, flagUser)
 		flags := uint64(flagBits) | uint64(r.Tag)<<tagShift
 		b = binary.AppendUvarint(b, uint64(r.Partition))
-		b = binary.AppendUvarint(b, uint64(r.Offset)<<2|uint64(bit(r.Deleted, rowDeleted)|bit(flags != 0, rowHasFlags)))
+		b = binary.AppendUvarint(b, uint64(r.Offset)<<2|uint64(bitIf(r.Deleted, rowDeleted)|bitIf(flags != 0, rowHasFlags)))
 		b = binary.AppendVarint(b, r.Time)
 		if flags != 0 {
 			b = binary.AppendUvarint(b, flags)
@@ -173,7 +173,7 @@ func (rs rows) encode(b, key []byte) []byte {
 		}
 		for k, subject := range r.subjects {
 			start, cut := bytes.CutSuffix(subject, key)
-			b = append(binary.AppendUvarint(b, uint64(len(start))<<2|uint64(bit(cut, 1)|bit(k < len(r.subjects)-1, 2))), start...)
+			b = append(binary.AppendUvarint(b, uint64(len(start))<<2|uint64(bitIf(cut, 1)|bitIf(k < len(r.subjects)-1, 2))), start...)
 		}
 	}
 	return b
@@ -234,7 +234,7 @@ func (rs rows) decode(b, key []byte) (_ rows, ok bool) {
 		}
 		r := Row{
 			Partition: int32(partition & math.MaxInt32), Offset: port.Offset(offset >> 2), Time: int64(time>>1) ^ -int64(time&1),
-			Deleted: offset&rowDeleted != 0, lost: flags&flagLost != 0, crossPartition: flags&flagCrossPartition != 0,
+			Deleted: offset&rowDeleted != 0, lostConflict: flags&flagLostConflict != 0, crossPartition: flags&flagCrossPartition != 0,
 			Tag: Tag(flags >> tagShift),
 		}
 		if flags&flagRankDrop != 0 {

@@ -40,7 +40,7 @@ func (x *Index) Search(q ChangeQuery) *Search {
 
 // entriesPerPartition returns the capacity of a change list for each partition, given the number of partitions.
 func (x *Index) entriesPerPartition(partitions int) int {
-	entries := min(max(x.keys.Len()/keysPerEntry, minEntries), maxEntries)
+	entries := min(max(x.keys.Len()/keysPerChangeListEntry, minChangeListEntries), maxChangeListEntries)
 	return max(entries/partitions, minPartitionEntries)
 }
 

@@ -146,7 +146,7 @@ func (f *File) Append(batches []Batch, manifest json.RawMessage) error {
 			return err
 		}
 	}
-	return f.guard(func() error { return f.append(w, header) })
+	return f.runGuarded(func() error { return f.append(w, header) })
 }
 
 // SkippedOverQuota reports whether, since the last call, Append has skipped a record because its user was over quota.

@@ -31,15 +31,15 @@ type Compaction struct {
 	// the compaction.
 	Pause func(worked time.Duration)
 
-	began     time.Time // began is when the current unit of work began.
-	next      int       // next is the index of the first segment that is not done yet.
-	seenSwaps uint64    // seenSwaps is File.segmentSwaps as last seen. If that has changed, next is invalid.
-	found     *segment  // found is a segment in which verifySegment has found rows to remove.
-	b         []byte    // eachKeptRow reads blocks into this buffer.
+	workStartedAt    time.Time // workStartedAt is when the current unit of work began.
+	next             int       // next is the index of the first segment that is not done yet.
+	seenSwaps        uint64    // seenSwaps is File.segmentSwaps as last seen. If that has changed, next is invalid.
+	hasRemovableRows *segment  // verifySegment has found rows to remove in this segment.
+	buffer           []byte    // eachKeptRow reads blocks into this buffer.
 }
 
 // boundsFor returns the partition's To, and the part of its Keep that falls within a span.
-func (c *Compaction) boundsFor(partition int32, p *span) (to port.Offset, keep []port.Offset) {
+func (c *Compaction) boundsFor(partition int32, p *partitionSpan) (to port.Offset, keep []port.Offset) {
 	if int(partition) >= len(c.To) {
 		return 0, nil
 	}
@@ -49,10 +49,10 @@ func (c *Compaction) boundsFor(partition int32, p *span) (to port.Offset, keep [
 	return to, keep[from:until]
 }
 
-// estimate guesses from row counts how many bytes of a segment will be kept, and reports whether the segment should be
-// rewritten. It reads nothing from disk, and may miss removable rows: see verifySegment.
-func (c *Compaction) estimate(s *segment) (keptBytes int64, due bool) {
-	due = s == c.found
+// estimateKept guesses from row counts how many bytes of a segment will be kept, and reports whether the segment should
+// be rewritten. It reads nothing from disk, and may miss removable rows: see verifySegment.
+func (c *Compaction) estimateKept(s *segment) (keptBytes int64, due bool) {
+	due = s == c.hasRemovableRows
 	for partition, p := range s.spans {
 		to, keep := c.boundsFor(partition, p)
 		rows := min(p.rows, int64(len(keep))+int64(max(0, p.last()+1-to)))
@@ -82,8 +82,8 @@ func (c *Compaction) sampleRemovableBytes(s *segment) (bytes int64) {
 
 func (c *Compaction) pause() {
 	if c.Pause != nil {
-		c.Pause(time.Since(c.began))
-		c.began = time.Now()
+		c.Pause(time.Since(c.workStartedAt))
+		c.workStartedAt = time.Now()
 	}
 }
 
@@ -102,10 +102,10 @@ func (c *Compaction) deleteSegment(s *segment) error {
 	return errors.Join(err, os.Remove(name))
 }
 
-// verifySegment reads a segment in which estimate has found nothing to remove, and checks that. estimate only compares
-// counts, and Keep may list offsets that the file never had because Kafka had already removed them. Each such offset
-// can hide a row that must be removed. verifySegment sets found if there is such a row, and else advances to the next
-// segment.
+// verifySegment reads a segment in which estimateKept has found nothing to remove, and checks that. estimateKept only
+// compares counts, and Keep may list offsets that the file never had because Kafka had already removed them. Each such
+// offset can hide a row that must be removed. verifySegment sets hasRemovableRows if there is such a row, and else
+// advances to the next segment.
 func (c *Compaction) verifySegment(s *segment) error {
 	for partition, p := range s.spans {
 		if to, _ := c.boundsFor(partition, p); c.Lazy || p.first >= to || p.rows == int64(p.last()+1-p.first) {
@@ -116,7 +116,7 @@ func (c *Compaction) verifySegment(s *segment) error {
 			return err
 		}
 		if rows < p.rows {
-			c.found = s
+			c.hasRemovableRows = s
 			return nil
 		}
 	}
@@ -126,13 +126,13 @@ func (c *Compaction) verifySegment(s *segment) error {
 }
 
 // eachKeptRow calls row for each row of a span that the compaction keeps. It subtracts the removed rows from userBytes.
-func (c *Compaction) eachKeptRow(partition int32, p *span, userBytes UserBytes, row func(port.Offset, storedRow) error) error {
+func (c *Compaction) eachKeptRow(partition int32, p *partitionSpan, userBytes UserBytes, row func(port.Offset, storedRow) error) error {
 	to, keep := c.boundsFor(partition, p)
 	for from := p.first; from <= p.last() && (len(keep) > 0 || p.last() >= to || len(userBytes) > 0); {
 		refs, size := c.File.nextBlocks(partition, from, p.last())
-		c.b = slices.Grow(c.b[:0], size)[:size]
+		c.buffer = slices.Grow(c.buffer[:0], size)[:size]
 		from = refs[len(refs)-1].last + 1
-		err := readRows(refs, c.b, func(at port.Offset, stored storedRow) error {
+		err := readRows(refs, c.buffer, func(at port.Offset, stored storedRow) error {
 			for len(keep) > 0 && keep[0] < at {
 				keep = keep[1:]
 			}
@@ -152,13 +152,13 @@ func (c *Compaction) eachKeptRow(partition int32, p *span, userBytes UserBytes, 
 }
 
 // pickSegments returns the range [from, to) of the segments to merge into one. It begins with the segment at index
-// next, which estimate must have found due. Small neighbours are included, so that small segments do not pile up.
+// next, which estimateKept must have found due. Small neighbours are included, so that small segments do not pile up.
 func (c *Compaction) pickSegments() (from, to int) {
 	all := c.File.segments
 	limit := c.File.maxSegmentBytes(all[c.next])
 	var size, read int64
 	takes := func(s *segment) bool {
-		keptBytes, due := c.estimate(s)
+		keptBytes, due := c.estimateKept(s)
 		if read > 0 && (size+keptBytes > limit || read > 2*limit || !due && s.size > limit/4) {
 			return false
 		}
@@ -186,14 +186,14 @@ func (c *Compaction) Step() (more bool, _ error) {
 	if c.next >= len(f.segments) {
 		return false, nil
 	}
-	c.began = time.Now()
+	c.workStartedAt = time.Now()
 	defer c.pause()
-	if _, due := c.estimate(f.segments[c.next]); !due {
-		return true, f.guard(func() error { return c.verifySegment(f.segments[c.next]) })
+	if _, due := c.estimateKept(f.segments[c.next]); !due {
+		return true, f.runGuarded(func() error { return c.verifySegment(f.segments[c.next]) })
 	}
 	from, to := c.pickSegments()
 	old := slices.Clone(f.segments[from:to])
-	return true, f.guard(func() error {
+	return true, f.runGuarded(func() error {
 		defer f.setCompactionBytes(0)
 		s, err := f.newSegment()
 		if err != nil {
@@ -252,7 +252,7 @@ func (c *Compaction) copyKeptRows(old []*segment, into *segment, userBytes UserB
 	var buffer []byte
 	flush := func() error {
 		err := into.write(out)
-		into.addWritten(out, func(int32, *span) {})
+		into.addWritten(out, func(int32, *partitionSpan) {})
 		out.reset(&compressor)
 		c.File.setCompactionBytes(into.size)
 		defer c.pause()
@@ -310,7 +310,7 @@ func (f *File) replaceSegments(header *Header, from, to int, by []*segment) {
 	count(f.segments[from:to], -1)
 	count(by, 1)
 	segments := slices.Concat(f.segments[:from], by, f.segments[to:])
-	spans := make(map[int32][]*span)
+	spans := make(map[int32][]*partitionSpan)
 	for _, s := range segments {
 		for partition, p := range s.spans {
 			spans[partition] = append(spans[partition], p)

@@ -144,7 +144,7 @@ func (c *compressor) compress(record []byte, at int64) []byte {
 	first := c.last
 	for i := 0; i < len(c.dictionaries) && size > len(record)/4; i++ {
 		number := (first + i) % len(c.dictionaries)
-		if n := c.try(c.dictionaries[number], number, record); n < size {
+		if n := c.tryDictionary(c.dictionaries[number], number, record); n < size {
 			size = n
 			c.keepAttempt(number)
 		}
@@ -154,7 +154,7 @@ func (c *compressor) compress(record []byte, at int64) []byte {
 	switch {
 	case size <= len(record)/4 || len(c.dictionaries) == maxDictionaries:
 	case candidate.dict != nil:
-		if n := c.try(candidate, len(c.dictionaries), record); n <= size/2 && dictionaryPaysOff(record, n) {
+		if n := c.tryDictionary(candidate, len(c.dictionaries), record); n <= size/2 && dictionaryPaysOff(record, n) {
 			size = n
 			c.keepAttempt(len(c.dictionaries))
 			c.dictionaries = append(slices.Clip(c.dictionaries), candidate)
@@ -174,8 +174,8 @@ func (c *compressor) compress(record []byte, at int64) []byte {
 	return c.best
 }
 
-// try compresses a record with one dictionary into attempt, and returns the compressed size.
-func (c *compressor) try(d dictionary, number int, record []byte) int {
+// tryDictionary compresses a record with one dictionary into attempt, and returns the compressed size.
+func (c *compressor) tryDictionary(d dictionary, number int, record []byte) int {
 	c.attempt = slices.Grow(c.attempt[:0], 1+s2.MaxEncodedLen(len(record)))
 	c.attempt = append(c.attempt, byte(number))
 	block := d.dict.Encode(c.attempt[1:], record) // The buffer is large enough, so Encode writes in place.
@@ -183,7 +183,7 @@ func (c *compressor) try(d dictionary, number int, record []byte) int {
 	return len(c.attempt)
 }
 
-// keepAttempt makes the result of the last call of try the best one so far.
+// keepAttempt makes the result of the last call of tryDictionary the best one so far.
 func (c *compressor) keepAttempt(number int) {
 	c.best, c.attempt = c.attempt, c.best
 	c.last = number

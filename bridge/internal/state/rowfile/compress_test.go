@@ -201,7 +201,7 @@ func TestScanDecompressesLittleAtATime(t *testing.T) {
 	must(t, f.Append([]Batch{batch}, nil))
 	checkRows(t, f, batch.Records)
 	must(t, f.Scan(0, 0, func(records []port.Record) error {
-		if len(records)*len(value) > stepBytes+2*maxCompressBytes {
+		if len(records)*len(value) > maxReadBytes+2*maxCompressBytes {
 			t.Errorf("%d records at a time", len(records))
 		}
 		return nil

@@ -37,8 +37,8 @@ type Dir struct {
 }
 
 const (
-	suffix     = ".db"
-	rowsSuffix = ".rows" // A file's segments are in a directory with the file's name plus this suffix.
+	dbSuffix       = ".db"
+	segmentsSuffix = ".rows" // A file's segments are in a directory with the file's name plus this suffix.
 )
 
 // NewDir returns the Dir at a path. The directory is created on first use. limit is the most bytes that all its files
@@ -58,7 +58,7 @@ func NewDir(path string, limit int64) *Dir {
 // case, or only in the part that is cut off from a long name.
 func (d *Dir) filePath(topic string) string {
 	sum := sha256.Sum256([]byte(topic))
-	return filepath.Join(d.path, fmt.Sprintf("%.100s-%x%s", topic, sum[:8], suffix))
+	return filepath.Join(d.path, fmt.Sprintf("%.100s-%x%s", topic, sum[:8], dbSuffix))
 }
 
 // syncDir makes a directory's entries durable.
@@ -102,16 +102,16 @@ func (d *Dir) KeepOnly(topics []string) error {
 		keep[d.filePath(topic)] = true
 	}
 	d.mu.Unlock()
-	return errors.Join(d.keepIn(d.path, keep), d.keepIn(d.settingsPath(), keep))
+	return errors.Join(d.deleteOthersIn(d.path, keep), d.deleteOthersIn(d.settingsPath(), keep))
 }
 
-func (d *Dir) keepIn(path string, keep map[string]bool) error {
+func (d *Dir) deleteOthersIn(path string, keep map[string]bool) error {
 	entries, err := os.ReadDir(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	for _, e := range entries {
-		if name := strings.TrimSuffix(e.Name(), rowsSuffix); strings.HasSuffix(name, suffix) && !keep[filepath.Join(d.path, name)] {
+		if name := strings.TrimSuffix(e.Name(), segmentsSuffix); strings.HasSuffix(name, dbSuffix) && !keep[filepath.Join(d.path, name)] {
 			err = errors.Join(err, d.remove(filepath.Join(path, e.Name())))
 		}
 	}

@@ -34,11 +34,11 @@ type File struct {
 	dir    *Dir
 	topic  string
 	db     *bbolt.DB
-	raw    *os.File               // raw is the file that bbolt has opened, for direct reads in preload.
+	dbFile *os.File               // dbFile is the file that bbolt has opened, for direct reads in preload.
 	header atomic.Pointer[Header] // The Header is immutable. The pointer is replaced with mu held.
-	// failed is the first error, after which every operation fails. That includes a recovered panic, after which bbolt
-	// may still hold its locks and must not be called again.
-	failed           atomic.Pointer[error]
+	// firstErr is the first error, after which every operation fails. That includes a recovered panic, after which
+	// bbolt may still hold its locks and must not be called again.
+	firstErr         atomic.Pointer[error]
 	panicked         atomic.Bool
 	skippedOverQuota atomic.Bool
 
@@ -54,7 +54,7 @@ type File struct {
 	// and spans, but may read them without it.
 	mu              sync.RWMutex
 	segments        []*segment
-	spans           map[int32][]*span // spans has each partition's spans, sorted by offset.
+	spans           map[int32][]*partitionSpan // spans has each partition's spans, sorted by offset.
 	dbBytes         int64
 	compactionBytes int64 // compactionBytes is the disk space that a running compaction uses beyond the segments.
 }
@@ -129,7 +129,7 @@ func (d *Dir) Open(topic string) (*File, error) {
 	if err := os.WriteFile(d.usedMarkerPath(), nil, 0o600); err != nil {
 		return nil, err
 	}
-	f := &File{dir: d, topic: topic, spans: make(map[int32][]*span)}
+	f := &File{dir: d, topic: topic, spans: make(map[int32][]*partitionSpan)}
 	f.header.Store(&Header{Format: formatPlain})
 	// Some corruption makes bbolt allocate more memory than exists, which crashes the process and cannot be recovered.
 	// To avoid a crash loop, a marker file exists while the database is being opened. If the marker is already there,
@@ -157,14 +157,14 @@ func (d *Dir) Open(topic string) (*File, error) {
 }
 
 func (f *File) open() error {
-	err := f.guard(func() (err error) {
+	err := f.runGuarded(func() (err error) {
 		// NoFreelistSync is left off on purpose. Without a stored freelist, bbolt scans all pages in a goroutine of its
 		// own, where a panic on a corrupt page could not be recovered.
 		f.db, err = bbolt.Open(f.dir.filePath(f.topic), 0o600, &bbolt.Options{
 			Timeout: time.Second, PageSize: pageSize, FreelistType: bbolt.FreelistMapType, InitialMmapSize: initialMmapSize,
 			OpenFile: func(name string, flag int, mode os.FileMode) (_ *os.File, err error) {
-				f.raw, err = os.OpenFile(name, flag, mode)
-				return f.raw, err
+				f.dbFile, err = os.OpenFile(name, flag, mode)
+				return f.dbFile, err
 			},
 		})
 		return err
@@ -198,7 +198,7 @@ func (f *File) open() error {
 	}
 	// The previous process may have been killed before it synced its last commit. Until that commit is durable, a power
 	// failure would bring back the one before, whose segments removeOrphanedSegments may be about to delete.
-	if err := f.guard(f.db.Sync); err != nil {
+	if err := f.runGuarded(f.db.Sync); err != nil {
 		return err
 	}
 	f.committed = f.Header()
@@ -228,7 +228,7 @@ func (f *File) Size() int64 {
 // Check returns the file's first error, if it has failed. It returns a *FullError or ErrUsersFillDisk if the file must
 // be removed to free disk space.
 func (f *File) Check() error {
-	if err := f.failed.Load(); err != nil {
+	if err := f.firstErr.Load(); err != nil {
 		return *err
 	}
 	if len(f.Header().Partitions) == 0 { // Removing an empty file would free nothing.
@@ -240,7 +240,7 @@ func (f *File) Check() error {
 // Close commits, and closes the file. Reads fail from then on. Only the writing goroutine may call it.
 func (f *File) Close() error {
 	var err error
-	if f.failed.Load() == nil {
+	if f.firstErr.Load() == nil {
 		err = f.Commit()
 	}
 	return errors.Join(err, f.close())
@@ -250,7 +250,7 @@ func (f *File) close() error {
 	f.committing.Lock()
 	defer f.committing.Unlock()
 	defer f.dir.unregister(f.topic)
-	f.failed.CompareAndSwap(nil, &os.ErrClosed)
+	f.firstErr.CompareAndSwap(nil, &os.ErrClosed)
 	for _, s := range f.segments {
 		_ = s.file.Close() // All committed rows have been synced already.
 	}
@@ -274,10 +274,10 @@ func (f *File) Remove() error {
 	return errors.Join(err, os.RemoveAll(f.segmentsPath()))
 }
 
-// guard runs call unless the file has already failed, and remembers the first error. A corrupt file can cause panics
-// and memory faults in bbolt, which guard turns into ErrDamaged.
-func (f *File) guard(call func() error) (err error) {
-	if failed := f.failed.Load(); failed != nil {
+// runGuarded runs call unless the file has already failed, and remembers the first error. A corrupt file can cause
+// panics and memory faults in bbolt, which runGuarded turns into ErrDamaged.
+func (f *File) runGuarded(call func() error) (err error) {
+	if failed := f.firstErr.Load(); failed != nil {
 		return *failed
 	}
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
@@ -287,7 +287,7 @@ func (f *File) guard(call func() error) (err error) {
 			err = fmt.Errorf("%w: %v", ErrDamaged, p)
 		}
 		if err != nil {
-			f.failed.CompareAndSwap(nil, &err)
+			f.firstErr.CompareAndSwap(nil, &err)
 		}
 	}()
 	return call()
@@ -295,7 +295,7 @@ func (f *File) guard(call func() error) (err error) {
 
 // view calls read in a read-only bbolt transaction. The database cannot grow meanwhile, so read must not block.
 func (f *File) view(read func(*bbolt.Tx) error) error {
-	return f.guard(func() error { return f.db.View(read) })
+	return f.runGuarded(func() error { return f.db.View(read) })
 }
 
 // Commit makes everything that was appended durable. It blocks neither Append nor readers.
@@ -311,17 +311,17 @@ func (f *File) update(change func(*bbolt.Tx, *Header) error) error {
 
 // commit is like update, for a caller that already holds committing.
 func (f *File) commit(change func(*bbolt.Tx, *Header) error) error {
-	return f.guard(func() error {
+	return f.runGuarded(func() error {
 		header, pending := f.uncommitted()
 		if change != nil {
 			header.Header = header.clone()
 		} else if header.Header == f.committed {
 			return nil
 		}
-		if err := f.sync(pending); err != nil {
+		if err := f.syncBlocks(pending); err != nil {
 			return err
 		}
-		if err := f.db.Update(func(tx *bbolt.Tx) error { return f.store(tx, header, pending, change) }); err != nil {
+		if err := f.db.Update(func(tx *bbolt.Tx) error { return f.storeCommit(tx, header, pending, change) }); err != nil {
 			return err
 		}
 		f.committed = header.Header
@@ -362,8 +362,8 @@ func (f *File) uncommitted() (header storedHeader, pending []pendingBlocks) {
 	return header, pending
 }
 
-// sync makes the pending blocks durable, and also the directory entries of new segments.
-func (f *File) sync(pending []pendingBlocks) error {
+// syncBlocks makes the pending blocks durable, and also the directory entries of new segments.
+func (f *File) syncBlocks(pending []pendingBlocks) error {
 	isNew := false
 	for _, g := range pending {
 		if err := g.segment.file.Sync(); err != nil {
@@ -377,7 +377,7 @@ func (f *File) sync(pending []pendingBlocks) error {
 	return syncDir(f.segmentsPath())
 }
 
-func (f *File) store(tx *bbolt.Tx, header storedHeader, pending []pendingBlocks, change func(*bbolt.Tx, *Header) error) error {
+func (f *File) storeCommit(tx *bbolt.Tx, header storedHeader, pending []pendingBlocks, change func(*bbolt.Tx, *Header) error) error {
 	f.db.AllocSize = int(min(tx.Size()/4, 64<<20)) // bbolt grows its file in large steps, because each step costs a sync.
 	put := func(bucket []byte, number uint32, key, value []byte) error {
 		b, err := tx.CreateBucketIfNotExists(bucket)

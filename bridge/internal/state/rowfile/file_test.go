@@ -347,7 +347,7 @@ func TestSaveIsAtomic(t *testing.T) {
 	f := open(t, d, "orders")
 	must(t, f.Save(map[string]Chunks{"a": chunksOf([]byte("1"), []byte("2"))}, []byte(`"first"`)))
 	crash := errors.New("crash")
-	big := make([]byte, 4*stepBytes)
+	big := make([]byte, 4*maxReadBytes)
 	if err := f.Save(map[string]Chunks{"a": func(emit func([]byte) error) error { _ = emit(big); _ = emit(big); return crash }}, []byte(`"second"`)); err != crash {
 		t.Fatal(err)
 	}
@@ -652,7 +652,7 @@ func TestReadersThatHangAreLimited(t *testing.T) {
 				results <- get(f, 0, offsetsOf(batch.Records), func(*port.Record) bool { <-goOn; return true })
 			}()
 		}
-		if time.Sleep(readerWait + time.Second); len(results) != 10 {
+		if time.Sleep(readerTimeout + time.Second); len(results) != 10 {
 			t.Errorf("%d readers have given up, want 10", len(results))
 		}
 		close(goOn)

@@ -69,7 +69,7 @@ func (f *File) Save(indexes map[string]Chunks, manifest json.RawMessage) error {
 			keys = append(keys, key)
 			values = append(values, putChecksum(uint32(saves), key, slices.Concat(make([]byte, checksumBytes), chunk)))
 			size += len(chunk)
-			if size < 4*stepBytes {
+			if size < 4*maxReadBytes {
 				return nil
 			}
 			return flush(false)

@@ -250,7 +250,7 @@ func TestLargeIndexSurvivesAPowerCut(t *testing.T) {
 		o := newOwner(t, path, 1)
 		o.open(t, path)
 		must(t, o.save([]byte("the old index")))
-		must(t, o.save(slices.Repeat([]byte{1}, 4*stepBytes), []byte("the rest")))
+		must(t, o.save(slices.Repeat([]byte{1}, 4*maxReadBytes), []byte("the rest")))
 		o.disk.Check(o.r, o.check)
 	})
 }

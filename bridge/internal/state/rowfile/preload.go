@@ -41,11 +41,11 @@ func (f *File) preload(b *bbolt.Bucket, key []byte) {
 	id := int64(b.Root())
 	defer pages.Put(p)
 	for range maxDepth {
-		if _, err := f.raw.ReadAt(p[:], id*pageSize); err != nil {
+		if _, err := f.dbFile.ReadAt(p[:], id*pageSize); err != nil {
 			return // bbolt will get the same error.
 		}
 		if !p.isBranch() {
-			f.preloadPages(p, id+1, min(int64(binary.NativeEndian.Uint32(p[12:])), stepBytes/pageSize))
+			f.preloadPages(p, id+1, min(int64(binary.NativeEndian.Uint32(p[12:])), maxReadBytes/pageSize))
 			return
 		}
 		id = int64(p.child(p.find(key)))
@@ -56,10 +56,10 @@ func (f *File) preload(b *bbolt.Bucket, key []byte) {
 func (f *File) preloadPages(into *page, first, n int64) {
 	const atOnce = 8 // Each hint covers this many pages, because the kernel may shorten a longer read-ahead.
 	for i := int64(0); i < n; i += atOnce {
-		adviseWillNeed(f.raw, (first+i)*pageSize, min(atOnce, n-i)*pageSize)
+		adviseWillNeed(f.dbFile, (first+i)*pageSize, min(atOnce, n-i)*pageSize)
 	}
 	for i := range n {
-		_, _ = f.raw.ReadAt(into[:], (first+i)*pageSize)
+		_, _ = f.dbFile.ReadAt(into[:], (first+i)*pageSize)
 	}
 }
 

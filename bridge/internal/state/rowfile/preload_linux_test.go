@@ -37,7 +37,7 @@ func TestColdFileIsPreloaded(t *testing.T) {
 		"Index": func(f *File) error { _, err := index(f, "i"); return err },
 	} {
 		f := open(t, d, "t")
-		must(t, unix.Fadvise(int(f.raw.Fd()), 0, 0, unix.FADV_DONTNEED))
+		must(t, unix.Fadvise(int(f.dbFile.Fd()), 0, 0, unix.FADV_DONTNEED))
 		must(t, unix.Fadvise(int(f.segments[0].file.Fd()), 0, 0, unix.FADV_DONTNEED))
 		before := faults()
 		if must(t, read(f)); faults()-before > 100 {

@@ -56,7 +56,7 @@ func isPublishedEncoded(record []byte) bool {
 // A quotaCheck applies the per-user quota to the records of one Append.
 type quotaCheck struct {
 	file        *File
-	used, most  int64 // These are the directory's size and limit before the Append.
+	used, limit int64 // These are the directory's size and limit before the Append.
 	strictQuota bool
 	own         UserBytes // own has the users' bytes in this file. admit updates it.
 	others      UserBytes // others caches the users' bytes in all other files, filled on demand.
@@ -64,7 +64,7 @@ type quotaCheck struct {
 
 func (f *File) newQuotaCheck(own UserBytes) *quotaCheck {
 	used, limit := f.dir.Usage()
-	return &quotaCheck{file: f, used: used, most: limit, strictQuota: f.dir.strictQuota.Load(), own: own, others: UserBytes{}}
+	return &quotaCheck{file: f, used: used, limit: limit, strictQuota: f.dir.strictQuota.Load(), own: own, others: UserBytes{}}
 }
 
 // admit charges a record to its user and returns true, or returns false if the user would exceed the quota. before is
@@ -78,7 +78,7 @@ func (a *quotaCheck) admit(r *port.Record, before int) bool {
 		a.others[bucket] = a.file.dir.bytesInOtherTopics(a.file.topic, bucket)
 	}
 	bytes := a.own[bucket] + int64(RecordBytes(r))
-	if all := bytes + a.others[bucket]; all > a.most/minQuotaDivisor && (a.strictQuota || all > a.most-a.used-int64(before)) {
+	if all := bytes + a.others[bucket]; all > a.limit/minQuotaDivisor && (a.strictQuota || all > a.limit-a.used-int64(before)) {
 		return false
 	}
 	a.own[bucket] = bytes

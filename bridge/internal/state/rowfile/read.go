@@ -15,8 +15,8 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// stepBytes limits how many bytes of rows or index chunks are read at a time. The last block or chunk may exceed it.
-const stepBytes = 2 << 20
+// maxReadBytes limits how many bytes of rows or index chunks are read at a time. The last block or chunk may exceed it.
+const maxReadBytes = 2 << 20
 
 // A blockRef has all that is needed to read a block without a lock: its location, its segment's file and that segment's
 // dictionaries.
@@ -49,7 +49,7 @@ func (f *File) eachBlockFrom(partition int32, from port.Offset, yield func(block
 
 // find returns the index of the first block that ends at or after an offset. It narrows the binary search by
 // interpolation, as if all rows had the same size, because each step of the search costs a CPU cache miss.
-func (s *span) find(at port.Offset) int {
+func (s *partitionSpan) find(at port.Offset) int {
 	from := 0
 	to := len(s.blocks)
 	if last := s.last(); s.first <= at && at <= last {
@@ -64,11 +64,11 @@ func (s *span) find(at port.Offset) int {
 	return from + sort.Search(to-from, func(i int) bool { return s.blocks[from+i].last >= at })
 }
 
-// stepBlocks is how many blocks GetAll reads at a time.
-const stepBlocks = 64
+// maxReadBlocks is how many blocks GetAll reads at a time.
+const maxReadBlocks = 64
 
-// A lookup is one step of GetAll: the blocks that it reads together, and the buffers for them.
-type lookup struct {
+// A blockLookup is one step of GetAll: the blocks that it reads together, and the buffers for them.
+type blockLookup struct {
 	blocks []blockRef
 	size   int // size is the total size of the blocks in bytes.
 	b      []byte
@@ -79,23 +79,23 @@ type lookup struct {
 // A lookupPart is the portion of a lookup that serves one of GetAll's requests: the request's index, its offsets, and
 // the number and total size of its blocks.
 type lookupPart struct {
-	want         int
+	request      int
 	offsets      []port.Offset
 	blocks, size int
 }
 
-var lookups = sync.Pool{New: func() any { return new(lookup) }}
+var blockLookups = sync.Pool{New: func() any { return new(blockLookup) }}
 
-// locate adds to l the blocks that may contain the offsets. It stops when l is full, or at an offset that is not
+// addBlocksFor adds to l the blocks that may contain the offsets. It stops when l is full, or at an offset that is not
 // greater than the one before. It returns how many offsets it has covered. The caller holds mu.
-func (f *File) locate(l *lookup, want int, partition int32, offsets []port.Offset) (n int) {
+func (f *File) addBlocksFor(l *blockLookup, want int, partition int32, offsets []port.Offset) (n int) {
 	before := len(l.blocks)
 	size := l.size
 	for ; n < len(offsets) && (n == 0 || offsets[n] > offsets[n-1]); n++ {
 		if len(l.blocks) > before && offsets[n] <= l.blocks[len(l.blocks)-1].last {
 			continue
 		}
-		if len(l.blocks) == stepBlocks || l.size >= stepBytes {
+		if len(l.blocks) == maxReadBlocks || l.size >= maxReadBytes {
 			break
 		}
 		f.eachBlockFrom(partition, offsets[n], func(s blockRef) bool {
@@ -108,17 +108,18 @@ func (f *File) locate(l *lookup, want int, partition int32, offsets []port.Offse
 	return n
 }
 
-// A cursor points to the next offset to look up: wants[want].Offsets[offset].
-type cursor struct{ want, offset int }
+// A requestCursor points to the next offset to look up: wants[want].Offsets[offset].
+type requestCursor struct{ want, offset int }
 
-// plan fills l with the blocks for the next offsets, starting at a cursor. It returns the cursor for the next step.
-func (f *File) plan(l *lookup, wants []port.RowsWanted, at cursor) cursor {
+// planLookup fills l with the blocks for the next offsets, starting at a cursor. It returns the cursor for the next
+// step.
+func (f *File) planLookup(l *blockLookup, wants []port.RowsWanted, at requestCursor) requestCursor {
 	l.blocks, l.size, l.parts = l.blocks[:0], 0, l.parts[:0]
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	for ; at.want < len(wants); at = (cursor{want: at.want + 1}) {
+	for ; at.want < len(wants); at = (requestCursor{want: at.want + 1}) {
 		w := &wants[at.want]
-		at.offset += f.locate(l, at.want, w.Partition, w.Offsets[at.offset:])
+		at.offset += f.addBlocksFor(l, at.want, w.Partition, w.Offsets[at.offset:])
 		if at.offset < len(w.Offsets) {
 			break
 		}
@@ -127,17 +128,17 @@ func (f *File) plan(l *lookup, wants []port.RowsWanted, at cursor) cursor {
 }
 
 // On a disk that hangs, each reader blocks an OS thread, and the Go runtime aborts a process that has 10,000 threads.
-// So at most maxReaders read at the same time, and others give up after readerWait.
+// So at most maxReaders read at the same time, and others give up after readerTimeout.
 const (
-	maxReaders = 256
-	readerWait = 2 * time.Second
+	maxReaders    = 256
+	readerTimeout = 2 * time.Second
 )
 
 // ErrBusy means that too many readers are waiting for the disk. The file remains usable.
 var ErrBusy = errors.New("too many readers wait for the disk")
 
 // acquireReader takes a permit from the semaphore of readers. It returns ErrBusy if none becomes free within
-// readerWait.
+// readerTimeout.
 func (d *Dir) acquireReader() error {
 	select {
 	case d.readers <- struct{}{}:
@@ -147,7 +148,7 @@ func (d *Dir) acquireReader() error {
 	select {
 	case d.readers <- struct{}{}:
 		return nil
-	case <-time.After(readerWait):
+	case <-time.After(readerTimeout):
 		return ErrBusy
 	}
 }
@@ -163,21 +164,21 @@ func (f *File) GetAll(wants []port.RowsWanted, found func(want int, r *port.Reco
 		return err
 	}
 	defer func() { <-f.dir.readers }()
-	l := lookups.Get().(*lookup)
-	defer lookups.Put(l)
-	return f.guard(func() error {
-		for at := (cursor{}); at.want < len(wants); {
-			next := f.plan(l, wants, at)
+	l := blockLookups.Get().(*blockLookup)
+	defer blockLookups.Put(l)
+	return f.runGuarded(func() error {
+		for at := (requestCursor{}); at.want < len(wants); {
+			next := f.planLookup(l, wants, at)
 			l.b = slices.Grow(l.b[:0], l.size)[:l.size]
 			err := readBlocks(l.blocks, l.b)
-			if err != nil && f.failed.Load() == nil && slices.ContainsFunc(l.blocks, blockRef.wasMoved) {
+			if err != nil && f.firstErr.Load() == nil && slices.ContainsFunc(l.blocks, blockRef.wasMoved) {
 				continue
 			} else if err != nil {
 				return err
 			}
 			refs, b := l.blocks, l.b
 			for _, p := range l.parts {
-				if more, err := l.emitRecords(refs[:p.blocks], b[:p.size], p.offsets, func(r *port.Record) bool { return found(p.want, r) }); err != nil || !more {
+				if more, err := l.emitRecords(refs[:p.blocks], b[:p.size], p.offsets, func(r *port.Record) bool { return found(p.request, r) }); err != nil || !more {
 					return err
 				}
 				refs, b = refs[p.blocks:], b[p.size:]
@@ -192,7 +193,7 @@ var errStopReading = errors.New("no more rows are wanted")
 
 // emitRecords calls found for each offset of one request, with its record from blocks that were already read into b, or
 // with nil. more is false if found has asked to stop.
-func (l *lookup) emitRecords(refs []blockRef, b []byte, offsets []port.Offset, found func(*port.Record) bool) (more bool, _ error) {
+func (l *blockLookup) emitRecords(refs []blockRef, b []byte, offsets []port.Offset, found func(*port.Record) bool) (more bool, _ error) {
 	more = true
 	var r port.Record
 	err := eachRow(refs, b, func(at port.Offset, row storedRow) (err error) {
@@ -243,7 +244,7 @@ func (f *File) nextBlocks(partition int32, from, until port.Offset) (refs []bloc
 	f.eachBlockFrom(partition, from, func(s blockRef) bool {
 		refs = append(refs, s)
 		size += int(s.size)
-		limit := stepBytes
+		limit := maxReadBytes
 		if len(s.dictionaries) > 0 { // Compressed rows grow about tenfold when they are decompressed.
 			limit /= 16
 		}
@@ -259,7 +260,7 @@ func readBlocks(refs []blockRef, b []byte) error {
 		at   int64
 		into []byte
 	}
-	waiting := make([]read, 0, stepBlocks)
+	waiting := make([]read, 0, maxReadBlocks)
 	for i, rest := 0, b; i < len(refs); {
 		file := refs[i].file
 		at := refs[i].at
@@ -335,7 +336,7 @@ func (f *File) Scan(partition int32, from port.Offset, emit func([]port.Record) 
 	for end := f.Header().Partitions[partition].Next; ; {
 		refs, size := f.nextBlocks(partition, from, end)
 		if len(refs) == 0 {
-			return f.guard(func() error { return nil })
+			return f.runGuarded(func() error { return nil })
 		}
 		var records []port.Record
 		var err error
@@ -350,7 +351,7 @@ func (f *File) Scan(partition int32, from port.Offset, emit func([]port.Record) 
 }
 
 // scanStep reads blocks with a total of size bytes, and returns their records from the offset from on, and the offset
-// at which to continue. It stops early once it has decompressed stepBytes bytes.
+// at which to continue. It stops early once it has decompressed maxReadBytes bytes.
 func (f *File) scanStep(refs []blockRef, size int, from port.Offset) (records []port.Record, next port.Offset, err error) {
 	next = refs[len(refs)-1].last + 1
 	decompressed := 0
@@ -358,7 +359,7 @@ func (f *File) scanStep(refs []blockRef, size int, from port.Offset) (records []
 		if at < from {
 			return nil
 		}
-		if decompressed >= stepBytes {
+		if decompressed >= maxReadBytes {
 			next = at
 			return errStopReading
 		}
@@ -368,7 +369,7 @@ func (f *File) scanStep(refs []blockRef, size int, from port.Offset) (records []
 		decompressed += len(buffer)
 		return err
 	}
-	err = f.guard(func() error {
+	err = f.runGuarded(func() error {
 		if err := readRows(refs, make([]byte, size), add); err != errStopReading {
 			return err
 		}

@@ -30,21 +30,21 @@ type segment struct {
 
 	// File.mu guards the following fields once the segment has been added to the File.
 	size         int64
-	spans        map[int32]*span
+	spans        map[int32]*partitionSpan
 	dictionaries []dictionary // Dictionaries are only appended, so readers may keep the slice.
 	committed    int64        // committed is the size of the blocks whose entries are in bbolt or being committed.
 	entries      []byte       // entries has the encoded entries of the blocks that are not committed yet.
 }
 
-// A span lists the blocks that one partition has in one segment. It has at least one block.
-type span struct {
+// A partitionSpan lists the blocks that one partition has in one segment. It has at least one block.
+type partitionSpan struct {
 	segment     *segment
 	first       port.Offset
 	rows, bytes int64
 	blocks      []block
 }
 
-func (s *span) last() port.Offset { return s.blocks[len(s.blocks)-1].last }
+func (s *partitionSpan) last() port.Offset { return s.blocks[len(s.blocks)-1].last }
 
 // A block is the in-memory index entry for a block on disk: the offset of its last row, and its position, size and
 // checksum in the segment file.
@@ -91,12 +91,12 @@ func readEntry(b []byte) (_ blockEntry, rest []byte, ok bool) {
 	return blockEntry{int32(v[0]), port.Offset(v[1]), port.Offset(v[1] + v[2]), uint32(v[3]), uint32(v[4]), uint32(v[5])}, b, v[4] > 0
 }
 
-// add registers a block at the end of the segment. If it is the partition's first block there, add returns the new
+// addBlock registers a block at the end of the segment. If it is the partition's first block there, add returns the new
 // span.
-func (s *segment) add(e blockEntry) (added *span) {
+func (s *segment) addBlock(e blockEntry) (added *partitionSpan) {
 	p := s.spans[e.partition]
 	if p == nil {
-		p = &span{segment: s, first: e.first}
+		p = &partitionSpan{segment: s, first: e.first}
 		s.spans[e.partition], added = p, p
 	}
 	p.blocks = append(p.blocks, block{e.last, s.size, e.size, e.checksum})
@@ -163,9 +163,9 @@ func (s *segment) write(w *blockWriter) error {
 }
 
 // addWritten registers the blocks and dictionaries that write has written, and calls added with each new span.
-func (s *segment) addWritten(w *blockWriter, added func(int32, *span)) {
+func (s *segment) addWritten(w *blockWriter, added func(int32, *partitionSpan)) {
 	for _, e := range w.entries {
-		if p := s.add(e); p != nil {
+		if p := s.addBlock(e); p != nil {
 			added(e.partition, p)
 		}
 		s.entries = e.append(s.entries)
@@ -184,7 +184,7 @@ func (f *File) maxSegmentBytes(s *segment) int64 {
 	return f.dir.segmentBytes
 }
 
-func (f *File) segmentsPath() string { return f.dir.filePath(f.topic) + rowsSuffix }
+func (f *File) segmentsPath() string { return f.dir.filePath(f.topic) + segmentsSuffix }
 
 func segmentName(id uint64) string { return strconv.FormatUint(id, 10) }
 
@@ -199,7 +199,7 @@ func (f *File) openSegment(id uint64, flags int) (*segment, error) {
 	if err == nil {
 		adviseRandom(file)
 	}
-	return &segment{id: id, file: file, spans: make(map[int32]*span)}, err
+	return &segment{id: id, file: file, spans: make(map[int32]*partitionSpan)}, err
 }
 
 // newSegment creates an empty segment file. The caller must add the segment to the File.
@@ -246,7 +246,7 @@ func (f *File) loadSegment(tx *bbolt.Tx, x segmentInfo) error {
 			if !ok {
 				return damaged
 			}
-			if p := s.add(e); p != nil {
+			if p := s.addBlock(e); p != nil {
 				f.addSpan(e.partition, p)
 			}
 		}
@@ -264,7 +264,9 @@ func (f *File) loadSegment(tx *bbolt.Tx, x segmentInfo) error {
 	return nil
 }
 
-func (f *File) addSpan(partition int32, p *span) { f.spans[partition] = append(f.spans[partition], p) }
+func (f *File) addSpan(partition int32, p *partitionSpan) {
+	f.spans[partition] = append(f.spans[partition], p)
+}
 
 // removeOrphanedSegments deletes the segment files that the header does not list: those that were never committed, and
 // those that a compaction has replaced.

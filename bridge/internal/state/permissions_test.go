@@ -16,13 +16,13 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-func deciding(c *bridge.Config) { c.Deciding = []string{"mine", "orders"} }
+func withPermissionTables(c *bridge.Config) { c.Deciding = []string{"mine", "orders"} }
 
 // keys returns the keys with a prefix, with a ? after each uncertain one. If the lookup fails, it returns the error.
 func (n *shopNode) keys(topic, prefix string) string {
 	var found []string
-	_, err := n.Keys(topic, []byte(prefix), true, 100, func(key []byte, sure bool) bool {
-		found = append(found, string(key)+map[bool]string{false: "?"}[sure])
+	_, err := n.Keys(topic, []byte(prefix), true, 100, func(key []byte, certain bool) bool {
+		found = append(found, string(key)+map[bool]string{false: "?"}[certain])
 		return true
 	})
 	if err != nil {
@@ -40,9 +40,9 @@ func (n *shopNode) wantKeys(when, topic, want string) {
 
 func (n *shopNode) warns(of string) bool { return strings.Contains(fmt.Sprint(n.WrongLists()), of) }
 
-// countNarrowed returns a function that reports whether the node has called the OnKeyLost callback since that
+// watchRemovals returns a function that reports whether the node has called the OnKeyLost callback since that
 // function's last call.
-func countNarrowed(n *shopNode) func() bool {
+func watchRemovals(n *shopNode) func() bool {
 	var called atomic.Bool
 	n.OnKeyLost(func(string, []byte) { called.Store(true) })
 	return func() bool { return called.Swap(false) }
@@ -64,11 +64,11 @@ func (s *shop) write(partition int32, key, value string) {
 	time.Sleep(10 * time.Millisecond)
 }
 
-func TestOnlyALostKeyIsReported(t *testing.T) {
+func TestOnlyARemovedKeyIsReported(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.order(0, "a", "anna")
-		n := s.start(t.TempDir(), "", nil, deciding)
-		narrowed := countNarrowed(n)
+		n := s.start(t.TempDir(), "", nil, withPermissionTables)
+		wasRemovalReported := watchRemovals(n)
 		time.Sleep(time.Second)
 		for _, step := range []struct {
 			key, customer, want string
@@ -76,13 +76,13 @@ func TestOnlyALostKeyIsReported(t *testing.T) {
 		}{{"b", "anna", "anna/a anna/b", false}, {"b", "anna", "anna/a anna/b", false}, {"b", "ben", "anna/a ben/b", true}, {"a", "", "ben/b", true}} {
 			s.order(0, step.key, step.customer)
 			n.wantKeys(fmt.Sprint(step), "mine", step.want)
-			if got := narrowed(); got != step.narrows {
+			if got := wasRemovalReported(); got != step.narrows {
 				t.Errorf("%v: reported %t", step, got)
 			}
 		}
 		s.k.Evict(Orders0, 100)
 		time.Sleep(10 * time.Second)
-		if n.wantKeys("after retention", "mine", ""); !narrowed() {
+		if n.wantKeys("after retention", "mine", ""); !wasRemovalReported() {
 			t.Error("retention is not reported")
 		}
 	})
@@ -90,19 +90,19 @@ func TestOnlyALostKeyIsReported(t *testing.T) {
 
 // A member is removed while a node is down, and an open transaction hides the removal. The restarted node has read all
 // that it can, and serves lists. It must not grant permissions yet.
-func TestRestartedNodeDecidesNothingBeforeTheEnd(t *testing.T) {
+func TestRestartedNodeFailsClosedUntilItIsFresh(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		dir := t.TempDir()
 		s.order(0, "a", "anna")
-		n := s.start(dir, "", nil, deciding)
+		n := s.start(dir, "", nil, withPermissionTables)
 		time.Sleep(time.Second)
 		n.wantKeys("at first", "mine", "anna/a")
 		n.Stop()
 		s.hold(0, true)
 		s.order(0, "a", "")
-		n = s.start(dir, "", nil, deciding)
-		edge := s.start("", "", n, deciding)
-		(&app{topic: "mine"}).want(n, whole, "anna/a")
+		n = s.start(dir, "", nil, withPermissionTables)
+		edge := s.start("", "", n, withPermissionTables)
+		(&app{topic: "mine"}).want(n, viaResync, "anna/a")
 		for range 20 {
 			n.wantKeys("voter", "mine", "error")
 			edge.wantKeys("edge", "mine", "error")
@@ -115,20 +115,20 @@ func TestRestartedNodeDecidesNothingBeforeTheEnd(t *testing.T) {
 	})
 }
 
-func TestTableThatLagsDecidesNothing(t *testing.T) {
+func TestTableThatLagsFailsClosed(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.order(0, "a", "anna")
-		n := s.start(t.TempDir(), "", nil, deciding)
-		narrowed := countNarrowed(n)
+		n := s.start(t.TempDir(), "", nil, withPermissionTables)
+		wasRemovalReported := watchRemovals(n)
 		time.Sleep(time.Second)
 		s.hold(1, true)
 		s.order(1, "b", "ben")
 		time.Sleep(29 * time.Second)
-		if n.wantKeys("a short lag", "orders", "a"); narrowed() || n.warns("no permission") {
+		if n.wantKeys("a short lag", "orders", "a"); wasRemovalReported() || n.warns("no permission") {
 			t.Error("a short lag is reported")
 		}
 		time.Sleep(5 * time.Second)
-		if n.wantKeys("a long lag", "orders", "error: the node is more than 30s behind"); !narrowed() || !n.warns("open transaction") {
+		if n.wantKeys("a long lag", "orders", "error: the node is more than 30s behind"); !wasRemovalReported() || !n.warns("open transaction") {
 			t.Error("a long lag is not reported")
 		}
 		s.hold(1, false)
@@ -142,43 +142,43 @@ func TestTableThatLagsDecidesNothing(t *testing.T) {
 func TestEndThatKafkaDropsIsNoLag(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.order(0, "a", "anna")
-		n := s.start(t.TempDir(), "", nil, deciding)
-		narrowed := countNarrowed(n)
+		n := s.start(t.TempDir(), "", nil, withPermissionTables)
+		wasRemovalReported := watchRemovals(n)
 		s.hold(0, true)
 		s.order(0, "b", "ben")
 		time.Sleep(5 * time.Second)
 		s.k.Truncate(Orders0, 1)
 		s.hold(0, false)
 		time.Sleep(time.Minute)
-		if n.wantKeys("afterwards", "orders", "a"); narrowed() {
+		if n.wantKeys("afterwards", "orders", "a"); wasRemovalReported() {
 			t.Error("clients were suspended")
 		}
 	})
 }
 
-func TestLastKnownTableHoldsWithoutKafka(t *testing.T) {
+func TestLastKnownTableAppliesWithoutKafka(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		dir := t.TempDir()
 		s.order(0, "a", "anna")
-		n := s.start(dir, "", nil, deciding)
+		n := s.start(dir, "", nil, withPermissionTables)
 		time.Sleep(time.Second)
 		s.k.Do(func() { s.k.Away = true })
 		time.Sleep(5 * time.Minute)
 		n.wantKeys("a node that runs", "orders", "a")
 		n.Stop()
-		n = s.start(dir, "", nil, deciding)
+		n = s.start(dir, "", nil, withPermissionTables)
 		time.Sleep(time.Minute)
 		n.wantKeys("a node that starts", "orders", "error")
 	})
 }
 
-// refusingOffsets denies requests for end offsets, as Kafka does for a user without access to the topic.
-type refusingOffsets struct {
+// denyingOffsets denies requests for end offsets, as Kafka does for a user without access to the topic.
+type denyingOffsets struct {
 	port.Offsets
 	refuses atomic.Bool
 }
 
-func (o *refusingOffsets) End(ctx context.Context, tp port.TopicPartition) (port.Offset, error) {
+func (o *denyingOffsets) End(ctx context.Context, tp port.TopicPartition) (port.Offset, error) {
 	if o.refuses.Load() {
 		return 0, port.ErrMayNotRead
 	}
@@ -187,12 +187,12 @@ func (o *refusingOffsets) End(ctx context.Context, tp port.TopicPartition) (port
 
 // Somebody changes the ACLs of a permission table's topic. The node must not take Kafka's denial for an outage, or it
 // would keep delivering other topics according to the outdated table.
-func TestTableThatKafkaRefusesDecidesNothing(t *testing.T) {
+func TestTableThatKafkaDeniesFailsClosed(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.order(0, "a", "anna")
-		offsets := &refusingOffsets{Offsets: s.k}
-		n := s.start(t.TempDir(), "", nil, deciding, func(c *bridge.Config) { c.Offsets = offsets })
-		narrowed := countNarrowed(n)
+		offsets := &denyingOffsets{Offsets: s.k}
+		n := s.start(t.TempDir(), "", nil, withPermissionTables, func(c *bridge.Config) { c.Offsets = offsets })
+		wasRemovalReported := watchRemovals(n)
 		refuseFor := func(d time.Duration) {
 			offsets.refuses.Store(true)
 			time.Sleep(d)
@@ -201,11 +201,11 @@ func TestTableThatKafkaRefusesDecidesNothing(t *testing.T) {
 		time.Sleep(time.Second)
 		refuseFor(20 * time.Second)
 		time.Sleep(time.Minute)
-		if n.wantKeys("after a short refusal", "mine", "anna/a"); narrowed() {
+		if n.wantKeys("after a short refusal", "mine", "anna/a"); wasRemovalReported() {
 			t.Error("clients were suspended")
 		}
 		refuseFor(35*time.Second + time.Millisecond)
-		if n.wantKeys("a long refusal", "mine", "error"); !narrowed() || !n.warns("the Kafka user may") {
+		if n.wantKeys("a long refusal", "mine", "error"); !wasRemovalReported() || !n.warns("the Kafka user may") {
 			t.Error("it is not reported")
 		}
 		time.Sleep(5 * time.Second)
@@ -215,22 +215,22 @@ func TestTableThatKafkaRefusesDecidesNothing(t *testing.T) {
 
 // An unreadable value may say anything, so its key is uncertain. That survives a restart, is transferred to edge nodes,
 // and ends when the key is written again.
-func TestUnreadableValuePutsItsRowInDoubt(t *testing.T) {
+func TestUnreadableValueMakesItsKeyUncertain(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		dir := t.TempDir()
 		s.order(0, "a", "anna")
 		s.order(0, "b", "ben")
-		n := s.start(dir, "", nil, deciding)
-		narrowed := countNarrowed(n)
+		n := s.start(dir, "", nil, withPermissionTables)
+		wasRemovalReported := watchRemovals(n)
 		time.Sleep(time.Second)
 		s.write(0, "a", "\x00\x00\x00\x00\x07 not JSON")
-		if n.wantKeys("live", "mine", "anna/a? ben/b"); !narrowed() || !n.warns("write those rows again") {
+		if n.wantKeys("live", "mine", "anna/a? ben/b"); !wasRemovalReported() || !n.warns("write those rows again") {
 			t.Error("it is not reported")
 		}
 		n.Stop()
 		s.compact()
-		n = s.start(dir, "", nil, deciding)
-		edge := s.start("", "", n, deciding)
+		n = s.start(dir, "", nil, withPermissionTables)
+		edge := s.start("", "", n, withPermissionTables)
 		time.Sleep(time.Second)
 		n.wantKeys("after a restart", "mine", "anna/a? ben/b")
 		edge.wantKeys("on an edge", "mine", "anna/a? ben/b")
@@ -240,21 +240,21 @@ func TestUnreadableValuePutsItsRowInDoubt(t *testing.T) {
 }
 
 // An unreadable batch may have changed any older key of its partition.
-func TestUnreadableBatchPutsOlderRowsInDoubt(t *testing.T) {
+func TestUnreadableBatchMakesOlderKeysUncertain(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.order(0, "a", "anna")
 		s.order(1, "b", "ben")
-		n := s.start(t.TempDir(), "", nil, deciding)
-		narrowed := countNarrowed(n)
+		n := s.start(t.TempDir(), "", nil, withPermissionTables)
+		wasRemovalReported := watchRemovals(n)
 		time.Sleep(time.Second)
 		s.k.Damage(Orders0, 1, true)
 		s.order(0, "a", "")
 		s.order(0, "c", "cleo")
 		time.Sleep(time.Second)
-		if !narrowed() {
+		if !wasRemovalReported() {
 			t.Error("it is not reported")
 		}
-		later := s.start(t.TempDir(), "", nil, deciding)
+		later := s.start(t.TempDir(), "", nil, withPermissionTables)
 		time.Sleep(time.Second)
 		for _, n := range []*shopNode{n, later} {
 			n.wantKeys("after the batch", "orders", "a? b c")
@@ -266,13 +266,13 @@ func TestUnreadableBatchPutsOlderRowsInDoubt(t *testing.T) {
 }
 
 // A key that is encoded differently may hash to any partition, so it makes the older keys of all partitions uncertain.
-func TestUnreadableKeyPutsAllOlderRowsInDoubt(t *testing.T) {
+func TestUnreadableKeyMakesAllOlderKeysUncertain(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		const row = `{"c":"anna"}`
 		s.write(0, Written(1, "a"), row)
 		s.order(1, Written(1, "odd"), "")
 		s.write(0, Written(1, "b"), row)
-		n := s.start(t.TempDir(), "", nil, deciding, WithSchemaKeys(NewSchemaRegistry("k")))
+		n := s.start(t.TempDir(), "", nil, withPermissionTables, WithSchemaKeys(NewSchemaRegistry("k")))
 		time.Sleep(time.Second)
 		n.wantKeys("afterwards", "mine", "anna/k(a)? anna/k(b)")
 		n.wantKeys("afterwards", "orders", "k(a)? k(b)")
@@ -281,7 +281,7 @@ func TestUnreadableKeyPutsAllOlderRowsInDoubt(t *testing.T) {
 
 // A connector reports a TRUNCATE in one record without a key. All older rows may be gone, so they must stop granting
 // permissions.
-func TestTruncatePutsAllOlderRowsInDoubt(t *testing.T) {
+func TestTruncateMakesAllOlderKeysUncertain(t *testing.T) {
 	events := &port.RecordFormat{Name: "events", Key: port.Decoded, Value: port.Decoded}
 	events.Convert = func(r port.Record, _ func(port.SchemaID, bool) port.ValueReader) (port.Record, error) {
 		if string(r.Value) != "truncate" {
@@ -294,15 +294,15 @@ func TestTruncatePutsAllOlderRowsInDoubt(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.order(0, "a", "anna")
 		s.order(1, "b", "ben")
-		n := s.start(t.TempDir(), "", nil, deciding, format)
-		narrowed := countNarrowed(n)
+		n := s.start(t.TempDir(), "", nil, withPermissionTables, format)
+		wasRemovalReported := watchRemovals(n)
 		time.Sleep(time.Second)
 		s.write(0, "", "truncate")
-		if !narrowed() {
+		if !wasRemovalReported() {
 			t.Error("it is not reported")
 		}
 		s.order(1, "b", "ben")
-		later := s.start(t.TempDir(), "", nil, deciding, format)
+		later := s.start(t.TempDir(), "", nil, withPermissionTables, format)
 		time.Sleep(time.Second)
 		for _, n := range []*shopNode{n, later} {
 			n.wantKeys("afterwards", "orders", "a? b")
@@ -312,10 +312,10 @@ func TestTruncatePutsAllOlderRowsInDoubt(t *testing.T) {
 }
 
 // While the schema registry is down, no value of a table can be read. The keys must then be uncertain and not count as
-// removed, even beyond maxUnreadKeys.
-func TestManyUnreadableValuesStayInDoubt(t *testing.T) {
+// removed, even beyond maxUnreadableKeys.
+func TestManyUnreadableValuesStayUncertain(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
-		n := s.start("", "", nil, deciding)
+		n := s.start("", "", nil, withPermissionTables)
 		for _, value := range []string{`{"c":"anna"}`, "not JSON"} {
 			for i := range 4200 {
 				s.k.Write(Orders0, fmt.Sprint(i), value)
@@ -333,7 +333,7 @@ func TestKeysCountsTombstonesAndStops(t *testing.T) {
 		for _, key := range []string{"b", "c"} {
 			s.order(0, key, "anna")
 		}
-		n := s.start("", "", nil, deciding)
+		n := s.start("", "", nil, withPermissionTables)
 		time.Sleep(time.Second)
 		for i := range 64 {
 			s.order(0, fmt.Sprint("a", i), "anna")
@@ -361,17 +361,17 @@ func TestIndexOfAnEarlierReleaseIsReadAgain(t *testing.T) {
 		voter := s.start(t.TempDir(), "", nil)
 		asReleased := withManifests(func(n *state.Manifest) error {
 			for name, saved := range n.Indexes {
-				saved.Unread.Known, saved.Unread.Keys = false, nil
+				saved.Unreadable.Complete, saved.Unreadable.Keys = false, nil
 				n.Indexes[name] = saved
 			}
 			return nil
 		})
-		edge := s.start("", "", voter, asReleased, deciding)
+		edge := s.start("", "", voter, asReleased, withPermissionTables)
 		withoutRules := s.start(dir, "", voter, asReleased) // This node saves the index that it gets.
 		time.Sleep(time.Second)
 		edge.wantKeys("an edge", "mine", "anna/a?")
 		withoutRules.Stop()
-		n := s.start(dir, "", nil, deciding)
+		n := s.start(dir, "", nil, withPermissionTables)
 		time.Sleep(time.Second)
 		n.wantKeys("a voter", "mine", "anna/a?")
 	})
@@ -433,7 +433,7 @@ func TestUnindexedRecordEndsPermissionsBeforeItIsCached(t *testing.T) {
 				s.order(0, "a", "anna")
 				var reported, armed atomic.Bool
 				var cached atomic.Int32
-				n := s.start("", "", nil, deciding, func(c *bridge.Config) {
+				n := s.start("", "", nil, withPermissionTables, func(c *bridge.Config) {
 					c.Arriving = func(tp bridge.TopicPartition, records []bridge.Record, _ []bridge.Position) {
 						if !armed.Load() || len(records) == 0 {
 							return

@@ -17,13 +17,13 @@ import (
 // So lookups fail closed unless the index is fresh (freshness.go).
 
 // OnKeyLost implements Bridge.OnKeyLost. Call it before Run.
-func (s *Service) OnKeyLost(f func(topic string, key []byte)) { s.keyLost = f }
+func (s *Service) OnKeyLost(f func(topic string, key []byte)) { s.onKeyLost = f }
 
-// narrowed reports that any key of the table may have been removed or become uncertain, so that the permissions that
-// depend on it are evaluated again. The caller may hold any lock.
-func (t *table) narrowed() {
-	if t.decides {
-		t.svc.keyLost(t.topic, nil)
+// invalidatePermissions reports that any key of the table may have been removed or become uncertain, so that the
+// permissions that depend on it are evaluated again. The caller may hold any lock.
+func (t *table) invalidatePermissions() {
+	if t.isPermissionTable {
+		t.svc.onKeyLost(t.topic, nil)
 	}
 }
 
@@ -37,20 +37,20 @@ func (s *Service) onRecordsOutsideGeneration(tp port.TopicPartition) {
 	}
 	g := t.(*table).current.Load()
 	if g != nil && int(tp.Partition) >= len(g.partitions) && !g.lacksPartition.Swap(true) {
-		g.narrowed()
+		g.invalidatePermissions()
 	}
 }
 
-// watched makes keys report each removed key, if the index is a permission table. It returns keys.
-func (x *index) watched(keys *keyindex.Index) *keyindex.Index {
-	if svc := x.table.svc; svc.decides(x.name) {
-		keys.OnRemoval(func(key []byte, tag keyindex.Tag) { svc.keyLost(x.name, x.keyForRules(key, tag)) })
+// withRemovalCallback makes keys report each removed key, if the index is a permission table. It returns keys.
+func (x *index) withRemovalCallback(keys *keyindex.Index) *keyindex.Index {
+	if svc := x.table.svc; svc.isPermissionTable(x.name) {
+		keys.OnRemoval(func(key []byte, tag keyindex.Tag) { svc.onKeyLost(x.name, x.keyForRules(key, tag)) })
 	}
 	return keys
 }
 
-// decides reports whether a topic or mapping is a permission table, which means that rules depend on it.
-func (s *Service) decides(name string) bool { return slices.Contains(s.cfg.Deciding, name) }
+// isPermissionTable reports whether a topic or mapping is a permission table, which means that rules depend on it.
+func (s *Service) isPermissionTable(name string) bool { return slices.Contains(s.cfg.Deciding, name) }
 
 // These errors say why a permission table cannot be used.
 var (
@@ -61,9 +61,9 @@ var (
 		"look for an open transaction that hides the records of other producers, at the lag, and whether the Kafka user may read it", maxLag)
 )
 
-// current returns the index of a topic or mapping if it is fresh enough for permissions, and else an error that says
+// freshIndex returns the index of a topic or mapping if it is fresh enough for permissions, and else an error that says
 // why not.
-func (s *Service) current(name string) (*index, error) {
+func (s *Service) freshIndex(name string) (*index, error) {
 	s.mu.Lock()
 	t := s.tables[s.sourceOf(name)]
 	d := s.decisions[name]
@@ -108,15 +108,15 @@ func (g *generation) whyNotFresh() error {
 const tombstonesPerKey = 32
 
 // Keys implements Bridge.Keys.
-func (s *Service) Keys(name string, key []byte, prefix bool, most int, visit func(key []byte, sure bool) bool) (seen int, err error) {
-	x, err := s.current(name)
+func (s *Service) Keys(name string, key []byte, prefix bool, most int, visit func(key []byte, certain bool) bool) (seen int, err error) {
+	x, err := s.freshIndex(name)
 	if err != nil {
 		return 0, err
 	}
 	g := x.table.current.Load()
 	own := x.table.indexes[0]
 	own.mu.Lock()
-	floor := own.unread.unreadFloor
+	watermark := own.unreadable.unreadableWatermark
 	own.mu.Unlock()
 
 	x.mu.Lock()
@@ -126,15 +126,15 @@ func (s *Service) Keys(name string, key []byte, prefix bool, most int, visit fun
 	}
 	tombstones := 0
 	x.keys.Each(key, prefix, func(found []byte, exists bool, tag keyindex.Tag) bool {
-		sure := x.isSure(found, exists, &floor)
-		if !sure {
-			x.unsureAt.Store(mono.Now())
+		certain := x.isCertain(found, exists, &watermark)
+		if !certain {
+			x.uncertainAt.Store(mono.Now())
 		}
-		if exists && sure { // A row that the lookup matches only in a hidden segment counts like a deleted one.
+		if exists && certain { // A row that the lookup matches only in a hidden segment counts like a deleted one.
 			found = x.keyForRules(found, tag)
 			exists = bytes.HasPrefix(found, key)
 		}
-		if !exists && sure {
+		if !exists && certain {
 			tombstones++
 			if tombstones%tombstonesPerKey == 0 {
 				seen++
@@ -142,30 +142,30 @@ func (s *Service) Keys(name string, key []byte, prefix bool, most int, visit fun
 			return seen <= most
 		}
 		seen++
-		return seen <= most && visit(found, sure)
+		return seen <= most && visit(found, certain)
 	})
 	return seen, nil
 }
 
-// unsureFor is how long the warning lasts after a rule has looked up an uncertain key.
-const unsureFor = time.Minute
+// uncertainWarningPeriod is how long the warning lasts after a rule has looked up an uncertain key.
+const uncertainWarningPeriod = time.Minute
 
 // permissionWarnings returns a warning for each permission table that causes clients to be denied, except while the
 // table is still being loaded.
 func (s *Service) permissionWarnings() (out []port.TopicWarning) {
 	for _, name := range s.cfg.Deciding {
-		x, err := s.current(name)
+		x, err := s.freshIndex(name)
 		switch {
 		case errors.Is(err, errIndexing), errors.Is(err, errUnverified):
 		case errors.Is(err, errNoTopic) && s.cfg.Now().Sub(s.startedAt) < policyTimeout:
 		case err != nil:
 			out = append(out, port.TopicWarning{Topic: name, Message: fmt.Sprintf("clients get no permission that depends on %s: %v", name, err)})
-		case x.unsureAt.Load() != 0 && mono.Now()-x.unsureAt.Load() < int64(unsureFor):
-			out = append(out, port.TopicWarning{Topic: name, Message: fmt.Sprintf(unsureWarning, name, x.table.topic)})
+		case x.uncertainAt.Load() != 0 && mono.Now()-x.uncertainAt.Load() < int64(uncertainWarningPeriod):
+			out = append(out, port.TopicWarning{Topic: name, Message: fmt.Sprintf(uncertainKeyWarning, name, x.table.topic)})
 		}
 	}
 	return out
 }
 
-const unsureWarning = "some clients get no permission from %s, because a record of %s cannot be read and may have changed their rows: " +
+const uncertainKeyWarning = "some clients get no permission from %s, because a record of %s cannot be read and may have changed their rows: " +
 	"the log says which record. Correct its format, or write those rows again"
