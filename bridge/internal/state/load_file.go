@@ -30,7 +30,7 @@ func (g *generation) loadFile() error {
 		return errors.New("its keys were decoded in another way")
 	}
 	if g.isPermissionTable && m.lacksUnreadableTracking() {
-		return errors.New("permissions now depend on it, and an earlier release has not noted which records it could not read")
+		return errors.New("permissions now depend on it, and an earlier release did not track which records it could not read")
 	}
 	if err := g.checkRevision(f, m); err != nil {
 		return err

@@ -118,7 +118,7 @@ func (g *generation) decodeVoterManifest(text []byte, m *manifest) error {
 		return fmt.Errorf("%w: it runs a release that reads some records in another way", port.ErrNoCopy)
 	}
 	if g.isPermissionTable && m.lacksUnreadableTracking() {
-		return fmt.Errorf("%w: it has not noted which records it could not read", port.ErrNoCopy)
+		return fmt.Errorf("%w: it did not track which records it could not read", port.ErrNoCopy)
 	}
 	if g.schemaArrived(m.Schemas) {
 		return errors.New("its index lacks records whose schema is known now")
