@@ -33,9 +33,9 @@ func (s *Subscriber) unblock(err error) {
 	s.Enqueue()
 }
 
-// writeCopy sends a turn over a connection on which every write may block: one that another port
-// has encrypted, or a pipe. A new goroutine writes a copy of the turn's bytes. Until it has
-// finished, the subscriber is blocked, and every frame of the turn counts as begun.
+// writeCopy sends a flush over a connection on which every write may block: one that another port
+// has encrypted, or a pipe. A new goroutine writes a copy of the flush's bytes. Until it has
+// finished, the subscriber is blocked, and every frame of the flush counts as begun.
 func (f *flusher) writeCopy(s *Subscriber) {
 	if s.Revocable {
 		f.noteInFlight(s)
@@ -56,7 +56,7 @@ func (f *flusher) writeCopy(s *Subscriber) {
 		s.copied = len(buf)
 		s.updateHeld()
 	}
-	f.endTurn(s)
+	f.endFlush(s)
 }
 
 // clearInFlight clears inFlight and answers if all their records were sent. Subscriber.mu is held.
@@ -69,7 +69,7 @@ func (s *Subscriber) clearInFlight() {
 	}
 }
 
-// noteInFlight adds the subscriptions whose records this turn encrypts or copies to inFlight.
+// noteInFlight adds the subscriptions whose records this flush encrypts or copies to inFlight.
 // Subscriber.mu is held.
 func (f *flusher) noteInFlight(s *Subscriber) {
 	if s.restOf != nil {

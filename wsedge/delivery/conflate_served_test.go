@@ -339,8 +339,8 @@ func TestConflationCutAndResume(t *testing.T) {
 	}
 }
 
-// A round of a thousand keys needs many turns of a small socket. Each key comes once, in order.
-func TestConflatedRoundOverManyTurns(t *testing.T) {
+// A round of a thousand keys needs many flushes of a small socket. Each key comes once, in order.
+func TestConflatedRoundOverManyFlushes(t *testing.T) {
 	e := edgetest.New(t, cache.Config{Budget: 16 << 20}, func(c *wsedge.Config) { c.SendBuffer = 4 << 10 })
 	v := []byte(`"` + strings.Repeat("x", 1000) + `"`)
 	const keys, times = 1000, 5

@@ -12,7 +12,7 @@ import (
 // A dispatcher follows one log and finds the subscribers that each new record is for. It reads the
 // log like a subscription does, but sends nothing: it marks the subscription's cursor and puts the
 // subscriber into its shard's queue, unless the subscriber is already there. So a burst of records
-// costs a busy subscriber one turn, and a quiet subscriber gets its record at once.
+// costs a busy subscriber one flush, and a quiet subscriber gets its record at once.
 type dispatcher struct {
 	// Set once.
 	th     *topicHub
@@ -134,7 +134,8 @@ func (d *dispatcher) step() bool {
 	d.th.mu.RLock()
 	d.overloaded = d.isOverloaded()
 	for i := range entries {
-		if d.evaluator.cost > maxCompressed { // others want the lock, or a turn
+		// Other goroutines may be waiting for the topic's lock or for the CPU.
+		if d.evaluator.cost > maxCompressed {
 			d.th.mu.RUnlock()
 			d.queue()
 			d.evaluator.cost = 0

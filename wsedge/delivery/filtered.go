@@ -153,7 +153,7 @@ func (f *flusher) filter(c *cursor, it *cache.Item) filterResult {
 	v := f.evaluator.evaluate(w, fields, c.log, c.begun, it.Index, it.Frame)
 	// The added cost ends a flush before it has evaluated more records than the evaluator caches. So when many
 	// subscribers lag, the first one parses the records for all of them, and parsing is the expensive part.
-	f.effort.turn += f.evaluator.cost + maxCompressed/cachedRecords
+	f.effort.flushCost += f.evaluator.cost + maxCompressed/cachedRecords
 	// The client must be told even though the key's previous record did not match either. Conflation may have
 	// dropped that record, or the client may have the key from another partition.
 	if v == sendNothing && w.reportsLeft && (c.conflate != nil || rank == bridge.RankWins) {

@@ -113,7 +113,7 @@ func (d *frameCache) add(f *madeFrame) {
 func (f *madeFrame) size() int { return frameOverhead + len(f.frame) }
 
 // recentFrames has the short frames that a worker has used last, by the record's index. There is
-// room for the records of a turn. Subscribers that read the end of the same log need the same
+// room for the records of a flush. Subscribers that read the end of the same log need the same
 // frames, one subscriber after the other.
 type recentFrames struct {
 	frames *[512]*madeFrame // nil: none
@@ -168,7 +168,7 @@ func (f *flusher) converted(key frameKey, pos bridge.Position, cached []byte) []
 	return m.frame
 }
 
-// clearRecent clears the recent frames when no subscriber waits for a turn.
+// clearRecent clears the recent frames when no subscriber waits for a flush.
 func (f *flusher) clearRecent() {
 	f.recentConverted.clear()
 	f.recentCompressed.clear()

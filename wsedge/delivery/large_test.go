@@ -88,7 +88,8 @@ func (r *room) readLarge(readers *sync.WaitGroup, user string, pause time.Durati
 // slowNetwork is a pause with which a list takes 25 s, and its replay never runs out of patience.
 const slowNetwork = 100 * time.Millisecond
 
-// Clients on slow networks have all turns for large lists. Another's used to wait until one was complete.
+// Slow clients hold all permits for large lists. They must yield, so that another client's list does not wait
+// until one of theirs is complete.
 func TestSlowReadersOfLargeListsGiveWay(t *testing.T) {
 	for name, users := range map[string][]string{"two users": {"eve", "bob"}, "the same user": {"anna"}, "unknown users": {""}} {
 		t.Run(name, func(t *testing.T) {

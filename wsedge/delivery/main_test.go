@@ -17,6 +17,6 @@ func TestOverTLS(t *testing.T) {
 	t.Run("SlowReader", TestSlowReader)
 	t.Run("DeadReaderIsCut", TestDeadReaderIsCut)
 	t.Run("PartialWritesTearNoFrame", TestPartialWritesTearNoFrame)
-	t.Run("ReplaysOfOneSessionTakeTurns", TestReplaysOfOneSessionTakeTurns)
+	t.Run("ReplaysOfOneSessionTakeTurns", TestReplaysOfOneSessionShareItsPermits)
 	t.Run("ConflationAgainstTwin", TestConflationAgainstTwin)
 }

@@ -72,7 +72,7 @@ func TestPagesDoNotWaitForTheFetchesOfOthers(t *testing.T) {
 				t.Errorf("order %d: a page that needs no Kafka took %v", order, time.Since(begun))
 			}
 			if wg.Wait(); svc.lists.pages.InUse()+svc.lists.fetchingPages.InUse() > 0 {
-				t.Errorf("order %d: turns are left", order)
+				t.Errorf("order %d: permits are left", order)
 			}
 		})
 	}

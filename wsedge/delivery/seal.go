@@ -2,11 +2,11 @@ package delivery
 
 import "github.com/tidewire/tidewire/wsedge/socket"
 
-// This file writes a turn to a socket with TLS. The bytes of a turn are counted as without TLS,
+// This file writes a flush to a socket with TLS. The bytes of a flush are counted as without TLS,
 // before encryption: a frame counts as begun when one of its bytes was encrypted. Encrypted bytes
 // that the socket did not take stay in the connection until it does.
 
-// sendSealed sends what earlier turns have encrypted. It returns false if the turn cannot begin:
+// sendSealed sends what earlier flushes have encrypted. It returns false if the flush cannot begin:
 // the socket is still full, and a goroutine waits for it, or the connection has ended.
 // Subscriber.mu is held.
 func (f *flusher) sendSealed(s *Subscriber) bool {
@@ -15,7 +15,7 @@ func (f *flusher) sendSealed(s *Subscriber) bool {
 		s.Abort()
 		return false
 	}
-	s.updateHeld() // there may be nothing else to send in this turn
+	s.updateHeld() // there may be nothing else to send in this flush
 	s.clearInFlight()
 	if !all {
 		s.block(func() error { return socket.WaitWritable(s.raw) })
@@ -23,7 +23,7 @@ func (f *flusher) sendSealed(s *Subscriber) bool {
 	return all
 }
 
-// seal encrypts the pieces of the turn, one step at a time, until the socket is full. It returns
+// seal encrypts the pieces of the flush, one step at a time, until the socket is full. It returns
 // how many bytes it has encrypted. Subscriber.mu is held.
 func (f *flusher) seal(s *Subscriber) (n int, err error) {
 	if f.plain == nil {

@@ -41,14 +41,14 @@ type Service struct {
 	shards        []*shard
 	replays       *limiter.FairSemaphore[rights.User] // one for each replay that reads from Kafka
 	replayPace    *limits.ReplayRate
-	rarely        zerolog.Logger // for replays that keep failing: a line a minute
+	throttledLog  zerolog.Logger // for replays that keep failing: a line a minute
 	frames        *frameCache
 	lists         *listScheduler
 	invalidations invalidations
 
 	Deflated native.Deflated // counts what compression saves
 
-	turns         atomic.Uint64              // assigns subscribers to shards in turn
+	nextShard     atomic.Uint64              // assigns subscribers to shards in turn
 	replayQuota   limiter.Quota[rights.User] // see replay_quota.go
 	replaying     atomic.Int64               // cursors that get records from Kafka, or wait for them
 	subscriptions atomic.Int64
@@ -120,12 +120,12 @@ type Backend interface {
 // New makes a Service, which follows the logs of cfg.Cache. It does nothing before Start.
 func New(cfg Config) *Service {
 	svc := &Service{
-		Config:     cfg,
-		replays:    limiter.NewFairSemaphore[rights.User](cfg.Limits.Replays),
-		replayPace: limits.NewReplayRate(cfg.Limits.ReplayBytes, mono.Now),
-		lists:      newListScheduler(),
-		frames:     newFrameCache(frameCacheBytes),
-		rarely:     cfg.Log.Sample(limiter.LogSampler(1, time.Minute)),
+		Config:       cfg,
+		replays:      limiter.NewFairSemaphore[rights.User](cfg.Limits.Replays),
+		replayPace:   limits.NewReplayRate(cfg.Limits.ReplayBytes, mono.Now),
+		lists:        newListScheduler(),
+		frames:       newFrameCache(frameCacheBytes),
+		throttledLog: cfg.Log.Sample(limiter.LogSampler(1, time.Minute)),
 	}
 	svc.hub.init(svc)
 	cfg.Cache.OnAppend(svc.hub.appended)

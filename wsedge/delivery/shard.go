@@ -44,12 +44,12 @@ func (sh *shard) push(subscribers ...*Subscriber) {
 }
 
 func (sh *shard) run() {
-	var turn []*Subscriber
+	var batch []*Subscriber
 	for {
 		sh.mu.Lock()
-		turn, sh.queue = sh.queue, turn[:0]
+		batch, sh.queue = sh.queue, batch[:0]
 		sh.mu.Unlock()
-		if len(turn) == 0 {
+		if len(batch) == 0 {
 			sh.flusher.clearRecent()
 			select {
 			case <-sh.wake:
@@ -58,9 +58,9 @@ func (sh *shard) run() {
 				return
 			}
 		}
-		for i, s := range turn {
+		for i, s := range batch {
 			sh.flusher.flush(s)
-			turn[i] = nil
+			batch[i] = nil
 		}
 	}
 }

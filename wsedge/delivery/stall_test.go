@@ -11,8 +11,8 @@ import (
 	"github.com/tidewire/tidewire/wsedge/internal/edgetest"
 )
 
-// The replays of a session take turns, and a client that reads gets all their records.
-func TestReplaysOfOneSessionTakeTurns(t *testing.T) {
+// The replays of a session share its permits, and a client that reads gets the records of all of them.
+func TestReplaysOfOneSessionShareItsPermits(t *testing.T) {
 	e := edgetest.New(t, cache.Config{Budget: 64 << 10, SegmentBytes: 16 << 10}, func(c *wsedge.Config) { c.SendBuffer = 64 << 10 })
 	const patterns, records = 8, 400
 	subscribe := e.Nested(patterns, records)

@@ -37,7 +37,7 @@ type text struct {
 	converter protocol.Converter
 	log       *cache.Log
 	at        cache.Index
-	replayed  []byte // of a record from Kafka: the text itself, until the turn ends
+	replayed  []byte // of a record from Kafka: the text itself, until the flush ends
 }
 
 const (
@@ -51,7 +51,7 @@ const (
 	// Short records get shorter only if they refer to one, so the client needs a first compressed
 	// frame.
 	maxLonger = 8
-	// maxCompressed is how many bytes a turn may compress before the next subscriber gets its turn.
+	// maxCompressed is how many bytes a flush may compress before the next subscriber is flushed.
 	// That takes about a millisecond.
 	maxCompressed = 128 << 10
 )
@@ -128,7 +128,7 @@ func (f *flusher) compressed(key frameKey, frame []byte, after text) *madeFrame 
 }
 
 // compressReplayed compresses a record that a replay has read for this client alone. It may refer
-// to the one before it if that is sent in the same turn: nobody keeps the texts of replays for
+// to the one before it if that is sent in the same flush: nobody keeps the texts of replays for
 // longer.
 func (f *flusher) compressReplayed(p *piece) {
 	keeps := f.window.contextTakeover
@@ -180,7 +180,7 @@ func (f *flusher) find(t text) []byte {
 type effort struct {
 	rate        limiter.Rate
 	pausedUntil int64 // no new frames are compressed until this time; 0: not paused
-	turn        int   // bytes in this turn
+	flushCost   int   // bytes in this flush
 }
 
 const (
@@ -204,5 +204,5 @@ func (e *effort) spent(now int64, bytes int) {
 	if wait := e.rate.Charge(now, bytes, effortRate); wait > 0 {
 		e.pausedUntil = now + int64(wait)
 	}
-	e.turn += bytes
+	e.flushCost += bytes
 }

@@ -32,7 +32,7 @@ import (
 )
 
 // TestWindows has random clients, with and without compression and filters, follow random subjects,
-// while logs are reset and evicted, and sockets take only parts of turns. Each client decompresses
+// while logs are reset and evicted, and sockets take only parts of flushes. Each client decompresses
 // for itself, and every text that it reads must be, to the byte, one that a record had. A client
 // without conflation must get each record that fits its filter as often as its twin, which has
 // neither compression nor a filter. If a client keeps a list of what fits, that must be right in
@@ -59,7 +59,7 @@ func TestWindows(t *testing.T) {
 	}
 }
 
-// A fair is a service whose subscribers get their turns from the test, one after the other.
+// A fair is a service whose subscribers are flushed by the test, one after the other.
 type fair struct {
 	oneTopic
 	t       *testing.T
@@ -163,8 +163,8 @@ func (m *fair) run() {
 			time.Sleep(time.Duration(m.r.IntN(20)) * time.Millisecond)
 		default:
 			g := m.guests[m.r.IntN(len(m.guests))]
-			m.turn(g, m.r.IntN(3) > 0)
-			m.turn(g.twin, true)
+			m.flush(g, m.r.IntN(3) > 0)
+			m.flush(g.twin, true)
 		}
 	}
 	for _, g := range m.guests {
@@ -187,12 +187,12 @@ func (m *fair) run() {
 	}
 }
 
-// rest gives a guest turns until there is nothing more for it.
+// rest flushes a guest until there is nothing more for it.
 func (m *fair) rest(g *guest) {
 	for still := 0; still < 5; still++ {
 		time.Sleep(50 * time.Millisecond)
 		synctest.Wait()
-		if m.turn(g, false) > 0 {
+		if m.flush(g, false) > 0 {
 			still = 0
 		}
 	}
@@ -307,9 +307,9 @@ func (m *fair) forbid(g *guest) {
 	g.unlike = true
 }
 
-// turn gives a subscriber its turn, and returns how many bytes its client got. With part, the
+// flush runs one flush of a subscriber, and returns how many bytes its client got. With part, the
 // socket takes only some of them.
-func (m *fair) turn(g *guest, part bool) int {
+func (m *fair) flush(g *guest, part bool) int {
 	g.Lock()
 	defer g.Unlock()
 	if g.gone {
@@ -329,7 +329,7 @@ func (m *fair) turn(g *guest, part bool) int {
 		all = append(append(append(all, p.head...), p.buf...), p.tail...)
 	}
 	f.commit(g.Subscriber, n)
-	f.endTurn(g.Subscriber)
+	f.endFlush(g.Subscriber)
 	g.bytes += n
 	m.read(g, all[:n])
 	if m.r.IntN(10) == 0 {

@@ -10,10 +10,10 @@ import (
 
 // This file is for clients whose protocol converts the cache's frames, see protocol.Wrapper.
 
-// keepScratch is the capacity of the largest buffer that a flusher keeps between turns.
+// keepScratch is the capacity of the largest buffer that a flusher keeps between flushes.
 const keepScratch = 256 << 10
 
-// addMessages adds the frames in Subscriber.control, with which the turn begins. Subscriber.mu is
+// addMessages adds the frames in Subscriber.control, with which the flush begins. Subscriber.mu is
 // held.
 func (f *flusher) addMessages(s *Subscriber) {
 	s.wrapper.Turn()

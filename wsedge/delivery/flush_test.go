@@ -11,7 +11,7 @@ import (
 	"github.com/tidewire/tidewire/wsedge/protocol/native"
 )
 
-// visited reports when its subscriber has a turn.
+// visited reports when its subscriber is flushed.
 type visited struct {
 	stranger
 	due func()
@@ -20,21 +20,21 @@ type visited struct {
 func (v visited) Due() { v.due() }
 
 // Making frames takes long. A subscriber that needs the frames of many segments lets others have a
-// turn after each segment. Before, they could wait for seconds if the topic had a schema.
-func TestOthersHaveTurnsWhileFramesAreMade(t *testing.T) {
+// flush after each segment. Before, they could wait for seconds if the topic had a schema.
+func TestOthersAreFlushedWhileFramesAreEncoded(t *testing.T) {
 	r := newRoom(t)
 	reader := r.client()
 	r.client() // of the other shard
 	const most, segments = 10, 8
 	made, before := 0, 0 // owned by the shard
-	turn := make(chan int, 1)
+	flushed := make(chan int, 1)
 	ours, theirs := net.Pipe()
 	defer theirs.Close()
 	other := new(Subscriber)
 	other.Init(r.svc, visited{due: func() {
 		if made > 0 && before == 0 {
 			before = made
-			turn <- made
+			flushed <- made
 		}
 	}}, ours, native.Protocol{})
 	defer other.HangUp(func() {})
@@ -42,7 +42,7 @@ func TestOthersHaveTurnsWhileFramesAreMade(t *testing.T) {
 		t.Fatal("the two subscribers have different shards")
 	}
 	other.Lock()
-	other.AskAt(1) // in each turn
+	other.AskAt(1) // in each flush
 	other.Unlock()
 	for range most * segments {
 		r.head.Seqno++
@@ -70,15 +70,14 @@ func TestOthersHaveTurnsWhileFramesAreMade(t *testing.T) {
 	if _, oe = reader.Subscribe(&op, from); oe != nil {
 		t.Fatal(oe)
 	}
-	if n := <-turn; n != most {
-		t.Errorf("the other subscriber had its turn after %d frames, want %d", n, most)
+	if n := <-flushed; n != most {
+		t.Errorf("the other subscriber was flushed after %d frames, want %d", n, most)
 	}
 }
 
-// Subscribers that lag behind read the same records in turns, and share the fields of these.
-// Before, a turn tested more records than a worker keeps the fields of, so each subscriber read
-// them again.
-func TestATurnTestsWhatAWorkerKeeps(t *testing.T) {
+// Lagging subscribers read the same records one flush at a time, and share their parsed fields. So a flush must
+// not evaluate more records than the evaluator caches, or each subscriber would parse them again.
+func TestAFlushEvaluatesNoMoreThanTheEvaluatorCaches(t *testing.T) {
 	r := newRoom(t)
 	for range 10 * cachedRecords {
 		r.put("k")
@@ -101,10 +100,10 @@ func TestATurnTestsWhatAWorkerKeeps(t *testing.T) {
 	defer s.Unlock()
 	var f flusher
 	f.init(s.shard)
-	f.most = turnBytes
-	all := r.log.ReadAll(0, turnBytes)
+	f.most = maxFlushBytes
+	all := r.log.ReadAll(0, maxFlushBytes)
 	next := f.chunkFrames((*sub.cursors.Load())[0], all)
 	if all.Count() < 2*cachedRecords || next < cachedRecords/2 || next > cachedRecords {
-		t.Errorf("of %d records a turn tested %d", all.Count(), next)
+		t.Errorf("of %d records a flush evaluated %d", all.Count(), next)
 	}
 }
