@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/tidewire/tidewire/internal/limiter"
 	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/wsedge/delivery"
 	"github.com/tidewire/tidewire/wsedge/door"
@@ -38,7 +39,7 @@ type Session = session
 // Parts are what a server is made of.
 type Parts struct {
 	API       *httpapi.API
-	Askers    *limits.Slots
+	Askers    *limiter.Slots
 	Crew      *limits.Crew
 	Delivery  *delivery.Service
 	Door      *door.Door

@@ -3,13 +3,14 @@ package wsedge
 import (
 	"time"
 
+	"github.com/tidewire/tidewire/internal/limiter"
 	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/wsedge/limits"
 )
 
 // meter limits how many frames of any kind and how many bytes a session reads in a second. The
 // session's reader owns it.
-type meter struct{ frames, bytes limits.Rate }
+type meter struct{ frames, bytes limiter.Rate }
 
 // chargeBytes waits until the bytes that were just read are within the limits of the session and
 // its user. Nothing is refused: the client's socket fills up, so the client can send no faster than

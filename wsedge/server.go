@@ -16,6 +16,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/tidewire/tidewire/cache"
+	"github.com/tidewire/tidewire/internal/limiter"
 	"github.com/tidewire/tidewire/wsedge/audit"
 	"github.com/tidewire/tidewire/wsedge/auth"
 	"github.com/tidewire/tidewire/wsedge/delivery"
@@ -162,8 +163,8 @@ type Server struct {
 	removals *removals.Log // the keys that Config.Tables has lost; nil without tables
 	removed  chan struct{} // has one slot, and wakes recheckSessions
 
-	askers  limits.Slots // goroutines that ask the Decider in addition to the sessions' own
-	leaving atomic.Bool  // see Leave
+	askers  limiter.Slots // goroutines that ask the Decider in addition to the sessions' own
+	leaving atomic.Bool   // see Leave
 
 	mu         sync.Mutex
 	sessions   map[*session]bool
