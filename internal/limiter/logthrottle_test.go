@@ -32,9 +32,9 @@ func TestLogThrottle(t *testing.T) {
 				}
 			}
 			wantLines("at first", burst)
-			time.Sleep(time.Minute - 1)
+			time.Sleep(time.Minute - time.Nanosecond)
 			wantLines("just before the interval ends", 0)
-			time.Sleep(1)
+			time.Sleep(time.Nanosecond)
 			wantLines("in the next interval", burst)
 			throttle.Reset()
 			wantLines("after a reset", burst)

@@ -19,8 +19,8 @@ type visited struct {
 
 func (v visited) Due() { v.due() }
 
-// Making frames takes long. A subscriber that needs the frames of many segments lets others have a
-// flush after each segment. Before, they could wait for seconds if the topic had a schema.
+// Encoding frames is slow, above all for a topic with a schema. A subscriber that needs the frames of many
+// segments must end its flush after each segment, so that other subscribers do not wait for seconds.
 func TestOthersAreFlushedWhileFramesAreEncoded(t *testing.T) {
 	r := newRoom(t)
 	reader := r.client()
