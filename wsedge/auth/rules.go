@@ -40,7 +40,8 @@ type template struct {
 	topic    string
 	segments []templateSegment // The final * of a pattern is not among them.
 	prefix   bool              // The template is a pattern, which ends with /*.
-	// escaped is how many of the last segments of a condition come from a key with escaped columns (escapes.go).
+	// escaped counts the final segments of a condition that match the columns of a database row's key, in which ~0 and
+	// ~1 are escape sequences (escapes.go). It is 0 if the table's keys have no escapes.
 	escaped int
 }
 

@@ -83,9 +83,9 @@ func (s *testNode) reconcile() {
 	c.end([]bridge.Position{s.head})
 }
 
-// rounds simulates n heartbeat intervals. In each, the node reads a heartbeat of every living incarnation, then
+// runIntervals simulates n heartbeat intervals. In each, the node reads a heartbeat of every living incarnation, then
 // its own, and then reconciles.
-func (s *testNode) rounds(n int, living ...incarnation) {
+func (s *testNode) runIntervals(n int, living ...incarnation) {
 	for range n {
 		for _, other := range living {
 			s.detector.receive(heartbeat{other, 1})
@@ -112,11 +112,11 @@ func TestOnlyTheNewestValueIsWritten(t *testing.T) {
 	s.wantWrites()
 	s.completed(slow, s.produce(slow.key, slow.value))
 	s.wantWrites("a=3")
-	s.rounds(3)
+	s.runIntervals(3)
 	s.wantWrites()
 	s.release(key)
 	s.wantWrites("-a")
-	s.rounds(2)
+	s.runIntervals(2)
 	if len(s.entries) > 0 || s.held != 0 || s.pending != 0 || s.needsHeartbeats() {
 		t.Errorf("the node still has %d entries, %d held and %d pending", len(s.entries), s.held, s.pending)
 	}
@@ -130,15 +130,15 @@ func TestLateWritesAreUndone(t *testing.T) {
 	s.set("a", "2")
 	s.wantWrites("a=2")
 	s.produce(late.key, late.value)
-	s.rounds(1)
+	s.runIntervals(1)
 	s.wantWrites("a=2")
 
 	s.release(key)
 	s.wantWrites("-a")
 	s.produce(late.key, late.value)
-	s.rounds(2)
+	s.runIntervals(2)
 	s.wantWrites("-a")
-	s.rounds(2)
+	s.runIntervals(2)
 	s.wantWrites()
 }
 
@@ -148,7 +148,7 @@ func TestKeysReturnToATopicThatIsCreatedAgain(t *testing.T) {
 	s.set("a", "1")
 	s.wantWrites("a=1")
 	s.state, s.next, s.head = map[string]bridge.Offset{}, 0, bridge.Position{Epoch: 2}
-	s.rounds(1)
+	s.runIntervals(1)
 	s.wantWrites("a=1")
 }
 
@@ -156,13 +156,13 @@ func TestLaggingNodeRewritesNothing(t *testing.T) {
 	s := newTestNode(t, first)
 	s.set("a", "1")
 	s.completed(s.take(), bridge.PublishResult{Offset: 7, Pos: bridge.Position{Epoch: 1, Seqno: 8}})
-	s.rounds(3)
+	s.runIntervals(3)
 	s.wantWrites()
 }
 
 func TestChangesDuringAReconciliationCauseNoRepair(t *testing.T) {
 	s := newTestNode(t, first)
-	s.rounds(1)
+	s.runIntervals(1)
 	gone := s.set("gone", "1")
 	s.wantWrites("gone=1")
 	c, offset := s.beginReconciliation(), s.state[gone]
@@ -178,13 +178,13 @@ func TestNodeWhoseHeartbeatsAreLostRepairsNothing(t *testing.T) {
 	s := newTestNode(t, first)
 	key := s.set("a", "1")
 	s.wantWrites("a=1")
-	s.rounds(1)
+	s.runIntervals(1)
 	s.detector.nextHeartbeat()
 	s.detector.nextHeartbeat()
 	s.produce(key, nil)
 	s.reconcile()
 	s.wantWrites()
-	s.rounds(1)
+	s.runIntervals(1)
 	s.wantWrites("a=1")
 }
 
@@ -203,13 +203,13 @@ func TestKeysOfADeadIncarnationAreDeleted(t *testing.T) {
 	if !s.needsHeartbeats() {
 		t.Fatal("a node without holders would never detect a dead one")
 	}
-	s.rounds(2*deadAfterHeartbeats, third)
+	s.runIntervals(2*deadAfterHeartbeats, third)
 	s.wantWrites()
-	s.rounds(deadAfterHeartbeats - 2) // the last round above has counted too
+	s.runIntervals(deadAfterHeartbeats - 2) // the last interval above has counted too
 	s.wantWrites()
-	s.rounds(1)
+	s.runIntervals(1)
 	s.wantWrites("-orphan")
-	s.rounds(1)
+	s.runIntervals(1)
 	if len(s.detector.peers) > 0 || s.needsHeartbeats() {
 		t.Errorf("the node tracks %d incarnations, or still writes heartbeats", len(s.detector.peers))
 	}
@@ -217,9 +217,9 @@ func TestKeysOfADeadIncarnationAreDeleted(t *testing.T) {
 
 func TestSecondNodeWaitsForTheFirst(t *testing.T) {
 	s := withOrphan(t, second)
-	s.rounds(deadAfterHeartbeats+standbyHeartbeats-1, first)
+	s.runIntervals(deadAfterHeartbeats+standbyHeartbeats-1, first)
 	s.wantWrites()
-	s.rounds(1, first)
+	s.runIntervals(1, first)
 	s.wantWrites("-orphan")
 }
 
@@ -227,23 +227,23 @@ func TestSecondNodeWaitsForTheFirst(t *testing.T) {
 // twice.
 func TestSecondNodeWaitsWhileTheFirstMakesProgress(t *testing.T) {
 	s := withOrphan(t, second)
-	const rounds = 2 * (deadAfterHeartbeats + standbyHeartbeats)
-	for i := range rounds {
+	const intervals = 2 * (deadAfterHeartbeats + standbyHeartbeats)
+	for i := range intervals {
 		s.produce(third.key([]byte("slow"), fmt.Sprint(i)), []byte("1"))
 	}
 	s.reconcile()
-	for i := range rounds {
+	for i := range intervals {
 		s.produce(third.key([]byte("slow"), fmt.Sprint(i)), nil)
-		s.rounds(1, first)
+		s.runIntervals(1, first)
 		s.wantWrites()
 	}
-	s.rounds(2, first)
+	s.runIntervals(2, first)
 	s.wantWrites("-orphan")
 }
 
 func TestIncarnationThatReturnsKeepsItsRemainingKeys(t *testing.T) {
 	s := withOrphan(t, first)
-	s.rounds(deadAfterHeartbeats)
+	s.runIntervals(deadAfterHeartbeats)
 	s.detector.receive(heartbeat{third, 9})
 	s.wantWrites()
 }
@@ -266,7 +266,7 @@ func TestDelayedHeartbeatsCountOnce(t *testing.T) {
 
 func TestOrphanedAndLocalKeysAlternate(t *testing.T) {
 	s := withOrphan(t, first)
-	s.rounds(deadAfterHeartbeats)
+	s.runIntervals(deadAfterHeartbeats)
 	s.set("a", "1")
 	s.set("b", "1")
 	s.wantWrites("-orphan", "a=1", "b=1")

@@ -98,7 +98,7 @@ func (s *search) run(ctx context.Context) (port.PublishResult, error) {
 // partitionsToSearch returns 1, or the topic's partition count if an earlier attempt may have mapped the key to
 // another partition.
 func (s *search) partitionsToSearch(ctx context.Context) (int32, error) {
-	p, err := s.ledgerOf(ctx, s.tp)
+	p, err := s.awaitReplica(ctx, s.tp)
 	if err != nil {
 		return 0, err
 	}
@@ -148,11 +148,11 @@ type window struct {
 	firstConsumed     port.Offset // the first offset that the cluster consumed; 0 if that is unknown
 }
 
-// ledgerOf returns the local replica of a partition, or nil if the cluster does not consume the topic. It waits
-// until the ledger has started and has the topic's current id. A node that has just started cannot rely on
-// Kafka alone, which knows neither whether the cluster has committed a record nor the ids of records that
-// compaction has removed.
-func (f *Finder) ledgerOf(ctx context.Context, tp port.TopicPartition) (*replica.Partition, error) {
+// awaitReplica returns this node's replica of a partition, or nil if the cluster does not consume the topic. It waits
+// until the replica's ledger, its replicated state machine, has started and has the topic's current id. A node that has
+// just started cannot rely on Kafka alone, which knows neither whether the cluster has committed a record nor the
+// message ids of records that compaction has removed.
+func (f *Finder) awaitReplica(ctx context.Context, tp port.TopicPartition) (*replica.Partition, error) {
 	m, _ := f.replica.TopicMeta(tp.Topic)
 	if !m.Exposed {
 		return nil, nil
@@ -172,7 +172,7 @@ func (f *Finder) ledgerOf(ctx context.Context, tp port.TopicPartition) (*replica
 func (s *search) window(ctx context.Context) (window, error) {
 	w := window{found: none}
 	var err error
-	if s.partition, err = s.ledgerOf(ctx, s.current); err != nil {
+	if s.partition, err = s.awaitReplica(ctx, s.current); err != nil {
 		return w, err
 	}
 	var log logID

@@ -72,8 +72,8 @@ func (s *search) findStart(ctx context.Context, w window) error {
 			return err
 		}
 	}
-	// The scan starts one offset early. There it finds either an older record, or a hole that shows that
-	// compaction has been at work.
+	// The scan starts one offset early. There it finds either an older record, or an offset without a record, which
+	// shows that compaction may have removed records.
 	s.startAt(max(min(start, w.from)-1, earliest))
 	return nil
 }

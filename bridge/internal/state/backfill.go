@@ -90,7 +90,7 @@ func (g *generation) batchOf(p *partition, from port.Offset, f port.Fetched) (ba
 }
 
 // fetchPermits holds the semaphore permits of one backfill. The backfill queues again for each fetch, so that tables
-// take turns and a large topic does not starve small ones.
+// alternate and a large topic does not starve small ones.
 //
 // A fetch may return nothing although the end offset is higher, for example if the log's last records were removed. The
 // next fetch is then likely to block at the broker, so it takes a permit from a separate semaphore, and does not hold

@@ -46,8 +46,11 @@
 //     Most tables have one generation for as long as the node runs.
 //   - A resync point says which resuming clients must get the whole state instead of the changes, because they
 //     may have missed a change that has no record, such as a key that retention has deleted. See resync.go.
-//   - A table is stale if it has lagged behind Kafka for longer than delete.retention.ms, and so may have missed
-//     a tombstone. See stale.go.
+//   - A table is stale if it has lagged behind Kafka for longer than delete.retention.ms, usually a day, and so may
+//     have missed a tombstone. In this package, "stale" alone always means this. See stale.go.
+//   - A permission table is one on which rules depend. It is fresh while it lags behind Kafka by at most maxLag,
+//     30 seconds. Otherwise it is too stale for permissions, and lookups in it fail closed. That does not affect its
+//     lists, and discards nothing. See freshness.go.
 //
 // # A table's phases
 //

@@ -7,8 +7,8 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// Records of an open transaction are not rows of the table yet, so a node that lacks only those is not stale,
-// however long the transaction takes. The node is stale if the transaction hides a committed record that another
+// Records of an open transaction are not rows of the table yet, so a permission table that lacks only those is still
+// fresh, however long the transaction takes. The table lags if the transaction hides a committed record that another
 // producer has written after it. Offsets alone cannot tell the two cases apart, so the node reads the batches.
 
 // A transactionReader is a port.Offsets that can read beyond the last stable offset, as kafkaio.Offsets can.
@@ -24,12 +24,13 @@ type uncommittedRange struct {
 	next   port.Offset
 }
 
-// transactionTimeout limits the reading of transactions in one poll. It is short, so that a slow broker does not
-// delay the moment at which the table counts as stale. The next poll continues where this one has stopped.
+// transactionTimeout limits the reading of transactions in one poll. It is short, so that a slow broker does not delay
+// the moment at which the table counts as too stale for permissions. The next poll continues where this one has
+// stopped.
 const transactionTimeout = time.Second
 
-// excludeUncommitted lowers the end offset of each partition to its last stable offset, if only uncommitted
-// records lie between the two. After an error the end offset stays, so the table may become stale.
+// excludeUncommitted lowers the end offset of each partition to its last stable offset, if only uncommitted records lie
+// between the two. After an error the end offset stays, so the table may become too stale for permissions.
 func (g *generation) excludeUncommitted(ends []port.Offset, ranges []uncommittedRange) {
 	reader, ok := g.svc.cfg.Offsets.(transactionReader)
 	if !ok {

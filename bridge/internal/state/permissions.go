@@ -61,9 +61,9 @@ var (
 		"look for an open transaction that hides the records of other producers, at the lag, and whether the Kafka user may read it", maxLag)
 )
 
-// freshIndex returns the index of a topic or mapping if it is fresh enough for permissions, and else an error that says
-// why not.
-func (s *Service) freshIndex(name string) (*index, error) {
+// indexForPermissions returns the index of a topic or mapping if it is fresh enough for permissions, and else an error
+// that says why not.
+func (s *Service) indexForPermissions(name string) (*index, error) {
 	s.mu.Lock()
 	t := s.tables[s.sourceOf(name)]
 	d := s.decisions[name]
@@ -109,14 +109,14 @@ const tombstonesPerKey = 32
 
 // Keys implements Bridge.Keys.
 func (s *Service) Keys(name string, key []byte, prefix bool, most int, visit func(key []byte, certain bool) bool) (seen int, err error) {
-	x, err := s.freshIndex(name)
+	x, err := s.indexForPermissions(name)
 	if err != nil {
 		return 0, err
 	}
 	g := x.table.current.Load()
 	own := x.table.indexes[0]
 	own.mu.Lock()
-	watermark := own.unreadable.unreadableWatermark
+	watermark := own.unreadable.uncertainRowsWatermark
 	own.mu.Unlock()
 
 	x.mu.Lock()
@@ -154,7 +154,7 @@ const uncertainWarningPeriod = time.Minute
 // table is still being loaded.
 func (s *Service) permissionWarnings() (out []port.TopicWarning) {
 	for _, name := range s.cfg.Deciding {
-		x, err := s.freshIndex(name)
+		x, err := s.indexForPermissions(name)
 		switch {
 		case errors.Is(err, errIndexing), errors.Is(err, errUnverified):
 		case errors.Is(err, errNoTopic) && s.cfg.Now().Sub(s.startedAt) < policyTimeout:

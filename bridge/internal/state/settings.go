@@ -58,10 +58,10 @@ func (g *generation) clusterPredatesNode() (older bool) {
 // No index can have this name.
 const policySetting = "/policy"
 
-// saveSettings writes the settings hashes to a small file outside the disk store, and opens the resync points if that
-// file shows that they have changed. The manifest is not enough, because it gets the hashes only when the indexes are
-// saved. A node may serve lists under new settings, and be restarted with the old ones before any save.
-func (t *table) saveSettings() {
+// saveSettingsHashes writes the settings hashes to a small file outside the disk store, and opens the resync points if
+// that file shows that they have changed. The manifest is not enough, because it gets the hashes only when the indexes
+// are saved. A node may serve lists under new settings, and be restarted with the old ones before any save.
+func (t *table) saveSettingsHashes() {
 	hashes := make(map[string]uint64)
 	for _, x := range t.indexes {
 		hashes[x.name] = x.settingsHash

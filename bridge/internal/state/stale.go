@@ -9,7 +9,8 @@ import (
 
 // This file detects that a table may have missed a deletion. Kafka's log compaction keeps a tombstone only for the
 // topic's delete.retention.ms. A consumer that falls further behind may miss it, and would keep the deleted key for
-// ever. A table that is so far behind is called stale.
+// ever. A table that is so far behind is called stale. The much shorter limit on the lag of a permission table is a
+// separate matter: see freshness.go.
 //
 // Staleness alone is harmless: as long as every offset has its record, Kafka has removed nothing. But a stale table
 // that meets an offset gap must discard its state and read the topic again (invariant 6).
@@ -32,7 +33,8 @@ func hasOffsetGaps(batch *rowfile.Batch) bool {
 	return port.Offset(len(batch.Records)) < batch.To.Next-batch.From
 }
 
-// isStale reports whether the table was last up to date with Kafka so long ago that it may have missed a tombstone.
+// isStale reports whether the table was last up to date with Kafka more than delete.retention.ms ago, so that it may
+// have missed a tombstone.
 func (t *table) isStale() bool {
 	deleteRetention := time.Duration(t.deleteRetention.Load())
 	syncedAt := t.syncedAt.Load()

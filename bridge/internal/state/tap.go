@@ -57,8 +57,8 @@ func (s *Service) startedPartition(tp port.TopicPartition) *partition {
 	return tapOf(p)
 }
 
-// Begin implements replica.Tap. It buffers the records for the builder and the writer, and adds them to the topic's own
-// index. A mapping's index gets them through Move and Dropped instead.
+// Begin implements replica.Tap. It receives each new batch of records, buffers them for the builder and the writer, and
+// adds them to the topic's own index. A mapping's index gets them through Move and Dropped instead.
 func (p *partition) Begin(l *ledger.Ledger, from port.Offset, raw, converted []port.Record) (indexing bool) {
 	if p.generation == nil && p.source == p {
 		p.svc.onRecordsOutsideGeneration(p.TP)

@@ -33,7 +33,7 @@ func (s *Service) hadStateBeforeStart(ctx context.Context, names []string, clean
 	if len(unknown) == 0 {
 		return had, nil
 	}
-	answer, err := s.askLeader(ctx, unknown)
+	answer, err := s.askRaftLeaderForStates(ctx, unknown)
 	for _, name := range answer.WithState {
 		had[name] = true
 	}
@@ -46,8 +46,8 @@ func (s *Service) hadStateBeforeStart(ctx context.Context, names []string, clean
 	return had, nil
 }
 
-// askLeader asks the leader of Raft group 0 which of the given topics have a state on that node.
-func (s *Service) askLeader(ctx context.Context, unknown []string) (none port.ComparedSettings, _ error) {
+// askRaftLeaderForStates asks the leader of Raft group 0 which of the given topics have a state on that node.
+func (s *Service) askRaftLeaderForStates(ctx context.Context, unknown []string) (none port.ComparedSettings, _ error) {
 	if !isClosed(s.replica.Wired()) {
 		return none, errors.New("the node has not joined its cluster yet")
 	}
@@ -64,8 +64,8 @@ func (s *Service) askLeader(ctx context.Context, unknown []string) (none port.Co
 	return peers.CompareSettings(ctx, leader, port.StateSettings{Untold: unknown})
 }
 
-// topicsWithState computes the leader's response to askLeader. undecided means that the leader has not yet decided
-// about all of the topics.
+// topicsWithState computes the leader's response to askRaftLeaderForStates. undecided means that the leader has not yet
+// decided about all of the topics.
 func (s *Service) topicsWithState(unknown []string) (names []string, undecided bool) {
 	if !isClosed(s.replica.Listed()) {
 		return nil, len(unknown) > 0

@@ -24,7 +24,7 @@ type unreadableRecords struct {
 	Complete bool `json:"Known"`
 	// Keys has the hashes of the source keys whose newest record has an unreadable value.
 	Keys map[uint64]unreadableValue `json:"Keys,omitempty"`
-	unreadableWatermark
+	uncertainRowsWatermark
 }
 
 // An unreadableValue has the partition and timestamp of a record with an unreadable value, to tell which later record
@@ -34,9 +34,9 @@ type unreadableValue struct {
 	Time      int64 `json:"Time"`
 }
 
-// An unreadableWatermark is a watermark for the unreadable records whose keys are unknown. Such a record may have
-// overwritten any older one.
-type unreadableWatermark struct {
+// An uncertainRowsWatermark bounds the rows that may be out of date because the key of a later record could not be
+// decoded. Such a record may have overwritten any older one.
+type uncertainRowsWatermark struct {
 	// Before has, for each partition, the Kafka offset after the last such record. Copies share the slice, so it is
 	// never changed in place.
 	Before []port.Offset `json:"Before,omitempty"`
@@ -60,7 +60,7 @@ func hashOfKey(key []byte) uint64 {
 }
 
 func (u *unreadableRecords) clone() unreadableRecords {
-	return unreadableRecords{Complete: u.Complete, Keys: maps.Clone(u.Keys), unreadableWatermark: u.unreadableWatermark}
+	return unreadableRecords{Complete: u.Complete, Keys: maps.Clone(u.Keys), uncertainRowsWatermark: u.uncertainRowsWatermark}
 }
 
 // observe updates the tracking for one record at a Kafka offset, and reports whether the record makes keys uncertain. A
@@ -91,7 +91,7 @@ func (u *unreadableRecords) observe(partition int32, at port.Offset, sourceKey [
 }
 
 // advance makes all records of a partition before an offset uncertain, and reports whether the watermark has moved.
-func (w *unreadableWatermark) advance(partition int32, before port.Offset) bool {
+func (w *uncertainRowsWatermark) advance(partition int32, before port.Offset) bool {
 	if before <= w.before(partition) {
 		return false
 	}
@@ -104,7 +104,7 @@ func (w *unreadableWatermark) advance(partition int32, before port.Offset) bool 
 	return true
 }
 
-func (w *unreadableWatermark) before(partition int32) port.Offset {
+func (w *uncertainRowsWatermark) before(partition int32) port.Offset {
 	if int(partition) >= len(w.Before) {
 		return 0
 	}
@@ -112,7 +112,7 @@ func (w *unreadableWatermark) before(partition int32) port.Offset {
 }
 
 // covers reports whether a row lies below the watermark, so that an unreadable record may have overwritten it.
-func (w *unreadableWatermark) covers(r *keyindex.Row, scale ledger.Scale) bool {
+func (w *uncertainRowsWatermark) covers(r *keyindex.Row, scale ledger.Scale) bool {
 	return scale.Kafka(r.Offset) < w.before(r.Partition) || w.Time != 0 && r.Time <= w.Time
 }
 
@@ -156,7 +156,7 @@ func skippedBefore(l *ledger.Ledger) (before port.Offset) {
 // isCertain reports whether a key or its tombstone is certain, which means that no unreadable record may have changed
 // it. watermark is the watermark of the topic's own index, because only that index tracks the records with unknown
 // keys. The caller holds mu.
-func (x *index) isCertain(key []byte, exists bool, watermark *unreadableWatermark) bool {
+func (x *index) isCertain(key []byte, exists bool, watermark *uncertainRowsWatermark) bool {
 	u := &x.unreadable
 	if len(u.Keys) == 0 && u.Before == nil && watermark.Before == nil {
 		return true

@@ -27,7 +27,7 @@ func (g *generation) runWriter() {
 	defer tick.Stop()
 	for g.ctx.Err() == nil {
 		if cleanupPolicy(g.policy.Load()) != g.savedPolicy {
-			g.saveSettings()
+			g.saveSettingsHashes()
 		}
 		g.store.checkHealth(g.ctx)
 		if g.flush() && g.isBuilt() {

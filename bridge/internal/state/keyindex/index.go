@@ -116,7 +116,7 @@ func (x *Index) Add(partition int32, key []byte, r *port.Record) (invalidated bo
 	if !x.accept(partition, r) || key == nil {
 		return false
 	}
-	x.update(&x.keys, key, bucketOfRecord(r), func(rs rows) rows {
+	x.update(&x.keys, key, userBucketOfRecord(r), func(rs rows) rows {
 		rs, invalidated = rs.resolveConflict(Row{Partition: partition, Offset: r.Offset, Time: r.Timestamp, Deleted: r.Value == nil})
 		return rs
 	})

@@ -41,7 +41,7 @@ func (x *Index) AddMapped(partition int32, sourceKey []byte, r *port.Record, sub
 	var former, held Row // former is this partition's previous row, and held is the row that readers may have.
 	var all rows         // all has the key's rows after the update, if there are several.
 	invalidated := false
-	user := bucketOfRecord(r)
+	user := userBucketOfRecord(r)
 	x.update(&x.sourceKeys, sourceKey, user, func(rs rows) rows {
 		if old := rs.inPartition(partition); old != nil {
 			former = *old

@@ -19,14 +19,14 @@ const (
 // the user who added it, even after it has become a tombstone.
 type bytesByUser [lastUserBucket + 1]int64
 
-func bucketOfUser(user []byte) userBucket {
+func userBucketOf(user []byte) userBucket {
 	return 1 + userBucket(crc32.ChecksumIEEE(user)%uint32(lastUserBucket))
 }
 
-func bucketOfRecord(r *port.Record) (user userBucket) {
+func userBucketOfRecord(r *port.Record) (user userBucket) {
 	for _, h := range r.Headers {
 		if h.Key == port.HeaderUser {
-			user = bucketOfUser(h.Value)
+			user = userBucketOf(h.Value)
 		}
 	}
 	return user
@@ -39,6 +39,6 @@ func (x *Index) BytesOf(user string) int64 {
 	for _, n := range x.userBytes {
 		all += n
 	}
-	own := x.userBytes[bucketOfUser([]byte(user))]
+	own := x.userBytes[userBucketOf([]byte(user))]
 	return min(x.Bytes(), max(own, int64(float64(own)/float64(all)*float64(x.Bytes()))))
 }

@@ -49,7 +49,7 @@ final class ListCache {
       final items = await _items();
       _usages[list.name] = usage;
       if (!items.contains(metaName)) await userStore.verify();
-      // A FileStore evicts by the usage item, so that must be written before the rows.
+      // A FileStore evicts by the stored ListUsage, so that must be written before the rows.
       if (!items.contains(ListUsage.nameOf(list.name)) || !usage.isOpen) await recordUse(list.query, isOpen: true);
       await list.write(userStore, items);
     });
@@ -142,7 +142,7 @@ final class ListCache {
   }
 
   Future<void> _delete(String list) async {
-    // The base layer sorts first. Once it is deleted, the items that a kill leaves behind are never shown.
+    // The item on which the others build is deleted first, so if the process is killed midway, the rest is never shown.
     final items = [...(await userStore.names()).where((item) => listOf(item) == list)]..sort();
     await Future.forEach(items, userStore.delete);
     _usages.remove(list);

@@ -24,8 +24,8 @@ final class ListUsage {
     }
   }
 
-  /// Derives the usage from a layer, for a list without a usage item, as in format 1. Returns null if the layer is
-  /// corrupt.
+  /// Derives the usage from the header of an item with a list's rows (a layer), because format 1 stored no usage.
+  /// Returns null if the item is corrupt.
   static ListUsage? ofLayer(String text) {
     try {
       final head = headOf(text);

@@ -41,7 +41,7 @@ final class UserStore implements Store {
   /// It is called when the user has changed, or the store was locked or unlocked.
   final void Function() onSwitch;
 
-  /// It is called before `meta` is written, because that write could hide that the store was just wiped.
+  /// It is called before `meta` is written. A missing `meta` reveals a wiped store, and the write removes that sign.
   final void Function() onClaim;
 
   Future<void> _last;
@@ -203,8 +203,8 @@ final class UserStore implements Store {
     }
   }
 
-  /// Deletes all items. The order ensures that a kill in between leaves no publish without its owner, and turns no
-  /// refused publish back into a waiting one.
+  /// Deletes all items. The order ensures that, if the process is killed midway, no publish is left without its owner
+  /// and no refused publish is sent again.
   Future<void> wipe() => use(needsOwner: false, () async {
     if (!owner.mayBe(await _namedNow())) throw otherUser; // Another user's client may have claimed the store by now.
     final all = await names();

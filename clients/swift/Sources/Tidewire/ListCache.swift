@@ -150,13 +150,13 @@ final class ListCache {
     private func delete(_ name: String, of all: [String: Set<String>]) throws {
         usages[name] = nil
         stacks[name] = nil
-        // The base layer sorts first, and once it is deleted the other layers are never shown.
+        // The item on which the others build is deleted first, so the rest is never shown if the process is killed.
         for item in all[name]?.sorted() ?? [] { try retryOnce { try store.delete(item) } }
     }
 
     private func usage(of name: String) -> ListUsage? { try? readUsage(of: name) }
 
-    /// A list of format 1 has no usage item, so its usage is derived from its base layer.
+    /// Format 1 stored no ``ListUsage``, so the usage of such a list is derived from the item that has its rows.
     private func readUsage(of name: String) throws -> ListUsage? {
         for item in [name + ListUsage.suffix, name] where usages[name] == nil {
             usages[name] = try retryOnce { try store.read(item) }.flatMap(ListUsage.init(stored:))
@@ -171,7 +171,7 @@ final class ListCache {
 
     private func write(_ usage: ListUsage) {
         usages[usage.query.name] = usage
-        // A list is still valid without its usage item.
+        // A list is still valid without its stored ListUsage.
         try? retryOnce { try put(usage.stored, at: usage.query.name + ListUsage.suffix) }
     }
 }

@@ -15,7 +15,7 @@ struct ListUsage {
 
     init(_ query: Query) { self.query = query }
 
-    /// Parses a usage item, or derives the usage from the head of a list's layer.
+    /// Parses a stored usage. It also accepts an item with a list's rows (a ``Layer``), and then reads its header.
     init?(stored: Data) {
         guard let head = try? Op(JSON(ArraySlice(stored.prefix { $0 != Layer.separator }))),
             let query = head["list"].flatMap(Query.init(stored:))

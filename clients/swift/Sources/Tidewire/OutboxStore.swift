@@ -165,8 +165,8 @@ final class OutboxStore: @unchecked Sendable {
         try retryOnce { try store.delete(Self.metaName) }
     }
 
-    /// Orders `out` items before `wait` and `back` items for deletion. If a kill left only an entry's `out` item, the
-    /// entry would be sent again.
+    /// Orders `out` items before `wait` and `back` items for deletion. If the process were killed midway and only an
+    /// entry's `out` item remained, the entry would be sent again.
     private static func inSafeOrder(_ names: some Sequence<String>) -> [String] {
         let all = names.sorted(by: >)
         return all.filter { $0.hasPrefix("out-") } + all.filter { !$0.hasPrefix("out-") }
@@ -182,8 +182,8 @@ final class OutboxStore: @unchecked Sendable {
         let meta = try readMeta()
         try check(meta, allows: owner)
         if meta != .owned(owner) {
-            // The entries become dirty even if `meta` existed: the store may be wiped right now, and writing `meta`
-            // would hide that.
+            // The entries become dirty even if `meta` existed: the store may be wiped right now, and once `meta` is
+            // written again, nothing shows that the entries are gone.
             dirty.formUnion(expected.keys)
             try put(Data(JSON.object([("format", "\(Self.format)")] + owner.fields).utf8), at: Self.metaName)
         }

@@ -6,10 +6,10 @@ internal class ListCache(val store: Store) {
     private class ListInfo(var usage: ListUsage?) {
         var isUsed = false // This launch of the app has used the list.
 
-        // This layer was read or written last. Lists that differ only in conflation share their items, so a save
-        // compares it.
+        // This is the id of the layer (see Layers) that was last read or written. Two open lists can use the same
+        // items, if only their conflation differs. A save that finds the other's id here must write all rows.
         var lastId: String? = null
-        var asOf: Long? = null // This time stands in for the last use if the list has no usage item.
+        var asOf: Long? = null // This time stands in for the last use if the list has no stored ListUsage.
     }
 
     private val known = HashMap<String, ListInfo>()
@@ -69,8 +69,8 @@ internal class ListCache(val store: Store) {
     }
 
     /**
-     * Recovers the queries of lists without a usage item. Their names are only hashes, so it hashes each query that
-     * could cover [query] and compares.
+     * Recovers the queries of lists without a stored [ListUsage]. Their names are only hashes, so it hashes each query
+     * that could cover [query] and compares.
      */
     private fun guessQueries(query: Query, names: Set<String>): List<Query> {
         if (names.isEmpty()) return emptyList()
@@ -138,8 +138,8 @@ internal class ListCache(val store: Store) {
     }
 
     /**
-     * The base layer is deleted first and the usage item last. If the process is killed in between, the rest is never
-     * shown, and can still be found and deleted.
+     * The item on which a list's other items build is deleted first, and its [ListUsage] last. If the process is
+     * killed midway, the rest is never shown, and can still be found and deleted.
      */
     private fun deleteItems(items: Collection<String>) {
         for (item in items.sorted()) {

@@ -92,8 +92,8 @@ internal class UserStore(
         enqueue { listCache, _ -> blocking { listCache.store.job() } }
 
     /**
-     * Deletes all items. The order ensures that a kill in between leaves no publish without its owner, and turns no
-     * refused publish back into a waiting one.
+     * Deletes all items. The order ensures that, if the process is killed midway, no publish is left without its owner
+     * and no refused publish is sent again.
      */
     fun erase(): Deferred<Result<Unit?>> = enqueue(isErasing = true) { listCache, check ->
         check()
@@ -154,7 +154,7 @@ internal class UserStore(
             val known = owner
             blocking { listCache.writeWithEviction(META, known.json.with("format" to FORMAT).toString()) }
             storedOwner = known
-            onPossibleLoss() // The store may have been wiped just before this write, which would hide the wipe.
+            onPossibleLoss() // A missing META reveals a wipe, but this write may have recreated it after one.
         }
     }
 
