@@ -35,9 +35,14 @@ var notNull = []string{
 	`[]`, `[null]`, `[2026,3,1,9,30]`, `{}`, `{"seconds":1772357400,"nanos":0}`,
 }
 
-// noTeam returns values of every JSON type that name no team, although some contain the name of this one.
-func noTeam(team string) []string {
-	return []string{missingField, `null`, `true`, `""`, team + `.5`, `"` + team + `/"`, `" ` + team + `"`, `[` + team + `]`, `{"id":` + team + `}`}
+// noTeam returns values of every JSON type that name no team, although some contain the name of this one. Tickets and
+// members get different scalars, because two equal scalars would rightly name a common team.
+func noTeam(team string, ofTicket bool) []string {
+	scalars := []string{`false`, team + `.25`, `"` + team + ` "`}
+	if ofTicket {
+		scalars = []string{`true`, team + `.5`, `" ` + team + `"`}
+	}
+	return append(scalars, missingField, `null`, `""`, `"`+team+`/"`, `[`+team+`]`, `{"id":`+team+`}`)
 }
 
 func field(name, value string) string {
@@ -48,9 +53,9 @@ func field(name, value string) string {
 }
 
 // teamField names a team by a number or a text, or in one of five rows by something that is no team.
-func teamField(rng *rand.Rand, team string) (text string, isTeam bool) {
+func teamField(rng *rand.Rand, team string, ofTicket bool) (text string, isTeam bool) {
 	if rng.IntN(5) == 0 {
-		return field("team", pick(rng, noTeam(team))), false
+		return field("team", pick(rng, noTeam(team, ofTicket))), false
 	}
 	return field("team", pick(rng, []string{team, `"` + team + `"`})), true
 }
@@ -61,7 +66,7 @@ func ticketOf(team string) generatedRow {
 
 func randomTicket(rng *rand.Rand) generatedRow {
 	team := pick(rng, deskTeams)
-	switch text, isTeam := teamField(rng, team); {
+	switch text, isTeam := teamField(rng, team, true); {
 	case rng.IntN(8) == 0:
 		return pick(rng, []generatedRow{{}, {fields: "not JSON", mayPause: true}})
 	case isTeam:
@@ -84,7 +89,7 @@ func randomMember(rng *rand.Rand, user, team string, softDeletion bool) generate
 	if rng.IntN(3) == 0 {
 		deletedAt = pick(rng, notNull)
 	}
-	text, isTeam := teamField(rng, team)
+	text, isTeam := teamField(rng, team, false)
 	r := generatedRow{fields: fmt.Sprintf(`{"user":%q,`, user) + text + field("deleted_at", deletedAt), mayPause: softDeletion && !isTeam}
 	if !softDeletion || isTeam && deletedAt == "null" {
 		r.meaning = isMember
