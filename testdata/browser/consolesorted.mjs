@@ -21,6 +21,6 @@ export async function run(it) {
 
   await page.locator('#ask-subject').fill('/tickets/10');
   await page.locator('#ask-subject').press('Enter');
-  await it.until('why the row is where it is', page, () => document.body.textContent.includes('priority[desc] is a number, due[asc] has no value'));
+  await it.until('why the row is where it is', page, () => document.body.textContent.includes('priority[desc] is a number, due[asc] is missing'));
   await it.shots(page, 'console-sorted');
 }
