@@ -3,7 +3,7 @@ import { createHmac } from 'node:crypto';
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
-import { sleep } from './engines.mjs';
+import { sleep, until } from './engines.mjs';
 
 const TAB = `<script type="module">
   import * as tidewire from '/tidewire.js';
@@ -33,6 +33,7 @@ export async function device(it, { goto, run }) {
   await once(server.listen(0, '127.0.0.1'), 'listening');
   it.closers.push(() => server.close().closeAllConnections());
   await goto(`http://127.0.0.1:${server.address().port}/`);
+  await until("the page's script", () => run(() => typeof window.play === 'function'));
   await run((args) => void window.play(args), { ...args, tokens: { anna: token(args, 'anna'), ben: token(args, 'ben') } });
   let report;
   while (!report) { // each wait of the page has a limit

@@ -116,10 +116,13 @@ const engines = {
     };
     await until('WebKit to start', () => ask('/status'));
     const session = `/session/${(await ask('/session', { capabilities: { alwaysMatch: { timeouts: { script: PATIENCE } } } })).sessionId}`;
-    return {
-      goto: (url) => ask(`${session}/url`, { url }),
-      evaluate: (code) => ask(`${session}/execute/sync`, { script: `return ${code}`, args: [] }),
+    const evaluate = (code) => ask(`${session}/execute/sync`, { script: `return ${code}`, args: [] });
+    // On a slow machine this driver may answer before the page's module scripts have run. They run before the page is complete.
+    const goto = async (url) => {
+      await ask(`${session}/url`, { url });
+      await until(`${url} to load`, () => evaluate("document.readyState === 'complete'"));
     };
+    return { goto, evaluate };
   },
 };
 
