@@ -199,11 +199,21 @@ func (n *Node) Next(tp bridge.TopicPartition) bridge.Offset {
 	return o
 }
 
+// WantNext waits until a partition has reached an offset. The partitions that mappings derive from it apply each
+// batch a moment later, so it waits for them too.
 func (n *Node) WantNext(tp bridge.TopicPartition, want bridge.Offset) {
 	n.t.Helper()
 	Eventually(n.t, func() bool { return n.Next(tp) == want }, func() string {
 		return fmt.Sprintf("node %s: %v is at %d, want %d", n.ID, tp, n.Next(tp), want)
 	})
+	for _, mapped := range n.Replica.Partitions() {
+		if mapped.From != tp || mapped.TP == tp {
+			continue
+		}
+		Eventually(n.t, func() bool { return n.Next(mapped.TP) >= mapped.Scale.Edge(want) }, func() string {
+			return fmt.Sprintf("node %s: %v has not followed %v to %d", n.ID, mapped.TP, tp, want)
+		})
+	}
 }
 
 // WaitTime is how long a test waits for something that must happen. It is long because machines may
