@@ -404,8 +404,12 @@ func TestRemovalIsReportedBeforeAnyReaderSeesItsRecord(t *testing.T) {
 		})
 		n.OnKeyLost(func(string, []byte) { note("removed") })
 		time.Sleep(time.Second)
+		mu.Lock()
 		events = nil
+		mu.Unlock()
 		s.order(0, "a", "ben")
+		mu.Lock()
+		defer mu.Unlock()
 		if got, want := strings.Join(events, " "), "removed removed cached cached cached"; got != want {
 			t.Errorf("the events are %q, want %q", got, want)
 		}
