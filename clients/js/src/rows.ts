@@ -50,8 +50,13 @@ export class Rows extends Table {
   private _sorted: Newest[] = [];
   private _shown: ReadonlyMap<string, Message> = new Map();
 
-  constructor(private _order: NonNullable<ListOptions['order']>) {
+  /**
+   * Only new rows can start from a stored list. Rows that have had a subscription may hold the beginning of a whole
+   * state, which would replace the stored rows at the next `live`.
+   */
+  constructor(private _order: NonNullable<ListOptions['order']>, stored?: StoredList) {
     super();
+    if (stored) this._restore(stored);
   }
 
   /** A day has passed since the whole state. Only that shows which keys retention has removed without a null. */
@@ -143,7 +148,7 @@ export class Rows extends Table {
     return { _head: { at: vectorOf(this._at), next: this._next, asOf: this._asOf, wholeAt: this._wholeAt }, _all: new Map(this._all) };
   }
 
-  _restore({ _head: head, _all: all }: StoredList): void {
+  private _restore({ _head: head, _all: all }: StoredList): void {
     this._during = new Map();
     this._addPage([...all.values()], head.next);
     this._at = places(head.at);

@@ -2,6 +2,7 @@ import { backoff, now, unref, type Timer } from './clock.js';
 import type { Connection } from './connection.js';
 import { Emitter } from './emitter.js';
 import { TidewireError } from './errors.js';
+import type { StoredList } from './layers.js';
 import { EMPTY, type ListOptions, type Snapshot } from './list.js';
 import type { ListCache } from './list-cache.js';
 import type { Follower, ListFeed } from './listfeed.js';
@@ -126,7 +127,7 @@ export class Source extends Emitter<{ snapshot: Snapshot; checked: void }> imple
     void listCache._load(this._key).then((stored) => {
       if (this._run !== run) return;
       if (stored && rows === this._rows) {
-        rows._restore(stored[0]);
+        this._rows = this._newRows(stored[0]);
         this._isWithheld = stored[1];
         if (!this._isWithheld) this._confirmLater();
       }
@@ -177,8 +178,7 @@ export class Source extends Emitter<{ snapshot: Snapshot; checked: void }> imple
         if (!asOf) this._fallbackRetry = unref(setTimeout(() => this._findFallback(misses + 1), backoff(misses)));
         return;
       }
-      this._fallback = this._newRows();
-      this._fallback._restore(list);
+      this._fallback = this._newRows(list);
       this._fallback._window = this._wanted;
       this._touch();
     });
@@ -315,8 +315,8 @@ export class Source extends Emitter<{ snapshot: Snapshot; checked: void }> imple
     if (list) this._owner._listCache?._save(this._key, list);
   }
 
-  private _newRows(): Rows {
-    return new Rows(this._options.order ?? 'key');
+  private _newRows(stored?: StoredList): Rows {
+    return new Rows(this._options.order ?? 'key', stored);
   }
 
   /** Makes a snapshot soon. */

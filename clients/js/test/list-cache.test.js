@@ -46,6 +46,26 @@ for (const seed of [1, 2, 3, 4]) {
   });
 }
 
+// The list was left after `subbed`, so it still expected a whole state. When it then started from the rows that another
+// tab had stored, the node sent only the changes, and these replaced all rows.
+test('a list that was left before it was live keeps the rows that another tab has stored since', async (t) => {
+  const { node, client } = await table(t);
+  const store = memoryStore();
+  node.put('/t/a', 1);
+  node.holds = true;
+  const k = client({ store });
+  const first = watch(k.list('/t/*'));
+  await eventually('the sub', () => node.active);
+  await k.publish('/other/x', 1); // The answer comes after `subbed`.
+  first.stop();
+  await eventually('the unsub', () => !node.active);
+  node.holds = false;
+  await visit(client({ store }));
+  node.put('/t/b', 1);
+  assert.equal((await visit(k)).keys, 'a,b');
+  assert.ok(node.subs.at(-1).resume);
+});
+
 test('a long list is stored in chunks, and a change writes little', async (t) => {
   const { node, client } = await table(t);
   const store = memoryStore();
