@@ -1,12 +1,10 @@
-// Two tabs with one store follow lists through changes, deletions, pages, cuts, reloads and crashes that a seed chooses.
-// TIDEWIRE_TEST_SEEDS=500 tries more seeds.
+// Two tabs with one store follow lists through changes, deletions, pages, disconnects, reloads and crashes. The seed
+// chooses these, the timing of everything, and whether there are Web Locks.
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
-import { isDeepStrictEqual } from 'node:util';
-import { useLocks } from './support/locks.js';
-import { random } from './support/model.js';
-import { eventually } from './support/queue.js';
-import { memoryStore, table, watch } from './support/table.js';
+import { Device } from './support/sim/device.js';
+import { testModel } from './support/sim/seeds.js';
+import { SimulatedTableNode } from './support/sim/table-node.js';
+import { watch } from './support/table.js';
 
 const LISTS = [
   { subject: '/t/*' },
@@ -19,106 +17,105 @@ const LISTS = [
   { subject: '/t/a/1' },
 ];
 
-const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
-const rowsOf = (snapshot) => [...snapshot.records.values()].map((m) => [m.subject, m.position, m.value]);
+const rowsOf = (snapshot) => [...snapshot.records.values()].map((m) => `${m.subject} ${m.position} ${m.value.n}`);
+const rowOf = (record) => `${record.subject} ${record.pos} ${record.data?.n}`;
 
-async function play(t, seed) {
-  const pick = random(seed);
-  const { node, client } = await table(t, seed);
-  const items = new Map();
-  const key = () => `/t/${'aé'[pick(2)]}/${pick(15)}`;
-  const change = () => node.put(key(), pick(4) ? { n: pick(3) } : null);
-  for (let i = 0; i < 60; i++) change();
+async function play(sim) {
+  const { pick } = sim;
+  const node = new SimulatedTableNode(sim);
+  const device = new Device(node.network, { hasLocks: !pick(2) });
+  const change = () => node.put(`/t/${'aé'[pick(2)]}/${pick(8)}`, pick(4) ? { n: pick(3) } : null);
+  for (let i = 0; i < 30; i++) change();
   node.lag = () => (pick(8) ? 0 : pick(4));
-  node.onPage = () => { // these changes overtake the page
+  node.onPage = () => { // These changes overtake the page.
     for (let n = pick(5); n > 0; n--) change();
-    return sleep(pick(25));
+    return sim.sleep(pick(25));
   };
 
+  // With few different lists, the tabs often read and write the same stored list.
+  const queries = pick(2) ? LISTS : [sim.oneOf(LISTS), sim.oneOf(LISTS), sim.oneOf(LISTS)];
   const everSeen = [];
-  const follow = (k) => {
-    const { subject, ...options } = LISTS[pick(LISTS.length)];
-    const list = k.list(subject, options);
+  const follow = (tab, query = sim.oneOf(queries)) => {
+    const { subject, ...options } = query;
+    sim.trace?.(tab.name, 'follows', JSON.stringify(query));
+    const list = tab.k.list(subject, options);
     const w = watch(list);
     everSeen.push(w.seen);
-    return { query: { subject, ...options }, list, w };
+    return { tab, query, list, w };
   };
   const open = () => {
-    const tab = { isDead: false };
-    // What a tab that has crashed still does reaches the store no more.
-    const store = memoryStore(items, () => (tab.isDead ? Promise.reject(new Error('crashed')) : sleep(pick(3))));
-    tab.k = client({ store });
-    tab.lists = [follow(tab.k), follow(tab.k), follow(tab.k)];
+    const tab = device.open();
+    tab.k = new tab.Tidewire({ nodes: [node.url], store: tab.store, backoffBaseMs: 20, backoffCapMs: 2000 });
+    tab.lists = [follow(tab), follow(tab), follow(tab)];
     return tab;
   };
   const tabs = [open(), open()];
-  const kept = []; // the publishes that must arrive
+  const stored = new Set(); // These publishes have been in the store, so they must arrive.
   let published = 0;
+  device.storeFault = (tab, method, key, text) => {
+    if (method === 'setItem' && key.includes('/out/')) stored.add(JSON.parse(JSON.parse(text).op).data);
+  };
 
   // A list is right if it is the beginning of the true one, and all of it without hasMore.
-  const isRight = ({ query, w }) => {
-    const want = node.rows(query).map((r) => [r.subject, r.pos, r.data]);
-    return w.now.isLive && isDeepStrictEqual(rowsOf(w.now), w.now.hasMore ? want.slice(0, w.now.records.size) : want);
+  const isRight = ({ query, w }) => w.now.isLive && rowsOf(w.now).join() === node.rows(query).slice(0, w.now.hasMore ? w.now.records.size : Infinity).map(rowOf).join();
+  const describe = ({ tab, query, w }) => {
+    const [got, want] = [rowsOf(w.now), node.rows(query).map(rowOf)];
+    const [lacks, extra] = [want.filter((row) => !got.includes(row)), got.filter((row) => !want.includes(row))];
+    return JSON.stringify({ tab: tab.name, hasLocks: device.hasLocks, query, ...w.now, records: got.length, lacks, extra });
   };
   const check = async (when) => {
     node.isDown = node.losesAnswers = false;
-    for (const l of tabs.flatMap((tab) => tab.lists)) {
-      await eventually(when, () => isRight(l)).catch(() => assert.fail(`${when}: ${JSON.stringify([l.query, l.w.now, rowsOf(l.w.now), node.rows(l.query)])}`));
-    }
+    for (const l of tabs.flatMap((tab) => tab.lists)) await sim.until(() => `${when}: ${describe(l)}`, () => isRight(l));
   };
 
-  for (let step = 1; step <= 150; step++) {
+  for (let step = 1; step <= 40; step++) {
     const i = pick(2);
     const tab = tabs[i];
     const j = pick(3);
-    const what = pick(24);
-    if (what < 10) for (let n = pick(4); n >= 0; n--) change();
-    else if (what < 15) void tab.lists[j].list.more();
-    else if (what < 17) {
-      const n = ++published;
-      tab.k.publish(`/out/${i}`, n).catch(() => {});
-      void eventually('stored', () => tab.isDead || node.pubs.some((op) => op.data === n) || [...items.values()].some((text) => text.includes(`"data\\":${n},`)))
-        .then(() => tab.isDead || kept.push(n));
-    } else if (what === 17) {
+    const what = pick(25);
+    if (what < 8) for (let n = pick(4); n >= 0; n--) change();
+    else if (what < 12) void tab.lists[j].list.more();
+    else if (what === 12) tab.k.publish(`/out/${i}`, ++published).catch(() => {});
+    else if (what < 15) {
       node.cut();
       node.knowsWithin = pick(4) > 0;
-    } else if (what === 18) {
+    } else if (what === 15) {
       node.isDown = !pick(2);
       node.losesAnswers = !pick(2);
       node.cut();
-    } else if (what === 19) node.forgotten = node.ts - pick(20);
-    else if (what === 20) {
-      tab.lists[j].w.stop();
-      tab.lists[j] = follow(tab.k);
-    } else if (what === 21) {
-      tab.isDead = !pick(2);
-      await tab.k.close();
-      tab.isDead = true;
+    } else if (what === 16) node.forgotten = node.ts - pick(20);
+    else if (what < 23) {
+      // The user goes to another screen, and may come back at once.
+      const { query, w } = tab.lists[j];
+      sim.trace?.(tab.name, 'leaves', JSON.stringify(query));
+      w.stop();
+      if (pick(3)) await sim.sleep(sim.delay('step'));
+      tab.lists[j] = follow(tab, pick(2) ? query : undefined);
+    } else if (what === 23) {
+      if (pick(2)) await sim.settled('close', tab.k.close());
+      tab.kill();
       tabs[i] = open();
     }
-    await sleep(pick(6));
-    if (step % 50 === 0) await check(`step ${step}`);
+    await sim.sleep(pick(50) ? sim.delay('step') * 3 : pick(3000));
+    if (step % 20 === 0) await check(`step ${step}`);
   }
 
   node.cut();
-  await eventually('the outbox is empty', () => !tabs.some((tab) => tab.k.pending.length) && ![...items.keys()].some((name) => name.includes('/out/')));
+  await sim.until('the outbox is empty', () => !tabs.some((tab) => tab.k.pending.length) && ![...device.items.keys()].some((key) => key.includes('/out/')));
   const arrived = node.logs.flat().filter((r) => r.subject.startsWith('/out/')).map((r) => r.data);
   assert.equal(new Set(arrived).size, arrived.length);
-  assert.deepEqual(kept.filter((n) => !arrived.includes(n)), []);
+  assert.deepEqual([...stored].filter((n) => !arrived.includes(n)), []);
   await check('before the last pages');
-  await Promise.all(tabs.flatMap((tab) => tab.lists).map(async ({ list, w }) => {
+  await sim.settled('the last pages', Promise.all(tabs.flatMap((tab) => tab.lists).map(async ({ list, w }) => {
     while (w.now.hasMore) await list.more();
-  }));
+  })));
   await check('with all pages');
-  for (const [subject, [p, , seqno], value] of everSeen.flat().flatMap(rowsOf)) assert.deepEqual([subject, value], [node.logs[p][seqno - 1].subject, node.logs[p][seqno - 1].data]);
+  for (const m of new Set(everSeen.flat().flatMap((snapshot) => [...snapshot.records.values()]))) {
+    const record = node.logs[m.position[0]][m.position[2] - 1];
+    assert.equal(`${m.subject} ${m.position} ${m.value.n}`, rowOf(record));
+  }
   assert.deepEqual(node.errors, []);
 }
 
-const SEEDS = Number(process.env.TIDEWIRE_TEST_SEEDS ?? 12);
-for (const hasLocks of [true, false]) {
-  test(`lists are the true table, ${hasLocks ? 'with' : 'without'} locks`, { concurrency: 6 }, async (t) => {
-    useLocks(t, hasLocks);
-    const seeds = Array.from({ length: SEEDS }, (_, i) => i + 1).filter((seed) => seed % 2 === Number(hasLocks));
-    await Promise.all(seeds.map((seed) => t.test(`seed ${seed}`, (t) => play(t, seed))));
-  });
-}
+// Seed 579 found a live list without the rows that another tab had stored.
+testModel('lists are the true table', import.meta.url, '1-100,579', play);

@@ -7,7 +7,12 @@ import { Tidewire } from 'tidewire';
 import { covers, random } from './model.js';
 import { eventually } from './queue.js';
 
-const hexOf = (subject) => `k${Buffer.from(subject.slice(subject.indexOf('/', 1) + 1)).toString('hex')}`;
+const hexes = new Map(); // The models sort the same few subjects very often.
+function hexOf(subject) {
+  if (!hexes.has(subject)) hexes.set(subject, `k${Buffer.from(subject.slice(subject.indexOf('/', 1) + 1)).toString('hex')}`);
+  return hexes.get(subject);
+}
+
 const vector = (at) => at.map((seqno, p) => [p, 1, seqno]);
 
 // matches knows filters of one condition: name=value.
@@ -58,11 +63,13 @@ export class TableNode {
   // newest returns the last record of each key between two vectors, in the order of positions.
   newest(subject, from, to) {
     const all = new Map();
-    for (const r of this.logs.flatMap((log, p) => log.slice(from[p], to[p]))) {
-      all.delete(r.subject);
-      if (covers(subject, r.subject)) all.set(r.subject, r);
+    for (let p = this.logs.length - 1; p >= 0; p--) {
+      for (let i = to[p] - 1; i >= (from[p] ?? 0); i--) {
+        const r = this.logs[p][i];
+        if (!all.has(r.subject)) all.set(r.subject, r);
+      }
     }
-    return [...all.values()];
+    return [...all.values()].filter((r) => covers(subject, r.subject)).reverse();
   }
 
   // rows returns the true list.
@@ -166,14 +173,15 @@ export class TableNode {
     const pump = () => {
       for (const [subject, sub] of subs) {
         for (const r of this.logs.flatMap((log, p) => log.slice(sub.at[p]))) {
-          const before = this.logs[r.pos[0]].slice(0, r.pos[2] - 1).findLast((x) => sub.filter && x.subject === r.subject);
+          const before = sub.filter && this.logs[r.pos[0]].findLast((x) => x.ts < r.ts && x.subject === r.subject);
           if (covers(subject, r.subject) && sub.isHeld(r) && (!sub.filter || matches(sub.filter, r) || (before && matches(sub.filter, before)))) sub.due.push(told(sub.filter, r));
         }
         sub.at = this.heads();
         if (!this.holds) sub.due.splice(0, this.pick?.(6) ?? Infinity).forEach(say);
       }
+      return [...subs.values()].some((sub) => sub.due.length);
     };
-    const timer = setInterval(pump, 1);
+    this.pace(ws, pump);
     say({ op: 'welcome', version: 1, node: 'n', session: 's', heartbeat_ms: 25000, max_frame_bytes: 1 << 20, auth: this.auth });
     ws.on('message', (frame) => {
       for (const op of String(frame).split('\n').map((line) => JSON.parse(line))) {
@@ -183,11 +191,14 @@ export class TableNode {
         else ops[op.op](op);
       }
     });
-    ws.on('close', () => {
-      this.active -= subs.size;
-      clearInterval(timer);
-    });
+    ws.on('close', () => (this.active -= subs.size));
     ws.on('error', () => {});
+  }
+
+  // pace calls pump while a connection is open. Each call sends some frames, and returns whether more are due.
+  pace(ws, pump) {
+    const timer = setInterval(pump, 1);
+    ws.on('close', () => clearInterval(timer));
   }
 }
 
