@@ -5,6 +5,8 @@ import kotlinx.coroutines.CoroutineScope
 import kotlinx.coroutines.CoroutineStart
 import kotlinx.coroutines.Dispatchers
 import kotlinx.coroutines.Job
+import kotlinx.coroutines.NonCancellable
+import kotlinx.coroutines.awaitCancellation
 import kotlinx.coroutines.cancelAndJoin
 import kotlinx.coroutines.flow.MutableStateFlow
 import kotlinx.coroutines.flow.first
@@ -24,6 +26,7 @@ import tidewire.Cursor
 import tidewire.Event
 import tidewire.FileStore
 import tidewire.Hold
+import tidewire.KeepConnected
 import tidewire.LiveList
 import tidewire.Message
 import tidewire.Op
@@ -66,6 +69,7 @@ private class App(private val scope: CoroutineScope) {
     private var errors: Job? = null
     private val lists = HashMap<String, LiveList>()
     private val holds = HashMap<String, Hold>()
+    private val handles = HashMap<String, KeepConnected>()
     private val jobs = HashMap<String, Job>()
     private val watchers = ArrayList<Job>() // of holds
     private val held = MutableStateFlow(emptySet<String>())
@@ -156,7 +160,13 @@ private class App(private val scope: CoroutineScope) {
                 jobs.values.forEach { it.join() }
                 say(name, "logged_out", opOf("ok" to result.isSuccess))
             }
-            "pause" -> client.pause().join()
+            "keep" -> {
+                handles[name]?.release()
+                handles[name] = client.keepConnected()
+            }
+            "unkeep" -> await(handles.getValue(name).release(), name, o)
+            "network" -> client.networkChanged()
+            "pause" -> await(client.pause(), name, o)
             "resume" -> client.resume()
             "close" -> {
                 client.close().join()
@@ -164,6 +174,14 @@ private class App(private val scope: CoroutineScope) {
                 errors?.cancelAndJoin()
                 watchers.forEach { it.cancelAndJoin() }
             }
+        }
+    }
+
+    private suspend fun await(job: Job, name: String, o: Op) {
+        if (o.flag("wait") != false) return job.join()
+        scope.launch {
+            job.join()
+            say(name, "ended")
         }
     }
 
@@ -227,17 +245,24 @@ private fun connect(o: Op, store: Store?): Tidewire {
     val next = fromFile ?: fromList.takeIf { tokens.isNotEmpty() }
     return Tidewire(
         texts("nodes"),
-        // A cancellation is the failure that a client most easily takes for its own.
-        token = next?.let { suspend { next().also { if (it == "throw") throw CancellationException("no token") } } },
+        token = next?.let { suspend { playToken(next()) } },
         store = store,
-        http = o.text("ca")?.let(::trusting) ?: plainHttp,
+        http = o.text("ca")?.let(::trusting),
         inOrder = true,
         maxBackoff = o.number("backoff_ms")!!.milliseconds,
         replies = o.text("replies"),
     )
 }
 
-private val plainHttp by lazy(::OkHttpClient)
+private suspend fun playToken(text: String): String = when (text) {
+    // A cancellation is the failure that a client most easily takes for its own.
+    "throw" -> throw CancellationException("no token")
+    "hang" -> {
+        say("token", "hangs")
+        withContext(NonCancellable) { awaitCancellation() }
+    }
+    else -> text
+}
 
 private fun trusting(ca: String): OkHttpClient {
     val authority = File(ca).inputStream().use(CertificateFactory.getInstance("X.509")::generateCertificate)

@@ -3,11 +3,11 @@ package tidewire
 import kotlin.random.Random
 
 /** Waits that double from [firstMs] to about half a minute, with jitter. */
-internal class Backoff(private val firstMs: Long = 1000) {
+internal class Backoff(private val random: Random, private val firstMs: Long = 1000) {
     private var leastMs = firstMs
 
     fun nextMs(): Long {
-        val ms = leastMs + Random.nextLong(leastMs / 4)
+        val ms = leastMs + random.nextLong(leastMs / 4)
         leastMs = minOf(2 * leastMs, 24_000)
         return ms
     }

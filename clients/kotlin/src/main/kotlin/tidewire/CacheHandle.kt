@@ -4,6 +4,7 @@ import kotlinx.coroutines.CoroutineScope
 import kotlinx.coroutines.Job
 import kotlinx.coroutines.delay
 import kotlinx.coroutines.launch
+import kotlin.random.Random
 
 /**
  * Loads and saves one open list. A failed save is retried for as long as [scope] is active.
@@ -15,9 +16,10 @@ internal class CacheHandle(
     private val cacheQueue: ListCacheQueue,
     private val query: Query,
     private val scope: CoroutineScope,
+    random: Random,
 ) {
     private val layers = Layers(query.storedName)
-    private val backoff = Backoff()
+    private val backoff = Backoff(random)
     private var unsaved: StoredList? = null
 
     // These subjects have changed since the last flush. Null means that any may have.

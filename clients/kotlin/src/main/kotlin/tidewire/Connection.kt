@@ -56,13 +56,14 @@ internal class Connection(
     var hints: List<HttpUrl>? = null
     var leastWaitMs = 0L
 
-    /** Returns or throws when the connection has ended. */
-    suspend fun run() {
-        token = settings.login.token() // first, because a node does not wait long for it
+    /** Returns or throws when the connection has ended. [refusedAt] is as for [Login.token]. */
+    suspend fun run(refusedAt: Long?) {
+        val sockets = settings.platform.sockets()
+        token = settings.login.token(refusedAt) // first, because a node does not wait long for it
         currentCoroutineContext().ensureActive() // another user's token ends all connections
         val job = Job(currentCoroutineContext().job)
         scope = CoroutineScope(currentCoroutineContext() + job)
-        socket = Socket(settings.http, url)
+        socket = Socket(sockets, url)
         try {
             while (true) {
                 // A time limit costs more than a frame, so it is only set when none waits.
@@ -71,7 +72,7 @@ internal class Connection(
                 job.ensureActive()
                 next.exceptionOrNull()?.let { throw it }
                 val frame = next.getOrNull() ?: break
-                lastFrameAt = System.currentTimeMillis()
+                lastFrameAt = settings.platform.now()
                 handle(parseOp(frame), frame.length)
                 yield()
             }
@@ -102,7 +103,7 @@ internal class Connection(
         for ((name, value) in query) if (value != null) address.addQueryParameter(name, "$value")
         val request = Request.Builder().url(address.build())
         token?.let { request.header("Authorization", "Bearer $it") }
-        return withTimeout(60_000) { settings.http.newCall(request.build()).await() }
+        return withTimeout(60_000) { settings.platform.calls().newCall(request.build()).await() }
     }
 
     /** Returns false if a publish of [author] would be written as nobody's. */
@@ -115,13 +116,18 @@ internal class Connection(
     /**
      * Gets a fresh token and shows it on this connection, until that succeeds. The old one works meanwhile. The job
      * ends with the next attempt.
+     *
+     * @param refusedAt is as for [Login.token], so that all that was refused at about the same time shares one call.
      */
-    fun renew(): Job? = renewal ?: if (settings.login.hasFunction) renewAfter(0) else null
+    fun renew(refusedAt: Long? = null): Job? {
+        val isRenewed = token != null && token == settings.login.tokenAfter(refusedAt)
+        return if (isRenewed || !settings.login.hasFunction) null else renewal ?: renewAfter(0, refusedAt)
+    }
 
-    private fun renewAfter(ms: Long?): Job {
+    private fun renewAfter(ms: Long?, refusedAt: Long? = null): Job {
         renewal?.complete()
         launch(ms ?: 5000) {
-            val fresh = runCatching { settings.login.token() }
+            val fresh = runCatching { settings.login.token(refusedAt) }
             currentCoroutineContext().ensureActive()
             fresh.onFailure { settings.report((it.cause ?: it).withCode("unauthenticated")) }
             fresh.getOrNull()?.let(::auth) ?: renewAfter(null)
@@ -131,7 +137,7 @@ internal class Connection(
 
     private fun handle(op: Op, size: Int) {
         if (op.kind in SERVICES) hasServed = true
-        op.number("now")?.let { skew = it - System.currentTimeMillis() }
+        op.number("now")?.let { skew = it - settings.platform.now() }
         val id = op.number("id")
         when {
             id != null -> answers.remove(id)?.invoke(op)

@@ -13,7 +13,6 @@ import kotlinx.coroutines.isActive
 import kotlinx.coroutines.launch
 import kotlinx.coroutines.withTimeoutOrNull
 import kotlin.time.TimeMark
-import kotlin.time.TimeSource
 
 /** Keeps the rows of one query up to date, shows them and stores them. */
 internal class Feed(links: Links, private val cacheQueue: ListCacheQueue, val query: Query) :
@@ -23,13 +22,14 @@ internal class Feed(links: Links, private val cacheQueue: ListCacheQueue, val qu
     val storedName: String = query.storedName
     var collectors = 0
 
+    private val platform = links.settings.platform
     private val scope = CoroutineScope(links.settings.scope.coroutineContext + Job())
     private val steps = MutableStateFlow(0L) // counts what may end a wait for a position
 
     // What the list has.
     private var rows = Rows(query.order)
     private var rowsAt: Cursor? = null // their vector while the list is live; that of the subscription may be ahead
-    private var cache = CacheHandle(cacheQueue, query, scope)
+    private var cache = CacheHandle(cacheQueue, query, scope, platform.random)
     private var fallback: Fallback? = null // These rows are shown in place of the list's own.
     private var isWithheld = false // The cached rows are unconfirmed, so they are not shown yet.
     private var asOf: Long? = null
@@ -43,14 +43,14 @@ internal class Feed(links: Links, private val cacheQueue: ListCacheQueue, val qu
     private var continues = false // while the `sub` after a page is made
     private var retrying: Job? = null // not null while the list is refused
     private var tokenRefusedAt: TimeMark? = null // for the first time since the list was live
-    private val refusals = Backoff()
+    private val refusals = Backoff(platform.random)
 
     private var findingFallback: Job? = null
     private var showing: Job? = null
     private var saving: Job? = null
     private var paging: Job? = null
     private var resting: Job? = null // the list loads no page by itself meanwhile
-    private val rests = Backoff()
+    private val rests = Backoff(platform.random)
     private var pagesInARow = 0 // that it has loaded by itself
 
     // The user has seen this many fallback rows, so pages are loaded until the list is as long.
@@ -96,7 +96,7 @@ internal class Feed(links: Links, private val cacheQueue: ListCacheQueue, val qu
 
     private suspend fun findFallback() {
         links.awaitOffline(FALLBACK_AFTER_MS)
-        val backoff = Backoff()
+        val backoff = Backoff(platform.random)
         while (true) {
             cacheQueue.read { findFallback(query) }.await().onSuccess { found ->
                 if (found != null && found.asOf > (asOf ?: 0)) fallback = found
@@ -162,7 +162,7 @@ internal class Feed(links: Links, private val cacheQueue: ListCacheQueue, val qu
 
     private fun dropStored() {
         cache.abandon()
-        cache = CacheHandle(cacheQueue, query, scope)
+        cache = CacheHandle(cacheQueue, query, scope, platform.random)
         endFallback()
     }
 
@@ -208,7 +208,7 @@ internal class Feed(links: Links, private val cacheQueue: ListCacheQueue, val qu
         refusals.reset()
         if (askingOn == null) fallbackRows = fallback?.records?.size ?: 0
         endFallback()
-        if (hasResumedFromCache && cutToLimit(System.currentTimeMillis())) {
+        if (hasResumedFromCache && cutToLimit(platform.now())) {
             subscribeAgain()
             return show()
         }
@@ -240,17 +240,18 @@ internal class Feed(links: Links, private val cacheQueue: ListCacheQueue, val qu
     /** Apps give up at a list's error, so it does not get what a healthy cluster does routinely. */
     private fun isRoutine(error: TidewireException): Boolean {
         if (error.code != "unauthenticated") return error.code == "unavailable"
-        val since = tokenRefusedAt ?: TimeSource.Monotonic.markNow()
+        val since = tokenRefusedAt ?: platform.monotonic.markNow()
         tokenRefusedAt = since
         return since.elapsedNow().inWholeMilliseconds < TOKEN_GRACE_MS
     }
 
     override fun onRefused(error: TidewireException) {
+        val refusedAt = links.settings.login.callCount
         retrying = scope.launch {
             do {
                 delay(refusals.nextMs())
             } while (!links.mayRepeat(error.code))
-            if (error.code == "forbidden" || error.code == "unauthenticated") links.take(subject).ready?.renew()?.join()
+            if (error.code == "forbidden" || error.code == "unauthenticated") links.take(subject).renew(refusedAt)
             retry()
         }
         if (error.isDenial) dropRows()
@@ -296,7 +297,7 @@ internal class Feed(links: Links, private val cacheQueue: ListCacheQueue, val qu
     /** Returns when a snapshot has everything up to [position], or the list is refused or closed. */
     suspend fun reach(position: Position) {
         fun isDone() = !scope.isActive || retrying != null || (liveOn != null && rowsAt?.has(position) == true)
-        val backoff = Backoff(500)
+        val backoff = Backoff(platform.random, 500)
         while (withTimeoutOrNull(backoff.nextMs()) { steps.first { isDone() } } == null) {
             // No frame comes for a record that does not match the filter.
             askingOn = liveOn ?: continue

@@ -7,9 +7,8 @@ import okio.utf8Size
 /** Brings the keys that the node has in line with those that the app holds. */
 internal class Holds(private val links: Links) : Rider {
     /** A subject that is held. */
-    private class Key(val subject: String) {
+    private class Key(val subject: String, val backoff: Backoff) {
         val values = LinkedHashMap<Hold, Op>() // the last one counts
-        val backoff = Backoff()
         var error: TidewireException? = null
 
         // Of the current connection.
@@ -34,7 +33,7 @@ internal class Holds(private val links: Links) : Rider {
 
     fun add(hold: Hold, value: Op): Unit = change {
         if (closed != null) return@change hold.show(Held(error = closed))
-        val key = keys.getOrPut(hold.subject) { Key(hold.subject) }
+        val key = keys.getOrPut(hold.subject) { Key(hold.subject, Backoff(links.settings.platform.random)) }
         key.values[hold] = value
         hold.show(Held(key.full, key.error))
     }
@@ -121,9 +120,10 @@ internal class Holds(private val links: Links) : Rider {
         val connection = links.first.ready ?: return
         key.sent = null
         key.waits++
+        val refusedAt = links.settings.login.callCount
         connection.launch(waitMs ?: key.backoff.nextMs()) {
             // A fresher token may have the permission.
-            if (waitMs == null && key.values.isNotEmpty()) connection.renew()?.join()
+            if (waitMs == null && key.values.isNotEmpty()) connection.renew(refusedAt)?.join()
             key.waits--
             sendAll()
         }

@@ -9,10 +9,8 @@ import kotlinx.coroutines.flow.first
 import kotlinx.coroutines.launch
 import kotlinx.coroutines.withTimeoutOrNull
 import okhttp3.HttpUrl
-import okhttp3.OkHttpClient
-import kotlin.random.Random
+import kotlin.time.Duration.Companion.milliseconds
 import kotlin.time.Duration.Companion.seconds
-import kotlin.time.TimeSource
 
 /** What all connections of a client share. All of them run in [scope], one thing at a time. */
 internal class Settings(
@@ -20,7 +18,7 @@ internal class Settings(
     val inOrder: Boolean,
     val maxBackoffMs: Long,
     val login: Login,
-    val http: OkHttpClient,
+    val platform: Platform,
     val scope: CoroutineScope,
     val report: (TidewireException) -> Unit,
 )
@@ -52,8 +50,11 @@ internal class Link(
     var ready: Connection? = null
         private set
 
-    private var node = if (settings.inOrder) 0 else Random.nextInt(settings.nodes.size)
+    private val addresses = Addresses(settings.nodes, settings.inOrder, settings.platform.random)
     private var running: Job? = null
+    private var attempt: Connection? = null // The link is making or using this connection.
+    private var notBefore = settings.platform.monotonic.markNow() // A node's `retry_ms` lasts until this time.
+    private var refusedAt: Long? = null // The next attempt may use any token that is newer than this refusal.
     private var isBackingOff = false
 
     fun add(rider: Rider) {
@@ -63,9 +64,9 @@ internal class Link(
 
     fun pause() {
         isPaused = true
-        running?.cancel()
-        running = null
-        broke(null)
+        stop()
+        addresses.hints = emptyList()
+        notBefore = settings.platform.monotonic.markNow()
     }
 
     /** Connects at once: after a change of the network, the old connection may be dead without a sign. */
@@ -84,17 +85,44 @@ internal class Link(
         if (!isPaused) resume()
     }
 
+    /** Drops the connection or the attempt, and connects again as soon as the node's `retry_ms` allows. */
+    fun networkChanged() {
+        if (isPaused) return
+        stop()
+        start()
+    }
+
+    /** Cuts the backoff short, and leaves a connection or an attempt alone. */
+    fun wake() {
+        if (isBackingOff) networkChanged()
+    }
+
+    /** Makes sure that the next op goes out under a token that is newer than a refusal (see [Login.token]). */
+    suspend fun renew(refusedAt: Long) {
+        if (!isPaused && running?.isActive != true) this.refusedAt = refusedAt
+        ready?.renew(refusedAt)?.join()
+    }
+
+    private fun stop() {
+        running?.cancel()
+        running = null
+        refusedAt = null
+        endAttempt()
+        broke(null)
+    }
+
     private fun start() {
         if (isPaused || running?.isActive == true) return
         running = settings.scope.launch {
             var failures = 0
-            var hints = emptyList<HttpUrl>()
+            isBackingOff = true
+            delay(-notBefore.elapsedNow())
             while (riders.isNotEmpty()) {
                 isBackingOff = false
-                val url = hints.firstOrNull() ?: settings.nodes[node++.mod(settings.nodes.size)]
-                val connection = Connection(settings, url, ::opened, ::heard)
+                val connection = Connection(settings, addresses.next(), ::opened, ::heard)
+                attempt = connection
                 try {
-                    connection.run()
+                    connection.run(refusedAt.also { refusedAt = null })
                 } catch (e: Exception) {
                     ensureActive() // else it is not our cancellation, but a time limit
                     val error = e.withCode("connection")
@@ -102,15 +130,24 @@ internal class Link(
                     if (!connection.isReady && error.code != "connection") riders.toList().forEach { it.putOff(error) }
                 }
                 ensureActive()
+                endAttempt()
                 if (!connection.isReady) isOffline.value = true
                 broke(connection.closeCode)
-                hints = connection.hints ?: hints.drop(1)
+                ensureActive() // A rider may have restarted the link.
                 if (connection.hasServed && connection.closeCode !in OUR_FAULT) failures = 0
                 val most = minOf(settings.maxBackoffMs, 250L shl minOf(failures++, 16))
                 isBackingOff = true
-                delay(maxOf(connection.leastWaitMs, Random.nextLong(most + 1)))
+                delay(maxOf(connection.leastWaitMs, settings.platform.random.nextLong(most + 1)))
             }
         }
+    }
+
+    /** Keeps what the node has asked of the next attempt. */
+    private fun endAttempt() {
+        val connection = attempt ?: return
+        attempt = null
+        addresses.hints = connection.hints ?: addresses.hints
+        notBefore = settings.platform.monotonic.markNow() + connection.leastWaitMs.milliseconds
     }
 
     private fun opened(connection: Connection) {
@@ -139,7 +176,7 @@ internal class Link(
 internal class Links(val settings: Settings, val denied: (String) -> Unit) {
     private val isOffline = MutableStateFlow(false)
     private val all = mutableListOf(Link(settings, isOffline, isPaused = false))
-    private var nextBadRequest = TimeSource.Monotonic.markNow()
+    private var nextBadRequest = settings.platform.monotonic.markNow()
 
     var isPaused = false
         private set
@@ -159,7 +196,7 @@ internal class Links(val settings: Settings, val denied: (String) -> Unit) {
     fun mayRepeat(code: String): Boolean {
         if (code !in setOf("bad_request", "bad_subject", "limit")) return true
         if (nextBadRequest.hasNotPassedNow()) return false
-        nextBadRequest = TimeSource.Monotonic.markNow() + 2.seconds
+        nextBadRequest = settings.platform.monotonic.markNow() + 2.seconds
         return true
     }
 
@@ -169,6 +206,12 @@ internal class Links(val settings: Settings, val denied: (String) -> Unit) {
     }
 
     fun reconnect(): Unit = all.toList().forEach { it.reconnect() }
+
+    fun wake(): Unit = all.toList().forEach { it.wake() }
+
+    /** If [isDraining], only the link of the publishes connects again. */
+    fun networkChanged(isDraining: Boolean): Unit =
+        all.toList().forEach { if (isDraining && it != first) it.pause() else it.networkChanged() }
 
     /** Returns when the client is paused or an attempt to connect has failed, at the latest after [ms]. */
     suspend fun awaitOffline(ms: Long) {

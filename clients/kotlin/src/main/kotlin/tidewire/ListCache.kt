@@ -1,7 +1,7 @@
 package tidewire
 
 /** Caches lists in a [store], and evicts them when space runs out. It is only used within jobs of the [UserStore]. */
-internal class ListCache(val store: Store) {
+internal class ListCache(val store: Store, private val now: () -> Long = System::currentTimeMillis) {
     /** Holds what this client keeps in memory about one stored list. */
     private class ListInfo(var usage: ListUsage?) {
         var isUsed = false // This launch of the app has used the list.
@@ -103,7 +103,7 @@ internal class ListCache(val store: Store) {
     private fun touchedUsage(query: Query, isUnconfirmed: Boolean): ListUsage {
         val own = infoOf(query.storedName)
         val launches = own.usage?.let { if (own.isUsed) it.launches else it.launches + 1 } ?: 0
-        return ListUsage(query, System.currentTimeMillis(), launches, isUnconfirmed)
+        return ListUsage(query, now(), launches, isUnconfirmed)
     }
 
     private fun writeItem(name: String, text: String) {
@@ -124,7 +124,7 @@ internal class ListCache(val store: Store) {
         val name = listOfItem(item)
         val list = infoOf(name)
         if (list.usage == null && list.asOf == null) list.asOf = Layers(name).read(store)?.asOf
-        val usedAt = if (name in open) System.currentTimeMillis() + DAY_MS else list.usage?.usedAt ?: list.asOf ?: 0
+        val usedAt = if (name in open) now() + DAY_MS else list.usage?.usedAt ?: list.asOf ?: 0
         return usedAt + (list.usage?.bonusMs ?: DAY_MS)
     }
 

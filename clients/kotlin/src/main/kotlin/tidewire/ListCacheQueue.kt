@@ -50,7 +50,7 @@ internal class ListCacheQueue(
         val first = read {}
         retrying?.cancel()
         retrying = settings.scope.launch {
-            val backoff = Backoff()
+            val backoff = Backoff(settings.platform.random)
             var attempt = first
             while (attempt.await().isFailure) {
                 delay(backoff.nextMs())

@@ -14,7 +14,7 @@ import kotlin.coroutines.CoroutineContext
 internal class Lists(private val links: Links, userStore: UserStore, private val confined: CoroutineContext) {
     private enum class State { Open, Closed, LoggedOut }
 
-    private val feeds = HashMap<Query, Feed>()
+    private val feeds = LinkedHashMap<Query, Feed>()
     private val cacheQueue = ListCacheQueue(userStore, links.settings) { feeds.values.map { it.storedName }.toSet() }
     private val state = MutableStateFlow(State.Open)
 

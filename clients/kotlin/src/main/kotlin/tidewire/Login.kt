@@ -2,10 +2,7 @@ package tidewire
 
 import kotlinx.coroutines.CoroutineScope
 import kotlinx.coroutines.Deferred
-import kotlinx.coroutines.Dispatchers
 import kotlinx.coroutines.Job
-import kotlinx.coroutines.async
-import kotlinx.coroutines.withTimeoutOrNull
 import okio.ByteString.Companion.decodeBase64
 
 /** Whom a token names: [user] as a node says, and [sub] as the token does, which is also known offline. */
@@ -34,10 +31,13 @@ internal fun subOf(token: String): String? {
 
 /** The app's token function, and whom its tokens name. [learned] is called before a token is used. */
 internal class Login(
-    private val function: (suspend () -> String?)?,
-    private val scope: CoroutineScope,
+    function: (suspend () -> String?)?,
+    scope: CoroutineScope,
+    private val platform: Platform,
     private val learned: (isOtherUser: Boolean) -> Unit,
 ) {
+    private val calls = function?.let { TokenCalls(it, scope, platform, ::answered) }
+
     val hasFunction: Boolean = function != null
 
     /** The last user who was named. A missing token does not change it. */
@@ -53,37 +53,44 @@ internal class Login(
         private set
 
     /** The function has given nothing but one token, so the client has had only one user. */
-    var isSteady: Boolean = true
-        private set
+    val isSteady: Boolean get() = calls?.isSteady != false
 
-    private var calls = 0L
-    private var newest: Pair<Long, String?>? = null // the latest call that has returned, and its token
+    /** So many calls of the function have begun. What is refused notes this, to tell later which tokens are newer. */
+    val callCount: Long get() = calls?.count ?: 0
+
     private var early: Deferred<Result<String?>>? = null
     private var earlyAt = 0L
 
     /** Asks before there is a connection. One that starts soon gets the same answer. */
-    fun askEarly(): Job {
-        dropEarly()
-        earlyAt = System.currentTimeMillis()
-        return scope.async { runCatching { ask() } }.also { early = it }
+    fun askEarly(): Job? {
+        earlyAt = platform.now()
+        early = calls?.ask()
+        return early
     }
 
-    fun dropEarly() {
-        early?.cancel()
-        early = null
+    /** Keeps a call that hangs from holding up the next connection. */
+    fun hurry() {
+        calls?.hurry()
     }
 
-    /** Returns a fresh token, or null if nobody is logged in. Throws a [TidewireException] if the function fails. */
-    suspend fun token(): String? {
-        if (System.currentTimeMillis() - earlyAt > EARLY_LIFE_MS) dropEarly()
-        val shared = early ?: return ask()
+    fun cancel() {
         early = null
-        try {
-            // Somebody may have logged in since an answer without a token.
-            return if (shared.isCompleted) shared.await().getOrNull() ?: ask() else shared.await().getOrThrow()
-        } finally {
-            shared.cancel() // a late answer could name a user who has left since
-        }
+        calls?.cancel()
+    }
+
+    /** Returns the newest token, if its call began after [callCount] was [count]. */
+    fun tokenAfter(count: Long?): String? = calls?.newest?.takeIf { count != null && it.number > count }?.token
+
+    /**
+     * Returns a fresh token, or null if nobody is logged in. Throws a [TidewireException] if the function fails.
+     *
+     * @param refusedAt is the [callCount] at a refusal. Any token that is newer than that refusal saves the call.
+     */
+    suspend fun token(refusedAt: Long? = null): String? {
+        val answer = early?.takeIf { it.isCompleted && platform.now() - earlyAt <= EARLY_LIFE_MS }
+        early = null
+        // Somebody may have logged in since an answer without a token.
+        return answer?.await()?.getOrNull() ?: tokenAfter(refusedAt) ?: calls?.ask()?.await()?.getOrThrow()
     }
 
     /** A node has accepted [token]. [user] is null if it does not tell whom that names. */
@@ -92,25 +99,9 @@ internal class Login(
         learn(Identity(user?.ifEmpty { null }, subOf(token)), isNobody = user == "")
     }
 
-    private suspend fun ask(): String? {
-        val function = function ?: return null
-        val number = ++calls
-        // The function may block for ever, so it gets another thread and is no child of this coroutine.
-        val call = scope.async(Dispatchers.IO) { runCatching { function() } }
-        val answer = try {
-            withTimeoutOrNull(PATIENCE_MS) { call.await() }
-        } finally {
-            call.cancel()
-        }
-        if (answer?.getOrNull().isNullOrEmpty()) isSteady = false
-        if (answer == null) throw TidewireException("connection", "the token function has not returned in a minute")
-        val token = answer.getOrElse { throw it.withCode("connection") }?.ifEmpty { null }
-        val (lastNumber, lastToken) = newest ?: (number to token)
-        if (token != lastToken) isSteady = false
-        if (number < lastNumber) return lastToken // an answer that was overtaken may be the previous user's
-        newest = number to token
+    private fun answered(token: String?) {
+        if (early?.isCompleted == true) early = null // That answer is older, and may be the previous user's.
         learn(Identity(sub = token?.let(::subOf)), isNobody = token == null)
-        return token
     }
 
     private fun learn(named: Identity, isNobody: Boolean) {
@@ -121,7 +112,6 @@ internal class Login(
     }
 
     private companion object {
-        const val PATIENCE_MS = 60_000L
         const val EARLY_LIFE_MS = 20_000L
     }
 }

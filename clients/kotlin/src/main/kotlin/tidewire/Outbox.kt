@@ -28,7 +28,7 @@ internal class Outbox(links: Links, private val userStore: UserStore) {
     val replies = Replies(links, userStore, this)
 
     private val settings = links.settings
-    private val outboxStore = OutboxStore(userStore, settings.report)
+    private val outboxStore = OutboxStore(userStore, settings)
     private val sender = Sender(links, userStore, outboxStore, this)
     private val mutex = Mutex() // The mutex is fair, so jobs keep their order.
     private val adding = ArrayList<OutboxEntry>() // These entries are not stored yet.
@@ -37,7 +37,7 @@ internal class Outbox(links: Links, private val userStore: UserStore) {
 
     // These entries were stored while the client mistook another user for the owner.
     private val foreign = ArrayList<OutboxEntry>()
-    private val backoff = Backoff(250)
+    private val backoff = Backoff(settings.platform.random, 250)
     private var timer: Job? = null
     private var isRepairDue = false
     private var isLoaded = false
@@ -117,7 +117,7 @@ internal class Outbox(links: Links, private val userStore: UserStore) {
     }
 
     fun acked(entry: OutboxEntry, acked: Acked) {
-        if (entry.reply == null) discard(entry) else entry.awaitReply()
+        if (entry.reply == null) discard(entry) else entry.awaitReply(settings.platform.now())
         changed()
         if (entry.reply == null) entry.done.complete(acked)
     }
@@ -130,7 +130,7 @@ internal class Outbox(links: Links, private val userStore: UserStore) {
     }
 
     fun refuse(entry: OutboxEntry, code: String, message: String) {
-        entry.refuse(code, message)
+        entry.refuse(code, message, settings.platform.now())
         repairSoon()
     }
 
@@ -284,7 +284,8 @@ internal class Outbox(links: Links, private val userStore: UserStore) {
         if (!userStore.isLocked && load().isSuccess) {
             outboxStore.flushDeletes()
             if (userStore.isUnclaimed) userStore.write {}.await()
-            for (entry in expiring()) if (entry.isExpired) entry.refuse("expired", "the publish has expired")
+            val now = settings.platform.now()
+            for (entry in expiring()) if (entry.isExpiredAt(now)) entry.refuse("expired", EXPIRED, now)
             for (entry in entries.filter { it.refusal != null }) {
                 if (outboxStore.save(entry).isFailure) break
                 markRefused(entry)
@@ -319,7 +320,7 @@ internal class Outbox(links: Links, private val userStore: UserStore) {
             !userStore.isUnclaimed &&
             foreign.isEmpty()
         if (isRepaired) backoff.reset()
-        val expiryMs = expiring().mapNotNull { it.expiresAt }.minOrNull()?.minus(System.currentTimeMillis())
+        val expiryMs = expiring().mapNotNull { it.expiresAt }.minOrNull()?.minus(settings.platform.now())
         val waitMs = listOfNotNull(expiryMs, if (isRepaired) null else backoff.nextMs()).minOrNull()
         if (waitMs == null || isClosed) return
         timer = settings.scope.launch {
@@ -361,6 +362,7 @@ internal class Outbox(links: Links, private val userStore: UserStore) {
     private companion object {
         const val MAX_COUNT = 1000
         const val MAX_BYTES = 8 shl 20 // OkHttp closes a WebSocket that has 16 MiB queued.
+        const val EXPIRED = "the publish has expired"
         const val OTHER_USER = "another user has logged in before the answer"
     }
 }

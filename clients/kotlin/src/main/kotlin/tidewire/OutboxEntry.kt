@@ -59,8 +59,6 @@ internal class OutboxEntry(
     var isSent = false // An attempt has been sent, and its answer is outstanding.
     private var triedBefore: Pair<Long, Long>? = null
 
-    val isExpired: Boolean get() = expiresAt != null && System.currentTimeMillis() >= expiresAt
-
     val mayBeWritten: Boolean get() = tried != null || until != null
 
     val awaitsReply: Boolean get() = until != null && refusal == null && !isDelivering
@@ -73,8 +71,10 @@ internal class OutboxEntry(
     /** Returns whether the deadline for the reply has passed at [time], which is by the device's clock. */
     fun isLateAt(time: Long): Boolean = time >= (until ?: Long.MAX_VALUE)
 
-    fun awaitReply() {
-        until = System.currentTimeMillis() + (replyMs ?: 0)
+    fun isExpiredAt(time: Long): Boolean = expiresAt != null && time >= expiresAt
+
+    fun awaitReply(now: Long) {
+        until = now + (replyMs ?: 0)
     }
 
     fun markStoredAsSent() {
@@ -93,10 +93,10 @@ internal class OutboxEntry(
     }
 
     /** Marks the publish as refused. A request that may have been written waits for its reply instead. */
-    fun refuse(code: String, message: String) {
+    fun refuse(code: String, message: String, now: Long) {
         val reportedCode = if (mayBeWritten) "uncertain" else code
         val mayBeAnswered = reply != null && until == null && reportedCode == "uncertain"
-        if (mayBeAnswered) awaitReply() else refusal = Refused(pending, reportedCode, message)
+        if (mayBeAnswered) awaitReply(now) else refusal = Refused(pending, reportedCode, message)
         // The node cannot check these attempts, so it would also refuse a retry that lists them.
         if (code == "uncertain") tried = null
     }

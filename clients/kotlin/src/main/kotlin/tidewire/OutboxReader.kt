@@ -5,7 +5,7 @@ import kotlin.time.TimeMark
 import kotlin.time.TimeSource
 
 /** Reads all outbox items of a store or none, so that publishes keep their order. Only a damaged item is skipped. */
-internal class OutboxReader {
+internal class OutboxReader(private val clock: TimeSource) {
     private val failingSince = HashMap<String, TimeMark>()
 
     /**
@@ -18,7 +18,7 @@ internal class OutboxReader {
                 retryOnce { store.read(name) }
             }.onSuccess { failingSince -= name }.recoverCatching { failure ->
                 if (!works()) throw failure
-                val since = failingSince.getOrPut(name) { TimeSource.Monotonic.markNow() }
+                val since = failingSince.getOrPut(name) { clock.markNow() }
                 if (since.elapsedNow() < UNREADABLE_TIMEOUT) throw failure
                 ""
             }

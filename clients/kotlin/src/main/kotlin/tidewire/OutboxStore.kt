@@ -39,9 +39,10 @@ internal fun Store.quarantine() {
  * Persists outbox entries. The name of an entry's item is one of the [OUTBOX_PREFIXES] followed by the entry's id. A
  * request that has been sent moves to [SENT], which earlier releases ignore. The outbox makes one call at a time.
  */
-internal class OutboxStore(private val userStore: UserStore, private val report: (TidewireException) -> Unit) {
+internal class OutboxStore(private val userStore: UserStore, settings: Settings) {
+    private val report = settings.report
     private val pendingDeletes = LinkedHashSet<String>() // These items must be deleted, in this order.
-    private val reader = OutboxReader()
+    private val reader = OutboxReader(settings.platform.monotonic)
     private var number = 0L // This is the sequence number in the newest id.
 
     val hasNoPendingDeletes: Boolean get() = pendingDeletes.isEmpty()

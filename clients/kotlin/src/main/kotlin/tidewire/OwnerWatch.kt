@@ -14,7 +14,7 @@ internal class OwnerWatch(private val links: Links, private val userStore: UserS
         stop()
         if (!userStore.isLocked) return
         asking = links.settings.scope.launch {
-            val backoff = Backoff(5000)
+            val backoff = Backoff(links.settings.platform.random, 5000)
             if (!isUrgent) delay(backoff.nextMs())
             while (true) {
                 val token = if (links.isPaused) null else runCatching { login.token() }.getOrNull()

@@ -11,6 +11,7 @@ import kotlinx.coroutines.launch
  * reply calls [Outbox.finish].
  */
 internal class Replies(private val links: Links, private val userStore: UserStore, private val outbox: Outbox) {
+    private val platform = links.settings.platform
     private val listeners = LinkedHashSet<SendChannel<Pair<OutboxEntry, Reply>>>()
     private val watches = LinkedHashMap<OutboxEntry, Watch?>() // The request that has waited longest comes first.
     private var check: Pair<OutboxEntry, Watch>? = null
@@ -54,7 +55,7 @@ internal class Replies(private val links: Links, private val userStore: UserStor
 
     /** Returns whether a request is a week past its deadline with nobody listening, so that it only takes up space. */
     fun isAbandoned(request: OutboxEntry): Boolean =
-        request.awaitsReply && !isAwaited(request) && request.isLateAt(System.currentTimeMillis() - ABANDONED_MS)
+        request.awaitsReply && !isAwaited(request) && request.isLateAt(platform.now() - ABANDONED_MS)
 
     /**
      * Returns whether a publish may be sent now. A request must wait until a check has shown that the user may read
@@ -83,7 +84,7 @@ internal class Replies(private val links: Links, private val userStore: UserStor
         val awaited = all.filter { it.awaitsReply && isAwaited(it) }.toSet()
         for (request in watches.keys - awaited) watches.remove(request)?.close()
         for (request in awaited - watches.keys) watches[request] = null
-        val now = System.currentTimeMillis()
+        val now = platform.now()
         rotate(now)
         val room = MAX_WATCHES - watches.values.count { it != null }
         for (request in watches.filterValues { it == null }.keys.take(room)) {

@@ -15,7 +15,7 @@ internal class Sender(
     private val outbox: Outbox,
 ) : Rider {
     private val settings = links.settings
-    private val started = HashSet<OutboxEntry>() // Sending has started for these entries on the current connection.
+    private val started = LinkedHashSet<OutboxEntry>() // These entries are being sent on the current connection.
 
     /** Is called when the sendable entries have changed. */
     fun wake() {
@@ -47,7 +47,7 @@ internal class Sender(
             started -= entry // The sender is woken again when the permission check ends.
             return
         }
-        val op = entry.attempt(System.currentTimeMillis(), connection.skew)
+        val op = entry.attempt(settings.platform.now(), connection.skew)
             ?: return outbox.refuse(entry, "uncertain", "this node cannot look for an earlier attempt: upgrade it")
         if (outboxStore.save(entry).isFailure) {
             entry.undoAttempt()
@@ -67,7 +67,7 @@ internal class Sender(
         if (entry.until != null) return false
         if (userStore.exists) entry.author = userStore.owner
         when {
-            entry.isExpired -> {
+            entry.isExpiredAt(settings.platform.now()) -> {
                 started -= entry
                 outbox.repairSoon()
             }

@@ -7,7 +7,6 @@ import okhttp3.Call
 import okhttp3.Callback
 import okhttp3.Headers
 import okhttp3.HttpUrl
-import okhttp3.OkHttpClient
 import okhttp3.Request
 import okhttp3.Response
 import okhttp3.WebSocket
@@ -15,7 +14,7 @@ import okhttp3.WebSocketListener
 import java.io.IOException
 
 /** A WebSocket whose frames are taken by a coroutine. While too many wait, OkHttp's thread stops reading. */
-internal class Socket(http: OkHttpClient, url: HttpUrl) : WebSocketListener() {
+internal class Socket(http: WebSocket.Factory, url: HttpUrl) : WebSocketListener() {
     /** Closed with the connection. */
     val frames = Channel<String>(64)
 

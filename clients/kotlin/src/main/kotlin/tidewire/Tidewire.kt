@@ -2,12 +2,14 @@ package tidewire
 
 import kotlinx.coroutines.CancellationException
 import kotlinx.coroutines.CoroutineScope
-import kotlinx.coroutines.Dispatchers
+import kotlinx.coroutines.CoroutineStart
 import kotlinx.coroutines.Job
 import kotlinx.coroutines.NonCancellable
 import kotlinx.coroutines.SupervisorJob
 import kotlinx.coroutines.channels.BufferOverflow
 import kotlinx.coroutines.channels.Channel
+import kotlinx.coroutines.delay
+import kotlinx.coroutines.ensureActive
 import kotlinx.coroutines.flow.Flow
 import kotlinx.coroutines.flow.MutableSharedFlow
 import kotlinx.coroutines.flow.SharedFlow
@@ -18,12 +20,12 @@ import kotlinx.coroutines.launch
 import kotlinx.coroutines.withContext
 import kotlinx.coroutines.withTimeoutOrNull
 import kotlinx.serialization.json.JsonElement
-import okhttp3.Dispatcher
 import okhttp3.OkHttpClient
 import okio.ByteString
 import okio.ByteString.Companion.toByteString
+import tidewire.Lifecycle.Action
+import tidewire.Lifecycle.State
 import java.security.SecureRandom
-import java.util.concurrent.Executors
 import kotlin.time.Duration
 import kotlin.time.Duration.Companion.days
 import kotlin.time.Duration.Companion.seconds
@@ -31,33 +33,43 @@ import kotlin.time.Duration.Companion.seconds
 /**
  * The client of one user. For the next one, [close] it or [logout], and make another. It connects when there is
  * something to do. Any thread may use it, and none of its work happens on the caller's.
- *
- * @param nodes addresses such as `wss://live.example.com/ws`.
- * @param token is called for each connection, and before a token expires.
- * @param store lets lists and publishes outlive the process. It belongs to the first user whom a token names: with
- *   another user's token nothing of it is sent, shown or deleted, and [errors] has `other_user`.
- * @param http may have your own CA or proxy. If it sets a `User-Agent`, keep `okhttp/` in front:
- *   that is how nodes know that they may compress.
- * @param inOrder start with the first of the nodes instead of any.
- * @param maxBackoff the longest wait between attempts to connect.
- * @param replies the subject under which the backend answers this user's requests: `subjectOf("replies", user)`.
  */
-public class Tidewire(
+public class Tidewire internal constructor(
+    private val platform: Platform,
     nodes: List<String>,
-    token: (suspend () -> String?)? = null,
-    store: Store? = null,
-    http: OkHttpClient = defaultHttp,
-    inOrder: Boolean = false,
-    maxBackoff: Duration = 20.seconds,
-    replies: String? = null,
+    token: (suspend () -> String?)?,
+    store: Store?,
+    inOrder: Boolean,
+    maxBackoff: Duration,
+    replies: String?,
 ) {
-    // All state is confined to this dispatcher, which runs one thing at a time and in the order of the calls.
-    private val confined = Dispatchers.Default.limitedParallelism(1)
+    /**
+     * @param nodes addresses such as `wss://live.example.com/ws`.
+     * @param token is called for each connection, and before a token expires. A call is cancelled after a minute.
+     * @param store lets lists and publishes outlive the process. It belongs to the first user whom a token names: with
+     *   another user's token nothing of it is sent, shown or deleted, and [errors] has `other_user`.
+     * @param http may have your own CA or proxy. If it sets a `User-Agent`, keep `okhttp/` in front:
+     *   that is how nodes know that they may compress.
+     * @param inOrder try the nodes in their order instead of a random one.
+     * @param maxBackoff the longest wait between attempts to connect.
+     * @param replies the subject under which the backend answers this user's requests: `subjectOf("replies", user)`.
+     */
+    public constructor(
+        nodes: List<String>,
+        token: (suspend () -> String?)? = null,
+        store: Store? = null,
+        http: OkHttpClient? = null,
+        inOrder: Boolean = false,
+        maxBackoff: Duration = 20.seconds,
+        replies: String? = null,
+    ) : this(Jvm(http), nodes, token, store, inOrder, maxBackoff, replies)
+
+    private val confined = platform.confined
     private val scope = CoroutineScope(confined + SupervisorJob())
     private val reports = MutableSharedFlow<TidewireException>(64, 0, BufferOverflow.DROP_OLDEST)
-    private val login: Login = Login(token, scope, ::learned)
+    private val login: Login = Login(token, scope, platform, ::learned)
     private val settings =
-        Settings(urls(nodes), inOrder, maxBackoff.inWholeMilliseconds, login, http, scope, ::report)
+        Settings(urls(nodes), inOrder, maxBackoff.inWholeMilliseconds, login, platform, scope, ::report)
     private val userStore: UserStore = UserStore(store, settings, ::userChanged) { outbox.onPossibleLoss() }
     private val links: Links = Links(settings) { lists.deny(it) }
     private val lists: Lists = Lists(links, userStore, confined)
@@ -65,9 +77,12 @@ public class Tidewire(
     private val holds: Holds = Holds(links)
     private val replyStem = replies
     private val watch = OwnerWatch(links, userStore)
-    private val records = HashSet<Records>()
-    private var draining: Job? = null
-    private var isClosed = false
+    private val records = LinkedHashSet<Records>()
+    private val lifecycle = Lifecycle()
+    private var lingering: Job? = null // This is the delay after the last handle.
+    private var draining: Job? = null // This job sends what was published before a pause.
+    private var pausing: Job? = null // This is the whole of the latest pause.
+    private val isClosed: Boolean get() = lifecycle.state == State.Closed
 
     init {
         require(replyStem == null || (replyStem.startsWith("/") && !replyStem.endsWith("/*"))) {
@@ -188,10 +203,11 @@ public class Tidewire(
         ack: Ack = Ack.Kafka,
         expires: Duration? = null,
     ): Acked {
-        val op = pubOp(subject, valueOf(data, text, bytes), headers, mid ?: randomId())
-            .with("ack" to "replicated".takeIf { ack == Ack.Replicated })
-        val expiresAt = deadline(expires)
-        return withContext(confined + NonCancellable) { outbox.add(op, expiresAt) }.done.await() as Acked
+        val entry = withContext(confined + NonCancellable) {
+            val op = pubOp(subject, valueOf(data, text, bytes), headers, mid ?: randomId())
+            outbox.add(op.with("ack" to "replicated".takeIf { ack == Ack.Replicated }), deadline(expires))
+        }
+        return entry.done.await() as Acked
     }
 
     /**
@@ -212,14 +228,14 @@ public class Tidewire(
         replyWithin: Duration = 1.days,
     ): Message {
         checkNotNull(replyStem) { "a request needs the client's replies, such as subjectOf(\"replies\", user)" }
-        val id = mid ?: randomId()
-        val op = pubOp(subject, valueOf(data, text, bytes), headers, id)
-        val reply = replyStem + subjectOf("t", id).removePrefix("/t")
         val replyMs = minOf(replyWithin, 10_000.days).inWholeMilliseconds
-        val expiresAt = deadline(expires)
         var added: OutboxEntry? = null
         try {
-            withContext(confined + NonCancellable) { added = outbox.add(op, expiresAt, reply, replyMs) }
+            withContext(confined + NonCancellable) {
+                val id = mid ?: randomId()
+                val op = pubOp(subject, valueOf(data, text, bytes), headers, id)
+                added = outbox.add(op, deadline(expires), replyStem + subjectOf("t", id).removePrefix("/t"), replyMs)
+            }
             val entry = checkNotNull(added)
             return (entry.done.await() as Message).also { scope.launch { outbox.finish(entry) } }
         } catch (e: CancellationException) {
@@ -246,40 +262,31 @@ public class Tidewire(
     public suspend fun dismiss(mid: String): Unit = withContext(confined) { outbox.dismiss(mid) }
 
     /**
-     * Saves, sends what was published before for at most five seconds, and disconnects. Call it when the app goes to
-     * the background. The job completes when all that is done.
+     * Keeps the client connected until the handle is released, and ends a pause. Let each screen and each worker take
+     * its own. The client pauses shortly after the last one is released, so a rotation costs no connection.
      */
-    public fun pause(): Job = scope.launch {
-        draining?.cancel()
-        holds.isPaused = true
-        lists.settle()
-        if (!isClosed && outbox.pause()) {
-            links.first.hurry()
-            draining = scope.launch {
-                withTimeoutOrNull(5.seconds) { outbox.drain() }
-                links.pause()
-            }
-            while (draining?.isActive == true) draining?.join() // a later pause may take over
-        } else {
-            links.pause()
-        }
-        lists.settle()
-        outbox.ensureStored()
-        userStore.awaitIdle()
+    public fun keepConnected(): KeepConnected {
+        scope.launch { perform(lifecycle.keep()) }
+        return KeepConnected(::release)
     }
 
-    /** Connects at once, and asks again for refused lists. Call it when the app is shown or the network has changed. */
+    /**
+     * Connects anew, because the old connection may be dead without a sign. Call it when the device's network has
+     * changed. It never ends a pause.
+     */
+    public fun networkChanged() {
+        scope.launch { perform(lifecycle.networkChanged()) }
+    }
+
+    /**
+     * Saves, sends what was published before for at most five seconds, and disconnects. The job completes when all that
+     * is done. While a handle of [keepConnected] is held, it only saves.
+     */
+    public fun pause(): Job = scope.launch { perform(lifecycle.pause())?.join() }
+
+    /** Ends a pause, connects anew, and asks again for refused lists. */
     public fun resume() {
-        scope.launch {
-            if (isClosed) return@launch
-            draining?.cancel()
-            if (userStore.isRead) login.askEarly() // a client without a connection must notice another user too
-            holds.isPaused = false
-            links.resume()
-            outbox.resume()
-            lists.retry()
-            watch.start(isUrgent = true)
-        }
+        scope.launch { perform(lifecycle.resume()) }
     }
 
     /** Ends subscriptions and holds. The job completes when the store is not used any more. The outbox stays there. */
@@ -292,8 +299,81 @@ public class Tidewire(
      */
     public suspend fun logout(): Unit = withContext(confined + NonCancellable) { end(isLogout = true) }
 
+    private fun release(): Job {
+        val released = scope.launch {
+            val timer = perform(lifecycle.release()) ?: return@launch
+            timer.join()
+            if (lifecycle.isPaused) pausing?.join()
+        }
+        return scope.launch { released.join() } // The handle is released even if the app cancels this job.
+    }
+
+    /** Begins what the lifecycle has decided, and returns the job of an action that takes time. */
+    private fun perform(action: Action): Job? {
+        if (lifecycle.state != State.Lingering) lingering?.cancel()
+        when (action) {
+            Action.None -> {}
+            Action.Wake -> {
+                outbox.resume()
+                links.wake()
+            }
+            Action.Resume -> endPause()
+            Action.Linger -> return scope.launch {
+                delay(LINGER_MS)
+                perform(lifecycle.lingered())
+            }.also { lingering = it }
+            Action.Pause -> return scope.launch(start = CoroutineStart.UNDISPATCHED) {
+                drain()
+                save()
+            }.also { pausing = it }
+            Action.Save -> return scope.launch(start = CoroutineStart.UNDISPATCHED) { save() }
+            Action.Reconnect, Action.ReconnectOutbox -> {
+                login.hurry()
+                links.networkChanged(isDraining = action == Action.ReconnectOutbox)
+            }
+        }
+        return null
+    }
+
+    private fun endPause() {
+        draining?.cancel()
+        login.hurry()
+        if (userStore.isRead) login.askEarly() // a client without a connection must notice another user too
+        holds.isPaused = false
+        links.resume()
+        outbox.resume()
+        lists.retry()
+        watch.start(isUrgent = true)
+    }
+
+    private suspend fun drain() {
+        draining?.cancel()
+        holds.isPaused = true
+        lists.settle()
+        if (!outbox.pause()) return disconnect()
+        links.first.hurry()
+        draining = scope.launch {
+            withTimeoutOrNull(5.seconds) { outbox.drain() }
+            ensureActive()
+            disconnect()
+        }
+        while (draining?.isActive == true) draining?.join() // a later pause may take over
+    }
+
+    private fun disconnect() {
+        links.pause()
+        lifecycle.drained()
+    }
+
+    private suspend fun save() {
+        lists.settle()
+        outbox.ensureStored()
+        userStore.awaitIdle()
+    }
+
     private suspend fun end(isLogout: Boolean) {
-        isClosed = true
+        lifecycle.close()
+        lingering?.cancel()
         draining?.cancel()
         watch.stop()
         links.pause()
@@ -302,13 +382,16 @@ public class Tidewire(
         holds.close()
         outbox.close(isLogout)
         userStore.awaitIdle()
-        login.dropEarly()
+        login.cancel()
     }
 
     private fun <T> afterEarlierCalls(values: Flow<T>): Flow<T> = flow {
         withContext(confined) { outbox.enqueue {}.await() }
         emitAll(values)
     }
+
+    private fun deadline(wait: Duration?): Long? =
+        wait?.takeIf { it.isFinite() }?.let { platform.now() + it.inWholeMilliseconds }
 
     private fun report(error: TidewireException) {
         reports.tryEmit(error)
@@ -332,21 +415,15 @@ public class Tidewire(
     }
 
     private companion object {
-        val random by lazy(::SecureRandom)
+        // The delay outlasts a rotation, in which Android stops an activity before it starts the next.
+        const val LINGER_MS = 700L
 
-        // Its threads do not keep a JVM from ending.
-        val defaultHttp by lazy {
-            val threads = Executors.newCachedThreadPool { Thread(it, "Tidewire").apply { isDaemon = true } }
-            OkHttpClient.Builder().dispatcher(Dispatcher(threads)).build()
-        }
+        val random by lazy(::SecureRandom)
 
         fun randomId() = ByteArray(16).also(random::nextBytes).toByteString().hex()
 
         fun pubOp(subject: String, value: Op, headers: Map<String, String>?, mid: String) =
             value.with("op" to "pub", "subject" to subject, "mid" to mid, "headers" to headers)
-
-        fun deadline(wait: Duration?) =
-            wait?.takeIf { it.isFinite() }?.let { System.currentTimeMillis() + it.inWholeMilliseconds }
 
         fun urls(nodes: List<String>) = nodes.mapNotNull(::nodeUrl).also {
             require(it.isNotEmpty() && it.size == nodes.size) { "$nodes: pass addresses such as wss://example.com/ws" }

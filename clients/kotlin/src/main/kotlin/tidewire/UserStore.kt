@@ -2,7 +2,6 @@ package tidewire
 
 import kotlinx.coroutines.CoroutineStart
 import kotlinx.coroutines.Deferred
-import kotlinx.coroutines.Dispatchers
 import kotlinx.coroutines.Job
 import kotlinx.coroutines.async
 import kotlinx.coroutines.sync.Mutex
@@ -36,9 +35,9 @@ internal class UserStore(
     private val changed: () -> Unit,
     private val onPossibleLoss: () -> Unit,
 ) {
-    private val listCache = store?.let(::ListCache)
+    private val listCache = store?.let { ListCache(it, settings.platform::now) }
     private val mutex = Mutex() // The mutex is fair, so jobs keep their order.
-    private val reader = OutboxReader()
+    private val reader = OutboxReader(settings.platform.monotonic)
     private var firstToken: Job? = null
     private var storedOwner: Identity? = null // META names this owner.
 
@@ -137,7 +136,7 @@ internal class UserStore(
         check((meta?.number("format") ?: 0) <= FORMAT) { "the store has a newer format: update the app" }
         storedOwner = meta?.let(::Identity)
         val stored = storedOwner ?: blocking { store.findAuthor(reader) }
-        withTimeoutOrNull(FIRST_TOKEN_WAIT_MS) { asking.join() }
+        withTimeoutOrNull(FIRST_TOKEN_WAIT_MS) { asking?.join() }
         if (stored?.isKnown == true) owner = stored
         isRead = true
         checkOwner(isOtherUser = false)
@@ -158,7 +157,7 @@ internal class UserStore(
         }
     }
 
-    private suspend fun <T> blocking(job: () -> T): T = withContext(Dispatchers.IO) { job() }
+    private suspend fun <T> blocking(job: () -> T): T = withContext(settings.platform.blocking) { job() }
 
     private companion object {
         const val FIRST_TOKEN_WAIT_MS = 300L

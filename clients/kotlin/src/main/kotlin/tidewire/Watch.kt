@@ -4,7 +4,6 @@ import kotlinx.coroutines.Job
 import kotlinx.coroutines.delay
 import kotlinx.coroutines.launch
 import kotlin.time.TimeMark
-import kotlin.time.TimeSource
 
 /**
  * A subscription to the key of one reply.
@@ -19,7 +18,7 @@ internal class Watch(
     private val denied: (TidewireException) -> Unit,
 ) : Subscription(links, subject) {
     /** In unix milliseconds by the device's clock. */
-    val begunAt: Long = System.currentTimeMillis()
+    val begunAt: Long = links.settings.platform.now()
 
     var firstLive: TimeMark? = null
         private set
@@ -51,7 +50,7 @@ internal class Watch(
     override fun onProgress(op: Op, at: Cursor) {
         if (op.kind != "live") return
         isLive = true
-        firstLive = firstLive ?: TimeSource.Monotonic.markNow()
+        firstLive = firstLive ?: links.settings.platform.monotonic.markNow()
         seen(reply)
     }
 
@@ -65,9 +64,10 @@ internal class Watch(
         val needsToken = error.code == "unauthenticated" && links.settings.login.hasFunction
         if (!needsToken && askedOn?.speaksFor(author()) == true) return denied(error)
         links.settings.report(error)
+        val refusedAt = links.settings.login.callCount
         retrying = links.settings.scope.launch {
             delay(LOGIN_PAUSE_MS)
-            links.first.ready?.renew()?.join()
+            links.first.ready?.renew(refusedAt)?.join()
             attach()
         }
     }

@@ -1,0 +1,59 @@
+package tidewire
+
+import kotlinx.coroutines.CoroutineDispatcher
+import kotlinx.coroutines.Dispatchers
+import kotlinx.coroutines.withContext
+import okhttp3.Call
+import okhttp3.Dispatcher
+import okhttp3.OkHttpClient
+import okhttp3.WebSocket
+import java.util.concurrent.Executors
+import kotlin.random.Random
+import kotlin.time.TimeSource
+
+/** Supplies a client's threads, clocks, randomness and network, so that a model can run the client in virtual time. */
+internal interface Platform {
+    /** All state is confined to this dispatcher, which runs one thing at a time and in the order of the calls. */
+    val confined: CoroutineDispatcher
+
+    /** This dispatcher runs what may block: the store and the token function. */
+    val blocking: CoroutineDispatcher
+
+    /** This clock stands still while a phone sleeps. */
+    val monotonic: TimeSource
+
+    /** This source serves for jitter and for the choice of nodes, and never for ids. */
+    val random: Random
+
+    /** Returns the device's time in unix milliseconds. */
+    fun now(): Long
+
+    suspend fun sockets(): WebSocket.Factory
+
+    suspend fun calls(): Call.Factory
+}
+
+/** The platform of apps. If [http] is null, it uses one that all clients of the process share. */
+internal class Jvm(private var http: OkHttpClient?) : Platform {
+    override val confined: CoroutineDispatcher = Dispatchers.Default.limitedParallelism(1)
+    override val blocking: CoroutineDispatcher = Dispatchers.IO
+    override val monotonic: TimeSource = TimeSource.Monotonic
+    override val random: Random = Random.Default
+
+    override fun now(): Long = System.currentTimeMillis()
+
+    override suspend fun sockets(): WebSocket.Factory = http()
+
+    override suspend fun calls(): Call.Factory = http()
+
+    // Building OkHttp loads the system's certificates, which must delay neither the main thread nor the stored lists.
+    private suspend fun http(): OkHttpClient = http ?: withContext(blocking) { shared }.also { http = it }
+
+    private companion object {
+        // Its threads do not keep a JVM from ending.
+        val shared: OkHttpClient by lazy {
+            val threads = Executors.newCachedThreadPool { Thread(it, "Tidewire").apply { isDaemon = true } }
+            OkHttpClient.Builder().dispatcher(Dispatcher(threads)).build()
+        }
+    }
+}
