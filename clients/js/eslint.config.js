@@ -13,9 +13,11 @@ export default defineConfig(
   js.configs.recommended,
   { languageOptions: { globals: { ...globals.browser, ...globals.node } } },
   { files: ['**/*.jsx'], languageOptions: { parserOptions: { ecmaFeatures: { jsx: true } } } },
-  { files: ['**/*.tsx'], extends: [configs.recommended] }, // an example has its packages, and so its types, only in TestInEveryEngine
+  // These examples have their packages, and so their types, only in TestInEveryEngine and in `make phones`.
+  { files: ['**/*.tsx', 'examples/react-native/*.ts'], extends: [configs.recommended] },
   {
     files: ['**/*.ts'],
+    ignores: ['examples/react-native/*.ts'],
     extends: [configs.recommendedTypeChecked],
     languageOptions: { parserOptions: { project: fileURLToPath(new URL('tsconfig.json', import.meta.url)) } },
     // What a server sends is any until it has been looked at.

@@ -1,4 +1,4 @@
-import { backoff, unref, type Timer } from './clock.js';
+import { backoff, now, unref, type Timer } from './clock.js';
 import { errorOf, retryMs, type Answer, type Sender } from './connection.js';
 import { Emitter } from './emitter.js';
 import { TidewireError } from './errors.js';
@@ -145,10 +145,11 @@ export class Holds {
       wire._retry = undefined;
       this._send(key);
     };
+    const refusedAt = now();
     wire._sent = undefined;
     clearTimeout(wire._retry);
     // After a verdict, a fresher token may have the permission.
-    wire._retry = unref(retryMs(a) ? setTimeout(again, retryMs(a)) : setTimeout(() => this._link._conn?._await(again), backoff(key._refusals++)));
+    wire._retry = unref(retryMs(a) ? setTimeout(again, retryMs(a)) : setTimeout(() => this._link._conn?._await(again, refusedAt), backoff(key._refusals++)));
   }
 
   /** The node has one key less, so one that was too many may fit. */

@@ -7,6 +7,7 @@ export { Tidewire, type ClientEvents, type ClientState } from './client.js';
 export { TidewireError, type ErrorCode } from './errors.js';
 export { filter, type Condition, type FilterValue } from './filter.js';
 export type { Hold } from './hold.js';
+export type { KeepConnected } from './lifecycle.js';
 export type { List, ListOptions, Snapshot } from './list.js';
 export type { Gap, Lost, Message, Moved, Recovered } from './message.js';
 export type { Options, WebSocketLike } from './options.js';

@@ -1,7 +1,7 @@
 import { backoff, now, unref } from './clock.js';
 import { EMPTY, type List, type ListOptions } from './list.js';
 import { keyOf } from './list-cache.js';
-import { asPending, type Publish } from './outbox.js';
+import { asPending, type Publish } from './outbox-publish.js';
 import type { Acked, Pending, PublishOptions } from './publish.js';
 import { isOrder } from './rows.js';
 import { Source, type ListOwner } from './source.js';

@@ -43,21 +43,23 @@ export interface Options {
   nodes: string[];
   /**
    * A token, or a function that returns one. All tokens must belong to the same user. The function is called before
-   * each connection, before the last token expires, and when the server refuses an op because it needs a token. It may
-   * take as long as it needs, and is not called again until it has returned. `null`, `undefined` and an empty string
-   * mean that there is no token. The client never sends a token in a URL.
+   * each connection, before the last token expires, and when the server refuses an op because it needs a token. One call
+   * runs at a time, unless it hangs: it is called again after a minute, or after five seconds if the client resumes or
+   * its network changes. `null`, `undefined` and an empty string mean that there is no token. The client never sends a
+   * token in a URL.
    */
   token?: string | null | (() => string | null | undefined | Promise<string | null | undefined>);
   /** The WebSocket to use if the environment has none. For Node.js before 22, use that of the package `ws`. */
   WebSocket?: new (url: string, protocol: string) => WebSocketLike;
   /**
-   * Start with the first node. By default the client starts with a random one, so that many clients spread over the
-   * cluster.
+   * Try the nodes in the order given. By default the client chooses each one at random, so that many clients spread over
+   * the cluster.
    */
   inOrder?: boolean;
   /**
-   * How long a page may be hidden before the client closes its connection. Running publishes end first. The client
-   * connects again when the page is visible again. `Infinity`: the connection stays open. Default: 60,000.
+   * How long a page may be hidden before the client closes its connection. It stays connected while a publish waits
+   * or a handle is held, and connects again when the page is visible again. `Infinity`: the connection stays open.
+   * Default: 60,000.
    */
   hiddenMs?: number;
   /** How many publishes may wait for their acknowledgement. One more fails with `queue_full`. Default: 1,000. */
@@ -99,6 +101,9 @@ export interface Options {
 /** The options with every default filled in. @internal */
 export type Settings = Required<Omit<Options, 'token' | 'WebSocket' | 'store'>> & Pick<Options, 'token' | 'WebSocket' | 'store'>;
 
+/** Recognizes React Native's AsyncStorage by its batch read: `multiGet` up to version 2, and `getMany` from version 3. */
+const isAsyncStorage = (store: Store | undefined): boolean => !!store && ('multiGet' in store || 'getMany' in store);
+
 /** Checks the options; throws a TypeError that says what would be right. @internal */
 export function settings(o: Options): Settings {
   if (!Array.isArray(o?.nodes) || !o.nodes.length) throw new TypeError('nodes: name at least one');
@@ -108,7 +113,7 @@ export function settings(o: Options): Settings {
   if (!/^(\/.+)?$/s.test(o.replies ?? '') || /\/\*?$/.test(o.replies ?? '')) throw new TypeError(`replies is ${o.replies}: pass a subject such as "/replies/anna"`);
   return {
     inOrder: false, hiddenMs: 60_000, maxPublishes: 1000, maxPublishBytes: 8 << 20, maxConnections: Infinity, connectTimeoutMs: 10_000,
-    backoffBaseMs: 250, backoffCapMs: 20_000, storeKey: '', replies: '', maxStoreBytes: o.store && 'multiGet' in o.store ? 4e6 : 50e6,
+    backoffBaseMs: 250, backoffCapMs: 20_000, storeKey: '', replies: '', maxStoreBytes: isAsyncStorage(o.store) ? 4e6 : 50e6,
     ...Object.fromEntries(Object.entries(o).filter(([, v]) => v != null)),
     nodes: o.nodes.map(nodeURL),
   };

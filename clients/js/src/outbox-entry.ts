@@ -1,7 +1,14 @@
 import type { Answer } from './connection.js';
+import { edited } from './edit.js';
 import { TidewireError } from './errors.js';
 import { message } from './message.js';
-import type { Pending } from './publish.js';
+import type { Pending, PublishOptions } from './publish.js';
+import type { RequestOptions } from './request.js';
+import { subject as subjectOf } from './subject.js';
+import { field, headersOf } from './value.js';
+
+/** A request waits this long for its reply by default. @internal */
+export const REPLY_MS = 86_400_000;
 
 /** @internal */
 export type Tried = [first: number, last: number] | null;
@@ -38,6 +45,31 @@ export interface OutboxEntry {
   until?: number;
   /** The publish has ended without an acknowledgement, for this reason. */
   refusal?: { code: string; message: string };
+}
+
+/** An origin says how a publish was made, which its options do not. @internal */
+export interface Origin {
+  /** The publish was made through a list with this filter. */
+  _filter?: string;
+  _isRequest?: boolean;
+}
+
+/**
+ * Encodes a new publish. That happens at once, because the application may change the value while the publish waits.
+ * `replies` is the client's option of that name.
+ *
+ * @internal
+ */
+export function newEntry({ subject, mid }: Pick<Pending, 'subject' | 'mid'>, value: unknown, o: PublishOptions & RequestOptions, origin: Origin, replies: string): OutboxEntry {
+  const [whole, kept] = o.edits ? edited(value, o.edits) : [value];
+  const headers = kept ? { ...kept, ...headersOf(o.headers) } : headersOf(o.headers);
+  const op = `{${field(whole, o.as)}${JSON.stringify({ op: 'pub', subject, headers, mid, ack: o.ack, edit: kept && true }).slice(1)}`;
+  const expires = o.expiresMs && Date.now() + o.expiresMs;
+  const request = origin._isRequest && {
+    reply: replies + subjectOf('t', mid).slice('/t'.length),
+    replyMs: Math.min(o.replyMs ?? REPLY_MS, Number.MAX_SAFE_INTEGER), // JSON has no Infinity
+  };
+  return { op, once: o.repeat === false || undefined, tried: null, expires, filter: origin._filter, ...request };
 }
 
 /**

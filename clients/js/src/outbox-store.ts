@@ -12,6 +12,8 @@ export interface EntrySender {
   _waitsFor(subject: string, key: string): boolean;
   /** Takes over a waiting or refused entry that is stored in this session. Entries of each kind arrive oldest first. */
   _adopt(key: string, entry: OutboxEntry, session: string): void;
+  /** Sends what can be sent. It is called when this client has got the lock of another one. */
+  _resend(): void;
 }
 
 // After this time, an item that the store fails to read no longer blocks the other publishes.
@@ -27,6 +29,9 @@ const UNREADABLE_TIMEOUT_MS = 30_000;
  * A client holds a Web Lock named after its id while it has entries. Another client takes them over when it gets that
  * lock. It also does so when it has a later publish to the same subject, because the lock's holder may be frozen.
  * Without Web Locks, every client takes over all entries. In each case the message id prevents duplicates in Kafka.
+ *
+ * A client keeps the lock of another one only while it is connected. A client that is paused or offline still lists the
+ * entries as pending, but leaves the lock to whichever tab can send them, and asks for it again once it has connected.
  *
  * A request under `wait/` is only taken over together with the lock, so that only one tab reports its reply.
  *
@@ -54,6 +59,7 @@ export class OutboxStore {
   private _closed = new AbortController();
   private _lastScan = Promise.resolve();
   private _isScanDue = false;
+  private _isConnected = false;
   private _ownLock: Promise<unknown> | undefined;
 
   constructor(readonly _userStore: UserStore, private _listCache: ListCache, readonly _author: Identity) {}
@@ -78,7 +84,15 @@ export class OutboxStore {
         if (this._isRead) this._userStore._report(error);
         this._isRead = false;
       }
+      this._yieldLocks();
     }));
+  }
+
+  /** Gives up the locks of other clients when the connection ends, and asks for them when there is a new one. */
+  _setConnected(isConnected: boolean, sender: EntrySender): void {
+    this._isConnected = isConnected;
+    if (!isConnected) return this._yieldLocks();
+    for (const key of this._ownKeys) this._awaitLock(clientOf(key), sender);
   }
 
   /** Returns a new key that sorts after all waiting entries that the last scan saw. */
@@ -210,15 +224,12 @@ export class OutboxStore {
   private async _adoptEntries(sender: EntrySender, waiting: string[], refused: string[]): Promise<void> {
     const session = await this._userStore._currentSession(true);
     const readable = waiting.filter((itemKey) => this._parsed.get(itemKey));
-    for (const id of new Set(readable.map(keyOf).map(clientOf))) {
-      if (this._locks.has(id) || this._requestedLocks.has(id) || (await this._lock(id, { ifAvailable: true }))) continue;
-      this._requestedLocks.add(id);
-      void this._lock(id, { signal: this._closed.signal }).then((isMine) => {
-        this._requestedLocks.delete(id);
-        if (isMine) void this._scan(sender);
-      });
+    const ids = new Set(readable.map(keyOf).map(clientOf));
+    for (const id of ids) {
+      if (!this._locks.has(id) && !this._requestedLocks.has(id)) await this._lock(id, { ifAvailable: true });
     }
     const left = new Set(await this._userStore._keys()); // The store may have been wiped since the items were read.
+    for (const id of ids) this._awaitLock(id, sender);
     // We go from newest to oldest, because taking over an entry means taking over all earlier ones of its subject.
     const subjects = new Set<string>();
     const taken = readable.reverse().filter((itemKey) => {
@@ -241,6 +252,30 @@ export class OutboxStore {
     };
     adopt(taken.reverse(), this._ownKeys);
     adopt(refused, this._refusedKeys);
+  }
+
+  /** Waits in the background for the lock of another client, and then takes over its entries. */
+  private _awaitLock(id: string, sender: EntrySender): void {
+    if (id === this._id || this._locks.has(id) || this._requestedLocks.has(id) || this._closed.signal.aborted) return;
+    this._requestedLocks.add(id);
+    void this._lock(id, { signal: this._closed.signal }).then(async (isMine) => {
+      this._requestedLocks.delete(id);
+      if (!isMine) return;
+      await this._scan(sender);
+      sender._resend();
+    });
+  }
+
+  /** Releases the locks of other clients if there is no connection, so that a tab that has one sends their entries. */
+  private _yieldLocks(): void {
+    if (this._isConnected || this._closed.signal.aborted) return;
+    for (const [id, release] of [...this._locks]) {
+      if (id === this._id) continue;
+      release();
+      this._locks.delete(id);
+      // Tabs of every release scan the store after an error, and no entry has this key.
+      if ([...this._ownKeys].some((key) => clientOf(key) === id)) this._userStore._tabs._broadcast({ key: id, answer: { op: 'error' } });
+    }
   }
 
   /** Requests the lock of a client, and resolves to whether it was granted. */

@@ -1,66 +1,28 @@
 import { unref, type Timer } from './clock.js';
 import { errorOf, retryMs, type Answer, type Connection, type Sender } from './connection.js';
-import { edited } from './edit.js';
 import { TidewireError } from './errors.js';
 import { newID } from './id.js';
 import type { Message } from './message.js';
 import type { Settings } from './options.js';
-import { errorFor, pendingOf, mergeTried, type OutboxEntry, type Tried } from './outbox-entry.js';
+import { errorFor, pendingOf, mergeTried, newEntry, REPLY_MS, type Origin, type OutboxEntry, type Tried } from './outbox-entry.js';
+import { asPending, byKey, isExpired, isIn, type Publish } from './outbox-publish.js';
 import { clientOf, type OutboxStore, type EntrySender } from './outbox-store.js';
+import { OutboxWriter } from './outbox-writer.js';
 import { position } from './position.js';
 import type { Acked, Pending, PublishOptions } from './publish.js';
 import { Refusals } from './refusals.js';
 import { Replies, type ReplyHandler } from './replies.js';
 import type { Reply, RequestOptions } from './request.js';
-import { subject as subjectOf, utf8Length } from './subject.js';
+import { utf8Length } from './subject.js';
 import type { Subscription } from './subscription.js';
 import type { TabMessage } from './tabs.js';
 import { isKnown } from './user.js';
-import { isAccessDenied } from './user-store.js';
-import { field, headersOf } from './value.js';
-
-/**
- * A `Publish` holds the in-memory state of an outbox entry, from when it is created or taken over until it ends.
- *
- * @internal
- */
-export interface Publish {
-  id: number;
-  mid: string;
-  _subject: string;
-  _entry: OutboxEntry;
-  _bytes: number;
-  _pending?: Pending;
-  _acked?: Acked;
-
-  // These fields track the sending.
-  _connection?: Connection; // The current attempt uses this connection. It is cleared for a retry.
-  _isSent?: boolean; // An attempt has been sent, and its answer is outstanding.
-  _tried?: Tried; // The attempts in this time range may have been written.
-  _triedBefore?: Tried; // `_tried` had this value before the last attempt.
-  _timer?: Timer;
-  _waitsForResume?: boolean; // The publish was made while the client was paused.
-  _isEnding?: boolean; // The publish is being refused, withdrawn or aborted, so no attempt may start.
-  _isFinished?: boolean;
-
-  // These fields track the entry in the store.
-  _key?: string;
-  _session?: string; // The entry is stored in this session. It is undefined if the entry is not stored.
-  _isKnownUnstored?: boolean; // The entry is not stored, and that needs no further report.
-  // Another tab has deleted this request from the store, but the caller in this tab still waits for the reply.
-  _isDeletedByOtherTab?: boolean;
-  _lastJob?: Promise<unknown>; // The next store job of this publish waits for this promise.
-
-  // These functions reach the caller. A publish that was taken over from another client has none.
-  _resolve?(result: Acked | Message): void;
-  _reject?(error: TidewireError): void;
-  _unlisten?(): void;
-}
 
 /** The outbox calls these methods of the client. @internal */
 export interface OutboxEvents {
   _changed(what: 'pending' | 'refused'): void;
   _failed(error: TidewireError): void;
+  _isPaused(): boolean;
   /** Subscribes with `state`. */
   _watch(subject: string): Subscription;
   /** Returns whether the application listens for the replies to requests without a caller. */
@@ -68,34 +30,18 @@ export interface OutboxEvents {
   _replied(reply: Reply): void;
 }
 
-/** An origin says how a publish was made, which its options do not. @internal */
-export interface Origin {
-  /** The publish was made through a list with this filter. */
-  _filter?: string;
-  _isRequest?: boolean;
-}
-
 const LOGIN_POLL_MS = 5000; // A stored publish checks this often whether the user has logged in.
 // Nodes before 0.4.0 cannot search Kafka for earlier attempts, so they get retries only for this long.
 const OLD_NODE_RETRY_MS = 60_000;
 const TICK_MS = 1000; // The outbox checks this often for expired publishes, and retries a store that has failed.
 const MAX_REPAIR_FAILURES = 3; // One repair stops writing after this many failures.
-const REPLY_MS = 86_400_000;
 // A request that nobody listens for is deleted this long after its deadline, so that such requests cannot fill the
 // outbox.
 const ABANDONED_MS = 7 * REPLY_MS;
 const TICKS_PER_CHECK = 10; // Every so many ticks, the outbox checks whether a working store was wiped.
 
-/** Orders publishes by age. Those that have no key yet are the newest. */
-const byKey = ({ _key: a = '~' }: Publish, { _key: b = '~' }: Publish): number => (a < b ? -1 : Number(a > b));
-
-const isExpired = (p: Publish): boolean => Date.now() > (p._entry.expires ?? Infinity);
-
-/** Returns the public view of a publish. @internal */
-export const asPending = (p: Publish): Pending => (p._pending ??= pendingOf(p._entry, !!p._session));
-
 /**
- * Queues, sends and retries the publishes of one user.
+ * Queues, sends and retries the publishes of one user. `PublishState` lists the steps of each.
  *
  * 1. Each subject has a queue, and only its first publish is in flight. That publish is retried with the same message
  *    id until it is acknowledged or refused.
@@ -123,9 +69,13 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
   private _ticks = 0;
   private _repairing: Promise<void> | undefined;
   private _isClosed = false;
+  private _writer!: OutboxWriter; // It exists, and is used, only with a store.
 
   constructor(private _link: Sender, private _settings: Settings, private _outboxStore: OutboxStore | undefined, private _events: OutboxEvents) {
     this._refusals = new Refusals(_settings, _outboxStore, () => _events._changed('refused'), (error) => _events._failed(error));
+    if (!_outboxStore) return;
+    this._writer = new OutboxWriter(_outboxStore, () => this._changed(), (error) => _events._failed(error));
+    _outboxStore._setConnected(!!_link._conn, this);
   }
 
   get _pending(): readonly Pending[] {
@@ -133,8 +83,18 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
   }
 
   /** These publishes wait for an acknowledgement. Requests that wait for a reply are not among them. */
-  get _unsent(): Publish[] {
+  private get _unsent(): Publish[] {
     return [...this._queues.values()].flat();
+  }
+
+  /** A publish waits for its acknowledgement, and was not made during the current pause. */
+  get _hasUnsent(): boolean {
+    return this._unsent.some((p) => !isIn(p, 'deferred'));
+  }
+
+  /** A publish that may not be retried is in flight, so it would fail if the connection were replaced. */
+  get _needsConnection(): boolean {
+    return this._unsent.some((p) => isIn(p, 'sent') && p._entry.once);
   }
 
   _inOrder(): Publish[] {
@@ -142,7 +102,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
   }
 
   /** Resolves to the acknowledgement, or for a request to the reply. */
-  _publish(subject: string, value: unknown, o: PublishOptions & RequestOptions, waitsForResume: boolean, origin: Origin): Promise<Acked | Message> {
+  _publish(subject: string, value: unknown, o: PublishOptions & RequestOptions, origin: Origin): Promise<Acked | Message> {
     const mid = o.mid ?? newID();
     const fail = (code: string, message: string): never => {
       throw new TidewireError(code, message, { mid, subject, value });
@@ -152,16 +112,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     for (const name of ['expiresMs', 'replyMs'] as const) {
       if (!((o[name] ?? 1) > 0)) throw new TypeError(`${name} is ${o[name]}: pass a time above 0`);
     }
-    // The application may change the value while the publish waits, so encode it now.
-    const [whole, kept] = o.edits ? edited(value, o.edits) : [value];
-    const headers = kept ? { ...kept, ...headersOf(o.headers) } : headersOf(o.headers);
-    const op = `{${field(whole, o.as)}${JSON.stringify({ op: 'pub', subject, headers, mid, ack: o.ack, edit: kept && true }).slice(1)}`;
-    const expires = o.expiresMs && Date.now() + o.expiresMs;
-    const request = origin._isRequest && {
-      reply: this._settings.replies + subjectOf('t', mid).slice('/t'.length),
-      replyMs: Math.min(o.replyMs ?? REPLY_MS, Number.MAX_SAFE_INTEGER), // JSON has no Infinity
-    };
-    const p = this._make(subject, mid, { op, once: o.repeat === false || undefined, tried: null, expires, filter: origin._filter, ...request });
+    const p = this._make(subject, mid, newEntry({ subject, mid }, value, o, origin, this._settings.replies));
     const waiting = this._all.size + this._leftInStore;
     if (waiting >= this._settings.maxPublishes || this._bytes + p._bytes > this._settings.maxPublishBytes) {
       fail('queue_full', `${waiting} publishes of ${this._bytes} bytes wait already (see maxPublishes, maxPublishBytes): await some`);
@@ -172,7 +123,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
       p._unlisten = () => o.signal?.removeEventListener('abort', abort);
       p._resolve = resolve;
       p._reject = reject;
-      p._waitsForResume = waitsForResume;
+      if (this._events._isPaused()) p._state = 'deferred';
       p._lastJob = this._track(this._storeNew(p, !!o.mid));
       this._add(p);
     });
@@ -183,30 +134,43 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     const find = (): Publish | undefined => [...this._all].find((p) => p.mid === mid);
     if (!find() && this._outboxStore) await this._scan();
     const p = find();
-    if (!p || p._tried || p._isEnding) return false;
+    if (!p || p._tried || isIn(p, 'ending')) return false;
+    const wasDeferred = isIn(p, 'deferred');
     const end = (): boolean => {
       this._fail(p, this._errorOf(p, 'aborted', 'withdrawn'));
       return true;
     };
     if (!this._outboxStore) return end();
-    p._isEnding = true;
+    p._state = 'ending';
     const isDone = await this._enqueue(p, async (outboxStore, key) => {
       if (p._tried) return false;
       try {
         await outboxStore._remove(key);
       } catch (error) {
-        await this._store(p); // The failed call may have deleted the entry anyway.
+        await this._writer._store(p); // The failed call may have deleted the entry anyway.
         throw error;
       }
       return end();
     });
+    if (isIn(p, 'ending')) p._state = wasDeferred && this._events._isPaused() ? 'deferred' : 'queued';
     this._retry(p);
     return !!isDone;
   }
 
-  /** Sends the first publish of each subject. With `all`, the publishes that were made during a pause are sent too. */
-  _resend(all = false): void {
-    if (all) for (const p of this._all) p._waitsForResume = false;
+  /** Lets the publishes that were made during a pause be sent. */
+  _endDeferral(): void {
+    for (const p of this._all) if (isIn(p, 'deferred')) p._state = 'queued';
+  }
+
+  /** Handles a connection that has become ready. */
+  _connected(): void {
+    this._outboxStore?._setConnected(!!this._link._conn, this);
+    this._resend();
+    void this._scan(); // Another tab may have been closed without a network.
+  }
+
+  /** Sends the first publish of each subject. */
+  _resend(): void {
     for (const subject of [...this._queues.keys()]) this._send(subject);
     this._watchReplies();
   }
@@ -248,7 +212,10 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
 
   _missed(p: Publish, { code, message }: Pick<TidewireError, 'code' | 'message'>): void {
     if (code !== 'unauthenticated') return this._refuse(p, code, message);
-    p._connection = this._link._conn;
+    if (isIn(p, 'queued') && this._link._conn) {
+      p._state = 'backoff';
+      p._connection = this._link._conn;
+    }
     // The permission check can be refused before the request is stored, so we wait for that write.
     void Promise.resolve(p._lastJob).then(() => this._isClosed || this._hasNoToken(p, code, message));
   }
@@ -259,10 +226,10 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
   _dropped(c: Connection, blame: number | undefined): void {
     for (const p of [...this._all]) {
       if (p._connection !== c) continue;
-      p._isSent = false;
       if (p.id === blame) this._answered(p, { op: 'error', code: 'too_large', message: 'the server refused the frame' });
-      else p._connection = undefined;
+      else this._requeue(p);
     }
+    this._outboxStore?._setConnected(false, this);
   }
 
   /**
@@ -302,10 +269,10 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
           if (before === session) continue;
           // One failure may mean that an entry is too large. After several, the remaining writes would most likely fail
           // too.
-          if (failures < MAX_REPAIR_FAILURES) await this._enqueue(p, async () => p._session !== before || this._store(p));
-          if (p._isFinished || (p._session && p._session !== before)) continue;
+          if (failures < MAX_REPAIR_FAILURES) await this._enqueue(p, async () => p._session !== before || this._writer._store(p));
+          if (isIn(p, 'ended') || (p._session && p._session !== before)) continue;
           failures++;
-          this._reportUnstored(p, 'the store has lost it');
+          this._writer._reportUnstored(p, 'the store has lost it');
         }
         await this._refusals._repair(session);
       }
@@ -337,16 +304,16 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     // been sent.
     const isFirst = (): boolean => !this._queues.get(subject)?.some((p) => clientOf(p._key ?? '') === clientOf(key));
     const { tried = (entry.once ? entry.sent : isFirst()) ? [0, parseInt(key)] : null } = entry;
-    this._add({ ...this._make(subject, mid, entry), _key: key, _session: session, _tried: tried });
+    this._add({ ...this._make(subject, mid, entry), _key: key, _session: session, _lastWrite: 'stored', _tried: tried });
   }
 
   private async _removeForeign(outboxStore: OutboxStore): Promise<void> {
     const own = [...this._all].filter((p) => p._reject && p._session);
-    await Promise.all(own.map((p) => outboxStore._removeForeign(p._key as string).then(() => this._setSession(p, undefined), outboxStore._userStore._report)));
+    await Promise.all(own.map((p) => outboxStore._removeForeign(p._key as string).then(() => this._writer._setSession(p, undefined), outboxStore._userStore._report)));
   }
 
   private _make(subject: string, mid: string, entry: OutboxEntry): Publish {
-    return { id: this._link._nextID(), mid, _subject: subject, _entry: entry, _bytes: utf8Length(entry.op) };
+    return { id: this._link._nextID(), mid, _subject: subject, _entry: entry, _bytes: utf8Length(entry.op), _state: entry.until ? 'awaitingReply' : 'queued', _lastWrite: 'new' };
   }
 
   /** Stores a new publish after all entries of other tabs. It replaces a refused publish with the same message id. */
@@ -354,7 +321,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     if (this._outboxStore) {
       await this._scan();
       p._key = this._outboxStore._newKey();
-      if (!(await this._store(p))) return;
+      if (!(await this._writer._store(p))) return;
       const [oldest] = this._all;
       // The session has changed, so the store was wiped.
       if (oldest?._session && oldest._session !== p._session) void this._repair();
@@ -375,7 +342,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
   private _addToQueue(p: Publish): void {
     const queue = this._queues.get(p._subject) ?? [];
     this._queues.set(p._subject, queue);
-    const later = p._key ? queue.findIndex((other) => byKey(p, other) < 0 && !other._isSent) : -1;
+    const later = p._key ? queue.findIndex((other) => byKey(p, other) < 0 && !isIn(other, 'sent')) : -1;
     queue.splice(later < 0 ? queue.length : later, 0, p);
   }
 
@@ -407,7 +374,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     if (this._ticker || this._isClosed || !(this._all.size || needsRepair())) return;
     this._ticker = unref(setTimeout(() => {
       this._ticker = undefined;
-      for (const p of this._unsent) if (isExpired(p) && !p._isSent) this._expire(p);
+      for (const p of this._unsent) if (isExpired(p) && !isIn(p, 'sent')) this._expire(p);
       for (const p of [...this._all]) if (this._isAbandoned(p)) this._finish(p);
       this._watchReplies();
       this._ticks++;
@@ -422,18 +389,22 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
   }
 
   private _send(subject: string): void {
-    const p = this._queues.get(subject)?.[0];
+    const queue = this._queues.get(subject) ?? [];
+    const [p] = queue;
     const c = this._link._conn;
-    if (!p || !c || p._connection === c || p._waitsForResume || p._isEnding || this._isClosed) return;
+    if (!p || !c || !isIn(p, 'queued') || this._isClosed) return;
+    // The tab that has the lock sends what a closed tab has left, unless a publish of this client waits behind it.
+    if (!queue.some((one) => !!one._resolve || this._outboxStore?._hasLock(one._key as string))) return;
     if (p._entry.reply && !this._replies._areReadable) return this._replies._check(p);
     clearTimeout(p._timer);
+    p._state = 'preparing';
     p._connection = c;
     if (!this._outboxStore) {
       this._attempt(p, c)?.[1]();
       return;
     }
     void this._enqueue(p, (outboxStore) => this._sendStored(p, c, outboxStore)).then((isDone) => {
-      if (!isDone && p._connection === c) this._retryAfter(p, TICK_MS);
+      if (!isDone && p._connection === c && isIn(p, 'preparing')) this._retryAfter(p, TICK_MS);
     });
   }
 
@@ -441,8 +412,8 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
   private async _sendStored(p: Publish, c: Connection, outboxStore: OutboxStore): Promise<boolean> {
     const isDue = (): boolean => {
       // The publish has ended, or an older one was taken over and now comes first.
-      if (this._queues.get(p._subject)?.[0] !== p) p._connection = undefined;
-      return p._connection === c && !p._isEnding && !p._isSent && !this._isClosed;
+      if (this._queues.get(p._subject)?.[0] !== p) this._requeue(p);
+      return p._connection === c && isIn(p, 'preparing') && !this._isClosed;
     };
     if (!isDue()) return true;
     // The last scan failed, so the store may hold older publishes.
@@ -454,7 +425,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     const [tried, send] = this._attempt(p, c) ?? [];
     if (!send) return true;
     p._entry = { ...p._entry, sent: p._entry.once, tried };
-    await this._storeOrRemove(p);
+    await this._writer._storeOrRemove(p);
     if (isDue()) send();
     return true;
   }
@@ -475,15 +446,15 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     return [tried, () => {
       p._triedBefore = before;
       p._tried = tried;
-      p._isSent = true;
+      p._state = 'sent';
       const more = JSON.stringify({ id: p.id, ...(!isOld && { sent, tried: before ?? undefined }) });
       c._send(p, (a) => this._answered(p, a), `${p._entry.op.slice(0, -1)},${more.slice(1)}`);
     }];
   }
 
   private _answered(p: Publish, a: Answer): void {
-    if (p._isFinished) return;
-    p._isSent = false;
+    if (isIn(p, 'ended')) return;
+    if (isIn(p, 'sent')) p._state = 'backoff';
     if (a.op === 'acked') {
       this._outboxStore?._userStore._tabs._broadcast({ key: p._key, answer: a });
       return this._endAs(p, a);
@@ -497,15 +468,15 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
 
   /** Moves a request that may have been written from sending to waiting for its reply. */
   private _awaitReply(p: Publish): void {
-    if (p._isFinished || p._entry.until) return;
+    if (isIn(p, 'ended') || p._entry.until) return;
     p._tried ??= [0, Date.now()]; // If this client made no attempt, another tab has sent the request.
     p._entry = { ...p._entry, tried: p._tried, until: Date.now() + (p._entry.replyMs ?? REPLY_MS) };
-    p._isEnding = p._isSent = false;
+    p._state = 'awaitingReply';
     p._pending = undefined;
     // If this write fails, the store keeps the request as queued. The next client then retries it, and also finds the
     // reply.
     const store = async (outboxStore: OutboxStore, key: string): Promise<unknown> =>
-      p._isDeletedByOtherTab || (p._session ? outboxStore._write(key, p._entry) : this._store(p));
+      p._lastWrite === 'deleted' || (p._session ? outboxStore._write(key, p._entry) : this._writer._store(p));
     this._replies._add(p);
     this._removeFromQueue(p, this._outboxStore && this._enqueue(p, store));
     p._connection = undefined;
@@ -515,6 +486,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
 
   /** Handles `unauthenticated`. A stored publish is never dropped just because there is no token. */
   private _awaitLogin(p: Publish, c: Connection, a: Answer): void {
+    if (isIn(p, 'preparing')) p._state = 'backoff';
     c._refused(a, (hasToken) => {
       if (hasToken) this._retry(p);
       else this._hasNoToken(p, a.code, a.message);
@@ -527,15 +499,23 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     else this._release(p, code, message);
   }
 
-  private _retry(p: Publish): void {
+  /** Gives up the current attempt, if there is one. */
+  private _requeue(p: Publish): void {
     p._connection = undefined;
-    p._isEnding = false;
+    if (isIn(p, 'preparing', 'sent', 'backoff')) p._state = 'queued';
+  }
+
+  private _retry(p: Publish): void {
+    if (!isIn(p, 'queued', 'backoff')) return;
+    this._requeue(p);
     this._send(p._subject);
   }
 
   private _retryAfter(p: Publish, ms: number): void {
+    if (isIn(p, 'preparing')) p._state = 'backoff';
+    if (!isIn(p, 'queued', 'backoff')) return;
     clearTimeout(p._timer);
-    if (!p._isFinished) p._timer = setTimeout(() => p._isEnding || p._isSent || this._retry(p), ms);
+    p._timer = setTimeout(() => this._retry(p), ms);
   }
 
   private _expire(p: Publish): void {
@@ -547,8 +527,8 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
    * instead.
    */
   private _refuse(p: Publish, code: string, message: string): void {
-    if (p._isEnding || p._isFinished) return;
-    p._isEnding = true;
+    if (isIn(p, 'ending', 'ended')) return;
+    p._state = 'ending';
     const isQueuedRequest = p._entry.reply && !p._entry.until;
     const mayBeAnswered = (): boolean => {
       if (!isQueuedRequest || !(p._tried || code === 'uncertain')) return false;
@@ -571,17 +551,17 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
       const isDone = await this._enqueue(p, async (outboxStore, key) => {
         if (mayBeAnswered()) return true;
         const [error, entry] = refused();
-        const session = await outboxStore._write(key, entry).catch((cause: unknown) => this._removeFromStore(p, cause));
+        const session = await outboxStore._write(key, entry).catch((cause: unknown) => this._writer._removeFromStore(p, cause));
         return end([error, entry], session);
       });
-      if (!isDone && !p._isFinished) p._timer = setTimeout(() => void store(), TICK_MS);
+      if (!isDone && !isIn(p, 'ended')) p._timer = setTimeout(() => void store(), TICK_MS);
     };
     void store();
   }
 
   /** Ends a publish whose abort signal has fired, even if it may have been written. */
   private _abort(p: Publish): void {
-    p._isEnding = true;
+    p._state = 'ending';
     const end = (): void => this._fail(p, this._errorOf(p, 'aborted', 'aborted by its signal'));
     if (!this._outboxStore) return end();
     void this._enqueue(p, async (outboxStore, key) => {
@@ -592,7 +572,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
 
   /** Ends a publish in this client only. If it is stored, a later client sends it. */
   private _release(p: Publish, code: string, message: string): void {
-    if (p._isFinished) return;
+    if (isIn(p, 'ended')) return;
     if (!p._session) return this._fail(p, this._errorOf(p, code, message));
     const cause = errorFor(p._entry, code, message);
     p._reject?.(errorFor(p._entry, 'uncertain', `${message}; the next client with this store ${p._entry.until ? 'gets the reply to' : 'sends it with'} mid ${p.mid}`, cause));
@@ -607,7 +587,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
   }
 
   private _fail(p: Publish, error: TidewireError): void {
-    if (p._isFinished) return;
+    if (isIn(p, 'ended')) return;
     p._reject?.(error);
     this._finish(p);
     const answer = { op: 'error', code: error.code, message: error.message };
@@ -625,66 +605,18 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
   }
 
   private _finish(p: Publish): void {
-    if (p._isFinished) return;
+    if (isIn(p, 'ended')) return;
     this._bytes -= p._bytes;
     const outboxStore = this._outboxStore;
     this._forget(p, outboxStore && this._track(Promise.resolve(p._lastJob).then(() => outboxStore._discard(p._key as string))));
   }
 
   private _forget(p: Publish, removed?: Promise<unknown>): void {
-    p._isFinished = true;
+    p._state = 'ended';
     p._unlisten?.();
     this._all.delete(p);
     this._removeFromQueue(p, removed);
     if (this._replies._remove(p)) this._watchReplies();
-    this._changed();
-  }
-
-  /** Writes the entry and returns whether it is stored. A failure is reported to the application. */
-  private async _store(p: Publish): Promise<boolean> {
-    try {
-      this._setSession(p, await (this._outboxStore as OutboxStore)._write(p._key as string, p._entry));
-    } catch (cause) {
-      this._reportUnstored(p, cause);
-    }
-    return !!p._session;
-  }
-
-  /** Updates the stored entry, or removes it if the update fails. Rejects if the old version stays in the store. */
-  private async _storeOrRemove(p: Publish): Promise<void> {
-    try {
-      this._setSession(p, await (this._outboxStore as OutboxStore)._write(p._key as string, p._entry));
-    } catch (cause) {
-      await this._removeFromStore(p, cause);
-    }
-  }
-
-  /**
-   * Removes an entry that the store has failed to update. The application is told first, because the process may end at
-   * any moment.
-   */
-  private async _removeFromStore(p: Publish, cause: unknown): Promise<undefined> {
-    const session = p._session;
-    this._reportUnstored(p, cause);
-    try {
-      await (this._outboxStore as OutboxStore)._remove(p._key as string);
-    } catch (error) {
-      p._session = session;
-      if (session) throw error;
-    }
-  }
-
-  private _reportUnstored(p: Publish, cause: unknown): void {
-    const mustReport = !p._isKnownUnstored && !isAccessDenied(cause);
-    this._setSession(p, undefined);
-    if (mustReport) this._events._failed(errorFor(p._entry, 'storage', `a publish to ${p._subject} is not stored, and is lost if the app ends before it is sent: ${String(cause)}`, cause));
-  }
-
-  private _setSession(p: Publish, session: string | undefined): void {
-    p._session = session;
-    p._isKnownUnstored = !session;
-    if (p._pending?.isStored === !!session) return;
-    p._pending = undefined;
     this._changed();
   }
 
@@ -695,8 +627,8 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
   private _enqueue<T>(p: Publish, job: (outboxStore: OutboxStore, key: string) => Promise<T>): Promise<T | undefined> {
     const outboxStore = this._outboxStore as OutboxStore;
     const run = async (): Promise<T | undefined> => {
-      if (p._session && !p._isFinished) await this._syncFromStore(p, outboxStore);
-      return p._isFinished ? undefined : job(outboxStore, p._key as string);
+      if (p._session && !isIn(p, 'ended')) await this._syncFromStore(p, outboxStore);
+      return isIn(p, 'ended') ? undefined : job(outboxStore, p._key as string);
     };
     const queued = Promise.resolve(p._lastJob).then(() => outboxStore._userStore._tabs._withLock(p._key as string, run)).catch(outboxStore._userStore._report);
     p._lastJob = queued;
@@ -712,8 +644,8 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     }
     if (stored?.until) this._awaitReply(p);
     if (stored) return;
-    if (p._isKnownUnstored || p._session !== (await outboxStore._userStore._currentSession(true))) await this._store(p);
-    else if (p._entry.until && p._resolve) p._isDeletedByOtherTab = true;
+    if (p._lastWrite === 'failed' || p._session !== (await outboxStore._userStore._currentSession(true))) await this._writer._store(p);
+    else if (p._entry.until && p._resolve) p._lastWrite = 'deleted';
     else this._endAs(p, { op: 'error', code: 'uncertain', message: 'another tab has sent or withdrawn it' });
   }
 

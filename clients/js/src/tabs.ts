@@ -13,7 +13,7 @@ export interface TabMessage {
   logout?: string[];
   /** The publish with this key has ended, or was dismissed if there is no `answer`. */
   key?: string;
-  /** This is the result of that publish: `acked`, `error`, or `replied` for a request. */
+  /** This is the result of that publish: `acked`, `error`, or `replied` for a request. An `error` also asks for a scan. */
   answer?: { op: string };
 }
 

@@ -3,8 +3,16 @@ export interface Watcher {
   _hidden(): void;
   /** The page is visible again, or it is visible and its network is back (`online`). */
   _visible(online: boolean): void;
+  /** The page is hidden, and its network is back. */
+  _online(): void;
   /** The page may be closed in a moment. */
   _leaving(): void;
+}
+
+/** Returns whether the page is visible now, or undefined if there is no page. @internal */
+export function isPageVisible(): boolean | undefined {
+  const page = globalThis.document;
+  return typeof page?.addEventListener === 'function' ? page.visibilityState !== 'hidden' : undefined;
 }
 
 /**
@@ -17,6 +25,7 @@ export function watch(w: Watcher): () => void {
   const visible = ({ type }: Event): void => {
     if (page.visibilityState !== 'hidden') w._visible(type === 'online');
     else if (type === 'visibilitychange') w._hidden();
+    else if (type === 'online') w._online();
   };
   const leaving = (): void => w._leaving();
   const on: [EventTarget, string, (event: Event) => void][] = [
