@@ -154,6 +154,7 @@ func (c *committer) pick(all []bridge.CommitOffset) (out []bridge.CommitOffset, 
 		if o.Offset < 0 {
 			continue
 		}
+		o = fitCommit(c.cfg.Client, o)
 		if len(o.Metadata) > maxMetadata {
 			if !c.tooLong[o.TP] {
 				c.tooLong[o.TP] = true

@@ -133,7 +133,7 @@ func (p *Producer) sendOne(b *broker) bool {
 		p.fail(b, load, unsent(err))
 		return true
 	}
-	ctx, cancel := context.WithTimeout(p.ctx, p.cfg.RequestTimeout+answerGrace)
+	ctx, cancel := context.WithTimeout(p.ctx, p.requestTimeout()+answerGrace)
 	defer cancel()
 	m, err := RoundTrip(ctx, conn, p.request(load))
 	res, ok := m.(*produce.Response)
@@ -182,9 +182,15 @@ func (p *Producer) nextLoad(b *broker) []shipment {
 		if pt.batch == nil {
 			pt.form(p.cfg.BatchBytes)
 		}
+		more := batchOverhead + len(pt.tp.Topic)
 		for _, rec := range pt.batch.records {
-			size += rec.size
+			more += rec.size
 		}
+		if len(load) > 0 && !p.fitsRequest(size+more) {
+			rest = append(rest, pt)
+			continue
+		}
+		size += more
 		pt.batch.attempts++
 		pt.state = stateSending
 		load = append(load, shipment{pt: pt, batch: pt.batch, pid: pt.pid})
@@ -195,7 +201,7 @@ func (p *Producer) nextLoad(b *broker) []shipment {
 
 // request encodes the load. Only this worker has its batches.
 func (p *Producer) request(load []shipment) *rawproduce.Request {
-	req := &rawproduce.Request{Acks: acksAll, Timeout: int32(p.cfg.RequestTimeout / time.Millisecond)}
+	req := &rawproduce.Request{Acks: acksAll, Timeout: int32(p.requestTimeout() / time.Millisecond)}
 	topics := make(map[string]int)
 	for _, s := range load {
 		s.batch.encode(s.pid)
@@ -241,6 +247,7 @@ func (p *Producer) handleAnswers(b *broker, load []shipment, res *produce.Respon
 				continue
 			}
 			load[k].answered = true
+			r.ErrorCode = p.kafkaCode(r.ErrorCode)
 			p.handleAnswer(load[k].pt, b.addr, answerOf(r))
 		}
 	}

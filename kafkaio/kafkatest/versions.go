@@ -8,8 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 )
 
-// FakeOfEach runs f with kfake clusters that support the same requests as three Kafkas: the oldest
-// that Tidewire supports, Redpanda, and the newest.
+// FakeOfEach runs f with kfake clusters that support the same requests as four Kafkas: the oldest
+// that Tidewire supports, Redpanda, Azure Event Hubs, and the newest.
 func FakeOfEach(t *testing.T, f func(t *testing.T, c *FakeCluster), opts ...kfake.Opt) {
 	for _, b := range []struct {
 		name     string
@@ -17,6 +17,7 @@ func FakeOfEach(t *testing.T, f func(t *testing.T, c *FakeCluster), opts ...kfak
 	}{
 		{"Kafka 2.1", kversion.V2_1_0()},
 		{"Redpanda 24.2", redpanda242()},
+		{"Event Hubs", eventHubs()},
 		{"newest", kversion.Stable()},
 	} {
 		t.Run(b.name, func(t *testing.T) {
@@ -37,6 +38,15 @@ func redpanda242() *kversion.Versions {
 		kmsg.AddPartitionsToTxn: 3, kmsg.AddOffsetsToTxn: 1, kmsg.EndTxn: 3, kmsg.TxnOffsetCommit: 3,
 		kmsg.InitProducerID: 3, kmsg.OffsetForLeaderEpoch: 4, kmsg.DescribeConfigs: 4, kmsg.SASLAuthenticate: 2,
 	} {
+		v.SetMaxKeyVersion(key.Int16(), newest)
+	}
+	return v
+}
+
+// eventHubs returns the versions in which Azure Event Hubs is behind Kafka 2.8.
+func eventHubs() *kversion.Versions {
+	v := kversion.V2_8_0()
+	for key, newest := range map[kmsg.Key]int16{kmsg.Produce: 7, kmsg.Fetch: 6, kmsg.Metadata: 5, kmsg.OffsetForLeaderEpoch: 0} {
 		v.SetMaxKeyVersion(key.Int16(), newest)
 	}
 	return v

@@ -11,9 +11,6 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/segmentio/kafka-go/protocol"
-	"github.com/segmentio/kafka-go/protocol/apiversions"
-
 	"github.com/tidewire/tidewire/kafkaio/internal/login"
 )
 
@@ -134,11 +131,4 @@ func noMechanism(offered []string) string {
 			strings.Join(offered, ", "), strings.Join(login.Mechanisms, ", "))
 	}
 	return "the broker offers " + strings.Join(both, ", ") + ": set TIDEWIRE_KAFKA_SASL_MECHANISM to that"
-}
-
-// isEventHubs recognises Azure Event Hubs by its request versions: it supports new versions of
-// ListOffsets, but for Fetch only those of Kafka 1.0. No release of Kafka does that.
-func isEventHubs(broker map[protocol.ApiKey]apiversions.ApiKeyResponse) bool {
-	fetch, ok := broker[protocol.Fetch]
-	return ok && fetch.MaxVersion <= 6 && broker[protocol.ListOffsets].MaxVersion >= 4
 }

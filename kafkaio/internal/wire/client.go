@@ -8,6 +8,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -38,7 +39,8 @@ type Config struct {
 // Client opens connections to brokers: with TLS, authenticated, and with agreed protocol versions.
 // All parts of a node share one Client. Its methods may be called from any goroutine.
 type Client struct {
-	cfg Config
+	cfg       Config
+	eventHubs atomic.Bool // see IsEventHubs
 
 	mu        sync.Mutex
 	closed    bool
@@ -243,6 +245,9 @@ func (c *Client) open(ctx context.Context, network, addr string) (net.Conn, map[
 func (c *Client) handshake(ctx context.Context, raw net.Conn, addr string) (net.Conn, map[protocol.ApiKey]int16, error) {
 	conn := protocol.NewConn(raw, c.cfg.ClientID)
 	versions, err := negotiate(ctx, conn, c.cfg.SASL != nil, c.cfg.TLS != nil)
+	if err == nil {
+		c.eventHubs.Store(isEventHubs(versions))
+	}
 	if err != nil || c.cfg.SASL == nil {
 		return raw, versions, err
 	}

@@ -100,7 +100,7 @@ func TestClientVersions(t *testing.T) {
 			}
 			return true
 		}, "no common version of ListOffsets: the broker has v0 to v3, this program v4 to v5 (Kafka 2.1 or newer is needed)"},
-		"Azure Event Hubs": {func(k *kmsg.ApiVersionsResponseApiKey) bool {
+		"Azure Event Hubs without idempotence": {func(k *kmsg.ApiVersionsResponseApiKey) bool {
 			switch k.ApiKey { // as of 2025
 			case int16(kmsg.Produce):
 				k.MaxVersion = 7
@@ -109,8 +109,8 @@ func TestClientVersions(t *testing.T) {
 			case int16(kmsg.Metadata):
 				k.MaxVersion = 5
 			}
-			return true
-		}, "Azure Event Hubs, which lacks requests"},
+			return k.ApiKey != int16(kmsg.InitProducerID)
+		}, "Azure Event Hubs, which lacks a request"},
 		"missing": {func(k *kmsg.ApiVersionsResponseApiKey) bool {
 			return k.ApiKey != int16(kmsg.InitProducerID)
 		}, "does not support InitProducerId"},

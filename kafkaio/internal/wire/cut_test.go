@@ -31,6 +31,9 @@ func TestMetadataCut(t *testing.T) {
 		m, err := decodeMetadata(whole, version)
 		must(t, err)
 		want := PartitionAnswer{Index: 1, Leader: 4, Epoch: 9}
+		if version < metadataEpochs {
+			want.Epoch = -1
+		}
 		if m.Brokers[4] != "host:9092" || len(m.Topics) != 2 || m.Topics[1].Name != "two" || m.Topics[0].Partitions[0] != want {
 			t.Errorf("v%d: %+v", version, m)
 		}
@@ -95,7 +98,7 @@ func TestFetchCut(t *testing.T) {
 		req.Version = version
 		must(t, req.ReadFrom(e.b))
 		if req.IsolationLevel != 1 || req.MaxWaitMillis != 250 || req.MinBytes != 1 || len(req.Topics) != 2 || len(req.Topics[0].Partitions) != 2 ||
-			req.Topics[0].Partitions[1].FetchOffset != 20 || req.Topics[1].Partitions[0].CurrentLeaderEpoch != 6 || req.SessionEpoch != -1 {
+			req.Topics[0].Partitions[1].FetchOffset != 20 || version >= fetchEpochs && req.Topics[1].Partitions[0].CurrentLeaderEpoch != 6 || req.SessionEpoch != -1 {
 			t.Errorf("v%d: %+v", version, req)
 		}
 		if version >= fetchFlexible && (req.Topics[0].Partitions[0].LastFetchedEpoch != 4 || req.Topics[0].Partitions[1].LastFetchedEpoch != -1) {

@@ -9,7 +9,7 @@ import (
 	"github.com/tidewire/tidewire/bridge"
 )
 
-// Fetch, versions 10 to 13 (see versions.go).
+// Fetch, versions 6 to 13 (see versions.go).
 //
 // From 12 on (Kafka 2.7) the encoding is flexible, and a request has the leader epoch of the last
 // batch that was read. If the broker's log is not the one that was read, the broker returns where
@@ -21,7 +21,9 @@ import (
 // Fetch sessions are not used: with a few hundred partitions a request has a few kilobytes, and a
 // session would be one more state that can get lost.
 const (
-	fetchMin      = 10
+	fetchMin      = 6
+	fetchSessions = 7
+	fetchEpochs   = 9
 	fetchRacks    = 11
 	fetchFlexible = 12
 	fetchByID     = 13
@@ -127,8 +129,10 @@ func encodeFetch(w *writer, version int16, level isolation, maxWait time.Duratio
 	e.i32(1) // min bytes
 	e.i32(maxBytes)
 	e.i8(int8(level))
-	e.i32(0) // session id
-	e.i32(noSession)
+	if version >= fetchSessions {
+		e.i32(0) // session id
+		e.i32(noSession)
+	}
 	// The broker fills its answer in the order of asks. So a topic may appear more than once, and
 	// only partitions next to each other share its entry.
 	same := func(i, j int) bool { return asks[i].TP.Topic == asks[j].TP.Topic && asks[i].Topic == asks[j].Topic }
@@ -152,7 +156,9 @@ func encodeFetch(w *writer, version int16, level isolation, maxWait time.Duratio
 		e.array(j - i)
 		for ; i < j; i++ {
 			e.i32(asks[i].TP.Partition)
-			e.i32(asks[i].Epoch)
+			if version >= fetchEpochs {
+				e.i32(asks[i].Epoch)
+			}
 			e.i64(int64(asks[i].Offset))
 			if e.flexible {
 				e.i32(int32(asks[i].Last))
@@ -163,7 +169,9 @@ func encodeFetch(w *writer, version int16, level isolation, maxWait time.Duratio
 		}
 		e.end()
 	}
-	e.array(0) // forgotten topics
+	if version >= fetchSessions {
+		e.array(0) // forgotten topics
+	}
 	if version >= fetchRacks {
 		e.string("")
 	}
@@ -179,8 +187,11 @@ const tagDiverging = 0
 func decodeFetch(got []FetchGot, body []byte, version int16, asks []FetchAsk, cut bool) ([]FetchGot, error) {
 	d := versionedReader{reader: reader{b: body}, flexible: version >= fetchFlexible}
 	d.i32() // throttle
-	code := d.i16()
-	d.i32() // session id
+	var code int16
+	if version >= fetchSessions {
+		code = d.i16()
+		d.i32() // session id
+	}
 	if err := KafkaError(code); d.err == nil && err != nil {
 		return nil, err
 	}

@@ -95,7 +95,7 @@ func negotiate(ctx context.Context, conn *protocol.Conn, withSASL, secure bool) 
 			continue
 		}
 		ours := versionsOf(key)
-		e := &VersionError{Key: key, OursMin: ours.min, OursMax: ours.max, BrokerMin: -1, BrokerMax: -1, EventHubs: isEventHubs(broker)}
+		e := &VersionError{Key: key, OursMin: ours.min, OursMax: ours.max, BrokerMin: -1, BrokerMax: -1, EventHubs: isEventHubs(versions)}
 		if k, ok := broker[key]; ok {
 			e.BrokerMin, e.BrokerMax = k.MinVersion, k.MaxVersion
 		}

@@ -11,12 +11,13 @@ import (
 	"github.com/tidewire/tidewire/bridge"
 )
 
-// Metadata, versions 7 to 12 (see versions.go). It has leader epochs since version 7 and topic
+// Metadata, versions 5 to 12 (see versions.go). It has leader epochs since version 7 and topic
 // ids since version 10. The encoding is flexible since version 9.
 const (
-	metadataMin = 7
-	metadataIDs = 10
-	metadataMax = 12
+	metadataMin    = 5
+	metadataEpochs = 7
+	metadataIDs    = 10
+	metadataMax    = 12
 )
 
 // ClusterMeta is the answer to a metadata request.
@@ -40,7 +41,7 @@ type PartitionAnswer struct {
 	Index  int32
 	code   int16
 	Leader int32 // node id; -1: none
-	Epoch  int32
+	Epoch  int32 // -1: the broker does not say
 }
 
 // Metadata asks for topics by name, or for all if names is nil. It never creates a topic.
@@ -127,7 +128,10 @@ func decodeMetadata(body []byte, version int16) (ClusterMeta, error) {
 		}
 		t.Internal = d.i8() != 0
 		for p := d.array(17); p > 0 && d.err == nil; p-- {
-			a := PartitionAnswer{code: d.i16(), Index: d.i32(), Leader: d.i32(), Epoch: d.i32()}
+			a := PartitionAnswer{code: d.i16(), Index: d.i32(), Leader: d.i32(), Epoch: -1}
+			if version >= metadataEpochs {
+				a.Epoch = d.i32()
+			}
 			for range 3 { // replicas, in sync, offline
 				d.next(4 * d.array(4))
 			}

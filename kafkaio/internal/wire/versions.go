@@ -12,9 +12,9 @@ import (
 type versionRange struct{ min, max int16 }
 
 // ownRequests are the requests that this package encodes itself, with the versions that it
-// supports. The oldest versions are those of Kafka 2.1, because Kafka's own clients go back no
-// further since 4.0. Redpanda up to 25.3 has nothing newer than Fetch 11, ListOffsets 4 and
-// Metadata 8. The newest versions exist since Kafka 3.1.
+// supports. The oldest Fetch and Metadata are the newest of Azure Event Hubs. ListOffsets 4 requires
+// Kafka 2.1, and Kafka's own clients go back no further since 4.0. Redpanda up to 25.3 has nothing
+// newer than Fetch 11, ListOffsets 4 and Metadata 8. The newest versions exist since Kafka 3.1.
 var ownRequests = map[protocol.ApiKey]versionRange{
 	protocol.Fetch:       {fetchMin, fetchByID},
 	protocol.ListOffsets: {4, 5}, // they differ only in an error code
@@ -45,7 +45,7 @@ func (e *VersionError) Error() string {
 		old = " (Kafka 2.1 or newer is needed)"
 	}
 	if e.EventHubs {
-		old = " (this seems to be Azure Event Hubs, which lacks requests that are needed: copy its topics to a Kafka, with MirrorMaker for example)"
+		old = " (this seems to be Azure Event Hubs, which lacks a request that is needed: copy its topics to a Kafka, with MirrorMaker for example)"
 	}
 	if e.BrokerMax < 0 {
 		return fmt.Sprintf("the broker does not support %v requests%s", e.Key, old)
@@ -63,4 +63,14 @@ func (w *Conn) Ping(ctx context.Context) error {
 		w.mute(time.Duration(throttle.i32()) * time.Millisecond)
 	}
 	return err
+}
+
+// IsEventHubs reports whether the broker that c has connected to last seems to be Azure Event Hubs,
+// whose limits differ from Kafka's.
+func IsEventHubs(c *Client) bool { return c.eventHubs.Load() }
+
+// isEventHubs recognises Azure Event Hubs by the agreed versions: it supports new versions of
+// ListOffsets, but for Fetch only those of Kafka 1.0. No release of Kafka does that.
+func isEventHubs(versions map[protocol.ApiKey]int16) bool {
+	return versions[protocol.Fetch] == fetchMin && versions[protocol.ListOffsets] >= 4
 }
