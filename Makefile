@@ -183,6 +183,11 @@ SEEDS ?= 1-100
 storm: ## a whole cluster in virtual time, with faults that seeds choose (SEEDS=1-1000)
 	TIDEWIRE_TEST_STORM=$(SEEDS) $(GO) test ./replication ./cmd/internal/node -run '^TestStorm(Of[A-Za-z]+)?$$' -timeout 0
 
+.PHONY: failover
+failover: ## kills a real Kafka under load, and moves a cluster to the mirror that MirrorMaker 2 has made, as docs/failover.md says
+	testdata/kafka/mirrormaker.sh
+	TIDEWIRE_TEST_MIRRORMAKER=on TIDEWIRE_TEST_KAFKA=required $(GO) test ./cmd/internal/node -count 1 -v -timeout 15m -run '^TestFailoverWithMirrorMaker$$'
+
 # RECORD=1 writes the events of MySQL and MongoDB again, which `make test` replays.
 DATABASES ?= postgres mysql mongodb
 .PHONY: tables

@@ -111,6 +111,7 @@ const (
 	HeaderReserved      = port.HeaderReserved
 	HeaderUser          = port.HeaderUser
 	KnowsGUIDs          = port.KnowsGUIDs
+	KnowsMoves          = port.KnowsMoves
 	KnowsNumbers        = port.KnowsNumbers
 	KnowsSchemas        = port.KnowsSchemas
 	Lost                = port.Lost
@@ -124,6 +125,8 @@ const (
 	RankLoses           = port.RankLoses
 	RankWins            = port.RankWins
 	ReasonEvicted       = port.ReasonEvicted
+	ReasonFailover      = port.ReasonFailover
+	ReasonSeek          = port.ReasonSeek
 	ReasonTruncated     = port.ReasonTruncated
 	ReasonUnknownEpoch  = port.ReasonUnknownEpoch
 	ReasonUnreadable    = port.ReasonUnreadable

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
-	"github.com/tidewire/tidewire/bridge/internal/replica"
 )
 
 // EntryOf returns the entry that brings records to a partition; without any, the one that begins it
@@ -41,7 +40,7 @@ type Recall = recall
 
 // NewRecall returns the recall of a ledger that o adopts.
 func (b *Bridge) NewRecall(o ledger.StartOp) *Recall {
-	return newRecall(&coordinator{b: b, roles: make(map[TopicPartition]*partitionRole)}, replica.Detached(1, o))
+	return recallFirst(&coordinator{b: b, term: 1, roles: make(map[TopicPartition]*partitionRole)}, &o)
 }
 
 func (r *recall) Read(ctx context.Context) error { return r.read(ctx) }

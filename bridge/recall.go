@@ -39,9 +39,12 @@ const (
 //
 // A partition without a commit has no recall: it is unknown whether an earlier cluster has read it.
 type recall struct {
-	c     *coordinator
-	p     *replica.Partition
-	start *ledger.StartOp // not proposed yet; nil if the ledger has started
+	c *coordinator
+	p *replica.Partition
+	// before returns the operations that start or move the ledger. It is nil if they are committed already.
+	before func() []ledger.Op
+	// wasRefused means that the ledger had changed when the operations were applied.
+	wasRefused bool
 
 	at    Offset // all ids before it are in seen
 	until Offset // the recall ends here at the latest
@@ -64,8 +67,19 @@ func newRecall(c *coordinator, p *replica.Partition) *recall {
 // recallFirst returns the recall that precedes the start of an adopted ledger. It reads with a
 // partition of its own, which no client sees.
 func recallFirst(c *coordinator, o *ledger.StartOp) *recall {
-	r := newRecall(c, replica.Detached(c.term, *o))
-	r.start = o
+	var started ledger.Ledger
+	started.Start(c.term, *o)
+	r := newRecall(c, replica.Detached(o.TP, started))
+	r.before = func() []ledger.Op { return c.starts(*o) }
+	return r
+}
+
+// recallMove returns the recall that precedes a move, which drops the ledger's message ids with their offsets.
+func recallMove(c *coordinator, o *ledger.MoveOp) *recall {
+	var moved ledger.Ledger
+	moved.Move(*o)
+	r := newRecall(c, replica.Detached(o.TP, moved))
+	r.before = func() []ledger.Op { return []ledger.Op{o} }
 	return r
 }
 
@@ -82,8 +96,8 @@ func (r *recall) run(ctx context.Context) error {
 			ops = append(ops, o)
 		}
 	}
-	if r.start != nil {
-		ops = slices.Insert(ops, 0, ledger.Op(r.c.numbered(*r.start)))
+	if r.before != nil {
+		ops = slices.Concat(r.before(), ops)
 	}
 	if len(ops) > 0 {
 		res, err := r.c.proposeOps(ops...).Wait()
@@ -91,6 +105,7 @@ func (r *recall) run(ctx context.Context) error {
 			return err
 		}
 		if results, _ := res.([]replica.OpResult); len(results) == 0 || results[0].Refused {
+			r.wasRefused = true
 			return nil // the ledger is another one by now: the coordinator checks it again
 		}
 	}
@@ -100,13 +115,13 @@ func (r *recall) run(ctx context.Context) error {
 
 // read continues to the ledger's first offset in this cluster, or to until if that is lower.
 func (r *recall) read(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, recallTry)
+	ctx, cancel := context.WithTimeout(context.WithValue(ctx, forMove{}, true), recallTry)
 	defer cancel()
 	var next Offset
 	var leaders ledger.LeaderList
 	r.p.View(func(led *ledger.Ledger) { next, leaders = led.Next(), led.Leaders() })
 	// A log that was truncated may end before next.
-	end, err := r.c.b.cfg.Offsets.Latest(ctx, r.p.TP)
+	end, err := r.c.b.unguarded.Latest(ctx, r.p.TP)
 	if err != nil {
 		return err
 	}

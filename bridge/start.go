@@ -115,6 +115,8 @@ type topicPast struct {
 	// read it. It comes from the ledgers and from the commits, because this node may not have the
 	// other groups' newest entries yet. If neither has it: math.MaxInt32.
 	atStart int32
+	// isTranslated means that a commit has another offset than its metadata, as in a mirror.
+	isTranslated bool
 }
 
 // pasts returns the commits of topics, with one request for all of them.
@@ -138,8 +140,9 @@ func (b *Bridge) pasts(ctx context.Context, topics []string) (map[string]topicPa
 			continue
 		}
 		h.commits[tp] = c
-		if o, ours, err := ledger.ParseMetadata(c.Metadata, c.Offset); err == nil && ours {
+		if o, ours, err := ledger.ParseEpochs(c.Metadata); err == nil && ours {
 			h.atStart = min(h.atStart, o.AtStart)
+			h.isTranslated = h.isTranslated || o.First != c.Offset
 		}
 		out[tp.Topic] = h
 	}

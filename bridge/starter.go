@@ -52,7 +52,7 @@ func (s *starter) start(tp TopicPartition, m TopicMeta) {
 	if p := s.c.b.replica.StartedPartition(tp); p != nil {
 		known := false
 		p.View(func(led *ledger.Ledger) { known = s.c.knowsMids(tp, led) })
-		if !s.c.b.readAnother(p, m) {
+		if !s.c.b.readAnother(p, m) && s.c.b.isInThisKafka(p) {
 			if !known {
 				s.background(tp, newRecall(s.c, p).run)
 				return
@@ -168,24 +168,31 @@ func (s *starter) background(tp TopicPartition, f func(ctx context.Context) erro
 	})
 }
 
-// begin starts the ledger of a partition, or resets it if the topic was deleted and created again.
-// For a ledger that is adopted it returns the recall that starts it.
+// begin starts the ledger of a partition, moves it after a failover, or resets it if the topic was deleted and
+// created again. For a ledger that is adopted or moved it returns the recall that does so.
 func (s *starter) begin(ctx context.Context, tp TopicPartition) (*recall, error) {
 	m, ok := s.c.b.replica.TopicMeta(tp.Topic)
 	if !ok {
 		return nil, nil
 	}
 	p := s.c.b.replica.StartedPartition(tp)
+	mustMove := p != nil && !s.c.b.isInThisKafka(p)
 	var before topicPast
-	if p == nil {
+	if p == nil || mustMove {
 		var err error
 		if before, err = s.pasts.Ask(ctx, struct{}{}, tp.Topic); err != nil {
 			return nil, fmt.Errorf("ask for the committed offset of %v: %w", tp, err)
 		}
 	}
+	if mustMove { // It needs many requests, each of which has a time limit of its own.
+		return s.followFailover(ctx, p, m, before)
+	}
 	ctx, cancel := context.WithTimeout(ctx, startAsk)
 	defer cancel()
 	if p == nil {
+		if r, err := s.startFromMirror(ctx, tp, m, before); r != nil || err != nil {
+			return r, err
+		}
 		o, err := s.c.b.startOpFor(ctx, tp, m, before)
 		if err != nil {
 			return nil, err
@@ -193,7 +200,7 @@ func (s *starter) begin(ctx context.Context, tp TopicPartition) (*recall, error)
 		if len(o.Epochs) > 0 {
 			return recallFirst(s.c, o), nil
 		}
-		_, err = s.c.proposeOps(s.c.numbered(*o)).Wait()
+		_, err = s.c.proposeOps(s.c.starts(*o)...).Wait()
 		return nil, err
 	}
 	if !s.c.b.readAnother(p, m) {

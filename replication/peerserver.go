@@ -50,6 +50,7 @@ func newGRPCServer(n *Node) *grpc.Server {
 	peerpb.RegisterRevocationsServer(s, &revocationsServer{n: n})
 	n.serveState(s)
 	n.serveSessions(s)
+	n.serveSeeks(s)
 	return s
 }
 

@@ -18,6 +18,7 @@ import (
 //	       5: entries with schemas (ledger/schema.go), and snapshots of groups that have schemas.
 //	       6: edge nodes (edges.go), and schemas that are named by GUID.
 //	       7: AppendEntries and the records of lists on connections of their own (packages appends, rows).
+//	       8: entries and snapshots with failovers and seeks (ledger/move.go).
 //	entry, snapshot   the formats of Raft's log and its snapshots (ledger/entry.go, snapshot.go).
 //
 // Two nodes are compatible if each understands what the other sends. A node that connects to an
@@ -30,7 +31,7 @@ import (
 // able to come back. Once the log has such content, a node gives the version that introduced it as
 // its oldest.
 const (
-	wireVersion = 7
+	wireVersion = 8
 	// The first versions that accept connections of kindAppends and of kindRows.
 	wireAppends, wireRows = 7, 7
 	// wireEdges is the first version that accepts edge nodes.

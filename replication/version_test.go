@@ -34,14 +34,14 @@ func watch(t *testing.T, p *fakePeer, log zerolog.Logger) (w *watcher, deaths ch
 // If a node's build is incompatible, the log names both versions once, and the node counts as down.
 func TestIncompatibleNodeIsLeftOut(t *testing.T) {
 	future := newGreeting(Config{Version: "v12.0.0", Groups: 4})
-	future.Wire, future.OldestWire = 9, 8
+	future.Wire, future.OldestWire = 99, 98
 	var log bytes.Buffer
 	p := newFakePeer(t)
 	p.set(func() { p.told = future })
 	lines := make(chan string, 100)
 	w, deaths := watch(t, p, zerolog.New(writerFunc(func(b []byte) { lines <- string(b) })))
 	log.WriteString(<-lines)
-	for _, part := range []string{`"level":"error"`, fmt.Sprintf("wire version %d (down to %d) here, 9 (down to 8) there", wireVersion, oldestWire), "v9.9.9", "v12.0.0"} {
+	for _, part := range []string{`"level":"error"`, fmt.Sprintf("wire version %d (down to %d) here, 99 (down to 98) there", wireVersion, oldestWire), "v9.9.9", "v12.0.0"} {
 		if !strings.Contains(log.String(), part) {
 			t.Errorf("the log does not say %s: %s", part, log.String())
 		}

@@ -281,6 +281,7 @@ const (
 	KnowsNumbers Knowledge = 4 // numbers of epochs (bridge/internal/ledger/number.go)
 	KnowsSchemas Knowledge = 5 // schemas (schema.go)
 	KnowsGUIDs   Knowledge = 6 // schemas with a GUID
+	KnowsMoves   Knowledge = 8 // failovers and seeks (bridge/internal/ledger/move.go)
 )
 
 // SchemaID identifies a schema, either by the number from its registry, in the last four bytes, or

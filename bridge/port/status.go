@@ -14,10 +14,11 @@ type NodeStatus struct {
 	Away          string              `json:"away,omitempty"`      // why it sends its clients to other nodes, such as "isolated"
 	Connections   int64               `json:"connections"`
 	Subscriptions int64               `json:"subscriptions"`
-	Blocked       int64               `json:"blocked"`                // connections whose socket is full
-	Client        string              `json:"client"`                 // where its clients connect, as configured
-	ClusterPort   string              `json:"cluster_port,omitempty"` // how it is protected; INSECURE if it is not
-	Open          []string            `json:"open,omitempty"`         // parts of its configuration that are open, probably by mistake
+	Blocked       int64               `json:"blocked"`                 // connections whose socket is full
+	Client        string              `json:"client"`                  // where its clients connect, as configured
+	ClusterPort   string              `json:"cluster_port,omitempty"`  // how it is protected; INSECURE if it is not
+	Open          []string            `json:"open,omitempty"`          // parts of its configuration that are open, probably by mistake
+	KafkaCluster  string              `json:"kafka_cluster,omitempty"` // the id of the Kafka that it belongs to
 	Cache         CacheStatus         `json:"cache"`
 	Counters      *Counters           `json:"counters,omitempty"` // nil: the node's version has none
 	Groups        []GroupStatus       `json:"groups"`

@@ -55,6 +55,9 @@ const (
 	ReasonTruncated    = "truncated"     // Kafka truncated the partition, or it was created again
 	ReasonUnknownEpoch = "unknown_epoch" // the cluster does not know the position
 	ReasonUnreadable   = "unreadable"    // Kafka has them, but they are corrupt or too large
+	// With these two, the subscriber may also get records twice.
+	ReasonFailover = "failover" // the cluster has moved to a mirror of its Kafka
+	ReasonSeek     = "seek"     // an operator has made the cluster continue at another offset
 )
 
 // Resolution says how a reader continues in one partition.

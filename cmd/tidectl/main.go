@@ -1,6 +1,6 @@
 // Command tidectl subscribes, publishes and manages a Tidewire cluster.
 //
-// It uses clients/go, and /status, /explain, /members and /admin/revoke of the nodes. verify and bench have
+// It uses clients/go, and /status, /explain, /members and /admin of the nodes. verify and bench have
 // their own clients.
 //
 // Exit codes: 0 done (also when ended by Ctrl-C), 1 failed, 2 wrong usage.
@@ -64,6 +64,8 @@ const usage = `tidectl subscribes, publishes and manages a Tidewire cluster.
   tidectl status                    show nodes, groups and partitions
   tidectl explain SUBJECT -user U   say why a user has a record or lacks it
   tidectl members                   list, add and remove nodes
+  tidectl seek TOPIC -to PLACE      skip a topic's backlog, or go back in time
+  tidectl failover -to CLUSTER_ID   move the cluster to a mirror of its Kafka
   tidectl token -user NAME          make a token for trying things
   tidectl revoke                    revoke tokens, list revocations
   tidectl verify                    put load on a cluster and check its guarantees
@@ -101,6 +103,10 @@ func run(ctx context.Context, args []string, e env) int {
 		err = runExplain(ctx, args[1:], e)
 	case "members":
 		err = runMembers(ctx, args[1:], e)
+	case "seek":
+		err = runSeek(ctx, args[1:], e)
+	case "failover":
+		err = runFailover(ctx, args[1:], e)
 	case "token":
 		err = runToken(args[1:], e)
 	case "revoke":
@@ -116,7 +122,7 @@ func run(ctx context.Context, args []string, e env) int {
 		fmt.Fprint(e.out, usage)
 		return exitOK
 	default:
-		err = fmt.Errorf("%w: unknown command %q: use sub, pub, request, status, explain, members, token, revoke, verify, bench or version", errUsage, name)
+		err = fmt.Errorf("%w: unknown command %q: use sub, pub, request, status, explain, members, seek, failover, token, revoke, verify, bench or version", errUsage, name)
 	}
 	switch {
 	case err == nil || errors.Is(err, flag.ErrHelp):

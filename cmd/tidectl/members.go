@@ -79,9 +79,9 @@ func runMembers(ctx context.Context, args []string, e env) error {
 		if _, _, err := net.SplitHostPort(addr); !ok || node == "" || err != nil {
 			return fmt.Errorf("%w: members add needs NAME=HOST:PORT, not %q", errUsage, rest[1])
 		}
-		return m.change(ctx, "add", map[string]string{"node": node, "addr": addr})
+		return m.change(ctx, "/members/add", map[string]string{"node": node, "addr": addr}, m.advice("add", node))
 	case rest[0] == "remove" && len(rest) == 2:
-		return m.change(ctx, "remove", map[string]string{"node": rest[1]})
+		return m.change(ctx, "/members/remove", map[string]string{"node": rest[1]}, m.advice("remove", rest[1]))
 	}
 	return fmt.Errorf("%w: members needs list, add NAME=HOST:PORT or remove NAME, not %q", errUsage, strings.Join(rest, " "))
 }
@@ -185,14 +185,15 @@ func (n member) state() string {
 	return fmt.Sprintf("half: votes in %d, follows in %d of %d groups", n.Votes, n.Follows, n.Groups)
 }
 
-func (m *adminClient) change(ctx context.Context, what string, c map[string]string) error {
+// change sends a request whose answer has a line for each step. It prints these, and done at the end.
+func (m *adminClient) change(ctx context.Context, path string, c map[string]string, done string) error {
 	ctx, cancel := context.WithTimeout(ctx, m.timeout)
 	defer cancel()
 	body, err := json.Marshal(c)
 	if err != nil {
 		return err
 	}
-	resp, err := m.send(ctx, http.MethodPost, "/members/"+what, body)
+	resp, err := m.send(ctx, http.MethodPost, path, body)
 	if err != nil {
 		return err
 	}
@@ -211,7 +212,7 @@ func (m *adminClient) change(ctx context.Context, what string, c map[string]stri
 			return errors.New(ev.Error)
 		case ev.Done:
 			if !m.json {
-				fmt.Fprintln(m.out, m.advice(what, c["node"]))
+				fmt.Fprintln(m.out, done)
 			}
 			return nil
 		case !m.json:

@@ -29,6 +29,9 @@ var timesOfDay = map[string]int{
 	"bridge/internal/dedup/start.go":            2, // a time that Kafka is asked about, and when it was asked
 	"bridge/internal/dedup/search.go":           1, // is compared with Kafka's timestamps
 	"bridge/internal/replica/timeline.go":       4, // the same, and with the times of clients' attempts
+	"bridge/internal/ledger/timeindex.go":       1, // is compared with Kafka's timestamps
+	"cmd/internal/kafkaid/gate.go":              1, // orders failovers across nodes and restarts
+	"replication/seek.go":                       1, // a time that Kafka is asked about
 	"bridge/publish.go":                         1, // Kafka's timestamp
 	"bridge/internal/ledger/revocations.go":     1, // when a token was issued
 	"bridge/revoke.go":                          2, // when tokens were issued, and expire

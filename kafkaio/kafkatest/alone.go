@@ -49,7 +49,7 @@ func (r Release) Name() string { return r.source.release() }
 
 // LayOut makes dir the folder of the broker with this id. The log.dirs property must be dir/log.
 func (r Release) LayOut(dir string, id int, properties string) error {
-	return r.source.layOut(dir, id, properties)
+	return r.source.layOut(dir, clusterID, id, properties)
 }
 
 // Broker returns the program and arguments that run the broker of a folder. flags are for its JVM.

@@ -2,6 +2,7 @@ package kafkatest
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,7 +29,7 @@ const (
 	stopGrace = 30 * time.Second
 	// adminTimeout limits an administrative step, such as creating a topic.
 	adminTimeout = 2 * time.Minute
-	// clusterID is the same for all clusters, because they never connect to each other.
+	// clusterID is the default of Options.ClusterID.
 	clusterID = "dGlkZXdpcmUtdGVzdC0wMQ"
 )
 
@@ -38,6 +39,8 @@ type Options struct {
 	Brokers int               // number of brokers, each also a controller; 0 means 1
 	Config  map[string]string // properties for every broker, which override those of this package
 	SASL    bool              // adds the listeners of SASLBrokers and TLSBrokers
+	// ClusterID is 16 bytes in base64, for a test that needs two clusters with different ids.
+	ClusterID string
 }
 
 // Cluster is a real Kafka, together with the test that uses it.
@@ -218,7 +221,7 @@ func (k *cluster) start() error {
 		k.nodes = append(k.nodes, n)
 	}
 	for _, n := range k.nodes {
-		if err := k.source.layOut(n.dir, n.id, k.properties(n)); err != nil {
+		if err := k.source.layOut(n.dir, cmp.Or(k.options.ClusterID, clusterID), n.id, k.properties(n)); err != nil {
 			return err
 		}
 	}

@@ -287,7 +287,7 @@ const propertiesFile = "server.properties"
 // layOut makes dir the folder of the broker with this id. It writes the same files as StorageTool,
 // with the node's identity and the feature levels of the release, and also the properties. Their
 // log.dirs must be dir/log.
-func (s *source) layOut(dir string, id int, properties string) error {
+func (s *source) layOut(dir, cluster string, id int, properties string) error {
 	checkpoint, err := s.bootstrapCheckpoint(properties)
 	if err != nil {
 		return err
@@ -299,7 +299,7 @@ func (s *source) layOut(dir string, id int, properties string) error {
 	var directory [16]byte
 	_, _ = rand.Read(directory[:]) // never fails
 	meta := fmt.Sprintf("version=1\ncluster.id=%s\nnode.id=%d\ndirectory.id=%s\n",
-		clusterID, id, base64.RawURLEncoding.EncodeToString(directory[:]))
+		cluster, id, base64.RawURLEncoding.EncodeToString(directory[:]))
 	for file, content := range map[string][]byte{
 		filepath.Join(dir, propertiesFile):     []byte(properties),
 		filepath.Join(logs, "meta.properties"): []byte(meta),

@@ -247,7 +247,7 @@ func TestSnapshotRoundTripAndSize(t *testing.T) {
 	if got, _, _, err := DecodeSnapshot(EncodeSnapshot(nil, nil)); err != nil || len(got) != 0 {
 		t.Fatalf("empty group: %v %v", got, err)
 	}
-	if _, _, _, err := DecodeSnapshot([]byte{5, 0}); err == nil || !strings.Contains(err.Error(), "format 5") {
+	if _, _, _, err := DecodeSnapshot([]byte{6, 0}); err == nil || !strings.Contains(err.Error(), "format 6") {
 		t.Fatalf("unknown format: %v", err)
 	}
 }

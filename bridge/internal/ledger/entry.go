@@ -19,6 +19,8 @@ import (
 //	revoke  = time revocations                                  kind 6, in group 0 (revocations_codec.go)
 //	number  = epoch             kind 7, before a start, batch or reset: an epoch that this opens has no lower number
 //	schema  = number or GUID, type text count (name text)…      kind 8, before the batch that needs it first (schema.go)
+//	move    = tp number topicID(16) move reason failover topicID(16) partitions atStart scattered(1) first next segments  kind 9 (move.go)
+//	failover = tp failover                                      kind 10
 //	record  = offset−previous timestamp−previous key value headers
 //	headers = count (name value)…
 //
@@ -49,10 +51,13 @@ const (
 	kindNumber
 	// Builds of wire version 4 and before do not know kindSchema: the same applies (schema.go).
 	kindSchema
+	// Builds of wire version 7 and before do not know kindMove and kindFailover: the same applies (move.go).
+	kindMove
+	kindFailover
 )
 
-// An Op is one operation of an entry: *StartOp, *BatchOp, *ResetOp, *NoteOp, *RecallOp, *RevokeOp
-// or *SchemaOp.
+// An Op is one operation of an entry: *StartOp, *BatchOp, *ResetOp, *NoteOp, *RecallOp, *RevokeOp,
+// *SchemaOp, *MoveOp or *FailoverOp.
 type Op interface{ AppendTo(b []byte) []byte }
 
 // NewEntry starts an entry, with capacity for size bytes.
@@ -168,6 +173,10 @@ func DecodeEntry(b []byte) ([]Op, error) {
 			ops = append(ops, r.revoke())
 		case kindSchema:
 			ops = append(ops, r.schema())
+		case kindMove:
+			ops = append(ops, r.move())
+		case kindFailover:
+			ops = append(ops, &FailoverOp{TP: r.tp(), Failover: Failover(r.uvarint())})
 		default:
 			if r.err == nil {
 				return nil, fmt.Errorf("entry: unknown operation %d", kind)

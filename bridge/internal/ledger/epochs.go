@@ -122,6 +122,8 @@ type Onward struct {
 	// the records right after the position. It is then unknown which records are missing. It is not
 	// set for such a hole further on: the reader learns of it when it gets there.
 	Evicted bool
+	// Moved is set if the position is from before the ledger's last move, and is the reason of that move.
+	Moved string
 }
 
 // Resolve returns how a reader continues after a position. ok is false for a position that this

@@ -42,6 +42,9 @@ type Ledger struct {
 	// dropped are the offsets of records that were dropped as repeated publishes, in rising order.
 	// Readers of Kafka must drop them too. At most maxDropped.
 	dropped []port.Offset
+	// failover is the Kafka cluster that the offsets belong to, and move the last change of all offsets (move.go).
+	failover Failover
+	move     lastMove
 }
 
 // maxDropped is how many offsets of repeated publishes a ledger keeps. A repeat only reaches Kafka

@@ -49,6 +49,15 @@ func (l *Ledger) Metadata(since time.Time) string {
 // without the partition and the topic's size. ok is false if it has no epochs, as a commit by
 // another program. err is set if the epochs are malformed or do not end at offset.
 func ParseMetadata(s string, offset port.Offset) (o StartOp, ok bool, err error) {
+	o, ok, err = ParseEpochs(s)
+	if ok && o.First != offset {
+		return StartOp{}, false, fmt.Errorf("commit metadata: its epochs do not end at the committed offset %d", offset)
+	}
+	return o, ok, err
+}
+
+// ParseEpochs is ParseMetadata for a commit that may have been translated for a mirror. First is where the epochs end.
+func ParseEpochs(s string) (o StartOp, ok bool, err error) {
 	text, ok := strings.CutPrefix(s, metadataPrefix)
 	if !ok {
 		return StartOp{}, false, nil
@@ -58,12 +67,13 @@ func ParseMetadata(s string, offset port.Offset) (o StartOp, ok bool, err error)
 		return StartOp{}, false, fmt.Errorf("commit metadata: %w", err)
 	}
 	r := &reader{b: b}
-	o = StartOp{Topic: r.topicID(), AtStart: r.int32(), Scattered: r.bool(), Leaders: r.leaders(), Epochs: r.epochs(), First: offset}
+	o = StartOp{Topic: r.topicID(), AtStart: r.int32(), Scattered: r.bool(), Leaders: r.leaders(), Epochs: r.epochs()}
+	if len(o.Epochs) == 0 {
+		r.fail()
+	}
 	if err := r.done("commit metadata"); err != nil {
 		return StartOp{}, false, err
 	}
-	if len(o.Epochs) == 0 || o.Epochs.Last().End != offset {
-		return StartOp{}, false, fmt.Errorf("commit metadata: its epochs do not end at the committed offset %d", offset)
-	}
+	o.First = o.Epochs.Last().End
 	return o, true, nil
 }

@@ -5,8 +5,14 @@ import "github.com/tidewire/tidewire/bridge/port"
 // This file says where a reader continues, and gives records from Kafka their positions again.
 
 // Resolve is EpochList.resolve, but for an unknown position it continues from the earliest position
-// that the reader can have.
+// that the reader can have. For a position from before the last move it continues from its translation.
 func (l *Ledger) Resolve(at port.Position) (from port.Position, o Onward, known bool) {
+	if at.Epoch != 0 && at.Epoch < l.move.epoch {
+		at = l.move.translate(at)
+		o, _ = l.epochs.Resolve(at)
+		o.Moved = l.move.reason
+		return at, o, true
+	}
 	if o, known = l.epochs.Resolve(at); !known {
 		at = l.oldest(at)
 		o, _ = l.epochs.Resolve(at)

@@ -76,6 +76,15 @@ func (scale Scale) dropped(list []port.Offset) []port.Offset {
 	return list
 }
 
+func (scale Scale) segments(list []Segment) []Segment {
+	list = slices.Clone(list)
+	for i := range list {
+		list[i].From.Seqno *= port.Seqno(scale)
+		list[i].To, list[i].Len = scale.Edge(list[i].To), scale.Edge(list[i].Len)
+	}
+	return list
+}
+
 // Op returns a committed operation with scaled offsets.
 func (scale Scale) Op(o Op) Op {
 	if scale == 1 {
@@ -98,17 +107,22 @@ func (scale Scale) Op(o Op) Op {
 		s := *o
 		s.Next, s.Mids, s.Dropped = scale.Edge(o.Next), scale.mids(o.Mids), scale.dropped(o.Dropped)
 		return &s
+	case *MoveOp:
+		s := *o
+		s.First, s.Next, s.Segments = scale.Edge(o.First), scale.Edge(o.Next), scale.segments(o.Segments)
+		return &s
 	}
 	return o
 }
 
 // Ledger returns a copy of a ledger with scaled offsets.
 func (scale Scale) Ledger(l *Ledger) *Ledger {
-	l = l.clone()
+	l = l.Clone()
 	if scale == 1 {
 		return l
 	}
 	l.epochs, l.leaders, l.confirmed.End, l.dropped = scale.epochs(l.epochs), scale.leaders(l.leaders), scale.Edge(l.confirmed.End), scale.dropped(l.dropped)
+	l.move.first, l.move.segments = scale.Edge(l.move.first), scale.segments(l.move.segments)
 	mids := scale.mids(l.mids.entries())
 	l.mids = MidWindow{}
 	for _, m := range mids {

@@ -13,16 +13,18 @@ import (
 // name its ledger: tp, topic id, partitions, partitions at its start, scattered, term, epochs,
 // leader epochs, message ids, dropped offsets. Format 2: the same, then the revocations
 // (revocations_codec.go). Format 3: as format 2, and each ledger also has numbered, and the epoch
-// and end of confirmed. Format 4: as format 3, then the schemas (schema.go).
+// and end of confirmed. Format 4: as format 3, then the schemas (schema.go). Format 5: as format 4,
+// and each ledger also has its failover and last move (move.go).
 //
 // A snapshot uses the first format that has all that the group needs. Nodes with revocations,
-// numbered epochs or schemas are incompatible with builds that do not know them
+// numbered epochs, schemas or moves are incompatible with builds that do not know them
 // (replication/version.go), so these builds never get a snapshot that they cannot read.
 const (
 	snapshotFormat      = 1
 	snapshotRevocations = 2
 	snapshotNumbers     = 3
 	snapshotSchemas     = 4
+	snapshotMoves       = 5
 )
 
 // EncodeSnapshot returns the snapshot of a group. It has a few dozen bytes for each partition, up
@@ -40,6 +42,11 @@ func EncodeSnapshot(ledgers map[port.TopicPartition]*Ledger, revoked RevocationS
 	}
 	if len(known) > 0 {
 		format = snapshotSchemas
+	}
+	for _, l := range ledgers {
+		if l.NeedsMoves() {
+			format = snapshotMoves
+		}
 	}
 	b := encodeLedgers([]byte{format}, ledgers)
 	if format >= snapshotRevocations {
@@ -63,6 +70,9 @@ func encodeLedgers(b []byte, ledgers map[port.TopicPartition]*Ledger) []byte {
 		if b = l.appendTo(appendTP(b, tp)); b[0] >= snapshotNumbers {
 			b = binary.AppendUvarint(appendBool(b, l.numbered), uint64(l.confirmed.Epoch))
 			b = binary.AppendVarint(b, int64(l.confirmed.End))
+		}
+		if b[0] >= snapshotMoves {
+			b = l.appendMove(b)
 		}
 	}
 	return b
@@ -96,10 +106,10 @@ func (l *Ledger) appendTo(b []byte) []byte {
 	return b
 }
 
-// clone returns a deep copy of the ledger.
-func (l *Ledger) clone() *Ledger {
+// Clone returns a copy of a started ledger that later operations do not change.
+func (l *Ledger) Clone() *Ledger {
 	c := (&reader{b: l.appendTo(nil)}).ledger()
-	c.numbered, c.confirmed = l.numbered, l.confirmed
+	c.numbered, c.confirmed, c.failover, c.move = l.numbered, l.confirmed, l.failover, l.move
 	return c
 }
 
@@ -107,8 +117,8 @@ func (l *Ledger) clone() *Ledger {
 func DecodeSnapshot(b []byte) (map[port.TopicPartition]*Ledger, RevocationSet, []*SchemaOp, error) {
 	r := &reader{b: b}
 	format := r.byte()
-	if r.err == nil && (format < snapshotFormat || format > snapshotSchemas) {
-		return nil, nil, nil, fmt.Errorf("snapshot of format %d: this build reads formats %d to %d", format, snapshotFormat, snapshotSchemas)
+	if r.err == nil && (format < snapshotFormat || format > snapshotMoves) {
+		return nil, nil, nil, fmt.Errorf("snapshot of format %d: this build reads formats %d to %d", format, snapshotFormat, snapshotMoves)
 	}
 	const minLedger = 24
 	n := r.count(minLedger)
@@ -118,6 +128,9 @@ func DecodeSnapshot(b []byte) (map[port.TopicPartition]*Ledger, RevocationSet, [
 		l := r.ledger()
 		if r.err == nil && format >= snapshotNumbers {
 			l.numbered, l.confirmed = r.bool(), epochEnd{port.Epoch(r.uvarint()), r.offset()}
+		}
+		if r.err == nil && format >= snapshotMoves {
+			r.moveOf(l)
 		}
 		if r.err != nil {
 			break

@@ -37,7 +37,7 @@ func (b *Replica) Apply(group port.GroupID, term port.Term, index uint64, entry 
 			continue
 		}
 		tp := opTP(o)
-		_, starts := o.(*ledger.StartOp)
+		starts := canStart(o)
 		p := b.partition(group, tp, starts)
 		if p == nil {
 			results = append(results, OpResult{TP: tp, Refused: true})
@@ -56,6 +56,15 @@ func (b *Replica) Apply(group port.GroupID, term port.Term, index uint64, entry 
 	return results
 }
 
+// canStart reports whether an operation starts a ledger that has not started.
+func canStart(o ledger.Op) bool {
+	switch o.(type) {
+	case *ledger.StartOp, *ledger.MoveOp:
+		return true
+	}
+	return false
+}
+
 func opTP(o ledger.Op) port.TopicPartition {
 	switch o := o.(type) {
 	case *ledger.StartOp:
@@ -67,6 +76,10 @@ func opTP(o ledger.Op) port.TopicPartition {
 	case *ledger.NoteOp:
 		return o.TP
 	case *ledger.RecallOp:
+		return o.TP
+	case *ledger.MoveOp:
+		return o.TP
+	case *ledger.FailoverOp:
 		return o.TP
 	}
 	panic(fmt.Sprintf("bridge: operation of unknown type %T", o))
@@ -100,6 +113,12 @@ func (b *Replica) observe(p *Partition, o ledger.Op, r OpResult) {
 			b.log.Warn().Str("topic", p.TP.Topic).Int32("partition", p.TP.Partition).Int64("expected", int64(o.Expect)).
 				Int64("offset", int64(o.First)).Str("reason", o.Reason).Msg("records lost in Kafka: new epoch")
 			b.partitionsChanged(p) // it may be one of a new topic now
+		}
+	case *ledger.MoveOp:
+		if !r.Refused {
+			b.log.Info().Str("topic", p.TP.Topic).Int32("partition", p.TP.Partition).Int64("offset", int64(o.Next)).
+				Str("reason", o.Reason).Msg("partition continues at another offset: new epoch")
+			b.partitionsChanged(p)
 		}
 	case *ledger.RecallOp:
 		if !r.Refused {
@@ -181,21 +200,18 @@ func (b *Replica) Restore(group port.GroupID, snapshot []byte) error {
 // Needs returns what a build must know to read this node's log. Older builds would reach another
 // state.
 func (b *Replica) Needs() port.Knowledge {
-	if k := b.schemas.Needs(); k != 0 || !b.numbersEpochs() {
-		return k
-	}
-	return port.KnowsNumbers
-}
-
-// numbersEpochs reports whether a ledger has had a number.
-func (b *Replica) numbersEpochs() bool {
+	needs := b.schemas.Needs()
 	b.mu.RLock()
 	defer b.mu.RUnlock()
 	for _, p := range b.parts {
-		numbered := false
-		if p.View(func(l *ledger.Ledger) { numbered = l.Numbered() }); numbered {
-			return true
-		}
+		p.View(func(l *ledger.Ledger) {
+			switch {
+			case l.NeedsMoves():
+				needs = max(needs, port.KnowsMoves)
+			case l.Numbered():
+				needs = max(needs, port.KnowsNumbers)
+			}
+		})
 	}
-	return false
+	return needs
 }

@@ -3,6 +3,7 @@ package replica
 import (
 	"time"
 
+	"github.com/tidewire/tidewire/bridge/internal/ledger"
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
@@ -24,8 +25,8 @@ func (p *Partition) ResolveHere(at port.Position) (port.Resolution, bool) {
 	defer p.mu.RUnlock()
 	at, o, known := p.ledger.Resolve(at)
 	r := port.Resolution{Verdict: port.FromCache, At: at, Filled: p.fillHead.After(at)}
-	if !known {
-		r = port.Resolution{Verdict: port.Lost, Offset: o.Next, At: at, Reason: port.ReasonUnknownEpoch}
+	if reason := inexact(o, known); reason != "" {
+		r = port.Resolution{Verdict: port.Lost, Offset: o.Next, At: at, Reason: reason}
 	}
 	base := p.Log.Bounds().Base
 	if at.Compare(base) >= 0 {
@@ -38,6 +39,14 @@ func (p *Partition) ResolveHere(at port.Position) (port.Resolution, bool) {
 	return port.Resolution{}, false
 }
 
+// inexact returns why a reader continues from another position than its own, if it does.
+func inexact(o ledger.Onward, known bool) (reason string) {
+	if !known {
+		return port.ReasonUnknownEpoch
+	}
+	return o.Moved
+}
+
 // ResolveFrom returns the resolution for a position that has left the cache. earliest is Kafka's
 // first offset.
 func (p *Partition) ResolveFrom(at port.Position, earliest port.Offset) port.Resolution {
@@ -48,8 +57,8 @@ func (p *Partition) ResolveFrom(at port.Position, earliest port.Offset) port.Res
 	earliest = min(earliest, p.ledger.Next())
 	r := port.Resolution{Verdict: port.FromKafka, Offset: max(o.Next, earliest)}
 	r.At = p.ledger.Before(r.Offset)
-	if !known {
-		r.Verdict, r.Reason = port.Lost, port.ReasonUnknownEpoch
+	if reason := inexact(o, known); reason != "" {
+		r.Verdict, r.Reason = port.Lost, reason
 		return r
 	}
 	evicted := o.Evicted

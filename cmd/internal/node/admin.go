@@ -60,6 +60,7 @@ func (n *Node) adminHandler() http.Handler {
 	})
 	n.membersRoutes(mux)
 	n.revokeRoutes(mux)
+	n.kafkaRoutes(mux)
 	n.consoleRoutes(mux)
 	n.profileRoutes(mux)
 	return n.checkHost(guard.protect(mux))
@@ -91,6 +92,7 @@ func (n *Node) Status() bridge.NodeStatus {
 		UptimeSeconds: int64(time.Since(n.created).Seconds()),
 		Client:        n.Addr(),
 		NotReady:      n.notReady(),
+		KafkaCluster:  n.kafkaGate.Report().Binding.ID,
 	}
 	s.Ready = len(s.NotReady) == 0
 	for _, e := range n.cfg.Exposures() {

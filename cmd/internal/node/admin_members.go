@@ -94,13 +94,7 @@ func (n *Node) membersChange(change func(context.Context, MembersChange, func(st
 			http.Error(w, "starting", http.StatusServiceUnavailable)
 			return
 		}
-		w.Header().Set("Content-Type", "application/x-ndjson")
-		enc, flush := json.NewEncoder(w), http.NewResponseController(w)
-		send := func(e MembersEvent) {
-			if enc.Encode(e) == nil { // otherwise the client has gone, and its context ends too
-				_ = flush.Flush()
-			}
-		}
+		send := progressLines(w)
 		n.log.Info().Str("path", r.URL.Path).Str("peer", c.Node).Str("addr", c.Addr).Msg("changing the members")
 		if err := change(r.Context(), c, func(s string) { send(MembersEvent{Progress: s}) }); err != nil {
 			n.log.Warn().Err(err).Msg("could not finish changing the members")
@@ -109,6 +103,17 @@ func (n *Node) membersChange(change func(context.Context, MembersChange, func(st
 		}
 		n.log.Info().Str("path", r.URL.Path).Str("peer", c.Node).Msg("changed the members")
 		send(MembersEvent{Done: true})
+	}
+}
+
+// progressLines starts an answer, and returns the function that sends one line of it at once.
+func progressLines(w http.ResponseWriter) func(MembersEvent) {
+	w.Header().Set("Content-Type", "application/x-ndjson")
+	enc, flush := json.NewEncoder(w), http.NewResponseController(w)
+	return func(e MembersEvent) {
+		if enc.Encode(e) == nil { // otherwise the client has gone, and its context ends too
+			_ = flush.Flush()
+		}
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cmd/internal/config"
+	"github.com/tidewire/tidewire/cmd/internal/kafkaid"
 	"github.com/tidewire/tidewire/cmd/internal/preview"
 	"github.com/tidewire/tidewire/kafkaio"
 )
@@ -20,7 +21,9 @@ func CheckKafka(ctx context.Context, cfg *config.Config, w io.Writer) (missing, 
 	if err != nil {
 		return false, false, err
 	}
-	client, err := kafkaio.NewClient(kafkaio.Config{Brokers: cfg.KafkaBrokers, ClientID: "tidewire-check", TLS: tlsConfig, SASL: mechanism})
+	client, err := kafkaio.NewClient(kafkaio.Config{
+		Brokers: cfg.KafkaBrokers, ClientID: "tidewire-check", TLS: tlsConfig, SASL: mechanism, Admit: admitOwnKafka(cfg),
+	})
 	if err != nil {
 		return false, false, err
 	}
@@ -67,6 +70,21 @@ func CheckKafka(ctx context.Context, cfg *config.Config, w io.Writer) (missing, 
 	p := preview.Preview{Config: cfg, Decoding: decoding, Registry: registry, Out: t}
 	p.Run(ctx, client)
 	return p.Missing, warned || p.Warned, t.Flush()
+}
+
+// admitOwnKafka refuses another Kafka than the one that the data directory belongs to. It is nil if that is unknown,
+// also to a user who may not read the directory.
+func admitOwnKafka(cfg *config.Config) func(context.Context, string) error {
+	own, err := kafkaid.Load(cfg.DataDir)
+	if err != nil || own.ID == "" || cfg.Edge {
+		return nil
+	}
+	return func(_ context.Context, id string) error {
+		if id != "" && id != own.ID {
+			return &kafkaid.OtherKafkaError{Own: own.ID, Reached: id}
+		}
+		return nil
+	}
 }
 
 // unknownInPermissions finds permissions for topics that Kafka lacks. The check of the settings cannot

@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cache"
+	"github.com/tidewire/tidewire/cmd/internal/kafkaid"
 	"github.com/tidewire/tidewire/cmd/internal/traces"
 	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/kafkaio"
@@ -112,9 +113,10 @@ func (n *Node) buildClient() error {
 	if tlsConfig != nil {
 		n.checkFiles(func() { tlsConfig() })
 	}
+	n.kafkaGate = kafkaid.NewGate(n.inDataDir(""), n.component("kafka"))
 	n.client, err = kafkaio.NewClient(kafkaio.Config{
 		Brokers: n.cfg.KafkaBrokers, ClientID: "tidewire-" + string(n.cfg.NodeID), TLS: tlsConfig, SASL: mechanism,
-		DialNet: n.cfg.Network.Dial, Log: n.component("kafka"),
+		DialNet: n.cfg.Network.Dial, Admit: n.kafkaGate.Admit, Log: n.component("kafka"),
 		Throttled: func(d time.Duration) { n.metrics.throttled.Add(d.Seconds()) },
 	})
 	return err
@@ -144,17 +146,14 @@ func (n *Node) buildBridge() error {
 	if cfg.Patterns != nil {
 		n.encoder = n.encoder.With(cfg.Patterns)
 	}
-	stateDir := filepath.Join(cfg.DataDir, "state")
-	if cfg.Edge {
-		stateDir = ""
-	}
 	settings, registry, err := withDecoding(cfg, bridge.Config{
 		Mappings: cfg.Mappings, MissingFormat: cfg.MissingFormat, Node: cfg.NodeID, Groups: cfg.Groups,
 		Cache: n.store, CacheTTL: cfg.CacheTTL, Encoder: n.encoder,
 		Offsets: n.offsets, TopicIDs: n.topics, Replayer: n.replayer, Producer: n.traces.Producer(n.producer),
 		Policies: n.producer, State: func(topic string) bool { return cfg.State.Match(topic, false) }, NoState: cfg.NoState,
-		Deciding: cfg.Rules().Tables(),
-		StateDir: stateDir, StateDiskBytes: cfg.StateDiskBytes, Restarted: disk.FolderOf(cfg.DataDir) != "",
+		Deciding:      cfg.Rules().Tables(),
+		TimeIndexFile: n.inDataDir("timeindex"), Failover: func() uint64 { return n.kafkaGate.Report().Binding.Failover },
+		StateDir: n.inDataDir("state"), StateDiskBytes: cfg.StateDiskBytes, Restarted: disk.FolderOf(cfg.DataDir) != "",
 		Start: cfg.Start, AnyPartitioner: cfg.AnyPartition, Librdkafka: cfg.Librdkafka, Arriving: n.arriving, Presence: cfg.Presence,
 		Metrics: n.metrics, Log: n.component("bridge"),
 	})
@@ -172,9 +171,20 @@ func (n *Node) buildBridge() error {
 	return nil
 }
 
+// inDataDir returns the path of a name in the data directory. It is empty on an edge, which has none.
+func (n *Node) inDataDir(name string) string {
+	if n.cfg.Edge {
+		return ""
+	}
+	return filepath.Join(n.cfg.DataDir, name)
+}
+
 // startReplication loads the ledgers and joins the cluster.
 func (n *Node) startReplication() error {
 	if err := n.join(); err != nil {
+		return err
+	}
+	if err := n.kafkaGate.Restore(); err != nil {
 		return err
 	}
 	n.bridge.Wire(n.replication, n.replication)
@@ -211,7 +221,7 @@ func (n *Node) startTasks() error {
 		},
 	}
 	if n.voter != nil {
-		tasks = append(tasks, n.reach.Run, n.feed.Run, n.watchMembership)
+		tasks = append(tasks, n.reach.Run, n.feed.Run, n.watchMembership, n.logIgnoredCommits)
 	}
 	if n.verifier != nil {
 		tasks = append(tasks, n.verifier.Run)

@@ -3,12 +3,14 @@ package node
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/cmd/internal/kafkaid"
 	"github.com/tidewire/tidewire/internal/mono"
 )
 
@@ -48,7 +50,7 @@ func (n *Node) logSkipped(ctx context.Context) {
 	n.log.Warn().Str("variable", "TIDEWIRE_KAFKA_START").Stringer("value", n.cfg.Start).Int("partitions", len(skipped)).
 		Str("topic", first.TP.Topic).Int32("partition", first.TP.Partition).Int64("begun_at", int64(first.Begun)).Int64("would_begin_at", int64(first.Policy)).
 		Msg("the setting has no effect on partitions that the cluster has already started, or that the consumer group has committed: clients do not get older records. " +
-			"To start again, stop all nodes, remove their data directories, and start them with another TIDEWIRE_KAFKA_GROUP_ID; clients then start again too")
+			"To read them, run: tidectl seek TOPIC -to earliest")
 }
 
 // stateWait is how long a node that starts is not ready because clients cannot get the state of all
@@ -62,6 +64,14 @@ func (n *Node) notReady() []string {
 		return []string{"it was partitioned from the other nodes, and still sends clients to them"}
 	}
 	return why
+}
+
+// otherKafka returns an error if the node reaches only another Kafka cluster than its own.
+func (n *Node) otherKafka() error {
+	if other, ok := errors.AsType[*kafkaid.OtherKafkaError](n.topics.Err()); ok {
+		return other
+	}
+	return n.kafkaGate.Retired()
 }
 
 // lacks returns what the node still needs to serve clients.
@@ -83,6 +93,9 @@ func (n *Node) lacks() (why []string) {
 		if err := n.verifier.NoKeysYet(); err != nil {
 			why = append(why, "cannot fetch the key set of TIDEWIRE_AUTH_JWKS_URL: "+err.Error())
 		}
+	}
+	if err := n.otherKafka(); err != nil {
+		return append(why, err.Error())
 	}
 	select {
 	case <-n.topicsListed:

@@ -13,8 +13,8 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/cmd/internal/kafkaid"
 	"github.com/tidewire/tidewire/cmd/internal/survey"
-	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/replication/election"
 )
 
@@ -25,6 +25,8 @@ const (
 	surveyEvery = time.Second
 	// olderEvery is how often a node of an older release is asked for its status, which may be large.
 	olderEvery = 4 * time.Second
+	// undecidedEvery is the pause between two rounds while the node cannot use Kafka without the voters' answers.
+	undecidedEvery = 50 * time.Millisecond
 )
 
 // surveyed is the result of a round.
@@ -40,6 +42,7 @@ type respondent struct {
 	status   bridge.NodeStatus
 	statusAt time.Time
 	answered bool // in this round
+	isAlive  bool // It has answered the request for its setup in this round, even if it has none.
 }
 
 // buildSurvey gives the node a result for the time before the first round.
@@ -50,6 +53,7 @@ func (n *Node) buildSurvey() error {
 }
 
 func (n *Node) publishSurvey(r *survey.Result) {
+	r.Setup.Kafka = new(n.kafkaGate.Report())
 	text, _ := json.Marshal(r.Setup) // cannot fail
 	n.surveyed.Store(&surveyed{Result: r, setup: text})
 }
@@ -75,6 +79,9 @@ func (n *Node) runSurvey(ctx context.Context) {
 	var voters map[bridge.NodeID]*respondent
 	for {
 		voters = n.askVoters(ctx, voters)
+		if err := n.kafkaGate.Hear(n.kafkaReports(voters)); err != nil {
+			n.fail(err)
+		}
 		now := time.Now()
 		for id, v := range voters {
 			switch {
@@ -88,10 +95,36 @@ func (n *Node) runSurvey(ctx context.Context) {
 		result := s.Conclude(now, n.ownState())
 		n.logSurvey(n.surveyed.Load().Result, result)
 		n.publishSurvey(result)
-		if mono.Sleep(ctx, surveyEvery) != nil {
+		pause := surveyEvery
+		if own := n.kafkaGate.Report(); own.Binding.ID == "" && own.Reached != "" {
+			pause = undecidedEvery
+		}
+		select {
+		case <-time.After(pause):
+		case <-n.kafkaGate.News():
+		case <-ctx.Done():
 			return
 		}
 	}
+}
+
+// kafkaReports returns what the other voters have said about their Kafka in this round.
+func (n *Node) kafkaReports(others map[bridge.NodeID]*respondent) kafkaid.Voters {
+	voters := kafkaid.Voters{Count: len(others)}
+	if slices.Contains(n.replication.MemberIDs(), n.cfg.NodeID) {
+		voters.Count++
+		voters.IsVoter = true
+	}
+	for _, v := range others {
+		switch {
+		case !v.isAlive:
+		case v.text == nil || v.setup.Kafka == nil:
+			voters.Older++
+		default:
+			voters.Reports = append(voters.Reports, *v.setup.Kafka)
+		}
+	}
+	return voters
 }
 
 // askVoters asks all other voters at the same time. last is its result of the round before.
@@ -118,6 +151,7 @@ func (n *Node) askVoters(ctx context.Context, last map[bridge.NodeID]*respondent
 // askVoter brings a respondent up to date, and reports whether it has.
 func (n *Node) askVoter(ctx context.Context, id bridge.NodeID, v *respondent) bool {
 	text, err := n.replication.Setup(ctx, id, v.text)
+	v.isAlive = err == nil
 	if err != nil {
 		v.statusAt = time.Time{} // it may be restarting
 		return false             // other parts report a node that does not answer

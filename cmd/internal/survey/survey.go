@@ -16,6 +16,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/cmd/internal/kafkaid"
 	"github.com/tidewire/tidewire/replication/election"
 )
 
@@ -30,9 +31,10 @@ const (
 
 // A Setup is what a node tells the others, as JSON. Other releases read it, so no field may be renamed.
 type Setup struct {
-	Settings map[string]string `json:"settings"` // digests, by the names of variables
-	Topics   map[string]Topic  `json:"topics"`   // nil: Kafka has not listed them yet
-	Missed   []int             `json:"missed"`   // election.Coverage.Missed, by group; nil like Topics
+	Settings map[string]string `json:"settings"`        // digests, by the names of variables
+	Topics   map[string]Topic  `json:"topics"`          // nil: Kafka has not listed them yet
+	Missed   []int             `json:"missed"`          // election.Coverage.Missed, by group; nil like Topics
+	Kafka    *kafkaid.Report   `json:"kafka,omitempty"` // nil: the node's release does not know which Kafka it belongs to
 }
 
 // A Topic is one in Kafka, with what a node does with it.

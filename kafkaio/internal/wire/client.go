@@ -34,6 +34,9 @@ type Config struct {
 	// Throttled is called when a broker delays a connection because of a quota, with the length of
 	// the delay. May be nil. It is called from any goroutine and must return at once.
 	Throttled func(time.Duration)
+	// Admit gets the cluster id of each new connection's broker, and may wait until ctx ends. Its error fails the dial.
+	// It is called again before each write, and must then return at once. Nil: any cluster may be used.
+	Admit func(ctx context.Context, clusterID string) error
 }
 
 // Client opens connections to brokers: with TLS, authenticated, and with agreed protocol versions.
@@ -231,8 +234,11 @@ func (c *Client) open(ctx context.Context, network, addr string) (net.Conn, map[
 		return nil, nil, err
 	}
 	conn, versions, err := c.handshake(ctx, raw, addr)
+	if err == nil && c.cfg.Admit != nil {
+		conn, err = c.admit(ctx, conn, versions)
+	}
 	if err == nil {
-		err = raw.SetDeadline(time.Time{})
+		err = conn.SetDeadline(time.Time{})
 	}
 	if err != nil {
 		_ = raw.Close()
@@ -299,7 +305,7 @@ func (c *Client) dial(ctx context.Context, network, addr string) (net.Conn, erro
 	if addr == AnyBroker {
 		return c.DialAny(ctx)
 	}
-	if c.cfg.SASL == nil {
+	if c.cfg.SASL == nil && c.cfg.Admit == nil {
 		return c.dialNet(ctx, network, addr)
 	}
 	conn, _, err := c.open(ctx, network, addr)

@@ -22,8 +22,9 @@ const (
 
 // ClusterMeta is the answer to a metadata request.
 type ClusterMeta struct {
-	Brokers map[int32]string // address by node id
-	Topics  []TopicAnswer
+	ClusterID string           // empty if the broker names none
+	Brokers   map[int32]string // address by node id
+	Topics    []TopicAnswer
 }
 
 // TopicAnswer is a topic in a ClusterMeta.
@@ -119,8 +120,8 @@ func decodeMetadata(body []byte, version int16) (ClusterMeta, error) {
 		d.end()
 		m.Brokers[id] = net.JoinHostPort(host, strconv.Itoa(int(port)))
 	}
-	d.string() // cluster id
-	d.i32()    // controller
+	m.ClusterID = d.string()
+	d.i32() // controller
 	for n := d.array(9); n > 0 && d.err == nil; n-- {
 		t := TopicAnswer{Code: d.i16(), Name: d.string()}
 		if version >= metadataIDs {

@@ -30,9 +30,10 @@ type LogAsk struct {
 
 // LogAnswer is the leader's answer.
 type LogAnswer struct {
-	Leader bridge.LeaderEpoch // the highest epoch up to the requested one
-	Offset bridge.Offset      // -1: none
-	Err    error              // a kafka.Error
+	Leader    bridge.LeaderEpoch // the highest epoch up to the requested one
+	Offset    bridge.Offset      // -1: none
+	Timestamp int64              // of the record that AskTime has found; -1: none
+	Err       error              // a kafka.Error
 }
 
 // AskKind is what AskLogs asks for.
@@ -82,10 +83,10 @@ func decodeListOffsets(body []byte) (map[bridge.TopicPartition]LogAnswer, error)
 		topic := d.str()
 		for p := d.count(26); p > 0 && d.err == nil; p-- {
 			part, code := d.i32(), d.i16()
-			d.i64() // timestamp
+			timestamp := d.i64()
 			off := bridge.Offset(d.i64())
 			d.i32() // leader epoch
-			out[bridge.TopicPartition{Topic: topic, Partition: part}] = LogAnswer{Offset: off, Err: KafkaError(code)}
+			out[bridge.TopicPartition{Topic: topic, Partition: part}] = LogAnswer{Offset: off, Timestamp: timestamp, Err: KafkaError(code)}
 		}
 	}
 	return out, d.err

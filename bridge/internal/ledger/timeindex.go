@@ -1,0 +1,179 @@
+package ledger
+
+import (
+	"encoding/binary"
+	"fmt"
+	"hash/crc32"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/tidewire/tidewire/bridge/port"
+)
+
+// A TimeIndex has the timestamps of some records of a partition: many recent ones, and fewer the older they are.
+// A mirror keeps timestamps, so after a failover they show where it has these records, although the first Kafka
+// can no longer be asked.
+//
+// It is no part of the ledger, because released builds could not read such snapshots. Each voter keeps its own. The
+// zero value is empty.
+type TimeIndex struct {
+	entries []timeEntry   // All three fields rise.
+	last    port.Position // last is the position of the last record that Add has counted.
+	records int64         // records is how many Add has counted.
+}
+
+// A timeEntry is a record whose timestamp is higher than that of all records before it, as far as the index has seen
+// them. So it is the one that Kafka finds for that timestamp.
+type timeEntry struct {
+	at        port.Position
+	timestamp int64
+	records   int64 // records is how many were counted before this one.
+}
+
+const (
+	// maxTimeEntries limits an index. With it, the distance between two entries is about half their age after a year.
+	maxTimeEntries = 48
+	// timeEntryGap is the least distance between two entries, except before the last one, in milliseconds.
+	timeEntryGap = 250
+	// maxFuture is how far a timestamp may be ahead of the clock. A record from next year would otherwise be the
+	// last entry until then.
+	maxFuture = time.Minute
+)
+
+// Add counts records that a ledger has just read in its current epoch, including repeated publishes. It ignores
+// those that it has counted before, as a node that restarts applies entries of its log again.
+func (x *TimeIndex) Add(l *Ledger, records []port.Record, now time.Time) {
+	epoch, latest := l.epochs.Last(), now.Add(maxFuture).UnixMilli()
+	var newest timeEntry
+	if len(x.entries) > 0 {
+		newest = x.entries[len(x.entries)-1]
+	}
+	known := newest
+	for i := range records {
+		at := port.Position{Epoch: epoch.Epoch, Seqno: port.Seqno(records[i].Offset-epoch.First) + 1}
+		if !at.After(x.last) {
+			continue
+		}
+		if timestamp := records[i].Timestamp; timestamp > newest.timestamp && timestamp <= latest {
+			newest = timeEntry{at: at, timestamp: timestamp, records: x.records}
+			if len(x.entries) == 0 { // Readers from before the first entry would get the mirror's whole log.
+				x.entries, known = append(x.entries, newest), newest
+			}
+		}
+		x.last = at
+		x.records++
+	}
+	if newest != known {
+		x.append(newest)
+	}
+}
+
+func (x *TimeIndex) append(e timeEntry) {
+	if n := len(x.entries); n >= 2 && x.entries[n-1].timestamp-x.entries[n-2].timestamp < timeEntryGap {
+		x.entries = x.entries[:n-1]
+	}
+	x.entries = append(x.entries, e)
+	if len(x.entries) <= maxTimeEntries {
+		return
+	}
+	// The entry goes whose neighbours are closest, compared with its age.
+	gap := func(i int) float64 {
+		return float64(x.entries[i+1].timestamp-x.entries[i-1].timestamp) / float64(e.timestamp-x.entries[i].timestamp)
+	}
+	least := 1
+	for i := 2; i < len(x.entries)-1; i++ {
+		if gap(i) < gap(least) {
+			least = i
+		}
+	}
+	x.entries = slices.Delete(x.entries, least, least+1)
+}
+
+// A Sample is a record of a TimeIndex.
+type Sample struct {
+	Offset    port.Offset
+	Timestamp int64
+	// Records is how many records the index has counted before this one. Those that this node has not applied, because
+	// it got a snapshot instead, are missing from the count.
+	Records int64
+	// IsContiguous means that the ledger has read every offset since this record, and that Kafka has not truncated any.
+	IsContiguous bool
+}
+
+// Samples returns the entries whose records are still in a ledger's log, sorted by offset.
+func (x *TimeIndex) Samples(l *Ledger) (out []Sample) {
+	for _, e := range x.entries {
+		offset, isKnown := l.epochs.Offset(e.at)
+		if !isKnown {
+			continue
+		}
+		if at, _ := l.epochs.Position(offset); at == e.at {
+			out = append(out, Sample{Offset: offset, Timestamp: e.timestamp, Records: e.records, IsContiguous: e.at.Epoch >= l.LastReset()})
+		}
+	}
+	return out
+}
+
+// Clone returns a copy.
+func (x *TimeIndex) Clone() *TimeIndex {
+	return &TimeIndex{entries: slices.Clone(x.entries), last: x.last, records: x.records}
+}
+
+// The file of a node's time indexes has varints, as entries do:
+//
+//	file  = format(1) count index… crc32(4)
+//	index = tp epoch seqno records count (epoch seqno timestamp records)…
+const timeIndexFormat = 1
+
+// EncodeTimeIndexes returns the content of the file.
+func EncodeTimeIndexes(indexes map[port.TopicPartition]*TimeIndex) []byte {
+	b := binary.AppendUvarint([]byte{timeIndexFormat}, uint64(len(indexes)))
+	for _, tp := range slices.SortedFunc(maps.Keys(indexes), CompareTP) {
+		x := indexes[tp]
+		b = binary.AppendVarint(appendPosition(appendTP(b, tp), x.last), x.records)
+		b = binary.AppendUvarint(b, uint64(len(x.entries)))
+		for _, e := range x.entries {
+			b = binary.AppendVarint(binary.AppendVarint(appendPosition(b, e.at), e.timestamp), e.records)
+		}
+	}
+	return withChecksum(b)
+}
+
+func withChecksum(b []byte) []byte { return binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(b)) }
+
+// DecodeTimeIndexes reads what EncodeTimeIndexes wrote.
+func DecodeTimeIndexes(b []byte) (map[port.TopicPartition]*TimeIndex, error) {
+	end := len(b) - crc32.Size
+	if end < 1 || binary.BigEndian.Uint32(b[end:]) != crc32.ChecksumIEEE(b[:end]) {
+		return nil, fmt.Errorf("time indexes: %w", errShort)
+	}
+	if b[0] != timeIndexFormat {
+		return nil, fmt.Errorf("time indexes of format %d: this build reads format %d", b[0], timeIndexFormat)
+	}
+	r := &reader{b: b[1:end]}
+	indexes := make(map[port.TopicPartition]*TimeIndex)
+	for range r.count(6) {
+		tp := r.tp()
+		x := &TimeIndex{last: r.position(), records: r.varint()}
+		previous := timeEntry{records: -1}
+		for range r.count(4) {
+			e := timeEntry{at: r.position(), timestamp: r.varint(), records: r.varint()}
+			if !e.at.After(previous.at) || e.timestamp <= previous.timestamp || e.records <= previous.records {
+				r.fail()
+				break
+			}
+			x.entries, previous = append(x.entries, e), e
+		}
+		indexes[tp] = x
+	}
+	return indexes, r.done("time indexes")
+}
+
+func appendPosition(b []byte, at port.Position) []byte {
+	return binary.AppendUvarint(binary.AppendUvarint(b, uint64(at.Epoch)), uint64(at.Seqno))
+}
+
+func (r *reader) position() port.Position {
+	return port.Position{Epoch: port.Epoch(r.uvarint()), Seqno: port.Seqno(r.uvarint())}
+}

@@ -1,0 +1,105 @@
+package kafkaid
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/rs/zerolog"
+)
+
+func TestDecide(t *testing.T) {
+	reaches := func(id string) Report { return Report{Reached: id} }
+	has := func(id string) Report { return Report{Binding: Binding{ID: id}, Reached: id} }
+	moved := func(id string, at uint64) Report { return Report{Binding: Binding{id, at}} }
+	voter := func(older int, others ...Report) Voters {
+		return Voters{Count: 3, IsVoter: true, Older: older, Reports: others}
+	}
+	edge := func(older int, voters ...Report) Voters { return Voters{Count: 3, Older: older, Reports: voters} }
+	for _, c := range []struct {
+		name   string
+		own    Report
+		voters Voters
+		want   Binding
+	}{
+		{"a single node", reaches("a"), Voters{Count: 1, IsVoter: true}, Binding{ID: "a"}},
+		{"before it reaches Kafka", Report{}, Voters{Count: 1, IsVoter: true}, Binding{}},
+		{"the first of three", reaches("a"), voter(0), Binding{}},
+		{"the others reach nothing", reaches("a"), voter(0, Report{}, Report{}), Binding{}},
+		{"two of three", reaches("a"), voter(0, reaches("a"), reaches("b")), Binding{ID: "a"}},
+		{"a wrong address at the first start", reaches("b"), voter(0, reaches("a"), reaches("a")), Binding{ID: "a"}},
+		{"one against one", reaches("b"), voter(0, has("a")), Binding{}},
+		{"a wrong address after a lost disk", reaches("b"), voter(0, has("a"), has("a")), Binding{ID: "a"}},
+		{"a restart while the others are down", Report{Binding{ID: "a"}, "b"}, voter(0), Binding{ID: "a"}},
+		{"two have a wrong address", has("a"), voter(0, Report{Binding{ID: "a"}, "b"}, Report{Binding{ID: "a"}, "b"}), Binding{ID: "a"}},
+		{"the first node of an upgrade", reaches("a"), voter(1), Binding{ID: "a"}},
+		{"the second, if the first was wrong", reaches("a"), voter(1, has("b")), Binding{ID: "a"}},
+		{"the first, if it was wrong", has("b"), voter(0, has("a"), has("a")), Binding{ID: "a"}},
+		{"a failover", has("a"), voter(0, has("a"), moved("b", 5)), Binding{"b", 5}},
+		{"a failback", moved("b", 5), voter(0, moved("a", 9)), Binding{"a", 9}},
+		{"two failovers at once", moved("b", 5), voter(0, moved("c", 5)), Binding{"c", 5}},
+		{"an edge", reaches("b"), edge(0, has("a")), Binding{ID: "a"}},
+		{"an edge before the voters have decided", reaches("a"), edge(0, reaches("a")), Binding{}},
+		{"an edge of older voters", reaches("a"), edge(3), Binding{ID: "a"}},
+		{"an edge that hears nobody", has("a"), edge(0), Binding{ID: "a"}},
+		{"an edge whose voters have started over", moved("b", 5), edge(0, has("b"), has("b")), Binding{ID: "b"}},
+	} {
+		if got := Decide(c.own, c.voters); got != c.want {
+			t.Errorf("%s: %+v, want %+v", c.name, got, c.want)
+		}
+	}
+}
+
+func TestGate(t *testing.T) {
+	dir, alone := t.TempDir(), Voters{Count: 1, IsVoter: true}
+	open := func() *Gate {
+		g := NewGate(dir, zerolog.Nop())
+		if err := g.Restore(); err != nil {
+			t.Fatal(err)
+		}
+		return g
+	}
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+
+	g := open()
+	if err := g.Admit(ended, "a"); !errors.Is(err, errUndecided) {
+		t.Fatalf("before a decision: %v", err)
+	}
+	if err := errors.Join(g.Hear(alone), g.Admit(ended, "a"), g.Admit(ended, "")); err != nil {
+		t.Fatal(err)
+	}
+
+	g = open()
+	if err := g.Admit(t.Context(), "b"); err == nil || !strings.Contains(err.Error(), `tidectl failover -to "b"`) {
+		t.Fatalf("another Kafka after a restart: %v", err)
+	}
+	if err := errors.Join(g.FailOver("b", time.Now()), g.Admit(t.Context(), "b"), g.Retired()); err != nil {
+		t.Fatal(err)
+	}
+
+	// The clock has been set back, and the process has used the Kafka that it leaves.
+	first := g.Report().Binding
+	if err := g.FailOver("a", time.UnixMilli(1)); err != nil || !g.Report().Binding.isLaterThan(first) {
+		t.Fatalf("a failback gives %+v, %v", g.Report(), err)
+	}
+	for _, id := range []string{"a", "b"} {
+		if err := g.Admit(t.Context(), id); err == nil || !strings.Contains(err.Error(), "restart") {
+			t.Errorf("%s after the failback: %v", id, err)
+		}
+	}
+	if err := open().Admit(t.Context(), "a"); err != nil {
+		t.Errorf("after a restart: %v", err)
+	}
+
+	if err := os.WriteFile(filepath.Join(dir, fileName), []byte("{"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := NewGate(dir, zerolog.Nop()).Restore(); err == nil || !strings.Contains(err.Error(), "delete it") {
+		t.Errorf("a damaged file: %v", err)
+	}
+}

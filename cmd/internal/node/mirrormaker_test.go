@@ -1,0 +1,116 @@
+package node
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/tidewire/tidewire/internal/wait"
+	"github.com/tidewire/tidewire/kafkaio/kafkatest"
+)
+
+// TestFailoverWithMirrorMaker follows docs/failover.md with two real Kafkas, the real MirrorMaker 2 and tidectl.
+func TestFailoverWithMirrorMaker(t *testing.T) {
+	if os.Getenv("TIDEWIRE_TEST_MIRRORMAKER") == "" {
+		t.Skip("make failover runs it")
+	}
+	const mirrorID = "dGlkZXdpcmUtdGVzdC0wMg"
+	tidectl := filepath.Join(t.TempDir(), "tidectl")
+	if out, err := exec.Command("go", "build", "-o", tidectl, "../../tidectl").CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	first, second := kafkatest.Start(t, kafkatest.Options{}), kafkatest.Start(t, kafkatest.Options{ClusterID: mirrorID})
+	mirror := &aKafka{brokers: second.Brokers(), real: second}
+	r := startFailoverRun(t, &aKafka{brokers: first.Brokers(), real: first})
+	for partition := range failoverTopics[failoverEvents] { // So the mirror has other offsets.
+		first.DeleteRecords(failoverEvents, partition, 100)
+	}
+	time.Sleep(2 * time.Second)
+	r.readers["offline"].goOffline()
+
+	stopMirrorMaker := startMirrorMaker(t, first, second, r.group)
+	commits := kadm.NewClient(mirror.client(t))
+	wait.Within(5*time.Minute)(t, "MirrorMaker to translate the group's offsets", func() bool {
+		offsets, err := commits.FetchOffsets(t.Context(), r.group)
+		// A cluster without disks needs the metadata too.
+		return err == nil && len(offsets[failoverEvents]) == failoverTopics[failoverEvents] && strings.HasPrefix(offsets[failoverEvents][0].Metadata, "tw1:")
+	})
+	time.Sleep(5 * time.Second)
+	r.readers["behind"].goOffline()
+	r.losesAnswers.Store(true)
+	time.Sleep(3 * time.Second)
+
+	first.KillBroker(0)
+	r.stopLoad()
+	time.Sleep(3 * time.Second)
+
+	stopMirrorMaker()
+	r.mirrored = kafkatest.ReadCommitted(t, mirror.brokers, failoverEvents)
+	r.startLoad(mirror)
+	var stopping sync.WaitGroup
+	for i := range r.nodes {
+		stopping.Go(func() { r.stop(i) })
+	}
+	stopping.Wait()
+	for i := range r.nodes {
+		r.restartWith(i, mirror)
+	}
+	r.nodes[0].awaitRefusal(t, mirrorID)
+	movedAt := time.Now()
+	out, err := exec.Command(tidectl, "failover", "-to", mirrorID, "-admin", r.nodes[0].cfg.AdminListen).CombinedOutput()
+	t.Logf("tidectl failover took %v:\n%s", time.Since(movedAt).Round(time.Millisecond), out)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	result := r.finish(mirror, movedAt)
+	t.Logf("the mirror had %d records. Nobody misses one. Duplicates: %v. Of %d waiting publishes, %d had been mirrored; each is in the mirror once",
+		len(r.mirrored), result.duplicates, result.waiting, result.found)
+	if len(result.past) > 0 || result.found == 0 {
+		t.Errorf("want no records from before the cluster's start, and a waiting publish that was mirrored: %+v", result)
+	}
+}
+
+// startMirrorMaker runs MirrorMaker 2 with the settings in docs/failover.md.
+func startMirrorMaker(t *testing.T, from, to *kafkatest.Cluster, group string) (stop func()) {
+	page, err := os.ReadFile("../../../docs/failover.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	block := regexp.MustCompile("(?s)```properties\n(.*?)```").FindSubmatch(page)
+	if block == nil {
+		t.Fatal("docs/failover.md has no settings for MirrorMaker")
+	}
+	settings := strings.NewReplacer("kafka-a:9092", from.Brokers()[0], "kafka-b:9092", to.Brokers()[0], "= tidewire", "= "+group).Replace(string(block[1]))
+	for _, topic := range []string{"", "checkpoints.topic.", "heartbeats.topic.", "offset-syncs.topic.", "offset.storage.", "status.storage.", "config.storage."} {
+		settings += topic + "replication.factor = 1\n"
+	}
+	settings += "refresh.groups.interval.seconds = 5\n"
+	file := filepath.Join(t.TempDir(), "mm2.properties")
+	if err := os.WriteFile(file, []byte(settings), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	cmd := exec.Command("../../../testdata/kafka/mirrormaker.sh", file)
+	var log strings.Builder
+	cmd.Stdout, cmd.Stderr = &log, &log
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	stop = sync.OnceFunc(func() {
+		_ = cmd.Process.Kill()
+		_ = cmd.Wait()
+	})
+	t.Cleanup(func() {
+		if stop(); t.Failed() {
+			t.Logf("MirrorMaker's log ends with:\n%s", log.String()[max(0, log.Len()-4000):])
+		}
+	})
+	return stop
+}

@@ -1,0 +1,91 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"time"
+)
+
+const failoverSynopsis = `failover -to CLUSTER_ID [flags]
+
+Moves the cluster to a mirror of its Kafka. First restart the nodes with the mirror in TIDEWIRE_KAFKA_BROKERS: they
+refuse it, and name its cluster id in their logs and in "tidectl status".
+
+  tidectl failover -to b2Rn7cVqS0GxJ4uLw9yZAQ
+
+Subscribers get the gap "failover", and then every record of the mirror that they may lack. If the command is
+interrupted, the failover goes on: run it again to wait for the end. See docs/failover.md.`
+
+const seekSynopsis = `seek TOPIC -to PLACE [flags]
+
+Makes the cluster continue at another place in a Kafka topic, in all its partitions.
+
+  tidectl seek orders -to latest                 skip what the cluster has not read yet
+  tidectl seek orders -to 2h                     deliver the last two hours again
+  tidectl seek orders -to 2026-03-01T09:30:00Z   continue at the first record from this time on
+  tidectl seek orders -to earliest               deliver all that Kafka has again
+
+Subscribers get the gap "seek". Lists are built again from the topic, and so include skipped records.
+See docs/failover.md.`
+
+// kafkaCommand has the flags of the commands that change where the cluster reads in Kafka.
+type kafkaCommand struct {
+	*flagSet
+	env     env
+	admin   adminFlags
+	to      *string
+	output  *string
+	timeout *time.Duration
+}
+
+func newKafkaCommand(name, synopsis, to string, e env) *kafkaCommand {
+	c := &kafkaCommand{flagSet: flags(name, synopsis, e), env: e}
+	c.admin.register(c.flagSet, e)
+	c.to = c.String("to", "", to)
+	c.output = c.String("o", "table", "`form`: table or json")
+	c.timeout = c.Duration("timeout", 10*time.Minute, "how long it may take")
+	return c
+}
+
+// run sends the request, and prints its progress, and then done.
+func (c *kafkaCommand) run(ctx context.Context, request map[string]string, done string) error {
+	switch {
+	case *c.to == "":
+		return fmt.Errorf("%w: %s needs -to (see tidectl %[2]s -h)", errUsage, c.Name())
+	case *c.output != "table" && *c.output != "json":
+		return fmt.Errorf("%w: -o must be table or json, not %q", errUsage, *c.output)
+	case len(c.admin.urls()) == 0:
+		return fmt.Errorf("%w: -admin is empty: name at least one address, as host:port", errUsage)
+	}
+	m := &adminClient{env: c.env, admin: c.admin.urls(), ca: c.admin.ca, json: *c.output == "json", out: c.env.out, timeout: *c.timeout}
+	return m.change(ctx, "/admin/"+c.Name(), request, done)
+}
+
+func runFailover(ctx context.Context, args []string, e env) error {
+	c := newKafkaCommand("failover", failoverSynopsis, "the mirror's cluster `id`", e)
+	rest, err := parse(c.flagSet, args)
+	if err != nil {
+		return err
+	}
+	if len(rest) > 0 {
+		return fmt.Errorf("%w: failover needs -to CLUSTER_ID, not %q", errUsage, rest[0])
+	}
+	return c.run(ctx, map[string]string{"to": *c.to},
+		"All partitions continue in that Kafka. Restart each voter and edge that still has the addresses of the former one.")
+}
+
+func runSeek(ctx context.Context, args []string, e env) error {
+	c := newKafkaCommand("seek", seekSynopsis, "the `place`: latest, earliest, an age such as 2h, or a time as in RFC 3339", e)
+	rest, err := parse(c.flagSet, args)
+	if err != nil {
+		return err
+	}
+	if len(rest) != 1 {
+		return fmt.Errorf("%w: seek needs the name of one topic (see tidectl seek -h)", errUsage)
+	}
+	to := *c.to
+	if age, err := time.ParseDuration(to); err == nil && age > 0 {
+		to = time.Now().Add(-age).UTC().Format(time.RFC3339Nano)
+	}
+	return c.run(ctx, map[string]string{"topic": rest[0], "to": to}, fmt.Sprintf("%s continues at %s.", rest[0], to))
+}

@@ -1,0 +1,40 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kfake"
+
+	"github.com/tidewire/tidewire/cmd/internal/e2e/nodetest"
+	"github.com/tidewire/tidewire/kafkaio/kafkatest"
+)
+
+func TestSeekAndFailover(t *testing.T) {
+	brokers := kafkatest.Fake(t, kfake.ClusterID("own"), kfake.SeedTopics(2, "chat")).Brokers()
+	kafkatest.NewProducer(t, brokers).Produce(&kafkatest.Record{Topic: "chat", Key: []byte("k"), Value: []byte(`"before the start"`)})
+	peers := nodetest.Peers(t, 1)
+	node := nodetest.Run(t, nodetest.Config(t, peers[0], peers, brokers, "chat"))
+	node.WaitReady()
+	vars := map[string]string{"TIDECTL_ADMIN": node.AdminAddr(), "TIDECTL_NODES": node.Addr()}
+	for _, c := range []struct {
+		args string
+		code int
+		want string
+	}{
+		{"seek chat", exitUsage, "seek needs -to"},
+		{"seek -to latest", exitUsage, "the name of one topic"},
+		{"seek chat -to tomorrow", exitFailed, "neither latest, earliest nor a time"},
+		{"seek chat -to 2h", exitOK, "2 of 2 partitions are done"},
+		{"sub /chat/k -history 1 -n 1", exitOK, "before the start"},
+		{"failover other", exitUsage, "needs -to CLUSTER_ID"},
+		{"failover -to other", exitFailed, `reaches the Kafka cluster "own", not "other"`},
+		{"failover -to own", exitOK, "All partitions continue"},
+	} {
+		r := startCmd(t, vars, nil, strings.Fields(c.args)...)
+		r.wait(t, c.code)
+		if said := r.out.String() + r.err.String(); !strings.Contains(said, c.want) {
+			t.Errorf("%s: want %q in: %s", c.args, c.want, said)
+		}
+	}
+}
