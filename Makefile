@@ -177,6 +177,10 @@ bench: ## measures Tidewire beside a bare writer and centrifuge, with a real Kaf
 	@exec ./bin/tidectl bench -local $(if $(SCENARIO),-scenario '$(SCENARIO)') $(if $(RUNS),-runs $(RUNS)) $(if $(DURATION),-duration $(DURATION)) \
 	  $(if $(DOC),-doc $(DOC)) $(if $(JSON),-json $(JSON)) $(if $(KAFKA),-kafka-version $(KAFKA)) $(BENCHFLAGS)
 
+.PHONY: traffic
+traffic: ## bytes and requests at a real broker, of a node beside Kafka's Java consumer: six minutes (DURATION=30s)
+	TIDEWIRE_TEST_TRAFFIC=$(or $(DURATION),30s) $(GO) test ./cmd/internal/node -count 1 -v -timeout 0 -run '^TestTrafficBesideJava$$'
+
 # In virtual time, and mostly computation. A folder in memory makes it twice as fast: TMPDIR=/dev/shm.
 SEEDS ?= 1-100
 .PHONY: storm

@@ -35,6 +35,8 @@ func (b *Bridge) startOpFor(ctx context.Context, tp TopicPartition, m TopicMeta,
 	var err error
 	switch {
 	case o.Scattered: // added: clients of the topic get a gap if Kafka no longer has its first records
+	case m.HiddenUntil != 0:
+		o.First, err = b.revealedStart(ctx, tp, time.UnixMilli(m.HiddenUntil))
 	case b.isNew(tp, m, before):
 		o.First, err = b.cfg.Offsets.Earliest(ctx, tp)
 	default:

@@ -11,8 +11,10 @@ import (
 	"time"
 
 	"github.com/segmentio/kafka-go"
+	"github.com/segmentio/kafka-go/protocol/joingroup"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/kafkaio/internal/wire"
 )
 
@@ -64,6 +66,7 @@ func Check(ctx context.Context, client *Client, cfg CheckConfig) (topics []strin
 			written = append(written, name)
 		}
 	}
+	c.checkLeaders(topics)
 	c.checkRead(ctx, read)
 	c.checkWrite(ctx, written)
 	c.checkSettings(ctx, settings)
@@ -115,15 +118,25 @@ func (c *checker) connect(ctx context.Context) {
 	}
 }
 
+// checkLeaders names the first partition of each topic that can be neither read nor written.
+func (c *checker) checkLeaders(topics []string) {
+	for _, name := range topics {
+		for p := range max(c.topics.topics[name].partitions, 1) {
+			if _, _, ok := c.topics.Leader(bridge.TopicPartition{Topic: name, Partition: p}); !ok {
+				c.add("topic "+name, "partition %d has no leader: start its brokers", p)
+				break
+			}
+		}
+	}
+}
+
 // checkRead fetches beyond the end of one partition of each topic. A broker checks the permission
 // before the offset, so no records are sent.
 func (c *checker) checkRead(ctx context.Context, topics []string) {
 	asks := map[string][]wire.FetchAsk{}
 	for _, name := range topics {
 		tp := bridge.TopicPartition{Topic: name}
-		if addr, epoch, ok := c.topics.Leader(tp); !ok {
-			c.add("topic "+name, "partition 0 has no leader: start its brokers")
-		} else if c.conns[addr] != nil {
+		if addr, epoch, ok := c.topics.Leader(tp); ok && c.conns[addr] != nil {
 			asks[addr] = append(asks[addr], wire.FetchAsk{TP: tp, Epoch: epoch, Offset: math.MaxInt64 / 2, Last: bridge.NoLeaderEpoch, MaxBytes: 1})
 		}
 	}
@@ -184,22 +197,60 @@ func (c *checker) checkSettings(ctx context.Context, topics []string) {
 	}
 }
 
-// checkGroup looks for the group's coordinator. To join would make the running nodes rebalance.
+// checkGroup asks to join the group under a member id that Kafka does not know. The coordinator checks
+// the permission, the session timeout and the protocol before the id. So it answers as it would to a
+// node, but adds no member, and the running nodes do not rebalance.
 func (c *checker) checkGroup(ctx context.Context, id string) {
 	if id == "" {
 		return
 	}
+	coordinator := newCommitter(GroupConfig{Client: c.client, GroupID: id})
+	defer coordinator.close()
+	timeouts := sessionTimeouts(defaultSessionTimeout, defaultHeartbeat)
 	err := step(ctx, func(ctx context.Context) error {
-		conn, err := newCommitter(GroupConfig{Client: c.client, GroupID: id}).dial(ctx)
-		if err == nil {
-			_ = conn.Close()
+		for {
+			err := tryJoin(ctx, coordinator, timeouts)
+			// A new Kafka has no coordinator until somebody asks. The last attempt needs time for its answer.
+			deadline, _ := ctx.Deadline()
+			if !isCoordinatorMissing(err) || time.Until(deadline) < checkStep/4 || mono.Sleep(ctx, minJoinBackoff) != nil {
+				return err
+			}
 		}
-		return err
 	})
 	switch {
-	case errors.Is(err, kafka.GroupAuthorizationFailed):
-		c.add("group "+id, "give the Kafka user the permission Read on it (with MSK IAM: DescribeGroup and AlterGroup), or correct TIDEWIRE_KAFKA_GROUP_ID")
-	case err != nil && !isCoordinatorMissing(err): // a new Kafka has none until somebody asks
-		c.add("group "+id, "%v", err)
+	case err == nil, isFenced(err):
+	case isCoordinatorMissing(err):
+		c.found = append(c.found, Finding{Where: "group " + id, Minor: true, What: "it has no coordinator, so nodes cannot commit. " +
+			"If this lasts, check that Kafka has the brokers for offsets.topic.replication.factor: " + err.Error()})
+	default:
+		// The running nodes may be those that fill the group.
+		c.found = append(c.found, Finding{Where: "group " + id, What: adviseJoin(err, timeouts).Error(), Minor: errors.Is(err, kafka.GroupMaxSizeReached)})
 	}
 }
+
+// tryJoin returns the coordinator's answer for the first session timeout that it accepts.
+func tryJoin(ctx context.Context, coordinator *committer, timeouts []time.Duration) (err error) {
+	for _, timeout := range timeouts {
+		m, askErr := coordinator.ask(ctx, &joingroup.Request{
+			GroupID: coordinator.cfg.GroupID, MemberID: "tidewire-check", ProtocolType: "consumer",
+			SessionTimeoutMS: int32(timeout.Milliseconds()), RebalanceTimeoutMS: int32(rebalanceTimeout.Milliseconds()),
+			Protocols: []joingroup.RequestProtocol{{Name: balancerName, Metadata: emptySubscription}},
+		})
+		if askErr != nil {
+			return askErr
+		}
+		res, ok := m.(*joingroup.Response)
+		if !ok {
+			return fmt.Errorf("join the group: unexpected answer %T", m)
+		}
+		err = wire.KafkaError(res.ErrorCode)
+		if !errors.Is(err, kafka.InvalidSessionTimeout) {
+			break
+		}
+	}
+	coordinator.dropIfMoved(err)
+	return err
+}
+
+// emptySubscription is a consumer's metadata of version 0, without topics and without user data.
+var emptySubscription = make([]byte, 2+4+4)

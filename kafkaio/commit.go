@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -38,8 +39,14 @@ const (
 
 const (
 	commitTimeout  = 5 * time.Second
-	recommitAfter  = 30 * time.Second
 	fetchRetryWait = 100 * time.Millisecond
+	// These limit the pause before refused offsets are sent again, and before the coordinator is looked
+	// for again. The second is shorter, because partitions cannot start without their committed offsets.
+	maxCommitBackoff = 15 * time.Second
+	maxDialBackoff   = 5 * time.Second
+	// The time between full commits doubles from recommitAfter up to maxRecommitAfter: see pick.
+	recommitAfter    = 30 * time.Second
+	maxRecommitAfter = 10 * time.Minute
 )
 
 // committer sends commits to the group's coordinator, and fetches committed offsets from it.
@@ -49,11 +56,16 @@ type committer struct {
 
 	conn   *protocol.Conn // nil: none
 	closed bool
+	// dialErr is why the last dial failed. It is the answer to all requests until redialAt.
+	dialErr                    error
+	dialFailingSince, redialAt time.Time
 
 	mu sync.Mutex
 	// committed has what this node committed in this generation.
 	committed map[bridge.TopicPartition]bridge.CommitOffset
 	full      time.Time // when all offsets were last committed
+	// fullAfter is the time from full to the next full commit. 0 means recommitAfter.
+	fullAfter time.Duration
 	// tooLong has the partitions whose metadata is over the limit. This was logged.
 	tooLong  map[bridge.TopicPartition]bool
 	failures int
@@ -68,17 +80,54 @@ func newCommitter(cfg GroupConfig) *committer {
 	}
 }
 
-// commitLoop commits once per interval.
+// commitLoop commits once per interval. Offsets that Kafka keeps refusing are sent less often, and do
+// not delay the others.
 func (g *Group) commitLoop() {
-	for mono.Sleep(g.ctx, g.cfg.CommitInterval) == nil {
+	var (
+		refused               map[bridge.TopicPartition]bool
+		failingSince, retryAt time.Time
+	)
+	for g.cfg.Offsets != nil && mono.Sleep(g.ctx, g.cfg.CommitInterval) == nil {
+		offsets := g.offsets()
+		waits := time.Now().Before(retryAt)
+		if waits {
+			offsets = slices.DeleteFunc(offsets, func(o bridge.CommitOffset) bool { return refused[o.TP] })
+		}
 		ctx, cancel := context.WithTimeout(g.ctx, commitTimeout)
-		err := g.CommitNow(ctx)
+		err := g.commit(ctx, offsets)
 		cancel()
 		if g.ctx.Err() != nil {
 			return
 		}
+		if waits && err == nil {
+			continue
+		}
 		g.commits.report(err)
+		if err == nil {
+			failingSince = time.Time{}
+			continue
+		}
+		if failingSince.IsZero() {
+			failingSince = time.Now()
+		}
+		if !waits {
+			refused = map[bridge.TopicPartition]bool{}
+			retryAt = time.Now().Add(backoffSince(failingSince, maxCommitBackoff))
+		}
+		g.commits.addUnconfirmed(refused, offsets)
 	}
+}
+
+// offsets returns what to commit. It leaves out topics that the group does not read, such as those that
+// Kafka hides: Kafka would refuse them, and log that.
+func (g *Group) offsets() []bridge.CommitOffset {
+	all := slices.Clone(g.cfg.Offsets())
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return slices.DeleteFunc(all, func(o bridge.CommitOffset) bool {
+		_, read := g.topics[o.TP.Topic]
+		return !read
+	})
 }
 
 // CommitNow commits the offsets that have changed since the last commit. Without a live generation,
@@ -88,13 +137,17 @@ func (g *Group) CommitNow(ctx context.Context) error {
 	if g.cfg.Offsets == nil {
 		return nil
 	}
+	return g.commit(ctx, g.offsets())
+}
+
+func (g *Group) commit(ctx context.Context, offsets []bridge.CommitOffset) error {
 	g.mu.Lock()
 	m := g.generation
 	g.mu.Unlock()
 	if m == nil {
 		return nil
 	}
-	err := g.commits.commit(ctx, m, g.cfg.Offsets())
+	err := g.commits.commit(ctx, m, offsets)
 	if isFenced(err) {
 		g.cfg.Log.Debug().Err(err).Int32("generation", m.number).Msg("ignored a commit of a past generation")
 		return nil
@@ -105,14 +158,15 @@ func (g *Group) CommitNow(ctx context.Context) error {
 // Committed implements bridge.OffsetStore. It retries until ctx ends, but returns at once if Kafka
 // refuses access: the caller logs that, and calls again.
 func (g *Group) Committed(ctx context.Context, tps []bridge.TopicPartition) (map[bridge.TopicPartition]bridge.CommitOffset, error) {
-	for {
+	for since := time.Now(); ; {
 		out, err := g.commits.fetch(ctx, tps)
+		wire.FailuresOf(g.cfg.Client).Record(wire.OpCommit, g, err)
 		if err == nil {
 			return out, nil
 		}
 		final := errors.Is(err, kafka.GroupAuthorizationFailed) || errors.Is(err, kafka.TopicAuthorizationFailed) ||
 			errors.Is(err, ErrClosed) || wire.IsRefused(err)
-		if final || mono.Sleep(ctx, fetchRetryWait) != nil {
+		if final || mono.Sleep(ctx, max(fetchRetryWait, backoffSince(since, maxDialBackoff))) != nil {
 			return nil, fmt.Errorf("read the committed offsets of group %s: %w", g.cfg.GroupID, err)
 		}
 	}
@@ -122,11 +176,23 @@ func (g *Group) Committed(ctx context.Context, tps []bridge.TopicPartition) (map
 func (c *committer) forget() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.full = time.Time{}
+	c.full, c.fullAfter = time.Time{}, 0
 }
 
-// report logs the first failure in a row, and the first success after it.
+// addUnconfirmed adds to a set the partitions of those offsets that the broker has not accepted.
+func (c *committer) addUnconfirmed(to map[bridge.TopicPartition]bool, offsets []bridge.CommitOffset) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, o := range offsets {
+		if c.committed[o.TP] != o {
+			to[o.TP] = true
+		}
+	}
+}
+
+// report records the result of a commit. It logs the first failure in a row, and the first success after it.
 func (c *committer) report(err error) {
+	wire.FailuresOf(c.cfg.Client).Record(wire.OpCommit, c, err)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
@@ -142,12 +208,13 @@ func (c *committer) report(err error) {
 }
 
 // pick returns the offsets to commit now: those that differ from the last commit, and all of them
-// every recommitAfter. The full commit repairs offsets that a former coordinator has overwritten
-// because it did not know its successor yet.
+// from time to time. The full commit repairs offsets that a former coordinator has overwritten
+// because it did not know its successor yet. That happens soon after a change of coordinators, so full
+// commits become rarer until the next generation, or until this node gets another partition.
 func (c *committer) pick(all []bridge.CommitOffset) (out []bridge.CommitOffset, full bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	full = time.Since(c.full) >= recommitAfter
+	full = time.Since(c.full) >= max(c.fullAfter, recommitAfter)
 	current := make(map[bridge.TopicPartition]bool, len(all))
 	for _, o := range all {
 		current[o.TP] = true
@@ -164,7 +231,11 @@ func (c *committer) pick(all []bridge.CommitOffset) (out []bridge.CommitOffset, 
 			continue
 		}
 		delete(c.tooLong, o.TP)
-		if full || c.committed[o.TP] != o {
+		last, known := c.committed[o.TP]
+		if !known {
+			c.fullAfter = 0
+		}
+		if full || last != o {
 			delete(c.committed, o.TP) // until the broker confirms it
 			out = append(out, o)
 		}
@@ -249,7 +320,7 @@ func (c *committer) record(res *offsetcommit.Response, sent map[bridge.TopicPart
 		}
 	}
 	if full {
-		c.full = time.Now()
+		c.full, c.fullAfter = time.Now(), min(max(2*c.fullAfter, recommitAfter), maxRecommitAfter)
 	}
 	return bad
 }
@@ -316,7 +387,7 @@ func (c *committer) ask(ctx context.Context, req protocol.Message) (protocol.Mes
 		}
 		reused := c.conn != nil
 		if !reused {
-			conn, err := c.dial(ctx)
+			conn, err := c.dialWithBackoff(ctx)
 			if err != nil {
 				return nil, err
 			}
@@ -333,6 +404,24 @@ func (c *committer) ask(ctx context.Context, req protocol.Message) (protocol.Mes
 			return nil, err
 		}
 	}
+}
+
+// dialWithBackoff is dial, but returns the last error again for a while. The caller holds slot.
+func (c *committer) dialWithBackoff(ctx context.Context) (*protocol.Conn, error) {
+	if time.Now().Before(c.redialAt) {
+		return nil, c.dialErr
+	}
+	conn, err := c.dial(ctx)
+	switch {
+	case err == nil:
+		c.dialErr = nil
+	case ctx.Err() == nil:
+		if c.dialErr == nil || time.Since(c.redialAt) > maxCommitBackoff { // An old failure is no part of this one.
+			c.dialFailingSince = time.Now()
+		}
+		c.dialErr, c.redialAt = err, time.Now().Add(backoffSince(c.dialFailingSince, maxDialBackoff))
+	}
+	return conn, err
 }
 
 // dial finds the group's coordinator and connects to it.

@@ -2,11 +2,14 @@ package kafkaio
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/rs/zerolog"
+	"github.com/segmentio/kafka-go"
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/kafkaio/internal/wire"
@@ -66,6 +69,8 @@ const (
 	// maxReadBackoff.
 	minReadBackoff = 50 * time.Millisecond
 	maxReadBackoff = time.Second
+	// refusedBackoff replaces it while Kafka keeps refusing a topic, because brokers log each refusal.
+	refusedBackoff = 5 * time.Second
 )
 
 func readBackoff(fails int) time.Duration {
@@ -103,6 +108,7 @@ type feedPart struct {
 
 	broken       int       // how often the batch at next could not be read
 	fails        int       // failures in a row
+	failing      bool      // the client's failures have this partition
 	failure      string    // the last failure that was logged
 	retryAt      time.Time // do not ask before then
 	findLeaderAt time.Time // if not zero, the leader is in doubt: the director asks for it then
@@ -315,6 +321,7 @@ func (f *Feed) moveTo(p *feedPart, b *feedBroker) {
 func (f *Feed) drop(p *feedPart) {
 	f.moveTo(p, nil)
 	f.release(p, 0)
+	f.noteResult(p, nil)
 	delete(f.parts, p.tp)
 }
 
@@ -335,6 +342,7 @@ func (f *Feed) leadersRefreshed() {
 		}
 		p.fails++
 		p.findLeaderAt = now.Add(readBackoff(p.fails))
+		f.noteResult(p, errNoLeader)
 		if p.failure == "" {
 			p.failure = errNoLeader.Error()
 			reports = append(reports, flight{p: p, ask: wire.FetchAsk{Offset: p.next}})
@@ -362,6 +370,10 @@ func (f *Feed) failed(p *feedPart, err error) (report bool) {
 	now := time.Now()
 	p.fails++
 	p.retryAt = now.Add(readBackoff(p.fails))
+	if p.fails > stuckTries && errors.Is(err, kafka.TopicAuthorizationFailed) {
+		p.retryAt = now.Add(refusedBackoff)
+	}
+	f.noteResult(p, err)
 	if wire.LeaderMoved(err) {
 		p.findLeaderAt = now
 		f.wakeDirector()
@@ -373,6 +385,18 @@ func (f *Feed) failed(p *feedPart, err error) (report bool) {
 	report = text != p.failure
 	p.failure = text
 	return report
+}
+
+// noteResult records an attempt to read p in the client's failures. f.mu is held.
+func (f *Feed) noteResult(p *feedPart, err error) {
+	if err == nil && !p.failing {
+		return
+	}
+	p.failing = err != nil
+	if err != nil {
+		err = fmt.Errorf("%s: %w", p.tp, err)
+	}
+	wire.FailuresOf(f.client).Record(wire.OpFetch, p, err)
 }
 
 // outOfRange finds out why Kafka answered OFFSET_OUT_OF_RANGE for a partition. It runs in a

@@ -18,6 +18,9 @@ const (
 	// lagEvery is how old the end of a log may be before Kafka is asked for it, and the pause between
 	// such requests.
 	lagEvery = time.Second
+	// lagEveryInFlight replaces it while a fetch has the partition. Otherwise a broker that is slow for a
+	// moment would be asked for the ends of all its partitions each second.
+	lagEveryInFlight = 5 * time.Second
 	// lagTimeout limits them.
 	lagTimeout = 2 * time.Second
 )
@@ -60,7 +63,8 @@ func (f *Feed) unanswered() (parts []*feedPart) {
 	defer f.mu.Unlock()
 	for _, p := range f.parts {
 		works := p.fails == 0 && p.broker != nil && p.broker.fails == 0
-		if works && time.Since(p.answered) >= lagEvery {
+		age := time.Since(p.answered)
+		if works && age >= lagEvery && (p.flight == 0 || age >= lagEveryInFlight) {
 			parts = append(parts, p)
 		}
 	}

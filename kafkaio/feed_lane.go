@@ -24,6 +24,9 @@ import (
 // that wait ends, the main lane waits briefly until the express lane has returned its partitions, and
 // then takes them all. The price is up to 100 small requests during the rest of one long wait.
 //
+// The main lane has a fetch session, so that its requests and answers leave out the quiet partitions.
+// The other lanes have few partitions, and a broker has only so many slots for sessions.
+//
 // Rejected: a short wait on a single connection (an idle cluster would get requests without end),
 // and closing the connection to end the wait (a handshake each time, and lost answers).
 //
@@ -66,6 +69,8 @@ type feedBroker struct {
 	fails   int   // how many connections failed in a row
 	failure error // of the last of these connections
 	retryAt time.Time
+	// brokenAt is when a connection last failed. The idle ones of the other lanes are probably dead too.
+	brokenAt time.Time
 
 	awaited   int       // Fetched of the last answer that the sink is not done with
 	restUntil time.Time // see maxRest; zero: the lanes do not rest
@@ -113,6 +118,8 @@ type lane struct {
 	conn    *wire.Conn
 	used    time.Time // when conn last worked
 	brief   bool      // the request for asks waits only expressWait
+	suspect bool      // another lane's connection has failed since conn last worked
+	session wire.FetchSession
 	parser  recordbatch.Parser
 	late    *time.Timer     // runs while an answer is expected
 	ready   []*feedPart     // space for nextAsks
@@ -181,6 +188,7 @@ func (l *lane) nextAsks() (idle time.Duration) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	now := time.Now()
+	l.suspect = l.used.Before(b.brokenAt)
 	if l.kind == expressLane {
 		if b.express = false; !b.waiting {
 			return idle
@@ -290,6 +298,9 @@ func (l *lane) fetch(ctx context.Context) ([]wire.FetchGot, error) {
 	case l.kind == distantLane:
 		wait = l.feed.offsets.holes.storedWait(l.asks[0].TP.Topic)
 	}
+	if l.suspect {
+		l.hangUp()
+	}
 	for {
 		old := l.conn != nil
 		if !old {
@@ -298,10 +309,13 @@ func (l *lane) fetch(ctx context.Context) ([]wire.FetchGot, error) {
 			}
 		}
 		l.late.Reset(wait + silence)
-		got, err := l.conn.AppendFetch(ctx, l.got, wait, wire.FetchMaxBytes, l.asks)
+		sent := time.Now()
+		got, err := l.send(ctx, wait)
 		l.late.Stop()
 		l.used = time.Now()
 		if err == nil {
+			// The time that the broker was asked to wait does not make its answer older.
+			l.feed.topics.answers.note(l.broker.addr, sent.Add(min(wait, l.used.Sub(sent))))
 			return got, nil
 		}
 		l.hangUp()
@@ -309,6 +323,13 @@ func (l *lane) fetch(ctx context.Context) ([]wire.FetchGot, error) {
 			return nil, err
 		}
 	}
+}
+
+func (l *lane) send(ctx context.Context, wait time.Duration) ([]wire.FetchGot, error) {
+	if l.kind == mainLane {
+		return l.session.Fetch(ctx, l.conn, l.got, wait, wire.FetchMaxBytes, l.asks)
+	}
+	return l.conn.AppendFetch(ctx, l.got, wait, wire.FetchMaxBytes, l.asks)
 }
 
 // failed ends all flights after a request to the broker has failed. The cluster is asked for the
@@ -321,7 +342,7 @@ func (l *lane) failed(ctx context.Context, err error) {
 	f.mu.Lock()
 	now := time.Now()
 	b.fails++
-	b.failure = err
+	b.failure, b.brokenAt = err, now
 	b.retryAt = now.Add(readBackoff(b.fails))
 	if l.kind == mainLane {
 		b.waiting = false
@@ -330,6 +351,7 @@ func (l *lane) failed(ctx context.Context, err error) {
 		if f.isCurrent(fl) {
 			fl.p.flight = 0
 			fl.p.findLeaderAt = now.Add(readBackoff(b.fails) / 2)
+			f.noteResult(fl.p, err)
 		}
 	}
 	report := b.fails == 1

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -33,8 +34,8 @@ type GroupConfig struct {
 	Members func() []bridge.NodeID
 	Log     zerolog.Logger
 
-	// SessionTimeout is 10 s by default. Brokers accept no less than 6 s by default
-	// (group.min.session.timeout.ms).
+	// SessionTimeout is 10 s by default. If the brokers do not accept it, the group looks for one that
+	// they do (see sessionTimeouts).
 	SessionTimeout    time.Duration
 	HeartbeatInterval time.Duration // default 1 s
 	CommitInterval    time.Duration // default 1 s
@@ -61,6 +62,12 @@ type Group struct {
 	wg              sync.WaitGroup
 	changed         chan struct{} // one slot: the topics have changed
 	commits         *committer
+	timeouts        []time.Duration // the session timeouts to try
+	refusedTimeouts atomic.Int64    // how many of them the brokers have refused; run writes it
+
+	// Owned by run.
+	failingSince time.Time // the first failed attempt to join since the last generation
+	failure      string    // the last failure that was logged
 
 	mu         sync.Mutex
 	topics     map[string]int32 // name to number of partitions
@@ -82,8 +89,10 @@ type generation struct {
 }
 
 const (
+	defaultSessionTimeout = 10 * time.Second
+	defaultHeartbeat      = time.Second
+
 	rebalanceTimeout   = 10 * time.Second
-	joinBackoff        = 200 * time.Millisecond
 	checkInterval      = 250 * time.Millisecond
 	maxRejoinAfter     = time.Minute
 	groupTimeout       = 5 * time.Second
@@ -104,8 +113,8 @@ func NewGroup(cfg GroupConfig) (*Group, error) {
 			*d = v
 		}
 	}
-	orDefault(&cfg.SessionTimeout, 10*time.Second)
-	orDefault(&cfg.HeartbeatInterval, time.Second)
+	orDefault(&cfg.SessionTimeout, defaultSessionTimeout)
+	orDefault(&cfg.HeartbeatInterval, defaultHeartbeat)
 	orDefault(&cfg.CommitInterval, time.Second)
 	orDefault(&cfg.RejoinAfter, 3*time.Second)
 	if cfg.HeartbeatInterval*3 > cfg.SessionTimeout {
@@ -118,6 +127,7 @@ func NewGroup(cfg GroupConfig) (*Group, error) {
 		changed:   make(chan struct{}, 1),
 		topics:    map[string]int32{},
 		conns:     map[*trackedConn]struct{}{},
+		timeouts:  sessionTimeouts(cfg.SessionTimeout, cfg.HeartbeatInterval),
 	}
 	g.commits = newCommitter(cfg)
 	g.ctx, g.cancel = context.WithCancel(context.Background())
@@ -192,7 +202,7 @@ func (g *Group) lastCommit(ctx context.Context) error {
 		if !member || g.cfg.Offsets == nil {
 			return nil
 		}
-		offsets := g.cfg.Offsets()
+		offsets := g.offsets()
 		if len(offsets) == 0 {
 			return nil
 		}
@@ -209,13 +219,15 @@ func (g *Group) lastCommit(ctx context.Context) error {
 }
 
 // run keeps the node in the group until it is closed. It uses one kafka.ConsumerGroup after the
-// other, because a change of topics needs a new one. Errors do not end it.
+// other, because a change of topics or of the session timeout needs a new one, and because kafka-go
+// retries at a fixed rate. Errors do not end it.
 func (g *Group) run() {
 	for g.ctx.Err() == nil {
 		g.mu.Lock()
 		names := g.names()
 		g.mu.Unlock()
 		if len(names) == 0 {
+			g.noteJoin(nil)
 			select {
 			case <-g.changed:
 			case <-g.ctx.Done():
@@ -228,8 +240,11 @@ func (g *Group) run() {
 			_ = mono.Sleep(g.ctx, maxRejoinAfter)
 			continue
 		}
-		g.serve(cg, names)
+		err = g.serve(cg, names)
 		_ = cg.Close() // leaves the group
+		if err != nil {
+			_ = mono.Sleep(g.ctx, g.joinFailed(err))
+		}
 	}
 }
 
@@ -243,9 +258,9 @@ func (g *Group) groupConfig(names []string) kafka.ConsumerGroupConfig {
 			&balancer{coordinator: g.cfg.Coordinator, data: g.memberData, topics: g.known},
 		},
 		HeartbeatInterval: g.cfg.HeartbeatInterval,
-		SessionTimeout:    g.cfg.SessionTimeout,
+		SessionTimeout:    g.sessionTimeout(),
 		RebalanceTimeout:  rebalanceTimeout,
-		JoinGroupBackoff:  joinBackoff,
+		JoinGroupBackoff:  maxJoinBackoff, // run closes the group before then
 		Timeout:           groupTimeout,
 	}
 }
@@ -262,32 +277,29 @@ func (g *Group) memberData() memberData {
 	return memberData{Node: g.cfg.Node, Started: g.started, Round: g.round}
 }
 
-// serve handles the generations of cg until the topics change or the group is closed. It calls Next
-// without a pause, because kafka-go joins again only after its last error was received.
-func (g *Group) serve(cg *kafka.ConsumerGroup, names []string) {
+// serve handles the generations of cg until the topics change, the group is closed, or an attempt to
+// join fails. It returns an error only for the last. It calls Next without a pause, because kafka-go
+// joins again only after its last error was received.
+func (g *Group) serve(cg *kafka.ConsumerGroup, names []string) error {
 	ctx, cancel := context.WithCancel(g.ctx)
 	defer cancel()
 	g.wg.Go(func() {
 		defer cancel()
 		g.waitForOtherTopics(ctx, names)
 	})
-	var lastErr string
 	for {
 		gen, err := cg.Next(ctx)
 		switch {
 		case ctx.Err() != nil:
-			return
+			return nil
 		case err == nil:
-			lastErr = ""
+			g.noteJoin(nil)
 			g.startGeneration(gen)
 		case errors.Is(err, kafka.RebalanceInProgress):
+			g.noteJoin(err)
 			g.cfg.Log.Debug().Msg("the group is being rebalanced")
 		default:
-			ev := g.cfg.Log.Debug()
-			if s := err.Error(); s != lastErr { // log a warning for the first attempt only
-				ev, lastErr = g.cfg.Log.Warn(), s
-			}
-			ev.Err(err).Str("consumer_group", g.cfg.GroupID).Msg("not a member of the consumer group, trying again")
+			return err
 		}
 	}
 }

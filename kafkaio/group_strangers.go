@@ -11,6 +11,7 @@ import (
 	"github.com/segmentio/kafka-go"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/kafkaio/internal/wire"
 )
 
 // Two installations may use the same group id by mistake, for example staging and production on one
@@ -26,7 +27,7 @@ func (g *Group) warnOfStrangers() {
 	}
 	ctx, cancel := context.WithTimeout(g.ctx, groupTimeout)
 	defer cancel()
-	res, err := g.cfg.Client.KafkaClient().DescribeGroups(ctx, &kafka.DescribeGroupsRequest{GroupIDs: []string{g.cfg.GroupID}})
+	res, err := wire.AdminOver(g.commits.ask).DescribeGroups(ctx, &kafka.DescribeGroupsRequest{GroupIDs: []string{g.cfg.GroupID}})
 	if err != nil || len(res.Groups) != 1 || res.Groups[0].Error != nil {
 		return // try again the next time
 	}
@@ -51,7 +52,7 @@ func (g *Group) strangers(members []kafka.DescribeGroupsResponseMember, ours []b
 		}
 		// A member with this node's name may be this node from before a restart, until its session
 		// times out. After that it belongs to another installation.
-		namesake := d.Node == g.cfg.Node && d.Started != g.started && time.Since(g.startedAt) > 2*g.cfg.SessionTimeout
+		namesake := d.Node == g.cfg.Node && d.Started != g.started && time.Since(g.startedAt) > 2*g.sessionTimeout()
 		if namesake || !slices.Contains(ours, d.Node) {
 			out = append(out, fmt.Sprintf("%s at %s", d.Node, strings.TrimPrefix(m.ClientHost, "/")))
 		}

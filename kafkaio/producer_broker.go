@@ -142,6 +142,7 @@ func (p *Producer) sendOne(b *broker) bool {
 	}
 	if err != nil {
 		p.release(b, conn, false)
+		p.closeIdle(b) // They are probably dead too, and each would cost a timeout.
 		p.fail(b, load, unanswered(fmt.Errorf("broker %s: %w", b.addr, err)))
 		return true
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/kafkaio/internal/recordbatch"
+	"github.com/tidewire/tidewire/kafkaio/internal/wire"
 )
 
 // partitionQueue has the records that wait for one partition, the batch that was made of them, and
@@ -184,6 +185,7 @@ func (p *Producer) schedule(pt *partitionQueue) {
 		if pt.lastErr == nil {
 			pt.lastErr = errNoLeader
 		}
+		p.noteResult(pt, errNoLeader)
 		p.retryLater(pt, "")
 		return
 	}
@@ -268,6 +270,12 @@ func (p *Producer) handleAnswer(pt *partitionQueue, addr string, a answer) {
 		v, a.err = verdictRefused, fmt.Errorf("%w (a compacted topic accepts no record without a key)", a.err)
 	}
 	switch {
+	case v == verdictRepeat, v == verdictTooLarge, v == verdictRefused && a.code != int16(kafka.InvalidTimestamp):
+		p.noteResult(pt, nil) // Kafka works, and a client must not raise an alert with bad records.
+	default:
+		p.noteResult(pt, a.err)
+	}
+	switch {
 	case v == verdictWritten, v == verdictRepeat && b.ambiguous:
 		// A repeat counts as written only if the batch was sent before. Otherwise Kafka means
 		// another batch.
@@ -309,6 +317,14 @@ func (p *Producer) handleAnswer(pt *partitionQueue, addr string, a answer) {
 	}
 	pt.failures = 0
 	p.schedule(pt)
+}
+
+// noteResult records an attempt to write to a partition in the client's failures.
+func (p *Producer) noteResult(pt *partitionQueue, err error) {
+	if err != nil {
+		err = fmt.Errorf("%s: %w", pt.tp, err)
+	}
+	wire.FailuresOf(p.cfg.Client).Record(wire.OpProduce, pt, err)
 }
 
 // refuse reports an error to the callers. If only some records are invalid, it sends the others

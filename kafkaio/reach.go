@@ -19,7 +19,8 @@ import (
 // So this must be known of a node before it gets partitions.
 //
 // For each broker, one goroutine sends requests that only need an answer, on a connection of its
-// own. A broker is reachable if it has answered a request that was sent at most reachSilence ago.
+// own. It sends none while the broker answers the Feed's fetches often enough. A broker is reachable
+// if it has answered a request that was sent at most reachSilence ago.
 // It does not matter how it fails to answer: whether it is partitioned, hangs or refuses
 // connections, it becomes unreachable after the same time. So if it is down, all nodes notice that
 // at about the same time.
@@ -37,8 +38,10 @@ type Reach struct {
 }
 
 const (
-	// reachEvery is the time between two requests.
-	reachEvery = 250 * time.Millisecond
+	// reachEvery is how old the last answer may be before a request is sent. Nodes notice the same
+	// failure up to this much apart, which must stay well below election.FitnessPatience. It is more
+	// than half of defaultMaxWait, so that one request between two idle fetches is enough.
+	reachEvery = 300 * time.Millisecond
 	// reachSilence is how long a broker may leave them unanswered. It allows for pauses by a
 	// broker's garbage collector.
 	reachSilence = 1500 * time.Millisecond
@@ -57,11 +60,45 @@ type probe struct {
 	addr     string
 	patience time.Duration
 	stop     context.CancelFunc
-
-	mu       sync.Mutex
-	answered time.Time // when the last answered request was sent
+	answers  *brokerAnswers
 
 	unreachable bool // owned by Reach.Run
+}
+
+// brokerAnswers has, for each broker that is probed, when its last answered request was sent. Any
+// goroutine may call the methods.
+type brokerAnswers struct {
+	mu sync.Mutex
+	at map[string]time.Time // by address
+}
+
+func (a *brokerAnswers) watch(addr string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.at == nil {
+		a.at = map[string]time.Time{}
+	}
+	a.at[addr] = time.Time{}
+}
+
+func (a *brokerAnswers) forget(addr string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	delete(a.at, addr)
+}
+
+func (a *brokerAnswers) note(addr string, at time.Time) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if last, watched := a.at[addr]; watched && at.After(last) {
+		a.at[addr] = at
+	}
+}
+
+func (a *brokerAnswers) last(addr string) time.Time {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.at[addr]
 }
 
 // NewReach returns a Reach. It needs running topics, and reaches nothing until Run is called. group
@@ -104,7 +141,8 @@ func (r *Reach) updateProbes(ctx context.Context) {
 	for _, addr := range addrs {
 		if r.probes[addr] == nil {
 			ctx, cancel := context.WithCancel(ctx)
-			p := &probe{addr: addr, stop: cancel, patience: r.silence}
+			p := &probe{addr: addr, stop: cancel, patience: r.silence, answers: &r.topics.answers}
+			p.answers.watch(addr)
 			r.probes[addr] = p
 			r.wg.Go(func() { p.run(ctx, r.client) })
 		}
@@ -112,6 +150,7 @@ func (r *Reach) updateProbes(ctx context.Context) {
 	for addr, p := range r.probes {
 		if !slices.Contains(addrs, addr) {
 			p.stop()
+			p.answers.forget(addr)
 			delete(r.probes, addr)
 		}
 	}
@@ -122,7 +161,7 @@ func (r *Reach) evaluate(now time.Time) *reached {
 	out := &reached{}
 	unreachable := map[string]bool{}
 	for addr, p := range r.probes {
-		if at := p.last(); now.Sub(at) < r.silence {
+		if at := p.answers.last(addr); now.Sub(at) < r.silence {
 			out.any = true
 			if p.unreachable {
 				p.unreachable = false
@@ -146,12 +185,6 @@ func (r *Reach) evaluate(now time.Time) *reached {
 	return out
 }
 
-func (p *probe) last() time.Time {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.answered
-}
-
 // run sends requests until ctx ends.
 func (p *probe) run(ctx context.Context, client *Client) {
 	var conn *wire.Conn
@@ -160,18 +193,24 @@ func (p *probe) run(ctx context.Context, client *Client) {
 			conn.Close()
 		}
 	}()
+	var asked time.Time
 	for fails := 0; ; {
-		asked := time.Now()
+		// One request in each pingInterval keeps the connection open, however busy the Feed is.
+		if wait := reachEvery - time.Since(p.answers.last(p.addr)); wait > 0 && time.Since(asked) < pingInterval {
+			if mono.Sleep(ctx, wait) != nil {
+				return
+			}
+			continue
+		}
+		asked = time.Now()
 		var err error
 		conn, err = p.ask(ctx, client, conn)
 		wait := reachEvery
 		if err == nil {
 			fails = 0
 			wait = max(wait, conn.Throttle())
-			p.mu.Lock()
 			// The broker reads nothing during the delay of a quota, but it is reachable.
-			p.answered = asked.Add(conn.Throttle())
-			p.mu.Unlock()
+			p.answers.note(p.addr, asked.Add(conn.Throttle()))
 		} else {
 			fails++
 			wait = max(wait, readBackoff(fails))

@@ -24,7 +24,8 @@ type Topics struct {
 	client *Client
 	log    zerolog.Logger
 
-	wake chan struct{} // wakes Run because there are waiters; one slot
+	wake    chan struct{} // wakes Run because there are waiters; one slot
+	answers brokerAnswers // the Feed writes them for Reach; it has its own lock
 
 	mu      sync.Mutex
 	closed  bool
@@ -35,7 +36,9 @@ type Topics struct {
 	changed []func()                  // called after each answer
 	// err is why the last request failed; nil: it succeeded, or there was none.
 	err    error
-	absent []bridge.NotServed // configured topics that Kafka does not have
+	absent []bridge.NotServed        // configured topics that Kafka does not have
+	hidden map[string]hiddenTopic    // the map is replaced, never changed
+	sought map[string]bridge.TopicID // see seek
 
 	// Owned by Run.
 	conn           *wire.Conn
@@ -50,6 +53,10 @@ type Topics struct {
 	failureLog     limiter.LogThrottle
 	missing        map[string]*missing
 	featuresLogged bool // logged that Kafka does not report truncated logs
+	// firstAsked and lastAsked are the times of the first and the last request that was answered.
+	firstAsked, lastAsked time.Time
+	lastCodes             map[string]int16 // the error codes of the topics in the last answer
+	large                 bool             // the last answer had more than largeAnswer partitions
 }
 
 var _ bridge.TopicIDs = (*Topics)(nil)
@@ -59,14 +66,20 @@ var _ bridge.TopicIDs = (*Topics)(nil)
 type TopicsConfig struct {
 	Expose   Selectors     // TIDEWIRE_KAFKA_TOPICS
 	Publish  Selectors     // TIDEWIRE_KAFKA_PUBLISH_TOPICS
-	Interval time.Duration // between requests; default 5 s
+	Interval time.Duration // between requests; default 5 s, and twice that for large answers
 	Listener bridge.TopicListener
 	Setting  string // the setting that lists the topics, for messages; default: the two above
 	Presence string // a topic that TIDEWIRE_PRESENCE has added to both lists, for messages
+	// WasRead returns whether the cluster has ever read a topic of this name, and its id. It may be nil.
+	WasRead func(topic string) (bridge.TopicID, bool)
 }
 
 const (
 	defaultTopicsInterval = 5 * time.Second
+	// largeAnswer is the number of partitions above which Kafka is asked half as often. Each takes 26
+	// bytes or more, which is most of what an idle node costs. A longer interval is not possible: a node
+	// that lacks a new topic for survey.Patience loses its groups.
+	largeAnswer = 1000
 	// minRefresh is the minimum time between two requests, however often Refresh is called.
 	minRefresh = 50 * time.Millisecond
 	// maxMisses is after how many answers in a row without a topic the topic counts as deleted. One
@@ -92,10 +105,12 @@ type leaderInfo struct {
 }
 
 type topicState struct {
-	id         bridge.TopicID
-	partitions int32
-	internal   bool
-	misses     int
+	id          bridge.TopicID
+	partitions  int32
+	internal    bool
+	misses      int
+	hidden      bool
+	hiddenUntil int64 // see bridge.TopicMeta
 }
 
 // NewTopics returns a Topics. It knows no topics until Run is called.
@@ -134,6 +149,9 @@ func (t *Topics) Run(ctx context.Context) {
 		}
 		if err == nil {
 			wait, backoff = t.cfg.Interval, minRefresh
+			if t.large {
+				wait *= 2
+			}
 			t.report()
 			continue
 		}
@@ -243,11 +261,15 @@ func (t *Topics) Selects(topic string) bool {
 
 // TopicID asks Kafka for the current id of a topic name. See bridge.TopicIDs.
 func (t *Topics) TopicID(ctx context.Context, topic string) (bridge.TopicID, error) {
+	t.seek(topic)
 	if err := t.Refresh(ctx); err != nil {
 		return bridge.TopicID{}, fmt.Errorf("ask for the id of topic %s: %w", topic, err)
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if _, hidden := t.hidden[topic]; hidden {
+		return bridge.TopicID{}, fmt.Errorf("ask for the id of topic %s: %w", topic, errHidden)
+	}
 	id, ok := t.ids[topic]
 	if !ok {
 		return bridge.TopicID{}, fmt.Errorf("ask for the id of topic %s: %w", topic, bridge.ErrNoTopic)
@@ -283,6 +305,7 @@ func (t *Topics) ask(ctx context.Context) error {
 	if err != nil && !fresh && ctx.Err() == nil {
 		err = t.askOnce(ctx) // the old connection was broken, which says nothing about the cluster
 	}
+	wire.FailuresOf(t.client).Record(wire.OpMetadata, t, err)
 	switch {
 	case err == nil && t.failing:
 		t.failing = false
@@ -333,7 +356,7 @@ func (t *Topics) askOnce(ctx context.Context) (err error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, metadataTimeout)
 	defer cancel()
-	names := t.names()
+	names, asked := t.names(), time.Now()
 	m, err := t.conn.Metadata(ctx, names)
 	if fresh && wire.ConfigOf(t.client).SASL == nil {
 		err = wire.AdviseLogin(err)
@@ -344,10 +367,18 @@ func (t *Topics) askOnce(ctx context.Context) (err error) {
 	if err == nil && names == nil {
 		err = t.askAgain(ctx, &m)
 	}
+	if err == nil {
+		err = t.findHidden(ctx, &m)
+	}
 	if err != nil {
 		return err
 	}
-	t.update(m)
+	revealed, err := t.findRevealed(ctx, m)
+	if err != nil {
+		return err
+	}
+	t.update(m, revealed)
+	t.rememberAnswer(m, asked)
 	t.lookForMissing(m)
 	return nil
 }
@@ -390,8 +421,8 @@ func (t *Topics) namedTopics() map[string]bool {
 	return all
 }
 
-// update replaces the state with that of an answer.
-func (t *Topics) update(m wire.ClusterMeta) {
+// update replaces the state with that of an answer. revealed is the result of findRevealed.
+func (t *Topics) update(m wire.ClusterMeta, revealed map[string]int64) {
 	first := t.initial == nil
 	if first {
 		t.initial = map[string]bridge.TopicID{}
@@ -406,19 +437,26 @@ func (t *Topics) update(m wire.ClusterMeta) {
 	slices.Sort(t.brokers)
 	wire.Learn(t.client, t.brokers, t.asked)
 	t.ids = make(map[string]bridge.TopicID, len(m.Topics))
+	partitions := 0
 	for _, a := range m.Topics {
+		partitions += len(a.Partitions)
 		if a.Code == wire.TopicMissing || !t.wanted(a) {
 			continue
 		}
 		seen[a.Name] = true
 		t.ids[a.Name] = a.ID
-		if first {
+		if first && a.Code != wire.TopicHidden {
 			t.initial[a.Name] = a.ID
 		}
 		if a.Code == 0 || len(a.Partitions) > 0 {
-			t.updateTopic(a, m.Brokers)
+			t.updateTopic(a, m.Brokers, revealed[a.Name])
+		}
+		if s, known := t.topics[a.Name]; known {
+			s.hidden = a.Code == wire.TopicHidden
+			t.topics[a.Name] = s
 		}
 	}
+	t.large = partitions > largeAnswer
 	for name, s := range t.topics {
 		if seen[name] {
 			continue
@@ -444,7 +482,7 @@ func (t *Topics) wanted(a wire.TopicAnswer) bool {
 }
 
 // updateTopic updates one topic. t.mu is held.
-func (t *Topics) updateTopic(a wire.TopicAnswer, brokers map[int32]string) {
+func (t *Topics) updateTopic(a wire.TopicAnswer, brokers map[int32]string, hiddenUntil int64) {
 	s, known := t.topics[a.Name]
 	if known && s.id != a.ID {
 		for p := range s.partitions {
@@ -453,7 +491,7 @@ func (t *Topics) updateTopic(a wire.TopicAnswer, brokers map[int32]string) {
 		known = false
 	}
 	if !known {
-		s = topicState{id: a.ID, internal: a.Internal}
+		s = topicState{id: a.ID, internal: a.Internal, hiddenUntil: hiddenUntil}
 	}
 	s.misses = 0
 	for _, p := range a.Partitions {
@@ -486,11 +524,13 @@ func (t *Topics) report() {
 		// A topic that was created again is a new one.
 		initial = initial && (id == s.id || id.IsZero())
 		now[name] = bridge.TopicMeta{
-			ID:         s.id,
-			Partitions: s.partitions,
-			Exposed:    t.cfg.Expose.Match(name, s.internal),
-			Publish:    t.cfg.Publish.Match(name, s.internal),
-			Initial:    initial,
+			ID:          s.id,
+			Partitions:  s.partitions,
+			Exposed:     t.cfg.Expose.Match(name, s.internal),
+			Publish:     t.cfg.Publish.Match(name, s.internal),
+			Initial:     initial,
+			Hidden:      s.hidden,
+			HiddenUntil: s.hiddenUntil,
 		}
 	}
 	if t.reported != nil && maps.Equal(now, t.reported) {

@@ -6,8 +6,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/segmentio/kafka-go"
-
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/kafkaio/internal/wire"
 )
@@ -105,7 +103,7 @@ func (s selector) missingReason(entry string, topics map[string]wire.TopicAnswer
 	switch { // if the user has no right to a topic, Kafka does not say whether the topic exists
 	case !ok || a.Code == wire.TopicMissing:
 		return fmt.Sprintf("Kafka has no topic %s: create it, or correct %s", entry, s.settings())
-	case a.Code == int16(kafka.TopicAuthorizationFailed):
+	case a.Code == wire.TopicHidden:
 		return fmt.Sprintf("the Kafka user may not see a topic %s: correct %s, or give the user permission to %s", entry, s.settings(), s.rights())
 	}
 	return ""
@@ -118,7 +116,13 @@ func (t *Topics) lookForMissing(m wire.ClusterMeta) {
 		topics[a.Name] = a
 	}
 	now := map[string]*missing{}
-	for entry, s := range t.selectors() {
+	entries := t.selectors()
+	for name, a := range topics { // A hidden topic is reported by name, even if a pattern selects it.
+		if _, named := entries[name]; !named && a.Code == wire.TopicHidden {
+			entries[name] = selector{read: t.cfg.Expose.Match(name, a.Internal), publish: t.cfg.Publish.Match(name, a.Internal), setting: t.cfg.Setting}
+		}
+	}
+	for entry, s := range entries {
 		old, why := t.missing[entry], s.missingReason(entry, topics)
 		switch {
 		case why != "" && old != nil && old.Message == why:
@@ -126,7 +130,12 @@ func (t *Topics) lookForMissing(m wire.ClusterMeta) {
 			now[entry] = old
 		case why != "":
 			now[entry] = &missing{NotServed: bridge.NotServed{Topic: entry, Message: why}, answers: 1}
-		case old != nil && old.logged:
+		}
+	}
+	for entry, old := range t.missing {
+		_, configured := entries[entry]
+		_, listed := topics[entry]
+		if old.logged && now[entry] == nil && (configured || listed) {
 			t.log.Info().Str("topic", entry).Msg("the topic exists now")
 		}
 	}

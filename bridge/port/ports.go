@@ -84,6 +84,11 @@ type TopicMeta struct {
 	// Initial is true if the topic existed when this process first read the cluster's topics. Later
 	// topics are read from their first record.
 	Initial bool
+	// Hidden is true while Kafka's ACLs hide the topic. The other fields are as they last were.
+	Hidden bool
+	// HiddenUntil is set for a later topic that may be old, because ACLs may have hidden it so far. It is
+	// a time in unix milliseconds. Only records from then on count as new.
+	HiddenUntil int64
 }
 
 // TopicListener is called with all topics whenever one has changed, always by the same goroutine.

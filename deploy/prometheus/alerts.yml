@@ -23,6 +23,14 @@ groups:
           summary: "{{ $labels.instance }} cannot read {{ $value }} partitions"
           description: Subscribers get nothing from them. A broker is away or has a damaged log, the Kafka user may not read the topic, or the coordinator's settings lack it. `/status` on that node says which.
 
+      - alert: TidewireKafkaFails
+        expr: tidewire_kafka_failing > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} keeps failing against Kafka: {{ $labels.operation }}"
+          description: The warnings in `/status` on that node have Kafka's reason. Clients notice nothing of group and commit, but the commits are the cluster's only backup.
+
       - alert: TidewireSettingsDiffer
         expr: max by (job, setting) (tidewire_settings_differ) > 0
         for: 15m

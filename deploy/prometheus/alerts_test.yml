@@ -7,6 +7,7 @@ tests:
     input_series:
       - {series: 'up{job="tidewire", instance="n1"}', values: '0x40'}
       - {series: 'tidewire_ingest_stuck_partitions{job="tidewire", instance="n2"}', values: '3x40'}
+      - {series: 'tidewire_kafka_failing{job="tidewire", instance="n2", operation="commit"}', values: '0x20 1x20'}
       - {series: 'tidewire_settings_differ{job="tidewire", instance="n2", setting="TIDEWIRE_USER_SUB"}', values: '1x40'}
       # The coordinator changes on the way.
       - {series: 'tidewire_ingest_lag_offsets{job="tidewire", instance="n2", topic="prices", partition="0"}', values: '0+500x20 _x20'}
@@ -34,6 +35,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="TidewireNodeAway"}', value: 1}
           - {labels: '{alertname="TidewirePartitionsStuck"}', value: 1}
+          - {labels: '{alertname="TidewireKafkaFails"}', value: 1}
           - {labels: '{alertname="TidewireSettingsDiffer"}', value: 1}
           - {labels: '{alertname="TidewireLagGrows"}', value: 1}
           - {labels: '{alertname="TidewireRecordsPassedOver"}', value: 1}
@@ -72,6 +74,7 @@ tests:
       - {series: 'tidewire_member_away{job="tidewire", instance="n1", member="n3"}', values: '0x17 1x1 0x30'}
       - {series: 'tidewire_member_away{job="tidewire", instance="n2", member="n1"}', values: '0x19 1x1 0x30'}
       - {series: 'tidewire_ingest_stuck_partitions{job="tidewire", instance="n1"}', values: '0x20 1 0x20'}
+      - {series: 'tidewire_kafka_failing{job="tidewire", instance="n1", operation="fetch"}', values: '0x18 1x1 0x20'}
       - {series: 'tidewire_settings_differ{job="tidewire", instance="n1", setting="TIDEWIRE_USER_SUB"}', values: '_x12 1x9 _x20'}
       - {series: 'tidewire_ingest_lag_offsets{job="tidewire", instance="n1", topic="prices", partition="0"}', values: '5000x10 20000-500x30'}
       - {series: 'tidewire_ingest_passed_over_total{job="tidewire", instance="n1", topic="prices", partition="0"}', values: '7x40'}

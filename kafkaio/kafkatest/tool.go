@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"os"
 	"os/exec"
 	"strings"
 	"time"
@@ -51,4 +52,13 @@ func (c *Cluster) ConsumerGroupsDescribe(group string) string {
 		c.t.Fatalf("describe group %s: %v", group, err)
 	}
 	return out
+}
+
+// Log returns what broker i has logged since its last start, at the level INFO and above.
+func (c *Cluster) Log(i int) string {
+	c.t.Helper()
+	c.ownOnly("read a broker's log")
+	text, err := os.ReadFile(c.k.nodes[i].log)
+	c.must(err)
+	return string(text)
 }

@@ -35,11 +35,27 @@ func (s *Service) reconcile(ctx context.Context, wg *sync.WaitGroup) {
 		t.checkPartitions()
 	}
 	if s.dir != nil && possible != nil {
-		err := s.dir.KeepOnly(slices.Collect(maps.Keys(possible)))
+		err := s.dir.KeepOnly(slices.AppendSeq(s.possiblyHidden(), maps.Keys(possible)))
 		if err != nil && s.warnings.Allow(logInterval) {
 			s.log.Warn().Err(err).Msg("cannot remove the saved state of topics that have none any more")
 		}
 	}
+}
+
+// hiddenGrace is how long after its start a node keeps the files of topics that Kafka has not listed.
+const hiddenGrace = time.Hour
+
+// possiblyHidden returns the topics that have a file and are still configured, but that Kafka has not listed since
+// this node started. They may have been deleted, or Kafka's ACLs may hide them for a moment.
+func (s *Service) possiblyHidden() []string {
+	if s.cfg.NoState || s.cfg.TopicIDs == nil || s.cfg.Now().Sub(s.startedAt) > hiddenGrace {
+		return nil
+	}
+	return slices.DeleteFunc(s.dir.Topics(), func(topic string) bool {
+		info := s.replica.TopicInfo(topic)
+		wasListed := info.Partitions > 0 || info.FirstPartitions > 0 || !info.FirstID.IsZero()
+		return wasListed || !s.cfg.TopicIDs.Selects(topic)
+	})
 }
 
 // desiredTables returns the tables that should be running, by Kafka topic. possible has these topics, plus the

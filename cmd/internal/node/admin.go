@@ -119,7 +119,7 @@ func (n *Node) Status() bridge.NodeStatus {
 		s.State = n.bridge.StateTopics()
 		s.Cache.Indexes = n.bridge.IndexMemory()
 		s.NotServed = slices.Concat(n.topics.Missing(), stuck)
-		s.Warnings = n.topicWarnings()
+		s.Warnings = append(n.kafkaWarnings(), n.topicWarnings()...)
 		s.Differs = n.surveyed.Load().Differs
 		s.Unlisted = n.bridge.Unlisted()
 	}

@@ -123,7 +123,10 @@ func (n *Node) buildClient() error {
 }
 
 func (n *Node) buildOffsets() error {
-	n.topics = kafkaio.NewTopics(n.client, kafkaio.TopicsConfig{Expose: n.cfg.Topics, Publish: n.cfg.PublishTopics, Presence: n.cfg.Presence, Listener: n.topicsChanged})
+	n.topics = kafkaio.NewTopics(n.client, kafkaio.TopicsConfig{
+		Expose: n.cfg.Topics, Publish: n.cfg.PublishTopics, Presence: n.cfg.Presence, Listener: n.topicsChanged,
+		WasRead: func(topic string) (bridge.TopicID, bool) { return n.bridge.WasRead(topic) }, // The bridge is built later.
+	})
 	n.reach = kafkaio.NewReach(n.client, n.topics, func(tp bridge.TopicPartition) bridge.GroupID { return bridge.GroupOf(tp, n.cfg.Groups) })
 	n.offsets = kafkaio.NewOffsets(n.client, n.topics)
 	return nil
@@ -167,7 +170,7 @@ func (n *Node) buildBridge() error {
 	n.metrics.watchStuck(n.stuck)
 	n.metrics.watchRevocations(n.bridge)
 	n.metrics.watchState(n.bridge)
-	n.metrics.registry.MustRegister(warningsMetric(n.topicWarnings), unlistedMetric(n.bridge.Unlisted))
+	n.metrics.registry.MustRegister(warningsMetric(n.topicWarnings), unlistedMetric(n.bridge.Unlisted), kafkaFailingMetric{n.client})
 	return nil
 }
 

@@ -184,7 +184,7 @@ func (n *Node) ownState() survey.Own {
 	if topics := n.kafkaTopics.Load(); topics != nil {
 		own.Topics = make(map[string]survey.Topic)
 		for name, m := range *topics {
-			if m.Exposed || m.Publish {
+			if (m.Exposed || m.Publish) && !m.Hidden {
 				own.Topics[name] = survey.Topic{Partitions: m.Partitions, Read: m.Exposed, Publish: m.Publish}
 			}
 		}

@@ -50,6 +50,10 @@ type Client struct {
 	addrs     []string           // see Learn; the slice is replaced, never changed
 	cancel    context.CancelFunc // of the transport's goroutines
 	transport *kafka.Transport   // created on first use
+
+	// These have their own locks.
+	admin    Pool // see Admin
+	failures Failures
 }
 
 const (
@@ -76,7 +80,9 @@ func NewClient(cfg Config) (*Client, error) {
 	if cfg.DialNet == nil {
 		cfg.DialNet = (&net.Dialer{KeepAlive: 15 * time.Second}).DialContext
 	}
-	return &Client{cfg: cfg, addrs: cfg.Brokers}, nil
+	c := &Client{cfg: cfg, addrs: cfg.Brokers}
+	c.admin.client, c.admin.maxIdle = c, 1
+	return c, nil
 }
 
 // ConfigOf returns the configuration of c, with its defaults filled in. Like Open, OpenNext and
@@ -313,8 +319,7 @@ func (c *Client) dial(ctx context.Context, network, addr string) (net.Conn, erro
 }
 
 // Transport returns kafka-go's pool of connections for administrative requests. It fetches the
-// metadata of a single topic: without a topic name it would fetch that of all the cluster's topics,
-// every half second.
+// cluster's metadata every half second, without any topic. A node uses Admin instead.
 func (c *Client) Transport() *kafka.Transport {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -328,7 +333,7 @@ func (c *Client) Transport() *kafka.Transport {
 			Dial:           c.dial,
 			DialTimeout:    c.cfg.DialTimeout,
 			MetadataTTL:    500 * time.Millisecond,
-			MetadataTopics: []string{"__consumer_offsets"},
+			MetadataTopics: []string{}, // Nil would mean all topics.
 			ClientID:       c.cfg.ClientID,
 			Context:        ctx,
 		}
@@ -351,6 +356,7 @@ func (c *Client) Close() error {
 		return nil
 	}
 	c.closed = true
+	c.admin.Close()
 	login.Close(c.cfg.SASL)
 	if c.transport != nil {
 		c.cancel()

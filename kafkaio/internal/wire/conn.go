@@ -68,6 +68,9 @@ func Open(ctx context.Context, c *Client, addr string) (*Conn, error) {
 		return nil, login.ErrClosed
 	}
 	raw, versions, err := c.open(ctx, "tcp", addr)
+	if err == nil || IsRefused(err) {
+		c.failures.Record(OpLogin, addr, err)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("dial Kafka broker %s: %w", addr, err)
 	}

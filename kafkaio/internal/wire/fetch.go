@@ -18,8 +18,7 @@ import (
 // From 13 on topics are named by id, so that a topic that was deleted and created again is not
 // mistaken for the old one.
 //
-// Fetch sessions are not used: with a few hundred partitions a request has a few kilobytes, and a
-// session would be one more state that can get lost.
+// The requests of this file have no fetch session: see FetchSession.
 const (
 	fetchMin      = 6
 	fetchSessions = 7
@@ -123,6 +122,10 @@ func fetchVersion(asks []FetchAsk) int16 {
 }
 
 func encodeFetch(w *writer, version int16, level isolation, maxWait time.Duration, maxBytes int32, asks []FetchAsk) {
+	encodeSessionFetch(w, version, level, maxWait, maxBytes, asks, sessionFields{epoch: noSession})
+}
+
+func encodeSessionFetch(w *writer, version int16, level isolation, maxWait time.Duration, maxBytes int32, asks []FetchAsk, session sessionFields) {
 	e := versionedWriter{w, version >= fetchFlexible}
 	e.i32(replicaConsumer)
 	e.i32(int32(maxWait / time.Millisecond))
@@ -130,8 +133,8 @@ func encodeFetch(w *writer, version int16, level isolation, maxWait time.Duratio
 	e.i32(maxBytes)
 	e.i8(int8(level))
 	if version >= fetchSessions {
-		e.i32(0) // session id
-		e.i32(noSession)
+		e.i32(session.id)
+		e.i32(session.epoch)
 	}
 	// The broker fills its answer in the order of asks. So a topic may appear more than once, and
 	// only partitions next to each other share its entry.
@@ -170,7 +173,7 @@ func encodeFetch(w *writer, version int16, level isolation, maxWait time.Duratio
 		e.end()
 	}
 	if version >= fetchSessions {
-		e.array(0) // forgotten topics
+		e.forgottenTopics(version, session.forgotten)
 	}
 	if version >= fetchRacks {
 		e.string("")

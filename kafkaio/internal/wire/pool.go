@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"time"
 
 	"github.com/segmentio/kafka-go"
 
@@ -17,52 +18,111 @@ type Pool struct {
 
 	mu     sync.Mutex
 	closed bool
-	idle   map[string][]*Conn
+	idle   map[string][]idleConn
 }
+
+type idleConn struct {
+	conn  *Conn
+	since time.Time
+}
+
+const (
+	// pingIdleAfter is how long a connection may be idle and still be used without a ping.
+	pingIdleAfter = 5 * time.Second
+	// silentAfter is how long a connection may give no answer before it is taken for dead.
+	silentAfter = time.Second
+)
 
 // NewPool returns a Pool that keeps up to maxIdle connections to each broker. That should be as many
 // as are used at a time: each one above it costs a handshake for a single request. Close the Pool at
 // the end.
 func NewPool(c *Client, maxIdle int) *Pool { return &Pool{client: c, maxIdle: maxIdle} }
 
-// With calls fn with a connection to addr. If an idle connection turns out to be broken, fn is
-// called once more with a new one. The connection stays open if fn succeeded or returned an error
-// code that Kafka sent as the answer. A refused renewal of the session contains an error code too,
-// but is no answer, so it closes the connection.
+// With calls fn with a connection to addr, which may be AnyBroker. If an idle connection turns out to
+// be broken, fn is called once more with a new one. The connection stays open if fn succeeded or
+// returned an error code that Kafka sent as the answer. A refused renewal of the session contains an
+// error code too, but is no answer, so it closes the connection.
 func (p *Pool) With(ctx context.Context, addr string, fn func(*Conn) error) error {
 	for {
 		w, old, err := p.get(ctx, addr)
 		if err != nil {
 			return err
 		}
+		began := time.Now()
 		err = fn(w)
 		var code kafka.Error
 		if err == nil || errors.As(err, &code) && !IsRefused(err) {
 			p.put(addr, w)
 			return err
 		}
-		w.Close()
+		p.discard(ctx, addr, w, began)
 		if !old || ctx.Err() != nil || IsTimeout(err) {
 			return err
 		}
 	}
 }
 
-func (p *Pool) get(ctx context.Context, addr string) (w *Conn, old bool, err error) {
+// discard closes a connection on which a request has failed, and with it the broker's idle ones. What
+// breaks one, such as a restart or a firewall that loses its state, usually breaks all, and each would
+// cost a timeout. A caller that gives up early says nothing about the others.
+func (p *Pool) discard(ctx context.Context, addr string, w *Conn, began time.Time) {
+	w.Close()
+	if ctx.Err() != nil && time.Since(began) < silentAfter {
+		return
+	}
 	p.mu.Lock()
-	if p.closed {
-		p.mu.Unlock()
-		return nil, false, login.ErrClosed
+	defer p.mu.Unlock()
+	for _, idle := range p.idle[addr] {
+		idle.conn.Close()
 	}
-	if ws := p.idle[addr]; len(ws) > 0 {
-		w = ws[len(ws)-1]
-		p.idle[addr] = ws[:len(ws)-1]
-		p.mu.Unlock()
-		return w, true, nil
+	delete(p.idle, addr)
+}
+
+// get returns an idle connection, for which old is true, or else a new one.
+func (p *Pool) get(ctx context.Context, addr string) (w *Conn, old bool, err error) {
+	idle, err := p.takeIdle(addr)
+	if err != nil {
+		return nil, false, err
 	}
-	p.mu.Unlock()
-	w, err = Open(ctx, p.client, addr)
+	if idle.conn != nil {
+		began := time.Now()
+		if idle.works(ctx) {
+			return idle.conn, true, nil
+		}
+		p.discard(ctx, addr, idle.conn, began)
+	}
+	if addr == AnyBroker {
+		w, err = p.client.dialFirst(ctx, p.client.known())
+	} else {
+		w, err = Open(ctx, p.client, addr)
+	}
 	return w, false, err
+}
+
+// takeIdle removes the connection that was used last. The result is zero if there is none.
+func (p *Pool) takeIdle(addr string) (idleConn, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	all := p.idle[addr]
+	switch {
+	case p.closed:
+		return idleConn{}, login.ErrClosed
+	case len(all) == 0:
+		return idleConn{}, nil
+	}
+	p.idle[addr] = all[:len(all)-1]
+	return all[len(all)-1], nil
+}
+
+// works pings a connection that has been idle for long. A fetch on a dead one would fail only after
+// its wait and requestTimeout.
+func (c idleConn) works(ctx context.Context) bool {
+	if time.Since(c.since) < pingIdleAfter || time.Now().Before(c.conn.muted) {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(ctx, silentAfter)
+	defer cancel()
+	return c.conn.Ping(ctx) == nil
 }
 
 func (p *Pool) put(addr string, w *Conn) {
@@ -73,9 +133,9 @@ func (p *Pool) put(addr string, w *Conn) {
 		return
 	}
 	if p.idle == nil {
-		p.idle = map[string][]*Conn{}
+		p.idle = map[string][]idleConn{}
 	}
-	p.idle[addr] = append(p.idle[addr], w)
+	p.idle[addr] = append(p.idle[addr], idleConn{conn: w, since: time.Now()})
 }
 
 // Close closes the idle connections, and those in use when they come back.
@@ -83,9 +143,9 @@ func (p *Pool) Close() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.closed = true
-	for _, ws := range p.idle {
-		for _, w := range ws {
-			w.Close()
+	for _, all := range p.idle {
+		for _, idle := range all {
+			idle.conn.Close()
 		}
 	}
 	p.idle = nil

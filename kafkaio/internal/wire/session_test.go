@@ -325,7 +325,7 @@ func TestPoolKeepsNoBrokenSession(t *testing.T) {
 	inSession(t, func(t *testing.T, s *session) {
 		w := &Conn{conn: protocol.NewConn(s, "test")}
 		w.conn.SetVersions(limitedVersions)
-		pool := &Pool{client: s.client, maxIdle: 1, idle: map[string][]*Conn{"b:1": {w}}}
+		pool := &Pool{client: s.client, maxIdle: 1, idle: map[string][]idleConn{"b:1": {{conn: w, since: time.Now()}}}}
 		ask := func() error {
 			return pool.With(t.Context(), "b:1", func(w *Conn) error {
 				_, err := RoundTrip(t.Context(), w.conn, &apiversions.Request{})

@@ -89,6 +89,18 @@ func (d *Dir) Has(topic string) bool {
 	return err == nil
 }
 
+// Topics returns the topics that have a file, except those whose names are too long to be in its name.
+func (d *Dir) Topics() (topics []string) {
+	entries, _ := os.ReadDir(d.path) // KeepOnly reports the error.
+	for _, e := range entries {
+		topic := e.Name()[:max(0, strings.LastIndexByte(e.Name(), '-'))]
+		if filepath.Base(d.filePath(topic)) == e.Name() {
+			topics = append(topics, topic)
+		}
+	}
+	return topics
+}
+
 // KeepOnly deletes the files and saved settings of all topics that are neither listed nor open.
 func (d *Dir) KeepOnly(topics []string) error {
 	d.removing.Lock()
