@@ -251,7 +251,7 @@ internal class Feed(links: Links, private val cacheQueue: ListCacheQueue, val qu
             do {
                 delay(refusals.nextMs())
             } while (!links.mayRepeat(error.code))
-            if (error.code == "forbidden" || error.code == "unauthenticated") links.take(subject).renew(refusedAt)
+            if (error.code == "forbidden" || error.code == "unauthenticated") links.renew(subject, refusedAt)
             retry()
         }
         if (error.isDenial) dropRows()

@@ -97,10 +97,9 @@ internal class Link(
         if (isBackingOff) networkChanged()
     }
 
-    /** Makes sure that the next op goes out under a token that is newer than a refusal (see [Login.token]). */
-    suspend fun renew(refusedAt: Long) {
+    /** Lets a link that is about to start use a token that is newer than a refusal (see [Login.token]). */
+    fun reuseToken(refusedAt: Long) {
         if (!isPaused && running?.isActive != true) this.refusedAt = refusedAt
-        ready?.renew(refusedAt)?.join()
     }
 
     private fun stop() {
@@ -198,6 +197,12 @@ internal class Links(val settings: Settings, val denied: (String) -> Unit) {
         if (nextBadRequest.hasNotPassedNow()) return false
         nextBadRequest = settings.platform.monotonic.markNow() + 2.seconds
         return true
+    }
+
+    /** Makes sure that the next subscription to [subject] has a token that is newer than a refusal. */
+    suspend fun renew(subject: String, refusedAt: Long) {
+        take(subject).ready?.renew(refusedAt)?.join()
+        take(subject).reuseToken(refusedAt) // Another list may have taken that link meanwhile.
     }
 
     fun leave(link: Link, rider: Rider) {

@@ -47,16 +47,17 @@ internal class TokenCalls(
     private var latestBegunAt = platform.monotonic.markNow()
     private var latestEnded = 0L // This is the highest number of a call that has ended.
     private var hurrying: Job? = null
+    private val isRunning: Boolean get() = latestEnded < count
 
     /** Returns the next answer. A failure is a [TidewireException]. */
     fun ask(): Deferred<Result<String?>> = awaited ?: CompletableDeferred<Result<String?>>().also {
         awaited = it
-        begin()
+        if (!isRunning) begin()
     }
 
     /** Begins another call as soon as the running one is five seconds old, because it may hang on a dead network. */
     fun hurry() {
-        if (awaited == null || hurrying?.isActive == true) return
+        if (!isRunning || hurrying?.isActive == true) return
         hurrying = scope.launch {
             delay(SLOW - latestBegunAt.elapsedNow())
             begin()
@@ -66,6 +67,7 @@ internal class TokenCalls(
     /** Cancels the running calls without waiting for them, and ignores what they return. */
     fun cancel() {
         scope.coroutineContext.cancelChildren()
+        latestEnded = count
         awaited?.complete(Result.failure(TidewireException("closed", "the client is closed")))
         awaited = null
     }
@@ -88,7 +90,7 @@ internal class TokenCalls(
         if (number < latestEnded || (result.isFailure && number < count)) return
         latestEnded = number
         newest = if (result.isSuccess) Answer(number, token) else null
-        hurrying?.cancel()
+        if (!isRunning) hurrying?.cancel()
         val waiting = awaited
         awaited = null
         if (result.isSuccess) answered(token)
