@@ -5,6 +5,7 @@ cd "$(dirname "$0")/../.."
 
 platforms=${PLATFORMS:-linux/amd64 linux/arm64 darwin/amd64 darwin/arm64}
 packagers=${PACKAGERS-deb rpm}
+kotlin=${KOTLIN-yes} # KOTLIN= leaves out the jar, which takes a minute
 nfpm=github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.48.0
 out=${OUT:-$PWD/bin/release} # a full path
 umask 022
@@ -13,6 +14,7 @@ die() { echo "make release: $*" >&2; exit 1; }
 tar=$(command -v gtar || command -v tar)
 "$tar" --version | grep -q GNU && command -v sha256sum >/dev/null || die "this needs GNU tar and sha256sum (macOS: brew install gnu-tar coreutils)"
 command -v npm >/dev/null || die "clients/js needs Node.js 20 or newer and npm"
+[ -z "$kotlin" ] || command -v mvn >/dev/null || die "clients/kotlin needs a JDK and Maven (KOTLIN= leaves it out)"
 
 # The tag's. Without one it sorts after the release before, and before the release that this source becomes.
 number=$(sed -n 's/^const Number = "\(.*\)"$/\1/p' cmd/internal/version/version.go)
@@ -50,6 +52,8 @@ done
 # Packed from a copy, whose version is the tag's.
 git ls-files -z clients/js | xargs -0 "$tar" -cf - | "$tar" -xf - -C "$tmp"
 (cd "$tmp/clients/js" && npm pkg set "version=$version" && npm pack --silent --pack-destination "$out" >/dev/null)
+
+[ -z "$kotlin" ] || deploy/release/kotlin.sh "$version" "$out"
 
 cd "$out"
 sha256sum tidewire* >SHA256SUMS

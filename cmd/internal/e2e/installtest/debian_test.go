@@ -227,7 +227,7 @@ func release(t *testing.T) (deb, version string) {
 	if found := regexp.MustCompile(`(?m)^Tidewire (v\S+)$`).FindSubmatch(out); found != nil {
 		version = string(found[1])
 	}
-	for _, pattern := range []string{"*.deb", "*.rpm", "*_linux_*.tar.gz", "tidewire-*.tgz", "*.cdx.json", "SHA256SUMS"} {
+	for _, pattern := range []string{"*.deb", "*.rpm", "*_linux_*.tar.gz", "tidewire-*.tgz", "tidewire-*.jar", "tidewire-*.pom", "*.cdx.json", "SHA256SUMS"} {
 		if found, err := filepath.Glob(filepath.Join(dir, pattern)); err != nil || len(found) != 1 {
 			t.Errorf("a release has %d %s", len(found), pattern)
 		}

@@ -26,7 +26,8 @@ k.list('/orders/*').subscribe(({ records }) => {
 `
 
 // The server of a release's archive and the release's packed client show a list and its change, in
-// a directory that knows nothing of the checkout. TestDebianPackage installs the deb.
+// a directory that knows nothing of the checkout. TestDebianPackage installs the deb, and
+// TestNewcomer of phonetest the Kotlin library.
 func TestReleaseShowsAList(t *testing.T) {
 	needNode(t)
 	if runtime.GOOS != "linux" {
@@ -34,7 +35,7 @@ func TestReleaseShowsAList(t *testing.T) {
 	}
 	out, dir := t.TempDir(), t.TempDir()
 	env := terminal.Env("npm_config_prefer_offline=true", "OUT="+out)
-	terminal.Start(t, terminal.Copy(t, root), env, "make release PACKAGERS= PLATFORMS=linux/"+runtime.GOARCH).Output(t)
+	terminal.Start(t, terminal.Copy(t, root), env, "make release KOTLIN= PACKAGERS= PLATFORMS=linux/"+runtime.GOARCH).Output(t)
 
 	write(t, filepath.Join(dir, "package.json"), `{"private":true}`)
 	write(t, filepath.Join(dir, "list.mjs"), listScript)
@@ -86,7 +87,7 @@ func TestReleaseRefusesAnotherVersionsTag(t *testing.T) {
 	out := t.TempDir()
 	said := terminal.Start(t, terminal.Copy(t, root), terminal.Env("OUT="+out), `
 		git -c tag.gpgsign=false tag v99.0.0
-		if make release PACKAGERS= PLATFORMS=linux/`+runtime.GOARCH+` 2>&1; then exit 1; fi`).Output(t)
+		if make release KOTLIN= PACKAGERS= PLATFORMS=linux/`+runtime.GOARCH+` 2>&1; then exit 1; fi`).Output(t)
 	if want := "the tag is v99.0.0, but the source is " + version.Number; !strings.Contains(said, want) {
 		t.Errorf("make release does not say %q:\n%s", want, said)
 	}
