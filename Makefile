@@ -130,6 +130,10 @@ phones-built: # one after the other they check for room and install; then they b
 	@for language in $(PHONES); do testdata/phones/$$language/run.sh install || exit; done
 	@printf '%s\n' $(PHONES) | xargs -P 3 -I % env testdata/phones/%/run.sh build
 
+.PHONY: apk
+apk: ## a shrunk, signed APK of examples/android, without Android's SDK
+	@testdata/phones/kotlin/run.sh apk
+
 # The race detector runs every package except these. A new package is raced until somebody gives a reason here.
 # They compute for long on one goroutine, ten times longer with the detector. Their users' tests race them.
 UNRACED = ./bridge/internal/ledger ./cmd/internal/config ./internal/jsontext ./bridge/internal/state/keytree ./kafkaio/internal/recordbatch \
@@ -250,7 +254,7 @@ programs: # into the folder TO, for GOOS and GOARCH
 
 # PLATFORMS=linux/amd64 makes fewer, and so does PACKAGERS=deb, or PACKAGERS= for neither deb nor rpm.
 .PHONY: release
-release: ## a release of this commit, into bin/release: archives, deb, rpm, the packed clients/js, SBOM and checksums. A tag must match cmd/internal/version (PLATFORMS=)
+release: ## a release of this commit, into bin/release: archives, deb, rpm, the packed clients/js, the jar of clients/kotlin, SBOM and checksums. A tag must match cmd/internal/version (PLATFORMS=)
 	@deploy/release/build.sh
 
 .PHONY: image

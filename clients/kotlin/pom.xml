@@ -52,13 +52,29 @@
           </execution>
         </executions>
       </plugin>
+      <plugin>
+        <!-- With this version, and a manifest that names no JDK, the same commit gives the same jar. -->
+        <artifactId>maven-jar-plugin</artifactId>
+        <version>3.4.2</version>
+        <configuration>
+          <archive><manifest><addDefaultEntries>false</addDefaultEntries></manifest></archive>
+        </configuration>
+      </plugin>
     </plugins>
   </build>
 
   <profiles>
     <profile>
-      <!-- For `make phones`: the linter, Android 5, the tests' driver, and the manual's screen. -->
+      <!-- For `make phones`: the linter, Android 5, the tests' driver, and the model. -->
       <id>checks</id>
+      <dependencies>
+        <dependency>
+          <groupId>org.jetbrains.kotlinx</groupId>
+          <artifactId>kotlinx-coroutines-test-jvm</artifactId>
+          <version>1.10.2</version>
+          <scope>test</scope>
+        </dependency>
+      </dependencies>
       <build>
         <plugins>
           <plugin>
@@ -68,16 +84,10 @@
               <execution>
                 <id>driver</id>
                 <goals><goal>test-compile</goal></goals>
-                <configuration>
-                  <sourceDirs>
-                    <dir>${project.basedir}/src/test/kotlin</dir>
-                    <dir>${project.basedir}/../../testdata/phones/kotlin</dir>
-                  </sourceDirs>
-                  <compilerPlugins><plugin>kotlinx-serialization</plugin></compilerPlugins>
-                </configuration>
               </execution>
             </executions>
             <dependencies>
+              <!-- The example needs this. With the same dependencies, Maven uses one compiler for both. -->
               <dependency>
                 <groupId>org.jetbrains.kotlin</groupId>
                 <artifactId>kotlin-maven-serialization</artifactId>

@@ -27,8 +27,9 @@ func TestVersionsAgree(t *testing.T) {
 		"deploy/helm/tidewire/Chart.yaml":               `(?m)^(?:version|appVersion): "?([^"\n]*)`,
 		"docs/phones.md":                                gradle,
 		"examples/my-orders-react/README.md":            packed,
+		"examples/android/app/build.gradle.kts":         gradle,
 		"package.json":                                  npm,
-		"testdata/phones/kotlin/pom.xml":                maven,
+		"testdata/phones/kotlin/android/pom.xml":        maven,
 	} {
 		text, err := os.ReadFile("../../../" + file)
 		if err != nil {

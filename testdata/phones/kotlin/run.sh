@@ -1,29 +1,42 @@
 #!/usr/bin/env bash
-# clients/kotlin for `make phones`: see ../README.md.
+# clients/kotlin and examples/android for `make phones`: see ../README.md. Beside the commands of all languages:
+#
+#   android  runs the example's tests on Robolectric, with the node at NODE and the backend at BACKEND
+#   apk      builds the example's APK
 . "$(dirname "$0")/../lib.sh"
 
-# The toolchain is a Maven repository of its own, which `build` fills. So the library is not installed into the user's.
-toolchain=kotlin
-megabytes=500
+# The toolchain is a Maven repository of its own, so the library is not installed into the user's.
+toolchain=kotlin-2.2.21-robolectric-4.14.1
+megabytes=1200
+r8=8.13.19 # The example's version of Android's Gradle plugin has this one.
 
 quick=(-XX:+UseSerialGC -XX:TieredStopAtLevel=1) # these programs end before a better compiler would pay
 
 target=$root/clients/kotlin/target
 classes="$target/classes:$target/test-classes:$target/dependency/*"
+example=$here/android/target
 
-maven() { MAVEN_OPTS="${quick[*]} ${MAVEN_OPTS-}" mvn -q -B -Dstyle.color=never -Dmaven.repo.local="$tools" "$@"; }
+# Downloads get the better compiler, because without it TLS takes several times as long.
+fetch() { mvn -q -B -Dstyle.color=never -gs "$here/settings.xml" -Dmaven.repo.local="$tools" "$@"; }
+maven() { MAVEN_OPTS="${quick[*]} -Xms512m ${MAVEN_OPTS-}" fetch "$@"; }
 
 install() {
-  need java "Debian: apt-get install default-jdk-headless"
+  need javac "Debian: apt-get install default-jdk-headless"
   need mvn "Debian: apt-get install maven"
-  mkdir "$1"
+  # Without sources, a build of the example downloads the compiler, Robolectric and the Androids, and does nothing else.
+  mkdir -p "$1/download"
+  cp "$here/android/pom.xml" "$1/download"
+  fetch -f "$1/download" -Ddownload -Dexample=. test-compile dependency:copy@androids
+  mkdir "$1/androids"
+  ln -s "$1"/org/robolectric/android-all-instrumented/*/*.jar "$1/androids"
+  "$here/android/androidx-test.sh" "$1/androidx-test" "$(cat "$1/download/target/classpath")"
+  rm -r "$1/download"
 }
 
 build() {
-  cd "$root/clients/kotlin"
-  rm -rf target
-  maven -Pchecks -DskipTests install
-  for test in ScreenTestKt LayersTestKt OwnerTestKt StoredListsTestKt; do java "${quick[@]}" -cp "$classes" "$test"; done
+  rm -rf "$target" "$example"
+  maven -f "$here" -Pchecks -DskipTests install
+  for test in LayersTestKt OwnerTestKt StoredListsTestKt ConnectTestKt LifecycleModelKt; do java "${quick[@]}" -cp "$classes" "$test"; done
 }
 
 driver() {
@@ -31,10 +44,37 @@ driver() {
 }
 
 newcomer() {
-  cp "$here/pom.xml" "$here/Orders.kt" "$1"
+  cp "$here"/newcomer/* "$1"
+  local version=0.0.0-newcomer path=io/github/tidewire/tidewire
+  rm -rf "${tools:?}/$path/$version" # Maven would keep the jar of the last run.
+  mkdir -p "$1/libs/$path/$version"
+  MAVEN_OPTS="${quick[*]} -Xms512m -Dmaven.repo.local=$tools" "$root/deploy/release/kotlin.sh" $version "$1/libs/$path/$version"
   cd "$1"
   maven compile dependency:build-classpath -Dmdep.outputFile=classpath >&2
   java "${quick[@]}" -cp "target/classes:$(cat classpath)" OrdersKt "$2"
 }
 
-main "$@"
+# Robolectric downloads nothing. The app draws nothing and has no database, so it needs no native libraries either.
+android() {
+  exec java "${quick[@]}" -Xmx1g -Drobolectric.offline=true -Drobolectric.dependency.dir="$tools/androids" \
+    -Drobolectric.graphicsMode=LEGACY -Drobolectric.sqliteMode=LEGACY -Drobolectric.conscryptMode=OFF \
+    -cp "$example/classes:$example/test-classes:$tools/androidx-test:$(cat "$example/classpath")" \
+    org.junit.runner.JUnitCore example.orders.AppTest
+}
+
+apk() {
+  for tool in aapt apksigner zipalign dexdump; do need $tool "Debian: apt-get install aapt apksigner zipalign dexdump android-framework-res"; done
+  install_once
+  fetch -f "$here/android" -Ddownload dependency:get -Dartifact=com.android.tools:r8:$r8 -Dtransitive=false
+  rm -rf "$example"
+  maven -f "$here" -Dmaven.test.skip package
+  "$here/android/apk.sh" "$root/bin/android" "$tools/com/android/tools/r8/$r8/r8-$r8.jar"
+}
+
+case ${1-} in
+  android | apk)
+    tools=$cache/$toolchain
+    "$1"
+    ;;
+  *) main "$@" ;;
+esac

@@ -21,7 +21,7 @@ func TestScreensOfTheManualAreCompiled(t *testing.T) {
 	imports := regexp.MustCompile(`(?m)^import .*\n`)
 	code := func(source string) string { return strings.TrimSpace(imports.ReplaceAllString(source, "")) }
 	manual := read("../docs/phones.md")
-	for _, file := range []string{"dart/screen.dart", "kotlin/Screen.kt", "swift/Screen.swift"} {
+	for _, file := range []string{"dart/screen.dart", "swift/Screen.swift"} {
 		language, _, _ := strings.Cut(file, "/")
 		_, block, _ := strings.Cut(manual, "```"+language+"\n")
 		block, _, _ = strings.Cut(block, "```")
