@@ -147,9 +147,13 @@ func (s *scenario) do(line string) error {
 		return err
 	case who == "client" && what == "denied":
 		return s.denied(s.parse(rest))
+	case who == "client" && what == "faultless":
+		if errs := s.app.said("client", "error"); len(errs) > 0 {
+			return fmt.Errorf("the app got %v", errs[0])
+		}
 	case who == "client":
 		s.connect(s.parse(what + rest))
-	case who == "token":
+	case who == "token" && what != "hangs":
 		return s.setToken(what)
 	case who == "store":
 		return s.inStore(what, rest)
@@ -160,7 +164,10 @@ func (s *scenario) do(line string) error {
 	case what == "held":
 		s.awaitHeld(who, s.parse(rest))
 	case who == "app" && what == "begins":
-		s.app.tell(rest, "", "", nil)
+		verb, name, _ := strings.Cut(rest, " ")
+		s.app.tell(verb, name, "", object{"wait": false})
+	case who == "app" && what == "lists":
+		return s.openLists(rest)
 	case who == "app":
 		s.command(what, rest)
 	case s.nodes[who] != nil:
@@ -229,6 +236,16 @@ func (s *scenario) command(verb, rest string) {
 	s.taken[name] += 0
 	s.verbs[name] = cmp.Or(s.verbs[name], verb)
 	s.app.do(verb, name, subject, o)
+}
+
+// openLists opens a number of lists under a prefix, as in "60 /k".
+func (s *scenario) openLists(rest string) error {
+	number, prefix, _ := strings.Cut(rest, " ")
+	count, err := strconv.Atoi(number)
+	for i := range count {
+		s.app.tell("list", fmt.Sprint("list-", i), fmt.Sprint(prefix, "/", i, "/*"), nil)
+	}
+	return err
 }
 
 func (s *scenario) next(name string) event {
@@ -301,6 +318,18 @@ func (s *scenario) node(name, what, rest string) (err error) {
 			return err
 		}
 		return notSooner(n.conn.accepted, s.step)
+	case "returns":
+		spoke := n.conn.spoke
+		if n.conn, err = receive(n.accepted); err != nil {
+			return err
+		}
+		return notSooner(n.conn.accepted, spoke)
+	case "unvisited":
+		if len(n.accepted) > 0 {
+			return errors.New("the client has connected")
+		}
+	case "forbids":
+		return n.conn.forbid(s.t.Context(), s.parse(rest))
 	case "refuse":
 		status, err := strconv.Atoi(rest)
 		n.refusal.Store(int64(status))

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -134,6 +135,32 @@ func (c *scriptedConn) read(ctx context.Context) {
 func (c *scriptedConn) send(ctx context.Context, frame string) {
 	c.spoke = time.Now()
 	_ = c.ws.Write(ctx, websocket.MessageText, []byte(frame))
+}
+
+// forbid accepts every token and refuses every sub, until it has refused want["subs"] of them. The
+// last token must then be one of want["last_token"].
+func (c *scriptedConn) forbid(ctx context.Context, want object) error {
+	var token any
+	for refused := 0.0; refused < want["subs"].(float64); {
+		got, err := receive(c.ops)
+		if err != nil {
+			return err
+		}
+		switch op, _ := got.op.(object); op["op"] {
+		case "auth":
+			token = op["token"]
+			c.send(ctx, text(object{"op": "authed", "id": op["id"], "expires": nil}))
+		case "sub":
+			refused++
+			c.send(ctx, text(object{"op": "error", "id": op["id"], "code": "forbidden", "message": "no"}))
+		default:
+			return fmt.Errorf("the client sent %s", text(got.op))
+		}
+	}
+	if !slices.Contains(want["last_token"].([]any), token) {
+		return fmt.Errorf("the last token was %v", token)
+	}
+	return nil
 }
 
 // variables are the placeholders of a scenario that have a value.
