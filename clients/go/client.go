@@ -3,10 +3,12 @@ package tidewire
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"github.com/tidewire/tidewire/internal/dialorder"
 )
 
 // Client is a connection to a cluster. It reconnects by itself, and may be used by several
@@ -23,7 +25,8 @@ type Client struct {
 	slots  chan struct{} // one token for each running publish
 	used   chan struct{} // one slot: the application uses a resting client
 
-	requests requests
+	requests   requests
+	tokenCalls atomic.Int64 // how often the token source has been called
 
 	// A token that the token source returned and that no connection has used yet, and when the
 	// source returned it. Only run uses both.
@@ -74,7 +77,7 @@ func New(cfg Config) (*Client, error) {
 		c.http = &http.Client{Transport: &http.Transport{Proxy: http.ProxyFromEnvironment}}
 	}
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
-	go c.run()
+	go c.run(dialorder.New(cfg.Nodes, cfg.InOrder))
 	return c, nil
 }
 
@@ -163,26 +166,15 @@ func (c *Client) reason() error {
 	return c.end
 }
 
-// run keeps one connection open until the client ends. It tries one node after the other.
-func (c *Client) run() {
+// run keeps one connection open until the client ends.
+func (c *Client) run(order *dialorder.Order) {
 	defer close(c.done)
-	next := 0
-	if !c.cfg.InOrder {
-		next = rand.IntN(len(c.cfg.Nodes))
-	}
 	wait := backoff{base: c.cfg.BackoffBase, max: c.cfg.BackoffMax}
-	var elsewhere []string // the nodes that the last one named instead of itself
 	for c.ctx.Err() == nil {
-		var addr string
-		if len(elsewhere) > 0 {
-			addr, elsewhere = elsewhere[0], elsewhere[1:]
-		} else {
-			addr = c.cfg.Nodes[next%len(c.cfg.Nodes)]
-			next++
-		}
+		addr := order.Next()
 		out := c.serve(addr)
 		if out.elsewhere != nil {
-			elsewhere = out.elsewhere
+			order.Hints = out.elsewhere
 		}
 		if c.ctx.Err() != nil {
 			return

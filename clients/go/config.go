@@ -19,14 +19,16 @@ type Config struct {
 	// "https://example.com/live/", to which "ws" is added. The path of a ws or wss URL is used
 	// unchanged. Required.
 	Nodes []string
-	// InOrder makes the client start with the first of Nodes. Otherwise it starts with a random
-	// one, so that many clients with the same list spread over the cluster.
+	// InOrder makes the client try Nodes in their order. Otherwise the order is random, so that many
+	// clients with the same list spread over the cluster, also when a node stops.
 	InOrder bool
 	// Token is sent in the auth op. Empty: none.
 	Token string
 	// TokenSource returns a token. It is called before every connection, before the last token
 	// expires, and when the server refuses an op because it needs a token. It takes precedence over
-	// Token. It may take as long as it needs, and may be called from several goroutines.
+	// Token. It may take as long as it needs, and may be called from several goroutines: after each
+	// minute without an answer it is called again, and the first token counts. Close ends its
+	// context, and does not wait for it.
 	//
 	// An empty result means that there is no token. If the cluster requires one, subscriptions and
 	// publishes are refused, and the client connects again when it is next used.

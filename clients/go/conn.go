@@ -57,6 +57,8 @@ type conn struct {
 	// refused has a function for each op that was refused because it needs a token. Its argument
 	// says whether the server has accepted a token since.
 	refused []func(bool)
+	// tokenCall is the number of the last call of the token source whose result the connection has used.
+	tokenCall int64
 }
 
 // outcome says how a connection, or the attempt to make one, has ended.
@@ -208,7 +210,7 @@ func (c *Client) fetchToken() (err error) {
 	if c.cfg.TokenSource == nil {
 		c.token = c.cfg.Token
 	} else if c.token == "" || time.Since(c.tokenAt) > time.Minute {
-		c.token, err = c.cfg.TokenSource(c.ctx)
+		c.token, err = c.askForToken(c.ctx)
 		c.tokenAt = time.Now()
 	}
 	return err
@@ -284,8 +286,8 @@ func (n *conn) addresses(raw json.RawMessage) []string {
 		}
 	}
 	if !n.c.cfg.InOrder {
-		// A node that stops names the same nodes to all its clients, and they must not all choose
-		// the first one.
+		// An older node names the nodes in the same order to all its clients, and they must not all
+		// choose the first one.
 		rand.Shuffle(len(out), func(i, j int) { out[i], out[j] = out[j], out[i] })
 	}
 	return out
@@ -326,6 +328,7 @@ func (n *conn) afterRenewal(f func(accepted bool)) {
 
 // answerRefused tells the refused ops whether a token was accepted since. mu is held.
 func (n *conn) answerRefused(accepted bool) {
+	n.tokenCall = n.c.tokenCalls.Load()
 	refused := n.refused
 	n.refused = nil
 	for _, then := range refused {
@@ -370,7 +373,10 @@ func (n *conn) renewLoop() {
 		case <-timer.C:
 		}
 		timer.Stop()
-		token, err := n.c.cfg.TokenSource(n.ctx)
+		token, err := n.c.askForToken(n.ctx)
+		if n.ctx.Err() != nil {
+			return
+		}
 		if err != nil {
 			n.c.cfg.Log.Warn("the token source failed: asking again in 5 s", "err", err)
 			timer.Reset(5 * time.Second)

@@ -25,17 +25,20 @@ func waitAfterRefusal(before int) time.Duration {
 }
 
 // later calls f after a time, with mu held. With renew it then sends a fresh token first, which may have a
-// permission that the last one lacked; if the connection ends meanwhile, f is not called. mu is held.
+// permission that the last one lacked; if the connection ends meanwhile, f is not called. A token is fresh if the
+// source was called for it after this function, so all that are refused together share one. mu is held.
 func (c *Client) later(wait time.Duration, renew bool, f func()) *time.Timer {
+	calls := c.tokenCalls.Load()
 	return time.AfterFunc(wait, func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		c.withToken(renew, f)
+		c.withToken(renew, calls, f)
 	})
 }
 
-func (c *Client) withToken(renew bool, f func()) {
-	if renew && c.conn != nil && c.cfg.TokenSource != nil {
+// withToken calls f. With renew it first sends a token from a call of the source after so many others.
+func (c *Client) withToken(renew bool, calls int64, f func()) {
+	if renew && c.conn != nil && c.cfg.TokenSource != nil && c.conn.tokenCall <= calls {
 		c.conn.afterRenewal(func(bool) { f() })
 		return
 	}
@@ -60,16 +63,18 @@ func (s *Subscription) refuse(code string, why error) {
 		s.subbed = true
 		close(s.ready)
 	}
-	s.again = s.c.later(waitAfterRefusal(s.refusals), false, func() { s.askAgain(code) })
+	calls := s.c.tokenCalls.Load()
+	s.again = s.c.later(waitAfterRefusal(s.refusals), false, func() { s.askAgain(code, calls) })
 	s.refusals++
 }
 
-// askAgain subscribes again after a refusal with this code. mu is held.
-func (s *Subscription) askAgain(code string) {
+// askAgain subscribes again after a refusal with this code, which came after so many calls of the token source.
+// mu is held.
+func (s *Subscription) askAgain(code string, calls int64) {
 	c := s.c
 	ask := func() {
 		s.again = nil
-		c.withToken(code == CodeForbidden && s.end == nil, s.start)
+		c.withToken(code == CodeForbidden && s.end == nil, calls, s.start)
 	}
 	if s.end != nil || code != CodeBadRequest && code != CodeBadSubject && code != CodeLimit {
 		ask()

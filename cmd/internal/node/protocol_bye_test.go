@@ -22,7 +22,9 @@ func protocolBye(t *testing.T, c *aCluster, topic string) {
 	for _, k := range conns {
 		b := k.bytes()
 		f := parse(t, b)
-		if f.Op != "bye" || f.Reason != "draining" || f.RetryMS < 0 || string(mustField(t, b, "nodes")) != `["ws://a.example/ws","ws://b.example/ws"]` {
+		nodes := string(mustField(t, b, "nodes"))
+		hasNodes := nodes == `["ws://a.example/ws","ws://b.example/ws"]` || nodes == `["ws://b.example/ws","ws://a.example/ws"]`
+		if f.Op != "bye" || f.Reason != "draining" || f.RetryMS < 0 || !hasNodes {
 			t.Errorf("bye: %s", b)
 		}
 		spread[f.RetryMS] = true
