@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -535,10 +536,11 @@ func TestSubWaitsForTheCache(t *testing.T) {
 	}
 }
 
-// A draining node sends a bye to each client, with different retry times, and accepts no new
-// connections.
+// A draining node sends a bye to each client, with different retry times and orders of the other
+// nodes, and accepts no new connections.
 func TestDrain(t *testing.T) {
-	e := edgetest.New(t, cache.Config{}, func(c *wsedge.Config) { c.Nodes, c.CloseTimeout = []string{"ws://other:1/ws"}, edgetest.WaitTime })
+	others := []string{"ws://a/ws", "ws://b/ws", "ws://c/ws", "ws://d/ws"}
+	e := edgetest.New(t, cache.Config{}, func(c *wsedge.Config) { c.Nodes, c.CloseTimeout = others, edgetest.WaitTime })
 	var clients []*edgetest.Client
 	for range 20 {
 		clients = append(clients, e.Dial())
@@ -549,13 +551,16 @@ func TestDrain(t *testing.T) {
 		defer cancel()
 		drained <- e.Server.Drain(ctx)
 	}()
-	times := make(map[int64]bool)
+	times, firsts := make(map[int64]bool), make(map[string]bool)
 	for _, c := range clients {
 		status, bye := c.Closes()
-		if status != 1001 || bye.Op != "bye" || bye.Reason != "draining" || fmt.Sprint(bye.Nodes) != "[ws://other:1/ws]" {
-			t.Errorf("%d after %s", status, bye.Raw)
+		if status != 1001 || bye.Op != "bye" || bye.Reason != "draining" || !slices.Equal(slices.Sorted(slices.Values(bye.Nodes)), others) {
+			t.Fatalf("%d after %s", status, bye.Raw)
 		}
-		times[bye.RetryMS] = true
+		times[bye.RetryMS], firsts[bye.Nodes[0]] = true, true
+	}
+	if len(firsts) == 1 {
+		t.Errorf("20 clients were all sent to %v", firsts)
 	}
 	if len(times) < 10 {
 		t.Errorf("20 clients got only %d different retry times", len(times))

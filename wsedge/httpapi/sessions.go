@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"errors"
+	"math/rand/v2"
 	"net"
 	"net/http"
 	"net/netip"
@@ -302,7 +303,9 @@ func (a *API) refuseStream(w *Answer, r *http.Request, oe *protocol.Error) {
 		reason = oe.Code
 	}
 	retry := max(oe.Retry.Milliseconds(), sse.Retry())
-	bye := wsframe.Payload(native.Append(nil, protocol.Bye{Reason: reason, Retry: retry, Nodes: a.Nodes}))
+	nodes := slices.Clone(a.Nodes) // Clients try them in order, and must not all go to the same one.
+	rand.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
+	bye := wsframe.Payload(native.Append(nil, protocol.Bye{Reason: reason, Retry: retry, Nodes: nodes}))
 	words, stream := w.beginStream(r, sse.Refusal(bye, retry, r.Header.Get("Last-Event-ID")))
 	w.status, w.sent = http.StatusOK, true
 	_, _ = w.Conn.Write(words.AppendEnd(stream))
