@@ -6,7 +6,7 @@
 /// ```
 library;
 
-export 'src/client.dart' show Tidewire;
+export 'src/client.dart' show KeepConnected, Tidewire;
 export 'src/cursor.dart' show Cursor, Position;
 export 'src/escape.dart';
 export 'src/event.dart';

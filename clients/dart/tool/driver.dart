@@ -14,6 +14,7 @@ late Tidewire client;
 late FaultyStore faulty;
 final lists = <String, LiveList>{};
 final holds = <String, Hold>{};
+final handles = <String, KeepConnected>{};
 final listeners = <String, StreamSubscription<void>>{};
 
 Future<void> main() async {
@@ -137,13 +138,25 @@ Future<void> obey(String verb, String name, String subject, Json o) async {
     case 'written':
       say(name, 'written', {'bytes': faulty.bytes, 'writes': faulty.writes});
     case 'pause':
-      await client.pause();
+      await finish(name, client.pause(), o);
+    case 'keep':
+      handles[name]?.release().ignore();
+      handles[name] = client.keepConnected();
+    case 'unkeep':
+      await finish(name, handles[name]!.release(), o);
+    case 'network':
+      client.networkChanged();
     case 'resume':
       client.resume();
     case 'close':
       await client.close();
       await Future<void>.delayed(Duration.zero); // listeners hear of it in microtasks, and nothing may follow `done`
   }
+}
+
+Future<void> finish(String name, Future<void> call, Json o) async {
+  if (o['wait'] != false) return call;
+  unawaited(call.then((_) => say(name, 'ended')));
 }
 
 Future<bool> succeeds(Future<void> call) => call.then((_) => true).onError<TidewireException>((_, _) => false);
@@ -169,8 +182,12 @@ Compare compare(Json o) => Compare(
   startsWith: o['startsWith'] as String?,
 );
 
-String readToken(String file) {
+FutureOr<String> readToken(String file) {
   final token = File(file).readAsStringSync().trim();
+  if (token == 'hang') {
+    say('token', 'hangs');
+    return Completer<String>().future;
+  }
   return token == 'throw' ? throw StateError('the login library is not ready') : token;
 }
 

@@ -2,11 +2,13 @@ import 'dart:async';
 import 'dart:collection';
 
 import 'cursor.dart';
+import 'environment.dart';
 import 'escape.dart';
 import 'event.dart';
 import 'exception.dart';
 import 'hold.dart';
 import 'identity.dart';
+import 'lifecycle.dart';
 import 'links.dart';
 import 'list.dart';
 import 'list_cache.dart';
@@ -76,7 +78,6 @@ final class Tidewire {
     _outbox = Outbox(_links, listCache, _replyListeners, _outboxChanged);
   }
 
-  static const _longestDrain = Duration(seconds: 5);
   static const _closed = TidewireException('closed', 'the client is closed');
 
   final Store? _store;
@@ -93,9 +94,11 @@ final class Tidewire {
   var _hasUser = false; // the latest token has named somebody
   late final StreamController<TidewireException> _errors = StreamController.broadcast(onListen: _reportUnheard);
   final _unheard = Queue<TidewireException>();
-  var _isPaused = false, _isClosed = false;
-  Completer<void>? _drain; // while `pause` sends what waits
-  Timer? _drainLimit;
+  final _lifecycle = Lifecycle();
+  Timer? _phaseLimit;
+  Completer<void>? _pausing; // It completes when a pause has ended, or will not take place.
+
+  bool get _isClosed => _lifecycle.phase == Phase.closed;
 
   /// What the client copes with by itself, and each refused publish, also one of an earlier process.
   ///
@@ -139,7 +142,7 @@ final class Tidewire {
   void _outboxChanged() {
     _outboxChanges.add(null);
     // The outbox may be in the middle of a frame or a job.
-    scheduleMicrotask(() => _drain != null && _outbox.isDrained ? _disconnect() : null);
+    scheduleMicrotask(_endDrain);
   }
 
   /// The newest record of each key of [subject]: the stored ones at once, then the current ones, then each change.
@@ -226,9 +229,9 @@ final class Tidewire {
 
   Future<Acked> _publish(Op op, Duration? expires) => _add(OutboxEntry(op, _deadline(expires)));
 
-  Future<T> _add<T>(OutboxEntry entry) async => await _outbox.add(entry..waitsForResume = _isPaused) as T;
+  Future<T> _add<T>(OutboxEntry entry) async => await _outbox.add(entry..waitsForResume = _lifecycle.isPaused) as T;
 
-  static int? _deadline(Duration? wait) => wait == null ? null : DateTime.now().add(wait).millisecondsSinceEpoch;
+  static int? _deadline(Duration? wait) => wait == null ? null : clock().add(wait).millisecondsSinceEpoch;
 
   /// Publishes, and completes with the backend's reply. If the process ends before that, the reply comes in [replies].
   ///
@@ -304,51 +307,87 @@ final class Tidewire {
   /// Takes back a [pending] publish. True: it was not written and never will be. Otherwise it goes on.
   Future<bool> withdraw(String mid) => _outbox.withdraw(mid);
 
+  /// Keeps the client connected until the handle is released. Each screen and each worker takes one of its own.
+  ///
+  /// It ends a pause, and costs a connected client nothing. 700 ms after the last release the client pauses.
+  KeepConnected keepConnected() {
+    _handle(_lifecycle.keep);
+    return KeepConnected._(() => _handleAndWait(_lifecycle.release));
+  }
+
   /// Saves, sends what was published so far for at most five seconds, and disconnects. Completes after all that.
   ///
-  /// Call it when the app goes to the background. Later publishes wait for [resume], or for another [pause].
-  Future<void> pause() async {
-    if (_isClosed) return _userStore.idle;
-    _isPaused = true;
-    _holds.isPaused = true;
+  /// Later publishes wait for [resume], [keepConnected] or another [pause]. While a handle is held, it only saves.
+  Future<void> pause() => _handleAndWait(_lifecycle.pause);
+
+  /// Ends a pause, replaces the connection at once, and asks again for refused lists.
+  void resume() => _handle(_lifecycle.resume);
+
+  /// Replaces the connection at once, because the old one may be dead without a sign. It never ends a pause.
+  void networkChanged() => _handle(_lifecycle.networkChanged);
+
+  Future<void> _handleAndWait(Effect Function() event) async {
+    _handle(event);
+    await _pausing?.future;
+    await _userStore.idle;
+  }
+
+  /// Passes an event to the lifecycle, and does what that decides.
+  void _handle(Effect Function() event) {
+    final before = _lifecycle.phase;
+    final effect = event();
+    if (_lifecycle.phase != before) _beginPhase();
+    switch (effect) {
+      case Effect.none:
+        break;
+      case Effect.save:
+        _lists.save();
+      case Effect.drain:
+        _drain();
+      case Effect.disconnect:
+        _links.pause();
+      case Effect.wake:
+        _endPause(_links.wake);
+      case Effect.resume:
+        _endPause(_links.resume);
+      case Effect.reconnect:
+        _login.askAgain();
+        _links.reconnect(onlyFirst: _lifecycle.isPaused);
+    }
+  }
+
+  void _beginPhase() {
+    _holds.isPaused = _lifecycle.isPaused;
+    _phaseLimit?.cancel();
+    if (_lifecycle.limit case final limit?) {
+      _phaseLimit = Timer(limit, () => _handle(_lifecycle.timeOut));
+      _pausing ??= Completer();
+    } else {
+      _pausing?.complete();
+      _pausing = null;
+    }
+  }
+
+  void _drain() {
     _lists.save();
     _userStore.retryFailed();
     _outbox
       ..restore()
       ..release();
-    if (_outbox.isDrained) {
-      _disconnect();
-    } else {
-      final drain = _drain ??= Completer();
-      _drainLimit ??= Timer(_longestDrain, _disconnect);
-      _links.first.hurry();
-      await drain.future;
-    }
-    await _userStore.idle;
-  }
-
-  void _disconnect() {
-    _links.pause();
-    _endDrain();
+    _outbox.isDrained ? _endDrain() : _links.first.hurry();
   }
 
   void _endDrain() {
-    _drainLimit?.cancel();
-    _drainLimit = null;
-    _drain?.complete();
-    _drain = null;
+    if (_lifecycle.phase == Phase.draining && _outbox.isDrained) _handle(_lifecycle.drained);
   }
 
-  /// Connects at once, and asks again for refused lists. Call it when the app is shown or the network has changed.
-  void resume() {
-    if (_isClosed) return;
-    _isPaused = false;
-    _holds.isPaused = false;
-    _endDrain();
+  void _endPause(void Function() connect) {
     _login.askAgain();
     _userStore.retryFailed();
-    _links.resume();
-    if (_userStore.exists) _login.token().ignore(); // a client without a connection must notice another user too
+    connect();
+    // A client without a connection must notice another user too.
+    if (_userStore.exists && !_links.first.isReady) _login.token().ignore();
+    _holds.opened();
     _outbox.release();
     _lists.retry();
   }
@@ -362,8 +401,7 @@ final class Tidewire {
   Future<void> logout() => noteLogout(_store, _end(wipe: true));
 
   Future<void> _end({required bool wipe}) async {
-    _isClosed = true;
-    _disconnect();
+    _handle(_lifecycle.close);
     _lists.close(empty: wipe);
     for (final records in [..._records]) {
       records.close();
@@ -388,4 +426,17 @@ final class Tidewire {
   }
 
   static String? _orNull(String? filter) => filter == '' ? null : filter;
+}
+
+/// A reason for a client to be connected, such as a screen that is shown or a worker that runs.
+final class KeepConnected {
+  KeepConnected._(this._release);
+
+  final Future<void> Function() _release;
+  Future<void>? _released;
+
+  /// Gives the handle back. A second call does nothing more.
+  ///
+  /// After the last handle it completes with the pause that follows, or as soon as it is clear that there will be none.
+  Future<void> release() => _released ??= _release();
 }

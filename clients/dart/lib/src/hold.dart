@@ -129,7 +129,7 @@ final class Holds implements Rider {
 
   @override
   void opened() {
-    if (!isPaused) _keys.values.forEach(_send);
+    if (!isPaused && _link.isReady) _keys.values.forEach(_send);
   }
 
   void _send(_Key key) {
@@ -170,8 +170,10 @@ final class Holds implements Rider {
     key
       ..sent = null
       ..waits += 1;
+    final calls = _links.settings.login.calls;
     _link.later(wait ?? key.backoff.next(), () async {
-      if (wait == null && key.holds.isNotEmpty) await _link.renew(); // a fresher token may have the permission
+      // A fresher token may have the permission.
+      if (wait == null && key.holds.isNotEmpty) await _link.renew(after: calls);
       key.waits = max(0, key.waits - 1); // the connection may have ended just after the renewal
       _sendAll();
     });

@@ -2,6 +2,8 @@ import 'dart:async';
 import 'dart:convert';
 import 'dart:math';
 
+import 'addresses.dart';
+import 'environment.dart';
 import 'exception.dart';
 import 'identity.dart';
 import 'login.dart';
@@ -38,21 +40,20 @@ abstract interface class Rider {
 final class Link {
   Link(this._settings, {required bool paused})
     : _isPaused = paused,
-      _node = _settings.inOrder ? 0 : _random.nextInt(_settings.nodes.length);
+      _addresses = Addresses(_settings.nodes, inOrder: _settings.inOrder);
 
-  static final _random = Random();
   static const _patience = Duration(seconds: 20); // for a connection and each step of the greeting
   static const _ourFault = {1007, 1009, 4001, 4009}; // close codes
 
   final Settings _settings;
   final riders = <Rider>{};
   bool _isPaused;
-  int _node;
-  var _hints = <Uri>[]; // from `bye`
+  final Addresses _addresses;
   var _failures = 0;
   var _hasFailed = false; // the last attempt to connect
   TidewireException? _refusal; // of that attempt, by the node
   var _leastWait = Duration.zero;
+  Timer? _nodeWait; // No attempt begins while the `retry_ms` of a node runs.
   Timer? _timer; // until the next attempt, or until the connection counts as dead; null: the link is idle
 
   // Of the current attempt. What an earlier one has begun sees another _turn, and does nothing.
@@ -66,6 +67,7 @@ final class Link {
   TextSocket? _socket;
   late Uri _url;
   String? _token;
+  var _callsAtToken = 0; // The token function had been called this often when this link last got its result.
   String? _user; // as in `authed`: empty if the token names nobody, null if the node does not tell
 
   /// Ops may be sent.
@@ -78,7 +80,7 @@ final class Link {
   int? skew;
 
   /// When the last frame came. It is the time of day, because a stopwatch stands still while the device sleeps.
-  var heardAt = DateTime.now();
+  var heardAt = clock();
 
   bool get hasToken => _token != null;
 
@@ -91,20 +93,29 @@ final class Link {
     return _token == null || (_user == '' && identityOf(_token) != author);
   }
 
-  void add(Rider rider) {
+  /// Adds a rider. If that starts a connection, a token from a call [tokenAfter] so many others serves it.
+  void add(Rider rider, {int? tokenAfter}) {
     riders.add(rider);
     if (_refusal case final refusal?) rider.onDelayed(refusal);
-    isReady ? rider.opened() : _start();
+    isReady ? rider.opened() : _start(tokenAfter);
   }
 
   void pause() {
     _isPaused = true;
     _drop();
+    _nodeWait?.cancel();
   }
 
-  /// Connects at once: after a change of the network, the old connection may be dead without a sign.
+  /// Ends a pause, and connects at once.
   void resume() {
     _isPaused = false;
+    _leastWait = Duration.zero;
+    _nodeWait?.cancel();
+    reconnect();
+  }
+
+  /// Replaces the connection or attempt without a backoff. A pause and a node's `retry_ms` still count.
+  void reconnect() {
     _hasFailed = false;
     _drop();
     _timer?.cancel();
@@ -147,29 +158,32 @@ final class Link {
 
   /// Gets a fresh token and shows it on this connection. The old one works meanwhile.
   ///
-  /// Completes after the first try, and never if the connection ends before.
-  Future<void> renew() {
+  /// Completes after the first try, and never if the connection ends before. With [after], a token is fresh if the
+  /// function was called for it after so many other calls. So refused lists share one call.
+  Future<void> renew({int? after}) {
     if (!_settings.login.canAsk) return Future.value();
     if (_renewal case final renewal?) return renewal;
+    if (after != null && _callsAtToken > after) return Future.value();
     final done = Completer<void>();
     _renewal = done.future;
     _nextRenewal?.cancel();
-    _renew(() {
+    _renew(after, () {
       _renewal = null;
       done.complete();
     });
     return done.future;
   }
 
-  Future<void> _renew(void Function() then) async {
+  Future<void> _renew(int? after, void Function() then) async {
     final turn = _turn;
     String? token;
     try {
-      token = await _settings.login.token();
+      token = await _settings.login.token(after: after);
     } catch (e) {
       _report('unauthenticated', 'the token function has failed: $e');
     }
     if (turn != _turn) return;
+    _callsAtToken = _settings.login.calls;
     if (token != null) return _auth(token, then);
     _renewLater(null);
     then();
@@ -179,11 +193,11 @@ final class Link {
 
   void _report(String code, String message) => _settings.report(TidewireException(code, message));
 
-  void _start() {
-    if (_timer == null && !_isPaused && riders.isNotEmpty) _connect();
+  void _start([int? tokenAfter]) {
+    if (_timer == null && _nodeWait?.isActive != true && !_isPaused && riders.isNotEmpty) _connect(tokenAfter);
   }
 
-  Future<void> _connect() async {
+  Future<void> _connect(int? tokenAfter) async {
     final turn = _turn;
     _maxSilence = Login.patience + _patience;
     _watch();
@@ -191,20 +205,21 @@ final class Link {
     TidewireException? refusal;
     try {
       // First the token: a node does not wait long for it.
-      final token = await _settings.login.token().catchError(
-        (Object e) => throw TidewireException('connection', 'the token function has failed: $e'),
-      );
+      final token = await _settings.login
+          .token(after: tokenAfter)
+          .catchError((Object e) => throw TidewireException('connection', 'the token function has failed: $e'));
       if (turn != _turn) return;
       _token = token;
+      _callsAtToken = _settings.login.calls;
       _maxSilence = _patience;
       _watch();
-      _url = _hints.isNotEmpty ? _hints.removeAt(0) : _settings.nodes[_node++ % _settings.nodes.length];
+      _url = _addresses.next();
       final socket = await _settings.transport.connect(_url, 'tidewire.v1.json');
       if (turn != _turn) return socket.close();
       _socket = socket;
       await for (final frame in socket.frames) {
         if (turn != _turn) return;
-        heardAt = DateTime.now();
+        heardAt = clock();
         _handle(frame, parseOp(frame));
         if (turn != _turn) return;
         _watch();
@@ -260,7 +275,8 @@ final class Link {
     _user = null;
 
     final most = min(_settings.maxBackoff.inMilliseconds, 250 << min(_failures++, 16));
-    final wait = Duration(milliseconds: max(_leastWait.inMilliseconds, _random.nextInt(most + 1)));
+    final wait = Duration(milliseconds: random.nextInt(most + 1));
+    if (_leastWait > Duration.zero) _nodeWait = Timer(_leastWait, _start);
     _leastWait = Duration.zero;
     _timer = null;
     if (!_isPaused) {
@@ -277,7 +293,7 @@ final class Link {
   void _handle(String frame, Op op) {
     if (const {'live', 'acked', 'hb'}.contains(op['op'])) _hasServed = true;
     if (op['op'] == 'welcome') skew = null;
-    if (op['now'] case final int now) skew = now - DateTime.now().millisecondsSinceEpoch;
+    if (op['now'] case final int now) skew = now - clock().millisecondsSinceEpoch;
     if (op['id'] case final int id) return _answers.remove(id)?.call(op);
     switch (op['op']) {
       case 'welcome':
@@ -287,7 +303,8 @@ final class Link {
       case 'bye':
         _leastWait = retryAfter(op) ?? Duration.zero;
         final named = (op['nodes'] as List<Object?>? ?? const []).take(16).map((url) => Uri.tryParse('$url')).nonNulls;
-        _hints = [...named.where((url) => url.isScheme('wss') || url.isScheme(_url.scheme))]; // never away from TLS
+        // The client never moves away from TLS.
+        _addresses.hints = [...named.where((url) => url.isScheme('wss') || url.isScheme(_url.scheme))];
       default:
         for (final rider in [...riders]) {
           rider.heard(frame, op);

@@ -49,6 +49,21 @@ final class Links {
     }
   }
 
+  /// Ends a pause, and keeps the connections that it has not closed yet.
+  void wake() {
+    _isPaused = false;
+    for (final link in [..._all]) {
+      link.hurry();
+    }
+  }
+
+  /// Replaces the connections. With [onlyFirst] the others end, because a pause needs only that of the publishes.
+  void reconnect({required bool onlyFirst}) {
+    for (final link in [..._all]) {
+      onlyFirst && link != first ? link.pause() : link.reconnect();
+    }
+  }
+
   void resume() {
     _isPaused = false;
     for (final link in [..._all]) {

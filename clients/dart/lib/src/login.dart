@@ -1,23 +1,34 @@
 import 'dart:async';
 
+import 'environment.dart';
 import 'identity.dart';
 
 /// Asks the app for tokens, and sees whom each one names before anybody uses it.
+///
+/// Callers share the running call. One that hangs is overtaken by another, and its late answer counts only if no later
+/// call has answered: the function may have shown a login, but an old user's token must not replace a new user's.
 final class Login {
   Login(this._function, this._onNews);
 
   /// After this time the token function is asked again.
   static const patience = Duration(seconds: 60);
+  static const _hangsAfter = Duration(seconds: 5);
   static const _firstWait = Duration(milliseconds: 300);
   static const _spareLife = Duration(seconds: 10);
 
   final FutureOr<String?> Function()? _function;
   final void Function({required bool isOther}) _onNews;
-  Completer<String?>? _call; // callers share it, so an older answer never follows a newer one
-  var _turn = 0; // only the function's answer of this turn counts
+  Completer<String?>? _call; // The callers wait for it.
+  var _calledAt = clock(); // This is the time of day, because timers stand still while the device sleeps.
+  var _answered = 0; // This is the number of the latest call that has answered.
+  ({String? token})? _shared; // This is its answer, for as long as refused lists may share it.
+  var _isClosed = false;
   Timer? _deadline;
   Future<String?>? _first;
   DateTime? _spareUntil; // until then the first answer waits for the first connection
+
+  /// How often the function has been called.
+  var calls = 0;
 
   /// The latest user that a token has named. A missing token does not change it.
   Identity current = nobody;
@@ -35,7 +46,7 @@ final class Login {
   void start() {
     if (_first != null) return;
     final first = token();
-    _spareUntil = DateTime.now().add(_spareLife);
+    _spareUntil = clock().add(_spareLife);
     first.catchError((Object _) => null).then((token) {
       if (token == null) _spareUntil = null; // the user may be about to log in
     });
@@ -48,26 +59,30 @@ final class Login {
   }
 
   /// Returns a fresh token, or null if nobody is logged in. Fails if the function does.
-  Future<String?> token() {
-    final isSpare = _spareUntil?.isAfter(DateTime.now()) ?? false;
+  ///
+  /// With [after], the answer of any call after so many others is fresh enough.
+  Future<String?> token({int? after}) {
+    if (_shared case (:final token) when after != null && _answered > after) return Future.value(token);
+    final isSpare = _spareUntil?.isAfter(clock()) ?? false;
     _spareUntil = null;
     if (isSpare) return _first!;
     if (_call case final call?) return call.future;
     final call = Completer<String?>();
     _call = call;
     _first ??= call.future;
-    _ask(call);
+    _ask();
     return call.future;
   }
 
-  Future<void> _ask(Completer<String?> call) async {
-    final turn = ++_turn;
+  Future<void> _ask() async {
+    final number = ++calls;
     void fail(Object error) {
-      if (!_end(turn)) return;
+      if (number != calls || _call == null || _isClosed) return;
       isSteady = false;
-      call.completeError(error);
+      _takeCall()?.completeError(error);
     }
 
+    _calledAt = clock();
     _deadline?.cancel();
     _deadline = Timer(patience, () => fail(TimeoutException('no answer', patience)));
     final String? token;
@@ -76,20 +91,22 @@ final class Login {
     } catch (error) {
       return fail(error);
     }
-    if (!_end(turn)) return;
+    if (number < _answered || _isClosed) return;
+    _answered = number;
+    final call = _takeCall();
     hasToken = token != null && token.isNotEmpty;
     _firstToken ??= token;
     if (!hasToken || token != _firstToken) isSteady = false;
+    _shared = (token: hasToken ? token : null);
     learn(identityOf(token));
-    call.complete(hasToken ? token : null);
+    call?.complete(hasToken ? token : null);
   }
 
-  bool _end(int turn) {
-    if (turn != _turn) return false;
-    _turn++;
+  Completer<String?>? _takeCall() {
+    final call = _call;
     _call = null;
     _deadline?.cancel();
-    return true;
+    return call;
   }
 
   void learn(Identity news) {
@@ -98,11 +115,15 @@ final class Login {
     _onNews(isOther: isOther);
   }
 
-  /// Repeats the call that is under way, which may hang on a network that is gone.
+  /// Forgets earlier answers, and repeats a call that seems to hang, perhaps on a network that is gone.
   void askAgain() {
     _spareUntil = null;
-    if (_call case final call?) _ask(call);
+    _shared = null;
+    if (_call != null && clock().difference(_calledAt).abs() > _hangsAfter) _ask();
   }
 
-  void close() => _end(_turn);
+  void close() {
+    _isClosed = true;
+    _takeCall();
+  }
 }

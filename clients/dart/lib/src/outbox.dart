@@ -2,6 +2,7 @@ import 'dart:async';
 import 'dart:math';
 
 import 'cursor.dart';
+import 'environment.dart';
 import 'exception.dart';
 import 'identity.dart';
 import 'link.dart';
@@ -85,7 +86,7 @@ final class Outbox implements Rider, ReplyHandler {
 
   /// Requests that nobody listens for are dropped, so that they cannot fill the outbox.
   void _dropAbandoned() {
-    final limit = DateTime.now().subtract(_abandonAfter).millisecondsSinceEpoch;
+    final limit = clock().subtract(_abandonAfter).millisecondsSinceEpoch;
     bool isAbandoned(OutboxEntry entry) => entry.awaitsReply && !_isAwaited(entry) && entry.until! < limit;
     [..._outboxStore.waiting.where(isAbandoned)].forEach(_outboxStore.remove);
   }
@@ -206,7 +207,7 @@ final class Outbox implements Rider, ReplyHandler {
   void _expire() {
     _expiring?.cancel();
     final expiring = _outboxStore.waiting.where((entry) => entry.isActive && entry.expires != null);
-    final now = DateTime.now().millisecondsSinceEpoch;
+    final now = clock().millisecondsSinceEpoch;
     int? wait;
     for (final entry in expiring) {
       if (entry.expires! > now) {
@@ -256,7 +257,7 @@ final class Outbox implements Rider, ReplyHandler {
     }
     if (!_watches.allow(entry)) return;
     final generation = _connectionGeneration;
-    final op = entry.attempt(DateTime.now().millisecondsSinceEpoch, _link.skew);
+    final op = entry.attempt(clock().millisecondsSinceEpoch, _link.skew);
     if (op == null) return _refuse(entry, 'uncertain', 'this node cannot look for an earlier attempt: upgrade it');
     entry.stage = Stage.storing;
     final isSaved = await _userStore
@@ -331,7 +332,7 @@ final class Outbox implements Rider, ReplyHandler {
   void _awaitReply(OutboxEntry request) {
     request
       ..stage = Stage.idle
-      ..until = DateTime.now().millisecondsSinceEpoch + request.replyMs;
+      ..until = clock().millisecondsSinceEpoch + request.replyMs;
     _userStore.runWithRetry(_markSent);
   }
 

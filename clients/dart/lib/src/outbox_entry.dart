@@ -2,6 +2,7 @@ import 'dart:async';
 import 'dart:convert';
 import 'dart:math';
 
+import 'environment.dart';
 import 'exception.dart';
 import 'op.dart';
 import 'publish.dart';
@@ -121,7 +122,7 @@ final class OutboxEntry {
   bool get mayBeWritten => tried != null || until != null;
   bool get isActive => refusal == null && until == null && !isWithdrawing && !done.isCompleted;
   bool get awaitsReply => refusal == null && until != null && !isDelivering;
-  bool get isExpired => expires != null && expires! <= DateTime.now().millisecondsSinceEpoch;
+  bool get isExpired => expires != null && expires! <= clock().millisecondsSinceEpoch;
 
   String get outName => isStoredAsSent ? 'wait-$id' : 'out-$id';
 

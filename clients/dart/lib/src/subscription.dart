@@ -22,6 +22,7 @@ abstract base class Subscription implements Rider {
   int? _id; // of the `sub` that counts
   var _isAccepted = false; // until then, what comes for the subject belongs to an earlier `sub`
   Future<void>? _renewal; // the next `sub` waits for it
+  var _callsAtRefusal = 0; // Only a later call of the token function gives a fresh token.
   var _wasRefused = false; // the node did not take the vector
 
   /// Returns the fields of the next `sub`, except subject and vector.
@@ -47,8 +48,9 @@ abstract base class Subscription implements Rider {
   void attach({bool withFreshToken = false}) {
     final link = links.take(subject);
     this.link = link;
-    if (withFreshToken && link.isReady) _awaitRenewal(link.renew());
-    link.add(this);
+    final after = withFreshToken ? _callsAtRefusal : null;
+    if (withFreshToken && link.isReady) _awaitRenewal(link.renew(after: after));
+    link.add(this, tokenAfter: after);
   }
 
   Future<void> _awaitRenewal(Future<void> renewal) async {
@@ -111,9 +113,14 @@ abstract base class Subscription implements Rider {
       _wasRefused = true;
       opened();
     } else {
-      detach();
-      onRefused(TidewireException.from(answer));
+      _end(TidewireException.from(answer));
     }
+  }
+
+  void _end(TidewireException error) {
+    _callsAtRefusal = links.settings.login.calls;
+    detach();
+    onRefused(error);
   }
 
   void _delay(TidewireException error, Duration wait) {
@@ -148,8 +155,7 @@ abstract base class Subscription implements Rider {
           return _delay(TidewireException('unavailable', 'the node cannot serve $subject now'), wait);
         }
         if (op['reason'] == 'state') return opened();
-        detach();
-        onRefused(TidewireException('${op['reason']}', 'the node has ended the subscription to $subject'));
+        _end(TidewireException('${op['reason']}', 'the node has ended the subscription to $subject'));
     }
   }
 }

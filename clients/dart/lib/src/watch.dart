@@ -1,5 +1,6 @@
 import 'dart:async';
 
+import 'environment.dart';
 import 'exception.dart';
 import 'link.dart';
 import 'message.dart';
@@ -22,7 +23,7 @@ final class Watch extends Subscription {
   final void Function(TidewireException) onDenied;
 
   /// By the device's clock, in unix milliseconds.
-  final begun = DateTime.now().millisecondsSinceEpoch;
+  final begun = clock().millisecondsSinceEpoch;
 
   /// Runs from the first `live`.
   final lived = Stopwatch();

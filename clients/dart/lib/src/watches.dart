@@ -1,6 +1,7 @@
 import 'dart:async';
 import 'dart:math';
 
+import 'environment.dart';
 import 'link.dart';
 import 'links.dart';
 import 'message.dart';
@@ -62,7 +63,7 @@ final class Watches {
   }
 
   void _rotate() {
-    final now = DateTime.now().millisecondsSinceEpoch;
+    final now = clock().millisecondsSinceEpoch;
     var excess = _slots.length - _maxWatches;
     for (final request in [..._slots.keys]) {
       final watch = _slots[request];

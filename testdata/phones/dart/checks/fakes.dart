@@ -15,6 +15,8 @@ Future<void> until(bool Function() condition) async {
   }
 }
 
+String tokenOf(String name) => 'head.${base64Url.encode(utf8.encode('{"sub":"$name"}'))}.signature';
+
 base class MemoryStore implements Store {
   final texts = <String, String>{};
 

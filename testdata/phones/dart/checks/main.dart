@@ -2,7 +2,6 @@
 library;
 
 import 'dart:async';
-import 'dart:convert';
 import 'dart:io';
 
 import 'package:flutter/widgets.dart';
@@ -13,12 +12,14 @@ import '../screen.dart' as screen;
 import 'app.dart';
 import 'fakes.dart';
 import 'layers.dart';
+import 'lifecycle.dart';
+import 'model.dart';
 
 Future<void> main() async {
   final folder = Directory.systemTemp.createTempSync('tidewire');
   supportDirectory = folder.path;
   try {
-    await screenShowsOddRecordsAndPauses();
+    await screenShowsOddRecords();
     await Future.forEach(Order.values, layersAreRight);
     await searchesDoNotEvictADailyList(FileStore('${folder.path}/small', maxBytes: 35000), searches: 5, kept: 3);
     await searchesDoNotEvictADailyList(MemoryStore(), searches: 505, kept: 500);
@@ -33,6 +34,11 @@ Future<void> main() async {
     await encryptedListsAreEvictedByLastUse('${folder.path}/encrypted');
     await aLoginRightAfterTheStartCounts();
     subjectsGiveTheirKeysBack();
+    aRollingRestartSpreadsClients();
+    await rootsFollowTheApp();
+    await aLateTokenCountsUnlessALaterOneHasCome();
+    await refusedListsThatOverlapShareTokens();
+    await runModels();
   } finally {
     folder.deleteSync(recursive: true);
   }
@@ -40,15 +46,13 @@ Future<void> main() async {
 
 Future<Snapshot> whenLive(LiveList list) => list.firstWhere((snapshot) => snapshot.isLive);
 
-String tokenOf(String name) => 'head.${base64Url.encode(utf8.encode('{"sub":"$name"}'))}.signature';
-
 Future<String> codeOf(Future<Acked> answer) => answer.then((_) => '').onError<TidewireException>((e, _) => e.code);
 
 FakeNode nodeWith(String text) => FakeNode([
   {'text': text},
 ]);
 
-Future<void> screenShowsOddRecordsAndPauses() async {
+Future<void> screenShowsOddRecords() async {
   final node = FakeNode([
     {
       'data': {'item': 'tea'},
@@ -65,8 +69,6 @@ Future<void> screenShowsOddRecordsAndPauses() async {
   final widget = screen.build(BuildContext()) as StreamBuilder<Snapshot>;
   final view = widget.builder(BuildContext(), AsyncSnapshot(await widget.stream!.first)) as ListView;
   expect([for (final text in view.children) (text as Text).data], ['Offline', 'tea', '?', '?'], 'the screen');
-  final lifecycle = AppLifecycleListener.all.single;
-  expect(lifecycle.onHide == screen.live.pause && lifecycle.onShow == screen.live.resume, true, 'it pauses');
   await screen.live.close();
 }
 

@@ -4,7 +4,23 @@ library;
 class BuildContext {}
 
 abstract class Widget {
-  const Widget();
+  const Widget({Object? key});
+}
+
+abstract class StatefulWidget extends Widget {
+  const StatefulWidget({super.key});
+
+  State<StatefulWidget> createState();
+}
+
+abstract class State<T extends StatefulWidget> {
+  late T widget;
+
+  void initState() {}
+
+  void dispose() {}
+
+  Widget build(BuildContext context);
 }
 
 class Text extends Widget {
@@ -29,12 +45,30 @@ class StreamBuilder<T> extends Widget {
   final Widget Function(BuildContext, AsyncSnapshot<T>) builder;
 }
 
-/// Like Flutter's, it registers itself when it is made.
+enum AppLifecycleState { detached, resumed, inactive, hidden, paused }
+
+class WidgetsBinding {
+  static final instance = WidgetsBinding();
+
+  final listeners = <AppLifecycleListener>{};
+  AppLifecycleState? lifecycleState;
+
+  /// Plays the system.
+  void enter(AppLifecycleState state) {
+    lifecycleState = state;
+    for (final listener in listeners) {
+      listener.onStateChange?.call(state);
+    }
+  }
+}
+
+/// Like Flutter's, it registers itself when it is made, and does not report the state of that moment.
 class AppLifecycleListener {
-  AppLifecycleListener({this.onShow, this.onHide}) {
-    all.add(this);
+  AppLifecycleListener({this.onStateChange}) {
+    WidgetsBinding.instance.listeners.add(this);
   }
 
-  static final all = <AppLifecycleListener>[];
-  final void Function()? onShow, onHide;
+  final void Function(AppLifecycleState)? onStateChange;
+
+  void dispose() => WidgetsBinding.instance.listeners.remove(this);
 }
