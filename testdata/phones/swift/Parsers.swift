@@ -42,6 +42,8 @@ struct Parsers: RandomNumberGenerator {
         try await Promises.encryptedListsAreEvictedByLastUse()
         try Stores.aNewNameOfTheOwnerHidesNoLoss()
         try Stores.aWipedStoreGetsItsOwnerBack()
+        Lifecycles.randomEventsKeepTheRules()
+        Lifecycles.aRollingRestartSpreadsClients()
         var random = Parsers()
         for _ in 0..<1000 { try random.round() }
         for _ in 0..<1000 { try random.keyAndToken() }

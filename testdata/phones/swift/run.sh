@@ -57,14 +57,17 @@ build() {
   within "$out" swiftc "${strict[@]}" -module-name Tidewire -parse-as-library -enable-testing -emit-module -c -o Tidewire.o \
     "$root"/clients/swift/Sources/Tidewire/*.swift
   within "$out" swiftc "${strict[@]}" -I . -I "$here/system" -o driver "$here"/driver/*.swift Tidewire.o
-  within "$out" swiftc "${strict[@]}" -I . -parse-as-library -o parsers "$here"/{Parsers,Promises,Stores}.swift Tidewire.o
+  within "$out" swiftc "${strict[@]}" -I . -parse-as-library -o parsers "$here"/{Lifecycles,Parsers,Promises,Stores}.swift Tidewire.o
   within "$out" ./parsers
   # The screen of docs/phones.md.
   mkdir -p "$out/standins"
-  for framework in SwiftUI UIKit; do
-    within "$out/standins" swiftc "${strict[@]}" -module-name $framework -parse-as-library -emit-module "$here/standins/$framework.swift"
+  for framework in Network SwiftUI UIKit; do
+    within "$out/standins" swiftc "${strict[@]}" -module-name $framework -parse-as-library -emit-module -c -o $framework.o \
+      "$here/standins/$framework.swift"
   done
-  within "$out" swiftc "${strict[@]}" -I . -I standins -parse-as-library -c -o Screen.o "$here/Screen.swift"
+  within "$out" swiftc "${strict[@]}" -I . -I standins -parse-as-library -o scenes "$here"/{Screen,Scenes}.swift Tidewire.o \
+    standins/{Network,SwiftUI,UIKit}.o
+  within "$out" ./scenes
 }
 
 # The toolchain's loader finds its libraries without the mounts, so the driver sees the tests' files.

@@ -70,6 +70,7 @@ final class Account {
 
     func close() {
         isClosed = true
+        tokens.close()
         alarm?.cancel()
         userStore.isOpen = false
     }

@@ -128,9 +128,10 @@ final class Holds: Rider {
             key.waits -= 1
             sendAll()
         }
+        let calls = links.account.tokens.calls
         link.later(wait ?? key.backoff.next()) { [self] in
             // A fresher token may have the permission.
-            if wait == nil && !key.holders.isEmpty { link.renew { again() } } else { again() }
+            if wait == nil && !key.holders.isEmpty { link.renew(since: calls) { again() } } else { again() }
         }
     }
 

@@ -43,12 +43,12 @@ final class Link {
     private let account: Account
     private(set) var riders: [any Rider] = []
     private var isPaused: Bool
-    private var node: Int
-    private var hints: [URL] = []  // from `bye`
+    private var addresses: Addresses
     private var failures = 0
     private var hasFailed = false  // the last attempt to connect
     private var refusal: TidewireError?  // of that attempt
     private var leastWait: TimeInterval = 0
+    private var notBefore: TimeInterval = 0  // The `retry_ms` of a node ends then, by `uptime()`.
     private var alarm: Alarm?  // for the next attempt, or for a connection that is dead; nil: the link is idle
 
     // Of the current attempt. Its tasks are cancelled when it ends, and then do nothing.
@@ -63,6 +63,7 @@ final class Link {
     private var out: AsyncStream<String>.Continuation?
     private var url: URL
     private var token: String?
+    private var callsAtToken = 0  // The token function had been called this often when this link last got its result.
     private var user: String?  // whom the node takes the token for; nil if it does not say
 
     var hasToken: Bool { token != nil }
@@ -84,13 +85,14 @@ final class Link {
         self.account = account
         self.settings = settings
         self.isPaused = isPaused
-        node = settings.inOrder ? 0 : Int.random(in: settings.nodes.indices)
-        url = settings.nodes[node]
+        addresses = Addresses(settings.nodes, inOrder: settings.inOrder)
+        url = settings.nodes[0]
     }
 
-    func add(_ rider: any Rider) {
+    /// Adds a rider. If that starts a connection, a token from a call after `tokenSince` others serves it.
+    func add(_ rider: any Rider, tokenSince: Int? = nil) {
         if !riders.contains(where: { $0 === rider }) { riders.append(rider) }
-        if isReady { rider.opened() } else { start() }
+        if isReady { rider.opened() } else { start(tokenSince: tokenSince) }
         if isPaused || hasFailed { rider.offline(refusal: refusal) }
     }
 
@@ -102,13 +104,21 @@ final class Link {
         for rider in riders { rider.offline(refusal: nil) }
     }
 
-    /// Connects at once: after a change of the network, the old connection may be dead without a sign.
+    /// Ends a pause, and connects at once.
     func resume() {
         isPaused = true  // so no attempt is planned
         drop()
         isPaused = false
-        failures = 0
+        (failures, notBefore) = (0, 0)
         start()
+    }
+
+    /// Replaces the connection or attempt without a backoff. A pause and a node's `retry_ms` still count.
+    func networkChanged() {
+        guard !isPaused else { return }
+        drop()
+        failures = 0
+        planAttempt(backoff: 0)
     }
 
     /// Connects at once, unless it is connected or about to be.
@@ -162,20 +172,23 @@ final class Link {
 
     /// Gets a fresh token and shows it on this connection. The old one works meanwhile.
     ///
-    /// `done` is called when that has succeeded or failed, unless the connection ends before.
-    func renew(then done: (() -> Void)? = nil) {
+    /// `done` is called when that has succeeded or failed, unless the connection ends before. With `since`, a token is
+    /// fresh if the function was called for it after so many other calls. So refused lists share one call.
+    func renew(since: Int? = nil, then done: (() -> Void)? = nil) {
         guard isReady, account.tokens.exist else { return done?() ?? () }
+        if let since, !isRenewing, callsAtToken > since { return done?() ?? () }
         if let done { afterRenewal.append(done) }
         guard !isRenewing else { return }
         isRenewing = true
         run { [self] in
             var token: String?
             do {
-                token = try await account.tokens.fetch()
+                token = try await account.tokens.fetch(since: since)
             } catch {
                 if !Task.isCancelled { report(.unauthenticated, (error as? TidewireError)?.message ?? "\(error)") }
             }
             guard !Task.isCancelled else { return }
+            callsAtToken = account.tokens.calls
             if let token { authenticate(token) } else { renew(after: nil) }
         }
     }
@@ -196,12 +209,12 @@ final class Link {
 
     private func report(_ code: TidewireError.Code, _ message: String) { settings.report(TidewireError(code, message)) }
 
-    private func start() {
+    private func start(tokenSince: Int? = nil) {
         guard alarm == nil, !isPaused, !riders.isEmpty else { return }
         expectAnswer(within: Tokens.patience + Self.patience)
         run { [self] in
             do {
-                try await serve()
+                try await serve(tokenSince: tokenSince)
             } catch {
                 guard !Task.isCancelled else { return }
                 let closeCode = socket?.closeCode
@@ -231,18 +244,15 @@ final class Link {
         watch()
     }
 
-    private func serve() async throws {
-        let fresh = try await account.tokens.fetch()  // first: a node does not wait long for it
+    private func serve(tokenSince: Int?) async throws {
+        let fresh = try await account.tokens.fetch(since: tokenSince)  // first: a node does not wait long for it
         try Task.checkCancellation()
         token = fresh
+        callsAtToken = account.tokens.calls
         user = nil
         expectAnswer(within: Self.patience)
-        if hints.isEmpty {
-            url = settings.nodes[node]
-            node = (node + 1) % settings.nodes.count
-        } else {
-            url = hints.removeFirst()
-        }
+        var random = SystemRandomNumberGenerator()
+        url = addresses.next(using: &random)
         let socket = settings.transport.connect(to: url, subprotocol: "tidewire.v1.json")
         let (frames, out) = AsyncStream.makeStream(of: String.self)
         (self.socket, self.out) = (socket, out)
@@ -280,17 +290,20 @@ final class Link {
         (isReady, isRenewing, hasServed) = (false, false, false)
 
         let most = min(settings.maxBackoff, 0.25 * TimeInterval(1 << min(failures, 16)))
-        let wait = max(leastWait, most * .random(in: 0...1))
+        if leastWait > 0 { notBefore = uptime() + leastWait }
         (failures, leastWait) = (failures + 1, 0)
+        planAttempt(backoff: most * .random(in: 0...1))
+        for rider in riders { rider.broke(closeCode: closeCode) }
+    }
+
+    private func planAttempt(backoff: TimeInterval) {
         alarm?.cancel()
         alarm = nil
-        if !isPaused {
-            alarm = after(wait) { [self] in
-                alarm = nil
-                start()
-            }
+        guard !isPaused else { return }
+        alarm = after(max(backoff, notBefore - uptime())) { [self] in
+            alarm = nil
+            start()
         }
-        for rider in riders { rider.broke(closeCode: closeCode) }
     }
 
     private func handle(_ op: Op) throws {
@@ -305,7 +318,7 @@ final class Link {
         case "bye":
             leastWait = op.retryAfter ?? 0
             let named = ((try? op["nodes"]?.elements()) ?? []).prefix(16).compactMap { URL(string: $0.string ?? "") }
-            hints = named.filter { $0.scheme == "wss" || $0.scheme == url.scheme }  // never away from TLS
+            addresses.hints = named.filter { $0.scheme == "wss" || $0.scheme == url.scheme }  // never away from TLS
         default:
             for rider in riders { try rider.heard(op) }
         }

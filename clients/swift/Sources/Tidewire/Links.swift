@@ -59,9 +59,16 @@ final class Links {
         if first.isReady { first.renew() } else { first.add(probe) }
     }
 
-    func resume() {
+    /// With `keepsConnections`, those that the pause has not closed yet go on.
+    func resume(keepsConnections: Bool) {
         isPaused = false
-        for link in all { link.resume() }
+        for link in all {
+            if keepsConnections { link.hurry() } else { link.resume() }
+        }
+    }
+
+    func networkChanged() {
+        for link in all { link.networkChanged() }
     }
 }
 

@@ -3,7 +3,6 @@ import Foundation
 /// What a client consists of, and what concerns all of it: a pause, another user, the end.
 @Engine
 final class Parts {
-    private static let drainAtMost: TimeInterval = 5
     private static let closed = TidewireError(.closed, "the client is closed")
 
     let userStore: UserStore
@@ -15,10 +14,10 @@ final class Parts {
     let refused = Listeners<[Refused]>()
     var readers: [UUID: Reader] = [:]
     private(set) var outbox: Outbox
-    private(set) var isClosed = false
+    private(set) var lifecycle = Lifecycle()
 
     private let replyListeners: ReplyListeners
-    private var draining: Alarm?
+    private var phaseLimit: Alarm?
     private var afterPause: [Engine.Job] = []
 
     init(settings: Settings, store: (any Store)?) {
@@ -35,6 +34,8 @@ final class Parts {
         account.verify = { [weak self] in self?.links.verify() }
         account.start()
     }
+
+    var isClosed: Bool { lifecycle.phase == .closed }
 
     func publish(_ entry: OutboxEntry) {
         guard !isClosed else { return entry.fail(Self.closed.code, Self.closed.message) }
@@ -60,7 +61,7 @@ final class Parts {
     func outboxChanged() {
         if !pending.isEmpty { pending.send(outbox.pending) }
         if !refused.isEmpty { refused.send(outbox.refusals.all) }
-        if draining != nil && !outbox.hasWork { disconnect() }
+        if lifecycle.phase == .draining && !outbox.hasWork { handle { $0.drained() } }
     }
 
     private func accessChanged(isOtherUser: Bool) {
@@ -97,27 +98,49 @@ final class Parts {
         }
     }
 
-    /// Calls `done` when it has disconnected and saved, or the pause is over.
-    func pause(then done: @escaping Engine.Job) {
-        guard !isClosed else { return done() }
-        afterPause.append(done)
-        checkpoint()
-        outbox.release()
-        guard outbox.hasWork else { return disconnect() }
-        links.pause(exceptFirst: true)
-        draining?.cancel()
-        draining = after(Self.drainAtMost) { self.disconnect() }
+    /// Passes an event to the lifecycle, and does what that decides.
+    func handle(_ event: (inout Lifecycle) -> Lifecycle.Effect) {
+        let before = lifecycle.phase
+        let effect = event(&lifecycle)
+        if lifecycle.phase != before || effect == .drain {
+            phaseLimit?.cancel()
+            if let limit = lifecycle.limit { phaseLimit = after(limit) { self.handle { $0.timeOut() } } }
+        }
+        switch effect {
+        case .nothing: break
+        case .save: checkpoint()
+        case .drain: drain()
+        case .disconnect: links.pause()
+        case .wake, .resume: endPause(keepsConnections: effect == .wake)
+        case .reconnect:
+            account.tokens.askAgain()
+            links.networkChanged()
+        }
+        guard lifecycle.limit == nil else { return }
+        let waiting = afterPause
+        afterPause = []
+        for done in waiting { userStore.whenIdle(done) }
     }
 
-    func resume() {
-        guard !isClosed else { return }
-        endDraining()
-        account.tokens.dropSpare()
-        links.resume()
+    /// Calls `done` when no pause is due or under way, and the store is idle.
+    func whenPauseHasEnded(_ done: @escaping Engine.Job) {
+        if lifecycle.limit == nil { userStore.whenIdle(done) } else { afterPause.append(done) }
+    }
+
+    private func drain() {
+        checkpoint()
+        outbox.release()
+        if outbox.hasWork { links.pause(exceptFirst: true) } else { handle { $0.drained() } }
+    }
+
+    private func endPause(keepsConnections: Bool) {
+        account.tokens.askAgain()
+        links.resume(keepsConnections: keepsConnections)
+        if links.first.isReady { holds.opened() }
         outbox.release()
         lists.each { $0.retry() }
         if account.isLocked { links.verify() }
-        if userStore.isOpen && links.first.riders.isEmpty {
+        if userStore.isOpen && links.first.riders.isEmpty && !links.first.isReady {
             Task { try? await account.tokens.fetch() }  // a client without a connection must notice another user too
         }
     }
@@ -127,24 +150,11 @@ final class Parts {
         lists.each { $0.checkpoint() }
     }
 
-    private func disconnect() {
-        links.pause()
-        endDraining()
-    }
-
-    private func endDraining() {
-        draining?.cancel()
-        draining = nil
-        for done in afterPause { userStore.whenIdle(done) }
-        afterPause = []
-    }
-
     /// Calls `done` when the store is not used any more. With `wiping` the store is empty then, or `done` hears why not.
     func close(wiping: Bool = false, then done: @escaping @Engine @Sendable (TidewireError?) -> Void) {
         if wiping { lists.each { $0.clear() } }
         if !wiping && !isClosed { checkpoint() }
-        isClosed = true
-        disconnect()
+        handle { $0.close() }
         lists.close()
         holds.close(Self.closed)
         for listener in replyListeners.listeners.values { listener.finish() }

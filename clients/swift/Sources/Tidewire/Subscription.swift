@@ -45,6 +45,7 @@ final class Subscription: Rider {
     private var id: Int?  // of the `sub` that counts
     private var isAccepted = false  // until then, what comes for the subject belongs to an earlier `sub`
     private var awaitsToken = false
+    private var callsAtRefusal = 0  // Only a later call of the token function gives a fresh token.
     private var wasRefused = false  // the node did not take the vector
 
     init(_ links: Links, _ subject: Subject) {
@@ -57,9 +58,9 @@ final class Subscription: Rider {
         self.owner = owner
         self.link = link
         awaitsToken = withFreshToken
-        link.add(self)
+        link.add(self, tokenSince: withFreshToken ? callsAtRefusal : nil)
         guard withFreshToken else { return }
-        link.renew { [self] in
+        link.renew(since: callsAtRefusal) { [self] in
             awaitsToken = false
             opened()
         }
@@ -140,6 +141,7 @@ final class Subscription: Rider {
 
     private func end(_ error: TidewireError) {
         let owner = owner
+        callsAtRefusal = links.account.tokens.calls
         detach()
         owner?.refused(error)
     }

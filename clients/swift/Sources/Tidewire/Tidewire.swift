@@ -17,7 +17,7 @@ public final class Tidewire: Sendable {
     ///   - nodes: Addresses such as `wss://live.example.com/ws`.
     ///   - store: With it, lists and publishes outlive the process. It belongs to the first user whom a token names.
     ///   - transport: How it reaches the nodes.
-    ///   - inOrder: It starts with the first node, not with any.
+    ///   - inOrder: It tries the nodes in their order, not in a random one.
     ///   - maxBackoff: The most seconds between two attempts to connect.
     ///   - replies: The subject under which the backend answers this user's requests, such as `/replies/anna`.
     ///   - token: It is called for each connection, before a token expires, and at once if there is a store.
@@ -184,16 +184,25 @@ public final class Tidewire: Sendable {
 
     /// Saves, sends for at most 5 seconds what was published before, and disconnects. The task ends then.
     ///
-    /// Call it when the app goes to the background, and on iOS await the task within a background task.
+    /// On iOS await the task within a background task. While a handle of ``keepConnected()`` is held, it only saves.
     @discardableResult
-    public func pause() -> Task<Void, Never> {
+    public func pause() -> Task<Void, Never> { awaitPause { $0.pause() } }
+
+    /// Passes an event to the lifecycle. The task ends when no pause is due or under way, and the store is idle.
+    func awaitPause(after event: @escaping @Sendable (inout Lifecycle) -> Lifecycle.Effect) -> Task<Void, Never> {
         let (saved, out) = AsyncStream.makeStream(of: Never.self)
-        post { $0.pause { out.finish() } }
+        post { parts in
+            parts.handle(event)
+            parts.whenPauseHasEnded { out.finish() }
+        }
         return Task { for await _ in saved {} }
     }
 
-    /// Connects at once, and asks again for refused lists. Call it when the app is shown or the network has changed.
-    public func resume() { post { $0.resume() } }
+    /// Ends a pause, replaces the connection at once, and asks again for refused lists.
+    public func resume() { post { parts in parts.handle { $0.resume() } } }
+
+    /// Replaces the connection at once, because the old one may be dead without a sign. It never ends a pause.
+    public func networkChanged() { post { parts in parts.handle { $0.networkChanged() } } }
 
     /// Ends all loops and holds, and returns when the store is not used any more. The outbox stays there.
     public func close() async { _ = await close(wiping: false) }

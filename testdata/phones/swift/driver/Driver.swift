@@ -8,7 +8,7 @@ struct Command: Decodable {
         var ca, filter, order, text, b64, mid, ack, tokenFile, list, replies: String?
         var storeBytes, backoffMs, conflateMs, expiresMs, replyMs, limit, history: Int?
         var resume: [[Int64]]?
-        var left, deaf, faulty, brief: Bool?
+        var left, deaf, faulty, brief, wait: Bool?
         var faults: Faults?
     }
 
@@ -29,6 +29,7 @@ final class Driver {
     private var tokens: [String] = []
     private var lists: [String: LiveList] = [:]
     private var keys: [String: Hold] = [:]
+    private var handles: [String: KeepConnected] = [:]
     private var loops: [String: Task<Void, Never>] = [:]
     private var others: [Task<Void, Never>] = []  // they end when the client is closed
     private var holds: [String: (stream: AsyncStream<Never>, continuation: AsyncStream<Never>.Continuation)] = [:]
@@ -147,12 +148,26 @@ final class Driver {
             let isDone = (try? await client.logout()) != nil
             await join()
             say(name, "logged_out", ["ok": "\(isDone)"])
-        case "pause": await client.pause().value
+        case "pause": await finish(name, client.pause(), waits: o.wait != false)
+        case "keep":
+            handles[name]?.release()
+            handles[name] = client.keepConnected()
+        case "unkeep": await finish(name, handles[name]?.release(), waits: o.wait != false)
+        case "network": client.networkChanged()
         case "resume": client.resume()
         default:
             await client.close()
             await join()
         }
+    }
+
+    private func finish(_ name: String, _ call: Task<Void, Never>?, waits: Bool) async {
+        guard !waits else { return await call?.value ?? () }
+        others.append(
+            Task {
+                await call?.value
+                say(name, "ended")
+            })
     }
 
     private func join() async {
@@ -183,11 +198,14 @@ final class Driver {
         others.append(Task { for await error in errors { say("client", "error", fields(of: error)) } })
     }
 
-    private func nextToken(file: String?) throws -> String? {
-        say("client", "token")
+    private func nextToken(file: String?) async throws -> String? {
         if let file {
             let token = try String(contentsOfFile: file, encoding: .utf8).trimmingCharacters(in: .newlines)
             if token == "throw" { throw CancellationError() }  // easily taken for the client's own
+            if token == "hang" {
+                say("token", "hangs")
+                await withUnsafeContinuation { (_: UnsafeContinuation<Void, Never>) in }  // It ignores cancellation.
+            }
             return token.isEmpty ? nil : token
         }
         return tokens.count > 1 ? tokens.removeFirst() : tokens.first
