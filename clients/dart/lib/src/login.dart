@@ -115,11 +115,13 @@ final class Login {
     _onNews(isOther: isOther);
   }
 
-  /// Forgets earlier answers, and repeats a call that seems to hang, perhaps on a network that is gone.
+  /// Forgets earlier answers, and repeats the running call once it is five seconds old: it may hang on a lost network.
   void askAgain() {
     _spareUntil = null;
     _shared = null;
-    if (_call != null && clock().difference(_calledAt).abs() > _hangsAfter) _ask();
+    if (_call == null) return;
+    _deadline?.cancel();
+    _deadline = Timer(_hangsAfter - clock().difference(_calledAt).abs(), _ask);
   }
 
   void close() {

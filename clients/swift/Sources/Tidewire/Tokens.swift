@@ -43,11 +43,13 @@ final class Tokens {
 
     func dropSpare() { spare = nil }
 
-    /// Forgets earlier answers, and repeats a call that seems to hang, perhaps on a network that is gone.
+    /// Forgets earlier answers, and repeats the running call once it is five seconds old: it may hang on a lost network.
     func askAgain() {
         dropSpare()
         isShared = false
-        if deadline != nil && abs(calledOn.timeIntervalSinceNow) > Self.hangsAfter { call() }
+        guard let alarm = deadline else { return }
+        alarm.cancel()
+        deadline = after(Self.hangsAfter - abs(calledOn.timeIntervalSinceNow)) { self.call() }
     }
 
     /// With `since`, the answer of any call after so many others is fresh enough.

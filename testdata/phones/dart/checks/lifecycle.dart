@@ -68,10 +68,11 @@ Future<void> aLateTokenCountsUnlessALaterOneHasCome() => VirtualTime.run(1, (tim
   final answers = <String?>[];
   Future<void> overtake() async {
     login.token().then(answers.add).ignore();
-    for (final wait in [4000, 2000]) {
-      await time.pass(wait);
-      login.askAgain(); // The first time the call is too young to be repeated.
-    }
+    await time.pass(1000);
+    login.askAgain();
+    await time.pass(3900);
+    expect(calls.length.isOdd, true, 'a young call runs alone');
+    await time.pass(200);
   }
 
   await overtake();

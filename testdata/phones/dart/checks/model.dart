@@ -164,7 +164,7 @@ final class _Model {
     _cluster.isReachable = true;
     if (_pausedAt != null) _process.run(_keep);
     final tellsOfNetwork = _random.nextBool();
-    await _time.pass(5100);
+    await _time.pass(_oneOf([0, 5100]));
     if (tellsOfNetwork) _process.run(_client.networkChanged);
     bool isDone() => _isLive && _pending == 0 && _cluster.sockets.every((socket) => !socket.isDead);
     await _time.pass(tellsOfNetwork ? 31000 : 700000, until: isDone);
