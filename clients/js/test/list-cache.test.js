@@ -1,10 +1,13 @@
 // These tests cover the list cache: the size of writes, fallback rows, eviction, and recovery from errors.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { useLocks } from './support/locks.js';
-import { random } from './support/model.js';
+import { Device } from './support/sim/device.js';
+import { seeds, simulate } from './support/sim/seeds.js';
+import { SimulatedTableNode } from './support/sim/table-node.js';
 import { eventually } from './support/stand.js';
 import { errorsOf, keysOf, memoryStore, table, visit, watch } from './support/table.js';
+
+const STORE_IDLE_MS = 20_000; // After this virtual time, the slowest store has done its work.
 
 const values = (w) => [...w.now.records.values()].map((m) => m.value);
 
@@ -18,14 +21,19 @@ async function offline(client, store, subject = '/t/*', options = {}) {
   return w;
 }
 
-for (const seed of [1, 2, 3, 4]) {
-  test(`seed ${seed}: whatever tabs write and the store drops, it has a true state that resumes`, async (t) => {
-    useLocks(t, seed % 2);
-    const pick = random(seed);
-    const { node, client } = await table(t);
+for (const seed of seeds('1-8')) {
+  test(`seed ${seed}: whatever tabs write and the store drops, it has a true state that resumes`, () => simulate(seed, async (sim) => {
+    const { pick } = sim;
+    const node = new SimulatedTableNode(sim);
+    const open = (device) => {
+      const tab = device.open();
+      const k = new tab.Tidewire({ nodes: [node.url], store: tab.store });
+      return { tab, k, w: watch(k.list('/t/*')) };
+    };
+    const device = new Device(node.network, { hasLocks: seed % 2 === 1 });
     let isFaulty = true;
-    const store = memoryStore(new Map(), async () => assert.ok(!isFaulty || pick(6), 'a fault'));
-    const tabs = [client({ store }), client({ store })].map((k) => ({ k, w: watch(k.list('/t/*')) }));
+    device.storeFault = () => (isFaulty && !pick(6) ? 'fail' : undefined);
+    const tabs = [open(device), open(device)];
     const states = new Set(['']);
     for (let step = 0; step < 25; step++) {
       isFaulty = step < 24;
@@ -34,16 +42,22 @@ for (const seed of [1, 2, 3, 4]) {
       states.add(state);
       const active = pick(3) ? [tabs[pick(2)]] : tabs;
       for (const { k } of active) k.resume();
-      await eventually('live', () => active.every(({ k, w }) => k.node && w.now.isLive && values(w).join() === state));
+      await sim.until('live', () => active.every(({ k, w }) => k.node && w.now.isLive && values(w).join() === state));
       for (const { k } of tabs) k.pause();
-      await new Promise(setImmediate);
-      if (isFaulty && !pick(5)) store.items.delete([...keysOf(store, 'list'), ...keysOf(store, 'more')][pick(4)]);
-      const copy = memoryStore(new Map(store.items));
-      const shown = values(await offline(client, copy)).join();
-      assert.ok(isFaulty ? states.has(shown) : shown === state, `step ${step}`);
-      assert.equal(values(await visit(client({ store: copy }))).join(), state, `step ${step}`);
+      await sim.sleep(isFaulty && pick(2) ? 20 * sim.delay('store') : STORE_IDLE_MS);
+      if (isFaulty && !pick(5)) device.items.delete([...keysOf(device, 'list'), ...keysOf(device, 'more')][pick(4)]);
+
+      // Another device starts with a copy of the store, first without a network.
+      const { tab, k, w } = open(Object.assign(new Device(node.network), { items: new Map(device.items) }));
+      k.pause();
+      await sim.sleep(STORE_IDLE_MS);
+      assert.ok(isFaulty ? states.has(values(w).join()) : values(w).join() === state, `step ${step}`);
+      k.resume();
+      await sim.until('live', () => w.now.isLive);
+      assert.equal(values(w).join(), state, `step ${step}`);
+      tab.kill();
     }
-  });
+  }));
 }
 
 // The list was left after `subbed`, so it still expected a whole state. When it then started from the rows that another

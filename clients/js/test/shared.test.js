@@ -6,23 +6,53 @@ import WebSocket from 'ws';
 import { Tidewire } from 'tidewire';
 import { covers, ModelNode, random, told, Topic } from './support/model.js';
 import { eventually } from './support/queue.js';
+import { Device } from './support/sim/device.js';
+import { Network } from './support/sim/network.js';
+import { seeds, simulate } from './support/sim/seeds.js';
 
 const SUBJECTS = ['/t', '/t/a', '/t/b', '/t/x/1', '/t/x/2', '/t/x/*', '/t/*'];
 const RECORDS = SUBJECTS.filter((s) => !s.endsWith('*'));
 
-const client = (node, options) => new Tidewire({ nodes: [node.url], WebSocket, backoffBaseMs: 1, backoffCapMs: 5, maxConnections: 4, ...options });
+const OPTIONS = { backoffBaseMs: 1, backoffCapMs: 5, maxConnections: 4 };
+const client = (node, options) => new Tidewire({ nodes: [node.url], WebSocket, ...OPTIONS, ...options });
+
+// A SimulatedNode has a network of its own, and a tab in which its clients run.
+class SimulatedNode extends ModelNode {
+  constructor(topic, sim) {
+    super(topic, sim.pick);
+    this.sim = sim;
+    this.network = new Network(sim, this);
+    this.tab = new Device(this.network).open();
+  }
+
+  client() {
+    return new this.tab.Tidewire({ nodes: ['node:1'], ...OPTIONS });
+  }
+
+  cut() {
+    this.network.cut();
+  }
+
+  pace(ws, pump) {
+    this.sim.after(1 + 2 * this.sim.delay('frame'), () => {
+      if (ws.readyState !== 1) return;
+      pump();
+      this.pace(ws, pump);
+    });
+  }
+}
 
 // read notes what a subscription gets, by partition, because partitions have no order among each
-// other.
-function read(s, slow, want = {}) {
+// other. With `sleep` it is a slow loop.
+function read(s, sleep, want = {}) {
   const got = { s, want, positions: [[], [], []], told: [] };
   const take = (m) => got.positions[m.position[0]].push(m.left ? -m.position[2] : m.position[2]);
   s.on('gap', (g) => got.told.push(`gap ${g.reason}`));
-  if (slow) {
+  if (sleep) {
     void (async () => {
       for await (const m of s) {
         take(m);
-        if (m.position[2] % 3 === 0) await new Promise((r) => setTimeout(r, 1));
+        if (m.position[2] % 3 === 0) await sleep();
       }
     })();
   } else s.on('message', take);
@@ -32,19 +62,13 @@ function read(s, slow, want = {}) {
 // These need as many connections as a client may have.
 const WANTS = [{}, { filter: 'rest=0' }, { filter: 'rest=0', left: true }, { filter: 'rest=1', left: true }];
 
-for (let seed = 1; seed <= 2 * Number(process.env.SEEDS ?? 12); seed++) {
+for (const seed of seeds('1-24')) {
   const filters = seed % 2 === 0;
-  test(`one client gets what separate clients get, ${filters ? 'with filters, ' : ''}seed ${seed}`, async (t) => {
-    const pick = random(seed);
+  test(`one client gets what separate clients get, ${filters ? 'with filters, ' : ''}seed ${seed}`, () => simulate(seed, async (sim) => {
+    const { pick } = sim;
     const topic = new Topic();
-    const [one, many] = [new ModelNode(topic, pick), new ModelNode(topic, pick)];
-    await Promise.all([one.start(), many.start()]);
-    const k = client(one);
-    const separate = [];
-    t.after(async () => {
-      await Promise.all([k, ...separate].map((c) => c.close()));
-      await Promise.all([one.stop(), many.stop()]);
-    });
+    const [one, many] = [new SimulatedNode(topic, sim), new SimulatedNode(topic, sim)];
+    const k = one.client();
     const slowOnes = seed % 3 === 0;
     const publish = (n) => {
       for (; n > 0; n--) topic.append(RECORDS[pick(RECORDS.length)]);
@@ -60,10 +84,9 @@ for (let seed = 1; seed <= 2 * Number(process.env.SEEDS ?? 12); seed++) {
         const subject = SUBJECTS[pick(SUBJECTS.length)];
         const want = WANTS[filters ? pick(4) : 0];
         const options = { ...want, history: [0, 0, 1, 3, 10, -1][pick(6)], resume: pick(4) ? undefined : vectors[pick(vectors.length)], buffer: slowOnes ? 4 : undefined };
-        const own = client(many);
-        separate.push(own);
-        const slow = slowOnes && !pick(2);
-        fresh.push([k, own].map((c) => read(c.subscribe(subject, options), slow, want)));
+        const own = many.client();
+        const sleep = slowOnes && !pick(2) ? () => sim.sleep(1 + sim.delay('frame')) : undefined;
+        fresh.push([k, own].map((c) => read(c.subscribe(subject, options), sleep, want)));
         assert.ok(k._links.length <= 4);
       }
       for (let n = pick(3); n > 0 && open.length; n--) {
@@ -72,7 +95,7 @@ for (let seed = 1; seed <= 2 * Number(process.env.SEEDS ?? 12); seed++) {
       }
       // The start position of each subscription must not depend on timing. Everything else may
       // happen at any time.
-      await eventually('all have a position', () => fresh.flat().every(({ s }) => s.vector));
+      await sim.until('all have a position', () => fresh.flat().every(({ s }) => s.vector));
       open.push(...fresh);
       all.push(...fresh);
       publish(pick(30));
@@ -80,11 +103,11 @@ for (let seed = 1; seed <= 2 * Number(process.env.SEEDS ?? 12); seed++) {
         cuts++;
         one.cut();
       }
-      if (!pick(3)) await new Promise((r) => setTimeout(r, pick(10)));
+      if (!pick(3)) await sim.sleep(10 * sim.delay('frame'));
       if (open.length) vectors = [undefined, ...open.map(([a]) => a.s.vector)];
     }
     const count = ({ positions }) => positions.flat().length;
-    await eventually('all has come', () => open.flat().every((r) => r.s.state === 'live' && isDone(topic, r)) && open.every(([a, b]) => count(a) === count(b)));
+    await sim.until('all has come', () => open.flat().every((r) => r.s.state === 'live' && isDone(topic, r)) && open.every(([a, b]) => count(a) === count(b)));
     for (const [a, b] of all) {
       for (const p of [0, 1, 2]) {
         // A subscription that was closed early may have got less than the other one.
@@ -95,7 +118,7 @@ for (let seed = 1; seed <= 2 * Number(process.env.SEEDS ?? 12); seed++) {
     }
     assert.deepEqual(one.errors, []);
     if (!slowOnes && !filters) assert.ok(one.connections <= 1 + cuts, `${one.connections} connections`);
-  });
+  }));
 }
 
 // isDone says whether a reader has the last record of its subject in each partition, or has none

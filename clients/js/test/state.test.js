@@ -2,9 +2,11 @@
 // nodes do, the application's map is what the topic has.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Tidewire } from 'tidewire';
-import { covers, fits, random } from './support/model.js';
+import { covers, fits } from './support/model.js';
 import { eventually } from './support/queue.js';
+import { Device } from './support/sim/device.js';
+import { Network } from './support/sim/network.js';
+import { seeds, simulate } from './support/sim/seeds.js';
 import { once, stand } from './support/stand.js';
 
 const SUBJECTS = ['/t/*', '/t/a/*', '/t/a/1', '/t/b', '/t/none'];
@@ -58,16 +60,18 @@ const ZERO = Array(PARTITIONS).fill(0);
 const vector = (at) => at.map((n, p) => [p, 1, n]);
 
 // sockets returns a WebSocket class. A seed decides what its nodes do with each message.
-function sockets(topic, pick, world) {
+function sockets(topic, sim, world) {
+  const { pick } = sim;
   return class {
     readyState = 0;
     subs = new Map();
+    inOrder = sim.fifo('frame');
 
     constructor(url) {
       this.isOld = world.old.has(url);
       this.filters = !this.isOld && !world.older.has(url);
       world.open.add(this);
-      setTimeout(() => {
+      this.inOrder(() => {
         this.readyState = 1;
         this.say({ op: 'welcome', version: 1, node: url, session: 's', heartbeat_ms: 25000, max_frame_bytes: 1 << 20, auth: 'none' });
       });
@@ -78,7 +82,7 @@ function sockets(topic, pick, world) {
     }
 
     send(frame) {
-      for (const line of frame.split('\n')) setTimeout(() => this.hear(JSON.parse(line)));
+      for (const line of frame.split('\n')) this.inOrder(() => this.hear(JSON.parse(line)));
     }
 
     hear({ op, id, subject, state, resume, filter }) {
@@ -132,7 +136,7 @@ function sockets(topic, pick, world) {
 }
 
 // follow notes what an application gets that uses the map, single messages, or a slow loop.
-function follow(topic, s, filter, how, pick) {
+function follow(topic, s, filter, how, sim) {
   const f = { s, filter, now: new Map() };
   const take = (m) => {
     // A record that is marked as left exists, and does not fit the filter.
@@ -149,32 +153,32 @@ function follow(topic, s, filter, how, pick) {
     });
   } else if (how === 1) s.on('message', take);
   else {
-    void (async () => {
+    (async () => {
       for await (const m of s) {
         take(m);
-        if (!pick(3)) await new Promise((r) => setTimeout(r, 1));
+        if (!sim.pick(3)) await sim.sleep(1);
       }
-    })();
+    })().catch((error) => sim.fail(error));
   }
   return f;
 }
 
 const sorted = (map) => [...map].sort(([a], [b]) => (a < b ? -1 : 1));
 
-for (let seed = 1; seed <= Number(process.env.SEEDS ?? 40); seed++) {
-  test(`the application has the state of the topic, seed ${seed}`, async (t) => {
-    const pick = random(seed);
+for (const seed of seeds('1-40')) {
+  test(`the application has the state of the topic, seed ${seed}`, () => simulate(seed, async (sim) => {
+    const { pick } = sim;
     const topic = new Topic(pick(200));
     const urls = ['ws://a/ws', 'ws://b/ws', 'ws://c/ws'];
     const world = { open: new Set(), old: new Set(pick(3) ? [] : urls.slice(0, 2)), older: new Set(pick(3) ? [] : urls.slice(1, 2)), errors: [], isWild: true };
-    const k = new Tidewire({ nodes: urls, WebSocket: sockets(topic, pick, world), backoffBaseMs: 1, backoffCapMs: 2 });
-    t.after(() => k.close());
+    const { Tidewire } = new Device(new Network(sim)).open();
+    const k = new Tidewire({ nodes: urls, WebSocket: sockets(topic, sim, world), backoffBaseMs: 1, backoffCapMs: 2 });
     const all = [];
     for (let step = 0; step < 150; step++) {
       if (!pick(10) && all.length < 12) {
         const options = { state: true, filter: [undefined, undefined, 'rest=0', 'rest=1'][pick(4)], buffer: pick(2) ? 2 : undefined, conflateMs: pick(4) ? 0 : 3 };
         const how = options.conflateMs ? 1 : pick(3);
-        all.push(follow(topic, k.subscribe(SUBJECTS[pick(SUBJECTS.length)], options), options.filter, how, pick));
+        all.push(follow(topic, k.subscribe(SUBJECTS[pick(SUBJECTS.length)], options), options.filter, how, sim));
       }
       if (!pick(20) && all.length) void all.splice(pick(all.length), 1)[0].s.close();
       if (!pick(30)) void k.subscribe('/t/*').on('message', () => {});
@@ -183,16 +187,17 @@ for (let seed = 1; seed <= Number(process.env.SEEDS ?? 40); seed++) {
         if (!pick(25)) ws.close();
         else for (let n = pick(8); n > 0; n--) ws.step();
       }
-      if (!pick(2)) await new Promise((r) => setTimeout(r, pick(3)));
+      if (!pick(2)) await sim.sleep(2 * sim.delay('frame'));
     }
     world.isWild = false;
     const has = ({ s, now, filter }) => JSON.stringify(sorted(now)) === JSON.stringify(sorted(topic.state(s.subject, topic.end, filter)));
-    await eventually('each has the state', () => {
+    for (let left = 5000; !all.every((f) => f.s.state === 'live' && has(f)); left--) {
+      assert.ok(left, 'never: each has the state');
       for (const ws of world.open) ws.step();
-      return all.every((f) => f.s.state === 'live' && has(f));
-    });
+      await sim.sleep(1 + sim.delay('frame'));
+    }
     assert.deepEqual(world.errors, []);
-  });
+  }));
 }
 
 test('a page shows a list with one listener, and an empty one too', async (t) => {

@@ -119,9 +119,14 @@ export class ModelNode {
         }
       }
     };
-    const timer = setInterval(pump, 1);
+    this.pace(ws, pump);
     ws.on('message', (frame) => String(frame).split('\n').forEach((line) => carryOut(JSON.parse(line))));
-    ws.on('close', () => clearInterval(timer));
     ws.on('error', () => {});
+  }
+
+  // pace calls pump each millisecond while a connection is open.
+  pace(ws, pump) {
+    const timer = setInterval(pump, 1);
+    ws.on('close', () => clearInterval(timer));
   }
 }
