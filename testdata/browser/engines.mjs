@@ -118,9 +118,11 @@ const engines = {
     const session = `/session/${(await ask('/session', { capabilities: { alwaysMatch: { timeouts: { script: PATIENCE } } } })).sessionId}`;
     const evaluate = (code) => ask(`${session}/execute/sync`, { script: `return ${code}`, args: [] });
     // On a slow machine this driver may answer before the page's module scripts have run. They run before the page is complete.
+    // The previous page is complete too, so it gets a mark.
     const goto = async (url) => {
+      await evaluate('window.isLeft = true');
       await ask(`${session}/url`, { url });
-      await until(`${url} to load`, () => evaluate("document.readyState === 'complete'"));
+      await until(`${url} to load`, () => evaluate("!window.isLeft && document.readyState === 'complete'"));
     };
     return { goto, evaluate };
   },

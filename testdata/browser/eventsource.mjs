@@ -26,6 +26,8 @@ export async function run(it) {
   for (const [i, node] of ['n1', 'n2', 'n1'].entries()) {
     it.check(balancer.kill(node) > 0, `the stream was not on ${node}`);
     it.check(await it.demo('stop', node) === 202, `${node} could not be stopped`);
+    // A slow page may still report 200 records of the broken connection.
+    await it.until('the next connection', page, (n) => window.told.filter((data) => JSON.parse(data).op === 'subbed').length >= n, i + 2);
     await stream.more(200);
     it.check(await it.demo('start', node) === 202, `${node} could not be started`);
     await it.running(node);

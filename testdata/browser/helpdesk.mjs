@@ -54,7 +54,7 @@ async function bothAssign(it, anna, ben, ticket) {
     await agent.goOffline();
     await agent.press('Assign to me');
     await eventually('the request waits', () => agent.texts('.state'), ['queued']);
-    expect(await agent.viewers(), [], 'viewers without a network');
+    await eventually('viewers without a network', () => agent.viewers(), []);
   }
   await Promise.all([anna.goOnline(), ben.goOnline()]);
   for (const agent of [anna, ben]) await eventually('one answer', async () => (await agent.notices()).length, 1);
@@ -112,7 +112,7 @@ async function removedAndAdded(it, anna, ben, admin, earlier, ticket) {
   await eventually('rows on the device', stored, [true, true, true, true]);
   await membership.click();
   await eventually('what Ben is told', () => ben.texts('.empty'), ['You are in no team. The admin can add you to one.', `#${ticket} is not in your teams.`]);
-  expect([await ben.queue(), await ben.thread()], [[], []], 'his queue and thread');
+  await eventually('his queue and thread', async () => [await ben.queue(), await ben.thread()], [[], []]);
   await eventually('rows on the device', stored, [false, false, false, false]);
   await eventually('he is no viewer any more', () => anna.viewers(), []);
   await it.shot(ben.page, 'helpdesk-removed');

@@ -18,9 +18,10 @@ export async function run(it) {
   const page = await it.page(context, new URL('/console/', it.args.admin).href);
   await page.setViewportSize({ width: 390, height: 844 });
   // Sessions with hostile subjects.
-  await it.until('the sessions', page, () => document.querySelectorAll('#session-list details').length > 0);
-  await page.evaluate(() => { for (const d of document.querySelectorAll('#session-list details')) d.open = true; });
-  await it.until('the hostile subjects', page, () => document.getElementById('session-list').textContent.includes('<img src=x onerror='));
+  await it.until('the hostile subjects', page, () => {
+    for (const d of document.querySelectorAll('#session-list details')) d.open = true; // The first answer may lack their session.
+    return document.getElementById('session-list').textContent.includes('<img src=x onerror=');
+  });
   // Records with hostile keys, values and headers, in the list.
   await page.locator('#sub-history').fill('-1');
   await page.locator('#sub-subject').fill('/chat/*');

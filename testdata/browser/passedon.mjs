@@ -34,11 +34,11 @@ export async function run(it) {
     while (!navigator.serviceWorker.controller) await new Promise((resolve) => setTimeout(resolve, 20));
     const batch = [];
     setInterval(() => { if (batch.length) window.took(batch.splice(0)); }, 20);
-    window.opened = 0;
+    window.opened = 0; // This many streams have got their first event.
     let place = '';
     const follow = () => {
-      window.opened++;
       const es = new EventSource(url + (place && `&lastEventId=${place}`));
+      es.addEventListener('subbed', () => window.opened++, { once: true });
       es.addEventListener('msg', (e) => {
         place = e.lastEventId;
         batch.push(e.data);
@@ -54,8 +54,9 @@ export async function run(it) {
   for (let i = 0; i < 3; i++) {
     balancer.kill('n1');
     balancer.revive('n1');
+    // A slow page may still report 200 records of the broken stream.
+    await it.until('the next stream', page, (n) => window.opened >= n, i + 2);
     await stream.more(200);
   }
-  it.check(await page.evaluate(() => window.opened) >= 4, 'the stream did not break');
   stream.judge(it, 'an EventSource behind a service worker');
 }

@@ -174,11 +174,12 @@ for (const token of [null, undefined, '', () => null, async () => null, () => un
 
 test('a token may take longer than a server waits: the client gets it before it connects, and only once', async (t) => {
   let asked = 0;
+  let dialledEarly;
   const { k, accept, nodes } = await stand(t, {
-    connectTimeoutMs: 100,
     token: async () => {
       asked++;
       await new Promise((r) => setTimeout(r, 400));
+      dialledEarly ??= nodes[0].accepted.items.length;
       return 'slow';
     },
   });
@@ -186,7 +187,7 @@ test('a token may take longer than a server waits: the client gets it before it 
   k.resume(); // as an app does when it becomes visible
   const n = await accept(0, { auth: 'required' });
   const auth = await n.hear('auth');
-  assert.deepEqual([auth.token, asked], ['slow', 1]);
+  assert.deepEqual([auth.token, asked, dialledEarly], ['slow', 1, 0]);
   n.say({ op: 'authed', id: auth.id, expires: null });
   await n.subbed();
   await eventually('it is served', () => got.vector);
@@ -257,9 +258,10 @@ test('frames that arrive while the process is blocked count as signs of life', a
 });
 
 test('a pong that arrives while the process is blocked counts too', async (t) => {
-  const { k, accept } = await stand(t, { connectTimeoutMs: 1000 });
+  const { k, accept } = await stand(t);
   const n = await accept();
   await eventually('live', () => k.state === 'live');
+  k._settings.connectTimeoutMs = 1000; // A slow machine may need longer to connect.
   const answered = new Promise((resolve) => n.conn.ws.once('message', resolve)).then(() => {
     for (const end = Date.now() + 600; Date.now() < end; ); // over half of connectTimeoutMs
   });

@@ -51,10 +51,10 @@ for (let i = 0; i < rounds || (messages < enough && i < 100 * rounds); i++) { //
     for (const ws of open) ws.terminate();
   }
 }
-// Wait until every subscription that is still open is live and has a record.
-const end = Date.now() + 60_000;
+// Wait until every subscription that is still open is live and has a record. The attempts are counted, so that a
+// machine that pauses does not end the wait.
 const behind = () => subs.filter(({ s, last }) => s.state !== 'live' || !last.size);
-while (behind().length && Date.now() < end) await sleep(10);
+for (let left = 6000; left > 0 && behind().length; left--) await sleep(10);
 console.log(JSON.stringify({ wrong: wrong.slice(0, 10), messages, behind: behind().map(({ s }) => `${s.subject} ${s.state}`), connections: opened, cuts }));
 await k.close();
 process.stdin.resume();
