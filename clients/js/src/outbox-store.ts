@@ -106,15 +106,16 @@ export class OutboxStore {
 
   /**
    * Writes an entry, and evicts cached lists if the store is full. Returns the session in which the entry is stored.
+   * The write begins when `after` has resolved.
    */
-  async _write(key: string, entry: OutboxEntry): Promise<string> {
+  async _write(key: string, entry: OutboxEntry, after?: Promise<unknown>): Promise<string> {
     if (entry.refusal) this._refusedKeys.add(key);
     if (entry.reply) this._requestKeys.add(key);
     await this._ownLock;
     if (this._tooLong.has(entry)) throw this._tooLong.get(entry);
     const itemKey = `${entry.refusal ? 'back' : entry.until ? 'wait' : 'out'}/${key}`;
     const text = JSON.stringify(entry);
-    const session = await this._listCache._withEviction(() => this._userStore._set(itemKey, text, this._author));
+    const session = await this._listCache._withEviction(() => this._userStore._set(itemKey, text, this._author, after));
     try {
       if (text.length > CHUNK_LENGTH) await this._userStore._get(itemKey);
     } catch (error) {

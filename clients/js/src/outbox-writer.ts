@@ -11,12 +11,26 @@ import { isAccessDenied } from './user-store.js';
  * @internal
  */
 export class OutboxWriter {
+  private _firstWrites = new Map<string, Promise<boolean>>(); // This map holds the last unfinished one of each subject.
+
   constructor(private _outboxStore: OutboxStore, private _changed: () => void, private _failed: (error: TidewireError) => void) {}
 
+  /**
+   * Writes the entry of a new publish after those of the earlier ones of its subject. A store may finish concurrent calls
+   * in any order, and a tab that found only the later entry would send it first.
+   */
+  async _storeNew(p: Publish): Promise<boolean> {
+    const stored = this._store(p, this._firstWrites.get(p._subject));
+    this._firstWrites.set(p._subject, stored);
+    await stored;
+    if (this._firstWrites.get(p._subject) === stored) this._firstWrites.delete(p._subject);
+    return stored;
+  }
+
   /** Writes the entry and returns whether it is stored. A failure is reported to the application. */
-  async _store(p: Publish): Promise<boolean> {
+  async _store(p: Publish, after?: Promise<unknown>): Promise<boolean> {
     try {
-      this._setSession(p, await this._outboxStore._write(p._key as string, p._entry));
+      this._setSession(p, await this._outboxStore._write(p._key as string, p._entry, after));
     } catch (cause) {
       this._reportUnstored(p, cause);
     }

@@ -321,7 +321,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     if (this._outboxStore) {
       await this._scan();
       p._key = this._outboxStore._newKey();
-      if (!(await this._writer._store(p))) return;
+      if (!(await this._writer._storeNew(p))) return;
       const [oldest] = this._all;
       // The session has changed, so the store was wiped.
       if (oldest?._session && oldest._session !== p._session) void this._repair();

@@ -91,10 +91,11 @@ export class UserStore {
 
   /**
    * Writes an item, and returns the session in which it is stored. A publish passes its `author`, who may no longer be
-   * the client's user. The write is rejected if the author is not the owner.
+   * the client's user. The write is rejected if the author is not the owner. It begins when `after` has resolved.
    */
-  _set(key: string, text: string, author?: Identity): Promise<string> {
+  _set(key: string, text: string, author?: Identity, after?: Promise<unknown>): Promise<string> {
     return this._enqueue(key, async () => {
+      await after;
       const session = await this._ensureOwner(!!author);
       if (author && !isSame(author, this._owner)) throw failure(ACCESS_DENIED);
       await this._put(session, key, text);
@@ -287,7 +288,8 @@ export class UserStore {
 
   private async _put(session: string, key: string, text: string): Promise<void> {
     await this._write(key, text);
-    if (await this._read(session)) return;
+    // The item is in the store even if this read fails. A caller that took it for missing would not keep it up to date.
+    if (await this._read(session).catch(() => true)) return;
     await this._delete(key); // A logout may have listed the keys before this write.
     throw failure(DELETED);
   }

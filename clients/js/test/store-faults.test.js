@@ -246,3 +246,41 @@ test('a refused list does not throw in a TanStack DB without markError', async (
   tidewireCollectionOptions({ list: { ...list, subscribe }, getKey: (o) => o.id }).sync.sync({})();
   assert.deepEqual(shown, ['forbidden']);
 });
+
+// The write of the first publish was slower than that of the second. A tab that looked into the store in between found
+// only the second, and sent it.
+test('the store never has a publish without the earlier ones of its subject', async (t) => {
+  const { client } = await table(t);
+  const store = memoryStore();
+  const { setItem } = store;
+  const order = [];
+  store.setItem = async (key, text) => {
+    const value = key.includes('/out/') && JSON.parse(JSON.parse(text).op).data;
+    if (value === 1) await new Promise(setImmediate); // All other calls need only microtasks.
+    await setItem(key, text);
+    if (value) order.push(value);
+  };
+  await offlineWith(client, store, [1, 2]).close();
+  assert.deepEqual(order, [1, 2]);
+});
+
+// The entry counted as not stored because the read after its write had failed, so it was sent without a record of that
+// attempt. The next client found it, and said that it had certainly not been written.
+test('a publish whose entry cannot be updated or deleted is not sent, even if the read after its first write has failed', async (t) => {
+  const { node, client } = await table(t);
+  let isBroken = false;
+  const store = memoryStore(new Map(), async () => assert.ok(!isBroken, 'a fault'));
+  const { setItem } = store;
+  store.setItem = (key, text) => setItem(key, text).then(() => (isBroken ||= key.includes('/out/')));
+  const first = client({ store });
+  const errors = errorsOf(first);
+  await once(first, 'live');
+  first.publish('/t/a', 1, { mid: 'm' }).catch(() => {});
+  await eventually('the fault', () => errors.length);
+  await first.publish('/t/b', 2); // The store cannot take this one, so it is sent.
+  await first.close();
+  isBroken = false;
+  const next = client({ store });
+  next.pause();
+  assert.deepEqual([await next.withdraw('m'), written(node)], [true, [2]]);
+});
