@@ -68,7 +68,21 @@ async function play(sim) {
     for (const l of tabs.flatMap((tab) => tab.lists)) await sim.until(() => `${when}: ${describe(l)}`, () => isRight(l));
   };
 
-  for (let step = 1; step <= 40; step++) {
+  const leave = (tab, j) => {
+    sim.trace?.(tab.name, 'leaves', JSON.stringify(tab.lists[j].query));
+    tab.lists[j].w.stop();
+  };
+  // Both tabs open a list that neither has had. Each leaves it at some point of its start, and comes back.
+  const openInBoth = (j, query) => Promise.all(tabs.map(async (tab) => {
+    for (let visits = 3; visits > 0; visits--) {
+      leave(tab, j);
+      await sim.sleep(10 * sim.delay('store'));
+      tab.lists[j] = follow(tab, query);
+      await sim.sleep(8 * sim.delay('store') + 3 * sim.delay('frame') + pick(8) * sim.delay('node'));
+    }
+  }));
+
+  for (let step = 1; step <= 30; step++) {
     const i = pick(2);
     const tab = tabs[i];
     const j = pick(3);
@@ -86,18 +100,17 @@ async function play(sim) {
     } else if (what === 16) node.forgotten = node.ts - pick(20);
     else if (what < 23) {
       // The user goes to another screen, and may come back at once.
-      const { query, w } = tab.lists[j];
-      sim.trace?.(tab.name, 'leaves', JSON.stringify(query));
-      w.stop();
+      const { query } = tab.lists[j];
+      leave(tab, j);
       if (pick(3)) await sim.sleep(sim.delay('step'));
       tab.lists[j] = follow(tab, pick(2) ? query : undefined);
     } else if (what === 23) {
       if (pick(2)) await sim.settled('close', tab.k.close());
       tab.kill();
       tabs[i] = open();
-    }
+    } else await openInBoth(j, { ...sim.oneOf(queries), conflateMs: step });
     await sim.sleep(pick(50) ? sim.delay('step') * 3 : pick(3000));
-    if (step % 20 === 0) await check(`step ${step}`);
+    if (step % 15 === 0) await check(`step ${step}`);
   }
 
   node.cut();
@@ -117,5 +130,5 @@ async function play(sim) {
   assert.deepEqual(node.errors, []);
 }
 
-// Seed 579 found a live list without the rows that another tab had stored.
-testModel('lists are the true table', import.meta.url, '1-100,579', play);
+// Seeds 33 and 79 found a live list without the rows that another tab had stored.
+testModel('lists are the true table', import.meta.url, '1-80', play);

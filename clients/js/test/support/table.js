@@ -38,6 +38,7 @@ export class TableNode {
   losesAnswers = false;
   knowsWithin = true; // false: as an older release, it sends every change
   auth = 'none';
+  clock; // returns the `now` of welcome. Without it the node is one before 0.4.0
   namesUsers = false; // as nodes do since `authed` has `user`
   authors = []; // of the publishes that were written
   refuse = () => undefined; // returns the error for an op
@@ -182,11 +183,11 @@ export class TableNode {
       return [...subs.values()].some((sub) => sub.due.length);
     };
     this.pace(ws, pump);
-    say({ op: 'welcome', version: 1, node: 'n', session: 's', heartbeat_ms: 25000, max_frame_bytes: 1 << 20, auth: this.auth });
+    say({ op: 'welcome', version: 1, node: 'n', session: 's', heartbeat_ms: 25000, max_frame_bytes: 1 << 20, auth: this.auth, now: this.clock?.() });
     ws.on('message', (frame) => {
       for (const op of String(frame).split('\n').map((line) => JSON.parse(line))) {
         if (op.op === 'pub') this.pubs.push(op);
-        const error = this.refuse(op);
+        const error = this.refuse(op, user);
         if (error) say({ op: 'error', id: op.id, message: '', ...error });
         else ops[op.op](op);
       }

@@ -13,10 +13,11 @@ export class Device {
   #locks = new Map(); // Each name has a queue of requests, of which the first holds the lock.
   #channels = new Set();
 
-  constructor(network, { hasLocks = false } = {}) {
+  constructor(network, { hasLocks = false, product } = {}) {
     this.sim = network.sim;
     this.network = network;
     this.hasLocks = hasLocks;
+    this.product = product; // This is `navigator.product`.
   }
 
   open(visibility) {

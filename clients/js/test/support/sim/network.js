@@ -1,6 +1,8 @@
 // This file connects simulated tabs with a scripted node in memory. Each direction of a connection keeps its order.
 import { EventEmitter } from 'node:events';
 
+const TCP_TIMEOUT_MS = 120_000;
+
 /** The node's end of a connection has the methods of a socket of the package `ws`. */
 class Connection extends EventEmitter {
   readyState = 0;
@@ -59,7 +61,8 @@ class Connection extends EventEmitter {
     this.readyState = 3;
     this.#network.connections.delete(this);
     this.emit('close');
-    this.#deliver(() => {
+    this.#toTab(() => {
+      if (this.socket.readyState === 3) return;
       this.#network.sim.trace?.(this.name, 'is cut');
       this.socket.readyState = 3;
       this.socket.onclose?.({ code: 1006, reason: '' });
@@ -85,6 +88,14 @@ export class Network {
   /** Ends all connections. Frames to the node are lost, and those that it has sent still arrive. */
   cut() {
     for (const connection of [...this.connections]) connection.terminate();
+  }
+
+  /** Makes all connections lose their frames, until the operating system gives up on them. */
+  dropSilently() {
+    for (const connection of this.connections) {
+      connection.isBlackHole = true;
+      this.sim.after(TCP_TIMEOUT_MS, () => connection.terminate());
+    }
   }
 
   /** Returns the connections that a tab has not closed. */

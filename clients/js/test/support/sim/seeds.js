@@ -8,7 +8,7 @@ import { test } from 'node:test';
 import { isMainThread, parentPort, Worker } from 'node:worker_threads';
 import { Simulation } from './simulation.js';
 
-const MAX_FAILURES = 20;
+const MAX_FAILURES = 50;
 
 /** Returns the seeds that the variable selects, or else those of `byDefault`, which has the same form. */
 export function seeds(byDefault) {

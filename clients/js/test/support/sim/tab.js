@@ -19,7 +19,7 @@ export class Tab {
     const cancel = (timer) => timer && (timer.isCancelled = true);
     const copy = loadClient({
       document: this.document,
-      navigator: { locks: device.locksFor(this) },
+      navigator: { locks: device.locksFor(this), product: device.product },
       performance: { now: () => sim.now },
       unixMs: () => sim.unixMs,
       random: () => sim.random(),

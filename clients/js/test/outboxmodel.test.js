@@ -1,0 +1,147 @@
+// Anna's app publishes, asks and withdraws while its tabs are paused, hidden and killed, and while the network, the store
+// and the token function fail. The seed chooses these, the timing of everything, the platform, the number of tabs, and
+// whether there are Web Locks. testdata/phones/README.md lists the invariants under "The model".
+import assert from 'node:assert/strict';
+import { HIDDEN_MS } from './support/outbox/app.js';
+import { GATED } from './support/outbox/node.js';
+import { World } from './support/outbox/world.js';
+import { testModel } from './support/sim/seeds.js';
+
+const STEPS = 30;
+
+function publish({ sim, world, app }) {
+  const subject = sim.oneOf(['/notes/a', '/notes/a', '/notes/b', GATED]);
+  return world.publish(app, { subject, isRequest: !sim.pick(3), expiresMs: sim.oneOf([undefined, undefined, undefined, undefined, 20, 2000]) });
+}
+
+function breakStore({ sim, world }) {
+  const kind = sim.oneOf(['fail', 'fail', 'fail_late', 'full', 'vanish', 'die']);
+  const calls = kind === 'vanish' || kind === 'die' ? 1 : sim.oneOf([1, 1, 2, 3, 6, Infinity]);
+  world.breakStore({ kind, calls, after: sim.pick(sim.oneOf([3, 10, 40])), bytes: sim.oneOf([0, 300, 1000]) });
+}
+
+/** The app leaves the screen. React Native then stops its timers, and the pause must end without them. */
+async function leaveScreen({ sim, world, app }) {
+  if (app.tab.document) return app.isHidden || app.hide();
+  const ended = app.handles.length ? [...app.handles].map(() => app.release()) : [app.pause()];
+  if (!world.mayStopTimers) return;
+  app.stopTimers();
+  const hasEnded = await Promise.race([Promise.all(ended).then(() => true), sim.sleep(200_000)]);
+  // The client's README names this exception: without a token to reuse, only a timer can end the wait for one.
+  assert.ok(hasEnded || (!app.hasToken && app.hasHungCall), `a pause of ${app.tab.name} does not end without timers`);
+}
+
+/** A tab that opens without a network must show what closed tabs have left, whichever other tabs are open. */
+async function reloadOffline({ sim, world, app }) {
+  world.node.isDown = true;
+  world.node.cut();
+  world.login = 'anna';
+  const { k, tab } = world.restart(app);
+  world.healStore();
+  const hidden = () => world.ledger.notes.find((note) => note.app.tab.isDead && note.isOpen && !note.isWritten && !k.pending.some((p) => p.mid === note.mid));
+  await sim.until(() => `${tab.name} shows ${hidden().mid}`, () => !hidden());
+}
+
+/** With Ben's token, nothing of Anna's store is shown or changed. */
+async function benStarts({ sim, world }) {
+  const { items } = world.device;
+  world.healStore();
+  if (![...items].some(([key, text]) => key.includes('/session/') && text.includes('anna') && items.has(key.replace(/\/owner$/, '')))) return;
+  world.healNetwork();
+  world.login = 'ben';
+  const before = JSON.stringify([...items]);
+  for (const app of world.apps) world.restart(app).abandon();
+  await sim.until("Ben's connections", () => world.apps.every(({ k }) => k.state === 'live'));
+  await sim.sleep(2000);
+  assert.ok(world.apps.every(({ k }) => !k.pending.length && !k.refused.length), "Ben sees Anna's publishes");
+  assert.equal(JSON.stringify([...items]), before, "Ben has changed Anna's store");
+  world.login = 'anna';
+  for (const app of world.apps) world.restart(app);
+}
+
+// Each step has a weight. A fault lasts until another step ends it.
+const CHOICES = [
+  [18, publish],
+  [4, (step) => {
+    const { sim, world, app } = step;
+    app.withdraw(app.k.pending.length ? world.ledger.noteOf(sim.oneOf(app.k.pending)) : publish(step));
+  }],
+  [2, ({ sim, world, app }) => app.k.refused.length && app.dismiss(world.ledger.noteOf(sim.oneOf(app.k.refused)))],
+  [2, ({ world }) => world.changeRow()],
+  [1, ({ world, app }) => world.openList(app)],
+  [2, ({ world: { node } }) => (node.isGateOpen = !node.isGateOpen)],
+
+  [3, ({ world: { node } }) => {
+    node.isDown = true;
+    node.cut();
+  }],
+  [2, ({ world: { node } }) => node.cut()],
+  [2, ({ world: { node } }) => (node.losesAnswers = true)],
+  [1, ({ world: { node } }) => (node.isUnavailable = true)],
+  [5, ({ world }) => world.healNetwork()],
+  [3, ({ sim, world }) => {
+    world.node.network.dropSilently();
+    for (const app of world.apps) if (sim.pick(4)) app.networkChanged(!!app.tab.document && !sim.pick(2));
+  }],
+  [4, breakStore],
+  [4, ({ world }) => world.healStore()],
+  [2, ({ sim, world }) => (world.login = sim.oneOf(['hang', 'throw', 'null']))],
+  [3, ({ world }) => (world.login = 'anna')],
+
+  [3, ({ app }) => app.keep()],
+  [3, ({ app }) => void (app.handles.length && app.release())],
+  [3, ({ app }) => void app.pause()],
+  [2, ({ app }) => app.resume()],
+  [4, leaveScreen],
+  [4, ({ app }) => {
+    app.startTimers();
+    if (app.tab.document) app.show();
+    else app.keep();
+  }],
+  [4, ({ sim, world, app }) => world.restart(app, !sim.pick(4))],
+  [1, async ({ sim, world, app }) => {
+    app.startTimers();
+    app.abandon();
+    await sim.settled('close', Promise.race([app.k.close(), new Promise((resolve) => app.tab.onKill.add(resolve))]));
+    world.restart(app);
+  }],
+  [1, reloadOffline],
+  [1, benStarts],
+  [3, ({ sim }) => sim.sleep(sim.oneOf([1000, 1000, 6000, HIDDEN_MS + 1000, 25_000]))],
+  [2, ({ world }) => world.settle()],
+].flatMap(([weight, take]) => Array.from({ length: weight }, () => take));
+
+/** The next start has the refused publishes that were not dismissed, and a logout then empties the store and all tabs. */
+async function restartAndLogOut(sim, world) {
+  const { k } = world.restart(world.apps[0]);
+  const isListed = (note) => k.refused.some(({ mid }) => mid === note.mid);
+  const gone = () => world.ledger.notes.find((note) => note.isKept && !note.removals && !note.wasWiped && !isListed(note));
+  await sim.until(() => `${gone()?.mid} is refused, or a connection`, () => !gone() && k.state === 'live');
+  await world.settle();
+  const back = world.ledger.notes.find((note) => note.isDismissed && !note.mayRace && !note.wasWiped && isListed(note));
+  assert.ok(!back, `${back?.mid} was dismissed, but is back`);
+  for (const app of world.apps) app.abandon();
+  await sim.settled('the logout', k.logout());
+  const isEmpty = (app) => !app.k.pending.length && !app.k.refused.length && !app.list?.now.records.size;
+  await sim.until(() => `the logout empties all: ${[...world.device.items.keys()]}`, () => !world.device.items.size && world.apps.every(isEmpty));
+}
+
+async function play(sim) {
+  const world = new World(sim);
+  world.changeRow();
+  for (let n = 0; n < STEPS; n++) {
+    world.revive();
+    await sim.oneOf(CHOICES)({ sim, world, app: sim.oneOf(world.apps) });
+    await sim.sleep(5 * sim.delay('step'));
+    for (const app of world.apps) app.checkPaused();
+  }
+  await world.settle();
+  for (const app of world.apps) app.keep();
+  await world.settle();
+  await restartAndLogOut(sim, world);
+  world.checkSnapshots();
+  assert.deepEqual(world.node.errors, []);
+}
+
+// Seed 152 found a publish that overtook another, and 837 one that had expired although it was written.
+testModel('publishes are written once or handed back, and the lifecycle holds', import.meta.url, '1-150,152,837', play);

@@ -1,0 +1,42 @@
+// This file has the cluster of the outbox model: a node that needs a token and deduplicates as the protocol says, and a
+// backend that replies to requests.
+import { SimulatedTableNode } from '../sim/table-node.js';
+
+export const GATED = '/notes/gated';
+const WINDOW_MS = 20_000; // After this time, other users' publishes have pushed a message id out of the window.
+const SEARCH_MS = 30_000; // The node searches this far around the times of earlier attempts.
+
+export class OutboxNode extends SimulatedTableNode {
+  auth = 'required';
+  namesUsers = true;
+  /** While the gate is closed, publishes to `GATED` are forbidden. */
+  isGateOpen = true;
+  /** Publishes get the answer `unavailable`, and some of them are written nevertheless. */
+  isUnavailable = false;
+
+  #writtenAt = new Map();
+
+  /** `onWrite` is called with the op and the user of each record that a client writes. */
+  constructor(sim, onWrite) {
+    super(sim);
+    this.clock = () => sim.unixMs;
+    this.refuse = (op, user) => {
+      if (op.op !== 'pub') return undefined;
+      if (op.subject === GATED && !this.isGateOpen) return { code: 'forbidden' };
+      const unavailable = this.isUnavailable ? { code: 'unavailable', retry_ms: 1000 } : undefined;
+      if (this.#isDuplicate(op) || (unavailable && sim.pick(2))) return unavailable;
+      // `TableNode` acknowledges the record that `mids` has.
+      this.mids.set(op.mid, this.put(op.subject, op.data));
+      this.#writtenAt.set(op.mid, sim.unixMs);
+      onWrite(op, user);
+      if (op.data.isRequest) sim.after(10 * sim.delay('backend'), () => this.put(`/replies/${user}/${op.mid}`, { to: op.mid }));
+      return unavailable;
+    };
+  }
+
+  #isDuplicate({ mid, tried }) {
+    const time = this.#writtenAt.get(mid);
+    if (time === undefined) return false;
+    return this.sim.unixMs - time < WINDOW_MS || (!!tried && time > tried[0] - SEARCH_MS && time < tried[1] + SEARCH_MS);
+  }
+}
