@@ -77,10 +77,10 @@ async function myOrders(it, { goto, run, shot }, page) {
   it.check(!await run(() => window.isOld), 'the page was not loaded again');
   await shot('my-orders-offline');
 
-  // A frame is a second tab with the same store. It leaves the publish to the first, which has taken it over.
+  // A frame is a second tab with the same store. Without a network both show the publish, because either may send it.
   await run(() => void document.body.append(Object.assign(document.createElement('iframe'), { src: '/' })));
   await until('the second tab', () => run(() => frames[0].document.querySelectorAll('li').length === 10));
-  it.check(!await run(() => !!frames[0].document.querySelector('.unsaved')), 'two tabs have taken over one publish');
+  await until('the publish in the second tab', () => run(() => !!frames[0].document.querySelector('.unsaved')));
 
   await page.up();
   await node.up();
