@@ -114,7 +114,8 @@ test('a forbidden list shows no copy that the store has failed to delete, which 
 
 test('the app hears of a token function that hangs', async (t) => {
   const { client } = await table(t);
-  hurry(t, 60_000);
+  const { setTimeout } = globalThis;
+  t.mock.method(globalThis, 'setTimeout', (f, ms) => setTimeout(f, ms > 30_000 ? 1 : ms)); // The timer is for what is left of the minute.
   let reason;
   client({ token: never }).on('connecting', ({ error }) => (reason = error.message));
   await eventually('told', () => /give it a timeout/.test(reason));
