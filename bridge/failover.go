@@ -2,7 +2,9 @@ package bridge
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
@@ -49,6 +51,21 @@ func (b *Bridge) Unmoved() (tps []TopicPartition) {
 	}
 	return tps
 }
+
+// NotMirrored returns the topics with partitions that the cluster has read in another Kafka, and that this one lacks.
+// They include topics that were deleted before the failover.
+func (b *Bridge) NotMirrored() (topics []string) {
+	for _, p := range b.replica.GonePartitions() {
+		if b.cfg.TopicIDs != nil && b.cfg.TopicIDs.Selects(p.TP.Topic) && b.HasStarted(p.TP) && !b.isInThisKafka(p) {
+			topics = append(topics, p.TP.Topic)
+		}
+	}
+	slices.Sort(topics)
+	return slices.Compact(topics)
+}
+
+// FailoverChanged must be called after Config.Failover has changed.
+func (b *Bridge) FailoverChanged() { b.wakeCoordinators(true) }
 
 // followFailover moves a started ledger to the Kafka that this node uses. It returns the recall that proposes the move,
 // or nil if the offsets can stay.
@@ -100,9 +117,12 @@ func (s *starter) startFromMirror(ctx context.Context, tp TopicPartition, m Topi
 	commit := before.commits[tp]
 	committed, isOurs, err := ledger.ParseEpochs(commit.Metadata)
 	// A topic that was created again has another id too, but only a mirror has other offsets than the metadata.
-	isMirror := before.isTranslated && committed.Topic != m.ID && !committed.Topic.IsZero() && !m.ID.IsZero()
-	if err != nil || !isOurs || !isMirror || s.c.b.cfg.Replicator.Lacks(KnowsMoves) {
+	isMirror := before.isTranslated && (committed.Topic != m.ID || m.ID.IsZero())
+	if err != nil || !isOurs || !isMirror {
 		return nil, nil
+	}
+	if s.c.b.cfg.Replicator.Lacks(KnowsMoves) {
+		return nil, errors.New("this Kafka is a mirror of the one that the consumer group has read, which needs a release after 0.5.0 on all voters")
 	}
 	committed.Partitions = m.Partitions
 	former := new(ledger.Ledger)
@@ -145,7 +165,7 @@ func (s *starter) moveToMirror(ctx context.Context, tp TopicPartition, m TopicMe
 	return recallMove(s.c, move), nil
 }
 
-// findSamples returns the samples whose records Kafka has with the same timestamp.
+// findSamples returns the samples whose records Kafka has.
 func (b *Bridge) findSamples(ctx context.Context, tp TopicPartition, samples []ledger.Sample) (matches []ledger.Match, err error) {
 	kafka, ok := b.unguarded.(recordFinder)
 	if !ok {
@@ -156,11 +176,34 @@ func (b *Bridge) findSamples(ctx context.Context, tp TopicPartition, samples []l
 		if err != nil {
 			return nil, fmt.Errorf("look for the records of %v in the mirror: %w", tp, err)
 		}
-		if timestamp == sample.Timestamp {
-			matches = append(matches, ledger.Match{Sample: sample, InMirror: offset})
+		if timestamp != sample.Timestamp {
+			continue
+		}
+		// It may be another record of the same millisecond, above all if the mirror has timestamps of its own.
+		match := ledger.Match{Sample: sample, InMirror: offset}
+		switch isSame, err := b.hasRecord(ctx, tp, match); {
+		case err != nil:
+			return nil, err
+		case isSame:
+			matches = append(matches, match)
 		}
 	}
 	return matches, nil
+}
+
+// hasRecord reports whether Kafka has the key and the value of a sample at the offset that its timestamp has given.
+func (b *Bridge) hasRecord(ctx context.Context, tp TopicPartition, m ledger.Match) (has bool, err error) {
+	one := ReplayRange{TP: tp, From: m.InMirror, To: m.InMirror + 1, One: true, Impatient: true}
+	err = b.cfg.Replayer.Replay(context.WithValue(ctx, forMove{}, true), one, func(f Fetched) error {
+		for _, r := range b.replica.PrependSchemas(tp.Topic, f.Records) { // The time index has seen them like this.
+			has = has || r.Offset == m.InMirror && ledger.Checksum(&r) == m.Checksum
+		}
+		return nil
+	})
+	if err != nil {
+		return false, fmt.Errorf("read offset %d of %v in the mirror: %w", m.InMirror, tp, err)
+	}
+	return has, nil
 }
 
 // boundsByTime returns for each sample an offset in Kafka before which all records are older.

@@ -26,7 +26,7 @@ func (b *Bridge) Follow(ctx context.Context, tp TopicPartition, since Position, 
 		if !l.Started() {
 			return false
 		}
-		at, known = l.Epochs().Follow(since, o)
+		at, known = l.Follow(since, o)
 		return known
 	}
 	p, known := b.replica.Lookup(tp), false

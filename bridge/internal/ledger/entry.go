@@ -19,7 +19,7 @@ import (
 //	revoke  = time revocations                                  kind 6, in group 0 (revocations_codec.go)
 //	number  = epoch             kind 7, before a start, batch or reset: an epoch that this opens has no lower number
 //	schema  = number or GUID, type text count (name text)…      kind 8, before the batch that needs it first (schema.go)
-//	move    = tp number topicID(16) move reason failover topicID(16) partitions atStart scattered(1) first next segments  kind 9 (move.go)
+//	move    = tp number topicID(16) move reason failover topicID(16) partitions atStart scattered(1) first next segments epochs  kind 9 (move.go)
 //	failover = tp failover                                      kind 10
 //	record  = offset−previous timestamp−previous key value headers
 //	headers = count (name value)…

@@ -33,6 +33,8 @@ type MoveOp struct {
 	First    port.Offset
 	Next     port.Offset
 	Segments []Segment
+	// Former are the epochs before the move, for readers that know their position only together with an offset.
+	Former EpochList
 }
 
 // A Failover numbers the Kafka clusters that a cluster has used. It is 0 for the first one, and rises with each failover.
@@ -61,6 +63,7 @@ type lastMove struct {
 	first    port.Offset
 	reason   string
 	segments []Segment // sorted by From, and never changed
+	former   EpochList // never changed
 }
 
 // translate returns the position in the move's epoch from which a reader with an earlier position continues.
@@ -75,6 +78,15 @@ func (m *lastMove) translate(at port.Position) port.Position {
 		into = port.Offset(at.Seqno - s.From.Seqno)
 	}
 	return port.Position{Epoch: m.epoch, Seqno: port.Seqno(s.To + into - m.first)}
+}
+
+// Follow is EpochList.Follow, also for a reader from before the last move. That reader's offset is a former one too.
+func (l *Ledger) Follow(since port.Position, o port.Offset) (p port.Position, known bool) {
+	if since.Epoch == 0 || since.Epoch >= l.move.epoch || len(l.move.former) == 0 {
+		return l.epochs.Follow(since, o)
+	}
+	p, _ = l.move.former.Follow(since, o)
+	return p, true
 }
 
 // LastMove returns the epoch that the ledger's last move has opened, or 0 if it has never moved.
@@ -92,6 +104,7 @@ func (l *Ledger) PlanMove(t Translation) *MoveOp {
 	o := &MoveOp{
 		ExpectTopic: l.topic, ExpectMove: l.move.epoch, Failover: l.failover, Topic: l.topic,
 		Partitions: l.partitions, AtStart: l.atStart, Scattered: l.scattered, First: t.First, Next: t.Next,
+		Former: slices.Clone(l.epochs),
 	}
 	for _, s := range l.segments() {
 		o.Segments = t.appendSegments(o.Segments, s)
@@ -142,7 +155,7 @@ func (l *Ledger) Move(op MoveOp) bool {
 		atStart:    op.AtStart,
 		scattered:  op.Scattered,
 		failover:   op.Failover,
-		move:       lastMove{epoch: epoch, first: op.First, reason: op.Reason, segments: op.Segments},
+		move:       lastMove{epoch: epoch, first: op.First, reason: op.Reason, segments: op.Segments, former: op.Former},
 	}
 	return true
 }
@@ -169,7 +182,7 @@ func (o *MoveOp) AppendTo(b []byte) []byte {
 	b = appendBool(b, o.Scattered)
 	b = binary.AppendVarint(b, int64(o.First))
 	b = binary.AppendVarint(b, int64(o.Next))
-	return appendSegments(b, o.Segments)
+	return appendEpochs(appendSegments(b, o.Segments), o.Former)
 }
 
 func (r *reader) move() *MoveOp {
@@ -178,7 +191,7 @@ func (r *reader) move() *MoveOp {
 		Failover: Failover(r.uvarint()), Topic: r.topicID(), Partitions: r.int32(), AtStart: r.int32(), Scattered: r.bool(),
 		First: r.offset(), Next: r.offset(),
 	}
-	o.Segments = r.segments(o.First, o.Next)
+	o.Segments, o.Former = r.segments(o.First, o.Next), r.epochs()
 	return o
 }
 
@@ -191,13 +204,13 @@ func (l *Ledger) appendMove(b []byte) []byte {
 	b = binary.AppendUvarint(b, uint64(l.failover))
 	b = binary.AppendUvarint(b, uint64(l.move.epoch))
 	b = binary.AppendVarint(b, int64(l.move.first))
-	return appendSegments(appendString(b, l.move.reason), l.move.segments)
+	return appendEpochs(appendSegments(appendString(b, l.move.reason), l.move.segments), l.move.former)
 }
 
 func (r *reader) moveOf(l *Ledger) {
 	l.failover = Failover(r.uvarint())
 	l.move = lastMove{epoch: port.Epoch(r.uvarint()), first: r.offset(), reason: r.string()}
-	l.move.segments = r.segments(l.move.first, maxOffset)
+	l.move.segments, l.move.former = r.segments(l.move.first, maxOffset), r.epochs()
 }
 
 func appendSegments(b []byte, segments []Segment) []byte {

@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"fmt"
 	"math/rand/v2"
 	"reflect"
 	"slices"
@@ -63,6 +64,10 @@ func (s *story) write(count int, isDisorderly bool) {
 	}
 }
 
+func (s *story) record(offset int) port.Record {
+	return port.Record{Offset: port.Offset(offset), Timestamp: s.times[s.log[offset]], Value: fmt.Append(nil, s.log[offset])}
+}
+
 // read lets the ledger read to the end of the log, and leaves a reader after each record.
 func (s *story) read() {
 	for int(s.ledger.Next()) < len(s.log) {
@@ -73,7 +78,7 @@ func (s *story) read() {
 		op.Next = min(op.From+1+port.Offset(s.rng.IntN(5)), port.Offset(len(s.log)))
 		for o := op.From; o < op.Next; o++ {
 			if s.log[o] != noRecord {
-				op.Records = append(op.Records, port.Record{Offset: o, Timestamp: s.times[s.log[o]]})
+				op.Records = append(op.Records, s.record(int(o)))
 			}
 		}
 		stamped, _ := s.ledger.Batch(s.term, op)
@@ -100,7 +105,7 @@ func (s *story) failOver(lag int, hasDuplicates bool) {
 	var matches []Match
 	for _, sample := range s.index.Samples(&s.ledger) {
 		at := slices.IndexFunc(s.log, func(r int) bool { return s.times[r] >= sample.Timestamp })
-		if at >= 0 && s.times[s.log[at]] == sample.Timestamp {
+		if at >= 0 && s.times[s.log[at]] == sample.Timestamp && Checksum(new(s.record(at))) == sample.Checksum {
 			matches = append(matches, Match{sample, port.Offset(at)})
 		}
 	}
@@ -207,6 +212,50 @@ func TestTranslatedOffsetCountsOnlyAfterTheLastMatch(t *testing.T) {
 	}
 }
 
+func TestMoveOfATopicThatWasCreatedAgain(t *testing.T) {
+	var l Ledger
+	l.Start(1, StartOp{Number: 5, Topic: port.TopicID{1}, First: 1_000_000})
+	l.Reset(1, ResetOp{Number: 6, Topic: port.TopicID{2}, Expect: 1_000_000})
+	l.Batch(1, BatchOp{Next: 500, Leader: port.NoLeaderEpoch})
+	matches := []Match{{Sample{Offset: 0, IsContiguous: true}, 0}, {Sample{Offset: 499, Records: 499}, 499}}
+	for name, translation := range map[string]Translation{"seek": l.Seek(400), "failover": l.Mirror(matches, nil, 0, 500)} {
+		moved, op := l.Clone(), l.PlanMove(translation)
+		op.Number, op.Reason = 7, name
+		moved.Move(*op)
+		if _, onward, _ := moved.Resolve(port.Position{Epoch: 6, Seqno: 100}); onward.Next != 100 {
+			t.Errorf("after a %s the reader at offset 100 continues at %d", name, onward.Next)
+		}
+	}
+}
+
+// The SDKs of Centrifugo know the position at which they subscribed, and the offset of their last record.
+func TestFollowGoesByTheEpochsBeforeAMove(t *testing.T) {
+	s := newStory(t, 3)
+	since := s.ledger.Head()
+	s.write(100, false)
+	s.read()
+	last := s.readers[90].at
+	offset, _ := s.ledger.epochs.Offset(last)
+	s.failOver(0, false)
+	if at, known := s.ledger.Follow(since, offset); at != last || !known {
+		t.Errorf("offset %d is at %v, known %v; want %v", offset, at, known, last)
+	}
+}
+
+func TestTimeIndexOutlastsASeekBackwards(t *testing.T) {
+	s := newStory(t, 4)
+	s.write(1000, false)
+	s.read()
+	s.move(s.ledger.Seek(s.ledger.Next()-100), port.ReasonSeek)
+	s.read()
+	s.failOver(0, false)
+	for _, reader := range []int{500, len(s.readers) - 1} {
+		if missed, again := s.resume(s.readers[reader]); missed > 0 || again > 200 {
+			t.Errorf("reader %d misses %d records and gets %d again", reader, missed, again)
+		}
+	}
+}
+
 func TestSeekForwardsTakesAllReadersAlong(t *testing.T) {
 	s := newStory(t, 1)
 	s.write(30, false)
@@ -263,7 +312,7 @@ func TestTimeIndexIsBoundedAndIgnoresWhatItHasCounted(t *testing.T) {
 }
 
 func FuzzTimeIndexes(f *testing.F) {
-	x := &TimeIndex{entries: []timeEntry{{port.Position{Epoch: 5, Seqno: 1}, 1000, 0}}, last: port.Position{Epoch: 5, Seqno: 2}, records: 2}
+	x := &TimeIndex{entries: []timeEntry{{port.Position{Epoch: 5, Seqno: 1}, 1000, 0, 77}}, last: port.Position{Epoch: 5, Seqno: 2}, records: 2}
 	indexes := map[port.TopicPartition]*TimeIndex{storyPartition: x}
 	file := EncodeTimeIndexes(indexes)
 	if got, err := DecodeTimeIndexes(file); err != nil || !reflect.DeepEqual(got, indexes) {

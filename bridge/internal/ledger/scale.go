@@ -109,7 +109,7 @@ func (scale Scale) Op(o Op) Op {
 		return &s
 	case *MoveOp:
 		s := *o
-		s.First, s.Next, s.Segments = scale.Edge(o.First), scale.Edge(o.Next), scale.segments(o.Segments)
+		s.First, s.Next, s.Segments, s.Former = scale.Edge(o.First), scale.Edge(o.Next), scale.segments(o.Segments), scale.epochs(o.Former)
 		return &s
 	}
 	return o
@@ -122,7 +122,7 @@ func (scale Scale) Ledger(l *Ledger) *Ledger {
 		return l
 	}
 	l.epochs, l.leaders, l.confirmed.End, l.dropped = scale.epochs(l.epochs), scale.leaders(l.leaders), scale.Edge(l.confirmed.End), scale.dropped(l.dropped)
-	l.move.first, l.move.segments = scale.Edge(l.move.first), scale.segments(l.move.segments)
+	l.move.first, l.move.segments, l.move.former = scale.Edge(l.move.first), scale.segments(l.move.segments), scale.epochs(l.move.former)
 	mids := scale.mids(l.mids.entries())
 	l.mids = MidWindow{}
 	for _, m := range mids {

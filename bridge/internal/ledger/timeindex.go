@@ -29,6 +29,12 @@ type timeEntry struct {
 	at        port.Position
 	timestamp int64
 	records   int64 // records is how many were counted before this one.
+	checksum  uint32
+}
+
+// Checksum tells a record from others with the same timestamp.
+func Checksum(r *port.Record) uint32 {
+	return crc32.Update(crc32.ChecksumIEEE(r.Key), crc32.IEEETable, r.Value)
 }
 
 const (
@@ -44,32 +50,59 @@ const (
 // Add counts records that a ledger has just read in its current epoch, including repeated publishes. It ignores
 // those that it has counted before, as a node that restarts applies entries of its log again.
 func (x *TimeIndex) Add(l *Ledger, records []port.Record, now time.Time) {
+	x.followMove(l)
 	epoch, latest := l.epochs.Last(), now.Add(maxFuture).UnixMilli()
 	var newest timeEntry
+	var record *port.Record // record is that of newest, unless the index has it already.
 	if len(x.entries) > 0 {
 		newest = x.entries[len(x.entries)-1]
 	}
-	known := newest
 	for i := range records {
 		at := port.Position{Epoch: epoch.Epoch, Seqno: port.Seqno(records[i].Offset-epoch.First) + 1}
 		if !at.After(x.last) {
 			continue
 		}
 		if timestamp := records[i].Timestamp; timestamp > newest.timestamp && timestamp <= latest {
-			newest = timeEntry{at: at, timestamp: timestamp, records: x.records}
+			newest, record = timeEntry{at: at, timestamp: timestamp, records: x.records}, &records[i]
 			if len(x.entries) == 0 { // Readers from before the first entry would get the mirror's whole log.
-				x.entries, known = append(x.entries, newest), newest
+				x.append(newest, record)
+				record = nil
 			}
 		}
 		x.last = at
 		x.records++
 	}
-	if newest != known {
-		x.append(newest)
+	if record != nil {
+		x.append(newest, record)
 	}
 }
 
-func (x *TimeIndex) append(e timeEntry) {
+// followMove gives the entries their positions after the ledger's last move, if they are from before it. After a
+// failover their offsets are not known exactly, so the index starts again.
+func (x *TimeIndex) followMove(l *Ledger) {
+	if x.last.Epoch >= l.move.epoch {
+		return
+	}
+	var kept []timeEntry
+	for _, e := range x.entries {
+		offset, isKnown := offsetInLog(l.move.former, e.at)
+		if at, ok := l.epochs.Position(offset); isKnown && ok && at.Epoch == l.move.epoch && l.move.reason == port.ReasonSeek {
+			e.at = at
+			kept = append(kept, e)
+		}
+	}
+	x.entries, x.last = kept, port.Position{Epoch: l.move.epoch}
+}
+
+// offsetInLog returns the offset of a position, unless Kafka has truncated its record.
+func offsetInLog(epochs EpochList, at port.Position) (port.Offset, bool) {
+	offset, isKnown := epochs.Offset(at)
+	current, _ := epochs.Position(offset)
+	return offset, isKnown && current == at
+}
+
+func (x *TimeIndex) append(e timeEntry, record *port.Record) {
+	e.checksum = Checksum(record)
 	if n := len(x.entries); n >= 2 && x.entries[n-1].timestamp-x.entries[n-2].timestamp < timeEntryGap {
 		x.entries = x.entries[:n-1]
 	}
@@ -94,6 +127,7 @@ func (x *TimeIndex) append(e timeEntry) {
 type Sample struct {
 	Offset    port.Offset
 	Timestamp int64
+	Checksum  uint32
 	// Records is how many records the index has counted before this one. Those that this node has not applied, because
 	// it got a snapshot instead, are missing from the count.
 	Records int64
@@ -103,13 +137,11 @@ type Sample struct {
 
 // Samples returns the entries whose records are still in a ledger's log, sorted by offset.
 func (x *TimeIndex) Samples(l *Ledger) (out []Sample) {
+	x.followMove(l)
 	for _, e := range x.entries {
-		offset, isKnown := l.epochs.Offset(e.at)
-		if !isKnown {
-			continue
-		}
-		if at, _ := l.epochs.Position(offset); at == e.at {
-			out = append(out, Sample{Offset: offset, Timestamp: e.timestamp, Records: e.records, IsContiguous: e.at.Epoch >= l.LastReset()})
+		if offset, ok := offsetInLog(l.epochs, e.at); ok {
+			isContiguous := e.at.Epoch >= l.LastReset() && e.at.Epoch != l.move.epoch
+			out = append(out, Sample{Offset: offset, Timestamp: e.timestamp, Checksum: e.checksum, Records: e.records, IsContiguous: isContiguous})
 		}
 	}
 	return out
@@ -123,7 +155,7 @@ func (x *TimeIndex) Clone() *TimeIndex {
 // The file of a node's time indexes has varints, as entries do:
 //
 //	file  = format(1) count index… crc32(4)
-//	index = tp epoch seqno records count (epoch seqno timestamp records)…
+//	index = tp epoch seqno records count (epoch seqno timestamp records checksum)…
 const timeIndexFormat = 1
 
 // EncodeTimeIndexes returns the content of the file.
@@ -135,6 +167,7 @@ func EncodeTimeIndexes(indexes map[port.TopicPartition]*TimeIndex) []byte {
 		b = binary.AppendUvarint(b, uint64(len(x.entries)))
 		for _, e := range x.entries {
 			b = binary.AppendVarint(binary.AppendVarint(appendPosition(b, e.at), e.timestamp), e.records)
+			b = binary.AppendUvarint(b, uint64(e.checksum))
 		}
 	}
 	return withChecksum(b)
@@ -157,8 +190,8 @@ func DecodeTimeIndexes(b []byte) (map[port.TopicPartition]*TimeIndex, error) {
 		tp := r.tp()
 		x := &TimeIndex{last: r.position(), records: r.varint()}
 		previous := timeEntry{records: -1}
-		for range r.count(4) {
-			e := timeEntry{at: r.position(), timestamp: r.varint(), records: r.varint()}
+		for range r.count(5) {
+			e := timeEntry{at: r.position(), timestamp: r.varint(), records: r.varint(), checksum: uint32(r.uvarint())}
 			if !e.at.After(previous.at) || e.timestamp <= previous.timestamp || e.records <= previous.records {
 				r.fail()
 				break

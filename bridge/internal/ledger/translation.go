@@ -26,7 +26,12 @@ func (l *Ledger) Seek(to port.Offset) Translation {
 	if to > l.Next() {
 		return Translation{First: to, Next: to}
 	}
-	return Translation{First: min(l.First(), to), Next: to, steps: []step{{0, 0, to}}}
+	return Translation{First: min(l.lowest(), to), Next: to, steps: []step{{0, 0, to}}}
+}
+
+// lowest returns the lowest offset that has a position. It is below First if the topic was created again.
+func (l *Ledger) lowest() port.Offset {
+	return slices.MinFunc(l.epochs, func(a, b EpochRange) int { return cmp.Compare(a.First, b.First) }).First
 }
 
 // A Match says where a mirror has the record of a Sample.
@@ -48,7 +53,7 @@ type Bound struct{ Offset, InMirror port.Offset }
 func (l *Ledger) Mirror(matches []Match, bounds []Bound, earliest, latest port.Offset) Translation {
 	t := Translation{First: earliest, Next: max(earliest, latest)}
 	for i, m := range matches {
-		// The matched record itself is delivered again, because it may be a later one of the same millisecond.
+		// The matched record itself is delivered again, so that the time index has an entry for the next failover.
 		t.add(step{m.Offset, m.InMirror, 0})
 		if i+1 == len(matches) {
 			break
@@ -67,7 +72,7 @@ func (l *Ledger) Mirror(matches []Match, bounds []Bound, earliest, latest port.O
 			t.add(step{b.Offset, b.InMirror, 0})
 		}
 	}
-	t.First, t.Next = t.Of(l.First()), t.Of(l.Next())
+	t.First, t.Next = t.Of(l.lowest()), t.Of(l.Next())
 	return t
 }
 

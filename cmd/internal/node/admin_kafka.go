@@ -97,7 +97,7 @@ func (n *Node) failOver(ctx context.Context, c kafkaChange, tell func(string)) e
 	for told := ""; ; {
 		lacks := n.failoverLacks()
 		if lacks == "" {
-			return nil
+			return n.checkMirrored()
 		}
 		if lacks != told {
 			tell(lacks)
@@ -107,6 +107,16 @@ func (n *Node) failOver(ctx context.Context, c kafkaChange, tell func(string)) e
 			return err
 		}
 	}
+}
+
+// checkMirrored returns an error that names the topics of which the mirror lacks partitions.
+func (n *Node) checkMirrored() error {
+	topics := n.bridge.NotMirrored()
+	if len(topics) == 0 {
+		return nil
+	}
+	return fmt.Errorf("the failover is complete, except for these topics, of which the mirror lacks partitions or hides them from Tidewire: %q. "+
+		"Each continues as soon as the mirror has it. Ignore those that you have deleted", topics)
 }
 
 func describeKafka(id string) string {

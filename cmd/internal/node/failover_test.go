@@ -314,6 +314,15 @@ func (r *failoverRun) finish(mirror *aKafka, movedAt time.Time) failoverResult {
 		}
 	}
 
+	// A cache stays empty if its node cannot reach the mirror, or copies it from a voter that cannot.
+	var histories []*watcher
+	for i := range r.nodes {
+		histories = append(histories, watch(t, "/"+failoverEvents+"/p0", -1, func(int) string { return r.addr(i) }))
+	}
+	eventually(t, "a node to have history from before the failover", func() bool {
+		return slices.ContainsFunc(histories, func(w *watcher) bool { return slices.Contains(w.texts(), "publish 0.0") })
+	})
+
 	orders := map[string]string{}
 	for _, record := range kafkatest.ReadCommitted(t, mirror.brokers, failoverOrders) {
 		orders[string(record.Key)] = string(record.Value)

@@ -112,6 +112,28 @@ func TestMajorityChoosesTheKafkaOfANewCluster(t *testing.T) {
 	})
 }
 
+func TestFailoverNamesTopicsThatTheMirrorLacks(t *testing.T) {
+	t.Parallel()
+	simnet.Bubble(t, func(t *testing.T) {
+		own, other := twoKafkas(t)
+		own.create(t, "forgotten", 1, nil)
+		c := startCluster(t, own, 1, "t,forgotten", nil)
+		c.restartWith(0, other)
+		c.nodes[0].awaitRefusal(t, "other")
+		if err := c.nodes[0].change("/admin/failover", kafkaChange{To: "other"}); err == nil || !strings.Contains(err.Error(), `[\"forgotten\"]`) {
+			t.Fatal(err)
+		}
+		other.create(t, "forgotten", 1, nil)
+		eventually(t, "the topic to move", func() bool { return c.nodes[0].change("/admin/failover", kafkaChange{To: "other"}) == nil })
+
+		// A second operator has given the command to another node at the same time.
+		if err := c.nodes[0].node.kafkaGate.FailOver("other", time.Now()); err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, "the partitions to follow the later command", func() bool { return len(c.nodes[0].node.bridge.Unmoved()) == 0 })
+	})
+}
+
 // In a planned move the first Kafka stays up. A node that still has its addresses must stop using it.
 func TestNodeLeavesTheFormerKafkaAtAFailover(t *testing.T) {
 	t.Parallel()

@@ -141,7 +141,8 @@ func (s *failoverStorm) fillMirror(mirror *aKafka, content map[string][]kafkates
 				}
 				for _, r := range source[i-again : i+1] {
 					if s.hasOwnTimestamps {
-						r.Timestamp = r.Timestamp.Add(7*time.Second + 500*time.Microsecond).Truncate(time.Second).Add(333 * time.Millisecond)
+						// The mirror's clock is behind by a multiple of the backend's pace, so other records get the same times.
+						r.Timestamp = r.Timestamp.Add(-2 * time.Second)
 					}
 					copies = append(copies, &kafkatest.Record{Topic: topic, Partition: partition, Key: r.Key, Value: r.Value, Headers: r.Headers, Timestamp: r.Timestamp})
 				}

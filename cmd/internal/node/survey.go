@@ -77,10 +77,15 @@ func (n *Node) runSurvey(ctx context.Context) {
 		},
 	})
 	var voters map[bridge.NodeID]*respondent
+	var failover uint64
 	for {
 		voters = n.askVoters(ctx, voters)
 		if err := n.kafkaGate.Hear(n.kafkaReports(voters)); err != nil {
 			n.fail(err)
+		}
+		if latest := n.kafkaGate.Report().Binding.Failover; latest != failover {
+			failover = latest
+			n.bridge.FailoverChanged()
 		}
 		now := time.Now()
 		for id, v := range voters {
