@@ -32,6 +32,13 @@ repository() { # DIR PATH...
   git -C "$1" tag v0.1.0
 }
 
+# Installs what clients/js needs, in the current directory. The builds of two folders may ask for it at the same time.
+install_js_packages() (
+  exec 9>"$out/../js.lock"
+  ! command -v flock >/dev/null || flock 9
+  [ -d node_modules ] || npm ci --prefer-offline --ignore-scripts
+)
+
 install_once() {
   [ ! -e "$tools.complete" ] || return 0
   mkdir -p "$cache"

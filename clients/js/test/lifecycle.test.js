@@ -200,14 +200,10 @@ test('a change of the network reconnects at once, but ends no pause and respects
 
 test('a change of the network does not start a client that nobody has used', async (t) => {
   const w = world(t);
-  setGlobal(t, 'WebSocket', class {
-    constructor() {
-      w.sockets.push(this);
-    }
-  });
-  w.client({ WebSocket: undefined }).networkChanged();
+  const { calls, token } = manualTokens();
+  w.client({ WebSocket: undefined, token }).networkChanged();
   await w.pass(1000);
-  assert.equal(w.sockets.length, 0);
+  assert.equal(calls.length, 0);
 });
 
 test('a page that opens hidden pauses', async (t) => {

@@ -9,7 +9,7 @@ install() { need npm "Debian: apt-get install nodejs npm"; }
 
 build() {
   cd "$root/clients/js"
-  [ -d node_modules ] || npm ci --prefer-offline --ignore-scripts
+  install_js_packages
   node_modules/.bin/esbuild src/index.ts --bundle --format=cjs --target=es2022 --log-level=warning --outfile="$out/tidewire.cjs"
 }
 

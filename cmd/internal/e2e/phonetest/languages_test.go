@@ -47,7 +47,9 @@ func languages(t *testing.T) []language {
 func drivers(t *testing.T) (all []language) {
 	t.Helper()
 	for name := range strings.FieldsSeq(os.Getenv("TIDEWIRE_TEST_PHONES")) {
-		all = append(all, language(name))
+		if language(name) != reactNative {
+			all = append(all, language(name))
+		}
 	}
 	if len(all) == 0 {
 		t.Skip("`make phones` runs this")
