@@ -40,6 +40,7 @@ const (
 	MechanismScramSHA512 = login.MechanismScramSHA512
 	MechanismOAuthBearer = login.MechanismOAuthBearer
 	MechanismAWSMSKIAM   = login.MechanismAWSMSKIAM
+	MechanismGSSAPI      = login.MechanismGSSAPI
 )
 
 // Mechanisms lists the names, for messages.

@@ -1,6 +1,8 @@
 package kafkaio
 
 import (
+	"encoding/base64"
+	"encoding/binary"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -11,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
 
+	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/internal/testutil/simnet"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 )
@@ -63,5 +66,30 @@ func TestEventHubsThrottlesWithPolicyViolation(t *testing.T) {
 			t.Errorf("%d faults", f.Hits())
 		}
 		wantValues(t, k.Brokers(), "a", "v")
+	})
+}
+
+// Event Hubs refuses a commit with over 1,024 bytes of metadata, which a partition has after some
+// fifty epochs.
+func TestEventHubsGetsShortCommits(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		const epochs = 200
+		// The metadata starts with zeros for the topic id, the partitions, a flag and the leader epochs.
+		b := binary.AppendUvarint(make([]byte, 16+3), epochs)
+		for i := range int64(epochs) {
+			b = binary.AppendVarint(binary.AppendVarint(binary.AppendUvarint(b, uint64(1e12+i)), i), 1)
+		}
+		long := bridge.CommitOffset{TP: tp("a", 0), Offset: epochs, Metadata: "tw1:" + base64.RawURLEncoding.EncodeToString(b)}
+		pick := func(k *kafkatest.FakeCluster) string {
+			w := startWriter(t, Config{Brokers: k.Brokers()}, "a")
+			picked, _ := newCommitter(GroupConfig{Client: w.client}).pick([]bridge.CommitOffset{long})
+			return picked[0].Metadata
+		}
+		if n := len(pick(fakeEventHubs(t, 1))); n > 1024 || n == 0 {
+			t.Errorf("Event Hubs gets %d bytes", n)
+		}
+		if pick(kafkatest.Fake(t, kfake.SeedTopics(1, "a"))) != long.Metadata {
+			t.Error("Kafka does not get all epochs")
+		}
 	})
 }

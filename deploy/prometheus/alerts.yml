@@ -105,6 +105,14 @@ groups:
           summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           description: Its successor has not arrived. Replace the files; the node takes them without a restart.
 
+      - alert: TidewireKafkaCertificateExpires
+        expr: (tidewire_kafka_client_certificate_not_after_seconds > 0) - time() < 14 * 86400
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The client certificate for Kafka of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          description: Brokers will refuse the node. Replace the file of TIDEWIRE_KAFKA_TLS_CERT; the node loads it without a restart.
+
       - alert: TidewireCertificateRefused
         expr: |
           increase(tidewire_tls_certificate_reloads_total{outcome="failed"}[15m]) > 0

@@ -22,6 +22,7 @@ tests:
       - {series: 'tidewire_topic_warnings{job="tidewire", instance="n2", topic="orders"}', values: '_x20 1x20'}
       - {series: 'tidewire_limited_total{job="tidewire", instance="n2", limit="address"}', values: '0+5x40'}
       - {series: 'tidewire_tls_certificate_not_after_seconds{job="tidewire", instance="n2"}', values: '864000x40'}
+      - {series: 'tidewire_kafka_client_certificate_not_after_seconds{job="tidewire", instance="n2"}', values: '864000x40'}
       - {series: 'tidewire_tls_certificate_reloads_total{job="tidewire", instance="n2", outcome="failed"}', values: '_x30 1x10'}
       - {series: 'tidewire_leader_changes_total{job="tidewire", instance="n2"}', values: '0+1x40'}
       - {series: 'tidewire_resumes_total{job="tidewire", instance="n2", outcome="lost"}', values: '5x30 6x10'}
@@ -45,6 +46,7 @@ tests:
           - {labels: '{alertname="TidewireTopicWarning"}', value: 1}
           - {labels: '{alertname="TidewireLimitMet"}', value: 1}
           - {labels: '{alertname="TidewireCertificateExpires"}', value: 1}
+          - {labels: '{alertname="TidewireKafkaCertificateExpires"}', value: 1}
           - {labels: '{alertname="TidewireCertificateRefused"}', value: 1}
           - {labels: '{alertname="TidewireLeadersChange"}', value: 1}
           - {labels: '{alertname="TidewireResumesLost"}', value: 2}
@@ -87,6 +89,8 @@ tests:
       # Without TLS it is 0.
       - {series: 'tidewire_tls_certificate_not_after_seconds{job="tidewire", instance="n1"}', values: '0x40'}
       - {series: 'tidewire_tls_certificate_not_after_seconds{job="tidewire", instance="n2"}', values: '5184000x40'}
+      - {series: 'tidewire_kafka_client_certificate_not_after_seconds{job="tidewire", instance="n1"}', values: '0x40'}
+      - {series: 'tidewire_kafka_client_certificate_not_after_seconds{job="tidewire", instance="n2"}', values: '5184000x40'}
       - {series: 'tidewire_tls_certificate_reloads_total{job="tidewire", instance="n1", outcome="ok"}', values: '_x30 1x10'}
       - {series: 'tidewire_leader_changes_total{job="tidewire", instance="n1"}', values: '0x20 8x20'}
       - {series: 'tidewire_resumes_total{job="tidewire", instance="n1", outcome="kafka"}', values: '0+5x40'}

@@ -37,7 +37,7 @@ const (
 type Options struct {
 	Version string            // "4", "3.9" or a release such as "3.9.2"; "" means "4"
 	Brokers int               // number of brokers, each also a controller; 0 means 1
-	Config  map[string]string // properties for every broker, which override those of this package
+	Config  map[string]string // properties for every broker, which override those of this package, or extend a list if they start with a comma
 	SASL    bool              // adds the listeners of SASLBrokers and TLSBrokers
 	// ClusterID is 16 bytes in base64, for a test that needs two clusters with different ids.
 	ClusterID string

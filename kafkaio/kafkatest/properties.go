@@ -89,7 +89,12 @@ func (k *cluster) properties(n *node) string {
 		p["ssl.truststore.location"] = k.certs.ca
 		p["listener.name.mtls.ssl.client.auth"] = "required"
 	}
-	maps.Copy(p, k.options.Config)
+	for key, value := range k.options.Config {
+		if strings.HasPrefix(value, ",") {
+			value = p[key] + value
+		}
+		p[key] = value
+	}
 	var b strings.Builder
 	for _, key := range slices.Sorted(maps.Keys(p)) {
 		fmt.Fprintf(&b, "%s=%s\n", key, p[key])

@@ -78,6 +78,8 @@ type Config struct {
 	AnyPartition   bool                    // producers may put a key into any partition
 	Librdkafka     bool                    // publishes choose partitions as librdkafka does
 	Security       kafkaio.Security
+	KafkaTLSNames  []string // see kafkaio.Config
+	KafkaClientID  string   // empty: one for each node
 
 	TLS    TLSConfig // of the client port
 	Limits limits.Limits
@@ -327,6 +329,7 @@ func (e *env) parseKafka(c *Config, p *problems) {
 		p.refuse(e.KafkaPartitioner, "want librdkafka, murmur2 or any")
 	}
 	c.Security = e.security(p)
+	c.KafkaTLSNames, c.KafkaClientID = e.kafkaTLSNames(p), e.kafkaClientID(p)
 }
 
 func (e *env) parseCache(c *Config, p *problems) {

@@ -104,20 +104,28 @@ type env struct {
 	ACMEEmail     setting `envconfig:"TIDEWIRE_ACME_EMAIL" show:"none" desc:"contact address for Let's Encrypt"`
 	ACMEDirectory setting `envconfig:"TIDEWIRE_ACME_DIRECTORY" show:"Let's Encrypt" desc:"another ACME CA's directory"`
 
-	KafkaTLS           setting `group:"TLS and login for Kafka" envconfig:"TIDEWIRE_KAFKA_TLS" default:"off" desc:"on encrypts connections to Kafka"`
-	KafkaTLSCA         setting `envconfig:"TIDEWIRE_KAFKA_TLS_CA" show:"the system's" desc:"PEM file of CAs that sign the brokers' certificates"`
-	KafkaTLSCert       setting `envconfig:"TIDEWIRE_KAFKA_TLS_CERT" show:"none" desc:"PEM file, client certificate for Kafka"`
-	KafkaTLSKey        setting `envconfig:"TIDEWIRE_KAFKA_TLS_KEY" show:"none" desc:"PEM file, its key"`
-	KafkaSASLMechanism setting `envconfig:"TIDEWIRE_KAFKA_SASL_MECHANISM" show:"none" desc:"PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER or AWS_MSK_IAM"`
-	KafkaSASLUsername  setting `envconfig:"TIDEWIRE_KAFKA_SASL_USERNAME" show:"none" desc:"user name for PLAIN and SCRAM"`
-	KafkaSASLPassword  setting `envconfig:"TIDEWIRE_KAFKA_SASL_PASSWORD" show:"none" desc:"its password" secret:"true"`
-	KafkaOAuthTokenURL setting `envconfig:"TIDEWIRE_KAFKA_OAUTH_TOKEN_URL" show:"none" desc:"OAUTHBEARER: https address of the token endpoint (client credentials)"`
-	KafkaOAuthClientID setting `envconfig:"TIDEWIRE_KAFKA_OAUTH_CLIENT_ID" show:"none" desc:"OAUTHBEARER: client id"`
-	KafkaOAuthSecret   setting `envconfig:"TIDEWIRE_KAFKA_OAUTH_CLIENT_SECRET" show:"none" desc:"OAUTHBEARER: client secret" secret:"true"`
-	KafkaOAuthScope    setting `envconfig:"TIDEWIRE_KAFKA_OAUTH_SCOPE" show:"none" desc:"OAUTHBEARER: scopes, separated by spaces"`
-	KafkaOAuthToken    setting `envconfig:"TIDEWIRE_KAFKA_OAUTH_TOKEN" show:"none" desc:"OAUTHBEARER: a token instead of an endpoint; use a file that another program renews" secret:"true"`
-	KafkaOAuthExtra    setting `envconfig:"TIDEWIRE_KAFKA_OAUTH_EXTENSIONS" show:"none" desc:"OAUTHBEARER: extensions that some brokers need: logicalCluster=lkc-1,identityPoolId=pool-1"`
-	KafkaAWSRegion     setting `envconfig:"TIDEWIRE_KAFKA_AWS_REGION" show:"AWS_REGION" desc:"AWS_MSK_IAM: the cluster's region. Credentials come from where AWS's own tools find them"`
+	KafkaTLS             setting `group:"TLS and login for Kafka" envconfig:"TIDEWIRE_KAFKA_TLS" default:"off" desc:"on encrypts connections to Kafka"`
+	KafkaTLSCA           setting `envconfig:"TIDEWIRE_KAFKA_TLS_CA" show:"the system's" desc:"CAs that sign the brokers' certificates: a PEM file, or a PKCS12 or JKS trust store; reloaded when it changes"`
+	KafkaTLSCAPassword   setting `envconfig:"TIDEWIRE_KAFKA_TLS_CA_PASSWORD" show:"none" desc:"the trust store's password" secret:"true"`
+	KafkaTLSNames        setting `envconfig:"TIDEWIRE_KAFKA_TLS_NAMES" show:"none" desc:"names that a broker's certificate may have in place of the broker's host; * accepts every certificate that those CAs have signed"`
+	KafkaTLSCert         setting `envconfig:"TIDEWIRE_KAFKA_TLS_CERT" show:"none" desc:"client certificate for Kafka: a PEM file, or a PKCS12 or JKS key store; reloaded when it changes"`
+	KafkaTLSCertPassword setting `envconfig:"TIDEWIRE_KAFKA_TLS_CERT_PASSWORD" show:"none" desc:"the key store's password" secret:"true"`
+	KafkaTLSKey          setting `envconfig:"TIDEWIRE_KAFKA_TLS_KEY" show:"none" desc:"PEM file, the key of a certificate in PEM"`
+	KafkaTLSKeyPassword  setting `envconfig:"TIDEWIRE_KAFKA_TLS_KEY_PASSWORD" show:"the key store's" desc:"the password of the key in a JKS" secret:"true"`
+	KafkaSASLMechanism   setting `envconfig:"TIDEWIRE_KAFKA_SASL_MECHANISM" show:"none" desc:"PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER, AWS_MSK_IAM or GSSAPI (Kerberos)"`
+	KafkaSASLUsername    setting `envconfig:"TIDEWIRE_KAFKA_SASL_USERNAME" show:"none" desc:"user name for PLAIN and SCRAM. GSSAPI: the principal, if the keytab has several"`
+	KafkaSASLPassword    setting `envconfig:"TIDEWIRE_KAFKA_SASL_PASSWORD" show:"none" desc:"its password" secret:"true"`
+	KafkaOAuthTokenURL   setting `envconfig:"TIDEWIRE_KAFKA_OAUTH_TOKEN_URL" show:"none" desc:"OAUTHBEARER: https address of the token endpoint (client credentials)"`
+	KafkaOAuthClientID   setting `envconfig:"TIDEWIRE_KAFKA_OAUTH_CLIENT_ID" show:"none" desc:"OAUTHBEARER: client id"`
+	KafkaOAuthSecret     setting `envconfig:"TIDEWIRE_KAFKA_OAUTH_CLIENT_SECRET" show:"none" desc:"OAUTHBEARER: client secret" secret:"true"`
+	KafkaOAuthScope      setting `envconfig:"TIDEWIRE_KAFKA_OAUTH_SCOPE" show:"none" desc:"OAUTHBEARER: scopes, separated by spaces"`
+	KafkaOAuthToken      setting `envconfig:"TIDEWIRE_KAFKA_OAUTH_TOKEN" show:"none" desc:"OAUTHBEARER: a token instead of an endpoint; use a file that another program renews" secret:"true"`
+	KafkaOAuthExtra      setting `envconfig:"TIDEWIRE_KAFKA_OAUTH_EXTENSIONS" show:"none" desc:"OAUTHBEARER: extensions that some brokers need: logicalCluster=lkc-1,identityPoolId=pool-1"`
+	KafkaAWSRegion       setting `envconfig:"TIDEWIRE_KAFKA_AWS_REGION" show:"AWS_REGION" desc:"AWS_MSK_IAM: the cluster's region. Credentials come from where AWS's own tools find them"`
+	KafkaKeytab          setting `envconfig:"TIDEWIRE_KAFKA_KERBEROS_KEYTAB" show:"none" desc:"GSSAPI: the keytab file; reloaded when it changes"`
+	KafkaKerberosConfig  setting `envconfig:"TIDEWIRE_KAFKA_KERBEROS_CONFIG" show:"none" desc:"GSSAPI: the krb5.conf file that names the KDCs; reloaded when it changes"`
+	KafkaKerberosService setting `envconfig:"TIDEWIRE_KAFKA_KERBEROS_SERVICE" show:"kafka" desc:"GSSAPI: the first part of the brokers' principals"`
+	KafkaClientID        setting `envconfig:"TIDEWIRE_KAFKA_CLIENT_ID" show:"tidewire- and the node's id" desc:"client.id of all requests, by which Kafka applies quotas"`
 
 	SchemaRegistry         setting `group:"Schema registry" envconfig:"TIDEWIRE_SCHEMA_REGISTRY" show:"none" shared:"presence" desc:"address of the schema registry for topics with the form schema: https://registry.example.com"`
 	SchemaRegistryUsername setting `envconfig:"TIDEWIRE_SCHEMA_REGISTRY_USERNAME" show:"none" desc:"its user, or API key, or OAuth client id"`

@@ -23,6 +23,7 @@ func (e *env) sasl(s *kafkaio.Security, p *problems) {
 		Token: e.secret(e.KafkaOAuthToken), TokenURL: e.KafkaOAuthTokenURL.value, ClientID: e.KafkaOAuthClientID.value,
 		ClientSecret: e.secret(e.KafkaOAuthSecret), Scope: e.KafkaOAuthScope.value,
 	}
+	s.Kerberos.Keytab, s.Kerberos.Config, s.Kerberos.Service = e.KafkaKeytab.value, e.KafkaKerberosConfig.value, e.KafkaKerberosService.value
 	for _, item := range e.KafkaOAuthExtra.list() {
 		name, value, ok := strings.Cut(item, "=")
 		if !ok {
@@ -58,9 +59,10 @@ func (e *env) sasl(s *kafkaio.Security, p *problems) {
 func (e *env) saslVariables(s *kafkaio.Security) []saslVariable {
 	login := []string{kafkaio.MechanismPlain, kafkaio.MechanismScramSHA256, kafkaio.MechanismScramSHA512}
 	oauth := []string{kafkaio.MechanismOAuthBearer}
+	kerberos := []string{kafkaio.MechanismGSSAPI}
 	endpoint := !s.OAuth.Token.IsSet() // the token comes from an endpoint
 	return []saslVariable{
-		{e.KafkaSASLUsername.name, s.Username, login, true},
+		{e.KafkaSASLUsername.name, s.Username, slices.Concat(login, kerberos), s.Mechanism != kafkaio.MechanismGSSAPI},
 		{e.KafkaSASLPassword.name, s.Password.String(), login, true},
 		{e.KafkaOAuthToken.name, s.OAuth.Token.String(), oauth, false},
 		{e.KafkaOAuthTokenURL.name, s.OAuth.TokenURL, oauth, endpoint},
@@ -69,12 +71,18 @@ func (e *env) saslVariables(s *kafkaio.Security) []saslVariable {
 		{e.KafkaOAuthScope.name, s.OAuth.Scope, oauth, false},
 		{e.KafkaOAuthExtra.name, e.KafkaOAuthExtra.value, oauth, false},
 		{e.KafkaAWSRegion.name, cmp.Or(e.KafkaAWSRegion.value, s.AWSRegion), []string{kafkaio.MechanismAWSMSKIAM}, true},
+		{e.KafkaKeytab.name, s.Kerberos.Keytab, kerberos, true},
+		{e.KafkaKerberosConfig.name, s.Kerberos.Config, kerberos, true},
+		{e.KafkaKerberosService.name, s.Kerberos.Service, kerberos, false},
 	}
 }
 
 // mechanism finds the intended mechanism. It ignores upper and lower case, and what separates the
 // words.
 func mechanism(s string) string {
+	if strings.EqualFold(s, "Kerberos") {
+		return kafkaio.MechanismGSSAPI
+	}
 	plain := strings.NewReplacer("-", "", "_", "", " ", "")
 	for _, m := range kafkaio.Mechanisms {
 		if strings.EqualFold(plain.Replace(m), plain.Replace(s)) {

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -22,7 +23,8 @@ func CheckKafka(ctx context.Context, cfg *config.Config, w io.Writer) (missing, 
 		return false, false, err
 	}
 	client, err := kafkaio.NewClient(kafkaio.Config{
-		Brokers: cfg.KafkaBrokers, ClientID: "tidewire-check", TLS: tlsConfig, SASL: mechanism, Admit: admitOwnKafka(cfg),
+		Brokers: cfg.KafkaBrokers, ClientID: cmp.Or(cfg.KafkaClientID, "tidewire-check"), TLS: tlsConfig, TLSNames: cfg.KafkaTLSNames, SASL: mechanism,
+		Admit: admitOwnKafka(cfg),
 	})
 	if err != nil {
 		return false, false, err
@@ -50,6 +52,7 @@ func CheckKafka(ctx context.Context, cfg *config.Config, w io.Writer) (missing, 
 	if !slices.ContainsFunc(found, func(f kafkaio.Finding) bool { return !f.Minor }) { // Otherwise the cause is reported already.
 		found = append(found, unknownInPermissions(cfg, topics)...)
 	}
+	found = append(found, certificateFindings(tlsConfig)...)
 	t := tabwriter.NewWriter(w, 0, 4, 2, ' ', 0)
 	for _, f := range found {
 		mark := "MISSING"

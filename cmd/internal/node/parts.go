@@ -110,12 +110,11 @@ func (n *Node) buildClient() error {
 	if err != nil {
 		return err
 	}
-	if tlsConfig != nil {
-		n.checkFiles(func() { tlsConfig() })
-	}
+	n.watchKafkaCertificate(tlsConfig)
 	n.kafkaGate = kafkaid.NewGate(n.inDataDir(""), n.component("kafka"))
 	n.client, err = kafkaio.NewClient(kafkaio.Config{
-		Brokers: n.cfg.KafkaBrokers, ClientID: "tidewire-" + string(n.cfg.NodeID), TLS: tlsConfig, SASL: mechanism,
+		Brokers: n.cfg.KafkaBrokers, ClientID: cmp.Or(n.cfg.KafkaClientID, "tidewire-"+string(n.cfg.NodeID)),
+		TLS: tlsConfig, TLSNames: n.cfg.KafkaTLSNames, SASL: mechanism,
 		DialNet: n.cfg.Network.Dial, Admit: n.kafkaGate.Admit, Log: n.component("kafka"),
 		Throttled: func(d time.Duration) { n.metrics.throttled.Add(d.Seconds()) },
 	})

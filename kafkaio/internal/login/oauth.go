@@ -70,6 +70,9 @@ func Close(mech sasl.Mechanism) {
 	if m, ok := mech.(*oauthMechanism); ok && m.closeFunc != nil {
 		m.closeFunc()
 	}
+	if m, ok := mech.(*kerberosMechanism); ok {
+		m.close()
+	}
 }
 
 // oauthSession is one authentication.
@@ -95,6 +98,9 @@ func (s *oauthSession) Next(_ context.Context, challenge []byte) (bool, []byte, 
 // Explain returns the error with which a broker has ended a login. After a login with a token it
 // adds the broker's challenge, and removes the token if the text contains it.
 func Explain(session sasl.StateMachine, err error) error {
+	if _, ok := session.(*gssapiSession); ok {
+		return fmt.Errorf("%w: the broker's log has the reason. Check the clocks, the broker's keytab, and its sasl.kerberos.principal.to.local.rules", err)
+	}
 	s, ok := session.(*oauthSession)
 	if !ok {
 		return err

@@ -3,7 +3,6 @@ package login
 import (
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"strings"
@@ -13,23 +12,26 @@ import (
 	"github.com/segmentio/kafka-go/sasl/plain"
 	"github.com/segmentio/kafka-go/sasl/scram"
 
-	"github.com/tidewire/tidewire/internal/reload"
 	"github.com/tidewire/tidewire/internal/secret"
-	"github.com/tidewire/tidewire/internal/usertext"
 )
 
 // Security has the operator's settings for secure connections to Kafka.
 type Security struct {
 	TLS  bool
-	CA   string // path of PEM certificates of the authorities for the brokers; empty: the system's
-	Cert string // path of this client's PEM certificate, for mutual TLS; needs Key
+	CA   string // path of the authorities for the brokers, in PEM or a trust store; empty: the system's
+	Cert string // path of this client's certificate for mutual TLS: in PEM with Key, or a key store
 	Key  string
 
+	CAPassword   secret.Secret // of the trust store
+	CertPassword secret.Secret // of the key store
+	KeyPassword  secret.Secret // of the key in a JKS; none: CertPassword
+
 	Mechanism string        // one of the Mechanism constants; empty: no SASL
-	Username  string        // for PLAIN and SCRAM
+	Username  string        // for PLAIN and SCRAM; the principal for GSSAPI
 	Password  secret.Secret // read for each authentication
 	OAuth     OAuth         // for OAUTHBEARER
 	AWSRegion string        // for AWS_MSK_IAM
+	Kerberos  Kerberos      // for GSSAPI
 
 	Log zerolog.Logger // reports changed files
 }
@@ -41,10 +43,11 @@ const (
 	MechanismScramSHA512 = "SCRAM-SHA-512"
 	MechanismOAuthBearer = "OAUTHBEARER"
 	MechanismAWSMSKIAM   = "AWS_MSK_IAM"
+	MechanismGSSAPI      = "GSSAPI"
 )
 
 // Mechanisms lists the names, for messages.
-var Mechanisms = []string{MechanismPlain, MechanismScramSHA256, MechanismScramSHA512, MechanismOAuthBearer, MechanismAWSMSKIAM}
+var Mechanisms = []string{MechanismPlain, MechanismScramSHA256, MechanismScramSHA512, MechanismOAuthBearer, MechanismAWSMSKIAM, MechanismGSSAPI}
 
 // Validate returns all faults of the settings. It does not read the files.
 func (s Security) Validate() error {
@@ -52,10 +55,7 @@ func (s Security) Validate() error {
 	if !s.TLS && (s.CA != "" || s.Cert != "" || s.Key != "") {
 		errs = append(errs, errors.New("a CA, certificate or key is given, but TLS is off"))
 	}
-	switch {
-	case s.Cert != "" && s.Key == "":
-		errs = append(errs, errors.New("a client certificate is given without its key"))
-	case s.Cert == "" && s.Key != "":
+	if s.Cert == "" && s.Key != "" {
 		errs = append(errs, errors.New("a client key is given without its certificate"))
 	}
 	errs = append(errs, s.validateMechanism()...)
@@ -66,7 +66,7 @@ func (s Security) validateMechanism() (errs []error) {
 	login := s.Username != "" || s.Password.IsSet()
 	switch s.Mechanism {
 	case "":
-		if login || s.OAuth.isSet() || s.AWSRegion != "" {
+		if login || s.OAuth.isSet() || s.AWSRegion != "" || s.Kerberos != (Kerberos{}) {
 			errs = append(errs, errors.New("credentials are given without a SASL mechanism"))
 		}
 	case MechanismPlain, MechanismScramSHA256, MechanismScramSHA512:
@@ -87,6 +87,10 @@ func (s Security) validateMechanism() (errs []error) {
 		}
 		if !awsRegion.MatchString(s.AWSRegion) {
 			errs = append(errs, fmt.Errorf("SASL mechanism AWS_MSK_IAM needs a region, such as eu-central-1, not %q", s.AWSRegion))
+		}
+	case MechanismGSSAPI:
+		if s.Kerberos.Keytab == "" || s.Kerberos.Config == "" || s.Password.IsSet() {
+			errs = append(errs, errors.New("SASL mechanism GSSAPI needs a keytab and a krb5.conf, and no password"))
 		}
 	default:
 		errs = append(errs, fmt.Errorf("SASL mechanism %q is none of %s", s.Mechanism, strings.Join(Mechanisms, ", ")))
@@ -111,51 +115,6 @@ func (s Security) Build() (func() *tls.Config, sasl.Mechanism, error) {
 	return tc, mech, nil
 }
 
-// tlsConfig returns a function that returns the configuration for a new connection; nil without
-// TLS.
-func (s Security) tlsConfig() (func() *tls.Config, error) {
-	if !s.TLS {
-		return nil, nil
-	}
-	var files []string
-	for _, name := range []string{s.CA, s.Cert, s.Key} {
-		if name != "" {
-			files = append(files, name)
-		}
-	}
-	now, err := reload.New(reload.PEM(files...), s.parseTLS, func(_ *tls.Config, err error) {
-		if err != nil {
-			s.Log.Error().Err(err).Msg("the new certificates for Kafka cannot be used: the old ones stay in use")
-			return
-		}
-		s.Log.Info().Strs("files", files).Msg("loaded new certificates for Kafka")
-	})
-	if err != nil {
-		return nil, fmt.Errorf("read the certificates for Kafka: %w", err)
-	}
-	return now.Get, nil
-}
-
-// parseTLS parses the configured files, in the order CA, certificate, key.
-func (s Security) parseTLS(content [][]byte) (*tls.Config, error) {
-	tc := &tls.Config{MinVersion: tls.VersionTLS12} // ServerName is set for each broker
-	if s.CA != "" {
-		tc.RootCAs = x509.NewCertPool()
-		if !tc.RootCAs.AppendCertsFromPEM(content[0]) {
-			return nil, usertext.NotPEM(fmt.Errorf("the CA file %s contains no PEM certificate", s.CA), content[0])
-		}
-		content = content[1:]
-	}
-	if s.Cert != "" {
-		cert, err := usertext.X509KeyPair(content[0], content[1])
-		if err != nil {
-			return nil, fmt.Errorf("the client certificate %s with the key %s: %w", s.Cert, s.Key, err)
-		}
-		tc.Certificates = []tls.Certificate{cert}
-	}
-	return tc, nil
-}
-
 func (s Security) mechanism() (sasl.Mechanism, error) {
 	m := passwordMechanism{name: s.Mechanism, user: s.Username, password: s.Password}
 	switch s.Mechanism {
@@ -165,6 +124,8 @@ func (s Security) mechanism() (sasl.Mechanism, error) {
 		return s.OAuth.mechanism(), nil
 	case MechanismAWSMSKIAM:
 		return mskMechanism(s.AWSRegion), nil
+	case MechanismGSSAPI:
+		return s.kerberosMechanism()
 	case MechanismScramSHA256, MechanismScramSHA512:
 		if _, err := m.current(); err != nil {
 			return nil, err

@@ -29,7 +29,8 @@ func TestSecurityErrors(t *testing.T) {
 		"given without a SASL mechanism":       {Username: "u"},
 		"needs a user name":                    {Mechanism: "PLAIN", Password: secret.Of("p")},
 		"needs a password":                     {Mechanism: "SCRAM-SHA-256", Username: "u"},
-		`"GSSAPI" is none of`:                  {Mechanism: "GSSAPI", Username: "u", Password: secret.Of("p")},
+		"needs a keytab":                       {Mechanism: "GSSAPI"},
+		`"NTLM" is none of`:                    {Mechanism: "NTLM", Username: "u", Password: secret.Of("p")},
 		"SASLprep":                             {Mechanism: "SCRAM-SHA-512", Username: "u", Password: secret.Of("hidden\u0007")},
 	} {
 		_, _, err := s.Build()

@@ -8,15 +8,18 @@ import (
 )
 
 // token is a bearer token.
-type token struct {
-	value  string
+type token = expiring[string]
+
+// expiring is a token of any kind: a bearer token or a Kerberos ticket.
+type expiring[T any] struct {
+	value  T
 	expiry time.Time
 }
 
 // left returns how long a token can still be used. It calculates this by the wall clock and by the
 // monotonic clock, and returns the smaller result: the wall clock may have been changed since the
 // token was issued, and the monotonic clock stops while the machine sleeps.
-func (t token) left(now time.Time) time.Duration {
+func (t expiring[T]) left(now time.Time) time.Duration {
 	return min(t.expiry.Sub(now), t.expiry.Round(0).Sub(now.Round(0)))
 }
 
@@ -24,26 +27,26 @@ func (t token) left(now time.Time) time.Duration {
 // connections to Kafka share it. If the issuer is unreachable for a while, no connection fails.
 //
 // One request runs at a time, in a goroutine of its own. close waits for it.
-type tokenCache struct {
-	fetch func(context.Context) (token, error)
+type tokenCache[T any] struct {
+	fetch func(context.Context) (expiring[T], error)
 
 	ctx    context.Context
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 
 	mu      sync.Mutex
-	token   token
+	token   expiring[T]
 	since   time.Time // when the request for token was sent
-	flight  *flightOfToken
+	flight  *flightOfToken[T]
 	fails   int
 	lastErr error
 	retryAt time.Time
 }
 
 // flightOfToken is a request that is under way.
-type flightOfToken struct {
+type flightOfToken[T any] struct {
 	done  chan struct{} // closed at its end, after the fields below were set
-	token token
+	token expiring[T]
 	err   error
 }
 
@@ -64,14 +67,15 @@ var ErrClosed = errors.New("kafkaio: closed")
 
 var errTokenExpired = errors.New("the new token has already expired")
 
-func newTokenCache(fetch func(context.Context) (token, error)) *tokenCache {
-	c := &tokenCache{fetch: fetch}
+func newTokenCache[T any](fetch func(context.Context) (expiring[T], error)) *tokenCache[T] {
+	c := &tokenCache[T]{fetch: fetch}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	return c
 }
 
 // get returns a token that has not expired. If there is none, it waits for one until ctx ends.
-func (c *tokenCache) get(ctx context.Context) (string, error) {
+func (c *tokenCache[T]) get(ctx context.Context) (T, error) {
+	var none T
 	now := time.Now()
 	c.mu.Lock()
 	life := c.token.expiry.Sub(c.since)
@@ -86,7 +90,7 @@ func (c *tokenCache) get(ctx context.Context) (string, error) {
 		if usable {
 			return old, nil
 		}
-		return "", c.lastErr
+		return none, c.lastErr
 	}
 	f := c.ask()
 	c.mu.Unlock()
@@ -107,16 +111,16 @@ func (c *tokenCache) get(ctx context.Context) (string, error) {
 		if usable && ctx.Err() == nil {
 			return old, nil
 		}
-		return "", ctx.Err()
+		return none, ctx.Err()
 	}
 }
 
 // ask returns the running request, or starts one. mu is held.
-func (c *tokenCache) ask() *flightOfToken {
+func (c *tokenCache[T]) ask() *flightOfToken[T] {
 	if c.flight != nil {
 		return c.flight
 	}
-	f := &flightOfToken{done: make(chan struct{})}
+	f := &flightOfToken[T]{done: make(chan struct{})}
 	c.flight = f
 	if c.ctx.Err() != nil {
 		f.err = ErrClosed
@@ -133,7 +137,7 @@ func (c *tokenCache) ask() *flightOfToken {
 		life := f.token.expiry.Sub(now)
 		// now.Add gives the expiry a monotonic time too.
 		if f.token.expiry = now.Add(life); f.err == nil && life <= minTokenLife {
-			f.token, f.err = token{}, errTokenExpired
+			f.token, f.err = expiring[T]{}, errTokenExpired
 		}
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -150,7 +154,7 @@ func (c *tokenCache) ask() *flightOfToken {
 }
 
 // close cancels the running request.
-func (c *tokenCache) close() {
+func (c *tokenCache[T]) close() {
 	c.mu.Lock()
 	c.cancel() // mu is held, so ask starts no request after this
 	c.mu.Unlock()

@@ -36,7 +36,8 @@ func adviseTLS(err error) error {
 	case errors.As(err, &unknown):
 		do = "name the CA that signed the brokers' certificates in TIDEWIRE_KAFKA_TLS_CA"
 	case errors.As(err, &host):
-		do = "use the brokers' names as their certificate has them, in TIDEWIRE_KAFKA_BROKERS and in Kafka's advertised.listeners"
+		do = "use the brokers' names as their certificate has them, in TIDEWIRE_KAFKA_BROKERS and in Kafka's advertised.listeners, " +
+			"or add the certificate's name to TIDEWIRE_KAFKA_TLS_NAMES"
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
 		do = "renew the broker's certificate, or set this machine's clock"
 	default:
@@ -55,7 +56,7 @@ func adviseAlert(err error) string {
 	case 40, 42, 43, 46, 48, 116:
 		// These are handshake_failure, bad_certificate, unsupported_certificate,
 		// certificate_unknown, unknown_ca and certificate_required.
-		return "the broker needs a client certificate from a CA that it trusts: set TIDEWIRE_KAFKA_TLS_CERT and TIDEWIRE_KAFKA_TLS_KEY"
+		return "the broker needs a client certificate from a CA that it trusts: set TIDEWIRE_KAFKA_TLS_CERT to a key store, or to a PEM file with TIDEWIRE_KAFKA_TLS_KEY"
 	case 44, 45: // certificate_revoked, certificate_expired
 		return "renew the certificate in TIDEWIRE_KAFKA_TLS_CERT"
 	case 70: // protocol_version

@@ -93,8 +93,8 @@ func TestAdviceOnLogin(t *testing.T) {
 		message string   // error message of a busy broker
 		want    string
 	}{
-		"another mechanism":        {offered: []string{"GSSAPI", "SCRAM-SHA-512"}, want: "offers SCRAM-SHA-512: set TIDEWIRE_KAFKA_SASL_MECHANISM"},
-		"none that we know":        {offered: []string{"GSSAPI"}, want: "GSSAPI, which Tidewire does not know"},
+		"another mechanism":        {offered: []string{"NTLM", "SCRAM-SHA-512"}, want: "offers SCRAM-SHA-512: set TIDEWIRE_KAFKA_SASL_MECHANISM"},
+		"none that we know":        {offered: []string{"NTLM"}, want: "NTLM, which Tidewire does not know"},
 		"no login":                 {offered: []string{}, want: "do not set TIDEWIRE_KAFKA_SASL_MECHANISM"},
 		"Amazon MSK takes no more": {message: "[74909301-1b7d]: Too many connects", want: "accepts no more connections at the moment"},
 	} {

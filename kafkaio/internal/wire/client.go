@@ -25,7 +25,10 @@ type Config struct {
 	Brokers  []string // bootstrap addresses, host:port
 	ClientID string   // sent with each request; default "tidewire"
 	// TLS is called for each connection. Nil: no TLS. An empty ServerName means the broker's host.
-	TLS         func() *tls.Config
+	TLS func() *tls.Config
+	// TLSNames are names that a broker's certificate may have in place of the broker's host. "*" is any
+	// name, but only if the TLS configuration has RootCAs.
+	TLSNames    []string
 	SASL        sasl.Mechanism // nil: none
 	DialTimeout time.Duration  // for TCP, TLS, versions and SASL together; default 5 s
 	// DialNet opens the connection under TLS and SASL. Nil: by TCP.
@@ -212,17 +215,12 @@ func (c *Client) dialNet(ctx context.Context, network, addr string) (net.Conn, e
 	if c.cfg.TLS == nil {
 		return &frameGuard{Conn: raw}, nil
 	}
-	tc := c.cfg.TLS()
-	if tc.ServerName == "" {
-		host, _, err := net.SplitHostPort(addr)
-		if err != nil {
-			_ = raw.Close()
-			return nil, err
-		}
-		tc = tc.Clone()
-		tc.ServerName = host
+	host, _, err := net.SplitHostPort(addr)
+	if err != nil {
+		_ = raw.Close()
+		return nil, err
 	}
-	sec := tls.Client(raw, tc)
+	sec := tls.Client(raw, login.ForBroker(c.cfg.TLS(), host, c.cfg.TLSNames))
 	if err := sec.HandshakeContext(ctx); err != nil {
 		_ = raw.Close()
 		return nil, adviseTLS(err)

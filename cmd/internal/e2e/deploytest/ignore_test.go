@@ -141,7 +141,7 @@ func TestDockerGetsNoLeftovers(t *testing.T) {
 		"node_modules/a/index.js", "node_modules/a/a.go", "node_modules/a/LICENSE",
 		"data/meta.json", "data/lock", "testdata/main.go", "a_test.go",
 		".env.local", ".git/config", ".cache/a.go", "prod.env", "tls.key", "key.pem", "admin-token",
-		"client.p12", "truststore.jks", "index.html~", "__debug_bin1",
+		"client.p12", "truststore.jks", "tidewire.keytab", "index.html~", "__debug_bin1",
 	)
 }
 

@@ -1,0 +1,201 @@
+package login
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/jcmturner/gokrb5/v8/config"
+	"github.com/jcmturner/gokrb5/v8/credentials"
+	"github.com/jcmturner/gokrb5/v8/iana/etypeID"
+	"github.com/jcmturner/gokrb5/v8/keytab"
+	"github.com/segmentio/kafka-go/sasl"
+
+	"github.com/tidewire/tidewire/internal/reload"
+)
+
+// Kerberos has the settings for GSSAPI. The principal is Security.Username; if that is empty, it is
+// the only one in the keytab.
+type Kerberos struct {
+	Keytab  string // path of the keytab
+	Config  string // path of the krb5.conf that names the KDCs
+	Service string // the first part of the brokers' principals; empty: kafka
+}
+
+// aesTypes are the encryption types that are used, the preferred one first. The older ones are
+// deprecated (RFC 8429), and have another format of GSS-API tokens.
+var aesTypes = []int32{
+	etypeID.AES256_CTS_HMAC_SHA1_96, etypeID.AES128_CTS_HMAC_SHA1_96,
+	etypeID.AES256_CTS_HMAC_SHA384_192, etypeID.AES128_CTS_HMAC_SHA256_128,
+}
+
+// A principal is the Kerberos identity of a node, with the KDCs that it may ask. It does not change.
+type principal struct {
+	credentials *credentials.Credentials
+	keyTypes    []int32 // those of aesTypes that the keytab has
+	config      *config.Config
+}
+
+func (p *principal) String() string {
+	return p.credentials.CName().PrincipalNameString() + "@" + p.credentials.Domain()
+}
+
+// parsePrincipal finds the principal name, which may lack its realm or be empty, in a keytab.
+func parsePrincipal(name string, keytabFile, configFile []byte) (p *principal, err error) {
+	defer recoverAsError(&err)
+	keys := keytab.New()
+	if keys.Unmarshal(keytabFile) != nil { // the library's error may contain the keys
+		return nil, errors.New("TIDEWIRE_KAFKA_KERBEROS_KEYTAB is not a keytab, or is damaged: check it with klist -k")
+	}
+	var all, matching []string
+	var keyTypes []int32
+	for _, e := range keys.Entries {
+		full := e.Principal.String()
+		all = append(all, full)
+		if name == "" || name == full || name+"@"+e.Principal.Realm == full {
+			matching, keyTypes = append(matching, full), append(keyTypes, e.Key.KeyType)
+		}
+	}
+	slices.Sort(all)
+	if len(slices.Compact(matching)) != 1 {
+		return nil, fmt.Errorf("set TIDEWIRE_KAFKA_SASL_USERNAME to one of the keytab's principals: %q", slices.Compact(all))
+	}
+	at := strings.LastIndex(matching[0], "@")
+	user, realm := matching[0][:at], matching[0][at+1:]
+	cfg, err := parseKerberosConfig(configFile)
+	if err != nil {
+		return nil, fmt.Errorf("TIDEWIRE_KAFKA_KERBEROS_CONFIG: %w: want a krb5.conf, of which [realms] with kdc = host:port is enough", err)
+	}
+	isMissing := func(t int32) bool { return !slices.Contains(keyTypes, t) }
+	p = &principal{credentials.New(user, realm).WithKeytab(keys), slices.DeleteFunc(slices.Clone(aesTypes), isMissing), cfg}
+	if len(p.keyTypes) == 0 {
+		return nil, fmt.Errorf("the keytab has no AES key for %s: create one with aes256-cts-hmac-sha1-96", p)
+	}
+	// The KDC encrypts its answer with the first type for which it has a key of ours, so those of the
+	// keytab come first. It may need one of the others for the session key.
+	others := slices.DeleteFunc(slices.Clone(aesTypes), func(t int32) bool { return !isMissing(t) })
+	cfg.LibDefaults.DefaultTktEnctypeIDs = slices.Concat(p.keyTypes, others)
+	_, err = p.kdcs(realm)
+	return p, err
+}
+
+// parseKerberosConfig takes the KDCs and the realms of hosts from a krb5.conf. Its other settings
+// are ignored, including those for DNS.
+func parseKerberosConfig(file []byte) (cfg *config.Config, err error) {
+	defer recoverAsError(&err)
+	var used []byte
+	isUsed := false
+	for line := range bytes.Lines(file) {
+		// The library refuses some values of [libdefaults] that MIT's accepts.
+		if text := bytes.TrimSpace(line); bytes.HasPrefix(text, []byte("[")) {
+			isUsed = bytes.HasPrefix(text, []byte("[realms]")) || bytes.HasPrefix(text, []byte("[domain_realm]"))
+		}
+		if isUsed {
+			used = append(used, line...)
+		}
+	}
+	cfg, err = config.NewFromString(string(used))
+	if err != nil && !errors.As(err, new(config.UnsupportedDirective)) {
+		return nil, err
+	}
+	cfg.LibDefaults.DefaultTGSEnctypeIDs = aesTypes
+	return cfg, nil
+}
+
+// maxBrokerTickets limits for how many brokers a ticket is kept.
+const maxBrokerTickets = 1024
+
+// kerberosMechanism is GSSAPI (RFC 4752). Each broker has a principal of its own, and so a ticket.
+// Tickets are never renewed: the keytab gets a new one, which also works after the renewable time.
+type kerberosMechanism struct {
+	principal func() *principal // from the current files
+	service   string
+
+	mu      sync.Mutex
+	closed  bool
+	tickets map[string]*tokenCache[ticket] // by the broker's host
+}
+
+func (s Security) kerberosMechanism() (sasl.Mechanism, error) {
+	now, err := reload.New(reload.PEM(s.Kerberos.Keytab, s.Kerberos.Config), func(content [][]byte) (*principal, error) {
+		return parsePrincipal(s.Username, content[0], content[1])
+	}, func(p *principal, err error) {
+		if err != nil {
+			s.Log.Error().Err(err).Msg("the new keytab or krb5.conf cannot be used: the old ones stay in use")
+			return
+		}
+		s.Log.Info().Stringer("principal", p).Msg("loaded the keytab and krb5.conf again")
+	})
+	if err != nil {
+		return nil, fmt.Errorf("read the files for Kerberos: %w", err)
+	}
+	return &kerberosMechanism{principal: now.Get, service: cmp.Or(s.Kerberos.Service, "kafka"), tickets: map[string]*tokenCache[ticket]{}}, nil
+}
+
+// Name implements sasl.Mechanism.
+func (m *kerberosMechanism) Name() string { return MechanismGSSAPI }
+
+// Username returns the principal for an AuthError.
+func (m *kerberosMechanism) Username() string { return m.principal().String() }
+
+// Format keeps package fmt from printing the keys of the tickets.
+func (m *kerberosMechanism) Format(f fmt.State, _ rune) {
+	fmt.Fprint(f, m.Name(), " as ", m.Username())
+}
+
+// Start implements sasl.Mechanism. The broker's host must be in the metadata of ctx.
+func (m *kerberosMechanism) Start(ctx context.Context) (sasl.StateMachine, []byte, error) {
+	broker := sasl.MetadataFromContext(ctx)
+	if broker == nil || broker.Host == "" {
+		return nil, nil, errors.New("the broker's host is unknown")
+	}
+	cache, err := m.ticketsFor(strings.ToLower(strings.TrimSuffix(broker.Host, ".")))
+	if err != nil {
+		return nil, nil, err
+	}
+	t, err := cache.get(ctx)
+	if err != nil && ctx.Err() != nil {
+		return nil, nil, fmt.Errorf("no KDC has answered yet: %w: %s", err, checkKDCs)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	return startGSSAPI(t)
+}
+
+func (m *kerberosMechanism) ticketsFor(host string) (*tokenCache[ticket], error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.closed {
+		return nil, ErrClosed
+	}
+	if m.tickets[host] == nil {
+		if len(m.tickets) >= maxBrokerTickets {
+			m.dropTickets()
+		}
+		m.tickets[host] = newTokenCache(func(ctx context.Context) (expiring[ticket], error) {
+			return m.principal().serviceTicket(ctx, m.service, host)
+		})
+	}
+	return m.tickets[host], nil
+}
+
+// dropTickets ends the requests to KDCs and forgets all tickets. mu is held.
+func (m *kerberosMechanism) dropTickets() {
+	for _, cache := range m.tickets {
+		cache.close()
+	}
+	clear(m.tickets)
+}
+
+func (m *kerberosMechanism) close() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.closed = true
+	m.dropTickets()
+}

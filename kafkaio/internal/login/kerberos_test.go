@@ -1,0 +1,147 @@
+package login
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"fmt"
+	"io"
+	"net"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/jcmturner/gokrb5/v8/gssapi"
+	"github.com/jcmturner/gokrb5/v8/iana/errorcode"
+	"github.com/jcmturner/gokrb5/v8/iana/etypeID"
+	"github.com/jcmturner/gokrb5/v8/iana/keyusage"
+	"github.com/jcmturner/gokrb5/v8/keytab"
+	"github.com/jcmturner/gokrb5/v8/messages"
+	"github.com/jcmturner/gokrb5/v8/types"
+)
+
+// TestCompanyKafka in package node logs in with MIT's KDC and a real Kafka.
+
+func keytabOf(t testing.TB, keyType int32, users ...string) []byte {
+	t.Helper()
+	keys := keytab.New()
+	for _, user := range users {
+		must(t, keys.AddEntry(user, "A.TEST", "password", time.Unix(1, 0), 1, keyType))
+	}
+	b, err := keys.Marshal()
+	must(t, err)
+	return b
+}
+
+func krb5Conf(kdcs ...string) []byte {
+	return []byte("[realms]\nA.TEST = {\nkdc = " + strings.Join(kdcs, "\nkdc = ") + "\n}\n")
+}
+
+const aes = etypeID.AES256_CTS_HMAC_SHA1_96
+
+func TestParsePrincipal(t *testing.T) {
+	one, two, conf := keytabOf(t, aes, "tw/host"), keytabOf(t, aes, "tw/host", "other"), krb5Conf("127.0.0.1:1")
+	for name, c := range map[string]struct {
+		user         string
+		keytab, conf []byte
+		want         string
+	}{
+		"the only one":        {"", one, conf, ""},
+		"without its realm":   {"tw/host", two, conf, ""},
+		"with its realm":      {"tw/host@A.TEST", two, conf, ""},
+		"unknown defaults":    {"", one, append([]byte("includedir /x\n[libdefaults]\ndns_canonicalize_hostname = fallback\n"), conf...), ""},
+		"several":             {"", two, conf, `["other@A.TEST" "tw/host@A.TEST"]`},
+		"another realm":       {"tw/host@B.TEST", one, conf, "TIDEWIRE_KAFKA_SASL_USERNAME"},
+		"only RC4":            {"", keytabOf(t, etypeID.RC4_HMAC, "tw"), conf, "no AES key"},
+		"truncated":           {"", one[:len(one)-1], conf, "is not a keytab, or is damaged: check it with klist -k"},
+		"no KDC":              {"", one, []byte("[realms]\nA.TEST = {\n}\n"), "names no KDC"},
+		"malformed krb5.conf": {"", one, []byte("[realms]\nA.TEST = { }\n"), "want a krb5.conf"},
+	} {
+		p, err := parsePrincipal(c.user, c.keytab, c.conf)
+		if c.want == "" && (err != nil || p.String() != "tw/host@A.TEST") || c.want != "" && !strings.Contains(fmt.Sprint(err), c.want) {
+			t.Errorf("%s: error %v, want %q", name, err, c.want)
+		}
+	}
+}
+
+// fakeKDC sends answer to each connection, and keeps it open until the client closes it.
+func fakeKDC(t *testing.T, answer []byte) string {
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		for {
+			conn, err := ln.Accept()
+			if err != nil {
+				return
+			}
+			_, _ = conn.Write(answer)
+			_, _ = io.Copy(io.Discard, conn)
+			_ = conn.Close()
+		}
+	})
+	t.Cleanup(func() { _ = ln.Close(); wg.Wait() })
+	return ln.Addr().String()
+}
+
+// A KDC that hangs, or is none, does not hide the next one, and the error says what to do.
+func TestKDCs(t *testing.T) {
+	refusal := messages.NewKRBError(types.NewPrincipalName(1, "krbtgt/A.TEST"), "A.TEST", errorcode.KRB_AP_ERR_SKEW, "")
+	b, err := refusal.Marshal()
+	must(t, err)
+	refusing := fakeKDC(t, append(binary.BigEndian.AppendUint32(nil, uint32(len(b))), b...))
+	silent, web := fakeKDC(t, nil), fakeKDC(t, []byte("HTTP/1.1 400 Bad Request\r\n\r\n"))
+	for _, c := range []struct {
+		kdcs  []string
+		limit time.Duration
+		want  string
+	}{
+		{[]string{silent, web, refusing}, time.Minute, "set this machine's clock"},
+		{[]string{web}, time.Minute, "is not a KDC"},
+		{[]string{silent}, 50 * time.Millisecond, "no KDC answers"},
+	} {
+		p, err := parsePrincipal("", keytabOf(t, aes, "tw"), krb5Conf(c.kdcs...))
+		must(t, err)
+		ctx, cancel := context.WithTimeout(t.Context(), c.limit)
+		_, err = p.serviceTicket(ctx, "kafka", "broker")
+		cancel()
+		if !strings.Contains(fmt.Sprint(err), c.want) {
+			t.Errorf("error %v, want %q", err, c.want)
+		}
+	}
+}
+
+func FuzzPrincipal(f *testing.F) {
+	f.Add(keytabOf(f, aes, "tw/host"), krb5Conf("127.0.0.1:1"))
+	f.Fuzz(func(t *testing.T, keys, conf []byte) {
+		p, err := parsePrincipal("", keys, conf)
+		if err == nil && (len(p.config.Realms) == 0 || p.config.LibDefaults.DNSLookupKDC) {
+			t.Error("a configuration without a realm, or with DNS")
+		}
+	})
+}
+
+// Only an offer that is signed with the session's key is accepted.
+func FuzzGSSAPIOffer(f *testing.F) {
+	key := types.EncryptionKey{KeyType: aes, KeyValue: bytes.Repeat([]byte{1}, 32)}
+	offer := func(key types.EncryptionKey, layers byte) []byte {
+		token := gssapi.WrapToken{Flags: 1, EC: 12, Payload: []byte{layers, 1, 0, 0}}
+		must(f, token.SetCheckSum(key, keyusage.GSSAPI_ACCEPTOR_SEAL))
+		b, err := token.Marshal()
+		must(f, err)
+		f.Add(b)
+		return b
+	}
+	good := offer(key, noSecurityLayer)
+	offer(key, 4)
+	offer(types.EncryptionKey{KeyType: aes, KeyValue: make([]byte, 32)}, noSecurityLayer)
+	f.Fuzz(func(t *testing.T, challenge []byte) {
+		done, _, err := (&gssapiSession{key: key}).Next(t.Context(), challenge)
+		// Bytes 6 and 7, the rotation count, are not signed.
+		isGood := len(challenge) == len(good) && bytes.Equal(challenge[:6], good[:6]) && bytes.Equal(challenge[8:], good[8:])
+		if done || (err == nil) != isGood {
+			t.Errorf("done: %v, error %v", done, err)
+		}
+	})
+}
