@@ -184,7 +184,7 @@ func (c *committer) addUnconfirmed(to map[bridge.TopicPartition]bool, offsets []
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, o := range offsets {
-		if c.committed[o.TP] != o {
+		if _, confirmed := c.committed[o.TP]; !confirmed { // pick has removed all that were sent.
 			to[o.TP] = true
 		}
 	}
