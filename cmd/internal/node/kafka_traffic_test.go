@@ -109,6 +109,16 @@ func runUntilCleanup(t *testing.T, args ...string) {
 	t.Cleanup(func() { _ = cmd.Process.Kill(); _ = cmd.Wait() })
 }
 
+// awaitJVM waits for a condition that needs a JVM to start, which takes minutes on a busy machine.
+func awaitJVM(t *testing.T, what string, cond func() bool) {
+	t.Helper()
+	for deadline := time.Now().Add(5 * time.Minute); !cond(); time.Sleep(100 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatalf("timed out while waiting for %s", what)
+		}
+	}
+}
+
 // startMeteredKafka starts a broker with one metered listener for each name.
 func startMeteredKafka(t *testing.T, release kafkatest.Release, names ...string) (plain string, meters []*meter) {
 	dir := t.TempDir()
@@ -140,7 +150,7 @@ broker.session.timeout.ms=60000
 		t.Fatal(err)
 	}
 	runUntilCleanup(t, release.Broker(dir)...)
-	eventually(t, "the broker to listen", func() bool {
+	awaitJVM(t, "the broker to listen", func() bool {
 		conn, err := net.Dial("tcp", plain)
 		return err == nil && conn.Close() == nil
 	})
@@ -172,7 +182,7 @@ func TestTrafficBesideJava(t *testing.T) {
 	}
 	c := startCluster(t, &aKafka{brokers: []string{meters[0].listener.Addr().String()}}, 1, "/t-.*/", nil)
 	for _, m := range meters {
-		eventually(t, m.name+" to fetch", func() bool { bytes, _ := m.take(); return bytes["Fetch"] > 0 })
+		awaitJVM(t, m.name+" to fetch", func() bool { bytes, _ := m.take(); return bytes["Fetch"] > 0 })
 	}
 	time.Sleep(20 * time.Second) // The first fetches and commits name all partitions.
 	t.Logf("Kafka %s, three windows of %v each", release.Name(), window)
