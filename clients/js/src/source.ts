@@ -113,6 +113,12 @@ export class Source extends Emitter<{ snapshot: Snapshot; checked: void }> imple
     };
   }
 
+  /** Lets a refused list ask again. The user may just have got the permission, so no earlier token is fresh enough. */
+  _retryNow(): void {
+    if (this._isOver && this._refusedAt) this._refusedAt = now();
+    this._start();
+  }
+
   /** Starts the list if somebody listens, or starts it again if it was refused. */
   _start(): void {
     if (!this._users || (this._run && !this._isOver)) return;

@@ -408,6 +408,25 @@ test('refused lists share their tokens', async (t) => {
   assert.ok(lists.every((list) => list.get().isLive));
 });
 
+for (const call of ['resume', 'keepConnected']) {
+  test(`after ${call}, refused lists ask at once with one token that is newer than the call`, async (t) => {
+    const w = world(t);
+    let role = 'guest';
+    const k = w.client({ token: () => role });
+    w.refuse = ({ op }) => op === 'sub' && w.auths.at(-1) !== 'member' && { code: 'forbidden' };
+    const lists = Array.from({ length: 20 }, (_, i) => k.list(`/t/${i}/*`));
+    for (const list of lists) list.subscribe(() => {});
+    await w.pass(100_000);
+    w.open[0].say({ op: 'expiring' }); // This renewal is newer than each refusal, but older than the permission.
+    await w.pass(1);
+    role = 'member';
+    if (call === 'keepConnected') await k.pause();
+    k[call]();
+    await w.pass(300);
+    assert.deepEqual([lists.filter((list) => list.get().isLive).length, w.auths.filter((token) => token === role).length], [20, 1]);
+  });
+}
+
 test('a rolling restart leaves the clients spread over the nodes', async (t) => {
   const w = world(t);
   let seed = 1;
