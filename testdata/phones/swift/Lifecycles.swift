@@ -14,14 +14,14 @@ enum Lifecycles {
             var (isWanted, isConnected, isClosed) = (true, true, false)
             for step in 0..<40 {
                 let handle = handles[random.below(handles.count)]
-                let wasActive = lifecycle.phase == .active
+                let wasPaused = lifecycle.phase == .draining || lifecycle.phase == .paused
                 let effect: Lifecycle.Effect
                 switch random.below(41) {
                 case 0..<6:
                     effect = lifecycle.keep(handle)
                     held.insert(handle)
                     isWanted = true
-                    precondition(!wasActive || effect == .nothing, "a handle costs \(effect)")
+                    precondition(isClosed || effect == (wasPaused ? .resume : .wake), "a handle costs \(effect)")
                 case 6..<20:
                     effect = lifecycle.release(handle)
                     if held.remove(handle) != nil { isWanted = !held.isEmpty }

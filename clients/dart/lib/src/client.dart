@@ -347,9 +347,9 @@ final class Tidewire {
       case Effect.disconnect:
         _links.pause();
       case Effect.wake:
-        _endPause(_links.wake);
+        _links.wake();
       case Effect.resume:
-        _endPause(_links.resume);
+        _endPause();
       case Effect.reconnect:
         _login.askAgain();
         _links.reconnect(onlyFirst: _lifecycle.isPaused);
@@ -381,13 +381,11 @@ final class Tidewire {
     if (_lifecycle.phase == Phase.draining && _outbox.isDrained) _handle(_lifecycle.drained);
   }
 
-  void _endPause(void Function() connect) {
+  void _endPause() {
     _login.askAgain();
     _userStore.retryFailed();
-    connect();
-    // A client without a connection must notice another user too.
-    if (_userStore.exists && !_links.first.isReady) _login.token().ignore();
-    _holds.opened();
+    _links.resume();
+    if (_userStore.exists) _login.token().ignore(); // A client without a connection must notice another user too.
     _outbox.release();
     _lists.retry();
   }

@@ -129,7 +129,7 @@ final class Holds implements Rider {
 
   @override
   void opened() {
-    if (!isPaused && _link.isReady) _keys.values.forEach(_send);
+    if (!isPaused) _keys.values.forEach(_send);
   }
 
   void _send(_Key key) {

@@ -22,7 +22,7 @@ enum Effect {
   drain,
   disconnect,
 
-  /// End a pause, and keep the connections that are still open.
+  /// Cut the backoff short, and leave connections and attempts alone.
   wake,
 
   /// End a pause if there is one, and replace all connections.
@@ -62,7 +62,8 @@ final class Lifecycle {
 
   Effect keep() {
     _handles++;
-    return _enter(Phase.active, isPaused ? Effect.wake : Effect.none);
+    // A pause that is still sending may wait on a dead connection.
+    return _enter(Phase.active, isPaused ? Effect.resume : Effect.wake);
   }
 
   /// The caller releases each handle only once.

@@ -54,6 +54,7 @@ final class Link {
   TidewireException? _refusal; // of that attempt, by the node
   var _leastWait = Duration.zero;
   Timer? _nodeWait; // No attempt begins while the `retry_ms` of a node runs.
+  Timer? _backoff; // This is [_timer] while that waits for the next attempt.
   Timer? _timer; // until the next attempt, or until the connection counts as dead; null: the link is idle
 
   // Of the current attempt. What an earlier one has begun sees another _turn, and does nothing.
@@ -122,6 +123,11 @@ final class Link {
     _timer = null;
     _failures = 0;
     _start();
+  }
+
+  /// Cuts the backoff short. A node's `retry_ms` still counts.
+  void wake() {
+    if (_backoff?.isActive ?? false) reconnect();
   }
 
   /// Connects at once, unless there is a connection or one is being made.
@@ -284,6 +290,7 @@ final class Link {
         _timer = null;
         _start();
       });
+      _backoff = _timer;
     }
     for (final rider in [...riders]) {
       rider.broke(closeCode);

@@ -49,11 +49,9 @@ final class Links {
     }
   }
 
-  /// Ends a pause, and keeps the connections that it has not closed yet.
   void wake() {
-    _isPaused = false;
     for (final link in [..._all]) {
-      link.hurry();
+      link.wake();
     }
   }
 

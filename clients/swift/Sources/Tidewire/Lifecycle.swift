@@ -30,7 +30,7 @@ struct Lifecycle {
         /// Save the lists and send what waits. Call ``Lifecycle/drained()`` when nothing is left.
         case drain
         case disconnect
-        /// End a pause, and keep the connections that are still open.
+        /// Cut the backoff short, and leave connections and attempts alone.
         case wake
         /// End a pause if there is one, and replace all connections.
         case resume
@@ -52,7 +52,8 @@ struct Lifecycle {
 
     mutating func keep(_ handle: UUID) -> Effect {
         handles.insert(handle)
-        return enter(.active, phase == .draining || phase == .paused ? .wake : .nothing)
+        // A pause that is still sending may wait on a dead connection.
+        return enter(.active, phase == .draining || phase == .paused ? .resume : .wake)
     }
 
     mutating func release(_ handle: UUID) -> Effect {

@@ -121,6 +121,11 @@ final class Link {
         planAttempt(backoff: 0)
     }
 
+    /// Cuts the backoff short. A node's `retry_ms` still counts.
+    func wake() {
+        if socket == nil && tasks.isEmpty { networkChanged() }
+    }
+
     /// Connects at once, unless it is connected or about to be.
     func hurry() {
         if socket == nil && tasks.isEmpty { resume() }

@@ -59,12 +59,13 @@ final class Links {
         if first.isReady { first.renew() } else { first.add(probe) }
     }
 
-    /// With `keepsConnections`, those that the pause has not closed yet go on.
-    func resume(keepsConnections: Bool) {
+    func resume() {
         isPaused = false
-        for link in all {
-            if keepsConnections { link.hurry() } else { link.resume() }
-        }
+        for link in all { link.resume() }
+    }
+
+    func wake() {
+        for link in all { link.wake() }
     }
 
     func networkChanged() {

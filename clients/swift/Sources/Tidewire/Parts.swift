@@ -111,7 +111,8 @@ final class Parts {
         case .save: checkpoint()
         case .drain: drain()
         case .disconnect: links.pause()
-        case .wake, .resume: endPause(keepsConnections: effect == .wake)
+        case .wake: links.wake()
+        case .resume: endPause()
         case .reconnect:
             account.tokens.askAgain()
             links.networkChanged()
@@ -133,14 +134,13 @@ final class Parts {
         if outbox.hasWork { links.pause(exceptFirst: true) } else { handle { $0.drained() } }
     }
 
-    private func endPause(keepsConnections: Bool) {
+    private func endPause() {
         account.tokens.askAgain()
-        links.resume(keepsConnections: keepsConnections)
-        if links.first.isReady { holds.opened() }
+        links.resume()
         outbox.release()
         lists.each { $0.retry() }
         if account.isLocked { links.verify() }
-        if userStore.isOpen && links.first.riders.isEmpty && !links.first.isReady {
+        if userStore.isOpen && links.first.riders.isEmpty {
             Task { try? await account.tokens.fetch() }  // a client without a connection must notice another user too
         }
     }

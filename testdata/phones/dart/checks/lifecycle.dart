@@ -62,6 +62,17 @@ Future<void> rootsFollowTheApp() => VirtualTime.run(1, (time) async {
   await expectAfter([AppLifecycleState.inactive, AppLifecycleState.resumed], 0);
 });
 
+Future<void> aHandleCutsTheBackoffShort() => VirtualTime.run(1, (time) async {
+  final cluster = Cluster(Random(1), (_) {})..isReachable = false;
+  final client = cluster.client()..keepConnected();
+  client.list('/orders/*').listen((_) {});
+  await time.pass(100000);
+  cluster.isReachable = true;
+  client.keepConnected();
+  await time.pass(100);
+  expect(cluster.sockets.length, 1, 'the connections');
+});
+
 Future<void> aLateTokenCountsUnlessALaterOneHasCome() => VirtualTime.run(1, (time) async {
   final calls = <Completer<String>>[];
   final login = Login(() => (calls..add(Completer())).last.future, ({required bool isOther}) {});

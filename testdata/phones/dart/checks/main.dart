@@ -36,6 +36,7 @@ Future<void> main() async {
     subjectsGiveTheirKeysBack();
     aRollingRestartSpreadsClients();
     await rootsFollowTheApp();
+    await aHandleCutsTheBackoffShort();
     await aLateTokenCountsUnlessALaterOneHasCome();
     await refusedListsThatOverlapShareTokens();
     await runModels();
