@@ -8,6 +8,7 @@ import { Tab } from './tab.mjs';
 const locks = new Locks();
 const tabs = []; // each with its client
 const lists = new Map();
+const handles = new Map();
 const stops = new Map();
 let store;
 
@@ -29,14 +30,16 @@ function snapshot(s, isBrief) {
 function open(o) {
   store ??= new FolderStore(o.store, () => say('store', 'vanished'));
   if (o.faults) store.obey(o.faults);
-  const tab = new Tab(process.argv[2], store, o.locks ? locks : undefined);
+  const tab = new Tab(process.argv[2], store, o.locks ? locks : undefined, o.hidden);
   const client = new tab.library.Tidewire({
     nodes: o.nodes, inOrder: true, backoffCapMs: o.backoff_ms, WebSocket: tab.WebSocket,
-    store: tab.store, storeKey: 'anna', maxStoreBytes: o.store_bytes, replies: o.replies,
+    store: tab.store, storeKey: 'anna', maxStoreBytes: o.store_bytes, replies: o.replies, hiddenMs: o.hidden_ms,
     token() {
       const text = readFileSync(o.token_file, 'utf8');
       if (text === 'throw') throw new Error('the login service is down');
-      return text || null;
+      if (text !== 'hang') return text || null;
+      say('token', 'hangs');
+      return new Promise(() => {});
     },
   });
   client.on('error', (error) => say('client', 'error', { ...failure(error), tab: o.tab }));
@@ -47,12 +50,11 @@ function open(o) {
   tabs[o.tab ?? 0] = { tab, client };
 }
 
-function pause(client) {
-  if (client.state === 'paused') return client.pause();
-  return new Promise((resolve) => {
-    client.on('paused', resolve);
-    client.pause();
-  });
+/** @param {string} name @param {Promise<void>} call @param {{ wait?: boolean }} options */
+async function finish(name, call, { wait = true }) {
+  if (wait) await call;
+  else call.then(() => say(name, 'ended'));
+  return store.idle();
 }
 
 /** @param {{ do: string, name: string, subject: string, options: Record<string, any> }} command */
@@ -102,8 +104,17 @@ async function obey({ do: verb, name, subject, options: o }) {
     case 'dismiss':
       return client.dismiss(o.mid).catch(failed);
     case 'pause':
-      await pause(client);
-      return store.idle();
+      return finish(name, client.pause(), o);
+    case 'keep':
+      handles.get(name)?.release();
+      return handles.set(name, client.keepConnected());
+    case 'unkeep':
+      return finish(name, handles.get(name).release(), o);
+    case 'network':
+      return client.networkChanged();
+    case 'hide':
+    case 'show':
+      return tab.setHidden(verb === 'hide');
     case 'resume':
       return client.resume();
     case 'close':

@@ -8,9 +8,13 @@ const WebSocket = createRequire(new URL('../../../clients/js/', import.meta.url)
 export class Tab {
   isGone = false;
   #endings = [];
+  #page;
 
-  /** @param {string} bundle @param {import('./store.mjs').FolderStore} store @param {import('./locks.mjs').Locks} [locks] */
-  constructor(bundle, store, locks) {
+  /**
+   * @param {string} bundle @param {import('./store.mjs').FolderStore} store @param {import('./locks.mjs').Locks} [locks]
+   * @param {boolean} [isHidden] Without it there is no page, as in React Native.
+   */
+  constructor(bundle, store, locks, isHidden) {
     const tab = this;
     const whileOpen = (f) => (...args) => (this.isGone ? new Promise(() => {}) : f(...args));
     this.#endings.push(() => locks?.release((request) => request.tab === this));
@@ -40,9 +44,20 @@ export class Tab {
         }
       },
     };
+    if (isHidden !== undefined) {
+      this.#page = new EventTarget();
+      this.setHidden(isHidden);
+      Object.assign(globals, { document: this.#page, addEventListener() {}, removeEventListener() {} });
+    }
     globals.globalThis = new Proxy(globals, { get: (own, name) => own[name] ?? globalThis[name] });
     compileFunction(readFileSync(bundle, 'utf8'), Object.keys(globals), { filename: bundle })(...Object.values(globals));
     this.library = globals.module.exports;
+  }
+
+  /** @param {boolean} isHidden */
+  setHidden(isHidden) {
+    this.#page.visibilityState = isHidden ? 'hidden' : 'visible';
+    this.#page.dispatchEvent(new Event('visibilitychange'));
   }
 
   crash() {

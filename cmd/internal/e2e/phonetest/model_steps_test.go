@@ -43,8 +43,16 @@ var modelChoices = []modelStep{
 	{1, "the app starts without a login", (*model).nobodyStarts},
 	{1, "Ben starts the app", (*model).benStarts},
 	{2, "Ben logs in to the running app", (*model).benLogsIn},
-	{1, "pause", (*model).pause},
+	{2, "the token function hangs", (*model).hangToken},
+	{2, "pause", func(m *model) { m.beginPause(oneOf(m, true, false, false)) }},
 	{2, "resume", (*model).resume},
+	{3, "a handle is taken", (*model).keep},
+	{3, "a handle is released", func(m *model) { m.unkeep(oneOf(m, true, false, false)) }},
+	{3, "a tab is hidden or shown", func(m *model) { m.setHidden(!m.tab.hidden) }},
+	{3, "the network changes", (*model).networkChanged},
+	{1, "a worker ends beside a screen", (*model).workerEnds},
+	{1, "the app stays in the background", (*model).stayInBackground},
+	{1, "one client starts again, and the others are paused", (*model).reopenAlone},
 	{4, "restart", (*model).restart},
 	{4, "time passes", (*model).linger},
 	{2, "everything heals", (*model).settle},
@@ -301,25 +309,20 @@ func (m *model) mendNetwork() {
 	m.undecided.Store(false)
 }
 
-func (m *model) pause() {
-	m.tab.paused = true
-	m.command("pause", "", "", nil)
-}
-
-func (m *model) resume() {
-	m.tab.paused = false
-	m.command("resume", "", "", nil)
+// reopenTab ends the current tab with the command crash or close, and opens another in its place.
+func (m *model) reopenTab(end string, hidden bool) {
+	m.ledger.forgiveRepeats()
+	m.command(end, "", "", nil)
+	if m.exposed {
+		m.ledger.excuse()
+	}
+	m.openTab(&modelTab{number: m.tab.number, hidden: hidden}, nil)
 }
 
 // restart ends the app, or one of its tabs, and starts it again.
 func (m *model) restart() {
 	if len(m.tabs) > 1 && oneOf(m, true, true, false) {
-		m.ledger.forgiveRepeats()
-		m.command(oneOf(m, "crash", "crash", "close"), "", "", nil)
-		if m.exposed {
-			m.ledger.excuse()
-		}
-		m.openTab(m.tab.number, nil)
+		m.reopenTab(oneOf(m, "crash", "crash", "close"), oneOf(m, true, false, false))
 	} else {
 		oneOf(m, m.stop, m.stop, m.quit)()
 		m.launch(oneOf(m, nil, m.chooseFault()))

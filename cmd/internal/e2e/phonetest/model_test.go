@@ -43,6 +43,7 @@ type model struct {
 	story  []string         // the steps, commands and events, for a failure
 
 	needsResume bool // the app owes its client a resume, as after a login
+	needsLogin  bool // the token was missing, so a new handle does as well as that resume
 	isBens      bool // all clients know that Ben is logged in
 
 	// These end with the app's process.
@@ -52,12 +53,15 @@ type model struct {
 	fault   string    // of the store
 	mayDie  bool      // the store was told to end the process
 	exposed bool      // the store has vanished, and the client may not have noticed yet
+	hungAt  time.Time // of the latest call of the token function that may still hang
 }
 
 // A modelTab is one client. Only JavaScript has several on a store.
 type modelTab struct {
 	number  int
-	paused  bool
+	paused  bool // by a call or by the last release
+	hidden  bool
+	handles []string         // their names
 	open    map[*view]string // the names of its lists
 	callers []*note          // what it has published
 }
@@ -94,7 +98,9 @@ func runModel(t *testing.T, h *handset, seed uint64, tabs int) {
 // finish lets everything heal, then looks at what the next start finds without a network.
 func (m *model) finish() {
 	m.narrate("the end")
-	m.settle()
+	m.stayInBackground()
+	m.reopenAlone()
+	m.workerEnds()
 	m.publish("a", 0)
 	m.settle()
 	if !m.namesAnna() {
@@ -129,6 +135,10 @@ func (m *model) settle() {
 			m.until("to answer the caller of "+n.mid, func() bool { return len(m.said(n.mid, "acked", "refused", "replied")) > 0 })
 		}
 	}
+	m.awaitEmptyOutbox()
+}
+
+func (m *model) awaitEmptyOutbox() {
 	m.untilRight("to empty its outbox", func() error {
 		if waiting := m.look(); len(waiting) > 0 {
 			return fmt.Errorf("%s still waits", waiting[0]["mid"])
@@ -147,11 +157,7 @@ func (m *model) calm() {
 	m.mendToken()
 	m.mendStore()
 	m.mendNetwork()
-	m.eachTab(func() {
-		if m.tab.paused {
-			m.resume()
-		}
-	})
+	m.eachTab(m.enterForeground)
 }
 
 // written returns Kafka's records of this app's notes.
@@ -165,17 +171,21 @@ func (m *model) written() []kafkatest.Record {
 func (m *model) launch(fault object) {
 	m.app = startApp(m.t, m.language)
 	m.ledger.launches++
-	m.heard, m.fault, m.mayDie = 0, "none", false
+	m.heard, m.fault, m.mayDie, m.hungAt = 0, "none", false, time.Time{}
 	for i := range m.tabs {
-		m.openTab(i, fault)
+		m.openTab(&modelTab{number: i}, fault)
 		fault = nil
 	}
 }
 
-func (m *model) openTab(number int, fault object) {
-	m.tab = &modelTab{number: number, open: map[*view]string{}}
-	m.tabs[number] = m.tab
+func (m *model) openTab(tab *modelTab, fault object) {
+	number := tab.number
+	tab.open = map[*view]string{}
+	m.tab, m.tabs[number] = tab, tab
 	options := maps.Clone(m.options)
+	if m.hasPages() {
+		options["hidden"], options["hidden_ms"] = tab.hidden, 100
+	}
 	nodes := options["nodes"].([]string)
 	first := (len(m.ledger.notes) + number) % len(nodes)
 	options["nodes"] = slices.Concat(nodes[first:], nodes[:first])
@@ -183,7 +193,7 @@ func (m *model) openTab(number int, fault object) {
 		options["faults"] = fault
 		m.expect(fault)
 	}
-	m.narrate("  tab %d starts at n%d, store fault %s", number, first+1, text(fault))
+	m.narrate("  tab %d starts at n%d, store fault %s, hidden %v", number, first+1, text(fault), tab.hidden)
 	if m.obey("client", "", "", options) && m.language != javaScript { // whose driver always listens
 		m.obey("listen", lateReplies, "", nil)
 	}
@@ -299,6 +309,8 @@ func (m *model) listen() {
 		switch e.What {
 		case "snapshot":
 			m.must(m.lists[e.Name].wasTrue(e))
+		case "hangs":
+			m.hungAt = time.Now()
 		case "vanished":
 			m.vanished()
 		default:

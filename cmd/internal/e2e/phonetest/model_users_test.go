@@ -30,7 +30,7 @@ func (m *model) breakToken() {
 	case how == "is missing" && m.isAnnas():
 		m.narrate("  it is missing")
 		m.setToken("")
-		m.needsResume = true
+		m.needsResume, m.needsLogin = true, true
 	default:
 		m.narrate("  its function throws")
 		m.setToken("throw")
@@ -42,10 +42,13 @@ func (m *model) breakToken() {
 
 func (m *model) mendToken() {
 	m.logIn("anna", time.Hour)
-	if m.needsResume {
+	m.overtakeHangingCalls()
+	if m.needsLogin {
+		m.eachTab(oneOf(m, m.resume, m.keep))
+	} else if m.needsResume {
 		m.eachTab(m.resume)
 	}
-	m.needsResume = false
+	m.needsResume, m.needsLogin = false, false
 }
 
 // nobodyStarts starts the app without a token. Two of the nodes would take its notes.
@@ -100,7 +103,7 @@ func (m *model) benStarts() {
 		m.t.Fatalf("Ben has changed Anna's store, which had %v", slices.Sorted(maps.Keys(before)))
 	}
 	m.logIn("anna", time.Hour)
-	m.needsResume = false
+	m.needsResume, m.needsLogin = false, false
 	m.launch(nil)
 }
 

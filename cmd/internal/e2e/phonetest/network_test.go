@@ -1,6 +1,7 @@
 package phonetest
 
 import (
+	"bufio"
 	"errors"
 	"io"
 	"net"
@@ -15,6 +16,7 @@ type network struct {
 	addrs    []string               // one for each node
 	received atomic.Int64           // bytes to the phone
 	dialed   atomic.Int64           // connections
+	sockets  atomic.Int64           // open WebSockets without TLS; a client may keep other connections in a pool
 	off      atomic.Bool            // flight mode
 	deaf     atomic.Bool            // what nodes say is lost
 	mute     atomic.Bool            // what the phone says is lost
@@ -29,7 +31,7 @@ func newNetwork(t *testing.T, nodes []string) *network {
 	for _, node := range nodes {
 		proxy := tcpproxy.Start(t, tcpproxy.Config{
 			Dial:     func() (net.Conn, error) { return n.dial(node) },
-			ToServer: func(node io.Writer, phone io.Reader) { n.copy(node, phone, &n.mute, new(atomic.Int64)) },
+			ToServer: n.toNode,
 			ToClient: func(phone io.Writer, node io.Reader) { n.copy(phone, node, &n.deaf, &n.received) },
 		})
 		n.proxies = append(n.proxies, proxy)
@@ -47,6 +49,16 @@ func (n *network) dial(addr string) (net.Conn, error) {
 		n.dialed.Add(1)
 	}
 	return node, err
+}
+
+func (n *network) toNode(node io.Writer, phone io.Reader) {
+	const handshake = "GET /ws"
+	buffered := bufio.NewReader(phone)
+	if start, _ := buffered.Peek(len(handshake)); string(start) == handshake {
+		n.sockets.Add(1)
+		defer n.sockets.Add(-1)
+	}
+	n.copy(node, buffered, &n.mute, new(atomic.Int64))
 }
 
 func (n *network) copy(to io.Writer, from io.Reader, lose *atomic.Bool, count *atomic.Int64) {
