@@ -5,7 +5,7 @@ import { Window } from 'happy-dom';
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { createElement as h, StrictMode } from 'react';
+import { createElement as h, StrictMode, useEffect } from 'react';
 import { renderToString } from 'react-dom/server';
 import { compile } from 'svelte/compiler';
 import { filter, subject } from 'tidewire';
@@ -55,6 +55,23 @@ test('React', async (t) => {
   const root = createRoot(page);
   root.render(h(StrictMode, null, h(Orders)));
   await follows(() => root.unmount());
+});
+
+test('an effect of React may end with pause(), as it could when that returned nothing', async (t) => {
+  const { k, page, shows } = await orders(t);
+  function App({ isShown }) {
+    useEffect(() => (isShown ? k.resume() : k.pause()), [isShown]);
+    return String(isShown);
+  }
+  const root = createRoot(page);
+  for (const isShown of [false, true]) {
+    root.render(h(App, { isShown }));
+    await shows(String(isShown));
+    await eventually('the effect has run', () => (k.state === 'paused') !== isShown);
+  }
+  await k.pause();
+  assert.equal(k.state, 'paused');
+  root.unmount();
 });
 
 test('React holds a key once in its strict mode, and sends only changes', async (t) => {
