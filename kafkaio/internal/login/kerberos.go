@@ -1,14 +1,15 @@
 package login
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"sort"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/jcmturner/gokrb5/v8/config"
 	"github.com/jcmturner/gokrb5/v8/credentials"
@@ -52,6 +53,7 @@ func parsePrincipal(name string, keytabFile, configFile []byte) (p *principal, e
 	if keys.Unmarshal(keytabFile) != nil { // the library's error may contain the keys
 		return nil, errors.New("TIDEWIRE_KAFKA_KERBEROS_KEYTAB is not a keytab, or is damaged: check it with klist -k")
 	}
+	preferHighestVersion(keys)
 	var all, matching []string
 	var keyTypes []int32
 	for _, e := range keys.Entries {
@@ -84,27 +86,17 @@ func parsePrincipal(name string, keytabFile, configFile []byte) (p *principal, e
 	return p, err
 }
 
-// parseKerberosConfig takes the KDCs and the realms of hosts from a krb5.conf. Its other settings
-// are ignored, including those for DNS.
-func parseKerberosConfig(file []byte) (cfg *config.Config, err error) {
-	defer recoverAsError(&err)
-	var used []byte
-	isUsed := false
-	for line := range bytes.Lines(file) {
-		// The library refuses some values of [libdefaults] that MIT's accepts.
-		if text := bytes.TrimSpace(line); bytes.HasPrefix(text, []byte("[")) {
-			isUsed = bytes.HasPrefix(text, []byte("[realms]")) || bytes.HasPrefix(text, []byte("[domain_realm]"))
-		}
-		if isUsed {
-			used = append(used, line...)
-		}
+// preferHighestVersion makes the library use the key with the highest version, as MIT's and Java's clients
+// do. By itself it takes the first one with the latest timestamp, but ktutil gives all keys the same when
+// it merges keytabs.
+func preferHighestVersion(keys *keytab.Keytab) {
+	sort.SliceStable(keys.Entries, func(i, j int) bool {
+		a, b := keys.Entries[i], keys.Entries[j]
+		return cmp.Or(cmp.Compare(a.KVNO, b.KVNO), a.Timestamp.Compare(b.Timestamp)) > 0
+	})
+	for i := range keys.Entries {
+		keys.Entries[i].Timestamp = time.Unix(0, 0)
 	}
-	cfg, err = config.NewFromString(string(used))
-	if err != nil && !errors.As(err, new(config.UnsupportedDirective)) {
-		return nil, err
-	}
-	cfg.LibDefaults.DefaultTGSEnctypeIDs = aesTypes
-	return cfg, nil
 }
 
 // maxBrokerTickets limits for how many brokers a ticket is kept.

@@ -56,11 +56,70 @@ func TestParsePrincipal(t *testing.T) {
 		"only RC4":            {"", keytabOf(t, etypeID.RC4_HMAC, "tw"), conf, "no AES key"},
 		"truncated":           {"", one[:len(one)-1], conf, "is not a keytab, or is damaged: check it with klist -k"},
 		"no KDC":              {"", one, []byte("[realms]\nA.TEST = {\n}\n"), "names no KDC"},
+		"an open realm":       {"", one, conf[:len(conf)-2], "closing brace"},
 		"malformed krb5.conf": {"", one, []byte("[realms]\nA.TEST = { }\n"), "want a krb5.conf"},
 	} {
 		p, err := parsePrincipal(c.user, c.keytab, c.conf)
 		if c.want == "" && (err != nil || p.String() != "tw/host@A.TEST") || c.want != "" && !strings.Contains(fmt.Sprint(err), c.want) {
 			t.Errorf("%s: error %v, want %q", name, err, c.want)
+		}
+	}
+}
+
+// A keytab keeps old keys, and its timestamps do not say which is the current one.
+func TestKeytabWithSeveralVersions(t *testing.T) {
+	for name, seconds := range map[string][3]int64{"merged by ktutil": {5, 5, 5}, "an old key was added last": {5, 5, 9}} {
+		keys := keytab.New()
+		for i, version := range []uint8{2, 3, 1} {
+			must(t, keys.AddEntry("tw", "A.TEST", fmt.Sprint("password", version), time.Unix(seconds[i], 0), version, aes))
+		}
+		file, err := keys.Marshal()
+		must(t, err)
+		p, err := parsePrincipal("", file, krb5Conf("127.0.0.1:1"))
+		must(t, err)
+		for asked, want := range map[int]int{0: 3, 2: 2} { // 0 asks for the current version.
+			_, got, err := p.credentials.Keytab().GetEncryptionKey(p.credentials.CName(), "A.TEST", asked, aes)
+			if got != want {
+				t.Errorf("%s: version %d, want %d; error %v", name, got, want, err)
+			}
+		}
+	}
+}
+
+// The krb5.conf of a company has much more than a node needs.
+func TestKerberosConfigOfACompany(t *testing.T) {
+	const file = `[realms]
+ A.TEST = { # the first
+  kdc = one.test
+  auth_to_local = RULE:[1:$1@$0](^.{3}@A.TEST$)s/@.*//
+  auth_to_local_names = {
+   kdc = nobody
+  }
+  kdc = [::1]
+ }*
+includedir /etc/krb5.conf.d/
+[domain_realm]
+ .B.test = B.TEST
+include /etc/more.conf
+[capaths]
+ A.TEST = {
+  kdc = .
+ }
+[realms]
+ B.TEST =
+ {
+  kdc = two.test:750 ; the second
+ }
+`
+	for _, end := range []string{"\n", "\r\n"} {
+		cfg, err := parseKerberosConfig([]byte(strings.ReplaceAll(file, "\n", end)))
+		must(t, err)
+		got := cfg.ResolveRealm("broker.b.test")
+		for _, r := range cfg.Realms {
+			got += fmt.Sprint(" ", r.Realm, r.KDC)
+		}
+		if want := "B.TEST A.TEST[one.test:88 [::1]:88] B.TEST[two.test:750]"; got != want {
+			t.Errorf("got %s, want %s", got, want)
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"unicode"
 
 	"github.com/pavlo-v-chernykh/keystore-go/v4"
@@ -91,6 +92,10 @@ func trustedInPKCS12(content []byte, password string) ([]*x509.Certificate, erro
 	// marked as trusted, so all of them count, as in a PEM file.
 	if _, first, rest, err := pkcs12.DecodeChain(content, password); err == nil {
 		return append(rest, first), nil
+	}
+	// OpenSSL writes such stores. Java and keytool take them for empty, so convertStore would not help.
+	if strings.Contains(err.Error(), "not marked as trusted") { // the library has no sentinel for this
+		return nil, errors.New("the store does not mark its certificates as trusted, so convert it to PEM: openssl pkcs12 -in FILE -nokeys -out ca.pem")
 	}
 	return nil, explainPKCS12(err)
 }

@@ -3,6 +3,7 @@ package login
 import (
 	"bytes"
 	"crypto/x509"
+	"os"
 	"path/filepath"
 	"reflect"
 	"strings"
@@ -61,6 +62,8 @@ func TestStores(t *testing.T) {
 	client, second := issue(t, middle, named("client")), issue(t, root, named("second"))
 	const pw, keyPW, wrong = "hidden1", "hidden2", "hidden3"
 	jks := jksOf(t, pw, keyPW, root, client)
+	unmarked, err := os.ReadFile("testdata/openssl-nokeys.p12") // It is from openssl pkcs12 -export -nokeys.
+	must(t, err)
 	for name, c := range map[string]struct {
 		store                 []byte
 		password, keyPassword string
@@ -70,6 +73,7 @@ func TestStores(t *testing.T) {
 		"PKCS12, wrong":       {pkcs12Of(t, pw, client, client), wrong, "", "TLS_CA_PASSWORD", "TLS_CERT_PASSWORD"},
 		"PKCS12 trust store":  {pkcs12Of(t, pw, nil, root), pw, "", "", "no private key"},
 		"PKCS12, other cert":  {pkcs12Of(t, pw, client, root), pw, "", "", "no certificate for its key"},
+		"PKCS12 of OpenSSL":   {unmarked, pw, "", "openssl pkcs12", "keytool"},
 		"JKS":                 {jks, pw, keyPW, "", ""},
 		"JKS, one password":   {jksOf(t, pw, pw, nil, client), pw, "", "no trusted certificate", ""},
 		"JKS, in Latin-1":     {jksOf(t, "hidden\xe4", "hidden\xe4", root, client), "hiddenä", "", "", ""},
