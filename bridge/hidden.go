@@ -22,12 +22,15 @@ func (b *Bridge) revealedStart(ctx context.Context, tp TopicPartition, hiddenUnt
 }
 
 // WasRead reports whether the cluster has ever read a topic of this name, even if Kafka does not list it
-// now. id is that of the last such topic, or zero if Kafka gave it none.
+// now. id is that of the last such topic. It is zero if Kafka gave it none, or if the topic was read before a
+// failover: the mirror would report that id as deleted, even if it has the topic.
 func (b *Bridge) WasRead(topic string) (id TopicID, ok bool) {
 	p := b.replica.StartedPartition(TopicPartition{Topic: topic})
 	if p == nil {
 		return TopicID{}, false
 	}
-	p.View(func(l *ledger.Ledger) { id = l.Topic() })
+	if b.isInThisKafka(p) {
+		p.View(func(l *ledger.Ledger) { id = l.Topic() })
+	}
 	return id, true
 }

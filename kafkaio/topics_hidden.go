@@ -117,7 +117,8 @@ func (t *Topics) seek(topic string) {
 	id, wasRead := t.cfg.WasRead(topic)
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if _, listed := t.ids[topic]; wasRead && !listed {
+	// A hidden topic that the settings name is listed too, but without an id.
+	if wasRead && t.ids[topic].IsZero() {
 		if t.sought == nil {
 			t.sought = map[string]bridge.TopicID{}
 		}

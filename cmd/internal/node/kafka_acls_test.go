@@ -175,6 +175,50 @@ func TestHiddenTopicIsNotDeleted(t *testing.T) {
 	})
 }
 
+// A node that starts while a topic is hidden tells apps to wait, and raises the alarm. That holds for a
+// mirror too, in which the topic has another id than the one that the cluster knows.
+func TestTopicIsHiddenAtAStart(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		topics   string
+		failover bool
+	}{"a name": {"t,orders", false}, "a name in a mirror": {"t,orders", true}, "a pattern in a mirror": {"t,/ord.*/", true}} {
+		t.Run(name, func(t *testing.T) {
+			simnet.Bubble(t, func(t *testing.T) {
+				fake := kafkatest.Fake(t, kfake.ClusterID("own"), kfake.SeedTopics(1, "t", "orders"))
+				c := startCluster(t, &aKafka{brokers: fake.Brokers()}, 1, tc.topics, nil)
+				status := func() int {
+					status, _ := getAs(t, c.addr(0), "anna", "/history?subject=/orders/*")
+					return status
+				}
+				eventually(t, "the topic", func() bool { return status() == http.StatusOK })
+				if tc.failover {
+					fake = kafkatest.Fake(t, kfake.ClusterID("mirror"), kfake.SeedTopics(1, "t", "orders"))
+				}
+				hidden := hide(fake, "orders")
+				c.restartWith(0, &aKafka{brokers: fake.Brokers()})
+				if tc.failover {
+					c.nodes[0].awaitRefusal(t, "mirror")
+					err := c.nodes[0].change("/admin/failover", kafkaChange{To: "mirror"})
+					if !strings.Contains(fmt.Sprint(err), "orders") {
+						t.Errorf("the failover does not name the topic: %v", err)
+					}
+				}
+				c.waitReady()
+				if got := status(); got != http.StatusServiceUnavailable {
+					t.Errorf("while it is hidden: status %d", got)
+				}
+				time.Sleep(time.Minute)
+				wantFailing(t, c.nodes[0], "metadata")
+
+				hidden.Remove()
+				eventually(t, "the topic again", func() bool { return status() == http.StatusOK })
+				wantFailing(t, c.nodes[0])
+			})
+		})
+	}
+}
+
 func TestHiddenPermissionTableFailsClosed(t *testing.T) {
 	t.Parallel()
 	simnet.Bubble(t, func(t *testing.T) {
