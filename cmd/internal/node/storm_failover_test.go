@@ -86,6 +86,12 @@ func (s *failoverStorm) run(first *kafkatest.FakeCluster) {
 	lostAt := time.Now()
 	first.Close()
 	mirror := s.startMirror()
+	uncommitted := 0
+	for _, r := range content[failoverEvents] {
+		if r.Offset >= commits[failoverEvents][r.Partition].At {
+			uncommitted++
+		}
+	}
 	lag := s.upTo(2*time.Second) * time.Duration(s.rng.IntN(2))
 	s.fillMirror(mirror, content, lostAt.Add(-lag), commits)
 	time.Sleep(s.upTo(12 * time.Second))
@@ -103,7 +109,7 @@ func (s *failoverStorm) run(first *kafkatest.FakeCluster) {
 			// Without the disks, nothing says where positions from before the translated commit are.
 		case result.past[name] > 0:
 			t.Errorf("subscriber %q gets %d records from before the cluster's start", name, result.past[name])
-		case s.losesDisks && duplicates > 5*45, !s.losesDisks && !s.hasOwnTimestamps && duplicates > 2*45:
+		case s.losesDisks && duplicates > uncommitted, !s.losesDisks && !s.hasOwnTimestamps && duplicates > 2*45:
 			t.Errorf("subscriber %q gets %d records twice", name, duplicates)
 		}
 	}
