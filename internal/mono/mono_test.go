@@ -48,6 +48,8 @@ var timesOfDay = map[string]int{
 	"examples/tokens/token.go":                  2, // when a token is issued, and expires
 	"internal/fields/time.go":                   2, // a time in a record or a filter
 	"kafkaio/group.go":                          1, // tells a process from an earlier one
+	"kafkaio/topics_hidden.go":                  2, // is compared with Kafka's timestamps
+	"cmd/internal/node/kafka_certificate.go":    1, // when a certificate ends
 	"kafkaio/offsets.go":                        1, // Kafka's timestamp
 	"kafkaio/producer.go":                       1, // Kafka's timestamp
 	"kafkaio/schema/avro_scalar.go":             2, // a date or time in a record
