@@ -123,6 +123,10 @@ func (k *talk) raw(text string) {
 // op while the answer is "unavailable".
 func (k *talk) ask(format string, args ...any) *frame {
 	k.t.Helper()
+	// The time limit starts again, because a busy machine may have taken minutes for what the test did in between.
+	var cancel func()
+	k.ctx, cancel = context.WithTimeout(context.Background(), waitTime)
+	k.t.Cleanup(cancel)
 	for k.again = false; ; k.again = true {
 		if f := k.once(format, args...); !later(k.t, f) {
 			return f
