@@ -419,7 +419,12 @@ func TestSecretsOfARunningNode(t *testing.T) {
 		}
 		return s
 	}
-	secrets := []string{k.Password, clientSecret, wrong, clusterSecret, edgeSecret, tokenSecret, nextSecret, adminToken, readToken, wrongAdmin, webhookToken}
+	const trustPassword, storePassword, keyPassword = "pl4nted tru5t/+s3cret", "pl4nted st0re/+s3cret", "pl4nted k3y/+s3cret"
+	stores := password("PLAIN", "SASL_PASSWORD", k.Password)
+	stores["TLS_CA"], stores["TLS_CA_PASSWORD"] = writeTrustStore(t, k.CAFile, trustPassword), trustPassword
+	stores["TLS_CERT"] = writeKeyStore(t, k.ClientCertFile, k.ClientKeyFile, storePassword, keyPassword)
+	stores["TLS_CERT_PASSWORD_FILE"], stores["TLS_KEY_PASSWORD"] = file(storePassword), keyPassword
+	secrets := []string{trustPassword, storePassword, keyPassword, k.Password, clientSecret, wrong, clusterSecret, edgeSecret, tokenSecret, nextSecret, adminToken, readToken, wrongAdmin, webhookToken}
 	for _, t := range []string{token, expired, goodToken, wrongToken} {
 		secrets = append(secrets, t, strings.Split(t, ".")[1])
 	}
@@ -440,6 +445,7 @@ func TestSecretsOfARunningNode(t *testing.T) {
 		"token":                {bearer("OAUTH_TOKEN_FILE", file(token)), taken},
 		"token, expired":       {bearer("OAUTH_TOKEN", expired), "invalid_token"},
 		"token, malformed":     {bearer("OAUTH_TOKEN", wrong), "RFC 6750"},
+		"stores":               {stores, taken},
 		"registry, password":   {schemas("TIDEWIRE_SCHEMA_REGISTRY_PASSWORD", wrong), "answers 401"},
 		"registry, token":      {schemas("TIDEWIRE_SCHEMA_REGISTRY_TOKEN_FILE", file(wrong)), "answers 401"},
 		"registry, headers":    {schemas("TIDEWIRE_SCHEMA_REGISTRY_HEADERS", "X-Key="+wrong), "answers 401"},
