@@ -302,6 +302,7 @@ func FuzzEntry(f *testing.F) {
 	for _, o := range sampleOps() {
 		f.Add(encodeOps([]Op{o}))
 	}
+	f.Add(encodeOps([]Op{sampleMove(), &FailoverOp{TP: storyPartition, Failover: 9}}))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		ops, err := DecodeEntry(b)
 		if err != nil {
@@ -329,6 +330,11 @@ func FuzzEntry(f *testing.F) {
 				l.Recall(*o)
 			case *RevokeOp:
 				mustRevoke(t, o)
+			case *MoveOp:
+				l.Move(*o)
+				l.Resolve(at(5, 3))
+			case *FailoverOp:
+				l.NoteFailover(*o)
 			}
 			if l.Started() {
 				checkLedger(t, l)
@@ -373,6 +379,9 @@ func FuzzSnapshot(f *testing.F) {
 	f.Add(EncodeSnapshot(sampleLedgers(1, 0), nil))
 	f.Add(EncodeSnapshot(sampleLedgers(3, 5), nil))
 	f.Add(EncodeSnapshot(sampleLedgers(1, 0), sampleRevocations()))
+	moved := new(Ledger)
+	moved.Move(*sampleMove())
+	f.Add(EncodeSnapshot(map[port.TopicPartition]*Ledger{storyPartition: moved}, nil))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		m, revoked, _, err := DecodeSnapshot(b)
 		if err != nil {

@@ -330,3 +330,10 @@ func FuzzTimeIndexes(f *testing.F) {
 		}
 	})
 }
+
+func sampleMove() *MoveOp {
+	return &MoveOp{
+		Number: 9, TP: storyPartition, Reason: port.ReasonFailover, Failover: 7, Partitions: 1, First: 10, Next: 50,
+		Segments: []Segment{{From: port.Position{Epoch: 5}, To: 10, Len: 40}}, Former: EpochList{{Epoch: 5, First: 100, End: 140}},
+	}
+}
