@@ -14,12 +14,12 @@ import (
 // After a failover, each coordinator moves its ledgers to the offsets that their records have in the mirror
 // (ledger/move.go). It has three sources for them, in this order:
 //
-//  1. The records of its time index that the mirror has with the same timestamp. These offsets are exact.
+//  1. The records of its time index that the mirror has with the same timestamp and checksum. These offsets are exact.
 //  2. The consumer group's offset, which MirrorMaker 2 has translated or an operator has set.
 //  3. If the mirror has other timestamps, as with LogAppendTime: its offsets for the times of these records.
 
-// maxBackdating is by how much the timestamp of a record may be below that of an earlier one, if a ledger moves by
-// time alone.
+// maxBackdating is by how much the timestamps in a mirror may be below those of the same records in the first Kafka,
+// if a ledger moves by time alone.
 const maxBackdating = time.Minute
 
 // recordFinder is an Offsets that also returns the timestamp of the record that it finds, as kafkaio.Offsets does.

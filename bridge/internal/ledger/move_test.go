@@ -229,7 +229,7 @@ func TestMoveOfATopicThatWasCreatedAgain(t *testing.T) {
 }
 
 // The SDKs of Centrifugo know the position at which they subscribed, and the offset of their last record.
-func TestFollowGoesByTheEpochsBeforeAMove(t *testing.T) {
+func TestFollowUsesTheEpochsBeforeAMove(t *testing.T) {
 	s := newStory(t, 3)
 	since := s.ledger.Head()
 	s.write(100, false)

@@ -28,7 +28,7 @@ import (
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 )
 
-// This file has a failover under load, with its verdict. TestStormOfFailovers plays the mirror, and
+// This file has a failover under load, with its checks. TestStormOfFailovers plays the mirror, and
 // TestFailoverWithMirrorMaker has a real one.
 
 const (
@@ -151,7 +151,7 @@ func (r *failoverRun) startLoad(k *aKafka) {
 				order.Value = fmt.Appendf(nil, `{"customer":"c%d","n":%d}`, n%7%3, n)
 			}
 			event := &kgo.Record{Topic: failoverEvents, Key: fmt.Appendf(nil, "k%d", n%50), Value: fmt.Appendf(nil, `"event %d"`, n)}
-			producer.Client.ProduceSync(ctx, event, order) // The verdict goes by what the mirror has.
+			producer.Client.ProduceSync(ctx, event, order) // Errors do not matter, because the checks use what the mirror has.
 		}
 	})
 	r.stopLoad = sync.OnceFunc(func() {
