@@ -20,15 +20,22 @@ const (
 // Valid returns the same as json.Valid: whether b is one JSON value (RFC 8259, section 2), nested
 // at most 10,000 deep. Strings may contain bytes that are not UTF-8. It does not recurse.
 func Valid(b []byte) bool {
+	end, ok := ValidValue(b, 0)
+	return ok && SkipSpace(b, end) == len(b)
+}
+
+// ValidValue checks the value at b[i] as Valid does, and returns the index after it. White space may come
+// before the value, and anything after it.
+func ValidValue(b []byte, i int) (end int, valid bool) {
 	var small [smallNesting / 64]uint64
 	objects := small[:] // one bit for each level: 1 for an object, 0 for an array
-	depth, i := 0, 0
+	depth := 0
 	closing := byte(0) // of the innermost level
 	name := false      // a name comes next
 	for {
 		// A value or a name.
 		if i = SkipSpace(b, i); i >= len(b) {
-			return false
+			return 0, false
 		}
 		ok := true
 		switch c := b[i]; {
@@ -47,16 +54,16 @@ func Valid(b []byte) bool {
 			}
 			if name {
 				if i = SkipSpace(b, i); !ok || i >= len(b) || b[i] != ':' {
-					return false
+					return 0, false
 				}
 				i, name = i+1, false
 				continue
 			}
 		case name:
-			return false
+			return 0, false
 		case c == '{' || c == '[':
 			if depth == maxNesting {
-				return false
+				return 0, false
 			}
 			if depth == 64*len(objects) {
 				objects = append(objects, make([]uint64, (maxNesting-smallNesting+63)/64)...)
@@ -82,15 +89,18 @@ func Valid(b []byte) bool {
 		case c == 'n':
 			i, ok = validWord(b, i, "null")
 		default:
-			return false
+			return 0, false
 		}
 		if !ok {
-			return false
+			return 0, false
 		}
 		// After a value: the ends of the values around it, or the next value.
 		for {
-			if i = SkipSpace(b, i); depth == 0 || i >= len(b) {
-				return depth == 0 && i == len(b)
+			if depth == 0 {
+				return i, true
+			}
+			if i = SkipSpace(b, i); i >= len(b) {
+				return 0, false
 			}
 			c := b[i]
 			if i++; c == ',' {
@@ -98,7 +108,7 @@ func Valid(b []byte) bool {
 				break
 			}
 			if c != closing {
-				return false
+				return 0, false
 			}
 			depth--
 			if closing = ']'; depth > 0 && objects[(depth-1)/64]>>((depth-1)%64)&1 != 0 {

@@ -134,7 +134,7 @@ func (t *connectType) parts(dst, value []byte, b *budget) (_ []byte, err error) 
 		err = jsontext.EachField(value, func(name, value []byte) (err error) {
 			of := t.elements
 			if t.kind == avroRecord {
-				of = t.fields[connectText(name)]
+				of = t.field(name)
 			}
 			comma()
 			dst, err = of.append(append(append(dst, name...), ':'), value, b)
@@ -160,6 +160,14 @@ func (t *connectType) parts(dst, value []byte, b *budget) (_ []byte, err error) 
 		return append(dst, ']'), err
 	}
 	return append(dst, value...), nil
+}
+
+// field returns the type of a struct's field, whose name is a JSON string.
+func (t *connectType) field(name []byte) *connectType {
+	if bytes.IndexByte(name, '\\') < 0 {
+		return t.fields[string(name[1:len(name)-1])] // this form does not allocate
+	}
+	return t.fields[connectText(name)]
 }
 
 // decimal returns the digits and the scale of a decimal: Base64, a number (decimal.format=NUMERIC),

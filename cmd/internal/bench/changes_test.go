@@ -3,6 +3,9 @@ package bench
 import (
 	"encoding/json"
 	"testing"
+
+	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/cmd/internal/format"
 )
 
 func TestChangesAreEventsOfDebezium(t *testing.T) {
@@ -21,4 +24,16 @@ func TestChangesAreEventsOfDebezium(t *testing.T) {
 		t.Errorf("the key is %s, and the row %s: %v", k.Payload.ID, v.Payload.After, err)
 	}
 	t.Logf("the key has %d bytes, the value %d, and the row %d", len(key), len(value), len(v.Payload.After))
+}
+
+// BenchmarkConvertChange measures what each node does with a record of peer-table.
+func BenchmarkConvertChange(b *testing.B) {
+	key, value := newChanges(1000).record(7, 1, 1_700_000_000_000_000_000)
+	topic := format.New("", format.Debezium, false)
+	b.ReportAllocs()
+	for b.Loop() {
+		if _, err := topic.Convert(port.Record{Key: key, Value: value}, nil); err != nil {
+			b.Fatal(err)
+		}
+	}
 }

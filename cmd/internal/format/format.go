@@ -149,13 +149,16 @@ func (c *conversion) readValue(value []byte, find finder) ([]byte, error) {
 	if number := numbers[c.value]; number != nil {
 		return number(value)
 	}
-	row, err := c.payload(value, find)
-	if err != nil || string(row) == "null" {
-		return nil, err
-	}
-	c.reviseByContent(row)
-	if c.value != Connect {
-		row, err = c.rowIn(row)
+	row, isUsual := c.usualChange(value)
+	var err error
+	if !isUsual {
+		if row, err = c.payload(value, find); err != nil || string(row) == "null" {
+			return nil, err
+		}
+		c.reviseByContent(row)
+		if c.value != Connect {
+			row, err = c.rowIn(row)
+		}
 	}
 	if c.value == MongoDB && row != nil {
 		row = plainDocument(row)
