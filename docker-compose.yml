@@ -63,6 +63,7 @@ x-node-environment: &node-environment
   TIDEWIRE_KAFKA_TOPICS: "${TIDEWIRE_KAFKA_TOPICS:-prices,chat,orders}"
   TIDEWIRE_KAFKA_PUBLISH_TOPICS: "${TIDEWIRE_KAFKA_PUBLISH_TOPICS-chat}" # set it to nothing for none
   TIDEWIRE_CACHE_BYTES: "${TIDEWIRE_CACHE_BYTES:-64MiB}" # of each of the three
+  TIDEWIRE_GROUPS: "${TIDEWIRE_GROUPS:-3}" # existing volumes keep their number
   # All other settings come from .env or your shell, if they are set there.
   OTEL_EXPORTER_OTLP_PROTOCOL:
   OTEL_EXPORTER_OTLP_HEADERS:
@@ -85,7 +86,6 @@ x-node-environment: &node-environment
   TIDEWIRE_CLUSTER_INSECURE:
   TIDEWIRE_EDGE_SECRET:
   TIDEWIRE_EDGE_SECRET_FILE:
-  TIDEWIRE_GROUPS:
   TIDEWIRE_ISOLATION_GRACE:
   TIDEWIRE_DRAIN_DELAY:
   TIDEWIRE_AUTH:

@@ -85,6 +85,9 @@ func TestComposeNodes(t *testing.T) {
 		if got := env("CLUSTER_PEERS"); got != strings.Join(peers, ",") {
 			t.Errorf("%s: peers %s", name, got)
 		}
+		if got := env("GROUPS"); got != "3" {
+			t.Errorf("%s: %s groups", name, got)
+		}
 		if got := env("CLUSTER_ADVERTISE"); got != name+":7070" {
 			t.Errorf("%s: advertises %s", name, got)
 		}

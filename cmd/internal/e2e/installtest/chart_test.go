@@ -61,6 +61,7 @@ func TestChart(t *testing.T) {
 	servers := startKubernetes(t)
 	t.Run("options", func(t *testing.T) { everyOption(t, servers) })
 	t.Run("scaling", func(t *testing.T) { scaling(t, servers[0]) })
+	t.Run("groups", func(t *testing.T) { groupsOfReleases(t, servers[0]) })
 	t.Run("Argo CD", func(t *testing.T) { byArgoCD(t, servers[0]) })
 }
 

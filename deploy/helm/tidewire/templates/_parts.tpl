@@ -26,6 +26,20 @@ keeps as one value. Argo CD compares such a list as a whole, and would show it a
 {{- range $i := until (int .Values.replicas) }}{{ if $i }},{{ end }}{{ $name }}-{{ $i }}={{ $name }}-{{ $i }}:7070{{ end }}
 {{- end }}
 
+{{- /* The number of Raft groups, or nothing for the program's default. It is fixed for the life of a cluster, and a pod without data
+needs it to join. So it is noted on the disks, which outlast a release. A cluster is new only if Kubernetes says that it has no disks:
+`helm template` and Argo CD cannot ask, and get an empty answer even for a list. */}}
+{{- define "groups" -}}
+{{- $name := include "name" . }}
+{{- $disk := lookup "v1" "PersistentVolumeClaim" .Release.Namespace (printf "data-%s-0" $name) }}
+{{- range dig "spec" "volumeClaimTemplates" list (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) }}{{ $disk = . }}{{ end }}
+{{- if $disk }}
+{{- dig "metadata" "annotations" "tidewire/groups" "" $disk }}
+{{- else if lookup "apps/v1" "StatefulSet" .Release.Namespace "" }}
+{{- get .Values.env "TIDEWIRE_GROUPS" | default 3 }}
+{{- end }}
+{{- end }}
+
 {{- /* The template of the pods of a component: a dict of root, component, secret, resources, env and, with a disk, data. */}}
 {{- define "pod" -}}
 {{- $values := .root.Values }}
@@ -33,6 +47,7 @@ keeps as one value. Argo CD compares such a list as a whole, and would show it a
   "TIDEWIRE_CLUSTER_PEERS" (include "peers" .root)) }}
 {{- if $values.edges.secret }}{{ $_ := set $env "TIDEWIRE_EDGE_SECRET_FILE" "/secrets/edge-secret" }}{{ end }}
 {{- if $values.monitoring.enabled }}{{ $_ := set $env "TIDEWIRE_ADMIN_READ_TOKEN_FILE" "/secrets/prometheus-token" }}{{ end }}
+{{- with include "groups" .root }}{{ $_ := set $env "TIDEWIRE_GROUPS" . }}{{ end }}
 {{- range $variable, $value := $values.env }}{{ $_ := set $env $variable $value }}{{ end }}
 {{- $_ := required "set env.TIDEWIRE_KAFKA_BROKERS to some of your brokers: kafka:9092" (get $env "TIDEWIRE_KAFKA_BROKERS") }}
 {{- $_ := required "set env.TIDEWIRE_KAFKA_TOPICS to the topics that apps may read: prices,chat" (get $env "TIDEWIRE_KAFKA_TOPICS") }}

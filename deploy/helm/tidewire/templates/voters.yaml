@@ -34,6 +34,9 @@ spec:
     {{- else }}
     - metadata:
         name: data
+        {{- with include "groups" . }}
+        annotations: {tidewire/groups: {{ quote . }}}
+        {{- end }}
       {{- if include "explicit" . }}
       apiVersion: v1
       kind: PersistentVolumeClaim
