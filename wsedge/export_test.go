@@ -69,11 +69,11 @@ func (srv *Server) EachSession(ctx context.Context, f func(*Session)) error {
 	return srv.eachSession(ctx, f)
 }
 
-func (s *session) Server() *Server              { return s.srv }
-func (s *session) SendWelcome()                 { s.sendWelcome() }
-func (s *session) IsPolled() bool               { return s.polled() != nil }
-func (s *session) FrameSince() *atomic.Int64    { return &s.frameSince }
-func (s *session) Pulse(now, beat, awake int64) { s.pulse(now, beat, awake) }
+func (s *session) Server() *Server                 { return s.srv }
+func (s *session) SendWelcome()                    { s.sendWelcome() }
+func (s *session) IsPolled() bool                  { return s.polled() != nil }
+func (s *session) FrameSince() *atomic.Int64       { return &s.frameSince }
+func (s *session) CheckFrameTime(now, awake int64) { s.checkFrameTime(now, awake) }
 
 // MustAuthenticate reports whether the session has a time limit to show a token.
 func (s *session) MustAuthenticate() bool {

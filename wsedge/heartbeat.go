@@ -1,16 +1,19 @@
 package wsedge
 
 import (
+	"runtime"
 	"time"
 
 	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/wsedge/limits"
 )
 
-// One sweep serves all sessions. A timer for each would cost more than everything else that an idle
-// session needs.
+// One sweep serves all sessions, in the order of a schedule. A timer for each would cost more than everything
+// else that an idle session needs.
 
 const (
+	// A pulse is the time between two looks at the sessions that are blocked or in the middle of a message. It is
+	// also by how much a heartbeat may be late.
 	minPulse       = 10 * time.Millisecond
 	maxPulse       = time.Second
 	pulsesPerBeat  = 10
@@ -19,19 +22,37 @@ const (
 
 // sweep sends heartbeats and pings. It ends connections whose client is gone or too slow.
 func (srv *Server) sweep() {
-	pulse := time.NewTicker(min(max(srv.cfg.Heartbeat/pulsesPerBeat, minPulse), maxPulse))
-	defer pulse.Stop()
+	pulse := min(max(srv.cfg.Heartbeat/pulsesPerBeat, minPulse), maxPulse).Milliseconds()
 	beat := srv.cfg.Heartbeat.Milliseconds()
-	last, awake := mono.Milliseconds(), int64(0)
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	last, awake, nextPulse := mono.Milliseconds(), int64(0), int64(0)
+	var due []*session
 	for {
 		select {
 		case <-srv.crew.Context.Done():
 			return
-		case <-pulse.C:
+		case <-timer.C:
 		}
 		now := mono.Milliseconds()
 		awake, last = awakeSince(awake, last, now, beat), now
-		_ = srv.eachSession(srv.crew.Context, func(s *session) { s.pulse(now, beat, awake) })
+		var main bool
+		due, main = srv.schedule.due(due[:0], now)
+		for _, s := range due {
+			s.visit(now, beat, awake, main)
+		}
+		if len(due) > 0 {
+			clear(due)
+			runtime.Gosched() // if the sweep is late, the shards write one batch before they get the next
+		}
+		if now >= nextPulse {
+			nextPulse = now + pulse
+			for _, s := range srv.schedule.reading() {
+				s.checkFrameTime(now, awake)
+			}
+			srv.delivery.CheckSlow()
+		}
+		timer.Reset(time.Duration(srv.schedule.next(nextPulse)-mono.Milliseconds()) * time.Millisecond)
 	}
 }
 
@@ -44,19 +65,32 @@ func awakeSince(awake, last, now, beat int64) int64 {
 	return awake
 }
 
-// pulse sends a heartbeat or a ping if one is due, and ends the connection of a client that is gone
-// or too slow. awake is since when the node has run without a pause: before that it sent no pings,
-// and answers may lie unread. All times are in milliseconds.
-func (s *session) pulse(now, beat, awake int64) {
-	if since := s.frameSince.Load(); since != 0 && s.srv.cfg.Limits.FrameTimeout > 0 && now-max(since, awake) > s.srv.cfg.Limits.FrameTimeout.Milliseconds() &&
+// checkFrameTime ends the connection of a client whose message takes too long. Its arguments are those of visit.
+func (s *session) checkFrameTime(now, awake int64) {
+	since, limit := s.frameSince.Load(), s.srv.cfg.Limits.FrameTimeout
+	if since != 0 && limit > 0 && now-max(since, awake) > limit.Milliseconds() &&
 		s.frameSince.CompareAndSwap(since, 0) { // only once for each message
 		s.srv.limits.Reached(limits.FrameTime)
 		s.Close(4009, "frame_too_slow", "a message took too long to arrive")
 	}
-	s.CheckSlow()
+}
+
+// visit sends the heartbeat and the ping that cannot wait for the next visit, and ends the connection of a client
+// that is gone. awake is since when the node has run without a pause: before that it sent no pings,
+// and answers may lie unread. All times are in milliseconds.
+//
+// What a visit between two main ones sends, the next main one sends again. From then on an idle session gets
+// its heartbeat and its ping in one write, at its batch's own time of the interval.
+func (s *session) visit(now, beat, awake int64, main bool) {
+	slack := min(beat/pulsesPerBeat, maxPulse.Milliseconds())
+	longest := beat/2 + slack
+	if main && s.offPhase {
+		longest = beat/2 - slack
+	}
 	text := s.LastText()
-	ping := now-s.lastPing >= beat
-	if now-text < beat && !ping {
+	heartbeat, ping := now-text > longest, now-s.lastPing > longest
+	s.offPhase = !main && (heartbeat || ping)
+	if !heartbeat && !ping {
 		return
 	}
 	s.Lock()
@@ -66,7 +100,7 @@ func (s *session) pulse(now, beat, awake int64) {
 		// A client that reads slowly answers pings late. But that it reads shows that it is alive.
 		s.srv.log.Debug().Str("session", s.Name()).Msg("no pongs: disconnecting the client")
 		s.Abort()
-	case s.Beat(now-text >= beat, ping) && ping:
+	case s.Beat(heartbeat, ping) && ping:
 		s.lastPing = now
 	}
 	s.Unlock()

@@ -105,12 +105,47 @@ func TestFrameTimeAfterTheNodeStoodStill(t *testing.T) {
 	e := edgetest.New(t, cache.Config{}, func(c *wsedge.Config) { c.Heartbeat, c.Limits.FrameTimeout = time.Hour, time.Second })
 	e.Dial()
 	s := onlySession(e)
-	now, beat := mono.Milliseconds(), time.Hour.Milliseconds()
+	now := mono.Milliseconds()
 	s.FrameSince().Store(now - 5000)
-	if s.Pulse(now, beat, now-500); s.FrameSince().Load() == 0 {
+	if s.CheckFrameTime(now, now-500); s.FrameSince().Load() == 0 {
 		t.Error("half a second after the node continued, the message counts as too slow")
 	}
-	if s.Pulse(now, beat, 0); s.FrameSince().Load() != 0 {
+	if s.CheckFrameTime(now, 0); s.FrameSince().Load() != 0 {
 		t.Error("the message does not count as too slow, although the node did not stand still")
 	}
+}
+
+// Whenever a client has connected, each heartbeat comes after at least half of the interval, and at most a
+// tenth of it late. An idle client then gets one in each interval, together with its ping.
+func TestHeartbeatTimes(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		const beat = 2 * time.Second
+		e := edgetest.New(t, cache.Config{}, func(c *wsedge.Config) { c.Heartbeat = beat })
+		for range 20 {
+			time.Sleep(beat / 19)
+			c := e.DialByHand(0)
+			last := time.Now()
+			for beats := 0; beats < 4; {
+				opcode, payload, err := c.Frame()
+				if err != nil {
+					t.Fatal(err)
+				}
+				if opcode == 9 {
+					if beats > 1 && time.Since(last) != 0 {
+						t.Fatalf("a ping came %v after heartbeat %d", time.Since(last), beats)
+					}
+					c.Write(edgetest.Masked(10, ""))
+				}
+				if string(payload) != `{"op":"hb"}` {
+					continue
+				}
+				beats++
+				pause := time.Since(last)
+				if pause < beat/2 || pause > beat+beat/10 || beats > 2 && pause != beat {
+					t.Fatalf("heartbeat %d came after %v", beats, pause)
+				}
+				last = time.Now()
+			}
+		}
+	})
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/tidewire/tidewire/cache"
 	"github.com/tidewire/tidewire/internal/limiter"
+	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/wsedge/audit"
 	"github.com/tidewire/tidewire/wsedge/auth"
 	"github.com/tidewire/tidewire/wsedge/delivery"
@@ -142,7 +143,7 @@ func (c *Config) setDefaults() error {
 // finds dead clients; with Tables, recheckSessions; those of the door, of publishes and of the delivery. Close waits for all of
 // them.
 //
-// Locks: a session's lock is taken before Server.mu, and Server.mu before the door's lock.
+// Locks: a session's lock is taken before Server.mu, and Server.mu before those of the door and the schedule.
 type Server struct {
 	// Set once.
 	cfg     Config
@@ -159,6 +160,7 @@ type Server struct {
 	limits    *limits.State
 	crew      *limits.Crew
 	poller    socket.Poller
+	schedule  schedule
 
 	removals *removals.Log // the keys that Config.Tables has lost; nil without tables
 	removed  chan struct{} // has one slot, and wakes recheckSessions
@@ -185,6 +187,7 @@ func New(cfg Config) (*Server, error) {
 		left:     make(chan struct{}),
 		removed:  make(chan struct{}, 1),
 	}
+	srv.schedule.half = max(cfg.Heartbeat, minPulse).Milliseconds() / 2
 	if cfg.Tables != nil {
 		srv.removals = new(removals.Log)
 	}
@@ -262,6 +265,7 @@ func (srv *Server) register(s *session) bool {
 		return false
 	}
 	srv.sessions[s] = true
+	srv.schedule.add(s, mono.Milliseconds())
 	return true
 }
 
@@ -269,6 +273,7 @@ func (srv *Server) unregister(s *session) {
 	srv.mu.Lock()
 	defer srv.mu.Unlock()
 	delete(srv.sessions, s)
+	srv.schedule.remove(s)
 	srv.signalLeft()
 }
 

@@ -1,11 +1,52 @@
 package delivery
 
 import (
+	"maps"
+	"slices"
+	"sync"
+
 	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/wsedge/limits"
 )
 
 // This file handles clients that read more slowly than records arrive for them.
+
+// A blockedSet has the subscribers whose socket is full. Its lock is taken after a subscriber's.
+type blockedSet struct {
+	mu  sync.Mutex
+	all map[*Subscriber]bool
+}
+
+func (b *blockedSet) add(s *Subscriber) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.all == nil {
+		b.all = make(map[*Subscriber]bool)
+	}
+	b.all[s] = true
+}
+
+func (b *blockedSet) remove(s *Subscriber) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	delete(b.all, s)
+}
+
+func (b *blockedSet) count() int64 {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return int64(len(b.all))
+}
+
+// CheckSlow calls Subscriber.CheckSlow for those whose socket is full.
+func (svc *Service) CheckSlow() {
+	svc.blocked.mu.Lock()
+	blocked := slices.Collect(maps.Keys(svc.blocked.all))
+	svc.blocked.mu.Unlock()
+	for _, s := range blocked {
+		s.CheckSlow()
+	}
+}
 
 // block marks a subscriber as blocked until wait returns. A new goroutine calls wait. If the server
 // is closed, block does nothing and returns false. mu is held.
@@ -13,7 +54,7 @@ func (s *Subscriber) block(wait func() error) bool {
 	if !s.svc.Crew.TryGo(func() { s.unblock(wait()) }) {
 		return false
 	}
-	s.svc.blocked.Add(1)
+	s.svc.blocked.add(s)
 	s.blocked.Store(true)
 	s.lagging = true
 	return true
@@ -21,7 +62,7 @@ func (s *Subscriber) block(wait func() error) bool {
 
 func (s *Subscriber) unblock(err error) {
 	s.mu.Lock()
-	s.svc.blocked.Add(-1)
+	s.svc.blocked.remove(s)
 	s.blocked.Store(false)
 	s.copied = 0
 	s.updateHeld()

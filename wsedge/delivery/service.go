@@ -53,7 +53,7 @@ type Service struct {
 	replaying     atomic.Int64               // cursors that get records from Kafka, or wait for them
 	subscriptions atomic.Int64
 	slowCloses    atomic.Int64
-	blocked       atomic.Int64 // subscribers whose socket is full
+	blocked       blockedSet
 }
 
 // Config is what a Service needs. Nodes and Tracer are optional.
@@ -186,7 +186,7 @@ type Stats struct {
 
 // Stats returns the current numbers. Any goroutine may call it.
 func (svc *Service) Stats() Stats {
-	st := Stats{Subscriptions: svc.subscriptions.Load(), SlowCloses: svc.slowCloses.Load(), Blocked: svc.blocked.Load(), Replays: int64(svc.replays.InUse())}
+	st := Stats{Subscriptions: svc.subscriptions.Load(), SlowCloses: svc.slowCloses.Load(), Blocked: svc.blocked.count(), Replays: int64(svc.replays.InUse())}
 	st.Waiting = max(0, svc.replaying.Load()-st.Replays)
 	for _, sh := range svc.shards {
 		st.Delivered += sh.delivered.Load()
