@@ -178,8 +178,11 @@ microbench: ## the benchmarks of the packages
 bench: ## measures Tidewire beside a bare writer and centrifuge, with a real Kafka (SCENARIO= RUNS= DURATION= DOC= JSON=)
 	CGO_ENABLED=0 $(GO) build -trimpath -o bin/ ./cmd/tidewire ./cmd/tidectl ./cmd/internal/bench/benchkafka
 	cd testdata/bench/centrifuge && CGO_ENABLED=0 $(GO) build -trimpath -o ../../../bin/benchcentrifuge .
-	@exec ./bin/tidectl bench -local $(if $(SCENARIO),-scenario '$(SCENARIO)') $(if $(RUNS),-runs $(RUNS)) $(if $(DURATION),-duration $(DURATION)) \
+	@exec $(if $(filter million clients-150000,$(SCENARIO)),$(OWN_NETWORK)) ./bin/tidectl bench -local $(if $(SCENARIO),-scenario '$(SCENARIO)') $(if $(RUNS),-runs $(RUNS)) $(if $(DURATION),-duration $(DURATION)) \
 	  $(if $(DOC),-doc $(DOC)) $(if $(JSON),-json $(JSON)) $(if $(KAFKA),-kafka-version $(KAFKA)) $(BENCHFLAGS)
+
+# Where Docker runs, the kernel tracks connections, and only 262,144 of them. It does not in a new network namespace.
+OWN_NETWORK = unshare --net --map-root-user sh -c 'ip link set lo up && exec "$$@"' sh
 
 .PHONY: traffic
 traffic: ## bytes and requests at a real broker, of a node beside Kafka's Java consumer: six minutes (DURATION=30s)

@@ -48,6 +48,10 @@ func runBench(ctx context.Context, args []string, e env) error {
 	if len(args) > 0 && args[0] == "floor" {
 		return runFloor(ctx, args[1:], e)
 	}
+	if len(args) == 1 && args[0] == "worker" { // only the bench starts it
+		signal.Ignore(os.Interrupt)
+		return bench.Worker(ctx, e.in, e.out)
+	}
 	f := flags("bench", benchSynopsis, e)
 	var c clientFlags
 	c.register(f, e)
@@ -80,7 +84,7 @@ func runBench(ctx context.Context, args []string, e env) error {
 	})
 	f.IntVar(&o.Records, "records", 1_000_000, "`records` in the scenario ingest, and keys in state")
 	f.IntVar(&o.OrderSize, "order-size", 1000, "`bytes` of a value in the scenario state")
-	f.StringVar(&o.Old, "old", "", "`path` of an older build of tidewire, to measure beside this one in the scenarios fanout, keys, peer, idle and state")
+	f.StringVar(&o.Old, "old", "", "`path` of an older build of tidewire, to measure beside this one in the scenarios fanout, keys, peer, replicated, clients, idle and state")
 	f.StringVar(&o.Profiles, "profiles", "", "`directory` for CPU profiles of the node under test, with -local; they slow it down by a few percent")
 	bin := f.String("bin", "bin", "`directory` with tidewire, benchkafka and benchcentrifuge, for -local")
 	f.StringVar(&o.KafkaLine, "kafka-version", "4", "release `line` of the local Kafka")
@@ -190,7 +194,7 @@ func localBench(o *bench.Options, bin string) (remove func(), err error) {
 		remove()
 		return nil, err
 	}
-	o.FloorCommand = []string{self, "bench", "floor"}
+	o.FloorCommand, o.WorkerCommand = []string{self, "bench", "floor"}, []string{self, "bench", "worker"}
 	o.Tidewire, o.KafkaPath = filepath.Join(bin, "tidewire"), filepath.Join(bin, "benchkafka")
 	if len(o.Servers) == 0 || slices.Contains(o.Servers, bench.ServerCentrifuge) { // none means all
 		o.Centrifuge = filepath.Join(bin, "benchcentrifuge")

@@ -146,6 +146,24 @@ func TestBenchOfTheState(t *testing.T) {
 	}
 }
 
+// The scenario million has clients on voters and edges, in several processes, and they get every record.
+func TestBenchOfAFleet(t *testing.T) {
+	o := local(t)
+	t.Parallel()
+	o.Scenarios, o.Scale = "million", 0.0002
+	r, err := runEnough(t, o, whatever)
+	check(t, r, err, []string{"million tidewire"})
+	for _, s := range r.Samples {
+		if v := s.Values; v["nodes"] != 4 || v["p50_ms"] == 0 || v["conns"]+v["closed"] != 200 {
+			t.Error(oneLine(v))
+		}
+	}
+	o.Scenarios = ""
+	if slices.ContainsFunc(o.selected(), func(s Scenario) bool { return s.kind == kindFleet }) {
+		t.Error("a bench of all scenarios fills the machine")
+	}
+}
+
 // local returns options for a tiny bench that starts the servers itself.
 func local(t *testing.T) Options {
 	t.Helper()
@@ -159,7 +177,8 @@ func local(t *testing.T) Options {
 	}
 	return tiny(t, Options{
 		Local: true, Brokers: kafkatest.Fake(t).Brokers(), Tidewire: bin, FloorCommand: []string{os.Args[0], "floor"}, Dir: t.TempDir(),
-		ServerCPUs: cpus, LoadCPUs: cpus, CacheBytes: 16 << 20, Records: 20_000,
+		WorkerCommand: []string{os.Args[0], "worker"},
+		ServerCPUs:    cpus, LoadCPUs: cpus, CacheBytes: 16 << 20, Records: 20_000,
 	})
 }
 

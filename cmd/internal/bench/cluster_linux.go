@@ -33,6 +33,11 @@ func (b *bench) startCluster(program, name, topic string, more []string) (*rig.N
 			"TIDEWIRE_MAX_CONNECTIONS=1000000",
 		}, b.o.NodeEnv, more),
 		Thread: func(i int) error {
+			if b.syncs != nil {
+				if err := b.syncs.attach(); err != nil {
+					return err
+				}
+			}
 			if i == 0 || b.shared != nil {
 				return pin(0, b.measuredCPUs())
 			}

@@ -55,8 +55,10 @@ type Options struct {
 	KafkaLine   string   // release line of Kafka; empty: 4
 	// FloorCommand runs the floor program. Flags are appended to it.
 	FloorCommand []string
-	Dir          string // folder for logs and data
-	Profiles     string // directory for the node's CPU profiles, which slow it down; empty: none
+	// WorkerCommand runs the program Worker.
+	WorkerCommand []string
+	Dir           string // folder for logs and data
+	Profiles      string // directory for the node's CPU profiles, which slow it down; empty: none
 }
 
 // The servers that a local bench compares.

@@ -21,5 +21,8 @@ type FloorOptions struct {
 	Keys   int
 }
 
+// Worker returns an error, because the bench needs Linux.
+func Worker(context.Context, io.Reader, io.Writer) error { return errLinux }
+
 // Floor returns an error, because the bench needs Linux.
 func Floor(context.Context, FloorOptions, io.Reader, io.Writer) error { return errLinux }

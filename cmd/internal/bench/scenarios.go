@@ -1,6 +1,9 @@
 package bench
 
-import "regexp"
+import (
+	"regexp"
+	"time"
+)
 
 // Scenario is one measurement. The number of clients is multiplied by Options.Scale, and limited by
 // the number of files that a process may open.
@@ -25,6 +28,9 @@ type Scenario struct {
 	all    bool // each client gets all keys
 	rising bool // Rate is only the first of the rates that are tried
 	table  bool // records are the changes of a table, as Debezium writes them
+	fills  bool // it adds clients only until the cores are full, and kills a voter
+
+	syncDelay time.Duration // is added to each sync of the nodes
 
 	// forms are the variants of Tidewire that the scenario compares. It then measures no other
 	// server.
@@ -51,6 +57,8 @@ const (
 	kindFilter
 	kindPeer
 	kindPresence
+	kindReplicated
+	kindFleet // these need the whole machine, so they run only on request
 )
 
 // deadShare is the share of clients that stop reading in the scenario of dead readers.
@@ -71,6 +79,11 @@ func Scenarios() []Scenario {
 			all = append(all, p...)
 		}
 		return all
+	}
+	replicated := func(ofOld float64) []Target {
+		return join([]Target{
+			{Metric: "p50_ms", Over: ServerOld, AtMost: true, Bound: ofOld}, {Metric: "p50_ms", Over: ServerCentrifuge, AtMost: true, Bound: 1},
+		}, whole[:2])
 	}
 	return []Scenario{
 		{Name: "fanout-50", About: "1 subject, 1,000 subscribers, 50 messages/s", Clients: 1000, Keys: 1, Rate: 50, Targets: join([]Target{floor}, whole)},
@@ -97,6 +110,16 @@ func Scenarios() []Scenario {
 			Clients: 2000, Keys: 2000, Rate: 6000, kind: kindPeer, LocalOnly: true, together: true, rising: true, table: true, Targets: quicker},
 		{Name: "peer-200", About: "the same as peer-5000 with 200 records/s", Clients: 2000, Keys: 2000, Rate: 200, kind: kindPeer, LocalOnly: true, together: true, Targets: whole[:2]},
 		{Name: "peer-0", About: "the same without records", Clients: 2000, Keys: 2000, kind: kindPeer, LocalOnly: true, together: true},
+		{Name: "replicated", About: "the latency of the same job at 1,000 records/s, with the nodes' syncs and a plain consumer",
+			Clients: 2000, Keys: 2000, Rate: 1000, kind: kindReplicated, LocalOnly: true, together: true, Targets: replicated(0.5)},
+		{Name: "replicated-slow", About: "the same with 2 ms added to each sync of the nodes", syncDelay: 2 * time.Millisecond,
+			Clients: 2000, Keys: 2000, Rate: 1000, kind: kindReplicated, LocalOnly: true, together: true, Targets: replicated(0.2)},
+		{Name: "clients-150000", About: "150,000 clients with a key each on voters and edges, 500 records/s; only on request",
+			Clients: 150_000, Rate: 500, kind: kindFleet, LocalOnly: true, together: true,
+			Targets: join([]Target{{Metric: "probed", AtMost: true}, {Metric: "p99_ms", Over: ServerOld, AtMost: true, Bound: 0.33}}, whole[:2])},
+		{Name: "million", About: "a million such clients, or as many as the machine holds, 20 records/s, and a voter is killed; only on request",
+			Clients: 1_000_000, Rate: 20, kind: kindFleet, fills: true, LocalOnly: true, together: true,
+			Targets: join([]Target{{Metric: "conns", Bound: 1_000_000}}, whole[:2])},
 		{Name: "idle-10000", About: "10,000 connections with one subscription each, and nothing to send", Clients: 10000, Keys: 10000, kind: kindIdle, Targets: idle},
 		{Name: "idle-100000", About: "100,000 connections with one subscription each, and nothing to send", Clients: 100000, Keys: 10000, kind: kindIdle, Targets: idle},
 		{Name: "latency", About: "1,000 records/s of 100 keys; ten subscribers to everything on each node, and a plain consumer", Clients: 10, Keys: 100, Rate: 1000, kind: kindLatency, together: true,
@@ -161,7 +184,10 @@ func (o *Options) selected() []Scenario {
 		if o.Scenarios != "" && !match.MatchString(s.Name) || s.LocalOnly && !o.Local || s.kind == kindStorm && o.ClusterSize < 2 {
 			continue
 		}
-		if s.kind == kindPresence && o.ClusterSize < 3 { // those that are left need a majority
+		if (s.kind == kindPresence || s.fills) && o.ClusterSize < 3 { // those that are left need a majority
+			continue
+		}
+		if s.kind == kindFleet && o.Scenarios == "" {
 			continue
 		}
 		out = append(out, s)
@@ -187,9 +213,9 @@ func (s *Scenario) possible(o *Options) []string {
 			continue // it only differs in how records are sent
 		case s.kind == kindLatency || s.kind == kindIngest:
 			continue // these compare Tidewire with a plain consumer
-		case s.kind == kindFilter:
-			continue // this compares Tidewire with itself
-		case name == ServerFloor && s.kind == kindPeer:
+		case s.kind == kindFilter || s.kind == kindFleet:
+			continue // these compare Tidewire with itself
+		case name == ServerFloor && (s.kind == kindPeer || s.kind == kindReplicated):
 			continue // it reads no Kafka
 		case name == ServerFloor && s.kind == kindDead:
 			continue // it drops messages when a socket is full
@@ -204,8 +230,12 @@ func (s *Scenario) possible(o *Options) []string {
 	case o.Old == "":
 	case s.kind == kindState:
 		out = append(out, ServerOld, ServerOld+withMapping)
-	case s.forms == nil && (s.kind == kindSteady || s.kind == kindIdle || s.kind == kindPeer):
+	case s.forms == nil && (s.kind == kindSteady || s.kind == kindIdle || s.kind == kindPeer),
+		s.kind == kindReplicated, s.kind == kindFleet && !s.fills:
 		out = append(out, ServerOld)
+	}
+	if s.kind == kindReplicated {
+		out = append(out, ServerConsumer)
 	}
 	return out
 }

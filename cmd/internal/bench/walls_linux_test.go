@@ -55,6 +55,15 @@ func TestServersOfScenarios(t *testing.T) {
 			}
 			continue
 		}
+		compared := []string{ServerTidewire, ServerCentrifuge, ServerOld, ServerConsumer}
+		if want := map[string][]string{
+			"replicated": compared, "replicated-slow": compared, "clients-150000": {ServerTidewire, ServerOld}, "million": {ServerTidewire},
+		}[s.Name]; want != nil {
+			if got := s.possible(&o); !slices.Equal(got, want) {
+				t.Errorf("%s: %v", s.Name, got)
+			}
+			continue
+		}
 		if strings.HasPrefix(s.Name, "peer-") {
 			if got := s.possible(&o); !slices.Equal(got, []string{ServerTidewire, ServerCentrifuge, ServerOld}) {
 				t.Errorf("%s: %v", s.Name, got)
