@@ -6,5 +6,5 @@
 //	             is begun when the current one is old, and large buffers are not kept
 //	all groups   Logs: the same, but the logs share their syncs through a journal
 //	for Raft     LogStore and NewStableStore: hide a slow or failed disk where the library cannot
-//	             handle it
+//	             handle it; NewWriteBehindStore: marked entries are synced after their acknowledgement
 package disk

@@ -33,7 +33,7 @@ var ErrWriteTimeout = errors.New("write to the Raft log hangs")
 //     other nodes (LogConfig.Halt).
 type logWriter struct {
 	LogConfig
-	disk raft.LogStore
+	disk logWrites
 
 	// started: the library uses the log. Before that, the caller of a write can handle any error.
 	started atomic.Bool
@@ -45,6 +45,12 @@ type logWriter struct {
 
 	hanging  atomic.Int32 // how many writes take longer than Timeout
 	lastHang atomic.Int64 // when a write was last found to hang, by mono.Now; 0: never
+}
+
+// logWrites are the methods of a raft.LogStore that write.
+type logWrites interface {
+	StoreLogs(logs []*raft.Log) error
+	DeleteRange(min, max uint64) error
 }
 
 // write is a write to the log: entries to store, or a range to delete.
@@ -64,7 +70,7 @@ type write struct {
 // one step however long it was.
 const writeSteps = 10
 
-func newLogWriter(disk raft.LogStore, cfg LogConfig) *logWriter {
+func newLogWriter(disk logWrites, cfg LogConfig) *logWriter {
 	w := &logWriter{LogConfig: cfg, disk: disk, requests: make(chan *write), done: make(chan struct{})}
 	w.wg.Go(w.run)
 	return w
