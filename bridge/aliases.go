@@ -52,6 +52,7 @@ type (
 	ReplayedRecord        = port.ReplayedRecord
 	Replayer              = port.Replayer
 	Replicator            = port.Replicator
+	WriteBehind           = port.WriteBehind
 	Resolution            = port.Resolution
 	Revocation            = port.Revocation
 	RevokeBy              = port.RevokeBy
@@ -112,6 +113,7 @@ const (
 	HeaderUser          = port.HeaderUser
 	KnowsGUIDs          = port.KnowsGUIDs
 	KnowsMoves          = port.KnowsMoves
+	KnowsRecovery       = port.KnowsRecovery
 	KnowsNumbers        = port.KnowsNumbers
 	KnowsSchemas        = port.KnowsSchemas
 	Lost                = port.Lost

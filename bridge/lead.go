@@ -93,7 +93,7 @@ func (b *Bridge) Lead(ctx context.Context, group GroupID, term Term) {
 	log := b.log.With().Uint16("group", uint16(group)).Uint64("term", uint64(term)).Logger()
 	log.Debug().Msg("became coordinator of the group")
 	b.mu.Lock()
-	b.coordinators[group] = c
+	b.coordinators[group], b.beganAt[group] = c, c.since
 	b.mu.Unlock()
 
 	var wg sync.WaitGroup

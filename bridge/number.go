@@ -1,6 +1,8 @@
 package bridge
 
 import (
+	"time"
+
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
 	"github.com/tidewire/tidewire/bridge/internal/replica"
 )
@@ -10,14 +12,21 @@ import (
 // always gets one: older builds can no longer join.
 func (c *coordinator) epochNumber(p *replica.Partition) Epoch {
 	var last Epoch
-	numbered := false
+	var numbered, isRecovering bool
 	if p != nil {
-		p.View(func(led *ledger.Ledger) { last, numbered = led.Epochs().Last().Epoch, led.Numbered() })
+		p.View(func(led *ledger.Ledger) {
+			last, numbered, isRecovering = led.Epochs().Last().Epoch, led.Numbered(), led.IsRecovering()
+		})
+	}
+	now := c.b.cfg.Now()
+	// The commits of a recovering ledger end with an empty epoch whose number is c.since (Ledger.Metadata).
+	if earliest := c.since.Add(time.Millisecond); isRecovering && now.Before(earliest) {
+		now = earliest
 	}
 	if !numbered && c.b.cfg.Replicator.Lacks(KnowsNumbers) {
 		return 0
 	}
-	return ledger.NextNumber(last, c.b.cfg.Now())
+	return ledger.NextNumber(last, now)
 }
 
 // numbered returns a start with the number of its epoch, to be proposed now.
@@ -26,12 +35,4 @@ func (c *coordinator) numbered(o ledger.StartOp) *ledger.StartOp {
 		o.Epochs = ledger.SealAdopted(o.Epochs, c.b.cfg.Now())
 	}
 	return &o
-}
-
-// opensEpoch reports whether the next batch of this coordinator opens an epoch, as its first one
-// does. It is also true for batches that follow while the first is not yet committed; their numbers
-// have no effect.
-func (c *coordinator) opensEpoch(p *replica.Partition) (opens bool) {
-	p.View(func(led *ledger.Ledger) { opens = led.Term() != c.term })
-	return opens
 }

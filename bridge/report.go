@@ -22,10 +22,9 @@ func (b *Bridge) Commits() []CommitOffset {
 	var out []CommitOffset
 	for _, p := range b.toCommit() {
 		c := b.coordinator(p.Group)
-		var since time.Time // only an adopted ledger needs it
-		if c != nil {
-			since = c.since
-		}
+		b.mu.RLock()
+		since := b.beganAt[p.Group]
+		b.mu.RUnlock()
 		p.View(func(l *ledger.Ledger) {
 			// A commit of an adopted ledger means that it has its message ids again: a cluster that
 			// adopts this commit does not search for older ones.

@@ -57,6 +57,10 @@ func (s *starter) start(tp TopicPartition, m TopicMeta) {
 				s.background(tp, newRecall(s.c, p).run)
 				return
 			}
+			if s.c.lacksRecoveryEnd(p) {
+				s.background(tp, func(ctx context.Context) error { return s.c.askRecoveryEnd(ctx, tp) })
+				return
+			}
 			s.c.read(tp, m.ID)
 			s.c.noteGrowth(p, m) // the topic may have changed while no node read the partition
 			return

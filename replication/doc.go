@@ -23,7 +23,7 @@
 //	                isolation: who is partitioned
 //	disks           package disk stores the logs, and package internal/journal syncs them together;
 //	                forget: old entries leave the disks; slowdisk: a disk that hangs costs the
-//	                leadership
+//	                leadership; recovery: voters have lost unsynced entries with their power
 //	bad histories   guard: refuses messages that would make the library panic;
 //	                conflict: a majority has lost entries
 //	connections     mux, preface, protect, strangers, conns, stream, route, liveness;

@@ -30,6 +30,8 @@ type fsm struct {
 	// committed is called when the entry at index, written in term, is committed, before it is
 	// applied.
 	committed func(index, term uint64)
+	// syncLog returns when the applied entries are on the disk.
+	syncLog func() error
 	// members is called when the group's configuration may have changed. It must not block.
 	members func()
 
@@ -85,7 +87,7 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	head := binary.BigEndian.AppendUint64([]byte{snapshotVersion}, f.applied.Load())
 	f.bytes.Store(0)
 	f.entries.Store(0)
-	return snapshot{head, b}, nil
+	return snapshot{[2][]byte{head, b}, f.syncLog}, nil
 }
 
 func (f *fsm) Restore(r io.ReadCloser) error {
@@ -116,10 +118,17 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 }
 
 // snapshot is the machine's encoded state with its head.
-type snapshot [2][]byte
+type snapshot struct {
+	parts   [2][]byte
+	syncLog func() error
+}
 
 func (s snapshot) Persist(sink raft.SnapshotSink) error {
-	for _, b := range s {
+	// A log that ends before its snapshot is dropped at the next start, and its unsynced entries with it.
+	if err := s.syncLog(); err != nil {
+		return errors.Join(err, sink.Cancel())
+	}
+	for _, b := range s.parts {
 		if _, err := sink.Write(b); err != nil {
 			return errors.Join(err, sink.Cancel())
 		}

@@ -25,6 +25,8 @@ type leadership struct {
 
 	changes atomic.Int64
 	running atomic.Bool // StateMachine.Lead is running
+	// runningTerm is the last term for which StateMachine.Lead was called.
+	runningTerm atomic.Uint64
 }
 
 func newLeadership(g *group) *leadership {
@@ -92,6 +94,9 @@ func (l *leadership) run() {
 func (l *leadership) lead(ctx context.Context, term bridge.Term) {
 	for {
 		err := l.g.barrier()
+		if err == nil {
+			err = l.g.commitRecovery()
+		}
 		if ctx.Err() != nil {
 			return
 		}
@@ -107,6 +112,7 @@ func (l *leadership) lead(ctx context.Context, term bridge.Term) {
 	}
 	log := l.g.node.log
 	log.Debug().Uint16("group", uint16(l.g.id)).Uint64("term", uint64(term)).Msg("became leader of the group")
+	l.runningTerm.Store(uint64(term))
 	l.running.Store(true)
 	l.g.node.cfg.Machine.Lead(ctx, l.g.id, term)
 	l.running.Store(false)

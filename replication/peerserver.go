@@ -122,7 +122,7 @@ func (s *peerServer) Groups(_ context.Context, m *peerpb.GroupsRequest) (*peerpb
 	for _, g := range v.Groups {
 		r.Groups = append(r.Groups, &peerpb.Group{
 			Group: uint32(g.Group), Leader: string(g.Leader), Term: uint64(g.Term), Last: g.Last, Applied: g.Applied,
-			LastTerm: g.LastTerm, QuietMs: g.Quiet.Milliseconds(), Barred: g.NotCandidate,
+			LastTerm: g.LastTerm, QuietMs: g.Quiet.Milliseconds(), Barred: g.NotCandidate, Recovering: g.Recovering,
 			Fitness: toFitness[g.Fitness],
 		})
 	}

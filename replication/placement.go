@@ -47,7 +47,9 @@ func (n *Node) place(ctx context.Context) {
 	paused := map[bridge.GroupID]time.Time{}
 	for {
 		n.checkCaughtUp()
+		n.endRecoveries()
 		n.refreshViews(ctx)
+		n.updateRecoveries()
 		n.connectivity.Update(time.Now(), idsOf(n.members.all()), n.freshViews())
 		for _, g := range n.groups {
 			if ctx.Err() != nil || n.draining.Load() {
@@ -156,7 +158,7 @@ func (n *Node) mayLead(id bridge.NodeID, g bridge.GroupID) bool {
 	if !alive || age < n.cfg.MinUptime || !known || v.Draining || int(g) >= len(v.Groups) {
 		return false
 	}
-	if !n.admits(id, g) {
+	if !n.admits(id, g) || v.Groups[g].Recovering {
 		return false
 	}
 	switch v.Groups[g].Fitness {

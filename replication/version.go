@@ -19,6 +19,7 @@ import (
 //	       6: edge nodes (edges.go), and schemas that are named by GUID.
 //	       7: AppendEntries and the records of lists on connections of their own (packages appends, rows).
 //	       8: entries and snapshots with failovers and seeks (ledger/move.go).
+//	       9: entries that commit before their sync, and the recovery from their loss (recovery.go).
 //	entry, snapshot   the formats of Raft's log and its snapshots (ledger/entry.go, snapshot.go).
 //
 // Two nodes are compatible if each understands what the other sends. A node that connects to an
@@ -31,7 +32,7 @@ import (
 // able to come back. Once the log has such content, a node gives the version that introduced it as
 // its oldest.
 const (
-	wireVersion = 8
+	wireVersion = 9
 	// The first versions that accept connections of kindAppends and of kindRows.
 	wireAppends, wireRows = 7, 7
 	// wireEdges is the first version that accepts edge nodes.

@@ -63,10 +63,13 @@ func (g *group) machineStatus() bridge.GroupStatus {
 
 // standing returns what other nodes need to know to choose a leader.
 func (g *group) standing() election.Standing {
+	// It is read before the log's end, which therefore includes the entry that has ended a recovery.
+	recovering := g.recovery.isActive()
 	s := election.Standing{
 		GroupStatus:  g.machineStatus(),
+		Recovering:   recovering,
 		LastTerm:     g.lastTerm(),
-		NotCandidate: !g.node.newcomer.mayLead(g.id),
+		NotCandidate: !g.mayLead() || g.log.Hangs(),
 		Fitness:      g.node.fitness.Of(g.id, time.Now()),
 	}
 	if g.raft.State() != raft.Leader {

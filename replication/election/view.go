@@ -24,7 +24,8 @@ type Standing struct {
 	bridge.GroupStatus
 	LastTerm     uint64        // of the entry Last
 	Quiet        time.Duration // how long it has not heard from the group's leader; 0 if it leads
-	NotCandidate bool          // it must not stand for election (newcomer.go)
+	NotCandidate bool          // it must not or cannot stand for election (newcomer.go, recovery.go)
+	Recovering   bool          // it takes part in a recovery from a loss of power (recovery.go)
 	Fitness      Fitness
 }
 

@@ -47,8 +47,8 @@ const (
 )
 
 // ErrPlaceLost ends a Follower: no voter's log continues from its place. It was disconnected for
-// too long, or all voters have lost their disks. The caller must start again with an empty state
-// machine.
+// too long, all voters have lost their disks, or a loss of power has taken its last entries from them.
+// The caller must start again with an empty state machine.
 var ErrPlaceLost = errors.New("no voter has this edge node's last log entry: the edge node must restart with an empty state")
 
 var (

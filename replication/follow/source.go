@@ -234,7 +234,7 @@ func find(ctx context.Context, log Log, place *peerpb.Place) error {
 		return err
 	}
 	if e.Place.Term != place.Term || e.Place.Appended != place.Appended {
-		return fmt.Errorf("%w: the cluster lost its disks, so entry %d differs between voter and edge node", ErrGone, place.Index)
+		return fmt.Errorf("%w: the voters lost their disks or their power, so entry %d differs between voter and edge node", ErrGone, place.Index)
 	}
 	return nil
 }

@@ -801,6 +801,7 @@ type Group struct {
 	QuietMs       int64                  `protobuf:"varint,7,opt,name=quiet_ms,json=quietMs,proto3" json:"quiet_ms,omitempty"`    // how long it has not heard from a leader; 0 if it leads
 	Barred        bool                   `protobuf:"varint,8,opt,name=barred,proto3" json:"barred,omitempty"`                     // it must not stand for election (a newcomer)
 	Fitness       Fitness                `protobuf:"varint,9,opt,name=fitness,proto3,enum=tidewire.peer.v1.Fitness" json:"fitness,omitempty"`
+	Recovering    bool                   `protobuf:"varint,10,opt,name=recovering,proto3" json:"recovering,omitempty"` // it takes part in a recovery from a loss of power (since wire version 9)
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -898,6 +899,13 @@ func (x *Group) GetFitness() Fitness {
 	return Fitness_FITNESS_UNSPECIFIED
 }
 
+func (x *Group) GetRecovering() bool {
+	if x != nil {
+		return x.Recovering
+	}
+	return false
+}
+
 var File_peer_proto protoreflect.FileDescriptor
 
 const file_peer_proto_rawDesc = "" +
@@ -958,7 +966,7 @@ const file_peer_proto_rawDesc = "" +
 	"\bdraining\x18\x02 \x01(\bR\bdraining\x12\x14\n" +
 	"\x05alive\x18\x03 \x03(\tR\x05alive\x12\x19\n" +
 	"\x05setup\x18\x04 \x01(\fH\x00R\x05setup\x88\x01\x01B\b\n" +
-	"\x06_setup\"\xfc\x01\n" +
+	"\x06_setup\"\x9c\x02\n" +
 	"\x05Group\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x12\n" +
@@ -968,7 +976,11 @@ const file_peer_proto_rawDesc = "" +
 	"\tlast_term\x18\x06 \x01(\x04R\blastTerm\x12\x19\n" +
 	"\bquiet_ms\x18\a \x01(\x03R\aquietMs\x12\x16\n" +
 	"\x06barred\x18\b \x01(\bR\x06barred\x123\n" +
-	"\afitness\x18\t \x01(\x0e2\x19.tidewire.peer.v1.FitnessR\afitness*\xa2\x01\n" +
+	"\afitness\x18\t \x01(\x0e2\x19.tidewire.peer.v1.FitnessR\afitness\x12\x1e\n" +
+	"\n" +
+	"recovering\x18\n" +
+	" \x01(\bR\n" +
+	"recovering*\xa2\x01\n" +
 	"\vFailureKind\x12\x17\n" +
 	"\x13FAILURE_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13FAILURE_UNAVAILABLE\x10\x01\x12\x17\n" +

@@ -2,6 +2,7 @@ package bridgetest
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -31,6 +32,7 @@ type Group struct {
 	Term    bridge.Term
 	Leader  bridge.NodeID
 	Log     []Entry
+	Synced  int // how many entries of Log would survive a loss of power
 	Applied map[bridge.NodeID]int
 	held    map[bridge.NodeID]bool
 }
@@ -107,6 +109,29 @@ type Replicator struct {
 }
 
 func (r Replicator) Propose(g bridge.GroupID, entry []byte) bridge.Future {
+	return r.propose(g, entry, true)
+}
+
+func (r Replicator) ProposeUnsynced(g bridge.GroupID, _ bridge.Term, entry []byte) bridge.Future {
+	return r.propose(g, entry, false)
+}
+
+// SyncLogs does nothing, because no test of AfterPowerCut has a state on disk.
+func (Replicator) SyncLogs() {}
+
+// AfterPowerCut returns a Raft without nodes that has the synced entries of group 0, and then the entry of a recovery.
+func (r *Raft) AfterPowerCut() *Raft {
+	was, next := r.Group(0), NewRaft()
+	was.mu.Lock()
+	defer was.mu.Unlock()
+	g := next.Group(0)
+	next.Counts, g.Term = r.Counts, was.Term+1
+	g.Log = append(slices.Clone(was.Log[:was.Synced]), Entry{g.Term, bridge.RecoveryEntry()})
+	g.Synced = len(g.Log)
+	return next
+}
+
+func (r Replicator) propose(g bridge.GroupID, entry []byte, isSynced bool) bridge.Future {
 	ops, err := ledger.DecodeEntry(entry)
 	if err != nil {
 		panic(err)
@@ -127,6 +152,9 @@ func (r Replicator) Propose(g bridge.GroupID, entry []byte) bridge.Future {
 	var res any
 	if commit || !fail {
 		fg.Log = append(fg.Log, Entry{fg.Term, entry})
+		if isSynced {
+			fg.Synced = len(fg.Log)
+		}
 		res = r.catchUp(g, fg)
 	}
 	if fail {

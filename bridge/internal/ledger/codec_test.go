@@ -247,7 +247,7 @@ func TestSnapshotRoundTripAndSize(t *testing.T) {
 	if got, _, _, err := DecodeSnapshot(EncodeSnapshot(nil, nil)); err != nil || len(got) != 0 {
 		t.Fatalf("empty group: %v %v", got, err)
 	}
-	if _, _, _, err := DecodeSnapshot([]byte{6, 0}); err == nil || !strings.Contains(err.Error(), "format 6") {
+	if _, _, _, err := DecodeSnapshot([]byte{7, 0}); err == nil || !strings.Contains(err.Error(), "format 7") {
 		t.Fatalf("unknown format: %v", err)
 	}
 }
@@ -303,6 +303,7 @@ func FuzzEntry(f *testing.F) {
 		f.Add(encodeOps([]Op{o}))
 	}
 	f.Add(encodeOps([]Op{sampleMove(), &FailoverOp{TP: storyPartition, Failover: 9}}))
+	f.Add(encodeOps(append([]Op{sampleOps()[0], &RecoverOp{}}, sampleOps()...)))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		ops, err := DecodeEntry(b)
 		if err != nil {
@@ -335,6 +336,8 @@ func FuzzEntry(f *testing.F) {
 				l.Resolve(at(5, 3))
 			case *FailoverOp:
 				l.NoteFailover(*o)
+			case *RecoverOp:
+				l.Recover()
 			}
 			if l.Started() {
 				checkLedger(t, l)
@@ -382,6 +385,11 @@ func FuzzSnapshot(f *testing.F) {
 	moved := new(Ledger)
 	moved.Move(*sampleMove())
 	f.Add(EncodeSnapshot(map[port.TopicPartition]*Ledger{storyPartition: moved}, nil))
+	recovering := sampleLedgers(2, 0)
+	for _, l := range recovering {
+		l.Recover()
+	}
+	f.Add(EncodeSnapshot(recovering, nil))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		m, revoked, _, err := DecodeSnapshot(b)
 		if err != nil {

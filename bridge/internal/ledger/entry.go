@@ -21,6 +21,7 @@ import (
 //	schema  = number or GUID, type text count (name text)…      kind 8, before the batch that needs it first (schema.go)
 //	move    = tp number topicID(16) move reason failover topicID(16) partitions atStart scattered(1) first next segments epochs  kind 9 (move.go)
 //	failover = tp failover                                      kind 10
+//	recover = nothing                                           kind 11, for all partitions of the group (recovery.go)
 //	record  = offset−previous timestamp−previous key value headers
 //	headers = count (name value)…
 //
@@ -54,10 +55,12 @@ const (
 	// Builds of wire version 7 and before do not know kindMove and kindFailover: the same applies (move.go).
 	kindMove
 	kindFailover
+	// Builds of wire version 8 and before do not know kindRecover: the same applies (recovery.go).
+	kindRecover
 )
 
 // An Op is one operation of an entry: *StartOp, *BatchOp, *ResetOp, *NoteOp, *RecallOp, *RevokeOp,
-// *SchemaOp, *MoveOp or *FailoverOp.
+// *SchemaOp, *MoveOp, *FailoverOp or *RecoverOp.
 type Op interface{ AppendTo(b []byte) []byte }
 
 // NewEntry starts an entry, with capacity for size bytes.
@@ -177,6 +180,8 @@ func DecodeEntry(b []byte) ([]Op, error) {
 			ops = append(ops, r.move())
 		case kindFailover:
 			ops = append(ops, &FailoverOp{TP: r.tp(), Failover: Failover(r.uvarint())})
+		case kindRecover:
+			ops = append(ops, &RecoverOp{})
 		default:
 			if r.err == nil {
 				return nil, fmt.Errorf("entry: unknown operation %d", kind)

@@ -146,6 +146,7 @@ func (l *Ledger) Move(op MoveOp) bool {
 		epoch = max(epoch, l.epochs.Last().Epoch+1)
 		op.Partitions, op.AtStart, op.Scattered = l.partitions, l.atStart, l.scattered
 	}
+	hasRecovered := l.NeedsRecovery()
 	*l = Ledger{
 		topic:      op.Topic,
 		epochs:     EpochList{{Epoch: epoch, First: op.First, End: op.Next}},
@@ -156,6 +157,9 @@ func (l *Ledger) Move(op MoveOp) bool {
 		scattered:  op.Scattered,
 		failover:   op.Failover,
 		move:       lastMove{epoch: epoch, first: op.First, reason: op.Reason, segments: op.Segments, former: op.Former},
+	}
+	if hasRecovered {
+		l.recovery = recovered
 	}
 	return true
 }

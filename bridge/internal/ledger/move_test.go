@@ -337,3 +337,18 @@ func sampleMove() *MoveOp {
 		Segments: []Segment{{From: port.Position{Epoch: 5}, To: 10, Len: 40}}, Former: EpochList{{Epoch: 5, First: 100, End: 140}},
 	}
 }
+
+// A batch that was made before a move has no number, and may not be synced. So it must not open an epoch.
+func TestBatchFromBeforeAMoveIsRefused(t *testing.T) {
+	var l Ledger
+	l.Start(1, StartOp{Number: 5})
+	l.Batch(1, BatchOp{Next: 500})
+	op := l.PlanMove(l.Seek(505))
+	op.Number, op.Reason = 7, port.ReasonSeek
+	l.Move(*op)
+	for _, number := range []port.Epoch{0, 8} {
+		if _, ok := l.Batch(1, BatchOp{Number: number, From: 500, Next: 510}); ok != (number != 0) {
+			t.Errorf("a batch with the number %d is accepted: %v", number, ok)
+		}
+	}
+}

@@ -14,10 +14,11 @@ import (
 // leader epochs, message ids, dropped offsets. Format 2: the same, then the revocations
 // (revocations_codec.go). Format 3: as format 2, and each ledger also has numbered, and the epoch
 // and end of confirmed. Format 4: as format 3, then the schemas (schema.go). Format 5: as format 4,
-// and each ledger also has its failover and last move (move.go).
+// and each ledger also has its failover and last move (move.go). Format 6: as format 5, and each ledger
+// also has the state of its recovery (recovery.go).
 //
 // A snapshot uses the first format that has all that the group needs. Nodes with revocations,
-// numbered epochs, schemas or moves are incompatible with builds that do not know them
+// numbered epochs, schemas, moves or recoveries are incompatible with builds that do not know them
 // (replication/version.go), so these builds never get a snapshot that they cannot read.
 const (
 	snapshotFormat      = 1
@@ -25,6 +26,7 @@ const (
 	snapshotNumbers     = 3
 	snapshotSchemas     = 4
 	snapshotMoves       = 5
+	snapshotRecovery    = 6
 )
 
 // EncodeSnapshot returns the snapshot of a group. It has a few dozen bytes for each partition, up
@@ -45,7 +47,10 @@ func EncodeSnapshot(ledgers map[port.TopicPartition]*Ledger, revoked RevocationS
 	}
 	for _, l := range ledgers {
 		if l.NeedsMoves() {
-			format = snapshotMoves
+			format = max(format, snapshotMoves)
+		}
+		if l.NeedsRecovery() {
+			format = snapshotRecovery
 		}
 	}
 	b := encodeLedgers([]byte{format}, ledgers)
@@ -73,6 +78,9 @@ func encodeLedgers(b []byte, ledgers map[port.TopicPartition]*Ledger) []byte {
 		}
 		if b[0] >= snapshotMoves {
 			b = l.appendMove(b)
+		}
+		if b[0] >= snapshotRecovery {
+			b = append(b, byte(l.recovery))
 		}
 	}
 	return b
@@ -109,7 +117,7 @@ func (l *Ledger) appendTo(b []byte) []byte {
 // Clone returns a copy of a started ledger that later operations do not change.
 func (l *Ledger) Clone() *Ledger {
 	c := (&reader{b: l.appendTo(nil)}).ledger()
-	c.numbered, c.confirmed, c.failover, c.move = l.numbered, l.confirmed, l.failover, l.move
+	c.numbered, c.confirmed, c.failover, c.move, c.recovery = l.numbered, l.confirmed, l.failover, l.move, l.recovery
 	return c
 }
 
@@ -117,8 +125,8 @@ func (l *Ledger) Clone() *Ledger {
 func DecodeSnapshot(b []byte) (map[port.TopicPartition]*Ledger, RevocationSet, []*SchemaOp, error) {
 	r := &reader{b: b}
 	format := r.byte()
-	if r.err == nil && (format < snapshotFormat || format > snapshotMoves) {
-		return nil, nil, nil, fmt.Errorf("snapshot of format %d: this build reads formats %d to %d", format, snapshotFormat, snapshotMoves)
+	if r.err == nil && (format < snapshotFormat || format > snapshotRecovery) {
+		return nil, nil, nil, fmt.Errorf("snapshot of format %d: this build reads formats %d to %d", format, snapshotFormat, snapshotRecovery)
 	}
 	const minLedger = 24
 	n := r.count(minLedger)
@@ -131,6 +139,12 @@ func DecodeSnapshot(b []byte) (map[port.TopicPartition]*Ledger, RevocationSet, [
 		}
 		if r.err == nil && format >= snapshotMoves {
 			r.moveOf(l)
+		}
+		if r.err == nil && format >= snapshotRecovery {
+			l.recovery = recovery(r.byte())
+			if l.recovery > recovered {
+				r.fail()
+			}
 		}
 		if r.err != nil {
 			break

@@ -19,7 +19,7 @@ func (e *MalformedEntryError) Unwrap() error { return e.Err }
 
 // Apply implements StateMachine. It gives the records of an entry their positions and adds them to
 // the cache, or applies revocations. The result is a []OpResult, one for each operation except
-// schemas, or *MalformedEntryError.
+// schemas and recoveries, or *MalformedEntryError.
 func (b *Replica) Apply(group port.GroupID, term port.Term, index uint64, entry []byte) any {
 	ops, err := ledger.DecodeEntry(entry)
 	if err != nil {
@@ -34,6 +34,11 @@ func (b *Replica) Apply(group port.GroupID, term port.Term, index uint64, entry 
 			continue
 		case *ledger.SchemaOp:
 			b.schemas.apply(group, o)
+			continue
+		case *ledger.RecoverOp:
+			for _, p := range b.groupPartitions(group) {
+				p.applyWithMappings(term, o)
+			}
 			continue
 		}
 		tp := opTP(o)
@@ -206,6 +211,8 @@ func (b *Replica) Needs() port.Knowledge {
 	for _, p := range b.parts {
 		p.View(func(l *ledger.Ledger) {
 			switch {
+			case l.NeedsRecovery():
+				needs = max(needs, port.KnowsRecovery)
 			case l.NeedsMoves():
 				needs = max(needs, port.KnowsMoves)
 			case l.Numbered():

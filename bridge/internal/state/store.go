@@ -21,10 +21,13 @@ import (
 // is emptied, and readers get their records from Kafka for a while. Any goroutine may use it.
 type diskStore struct {
 	// These fields are set once.
-	dir      *rowfile.Dir // dir is nil if the node has no disk. There is then never a file.
-	topic    string
-	log      zerolog.Logger
-	owner    storeOwner
+	dir   *rowfile.Dir // dir is nil if the node has no disk. There is then never a file.
+	topic string
+	log   zerolog.Logger
+	owner storeOwner
+	// syncLog returns when the Raft logs on disk have all applied entries. It is called before positions are written,
+	// because a file that is ahead of the logs after a loss of power cannot be used.
+	syncLog  func()
 	wake     chan struct{} // wake wakes the writer. It has a buffer of one.
 	appended chan struct{} // appended wakes runCommits. It has a buffer of one.
 
@@ -76,6 +79,7 @@ func newDiskStore(dir *rowfile.Dir, topic string, log zerolog.Logger, owner stor
 		topic:    topic,
 		log:      log,
 		owner:    owner,
+		syncLog:  func() {},
 		wake:     make(chan struct{}, 1),
 		appended: make(chan struct{}, 1),
 	}
@@ -281,6 +285,7 @@ func (d *diskStore) runCommits(ctx context.Context) {
 // append adds batches to the file. hasGaps means that Kafka's log compaction may have removed records from them since
 // the ledger read them.
 func (d *diskStore) append(ctx context.Context, batches []rowfile.Batch, hasGaps bool) {
+	d.syncLog()
 	d.withFile(notInOutage, func(f *rowfile.File) error {
 		if hasGaps {
 			d.manifest.HasOffsetGaps = true
@@ -314,6 +319,7 @@ func (d *diskStore) saveStatus() (indexes bool, compactedAt time.Time) {
 // save writes serialized indexes and their manifest to the file, and reports whether it did. It first calls isValid
 // with mu held, and saves nothing if that returns false.
 func (d *diskStore) save(ctx context.Context, indexes map[string]rowfile.Chunks, m manifest, isValid func() bool) bool {
+	d.syncLog()
 	valid := false
 	written := d.withFile(evenInOutage, func(f *rowfile.File) error {
 		valid = isValid()

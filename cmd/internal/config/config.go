@@ -56,6 +56,8 @@ type Config struct {
 	EdgeSecret secret.Secret
 	Groups     int
 	DataDir    string
+	// WriteBehind lets entries with only records commit before they are synced.
+	WriteBehind bool
 
 	KafkaBrokers   []string
 	Topics         kafkaio.Selectors
@@ -230,6 +232,10 @@ func (e *env) parse() (Config, error) {
 func (e *env) parseNode(c *Config, p *problems) {
 	c.Listen = p.address(e.Listen)
 	c.AdminListen = p.address(e.AdminListen)
+	var ok bool
+	if c.WriteBehind, ok = onOff(e.WriteBehind.value); !ok {
+		p.refuse(e.WriteBehind, "want true or false")
+	}
 	c.Groups = p.count(e.Groups) // Each group costs every node about 9 goroutines and 0.5 MB, so their number has a limit.
 	c.DataDir = e.DataDir.value
 }

@@ -63,6 +63,7 @@ type env struct {
 	ClusterInsecure  setting `envconfig:"TIDEWIRE_CLUSTER_INSECURE" default:"false" desc:"true opens the cluster port without protection: everybody who reaches it can read and change everything"`
 	EdgeSecret       setting `envconfig:"TIDEWIRE_EDGE_SECRET" show:"none" desc:"authenticates edges: the same on all voters and edges, and different from TIDEWIRE_CLUSTER_SECRET" secret:"exact"`
 	Groups           setting `envconfig:"TIDEWIRE_GROUPS" default:"8" range:"1..256" desc:"number of Raft groups that share the partitions; fixed once the cluster has started"`
+	WriteBehind      setting `envconfig:"TIDEWIRE_WRITE_BEHIND" default:"true" desc:"true delivers a record once a majority of the voters has it in the page cache; false waits until they have synced it to disk"`
 	IsolationGrace   setting `envconfig:"TIDEWIRE_ISOLATION_GRACE" default:"10s" range:"0..24h" desc:"how long a node keeps its clients after it lost contact with the majority"`
 	DrainDelay       setting `envconfig:"TIDEWIRE_DRAIN_DELAY" show:"5s on Kubernetes, elsewhere 0s" range:"0..10m" desc:"how long a stopping node still serves clients while /readyz fails, so that load balancers notice"`
 

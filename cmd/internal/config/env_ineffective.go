@@ -59,7 +59,7 @@ func (e *env) findIneffective(c *Config) []IneffectiveSetting {
 	}
 	if c.Edge {
 		const voters = "the voters do this for their edges. Leave it out on an edge"
-		for _, s := range []setting{e.KafkaGroupID, e.KafkaStart, e.ClusterListen, e.ClusterAdvertise, e.ClusterInsecure} {
+		for _, s := range []setting{e.KafkaGroupID, e.KafkaStart, e.ClusterListen, e.ClusterAdvertise, e.ClusterInsecure, e.WriteBehind} {
 			i.add(s, voters)
 		}
 	}

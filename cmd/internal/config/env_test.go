@@ -110,6 +110,7 @@ func TestEveryWrongValueIsNamed(t *testing.T) {
 		{"TIDEWIRE_CLUSTER_SECRET", "********", "openssl rand"}, // eight stars, as other programs print a secret, are too short
 		{"TIDEWIRE_CLUSTER_TLS_NAMES", "n1", "TIDEWIRE_CLUSTER_TLS_CERT"},
 		{"TIDEWIRE_CLUSTER_INSECURE", "maybe", "true or false"},
+		{"TIDEWIRE_WRITE_BEHIND", "maybe", "true or false"},
 		{"TIDEWIRE_GROUPS", "0", "from 1 to"},
 		{"TIDEWIRE_GROUPS", "many", "from 1 to"},
 		{"TIDEWIRE_KAFKA_BROKERS", "kafka", "host:port"},

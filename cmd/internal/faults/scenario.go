@@ -127,7 +127,7 @@ func (r *Rig) Coordinator(ctx context.Context) (int, error) {
 	return r.Nodes.Index(by[r.Rand.Int32N(int32(r.Parts))]), nil
 }
 
-// Kill kills a node without warning, like a power failure.
+// Kill kills a node without warning. The page cache keeps what it has written.
 func (r *Rig) Kill(i int) {
 	r.Note("kill %s", r.Nodes.Name(i))
 	r.Nodes.Kill(i)

@@ -27,6 +27,8 @@ func nodeScenarios() []Scenario {
 		{Name: "sigstop-10s", About: "SIGSTOP of a coordinator for 10 s", Silence: 4 * time.Second, Run: repeat(2, freeze(10*time.Second))},
 		{Name: "kill-all", About: "kill −9 of all nodes at once", Run: repeat(3, killAll(false))},
 		{Name: "kill-all-wiped", About: "kill −9 of all nodes at once, all disks lost", Run: repeat(2, killAll(true))},
+		{Name: "power-two", About: "two nodes lose power at once, and with it what they had not synced", Run: repeat(3, cutPower(2))},
+		{Name: "power-all", About: "all nodes lose power at once, and with it what they had not synced", Run: repeat(3, cutPower(3))},
 		{Name: "kill-random", About: "kill −9 of random nodes, some before the last one is back", Run: repeat(70, killSome)},
 		{Name: "sigterm-five", About: "SIGTERM of two of five nodes at once", Nodes: 5, Silence: 4 * time.Second, Run: repeat(2, twoOfFive("SIGTERM"))},
 		{Name: "sigstop-five", About: "SIGSTOP of two of five nodes at once for 5 s", Nodes: 5, Silence: 6 * time.Second, Run: repeat(2, twoOfFive("SIGSTOP"))},

@@ -29,7 +29,7 @@ func (s *storm) fault() {
 		s.restart(i)
 		return
 	}
-	stormFaults[s.rng.IntN(len(stormFaults))](s)
+	s.faults[s.rng.IntN(len(s.faults))](s)
 }
 
 // mend ends the faults that do not end by themselves.
