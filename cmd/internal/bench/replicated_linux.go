@@ -2,6 +2,7 @@ package bench
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"runtime"
 )
@@ -43,6 +44,10 @@ func (b *bench) plainConsumer(ctx context.Context, s *Scenario) (map[string]map[
 	defer t.close()
 	t.nameKeys(nil)
 	if _, err := createTopic(ctx, t.own, topic, peerPartitions, true); err != nil {
+		return nil, err
+	}
+	// A client that finds a new partition without its leader asks again only after seconds.
+	if err := errors.Join(t.send(t.keys), t.awaitSent(ctx)); err != nil {
 		return nil, err
 	}
 	c, err := startConsumer(ctx, b.brokers, b.o.Kafka, topic, func() { _ = t.send(peerPartitions) })
