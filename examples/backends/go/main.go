@@ -88,7 +88,8 @@ func main() {
 		kgo.SeedBrokers(strings.Split(os.Args[1], ",")...),
 		kgo.ConsumeTopics(requestTopic),
 		kgo.ConsumerGroup("seats-go"),
-		kgo.InstanceID("only"), // After a crash, Kafka need not wait for the old process.
+		kgo.SessionTimeout(6*time.Second), // After a crash, Kafka waits this long for the old process.
+		kgo.HeartbeatInterval(time.Second),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		kgo.DisableAutoCommit(),
 	)
@@ -105,7 +106,10 @@ func main() {
 				fmt.Printf("%q %s\n", key, reply)
 			}
 			// The offset comes last. After a crash at any earlier point, Kafka gives the request again.
-			check("commit an offset", kafka.CommitRecords(ctx, request))
+			// So it does if the commit fails, as it may while another copy joins the group.
+			if err := kafka.CommitRecords(ctx, request); err != nil {
+				log.Printf("commit an offset: %v", err)
+			}
 		}
 	}
 }

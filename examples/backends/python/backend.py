@@ -68,7 +68,8 @@ def main(brokers: str, file: str) -> None:
         {
             "bootstrap.servers": brokers,
             "group.id": "seats-python",
-            "group.instance.id": "only",  # After a crash, Kafka need not wait for the old process.
+            "session.timeout.ms": 6000,  # After a crash, Kafka waits this long for the old process.
+            "heartbeat.interval.ms": 1000,
             "auto.offset.reset": "earliest",
             "enable.auto.commit": False,
         }
@@ -86,7 +87,11 @@ def main(brokers: str, file: str) -> None:
             producer.flush()
             print(key, reply, flush=True)
         # The offset comes last. After a crash at any earlier point, Kafka gives the request again.
-        consumer.commit(message=request, asynchronous=False)
+        # So it does if the commit fails, as it may while another copy joins the group.
+        try:
+            consumer.commit(message=request, asynchronous=False)
+        except KafkaException as error:
+            print("commit an offset:", error, file=sys.stderr)
 
 
 if __name__ == "__main__":

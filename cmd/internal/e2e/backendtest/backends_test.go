@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/tidewire/tidewire/bridge"
 	tidewire "github.com/tidewire/tidewire/clients/go"
@@ -55,8 +56,10 @@ func testBackends(t *testing.T, kafka *kafkatest.Cluster) {
 	nodes := nodetest.Start(t, 3, kafka.Brokers(), "commands,replies", "TIDEWIRE_AUTH=jwt", "TIDEWIRE_AUTH_JWT_SECRET="+secret,
 		"TIDEWIRE_USER_SUB=/replies/${sub}/*", "TIDEWIRE_USER_PUB=/commands/*")
 	for i, b := range []backend{goBackend, pythonBackend} {
-		t.Run([]string{"go", "python"}[i], func(t *testing.T) {
+		language := []string{"go", "python"}[i]
+		t.Run(language, func(t *testing.T) {
 			s := &stage{t: t, brokers: kafka.Brokers(), nodes: nodetest.Addresses(nodes), user: "zoë 100% " + fmt.Sprint(i)}
+			s.group = "seats-" + language
 			s.command = append(b(t), strings.Join(s.brokers, ","), filepath.Join(t.TempDir(), "seats.db"))
 			s.run(fmt.Sprint("/commands/show", i))
 		})
@@ -69,6 +72,7 @@ type stage struct {
 	brokers []string
 	nodes   []string
 	user    string
+	group   string
 	command []string
 }
 
@@ -80,7 +84,7 @@ func (s *stage) run(show string) {
 	first := s.start(fullPipe(t))
 	s.ask(app, show, "a", `{"book":2}`, `{"left":8}`)
 	first.Kill()
-	s.start(io.Discard)
+	running := s.start(io.Discard)
 	eventually(t, "Kafka to give the request again", func() bool { return len(s.replies("a")) == 2 })
 	if got := s.replies("a"); got[0] != got[1] {
 		t.Errorf("one request has the replies %q", got)
@@ -117,6 +121,29 @@ func (s *stage) run(show string) {
 	if got := kafkatest.ReadCommitted(t, s.brokers, "stolen"); len(got) > 0 {
 		t.Errorf("the backend has written %d records to a topic that a client has named", len(got))
 	}
+	s.addCopy(running)
+	s.ask(app, show, "two copies", "{}", invalid)
+}
+
+// addCopy starts a second backend, and waits until both are in the consumer group. It gets a database of its own,
+// because only one process can open a file of bbolt.
+func (s *stage) addCopy(running *child.Process) {
+	s.command[len(s.command)-1] += ".copy"
+	s.start(io.Discard)
+	kafka, err := kgo.NewClient(kgo.SeedBrokers(s.brokers...))
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	defer kafka.Close()
+	eventually(s.t, "a group of two", func() bool {
+		select {
+		case <-running.Exited:
+			s.t.Fatalf("the second copy has ended the first: %v", running.Err)
+		default:
+		}
+		answer, err := (&kmsg.DescribeGroupsRequest{Groups: []string{s.group}}).RequestWith(s.t.Context(), kafka)
+		return err == nil && len(answer.Groups) == 1 && answer.Groups[0].State == "Stable" && len(answer.Groups[0].Members) == 2
+	})
 }
 
 // skipEarlierRequests deletes what the other backend has got, because this one has a consumer group of its own.
