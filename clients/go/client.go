@@ -71,7 +71,7 @@ func New(cfg Config) (*Client, error) {
 		slots: make(chan struct{}, cfg.MaxPublishes),
 		subs:  map[*Subscription]struct{}{}, feeds: map[string]*feed{}, under: map[string]int{}, served: map[string][]*Subscription{}, wants: map[string]wanted{},
 		pubs: map[int64]*publish{}, lanes: map[string][]*publish{}, held: map[string]*heldKey{},
-		requests: requests{checking: make(chan struct{}, 1), watches: make(chan struct{}, maxWatches)},
+		requests: requests{checking: make(chan struct{}, 1)},
 	}
 	if c.http == nil {
 		c.http = &http.Client{Transport: &http.Transport{Proxy: http.ProxyFromEnvironment}}

@@ -14,3 +14,14 @@ func (c *Client) Requests() (queued, sent []string) {
 	}
 	return queued, sent
 }
+
+// LastInTurn returns the reply subject of the request whose turn comes last, if so many wait and none is urgent.
+func (c *Client) LastInTurn(count int) string {
+	q := &c.requests.watches
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if len(q.all) != count || len(q.urgent) > 0 || len(q.others) == 0 {
+		return ""
+	}
+	return q.others[len(q.others)-1].reply
+}

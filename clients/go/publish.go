@@ -76,10 +76,14 @@ type Message struct {
 	// the same partition, are the same message, which is written once. Empty: an id is generated.
 	Mid string
 	Ack Ack
-	// ReplyWithin is how long Request waits for the reply once the message is written. Unlike a
+	// ReplyWithin is how long Request waits for the reply once the message is acknowledged. Unlike a
 	// context's deadline it never ends a request without a last look for the reply, so it does not run
 	// out while there is no connection. Zero: a day.
 	ReplyWithin time.Duration
+	// After is the message id of an earlier request on which this one depends. If that one is still running,
+	// Request waits for its end. It then retries for four seconds if the cluster says forbidden, because the row
+	// that permits this request may reach the node after the reply.
+	After string
 }
 
 // Acked is an acknowledged publish.

@@ -12,29 +12,28 @@ import (
 	"unicode/utf8"
 )
 
-const (
-	// maxWatches is how many replies are watched at a time, because a node limits a session's subscriptions.
-	maxWatches = 64
-	// watchTurn is how long a live watch keeps its place while other requests wait for one.
-	watchTurn = 5 * time.Second
-)
+// forbiddenRetries are the delays after which a request with Message.After is retried if it is forbidden.
+var forbiddenRetries = [...]time.Duration{50 * time.Millisecond, 200 * time.Millisecond, 800 * time.Millisecond, 3200 * time.Millisecond}
+
+var errUnreadableReply = fmt.Errorf("%w: it may be among records that the cluster cannot read", ErrNoReply)
 
 // requests is what the running calls of Request share. Each call does its work on its caller's goroutine.
 type requests struct {
 	checking chan struct{} // one slot, taken by the request that checks whether replies can be read
-	watches  chan struct{} // one token for each reply that is watched
-	waiting  atomic.Int64  // how many requests wait for such a token
-	readable atomic.Bool   // a watch has been live, and none was refused since
-	running  []*call       // the oldest first; guarded by Client.mu
+	watches  watchQueue
+	readable atomic.Bool // a watch has been live, and none was refused since
+	running  []*call     // the oldest first; guarded by Client.mu
 }
 
 // call is a running Request.
 type call struct {
-	c      *Client
-	mid    string
-	reply  string // the subject of its reply
-	cancel context.CancelCauseFunc
-	sent   atomic.Bool // it may have been written
+	c            *Client
+	mid          string
+	reply        string // the subject of its reply
+	cancel       context.CancelCauseFunc
+	ended        <-chan struct{}
+	sent         atomic.Bool // it has been acknowledged
+	mayBeWritten bool
 }
 
 // Request publishes a message and waits for the backend's reply: the record under Config.Replies whose last
@@ -62,29 +61,36 @@ func (c *Client) Request(ctx context.Context, subject string, m Message) (*Recor
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	r := &call{c: c, mid: m.Mid, reply: c.cfg.Replies + "/" + escapeKey(m.Mid), cancel: cancel}
-	if err := r.begin(); err != nil {
+	r := &call{c: c, mid: m.Mid, reply: c.cfg.Replies + "/" + escapeKey(m.Mid), cancel: cancel, ended: ctx.Done()}
+	earlier, err := r.begin(m.After)
+	if err != nil {
 		return nil, err
 	}
 	defer r.end()
-	reply, err := r.run(ctx, subject, m)
+	reply, err := r.run(ctx, subject, m, earlier)
 	if err == nil {
 		return reply, nil
 	}
-	if r.sent.Load() {
+	if r.mayBeWritten {
 		err = fmt.Errorf("%w (message id %s): %w", ErrUncertain, m.Mid, err)
 	}
 	return nil, fmt.Errorf("request to %s: %w", subject, err)
 }
 
-func (r *call) begin() error {
+// begin registers the request, and returns the running ones that have the message id after.
+func (r *call) begin(after string) (earlier []*call, err error) {
 	r.c.mu.Lock()
 	defer r.c.mu.Unlock()
 	if err := r.c.reason(); err != nil {
-		return err
+		return nil, err
+	}
+	for _, other := range r.c.requests.running {
+		if other.mid == after {
+			earlier = append(earlier, other)
+		}
 	}
 	r.c.requests.running = append(r.c.requests.running, r)
-	return nil
+	return earlier, nil
 }
 
 func (r *call) end() {
@@ -101,24 +107,73 @@ func (c *Client) endRequests(why error) {
 	}
 }
 
-func (r *call) run(ctx context.Context, subject string, m Message) (*Record, error) {
+func (r *call) run(ctx context.Context, subject string, m Message, earlier []*call) (*Record, error) {
+	for _, other := range earlier {
+		select {
+		case <-other.ended:
+		case <-ctx.Done():
+			return nil, context.Cause(ctx)
+		}
+	}
 	if reply, err := r.check(ctx); reply != nil || err != nil {
 		return reply, err
 	}
-	if _, err := r.c.Publish(ctx, subject, m); err != nil && !errors.Is(err, ErrUncertain) {
-		return nil, err
+	publishErr := r.publish(ctx, subject, m)
+	if publishErr != nil && !errors.Is(publishErr, ErrUncertain) {
+		return nil, publishErr
 	}
-	r.sent.Store(true)
-	until := time.Now().Add(cmp.Or(m.ReplyWithin, 24*time.Hour))
+	r.mayBeWritten = true
+	if publishErr == nil {
+		r.sent.Store(true)
+		return r.awaitReply(ctx, time.Now().Add(cmp.Or(m.ReplyWithin, 24*time.Hour)))
+	}
+	// The request may never have been written, so it gets only one check for its reply.
+	reply, err := r.awaitReply(ctx, time.Now())
+	if errors.Is(err, ErrNoReply) {
+		err = fmt.Errorf("%w: %w", err, publishErr)
+	}
+	return reply, err
+}
+
+func (r *call) publish(ctx context.Context, subject string, m Message) error {
+	for retries := 0; ; retries++ {
+		_, err := r.c.Publish(ctx, subject, m)
+		if m.After == "" || retries == len(forbiddenRetries) || !hasCode(err, CodeForbidden) || errors.Is(err, ErrUncertain) {
+			return err
+		}
+		if err := waitFor(ctx, forbiddenRetries[retries]); err != nil {
+			return err
+		}
+	}
+}
+
+func (r *call) awaitReply(ctx context.Context, until time.Time) (*Record, error) {
+	queue := &r.c.requests.watches
+	w := queue.join(r.c, r.reply)
+	defer queue.leave(w)
+	noReply := ErrNoReply
 	for {
+		if err := queue.awaitTurn(ctx, w, until); err != nil {
+			return nil, err
+		}
 		// Only a watch that begins after the time is over proves that there is no reply: the connection of
 		// an earlier one may have been dead.
 		isLast := !time.Now().Before(until)
-		if reply, err := r.watchInTurn(ctx, until); reply != nil || err != nil {
+		reply, err := r.watch(ctx, until, w)
+		queue.release(w)
+		switch {
+		case errors.Is(err, errUnreadableReply):
+			until, noReply = time.Now(), err
+		case hasCode(err, CodeUnauthenticated) && r.c.cfg.TokenSource != nil && !isLast:
+			// The token source may have a token at its next call.
+			if err := waitFor(ctx, min(watchTurn, time.Until(until))); err != nil {
+				return nil, err
+			}
+		case reply != nil || err != nil:
 			return reply, err
 		}
 		if isLast {
-			return nil, ErrNoReply
+			return nil, noReply
 		}
 	}
 }
@@ -136,29 +191,19 @@ func (r *call) check(ctx context.Context) (*Record, error) {
 	if shared.readable.Load() {
 		return nil, nil
 	}
-	return r.watch(ctx, time.Time{})
-}
-
-func (r *call) watchInTurn(ctx context.Context, until time.Time) (*Record, error) {
-	shared := &r.c.requests
-	shared.waiting.Add(1)
-	select {
-	case shared.watches <- struct{}{}:
-		shared.waiting.Add(-1)
-		defer func() { <-shared.watches }()
-		return r.watch(ctx, until)
-	case <-ctx.Done():
-		shared.waiting.Add(-1)
-		return nil, context.Cause(ctx)
+	reply, err := r.watch(ctx, time.Time{}, nil)
+	if errors.Is(err, errUnreadableReply) {
+		return nil, nil // The request is not sent yet.
 	}
+	return reply, err
 }
 
 // watch subscribes to the reply and returns it. It returns nil if the subscription has been live without one,
-// and until has passed or it is another request's turn.
-func (r *call) watch(ctx context.Context, until time.Time) (reply *Record, err error) {
+// and until has passed or it is another request's turn. w is nil for a check, which takes no turn.
+func (r *call) watch(ctx context.Context, until time.Time, w *watcher) (reply *Record, err error) {
 	shared := &r.c.requests
 	defer func() {
-		if err != nil && ctx.Err() == nil {
+		if err != nil && ctx.Err() == nil && !errors.Is(err, errUnreadableReply) {
 			shared.readable.Store(false)
 		}
 	}()
@@ -171,9 +216,14 @@ func (r *call) watch(ctx context.Context, until time.Time) (reply *Record, err e
 	}
 	defer sub.Close()
 	shared.readable.Store(true)
+	turn, endTurn := context.WithCancelCause(ctx)
+	defer endTurn(nil)
+	if w != nil {
+		shared.watches.becameLive(w, func() { endTurn(ErrNoReply) })
+	}
 	for {
-		reply, err := firstValue(ctx, sub, min(watchTurn, time.Until(until)))
-		if reply != nil || err != nil || !time.Now().Before(until) || shared.waiting.Load() > 0 {
+		reply, err := firstValue(turn, sub, min(watchTurn, time.Until(until)))
+		if reply != nil || err != nil || turn.Err() != nil || !time.Now().Before(until) || shared.watches.hasWaiting() {
 			return reply, err
 		}
 	}
@@ -191,8 +241,29 @@ func firstValue(ctx context.Context, sub *Subscription, within time.Duration) (*
 		if err != nil {
 			return nil, err
 		}
-		if record, ok := item.(*Record); ok && !record.Null {
-			return record, nil
+		switch item := item.(type) {
+		case *Record:
+			if !item.Null {
+				return item, nil
+			}
+		case *Gap:
+			if item.Reason == "unreadable" {
+				return nil, errUnreadableReply
+			}
 		}
+	}
+}
+
+func hasCode(err error, code string) bool {
+	refused, ok := errors.AsType[*Error](err)
+	return ok && refused.Code == code
+}
+
+func waitFor(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
 	}
 }

@@ -3,9 +3,10 @@ package tidewire_test
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
+	"strconv"
 	"strings"
+	"sync"
 	"testing"
 
 	tidewire "github.com/tidewire/tidewire/clients/go"
@@ -49,35 +50,6 @@ func TestRequestIsAskedAgainAfterARestart(t *testing.T) {
 	}
 }
 
-// Of 65 requests, 64 are watched. The other one gets a turn although none of them is ever answered.
-func TestRepliesAreWatchedInTurns(t *testing.T) {
-	lines := []string{`client {"replies":"/r/a"}`}
-	add := func(format string, i int) {
-		lines = append(lines, strings.ReplaceAll(format, "#", fmt.Sprint(i)))
-	}
-	const live = `n1 > {"op":"sub","id":"$s#","subject":"/r/a/#","state":true}
-n1 < {"op":"subbed","id":"$s#","subject":"/r/a/#","at":[[0,0,0]],"state":true}
-n1 < {"op":"live","subject":"/r/a/#"}`
-	for i := range 65 {
-		add(`app request r# /commands/7 {"data":1,"mid":"#"}`, i)
-		if i == 0 {
-			add("n1 accept\nn1 welcome\n"+strings.ReplaceAll(live, "$s", "$c")+"\n"+`n1 > {"op":"unsub","id":"$_","subject":"/r/a/0"}`, i)
-		}
-		add(`n1 > {"op":"pub","id":"$p#","subject":"/commands/7","data":1,"mid":"#"}`, i)
-		add(`n1 < {"op":"acked","id":"$p#","partition":0,"offset":#}`, i)
-		if i < 64 {
-			add(live+"\nwait 10", i)
-		}
-	}
-	add(`n1 > {"op":"unsub","id":"$_","subject":"/r/a/0"} after 1000`, 0)
-	add(live, 64)
-	add("app close", 0)
-	for i := range 65 {
-		add(`r# refused {"code":"uncertain"}`, i)
-	}
-	play(t, strings.Join(lines, "\n"))
-}
-
 func TestRequestsThatCannotBeMade(t *testing.T) {
 	for _, replies := range []string{"replies/anna", "/replies/anna/*", "/replies/"} {
 		if _, err := tidewire.New(tidewire.Config{Nodes: []string{"127.0.0.1:1"}, Replies: replies}); err == nil {
@@ -103,4 +75,45 @@ func FuzzSubject(f *testing.F) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	})
+}
+
+// The subscription to all new replies tells the client which of many requests is answered, so it need not go through
+// the others.
+func TestAnOldRequestGetsItsReplyOutOfTurn(t *testing.T) {
+	const count = 900
+	cluster := &tidewiretest.Cluster{}
+	client := start(t, cluster, 1, asAnna)
+	ctx, cancel := context.WithCancel(t.Context())
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer cancel()
+	replied := make(chan string, count)
+	for i := range count {
+		running.Go(func() {
+			m := tidewire.Message{Value: tidewire.Text("x"), Mid: strconv.Itoa(i)}
+			if _, err := client.Request(ctx, "/commands/7", m); err == nil {
+				replied <- m.Mid
+			}
+		})
+	}
+	eventually(t, "the pattern", func() bool {
+		return slices.ContainsFunc(cluster.Ops(), func(op tidewiretest.Op) bool { return op.Subject == annasReplies+"/*" })
+	})
+	for i := range 3 {
+		var mid string
+		eventually(t, "the queue to be calm", func() bool {
+			mid = strings.TrimPrefix(client.LastInTurn(count-i), annasReplies+"/")
+			return mid != ""
+		})
+		before := len(cluster.Ops())
+		cluster.Reply(annasReplies, mid, "done")
+		if got := <-replied; got != mid {
+			t.Fatalf("%s got the reply to %s", got, mid)
+		}
+		// Waiting for its turn would take an unsub and a sub for each of the others. The first reply may meet the
+		// check of all requests that follows the start of the pattern.
+		if ops := len(cluster.Ops()) - before; i > 0 && ops > count {
+			t.Errorf("the reply took %d ops", ops)
+		}
+	}
 }

@@ -390,12 +390,13 @@ func messageOf(text string) (m tidewire.Message, err error) {
 		B64      *string
 		Headers  map[string]string
 		Ack, Mid string
+		After    string
 		ReplyMS  int64 `json:"reply_ms"`
 	}
 	if err := json.Unmarshal([]byte(text), &o); err != nil {
 		return m, err
 	}
-	m = tidewire.Message{Value: tidewire.Null(), Headers: o.Headers, Ack: tidewire.Ack(o.Ack), Mid: o.Mid}
+	m = tidewire.Message{Value: tidewire.Null(), Headers: o.Headers, Ack: tidewire.Ack(o.Ack), Mid: o.Mid, After: o.After}
 	m.ReplyWithin = time.Duration(o.ReplyMS) * time.Millisecond
 	switch {
 	case o.Data != nil:

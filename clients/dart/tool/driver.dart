@@ -230,6 +230,7 @@ Future<void> request(String name, String subject, Json o) async {
       mid: o['mid'] as String?,
       expires: timeOf(o['expires_ms']),
       replyWithin: timeOf(o['reply_ms']) ?? const Duration(days: 1),
+      after: o['after'] as String?,
     );
     say(name, 'replied', {...record(reply), 'mid': o['mid']});
   } on TidewireException catch (error) {

@@ -40,7 +40,10 @@ export interface OutboxEntry {
   filter?: string;
   /** The publish is a request, and its reply will have this subject. Earlier releases send it as a plain publish. */
   reply?: string;
+  /** This is 0 for a request that is no longer sent and was never acknowledged. It gets one check for its reply. */
   replyMs?: number;
+  /** The request waits for the earlier one with this message id. Earlier releases send it at once. */
+  after?: string;
   /** The request has been sent, and waits for its reply until this time by the device's clock. */
   until?: number;
   /** The publish has ended without an acknowledgement, for this reason. */
@@ -68,6 +71,7 @@ export function newEntry({ subject, mid }: Pick<Pending, 'subject' | 'mid'>, val
   const request = origin._isRequest && {
     reply: replies + subjectOf('t', mid).slice('/t'.length),
     replyMs: Math.min(o.replyMs ?? REPLY_MS, Number.MAX_SAFE_INTEGER), // JSON has no Infinity
+    after: o.after,
   };
   return { op, once: o.repeat === false || undefined, tried: null, expires, filter: origin._filter, ...request };
 }
@@ -80,11 +84,11 @@ export function newEntry({ subject, mid }: Pick<Pending, 'subject' | 'mid'>, val
 export const mergeTried = (a: Tried | undefined, b: NonNullable<Tried>): Tried => (!a ? b : a[0] ? [Math.min(a[0], b[0]), Math.max(a[1], b[1])] : a);
 
 /** Converts an entry to the public type `Pending`. Throws if the entry does not hold a valid publish. @internal */
-export function pendingOf({ op, reply, until }: OutboxEntry, isStored: boolean): Pending {
+export function pendingOf({ op, reply, replyMs, until }: OutboxEntry, isStored: boolean): Pending {
   const a = JSON.parse(op) as Answer;
   if (typeof a.subject !== 'string' || typeof a.mid !== 'string') throw new TypeError('not a publish');
   const m = message({ null: true, ...a }, [0, 0, 0], op);
-  const pending: Pending = { subject: a.subject, mid: a.mid, value: m.value, headers: a.headers ?? {}, isStored, ...(reply && { state: until ? 'sent' : 'queued' }) };
+  const pending: Pending = { subject: a.subject, mid: a.mid, value: m.value, headers: a.headers ?? {}, isStored, ...(reply && { state: until && replyMs !== 0 ? 'sent' : 'queued' }) };
   return Object.defineProperty(pending, 'json', { get: () => m.json });
 }
 

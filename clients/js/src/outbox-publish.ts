@@ -12,7 +12,7 @@ import type { Acked, Pending } from './publish.js';
  * | from | to | when |
  * | --- | --- | --- |
  * | `deferred` | `queued` | the client resumes |
- * | `queued` | `preparing` | it is the first of its subject, and there is a connection. The attempt is being stored |
+ * | `queued` | `preparing` | it is the first of its subject, there is a connection, and it waits for no other request. The attempt is being stored |
  * | `preparing` | `sent` | the attempt goes to the node |
  * | `queued`, `preparing`, `sent` | `backoff` | the node or the store asks for a later attempt, or a login is needed |
  * | `backoff` | `queued` | that wait is over |
@@ -55,6 +55,8 @@ export interface Publish {
   _tried?: Tried; // The attempts in this time range may have been written.
   _triedBefore?: Tried; // `_tried` had this value before the last attempt.
   _timer?: Timer;
+  _forbiddenRetries?: number; // A request with `after` has been retried this often after `forbidden`.
+  _isAnswered?: boolean; // The reply has been seen. The request may still wait for a listener.
 
   // These fields track the entry in the store.
   _lastWrite: WriteResult;

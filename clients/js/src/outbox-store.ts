@@ -10,6 +10,8 @@ import type { UserStore } from './user-store.js';
 export interface EntrySender {
   /** Returns whether the sender has queued a publish to this subject that was made after the one with this key. */
   _waitsFor(subject: string, key: string): boolean;
+  /** Returns whether a request of the sender names this message id in `after`. */
+  _dependsOn(mid: string): boolean;
   /** Takes over a waiting or refused entry that is stored in this session. Entries of each kind arrive oldest first. */
   _adopt(key: string, entry: OutboxEntry, session: string): void;
   /** Sends what can be sent. It is called when this client has got the lock of another one. */
@@ -33,7 +35,8 @@ const UNREADABLE_TIMEOUT_MS = 30_000;
  * A client keeps the lock of another one only while it is connected. A client that is paused or offline still lists the
  * entries as pending, but leaves the lock to whichever tab can send them, and asks for it again once it has connected.
  *
- * A request under `wait/` is only taken over together with the lock, so that only one tab reports its reply.
+ * A request under `wait/` is only taken over together with the lock, so that only one tab reports its reply. The
+ * exception is one on which a request of this client depends: it is watched here too, but not reported.
  *
  * @internal
  */
@@ -48,8 +51,8 @@ export class OutboxStore {
   private _refusedKeys = new Set<string>(); // This client knows the refused entries with these keys.
   private _requestKeys = new Set<string>(); // These entries are requests, so they may also have an item under `wait/`.
   private _pendingDeletes = new Set<string>(); // These entries have ended, but their items are still in the store.
-  // This map caches each scanned entry and its subject by item key. A corrupt item maps to undefined.
-  private _parsed = new Map<string, [OutboxEntry, string] | undefined>();
+  // This map caches each scanned entry, its subject and its message id by item key. A corrupt item maps to undefined.
+  private _parsed = new Map<string, [OutboxEntry, string, string] | undefined>();
   // The store accepted these entries, but failed to read them back with this error.
   private _tooLong = new WeakMap<OutboxEntry, unknown>();
   private _failingSince: number | undefined; // Every scan since this time has failed to read some item.
@@ -210,7 +213,8 @@ export class OutboxStore {
       try {
         const entry = JSON.parse(text) as OutboxEntry;
         if (entry.tried && !Array.isArray(entry.tried)) throw new TypeError('no times');
-        this._parsed.set(itemKey, [entry, pendingOf(entry, true).subject]);
+        const { subject, mid } = pendingOf(entry, true);
+        this._parsed.set(itemKey, [entry, subject, mid]);
       } catch {
         this._parsed.set(itemKey, undefined);
         this._userStore._report(`${itemKey} is not a publish that this release can read, and stays there`);
@@ -233,11 +237,14 @@ export class OutboxStore {
     for (const id of ids) this._awaitLock(id, sender);
     // We go from newest to oldest, because taking over an entry means taking over all earlier ones of its subject.
     const subjects = new Set<string>();
+    const dependencies = new Set<string | undefined>();
     const taken = readable.reverse().filter((itemKey) => {
       const key = keyOf(itemKey);
-      const [{ until }, subject] = this._parsed.get(itemKey) as [OutboxEntry, string];
-      if (until) return this._hasLock(key);
-      if (this._hasLock(key) || sender._waitsFor(subject, key)) subjects.add(subject);
+      const [{ until, after }, subject, mid] = this._parsed.get(itemKey) as [OutboxEntry, string, string];
+      const isNeeded = this._hasLock(key) || dependencies.has(mid) || sender._dependsOn(mid);
+      if (until) return isNeeded;
+      if (isNeeded || sender._waitsFor(subject, key)) subjects.add(subject);
+      if (subjects.has(subject)) dependencies.add(after);
       return subjects.has(subject);
     });
     const adopt = (itemKeys: string[], known: Set<string>): void => {

@@ -4,6 +4,7 @@ import { TidewireError } from './errors.js';
 import { newID } from './id.js';
 import type { Message } from './message.js';
 import type { Settings } from './options.js';
+import { Dependents } from './outbox-dependents.js';
 import { errorFor, pendingOf, mergeTried, newEntry, REPLY_MS, type Origin, type OutboxEntry, type Tried } from './outbox-entry.js';
 import { asPending, byKey, isExpired, isIn, type Publish } from './outbox-publish.js';
 import { clientOf, type OutboxStore, type EntrySender } from './outbox-store.js';
@@ -23,8 +24,7 @@ export interface OutboxEvents {
   _changed(what: 'pending' | 'refused'): void;
   _failed(error: TidewireError): void;
   _isPaused(): boolean;
-  /** Subscribes with `state`. */
-  _watch(subject: string): Subscription;
+  _watch(subject: string, state: boolean): Subscription;
   /** Returns whether the application listens for the replies to requests without a caller. */
   _listens(): boolean;
   _replied(reply: Reply): void;
@@ -38,6 +38,9 @@ const MAX_REPAIR_FAILURES = 3; // One repair stops writing after this many failu
 // A request that nobody listens for is deleted this long after its deadline, so that such requests cannot fill the
 // outbox.
 const ABANDONED_MS = 7 * REPLY_MS;
+// A request with `after` is retried after these delays if it is forbidden. Topics have no common order, so the row that
+// permits it may reach the node after the reply to the earlier request.
+const FORBIDDEN_RETRY_MS = [50, 200, 800, 3200];
 const TICKS_PER_CHECK = 10; // Every so many ticks, the outbox checks whether a working store was wiped.
 
 /**
@@ -51,6 +54,8 @@ const TICKS_PER_CHECK = 10; // Every so many ticks, the outbox checks whether a 
  * 3. The application learns of a refusal only once the stored entry can no longer be sent by a later client.
  * 4. Another tab may be sending the same entry, so each store job first reads the entry's current version.
  * 5. A request that may have been written does not end. It leaves its subject's queue and waits for the reply.
+ *    Unless it was acknowledged, it ends after one check for that reply.
+ * 6. A request with `after` stays in its queue, and blocks it, until the earlier request is answered or has ended.
  *
  * @internal
  */
@@ -59,7 +64,8 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
   readonly _all = new Set<Publish>();
 
   private _queues = new Map<string, Publish[]>(); // Each subject has a queue, of which only the first publish is sent.
-  private _replies = new Replies<Publish>(this);
+  private _replies: Replies<Publish>;
+  private _dependents = new Dependents(this._all);
   // This many publishes have ended in this client, but are still stored and count towards the limits.
   private _leftInStore = 0;
   private _bytes = 0; // This is the size of those publishes and of the ones in `_all`.
@@ -72,6 +78,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
   private _writer!: OutboxWriter; // It exists, and is used, only with a store.
 
   constructor(private _link: Sender, private _settings: Settings, private _outboxStore: OutboxStore | undefined, private _events: OutboxEvents) {
+    this._replies = new Replies<Publish>(this, _settings.replies);
     this._refusals = new Refusals(_settings, _outboxStore, () => _events._changed('refused'), (error) => _events._failed(error));
     if (!_outboxStore) return;
     this._writer = new OutboxWriter(_outboxStore, () => this._changed(), (error) => _events._failed(error));
@@ -87,9 +94,9 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     return [...this._queues.values()].flat();
   }
 
-  /** A publish waits for its acknowledgement, and was not made during the current pause. */
+  /** A publish waits for its acknowledgement, was not made during the current pause, and waits for no reply. */
   get _hasUnsent(): boolean {
-    return this._unsent.some((p) => !isIn(p, 'deferred'));
+    return [...this._queues.values()].some((queue) => !this._dependents._mustWait(queue[0] as Publish) && queue.some((p) => !isIn(p, 'deferred')));
   }
 
   /** A publish that may not be retried is in flight, so it would fail if the connection were replaced. */
@@ -112,13 +119,17 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     for (const name of ['expiresMs', 'replyMs'] as const) {
       if (!((o[name] ?? 1) > 0)) throw new TypeError(`${name} is ${o[name]}: pass a time above 0`);
     }
+    if (typeof (o.after ?? '') !== 'string') throw new TypeError('after is not a text: pass the mid of the earlier request');
     const p = this._make(subject, mid, newEntry({ subject, mid }, value, o, origin, this._settings.replies));
+    if (p._bytes > this._settings.maxPublishBytes) {
+      fail('too_large', `the publish has ${p._bytes} bytes, and maxPublishBytes is ${this._settings.maxPublishBytes}: send a smaller value`);
+    }
     const waiting = this._all.size + this._leftInStore;
     if (waiting >= this._settings.maxPublishes || this._bytes + p._bytes > this._settings.maxPublishBytes) {
       fail('queue_full', `${waiting} publishes of ${this._bytes} bytes wait already (see maxPublishes, maxPublishBytes): await some`);
     }
     return new Promise((resolve, reject) => {
-      const abort = (): void => this._abort(p);
+      const abort = (): void => this._abort(p, 'aborted by its signal');
       o.signal?.addEventListener('abort', abort);
       p._unlisten = () => o.signal?.removeEventListener('abort', abort);
       p._resolve = resolve;
@@ -157,6 +168,16 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     return !!isDone;
   }
 
+  /**
+   * Gives up a request that waits for its reply or has no caller. One that the application has just made again with the
+   * id of a refused one is neither, so it survives the dismissal of that one.
+   */
+  async _giveUp(mid: string): Promise<void> {
+    const requests = [...this._all].filter((p) => p.mid === mid && p._entry.reply && (p._entry.until || !p._resolve));
+    for (const p of requests) this._abort(p, 'dismissed');
+    await Promise.all(requests.map((p) => Promise.resolve(p._lastJob)));
+  }
+
   /** Lets the publishes that were made during a pause be sent. */
   _endDeferral(): void {
     for (const p of this._all) if (isIn(p, 'deferred')) p._state = 'queued';
@@ -180,12 +201,24 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     if (this._link._conn && !this._isClosed) this._replies._updateWatches();
   }
 
-  _watch(subject: string): Subscription {
-    return this._events._watch(subject);
+  _watch(subject: string, state: boolean): Subscription {
+    return this._events._watch(subject, state);
   }
 
   _isAwaited(p: Publish): boolean {
-    return !!p._resolve || (this._events._listens() && !!this._outboxStore?._hasLock(p._key as string));
+    return !!p._resolve || this._hasListener(p) || (!p._isAnswered && this._dependsOn(p.mid));
+  }
+
+  private _hasListener(p: Publish): boolean {
+    return this._events._listens() && !!this._outboxStore?._hasLock(p._key as string);
+  }
+
+  _dependsOn(mid: string): boolean {
+    return this._dependents._has(mid);
+  }
+
+  private _sendDependents(p: Publish): void {
+    for (const dependent of this._dependents._of(p.mid)) this._send(dependent._subject);
   }
 
   _checked(): void {
@@ -201,6 +234,9 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
       p._resolve(reply);
       return end();
     }
+    p._isAnswered = true;
+    this._sendDependents(p);
+    if (!this._hasListener(p)) return;
     // The listener is called and the entry is deleted under the entry's lock, so that no other tab reports the reply
     // too.
     void this._enqueue(p, async (outboxStore, key) => {
@@ -212,6 +248,8 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
 
   _missed(p: Publish, { code, message }: Pick<TidewireError, 'code' | 'message'>): void {
     if (code !== 'unauthenticated') return this._refuse(p, code, message);
+    // The token function may have a token at its next call, when the reply is watched again.
+    if (Date.now() < (p._entry.until ?? 0) && typeof this._settings.token === 'function') return;
     if (isIn(p, 'queued') && this._link._conn) {
       p._state = 'backoff';
       p._connection = this._link._conn;
@@ -333,6 +371,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     if (p._entry.until) this._replies._add(p);
     else this._addToQueue(p);
     this._all.add(p);
+    this._dependents._add(p);
     this._bytes += p._bytes;
     if (this._outboxStore || p._entry.expires || p._entry.reply) this._tickLater();
     this._send(p._subject);
@@ -394,7 +433,8 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     const c = this._link._conn;
     if (!p || !c || !isIn(p, 'queued') || this._isClosed) return;
     // The tab that has the lock sends what a closed tab has left, unless a publish of this client waits behind it.
-    if (!queue.some((one) => !!one._resolve || this._outboxStore?._hasLock(one._key as string))) return;
+    if (!queue.some((one) => !!one._resolve || this._dependsOn(one.mid) || this._outboxStore?._hasLock(one._key as string))) return;
+    if (this._dependents._mustWait(p)) return this._watchReplies();
     if (p._entry.reply && !this._replies._areReadable) return this._replies._check(p);
     clearTimeout(p._timer);
     p._state = 'preparing';
@@ -412,7 +452,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
   private async _sendStored(p: Publish, c: Connection, outboxStore: OutboxStore): Promise<boolean> {
     const isDue = (): boolean => {
       // The publish has ended, or an older one was taken over and now comes first.
-      if (this._queues.get(p._subject)?.[0] !== p) this._requeue(p);
+      if (this._queues.get(p._subject)?.[0] !== p || this._dependents._mustWait(p)) this._requeue(p);
       return p._connection === c && isIn(p, 'preparing') && !this._isClosed;
     };
     if (!isDue()) return true;
@@ -461,16 +501,20 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     }
     if (a.code !== 'unavailable') p._tried = p._triedBefore; // The node did not write this attempt.
     const { code, message } = errorOf(a);
+    const retries = p._forbiddenRetries ?? 0;
     if (a.op === 'error' && (a.retry_ms > 0 || code === 'unavailable' || code === 'rate_limited')) this._retryAfter(p, Math.max(50, retryMs(a)));
     else if (code === 'unauthenticated') this._awaitLogin(p, p._connection as Connection, a);
-    else this._refuse(p, code, message);
+    else if (code === 'forbidden' && p._entry.after && retries < FORBIDDEN_RETRY_MS.length) {
+      p._forbiddenRetries = retries + 1;
+      this._retryAfter(p, FORBIDDEN_RETRY_MS[retries] as number);
+    } else this._refuse(p, code, message);
   }
 
   /** Moves a request that may have been written from sending to waiting for its reply. */
-  private _awaitReply(p: Publish): void {
+  private _awaitReply(p: Publish, replyMs = p._entry.replyMs ?? REPLY_MS): void {
     if (isIn(p, 'ended') || p._entry.until) return;
     p._tried ??= [0, Date.now()]; // If this client made no attempt, another tab has sent the request.
-    p._entry = { ...p._entry, tried: p._tried, until: Date.now() + (p._entry.replyMs ?? REPLY_MS) };
+    p._entry = { ...p._entry, tried: p._tried, replyMs, until: Date.now() + replyMs };
     p._state = 'awaitingReply';
     p._pending = undefined;
     // If this write fails, the store keeps the request as queued. The next client then retries it, and also finds the
@@ -523,8 +567,8 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
   }
 
   /**
-   * Moves a publish to the refused ones and reports its error. A request that may have been written waits for its reply
-   * instead.
+   * Moves a publish to the refused ones and reports its error. A request that may have been written first gets one
+   * check for its reply.
    */
   private _refuse(p: Publish, code: string, message: string): void {
     if (isIn(p, 'ending', 'ended')) return;
@@ -532,7 +576,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     const isQueuedRequest = p._entry.reply && !p._entry.until;
     const mayBeAnswered = (): boolean => {
       if (!isQueuedRequest || !(p._tried || code === 'uncertain')) return false;
-      this._awaitReply(p);
+      this._awaitReply(p, 0);
       return true;
     };
     const refused = (): [TidewireError, OutboxEntry] => {
@@ -559,10 +603,10 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     void store();
   }
 
-  /** Ends a publish whose abort signal has fired, even if it may have been written. */
-  private _abort(p: Publish): void {
+  /** Ends a publish that the application has given up, even if it may have been written. */
+  private _abort(p: Publish, why: string): void {
     p._state = 'ending';
-    const end = (): void => this._fail(p, this._errorOf(p, 'aborted', 'aborted by its signal'));
+    const end = (): void => this._fail(p, this._errorOf(p, 'aborted', why));
     if (!this._outboxStore) return end();
     void this._enqueue(p, async (outboxStore, key) => {
       if (p._session) await outboxStore._remove(key);
@@ -615,7 +659,9 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     p._state = 'ended';
     p._unlisten?.();
     this._all.delete(p);
+    this._dependents._remove(p);
     this._removeFromQueue(p, removed);
+    this._sendDependents(p);
     if (this._replies._remove(p)) this._watchReplies();
     this._changed();
   }
@@ -642,7 +688,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
       p._tried = mergeTried(p._tried, stored.tried);
       p._triedBefore = mergeTried(p._triedBefore, stored.tried);
     }
-    if (stored?.until) this._awaitReply(p);
+    if (stored?.until) this._awaitReply(p, stored.replyMs);
     if (stored) return;
     if (p._lastWrite === 'failed' || p._session !== (await outboxStore._userStore._currentSession(true))) await this._writer._store(p);
     else if (p._entry.until && p._resolve) p._lastWrite = 'deleted';

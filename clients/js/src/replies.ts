@@ -6,9 +6,11 @@ import type { Subscription } from './subscription.js';
 
 /** `Replies` calls these methods of the outbox. `R` is the type of a request. @internal */
 export interface ReplyHandler<R> {
-  /** Subscribes with `state`. Throws if that needs too many connections. */
-  _watch(subject: string): Subscription;
-  /** Returns whether a caller or a listener in this client could receive the reply now. */
+  /** Subscribes. Throws if that needs too many connections. */
+  _watch(subject: string, state: boolean): Subscription;
+  /** Calls `_updateWatches` if there is a connection. */
+  _watchReplies(): void;
+  /** Returns whether a caller, a listener or a dependent request in this client waits for the reply. */
   _isAwaited(request: R): boolean;
   /** The permission check has ended, so waiting requests can be sent, or start a check of their own. */
   _checked(): void;
@@ -20,7 +22,9 @@ export interface ReplyHandler<R> {
 /** A watch tracks one request that waits for its reply. Its times come from the monotonic clock `now`. */
 interface Watch {
   _sub?: Subscription;
-  _isLast?: boolean; // The subscription began after the request's deadline.
+  _isLast?: boolean; // A subscription has begun after the request's deadline.
+  _isUrgent?: boolean; // The reply may have come since the last subscription began, or there was none yet.
+  _hasGap?: boolean; // The reply may be among records that the cluster cannot read, so the deadline is now.
   _liveSince?: number;
   _notBefore?: number;
 }
@@ -33,6 +37,10 @@ const ROTATE_MS = 5000;
  * Subscribes to the subjects at which replies will appear. A reply is the current state of its key, so a subscription
  * finds it no matter when or on which node it begins.
  *
+ * If more requests wait than there may be subscriptions, they take turns, and an urgent one goes first. One more
+ * subscription, to all new replies of the user, then tells which are urgent. It only saves time: if the cluster refuses
+ * it, each request still gets its turn.
+ *
  * @internal
  */
 export class Replies<R extends { _entry: OutboxEntry }> {
@@ -41,8 +49,10 @@ export class Replies<R extends { _entry: OutboxEntry }> {
 
   private _watches = new Map<R, Watch>(); // The request that has waited longest comes first.
   private _checking: Subscription | undefined;
+  private _newReplies: Subscription | undefined;
 
-  constructor(private _handler: ReplyHandler<R>) {}
+  /** `_prefix` is the client's option `replies`. */
+  constructor(private _handler: ReplyHandler<R>, private _prefix: string) {}
 
   /** Checks that the user may read the reply to a request, before the request is sent. */
   _check(request: R): void {
@@ -55,7 +65,7 @@ export class Replies<R extends { _entry: OutboxEntry }> {
   }
 
   _add(request: R): void {
-    this._watches.set(request, {});
+    this._watches.set(request, { _isUrgent: true });
   }
 
   _remove(request: R): boolean {
@@ -63,46 +73,97 @@ export class Replies<R extends { _entry: OutboxEntry }> {
     return this._watches.delete(request);
   }
 
-  /** Rotates the limited number of subscriptions among the requests that wait for a reply. */
+  /** Shares the limited number of subscriptions among the requests that wait for a reply. */
   _updateWatches(): void {
-    const isDue = (request: R, watch: Watch): boolean => !(now() < (watch._notBefore ?? 0)) && this._handler._isAwaited(request);
-    const isLate = (request: R): boolean => Date.now() > (request._entry.until as number);
-    let excess = [...this._watches].filter(([request, watch]) => isDue(request, watch)).length - MAX_WATCHES;
-    let room = MAX_WATCHES;
-    for (const [request, watch] of [...this._watches]) {
-      if (!watch._sub) continue;
+    const time = now();
+    const date = Date.now();
+    const isLate = (request: R, watch: Watch): boolean => !!watch._hasGap || date >= (request._entry.until as number);
+    const active: [R, Watch][] = [];
+    const urgent: [R, Watch][] = [];
+    const others: [R, Watch][] = [];
+    this._watches.forEach((watch, request) => {
+      if (time < (watch._notBefore ?? 0) || !this._handler._isAwaited(request)) return stop(watch, true);
       // A watch that seems live may be on a dead connection, so only a new one can show that there is no reply.
-      const isStale = isLate(request) && !watch._isLast;
-      const mustYield = now() - (watch._liveSince ?? Infinity) > ROTATE_MS && excess-- > 0;
-      if (isStale || mustYield || !isDue(request, watch)) this._requeue(request, 0);
-      else room--;
+      if (!watch._isLast && isLate(request, watch)) stop(watch, true);
+      (watch._sub ? active : watch._isUrgent ? urgent : others).push([request, watch]);
+    });
+    const waiting = urgent.length + others.length;
+    let room = MAX_WATCHES - active.length;
+    if (waiting > room) urgent.reverse(); // A new request must not wait until all old ones have had their turn.
+    for (const [request, watch] of active) {
+      if (watch._liveSince === undefined || room >= (time - watch._liveSince > ROTATE_MS ? waiting : urgent.length)) continue;
+      stop(watch, watch._isUrgent);
+      this._moveToEnd(request, watch);
+      room++;
     }
-    for (const [request, watch] of [...this._watches]) {
-      if (!watch._sub && isDue(request, watch) && room-- > 0) this._begin(request, watch, isLate(request));
+    for (const [request, watch] of urgent.concat(others).slice(0, room)) {
+      if (this._watches.has(request) && !watch._sub) this._begin(request, watch, isLate(request, watch));
     }
+    // This comes last, so that it is the subscription that gets the additional connection.
+    this._updateNewReplies(active.length + waiting);
   }
 
   _close(): void {
     void this._checking?.close();
+    this._updateNewReplies(0);
     for (const request of [...this._watches.keys()]) this._remove(request);
+  }
+
+  private _updateNewReplies(count: number): void {
+    // The subscription needs a connection of its own, so it is not closed as soon as all requests fit again.
+    if (count <= MAX_WATCHES / 2) {
+      void this._newReplies?.close();
+      this._newReplies = undefined;
+    }
+    if (count <= MAX_WATCHES || this._newReplies || !this._prefix) return;
+    try {
+      this._newReplies = this._handler._watch(`${this._prefix}/*`, false);
+    } catch {
+      return; // The application uses all connections, and the next update tries again.
+    }
+    const checkAll = (): void => {
+      for (const watch of this._watches.values()) watch._isUrgent = true;
+      this._handler._watchReplies();
+    };
+    this._newReplies.on('live', checkAll);
+    this._newReplies.on('gap', checkAll);
+    this._newReplies.on('message', ({ subject }) => {
+      const named = [...this._watches.keys()].filter((request) => request._entry.reply === subject);
+      for (const request of named) {
+        const watch = this._watches.get(request) as Watch;
+        watch._isUrgent = true;
+        this._moveToEnd(request, watch);
+        if (!watch._sub) this._handler._watchReplies();
+      }
+    });
   }
 
   private _begin(request: R, watch: Watch, isLast: boolean): void {
     // If the store fails while the request is being ended, the request is watched again after this delay.
-    const requeue = (): void => this._requeue(request, ROTATE_MS);
+    const delay = (): void => {
+      stop(watch, true);
+      watch._notBefore = now() + ROTATE_MS;
+    };
     watch._isLast = isLast;
+    watch._isUrgent = false;
     watch._sub = this._watch(request, (reply) => {
       watch._liveSince ??= now();
-      if (!reply && !isLast) return;
-      requeue();
+      if (reply || isLast) delay();
       if (reply) this._handler._replied(request, reply);
-      else this._handler._missed(request, { code: 'uncertain', message: `no reply has come at ${request._entry.reply} within replyMs` });
-    }, requeue);
+      else if (isLast) this._handler._missed(request, { code: 'uncertain', message: whyNoReply(request._entry, watch) });
+      if (reply && !this._handler._isAwaited(request)) watch._notBefore = undefined; // A later listener needs no delay.
+      if (this._watches.size > MAX_WATCHES && this._watches.has(request)) this._handler._watchReplies();
+    }, delay);
+    watch._sub?.on('gap', ({ reason }) => {
+      if (reason !== 'unreadable') return;
+      watch._hasGap = true;
+      this._handler._watchReplies();
+    });
   }
 
-  /** Ends the subscription of a request, and moves the request to the back of the queue for at least `ms`. */
-  private _requeue(request: R, ms: number): void {
-    if (this._remove(request)) this._watches.set(request, { _notBefore: now() + ms });
+  private _moveToEnd(request: R, watch: Watch): void {
+    this._watches.delete(request);
+    this._watches.set(request, watch);
   }
 
   private _watch(request: R, seen: (reply: Message | undefined) => void, ended: () => void): Subscription | undefined {
@@ -113,7 +174,7 @@ export class Replies<R extends { _entry: OutboxEntry }> {
       ended();
     };
     try {
-      const sub = this._handler._watch(subject);
+      const sub = this._handler._watch(subject, true);
       sub.on('denied', denied);
       sub.on('state', (all) => {
         this._areReadable = true;
@@ -125,4 +186,15 @@ export class Replies<R extends { _entry: OutboxEntry }> {
       return undefined;
     }
   }
+}
+
+function stop(watch: Watch, isUrgent: boolean | undefined): void {
+  void watch._sub?.close();
+  watch._sub = watch._liveSince = undefined;
+  watch._isUrgent = isUrgent;
+}
+
+function whyNoReply({ reply, replyMs }: OutboxEntry, watch: Watch): string {
+  if (watch._hasGap) return `the reply at ${reply} may be among records that the cluster cannot read`;
+  return `no reply has come at ${reply}${replyMs === 0 ? ', and the request has expired or was refused after an attempt without an answer' : ' within replyMs'}`;
 }

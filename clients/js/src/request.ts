@@ -10,10 +10,16 @@ import type { Pending, PublishOptions } from './publish.js';
  */
 export interface RequestOptions extends Omit<PublishOptions, 'edits'> {
   /**
-   * How long to wait for the reply once the request is written, also across reloads. Then it fails with `uncertain`.
+   * How long to wait for the reply once the request is acknowledged, also across reloads. Then it fails with `uncertain`.
    * Default: a day.
    */
   replyMs?: number;
+  /**
+   * The message id of an earlier request on which this one depends. This one is sent when that one has its reply or has
+   * failed, also across reloads. It is then retried for four seconds if it is `forbidden`, because the row that permits it
+   * may reach the node after the reply.
+   */
+  after?: string;
 }
 
 /**

@@ -89,7 +89,7 @@ test('waits grow with full jitter up to the cap, and start over after a connecti
 
 test('publishes: limited in number and size, cancelled by a signal, refused after close', async (t) => {
   const { k, accept } = await stand(t, { maxPublishes: 3, maxPublishBytes: 500 });
-  await assert.rejects(k.publish('/a', 'x'.repeat(500)), code('queue_full'));
+  await assert.rejects(k.publish('/a', 'x'.repeat(500)), code('too_large'));
   await assert.rejects(k.publish('/a', 'x', { mid: 'é'.repeat(65) }), code('bad_request'));
   await assert.rejects(k.publish('/a', undefined), TypeError);
   await assert.rejects(k.publish('/a', 'x', { signal: AbortSignal.abort() }), code('aborted'));

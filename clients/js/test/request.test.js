@@ -112,17 +112,142 @@ test('a signal ends the waiting; a request that is sent cannot be withdrawn, doe
   await eventually('deleted', () => !entries(store));
 });
 
-test('many requests take turns, and count in maxPublishes', async (t) => {
+test('requests count in maxPublishes, and take turns if the cluster refuses a pattern', async (t) => {
   const { node, open, ask, answer } = await desk(t);
+  node.refuse = ({ subject }) => subject === '/replies/anna/*' && { code: 'forbidden' };
   const k = open({ store: undefined, maxPublishes: 70 });
   const asked = Array.from({ length: 70 }, (_, i) => ask(k, `m${i}`));
   await eventually('sent', () => k.pending.every((p) => p.state === 'sent'));
   assert.equal(await ask(k, 'more'), 'queue_full');
-  await eventually('64 watches', () => node.active === 64);
-  assert.ok(!node.subs.some((s) => s.subject.endsWith('m69')));
-  answer('m69');
-  assert.equal(await asked[69], 'done');
+  await eventually('a check of each', () => new Set(node.subs.map((s) => s.subject)).size === 70);
+  const now = performance.now.bind(performance);
+  t.mock.method(performance, 'now', () => now() + 5000);
+  answer('m0');
+  assert.equal(await asked[0], 'done');
   assert.ok(node.active <= 64, `${node.active}`);
+});
+
+test('a reply costs the same work behind any number of unanswered requests', async (t) => {
+  const { node, open, ask, answer } = await desk(t);
+  t.mock.method(performance, 'now', () => 1); // No watch ever gets old enough to give way.
+  const k = open({ store: undefined });
+  const slow = [];
+  const checks = (from) => new Set(node.subs.slice(from).map((s) => s.subject)).size;
+  for (const count of [0, 200, 900]) {
+    const start = node.subs.length;
+    const added = count - slow.length;
+    while (slow.length < count) slow.push(outcome(k.request(`/commands/${slow.length}`, 1, { mid: `m${slow.length}` })));
+    await eventually('a check of each', () => checks(start) >= added);
+    // Once the pattern is live, each request is checked again. That is over when round trips bring no new check.
+    if (count) await eventually('the pattern', () => node.active === 65);
+    for (let seen = -1; seen !== node.subs.length;) {
+      seen = node.subs.length;
+      for (let i = 0; i < 20; i++) await k.publish('/t/1', 1);
+    }
+    const before = node.subs.length;
+    const quick = ask(k, `quick${count}`);
+    answer(`quick${count}`);
+    assert.equal(await quick, 'done');
+    assert.ok(node.subs.length - before <= 4, `${node.subs.length - before} subscriptions behind ${count}`);
+    assert.ok(node.active <= 65, `${node.active}`);
+  }
+  const before = node.subs.length;
+  for (const i of [0, 450, 899]) {
+    answer(`m${i}`);
+    assert.equal(await slow[i], 'done');
+  }
+  assert.ok(node.subs.length - before <= 12, `${node.subs.length - before} subscriptions for old requests`);
+});
+
+test('a request that has expired after an attempt without an answer is never shown as sent, and ends', async (t) => {
+  const { node, open, answer } = await desk(t);
+  const k = open();
+  const shown = new Set();
+  k.on('pending', () => k.pending.forEach((p) => shown.add(p.state)));
+  node.losesAnswers = true;
+  const asked = ['a', 'b'].map((mid) => outcome(k.request(`/commands/${mid}`, 1, { mid, expiresMs: DAY_MS / 2 })));
+  await eventually('attempts', () => node.pubs.length === 2);
+  const { now } = Date;
+  t.mock.method(Date, 'now', () => now() + 0.75 * DAY_MS);
+  answer('b');
+  node.cut();
+  assert.deepEqual([await Promise.all(asked), [...shown]], [['uncertain', 'done'], ['queued']]);
+});
+
+test('dismiss gives up a request from before a reload, but not one that is just being made again', async (t) => {
+  const { store, open, ask, answer, left } = await desk(t);
+  await left('a');
+  const k = open();
+  await k.dismiss('a');
+  assert.deepEqual([k.pending, entries(store)], [[], '']);
+  k.pause();
+  const asked = ask(k, 'a');
+  await k.dismiss('a');
+  answer('a');
+  k.resume();
+  assert.equal(await asked, 'done');
+});
+
+test('a request with after waits for the reply over a reload, without a listener, and holds up no pause', async (t) => {
+  const { node, told, open, listen, ask, answer } = await desk(t);
+  const first = open();
+  first.pause();
+  void outcome(first.request('/commands/new', 1, { mid: 'create' }));
+  void ask(first, 'comment', { after: 'create' });
+  await first.close();
+  const k = open();
+  await eventually('sent', () => states(k) === 'create sent,comment queued');
+  let isPaused = false;
+  k.on('paused', () => (isPaused = true));
+  k.pause();
+  assert.ok(isPaused);
+  k.resume();
+  await k.publish('/t/1', 1);
+  assert.deepEqual(node.pubs.map((p) => p.subject), ['/commands/new', '/t/1']);
+  answer('create');
+  await eventually('sent', () => states(k) === 'create sent,comment sent');
+  answer('comment');
+  listen(k);
+  await eventually('told', () => told.length === 2);
+});
+
+test('a request with after waits for one of another tab, even if that is paused', async (t) => {
+  useLocks(t);
+  const { node, told, open, listen, ask, answer } = await desk(t);
+  const [first, second] = [open(), open()];
+  listen(second);
+  first.pause();
+  const created = outcome(first.request('/commands/new', 1, { mid: 'create' }));
+  await eventually('stored', () => first.pending[0].isStored);
+  const commented = ask(second, 'comment', { after: 'create' });
+  await eventually('sent', () => states(second) === 'create sent,comment queued');
+  await second.publish('/t/1', 1);
+  assert.deepEqual(node.pubs.map((p) => p.subject), ['/commands/new', '/t/1']);
+  answer('comment');
+  answer('create');
+  assert.equal(await commented, 'done');
+  first.resume();
+  assert.equal(await created, 'done');
+  await eventually('over', () => !second.pending.length);
+  assert.deepEqual(told, []);
+});
+
+test('one null token does not end a request that is sent', async (t) => {
+  const { node, open, ask, answer } = await desk(t);
+  let token = 'opaque';
+  const k = open({ store: undefined, token: () => token });
+  const asked = ask(k, 'a');
+  await eventually('sent', () => states(k) === 'a sent');
+  token = null;
+  node.refuse = ({ op }) => op === 'sub' && !token && { code: 'unauthenticated' };
+  node.cut();
+  await once(k.subscribe('/other/1'), 'denied');
+  token = 'opaque';
+  answer('a');
+  const now = performance.now.bind(performance);
+  t.mock.method(performance, 'now', () => now() + 5000);
+  node.cut();
+  assert.equal(await asked, 'done');
 });
 
 test('only the tab that has asked is told, even if another one has sent the request', async (t) => {

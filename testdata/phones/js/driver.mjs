@@ -90,7 +90,7 @@ async function obey({ do: verb, name, subject, options: o }) {
         .then((acked) => say(name, 'acked', acked), (error) => say(name, 'refused', failure(error)));
       return store.idle();
     case 'request':
-      client.request(subject, o.data, { mid: o.mid, headers: o.headers, expiresMs: o.expires_ms, replyMs: o.reply_ms })
+      client.request(subject, o.data, { mid: o.mid, headers: o.headers, expiresMs: o.expires_ms, replyMs: o.reply_ms, after: o.after })
         .then((reply) => say(name, 'replied', { mid: o.mid, data: reply.value }), (error) => say(name, 'refused', failure(error)));
       return store.idle();
     case 'pending':

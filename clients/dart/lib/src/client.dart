@@ -237,6 +237,9 @@ final class Tidewire {
   ///
   /// Fails as [publish] does, and sends nothing if replies cannot be read. It fails with `uncertain` if no reply has
   /// come [replyWithin] after it was sent. Throws a [StateError] if the client was made without `replies`.
+  ///
+  /// [after] is the message id of an earlier request. This one is sent when that one has its reply or has failed, and is
+  /// then retried for four seconds if it is `forbidden`.
   Future<Message> request(
     String subject, {
     Object? data,
@@ -246,11 +249,12 @@ final class Tidewire {
     String? mid,
     Duration? expires,
     Duration replyWithin = const Duration(days: 1),
+    String? after,
   }) {
     if (_replies == null) throw StateError("A request needs the client's replies, such as subjectOf('replies', user)");
     final op = pubOp(subject, data: data, text: text, bytes: bytes, headers: headers, mid: mid, ack: Ack.kafka);
     final reply = _replies + subjectOf('t', op['mid']).substring('/t'.length);
-    return _add(OutboxEntry(op, _deadline(expires), reply: reply, replyMs: replyWithin.inMilliseconds));
+    return _add(OutboxEntry(op, _deadline(expires), reply: reply, replyMs: replyWithin.inMilliseconds, after: after));
   }
 
   /// The ends of the requests from before a restart. Their replies wait until somebody listens.
@@ -301,7 +305,8 @@ final class Tidewire {
       ..onCancel = changes.cancel;
   });
 
-  /// Deletes a [refused] publish. Fails with a [TidewireException] if the store does.
+  /// Deletes a [refused] publish. Fails with a [TidewireException] if the store does. It also gives up a request that
+  /// is sent or from before a restart, although the backend may still carry that out.
   Future<void> dismiss(String mid) => _outbox.dismiss(mid);
 
   /// Takes back a [pending] publish. True: it was not written and never will be. Otherwise it goes on.

@@ -31,6 +31,7 @@ typedef Delivery = void Function(void Function(Reply) give);
 ///    Otherwise a restart could send the refused publish again.
 /// 5. A request that may have been written waits for its reply. The next publish to its subject is sent once the
 ///    request is stored as sent.
+/// 6. A request with `after` blocks its subject until the earlier request is answered or has ended.
 final class Outbox implements Rider, ReplyHandler {
   Outbox(this._links, ListCache listCache, this._listeners, this._onChange)
     : _userStore = listCache.userStore,
@@ -45,6 +46,9 @@ final class Outbox implements Rider, ReplyHandler {
   // A request that nobody listens for is deleted this long after its deadline.
   static const _abandonAfter = Duration(days: 7);
   static const _pause = Duration(seconds: 5); // A retry waits this long if the failure names no delay.
+  // Topics have no common order, so the row that permits a request with `after` may reach the node after the reply to
+  // the earlier one.
+  static const _forbiddenRetryMs = [50, 200, 800, 3200];
   // While the store is locked, the client checks this often whether its owner is back.
   static const _ownerPause = Duration(seconds: 10);
 
@@ -67,11 +71,24 @@ final class Outbox implements Rider, ReplyHandler {
   List<Pending> get pending => [for (final entry in _outboxStore.waiting) entry.pending];
   List<Refused> get refused => [for (final entry in _outboxStore.refused) entry.refused];
 
-  /// No publish waits to be sent, apart from those that wait for the end of a pause.
-  bool get isDrained => _all.every((entry) => entry.waitsForResume || entry.isStoredAsSent);
+  /// No publish waits to be sent, apart from those that wait for the end of a pause or for a reply.
+  bool get isDrained => _unblocked(_all).every((entry) => entry.waitsForResume);
+
+  /// Returns the entries that are not sent yet, and do not wait for a reply by themselves or behind another one.
+  static Iterable<OutboxEntry> _unblocked(Iterable<OutboxEntry> entries) sync* {
+    final unanswered = <String>{}, blocked = <String>{};
+    for (final entry in entries) {
+      if (entry.until == null && unanswered.contains(entry.after)) blocked.add(entry.subject);
+      if (!entry.isAnswered) unanswered.add(entry.mid);
+      if (!entry.isStoredAsSent && !blocked.contains(entry.subject)) yield entry;
+    }
+  }
 
   Future<Object> add(OutboxEntry entry) {
     if (_isStopped) return Future.error(entry.failure('closed', 'the client is closed'));
+    if (entry.size > maxEntryBytes) {
+      return Future.error(entry.failure('too_large', 'a publish may have at most $maxEntryBytes bytes'));
+    }
     _dropAbandoned();
     final all = _all;
     if (all.length >= maxEntries || sizeOf(all) + entry.size > maxEntryBytes) {
@@ -87,7 +104,7 @@ final class Outbox implements Rider, ReplyHandler {
   /// Requests that nobody listens for are dropped, so that they cannot fill the outbox.
   void _dropAbandoned() {
     final limit = clock().subtract(_abandonAfter).millisecondsSinceEpoch;
-    bool isAbandoned(OutboxEntry entry) => entry.awaitsReply && !_isAwaited(entry) && entry.until! < limit;
+    bool isAbandoned(OutboxEntry entry) => entry.awaitsReply && !_hasReceiver(entry) && entry.until! < limit;
     [..._outboxStore.waiting.where(isAbandoned)].forEach(_outboxStore.remove);
   }
 
@@ -134,7 +151,18 @@ final class Outbox implements Rider, ReplyHandler {
 
   Future<void> dismiss(String mid) async {
     if (_isStopped) throw const TidewireException('closed', 'the client is closed');
-    await _userStore.use(() => _outboxStore.dismiss(mid)).whenComplete(_changed);
+    await _userStore.use(() => _dismiss(mid)).whenComplete(_changed);
+  }
+
+  Future<void> _dismiss(String mid) async {
+    await _outboxStore.load();
+    for (final entry in [..._outboxStore.waiting.where((entry) => entry.mid == mid && entry.reply != null)]) {
+      // A request that the app has just made again with the id of a refused one must survive.
+      if (entry.refusal != null || (entry.isOwn && entry.until == null)) continue;
+      _outboxStore.remove(entry);
+      entry.done.completeError(entry.failure('uncertain', 'the request was dismissed'));
+    }
+    await _outboxStore.dismiss(mid);
   }
 
   /// Allows the publishes that were made during a pause to be sent.
@@ -200,7 +228,9 @@ final class Outbox implements Rider, ReplyHandler {
   void _advance() {
     if (_isStopped) return;
     _expire();
-    _watches.update({..._outboxStore.waiting.where((entry) => entry.awaitsReply && _isAwaited(entry))});
+    final needed = {..._outboxStore.waiting.map((entry) => entry.after).nonNulls};
+    bool isAwaited(OutboxEntry entry) => _hasReceiver(entry) || (!entry.isAnswered && needed.contains(entry.mid));
+    _watches.update({..._outboxStore.waiting.where((entry) => entry.awaitsReply && isAwaited(entry))});
     _queued.isEmpty && !_userStore.isLocked ? _links.leave(_link, this) : _link.add(this);
   }
 
@@ -231,7 +261,7 @@ final class Outbox implements Rider, ReplyHandler {
     }
     _expire();
     final subjects = <String>{};
-    for (final entry in _queued) {
+    for (final entry in _unblocked(_outboxStore.waiting)) {
       if (subjects.add(entry.subject) && entry.stage == Stage.idle && entry.isActive && !entry.waitsForResume) {
         _send(entry);
       }
@@ -261,9 +291,9 @@ final class Outbox implements Rider, ReplyHandler {
     if (op == null) return _refuse(entry, 'uncertain', 'this node cannot look for an earlier attempt: upgrade it');
     entry.stage = Stage.storing;
     final isSaved = await _userStore
-        .use(() => _outboxStore.save(entry))
+        .use(() => entry.done.isCompleted ? Future<void>.value() : _outboxStore.save(entry))
         .then((_) => true, onError: (Object _) => false);
-    if (generation != _connectionGeneration) return;
+    if (generation != _connectionGeneration || entry.done.isCompleted) return;
     if (!isSaved || entry.isExpired) {
       entry.undoAttempt();
       return _retryAfter(entry, _pause);
@@ -290,6 +320,9 @@ final class Outbox implements Rider, ReplyHandler {
     final error = TidewireException.from(answer);
     if (error.code != 'unavailable') entry.undoAttempt();
     if (retryAfter(answer) case final wait?) return _retryAfter(entry, wait);
+    if (error.code == 'forbidden' && entry.after != null && entry.forbiddenRetries < _forbiddenRetryMs.length) {
+      return _retryAfter(entry, Duration(milliseconds: _forbiddenRetryMs[entry.forbiddenRetries++]));
+    }
     if (error.code != 'unauthenticated' || !_login.canAsk) {
       return _refuse(entry, error.code, error.message);
     }
@@ -311,7 +344,7 @@ final class Outbox implements Rider, ReplyHandler {
     if (entry.reply != null && entry.until == null && (entry.mayBeWritten || code == 'uncertain')) {
       // The node cannot check these attempts, so it would also refuse a retry that lists them.
       if (code == 'uncertain') entry.tried = null;
-      return _awaitReply(entry);
+      return _awaitReply(entry..replyMs = 0);
     }
     entry.stage = Stage.idle;
     entry.refusal = entry.failure(entry.mayBeWritten ? 'uncertain' : code, message);
@@ -345,7 +378,7 @@ final class Outbox implements Rider, ReplyHandler {
     }
   }
 
-  bool _isAwaited(OutboxEntry request) => request.isOwn || _listeners.isNotEmpty;
+  bool _hasReceiver(OutboxEntry request) => request.isOwn || _listeners.isNotEmpty;
 
   /// Is called when a listener was added or removed. The replies that a removed one has not taken are watched for
   /// again.
@@ -370,6 +403,8 @@ final class Outbox implements Rider, ReplyHandler {
 
   @override
   void replied(OutboxEntry request, Message reply) {
+    request.isAnswered = true;
+    if (!_hasReceiver(request)) return _changed();
     if (request.isOwn) {
       request.done.complete(reply);
       _outboxStore.remove(request);

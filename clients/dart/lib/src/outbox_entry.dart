@@ -22,7 +22,7 @@ const outboxPrefixes = ['out-', 'wait-', 'back-'];
 
 /// An outbox entry is one publish, with its attempts and its state. With a [reply] it is a request.
 final class OutboxEntry {
-  OutboxEntry(this.op, this.expires, {this.reply, this.replyMs = 0})
+  OutboxEntry(this.op, this.expires, {this.reply, this.replyMs = 0, this.after})
     : subject = op['subject'] as String,
       mid = op['mid'] as String,
       _headers = Map.unmodifiable(op['headers'] as Op? ?? {}),
@@ -39,6 +39,7 @@ final class OutboxEntry {
         json['expires'] as int?,
         reply: json['reply'] as String?,
         replyMs: json['replyMs'] as int? ?? 0,
+        after: json['after'] as String?,
       )..isStoredAsSent = prefix == 'wait-';
       entry.tried = switch (json) {
         {'tried': [final int first, final int last]} => (first, last),
@@ -72,8 +73,21 @@ final class OutboxEntry {
   /// The reply to the request will have this subject.
   final String? reply;
 
-  /// The request waits this long for its reply once it has been sent.
-  final int replyMs;
+  /// The request waits this long for its reply once it has been sent. It is 0 for one that is no longer sent and was
+  /// never acknowledged, which gets one check for its reply.
+  int replyMs;
+
+  /// The request waits for the earlier one with this message id.
+  final String? after;
+
+  /// A request with [after] has been retried this often after `forbidden`.
+  var forbiddenRetries = 0;
+
+  /// The reply has been seen. The request may still wait for a listener.
+  var isAnswered = false;
+
+  /// The reply may have come since the last watch began, or there was none yet.
+  var isUrgent = true;
 
   /// If this is set, the request has been sent, and waits for its reply until this time, in unix milliseconds by the
   /// device's clock.
@@ -134,7 +148,12 @@ final class OutboxEntry {
   /// the outbox of a full store could never be emptied.
   String get text {
     final notes = {'tried': _json(tried), if (expires != null) 'expires': expires};
-    final request = {'reply': reply, 'replyMs': replyMs, if (until != null) 'until': until};
+    final request = {
+      'reply': reply,
+      'replyMs': replyMs,
+      if (until != null) 'until': until,
+      if (after != null) 'after': after,
+    };
     return jsonEncode({'op': op, ...notes, if (reply != null) ...request}) + ' ' * (80 - jsonEncode(notes).length);
   }
 
@@ -147,7 +166,7 @@ final class OutboxEntry {
 
   Object? get _value => _bytes ?? op['data'] ?? op['text'];
 
-  RequestState get _state => isStoredAsSent ? RequestState.sent : RequestState.queued;
+  RequestState get _state => isStoredAsSent && replyMs != 0 ? RequestState.sent : RequestState.queued;
 
   Pending get pending => Pending(mid: mid, subject: subject, value: _value, state: reply == null ? null : _state);
 

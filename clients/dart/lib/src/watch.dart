@@ -9,7 +9,14 @@ import 'subscription.dart';
 
 /// A subscription to the key of one reply.
 final class Watch extends Subscription {
-  Watch(super.links, super.subject, {required this.isAuthor, required this.onSeen, required this.onDenied}) {
+  Watch(
+    super.links,
+    super.subject, {
+    required this.isAuthor,
+    required this.onSeen,
+    required this.onUnreadable,
+    required this.onDenied,
+  }) {
     attach();
   }
 
@@ -20,6 +27,9 @@ final class Watch extends Subscription {
 
   /// Is called at `live` and after each later record, with the reply if there is one.
   final void Function(Message?) onSeen;
+
+  /// Is called if the reply may be among records that the cluster cannot read.
+  final void Function() onUnreadable;
   final void Function(TidewireException) onDenied;
 
   /// By the device's clock, in unix milliseconds.
@@ -53,6 +63,7 @@ final class Watch extends Subscription {
 
   @override
   void onProgress(Op op) {
+    if (op['op'] == 'gap' && op['reason'] == 'unreadable') onUnreadable();
     if (op['op'] != 'live') return;
     _isLive = true;
     lived.start();

@@ -5,6 +5,7 @@ import 'environment.dart';
 import 'link.dart';
 import 'links.dart';
 import 'message.dart';
+import 'new_replies.dart';
 import 'outbox_entry.dart';
 import 'watch.dart';
 
@@ -24,6 +25,9 @@ abstract interface class ReplyHandler {
 
 /// Subscribes to the subjects at which replies will appear. A reply is the current state of its key, so a subscription
 /// (a watch) finds it no matter when or on which node it begins.
+///
+/// If more requests wait than there may be watches, they take turns, and an urgent one goes first. One more
+/// subscription, to all new replies of the user, then tells which are urgent.
 final class Watches {
   Watches(this._links, this._handler);
 
@@ -34,6 +38,7 @@ final class Watches {
   final ReplyHandler _handler;
   final _slots = <OutboxEntry, Watch?>{}; // The request that has waited longest comes first.
   ({OutboxEntry request, Watch watch})? _check;
+  NewReplies? _newReplies;
   Timer? _timer;
 
   /// This user may read replies: a watch has become live, and none has been refused since.
@@ -52,7 +57,7 @@ final class Watches {
     if (_check?.request.isActive == false) _endCheck();
     [..._slots.keys.where((request) => !awaited.contains(request))].forEach(_end);
     for (final request in awaited) {
-      _slots.putIfAbsent(request, () => null);
+      if (!_slots.containsKey(request)) _requeue(request..isUrgent = true);
     }
     _rotate();
   }
@@ -64,20 +69,30 @@ final class Watches {
 
   void _rotate() {
     final now = clock().millisecondsSinceEpoch;
-    var excess = _slots.length - _maxWatches;
-    for (final request in [..._slots.keys]) {
-      final watch = _slots[request];
-      if (watch == null) continue;
+    for (final request in [..._slots.keys.where((request) => request.until! <= now)]) {
       // A watch that seems live may be on a dead connection, so only a new one can show that there is no reply.
-      final isStale = watch.begun < request.until! && request.until! <= now;
-      if (!isStale && (watch.lived.elapsedMilliseconds < _rotateMs || excess-- <= 0)) continue;
-      _end(request);
-      _slots[request] = null;
+      final watch = _slots[request];
+      if (watch != null && watch.begun >= request.until!) continue;
+      request.isUrgent = true;
+      if (watch != null) _requeue(request);
     }
-    final room = _maxWatches - _slots.values.nonNulls.length;
-    for (final request in [..._slots.keys.where((request) => _slots[request] == null).take(room)]) {
+    final waiting = [..._slots.keys.where((request) => _slots[request] == null)];
+    final urgent = [...waiting.where((request) => request.isUrgent)];
+    var room = _maxWatches - (_slots.length - waiting.length);
+    // A new request must not wait until all old ones have had their turn.
+    final next = [...waiting.length > room ? urgent.reversed : urgent, ...waiting.where((other) => !other.isUrgent)];
+    for (final request in [..._slots.keys]) {
+      final lived = _slots[request]?.lived;
+      if (lived == null || !lived.isRunning) continue;
+      if (room >= (lived.elapsedMilliseconds < _rotateMs ? urgent : waiting).length) continue;
+      _requeue(request);
+      room++;
+    }
+    for (final request in next.take(room)) {
+      request.isUrgent = false;
       _slots[request] = _watch(request, (reply) => _seen(request, reply));
     }
+    _updateNewReplies();
     _timer?.cancel();
     if (_slots.isEmpty) return;
     // Timers do not run while the device sleeps, so the wait is capped.
@@ -85,10 +100,43 @@ final class Watches {
     _timer = Timer(Duration(milliseconds: waitMs), _rotate);
   }
 
+  void _requeue(OutboxEntry request) {
+    _end(request);
+    _slots[request] = null;
+  }
+
+  void _updateNewReplies() {
+    // The subscription needs a connection of its own, so it is not closed as soon as all requests fit again.
+    if (_slots.length <= _maxWatches ~/ 2) {
+      _newReplies?.close();
+      _newReplies = null;
+    } else if (_slots.length > _maxWatches) {
+      _newReplies ??= NewReplies(_links, _slots.keys.last, _markUrgent);
+    }
+  }
+
+  /// Marks the requests with this reply subject, or all of them.
+  void _markUrgent(String? reply) {
+    for (final request in [..._slots.keys.where((request) => reply == null || request.reply == reply)]) {
+      request.isUrgent = true;
+      if (_slots[request] == null) _requeue(request);
+    }
+    _rotate();
+  }
+
   void _seen(OutboxEntry request, Message? reply) {
     if (reply != null) return _handler.replied(request, reply);
-    if (_slots[request]!.begun < request.until!) return;
-    _handler.missed(request, 'expired', 'no reply has come at ${request.reply} in its time');
+    if (_slots[request]!.begun >= request.until!) {
+      _handler.missed(request, 'expired', 'no reply has come at ${request.reply} in its time, or it is unreadable');
+    } else if (_slots.length > _maxWatches) {
+      _rotate();
+    }
+  }
+
+  /// Moves the deadline to just after now, so that the next watch is the last.
+  void _stopWaiting(OutboxEntry request) {
+    if (request.until case final until?) request.until = min(until, clock().millisecondsSinceEpoch + 1);
+    _rotate();
   }
 
   Watch _watch(OutboxEntry request, void Function(Message?) onSeen) => Watch(
@@ -102,6 +150,7 @@ final class Watches {
       onSeen(reply);
       if (wasChecking) _handler.checked();
     },
+    onUnreadable: () => _stopWaiting(request),
     onDenied: (error) {
       _areReadable = false;
       if (_check?.request == request) _endCheck();

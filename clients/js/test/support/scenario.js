@@ -161,7 +161,7 @@ class Run {
       this.subs.set(name, { told: queue });
       return;
     }
-    const options = { headers: o.headers, ack: o.ack, mid: o.mid, as: 'data' in o ? 'json' : undefined, replyMs: o.reply_ms };
+    const options = { headers: o.headers, ack: o.ack, mid: o.mid, as: 'data' in o ? 'json' : undefined, replyMs: o.reply_ms, after: o.after };
     this.pubs.set(name, queue);
     if (what === 'request') this.client.request(subject, valueOf(o), options).then(replied, refused);
     else if (what === 'pub') this.client.publish(subject, valueOf(o), options).then(({ position, ...acked }) => queue.push(['acked', { ...acked, pos: position }]), refused);

@@ -9,6 +9,7 @@ import Foundation
 /// 4. The app learns of a refusal only once it is stored, so that a restart cannot send that publish again.
 /// 5. A request that may have been written waits for its reply. The next publish to its subject is sent once the
 ///    request is stored as sent.
+/// 6. A request with `after` blocks its subject until the earlier request is answered or has ended.
 @Engine
 final class Outbox: Rider {
     // A request that nobody listens for is deleted this many milliseconds after its deadline.
@@ -16,6 +17,9 @@ final class Outbox: Rider {
     private static let pause: TimeInterval = 5  // A retry waits this long if the failure names no delay.
     private static let storePause: TimeInterval = 1  // A retry waits this long after the store has failed.
     private static let loadWait: TimeInterval = 3  // A new publish waits this long for a store that cannot be read.
+    // Topics have no common order, so the row that permits a request with `after` may reach the node after the reply to
+    // the earlier one.
+    private static let forbiddenPauses: [TimeInterval] = [0.05, 0.2, 0.8, 3.2]
 
     let refusals: Refusals
     /// It is called when ``pending``, ``hasWork`` or the refusals may have changed.
@@ -49,8 +53,23 @@ final class Outbox: Rider {
 
     var pending: [Pending] { entries.filter { $0.stage != .new }.map(\.pending) }
 
-    /// At least one publish waits to be sent, apart from those that wait for the end of a pause.
-    var hasWork: Bool { (early + entries).contains { !$0.waitsForResume && !$0.isStoredAsSent } }
+    /// At least one publish waits to be sent, apart from those that wait for the end of a pause or for a reply.
+    var hasWork: Bool { unblocked(entries + early).contains { !$0.waitsForResume } }
+
+    /// Returns the entries that are not sent yet, and do not wait for a reply by themselves or behind another one.
+    private func unblocked(_ all: [OutboxEntry]) -> [OutboxEntry] {
+        var unanswered = Set<String>()
+        var blocked = Set<Subject>()
+        var result: [OutboxEntry] = []
+        for entry in all {
+            if let mid = entry.earlierMid, entry.until == nil, unanswered.contains(mid) {
+                blocked.insert(entry.subject)
+            }
+            if !entry.isAnswered { unanswered.insert(entry.mid) }
+            if !entry.isStoredAsSent && !blocked.contains(entry.subject) { result.append(entry) }
+        }
+        return result
+    }
 
     // MARK: Loading
 
@@ -119,8 +138,11 @@ final class Outbox: Rider {
         if case .denied(let error) = account.access { return entry.fail(error.code, error.message) }
         // Requests that nobody listens for are dropped, so that they cannot fill the outbox.
         let longAgo = Date().milliseconds - Self.abandonAfter
-        for old in entries where old.stage == .awaitingReply && !isAwaited(old) && old.isLate(at: longAgo) {
+        for old in entries where old.stage == .awaitingReply && !hasReceiver(old) && old.isLate(at: longAgo) {
             finish(old)
+        }
+        guard entry.size <= OutboxEntry.maxBytes else {
+            return entry.fail(.tooLarge, "a publish may have at most \(OutboxEntry.maxBytes) bytes")
         }
         guard OutboxEntry.fit(early + entries + [entry]) else {
             return entry.fail(.queueFull, "\(early.count + entries.count) publishes wait: try later")
@@ -161,6 +183,17 @@ final class Outbox: Rider {
             }
             done(result.failure == nil)
         }
+    }
+
+    /// Deletes a refused publish, and gives up a request that is sent or has no caller. One that the app has just made
+    /// again with the id of a refused one is neither, so it survives.
+    func dismiss(_ mid: String, then done: @escaping @Engine @Sendable (TidewireError?) -> Void) {
+        let named = entries.filter { $0.has(mid) && $0.reply != nil && $0.stage != .new && $0.stage != .ending }
+        for request in named where !isOver && (request.until != nil || request.caller == nil) {
+            request.fail(.uncertain, "the request was dismissed")
+            finish(request)
+        }
+        refusals.dismiss(mid, then: done)
     }
 
     /// Stops using the store and the connection. Publishes that have not reached the store fail with `reason`.
@@ -248,7 +281,9 @@ final class Outbox: Rider {
     func advance() {
         guard !isOver else { return }
         expire()
-        watches.update(entries.filter { $0.stage == .awaitingReply && isAwaited($0) })
+        let needed = Set(entries.compactMap(\.earlierMid))
+        let sent = entries.filter { $0.stage == .awaitingReply }
+        watches.update(sent.filter { hasReceiver($0) || (!$0.isAnswered && needed.contains($0.mid)) })
         if entries.contains(where: { $0.stage != .new && $0.refusal == nil && !$0.isStoredAsSent }) {
             link.add(self)
         } else {
@@ -271,8 +306,7 @@ final class Outbox: Rider {
     func opened() {
         guard known == nil else { return }
         var subjects = Set<Subject>()
-        for entry in entries
-        where !entry.isStoredAsSent && subjects.insert(entry.subject).inserted && entry.stage == .idle {
+        for entry in unblocked(entries) where subjects.insert(entry.subject).inserted && entry.stage == .idle {
             if !entry.waitsForResume { send(entry) }
         }
     }
@@ -296,7 +330,7 @@ final class Outbox: Rider {
         }
         entry.stage = .storing
         save(entry) { [self, connectionGeneration] error in
-            guard connectionGeneration == self.connectionGeneration else { return }
+            guard connectionGeneration == self.connectionGeneration, entry.stage != .ending else { return }
             guard error == nil, !isOver, !entry.isExpired, link.isAuthor || entry.isAnonymous else {
                 entry.undoAttempt()
                 return send(entry, after: Self.storePause)
@@ -319,6 +353,7 @@ final class Outbox: Rider {
     }
 
     private func answered(_ entry: OutboxEntry, _ answer: Op) throws {
+        guard entry.stage != .ending else { return }  // The app has dismissed it.
         if answer.kind == "acked" {
             guard entry.reply == nil else { return awaitReply(entry) }
             guard let partition = answer["partition"]?.integer, let offset = answer["offset"]?.integer else {
@@ -335,6 +370,10 @@ final class Outbox: Rider {
         if error.code != .unavailable { entry.undoAttempt() }
         if let wait = answer.retryAfter { return send(entry, after: wait) }
         if error.code == .unauthenticated && account.tokens.exist { return awaitToken(entry, error) }
+        if error.code == .forbidden && entry.earlierMid != nil && entry.forbiddenRetries < Self.forbiddenPauses.count {
+            entry.forbiddenRetries += 1
+            return send(entry, after: Self.forbiddenPauses[entry.forbiddenRetries - 1])
+        }
         refuse(entry, error.code, error.message)
     }
 
@@ -343,7 +382,10 @@ final class Outbox: Rider {
         let error = entry.error(entry.mayBeWritten ? .uncertain : code, message)
         // The node cannot check these attempts, so it would also refuse a retry that lists them.
         if code == .uncertain { entry.tried = nil }
-        if entry.reply != nil && entry.until == nil && error.code == .uncertain { return awaitReply(entry) }
+        if entry.reply != nil && entry.until == nil && error.code == .uncertain {
+            entry.replyMilliseconds = 0
+            return awaitReply(entry)
+        }
         entry.stage = .ending
         entry.refusal = error
         userStore.use { [key = entry.key, data = entry.stored, brief = entry.storedWithoutMessage] in
@@ -406,12 +448,14 @@ final class Outbox: Rider {
         }
     }
 
-    private func isAwaited(_ request: OutboxEntry) -> Bool {
+    private func hasReceiver(_ request: OutboxEntry) -> Bool {
         request.caller != nil || !replyListeners.listeners.isEmpty
     }
 
     /// Delivers a reply. The request stays until the receiver calls ``finish(_:)`` or ``leave(_:hasReply:)``.
     func replied(_ request: OutboxEntry, _ reply: Message) {
+        request.isAnswered = true
+        guard hasReceiver(request) else { return }
         request.stage = .delivering
         request.isDelivered = request.caller != nil
         if let caller = request.caller {

@@ -53,7 +53,7 @@ final class OutboxEntry {
     }
 
     private static let maxCount = 1000
-    private static let maxBytes = 32 << 20
+    static let maxBytes = 32 << 20
     private static let reserve = 72  // An item is padded to the size of its op plus this many bytes.
 
     var key = Key(number: 0)
@@ -75,8 +75,17 @@ final class OutboxEntry {
 
     /// The reply to the request will have this subject.
     var reply: Subject?
-    /// The request waits this long for its reply once it has been sent.
+    /// The request waits this long for its reply once it has been sent. It is 0 for one that is no longer sent and was
+    /// never acknowledged, which gets one check for its reply.
     var replyMilliseconds: Int64 = 0
+    /// The request waits for the earlier one with this message id.
+    var earlierMid: String?
+    /// A request with ``earlierMid`` has been retried this often after `forbidden`.
+    var forbiddenRetries = 0
+    /// The reply has been seen. The request may still wait for a listener.
+    var isAnswered = false
+    /// The reply may have come since the last watch began, or there was none yet.
+    var isUrgent = true
     /// If this is set, the request has been sent, and waits for its reply until this time, in unix milliseconds by the
     /// device's clock.
     var until: Int64?
@@ -107,6 +116,7 @@ final class OutboxEntry {
         isLoaded = true
         reply = all["reply"]?.string.map(Subject.init)
         replyMilliseconds = all["replyMs"]?.integer ?? 0
+        earlierMid = all["after"]?.string
         until = reply == nil ? nil : all["until"]?.integer
         isStoredAsSent = until != nil
         if isStoredAsSent { stage = .awaitingReply }
@@ -127,7 +137,7 @@ final class OutboxEntry {
     var mayBeWritten: Bool { tried != nil || until != nil }
 
     var pending: Pending {
-        let state: Pending.State = isStoredAsSent ? .sent : .queued
+        let state: Pending.State = isStoredAsSent && replyMilliseconds != 0 ? .sent : .queued
         return Pending(mid: mid, subject: subject.text, value: Value(in: op), state: reply == nil ? nil : state)
     }
 
@@ -154,6 +164,7 @@ final class OutboxEntry {
         guard let reply else { return [] }
         return [
             ("reply", JSON.quote(reply.text)), ("replyMs", "\(replyMilliseconds)"), ("until", until.map { "\($0)" }),
+            ("after", earlierMid.map { JSON.quote($0) }),
         ]
     }
 

@@ -9,15 +9,19 @@ public struct RequestOptions: Sendable {
     public var expires: TimeInterval?
     /// If no reply has come so many seconds after it was sent, the request fails with `uncertain`.
     public var replyWithin: TimeInterval
+    /// The message id of an earlier request. This one is sent when that one has its reply or has failed, and is then
+    /// retried for four seconds if it is `forbidden`.
+    public var after: String?
 
     public init(
         headers: [String: String] = [:], mid: String? = nil, expires: TimeInterval? = nil,
-        replyWithin: TimeInterval = 86_400
+        replyWithin: TimeInterval = 86_400, after: String? = nil
     ) {
         self.headers = headers
         self.mid = mid
         self.expires = expires
         self.replyWithin = replyWithin
+        self.after = after
     }
 }
 
@@ -66,6 +70,7 @@ extension Tidewire {
                 let entry = try OutboxEntry(JSON(text: JSON.object(op)), expires: expires)
                 entry.reply = Subject(replyStem + "/" + Self.escape(key: Data(mid.utf8)))
                 entry.replyMilliseconds = Self.milliseconds(options.replyWithin)
+                entry.earlierMid = options.after
                 entry.caller = (caller, { out.yield($0) })
                 entry.done = { out.finish(throwing: $0.failure) }
                 parts.publish(entry)

@@ -167,9 +167,11 @@ public final class Tidewire: Sendable {
     }
 
     /// Deletes the refused publish with this message id. If the store fails, it throws, and the publish stays.
+    ///
+    /// It also gives up a request that is sent or has no caller, although the backend may still carry that out.
     public func dismiss(_ mid: String) async throws(TidewireError) {
         let failure: TidewireError? = await Engine.answer { [self] done in
-            parts.withOutbox { $0.refusals.dismiss(mid, then: done) }
+            parts.withOutbox { $0.dismiss(mid, then: done) }
         }
         if let failure { throw failure }
         post { $0.outboxChanged() }

@@ -13,19 +13,22 @@ final class Watch: Subscriber {
     private let links: Links
     private let subscription: Subscription
     private let seen: (Message?) -> Void
+    private let unreadable: () -> Void
     private let denied: (TidewireError) -> Void
     private var lastLink: Link?
     private var reply: Message?
     private var isLive = false
     private var retrying: Alarm?
 
-    /// `seen` is called at `live` and after each later record, with the reply if there is one.
+    /// `seen` is called at `live` and after each later record, with the reply if there is one. `unreadable` is called
+    /// if the reply may be among records that the cluster cannot read.
     init(
         _ links: Links, _ subject: Subject, seen: @escaping (Message?) -> Void,
-        denied: @escaping (TidewireError) -> Void
+        unreadable: @escaping () -> Void, denied: @escaping (TidewireError) -> Void
     ) {
         self.links = links
         self.seen = seen
+        self.unreadable = unreadable
         self.denied = denied
         subscription = Subscription(links, subject)
         attach(withFreshToken: false)
@@ -53,6 +56,7 @@ final class Watch: Subscriber {
     }
 
     func progressed(_ op: Op) {
+        if op.kind == "gap" && op["reason"]?.string == "unreadable" { unreadable() }
         guard op.kind == "live" else { return }
         isLive = true
         firstLive = firstLive ?? uptime()

@@ -2,6 +2,9 @@ import Foundation
 
 /// Subscribes to the subjects at which replies will appear. A reply is the current state of its key, so a subscription
 /// (a watch) finds it no matter when or on which node it begins.
+///
+/// If more requests wait than there may be watches, they take turns, and an urgent one goes first. One more
+/// subscription, to all new replies of the user, then tells which are urgent.
 @Engine
 final class Watches {
     private typealias Slot = (request: OutboxEntry, watch: Watch?)
@@ -13,6 +16,7 @@ final class Watches {
     private weak var outbox: Outbox?
     private var slots: [Slot] = []  // The request that has waited longest comes first.
     private var check: Slot?
+    private var newReplies: NewReplies?
     // This user may read replies: a watch has become live, and none has been refused since.
     private var areReadable = false
     private var alarm: Alarm?
@@ -37,7 +41,10 @@ final class Watches {
         let known = Set(slots.map(\.request.key))
         for slot in slots where !wanted.contains(slot.request.key) { slot.watch?.close() }
         slots.removeAll { !wanted.contains($0.request.key) }
-        for request in awaited where !known.contains(request.key) { slots.append((request, nil)) }
+        for request in awaited where !known.contains(request.key) {
+            request.isUrgent = true
+            slots.append((request, nil))
+        }
         rotate()
     }
 
@@ -48,12 +55,17 @@ final class Watches {
 
     private func rotate() {
         let now = Date().milliseconds
-        endStaleWatches(now: now)
-        let free = slots.indices.filter { slots[$0].watch == nil }
-        for i in free.prefix(Self.maxCount - (slots.count - free.count)) {
-            let next = watch(slots[i].request)
-            slots[i].watch = next
+        // A watch that seems live may be on a dead connection, so only a new one can show that there is no reply.
+        for (request, watch) in slots where request.isLate(at: now) && !request.isLate(at: watch?.begun ?? .min) {
+            request.isUrgent = true
+            if watch != nil { requeue(request) }
         }
+        for request in makeRoom() {
+            request.isUrgent = false
+            let next = watch(request)
+            if let i = slots.firstIndex(where: { $0.request === request }) { slots[i].watch = next }
+        }
+        updateNewReplies()
         alarm?.cancel()
         guard !slots.isEmpty else { return }
         // Timers do not run while the device sleeps, so the wait is capped.
@@ -63,29 +75,56 @@ final class Watches {
         }
     }
 
-    private func endStaleWatches(now: Int64) {
-        var excess = slots.count - Self.maxCount
-        var staying: [Slot] = []
-        var requeued: [Slot] = []
+    /// Ends the live watches that must give way, and returns the requests whose turn it is.
+    private func makeRoom() -> [OutboxEntry] {
+        let waiting = slots.filter { $0.watch == nil }.map(\.request)
+        var urgent = waiting.filter(\.isUrgent)
+        var room = Self.maxCount - (slots.count - waiting.count)
+        // A new request must not wait until all old ones have had their turn.
+        if waiting.count > room { urgent.reverse() }
         for (request, watch) in slots {
-            // A watch that seems live may be on a dead connection, so only a new one can show that there is no reply.
-            let isStale = request.isLate(at: now) && !request.isLate(at: watch?.begun ?? now)
-            let mustYield = excess > 0 && uptime() - (watch?.firstLive ?? .infinity) >= Self.rotateAfter
-            guard isStale || mustYield else {
-                staying.append((request, watch))
-                continue
-            }
-            excess -= 1
-            watch?.close()
-            requeued.append((request, nil))
+            guard let firstLive = watch?.firstLive else { continue }
+            guard room < (uptime() - firstLive < Self.rotateAfter ? urgent.count : waiting.count) else { continue }
+            requeue(request)
+            room += 1
         }
-        slots = staying + requeued
+        return Array((urgent + waiting.filter { !$0.isUrgent }).prefix(room))
+    }
+
+    private func requeue(_ request: OutboxEntry) {
+        guard let i = slots.firstIndex(where: { $0.request === request }) else { return }
+        let old = slots.remove(at: i)
+        slots.append((request, nil))
+        old.watch?.close()
+    }
+
+    private func updateNewReplies() {
+        // The subscription needs a connection of its own, so it is not closed as soon as all requests fit again.
+        if slots.count <= Self.maxCount / 2 {
+            newReplies?.close()
+            newReplies = nil
+        } else if slots.count > Self.maxCount, newReplies == nil, let newest = slots.last?.request {
+            newReplies = NewReplies(links, like: newest) { [self] in markUrgent($0) }
+        }
+    }
+
+    /// Marks the requests with this reply subject, or all of them.
+    private func markUrgent(_ reply: Subject?) {
+        for (request, watch) in slots where reply == nil || request.reply == reply {
+            request.isUrgent = true
+            if reply != nil && watch == nil { requeue(request) }
+        }
+        rotate()
     }
 
     private func watch(_ request: OutboxEntry) -> Watch? {
         guard let subject = request.reply else { return nil }
         return Watch(links, subject) { [self] reply in
             seen(reply, for: request)
+        } unreadable: { [self] in
+            // The deadline moves to just after now, so that the next watch is the last.
+            request.until = request.until.map { min($0, Date().milliseconds + 1) }
+            rotate()
         } denied: { [self] error in
             areReadable = false
             outbox?.missed(request, error.code, "cannot read the reply at \(subject.text): \(error.message)")
@@ -99,7 +138,8 @@ final class Watches {
             if let reply {
                 outbox?.replied(request, reply)
             } else if request.isLate(at: begun) {
-                outbox?.missed(request, .expired, "no reply has come at \(request.reply?.text ?? "") in its time")
+                let subject = request.reply?.text ?? ""
+                outbox?.missed(request, .expired, "no reply has come at \(subject) in its time, or it is unreadable")
             }
         }
         outbox?.advance()

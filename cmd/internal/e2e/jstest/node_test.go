@@ -17,7 +17,7 @@ const clientDir = "../../../../clients/js"
 
 // needNode skips the test if Node.js, npm or what `make js` installs is missing, and says why. With
 // TIDEWIRE_TEST_NODE=required, it fails the test instead.
-func needNode(t *testing.T) {
+func needNode(t testing.TB) {
 	t.Helper()
 	missing := func(what string) {
 		t.Helper()
@@ -41,7 +41,7 @@ func needNode(t *testing.T) {
 
 // install returns the folder of a new project that has the packed client. The project also has the
 // package ws, because Node.js before version 22 has no WebSocket.
-func install(t *testing.T) string {
+func install(t testing.TB) string {
 	t.Helper()
 	needNode(t)
 	dir := t.TempDir()
@@ -54,7 +54,7 @@ func install(t *testing.T) string {
 }
 
 // link gives a project a package that `make js` has installed.
-func link(t *testing.T, dir, name string) {
+func link(t testing.TB, dir, name string) {
 	t.Helper()
 	installed, err := filepath.Abs(filepath.Join(clientDir, "node_modules", name))
 	if err == nil {
@@ -65,7 +65,7 @@ func link(t *testing.T, dir, name string) {
 	}
 }
 
-func run(t *testing.T, dir, name string, args ...string) string {
+func run(t testing.TB, dir, name string, args ...string) string {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), name, args...)
 	cmd.Dir = dir
@@ -77,7 +77,7 @@ func run(t *testing.T, dir, name string, args ...string) string {
 	return stdout.String()
 }
 
-func write(t *testing.T, path, text string) {
+func write(t testing.TB, path, text string) {
 	t.Helper()
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		t.Fatal(err)

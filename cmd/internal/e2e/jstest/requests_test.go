@@ -83,7 +83,7 @@ func TestHolds(t *testing.T) {
 	app.expect("too_large")
 }
 
-func createTopic(t *testing.T, brokers []string, name, policy string) {
+func createTopic(t testing.TB, brokers []string, name, policy string) {
 	t.Helper()
 	if err := kafkatest.Admin(brokers).CreateTopic(t.Context(), name, 3, 1, map[string]string{"cleanup.policy": policy}); err != nil {
 		t.Fatal(err)

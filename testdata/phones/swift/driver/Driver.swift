@@ -5,7 +5,7 @@ import Tidewire
 struct Command: Decodable {
     struct Options: Decodable {
         var nodes, tokens: [String]?
-        var ca, filter, order, text, b64, mid, ack, tokenFile, list, replies: String?
+        var ca, filter, order, text, b64, mid, ack, tokenFile, list, replies, after: String?
         var storeBytes, backoffMs, conflateMs, expiresMs, replyMs, limit, history: Int?
         var resume: [[Int64]]?
         var left, deaf, faulty, brief, wait: Bool?
@@ -244,6 +244,7 @@ final class Driver {
             headers: raw["headers"] as? [String: String] ?? [:], mid: o.mid,
             expires: o.expiresMs.map { TimeInterval($0) / 1000 })
         if let ms = o.replyMs { options.replyWithin = TimeInterval(ms) / 1000 }
+        options.after = o.after
         let answer = client.enqueueRequest(subject, value: try value(o, raw), options: options)
         loops[name] = Task.detached {
             let result = await withTaskCancellationHandler {

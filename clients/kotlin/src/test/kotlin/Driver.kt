@@ -220,6 +220,7 @@ private class App(private val scope: CoroutineScope) {
             mid = o.text("mid"),
             expires = o.number("expires_ms")?.milliseconds,
             replyWithin = o.number("reply_ms")?.milliseconds ?: 1.days,
+            after = o.text("after"),
         )
         say(name, "replied", record(reply).with("mid" to o.text("mid")))
     }

@@ -21,6 +21,7 @@ import kotlinx.coroutines.yield
  * 3. All work with the store goes through [enqueue], and [repair] retries what has failed.
  * 4. A request that may have been written waits for its reply. The next publish to its subject is sent once the request
  *    is stored as sent.
+ * 5. A request with `after` blocks its subject until the earlier request is answered or has ended.
  */
 internal class Outbox(links: Links, private val userStore: UserStore) {
     val pending = MutableStateFlow(emptyList<Pending>())
@@ -51,19 +52,35 @@ internal class Outbox(links: Links, private val userStore: UserStore) {
     val visible: List<OutboxEntry> get() = if (isOpen) entries else emptyList()
 
     /** These entries may be sent now, or block the later ones of their subject. */
-    val sendable: List<OutboxEntry> get() = visible.filter { !it.waitsForResume && !it.isStoredAsSent }
+    val sendable: List<OutboxEntry>
+        get() {
+            val unanswered = HashSet<String?>()
+            val blocked = HashSet<String>()
+            return visible.filter {
+                if (it.until == null && it.after in unanswered) blocked += it.pending.subject
+                if (!it.isAnswered) unanswered += it.pending.mid
+                !it.waitsForResume && !it.isStoredAsSent && it.pending.subject !in blocked
+            }
+        }
 
     /** Runs [job] after the earlier jobs. It runs to its end even if the caller is cancelled. */
     fun <T> enqueue(job: suspend () -> T): Deferred<T> =
         settings.scope.async(start = CoroutineStart.UNDISPATCHED) { mutex.withLock { job() } }
 
-    fun add(op: Op, expiresAt: Long?, reply: String? = null, replyMs: Long? = null): OutboxEntry {
-        val entry = OutboxEntry(op, expiresAt, settings.login.present, reply, replyMs)
+    fun add(
+        op: Op,
+        expiresAt: Long?,
+        reply: String? = null,
+        replyMs: Long? = null,
+        after: String? = null,
+    ): OutboxEntry {
+        val entry = OutboxEntry(op, expiresAt, settings.login.present, reply, replyMs, after)
         // Requests that nobody listens for are dropped, so that they cannot fill the outbox.
         visible.filter(replies::isAbandoned).forEach(::discard)
         val all = entries + adding
         if (isClosed) throw entry.error("closed", "the client is closed")
         if (userStore.isLocked) throw entry.error("other_user", lockedError().message)
+        if (entry.size > MAX_BYTES) throw entry.error("too_large", "a publish may have at most $MAX_BYTES bytes")
         if (exceedsLimits(all + entry)) throw entry.error("queue_full", "${all.size} publishes wait: try later")
         entry.waitsForResume = isPaused
         entry.isOwn = true
@@ -153,6 +170,12 @@ internal class Outbox(links: Links, private val userStore: UserStore) {
     suspend fun dismiss(mid: String): Unit = enqueue {
         if (isClosed || load().isFailure || userStore.isLocked) return@enqueue
         refusedEntries.filter { it.pending.mid == mid }.forEach(::discard)
+        // A request that the app has just made again with the id of a refused one must survive.
+        val requests = entries.filter { it.pending.mid == mid && it.reply != null && it.refusal == null }
+        for (request in requests.filter { it.until != null || !it.hasCaller }) {
+            discard(request)
+            request.done.completeExceptionally(request.error("uncertain", "the request was dismissed"))
+        }
         outboxStore.flushDeletes()
         changed()
     }.await()

@@ -13,14 +13,17 @@ import okio.utf8Size
  *
  * @property expiresAt the time from which no attempt starts, in unix milliseconds by the device's clock.
  * @property reply the subject of the reply.
- * @param replyMs how long the request waits for its reply once it has been sent.
+ * @param replyMs how long the request waits for its reply once it has been sent. It is 0 for one that is no longer sent
+ *   and was never acknowledged, which gets one check for its reply.
+ * @property after the message id of an earlier request for which this one waits.
  */
 internal class OutboxEntry(
     op: Op,
     val expiresAt: Long?,
     var author: Identity,
     val reply: String? = null,
-    private val replyMs: Long? = null,
+    private var replyMs: Long? = null,
+    val after: String? = null,
 ) {
     var pending = Pending(op, reply?.let { RequestState.Queued })
         private set
@@ -51,6 +54,9 @@ internal class OutboxEntry(
     var hasCaller = false
     var isDelivering = false // The reply is on its way to the app.
     var isDelivered = false // The app is certain to receive the reply.
+    var isAnswered = false // The reply has been seen. The request may still wait for a listener.
+    var isUrgent = true // The reply may have come since the last watch began, or there was none yet.
+    var forbiddenRetries = 0
     var isStored = false
     var mayBeStored = false // A write was started, and may have taken effect even if it threw.
     var isOutdated = false // The stored entry still lists an attempt that was undone.
@@ -64,7 +70,8 @@ internal class OutboxEntry(
     val awaitsReply: Boolean get() = until != null && refusal == null && !isDelivering
 
     /** The request is stored as sent, so it no longer blocks later publishes to its subject. */
-    val isStoredAsSent: Boolean get() = pending.state == RequestState.Sent
+    var isStoredAsSent = false
+        private set
 
     val mustStoreAsSent: Boolean get() = until != null && refusal == null && !isStoredAsSent
 
@@ -78,7 +85,13 @@ internal class OutboxEntry(
     }
 
     fun markStoredAsSent() {
-        pending = Pending(pending.op, RequestState.Sent)
+        isStoredAsSent = true
+        pending = Pending(pending.op, if (replyMs == 0L) RequestState.Queued else RequestState.Sent)
+    }
+
+    /** Moves the deadline to just after [now], so that the next watch is the last. */
+    fun stopWaiting(now: Long) {
+        until = until?.coerceAtMost(now + 1)
     }
 
     /**
@@ -88,14 +101,16 @@ internal class OutboxEntry(
     fun text(hasMessage: Boolean): String {
         val notes = author.json.with("tried" to tried?.toList(), "expires" to expiresAt, "code" to refusal?.code)
             .with("message" to refusal?.message?.takeIf { hasMessage })
-        val all = if (refusal == null) notes.with("reply" to reply, "replyMs" to replyMs, "until" to until) else notes
+        val request = notes.with("reply" to reply, "replyMs" to replyMs, "until" to until, "after" to after)
+        val all = if (refusal == null) request else notes
         return all.with("op" to pending.op).toString() + " ".repeat(maxOf(0, NOTES_LENGTH - "$notes".length))
     }
 
-    /** Marks the publish as refused. A request that may have been written waits for its reply instead. */
+    /** Marks the publish as refused. A request that may have been written first gets one check for its reply. */
     fun refuse(code: String, message: String, now: Long) {
         val reportedCode = if (mayBeWritten) "uncertain" else code
         val mayBeAnswered = reply != null && until == null && reportedCode == "uncertain"
+        if (mayBeAnswered) replyMs = 0
         if (mayBeAnswered) awaitReply(now) else refusal = Refused(pending, reportedCode, message)
         // The node cannot check these attempts, so it would also refuse a retry that lists them.
         if (code == "uncertain") tried = null
@@ -141,7 +156,9 @@ internal class OutboxEntry(
             val stored = Json.parseToJsonElement(text).jsonObject
             val op = stored.getValue("op").jsonObject
             val reply = stored.text("reply")
-            val entry = OutboxEntry(op, stored.number("expires"), Identity(stored), reply, stored.number("replyMs"))
+            val replyMs = stored.number("replyMs")
+            val after = stored.text("after")
+            val entry = OutboxEntry(op, stored.number("expires"), Identity(stored), reply, replyMs, after)
             entry.until = stored.number("until").takeIf { reply != null }
             entry.tried = stored["tried"]?.jsonArray?.map { it.jsonPrimitive.long }?.let { it[0] to it[1] }
             entry.refusal = stored.text("code")?.let { Refused(entry.pending, it, stored.text("message") ?: it) }

@@ -9,12 +9,16 @@ import kotlinx.coroutines.launch
  * Subscribes to the subjects at which replies will appear. A reply is the current state of its key, so a subscription
  * (a watch) finds it no matter when or on which node it begins. A request stays in the outbox until the receiver of its
  * reply calls [Outbox.finish].
+ *
+ * If more requests wait than there may be watches, they take turns, and an urgent one goes first. One more
+ * subscription, to all new replies of the user, then tells which are urgent.
  */
 internal class Replies(private val links: Links, private val userStore: UserStore, private val outbox: Outbox) {
     private val platform = links.settings.platform
     private val listeners = LinkedHashSet<SendChannel<Pair<OutboxEntry, Reply>>>()
     private val watches = LinkedHashMap<OutboxEntry, Watch?>() // The request that has waited longest comes first.
     private var check: Pair<OutboxEntry, Watch>? = null
+    private var newReplies: NewReplies? = null
 
     // This user may read replies: a watch has become live, and none has been refused since.
     private var areReadable = false
@@ -55,7 +59,7 @@ internal class Replies(private val links: Links, private val userStore: UserStor
 
     /** Returns whether a request is a week past its deadline with nobody listening, so that it only takes up space. */
     fun isAbandoned(request: OutboxEntry): Boolean =
-        request.awaitsReply && !isAwaited(request) && request.isLateAt(platform.now() - ABANDONED_MS)
+        request.awaitsReply && !hasReceiver(request) && request.isLateAt(platform.now() - ABANDONED_MS)
 
     /**
      * Returns whether a publish may be sent now. A request must wait until a check has shown that the user may read
@@ -81,15 +85,15 @@ internal class Replies(private val links: Links, private val userStore: UserStor
     fun updateWatches() {
         val all = outbox.visible
         check?.let { (request) -> if (request !in all || request.refusal != null || request.until != null) endCheck() }
-        val awaited = all.filter { it.awaitsReply && isAwaited(it) }.toSet()
+        val needed = all.mapNotNull { it.after }.toSet()
+        val awaited = all
+            .filter { it.awaitsReply && (hasReceiver(it) || (!it.isAnswered && it.pending.mid in needed)) }
+            .toSet()
         for (request in watches.keys - awaited) watches.remove(request)?.close()
-        for (request in awaited - watches.keys) watches[request] = null
+        for (request in awaited - watches.keys) requeue(request.apply { isUrgent = true })
         val now = platform.now()
         rotate(now)
-        val room = MAX_WATCHES - watches.values.count { it != null }
-        for (request in watches.filterValues { it == null }.keys.take(room)) {
-            watches[request] = watch(request) { seen(request, it) }
-        }
+        updateNewReplies()
         timer?.cancel()
         if (watches.isEmpty()) return
         // Timers do not run while the device sleeps, so the wait is capped.
@@ -101,27 +105,64 @@ internal class Replies(private val links: Links, private val userStore: UserStor
     }
 
     private fun rotate(now: Long) {
-        var excess = watches.size - MAX_WATCHES
         for ((request, watch) in watches.toList()) {
-            if (watch == null) continue
             // A watch that seems live may be on a dead connection, so only a new one can show that there is no reply.
-            val isStale = request.isLateAt(now) && !request.isLateAt(watch.begunAt)
-            val livedMs = watch.firstLive?.elapsedNow()?.inWholeMilliseconds ?: 0
-            if (!isStale && (livedMs < ROTATE_MS || excess-- <= 0)) continue
-            watches.remove(request)?.close()
-            watches[request] = null
+            if (!request.isLateAt(now) || (watch != null && request.isLateAt(watch.begunAt))) continue
+            request.isUrgent = true
+            if (watch != null) requeue(request)
+        }
+        val (urgent, others) = watches.filterValues { it == null }.keys.partition { it.isUrgent }
+        val waiting = urgent.size + others.size
+        var room = MAX_WATCHES - (watches.size - waiting)
+        // A new request must not wait until all old ones have had their turn.
+        val next = (if (waiting > room) urgent.asReversed() else urgent) + others
+        for ((request, watch) in watches.toList()) {
+            val livedMs = watch?.firstLive?.elapsedNow()?.inWholeMilliseconds ?: continue
+            if (room >= (if (livedMs < ROTATE_MS) urgent.size else waiting)) continue
+            requeue(request)
+            room++
+        }
+        for (request in next.take(room)) {
+            request.isUrgent = false
+            watches[request] = watch(request) { seen(request, it) }
         }
     }
 
-    private fun isAwaited(request: OutboxEntry): Boolean = request.hasCaller || listeners.isNotEmpty()
+    private fun requeue(request: OutboxEntry) {
+        watches.remove(request)?.close()
+        watches[request] = null
+    }
+
+    private fun updateNewReplies() {
+        // The subscription needs a connection of its own, so it is not closed as soon as all requests fit again.
+        if (watches.size <= MAX_WATCHES / 2) {
+            newReplies?.detach()
+            newReplies = null
+        } else if (watches.size > MAX_WATCHES && newReplies == null) {
+            newReplies = NewReplies(links, watches.keys.last(), ::markUrgent).apply { attach() }
+        }
+    }
+
+    /** Marks the requests with this reply subject, or all of them. */
+    private fun markUrgent(reply: String?) {
+        for (request in watches.keys.filter { reply == null || it.reply == reply }) {
+            request.isUrgent = true
+            if (watches[request] == null) requeue(request)
+        }
+        updateWatches()
+    }
+
+    private fun hasReceiver(request: OutboxEntry): Boolean = request.hasCaller || listeners.isNotEmpty()
 
     private fun seen(request: OutboxEntry, reply: Message?) {
         if (reply != null) {
+            request.isAnswered = true
+            if (!hasReceiver(request)) return
             request.isDelivering = true
             request.isDelivered = request.hasCaller
             if (request.hasCaller) request.done.complete(reply) else deliver(request, reply, null)
         } else if (request.isLateAt(checkNotNull(watches[request]).begunAt)) {
-            outbox.refuse(request, "expired", "no reply has come at ${request.reply} in its time")
+            outbox.refuse(request, "expired", "no reply has come at ${request.reply} in its time, or it is unreadable")
         }
     }
 
@@ -134,6 +175,10 @@ internal class Replies(private val links: Links, private val userStore: UserStor
             endCheck()
             seen(reply)
             outbox.show()
+        },
+        unreadable = {
+            request.stopWaiting(platform.now())
+            updateWatches()
         },
         denied = { error ->
             areReadable = false

@@ -105,6 +105,8 @@ internal class Sender(
         when {
             waitMs != null -> sendAfter(waitMs, connection, entry)
             error.code == "unauthenticated" && settings.login.hasFunction -> awaitToken(connection, entry, error)
+            error.code == "forbidden" && entry.after != null && entry.forbiddenRetries < FORBIDDEN_RETRY_MS.size ->
+                sendAfter(FORBIDDEN_RETRY_MS[entry.forbiddenRetries++], connection, entry)
             else -> outbox.refuse(entry, error.code, error.message)
         }
     }
@@ -133,5 +135,9 @@ internal class Sender(
         const val STORE_PAUSE_MS = 2000L
         const val TOKEN_PAUSE_MS = 5000L
         const val NOBODY = "publishes wait until their author is logged in again"
+
+        // Topics have no common order, so the row that permits a request with `after` may reach the node after the
+        // reply to the earlier one.
+        val FORBIDDEN_RETRY_MS = listOf(50L, 200L, 800L, 3200L)
     }
 }

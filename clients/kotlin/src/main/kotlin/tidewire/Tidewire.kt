@@ -215,6 +215,8 @@ public class Tidewire internal constructor(
      * and its reply comes in [replies]. The client must have been made with `replies`.
      *
      * @param replyWithin if no reply has come so long after it was sent, the request fails with `uncertain`.
+     * @param after the message id of an earlier request. This one is sent when that one has its reply or has failed,
+     *   and is then retried for four seconds if it is `forbidden`.
      * @throws TidewireException as [publish] does. If replies cannot be read, nothing is sent.
      */
     public suspend fun request(
@@ -226,6 +228,7 @@ public class Tidewire internal constructor(
         mid: String? = null,
         expires: Duration? = null,
         replyWithin: Duration = 1.days,
+        after: String? = null,
     ): Message {
         checkNotNull(replyStem) { "a request needs the client's replies, such as subjectOf(\"replies\", user)" }
         val replyMs = minOf(replyWithin, 10_000.days).inWholeMilliseconds
@@ -234,7 +237,8 @@ public class Tidewire internal constructor(
             withContext(confined + NonCancellable) {
                 val id = mid ?: randomId()
                 val op = pubOp(subject, valueOf(data, text, bytes), headers, id)
-                added = outbox.add(op, deadline(expires), replyStem + subjectOf("t", id).removePrefix("/t"), replyMs)
+                val reply = replyStem + subjectOf("t", id).removePrefix("/t")
+                added = outbox.add(op, deadline(expires), reply, replyMs, after)
             }
             val entry = checkNotNull(added)
             return (entry.done.await() as Message).also { scope.launch { outbox.finish(entry) } }
@@ -258,7 +262,10 @@ public class Tidewire internal constructor(
      */
     public suspend fun withdraw(mid: String): Boolean = withContext(confined) { outbox.withdraw(mid) }
 
-    /** Deletes a publish from [refused]. */
+    /**
+     * Deletes a publish from [refused]. It also gives up a request that is sent or has no caller, although the backend
+     * may still carry that out.
+     */
     public suspend fun dismiss(mid: String): Unit = withContext(confined) { outbox.dismiss(mid) }
 
     /**

@@ -9,12 +9,14 @@ import kotlin.time.TimeMark
  * A subscription to the key of one reply.
  *
  * @param seen is called at `live` and after each later record, with the reply if there is one.
+ * @param unreadable is called if the reply may be among records that the cluster cannot read.
  */
 internal class Watch(
     links: Links,
     subject: String,
     private val author: () -> Identity,
     private val seen: (Message?) -> Unit,
+    private val unreadable: () -> Unit,
     private val denied: (TidewireException) -> Unit,
 ) : Subscription(links, subject) {
     /** In unix milliseconds by the device's clock. */
@@ -48,6 +50,7 @@ internal class Watch(
     }
 
     override fun onProgress(op: Op, at: Cursor) {
+        if (op.kind == "gap" && op.text("reason") == "unreadable") unreadable()
         if (op.kind != "live") return
         isLive = true
         firstLive = firstLive ?: links.settings.platform.monotonic.markNow()
