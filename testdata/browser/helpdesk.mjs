@@ -18,6 +18,7 @@ export async function run(it) {
   await viewers(anna, ben, first, second);
   await bothAssign(it, anna, ben, first);
   await offlineOverAReload(it, anna, ben, second);
+  await createdOffline(anna, ben, second);
   await removedAndAdded(it, anna, ben, admin, first, second);
   await moved(it, anna, ben, admin, second);
   await notified(it, anna, ben, third);
@@ -104,6 +105,29 @@ async function offlineOverAReload(it, anna, ben, ticket) {
   await eventually('each comment once', async () => (await anna.thread()).slice(1), [text, 'Out of it.']);
   await eventually('nothing waits', () => ben.texts('.state'), []);
   expect(await ben.notices(), [], 'answers after another reload');
+}
+
+// The rule refuses a comment until its ticket exists.
+async function createdOffline(anna, ben, openAfterwards) {
+  const [title, text] = ['A ticket from a tunnel', 'Its first comment.'];
+  await ben.goOffline();
+  await ben.page.getByLabel('New ticket').fill(title);
+  await ben.press('Create');
+  await eventually('the draft', () => ben.texts('.ticket h2'), [title]);
+  await ben.comment(text);
+  await eventually('the requests are stored', () => ben.hasStored(text), true);
+  await ben.page.reload();
+  await eventually('the requests after the reload', () => ben.texts('.state'), ['queued', 'queued']);
+
+  await ben.goOnline();
+  const { hash } = new URL(ben.page.url());
+  await eventually('his comment', () => ben.thread(), [text]);
+  await eventually('nothing waits', () => ben.texts('.state'), []);
+  expect(await ben.notices(), [`${hash} is created.`], 'the answer');
+  await ben.press('OK');
+  await anna.page.evaluate((hash) => (location.hash = hash), hash);
+  await eventually('Anna has both', async () => [await anna.texts('.ticket h2'), await anna.thread()], [[title], [text]]);
+  for (const agent of [anna, ben]) await agent.open(openAfterwards);
 }
 
 async function removedAndAdded(it, anna, ben, admin, earlier, ticket) {

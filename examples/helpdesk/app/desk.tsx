@@ -7,7 +7,7 @@ import { k, me } from './client';
 import { People, useHere, usePeople } from './presence';
 import { Queue } from './queue';
 import type { Member } from './rows';
-import { TicketPane } from './ticket';
+import { NewTicket, TicketPane } from './ticket';
 
 export function Desk() {
   const { teams, isLoaded } = useTeams();
@@ -21,6 +21,7 @@ export function Desk() {
           {teams.map((name) => <TeamTab key={name} team={name} viewing={open} isCurrent={name === team} onClick={() => choose(name)} />)}
         </div>
         {team && <TeamQueue team={team} open={open} />}
+        {team && <NewTicket team={team} />}
         {!team && isLoaded && <p className="empty">You are in no team. The admin can add you to one.</p>}
       </section>
       <section className="card ticket" aria-label="Ticket">

@@ -5,9 +5,12 @@ import { usePending, useRefused } from 'tidewire/react';
 import { k } from './client';
 import type { Answer, Command } from './rows';
 
-/** Sends a request about a ticket or the members. It waits for the network, also over a reload. */
-export function ask(about: number | 'members', command: Command) {
-  k.request<Answer>(subject('commands', about), command).then(
+/**
+ * Sends a request about a ticket, a new ticket of a team, or the members. It waits for the network, also over a reload,
+ * and for the reply to the request with the message id `after`.
+ */
+export function ask(about: number | `new/${string}` | 'members', command: Command, after?: string) {
+  k.request<Answer>(subject('commands', about), command, { after }).then(
     (reply) => show(reply.value),
     (error: TidewireError) => {
       const isHandedBack = k.refused.some(({ mid }) => mid === error.mid); // then Notices has it from there
@@ -22,6 +25,11 @@ k.on('reply', ({ reply }: { reply?: Message<Answer> }) => reply && show(reply.va
 /** Returns the requests about a ticket or the members that have no answer yet. */
 export function useWaiting(about: number | 'members'): Pending<Command>[] {
   return usePending<Command>(k).filter((request) => request.subject === subject('commands', about));
+}
+
+/** Returns the request that creates a ticket, while it has no answer. */
+export function useCreating(id: number): Pending<Command> | undefined {
+  return usePending<Command>(k).find(({ value }) => value.do === 'create' && value.id === id);
 }
 
 /** Shows `queued` while a request waits for the cluster, and `sent` while it waits for the backend. */

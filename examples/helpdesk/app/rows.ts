@@ -25,6 +25,7 @@ export interface Member {
 }
 
 export type Command =
+  | { do: 'create'; id: number; text: string }
   | { do: 'assign' }
   | { do: 'comment'; text: string }
   | { do: 'move'; team: string }

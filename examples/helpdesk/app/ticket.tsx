@@ -1,14 +1,49 @@
 // One ticket with its thread. Both go by themselves when the ticket leaves the user's teams.
 import type { ReactNode } from 'react';
+import type { Pending } from 'tidewire';
 import { useList } from 'tidewire/react';
 import { Avatar } from './avatar';
 import { k, me } from './client';
 import { People, usePeople } from './presence';
 import { Facts, Priority } from './queue';
-import { ask, State, useWaiting } from './requests';
-import type { Comment, Ticket } from './rows';
+import { ask, State, useCreating, useWaiting } from './requests';
+import type { Command, Comment, Ticket } from './rows';
 
 export function TicketPane({ id }: { id: number }) {
+  const creating = useCreating(id);
+  return creating ? <Draft id={id} creating={creating} /> : <Existing id={id} />;
+}
+
+/** Creates a ticket and opens it. The app chooses its number, so that this works without a network. */
+export function NewTicket({ team }: { team: string }) {
+  const create = (form: FormData) => {
+    const id = 10_000 + Math.floor(Math.random() * 1e9);
+    ask(`new/${team}`, { do: 'create', id, text: form.get('title') as string });
+    location.hash = String(id);
+  };
+  return (
+    <form action={create}>
+      <input name="title" aria-label="New ticket" placeholder="Title of a new ticket" autoComplete="off" maxLength={100} required />
+      <button>Create</button>
+    </form>
+  );
+}
+
+// No rule allows anything for this ticket yet. So it opens no lists, and its comments wait for the reply.
+function Draft({ id, creating }: { id: number; creating: Pending<Command> }) {
+  const waiting = useWaiting(id);
+  return (
+    <>
+      <div className="heading">
+        <h2>{creating.value.do === 'create' && creating.value.text}</h2>
+        <State of={creating.state} />
+      </div>
+      <Thread id={id} comments={[]} waiting={waiting} after={creating.mid} />
+    </>
+  );
+}
+
+function Existing({ id }: { id: number }) {
   const { rows, error } = useList<Ticket>(k, `/tickets/${id}`);
   const comments = useList<Comment>(k, `/thread/${id}/*`).rows.map((row) => row.value);
   // A comment's row may come before the reply to its request, and must not be shown twice then.
@@ -26,6 +61,14 @@ export function TicketPane({ id }: { id: number }) {
         </div>
       </div>
       <Toolbar ticket={ticket} />
+      <Thread id={id} comments={comments} waiting={waiting} />
+    </>
+  );
+}
+
+function Thread({ id, comments, waiting, after }: { id: number; comments: Comment[]; waiting: Pending<Command>[]; after?: string }) {
+  return (
+    <>
       <div className="thread scroll">
         <ol aria-label="Thread">
           {comments.map(({ id, author, text, created }) => (
@@ -38,7 +81,7 @@ export function TicketPane({ id }: { id: number }) {
           ))}
         </ol>
       </div>
-      <form action={(form) => ask(id, { do: 'comment', text: form.get('text') as string })}>
+      <form action={(form) => ask(id, { do: 'comment', text: form.get('text') as string }, after)}>
         <input name="text" aria-label="Comment" placeholder="Write a comment" autoComplete="off" maxLength={2000} required />
         <button>Send</button>
       </form>

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -11,12 +12,17 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-const maxCommentLength = 2000 // characters
+// The lengths are in characters.
+const (
+	maxTitleLength   = 100
+	maxCommentLength = 2000
+)
 
-// command is the value of a request. The request's key is the id of its ticket, or "members".
+// command is the value of a request. The request's key is the id of its ticket, "new/" and a team, or "members".
 type command struct {
-	Do   string `json:"do"`   // assign, comment, move, add or remove
-	Text string `json:"text"` // for comment
+	Do   string `json:"do"`   // create, assign, comment, move, add or remove
+	ID   int    `json:"id"`   // for create
+	Text string `json:"text"` // for create and comment
 	Team string `json:"team"` // for move, add and remove
 	User string `json:"user"` // for add and remove
 }
@@ -39,6 +45,9 @@ func apply(db *database, user string, request *kgo.Record) reply {
 	if user == admin && (c.Do == "add" || c.Do == "remove") {
 		return changeMembers(db, c)
 	}
+	if team, isNew := strings.CutPrefix(string(request.Key), "new/"); isNew && c.Do == "create" {
+		return create(db, user, ticket{ID: c.ID, Team: team, Title: c.Text, Customer: users[user], Priority: 1})
+	}
 	// The ticket comes from the key, because that is what the node has checked the permission for.
 	t, exists := db.tickets[string(request.Key)]
 	switch {
@@ -56,6 +65,21 @@ func apply(db *database, user string, request *kgo.Record) reply {
 		return addComment(db, comment{Ticket: t.ID, Author: user, Text: c.Text, Created: time.Now().UTC(), MID: mid})
 	}
 	return refused("You cannot do that.")
+}
+
+// create takes the id from the app, which needs it to comment on the ticket while it is still offline.
+func create(db *database, user string, t ticket) reply {
+	_, exists := db.tickets[strconv.Itoa(t.ID)]
+	switch {
+	case !db.members[member{User: user, Team: t.Team}]:
+		return refused("That is not one of your teams.")
+	case exists || t.ID < 1:
+		return refused("The number %d is not free.", t.ID)
+	case strings.TrimSpace(t.Title) == "" || utf8.RuneCountInString(t.Title) > maxTitleLength:
+		return refused("A title needs 1 to %d characters.", maxTitleLength)
+	}
+	db.putTicket(t)
+	return done("#%d is created.", t.ID)
 }
 
 func assign(db *database, t ticket, user string) reply {
