@@ -97,6 +97,25 @@ func TestTombstonesAreEvictedDuringABuild(t *testing.T) {
 	})
 }
 
+// Each connection leaves tombstones in the topic of presence. They are evicted although memory is free, both by a running
+// node and by one that starts.
+func TestTombstonesOfPresenceAreLimited(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		asPresence := func(c *bridge.Config) { c.Presence = "orders" }
+		s.order(port.PartitionFor([]byte("1"), 2), "1", "anna")
+		running := s.start(t.TempDir(), "", nil, withIndexMemory(4<<20), asPresence)
+		s.deleteMany(0)
+		starting := s.start(t.TempDir(), "", nil, withIndexMemory(4<<20), asPresence)
+		control := s.start(t.TempDir(), "", nil, withIndexMemory(4<<20))
+		time.Sleep(time.Minute)
+		(&app{topic: "orders"}).want(running, viaResync, "1")
+		(&app{topic: "orders"}).want(starting, viaResync, "1")
+		if a, b, all := running.IndexMemory().Bytes, starting.IndexMemory().Bytes, control.IndexMemory().Bytes; max(a, b) > all/2 {
+			t.Errorf("the indexes take %d and %d bytes, and %d with all tombstones", a, b, all)
+		}
+	})
+}
+
 // A build evicts a tombstone, and then finds an older record of that key in another partition. It must read the topic a
 // second time and serve the correct state, whether or not it knew beforehand that keys may be in several partitions.
 func TestBuildThatEvictedATombstoneGivesNoWrongState(t *testing.T) {
