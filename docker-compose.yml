@@ -249,6 +249,7 @@ services:
     environment:
       NAMED: "${TIDEWIRE_KAFKA_TOPICS:-},${TIDEWIRE_KAFKA_PUBLISH_TOPICS:-}"
       COMPACTED: "${COMPACTED_TOPICS:-},${TIDEWIRE_PRESENCE:-}"
+      PRESENCE: "${TIDEWIRE_PRESENCE:-}"
     command:
       - /bin/bash
       - -ec
@@ -263,7 +264,9 @@ services:
           case $$topic in prices | chat | orders) continue ;; esac
           policy=delete
           if names "$$COMPACTED" | grep -qxF -e "$$topic"; then policy=compact; fi
-          patiently /opt/kafka/bin/kafka-topics.sh --bootstrap-server kafka:19092 --create --if-not-exists --topic "$$topic" --partitions 2 --replication-factor 1 --config cleanup.policy=$$policy
+          more= # Without these, Kafka keeps the records of closed connections for weeks.
+          if [ "$$topic" = "$$PRESENCE" ]; then more='--config segment.ms=3600000 --config max.compaction.lag.ms=3600000 --config delete.retention.ms=3600000'; fi
+          patiently /opt/kafka/bin/kafka-topics.sh --bootstrap-server kafka:19092 --create --if-not-exists --topic "$$topic" --partitions 2 --replication-factor 1 $$more --config cleanup.policy=$$policy
         done
 
   # Makes the secrets when it runs for the first time, and ends. Yours, from the environment, come before them.

@@ -1,6 +1,10 @@
 package kafkaio
 
-import "context"
+import (
+	"context"
+	"strconv"
+	"time"
+)
 
 // Expiring returns those of the topics whose old records Kafka deletes, each with the setting that
 // says when, such as retention.ms=604800000. With the policy compact,delete Kafka also deletes the
@@ -29,4 +33,17 @@ func IsUncompacted(ctx context.Context, client *Client, topic string) (bool, err
 	values, _, err := topicSettings(ctx, client, []string{topic}, cleanupPolicy)
 	policy, told := values[topic][cleanupPolicy]
 	return told && !compacts(policy), err
+}
+
+// SlowCompaction returns the names of those settings of a topic with which Kafka may keep replaced records or
+// tombstones for longer than limit. Settings that Kafka hides are left out.
+func SlowCompaction(ctx context.Context, client *Client, topic string, limit time.Duration) (slow []string, err error) {
+	names := []string{"segment.ms", "max.compaction.lag.ms", "delete.retention.ms"}
+	values, _, err := topicSettings(ctx, client, []string{topic}, names...)
+	for _, name := range names {
+		if ms, err := strconv.ParseInt(values[topic][name], 10, 64); err == nil && ms > limit.Milliseconds() {
+			slow = append(slow, name)
+		}
+	}
+	return slow, err
 }

@@ -37,6 +37,7 @@ func (s *session) answerClose(err error) {
 	var broken wsframe.ProtocolError
 	switch {
 	case errors.As(err, &closed):
+		s.closedByClient(int(closed.Code))
 		s.SendFrame(wsframe.AppendClose(nil, closed.Code, closed.Reason))
 	case errors.Is(err, wsframe.ErrCloseReason):
 		s.SendFrame(wsframe.AppendClose(nil, 1007, err.Error()))

@@ -99,6 +99,7 @@ func (s *session) visit(now, beat, awake int64, main bool) {
 	case !s.Stream && !s.working.Load() && now-max(s.lastPong.Load(), awake) > beatsUntilDead*beat && !(s.Lagging() && now-text <= beatsUntilDead*beat):
 		// A client that reads slowly answers pings late. But that it reads shows that it is alive.
 		s.srv.log.Debug().Str("session", s.Name()).Msg("no pongs: disconnecting the client")
+		s.releaseAll() // The client has had enough time to connect again.
 		s.Abort()
 	case s.Beat(heartbeat, ping) && ping:
 		s.lastPing = now

@@ -1,12 +1,14 @@
 package wsedge
 
 import (
+	"errors"
 	"slices"
 	"strconv"
 	"time"
 
 	"github.com/tidewire/tidewire/wsedge/auth"
 	"github.com/tidewire/tidewire/wsedge/internal/removals"
+	"github.com/tidewire/tidewire/wsedge/presence"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/publish"
 	"github.com/tidewire/tidewire/wsedge/rights"
@@ -21,6 +23,14 @@ const (
 	maxHoldKey   = 512     // bytes of the subject's key
 	// refusedHoldRetry is when a client should try again if Kafka or the user's share has refused its value.
 	refusedHoldRetry = 30 * time.Second
+	// replacedHoldRetry is when a client should hold a key again that another connection has replaced.
+	replacedHoldRetry = time.Second
+
+	// The grace periods of keys whose client is expected to connect again.
+	brokenGrace   = 5 * time.Second  // the connection has ended without a close frame, or with closeReconnecting
+	sentAwayGrace = 20 * time.Second // the node has sent the client to another node, after a random delay
+	// closeReconnecting is the close code of a client that replaces its connection.
+	closeReconnecting = 4000
 )
 
 // holdings is what a session has from its first hold on. The session's lock guards it.
@@ -132,6 +142,9 @@ func (s *session) hold(op *rights.Request) *protocol.Error {
 	}
 	if isNew {
 		s.holds.list = append(s.holds.list, h)
+		if op.Previous.Kind == protocol.KeySubject && op.Previous.Topic == op.Subject.Topic {
+			service.Replace(string(op.Previous.Key), h.key)
+		}
 	}
 	s.setGrant(h, op.Grant)
 	whole := protocol.Subject{Kind: protocol.KeySubject, Topic: op.Subject.Topic, Key: []byte(h.key)}
@@ -170,6 +183,32 @@ func (s *session) releaseAll() {
 	}
 }
 
+// closedByClient deletes the keys of a client that leaves on purpose, without a grace period.
+func (s *session) closedByClient(code int) {
+	if code != closeReconnecting {
+		s.Lock()
+		s.releaseAll()
+		s.Unlock()
+	}
+}
+
+// endHolds ends the holds of a connection that ends. If the client is expected to connect again, their keys stay
+// for a grace period, so that it does not look offline in between. The lock is held.
+func (s *session) endHolds() {
+	grace := brokenGrace
+	switch s.CloseCode() {
+	case 0:
+	case 1001:
+		grace = sentAwayGrace
+	default: // The node has ended the connection for a reason such as a revoked token.
+		s.releaseAll()
+	}
+	for _, h := range s.held() {
+		s.srv.cfg.Presence.ReleaseAfter(h.key, grace)
+	}
+	s.holds = nil
+}
+
 // unhold takes a hold away and tells the client. retry is 0 if the reason will last. The lock is held.
 // The caller must call Enqueue.
 func (s *session) unhold(h *hold, reason string, retry time.Duration) {
@@ -180,7 +219,10 @@ func (s *session) unhold(h *hold, reason string, retry time.Duration) {
 // HoldRefused implements presence.Holder.
 func (s *session) HoldRefused(key string, err error) {
 	code, retry := publish.ErrorOf(err).Code, time.Duration(0)
-	if code == protocol.CodeLimit || code == protocol.CodeForbidden {
+	switch {
+	case errors.Is(err, presence.ErrReplaced): // A client that gets this still uses the connection.
+		code, retry = protocol.CodeUnavailable, replacedHoldRetry
+	case code == protocol.CodeLimit || code == protocol.CodeForbidden:
 		retry = refusedHoldRetry
 	}
 	s.Lock()

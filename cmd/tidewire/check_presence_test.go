@@ -12,8 +12,13 @@ import (
 
 func TestCheckPresence(t *testing.T) {
 	kafka := kafkatest.Fake(t, kfake.SeedTopics(1, "orders", "plain"))
-	if err := kafkatest.Admin(kafka.Brokers()).CreateTopic(t.Context(), "presence", 2, 1, map[string]string{"cleanup.policy": "compact"}); err != nil {
-		t.Fatal(err)
+	for topic, settings := range map[string]map[string]string{
+		"presence": {"cleanup.policy": "compact", "segment.ms": "3600000", "max.compaction.lag.ms": "3600000"},
+		"slow":     {"cleanup.policy": "compact"},
+	} {
+		if err := kafkatest.Admin(kafka.Brokers()).CreateTopic(t.Context(), topic, 2, 1, settings); err != nil {
+			t.Fatal(err)
+		}
 	}
 	for _, tc := range []struct {
 		topic, more string // more is another variable
@@ -22,6 +27,7 @@ func TestCheckPresence(t *testing.T) {
 	}{
 		{"presence", "", exitOK, "Topics found: 2"},
 		{"plain", "", exitFaults, "set cleanup.policy=compact on plain"},
+		{"slow", "", exitFaults, "set segment.ms=3600000"},
 		{"presense", "", exitFailure, "Kafka has no topic presense: create it, or correct TIDEWIRE_PRESENCE"},
 		{"a,b", "", exitUsage, "want the name of one topic"},
 		{"presence", "TIDEWIRE_STATE=off", exitUsage, "presence needs a state"},

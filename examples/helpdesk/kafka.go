@@ -40,6 +40,11 @@ func createTopics(ctx context.Context, broker string) error {
 	defer client.Close()
 	for name, policy := range topics {
 		config := map[string]*string{"cleanup.policy": &policy}
+		if name == "presence" { // Without these, Kafka keeps the records of closed connections for weeks.
+			for _, setting := range []string{"segment.ms", "max.compaction.lag.ms", "delete.retention.ms"} {
+				config[setting] = kadm.StringPtr("3600000")
+			}
+		}
 		if _, err := kadm.NewClient(client).CreateTopic(ctx, 1, 1, config, name); err != nil {
 			return fmt.Errorf("create the topic %s: %w", name, err)
 		}

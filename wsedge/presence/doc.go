@@ -22,6 +22,9 @@
 // A heartbeat is a tombstone for HeartbeatKey, with the incarnation in a header. So it appears in no client's
 // list, compaction removes it, and a consumer that materializes the topic needs no code for it.
 //
+// A client that moves to another connection stays present: its old key has a grace period, and is deleted only
+// after the new one is written (handover.go). For that reason a node that stops leaves its keys in the topic.
+//
 // Nothing here depends on Raft leadership, or on a node's disk.
 //
 // localKeys and failureDetector are deterministic: they have no clock, no lock and no goroutine. Service

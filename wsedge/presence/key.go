@@ -20,8 +20,12 @@ const (
 	BeatKey = HeartbeatKey
 	// heartbeatHeader names the record header whose value is "<incarnation>.<sequence number>".
 	heartbeatHeader = "tidewire-beat"
+	// replacedHeader marks the deletion of a key that the client's next connection has replaced.
+	replacedHeader = "tidewire-replaced"
 
 	incarnationDigits = 16
+	// maxLastSegment limits the "<incarnation>.<connection>" of a key that a client names.
+	maxLastSegment = 64
 )
 
 // An incarnation identifies one run of a node process, from start to exit. It is a random number in
@@ -46,6 +50,26 @@ func ownerOf(key []byte) (incarnation, bool) {
 	}
 	id, _, ok := cutIncarnation(string(key[slash+1:]))
 	return id, ok
+}
+
+// isSameSubject reports whether other is a key that some connection may have got for the subject of key.
+func isSameSubject(other, key string) bool {
+	last, ok := strings.CutPrefix(other, key[:strings.LastIndexByte(key, '/')+1])
+	if !ok || len(last) > maxLastSegment || strings.Contains(last, "/") {
+		return false
+	}
+	_, _, ok = cutIncarnation(last)
+	return ok
+}
+
+// headerOf returns the value of a record's header, or "" if the record does not have it.
+func headerOf(record *bridge.Record, name string) string {
+	for _, h := range record.Headers {
+		if h.Key == name {
+			return string(h.Value)
+		}
+	}
+	return ""
 }
 
 // cutIncarnation parses "<incarnation>.<rest>".
@@ -73,12 +97,7 @@ func parseHeartbeat(record *bridge.Record) (heartbeat, bool) {
 	if string(record.Key) != HeartbeatKey {
 		return heartbeat{}, false
 	}
-	for _, h := range record.Headers {
-		if h.Key == heartbeatHeader {
-			id, digits, ok := cutIncarnation(string(h.Value))
-			number, err := strconv.ParseUint(digits, 10, 64)
-			return heartbeat{id, number}, ok && err == nil
-		}
-	}
-	return heartbeat{}, false
+	id, digits, ok := cutIncarnation(headerOf(record, heartbeatHeader))
+	number, err := strconv.ParseUint(digits, 10, 64)
+	return heartbeat{id, number}, ok && err == nil
 }

@@ -28,6 +28,11 @@ type localKeys struct {
 	entries  map[string]*entry
 	queues   [numQueues]writeQueue
 
+	// See handover.go.
+	grace        map[string]int // for each key that has outlived its connection, the ticks that it has left
+	replacements []*replacement
+	evictions    []eviction // collected for the next tick
+
 	held       int    // the number of entries with a value
 	pending    int    // the number of entries that are queued or in flight
 	generation uint64 // the sequence number of the current or last reconciliation
@@ -41,11 +46,12 @@ type entry struct {
 	key    string
 	value  []byte // nil if the key is to be deleted
 	user   string
-	holder Holder // nil if value is nil
+	holder Holder // nil if value is nil, and during a grace period
 
 	pending   bool // whether the entry is queued or in flight
 	dirty     bool // whether it has changed since its last write began
 	attempted bool // whether a write was ever attempted, so that Kafka may have the key
+	written   bool // whether Kafka has ever confirmed a write
 
 	lastWrite bridge.PublishResult // the location of its last write
 	writtenIn uint64               // the value of localKeys.generation when that write ended
@@ -55,6 +61,7 @@ type entry struct {
 // A writeQueue holds the writes that wait for a writer, oldest first.
 type writeQueue struct {
 	local       []*entry
+	checks      []*replacement
 	orphans     []string // keys of dead incarnations, to be deleted
 	orphansNext bool     // alternates, so that both kinds of write make progress
 }
@@ -65,10 +72,12 @@ type write struct {
 	value []byte
 	user  string
 	entry *entry // nil for the deletion of an orphaned key
+	// check, if not nil, stands for the whole write. Its outcome is reported with replacement.checked.
+	check *replacement
 }
 
 func newLocalKeys(d *failureDetector, queueOf func(string) int) *localKeys {
-	return &localKeys{detector: d, queueOf: queueOf, entries: make(map[string]*entry)}
+	return &localKeys{detector: d, queueOf: queueOf, entries: make(map[string]*entry), grace: make(map[string]int)}
 }
 
 // hold sets a key's value, which must not be nil. It returns false if the key is new and maxPending writes are
@@ -93,10 +102,15 @@ func (k *localKeys) hold(key string, value []byte, user string, holder Holder) b
 // release queues the deletion of a held key.
 func (k *localKeys) release(key string) {
 	if e := k.entries[key]; e != nil && e.value != nil {
-		k.held--
-		e.value, e.holder = nil, nil
+		k.clearValue(e)
 		k.enqueue(e)
 	}
+}
+
+func (k *localKeys) clearValue(e *entry) {
+	k.held--
+	e.value, e.holder = nil, nil
+	delete(k.grace, e.key)
 }
 
 // enqueue marks an entry as changed, and queues it unless it is already queued or in flight.
@@ -112,16 +126,20 @@ func (k *localKeys) enqueue(e *entry) {
 
 // queued returns the number of writes in a queue.
 func (k *localKeys) queued(queue int) int {
-	return len(k.queues[queue].local) + len(k.queues[queue].orphans)
+	q := &k.queues[queue]
+	return len(q.local) + len(q.checks) + len(q.orphans)
 }
 
 // next removes the next write from a queue, or returns false if the queue is empty. The caller must report the
-// outcome with completed, failed or refused. Local and orphaned keys alternate, so that a flood of one kind
-// cannot starve the other.
+// outcome with completed, failed or refused. Local keys alternate with the other writes, so that a flood of one
+// kind cannot starve the other.
 func (k *localKeys) next(queue int) (write, bool) {
 	q := &k.queues[queue]
 	for k.queued(queue) > 0 {
 		q.orphansNext = !q.orphansNext
+		if len(q.checks) > 0 && (len(q.local) == 0 || q.orphansNext) {
+			return write{check: shift(&q.checks)}, true
+		}
 		if len(q.local) == 0 || q.orphansNext && len(q.orphans) > 0 {
 			key := shift(&q.orphans)
 			if other, _ := ownerOf([]byte(key)); k.detector.isDead(other) {
@@ -161,6 +179,7 @@ func (k *localKeys) completed(w write, at bridge.PublishResult) {
 		return
 	}
 	e.lastWrite, e.writtenIn = at, k.generation
+	e.written = e.written || at != bridge.PublishResult{}
 	e.pending = false
 	k.pending--
 	if e.dirty {

@@ -25,7 +25,7 @@ const (
 	retryBackoff = 500 * time.Millisecond
 	// pageKeys is how many keys a reconciliation reads from the state at a time.
 	pageKeys = 1024
-	// flushTimeout limits how long Close waits for pending deletions. Other nodes delete the keys that remain.
+	// flushTimeout limits how long Close waits for pending writes.
 	flushTimeout = 3 * time.Second
 )
 
@@ -44,16 +44,16 @@ type Backend interface {
 
 // A Holder is a connection that holds keys.
 type Holder interface {
-	// HoldRefused reports that the write of a key's value has failed permanently with err. The holder must
-	// release the key. The Service holds no lock during the call.
+	// HoldRefused reports that the write of a key's value has failed permanently with err, or that the
+	// key was replaced (ErrReplaced). The holder must release the key. The Service holds no lock during the call.
 	HoldRefused(key string, err error)
 }
 
 // A Service writes the keys that a node's connections hold to Kafka, and deletes the keys of dead nodes. Its
 // methods are safe for concurrent use, and may be called with a session's lock held.
 //
-// One goroutine writes heartbeats, one reconciles, and each write queue has writer goroutines while it has
-// work. Close waits for all of them.
+// One goroutine writes heartbeats, one reconciles, one counts ticks, and each write queue has writer goroutines
+// while it has work. Close waits for all of them.
 type Service struct {
 	// New sets these fields, and they are not reassigned.
 	topic      string
@@ -88,18 +88,22 @@ func New(topic string, backend Backend, log zerolog.Logger) *Service {
 	return s
 }
 
-func (s *Service) queueOf(key string) int {
-	return int(s.backend.PartitionOfKey([]byte(key), max(s.partitions.Load(), 1))) % numQueues
+func (s *Service) partitionOf(key string) int32 {
+	return s.backend.PartitionOfKey([]byte(key), max(s.partitions.Load(), 1))
 }
 
-// Start starts the goroutines that write heartbeats and reconcile.
+func (s *Service) queueOf(key string) int { return int(s.partitionOf(key)) % numQueues }
+
+// Start starts the goroutines that write heartbeats, reconcile and count ticks.
 func (s *Service) Start() {
 	s.log.Info().Str("topic", s.topic).Str("run", string(s.detector.self)).Msg("keeping the keys that connections hold")
-	s.goroutines.Go(func() { s.runPeriodically(s.sendHeartbeat) })
-	s.goroutines.Go(func() { s.runPeriodically(s.reconcile) })
+	s.goroutines.Go(func() { s.runPeriodically(heartbeatInterval, s.sendHeartbeat) })
+	s.goroutines.Go(func() { s.runPeriodically(heartbeatInterval, s.reconcile) })
+	s.goroutines.Go(func() { s.runPeriodically(tickInterval, s.tick) })
 }
 
-// Close waits for pending writes, for at most flushTimeout or until ctx ends, and then stops all goroutines.
+// Close waits for pending writes, for at most flushTimeout or until ctx ends, and then stops all goroutines. It
+// deletes no key that is held or in its grace period, because those clients are moving to other nodes.
 func (s *Service) Close(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, flushTimeout)
 	defer cancel()
@@ -112,7 +116,7 @@ func (s *Service) Close(ctx context.Context) {
 	s.goroutines.Close()
 	s.goroutines.Wait()
 	if left := s.Stats().Pending; left > 0 {
-		s.log.Info().Int64("keys", left).Msg("could not delete all held keys: other nodes will")
+		s.log.Info().Int64("keys", left).Msg("could not write all changes of held keys: other nodes will delete the keys")
 	}
 }
 
@@ -153,8 +157,9 @@ func (s *Service) Release(key string) {
 	s.startWriters()
 }
 
-// Arriving passes the node heartbeats among records to the failure detector. The node must call it with all
-// records that it consumes, in each partition's order. It does not block.
+// Arriving passes the node heartbeats among records to the failure detector, and gives up the local keys
+// that they show to be replaced. The node must call it with all records that it consumes, in each partition's
+// order. It does not block.
 func (s *Service) Arriving(tp bridge.TopicPartition, records []bridge.Record) {
 	if tp.Topic != s.topic {
 		return
@@ -163,6 +168,10 @@ func (s *Service) Arriving(tp bridge.TopicPartition, records []bridge.Record) {
 		if h, ok := parseHeartbeat(&records[i]); ok {
 			s.mu.Lock()
 			s.detector.receive(h)
+			s.mu.Unlock()
+		} else if records[i].Value == nil && headerOf(&records[i], replacedHeader) != "" {
+			s.mu.Lock()
+			s.local.replaced(string(records[i].Key))
 			s.mu.Unlock()
 		}
 	}
@@ -180,16 +189,16 @@ type Stats struct {
 func (s *Service) Stats() Stats {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return Stats{Held: int64(s.local.held), Pending: int64(s.local.pending), Repaired: s.local.repairs, Expired: s.expired}
+	return Stats{Held: int64(s.local.held - len(s.local.grace)), Pending: int64(s.local.pending), Repaired: s.local.repairs, Expired: s.expired}
 }
 
-// runPeriodically calls step every heartbeatInterval until the Service is closed. It does not catch up after a
+// runPeriodically calls step at an interval until the Service is closed. It does not catch up after a
 // pause of the process, because a burst of heartbeats would make live peers look dead.
-func (s *Service) runPeriodically(step func(context.Context)) {
-	for rest := heartbeatInterval; mono.Sleep(s.goroutines.Context, rest) == nil; {
+func (s *Service) runPeriodically(interval time.Duration, step func(context.Context)) {
+	for rest := interval; mono.Sleep(s.goroutines.Context, rest) == nil; {
 		began := time.Now()
 		step(s.goroutines.Context)
-		rest = max(heartbeatInterval-time.Since(began), retryBackoff)
+		rest = max(interval-time.Since(began), retryBackoff)
 	}
 }
 
@@ -275,7 +284,11 @@ func (s *Service) startWriters() {
 // runWriter performs w, and then further writes from the same queue until that is empty.
 func (s *Service) runWriter(queue int, w write) {
 	for more := true; more; {
-		s.write(s.goroutines.Context, w)
+		if w.check != nil {
+			s.check(s.goroutines.Context, w.check)
+		} else {
+			s.write(s.goroutines.Context, w)
+		}
 		s.mu.Lock()
 		more = s.goroutines.Context.Err() == nil
 		if more {

@@ -43,7 +43,7 @@ type part struct {
 //
 //   - Leaderships are handed over first. After that, nobody's records wait for this node.
 //   - Clients are sent to other nodes while everything that they may still request is there.
-//   - The keys that they held are deleted while the node can still publish.
+//   - The last changes of the keys that they held are written while the node can still publish.
 //   - The consumer group makes a last commit before the sources of its offsets end.
 //   - Replication ends StateMachine.Lead, which uses the offsets, and then closes the storage.
 func (n *Node) parts() []part {

@@ -10,15 +10,18 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coder/websocket"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/cmd/internal/config"
 	"github.com/tidewire/tidewire/internal/testutil/simnet"
 	"github.com/tidewire/tidewire/internal/testutil/tokentest"
 	"github.com/tidewire/tidewire/internal/wait"
+	"github.com/tidewire/tidewire/kafkaio"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 	"github.com/tidewire/tidewire/wsedge/auth"
 	"github.com/tidewire/tidewire/wsedge/presence"
@@ -169,7 +172,7 @@ func TestIdleHoldersWriteNothing(t *testing.T) {
 			t.Errorf("the list has %d records", len(list))
 		}
 		for _, k := range holders {
-			_ = k.c.CloseNow()
+			_ = k.c.Close(websocket.StatusNormalClosure, "")
 		}
 		time.Sleep(15 * time.Second)
 		before, _ := written()
@@ -180,11 +183,12 @@ func TestIdleHoldersWriteNothing(t *testing.T) {
 	})
 }
 
-// No other node is there to delete the keys.
-func TestNodeDeletesItsKeysWhenItStops(t *testing.T) {
+// The clients are on their way to other nodes. Here there is none, so the node's next run deletes the keys of
+// those that do not come back.
+func TestNodeLeavesItsKeysWhenItStops(t *testing.T) {
 	inPresenceBubble(t, nil, func(t *testing.T, c *aCluster) {
 		want := map[string]string{}
-		for range 20 { // they have more keys than are written at a time
+		for range 3 {
 			k := dial(t, c.addr(0))
 			for i := range 16 {
 				want[k.hold(fmt.Sprintf("/presence/%d", i), "1")] = "1"
@@ -193,9 +197,12 @@ func TestNodeDeletesItsKeysWhenItStops(t *testing.T) {
 		}
 		c.awaitPresent(want)
 		c.stop(0)
-		if left := newest(t, c.kafka, "presence"); len(left) > 0 {
-			t.Errorf("%d keys are left", len(left))
+		if left := newest(t, c.kafka, "presence"); len(left) != len(want) {
+			t.Errorf("%d of %d keys are left", len(left), len(want))
 		}
+		c.start(0)
+		c.waitReady()
+		c.presentAfter(time.Minute, nil)
 	})
 }
 
@@ -239,13 +246,36 @@ func TestPresenceWithoutCompaction(t *testing.T) {
 	})
 }
 
+// With Kafka's defaults the topic keeps the records of a week or more.
+func TestPresenceSettingsAreChecked(t *testing.T) {
+	t.Parallel()
+	eachReal(t, func(t *testing.T, k *aKafka) {
+		client, err := kafkaio.NewClient(kafkaio.Config{Brokers: k.brokers})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer client.Close()
+		for want, settings := range map[string]map[string]string{"": presenceSettings, "set segment.ms=3600000 and max.compaction.lag.ms=3600000 on": compacted} {
+			topic := k.topic(t, 1, settings)
+			var got []port.TopicWarning
+			eventually(t, "the topic's settings", func() bool {
+				got, err = presenceWarnings(t.Context(), client, topic)
+				return err == nil
+			})
+			if (len(got) == 0) != (want == "") || !strings.Contains(fmt.Sprint(got), want) {
+				t.Errorf("%v: got the warnings %v, want %q", settings, got, want)
+			}
+		}
+	})
+}
+
 // While the setting is rolled out, some voters lack it. The others take holds, and delete the keys of a
 // dead node, whoever leads.
 func TestPresenceBesideAVoterWithoutIt(t *testing.T) {
 	t.Parallel()
 	simnet.Bubble(t, func(t *testing.T) {
 		k := &aKafka{brokers: kafkatest.Fake(t).Brokers()}
-		k.create(t, "presence", presencePartitions, compacted)
+		k.create(t, "presence", presencePartitions, presenceSettings)
 		k.create(t, "chat", 1, nil)
 		c := startCluster(t, k, 3, "chat", func(cfg *config.Config) {
 			cfg.Groups = 2
@@ -267,7 +297,7 @@ func TestPresenceBesideAVoterWithoutIt(t *testing.T) {
 func TestPresenceOfKilledAndPausedProcesses(t *testing.T) {
 	t.Parallel()
 	eachReal(t, func(t *testing.T, k *aKafka) {
-		topic := k.topic(t, presencePartitions, compacted)
+		topic := k.topic(t, presencePartitions, presenceSettings)
 		voters := startProcesses(t, k, topic, "TIDEWIRE_PRESENCE="+topic)
 		edge := startEdge(t, voters)
 		var keys []string

@@ -20,10 +20,15 @@ import (
 
 const presencePartitions = 3
 
+// presenceSettings are those that the manual prescribes.
+var presenceSettings = map[string]string{
+	"cleanup.policy": "compact", "segment.ms": "3600000", "max.compaction.lag.ms": "3600000", "delete.retention.ms": "3600000",
+}
+
 // presenceCluster starts nodes with the topics presence and chat.
 func presenceCluster(t *testing.T, k *aKafka, size int, change func(*config.Config)) *aCluster {
 	t.Helper()
-	k.create(t, "presence", presencePartitions, compacted)
+	k.create(t, "presence", presencePartitions, presenceSettings)
 	k.create(t, "chat", 1, nil)
 	return startCluster(t, k, size, "chat", func(cfg *config.Config) {
 		cfg.Groups, cfg.PublishTopics = 2, cfg.Topics

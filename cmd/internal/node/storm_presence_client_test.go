@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/tidewire/tidewire/internal/mono"
@@ -23,6 +24,8 @@ type stormHolder struct {
 	rng    *rand.Rand
 	node   int
 	values int
+	// previous has the last key of each subject, which the next connection replaces.
+	previous map[string]string
 
 	held map[string]heldKey // by subject, on the open connection; guarded by storm.mu
 }
@@ -33,11 +36,9 @@ type heldKey struct {
 }
 
 func (h *stormHolder) run(ctx context.Context) {
+	h.previous = map[string]string{}
 	for ctx.Err() == nil {
 		h.visit(ctx)
-		h.storm.mu.Lock()
-		h.held = nil
-		h.storm.mu.Unlock()
 		h.node = h.rng.IntN(len(h.storm.addrs))
 		_ = mono.Sleep(ctx, 500*time.Millisecond)
 	}
@@ -46,19 +47,23 @@ func (h *stormHolder) run(ctx context.Context) {
 // visit uses one connection until it breaks, or the client decides to leave.
 func (h *stormHolder) visit(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
 	patience := time.AfterFunc(5*time.Second, cancel)
 	w, err := dialWire(ctx, h.storm.addrs[h.node])
 	patience.Stop()
 	if err != nil {
+		cancel()
 		return
 	}
 	// Only a client that reads answers pings, and notices that its connection has ended.
 	answers := make(chan *frame, 1)
+	var isAbandoned atomic.Bool
 	go func() {
 		defer close(answers)
 		defer cancel()
 		for f, err := w.next(ctx); err == nil && f.Op != "bye"; f, err = w.next(ctx) {
+			if f.Op == "unheld" && isAbandoned.Load() {
+				return
+			}
 			if f.ID == 0 {
 				h.storm.t.Errorf("%s has got %+v", h.name, f)
 				return
@@ -67,9 +72,17 @@ func (h *stormHolder) visit(ctx context.Context) {
 		}
 	}()
 	defer func() {
-		w.close()
-		for range answers { // until the reader has ended
-		}
+		h.storm.mu.Lock()
+		h.held = nil
+		h.storm.mu.Unlock()
+		h.storm.clients.Go(func() {
+			if !isAbandoned.Load() {
+				w.close()
+			}
+			for range answers { // until the reader has ended
+			}
+			w.close()
+		})
 	}()
 
 	ok := h.hold(ctx, w, answers, "/presence/"+alwaysHeld+h.name, true)
@@ -82,12 +95,23 @@ func (h *stormHolder) visit(ctx context.Context) {
 			<-ctx.Done()
 		case choice == 0:
 			return
+		case choice == 1 && h.letGoOfViews(ctx, w, answers):
+			// As after a change of network, the node believes that the connection lives. It learns otherwise
+			// when the key is replaced.
+			isAbandoned.Store(true)
+			h.storm.abandon(cancel)
+			return
 		case choice < 3:
 			ok = h.hold(ctx, w, answers, "/presence/"+alwaysHeld+h.name, true)
 		default:
 			ok = h.hold(ctx, w, answers, fmt.Sprintf("/presence/viewing/%d/%s", h.rng.IntN(2), h.name), choice < 7)
 		}
 	}
+}
+
+// letGoOfViews leaves the connection with only the key that the next one will hold too.
+func (h *stormHolder) letGoOfViews(ctx context.Context, w *wire, answers <-chan *frame) bool {
+	return h.hold(ctx, w, answers, "/presence/viewing/0/"+h.name, false) && h.hold(ctx, w, answers, "/presence/viewing/1/"+h.name, false)
 }
 
 // hold gives a subject a new value, or lets go of it. It returns false if the node has not taken that.
@@ -97,6 +121,9 @@ func (h *stormHolder) hold(ctx context.Context, w *wire, answers <-chan *frame, 
 	value := fmt.Sprint(h.values)
 	if withValue {
 		op["text"] = value
+	}
+	if previous := h.previous[subject]; previous != "" {
+		op["previous"] = previous
 	}
 	if w.send(ctx, op) != nil {
 		return false
@@ -113,10 +140,28 @@ func (h *stormHolder) hold(ctx context.Context, w *wire, answers <-chan *frame, 
 	if h.held == nil {
 		h.held = map[string]heldKey{}
 	}
+	h.previous[subject] = f.Subject
 	if withValue {
 		h.held[subject] = heldKey{strings.TrimPrefix(f.Subject, "/presence/"), value, h.node}
 	} else {
 		delete(h.held, subject)
 	}
 	return true
+}
+
+// abandon notes a connection that its client has left without closing it. A replacement is lost if the node that has
+// taken it stops, and the heartbeat then finds the connection dead. The next stop of a node stands in for that here.
+func (s *presenceStorm) abandon(end func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.abandoned = append(s.abandoned, end)
+}
+
+func (s *presenceStorm) endAbandoned() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, end := range s.abandoned {
+		end()
+	}
+	s.abandoned = nil
 }

@@ -16,7 +16,7 @@ const longestSilence = 50 * time.Second
 
 func (s *presenceStorm) makeFaults() {
 	faults := []func(){
-		s.restartOne, s.restartOne, s.restartAll,
+		s.restartOne, s.restartOne, s.restartAll, s.rollingRestart,
 		s.pauseNode, s.pauseNode, s.split, s.delayWrites, s.delayWrites,
 		s.stopKafka, s.stopBroker, s.changeTopic,
 	}
@@ -49,7 +49,8 @@ func (s *presenceStorm) lasting() time.Duration {
 func (s *presenceStorm) anyNode() string { return string(s.nodes[s.rng.IntN(len(s.nodes))].cfg.NodeID) }
 
 func (s *presenceStorm) takeDown(i int) {
-	if s.rng.IntN(4) > 0 {
+	defer s.endAbandoned()
+	if s.rng.IntN(2) > 0 {
 		s.note("%s is killed", s.nodes[i].cfg.NodeID)
 		s.kill(i)
 		return
@@ -72,6 +73,17 @@ func (s *presenceStorm) restart(nodes ...int) {
 func (s *presenceStorm) restartOne() { s.restart(s.rng.IntN(len(s.nodes))) }
 
 func (s *presenceStorm) restartAll() { s.restart(s.rng.Perm(len(s.nodes))...) }
+
+// rollingRestart stops each node cleanly and starts it again, without waiting until it is ready.
+func (s *presenceStorm) rollingRestart() {
+	for i, a := range s.nodes {
+		s.note("%s is told to stop, and starts again", a.cfg.NodeID)
+		s.stop(i)
+		s.endAbandoned()
+		s.start(i)
+		time.Sleep(s.upTo(5 * time.Second))
+	}
+}
 
 // pauseNode is what a pause of its process looks like to all others: what it has sent arrives late.
 func (s *presenceStorm) pauseNode() {
@@ -147,5 +159,5 @@ func (s *presenceStorm) changeTopic() {
 	}
 	time.Sleep(s.upTo(10 * time.Second))
 	s.note("the topic is created again")
-	s.kafka.create(s.t, "presence", s.partitions, compacted)
+	s.kafka.create(s.t, "presence", s.partitions, presenceSettings)
 }

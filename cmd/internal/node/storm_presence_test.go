@@ -19,8 +19,9 @@ import (
 )
 
 // A storm of presence has three voters, an edge node and two brokers. Clients hold keys, change them, let
-// go and move between the nodes, while faults overlap. Within a minute after the last fault, every node and
-// a plain consumer must have exactly the keys of the open connections, and must keep them.
+// go, move between the nodes and replace their previous keys, while faults overlap. Within a minute after the
+// last fault, every node and a plain consumer must have exactly the keys of the connections in use, and must
+// keep them.
 //
 // And whatever happens to Kafka or to other nodes, a node that was never cut off itself must not lose a
 // key, not even for a moment.
@@ -45,6 +46,8 @@ type presenceStorm struct {
 	addrs []string
 	began time.Time
 
+	clients sync.WaitGroup
+
 	// Of the goroutine that makes the faults.
 	rng        *rand.Rand
 	partitions int
@@ -52,9 +55,10 @@ type presenceStorm struct {
 	cutOff     map[string]bool // the nodes that such a fault has hit
 	lines      []string
 
-	mu      sync.Mutex
-	holders []*stormHolder
-	resting bool // the clients change nothing more, but still reconnect
+	mu        sync.Mutex
+	holders   []*stormHolder
+	abandoned []func() // each ends a connection
+	resting   bool     // the clients change nothing more, but still reconnect
 }
 
 func newPresenceStorm(t *testing.T, seed uint64) *presenceStorm {
@@ -91,17 +95,16 @@ func newPresenceStorm(t *testing.T, seed uint64) *presenceStorm {
 }
 
 func (s *presenceStorm) run() {
-	var clients sync.WaitGroup
 	ctx, end := context.WithCancel(context.Background())
 	defer func() {
 		end()
-		clients.Wait()
+		s.clients.Wait()
 		if s.t.Failed() || testing.Verbose() {
 			s.t.Log("\n" + strings.Join(s.lines, "\n"))
 		}
 	}()
 	for _, h := range s.holders {
-		clients.Go(func() { h.run(ctx) })
+		s.clients.Go(func() { h.run(ctx) })
 	}
 	s.makeFaults()
 	s.mu.Lock()

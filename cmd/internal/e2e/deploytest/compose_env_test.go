@@ -223,6 +223,12 @@ func TestComposeCreatesNamedTopics(t *testing.T) {
 		if got := regexp.MustCompile(`.*--topic (\S+) .*cleanup.policy=(\w+)\n`).ReplaceAllString(lines[3], "$1:$2 "); got != c.want {
 			t.Errorf("%+v: created %q", c, got)
 		}
+		for line := range strings.Lines(lines[3]) {
+			isPresence := strings.Contains(line, "--topic "+c.presence+" ")
+			if strings.Contains(line, "--config segment.ms=3600000 --config max.compaction.lag.ms=3600000") != isPresence {
+				t.Errorf("%+v: %s", c, line)
+			}
+		}
 	}
 }
 
