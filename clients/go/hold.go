@@ -22,9 +22,11 @@ type Hold struct {
 type heldKey struct {
 	c        *Client
 	subject  string
-	holds    []*Hold // the value of the last one counts
-	err      error   // the last refusal
-	refusals int     // how many verdicts in a row
+	holds    []*Hold  // the value of the last one counts
+	err      error    // the last refusal
+	refusals int      // how many verdicts in a row
+	previous string   // full on an earlier connection, until a node has been told to replace it
+	awaited  identity // the user of the holds, once a token has been missing
 
 	// These end with the connection.
 	full   string      // the key's subject, while the node has it
@@ -53,6 +55,9 @@ func (c *Client) Hold(subject string, v Value) (*Hold, error) {
 		c.held[subject] = k
 	}
 	h := &Hold{key: k, changed: make(chan struct{}, 1), value: &v}
+	if len(k.holds) == 0 {
+		k.awaited = identity{}
+	}
 	k.holds = append(k.holds, h)
 	if k.full != "" || k.err != nil {
 		h.notify()
@@ -101,8 +106,8 @@ func (h *Hold) Close() {
 
 // Status returns the key's full subject, as subscribers get it. That differs for each connection, and is empty
 // while no node has the key. A lost connection is not an error. The error is an *Error if the cluster refuses the
-// hold or its newest value; the client tries again by itself where that may help. The hold ends for good with
-// ErrClosed, and with an *Error if its user is not logged in any more.
+// hold or its newest value; the client tries again by itself where that may help. While its user has no token
+// the hold waits, with CodeUnauthenticated. It ends for good with ErrClosed, and with CodeOtherUser.
 func (h *Hold) Status() (subject string, err error) {
 	h.key.c.mu.Lock()
 	defer h.key.c.mu.Unlock()
@@ -130,13 +135,38 @@ func (h *Hold) finish(why error) {
 // endHolds ends every hold. The connection that has their keys must have ended, or be about to. mu is held.
 func (c *Client) endHolds(why error) {
 	for _, k := range c.held {
-		k.stopRetry()
-		for _, h := range k.holds {
-			h.finish(why)
-		}
-		k.holds = nil
+		k.end(why)
 	}
-	clear(c.held)
+}
+
+func (k *heldKey) end(why error) {
+	k.stopRetry()
+	for _, h := range k.holds {
+		h.finish(why)
+	}
+	k.holds = nil
+	delete(k.c.held, k.subject)
+}
+
+// reviewHolds compares the holds of c.user with a new login. A token may be missing only for a moment, so the holds
+// wait for their user's next one. They end with the token of somebody else. mu is held.
+func (c *Client) reviewHolds(l login) {
+	for _, k := range c.held {
+		user := cmp.Or(k.awaited, c.user)
+		switch {
+		case l.speaksFor(user):
+			// awaited stays, because a node may yet say that this token is somebody else's.
+			if k.awaited != (identity{}) && isUnauthenticated(k.err) {
+				k.stopRetry()
+				k.send()
+			}
+		case l.token == "":
+			k.awaited = user
+			k.show(k.full, errLoggedOut())
+		default:
+			k.end(errUserChanged())
+		}
+	}
 }
 
 func (k *heldKey) remove(h *Hold) {
@@ -163,8 +193,13 @@ func (k *heldKey) send() {
 	if n == nil || k.retry != nil || value != nil && (k.stuck != "" || reflect.DeepEqual(value, k.sent)) {
 		return
 	}
+	if !n.login.speaksFor(k.awaited) {
+		k.sendLater(&answer{})
+		return
+	}
 	r := request{Op: "hold", ID: k.c.id(), Subject: k.subject}
 	if value != nil {
+		r.Previous = k.previous
 		r.Data, r.Text, r.B64 = value.data, value.text, value.b64
 	}
 	k.asking, k.sent = true, value
@@ -181,7 +216,7 @@ func (k *heldKey) answered(a *answer, hasValue bool) {
 		k.show("", nil)
 		k.c.useRoom()
 	case a.Op == "held":
-		k.refusals = 0
+		k.refusals, k.previous = 0, ""
 		k.show(a.Subject, nil)
 	case a.retry() > 0 || a.Code == CodeForbidden || a.Code == CodeUnauthenticated:
 		k.sendLater(a)
@@ -243,6 +278,7 @@ func (c *Client) useRoom() {
 func (k *heldKey) disconnected() {
 	k.stopRetry()
 	k.sent, k.asking, k.stuck = nil, false, ""
+	k.previous = cmp.Or(k.full, k.previous)
 	k.show("", k.err)
 	k.send() // it forgets a key that nobody holds
 }

@@ -10,6 +10,14 @@ import (
 
 var errOtherUser = errors.New("connecting again, because the token names another user")
 
+func errUserChanged() *Error {
+	return &Error{Code: CodeOtherUser, Message: "the token names another user now: use a client for each user"}
+}
+
+func errLoggedOut() *Error {
+	return &Error{Code: CodeUnauthenticated, Message: "the user is not logged in any more"}
+}
+
 // An identity says whom a token names. An empty field is unknown.
 type identity struct {
 	user string // as a node says
@@ -70,14 +78,14 @@ func (l login) speaksFor(author identity) bool {
 
 // learn notes who is logged in. Waiting publishes that may be this user's are so from now on. mu is held.
 func (c *Client) learn(l login) {
+	c.reviewHolds(l)
 	if !l.speaksFor(c.user) {
 		c.user = identity{}
-		why := &Error{Code: CodeOtherUser, Message: "the token names another user now: use a client for each user"}
+		why := errUserChanged()
 		if l.token == "" {
-			why = &Error{Code: CodeUnauthenticated, Message: "the user is not logged in any more"}
+			why = errLoggedOut()
 		}
 		c.endRequests(why)
-		c.endHolds(why)
 	}
 	c.user = c.user.with(l.identity)
 	for _, p := range c.pubs {

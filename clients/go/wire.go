@@ -36,6 +36,7 @@ type request struct {
 	Headers  map[string]string `json:"headers,omitempty"`
 	Mid      string            `json:"mid,omitempty"`
 	Ack      string            `json:"ack,omitempty"`
+	Previous string            `json:"previous,omitempty"`
 }
 
 // encode returns the op as one line of JSON. HTML characters are not escaped, because the text of a

@@ -3,6 +3,7 @@ import { errorOf, retryMs, type Answer, type Sender } from './connection.js';
 import { Emitter } from './emitter.js';
 import { TidewireError } from './errors.js';
 import type { Hold } from './hold.js';
+import { isKnown, isSame, type Identity } from './user.js';
 import { field } from './value.js';
 
 /** One call of `hold`. */
@@ -27,6 +28,8 @@ interface Key {
   _wire: Wire;
   _error?: TidewireError;
   _refusals: number;
+  _previous?: string; // the full subject on an earlier connection, until a node has been told to replace it
+  _awaited?: Identity; // its user, since the token has been missing
 }
 
 function fieldOf(value: unknown): string {
@@ -48,6 +51,7 @@ export class Holds {
     // Wait for a microtask: frameworks close a hold and make the next one at once.
     const changed = (): void => queueMicrotask(() => this._send(key));
     const isOpen = (): boolean => key._holders.has(holder);
+    if (!key._holders.size) key._awaited = undefined;
     key._holders.add(holder);
     changed();
     return {
@@ -78,8 +82,34 @@ export class Holds {
   }
 
   _disconnected(): void {
-    for (const key of [...this._keys.values()]) this._reset(key, key._error);
+    for (const key of [...this._keys.values()]) {
+      key._previous = key._wire._full ?? key._previous;
+      this._reset(key, key._error);
+    }
     this._sendAll();
+  }
+
+  /** There is no token, perhaps only for a moment. The holds wait until `user` has one again. */
+  _suspend(user: Identity, why: TidewireError): void {
+    for (const key of [...this._keys.values()]) {
+      if (isKnown(user)) key._awaited ??= user;
+      this._show(key, key._wire._full, why);
+    }
+  }
+
+  /** A token has named `user`. Suspended holds go on if they are this user's, and otherwise end with `why`. */
+  _sawUser(user: Identity, why: () => TidewireError): void {
+    for (const key of [...this._keys.values()]) {
+      if (!key._awaited) continue;
+      if (!isSame(key._awaited, user)) {
+        this._keys.delete(key._subject);
+        this._reset(key, why());
+      } else if (this._link._conn?._speaksFor(user)) {
+        clearTimeout(key._wire._retry);
+        key._awaited = key._wire._retry = undefined;
+        this._send(key);
+      }
+    }
   }
 
   /** Ends all holds. The connection on which they were made must end too. */
@@ -94,7 +124,7 @@ export class Holds {
     if (!key) return;
     // Kafka or the topic's schema has refused this value, so only another one is worth sending.
     const isBadValue = !retryMs(a) && (a.reason === 'bad_request' || a.reason === 'too_large');
-    if (!isBadValue) this._sendLater(key, a);
+    if (!isBadValue) this._sendLater(key, retryMs(a));
     this._show(key, undefined, new TidewireError(a.reason, `the server took away ${a.subject}: ${a.reason}`));
     this._useRoom();
   }
@@ -116,7 +146,9 @@ export class Holds {
       return;
     }
     if (!c || wire._retry || (value && (wire._isStuck || value === wire._sent))) return;
-    const op = { op: 'hold', id: this._link._nextID(), subject };
+    if (key._awaited && !c._speaksFor(key._awaited)) return this._sendLater(key, 0);
+    key._awaited = undefined;
+    const op = { op: 'hold', id: this._link._nextID(), subject, previous: value && key._previous };
     wire._isAsking = true;
     wire._sent = value;
     c._send(op, (a) => {
@@ -130,16 +162,17 @@ export class Holds {
     const wire = key._wire;
     if (a.op === 'held' || !(hasValue || retryMs(a))) {
       key._refusals = 0;
+      key._previous = undefined;
       this._show(key, hasValue ? a.subject : undefined, undefined);
       if (!hasValue) this._useRoom();
       return;
     }
-    if (retryMs(a) || a.code === 'forbidden' || a.code === 'unauthenticated') this._sendLater(key, a);
+    if (retryMs(a) || a.code === 'forbidden' || a.code === 'unauthenticated') this._sendLater(key, retryMs(a));
     else wire._isStuck = a.code !== 'too_large';
     this._show(key, wire._full, errorOf(a));
   }
 
-  private _sendLater(key: Key, a: Answer): void {
+  private _sendLater(key: Key, waitMs: number): void {
     const wire = key._wire;
     const again = (): void => {
       wire._retry = undefined;
@@ -149,7 +182,7 @@ export class Holds {
     wire._sent = undefined;
     clearTimeout(wire._retry);
     // After a verdict, a fresher token may have the permission.
-    wire._retry = unref(retryMs(a) ? setTimeout(again, retryMs(a)) : setTimeout(() => this._link._conn?._await(again, refusedAt), backoff(key._refusals++)));
+    wire._retry = unref(waitMs ? setTimeout(again, waitMs) : setTimeout(() => this._link._conn?._await(again, refusedAt), backoff(key._refusals++)));
   }
 
   /** The node has one key less, so one that was too many may fit. */

@@ -57,6 +57,25 @@ test('a hold does not go on without its user', async (t) => {
   assert.equal(here.error.code, 'unauthenticated');
 });
 
+for (const next of ['anna', 'ben']) {
+  test(`a hold of anna that waits for a token gets one of ${next}`, async (t) => {
+    const tokens = [jwt('anna'), null];
+    const { k, accept } = await stand(t, { token: () => (tokens.length ? tokens.shift() : jwt(next)) });
+    const here = k.hold('/p/anna', 1);
+    const first = await accept();
+    first.say({ op: 'authed', id: (await first.hear('auth')).id, expires: null });
+    await held(first);
+    await eventually('held', () => here.subject);
+    first.conn.ws.terminate();
+    const second = await accept();
+    second.say({ op: 'authed', id: (await second.hear('auth')).id, expires: null });
+    if (next === 'anna') assert.equal((await held(second, '/p/anna/r.2')).previous, '/p/anna/r.1');
+    await eventually('the outcome', () => (next === 'anna' ? here.subject && !here.error : here.error?.code === 'other_user'));
+    k.subscribe('/t/1');
+    await second.hear('sub');
+  });
+}
+
 test('new holds of a subject that an older node has refused do not ask again', async (t) => {
   const { k, accept } = await stand(t);
   const first = k.hold('/p/anna', 1);

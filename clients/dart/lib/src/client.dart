@@ -7,7 +7,6 @@ import 'escape.dart';
 import 'event.dart';
 import 'exception.dart';
 import 'hold.dart';
-import 'identity.dart';
 import 'lifecycle.dart';
 import 'links.dart';
 import 'list.dart';
@@ -54,7 +53,7 @@ final class Tidewire {
       throw ArgumentError.value(replies, 'replies', 'Name a subject such as /replies/anna');
     }
     _login = Login(token, ({required bool isOther}) {
-      _reviewHolds(isOther: isOther);
+      _holds.learned(isOther: isOther);
       _userStore.checkOwner(isOther: isOther);
       _outbox.noteAuthor();
     });
@@ -91,7 +90,6 @@ final class Tidewire {
   final _records = <Records>{};
   final _replyListeners = <Sink<Delivery>>{};
   late final _holds = Holds(_links);
-  var _hasUser = false; // the latest token has named somebody
   late final StreamController<TidewireException> _errors = StreamController.broadcast(onListen: _reportUnheard);
   final _unheard = Queue<TidewireException>();
   final _lifecycle = Lifecycle();
@@ -118,13 +116,6 @@ final class Tidewire {
     while (_unheard.isNotEmpty) {
       _errors.add(_unheard.removeFirst());
     }
-  }
-
-  void _reviewHolds({required bool isOther}) {
-    final hadUser = _hasUser;
-    _hasUser = _login.hasToken && _login.current != nobody;
-    if (isOther) _holds.end(const TidewireException('other_user', 'another user has logged in'));
-    if (hadUser && !_hasUser) _holds.end(const TidewireException('unauthenticated', 'the user has logged out'));
   }
 
   void _switchUser() {

@@ -4,6 +4,7 @@ import 'dart:math';
 
 import 'backoff.dart';
 import 'exception.dart';
+import 'identity.dart';
 import 'link.dart';
 import 'links.dart';
 import 'op.dart';
@@ -59,6 +60,8 @@ final class Hold {
   }
 }
 
+const _loggedOut = TidewireException('unauthenticated', 'the user has logged out');
+
 String _valueOf(Object? data, String? text, List<int>? bytes) {
   final fields = valueFields(data, text, bytes);
   if (fields.isEmpty) throw ArgumentError('A hold needs data, text or bytes: call close to let go');
@@ -73,6 +76,8 @@ final class _Key {
   final holds = <Hold>{}; // the value of the last one counts
   final backoff = Backoff();
   TidewireException? error;
+  String? previous; // the full subject on an earlier connection, until a node has been told to replace it
+  var needsUser = false; // its holds are a user's, so they are not sent without that user's token
 
   // Of the current connection.
   String? full; // the subject, while the node has the key
@@ -84,7 +89,8 @@ final class _Key {
     this.full = full;
     this.error = error;
     for (final hold in holds) {
-      hold._show((subject: full, error: error));
+      // Without its user, the key is about to be let go.
+      hold._show((subject: error == _loggedOut ? null : full, error: error));
     }
   }
 }
@@ -99,17 +105,38 @@ final class Holds implements Rider {
   /// No hold is sent, so an app in the background that connects for its outbox does not seem to be there.
   var isPaused = false;
 
+  var _hasUser = false; // the latest token has named somebody
+  var _isPolling = false; // a timer asks for a token
+  final _pollBackoff = Backoff();
+
   Link get _link => _links.first;
 
   Hold hold(String subject, Object? data, String? text, List<int>? bytes) {
     final value = _valueOf(data, text, bytes);
     final key = _keys[subject] ??= _Key(subject);
     final hold = Hold._(this, key, value);
+    if (key.holds.isEmpty) key.needsUser = _hasUser;
     key
       ..holds.add(hold)
       ..show(key.full, key.error);
     _sendSoon();
     return hold;
+  }
+
+  /// More is known of the user. A token may be missing only for a moment, so the holds wait for their user's next one.
+  void learned({required bool isOther}) {
+    final login = _links.settings.login;
+    _hasUser = login.hasToken && login.current != nobody;
+    if (isOther) end(const TidewireException('other_user', 'another user has logged in'));
+    if (_hasUser) _pollBackoff.reset();
+    for (final key in _keys.values) {
+      key.needsUser |= _hasUser;
+      if (_hasUser || !key.needsUser) continue;
+      key
+        ..sent = null
+        ..show(key.full, _loggedOut);
+    }
+    if (_keys.isNotEmpty) _sendSoon();
   }
 
   /// Ends all holds.
@@ -133,9 +160,12 @@ final class Holds implements Rider {
   }
 
   void _send(_Key key) {
-    final value = key.holds.lastOrNull?._value;
+    final isSuspended = key.needsUser && (!_hasUser || _link.hasLost(_links.settings.login.current));
+    if (isSuspended && key.holds.isNotEmpty) _pollToken();
+    final value = isSuspended ? null : key.holds.lastOrNull?._value;
     if (key.waits > 0 || (value == null ? key.full == null : key.isStuck || value == key.sent)) return;
     final op = {'op': 'hold', 'subject': key.subject, ...parseOp(value ?? '{}')};
+    if (value != null && key.previous != null) op['previous'] = key.previous;
     key.sent = value;
     // The node would close the connection, again and again.
     if (utf8.encode(jsonEncode(op)).length + envelope > _link.maxFrameBytes) {
@@ -149,11 +179,23 @@ final class Holds implements Rider {
     });
   }
 
+  void _pollToken() {
+    if (_isPolling) return;
+    _isPolling = true;
+    final calls = _links.settings.login.calls;
+    _link.later(_pollBackoff.next(), () async {
+      if (!_hasUser || _link.hasLost(_links.settings.login.current)) await _link.renew(after: calls);
+      _isPolling = false;
+      _sendAll();
+    });
+  }
+
   void _answered(_Key key, Op answer, {required bool hasValue}) {
     final wait = retryAfter(answer);
     if (answer['op'] == 'held' || (!hasValue && wait == null)) {
       key.backoff.reset();
-      key.show(hasValue ? answer['subject'] as String : null, null);
+      key.previous = null;
+      key.show(hasValue ? answer['subject'] as String : null, key.needsUser && !_hasUser ? _loggedOut : null);
       if (!hasValue) _useRoom();
       return;
     }
@@ -201,8 +243,10 @@ final class Holds implements Rider {
 
   @override
   void broke(int? closeCode) {
+    _isPolling = false;
     for (final key in _keys.values) {
       key
+        ..previous = key.full ?? key.previous
         ..sent = null
         ..waits = 0
         ..isStuck = false

@@ -8,6 +8,7 @@ import 'exception.dart';
 import 'identity.dart';
 import 'login.dart';
 import 'op.dart';
+import 'replaceable.dart';
 import 'transport.dart';
 
 /// What all connections of a client share.
@@ -118,6 +119,10 @@ final class Link {
   /// Replaces the connection or attempt without a backoff. A pause and a node's `retry_ms` still count.
   void reconnect() {
     _hasFailed = false;
+    if (_socket case final Replaceable socket) {
+      socket.closeToReconnect();
+      _socket = null;
+    }
     _drop();
     _timer?.cancel();
     _timer = null;

@@ -3,6 +3,7 @@ import 'dart:io';
 import 'dart:isolate';
 
 import 'exception.dart';
+import 'replaceable.dart';
 import 'transport.dart';
 
 Transport defaultTransport() => IoTransport();
@@ -42,7 +43,7 @@ final class IoTransport implements Transport {
   }
 }
 
-final class _Socket implements TextSocket {
+final class _Socket implements TextSocket, Replaceable {
   _Socket(this._socket);
   final WebSocket _socket;
 
@@ -59,4 +60,7 @@ final class _Socket implements TextSocket {
 
   @override
   void close() => _socket.close(WebSocketStatus.normalClosure).ignore();
+
+  @override
+  void closeToReconnect() => _socket.close(Replaceable.closeCode).ignore();
 }

@@ -1,6 +1,7 @@
 import 'dart:async';
 import 'dart:js_interop';
 
+import 'replaceable.dart';
 import 'transport.dart';
 
 Transport defaultTransport() => _WebTransport();
@@ -21,7 +22,7 @@ final class _WebTransport implements Transport {
 }
 
 /// It need not wait for the connection, because the node speaks first.
-final class _Socket implements TextSocket {
+final class _Socket implements TextSocket, Replaceable {
   _Socket(this._socket) {
     _socket
       ..onmessage = ((_Event e) => _frames.add('${e.data.dartify()}')).toJS
@@ -47,6 +48,9 @@ final class _Socket implements TextSocket {
 
   @override
   void close() => _socket.close();
+
+  @override
+  void closeToReconnect() => _socket.close(Replaceable.closeCode);
 }
 
 // What package:web would declare.
@@ -70,7 +74,7 @@ extension type _WebSocket._(JSObject _) implements JSObject {
   external set onmessage(JSFunction listener);
   external set onclose(JSFunction listener);
   external void send(String frame);
-  external void close();
+  external void close([int code]);
 }
 
 extension type _Event(JSObject _) implements JSObject {

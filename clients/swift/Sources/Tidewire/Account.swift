@@ -21,8 +21,8 @@ final class Account {
     let tokens: Tokens
     /// It is called after each change of the access. With `isOtherUser`, nothing from before may be shown or sent.
     var changed: (_ isOtherUser: Bool) -> Void = { _ in }
-    /// It is called when the user is gone, because another one has logged in or the user has logged out.
-    var left: (TidewireError) -> Void = { _ in }
+    /// It is called after each answer of the token function, and when a node has accepted a token.
+    var learned: (_ isOtherUser: Bool) -> Void = { _ in }
     /// It is called to send a fresh token to a node, because only a node knows whom an opaque token names.
     var verify: () -> Void = {}
 
@@ -37,7 +37,7 @@ final class Account {
     private var owner: Identity?  // It is nil until it has been read from the store.
     private var obstacle = Access.opening  // This is the access for as long as the owner is unknown.
     private var awaitsToken = false
-    private var hasUser = false  // The latest token has named a user.
+    private(set) var hasUser = false  // The latest token has named a user.
     private var verifiedToken: String?
     private var waiting: [Engine.Job] = []
     private var backoff = Backoff(from: 0.1, to: 5)
@@ -135,9 +135,8 @@ final class Account {
         let isOtherUser = !current.isSame(as: seen)
         if isOtherUser { current = seen } else { current.learn(from: seen) }
         first.learn(from: current)
-        if isOtherUser { left(TidewireError(.otherUser, "another user has logged in")) }
-        if hasUser && isNobody { left(TidewireError(.unauthenticated, "the user has logged out")) }
         hasUser = !isNobody && !current.isUnknown
+        learned(isOtherUser)
         decide(isOtherUser: isOtherUser)
     }
 

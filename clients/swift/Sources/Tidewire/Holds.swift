@@ -10,6 +10,8 @@ final class Holds: Rider {
         var holders: [Holder] = []  // the value of the last one counts
         var backoff = Backoff(from: 1, to: 24)
         private(set) var state = Hold.State()
+        var previous: String?  // the full subject on an earlier connection, until a node replaces it
+        var needsUser = false  // its holds are a user's, so they are not sent without that user's token
 
         // Of the current connection.
         var sent: Holder.Field?  // the value that need not be sent again
@@ -18,16 +20,26 @@ final class Holds: Rider {
 
         init(_ subject: Subject) { self.subject = subject }
 
+        /// Without its user, the key is about to be let go.
+        var shown: Hold.State {
+            Hold.State(subject: state.error?.code == .unauthenticated ? nil : state.subject, error: state.error)
+        }
+
         func show(_ full: String?, _ error: TidewireError?) {
             state = Hold.State(subject: full, error: error)
-            for holder in holders { holder.show(state) }
+            for holder in holders { holder.show(shown) }
         }
     }
 
     private let links: Links
     private var keys: [Key] = []
     private var closed: TidewireError?
+    private var pollBackoff = Backoff(from: 1, to: 24)
+    private var isPolling = false  // a timer asks for a token
 
+    private static let loggedOut = TidewireError(.unauthenticated, "the user has logged out")
+
+    private var hasUser: Bool { links.account.hasUser }
     private var link: Link { links.first }
 
     init(_ links: Links) { self.links = links }
@@ -36,7 +48,8 @@ final class Holds: Rider {
         if key(holder.subject) == nil { keys.append(Key(holder.subject)) }
         guard let key = key(holder.subject) else { return }
         holder.value = value
-        holder.show(key.state)
+        holder.show(key.shown)
+        if key.holders.isEmpty { key.needsUser = hasUser }
         key.holders.append(holder)
         if let closed { end(holder, closed) } else { sendSoon() }
     }
@@ -53,7 +66,20 @@ final class Holds: Rider {
         holder.listeners.finish()
     }
 
-    func endAll(_ reason: TidewireError) {
+    /// More is known of the user. A token may be missing only for a moment, so the holds wait for the next.
+    func learned(isOtherUser: Bool) {
+        if isOtherUser { endAll(TidewireError(.otherUser, "another user has logged in")) }
+        if hasUser { pollBackoff.reset() }
+        for key in keys {
+            if hasUser { key.needsUser = true }
+            guard key.needsUser && !hasUser else { continue }
+            key.sent = nil
+            key.show(key.state.subject, Self.loggedOut)
+        }
+        if !keys.isEmpty { sendSoon() }
+    }
+
+    private func endAll(_ reason: TidewireError) {
         for holder in keys.flatMap(\.holders) { end(holder, reason) }
     }
 
@@ -88,10 +114,13 @@ final class Holds: Rider {
     }
 
     private func send(_ key: Key) {
-        let value = key.holders.last?.value
+        let isSuspended = key.needsUser && !(hasUser && link.isAuthor)
+        if isSuspended && !key.holders.isEmpty { pollToken() }
+        let value = isSuspended ? nil : key.holders.last?.value
         guard value == nil ? key.state.subject != nil : !key.isStuck && value != key.sent else { return }
         var op: JSON.Fields = [("op", #""hold""#), ("subject", JSON.quote(key.subject.text))]
         if let value { op.append((value.name, String(decoding: value.text, as: UTF8.self))) }
+        if value != nil, let previous = key.previous { op.append(("previous", JSON.quote(previous))) }
         key.sent = value
         // The node would close the connection, again and again.
         guard JSON.object(op).utf8.count + Link.envelope <= link.maxFrameBytes else {
@@ -105,10 +134,24 @@ final class Holds: Rider {
         }
     }
 
+    private func pollToken() {
+        guard !isPolling else { return }
+        isPolling = true
+        let again: Engine.Job = { [self] in
+            isPolling = false
+            sendAll()
+        }
+        let calls = links.account.tokens.calls
+        link.later(pollBackoff.next()) { [self] in
+            if hasUser && link.isAuthor { again() } else { link.renew(since: calls) { again() } }
+        }
+    }
+
     private func answered(_ key: Key, _ answer: Op, hasValue: Bool) {
         if answer.kind == "held" || (!hasValue && answer.retryAfter == nil) {
             key.backoff.reset()
-            key.show(hasValue ? answer.subject?.text : nil, nil)
+            key.previous = nil
+            key.show(hasValue ? answer.subject?.text : nil, key.needsUser && !hasUser ? Self.loggedOut : nil)
             if !hasValue { useRoom() }
             return
         }
@@ -154,7 +197,9 @@ final class Holds: Rider {
     }
 
     func broke(closeCode: Int?) {
+        isPolling = false
         for key in keys {
+            key.previous = key.state.subject ?? key.previous
             key.sent = nil
             key.waits = 0
             key.isStuck = false

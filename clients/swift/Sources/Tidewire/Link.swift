@@ -116,6 +116,7 @@ final class Link {
     /// Replaces the connection or attempt without a backoff. A pause and a node's `retry_ms` still count.
     func networkChanged() {
         guard !isPaused else { return }
+        (socket as? any ReplaceableSocket)?.closeToReconnect()
         drop()
         failures = 0
         planAttempt(backoff: 0)

@@ -30,7 +30,7 @@ final class Parts {
         outbox = Outbox(links, userStore, replyListeners)
         outbox.changed = { [weak self] in self?.outboxChanged() }
         account.changed = { [weak self] in self?.accessChanged(isOtherUser: $0) }
-        account.left = { [weak self] in self?.holds.endAll($0) }
+        account.learned = { [weak self] in self?.holds.learned(isOtherUser: $0) }
         account.verify = { [weak self] in self?.links.verify() }
         account.start()
     }

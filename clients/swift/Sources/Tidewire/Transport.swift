@@ -38,3 +38,8 @@ public struct HTTPAnswer: Sendable {
         self.header = header
     }
 }
+
+/// A socket that can end without saying that the client leaves, so that its held keys stay for the next connection.
+protocol ReplaceableSocket: TextSocket {
+    func closeToReconnect()
+}

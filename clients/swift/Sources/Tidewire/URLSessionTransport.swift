@@ -32,7 +32,7 @@ public struct URLSessionTransport: Transport {
         return HTTPAnswer(status: response.statusCode, body: body) { response.value(forHTTPHeaderField: $0) }
     }
 
-    private struct Socket: TextSocket {
+    private struct Socket: ReplaceableSocket {
         let task: URLSessionWebSocketTask
 
         func receive() async throws -> String {
@@ -57,6 +57,8 @@ public struct URLSessionTransport: Transport {
         func send(_ frame: String) async throws { try await task.send(.string(frame)) }
 
         func close() { task.cancel(with: .normalClosure, reason: nil) }
+
+        func closeToReconnect() { task.cancel() }
 
         var closeCode: Int? { task.closeCode == .invalid ? nil : task.closeCode.rawValue }
     }

@@ -10,6 +10,8 @@ internal class Holds(private val links: Links) : Rider {
     private class Key(val subject: String, val backoff: Backoff) {
         val values = LinkedHashMap<Hold, Op>() // the last one counts
         var error: TidewireException? = null
+        var previous: String? = null // the full subject on an earlier connection, until a node replaces it
+        var needsUser = false // its holds are a user's, so they are not sent without that user's token
 
         // Of the current connection.
         var full: String? = null // the subject, while the node has the key
@@ -17,15 +19,21 @@ internal class Holds(private val links: Links) : Rider {
         var waits = 0 // for answers and timers; nothing is sent meanwhile
         var isStuck = false // another value would be refused too, and count as a bad request
 
+        /** Without its user, the key is about to be let go. */
+        val state get() = Held(full.takeUnless { error?.code == "unauthenticated" }, error)
+
         fun show(full: String?, error: TidewireException?) {
             this.full = full
             this.error = error
-            values.keys.forEach { it.show(Held(full, error)) }
+            values.keys.forEach { it.show(state) }
         }
     }
 
     private val keys = LinkedHashMap<String, Key>()
-    private var hadUser = false
+    private val hasUser get() = links.settings.login.present.isKnown
+    private val loggedOut = TidewireException("unauthenticated", "the user has logged out")
+    private val pollBackoff = Backoff(links.settings.platform.random)
+    private var isPolling = false // a timer asks for a token
     private var closed: TidewireException? = null
 
     /** No hold is sent, so an app in the background that connects for its outbox does not seem to be there. */
@@ -34,8 +42,9 @@ internal class Holds(private val links: Links) : Rider {
     fun add(hold: Hold, value: Op): Unit = change {
         if (closed != null) return@change hold.show(Held(error = closed))
         val key = keys.getOrPut(hold.subject) { Key(hold.subject, Backoff(links.settings.platform.random)) }
+        if (key.values.isEmpty()) key.needsUser = hasUser
         key.values[hold] = value
-        hold.show(Held(key.full, key.error))
+        hold.show(key.state)
     }
 
     fun set(hold: Hold, value: Op): Unit = change {
@@ -45,12 +54,17 @@ internal class Holds(private val links: Links) : Rider {
 
     fun drop(hold: Hold): Unit = change { if (keys[hold.subject]?.values?.remove(hold) != null) hold.show(Held()) }
 
-    /** More is known of the user who is logged in. */
+    /** More is known of the user. A token may be missing only for a moment, so the holds wait for the next. */
     fun learned(isOtherUser: Boolean) {
-        val hasUser = links.settings.login.present.isKnown
         if (isOtherUser) end(TidewireException("other_user", "another user has logged in"))
-        if (hadUser && !hasUser) end(TidewireException("unauthenticated", "the user has logged out"))
-        hadUser = hasUser
+        if (hasUser) pollBackoff.reset()
+        for (key in keys.values) {
+            if (hasUser) key.needsUser = true
+            if (hasUser || !key.needsUser) continue
+            key.sent = null
+            key.show(key.full, loggedOut)
+        }
+        if (keys.isNotEmpty()) change {}
     }
 
     fun close() {
@@ -83,10 +97,13 @@ internal class Holds(private val links: Links) : Rider {
     }
 
     private fun send(connection: Connection, key: Key) {
-        val value = key.values.values.lastOrNull()
+        val isSuspended = key.needsUser && !isOfUser(connection)
+        if (isSuspended && key.values.isNotEmpty()) pollToken(connection)
+        val value = key.values.values.lastOrNull().takeUnless { isSuspended }
         val isDue = if (value == null) key.full != null else !key.isStuck && value != key.sent
         if (key.waits > 0 || !isDue) return
-        val op = (value ?: opOf()).with("op" to "hold", "subject" to key.subject)
+        val previous = key.previous.takeIf { value != null }
+        val op = (value ?: opOf()).with("op" to "hold", "subject" to key.subject, "previous" to previous)
         key.sent = value
         // The node would close the connection, again and again.
         if ("$op".utf8Size() + ENVELOPE > connection.maxFrameBytes) {
@@ -100,10 +117,24 @@ internal class Holds(private val links: Links) : Rider {
         }
     }
 
+    private fun isOfUser(connection: Connection) = hasUser && connection.speaksFor(links.settings.login.present)
+
+    private fun pollToken(connection: Connection) {
+        if (isPolling) return
+        isPolling = true
+        val missedAt = links.settings.login.callCount
+        connection.launch(pollBackoff.nextMs()) {
+            if (!isOfUser(connection)) connection.renew(missedAt)?.join()
+            isPolling = false
+            sendAll()
+        }
+    }
+
     private fun answered(key: Key, answer: Op, hasValue: Boolean) {
         if (answer.kind == "held" || (!hasValue && answer.retryMs == null)) {
             key.backoff.reset()
-            key.show(answer.text("subject").takeIf { hasValue }, null)
+            key.previous = null
+            key.show(answer.text("subject").takeIf { hasValue }, loggedOut.takeIf { key.needsUser && !hasUser })
             if (!hasValue) useRoom()
             return
         }
@@ -149,7 +180,9 @@ internal class Holds(private val links: Links) : Rider {
     }
 
     override fun broke(closeCode: Int?) {
+        isPolling = false
         for (key in keys.values) {
+            key.previous = key.full ?: key.previous
             key.sent = null
             key.waits = 0
             key.isStuck = false
