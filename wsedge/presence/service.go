@@ -88,11 +88,9 @@ func New(topic string, backend Backend, log zerolog.Logger) *Service {
 	return s
 }
 
-func (s *Service) partitionOf(key string) int32 {
-	return s.backend.PartitionOfKey([]byte(key), max(s.partitions.Load(), 1))
+func (s *Service) queueOf(key string) int {
+	return int(s.backend.PartitionOfKey([]byte(key), max(s.partitions.Load(), 1))) % numQueues
 }
-
-func (s *Service) queueOf(key string) int { return int(s.partitionOf(key)) % numQueues }
 
 // Start starts the goroutines that write heartbeats, reconcile and count ticks.
 func (s *Service) Start() {

@@ -74,7 +74,16 @@ func (s *Service) isOfUser(ctx context.Context, key, user string) (is bool, err 
 	}
 	ctx, cancel := context.WithTimeout(ctx, heartbeatInterval)
 	defer cancel()
-	tp := bridge.TopicPartition{Topic: s.topic, Partition: s.partitionOf(key)}
+	// The key may have been written before the topic gained partitions, so it can be in any of them.
+	query := bridge.KeyQuery{Topic: s.topic, Key: []byte(key), Most: 1}
+	for partition := range max(s.partitions.Load(), 1) {
+		query.Partitions = append(query.Partitions, partition)
+	}
+	found, err := s.backend.StateKeys(ctx, query)
+	if err != nil || len(found.Keys) == 0 {
+		return false, err
+	}
+	tp := bridge.TopicPartition{Topic: s.topic, Partition: query.Partitions[found.Keys[0].Part]}
 	state, err := reader.StateOfKeys(ctx, tp, [][]byte{[]byte(key)})
 	if err != nil {
 		return false, err

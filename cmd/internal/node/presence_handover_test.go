@@ -67,6 +67,31 @@ func TestHoldReplacesThePreviousKey(t *testing.T) {
 	})
 }
 
+func TestHoldReplacesAKeyFromBeforeTheTopicGrew(t *testing.T) {
+	inPresenceBubble(t, nil, func(t *testing.T, c *aCluster) {
+		old, previous := dial(t, c.addr(0)), map[string]string{}
+		for i := range 16 {
+			subject := fmt.Sprintf("/presence/%d", i)
+			previous[subject] = old.hold(subject, "1")
+		}
+		time.Sleep(time.Second)
+		if err := kafkatest.Admin(c.kafka.brokers).AddPartitions(t.Context(), "presence", presencePartitions+1); err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, "the new partition", func() bool {
+			view, _ := c.nodes[0].node.bridge.Topic("presence")
+			return view.Partitions > presencePartitions
+		})
+		next := dial(t, c.addr(0))
+		for subject, key := range previous {
+			next.replace(key, subject, "2")
+		}
+		for range previous {
+			old.want("unheld")
+		}
+	})
+}
+
 func TestOnlyAClientThatLeavesHasNoGracePeriod(t *testing.T) {
 	inPresenceBubble(t, nil, func(t *testing.T, c *aCluster) {
 		leaves, breaks, moves := dial(t, c.addr(0)), dial(t, c.addr(0)), dial(t, c.addr(0))
