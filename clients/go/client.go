@@ -125,15 +125,15 @@ func (c *Client) fail(why error) {
 	if c.end == nil {
 		c.end = why
 		c.refuseAll(why)
+		c.endHolds(why)
 	}
 	c.mu.Unlock()
 	c.cancel(why)
 }
 
-// refuseAll ends every subscription, publish, request and hold. mu is held.
+// refuseAll ends every subscription, publish and request. mu is held.
 func (c *Client) refuseAll(why error) {
 	c.endRequests(why)
-	c.endHolds(why)
 	for s := range c.subs {
 		s.finish(why)
 	}
@@ -143,13 +143,22 @@ func (c *Client) refuseAll(why error) {
 	}
 }
 
-// rest ends all subscriptions and publishes, and waits until the application uses the client again.
-// A user may have logged in by then.
-func (c *Client) rest(why error) {
+// loseLogin ends all subscriptions and publishes, and reports whether the client rests now. It does not while a hold
+// is open, because the token may be missing only for a moment, and no call of the application would follow.
+func (c *Client) loseLogin(why error) (rests bool) {
 	c.mu.Lock()
+	defer c.mu.Unlock()
 	c.refuseAll(why)
 	c.rests = true
-	c.mu.Unlock()
+	for _, k := range c.held {
+		k.show("", why)
+		c.rests = c.rests && len(k.holds) == 0
+	}
+	return c.rests
+}
+
+// rest waits until the application uses the client again. A user may have logged in by then.
+func (c *Client) rest() {
 	select {
 	case <-c.used:
 	case <-c.ctx.Done():
@@ -188,13 +197,14 @@ func (c *Client) run(order *dialorder.Order) {
 		if out.useful {
 			wait.reset()
 		}
-		if out.nobody {
+		rests := out.nobody && c.loseLogin(out.err)
+		if rests {
 			c.cfg.Log.Warn("there is no token, and the cluster requires one: waiting until the client is used again", "addr", addr, "node", out.node, "err", out.err)
 			c.cfg.OnState(State{Addr: addr, Node: out.node, Err: out.err})
-			c.rest(out.err)
+			c.rest()
 		}
 		pause := wait.next(out.floor)
-		if !out.nobody {
+		if !rests {
 			c.cfg.Log.Warn("not connected", "addr", addr, "node", out.node, "err", out.err, "retry_in", pause)
 			c.cfg.OnState(State{Addr: addr, Node: out.node, Err: out.err, RetryIn: pause})
 		}

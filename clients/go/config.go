@@ -31,7 +31,8 @@ type Config struct {
 	// context, and does not wait for it.
 	//
 	// An empty result means that there is no token. If the cluster requires one, subscriptions and
-	// publishes are refused, and the client connects again when it is next used.
+	// publishes are refused, and the client connects again when it is next used. While a hold is open,
+	// it keeps asking for a token, with its backoff.
 	//
 	// All tokens must belong to the same user. For another user, close the client and create a new
 	// one. If the user changes all the same, or logs out, the publishes that wait are not sent: they
