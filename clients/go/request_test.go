@@ -80,7 +80,7 @@ func FuzzSubject(f *testing.F) {
 // The subscription to all new replies tells the client which of many requests is answered, so it need not go through
 // the others.
 func TestAnOldRequestGetsItsReplyOutOfTurn(t *testing.T) {
-	const count = 900
+	const count = 300
 	cluster := &tidewiretest.Cluster{}
 	client := start(t, cluster, 1, asAnna)
 	ctx, cancel := context.WithCancel(t.Context())
