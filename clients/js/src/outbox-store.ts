@@ -176,6 +176,16 @@ export class OutboxStore {
     this._userStore._tabs._broadcast({ key });
   }
 
+  /** Has the other tabs wait for the lock of this entry. Without Web Locks they would take it over at once. */
+  _announce(key: string): void {
+    if (globalThis.navigator?.locks) this._askForScan(clientOf(key));
+  }
+
+  /** Tabs of every release scan the store after an error, and no entry has a client's id as its key. */
+  private _askForScan(id: string): void {
+    this._userStore._tabs._broadcast({ key: id, answer: { op: 'error' } });
+  }
+
   /** Releases all locks, so that other clients can take over the remaining entries. */
   _close(): void {
     this._closed.abort();
@@ -281,8 +291,7 @@ export class OutboxStore {
       if (id === this._id) continue;
       release();
       this._locks.delete(id);
-      // Tabs of every release scan the store after an error, and no entry has this key.
-      if ([...this._ownKeys].some((key) => clientOf(key) === id)) this._userStore._tabs._broadcast({ key: id, answer: { op: 'error' } });
+      if ([...this._ownKeys].some((key) => clientOf(key) === id)) this._askForScan(id);
     }
   }
 

@@ -360,6 +360,8 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
       await this._scan();
       p._key = this._outboxStore._newKey();
       if (!(await this._writer._storeNew(p))) return;
+      // It may wait for long although there is a network, so no reconnect would make the other tabs find it.
+      if (p._entry.after) this._outboxStore._announce(p._key);
       const [oldest] = this._all;
       // The session has changed, so the store was wiped.
       if (oldest?._session && oldest._session !== p._session) void this._repair();

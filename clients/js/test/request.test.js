@@ -285,6 +285,22 @@ test('one of the other tabs is told when the tab that has asked is closed', asyn
   assert.deepEqual(told, ['a done']);
 });
 
+test('a tab that was open before sends the dependent request of a closed one', async (t) => {
+  useLocks(t);
+  const { store, told, open, listen, ask, answer } = await desk(t);
+  const [first, second] = [open(), open()];
+  listen(second);
+  await second.publish('/t/1', 1);
+  void ask(first, 'create');
+  void ask(first, 'comment', { after: 'create' });
+  await eventually('stored', () => states(first) === 'create sent,comment queued' && first.pending[1].isStored);
+  await first.close();
+  answer('create');
+  answer('comment');
+  await eventually('told', () => told.length === 2 && !entries(store));
+  assert.deepEqual(told.sort(), ['comment done', 'create done']);
+});
+
 test('without locks the caller gets its reply although another tab has got it first', async (t) => {
   useLocks(t, false);
   const { store, told, open, listen, ask, answer } = await desk(t);
