@@ -28,7 +28,7 @@ const (
 
 	// The grace periods of keys whose client is expected to connect again.
 	brokenGrace   = 5 * time.Second  // the connection has ended without a close frame, or with closeReconnecting
-	sentAwayGrace = 20 * time.Second // the node has sent the client to another node, after a random delay
+	sentAwayGrace = 20 * time.Second // the node has told the client to connect again after a random delay
 	// closeReconnecting is the close code of a client that replaces its connection.
 	closeReconnecting = 4000
 )
@@ -198,7 +198,7 @@ func (s *session) endHolds() {
 	grace := brokenGrace
 	switch s.CloseCode() {
 	case 0:
-	case 1001:
+	case 1001, 4008: // The node is going away, or the client was too slow.
 		grace = sentAwayGrace
 	default: // The node has ended the connection for a reason such as a revoked token.
 		s.releaseAll()

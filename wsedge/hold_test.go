@@ -3,6 +3,8 @@ package wsedge_test
 import (
 	"context"
 	"runtime"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -17,7 +19,7 @@ import (
 	"github.com/tidewire/tidewire/wsedge/presence"
 )
 
-// Package node tests holds with tokens, tables and Kafka. This file has what needs a Decider.
+// Package node tests holds with tokens, tables and Kafka. This file has what needs a Decider or a full socket.
 
 // anyWrite is a node that takes every write to the topic of presence.
 type anyWrite struct{ presence.Backend }
@@ -77,6 +79,47 @@ func TestDeciderJudgesHolds(t *testing.T) {
 			t.Errorf("%d keys are still held", held)
 		}
 	})
+}
+
+// countsDeletions is a node that counts the tombstones in the topic of presence.
+type countsDeletions struct {
+	anyWrite
+	count atomic.Int64
+}
+
+func (c *countsDeletions) PublishPresence(_ context.Context, req bridge.PublishRequest) (bridge.PublishResult, error) {
+	if req.Value == nil {
+		c.count.Add(1)
+	}
+	return bridge.PublishResult{}, nil
+}
+
+// A client on a bad network is told to connect again, so its user has not left. The service is not started, so no
+// grace period ends here.
+func TestSlowClientKeepsItsKeyForAGracePeriod(t *testing.T) {
+	deletions := &countsDeletions{}
+	service := presence.New("presence", deletions, zerolog.Nop())
+	t.Cleanup(func() { service.Close(context.Background()) })
+	e := edgetest.New(t, cache.Config{Budget: 1 << 20, SegmentBytes: 32 << 10}, func(c *wsedge.Config) {
+		c.Presence, c.SendBuffer = service, 4<<10
+	})
+	slow := e.DialByHand(4 << 10)
+	slow.Op(`{"op":"hold","subject":"/presence/anna","data":1}` + "\n" + `{"op":"sub","subject":"/one/*"}`)
+	edgetest.Until(t, "the key and the subscription", func() bool {
+		return service.Stats() == presence.Stats{Held: 1} && e.Server.Stats().Subscriptions == 1
+	})
+	big := []byte(`"` + strings.Repeat("x", 4000) + `"`)
+	records := 0
+	edgetest.Until(t, "the client to be too slow", func() bool {
+		for end := min(records+16, 5000); records < end; records++ {
+			e.Node.Put("one", 0, []byte("k"), big)
+		}
+		return e.Server.Stats().SlowCloses > 0
+	})
+	edgetest.Until(t, "the end of the hold", func() bool { return service.Stats() == presence.Stats{} })
+	if deletions.count.Load() > 0 {
+		t.Error("the key was deleted before its client could connect again")
+	}
 }
 
 func TestIdleHoldsHaveNoGoroutine(t *testing.T) {
