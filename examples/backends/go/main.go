@@ -97,7 +97,10 @@ func main() {
 	ctx := context.Background()
 	for {
 		fetches := kafka.PollFetches(ctx)
-		check("fetch requests", fetches.Err())
+		// The client recovers by itself, for example after a pause that was longer than the session timeout.
+		if err := fetches.Err(); err != nil {
+			log.Printf("fetch requests: %v", err)
+		}
 		for request := range fetches.RecordsAll() {
 			if key := replyKey(request); key != nil {
 				reply, err := replyOnce(db, key, request)
