@@ -2,6 +2,8 @@ module github.com/tidewire/tidewire
 
 go 1.26.0
 
+toolchain go1.26.8
+
 // What npm installs may hold Go files.
 ignore node_modules
 

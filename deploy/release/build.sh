@@ -11,6 +11,10 @@ out=${OUT:-$PWD/bin/release} # a full path
 umask 022
 
 die() { echo "make release: $*" >&2; exit 1; }
+# Go ignores the toolchain of go.mod with GOTOOLCHAIN=local, and an older one has known vulnerabilities.
+patched=$(sed -n 's/^toolchain //p' go.mod)
+installed=$(go env GOVERSION)
+printf '%s\n' "$patched" "${installed%%[ -]*}" | sort -V -C || die "this is $installed, but a release needs $patched or newer: install it, or set GOTOOLCHAIN=auto"
 tar=$(command -v gtar || command -v tar)
 "$tar" --version | grep -q GNU && command -v sha256sum >/dev/null || die "this needs GNU tar and sha256sum (macOS: brew install gnu-tar coreutils)"
 command -v npm >/dev/null || die "clients/js needs Node.js 20 or newer and npm"
