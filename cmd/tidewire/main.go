@@ -4,7 +4,8 @@
 //	tidewire -h           prints the variables
 //	tidewire config       prints the values in use, secrets masked
 //	tidewire check        prints what the variables leave open, to whom and how to close it, and
-//	                      which variables have no effect. With --strict the exit code is 3 if there
+//	                      which variables have no effect. It fails for a name that is one typing error
+//	                      from a real one. With --strict the exit code is 3 if there
 //	                      is a warning, or a variable that is unknown or has no effect. With --kafka
 //	                      it also logs in to Kafka, fails if something is missing there, and shows from
 //	                      a sample of each topic what apps will get
@@ -103,6 +104,10 @@ func check(flags []string, stdout, stderr io.Writer) int {
 		}
 	}
 	faults, err := config.Check(stdout)
+	// With --strict, every unknown variable already has an exit code of its own.
+	if err == nil && !strict {
+		err = config.Misspelt()
+	}
 	if err != nil {
 		return misconfigured(stderr, err)
 	}
@@ -133,6 +138,7 @@ Usage:
   tidewire              run a node until SIGTERM or Ctrl-C
   tidewire config       print the values in use, secrets masked
   tidewire check        print what the settings leave open, to whom, how to close it, and which have no effect.
+                        It fails for a wrong value, and for a name that is one typing error from a real one.
                         With --strict the exit code is 3 if there is a warning or a variable without effect.
                         With --kafka it also logs in to Kafka, exits with 1 if something is missing there,
                         and shows from a sample of each topic what apps will get

@@ -25,3 +25,13 @@ func Near(a, b string, most int) bool {
 	}
 	return row[len(b)] <= most
 }
+
+// Single reports whether two names differ by one typing error at most: one letter is added, removed
+// or changed, or two neighbours are swapped.
+func Single(a, b string) bool {
+	for a != "" && b != "" && a[0] == b[0] {
+		a, b = a[1:], b[1:]
+	}
+	swapped := len(a) >= 2 && len(b) >= 2 && a[0] == b[1] && a[1] == b[0] && a[2:] == b[2:]
+	return swapped || Near(a, b, 1)
+}

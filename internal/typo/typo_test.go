@@ -16,3 +16,14 @@ func TestNear(t *testing.T) {
 		}
 	}
 }
+
+func TestSingle(t *testing.T) {
+	for name, want := range map[string]bool{
+		"AUTH": true, "AUHT": true, "UATH": true, "AUT": true, "AUTHS": true, "AOTH": true,
+		"": false, "AU": false, "HUTA": false, "UAHT": false, "AUHTS": false,
+	} {
+		if got := Single(name, "AUTH"); got != want {
+			t.Errorf("Single(%q, AUTH) = %v", name, got)
+		}
+	}
+}

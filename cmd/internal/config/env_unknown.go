@@ -1,6 +1,8 @@
 package config
 
 import (
+	"errors"
+	"fmt"
 	"os"
 	"regexp"
 	"slices"
@@ -13,6 +15,36 @@ import (
 // is added as a suggestion.
 func Unknown() []string {
 	var out []string
+	for _, v := range unknownVariables() {
+		if v.similar == "" {
+			out = append(out, v.name)
+		} else {
+			out = append(out, v.name+" (did you mean "+v.similar+"?)")
+		}
+	}
+	slices.Sort(out)
+	return out
+}
+
+// Misspelt returns an error if the name of a variable is one typing error away from a known name.
+// The setting that was meant is then missing, and it may be the one that requires tokens.
+func Misspelt() error {
+	var errs []error
+	for _, v := range unknownVariables() {
+		if typo.Single(strings.ToUpper(v.name), v.similar) {
+			errs = append(errs, fmt.Errorf("%s would be ignored: rename it to %s, or remove it", v.name, v.similar))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+type unknownVariable struct {
+	name    string
+	similar string // a known name, or empty if none is similar
+}
+
+func unknownVariables() []unknownVariable {
+	var out []unknownVariable
 	all := variableFields()
 	known := func(name string) bool { return slices.ContainsFunc(all, func(f field) bool { return f.Name == name }) }
 	for _, kv := range os.Environ() {
@@ -23,18 +55,23 @@ func Unknown() []string {
 		if value == "" || known(name) || strings.HasPrefix(name, prefix+"TEST_") || ours && ofKubernetes(name, value) {
 			continue
 		}
-		meant := ""
+		similar := ""
 		for _, f := range all {
-			if strings.HasPrefix(f.Name, prefix) && typo.Near(upper, f.Name, 2) {
-				meant = " (did you mean " + f.Name + "?)"
+			if !strings.HasPrefix(f.Name, prefix) {
+				continue
+			}
+			if typo.Single(upper, f.Name) {
+				similar = f.Name
 				break
 			}
+			if similar == "" && typo.Near(upper, f.Name, 2) {
+				similar = f.Name
+			}
 		}
-		if ours || meant != "" {
-			out = append(out, name+meant)
+		if ours || similar != "" {
+			out = append(out, unknownVariable{name: name, similar: similar})
 		}
 	}
-	slices.Sort(out)
 	return out
 }
 
