@@ -6,24 +6,23 @@
 #   docker run --read-only -p 8080:8080 -v tidewire-data:/data \
 #     -e TIDEWIRE_KAFKA_BROKERS=kafka:9092 -e TIDEWIRE_KAFKA_TOPICS=prices tidewire
 
+# There are no cache mounts, because Docker without the plugin buildx refuses them.
 FROM golang:1.26 AS build
 WORKDIR /src
 COPY go.mod go.sum ./
-RUN --mount=type=cache,target=/go/pkg/mod go mod download
+RUN go mod download
 COPY . .
 ARG VERSION=
 # certified: in FIPS 140-3 mode, with the certified module of Go (docs/security.md).
 ARG GOFIPS140=off
-RUN --mount=type=cache,target=/go/pkg/mod --mount=type=cache,target=/root/.cache/go-build \
-    CGO_ENABLED=0 go build -trimpath -buildvcs=false \
+RUN CGO_ENABLED=0 go build -trimpath -buildvcs=false \
       -ldflags "-s -w -X github.com/tidewire/tidewire/cmd/internal/version.release=${VERSION}" \
       -o /out/ ./cmd/tidewire ./cmd/tidectl \
  && mkdir /out/data
 
 # Built for the profile of docker-compose.yml alone: `--target demo`.
 FROM build AS build-demo
-RUN --mount=type=cache,target=/go/pkg/mod --mount=type=cache,target=/root/.cache/go-build \
-    CGO_ENABLED=0 go build -trimpath -buildvcs=false -o /demo/ ./cmd/tidewire-demo
+RUN CGO_ENABLED=0 go build -trimpath -buildvcs=false -o /demo/ ./cmd/tidewire-demo
 
 FROM scratch AS demo
 COPY --from=build-demo /demo/tidewire-demo /usr/local/bin/

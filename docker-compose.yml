@@ -3,7 +3,7 @@
 #   cp demo.env .env
 #   docker compose up --build
 #
-# This needs Compose 2, `docker compose`. The older `docker-compose` 1.29 cannot read the file.
+# This needs Compose 2.24 or newer. Older versions, such as `docker-compose` 1.29, cannot read the file.
 #
 # Open http://127.0.0.1:8000/, and use it from a second terminal. Nothing else has to be installed:
 #
@@ -233,11 +233,12 @@ services:
     volumes:
       - kafka-data:/var/lib/kafka/data
     healthcheck:
-      test: ["CMD", "/opt/kafka/bin/kafka-broker-api-versions.sh", "--bootstrap-server", "kafka:19092"]
+      # This only connects. Each of Kafka's own tools starts a JVM, which would take a third of a core.
+      test: ["CMD", "/bin/bash", "-c", ": </dev/tcp/kafka/19092"]
       interval: 5s
       timeout: 10s
       retries: 12
-      start_period: 20s
+      start_period: 1m
 
   # Creates the topics and ends: the demo's, and those that .env names. It never touches a Kafka of yours.
   topics:
@@ -270,18 +271,36 @@ services:
         done
 
   # Makes the secrets when it runs for the first time, and ends. Yours, from the environment, come before them.
+  # It first checks the quotes in .env. The service check cannot, because it gets the same values as the nodes.
   secrets:
     image: apache/kafka:4.1.0@sha256:bff074a5d0051dbc0bbbcd25b045bb1fe84833ec0d3c7c965d1797dd289ec88f
     restart: "no"
     user: "0" # a new volume is root's
     network_mode: none
+    env_file: &whole-env
+      - path: .env
+        required: false
     environment:
+      # Outside single quotes, Compose replaces ${sub} by nothing, so "/orders/${sub}*" would allow /orders/*.
+      # For this service alone it inserts a marker for the usual placeholders, which the script finds.
+      sub: &unquoted "<unquoted>"
+      email: *unquoted
+      preferred_username: *unquoted
+      org_id: *unquoted
+      uid: *unquoted
+      key: *unquoted
       TIDEWIRE_ADMIN_TOKEN: "${TIDEWIRE_ADMIN_TOKEN:-}"
       TIDEWIRE_CLUSTER_SECRET: "${TIDEWIRE_CLUSTER_SECRET:-}"
     command:
       - /bin/bash
       - -ec
       - |
+        for name in $${!TIDEWIRE_@}; do
+          if [[ $${!name} == *'<unquoted>'* ]]; then
+            echo "$$name: put its value in single quotes in .env, or Compose removes the placeholders from it" >&2
+            exit 1
+          fi
+        done
         keep() { # a file, and what it has to hold if that is given
           if [ -n "$$2" ]; then printf %s "$$2" >"$$1"
           elif [ ! -s "$$1" ]; then head -c 24 /dev/urandom | od -An -v -tx1 | tr -d ' \n' >"$$1"; fi
@@ -301,10 +320,16 @@ services:
     depends_on:
       secrets:
         condition: service_completed_successfully
+    env_file: *whole-env # with misspelt names, which the nodes never get
     environment:
       <<: *node-environment
       TIDEWIRE_NODE_ID: n1
       TIDEWIRE_CLUSTER_ADVERTISE: n1:7070
+      # The nodes do not get these from .env, so their check must not either.
+      TIDEWIRE_ADMIN_TOKEN: ""
+      TIDEWIRE_CLUSTER_SECRET: ""
+      TIDEWIRE_ROLE: ""
+      TIDEWIRE_PUBLISH: ""
     command: [check]
     healthcheck:
       disable: true

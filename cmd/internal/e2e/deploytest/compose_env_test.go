@@ -145,6 +145,10 @@ func TestComposePassesTraces(t *testing.T) {
 func TestComposeChecksFirst(t *testing.T) {
 	project := load(t)
 	check := project.Services["check"]
+	// An empty variable counts as not set.
+	for _, service := range []string{"check", "n1"} {
+		maps.DeleteFunc(project.Services[service].Environment, func(_ string, value *string) bool { return *value == "" })
+	}
 	if !slices.Equal(check.Command, []string{"check"}) || check.Restart != "no" || !reflect.DeepEqual(check.Environment, project.Services["n1"].Environment) {
 		t.Errorf("the service check is %+v", check)
 	}

@@ -33,8 +33,7 @@ import (
 // tools are the scripts of Kafka's image that docker-compose.yml calls, each with the Java class
 // that it runs.
 var tools = map[string]string{
-	"kafka-topics.sh":              "org.apache.kafka.tools.TopicCommand",
-	"kafka-broker-api-versions.sh": "org.apache.kafka.tools.BrokerApiVersionsCommand",
+	"kafka-topics.sh": "org.apache.kafka.tools.TopicCommand",
 }
 
 const composeTimeout = 90 * time.Second
@@ -66,13 +65,17 @@ func TestComposeAgainstKafka(t *testing.T) {
 	}
 	project := load(t, append(variables, "DEMO_PORT="+port)...)
 	kafka := project.Services["kafka"]
-	k.startBroker(kafka)
 	healthy := func() error { return k.run(kafka.HealthCheck.Test[1:]...) }
+	if healthy() == nil {
+		t.Fatal("the health check passes without a broker")
+	}
+	k.startBroker(kafka)
 	deadline := time.Now().Add(composeTimeout)
 	for healthy() != nil {
 		if time.Now().After(deadline) {
 			t.Fatalf("the health check fails: %v", healthy())
 		}
+		time.Sleep(100 * time.Millisecond)
 	}
 	for range 2 { // a second `docker compose up` runs it again
 		topics := project.Services["topics"]
@@ -261,6 +264,7 @@ func newComposeKafka(t *testing.T) *composeKafka {
 	for _, n := range []string{"n1", "n2", "n3"} {
 		port(n + ":7070")
 	}
+	pairs = append(pairs, "/dev/tcp/kafka/19092", "/dev/tcp/"+strings.Replace(pairs[1], ":", "/", 1))
 	k.ports = strings.NewReplacer(append(pairs, "/opt/kafka/bin", k.dir)...)
 	return k
 }

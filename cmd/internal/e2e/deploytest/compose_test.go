@@ -278,6 +278,9 @@ func TestDockerfile(t *testing.T) {
 			t.Errorf("Dockerfile has no %q", want)
 		}
 	}
+	if regexp.MustCompile(`(?m)^RUN +--`).Match(b) {
+		t.Error("RUN has a flag, which Docker refuses without buildx")
+	}
 	if from := regexp.MustCompile(`(?m)^FROM .*$`).FindAllString(string(b), -1); !slices.Equal(from, []string{"FROM golang:1.26 AS build", "FROM build AS build-demo", "FROM scratch AS demo", "FROM scratch"}) {
 		t.Errorf("stages %q: the last one is what is built without --target", from)
 	}

@@ -104,7 +104,7 @@ type builder struct {
 func (b *builder) command(args ...string) *exec.Cmd {
 	store := []string{"--root", b.dir + "/store", "--runroot", b.dir + "/run", "--storage-driver", "vfs"}
 	cmd := exec.Command(b.program, append(store, args...)...)
-	cmd.Env = append(os.Environ(), "TMPDIR="+b.dir) // for the caches of RUN --mount
+	cmd.Env = append(os.Environ(), "TMPDIR="+b.dir) // for buildah's temporary files
 	return cmd
 }
 
