@@ -119,10 +119,7 @@ final class Link {
   /// Replaces the connection or attempt without a backoff. A pause and a node's `retry_ms` still count.
   void reconnect() {
     _hasFailed = false;
-    if (_socket case final Replaceable socket) {
-      socket.closeToReconnect();
-      _socket = null;
-    }
+    _closeToReconnect();
     _drop();
     _timer?.cancel();
     _timer = null;
@@ -266,8 +263,17 @@ final class Link {
     _timer?.cancel();
     _timer = Timer(_maxSilence, () {
       _report('connection', 'no answer for ${_maxSilence.inSeconds} s');
+      _closeToReconnect();
       _fail();
     });
+  }
+
+  /// Closes the socket so that the node keeps the presence keys until the client is back.
+  void _closeToReconnect() {
+    if (_socket case final Replaceable socket) {
+      socket.closeToReconnect();
+      _socket = null;
+    }
   }
 
   /// Gives up the connection without waiting for its end, and plans the next one.

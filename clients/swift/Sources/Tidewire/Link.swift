@@ -280,6 +280,7 @@ final class Link {
         alarm?.cancel()
         alarm = after(heardAt + maxSilence - uptime()) { [self] in
             guard uptime() - heardAt >= maxSilence else { return watch() }
+            (socket as? any ReplaceableSocket)?.closeToReconnect()  // the node keeps the presence keys meanwhile
             fail(TidewireError(.connection, "no answer for \(Int(maxSilence)) s"))
         }
     }
