@@ -97,10 +97,20 @@ func (s *presenceStorm) pauseNode() {
 func (s *presenceStorm) split() {
 	apart, d := []string{s.anyNode(), s.anyNode()}[:1+s.rng.IntN(2)], s.lasting()
 	s.note("%v are split from the other nodes for %v", apart, d)
+	voters := 0
+	for _, a := range s.nodes[:stormVoters] {
+		if slices.Contains(apart, string(a.cfg.NodeID)) {
+			voters++
+		}
+	}
+	// The side without a majority of the voters is the one that is cut off.
+	hasMajority := 2*voters > stormVoters
 	for _, a := range s.nodes {
+		if node := string(a.cfg.NodeID); slices.Contains(apart, node) != hasMajority {
+			s.cutOff[node] = true
+		}
 		if other := string(a.cfg.NodeID); !slices.Contains(apart, other) {
 			for _, node := range apart {
-				s.cutOff[node] = true
 				s.net.Hold(node, other, d)
 				s.net.Hold(other, node, d)
 			}
