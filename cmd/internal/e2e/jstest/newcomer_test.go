@@ -50,8 +50,8 @@ func TestReadmeNewcomer(t *testing.T) {
 
 	// In the second terminal, a program subscribes.
 	// npm downloads from GitHub without git, whatever form the URL has, so insteadOf would not keep it here.
-	if blocks[1] != "npm install git+"+github+"\n" {
-		t.Fatalf("the README does not install the client with one line, from git+%s:\n%s", github, blocks[1])
+	if blocks[1] != "echo allow-git=root >> .npmrc\nnpm install git+"+github+"\n" {
+		t.Fatalf("the README does not allow git and install the client from git+%s:\n%s", github, blocks[1])
 	}
 	script := strings.Replace(blocks[1], github, "file://"+repository, 1) + blocks[2]
 	for i, port := range []string{"127.0.0.1:8080", "127.0.0.1:8180", "127.0.0.1:8280"} {
@@ -69,7 +69,7 @@ func TestReadmeNewcomer(t *testing.T) {
 	}
 }
 
-// newcomerBlocks returns the commands in the README's part for newcomers.
+// newcomerBlocks returns the commands in the README's part for newcomers that are marked for this test.
 func newcomerBlocks(t *testing.T) (blocks []string) {
 	t.Helper()
 	b, err := os.ReadFile(root + "README.md")
@@ -81,7 +81,7 @@ func newcomerBlocks(t *testing.T) (blocks []string) {
 	if !ok || !ok2 {
 		t.Fatal("the README has no <!-- newcomer --> … <!-- /newcomer -->")
 	}
-	for _, m := range regexp.MustCompile("(?ms)^```sh\n(.*?)^```$").FindAllStringSubmatch(part, -1) {
+	for _, m := range regexp.MustCompile("(?ms)^<!-- run: \\S+ TestReadmeNewcomer -->\n```sh\n(.*?)^```$").FindAllStringSubmatch(part, -1) {
 		blocks = append(blocks, m[1])
 	}
 	program := regexp.MustCompile(`(?s)<<'END'\n(.*?)END\n`).FindStringSubmatch(part)
