@@ -15,12 +15,12 @@ real: PACKAGES = 4
 race: PACKAGES = 3
 race: PARALLEL = 1
 # These build programs. Without information for debuggers, linking takes half the time.
-test real blindfuzz: GOFLAGS += -ldflags=-w
+test e2e real blindfuzz: GOFLAGS += -ldflags=-w
 
 .PHONY: help build run test test-all lint fuzz bench microbench clean
 
 help: ## this list
-	@grep -hE '^[a-z]+:.*## ' $(MAKEFILE_LIST) | sed 's/:.*## /\t/'
+	@grep -hE '^[a-z0-9]+:.*## ' $(MAKEFILE_LIST) | sed 's/:.*## /\t/'
 
 build: ## the binaries, into ./bin
 	CGO_ENABLED=0 $(GO) build -trimpath -o bin/ ./cmd/tidewire ./cmd/tidectl ./cmd/tidewire-demo
@@ -47,12 +47,21 @@ helpdesk: ## examples/helpdesk with an embedded Kafka and a node: http://127.0.0
 ALONE = TIDEWIRE_TEST_KAFKA=off TIDEWIRE_TEST_NODE=off TIDEWIRE_TEST_BROWSER=off TIDEWIRE_TEST_PROXIES=off \
   TIDEWIRE_TEST_SDKS=off TIDEWIRE_TEST_PYTHON=off TIDEWIRE_TEST_REGISTRY=off TIDEWIRE_TEST_TABLES=off TIDEWIRE_TEST_DEPLOY=off
 
-test: ## the tests that need nothing but Go: four minutes on two cores
-	$(ALONE) GO='$(GO)' testdata/gotest.sh test "$(LONGEST) ./..." -timeout 20m -p $(PACKAGES) -parallel $(PARALLEL)
-	@echo "Left out: real Kafkas, browsers, proxies, SDKs, a schema registry, Debezium, Kubernetes, races and fuzzing. \`make test-all\` runs them."
+# These packages build programs and link the most libraries, so `test` leaves them to `e2e`. With WITH_E2E=1 it runs both
+# sets in one `go test`, which keeps the processors busy.
+E2E = ./cmd/internal/e2e
+TESTED = $(if $(WITH_E2E),$(LONGEST) ./...,$(filter-out $(E2E)/%,$(LONGEST)) $$($(GO) list ./... | grep -vF $(E2E:.%=%)/ | xargs))
+
+test: ## the tests of the packages, which need nothing but Go: the first time 11 minutes on two cores (WITH_E2E=1)
+	$(ALONE) GO='$(GO)' testdata/gotest.sh test "$(TESTED)" -timeout 20m -p $(PACKAGES) -parallel $(PARALLEL)
+	@echo "Left out: $(if $(WITH_E2E),,end-to-end tests, )real Kafkas, browsers, proxies, SDKs, a schema registry, Debezium, Kubernetes, races and fuzzing. \`make test-all\` runs them."
+
+.PHONY: e2e
+e2e: ## the end-to-end tests that need nothing but Go, with those of the manual and the compose file
+	$(ALONE) GO='$(GO)' testdata/gotest.sh e2e $(E2E)/... -timeout 20m -p $(PACKAGES) -parallel $(PARALLEL)
 
 # What has no time limits gets what the others leave of the processors.
-test-all: ## what `test` leaves out: a quarter of an hour after it, longer without (CONTRIBUTING.md says what it needs)
+test-all: e2e ## what `test` leaves out: about 20 minutes after it, longer without (CONTRIBUTING.md says what it needs)
 	@$(MAKE) --no-print-directory -j2 timed patient
 	@$(MAKE) --no-print-directory flaky
 
@@ -76,6 +85,10 @@ js: ## clients/js: install, build, lint it and the pages' scripts, test; says so
 	  echo "NOT RUN: clients/js needs Node.js 20 or newer and npm (Debian: apt-get install nodejs npm)"; \
 	  [ "$$TIDEWIRE_TEST_NODE" != required ]; \
 	else cd clients/js && npm ci --prefer-offline --ignore-scripts && npm test; fi
+
+.PHONY: installers
+installers: ## installs clients/js from git as the READMEs say, with the newest npm and pnpm, which it downloads
+	testdata/installers.sh
 
 .PHONY: python
 python: ## ruff and mypy on examples/backends; says so and goes on where they cannot be installed, unless TIDEWIRE_TEST_PYTHON=required

@@ -1,0 +1,38 @@
+#!/usr/bin/env bash
+# make installers: installs clients/js from this clone's last commit as the READMEs say, with the newest npm and pnpm. The other
+# tests use the machine's npm. TOOLS= names a directory in which the package managers are kept for the next run.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+repository=$PWD
+tmp=$(mktemp -d)
+trap 'rm -rf "$tmp"' EXIT
+
+tools=${TOOLS:-$tmp/tools}
+if [ ! -x "$tools/node_modules/.bin/pnpm" ]; then
+  mkdir -p "$tools"
+  # The newest npm needs a recent Node.js.
+  echo '{"private":true,"allowScripts":{"node":true,"pnpm":true}}' >"$tools/package.json"
+  (cd "$tools" && npm install --no-audit --no-fund node@24 npm@latest pnpm@latest)
+fi
+export PATH=$tools/node_modules/.bin:$PATH
+
+imports() { [ "$(node -p "require('tidewire').subject('orders', '7')")" = /orders/7 ]; }
+
+echo "== npm $(npm --version)"
+mkdir "$tmp/npm" && cd "$tmp/npm"
+commands=$(grep -B 1 '^npm install git+' "$repository/README.md")
+[ "$commands" = "$(grep -B 1 '^npm install git+' "$repository/clients/js/README.md")" ] || { echo "the two READMEs have different commands"; exit 1; }
+sh -ec "${commands/https:\/\/github.com\/tidewire\/tidewire/file://$repository}"
+imports
+npm ci
+imports
+
+echo "== pnpm $(pnpm --version)"
+mkdir "$tmp/pnpm" && cd "$tmp/pnpm"
+echo '{"private":true}' >package.json
+if ! pnpm add "git+file://$repository" >refusal 2>&1; then
+  grep -A 1 'allowBuilds:$' refusal | sed 's/^ *//; 2s/^/  /' >pnpm-workspace.yaml || { cat refusal; exit 1; }
+  pnpm add "git+file://$repository"
+fi
+imports
+echo "Both have installed a client that can be imported."
