@@ -76,18 +76,6 @@ func (r *Report) writePage(w io.Writer, folder string) {
 			}
 		}
 	}
-	fmt.Fprint(w, "\n## Targets\n\n")
-	targets := rig.Table{Rows: [][]string{{"scenario", "figure", "measured", "target", ""}}}
-	for _, o := range r.Outcomes {
-		for _, v := range o.Verdicts {
-			name, value, bound, verdict := v.parts()
-			if !v.Met {
-				verdict = "**" + verdict + "**"
-			}
-			targets.Row(o.Scenario, name, value, bound, verdict)
-		}
-	}
-	targets.WriteMarkdown(w)
 	fmt.Fprint(w, "\n`make faults SCENARIO=speed-kill` measures how long subscribers wait when a coordinator is killed.\n")
 	if charts := r.charts(); len(charts) > 0 {
 		fmt.Fprint(w, "\n## Plots\n\n")

@@ -31,8 +31,7 @@ Three nodes with tokens and compression serve honest clients, while others attac
 each attack.
 
 During an attack no honest client may lose its connection. The nodes and the kernel keep to a limit of memory. Afterwards the nodes must have as many
-goroutines and file descriptors as before, or 64 more. The target for 99% of the honest clients' records is twice their time in the quiet before the attack
-(medians of seconds).
+goroutines and file descriptors as before, or 64 more. The p99 of the honest clients' records is the median of its values for each second.
 An attack that no defence answered counts as a failure, unless its figures say that it was too weak on this machine to test the defence.
 
 Limits have their defaults, except TIDEWIRE_MAX_PENDING_BYTES and TIDEWIRE_CACHE_BYTES, whose defaults depend on the machine's memory, and
@@ -58,8 +57,8 @@ func WriteMarkdown(path string, run *Runner, seed uint64, begun time.Time, resul
 	if !slices.ContainsFunc(results, func(r Result) bool { return r.Scenario.Family != attacks }) {
 		intro = attacksIntro
 	}
-	fmt.Fprintf(&b, "%s\n**%d runs of %d scenarios: %s, %d failed, %d not run. %d processes killed, %d records delivered.**%s\n\n",
-		intro, len(results), len(groups), n.passedText(), n.failed, n.notRun, kills, delivered, shown(n, groups))
+	fmt.Fprintf(&b, "%s\n**%d runs of %d scenarios: %d passed, %d failed, %d not run. %d processes killed, %d records delivered.**%s\n\n",
+		intro, len(results), len(groups), n.passed, n.failed, n.notRun, kills, delivered, shown(n, groups))
 	about := rig.Table{Rows: [][]string{{"", ""}}}
 	about.Row("date", begun.UTC().Format("2006-01-02 15:04 UTC"))
 	about.Row("Tidewire", tidewireVersion(run.Tidewire))
@@ -89,7 +88,7 @@ A failed run prints its seed and keeps the logs of all processes. Scenario and s
   time.
 - **Stuck** is a silence, a resume, a publish or a step of a node that takes more than %v. It fails the run.
 
-The table shows the longest of all runs, with its target in brackets. Times depend on the machine, so a missed target is bold and does not fail the run.
+The table shows the longest of all runs. Shorter times depend on the machine, and do not fail a run.
 `, rig.Patience)
 	for from := 0; from < len(groups); {
 		family := groups[from].s.Family
@@ -97,7 +96,7 @@ The table shows the longest of all runs, with its target in brackets. Times depe
 		if family == attacks {
 			b.WriteString(attacksNote)
 		}
-		t := rig.Table{Rows: [][]string{{"scenario", "what happens", "runs", "kills", "delivered", "longest silence", "resume: median, 99%, longest", "result"}}}
+		t := rig.Table{Rows: [][]string{{"scenario", "what happens", "runs", "kills", "delivered", "longest silence", "resume: median, p99, longest", "result"}}}
 		for ; from < len(groups) && groups[from].s.Family == family; from++ {
 			t.Rows = append(t.Rows, groups[from].row())
 		}
@@ -119,7 +118,7 @@ func writeFigures(b *strings.Builder, groups []runsOf) {
 			}
 			head, row := []string{"scenario, seed"}, []string{fmt.Sprintf("%s, %d", g.s.Name, r.Seed)}
 			for _, f := range r.Figures {
-				value := f.markdown()
+				value := f.Value
 				if f.Breach != "" {
 					value += " (**" + f.Breach + "**)"
 				}
@@ -214,15 +213,13 @@ func (g *runsOf) row() []string {
 		verdict = "**failed**, seed " + strings.Join(bad, ", ")
 	case medians == nil:
 		return []string{g.s.Name, g.s.About + ", " + g.s.size(), "0", "", "", "", "", skipped}
-	case count(g.runs).late > 0:
-		verdict = "passed, **target missed**"
 	}
 	if n := len(g.runs) - len(medians); n > 0 {
 		verdict += fmt.Sprintf("; %d NOT RUN", n)
 	}
 	slices.Sort(medians)
-	return []string{g.s.Name, g.s.About + ", " + g.s.size(), fmt.Sprint(len(medians)), fmt.Sprint(kills), fmt.Sprint(delivered), timed("", silence, g.s.Silence).markdown(),
-		fmt.Sprintf("%v, %v, %s", ms(medians[len(medians)/2]), ms(p99), timed("", longest, g.s.Resume).markdown()), verdict}
+	return []string{g.s.Name, g.s.About + ", " + g.s.size(), fmt.Sprint(len(medians)), fmt.Sprint(kills), fmt.Sprint(delivered), ms(silence).String(),
+		fmt.Sprintf("%v, %v, %v", ms(medians[len(medians)/2]), ms(p99), ms(longest)), verdict}
 }
 
 // size returns a text with the number of nodes.

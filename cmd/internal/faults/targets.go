@@ -27,14 +27,6 @@ func (f Figure) text() string {
 	return fmt.Sprintf("%s (target %s)", f.Value, f.Target)
 }
 
-// markdown is like text, but bold if the target was missed.
-func (f Figure) markdown() string {
-	if f.Missed {
-		return "**" + f.text() + "**"
-	}
-	return f.text()
-}
-
 // silence and resume return the two times that every run measures.
 func (r *Result) silence() Figure {
 	return timed("longest silence", r.Report.Silence.For, r.Scenario.Silence)

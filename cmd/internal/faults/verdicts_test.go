@@ -71,7 +71,7 @@ func TestVerdicts(t *testing.T) {
 	}
 }
 
-func TestMissedTargetIsInEveryReport(t *testing.T) {
+func TestMissedTargetIsReportedButNotPublished(t *testing.T) {
 	results := []Result{judged(arrives(9 * time.Second))}
 	has := func(report string, wants ...string) {
 		t.Helper()
@@ -96,7 +96,11 @@ func TestMissedTargetIsInEveryReport(t *testing.T) {
 	Summary(&summary, results, nil)
 	has(summary.String(), "longest silence: 9s (target 2s: MISSED)", "1 passed (1 with a missed target), 0 failed")
 	run := &Runner{net: newLoopback(), kafka: &Kafka{}}
-	has(written(WriteMarkdown(path, run, 7, time.Now(), results)), "**9s (target 2s: MISSED)**", "passed, **target missed**")
+	page := written(WriteMarkdown(path, run, 7, time.Now(), results))
+	has(page, "| 9s |")
+	if strings.Contains(page, "target") {
+		t.Errorf("the page is for users, but names a target:\n%s", page)
+	}
 	has(written(WriteJSON(path, results)), `"result":"passed"`, `{"name":"longest silence","value":"9s","target":"2s","missed":true}`)
 }
 
