@@ -61,7 +61,7 @@ e2e: ## the end-to-end tests that need nothing but Go, with those of the manual 
 	$(ALONE) GO='$(GO)' testdata/gotest.sh e2e $(E2E)/... -timeout 20m -p $(PACKAGES) -parallel $(PARALLEL)
 
 # What has no time limits gets what the others leave of the processors.
-test-all: e2e ## what `test` leaves out: about 20 minutes after it, longer without (CONTRIBUTING.md says what it needs)
+test-all: e2e ## what `test` leaves out: about 20 minutes after it, longer without (docs/testing.md says what it needs)
 	@$(MAKE) --no-print-directory -j2 timed patient
 	@$(MAKE) --no-print-directory flaky
 
@@ -93,7 +93,7 @@ installers: ## installs clients/js from git as the READMEs say, with the newest 
 .PHONY: python
 python: ## ruff and mypy on examples/backends; says so and goes on where they cannot be installed, unless TIDEWIRE_TEST_PYTHON=required
 	@if testdata/backends/run.sh >/dev/null; then testdata/backends/run.sh lint; else \
-	  echo "*** NOT RUN: the backend in Python and its linters, which cannot be installed (see CONTRIBUTING.md)"; \
+	  echo "*** NOT RUN: the backend in Python and its linters, which cannot be installed (see docs/testing.md)"; \
 	  [ "$$TIDEWIRE_TEST_PYTHON" != required ]; fi
 
 # In the repository, so that `make run` needs Go alone; a test of clients/js fails while it is not up to date.
@@ -109,18 +109,18 @@ lint: licences ## gofmt, go vet, staticcheck, licences, and that all compiles fo
 
 .PHONY: missing
 missing:
-	@[ -x /usr/bin/chromium-headless-shell ] || [ -x /usr/bin/chromium ] || [ -n "$$TIDEWIRE_TEST_BROWSER" ] || echo "*** NOT RUN: the tests in a real browser: there is no Chromium (see CONTRIBUTING.md)"
+	@[ -x /usr/bin/chromium-headless-shell ] || [ -x /usr/bin/chromium ] || [ -n "$$TIDEWIRE_TEST_BROWSER" ] || echo "*** NOT RUN: the tests in a real browser: there is no Chromium (see docs/testing.md)"
 	@{ command -v firefox-esr || command -v firefox; } >/dev/null && command -v WebKitWebDriver >/dev/null && command -v Xvfb >/dev/null || \
-	  echo "*** NOT RUN: the tests in Firefox or WebKit: a program is missing (see CONTRIBUTING.md)"
-	@[ -x /usr/sbin/nginx ] && [ -x /usr/sbin/haproxy ] || [ -n "$$TIDEWIRE_TEST_PROXIES" ] || echo "*** NOT RUN: the tests behind real proxies: there is no nginx or no HAProxy (see CONTRIBUTING.md)"
+	  echo "*** NOT RUN: the tests in Firefox or WebKit: a program is missing (see docs/testing.md)"
+	@[ -x /usr/sbin/nginx ] && [ -x /usr/sbin/haproxy ] || [ -n "$$TIDEWIRE_TEST_PROXIES" ] || echo "*** NOT RUN: the tests behind real proxies: there is no nginx or no HAProxy (see docs/testing.md)"
 	@[ -n "$$TIDEWIRE_TEST_DEPLOY" ] || for program in helm kube-apiserver promtool; do command -v $$program >/dev/null || \
-	  echo "*** NOT RUN: some tests of chart and alarms: there is no $$program (see CONTRIBUTING.md)"; done
+	  echo "*** NOT RUN: some tests of chart and alarms: there is no $$program (see docs/testing.md)"; done
 	@[ -n "$$TIDEWIRE_TEST_SDKS" ] || for sdk in js go python java; do testdata/centrifuge/run.sh $$sdk >/dev/null 2>&1 || \
-	  echo "*** NOT RUN: the tests with the Centrifuge SDK for $$sdk, which cannot be installed (see CONTRIBUTING.md)"; done
+	  echo "*** NOT RUN: the tests with the Centrifuge SDK for $$sdk, which cannot be installed (see docs/testing.md)"; done
 	@[ -n "$$TIDEWIRE_TEST_REGISTRY" ] || testdata/registry/run.sh >/dev/null 2>&1 || \
-	  echo "*** NOT RUN: the tests with a schema registry, which cannot be installed (see CONTRIBUTING.md)"
+	  echo "*** NOT RUN: the tests with a schema registry, which cannot be installed (see docs/testing.md)"
 	@[ -n "$$TIDEWIRE_TEST_TABLES" ] || testdata/tables/run.sh >/dev/null 2>&1 || \
-	  echo "*** NOT RUN: the tests with Debezium and Kafka Streams, which cannot be installed (see CONTRIBUTING.md)"
+	  echo "*** NOT RUN: the tests with Debezium and Kafka Streams, which cannot be installed (see docs/testing.md)"
 
 # Packages with tests that start other programs. They begin with the longest, so that no processor is idle at the end.
 # Only kafkatest is before them: on a new machine, it leaves an archive of classes with which brokers start twice as fast.

@@ -19,7 +19,7 @@ func (c *clock) set(now int64) {
 }
 
 // attempts has the times of the first and the last attempt of a publish that may have been written, in
-// unix milliseconds by the cluster's clock (see docs/protocol.md, "Repeats"). A first of 0 is unknown, and
+// unix milliseconds by the cluster's clock (see docs/protocol.md, "Retries"). A first of 0 is unknown, and
 // then the last is by the device's clock. The zero value says that nothing was written.
 type attempts struct{ first, last int64 }
 

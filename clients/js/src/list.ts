@@ -6,7 +6,7 @@ import type { Acked, Pending, PublishOptions } from './publish.js';
  * Which records a list has, and in which order.
  *
  * @example
- * k.list('/chat/7/*', { limit: 30 }); // the last 30, with the mapping chat+state=messages:${room}/${id[desc]}/${key}
+ * k.list('/chat/7/*', { limit: 30 }); // starts with the last 30, with the mapping chat+state=messages:${room}/${id[desc]}/${key}
  */
 export interface ListOptions {
   /** Only records that match, such as `state=open|paid,total>100`. The function `filter` writes such a text. */
