@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
+	"math"
 	"strconv"
 	"time"
 
@@ -42,7 +43,7 @@ var connectKinds = map[string]avroKind{
 }
 
 // The numbers with which Debezium writes PostgreSQL's infinity and -infinity, besides those that stand
-// for the dates of fields.Infinite.
+// for the dates of fields.Infinite. From 3.6 on it also writes the limits of a long.
 const (
 	debeziumInfinity      = 9223372036825200000
 	debeziumMinusInfinity = -9223372036832400000
@@ -98,14 +99,16 @@ func (t *connectType) appendTime(dst, value []byte) []byte {
 	n, err := strconv.ParseInt(string(value), 10, 64)
 	if err == nil {
 		out, err = appendNumber(dst, t.kind, n)
+	} else {
+		n = 0 // ParseInt returns the nearest limit for a number that is out of range.
 	}
 	if err != nil {
 		out = append(dst, value...)
 	}
 	switch direction := fields.Infinite(bytes.Trim(out[len(dst):], `"`)); {
-	case direction > 0 || n == debeziumInfinity:
+	case direction > 0 || n == debeziumInfinity || n == math.MaxInt64:
 		return append(dst, `"infinity"`...)
-	case direction < 0 || n == debeziumMinusInfinity:
+	case direction < 0 || n == debeziumMinusInfinity || n == math.MinInt64:
 		return append(dst, `"-infinity"`...)
 	}
 	return out

@@ -16,6 +16,7 @@ const (
 	end   = "\x00\x00\x01\x8b\xcf\xe5\x68\x07"
 	cents = `{"type":"bytes","name":"org.apache.kafka.connect.data.Decimal","parameters":{"scale":"2"}}`
 	day   = `{"type":"int32","name":"org.apache.kafka.connect.data.Date"}`
+	nanos = `{"type":"int64","name":"io.debezium.time.NanoTimestamp"}`
 )
 
 func withSchema(schema, payload string) string {
@@ -79,6 +80,7 @@ var examples = []struct{ formats, key, value, wantKey, wantValue string }{
 	{"=connect", "a", withSchema(cents, `"Yag="`), "a", `"250.00"`},
 	{"=connect", "a", withSchema(cents, `2.5E+2`), "a", `"250.00"`},
 	{"=connect", withSchema(day, "-622191234"), withSchema(day, "-2147472691"), "infinity", `"-infinity"`},
+	{"=connect", withSchema(nanos, "9223372036854775807"), withSchema(nanos, "-9223372036854775808"), "infinity", `"-infinity"`},
 	{"=connect", "a", withSchema(cents, `null`), "a", gone},
 	{"=connect", "a", withSchema(`{"type":"array","items":`+day+`}`, `[0,null]`), "a", `["1970-01-01",null]`},
 	{"=connect", "a", withSchema(`{"type":"map","keys":{"type":"string"},"values":`+day+`}`, `{"x":0}`), "a", `{"x":"1970-01-01"}`},
