@@ -32,6 +32,7 @@ var timesOfDay = map[string]int{
 	"bridge/internal/ledger/timeindex.go":       1, // is compared with Kafka's timestamps
 	"cmd/internal/kafkaid/gate.go":              1, // orders failovers across nodes and restarts
 	"replication/seek.go":                       1, // a time that Kafka is asked about
+	"replication/disk/unsynced.go":              1, // when an entry was appended, which edges compare
 	"bridge/publish.go":                         1, // Kafka's timestamp
 	"bridge/internal/ledger/revocations.go":     1, // when a token was issued
 	"bridge/revoke.go":                          2, // when tokens were issued, and expire

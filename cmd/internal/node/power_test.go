@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cmd/internal/config"
+	"github.com/tidewire/tidewire/internal/testutil/race"
 	"github.com/tidewire/tidewire/internal/testutil/simnet"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 	"github.com/tidewire/tidewire/replication/disk"
@@ -120,7 +121,7 @@ func (p *aPowerTest) check(wantRecovery bool) {
 const recoveryTime = 10 * time.Second
 
 func TestAllVotersLosePower(t *testing.T) {
-	for _, voters := range [][]int{{0}, {0, 1, 2}, {0, 1, 2, 3, 4}} {
+	for _, voters := range race.Less([][]int{{0}, {0, 1, 2}, {0, 1, 2, 3, 4}}, [][]int{{0, 1, 2}}) {
 		t.Run(strconv.Itoa(len(voters)), func(t *testing.T) {
 			inPowerTest(t, len(voters), nil, func(p *aPowerTest) {
 				p.crash(voters...)
