@@ -95,11 +95,11 @@ func (p *aPowerTest) crash(nodes ...int) {
 	}
 }
 
-// timeToNextRecords returns how long the subscriber waits for a hundred more records.
+// timeToNextRecords returns how long the subscriber waits for as many records as the producer writes in two seconds.
 func (p *aPowerTest) timeToNextRecords() time.Duration {
 	p.t.Helper()
 	began, had := time.Now(), p.watcher.count()
-	eventually(p.t, "more records", func() bool { return p.watcher.count() > had+100 })
+	eventually(p.t, "more records", func() bool { return p.watcher.count() > had+race.Less(100, 20) })
 	return time.Since(began)
 }
 
