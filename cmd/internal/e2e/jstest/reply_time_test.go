@@ -35,7 +35,9 @@ func BenchmarkReplyTime(b *testing.B) {
 	brokers := kafkatest.Fake(b).Brokers()
 	createTopic(b, brokers, "commands", "delete")
 	createTopic(b, brokers, "replies", "compact,delete")
-	node := nodetest.Addresses(nodetest.Start(b, 1, brokers, "commands,replies", "TIDEWIRE_MAX_SESSION_PUBLISHES_PER_SECOND=0"))[0]
+	// The requests come back to back, so the session's rate limits would decide their times.
+	unlimited := []string{"TIDEWIRE_MAX_SESSION_PUBLISHES_PER_SECOND=0", "TIDEWIRE_MAX_FRAMES_PER_SECOND=0"}
+	node := nodetest.Addresses(nodetest.Start(b, 1, brokers, "commands,replies", unlimited...))[0]
 	slowRequests := answerQuickRequests(b, brokers)
 	for _, unanswered := range []int{0, 200, 900} {
 		b.Run(fmt.Sprint("go/behind=", unanswered), func(b *testing.B) {
