@@ -44,6 +44,13 @@ func (r Recovery) IsLongest(candidate Standing) bool {
 	return true
 }
 
+// HasAllEntries reports whether a log has everything that any voter still has. A log with only the first configuration
+// does not count: whether a cluster is new is decided elsewhere (firststart.go in package replication).
+func (r Recovery) HasAllEntries(log Standing) bool {
+	r.HasWaited = false // Voters that cannot lead count too.
+	return log.Last > 1 && r.ReachesAll() && r.IsLongest(log)
+}
+
 // IsRecovering reports whether a voter has said that, as leader, it would tell the state machine of the loss.
 func (r Recovery) IsRecovering(id bridge.NodeID) bool { return r.standings()[id].Recovering }
 

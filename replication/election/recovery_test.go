@@ -35,6 +35,30 @@ func TestRecovery(t *testing.T) {
 	}
 }
 
+func TestHasAllEntries(t *testing.T) {
+	log := func(last uint64) Standing {
+		return Standing{LastTerm: 1, GroupStatus: bridge.GroupStatus{Last: last}, NotCandidate: true}
+	}
+	for name, tc := range map[string]struct {
+		own    uint64
+		others map[bridge.NodeID]uint64
+		want   bool
+	}{
+		"the longest log":          {10, map[bridge.NodeID]uint64{"b": 8, "c": 10}, true},
+		"another is longer":        {10, map[bridge.NodeID]uint64{"b": 8, "c": 11}, false},
+		"a voter has not said":     {10, map[bridge.NodeID]uint64{"b": 8}, false},
+		"the cluster is a new one": {1, map[bridge.NodeID]uint64{"b": 1, "c": 1}, false},
+	} {
+		r := Recovery{Voters: []bridge.NodeID{"a", "b", "c"}, HasWaited: true, Views: map[bridge.NodeID]View{"a": {Groups: []Standing{log(tc.own)}}}}
+		for id, last := range tc.others {
+			r.Views[id] = View{Groups: []Standing{log(last)}}
+		}
+		if got := r.HasAllEntries(log(tc.own)); got != tc.want {
+			t.Errorf("%s: %v", name, got)
+		}
+	}
+}
+
 // A voter whose disk hangs answers, but can neither vote nor lead. It must not hold up the others for ever.
 func TestRecoveryBesideAHangingDisk(t *testing.T) {
 	log := func(last uint64) Standing { return Standing{LastTerm: 2, GroupStatus: bridge.GroupStatus{Last: last}} }

@@ -192,6 +192,25 @@ func TestVoterLosesPowerWhileAnotherIsDown(t *testing.T) {
 	})
 }
 
+// A voter that has replaced its disk counts as a newcomer for a moment after it has caught up. If only it has the last
+// entries, the others must elect it, and not wait until they may ignore it.
+func TestNewcomerHasTheLongestLog(t *testing.T) {
+	inPowerTest(t, 3, nil, func(p *aPowerTest) {
+		p.crash(0, 1, 2)
+		if err := os.WriteFile(filepath.Join(p.nodes[0].cfg.DataDir, "newcomer"), nil, 0o600); err != nil {
+			p.t.Fatal(err)
+		}
+		for i, keep := range []float64{1, 0, 0} {
+			p.losePageCache(i, keep)
+			p.start(i)
+		}
+		if d := p.timeToNextRecords(); d > recoveryTime {
+			p.t.Errorf("records came again after %v", d)
+		}
+		p.check(true)
+	})
+}
+
 // A node that has stopped cleanly has synced everything, so a reboot does not make it wait.
 func TestRebootAfterACleanStop(t *testing.T) {
 	inPowerTest(t, 3, nil, func(p *aPowerTest) {

@@ -12,6 +12,8 @@ import (
 // A fourth voter joins and leaves the cluster during a storm. This happens only in storms that lose
 // no disks, because a majority must agree on each change.
 
+const fourthID bridge.NodeID = "n4"
+
 type fourthVoter struct {
 	node   int // its index in nodes; 0: it has not been started
 	member bool
@@ -36,7 +38,7 @@ func (s *storm) changeMembers() {
 
 func (s *storm) startFourth() {
 	cfg := s.nodes[0].cfg
-	cfg.NodeID, cfg.Log = "n4", testLog(s.t, "n4")
+	cfg.NodeID, cfg.Log = fourthID, testLog(s.t, "n4")
 	host := s.net.Addr("n4")
 	cfg.Listen, cfg.AdminListen, cfg.ClusterListen, cfg.ClusterAdvertise = host+":8080", host+":8081", host+":7070", host+":7070"
 	cfg.Peers = append(slices.Clone(cfg.Peers), replication.Peer{ID: cfg.NodeID, Addr: cfg.ClusterListen})
@@ -61,7 +63,7 @@ func (s *storm) changeOn(i int, patience time.Duration) {
 		s.fourth.member = err == nil
 		return
 	}
-	err := asked.voter.RemoveMember(ctx, bridge.NodeID("n4"), quiet)
+	err := asked.voter.RemoveMember(ctx, fourthID, quiet)
 	s.note("%s removes n4: %v", s.name(i), err)
 	if err != nil {
 		return
@@ -78,6 +80,7 @@ func (s *storm) changeOn(i int, patience time.Duration) {
 // finishMembers adds the fourth voter at the end, if it was ever started.
 func (s *storm) finishMembers() {
 	for end := time.Now().Add(stormPatience); s.fourth.node > 0 && !s.fourth.member; time.Sleep(100 * time.Millisecond) {
+		s.restartExited()
 		if s.changeOn(0, stormPatience); time.Now().After(end) && !s.fourth.member {
 			s.t.Errorf("n4 could not be added")
 			return

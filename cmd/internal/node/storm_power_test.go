@@ -12,7 +12,7 @@ import (
 func TestStormOfPowerCuts(t *testing.T) {
 	simnet.Seeds(t, 2, func(t *testing.T, seed uint64) {
 		s := newStorm(t, seed)
-		s.faults, s.edgesMayExit = powerFaults, true
+		s.faults, s.nonvotersMayExit = powerFaults, true
 		s.run()
 	})
 }
@@ -26,10 +26,10 @@ var powerFaults = []func(*storm){
 	(*storm).revokeTokens, (*storm).growTopic, (*storm).changeMembers,
 }
 
-// restartExited does what a supervisor does for an edge that was ahead of all voters.
+// restartExited does what a supervisor does for a node without a vote that was ahead of all voters.
 func (s *storm) restartExited() {
 	for i, a := range s.nodes {
-		if s.edgesMayExit && a.cfg.Edge && s.up(i) && len(a.done) > 0 {
+		if s.nonvotersMayExit && i >= stormVoters && s.up(i) && len(a.done) > 0 {
 			s.stop(i)
 			s.restart(i)
 		}
