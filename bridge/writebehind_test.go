@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -114,6 +115,61 @@ func TestWhichBatchesWaitForASync(t *testing.T) {
 			p.write(1)
 			if p.unsynced() != 1 {
 				t.Errorf("the batch after %s was synced", step.name)
+			}
+		}
+	})
+}
+
+// A stalledLog commits nothing once isStalled is set, and sends to synced whether each proposal asked for a sync.
+type stalledLog struct {
+	Replicator
+	isStalled atomic.Bool
+	synced    chan bool
+	ended     chan struct{}
+}
+
+func (l *stalledLog) Propose(g bridge.GroupID, entry []byte) bridge.Future {
+	if !l.isStalled.Load() {
+		return l.Replicator.Propose(g, entry)
+	}
+	l.synced <- true
+	return l
+}
+
+func (l *stalledLog) ProposeUnsynced(g bridge.GroupID, term bridge.Term, entry []byte) bridge.Future {
+	if !l.isStalled.Load() {
+		return l.Replicator.ProposeUnsynced(g, term, entry)
+	}
+	l.synced <- false
+	return l
+}
+
+func (l *stalledLog) Wait() (any, error) {
+	<-l.ended
+	return nil, bridge.ErrNotCoordinator
+}
+
+// A skip makes the ledger forget its leader epoch, so a recovery could not continue over the batch after it. That batch
+// may be proposed before the skip is applied, while the ledger still has the leader epoch.
+func TestBatchAfterASkipWaitsForASync(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		kafka, raft := NewKafka(), NewRaft()
+		kafka.Elect(Orders0, 0)
+		log := &stalledLog{Replicator: Replicator{Raft: raft, Node: "n1"}, synced: make(chan bool, 16), ended: make(chan struct{})}
+		n := raft.AddNode(t, kafka, "n1", func(c *bridge.Config) { c.Replicator = log })
+		n.TopicsChanged(TopicMap("orders", 1, 1))
+		n.TakeLead()
+		kafka.Write(Orders0, "", "first")
+		n.WantNext(Orders0, 1)
+
+		log.isStalled.Store(true)
+		defer close(log.ended)
+		defer log.isStalled.Store(false)
+		kafka.Damage(Orders0, 1, true)
+		for _, value := range []string{"unreadable", "next"} {
+			kafka.Write(Orders0, "", value)
+			if !<-log.synced {
+				t.Errorf("the entry for the %s record does not wait for a sync", value)
 			}
 		}
 	})

@@ -2,6 +2,7 @@ package replication
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -31,6 +32,36 @@ func TestEntriesAreSyncedWhileAVoterIsOlder(t *testing.T) {
 				if got, want := n.groups[0].log.IsSynced(), wire != wireVersion; got != want {
 					t.Errorf("with wire version %d, node %d has synced the entry: %v", wire, i, got)
 				}
+			}
+		}
+	})
+}
+
+// A candidate with a complete log that has not noticed the recovery yet would lead without its entry. With five voters it
+// can win the votes of those that have noticed.
+func TestIncompleteLogVotesOnlyForARecoveringCandidate(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		c := newCluster(t, 2, 1)
+		c.propose(0, "first")
+		time.Sleep(5 * time.Second) // until both have the same log, and each other's views
+		synctest.Wait()
+		voter, candidate := c.nodes[0], c.peers[1].ID
+		g := voter.groups[0]
+		g.recovery.mu.Lock()
+		g.recovery.state, g.recovery.mayVote = incompleteLog, true
+		g.recovery.mu.Unlock()
+		last, term := g.raft.LastIndex(), g.lastTerm()
+		for _, tc := range []struct {
+			isRecovering bool
+			last         uint64
+			want         bool
+		}{{false, last, false}, {true, last, true}, {true, last - 1, false}} {
+			v, _ := voter.views.Get(candidate)
+			v.Groups = slices.Clone(v.Groups)
+			v.Groups[0].Recovering = tc.isRecovering
+			voter.views.Set(candidate, v)
+			if got := g.recoveryAllowsVote(candidate, term, tc.last); got != tc.want {
+				t.Errorf("a candidate with %d of %d entries, recovering %v, gets the vote: %v", tc.last, last, tc.isRecovering, got)
 			}
 		}
 	})
