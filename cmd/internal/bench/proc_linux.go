@@ -211,10 +211,12 @@ func usageOf(pid int) (usage, error) {
 	}
 	written, err1 := parseLine(io, "wchar:")
 	disk, err2 := parseLine(io, "write_bytes:")
-	if err := cmp.Or(err1, err2); err != nil {
+	// The files of write-behind are emptied before the kernel writes them.
+	cancelled, err3 := parseLine(io, "cancelled_write_bytes:")
+	if err := cmp.Or(err1, err2, err3); err != nil {
 		return usage{}, fmt.Errorf("/proc/%d/io: %w", pid, err)
 	}
-	return usage{cpu: cpu, rss: rss, anon: anon << 10, written: written, disk: disk}, nil
+	return usage{cpu: cpu, rss: rss, anon: anon << 10, written: written, disk: disk - cancelled}, nil
 }
 
 // parseStat returns the sum of utime and stime, which are the 14th and 15th field. The second field

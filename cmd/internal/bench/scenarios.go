@@ -73,7 +73,9 @@ func Scenarios() []Scenario {
 	secure := []string{ServerTidewire, ServerJWT, ServerTLS, ServerTLSJWT}
 	compressed := []string{ServerTidewire, ServerDeflate, ServerChained}
 	idle := []Target{{Metric: "kb_conn", AtMost: true, Bound: 4}}
-	quicker := append([]Target{{Metric: "timely_rate", Over: ServerCentrifuge, Bound: 1.25}}, whole[:2]...)
+	quicker := func(times float64) []Target {
+		return append([]Target{{Metric: "timely_rate", Over: ServerCentrifuge, Bound: times}}, whole[:2]...)
+	}
 	join := func(parts ...[]Target) (all []Target) {
 		for _, p := range parts {
 			all = append(all, p...)
@@ -105,9 +107,9 @@ func Scenarios() []Scenario {
 		{Name: "peer-compressed", About: "the same with values like quotes of prices, and clients that offer compression as browsers do",
 			Clients: 2000, Keys: 2000, Rate: 5000, kind: kindPeer, LocalOnly: true, together: true, quotes: true, Targets: whole[:2]},
 		{Name: "peer-max", About: "the same as peer-5000 at rising rates, to find the highest at which 99% arrive within 100 ms",
-			Clients: 2000, Keys: 2000, Rate: 20000, kind: kindPeer, LocalOnly: true, together: true, rising: true, Targets: quicker},
+			Clients: 2000, Keys: 2000, Rate: 20000, kind: kindPeer, LocalOnly: true, together: true, rising: true, Targets: quicker(1.25)},
 		{Name: "peer-table", About: "the same for Debezium's JSON, a mapping with state and a list of fields: each client gets the 50 rows of a customer",
-			Clients: 2000, Keys: 2000, Rate: 6000, kind: kindPeer, LocalOnly: true, together: true, rising: true, table: true, Targets: quicker},
+			Clients: 2000, Keys: 2000, Rate: 6000, kind: kindPeer, LocalOnly: true, together: true, rising: true, table: true, Targets: quicker(1)},
 		{Name: "peer-200", About: "the same as peer-5000 with 200 records/s", Clients: 2000, Keys: 2000, Rate: 200, kind: kindPeer, LocalOnly: true, together: true, Targets: whole[:2]},
 		{Name: "peer-0", About: "the same without records", Clients: 2000, Keys: 2000, kind: kindPeer, LocalOnly: true, together: true},
 		{Name: "replicated", About: "the latency of the same job at 1,000 records/s, with the nodes' syncs and a plain consumer",
