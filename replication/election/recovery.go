@@ -46,9 +46,12 @@ func (r Recovery) IsLongest(candidate Standing) bool {
 
 // HasAllEntries reports whether a log has everything that any voter still has. A log with only the first configuration
 // does not count: whether a cluster is new is decided elsewhere (firststart.go in package replication).
+//
+// Fewer than two voters prove nothing. A node that is receiving the log knows no voters at first, and the log of a cluster
+// that has grown begins with a configuration of one.
 func (r Recovery) HasAllEntries(log Standing) bool {
 	r.HasWaited = false // Voters that cannot lead count too.
-	return log.Last > 1 && r.ReachesAll() && r.IsLongest(log)
+	return log.Last > 1 && len(r.Voters) > 1 && r.ReachesAll() && r.IsLongest(log)
 }
 
 // IsRecovering reports whether a voter has said that, as leader, it would tell the state machine of the loss.

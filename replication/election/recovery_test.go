@@ -57,6 +57,12 @@ func TestHasAllEntries(t *testing.T) {
 			t.Errorf("%s: %v", name, got)
 		}
 	}
+	for _, voters := range [][]bridge.NodeID{nil, {"a"}} {
+		r := Recovery{Voters: voters, Views: map[bridge.NodeID]View{"a": {Groups: []Standing{log(10)}}}}
+		if r.HasAllEntries(log(10)) {
+			t.Errorf("a log that was compared with no other has all entries of the voters %v", voters)
+		}
+	}
 }
 
 // A voter whose disk hangs answers, but can neither vote nor lead. It must not hold up the others for ever.
