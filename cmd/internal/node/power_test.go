@@ -26,7 +26,7 @@ func (c *aCluster) losePageCache(i int, keep float64) {
 	dir := c.nodes[i].cfg.DataDir
 	var meta disk.Meta
 	b, err := os.ReadFile(filepath.Join(dir, "meta.json"))
-	if dir == "" || errors.Is(err, os.ErrNotExist) { // an edge, or a node that had not started yet
+	if c.nodes[i].cfg.Edge || errors.Is(err, os.ErrNotExist) { // no disk, or a node that had not started yet
 		return
 	}
 	if err := errors.Join(err, json.Unmarshal(b, &meta)); err != nil {
