@@ -107,6 +107,13 @@ func (r *route) greeting() greeting {
 	return r.greeted
 }
 
+// incompatibility returns why the node was refused when it was last reached, or nil.
+func (r *route) incompatibility() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.incompatible
+}
+
 // lacks reports whether the node's build does not know k, or may not know it. If all attempts to
 // reach the node have failed since this process started, lacks is false, because the node may be
 // dead.
