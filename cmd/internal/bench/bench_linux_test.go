@@ -164,6 +164,23 @@ func TestBenchOfAFleet(t *testing.T) {
 	}
 }
 
+func TestPlanFleet(t *testing.T) {
+	for _, tc := range []struct {
+		clients, files int
+		want           fleetPlan
+	}{
+		{150_000, 19_700, fleetPlan{voters: 3, edges: 6, each: 19_600}},
+		{980_000, 19_700, fleetPlan{voters: 3, edges: 48, each: 19_600}},
+		{1_000_000, 19_700, fleetPlan{voters: 5, edges: 48, each: 19_600}},
+		{1_000_000, 1 << 20, fleetPlan{voters: 3, edges: 2, each: 250_000}},
+		{1_000_000, 724, fleetPlan{}},
+	} {
+		if got, err := planFleet(tc.clients, tc.files, 3); got != tc.want || (err != nil) != (got == fleetPlan{}) {
+			t.Errorf("%d clients with %d files: %+v, %v", tc.clients, tc.files, got, err)
+		}
+	}
+}
+
 // local returns options for a tiny bench that starts the servers itself.
 func local(t *testing.T) Options {
 	t.Helper()

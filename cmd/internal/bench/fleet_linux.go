@@ -13,12 +13,14 @@ import (
 
 	"github.com/tidewire/tidewire/cmd/internal/rig"
 	"github.com/tidewire/tidewire/internal/mono"
+	"github.com/tidewire/tidewire/replication/follow"
 )
 
 // A fleet is a cluster with more clients than one process can hold: each voter but the last, and as many edges as
 // it takes, has the clients of one worker. Each client has a key of its own.
 type fleet struct {
 	measurement
+	plan    fleetPlan
 	t       *tidewire
 	workers []*worker
 	servers []netip.AddrPort // of the workers
@@ -35,13 +37,37 @@ const (
 	fleetTime = time.Hour
 )
 
+// A fleetPlan has the numbers of voters and edges, and of the clients of each.
+type fleetPlan struct{ voters, edges, each int }
+
+// planFleet divides clients among processes that may open so many sockets. It adds voters if they cannot feed the edges.
+func planFleet(clients, files, voters int) (fleetPlan, error) {
+	const fewestNodes, peerFiles, mostVoters = 4, 100, 9
+	each := min(files-peerFiles, (clients+fewestNodes-1)/fewestNodes)
+	for ; each > 0 && voters <= mostVoters; voters += 2 {
+		if edges := max(0, (clients+each-1)/each-max(1, voters-1)); edges <= voters*follow.MaxEdges {
+			return fleetPlan{voters, edges, each}, nil
+		}
+	}
+	return fleetPlan{}, fmt.Errorf("a process may open too few files for %d clients: raise ulimit -Hn", clients)
+}
+
 func (b *bench) fleet(ctx context.Context, s *Scenario, server string) (map[string]map[string]float64, error) {
+	plan, err := planFleet(b.scaled(s.Clients), b.files, b.o.ClusterSize)
+	if err != nil {
+		return nil, err
+	}
+	if asked := b.o.ClusterSize; plan.voters != asked {
+		b.problem("%s: %d voters instead of %d: the limit on open files requires %d edges, and a voter accepts %d", s.Name, plan.voters, asked, plan.edges, follow.MaxEdges)
+		b.o.ClusterSize = plan.voters
+		defer func() { b.o.ClusterSize = asked }()
+	}
 	// Every node has every record, so usual caches would take the clients' memory.
 	t, err := b.startTidewire(ctx, 0, walls{old: server == ServerOld, env: []string{"TIDEWIRE_CACHE_BYTES=16MiB"}})
 	if err != nil {
 		return nil, err
 	}
-	f := &fleet{measurement: measurement{b: b, s: s, server: server, sys: t}, t: t}
+	f := &fleet{measurement: measurement{b: b, s: s, server: server, sys: t}, plan: plan, t: t}
 	defer func() {
 		t.close() // first, so that the nodes need not see their clients leave
 		for _, w := range f.workers {
@@ -59,13 +85,8 @@ func (b *bench) fleet(ctx context.Context, s *Scenario, server string) (map[stri
 
 // connect adds nodes and clients until the scenario has enough, or the machine is full.
 func (f *fleet) connect(ctx context.Context, v map[string]float64) (err error) {
-	const fewestNodes, peerFiles = 4, 100
-	want, voters := f.b.scaled(f.s.Clients), max(1, f.t.cluster.Len()-1)
-	each := min(f.b.files-peerFiles, (want+fewestNodes-1)/fewestNodes)
-	if each < 1 {
-		return errors.New("a process may open too few files: raise ulimit -Hn")
-	}
-	if f.t.edges, err = rig.Edges(f.t.cluster, max(0, (want+each-1)/each-voters)); err != nil {
+	want, voters := f.b.scaled(f.s.Clients), max(1, f.plan.voters-1)
+	if f.t.edges, err = rig.Edges(f.t.cluster, f.plan.edges); err != nil {
 		return err
 	}
 	before, err := availableMemory()
@@ -74,7 +95,7 @@ func (f *fleet) connect(ctx context.Context, v map[string]float64) (err error) {
 	}
 	began := time.Now()
 	for i := 0; f.n < want; i++ {
-		count := min(each, want-f.n)
+		count := min(f.plan.each, want-f.n)
 		full, err := f.whatIsFull(ctx, count)
 		if err != nil {
 			return err
