@@ -69,18 +69,19 @@ func NewWriteBehindStore(disk raft.LogStore, dir string, cfg LogConfig) (*LogSto
 	return s, nil
 }
 
-// accepts reports whether entries may be pending.
+// accepts reports whether entries may be pending. A write of syncBytes or more may not: its sync would start at once
+// anyway, and to copy it into an unsynced file first would slow down the reading of a backlog by a third.
 func (w *writeBehind) accepts(logs []*raft.Log) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	bytes := w.bytes
+	bytes := 0
 	for _, l := range logs {
 		if !isMarkedUnsynced(l) || l.Term != w.last.term {
 			return false
 		}
 		bytes += len(l.Data)
 	}
-	return logs[0].Index == w.last.index+1 && bytes <= maxPendingBytes
+	return logs[0].Index == w.last.index+1 && bytes < syncBytes && w.bytes+bytes <= maxPendingBytes
 }
 
 // append returns when the entries are in the page cache.

@@ -82,7 +82,7 @@ func TestWhichEntriesWaitForASync(t *testing.T) {
 			{"an entry without a mark", markedEntry(3, 1, 0, 0), 3},
 			{"the first entry of a term", markedEntry(4, 2, 2, 0), 4},
 			{"an entry with the mark of an earlier term", markedEntry(5, 2, 1, 0), 5},
-			{"an entry above the limit", markedEntry(6, 2, 2, maxPendingBytes), 6},
+			{"a large entry", markedEntry(6, 2, 2, syncBytes), 6},
 			{"another marked entry", markedEntry(7, 2, 2, 0), 6},
 		} {
 			if err := s.StoreLog(step.entry); err != nil || onDisk.last() != step.synced {
@@ -103,6 +103,22 @@ func TestWhichEntriesWaitForASync(t *testing.T) {
 		}
 		if writes := onDisk.writes.Load() - before; writes > 5 {
 			t.Errorf("%d syncs in a second", writes)
+		}
+	})
+}
+
+func TestPendingEntriesAreBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		onDisk := &gatedLog{InmemStore: raft.NewInmemStore()}
+		s := openWriteBehind(t, t.TempDir(), onDisk)
+		err := s.StoreLog(markedEntry(1, 1, 0, 0))
+		defer onDisk.hang()()
+		const size = syncBytes / 2
+		for i := uint64(2); err == nil && i < 2*maxPendingBytes/size; i++ {
+			err = s.StoreLog(markedEntry(i, 1, 1, size))
+		}
+		if _, pending := s.behind.pendingSize(); !errors.Is(err, ErrWriteTimeout) || pending > maxPendingBytes || pending < maxPendingBytes/2 {
+			t.Errorf("%d bytes are pending while the disk hangs: %v", pending, err)
 		}
 	})
 }
