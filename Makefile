@@ -52,7 +52,7 @@ ALONE = TIDEWIRE_TEST_KAFKA=off TIDEWIRE_TEST_NODE=off TIDEWIRE_TEST_BROWSER=off
 E2E = ./cmd/internal/e2e
 TESTED = $(if $(WITH_E2E),$(LONGEST) ./...,$(filter-out $(E2E)/%,$(LONGEST)) $$($(GO) list ./... | grep -vF $(E2E:.%=%)/ | xargs))
 
-test: ## the tests of the packages, which need nothing but Go: the first time 11 minutes on two cores (WITH_E2E=1)
+test: ## the tests of the packages, which need nothing but Go: the first time 14 minutes on two cores (WITH_E2E=1)
 	$(ALONE) GO='$(GO)' testdata/gotest.sh test "$(TESTED)" -timeout 20m -p $(PACKAGES) -parallel $(PARALLEL)
 	@echo "Left out: $(if $(WITH_E2E),,end-to-end tests, )real Kafkas, browsers, proxies, SDKs, a schema registry, Debezium, Kubernetes, races and fuzzing. \`make test-all\` runs them."
 
