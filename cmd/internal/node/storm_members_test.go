@@ -61,11 +61,13 @@ func (s *storm) changeOn(i int, patience time.Duration) {
 		err := asked.voter.AddMember(ctx, replication.Peer{ID: fourth.NodeID, Addr: fourth.ClusterListen}, quiet)
 		s.note("%s adds n4: %v", s.name(i), err)
 		s.fourth.member = err == nil
+		s.fourthMayLackVote = s.fourthMayLackVote || err != nil
 		return
 	}
 	err := asked.voter.RemoveMember(ctx, fourthID, quiet)
 	s.note("%s removes n4: %v", s.name(i), err)
 	if err != nil {
+		s.fourthMayLackVote = true
 		return
 	}
 	s.fourth.member = false
