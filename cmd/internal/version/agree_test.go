@@ -27,6 +27,7 @@ func TestVersionsAgree(t *testing.T) {
 		"deploy/helm/tidewire/Chart.yaml":               `(?m)^(?:version|appVersion): "?([^"\n]*)`,
 		"docs/phones.md":                                gradle,
 		"examples/my-orders-react/README.md":            packed,
+		"examples/react-native/README.md":               packed,
 		"examples/android/app/build.gradle.kts":         gradle,
 		"package.json":                                  npm,
 		"testdata/phones/kotlin/android/pom.xml":        maven,
