@@ -9,12 +9,14 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/rs/zerolog"
 	"pgregory.net/rapid"
 
 	"github.com/tidewire/tidewire/bridge"
 	. "github.com/tidewire/tidewire/bridge/internal/bridgetest"
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
 	"github.com/tidewire/tidewire/cache"
+	"github.com/tidewire/tidewire/internal/testutil/printed"
 )
 
 // A failingReplayer emits the first part of a replay, as far as fails says, and then fails.
@@ -364,6 +366,23 @@ func TestRecallIsTriedAgain(t *testing.T) {
 		n.TopicsChanged(TopicMap("orders", 1, 1))
 		n.TakeLead()
 		repeated(t, n, where)
+	})
+}
+
+// Retention has deleted the first records, so the search begins again at the log's start. That is no failure.
+func TestRecallAfterRetentionDoesNotWarn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k, where := midsDead(t)
+		k.Evict(Orders0, 1)
+		delete(where, "m0")
+		logs := &printed.Text{}
+		n := NewRaft().AddNode(t, k, "n1", func(c *bridge.Config) { c.Log = zerolog.New(logs) })
+		n.TopicsChanged(TopicMap("orders", 1, 1))
+		n.TakeLead()
+		repeated(t, n, where)
+		if logs.Count("cannot start to read") > 0 {
+			t.Error(logs)
+		}
 	})
 }
 

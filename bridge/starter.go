@@ -141,9 +141,19 @@ func (s *starter) recover(o outOfRange) {
 		default:
 			return nil // Kafka has it again
 		}
-		_, err := s.c.proposeOps(reset).Wait()
-		return err
+		return s.resetAfterLoss(reset)
 	})
+}
+
+// resetAfterLoss commits a reset, and warns of the lost records. The replica does not warn, because it applies the
+// entry again at each restart.
+func (s *starter) resetAfterLoss(o *ledger.ResetOp) error {
+	res, err := s.c.proposeOps(o).Wait()
+	if results, _ := res.([]replica.OpResult); len(results) > 0 && !results[0].Refused {
+		s.c.b.log.Warn().Str("topic", o.TP.Topic).Int32("partition", o.TP.Partition).Int64("expected", int64(o.Expect)).
+			Int64("offset", int64(o.First)).Str("reason", o.Reason).Msg("records lost in Kafka: new epoch")
+	}
+	return err
 }
 
 // background runs f until it succeeds, and then has the coordinator check the partition again. The
@@ -157,7 +167,8 @@ func (s *starter) background(tp TopicPartition, f func(ctx context.Context) erro
 			if err == nil || s.c.ctx.Err() != nil {
 				break
 			}
-			if partitions := s.failing.add(tp, err, time.Now()); partitions > 0 && !errors.Is(err, ErrNotCoordinator) {
+			isExpected := errors.Is(err, ErrNotCoordinator) || errors.Is(err, errRecallContinues)
+			if partitions := s.failing.add(tp, err, time.Now()); partitions > 0 && !isExpected {
 				s.c.b.log.Warn().Err(err).Str("topic", tp.Topic).Int32("partition", tp.Partition).Int("partitions", partitions).
 					Msg("cannot start to read partitions yet, will try again")
 			}
@@ -221,6 +232,5 @@ func (s *starter) begin(ctx context.Context, tp TopicPartition) (*recall, error)
 	}
 	reset := &ledger.ResetOp{Number: s.c.epochNumber(p), TP: tp, Topic: m.ID, First: first, Reason: ReasonTruncated}
 	p.View(func(led *ledger.Ledger) { reset.Expect = led.Next() })
-	_, err = s.c.proposeOps(reset).Wait()
-	return nil, err
+	return nil, s.resetAfterLoss(reset)
 }

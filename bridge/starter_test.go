@@ -53,3 +53,25 @@ func TestManyPartitionsStartTogether(t *testing.T) {
 		t.Errorf("%d requests for the commits of %d partitions; there are %d partitions", q, p, parts)
 	}
 }
+
+// A node that restarts applies its Raft log again, which must not report an old loss as a new one.
+func TestLostRecordsAreReportedOnce(t *testing.T) {
+	k, r, logs := NewKafka(), NewRaft(), &printed.Text{}
+	logged := func(c *bridge.Config) { c.Log = zerolog.New(logs) }
+	n := r.AddNode(t, k, "n1", logged)
+	n.TopicsChanged(TopicMap("orders", 1, 1))
+	n.TakeLead()
+	k.Write(Orders0, "", "a", "b")
+	n.WantNext(Orders0, 2)
+	k.Evict(Orders0, 9)
+	const warning = "records lost in Kafka"
+	Eventually(t, func() bool { return logs.Count(warning) > 0 }, logs.String)
+
+	later := r.AddNode(t, k, "n2", logged)
+	later.TopicsChanged(TopicMap("orders", 1, 1))
+	k.Write(Orders0, "", "c")
+	later.WantNext(Orders0, 10)
+	if got := logs.Count(warning); got != 1 {
+		t.Errorf("%d warnings for one loss: %s", got, logs)
+	}
+}

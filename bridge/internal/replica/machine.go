@@ -114,9 +114,9 @@ func (b *Replica) observe(p *Partition, o ledger.Op, r OpResult) {
 		case o.Reason == port.ReasonUnreadable: // the coordinator has logged the reason
 			b.log.Info().Str("topic", p.TP.Topic).Int32("partition", p.TP.Partition).Int64("offset", int64(o.Expect)).
 				Int64("next", int64(o.First)).Msg("skipped unreadable records: new epoch")
-		default:
-			b.log.Warn().Str("topic", p.TP.Topic).Int32("partition", p.TP.Partition).Int64("expected", int64(o.Expect)).
-				Int64("offset", int64(o.First)).Str("reason", o.Reason).Msg("records lost in Kafka: new epoch")
+		default: // The coordinator has warned of the loss.
+			b.log.Info().Str("topic", p.TP.Topic).Int32("partition", p.TP.Partition).Int64("offset", int64(o.First)).
+				Str("reason", o.Reason).Msg("partition continues at another offset: new epoch")
 			b.partitionsChanged(p) // it may be one of a new topic now
 		}
 	case *ledger.MoveOp:
