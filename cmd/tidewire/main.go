@@ -163,7 +163,7 @@ func misconfigured(w io.Writer, err error) int {
 	for _, name := range config.Unknown() {
 		fmt.Fprintf(w, "tidewire: there is no variable %s\n", name)
 	}
-	fmt.Fprintln(w, "tidewire: not started; `tidewire -h` lists the variables")
+	fmt.Fprintln(w, "tidewire: correct the settings; `tidewire -h` lists the variables")
 	return exitUsage
 }
 

@@ -35,7 +35,9 @@ func (a *API) originError(r *http.Request) *protocol.Error {
 		return &protocol.Error{Code: protocol.CodeForbidden, Message: "pages of " + origin + " may only connect without cookies (credentials: 'omit'), unless their origin is in TIDEWIRE_ALLOWED_ORIGINS. With *, browsers hide the answer from pages that send cookies"}
 	}
 	if origin == "null" {
-		origin = "no origin (null: opened as a file, or in a sandbox)"
+		const remedy = "serve the page over HTTP, for example from http://localhost"
+		a.warnSetup(setupOrigin, r, "refused a page that was opened as a file, or in a sandbox: "+remedy)
+		return &protocol.Error{Code: protocol.CodeForbidden, Message: "pages of no origin (null: opened as a file, or in a sandbox) may not connect to " + host + ": " + remedy}
 	}
 	a.warnSetup(setupOrigin, r, "refused a page of another origin: if it is yours, add its origin to TIDEWIRE_ALLOWED_ORIGINS; "+
 		"if host differs from the browser's address bar, a proxy has replaced it (nginx: proxy_set_header Host $http_host, in place of any other Host)")

@@ -45,3 +45,12 @@ func TestSetupRefusalsAreLogged(t *testing.T) {
 		t.Error(fmt.Sprint("the log does not say which page and host: ", &log))
 	}
 }
+
+// The origin null cannot be listed in TIDEWIRE_ALLOWED_ORIGINS, so the answer must not advise that.
+func TestPageFromAFileIsToldToUseHTTP(t *testing.T) {
+	e := edgetest.New(t, cache.Config{}, nil)
+	s := e.SourceRaw("GET /sse?subject=/one HTTP/1.1\r\nHost: localhost\r\nOrigin: null\r\n\r\n", 0)
+	if m := s.Refusal().Message; s.Status != 403 || !strings.Contains(m, "serve the page over HTTP") || strings.Contains(m, "ALLOWED_ORIGINS") {
+		t.Errorf("%d %s", s.Status, m)
+	}
+}

@@ -291,7 +291,7 @@ func (e *env) parseKafka(c *Config, p *problems) {
 		b, tls := broker(item)
 		switch on, _ := onOff(e.KafkaTLS.value); {
 		case !Dialable(b):
-			p.add(e.KafkaBrokers.name, item, "want host:port, such as kafka:9092")
+			p.add(e.KafkaBrokers.name, item, "want host:port, such as kafka:9092, with commas between several")
 		case tls && !on:
 			p.add(e.KafkaBrokers.name, item, "this is an address for TLS: set TIDEWIRE_KAFKA_TLS=on too")
 		}

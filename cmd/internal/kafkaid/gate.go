@@ -47,6 +47,7 @@ func (e *OtherKafkaError) Error() string {
 		return fmt.Sprintf("this node has used the Kafka cluster %q, but its cluster now belongs to %q: restart the node with that Kafka in TIDEWIRE_KAFKA_BROKERS", e.Reached, e.Own)
 	}
 	return fmt.Sprintf("this is another Kafka cluster: its id is %q, but the node belongs to %q. Correct TIDEWIRE_KAFKA_BROKERS. "+
+		"To start a new cluster with this Kafka, use an empty TIDEWIRE_DATA_DIR. "+
 		"If you mean to move all nodes to this Kafka, run: tidectl failover -to %q", e.Reached, e.Own, e.Reached)
 }
 

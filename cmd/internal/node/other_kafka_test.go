@@ -93,6 +93,9 @@ func TestCheckRefusesAnotherKafka(t *testing.T) {
 		if err != nil || missing != (k == other) || missing != strings.Contains(said.String(), "another Kafka cluster") {
 			t.Errorf("missing %v, %v: %s", missing, err, &said)
 		}
+		if missing && !strings.Contains(said.String(), "use an empty TIDEWIRE_DATA_DIR") {
+			t.Errorf("no remedy for a user who has only tried the demo's Kafka before: %s", &said)
+		}
 	}
 }
 
