@@ -61,12 +61,17 @@ func replays(a *attacker) {
 	})
 }
 
-// publishes publishes as one user to every node, faster than allowed.
+// publishes publishes as one user to every node, faster than allowed. Each session begins with a whole second's
+// publishes in one write, so that it exceeds the limit also on a busy machine, where pace falls far behind.
 func publishes(a *attacker) {
 	const each = 150
-	a.sessions(3*len(a.Clients), opening{}, func(i int, s *session) {
+	hasBegun := make([]bool, 3*len(a.Clients)) // A session that the node has closed returns without a burst.
+	a.sessions(len(hasBegun), opening{}, func(i int, s *session) {
 		id := 0
 		a.pace(each, func(n int) bool {
+			if !hasBegun[i] {
+				hasBegun[i], n = true, each
+			}
 			ops := make([]any, n)
 			for k := range ops {
 				id++
