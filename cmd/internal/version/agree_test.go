@@ -17,7 +17,7 @@ func TestVersionsAgree(t *testing.T) {
 	for file, pattern := range map[string]string{
 		"CHANGELOG.md":                                  `(?s)\A.*?\n## (\d\S*)`, // the first heading with a number
 		"clients/dart/pubspec.yaml":                     `(?m)^version: (.*)`,
-		"clients/go/version.go":                         `const Version = "(.*)"`,
+		"clients/go/version.go":                         `func Release\(\) string \{ return "(.*)"`,
 		"clients/js/README.md":                          packed,
 		"clients/js/package-lock.json":                  npm,
 		"clients/js/package.json":                       npm,

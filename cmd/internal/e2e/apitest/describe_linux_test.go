@@ -97,10 +97,6 @@ func describe(objects map[string]types.Object, names []string) []string {
 	for _, name := range names {
 		switch o := objects[name].(type) {
 		case *types.Const:
-			if name == "clients/go.Version" { // Each release has another value, so only its type is promised.
-				d.add("%s const %s", name, d.text(o.Type()))
-				continue
-			}
 			d.add("%s const %s = %s", name, d.text(o.Type()), o.Val().ExactString())
 		case *types.Var:
 			d.add("%s var %s", name, d.text(o.Type()))
