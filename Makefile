@@ -47,21 +47,22 @@ helpdesk: ## examples/helpdesk with an embedded Kafka and a node: http://127.0.0
 ALONE = TIDEWIRE_TEST_KAFKA=off TIDEWIRE_TEST_NODE=off TIDEWIRE_TEST_BROWSER=off TIDEWIRE_TEST_PROXIES=off \
   TIDEWIRE_TEST_SDKS=off TIDEWIRE_TEST_PYTHON=off TIDEWIRE_TEST_REGISTRY=off TIDEWIRE_TEST_TABLES=off TIDEWIRE_TEST_DEPLOY=off
 
-# These packages build programs and link the most libraries, so `test` leaves them to `e2e`. With WITH_E2E=1 it runs both
-# sets in one `go test`, which keeps the processors busy.
-E2E = ./cmd/internal/e2e
-TESTED = $(if $(WITH_E2E),$(LONGEST) ./...,$(filter-out $(E2E)/%,$(LONGEST)) $$($(GO) list ./... | grep -vF $(E2E:.%=%)/ | xargs))
+# These packages run whole nodes, build programs and link the most libraries, so `test` leaves them to `e2e`. With WITH_E2E=1
+# it runs both sets in one `go test`, which keeps the processors busy.
+E2E = ./cmd/internal/bench/... ./cmd/internal/node ./cmd/internal/e2e/... ./cmd/internal/verify ./cmd/internal/faults/... \
+  ./cmd/internal/rig ./cmd/tidectl ./cmd/tidewire ./cmd/tidewire-demo ./cmd/tidewire-faults
+TESTED = $(if $(WITH_E2E),$(LONGEST) ./...,$(filter-out ./cmd/%,$(LONGEST)) $$($(GO) list ./... | grep -vxF "$$($(GO) list $(E2E))" | xargs))
 
 test: ## the tests of the packages, which need nothing but Go: the first time 14 minutes on two cores (WITH_E2E=1)
 	$(ALONE) GO='$(GO)' testdata/gotest.sh test "$(TESTED)" -timeout 20m -p $(PACKAGES) -parallel $(PARALLEL)
 	@echo "Left out: $(if $(WITH_E2E),,end-to-end tests, )real Kafkas, browsers, proxies, SDKs, a schema registry, Debezium, Kubernetes, races and fuzzing. \`make test-all\` runs them."
 
 .PHONY: e2e
-e2e: ## the end-to-end tests that need nothing but Go, with those of the manual and the compose file
-	$(ALONE) GO='$(GO)' testdata/gotest.sh e2e $(E2E)/... -timeout 20m -p $(PACKAGES) -parallel $(PARALLEL)
+e2e: ## the tests with whole nodes that need nothing but Go, and those of the manual and the compose file
+	$(ALONE) GO='$(GO)' testdata/gotest.sh e2e "$(E2E)" -timeout 20m -p $(PACKAGES) -parallel $(PARALLEL)
 
 # What has no time limits gets what the others leave of the processors.
-test-all: e2e ## what `test` leaves out: about 20 minutes after it, longer without (docs/testing.md says what it needs)
+test-all: e2e ## what `test` leaves out: about 30 minutes after it, longer without (docs/testing.md says what it needs)
 	@$(MAKE) --no-print-directory -j2 timed patient
 	@$(MAKE) --no-print-directory flaky
 
@@ -164,7 +165,7 @@ WITH = $(sort $(patsubst %/,./%,$(dir $(shell git grep -l --untracked '$(1)' -- 
 # (https://go.dev/issue/78156). It finds races from the order of accesses, so it needs no second one.
 # One test at a time: one that waits in real time would starve beside those that compute in virtual time.
 .PHONY: race
-race: ## the tests of `test` again, with the race detector; with fewer seeds and records
+race: ## the tests of `test` and of whole nodes again, with the race detector; with fewer seeds and records
 	$(ALONE) TIDEWIRE_TEST_STORM=1 RAPID_CHECKS=10 CGO_ENABLED=1 GO='$(GO)' testdata/gotest.sh race "$(filter-out $(UNRACED),$(LONGEST) $(call WITH,^func Test))" -race -cpu 1 -timeout 30m -p $(PACKAGES) -parallel $(PARALLEL)
 
 # They begin first, so that no processor is idle while the last of them ends.
