@@ -53,7 +53,7 @@ E2E = ./cmd/internal/bench/... ./cmd/internal/node ./cmd/internal/e2e/... ./cmd/
   ./cmd/internal/rig ./cmd/tidectl ./cmd/tidewire ./cmd/tidewire-demo ./cmd/tidewire-faults
 TESTED = $(if $(WITH_E2E),$(LONGEST) ./...,$(filter-out ./cmd/%,$(LONGEST)) $$($(GO) list ./... | grep -vxF "$$($(GO) list $(E2E))" | xargs))
 
-test: ## the tests of the packages, which need nothing but Go: the first time 14 minutes on two cores (WITH_E2E=1)
+test: ## the tests of the packages, which need nothing but Go: the first time 9 minutes on two cores (WITH_E2E=1)
 	$(ALONE) GO='$(GO)' testdata/gotest.sh test "$(TESTED)" -timeout 20m -p $(PACKAGES) -parallel $(PARALLEL)
 	@echo "Left out: $(if $(WITH_E2E),,end-to-end tests, )real Kafkas, browsers, proxies, SDKs, a schema registry, Debezium, Kubernetes, races and fuzzing. \`make test-all\` runs them."
 
