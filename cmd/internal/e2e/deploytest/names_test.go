@@ -62,7 +62,7 @@ func TestManualNamesWhatExists(t *testing.T) {
 		return string(b)
 	}
 	makefile := read("Makefile")
-	eachMatch(t, `\bmake ([a-z][a-z-]*)`, func(page string, m []string) {
+	eachMatch(t, `\bmake ([a-z][a-z0-9-]*)`, func(page string, m []string) {
 		if !strings.Contains(makefile, "\n"+m[1]+":") {
 			t.Errorf("%s names %q, which the Makefile lacks", page, m[0])
 		}
