@@ -192,8 +192,14 @@ microbench: ## the benchmarks of the packages
 bench: ## measures Tidewire beside a bare writer and centrifuge, with a real Kafka (SCENARIO= RUNS= DURATION= DOC= JSON=)
 	CGO_ENABLED=0 $(GO) build -trimpath -o bin/ ./cmd/tidewire ./cmd/tidectl ./cmd/internal/bench/benchkafka
 	cd testdata/bench/centrifuge && CGO_ENABLED=0 $(GO) build -trimpath -o ../../../bin/benchcentrifuge .
-	@exec $(if $(filter million clients-150000,$(SCENARIO)),$(OWN_NETWORK)) ./bin/tidectl bench -local $(if $(SCENARIO),-scenario '$(SCENARIO)') $(if $(RUNS),-runs $(RUNS)) $(if $(DURATION),-duration $(DURATION)) \
+	@$(if $(MOBILE_FLAGS),$(MAKE) --no-print-directory old OLD=$(UNPACED))
+	@exec $(if $(filter million clients-150000 mobile,$(SCENARIO)),$(OWN_NETWORK)) ./bin/tidectl bench -local $(MOBILE_FLAGS) \
+	  $(if $(SCENARIO),-scenario '$(SCENARIO)') $(if $(RUNS),-runs $(RUNS)) $(if $(DURATION),-duration $(DURATION)) \
 	  $(if $(DOC),-doc $(DOC)) $(if $(JSON),-json $(JSON)) $(if $(KAFKA),-kafka-version $(KAFKA)) $(BENCHFLAGS)
+
+# The scenario mobile compares with 0.6.0, the last release without pacing. A backlog needs this long to show.
+UNPACED = 39467066
+MOBILE_FLAGS = $(if $(filter mobile,$(SCENARIO)),-old bin/tidewire-$(UNPACED) -warmup 15s -duration 30s)
 
 # Where Docker runs, the kernel tracks connections, and only 262,144 of them. It does not in a new network namespace.
 OWN_NETWORK = unshare --net --map-root-user sh -c 'ip link set lo up && exec "$$@"' sh

@@ -164,6 +164,17 @@ func TestBenchOfAFleet(t *testing.T) {
 	}
 }
 
+// The scenario mobile needs a network namespace, so no expression for several scenarios includes it.
+func TestMobileRunsOnlyAlone(t *testing.T) {
+	for expression, want := range map[string]bool{"": false, "m.*": false, "mobile": true} {
+		o := Options{Local: true, Scenarios: expression}
+		got := slices.ContainsFunc(o.selected(), func(s Scenario) bool { return s.kind == kindMobile })
+		if got != want {
+			t.Errorf("%q selects it: %v", expression, got)
+		}
+	}
+}
+
 func TestPlanFleet(t *testing.T) {
 	for _, tc := range []struct {
 		clients, files int

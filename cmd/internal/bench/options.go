@@ -16,6 +16,7 @@ import (
 // Options say what to measure. Sizes are in bytes.
 type Options struct {
 	Scenarios string        // regular expression for whole names; empty: all possible scenarios
+	Links     string        // regular expression for a part of the names of the cases of mobile; empty: all
 	Runs      int           // runs of each scenario; zero: 3
 	Duration  time.Duration // length of a measured window; zero: 10 s
 	Warmup    time.Duration // time before the window; zero: 2 s
@@ -129,6 +130,9 @@ func (o *Options) fill() error {
 	}
 	if _, err := regexp.Compile("^(?:" + o.Scenarios + ")$"); err != nil {
 		wrong("the scenarios: %w", err)
+	}
+	if len(o.linkCases()) == 0 {
+		wrong("the links: %q is no regular expression that matches a name such as 100k/cubic/nginx", o.Links)
 	}
 	for _, s := range o.Servers {
 		if s != ServerTidewire && s != ServerSDK && s != ServerFloor && s != ServerCentrifuge {

@@ -58,7 +58,8 @@ const (
 	kindPeer
 	kindPresence
 	kindReplicated
-	kindFleet // these need the whole machine, so they run only on request
+	kindMobile // this needs its own network namespace, so it runs only alone
+	kindFleet  // these need the whole machine, so they run only on request
 )
 
 // deadShare is the share of clients that stop reading in the scenario of dead readers.
@@ -122,6 +123,8 @@ func Scenarios() []Scenario {
 		{Name: "million", About: "a million such clients, or as many as the machine holds, 20 records/s, and a voter is killed; only on request",
 			Clients: 1_000_000, Rate: 20, kind: kindFleet, fills: true, LocalOnly: true, together: true,
 			Targets: join([]Target{{Metric: "conns", Bound: 1_000_000}}, whole[:2])},
+		{Name: "mobile", About: "the age of a list of 20 prices with 300 changes/s, on slow and lossy links; only on request, and alone",
+			Rate: 300, kind: kindMobile, LocalOnly: true},
 		{Name: "idle-10000", About: "10,000 connections with one subscription each, and nothing to send", Clients: 10000, Keys: 10000, kind: kindIdle, Targets: idle},
 		{Name: "idle-100000", About: "100,000 connections with one subscription each, and nothing to send", Clients: 100000, Keys: 10000, kind: kindIdle, Targets: idle},
 		{Name: "latency", About: "1,000 records/s of 100 keys; ten subscribers to everything on each node, and a plain consumer", Clients: 10, Keys: 100, Rate: 1000, kind: kindLatency, together: true,
@@ -189,7 +192,7 @@ func (o *Options) selected() []Scenario {
 		if (s.kind == kindPresence || s.fills) && o.ClusterSize < 3 { // those that are left need a majority
 			continue
 		}
-		if s.kind == kindFleet && o.Scenarios == "" {
+		if s.kind == kindFleet && o.Scenarios == "" || s.kind == kindMobile && o.Scenarios != s.Name {
 			continue
 		}
 		out = append(out, s)

@@ -165,7 +165,14 @@ func (v Verdict) String() string {
 // WriteText writes the tables for a terminal. A value is the median of the runs, with the lowest
 // and the highest.
 func (r *Report) WriteText(w io.Writer) error {
+	err := r.writeLinks(w)
+	if err != nil {
+		return err
+	}
 	for _, o := range r.Outcomes {
+		if strings.HasPrefix(o.Scenario, linkPrefix) {
+			continue
+		}
 		fmt.Fprintf(w, "%s: %s\n", o.Scenario, o.About)
 		if err := o.table().WriteText(w); err != nil {
 			return err
@@ -184,7 +191,7 @@ func (r *Report) WriteText(w io.Writer) error {
 	if r.Cut {
 		fmt.Fprintln(w, "NOTE: stopped early")
 	}
-	_, err := fmt.Fprintln(w, "Figures are medians, with the lowest and the highest run. ÷ is Tidewire's figure divided by the other's in the same run (÷ without: Tidewire with something more, such as TLS, divided by Tidewire without it).")
+	_, err = fmt.Fprintln(w, "Figures are medians, with the lowest and the highest run. ÷ is Tidewire's figure divided by the other's in the same run (÷ without: Tidewire with something more, such as TLS, divided by Tidewire without it).")
 	return err
 }
 

@@ -75,6 +75,9 @@ func run(listen string, size, keys int, compress bool, from source, in io.Reader
 		return centrifuge.ConnectReply{Credentials: &centrifuge.Credentials{}}, nil
 	})
 	node.OnConnect(func(c *centrifuge.Client) {
+		c.OnPublish(func(_ centrifuge.PublishEvent, done centrifuge.PublishCallback) {
+			done(centrifuge.PublishReply{}, nil)
+		})
 		c.OnSubscribe(func(_ centrifuge.SubscribeEvent, done centrifuge.SubscribeCallback) {
 			done(centrifuge.SubscribeReply{Options: centrifuge.SubscribeOptions{EnableRecovery: from.brokers != ""}}, nil)
 		})
@@ -93,6 +96,8 @@ func run(listen string, size, keys int, compress bool, from source, in io.Reader
 	}
 	mux := http.NewServeMux()
 	mux.Handle("/connection/websocket", centrifuge.NewWebsocketHandler(node, centrifuge.WebsocketConfig{
+		// A node has the same limit. The default would refuse the upload of the scenario mobile.
+		MessageSizeLimit: 1 << 20,
 		// The cheapest settings that the library offers.
 		ReadBufferSize: 512, UseWriteBufferPool: true,
 		ProcessCommandsOffReadLoop: true,
