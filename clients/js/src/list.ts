@@ -37,7 +37,7 @@ export interface ListOptions {
 export interface Snapshot<T = any> {
   /** The newest record of each key by subject, in the list's order. */
   readonly records: ReadonlyMap<string, Message<T>>;
-  /** The list is up to date and gets each change. */
+  /** The list is up to date. It is false without a connection, and while the list is over ten seconds behind Kafka. */
   readonly isLive: boolean;
   /** When the records were last known to be up to date, in unix milliseconds. Undefined: they are not loaded yet. */
   readonly asOf: number | undefined;
@@ -63,7 +63,7 @@ export interface List<T = any> {
    */
   readonly subscribe: (listener: (snapshot: Snapshot<T>) => void) => () => void;
   /**
-   * Loads the next page as soon as the list is live. Resolves when a snapshot has the page, or an `error`, or when
+   * Loads the next page as soon as the list is connected. Resolves when a snapshot has the page, or an `error`, or when
    * nobody listens any more. It never rejects.
    */
   readonly more: () => Promise<void>;

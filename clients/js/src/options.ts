@@ -71,6 +71,7 @@ export interface Options {
    * `filter` or `left`, or lists have the same records. If there would be too many, `subscribe` throws an error with
    * the code `connections`, and a list has it as its `error`. A loop that was too slow continues on another connection
    * if other subscriptions receive the same records. Default: no limit, but slow loops open none beyond the fourth.
+   * If the limit allows it, a subscription also avoids the connection of a wider one with a longer `conflateMs`.
    */
   maxConnections?: number;
   /**

@@ -44,10 +44,11 @@ export const takesRecords = ({ code }: TidewireError): boolean => code === 'forb
 export class Source extends Emitter<{ snapshot: Snapshot; checked: void }> implements Follower, Paged {
   _snapshot = EMPTY;
   _rows: Rows;
-  _isLive = false;
+  _isLive = false; // The list is loaded and gets changes. Unlike `isLive` of a snapshot, this is also true while it is stale.
   _refusedAt = 0;
 
   private _users = 0;
+  private _staleSince: number | undefined;
   private _run: { _sub?: Subscription } | undefined; // set from the first listener until the last one has left
   private _pager = new Pager(this);
   private _wanted: number; // how many rows the application has asked for
@@ -271,15 +272,21 @@ export class Source extends Emitter<{ snapshot: Snapshot; checked: void }> imple
     this._refusals = 0;
     this._stopWaiting();
     this._confirmNow();
-    this._rows._asOf = Date.now();
+    this._rows._asOf = this._staleSince ?? Date.now();
     if (this._owner._listCache) this._saving ??= setTimeout(() => this._save(), SAVE_MS);
     this._touch();
+  }
+
+  _setStale(since: number | undefined): void {
+    if (since === this._staleSince) return;
+    this._staleSince = since;
+    if (this._isLive) this._live();
   }
 
   _broken(error: TidewireError | undefined, agoMs: number): void {
     if (this._isLive) {
       this._live();
-      this._rows._asOf = Date.now() - Math.round(agoMs);
+      this._rows._asOf = this._staleSince ?? Date.now() - Math.round(agoMs);
     }
     this._isLive = false;
     this._error = error;
@@ -347,7 +354,7 @@ export class Source extends Emitter<{ snapshot: Snapshot; checked: void }> imple
     const was = this._snapshot;
     const rows = this._isWithheld ? this._newRows() : this._fallback ?? this._rows;
     const error = this._refusal ?? this._error ?? this._pager._error;
-    const next: Snapshot = { records: rows._records(), isLive: this._isLive, asOf: rows._asOf, hasMore: !!rows._next || rows._hasHidden, error };
+    const next: Snapshot = { records: rows._records(), isLive: this._isLive && !this._staleSince, asOf: rows._asOf, hasMore: !!rows._next || rows._hasHidden, error };
     // While the list is live, a later time alone is no news.
     const isNews = (['records', 'isLive', 'hasMore', 'error'] as const).some((name) => next[name] !== was[name]) || (!next.isLive && next.asOf !== was.asOf);
     if (isNews && (next.asOf || next.error || was !== EMPTY)) this._emit('snapshot', (this._snapshot = Object.freeze(next)));

@@ -1,11 +1,14 @@
 // Runs one scenario (clients/README.md) against this client.
 import WebSocket from 'ws';
+import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Tidewire } from '../../dist/index.js';
 import { fill, match } from './match.js';
 import { eventually, Queue } from './queue.js';
 import { Node } from './server.js';
 import { memoryStore } from './table.js';
+
+const SLACK_MS = 10_000; // Scenarios skip hours, of which a client takes a thousandth for clock drift.
 
 const b64 = (bytes) => Buffer.from(bytes).toString('base64');
 
@@ -35,6 +38,7 @@ class Run {
   client = null;
   clientTold = new Queue();
   step = performance.now();
+  began = Date.now();
 
   constructor(lines) {
     this.lines = lines;
@@ -80,6 +84,8 @@ class Run {
     if (this.holds.has(who)) return this.until(rest, () => ({ subject: this.holds.get(who).subject ?? null, error: this.holds.get(who).error?.code ?? null }));
     if (who === 'wait') return sleep(Number(what));
     if (this.nodes.has(who)) return this.node(this.nodes.get(who), what, rest, also.map((l) => l.split(' ').slice(2).join(' ')));
+    if (what === 'stale') return this.stale(this.subs.get(who), JSON.parse(rest));
+    if (what === 'fresh') return eventually('a live list', () => this.subs.get(who).list.get().isLive);
     if (what === 'paged') return this.subs.get(who).paged;
     if (what === 'has') return this.until(rest, () => ({ values: [...this.subs.get(who).list.get().records.values()].map((m) => m.value) }));
     if (this.subs.has(who)) return this.expect(this.subs.get(who).told, who, what, rest);
@@ -97,6 +103,13 @@ class Run {
   async until(pattern, look) {
     const wrong = () => match(JSON.parse(pattern), look(), this.vars, false);
     await eventually(pattern, () => !wrong()).catch(() => Promise.reject(new Error(wrong())));
+  }
+
+  async stale(s, { ms, still }) {
+    const isStale = ({ isLive, asOf }) => !isLive && asOf + ms >= this.began - SLACK_MS && asOf + ms <= Date.now() + SLACK_MS;
+    await eventually('a stale list', () => isStale(s.list.get()));
+    if (still && s.wasLive) throw new Error('the list was live in between');
+    s.wasLive = false;
   }
 
   mids(state) {
@@ -120,6 +133,7 @@ class Run {
     if (what === 'close') return this.client.close().then(() => this.subs.forEach((s) => s.told.push(['closed', {}])));
     if (what === 'unsub') {
       const s = this.subs.get(name);
+      if (s.list) return s.stop();
       return s.subscription.close().then(() => s.told.push(['closed', {}]));
     }
     if (what === 'sub') {
@@ -138,11 +152,13 @@ class Run {
       const queue = new Queue();
       let last;
       const list = this.client.list(subject, o);
-      list.subscribe(({ records, isLive, hasMore }) => {
+      const s = { list, told: queue };
+      s.stop = list.subscribe(({ records, isLive, hasMore }) => {
+        s.wasLive ||= isLive;
         const now = JSON.stringify({ values: [...records.values()].map((m) => m.value), more: hasMore });
         if (isLive && now !== last) queue.push(['shows', JSON.parse((last = now))]);
       });
-      this.subs.set(name, { list, told: queue });
+      this.subs.set(name, s);
       return;
     }
     if (what === 'more') {
@@ -185,6 +201,10 @@ class Run {
         op: 'welcome', version: 1, node: node.name, session: `${node.name}-session`, heartbeat_ms: 25000, max_frame_bytes: 1048576, auth: 'none',
         ...JSON.parse(rest || '{}'),
       }));
+    } else if (what === 'ping') {
+      conn.ws.ping('4711');
+      const [payload] = await once(conn.ws, 'pong', { signal: AbortSignal.timeout(20_000) });
+      if (String(payload) !== '4711') throw new Error(`the pong has ${payload}`);
     } else if (what === 'page') {
       await node.givePage(JSON.parse(rest));
     } else if (what === '<') {
