@@ -2,6 +2,7 @@ package bridge
 
 import (
 	"context"
+	"time"
 
 	"github.com/tidewire/tidewire/bridge/port"
 )
@@ -15,6 +16,10 @@ import (
 func (b *Bridge) State(ctx context.Context, q StateQuery) (*State, error) {
 	return b.state.State(ctx, q)
 }
+
+// StateLag returns an upper bound for how far this node's state of a topic or mapping is behind Kafka. It is up to two
+// seconds on a healthy node, which polls Kafka that often. ok is false if there is no such state.
+func (b *Bridge) StateLag(topic string) (lag time.Duration, ok bool) { return b.state.Lag(topic) }
 
 // OnOutdated sets a function that is called when readers of a topic's state may hold something of these
 // keys that no record will correct; nil: of any key. They must ask for the state again, with

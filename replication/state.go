@@ -37,6 +37,7 @@ func (n *Node) serveState(s *grpc.Server) {
 	if n.cfg.State != nil {
 		peerpb.RegisterCurrentStateServer(s, &stateServer{service: n.cfg.State})
 	}
+	n.serveOffsets(s)
 }
 
 func toStateStatus(err error) error {

@@ -3,6 +3,7 @@ package port
 import (
 	"context"
 	"errors"
+	"time"
 )
 
 // An edge node has no disk, so it gets the state from the voter that it follows: the index once, and
@@ -67,4 +68,22 @@ type RowsWanted struct {
 type RowsFound struct {
 	Looked int
 	Rows   []byte // as rowfile.AppendRow writes them; the receiver owns the memory
+}
+
+// EndOffsets are the last stable offsets of a topic's partitions, as Kafka gave them to a node Age ago.
+type EndOffsets struct {
+	Offsets []Offset
+	Age     time.Duration
+}
+
+// EndOffsetService may be implemented by a StateService, for nodes that cannot reach Kafka themselves.
+type EndOffsetService interface {
+	// EndOffsets returns what this node has last polled of a topic with state, or ErrNoCopy.
+	EndOffsets(topic string) (EndOffsets, error)
+}
+
+// EndOffsetPeers may be implemented by Peers.
+type EndOffsetPeers interface {
+	// EndOffsets calls the EndOffsetService of a node. ErrNoCopy may also mean that its build lacks the call.
+	EndOffsets(ctx context.Context, node NodeID, topic string) (EndOffsets, error)
 }

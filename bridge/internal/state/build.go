@@ -37,6 +37,7 @@ func (g *generation) build() error {
 	// and an outdated state is better than none.
 	if g.awaitBounds(bounds, timeout) {
 		g.syncedAt.Store(&bounds.at)
+		g.verifiedAt.Store(&bounds.at)
 		g.expire(bounds)
 	}
 	g.rebuildIfTombstonesLost()

@@ -128,8 +128,8 @@
 //	reader    any goroutine that answers a client or an edge node.
 //
 // Run also starts one goroutine that calls reclaimMemory and compareSettings every few seconds, and one that
-// delivers invalidations. Each generation starts one that syncs the disk store. If permissions depend on the
-// table, it also starts one that checks the table's freshness.
+// delivers invalidations. Each generation starts one that syncs the disk store, and one that polls Kafka
+// (trackLag). If permissions depend on the table, it also starts one that checks the table's freshness.
 //
 // # Locks
 //

@@ -45,6 +45,8 @@ type generation struct {
 	// freshness says whether permissions can rely on the indexes. Only checkFreshness writes it, and only for
 	// a permission table.
 	freshness atomic.Int32
+	// polled has the last offset bounds that Kafka has given to trackLag, which writes it.
+	polled atomic.Pointer[offsetBounds]
 	// lacksPartition means that the topic has a partition that this generation does not index. Written in
 	// onRecordsOutsideGeneration.
 	lacksPartition atomic.Bool
@@ -108,7 +110,9 @@ func (g *generation) run() (err error) {
 		if g.isPermissionTable {
 			wg.Go(g.checkFreshness)
 		}
-		g.watch()
+		reached := make(chan *offsetBounds, 1)
+		wg.Go(func() { g.trackLag(reached) })
+		g.watch(reached)
 	} else {
 		g.indexesIntact.Store(false)
 	}
