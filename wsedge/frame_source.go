@@ -13,6 +13,7 @@ type frameSource struct{ s *session }
 func (w frameSource) Read(p []byte) (int, error) {
 	n, err := w.s.Conn.Read(p)
 	if n > 0 {
+		w.s.Received(n)
 		w.s.chargeBytes(n)
 	}
 	return n, err
@@ -20,13 +21,14 @@ func (w frameSource) Read(p []byte) (int, error) {
 
 func (w frameSource) Frame() { w.s.chargeFrames(1) }
 
-// Control answers a ping, and records when a pong arrived.
+// Control answers a ping, and passes a pong on to flow control.
 func (w frameSource) Control(kind byte, payload []byte) {
 	if kind == wsframe.Ping {
 		w.s.SendFrame(append(wsframe.AppendHead(nil, wsframe.Pong, len(payload)), payload...))
 		w.s.WaitRoom()
 	} else {
 		w.s.lastPong.Store(mono.Milliseconds())
+		w.s.Pong(payload)
 	}
 }
 

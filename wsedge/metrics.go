@@ -15,6 +15,7 @@ type metrics struct {
 	streams atomic.Int64
 
 	latency   prometheus.Histogram
+	listAge   prometheus.Histogram
 	rechecks  prometheus.Histogram
 	resumes   *prometheus.CounterVec
 	publishes *prometheus.CounterVec
@@ -30,6 +31,11 @@ func newMetrics() *metrics {
 			Name:    "tidewire_end_to_end_seconds",
 			Help:    "Seconds from a record's Kafka timestamp until the record is written to a subscriber. Measured for a sample of records.",
 			Buckets: prometheus.ExponentialBuckets(0.001, 2, 15),
+		}),
+		listAge: prometheus.NewHistogram(prometheus.HistogramOpts{
+			Name:    "tidewire_list_age_seconds",
+			Help:    "Seconds that a client's list is behind Kafka at most. Measured every two seconds while its connection is busy.",
+			Buckets: []float64{1, 2, 3, 4, 5, 7, 10, 15, 30, 60, 300},
 		}),
 		rechecks: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name:    "tidewire_permission_recheck_seconds",
@@ -75,13 +81,15 @@ func (m *metrics) watch(srv *Server) {
 	gauge("tidewire_replays", "Cursors that read from Kafka.", func() int64 { return srv.delivery.Stats().Replays })
 	gauge("tidewire_replays_waiting", "Cursors that wait to read from Kafka or for their clients.", func() int64 { return srv.delivery.Stats().Waiting })
 	gauge("tidewire_blocked_connections", "Connections whose socket is full.", func() int64 { return srv.delivery.Stats().Blocked })
+	gauge("tidewire_throttled_connections", "Connections whose records wait until the client has read earlier ones.", func() int64 { return srv.delivery.Stats().Throttled })
+	gauge("tidewire_stale_lists", "Lists whose clients were told that they are stale.", func() int64 { return srv.delivery.Stats().StaleLists })
 	counter("tidewire_delivered_messages_total", "Messages written to subscribers.", func() int64 { return srv.delivery.Stats().Delivered })
 	counter("tidewire_delivered_bytes_total", "Bytes of messages written to subscribers.", func() int64 { return srv.delivery.Stats().Bytes })
 	counter("tidewire_compressed_frames_total", "How often a record was compressed for WebSocket clients. Clients with the same previous record share the result.", srv.delivery.Deflated.Frames.Load)
 	counter("tidewire_compressed_bytes_in_total", "Bytes of records for WebSocket clients before compression.", srv.delivery.Deflated.Before.Load)
 	counter("tidewire_compressed_bytes_out_total", "Bytes of records for WebSocket clients after compression.", srv.delivery.Deflated.After.Load)
 	counter("tidewire_slow_closes_total", "Connections closed with 4008 because the client did not keep up.", func() int64 { return srv.delivery.Stats().SlowCloses })
-	m.all = append(m.all, m.latency, m.rechecks, m.resumes, m.publishes, m.errors, m.requests, srv.door.TLSFailed, m.ended)
+	m.all = append(m.all, m.latency, m.listAge, m.rechecks, m.resumes, m.publishes, m.errors, m.requests, srv.door.TLSFailed, m.ended)
 }
 
 func (m *metrics) register(r prometheus.Registerer) error {

@@ -198,7 +198,7 @@ func New(cfg Config) (*Server, error) {
 	srv.delivery = delivery.New(delivery.Config{
 		Backend: cfg.Backend, Cache: cfg.Cache, Encoder: cfg.Encoder, Limits: srv.limits, Crew: srv.crew, Log: srv.log, Nodes: cfg.Nodes,
 		Shards: cfg.Shards, CloseTimeout: cfg.CloseTimeout, StallTimeout: cfg.StallTimeout,
-		Latency: srv.metrics.latency, Resumes: srv.metrics.resumes, Tracer: cfg.Tracer, Uncompressed: cfg.Uncompressed,
+		Latency: srv.metrics.latency, ListAge: srv.metrics.listAge, Resumes: srv.metrics.resumes, Tracer: cfg.Tracer, Uncompressed: cfg.Uncompressed,
 	})
 	srv.publisher = &publish.Publisher{Backend: cfg.Backend, Limits: srv.limits, Users: srv.users, Crew: srv.crew, Log: srv.log, Outcomes: srv.metrics.publishes}
 	srv.api = httpapi.New(httpapi.Config{

@@ -11,7 +11,7 @@ import (
 
 // This file handles clients that read more slowly than records arrive for them.
 
-// A blockedSet has the subscribers whose socket is full. Its lock is taken after a subscriber's.
+// A blockedSet has subscribers that wait for their clients. Its lock is taken after a subscriber's.
 type blockedSet struct {
 	mu  sync.Mutex
 	all map[*Subscriber]bool
@@ -38,12 +38,15 @@ func (b *blockedSet) count() int64 {
 	return int64(len(b.all))
 }
 
-// CheckSlow calls Subscriber.CheckSlow for those whose socket is full.
+func (b *blockedSet) list() []*Subscriber {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return slices.Collect(maps.Keys(b.all))
+}
+
+// CheckSlow calls Subscriber.CheckSlow for those whose socket or window is full.
 func (svc *Service) CheckSlow() {
-	svc.blocked.mu.Lock()
-	blocked := slices.Collect(maps.Keys(svc.blocked.all))
-	svc.blocked.mu.Unlock()
-	for _, s := range blocked {
+	for _, s := range append(svc.blocked.list(), svc.throttled.list()...) {
 		s.CheckSlow()
 	}
 }
@@ -127,30 +130,43 @@ func (f *flusher) noteInFlight(s *Subscriber) {
 	}
 }
 
-// CheckSlow disconnects a client whose socket is full and whose next record was dropped from the
-// cache. It does not touch the socket. Call it regularly: it costs nothing while the socket is not
-// full.
+// CheckSlow disconnects a client that is too slow and whose next record was dropped from the cache.
+// It does not touch the socket. Call it regularly.
 func (s *Subscriber) CheckSlow() {
-	if !s.blocked.Load() {
-		return
-	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.Ending() {
+	if s.Ending() || !s.blocked.Load() && s.throttledAt == 0 {
 		return
 	}
 	s.activateWoken()
 	for c := s.first; c != nil; c = c.next {
-		if c.replay == nil && c.evicted() && (c.live || s.stalled()) {
+		if c.replay == nil && c.evicted() && s.isTooSlow(c) && (c.live || s.stalled()) {
 			// A new client that still reads is not slow: it gets these records from Kafka.
 			s.closeSlow()
+			s.Enqueue()
 			return
 		}
 	}
 }
 
+// isTooSlow reports whether the client is the reason that a cursor has fallen out of the cache. A short wait for a
+// pong does not count. Neither does a slow link under a list, which catches up from the index of its keys.
+// Subscriber.mu is held.
+func (s *Subscriber) isTooSlow(c *cursor) bool {
+	now := mono.Milliseconds()
+	if c.sub.state && s.flow.IsOn() {
+		return s.flow.Silence(now) > staleAfter
+	}
+	return s.lagging || s.throttledAt != 0 && now-s.throttledAt > maxDelay
+}
+
 // stalled reports whether the client has read nothing for so long that it counts as slow in any
 // case.
 func (s *Subscriber) stalled() bool {
-	return mono.Milliseconds()-s.lastText.Load() > s.svc.StallTimeout.Milliseconds()
+	now := mono.Milliseconds()
+	idle := now - s.lastText.Load()
+	if !s.lagging { // The socket still takes heartbeats.
+		idle = s.flow.Silence(now)
+	}
+	return idle > s.svc.StallTimeout.Milliseconds()
 }

@@ -54,6 +54,15 @@ type parsedRecord struct {
 // begun, the index at which the cursor began to read. An earlier one may never have been sent, because a newer
 // record replaced it.
 func (e *evaluator) evaluate(w *sharedFilter, fields *filter.Fields, l *cache.Log, begun, i cache.Index, frame []byte) filterResult {
+	return e.evaluateInRound(w, fields, l, begun, i, i, frame)
+}
+
+// maxSkipped limits how many records of a key evaluateInRound goes back.
+const maxSkipped = 1024
+
+// evaluateInRound is evaluate for a round of conflation that began at the index round. The key's previous record is
+// then the last one before that index, because the client got none of the later ones.
+func (e *evaluator) evaluateInRound(w *sharedFilter, fields *filter.Fields, l *cache.Log, begun, round, i cache.Index, frame []byte) filterResult {
 	slots := uint64(max(2, min(len(e.recent), maxCachedFields/fields.Len())))
 	slot := uint64(i) % slots
 	if r := e.parse(slot, fields, l, i, frame); r == nil || e.matches(w, r) {
@@ -62,7 +71,12 @@ func (e *evaluator) evaluate(w *sharedFilter, fields *filter.Fields, l *cache.Lo
 	if !w.reportsLeft {
 		return sendNothing
 	}
-	if before, known := l.Previous(i); known && before >= begun {
+	before, known := l.Previous(i)
+	for skipped := 0; known && before >= round && skipped < maxSkipped; skipped++ {
+		before, known = l.Previous(before)
+		e.cost++
+	}
+	if known && before >= begun && before < round {
 		other := uint64(before) % slots
 		// The two records must not evict each other, since the next subscriber needs both.
 		if other == slot {

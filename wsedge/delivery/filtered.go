@@ -150,14 +150,32 @@ func (f *flusher) filter(c *cursor, it *cache.Item) filterResult {
 		fields = w.Fields()
 	}
 	f.evaluator.cost = 0
-	v := f.evaluator.evaluate(w, fields, c.log, c.begun, it.Index, it.Frame)
+	round := it.Index
+	if c.conflate != nil {
+		round = c.conflate.from
+	}
+	v := f.evaluator.evaluateInRound(w, fields, c.log, c.begun, round, it.Index, it.Frame)
 	// The added cost ends a flush before it has evaluated more records than the evaluator caches. So when many
 	// subscribers lag, the first one parses the records for all of them, and parsing is the expensive part.
 	f.effort.flushCost += f.evaluator.cost + maxCompressed/cachedRecords
-	// The client must be told even though the key's previous record did not match either. Conflation may have
-	// dropped that record, or the client may have the key from another partition.
-	if v == sendNothing && w.reportsLeft && (c.conflate != nil || rank == bridge.RankWins) {
-		return sendLeft
+	// The client must be told even though the key's previous record did not match either. It may have the key from
+	// another partition, or a page may have given it a record that conflation has dropped.
+	if v == sendNothing && w.reportsLeft && (c.conflate != nil && c.sub.paged || rank == bridge.RankWins) {
+		v = sendLeft
+	}
+	if v == sendNothing || c.sub.sentKeys == nil {
+		return v
+	}
+	switch key := c.log.Key(it.Index); {
+	case v == sendLeft || f.sh.svc.Encoder.IsNull(it.Frame):
+		// The replay of another partition may be about to send a conflicting record.
+		if rank == bridge.RankAlone && !c.sub.sentKeys.mayContain(key) {
+			return sendNothing
+		}
+	case key != nil:
+		c.sub.sentKeys.add(key)
+	case it.Index < c.log.Bounds().Start: // The record has been evicted since it was read.
+		c.sub.sentKeys.addAll()
 	}
 	return v
 }
@@ -181,7 +199,10 @@ func (r *replay) appendFiltered(dst []byte, rec *bridge.ReplayedRecord) []byte {
 	w := r.c.sub.filter
 	switch {
 	case w == nil || w.Test(wsframe.Payload(dst[from:])):
+		r.c.sub.sentKeys.add(rec.Key)
 		return dst
+	case !r.c.sub.sentKeys.mayContain(rec.Key) && r.c.sub.th.conflictRanks() == nil:
+		return dst[:from]
 	// A record of the initial snapshot needs no notice, because the client has never had its key.
 	case !w.reportsLeft || !rec.Pos.After(r.snapshotHead):
 		return dst[:from]

@@ -30,6 +30,13 @@ func (c *cursor) mayBeMidMove() bool {
 	return c.replay != nil || c.more && (c.conflate == nil || c.conflate.running)
 }
 
+// awaitsMoveEnd reports whether the cursor must wait until the others have completed their moves, after which endMoves
+// activates it. Otherwise, on a slow link, some cursor would always be in the middle of one, and the client would
+// never apply its changes. The caller holds Subscriber.mu.
+func (c *cursor) awaitsMoveEnd() bool {
+	return c.sub.endingMoves && !c.mayBeMidMove()
+}
+
 // endMoves sends the `at` message that tells the client that all moves are complete, unless a cursor is still
 // in the middle of one. It is called after each flush that read a cursor of the subscription. The caller holds
 // Subscriber.mu.
@@ -41,10 +48,14 @@ func (s *Subscriber) endMoves(sub *Subscription) {
 	cursors := *sub.cursors.Load()
 	for _, c := range cursors {
 		if c.mayBeMidMove() {
+			sub.endingMoves = true
 			return
 		}
 	}
 	for _, c := range cursors {
+		if sub.endingMoves && (c.more || c.found.Load() != 0 || c.delay.asOf != 0) {
+			s.activate(c)
+		}
 		if c.pos.After(c.known) {
 			c.known = c.pos
 			at = append(at, protocol.PartitionPosition{Partition: c.partition, Position: c.pos})
@@ -55,6 +66,6 @@ func (s *Subscriber) endMoves(sub *Subscription) {
 		at = protocol.Vector{{Partition: cursors[0].partition, Position: cursors[0].pos}}
 	}
 	protocol.SortVector(at)
-	sub.needsMoveEnd = false
+	sub.needsMoveEnd, sub.endingMoves = false, false
 	s.SendLocked(protocol.Reached{Subject: sub.Text, At: at})
 }

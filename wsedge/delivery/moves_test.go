@@ -57,6 +57,7 @@ func TestAtNeverComesInTheMiddleOfAMove(t *testing.T) {
 				t.Fatalf("%s: at comes after %d nulls and %d records", options, nulls, records)
 			case m.Op == "at":
 				isOpen = false
+			case m.Op == "hb":
 			case m.Data == nil:
 				nulls++
 				isOpen = true

@@ -28,6 +28,7 @@ import (
 //   - one for each shard, which writes to sockets;
 //   - one for each log of the cache, which finds the subscribers of its records;
 //   - one wheel, which calls subscribers at set times;
+//   - one that tells lists when the node lags behind Kafka;
 //   - one for each connection while its socket is full, and one for each replay from Kafka.
 //
 // Locks, in the order in which they are taken: Subscriber.mu, topicHub.mu, then one of the small
@@ -53,10 +54,12 @@ type Service struct {
 	replaying     atomic.Int64               // cursors that get records from Kafka, or wait for them
 	subscriptions atomic.Int64
 	slowCloses    atomic.Int64
-	blocked       blockedSet
+	staleLists    atomic.Int64
+	blocked       blockedSet // their socket is full
+	throttled     blockedSet // see throttle.go
 }
 
-// Config is what a Service needs. Nodes and Tracer are optional.
+// Config is what a Service needs. Nodes, Tracer and ListAge are optional.
 type Config struct {
 	Backend Backend
 	Cache   *cache.Store
@@ -80,6 +83,7 @@ type Config struct {
 	Latency prometheus.Observer    // seconds from Kafka's timestamp until a record is sent; sampled
 	Resumes *prometheus.CounterVec // partitions resumed, by outcome
 	Tracer  Tracer                 // nil: records are not traced
+	ListAge prometheus.Observer    // seconds that a list on a busy connection may be behind Kafka
 }
 
 // Backend is what a Service needs from its node.
@@ -142,6 +146,7 @@ func (svc *Service) Start() {
 		svc.Crew.Go(sh.run)
 	}
 	svc.Crew.Go(svc.wheel.run)
+	svc.Crew.Go(svc.watchLag)
 }
 
 // TopicsChanged reports that topics were added, removed or changed. Subscriptions to removed topics
@@ -182,11 +187,14 @@ type Stats struct {
 	Blocked       int64 // connections whose socket is full
 	Replays       int64 // cursors that read from Kafka
 	Waiting       int64 // cursors that wait for Kafka or for their clients
+	Throttled     int64 // connections whose records wait for pongs
+	StaleLists    int64 // subscriptions whose clients were told that they are stale
 }
 
 // Stats returns the current numbers. Any goroutine may call it.
 func (svc *Service) Stats() Stats {
 	st := Stats{Subscriptions: svc.subscriptions.Load(), SlowCloses: svc.slowCloses.Load(), Blocked: svc.blocked.count(), Replays: int64(svc.replays.InUse())}
+	st.Throttled, st.StaleLists = svc.throttled.count(), svc.staleLists.Load()
 	st.Waiting = max(0, svc.replaying.Load()-st.Replays)
 	for _, sh := range svc.shards {
 		st.Delivered += sh.delivered.Load()

@@ -41,7 +41,7 @@ type stateModel struct {
 	t    *testing.T
 	rng  *rand.Rand
 	e    *edgetest.Edge
-	calm bool // the cache keeps everything, so no client may miss a change after live
+	calm bool // the cache keeps everything, so no client that keeps up may miss a change after live
 
 	mu      sync.Mutex
 	log     [modelPartitions][]written
@@ -234,6 +234,7 @@ type modelClient struct {
 	stalled bool
 	barred  bool // whether it has lost the permission for its subject
 	live    bool
+	paused  time.Duration // for how long it has refused to read this connection
 	held    map[string]written
 	vector  map[int32]bridge.Position
 	need    map[string]written // the newest records when it subscribed
@@ -308,7 +309,7 @@ func (c *modelClient) cut() {
 func (c *modelClient) connect() {
 	conn := c.m.e.DialAs("all")
 	c.m.mu.Lock()
-	c.c, c.stalled, c.barred = conn, false, false
+	c.c, c.stalled, c.barred, c.paused = conn, false, false, 0
 	c.m.mu.Unlock()
 	c.subscribe(conn)
 	go func() {
@@ -316,6 +317,9 @@ func (c *modelClient) connect() {
 			time.Sleep(time.Millisecond)
 			c.m.mu.Lock()
 			mine, wait := c.c == conn, c.stalled
+			if mine && wait {
+				c.paused += time.Millisecond
+			}
 			c.m.mu.Unlock()
 			if !mine {
 				return
@@ -454,11 +458,13 @@ func (c *modelClient) record(msg *edgetest.Message) {
 	if value := string(msg.Data); msg.Subject != "/orders/"+w.key || !left && (value != w.value || msg.Null != (w.value == "")) || left && !msg.Null {
 		m.t.Errorf("%s: %.200s, want %.200v", &c.subject, msg.Raw, w)
 	}
+	// Reading the backlog of a pause takes time too.
+	keepsUp := c.paused < 900*time.Millisecond
 	for k := i - 1; k >= 0 && m.log[p][k].pos.After(c.vector[p]); k-- {
 		missed := &m.log[p][k]
 		_, held := c.held["/orders/"+missed.key]
 		needs := held || c.wants(missed)
-		if !missed.lost && c.subject.Matches([]byte(missed.key)) && (m.calm && c.live && c.conflate == 0 && (needs || c.filter == "") || !m.replaced(p, k) && needs) {
+		if !missed.lost && c.subject.Matches([]byte(missed.key)) && (m.calm && c.live && keepsUp && c.conflate == 0 && (needs || c.filter == "") || !m.replaced(p, k) && needs) {
 			m.t.Errorf("%s with the filter %q (live: %v): %v %.30s is missing before %v of %s", &c.subject, c.filter, c.live, missed.pos, missed.key+missed.value, pos, w.key)
 		}
 	}

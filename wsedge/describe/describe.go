@@ -157,7 +157,7 @@ func (d *document) add(t *Topic, root string) {
 		if root != "" {
 			messages["msg"] = d.typed("MsgOp", name, root)
 		}
-		deliver := list("msg", "live", "at", "gap", "unsubbed")
+		deliver := list("msg", "live", "at", "gap", "stale", "fresh", "unsubbed")
 		deliver["action"] = "send"
 		d.operations["deliver"+name] = deliver
 		d.operations["subscribe"+name] = operation("sub", t.Read, "subbed")

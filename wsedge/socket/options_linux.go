@@ -16,7 +16,10 @@ const MaxUnsent = 256 << 10
 // with a long delay stays fast. Without it the kernel lets a send buffer grow to 4 MB, and fills
 // one for each client that reads nothing. None of our limits includes that memory, but the
 // container's does.
-func LimitUnsent(conn net.Conn) { set(conn, unix.TCP_NOTSENT_LOWAT, MaxUnsent) }
+func LimitUnsent(conn net.Conn) { LimitUnsentTo(conn, MaxUnsent) }
+
+// LimitUnsentTo is LimitUnsent with another limit.
+func LimitUnsentTo(conn net.Conn, bytes int) { set(conn, unix.TCP_NOTSENT_LOWAT, bytes) }
 
 // SetUserTimeout makes the kernel end a connection on which the client acknowledges nothing for
 // this long (TCP_USER_TIMEOUT). An event stream has no pongs: without the timeout, the connection

@@ -42,4 +42,5 @@ func (*Writer) Write(syscall.RawConn) (int, error) { return 0, errors.ErrUnsuppo
 func WaitWritable(syscall.RawConn) error { return errors.ErrUnsupported }
 
 func LimitUnsent(net.Conn)                   {}
+func LimitUnsentTo(net.Conn, int)            {}
 func SetUserTimeout(net.Conn, time.Duration) {}

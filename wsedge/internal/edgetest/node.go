@@ -32,6 +32,7 @@ type Node struct {
 	AtStart   map[string]int32            // what PartitionsAtStart returns; without an entry: the current number
 	parts     map[bridge.TopicPartition]*Partition
 	Filling   map[string]chan struct{} // a topic that is still being filled
+	LagsSince time.Time                // the states lack what Kafka has got since; zero: they are current
 	Down      bool                     // Kafka is down
 	OnPublish func(bridge.PublishRequest) (bridge.PublishResult, error)
 	Replays   int    // how often Replay was called
@@ -352,4 +353,14 @@ func (n *Node) Wanted(subject protocol.Subject) map[int32][]bridge.Position {
 		}
 	}
 	return want
+}
+
+// StateLag follows LagsSince.
+func (n *Node) StateLag(string) (time.Duration, bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.LagsSince.IsZero() {
+		return 0, true
+	}
+	return time.Since(n.LagsSince), true
 }

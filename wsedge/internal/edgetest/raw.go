@@ -67,7 +67,7 @@ func Masked(opcode byte, payload string) string {
 
 func (c *RawClient) Op(format string, args ...any) { c.Write(Masked(1, fmt.Sprintf(format, args...))) }
 
-// Frame reads one frame of the server.
+// Frame reads one frame of the server. It skips the pings of flow control, so that only its socket limits the client.
 func (c *RawClient) Frame() (opcode byte, payload []byte, err error) {
 	_ = c.Conn.SetReadDeadline(time.Now().Add(WaitTime))
 	head, err := c.R.Peek(2)
@@ -95,6 +95,9 @@ func (c *RawClient) Frame() (opcode byte, payload []byte, err error) {
 	all := make([]byte, total)
 	if _, err = io.ReadFull(c.R, all); err != nil {
 		return 0, nil, err
+	}
+	if all[0] == wsframe.Ping && total > n {
+		return c.Frame()
 	}
 	return opcode, all[n:], nil
 }

@@ -88,7 +88,7 @@ func (p *Protocol) Turn() {}
 func (p *Protocol) Message(scratch *[]byte, frame []byte) []byte {
 	from := len(*scratch)
 	switch {
-	case frame[0] == wsframe.Ping:
+	case frame[0] == wsframe.Ping && len(wsframe.Payload(frame)) == 0: // Pings with a payload are for flow control.
 		*scratch = p.AppendPing(append(*scratch, frame...))
 	case frame[0] == wsframe.Close && p.bye != "":
 		code, reason := p.closing(int(binary.BigEndian.Uint16(wsframe.Payload(frame))))

@@ -1,0 +1,112 @@
+package delivery
+
+import (
+	"math"
+
+	"github.com/tidewire/tidewire/wsedge/protocol"
+)
+
+// While a connection with lists is busy, the node checks their age every few seconds. A `stale` message cannot pass a
+// silent network or overtake a backlog in a proxy, so each check also sends a heartbeat with a deadline for the next
+// one. The client calls its lists stale if that deadline passes. A plain heartbeat cancels the deadline soon after the
+// last record, while a phone's radio is still on, and then the connection is silent again.
+
+// The times are milliseconds.
+const (
+	checkInterval = 2000
+	// minBusyTime is for how long records must flow before there is a deadline, so that a single change causes no
+	// heartbeats.
+	minBusyTime = 1000
+	// maxBurst is after how many bytes there is a deadline in any case, because a slow link needs seconds for more.
+	maxBurst = 32 << 10
+	// maxLiveAge limits a list's age at a deadline, which is earlier for a list that is already behind.
+	maxLiveAge = 14_000
+)
+
+// A busyPeriod lasts from a record until a check finds that the connection has been idle since the check before. Times
+// are by mono.Milliseconds, and Subscriber.mu guards all fields.
+type busyPeriod struct {
+	began       int64
+	activeAt    int64 // when records were last sent, or waited for the client
+	checkAt     int64 // 0: the connection is idle
+	bytes       int   // of records, until there is a deadline
+	hasDeadline bool
+	hasLists    bool // false: the connection has no busy periods
+}
+
+// noteBusy makes sure that the lists are checked soon. Subscriber.mu is held.
+func (s *Subscriber) noteBusy(now int64) {
+	if b := &s.busy; b.hasLists && b.checkAt == 0 {
+		b.checkAt = now + checkInterval
+		s.WakeAt(b.checkAt)
+	}
+}
+
+// noteActivity records that n bytes of records were sent, or with 0 that records wait for the client.
+func (b *busyPeriod) noteActivity(n int, now int64) {
+	if b.checkAt == 0 {
+		return
+	}
+	if now-b.activeAt > 2*checkInterval {
+		b.began, b.bytes = now, 0
+	}
+	b.activeAt = now
+	if !b.hasDeadline {
+		b.bytes += n
+	}
+}
+
+// room returns how many bytes of records may be sent before the next check.
+func (b *busyPeriod) room() int {
+	if b.checkAt == 0 || b.hasDeadline {
+		return math.MaxInt
+	}
+	return maxBurst - b.bytes
+}
+
+// checkBusy checks the lists and sends a heartbeat, if that is due. Subscriber.mu is held.
+func (s *Subscriber) checkBusy(now int64) {
+	b := &s.busy
+	isBurst := b.room() <= 0
+	if b.checkAt == 0 || now < b.checkAt && !isBurst || s.Ending() {
+		return
+	}
+	if s.isBehind() {
+		b.noteActivity(0, now)
+	}
+	oldest, waits := s.checkLists(now)
+	isActive := b.hasLists && (isBurst || now-b.activeAt < checkInterval)
+	switch {
+	case isActive && (b.hasDeadline || isBurst || b.activeAt-b.began >= minBusyTime):
+		b.hasDeadline = true
+		s.SendLocked(protocol.Deadline{Elapsed: now - s.began, Timeout: min(staleAfter, maxLiveAge-oldest)})
+	case b.hasDeadline:
+		b.hasDeadline = false
+		s.SendLocked(protocol.Heartbeat{})
+	}
+	b.checkAt, b.bytes = 0, 0
+	if isActive || waits {
+		s.noteBusy(now)
+	}
+}
+
+// checkLists checks whether the connection's lists are stale. It returns the age of the oldest one that is not, and
+// whether changes wait for any. Subscriber.mu is held.
+func (s *Subscriber) checkLists(now int64) (oldest int64, waits bool) {
+	s.busy.hasLists = false
+	for sub := range s.subs.all {
+		s.busy.hasLists = s.busy.hasLists || sub.state
+		if !sub.isLiveList() {
+			continue
+		}
+		age := s.checkStale(sub, now)
+		if sub.staleAsOf == 0 {
+			oldest = max(oldest, age)
+		}
+		waits = waits || sub.waited(now) > 0
+		if s.svc.ListAge != nil {
+			s.svc.ListAge.Observe(float64(age+s.flow.Delay(now)) / 1000)
+		}
+	}
+	return oldest, waits
+}

@@ -1,0 +1,90 @@
+package delivery
+
+import (
+	"github.com/tidewire/tidewire/internal/mono"
+	"github.com/tidewire/tidewire/wsedge/internal/flow"
+	"github.com/tidewire/tidewire/wsedge/socket"
+	"github.com/tidewire/tidewire/wsedge/wsframe"
+)
+
+// This file applies flow control to a subscriber. While its flow.Window is full, the subscriber is throttled: a flush
+// sends answers, but reads no cursors.
+
+const (
+	// throttleTick is how often a throttled subscriber is flushed without a pong, in milliseconds, because time alone
+	// may open its window or show that it is too slow.
+	throttleTick = 100
+	// streamUnsent replaces socket.MaxUnsent for an event stream with a list. Such a stream has no pongs, so only its
+	// socket can show a backlog.
+	streamUnsent = 8 << 10
+)
+
+// A pongReader is an Owner that calls Pong and Received. The subscribers of other owners have no flow control.
+type pongReader interface {
+	// IsWorking reports whether it is carrying out an op, during which it reads nothing.
+	IsWorking() bool
+}
+
+// startFlowControl is called for each new subscription. Subscriber.mu is held.
+func (s *Subscriber) startFlowControl(sub *Subscription, now int64) {
+	_, readsPongs := s.owner.(pongReader)
+	switch {
+	case s.Stream && sub.state:
+		socket.LimitUnsentTo(s.Conn, streamUnsent)
+	case !s.Stream && readsPongs && s.flow.Start(now):
+		s.ping(now)
+	}
+}
+
+// ping asks the client to acknowledge the records that were sent. Subscriber.mu is held.
+func (s *Subscriber) ping(now int64) {
+	if !s.Ending() {
+		s.control = s.flow.AppendPing(append(s.control, wsframe.Ping, flow.PayloadSize), now)
+	}
+}
+
+// Pong takes the payload of a WebSocket pong from the client.
+func (s *Subscriber) Pong(payload []byte) {
+	s.mu.Lock()
+	s.flow.Pong(payload, mono.Milliseconds())
+	throttled := s.throttledAt != 0
+	s.mu.Unlock()
+	if throttled {
+		s.Enqueue()
+	}
+}
+
+// Received counts bytes from the client.
+func (s *Subscriber) Received(n int) {
+	s.mu.Lock()
+	s.flow.Received(n, mono.Milliseconds())
+	s.mu.Unlock()
+}
+
+// throttle makes the active cursors wait if the window is full, and reports whether they must. Subscriber.mu is held.
+func (s *Subscriber) throttle(now int64) bool {
+	if s.flow.Room(now) > 0 {
+		return false
+	}
+	if owner, ok := s.owner.(pongReader); ok && owner.IsWorking() {
+		s.flow.Obstructed(now)
+	}
+	if s.throttledAt == 0 {
+		s.throttledAt = now
+		s.svc.throttled.add(s)
+	}
+	// The tick slows down, so that clients that read nothing cost little.
+	s.WakeAt(now + min(max(throttleTick, s.flow.Silence(now)/16), maxDelay))
+	return true
+}
+
+// unthrottle is called when no cursor waits any more. Subscriber.mu is held.
+func (s *Subscriber) unthrottle() {
+	if s.throttledAt != 0 {
+		s.throttledAt = 0
+		s.svc.throttled.remove(s)
+	}
+}
+
+// isBehind reports whether the client has made its cursors wait, and has not caught up since. Subscriber.mu is held.
+func (s *Subscriber) isBehind() bool { return s.lagging || s.throttledAt != 0 }
