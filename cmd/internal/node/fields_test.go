@@ -286,8 +286,9 @@ func onlyListedFields(t *testing.T, seed uint64, debezium *config.RecordFormats)
 	resume("a resume from the cache")
 	sdks := map[string]*sdkList{}
 	for _, topic := range []string{"orders", "mine"} {
-		live[topic].raw(`{"op":"ping","id":99}`)
+		// The ping waits until the backlog has been read, because its answer would overtake that.
 		got := map[string]string{}
+		time.AfterFunc(time.Second, func() { live[topic].raw(`{"op":"ping","id":99}`) })
 		for b := live[topic].bytes(); parse(t, b).Op != "pong"; b = live[topic].bytes() {
 			x.apply(got, b)
 		}

@@ -83,7 +83,7 @@ func (w *wire) next(ctx context.Context) (*frame, error) {
 		if err := json.Unmarshal(b, &f); err != nil {
 			return nil, fmt.Errorf("not JSON: %w: %q", err, b)
 		}
-		if f.Op != "hb" {
+		if f.Op != "hb" && f.Op != "stale" && f.Op != "fresh" {
 			return &f, nil
 		}
 	}

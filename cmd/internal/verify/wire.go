@@ -150,7 +150,7 @@ type errFrame struct{ err error }
 
 func (e *errFrame) Error() string { return "not a frame of the protocol: " + e.err.Error() }
 
-// next returns the next op that is not a heartbeat. After an error the connection is unusable.
+// next returns the next op that is not a heartbeat or a notice of staleness. After an error the connection is unusable.
 func (w *wire) next(ctx context.Context) (*frame, error) {
 	for {
 		rctx, cancel := context.WithTimeout(ctx, w.silence)
@@ -163,7 +163,7 @@ func (w *wire) next(ctx context.Context) (*frame, error) {
 		if err := json.Unmarshal(b, f); err != nil {
 			return nil, &errFrame{fmt.Errorf("%w: %.200q", err, b)}
 		}
-		if f.Op != "hb" {
+		if f.Op != "hb" && f.Op != "stale" && f.Op != "fresh" {
 			return f, nil
 		}
 	}
