@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/internal/testutil/race"
 	"github.com/tidewire/tidewire/wsedge/internal/edgetest"
 )
 
@@ -158,7 +159,7 @@ func (p *pagingClient) wrong() string {
 // Clients load pages, disconnect and resume, while keys change and the node loses its cache and its tombstones.
 // They must get nothing outside their pages, and have the current records within them.
 func TestWithinAgainstTheTable(t *testing.T) {
-	for seed := range uint64(36) {
+	for seed := range race.Less[uint64](36, 6) {
 		r := rand.New(rand.NewPCG(seed, 56))
 		tb := newTable(t, 1+r.Int32N(3))
 		write := func(n int) {
