@@ -13,6 +13,7 @@ import (
 
 	tidewire "github.com/tidewire/tidewire/clients/go"
 	"github.com/tidewire/tidewire/clients/go/tidewiretest"
+	"github.com/tidewire/tidewire/internal/testutil/race"
 )
 
 // reading is a subscription and what it got: records by partition, because partitions have no order
@@ -56,7 +57,7 @@ func (r *reading) have() [3][]uint64 {
 // equal subscription on its own client.
 func TestOneClientGetsWhatSeparateClientsGet(t *testing.T) {
 	subjects := []string{"/t", "/t/a", "/t/b", "/t/x/1", "/t/x/2", "/t/x/*", "/t/*"}
-	for seed := range uint64(12) {
+	for seed := range race.Less[uint64](12, 4) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel() // it mostly waits
 			pick := rand.New(rand.NewPCG(seed, seed))

@@ -13,6 +13,7 @@ import (
 
 	tidewire "github.com/tidewire/tidewire/clients/go"
 	"github.com/tidewire/tidewire/clients/go/tidewiretest"
+	"github.com/tidewire/tidewire/internal/testutil/race"
 )
 
 // holding is the map that an application keeps from a subscription with State.
@@ -88,7 +89,7 @@ func stateOf(records []tidewiretest.Record, subject string, fits func(n int) boo
 func TestApplicationHasTheStateOfTheTopic(t *testing.T) {
 	subjects := []string{"/t/*", "/t/a/*", "/t/a/1", "/t/b", "/t/none"}
 	keys := []string{"/t/a/1", "/t/a/2", "/t/a/3", "/t/b", "/t/c", "/t"}
-	for seed := range uint64(20) {
+	for seed := range race.Less[uint64](20, 5) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel() // it mostly waits
 			pick := rand.New(rand.NewPCG(seed, seed))
