@@ -1,9 +1,8 @@
 // Serves and runs the page of tabs.mjs. device_test.go holds its report against Kafka's records.
 import { createHmac } from 'node:crypto';
-import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
-import { createServer } from 'node:http';
 import { sleep, until } from './engines.mjs';
+import { serve } from './serve.mjs';
 
 const TAB = `<script type="module">
   import * as tidewire from '/tidewire.js';
@@ -27,12 +26,7 @@ export async function device(it, { goto, run }) {
     ['/tidewire.js', readFileSync(args.client)],
     ...['/tab.mjs', '/tabs.mjs'].map((path) => [path, readFileSync(new URL(`.${path}`, import.meta.url))]),
   ]);
-  const server = createServer(({ url }, response) => {
-    response.writeHead(files.has(url) ? 200 : 404, { 'content-type': url.endsWith('js') ? 'text/javascript' : 'text/html' }).end(files.get(url));
-  });
-  await once(server.listen(0, '127.0.0.1'), 'listening');
-  it.closers.push(() => server.close().closeAllConnections());
-  await goto(`http://127.0.0.1:${server.address().port}/`);
+  await goto(await serve(it, files));
   await until("the page's script", () => run(() => typeof window.play === 'function'));
   await run((args) => void window.play(args), { ...args, tokens: { anna: token(args, 'anna'), ben: token(args, 'ben') } });
   let report;

@@ -53,14 +53,7 @@ func TestInEveryEngine(t *testing.T) {
 
 	notes := startNotes(t, secret)
 
-	firefox := "firefox-esr" // Debian's name
-	if _, err := exec.LookPath(firefox); err != nil {
-		firefox = "firefox"
-	}
-	for _, e := range []struct {
-		name  string
-		needs []string // the first is the program to start
-	}{{"chromium", []string{d.browser.path}}, {"firefox", []string{firefox}}, {"webkit", []string{"WebKitWebDriver", "Xvfb"}}} {
+	for _, e := range engines(d.browser.path) {
 		t.Run(e.name, func(t *testing.T) {
 			needPrograms(t, e.needs)
 			ports, err := freeport.Take(8)
@@ -89,6 +82,20 @@ func TestInEveryEngine(t *testing.T) {
 			}
 		})
 	}
+}
+
+type engine struct {
+	name  string
+	needs []string // the first is the program to start
+}
+
+func engines(chromium string) []engine {
+	firefox := "firefox-esr" // Debian's name
+	_, err := exec.LookPath(firefox)
+	if err != nil {
+		firefox = "firefox"
+	}
+	return []engine{{"chromium", []string{chromium}}, {"firefox", []string{firefox}}, {"webkit", []string{"WebKitWebDriver", "Xvfb"}}}
 }
 
 // needPrograms skips the test if a program is missing, or fails it with

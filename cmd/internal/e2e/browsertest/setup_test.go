@@ -160,8 +160,8 @@ func startDemo(t *testing.T) *demo {
 	return d
 }
 
-// run runs a scenario of testdata/browser.
-func (d *demo) run(t *testing.T, scenario string, args map[string]any) {
+// run runs a scenario of testdata/browser, and returns its output.
+func (d *demo) run(t *testing.T, scenario string, args map[string]any) string {
 	t.Helper()
 	all := map[string]any{"scenario": scenario, "browser": d.browser.path, "page": "http://" + d.Clients[0] + "/", "admin": "http://" + d.Admin[0] + "/"}
 	for k, v := range args {
@@ -171,7 +171,9 @@ func (d *demo) run(t *testing.T, scenario string, args map[string]any) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if out, passed := d.browser.run(t, b); !passed {
+	out, passed := d.browser.run(t, b)
+	if !passed {
 		t.Fatalf("%s:\n%s", scenario, out)
 	}
+	return out
 }
