@@ -103,7 +103,8 @@ func (s *Subscriber) checkLists(now int64) (oldest int64, waits bool) {
 		if sub.staleAsOf == 0 {
 			oldest = max(oldest, age)
 		}
-		waits = waits || sub.waited(now) > 0
+		_, hasBacklog := sub.backlogAge(now)
+		waits = waits || hasBacklog
 		if s.svc.ListAge != nil {
 			s.svc.ListAge.Observe(float64(age+s.flow.Delay(now)) / 1000)
 		}

@@ -4,24 +4,26 @@ import "github.com/tidewire/tidewire/cache"
 
 // A delay measures for how long records have waited for the cursor of a list. The times in the cache cannot tell,
 // because they come from other machines' clocks. So the cursor notes where the log ended at some time. When it has
-// sent everything up to there, the client is current as of that time, and the cursor notes the next end.
+// sent everything up to there, the client is as current as the node was then, and the cursor notes the next end.
 //
 // The zero value means that nothing waits. Times are by mono.Milliseconds, and Subscriber.mu guards all fields.
 type delay struct {
-	asOf  int64       // the client was sent everything that the cache had at this time
-	end   cache.Index // where the log ended at endAt; 0: the cursor has not looked yet
-	endAt int64
+	asOf    int64       // the client was sent everything that Kafka had at this time
+	end     cache.Index // where the log ended at endAt; 0: the cursor has not looked yet
+	endAt   int64
+	endAsOf int64 // the log up to end has everything that Kafka had at this time
 }
 
 // maxDelay is how many milliseconds a list's records may wait for its client before replaced ones are skipped.
 const maxDelay = 1000
 
 // noteEnd begins the next measurement.
-func (d *delay) noteEnd(end cache.Index, now int64) {
+func (c *cursor) noteEnd(end cache.Index, now int64) {
+	d := &c.delay
+	d.end, d.endAt, d.endAsOf = end, now, now-c.sub.th.lag.at(now)
 	if d.asOf == 0 {
-		d.asOf = now
+		d.asOf = d.endAsOf
 	}
-	d.end, d.endAt = end, now
 }
 
 // updateDelay completes the measurement if the cursor has reached its end, and reports whether another may begin.
@@ -33,21 +35,26 @@ func (c *cursor) updateDelay() bool {
 	if c.replay != nil || c.index < d.end {
 		return false
 	}
-	d.asOf = d.endAt
+	d.asOf = d.endAsOf
 	return true
 }
 
-// waited returns an upper bound for how many milliseconds a change has waited for the subscription, beyond the
-// interval of conflation that its client has asked for. Subscriber.mu is held.
-func (sub *Subscription) waited(now int64) (longest int64) {
+// backlogAge returns an upper bound for how many milliseconds ago Kafka had a change that waits for the subscription,
+// less the interval of conflation that its client has asked for. waits reports whether a change waits for anything but
+// that interval. Subscriber.mu is held.
+func (sub *Subscription) backlogAge(now int64) (age int64, waits bool) {
+	if sub.endingMoves {
+		age, waits = now-sub.moveAsOf-sub.every.Milliseconds(), true
+	}
 	for _, c := range *sub.cursors.Load() {
 		if c.delay.asOf == 0 || c.replay == nil && c.index >= c.log.Bounds().End {
 			continue
 		}
 		c.updateDelay()
-		longest = max(longest, now-c.delay.asOf-sub.every.Milliseconds())
+		age = max(age, now-c.delay.asOf-sub.every.Milliseconds())
+		waits = waits || c.conflate == nil || !c.conflate.parked
 	}
-	return longest
+	return age, waits
 }
 
 // catchUp starts a round of conflation up to end if the list has waited too long for its client. For as long as the

@@ -24,6 +24,20 @@ func (s *Subscriber) keyAtOf(op *protocol.Op, view bridge.TopicView) int {
 	return view.Sorted.KeyAt
 }
 
+// beginMove is called for a frame that may be the first half of a move. The client applies no changes from there until
+// the `at` message, so its list ages although the cursors advance. The caller holds Subscriber.mu.
+func (sub *Subscription) beginMove(now int64) {
+	if sub.needsMoveEnd {
+		return
+	}
+	sub.needsMoveEnd, sub.moveAsOf = true, now-sub.th.lag.at(now)
+	for _, c := range *sub.cursors.Load() {
+		if c.delay.asOf != 0 {
+			sub.moveAsOf = min(sub.moveAsOf, c.delay.asOf)
+		}
+	}
+}
+
 // mayBeMidMove reports whether the cursor's last frame may be the first half of a move. Both halves enter the
 // cache together, so a cursor that has read all there is has sent both. The caller holds Subscriber.mu.
 func (c *cursor) mayBeMidMove() bool {

@@ -8,8 +8,8 @@ import (
 	"github.com/tidewire/tidewire/wsedge/protocol"
 )
 
-// A list is stale while it may lack changes that Kafka had staleAfter ago. Its age is the lag of the node plus the
-// time that changes wait for the connection. The topic's lists are checked when the former crosses a limit, and a
+// A list is stale while it may lack changes that Kafka had staleAfter ago. Its age is the lag of the node, or the age
+// of the changes that wait for the connection. The topic's lists are checked when the former crosses a limit, and a
 // connection's lists while it is busy (see busy.go), so idle lists cost nothing.
 
 // These are milliseconds.
@@ -107,7 +107,8 @@ func (sub *Subscription) isLiveList() bool { return sub.state && sub.waiting == 
 // Subscriber.mu is held, and the caller must call Enqueue.
 func (s *Subscriber) checkStale(sub *Subscription, now int64) (age int64) {
 	lag := sub.th.lag.at(now)
-	age = lag + sub.waited(now)
+	age, _ = sub.backlogAge(now)
+	age = max(age, lag)
 	wasStale := sub.staleAsOf != 0
 	switch {
 	case wasStale && age <= freshWithin:
@@ -135,6 +136,9 @@ func (s *Subscriber) sendLive(sub *Subscription, at protocol.Vector) {
 		s.busy.hasLists = true
 		if s.checkStale(sub, now) > freshWithin {
 			s.noteBusy(now)
+			if s.busy.hasDeadline { // That deadline may be too late for this list, so the next check is made now.
+				s.busy.checkAt = now
+			}
 		}
 	}
 	s.SendLocked(protocol.Live{Subject: sub.Text, At: at})

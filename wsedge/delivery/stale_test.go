@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/cache"
 	"github.com/tidewire/tidewire/internal/testutil/simnet"
 	"github.com/tidewire/tidewire/wsedge"
@@ -148,5 +150,79 @@ func TestBurstOnAnEventStreamHasADeadline(t *testing.T) {
 			}
 		}
 		t.Error("40 KB came without a deadline")
+	})
+}
+
+// The records that a node gets after a lag are already old, however briefly they have waited for the client.
+func TestListIsStaleUntilItHasWhatTheNodeHadMissed(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		e := newListEdge(t, cache.Config{}, nil)
+		p := dialPhone(t, e, slowLink)
+		p.subscribe(priceList)
+		lagSince(e, time.Now().Add(-time.Minute))
+		p.await("stale")
+		const missed = 60
+		for i := range missed {
+			putRow(e, "prices", fmt.Sprint(i), 1000)
+		}
+		lagSince(e, time.Time{})
+		p.await("fresh")
+		got := len(p.all("msg"))
+		if got != missed {
+			t.Errorf("fresh came after %d of %d old changes", got, missed)
+		}
+	})
+}
+
+// The last deadline was calculated without the new list, which would be 18 seconds old by then.
+func TestListThatBeginsBehindShortensTheDeadline(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		e := newListEdge(t, cache.Config{}, nil)
+		p := dialPhone(t, e, fastLink)
+		p.subscribe(priceList)
+		feed(t, e, "prices", 1)
+		p.await("hb")
+		lagSince(e, time.Now().Add(-8*time.Second))
+		p.subscribe(`"/prices/other","state":true`)
+		time.Sleep(100 * time.Millisecond)
+		beats := p.all("hb")
+		last := beats[len(beats)-1]
+		if last.Timeout == 0 || last.Timeout > 6000 {
+			t.Errorf("the last heartbeat has the timeout %d", last.Timeout)
+		}
+	})
+}
+
+// The cache has lost the list's next record whenever a replay has been sent, so all changes come from replays.
+func TestListThatOnlyReplaysIsNotStale(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		e := newListEdge(t, cache.Config{Budget: 16 << 10, SegmentBytes: 2 << 10}, nil)
+		p := dialPhone(t, e, slowLink)
+		p.subscribe(priceList)
+		feed(t, e, "prices", 60)
+		atMost(t, "the oldest row", p.oldestRow(20*time.Second), 8*time.Second)
+		if len(p.all("stale")) > 0 {
+			t.Errorf("the list was called %d ms behind", p.all("stale")[0].Behind)
+		}
+	})
+}
+
+// A client applies no change between a null and the next `at`, which replays can delay for long.
+func TestListAgesUntilItsMovesEnd(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		e := newListEdge(t, cache.Config{Budget: 16 << 10, SegmentBytes: 2 << 10}, nil)
+		e.Node.SetTopic("queue", bridge.TopicView{Partitions: 1, Exposed: true, State: true, Scattered: true, Sorted: port.SortedKeys{KeyAt: 1}})
+		p := dialPhone(t, e, slowLink)
+		p.subscribe(`"/queue/*","state":true`)
+		stop := feed(t, e, "queue", 60)
+		time.Sleep(3 * time.Second)
+		e.Node.Put("queue", 0, []byte("k0"), nil)
+		ended := len(p.all("at"))
+		time.Sleep(15 * time.Second)
+		if len(p.all("at")) != ended || len(p.all("stale")) == 0 {
+			t.Fatalf("%d moves have ended, and stale came %d times", len(p.all("at"))-ended, len(p.all("stale")))
+		}
+		stop()
+		p.await("fresh")
 	})
 }
