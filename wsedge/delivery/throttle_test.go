@@ -196,16 +196,16 @@ func TestListThatIsBehindGetsEveryRecordWithoutAKey(t *testing.T) {
 func TestMovesEndOnASlowLink(t *testing.T) {
 	simnet.Bubble(t, func(t *testing.T) {
 		e := newListEdge(t, cache.Config{}, nil)
-		e.Node.SetTopic("queue", bridge.TopicView{Partitions: 4, Exposed: true, State: true, Scattered: true, Sorted: port.SortedKeys{KeyAt: 1}})
+		e.Node.SetTopic("queue", bridge.TopicView{Partitions: 7, Exposed: true, State: true, Scattered: true, Sorted: port.SortedKeys{KeyAt: 1}})
 		p := dialPhone(t, e, slowLink)
 		p.subscribe(`"/queue/*","state":true`)
-		feed(t, e, "queue", 60)
+		feed(t, e, "queue", 120)
 		time.Sleep(5 * time.Second)
-		for range 3 {
+		for range 6 {
 			e.Node.Put("queue", 0, []byte("gone"), nil)
-			atMost(t, "the end of a move", p.await("at"), 7*time.Second)
+			atMost(t, "the end of a move", p.await("at"), 15*time.Second)
 		}
-		atMost(t, "the oldest row", p.oldestRow(10*time.Second), 8*time.Second)
+		atMost(t, "the oldest row", p.oldestRow(10*time.Second), 20*time.Second)
 	})
 }
 

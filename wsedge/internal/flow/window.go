@@ -107,7 +107,7 @@ func (w *Window) step() int64 {
 
 // target is the delay of pongs at which the window has the right size. On a long round trip it leaves room for the
 // window to grow as fast as TCP's.
-func (w *Window) target() int64 { return w.roundTrip + max(queueDelay, 2*w.roundTrip) }
+func (w *Window) target() int64 { return w.roundTrip + max(queueDelay, w.roundTrip*3/2) }
 
 // Room returns how many bytes may be sent before the next ping. The last record may exceed it.
 func (w *Window) Room(now int64) int {
@@ -147,6 +147,9 @@ func (w *Window) MustPing() bool {
 // ShouldPing reports whether a ping should go with the next records. Such pings notice that a link has become slower
 // long before a large window is full.
 func (w *Window) ShouldPing(now int64) bool {
+	if w.sent > w.pinged && w.limit(now) == 0 { // The ping withdraws the room that was granted.
+		return w.phase != off
+	}
 	return w.MustPing() || w.IsOn() && w.sent-w.pinged >= minSize && now-w.pingedAt >= pingInterval
 }
 
@@ -191,10 +194,17 @@ func (w *Window) Pong(payload []byte, now int64) {
 	// If the client answers only the last ping, the earlier ones have waited longer.
 	w.roundTrip = min(w.roundTrip, max(delay, silence))
 	if inFlight > 0 && !wasObstructed {
+		// One pong that is a little late has probably waited for a retransmission. A queue delays the next one
+		// too, and until then it only must not grow.
+		isOutlier := w.delay <= w.target() && delay > w.target() && delay <= w.target()*5/2
 		w.delay = delay
-		w.resize(inFlight)
-		if w.needsProbe(now) {
-			w.phase = draining
+		if isOutlier {
+			w.size = max(min(w.size, inFlight), minSize)
+		} else {
+			w.resize(inFlight)
+			if w.needsProbe(now) {
+				w.phase = draining
+			}
 		}
 	}
 	if w.acked == w.sent && (wasFull || w.phase == draining) {
