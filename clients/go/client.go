@@ -48,6 +48,8 @@ type Client struct {
 	served map[string][]*Subscription // by subject: the subscriptions that a feed serves
 	pubs   map[int64]*publish
 	wants  map[string]wanted // by topic
+	// conflated has the subscriptions with a pattern and a conflation interval.
+	conflated map[*Subscription]struct{}
 	// extra has the clients for subscriptions that cannot share the connection.
 	extra   []*Client
 	isExtra bool
@@ -71,7 +73,8 @@ func New(cfg Config) (*Client, error) {
 		slots: make(chan struct{}, cfg.MaxPublishes),
 		subs:  map[*Subscription]struct{}{}, feeds: map[string]*feed{}, under: map[string]int{}, served: map[string][]*Subscription{}, wants: map[string]wanted{},
 		pubs: map[int64]*publish{}, lanes: map[string][]*publish{}, held: map[string]*heldKey{},
-		requests: requests{checking: make(chan struct{}, 1)},
+		conflated: map[*Subscription]struct{}{},
+		requests:  requests{checking: make(chan struct{}, 1)},
 	}
 	if c.http == nil {
 		c.http = &http.Client{Transport: &http.Transport{Proxy: http.ProxyFromEnvironment}}
@@ -249,6 +252,7 @@ func (c *Client) detach(n *conn, tooLarge bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	n.closed = true
+	n.stopLateTimer()
 	if tooLarge {
 		c.refuseLargest(n)
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -59,6 +60,8 @@ type conn struct {
 	refused []func(bool)
 	// tokenCall is the number of the last call of the token source whose result the connection has used.
 	tokenCall int64
+	lateness  lateness
+	lateTimer *time.Timer // It runs until lateness is due to change.
 }
 
 // outcome says how a connection, or the attempt to make one, has ended.
@@ -433,7 +436,7 @@ func (n *conn) writeLoop() {
 			}
 			for _, frame := range batch {
 				ctx, cancel := context.WithTimeout(n.ctx, patience)
-				err := n.ws.Write(ctx, websocket.MessageText, frame)
+				err := n.write(ctx, frame)
 				cancel()
 				if err != nil {
 					return err
@@ -476,6 +479,26 @@ func (n *conn) writeLoop() {
 			return
 		}
 	}
+}
+
+// write sends a large op in fragments, between which pongs can pass. The WebSocket library stops reading while a
+// pong waits, and gives up the connection after five seconds of that.
+func (n *conn) write(ctx context.Context, op []byte) error {
+	const fragmentBytes = 16 << 10
+	if len(op) <= fragmentBytes {
+		return n.ws.Write(ctx, websocket.MessageText, op)
+	}
+	w, err := n.ws.Writer(ctx, websocket.MessageText)
+	if err != nil {
+		return err
+	}
+	for fragment := range slices.Chunk(op, fragmentBytes) {
+		_, err = w.Write(fragment)
+		if err != nil {
+			return err
+		}
+	}
+	return w.Close()
 }
 
 // readLoop passes each frame to its subscription or call. It returns why the connection ended.
@@ -534,6 +557,10 @@ func (n *conn) handle(frame []byte) error {
 		if f := c.feeds[a.Subject]; f != nil {
 			f.caughtUp(a.At, a.Op == "live")
 		}
+	case "stale", "fresh":
+		c.feeds[a.Subject].reportFreshness(&a)
+	case "hb":
+		n.heartbeat(&a)
 	case "gap":
 		if f := c.feeds[a.Subject]; f != nil {
 			f.gap(&a)

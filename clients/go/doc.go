@@ -28,6 +28,14 @@
 //	case *tidewire.Record:
 //		if item.Null { delete(orders, item.Subject) } else { orders[item.Subject] = item }
 //
+// A state that is over ten seconds behind Kafka is stale, whether the network, the node or Kafka is
+// the cause. It still gets changes, and becomes live by itself. Next does not report that:
+//
+//	for range sub.FreshnessChanged() {
+//		f := sub.Freshness()
+//		showStatus(f.IsLive, f.AsOf)
+//	}
+//
 // # Filters
 //
 // With [SubOptions.Filter] only records that match come, such as open orders:
@@ -95,7 +103,8 @@
 // State, Filter or Left, the client opens a connection for each difference, and closes it when its
 // last subscription ends. For very many different filters, make subjects from the records instead
 // (see docs/topics.md). Subscriptions with a Limit share a connection, and their pages, only if
-// subject, Limit and Order are equal too.
+// subject, Limit and Order are equal too. A subscription does not share the connection of a wider one
+// with a longer Conflate, which so stays conflated on the wire.
 //
 // # Slow applications
 //

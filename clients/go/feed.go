@@ -349,6 +349,7 @@ func (f *feed) unsubbed(a *answer) {
 		return // it is about the last sub: the new one has no answer yet
 	}
 	f.wire = nil
+	f.interruptFreshness()
 	f.stop()
 	if a.RetryMS > 0 {
 		f.interrupt(a.retry())

@@ -2,7 +2,9 @@ package tidewire_test
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"net/http"
@@ -10,6 +12,7 @@ import (
 	"time"
 
 	tidewire "github.com/tidewire/tidewire/clients/go"
+	"github.com/tidewire/tidewire/internal/testutil/scenariotest"
 )
 
 // scriptedList is a subscription with pages, and the map that an application makes of its items.
@@ -17,6 +20,11 @@ type scriptedList struct {
 	mu  sync.Mutex
 	sub *tidewire.Subscription
 	has map[string]tidewire.Position
+
+	began   time.Time
+	cancel  context.CancelFunc
+	fresh   tidewire.Freshness // It is read only when FreshnessChanged says so.
+	wasLive bool               // The list has been live since the last line `stale`.
 }
 
 func (r *scenario) list(name, subject, text string) error {
@@ -24,15 +32,21 @@ func (r *scenario) list(name, subject, text string) error {
 	if err := json.Unmarshal([]byte(text), &opts); err != nil {
 		return err
 	}
-	client, l := r.client, &scriptedList{has: map[string]tidewire.Position{}}
+	ctx, cancel := context.WithCancel(r.ctx)
+	client, l := r.client, &scriptedList{began: time.Now(), cancel: cancel, has: map[string]tidewire.Position{}}
 	r.lists[name], r.events[name] = l, make(chan appEvent, 100)
 	r.wg.Go(func() {
-		s, err := client.Subscribe(r.ctx, subject, opts)
+		s, err := client.Subscribe(ctx, subject, opts)
+		if errors.Is(err, context.Canceled) {
+			return
+		}
 		if err != nil {
 			r.ended(name, err)
 			return
 		}
-		for item := range s.All(r.ctx) {
+		defer s.Close()
+		r.wg.Go(func() { l.watchFreshness(s) })
+		for item := range s.All(ctx) {
 			l.mu.Lock()
 			l.sub = s
 			if record, ok := item.(*tidewire.Record); ok && record.Null {
@@ -44,6 +58,44 @@ func (r *scenario) list(name, subject, text string) error {
 		}
 	})
 	return nil
+}
+
+func (l *scriptedList) watchFreshness(s *tidewire.Subscription) {
+	for range s.FreshnessChanged() {
+		l.mu.Lock()
+		l.fresh = s.Freshness()
+		l.wasLive = l.wasLive || l.fresh.IsLive
+		l.mu.Unlock()
+	}
+}
+
+func (l *scriptedList) checkFreshness(what, text string) error {
+	var want struct {
+		MS, After int64
+		Still     bool
+	}
+	err := json.Unmarshal([]byte(cmp.Or(text, "{}")), &want)
+	if err != nil {
+		return err
+	}
+	notBefore := time.Now().Add(time.Duration(want.After) * time.Millisecond)
+	time.Sleep(2 * time.Second) // This is virtual time, and longer than a plain heartbeat needs to take effect.
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.fresh.IsLive != (what == "fresh") {
+		return fmt.Errorf("the list says %+v", l.fresh)
+	}
+	if want.After > 0 && l.fresh.AsOf.Before(notBefore) {
+		return errors.New("the list was live too soon")
+	}
+	if l.fresh.IsLive {
+		return nil
+	}
+	if want.Still && l.wasLive {
+		return errors.New("the list was live in between")
+	}
+	l.wasLive = false
+	return scenariotest.CheckAsOf(l.fresh.AsOf, l.began, want.MS)
 }
 
 func (r *scenario) more(name string) {

@@ -118,6 +118,10 @@ func (r *scenario) node(n *scriptedNode, what, rest string, also []string) error
 		case <-patience:
 			return never
 		}
+	case "ping":
+		ctx, cancel := context.WithTimeout(r.ctx, 20*time.Second)
+		defer cancel()
+		return n.conn.ws.Ping(ctx) // It waits for a pong with the same payload.
 	case "page":
 		select {
 		case asked := <-n.pages:

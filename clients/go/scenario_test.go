@@ -166,6 +166,8 @@ func (r *scenario) do(line string, also []string) error {
 		return r.node(r.nodes[who], what, rest, also)
 	case r.lists[who] != nil && (what == "shows" || what == "has"):
 		return r.shows(r.lists[who], rest)
+	case r.lists[who] != nil && (what == "stale" || what == "fresh"):
+		return r.lists[who].checkFreshness(what, rest)
 	case r.events[who] != nil:
 		return r.expect(who, what, rest)
 	}
@@ -252,6 +254,10 @@ func (r *scenario) app(what, rest string) error {
 	case "close":
 		return r.client.Close()
 	case "unsub":
+		if r.lists[name] != nil {
+			r.lists[name].cancel()
+			return nil
+		}
 		s := <-r.subs[name]
 		return s.Close()
 	case "sub":

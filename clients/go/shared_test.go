@@ -161,7 +161,8 @@ func TestManySubscriptionsToOneSubject(t *testing.T) {
 	}
 	const interval = 200 * time.Millisecond
 	begun := time.Now()
-	slow := subscribe(t, c, "/t/*", tidewire.SubOptions{History: -1, Conflate: interval})
+	slow := subscribe(t, c, "/t/a", tidewire.SubOptions{History: -1, Conflate: interval})
+	subscribe(t, c, "/t/*", tidewire.SubOptions{History: -1})
 	cluster.Append("/t/a", 0, 5)
 	for i, want := range []int{0, 1, 3, 5, 0} {
 		for n := 0; ; {

@@ -29,6 +29,8 @@ type keys struct {
 	replace bool              // coming is the whole state, and not only what has changed
 	count   int               // how many records have arrived, to keep them in this order
 
+	staleSince time.Time // The node has reported this time for the current sub. It is zero if that is fresh.
+
 	keyAt    int               // how many segments precede a row's own key; 0: rows do not move
 	subjects map[string]string // of all, by own key; empty unless rows move
 
@@ -123,7 +125,7 @@ func (k *keys) start() {
 			k.refused(n, a, r.Resume != nil)
 			return
 		}
-		f.live = false
+		f.live, k.staleSince = false, time.Time{}
 		f.at, f.conflate, k.before = normal(a.At), conflate, k.latest
 		k.setKeyAt(a.KeyAt)
 		k.bounded = a.Within && r.Order != OrderChangedDescending
@@ -137,6 +139,7 @@ func (k *keys) start() {
 
 func (k *keys) refused(n *conn, a *answer, resumed bool) {
 	f := k.f
+	f.interruptFreshness()
 	switch {
 	case a.Op == "error" && a.RetryMS > 0:
 		f.startIn(a.retry())
@@ -154,8 +157,8 @@ func (k *keys) refused(n *conn, a *answer, resumed bool) {
 
 func (k *keys) record(r *Record) {
 	f := k.f
-	if f.at == nil {
-		return
+	if f.at == nil || f.asking {
+		return // The record belongs to an earlier sub, which may have left out keys that the new one has.
 	}
 	if at, known := f.at.At(r.Position.Partition); known && !r.Position.After(at) {
 		return // repeated
@@ -354,6 +357,7 @@ func (s *Subscription) show(now []newest) {
 		}
 	}
 	s.placed, s.broken, s.refusals = true, false, 0
+	s.updateFreshness()
 	s.stir()
 	s.tellLive()
 	s.limit = len(s.queue) + max(s.opts.Buffer, 16)

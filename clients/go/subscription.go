@@ -16,7 +16,8 @@ type SubOptions struct {
 	// record of each key, then Live, then new records. A record with Null says that the key is
 	// gone. After an interruption Next returns only what has changed since its last record, so the
 	// application can keep its data. If the application is so slow that Buffer is full, it gets
-	// only the newest record of each key. History, Resume and Store have no effect.
+	// only the newest record of each key, and so does one whose network is too slow. Freshness says
+	// whether the state is up to date. History, Resume and Store have no effect.
 	State bool
 	// KeepAsking keeps a subscription with State when the cluster refuses it, so that a user who is
 	// added to a team gets its list. Subscribe then succeeds, and Next delivers a Refused. The client
@@ -89,6 +90,7 @@ type Subscription struct {
 	end   error
 	timer *time.Timer // runs until a refused sub is tried again
 	pace  pace
+	fresh freshness
 	// again runs until a subscription with KeepAsking asks again. Unlike timer it outlasts a connection.
 	again    *time.Timer
 	refusals int // how many in a row
@@ -107,6 +109,7 @@ func (c *Client) Subscribe(ctx context.Context, subject string, opts SubOptions)
 	s := &Subscription{
 		subject: subject, opts: opts, want: opts.want(subject), limit: max(opts.Buffer, 16), liveDue: true,
 		notify: make(chan struct{}, 1), ready: make(chan struct{}), saving: make(chan struct{}, 1),
+		fresh: freshness{changed: make(chan struct{}, 1)},
 	}
 	if opts.Buffer <= 0 {
 		s.limit = 1024
@@ -283,6 +286,7 @@ func (s *Subscription) start() {
 // stop removes the subscription from its feed. mu is held.
 func (s *Subscription) stop() {
 	s.c.leave(s)
+	s.fresh.interrupt()
 	s.placed = false
 	s.pace.forget()
 }
@@ -477,6 +481,7 @@ func (s *Subscription) push(item Item) bool {
 
 // disconnected resets the state that depends on the connection. mu is held.
 func (s *Subscription) disconnected() {
+	s.fresh.interrupt()
 	s.placed = false
 	s.pace.forget()
 	if s.timer != nil {
@@ -493,6 +498,7 @@ func (s *Subscription) finish(why error) {
 	}
 	s.stop()
 	s.end = why
+	close(s.fresh.changed)
 	s.stir()
 	s.pace.stop()
 	if s.timer != nil {

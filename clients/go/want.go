@@ -99,8 +99,11 @@ func (c *Client) add(s *Subscription) error {
 func (c *Client) tryRegister(s *Subscription, shared bool) bool {
 	topic := topicOf(s.subject)
 	w := c.wants[topic]
-	if shared != (w.subs > 0) || shared && w.want != s.want {
+	if shared != (w.subs > 0) || shared && w.want != s.want || c.liftsConflation(s) {
 		return false
+	}
+	if s.isConflatedPattern() {
+		c.conflated[s] = struct{}{}
 	}
 	c.wants[topic] = wanted{s.want, w.subs + 1}
 	s.c = c
@@ -109,9 +112,32 @@ func (c *Client) tryRegister(s *Subscription, shared bool) bool {
 	return true
 }
 
+func (s *Subscription) isConflatedPattern() bool {
+	return s.opts.Conflate > 0 && strings.HasSuffix(s.subject, "/*")
+}
+
+// liftsConflation reports whether s would share a feed here that brings all keys of a pattern at a rate which only
+// some of them need. mu is held.
+func (c *Client) liftsConflation(s *Subscription) bool {
+	lifts := func(narrow, wide *Subscription) bool {
+		return narrow.opts.Conflate < wide.opts.Conflate && narrow.subject != wide.subject && covers(wide.subject, narrow.subject)
+	}
+	others := c.conflated
+	if s.isConflatedPattern() {
+		others = c.subs
+	}
+	for other := range others {
+		if lifts(s, other) || lifts(other, s) {
+			return true
+		}
+	}
+	return false
+}
+
 // release is called when a subscription has ended. mu is held.
 func (c *Client) release(s *Subscription) {
 	delete(c.subs, s)
+	delete(c.conflated, s)
 	topic := topicOf(s.subject)
 	if w := c.wants[topic]; w.subs > 1 {
 		c.wants[topic] = wanted{w.want, w.subs - 1}

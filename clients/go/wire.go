@@ -77,6 +77,11 @@ type answer struct {
 	Gap       string     `json:"gap"`
 	Lost      []wireLost `json:"lost"`
 	Reason    string     `json:"reason"`
+	// stale
+	BehindMS int64 `json:"behind_ms"`
+	// hb
+	ElapsedMS int64 `json:"elapsed_ms"`
+	TimeoutMS int64 `json:"timeout_ms"`
 	// acked
 	Partition int32     `json:"partition"`
 	Offset    int64     `json:"offset"`

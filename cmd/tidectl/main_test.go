@@ -125,6 +125,19 @@ func TestSubWithState(t *testing.T) {
 	}
 }
 
+func TestSubReportsAStaleState(t *testing.T) {
+	cl, vars := cluster(t, 1)
+	cl.Append("/orders/1", 0, 1)
+	r := startCmd(t, vars, nil, "sub", "/orders/*", "-state")
+	eventually(t, "the state", func() bool { return r.out.String() != "" })
+	cl.Node(0).Send(`{"op":"stale","subject":"/orders/*","behind_ms":3600000}`)
+	eventually(t, "the warning", func() bool { return strings.Contains(r.err.String(), "/orders/*: stale, 1h") })
+	cl.Node(0).Send(`{"op":"fresh","subject":"/orders/*"}`)
+	eventually(t, "its end", func() bool { return strings.Contains(r.err.String(), "/orders/*: live again") })
+	r.cancel()
+	r.wait(t, exitOK)
+}
+
 func TestSubWithFilter(t *testing.T) {
 	cl, vars := cluster(t, 1)
 	for i, state := range []string{"open", "paid", "open"} {

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 
 	tidewire "github.com/tidewire/tidewire/clients/go"
 )
@@ -16,7 +17,7 @@ const subSynopsis = `sub [flags] SUBJECT...
 
 Prints new records of the subjects, one JSON object a line: the protocol's "msg", or only the value with
 -o value. If a node dies, it continues on another one, without gaps or duplicates. If records are lost, it reports
-that on standard error. It ends with Ctrl-C, or after -n records.
+that on standard error, as it does when a -state is stale. It ends with Ctrl-C, or after -n records.
 
   tidectl sub /prices/EURUSD
   tidectl sub -state '/orders/*'
@@ -108,6 +109,9 @@ func (p *printer) follow(ctx context.Context, client *tidewire.Client, subject s
 	if err != nil {
 		return err
 	}
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	watching.Go(func() { p.noteFreshness(sub) })
 	defer func() {
 		if vector {
 			at, _ := json.Marshal(sub.Vector())
@@ -137,6 +141,22 @@ func (p *printer) follow(ctx context.Context, client *tidewire.Client, subject s
 			if item.Previous != "" {
 				p.note("%s: continued on %s, no records missed", subject, item.Node)
 			}
+		}
+	}
+}
+
+// noteFreshness reports when a state becomes stale and when that is over, until the subscription ends.
+func (p *printer) noteFreshness(sub *tidewire.Subscription) {
+	wasStale := false
+	for range sub.FreshnessChanged() {
+		f := sub.Freshness()
+		switch {
+		case f.IsStale && !wasStale:
+			wasStale = true
+			p.note("%s: stale, %s behind", sub.Subject(), time.Since(f.AsOf).Round(time.Second))
+		case f.IsLive && wasStale:
+			wasStale = false
+			p.note("%s: live again", sub.Subject())
 		}
 	}
 }
