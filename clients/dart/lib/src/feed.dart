@@ -43,8 +43,10 @@ final class Feed extends Subscription {
   var _isChecking = false; // the list subscribes again only to learn how far the node is
   var _isBounded = false; // the node sends no changes of keys beyond the pages
   var _continues = false; // the list subscribes again only because it has one more page
+  var _isStale = false;
   Timer? _showing, _retrying;
 
+  /// The list is loaded and gets changes. Unlike [Snapshot.isLive], this is also true while it is stale.
   var isLive = false;
 
   /// Null until the store has answered.
@@ -168,7 +170,7 @@ final class Feed extends Subscription {
     final fallbackRows = cache.fallback?.records.length ?? 0;
     _rows
       ..settle()
-      ..asOf = link!.heardAt;
+      ..asOf = staleSince ?? link!.heardAt;
     cache.endFallback();
     _wasLive = true;
     _isRevoked = false;
@@ -180,10 +182,20 @@ final class Feed extends Subscription {
       return subscribeAgain();
     }
     isLive = true;
+    _isStale = staleSince != null;
     _rows.at = at;
     _pager.start(link!, _rows);
     _changed();
     if (_rows.length < fallbackRows) _pager.more();
+  }
+
+  @override
+  void onFreshness() {
+    if (isLive) return _changed();
+    if (latest?.isLive != true || staleSince == null) return;
+    // The list has stayed live on the screen while it subscribes again, as after a page.
+    _rows.asOf = staleSince;
+    _show();
   }
 
   @override
@@ -192,12 +204,12 @@ final class Feed extends Subscription {
     if (query.limit != null && _rows.isWhole) at = null;
     if (isLive) {
       isLive = false;
-      _rows.asOf = link!.heardAt;
+      if (!_isStale) _rows.asOf = link!.heardAt;
       _pager.stop();
       cache.save();
     }
     if (link!.isOffline) cache.goOffline();
-    if (!_isChecking && !_continues) _show();
+    if (_isStale || (!_isChecking && !_continues)) _show();
   }
 
   @override
@@ -251,7 +263,8 @@ final class Feed extends Subscription {
 
   void _changed() {
     if (!_rows.isBehind) _rows.at = at;
-    _rows.asOf = link!.heardAt;
+    _isStale = staleSince != null;
+    _rows.asOf = staleSince ?? link!.heardAt;
     cache.saveSoon();
     _showSoon();
   }
@@ -279,7 +292,7 @@ final class Feed extends Subscription {
             ? Snapshot(error: error)
             : Snapshot(
               records: fallback?.records ?? _rows.records,
-              isLive: isLive,
+              isLive: isLive && !_isStale,
               asOf: fallback?.asOf ?? _rows.asOf,
               hasMore: fallback?.hasMore ?? _rows.next != null,
               error: error,
@@ -293,7 +306,7 @@ final class Feed extends Subscription {
 
   static Record _content(Snapshot? s) => (s?.records, s?.isLive, s?.asOf, s?.hasMore, s?.error);
 
-  /// Shows more of what the device has, or else loads the next page as soon as the list is live.
+  /// Shows more of what the device has, or else loads the next page as soon as the list is connected.
   Future<void> more() async {
     if (cache.fallback?.grow() ?? false) return _show();
     if (!isRefused) await _pager.more();

@@ -6,6 +6,7 @@ import 'addresses.dart';
 import 'environment.dart';
 import 'exception.dart';
 import 'identity.dart';
+import 'lateness.dart';
 import 'login.dart';
 import 'op.dart';
 import 'replaceable.dart';
@@ -35,6 +36,12 @@ abstract interface class Rider {
 
   /// An op has come that answers no request. Throws if it breaks the protocol.
   void heard(String frame, Op op);
+}
+
+/// A rider whose data is stale while the connection is late.
+abstract interface class FreshnessListener {
+  /// The lateness of the connection has changed, or the node has sent `stale` or `fresh` for this rider.
+  void onFreshness();
 }
 
 /// A connection that comes back by itself, for as long as it has riders.
@@ -83,6 +90,9 @@ final class Link {
 
   /// When the last frame came. It is the time of day, because a stopwatch stands still while the device sleeps.
   var heardAt = clock();
+
+  /// It exists from the node's `welcome` until the connection ends.
+  Lateness? lateness;
 
   bool get hasToken => _token != null;
 
@@ -279,6 +289,8 @@ final class Link {
   /// Gives up the connection without waiting for its end, and plans the next one.
   void _drop([int? closeCode]) {
     _turn++;
+    lateness?.stop();
+    lateness = null;
     _socket?.close();
     _socket = null;
     for (final timer in [..._timers, _timer, _nextRenewal]) {
@@ -316,6 +328,8 @@ final class Link {
     switch (op['op']) {
       case 'welcome':
         _greet(op);
+      case 'hb':
+        lateness?.heartbeat(op);
       case 'expiring':
         renew();
       case 'bye':
@@ -330,7 +344,14 @@ final class Link {
     }
   }
 
+  void _tellLateness() {
+    for (final rider in [...riders.whereType<FreshnessListener>()]) {
+      rider.onFreshness();
+    }
+  }
+
   void _greet(Op op) {
+    lateness ??= Lateness(_tellLateness);
     if (op case {'version': 1, 'heartbeat_ms': final int heartbeat, 'max_frame_bytes': final int most}) {
       maxFrameBytes = most;
       _maxSilence = Duration(milliseconds: 2 * heartbeat.clamp(1000, 300000));

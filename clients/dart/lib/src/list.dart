@@ -19,7 +19,7 @@ final class LiveList extends Stream<Snapshot> {
   final Lists _lists;
   final Query _query;
 
-  /// Loads the next page as soon as the list is live.
+  /// Loads the next page as soon as the list is connected.
   ///
   /// Completes when a snapshot has the page or an error, or when nobody listens any more. It never fails.
   Future<void> more() => _lists._feeds[_query]?.more() ?? Future.value();

@@ -25,7 +25,7 @@ final class Snapshot {
   /// The newest record of each key by subject, in the list's order.
   final Map<String, Message> records;
 
-  /// The list is up to date and gets each change.
+  /// The list is up to date. It is false without a connection, and while the list is over ten seconds behind Kafka.
   final bool isLive;
 
   /// When the records were last known to be up to date, by the device's clock. Null: they are not loaded yet.

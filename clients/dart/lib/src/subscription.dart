@@ -1,5 +1,6 @@
 import 'cursor.dart';
 import 'exception.dart';
+import 'lateness.dart';
 import 'link.dart';
 import 'links.dart';
 import 'message.dart';
@@ -7,7 +8,7 @@ import 'op.dart';
 import 'subject.dart';
 
 /// What lists and records share: a `sub` that is sent on each connection, and its vector.
-abstract base class Subscription implements Rider {
+abstract base class Subscription implements Rider, FreshnessListener {
   Subscription(this.links, this.subject);
 
   final Links links;
@@ -24,6 +25,10 @@ abstract base class Subscription implements Rider {
   Future<void>? _renewal; // the next `sub` waits for it
   var _callsAtRefusal = 0; // Only a later call of the token function gives a fresh token.
   var _wasRefused = false; // the node did not take the vector
+  DateTime? _reportedStale; // The node has reported this time for the current `sub`.
+
+  /// What has arrived may lack the changes after this time. It is null while the subscription is fresh.
+  DateTime? get staleSince => earlier(_reportedStale, link?.lateness?.since);
 
   /// Returns the fields of the next `sub`, except subject and vector.
   Op request();
@@ -38,6 +43,9 @@ abstract base class Subscription implements Rider {
 
   /// Nothing comes until the next [onSubbed].
   void onBreak() {}
+
+  @override
+  void onFreshness() {}
 
   /// The cluster has refused or ended the subscription, which is detached now.
   void onRefused(TidewireException error);
@@ -98,6 +106,7 @@ abstract base class Subscription implements Rider {
     at = Cursor.fromJson(answer['at']);
     final gap = _wasRefused ? 'refused' : (answer['recovered'] == false ? '${answer['gap']}' : null);
     _isAccepted = true;
+    _reportedStale = null;
     _wasRefused = false;
     onSubbed(answer, gap);
   }
@@ -149,6 +158,9 @@ abstract base class Subscription implements Rider {
       case 'live' || 'at' || 'gap' when op['subject'] == subject:
         at = at!.after(op);
         onProgress(op);
+      case 'stale' || 'fresh' when op['subject'] == subject:
+        _reportedStale = op['op'] == 'stale' ? ago(op['behind_ms'] as int? ?? 0) : null;
+        onFreshness();
       case 'unsubbed' when op['subject'] == subject:
         broke(null);
         if (retryAfter(op) case final wait?) {

@@ -85,7 +85,7 @@ class Run {
     if (who === 'wait') return sleep(Number(what));
     if (this.nodes.has(who)) return this.node(this.nodes.get(who), what, rest, also.map((l) => l.split(' ').slice(2).join(' ')));
     if (what === 'stale') return this.stale(this.subs.get(who), JSON.parse(rest));
-    if (what === 'fresh') return eventually('a live list', () => this.subs.get(who).list.get().isLive);
+    if (what === 'fresh') return this.fresh(this.subs.get(who), JSON.parse(rest || '{}'));
     if (what === 'paged') return this.subs.get(who).paged;
     if (what === 'has') return this.until(rest, () => ({ values: [...this.subs.get(who).list.get().records.values()].map((m) => m.value) }));
     if (this.subs.has(who)) return this.expect(this.subs.get(who).told, who, what, rest);
@@ -103,6 +103,11 @@ class Run {
   async until(pattern, look) {
     const wrong = () => match(JSON.parse(pattern), look(), this.vars, false);
     await eventually(pattern, () => !wrong()).catch(() => Promise.reject(new Error(wrong())));
+  }
+
+  async fresh(s, { after = 0 }) {
+    await eventually('a live list', () => s.list.get().isLive);
+    if (performance.now() - this.step < after) throw new Error('the list was live too soon');
   }
 
   async stale(s, { ms, still }) {

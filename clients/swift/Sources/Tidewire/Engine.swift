@@ -70,6 +70,9 @@ func uptime() -> TimeInterval { TimeInterval(DispatchTime.now().uptimeNanosecond
 extension Date {
     init(milliseconds: Int64) { self.init(timeIntervalSince1970: TimeInterval(milliseconds) / 1000) }
 
+    /// The result is never before 1970, so that it can be stored whatever a node has sent.
+    init(ago seconds: TimeInterval) { self = max(Date(timeIntervalSinceNow: -max(0, seconds)), Date(milliseconds: 1)) }
+
     var milliseconds: Int64 { Int64(timeIntervalSince1970 * 1000) }
 }
 

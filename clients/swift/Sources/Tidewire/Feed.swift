@@ -22,12 +22,14 @@ final class Feed: Subscriber {
     var error: TidewireError?
     /// Nil until the store has answered.
     private(set) var latest: Snapshot?
+    /// The list is loaded and gets changes. Unlike ``Snapshot/isLive``, this is also true while it is stale.
     private(set) var isLive = false
 
     private let links: Links
     private var cache: CacheHandle
     private lazy var pager = Pager(self)
     private var asOf: Date?  // nil: it has no rows of its own
+    private var staleSince: Date?  // Unlike that of the subscription, it outlasts the connection.
     private var start: Start? = Start()  // nil: it has been live
     private var tokenRefusedAt: TimeInterval?  // for the first time since it was last live
     private var isLoading = false
@@ -230,7 +232,8 @@ final class Feed: Subscriber {
         }
         guard op.kind == "live" else { return }
         rows.settle()
-        asOf = Date()
+        staleSince = subscription.staleSince
+        asOf = staleSince ?? Date()
         error = nil
         isForbidden = false
         isPurged = false
@@ -244,7 +247,19 @@ final class Feed: Subscriber {
         }
         start = nil
         isLive = true
-        changed()
+        changed(atOnce: true)
+    }
+
+    func freshnessChanged() {
+        guard subscription.staleSince != staleSince else { return }
+        if isLive {
+            staleSince = subscription.staleSince
+            changed(atOnce: true)
+        } else if latest?.isLive == true {
+            // The list has stayed live on the screen while it subscribes again, as after a page.
+            asOf = subscription.staleSince ?? asOf
+            show()
+        }
     }
 
     func broke() {
@@ -313,12 +328,12 @@ final class Feed: Subscriber {
     }
 
     /// The rows or the vector of the live list have changed.
-    func changed() {
+    func changed(atOnce: Bool = false) {
         if isLive && !rows.isBehind { rowsAt = subscription.at }
         saving = saving ?? after(Self.saveEvery) { self.save() }
         pager.advance()
         let reached = goals.filter { rowsAt?.has($0.value.position) == true }
-        guard showing == nil || !reached.isEmpty else { return }
+        guard atOnce || showing == nil || !reached.isEmpty else { return }
         // The first change is shown at once, those that follow it together.
         show()
         for id in reached.keys { goals.removeValue(forKey: id)?.done() }
@@ -331,7 +346,7 @@ final class Feed: Subscriber {
     func show() {
         showing?.cancel()
         showing = nil
-        if isLive { asOf = subscription.link?.heardOn }
+        if isLive { asOf = staleSince ?? subscription.link?.heardOn }
         var snapshot = Snapshot()
         if start?.isWithheld != true {
             snapshot.records = start?.fallback?.records ?? rows.records()
@@ -342,7 +357,7 @@ final class Feed: Subscriber {
             snapshot.records = Array(snapshot.records.prefix(window))
             snapshot.hasMore = true
         }
-        snapshot.isLive = isLive
+        snapshot.isLive = isLive && staleSince == nil
         snapshot.error = error
         latest = snapshot
         for listener in listeners.values { listener(snapshot) }
@@ -362,15 +377,15 @@ final class Feed: Subscriber {
     private func save() {
         saving?.cancel()
         saving = nil
-        guard isLive, let at = rowsAt, let heard = subscription.link?.heardOn else { return }
-        asOf = heard
-        let list = StoredList(rows: rows.all, next: rows.next, at: at, asOf: heard)
+        guard isLive, let at = rowsAt, let time = staleSince ?? subscription.link?.heardOn else { return }
+        asOf = time
+        let list = StoredList(rows: rows.all, next: rows.next, at: at, asOf: time)
         cache.save(list, changed: rows.takeUnsaved()) { [weak self] in self?.save() }
     }
 
     // MARK: Calls of the app
 
-    /// Shows more of the rows that it has, or loads the next page as soon as the list is live.
+    /// Shows more of the rows that it has, or loads the next page as soon as the list is connected.
     func more(then done: @escaping Engine.Job) {
         let count = start?.fallback?.records.count ?? rows.count
         if let window = start?.window, let limit = query.limit, window < count {

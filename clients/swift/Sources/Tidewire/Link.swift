@@ -24,10 +24,15 @@ protocol Rider: AnyObject {
 
     /// The link is paused, or an attempt to connect has failed: with a `refusal` if the cluster has turned it away.
     func offline(refusal: TidewireError?)
+
+    /// The connection has become late, is late since another time, or is no longer late.
+    func latenessChanged()
 }
 
 extension Rider {
     func heard(_ op: Op) {}
+
+    func latenessChanged() {}
 
     func offline(refusal: TidewireError?) {}
 }
@@ -80,6 +85,8 @@ final class Link {
     private var heardAt = uptime()
     /// The same by the time of day, which goes on while the device sleeps.
     private(set) var heardOn = Date()
+    /// It exists from the node's `welcome` until the connection ends.
+    private(set) var lateness: Lateness?
 
     init(_ settings: Settings, _ account: Account, isPaused: Bool) {
         self.account = account
@@ -287,6 +294,8 @@ final class Link {
 
     /// Gives up the connection without waiting for its end, and plans the next one.
     private func drop(closeCode: Int? = nil) {
+        lateness?.stop()
+        lateness = nil
         out?.finish()
         if let socket { after(1) { socket.close() } }  // if the last ops cannot be sent
         (socket, out) = (nil, nil)
@@ -321,6 +330,7 @@ final class Link {
         if let id = op["id"]?.integer { return try answers.removeValue(forKey: Int(clamping: id))?(op) ?? () }
         switch kind {
         case "welcome": try greet(op)
+        case "hb": lateness?.heartbeat(op)
         case "expiring": renew()
         case "bye":
             leastWait = op.retryAfter ?? 0
@@ -335,6 +345,9 @@ final class Link {
         guard op["version"]?.integer == 1, let heartbeat = op["heartbeat_ms"]?.integer,
             let most = op["max_frame_bytes"]?.integer
         else { throw Malformed("version 1 of the protocol at \(url)") }
+        lateness = Lateness { [weak self] in
+            for rider in self?.riders ?? [] { rider.latenessChanged() }
+        }
         maxFrameBytes = Int(clamping: most)
         maxSilence = 2 * min(max(TimeInterval(heartbeat) / 1000, 1), 300)
         watch()

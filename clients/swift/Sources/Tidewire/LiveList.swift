@@ -25,7 +25,7 @@ public struct LiveList: AsyncSequence, Sendable {
         return AsyncIterator(client: client, snapshots: snapshots.makeAsyncIterator())
     }
 
-    /// Loads the next page as soon as the list is live.
+    /// Loads the next page as soon as the list is connected.
     ///
     /// It returns when a snapshot has the page or an error, or when no loop follows the list any more.
     public func more() async {

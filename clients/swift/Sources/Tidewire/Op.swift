@@ -17,6 +17,9 @@ struct Op: Sendable {
 
     func flag(_ name: String) -> Bool? { fields[name].flatMap { Bool($0.text) } }
 
+    /// Returns a field of milliseconds in seconds.
+    func interval(_ name: String) -> TimeInterval? { fields[name]?.integer.map { TimeInterval($0) / 1000 } }
+
     /// How long the node asks to wait, at most ten minutes; nil if trying again does not help.
     var retryAfter: TimeInterval? {
         if let milliseconds = fields["retry_ms"]?.integer { return min(TimeInterval(milliseconds) / 1000, 600) }

@@ -14,7 +14,7 @@ public enum Order: String, Sendable {
 public struct Snapshot: Equatable, Sendable {
     /// The newest record of each key, in the list's order.
     public var records: [Message] = []
-    /// The list is up to date and gets each change.
+    /// The list is up to date. It is false without a connection, and while the list is over ten seconds behind Kafka.
     public var isLive = false
     /// When the records were last known to be up to date, by the device's clock. Nil: they are not loaded yet.
     public var asOf: Date?

@@ -28,6 +28,13 @@ protocol Subscriber: AnyObject {
 
     /// The cluster has refused or ended the subscription, which is detached now.
     func refused(_ error: TidewireError)
+
+    /// ``Subscription/staleSince`` may have changed.
+    func freshnessChanged()
+}
+
+extension Subscriber {
+    func freshnessChanged() {}
 }
 
 /// A `sub` that is sent on each connection, and its vector.
@@ -47,6 +54,10 @@ final class Subscription: Rider {
     private var awaitsToken = false
     private var callsAtRefusal = 0  // Only a later call of the token function gives a fresh token.
     private var wasRefused = false  // the node did not take the vector
+    private var reportedStale: Date?  // The node has reported this time for the current `sub`.
+
+    /// What has arrived may lack the changes after this time. It is nil while the subscription is fresh.
+    var staleSince: Date? { [reportedStale, link?.lateness?.since].compactMap { $0 }.min() }
 
     init(_ links: Links, _ subject: Subject) {
         self.links = links
@@ -114,6 +125,7 @@ final class Subscription: Rider {
             at = try Cursor(json: answer["at"])
             let gap = wasRefused ? "refused" : answer.flag("recovered") == false ? answer["gap"]?.string ?? "" : nil
             (isAccepted, wasRefused) = (true, false)
+            reportedStale = nil
             owner?.subbed(answer, gap: gap)
         }
     }
@@ -153,6 +165,8 @@ final class Subscription: Rider {
         owner?.broke()
     }
 
+    func latenessChanged() { owner?.freshnessChanged() }
+
     func heard(_ op: Op) throws {
         guard isAccepted, let named = op.subject else { return }
         switch op.kind {
@@ -164,6 +178,9 @@ final class Subscription: Rider {
         case "live" where named == subject, "at" where named == subject, "gap" where named == subject:
             try at?.move(by: op)
             owner?.progressed(op)
+        case "stale" where named == subject, "fresh" where named == subject:
+            reportedStale = op.kind == "stale" ? Date(ago: op.interval("behind_ms") ?? 0) : nil
+            owner?.freshnessChanged()
         case "unsubbed" where named == subject:
             broke(closeCode: nil)
             let reason = op["reason"]?.string ?? ""

@@ -4,6 +4,9 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
+
+	"github.com/tidewire/tidewire/internal/testutil/scenariotest"
 )
 
 // A state has a pattern for each record of a list.
@@ -13,9 +16,11 @@ type state []object
 // give snapshots and may skip some. So the changes make a row of states: the newest snapshot must
 // reach the last one, and no snapshot may show anything else, such as half a state.
 type expectedList struct {
-	states []state
-	now    state
-	pages  int // how many calls of more have ended
+	states  []state
+	now     state
+	pages   int // how many calls of more have ended
+	began   time.Time
+	checked int // So many snapshots had come at the last line `stale`.
 }
 
 func (l *expectedList) expect(s *scenario, name, what string, want object) error {
@@ -40,6 +45,15 @@ func (l *expectedList) expect(s *scenario, name, what string, want object) error
 	case "has":
 		newest(want)
 		return nil
+	case "fresh":
+		newest(object{"live": true})
+		least, _ := want["after"].(float64)
+		if time.Since(s.step).Milliseconds() < int64(least) {
+			return fmt.Errorf("it was live after only %v", time.Since(s.step))
+		}
+		return nil
+	case "stale":
+		return l.expectStale(s.app, name, want)
 	case "faultless":
 		for _, e := range s.app.said(name, "snapshot") {
 			if e.Fields["error"] != nil {
@@ -81,6 +95,29 @@ func (l *expectedList) expect(s *scenario, name, what string, want object) error
 		}
 	}
 	return nil
+}
+
+func (l *expectedList) expectStale(a *app, name string, want object) error {
+	a.untilRight("to show "+name+" as stale", func() error {
+		e := a.newest(name)
+		if e.Fields["live"] != false {
+			return errNotYet
+		}
+		return scenariotest.CheckAsOf(e.asOf(), l.began, int64(want["ms"].(float64)))
+	})
+	for _, e := range a.said(name, "snapshot")[l.checked:] {
+		if want["still"] == true && e.Fields["live"] == true {
+			return fmt.Errorf("the app was shown %v", e)
+		}
+		l.checked++
+	}
+	return nil
+}
+
+// asOf returns that of a snapshot.
+func (e event) asOf() time.Time {
+	ms, _ := e.Fields["as_of"].(float64)
+	return time.UnixMilli(int64(ms))
 }
 
 // comesWithLive reports whether the lines go on with changes of a list up to its `live`.

@@ -2,6 +2,7 @@ package phonetest
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -224,7 +225,7 @@ func (s *scenario) command(verb, rest string) {
 	subject, rest, _ := strings.Cut(rest, " ")
 	o := s.parse(rest)
 	if verb == "list" || o["state"] == true {
-		verb, s.lists[name] = "list", &expectedList{states: []state{nil}}
+		verb, s.lists[name] = "list", &expectedList{states: []state{nil}, began: time.Now()}
 	}
 	if o["storage"] != nil { // the cursor is the app's: it resumes after the last event that it has got
 		key := text([]any{o["storage"], subject, o["filter"]})
@@ -334,6 +335,10 @@ func (s *scenario) node(name, what, rest string) (err error) {
 		status, err := strconv.Atoi(rest)
 		n.refusal.Store(int64(status))
 		return err
+	case "ping":
+		ctx, cancel := context.WithTimeout(s.t.Context(), waitTime)
+		defer cancel()
+		return n.conn.ws.Ping(ctx) // It waits for a pong with the same payload.
 	case "page":
 		return n.givePage(s.parse(rest))
 	case "welcome":

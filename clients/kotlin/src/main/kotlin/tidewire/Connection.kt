@@ -26,6 +26,7 @@ internal class Connection(
     private val url: HttpUrl,
     private val opened: (Connection) -> Unit,
     private val heard: (Op, size: Int) -> Unit,
+    private val latenessChanged: () -> Unit,
 ) {
     private lateinit var socket: Socket
     private lateinit var scope: CoroutineScope
@@ -49,6 +50,10 @@ internal class Connection(
 
     /** In unix milliseconds, because the monotonic clock stands still while a phone sleeps. */
     var lastFrameAt = 0L
+
+    /** It exists from the node's `welcome` on. */
+    var lateness: Lateness? = null
+        private set
 
     // How it has ended.
     var closeCode: Int? = null
@@ -142,6 +147,7 @@ internal class Connection(
         when {
             id != null -> answers.remove(id)?.invoke(op)
             op.kind == "welcome" -> greet(op)
+            op.kind == "hb" -> lateness?.heartbeat(op)
             op.kind == "expiring" -> renew()
             op.kind == "bye" -> {
                 leastWaitMs = op.retryMs ?: 0
@@ -154,6 +160,7 @@ internal class Connection(
 
     private fun greet(op: Op) {
         require(op.number("version") == 1L) { "$url does not speak version 1 of the protocol" }
+        lateness = Lateness(settings.platform, scope, latenessChanged)
         maxSilenceMs = 2 * requireNotNull(op.number("heartbeat_ms")).coerceIn(1000, 300_000)
         maxFrameBytes = requireNotNull(op.number("max_frame_bytes"))
         if (token == null && op.text("auth") == "required") {

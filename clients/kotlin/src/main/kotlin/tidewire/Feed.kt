@@ -33,6 +33,7 @@ internal class Feed(links: Links, private val cacheQueue: ListCacheQueue, val qu
     private var fallback: Fallback? = null // These rows are shown in place of the list's own.
     private var isWithheld = false // The cached rows are unconfirmed, so they are not shown yet.
     private var asOf: Long? = null
+    private var isStale = false // While this is set, frames do not advance `asOf`.
     private var error: TidewireException? = null
 
     // Its subscription.
@@ -57,6 +58,7 @@ internal class Feed(links: Links, private val cacheQueue: ListCacheQueue, val qu
     private var fallbackRows = 0
     private var more: CompletableDeferred<Unit>? = null
 
+    /** The list is loaded and gets changes. Unlike [Snapshot.isLive], this is also true while it is stale. */
     val isLive: Boolean get() = liveOn != null || askingOn != null
 
     fun start() {
@@ -208,13 +210,27 @@ internal class Feed(links: Links, private val cacheQueue: ListCacheQueue, val qu
         refusals.reset()
         if (askingOn == null) fallbackRows = fallback?.records?.size ?: 0
         endFallback()
-        if (hasResumedFromCache && cutToLimit(platform.now())) {
+        if (hasResumedFromCache && cutToLimit(staleSince ?: platform.now())) {
             subscribeAgain()
             return show()
         }
         liveOn = link?.ready
         askingOn = null
-        changed()
+        freshnessChanged()
+    }
+
+    override fun freshnessChanged() {
+        val since = staleSince
+        if (liveOn != null) {
+            isStale = since != null
+            asOf = since ?: liveOn?.lastFrameAt
+            changed()
+        } else if (isLive && since != null) {
+            // Until `live`, the rows are those of the last `sub`, so nothing makes them fresher.
+            isStale = true
+            asOf = earlier(asOf, since)
+            show()
+        }
     }
 
     override fun onBreak() {
@@ -222,7 +238,7 @@ internal class Feed(links: Links, private val cacheQueue: ListCacheQueue, val qu
         if (query.limit != null && rows.isWhole) at = null
         if (!isLive) return
         if (liveOn == null) askingOn = null
-        asOf = liveOn?.lastFrameAt ?: asOf
+        if (!isStale) asOf = liveOn?.lastFrameAt ?: asOf
         liveOn = null
         paging?.cancel() // the next `live` starts again
         rows.during = null
@@ -278,12 +294,12 @@ internal class Feed(links: Links, private val cacheQueue: ListCacheQueue, val qu
     }
 
     private fun show() {
-        asOf = liveOn?.lastFrameAt ?: asOf
+        if (!isStale) asOf = liveOn?.lastFrameAt ?: asOf
         val fallback = fallback
         snapshots.value = when {
             isWithheld -> Snapshot(error = error)
             fallback != null -> Snapshot(fallback.records, false, fallback.asOf, fallback.hasMore, error)
-            else -> Snapshot(rows.records, isLive, asOf, rows.next != null, error)
+            else -> Snapshot(rows.records, isLive && !isStale, asOf, rows.next != null, error)
         }
         steps.value++
     }
@@ -306,7 +322,7 @@ internal class Feed(links: Links, private val cacheQueue: ListCacheQueue, val qu
         if (liveOn != null) show()
     }
 
-    /** Shows more of the rows that are at hand, or loads the next page as soon as the list is live. */
+    /** Shows more of the rows that are at hand, or loads the next page as soon as the list is connected. */
     suspend fun more() {
         if (fallback?.extend() == true) return show()
         if (retrying != null) return

@@ -36,6 +36,9 @@ internal interface Rider {
 
     /** An op of so many characters has come that answers no request. Throws if it breaks the protocol. */
     fun heard(op: Op, size: Int) {}
+
+    /** The lateness of the connection has changed, or the node has sent `stale` or `fresh` for this rider. */
+    fun freshnessChanged() {}
 }
 
 /** One connection after the other, for as long as it has riders. */
@@ -118,7 +121,7 @@ internal class Link(
             delay(-notBefore.elapsedNow())
             while (riders.isNotEmpty()) {
                 isBackingOff = false
-                val connection = Connection(settings, addresses.next(), ::opened, ::heard)
+                val connection = Connection(settings, addresses.next(), ::opened, ::heard, ::latenessChanged)
                 attempt = connection
                 try {
                     connection.run(refusedAt.also { refusedAt = null })
@@ -156,6 +159,8 @@ internal class Link(
     }
 
     private fun heard(op: Op, size: Int) = riders.toList().forEach { it.heard(op, size) }
+
+    private fun latenessChanged() = riders.toList().forEach { it.freshnessChanged() }
 
     private fun broke(closeCode: Int?) {
         ready = null

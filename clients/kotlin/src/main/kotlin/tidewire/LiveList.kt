@@ -20,7 +20,7 @@ public class LiveList internal constructor(
     override suspend fun collect(collector: FlowCollector<Snapshot>): Unit = lists.collect(query, collector)
 
     /**
-     * Loads the next page as soon as the list is live. Returns when a snapshot has the page or an error, or when nobody
+     * Loads the next page as soon as the list is connected. Returns when a snapshot has the page or an error, or when nobody
      * collects any more.
      */
     public suspend fun more(): Unit = lists.more(query)

@@ -16,7 +16,8 @@ public enum class Order(internal val wire: String) {
  * A list at one moment: a whole state, never half of one. It never changes.
  *
  * @property records the newest record of each key by subject, in the list's order.
- * @property isLive the list is up to date and gets each change.
+ * @property isLive the list is up to date. It is false without a connection, and while the list is over ten seconds
+ *   behind Kafka.
  * @property asOf when the records were last known to be up to date, in unix milliseconds by the device's clock. Null:
  *   they are not loaded yet.
  * @property hasMore [LiveList.more] may find more records.

@@ -13,6 +13,10 @@ internal abstract class Subscription(protected val links: Links, val subject: St
     private var isAccepted = false // until then, what comes for the subject belongs to an earlier `sub`
     private var wasRefused = false // the node did not take the vector
     protected var wasDenied = false // and not accepted since, so the stored lists are deleted already
+    private var reportedStale: Long? = null // The node has reported this time for the current `sub`.
+
+    /** What has arrived may lack the changes after this unix time. It is null while the subscription is fresh. */
+    protected val staleSince: Long? get() = earlier(reportedStale, link?.ready?.lateness?.since)
 
     /** Returns the fields of the next `sub`, except subject and vector. */
     protected abstract fun request(): Op
@@ -71,6 +75,7 @@ internal abstract class Subscription(protected val links: Links, val subject: St
         val gap = if (wasRefused) "refused" else "${answer.text("gap")}".takeIf { answer.flag("recovered") == false }
         at = start
         isAccepted = true
+        reportedStale = null
         wasRefused = false
         wasDenied = false
         onSubbed(answer, start, gap)
@@ -116,7 +121,14 @@ internal abstract class Subscription(protected val links: Links, val subject: St
             }
             "live", "at", "gap" -> onProgress(op, before.after(op).also { at = it })
             "unsubbed" -> ended("${op.text("reason")}", op.retryMs)
+            "stale" -> report(links.settings.platform.ago(op.number("behind_ms") ?: 0))
+            "fresh" -> report(null)
         }
+    }
+
+    private fun report(since: Long?) {
+        reportedStale = since
+        freshnessChanged()
     }
 
     private fun ended(reason: String, waitMs: Long?) {
