@@ -70,6 +70,22 @@ func Start(t testing.TB, size int, brokers []string, topics string, env ...strin
 	if err != nil {
 		t.Fatal(err)
 	}
+	return startAll(t, of)
+}
+
+// StartWithEdge starts a cluster as Start does, and returns an edge node of it that is ready.
+func StartWithEdge(t testing.TB, voters int, brokers []string, topics string) *Node {
+	t.Helper()
+	nodes := Start(t, voters, brokers, topics, "TIDEWIRE_EDGE_SECRET=between-the-voters-and-the-edge-of-a-test")
+	edges, err := rig.Edges(nodes[0].of, 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return startAll(t, edges)[0]
+}
+
+func startAll(t testing.TB, of *rig.Nodes) (nodes []*Node) {
+	t.Helper()
 	t.Cleanup(func() {
 		of.Close()
 		for _, n := range nodes {
