@@ -1,4 +1,4 @@
-import { StrictMode, useCallback, useEffect, useOptimistic, useState, startTransition } from 'react';
+import { StrictMode, useCallback, useEffect, useOptimistic, useState, useSyncExternalStore, startTransition } from 'react';
 import { createRoot } from 'react-dom/client';
 import { filter, indexedDBStore, subject, Tidewire, type TidewireError } from 'tidewire';
 import { useList, usePending, useRefused } from 'tidewire/react';
@@ -26,9 +26,15 @@ function Orders({ k, user }: { k: Tidewire; user: string }) {
   });
   useEffect(() => k.on('error', report), [k, report]);
 
+  const onConnection = useCallback((changed: () => void) => {
+    const stops = (['live', 'connecting', 'paused'] as const).map((event) => k.on(event, changed));
+    return () => stops.forEach((stop) => stop());
+  }, [k]);
+  const isConnected = useSyncExternalStore(onConnection, () => k.state === 'live');
+
   return (
     <>
-      <p role="status">{list.isLive ? 'live' : list.asOf ? `offline, as of ${new Date(list.asOf).toLocaleTimeString()}` : 'loading'}</p>
+      <p role="status">{list.isLive ? 'live' : list.asOf ? `${isConnected ? 'stale' : 'offline'}, as of ${new Date(list.asOf).toLocaleTimeString()}` : 'loading'}</p>
       <p role="alert">{list.error?.message ?? problem}</p>
       <Refusals k={k} />
       <input type="search" aria-label="Item" placeholder="Item" value={search} onChange={(event) => setSearch(event.target.value)} />

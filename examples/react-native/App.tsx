@@ -29,7 +29,7 @@ function Orders() {
   };
   return (
     <View style={{ flex: 1, gap: 8, paddingHorizontal: 16, paddingVertical: 64 }}>
-      {!isLive && <Text>{error?.message ?? 'Offline'}</Text>}
+      {!isLive && <Text>{error?.message ?? 'Not live'}</Text>}
       {waiting.length > 0 && <Text>{`${waiting.length} waiting`}</Text>}
       {refused.map(({ mid, value }) => (
         <Button key={mid} title={`Not ordered: ${value.item}`} onPress={() => void client.dismiss(mid)} />

@@ -15,29 +15,32 @@ function line({ subject, value }) {
   return li;
 }
 
-function status({ records, isLive, asOf, error }) {
+function status({ records, isLive, asOf, error }, isConnected) {
   if (error) return error.message;
   if (isLive) return records.size > 0 ? 'live' : 'live: no order matches';
-  return asOf === undefined ? 'waiting for a connection…' : `offline, as of ${new Date(asOf).toLocaleTimeString()}`;
+  return asOf === undefined ? 'waiting for a connection…' : `${isConnected ? 'stale' : 'offline'}, as of ${new Date(asOf).toLocaleTimeString()}`;
 }
 
-function show(snapshot) {
-  put('orders-state', status(snapshot));
+function show(snapshot, client) {
+  put('orders-state', status(snapshot, client.state === 'live'));
   $('orders').classList.toggle('stale', !snapshot.isLive);
   $('orders').replaceChildren(...[...snapshot.records.values()].sort(sorts[$('sort').value]).slice(0, MOST).map(line));
 }
 
 export function showOrders(client) {
   let list, stop;
+  const redraw = () => show(list.get(), client);
   const follow = () => {
     const subject = `/orders/${$('user').value}/*`, filter = $('filter').value || undefined;
     put('orders-code', `k.list('${subject}'${filter ? `, { filter: '${filter}' }` : ''})`);
     stop?.();
     list = client.list(subject, { filter });
-    stop = list.subscribe(show);
+    stop = list.subscribe(redraw);
   };
   $('user').addEventListener('change', follow);
   $('filter').addEventListener('change', follow);
-  $('sort').addEventListener('change', () => show(list.get()));
+  $('sort').addEventListener('change', redraw);
+  // A stale list gets no new snapshot when its connection ends.
+  for (const event of ['connecting', 'paused']) client.on(event, redraw);
   follow();
 }

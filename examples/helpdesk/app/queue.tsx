@@ -13,10 +13,11 @@ interface Props {
 }
 
 export function Queue({ team, open, children }: Props) {
-  const { rows, hasMore, more, error } = useList<Ticket>(k, `/queue/${team}/*`, { limit: 30 });
+  const { rows, hasMore, more, error, isLive, asOf } = useList<Ticket>(k, `/queue/${team}/*`, { limit: 30 });
   return (
     <div className="scroll">
       {error && rows.length === 0 && <p className="empty">{error.message}</p>}
+      {!isLive && asOf && <p className="stale" role="status">As of {new Date(asOf).toLocaleTimeString()}</p>}
       <ol className="queue" aria-label={`Queue of ${team}`}>
         {rows.map(({ value: ticket }) => (
           // A ticket gets another subject when it moves in the list, so its id is the key.

@@ -59,7 +59,7 @@ Widget build(BuildContext context) => StreamBuilder(
   builder: (context, orders) {
     return ListView(
       children: [
-        if (!orders.requireData.isLive) const Text('Offline'),
+        if (!orders.requireData.isLive) const Text('Not live'),
         for (final order in orders.requireData.records.values)
           if (order.value case {'item': final String item}) Text(item) else const Text('?'),
       ],

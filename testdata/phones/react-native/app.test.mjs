@@ -52,13 +52,13 @@ test('an order outlives flight mode and a kill', async (t) => {
   await shows(phone, 'lamp');
   phone.setNetwork('none');
   phone.click(BUTTON);
-  await shows(phone, 'Offline', '1 waiting', 'lamp');
+  await shows(phone, 'Not live', '1 waiting', 'lamp');
   phone.setAppState('background');
   await phone.idle();
   phone.kill();
 
   phone = start(t, { user, disk: phone.disk, network: 'none' });
-  await shows(phone, 'Offline', '1 waiting', 'lamp');
+  await shows(phone, 'Not live', '1 waiting', 'lamp');
   phone.setNetwork('wifi');
   await shows(phone, 'lamp', TEA);
   assert.deepEqual(await items(user), [TEA, 'lamp']);

@@ -17,7 +17,7 @@ struct Orders: View {
 
     var body: some View {
         List {
-            if !orders.isLive { Text("Offline") }
+            if !orders.isLive { Text("Not live") }
             ForEach(orders.records) { Text((try? $0.value.decode(Order.self))?.item ?? "?") }
         }
         .task { for await snapshot in live.list("/orders/anna/*") { orders = snapshot } }

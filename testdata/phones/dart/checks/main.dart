@@ -69,7 +69,7 @@ Future<void> screenShowsOddRecords() async {
 
   final widget = screen.build(BuildContext()) as StreamBuilder<Snapshot>;
   final view = widget.builder(BuildContext(), AsyncSnapshot(await widget.stream!.first)) as ListView;
-  expect([for (final text in view.children) (text as Text).data], ['Offline', 'tea', '?', '?'], 'the screen');
+  expect([for (final text in view.children) (text as Text).data], ['Not live', 'tea', '?', '?'], 'the screen');
   await screen.live.close();
 }
 

@@ -61,7 +61,7 @@ class AppTest {
         val screen = withTea()
         network.isOn = false
         screen.orderTea()
-        screen.expect("Offline, 1 waiting: tea")
+        screen.expect("Not live, 1 waiting: tea")
         network.isOn = true
         changeNetwork()
         screen.expect("Live: tea, tea")

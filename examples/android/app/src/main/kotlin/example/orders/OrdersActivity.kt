@@ -47,7 +47,7 @@ class OrdersActivity : LiveActivity() {
 
     override suspend fun show() = combine(app.orders, app.live.pending, app.live.refused) { orders, pending, refused ->
         status.text = listOfNotNull(
-            if (orders.isLive) "Live" else "Offline",
+            if (orders.isLive) "Live" else "Not live",
             "${pending.size} waiting".takeIf { pending.isNotEmpty() },
             "${refused.size} refused (tap to dismiss)".takeIf { refused.isNotEmpty() },
         ).joinToString()
