@@ -56,6 +56,9 @@ func (s *Subscriber) reportProgress() {
 			}
 			if pos.After(c.known) && (!waits || distance(c.known, pos) > maxUnreported) {
 				c.known = pos
+				if c.replay == nil { // A later replay starts here, or it would send nulls from before the client's vector.
+					c.pos = pos
+				}
 				at = append(at, protocol.PartitionPosition{Partition: c.partition, Position: pos})
 			}
 		}
