@@ -5,13 +5,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"testing"
 	"time"
 )
 
+// TB is the part of testing.TB that this package uses. Programs use Poll, and must not link package testing.
+type TB interface {
+	Helper()
+	Skip(args ...any)
+	Fatal(args ...any)
+	Fatalf(format string, args ...any)
+}
+
 // Until waits until cond returns true. If that takes longer than limit, it calls what and fails the
 // test with the text that it returns.
-func Until(t testing.TB, limit time.Duration, cond func() bool, what func() string) {
+func Until(t TB, limit time.Duration, cond func() bool, what func() string) {
 	t.Helper()
 	for end := time.Now().Add(limit); !cond(); time.Sleep(2 * time.Millisecond) {
 		if time.Now().After(end) {
@@ -21,8 +28,8 @@ func Until(t testing.TB, limit time.Duration, cond func() bool, what func() stri
 }
 
 // Within returns Until with a fixed limit, for all tests of a package.
-func Within(limit time.Duration) func(t testing.TB, what string, cond func() bool) {
-	return func(t testing.TB, what string, cond func() bool) {
+func Within(limit time.Duration) func(t TB, what string, cond func() bool) {
+	return func(t TB, what string, cond func() bool) {
 		t.Helper()
 		Until(t, limit, cond, func() string { return what })
 	}
@@ -31,8 +38,8 @@ func Within(limit time.Duration) func(t testing.TB, what string, cond func() boo
 // Sparingly is Within for conditions that ask other processes. The longer it has waited, the less
 // often it asks, so that the questions do not take the processors from those who must answer. So it
 // may miss a state that lasts less than a tenth of a second.
-func Sparingly(limit time.Duration) func(t testing.TB, what string, cond func() bool) {
-	return func(t testing.TB, what string, cond func() bool) {
+func Sparingly(limit time.Duration) func(t TB, what string, cond func() bool) {
+	return func(t TB, what string, cond func() bool) {
 		t.Helper()
 		begin := time.Now()
 		Within(limit)(t, what, func() bool {

@@ -58,6 +58,11 @@ var importRules = []struct {
 		never:    "cmd/internal/config github.com/hashicorp/raft",
 	},
 	{
+		why:      "tidectl runs no tests",
+		packages: "cmd/tidectl",
+		never:    "testing",
+	},
+	{
 		why:      "the server ships nothing that tests or measures it",
 		packages: "cmd/tidewire",
 		never: "cmd/internal/e2e/... cmd/internal/bench/... cmd/internal/faults/... cmd/internal/rig cmd/internal/verify " +
@@ -77,10 +82,11 @@ func TestRulesOfImports(t *testing.T) {
 	}
 }
 
-// importGraph returns the imports of our packages and of all that they reach, outside the standard library.
+// importGraph returns the imports of our packages and of all that they reach. Of the standard library it has only testing.
 func importGraph(t *testing.T) map[string][]string {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), "go", "list", "-deps", "-f", `{{if not .Standard}}{{.ImportPath}} {{join .Imports " "}}{{end}}`, "./...")
+	const format = `{{if or (not .Standard) (eq .ImportPath "testing")}}{{.ImportPath}} {{join .Imports " "}}{{end}}`
+	cmd := exec.CommandContext(t.Context(), "go", "list", "-deps", "-f", format, "./...")
 	cmd.Dir, cmd.Stderr = root, os.Stderr
 	out, err := cmd.Output()
 	if err != nil {
