@@ -17,6 +17,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/internal/testutil/race"
 )
 
 func describe(t testing.TB, s bridge.Schema) *Model {
@@ -137,9 +138,10 @@ func TestModelsOfOddDocuments(t *testing.T) {
 	}
 	// This schema refers to each of 5,000 nested parts. A model that repeats every part in full
 	// would take gigabytes.
-	deep := strings.Repeat(`{"items":`, 5000) + "{}" + strings.Repeat("}", 5000)
+	depth := race.Less(5000, 500)
+	deep := strings.Repeat(`{"items":`, depth) + "{}" + strings.Repeat("}", depth)
 	var refs []string
-	for i := range 5000 {
+	for i := range depth {
 		refs = append(refs, `{"$ref":"#/a`+strings.Repeat("/items", i)+`"}`)
 	}
 	if m, err := ModelOf(bridge.Schema{Type: "JSON", Text: `{"a":` + deep + `,"allOf":[` + strings.Join(refs, ",") + `]}`}, "x"); err == nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/tidewire/tidewire/bridge"
 	. "github.com/tidewire/tidewire/bridge/internal/bridgetest"
 	"github.com/tidewire/tidewire/bridge/internal/state"
+	"github.com/tidewire/tidewire/internal/testutil/race"
 )
 
 func withDisk(bytes int64) Option { return func(c *bridge.Config) { c.StateDiskBytes = bytes } }
@@ -78,7 +79,7 @@ func TestLogThatIsLongerThanTheDisk(t *testing.T) {
 // On a disk that is always nearly full, clients must get the correct state after any sequence of writes, compactions
 // and crashes.
 func TestTightDiskAgainstModel(t *testing.T) {
-	for seed := range uint64(12) {
+	for seed := range race.Less[uint64](12, 2) {
 		inShop(t, func(t *testing.T, s *shop) {
 			r, dir, disk := rand.New(rand.NewPCG(seed, 37)), t.TempDir(), withDisk(6<<20)
 			s.deleteRetention = []time.Duration{20 * time.Second, time.Hour}[seed%2]

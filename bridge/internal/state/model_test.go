@@ -14,6 +14,7 @@ import (
 	. "github.com/tidewire/tidewire/bridge/internal/bridgetest"
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
 	"github.com/tidewire/tidewire/bridge/internal/mapping"
+	"github.com/tidewire/tidewire/internal/testutil/race"
 )
 
 // A stateReaderModel is a client that follows the state of a partition. It reads the state, is
@@ -79,7 +80,7 @@ func (c *stateReaderModel) follow(t *testing.T, n *Node, q bridge.StateQuery, st
 // Clients follow the state through random changes, deletions, compactions, truncations and
 // interruptions. In the end each has what a simple reader of the whole partition finds.
 func TestStateModel(t *testing.T) {
-	for seed := range uint64(20) {
+	for seed := range race.Less[uint64](20, 5) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { stateModel(t, rand.New(rand.NewPCG(seed, 29))) })
 		})

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/internal/testutil/race"
 )
 
 func must(t *testing.T, err error) {
@@ -106,7 +107,7 @@ func checkSegments(t *testing.T, f *File, rows int) {
 }
 
 func TestFileAgainstModel(t *testing.T) {
-	for seed := range uint64(6) {
+	for seed := range race.Less[uint64](6, 3) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		d := NewDir(t.TempDir(), 0)
 		d.segmentBytes = []int64{50 << 10, 1 << 20, segmentBytes}[seed%3]

@@ -9,13 +9,14 @@ import (
 	"testing"
 
 	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/internal/testutil/race"
 )
 
 // Three users and a backend write between compactions and restarts, and one user writes far too much. Header.UserBytes
 // must always match the stored rows, and Scan must either return all records or fail.
 func TestUserBytesMatchTheRows(t *testing.T) {
 	const limit = 4 << 20
-	for seed := range uint64(5) {
+	for seed := range race.Less[uint64](5, 2) {
 		r, d := rand.New(rand.NewPCG(seed, 9)), NewDir(t.TempDir(), limit)
 		d.segmentBytes = 128 << 10
 		f := open(t, d, "orders")
