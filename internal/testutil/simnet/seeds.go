@@ -1,6 +1,7 @@
 package simnet
 
 import (
+	"hash/crc32"
 	"os"
 	"strconv"
 	"strings"
@@ -8,20 +9,12 @@ import (
 )
 
 // Seeds runs a test with each seed from 1 to few, each in its own bubble. TIDEWIRE_TEST_STORM
-// selects other seeds: 7, or 1-1000.
+// selects other seeds: 7, or 1-1000, or commit:HASH for the one of the few that the hash selects.
 func Seeds(t *testing.T, few uint64, test func(t *testing.T, seed uint64)) {
-	first, last := uint64(1), few
-	if seeds := os.Getenv("TIDEWIRE_TEST_STORM"); seeds != "" {
-		from, to, isRange := strings.Cut(seeds, "-")
-		if !isRange {
-			to = from
-		}
-		var err1, err2 error
-		first, err1 = strconv.ParseUint(from, 10, 64)
-		last, err2 = strconv.ParseUint(to, 10, 64)
-		if err1 != nil || err2 != nil || last < first {
-			t.Fatalf("TIDEWIRE_TEST_STORM=%q: want a seed, such as 7, or a range, such as 1-1000", seeds)
-		}
+	selection := os.Getenv("TIDEWIRE_TEST_STORM")
+	first, last, ok := seedRange(selection, few)
+	if !ok {
+		t.Fatalf("TIDEWIRE_TEST_STORM=%q: want a seed, such as 7, a range, such as 1-1000, or commit:HASH", selection)
 	}
 	for seed := first; seed <= last; seed++ {
 		t.Run(strconv.FormatUint(seed, 10), func(t *testing.T) {
@@ -29,4 +22,21 @@ func Seeds(t *testing.T, few uint64, test func(t *testing.T, seed uint64)) {
 			Bubble(t, func(t *testing.T) { test(t, seed) })
 		})
 	}
+}
+
+func seedRange(selection string, few uint64) (first, last uint64, ok bool) {
+	if selection == "" {
+		return 1, few, true
+	}
+	if strings.HasPrefix(selection, "commit:") {
+		seed := 1 + uint64(crc32.ChecksumIEEE([]byte(selection)))%few
+		return seed, seed, true
+	}
+	from, to, isRange := strings.Cut(selection, "-")
+	if !isRange {
+		to = from
+	}
+	first, firstErr := strconv.ParseUint(from, 10, 64)
+	last, lastErr := strconv.ParseUint(to, 10, 64)
+	return first, last, firstErr == nil && lastErr == nil && first <= last
 }
