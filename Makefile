@@ -9,13 +9,13 @@ export CGO_ENABLED ?= 0
 FUZZTIME ?= 10s
 # So many of a package's tests run side by side: those against clusters and brokers wait for most of their time.
 PARALLEL ?= 4
-# Packages at a time: they wait for brokers, elections and timers more than they compute, so two processors need many to be busy.
+# Packages at a time. Some wait for brokers and timers; this many keep two processors full, so more would not help.
 PACKAGES ?= 6
 real: PACKAGES = 4
 race: PACKAGES = 3
 race: PARALLEL = 1
 # These build programs. Without information for debuggers, linking takes half the time.
-test e2e real blindfuzz: GOFLAGS += -ldflags=-w
+test e2e real race benchtests blindfuzz: GOFLAGS += -ldflags=-w
 
 .PHONY: help build run test test-all lint fuzz bench microbench clean
 
@@ -47,22 +47,31 @@ helpdesk: ## examples/helpdesk with an embedded Kafka and a node: http://127.0.0
 ALONE = TIDEWIRE_TEST_KAFKA=off TIDEWIRE_TEST_NODE=off TIDEWIRE_TEST_BROWSER=off TIDEWIRE_TEST_PROXIES=off \
   TIDEWIRE_TEST_SDKS=off TIDEWIRE_TEST_PYTHON=off TIDEWIRE_TEST_REGISTRY=off TIDEWIRE_TEST_TABLES=off TIDEWIRE_TEST_DEPLOY=off
 
-# These packages run whole nodes, build programs and link the most libraries, so `test` leaves them to `e2e`. With WITH_E2E=1
-# it runs both sets in one `go test`, which keeps the processors busy.
-E2E = ./cmd/internal/bench/... ./cmd/internal/node ./cmd/internal/e2e/... ./cmd/internal/verify ./cmd/internal/faults/... \
-  ./cmd/internal/rig ./cmd/tidectl ./cmd/tidewire ./cmd/tidewire-demo ./cmd/tidewire-faults
-TESTED = $(if $(WITH_E2E),$(LONGEST) ./...,$(filter-out ./cmd/%,$(LONGEST)) $$($(GO) list ./... | grep -vxF "$$($(GO) list $(E2E))" | xargs))
+# These packages run whole nodes or other programs, so `test` leaves them to `e2e`. Go's test cache does not see what another
+# program reads, so they run every time.
+E2E = ./cmd/internal/node ./cmd/internal/bench/... ./cmd/internal/verify ./cmd/internal/e2e/... ./cmd/internal/faults/... \
+  ./cmd/internal/licences ./cmd/internal/rig ./cmd/tidectl ./cmd/tidewire ./cmd/tidewire-demo ./cmd/tidewire-faults
+TESTED = $(filter-out ./cmd/%,$(LONGEST)) $$($(GO) list ./... | grep -vxF "$$($(GO) list $(E2E))" | xargs)
 
-test: ## the tests of the packages, which need nothing but Go: the first time 9 minutes on two cores (WITH_E2E=1)
+test: $(if $(WITH_E2E),e2e) ## the tests of the packages, which need nothing but Go; a later run repeats only what a change affects
 	$(ALONE) GO='$(GO)' testdata/gotest.sh test "$(TESTED)" -timeout 20m -p $(PACKAGES) -parallel $(PARALLEL)
 	@echo "Left out: $(if $(WITH_E2E),,end-to-end tests, )real Kafkas, browsers, proxies, SDKs, a schema registry, Debezium, Kubernetes, races and fuzzing. \`make test-all\` runs them."
 
 .PHONY: e2e
 e2e: ## the tests with whole nodes that need nothing but Go, and those of the manual and the compose file
-	$(ALONE) GO='$(GO)' testdata/gotest.sh e2e "$(E2E)" -timeout 20m -p $(PACKAGES) -parallel $(PARALLEL)
+	$(ALONE) GO='$(GO)' testdata/gotest.sh e2e "$(E2E)" -count 1 -skip '$(BENCHTESTS)' -timeout 20m -p $(PACKAGES) -parallel $(PARALLEL)
+
+# These take long, and test the scenarios of the benchmarks. `e2e` keeps a bench of a running cluster, and one that starts its own nodes.
+BENCHTESTS = ^TestBench(Of(ThisMachine|TheState|AFleet|Filters|Compression)|WithTLSAndTokens)$$
+.PHONY: benchtests
+benchtests: ## the long tests of the benchmarks
+	$(ALONE) GO='$(GO)' testdata/gotest.sh benchtests ./cmd/internal/bench -count 1 -run '$(BENCHTESTS)' -timeout 20m -parallel $(PARALLEL)
+
+.PHONY: nightly
+nightly: benchtests storm fuzz ## what is too long for each commit: benchtests, storm and fuzz (SEEDS= FUZZTIME=)
 
 # What has no time limits gets what the others leave of the processors.
-test-all: e2e ## what `test` leaves out: about 30 minutes after it, longer without (docs/testing.md says what it needs)
+test-all: e2e ## what `test` leaves out, except `phones` and `nightly`; it is faster after `test` (docs/testing.md says what it needs)
 	@$(MAKE) --no-print-directory -j2 timed patient
 	@$(MAKE) --no-print-directory flaky
 
@@ -77,8 +86,9 @@ timed:
 	@$(MAKE) --no-print-directory race
 
 .PHONY: patient
-patient: # lint, python and blindfuzz, for as long as it takes
+patient: # lint, python, blindfuzz and the checksums of modules, for as long as it takes
 	@nice -n 19 $(MAKE) --no-print-directory lint python blindfuzz
+	nice -n 19 $(GO) mod verify
 
 .PHONY: js
 js: ## clients/js: install, build, lint it and the pages' scripts, test; says so and goes on where Node.js is missing, unless TIDEWIRE_TEST_NODE=required
@@ -130,7 +140,7 @@ REAL = ./kafkaio/kafkatest ./kafkaio ./cmd/internal/e2e/browsertest ./cmd/intern
 
 .PHONY: real
 real: js missing ## tests with real Kafkas, browsers, proxies, SDKs, a registry and Kubernetes, where they are installed
-	TIDEWIRE_TEST_EMBEDDED=off GO='$(GO)' testdata/gotest.sh real "$(REAL)" $$(testdata/skipped.sh) -timeout 30m -p $(PACKAGES) -parallel $(PARALLEL)
+	TIDEWIRE_TEST_EMBEDDED=off GO='$(GO)' testdata/gotest.sh real "$(REAL)" $$(testdata/skipped.sh) -count 1 -timeout 30m -p $(PACKAGES) -parallel $(PARALLEL)
 
 # A language is a folder with a run.sh (testdata/phones/README.md). The tests mostly wait, so all run side by side.
 PHONES ?= $(patsubst testdata/phones/%/run.sh,%,$(wildcard testdata/phones/*/run.sh))
@@ -151,7 +161,7 @@ apk: ## a shrunk, signed APK of examples/android, without Android's SDK
 # The race detector runs every package except these. A new package is raced until somebody gives a reason here.
 # They compute for long on one goroutine, ten times longer with the detector. Their users' tests race them.
 UNRACED = ./bridge/internal/ledger ./cmd/internal/config ./internal/jsontext ./bridge/internal/state/keytree ./kafkaio/internal/recordbatch \
-  ./replication/election ./wsedge/auth ./wsedge/filter
+  ./bridge/internal/state/keyindex ./replication/election ./wsedge/auth ./wsedge/filter
 # They test and measure nodes from outside. What they start is built without the detector, or is raced in its own package.
 UNRACED += ./cmd/internal/e2e/% ./cmd/internal/bench ./cmd/internal/bench/% ./cmd/internal/faults ./cmd/internal/faults/% \
   ./cmd/internal/licences ./cmd/internal/rig ./cmd/internal/verify ./cmd/tidewire-faults ./kafkaio/kafkatest
@@ -164,12 +174,14 @@ WITH = $(sort $(patsubst %/,./%,$(dir $(shell git grep -l --untracked '$(1)' -- 
 # On one processor: timers in virtual time share one context of the detector, and two that fire at the same moment crash it
 # (https://go.dev/issue/78156). It finds races from the order of accesses, so it needs no second one.
 # One test at a time: one that waits in real time would starve beside those that compute in virtual time.
+# `test` and `e2e` run all usual seeds of a storm, so this runs one of them, which the commit selects.
+RACESEEDS ?= commit:$(shell git rev-parse HEAD)
 .PHONY: race
-race: ## the tests of `test` and of whole nodes again, with the race detector; with fewer seeds and records
-	$(ALONE) TIDEWIRE_TEST_STORM=1 RAPID_CHECKS=10 CGO_ENABLED=1 GO='$(GO)' testdata/gotest.sh race "$(filter-out $(UNRACED),$(LONGEST) $(call WITH,^func Test))" -race -cpu 1 -timeout 30m -p $(PACKAGES) -parallel $(PARALLEL)
+race: ## the tests of `test` and of whole nodes again, with the race detector; with fewer seeds and records (RACESEEDS=2)
+	$(ALONE) TIDEWIRE_TEST_STORM=$(RACESEEDS) RAPID_CHECKS=10 CGO_ENABLED=1 GO='$(GO)' testdata/gotest.sh race "$(filter-out $(UNRACED),$(LONGEST) $(call WITH,^func Test))" -race -cpu 1 -timeout 30m -p $(PACKAGES) -parallel $(PARALLEL)
 
 # They begin first, so that no processor is idle while the last of them ends.
-LONGEST = ./cmd/internal/bench ./cmd/internal/node ./wsedge ./wsedge/delivery ./replication ./cmd/internal/e2e/deploytest ./kafkaio ./cmd/internal/verify
+LONGEST = ./cmd/internal/node ./bridge/internal/state ./wsedge ./wsedge/delivery ./replication ./kafkaio
 
 # PACKAGE TARGET, a line for each.
 FUZZED = git grep -o '^func Fuzz[A-Za-z0-9_]*' -- '*_test.go' | sed 's|^|./|; s|/[^/]*:func | |'
@@ -212,7 +224,7 @@ traffic: ## bytes and requests at a real broker, of a node beside Kafka's Java c
 SEEDS ?= 1-100
 .PHONY: storm
 storm: ## a whole cluster in virtual time, with faults that seeds choose (SEEDS=1-1000)
-	TIDEWIRE_TEST_STORM=$(SEEDS) $(GO) test ./replication ./bridge ./cmd/internal/node -run '^TestStorm(Of[A-Za-z]+)?$$' -timeout 0
+	TIDEWIRE_TEST_STORM=$(SEEDS) $(GO) test ./replication ./bridge ./cmd/internal/node -run '^TestStorm(Of[A-Za-z]+)?$$' -count 1 -timeout 0
 
 .PHONY: failover
 failover: ## kills a real Kafka under load, and moves a cluster to the mirror that MirrorMaker 2 has made, as docs/failover.md says

@@ -8,10 +8,21 @@ set -uo pipefail
 name=$1 packages=$2 logs=${LOGS:-bin/tests}
 shift 2
 mkdir -p "$logs"
+
+# Go's test cache has the name of the temporary folder in its keys, so each target of a checkout keeps one name. If another run
+# or another user has that folder, this run takes a random one.
+claim_memory() {
+  local sum
+  sum=$(echo "$UID $PWD $logs $name" | cksum)
+  memory=/dev/shm/tidewire-${sum%% *}
+  mkdir -p "$memory" && [ ! -L "$memory" ] && [ -O "$memory" ] && exec 9<"$memory" && flock -n 9 && return
+  memory=$(mktemp -d /dev/shm/tidewire-XXXXXX)
+}
+
 # Virtual time stands still while a disk writes. So the tests' files are in memory, where Linux has room for them and may run
 # programs from there. t.TempDir prefers GOTMPDIR, so both variables name that folder.
 room=$(df --output=avail /dev/shm 2>/dev/null | tail -n 1)
-if [ "${room:-0}" -gt 6000000 ] && memory=$(mktemp -d /dev/shm/tidewire-tests.XXXXXX); then
+if [ "${room:-0}" -gt 6000000 ] && claim_memory; then
   trap 'rm -rf "$memory"' EXIT
   chmod 755 "$memory" # a test acts as another user
   if cp /bin/true "$memory" && "$memory/true"; then export GOTMPDIR=$memory TMPDIR=$memory; fi
@@ -20,7 +31,7 @@ rm -f "$logs/$name".*
 export GORACE="suppressions='$PWD/testdata/race.txt' ${GORACE:-}"
 
 run() { # LOG PACKAGES FLAGS...
-  ${GO:-go} tool gotestsum --format standard-quiet --hide-summary skipped --jsonfile "$1.json" --packages "$2" -- -vet=off "${@:3}" 2>&1 | tee "$1.log"
+  ${GO:-go} tool gotestsum --format standard-quiet --hide-summary skipped --jsonfile "$1.json" --packages "$2" -- -vet=off "${@:3}" 2>&1 9<&- | tee "$1.log"
 }
 
 export TIDEWIRE_TEST_LATE=fail

@@ -1,9 +1,7 @@
 #!/bin/sh
 # skipped.sh: flags of `go test` for the tests that the last `make test` and `make e2e` skipped, all or in part, because they need other
 # programs. It prints nothing, which runs all tests, if one of them did not end here or a test has changed since.
-runs=bin/tests/test
-# With WITH_E2E=1, `make test` has run the packages of both.
-grep -qs '"Package":"[^"]*/cmd/internal/e2e/' $runs.json || runs="$runs bin/tests/e2e"
+runs="bin/tests/test bin/tests/e2e"
 for run in $runs; do
   grep -qs '^DONE ' "$run.log" && [ -z "$(find . -name node_modules -prune -o -name '*_test.go' -newer "$run.log" -print | head -n 1)" ] || exit 0
 done

@@ -14,9 +14,13 @@ concurrency:
   cancel-in-progress: true
 
 jobs:
-  test:
+  stage:
+    strategy:
+      fail-fast: false
+      matrix:
+        stage: [test, e2e, real, race, phones, faults, lint]
     runs-on: ubuntu-24.04 # later images have neither conda nor Swift
-    timeout-minutes: 60 # .ci/run may take 40; the rest is for the steps around it
+    timeout-minutes: 60
     steps:
       - uses: actions/checkout@11d5960a326750d5838078e36cf38b85af677262 # v4.4.0
         with:
@@ -24,6 +28,7 @@ jobs:
       - uses: actions/setup-go@40f1582b2485089dde7abd97c1529aa768e1baff # v5.6.0
         with:
           go-version-file: go.mod
+          cache: false # Its one key would keep only what the fastest stage has compiled.
       # Real Kafka: a JVM runs it, Maven gets it.
       - uses: actions/setup-java@cf277c60eb25467037889841efdb72551f06f6c3 # v4.9.1
         with:
@@ -35,10 +40,17 @@ jobs:
       - uses: actions/cache@0057852bfaa89a56745cba8c7296529d2fc39830 # v4.3.0
         with:
           path: ~/.cache/tidewire
-          key: kafka-${{ hashFiles('testdata/kafka/versions') }}
-      - run: .ci/run
+          key: tools-${{ matrix.stage }}-${{ hashFiles('testdata/kafka/versions', 'testdata/**/run.sh', 'testdata/**/pom.xml', 'testdata/**/package-lock.json') }}
+      - uses: actions/cache@0057852bfaa89a56745cba8c7296529d2fc39830 # v4.3.0
+        with:
+          path: |
+            ~/.cache/go-build
+            ~/.cache/staticcheck
+            ~/go/pkg/mod
+          key: go-${{ matrix.stage }}-${{ hashFiles('go.mod', 'go.sum') }}
+      - run: .ci/run ${{ matrix.stage }}
       - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
-        if: always()
+        if: always() && matrix.stage == 'real'
         with:
           name: screenshots
           path: testdata/browser/screenshots
@@ -46,7 +58,7 @@ jobs:
       - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         if: always()
         with:
-          name: tests
+          name: tests-${{ matrix.stage }}
           path: bin/tests
           if-no-files-found: ignore
 

@@ -20,6 +20,11 @@ func first(t *testing.T) bool {
 
 func TestPasses(t *testing.T) { first(t) }
 
+func TestUsesATemporaryFolder(t *testing.T) {
+	first(t)
+	t.TempDir()
+}
+
 func TestLosesOnce(t *testing.T) {
 	if first(t) {
 		t.Error("lost: record 7")

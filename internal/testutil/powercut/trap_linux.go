@@ -38,6 +38,10 @@ func Run(t *testing.T, body func()) {
 		body()
 		return
 	}
+	// Go's test cache knows only the variables that this process reads, so it reads those of the child.
+	for _, name := range []string{"TIDEWIRE_TEST_POWERCUT", "TIDEWIRE_TEST_STORM", "TIDEWIRE_TEST_EMBEDDED"} {
+		_ = os.Getenv(name)
+	}
 	cmd := exec.Command(os.Args[0], "-test.v", "-test.parallel=1", "-test.run=^"+t.Name()+"$")
 	if deadline, ok := t.Deadline(); ok { // a child that hangs prints its stacks before this process ends
 		cmd.Args = append(cmd.Args, fmt.Sprint("-test.timeout=", time.Until(deadline)/10*9))
