@@ -19,10 +19,12 @@ const (
 	streamUnsent = 8 << 10
 )
 
-// A pongReader is an Owner that calls Pong and Received. The subscribers of other owners have no flow control.
+// A pongReader is an Owner that calls Pong, Received and MessageEnded. Other owners have no flow control.
 type pongReader interface {
 	// IsWorking reports whether it is carrying out an op, during which it reads nothing.
 	IsWorking() bool
+	// IsReceiving reports whether it has read only a part of a message.
+	IsReceiving() bool
 }
 
 // startFlowControl is called for each new subscription. Subscriber.mu is held.
@@ -38,8 +40,23 @@ func (s *Subscriber) startFlowControl(sub *Subscription, now int64) {
 
 // ping asks the client to acknowledge the records that were sent. Subscriber.mu is held.
 func (s *Subscriber) ping(now int64) {
-	if !s.Ending() {
-		s.control = s.flow.AppendPing(append(s.control, wsframe.Ping, flow.PayloadSize), now)
+	frame := s.flow.AppendPing(append(make([]byte, 0, 2+flow.PayloadSize), wsframe.Ping, flow.PayloadSize), now)
+	// A client cannot answer in the middle of a frame. Some libraries stop reading until they can, and coder/websocket
+	// closes the connection after five seconds. So one ping after the message stands for all that were due during it.
+	owner, ok := s.owner.(pongReader)
+	s.pingDeferred = ok && owner.IsReceiving()
+	if !s.pingDeferred && !s.Ending() {
+		s.control = append(s.control, frame...)
+	}
+}
+
+// MessageEnded reports that a message from the client is complete.
+func (s *Subscriber) MessageEnded() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.pingDeferred {
+		s.ping(mono.Milliseconds())
+		s.Enqueue()
 	}
 }
 

@@ -90,7 +90,15 @@ func TestUploadDoesNotFreezeAList(t *testing.T) {
 			time.Sleep(8 * time.Second)
 			for range 2 {
 				p.send(`{"op":"pub","id":1,"subject":"/one/a","text":%q}`, strings.Repeat("x", 400_000))
-				atMost(t, "the oldest row", p.oldestRow(14*time.Second), limit)
+				atMost(t, "the oldest row as it begins", p.oldestRow(time.Second), limit)
+				p.change(func(*link) { p.pings = 0 })
+				atMost(t, "the oldest row during the upload", p.oldestRow(11*time.Second), limit)
+				p.change(func(*link) {
+					if p.pings > 1 { // The heartbeat has one.
+						t.Errorf("%d pings came while the client could not answer", p.pings)
+					}
+				})
+				atMost(t, "the oldest row after it", p.oldestRow(4*time.Second), limit)
 			}
 		})
 	}

@@ -165,8 +165,12 @@ func (w *Window) AppendPing(dst []byte, now int64) []byte {
 		w.phase, w.probedAt = probing, now
 	}
 	w.pinged, w.pingedAt = w.sent, now
+	inFlight := min(w.sent-w.acked, maxSize)
+	if w.obstructedAt > w.waitingSince { // Most of it has arrived long ago, so this ping measures no rate.
+		inFlight = 0
+	}
 	dst = binary.BigEndian.AppendUint64(dst, uint64(w.sent))
-	dst = binary.BigEndian.AppendUint32(dst, uint32(min(w.sent-w.acked, maxSize)))
+	dst = binary.BigEndian.AppendUint32(dst, uint32(inFlight))
 	return binary.BigEndian.AppendUint32(dst, uint32(now))
 }
 
