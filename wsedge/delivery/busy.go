@@ -1,10 +1,6 @@
 package delivery
 
-import (
-	"math"
-
-	"github.com/tidewire/tidewire/wsedge/protocol"
-)
+import "github.com/tidewire/tidewire/wsedge/protocol"
 
 // While a connection with lists is busy, the node checks their age every few seconds. A `stale` message cannot pass a
 // silent network or overtake a backlog in a proxy, so each check also sends a heartbeat with a deadline for the next
@@ -16,9 +12,9 @@ const (
 	checkInterval = 2000
 	// minBusyTime is for how long records must flow before there is a deadline, so that a single change causes no
 	// heartbeats.
-	minBusyTime = 1000
-	// maxBurst is after how many bytes there is a deadline in any case, because a slow link needs seconds for more.
-	maxBurst = 32 << 10
+	minBusyTime = 500
+	// maxBurst is how many bytes may be sent without a deadline, because a slow link needs seconds for more.
+	maxBurst = 16 << 10
 	// maxLiveAge limits a list's age at a deadline, which is earlier for a list that is already behind.
 	maxLiveAge = 14_000
 )
@@ -47,7 +43,7 @@ func (b *busyPeriod) noteActivity(n int, now int64) {
 	if b.checkAt == 0 {
 		return
 	}
-	if now-b.activeAt > 2*checkInterval {
+	if now-b.activeAt > checkInterval {
 		b.began, b.bytes = now, 0
 	}
 	b.activeAt = now
@@ -56,35 +52,43 @@ func (b *busyPeriod) noteActivity(n int, now int64) {
 	}
 }
 
-// room returns how many bytes of records may be sent before the next check.
-func (b *busyPeriod) room() int {
-	if b.checkAt == 0 || b.hasDeadline {
-		return math.MaxInt
+// mustAnnounce reports whether the records that a flush has collected need a deadline before them, because they make
+// the connection busy. It then sends one, and the flush must write nothing: the next one collects them again.
+// Subscriber.mu is held.
+func (f *flusher) mustAnnounce(s *Subscriber) bool {
+	b := &s.busy
+	if b.checkAt == 0 || b.hasDeadline || f.recordBytes == 0 || s.Ending() {
+		return false
 	}
-	return maxBurst - b.bytes
+	b.noteActivity(0, f.now)
+	if f.now-b.began < minBusyTime && b.bytes+f.recordBytes <= maxBurst {
+		return false
+	}
+	b.hasDeadline, b.checkAt = true, f.now
+	s.checkBusy(f.now)
+	return true
 }
 
 // checkBusy checks the lists and sends a heartbeat, if that is due. Subscriber.mu is held.
 func (s *Subscriber) checkBusy(now int64) {
 	b := &s.busy
-	isBurst := b.room() <= 0
-	if b.checkAt == 0 || now < b.checkAt && !isBurst || s.Ending() {
+	if b.checkAt == 0 || now < b.checkAt || s.Ending() {
 		return
 	}
 	if s.isBehind() {
 		b.noteActivity(0, now)
 	}
 	oldest, waits := s.checkLists(now)
-	isActive := b.hasLists && (isBurst || now-b.activeAt < checkInterval)
+	isActive := b.hasLists && now-b.activeAt < checkInterval
 	switch {
-	case isActive && (b.hasDeadline || isBurst || b.activeAt-b.began >= minBusyTime):
+	case isActive && (b.hasDeadline || s.isBehind()):
 		b.hasDeadline = true
 		s.SendLocked(protocol.Deadline{Elapsed: now - s.began, Timeout: min(staleAfter, maxLiveAge-oldest)})
 	case b.hasDeadline:
 		b.hasDeadline = false
 		s.SendLocked(protocol.Heartbeat{})
 	}
-	b.checkAt, b.bytes = 0, 0
+	b.checkAt = 0
 	if isActive || waits {
 		s.noteBusy(now)
 	}

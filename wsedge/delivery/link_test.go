@@ -30,6 +30,8 @@ type link struct {
 	roundTrip time.Duration
 	// pongEvery makes the client answer only the last ping of each such interval. Negative: it answers none.
 	pongEvery time.Duration
+	// readEvery makes the client read only during the first 150 ms of each such interval.
+	readEvery time.Duration
 }
 
 var (
@@ -82,10 +84,17 @@ func newListEdge(t *testing.T, cc cache.Config, change func(*wsedge.Config)) *ed
 }
 
 func dialPhone(t *testing.T, e *edgetest.Edge, l link) *phone {
-	raw := e.DialByHand(0)
+	raw, began := e.DialByHand(0), time.Now()
 	p := &phone{t: t, ctx: t.Context(), link: l}
 	p.uplink = p.carry(func(l link) int { return l.up }, func(b []byte) { _, _ = raw.Conn.Write(b) })
-	downlink := p.carry(func(l link) int { return l.down }, p.receive)
+	downlink := p.carry(func(l link) int { return l.down }, func(frame []byte) {
+		if l.readEvery > 0 {
+			if into := time.Since(began) % l.readEvery; into > 150*time.Millisecond {
+				pause(p.ctx, l.readEvery-into)
+			}
+		}
+		p.receive(frame)
+	})
 	go func() {
 		for {
 			head, err := raw.R.Peek(2)

@@ -134,6 +134,23 @@ func TestOnlyBusyListsHaveADeadline(t *testing.T) {
 	})
 }
 
+func TestDeadlineComesBeforeItIsNeeded(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		e := newListEdge(t, cache.Config{}, nil)
+		large, busy := dialPhone(t, e, slowLink), dialPhone(t, e, fastLink)
+		large.subscribe(`"/orders/*","state":true`)
+		busy.subscribe(`"/prices/k0","state":true`)
+		putRow(e, "orders", "k", 400_000)
+		feed(t, e, "prices", 8)
+		time.Sleep(time.Second)
+		for _, p := range []*phone{large, busy} {
+			if got := p.all("hb"); len(got) != 1 || got[0].Timeout == 0 {
+				t.Errorf("the first second had the heartbeats %v", got)
+			}
+		}
+	})
+}
+
 // A proxy takes a whole burst at once, so the deadline must come near its start.
 func TestBurstOnAnEventStreamHasADeadline(t *testing.T) {
 	simnet.Bubble(t, func(t *testing.T) {

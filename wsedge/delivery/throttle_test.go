@@ -80,6 +80,20 @@ func TestLatePongsDoNotHoldRecordsBack(t *testing.T) {
 	}
 }
 
+// A script reads all that has arrived, and then works for a while.
+func TestClientThatReadsInBatchesGetsAllThereIs(t *testing.T) {
+	for _, every := range []time.Duration{2 * time.Second, 4 * time.Second} {
+		simnet.Bubble(t, func(t *testing.T) {
+			e := newListEdge(t, cache.Config{}, nil)
+			p := dialPhone(t, e, link{down: mbit50, up: mbit50, roundTrip: 100 * time.Millisecond, readEvery: every})
+			p.subscribe(`"/prices/*"`)
+			feed(t, e, "prices", 8)
+			atMost(t, "the oldest row at first", p.oldestRow(5*every), 3*every)
+			atMost(t, "the oldest row", p.oldestRow(8*every), every+200*time.Millisecond)
+		})
+	}
+}
+
 func TestUploadDoesNotFreezeAList(t *testing.T) {
 	for down, limit := range map[int]time.Duration{mbit50: 500 * time.Millisecond, kbit100: 2500 * time.Millisecond} {
 		simnet.Bubble(t, func(t *testing.T) {

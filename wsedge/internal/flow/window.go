@@ -82,7 +82,8 @@ type Window struct {
 	obstructedAt int64 // see Obstructed
 	received     int64 // bytes from the client since its last pong
 
-	phase phase
+	pauses *pauses // nil until pongs have been late
+	phase  phase
 }
 
 // Start turns flow control on, and reports whether it was off. The caller must then send a ping.
@@ -105,9 +106,16 @@ func (w *Window) step() int64 {
 	return w.size / pingsPerWindow
 }
 
-// target is the delay of pongs at which the window has the right size. On a long round trip it leaves room for the
-// window to grow as fast as TCP's.
-func (w *Window) target() int64 { return w.roundTrip + max(queueDelay, w.roundTrip*3/2) }
+// target is the delay of pongs at which the window has the right size.
+func (w *Window) target() int64 {
+	if w.pauses != nil {
+		return targetFor(max(w.roundTrip, w.pauses.usual))
+	}
+	return targetFor(w.roundTrip)
+}
+
+// targetFor leaves room for the window to grow as fast as TCP's, also on a long round trip.
+func targetFor(roundTrip int64) int64 { return roundTrip + max(queueDelay, roundTrip*3/2) }
 
 // Room returns how many bytes may be sent before the next ping. The last record may exceed it.
 func (w *Window) Room(now int64) int {
@@ -189,6 +197,7 @@ func (w *Window) Pong(payload []byte, now int64) {
 	wasFull := w.sent == w.pinged && w.Room(now) == 0
 	silence := w.Silence(now)
 	wasObstructed := now-delay <= w.obstructedAt
+	wasPause := !wasObstructed && w.notePause(acked, now)
 	w.acked, w.waitingSince, w.received = acked, now, 0
 
 	if w.phase == starting || w.phase == probing {
@@ -197,7 +206,7 @@ func (w *Window) Pong(payload []byte, now int64) {
 	}
 	// If the client answers only the last ping, the earlier ones have waited longer.
 	w.roundTrip = min(w.roundTrip, max(delay, silence))
-	if inFlight > 0 && !wasObstructed {
+	if inFlight > 0 && !wasObstructed && !(wasPause && delay > w.target()) {
 		// One pong that is a little late has probably waited for a retransmission. A queue delays the next one
 		// too, and until then it only must not grow.
 		isOutlier := w.delay <= w.target() && delay > w.target() && delay <= w.target()*5/2
@@ -238,6 +247,9 @@ func (w *Window) resize(inFlight int64) {
 // needsProbe reports whether the round trip should be measured again. With too short a one the window shrinks to its
 // minimum, and with too long a one it allows a long queue.
 func (w *Window) needsProbe(now int64) bool {
+	if w.pauses != nil && w.pauses.usual > 0 {
+		return false
+	}
 	if now-w.probedAt < min(max(roundTripsPerProbe*w.roundTrip, minProbeInterval), maxProbeInterval) {
 		return false
 	}
