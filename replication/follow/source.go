@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/tidewire/tidewire/internal/mono"
+	"github.com/tidewire/tidewire/internal/topology"
 	"github.com/tidewire/tidewire/replication/peerpb"
 )
 
@@ -27,7 +28,7 @@ const (
 	// MaxEdges is how many edge nodes may start to follow one voter. For those that have lost
 	// another voter the limit is twice as high: more than half of the voters are alive, and must
 	// serve the edge nodes of all.
-	MaxEdges = 16
+	MaxEdges = topology.MaxEdges
 
 	// beat is the period in which a voter sends its state to edge nodes.
 	beat = 200 * time.Millisecond

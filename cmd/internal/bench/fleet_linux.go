@@ -13,7 +13,7 @@ import (
 
 	"github.com/tidewire/tidewire/cmd/internal/rig"
 	"github.com/tidewire/tidewire/internal/mono"
-	"github.com/tidewire/tidewire/replication/follow"
+	"github.com/tidewire/tidewire/internal/topology"
 )
 
 // A fleet is a cluster with more clients than one process can hold: each voter but the last, and as many edges as
@@ -45,7 +45,7 @@ func planFleet(clients, files, voters int) (fleetPlan, error) {
 	const fewestNodes, peerFiles, mostVoters = 4, 100, 9
 	each := min(files-peerFiles, (clients+fewestNodes-1)/fewestNodes)
 	for ; each > 0 && voters <= mostVoters; voters += 2 {
-		if edges := max(0, (clients+each-1)/each-max(1, voters-1)); edges <= voters*follow.MaxEdges {
+		if edges := max(0, (clients+each-1)/each-max(1, voters-1)); edges <= voters*topology.MaxEdges {
 			return fleetPlan{voters, edges, each}, nil
 		}
 	}
@@ -58,7 +58,7 @@ func (b *bench) fleet(ctx context.Context, s *Scenario, server string) (map[stri
 		return nil, err
 	}
 	if asked := b.o.ClusterSize; plan.voters != asked {
-		b.problem("%s: %d voters instead of %d: the limit on open files requires %d edges, and a voter accepts %d", s.Name, plan.voters, asked, plan.edges, follow.MaxEdges)
+		b.problem("%s: %d voters instead of %d: the limit on open files requires %d edges, and a voter accepts %d", s.Name, plan.voters, asked, plan.edges, topology.MaxEdges)
 		b.o.ClusterSize = plan.voters
 		defer func() { b.o.ClusterSize = asked }()
 	}

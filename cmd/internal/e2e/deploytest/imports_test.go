@@ -55,7 +55,7 @@ var importRules = []struct {
 	{
 		why:      "tidectl talks to nodes, and is none",
 		packages: "cmd/tidectl",
-		never:    "cmd/internal/config github.com/hashicorp/raft",
+		never:    "cmd/internal/config github.com/hashicorp/raft google.golang.org/grpc",
 	},
 	{
 		why:      "tidectl runs no tests",
