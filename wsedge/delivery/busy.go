@@ -13,6 +13,8 @@ const (
 	// minBusyTime is for how long records must flow before there is a deadline, so that a single change causes no
 	// heartbeats.
 	minBusyTime = 500
+	// After minBusyFlushes in that time, the first deadline does not wait for a check.
+	minBusyFlushes = 8
 	// maxBurst is how many bytes may be sent without a deadline, because a slow link needs seconds for more.
 	maxBurst = 16 << 10
 	// maxLiveAge limits a list's age at a deadline, which is earlier for a list that is already behind.
@@ -26,6 +28,7 @@ type busyPeriod struct {
 	activeAt    int64 // when records were last sent, or waited for the client
 	checkAt     int64 // 0: the connection is idle
 	bytes       int   // of records, until there is a deadline
+	flushes     int32 // with records, likewise
 	hasDeadline bool
 	hasLists    bool // false: the connection has no busy periods
 }
@@ -44,7 +47,7 @@ func (b *busyPeriod) noteActivity(n int, now int64) {
 		return
 	}
 	if now-b.activeAt > checkInterval {
-		b.began, b.bytes = now, 0
+		b.began, b.bytes, b.flushes = now, 0, 0
 	}
 	b.activeAt = now
 	if !b.hasDeadline {
@@ -61,7 +64,9 @@ func (f *flusher) mustAnnounce(s *Subscriber) bool {
 		return false
 	}
 	b.noteActivity(0, f.now)
-	if f.now-b.began < minBusyTime && b.bytes+f.recordBytes <= maxBurst {
+	b.flushes++
+	isSteady := b.flushes >= minBusyFlushes && f.now-b.began >= minBusyTime
+	if !isSteady && b.bytes+f.recordBytes <= maxBurst {
 		return false
 	}
 	b.hasDeadline, b.checkAt = true, f.now
@@ -81,7 +86,7 @@ func (s *Subscriber) checkBusy(now int64) {
 	oldest, waits := s.checkLists(now)
 	isActive := b.hasLists && now-b.activeAt < checkInterval
 	switch {
-	case isActive && (b.hasDeadline || s.isBehind()):
+	case isActive && (b.hasDeadline || s.isBehind() || b.activeAt-b.began >= minBusyTime):
 		b.hasDeadline = true
 		s.SendLocked(protocol.Deadline{Elapsed: now - s.began, Timeout: min(staleAfter, maxLiveAge-oldest)})
 	case b.hasDeadline:

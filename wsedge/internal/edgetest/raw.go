@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"strings"
 	"testing"
 	"time"
 
@@ -65,9 +66,16 @@ func Masked(opcode byte, payload string) string {
 	return string(head) + "\x00\x00\x00\x00" + payload
 }
 
-func (c *RawClient) Op(format string, args ...any) { c.Write(Masked(1, fmt.Sprintf(format, args...))) }
+// Op sends a message. An empty pong follows a sub and turns flow control off, so that only its socket limits the client.
+func (c *RawClient) Op(format string, args ...any) {
+	frames := Masked(1, fmt.Sprintf(format, args...))
+	if strings.Contains(frames, `"op":"sub"`) {
+		frames += Masked(10, "")
+	}
+	c.Write(frames)
+}
 
-// Frame reads one frame of the server. It skips the pings of flow control, so that only its socket limits the client.
+// Frame reads one frame of the server. It skips the pings of flow control.
 func (c *RawClient) Frame() (opcode byte, payload []byte, err error) {
 	_ = c.Conn.SetReadDeadline(time.Now().Add(WaitTime))
 	head, err := c.R.Peek(2)

@@ -54,12 +54,13 @@ const PayloadSize = 16
 type phase uint8
 
 const (
-	off      phase = iota // Start has not been called.
-	starting              // The first probe is unanswered. Its pong leads to steady.
-	steady                // No probe is under way. A pong may lead to draining or drained.
-	draining              // Nothing is sent until all is acknowledged, which leads to drained.
-	drained               // The next ping is a probe, and leads to probing.
-	probing               // A probe is unanswered. Its pong leads to steady.
+	off         phase = iota // Start has not been called.
+	unsupported              // A pong without the payload came first. Only one with it leads to steady.
+	starting                 // The first probe is unanswered. Its pong leads to steady.
+	steady                   // No probe is under way. A pong may lead to draining or drained.
+	draining                 // Nothing is sent until all is acknowledged, which leads to drained.
+	drained                  // The next ping is a probe, and leads to probing.
+	probing                  // A probe is unanswered. Its pong leads to steady.
 )
 
 // A Window decides how many bytes a connection may send, and when it pings. The zero value limits nothing.
@@ -119,7 +120,7 @@ func targetFor(roundTrip int64) int64 { return roundTrip + max(queueDelay, round
 
 // Room returns how many bytes may be sent before the next ping. The last record may exceed it.
 func (w *Window) Room(now int64) int {
-	if w.phase == off {
+	if w.phase < starting {
 		return math.MaxInt
 	}
 	// Room is granted for all bytes between two pings at once. Otherwise the steps would get ever smaller.
@@ -149,14 +150,14 @@ func (w *Window) Sent(n int) { w.sent += int64(n) }
 
 // MustPing reports whether a ping must be sent before any more records.
 func (w *Window) MustPing() bool {
-	return w.phase == drained || w.phase != off && w.sent-w.pinged >= w.step()
+	return w.phase == drained || w.phase >= starting && w.sent-w.pinged >= w.step()
 }
 
 // ShouldPing reports whether a ping should go with the next records. Such pings notice that a link has become slower
 // long before a large window is full.
 func (w *Window) ShouldPing(now int64) bool {
 	if w.sent > w.pinged && w.limit(now) == 0 { // The ping withdraws the room that was granted.
-		return w.phase != off
+		return w.phase >= starting
 	}
 	return w.MustPing() || w.IsOn() && w.sent-w.pinged >= minSize && now-w.pingedAt >= pingInterval
 }
@@ -185,6 +186,9 @@ func (w *Window) AppendPing(dst []byte, now int64) []byte {
 // Pong takes the payload of a pong, which also answers all earlier pings. It ignores a payload that no unanswered
 // ping can have had. A client that forges one changes only its own window.
 func (w *Window) Pong(payload []byte, now int64) {
+	if len(payload) != PayloadSize && w.phase == starting {
+		w.phase = unsupported
+	}
 	if len(payload) != PayloadSize || w.phase == off {
 		return
 	}
@@ -200,7 +204,7 @@ func (w *Window) Pong(payload []byte, now int64) {
 	wasPause := !wasObstructed && w.notePause(acked, now)
 	w.acked, w.waitingSince, w.received = acked, now, 0
 
-	if w.phase == starting || w.phase == probing {
+	if !w.IsOn() || w.phase == probing {
 		w.phase = steady
 		w.setRoundTrip(now - w.probedAt)
 	}
