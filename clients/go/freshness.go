@@ -23,10 +23,14 @@ type freshness struct {
 func (s *Subscription) Freshness() Freshness {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
+	if s.fresh.on != nil {
+		s.updateFreshness() // After a freeze, the caller may run before the deadline's timer.
+	}
 	if s.fresh.on != nil && s.fresh.since.IsZero() {
 		return Freshness{IsLive: true, AsOf: time.Now()}
 	}
-	return Freshness{IsStale: s.fresh.on != nil, AsOf: s.fresh.since}
+	// Without its monotonic reading, the age of AsOf includes a sleep.
+	return Freshness{IsStale: s.fresh.on != nil, AsOf: s.fresh.since.Round(0)}
 }
 
 // FreshnessChanged returns a channel that gets a value when Freshness has changed, except for the AsOf of a live
@@ -67,27 +71,28 @@ func milliseconds(ms int64) time.Duration {
 
 // heartbeat handles an hb. mu is held.
 func (n *conn) heartbeat(a *answer) {
+	n.lateness.heartbeat(n.since, time.Now(), milliseconds(a.ElapsedMS), milliseconds(a.TimeoutMS))
+	n.watchLateness()
+}
+
+// watchLateness updates the subscriptions now, and again until lateness is due to change. mu is held.
+func (n *conn) watchLateness() {
+	if n.c.conn != n {
+		return
+	}
 	now := time.Now()
-	n.lateness.heartbeat(n.since, now, milliseconds(a.ElapsedMS), milliseconds(a.TimeoutMS))
-	n.tellLateness()
+	for s := range n.c.subs {
+		s.updateFreshness()
+	}
 	n.stopLateTimer()
 	if n.lateness.due.After(now) {
-		n.lateTimer = n.c.later(n.lateness.due.Sub(now), false, n.tellLateness)
+		n.lateTimer = n.c.later(min(n.lateness.due.Sub(now), checkEvery), false, n.watchLateness)
 	}
 }
 
 func (n *conn) stopLateTimer() {
 	if n.lateTimer != nil {
 		n.lateTimer.Stop()
-	}
-}
-
-func (n *conn) tellLateness() {
-	if n.c.conn != n {
-		return
-	}
-	for s := range n.c.subs {
-		s.updateFreshness()
 	}
 }
 

@@ -5,6 +5,7 @@ import "time"
 const (
 	driftDivisor = 1000 // The clocks of a node and a client may run a thousandth apart.
 	quietGrace   = time.Second
+	checkEvery   = time.Second // A sleep is noticed this soon after its end.
 	maxTimeout   = 10 * time.Minute
 )
 
@@ -18,6 +19,8 @@ type lateness struct {
 	sentAt   time.Time
 	// due is when a busy connection becomes late, or when a quiet one is no longer late.
 	due time.Time
+	// dueOn is the deadline of a busy connection by the time of day, which goes on while the machine sleeps.
+	dueOn time.Time
 }
 
 // heartbeat handles an hb on a connection whose first frame came at began. That of a quiet connection has no timeout.
@@ -37,12 +40,13 @@ func (l *lateness) heartbeat(began, now time.Time, elapsed, timeout time.Duratio
 	l.elapsed, l.isBusy, l.isLate = elapsed, true, wasLate && delay > timeout/2
 	l.sentAt = now.Add(-delay)
 	l.due = l.sentAt.Add(timeout)
+	l.dueOn = l.due.Round(0)
 }
 
 // since returns when the node sent its last heartbeat if the connection is late, and otherwise the zero time.
 func (l *lateness) since(now time.Time) time.Time {
 	isLate := l.isBusy
-	if now.Before(l.due) {
+	if now.Before(l.due) && (!l.isBusy || now.Before(l.dueOn)) {
 		isLate = l.isLate
 	}
 	if !isLate {

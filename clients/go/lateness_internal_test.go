@@ -33,3 +33,26 @@ func TestLateness(t *testing.T) {
 		t.Error("lateness does not end a second after the first plain heartbeat")
 	}
 }
+
+// No timer runs here, as none has run when a process continues.
+func TestFreshnessAfterAFreezeOrASleep(t *testing.T) {
+	for _, cause := range []string{"freeze", "sleep"} {
+		n := &conn{}
+		s := &Subscription{c: &Client{conn: n}, feed: &feed{keys: &keys{}, live: true}, fresh: freshness{on: n}}
+		now := time.Now()
+		n.lateness.heartbeat(now, now, 0, maxTimeout)
+		if !s.Freshness().IsLive {
+			t.Fatalf("the state is not live before the %s", cause)
+		}
+		// A test cannot advance one clock alone, so it moves that clock's deadline back.
+		deadline := &n.lateness.due
+		if cause == "sleep" {
+			deadline = &n.lateness.dueOn
+		}
+		*deadline = deadline.Add(-time.Hour)
+		got := s.Freshness()
+		if !got.IsStale || !got.AsOf.Equal(now) {
+			t.Errorf("after a %s: %+v", cause, got)
+		}
+	}
+}

@@ -3,6 +3,7 @@ import { now, unref, type Timer } from './clock.js';
 const MAX_DRIFT = 1 / 1000; // The clocks of a node and a device may run this much apart.
 const MAX_TIMEOUT_MS = 600_000;
 const QUIET_MS = 1000;
+const CHECK_MS = 1000; // A sleep is noticed this soon after its end.
 
 /** Returns the unix time that was `ms` ago. It is positive, because a list without such a time is not loaded. @internal */
 export const ago = (ms: number): number => Math.max(1, Date.now() - Math.round(ms > 0 ? ms : 0));
@@ -23,7 +24,7 @@ export class Lateness {
   private _began = now();
   private _elapsed = 0;
   private _baseline = 0; // This is the offset between the two clocks for a heartbeat without a delay.
-  private _isBusy = false;
+  private _deadline: { _at: number; _sentAt: number; _timeout: number } | undefined; // A quiet connection has none.
   private _timer: Timer;
 
   /** It must be made when the connection's first frame arrives. */
@@ -36,12 +37,21 @@ export class Lateness {
     const offset = now() - this._began - elapsedMs;
     this._baseline = Math.min(offset, this._baseline + Math.max(0, elapsedMs - this._elapsed) * MAX_DRIFT);
     this._elapsed = elapsedMs;
-    this._isBusy = true;
     const delay = offset - this._baseline;
     const sentAt = ago(delay);
     const isLate = delay > (this._since ? timeout / 2 : timeout);
-    this._setAfter(Math.max(0, timeout - delay), sentAt);
+    this._deadline = { _at: now() + timeout - delay, _sentAt: sentAt, _timeout: timeout };
     this._set(isLate ? sentAt : undefined);
+    this._watch();
+  }
+
+  /**
+   * Makes the connection late if its deadline has passed. After a freeze, other work may run before the timer.
+   * The time of day counts too, because the monotonic clock stands still while the device sleeps.
+   */
+  _check(): void {
+    const due = this._deadline;
+    if (due && (now() >= due._at || Date.now() >= due._sentAt + due._timeout)) this._set(due._sentAt);
   }
 
   _stop(): void {
@@ -50,13 +60,19 @@ export class Lateness {
 
   /** This heartbeat has no time and may be part of a backlog, so the connection stays late for a moment. */
   private _quiet(): void {
-    if (this._isBusy) this._setAfter(QUIET_MS, undefined);
-    this._isBusy = false;
+    if (this._deadline) this._after(QUIET_MS, () => this._set(undefined));
+    this._deadline = undefined;
   }
 
-  private _setAfter(ms: number, since: number | undefined): void {
+  private _watch(): void {
     this._stop();
-    this._timer = unref(setTimeout(() => this._set(since), ms));
+    this._check();
+    if (this._deadline && !this._since) this._after(Math.max(0, Math.min(this._deadline._at - now(), CHECK_MS)), () => this._watch());
+  }
+
+  private _after(ms: number, then: () => void): void {
+    this._stop();
+    this._timer = unref(setTimeout(then, ms));
   }
 
   private _set(since: number | undefined): void {

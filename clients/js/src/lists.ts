@@ -46,7 +46,7 @@ export class Lists {
       return found;
     };
     const list: List = {
-      get: () => this._all.get(key)?.[1]._snapshot ?? EMPTY,
+      get: () => this._all.get(key)?.[1]._get() ?? EMPTY,
       subscribe: (listener) => entry()[1]._listen(listener),
       more: () => entry()[1]._more(),
       onPending: (listener) => this._onPending(() => entry()[1], listener),

@@ -92,12 +92,25 @@ export class Source extends Emitter<{ snapshot: Snapshot; checked: void }> imple
     return this._run._sub ? this._run._sub.state === 'denied' : !!this._error;
   }
 
+  /**
+   * Returns the latest snapshot, which stops being live without waiting for a timer. React calls this while it renders,
+   * so the new snapshot is kept, and listeners hear of it later.
+   */
+  _get(): Snapshot {
+    this._conn?._lateness?._check();
+    if (this._snapshot.isLive && this._staleSince) {
+      this._snapshot = Object.freeze({ ...this._snapshot, isLive: false, asOf: this._staleSince });
+      queueMicrotask(() => this._emit('snapshot', this._snapshot));
+    }
+    return this._snapshot;
+  }
+
   _listen(listener: (snapshot: Snapshot) => void): () => void {
     let last: Snapshot | undefined;
     let isOn = true;
     // A listener may add or remove another one while a snapshot is given out.
     const tell = (): void => {
-      if (isOn && last !== this._snapshot) listener((last = this._snapshot));
+      if (isOn && last !== this._get()) listener((last = this._snapshot));
     };
     const off = this.on('snapshot', tell);
     this._users++;
@@ -349,6 +362,7 @@ export class Source extends Emitter<{ snapshot: Snapshot; checked: void }> imple
 
   /** Makes a snapshot now, if there is news. */
   _show(): void {
+    this._conn?._lateness?._check();
     this._isDue = false;
     this._pager._fill();
     const was = this._snapshot;

@@ -58,3 +58,61 @@ test('at maxConnections a chart shares the subscription of a conflated board', a
   const sub = await (await accept()).hear('sub');
   assert.deepEqual([sub.subject, sub.conflate_ms], ['/prices/*', undefined]);
 });
+
+/** Returns a live list after this heartbeat, and a function that advances a clock while no timer fires. */
+async function liveList(t, heartbeat) {
+  const { k, accept } = await stand(t, { connectTimeoutMs: HOUR });
+  const list = k.list('/prices/*');
+  const shown = [];
+  t.after(list.subscribe((snapshot) => shown.push(snapshot)));
+  const c = await accept();
+  await c.subbed([[0, 0, 0]], { state: true });
+  c.say({ op: 'hb', ...heartbeat });
+  c.say({ op: 'live', subject: '/prices/*' });
+  await eventually('a live list', () => shown.at(-1).isLive);
+  const advance = (clock) => {
+    const real = clock.now.bind(clock);
+    t.mock.method(clock, 'now', () => real() + HOUR);
+  };
+  return { k, c, list, shown, advance };
+}
+
+const BUSY = { elapsed_ms: HOUR, timeout_ms: 600_000 };
+
+test('frames that have waited for a frozen process are not shown as live', async (t) => {
+  const { c, shown, advance } = await liveList(t, BUSY);
+  advance(performance);
+  c.msg('/prices/a', 1, 'old');
+  c.say({ op: 'hb' });
+  await eventually('the row', () => shown.at(-1).records.size);
+  assert.equal(shown.find(({ records }) => records.size).isLive, false);
+});
+
+test('get is stale straight after a freeze, returns one object, and calls no listener', async (t) => {
+  const { list, shown, advance } = await liveList(t, BUSY);
+  advance(performance);
+  const snapshot = list.get();
+  assert.deepEqual([snapshot.isLive, shown.at(-1).isLive], [false, true]);
+  assert.equal(list.get(), snapshot);
+  await eventually('the listener', () => shown.includes(snapshot));
+});
+
+test('a busy list is stale after a sleep, until the next heartbeat', async (t) => {
+  const { c, shown, advance } = await liveList(t, BUSY);
+  advance(Date);
+  await eventually('a stale list', () => !shown.at(-1).isLive);
+  assert.ok(shown.at(-1).asOf <= Date.now() - HOUR);
+  c.say({ op: 'hb', ...BUSY });
+  await eventually('a live list', () => shown.at(-1).isLive);
+});
+
+test('an idle list is stale during a probe only after a sleep', async (t) => {
+  const { k, list, advance } = await liveList(t, {});
+  k.resume();
+  assert.equal(list.get().isLive, true);
+  advance(Date);
+  k.resume();
+  assert.equal(list.get().isLive, false);
+  assert.ok(list.get().asOf <= Date.now() - HOUR);
+  await eventually('a live list', () => list.get().isLive);
+});

@@ -31,6 +31,7 @@ struct Parsers: RandomNumberGenerator {
 
     static func main() async throws {
         await after(600) { fatalError("a test waits for something that does not come") }
+        try await Promises.aDeadlinePassesDuringAFreezeOrASleep()
         try await Promises.loopsThatEndAtOnceLeaveNothing()
         try await Promises.anUnreadablePublishHidesNoOther()
         try await Promises.aRefusedConnectionReachesItsListeners()

@@ -57,6 +57,22 @@ enum Promises {
         precondition(client.parts.links.first.riders.isEmpty, "\(client.parts.links.first.riders) are left")
     }
 
+    static func aDeadlinePassesDuringAFreezeOrASleep() async throws {
+        let frozen = Lateness(clock: { .distantPast }, changed: {})
+        try frozen.heartbeat(Op(JSON(text: #"{"op":"hb","elapsed_ms":3600000,"timeout_ms":20}"#)))
+        usleep(30_000)
+        frozen.check()
+        precondition(frozen.since != nil, "the connection is not late after a freeze")
+
+        var slept: TimeInterval = 0
+        let asleep = Lateness(clock: { Date() + slept }, changed: {})
+        try asleep.heartbeat(Op(JSON(text: #"{"op":"hb","elapsed_ms":3600000,"timeout_ms":600000}"#)))
+        precondition(asleep.since == nil, "the connection is late before the sleep")
+        slept = 3600
+        for _ in 0..<1000 where asleep.since == nil { await delay(0.01) }
+        precondition(asleep.since != nil, "the connection is not late after a sleep")
+    }
+
     static func aRefusedConnectionReachesItsListeners() async throws {
         let client = try Tidewire(["ws://127.0.0.1/ws"], transport: Crowded(), maxBackoff: 0.01)
         let (delays, out) = AsyncStream.makeStream(of: TidewireError.self)

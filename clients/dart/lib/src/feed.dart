@@ -276,6 +276,7 @@ final class Feed extends Subscription {
     _show();
     _showing = Timer(_showEvery, () {
       _showing = null;
+      link?.lateness?.check();
       if (_isDue && isLive) _showSoon();
     });
   }

@@ -21,12 +21,13 @@ final class Lateness {
   static const _maxDrift = 0.001; // The clocks of a node and a device may run this much apart.
   static const _maxTimeoutMs = 600000;
   static const _quietMs = 1000;
+  static const _checkMs = 1000; // A sleep is noticed this soon after its end.
 
   final void Function() _onChange;
   final _age = Stopwatch()..start();
   var _lastElapsedMs = 0;
   var _baselineMs = 0.0; // This is the offset between the two clocks for a heartbeat without a delay.
-  var _isBusy = false;
+  ({int ageMs, DateTime sentAt, int timeoutMs})? _deadline; // A quiet connection has none.
   Timer? _timer;
 
   /// While the connection is late, this is when the node sent the last heartbeat that has arrived.
@@ -39,25 +40,41 @@ final class Lateness {
     final offsetMs = _age.elapsedMilliseconds.toDouble() - elapsedMs;
     _baselineMs = min(offsetMs, _baselineMs + max(0, elapsedMs - _lastElapsedMs) * _maxDrift);
     _lastElapsedMs = elapsedMs;
-    _isBusy = true;
     final delayMs = (offsetMs - _baselineMs).round();
     final sentAt = ago(delayMs);
     final limitMs = since == null ? timeoutMs : timeoutMs ~/ 2;
-    _updateAfter(max(0, timeoutMs - delayMs), sentAt);
+    _deadline = (ageMs: _age.elapsedMilliseconds + timeoutMs - delayMs, sentAt: sentAt, timeoutMs: timeoutMs);
     _update(delayMs > limitMs ? sentAt : null);
+    _watch();
+  }
+
+  /// Makes the connection late if its deadline has passed. After a freeze, other work may run before the timer.
+  /// The time of day counts too, because the monotonic clock stands still while the device sleeps.
+  void check() {
+    final due = _deadline;
+    if (due == null) return;
+    final silentMs = clock().difference(due.sentAt).inMilliseconds;
+    if (_age.elapsedMilliseconds >= due.ageMs || silentMs >= due.timeoutMs) _update(due.sentAt);
+  }
+
+  void _watch() {
+    stop();
+    check();
+    final due = _deadline;
+    if (due != null && since == null) _after(min(due.ageMs - _age.elapsedMilliseconds, _checkMs), _watch);
   }
 
   void stop() => _timer?.cancel();
 
   /// This heartbeat has no time and may be part of a backlog, so the connection stays late for a moment.
   void _quiet() {
-    if (_isBusy) _updateAfter(_quietMs, null);
-    _isBusy = false;
+    if (_deadline != null) _after(_quietMs, () => _update(null));
+    _deadline = null;
   }
 
-  void _updateAfter(int ms, DateTime? time) {
+  void _after(int ms, void Function() then) {
     stop();
-    _timer = Timer(Duration(milliseconds: ms), () => _update(time));
+    _timer = Timer(Duration(milliseconds: ms), then);
   }
 
   void _update(DateTime? time) {

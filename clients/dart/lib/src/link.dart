@@ -237,6 +237,7 @@ final class Link {
       _socket = socket;
       await for (final frame in socket.frames) {
         if (turn != _turn) return;
+        lateness?.check();
         heardAt = clock();
         _handle(frame, parseOp(frame));
         if (turn != _turn) return;

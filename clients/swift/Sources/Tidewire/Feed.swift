@@ -339,6 +339,7 @@ final class Feed: Subscriber {
         for id in reached.keys { goals.removeValue(forKey: id)?.done() }
         showing = after(Self.showEvery) { [self] in
             showing = nil
+            subscription.link?.lateness?.check()
             if rows.haveChanged || latest?.hasMore != (rows.next != nil) || latest?.error != error { changed() }
         }
     }

@@ -276,6 +276,7 @@ final class Link {
         while true {
             let frame = try await socket.receive()
             try Task.checkCancellation()
+            lateness?.check()
             heardAt = uptime()
             heardOn = Date()
             try handle(Op(JSON(text: frame)))

@@ -52,6 +52,9 @@ final class FakeNode implements Transport {
   /// The subject that nobody may read.
   String? secret;
 
+  /// Sends an op on the newest connection.
+  late void Function(Map<String, Object?>) say;
+
   Tidewire client(Store? store) => Tidewire(['ws://127.0.0.1/ws'], store: store, transport: this);
 
   @override
@@ -67,6 +70,7 @@ final class FakeNode implements Transport {
 
 final class _Socket implements TextSocket {
   _Socket(this._node) {
+    _node.say = _ops.add;
     _ops.add({'op': 'welcome', 'version': 1, 'heartbeat_ms': 300000, 'max_frame_bytes': 1 << 20});
   }
 

@@ -5,6 +5,7 @@ import 'dart:async';
 import 'dart:io';
 
 import 'package:flutter/widgets.dart';
+import 'package:tidewire/src/environment.dart';
 import 'package:tidewire/src/login.dart';
 import 'package:tidewire/tidewire.dart';
 
@@ -20,6 +21,8 @@ Future<void> main() async {
   supportDirectory = folder.path;
   try {
     await screenShowsOddRecords();
+    await aListIsStaleAfterASleep(hasFrame: false);
+    await aListIsStaleAfterASleep(hasFrame: true);
     await Future.forEach(Order.values, layersAreRight);
     await searchesDoNotEvictADailyList(FileStore('${folder.path}/small', maxBytes: 35000), searches: 5, kept: 3);
     await searchesDoNotEvictADailyList(MemoryStore(), searches: 505, kept: 500);
@@ -71,6 +74,23 @@ Future<void> screenShowsOddRecords() async {
   final view = widget.builder(BuildContext(), AsyncSnapshot(await widget.stream!.first)) as ListView;
   expect([for (final text in view.children) (text as Text).data], ['Not live', 'tea', '?', '?'], 'the screen');
   await screen.live.close();
+}
+
+/// A plain heartbeat that is handled before the timer must not cancel a deadline that has passed.
+Future<void> aListIsStaleAfterASleep({required bool hasFrame}) async {
+  final node = nodeWith('');
+  final client = node.client(null);
+  final shown = <bool>[];
+  client.list('/k/*').listen((snapshot) => shown.add(snapshot.isLive));
+  await until(() => shown.contains(true));
+  node.say({'op': 'hb', 'elapsed_ms': 3600000, 'timeout_ms': 600000});
+  await Future<void>.delayed(Duration.zero);
+  shown.clear();
+  clock = () => DateTime.now().add(const Duration(hours: 1));
+  if (hasFrame) node.say({'op': 'hb'});
+  await until(() => shown.contains(false));
+  clock = DateTime.now;
+  await client.close();
 }
 
 Future<void> searchesDoNotEvictADailyList(Store store, {required int searches, required int kept}) async {

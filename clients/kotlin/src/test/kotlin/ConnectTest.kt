@@ -6,6 +6,7 @@ import okhttp3.HttpUrl.Companion.toHttpUrl
 import tidewire.Addresses
 import tidewire.Tidewire
 import tidewire.TokenCalls
+import tidewire.opOf
 import java.io.File
 import java.net.InetAddress
 import java.net.ServerSocket
@@ -22,6 +23,8 @@ fun main() {
     lateTokenServesUnlessOvertaken()
     hangingCallFailsAfterAMinute()
     callerDoesNotBuildOkHttp()
+    listIsStaleAfterASleep(hasFrame = false)
+    listIsStaleAfterASleep(hasFrame = true)
 }
 
 private val nodes = listOf("n1", "n2", "n3").map { "http://$it/ws".toHttpUrl() }
@@ -88,6 +91,23 @@ private fun hangingCallFailsAfterAMinute() {
     check(calls == 1) { "the function was called $calls times" }
     world.advance(3000)
     check(client.errors.replayCache.single().code == "connection" && world.kafka.size == 1) { "${world.log}" }
+}
+
+/** A plain heartbeat that is handled before the timer must not cancel a deadline that has passed. */
+private fun listIsStaleAfterASleep(hasFrame: Boolean) {
+    val world = Simulation(1)
+    val client = Tidewire(world, listOf("ws://n1/ws"), { "t" }, null, false, 20.seconds, null)
+    var isLive = false
+    world.scope.launch { client.list("/k/*").collect { isLive = it.isLive } }
+    world.advance(2000)
+    val wire = world.connections.single()
+    wire.say(opOf("op" to "hb", "elapsed_ms" to 2000, "timeout_ms" to 10_000))
+    world.advance(100)
+    check(isLive) { "the list is not live before the sleep" }
+    world.sleptMs = 3_600_000
+    if (hasFrame) wire.say(opOf("op" to "hb"))
+    world.advance(1000)
+    check(!isLive) { "the list is live after a sleep, hasFrame=$hasFrame" }
 }
 
 /** Loads the library anew, and notes the thread that first needs each class. */

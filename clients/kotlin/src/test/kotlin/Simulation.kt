@@ -52,7 +52,10 @@ internal class Simulation(seed: Int) : Platform {
     var dials = 0
     var isOnline = true
 
-    override fun now(): Long = 1_800_000_000_000 + scheduler.currentTime
+    /** The time of day has gone on for this long without the monotonic clock and the timers. */
+    var sleptMs = 0L
+
+    override fun now(): Long = 1_800_000_000_000 + scheduler.currentTime + sleptMs
 
     override suspend fun sockets() = WebSocket.Factory { request, listener -> Wire(request, listener) }
 
@@ -112,7 +115,7 @@ internal class Simulation(seed: Int) : Platform {
             return true
         }
 
-        private fun say(op: Op) = down.carry {
+        fun say(op: Op) = down.carry {
             if (isDead || this !in connections) return@carry
             note("< $op")
             listener.onMessage(this, "$op")

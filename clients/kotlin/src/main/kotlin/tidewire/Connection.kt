@@ -77,6 +77,7 @@ internal class Connection(
                 job.ensureActive()
                 next.exceptionOrNull()?.let { throw it }
                 val frame = next.getOrNull() ?: break
+                lateness?.check()
                 lastFrameAt = settings.platform.now()
                 handle(parseOp(frame), frame.length)
                 yield()

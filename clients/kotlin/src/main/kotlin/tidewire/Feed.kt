@@ -289,6 +289,7 @@ internal class Feed(links: Links, private val cacheQueue: ListCacheQueue, val qu
                 show()
                 val shown = steps.value
                 delay(SHOW_EVERY_MS)
+                liveOn?.lateness?.check()
             } while (steps.value != shown)
         }
     }

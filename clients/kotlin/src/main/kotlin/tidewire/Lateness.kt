@@ -29,34 +29,53 @@ internal class Lateness(
     private val began = platform.monotonic.markNow()
     private var lastElapsedMs = 0L
     private var baselineMs = 0.0 // This is the offset between the two clocks for a heartbeat without a delay.
-    private var isBusy = false
+    private var deadline: Deadline? = null // A quiet connection has none.
     private var timer: Job? = null
+    private val ageMs get() = began.elapsedNow().inWholeMilliseconds
+
+    private class Deadline(val ageMs: Long, val sentAt: Long, val timeoutMs: Long)
 
     fun heartbeat(op: Op) {
         val elapsedMs = op.number("elapsed_ms") ?: return quiet()
         val timeoutMs = op.number("timeout_ms")?.takeIf { it > 0 }?.coerceAtMost(MAX_TIMEOUT_MS) ?: return quiet()
-        val offsetMs = began.elapsedNow().inWholeMilliseconds.toDouble() - elapsedMs
+        val offsetMs = ageMs.toDouble() - elapsedMs
         baselineMs = minOf(offsetMs, baselineMs + (elapsedMs - lastElapsedMs).coerceAtLeast(0) * MAX_DRIFT)
         lastElapsedMs = elapsedMs
-        isBusy = true
         val delayMs = (offsetMs - baselineMs).toLong()
         val sentAt = platform.ago(delayMs)
         val limitMs = if (since == null) timeoutMs else timeoutMs / 2
-        updateAfter(timeoutMs - delayMs, sentAt)
+        deadline = Deadline(ageMs + timeoutMs - delayMs, sentAt, timeoutMs)
         update(sentAt.takeIf { delayMs > limitMs })
+        watch()
+    }
+
+    /**
+     * Makes the connection late if its deadline has passed. After a freeze, other work may run before the timer.
+     * The time of day counts too, because the monotonic clock stands still while the device sleeps.
+     */
+    fun check() {
+        val due = deadline ?: return
+        if (ageMs >= due.ageMs || platform.now() >= due.sentAt + due.timeoutMs) update(due.sentAt)
+    }
+
+    private fun watch() {
+        timer?.cancel()
+        check()
+        val due = deadline ?: return
+        if (since == null) after(minOf(due.ageMs - ageMs, CHECK_MS), ::watch)
     }
 
     /** This heartbeat has no time and may be part of a backlog, so the connection stays late for a moment. */
     private fun quiet() {
-        if (isBusy) updateAfter(QUIET_MS, null)
-        isBusy = false
+        if (deadline != null) after(QUIET_MS) { update(null) }
+        deadline = null
     }
 
-    private fun updateAfter(ms: Long, time: Long?) {
+    private fun after(ms: Long, then: () -> Unit) {
         timer?.cancel()
         timer = scope.launch {
             delay(ms)
-            update(time)
+            then()
         }
     }
 
@@ -70,5 +89,6 @@ internal class Lateness(
         const val MAX_DRIFT = 0.001 // The clocks of a node and a device may run this much apart.
         const val MAX_TIMEOUT_MS = 600_000L
         const val QUIET_MS = 1000L
+        const val CHECK_MS = 1000L // A sleep is noticed this soon after its end.
     }
 }
