@@ -107,16 +107,9 @@ func (w *Window) step() int64 {
 	return w.size / pingsPerWindow
 }
 
-// target is the delay of pongs at which the window has the right size.
-func (w *Window) target() int64 {
-	if w.pauses != nil {
-		return targetFor(max(w.roundTrip, w.pauses.usual))
-	}
-	return targetFor(w.roundTrip)
-}
-
-// targetFor leaves room for the window to grow as fast as TCP's, also on a long round trip.
-func targetFor(roundTrip int64) int64 { return roundTrip + max(queueDelay, roundTrip*3/2) }
+// target is the delay of pongs at which the window has the right size. On a long round trip it leaves room for the
+// window to grow as fast as TCP's.
+func (w *Window) target() int64 { return w.roundTrip + max(queueDelay, w.roundTrip*3/2) }
 
 // Room returns how many bytes may be sent before the next ping. The last record may exceed it.
 func (w *Window) Room(now int64) int {
@@ -201,7 +194,10 @@ func (w *Window) Pong(payload []byte, now int64) {
 	wasFull := w.sent == w.pinged && w.Room(now) == 0
 	silence := w.Silence(now)
 	wasObstructed := now-delay <= w.obstructedAt
-	wasPause := !wasObstructed && w.notePause(acked, now)
+	var forPauses int64
+	if !wasObstructed {
+		forPauses = w.notePause(acked, now)
+	}
 	w.acked, w.waitingSince, w.received = acked, now, 0
 
 	if !w.IsOn() || w.phase == probing {
@@ -210,20 +206,10 @@ func (w *Window) Pong(payload []byte, now int64) {
 	}
 	// If the client answers only the last ping, the earlier ones have waited longer.
 	w.roundTrip = min(w.roundTrip, max(delay, silence))
-	if inFlight > 0 && !wasObstructed && !(wasPause && delay > w.target()) {
-		// One pong that is a little late has probably waited for a retransmission. A queue delays the next one
-		// too, and until then it only must not grow.
-		isOutlier := w.delay <= w.target() && delay > w.target() && delay <= w.target()*5/2
-		w.delay = delay
-		if isOutlier {
-			w.size = max(min(w.size, inFlight), minSize)
-		} else {
-			w.resize(inFlight)
-			if w.needsProbe(now) {
-				w.phase = draining
-			}
-		}
+	if inFlight > 0 && !wasObstructed {
+		w.measure(inFlight, delay, now)
 	}
+	w.size = max(w.size, forPauses)
 	if w.acked == w.sent && (wasFull || w.phase == draining) {
 		w.phase = drained
 	}
@@ -237,21 +223,32 @@ func (w *Window) setRoundTrip(probe int64) {
 	w.size = min(max(w.size, w.size*w.target()/before), maxSize)
 }
 
-// resize adapts the window to the last pong, which shows that the client read inFlight bytes within w.delay. An early
-// pong never shrinks the window, because there may have been little to send.
-func (w *Window) resize(inFlight int64) {
-	size := min(inFlight*w.target()/max(w.delay, 1), inFlight*maxGrowth, maxSize)
-	if w.delay <= w.target() {
+// measure adapts the window to a pong, which shows that the client read inFlight bytes within the delay.
+func (w *Window) measure(inFlight, delay, now int64) {
+	target := w.target()
+	wasLate := w.delay > target
+	w.delay = delay
+	size := min(inFlight*target/max(delay, 1), inFlight*maxGrowth, maxSize)
+	switch {
+	case delay <= target: // The window does not shrink, because there may have been little to send.
 		w.size = max(w.size, size)
-	} else {
+	case !wasLate && delay <= target*5/2:
+		// One pong that is a little late has probably waited for a retransmission. A queue delays the next one too,
+		// and until then it only must not grow.
+		w.size = max(min(w.size, inFlight), minSize)
+		return
+	default:
 		w.size = max(min(w.size, size), minSize)
+	}
+	if w.needsProbe(now) {
+		w.phase = draining
 	}
 }
 
 // needsProbe reports whether the round trip should be measured again. With too short a one the window shrinks to its
 // minimum, and with too long a one it allows a long queue.
 func (w *Window) needsProbe(now int64) bool {
-	if w.pauses != nil && w.pauses.usual > 0 {
+	if w.pauses.length() > 0 {
 		return false
 	}
 	if now-w.probedAt < min(max(roundTripsPerProbe*w.roundTrip, minProbeInterval), maxProbeInterval) {
@@ -289,7 +286,9 @@ func (w *Window) Silence(now int64) int64 {
 }
 
 // isOverdue reports whether the client has stopped reading, or its link has become much slower.
-func (w *Window) isOverdue(now int64) bool { return w.Silence(now) > w.target()*3/2 }
+func (w *Window) isOverdue(now int64) bool {
+	return w.Silence(now) > (w.target()+w.pauses.length())*3/2
+}
 
 // Delay estimates how long records take to reach the client. It is 0 without a recent measurement.
 func (w *Window) Delay(now int64) int64 {
