@@ -19,18 +19,21 @@ const (
 	maxBurst = 16 << 10
 	// maxLiveAge limits a list's age at a deadline, which is earlier for a list that is already behind.
 	maxLiveAge = 14_000
+	// maxWelcomeDelay is how late the welcome may have arrived without a list exceeding maxLiveAge.
+	maxWelcomeDelay = maxLiveAge - staleAfter
 )
 
 // A busyPeriod lasts from a record until a check finds that the connection has been idle since the check before. Times
 // are by mono.Milliseconds, and Subscriber.mu guards all fields.
 type busyPeriod struct {
-	began       int64
-	activeAt    int64 // when records were last sent, or waited for the client
-	checkAt     int64 // 0: the connection is idle
-	bytes       int   // of records, until there is a deadline
-	flushes     int32 // with records, likewise
-	hasDeadline bool
-	hasLists    bool // false: the connection has no busy periods
+	began        int64
+	activeAt     int64 // when records were last sent, or waited for the client
+	checkAt      int64 // 0: the connection is idle
+	bytes        int   // of records, until there is a deadline
+	flushes      int32 // with records, likewise
+	hasDeadline  bool
+	isCalibrated bool // see calibrate
+	hasLists     bool // false: the connection has no busy periods
 }
 
 // noteBusy makes sure that the lists are checked soon. Subscriber.mu is held.
@@ -39,6 +42,17 @@ func (s *Subscriber) noteBusy(now int64) {
 		b.checkAt = now + checkInterval
 		s.WakeAt(b.checkAt)
 	}
+}
+
+// calibrate is called for each new list. A client measures the delay of a heartbeat against the fastest one so far,
+// and at first against the welcome, so a welcome that was held up would hide as long a delay. If that may have
+// happened, a heartbeat precedes the first snapshot, while the link is still empty. Subscriber.mu is held.
+func (s *Subscriber) calibrate(now int64) {
+	b := &s.busy
+	if !b.isCalibrated && now-s.began > maxWelcomeDelay {
+		b.hasDeadline, b.activeAt, b.checkAt = true, now, now
+	}
+	b.isCalibrated = true
 }
 
 // noteActivity records that n bytes of records were sent, or with 0 that records wait for the client.

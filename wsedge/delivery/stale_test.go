@@ -151,6 +151,22 @@ func TestDeadlineComesBeforeItIsNeeded(t *testing.T) {
 	})
 }
 
+// The welcome may have been held up, so the client needs another message to measure delays against.
+func TestLateFirstListBeginsWithAHeartbeat(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		e := newListEdge(t, cache.Config{}, nil)
+		putRow(e, "prices", "k", 10_000)
+		p := dialPhone(t, e, slowLink)
+		time.Sleep(7 * time.Second)
+		p.subscribe(priceList)
+		time.Sleep(10 * time.Second)
+		beats := p.all("hb")
+		if len(beats) < 2 || beats[0].Timeout == 0 || beats[0].at.After(p.all("msg")[0].at) || beats[len(beats)-1].Timeout != 0 {
+			t.Errorf("the heartbeats are %v", beats)
+		}
+	})
+}
+
 // A proxy takes a whole burst at once, so the deadline must come near its start.
 func TestBurstOnAnEventStreamHasADeadline(t *testing.T) {
 	simnet.Bubble(t, func(t *testing.T) {
