@@ -66,8 +66,14 @@ func (s *Subscriber) endMoves(sub *Subscription) {
 			return
 		}
 	}
+	othersWaited := sub.endingMoves
+	sub.needsMoveEnd, sub.endingMoves = false, false
+	if sub.defersLive {
+		sub.defersLive = false
+		s.becomeLive(sub)
+	}
 	for _, c := range cursors {
-		if sub.endingMoves && (c.more || c.found.Load() != 0 || c.delay.asOf != 0) {
+		if othersWaited && (c.more || c.found.Load() != 0 || c.delay.asOf != 0) {
 			s.activate(c)
 		}
 		if c.pos.After(c.known) {
@@ -80,6 +86,5 @@ func (s *Subscriber) endMoves(sub *Subscription) {
 		at = protocol.Vector{{Partition: cursors[0].partition, Position: cursors[0].pos}}
 	}
 	protocol.SortVector(at)
-	sub.needsMoveEnd, sub.endingMoves = false, false
 	s.SendLocked(protocol.Reached{Subject: sub.Text, At: at})
 }

@@ -231,6 +231,25 @@ func TestMovesEndOnASlowLink(t *testing.T) {
 	})
 }
 
+// One partition's snapshot ends while the other has sent only the nulls of its moves.
+func TestLiveNeverComesInTheMiddleOfAMove(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		e := newSortedEdge(t, port.SortedKeys{KeyAt: 2})
+		const rows, moved = 40, 500
+		for i := range rows {
+			e.Node.Put("queue", 1, fmt.Append(nil, "7/0/", i), []byte(strings.Repeat("1", 1000)))
+		}
+		p := dialPhone(t, e, slowLink)
+		p.send(`{"op":"sub","subject":"/queue/*","state":true}`)
+		p.await("subbed")
+		moveRows(e, 0, moved)
+		p.await("live")
+		if got := len(p.all("msg")); got != rows+2*moved {
+			t.Errorf("live came after %d of %d messages", got, rows+2*moved)
+		}
+	})
+}
+
 // Only the subscription that needs every record is too slow for a small cache.
 func TestSlowLinkAndASmallCache(t *testing.T) {
 	simnet.Bubble(t, func(t *testing.T) {
