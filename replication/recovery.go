@@ -29,7 +29,7 @@ import (
 //
 // After the loss of a minority, rules 1 and 5 suffice, and the log gets nothing that older builds cannot read.
 type recovery struct {
-	storing  sync.Mutex // held by storeRecovery, and guards isStored
+	storing  chanLock // held by storeRecovery, and guards isStored
 	isStored bool
 
 	mu    sync.Mutex
@@ -180,7 +180,7 @@ var keyJoinedRecovery = []byte("JoinedRecovery")
 // loadRecovery sets the state with which a group starts.
 func (g *group) loadRecovery() {
 	joined, _ := g.stores.Stable.GetUint64(keyJoinedRecovery) // Some stores report a missing key as an error.
-	g.recovery.isStored = joined == 1
+	g.recovery.storing, g.recovery.isStored = newChanLock(), joined == 1
 	switch {
 	case g.node.dir.LostPageCache():
 		g.recovery.state = incompleteLog

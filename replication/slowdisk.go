@@ -2,12 +2,15 @@ package replication
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/internal/limiter"
+	"github.com/tidewire/tidewire/replication/disk"
 	"github.com/tidewire/tidewire/replication/election"
 )
 
@@ -29,6 +32,16 @@ const diskDistrust = 30 * time.Second
 // slowDisk reports whether a write to any group's log hangs, or has hung within diskDistrust.
 func (n *Node) slowDisk() bool {
 	return slices.ContainsFunc(n.groups, func(g *group) bool { return g.log.HungWithin(diskDistrust) })
+}
+
+// spaceConfig says what happens while the disk is full. A write that waits for space counts as one that hangs.
+func (n *Node) spaceConfig() disk.SpaceConfig {
+	rarely := n.log.Sample(limiter.LogSampler(1, diskDistrust))
+	return disk.SpaceConfig{
+		Stopping: n.stopping,
+		Waiting:  func(err error) { rarely.Warn().Err(err).Msg("the disk is full: the Raft log waits for space") },
+		Failed:   func(err error) { n.fail(fmt.Errorf("the disk stays full: %w: make room in %s", err, n.cfg.Dir)) },
+	}
 }
 
 // findSuccessors finds new leaders for the groups that this node led when its disk hung, until ctx

@@ -5,10 +5,16 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+
+	"github.com/tidewire/tidewire/internal/diskfull"
 )
 
 // Write replaces a file, and returns when the disk has it. Calls for one file must not overlap.
 func Write(name string, content []byte) error {
+	err := diskfull.Check(name)
+	if err != nil {
+		return err
+	}
 	temporary := name + ".tmp"
 	f, err := os.OpenFile(temporary, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {

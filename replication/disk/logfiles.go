@@ -23,6 +23,8 @@ type logFiles struct {
 	types.SegmentFiler
 	maxAge time.Duration
 	tail   atomic.Pointer[logFile]
+	space  *spaceWaiter
+	dir    string
 }
 
 // largeWrite is the size, in bytes, from which the buffer of a write is not kept.
@@ -111,6 +113,11 @@ func (f *logFile) Append(entries []types.LogEntry) error {
 func (f *logFile) Sealed() (bool, uint64, error) {
 	if sealed, index, err := f.file.Sealed(); err != nil || !sealed && !f.old() {
 		return false, index, err
+	}
+	// A simulation cannot wait where raft-wal creates the next file, because writers block on a mutex meanwhile.
+	err := f.files.space.awaitSimulated(f.files.dir)
+	if err != nil {
+		return false, 0, err
 	}
 	index, err := f.ForceSeal()
 	return err == nil, index, err

@@ -53,7 +53,7 @@ func startVoter(path string, allowed []stored) (*voter, error) {
 	v := &voter{logs: logs}
 	group, err := d.Group(0)
 	if err == nil {
-		v.wal, err = openWAL(group, logs.journal.Files(), time.Minute, hclog.NewNullLogger())
+		v.wal, err = openWAL(group, logs.journal.Files(), new(spaceWaiter), time.Minute, hclog.NewNullLogger())
 	}
 	if err != nil {
 		return nil, errors.Join(err, logs.Close(time.Hour))

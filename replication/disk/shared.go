@@ -30,6 +30,7 @@ type Logs struct {
 	dir     *Dir
 	cfg     journal.Config
 	journal *journal.Journal
+	space   *spaceWaiter
 }
 
 // Logs begins to use the folder's journal. keep is as for Open. The caller must call Logs.Close in
@@ -39,6 +40,8 @@ func (d *Dir) Logs(keep time.Duration) (*Logs, error) {
 }
 
 func (d *Dir) logs(cfg journal.Config) (*Logs, error) {
+	space := new(spaceWaiter)
+	cfg.Open = space.opener(cfg.Open)
 	j, err := journal.Create(cfg)
 	if err == nil {
 		if err = d.setFormat(journalFormat, cfg.Open); err != nil {
@@ -48,12 +51,12 @@ func (d *Dir) logs(cfg journal.Config) (*Logs, error) {
 	if err != nil {
 		return nil, fmt.Errorf("create the journal in %s: %w: make room, or give the node access", d.path, err)
 	}
-	return &Logs{dir: d, cfg: cfg, journal: j}, nil
+	return &Logs{dir: d, cfg: cfg, journal: j, space: space}, nil
 }
 
 // Open is like the function Open, for a folder that Dir.Group has returned.
 func (l *Logs) Open(dir string, log hclog.Logger) (Stores, error) {
-	return open(dir, l.journal.Files(), l.cfg.Keep, log)
+	return open(dir, l.journal.Files(), l.space, l.cfg.Keep, log)
 }
 
 // Close syncs the logs, removes the journal and closes the Dir. After an error the journal stays for

@@ -47,7 +47,7 @@ func startProcess(m *machine, ring int64) (*process, error) {
 		dir, err := d.Group(g)
 		var w checkedWAL
 		if err == nil {
-			w, err = openWAL(dir, p.logs.journal.Files(), time.Minute, hclog.NewNullLogger())
+			w, err = openWAL(dir, p.logs.journal.Files(), new(spaceWaiter), time.Minute, hclog.NewNullLogger())
 		}
 		if err != nil {
 			return nil, errors.Join(err, p.stop())
@@ -189,7 +189,7 @@ func withoutJournal(t *testing.T, dir string, use func(raft.LogStore) error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	w, err := openWAL(dir, fs.New(), time.Hour, hclog.NewNullLogger())
+	w, err := openWAL(dir, fs.New(), new(spaceWaiter), time.Hour, hclog.NewNullLogger())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -30,14 +30,14 @@ type Stores struct {
 // Open opens a group's folder. keep is how long entries must stay in the log (forget.go in package
 // replication). If the data cannot be read, the error is ErrCorrupt and says what to do.
 func Open(dir string, keep time.Duration, log hclog.Logger) (Stores, error) {
-	return open(dir, fs.New(), keep, log)
+	return open(dir, fs.New(), new(spaceWaiter), keep, log)
 }
 
-func open(dir string, vfs types.VFS, keep time.Duration, log hclog.Logger) (Stores, error) {
+func open(dir string, vfs types.VFS, space *spaceWaiter, keep time.Duration, log hclog.Logger) (Stores, error) {
 	if err := removeBroken(dir); err != nil {
 		log.Warn("cannot remove an unfinished snapshot", "error", err)
 	}
-	w, err := openWAL(dir, vfs, keep, log)
+	w, err := openWAL(dir, vfs, space, keep, log)
 	if noFault(err) {
 		return Stores{}, fmt.Errorf("open log in %s: %w: make room, or give the node access", dir, err)
 	}
@@ -74,7 +74,7 @@ func noFault(err error) bool {
 
 // openWAL opens the log. It turns a panic into an error, because raft-wal panics on some damaged
 // files.
-func openWAL(dir string, vfs types.VFS, keep time.Duration, log hclog.Logger) (w checkedWAL, err error) {
+func openWAL(dir string, vfs types.VFS, space *spaceWaiter, keep time.Duration, log hclog.Logger) (w checkedWAL, err error) {
 	// If raft-wal fails, it leaves its metadata open and locked. The next attempt would wait for
 	// ever.
 	db := new(metadb.BoltMetaDB)
@@ -86,9 +86,10 @@ func openWAL(dir string, vfs types.VFS, keep time.Duration, log hclog.Logger) (w
 			err = errors.Join(err, db.Close())
 		}
 	}()
-	onDisk := segment.NewFiler(dir, vfs)
-	files := &logFiles{SegmentFiler: onDisk, maxAge: keep / 2}
-	inner, err := wal.Open(dir, wal.WithMetaStore(rotation{db, onDisk}), wal.WithSegmentFiler(files), wal.WithSegmentSize(SegmentBytes), wal.WithLogger(log.Named("wal")))
+	onDisk := segment.NewFiler(dir, waitingFS{vfs, space})
+	files := &logFiles{SegmentFiler: onDisk, maxAge: keep / 2, space: space, dir: dir}
+	meta := waitingMeta{rotation{db, onDisk}, space, dir}
+	inner, err := wal.Open(dir, wal.WithMetaStore(meta), wal.WithSegmentFiler(files), wal.WithSegmentSize(SegmentBytes), wal.WithLogger(log.Named("wal")))
 	return checkedWAL{inner, files}, err
 }
 

@@ -1,6 +1,7 @@
 package disk
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -11,6 +12,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/tidewire/tidewire/internal/diskfull"
 )
 
 // unsyncedFiles hold the entries that are acknowledged and not yet in the log on disk (writebehind.go). They are never
@@ -27,6 +30,7 @@ import (
 type unsyncedFiles struct {
 	files   [2]*os.File
 	current atomic.Int32 // the file that takes new entries
+	isFull  atomic.Bool  // the last StoreLogs found no space, and has stored nothing
 
 	// Only StoreLogs uses these.
 	buffer []byte
@@ -54,7 +58,7 @@ func createUnsynced(dir string) (*unsyncedFiles, error) {
 	return u, nil
 }
 
-// StoreLogs appends entries to the current file. One goroutine at a time may call it.
+// StoreLogs appends entries to the current file, or sets isFull. One goroutine at a time may call it.
 func (u *unsyncedFiles) StoreLogs(logs []*raft.Log) error {
 	if u.err != nil {
 		return u.err
@@ -66,8 +70,30 @@ func (u *unsyncedFiles) StoreLogs(logs []*raft.Log) error {
 	if cap(b) < largeWrite {
 		u.buffer = b
 	}
-	_, u.err = u.files[u.current.Load()].Write(b)
+	f := u.files[u.current.Load()]
+	simulated := diskfull.Check(f.Name())
+	if simulated != nil {
+		b = b[:len(b)/2]
+	}
+	written, err := f.Write(b)
+	u.err = cmp.Or(err, simulated)
+	u.isFull.Store(diskfull.Is(u.err))
+	if u.isFull.Load() {
+		u.err = cutEnd(f, written)
+	}
 	return u.err
+}
+
+// cutEnd removes the last n bytes of a file.
+func cutEnd(f *os.File, n int) error {
+	if n == 0 {
+		return nil
+	}
+	info, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	return f.Truncate(max(0, info.Size()-int64(n)))
 }
 
 // DeleteRange would undo a write that its leader gave up. The entries may stay: that leader appends no others in its

@@ -84,12 +84,13 @@ func (w *writeBehind) accepts(logs []*raft.Log) bool {
 	return logs[0].Index == w.last.index+1 && bytes < syncBytes && w.bytes+bytes <= maxPendingBytes
 }
 
-// append returns when the entries are in the page cache.
-func (w *writeBehind) append(logs []*raft.Log) error {
+// append returns when the entries are in the page cache. If the disk has no space for them, it returns false and no error.
+func (w *writeBehind) append(logs []*raft.Log) (isPending bool, err error) {
 	w.appending <- struct{}{}
 	defer func() { <-w.appending }()
-	if err := w.appender.do(&write{logs: logs}); err != nil {
-		return err
+	err = w.appender.do(&write{logs: logs})
+	if err != nil || w.files.isFull.Load() {
+		return false, err
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -105,7 +106,7 @@ func (w *writeBehind) append(logs []*raft.Log) error {
 		default:
 		}
 	}
-	return nil
+	return true, nil
 }
 
 // pendingSize returns the number and the bytes of the pending entries.

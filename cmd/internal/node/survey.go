@@ -15,6 +15,8 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/cmd/internal/kafkaid"
 	"github.com/tidewire/tidewire/cmd/internal/survey"
+	"github.com/tidewire/tidewire/internal/diskfull"
+	"github.com/tidewire/tidewire/internal/limiter"
 	"github.com/tidewire/tidewire/replication/election"
 )
 
@@ -78,9 +80,13 @@ func (n *Node) runSurvey(ctx context.Context) {
 	})
 	var voters map[bridge.NodeID]*respondent
 	var failover uint64
+	rarely := n.log.Sample(limiter.LogSampler(1, time.Minute))
 	for {
 		voters = n.askVoters(ctx, voters)
-		if err := n.kafkaGate.Hear(n.kafkaReports(voters)); err != nil {
+		err := n.kafkaGate.Hear(n.kafkaReports(voters))
+		if diskfull.Is(err) {
+			rarely.Warn().Err(err).Msg("the disk is full: cannot store Kafka's cluster id, will try again")
+		} else if err != nil {
 			n.fail(err)
 		}
 		if latest := n.kafkaGate.Report().Binding.Failover; latest != failover {
