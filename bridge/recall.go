@@ -43,6 +43,8 @@ type recall struct {
 	p *replica.Partition
 	// before returns the operations that start or move the ledger. It is nil if they are committed already.
 	before func() []ledger.Op
+	// applied is called when the ledger has accepted these operations. It may be nil.
+	applied func()
 	// wasRefused means that the ledger had changed when the operations were applied.
 	wasRefused bool
 
@@ -108,6 +110,9 @@ func (r *recall) run(ctx context.Context) error {
 			r.wasRefused = true
 			return nil // the ledger is another one by now: the coordinator checks it again
 		}
+	}
+	if r.applied != nil {
+		r.applied()
 	}
 	r.c.midsKnown(r.p.TP)
 	return nil

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
+	"github.com/tidewire/tidewire/bridge/internal/mirror"
 )
 
 // parallelSeeks is how many partitions of a group seek at the same time.
@@ -45,15 +46,9 @@ func (c *coordinator) seek(ctx context.Context, tp TopicPartition, m TopicMeta, 
 	if p == nil || b.readAnother(p, m) {
 		return fmt.Errorf("the cluster has not started to read %v yet: try again", tp)
 	}
-	var offset Offset
-	var err error
-	if to.IsZero() {
-		offset, err = b.cfg.Offsets.Latest(ctx, tp)
-	} else {
-		offset, err = b.cfg.Offsets.AtTime(ctx, tp, to)
-	}
+	offset, err := b.seekTarget(ctx, tp, to)
 	if err != nil {
-		return fmt.Errorf("ask Kafka for the offset of %v: %w", tp, err)
+		return err
 	}
 	var move *ledger.MoveOp
 	p.View(func(l *ledger.Ledger) {
@@ -81,6 +76,53 @@ func (c *coordinator) seek(ctx context.Context, tp TopicPartition, m TopicMeta, 
 			return nil
 		}
 	}
+}
+
+// seekTarget asks Kafka for the offset at which a seek continues.
+func (b *Bridge) seekTarget(ctx context.Context, tp TopicPartition, to time.Time) (offset Offset, err error) {
+	if to.IsZero() {
+		offset, err = b.cfg.Offsets.Latest(ctx, tp)
+	} else {
+		offset, err = b.cfg.Offsets.AtTime(ctx, tp, to)
+	}
+	if err != nil {
+		return 0, fmt.Errorf("ask Kafka for the offset of %v: %w", tp, err)
+	}
+	return offset, nil
+}
+
+// PlanSeek returns what LocalSeek would do to all partitions of a topic. It changes nothing.
+func (b *Bridge) PlanSeek(ctx context.Context, topic string, to time.Time) (MovePlan, error) {
+	m, _ := b.replica.TopicMeta(topic)
+	seeks := make([]mirror.Seek, m.Partitions)
+	requests, ctx := errgroup.WithContext(ctx)
+	requests.SetLimit(parallelForecasts)
+	for i := range m.Partitions {
+		requests.Go(func() (err error) {
+			seeks[i], err = b.forecastSeek(ctx, TopicPartition{Topic: topic, Partition: i}, m, to)
+			return err
+		})
+	}
+	err := requests.Wait()
+	return mirror.SeekPlan(topic, seeks), err
+}
+
+func (b *Bridge) forecastSeek(ctx context.Context, tp TopicPartition, m TopicMeta, to time.Time) (s mirror.Seek, err error) {
+	p := b.replica.StartedPartition(tp)
+	if p == nil || b.readAnother(p, m) {
+		return s, fmt.Errorf("the cluster has not started to read %v yet", tp)
+	}
+	s.To, err = b.seekTarget(ctx, tp, to)
+	p.View(func(l *ledger.Ledger) { s.From = l.Next() })
+	if to.IsZero() {
+		s.To = max(s.To, s.From)
+	}
+	if err != nil || to.UnixMilli() <= 0 {
+		return s, err
+	}
+	earliest, err := b.cfg.Offsets.Earliest(ctx, tp)
+	s.IsCutShort = earliest > 0 && s.To == earliest
+	return s, err
 }
 
 // An IgnoredCommit is an offset that another program has committed for the consumer group, and at which the cluster

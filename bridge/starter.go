@@ -202,9 +202,9 @@ func (s *starter) begin(ctx context.Context, tp TopicPartition) (*recall, error)
 	if mustMove { // It needs many requests, each of which has a time limit of its own.
 		return s.followFailover(ctx, p, m, before)
 	}
-	ctx, cancel := context.WithTimeout(ctx, startAsk)
-	defer cancel()
 	if p == nil {
+		ctx, cancel := context.WithTimeout(ctx, startAsk)
+		defer cancel()
 		if r, err := s.startFromMirror(ctx, tp, m, before); r != nil || err != nil {
 			return r, err
 		}
@@ -226,6 +226,12 @@ func (s *starter) begin(ctx context.Context, tp TopicPartition) (*recall, error)
 	if err := s.current(ctx, tp.Topic, m); err != nil {
 		return nil, err
 	}
+	r, err := s.followCopy(ctx, p, m)
+	if r != nil || err != nil {
+		return r, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, startAsk)
+	defer cancel()
 	first, err := s.c.b.cfg.Offsets.Earliest(ctx, tp)
 	if err != nil {
 		return nil, err

@@ -160,6 +160,10 @@ func (g *Group) commit(ctx context.Context, offsets []bridge.CommitOffset) error
 func (g *Group) Committed(ctx context.Context, tps []bridge.TopicPartition) (map[bridge.TopicPartition]bridge.CommitOffset, error) {
 	for since := time.Now(); ; {
 		out, err := g.commits.fetch(ctx, tps)
+		// Some brokers give this error until a member has joined, which a Group that only reads commits cannot wait for.
+		if errors.Is(err, kafka.GroupIdNotFound) && g.cfg.Offsets == nil {
+			return nil, nil
+		}
 		wire.FailuresOf(g.cfg.Client).Record(wire.OpCommit, g, err)
 		if err == nil {
 			return out, nil

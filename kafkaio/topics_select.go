@@ -86,7 +86,7 @@ func (s Selectors) With(name string) (Selectors, error) {
 
 // String returns the list in the format of ParseSelectors, names first.
 func (s Selectors) String() string {
-	all := slices.Sorted(maps.Keys(s.names))
+	all := s.Names()
 	for _, p := range s.patterns {
 		all = append(all, p.entry)
 	}
@@ -124,6 +124,14 @@ func checkTopicName(name string) error {
 		}
 	}
 	return nil
+}
+
+// Names returns the topics that are selected by their full names, sorted.
+func (s Selectors) Names() []string { return slices.Sorted(maps.Keys(s.names)) }
+
+// IsNamed reports whether the settings select a topic by its full name.
+func (t *Topics) IsNamed(topic string) bool {
+	return t.cfg.Expose.names[topic] || t.cfg.Publish.names[topic]
 }
 
 // Empty reports whether nothing is selected.

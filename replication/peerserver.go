@@ -51,6 +51,7 @@ func newGRPCServer(n *Node) *grpc.Server {
 	n.serveState(s)
 	n.serveSessions(s)
 	n.serveSeeks(s)
+	n.serveTimeIndexes(s)
 	return s
 }
 

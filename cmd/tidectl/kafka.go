@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 )
 
@@ -11,10 +12,14 @@ const failoverSynopsis = `failover -to CLUSTER_ID [flags]
 Moves the cluster to a mirror of its Kafka. First restart the nodes with the mirror in TIDEWIRE_KAFKA_BROKERS: they
 refuse it, and name its cluster id in their logs and in "tidectl status".
 
-  tidectl failover -to b2Rn7cVqS0GxJ4uLw9yZAQ
+  tidectl failover -dry-run -brokers kafka-b:9092   rehearse, while the cluster runs on the first Kafka
+  tidectl failover -to b2Rn7cVqS0GxJ4uLw9yZAQ       print the plan, and move
+
+The plan says where each topic continues, how many duplicates to expect, and what the mirror lacks. If that is more
+than its lag, the command refuses and changes nothing.
 
 Subscribers get the gap "failover", and then every record of the mirror that they may lack. If the command is
-interrupted, the failover goes on: run it again to wait for the end. See docs/failover.md.`
+interrupted after the plan, the failover goes on: run it again to wait for the end. See docs/failover.md.`
 
 const seekSynopsis = `seek TOPIC -to PLACE [flags]
 
@@ -25,15 +30,26 @@ Makes the cluster continue at another place in a Kafka topic, in all its partiti
   tidectl seek orders -to 2026-03-01T09:30:00Z   continue at the first record from this time on
   tidectl seek orders -to earliest               deliver all that Kafka has again
 
+It first prints how many records it will skip or deliver again, and -dry-run stops there.
 Subscribers get the gap "seek". Lists are built again from the topic, and so include skipped records.
 See docs/failover.md.`
+
+// kafkaRequest is the body of both commands. Release 0.6.0 refuses the fields after To, so they are left out if unset.
+type kafkaRequest struct {
+	Topic       string `json:"topic,omitempty"`
+	To          string `json:"to"`
+	DryRun      bool   `json:"dry_run,omitempty"`
+	Force       bool   `json:"force,omitempty"`
+	SkipSurplus bool   `json:"skip_surplus,omitempty"`
+	Brokers     string `json:"brokers,omitempty"`
+}
 
 // kafkaCommand has the flags of the commands that change where the cluster reads in Kafka.
 type kafkaCommand struct {
 	*flagSet
 	env     env
 	admin   adminFlags
-	to      *string
+	request kafkaRequest
 	output  *string
 	timeout *time.Duration
 }
@@ -41,16 +57,18 @@ type kafkaCommand struct {
 func newKafkaCommand(name, synopsis, to string, e env) *kafkaCommand {
 	c := &kafkaCommand{flagSet: flags(name, synopsis, e), env: e}
 	c.admin.register(c.flagSet, e)
-	c.to = c.String("to", "", to)
+	c.StringVar(&c.request.To, "to", "", to)
+	c.BoolVar(&c.request.DryRun, "dry-run", false, "print the plan, and change nothing")
+	c.BoolVar(&c.request.Force, "force", false, "go on whatever the plan finds, and also if it cannot be made")
 	c.output = c.String("o", "table", "`form`: table or json")
 	c.timeout = c.Duration("timeout", 10*time.Minute, "how long it may take")
 	return c
 }
 
 // run sends the request, and prints its progress, and then done.
-func (c *kafkaCommand) run(ctx context.Context, request map[string]string, done string) error {
+func (c *kafkaCommand) run(ctx context.Context, done string) error {
 	switch {
-	case *c.to == "":
+	case c.request.To == "" && (c.Name() == "seek" || !c.request.DryRun):
 		return fmt.Errorf("%w: %s needs -to (see tidectl %[2]s -h)", errUsage, c.Name())
 	case *c.output != "table" && *c.output != "json":
 		return fmt.Errorf("%w: -o must be table or json, not %q", errUsage, *c.output)
@@ -58,11 +76,20 @@ func (c *kafkaCommand) run(ctx context.Context, request map[string]string, done 
 		return fmt.Errorf("%w: -admin is empty: name at least one address, as host:port", errUsage)
 	}
 	m := &adminClient{env: c.env, admin: c.admin.urls(), ca: c.admin.ca, json: *c.output == "json", out: c.env.out, timeout: *c.timeout}
-	return m.change(ctx, "/admin/"+c.Name(), request, done)
+	if c.request.DryRun {
+		done = "This was a dry run: nothing has changed."
+	}
+	err := m.change(ctx, "/admin/"+c.Name(), c.request, done)
+	if err != nil && strings.Contains(err.Error(), "json: unknown field") {
+		return fmt.Errorf("the node is too old for these flags, and has changed nothing: %w", err)
+	}
+	return err
 }
 
 func runFailover(ctx context.Context, args []string, e env) error {
 	c := newKafkaCommand("failover", failoverSynopsis, "the mirror's cluster `id`", e)
+	c.StringVar(&c.request.Brokers, "brokers", "", "with -dry-run: the mirror's `addresses`, if the node does not have them yet. It uses its own login there")
+	c.BoolVar(&c.request.SkipSurplus, "skip-surplus", false, "skip records that the mirror has among those that were read; only if no backend has written there")
 	rest, err := parse(c.flagSet, args)
 	if err != nil {
 		return err
@@ -70,8 +97,7 @@ func runFailover(ctx context.Context, args []string, e env) error {
 	if len(rest) > 0 {
 		return fmt.Errorf("%w: failover needs -to CLUSTER_ID, not %q", errUsage, rest[0])
 	}
-	return c.run(ctx, map[string]string{"to": *c.to},
-		"All partitions continue in that Kafka. Restart each voter and edge that still has the addresses of the former one.")
+	return c.run(ctx, "All partitions continue in that Kafka. Restart each voter and edge that still has the addresses of the former one.")
 }
 
 func runSeek(ctx context.Context, args []string, e env) error {
@@ -83,9 +109,10 @@ func runSeek(ctx context.Context, args []string, e env) error {
 	if len(rest) != 1 {
 		return fmt.Errorf("%w: seek needs the name of one topic (see tidectl seek -h)", errUsage)
 	}
-	to := *c.to
+	to := c.request.To
 	if age, err := time.ParseDuration(to); err == nil && age > 0 {
 		to = time.Now().Add(-age).UTC().Format(time.RFC3339Nano)
 	}
-	return c.run(ctx, map[string]string{"topic": rest[0], "to": to}, fmt.Sprintf("%s continues at %s.", rest[0], to))
+	c.request.Topic, c.request.To = rest[0], to
+	return c.run(ctx, fmt.Sprintf("%s continues at %s.", rest[0], to))
 }

@@ -13,6 +13,7 @@ import (
 func TestSeekAndFailover(t *testing.T) {
 	brokers := kafkatest.Fake(t, kfake.ClusterID("own"), kfake.SeedTopics(2, "chat")).Brokers()
 	kafkatest.NewProducer(t, brokers).Produce(&kafkatest.Record{Topic: "chat", Key: []byte("k"), Value: []byte(`"before the start"`)})
+	empty := kafkatest.Fake(t, kfake.ClusterID("empty")).Brokers()
 	peers := nodetest.Peers(t, 1)
 	node := nodetest.Run(t, nodetest.Config(t, peers[0], peers, brokers, "chat"))
 	node.WaitReady()
@@ -25,10 +26,14 @@ func TestSeekAndFailover(t *testing.T) {
 		{"seek chat", exitUsage, "seek needs -to"},
 		{"seek -to latest", exitUsage, "the name of one topic"},
 		{"seek chat -to tomorrow", exitFailed, "neither latest, earliest nor a time"},
+		{"seek chat -to 2h -dry-run", exitOK, "Duplicates: 1. Skipped: 0.\nThis was a dry run"},
 		{"seek chat -to 2h", exitOK, "2 of 2 partitions are done"},
 		{"sub /chat/k -history 1 -n 1", exitOK, "before the start"},
 		{"failover other", exitUsage, "needs -to CLUSTER_ID"},
 		{"failover -to other", exitFailed, `reaches the Kafka cluster "own", not "other"`},
+		{"failover -dry-run -brokers " + brokers[0], exitOK, "own Kafka has the same id"},
+		{"failover -dry-run -brokers " + empty[0], exitFailed, "problem: the mirror lacks partitions 0, 1"},
+		{"failover -dry-run -force -brokers " + empty[0], exitOK, "chat waits until the mirror has it"},
 		{"failover -to own", exitOK, "All partitions continue"},
 	} {
 		r := startCmd(t, vars, nil, strings.Fields(c.args)...)

@@ -186,7 +186,7 @@ func (n member) state() string {
 }
 
 // change sends a request whose answer has a line for each step. It prints these, and done at the end.
-func (m *adminClient) change(ctx context.Context, path string, c map[string]string, done string) error {
+func (m *adminClient) change(ctx context.Context, path string, c any, done string) error {
 	ctx, cancel := context.WithTimeout(ctx, m.timeout)
 	defer cancel()
 	body, err := json.Marshal(c)

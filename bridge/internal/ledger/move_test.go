@@ -82,7 +82,7 @@ func (s *story) read() {
 			}
 		}
 		stamped, _ := s.ledger.Batch(s.term, op)
-		s.index.Add(&s.ledger, op.Records, time.UnixMilli(s.clock))
+		s.index.Add(&s.ledger, op.From, op.Records, time.UnixMilli(s.clock))
 		for i, r := range stamped.Records {
 			s.readers = append(s.readers, storyReader{stamped.Positions[i], slices.Max(s.log[:r.Offset+1])})
 		}
@@ -297,8 +297,8 @@ func TestTimeIndexIsBoundedAndIgnoresWhatItHasCounted(t *testing.T) {
 			records[0].Timestamp = now.Add(time.Hour).UnixMilli()
 		}
 		l.Batch(1, BatchOp{From: o, Next: o + 1, Leader: port.NoLeaderEpoch, Records: records})
-		x.Add(&l, records, now)
-		x.Add(&l, records, now)
+		x.Add(&l, o, records, now)
+		x.Add(&l, o, records, now)
 	}
 	samples := x.Samples(&l)
 	if len(samples) != maxTimeEntries || samples[0].Offset != 0 || samples[len(samples)-1].Offset != l.Next()-1 {
@@ -312,7 +312,7 @@ func TestTimeIndexIsBoundedAndIgnoresWhatItHasCounted(t *testing.T) {
 }
 
 func FuzzTimeIndexes(f *testing.F) {
-	x := &TimeIndex{entries: []timeEntry{{port.Position{Epoch: 5, Seqno: 1}, 1000, 0, 77}}, last: port.Position{Epoch: 5, Seqno: 2}, records: 2}
+	x := &TimeIndex{entries: []timeEntry{{port.Position{Epoch: 5, Seqno: 1}, 1000, 0, 77, 3}}, last: port.Position{Epoch: 5, Seqno: 2}, records: 2, run: 3}
 	indexes := map[port.TopicPartition]*TimeIndex{storyPartition: x}
 	file := EncodeTimeIndexes(indexes)
 	if got, err := DecodeTimeIndexes(file); err != nil || !reflect.DeepEqual(got, indexes) {

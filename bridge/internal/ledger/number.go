@@ -58,6 +58,19 @@ func (l EpochList) OpenedBefore(t time.Time) bool {
 	})
 }
 
+// StartSample returns a sample without a record, for the offset since which the ledger has read without a reset. Records
+// before it have earlier timestamps, unless a producer's clock is ahead by more than a second. isKnown is false if
+// the epoch's number may not be a time.
+func (l *Ledger) StartSample() (s Sample, isKnown bool) {
+	i, _ := l.epochs.find(l.LastReset())
+	if l.epochs[i].Epoch == 1 && i+1 < len(l.epochs) {
+		i++
+	}
+	e := l.epochs[i]
+	opened := numberOrigin.UnixMilli() + int64(e.Epoch)
+	return Sample{Offset: e.First, Timestamp: opened + time.Second.Milliseconds()}, e.Epoch > 4*maxNumberStep && e.Epoch < maxNumber
+}
+
 // adoptedLeap is by how much the epoch rises after epochs were adopted from commits, if the next
 // epoch has no number.
 const adoptedLeap = 1000

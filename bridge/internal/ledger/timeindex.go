@@ -19,8 +19,10 @@ import (
 // zero value is empty.
 type TimeIndex struct {
 	entries []timeEntry   // All three fields rise.
-	last    port.Position // last is the position of the last record that Add has counted.
+	last    port.Position // last is the position up to which Add has counted.
 	records int64         // records is how many Add has counted.
+	// run rises whenever Add has missed offsets or sees some again, as after a Raft snapshot or a seek.
+	run uint32
 }
 
 // A timeEntry is a record whose timestamp is higher than that of all records before it, as far as the index has seen
@@ -30,6 +32,7 @@ type timeEntry struct {
 	timestamp int64
 	records   int64 // records is how many were counted before this one.
 	checksum  uint32
+	run       uint32 // run is 0 if it is unknown.
 }
 
 // Checksum tells a record from others with the same timestamp.
@@ -47,11 +50,19 @@ const (
 	maxFuture = time.Minute
 )
 
-// Add counts records that a ledger has just read in its current epoch, including repeated publishes. It ignores
-// those that it has counted before, as a node that restarts applies entries of its log again.
-func (x *TimeIndex) Add(l *Ledger, records []port.Record, now time.Time) {
+// Add counts records that a ledger has just read in its current epoch, from an offset on, including repeated
+// publishes. It ignores those that it has counted before, as a node that restarts applies entries of its log again.
+func (x *TimeIndex) Add(l *Ledger, from port.Offset, records []port.Record, now time.Time) {
 	x.followMove(l)
 	epoch, latest := l.epochs.Last(), now.Add(maxFuture).UnixMilli()
+	head := port.Position{Epoch: epoch.Epoch, Seqno: port.Seqno(epoch.End - epoch.First)}
+	if from == epoch.End || !head.After(x.last) {
+		return
+	}
+	counted, isKnown := l.epochs.Offset(x.last)
+	if x.run == 0 || !isKnown || counted+1 != from {
+		x.run++
+	}
 	var newest timeEntry
 	var record *port.Record // record is that of newest, unless the index has it already.
 	if len(x.entries) > 0 {
@@ -63,22 +74,44 @@ func (x *TimeIndex) Add(l *Ledger, records []port.Record, now time.Time) {
 			continue
 		}
 		if timestamp := records[i].Timestamp; timestamp > newest.timestamp && timestamp <= latest {
-			newest, record = timeEntry{at: at, timestamp: timestamp, records: x.records}, &records[i]
+			newest, record = timeEntry{at: at, timestamp: timestamp, records: x.records, run: x.run}, &records[i]
 			if len(x.entries) == 0 { // Readers from before the first entry would get the mirror's whole log.
 				x.append(newest, record)
 				record = nil
 			}
 		}
-		x.last = at
 		x.records++
 	}
+	x.last = head
 	if record != nil {
 		x.append(newest, record)
 	}
 }
 
+// KeepMatches fills the index with the samples that a failover has found in the mirror, so that the next failover can
+// translate the positions of readers that are still offline. It has no effect once the index has new entries.
+func (x *TimeIndex) KeepMatches(l *Ledger, matches []Match) {
+	x.followMove(l)
+	if len(x.entries) > 0 {
+		return
+	}
+	for i, m := range matches {
+		at, ok := l.epochs.Position(m.InMirror)
+		if !ok || at.Epoch != l.move.epoch { // The ledger reads this record again.
+			continue
+		}
+		x.entries = append(x.entries, timeEntry{at: at, timestamp: m.Timestamp, records: x.records, checksum: m.Checksum})
+		records := int64(1)
+		if i+1 < len(matches) {
+			least, _ := m.RecordsUntil(matches[i+1].Sample)
+			records = max(1, min(least, int64(matches[i+1].InMirror-m.InMirror)))
+		}
+		x.records += records
+	}
+}
+
 // followMove gives the entries their positions after the ledger's last move, if they are from before it. After a
-// failover their offsets are not known exactly, so the index starts again.
+// failover only the coordinator knows their exact offsets (KeepMatches), so the index starts again.
 func (x *TimeIndex) followMove(l *Ledger) {
 	if x.last.Epoch >= l.move.epoch {
 		return
@@ -90,6 +123,10 @@ func (x *TimeIndex) followMove(l *Ledger) {
 			e.at = at
 			kept = append(kept, e)
 		}
+	}
+	if len(kept) > 0 { // The records that the ledger reads again must not count twice.
+		again := int64(l.move.former.Last().End - l.epochs[0].End)
+		x.records = max(kept[len(kept)-1].records+1, x.records-again)
 	}
 	x.entries, x.last = kept, port.Position{Epoch: l.move.epoch}
 }
@@ -133,6 +170,21 @@ type Sample struct {
 	Records int64
 	// IsContiguous means that the ledger has read every offset since this record, and that Kafka has not truncated any.
 	IsContiguous bool
+	// Following is how many records the index has counted after this one.
+	Following int64
+
+	run uint32
+}
+
+// RecordsUntil returns how many records the log has had from this sample up to a later one. The limits differ if the
+// index may have missed some.
+func (s Sample) RecordsUntil(later Sample) (least, most int64) {
+	offsets := int64(later.Offset - s.Offset)
+	least = min(later.Records-s.Records, offsets)
+	if s.run != 0 && s.run == later.run {
+		return least, least
+	}
+	return least, offsets
 }
 
 // Samples returns the entries whose records are still in a ledger's log, sorted by offset.
@@ -141,7 +193,10 @@ func (x *TimeIndex) Samples(l *Ledger) (out []Sample) {
 	for _, e := range x.entries {
 		if offset, ok := offsetInLog(l.epochs, e.at); ok {
 			isContiguous := e.at.Epoch >= l.LastReset() && e.at.Epoch != l.move.epoch
-			out = append(out, Sample{Offset: offset, Timestamp: e.timestamp, Checksum: e.checksum, Records: e.records, IsContiguous: isContiguous})
+			out = append(out, Sample{
+				Offset: offset, Timestamp: e.timestamp, Checksum: e.checksum, Records: e.records, IsContiguous: isContiguous,
+				Following: min(x.records-e.records, int64(l.Next()-offset)) - 1, run: e.run,
+			})
 		}
 	}
 	return out
@@ -149,13 +204,15 @@ func (x *TimeIndex) Samples(l *Ledger) (out []Sample) {
 
 // Clone returns a copy.
 func (x *TimeIndex) Clone() *TimeIndex {
-	return &TimeIndex{entries: slices.Clone(x.entries), last: x.last, records: x.records}
+	return &TimeIndex{entries: slices.Clone(x.entries), last: x.last, records: x.records, run: x.run}
 }
 
 // The file of a node's time indexes has varints, as entries do:
 //
 //	file  = format(1) count index… crc32(4)
-//	index = tp epoch seqno records count (epoch seqno timestamp records checksum)…
+//	index = tp epoch seqno records count (epoch seqno timestamp records run<<32|checksum)…
+//
+// Release 0.6.0 reads and writes only the checksum of the last field.
 const timeIndexFormat = 1
 
 // EncodeTimeIndexes returns the content of the file.
@@ -167,7 +224,7 @@ func EncodeTimeIndexes(indexes map[port.TopicPartition]*TimeIndex) []byte {
 		b = binary.AppendUvarint(b, uint64(len(x.entries)))
 		for _, e := range x.entries {
 			b = binary.AppendVarint(binary.AppendVarint(appendPosition(b, e.at), e.timestamp), e.records)
-			b = binary.AppendUvarint(b, uint64(e.checksum))
+			b = binary.AppendUvarint(b, uint64(e.run)<<32|uint64(e.checksum))
 		}
 	}
 	return withChecksum(b)
@@ -191,7 +248,10 @@ func DecodeTimeIndexes(b []byte) (map[port.TopicPartition]*TimeIndex, error) {
 		x := &TimeIndex{last: r.position(), records: r.varint()}
 		previous := timeEntry{records: -1}
 		for range r.count(5) {
-			e := timeEntry{at: r.position(), timestamp: r.varint(), records: r.varint(), checksum: uint32(r.uvarint())}
+			e := timeEntry{at: r.position(), timestamp: r.varint(), records: r.varint()}
+			both := r.uvarint()
+			e.run, e.checksum = uint32(both>>32), uint32(both)
+			x.run = max(x.run, e.run)
 			if !e.at.After(previous.at) || e.timestamp <= previous.timestamp || e.records <= previous.records {
 				r.fail()
 				break

@@ -50,6 +50,7 @@ type Bound struct{ Offset, InMirror port.Offset }
 // A mirror has the records in the same order. It lacks transaction markers and what compaction had removed, and
 // has some records twice if MirrorMaker was restarted. So if it has at least as many offsets between two matches as
 // the ledger has read records, then the nth of these records is at least n offsets after the first match.
+// The caller leaves out matches and bounds that may follow records of other producers.
 func (l *Ledger) Mirror(matches []Match, bounds []Bound, earliest, latest port.Offset) Translation {
 	t := Translation{First: earliest, Next: max(earliest, latest)}
 	for i, m := range matches {

@@ -32,7 +32,7 @@ func (b *Replica) Grown(ctx context.Context, topic string, partition int32) (por
 			if failed != nil {
 				return v, Unavailable(fmt.Errorf("ask Kafka for the partitions of topic %s: %w", topic, failed))
 			}
-			return v, nil
+			return v, b.checkMirrored(port.TopicPartition{Topic: topic, Partition: partition})
 		}
 	}
 }

@@ -49,32 +49,65 @@ func loadTimeIndexes(file string, log zerolog.Logger) *timeIndexes {
 	return t
 }
 
-// add counts records that a ledger has just read.
-func (t *timeIndexes) add(tp port.TopicPartition, l *ledger.Ledger, records []port.Record, now time.Time) {
-	if len(records) == 0 {
-		return
-	}
+// add counts records that a ledger has just read, from an offset on.
+func (t *timeIndexes) add(tp port.TopicPartition, l *ledger.Ledger, from port.Offset, records []port.Record, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	t.toChange(tp).Add(l, from, records, now)
+}
+
+// toChange returns the index of a partition, which the next save then writes. The caller holds mu.
+func (t *timeIndexes) toChange(tp port.TopicPartition) *ledger.TimeIndex {
 	x := t.indexes[tp]
 	if x == nil {
 		x = new(ledger.TimeIndex)
 		t.indexes[tp] = x
 	}
-	x.Add(l, records, now)
 	t.hasChanged = true
+	return x
 }
 
-// Samples returns the records of a partition whose timestamps this node knows. The caller holds the lock of the
-// partition whose ledger is l.
-func (b *Replica) Samples(tp port.TopicPartition, l *ledger.Ledger) []ledger.Sample {
+// KeepMatches calls ledger.TimeIndex.KeepMatches after a partition has moved.
+func (b *Replica) KeepMatches(p *Partition, matches []ledger.Match) {
+	p.View(func(l *ledger.Ledger) {
+		b.timeIndexes.mu.Lock()
+		defer b.timeIndexes.mu.Unlock()
+		b.timeIndexes.toChange(p.TP).KeepMatches(l, matches)
+	})
+}
+
+// TimeIndex returns this node's encoded time index of a partition, or nil.
+func (b *Replica) TimeIndex(tp port.TopicPartition) []byte {
 	t := b.timeIndexes
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if x := t.indexes[tp]; x != nil {
-		return x.Samples(l)
+	x := t.indexes[tp]
+	if x == nil {
+		return nil
 	}
-	return nil
+	return ledger.EncodeTimeIndexes(map[port.TopicPartition]*ledger.TimeIndex{tp: x})
+}
+
+// Samples returns a copy of a partition's ledger, and the samples of the voter that has counted most of its records.
+// So it does not matter which voter plans a failover, which one coordinates it, and whether these have a new disk.
+func (b *Replica) Samples(ctx context.Context, p *Partition) (l *ledger.Ledger, best []ledger.Sample) {
+	var encoded [][]byte
+	peers, ok := b.cfg.Peers.(port.TimeIndexPeers)
+	if ok {
+		encoded = peers.TimeIndexes(ctx, p.TP)
+	}
+	p.View(func(current *ledger.Ledger) { l, encoded = current.Clone(), append(encoded, b.TimeIndex(p.TP)) })
+	for _, content := range encoded {
+		indexes, err := ledger.DecodeTimeIndexes(content)
+		if err != nil || indexes[p.TP] == nil {
+			continue
+		}
+		samples := indexes[p.TP].Samples(l)
+		if len(best) == 0 || len(samples) > 0 && samples[0].Following >= best[0].Following {
+			best = samples
+		}
+	}
+	return l, best
 }
 
 // run saves the indexes regularly, and once more when ctx ends.

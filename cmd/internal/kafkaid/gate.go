@@ -162,12 +162,20 @@ func (g *Gate) Hear(voters Voters) error {
 	return g.bind(Decide(g.Report(), voters))
 }
 
-// FailOver binds the node to another Kafka. The other nodes follow when they have its report.
-func (g *Gate) FailOver(id string, now time.Time) error {
+// HasUsedAnother reports whether a failover to a Kafka would retire this process.
+func (g *Gate) HasUsedAnother(id string) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.used != "" && g.used != id
+}
+
+// FailOver binds the node to another Kafka, and numbers the failover. The other nodes follow when they have its report.
+func (g *Gate) FailOver(to Binding, now time.Time) error {
 	g.deciding.Lock()
 	defer g.deciding.Unlock()
 	defer g.announce()
-	return g.bind(Binding{ID: id, Failover: max(uint64(now.UnixMilli()), g.Report().Binding.Failover+1)})
+	to.Failover = max(uint64(now.UnixMilli()), g.Report().Binding.Failover+1)
+	return g.bind(to)
 }
 
 // bind stores a binding, and then puts it into effect. The caller holds deciding.

@@ -15,7 +15,7 @@ import (
 func TestDecide(t *testing.T) {
 	reaches := func(id string) Report { return Report{Reached: id} }
 	has := func(id string) Report { return Report{Binding: Binding{ID: id}, Reached: id} }
-	moved := func(id string, at uint64) Report { return Report{Binding: Binding{id, at}} }
+	moved := func(id string, at uint64) Report { return Report{Binding: Binding{ID: id, Failover: at}} }
 	voter := func(older int, others ...Report) Voters {
 		return Voters{Count: 3, IsVoter: true, Older: older, Reports: others}
 	}
@@ -39,9 +39,9 @@ func TestDecide(t *testing.T) {
 		{"the first node of an upgrade", reaches("a"), voter(1), Binding{ID: "a"}},
 		{"the second, if the first was wrong", reaches("a"), voter(1, has("b")), Binding{ID: "a"}},
 		{"the first, if it was wrong", has("b"), voter(0, has("a"), has("a")), Binding{ID: "a"}},
-		{"a failover", has("a"), voter(0, has("a"), moved("b", 5)), Binding{"b", 5}},
-		{"a failback", moved("b", 5), voter(0, moved("a", 9)), Binding{"a", 9}},
-		{"two failovers at once", moved("b", 5), voter(0, moved("c", 5)), Binding{"c", 5}},
+		{"a failover", has("a"), voter(0, has("a"), moved("b", 5)), Binding{ID: "b", Failover: 5}},
+		{"a failback", moved("b", 5), voter(0, moved("a", 9)), Binding{ID: "a", Failover: 9}},
+		{"two failovers at once", moved("b", 5), voter(0, moved("c", 5)), Binding{ID: "c", Failover: 5}},
 		{"an edge", reaches("b"), edge(0, has("a")), Binding{ID: "a"}},
 		{"an edge before the voters have decided", reaches("a"), edge(0, reaches("a")), Binding{}},
 		{"an edge of older voters", reaches("a"), edge(3), Binding{ID: "a"}},
@@ -78,13 +78,13 @@ func TestGate(t *testing.T) {
 	if err := g.Admit(t.Context(), "b"); err == nil || !strings.Contains(err.Error(), `tidectl failover -to "b"`) {
 		t.Fatalf("another Kafka after a restart: %v", err)
 	}
-	if err := errors.Join(g.FailOver("b", time.Now()), g.Admit(t.Context(), "b"), g.Retired()); err != nil {
+	if err := errors.Join(g.FailOver(Binding{ID: "b"}, time.Now()), g.Admit(t.Context(), "b"), g.Retired()); err != nil {
 		t.Fatal(err)
 	}
 
 	// The clock has been set back, and the process has used the Kafka that it leaves.
 	first := g.Report().Binding
-	if err := g.FailOver("a", time.UnixMilli(1)); err != nil || !g.Report().Binding.isLaterThan(first) {
+	if err := g.FailOver(Binding{ID: "a"}, time.UnixMilli(1)); err != nil || !g.Report().Binding.isLaterThan(first) {
 		t.Fatalf("a failback gives %+v, %v", g.Report(), err)
 	}
 	for _, id := range []string{"a", "b"} {

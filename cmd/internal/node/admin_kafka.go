@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"mime"
 	"net/http"
-	"slices"
+	"strings"
 	"time"
 
 	"github.com/tidewire/tidewire/bridge"
@@ -25,11 +25,17 @@ import (
 type kafkaChange struct {
 	Topic string `json:"topic"`
 	To    string `json:"to"`
+	// DryRun ends the request after its plan, and Force carries it out whatever the plan finds.
+	DryRun bool `json:"dry_run,omitempty"`
+	Force  bool `json:"force,omitempty"`
+	// SkipSurplus and Brokers are only for a failover. Brokers names the mirror of a dry run, with commas.
+	SkipSurplus bool   `json:"skip_surplus,omitempty"`
+	Brokers     string `json:"brokers,omitempty"`
 }
 
 const (
-	// failoverPoll is how often a failover looks whether it is complete.
-	failoverPoll = 100 * time.Millisecond
+	// maxRefusedNames is how many topics a refusal names. The plan above it has all.
+	maxRefusedNames = 10
 	// seekRetry is the pause before a seek asks the leader of a group again.
 	seekRetry = 100 * time.Millisecond
 )
@@ -41,7 +47,7 @@ func (n *Node) kafkaRoutes(mux *http.ServeMux) {
 	mux.Handle("POST /admin/seek", n.kafkaChange(n.seek))
 }
 
-func (n *Node) kafkaChange(change func(ctx context.Context, c kafkaChange, tell func(string)) error) http.HandlerFunc {
+func (n *Node) kafkaChange(change func(ctx context.Context, c kafkaChange, out changeOutput) error) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if kind, _, err := mime.ParseMediaType(r.Header.Get("Content-Type")); err != nil || kind != "application/json" {
 			http.Error(w, "want a body of application/json", http.StatusUnsupportedMediaType)
@@ -61,12 +67,13 @@ func (n *Node) kafkaChange(change func(ctx context.Context, c kafkaChange, tell 
 			http.Error(w, "starting", http.StatusServiceUnavailable)
 			return
 		}
-		log := n.log.With().Str("path", r.URL.Path).Str("topic", c.Topic).Str("to", c.To).Str("remote", r.RemoteAddr).Logger()
+		log := n.log.With().Str("path", r.URL.Path).Str("topic", c.Topic).Str("to", c.To).Str("remote", r.RemoteAddr).
+			Bool("dry_run", c.DryRun).Bool("force", c.Force).Bool("skip_surplus", c.SkipSurplus).Str("brokers", c.Brokers).Logger()
 		log.Info().Msg("an operator changes where the cluster reads in Kafka")
 		send := progressLines(w)
 		err := errOlderVoter
 		if !n.replication.Lacks(bridge.KnowsMoves) {
-			err = change(r.Context(), c, func(s string) { send(MembersEvent{Progress: s}) })
+			err = change(r.Context(), c, send)
 		}
 		if err != nil {
 			log.Warn().Err(err).Msg("could not finish changing where the cluster reads")
@@ -77,79 +84,51 @@ func (n *Node) kafkaChange(change func(ctx context.Context, c kafkaChange, tell 
 	}
 }
 
-// failOver moves the cluster to the Kafka with a cluster id, and waits until all partitions continue there.
-func (n *Node) failOver(ctx context.Context, c kafkaChange, tell func(string)) error {
-	own := n.kafkaGate.Report()
-	if err := n.kafkaGate.Retired(); err != nil {
-		return fmt.Errorf("ask another node: %w", err)
-	}
-	// The id must be that of a broker which has answered, so that a slip cannot take all nodes away from Kafka.
-	if c.To == "" || c.To != own.Reached {
-		return fmt.Errorf("node %s reaches %s, not %q: first restart it with the new Kafka in TIDEWIRE_KAFKA_BROKERS", n.cfg.NodeID, describeKafka(own.Reached), c.To)
-	}
-	// A node that has lost its file has the right id, but no longer the number that its ledgers have.
-	if own.Binding.ID != c.To || own.Binding.Failover == 0 && len(n.bridge.Unmoved()) > 0 {
-		if err := n.kafkaGate.FailOver(c.To, time.Now()); err != nil {
-			return err
-		}
-	}
-	tell(fmt.Sprintf("the cluster belongs to the Kafka cluster %q", c.To))
-	for told := ""; ; {
-		lacks := n.failoverLacks()
-		if lacks == "" {
-			return n.checkMirrored()
-		}
-		if lacks != told {
-			tell(lacks)
-			told = lacks
-		}
-		if err := mono.Sleep(ctx, failoverPoll); err != nil {
-			return err
-		}
-	}
+// changeOutput sends a line of the answer.
+type changeOutput func(MembersEvent)
+
+func (send changeOutput) tell(format string, args ...any) {
+	send(MembersEvent{Progress: fmt.Sprintf(format, args...)})
 }
 
-// checkMirrored returns an error that names the topics of which the mirror lacks partitions.
-func (n *Node) checkMirrored() error {
-	topics := n.bridge.NotMirrored()
-	if len(topics) == 0 {
+// review prints the plans of a change, and returns an error if the change must not begin. failure is why there are none.
+func (send changeOutput) review(ctx context.Context, c kafkaChange, plans []bridge.MovePlan, failure error) error {
+	switch {
+	case ctx.Err() != nil: // The operator has interrupted the command.
+		return ctx.Err()
+	case failure != nil && c.DryRun:
+		return fmt.Errorf("cannot make a plan: %w", failure)
+	case failure != nil && !c.Force:
+		return fmt.Errorf("cannot make a plan: %w. Nothing has changed. Try again, or add -force to go on without one", failure)
+	case failure != nil:
+		send.tell("warning: cannot make a plan: %v", failure)
 		return nil
 	}
-	return fmt.Errorf("the failover is complete, except for these topics, of which the mirror lacks partitions or hides them from Tidewire: %q. "+
-		"Each continues as soon as the mirror has it. Ignore those that you have deleted", topics)
-}
-
-func describeKafka(id string) string {
-	if id == "" {
-		return "no Kafka"
-	}
-	return fmt.Sprintf("the Kafka cluster %q", id)
-}
-
-// failoverLacks says what a failover waits for. It is empty if the failover is complete.
-func (n *Node) failoverLacks() string {
-	if n.kafkaTopics.Load() == nil {
-		return "waiting for Kafka's list of topics"
-	}
-	if isCaughtUp, _ := n.replication.CaughtUp(); !isCaughtUp {
-		return "waiting for a majority of the voters"
-	}
-	var coordinators []bridge.NodeID
-	unmoved := n.bridge.Unmoved()
-	for _, tp := range unmoved {
-		if node, ok := n.bridge.Coordinator(tp); ok && !slices.Contains(coordinators, node) {
-			coordinators = append(coordinators, node)
+	var refused []string
+	for _, plan := range plans {
+		send(MembersEvent{Progress: plan.Topic + " " + plan.Summary + ".", Plan: &plan})
+		for _, text := range plan.Refusals {
+			send.tell("  problem: %s.", text)
+		}
+		for _, text := range plan.Warnings {
+			send.tell("  warning: %s.", text)
+		}
+		if len(plan.Refusals) > 0 {
+			refused = append(refused, plan.Topic)
 		}
 	}
-	if len(unmoved) == 0 {
-		return ""
+	if len(refused) == 0 || c.Force {
+		return nil
 	}
-	slices.Sort(coordinators)
-	return fmt.Sprintf("waiting for %d partitions, which these nodes coordinate: %v", len(unmoved), coordinators)
+	if len(refused) > maxRefusedNames {
+		refused = append(refused[:maxRefusedNames], "others")
+	}
+	return fmt.Errorf("refused, because apps would lose more than the mirror's lag in %s. Nothing has changed. "+
+		"Correct the problems above, or add -force to move all the same", strings.Join(refused, ", "))
 }
 
 // seek makes the cluster continue at another place in a topic.
-func (n *Node) seek(ctx context.Context, c kafkaChange, tell func(string)) error {
+func (n *Node) seek(ctx context.Context, c kafkaChange, out changeOutput) error {
 	to, err := parseSeekTime(c.To, time.Now())
 	if err != nil {
 		return err
@@ -160,6 +139,15 @@ func (n *Node) seek(ctx context.Context, c kafkaChange, tell func(string)) error
 	}
 	if !topic.Exposed {
 		return fmt.Errorf("the cluster does not read a topic %q: name one in Kafka that TIDEWIRE_KAFKA_TOPICS selects, not a mapping", c.Topic)
+	}
+	err = n.awaitMajority(ctx, out)
+	if err != nil {
+		return err
+	}
+	plan, err := n.bridge.PlanSeek(ctx, c.Topic, to)
+	err = out.review(ctx, c, []bridge.MovePlan{plan}, err)
+	if err != nil || c.DryRun {
+		return err
 	}
 	partitions := make([]int, n.cfg.Groups)
 	for i := range topic.Partitions {
@@ -174,7 +162,7 @@ func (n *Node) seek(ctx context.Context, c kafkaChange, tell func(string)) error
 			return fmt.Errorf("%d of %d partitions are done: %w", done, topic.Partitions, err)
 		}
 		done += count
-		tell(fmt.Sprintf("%d of %d partitions are done", done, topic.Partitions))
+		out.tell("%d of %d partitions are done", done, topic.Partitions)
 	}
 	return nil
 }

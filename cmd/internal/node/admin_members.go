@@ -39,6 +39,8 @@ type MembersEvent struct {
 	Progress string `json:"progress,omitempty"`
 	Error    string `json:"error,omitempty"`
 	Done     bool   `json:"done,omitempty"`
+	// Plan comes with the line of each topic in the plan of a failover or a seek.
+	Plan *bridge.MovePlan `json:"plan,omitempty"`
 }
 
 // maxMembersChange limits the body of a request.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"sync/atomic"
 	"text/tabwriter"
 
 	"github.com/tidewire/tidewire/bridge"
@@ -22,9 +23,10 @@ func CheckKafka(ctx context.Context, cfg *config.Config, w io.Writer) (missing, 
 	if err != nil {
 		return false, false, err
 	}
+	var other atomic.Pointer[kafkaid.OtherKafkaError]
 	client, err := kafkaio.NewClient(kafkaio.Config{
 		Brokers: cfg.KafkaBrokers, ClientID: cmp.Or(cfg.KafkaClientID, "tidewire-check"), TLS: tlsConfig, TLSNames: cfg.KafkaTLSNames, SASL: mechanism,
-		Admit: admitOwnKafka(cfg),
+		Admit: noteOtherKafka(cfg, &other),
 	})
 	if err != nil {
 		return false, false, err
@@ -53,6 +55,9 @@ func CheckKafka(ctx context.Context, cfg *config.Config, w io.Writer) (missing, 
 		found = append(found, unknownInPermissions(cfg, topics)...)
 	}
 	found = append(found, certificateFindings(tlsConfig)...)
+	if other.Load() != nil {
+		found = append(found, kafkaio.Finding{Where: "cluster id", What: other.Load().Error()})
+	}
 	t := tabwriter.NewWriter(w, 0, 4, 2, ' ', 0)
 	for _, f := range found {
 		mark := "MISSING"
@@ -75,16 +80,16 @@ func CheckKafka(ctx context.Context, cfg *config.Config, w io.Writer) (missing, 
 	return p.Missing, warned || p.Warned, t.Flush()
 }
 
-// admitOwnKafka refuses another Kafka than the one that the data directory belongs to. It is nil if that is unknown,
-// also to a user who may not read the directory.
-func admitOwnKafka(cfg *config.Config) func(context.Context, string) error {
+// noteOtherKafka admits every broker, so that a mirror can be checked before a failover. It sets other if one is not of
+// the Kafka that the data directory belongs to. That may be unknown, also to a user who may not read the directory.
+func noteOtherKafka(cfg *config.Config, other *atomic.Pointer[kafkaid.OtherKafkaError]) func(context.Context, string) error {
 	own, err := kafkaid.Load(cfg.DataDir)
 	if err != nil || own.ID == "" || cfg.Edge {
 		return nil
 	}
 	return func(_ context.Context, id string) error {
 		if id != "" && id != own.ID {
-			return &kafkaid.OtherKafkaError{Own: own.ID, Reached: id}
+			other.Store(&kafkaid.OtherKafkaError{Own: own.ID, Reached: id})
 		}
 		return nil
 	}

@@ -203,6 +203,10 @@ func TestTopicIsHiddenAtAStart(t *testing.T) {
 					if !strings.Contains(fmt.Sprint(err), "orders") {
 						t.Errorf("the failover does not name the topic: %v", err)
 					}
+					err = c.nodes[0].change("/admin/failover", kafkaChange{To: "mirror", Force: true})
+					if err != nil {
+						t.Fatal(err)
+					}
 				}
 				c.waitReady()
 				if got := status(); got != http.StatusServiceUnavailable {

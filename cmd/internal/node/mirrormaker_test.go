@@ -1,6 +1,8 @@
 package node
 
 import (
+	"bytes"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -43,16 +45,35 @@ func TestFailoverWithMirrorMaker(t *testing.T) {
 		return err == nil && len(offsets[failoverEvents]) == failoverTopics[failoverEvents] && strings.HasPrefix(offsets[failoverEvents][0].Metadata, "tw1:")
 	})
 	time.Sleep(5 * time.Second)
+	rehearsal, err := exec.Command(tidectl, "failover", "-dry-run", "-brokers", mirror.brokers[0], "-admin", r.nodes[1].cfg.AdminListen).CombinedOutput()
+	t.Logf("the rehearsal:\n%s", rehearsal)
+	if err != nil || strings.Contains(string(rehearsal), "warning") {
+		t.Fatalf("the rehearsal finds fault with a good mirror: %v", err)
+	}
+
+	// One backend is switched too early.
+	const early = 10
+	backend := kafkatest.NewManualProducer(t, mirror.brokers)
+	for i := range early {
+		backend.Produce(&kafkatest.Record{Topic: failoverEvents, Key: []byte("early"), Value: fmt.Appendf(nil, `"early %d"`, i)})
+	}
 	r.readers["behind"].goOffline()
 	r.losesAnswers.Store(true)
-	time.Sleep(3 * time.Second)
+	time.Sleep(5 * time.Second)
 
+	stopMirrorMaker() // So the mirror lags.
+	time.Sleep(time.Second)
 	first.KillBroker(0)
 	r.stopLoad()
 	time.Sleep(3 * time.Second)
 
-	stopMirrorMaker()
 	r.mirrored = kafkatest.ReadCommitted(t, mirror.brokers, failoverEvents)
+	lacks, mirrored := 0, countValues(r.mirrored)
+	for _, text := range r.readers["current"].texts() {
+		if mirrored[`"`+text+`"`] == 0 {
+			lacks++
+		}
+	}
 	r.startLoad(mirror)
 	var stopping sync.WaitGroup
 	for i := range r.nodes {
@@ -64,7 +85,7 @@ func TestFailoverWithMirrorMaker(t *testing.T) {
 	}
 	r.nodes[0].awaitRefusal(t, mirrorID)
 	movedAt := time.Now()
-	out, err := exec.Command(tidectl, "failover", "-to", mirrorID, "-admin", r.nodes[0].cfg.AdminListen).CombinedOutput()
+	out, err := exec.Command(tidectl, "failover", "-to", mirrorID, "-o", "json", "-admin", r.nodes[0].cfg.AdminListen).CombinedOutput()
 	t.Logf("tidectl failover took %v:\n%s", time.Since(movedAt).Round(time.Millisecond), out)
 	if err != nil {
 		t.Fatal(err)
@@ -73,6 +94,15 @@ func TestFailoverWithMirrorMaker(t *testing.T) {
 	result := r.finish(mirror, movedAt)
 	t.Logf("the mirror had %d records. Nobody misses one. Duplicates: %v. Of %d waiting publishes, %d had been mirrored; each is in the mirror once",
 		len(r.mirrored), result.duplicates, result.waiting, result.found)
+	plans, _ := parsePlans(bytes.NewReader(out))
+	plan := plans[failoverEvents]
+	t.Logf("planned and seen: %d and %d duplicates, %d and %d records missing in the mirror, a surplus of %d and %d",
+		plan.Duplicates, result.duplicates["current"], plan.Lacks, lacks, plan.Surplus, early)
+	// A publish that the mirror lacks, and whose answer was lost, is written again. The subscriber has it from the first Kafka.
+	rewritten := result.duplicates["current"] - int(plan.Duplicates)
+	if rewritten < 0 || rewritten > result.waiting-result.found || int(plan.Lacks) != lacks || plan.Surplus != early {
+		t.Error("the plan differs from what the subscriber has got")
+	}
 	if len(result.past) > 0 || result.found == 0 {
 		t.Errorf("want no records from before the cluster's start, and a waiting publish that was mirrored: %+v", result)
 	}

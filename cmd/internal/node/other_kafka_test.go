@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kfake"
 
+	"github.com/tidewire/tidewire/cmd/internal/kafkaid"
 	"github.com/tidewire/tidewire/internal/testutil/simnet"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 )
@@ -123,6 +124,10 @@ func TestFailoverNamesTopicsThatTheMirrorLacks(t *testing.T) {
 		c := startCluster(t, own, 1, "t,forgotten", nil)
 		c.restartWith(0, other)
 		c.nodes[0].awaitRefusal(t, "other")
+		err := c.nodes[0].change("/admin/failover", kafkaChange{To: "other", Force: true})
+		if err != nil {
+			t.Fatal(err)
+		}
 		if err := c.nodes[0].change("/admin/failover", kafkaChange{To: "other"}); err == nil || !strings.Contains(err.Error(), `[\"forgotten\"]`) {
 			t.Fatal(err)
 		}
@@ -130,7 +135,7 @@ func TestFailoverNamesTopicsThatTheMirrorLacks(t *testing.T) {
 		eventually(t, "the topic to move", func() bool { return c.nodes[0].change("/admin/failover", kafkaChange{To: "other"}) == nil })
 
 		// A second operator has given the command to another node at the same time.
-		if err := c.nodes[0].node.kafkaGate.FailOver("other", time.Now()); err != nil {
+		if err := c.nodes[0].node.kafkaGate.FailOver(kafkaid.Binding{ID: "other"}, time.Now()); err != nil {
 			t.Fatal(err)
 		}
 		eventually(t, "the partitions to follow the later command", func() bool { return len(c.nodes[0].node.bridge.Unmoved()) == 0 })

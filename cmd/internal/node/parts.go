@@ -155,7 +155,8 @@ func (n *Node) buildBridge() error {
 		Policies: n.producer, State: func(topic string) bool { return cfg.State.Match(topic, false) }, NoState: cfg.NoState,
 		Deciding:      cfg.Rules().Tables(),
 		TimeIndexFile: n.inDataDir("timeindex"), Failover: func() uint64 { return n.kafkaGate.Report().Binding.Failover },
-		StateDir: n.inDataDir("state"), StateDiskBytes: cfg.StateDiskBytes, Restarted: disk.FolderOf(cfg.DataDir) != "",
+		SkipsSurplus: func() bool { return n.kafkaGate.Report().Binding.SkipsSurplus },
+		StateDir:     n.inDataDir("state"), StateDiskBytes: cfg.StateDiskBytes, Restarted: disk.FolderOf(cfg.DataDir) != "",
 		Start: cfg.Start, AnyPartitioner: cfg.AnyPartition, Librdkafka: cfg.Librdkafka, Arriving: n.arriving, Presence: cfg.Presence,
 		Metrics: n.metrics, Log: n.component("bridge"),
 	})

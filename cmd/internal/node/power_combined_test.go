@@ -204,13 +204,13 @@ func (b *aBlackoutTest) loseKafka(lag int) {
 	b.write("switched", 20)
 }
 
-// failOver follows the runbook in docs/failover.md.
+// failOver follows the runbook in docs/failover.md. The flags accept that the mirror began late.
 func (b *aBlackoutTest) failOver() {
 	b.t.Helper()
 	b.startAllWith(b.kafka)
 	b.nodes[0].awaitRefusal(b.t, "mirror")
 	began := time.Now()
-	if err := b.nodes[0].change("/admin/failover", kafkaChange{To: "mirror"}); err != nil {
+	if err := b.nodes[0].change("/admin/failover", kafkaChange{To: "mirror", Force: true, SkipSurplus: true}); err != nil {
 		b.t.Fatalf("the failover: %v", err)
 	}
 	b.t.Logf("the failover took %v", time.Since(began))

@@ -42,7 +42,12 @@ func TestSeekBackInTime(t *testing.T) {
 			t.Fatal(err)
 		}
 		eventually(t, "the records", func() bool { return w.count() == 9 })
+		c.waitIngested(topic)
 
+		plans, failure := c.nodes[1].changeWithPlans("/admin/seek", kafkaChange{Topic: topic, To: "earliest", DryRun: true})
+		if plans[topic].Duplicates != 9 || plans[topic].Skipped != 0 || failure != "" {
+			t.Errorf("a dry run says %+v, %q", plans, failure)
+		}
 		if err := c.nodes[1].change("/admin/seek", kafkaChange{Topic: topic, To: then.Format(time.RFC3339)}); err != nil {
 			t.Fatal(err)
 		}
@@ -125,10 +130,10 @@ func TestSeekSkipsABacklogButListsHaveIt(t *testing.T) {
 
 		caughtUp := holdFetches(fake)
 		write("bad")
-		err := c.nodes[0].change("/admin/seek", kafkaChange{Topic: "t", To: "latest"})
+		plans, failure := c.nodes[0].changeWithPlans("/admin/seek", kafkaChange{Topic: "t", To: "latest"})
 		caughtUp()
-		if err != nil {
-			t.Fatal(err)
+		if failure != "" || plans["t"].Skipped != 12 || plans["t"].Duplicates != 0 {
+			t.Fatalf("%+v, %q", plans, failure)
 		}
 		for i := range c.nodes { // The seek must also be what a node finds on its disk.
 			c.restartWith(i, k)

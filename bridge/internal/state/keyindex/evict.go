@@ -210,3 +210,19 @@ func (s *Snapshot) Offsets(tombstones bool) [][]port.Offset {
 	}
 	return offsets
 }
+
+// OldestRows returns the timestamp of the visible row with the lowest offset in each partition, or 0.
+func (s *Snapshot) OldestRows() []int64 {
+	timestamps := make([]int64, len(s.progress))
+	lowest := slices.Repeat([]port.Offset{maxOffset}, len(s.progress))
+	var rs rows
+	for key, value := range s.keys.All {
+		rs, _ = rs[:0].decode(value, key)
+		for _, r := range rs {
+			if r.isVisible() && r.Offset < lowest[r.Partition] {
+				lowest[r.Partition], timestamps[r.Partition] = r.Offset, r.Time
+			}
+		}
+	}
+	return timestamps
+}
