@@ -108,7 +108,8 @@ func (s *starter) followFailover(ctx context.Context, p *replica.Partition, m To
 // has the ledger's records, it is a copy, as in a mirror that has the cluster id of the first Kafka.
 func (s *starter) followCopy(ctx context.Context, p *replica.Partition, m TopicMeta) (*recall, error) {
 	b := s.c.b
-	if b.cfg.Failover == nil || b.cfg.Replicator.Lacks(KnowsMoves) {
+	// A move to a mirror needs a restart. A topic that is refilled meanwhile may differ in records that are no samples.
+	if !m.Initial || b.cfg.Failover == nil || b.cfg.Replicator.Lacks(KnowsMoves) {
 		return nil, nil
 	}
 	// A topic that was created again must not wait for the consumer group. Without commits there are only more duplicates.
@@ -118,7 +119,7 @@ func (s *starter) followCopy(ctx context.Context, p *replica.Partition, m TopicM
 	}
 	former := b.beforeMove(ctx, p, before.commits)
 	found, err := b.searchKafka(ctx, former)
-	if err != nil || found.Method != mirror.BySamples && found.Method != mirror.ByCommit {
+	if err != nil || !found.IsCopy() {
 		return nil, err
 	}
 	return s.moveToMirror(former, m, found), nil
@@ -149,7 +150,7 @@ func (s *starter) startFromMirror(ctx context.Context, tp TopicPartition, m Topi
 
 // searchKafka looks for the records of a former ledger in the Kafka that this node uses.
 func (b *Bridge) searchKafka(ctx context.Context, former mirror.Partition) (*mirror.Result, error) {
-	kafka := mirror.Kafka{Offsets: b.unguarded, Replayer: b.cfg.Replayer, Normalize: b.replica.PrependSchemas}
+	kafka := mirror.Kafka{Offsets: b.unguarded, Replayer: b.cfg.Replayer, Normalize: b.replica.PrependSchemas, Scans: b.mirrorScans}
 	return mirror.Search(context.WithValue(ctx, forMove{}, true), kafka, former)
 }
 
@@ -160,7 +161,7 @@ func (s *starter) moveToMirror(former mirror.Partition, m TopicMeta, found *mirr
 	move.TP, move.Topic, move.Reason, move.Failover = tp, m.ID, ReasonFailover, b.failover()
 	move.Number = ledger.NextNumber(former.Ledger.Epochs().Last().Epoch, b.cfg.Now())
 	b.log.Info().Str("topic", tp.Topic).Int32("partition", tp.Partition).Int64("former_offset", int64(former.Ledger.Next())).
-		Int64("offset", int64(move.Next)).Int64("end", int64(found.End())).Int64("surplus", found.Surplus).Str("by", string(found.Method)).
+		Int64("offset", int64(move.Next)).Int64("end", int64(found.End())).Int64("surplus", found.Surplus()).Str("by", string(found.Method)).
 		Msg("found where the partition continues in the mirror")
 	r := recallMove(s.c, move)
 	r.applied = func() {

@@ -15,7 +15,9 @@ import (
 
 const (
 	// parallelForecasts is how many partitions a plan examines at the same time.
-	parallelForecasts = 32
+	parallelForecasts = 256
+	// parallelScans is how many of them, or of the partitions that move, read a range of the mirror.
+	parallelScans = 16
 	// planCommitsTimeout is long, because a new Kafka creates its topic of commits at the first request.
 	planCommitsTimeout = 30 * time.Second
 )
@@ -38,7 +40,12 @@ type Mirror struct {
 // PlanFailover returns what a failover to a mirror would do to each topic that the cluster has read. It changes
 // nothing. It calls progress on the caller's goroutine.
 func (b *Bridge) PlanFailover(ctx context.Context, to Mirror, progress func(begun, all int)) ([]MovePlan, error) {
-	partitions := b.partitionsToMove(to.Reads)
+	deleted := b.deletedTopics()
+	partitions := b.partitionsToMove(func(topic string) bool {
+		id, _ := b.WasRead(topic)
+		isGoneInBoth := !id.IsZero() && deleted[topic] == id && to.Topics[topic].Partitions == 0
+		return to.Reads(topic) && !isGoneInBoth
+	})
 	commits, err := to.commits(ctx, partitions)
 	if err != nil {
 		return nil, err
@@ -128,7 +135,7 @@ func (b *Bridge) forecast(ctx context.Context, to Mirror, p *replica.Partition, 
 	if isSameLog(former.Ledger, to.Topics[p.TP.Topic]) {
 		return mirror.Forecast{Partition: p.TP.Partition, Next: former.Ledger.Next()}, nil
 	}
-	found, err := mirror.Search(ctx, mirror.Kafka{Offsets: to.Offsets, Replayer: to.Replayer, Normalize: b.replica.PrependSchemas}, former)
+	found, err := mirror.Search(ctx, mirror.Kafka{Offsets: to.Offsets, Replayer: to.Replayer, Normalize: b.replica.PrependSchemas, Scans: b.mirrorScans}, former)
 	if err != nil {
 		return mirror.Forecast{}, err
 	}

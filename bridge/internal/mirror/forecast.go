@@ -46,44 +46,53 @@ func (r *Result) Forecast(ctx context.Context, oldestRow int64) (f Forecast, err
 
 func (r *Result) forecastWithMatches(ctx context.Context, f *Forecast) error {
 	last := r.Matches[len(r.Matches)-1]
-	mirrored, err := r.mirroredAfter(ctx, last)
-	f.newestMatch, f.surplus = last.Timestamp, r.Surplus
-	f.lacks = r.missing + last.Following - mirrored
+	mirrored, hasNewest, err := r.mirroredAfter(ctx, last)
+	f.newestMatch, f.surplus = last.Timestamp, r.total.surplus
+	f.lacks = r.total.missing + last.Following - mirrored
 	f.duplicates = int64(last.InMirror+1-f.Next) + mirrored
 	switch {
-	case r.Surplus > 0 && r.partition.SkipsSurplus:
+	case r.total.surplus > 0 && r.partition.SkipsSurplus:
 		f.findings = append(f.findings, surplusSkipped)
-	case r.Surplus > 0:
-		f.duplicates -= r.Surplus
+	case r.total.surplus > 0:
+		f.duplicates -= r.total.surplus
 		f.findings = append(f.findings, surplusDelivered)
+	case r.total.isUnclear && !r.partition.SkipsSurplus:
+		f.findings = append(f.findings, countsDiffer)
 	}
+	if r.mayHaveBegunLate {
+		f.findings = append(f.findings, mayHaveBegunLate)
+	}
+	// Other records may stand in the place of those that the mirror lacks.
+	f.isVague = r.total.isUnclear || r.mayHaveBegunLate || !hasNewest && mirrored == last.Following
 	f.duplicates = max(0, f.duplicates)
-	if r.missing > 0 {
+	if r.total.missing > 0 {
 		f.findings = append(f.findings, olderRecordsAbsent)
 	}
 	return err
 }
 
 // mirroredAfter estimates how many of the records that the cluster has read after the last match are in the mirror.
-// Records that are newer than all samples are none of them.
-func (r *Result) mirroredAfter(ctx context.Context, last ledger.Match) (mirrored int64, err error) {
+// Records that are newer than all samples are none of them. hasNewest means that the mirror has the newest sample.
+func (r *Result) mirroredAfter(ctx context.Context, last ledger.Match) (mirrored int64, hasNewest bool, err error) {
 	if last.Following == 0 {
-		return 0, nil
+		return 0, true, nil
 	}
-	newest := r.lookups[len(r.lookups)-1].Timestamp
+	newest := r.lookups[len(r.lookups)-1]
+	hasNewest = newest.isSame
 	from := last.InMirror + 1
 	to := min(r.log.latest, from+port.Offset(4*last.Following+100))
 	mirrored = int64(to - from)
 	isComplete, err := r.log.scan(ctx, from, to, func(record *port.Record) {
-		if record.Timestamp > newest {
+		hasNewest = hasNewest || record.Timestamp == newest.Timestamp && ledger.Checksum(record) == newest.Checksum
+		if record.Timestamp > newest.Timestamp {
 			mirrored--
 		}
 	})
 	if err == nil && !isComplete {
-		to, _, err = r.log.atTime(ctx, newest+1)
+		to, _, err = r.log.atTime(ctx, newest.Timestamp+1)
 		mirrored = int64(to - from)
 	}
-	return max(0, min(mirrored, last.Following)), err
+	return max(0, min(mirrored, last.Following)), hasNewest, err
 }
 
 func (r *Result) forecastWithoutMatches(f *Forecast) error {

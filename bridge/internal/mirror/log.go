@@ -5,6 +5,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
 	"github.com/tidewire/tidewire/bridge/port"
 )
@@ -22,6 +24,8 @@ type Kafka struct {
 	Replayer port.Replayer
 	// Normalize returns records as the time index has seen them.
 	Normalize func(topic string, records []port.Record) []port.Record
+	// Scans limits how many searches read ranges at the same time, because each may take megabytes.
+	Scans *semaphore.Weighted
 }
 
 // A partitionLog is one partition of the mirror, as far as it reached when the search began.
@@ -73,8 +77,8 @@ func (l *partitionLog) atTime(ctx context.Context, from int64) (offset port.Offs
 // find looks a sample up by its timestamp.
 func (l *partitionLog) find(ctx context.Context, sample ledger.Sample) (lookup, error) {
 	offset, timestamp, err := l.atTime(ctx, sample.Timestamp)
-	found := lookup{Match: ledger.Match{Sample: sample, InMirror: offset}}
-	if err != nil || timestamp != sample.Timestamp {
+	found := lookup{Match: ledger.Match{Sample: sample, InMirror: offset}, hasTimestamp: timestamp == sample.Timestamp}
+	if err != nil || !found.hasTimestamp {
 		return found, err
 	}
 	// It may be another record of the same millisecond, above all if the mirror has timestamps of its own.
@@ -97,6 +101,11 @@ func (l *partitionLog) scan(ctx context.Context, from, to port.Offset, visit fun
 		return false, nil
 	}
 	l.offsetsLeft -= to - from
+	err = l.kafka.Scans.Acquire(ctx, 1)
+	if err != nil {
+		return false, err
+	}
+	defer l.kafka.Scans.Release(1)
 	err = l.kafka.Replayer.Replay(ctx, port.ReplayRange{TP: l.tp, From: from, To: to, Impatient: true}, func(f port.Fetched) error {
 		if f.Unreadable != nil || l.bytesLeft <= 0 {
 			return port.ErrStop

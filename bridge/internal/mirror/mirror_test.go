@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
 	"github.com/tidewire/tidewire/bridge/port"
 )
@@ -107,7 +109,7 @@ func (m *memoryLog) sendAgain(at, count int) {
 func (s *source) search(t *testing.T, m *memoryLog, p Partition) *Result {
 	t.Helper()
 	p.TP, p.Ledger, p.Samples = testPartition, &s.ledger, s.index.Samples(&s.ledger)
-	found, err := Search(t.Context(), Kafka{Offsets: m, Replayer: m, Normalize: func(_ string, r []port.Record) []port.Record { return r }}, p)
+	found, err := Search(t.Context(), Kafka{Offsets: m, Replayer: m, Scans: semaphore.NewWeighted(1), Normalize: func(_ string, r []port.Record) []port.Record { return r }}, p)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -160,6 +162,12 @@ func TestPlans(t *testing.T) {
 		}, want: "at least 40", says: "none of the records", isRefused: true},
 		{name: "empty, as all has expired", change: func(m *memoryLog) { m.records, m.policy.Retention = nil, time.Hour }, want: "offset 0."},
 		{name: "begun late", change: func(m *memoryLog) { m.records = m.records[22:] }, want: "Missing in the mirror: 12", says: "older than its lag", isRefused: true},
+		{name: "begun late, with an unknown retention", change: func(m *memoryLog) { m.records, m.policy.Retention = m.records[22:], 0 },
+			want: "Missing in the mirror: unknown", says: "Unless these had expired"},
+		{name: "a backend in place of a marker, compacted", hasTransactions: true, change: func(m *memoryLog) { m.insertOwn(42, ahead); m.policy.IsCompacted = true },
+			want: "offset 39.", says: "continues before them"},
+		{name: "transactions and a Raft snapshot", hasTransactions: true, missesABatch: true, want: "offset 24.", says: "cannot be counted"},
+		{name: "a backend in place of the newest record", change: func(m *memoryLog) { m.records = m.records[:49]; m.insertOwn(49, ahead) }, want: "Missing in the mirror: unknown"},
 		{name: "a hole", change: func(m *memoryLog) { m.records = slices.Delete(m.records, 21, 23) }, want: "Missing in the mirror: 2", says: "older than its lag", isRefused: true},
 		{name: "the start has expired", change: func(m *memoryLog) { m.earliest, m.policy.Retention = 22, time.Hour }, want: "offset 49. Duplicates: 1."},
 		{name: "compacted before it was mirrored", change: func(m *memoryLog) { m.records, m.policy.IsCompacted = m.records[22:], true }, oldestRow: 22, want: "offset 27."},
@@ -243,7 +251,38 @@ func TestSurplusInALongRangeIsDelivered(t *testing.T) {
 	m := s.copied()
 	m.sendAgain(11, 3)
 	found := s.search(t, m, Partition{})
-	if found.Translation.Next != 10 || found.Surplus != 3 || found.log.offsetsLeft != maxScanOffsets {
-		t.Errorf("it continues at %d with a surplus of %d, and may still read %d offsets", found.Translation.Next, found.Surplus, found.log.offsetsLeft)
+	if found.Translation.Next != 10 || found.Surplus() != 3 || found.log.offsetsLeft != maxScanOffsets {
+		t.Errorf("it continues at %d with a surplus of %d, and may still read %d offsets", found.Translation.Next, found.Surplus(), found.log.offsetsLeft)
+	}
+}
+
+func TestProducerWhoseClockIsAheadIsNoSurplus(t *testing.T) {
+	for _, c := range []struct{ records, expired int }{{20, 0}, {400, 3}} {
+		s := newSource()
+		s.log[9].Timestamp += (25 * time.Second).Milliseconds()
+		for range c.records {
+			s.write("read")
+			s.read(true)
+		}
+		m := s.copied()
+		m.records = m.records[c.expired:]
+		found := s.search(t, m, Partition{})
+		if int(found.Translation.Next) != len(m.records)-1 || found.total != (difference{}) {
+			t.Errorf("%+v: it continues at %d of %d, with %+v", c, found.Translation.Next, len(m.records), found.total)
+		}
+	}
+}
+
+func TestTopicThatWasFilledAgainWithOtherValuesIsNoCopy(t *testing.T) {
+	s := newSource()
+	for range 5 {
+		s.write("read")
+		s.read(true)
+	}
+	m := s.copied()
+	wasCopy := s.search(t, m, Partition{}).IsCopy()
+	m.records[12].Value = []byte("corrected")
+	if !wasCopy || s.search(t, m, Partition{}).IsCopy() {
+		t.Errorf("the unchanged log is a copy: %v; the corrected one must be none", wasCopy)
 	}
 }

@@ -39,6 +39,8 @@ const (
 	surplusDelivered
 	surplusSkipped
 	surplusUnknown
+	countsDiffer
+	mayHaveBegunLate
 	placeUnknown
 	neverWritten
 )
@@ -55,8 +57,11 @@ var findingTexts = map[finding]string{
 	surplusSkipped: "the mirror has more records in %s than the cluster has read, and -skip-surplus skips them",
 	surplusUnknown: "the records of %s cannot be compared with the mirror's, so any that a backend has written there while mirroring went on may be skipped. " +
 		"If one has, run tidectl seek afterwards, with the time of its first write",
-	placeUnknown: "nothing shows how far the cluster has read %s in the mirror, so subscribers get old records",
-	neverWritten: "the mirror has never had a record in %s, although the first Kafka has. Unless these have expired, the topic is not mirrored",
+	countsDiffer: "the records of %s cannot be counted exactly, so the topic continues before the first doubtful ones. " +
+		"If only the mirroring tool has written to the mirror, -skip-surplus avoids these duplicates",
+	mayHaveBegunLate: "the mirror has never had the oldest records that the cluster has read in %s. Unless these had expired, mirror the topic from its earliest offset",
+	placeUnknown:     "nothing shows how far the cluster has read %s in the mirror, so subscribers get old records",
+	neverWritten:     "the mirror has never had a record in %s, although the first Kafka has. Unless these have expired, the topic is not mirrored",
 }
 
 // FailoverPlan sums up the forecasts of a topic's partitions. Nodes write the records of an ephemeral topic again, so

@@ -51,13 +51,13 @@ type Result struct {
 	Translation ledger.Translation
 	Method      Method
 	Matches     []ledger.Match
-	// Surplus is how many records before the last match may be unknown to the cluster.
-	Surplus int64
 
 	partition Partition
 	log       *partitionLog
 	lookups   []lookup
-	missing   int64 // missing is how many records before the last match the mirror lacks.
+	total     difference // total is for all records before the last match.
+	// mayHaveBegunLate means that the mirror has never had the oldest samples, which may or may not have expired.
+	mayHaveBegunLate bool
 	// hasEvidence means that the mirror has a sample, or a translated commit. So it is a mirror of this partition.
 	hasEvidence bool
 }
@@ -65,10 +65,20 @@ type Result struct {
 // End returns the end of the mirror's log.
 func (r *Result) End() port.Offset { return r.log.latest }
 
+// Surplus returns how many more records the mirror has before the last match than the cluster has read.
+func (r *Result) Surplus() int64 { return r.total.surplus }
+
+// IsCopy reports whether the log is a copy of the ledger's. One that was filled again with other values is not.
+func (r *Result) IsCopy() bool {
+	// The first sample may have the timestamp of a record from before the time index.
+	hasChanged := slices.ContainsFunc(r.lookups, func(l lookup) bool { return l.hasTimestamp && !l.isSame && l.Sample != r.partition.Samples[0] })
+	return r.Method == ByCommit || r.Method == BySamples && !hasChanged
+}
+
 // A lookup is the mirror's first record from the timestamp of a sample on, or else the end of its log.
 type lookup struct {
 	ledger.Match
-	isSame bool
+	hasTimestamp, isSame bool
 }
 
 // Search looks for the records of a partition in a mirror.

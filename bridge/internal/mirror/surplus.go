@@ -3,6 +3,7 @@ package mirror
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
 	"github.com/tidewire/tidewire/bridge/port"
@@ -14,16 +15,29 @@ import (
 // continues before missing records, because they would hide a surplus.
 
 // A difference says how a range of the mirror differs from what the cluster has read.
-type difference struct{ surplus, missing int64 }
+type difference struct {
+	surplus, missing int64
+	isUnclear        bool // isUnclear means that the counts differ, but that the cluster's own may be wrong.
+}
 
-// beforeSurplus returns the matches that precede the first difference, or a bound if none does. It sets Surplus and
-// missing.
+const (
+	// maxDisorder is by how much a record from before the time index may have a later timestamp than the index's start,
+	// as with several producers. Such a record looks like a backend's record in the mirror.
+	maxDisorder = time.Minute
+	// matureIndex is the age of a time index from which such records are no longer worth the duplicates.
+	matureIndex = time.Hour
+)
+
+// beforeSurplus returns the matches that precede the first difference, or a bound if none does. It sets total.
 func (r *Result) beforeSurplus(ctx context.Context) (matches []ledger.Match, bounds []ledger.Bound, err error) {
-	total, err := r.compareStart(ctx)
+	r.total.surplus, err = r.surplusAtStart(ctx)
+	if err == nil && r.total.surplus == 0 {
+		r.total.missing, err = r.missingAtStart(ctx)
+	}
 	if err != nil {
 		return nil, nil, err
 	}
-	if total == (difference{}) {
+	if r.total == (difference{}) {
 		matches = r.Matches[:1]
 	} else {
 		bounds = []ledger.Bound{{Offset: r.Matches[0].Offset, InMirror: r.lookups[0].InMirror}}
@@ -33,56 +47,71 @@ func (r *Result) beforeSurplus(ctx context.Context) (matches []ledger.Match, bou
 		if err != nil {
 			return nil, nil, err
 		}
-		total = difference{total.surplus + d.surplus, total.missing + d.missing}
-		if total == (difference{}) {
+		r.total = difference{r.total.surplus + d.surplus, r.total.missing + d.missing, r.total.isUnclear || d.isUnclear}
+		if r.total == (difference{}) {
 			matches = r.Matches[:i+1]
 		}
 	}
-	r.Surplus, r.missing = total.surplus, total.missing
 	return matches, bounds, nil
 }
 
-// compareStart compares the records before the first match. Retention and compaction may have removed any of them.
-func (r *Result) compareStart(ctx context.Context) (difference, error) {
-	first := r.Matches[0]
+// surplusAtStart returns the surplus before the first match.
+func (r *Result) surplusAtStart(ctx context.Context) (surplus int64, err error) {
+	start, first, last := r.lookups[0], r.Matches[0], r.Matches[len(r.Matches)-1]
+	var afterDisorder port.Offset
+	isMature := last.Timestamp-start.Timestamp > matureIndex.Milliseconds()
+	if !start.isSame && start.Offset > 0 && (isMature || r.keepsOffsets()) {
+		afterDisorder, _, err = r.log.atTime(ctx, start.Timestamp+maxDisorder.Milliseconds())
+	}
 	for _, l := range r.lookups {
+		if l.isSame || err != nil || surplus > 0 {
+			break
+		}
+		l.InMirror = max(l.InMirror, afterDisorder)
+		_, most := l.RecordsUntil(first.Sample)
+		if int64(first.InMirror-l.InMirror) > most {
+			var count recordCount
+			count, err = r.countRecords(ctx, l.Match, first)
+			surplus = max(0, count.distinct-most)
+		}
+	}
+	return surplus, err
+}
+
+// missingAtStart returns how many records before the first match the mirror lacks, although neither retention nor
+// compaction can have removed them.
+func (r *Result) missingAtStart(ctx context.Context) (int64, error) {
+	first := r.Matches[0]
+	for _, l := range r.lookups[len(r.lookups)-len(r.partition.Samples):] {
 		if l.isSame {
 			break
 		}
-		_, most := l.RecordsUntil(first.Sample)
-		if int64(first.InMirror-l.InMirror) <= most {
+		policy, err := r.log.policy()
+		if err != nil || policy.IsCompacted {
+			return 0, err
+		}
+		if !mustHave(policy, l.Timestamp) {
+			r.mayHaveBegunLate = r.mayHaveBegunLate || policy.Retention == 0 && l.InMirror == 0
 			continue
 		}
-		count, err := r.countRecords(ctx, l.Match, first)
-		if err != nil || count.distinct > most {
-			return difference{surplus: count.distinct - most}, err
+		least, _ := l.RecordsUntil(first.Sample)
+		count := recordCount{distinct: int64(first.InMirror - l.InMirror)}
+		if count.distinct > least && l.InMirror == r.log.earliest {
+			count, err = r.countRecords(ctx, l.Match, first)
 		}
-	}
-
-	samples := r.partition.Samples
-	if samples[0] == first.Sample {
-		return difference{}, nil
-	}
-	policy, err := r.log.policy()
-	if err != nil || policy.IsCompacted {
-		return difference{}, err
-	}
-	for _, l := range r.lookups[len(r.lookups)-len(samples):] {
-		if l.isSame {
-			break
+		if err != nil || count.distinct > least { // A record with a later timestamp hides the sample.
+			return 0, err
 		}
-		if mustHave(policy, l.Timestamp) {
-			least, _ := l.RecordsUntil(first.Sample)
-			return difference{missing: max(1, least-int64(first.InMirror-l.InMirror))}, nil
-		}
+		return max(1, least-count.distinct), nil
 	}
-	return difference{}, nil
+	return 0, nil
 }
 
 // compare compares the records between two matches.
 func (r *Result) compare(ctx context.Context, from, to ledger.Match) (difference, error) {
 	least, most := from.RecordsUntil(to.Sample)
-	isExpected := func(records int64) bool { return records == least || records == most }
+	// Without transactions, an offset that the index has not counted has had a record.
+	isExpected := func(records int64) bool { return records == least || records == most && !r.dropsMarkers() }
 	offsets := int64(to.InMirror - from.InMirror)
 	if isExpected(offsets) {
 		return difference{}, nil
@@ -91,9 +120,11 @@ func (r *Result) compare(ctx context.Context, from, to ledger.Match) (difference
 	switch {
 	case err != nil:
 		return difference{}, err
-	case policy.IsCompacted && (offsets < least || offsets == int64(to.Offset-from.Offset)):
+	case policy.IsCompacted && (offsets < least || offsets == int64(to.Offset-from.Offset) && !r.dropsMarkers()):
 		// The first Kafka has compacted the range before the mirror read it, or before the cluster did.
 		return difference{}, nil
+	case offsets < least && !from.IsContiguous: // Release 0.6.0 has counted records twice after a seek.
+		return difference{isUnclear: true}, nil
 	case offsets < least:
 		return difference{missing: least - offsets}, nil
 	}
@@ -104,7 +135,19 @@ func (r *Result) compare(ctx context.Context, from, to ledger.Match) (difference
 	case count.distinct > most:
 		return difference{surplus: count.distinct - most}, nil
 	}
-	return difference{surplus: offsets - least}, nil
+	return difference{isUnclear: true}, nil
+}
+
+// dropsMarkers reports whether the first Kafka has offsets without a record that the mirror has left out.
+func (r *Result) dropsMarkers() bool {
+	for i, to := range r.Matches[1:] {
+		from := r.Matches[i]
+		least, _ := from.RecordsUntil(to.Sample)
+		if least == int64(to.InMirror-from.InMirror) && least < int64(to.Offset-from.Offset) {
+			return true
+		}
+	}
+	return false
 }
 
 // A recordCount is the most records that a range of the mirror can have had, with and without MirrorMaker's copies.

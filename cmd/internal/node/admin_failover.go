@@ -29,7 +29,8 @@ func (n *Node) failOver(ctx context.Context, c kafkaChange, out changeOutput) er
 	if err != nil {
 		return err
 	}
-	if c.DryRun || n.mustBind(c.To) {
+	hasPlan := c.DryRun || n.mustBind(c.To)
+	if hasPlan {
 		plans, err := n.planFailover(ctx, c, out)
 		err = out.review(ctx, c, plans, err)
 		if err != nil || c.DryRun {
@@ -49,7 +50,7 @@ func (n *Node) failOver(ctx context.Context, c kafkaChange, out changeOutput) er
 		return err
 	}
 	err = n.checkMirrored()
-	if err != nil && c.Force {
+	if err != nil && (c.Force || hasPlan) { // A plan accepts topics that were deleted.
 		out.tell("warning: %v", err)
 		return nil
 	}

@@ -20,10 +20,17 @@ const (
 	planProgressEvery = 5 * time.Second
 	// mirrorAttempts is how often a plan asks the mirror for its topics, a second apart.
 	mirrorAttempts = 3
+	// forcedPlanTimeout is how long a plan may delay a failover that it cannot refuse.
+	forcedPlanTimeout = time.Minute
 )
 
 // planFailover examines a mirror. It has connections of its own, because the node's refuse any other Kafka.
 func (n *Node) planFailover(ctx context.Context, c kafkaChange, out changeOutput) ([]bridge.MovePlan, error) {
+	if c.Force && !c.DryRun {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, forcedPlanTimeout)
+		defer cancel()
+	}
 	var reached atomic.Value
 	client, err := n.mirrorClient(c, &reached)
 	if err != nil {
@@ -65,7 +72,7 @@ func (n *Node) planFailover(ctx context.Context, c kafkaChange, out changeOutput
 	id, _ := reached.Load().(string)
 	out.tell("the plan for the Kafka cluster %q:", id)
 	if c.Brokers != "" && id == n.kafkaGate.Report().Binding.ID {
-		out.tell("warning: the cluster's own Kafka has the same id. If this is a mirror, nodes move there as soon as they reach it, and nothing can refuse that")
+		out.tell("warning: the cluster's own Kafka has the same id. If this is a mirror, nodes move there as soon as they reach it, without a plan or any flags")
 	}
 	return n.planTopics(ctx, bridge.Mirror{
 		Topics: <-listed, Offsets: offsets, Replayer: replayer, Committed: group, SkipsSurplus: c.SkipSurplus,

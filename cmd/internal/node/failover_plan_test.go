@@ -214,6 +214,24 @@ func TestClientsRetryATopicThatTheMirrorLacks(t *testing.T) {
 	})
 }
 
+func TestDeletedTopicDoesNotStopAFailover(t *testing.T) {
+	t.Parallel()
+	simnet.Bubble(t, func(t *testing.T) {
+		own, mirror := kafkaWithID(t, "own", "t", "trial"), kafkaWithID(t, "mirror", "t")
+		c := startCluster(t, own, 1, "/t.*/", oneGroup)
+		_, err := kadm.NewClient(own.client(t)).DeleteTopic(t.Context(), "trial")
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(30 * time.Second)
+		c.restartAllWith(mirror, "mirror")
+		plans, failure := c.nodes[0].changeWithPlans("/admin/failover", kafkaChange{To: "mirror"})
+		if failure != "" || len(plans) != 1 {
+			t.Errorf("%+v, %q", plans, failure)
+		}
+	})
+}
+
 // The first mirror has the cluster id of the first Kafka, as all do that run Kafka's image without CLUSTER_ID.
 func TestPhoneThatIsOfflineDuringTwoFailoversGetsNoOldRecords(t *testing.T) {
 	t.Parallel()
