@@ -44,9 +44,9 @@ func TestDisksFromABackup(t *testing.T) {
 		if known := i == 0; err != nil || known != (res.Verdict != bridge.Lost) {
 			t.Errorf("a reader of %d records at %v: %+v %v", i+2, p, res, err)
 		}
-		// The reader continues after b, because nobody knows how much a reader with an unknown
-		// position has.
-		if got := fmt.Sprint(Replay(t, n.Bridge, Orders0, 2, 4)); res.Verdict == bridge.Lost && (res.Offset != 2 || len(got) == 0) {
+		// The reader continues at the start of the backup's epoch, because the ledger cannot tell
+		// whether that epoch has grown since the restore.
+		if got := fmt.Sprint(Replay(t, n.Bridge, Orders0, 2, 4)); res.Verdict == bridge.Lost && (res.Offset != 0 || len(got) == 0) {
 			t.Errorf("a reader of %d records continues at %d", i+2, res.Offset)
 		}
 	}

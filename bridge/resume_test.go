@@ -26,14 +26,14 @@ func TestResolve(t *testing.T) {
 	}
 	never := map[bridge.Position]bridge.Resolution{ // unknown positions: the earliest ones that the reader can have
 		At(0, 1): unknown(0, bridge.Position{}), At(1, 5): unknown(4, At(1, 4)), At(1, 1<<63): unknown(4, At(1, 4)),
-		At(2, 3): unknown(6, At(2, 2)), At(3, 0): unknown(6, At(2, 2)), At(1<<63+1, 0): unknown(6, At(2, 2)),
+		At(2, 3): unknown(6, At(2, 2)), At(3, 0): unknown(4, At(2, 0)), At(1<<63+1, 0): unknown(4, At(2, 0)),
 	}
 	for p, want := range never {
 		n.WantResolve(p, want)
 	}
 	n.EmptyCache()
 	n.WantResolve(At(1, 5), unknown(4, At(2, 0)))
-	n.WantResolve(At(3, 0), unknown(6, At(2, 2)))
+	n.WantResolve(At(3, 0), unknown(4, At(2, 0)))
 	n.WantResolve(At(2, 2), bridge.Resolution{Verdict: bridge.FromCache, At: At(2, 2)})
 	n.WantResolve(At(2, 1), bridge.Resolution{Verdict: bridge.FromKafka, Offset: 5, At: At(2, 1)})
 	n.WantResolve(At(1, 4), bridge.Resolution{Verdict: bridge.FromKafka, Offset: 4, At: At(2, 0)})

@@ -201,7 +201,7 @@ func TestReaderAheadWaitsForTheRecovery(t *testing.T) {
 }
 
 // A backup on another machine looks like a loss of power, so its last epoch continues over the epochs that came after
-// it. Their readers must go back to where the backup ended.
+// it. Their readers must go back to its start.
 func TestRecoveryFromABackup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPowerRig(t)
@@ -216,8 +216,8 @@ func TestRecoveryFromABackup(t *testing.T) {
 		p.start()
 		p.write(1)
 		for _, when := range []string{"at once", "after a snapshot"} {
-			if next, known := p.next(had); known || next != 2 {
-				t.Errorf("%s: a reader of 3 records continues at offset %d (known: %v), want 2", when, next, known)
+			if next, known := p.next(had); known || next != 0 {
+				t.Errorf("%s: a reader of 3 records continues at offset %d (known: %v), want 0", when, next, known)
 			}
 			if err := p.node.Restore(0, p.node.TakeSnapshot()); err != nil || p.node.Needs() != bridge.KnowsRecovery {
 				t.Fatalf("the snapshot needs wire version %d: %v", p.node.Needs(), err)

@@ -123,6 +123,12 @@ func (l *Ledger) segments() []Segment {
 		out = append(out, Segment{From: s.From, To: to, Len: min(s.Len, limit-to)})
 	}
 	for _, e := range slices.Backward(l.epochs) {
+		// Readers from forgotten epochs after this one must not count as being at its end.
+		forgotten := port.Position{Epoch: e.Epoch + 1}
+		_, onward, isKnown := l.Resolve(forgotten)
+		if !isKnown && onward.Next < e.End {
+			add(Segment{From: forgotten, To: onward.Next})
+		}
 		add(Segment{From: port.Position{Epoch: e.Epoch}, To: e.First, Len: e.End - e.First})
 		if e.Epoch == l.move.epoch {
 			for _, s := range slices.Backward(l.move.segments) {

@@ -47,7 +47,7 @@ func (l *Ledger) beginBatch(term port.Term, op *BatchOp) {
 	switch {
 	case l.recovery == recovering && op.Number == 0 && l.IsLastLeader(op.Leader):
 		// Disks from a backup look like disks that have lost power, and their last epoch may continue over epochs that
-		// they do not know. Readers from those go back to here (oldest), as after an adoption.
+		// they do not know. So it counts as extended from here on, as after an adoption.
 		if last := l.epochs.Last(); l.confirmed.Epoch != last.Epoch {
 			l.confirmed = epochEnd{last.Epoch, last.End}
 		}

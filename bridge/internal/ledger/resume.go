@@ -56,9 +56,10 @@ func (l *Ledger) ResetSince(e port.Epoch) bool {
 // epochs, because the disks were lost or restored from an old copy. The earlier cluster continued
 // from where that part ends. If the ledger does know the epoch of p, then p is after its end.
 //
-// An adoption extends an epoch past the start of the forgotten ones. The ledger knows the true end
-// only for its own adoption. A commit does not say which of its other epochs were extended, or from
-// where, so a reader goes back to the start of such an epoch.
+// The epoch before a forgotten one may have been extended past the start of that one: by an adoption,
+// by a recovery, or by a process that was restored with its memory and has noticed nothing. So a
+// reader goes back to the start of that epoch, unless the ledger's own adoption or move shows its
+// true end.
 func (l *Ledger) oldest(p port.Position) port.Position {
 	i := len(l.epochs) - 1
 	// No client has a position in an empty epoch.
@@ -69,11 +70,12 @@ func (l *Ledger) oldest(p port.Position) port.Position {
 		return port.Position{}
 	}
 	e := l.epochs[i]
+	_, isListed := l.epochs.find(p.Epoch)
 	switch {
-	case e.Epoch == p.Epoch:
-	case e.Epoch == l.confirmed.Epoch:
+	case e.Epoch == p.Epoch, e.Epoch == l.move.epoch:
+	case e.Epoch == l.confirmed.Epoch && (isListed || !l.NeedsRecovery()):
 		e.End = min(e.End, l.confirmed.End)
-	case e.Epoch < l.confirmed.Epoch:
+	case e.Epoch < l.confirmed.Epoch, !isListed:
 		e.End = e.First
 	}
 	if i == 0 && e.First == e.End && len(l.epochs) > 1 && l.epochs[1].First == e.End {

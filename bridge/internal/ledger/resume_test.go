@@ -86,3 +86,33 @@ func TestLeaderListHolds(t *testing.T) {
 		t.Errorf("%v", l)
 	}
 }
+
+// A process that was restored with its memory has continued epoch 10 over the offsets from 30 on, which readers got in
+// epoch 20. Whatever happens next, they must not continue later.
+func TestUnknownEpochSkipsNothing(t *testing.T) {
+	for name, next := range map[string]func(l *Ledger){
+		"nothing":     func(*Ledger) {},
+		"an election": func(l *Ledger) { l.Batch(2, BatchOp{Number: 30, From: 50, Next: 60}) },
+		"a crash": func(l *Ledger) {
+			l.Recover()
+			l.Batch(2, BatchOp{From: 50, Next: 60})
+		},
+		"a failover": func(l *Ledger) {
+			l.Move(MoveOp{Number: 30, Reason: port.ReasonFailover, Next: 50, Segments: l.segments(), Former: l.epochs})
+		},
+	} {
+		l := new(Ledger)
+		l.Start(1, StartOp{Number: 10, First: 5})
+		l.Batch(1, BatchOp{From: 5, Next: 50})
+		next(l)
+		_, o, known := l.Resolve(port.Position{Epoch: 20, Seqno: 3})
+		if o.Next != 5 || known && o.Moved == "" {
+			t.Errorf("after %s, the reader continues with %+v, known: %v", name, o, known)
+		}
+		// A known epoch gives the reader's offset, so it has all that the epoch has here.
+		_, o, known = l.Resolve(port.Position{Epoch: 10, Seqno: 70})
+		if o.Next < 50 || o.Next > 60 || known && o.Moved == "" {
+			t.Errorf("after %s, a reader beyond its epoch continues with %+v, known: %v", name, o, known)
+		}
+	}
+}

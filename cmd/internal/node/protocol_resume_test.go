@@ -31,8 +31,8 @@ func protocolResume(t *testing.T, c *aCluster, topic string) {
 		{"beyond the head", "/k", at(head.Pos[1], head.Pos[2]+1), false, "unknown_epoch", ""},
 		{"far beyond the head", "/k", at(head.Pos[1], 1<<53), false, "unknown_epoch", ""},
 		{"at the end of numbers", "/k", at(head.Pos[1], 1<<63-1), false, "unknown_epoch", ""},
-		{"an epoch that never was", "/k", at(head.Pos[1]+1000, 0), false, "unknown_epoch", ""},
-		{"an epoch far away", "/k", at(1<<62, 1), false, "unknown_epoch", ""},
+		{"an epoch that never was", "/k", at(head.Pos[1]+1000, 0), false, "unknown_epoch", "v0 v1 v2 v3 v4"},
+		{"an epoch far away", "/k", at(1<<62, 1), false, "unknown_epoch", "v0 v1 v2 v3 v4"},
 	} {
 		t.Log(tc.name) // a bubble has no subtests
 		k := dial(t, c.addr(0))
@@ -44,7 +44,7 @@ func protocolResume(t *testing.T, c *aCluster, topic string) {
 			t.Errorf("recovered %v, gap %q; want %v, %q", *f.Recovered, f.Gap, tc.recovered, tc.gap)
 		}
 		msgs := k.backlog(root + tc.subject)
-		if tc.recovered && values(msgs) != tc.want {
+		if values(msgs) != tc.want {
 			t.Errorf("delivered %q, want %q", values(msgs), tc.want)
 		}
 		// The client can resume from the vector that it has now.
