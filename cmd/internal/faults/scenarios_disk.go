@@ -20,8 +20,10 @@ const diskBytes = 256 << 20
 // diskScenarios break the disks of nodes.
 func diskScenarios() []Scenario {
 	return []Scenario{
-		{Name: "disk-full", About: "a coordinator's disk is full: it exits and says so, and comes back when there is room", Slice: true,
+		{Name: "disk-full", About: "a coordinator's disk is full: it exits and says so, and comes back when there is room",
 			Silence: 5 * time.Second, Disk: diskBytes, Env: []string{"TIDEWIRE_GROUPS=3"}, Load: noSlowReaders, Run: diskFull},
+		{Name: "disk-full-briefly", About: "a coordinator's disk is full for some seconds: it waits, and continues when there is room", Slice: true,
+			Silence: 5 * time.Second, Disk: diskBytes, Env: []string{"TIDEWIRE_GROUPS=3"}, Load: noSlowReaders, Run: diskFullBriefly},
 		{Name: "disk-hangs", About: "a coordinator's disk hangs for 20 s: it hands over its leaderships and continues when the disk does",
 			Silence: 5 * time.Second, Disk: diskBytes, DiskHangs: true, Load: noSlowReaders, Run: diskHangs(false), Measure: othersSilence},
 		{Name: "disk-hangs-kill", About: "a coordinator's disk hangs for 20 s, and it is killed meanwhile",
@@ -39,27 +41,53 @@ func diskScenarios() []Scenario {
 // time.
 func noSlowReaders(o *verify.Options) { o.SlowSubs = -1 }
 
-// diskFull fills a coordinator's disk. The node can still write to space that it has already
-// allocated, so the scenario writes more records than fit there.
-func diskFull(ctx context.Context, r *Rig) error {
-	if err := r.Pause(ctx, 500*time.Millisecond, 2*time.Second); err != nil {
-		return err
+// fillCoordinator fills a coordinator's disk, and returns that node when it waits for space. It can still write to space
+// that it has already allocated, so this writes more records than fit there.
+func fillCoordinator(ctx context.Context, r *Rig) (int, error) {
+	err := r.Pause(ctx, 500*time.Millisecond, 2*time.Second)
+	if err != nil {
+		return 0, err
 	}
 	i, err := r.Coordinator(ctx)
+	if err != nil {
+		return 0, err
+	}
+	r.Note("the disk of %s is full", r.Nodes.Name(i))
+	r.Nodes.Down(i)
+	for range 40 {
+		// The node frees some space whenever it empties a file.
+		err = errors.Join(r.Disks[i].fill(), r.Load.Burst(ctx, 20, 100<<10), r.Sleep(ctx, 250*time.Millisecond))
+		if err != nil {
+			return 0, err
+		}
+		log, err := os.ReadFile(r.Nodes.List[i].Log)
+		if err != nil || strings.Contains(string(log), "the Raft log waits for space") {
+			return i, err
+		}
+	}
+	return 0, fmt.Errorf("%s does not say that it waits for space", r.Nodes.Name(i))
+}
+
+func diskFullBriefly(ctx context.Context, r *Rig) error {
+	i, err := fillCoordinator(ctx, r)
+	if err != nil {
+		return err
+	}
+	err = r.Sleep(ctx, 4*time.Second)
+	r.Note("make room")
+	err = errors.Join(err, r.Disks[i].makeRoom(), r.Sleep(ctx, time.Second))
+	if !r.Nodes.List[i].Proc.Running() {
+		return errors.Join(err, fmt.Errorf("%s has ended", r.Nodes.Name(i)))
+	}
+	return errors.Join(err, restart(ctx, r, false, i))
+}
+
+func diskFull(ctx context.Context, r *Rig) error {
+	i, err := fillCoordinator(ctx, r)
 	if err != nil {
 		return err
 	}
 	name, disk := r.Nodes.Name(i), r.Disks[i]
-	r.Note("the disk of %s is full", name)
-	r.Nodes.Down(i)
-	if err := disk.fill(); err != nil {
-		return err
-	}
-	for n := 0; r.Nodes.List[i].Proc.Running() && n < 40; n++ {
-		if err := errors.Join(r.Load.Burst(ctx, 20, 100<<10), r.Sleep(ctx, 250*time.Millisecond)); err != nil {
-			return err
-		}
-	}
 	if _, err := r.exits(ctx, i, "no space left on device", "make room"); err != nil {
 		return err
 	}
