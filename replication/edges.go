@@ -31,7 +31,7 @@ func serveEdges(n *Node) *edges {
 		logs[i] = committedLog{g}
 	}
 	e.source = follow.NewSource(logs, e.admit, e.state, n.cfg.Service.Cached)
-	peerpb.RegisterFollowServer(e.server, e.source)
+	peerpb.RegisterFollowServer(e.server, olderEdgeCounter{e.source, &n.older})
 	peerpb.RegisterPeerServer(e.server, &peerServer{n: n})
 	peerpb.RegisterRevocationsServer(e.server, &revocationsServer{n: n})
 	n.serveState(e.server)

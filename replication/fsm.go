@@ -45,7 +45,10 @@ type fsm struct {
 	moved bell       // rung when there are new entries to apply
 }
 
-const snapshotVersion = 1
+const (
+	snapshotVersion = 1
+	snapshotHead    = 9 // bytes before the machine's encoding
+)
 
 // errSnapshot: a snapshot does not have our format.
 var errSnapshot = errors.New("snapshot is not readable")
@@ -93,7 +96,7 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 func (f *fsm) Restore(r io.ReadCloser) error {
 	defer func() { _ = r.Close() }()
 	f.restored.Store(true)
-	var head [9]byte
+	var head [snapshotHead]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
 		return fmt.Errorf("%w: %w", errSnapshot, err)
 	}

@@ -75,6 +75,7 @@ func (n *Node) place(ctx context.Context) {
 		select {
 		case <-t.C:
 		case <-n.placeNow:
+		case <-n.recoveryTimer():
 		case <-ctx.Done():
 			return
 		}

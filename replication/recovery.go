@@ -13,17 +13,18 @@ import (
 	"github.com/tidewire/tidewire/replication/election"
 )
 
-// With write-behind, a voter whose machine loses power may lose the last entries that it has acknowledged
+// With write-behind, a voter that does not stop cleanly may lose the last entries that it has acknowledged
 // (disk/writebehind.go). They have only records, which Kafka still has. But clients may have positions for these
 // records, so the state machine must learn of the loss before it gives out other positions. These rules see to that:
 //
-//  1. A voter that has lost its page cache has an incomplete log. It neither votes nor stands for election, so the
+//  1. After any unclean stop, a log counts as incomplete. Its voter neither votes nor stands for election, so the
 //     voters with complete logs elect a leader that has every committed entry.
-//  2. If those are no majority, it takes part once it reaches all voters, or after twice NewcomerWait. It then supports
+//  2. If those are no majority, it takes part once it reaches all voters, or after a wait: twice NewcomerWait if
+//     the machine was rebooted, and else crashWait, because the log is then almost surely complete. It supports
 //     only the longest log that it knows, so nothing is lost that a reachable voter has.
 //  3. It votes only for a candidate that is recovering too. A voter with a complete log therefore joins the recovery
 //     when it sees that one is needed.
-//  4. A leader that is recovering commits Config.RecoveryEntry before StateMachine.Lead starts.
+//  4. A leader that is recovering commits Config.RecoveryEntry before StateMachine.Lead starts (but see oldernodes.go).
 //  5. A voter's recovery ends when it has committed that entry, or has caught up with a leader that is not recovering.
 //     So it is repeated until the entry is in the log.
 //
@@ -37,6 +38,13 @@ type recovery struct {
 	// mayVote and mayLead are what rule 2 allowed at the last refresh of the views.
 	mayVote, mayLead bool
 }
+
+const (
+	// crashWait gives a restarted process the time to connect to the voters that are running.
+	crashWait = 200 * time.Millisecond
+	// recoveryEvery is the period of refreshing the views while a recovery is about to end.
+	recoveryEvery = 50 * time.Millisecond
+)
 
 type recoveryState uint8
 
@@ -94,8 +102,38 @@ func (n *Node) recoveryViews() map[bridge.NodeID]election.View {
 
 func (g *group) recoveryWith(views map[bridge.NodeID]election.View) election.Recovery {
 	n := g.node
-	hasWaited := time.Since(n.newcomer.started) >= 2*n.cfg.NewcomerWait
-	return election.Recovery{Group: g.id, Voters: idsOf(n.voters(g.id)), Views: views, HasWaited: hasWaited}
+	r := election.Recovery{Group: g.id, Voters: idsOf(n.voters(g.id)), Views: views}
+	waited := time.Since(n.newcomer.started)
+	r.HasWaited = waited >= 2*n.cfg.NewcomerWait || !n.wasRebooted && waited >= crashWait && r.IsNeeded() && r.ReachesMajority()
+	return r
+}
+
+// recoveryTimer returns a channel that asks for the next refresh of the views, or nil if no recovery waits for one.
+func (n *Node) recoveryTimer() <-chan time.Time {
+	for _, g := range n.groups {
+		_, hasLeader := g.leader()
+		if g.recovery.isActive() && (hasLeader || time.Since(n.newcomer.started) < takeoverLimit) {
+			return time.After(recoveryEvery)
+		}
+	}
+	return nil
+}
+
+// hurryRecovery asks for a refresh of the views if a group without a leader may be waiting for rules 2 and 3. It reports
+// whether a voter is still within crashWait: an election would fail now, and delay the next one.
+func (g *group) hurryRecovery(views map[bridge.NodeID]election.View) (isTooEarly bool) {
+	r := g.recoveryWith(views)
+	if !r.IsNeeded() {
+		return false
+	}
+	select {
+	case g.node.placeNow <- struct{}{}:
+	default:
+	}
+	return !r.ReachesAll() && slices.ContainsFunc(r.Voters, func(id bridge.NodeID) bool {
+		age, isAlive := g.node.aliveFor(id)
+		return isAlive && age < crashWait+recoveryEvery && r.IsRecovering(id)
+	})
 }
 
 // updateRecoveries is called after each refresh of the views.
@@ -154,12 +192,12 @@ func (g *group) commitRecovery() error {
 		return nil
 	}
 	n := g.node
-	if n.cfg.RecoveryEntry != nil && !n.hasOlderMember() {
+	if n.cfg.RecoveryEntry != nil && !n.mayHaveOlderNodes() {
 		if err := g.proposals.await(func() raft.Future { return g.raft.Apply(n.cfg.RecoveryEntry, n.cfg.WriteTimeout) }); err != nil {
 			return err
 		}
 		n.log.Warn().Uint16("group", uint16(g.id)).
-			Msg("a majority of the voters lost power or was down: the records that had not been synced are read from Kafka again")
+			Msg("a majority of the voters crashed, lost power or was down: any records that the log has lost are read from Kafka again")
 	}
 	g.recovery.end()
 	return nil
@@ -182,7 +220,7 @@ func (g *group) loadRecovery() {
 	joined, _ := g.stores.Stable.GetUint64(keyJoinedRecovery) // Some stores report a missing key as an error.
 	g.recovery.storing, g.recovery.isStored = newChanLock(), joined == 1
 	switch {
-	case g.node.dir.LostPageCache():
+	case g.node.dir.WasUnclean():
 		g.recovery.state = incompleteLog
 	case g.recovery.isStored:
 		g.recovery.state = joinedRecovery

@@ -149,6 +149,9 @@ func (t *takeover) findLeaders(ctx context.Context) {
 			}
 			views, complete := t.n.askViews(ctx)
 			for _, g := range led {
+				if g.hurryRecovery(views) {
+					continue
+				}
 				// All living nodes must have answered, or two nodes could compute different
 				// candidates.
 				if complete || time.Since(started) > election.Patience {

@@ -8,8 +8,9 @@ import (
 )
 
 // Unsynced entries outlive their process, but not their machine's page cache. So while a node may have such entries,
-// meta.json has the boot id of the machine. A node that finds another id there may have lost entries that it has
-// acknowledged. That id stays until the logs are complete again, so that a restart does not forget it.
+// meta.json has the boot id of the machine. A node that finds any id there may have lost entries that it has
+// acknowledged, because a volume can lose its last writes without a reboot. Another id only makes that likely.
+// The id stays until the logs are complete again, so that a restart does not forget it.
 
 // bootID identifies the running kernel. Where the system has no such id, it identifies this process, and every crash
 // counts as a loss of power.
@@ -20,6 +21,9 @@ var bootID = sync.OnceValue(func() string {
 	}
 	return "process-" + rand.Text()
 })
+
+// WasUnclean reports whether the last process has left logs that may lack entries.
+func (d *Dir) WasUnclean() bool { return d.lastBoot != "" }
 
 // LostPageCache reports whether the machine was rebooted or replaced while the logs may have had unsynced entries.
 func (d *Dir) LostPageCache() bool { return d.meta.Boot != "" && d.meta.Boot != bootID() }

@@ -33,6 +33,9 @@ func (r Recovery) IsNeeded() bool {
 // ReachesAll reports whether all voters have said how long their logs are.
 func (r Recovery) ReachesAll() bool { return len(r.standings()) == len(r.Voters) }
 
+// ReachesMajority reports whether enough voters for an election have said so.
+func (r Recovery) ReachesMajority() bool { return 2*len(r.standings()) > len(r.Voters) }
+
 // IsLongest reports whether no voter has a log that is more up to date than a candidate's. After the wait, voters that
 // cannot lead do not count, such as one whose disk hangs.
 func (r Recovery) IsLongest(candidate Standing) bool {

@@ -33,6 +33,11 @@ const (
 // to 24 bytes for each message id that the partition remembers, and some 15 bytes plus its texts
 // for each revocation.
 func EncodeSnapshot(ledgers map[port.TopicPartition]*Ledger, revoked RevocationSet, known ...*SchemaOp) []byte {
+	return encodeSnapshot(snapshotFormat, ledgers, revoked, known)
+}
+
+// encodeSnapshot uses no older format than oldest.
+func encodeSnapshot(oldest byte, ledgers map[port.TopicPartition]*Ledger, revoked RevocationSet, known []*SchemaOp) []byte {
 	format := byte(snapshotFormat)
 	if len(revoked) > 0 {
 		format = snapshotRevocations
@@ -53,6 +58,7 @@ func EncodeSnapshot(ledgers map[port.TopicPartition]*Ledger, revoked RevocationS
 			format = snapshotRecovery
 		}
 	}
+	format = max(format, oldest)
 	b := encodeLedgers([]byte{format}, ledgers)
 	if format >= snapshotRevocations {
 		b = appendRevocations(b, revoked.List())

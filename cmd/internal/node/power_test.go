@@ -37,6 +37,16 @@ func (c *aCluster) losePageCache(i int, keep float64) {
 	}
 	b, err = json.Marshal(meta)
 	err = errors.Join(err, os.WriteFile(filepath.Join(dir, "meta.json"), b, 0o600))
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	c.loseUnsynced(i, keep)
+}
+
+// loseUnsynced is losePageCache without a reboot, as when a volume is attached to the same machine again.
+func (c *aCluster) loseUnsynced(i int, keep float64) {
+	c.t.Helper()
+	var err error
 	for name, size := range c.unsyncedFiles(i) {
 		err = errors.Join(err, os.Truncate(name, int64(keep*float64(size))))
 	}
@@ -155,13 +165,16 @@ func TestOneVoterLosesPower(t *testing.T) {
 		p.losePageCache(0, 0)
 		p.start(0)
 		time.Sleep(recoveryTime)
-		// It has caught up, so it is a full voter again, also after a crash of its process.
+		if p.nodes[0].node.bridge.Needs() == bridge.KnowsRecovery {
+			p.t.Error("the log has a recovery")
+		}
+		// It has caught up, so the reboot no longer makes it wait after a crash of its process.
 		p.crash(0, 1)
 		p.start(0)
 		if d := p.timeToNextRecords(); d > recoveryTime {
 			p.t.Errorf("records came again after %v", d)
 		}
-		p.check(false)
+		p.check(true)
 	})
 }
 
@@ -173,6 +186,35 @@ func TestKilledVotersKeepUnsyncedEntries(t *testing.T) {
 		p.start(1)
 		if d := p.timeToNextRecords(); d > recoveryTime {
 			p.t.Errorf("records came again after %v", d)
+		}
+		p.check(true)
+	})
+}
+
+// The boot ids stay, so nothing but the unclean stop shows that entries may be lost.
+func TestVolumesAreAttachedAgain(t *testing.T) {
+	for _, voters := range [][]int{{0}, {0, 1, 2}} {
+		t.Run(strconv.Itoa(len(voters)), func(t *testing.T) {
+			inPowerTest(t, len(voters), nil, func(p *aPowerTest) {
+				p.crash(voters...)
+				for _, i := range voters {
+					p.loseUnsynced(i, 0)
+					p.start(i)
+				}
+				p.timeToNextRecords()
+				p.check(true)
+			})
+		})
+	}
+}
+
+// A voter that is ready is a full voter again, so one crash after another needs no recovery.
+func TestVotersCrashInTurn(t *testing.T) {
+	inPowerTest(t, 3, nil, func(p *aPowerTest) {
+		for i := range p.nodes {
+			p.kill(i)
+			p.start(i)
+			p.waitReady()
 		}
 		p.check(false)
 	})
@@ -277,6 +319,6 @@ func TestPowerCutWithoutWriteBehind(t *testing.T) {
 		if d := p.timeToNextRecords(); d > recoveryTime {
 			p.t.Errorf("records came again after %v", d)
 		}
-		p.check(false)
+		p.check(true) // from the first crash
 	})
 }
