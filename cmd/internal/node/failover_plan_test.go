@@ -101,7 +101,6 @@ func (c *aCluster) restartAllWith(k *aKafka, id string) {
 
 func oneGroup(cfg *config.Config) { cfg.Groups = 1 }
 
-// The voter that is asked has a new disk, so its figures come from the samples of the others.
 func TestPlanOfAFailoverIsWhatAppsGet(t *testing.T) {
 	t.Parallel()
 	for _, skips := range []bool{false, true} {
@@ -255,6 +254,12 @@ func TestPhoneThatIsOfflineDuringTwoFailoversGetsNoOldRecords(t *testing.T) {
 		move(twin, "own")
 		writeToAll(t, "drill", 1, twin, third)
 		eventually(t, "the record between the failovers", func() bool { return online.countOf("drill") == 1 })
+		for _, a := range c.nodes { // Only the coordinator has kept the samples, so the others must get them from it.
+			plans, failure := a.changeWithPlans("/admin/failover", kafkaChange{DryRun: true, Force: true, Brokers: kafkaWithID(t, "empty", "t").brokers[0]})
+			if plans["t"].Lacks != 7 {
+				t.Errorf("%s has read 7 records, but says of an empty mirror: %+v, %q", a.cfg.NodeID, plans, failure)
+			}
+		}
 		move(third, "third")
 		isOffline.Store(false)
 		writeToAll(t, "fresh", 1, third)
