@@ -86,7 +86,8 @@ func (f *Feed) askLag(ctx context.Context, p *feedPart) {
 // records after it wait. Feed.mu is held.
 func (p *feedPart) heldBack(got *wire.FetchGot, next bridge.Offset, long time.Duration) bool {
 	switch {
-	case next < got.Stable || got.Stable >= got.High:
+	// Azure Event Hubs has reported a last stable offset below records that it had already sent.
+	case next < got.Stable || next >= got.High || got.Stable < 0:
 		p.heldSince = time.Time{}
 	case p.heldSince.IsZero() || p.held != got.Stable:
 		p.held, p.heldSince, p.heldLogged = got.Stable, time.Now(), false

@@ -69,7 +69,9 @@ func newRigWith(t testing.TB, cfg Config, topics string, with ...func(*TopicsCon
 		t.Fatal(err)
 	}
 	cfg.Log = zerolog.New(r.logs)
-	cfg.DialNet = simnet.DialContext
+	if cfg.DialNet == nil {
+		cfg.DialNet = simnet.DialContext
+	}
 	r.client, err = NewClient(cfg)
 	if err != nil {
 		t.Fatal(err)

@@ -504,7 +504,8 @@ func (t *Topics) updateTopic(a wire.TopicAnswer, brokers map[int32]string, hidde
 		tp := bridge.TopicPartition{Topic: a.Name, Partition: p.Index}
 		l := leaderInfo{addr: brokers[p.Leader], epoch: p.Epoch, id: a.ID}
 		old, had := t.leaders[tp]
-		if had && old.id == a.ID && p.Epoch < old.epoch && old.stale < maxStale {
+		isOlder := p.Epoch < old.epoch && (p.Epoch >= 0 || l.addr == "") // A leader may come without an epoch.
+		if had && old.id == a.ID && isOlder && old.stale < maxStale {
 			old.stale++
 			l, t.doubt = old, true
 		}

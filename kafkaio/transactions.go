@@ -39,6 +39,7 @@ func (o *Offsets) fetchUncommitted(ctx context.Context, tp bridge.TopicPartition
 		return o.pool.With(ctx, addr, func(w *wire.Conn) error {
 			ask := wire.FetchAsk{TP: tp, Epoch: epoch, Offset: from, Last: bridge.NoLeaderEpoch, MaxBytes: wire.FetchPartitionBytes}
 			got, err := w.FetchUncommitted(ctx, uncommittedWait, ask)
+			got = wire.Only(got, tp)
 			if err != nil || len(got) == 0 { // A throttled answer is empty.
 				return err
 			}

@@ -2,6 +2,7 @@ package wire
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/segmentio/kafka-go/protocol"
@@ -70,12 +71,15 @@ type FetchGot struct {
 	// High is the high watermark: the offset after the last record that all in-sync replicas have.
 	High bridge.Offset
 	// Stable is the last stable offset: the high watermark, or the start of the first open
-	// transaction.
+	// transaction. Like High and LogStart, it is negative if the broker does not say.
 	Stable   bridge.Offset
 	LogStart bridge.Offset
 	Aborted  []AbortedTxn
 	Raw      []byte
 	Epochs   bool // the broker reports truncations, see above
+	// Omitted means that a session's answer lacks the partition, and that no earlier one has had its
+	// offsets. Only TP is set.
+	Omitted bool
 	// Throttled is set for a replay if the answer was empty because of a quota: how long to wait.
 	Throttled time.Duration
 	// Diverged: the log is not the one that was read. Leader is the highest epoch up to
@@ -109,6 +113,11 @@ func (w *Conn) fetch(ctx context.Context, got []FetchGot, level isolation, maxWa
 		return nil, err
 	}
 	return decodeFetch(got, body, version, asks, w.cut)
+}
+
+// Only returns the entries of an answer that are for tp. It reuses got.
+func Only(got []FetchGot, tp bridge.TopicPartition) []FetchGot {
+	return slices.DeleteFunc(got, func(g FetchGot) bool { return g.TP != tp })
 }
 
 // fetchVersion returns the newest version that can encode asks.
@@ -236,7 +245,8 @@ func decodeFetch(got []FetchGot, body []byte, version int16, asks []FetchAsk, cu
 			}
 			d.tagged(func(tag uint64, f *reader) {
 				if tag == tagDiverging {
-					g.Diverged, g.Leader, g.LeaderEnd = true, bridge.LeaderEpoch(f.i32()), bridge.Offset(f.i64())
+					g.Leader, g.LeaderEnd = bridge.LeaderEpoch(f.i32()), bridge.Offset(f.i64())
+					g.Diverged = g.Leader >= 0 || g.LeaderEnd >= 0 // A broker may write a tag that has its default.
 				}
 			})
 			if d.err == nil {

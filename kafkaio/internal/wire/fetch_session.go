@@ -29,6 +29,7 @@ type FetchSession struct {
 	partitions map[bridge.TopicPartition]*sessionPartition
 	requests   uint64    // It counts the requests, for sessionPartition.
 	retryAt    time.Time // After a refusal, no session is requested before then.
+	resyncAt   time.Time // No omitted partition causes a full request before then.
 
 	changed, forgotten []FetchAsk // These are reused for each request.
 }
@@ -53,6 +54,10 @@ type sessionFields struct {
 // sessionRetry is how long a broker that has refused a session with an error is read without one. A
 // broker that has no free slot sends no error. It answers in full, and is asked again each time.
 const sessionRetry = time.Minute
+
+// resyncEvery limits how often a full request asks for the offsets of partitions that a broker has
+// omitted since they joined the session. Busy partitions leave and join all the time.
+const resyncEvery = 3 * time.Second
 
 // Fetch is Conn.AppendFetch within the session. Throttled answers, and those that were cut, may lack
 // partitions. asks must have each partition only once.
@@ -95,7 +100,7 @@ func (s *FetchSession) Fetch(ctx context.Context, w *Conn, got []FetchGot, maxWa
 			switch {
 			case w.cut:
 				s.epoch = 0
-			case w.throttle <= 0:
+			case w.throttle <= 0 && !isFull:
 				all = s.appendUnchanged(all, asks)
 			}
 			return all, nil
@@ -176,8 +181,14 @@ func (s *FetchSession) appendUnchanged(got []FetchGot, asks []FetchAsk) []FetchG
 		case p.answered == s.requests:
 		case p.valid:
 			got = append(got, FetchGot{TP: p.ask.TP, High: p.high, Stable: p.stable, LogStart: p.logStart, Epochs: s.version >= fetchFlexible})
-		default: // A broker must answer for a new partition, and after an error.
-			s.epoch = 0
+		default:
+			// Apache Kafka answers for a new partition, and after an error. Redpanda may not until there are
+			// records. The offsets are still needed, for the lag and to notice a hole at the end of the log.
+			got = append(got, FetchGot{TP: p.ask.TP, Omitted: true})
+			now := time.Now()
+			if !now.Before(s.resyncAt) {
+				s.epoch, s.resyncAt = 0, now.Add(resyncEvery)
+			}
 		}
 	}
 	return got
