@@ -17,6 +17,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/internal/testutil/simnet"
+	"github.com/tidewire/tidewire/kafkaio/internal/wire"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 )
 
@@ -195,4 +196,23 @@ func TestLeaderWithoutEpoch(t *testing.T) {
 			t.Errorf("the leader is %s, want the second of %v", addr, c.Brokers())
 		}
 	})
+}
+
+// A cluster id may show that the broker is Event Hubs, or be a placeholder.
+func TestSpecialClusterIDs(t *testing.T) {
+	const azure = "shop.servicebus.windows.net"
+	for id, want := range map[string]string{azure: azure, "redpanda.initializing": "", "redpanda.1": "redpanda.1"} {
+		simnet.Bubble(t, func(t *testing.T) {
+			c := kafkatest.Fake(t, kfake.ClusterID(id), kfake.SeedTopics(1, "t"))
+			var admitted atomic.Value
+			r := newRigWith(t, Config{Brokers: c.Brokers(), Admit: func(_ context.Context, id string) error {
+				admitted.Store(id)
+				return nil
+			}}, "t")
+			r.latest(tp("t", 0)) // A further connection must not change the result.
+			if admitted.Load() != want || wire.IsEventHubs(r.client) != (id == azure) {
+				t.Errorf("%s: admitted as %q, Event Hubs: %v", id, admitted.Load(), wire.IsEventHubs(r.client))
+			}
+		})
+	}
 }

@@ -436,6 +436,7 @@ func (t *Topics) update(m wire.ClusterMeta, revealed map[string]int64) {
 	}
 	slices.Sort(t.brokers)
 	wire.Learn(t.client, t.brokers, t.asked)
+	wire.LearnClusterID(t.client, m.ClusterID)
 	t.ids = make(map[string]bridge.TopicID, len(m.Topics))
 	partitions := 0
 	for _, a := range m.Topics {

@@ -70,12 +70,13 @@ func (e *env) kafkaTLSNames(p *problems) []string {
 	return names
 }
 
-// clientID has the characters that Kafka's tools and metrics take without quoting.
-var clientID = regexp.MustCompile(`^[a-zA-Z0-9._-]{0,200}$`)
+// clientID has the characters that Kafka's tools and metrics take without quoting, and those with which
+// WarpStream reads options from a client id.
+var clientID = regexp.MustCompile(`^[a-zA-Z0-9._=,-]{0,200}$`)
 
 func (e *env) kafkaClientID(p *problems) string {
 	if !clientID.MatchString(e.KafkaClientID.value) {
-		p.refuse(e.KafkaClientID, "want at most 200 letters, digits, dots, hyphens and underscores")
+		p.refuse(e.KafkaClientID, "want at most 200 letters, digits, dots, hyphens, underscores, commas and equals signs")
 	}
 	return e.KafkaClientID.value
 }

@@ -40,7 +40,7 @@ func TestStoresAndKerberosFromTheEnvironment(t *testing.T) {
 		"TIDEWIRE_KAFKA_TLS_CERT_PASSWORD_FILE": file("password")([]byte("planted2\n"), nil),
 		"TIDEWIRE_KAFKA_TLS_KEY_PASSWORD":       "planted3",
 		"TIDEWIRE_KAFKA_TLS_NAMES":              "a.test, *",
-		"TIDEWIRE_KAFKA_CLIENT_ID":              "team-a.tidewire",
+		"TIDEWIRE_KAFKA_CLIENT_ID":              "team-a.tidewire,ws_dfat=true",
 		"TIDEWIRE_KAFKA_SASL_MECHANISM":         "GSSAPI",
 		"TIDEWIRE_KAFKA_SASL_USERNAME":          "tw",
 		"TIDEWIRE_KAFKA_KERBEROS_KEYTAB":        file("keytab")(keys.Marshal()),
@@ -52,7 +52,7 @@ func TestStoresAndKerberosFromTheEnvironment(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if c.KafkaClientID != "team-a.tidewire" || !slices.Equal(c.KafkaTLSNames, []string{"a.test", "*"}) ||
+	if c.KafkaClientID != "team-a.tidewire,ws_dfat=true" || !slices.Equal(c.KafkaTLSNames, []string{"a.test", "*"}) ||
 		c.Security.Kerberos.Service != "broker" || c.Security.KeyPassword.Value() != "planted3" {
 		t.Errorf("%+v", c)
 	}

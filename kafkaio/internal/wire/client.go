@@ -47,6 +47,7 @@ type Config struct {
 type Client struct {
 	cfg       Config
 	eventHubs atomic.Bool // see IsEventHubs
+	azureID   atomic.Bool // see LearnClusterID
 
 	mu        sync.Mutex
 	closed    bool

@@ -20,6 +20,9 @@ const (
 	metadataMax    = 12
 )
 
+// provisionalClusterID is what older versions of Redpanda report until a new cluster has its id.
+const provisionalClusterID = "redpanda.initializing"
+
 // ClusterMeta is the answer to a metadata request.
 type ClusterMeta struct {
 	ClusterID string           // empty if the broker names none
@@ -121,6 +124,9 @@ func decodeMetadata(body []byte, version int16) (ClusterMeta, error) {
 		m.Brokers[id] = net.JoinHostPort(host, strconv.Itoa(int(port)))
 	}
 	m.ClusterID = d.string()
+	if m.ClusterID == provisionalClusterID {
+		m.ClusterID = ""
+	}
 	d.i32() // controller
 	for n := d.array(9); n > 0 && d.err == nil; n-- {
 		t := TopicAnswer{Code: d.i16(), Name: d.string()}

@@ -3,6 +3,7 @@ package wire
 import (
 	"context"
 	"fmt"
+	"regexp"
 	"time"
 
 	"github.com/segmentio/kafka-go/protocol"
@@ -67,7 +68,15 @@ func (w *Conn) Ping(ctx context.Context) error {
 
 // IsEventHubs reports whether the broker that c has connected to last seems to be Azure Event Hubs,
 // whose limits differ from Kafka's.
-func IsEventHubs(c *Client) bool { return c.eventHubs.Load() }
+func IsEventHubs(c *Client) bool { return c.eventHubs.Load() || c.azureID.Load() }
+
+// LearnClusterID recognises Azure Event Hubs whatever its versions are: its cluster id is the host name
+// of the namespace.
+func LearnClusterID(c *Client, id string) {
+	c.azureID.Store(eventHubsID.MatchString(id))
+}
+
+var eventHubsID = regexp.MustCompile(`(?i)\.servicebus\.(windows\.net|usgovcloudapi\.net|chinacloudapi\.cn)$`)
 
 // isEventHubs recognises Azure Event Hubs by the agreed versions: it supports new versions of
 // ListOffsets, but for Fetch only those of Kafka 1.0. No release of Kafka does that.
