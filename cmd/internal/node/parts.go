@@ -106,6 +106,7 @@ func (n *Node) buildCache() error {
 func (n *Node) buildClient() error {
 	security := n.cfg.Security
 	security.Log = n.component("kafka")
+	security.RefusalFile = n.inDataDir("kafka-login.json")
 	tlsConfig, mechanism, err := security.Build()
 	if err != nil {
 		return err

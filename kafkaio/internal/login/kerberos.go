@@ -40,6 +40,7 @@ type principal struct {
 	credentials *credentials.Credentials
 	keyTypes    []int32 // those of aesTypes that the keytab has
 	config      *config.Config
+	id          fingerprint // of the files
 }
 
 func (p *principal) String() string {
@@ -74,7 +75,7 @@ func parsePrincipal(name string, keytabFile, configFile []byte) (p *principal, e
 		return nil, fmt.Errorf("TIDEWIRE_KAFKA_KERBEROS_CONFIG: %w: want a krb5.conf, of which [realms] with kdc = host:port is enough", err)
 	}
 	isMissing := func(t int32) bool { return !slices.Contains(keyTypes, t) }
-	p = &principal{credentials.New(user, realm).WithKeytab(keys), slices.DeleteFunc(slices.Clone(aesTypes), isMissing), cfg}
+	p = &principal{credentials.New(user, realm).WithKeytab(keys), slices.DeleteFunc(slices.Clone(aesTypes), isMissing), cfg, fingerprintOf([]byte(name), keytabFile, configFile)}
 	if len(p.keyTypes) == 0 {
 		return nil, fmt.Errorf("the keytab has no AES key for %s: create one with aes256-cts-hmac-sha1-96", p)
 	}
@@ -107,9 +108,12 @@ const maxBrokerTickets = 1024
 type kerberosMechanism struct {
 	principal func() *principal // from the current files
 	service   string
+	// The KDCs may refuse the key, and the brokers a ticket.
+	atKDCs, atBrokers backoff
 
 	mu      sync.Mutex
 	closed  bool
+	owner   string                         // It is the principal of the tickets.
 	tickets map[string]*tokenCache[ticket] // by the broker's host
 }
 
@@ -126,7 +130,10 @@ func (s Security) kerberosMechanism() (sasl.Mechanism, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the files for Kerberos: %w", err)
 	}
-	return &kerberosMechanism{principal: now.Get, service: cmp.Or(s.Kerberos.Service, "kafka"), tickets: map[string]*tokenCache[ticket]{}}, nil
+	return &kerberosMechanism{
+		principal: now.Get, service: cmp.Or(s.Kerberos.Service, "kafka"),
+		atKDCs: backoff{file: s.refusalFile()}, tickets: map[string]*tokenCache[ticket]{},
+	}, nil
 }
 
 // Name implements sasl.Mechanism.
@@ -157,21 +164,26 @@ func (m *kerberosMechanism) Start(ctx context.Context) (sasl.StateMachine, []byt
 	if err != nil {
 		return nil, nil, err
 	}
-	return startGSSAPI(t)
+	return startGSSAPI(t, Attempt{credential: m.atBrokers.of(m.principal().id)})
 }
 
 func (m *kerberosMechanism) ticketsFor(host string) (*tokenCache[ticket], error) {
+	owner := m.Username()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.closed {
 		return nil, ErrClosed
+	}
+	if owner != m.owner { // The keytab may have been replaced because the brokers refuse its principal.
+		m.owner = owner
+		m.dropTickets()
 	}
 	if m.tickets[host] == nil {
 		if len(m.tickets) >= maxBrokerTickets {
 			m.dropTickets()
 		}
 		m.tickets[host] = newTokenCache(func(ctx context.Context) (expiring[ticket], error) {
-			return m.principal().serviceTicket(ctx, m.service, host)
+			return m.principal().serviceTicket(ctx, &m.atKDCs, m.service, host)
 		})
 	}
 	return m.tickets[host], nil

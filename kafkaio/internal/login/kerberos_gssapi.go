@@ -23,6 +23,7 @@ import (
 //  2. The broker offers security layers, signed with that key. This proves who the broker is.
 //  3. We choose no layer, as Kafka's own clients do: only TLS protects the connection.
 type gssapiSession struct {
+	Attempt
 	key      types.EncryptionKey
 	sequence uint64
 	answered bool
@@ -32,7 +33,7 @@ type gssapiSession struct {
 const noSecurityLayer = 1
 
 // startGSSAPI returns a session and its first token (RFC 4121, section 4.1).
-func startGSSAPI(t ticket) (_ sasl.StateMachine, first []byte, err error) {
+func startGSSAPI(t ticket, attempt Attempt) (_ sasl.StateMachine, first []byte, err error) {
 	defer recoverAsError(&err)
 	auth, err := types.NewAuthenticator(t.client.credentials.Domain(), t.client.credentials.CName())
 	if err != nil {
@@ -59,7 +60,7 @@ func startGSSAPI(t ticket) (_ sasl.StateMachine, first []byte, err error) {
 	}
 	apRequestID := []byte{1, 0}
 	first = asn1tools.AddASNAppTag(slices.Concat(mechanism, apRequestID, request), 0)
-	return &gssapiSession{key: auth.SubKey, sequence: uint64(auth.SeqNumber)}, first, nil
+	return &gssapiSession{Attempt: attempt, key: auth.SubKey, sequence: uint64(auth.SeqNumber)}, first, nil
 }
 
 // Next implements sasl.StateMachine.

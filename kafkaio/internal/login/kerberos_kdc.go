@@ -44,11 +44,11 @@ type ticket struct {
 }
 
 // serviceTicket logs in with the keytab, and gets a ticket for the service on host.
-func (p *principal) serviceTicket(ctx context.Context, service, host string) (t expiring[ticket], err error) {
+func (p *principal) serviceTicket(ctx context.Context, b *backoff, service, host string) (t expiring[ticket], err error) {
 	defer recoverAsError(&err)
-	granting, err := p.login(ctx)
+	granting, err := p.loginUnlessPaused(ctx, b)
 	if err != nil {
-		return t, fmt.Errorf("log in to Kerberos as %s: %w", p, adviseKDC(err))
+		return t, fmt.Errorf("log in to Kerberos as %s: %w", p, err)
 	}
 	broker := types.PrincipalName{NameType: nametype.KRB_NT_PRINCIPAL, NameString: []string{service, host}}
 	realm := p.credentials.Domain()
@@ -78,8 +78,44 @@ func (p *principal) serviceTicket(ctx context.Context, service, host string) (t 
 	return t, fmt.Errorf("the KDCs refer to each other for %s: name its realm in [domain_realm] of TIDEWIRE_KAFKA_KERBEROS_CONFIG", host)
 }
 
+// loginUnlessPaused is login with a pause after each refusal. The KDCs of a realm count as one server.
+func (p *principal) loginUnlessPaused(ctx context.Context, b *backoff) (granting messages.KDCRepFields, err error) {
+	attempts, realm := b.of(p.id), p.credentials.Domain()
+	err = attempts.begin(ctx, realm)
+	if err != nil {
+		return granting, err
+	}
+	granting, err = p.login(ctx)
+	err = adviseKDC(err)
+	attempts.end(realm, err, kdcPauses(err))
+	return granting, err
+}
+
+// kdcPauses returns the pauses after an error of login, or nil if it is no refusal.
+func kdcPauses(err error) *schedule {
+	switch kdcCode(err) {
+	case errorcode.KDC_ERR_PREAUTH_FAILED, errorcode.KRB_AP_ERR_BAD_INTEGRITY:
+		return &keyPauses
+	case errorcode.KDC_ERR_NONE, errorcode.KDC_ERR_SVC_UNAVAILABLE:
+		if !errors.Is(err, errNewKeytab) {
+			return nil
+		}
+	}
+	return &briefPauses
+}
+
+// kdcCode returns the code of a KDC's refusal, and KDC_ERR_NONE for any other error.
+func kdcCode(err error) int32 {
+	var refusal messages.KRBError
+	if !errors.As(err, &refusal) {
+		return errorcode.KDC_ERR_NONE
+	}
+	return refusal.ErrorCode
+}
+
 // login gets a ticket-granting ticket.
 func (p *principal) login(ctx context.Context) (none messages.KDCRepFields, err error) {
+	defer recoverAsError(&err)
 	realm := p.credentials.Domain()
 	req, err := messages.NewASReqForTGT(realm, p.config, p.credentials.CName())
 	if err != nil {
@@ -102,7 +138,7 @@ func (p *principal) login(ctx context.Context) (none messages.KDCRepFields, err 
 		return none, err
 	}
 	if ok, err := res.Verify(p.config, p.credentials, req); !ok {
-		return none, fmt.Errorf("%w: %s, and check this machine's clock", err, newKeytab)
+		return none, fmt.Errorf("%w: %w, and check this machine's clock", err, errNewKeytab)
 	}
 	return res.KDCRepFields, nil
 }
@@ -246,7 +282,7 @@ func exchangeWithKDC(ctx context.Context, addr string, request []byte) ([]byte, 
 	return answer, err
 }
 
-const newKeytab = "if the principal's key has changed, replace the file of TIDEWIRE_KAFKA_KERBEROS_KEYTAB"
+var errNewKeytab = errors.New("if the principal's key has changed, replace the file of TIDEWIRE_KAFKA_KERBEROS_KEYTAB")
 
 // adviseKDC adds what to do to a KDC's refusal.
 func adviseKDC(err error) error {
@@ -262,7 +298,7 @@ func adviseKDC(err error) error {
 	case errorcode.KDC_ERR_C_PRINCIPAL_UNKNOWN, errorcode.KDC_ERR_CLIENT_REVOKED, errorcode.KDC_ERR_NAME_EXP, errorcode.KDC_ERR_KEY_EXPIRED:
 		do = "ask the KDC's administrator to create, unlock or renew the principal"
 	case errorcode.KDC_ERR_PREAUTH_FAILED, errorcode.KRB_AP_ERR_BAD_INTEGRITY:
-		do = newKeytab
+		do = errNewKeytab.Error()
 	case errorcode.KRB_AP_ERR_SKEW:
 		do = "set this machine's clock"
 	case errorcode.KDC_ERR_ETYPE_NOSUPP:

@@ -163,7 +163,7 @@ func TestKDCs(t *testing.T) {
 		p, err := parsePrincipal("", keytabOf(t, aes, "tw"), krb5Conf(c.kdcs...))
 		must(t, err)
 		ctx, cancel := context.WithTimeout(t.Context(), c.limit)
-		_, err = p.serviceTicket(ctx, "kafka", "broker")
+		_, err = p.serviceTicket(ctx, new(backoff), "kafka", "broker")
 		cancel()
 		if !strings.Contains(fmt.Sprint(err), c.want) {
 			t.Errorf("error %v, want %q", err, c.want)

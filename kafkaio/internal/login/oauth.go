@@ -19,6 +19,7 @@ type oauthMechanism struct {
 	token      func(context.Context) (string, error)
 	extensions map[string]string // KIP-342
 	closeFunc  func()            // may be nil
+	backoff    backoff
 }
 
 // oauthWireName is the mechanism's name in the protocol, also for AWS_MSK_IAM.
@@ -61,7 +62,7 @@ func (m *oauthMechanism) Start(ctx context.Context) (sasl.StateMachine, []byte, 
 		b.WriteString(name + "=" + m.extensions[name] + "\x01")
 	}
 	b.WriteString("\x01")
-	return &oauthSession{token: t}, []byte(b.String()), nil
+	return &oauthSession{Attempt: Attempt{credential: m.backoff.of(fingerprintOf(t))}, token: t}, []byte(b.String()), nil
 }
 
 // Close stops a mechanism of Security.Build from renewing its tokens. It leaves other mechanisms
@@ -77,6 +78,7 @@ func Close(mech sasl.Mechanism) {
 
 // oauthSession is one authentication.
 type oauthSession struct {
+	Attempt
 	token     string
 	challenge string // the broker's reason for refusing the token
 }

@@ -78,18 +78,22 @@ func CheckTokenURL(s string) error {
 	return errors.New("the token endpoint: want https, because the client secret is sent to it (http only on the loopback interface)")
 }
 
-func (o OAuth) mechanism() *oauthMechanism {
+func (o OAuth) mechanism(file refusalFile) *oauthMechanism {
 	if o.Token.IsSet() {
 		return &oauthMechanism{extensions: o.Extensions, token: func(context.Context) (string, error) { return o.Token.Value(), nil }}
 	}
-	token, end := o.Tokens()
+	token, end := o.tokens(file)
 	return &oauthMechanism{user: o.ClientID, extensions: o.Extensions, token: token, closeFunc: end}
 }
 
 // Tokens returns two functions: one returns an unexpired token of the token endpoint, the other
 // stops fetching tokens.
 func (o OAuth) Tokens() (token func(context.Context) (string, error), end func()) {
-	c := &credentialsClient{OAuth: o, http: tokenHTTPClient(o.Roots)}
+	return o.tokens(refusalFile{})
+}
+
+func (o OAuth) tokens(file refusalFile) (token func(context.Context) (string, error), end func()) {
+	c := &credentialsClient{OAuth: o, http: tokenHTTPClient(o.Roots), backoff: backoff{file: file}}
 	cache := newTokenCache(c.fetch)
 	return cache.get, func() {
 		cache.close()
@@ -100,7 +104,8 @@ func (o OAuth) Tokens() (token func(context.Context) (string, error), end func()
 // credentialsClient requests tokens from a token endpoint (RFC 6749, section 4.4).
 type credentialsClient struct {
 	OAuth
-	http *http.Client
+	http    *http.Client
+	backoff backoff
 }
 
 // defaultTokenLife is the lifetime of a token if its endpoint does not return one.
@@ -109,14 +114,38 @@ const defaultTokenLife = time.Minute
 func (c *credentialsClient) fetch(ctx context.Context) (token, error) {
 	password := c.ClientSecret.Value()
 	config := clientcredentials.Config{ClientID: c.ClientID, ClientSecret: password, TokenURL: c.TokenURL, Scopes: strings.Fields(c.Scope)}
+	const server = "token endpoint"
+	attempts := c.backoff.of(fingerprintOf(c.TokenURL, c.ClientID, c.Scope, password))
+	err := attempts.begin(ctx, server)
+	if err != nil {
+		return token{}, err
+	}
 	t, err := config.Token(context.WithValue(ctx, oauth2.HTTPClient, c.http))
 	if err != nil {
-		return token{}, c.explain(err, password)
+		explained := c.explain(err, password)
+		attempts.end(server, explained, endpointPauses(err))
+		return token{}, explained
 	}
+	attempts.end(server, nil, nil)
 	if t.Expiry.IsZero() {
 		t.Expiry = time.Now().Add(defaultTokenLife)
 	}
 	return token{value: t.AccessToken, expiry: t.Expiry}, nil
+}
+
+// endpointPauses returns the pauses after an error of the library, or nil if it is no refusal.
+func endpointPauses(err error) *schedule {
+	var refused *oauth2.RetrieveError
+	if !errors.As(err, &refused) {
+		return nil
+	}
+	switch status := refused.Response.StatusCode; {
+	case status == http.StatusUnauthorized, refused.ErrorCode == "invalid_client":
+		return &passwordPauses
+	case status == http.StatusBadRequest, status == http.StatusForbidden:
+		return &briefPauses
+	}
+	return nil
 }
 
 // explain rewrites an error of the library, which would contain the endpoint's whole answer,

@@ -33,6 +33,9 @@ type Security struct {
 	AWSRegion string        // for AWS_MSK_IAM
 	Kerberos  Kerberos      // for GSSAPI
 
+	// RefusalFile is where the pause after a refused credential is stored for the next start. It may be empty.
+	RefusalFile string
+
 	Log zerolog.Logger // reports changed files
 }
 
@@ -116,18 +119,19 @@ func (s Security) Build() (func() *tls.Config, sasl.Mechanism, error) {
 }
 
 func (s Security) mechanism() (sasl.Mechanism, error) {
-	m := passwordMechanism{name: s.Mechanism, user: s.Username, password: s.Password}
+	m := passwordMechanism{name: s.Mechanism, user: s.Username, password: s.Password, backoff: &backoff{file: s.refusalFile()}}
 	switch s.Mechanism {
 	case "":
 		return nil, nil
 	case MechanismOAuthBearer:
-		return s.OAuth.mechanism(), nil
+		return s.OAuth.mechanism(s.refusalFile()), nil
 	case MechanismAWSMSKIAM:
 		return mskMechanism(s.AWSRegion), nil
 	case MechanismGSSAPI:
 		return s.kerberosMechanism()
 	case MechanismScramSHA256, MechanismScramSHA512:
-		if _, err := m.current(); err != nil {
+		_, err := m.with(s.Password.Value())
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -138,6 +142,13 @@ func (s Security) mechanism() (sasl.Mechanism, error) {
 type passwordMechanism struct {
 	name, user string
 	password   secret.Secret
+	backoff    *backoff
+}
+
+// passwordSession is one authentication with a password.
+type passwordSession struct {
+	sasl.StateMachine
+	Attempt
 }
 
 // Name implements sasl.Mechanism.
@@ -145,16 +156,19 @@ func (m passwordMechanism) Name() string { return m.name }
 
 // Start implements sasl.Mechanism.
 func (m passwordMechanism) Start(ctx context.Context) (sasl.StateMachine, []byte, error) {
-	now, err := m.current()
+	password := m.password.Value()
+	now, err := m.with(password)
 	if err != nil {
 		return nil, nil, err
 	}
-	return now.Start(ctx)
+	session, first, err := now.Start(ctx)
+	// With SCRAM a broker never sees the password, so it cannot ask a directory.
+	attempt := Attempt{credential: m.backoff.of(fingerprintOf(m.name, m.user, password)), mayLock: m.name == MechanismPlain}
+	return passwordSession{session, attempt}, first, err
 }
 
-// current returns the library's mechanism with the current password.
-func (m passwordMechanism) current() (sasl.Mechanism, error) {
-	password := m.password.Value()
+// with returns the library's mechanism for a password.
+func (m passwordMechanism) with(password string) (sasl.Mechanism, error) {
 	if m.name == MechanismPlain {
 		return plain.Mechanism{Username: m.user, Password: password}, nil
 	}

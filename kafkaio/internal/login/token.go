@@ -142,6 +142,10 @@ func (c *tokenCache[T]) ask() *flightOfToken[T] {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.flight = nil
+		if errors.Is(f.err, ErrPaused) { // The issuer was not asked, and a new credential must not wait.
+			c.fails = 0
+			return
+		}
 		if f.err != nil {
 			c.lastErr = f.err
 			c.retryAt = now.Add(min(tokenRetry<<min(c.fails, 10), maxTokenRetry))

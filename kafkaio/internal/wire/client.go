@@ -268,6 +268,7 @@ func (c *Client) handshake(ctx context.Context, raw net.Conn, addr string) (net.
 		return nil, nil, err
 	}
 	lifetime, err := authenticate(ctx, conn, c.cfg.SASL, session, first)
+	endSASL(addr, session, err)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -104,7 +104,8 @@ func negotiate(ctx context.Context, conn *protocol.Conn, withSASL, secure bool) 
 	return versions, nil
 }
 
-// startSASL prepares the credentials. It sends nothing to the broker at addr.
+// startSASL prepares the credentials. It sends nothing to the broker at addr. If it succeeds, the
+// caller must call endSASL.
 func startSASL(ctx context.Context, addr string, mech sasl.Mechanism) (session sasl.StateMachine, first []byte, err error) {
 	meta := &sasl.Metadata{}
 	if host, port, err := net.SplitHostPort(addr); err == nil {
@@ -115,7 +116,30 @@ func startSASL(ctx context.Context, addr string, mech sasl.Mechanism) (session s
 	if err != nil { // we have no credentials to send, so the broker has not refused any
 		return nil, nil, fmt.Errorf("authenticate to Kafka with %s: %w", mech.Name(), err)
 	}
-	return session, first, nil
+	err = login.AttemptOf(session).Begin(ctx, addr)
+	if errors.Is(err, login.ErrPaused) {
+		err = newAuthError(mech, err)
+	}
+	return session, first, err
+}
+
+// endSASL records the result of authenticate, so that refused credentials are not sent again at once.
+func endSASL(addr string, session sasl.StateMachine, err error) {
+	var auth *AuthError
+	refused := errors.As(err, &auth) && !errors.Is(err, kafka.UnsupportedSASLMechanism) && !errors.Is(err, kafka.IllegalSASLState)
+	if refused {
+		err = auth.Err
+	}
+	login.AttemptOf(session).End(addr, err, refused)
+}
+
+func newAuthError(mech sasl.Mechanism, err error) error {
+	e := &AuthError{Mechanism: mech.Name(), Err: err}
+	u, ok := mech.(interface{ Username() string })
+	if ok {
+		e.User = u.Username()
+	}
+	return e
 }
 
 // maxSession is the longest session lifetime that is accepted from a broker. Longer ones are cut.
@@ -124,13 +148,7 @@ const maxSession = 365 * 24 * time.Hour
 // authenticate runs the SASL exchange (KIP-43, with the errors of KIP-152), starting with what
 // startSASL returned. It returns how long the session lasts (KIP-368); 0 means without limit.
 func authenticate(ctx context.Context, conn *protocol.Conn, mech sasl.Mechanism, session sasl.StateMachine, token []byte) (time.Duration, error) {
-	refused := func(err error) error {
-		e := &AuthError{Mechanism: mech.Name(), Err: err}
-		if u, ok := mech.(interface{ Username() string }); ok {
-			e.User = u.Username()
-		}
-		return e
-	}
+	refused := func(err error) error { return newAuthError(mech, err) }
 	m, err := RoundTrip(ctx, conn, &saslhandshake.Request{Mechanism: mech.Name()})
 	if err != nil {
 		return 0, fmt.Errorf("SASL handshake: %w", err)

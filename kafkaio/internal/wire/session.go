@@ -138,12 +138,13 @@ func (s *sessionConn) renew() error {
 	conn := protocol.NewConn((*renewalConn)(s), s.client.cfg.ClientID)
 	conn.SetVersions(s.versions)
 	lifetime, err := authenticate(ctx, conn, s.client.cfg.SASL, session, first)
+	if isEOF(err) {
+		// The broker is stopping. authenticate takes this for refused credentials, which is
+		// right only on a new connection.
+		err = errHungUp
+	}
+	endSASL(s.addr, session, err)
 	if err != nil {
-		if isEOF(err) {
-			// The broker is stopping. authenticate takes this for refused credentials, which is
-			// right only on a new connection.
-			return errHungUp
-		}
 		return err
 	}
 	s.setLifetime(lifetime)

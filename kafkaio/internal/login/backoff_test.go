@@ -1,0 +1,72 @@
+package login
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/tidewire/tidewire/internal/secret"
+)
+
+// Package wire tests the pauses at brokers, and TestCompanyKafka in package node those at a KDC.
+
+// The attempts are as the manual says.
+func TestSchedules(t *testing.T) {
+	for s, want := range map[schedule]string{
+		keyPauses:      "[1m0s 16m0s 1h16m0s 2h16m0s 3h16m0s]",
+		passwordPauses: "[5s 25s 2m5s 10m25s 25m25s]",
+		briefPauses:    "[2s 6s 18s 54s 1m54s]",
+	} {
+		var r refusals
+		var attempts []time.Duration
+		start := time.Unix(1, 0)
+		for now := start; len(attempts) < 5; attempts = append(attempts, now.Sub(start)) {
+			r.refuse("a", s, now)
+			now = r.next("a")
+		}
+		if fmt.Sprint(attempts) != want {
+			t.Errorf("attempts after %v, want %s", attempts, want)
+		}
+	}
+}
+
+// statusEndpoint is a token endpoint that answers with one status.
+type statusEndpoint struct{ status, attempts int }
+
+func (e *statusEndpoint) RoundTrip(req *http.Request) (*http.Response, error) {
+	if req.Header.Get("Authorization") != "" { // The library repeats a failed request with the secret in its body.
+		e.attempts++
+	}
+	res := httptest.NewRecorder()
+	res.WriteHeader(e.status)
+	return res.Result(), nil
+}
+
+func TestRefusedClientSecretIsPaused(t *testing.T) {
+	for status, want := range map[int]int{http.StatusUnauthorized: 3, http.StatusForbidden: 5, http.StatusServiceUnavailable: 13} {
+		synctest.Test(t, func(t *testing.T) {
+			e := &statusEndpoint{status: status}
+			c := &credentialsClient{OAuth: OAuth{TokenURL: "http://localhost", ClientID: "id", ClientSecret: secret.Of("old")}, http: &http.Client{Transport: e}}
+			cache := newTokenCache(c.fetch)
+			defer cache.close()
+			var err error
+			for range 100 {
+				time.Sleep(time.Second)
+				_, err = cache.get(t.Context())
+			}
+			refused := errors.As(err, new(ClientRefusedError))
+			if e.attempts != want || refused != (status < 500) {
+				t.Errorf("status %d: %d attempts, want %d; error %v", status, e.attempts, want, err)
+			}
+			c.ClientSecret = secret.Of("new")
+			_, _ = cache.get(t.Context())
+			if refused && e.attempts != want+1 {
+				t.Errorf("status %d: the new secret was not tried at once", status)
+			}
+		})
+	}
+}

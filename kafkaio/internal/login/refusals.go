@@ -1,0 +1,97 @@
+package login
+
+import (
+	"slices"
+	"time"
+)
+
+// This file decides when a refused credential may be tried again. It has no clock and no lock.
+
+// A schedule makes a pause a multiple of the time for which a credential has been refused. So brief
+// trouble at a server causes a brief pause, however many connections have met it.
+type schedule struct {
+	first, longest time.Duration
+	factor         int
+}
+
+var (
+	// briefPauses follow refusals that are not known to count towards a lockout.
+	briefPauses = schedule{2 * time.Second, time.Minute, 2}
+	// passwordPauses follow a password that a directory may have checked. The answer is often the same if
+	// the directory is down, so the first pauses are short.
+	passwordPauses = schedule{5 * time.Second, 15 * time.Minute, 4}
+	// keyPauses follow a KDC's answer that the key is wrong, which is certain, and counts.
+	keyPauses = schedule{time.Minute, time.Hour, 15}
+)
+
+// maxRefusers limits how many servers are remembered.
+const maxRefusers = 1024
+
+// refusals is what servers have answered to one credential. Its exported fields are stored.
+//
+// The servers that have refused it share one pause, and all others a second one, which only a refusal
+// from one of them extends. So a faulty broker cannot keep a node from the healthy ones, and the
+// attempts with a wrong credential do not grow with the number of brokers.
+type refusals struct {
+	Servers     []string      `json:"servers"` // Their last answer was a refusal.
+	Since       time.Time     `json:"since"`   // It is the time of the first refusal after the last success.
+	Pause       time.Duration `json:"pause"`
+	Until       time.Time     `json:"until"`
+	OthersUntil time.Time     `json:"others_until"`
+	Restarted   bool          `json:"restarted"` // A restart has already ended a pause.
+
+	acceptedAt time.Time
+}
+
+// next returns when server may be asked.
+func (r *refusals) next(server string) time.Time {
+	if slices.Contains(r.Servers, server) {
+		return r.Until
+	}
+	return r.OthersUntil
+}
+
+func (r *refusals) refuse(server string, s schedule, now time.Time) {
+	isFirst := r.Since.IsZero()
+	if isFirst {
+		r.Since = now
+	}
+	// The last pause limits the next, because a time without attempts says nothing about the credential.
+	lasted := min(now.Sub(r.Since), 2*r.Pause)
+	r.Pause = min(max(time.Duration(s.factor)*lasted, s.first), s.longest)
+	r.Until = now.Add(r.Pause)
+	if slices.Contains(r.Servers, server) {
+		return
+	}
+	r.Servers = append(r.Servers[max(0, len(r.Servers)+1-maxRefusers):], server)
+	// If a credential has worked so far, a single refusal may be the fault of the server.
+	if !isFirst || r.acceptedAt.IsZero() {
+		r.OthersUntil = now.Add(r.Pause * 3 / 4) // The next attempt should go to another server.
+	}
+}
+
+func (r *refusals) accept(server string, now time.Time) {
+	after := refusals{acceptedAt: now}
+	if !slices.Contains(r.Servers, server) {
+		// The credential is right, but the servers that have refused it may still be faulty.
+		after.Servers, after.Until = r.Servers, earlier(r.Until, now.Add(briefPauses.first))
+	}
+	*r = after
+}
+
+// restart ends the pause once, for an operator who has repaired the account. A restart loop gets no
+// further attempts.
+func (r *refusals) restart(now time.Time) {
+	limit := now
+	if r.Restarted {
+		limit = now.Add(r.Pause) // The clock may have been set back.
+	}
+	r.Until, r.OthersUntil, r.Restarted = earlier(r.Until, limit), earlier(r.OthersUntil, limit), true
+}
+
+func earlier(a, b time.Time) time.Time {
+	if a.Before(b) {
+		return a
+	}
+	return b
+}
