@@ -4,6 +4,9 @@ go 1.26.0
 
 toolchain go1.26.8
 
+// Java accepts certificates with a negative serial number, and some old authorities have one.
+godebug x509negativeserial=1
+
 // What npm installs may hold Go files.
 ignore node_modules
 

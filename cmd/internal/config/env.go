@@ -112,7 +112,7 @@ type env struct {
 	KafkaTLSCert         setting `envconfig:"TIDEWIRE_KAFKA_TLS_CERT" show:"none" desc:"client certificate for Kafka: a PEM file, or a PKCS12 or JKS key store; reloaded when it changes"`
 	KafkaTLSCertPassword setting `envconfig:"TIDEWIRE_KAFKA_TLS_CERT_PASSWORD" show:"none" desc:"the key store's password" secret:"true"`
 	KafkaTLSKey          setting `envconfig:"TIDEWIRE_KAFKA_TLS_KEY" show:"none" desc:"PEM file, the key of a certificate in PEM"`
-	KafkaTLSKeyPassword  setting `envconfig:"TIDEWIRE_KAFKA_TLS_KEY_PASSWORD" show:"the key store's" desc:"the password of the key in a JKS" secret:"true"`
+	KafkaTLSKeyPassword  setting `envconfig:"TIDEWIRE_KAFKA_TLS_KEY_PASSWORD" show:"the key store's" desc:"the password of the keys in the key store" secret:"true"`
 	KafkaSASLMechanism   setting `envconfig:"TIDEWIRE_KAFKA_SASL_MECHANISM" show:"none" desc:"PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER, AWS_MSK_IAM or GSSAPI (Kerberos)"`
 	KafkaSASLUsername    setting `envconfig:"TIDEWIRE_KAFKA_SASL_USERNAME" show:"none" desc:"user name for PLAIN and SCRAM. GSSAPI: the principal, if the keytab has several"`
 	KafkaSASLPassword    setting `envconfig:"TIDEWIRE_KAFKA_SASL_PASSWORD" show:"none" desc:"its password" secret:"true"`

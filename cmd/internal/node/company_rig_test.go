@@ -49,33 +49,38 @@ func mustRun(t *testing.T, cmd *exec.Cmd) {
 
 const (
 	brokerRealm = "BROKERS.TEST"
-	staffRealm  = "STAFF.TEST" // brokerRealm trusts it
+	staffRealm  = "STAFF.TEST"  // brokerRealm trusts it
+	branchRealm = "BRANCH.TEST" // only staffRealm trusts it
+	// brokerHost is a name within a domain. No DNS has it.
+	brokerHost = "one.kafka.test"
 	// ticketSeconds is how long tickets are valid. The broker accepts them for skewSeconds more.
 	ticketSeconds, skewSeconds = 4, 3
 )
 
-// A kdc is MIT's KDC on loopback, with two realms. Its krb5.conf forbids DNS, and every program
+// A kdc is MIT's KDC on loopback, with three realms. Its krb5.conf forbids DNS, and every program
 // gets it in place of the machine's.
 type kdc struct {
-	dir, conf string
+	dir, conf, addr string
 }
 
 func startKDC(t *testing.T) *kdc {
 	t.Helper()
 	k := &kdc{dir: t.TempDir()}
 	k.conf = filepath.Join(k.dir, "krb5.conf")
-	addr := kafkatest.Address(t)
+	k.addr = kafkatest.Address(t)
 	var realms string
-	for _, realm := range []string{brokerRealm, staffRealm} {
+	for _, realm := range []string{brokerRealm, staffRealm, branchRealm} {
 		realms += fmt.Sprintf(`%s = {
   kdc = %s
   kdc_listen = %[2]s
   kdc_tcp_listen = %[2]s
   database_name = %[3]s/%[1]s
   key_stash_file = %[3]s/%[1]s.stash
+  host_based_services = kafka
+  reject_bad_transit = false
   max_life = %[4]ds
 }
-`, realm, addr, k.dir, ticketSeconds)
+`, realm, k.addr, k.dir, ticketSeconds)
 	}
 	certtest.WriteFile(t, k.conf, fmt.Appendf(nil, `[libdefaults]
 default_realm = %s
@@ -87,14 +92,19 @@ clockskew = %d
 [realms]
 %s[domain_realm]
 localhost = %[1]s
+.kafka.test = %[1]s
 [logging]
 default = STDERR
 `, brokerRealm, skewSeconds, realms))
-	for _, realm := range []string{brokerRealm, staffRealm} {
+	for _, realm := range []string{brokerRealm, staffRealm, branchRealm} {
 		mustRun(t, k.command(t, "kdb5_util", "-r", realm, "-P", "master", "create", "-s"))
-		k.admin(t, realm, "addprinc", "-pw", "trust", "krbtgt/"+brokerRealm+"@"+staffRealm)
 	}
-	process, err := child.Start(k.command(t, "krb5kdc", "-n", "-r", brokerRealm, "-r", staffRealm), filepath.Join(k.dir, "log"))
+	for _, trust := range [][2]string{{brokerRealm, staffRealm}, {staffRealm, branchRealm}} {
+		for _, realm := range trust {
+			k.admin(t, realm, "addprinc", "-pw", "trust", "krbtgt/"+trust[0]+"@"+trust[1])
+		}
+	}
+	process, err := child.Start(k.command(t, "krb5kdc", "-n", "-r", brokerRealm, "-r", staffRealm, "-r", branchRealm), filepath.Join(k.dir, "log"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -35,6 +35,10 @@ type company struct {
 	kdc     *kdc
 	ca      *certtest.CA
 	caFile  string
+
+	version      string // of Kafka
+	hostsFlag    string // It makes a JVM resolve brokerHost, and ask no DNS.
+	domainKeytab string // It has the key of the listener at brokerHost.
 }
 
 // Nodes log in to a real Kafka as a company's other clients do. A broker is expensive, so all cases
@@ -51,6 +55,7 @@ func TestCompanyKafka(t *testing.T) {
 	for name, test := range map[string]func(*testing.T){
 		"Kerberos": co.kerberos, "Kerberos refused": co.kerberosRefused, "stores": co.stores,
 		"names": co.names, "quota": co.quota, "Event Hubs": co.eventHubs,
+		"like Java": co.likeJava, "lockout": co.lockout,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -73,6 +78,10 @@ func startCompany(t *testing.T) *company {
 		return file
 	}
 	keytab := co.kdc.keytab(t, brokerRealm, "kafka/localhost", "aes256-cts-hmac-sha1-96:normal,aes256-cts-hmac-sha384-192:normal")
+	co.domainKeytab = co.kdc.keytab(t, brokerRealm, "kafka/"+brokerHost, "aes256-cts-hmac-sha1-96:normal")
+	machine, _ := os.Hostname()
+	co.hostsFlag = "-Djdk.net.hosts.file=" + tempFile(t, fmt.Appendln(nil, "127.0.0.1 localhost", brokerHost, machine))
+	co.version = cmp.Or(os.Getenv("TIDEWIRE_TEST_LOGINS"), "3.9")
 	p := map[string]string{
 		"broker.session.timeout.ms": "60000",
 		"connections.max.reauth.ms": "3000", // so that open connections need new tickets too
@@ -83,6 +92,9 @@ func startCompany(t *testing.T) *company {
 		"sasl.kerberos.principal.to.local.rules":         "RULE:[1:$1]",
 		"listener.name.kerberos.gssapi.sasl.jaas.config": fmt.Sprintf(`com.sun.security.auth.module.Krb5LoginModule required `+
 			`useKeyTab=true storeKey=true isInitiator=false keyTab=%q principal="kafka/localhost@%s";`, keytab, brokerRealm),
+		"listener.name.domain.sasl.enabled.mechanisms": "GSSAPI",
+		"listener.name.domain.gssapi.sasl.jaas.config": fmt.Sprintf(`com.sun.security.auth.module.Krb5LoginModule required `+
+			`useKeyTab=true storeKey=true isInitiator=false keyTab=%q principal="kafka/%s@%s";`, co.domainKeytab, brokerHost, brokerRealm),
 
 		"listener.name.cn.ssl.keystore.location":    certificate("localhost"),
 		"listener.name.cn.ssl.client.auth":          "required",
@@ -91,9 +103,12 @@ func startCompany(t *testing.T) *company {
 		"listener.name.hubs.sasl.enabled.mechanisms": "PLAIN",
 		"listener.name.hubs.plain.sasl.jaas.config":  `org.apache.kafka.common.security.plain.PlainLoginModule required user_$ConnectionString="Endpoint=sb";`,
 	}
-	for name, protocol := range map[string]string{"KERBEROS": "SASL_PLAINTEXT", "CN": "SSL", "OTHER": "SSL", "HUBS": "SASL_PLAINTEXT"} {
+	for name, protocol := range map[string]string{"KERBEROS": "SASL_PLAINTEXT", "DOMAIN": "SASL_PLAINTEXT", "CN": "SSL", "OTHER": "SSL", "HUBS": "SASL_PLAINTEXT"} {
 		addr := kafkatest.Address(t)
 		co.listens[name] = strings.Replace(addr, "127.0.0.1", "localhost", 1)
+		if name == "DOMAIN" {
+			co.listens[name] = strings.Replace(addr, "127.0.0.1", brokerHost, 1)
+		}
 		if name == "HUBS" {
 			co.listens[name] = kafkatest.Address(t)
 			startEventHubs(t, co.listens[name], addr)
@@ -102,8 +117,8 @@ func startCompany(t *testing.T) *company {
 		p["advertised.listeners"] += "," + name + "://" + co.listens[name]
 		p["listener.security.protocol.map"] += "," + name + ":" + protocol
 	}
-	options := kafkatest.Options{Version: cmp.Or(os.Getenv("TIDEWIRE_TEST_LOGINS"), "3.9"), Config: p}
-	broker, err := kafkatest.StartAlone(options, dir, "-Djava.security.krb5.conf="+co.kdc.conf)
+	options := kafkatest.Options{Version: co.version, Config: p}
+	broker, err := kafkatest.StartAlone(options, dir, "-Djava.security.krb5.conf="+co.kdc.conf, co.hostsFlag)
 	if err != nil {
 		t.Fatal(err)
 	}

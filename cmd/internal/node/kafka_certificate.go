@@ -30,7 +30,7 @@ func clientCertificateEnd(tlsConfig func() *tls.Config) time.Time {
 	if len(pairs) == 0 || pairs[0].Leaf == nil {
 		return time.Time{}
 	}
-	return pairs[0].Leaf.NotAfter
+	return pairs[len(pairs)-1].Leaf.NotAfter // Of a store's keys, the last expires first.
 }
 
 func expiresSoon(end, now time.Time) bool { return !end.IsZero() && end.Sub(now) < certificateNotice }

@@ -28,6 +28,16 @@ type Kerberos struct {
 	Service string // the first part of the brokers' principals; empty: kafka
 }
 
+// read returns the keytab, followed by the files of the krb5.conf.
+func (k Kerberos) read() ([][]byte, error) {
+	keys, err := reload.PEM(k.Keytab)()
+	if err != nil {
+		return nil, err
+	}
+	files, err := readKerberosConfig(k.Config, map[string]bool{})
+	return append(keys, files...), err
+}
+
 // aesTypes are the encryption types that are used, the preferred one first. The older ones are
 // deprecated (RFC 8429), and have another format of GSS-API tokens.
 var aesTypes = []int32{
@@ -38,8 +48,9 @@ var aesTypes = []int32{
 // A principal is the Kerberos identity of a node, with the KDCs that it may ask. It does not change.
 type principal struct {
 	credentials *credentials.Credentials
-	keyTypes    []int32 // those of aesTypes that the keytab has
-	config      *config.Config
+	keyTypes    []int32        // those of aesTypes that the keytab has
+	config      *config.Config // the options of the library's requests
+	realms      *realms
 	id          fingerprint // of the files
 }
 
@@ -48,49 +59,77 @@ func (p *principal) String() string {
 }
 
 // parsePrincipal finds the principal name, which may lack its realm or be empty, in a keytab.
-func parsePrincipal(name string, keytabFile, configFile []byte) (p *principal, err error) {
+func parsePrincipal(name string, keytabFile []byte, configFiles ...[]byte) (p *principal, err error) {
 	defer recoverAsError(&err)
 	keys := keytab.New()
 	if keys.Unmarshal(keytabFile) != nil { // the library's error may contain the keys
 		return nil, errors.New("TIDEWIRE_KAFKA_KERBEROS_KEYTAB is not a keytab, or is damaged: check it with klist -k")
 	}
 	preferHighestVersion(keys)
-	var all, matching []string
-	var keyTypes []int32
-	for _, e := range keys.Entries {
-		full := e.Principal.String()
-		all = append(all, full)
-		if name == "" || name == full || name+"@"+e.Principal.Realm == full {
-			matching, keyTypes = append(matching, full), append(keyTypes, e.Key.KeyType)
-		}
-	}
-	slices.Sort(all)
-	if len(slices.Compact(matching)) != 1 {
-		return nil, fmt.Errorf("set TIDEWIRE_KAFKA_SASL_USERNAME to one of the keytab's principals: %q", slices.Compact(all))
-	}
-	at := strings.LastIndex(matching[0], "@")
-	user, realm := matching[0][:at], matching[0][at+1:]
-	cfg, err := parseKerberosConfig(configFile)
+	known, err := parseKerberosConfig(configFiles...)
 	if err != nil {
 		return nil, fmt.Errorf("TIDEWIRE_KAFKA_KERBEROS_CONFIG: %w: want a krb5.conf, of which [realms] with kdc = host:port is enough", err)
 	}
+	inKeytab, full, err := selectPrincipal(keys, name, known.defaults["default_realm"])
+	if err != nil {
+		return nil, err
+	}
+	at := strings.LastIndex(full, "@")
+	user, realm := full[:at], full[at+1:]
+	var keyTypes []int32
+	for i := range keys.Entries {
+		e := &keys.Entries[i]
+		if e.Principal.String() == inKeytab {
+			e.Principal.Components, e.Principal.Realm = strings.Split(user, "/"), realm
+			keyTypes = append(keyTypes, e.Key.KeyType)
+		}
+	}
 	isMissing := func(t int32) bool { return !slices.Contains(keyTypes, t) }
-	p = &principal{credentials.New(user, realm).WithKeytab(keys), slices.DeleteFunc(slices.Clone(aesTypes), isMissing), cfg, fingerprintOf([]byte(name), keytabFile, configFile)}
+	p = &principal{
+		credentials: credentials.New(user, realm).WithKeytab(keys), keyTypes: slices.DeleteFunc(slices.Clone(aesTypes), isMissing),
+		config: config.New(), realms: known, id: fingerprintOf(append([][]byte{[]byte(name), keytabFile}, configFiles...)...),
+	}
 	if len(p.keyTypes) == 0 {
 		return nil, fmt.Errorf("the keytab has no AES key for %s: create one with aes256-cts-hmac-sha1-96", p)
 	}
 	// The KDC encrypts its answer with the first type for which it has a key of ours, so those of the
 	// keytab come first. It may need one of the others for the session key.
 	others := slices.DeleteFunc(slices.Clone(aesTypes), func(t int32) bool { return !isMissing(t) })
-	cfg.LibDefaults.DefaultTktEnctypeIDs = slices.Concat(p.keyTypes, others)
-	_, err = p.kdcs(realm)
-	return p, err
+	p.config.LibDefaults.DefaultTktEnctypeIDs = slices.Concat(p.keyTypes, others)
+	p.config.LibDefaults.DefaultTGSEnctypeIDs = aesTypes
+	return p, known.checkKDCs(realm)
+}
+
+// selectPrincipal returns the principal that name means, as the keytab spells it and as the KDC gets it.
+// The two may differ in case, which Java ignores in a keytab.
+func selectPrincipal(keys *keytab.Keytab, name, defaultRealm string) (inKeytab, full string, err error) {
+	var all, matching []string
+	for _, e := range keys.Entries {
+		full := e.Principal.String()
+		all = append(all, full)
+		if name == "" || name == full || name+"@"+e.Principal.Realm == full {
+			matching = append(matching, full)
+		}
+	}
+	if len(slices.Compact(matching)) == 1 {
+		return matching[0], matching[0], nil
+	}
+	if !strings.Contains(name, "@") {
+		name += "@" + defaultRealm
+	}
+	at := slices.IndexFunc(all, func(full string) bool { return strings.EqualFold(full, name) })
+	if at >= 0 {
+		return all[at], name, nil
+	}
+	slices.Sort(all)
+	return "", "", fmt.Errorf("set TIDEWIRE_KAFKA_SASL_USERNAME to one of the keytab's principals: %q", slices.Compact(all))
 }
 
 // preferHighestVersion makes the library use the key with the highest version, as MIT's and Java's clients
 // do. By itself it takes the first one with the latest timestamp, but ktutil gives all keys the same when
 // it merges keytabs.
 func preferHighestVersion(keys *keytab.Keytab) {
+	slices.Reverse(keys.Entries) // Of equal keys, Java takes the last in the file.
 	sort.SliceStable(keys.Entries, func(i, j int) bool {
 		a, b := keys.Entries[i], keys.Entries[j]
 		return cmp.Or(cmp.Compare(a.KVNO, b.KVNO), a.Timestamp.Compare(b.Timestamp)) > 0
@@ -118,8 +157,8 @@ type kerberosMechanism struct {
 }
 
 func (s Security) kerberosMechanism() (sasl.Mechanism, error) {
-	now, err := reload.New(reload.PEM(s.Kerberos.Keytab, s.Kerberos.Config), func(content [][]byte) (*principal, error) {
-		return parsePrincipal(s.Username, content[0], content[1])
+	now, err := reload.New(s.Kerberos.read, func(content [][]byte) (*principal, error) {
+		return parsePrincipal(s.Username, content[0], content[1:]...)
 	}, func(p *principal, err error) {
 		if err != nil {
 			s.Log.Error().Err(err).Msg("the new keytab or krb5.conf cannot be used: the old ones stay in use")

@@ -1,6 +1,7 @@
 package login
 
 import (
+	"bytes"
 	"context"
 	"encoding/asn1"
 	"encoding/binary"
@@ -9,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/jcmturner/gokrb5/v8/asn1tools"
+	"github.com/jcmturner/gokrb5/v8/crypto"
 	"github.com/jcmturner/gokrb5/v8/gssapi"
 	"github.com/jcmturner/gokrb5/v8/iana/chksumtype"
 	"github.com/jcmturner/gokrb5/v8/iana/keyusage"
@@ -20,12 +22,13 @@ import (
 // gssapiSession is one authentication with a Kerberos ticket (RFC 4752, section 3.1):
 //
 //  1. We send the ticket, and a new key that only the ticket's service can decrypt.
-//  2. The broker offers security layers, signed with that key. This proves who the broker is.
+//  2. The broker offers security layers, signed or encrypted with that key. This proves who the broker is.
 //  3. We choose no layer, as Kafka's own clients do: only TLS protects the connection.
 type gssapiSession struct {
 	Attempt
 	key      types.EncryptionKey
 	sequence uint64
+	prompted bool
 	answered bool
 }
 
@@ -68,21 +71,61 @@ func (s *gssapiSession) Next(_ context.Context, challenge []byte) (done bool, re
 	if s.answered {
 		return true, nil, nil
 	}
-	var offer gssapi.WrapToken
-	if err := offer.Unmarshal(challenge, true); err != nil {
-		return false, nil, fmt.Errorf("the broker's answer is no Kerberos token: %w", err)
+	defer recoverAsError(&err)
+	if len(challenge) == 0 && !s.prompted { // Redpanda acknowledges the ticket before it makes its offer.
+		s.prompted = true
+		return false, []byte{}, nil
 	}
-	if ok, _ := offer.Verify(s.key, keyusage.GSSAPI_ACCEPTOR_SEAL); !ok {
-		return false, nil, errors.New("the broker has not proved that it has its principal's key")
+	keyType, err := crypto.GetEtype(s.key.KeyType)
+	if err != nil {
+		return false, nil, err
 	}
-	if len(offer.Payload) != 4 || offer.Payload[0]&noSecurityLayer == 0 {
+	offer, err := s.unwrap(challenge)
+	if err != nil {
+		return false, nil, err
+	}
+	if len(offer) != 4 || offer[0]&noSecurityLayer == 0 {
 		return false, nil, errors.New("the broker requires a SASL security layer, which Kafka's protocol does not have")
 	}
-	choice := gssapi.WrapToken{EC: offer.EC, SndSeqNum: s.sequence, Payload: []byte{noSecurityLayer, 0, 0, 0}}
+	choice := gssapi.WrapToken{EC: uint16(keyType.GetHMACBitLength() / 8), SndSeqNum: s.sequence, Payload: []byte{noSecurityLayer, 0, 0, 0}}
 	if err := choice.SetCheckSum(s.key, keyusage.GSSAPI_INITIATOR_SEAL); err != nil {
 		return false, nil, err
 	}
 	s.answered = true
 	response, err = choice.Marshal()
 	return false, response, err
+}
+
+var errBrokerUnproved = errors.New("the broker has not proved that it has its principal's key")
+
+// unwrap returns the content of a token from the broker (RFC 4121, section 4.2.4). The library neither
+// decrypts a token nor undoes its rotation.
+func (s *gssapiSession) unwrap(b []byte) ([]byte, error) {
+	const sealed, rotationAt = 2, 6
+	if len(b) <= gssapi.HdrLen {
+		return nil, errors.New("the broker's answer is too short for a Kerberos token")
+	}
+	header, body := slices.Clone(b[:gssapi.HdrLen]), b[gssapi.HdrLen:]
+	rotation := int(binary.BigEndian.Uint16(header[rotationAt:])) % len(body)
+	binary.BigEndian.PutUint16(header[rotationAt:], 0)
+	body = slices.Concat(body[rotation:], body[:rotation])
+	var token gssapi.WrapToken
+	err := token.Unmarshal(slices.Concat(header, body), true)
+	if err != nil {
+		return nil, fmt.Errorf("the broker's answer is no Kerberos token: %w", err)
+	}
+	if token.Flags&sealed == 0 {
+		ok, _ := token.Verify(s.key, keyusage.GSSAPI_ACCEPTOR_SEAL)
+		if !ok {
+			return nil, errBrokerUnproved
+		}
+		return token.Payload, nil
+	}
+	// The content is followed by EC bytes of filler, and by a copy of the header.
+	plain, err := crypto.DecryptMessage(body, s.key, keyusage.GSSAPI_ACCEPTOR_SEAL)
+	size := len(plain) - int(token.EC) - len(header)
+	if err != nil || size < 0 || !bytes.HasSuffix(plain, header) {
+		return nil, errBrokerUnproved
+	}
+	return plain[:size], nil
 }

@@ -3,16 +3,14 @@ package login
 import (
 	"cmp"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
-	"net"
 	"slices"
 	"time"
 
 	"github.com/jcmturner/gokrb5/v8/crypto"
 	"github.com/jcmturner/gokrb5/v8/iana/errorcode"
+	"github.com/jcmturner/gokrb5/v8/iana/flags"
 	"github.com/jcmturner/gokrb5/v8/iana/keyusage"
 	"github.com/jcmturner/gokrb5/v8/iana/nametype"
 	"github.com/jcmturner/gokrb5/v8/iana/patype"
@@ -25,16 +23,8 @@ import (
 // an answer claims, reduces the KDC's error codes to text, and starts goroutines that nobody can
 // wait for.
 
-const (
-	// kdcPatience is how long one KDC may take before the next one is asked as well.
-	kdcPatience = 500 * time.Millisecond
-	// maxKDCAnswer is far above the 64 KiB that a ticket of Active Directory may have.
-	maxKDCAnswer = 1 << 20
-	// maxRealms limits the realms between ours and a broker's.
-	maxRealms = 6
-
-	checkKDCs = "check the kdc lines of TIDEWIRE_KAFKA_KERBEROS_CONFIG, and that the firewall allows TCP to them"
-)
+// maxRealms limits the realms between ours and a broker's.
+const maxRealms = 6
 
 // A ticket lets its client log in to one service.
 type ticket struct {
@@ -50,17 +40,35 @@ func (p *principal) serviceTicket(ctx context.Context, b *backoff, service, host
 	if err != nil {
 		return t, fmt.Errorf("log in to Kerberos as %s: %w", p, err)
 	}
-	broker := types.PrincipalName{NameType: nametype.KRB_NT_PRINCIPAL, NameString: []string{service, host}}
-	realm := p.credentials.Domain()
-	brokerRealm := cmp.Or(p.config.ResolveRealm(host), realm)
-	for range maxRealms {
-		want := broker
-		if realm != brokerRealm {
-			want = types.PrincipalName{NameType: nametype.KRB_NT_SRV_INST, NameString: []string{"krbtgt", brokerRealm}}
+	// MIT's client looks for a host without an entry in its own realm, and Java's in the default realm.
+	var first error
+	for _, realm := range slices.Compact([]string{p.realms.ofHost(host), p.credentials.Domain(), p.realms.defaults["default_realm"]}) {
+		if realm == "" {
+			continue
 		}
-		got, err := p.grant(ctx, realm, granting, want)
+		t, err = p.ticketIn(ctx, realm, granting, service, host)
+		if err == nil {
+			return t, nil
+		}
+		first = cmp.Or(first, err)
+	}
+	return t, first
+}
+
+// ticketIn follows the trust between realms from ours to brokerRealm, and then that realm's referrals.
+func (p *principal) ticketIn(ctx context.Context, brokerRealm string, granting messages.KDCRepFields, service, host string) (t expiring[ticket], err error) {
+	realm := p.credentials.Domain()
+	for range maxRealms {
+		var got messages.KDCRepFields
+		want := service + "/" + host
+		if realm == brokerRealm {
+			got, err = p.grantService(ctx, realm, granting, service, host)
+		} else {
+			want = "krbtgt/" + brokerRealm
+			got, err = p.grantTowards(ctx, realm, granting, brokerRealm)
+		}
 		if err != nil {
-			return t, fmt.Errorf("get a Kerberos ticket for %s@%s: %w", want.PrincipalNameString(), realm, adviseKDC(err))
+			return t, fmt.Errorf("get a Kerberos ticket for %s@%s: %w", want, realm, adviseKDC(err))
 		}
 		name := got.Ticket.SName.NameString
 		if len(name) != 2 || name[0] != "krbtgt" {
@@ -96,7 +104,7 @@ func kdcPauses(err error) *schedule {
 	switch kdcCode(err) {
 	case errorcode.KDC_ERR_PREAUTH_FAILED, errorcode.KRB_AP_ERR_BAD_INTEGRITY:
 		return &keyPauses
-	case errorcode.KDC_ERR_NONE, errorcode.KDC_ERR_SVC_UNAVAILABLE:
+	case errorcode.KDC_ERR_NONE:
 		if !errors.Is(err, errNewKeytab) {
 			return nil
 		}
@@ -121,14 +129,18 @@ func (p *principal) login(ctx context.Context) (none messages.KDCRepFields, err 
 	if err != nil {
 		return none, err
 	}
-	answer, err := p.ask(ctx, realm, &req)
+	kdcs, err := p.realms.findKDCs(ctx, realm)
+	if err != nil {
+		return none, err
+	}
+	answer, from, err := askKDCs(ctx, kdcs, kdcPatience, &req)
 	var refusal messages.KRBError
 	if errors.As(err, &refusal) && refusal.ErrorCode == errorcode.KDC_ERR_PREAUTH_REQUIRED {
 		req.PAData, err = p.preauthenticate(refusal)
 		if err != nil {
 			return none, err
 		}
-		answer, err = p.ask(ctx, realm, &req)
+		answer, _, err = askKDCs(ctx, slices.Concat(kdcs[from:], kdcs[:from]), preauthPatience, &req)
 	}
 	if err != nil {
 		return none, err
@@ -137,7 +149,13 @@ func (p *principal) login(ctx context.Context) (none messages.KDCRepFields, err 
 	if err := res.Unmarshal(answer); err != nil {
 		return none, err
 	}
-	if ok, err := res.Verify(p.config, p.credentials, req); !ok {
+	_, err = res.DecryptEncPart(p.credentials)
+	if err != nil {
+		// A keytab that was made from a password has whatever version its author typed. 0 selects the highest.
+		res.EncPart.KVNO = 0
+	}
+	ok, err := res.Verify(p.config, p.credentials, req)
+	if !ok {
 		return none, fmt.Errorf("%w: %w, and check this machine's clock", err, errNewKeytab)
 	}
 	return res.KDCRepFields, nil
@@ -172,6 +190,30 @@ func (p *principal) preauthenticate(refusal messages.KRBError) (types.PADataSequ
 	return types.PADataSequence{{PADataType: patype.PA_ENC_TIMESTAMP, PADataValue: value}}, err
 }
 
+// grantService returns a ticket for a service, or a referral to its realm. KDCs refer only a request that
+// names a host and asks to canonicalize it, but some refuse that option.
+func (p *principal) grantService(ctx context.Context, realm string, granting messages.KDCRepFields, service, host string) (messages.KDCRepFields, error) {
+	name := types.PrincipalName{NameType: nametype.KRB_NT_SRV_HST, NameString: []string{service, host}}
+	got, err := p.grant(ctx, realm, granting, name)
+	if kdcCode(err) == errorcode.KDC_ERR_NONE {
+		return got, err
+	}
+	name.NameType = nametype.KRB_NT_PRINCIPAL
+	return p.grant(ctx, realm, granting, name)
+}
+
+// grantTowards returns a ticket for the KDCs of target, or for those of a realm on the way there.
+func (p *principal) grantTowards(ctx context.Context, realm string, granting messages.KDCRepFields, target string) (got messages.KDCRepFields, err error) {
+	path := p.realms.paths[[2]string{p.credentials.Domain(), target}]
+	for _, next := range slices.Concat([]string{target}, path[slices.Index(path, realm)+1:]) {
+		got, err = p.grant(ctx, realm, granting, types.PrincipalName{NameType: nametype.KRB_NT_SRV_INST, NameString: []string{"krbtgt", next}})
+		if kdcCode(err) == errorcode.KDC_ERR_NONE {
+			break
+		}
+	}
+	return got, err
+}
+
 // grant exchanges a ticket-granting ticket for a ticket to service.
 func (p *principal) grant(ctx context.Context, realm string, granting messages.KDCRepFields, service types.PrincipalName) (none messages.KDCRepFields, err error) {
 	key := granting.DecryptedEncPart.Key
@@ -179,7 +221,18 @@ func (p *principal) grant(ctx context.Context, realm string, granting messages.K
 	if err != nil {
 		return none, err
 	}
-	answer, err := p.ask(ctx, realm, &req)
+	if service.NameType == nametype.KRB_NT_SRV_HST {
+		types.SetFlag(&req.ReqBody.KDCOptions, flags.Canonicalize)
+	}
+	err = p.authenticateRequest(&req, granting)
+	if err != nil {
+		return none, err
+	}
+	kdcs, err := p.realms.findKDCs(ctx, realm)
+	if err != nil {
+		return none, err
+	}
+	answer, _, err := askKDCs(ctx, kdcs, kdcPatience, &req)
 	if err != nil {
 		return none, err
 	}
@@ -196,90 +249,29 @@ func (p *principal) grant(ctx context.Context, realm string, granting messages.K
 	return res.KDCRepFields, nil
 }
 
-// kdcs returns the addresses of a realm's KDCs.
-func (p *principal) kdcs(realm string) ([]string, error) {
-	for _, r := range p.config.Realms {
-		if r.Realm == realm && len(r.KDC) > 0 {
-			return r.KDC, nil
-		}
-	}
-	return nil, fmt.Errorf("TIDEWIRE_KAFKA_KERBEROS_CONFIG names no KDC for the realm %q: add kdc = host:port to it under [realms]. DNS is not asked, and included files are not read", realm)
-}
-
-// ask returns the first answer of a realm's KDCs. It starts with the next one when the last has
-// failed or has taken kdcPatience. If the KDC refuses, the error is a messages.KRBError.
-func (p *principal) ask(ctx context.Context, realm string, req interface{ Marshal() ([]byte, error) }) ([]byte, error) {
-	addrs, err := p.kdcs(realm)
+// authenticateRequest adds the ticket-granting ticket to a request. The library's authenticator names the
+// realm that has issued that ticket in place of ours, which the third realm on a path refuses.
+func (p *principal) authenticateRequest(req *messages.TGSReq, granting messages.KDCRepFields) error {
+	key := granting.DecryptedEncPart.Key
+	body, bodyErr := req.ReqBody.Marshal()
+	keyType, typeErr := crypto.GetEtype(key.KeyType)
+	auth, authErr := types.NewAuthenticator(p.credentials.Domain(), p.credentials.CName())
+	err := cmp.Or(bodyErr, typeErr, authErr)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	request, err := req.Marshal()
+	auth.Cksum.CksumType = keyType.GetHashID()
+	auth.Cksum.Checksum, err = keyType.GetChecksumHash(key.KeyValue, body, keyusage.TGS_REQ_PA_TGS_REQ_AP_REQ_AUTHENTICATOR_CHKSUM)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	type result struct {
-		answer []byte
-		err    error
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	results, running := make(chan result), 0
-	defer func() {
-		cancel()
-		for range running {
-			<-results
-		}
-	}()
-	var failure error
-	for running > 0 || len(addrs) > 0 {
-		if len(addrs) > 0 {
-			addr := addrs[0]
-			addrs = addrs[1:]
-			running++
-			go func() {
-				answer, err := exchangeWithKDC(ctx, addr, request)
-				results <- result{answer, err}
-			}()
-		}
-		select {
-		case <-time.After(kdcPatience):
-		case r := <-results:
-			running--
-			if r.err != nil {
-				failure = r.err
-				continue
-			}
-			var refusal messages.KRBError
-			if refusal.Unmarshal(r.answer) == nil {
-				return nil, refusal
-			}
-			return r.answer, nil
-		}
-	}
-	return nil, fmt.Errorf("no KDC answers: %w: %s", failure, checkKDCs)
-}
-
-// exchangeWithKDC sends one request over TCP (RFC 4120, section 7.2.2). All KDCs must offer TCP,
-// and tickets are often too large for UDP.
-func exchangeWithKDC(ctx context.Context, addr string, request []byte) ([]byte, error) {
-	conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
+	proof, err := messages.NewAPReq(granting.Ticket, key, auth)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	defer func() { _ = conn.Close() }()
-	defer context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })()
-	if _, err := conn.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(request))), request...)); err != nil {
-		return nil, err
-	}
-	var size uint32
-	if err := binary.Read(conn, binary.BigEndian, &size); err != nil {
-		return nil, err
-	}
-	if size > maxKDCAnswer {
-		return nil, fmt.Errorf("%s is not a KDC", addr)
-	}
-	answer := make([]byte, size)
-	_, err = io.ReadFull(conn, answer)
-	return answer, err
+	value, err := proof.Marshal()
+	req.PAData = types.PADataSequence{{PADataType: patype.PA_TGS_REQ, PADataValue: value}}
+	return err
 }
 
 var errNewKeytab = errors.New("if the principal's key has changed, replace the file of TIDEWIRE_KAFKA_KERBEROS_KEYTAB")
@@ -294,7 +286,7 @@ func adviseKDC(err error) error {
 	switch refusal.ErrorCode {
 	case errorcode.KDC_ERR_S_PRINCIPAL_UNKNOWN:
 		do = "use the brokers' host names as their principals have them, in TIDEWIRE_KAFKA_BROKERS and in Kafka's advertised.listeners, " +
-			"and set TIDEWIRE_KAFKA_KERBEROS_SERVICE to their sasl.kerberos.service.name"
+			"and set TIDEWIRE_KAFKA_KERBEROS_SERVICE to their sasl.kerberos.service.name. If they are in another realm, check [domain_realm] and [capaths]"
 	case errorcode.KDC_ERR_C_PRINCIPAL_UNKNOWN, errorcode.KDC_ERR_CLIENT_REVOKED, errorcode.KDC_ERR_NAME_EXP, errorcode.KDC_ERR_KEY_EXPIRED:
 		do = "ask the KDC's administrator to create, unlock or renew the principal"
 	case errorcode.KDC_ERR_PREAUTH_FAILED, errorcode.KRB_AP_ERR_BAD_INTEGRITY:

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -38,10 +40,10 @@ func krb5Conf(kdcs ...string) []byte {
 	return []byte("[realms]\nA.TEST = {\nkdc = " + strings.Join(kdcs, "\nkdc = ") + "\n}\n")
 }
 
-const aes = etypeID.AES256_CTS_HMAC_SHA1_96
+const aes256 = etypeID.AES256_CTS_HMAC_SHA1_96
 
 func TestParsePrincipal(t *testing.T) {
-	one, two, conf := keytabOf(t, aes, "tw/host"), keytabOf(t, aes, "tw/host", "other"), krb5Conf("127.0.0.1:1")
+	one, two, conf := keytabOf(t, aes256, "tw/host"), keytabOf(t, aes256, "tw/host", "other"), krb5Conf("127.0.0.1:1")
 	for name, c := range map[string]struct {
 		user         string
 		keytab, conf []byte
@@ -71,14 +73,14 @@ func TestKeytabWithSeveralVersions(t *testing.T) {
 	for name, seconds := range map[string][3]int64{"merged by ktutil": {5, 5, 5}, "an old key was added last": {5, 5, 9}} {
 		keys := keytab.New()
 		for i, version := range []uint8{2, 3, 1} {
-			must(t, keys.AddEntry("tw", "A.TEST", fmt.Sprint("password", version), time.Unix(seconds[i], 0), version, aes))
+			must(t, keys.AddEntry("tw", "A.TEST", fmt.Sprint("password", version), time.Unix(seconds[i], 0), version, aes256))
 		}
 		file, err := keys.Marshal()
 		must(t, err)
 		p, err := parsePrincipal("", file, krb5Conf("127.0.0.1:1"))
 		must(t, err)
 		for asked, want := range map[int]int{0: 3, 2: 2} { // 0 asks for the current version.
-			_, got, err := p.credentials.Keytab().GetEncryptionKey(p.credentials.CName(), "A.TEST", asked, aes)
+			_, got, err := p.credentials.Keytab().GetEncryptionKey(p.credentials.CName(), "A.TEST", asked, aes256)
 			if got != want {
 				t.Errorf("%s: version %d, want %d; error %v", name, got, want, err)
 			}
@@ -114,13 +116,65 @@ include /etc/more.conf
 	for _, end := range []string{"\n", "\r\n"} {
 		cfg, err := parseKerberosConfig([]byte(strings.ReplaceAll(file, "\n", end)))
 		must(t, err)
-		got := cfg.ResolveRealm("broker.b.test")
-		for _, r := range cfg.Realms {
-			got += fmt.Sprint(" ", r.Realm, r.KDC)
-		}
-		if want := "B.TEST A.TEST[one.test:88 [::1]:88] B.TEST[two.test:750]"; got != want {
+		got := fmt.Sprint(cfg.ofHost("broker.b.test"), " ", cfg.kdcs)
+		const want = "B.TEST map[A.TEST:[one.test:88 [::1]:88] B.TEST:[two.test:750]]"
+		if got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
+	}
+}
+
+// DNS is asked only if the file says so, and only for a realm without a kdc line.
+func TestKDCsInDNS(t *testing.T) {
+	const on = "[libdefaults]\ndns_lookup_kdc = true\n"
+	for file, want := range map[string]string{on: "[kdc.A.TEST.:750]", on + string(krb5Conf("named")): "[named:88]", "": "[]"} {
+		r, err := parseKerberosConfig([]byte(file))
+		must(t, err)
+		r.lookupSRV = func(_ context.Context, service, proto, name string) (string, []*net.SRV, error) {
+			if service != "kerberos" || proto != "udp" {
+				return "", nil, io.EOF
+			}
+			return "", []*net.SRV{{Target: "kdc." + name, Port: 750}}, nil
+		}
+		got, err := r.findKDCs(t.Context(), "A.TEST")
+		if fmt.Sprint(got) != want || (err == nil) != (len(got) > 0) {
+			t.Errorf("%q: %v, want %s; error %v", file, got, want, err)
+		}
+	}
+}
+
+// An included file that is missing, faulty or includes itself does not prevent the start.
+func TestFaultyIncludes(t *testing.T) {
+	dir := t.TempDir()
+	for name, text := range map[string]string{
+		"krb5.conf": fmt.Sprintf("includedir %s\ninclude %[1]s/missing\n%s", dir, krb5Conf("main")),
+		"faulty":    "[realms]\nwhat", "more.conf": string(krb5Conf("more")), "more.conf~": string(krb5Conf("backup")),
+	} {
+		must(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
+	}
+	files, err := readKerberosConfig(filepath.Join(dir, "krb5.conf"), map[string]bool{})
+	must(t, err)
+	r, err := parseKerberosConfig(files...)
+	if err != nil || fmt.Sprint(r.kdcs["A.TEST"]) != "[more:88 main:88]" {
+		t.Errorf("%v, error %v", r.kdcs, err)
+	}
+}
+
+// A new key keeps the tickets, which are needed if the KDC refuses it. A new principal does not.
+func TestTicketsBelongToAPrincipal(t *testing.T) {
+	m := &kerberosMechanism{tickets: map[string]*tokenCache[ticket]{}}
+	defer m.close()
+	ticketsOf := func(user string) *tokenCache[ticket] {
+		p, err := parsePrincipal("", keytabOf(t, aes256, user), krb5Conf("127.0.0.1:1"))
+		must(t, err)
+		m.principal = func() *principal { return p }
+		cache, err := m.ticketsFor("broker")
+		must(t, err)
+		return cache
+	}
+	first, same, other := ticketsOf("a"), ticketsOf("a"), ticketsOf("b")
+	if first != same || first == other {
+		t.Errorf("kept for the same principal: %v, for another: %v", first == same, first == other)
 	}
 }
 
@@ -160,7 +214,7 @@ func TestKDCs(t *testing.T) {
 		{[]string{web}, time.Minute, "is not a KDC"},
 		{[]string{silent}, 50 * time.Millisecond, "no KDC answers"},
 	} {
-		p, err := parsePrincipal("", keytabOf(t, aes, "tw"), krb5Conf(c.kdcs...))
+		p, err := parsePrincipal("", keytabOf(t, aes256, "tw"), krb5Conf(c.kdcs...))
 		must(t, err)
 		ctx, cancel := context.WithTimeout(t.Context(), c.limit)
 		_, err = p.serviceTicket(ctx, new(backoff), "kafka", "broker")
@@ -172,18 +226,18 @@ func TestKDCs(t *testing.T) {
 }
 
 func FuzzPrincipal(f *testing.F) {
-	f.Add(keytabOf(f, aes, "tw/host"), krb5Conf("127.0.0.1:1"))
+	f.Add(keytabOf(f, aes256, "tw/host"), krb5Conf("127.0.0.1:1"))
 	f.Fuzz(func(t *testing.T, keys, conf []byte) {
 		p, err := parsePrincipal("", keys, conf)
-		if err == nil && (len(p.config.Realms) == 0 || p.config.LibDefaults.DNSLookupKDC) {
-			t.Error("a configuration without a realm, or with DNS")
+		if err == nil && len(p.realms.kdcs) == 0 && !bytes.Contains(bytes.ToLower(conf), []byte("dns_")) {
+			t.Error("a configuration that has no KDC and does not ask for DNS")
 		}
 	})
 }
 
 // Only an offer that is signed with the session's key is accepted.
 func FuzzGSSAPIOffer(f *testing.F) {
-	key := types.EncryptionKey{KeyType: aes, KeyValue: bytes.Repeat([]byte{1}, 32)}
+	key := types.EncryptionKey{KeyType: aes256, KeyValue: bytes.Repeat([]byte{1}, 32)}
 	offer := func(key types.EncryptionKey, layers byte) []byte {
 		token := gssapi.WrapToken{Flags: 1, EC: 12, Payload: []byte{layers, 1, 0, 0}}
 		must(f, token.SetCheckSum(key, keyusage.GSSAPI_ACCEPTOR_SEAL))
@@ -194,11 +248,15 @@ func FuzzGSSAPIOffer(f *testing.F) {
 	}
 	good := offer(key, noSecurityLayer)
 	offer(key, 4)
-	offer(types.EncryptionKey{KeyType: aes, KeyValue: make([]byte, 32)}, noSecurityLayer)
+	f.Add([]byte{})
+	f.Add(append([]byte{5, 4, 3, 0xff}, make([]byte, 14)...)) // These two claim to be encrypted.
+	f.Add(append([]byte{5, 4, 3, 0xff}, make([]byte, 60)...))
+	offer(types.EncryptionKey{KeyType: aes256, KeyValue: make([]byte, 32)}, noSecurityLayer)
 	f.Fuzz(func(t *testing.T, challenge []byte) {
-		done, _, err := (&gssapiSession{key: key}).Next(t.Context(), challenge)
+		done, _, err := (&gssapiSession{key: key, prompted: true}).Next(t.Context(), challenge)
 		// Bytes 6 and 7, the rotation count, are not signed.
 		isGood := len(challenge) == len(good) && bytes.Equal(challenge[:6], good[:6]) && bytes.Equal(challenge[8:], good[8:])
+		isGood = isGood && binary.BigEndian.Uint16(challenge[6:])%16 == 0
 		if done || (err == nil) != isGood {
 			t.Errorf("done: %v, error %v", done, err)
 		}

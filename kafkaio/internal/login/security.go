@@ -24,7 +24,7 @@ type Security struct {
 
 	CAPassword   secret.Secret // of the trust store
 	CertPassword secret.Secret // of the key store
-	KeyPassword  secret.Secret // of the key in a JKS; none: CertPassword
+	KeyPassword  secret.Secret // of the keys in the key store; none: CertPassword
 
 	Mechanism string        // one of the Mechanism constants; empty: no SASL
 	Username  string        // for PLAIN and SCRAM; the principal for GSSAPI

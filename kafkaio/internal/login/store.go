@@ -3,13 +3,16 @@ package login
 import (
 	"bytes"
 	"crypto"
+	"crypto/sha1"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"unicode"
+	"unicode/utf16"
 
 	"github.com/pavlo-v-chernykh/keystore-go/v4"
 	"software.sslmate.com/src/go-pkcs12"
@@ -93,6 +96,14 @@ func trustedInPKCS12(content []byte, password string) ([]*x509.Certificate, erro
 	if _, first, rest, err := pkcs12.DecodeChain(content, password); err == nil {
 		return append(rest, first), nil
 	}
+	// Without a password Java skips the MAC, and reads what is not encrypted.
+	if password == "" || !errors.Is(err, pkcs12.ErrIncorrectPassword) {
+		bags, err := readBags(content, password)
+		certs = certificatesIn(slices.DeleteFunc(bags, isUntrusted))
+		if len(certs) > 0 || errors.Is(err, errStorePassword) {
+			return certs, err
+		}
+	}
 	// OpenSSL writes such stores. Java and keytool take them for empty, so convertStore would not help.
 	if strings.Contains(err.Error(), "not marked as trusted") { // the library has no sentinel for this
 		return nil, errors.New("the store does not mark its certificates as trusted, so convert it to PEM: openssl pkcs12 -in FILE -nokeys -out ca.pem")
@@ -115,8 +126,12 @@ func trustedInJKS(content []byte, password string) (certs []*x509.Certificate, e
 	}
 	for _, alias := range store.Aliases() {
 		entry, err := store.GetTrustedCertificateEntry(alias)
-		if err != nil {
-			continue // the entry is a key
+		if err != nil { // The entry is a key. Java trusts its certificate, but not the issuers.
+			chain, _ := store.GetPrivateKeyEntryCertificateChain(alias)
+			if len(chain) == 0 {
+				continue
+			}
+			entry.Certificate = chain[0]
 		}
 		// A copy of Java's cacerts may have certificates that Go refuses. They are skipped in PEM too.
 		if cert, err := x509.ParseCertificate(entry.Certificate.Content); err == nil {
@@ -129,17 +144,30 @@ func trustedInJKS(content []byte, password string) (certs []*x509.Certificate, e
 // loadJKS reads a JKS. With errStorePassword, the store has its entries nevertheless.
 func loadJKS(content []byte, password string) (keystore.KeyStore, error) {
 	store := keystore.New(keystore.WithOrderedAliases(), keystore.WithCaseExactAliases())
-	if bytes.HasPrefix(content, jceksMagic) {
-		return store, errors.New("the store is a JCEKS: " + convertStore)
-	}
-	err := store.Load(bytes.NewReader(content), jksPassword(password))
+	// A JCEKS differs only in its first bytes, in the encryption of keys, and in entries for secret keys.
+	err := store.Load(bytes.NewReader(slices.Concat(jksMagic, content[len(jksMagic):])), jksPassword(password))
 	switch {
 	case err == nil:
 		return store, nil
 	case err.Error() == "got invalid digest": // the library has no sentinel for this
-		return store, errStorePassword
+		return store, checkJKSDigest(content, password)
+	case bytes.HasPrefix(content, jceksMagic):
+		return store, errJCEKS
 	}
 	return store, fmt.Errorf("the store is damaged, so copy it again: %w", err)
+}
+
+var errJCEKS = errors.New("the store is a JCEKS with keys: " + convertStore)
+
+// checkJKSDigest checks the password where the library cannot: for a JCEKS, and beyond Latin-1.
+func checkJKSDigest(content []byte, password string) error {
+	const salt = "Mighty Aphrodite" // It is part of the format.
+	encoded, _ := binary.Append(nil, binary.BigEndian, utf16.Encode([]rune(password)))
+	digest := sha1.Sum(slices.Concat(encoded, []byte(salt), content[:len(content)-sha1.Size]))
+	if !bytes.HasSuffix(content, digest[:]) {
+		return errStorePassword
+	}
+	return nil
 }
 
 // jksPassword encodes a password for the library, which takes each byte for a character.
@@ -150,65 +178,99 @@ func jksPassword(password string) (latin1 []byte) {
 	return latin1
 }
 
-// parseKeyStore returns the only key in a store, with its certificates. keyPassword is for a JKS
-// whose key has a password of its own; keytool cannot write such a PKCS12.
-func parseKeyStore(content []byte, password, keyPassword string) (pair tls.Certificate, err error) {
+// parseKeyStore returns the keys in a store with their certificates. crypto/tls uses the first that a broker
+// accepts, so the one that expires last is first.
+func parseKeyStore(content []byte, password, keyPassword string) (pairs []tls.Certificate, err error) {
 	defer recoverAsError(&err)
-	var key any
-	var certs []*x509.Certificate
+	read := keysInJKS
 	if isPKCS12(content) {
-		key, certs, err = keyInPKCS12(content, password)
-	} else {
-		key, certs, err = keyInJKS(content, password, keyPassword)
+		read = keysInPKCS12
 	}
+	entries, err := read(content, password, keyPassword)
 	if errors.Is(err, errStorePassword) {
-		return pair, fmt.Errorf("%w: set TIDEWIRE_KAFKA_TLS_CERT_PASSWORD to ssl.keystore.password", err)
+		return nil, fmt.Errorf("%w: set TIDEWIRE_KAFKA_TLS_CERT_PASSWORD to ssl.keystore.password", err)
 	}
 	if err != nil {
-		return pair, err
+		return nil, err
 	}
-	return chainOf(key, certs)
+	unusable := errNoKey
+	for _, e := range entries {
+		key, _ := x509.ParsePKCS8PrivateKey(e.key) // chainOf refuses nil.
+		pair, err := chainOf(key, slices.Clone(e.certs))
+		if err != nil {
+			unusable = err
+			continue
+		}
+		pairs = append(pairs, pair)
+	}
+	if len(pairs) == 0 {
+		return nil, unusable
+	}
+	slices.SortStableFunc(pairs, func(a, b tls.Certificate) int { return b.Leaf.NotAfter.Compare(a.Leaf.NotAfter) })
+	return pairs, nil
 }
 
-func keyInPKCS12(content []byte, password string) (any, []*x509.Certificate, error) {
-	key, first, rest, err := pkcs12.DecodeChain(content, password)
+// A keyEntry is a private key in PKCS8, and certificates among which its chain is.
+type keyEntry struct {
+	key   []byte
+	certs []*x509.Certificate
+}
+
+func keysInPKCS12(content []byte, password, keyPassword string) (entries []keyEntry, err error) {
+	key, first, rest, refusal := pkcs12.DecodeChain(content, password)
+	if refusal == nil {
+		der, err := x509.MarshalPKCS8PrivateKey(key)
+		return []keyEntry{{der, append([]*x509.Certificate{first}, rest...)}}, err
+	}
+	if errors.Is(refusal, pkcs12.ErrIncorrectPassword) {
+		return nil, errStorePassword
+	}
+	_, err = pkcs12.DecodeTrustStore(content, password)
 	if err == nil {
-		return key, append([]*x509.Certificate{first}, rest...), nil
+		return nil, errNoKey
 	}
-	if _, err := pkcs12.DecodeTrustStore(content, password); err == nil {
-		return nil, nil, errNoKey
+	var keys [][]byte
+	bags, err := readBags(content, password)
+	if err == nil {
+		keys, err = keysIn(bags, keyPassword)
 	}
-	return nil, nil, explainPKCS12(err)
+	if len(keys) == 0 && !errors.Is(err, errStorePassword) && !errors.Is(err, errKeyPassword) {
+		return nil, explainPKCS12(refusal)
+	}
+	certs := certificatesIn(bags)
+	for _, key := range keys {
+		entries = append(entries, keyEntry{key, certs})
+	}
+	return entries, err
 }
 
-func keyInJKS(content []byte, password, keyPassword string) (key any, certs []*x509.Certificate, err error) {
+func keysInJKS(content []byte, password, keyPassword string) (entries []keyEntry, err error) {
 	store, err := loadJKS(content, password)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	aliases := slices.DeleteFunc(store.Aliases(), func(alias string) bool { return !store.IsPrivateKeyEntry(alias) })
-	switch {
-	case len(aliases) == 0:
-		return nil, nil, errNoKey
-	case len(aliases) > 1:
-		return nil, nil, fmt.Errorf("the store has the keys %q, and a node uses one: %s", aliases, convertStore)
-	}
-	entry, err := store.GetPrivateKeyEntry(aliases[0], jksPassword(keyPassword))
-	if err != nil {
-		return nil, nil, errKeyPassword
-	}
-	key, err = x509.ParsePKCS8PrivateKey(entry.PrivateKey)
-	if err != nil {
-		return nil, nil, fmt.Errorf("want an RSA, ECDSA or Ed25519 key: %w", err)
-	}
-	for _, c := range entry.CertificateChain {
-		cert, err := x509.ParseCertificate(c.Content)
-		if err != nil {
-			return nil, nil, err
+	for _, alias := range store.Aliases() {
+		if !store.IsPrivateKeyEntry(alias) {
+			continue
 		}
-		certs = append(certs, cert)
+		if bytes.HasPrefix(content, jceksMagic) {
+			return nil, errJCEKS
+		}
+		stored, err := store.GetPrivateKeyEntry(alias, jksPassword(keyPassword))
+		if err != nil {
+			return nil, errKeyPassword
+		}
+		entry := keyEntry{key: stored.PrivateKey}
+		for _, c := range stored.CertificateChain {
+			cert, err := x509.ParseCertificate(c.Content)
+			if err != nil {
+				return nil, err
+			}
+			entry.certs = append(entry.certs, cert)
+		}
+		entries = append(entries, entry)
 	}
-	return key, certs, nil
+	return entries, nil
 }
 
 // chainOf finds the certificate of key and its issuers. A PKCS12 has them in any order, and mixed

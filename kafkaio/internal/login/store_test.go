@@ -3,6 +3,7 @@ package login
 import (
 	"bytes"
 	"crypto/x509"
+	"encoding/asn1"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -56,10 +57,22 @@ func pkcs12Of(t testing.TB, password string, key *issued, certs ...*issued) (sto
 	return store
 }
 
+func withoutMAC(t testing.TB, store []byte) []byte {
+	t.Helper()
+	var parts []asn1.RawValue
+	must(t, fromDER(store, &parts))
+	store, err := asn1.Marshal(parts[:2])
+	must(t, err)
+	return store
+}
+
 func TestStores(t *testing.T) {
 	root, stranger := issue(t, nil, authority("root")), issue(t, nil, authority("stranger"))
 	middle := issue(t, root, authority("middle"))
 	client, second := issue(t, middle, named("client")), issue(t, root, named("second"))
+	before := named("before")
+	before.NotAfter = time.Now().Add(time.Minute)
+	older := issue(t, root, before)
 	const pw, keyPW, wrong = "hidden1", "hidden2", "hidden3"
 	jks := jksOf(t, pw, keyPW, root, client)
 	unmarked, err := os.ReadFile("testdata/openssl-nokeys.p12") // It is from openssl pkcs12 -export -nokeys.
@@ -69,22 +82,25 @@ func TestStores(t *testing.T) {
 		password, keyPassword string
 		asCA, asCert          string // the errors
 	}{
-		"PKCS12 in any order": {pkcs12Of(t, pw, client, root, stranger, client, root, middle), pw, "", "", ""},
-		"PKCS12, wrong":       {pkcs12Of(t, pw, client, client), wrong, "", "TLS_CA_PASSWORD", "TLS_CERT_PASSWORD"},
-		"PKCS12 trust store":  {pkcs12Of(t, pw, nil, root), pw, "", "", "no private key"},
-		"PKCS12, other cert":  {pkcs12Of(t, pw, client, root), pw, "", "", "no certificate for its key"},
-		"PKCS12 of OpenSSL":   {unmarked, pw, "", "openssl pkcs12", "keytool"},
-		"JKS":                 {jks, pw, keyPW, "", ""},
-		"JKS, one password":   {jksOf(t, pw, pw, nil, client), pw, "", "no trusted certificate", ""},
-		"JKS, in Latin-1":     {jksOf(t, "hidden\xe4", "hidden\xe4", root, client), "hiddenä", "", "", ""},
-		"JKS, no password":    {jks, "", "", "", "TLS_CERT_PASSWORD"},
-		"JKS, wrong":          {jks, wrong, keyPW, "TLS_CA_PASSWORD", "TLS_CERT_PASSWORD"},
-		"JKS, key's password": {jks, pw, "", "", "TLS_KEY_PASSWORD"},
-		"JKS, two keys":       {jksOf(t, pw, pw, root, client, second), pw, "", "", `["client" "second"]`},
-		"JKS trust store":     {jksOf(t, pw, pw, root), pw, "", "", "no private key"},
-		"JKS, truncated":      {jks[:len(jks)-1], "", "", "damaged", "damaged"},
-		"JCEKS":               {jceksMagic, pw, "", "keytool -importkeystore", "keytool -importkeystore"},
-		"DER":                 {root.Leaf.Raw, "", "", "-inform DER", "without its key"},
+		"PKCS12 in any order":   {pkcs12Of(t, pw, client, root, stranger, client, root, middle), pw, "", "", ""},
+		"PKCS12, wrong":         {pkcs12Of(t, pw, client, client), wrong, "", "TLS_CA_PASSWORD", "TLS_CERT_PASSWORD"},
+		"PKCS12 trust store":    {pkcs12Of(t, pw, nil, root), pw, "", "", "no private key"},
+		"PKCS12, other cert":    {pkcs12Of(t, pw, client, root), pw, "", "", "no certificate for its key"},
+		"PKCS12 of OpenSSL":     {unmarked, pw, "", "openssl pkcs12", "keytool"},
+		"JKS":                   {jks, pw, keyPW, "", ""},
+		"JKS, one password":     {jksOf(t, pw, pw, nil, client), pw, "", "unknown authority", ""},
+		"JKS, empty":            {jksOf(t, pw, pw, nil), pw, "", "no trusted certificate", "no private key"},
+		"PKCS12, no MAC, wrong": {withoutMAC(t, pkcs12Of(t, pw, client, client)), wrong, "", "TLS_CA_PASSWORD", "TLS_CERT_PASSWORD"},
+		"PKCS12, no password":   {pkcs12Of(t, pw, nil, root), "", "", "TLS_CA_PASSWORD", "TLS_CERT_PASSWORD"},
+		"JKS, in Latin-1":       {jksOf(t, "hidden\xe4", "hidden\xe4", root, client), "hiddenä", "", "", ""},
+		"JKS, no password":      {jks, "", "", "", "TLS_CERT_PASSWORD"},
+		"JKS, wrong":            {jks, wrong, keyPW, "TLS_CA_PASSWORD", "TLS_CERT_PASSWORD"},
+		"JKS, key's password":   {jks, pw, "", "", "TLS_KEY_PASSWORD"},
+		"JKS, two keys":         {jksOf(t, pw, pw, root, client, older), pw, "", "", ""},
+		"JKS trust store":       {jksOf(t, pw, pw, root), pw, "", "", "no private key"},
+		"JKS, truncated":        {jks[:len(jks)-1], "", "", "damaged", "damaged"},
+		"JCEKS":                 {jceksMagic, pw, "", "keytool -importkeystore", "keytool -importkeystore"},
+		"DER":                   {root.Leaf.Raw, "", "", "-inform DER", "without its key"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			file := filepath.Join(t.TempDir(), "store")
@@ -96,10 +112,10 @@ func TestStores(t *testing.T) {
 				return err == nil
 			}
 			tc, _, err := Security{TLS: true, CA: file, CAPassword: secret.Of(c.password)}.Build()
-			if works(err, c.asCA) {
-				_, err := second.Leaf.Verify(x509.VerifyOptions{Roots: tc().RootCAs})
-				must(t, err)
+			if err == nil {
+				_, err = second.Leaf.Verify(x509.VerifyOptions{Roots: tc().RootCAs})
 			}
+			works(err, c.asCA)
 			tc, _, err = Security{TLS: true, Cert: file, CertPassword: secret.Of(c.password), KeyPassword: secret.Of(c.keyPassword)}.Build()
 			if works(err, c.asCert) && !reflect.DeepEqual(tc().Certificates[0].Certificate, client.Certificate.Certificate) {
 				t.Error("the chain is not client, middle, root")
@@ -134,6 +150,7 @@ func FuzzStore(f *testing.F) {
 	f.Add(jksOf(f, "", "", ca, ca))
 	f.Add(pkcs12Of(f, "", ca, ca))
 	f.Add(pkcs12Of(f, "", nil, ca))
+	f.Add(withoutMAC(f, pkcs12Of(f, "", ca, ca)))
 	f.Fuzz(func(t *testing.T, content []byte) {
 		if !isStore(content) {
 			return
@@ -141,7 +158,8 @@ func FuzzStore(f *testing.F) {
 		if pool, err := parseTrustStore(content, ""); err == nil && pool.Equal(x509.NewCertPool()) {
 			t.Error("no authority")
 		}
-		if pair, err := parseKeyStore(content, "", ""); err == nil && !bytes.Equal(pair.Certificate[0], pair.Leaf.Raw) {
+		pairs, err := parseKeyStore(content, "", "")
+		if err == nil && !bytes.Equal(pairs[0].Certificate[0], pairs[0].Leaf.Raw) {
 			t.Error("the chain does not start with the key's certificate")
 		}
 	})

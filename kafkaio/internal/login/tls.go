@@ -75,11 +75,10 @@ func (s Security) parseTLS(content [][]byte) (tc *tls.Config, err error) {
 		}
 	}
 	if s.Cert != "" {
-		pair, err := s.parseCertificate(content)
+		tc.Certificates, err = s.parseCertificates(content)
 		if err != nil {
 			return nil, fmt.Errorf("the client certificate %s: %w", s.Cert, err)
 		}
-		tc.Certificates = []tls.Certificate{pair}
 	}
 	return tc, nil
 }
@@ -95,18 +94,18 @@ func parseCAs(content [][]byte) (*x509.CertPool, error) {
 	return pool, nil
 }
 
-func (s Security) parseCertificate(content [][]byte) (tls.Certificate, error) {
+func (s Security) parseCertificates(content [][]byte) ([]tls.Certificate, error) {
 	switch inStore := isStore(content[certFile]); {
 	case inStore && s.Key != "":
-		return tls.Certificate{}, errors.New("a key store has its key: leave out TIDEWIRE_KAFKA_TLS_KEY")
+		return nil, errors.New("a key store has its key: leave out TIDEWIRE_KAFKA_TLS_KEY")
 	case inStore:
 		return parseKeyStore(content[certFile], string(content[certPassword]), string(content[keyPassword]))
 	case s.Key == "":
-		return tls.Certificate{}, errors.New("a certificate is given without its key, and is no PKCS12 or JKS store")
+		return nil, errors.New("a certificate is given without its key, and is no PKCS12 or JKS store")
 	}
 	pair, err := usertext.X509KeyPair(content[certFile], content[keyFile])
 	if err != nil {
-		return pair, fmt.Errorf("with the key %s: %w", s.Key, err)
+		return nil, fmt.Errorf("with the key %s: %w", s.Key, err)
 	}
-	return pair, nil
+	return []tls.Certificate{pair}, nil
 }
