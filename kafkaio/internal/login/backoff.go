@@ -38,6 +38,8 @@ type backoff struct {
 
 	mu      sync.Mutex
 	current *credential
+	// previous is kept because, while one connection reads a changed file, the others get its old content.
+	previous *credential
 }
 
 // A credential has the attempts with one password, token or keytab. backoff.mu guards it.
@@ -55,12 +57,15 @@ type credential struct {
 func (b *backoff) of(id fingerprint) *credential {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	if b.previous != nil && b.previous.id == id {
+		b.previous, b.current = b.current, b.previous
+	}
 	if b.current == nil || b.current.id != id {
 		c := &credential{backoff: b, id: id, running: map[string]int{}, ended: make(chan struct{})}
 		if b.current == nil {
 			b.file.load(c)
 		}
-		b.current = c
+		b.previous, b.current = b.current, c
 	}
 	return b.current
 }

@@ -34,6 +34,21 @@ func TestSchedules(t *testing.T) {
 	}
 }
 
+// When a file changes, connections may come with its old and its new content in turn.
+func TestAlternatingCredentialsStayPaused(t *testing.T) {
+	var b backoff
+	for i, password := range []string{"old", "new", "old", "new"} {
+		c := b.of(fingerprintOf(password))
+		err := c.begin(t.Context(), "a")
+		if err == nil {
+			c.end("a", errors.New("refused"), &keyPauses)
+		}
+		if errors.Is(err, ErrPaused) != (i >= 2) {
+			t.Errorf("attempt %d: error %v", i, err)
+		}
+	}
+}
+
 // statusEndpoint is a token endpoint that answers with one status.
 type statusEndpoint struct{ status, attempts int }
 
