@@ -19,7 +19,7 @@ import (
 // records a second time, in a new epoch.
 //
 // After a crash the election may come before these nodes have connected, so the memory is a file. Only one voter sees
-// each edge node, so voters tell each other in their greetings.
+// each edge node, so voters tell each other in their views.
 type olderNodes struct {
 	mark  string // path of the file
 	exist atomic.Bool
@@ -27,12 +27,8 @@ type olderNodes struct {
 	seen  time.Time    // when they last may have existed; only housekeeping uses it
 }
 
-const (
-	// forgetOlderAfter gives an older edge node the time to connect again.
-	forgetOlderAfter = 10 * time.Second
-	// greetingAge is for how long a greeting counts, because it is not repeated when the older nodes are gone.
-	greetingAge = time.Minute
-)
+// forgetOlderAfter gives an older edge node the time to connect again.
+const forgetOlderAfter = 10 * time.Second
 
 func (o *olderNodes) load(dir string) {
 	o.mark, o.seen = filepath.Join(dir, "older-nodes"), time.Now()
@@ -53,7 +49,7 @@ func (n *Node) noteOlderNodes() {
 	isUnknown := func(id bridge.NodeID) bool { return n.greetingOf(id).Wire == 0 }
 	isRecovering := func(g *group) bool { return g.recovery.isActive() }
 	switch {
-	case o.edges.Load() > 0 || n.hasOlderMember():
+	case n.hasOlderEdges() || n.hasOlderMember():
 		o.remember()
 		o.seen = time.Now()
 	case slices.ContainsFunc(n.members.others(), isUnknown) || slices.ContainsFunc(n.groups, isRecovering):
@@ -68,9 +64,14 @@ func (n *Node) mayHaveOlderNodes() bool {
 	if n.cfg.Needs != nil && n.cfg.Needs() >= bridge.KnowsMoves {
 		return false // They are cut off already.
 	}
-	return n.hasOlderMember() || n.older.exist.Load() || slices.ContainsFunc(n.members.others(), func(id bridge.NodeID) bool {
-		age, isAlive := n.aliveFor(id)
-		return isAlive && age < greetingAge && n.greetingOf(id).OlderNodes
+	return n.hasOlderMember() || n.older.exist.Load() || n.hasOlderEdges()
+}
+
+// hasOlderEdges reports whether an older edge node follows this voter, or one that it reaches.
+func (n *Node) hasOlderEdges() bool {
+	return n.older.edges.Load() > 0 || slices.ContainsFunc(n.reachable(), func(id bridge.NodeID) bool {
+		v, _ := n.views.Get(id)
+		return v.HasOlderEdges
 	})
 }
 

@@ -39,7 +39,7 @@ func (c *cluster) recovers(started ...int) bool {
 	return found
 }
 
-// The edge follows one voter, and the groups get different leaders.
+// The edge follows one voter, which is the last to return.
 func TestCrashDoesNotCutOffAnOlderEdge(t *testing.T) {
 	simnet.Bubble(t, func(t *testing.T) {
 		c := newCluster(t, 3, 3, withEdges, withSecret, withRecovery)
@@ -55,9 +55,16 @@ func TestCrashDoesNotCutOffAnOlderEdge(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(2 * forgetOlderAfter)
-		if c.recovers(0, 1, 2) {
+		var others []int
+		for i, n := range c.nodes {
+			if n.older.edges.Load() == 0 {
+				others = append(others, i)
+			}
+		}
+		if c.recovers(others...) {
 			t.Fatal("the log has an entry that the edge cannot read")
 		}
+		c.start(3 - others[0] - others[1])
 		time.Sleep(2 * forgetOlderAfter)
 		if !c.recovers(0, 1, 2) {
 			t.Error("the edge is gone, and the log has no recovery")

@@ -37,6 +37,8 @@ type recovery struct {
 	state recoveryState
 	// mayVote and mayLead are what rule 2 allowed at the last refresh of the views.
 	mayVote, mayLead bool
+	// target is the first status that this recovery has seen of the current leader.
+	target bridge.GroupStatus
 }
 
 const (
@@ -65,7 +67,18 @@ func (r *recovery) isActive() bool { return r.current() != notRecovering }
 func (r *recovery) end() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.state = notRecovering
+	r.state, r.target = notRecovering, bridge.GroupStatus{}
+}
+
+// hasCaughtUp reports whether this node has applied what a leader's log had when it first saw that. Later entries do not
+// count, because a follower under steady load never reaches the newest one.
+func (r *recovery) hasCaughtUp(leader bridge.GroupStatus, applied uint64) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.target.Term != leader.Term {
+		r.target = leader
+	}
+	return applied >= r.target.Last
 }
 
 // allows reports whether rules 1 and 2 let this node vote, and stand for election.
@@ -168,7 +181,7 @@ func (n *Node) endRecoveries() {
 			continue
 		}
 		s := v.Groups[g.id]
-		if s.Leader == leader && !s.Recovering && uint64(s.Term) == g.raft.CurrentTerm() && g.raft.AppliedIndex() >= s.Last {
+		if s.Leader == leader && !s.Recovering && uint64(s.Term) == g.raft.CurrentTerm() && g.recovery.hasCaughtUp(s.GroupStatus, g.raft.AppliedIndex()) {
 			g.recovery.end()
 		}
 	}

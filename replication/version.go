@@ -58,8 +58,6 @@ type greeting struct {
 	// Peers are the names in its TIDEWIRE_CLUSTER_PEERS, sorted. All nodes of a new cluster must
 	// have the same list.
 	Peers []bridge.NodeID `json:"peers"`
-	// OlderNodes says that it knows of nodes that cannot read a recovery entry (oldernodes.go).
-	OlderNodes bool `json:"older_nodes,omitempty"`
 }
 
 // newGreeting returns the greeting for a configuration.
@@ -81,7 +79,6 @@ func newGreeting(cfg Config) greeting {
 // greeting returns what this node says about itself now.
 func (n *Node) greeting() greeting {
 	g := newGreeting(n.cfg)
-	g.OlderNodes = n.older.exist.Load()
 	for _, group := range n.groups {
 		if len(group.raft.GetConfiguration().Configuration().Servers) > 0 {
 			g.Configured++

@@ -728,6 +728,7 @@ type GroupsReply struct {
 	// The node's topics and settings, as JSON. Empty: the caller has it. Absent: it was not asked
 	// for, or the node is an older one.
 	Setup         []byte `protobuf:"bytes,4,opt,name=setup,proto3,oneof" json:"setup,omitempty"`
+	OlderEdges    bool   `protobuf:"varint,5,opt,name=older_edges,json=olderEdges,proto3" json:"older_edges,omitempty"` // edge nodes follow it that cannot read a recovery entry
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -788,6 +789,13 @@ func (x *GroupsReply) GetSetup() []byte {
 		return x.Setup
 	}
 	return nil
+}
+
+func (x *GroupsReply) GetOlderEdges() bool {
+	if x != nil {
+		return x.OlderEdges
+	}
+	return false
 }
 
 type Group struct {
@@ -960,12 +968,14 @@ const file_peer_proto_rawDesc = "" +
 	"\rGroupsRequest\x12$\n" +
 	"\vknown_setup\x18\x01 \x01(\x06H\x00R\n" +
 	"knownSetup\x88\x01\x01B\x0e\n" +
-	"\f_known_setup\"\x95\x01\n" +
+	"\f_known_setup\"\xb6\x01\n" +
 	"\vGroupsReply\x12/\n" +
 	"\x06groups\x18\x01 \x03(\v2\x17.tidewire.peer.v1.GroupR\x06groups\x12\x1a\n" +
 	"\bdraining\x18\x02 \x01(\bR\bdraining\x12\x14\n" +
 	"\x05alive\x18\x03 \x03(\tR\x05alive\x12\x19\n" +
-	"\x05setup\x18\x04 \x01(\fH\x00R\x05setup\x88\x01\x01B\b\n" +
+	"\x05setup\x18\x04 \x01(\fH\x00R\x05setup\x88\x01\x01\x12\x1f\n" +
+	"\volder_edges\x18\x05 \x01(\bR\n" +
+	"olderEdgesB\b\n" +
 	"\x06_setup\"\x9c\x02\n" +
 	"\x05Group\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x16\n" +
