@@ -135,8 +135,8 @@ missing:
 
 # Packages with tests that start other programs. They begin with the longest, so that no processor is idle at the end.
 # Only kafkatest is before them: on a new machine, it leaves an archive of classes with which brokers start twice as fast.
-REAL = ./kafkaio/kafkatest ./kafkaio ./cmd/internal/e2e/browsertest ./cmd/internal/node ./cmd/internal/e2e/sdktest ./cmd/internal/e2e/tabletest ./cmd/internal/e2e/jstest ./cmd/internal/e2e/registrytest \
-  ./cmd/internal/e2e/backendtest ./cmd/internal/e2e/proxytest ./cmd/internal/e2e/deploytest ./cmd/internal/e2e/installtest ./cmd/tidewire ./cmd/internal/verify
+REAL = ./kafkaio/kafkatest ./kafkaio ./cmd/internal/e2e/browsertest ./cmd/internal/node ./cmd/internal/e2e/sdktest ./cmd/internal/e2e/jstest ./cmd/internal/e2e/tabletest ./cmd/internal/e2e/proxytest \
+  ./cmd/internal/e2e/registrytest ./cmd/internal/e2e/backendtest ./cmd/internal/e2e/deploytest ./cmd/internal/e2e/installtest ./cmd/tidewire ./cmd/internal/verify
 
 .PHONY: real
 real: js missing ## tests with real Kafkas, browsers, proxies, SDKs, a registry and Kubernetes, where they are installed
@@ -152,7 +152,7 @@ phones: phones-built ## the clients for phones: installs their toolchains, lints
 
 phones-built: # one after the other they check for room and install; then they build side by side
 	@for language in $(PHONES); do testdata/phones/$$language/run.sh install || exit; done
-	@printf '%s\n' $(PHONES) | xargs -P 3 -I % env testdata/phones/%/run.sh build
+	@printf '%s\n' $(PHONES) | xargs -P 3 -I % env testdata/phones/%/run.sh build-if-changed
 
 .PHONY: apk
 apk: ## a shrunk, signed APK of examples/android, without Android's SDK

@@ -5,12 +5,14 @@
 #   driver            becomes the driver
 #   newcomer DIR URL  makes a new project in DIR that uses the library, and runs it
 #
-# and two variables: `toolchain`, a name with its version, and `megabytes`, the room that it needs.
+# and two variables: `toolchain`, a name with its version, and `megabytes`, the room that it needs. If tests need
+# something of a build that is outside $out, its path is added to `outputs`.
 set -euo pipefail
 
 here=$(cd "$(dirname "$0")" && pwd)
 root=$(cd "$here/../../.." && pwd)
 out=$root/bin/phones/${here##*/}
+outputs=("$out")
 cache=${XDG_CACHE_HOME:-${HOME:?set HOME or XDG_CACHE_HOME}/.cache}/tidewire/phones
 
 fail() {
@@ -56,17 +58,49 @@ install_once() {
   exec 9>&-
 }
 
+# No build reads Go or Markdown. Every other file counts, so there is no list of sources that could be incomplete.
+input_checksum() {
+  {
+    echo "$root $tools"
+    env | sed -n '/^TIDEWIRE_TEST_[A-Z_]*SEEDS=/p' | sort
+    for program in java node swiftc; do "$program" --version 2>/dev/null || true; done
+    cd "$root" && git ls-files -z --cached --others --exclude-standard ':!*.go' ':!*.md' | { xargs -0 cksum 2>/dev/null || true; } | sort
+  } | git hash-object --stdin
+}
+
+output_checksum() { { find "${outputs[@]}" -type f -exec cksum {} + 2>/dev/null || true; } | sort | git hash-object --stdin; }
+
+run_build() {
+  mkdir -p "$out"
+  rm -f "$out.passed"
+  build
+}
+
+build_if_changed() {
+  local inputs
+  inputs=$(input_checksum) # It is taken first, so that an edit during the build counts as a change.
+  if [ "$(cat "$out.passed" 2>/dev/null)" = "$inputs $(output_checksum)" ]; then
+    echo "phones, ${here##*/}: nothing has changed since its build passed"
+    return
+  fi
+  run_build
+  echo "$inputs $(output_checksum)" >"$out.passed"
+}
+
 main() {
   tools=$cache/$toolchain
   case ${1-} in
     install) install_once ;;
     build)
       install_once
-      mkdir -p "$out"
-      build
+      run_build
+      ;;
+    build-if-changed)
+      install_once
+      build_if_changed
       ;;
     where) echo "$tools" ;;
     driver | newcomer) "$@" ;;
-    *) fail "usage: run.sh install | build | where | driver | newcomer DIR URL" ;;
+    *) fail "usage: run.sh install | build | build-if-changed | where | driver | newcomer DIR URL" ;;
   esac
 }

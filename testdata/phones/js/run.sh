@@ -4,6 +4,7 @@
 
 toolchain=js
 megabytes=0
+outputs+=("$root/clients/js/node_modules/.package-lock.json")
 
 install() { need npm "Debian: apt-get install nodejs npm"; }
 

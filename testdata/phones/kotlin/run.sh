@@ -15,6 +15,7 @@ quick=(-XX:+UseSerialGC -XX:TieredStopAtLevel=1) # these programs end before a b
 target=$root/clients/kotlin/target
 classes="$target/classes:$target/test-classes:$target/dependency/*"
 example=$here/android/target
+outputs+=("$target" "$example")
 
 # Downloads get the better compiler, because without it TLS takes several times as long.
 fetch() { mvn -q -B -Dstyle.color=never -gs "$here/settings.xml" -Dmaven.repo.local="$tools" "$@"; }

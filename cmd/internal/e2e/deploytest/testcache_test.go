@@ -26,6 +26,42 @@ func TestUnchangedTestRunsOnce(t *testing.T) {
 	}
 }
 
+func TestPhoneBuildIsSkippedOnlyIfUnchanged(t *testing.T) {
+	const script = `. "$(dirname "$0")/../lib.sh"
+		toolchain=none megabytes=0
+		install() { :; }
+		java() { echo "${JAVA-}"; }; node() { :; }; swiftc() { :; }
+		build() { echo BUILDS; [ -z "${BROKEN-}" ]; echo program >"$out/driver"; }
+		main "$@"`
+	dir := dirWith(t, map[string][]byte{
+		".gitignore":                  []byte("bin\n"),
+		"testdata/phones/lib.sh":      []byte(exactText(t, root+"testdata/phones/lib.sh")),
+		"testdata/phones/some/run.sh": []byte(script),
+	})
+	for _, step := range []struct {
+		before        string
+		builds, fails bool
+	}{
+		{"git init -q", true, false},
+		{"touch server.go README.md", false, false},
+		{"echo a >Client.kt", true, false},
+		{"git add Client.kt", false, false},
+		{"echo b >Client.kt; export BROKEN=1", true, true},
+		{": after a failure", true, false},
+		{"rm Client.kt", true, false},
+		{"rm bin/phones/some/driver", true, false},
+		{"export JAVA=new", true, false},
+		{"export JAVA=new TIDEWIRE_TEST_DART_SEEDS=7", true, false},
+	} {
+		cmd := exec.CommandContext(t.Context(), "sh", "-ec", step.before+"; bash testdata/phones/some/run.sh build-if-changed")
+		cmd.Dir, cmd.Env = dir, []string{"PATH=" + os.Getenv("PATH"), "HOME=" + t.TempDir(), "XDG_CACHE_HOME=" + dir + "/bin"}
+		out, err := cmd.CombinedOutput()
+		if strings.Contains(string(out), "BUILDS") != step.builds || (err != nil) != step.fails {
+			t.Fatalf("%+v: %v\n%s", step, err, out)
+		}
+	}
+}
+
 // Go's test cache does not see what another program reads, so it would repeat an outdated result.
 func TestCachedTestsStartNoPrograms(t *testing.T) {
 	exempt := map[string]string{
