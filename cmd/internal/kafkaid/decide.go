@@ -5,6 +5,9 @@
 // first, and there would be no way back.
 package kafkaid
 
+// placeholderID is what a new Redpanda answers until it has a cluster id. Release 0.6.0 stores and reports it as one.
+const placeholderID = "redpanda.initializing"
+
 // A Binding names the Kafka that a cluster belongs to. It is stored and sent as JSON, so no field may be renamed.
 type Binding struct {
 	ID string `json:"id"` // ID is Kafka's cluster id. It is empty while the node has none.
@@ -46,6 +49,12 @@ func Decide(own Report, voters Voters) Binding {
 	stored := map[string]int{}
 	votes := map[string]int{own.Reached: voters.Older}
 	for _, r := range reports {
+		if r.Binding.ID == placeholderID {
+			r.Binding = Binding{}
+		}
+		if r.Reached == placeholderID {
+			r.Reached = ""
+		}
 		if r.Binding.isLaterThan(latest) {
 			latest = r.Binding
 		}

@@ -32,7 +32,7 @@ func Load(dataDir string) (b Binding, err error) {
 	if err != nil {
 		return Binding{}, fmt.Errorf("read %s: %w: if the file is damaged, delete it, and the node asks the other voters", file, err)
 	}
-	if b.ID == "redpanda.initializing" { // 0.6.0 took this placeholder of a new Redpanda for a cluster id.
+	if b.ID == placeholderID {
 		return Binding{}, nil
 	}
 	return b, nil
