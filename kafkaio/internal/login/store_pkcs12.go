@@ -18,8 +18,7 @@ import (
 
 // This file reads the PKCS12 stores (RFC 7292) that Java loads and the library refuses: those without a
 // MAC, with several keys, with a key that has its own password, or with an entry that Go cannot parse. It
-// knows only PBES2 with AES (RFC 8018), which current versions of keytool and OpenSSL write. It does not
-// check the MAC.
+// knows only PBES2 with AES (RFC 8018), which current versions of keytool and OpenSSL write.
 
 const (
 	oidPlainSafe    = "1.2.840.113549.1.7.1"
@@ -67,9 +66,13 @@ func readBags(content []byte, password string) (all []bag, err error) {
 	var store struct {
 		Version int
 		Content bag
+		MAC     asn1.RawValue `asn1:"optional"`
 	}
 	var safes []bag
 	err = fromDER(content, &store)
+	if err == nil && password != "" && len(store.MAC.FullBytes) > 0 {
+		err = verifyMAC(store.MAC.FullBytes, store.Content.octets(), password)
+	}
 	if err == nil {
 		err = fromDER(store.Content.octets(), &safes)
 	}

@@ -66,6 +66,13 @@ func withoutMAC(t testing.TB, store []byte) []byte {
 	return store
 }
 
+// withMACHash replaces the last number in the OID of SHA-256, which also makes the MAC wrong.
+func withMACHash(store []byte, number byte) []byte {
+	oid := []byte{0x60, 0x86, 0x48, 1, 0x65, 3, 4, 2, 1}
+	store[bytes.LastIndex(store, oid)+len(oid)-1] = number
+	return store
+}
+
 func TestStores(t *testing.T) {
 	root, stranger := issue(t, nil, authority("root")), issue(t, nil, authority("stranger"))
 	middle := issue(t, root, authority("middle"))
@@ -91,6 +98,8 @@ func TestStores(t *testing.T) {
 		"JKS, one password":     {jksOf(t, pw, pw, nil, client), pw, "", "unknown authority", ""},
 		"JKS, empty":            {jksOf(t, pw, pw, nil), pw, "", "no trusted certificate", "no private key"},
 		"PKCS12, no MAC, wrong": {withoutMAC(t, pkcs12Of(t, pw, client, client)), wrong, "", "TLS_CA_PASSWORD", "TLS_CERT_PASSWORD"},
+		"PKCS12, wrong SHA-384": {withMACHash(pkcs12Of(t, pw, client, client), 2), pw, "", "TLS_CA_PASSWORD", "TLS_CERT_PASSWORD"},
+		"PKCS12, unknown MAC":   {withMACHash(pkcs12Of(t, pw, client, client), 99), pw, "", "keytool", "keytool"},
 		"PKCS12, no password":   {pkcs12Of(t, pw, nil, root), "", "", "TLS_CA_PASSWORD", "TLS_CERT_PASSWORD"},
 		"JKS, in Latin-1":       {jksOf(t, "hidden\xe4", "hidden\xe4", root, client), "hiddenä", "", "", ""},
 		"JKS, no password":      {jks, "", "", "", "TLS_CERT_PASSWORD"},
