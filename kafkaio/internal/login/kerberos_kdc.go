@@ -40,6 +40,12 @@ func (p *principal) serviceTicket(ctx context.Context, b *backoff, service, host
 	if err != nil {
 		return t, fmt.Errorf("log in to Kerberos as %s: %w", p, err)
 	}
+	return p.ticketInAnyRealm(ctx, granting, service, host)
+}
+
+// ticketInAnyRealm tries the next realm only if a KDC does not know the broker or its realm. During an outage,
+// the next realm could issue a ticket for another principal of the same name, which would stay in the cache.
+func (p *principal) ticketInAnyRealm(ctx context.Context, granting messages.KDCRepFields, service, host string) (t expiring[ticket], err error) {
 	// MIT's client looks for a host without an entry in its own realm, and Java's in the default realm.
 	var first error
 	for _, realm := range slices.Compact([]string{p.realms.ofHost(host), p.credentials.Domain(), p.realms.defaults["default_realm"]}) {
@@ -47,8 +53,9 @@ func (p *principal) serviceTicket(ctx context.Context, b *backoff, service, host
 			continue
 		}
 		t, err = p.ticketIn(ctx, realm, granting, service, host)
-		if err == nil {
-			return t, nil
+		code := kdcCode(err)
+		if code != errorcode.KDC_ERR_S_PRINCIPAL_UNKNOWN && code != errorcode.KDC_ERR_WRONG_REALM {
+			return t, err
 		}
 		first = cmp.Or(first, err)
 	}

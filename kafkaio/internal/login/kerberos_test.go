@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
@@ -198,12 +199,36 @@ func fakeKDC(t *testing.T, answer []byte) string {
 	return ln.Addr().String()
 }
 
-// A KDC that hangs, or is none, does not hide the next one, and the error says what to do.
-func TestKDCs(t *testing.T) {
-	refusal := messages.NewKRBError(types.NewPrincipalName(1, "krbtgt/A.TEST"), "A.TEST", errorcode.KRB_AP_ERR_SKEW, "")
+func refusingKDC(t *testing.T, code int32) string {
+	refusal := messages.NewKRBError(types.NewPrincipalName(1, "krbtgt/A.TEST"), "A.TEST", code, "")
 	b, err := refusal.Marshal()
 	must(t, err)
-	refusing := fakeKDC(t, append(binary.BigEndian.AppendUint32(nil, uint32(len(b))), b...))
+	return fakeKDC(t, append(binary.BigEndian.AppendUint32(nil, uint32(len(b))), b...))
+}
+
+func TestOnlyAnUnknownBrokerIsSoughtInAnotherRealm(t *testing.T) {
+	p, err := parsePrincipal("", keytabOf(t, aes256, "tw"), []byte("[libdefaults]\ndns_lookup_kdc = true\n[domain_realm]\nbroker = B.TEST\n"))
+	must(t, err)
+	var granting messages.KDCRepFields
+	granting.Ticket.SName = types.NewPrincipalName(1, "krbtgt/A.TEST")
+	granting.DecryptedEncPart.Key = types.EncryptionKey{KeyType: aes256, KeyValue: make([]byte, 32)}
+	// One request is for the way to B.TEST. Our own realm gets two: with and without referrals.
+	for code, want := range map[int32]int{errorcode.KDC_ERR_S_PRINCIPAL_UNKNOWN: 3, errorcode.KDC_ERR_SVC_UNAVAILABLE: 1, errorcode.KRB_ERR_GENERIC: 1} {
+		kdc, requests := netip.MustParseAddrPort(refusingKDC(t, code)), 0
+		p.realms.lookupSRV = func(context.Context, string, string, string) (string, []*net.SRV, error) {
+			requests++
+			return "", []*net.SRV{{Target: kdc.Addr().String(), Port: kdc.Port()}}, nil
+		}
+		_, err = p.ticketInAnyRealm(t.Context(), granting, "kafka", "broker")
+		if err == nil || requests != want {
+			t.Errorf("code %d: %d requests, want %d; error %v", code, requests, want, err)
+		}
+	}
+}
+
+// A KDC that hangs, or is none, does not hide the next one, and the error says what to do.
+func TestKDCs(t *testing.T) {
+	refusing := refusingKDC(t, errorcode.KRB_AP_ERR_SKEW)
 	silent, web := fakeKDC(t, nil), fakeKDC(t, []byte("HTTP/1.1 400 Bad Request\r\n\r\n"))
 	for _, c := range []struct {
 		kdcs  []string
