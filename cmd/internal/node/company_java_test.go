@@ -77,6 +77,7 @@ func (co *company) likeJava(t *testing.T) {
 
 		"no MAC":                    storeForm{options: noMAC},
 		"no MAC and no encryption":  storeForm{options: noMAC + " " + plainCertificates},
+		"a MAC with SHA-224":        storeForm{options: "macAlgorithm=HmacPBESHA224"},
 		"a MAC with SHA-384":        storeForm{options: "macAlgorithm=HmacPBESHA384"},
 		"no trust store password":   storeForm{options: plainCertificates, omitPassword: true},
 		"a negative serial number":  storeForm{trusted: "negative ca", options: java8},
@@ -121,6 +122,9 @@ func (co *company) lockout(t *testing.T) {
 	s.RefusalFile = filepath.Join(t.TempDir(), "refusals")
 	var client *kafkaio.Client
 	for range 4 {
+		if client != nil {
+			failOn(t, client.Close())
+		}
 		client = loginClient(t, co.listens["DOMAIN"], s)
 		var wg sync.WaitGroup
 		for _, listener := range []string{"DOMAIN", "KERBEROS"} {

@@ -23,7 +23,7 @@ const (
 // ErrPaused means that a credential was not sent, because it was refused a short while ago.
 var ErrPaused = errors.New("the next attempt waits for a new credential")
 
-// A fingerprint tells credentials apart.
+// A fingerprint tells credentials apart. It must stay in memory, because it can confirm a guessed password.
 type fingerprint [sha256.Size]byte
 
 func fingerprintOf[T string | []byte](parts ...T) fingerprint {
@@ -34,7 +34,7 @@ func fingerprintOf[T string | []byte](parts ...T) fingerprint {
 // an account after a few wrong ones. A new credential starts without a pause. The zero value is ready for
 // use, by any goroutine.
 type backoff struct {
-	file refusalFile
+	file *refusalFile
 
 	mu      sync.Mutex
 	current *credential
@@ -63,7 +63,7 @@ func (b *backoff) of(id fingerprint) *credential {
 	if b.current == nil || b.current.id != id {
 		c := &credential{backoff: b, id: id, running: map[string]int{}, ended: make(chan struct{})}
 		if b.current == nil {
-			b.file.load(c)
+			b.file.restore(c)
 		}
 		b.previous, b.current = b.current, c
 	}
@@ -95,7 +95,7 @@ func (c *credential) tryBegin(server string) (<-chan struct{}, error) {
 	if now.Before(next) {
 		return nil, fmt.Errorf("%w (%w, or until %s)", c.reason, ErrPaused, next.UTC().Format(time.RFC3339))
 	}
-	works := c.refusals.Since.IsZero() && now.Sub(c.refusals.acceptedAt) < acceptedFor
+	works := !c.refusals.isRefused() && now.Sub(c.refusals.acceptedAt) < acceptedFor
 	if !works && (c.running[server] > 0 || len(c.running) > 0 && now.Sub(c.begun) < attemptPatience) {
 		return c.ended, nil
 	}

@@ -17,20 +17,35 @@ import (
 // The attempts are as the manual says.
 func TestSchedules(t *testing.T) {
 	for s, want := range map[schedule]string{
-		keyPauses:      "[1m0s 16m0s 1h16m0s 2h16m0s 3h16m0s]",
-		passwordPauses: "[5s 25s 2m5s 10m25s 25m25s]",
-		briefPauses:    "[2s 6s 18s 54s 1m54s]",
+		keyPauses:          "[1m0s 4m0s 16m0s 1h4m0s 2h4m0s 3h4m0s 4h4m0s 5h4m0s]",
+		passwordPauses:     "[10s 20s 40s 1m20s 2m40s 5m20s 10m20s 15m20s]",
+		clientSecretPauses: "[5s 10s 20s 40s 1m20s 2m20s 3m20s 4m20s]",
+		briefPauses:        "[2s 6s 18s 54s 1m54s 2m54s 3m54s 4m54s]",
 	} {
 		var r refusals
 		var attempts []time.Duration
 		start := time.Unix(1, 0)
-		for now := start; len(attempts) < 5; attempts = append(attempts, now.Sub(start)) {
+		for now := start; len(attempts) < 8; attempts = append(attempts, now.Sub(start)) {
 			r.refuse("a", s, now)
 			now = r.next("a")
 		}
 		if fmt.Sprint(attempts) != want {
 			t.Errorf("attempts after %v, want %s", attempts, want)
 		}
+	}
+}
+
+func TestLongRefusalDoesNotLengthenThePauseOfOthers(t *testing.T) {
+	var r refusals
+	now := time.Unix(1, 0)
+	for range 20 {
+		r.refuse("a", passwordPauses, now)
+		now = r.next("a")
+	}
+	r.refuse("b", passwordPauses, now)
+	got := r.next("healthy").Sub(now)
+	if got <= 0 || got > 2*passwordPauses.first {
+		t.Errorf("a healthy broker waits %v", got)
 	}
 }
 
@@ -62,7 +77,7 @@ func (e *statusEndpoint) RoundTrip(req *http.Request) (*http.Response, error) {
 }
 
 func TestRefusedClientSecretIsPaused(t *testing.T) {
-	for status, want := range map[int]int{http.StatusUnauthorized: 3, http.StatusForbidden: 5, http.StatusServiceUnavailable: 13} {
+	for status, want := range map[int]int{http.StatusUnauthorized: 6, http.StatusForbidden: 5, http.StatusServiceUnavailable: 13} {
 		synctest.Test(t, func(t *testing.T) {
 			e := &statusEndpoint{status: status}
 			c := &credentialsClient{OAuth: OAuth{TokenURL: "http://localhost", ClientID: "id", ClientSecret: secret.Of("old")}, http: &http.Client{Transport: e}}

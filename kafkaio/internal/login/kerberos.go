@@ -171,7 +171,7 @@ func (s Security) kerberosMechanism() (sasl.Mechanism, error) {
 	}
 	return &kerberosMechanism{
 		principal: now.Get, service: cmp.Or(s.Kerberos.Service, "kafka"),
-		atKDCs: backoff{file: s.refusalFile()}, tickets: map[string]*tokenCache[ticket]{},
+		atKDCs: backoff{file: s.readRefusalFile()}, tickets: map[string]*tokenCache[ticket]{},
 	}, nil
 }
 

@@ -65,14 +65,19 @@ func (m *oauthMechanism) Start(ctx context.Context) (sasl.StateMachine, []byte, 
 	return &oauthSession{Attempt: Attempt{credential: m.backoff.of(fingerprintOf(t))}, token: t}, []byte(b.String()), nil
 }
 
-// Close stops a mechanism of Security.Build from renewing its tokens. It leaves other mechanisms
-// alone.
+// Close stops a mechanism of Security.Build from renewing its tokens, and waits until its refusals are
+// stored. It leaves other mechanisms alone.
 func Close(mech sasl.Mechanism) {
-	if m, ok := mech.(*oauthMechanism); ok && m.closeFunc != nil {
-		m.closeFunc()
-	}
-	if m, ok := mech.(*kerberosMechanism); ok {
+	switch m := mech.(type) {
+	case *oauthMechanism:
+		if m.closeFunc != nil {
+			m.closeFunc()
+		}
+	case *kerberosMechanism:
 		m.close()
+		m.atKDCs.file.flush()
+	case passwordMechanism:
+		m.backoff.file.flush()
 	}
 }
 

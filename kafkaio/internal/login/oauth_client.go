@@ -78,7 +78,7 @@ func CheckTokenURL(s string) error {
 	return errors.New("the token endpoint: want https, because the client secret is sent to it (http only on the loopback interface)")
 }
 
-func (o OAuth) mechanism(file refusalFile) *oauthMechanism {
+func (o OAuth) mechanism(file *refusalFile) *oauthMechanism {
 	if o.Token.IsSet() {
 		return &oauthMechanism{extensions: o.Extensions, token: func(context.Context) (string, error) { return o.Token.Value(), nil }}
 	}
@@ -89,14 +89,15 @@ func (o OAuth) mechanism(file refusalFile) *oauthMechanism {
 // Tokens returns two functions: one returns an unexpired token of the token endpoint, the other
 // stops fetching tokens.
 func (o OAuth) Tokens() (token func(context.Context) (string, error), end func()) {
-	return o.tokens(refusalFile{})
+	return o.tokens(nil)
 }
 
-func (o OAuth) tokens(file refusalFile) (token func(context.Context) (string, error), end func()) {
+func (o OAuth) tokens(file *refusalFile) (token func(context.Context) (string, error), end func()) {
 	c := &credentialsClient{OAuth: o, http: tokenHTTPClient(o.Roots), backoff: backoff{file: file}}
 	cache := newTokenCache(c.fetch)
 	return cache.get, func() {
 		cache.close()
+		file.flush()
 		c.http.CloseIdleConnections()
 	}
 }
@@ -141,7 +142,7 @@ func endpointPauses(err error) *schedule {
 	}
 	switch status := refused.Response.StatusCode; {
 	case status == http.StatusUnauthorized, refused.ErrorCode == "invalid_client":
-		return &passwordPauses
+		return &clientSecretPauses
 	case status == http.StatusBadRequest, status == http.StatusForbidden:
 		return &briefPauses
 	}

@@ -18,11 +18,31 @@ var (
 	// briefPauses follow refusals that are not known to count towards a lockout.
 	briefPauses = schedule{2 * time.Second, time.Minute, 2}
 	// passwordPauses follow a password that a directory may have checked. The answer is often the same if
-	// the directory is down, so the first pauses are short.
-	passwordPauses = schedule{5 * time.Second, 15 * time.Minute, 4}
-	// keyPauses follow a KDC's answer that the key is wrong, which is certain, and counts.
-	keyPauses = schedule{time.Minute, time.Hour, 15}
+	// the directory is down, so a pause is no longer than the trouble before it.
+	passwordPauses = schedule{10 * time.Second, 5 * time.Minute, 1}
+	// clientSecretPauses follow an OAuth client secret. Providers seldom lock a client.
+	clientSecretPauses = schedule{5 * time.Second, time.Minute, 1}
+	// keyPauses follow a KDC's answer that the key is wrong, which is certain, and counts. The factor is the
+	// lowest that keeps three nodes below ten wrong keys in 15 minutes, a common lockout policy.
+	keyPauses = schedule{time.Minute, time.Hour, 3}
 )
+
+// A pause is the progress through a schedule.
+type pause struct {
+	Since  time.Time     `json:"since"` // It is the time of the first refusal after the last success.
+	Length time.Duration `json:"length"`
+	Until  time.Time     `json:"until"`
+}
+
+func (p *pause) extend(s schedule, now time.Time) {
+	if p.Since.IsZero() {
+		p.Since = now
+	}
+	// The last pause limits the next, because a time without attempts says nothing about the credential.
+	lasted := min(now.Sub(p.Since), 2*p.Length)
+	p.Length = min(max(time.Duration(s.factor)*lasted, s.first), s.longest)
+	p.Until = now.Add(p.Length)
+}
 
 // maxRefusers limits how many servers are remembered.
 const maxRefusers = 1024
@@ -33,40 +53,36 @@ const maxRefusers = 1024
 // from one of them extends. So a faulty broker cannot keep a node from the healthy ones, and the
 // attempts with a wrong credential do not grow with the number of brokers.
 type refusals struct {
-	Servers     []string      `json:"servers"` // Their last answer was a refusal.
-	Since       time.Time     `json:"since"`   // It is the time of the first refusal after the last success.
-	Pause       time.Duration `json:"pause"`
-	Until       time.Time     `json:"until"`
-	OthersUntil time.Time     `json:"others_until"`
-	Restarted   bool          `json:"restarted"` // A restart has already ended a pause.
+	Servers   []string `json:"servers"` // Their last answer was a refusal.
+	Refusers  pause    `json:"refusers"`
+	Others    pause    `json:"others"`
+	Restarted bool     `json:"restarted"` // A restart has already ended a pause.
 
 	acceptedAt time.Time
 }
 
+// isRefused reports whether there was a refusal after the last success.
+func (r *refusals) isRefused() bool { return !r.Refusers.Since.IsZero() }
+
 // next returns when server may be asked.
 func (r *refusals) next(server string) time.Time {
 	if slices.Contains(r.Servers, server) {
-		return r.Until
+		return r.Refusers.Until
 	}
-	return r.OthersUntil
+	return r.Others.Until
 }
 
 func (r *refusals) refuse(server string, s schedule, now time.Time) {
-	isFirst := r.Since.IsZero()
-	if isFirst {
-		r.Since = now
-	}
-	// The last pause limits the next, because a time without attempts says nothing about the credential.
-	lasted := min(now.Sub(r.Since), 2*r.Pause)
-	r.Pause = min(max(time.Duration(s.factor)*lasted, s.first), s.longest)
-	r.Until = now.Add(r.Pause)
+	isFirst := !r.isRefused()
+	r.Refusers.extend(s, now)
 	if slices.Contains(r.Servers, server) {
 		return
 	}
 	r.Servers = append(r.Servers[max(0, len(r.Servers)+1-maxRefusers):], server)
 	// If a credential has worked so far, a single refusal may be the fault of the server.
 	if !isFirst || r.acceptedAt.IsZero() {
-		r.OthersUntil = now.Add(r.Pause * 3 / 4) // The next attempt should go to another server.
+		r.Others.extend(s, now)
+		r.Others.Until = now.Add(r.Others.Length * 3 / 4) // The next attempt should go to another server.
 	}
 }
 
@@ -74,19 +90,22 @@ func (r *refusals) accept(server string, now time.Time) {
 	after := refusals{acceptedAt: now}
 	if !slices.Contains(r.Servers, server) {
 		// The credential is right, but the servers that have refused it may still be faulty.
-		after.Servers, after.Until = r.Servers, earlier(r.Until, now.Add(briefPauses.first))
+		after.Servers, after.Refusers.Until = r.Servers, earlier(r.Refusers.Until, now.Add(briefPauses.first))
 	}
 	*r = after
 }
 
-// restart ends the pause once, for an operator who has repaired the account. A restart loop gets no
-// further attempts.
+// restart ends the pause once, for an operator who has repaired the account or changed the password. A
+// restart loop gets no further attempts.
 func (r *refusals) restart(now time.Time) {
-	limit := now
-	if r.Restarted {
-		limit = now.Add(r.Pause) // The clock may have been set back.
+	for _, p := range []*pause{&r.Refusers, &r.Others} {
+		limit := now
+		if r.Restarted {
+			limit = now.Add(p.Length) // The clock may have been set back.
+		}
+		p.Until = earlier(p.Until, limit)
 	}
-	r.Until, r.OthersUntil, r.Restarted = earlier(r.Until, limit), earlier(r.OthersUntil, limit), true
+	r.Restarted = true
 }
 
 func earlier(a, b time.Time) time.Time {

@@ -119,12 +119,12 @@ func (s Security) Build() (func() *tls.Config, sasl.Mechanism, error) {
 }
 
 func (s Security) mechanism() (sasl.Mechanism, error) {
-	m := passwordMechanism{name: s.Mechanism, user: s.Username, password: s.Password, backoff: &backoff{file: s.refusalFile()}}
+	m := passwordMechanism{name: s.Mechanism, user: s.Username, password: s.Password, backoff: new(backoff)}
 	switch s.Mechanism {
 	case "":
 		return nil, nil
 	case MechanismOAuthBearer:
-		return s.OAuth.mechanism(s.refusalFile()), nil
+		return s.OAuth.mechanism(s.readRefusalFile()), nil
 	case MechanismAWSMSKIAM:
 		return mskMechanism(s.AWSRegion), nil
 	case MechanismGSSAPI:
@@ -135,6 +135,7 @@ func (s Security) mechanism() (sasl.Mechanism, error) {
 			return nil, err
 		}
 	}
+	m.backoff.file = s.readRefusalFile()
 	return m, nil
 }
 

@@ -53,6 +53,7 @@ func withLoginRig(t *testing.T, mechanism, answer string, test func(*testing.T, 
 			}
 			r.restart()
 			test(t, r)
+			must(t, r.client.Close())
 		})
 	})
 }
@@ -148,7 +149,7 @@ func TestRefusedCredentialIsPaused(t *testing.T) {
 	for _, c := range []struct {
 		mechanism, answer string
 		most              int32
-	}{{"PLAIN", "refuse", 4}, {"PLAIN", "hang up", 8}, {"SCRAM-SHA-256", "refuse", 8}, {"OAUTHBEARER", "refuse", 8}} {
+	}{{"PLAIN", "refuse", 6}, {"PLAIN", "hang up", 8}, {"SCRAM-SHA-256", "refuse", 8}, {"OAUTHBEARER", "refuse", 8}} {
 		withLoginRig(t, c.mechanism, c.answer, func(t *testing.T, r *loginRig) {
 			r.keepDialling(100*time.Second, sixBrokers...)
 			_, refused := r.dial(sixBrokers...)
@@ -174,7 +175,7 @@ func TestOutdatedCredentialIsPaused(t *testing.T) {
 		r.answer = always("refuse")
 		r.attempts.Store(0)
 		r.keepDialling(100*time.Second, sixBrokers...)
-		if r.attempts.Load() > 5 {
+		if r.attempts.Load() > 7 {
 			t.Errorf("%d attempts", r.attempts.Load())
 		}
 	})
@@ -225,12 +226,14 @@ func TestPauseOutlastsARestartLoop(t *testing.T) {
 		stored, err := os.ReadFile(r.security.RefusalFile)
 		must(t, err)
 		_, err = r.client.Dial(t.Context(), "b:0")
-		if r.attempts.Load() > 4 || strings.Contains(string(stored), "hidden") || !strings.Contains(fmt.Sprint(err), r.security.RefusalFile) {
+		if r.attempts.Load() > 5 || strings.Contains(string(stored), "hidden") || !strings.Contains(fmt.Sprint(err), r.security.RefusalFile) {
 			t.Errorf("%d attempts, the file has %s, error %v", r.attempts.Load(), stored, err)
 		}
 		r.answer, r.security.Password = always("accept"), secret.Of("new")
 		r.restart()
+		time.Sleep(time.Minute) // The file cannot tell that the password is new.
 		r.wantAccepted("b:0")
+		must(t, r.client.Close())
 		_, err = os.Stat(r.security.RefusalFile)
 		if !os.IsNotExist(err) {
 			t.Errorf("the file is still there: %v", err)
