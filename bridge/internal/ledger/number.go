@@ -41,8 +41,10 @@ func NextNumber(last port.Epoch, now time.Time) port.Epoch {
 	if last >= maxNumber {
 		clock, most = now.UnixMicro(), maxEpoch
 	}
-	if clock > int64(last) && clock < most {
-		return port.Epoch(clock)
+	// A move and its first batch can fall into one millisecond. A random step would put this epoch and all later ones days
+	// ahead of the clock, so that a restored ledger could not tell which forgotten epochs preceded its own.
+	if clock >= int64(last) && clock < most {
+		return max(port.Epoch(clock), last+1)
 	}
 	return last + 1 + port.Epoch(rand.Int64N(maxNumberStep))
 }

@@ -97,6 +97,10 @@ func TestNextNumber(t *testing.T) {
 	if got := NextNumber(7, now); got != hour {
 		t.Errorf("after 7: %d", got)
 	}
+	got := NextNumber(hour, now)
+	if got != hour+1 {
+		t.Errorf("in the millisecond of the last epoch: %d, which is no longer a time", got)
+	}
 	// Older builds used microseconds in some epochs. The next epoch then uses microseconds too. A
 	// random number could by chance be below an epoch of a forgotten cluster, whose readers would
 	// then continue after records that they lack.
@@ -108,7 +112,7 @@ func TestNextNumber(t *testing.T) {
 		now  time.Time
 	}{
 		"a clock that was set back":                 {hour, now.Add(-time.Minute)},
-		"the same moment":                           {hour, now},
+		"a clock that is just behind":               {hour, now.Add(-time.Millisecond)},
 		"a clock that was never set":                {hour, time.Unix(0, 0)},
 		"a clock thousands of years ahead":          {hour, now.AddDate(9999, 0, 0)},
 		"one in microseconds that is still to come": {1_800_000_000_000_000, now},
