@@ -13,7 +13,6 @@ import (
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
 	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/internal/atomicfile"
-	"github.com/tidewire/tidewire/internal/mono"
 )
 
 // saveTimeIndexesEvery is how often the time indexes are written if they have changed.
@@ -24,6 +23,8 @@ const saveTimeIndexesEvery = 10 * time.Second
 type timeIndexes struct {
 	file string // file is empty if the indexes are not saved.
 	log  zerolog.Logger
+	// saveNow asks for a save before its time.
+	saveNow chan struct{}
 
 	mu         sync.Mutex // mu is taken under a partition's lock.
 	indexes    map[port.TopicPartition]*ledger.TimeIndex
@@ -31,7 +32,7 @@ type timeIndexes struct {
 }
 
 func loadTimeIndexes(file string, log zerolog.Logger) *timeIndexes {
-	t := &timeIndexes{file: file, log: log, indexes: make(map[port.TopicPartition]*ledger.TimeIndex)}
+	t := &timeIndexes{file: file, log: log, saveNow: make(chan struct{}, 1), indexes: make(map[port.TopicPartition]*ledger.TimeIndex)}
 	if file == "" {
 		return t
 	}
@@ -74,6 +75,11 @@ func (b *Replica) KeepMatches(p *Partition, matches []ledger.Match) {
 		defer b.timeIndexes.mu.Unlock()
 		b.timeIndexes.toChange(p.TP).KeepMatches(l, matches)
 	})
+	// After a crash the Raft log brings back the other samples, but not these.
+	select {
+	case b.timeIndexes.saveNow <- struct{}{}:
+	default:
+	}
 }
 
 // TimeIndex returns this node's encoded time index of a partition, or nil.
@@ -114,7 +120,12 @@ func (b *Replica) Samples(ctx context.Context, p *Partition) (l *ledger.Ledger, 
 func (t *timeIndexes) run(ctx context.Context) {
 	isFailing := false
 	for hasEnded := t.file == ""; !hasEnded; {
-		hasEnded = mono.Sleep(ctx, saveTimeIndexesEvery) != nil
+		select {
+		case <-ctx.Done():
+			hasEnded = true
+		case <-t.saveNow:
+		case <-time.After(saveTimeIndexesEvery):
+		}
 		err := t.save()
 		if err != nil && !isFailing {
 			t.log.Warn().Err(err).Msg("cannot save the time index, will try again")

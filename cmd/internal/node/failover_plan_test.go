@@ -260,6 +260,9 @@ func TestPhoneThatIsOfflineDuringTwoFailoversGetsNoOldRecords(t *testing.T) {
 				t.Errorf("%s has read 7 records, but says of an empty mirror: %+v, %q", a.cfg.NodeID, plans, failure)
 			}
 		}
+		for i := range c.nodes { // The samples must be on the disk before their regular save.
+			c.kill(i)
+		}
 		move(third, "third")
 		isOffline.Store(false)
 		writeToAll(t, "fresh", 1, third)
