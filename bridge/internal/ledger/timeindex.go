@@ -62,6 +62,11 @@ func (x *TimeIndex) Add(l *Ledger, from port.Offset, records []port.Record, now 
 	counted, isKnown := l.epochs.Offset(x.last)
 	if x.run == 0 || !isKnown || counted+1 != from {
 		x.run++
+		// The timestamps of records that Kafka has truncated would keep older ones from becoming entries.
+		x.entries = slices.DeleteFunc(x.entries, func(e timeEntry) bool {
+			_, isInLog := offsetInLog(l.epochs, e.at)
+			return !isInLog
+		})
 	}
 	var newest timeEntry
 	var record *port.Record // record is that of newest, unless the index has it already.
