@@ -11,6 +11,7 @@ import (
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
 	"github.com/tidewire/tidewire/bridge/internal/mirror"
 	"github.com/tidewire/tidewire/bridge/internal/replica"
+	"github.com/tidewire/tidewire/bridge/port"
 )
 
 const (
@@ -51,20 +52,20 @@ func (b *Bridge) PlanFailover(ctx context.Context, to Mirror, progress func(begu
 		return nil, err
 	}
 	forecasts := make([]mirror.Forecast, len(partitions))
-	var oldestRows []int64
+	var rowTimes []port.RowTimes
 	searches, ctx := errgroup.WithContext(ctx)
 	searches.SetLimit(parallelForecasts)
 	for i, p := range partitions {
 		progress(i, len(partitions))
 		if i == 0 || partitions[i-1].TP.Topic != p.TP.Topic {
-			oldestRows = b.state.OldestRows(p.TP.Topic)
+			rowTimes = b.state.RowTimes(p.TP.Topic)
 		}
-		var oldestRow int64
-		if int(p.TP.Partition) < len(oldestRows) {
-			oldestRow = oldestRows[p.TP.Partition]
+		var rows port.RowTimes
+		if int(p.TP.Partition) < len(rowTimes) {
+			rows = rowTimes[p.TP.Partition]
 		}
 		searches.Go(func() (err error) {
-			forecasts[i], err = b.forecast(ctx, to, p, commits, oldestRow)
+			forecasts[i], err = b.forecast(ctx, to, p, commits, rows)
 			return err
 		})
 	}
@@ -74,10 +75,11 @@ func (b *Bridge) PlanFailover(ctx context.Context, to Mirror, progress func(begu
 	}
 
 	var plans []MovePlan
-	first := 0
+	first, mirroredUntil := 0, mirror.NewestMatch(forecasts)
 	for i, p := range partitions {
 		if i+1 == len(partitions) || partitions[i+1].TP.Topic != p.TP.Topic {
-			plans = append(plans, mirror.FailoverPlan(p.TP.Topic, forecasts[first:i+1], p.TP.Topic == b.cfg.Presence))
+			topic := mirror.Topic{Name: p.TP.Topic, PartitionsInMirror: int(to.Topics[p.TP.Topic].Partitions), IsEphemeral: p.TP.Topic == b.cfg.Presence}
+			plans = append(plans, mirror.FailoverPlan(topic, forecasts[first:i+1], mirroredUntil))
 			first = i + 1
 		}
 	}
@@ -126,7 +128,7 @@ func (m Mirror) commits(ctx context.Context, partitions []*replica.Partition) (m
 	return commits, nil
 }
 
-func (b *Bridge) forecast(ctx context.Context, to Mirror, p *replica.Partition, commits map[TopicPartition]CommitOffset, oldestRow int64) (mirror.Forecast, error) {
+func (b *Bridge) forecast(ctx context.Context, to Mirror, p *replica.Partition, commits map[TopicPartition]CommitOffset, rows port.RowTimes) (mirror.Forecast, error) {
 	if !to.has(p.TP) {
 		return mirror.Forecast{Partition: p.TP.Partition, IsAbsent: true}, nil
 	}
@@ -139,5 +141,5 @@ func (b *Bridge) forecast(ctx context.Context, to Mirror, p *replica.Partition, 
 	if err != nil {
 		return mirror.Forecast{}, err
 	}
-	return found.Forecast(ctx, oldestRow)
+	return found.Forecast(ctx, rows)
 }

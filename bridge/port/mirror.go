@@ -25,6 +25,14 @@ type LogPolicy struct {
 	SetsTimestamps bool // SetsTimestamps stands for LogAppendTime.
 }
 
+// RowTimes has timestamps from the state of a partition, with which a failover checks a mirror. Each is 0 if there is no
+// such row. It is stored as JSON, so no field may be renamed.
+type RowTimes struct {
+	Oldest         int64 `json:"oldest"` // Oldest is that of the row with the lowest offset.
+	Newest         int64 `json:"newest"`
+	NewestDeletion int64 `json:"newest_deletion"`
+}
+
 // TimeIndexPeers is an optional interface of a Peers.
 type TimeIndexPeers interface {
 	// TimeIndexes returns the encoded time index that each other voter has of a partition. It leaves out voters that

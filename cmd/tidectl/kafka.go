@@ -97,7 +97,7 @@ func runFailover(ctx context.Context, args []string, e env) error {
 	if len(rest) > 0 {
 		return fmt.Errorf("%w: failover needs -to CLUSTER_ID, not %q", errUsage, rest[0])
 	}
-	return c.run(ctx, "All partitions continue in that Kafka. Restart each voter and edge that still has the addresses of the former one.")
+	return c.run(ctx, "All partitions continue in that Kafka, as far as it has them. Restart each voter and edge that still has the addresses of the former one.")
 }
 
 func runSeek(ctx context.Context, args []string, e env) error {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"strings"
 	"testing"
 
@@ -40,6 +41,18 @@ func TestSeekAndFailover(t *testing.T) {
 		r.wait(t, c.code)
 		if said := r.out.String() + r.err.String(); !strings.Contains(said, c.want) {
 			t.Errorf("%s: want %q in: %s", c.args, c.want, said)
+		}
+	}
+}
+
+func TestInterruptedChangeIsNoSuccess(t *testing.T) {
+	interrupted, cancel := context.WithCancel(t.Context())
+	cancel()
+	for _, args := range []string{"failover -to mirror", "seek chat -to latest", "members remove n2"} {
+		r := startCmdIn(interrupted, nil, nil, strings.Fields(args)...)
+		r.wait(t, exitFailed)
+		if !strings.Contains(r.err.String(), "run the same command again") {
+			t.Errorf("%s says: %s", args, r.err.String())
 		}
 	}
 }

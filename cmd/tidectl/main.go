@@ -14,6 +14,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -130,6 +131,9 @@ func run(ctx context.Context, args []string, e env) int {
 	case errors.Is(err, errUsage):
 		fmt.Fprintln(e.err, "tidectl:", err)
 		return exitUsage
+	case errors.Is(ctx.Err(), context.Canceled) && slices.Contains([]string{"members", "seek", "failover", "revoke"}, args[0]):
+		fmt.Fprintln(e.err, "tidectl: interrupted. A change may be done in part: run the same command again to finish it")
+		return exitFailed
 	case ctx.Err() != nil && errors.Is(err, context.Canceled) && !errors.Is(err, tidewire.ErrUncertain):
 		return exitOK // Ctrl-C
 	default:

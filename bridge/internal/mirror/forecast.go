@@ -10,6 +10,9 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
+// minTailOffsets is how far a forecast reads beyond the records that it expects, to find copies.
+const minTailOffsets = 1000
+
 // A Forecast says what a move of one partition means for a subscriber that is up to date.
 type Forecast struct {
 	Partition int32
@@ -23,11 +26,14 @@ type Forecast struct {
 	// newestMatch is the timestamp of the newest sample that the mirror has. If it shows no sign of mirroring the
 	// partition, oldestAbsent is that of the oldest sample which it should have.
 	newestMatch, oldestAbsent int64
+	// lagFrom and lagTo are the timestamps of the first and the last sample that the mirror has yet to get, or 0.
+	lagFrom, lagTo int64
+	// revertsRows means that the mirror ends with records that are too old for clocks to explain it.
+	revertsRows bool
 }
 
-// Forecast reads some more of the mirror than a move needs. oldestRow is the timestamp of the oldest row that lists
-// have of the partition, or 0.
-func (r *Result) Forecast(ctx context.Context, oldestRow int64) (f Forecast, err error) {
+// Forecast reads some more of the mirror than a move needs.
+func (r *Result) Forecast(ctx context.Context, rows port.RowTimes) (f Forecast, err error) {
 	r.log.resetLimits()
 	f = Forecast{Partition: r.partition.TP.Partition, Next: r.Translation.Next}
 	if r.Method == BySamples {
@@ -35,8 +41,8 @@ func (r *Result) Forecast(ctx context.Context, oldestRow int64) (f Forecast, err
 	} else {
 		err = r.forecastWithoutMatches(&f)
 	}
-	if err == nil && oldestRow > 0 && r.Method != ByTime {
-		err = r.checkOldestRow(ctx, &f, oldestRow)
+	if err == nil {
+		err = r.checkRows(ctx, &f, rows)
 	}
 	if err != nil {
 		return f, fmt.Errorf("read %v in the mirror: %w", r.partition.TP, err)
@@ -46,10 +52,9 @@ func (r *Result) Forecast(ctx context.Context, oldestRow int64) (f Forecast, err
 
 func (r *Result) forecastWithMatches(ctx context.Context, f *Forecast) error {
 	last := r.Matches[len(r.Matches)-1]
-	mirrored, hasNewest, err := r.mirroredAfter(ctx, last)
 	f.newestMatch, f.surplus = last.Timestamp, r.total.surplus
-	f.lacks = r.total.missing + last.Following - mirrored
-	f.duplicates = int64(last.InMirror+1-f.Next) + mirrored
+	f.lacks = r.total.missing
+	f.duplicates = int64(last.InMirror + 1 - f.Next)
 	switch {
 	case r.total.surplus > 0 && r.partition.SkipsSurplus:
 		f.findings = append(f.findings, surplusSkipped)
@@ -62,37 +67,54 @@ func (r *Result) forecastWithMatches(ctx context.Context, f *Forecast) error {
 	if r.mayHaveBegunLate {
 		f.findings = append(f.findings, mayHaveBegunLate)
 	}
-	// Other records may stand in the place of those that the mirror lacks.
-	f.isVague = r.total.isUnclear || r.mayHaveBegunLate || !hasNewest && mirrored == last.Following
+	f.isVague = r.total.isUnclear || r.mayHaveBegunLate
 	f.duplicates = max(0, f.duplicates)
 	if r.total.missing > 0 {
 		f.findings = append(f.findings, olderRecordsAbsent)
 	}
-	return err
+	return r.forecastTail(ctx, f, last)
 }
 
-// mirroredAfter estimates how many of the records that the cluster has read after the last match are in the mirror.
-// Records that are newer than all samples are none of them. hasNewest means that the mirror has the newest sample.
-func (r *Result) mirroredAfter(ctx context.Context, last ledger.Match) (mirrored int64, hasNewest bool, err error) {
-	if last.Following == 0 {
-		return 0, true, nil
-	}
+// forecastTail adds the records after the last match. Those that are newer than all samples are new to subscribers,
+// and the others count as records that the cluster has read.
+func (r *Result) forecastTail(ctx context.Context, f *Forecast, last ledger.Match) error {
 	newest := r.lookups[len(r.lookups)-1]
-	hasNewest = newest.isSame
 	from := last.InMirror + 1
-	to := min(r.log.latest, from+port.Offset(4*last.Following+100))
-	mirrored = int64(to - from)
+	to := min(r.log.latest, from+port.Offset(4*last.Following+minTailOffsets))
+	var known, added int64
+	hasNewest, endsAt := newest.isSame, last.Timestamp
 	isComplete, err := r.log.scan(ctx, from, to, func(record *port.Record) {
 		hasNewest = hasNewest || record.Timestamp == newest.Timestamp && ledger.Checksum(record) == newest.Checksum
+		endsAt = record.Timestamp
 		if record.Timestamp > newest.Timestamp {
-			mirrored--
+			added++
+		} else {
+			known++
 		}
 	})
 	if err == nil && !isComplete {
 		to, _, err = r.log.atTime(ctx, newest.Timestamp+1)
-		mirrored = int64(to - from)
+		known, added = int64(max(0, to-from)), 0
 	}
-	return max(0, min(mirrored, last.Following)), hasNewest, err
+	f.duplicates += known
+	if endsAt < last.Timestamp && known > last.Following {
+		f.duplicates += int64(r.log.latest - to)
+		f.isVague = f.isVague || to < r.log.latest
+		f.findings = append(f.findings, endsWithOlderRecords)
+		f.revertsRows = endsAt < last.Timestamp-maxDisorder.Milliseconds()
+	}
+
+	// An offset without a record may have had one before compaction.
+	lacks := max(0, last.Following-max(0, int64(to-from)-added))
+	f.lacks += lacks
+	f.isVague = f.isVague || lacks == 0 && !hasNewest // Other records stand in the place of those that are missing.
+	first := slices.IndexFunc(r.lookups, func(l lookup) bool {
+		return l.Offset > last.Offset && l.Following < lacks && l.InMirror == newest.InMirror
+	})
+	if first >= 0 && !hasNewest {
+		f.lagFrom, f.lagTo = r.lookups[first].Timestamp, newest.Timestamp
+	}
+	return err
 }
 
 func (r *Result) forecastWithoutMatches(f *Forecast) error {
@@ -123,40 +145,33 @@ func (r *Result) forecastWithoutMatches(f *Forecast) error {
 	return err
 }
 
-// checkOldestRow finds a mirror that began after the oldest row of a list was written. Samples cannot show that,
-// because compaction removes them too, and because rows may be older than the cluster.
-func (r *Result) checkOldestRow(ctx context.Context, f *Forecast, row int64) error {
-	offset, timestamp, err := r.log.atTime(ctx, row)
-	mayBeLag := f.oldestAbsent != 0 && row >= f.oldestAbsent
-	if err != nil || timestamp == row || mayBeLag {
-		return err
+const (
+	// maxLagSpread is how much further than the others of its topic a partition may lag if the mirror has no sample of it.
+	maxLagSpread = time.Minute
+	// longLag gets a warning. A partition that is stalledLag behind the mirror's newest record is no longer mirrored.
+	longLag    = 5 * time.Minute
+	stalledLag = time.Hour
+)
+
+// NewestMatch returns the timestamp of the newest sample that the mirror has of some partitions, or 0.
+func NewestMatch(forecasts []Forecast) (timestamp int64) {
+	for _, f := range forecasts {
+		timestamp = max(timestamp, f.newestMatch)
 	}
-	// If the mirror has an older record, it has replaced the row or will get it.
-	first, _, err := r.log.atTime(ctx, 0)
-	if err != nil || offset > first {
-		return err
-	}
-	policy, err := r.log.policy()
-	hasExpired := !mustHave(policy, row) && (policy.Retention > 0 || r.log.earliest > 0)
-	if err != nil || hasExpired || policy.SetsTimestamps && r.log.latest > 0 {
-		return err
-	}
-	hasRow := false // Timestamps may be out of order.
-	_, err = r.log.scan(ctx, first, min(first+r.log.offsetsLeft, r.log.latest), func(record *port.Record) {
-		hasRow = hasRow || record.Timestamp == row
-	})
-	if !hasRow {
-		f.isVague = true
-		f.findings = append(f.findings, rowsAbsent)
-	}
-	return err
+	return timestamp
 }
 
-// maxLagSpread is how much further than the others one partition of a topic may lag before it counts as not mirrored.
-const maxLagSpread = time.Minute
-
-// isNotMirrored tells a partition whose first records are still on their way from one that nothing mirrors.
-// newestMatch is the newest of its topic.
-func (f Forecast) isNotMirrored(newestMatch int64) bool {
-	return f.oldestAbsent != 0 && (newestMatch == 0 || f.oldestAbsent < newestMatch-maxLagSpread.Milliseconds())
+// lagFindings tells a partition whose records are on their way from one that nothing mirrors. The arguments are the
+// NewestMatch of its topic and that of all topics.
+func (f Forecast) lagFindings(ofTopic, ofAll int64) []finding {
+	switch {
+	case f.oldestAbsent != 0 && (ofTopic == 0 || f.oldestAbsent < ofTopic-maxLagSpread.Milliseconds()):
+		return []finding{notMirrored}
+	case f.lagFrom == 0:
+	case min(f.lagTo, ofAll)-f.lagFrom > stalledLag.Milliseconds(): // Other topics alone may have another kind of timestamps.
+		return []finding{stalled}
+	case max(f.lagTo, ofAll)-f.lagFrom > longLag.Milliseconds():
+		return []finding{lagsLong}
+	}
+	return nil
 }

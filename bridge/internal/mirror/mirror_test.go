@@ -168,6 +168,9 @@ func TestPlans(t *testing.T) {
 			want: "offset 39.", says: "continues before them"},
 		{name: "transactions and a Raft snapshot", hasTransactions: true, missesABatch: true, want: "offset 24.", says: "cannot be counted"},
 		{name: "a backend in place of the newest record", change: func(m *memoryLog) { m.records = m.records[:49]; m.insertOwn(49, ahead) }, want: "Missing in the mirror: unknown"},
+		{name: "being copied again", change: func(m *memoryLog) { m.records = append(m.records, m.records[:20]...) }, want: "Duplicates: 21.", says: "copied again"},
+		{name: "a table is being copied again", change: func(m *memoryLog) { m.records = append(m.records, m.records[:20]...) }, oldestRow: 3, says: "older values", isRefused: true},
+		{name: "far behind", change: func(m *memoryLog) { m.records = m.records[:12] }, want: "Missing in the mirror: 38", says: "five minutes"},
 		{name: "a hole", change: func(m *memoryLog) { m.records = slices.Delete(m.records, 21, 23) }, want: "Missing in the mirror: 2", says: "older than its lag", isRefused: true},
 		{name: "the start has expired", change: func(m *memoryLog) { m.earliest, m.policy.Retention = 22, time.Hour }, want: "offset 49. Duplicates: 1."},
 		{name: "compacted before it was mirrored", change: func(m *memoryLog) { m.records, m.policy.IsCompacted = m.records[22:], true }, oldestRow: 22, want: "offset 27."},
@@ -195,8 +198,8 @@ func TestPlans(t *testing.T) {
 		if c.oldestRow > 0 {
 			oldestRow = s.log[c.oldestRow].Timestamp
 		}
-		forecast, err := s.search(t, m, c.partition).Forecast(t.Context(), oldestRow)
-		plan := FailoverPlan("t", []Forecast{forecast}, false)
+		forecast, err := s.search(t, m, c.partition).Forecast(t.Context(), port.RowTimes{Oldest: oldestRow})
+		plan := FailoverPlan(Topic{}, []Forecast{forecast}, 0)
 		said := strings.Join(slices.Concat(plan.Refusals, plan.Warnings), "\n")
 		isRight := strings.Contains(plan.Summary, c.want) && strings.Contains(said, c.says) && (said == "") == (c.says == "")
 		if err != nil || !isRight || (len(plan.Refusals) > 0) != c.isRefused {
@@ -285,4 +288,29 @@ func TestTopicThatWasFilledAgainWithOtherValuesIsNoCopy(t *testing.T) {
 	if !wasCopy || s.search(t, m, Partition{}).IsCopy() {
 		t.Errorf("the unchanged log is a copy: %v; the corrected one must be none", wasCopy)
 	}
+}
+
+func TestMirroringThatHasStoppedIsNoLag(t *testing.T) {
+	s := newSource()
+	m := s.copied()
+	m.records = m.records[:5]
+	expect := func(rows port.RowTimes, mirroredUntil int64, refusal, warning string) {
+		t.Helper()
+		forecast, err := s.search(t, m, Partition{}).Forecast(t.Context(), rows)
+		plan := FailoverPlan(Topic{}, []Forecast{forecast}, mirroredUntil)
+		refusals := strings.Join(plan.Refusals, "")
+		if err != nil || !strings.Contains(refusals, refusal) || (refusals == "") != (refusal == "") || !strings.Contains(fmt.Sprint(plan.Warnings), warning) {
+			t.Errorf("%+v, %v", plan, err)
+		}
+	}
+	expect(port.RowTimes{Oldest: s.log[0].Timestamp, Newest: s.log[9].Timestamp}, 0, "newest rows", "")
+	expect(port.RowTimes{Oldest: s.log[0].Timestamp, Newest: s.log[4].Timestamp, NewestDeletion: s.log[9].Timestamp}, 0, "", "tombstone")
+
+	for range 800 {
+		s.write("read")
+		s.read(true)
+	}
+	m.records = s.copied().records[:20]
+	expect(port.RowTimes{}, s.clock.UnixMilli(), "over an hour", "")
+	expect(port.RowTimes{}, s.log[19].Timestamp, "", "five minutes")
 }

@@ -35,6 +35,9 @@ const (
 	notMirrored
 	olderRecordsAbsent
 	rowsAbsent
+	newestRowsAbsent
+	rowsReverted
+	stalled
 	// The findings from here on are only warnings.
 	surplusDelivered
 	surplusSkipped
@@ -43,15 +46,24 @@ const (
 	mayHaveBegunLate
 	placeUnknown
 	neverWritten
+	lagsLong
+	deletionAbsent
+	endsWithOlderRecords
 )
 
 // findingTexts have a place for the partitions.
 var findingTexts = map[finding]string{
 	partitionAbsent: "the mirror lacks %s, or its ACLs hide the topic. Mirror the topic under its own name, unless you have deleted it",
 	notMirrored:     "the mirror has none of the records that the cluster has read in %s. Check that this is the right Kafka, and that the topic is mirrored",
-	olderRecordsAbsent: "the mirror lacks records of %s that are older than its lag, so subscribers that are offline would miss them. Mirror the topic from its earliest offset. " +
+	olderRecordsAbsent: "the mirror lacks records of %s that are older than its lag, so subscribers that are offline would miss them. Delete the topic in the mirror, and copy it from its earliest offset. " +
 		"With -force the topic continues before that place, unless you add -skip-surplus",
-	rowsAbsent: "the mirror lacks the oldest rows of %s, so lists and permission tables would lose them. Mirror the topic from its earliest offset",
+	rowsAbsent:           "the mirror lacks the oldest rows of %s, so lists and permission tables would lose them. Delete the topic in the mirror, and copy it from its earliest offset",
+	newestRowsAbsent:     "the mirror lacks the newest rows of %s, although these are older than the cluster. Check that the topic is still mirrored",
+	rowsReverted:         "lists and permission tables would return to older values in %s",
+	stalled:              "the mirror is over an hour further behind in %s than elsewhere. Check that the topic is still mirrored",
+	lagsLong:             "the mirror is over five minutes behind in %s",
+	deletionAbsent:       "the mirror lacks the newest tombstone of %s. Unless compaction has removed it, deleted rows return",
+	endsWithOlderRecords: "the mirror has old records after the newest ones of %s, as if the topic were being copied again. If so, let that finish",
 	surplusDelivered: "the mirror has more records in %s than the cluster has read. A backend may have written them, so the topic continues before them. " +
 		"If only the mirroring tool has written there, -skip-surplus avoids these duplicates",
 	surplusSkipped: "the mirror has more records in %s than the cluster has read, and -skip-surplus skips them",
@@ -64,14 +76,22 @@ var findingTexts = map[finding]string{
 	neverWritten:     "the mirror has never had a record in %s, although the first Kafka has. Unless these have expired, the topic is not mirrored",
 }
 
-// FailoverPlan sums up the forecasts of a topic's partitions. Nodes write the records of an ephemeral topic again, so
-// the mirror only needs its partitions.
-func FailoverPlan(topic string, forecasts []Forecast, isEphemeral bool) Plan {
-	p := Plan{Topic: topic}
-	var newestMatch int64
-	for _, f := range forecasts {
-		newestMatch = max(newestMatch, f.newestMatch)
+// A Topic is one that the cluster has read.
+type Topic struct {
+	Name               string
+	PartitionsInMirror int
+	// IsEphemeral means that nodes write its records again, so that the mirror only needs its partitions.
+	IsEphemeral bool
+}
+
+// FailoverPlan sums up the forecasts of a topic's partitions. mirroredUntil is the NewestMatch of all topics.
+func FailoverPlan(topic Topic, forecasts []Forecast, mirroredUntil int64) Plan {
+	p := Plan{Topic: topic.Name}
+	if topic.PartitionsInMirror > len(forecasts) {
+		p.Warnings = append(p.Warnings, fmt.Sprintf("the mirror has %d partitions instead of %d. Subscribers get all records of the additional ones, which these figures leave out",
+			topic.PartitionsInMirror, len(forecasts)))
 	}
+	newestMatch := NewestMatch(forecasts)
 	var offsets []port.Offset
 	partitions := make(map[finding][]int32)
 	for _, f := range forecasts {
@@ -87,13 +107,10 @@ func FailoverPlan(topic string, forecasts []Forecast, isEphemeral bool) Plan {
 		if slices.Contains(f.findings, surplusSkipped) {
 			p.Skipped += f.surplus
 		}
-		if isEphemeral {
+		if topic.IsEphemeral {
 			continue
 		}
-		if f.isNotMirrored(newestMatch) {
-			partitions[notMirrored] = append(partitions[notMirrored], f.Partition)
-		}
-		for _, found := range f.findings {
+		for _, found := range slices.Concat(f.findings, f.lagFindings(newestMatch, mirroredUntil)) {
 			partitions[found] = append(partitions[found], f.Partition)
 		}
 	}

@@ -71,6 +71,7 @@ func (n *Node) kafkaChange(change func(ctx context.Context, c kafkaChange, out c
 			Bool("dry_run", c.DryRun).Bool("force", c.Force).Bool("skip_surplus", c.SkipSurplus).Str("brokers", c.Brokers).Logger()
 		log.Info().Msg("an operator changes where the cluster reads in Kafka")
 		send := progressLines(w)
+		_ = http.NewResponseController(w).Flush() // So a client that times out knows that the node has its request.
 		err := errOlderVoter
 		if !n.replication.Lacks(bridge.KnowsMoves) {
 			err = change(r.Context(), c, send)
@@ -133,6 +134,10 @@ func (n *Node) seek(ctx context.Context, c kafkaChange, out changeOutput) error 
 	if err != nil {
 		return err
 	}
+	err = n.otherKafka()
+	if err != nil {
+		return fmt.Errorf("finish the failover first: %w", err)
+	}
 	var topic bridge.TopicMeta
 	if topics := n.kafkaTopics.Load(); topics != nil {
 		topic = (*topics)[c.Topic]
@@ -178,7 +183,7 @@ func parseSeekTime(to string, now time.Time) (time.Time, error) {
 	t, err := time.Parse(time.RFC3339, to)
 	switch {
 	case err != nil || t.Before(time.UnixMilli(0)):
-		return t, fmt.Errorf("%q is neither latest, earliest nor a time such as 2026-03-01T09:30:00Z", to)
+		return t, fmt.Errorf("%q is neither latest, earliest nor a time such as 2026-03-01T09:30:00Z (tidectl also takes an age such as 48h)", to)
 	case t.After(now):
 		// A wrong time zone would otherwise skip records that the operator wanted to get again.
 		return t, fmt.Errorf("%s is in the future: to skip all that Kafka has, seek to latest", to)

@@ -211,18 +211,24 @@ func (s *Snapshot) Offsets(tombstones bool) [][]port.Offset {
 	return offsets
 }
 
-// OldestRows returns the timestamp of the visible row with the lowest offset in each partition, or 0.
-func (s *Snapshot) OldestRows() []int64 {
-	timestamps := make([]int64, len(s.progress))
+// RowTimes returns the times of each partition.
+func (s *Snapshot) RowTimes() []port.RowTimes {
+	times := make([]port.RowTimes, len(s.progress))
 	lowest := slices.Repeat([]port.Offset{maxOffset}, len(s.progress))
 	var rs rows
 	for key, value := range s.keys.All {
 		rs, _ = rs[:0].decode(value, key)
 		for _, r := range rs {
+			t := &times[r.Partition]
+			if r.Deleted {
+				t.NewestDeletion = max(t.NewestDeletion, r.Time)
+				continue
+			}
+			t.Newest = max(t.Newest, r.Time)
 			if r.isVisible() && r.Offset < lowest[r.Partition] {
-				lowest[r.Partition], timestamps[r.Partition] = r.Offset, r.Time
+				lowest[r.Partition], t.Oldest = r.Offset, r.Time
 			}
 		}
 	}
-	return timestamps
+	return times
 }

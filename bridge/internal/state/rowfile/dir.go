@@ -114,7 +114,7 @@ func (d *Dir) KeepOnly(topics []string) error {
 		keep[d.filePath(topic)] = true
 	}
 	d.mu.Unlock()
-	return errors.Join(d.deleteOthersIn(d.path, keep), d.deleteOthersIn(d.settingsPath(), keep), d.deleteOthersIn(d.oldestPath(), keep))
+	return errors.Join(d.deleteOthersIn(d.path, keep), d.deleteOthersIn(d.settingsPath(), keep), d.deleteOthersIn(d.timesPath(), keep))
 }
 
 func (d *Dir) deleteOthersIn(path string, keep map[string]bool) error {
