@@ -73,6 +73,11 @@ func (l *Ledger) StartSample() (s Sample, isKnown bool) {
 	return Sample{Offset: e.First, Timestamp: opened + time.Second.Milliseconds()}, e.Epoch > 4*maxNumberStep && e.Epoch < maxNumber
 }
 
+// HasMovedSince reports whether the ledger's last move may have come after a record's timestamp.
+func (l *Ledger) HasMovedSince(timestamp int64) bool {
+	return l.move.epoch != 0 && timestamp <= numberOrigin.UnixMilli()+int64(l.move.epoch)
+}
+
 // adoptedLeap is by how much the epoch rises after epochs were adopted from commits, if the next
 // epoch has no number.
 const adoptedLeap = 1000

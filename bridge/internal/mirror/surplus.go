@@ -28,7 +28,7 @@ const (
 	matureIndex = time.Hour
 )
 
-// beforeSurplus returns the matches that precede the first difference, or a bound if none does. It sets total.
+// beforeSurplus returns the matches that precede the first difference, or at most one bound if none does. It sets total.
 func (r *Result) beforeSurplus(ctx context.Context) (matches []ledger.Match, bounds []ledger.Bound, err error) {
 	r.total.surplus, err = r.surplusAtStart(ctx)
 	if err == nil && r.total.surplus == 0 {
@@ -37,9 +37,12 @@ func (r *Result) beforeSurplus(ctx context.Context) (matches []ledger.Match, bou
 	if err != nil {
 		return nil, nil, err
 	}
-	if r.total == (difference{}) {
+	switch {
+	case r.total == difference{}:
 		matches = r.Matches[:1]
-	} else {
+	case r.total.missing > 0:
+		// There is no bound, because records with older timestamps may have followed the missing sample.
+	default:
 		bounds = []ledger.Bound{{Offset: r.Matches[0].Offset, InMirror: r.lookups[0].InMirror}}
 	}
 	for i := 1; i < len(r.Matches); i++ {
@@ -164,6 +167,9 @@ func (r *Result) countRecords(ctx context.Context, from, to ledger.Match) (count
 		checksum  uint32
 	}
 	seen := make(map[identity]bool)
+	// If the cluster has read the range in an earlier mirror, its count includes the copies there. Leaving these out
+	// would hide as many records of a backend.
+	mayHaveReadCopies := r.partition.Ledger.HasMovedSince(from.Timestamp)
 	offsets := int64(to.InMirror - from.InMirror)
 	least, most := from.RecordsUntil(to.Sample)
 	// The originals of copies may precede the range, and may have copies between them.
@@ -172,7 +178,7 @@ func (r *Result) countRecords(ctx context.Context, from, to ledger.Match) (count
 		id := identity{record.Timestamp, ledger.Checksum(record)}
 		if record.Offset >= from.InMirror {
 			count.all++
-			if !seen[id] {
+			if !seen[id] || mayHaveReadCopies {
 				count.distinct++
 			}
 		}
