@@ -316,7 +316,11 @@ func diskFlip(ctx context.Context, r *Rig) error {
 		}
 	case <-noticed.Done():
 		r.Note("%s has not noticed; SIGTERM", r.Nodes.Name(i))
-		if err := r.Nodes.WaitReady(ctx); err != nil {
+		err := r.Nodes.WaitReady(ctx)
+		if !r.Nodes.List[i].Proc.Running() { // On a busy machine, the other node has asked for the entries only now.
+			return errors.Join(wipedAsTold(ctx, r, i), r.Sleep(ctx, time.Second))
+		}
+		if err != nil {
 			return err
 		}
 		if err := r.Nodes.Stop(i); err != nil {
