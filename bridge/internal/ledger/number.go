@@ -69,8 +69,27 @@ func (l *Ledger) StartSample() (s Sample, isKnown bool) {
 		i++
 	}
 	e := l.epochs[i]
+	if e.Epoch == l.move.epoch {
+		e.Epoch = l.oldestServed()
+	}
 	opened := numberOrigin.UnixMilli() + int64(e.Epoch)
 	return Sample{Offset: e.First, Timestamp: opened + time.Second.Milliseconds()}, e.Epoch > 4*maxNumberStep && e.Epoch < maxNumber
+}
+
+// oldestServed returns the epoch since which readers are still owed records after a move. A Kafka to which the cluster
+// fails back may have records from that time which the mirror has never had.
+func (l *Ledger) oldestServed() port.Epoch {
+	m := &l.move
+	hasSkipped := len(m.former) == 0 || m.first > m.former.Last().End
+	if m.reason == port.ReasonSeek && (hasSkipped || l.failover == 0) {
+		return m.epoch
+	}
+	for _, s := range m.segments {
+		if s.From.Epoch > 1 {
+			return s.From.Epoch
+		}
+	}
+	return m.epoch
 }
 
 // HasMovedSince reports whether the ledger's last move may have come after a record's timestamp.

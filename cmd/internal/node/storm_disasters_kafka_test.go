@@ -169,9 +169,8 @@ func (s *disasterStorm) replaceKafka(f mirrorFlaws, commits kadm.OffsetResponses
 	if isSourceLost {
 		source.fake.Close()
 	}
-	// The source would have records before a subscriber's position that the subscriber could never get. With ownBefore,
-	// its unmirrored records would precede the first sample, where the manual says that they go unnoticed.
-	if isSourceLost || f.beginsLate || f.ownBefore {
+	// The source would have records before a subscriber's position that the subscriber could never get.
+	if isSourceLost || f.beginsLate {
 		s.former = nil
 	}
 	for _, topic := range []string{disasterEvents, disasterOrders} {
