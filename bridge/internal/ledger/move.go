@@ -106,6 +106,9 @@ func (l *Ledger) PlanMove(t Translation) *MoveOp {
 		Partitions: l.partitions, AtStart: l.atStart, Scattered: l.scattered, First: t.First, Next: t.Next,
 		Former: slices.Clone(l.epochs),
 	}
+	if t.skips { // Without segments all readers start at First, and no later failover looks further back (StartSample).
+		return o
+	}
 	for _, s := range l.segments() {
 		o.Segments = t.appendSegments(o.Segments, s)
 	}

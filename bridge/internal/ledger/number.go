@@ -80,8 +80,7 @@ func (l *Ledger) StartSample() (s Sample, isKnown bool) {
 // fails back may have records from that time which the mirror has never had.
 func (l *Ledger) oldestServed() port.Epoch {
 	m := &l.move
-	hasSkipped := len(m.former) == 0 || m.first > m.former.Last().End
-	if m.reason == port.ReasonSeek && (hasSkipped || l.failover == 0) {
+	if m.reason == port.ReasonSeek && l.failover == 0 {
 		return m.epoch
 	}
 	for _, s := range m.segments {

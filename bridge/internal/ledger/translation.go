@@ -14,6 +14,7 @@ type Translation struct {
 	// First and Next are those of the MoveOp. No result is outside [First, Next].
 	First, Next port.Offset
 	steps       []step // sorted by from, which is unique
+	skips       bool   // skips means that no reader is owed a record from before First.
 }
 
 // A step translates from and the length offsets after it one to one. Later offsets, up to the next step, get the
@@ -24,7 +25,7 @@ type step struct{ from, to, length port.Offset }
 // forwards, all readers continue at that offset. After one backwards, those that are even further back stay there.
 func (l *Ledger) Seek(to port.Offset) Translation {
 	if to > l.Next() {
-		return Translation{First: to, Next: to}
+		return Translation{First: to, Next: to, skips: true}
 	}
 	return Translation{First: min(l.lowest(), to), Next: to, steps: []step{{0, 0, to}}}
 }
