@@ -28,8 +28,8 @@ const (
 )
 
 // askKDCs returns the first answer, and the index of its KDC. It starts with the next KDC when the last
-// has failed or has used up the patience. If the KDC refuses, the error is a messages.KRBError.
-func askKDCs(ctx context.Context, addrs []string, patience time.Duration, req interface{ Marshal() ([]byte, error) }) (answer []byte, from int, err error) {
+// has failed or has not answered within nextAfter. If the KDC refuses, the error is a messages.KRBError.
+func askKDCs(ctx context.Context, addrs []string, nextAfter time.Duration, req interface{ Marshal() ([]byte, error) }) (answer []byte, from int, err error) {
 	request, err := req.Marshal()
 	if err != nil {
 		return nil, 0, err
@@ -57,7 +57,7 @@ func askKDCs(ctx context.Context, addrs []string, patience time.Duration, req in
 			}()
 		}
 		select {
-		case <-time.After(patience):
+		case <-time.After(nextAfter):
 		case r := <-results:
 			running--
 			var refusal messages.KRBError
