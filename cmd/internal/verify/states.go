@@ -193,6 +193,8 @@ type holder struct {
 	seen  map[int32]int64    // by partition: it has all changes up to this offset
 	live  bool
 	lives int
+	// slowUntil is the time up to which the node may skip replaced changes, because the client is behind.
+	slowUntil time.Duration
 }
 
 func (s *holder) breach(k Kind, e *Event, format string, args ...any) {
@@ -283,13 +285,34 @@ func (s *holder) msg(e *Event) {
 		return
 	}
 	if s.live && known && !s.behind(e.Time) {
+		s.noteDelay(c, e.Time)
 		for _, missed := range s.t.between(e.Partition, seen, c.Offset) {
-			if matches(s.s.Subject, missed.Subject) && !s.t.compacted(missed, e.Time) && !s.t.overtaken(missed) {
+			if matches(s.s.Subject, missed.Subject) && !s.mayBeConflated(missed, e.Time) && !s.t.compacted(missed, e.Time) && !s.t.overtaken(missed) {
 				s.breach(Lost, e, "the change %s of %s at offset %d did not come before offset %d", missed.ID, missed.Subject, missed.Offset, c.Offset)
 			}
 		}
 	}
 	s.seen[e.Partition] = c.Offset
+}
+
+// conflatedAfter is how far a list must be behind before its node skips replaced changes (docs/protocol.md, slow links).
+const conflatedAfter = time.Second
+
+// noteDelay is called when the client gets or passes a change.
+func (s *holder) noteDelay(c *change, now time.Duration) {
+	if c.At > 0 && now-c.At > conflatedAfter {
+		s.slowUntil = now + conflatedAfter
+	}
+}
+
+// mayBeConflated reports whether the client is behind, and a newer change of the key had been written by now.
+func (s *holder) mayBeConflated(c *change, now time.Duration) bool {
+	s.noteDelay(c, now)
+	// On a busy machine, a client may get a change before its producer has the acknowledgement.
+	replaces := func(later *change) bool {
+		return later.Subject == c.Subject && (later.At <= now || later.got && later.first <= now+conflatedAfter)
+	}
+	return now < s.slowUntil && slices.ContainsFunc(s.t.between(c.Index, c.Offset, math.MaxInt64), replaces)
 }
 
 // behind reports whether the node was down at some time since the client connected. Then it may

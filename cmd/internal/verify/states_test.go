@@ -53,7 +53,12 @@ func TestJudgeStates(t *testing.T) {
 			s.now += spared
 			c.msg(7, 8, 9)
 		}},
-		"the same, but another client got it": {want{Lost: 1}, func(s *scene) {
+		"a client that is behind misses a change that nothing replaces": {want{Lost: 2}, func(s *scene) {
+			c := s.client("/t/*").begin(Pos{}).msg(4, 5).liveAt(5)
+			s.now += 2 * conflatedAfter
+			c.msg(6, 7, 9)
+		}},
+		"a client that is behind skips a replaced change that another one gets": {nil, func(s *scene) {
 			c, other := s.client("/t/*").begin(Pos{}).msg(4, 5).liveAt(5), s.client("/t/*").begin(Pos{}).msg(4, 5).liveAt(5)
 			s.now += spared
 			c.msg(7, 8, 9)
