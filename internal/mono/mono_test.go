@@ -23,7 +23,9 @@ var timesOfDay = map[string]int{
 	"bridge/internal/state/settings_tracker.go": 1, // when settings have changed, for other nodes and later starts
 	"bridge/internal/state/load.go":             1, // is compared with that
 	"bridge/internal/state/rowfile/settings.go": 1, // the same
-	"bridge/internal/ledger/number.go":          6, // the number of an epoch, and whether it is older than a start
+	"bridge/internal/ledger/number.go":          8, // the number of an epoch, which is compared with a start and with Kafka's timestamps
+	"bridge/seek.go":                            1, // a time that Kafka is asked about
+	"kafkaio/internal/login/refusals_file.go":   1, // tells a keytab from an earlier one
 	"bridge/internal/state/watch.go":            1, // Kafka's timestamp
 	"bridge/internal/state/unreadable.go":       1, // is compared with Kafka's timestamps
 	"bridge/internal/dedup/start.go":            2, // a time that Kafka is asked about, and when it was asked
