@@ -193,7 +193,7 @@ func isSameUser(a, b *auth.Identity) bool {
 // authenticate carries out an auth. Only the reader calls it.
 func (s *session) authenticate(op *rights.Request) *protocol.Error {
 	if s.srv.cfg.Auth == nil {
-		s.Send(protocol.Authed{ID: op.ID})
+		s.Send(protocol.Authed{ID: op.ID, Warnings: op.Warnings})
 		return nil
 	}
 	s.chargeFrames(authFrames)
@@ -208,7 +208,7 @@ func (s *session) authenticate(op *rights.Request) *protocol.Error {
 		oe = s.assignUser(id)
 		s.Unlock()
 		if oe == nil {
-			s.adopt(op.ID, id, allowed)
+			s.adopt(&op.Op, id, allowed)
 			return nil
 		}
 	}
@@ -234,7 +234,7 @@ func (s *session) authenticate(op *rights.Request) *protocol.Error {
 
 // adopt replaces the rights of a session and ends the accesses that they do not cover. allowed
 // is the result of grantsFor.
-func (s *session) adopt(opID uint64, id *auth.Identity, allowed map[access]rights.Grant) {
+func (s *session) adopt(op *protocol.Op, id *auth.Identity, allowed map[access]rights.Grant) {
 	s.Lock()
 	if s.Ending() {
 		s.Unlock()
@@ -242,7 +242,7 @@ func (s *session) adopt(opID uint64, id *auth.Identity, allowed map[access]right
 	}
 	before := s.credentials.id
 	s.credentials.setIdentity(id)
-	s.SendLocked(protocol.Authed{ID: opID, Expires: s.credentials.expiresAt, RenewAt: s.credentials.warnAt, User: &id.Subject})
+	s.SendLocked(protocol.Authed{ID: op.ID, Expires: s.credentials.expiresAt, RenewAt: s.credentials.warnAt, User: &id.Subject, Warnings: op.Warnings})
 	for a := range s.accesses() {
 		grant, ok := allowed[a]
 		h, isHold := a.(*hold)

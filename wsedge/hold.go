@@ -148,7 +148,7 @@ func (s *session) hold(op *rights.Request) *protocol.Error {
 	}
 	s.setGrant(h, op.Grant)
 	whole := protocol.Subject{Kind: protocol.KeySubject, Topic: op.Subject.Topic, Key: []byte(h.key)}
-	s.SendLocked(protocol.Held{ID: op.ID, Subject: whole.String()})
+	s.SendLocked(protocol.Held{ID: op.ID, Subject: whole.String(), Warnings: op.Warnings})
 	return nil
 }
 
@@ -167,7 +167,7 @@ func (s *session) letGo(op *rights.Request) {
 		s.release(h)
 	}
 	s.Unlock()
-	s.Send(protocol.Held{ID: op.ID})
+	s.Send(protocol.Held{ID: op.ID, Warnings: op.Warnings})
 }
 
 // release ends a hold. The lock is held.

@@ -67,7 +67,7 @@ func (s *session) publishOne(op *rights.Request) protocol.Message {
 			publish.Audit(s.srv.cfg.Audit, s.event(audit.Publish, op), op, result.Result, oe)
 		}
 		if oe == nil {
-			result.ID = op.ID
+			result.ID, result.Warnings = op.ID, op.Warnings
 			return result
 		}
 	}

@@ -83,7 +83,7 @@ func (a *API) publish(w http.ResponseWriter, r *http.Request, raw string) {
 		a.answerError(w, oe)
 		return
 	}
-	writeJSON(w, http.StatusOK, wsframe.Payload(native.Append(nil, protocol.Acked{Result: result})))
+	writeJSON(w, http.StatusOK, wsframe.Payload(native.Append(nil, protocol.Acked{Result: result, Warnings: op.Warnings})))
 }
 
 // askDecider asks the Decider about a publish.

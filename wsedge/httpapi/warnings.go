@@ -1,0 +1,40 @@
+package httpapi
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"unicode/utf16"
+	"unicode/utf8"
+
+	"github.com/tidewire/tidewire/wsedge/protocol"
+)
+
+// maxWarningHeaders is how many bytes of warnings a response has in its headers. By default nginx refuses a response
+// whose headers exceed 4 KiB.
+const maxWarningHeaders = 1200
+
+// setWarnings puts warnings into the headers of a response whose body is an array, and so has no place for them.
+func setWarnings(h http.Header, warnings protocol.Warnings) {
+	room := maxWarningHeaders
+	for _, sentence := range warnings.List() {
+		text := escapeToASCII(sentence)
+		if len(text) <= room {
+			room -= len(text)
+			h.Add("Tidewire-Warning", text)
+		}
+	}
+}
+
+// escapeToASCII writes other characters as JSON does, because clients disagree about the encoding of headers.
+func escapeToASCII(text string) string {
+	var out strings.Builder
+	for _, unit := range utf16.Encode([]rune(text)) {
+		if unit < utf8.RuneSelf {
+			out.WriteByte(byte(unit))
+		} else {
+			fmt.Fprintf(&out, `\u%04x`, unit)
+		}
+	}
+	return out.String()
+}
