@@ -26,6 +26,7 @@ type Client struct {
 	used   chan struct{} // one slot: the application uses a resting client
 
 	requests   requests
+	warnings   *warnings
 	tokenCalls atomic.Int64 // how often the token source has been called
 
 	// A token that the token source returned and that no connection has used yet, and when the
@@ -68,8 +69,12 @@ func New(cfg Config) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
+	return startClient(cfg, &warnings{show: cfg.OnWarning, shown: map[string]bool{}}), nil
+}
+
+func startClient(cfg Config, shown *warnings) *Client {
 	c := &Client{
-		cfg: cfg, http: cfg.HTTPClient, done: make(chan struct{}), used: make(chan struct{}, 1),
+		cfg: cfg, warnings: shown, http: cfg.HTTPClient, done: make(chan struct{}), used: make(chan struct{}, 1),
 		slots: make(chan struct{}, cfg.MaxPublishes),
 		subs:  map[*Subscription]struct{}{}, feeds: map[string]*feed{}, under: map[string]int{}, served: map[string][]*Subscription{}, wants: map[string]wanted{},
 		pubs: map[int64]*publish{}, lanes: map[string][]*publish{}, held: map[string]*heldKey{},
@@ -81,7 +86,7 @@ func New(cfg Config) (*Client, error) {
 	}
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
 	go c.run(dialorder.New(cfg.Nodes, cfg.InOrder))
-	return c, nil
+	return c
 }
 
 // Close ends all subscriptions, publishes, requests and holds with ErrClosed, stores the vectors,

@@ -1,6 +1,7 @@
 package tidewire
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -41,12 +42,16 @@ type Config struct {
 	// Replies is the subject under which the backend writes this user's replies, such as
 	// Subject("replies", "anna"). Only Request needs it.
 	Replies string
-	// Log gets messages for operators. Nil: nothing is logged.
+	// Log gets messages for operators. Nil: only warnings are logged, as OnWarning says.
 	Log *slog.Logger
 	// OnState is called for each connection that is made or lost, and with the reason if the client
 	// stops for good (a fixed token was refused). The client's own goroutine calls it, in order. It
 	// must not block or call Close.
 	OnState func(State)
+	// OnWarning gets what a node says about an op that it has accepted, but that is probably a mistake, such as
+	// a filter that can match nothing. Each warning comes once, and only the first 100 do. It must not block or
+	// call Close. Nil: warnings go to Log, or without one to slog's default logger.
+	OnWarning func(warning string)
 	// HTTPClient is used for the WebSocket handshake and for pages. Nil: the client creates its own.
 	HTTPClient *http.Client
 	// DialTimeout limits the time from dialling to the server's welcome. Zero: 10 s.
@@ -87,6 +92,10 @@ func (c Config) withDefaults() (Config, error) {
 	c.Nodes = nodes
 	if c.Replies != "" && (c.Replies[0] != '/' || strings.HasSuffix(c.Replies, "/*") || strings.HasSuffix(c.Replies, "/")) {
 		return c, fmt.Errorf("tidewire: Config.Replies is %q: use a subject such as /replies/anna, without a pattern", c.Replies)
+	}
+	if c.OnWarning == nil {
+		log := cmp.Or(c.Log, slog.Default())
+		c.OnWarning = func(warning string) { log.Warn("tidewire: " + warning) }
 	}
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)

@@ -541,6 +541,7 @@ func (n *conn) handle(frame []byte) error {
 	if err := json.Unmarshal(frame, &a); err != nil {
 		return fmt.Errorf("%s: %w", op, err)
 	}
+	defer c.warnings.report(&a)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	n.clock.set(a.Now)

@@ -36,6 +36,12 @@
 //		showStatus(f.IsLive, f.AsOf)
 //	}
 //
+// # Start from a time
+//
+// With [SubOptions.Since] or [SubOptions.SinceAgo] a subscription starts in the past, and continues live:
+//
+//	chart, err := client.Subscribe(ctx, "/prices/EURUSD", tidewire.SubOptions{SinceAgo: time.Hour})
+//
 // # Filters
 //
 // With [SubOptions.Filter] only records that match come, such as open orders:
@@ -100,8 +106,8 @@
 // /orders/42, share one on the server. Each has its own options and its own vector.
 //
 // A record does not say for which subscription it is. So if subscriptions to one topic differ in
-// State, Filter or Left, the client opens a connection for each difference, and closes it when its
-// last subscription ends. For very many different filters, make subjects from the records instead
+// State, Filter or Left, or in whether they start from a time, the client opens a connection for each
+// difference, and closes it when its last subscription ends. For very many different filters, make subjects from the records instead
 // (see docs/topics.md). Subscriptions with a Limit share a connection, and their pages, only if
 // subject, Limit and Order are equal too. A subscription does not share the connection of a wider one
 // with a longer Conflate, which so stays conflated on the wire.

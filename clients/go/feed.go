@@ -49,7 +49,7 @@ func (f *feed) reach(a ask) int {
 	switch {
 	case a.request.Subject != f.subject:
 		return -1
-	case a.request.History < 0:
+	case a.request.History < 0 || a.request.Since != nil:
 		return int(^uint(0) >> 1)
 	}
 	return a.request.History

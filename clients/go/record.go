@@ -63,6 +63,10 @@ type Gap struct {
 	// or one of two reasons from the client. "missed": a record showed that one before it was never received,
 	// and subscribing again did not bring it. "refused": the topic was created again with fewer
 	// partitions, so the subscription started again too.
+	//
+	// A reason that starts with "since_" says that the subscription starts later than SubOptions.Since:
+	// "since_limit" (the operator's bound), "since_retention" (Kafka no longer has the records) or
+	// "since_unsupported" (the node runs an older release).
 	Reason string
 	At     Vector // where the subscription continues
 	Lost   []Lost // the missing records, if known

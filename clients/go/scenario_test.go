@@ -50,7 +50,7 @@ func play(t *testing.T, text string) {
 	simnet.Bubble(t, func(t *testing.T) {
 		r := &scenario{
 			t: t, lines: strings.Split(text, "\n"), vars: map[string]any{}, nodes: map[string]*scriptedNode{},
-			stores: map[string]memoryStore{}, events: map[string]chan appEvent{"client": make(chan appEvent, 100)}, subs: map[string]chan *tidewire.Subscription{},
+			stores: map[string]memoryStore{}, events: map[string]chan appEvent{"client": make(chan appEvent, 100), "warnings": make(chan appEvent, 100)}, subs: map[string]chan *tidewire.Subscription{},
 			lists: map[string]*scriptedList{}, holds: map[string]*tidewire.Hold{},
 		}
 		r.run()
@@ -236,6 +236,8 @@ func (r *scenario) make(text string) error {
 			r.tell("client", "denied", map[string]any{"code": e.Code})
 		}
 	}
+	warnings := r.events["warnings"]
+	cfg.OnWarning = func(text string) { warnings <- appEvent{"next", map[string]any{"text": text}} }
 	client, err := tidewire.New(cfg)
 	r.client = client
 	return err
@@ -296,6 +298,8 @@ func (r *scenario) subscribe(name, subject, text string) error {
 		Resume     tidewire.Vector
 		ConflateMS int64 `json:"conflate_ms"`
 		Storage    string
+		Since      int64
+		SinceMS    int64 `json:"since_ms"`
 		State      bool
 		Filter     string
 		Left       bool
@@ -304,6 +308,10 @@ func (r *scenario) subscribe(name, subject, text string) error {
 		return err
 	}
 	opts := tidewire.SubOptions{State: o.State, Filter: o.Filter, Left: o.Left, History: o.History, Resume: o.Resume, Conflate: time.Duration(o.ConflateMS) * time.Millisecond}
+	opts.SinceAgo = time.Duration(o.SinceMS) * time.Millisecond
+	if o.Since != 0 {
+		opts.Since = time.UnixMilli(o.Since)
+	}
 	if o.Storage != "" {
 		if r.stores[o.Storage] == nil {
 			r.stores[o.Storage] = memoryStore{}

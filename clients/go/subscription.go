@@ -40,8 +40,13 @@ type SubOptions struct {
 	// History asks first for the n most recent records that the cluster has in memory; -1 for all
 	// of them.
 	History int
+	// Since asks first for the records from this time on, which the cluster reads from Kafka. SinceAgo names the
+	// time as a duration instead: it is rounded up to seconds, and counts back from when a node accepts the
+	// subscription. If the node cannot start that early, the first item is a Gap. Neither works with State.
+	Since    time.Time
+	SinceAgo time.Duration
 	// Resume continues after a vector of an earlier subscription to the same subject, with the same
-	// Filter. It takes precedence over History. A partition that is not in the vector starts with
+	// Filter. It takes precedence over History and Since. A partition that is not in the vector starts with
 	// its first cached record, or with its very first record if it was added to the topic later.
 	Resume Vector
 	// Conflate asks for at most one record of each subject in this time, always the newest. It is
@@ -103,7 +108,8 @@ type Subscription struct {
 // records, such as several to one subject, share one on the server. Errors: *Error (refused),
 // ErrClosed, or the error of ctx.
 func (c *Client) Subscribe(ctx context.Context, subject string, opts SubOptions) (*Subscription, error) {
-	if err := opts.checkPaging(); err != nil {
+	err := cmp.Or(opts.checkPaging(), opts.checkSince())
+	if err != nil {
 		return nil, err
 	}
 	s := &Subscription{
@@ -297,6 +303,8 @@ func (s *Subscription) request() request {
 	if s.vector != nil {
 		v := slices.Clone(s.vector)
 		r.Resume = &v
+	} else {
+		r.Since = s.opts.since()
 	}
 	if s.vector == nil || !s.subbed {
 		r.History = s.opts.History
@@ -341,7 +349,7 @@ func (s *Subscription) answered(n *conn, a *answer, resumed bool) {
 	switch {
 	case resumed && a.Recovered != nil && !*a.Recovered:
 		gap = &Gap{Reason: cmp.Or(a.Gap, "unknown"), At: at, Lost: a.lost()}
-	case !resumed && s.given != nil: // the server has refused the vector from which to continue
+	case !resumed && (s.given != nil || s.subbed): // the server has refused the vector from which to continue
 		gap = &Gap{Reason: "refused", At: at}
 	case resumed && (s.broken || !s.subbed):
 		s.liveDue = true
@@ -350,6 +358,9 @@ func (s *Subscription) answered(n *conn, a *answer, resumed bool) {
 			item.Previous = s.c.node
 		}
 		s.push(item)
+	case !resumed && s.opts.hasSince() && a.sinceGap() != "":
+		gap = &Gap{Reason: a.sinceGap(), At: at}
+		a.ignoresSince = a.Since == nil && a.SinceLimited == ""
 	case !s.subbed:
 		s.given = slices.Clone(at)
 		s.keep.due = true
@@ -443,13 +454,18 @@ func (s *Subscription) tellLive() {
 func (s *Subscription) gap(a *answer) {
 	vector, concerns := slices.Clone(s.vector), false
 	own := s.opts.State || s.feed.subject == s.subject
+	isPast := false // The gap is among earlier records, which the feed replays for another subscription.
 	for _, p := range a.At {
-		if _, known := vector.At(p.Partition); known || own {
+		had, known := vector.At(p.Partition)
+		replayed, _ := s.feed.at.At(p.Partition)
+		if known && !s.opts.State && had.After(replayed) && !p.After(had) {
+			isPast = true
+		} else if known || own {
 			vector.set(p)
 			concerns = true
 		}
 	}
-	if !s.placed || !concerns && !own {
+	if !s.placed || !concerns && (!own || isPast) {
 		return
 	}
 	lost := slices.DeleteFunc(a.lost(), func(l Lost) bool {

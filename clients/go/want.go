@@ -16,6 +16,8 @@ type want struct {
 	filter string
 	left   bool
 	pages  paging
+	// since keeps a long replay from delaying the subscriptions that only want new records.
+	since bool
 	// conflate is set if only the node can conflate the records: the client does not learn that the
 	// newest record of a key does not fit the filter.
 	conflate time.Duration
@@ -30,7 +32,7 @@ type wanted struct {
 // want returns what the options ask for. With State a node always reports keys that no longer fit,
 // and without a filter every key fits.
 func (o *SubOptions) want(subject string) want {
-	w := want{state: o.State, filter: o.Filter, left: o.Left && o.Filter != "" && !o.State}
+	w := want{state: o.State, since: o.hasSince(), filter: o.Filter, left: o.Left && o.Filter != "" && !o.State}
 	if w.filter != "" && !w.left && !w.state {
 		w.conflate = o.Conflate
 	}
@@ -80,11 +82,8 @@ func (c *Client) add(s *Subscription) error {
 		}
 	}
 	cfg := c.cfg
-	cfg.OnState, cfg.HTTPClient = nil, c.http
-	e, err := New(cfg)
-	if err != nil {
-		return err
-	}
+	cfg.OnState, cfg.HTTPClient = func(State) {}, c.http
+	e := startClient(cfg, c.warnings)
 	c.extra = append(c.extra, e)
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -18,6 +18,7 @@ type request struct {
 	User    string  `json:"user,omitempty"`
 	Subject string  `json:"subject,omitempty"`
 	History int     `json:"history,omitempty"`
+	Since   any     `json:"since,omitempty"`
 	Resume  *Vector `json:"resume,omitempty"`
 	State   bool    `json:"state,omitempty"`
 	Filter  string  `json:"filter,omitempty"`
@@ -77,6 +78,12 @@ type answer struct {
 	Gap       string     `json:"gap"`
 	Lost      []wireLost `json:"lost"`
 	Reason    string     `json:"reason"`
+	// subbed, after a sub with since
+	Since        *int64 `json:"since"`
+	SinceLimited string `json:"since_limited"`
+	ignoresSince bool   // The client sets it, and shows a warning of its own.
+	// any answer
+	Warnings json.RawMessage `json:"warnings"`
 	// stale
 	BehindMS int64 `json:"behind_ms"`
 	// hb

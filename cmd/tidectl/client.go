@@ -97,7 +97,8 @@ func (c *clientFlags) client(e env) (*tidewire.Client, error) {
 }
 
 func connect(cfg tidewire.Config, e env) (*tidewire.Client, error) {
-	cfg.OnState = newConnectionLog(e.err).state
+	log := newConnectionLog(e.err)
+	cfg.OnState, cfg.OnWarning = log.state, log.warning
 	client, err := tidewire.New(cfg)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errUsage, err)

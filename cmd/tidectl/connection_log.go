@@ -49,6 +49,12 @@ func (t *connectionLog) state(s tidewire.State) {
 	fmt.Fprintf(t.w, "tidectl: not connected to %s: %v\n", s.Addr, explainNetwork(s.Err))
 }
 
+func (t *connectionLog) warning(text string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	fmt.Fprintf(t.w, "tidectl: warning: %s\n", text)
+}
+
 const repeatAfter = 5 * time.Second
 
 // explainNetwork returns the cause of a network error without the layers around it, and adds advice

@@ -39,6 +39,7 @@ var timesOfDay = map[string]int{
 	"bridge/internal/ledger/revocations.go":     1, // when a token was issued
 	"bridge/revoke.go":                          2, // when tokens were issued, and expire
 	"clients/go/attempts.go":                    1, // when a publish was tried, for a node that searches Kafka
+	"clients/go/since.go":                       1, // the time of day from which an application wants records
 	"clients/go/tidewiretest/conn.go":           1, // the clock by which clients name their attempts
 	"cmd/internal/node/admin_auth.go":           2, // when a cookie expires
 	"cmd/internal/node/admin_revoke.go":         1, // when tokens were issued
