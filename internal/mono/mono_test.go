@@ -63,6 +63,8 @@ var timesOfDay = map[string]int{
 	"wsedge/delivery/flush.go":                  2, // since Kafka's timestamp; when a token expires
 	"wsedge/protocol/centrifuge/replies.go":     1, // when a token expires
 	"wsedge/publish/attempts.go":                1, // the clock by which clients name their attempts
+	"wsedge/protocol/since.go":                  2, // is compared with Kafka's timestamps
+	"bridge/internal/replica/since.go":          1, // is compared with Kafka's timestamps
 	"wsedge/session.go":                         2, // for people; that clock
 	"wsedge/credentials.go":                     2, // when a token expires
 }

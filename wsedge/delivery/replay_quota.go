@@ -27,7 +27,11 @@ func (s *Subscriber) checkReplayQuota(o *Opening) *protocol.Error {
 	if s.svc.replayQuota.Allows(s.User, min(need, max(most, 0)), most) {
 		return nil
 	}
-	s.svc.Limits.Reached(limits.WaitingReplays)
+	return s.svc.tooManyReplays()
+}
+
+func (svc *Service) tooManyReplays() *protocol.Error {
+	svc.Limits.Reached(limits.WaitingReplays)
 	return &protocol.Error{Code: protocol.CodeUnavailable, Message: "the node already reads from Kafka for too many subscriptions, of this user or of all; try again", Retry: replayRetryAfter}
 }
 

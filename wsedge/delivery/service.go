@@ -47,6 +47,8 @@ type Service struct {
 	lists         *listScheduler
 	invalidations invalidations
 
+	timeLookups, timedHistories *limiter.FairSemaphore[rights.User] // see since.go and since_history.go
+
 	Deflated native.Deflated // counts what compression saves
 
 	nextShard     atomic.Uint64              // assigns subscribers to shards in turn
@@ -131,6 +133,8 @@ func New(cfg Config) *Service {
 		frames:       newFrameCache(frameCacheBytes),
 		throttledLog: cfg.Log.Sample(limiter.LogSampler(1, time.Minute)),
 	}
+	svc.timeLookups = limiter.NewFairSemaphore[rights.User](maxTimeLookups)
+	svc.timedHistories = limiter.NewFairSemaphore[rights.User](maxTimedHistories)
 	svc.hub.init(svc)
 	cfg.Cache.OnAppend(svc.hub.appended)
 	svc.wheel.init(svc)

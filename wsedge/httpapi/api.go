@@ -138,6 +138,7 @@ type API struct {
 	misspelled  limits.Tally               // unknown parameters, see queryOf
 	compressing limiter.Quota[rights.User] // answers that are being compressed
 	listed      limiter.Quota[rights.User] // keys of the states that are being sent
+	buffered    limiter.Quota[rights.User] // bytes of the histories with since that are being sent
 	describing  limiter.Quota[rights.User] // descriptions that are being made
 }
 

@@ -317,7 +317,7 @@ func accepts(r *http.Request, typ string) bool {
 
 // streamOps returns the subs of a request for a stream.
 func (a *API) streamOps(r *http.Request) ([]rights.Request, error) {
-	q, err := a.queryOf(r, "subject", "history", "state", "limit", "order", "filter", "left", "conflate_ms", "resume")
+	q, err := a.queryOf(r, "subject", "history", "since", "state", "limit", "order", "filter", "left", "conflate_ms", "resume")
 	if err != nil {
 		return nil, err
 	}
@@ -328,7 +328,7 @@ func (a *API) streamOps(r *http.Request) ([]rights.Request, error) {
 	if len(subjects) > sse.MaxSubjects {
 		return nil, &protocol.Error{Code: protocol.CodeLimit, Message: "a stream must have at most " + strconv.Itoa(sse.MaxSubjects) + " subjects: use a pattern, several connections, or WebSocket"}
 	}
-	for _, name := range [...]string{"history", "state", "limit", "order", "filter", "left", "conflate_ms", "resume"} {
+	for _, name := range [...]string{"history", "since", "state", "limit", "order", "filter", "left", "conflate_ms", "resume"} {
 		if len(q[name]) > 1 {
 			return nil, protocol.BadRequest(name + " occurs twice: it applies to all subjects")
 		}
@@ -344,6 +344,7 @@ func (a *API) streamOps(r *http.Request) ([]rights.Request, error) {
 			return nil, err
 		}
 	}
+	now := time.Now()
 	ops := make([]rights.Request, len(subjects))
 	for i, text := range subjects {
 		op := &ops[i]
@@ -369,6 +370,7 @@ func (a *API) streamOps(r *http.Request) ([]rights.Request, error) {
 		if v, ok := token[sse.Hash(text)]; ok {
 			op.Resume, op.Resumed, op.IgnoreUnknown = v, true, true
 		}
+		op.SetStartTime(q.Get("since"), now)
 	}
 	return ops, nil
 }

@@ -61,6 +61,9 @@ type Limits struct {
 	WaitingReplays int // of all sessions, reading from Kafka or waiting to; default 65536
 	ReplayBytes    int // that all replays read from Kafka in a second; default DefaultReplayBytes
 
+	// Since is how far back a request may start by naming a time. Default: as far as a resume reaches.
+	Since time.Duration
+
 	// PendingBytes limits the bytes of all sessions that wait for sockets. It also limits,
 	// separately, the publishes that are under way to Kafka. Default: 256 MiB.
 	PendingBytes int64

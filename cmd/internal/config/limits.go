@@ -44,6 +44,7 @@ func (e *env) parseLimits(c *Config, p *problems) {
 	l.UserBytes = p.bytes(e.MaxUserBytes)
 	l.Replays = p.count(e.MaxReplays)
 	l.SessionReplays = p.count(e.MaxSessionReplays)
+	l.Since = p.duration(e.MaxSince)
 	l.WaitingReplays = p.count(e.MaxWaitingReplays)
 	l.ReplayBytes = limits.DefaultReplayBytes()
 	if e.MaxReplayBytes.isSet() {

@@ -49,6 +49,10 @@ type frame struct {
 	Partition int32             `json:"partition"`
 	Offset    int64             `json:"offset"`
 	Duplicate bool              `json:"duplicate"`
+
+	Since        *int64   `json:"since"`
+	SinceLimited string   `json:"since_limited"`
+	Warnings     []string `json:"warnings"`
 }
 
 // wire is one connection.

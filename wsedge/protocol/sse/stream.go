@@ -44,7 +44,9 @@ type tokenPart struct {
 	stream *Stream
 	hash   uint64
 	marks  []mark
-	state  bool
+	// needsSubbed means that the client must not resume before it has the subbed. That tells it to forget the state
+	// that it holds, or how far back since has reached.
+	needsSubbed bool
 	// asked is what the request's token had for it; nil: it is new. That stands in the ids before its subbed, or a
 	// client that has missed that event would never learn that it could not resume.
 	asked []protocol.PartitionPosition
@@ -85,7 +87,7 @@ func (st *Stream) Begin(op *protocol.Op, at []protocol.PartitionPosition) (proto
 	if st.count+len(at) > MaxPositions {
 		return nil, &protocol.Error{Code: protocol.CodeLimit, Message: "the subjects of an SSE connection must have at most " + strconv.Itoa(MaxPositions) + " partitions together: use several connections, or WebSocket"}
 	}
-	d := &tokenPart{stream: st, hash: Hash(op.Text), marks: make([]mark, len(at)), state: op.State, asked: op.Resume}
+	d := &tokenPart{stream: st, hash: Hash(op.Text), marks: make([]mark, len(at)), needsSubbed: op.State || op.StartTime.IsSet(), asked: op.Resume}
 	for i, p := range at {
 		d.marks[i] = mark{p.Partition, p.Position, p.Position}
 	}
@@ -180,7 +182,7 @@ func (st *Stream) appendID(scratch *[]byte) {
 	at := len(dst)
 	dst = append(dst, Version)
 	for k, d := range st.subs {
-		if k >= st.told && d.asked == nil && d.state { // its client has yet to learn that it must forget what it holds
+		if k >= st.told && d.asked == nil && d.needsSubbed {
 			continue
 		}
 		dst = AppendSubject(dst, d.hash)

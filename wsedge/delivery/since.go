@@ -1,0 +1,104 @@
+package delivery
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/wsedge/protocol"
+	"github.com/tidewire/tidewire/wsedge/rights"
+)
+
+// This file starts a subscription from a time. The time becomes a vector, and all that follows is a resume from it.
+
+// A timeResolver is a Backend that finds records by their timestamps.
+type timeResolver interface {
+	ResolveTime(ctx context.Context, tp bridge.TopicPartition, since int64) (port.TimeStart, error)
+}
+
+const (
+	// maxTimeLookups is how many requests look up their time at once.
+	maxTimeLookups = 16
+	// lookupPartitions is how many partitions each of them looks up at once. These share their requests to Kafka.
+	lookupPartitions = 256
+)
+
+// limitedBecause has the end of the warning for each reason why records start later than asked.
+var limitedBecause = map[string]string{
+	port.SinceLimit:     "this node allows no earlier since: ask for less, or have the operator raise TIDEWIRE_MAX_SINCE.",
+	port.SinceRetention: "Kafka has deleted older ones: ask for less, or have the operator raise the topic's retention.",
+	port.SinceStart:     "the cluster serves none from before it began to read the topic: ask for less, or have the operator go back with tidectl seek (for a new cluster, TIDEWIRE_KAFKA_START).",
+}
+
+// openSince is open for a sub with a StartTime.
+func (svc *Service) openSince(ctx context.Context, op *protocol.Op, view bridge.TopicView) (*Opening, *protocol.Error) {
+	partitions := partitionsOf(op, view)
+	found, reach, oe := svc.resolveTime(ctx, op, partitions)
+	if oe != nil {
+		return nil, oe
+	}
+	o := &Opening{reach: reach}
+	for i, p := range partitions {
+		st := start{partition: p, log: svc.Cache.Log(op.Subject.Topic, p), pos: found[i].After}
+		how := &found[i].Replay
+		if how.Verdict == bridge.Lost {
+			how = nil // The replay then resolves the position itself, and reports the gap.
+		}
+		st.seek(st.pos, how)
+		st.skipQuiet(&op.Subject)
+		o.starts = append(o.starts, st)
+	}
+	return o, nil
+}
+
+// resolveTime finds the op's StartTime in each partition. It adds a warning to the op if records may be missing.
+func (svc *Service) resolveTime(ctx context.Context, op *protocol.Op, partitions []int32) ([]port.TimeStart, protocol.Reach, *protocol.Error) {
+	reach := protocol.Reach{IsSet: true, Complete: op.StartTime.At}
+	bound := op.StartTime.Ago(svc.Limits.Since)
+	if svc.Limits.Since > 0 && reach.Complete < bound {
+		reach.Complete, reach.Limited = bound, port.SinceLimit
+	}
+	found, err := svc.lookUpTime(ctx, op.Subject.Topic, partitions, reach.Complete)
+	if err != nil {
+		return nil, reach, protocol.Unavailable("cannot look up since now, because Kafka does not answer or the node is behind it; try again", err)
+	}
+	for _, f := range found {
+		if f.Complete > reach.Complete {
+			reach.Complete, reach.Limited = f.Complete, f.Limited
+		}
+	}
+	if reach.Limited != "" {
+		from := time.UnixMilli(reach.Complete).UTC().Format(time.RFC3339Nano)
+		op.Warnings.Add("Records before " + from + " may be missing, because " + limitedBecause[reach.Limited])
+	}
+	return found, reach, nil
+}
+
+func (svc *Service) lookUpTime(ctx context.Context, topic string, partitions []int32, since int64) ([]port.TimeStart, error) {
+	resolver, ok := svc.Backend.(timeResolver)
+	if !ok {
+		return nil, errors.ErrUnsupported
+	}
+	release, err := svc.timeLookups.Acquire(ctx, rights.UserIn(ctx), nil)
+	if err != nil {
+		return nil, err
+	}
+	defer release()
+	found := make([]port.TimeStart, len(partitions))
+	lookups, ctx := errgroup.WithContext(ctx)
+	lookups.SetLimit(lookupPartitions)
+	for i, p := range partitions {
+		lookups.Go(func() (err error) {
+			if ctx.Err() != nil {
+				return ctx.Err()
+			}
+			found[i], err = resolver.ResolveTime(ctx, bridge.TopicPartition{Topic: topic, Partition: p}, since)
+			return err
+		})
+	}
+	return found, lookups.Wait()
+}

@@ -1,0 +1,88 @@
+package httpapi
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/wsedge/limits"
+	"github.com/tidewire/tidewire/wsedge/protocol"
+	"github.com/tidewire/tidewire/wsedge/rights"
+)
+
+// timedRecords are Records that can be read from a time on.
+type timedRecords interface {
+	HistorySince(ctx context.Context, op *protocol.Op, view bridge.TopicView, limit int) (*protocol.TimedHistory, *protocol.Error)
+}
+
+// timedHistoryTimeout limits how long a history is read from Kafka. Many proxies wait 30 seconds for a response.
+const timedHistoryTimeout = 25 * time.Second
+
+// openHistorySince finds the records of GET /history with since. A client that names no limit expects all records, and
+// may not look at headers. So it gets all of them or an error.
+func (a *API) openHistorySince(ctx context.Context, h *records, op *protocol.Op, view bridge.TopicView, limit int, hasLimit bool) error {
+	source, ok := a.Records.(timedRecords)
+	if !ok {
+		return protocol.Unavailable("this node cannot read from a time", errors.ErrUnsupported)
+	}
+	// It costs what a subscription with since costs, so it counts as one.
+	users := a.Publisher.Users
+	oe := users.AllowSubscriptions(h.user, users.Quota(h.by), 1)
+	if oe != nil {
+		return oe
+	}
+	h.subscribed = true
+	if !hasLimit {
+		limit = maxHistoryLimit
+	}
+	ctx, cancel := context.WithTimeout(rights.WithUser(ctx, h.user), timedHistoryTimeout)
+	defer cancel()
+	found, oe := source.HistorySince(ctx, op, view, limit)
+	if oe != nil {
+		return oe
+	}
+	count := strconv.Itoa(len(found.Frames))
+	if found.More && (!hasLimit || len(found.Frames) < limit) {
+		return &protocol.Error{Code: protocol.CodeLimit, Message: "there are more records since that time than fit into a response: " +
+			"use /sse with the same since to get all, a later since, or limit=" + count + " to get the oldest"}
+	}
+	if found.More {
+		op.Warnings.Add("These are only the oldest " + count + " records since that time: leave out limit, or subscribe with Tidewire-Vector as resume to get the rest.")
+	}
+	var size int64
+	for _, frame := range found.Frames {
+		size += int64(len(frame))
+	}
+	if !a.buffered.Take(h.user, size, a.Limits.PendingBytes) {
+		a.Limits.Reached(limits.PendingBytes)
+		return &protocol.Error{Code: protocol.CodeUnavailable, Message: "too many histories are being sent by this node, to this user or to all; try again", Retry: time.Second}
+	}
+	h.buffered, h.timed, h.vector, h.warnings = size, found, found.At, op.Warnings
+	h.each = func(emit func([]byte) error) error {
+		for _, frame := range found.Frames {
+			err := emit(frame)
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	return nil
+}
+
+// setReach says how complete a history with since is. For other responses, history is nil.
+func setReach(head http.Header, history *protocol.TimedHistory) {
+	if history == nil {
+		return
+	}
+	head.Set("Tidewire-Since", strconv.FormatInt(history.Reach.Complete, 10))
+	if history.Reach.Limited != "" {
+		head.Set("Tidewire-Since-Limited", history.Reach.Limited)
+	}
+	if history.More {
+		head.Set("Tidewire-More", "true")
+	}
+}

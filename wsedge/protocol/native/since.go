@@ -1,0 +1,29 @@
+package native
+
+import (
+	"time"
+
+	"github.com/tidewire/tidewire/wsedge/protocol"
+)
+
+// decodeSince decodes since, which is a string or a number, after all other fields of a sub.
+func decodeSince(op *protocol.Op, value []byte) {
+	if value == nil {
+		return
+	}
+	text, err := stringField("since", value, false)
+	if err != nil {
+		text = string(value)
+	}
+	op.SetStartTime(text, time.Now())
+}
+
+func appendReach(dst []byte, reach protocol.Reach) []byte {
+	if reach.IsSet {
+		dst = appendNumber(dst, "since", reach.Complete)
+	}
+	if reach.Limited != "" {
+		dst = appendField(dst, "since_limited", reach.Limited)
+	}
+	return dst
+}
