@@ -77,6 +77,9 @@ func (n Name) String() string {
 		if step != Each || n.In == Header {
 			text += "."
 		}
+		if n.In != Header {
+			step = QuoteStep(step)
+		}
 		text += step
 	}
 	return text
@@ -117,16 +120,7 @@ func (l *List) Shows(n Name) bool {
 	if n.In != Value {
 		return n.In != Header || l.headers[n.Path[0]]
 	}
-	b := &l.root
-	for _, step := range n.Path {
-		if b.whole {
-			break
-		}
-		if b = b.below(step); b == nil {
-			return false
-		}
-	}
-	return true
+	return l.root.shows(n.Path)
 }
 
 // ShowsWhole reports whether clients see all of what has this name.

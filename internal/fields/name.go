@@ -35,7 +35,8 @@ type Name struct {
 }
 
 // Parse reads a name: total, who.city or items[*].sku for fields of the value, key or key.id,
-// header.NAME, or subject. value.key is the value's field key. The error says what would be right.
+// header.NAME, or subject. value.key is the value's field key. A step with dots in it has
+// quotes, as in labels."app.name". The error says what would be right.
 func Parse(text string) (Name, error) {
 	n := Name{In: Value}
 	first, rest, dotted := strings.Cut(text, ".")
@@ -57,13 +58,13 @@ func Parse(text string) (Name, error) {
 	case first != "value":
 		rest = text
 	}
-	for name := range strings.SplitSeq(rest, ".") {
+	for _, name := range splitSteps(rest) {
 		arrays := 0
 		for ; strings.HasSuffix(name, Each); arrays++ {
 			name = strings.TrimSuffix(name, Each)
 		}
 		if name == "" || strings.ContainsAny(name, "[]") {
-			return n, fmt.Errorf("%.80q is not a field: write names with dots between them, and [*] for the elements of an array, as in items[*].sku", text)
+			return n, fmt.Errorf("%.80q is not a field: write names with dots between them, and [*] for the elements of an array, as in items[*].sku. A name with a dot in it needs quotes: \"log.level\"", text)
 		}
 		n.Path = append(append(n.Path, name), slices.Repeat([]string{Each}, arrays)...)
 	}

@@ -100,9 +100,10 @@ func under(path, name uint64) uint64 { return bits.RotateLeft64(path, 7) ^ name 
 // They are a tree of names, whose root is a frame's payload. A hash table has all names by their
 // paths, so a record is searched for thousands of fields as fast as for one.
 type Fields struct {
-	names []name
-	table []int32 // indexes in names; 0: free. The length is a power of two
-	inKey int32   // index of inKeyName; 0: no field of the key is named
+	names  []name
+	table  []int32 // indexes in names; 0: free. The length is a power of two
+	inKey  int32   // index of inKeyName; 0: no field of the key is named
+	nested bool    // some path leads through a field, so a name with dots may spell it
 }
 
 // A name is a step of some field's path.
@@ -177,6 +178,7 @@ func (fs *Fields) add(f *field) {
 			at = int32(len(fs.names))
 			fs.names = append(fs.names, name{hash: step.hash, of: f, parent: parent, depth: uint8(depth)})
 			fs.names[parent].inner = true
+			fs.nested = fs.nested || depth > 1
 			fs.enter(at)
 			switch step.name {
 			case eachName:

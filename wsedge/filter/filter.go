@@ -36,6 +36,8 @@ type Filter struct {
 	own    places // in Fields of this filter alone, for Test
 	latest atomic.Pointer[places]
 	bare   bool // whether records without any of the fields fit
+
+	suspects []suspect // see Warnings
 }
 
 // places are where a Record that was read with certain Fields has those of a filter.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"math/big"
 	"math/rand/v2"
 	"net/url"
@@ -92,6 +93,32 @@ func (m *model) others(key string) []any {
 		at = next
 	}
 	return at
+}
+
+// nestDotted turns names with dots into nested objects. It returns false if two names begin alike, or if such a name
+// is inside a text: TestDottedNames has those cases.
+func nestDotted(at any) bool {
+	switch at := at.(type) {
+	case string:
+		inside := opened(at)
+		_, isText := inside.(string)
+		return isText || nestDotted(inside) && fmt.Sprint(inside) == fmt.Sprint(opened(at))
+	case []any:
+		return !slices.ContainsFunc(at, func(element any) bool { return !nestDotted(element) })
+	case map[string]any:
+		for _, name := range slices.Sorted(maps.Keys(at)) {
+			first, rest, dotted := strings.Cut(name, ".")
+			_, taken := at[first]
+			if dotted {
+				at[first] = map[string]any{rest: at[name]}
+				delete(at, name)
+			}
+			if dotted && taken || !nestDotted(at[first]) {
+				return false
+			}
+		}
+	}
+	return true
 }
 
 // opened returns the value of the JSON in a text, and other values as they are.
@@ -475,11 +502,12 @@ func FuzzFits(f *testing.F) {
 	}
 	f.Add("a>1,a.b=2", `{"a":{"b":2},"a":1e0}`, "", "")
 	f.Add("a[*].b[*]=2,a[*].c>2026-03-01", `{"a":[{"b":[1,2.0]},{"c":"2026-03-01T00:00:01Z"}]}`, "", "")
+	f.Add("a.b.c=1,d[*].e.f=2", `{"a.b":{"c":1},"d":[{"e.f":2}]}`, "", "")
 	f.Add("header.a=1,header.b", "5", "a", "1")
 	f.Add("header.a>1", "5", "a", "1e9999999")
 	hard := regexp.MustCompile(`[eE][+-]?[0-9]{4}|Infinity|_INFINITY`) // for math/big
 	f.Fuzz(func(t *testing.T, text, data, name, header string) {
-		n, err := parse(text)
+		n, err := new(parser).parse(text)
 		if err != nil || !utf8.ValidString(data) || !jsontext.Valid([]byte(data)) || hard.MatchString(text+data+header) {
 			return
 		}
@@ -497,6 +525,9 @@ func FuzzFits(f *testing.F) {
 		}
 		var r Record
 		r.read(FieldsOf([]*Filter{one}), payload)
+		if !nestDotted(want.Data) {
+			return
+		}
 		if one.Fits(&r) != want.fits(n) {
 			t.Errorf("%s: want %v for %s", one, want.fits(n), payload)
 		}

@@ -40,29 +40,40 @@ const (
 // Names and values with special characters must be JSON strings. The error says what would be
 // right.
 func Parse(text string) (*Filter, error) {
-	n, err := parse(text)
+	var p parser
+	n, err := p.parse(text)
 	if err != nil {
 		return nil, err
 	}
-	return build(&n, 4*maxText) // the names may have become longer: total is value.total
+	f, err := build(&n, 4*maxText) // the names may have become longer: total is value.total
+	if err != nil {
+		return nil, err
+	}
+	f.suspects = p.suspects
+	return f, nil
 }
 
 // parse returns the tree of a filter's text.
-func parse(text string) (Node, error) {
+func (p *parser) parse(text string) (Node, error) {
 	if len(text) > maxText {
 		return Node{}, errTooLong
 	}
 	if !utf8.ValidString(text) {
 		return Node{}, errNotUTF8
 	}
-	p := parser{rest: text}
+	p.rest = text
 	var nodes []Node
+	var before Node
 	for p.skip(); p.rest != ""; p.skip() {
 		n, err := p.condition()
 		if err != nil {
 			return Node{}, err
 		}
-		nodes = append(nodes, n)
+		s := suspectOf(p.lastName, p.unquoted, &n, &before)
+		if s.warning != "" && len(p.suspects) < maxWarnings {
+			p.suspects = append(p.suspects, s)
+		}
+		nodes, before = append(nodes, n), n
 	}
 	switch len(nodes) {
 	case 0:
@@ -73,7 +84,13 @@ func parse(text string) (Node, error) {
 	return Node{Op: "and", Nodes: nodes}, nil
 }
 
-type parser struct{ rest string }
+type parser struct {
+	rest string
+	// lastName is the name of the last condition as it was written, and unquoted has its values that had no quotes.
+	lastName string
+	unquoted []string
+	suspects []suspect
+}
 
 // skip goes to the next condition. Extra commas are ignored.
 func (p *parser) skip() {
@@ -111,9 +128,13 @@ func (p *parser) condition() (n Node, err error) {
 	all := p.rest
 	not := p.consume("!")
 	p.space()
+	start := p.rest
 	name, quoted, err := p.quoted()
 	if err != nil {
 		return n, err
+	}
+	if quoted && (strings.HasPrefix(p.rest, ".") || strings.HasPrefix(p.rest, fields.Each)) { // Only the first step has quotes.
+		p.rest, quoted = start, false
 	}
 	if !quoted {
 		if name = p.name(); !isName(strings.ReplaceAll(name, fields.Each, "")) {
@@ -125,6 +146,7 @@ func (p *parser) condition() (n Node, err error) {
 			}
 		}
 	}
+	p.lastName, p.unquoted = name, p.unquoted[:0]
 	if n.Key, err = keyOf(name); err != nil {
 		return n, err
 	}
@@ -181,15 +203,15 @@ func hasSize(text []byte) bool {
 func (p *parser) name() (name string) {
 	for {
 		if name += p.until(signChars + "|"); !strings.HasSuffix(name, "[") || !p.consume("*]") {
-			return name
+			return fields.WithoutQuotes(name)
 		}
 		name += "*]"
 	}
 }
 
 func notCondition(text string) error {
-	return fmt.Errorf("%s is not a condition: write name=value, such as state=open, with commas between conditions, "+
-		"tags[*]=gift for an element of an array, and a name with spaces or special characters in quotes", show((&parser{text}).until("")))
+	return fmt.Errorf("%s is not a condition: write name=value, such as state=open, with commas between conditions, state=open|paid for alternatives, "+
+		"tags[*]=gift for an element of an array, and a name with spaces or special characters in quotes", show((&parser{rest: text}).until("")))
 }
 
 // ends reports whether a condition ends here.
@@ -207,6 +229,7 @@ func (p *parser) values(name, sign string) (values []string, err error) {
 		}
 		if !quoted {
 			value = p.until("|")
+			p.unquoted = append(p.unquoted, value)
 			if err := checkPlain(name, sign, value); err != nil {
 				return nil, err
 			}

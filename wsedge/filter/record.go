@@ -29,6 +29,7 @@ type slot struct {
 	// in is where the object with this name begins. from and end enclose the name's last value.
 	in, from, end int
 	value
+	dotted bool // the value is an object in which readDotted finds something
 }
 
 // A value is the text of a field.
@@ -120,7 +121,11 @@ func (r *Record) nameAt(quoted []byte, parent int32, path uint64) int32 {
 		}
 		text = r.name
 	}
-	return r.fields.child(parent, under(path, maphash.Bytes(seed, text)), text)
+	at := r.fields.child(parent, under(path, maphash.Bytes(seed, text)), text)
+	if at == 0 && r.fields.nested && r.fields.dottedAt(parent, text) != 0 {
+		r.slots[parent].dotted = true
+	}
+	return at
 }
 
 // setTexts sets the texts of the fields that were found, from an index on. If an object has a name
@@ -146,12 +151,16 @@ func (r *Record) setTexts(from int) {
 	}
 }
 
-// open finds the names below a field in the JSON inside its text. The field keeps that text.
+// open finds the names below a field in the JSON inside its text, or in its names with dots. The
+// field keeps its text.
 func (r *Record) open(at int32) {
 	if !r.fields.names[at].inner {
 		return
 	}
 	own := r.slots[at]
+	if own.dotted && r.payload[own.from] == '{' {
+		r.readDotted(at, r.payload[own.from:own.end])
+	}
 	if own.text == nil || r.payload[own.from] != '"' {
 		return
 	}

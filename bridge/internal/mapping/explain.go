@@ -191,7 +191,11 @@ func describeMissingField(what string, root []byte, path []string) string {
 			return fmt.Sprintf("they look like %s, so give their topic the format %s in TIDEWIRE_KAFKA_FORMATS", in.whose, in.format)
 		}
 	}
-	for _, step := range path {
+	for i, step := range path {
+		dotted := strings.Join(path[i:], ".")
+		if dotted != step && lookupField(root, []string{dotted}) != nil {
+			return "the name of that field has a dot in it, so write " + fields.QuoteStep(dotted) + " with the quotes"
+		}
 		inner := fields.Open(lookupField(root, []string{step}))
 		if len(inner) == 0 || inner[0] != '{' {
 			break

@@ -2,6 +2,7 @@ package mapping
 
 import (
 	"bytes"
+	"strings"
 	"testing"
 
 	"github.com/tidewire/tidewire/bridge/port"
@@ -38,5 +39,18 @@ func TestLongIDsKeepTheirDigits(t *testing.T) {
 		if got := bytes.Join(m.appendKeys(nil, port.Record{Value: []byte(`{"id":` + id + `}`)}), nil); string(got) != want {
 			t.Errorf("%s: %s, want %s", id, got, want)
 		}
+	}
+}
+
+func TestDottedNamesInMappings(t *testing.T) {
+	value := []byte(`{"log.level":"error","labels":{"app.io/name":"shop"}}`)
+	m, err := ParseMapping(`out=in:${"log.level"}/${labels."app.io/name"}`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := bytes.Join(m.appendKeys(nil, port.Record{Value: value}), nil)
+	advice := describeMissingField("value", value, []string{"log", "level"})
+	if string(got) != "error/shop" || !strings.Contains(advice, `write "log.level"`) {
+		t.Errorf("the key is %s, and the advice: %s", got, advice)
 	}
 }
