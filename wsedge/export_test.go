@@ -70,7 +70,7 @@ func (srv *Server) EachSession(ctx context.Context, f func(*Session)) error {
 }
 
 func (s *session) Server() *Server                 { return s.srv }
-func (s *session) SendWelcome()                    { s.sendWelcome() }
+func (s *session) SendWelcome()                    { s.greet(nil) }
 func (s *session) IsPolled() bool                  { return s.polled() != nil }
 func (s *session) FrameSince() *atomic.Int64       { return &s.frameSince }
 func (s *session) CheckFrameTime(now, awake int64) { s.checkFrameTime(now, awake) }

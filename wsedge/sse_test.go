@@ -28,7 +28,7 @@ func TestStream(t *testing.T) {
 		e.Node.Put("prices", home, []byte("k"), edgetest.Value(i))
 	}
 	s := e.Source("", "subject", "/prices/k", "subject", "/one/*", "history", "2")
-	if s.Status != 200 || s.Header.Get("Content-Type") != "text/event-stream" || s.Header.Get("Content-Length") != "" ||
+	if s.Status != 200 || s.Header.Get("Content-Type") != "text/event-stream; charset=utf-8" || s.Header.Get("Content-Length") != "" ||
 		!strings.Contains(s.Header.Get("Cache-Control"), "no-cache") || s.Header.Get("Content-Encoding") != "" {
 		t.Fatalf("%d %v", s.Status, s.Header)
 	}

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# run.sh installs what examples/backends/python needs, with pip as it is configured, and prints the
+# run.sh installs what examples/backends/python and readers.py need, with pip as it is configured, and prints the
 # path of a Python that has it. `run.sh lint` runs ruff and mypy on that folder instead.
 #
 # The packages are kept in ${XDG_CACHE_HOME:-$HOME/.cache}/tidewire/backends/, and installed again when
@@ -14,7 +14,7 @@ python3 -c 'import ensurepip' 2>/dev/null || {
 
 example=examples/backends/python
 cache=${XDG_CACHE_HOME:-${HOME:?set HOME or XDG_CACHE_HOME}/.cache}/tidewire/backends
-dir=$cache/$({ python3 -V && cat $example/requirements.txt testdata/backends/linters.txt; } | cksum | tr ' ' -)
+dir=$cache/$({ python3 -V && cat $example/requirements.txt testdata/backends/{linters,readers}.txt; } | cksum | tr ' ' -)
 if [ ! -d "$dir" ]; then
   # The folder appears complete or not at all, also if two processes install at once.
   mkdir -p "$cache"
@@ -22,7 +22,7 @@ if [ ! -d "$dir" ]; then
   trap 'rm -rf "$work"' EXIT
   python3 -m venv "$work"
   "$work/bin/python" -m pip install --quiet --disable-pip-version-check --no-compile \
-    -r $example/requirements.txt -r testdata/backends/linters.txt >&2
+    -r $example/requirements.txt -r testdata/backends/linters.txt -r testdata/backends/readers.txt >&2
   [ -d "$dir" ] || mv "$work" "$dir"
 fi
 

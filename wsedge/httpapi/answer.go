@@ -18,6 +18,10 @@ import (
 	"github.com/tidewire/tidewire/wsedge/wsframe"
 )
 
+// typeEvents names the charset that event streams always have, because some HTTP libraries assume Latin-1 for a text
+// type without one. JSON has no such parameter (RFC 8259, section 11).
+const typeEvents = "text/event-stream; charset=utf-8"
+
 // statuses are the HTTP statuses of error codes. All others have 400.
 var statuses = map[string]int{
 	protocol.CodeForbidden:       http.StatusForbidden,

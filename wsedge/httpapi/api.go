@@ -122,7 +122,8 @@ type Client struct {
 	// Counted: the session counts for Addr in addition to its connection. Sessions must call
 	// Door.LeaveAddress when the session ends or is refused.
 	Counted         bool
-	PlaintextRemedy string // see WarnPlaintextToken
+	PlaintextRemedy string   // see WarnPlaintextToken
+	URLSubs         *URLSubs // of a WebSocket; nil: its URL has no query
 }
 
 // An API is the protocol over HTTP. It answers plain requests itself, and gives those that become
@@ -191,7 +192,7 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		case !a.admit(w, r, methods[path]):
 		case !slices.Contains(strings.Split(methods[path], ", "), r.Method):
 			w.Header().Set("Allow", methods[path])
-			a.answerError(w, &protocol.Error{Code: protocol.CodeBadRequest, Status: http.StatusMethodNotAllowed, Message: "the method must be " + strings.ReplaceAll(methods[path], ", ", " or ")})
+			a.answerError(w, &protocol.Error{Code: protocol.CodeBadRequest, Status: http.StatusMethodNotAllowed, Message: "the method must be " + strings.ReplaceAll(methods[path], ", ", " or ") + methodAdvice(r.Method, path)})
 		case path == pathPublish:
 			a.publish(w, r, raw[len(path):])
 		case path == pathHistory, path == pathState:
@@ -201,7 +202,7 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		case path == pathOpenAPI:
 			writeJSON(w, http.StatusOK, openAPI())
 		case r.Method == http.MethodHead:
-			w.Header().Set("Content-Type", "text/event-stream")
+			w.Header().Set("Content-Type", typeEvents)
 		case r.ProtoMajor > 1:
 			a.streamOverHTTP2(w.(*statusWriter).ResponseWriter, r) // it counts the request itself
 		default:

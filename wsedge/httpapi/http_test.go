@@ -388,7 +388,7 @@ func TestWrongMethodsAndPaths(t *testing.T) {
 		resp, b := e.Request("GET", path, nil)
 		e.Refusal(path, resp, b, 404, "bad_request")
 	}
-	if resp, b := e.Request("HEAD", "/sse?subject=/one", nil); resp.StatusCode != 200 || len(b) > 0 || resp.Header.Get("Content-Type") != "text/event-stream" {
+	if resp, b := e.Request("HEAD", "/sse?subject=/one", nil); resp.StatusCode != 200 || len(b) > 0 || resp.Header.Get("Content-Type") != "text/event-stream; charset=utf-8" {
 		t.Errorf("HEAD /sse: %d %v", resp.StatusCode, resp.Header)
 	}
 	for path, status := range map[string]int{"/ws": 426} {

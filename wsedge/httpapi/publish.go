@@ -121,12 +121,14 @@ func (a *API) readPublish(w http.ResponseWriter, r *http.Request, raw string, op
 	if op.By = id; oe != nil {
 		return oe
 	}
-	q, err := a.queryOf(r, "subject", "ack")
+	known := []string{"subject", "ack"}
+	q, err := a.queryOf(r, known...)
 	if err != nil {
 		return err
 	}
+	op.Warnings = parameterWarnings(q, known)
 	if op.Subject, op.Text, err = subjectOf(pathPublish, raw, q); err != nil {
-		return err
+		return op.Warnings.Explain(err)
 	}
 	if op.Subject.IsPattern() {
 		return protocol.BadSubject("a publish needs one subject, not a pattern: /publish?subject=/topic/key, or /publish?subject=/topic for a null key")
@@ -175,7 +177,7 @@ func (a *API) readPublish(w http.ResponseWriter, r *http.Request, raw string, op
 	if oe := a.Publisher.CheckBytes(op, addr); oe != nil {
 		return oe
 	}
-	return nil
+	return reviewBody(r, &op.Op, unknownParameters(q, known))
 }
 
 func setHeaders(op *protocol.Op, h http.Header) error {

@@ -115,7 +115,7 @@ func (a *API) openWebSocket(w *Answer, r *http.Request, ahead []byte) (*auth.Ide
 	if oe != nil {
 		return id, oe
 	}
-	err := a.Sessions.WebSocket(w, r, &Client{ID: id, Addr: addr, Counted: counted, PlaintextRemedy: a.plaintextRemedy(r)}, ahead)
+	err := a.Sessions.WebSocket(w, r, &Client{ID: id, Addr: addr, Counted: counted, PlaintextRemedy: a.plaintextRemedy(r), URLSubs: a.urlSubs(r)}, ahead)
 	if err == nil || errors.As(err, &oe) {
 		return id, oe
 	}
@@ -249,8 +249,11 @@ const endless = "9007199254740991"
 // beginStream returns the protocol of the stream that answers r, and the bytes with which the
 // stream begins: the head of the answer and the given lines.
 func (w *Answer) beginStream(r *http.Request, lines []byte) (words *sse.Stream, preface []byte) {
+	if !isBrowserEventSource(r.Header) {
+		lines = sse.WithoutEmptyEvent(lines)
+	}
 	h := w.Header().Clone()
-	h.Set("Content-Type", "text/event-stream")
+	h.Set("Content-Type", typeEvents)
 	h.Set("Cache-Control", "no-cache, no-transform")
 	h.Set("X-Accel-Buffering", "no") // nginx and others would wait for more data
 	h.Set("X-Content-Type-Options", "nosniff")
@@ -273,6 +276,14 @@ func (w *Answer) beginStream(r *http.Request, lines []byte) (words *sse.Stream, 
 	out.WriteString("\r\n")
 	out.Write(lines)
 	return words, out.Bytes()
+}
+
+// isBrowserEventSource reports whether a request may be from WebKit's EventSource, which needs all of sse.Preface.
+// Unlike fetch, an EventSource asks to bypass caches. Each sign has an alternative, because an app may set its web view's
+// User-Agent, and a proxy may drop a header.
+func isBrowserEventSource(h http.Header) bool {
+	isBrowser := strings.Contains(h.Get("User-Agent"), "AppleWebKit") || h.Get("Sec-Fetch-Dest") != ""
+	return isBrowser && (h.Get("Cache-Control") != "" || h.Get("Pragma") != "")
 }
 
 // proxiedEventSource reports whether a request is from a browser's EventSource, through a proxy like
@@ -315,18 +326,18 @@ func accepts(r *http.Request, typ string) bool {
 	return slices.ContainsFunc(r.Header.Values("Accept"), func(v string) bool { return strings.Contains(strings.ToLower(v), typ) })
 }
 
-// streamOps returns the subs of a request for a stream.
+// streamOps returns the subs in the URL of a stream or a WebSocket.
 func (a *API) streamOps(r *http.Request) ([]rights.Request, error) {
-	q, err := a.queryOf(r, "subject", "history", "since", "state", "limit", "order", "filter", "left", "conflate_ms", "resume")
+	q, err := a.queryOf(r, streamParameters...)
 	if err != nil {
 		return nil, err
 	}
-	subjects := q["subject"]
+	subjects, warnings := q["subject"], parameterWarnings(q, streamParameters)
 	if len(subjects) == 0 {
-		return nil, protocol.BadRequest("subject is missing: /sse?subject=/topic/key, once for each subject")
+		return nil, warnings.Explain(protocol.BadRequest("subject is missing: /sse?subject=/topic/key, once for each subject"))
 	}
 	if len(subjects) > sse.MaxSubjects {
-		return nil, &protocol.Error{Code: protocol.CodeLimit, Message: "a stream must have at most " + strconv.Itoa(sse.MaxSubjects) + " subjects: use a pattern, several connections, or WebSocket"}
+		return nil, &protocol.Error{Code: protocol.CodeLimit, Message: "a URL must have at most " + strconv.Itoa(sse.MaxSubjects) + " subjects: use a pattern, several connections, or sub on a WebSocket"}
 	}
 	for _, name := range [...]string{"history", "since", "state", "limit", "order", "filter", "left", "conflate_ms", "resume"} {
 		if len(q[name]) > 1 {
@@ -348,7 +359,7 @@ func (a *API) streamOps(r *http.Request) ([]rights.Request, error) {
 	ops := make([]rights.Request, len(subjects))
 	for i, text := range subjects {
 		op := &ops[i]
-		op.Kind, op.Text = protocol.OpSub, text
+		op.Kind, op.Text, op.Warnings = protocol.OpSub, text, warnings
 		if op.Subject, err = protocol.ParseSubject(text); err != nil {
 			return nil, err
 		}
@@ -361,7 +372,9 @@ func (a *API) streamOps(r *http.Request) ([]rights.Request, error) {
 		if err := native.SetPage(&op.Op, q.Get("limit"), q.Get("order")); err != nil {
 			return nil, err
 		}
-		if err := native.SetFilter(&op.Op, q.Get("filter"), []byte(q.Get("left"))); err != nil {
+		if i > 0 { // The ops may wait for a token, so they share the memory of one filter.
+			op.Filter, op.Left = ops[0].Filter, ops[0].Left
+		} else if err := native.SetFilter(&op.Op, q.Get("filter"), []byte(q.Get("left"))); err != nil {
 			return nil, err
 		}
 		if err := native.SetConflate(&op.Op, []byte(conflate)); err != nil {

@@ -1,18 +1,38 @@
 package httpapi
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"strings"
 	"unicode/utf16"
 	"unicode/utf8"
 
+	"github.com/tidewire/tidewire/wsedge/filter"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 )
 
 // maxWarningHeaders is how many bytes of warnings a response has in its headers. By default nginx refuses a response
 // whose headers exceed 4 KiB.
 const maxWarningHeaders = 1200
+
+// warningRecords are Records that can tell why a request may find nothing.
+type warningRecords interface {
+	AddWarnings(ctx context.Context, op *protocol.Op, readsTopic bool)
+}
+
+// warnOfRead adds the warnings about the subject and the filter of a history or a state.
+func (a *API) warnOfRead(ctx context.Context, r *http.Request, h *records, wants *filter.Filter, isState bool) {
+	op := protocol.Op{Subject: h.subject, Filter: wants, State: isState, Warnings: h.warnings}
+	if r.ContentLength > 0 {
+		op.Warnings.Add("The body of a GET is ignored: put the parameters into the URL, with curl -G or with params= in Python.")
+	}
+	records, ok := a.Records.(warningRecords)
+	if ok {
+		records.AddWarnings(ctx, &op, a.Guard.MayReadTopic(h.by, h.subject.Topic))
+	}
+	h.warnings = op.Warnings
+}
 
 // setWarnings puts warnings into the headers of a response whose body is an array, and so has no place for them.
 func setWarnings(h http.Header, warnings protocol.Warnings) {

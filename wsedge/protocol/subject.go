@@ -1,6 +1,8 @@
 package protocol
 
 import (
+	"strings"
+
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/wsedge/subject"
 )
@@ -24,9 +26,17 @@ const (
 func ParseSubject(text string) (Subject, error) {
 	s, err := subject.Parse(text)
 	if err != nil {
-		return Subject{}, BadSubject(err.Error())
+		return Subject{}, BadSubject(err.Error() + patternAdvice(text))
 	}
 	return s, nil
+}
+
+// patternAdvice continues the error for an invalid subject that may be meant to select many records.
+func patternAdvice(text string) string {
+	if strings.HasPrefix(text, "/") && !strings.ContainsAny(text, "*#+>,") {
+		return ""
+	}
+	return "; to read all records of one topic write /topic/*, and for the keys that begin with a/ write /topic/a/*. There are no other wildcards, and no lists"
 }
 
 // AppendKeyText appends a key as it is written in a subject.

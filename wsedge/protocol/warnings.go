@@ -46,3 +46,15 @@ func (w Warnings) List() []string {
 	}
 	return strings.Split(w.lines[:len(w.lines)-1], "\n")
 }
+
+// Explain returns an *Error with the warnings at the end of its message, since they may be its cause. It returns other
+// errors, and nil, unchanged.
+func (w Warnings) Explain(err error) error {
+	oe, ok := err.(*Error)
+	if !ok || w.lines == "" {
+		return err
+	}
+	explained := *oe
+	explained.Message += ". " + strings.Join(w.List(), " ")
+	return &explained
+}

@@ -52,6 +52,13 @@ func (g *Guard) MayRead(id *auth.Identity, subject protocol.Subject) bool {
 	return verdict == auth.Allowed
 }
 
+// MayReadTopic reports whether a client is known to be allowed every record of a topic. With a Decider that is never
+// known, because it is asked only about what clients request.
+func (g *Guard) MayReadTopic(id *auth.Identity, topic string) bool {
+	whole := protocol.Subject{Kind: protocol.TopicPattern, Topic: topic}
+	return g.Decider == nil && (g.Auth == nil || g.Anonymous.MaySubscribe(whole) || id != nil && id.Rights.MaySubscribe(whole))
+}
+
 // MayWrite reports whether CheckWrite would return nil.
 func (g *Guard) MayWrite(id *auth.Identity, subject protocol.Subject) bool {
 	verdict, _ := g.evaluate(id, auth.ActionPub, subject)

@@ -88,7 +88,7 @@ func protocolSSE(t *testing.T, c *aCluster, topic string) {
 	fill(t, c, topic, "b/c", 3)
 	query := url.Values{"subject": {"/" + topic + "/a", "/" + topic + "/b/*"}, "history": {"2"}}
 	s := openStream(t, c.addr(0), "", query)
-	if ct := s.res.Header.Get("Content-Type"); ct != "text/event-stream" {
+	if ct := s.res.Header.Get("Content-Type"); ct != "text/event-stream; charset=utf-8" {
 		t.Errorf("Content-Type %s", ct)
 	}
 	got := map[string]string{}

@@ -148,6 +148,7 @@ type Message struct {
 	Partition *int32          `json:"partition"`
 	Offset    int64           `json:"offset"`
 	Duplicate bool            `json:"duplicate"`
+	Warnings  []string        `json:"warnings"`
 	Raw       string
 }
 
@@ -162,13 +163,19 @@ func (e *Edge) Dial() *Client {
 
 func (e *Edge) DialRaw(opts *websocket.DialOptions) *Client {
 	e.T.Helper()
+	return e.DialTo("/ws", opts)
+}
+
+// DialTo opens a WebSocket with a path and its query, and reads nothing.
+func (e *Edge) DialTo(path string, opts *websocket.DialOptions) *Client {
+	e.T.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), WaitTime)
 	defer cancel()
 	with := websocket.DialOptions{HTTPClient: &http.Client{Transport: e.Transport()}}
 	if opts != nil {
 		with.Subprotocols, with.HTTPHeader, with.CompressionMode = opts.Subprotocols, opts.HTTPHeader, opts.CompressionMode
 	}
-	ws, resp, err := websocket.Dial(ctx, e.URL("ws", "/ws"), &with)
+	ws, resp, err := websocket.Dial(ctx, e.URL("ws", path), &with)
 	if err != nil {
 		e.T.Fatalf("dial: %v (%v)", err, resp)
 	}

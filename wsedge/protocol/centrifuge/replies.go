@@ -30,6 +30,7 @@ func (p *Protocol) Append(dst []byte, message protocol.Message) []byte {
 		r.Subscribe = &cf.SubscribeResult{Recoverable: true, Positioned: true, Epoch: string(appendEpoch(nil, p.latest.movingFirst(m.At))) + p.latest.filter}
 		r.Subscribe.WasRecovering = m.Resumed || commandKind(m.ID) == subscribeForeign
 		r.Subscribe.Recovered = m.Resumed && m.Gap == ""
+		r.Subscribe.Data = warningsData(m.Warnings)
 		p.latest.fresh = !r.Subscribe.Recovered
 	case protocol.Unsubbed:
 		r = unsubbed(&m)

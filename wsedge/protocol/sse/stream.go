@@ -146,9 +146,16 @@ func Retry() int64 {
 //
 // If a connection breaks within an event, WebKit keeps what it has read and continues it with the
 // next stream. The first line ends that line. The second takes the event's name away, so that no
-// listener for records gets it. Other clients ignore an event without data.
+// listener for records gets it. Other browsers ignore an event without data. See WithoutEmptyEvent.
 func Preface() []byte {
 	return append(strconv.AppendInt([]byte("retry: "), Retry(), 10), "\nevent: \n\n"...)
+}
+
+// WithoutEmptyEvent returns a Preface or a Refusal for clients other than a browser's EventSource. Many libraries
+// pass an event without data to the app, which then fails to parse it. The retry time joins the first real event.
+func WithoutEmptyEvent(lines []byte) []byte {
+	before, after, _ := bytes.Cut(lines, []byte("event: \n\n"))
+	return slices.Concat(bytes.TrimSuffix(before, []byte("event: \n")), after)
 }
 
 // Refusal returns a whole stream of one bye. lastID is the client's Last-Event-ID. The bye repeats

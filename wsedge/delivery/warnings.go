@@ -1,0 +1,126 @@
+package delivery
+
+import (
+	"context"
+	"slices"
+
+	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/cache"
+	"github.com/tidewire/tidewire/wsedge/internal/hints"
+	"github.com/tidewire/tidewire/wsedge/protocol"
+	"github.com/tidewire/tidewire/wsedge/wsframe"
+)
+
+// This file compares a request with a small sample of its topic, to warn of a subject or filter that finds nothing by
+// mistake. It reads only memory.
+
+// These constants limit the work for one request.
+const (
+	sampledKeys       = 4
+	sampledRecords    = 16
+	sampledBytes      = 64 << 10
+	sampledPartitions = 256
+)
+
+// AddWarnings adds warnings about its subject and its filter to a read that is allowed, and whose topic is ready.
+// Records of other subjects affect them only if readsTopic says that the client may read the whole topic.
+func (svc *Service) AddWarnings(ctx context.Context, op *protocol.Op, readsTopic bool) {
+	view, ok := svc.Backend.Topic(op.Subject.Topic)
+	if !ok || op.Resumed { // The client was warned when it began, and many clients resume at once when a node fails.
+		return
+	}
+	s := sampler{svc: svc, view: view, logs: svc.Cache.Logs(op.Subject.Topic), usesState: op.State}
+	exists := func(subject *protocol.Subject) bool { return s.hasRecords(ctx, subject) }
+	warning := hints.Spelling(&op.Subject)
+	switch {
+	case warning != "", op.Subject.Kind == protocol.TopicPattern:
+	case op.Subject.Kind == protocol.NullSubject && view.State:
+		warning = hints.Keyless(&op.Subject)
+	case readsTopic:
+		warning = hints.Unlike(&op.Subject, s.keys(ctx, op.Subject.Topic), exists)
+	}
+	if warning != "" && !exists(&op.Subject) {
+		op.Warnings.Add(warning)
+	}
+	if op.Filter != nil {
+		for _, warning := range op.Filter.Warnings(s.payloads(&op.Subject)) {
+			op.Warnings.Add(warning)
+		}
+	}
+}
+
+// A sampler finds a few keys and records of one topic.
+type sampler struct {
+	svc  *Service
+	view bridge.TopicView
+	logs []*cache.Log
+	// usesState says that the request has just read the state, so that its index answers without waiting.
+	usesState bool
+}
+
+// keys returns some of the topic's newest keys or, if none is cached, some of its state.
+func (s *sampler) keys(ctx context.Context, topic string) [][]byte {
+	keys := make([][]byte, 0, sampledKeys)
+	for _, log := range s.logs[:min(len(s.logs), sampledPartitions)] {
+		bounds := log.Bounds()
+		for end := bounds.End; end > bounds.Start; end-- {
+			keys = append(keys, log.Key(end-1))
+			if len(keys) == sampledKeys {
+				return keys
+			}
+		}
+	}
+	if len(keys) > 0 {
+		return keys
+	}
+	return s.stateKeys(ctx, &protocol.Subject{Kind: protocol.TopicPattern, Topic: topic})
+}
+
+func (s *sampler) stateKeys(ctx context.Context, subject *protocol.Subject) (keys [][]byte) {
+	pager, ok := s.svc.Backend.(Pager)
+	if !ok || !s.usesState {
+		return nil
+	}
+	partitions := protocol.PartitionsOf(subject, s.view.OfState())
+	partitions = partitions[:min(len(partitions), sampledPartitions)]
+	list, err := pager.StateKeys(ctx, bridge.KeyQuery{Topic: subject.Topic, Partitions: partitions, Key: subject.Key, Prefix: subject.IsPattern(), Most: sampledKeys})
+	if err != nil {
+		return nil
+	}
+	for _, listed := range list.Keys {
+		keys = append(keys, listed.Key)
+	}
+	return keys
+}
+
+func (s *sampler) hasRecords(ctx context.Context, subject *protocol.Subject) bool {
+	return len(s.stateKeys(ctx, subject)) > 0 || slices.ContainsFunc(s.logs, func(log *cache.Log) bool { return len(newestOf(log, subject, 1)) > 0 })
+}
+
+// payloads returns some of a subject's newest records that have a value, as clients get them.
+func (s *sampler) payloads(subject *protocol.Subject) (payloads [][]byte) {
+	records, room := sampledRecords, sampledBytes
+	for _, log := range s.logs[:min(len(s.logs), sampledPartitions)] {
+		for _, item := range slices.Backward(newestOf(log, subject, records)) {
+			chunk := log.ReadAll(item.Index, 1)
+			records, room = records-1, room-len(chunk.Bytes)
+			if room >= 0 && chunk.Count() > 0 && !s.svc.Encoder.IsNull(chunk.Item(0).Frame) {
+				payloads = append(payloads, wsframe.Payload(chunk.Item(0).Frame))
+			}
+			if records == 0 || room < 0 {
+				return payloads
+			}
+		}
+	}
+	return payloads
+}
+
+func newestOf(log *cache.Log, subject *protocol.Subject, n int) []cache.Item {
+	switch subject.Kind {
+	case protocol.TopicPattern:
+		return log.NewestAll(n)
+	case protocol.PrefixPattern:
+		return log.NewestPrefix(subject.Key, n)
+	}
+	return log.NewestKey(subject.Key, n)
+}

@@ -1,0 +1,167 @@
+package hints
+
+import (
+	"bytes"
+	"slices"
+	"strings"
+
+	"github.com/tidewire/tidewire/wsedge/subject"
+)
+
+// Spelling explains a subject to read that is valid, but looks like a pattern, a list or a typing error. Any text may
+// be a key, so the caller should drop the hint if the subject has records.
+func Spelling(s *subject.Subject) string {
+	if s.Key == nil || isPlain(s.Key) {
+		return ""
+	}
+	key := string(s.Key)
+	switch {
+	case strings.Contains(key, ",/"), strings.Contains(key, " /"), strings.Contains(key, "|/"), strings.Contains(key, ";/"):
+		return named(s) + " is one subject, not a list: send a sub for each subject, or repeat the parameter, as in /sse?subject=/a/*&subject=/b/*."
+	case hasParameter(key):
+		return Written(s)
+	case strings.TrimSpace(key) == "" || s.Kind == subject.OneKey && strings.HasSuffix(key, "/"):
+		return named(s) + " names a single key, which is blank or ends with a slash: for all keys below it, write " + patternBefore(s.Topic, key, len(key)) + "."
+	case strings.TrimSpace(key) != key:
+		return Written(s)
+	}
+	at := wildcardIn(key)
+	switch {
+	case at >= 0:
+		return named(s) + " is taken literally, because the only wildcard is a last segment that is exactly *: write " + patternBefore(s.Topic, key, at) +
+			", and narrow it with a filter such as key^=" + prefixExample(key[:at]) + "."
+	case strings.ContainsAny(key, ",|") && !strings.Contains(key, `"`):
+		return named(s) + " names a single key, not a list: for several keys, subscribe to each, or to /" + s.Topic + "/* with a filter such as key=a|b."
+	case key[0] == '/':
+		return named(s) + " has a key that begins with a slash: write a single slash after the topic."
+	}
+	return placeholder(s, key)
+}
+
+// Written explains the subject of a publish whose key was probably put together wrongly.
+func Written(s *subject.Subject) string {
+	if s.Key == nil || isPlain(s.Key) {
+		return ""
+	}
+	key := string(s.Key)
+	switch {
+	case hasParameter(key):
+		return named(s) + " has a parameter in its key: in a URL, write ? before the first parameter and & before each other; in an op, send it as a field."
+	case strings.TrimSpace(key) != key:
+		return named(s) + " has a space at an end of its key: remove it, or write %2B if it was a + in a URL."
+	case key == "" || key[len(key)-1] == '/':
+		return named(s) + " has a key that is empty or ends with a slash: write /topic/key, or /topic for a record without a key."
+	}
+	return placeholder(s, key)
+}
+
+// isPlain recognises most keys that need no hint in one pass, because each publish is examined.
+func isPlain(key []byte) bool {
+	for _, c := range key {
+		if (c < '-' || c > ':') && (c|0x20 < 'a' || c|0x20 > 'z') && c != '_' {
+			return false
+		}
+	}
+	return len(key) > 0 && key[0] != '/' && key[len(key)-1] != '/' && !bytes.Contains(key, []byte("undefined"))
+}
+
+func placeholder(s *subject.Subject, key string) string {
+	for segment := range strings.SplitSeq(key, "/") {
+		inBraces := strings.HasPrefix(strings.TrimPrefix(segment, "$"), "{") && strings.HasSuffix(segment, "}") && !strings.ContainsAny(segment, `"-=`)
+		if inBraces || segment == "undefined" || segment == "[object Object]" {
+			return named(s) + " seems to have a variable that was not filled in: write its value."
+		}
+	}
+	return ""
+}
+
+func named(s *subject.Subject) string { return "The subject " + Quote(s.String()) }
+
+func hasParameter(key string) bool {
+	end := strings.LastIndexByte(key, '=')
+	return end > 0 && strings.ContainsAny(key[:end], "?&")
+}
+
+// wildcardIn returns the index of the first wildcard of a shell, MQTT or NATS, or -1. A + in a URL arrives as a space.
+func wildcardIn(key string) int {
+	at := 0
+	for segment := range strings.SplitSeq(key, "/") {
+		switch {
+		case segment == "#", segment == "+", segment == ">", segment == " ", segment == ".*":
+			return at
+		case segment != "*" && strings.Contains(segment, "*"): // A lone * was written as %2A, so it is meant literally.
+			return at + strings.IndexByte(segment, '*')
+		case strings.HasSuffix(segment, ".>"), strings.HasSuffix(segment, ".#"), strings.HasSuffix(segment, "?"):
+			return at + len(segment) - 1
+		}
+		at += len(segment) + 1
+	}
+	return -1
+}
+
+// patternBefore returns the narrowest pattern that covers the keys which begin with key[:end].
+func patternBefore(topic, key string, end int) string {
+	prefix := key[:strings.LastIndexByte(key[:end], '/')+1]
+	return "/" + topic + "/" + shorten(string(subject.AppendKey(nil, []byte(prefix)))) + "*"
+}
+
+func prefixExample(prefix string) string {
+	if prefix == "" || strings.HasSuffix(prefix, "/") {
+		prefix += "abc"
+	}
+	return shorten(prefix)
+}
+
+// Keyless explains a subject without a key in a topic whose records have keys.
+func Keyless(s *subject.Subject) string {
+	return named(s) + " selects only records without a key, and those of this topic have keys: write /" + s.Topic + "/* for all records."
+}
+
+// Unlike explains a subject whose key has another form than all of a sample of its topic's keys. The sentence may
+// quote one of those. exists reports whether a subject has records, and is called only if the forms differ.
+func Unlike(s *subject.Subject, sample [][]byte, exists func(*subject.Subject) bool) string {
+	all := func(test func(key []byte) bool) bool {
+		return len(sample) > 0 && !slices.ContainsFunc(sample, func(key []byte) bool { return !test(key) })
+	}
+	onlyTheyBeginWith := func(c byte) bool {
+		begins := func(key []byte) bool { return len(key) > 0 && key[0] == c }
+		return !begins(s.Key) && all(begins)
+	}
+	example := func() string {
+		return shorten(subject.Subject{Kind: subject.OneKey, Topic: s.Topic, Key: sample[0]}.String())
+	}
+	other := *s
+	switch {
+	case s.Kind == subject.NullKey && all(func(key []byte) bool { return key != nil }):
+		return Keyless(s)
+	case s.Key == nil:
+		return ""
+	case onlyTheyBeginWith('"'):
+		other.Key = slices.Concat([]byte(`"`), s.Key)
+		if s.Kind == subject.OneKey {
+			other.Key = append(other.Key, '"')
+		}
+		return "The keys of this topic have JSON quotes, which are part of their subjects: write " + shorten(other.String()) + ", or let the producer write its keys as plain strings."
+	case onlyTheyBeginWith('{'), onlyTheyBeginWith(0):
+		return "The keys of this topic are JSON objects or binary, with subjects such as " + example() + "; write yours in that form, or see TIDEWIRE_KAFKA_FORMATS."
+	case s.Kind == subject.KeyPrefix && all(func(key []byte) bool { return segments(key) == 1 && bytes.ContainsAny(key, ":.") }):
+		return "A pattern divides keys only at slashes, and this topic has subjects such as " + example() + "; write /" + s.Topic + "/* with a filter such as key^=" +
+			prefixExample(string(s.Key[:len(s.Key)-1])) + "."
+	case s.Kind == subject.OneKey && all(func(key []byte) bool { return segments(key) > segments(s.Key) }):
+		other.Kind, other.Key = subject.KeyPrefix, slices.Concat(s.Key, []byte("/"))
+	case hasLowerCase(s.Key) && all(func(key []byte) bool { return !hasLowerCase(key) }):
+		other.Key = bytes.ToUpper(s.Key)
+	default:
+		return ""
+	}
+	if !exists(&other) {
+		return ""
+	}
+	return named(s) + " has no recent records, but a similar one has: write " + shorten(other.String()) + " if you mean that."
+}
+
+func segments(key []byte) int { return bytes.Count(key, []byte("/")) + 1 }
+
+func hasLowerCase(key []byte) bool {
+	return slices.ContainsFunc(key, func(c byte) bool { return 'a' <= c && c <= 'z' })
+}

@@ -1,0 +1,54 @@
+package native
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/tidewire/tidewire/wsedge/protocol"
+)
+
+// If usesAll counted a field that its op does not use, a pub with only that field would delete a key.
+func TestUsesAllAgreesWithTheForms(t *testing.T) {
+	for op, kind := range opKinds {
+		for _, form := range opForms {
+			for _, name := range form.fields {
+				var f opFields
+				err := f.read(fmt.Appendf(nil, `{%q:1}`, name))
+				want := slices.Contains(opForms[kind].fields, name)
+				if err != nil || f.usesAll(kind) != want {
+					t.Errorf("%s with %s: want %v (%v)", op, name, want, err)
+				}
+			}
+		}
+	}
+}
+
+func TestWarningsAreBounded(t *testing.T) {
+	text := []byte(`{"op":"unsub","subject":"/a"`)
+	for i := range 100 {
+		text = fmt.Appendf(text, `,"\n%d%s":1`, i, strings.Repeat("ä", 1000))
+	}
+	op, oe := DecodeOp(append(text, '}'))
+	if oe != nil || len(op.Warnings.List()) != maxUnknown {
+		t.Fatal(oe, op.Warnings)
+	}
+	for i := range 100 {
+		op.Warnings.Add(fmt.Sprint(i, strings.Repeat("ä", 1000)))
+	}
+	frame := Append(nil, protocol.Pong{Warnings: op.Warnings})
+	if len(op.Warnings.List()) != 8 || len(frame) > 2000 {
+		t.Errorf("%s", frame)
+	}
+}
+
+func BenchmarkDecodePub(b *testing.B) {
+	text := []byte(`{"op":"pub","id":7,"subject":"/orders/anna/17","data":{"state":"paid","total":250},"mid":"a7","sent":1797704761000}`)
+	for b.Loop() {
+		_, oe := DecodeOp(text)
+		if oe != nil {
+			b.Fatal(oe)
+		}
+	}
+}
