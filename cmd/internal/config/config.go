@@ -12,6 +12,7 @@ import (
 	"net/url"
 	"os"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -186,6 +187,7 @@ var nodeName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
 func (e *env) parse() (Config, error) {
 	var p problems
 	c := ofMachine()
+	checkProtectingNames(&p)
 	e.readSecrets(&p)
 	switch {
 	case e.NodeID.isSet():
@@ -216,6 +218,7 @@ func (e *env) parse() (Config, error) {
 	c.markEscapes()
 	c.addConditionsToMappings()
 	e.parseFields(&c, &p)
+	e.checkProtectingValues(&c, &p)
 	e.parseRegistry(&c, &p)
 	e.parseAudit(&c, &p)
 	e.parseTraces(&c)
@@ -458,7 +461,14 @@ func parseBytes(s string) (int64, bool) {
 	return n << shift, true
 }
 
-// NeverCompressed reports whether a topic's records are sent uncompressed on every path.
+// NeverCompressed reports whether a topic's records are sent uncompressed on every path. A mapping has the
+// values of its source, so their lengths would reveal as much.
 func (c *Config) NeverCompressed(topic string) bool {
-	return c.Compression == wsedge.CompressNone || c.Uncompressed.Match(topic, false)
+	return c.Compression == wsedge.CompressNone || c.Uncompressed.Match(topic, false) ||
+		slices.ContainsFunc(c.Mappings, func(m *bridge.Mapping) bool { return m.Name == topic && c.Uncompressed.Match(m.Source, false) })
+}
+
+// isReadable reports whether the settings give clients a topic or mapping of this name.
+func (c *Config) isReadable(topic string) bool {
+	return c.Topics.Match(topic, false) || slices.ContainsFunc(c.Mappings, func(m *bridge.Mapping) bool { return m.Name == topic })
 }

@@ -30,6 +30,7 @@ import (
 //	range      the lowest and the highest number, size or duration, as in 1s..24h
 //	words      "true" if it takes one of a few words, in upper or lower case
 //	secret     the value is masked everywhere, and may come from a file: see env_secrets.go
+//	protects   "true" if it protects data, or the only value that does: see env_protecting.go
 //	shared     how nodes compare it: see shared.go
 //	desc       the meaning
 //	group      the heading of this variable and the ones after it
@@ -40,8 +41,8 @@ type env struct {
 	KafkaStart         setting `envconfig:"TIDEWIRE_KAFKA_START" default:"latest" desc:"where to start in a partition that the cluster has never read: latest, earliest, or an age such as 10m" words:"true"`
 	KafkaFormats       setting `envconfig:"TIDEWIRE_KAFKA_FORMATS" show:"by content" shared:"text" desc:"how clients get the values of a topic: prices=json,blobs=binary,notes=text. orders=schema makes JSON of Avro and Protobuf, orders/key=schema decodes its keys. debezium, mongodb, connect, int, long and double read the tables of Debezium, Kafka Connect and Kafka Streams. A /regular expression/ can select topics here too"`
 	Subjects           setting `envconfig:"TIDEWIRE_SUBJECTS" show:"none" shared:"items" desc:"topics for clients whose keys are made from records: orders-by-customer=orders:${value.customerId}/${key}. With name+state=… clients also get the state of these keys, and learn when a record leaves one. With name+optional=… records that lack the fields cause no warning"`
-	Fields             setting `envconfig:"TIDEWIRE_FIELDS" show:"all" shared:"items" desc:"the only fields and headers that clients see of a topic or mapping: my-orders=id|state|address.city|header.region. Commas separate topics"`
-	State              setting `envconfig:"TIDEWIRE_STATE" show:"compacted topics" shared:"items" desc:"more topics for which clients can get the newest record of each key, however old, in the form of TIDEWIRE_KAFKA_TOPICS; off: no topic has a state"`
+	Fields             setting `envconfig:"TIDEWIRE_FIELDS" protects:"true" show:"all" shared:"items" desc:"the only fields and headers that clients see of a topic or mapping: my-orders=id|state|address.city|header.region. Commas separate topics"`
+	State              setting `envconfig:"TIDEWIRE_STATE" protects:"off" show:"compacted topics" shared:"items" desc:"more topics for which clients can get the newest record of each key, however old, in the form of TIDEWIRE_KAFKA_TOPICS; off: no topic has a state"`
 	StateDiskBytes     setting `envconfig:"TIDEWIRE_STATE_DISK_BYTES" show:"half of the free disk" desc:"the most that a voter's copies of these records may take in TIDEWIRE_DATA_DIR, as 20GiB; they never take more than they leave free. Lists of a topic that does not fit are read from Kafka"`
 	Presence           setting `envconfig:"TIDEWIRE_PRESENCE" show:"none" shared:"text" desc:"a compacted topic for keys that exist while the connections that hold them do: who is online. Clients may read it, and cannot publish to it"`
 	KafkaGroupID       setting `envconfig:"TIDEWIRE_KAFKA_GROUP_ID" default:"tidewire" shared:"text" desc:"Kafka consumer group of the cluster"`
@@ -49,17 +50,17 @@ type env struct {
 
 	NodeID  setting `group:"This node" envconfig:"TIDEWIRE_NODE_ID" show:"host name" desc:"this node's name, unique in the cluster. Without TIDEWIRE_CLUSTER_PEERS a node keeps the name that its data directory has"`
 	Role    setting `envconfig:"TIDEWIRE_ROLE" default:"voter" desc:"voter: keeps the cluster's log on its disk. edge: only serves clients, and may come and go at any time" words:"true"`
-	Listen  setting `envconfig:"TIDEWIRE_LISTEN" default:":8080" desc:"address for clients: WebSocket, SSE and HTTP"`
+	Listen  setting `envconfig:"TIDEWIRE_LISTEN" protects:"true" default:":8080" desc:"address for clients: WebSocket, SSE and HTTP"`
 	DataDir setting `envconfig:"TIDEWIRE_DATA_DIR" default:"./data" desc:"directory for a voter's Raft logs, snapshots and copies of states, and for certificates from Let's Encrypt; must outlive the process"`
 
 	ClusterPeers     setting `group:"Cluster" envconfig:"TIDEWIRE_CLUSTER_PEERS" show:"a cluster of one" desc:"all nodes of a new cluster, this one included: n1=host:7070,n2=host:7070,n3=host:7070. Later the node uses the list to find the others. On an edge: some voters"`
-	ClusterSecret    setting `envconfig:"TIDEWIRE_CLUSTER_SECRET" show:"none" desc:"protects the cluster port: the same on all nodes, at least 32 characters: openssl rand -base64 32" secret:"exact"`
-	ClusterListen    setting `envconfig:"TIDEWIRE_CLUSTER_LISTEN" show:":7070; 127.0.0.1:7070 without protection" desc:"address for the other nodes: Raft and forwarded publishes"`
+	ClusterSecret    setting `envconfig:"TIDEWIRE_CLUSTER_SECRET" protects:"true" show:"none" desc:"protects the cluster port: the same on all nodes, at least 32 characters: openssl rand -base64 32" secret:"exact"`
+	ClusterListen    setting `envconfig:"TIDEWIRE_CLUSTER_LISTEN" protects:"true" show:":7070; 127.0.0.1:7070 without protection" desc:"address for the other nodes: Raft and forwarded publishes"`
 	ClusterAdvertise setting `envconfig:"TIDEWIRE_CLUSTER_ADVERTISE" show:"the listen address" desc:"host:port at which the other nodes reach this one"`
-	ClusterTLSCA     setting `envconfig:"TIDEWIRE_CLUSTER_TLS_CA" show:"none" desc:"PEM file of the CA that signs the nodes' certificates: protects the cluster port instead of a secret; reloaded when it changes"`
-	ClusterTLSCert   setting `envconfig:"TIDEWIRE_CLUSTER_TLS_CERT" show:"none" desc:"PEM file, this node's certificate, valid for servers and clients, with the node's id or host as a name"`
-	ClusterTLSKey    setting `envconfig:"TIDEWIRE_CLUSTER_TLS_KEY" show:"none" desc:"PEM file, its key"`
-	ClusterTLSNames  setting `envconfig:"TIDEWIRE_CLUSTER_TLS_NAMES" show:"any that the CA signed" desc:"names in the certificates of nodes that may connect: n1,n2,*.tidewire.internal"`
+	ClusterTLSCA     setting `envconfig:"TIDEWIRE_CLUSTER_TLS_CA" protects:"true" show:"none" desc:"PEM file of the CA that signs the nodes' certificates: protects the cluster port instead of a secret; reloaded when it changes"`
+	ClusterTLSCert   setting `envconfig:"TIDEWIRE_CLUSTER_TLS_CERT" protects:"true" show:"none" desc:"PEM file, this node's certificate, valid for servers and clients, with the node's id or host as a name"`
+	ClusterTLSKey    setting `envconfig:"TIDEWIRE_CLUSTER_TLS_KEY" protects:"true" show:"none" desc:"PEM file, its key"`
+	ClusterTLSNames  setting `envconfig:"TIDEWIRE_CLUSTER_TLS_NAMES" protects:"true" show:"any that the CA signed" desc:"names in the certificates of nodes that may connect: n1,n2,*.tidewire.internal"`
 	ClusterInsecure  setting `envconfig:"TIDEWIRE_CLUSTER_INSECURE" default:"false" desc:"true opens the cluster port without protection: everybody who reaches it can read and change everything"`
 	EdgeSecret       setting `envconfig:"TIDEWIRE_EDGE_SECRET" show:"none" desc:"authenticates edges: the same on all voters and edges, and different from TIDEWIRE_CLUSTER_SECRET" secret:"exact"`
 	Groups           setting `envconfig:"TIDEWIRE_GROUPS" default:"8" range:"1..256" desc:"number of Raft groups that share the partitions; fixed once the cluster has started"`
@@ -67,17 +68,17 @@ type env struct {
 	IsolationGrace   setting `envconfig:"TIDEWIRE_ISOLATION_GRACE" default:"10s" range:"0..24h" desc:"how long a node keeps its clients after it lost contact with the majority"`
 	DrainDelay       setting `envconfig:"TIDEWIRE_DRAIN_DELAY" show:"5s on Kubernetes, elsewhere 0s" range:"0..10m" desc:"how long a stopping node still serves clients while /readyz fails, so that load balancers notice"`
 
-	Auth               setting `group:"Tokens and permissions" envconfig:"TIDEWIRE_AUTH" default:"none" shared:"text" desc:"none: everybody may read and publish everything that is exposed. jwt: each client may do what its JSON Web Token says" words:"true"`
-	AuthJWTSecret      setting `envconfig:"TIDEWIRE_AUTH_JWT_SECRET" show:"none" shared:"presence" desc:"key for tokens with HS256, HS384 or HS512, of at least 32, 48 or 64 bytes" secret:"exact"`
+	Auth               setting `group:"Tokens and permissions" envconfig:"TIDEWIRE_AUTH" protects:"true" default:"none" shared:"text" desc:"none: everybody may read and publish everything that is exposed. jwt: each client may do what its JSON Web Token says" words:"true"`
+	AuthJWTSecret      setting `envconfig:"TIDEWIRE_AUTH_JWT_SECRET" protects:"true" show:"none" shared:"presence" desc:"key for tokens with HS256, HS384 or HS512, of at least 32, 48 or 64 bytes" secret:"exact"`
 	AuthJWTSecret2     setting `envconfig:"TIDEWIRE_AUTH_JWT_SECRET_2" show:"none" shared:"presence" desc:"a second valid key, to replace the first without a gap" secret:"exact"`
-	AuthJWTKeyFile     setting `envconfig:"TIDEWIRE_AUTH_JWT_KEY_FILE" show:"none" shared:"presence" desc:"PEM file of public keys or certificates for tokens with RS…, PS…, ES… or EdDSA; reloaded when it changes"`
-	AuthJWKSURL        setting `envconfig:"TIDEWIRE_AUTH_JWKS_URL" show:"none" shared:"text" desc:"https address of a JSON Web Key Set for the same; fetched every 5 minutes, and when a token names an unknown key"`
-	AuthJWTAlgorithms  setting `envconfig:"TIDEWIRE_AUTH_JWT_ALGORITHMS" show:"all that the keys are for" shared:"items" desc:"accepted signature algorithms, such as ES256,EdDSA"`
-	AuthJWTIssuer      setting `envconfig:"TIDEWIRE_AUTH_JWT_ISSUER" show:"any" shared:"text" desc:"required value of the claim iss"`
-	AuthJWTAudience    setting `envconfig:"TIDEWIRE_AUTH_JWT_AUDIENCE" show:"any" shared:"items" desc:"accepted values of the claim aud, or in tokens without it of client_id or azp"`
-	AuthJWTLeeway      setting `envconfig:"TIDEWIRE_AUTH_JWT_LEEWAY" default:"5s" range:"0..10m" desc:"allowed difference between the issuer's clock and this node's"`
-	AuthJWTClaim       setting `envconfig:"TIDEWIRE_AUTH_JWT_CLAIM" default:"tidewire" shared:"text" desc:"the claim that holds the permissions"`
-	AuthMaxLifetime    setting `envconfig:"TIDEWIRE_AUTH_MAX_LIFETIME" default:"720h" shared:"text" range:"0..87600h" desc:"longest lifetime of a token; also how long revocations are kept. 0 accepts any"`
+	AuthJWTKeyFile     setting `envconfig:"TIDEWIRE_AUTH_JWT_KEY_FILE" protects:"true" show:"none" shared:"presence" desc:"PEM file of public keys or certificates for tokens with RS…, PS…, ES… or EdDSA; reloaded when it changes"`
+	AuthJWKSURL        setting `envconfig:"TIDEWIRE_AUTH_JWKS_URL" protects:"true" show:"none" shared:"text" desc:"https address of a JSON Web Key Set for the same; fetched every 5 minutes, and when a token names an unknown key"`
+	AuthJWTAlgorithms  setting `envconfig:"TIDEWIRE_AUTH_JWT_ALGORITHMS" protects:"true" show:"all that the keys are for" shared:"items" desc:"accepted signature algorithms, such as ES256,EdDSA"`
+	AuthJWTIssuer      setting `envconfig:"TIDEWIRE_AUTH_JWT_ISSUER" protects:"true" show:"any" shared:"text" desc:"required value of the claim iss"`
+	AuthJWTAudience    setting `envconfig:"TIDEWIRE_AUTH_JWT_AUDIENCE" protects:"true" show:"any" shared:"items" desc:"accepted values of the claim aud, or in tokens without it of client_id or azp"`
+	AuthJWTLeeway      setting `envconfig:"TIDEWIRE_AUTH_JWT_LEEWAY" protects:"true" default:"5s" range:"0..10m" desc:"allowed difference between the issuer's clock and this node's"`
+	AuthJWTClaim       setting `envconfig:"TIDEWIRE_AUTH_JWT_CLAIM" protects:"true" default:"tidewire" shared:"text" desc:"the claim that holds the permissions"`
+	AuthMaxLifetime    setting `envconfig:"TIDEWIRE_AUTH_MAX_LIFETIME" protects:"true" default:"720h" shared:"text" range:"0..87600h" desc:"longest lifetime of a token; also how long revocations are kept. 0 accepts any"`
 	UserSub            setting `envconfig:"TIDEWIRE_USER_SUB" show:"none" shared:"items" desc:"with jwt: subjects and patterns that every valid token may subscribe to, such as /my-orders/${sub}/*"`
 	UserPub            setting `envconfig:"TIDEWIRE_USER_PUB" show:"none" shared:"items" desc:"with jwt: subjects and patterns that every valid token may publish to"`
 	MemberSub          setting `envconfig:"TIDEWIRE_MEMBER_SUB" show:"none" shared:"items" desc:"with jwt: rules that let a user subscribe while keys exist in tables, such as /queue/{team}/* if /members/${sub}/{team}"`
@@ -85,28 +86,28 @@ type env struct {
 	AnonymousSub       setting `envconfig:"TIDEWIRE_ANONYMOUS_SUB" show:"none" shared:"items" desc:"with jwt: subjects and patterns that everybody may subscribe to, even without a token"`
 	AnonymousPub       setting `envconfig:"TIDEWIRE_ANONYMOUS_PUB" show:"none" shared:"items" desc:"with jwt: subjects and patterns that everybody may publish to, even without a token"`
 	AuthTLSCA          setting `envconfig:"TIDEWIRE_AUTH_TLS_CA" show:"the system's" desc:"PEM file of more CAs to trust for TIDEWIRE_AUTH_JWKS_URL, TIDEWIRE_AUTH_WEBHOOK, TIDEWIRE_KAFKA_OAUTH_TOKEN_URL and TIDEWIRE_SCHEMA_REGISTRY; reloaded when it changes"`
-	AuthWebhook        setting `envconfig:"TIDEWIRE_AUTH_WEBHOOK" show:"none" shared:"presence" desc:"https address of your service that decides about each session and subject, in addition to the tokens' permissions"`
+	AuthWebhook        setting `envconfig:"TIDEWIRE_AUTH_WEBHOOK" protects:"true" show:"none" shared:"presence" desc:"https address of your service that decides about each session and subject, in addition to the tokens' permissions"`
 	AuthWebhookToken   setting `envconfig:"TIDEWIRE_AUTH_WEBHOOK_TOKEN" show:"none" desc:"bearer token that the node sends to it" secret:"true"`
 	AuthWebhookTimeout setting `envconfig:"TIDEWIRE_AUTH_WEBHOOK_TIMEOUT" default:"2s" range:"10ms..10s" desc:"how long it may take; after that the request is denied"`
 
-	AllowedOrigins setting `group:"Client connections" envconfig:"TIDEWIRE_ALLOWED_ORIGINS" show:"same host" shared:"items" desc:"other origins whose pages may connect: https://app.example.com; * for all. While it is empty, pages on loopback may use any port"`
-	Hosts          setting `envconfig:"TIDEWIRE_HOSTS" show:"any; the admin port: this machine's" desc:"your host names for the nodes, in addition to IP addresses and localhost: live.example.com,*.example.com. Other names are refused, which stops DNS rebinding"`
+	AllowedOrigins setting `group:"Client connections" envconfig:"TIDEWIRE_ALLOWED_ORIGINS" protects:"true" show:"same host" shared:"items" desc:"other origins whose pages may connect: https://app.example.com; * for all. While it is empty, pages on loopback may use any port"`
+	Hosts          setting `envconfig:"TIDEWIRE_HOSTS" protects:"true" show:"any; the admin port: this machine's" desc:"your host names for the nodes, in addition to IP addresses and localhost: live.example.com,*.example.com. Other names are refused, which stops DNS rebinding"`
 	Heartbeat      setting `envconfig:"TIDEWIRE_HEARTBEAT" default:"25s" range:"100ms..1h" desc:"a client gets a heartbeat after this much silence"`
 	MaxFrameBytes  setting `envconfig:"TIDEWIRE_MAX_FRAME_BYTES" default:"1048576" range:"1KiB..64MiB" desc:"largest frame from a client, in bytes"`
-	Compression    setting `envconfig:"TIDEWIRE_COMPRESSION" default:"auto" desc:"auto: WebSocket clients that ask for it get compressed records, except Apple's and Node.js. on: those too. off: nobody"`
-	Uncompressed   setting `envconfig:"TIDEWIRE_UNCOMPRESSED_TOPICS" show:"none" shared:"items" desc:"topics whose records are never compressed, because the length of a message would reveal too much; in the form of TIDEWIRE_KAFKA_TOPICS"`
+	Compression    setting `envconfig:"TIDEWIRE_COMPRESSION" protects:"true" default:"auto" desc:"auto: WebSocket clients that ask for it get compressed records, except Apple's and Node.js. on: those too. off: nobody"`
+	Uncompressed   setting `envconfig:"TIDEWIRE_UNCOMPRESSED_TOPICS" protects:"true" show:"none" shared:"items" desc:"topics whose records are never compressed, because the length of a message would reveal too much; in the form of TIDEWIRE_KAFKA_TOPICS"`
 	Centrifuge     setting `envconfig:"TIDEWIRE_CENTRIFUGE" default:"on" desc:"on serves Centrifugo's SDKs at /connection/websocket"`
 
-	TLSCert       setting `group:"TLS for clients" envconfig:"TIDEWIRE_TLS_CERT" show:"none" desc:"PEM file, certificate with its chain: the client port then speaks only https and wss; reloaded when it changes"`
-	TLSKey        setting `envconfig:"TIDEWIRE_TLS_KEY" show:"none" desc:"PEM file, its key"`
-	TLSMinVersion setting `envconfig:"TIDEWIRE_TLS_MIN_VERSION" default:"1.2" desc:"oldest TLS version for clients: 1.2 or 1.3"`
-	TLSClientCA   setting `envconfig:"TIDEWIRE_TLS_CLIENT_CA" show:"none" desc:"PEM file of CAs: clients then need a certificate from one of them, in addition to their token; reloaded when it changes"`
-	ACMEDomains   setting `envconfig:"TIDEWIRE_ACME_DOMAINS" show:"none" desc:"domains to get certificates for from Let's Encrypt, instead of files. Port 443 of each must reach this node"`
+	TLSCert       setting `group:"TLS for clients" envconfig:"TIDEWIRE_TLS_CERT" protects:"true" show:"none" desc:"PEM file, certificate with its chain: the client port then speaks only https and wss; reloaded when it changes"`
+	TLSKey        setting `envconfig:"TIDEWIRE_TLS_KEY" protects:"true" show:"none" desc:"PEM file, its key"`
+	TLSMinVersion setting `envconfig:"TIDEWIRE_TLS_MIN_VERSION" protects:"true" default:"1.2" desc:"oldest TLS version for clients: 1.2 or 1.3"`
+	TLSClientCA   setting `envconfig:"TIDEWIRE_TLS_CLIENT_CA" protects:"true" show:"none" desc:"PEM file of CAs: clients then need a certificate from one of them, in addition to their token; reloaded when it changes"`
+	ACMEDomains   setting `envconfig:"TIDEWIRE_ACME_DOMAINS" protects:"true" show:"none" desc:"domains to get certificates for from Let's Encrypt, instead of files. Port 443 of each must reach this node"`
 	ACMEEmail     setting `envconfig:"TIDEWIRE_ACME_EMAIL" show:"none" desc:"contact address for Let's Encrypt"`
 	ACMEDirectory setting `envconfig:"TIDEWIRE_ACME_DIRECTORY" show:"Let's Encrypt" desc:"another ACME CA's directory"`
 
-	KafkaTLS             setting `group:"TLS and login for Kafka" envconfig:"TIDEWIRE_KAFKA_TLS" default:"off" desc:"on encrypts connections to Kafka"`
-	KafkaTLSCA           setting `envconfig:"TIDEWIRE_KAFKA_TLS_CA" show:"the system's" desc:"CAs that sign the brokers' certificates: a PEM file, or a PKCS12 or JKS trust store; reloaded when it changes"`
+	KafkaTLS             setting `group:"TLS and login for Kafka" envconfig:"TIDEWIRE_KAFKA_TLS" protects:"true" default:"off" desc:"on encrypts connections to Kafka"`
+	KafkaTLSCA           setting `envconfig:"TIDEWIRE_KAFKA_TLS_CA" protects:"true" show:"the system's" desc:"CAs that sign the brokers' certificates: a PEM file, or a PKCS12 or JKS trust store; reloaded when it changes"`
 	KafkaTLSCAPassword   setting `envconfig:"TIDEWIRE_KAFKA_TLS_CA_PASSWORD" show:"none" desc:"the trust store's password" secret:"true"`
 	KafkaTLSNames        setting `envconfig:"TIDEWIRE_KAFKA_TLS_NAMES" show:"none" desc:"names that a broker's certificate may have in place of the broker's host; * accepts every certificate that those CAs have signed"`
 	KafkaTLSCert         setting `envconfig:"TIDEWIRE_KAFKA_TLS_CERT" show:"none" desc:"client certificate for Kafka: a PEM file, or a PKCS12 or JKS key store; reloaded when it changes"`
@@ -140,11 +141,11 @@ type env struct {
 	SchemaUnions           setting `envconfig:"TIDEWIRE_SCHEMA_UNIONS" default:"plain" shared:"text" desc:"plain, or named: a record in an Avro union of several records has its name in the field @type" words:"true"`
 
 	AdminListen      setting `group:"Admin port" envconfig:"TIDEWIRE_ADMIN_LISTEN" default:"127.0.0.1:8081" desc:"address for operators: health, metrics, status and the console"`
-	AdminToken       setting `envconfig:"TIDEWIRE_ADMIN_TOKEN" show:"none" desc:"token for the admin port, at least 16 characters: openssl rand -hex 24. Required, or a client certificate, unless the port is on loopback" secret:"true"`
-	AdminReadToken   setting `envconfig:"TIDEWIRE_ADMIN_READ_TOKEN" show:"none" desc:"token that may only read /metrics, /status and /members: for Prometheus and dashboards" secret:"true"`
-	AdminTLSCert     setting `envconfig:"TIDEWIRE_ADMIN_TLS_CERT" show:"none" desc:"PEM file, certificate for the admin port; reloaded when it changes"`
-	AdminTLSKey      setting `envconfig:"TIDEWIRE_ADMIN_TLS_KEY" show:"none" desc:"PEM file, its key"`
-	AdminTLSClientCA setting `envconfig:"TIDEWIRE_ADMIN_TLS_CLIENT_CA" show:"none" desc:"PEM file of CAs whose client certificates may use the admin port; reloaded when it changes"`
+	AdminToken       setting `envconfig:"TIDEWIRE_ADMIN_TOKEN" protects:"true" show:"none" desc:"token for the admin port, at least 16 characters: openssl rand -hex 24. Required, or a client certificate, unless the port is on loopback" secret:"true"`
+	AdminReadToken   setting `envconfig:"TIDEWIRE_ADMIN_READ_TOKEN" protects:"true" show:"none" desc:"token that may only read /metrics, /status and /members: for Prometheus and dashboards" secret:"true"`
+	AdminTLSCert     setting `envconfig:"TIDEWIRE_ADMIN_TLS_CERT" protects:"true" show:"none" desc:"PEM file, certificate for the admin port; reloaded when it changes"`
+	AdminTLSKey      setting `envconfig:"TIDEWIRE_ADMIN_TLS_KEY" protects:"true" show:"none" desc:"PEM file, its key"`
+	AdminTLSClientCA setting `envconfig:"TIDEWIRE_ADMIN_TLS_CLIENT_CA" protects:"true" show:"none" desc:"PEM file of CAs whose client certificates may use the admin port; reloaded when it changes"`
 
 	CacheTTL   setting `group:"Memory" envconfig:"TIDEWIRE_CACHE_TTL" default:"10m" range:"1s..168h" desc:"how long records stay in memory"`
 	CacheBytes setting `envconfig:"TIDEWIRE_CACHE_BYTES" show:"40% of memory, of which records take at most 25%" desc:"memory for records of all partitions and for indexes of keys together, in bytes or as 512MiB, 512m or 2GB (steps of 1024)"`
@@ -178,7 +179,7 @@ type env struct {
 	MaxSince             setting `envconfig:"TIDEWIRE_MAX_SINCE" default:"0" range:"0..87600h" desc:"how far back since may reach, such as 24h; 0: as far as a resume, which this does not limit"`
 	MaxPendingBytes      setting `envconfig:"TIDEWIRE_MAX_PENDING_BYTES" show:"10% of memory, at least 16 MiB and four of the largest frames" desc:"bytes that wait for slow clients, and of incomplete messages; the same again for publishes on their way to Kafka"`
 
-	Audit     setting `group:"Log and traces" envconfig:"TIDEWIRE_AUDIT" show:"off" desc:"audit log of who subscribed, read, published or was refused: file:/var/log/tidewire/audit.jsonl or topic:audit"`
+	Audit     setting `group:"Log and traces" envconfig:"TIDEWIRE_AUDIT" protects:"true" show:"off" desc:"audit log of who subscribed, read, published or was refused: file:/var/log/tidewire/audit.jsonl or topic:audit"`
 	LogLevel  setting `envconfig:"TIDEWIRE_LOG_LEVEL" default:"info" desc:"trace, debug, info, warn or error" words:"true"`
 	LogFormat setting `envconfig:"TIDEWIRE_LOG_FORMAT" default:"json" desc:"json, or console for people" words:"true"`
 	Traces    setting `envconfig:"OTEL_EXPORTER_OTLP_ENDPOINT" show:"none" desc:"address of an OpenTelemetry collector that gets traces of publishes and records: http://collector:4318"`
@@ -288,6 +289,8 @@ type field struct {
 	secret bool
 	exact  bool       // taken unchanged, because older nodes and the issuers of tokens do the same
 	shared comparison // empty if nodes may differ in it
+	// protects is the tag of that name. The file of a secret has that of the secret.
+	protects string
 	// index: the field's index in env; -1: no field, because the variable names the file of a
 	// secret.
 	index int
@@ -313,9 +316,10 @@ func variableFields() []field {
 		out = append(out, field{
 			Variable: Variable{group, name, def, tag.Get("desc")},
 			secret:   secret, exact: tag.Get("secret") == "exact", shared: comparison(tag.Get("shared")), index: i,
+			protects: tag.Get("protects"),
 		})
 		if secret {
-			out = append(out, field{Variable: Variable{group, name + fileSuffix, "none", "file with the value of " + name + "; reloaded when it changes"}, index: -1})
+			out = append(out, field{Variable: Variable{group, name + fileSuffix, "none", "file with the value of " + name + "; reloaded when it changes"}, index: -1, protects: tag.Get("protects")})
 		}
 	}
 	return out

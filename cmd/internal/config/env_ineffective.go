@@ -53,6 +53,10 @@ func (e *env) findIneffective(c *Config) []IneffectiveSetting {
 	e.ineffectiveLimits(c, &i)
 	if c.Compression == wsedge.CompressNone {
 		i.add(e.Uncompressed, "TIDEWIRE_COMPRESSION=off compresses no records")
+	} else {
+		for _, topic := range slices.DeleteFunc(c.Uncompressed.Names(), c.isReadable) {
+			i.value(e.Uncompressed.name, topic, "neither TIDEWIRE_KAFKA_TOPICS nor TIDEWIRE_SUBJECTS has a topic %s. Correct the name", topic)
+		}
 	}
 	if c.Edge || c.NoState {
 		i.add(e.StateDiskBytes, "only voters with state keep records on disk")
@@ -101,6 +105,8 @@ func (e *env) ineffectiveState(c *Config, i *ineffective) {
 		case c.NoState || strings.Contains(item, "/"): // an expression, or a part of one
 		case mapped:
 			i.value(e.State.name, item, "its keys are made from records: write %s+state in TIDEWIRE_SUBJECTS", item)
+		case slices.Contains([]string{"false", "no", "none", "0", "off", "true", "yes", "on", "all", "1"}, strings.ToLower(item)) && !slices.Contains(c.Topics.Names(), item):
+			i.value(e.State.name, item, "it is taken for the name of a topic. Write only off for no state, or /.*/ for that of all topics")
 		case !c.Topics.Match(item, false):
 			i.value(e.State.name, item, "TIDEWIRE_KAFKA_TOPICS selects no topic %s. Correct one of the two", item)
 		}
@@ -119,9 +125,7 @@ func (e *env) ineffectiveRights(c *Config, i *ineffective) {
 	if c.Webhook == nil {
 		i.add(e.AuthWebhookTimeout, "there is no TIDEWIRE_AUTH_WEBHOOK")
 	}
-	readable := func(topic string) bool {
-		return c.Topics.Match(topic, false) || slices.ContainsFunc(c.Mappings, func(m *bridge.Mapping) bool { return m.Name == topic })
-	}
+	readable := c.isReadable
 	writable := func(topic string) bool { return c.PublishTopics.Match(topic, false) }
 	for _, v := range []struct {
 		setting

@@ -40,7 +40,8 @@ func Misspelt() error {
 
 type unknownVariable struct {
 	name    string
-	similar string // a known name, or empty if none is similar
+	similar string  // a known name, or empty if none is similar
+	closest []field // that variable, and those that are as similar
 }
 
 func unknownVariables() []unknownVariable {
@@ -49,27 +50,15 @@ func unknownVariables() []unknownVariable {
 	known := func(name string) bool { return slices.ContainsFunc(all, func(f field) bool { return f.Name == name }) }
 	for _, kv := range os.Environ() {
 		name, value, _ := strings.Cut(kv, "=")
-		// The prefix itself may have a typing error, if the rest fits: lower case, or a missing
-		// letter.
-		ours, upper := strings.HasPrefix(name, prefix), strings.ToUpper(name)
-		if value == "" || known(name) || strings.HasPrefix(name, prefix+"TEST_") || ours && ofKubernetes(name, value) {
+		if value == "" || known(name) || strings.HasPrefix(name, prefix+"TEST_") || ofKubernetes(name, value) {
 			continue
 		}
-		similar := ""
-		for _, f := range all {
-			if !strings.HasPrefix(f.Name, prefix) {
-				continue
-			}
-			if typo.Single(upper, f.Name) {
-				similar = f.Name
-				break
-			}
-			if similar == "" && typo.Near(upper, f.Name, 2) {
-				similar = f.Name
-			}
+		v := unknownVariable{name: name, closest: closestVariables(name, all)}
+		if len(v.closest) > 0 {
+			v.similar = v.closest[0].Name
 		}
-		if ours || similar != "" {
-			out = append(out, unknownVariable{name: name, similar: similar})
+		if strings.HasPrefix(name, prefix) || v.similar != "" {
+			out = append(out, v)
 		}
 	}
 	return out

@@ -40,6 +40,7 @@ func (e *env) findSlips(c *Config) []Slip {
 	s.cutAndWritten(c)
 	s.chosenByPublishers(c, permissions)
 	s.inConditionOperands(c)
+	s.unexpandedSecrets(e)
 	return s
 }
 
