@@ -129,9 +129,10 @@ func checkTopicName(name string) error {
 // Names returns the topics that are selected by their full names, sorted.
 func (s Selectors) Names() []string { return slices.Sorted(maps.Keys(s.names)) }
 
-// IsNamed reports whether the settings select a topic by its full name.
-func (t *Topics) IsNamed(topic string) bool {
-	return t.cfg.Expose.names[topic] || t.cfg.Publish.names[topic]
+// Access reports for what the settings select a name, provided that Kafka does not mark the topic as internal.
+func (t *Topics) Access(topic string) (isExposed, isPublishable bool) {
+	isValid := checkTopicName(topic) == nil
+	return isValid && t.cfg.Expose.Match(topic, false), isValid && t.cfg.Publish.Match(topic, false)
 }
 
 // Empty reports whether nothing is selected.

@@ -4,6 +4,7 @@ package delivery
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"sync/atomic"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/cache"
 	"github.com/tidewire/tidewire/internal/limiter"
 	"github.com/tidewire/tidewire/internal/mono"
@@ -27,6 +29,7 @@ import (
 // Its goroutines all belong to the Crew:
 //   - one for each shard, which writes to sockets;
 //   - one for each log of the cache, which finds the subscribers of its records;
+//   - one for each topic that subscriptions wait for;
 //   - one wheel, which calls subscribers at set times;
 //   - one that tells lists when the node lags behind Kafka;
 //   - one for each connection while its socket is full, and one for each replay from Kafka.
@@ -38,11 +41,12 @@ type Service struct {
 	Config
 
 	hub           hub
+	pending       pendingTopics
 	wheel         wheel
 	shards        []*shard
 	replays       *limiter.FairSemaphore[rights.User] // one for each replay that reads from Kafka
 	replayPace    *limits.ReplayRate
-	throttledLog  zerolog.Logger // for replays that keep failing: a line a minute
+	throttledLog  zerolog.Logger // for replays that keep failing, and missing topics: a line a minute
 	frames        *frameCache
 	lists         *listScheduler
 	invalidations invalidations
@@ -173,6 +177,10 @@ func (svc *Service) TopicsChanged() {
 // Ready waits until the node can serve a topic's records.
 func (svc *Service) Ready(ctx context.Context, topic string) (bridge.TopicView, *protocol.Error) {
 	if err := svc.Backend.Ready(ctx, topic); err != nil {
+		missing, isMissing := errors.AsType[*port.MissingTopicError](err)
+		if isMissing {
+			return bridge.TopicView{}, protocol.Unavailable(missing.Error(), err)
+		}
 		return bridge.TopicView{}, protocol.Unavailable("the node is not ready to serve the topic yet; try again", err)
 	}
 	view, ok := svc.Backend.Topic(topic) // not earlier: the node may have learned of it meanwhile

@@ -97,7 +97,7 @@ func (s *Subscriber) Resume(op *protocol.Op) {
 // would have to subscribe again for each. It returns the index of the cursor, which must also be
 // the first to be read. th.mu is held.
 func (sub *Subscription) putNextFirst(op *protocol.Op, cursors []*cursor, at protocol.Vector) (first int) {
-	if sub.Subject.Kind != protocol.KeySubject || len(cursors) == 1 {
+	if sub.Subject.Kind != protocol.KeySubject || len(cursors) <= 1 {
 		return 0
 	}
 	// The partition for which the client had to subscribe again comes before others that have new

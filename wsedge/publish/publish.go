@@ -193,7 +193,10 @@ func isSchemaError(err error) bool {
 func ErrorOf(err error) *protocol.Error {
 	var rejected *bridge.RejectedError
 	var searching *port.SearchingError
+	var missing *port.MissingTopicError
 	switch {
+	case errors.As(err, &missing):
+		return protocol.Unavailable(missing.Error()+". This attempt wrote nothing", err)
 	case errors.As(err, &searching):
 		return &protocol.Error{Code: protocol.CodeLimit, Message: err.Error(), Retry: searching.RetryAfter}
 	case errors.Is(err, port.ErrUncertain):

@@ -35,7 +35,7 @@ func (b *Replica) Discover(ctx context.Context, topic string) error {
 			_, err = b.cfg.TopicIDs.TopicID(ctx, inKafka)
 		}
 		if errors.Is(err, port.ErrNoTopic) {
-			return b.checkMirrored(port.TopicPartition{Topic: topic})
+			return nil
 		}
 		if err != nil {
 			return Unavailable(fmt.Errorf("ask Kafka whether topic %s exists: %w", topic, err))

@@ -39,6 +39,10 @@ func (b *Replica) Ready(ctx context.Context, topic string) error {
 	if err := b.Discover(ctx, topic); err != nil {
 		return err
 	}
+	err := b.CheckMissing(topic, false)
+	if err != nil {
+		return err
+	}
 	m, _ := b.TopicMeta(topic)
 	for i := int32(0); m.Exposed && i < m.Partitions; i++ {
 		p, err := b.WaitStarted(ctx, port.TopicPartition{Topic: topic, Partition: i})

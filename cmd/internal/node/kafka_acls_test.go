@@ -146,7 +146,6 @@ func TestHiddenTopicIsNotDeleted(t *testing.T) {
 			return len(files) > 0
 		}
 		eventually(t, "both files", func() bool { return hasFile("shop.orders") && hasFile("shop.brief") })
-		gone := status("shop.none")
 
 		hidden := hide(fake, "shop.orders")
 		time.Sleep(2 * time.Minute)
@@ -165,8 +164,11 @@ func TestHiddenTopicIsNotDeleted(t *testing.T) {
 		if got := status("shop.orders"); got != http.StatusServiceUnavailable || !hasFile("shop.orders") {
 			t.Errorf("after a restart: status %d, file: %v", got, hasFile("shop.orders"))
 		}
-		if got := status("shop.brief"); got != gone {
-			t.Errorf("a deleted topic has the status %d, an unknown one %d", got, gone)
+		for topic, isDeleted := range map[string]bool{"shop.brief": true, "shop.orders": false} {
+			answer := dial(t, c.addr(0)).once(`"op":"sub","subject":"/%s/*"`, topic)
+			if strings.Contains(answer.Message, "no longer has") != isDeleted {
+				t.Errorf("%s: %+v", topic, answer)
+			}
 		}
 
 		hidden.Remove()
