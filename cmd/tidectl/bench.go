@@ -107,6 +107,9 @@ func runBench(ctx context.Context, args []string, e env) error {
 	case !o.Local && o.Topic == "":
 		return fmt.Errorf("%w: name a topic to write to with -topic, or use -local", errUsage)
 	}
+	f.warnIgnored(o.Local, "with -local", "nodes", "admin", "token", "token-file", "tls", "ca", "kafka", "kafka-tls", "kafka-ca", "kafka-sasl")
+	f.warnIgnored(!o.Local, "without -local", "servers", "cluster-size", "cache-bytes", "node-memory", "env", "old", "profiles", "bin", "kafka-version")
+	f.warnIgnored(k.mechanism == "", "without -kafka-sasl", "kafka-user")
 	if o.ServerCPUs, err = processors(*serverCPUs); err == nil {
 		o.LoadCPUs, err = processors(*loadCPUs)
 	}

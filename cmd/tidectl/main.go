@@ -33,6 +33,7 @@ const (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // a second Ctrl-C ends the process at once
+	warnMisspeltVariables(os.Stderr, os.Environ())
 	code := run(ctx, os.Args[1:], env{in: os.Stdin, out: os.Stdout, err: os.Stderr, get: getenv})
 	stop()
 	os.Exit(code)
@@ -117,6 +118,9 @@ func run(ctx context.Context, args []string, e env) int {
 	case "bench":
 		err = runBench(ctx, args[1:], e)
 	case "version", "-version", "--version":
+		if len(args) > 1 {
+			warn(e.err, "version takes no arguments, and prints that of tidectl: tidectl members shows those of the nodes")
+		}
 		fmt.Fprintln(e.out, version.Version())
 		return exitOK
 	case "help", "-h", "-help", "--help":
@@ -145,7 +149,8 @@ func run(ctx context.Context, args []string, e env) int {
 // flagSet is a flag.FlagSet with the help of its command.
 type flagSet struct {
 	*flag.FlagSet
-	help func()
+	help   func()
+	stderr io.Writer
 }
 
 // flags returns the flag set of a command. Its help goes to standard output, its errors are
@@ -158,7 +163,7 @@ func flags(name, synopsis string, e env) *flagSet {
 		fmt.Fprintf(e.out, "usage: tidectl %s\n\n", synopsis)
 		f.SetOutput(e.out)
 		f.PrintDefaults()
-	}}
+	}, e.err}
 }
 
 // suggestion returns the flag that was probably meant by a misspelt one.
@@ -177,6 +182,7 @@ func suggestion(f *flagSet, err error) (hint string) {
 // after "--" is an argument.
 func parse(f *flagSet, args []string) ([]string, error) {
 	var rest []string
+	all := args
 	for {
 		if err := f.Parse(args); err != nil {
 			if errors.Is(err, flag.ErrHelp) {
@@ -187,10 +193,10 @@ func parse(f *flagSet, args []string) ([]string, error) {
 		}
 		used := len(args) - f.NArg()
 		if used > 0 && args[used-1] == "--" {
-			return append(rest, f.Args()...), nil
+			return append(rest, f.Args()...), f.checkArguments(all)
 		}
 		if f.NArg() == 0 {
-			return rest, nil
+			return rest, f.checkArguments(all)
 		}
 		rest = append(rest, f.Arg(0))
 		args = f.Args()[1:]

@@ -4,6 +4,7 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
+	"io"
 	"strings"
 
 	tidewire "github.com/tidewire/tidewire/clients/go"
@@ -26,6 +27,10 @@ func (m *messageFlags) register(f *flagSet) {
 		name, value, ok := strings.Cut(s, "=")
 		if !ok || name == "" {
 			return fmt.Errorf("%q is not name=value", s)
+		}
+		_, isRepeated := m.headers[name]
+		if isRepeated {
+			warn(f.stderr, "only the last header %q counts", name)
 		}
 		m.headers[name] = value
 		return nil
@@ -58,5 +63,18 @@ func (m *messageFlags) value(s string) (tidewire.Value, error) {
 		return tidewire.Value{}, fmt.Errorf("--json: %.100q is not JSON", s)
 	default:
 		return tidewire.Text(s), nil
+	}
+}
+
+// warnOfValue warns if an argument without a format probably does not become the record that was meant.
+func (m *messageFlags) warnOfValue(w io.Writer, s string) {
+	switch {
+	case m.forms() > 0:
+	case s == "" || s == "null":
+		warn(w, "the value %q is not a tombstone: pub --null deletes a key", s)
+	case s[0] == '@':
+		warn(w, `the value is published as text, and not read as a file: write "$(cat FILE)", or confirm it with --text`)
+	case strings.IndexAny(strings.TrimLeft(s, "' "), "{[") == 0 && !json.Valid([]byte(s)):
+		warn(w, "the value is not valid JSON, so it is published as text: check the quotes, or confirm it with --text")
 	}
 }

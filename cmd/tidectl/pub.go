@@ -54,6 +54,8 @@ func runPub(ctx context.Context, args []string, e env) error {
 		return fmt.Errorf("%w: give a value, - to read lines from standard input, or --null", errUsage)
 	case len(rest) > 2:
 		return fmt.Errorf("%w: too many arguments: quote a value that has spaces", errUsage)
+	case *timeout <= 0:
+		return fmt.Errorf("%w: -timeout must be above zero, such as 30s", errUsage)
 	case *ack != string(tidewire.AckKafka) && *ack != string(tidewire.AckReplicated):
 		return fmt.Errorf("%w: -ack must be kafka or replicated, not %q", errUsage, *ack)
 	}
@@ -72,6 +74,7 @@ func runPub(ctx context.Context, args []string, e env) error {
 		text := ""
 		if len(rest) == 2 {
 			text = rest[1]
+			m.warnOfValue(e.err, text)
 		}
 		if first, err = value(text); err != nil {
 			return fmt.Errorf("%w: %w", errUsage, err)
@@ -98,7 +101,9 @@ func runPub(ctx context.Context, args []string, e env) error {
 		return publish(first)
 	}
 	values := joiner{plain: m.asText || m.asB64}
+	isEmpty := true
 	publishLine := func(line string) error {
+		isEmpty = false
 		text, complete, err := values.add(line)
 		if !complete {
 			return err
@@ -111,6 +116,9 @@ func runPub(ctx context.Context, args []string, e env) error {
 	}
 	if err := eachLine(ctx, e.in, publishLine); err != nil {
 		return err
+	}
+	if isEmpty {
+		warn(e.err, "standard input is empty, so nothing was published. In a container, pass it on with -i")
 	}
 	return values.end()
 }

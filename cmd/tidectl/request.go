@@ -50,6 +50,7 @@ func runRequest(ctx context.Context, args []string, e env) error {
 	case *timeout <= 0:
 		return fmt.Errorf("%w: -timeout must be above zero, such as 30s", errUsage)
 	}
+	m.warnOfValue(e.err, rest[1])
 	value, err := m.value(rest[1])
 	if err != nil {
 		return fmt.Errorf("%w: %w", errUsage, err)

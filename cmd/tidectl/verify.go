@@ -88,6 +88,10 @@ func runVerify(ctx context.Context, args []string, e env) error {
 	case *judge == "" && len(usertext.List(*topics)) == 0:
 		return fmt.Errorf("%w: name the topics to use with -topics; they are written to", errUsage)
 	}
+	f.warnZeros("partitions", "rate", "publish-rate", "publishers", "keys", "roamers", "slow", "slow-rate", "histories", "cut-every")
+	f.warnIgnored(!o.Create, "without -create", "partitions", "replication")
+	f.warnIgnored(k.mechanism == "", "without -kafka-sasl", "kafka-user")
+	f.warnIgnored(*judge != "", "with -judge, which uses the settings in its file", "topics", "state", "duration", "max-silence", "max-resume")
 	var h verify.History
 	if *judge != "" {
 		if h, err = readHistory(*judge); err != nil {

@@ -84,10 +84,11 @@ It includes Kafka, unless TIDEWIRE_KAFKA_BROKERS has the brokers of yours.
 	f.IntVar(&cfg.pagePort, "page-port", 8000, "`port` of the page, with -admin")
 	f.IntVar(&cfg.registryPort, "registry-port", 0, "with -admin: write sample trades in Avro too, and serve their schema on this `port`")
 	f.Func("origin", "another `origin` whose pages may connect, such as https://app.example.com; may be repeated. By default all pages on this machine may connect", func(s string) error {
-		if u, err := url.Parse(s); err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
+		u, err := url.Parse(s)
+		if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
 			return fmt.Errorf("%q is not an origin such as http://127.0.0.1:3000", s)
 		}
-		cfg.extraOrigins = append(cfg.extraOrigins, s)
+		cfg.extraOrigins = append(cfg.extraOrigins, u.Scheme+"://"+u.Host) // Browsers send no path.
 		return nil
 	})
 	level := f.String("log", "error", "`level` of the nodes' log: debug, info, warn, error")
@@ -110,6 +111,9 @@ It includes Kafka, unless TIDEWIRE_KAFKA_BROKERS has the brokers of yours.
 	case f.NArg() > 0:
 		fmt.Fprintf(stderr, "tidewire-demo: unexpected argument %q\n", f.Arg(0))
 		return 2
+	case cfg.host == "":
+		fmt.Fprintln(stderr, "tidewire-demo: -host is empty, which would open the demo to every network: write 127.0.0.1, or 0.0.0.0 if you want that")
+		return 2
 	case cfg.rate < 1 || cfg.rate > 10000:
 		fmt.Fprintf(stderr, "tidewire-demo: -rate=%d: want 1 to 10000 records a second\n", cfg.rate)
 		return 2
@@ -127,6 +131,11 @@ It includes Kafka, unless TIDEWIRE_KAFKA_BROKERS has the brokers of yours.
 		if b = strings.TrimSpace(b); b != "" {
 			cfg.brokers = append(cfg.brokers, b)
 		}
+	}
+	var given []string
+	f.Visit(func(g *flag.Flag) { given = append(given, g.Name) })
+	for _, warning := range ignoredSettings(cfg, given, os.Getenv) {
+		fmt.Fprintln(stderr, "tidewire-demo: warning:", warning)
 	}
 	cfg.log = zerolog.New(zerolog.ConsoleWriter{Out: stderr, TimeFormat: time.TimeOnly}).Level(parsed).With().Timestamp().Logger()
 	if len(cfg.admin) > 0 {
