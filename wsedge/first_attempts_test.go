@@ -196,6 +196,7 @@ func TestFirstStateWithQuotedKeysThatAreNotCached(t *testing.T) {
 	e.Node.Old("old", 0, `"17"`)
 	resp, _ := e.Request("GET", "/state?subject=/old/17", nil)
 	wantAdvice(t, "state", resp.Header.Values("Tidewire-Warning"), `write /old/"17"`)
+	wantAdvice(t, "sub", nextOp(e.DialTo("/ws?subject=/old/17", nil), "welcome", "subbed").Warnings, `write /old/"17"`)
 }
 
 func TestWarningsRevealNothingOfOtherSubjects(t *testing.T) {

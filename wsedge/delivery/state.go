@@ -286,7 +286,7 @@ func isStateLost(err error) bool {
 	return errors.Is(err, bridge.ErrStateForgotten) || errors.Is(err, bridge.ErrTooManyKeys) || errors.As(err, &none)
 }
 
-var errKeyless = &protocol.Error{Code: protocol.CodeBadSubject, Message: "records without a key have no state: name a key or a pattern"}
+var errKeyless = &protocol.Error{Code: protocol.CodeBadSubject, Message: "records without a key have no state: name a key or a pattern, such as /topic/*"}
 
 // stateError converts an error of Backend.State into the error for the client.
 func stateError(err error) *protocol.Error {

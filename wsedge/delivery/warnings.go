@@ -24,22 +24,21 @@ const (
 
 // AddWarnings adds warnings about its subject and its filter to a read that is allowed, and whose topic is ready.
 // Records of other subjects affect them only if readsTopic says that the client may read the whole topic.
-func (svc *Service) AddWarnings(ctx context.Context, op *protocol.Op, readsTopic bool) {
+func (svc *Service) AddWarnings(op *protocol.Op, readsTopic bool) {
 	view, ok := svc.Backend.Topic(op.Subject.Topic)
 	if !ok || op.Resumed { // The client was warned when it began, and many clients resume at once when a node fails.
 		return
 	}
-	s := sampler{svc: svc, view: view, logs: svc.Cache.Logs(op.Subject.Topic), usesState: op.State}
-	exists := func(subject *protocol.Subject) bool { return s.hasRecords(ctx, subject) }
+	s := sampler{svc: svc, view: view, logs: svc.Cache.Logs(op.Subject.Topic)}
 	warning := hints.Spelling(&op.Subject)
 	switch {
 	case warning != "", op.Subject.Kind == protocol.TopicPattern:
 	case op.Subject.Kind == protocol.NullSubject && view.State:
 		warning = hints.Keyless(&op.Subject)
 	case readsTopic:
-		warning = hints.Unlike(&op.Subject, s.keys(ctx, op.Subject.Topic), exists)
+		warning = hints.Unlike(&op.Subject, s.keys(op.Subject.Topic), s.hasRecords)
 	}
-	if warning != "" && !exists(&op.Subject) {
+	if warning != "" && !s.hasRecords(&op.Subject) {
 		op.Warnings.Add(warning)
 	}
 	if op.Filter != nil {
@@ -54,12 +53,10 @@ type sampler struct {
 	svc  *Service
 	view bridge.TopicView
 	logs []*cache.Log
-	// usesState says that the request has just read the state, so that its index answers without waiting.
-	usesState bool
 }
 
 // keys returns some of the topic's newest keys or, if none is cached, some of its state.
-func (s *sampler) keys(ctx context.Context, topic string) [][]byte {
+func (s *sampler) keys(topic string) [][]byte {
 	keys := make([][]byte, 0, sampledKeys)
 	for _, log := range s.logs[:min(len(s.logs), sampledPartitions)] {
 		bounds := log.Bounds()
@@ -73,16 +70,18 @@ func (s *sampler) keys(ctx context.Context, topic string) [][]byte {
 	if len(keys) > 0 {
 		return keys
 	}
-	return s.stateKeys(ctx, &protocol.Subject{Kind: protocol.TopicPattern, Topic: topic})
+	return s.stateKeys(&protocol.Subject{Kind: protocol.TopicPattern, Topic: topic})
 }
 
-func (s *sampler) stateKeys(ctx context.Context, subject *protocol.Subject) (keys [][]byte) {
+func (s *sampler) stateKeys(subject *protocol.Subject) (keys [][]byte) {
 	pager, ok := s.svc.Backend.(Pager)
-	if !ok || !s.usesState {
+	if !ok || !s.view.State {
 		return nil
 	}
 	partitions := protocol.PartitionsOf(subject, s.view.OfState())
 	partitions = partitions[:min(len(partitions), sampledPartitions)]
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel() // An index that is ready answers nevertheless, and a warning is no reason to wait for any other.
 	list, err := pager.StateKeys(ctx, bridge.KeyQuery{Topic: subject.Topic, Partitions: partitions, Key: subject.Key, Prefix: subject.IsPattern(), Most: sampledKeys})
 	if err != nil {
 		return nil
@@ -93,8 +92,8 @@ func (s *sampler) stateKeys(ctx context.Context, subject *protocol.Subject) (key
 	return keys
 }
 
-func (s *sampler) hasRecords(ctx context.Context, subject *protocol.Subject) bool {
-	return len(s.stateKeys(ctx, subject)) > 0 || slices.ContainsFunc(s.logs, func(log *cache.Log) bool { return len(newestOf(log, subject, 1)) > 0 })
+func (s *sampler) hasRecords(subject *protocol.Subject) bool {
+	return len(s.stateKeys(subject)) > 0 || slices.ContainsFunc(s.logs, func(log *cache.Log) bool { return len(newestOf(log, subject, 1)) > 0 })
 }
 
 // payloads returns some of a subject's newest records that have a value, as clients get them.

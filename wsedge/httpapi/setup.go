@@ -50,7 +50,7 @@ func (a *API) upgradeError(r *http.Request) *protocol.Error {
 	a.warnSetup(setupUpgrade, r, "a request for /ws was not a WebSocket handshake: if it came through a proxy, the proxy must use HTTP/1.1 "+
 		"and pass on Upgrade and Connection (nginx: proxy_http_version 1.1; proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection upgrade)")
 	return &protocol.Error{Code: protocol.CodeBadRequest, Status: http.StatusUpgradeRequired, Message: "this is not a WebSocket handshake: it arrived as " + r.Proto + ", Connection: " + shorten(r.Header.Get("Connection")) + ", Upgrade: " +
-		shorten(r.Header.Get("Upgrade")) + "; use HTTP/1.1 (curl: --http1.1); a proxy must pass on both headers (nginx: proxy_http_version 1.1; proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection upgrade)"}
+		shorten(r.Header.Get("Upgrade")) + "; without a WebSocket client, use /sse?subject=/topic/*; with one, use HTTP/1.1 (curl: --http1.1); a proxy must pass on both headers (nginx: proxy_http_version 1.1; proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection upgrade)"}
 }
 
 // parseProblem returns what is wrong with a request that cannot be parsed. Two Host headers come

@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"context"
 	"fmt"
 	"net/http"
 	"strings"
@@ -18,18 +17,18 @@ const maxWarningHeaders = 1200
 
 // warningRecords are Records that can tell why a request may find nothing.
 type warningRecords interface {
-	AddWarnings(ctx context.Context, op *protocol.Op, readsTopic bool)
+	AddWarnings(op *protocol.Op, readsTopic bool)
 }
 
 // warnOfRead adds the warnings about the subject and the filter of a history or a state.
-func (a *API) warnOfRead(ctx context.Context, r *http.Request, h *records, wants *filter.Filter, isState bool) {
-	op := protocol.Op{Subject: h.subject, Filter: wants, State: isState, Warnings: h.warnings}
+func (a *API) warnOfRead(r *http.Request, h *records, wants *filter.Filter) {
+	op := protocol.Op{Subject: h.subject, Filter: wants, Warnings: h.warnings}
 	if r.ContentLength > 0 {
 		op.Warnings.Add("The body of a GET is ignored: put the parameters into the URL, with curl -G or with params= in Python.")
 	}
 	records, ok := a.Records.(warningRecords)
 	if ok {
-		records.AddWarnings(ctx, &op, a.Guard.MayReadTopic(h.by, h.subject.Topic))
+		records.AddWarnings(&op, a.Guard.MayReadTopic(h.by, h.subject.Topic))
 	}
 	h.warnings = op.Warnings
 }

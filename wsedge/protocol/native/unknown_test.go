@@ -2,6 +2,9 @@ package native
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -50,5 +53,30 @@ func BenchmarkDecodePub(b *testing.B) {
 		if oe != nil {
 			b.Fatal(oe)
 		}
+	}
+}
+
+// The scenarios have the ops that all clients send.
+func TestOpsOfClientsGetNoWarnings(t *testing.T) {
+	files, _ := filepath.Glob("../../../testdata/protocol/*.txt")
+	sent, variable := regexp.MustCompile(`(?m)^n\d > (\{.*)$`), regexp.MustCompile(`"(id|sent)":"\$[^"]*"`)
+	decoded := 0
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, line := range sent.FindAllSubmatch(text, -1) {
+			op, oe := DecodeOp(variable.ReplaceAll(line[1], []byte(`"$1":1`)))
+			if oe == nil { // Other variables may have the wrong type.
+				decoded++
+			}
+			if op.Warnings.List() != nil || oe != nil && strings.Contains(oe.Message, "has no field") {
+				t.Errorf("%s: %s: %v, %v", file, line[1], op.Warnings, oe)
+			}
+		}
+	}
+	if decoded < 200 {
+		t.Errorf("only %d ops were decoded", decoded)
 	}
 }
