@@ -188,5 +188,10 @@ func TestSinceEqualsKafkasConsumer(t *testing.T) {
 		if !slices.Equal(got, want) || !slices.Contains(got, string(held[0].Value)) || len(got) >= len(all) {
 			t.Errorf("after the open transaction:\n got %s\nJava %s", got, want)
 		}
+
+		// Each partition now ends with the marker of a transaction.
+		client = anna(0)
+		client.sub(whole, fmt.Sprintf(`,"since":%d`, time.Now().UnixMilli()))
+		client.want("live")
 	})
 }

@@ -190,6 +190,11 @@ func TestSinceSaysHowFarItReaches(t *testing.T) {
 		ch.write(70, 80)
 		c.waitIngested("t")
 		check(40, "start", ch.timeOf(69)+1, 70, 80)
+
+		// The node has seen that all records of the emptied partition were older.
+		kafka.DeleteRecords("t", 0, -1)
+		time.Sleep(3 * time.Minute)
+		check(103, "", ch.timeOf(103), 0, 0)
 	})
 }
 
@@ -237,6 +242,13 @@ func TestSinceOverHTTPIsNeverCutSilently(t *testing.T) {
 		c.waitIngested("t")
 		res, body := httpDo(t, c, http.MethodGet, "/history?subject=/t/*&"+since, nil, nil)
 		refusedHTTP(t, "too many records", res, body, http.StatusBadRequest, "limit")
+
+		for range 10 {
+			ch.producer.Produce(&kafkatest.Record{Topic: "t", Key: []byte("large/1"), Value: []byte(strings.Repeat("x", 900<<10))})
+		}
+		time.Sleep(time.Second)
+		res, body = httpDo(t, c, http.MethodGet, "/history?subject=/t/large/*&limit=10&"+since, nil, nil)
+		refusedHTTP(t, "too many bytes", res, body, http.StatusBadRequest, "limit")
 	})
 }
 
