@@ -226,6 +226,21 @@ func TestSubReportsLostRecords(t *testing.T) {
 	r.wait(t, exitOK)
 }
 
+func TestSubSince(t *testing.T) {
+	for flag, want := range map[string]string{"1d": `"86400s"`, "2027-01-15T09:00:00+01:00": "1800000000000", "1800000000": "1800000000000", "0": "0"} {
+		cl, vars := cluster(t, 1)
+		r := startCmd(t, vars, nil, "sub", "/a", "-since", flag)
+		// This node ignores since, as older releases do.
+		eventually(t, "the note", func() bool { return strings.Contains(r.err.String(), "start later than -since (since_unsupported)") })
+		r.cancel()
+		r.wait(t, exitOK)
+		got := string(cl.Ops()[0].Since)
+		if got != want {
+			t.Errorf("-since %s sends %s, want %s", flag, got, want)
+		}
+	}
+}
+
 func TestPub(t *testing.T) {
 	cl, vars := cluster(t, 1)
 	for _, c := range []struct {
@@ -326,6 +341,7 @@ func TestUsage(t *testing.T) {
 	for _, args := range [][]string{
 		{}, {"nonsense"}, {"sub"}, {"sub", "-x"}, {"sub", "/a", "-n", "-1"}, {"sub", "/a", "-n", "x"}, {"sub", "/a", "-o", "xml"},
 		{"sub", "/a", "/b", "-resume", "[]"}, {"sub", "/a", "-resume", "x"}, {"sub", "/a", "-nodes", ""}, {"sub", "/a", "-history", "-2"}, {"sub", "/a", "-state", "-history", "1"},
+		{"sub", "/a", "-since", "yesterday"}, {"sub", "/a", "-since", "1h", "-state"}, {"sub", "/a", "-since", "1h", "-history", "1"},
 		{"pub"}, {"pub", "/a"}, {"pub", "/a", "x", "y"}, {"pub", "/a", "--null", "x"}, {"pub", "/a", "x", "--json"}, {"pub", "/a", "x", "--b64"},
 		{"pub", "/a", "x", "--json", "--text"}, {"pub", "/a", "x", "-ack", "all"}, {"pub", "/a", "-", "-mid", "m"}, {"pub", "/a", "x", "-header", "y"},
 		{"status", "x"}, {"status", "-o", "xml"}, {"status", "-admin", ","},

@@ -7,10 +7,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"time"
 
 	tidewire "github.com/tidewire/tidewire/clients/go"
+	"github.com/tidewire/tidewire/internal/since"
 )
 
 const subSynopsis = `sub [flags] SUBJECT...
@@ -20,6 +22,7 @@ Prints new records of the subjects, one JSON object a line: the protocol's "msg"
 that on standard error, as it does when a -state is stale. It ends with Ctrl-C, or after -n records.
 
   tidectl sub /prices/EURUSD
+  tidectl sub -since 1h /prices/EURUSD
   tidectl sub -state '/orders/*'
   tidectl sub -filter 'state=open|paid,total>100' '/orders/*'
   tidectl sub -history 5 -n 10 '/prices/*' /chat`
@@ -30,6 +33,7 @@ func runSub(ctx context.Context, args []string, e env) error {
 	c.register(f, e)
 	count := f.Int("n", 0, "end after this `number` of records; 0: never")
 	history := f.Int("history", 0, "start with this `number` of cached records of each subject; -1: all")
+	from := f.String("since", "", "start with the records from this `time` on: 90s, 1h, 7d, 2026-01-31T08:00:00Z, or unix milliseconds or seconds; -resume takes precedence")
 	state := f.Bool("state", false, "start with the newest record of each key, however old it is; a record with \"null\" says that the key is gone")
 	filter := f.String("filter", "", "print only records that match these `conditions` on fields of the value or headers, such as state=open,total>100")
 	left := f.Bool("left", false, "with -filter, also print a record with \"left\" when a key no longer matches; -state always does")
@@ -50,12 +54,21 @@ func runSub(ctx context.Context, args []string, e env) error {
 		return fmt.Errorf("%w: -history must be a number of records or -1, not %d", errUsage, *history)
 	case *state && (*history != 0 || *resume != "" || *vector):
 		return fmt.Errorf("%w: -state starts with the newest record of each key, so it does not work with -history, -resume and -vector", errUsage)
+	case *from != "" && (*state || *history != 0):
+		return fmt.Errorf("%w: -since, -state and -history each say where to start: keep one", errUsage)
 	case *left && *filter == "":
 		return fmt.Errorf("%w: -left says which keys no longer match the -filter, which is missing", errUsage)
 	case *resume != "" && len(subjects) > 1:
 		return fmt.Errorf("%w: -resume needs exactly one subject: a vector belongs to one", errUsage)
 	}
 	opts := tidewire.SubOptions{History: *history, State: *state, Filter: *filter, Left: *left}
+	if *from != "" {
+		start, err := since.Parse(*from)
+		if err != nil {
+			return fmt.Errorf("%w: -since: %w", errUsage, err)
+		}
+		opts.Since, opts.SinceAgo = start.At, start.Ago
+	}
 	if *resume != "" {
 		if opts.Resume, err = tidewire.ParseVector(*resume); err != nil {
 			return fmt.Errorf("%w: -resume: %w", errUsage, err)
@@ -132,6 +145,10 @@ func (p *printer) follow(ctx context.Context, client *tidewire.Client, subject s
 				return err
 			}
 		case *tidewire.Gap:
+			if strings.HasPrefix(item.Reason, "since_") {
+				p.note("%s: the records start later than -since (%s)", subject, item.Reason)
+				continue
+			}
 			lost := ""
 			for _, l := range item.Lost {
 				lost += fmt.Sprintf("; missing %s to %s", l.From, l.To)

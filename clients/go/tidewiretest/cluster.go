@@ -49,6 +49,7 @@ type Op struct {
 	Headers map[string]string `json:"headers"`
 	Mid     string            `json:"mid"`
 	Ack     string            `json:"ack"`
+	Since   json.RawMessage   `json:"since"`
 }
 
 // Cluster is a set of nodes with one log. Its fields may be set before Start.

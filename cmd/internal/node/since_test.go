@@ -135,6 +135,10 @@ func TestSinceContinuesOnAnyNode(t *testing.T) {
 		event, first := events.next()
 		wantChart(t, append([]*frame{first}, openStream(t, c.addr(3), event.id, query).backlog(1)...), 40, 90)
 
+		fromURL := dial(t, c.addr(1)+"/ws?"+query.Encode()+"&_=") // The last parameter takes the path that dial appends.
+		fromURL.want("subbed")
+		wantChart(t, fromURL.backlog("/t/*"), 40, 90)
+
 		k := dial(t, c.addr(3))
 		k.sub("/t/*", since)
 		msgs = k.backlog("/t/*")
@@ -203,6 +207,7 @@ func TestSinceWithinTheOperatorsBound(t *testing.T) {
 	simnet.Bubble(t, func(t *testing.T) {
 		ch := newChart(t, 300)
 		c := startCluster(t, ch.aKafka, 1, "t", func(cfg *config.Config) { cfg.Limits.Since = 10*time.Minute + 50*time.Second })
+		ch.began = time.Now().Add(-100 * time.Minute) // The start has taken some seconds.
 		ch.write(80, 100)
 		time.Sleep(time.Second)
 		for since, reason := range map[string]string{`"10m50s"`: "", `"1h"`: "limit", "0": "limit"} {
