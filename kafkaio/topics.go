@@ -358,7 +358,7 @@ func (t *Topics) askOnce(ctx context.Context) (err error) {
 	defer cancel()
 	names, asked := t.names(), time.Now()
 	m, err := t.conn.Metadata(ctx, names)
-	if fresh && wire.ConfigOf(t.client).SASL == nil {
+	if fresh && t.initial == nil && wire.ConfigOf(t.client).SASL == nil { // After a first answer, the cause is a broker that stops.
 		err = wire.AdviseLogin(err)
 	}
 	if err == nil && len(m.Brokers) == 0 {

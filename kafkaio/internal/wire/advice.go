@@ -45,7 +45,11 @@ func adviseTLS(err error) error {
 			return handshake
 		}
 	}
-	return fmt.Errorf("%w: %s", handshake, do)
+	advised := fmt.Errorf("%w: %s", handshake, do)
+	if hungUp {
+		return &setupError{advised: advised, plain: handshake}
+	}
+	return advised
 }
 
 // adviseAlert returns advice for the alert with which a broker ended a handshake (RFC 8446, section
@@ -89,7 +93,10 @@ func adviseFirst(err error, secure bool) error {
 		// certificate.
 		return adviseTLS(err)
 	case isEOF(err) && !secure:
-		return fmt.Errorf("the broker closed the connection at the first request (does this listener expect TLS? Then set TIDEWIRE_KAFKA_TLS=on): %w", err)
+		return &setupError{
+			advised: fmt.Errorf("the broker closed the connection at the first request (does this listener expect TLS? Then set TIDEWIRE_KAFKA_TLS=on): %w", err),
+			plain:   fmt.Errorf("the broker closed the connection at the first request: %w", err),
+		}
 	case errors.Is(err, errExpectsTLS):
 		return fmt.Errorf("ask for API versions: %w: set TIDEWIRE_KAFKA_TLS=on", err)
 	case isEOF(err):
@@ -104,7 +111,10 @@ func AdviseLogin(err error) error {
 	if err == nil || !isEOF(err) {
 		return err
 	}
-	return fmt.Errorf("the broker closed the connection when it was asked for its topics (does this listener need authentication? Then set TIDEWIRE_KAFKA_SASL_MECHANISM): %w", err)
+	return &setupError{
+		advised: fmt.Errorf("the broker closed the connection when it was asked for its topics (does this listener need authentication? Then set TIDEWIRE_KAFKA_SASL_MECHANISM): %w", err),
+		plain:   fmt.Errorf("the broker closed the connection when it was asked for its topics: %w", err),
+	}
 }
 
 // errBusy: the broker accepts no more connections at the moment. The credentials may be right.

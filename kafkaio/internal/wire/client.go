@@ -52,6 +52,7 @@ type Client struct {
 	mu        sync.Mutex
 	closed    bool
 	addrs     []string           // see Learn; the slice is replaced, never changed
+	worked    []string           // see fitAdvice
 	cancel    context.CancelFunc // of the transport's goroutines
 	transport *kafka.Transport   // created on first use
 
@@ -204,9 +205,9 @@ func Learn(c *Client, brokers []string, answered string) {
 func (c *Client) dialNet(ctx context.Context, network, addr string) (net.Conn, error) {
 	raw, err := c.cfg.DialNet(ctx, network, addr)
 	if err != nil && !slices.Contains(c.cfg.Brokers, addr) {
-		return nil, fmt.Errorf("%w: Kafka gives this address to its clients (advertised.listeners), so this node must reach it", err)
+		return nil, &setupError{plain: err, advised: fmt.Errorf("%w: Kafka gives this address to its clients (advertised.listeners), so this node must reach it", err)}
 	}
-	if err != nil && isLoopback(addr) && inContainer() {
+	if err != nil && isLoopback(addr) && inContainer() && !c.hasReachedLoopback() {
 		return nil, fmt.Errorf("%w: in a container this address is the container itself. For a broker on its host, name host.docker.internal", err)
 	}
 	if err != nil {
@@ -231,7 +232,8 @@ func (c *Client) dialNet(ctx context.Context, network, addr string) (net.Conn, e
 
 // open returns an authenticated connection, which renews its authentication by itself, and the
 // agreed protocol versions.
-func (c *Client) open(ctx context.Context, network, addr string) (net.Conn, map[protocol.ApiKey]int16, error) {
+func (c *Client) open(ctx context.Context, network, addr string) (_ net.Conn, _ map[protocol.ApiKey]int16, err error) {
+	defer func() { err = c.fitAdvice(addr, err) }()
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.DialTimeout)
 	defer cancel()
 	raw, err := c.dialNet(ctx, network, addr)
