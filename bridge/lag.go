@@ -43,6 +43,21 @@ func (b *Bridge) Lag(_ uint64, tp TopicPartition, offsets int64) {
 	c.reportLag(tp, r)
 }
 
+// LagUnknown is called by the Feed when Kafka no longer says where a partition ends. The next call of Lag undoes it.
+func (b *Bridge) LagUnknown(tp TopicPartition) {
+	c := b.coordinator(b.replica.GroupOf(tp))
+	if c == nil {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	r := c.role(tp)
+	if r.lag.known {
+		r.lag.known = false
+		b.cfg.Metrics.LagGone(tp)
+	}
+}
+
 // restartLag is called before the Feed begins a run at an offset, which after a truncation may be an
 // earlier one than before.
 func (c *coordinator) restartLag(tp TopicPartition, at Offset) {

@@ -124,7 +124,7 @@ func (all *disagreements) warnings(used partitioner, meta func(topic string) (po
 	all.mu.Unlock()
 	for topic, d := range seen {
 		if m, ok := meta(topic); ok && d.of(m) {
-			out = append(out, port.TopicWarning{Topic: topic, Message: d.message(topic, used.other())})
+			out = append(out, port.TopicWarning{Topic: topic, Key: "partitioner", Message: d.message(topic, used.other())})
 		}
 	}
 	slices.SortFunc(out, func(x, y port.TopicWarning) int { return cmp.Compare(x.Topic, y.Topic) })

@@ -32,6 +32,8 @@ type Feed struct {
 	cfg     FeedConfig
 	log     zerolog.Logger
 
+	lagUnknown func(bridge.TopicPartition) // see OnLagUnknown
+
 	wake chan struct{} // wakes the director; one slot
 	wg   sync.WaitGroup
 
@@ -97,6 +99,7 @@ type feedPart struct {
 
 	answered time.Time     // when a fetch last had an answer for it, or else when the run began
 	high     bridge.Offset // the high watermark, as last heard
+	polled   time.Time     // when askLag last had an answer for it
 	lag      int64         // the last value that the sink got; -1: none
 	// held is the offset at which a transaction holds the partition back, unless heldSince is zero.
 	held       bridge.Offset

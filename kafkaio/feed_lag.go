@@ -23,6 +23,10 @@ const (
 	lagEveryInFlight = 5 * time.Second
 	// lagTimeout limits them.
 	lagTimeout = 2 * time.Second
+	// lagExpires is how old the end of a log may be before the lag counts as unknown. lagExpiresFailing
+	// replaces it while fetches fail.
+	lagExpires        = 10 * time.Second
+	lagExpiresFailing = 2 * time.Second
 )
 
 // unfetched returns how many offsets Kafka has after what was fetched. It counts up to the high
@@ -53,8 +57,38 @@ func (f *Feed) watchLags(ctx context.Context) {
 		}
 		asks.Wait()
 		cancel()
+		f.expireLags()
 	}
 }
+
+// OnLagUnknown sets a function that is called each second for the partitions whose last reported lag no longer holds.
+// It must be set before Run.
+func (f *Feed) OnLagUnknown(fn func(bridge.TopicPartition)) { f.lagUnknown = fn }
+
+// expireLags withdraws the lags that Kafka has not confirmed lately. They would stay at 0 throughout an outage.
+func (f *Feed) expireLags() {
+	if f.lagUnknown == nil {
+		return
+	}
+	f.reporting.Lock()
+	defer f.reporting.Unlock()
+	var expired []bridge.TopicPartition
+	f.mu.Lock()
+	for tp, p := range f.parts {
+		age := min(time.Since(p.answered), time.Since(p.polled))
+		if age >= lagExpires || age >= lagExpiresFailing && !p.works() {
+			p.lag = -1
+			expired = append(expired, tp)
+		}
+	}
+	f.mu.Unlock()
+	for _, tp := range expired {
+		f.lagUnknown(tp)
+	}
+}
+
+// works reports whether the partition has a leader, and its last fetch has not failed. Feed.mu is held.
+func (p *feedPart) works() bool { return p.fails == 0 && p.broker != nil && p.broker.fails == 0 }
 
 // unanswered returns the partitions whose high watermark is old. It leaves out those whose fetches
 // fail, since another request would fail too.
@@ -62,9 +96,8 @@ func (f *Feed) unanswered() (parts []*feedPart) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, p := range f.parts {
-		works := p.fails == 0 && p.broker != nil && p.broker.fails == 0
 		age := time.Since(p.answered)
-		if works && age >= lagEvery && (p.flight == 0 || age >= lagEveryInFlight) {
+		if p.works() && age >= lagEvery && (p.flight == 0 || age >= lagEveryInFlight) {
 			parts = append(parts, p)
 		}
 	}
@@ -77,6 +110,7 @@ func (f *Feed) askLag(ctx context.Context, p *feedPart) {
 		return // watchLags asks again
 	}
 	f.mu.Lock()
+	p.polled = time.Now()
 	p.high = max(p.high, high) // a fetch may have had a later answer meanwhile
 	f.mu.Unlock()
 	f.reportLag(p)

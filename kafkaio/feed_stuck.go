@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/bridge/port"
 )
 
 // A partition that cannot be read is tried again without end: the broker may come back, an operator
@@ -26,21 +27,25 @@ func (f *Feed) Stuck() (partitions int, topics []bridge.NotServed) {
 		tp     bridge.TopicPartition
 		at     bridge.Offset
 		why    string
+		kind   port.ProblemKind
 		others int
 	}
 	byTopic := map[string]*first{}
 	f.mu.Lock()
 	for tp, p := range f.parts {
-		why := ""
+		why, kind := "", port.ProblemBroker
 		switch {
 		case p.fails >= stuckTries:
 			why = p.failure
+			if p.broker != nil {
+				kind = port.ProblemUnreadable
+			}
 		case p.broker != nil && p.broker.fails >= stuckTries:
 			why = p.broker.failure.Error()
 		case time.Since(p.answered) < stuckSilence:
 			continue
 		case p.open >= maxOpen || p.flight == 0 && p.expected > 0: // its own records, or those that fill the budget
-			why = "the cluster does not commit the records that were fetched"
+			why, kind = "the cluster does not commit the records that were fetched", port.ProblemUncommitted
 		default:
 			why = "Kafka does not answer the fetches"
 		}
@@ -52,7 +57,7 @@ func (f *Feed) Stuck() (partitions int, topics []bridge.NotServed) {
 		}
 		t.others++
 		if tp.Partition <= t.tp.Partition {
-			t.tp, t.at, t.why = tp, p.next, why
+			t.tp, t.at, t.why, t.kind = tp, p.next, why, kind
 		}
 	}
 	f.mu.Unlock()
@@ -61,7 +66,7 @@ func (f *Feed) Stuck() (partitions int, topics []bridge.NotServed) {
 		if t.others > 0 {
 			others = fmt.Sprintf(", and %d more,", t.others)
 		}
-		topics = append(topics, bridge.NotServed{Topic: topic, Message: fmt.Sprintf(
+		topics = append(topics, bridge.NotServed{Topic: topic, Kind: t.kind, Message: fmt.Sprintf(
 			"partition %d of topic %s%s cannot be read, from offset %d on: %s", t.tp.Partition, topic, others, t.at, t.why)})
 	}
 	slices.SortFunc(topics, func(a, b bridge.NotServed) int { return cmp.Compare(a.Topic, b.Topic) })

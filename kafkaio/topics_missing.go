@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/kafkaio/internal/wire"
 )
 
@@ -129,7 +130,11 @@ func (t *Topics) lookForMissing(m wire.ClusterMeta) {
 			old.answers++
 			now[entry] = old
 		case why != "":
-			now[entry] = &missing{NotServed: bridge.NotServed{Topic: entry, Message: why}, answers: 1}
+			kind := port.ProblemMissing
+			if topics[entry].Code == wire.TopicHidden {
+				kind = port.ProblemHidden
+			}
+			now[entry] = &missing{NotServed: bridge.NotServed{Topic: entry, Kind: kind, Message: why}, answers: 1}
 		}
 	}
 	for entry, old := range t.missing {

@@ -23,6 +23,14 @@ type metrics struct {
 	requests  *prometheus.CounterVec
 	ended     *prometheus.CounterVec
 	all       []prometheus.Collector
+
+	ageMillis, ageSamples atomic.Int64 // These are the sum and the count of latency, for Stats.
+}
+
+func (m *metrics) observeLatency(seconds float64) {
+	m.latency.Observe(seconds)
+	m.ageMillis.Add(int64(seconds*1000 + 0.5))
+	m.ageSamples.Add(1)
 }
 
 func newMetrics() *metrics {

@@ -198,7 +198,7 @@ func New(cfg Config) (*Server, error) {
 	srv.delivery = delivery.New(delivery.Config{
 		Backend: cfg.Backend, Cache: cfg.Cache, Encoder: cfg.Encoder, Limits: srv.limits, Crew: srv.crew, Log: srv.log, Nodes: cfg.Nodes,
 		Shards: cfg.Shards, CloseTimeout: cfg.CloseTimeout, StallTimeout: cfg.StallTimeout,
-		Latency: srv.metrics.latency, ListAge: srv.metrics.listAge, Resumes: srv.metrics.resumes, Tracer: cfg.Tracer, Uncompressed: cfg.Uncompressed,
+		Latency: prometheus.ObserverFunc(srv.metrics.observeLatency), ListAge: srv.metrics.listAge, Resumes: srv.metrics.resumes, Tracer: cfg.Tracer, Uncompressed: cfg.Uncompressed,
 	})
 	srv.publisher = &publish.Publisher{Backend: cfg.Backend, Limits: srv.limits, Users: srv.users, Crew: srv.crew, Log: srv.log, Outcomes: srv.metrics.publishes}
 	srv.api = httpapi.New(httpapi.Config{
@@ -243,11 +243,14 @@ type Stats struct {
 	NotServing  string // why clients are sent to other nodes; empty: they are not
 	Acked       int64  // publishes that Kafka has acknowledged
 	NotAcked    int64  // publishes that were refused or failed
+	// AgeMillis is the sum of the ages of AgeSamples records at their delivery.
+	AgeMillis, AgeSamples int64
 }
 
 // Stats returns the current numbers. Any goroutine may call it.
 func (srv *Server) Stats() Stats {
 	st := Stats{Stats: srv.delivery.Stats(), Acked: srv.publisher.Acked.Load(), NotAcked: srv.publisher.NotAcked.Load()}
+	st.AgeMillis, st.AgeSamples = srv.metrics.ageMillis.Load(), srv.metrics.ageSamples.Load()
 	srv.mu.Lock()
 	defer srv.mu.Unlock()
 	st.Connections, st.NotServing = int64(len(srv.sessions)), srv.notServing

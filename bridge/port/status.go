@@ -6,6 +6,7 @@ type NodeStatus struct {
 	Node          NodeID              `json:"node"`
 	Role          string              `json:"role,omitempty"`   // "edge"; empty: it has a vote
 	Source        NodeID              `json:"source,omitempty"` // the voter that an edge follows
+	Edges         int                 `json:"edges,omitempty"`  // how many follow this voter
 	Version       string              `json:"version"`
 	Formats       FormatStatus        `json:"formats"`
 	UptimeSeconds int64               `json:"uptime_seconds"`
@@ -19,6 +20,7 @@ type NodeStatus struct {
 	ClusterPort   string              `json:"cluster_port,omitempty"`  // how it is protected; INSECURE if it is not
 	Open          []string            `json:"open,omitempty"`          // parts of its configuration that are open, probably by mistake
 	KafkaCluster  string              `json:"kafka_cluster,omitempty"` // the id of the Kafka that it belongs to
+	Kafka         *KafkaStatus        `json:"kafka,omitempty"`         // nil: the node is starting, or its version has none
 	Cache         CacheStatus         `json:"cache"`
 	Counters      *Counters           `json:"counters,omitempty"` // nil: the node's version has none
 	Groups        []GroupStatus       `json:"groups"`
@@ -55,6 +57,10 @@ type Unlisted struct {
 type TopicWarning struct {
 	Topic   string `json:"topic"`   // empty for an operation against Kafka that keeps failing
 	Message string `json:"message"` // what is wrong, and what to do about it
+
+	Kind ProblemKind `json:"kind,omitempty"`
+	// Key tells the warnings of one topic and kind apart. It is needed only if Message varies while its cause stays.
+	Key string `json:"key,omitempty"`
 }
 
 // NotServed is a configured topic, or a regular expression between slashes, of which clients get no
@@ -62,6 +68,8 @@ type TopicWarning struct {
 type NotServed struct {
 	Topic   string `json:"topic"`
 	Message string `json:"message"` // why, and what to do about it
+
+	Kind ProblemKind `json:"kind,omitempty"`
 }
 
 // StateTopic describes the index of a topic's keys.
@@ -103,6 +111,12 @@ type Counters struct {
 	Publishes      int64 `json:"publishes"`       // acked
 	NotPublished   int64 `json:"not_published"`   // publishes that were refused or failed
 	SlowCloses     int64 `json:"slow_closes"`     // connections closed with 4008
+
+	// These sum up the time since Kafka's timestamp for a sample of the records, when they are cached and delivered.
+	RecordAgeMillis     int64 `json:"record_age_ms"`
+	RecordAgeSamples    int64 `json:"record_age_samples"`
+	DeliveredAgeMillis  int64 `json:"delivered_age_ms"`
+	DeliveredAgeSamples int64 `json:"delivered_age_samples"`
 }
 
 // CacheStatus is the state of a node's cache, in bytes.
@@ -133,7 +147,7 @@ type GroupStatus struct {
 }
 
 // PartitionStatus is a partition as one node sees it. Only the coordinator knows Lag; other nodes
-// report -1.
+// report -1, as the coordinator does while Kafka does not answer.
 type PartitionStatus struct {
 	Topic       string  `json:"topic"`
 	Partition   int32   `json:"partition"`

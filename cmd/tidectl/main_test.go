@@ -405,7 +405,7 @@ func TestStatus(t *testing.T) {
 	if err := json.Unmarshal([]byte(r.out.String()), &back); err != nil || len(back.Nodes) != 2 || back.Nodes[0].Groups[0].Term != 5 {
 		t.Errorf("%v: %s", err, r.out.String())
 	}
-	status.Unreachable = map[string]string{"n3": "connection refused"}
+	status.Unreachable = map[bridge.NodeID]string{"n3": "connection refused"}
 	r = startCmd(t, vars, nil, "status")
 	r.wait(t, exitFailed)
 	if !strings.Contains(r.out.String(), "unreachable: connection refused") || !strings.Contains(r.err.String(), "unreachable: n3") {

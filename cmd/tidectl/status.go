@@ -16,22 +16,21 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/cmd/internal/health"
 )
 
 const statusSynopsis = `status [flags]
 
 Shows the nodes, the Raft groups with their coordinators and terms, and the partitions with coordinator,
-epoch, last sequence number and lag, as the first admin address that answers sees them. Then it lists configured
-topics that are missing in Kafka, and what to do. It fails if no address answers or a node is unreachable.
+epoch, last sequence number and lag, as the first admin address that answers sees them. A lag of ? is unknown.
+Then it lists what is wrong, such as a missing topic or an unreachable Kafka, and what to do.
+It fails if no address answers or a node is unreachable.
 
   tidectl status
   tidectl status -o json -admin 10.0.0.5:8081`
 
 // clusterStatus is the answer to GET /status?cluster=true.
-type clusterStatus struct {
-	Nodes       []bridge.NodeStatus `json:"nodes"`
-	Unreachable map[string]string   `json:"unreachable,omitempty"` // node -> why
-}
+type clusterStatus = health.Cluster
 
 // maxStatus limits the size of an answer, in bytes. A few thousand partitions need a few MB.
 const maxStatus = 64 << 20
@@ -77,7 +76,11 @@ func runStatus(ctx context.Context, args []string, e env) error {
 		err = printStatus(e.out, status)
 	}
 	if err == nil && len(status.Unreachable) > 0 {
-		err = fmt.Errorf("unreachable: %s", strings.Join(slices.Sorted(maps.Keys(status.Unreachable)), ", "))
+		var names []string
+		for _, id := range slices.Sorted(maps.Keys(status.Unreachable)) {
+			names = append(names, string(id))
+		}
+		err = fmt.Errorf("unreachable: %s", strings.Join(names, ", "))
 	}
 	return err
 }
@@ -150,7 +153,12 @@ func printStatus(w io.Writer, s *clusterStatus) error {
 		}
 		fmt.Fprintf(t, "%s\t%d\t%d\t%s\t%d\t%d\t%d\t%s\n", p.Topic, p.Partition, p.Group, or(string(p.Coordinator), "none"), p.Epoch, p.Seqno, p.Next, lag)
 	}
-	if not := notServed(s); len(not) > 0 {
+	outages := health.Outages(*s)
+	isExplained := func(message string) bool {
+		return slices.ContainsFunc(outages, func(p health.Problem) bool { return slices.Contains(p.Details, message) })
+	}
+	not := slices.DeleteFunc(notServed(s), isExplained)
+	if len(not) > 0 {
 		fmt.Fprintln(t, "\nNOT SERVED")
 		for _, m := range not {
 			fmt.Fprintln(t, m)
@@ -162,8 +170,12 @@ func printStatus(w io.Writer, s *clusterStatus) error {
 			fmt.Fprintf(t, "%s\t%s\t%d\t%d\t%d\n", u.Topic, u.Reason, u.Records, u.Partition, u.Offset)
 		}
 	}
-	if all := warnings(s); len(all) > 0 {
+	all := slices.DeleteFunc(warnings(s), isExplained)
+	if len(all) > 0 {
 		fmt.Fprintf(t, "\nWARNINGS\n%s\n", strings.Join(all, "\n"))
+	}
+	for _, p := range outages { // They come last, where a long table of partitions does not push them off the screen.
+		fmt.Fprintf(t, "\nPROBLEM: %s\ncause: %s\nremedy: %s\n", p.Title, p.Cause, p.Remedy)
 	}
 	return t.Flush()
 }

@@ -44,7 +44,7 @@ var timesOfDay = map[string]int{
 	"cmd/internal/node/admin_auth.go":           2, // when a cookie expires
 	"cmd/internal/node/admin_revoke.go":         1, // when tokens were issued
 	"cmd/internal/node/console.go":              1, // for people
-	"cmd/internal/node/console_status.go":       1, // for people
+	"cmd/internal/console/status.go":            1, // for people
 	"cmd/internal/node/tls.go":                  1, // when a certificate ends
 	"cmd/tidectl/token.go":                      2, // when a token is issued, and expires
 	"cmd/tidectl/revoke.go":                     1, // when tokens expire

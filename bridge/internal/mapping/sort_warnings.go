@@ -49,23 +49,28 @@ func (p *templatePart) describeUnsortable(root []byte) string {
 }
 
 // SortWarnings returns the result of Warnings for the rows that Explain has seen.
-func (m *Mapping) SortWarnings() []string { return Warnings(m, m.explained.snapshot()) }
+func (m *Mapping) SortWarnings() (messages []string) {
+	for _, w := range Warnings(m, m.explained.snapshot()) {
+		messages = append(messages, w.Message)
+	}
+	return messages
+}
 
 // Warnings says which fields of a mapping do not sort, or do not work in rules, as the operator probably expects.
 // rows has the number of rows for each combination of kinds. Only the numbers in a warning change while its cause lasts.
-func Warnings(m *Mapping, rows map[Kinds]int) (all []string) {
-	add := func(warning string) {
-		if warning != "" {
-			all = append(all, warning)
-		}
-	}
+func Warnings(m *Mapping, rows map[Kinds]int) (all []port.TopicWarning) {
 	for i := range m.parts {
+		add := func(key, message string) {
+			if message != "" {
+				all = append(all, port.TopicWarning{Topic: m.Name, Key: fmt.Sprintf("%s in part %d", key, i), Message: message})
+			}
+		}
 		p := &m.parts[i]
 		counts := countKinds(rows, p.sortIndex)
-		add(m.conditionWarning(p, counts))
+		add("condition", m.conditionWarning(p, counts))
 		if p.isSorted() {
-			add(cmp.Or(m.neverSeenWarning(p), m.noOrderWarning(p, counts)))
-			add(m.mixedKindsWarning(p, counts))
+			add("no order", cmp.Or(m.neverSeenWarning(p), m.noOrderWarning(p, counts)))
+			add("mixed kinds", m.mixedKindsWarning(p, counts))
 		}
 	}
 	return all

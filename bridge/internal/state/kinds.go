@@ -25,7 +25,7 @@ func (x *index) lacksKinds(keys *keyindex.Index) bool {
 }
 
 // kindWarnings returns the warnings about the sort fields and conditions of a mapping's index.
-func (x *index) kindWarnings() (out []port.TopicWarning) {
+func (x *index) kindWarnings() []port.TopicWarning {
 	x.mu.Lock()
 	tags := x.keys.TagCounts()
 	x.mu.Unlock()
@@ -34,8 +34,5 @@ func (x *index) kindWarnings() (out []port.TopicWarning) {
 	for tag, n := range tags {
 		rows[mapping.Kinds(tag)] = n
 	}
-	for _, message := range mapping.Warnings(x.mapping, rows) {
-		out = append(out, port.TopicWarning{Topic: x.name, Message: message})
-	}
-	return out
+	return mapping.Warnings(x.mapping, rows)
 }

@@ -159,7 +159,8 @@ func (s *Service) permissionWarnings() (out []port.TopicWarning) {
 		case errors.Is(err, errIndexing), errors.Is(err, errUnverified):
 		case errors.Is(err, errNoTopic) && s.cfg.Now().Sub(s.startedAt) < policyTimeout:
 		case err != nil:
-			out = append(out, port.TopicWarning{Topic: name, Message: fmt.Sprintf("clients get no permission that depends on %s: %v", name, err)})
+			message := fmt.Sprintf("clients get no permission that depends on %s: %v", name, err)
+			out = append(out, port.TopicWarning{Topic: name, Kind: port.ProblemPermissions, Message: message})
 		case x.uncertainAt.Load() != 0 && mono.Now()-x.uncertainAt.Load() < int64(uncertainWarningPeriod):
 			out = append(out, port.TopicWarning{Topic: name, Message: fmt.Sprintf(uncertainKeyWarning, name, x.table.topic)})
 		}

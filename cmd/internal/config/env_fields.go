@@ -68,7 +68,7 @@ func (c *Config) FieldWarnings(served func() []string) (all []port.TopicWarning)
 			why = "there is no such topic: correct the name, or the topic that was meant shows all its fields"
 		}
 		if why != "" {
-			all = append(all, port.TopicWarning{Topic: topic, Message: "TIDEWIRE_FIELDS names fields of " + topic + ", but " + why})
+			all = append(all, port.TopicWarning{Topic: topic, Key: "fields", Message: "TIDEWIRE_FIELDS names fields of " + topic + ", but " + why})
 		}
 	}
 	return all

@@ -56,6 +56,14 @@ func (r *RecordFormats) nameOf(topic string, key bool) string {
 	return found.name()
 }
 
+// ValueFormat returns the name of the format that converts a topic's values, or nothing. r may be nil.
+func (r *RecordFormats) ValueFormat(topic string) string {
+	if r == nil {
+		return ""
+	}
+	return r.nameOf(topic, false)
+}
+
 // joinsColumns reports whether a format makes a topic's keys from their columns. r may be nil.
 func (r *RecordFormats) joinsColumns(topic string) bool {
 	if r == nil {

@@ -1,6 +1,6 @@
-// Package console has the page on the admin port. It shows operators the cluster, its rates and
-// sessions, and lets them try subscriptions and publishes. The page is static, needs no build and
-// loads nothing from other addresses. It uses /status, /sessions and /console/ws of its node. Its
+// Package console has the page on the admin port. It shows whether data flows, what apps can
+// subscribe to, and why a user lacks a record. [View] and [Catalogue] make the answers for the first
+// two. The page is static, needs no build and loads nothing from other addresses. Its
 // plain HTML, CSS and JavaScript modules are embedded in the program.
 package console
 

@@ -1,5 +1,11 @@
 package console
 
+import (
+	"time"
+
+	"github.com/tidewire/tidewire/cmd/internal/health"
+)
+
 // maxTopics is how many topics the page lists.
 const maxTopics = 200
 
@@ -7,35 +13,51 @@ const maxTopics = 200
 type Topics struct {
 	All   int     `json:"all"`
 	Shown []Topic `json:"shown"` // the first ones
-	last  string
 }
 
 // A Topic has the sums of its partitions. Rate is in offsets per second, and null while it is not known.
 type Topic struct {
 	Topic      string   `json:"topic"`
 	Partitions int      `json:"partitions"`
-	Lag        int64    `json:"lag"`
+	Lag        int64    `json:"lag"`                   // It is -1 if no partition's lag is known.
+	UnknownLag int      `json:"unknown_lag,omitempty"` // Lag leaves out this many partitions.
+	IsLagging  bool     `json:"lagging,omitempty"`
 	Rate       *float64 `json:"rate"`
 	// Mapping is how the node makes the topic from another, as in orders:${customerId}/${key}. Empty: it is in Kafka.
 	Mapping string `json:"mapping,omitempty"`
+
+	behind time.Duration
 }
 
-// Add adds a partition. Those of a topic must follow each other. A negative lag is not known.
-func (all *Topics) Add(topic string, lag int64, rate *float64) {
-	if topic != all.last {
-		if all.All, all.last = all.All+1, topic; all.All <= maxTopics {
-			all.Shown = append(all.Shown, Topic{Topic: topic})
+// sumByTopic needs the partitions of each topic to follow each other.
+func sumByTopic(partitions []Partition) []Topic {
+	all := []Topic{}
+	for i, p := range partitions {
+		if i == 0 || p.Topic != partitions[i-1].Topic {
+			all = append(all, Topic{Topic: p.Topic, Lag: -1})
 		}
+		all[len(all)-1].add(p)
 	}
-	if all.All > maxTopics {
-		return
+	return all
+}
+
+func (t *Topic) add(p Partition) {
+	t.Partitions++
+	if p.Lag < 0 {
+		t.UnknownLag++
+	} else {
+		t.Lag = max(t.Lag, 0) + p.Lag
 	}
-	t := &all.Shown[all.All-1]
-	t.Partitions, t.Lag = t.Partitions+1, t.Lag+max(lag, 0)
-	if rate != nil {
+	t.behind = max(t.behind, p.behind)
+	t.IsLagging = t.behind >= health.MaxBehind
+	if p.Rate != nil {
 		if t.Rate == nil {
 			t.Rate = new(float64)
 		}
-		*t.Rate += *rate
+		*t.Rate += *p.Rate
 	}
+}
+
+func (t *Topic) progress() health.Progress {
+	return health.Progress{Topic: t.Topic, Partitions: t.Partitions, Unknown: t.UnknownLag, Lag: max(t.Lag, 0), Behind: t.behind}
 }

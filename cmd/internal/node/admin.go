@@ -15,6 +15,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/cmd/internal/health"
 	"github.com/tidewire/tidewire/replication"
 )
 
@@ -46,10 +47,11 @@ func (n *Node) adminHandler() http.Handler {
 		fmt.Fprintln(w, "ready")
 	})
 	mux.Handle("GET /metrics", promhttp.HandlerFor(n.metrics.registry, promhttp.HandlerOpts{}))
-	view := &consoleView{}
+	view := n.consoleView()
 	mux.HandleFunc("GET /status", func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Query().Get("view") == "console" {
-			n.consoleStatus(w, r, view)
+			w.Header().Set("Cache-Control", "no-store")
+			writeJSON(w, view.Status(r.Context(), r.URL.Query().Get("topic"), r.URL.Query().Get("order")))
 			return
 		}
 		if r.URL.Query().Get("cluster") == "true" {
@@ -106,12 +108,19 @@ func (n *Node) Status() bridge.NodeStatus {
 		Records: n.metrics.records.Load(), RecordBytes: n.metrics.recordBytes.Load(),
 		Delivered: edge.Delivered, DeliveredBytes: edge.Bytes, Publishes: edge.Acked, NotPublished: edge.NotAcked,
 		SlowCloses: edge.SlowCloses,
+
+		RecordAgeMillis: n.metrics.ageMillis.Load(), RecordAgeSamples: n.metrics.ageSamples.Load(),
+		DeliveredAgeMillis: edge.AgeMillis, DeliveredAgeSamples: edge.AgeSamples,
 	}
 	s.Cache = bridge.CacheStatus{Bytes: store.Bytes, Budget: store.Budget, Records: store.Records}
 	if n.isUp() {
 		if e, ok := n.replication.(*replication.Edge); ok {
 			s.Role, s.Source = "edge", e.Source()
 		}
+		if n.voter != nil {
+			s.Edges = n.voter.Edges()
+		}
+		s.Kafka = n.kafkaStatus()
 		s.Groups = n.replication.Groups()
 		s.ClusterPort = n.replication.Protection()
 		s.Partitions = n.bridge.PartitionStatuses()
@@ -127,10 +136,7 @@ func (n *Node) Status() bridge.NodeStatus {
 }
 
 // A ClusterStatus has every node's own status, and the reasons for those that are missing.
-type ClusterStatus struct {
-	Nodes       []bridge.NodeStatus      `json:"nodes"`
-	Unreachable map[bridge.NodeID]string `json:"unreachable,omitempty"`
-}
+type ClusterStatus = health.Cluster
 
 // peerStatusTimeout limits the request to each other node.
 const peerStatusTimeout = 2 * time.Second

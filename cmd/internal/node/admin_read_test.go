@@ -38,6 +38,8 @@ func TestAdminReadToken(t *testing.T) {
 		{"GET", "/sessions", read, "", 403, "the read token"},
 		{"GET", "/admin/revocations", read, "", 403, "the read token"},
 		{"GET", "/debug/pprof/heap", read, "", 403, "the read token"},
+		{"GET", "/console/topics", read, "", 403, "the read token"},
+		{"GET", "/console/topics", "", "", 401, ""},
 		{"GET", "/console/ws", read, "", 403, "the read token"},
 		{"POST", "/members/remove", read, "", 403, "the read token"},
 		{"POST", "/admin/revoke", read, "", 403, "the read token"},

@@ -20,9 +20,29 @@ func (n *Node) consoleRoutes(mux *http.ServeMux) {
 	mux.Handle("GET /console/", console.Handler())
 	mux.Handle("GET /console/ws", http.HandlerFunc(n.edge.ServeWS))
 	mux.HandleFunc("GET /console/schema", n.topicSchema)
+	mux.HandleFunc("GET /console/topics", n.consoleTopics)
 	mux.Handle("GET /explain", n.explainHandler())
 	listing := make(chan struct{}, 1) // one at a time, because a list goes through every session
 	mux.HandleFunc("GET /sessions", func(w http.ResponseWriter, r *http.Request) { n.sessions(w, r, listing) })
+}
+
+// consoleView returns what answers GET /status?view=console.
+func (n *Node) consoleView() *console.View {
+	return &console.View{Ask: n.ClusterStatus, Mappings: n.cfg.Mappings, IsRead: func(topic string) bool {
+		topics := n.kafkaTopics.Load()
+		return topics == nil || (*topics)[topic].Exposed
+	}}
+}
+
+// consoleTopics answers GET /console/topics?topic=.
+func (n *Node) consoleTopics(w http.ResponseWriter, r *http.Request) {
+	if !n.isUp() {
+		http.Error(w, "the node is starting", http.StatusServiceUnavailable)
+		return
+	}
+	c := console.Catalogue{Config: &n.cfg, Bridge: n.bridge, Cache: n.store, ClientAddr: n.Addr(), Missing: n.topics.Missing()}
+	w.Header().Set("Cache-Control", "no-store")
+	writeJSON(w, c.List(r.Context(), r.URL.Query().Get("topic")))
 }
 
 // topicSchema answers GET /console/schema?topic=. The console shows the same model that apps get in

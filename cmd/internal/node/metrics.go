@@ -18,7 +18,8 @@ import (
 type metrics struct {
 	registry *prometheus.Registry
 
-	records, recordBytes atomic.Int64 // of all topics, for /status
+	records, recordBytes  atomic.Int64 // of all topics, for /status
+	ageMillis, ageSamples atomic.Int64 // the sum and the count of delay, for /status
 
 	ingested  *prometheus.CounterVec
 	bytes     *prometheus.CounterVec
@@ -31,8 +32,9 @@ type metrics struct {
 	undecoded *prometheus.CounterVec
 	throttled prometheus.Counter
 
-	mu     sync.Mutex
-	topics map[string]*topicSeries
+	mu         sync.Mutex
+	topics     map[string]*topicSeries
+	ingestedAt time.Time // of the last batch
 }
 
 // topicSeries are the series that each batch of a topic changes. To find them by their labels would
@@ -147,7 +149,9 @@ func (m *metrics) Ingested(topic string, records []bridge.Record) {
 	}
 	m.records.Add(int64(len(records)))
 	m.recordBytes.Add(int64(n))
+	now := time.Now()
 	m.mu.Lock()
+	m.ingestedAt = now
 	s := m.topics[topic]
 	if s == nil {
 		s = &topicSeries{m.ingested.WithLabelValues(topic), m.bytes.WithLabelValues(topic), m.delay.WithLabelValues(topic)}
@@ -157,7 +161,22 @@ func (m *metrics) Ingested(topic string, records []bridge.Record) {
 	s.records.Add(float64(len(records)))
 	s.bytes.Add(float64(n))
 	last := records[len(records)-1].Timestamp
-	s.delay.Observe(max(0, time.Since(time.UnixMilli(last)).Seconds()))
+	age := max(0, now.Sub(time.UnixMilli(last)))
+	s.delay.Observe(age.Seconds())
+	if last > 0 { // A record may have no timestamp.
+		m.ageMillis.Add(age.Milliseconds())
+		m.ageSamples.Add(1)
+	}
+}
+
+// idleSeconds returns the time since the last record, or -1 if there was none.
+func (m *metrics) idleSeconds() int64 {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.ingestedAt.IsZero() {
+		return -1
+	}
+	return int64(time.Since(m.ingestedAt).Seconds())
 }
 
 // Lag implements bridge.Metrics.

@@ -167,6 +167,7 @@ func (n *Node) buildBridge() error {
 	n.registry = registry
 	n.bridge = bridge.New(settings)
 	n.feed = kafkaio.NewFeed(n.client, n.topics, n.offsets, n.traces.Sink(n.bridge), kafkaio.FeedConfig{})
+	n.feed.OnLagUnknown(n.bridge.LagUnknown)
 	n.bridge.SetFeed(n.feed)
 	n.metrics.watchStuck(n.stuck)
 	n.metrics.watchRevocations(n.bridge)

@@ -3,7 +3,6 @@ package node
 import (
 	"cmp"
 	"context"
-	"regexp"
 	"slices"
 	"time"
 
@@ -34,9 +33,6 @@ func (n *Node) topicWarnings() []port.TopicWarning {
 	return all
 }
 
-// rowCounts matches the numbers in a warning that change while its cause stays the same.
-var rowCounts = regexp.MustCompile(`\d+ rows?`)
-
 // watchLists finds out why lists are empty or will lose rows, until ctx ends. It logs each reason
 // when it appears. What producers send can change the reasons of records again and again, so those
 // are logged once for each topic and kind.
@@ -46,11 +42,11 @@ func (n *Node) watchLists(ctx context.Context) {
 		askedAt  time.Time
 		expiring []port.TopicWarning
 		noticed  []port.TopicWarning // by the formats of topics
-		logged   = map[[2]string]bool{}
+		logged   = map[port.TopicWarning]bool{}
 	)
-	isNew := func(topic, kind string) bool {
-		was := logged[[2]string{topic, kind}]
-		logged[[2]string{topic, kind}] = true
+	isNew := func(w port.TopicWarning) bool {
+		was := logged[w.Identity()]
+		logged[w.Identity()] = true
 		return !was
 	}
 	warn := func(w port.TopicWarning) { n.log.Warn().Str("topic", w.Topic).Msg(w.Message) }
@@ -71,20 +67,15 @@ func (n *Node) watchLists(ctx context.Context) {
 			if !u.Warns {
 				continue
 			}
-			empty = append(empty, port.TopicWarning{Topic: u.Topic, Message: u.Message})
-			if isNew(u.Topic, u.Reason) {
+			w := port.TopicWarning{Topic: u.Topic, Kind: port.ProblemUnmapped, Key: u.Reason, Message: u.Message}
+			empty = append(empty, w)
+			if isNew(w) {
 				n.log.Warn().Str("topic", u.Topic).Str("reason", u.Reason).Int32("partition", u.Partition).Int64("offset", int64(u.Offset)).Msg(u.Message)
 			}
 		}
-		cut := n.cfg.FieldWarnings(n.bridge.Topics)
-		for _, w := range cut {
-			if isNew(w.Topic, "fields") {
-				warn(w)
-			}
-		}
-		wrong := append(n.bridge.WrongLists(), n.ruleTables.warnings()...)
-		for _, w := range wrong {
-			if isNew(w.Topic, rowCounts.ReplaceAllString(w.Message, "")) {
+		others := slices.Concat(n.cfg.FieldWarnings(n.bridge.Topics), n.bridge.WrongLists(), n.ruleTables.warnings(), n.memoryWarnings())
+		for _, w := range others {
+			if isNew(w) {
 				warn(w)
 			}
 		}
@@ -97,16 +88,7 @@ func (n *Node) watchLists(ctx context.Context) {
 			}
 			noticed = now
 		}
-		short := n.memoryWarnings()
-		for _, w := range short {
-			if isNew(w.Topic, w.kind) {
-				warn(w.TopicWarning)
-			}
-		}
-		all := slices.Concat(empty, cut, wrong, expiring, noticed)
-		for _, w := range short {
-			all = append(all, w.TopicWarning)
-		}
+		all := slices.Concat(empty, others, expiring, noticed)
 		n.listWarnings.Store(&all)
 	}
 }

@@ -15,10 +15,21 @@ import (
 func (n *Node) kafkaWarnings() (all []port.TopicWarning) {
 	for _, o := range kafkaio.Operations(n.client) {
 		if o.Failure != "" {
-			all = append(all, port.TopicWarning{Message: fmt.Sprintf("%s %s", n.cfg.NodeID, o.Failure)})
+			all = append(all, port.TopicWarning{Kind: port.ProblemOperation, Key: o.Operation, Message: fmt.Sprintf("%s %s", n.cfg.NodeID, o.Failure)})
 		}
 	}
 	return all
+}
+
+// kafkaStatus says at once whether Kafka answers, whereas the warnings wait until a failure has lasted.
+func (n *Node) kafkaStatus() *port.KafkaStatus {
+	s := n.feed.Status()
+	s.IdleSeconds = n.metrics.idleSeconds()
+	err := n.otherKafka()
+	if err != nil {
+		s.Failure, s.Error = port.KafkaIsAnother, err.Error()
+	}
+	return &s
 }
 
 // kafkaFailingMetric has a series for every operation, also while it works.

@@ -12,19 +12,13 @@ import (
 // deploy/prometheus/alerts.yml has the same.
 const nearlyFull = 80
 
-// A memoryWarning says that indexes lack memory. Its figures change all the time, so it is logged once for each kind.
-type memoryWarning struct {
-	port.TopicWarning
-	kind string
-}
-
 // memoryWarnings names the topics whose indexes do not fit. If there are none, it names the one that is refused
 // next, provided that the memory is nearly full.
-func (n *Node) memoryWarnings() (all []memoryWarning) {
+func (n *Node) memoryWarnings() (all []port.TopicWarning) {
 	memory := n.bridge.IndexMemory()
 	topics := n.bridge.StateTopics()
-	warn := func(topic, kind, what string) {
-		all = append(all, memoryWarning{port.TopicWarning{Topic: topic, Message: what + ": " + n.memoryAdvice(memory.Advised)}, kind})
+	warn := func(topic, key, what string) {
+		all = append(all, port.TopicWarning{Topic: topic, Kind: port.ProblemMemory, Key: key, Message: what + ": " + n.memoryAdvice(memory.Advised)})
 	}
 	for _, t := range topics {
 		if t.Message != "" {

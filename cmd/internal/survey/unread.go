@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/bridge/port"
 )
 
 // findUnread returns how many partitions of this node's topics nobody has been reading for Patience, and
@@ -40,7 +41,7 @@ func (s *Survey) findUnread(now time.Time, own Own) (partitions int, topics []br
 		if len(unread) > 1 {
 			others = fmt.Sprintf(", and %d more", len(unread)-1)
 		}
-		topics = append(topics, bridge.NotServed{Topic: name, Message: fmt.Sprintf(
+		topics = append(topics, bridge.NotServed{Topic: name, Kind: port.ProblemUnread, Message: fmt.Sprintf(
 			"nobody reads partition %d of topic %s%s: %s", unread[0], name, others, firstWhy)})
 	}
 	return partitions, topics

@@ -1,4 +1,4 @@
-package node
+package console
 
 import (
 	"encoding/json"
@@ -7,12 +7,13 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/cmd/internal/health"
 )
 
 // manyPartitions returns the status of three nodes, of which n1 coordinates all partitions. next
 // returns the next offset of partition i.
-func manyPartitions(parts int, epoch bridge.Epoch, next func(i int) bridge.Offset) ClusterStatus {
-	var s ClusterStatus
+func manyPartitions(parts int, epoch bridge.Epoch, next func(i int) bridge.Offset) health.Cluster {
+	var s health.Cluster
 	for n := 1; n <= 3; n++ {
 		node := bridge.NodeStatus{Node: bridge.NodeID(fmt.Sprint("n", n))}
 		for i := range parts {
@@ -31,11 +32,11 @@ func manyPartitions(parts int, epoch bridge.Epoch, next func(i int) bridge.Offse
 // 5 MB with 10,000 partitions.
 func TestConsoleGetsWhatItShows(t *testing.T) {
 	const parts = 10_000
-	var v consoleView
+	v := View{IsRead: func(string) bool { return true }}
 	now := time.Now()
 	v.update(manyPartitions(parts, 7, func(int) bridge.Offset { return 100 }), now)
 	first := v.status("", "name")
-	if p := first.Partitions; p.All != parts || p.Found != parts || len(p.Shown) != consoleShown || p.LargestLag != parts-1 || p.Epochs != 0 ||
+	if p := first.Partitions; p.All != parts || p.Found != parts || len(p.Shown) != maxPartitions || p.LargestLag != parts-1 || p.Epochs != 0 ||
 		p.Shown[0].Topic != "topic-000" || p.Shown[0].Rate != nil || p.Shown[0].Lag != 0 {
 		t.Errorf("%+v", p)
 	}
@@ -58,5 +59,39 @@ func TestConsoleGetsWhatItShows(t *testing.T) {
 	}
 	if p := v.status("topic-99", "rate").Partitions; p.Found != 100 || p.Shown[0].Rate == nil || *p.Shown[0].Rate != parts-1 {
 		t.Errorf("%+v", p)
+	}
+}
+
+func onePartition(next bridge.Offset, lag int64) health.Cluster {
+	partitions := []bridge.PartitionStatus{{Topic: "a", Next: next, Lag: lag}, {Topic: "no-longer-configured", Lag: -1}}
+	return health.Cluster{Nodes: []bridge.NodeStatus{{Node: "n1", Ready: true, Partitions: partitions}}}
+}
+
+func TestUnknownFiguresAreNotZero(t *testing.T) {
+	v := View{IsRead: func(topic string) bool { return topic == "a" }}
+	now := time.Now()
+	v.update(onePartition(5, 0), now)
+	v.update(onePartition(5, -1), now.Add(time.Second))
+	s := v.status("", "")
+	a := s.Topics.Shown[0]
+	if a.Lag != -1 || a.UnknownLag != 1 || a.Rate != nil || s.Partitions.LargestLag != -1 || s.Health.Level != health.Down {
+		t.Errorf("%+v", s)
+	}
+}
+
+// The cluster reads 1,000 records a second, and stays behind by a constant time.
+func TestLaggingDependsOnTimeAndDoesNotFlap(t *testing.T) {
+	for _, secondsBehind := range []int64{0, 2, 8, 20, 100} {
+		v := View{IsRead: func(topic string) bool { return topic == "a" }}
+		start := time.Now()
+		for second := range 300 {
+			elapsed := time.Duration(second) * time.Second
+			v.update(onePartition(bridge.Offset(1000*second), 1000*secondsBehind), start.Add(elapsed))
+			s := v.status("", "")
+			want := secondsBehind > 2 && elapsed >= health.MaxBehind
+			if s.Topics.Shown[0].IsLagging != want || (s.Health.Level != health.OK) != want {
+				t.Fatalf("%d s behind, after %v: %+v", secondsBehind, elapsed, s.Health)
+			}
+		}
 	}
 }
