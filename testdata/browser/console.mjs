@@ -1,6 +1,8 @@
 // The console shows a cluster under load: a hundred subscribers, and one that does not read.
 // it.args.stalled is the address of this one. The scenario also subscribes and publishes in the
 // console, with the keyboard alone.
+import { openView } from './consolelib.mjs';
+
 export async function run(it) {
   const { subscribers, stalled } = it.args;
   const context = await it.browser();
@@ -25,6 +27,7 @@ export async function run(it) {
     check(into > 1 && out > into * (subscribers / 4), `${into} records in and ${out} delivered a second to ${subscribers} subscribers`);
   });
 
+  await openView(page, 'Cluster');
   await it.until('the node cards', page, () => document.querySelectorAll('#node-list .card').length === 3 && [...document.querySelectorAll('#node-list .card')].every((c) => c.textContent.includes('ready')));
   await it.settles(async (check) => {
     check(await page.locator('#groups tr').count() === 8, 'there are not eight groups');
@@ -32,13 +35,17 @@ export async function run(it) {
     for (const row of await page.locator('#parts tr').allInnerTexts()) {
       check(/^\S+\/\d\s+n\d\s+[\d.,k]+\s+([\d,]+|\?)\s+\d+\s+[\d,]+\s+[\d,]+$/.test(row), `a partition's row: ${JSON.stringify(row)}`);
     }
+  });
+  await openView(page, 'Overview');
+  await it.settles(async (check) => {
     check(/^chat\s+2\s+[\d.,k]+\s+[\d,]+\s+–\s+–\s+–$/.test(await page.locator('#topic-rows tr').first().innerText()), 'the first topic is not chat with two partitions');
   });
   const view = page.viewportSize();
   await page.setViewportSize({ width: 1366, height: 768 });
-  const [topics, sessions, groups, events] = await page.evaluate(() => ['#topics', '#sessions', '#coordinators', 'section:has(#events)'].map((s) => document.querySelector(s).getBoundingClientRect().toJSON()));
-  it.check(topics.top === sessions.top && topics.top < 400 && groups.top > 768, 'the console does not open with topics and sessions');
-  it.check(sessions.right > 1300 && events.right > 1300, 'a row is not full');
+  const [flow, tiles, topics, events] = await page.evaluate(() => ['#flow', '#tiles', '#topics', 'section:has(#events)'].map((s) => document.querySelector(s).getBoundingClientRect().toJSON()));
+  it.check(flow.bottom < 400 && topics.top === events.top && await page.locator('#coordinators').isHidden(), 'the console does not open with the flow of data');
+  it.check([flow, tiles, events].every((box) => box.right > 1300), 'a row is not full');
+  await openView(page, 'Cluster');
   it.check(await page.locator('.cards .card').last().evaluate((card) => card.getBoundingClientRect().right) > 1300, 'the nodes do not fill their row');
   await page.setViewportSize(view);
   await page.getByLabel('Filter topics').fill('chat');
@@ -46,6 +53,7 @@ export async function run(it) {
   await page.getByLabel('Filter topics').fill('');
 
   // The client that does not read is the furthest behind.
+  await openView(page, 'Sessions');
   await it.until('the stalled client to be first', page, (address) => {
     const first = document.querySelector('#session-list summary');
     return first?.querySelector('.remote').textContent === address && !first.querySelector('.pill').hidden && /^[\d,]+ behind$/.test(first.querySelector('.lag').textContent);
@@ -63,7 +71,7 @@ export async function run(it) {
   await page.evaluate(() => { document.activeElement.blur(); window.scrollTo(0, 0); });
   await page.getByRole('link', { name: 'Skip to the content' }).focus();
   it.check((await page.locator('.skip').boundingBox()).x >= 0, 'the skip link is not visible when it has the focus');
-  for (const name of ['Find', 'Topics', 'Sessions', 'Traffic', 'Nodes', 'Try', 'Partitions', 'Coordinators']) {
+  for (const name of ['Overview', 'Topics', 'Sessions', 'Cluster']) {
     await page.keyboard.press('Tab');
     const focused = await page.evaluate(() => [document.activeElement.textContent, getComputedStyle(document.activeElement).outlineStyle]);
     it.check(focused[0] === name && focused[1] !== 'none', `Tab leads to ${focused}, not to ${name}`);
@@ -72,6 +80,7 @@ export async function run(it) {
     .filter((e) => !e.labels?.length && !e.textContent.trim() && !e.getAttribute('aria-label')).map((e) => e.id));
   it.check(fields.length === 0, `without a name: ${fields}`);
 
+  await openView(page, 'Topics');
   await page.locator('#sub-subject').focus();
   await page.keyboard.type('/chat/tried');
   await page.keyboard.press('Enter');
@@ -98,6 +107,7 @@ export async function run(it) {
   await page.keyboard.press('Tab');
   await it.until('the schema of what is tried', page, () => /^Schema of my-trades\s*Trade\s+trader: string\s/.test(document.querySelector('#schema:not([hidden])')?.textContent));
   // The search says where the record is. It is asked again, because a busy node may not answer in time.
+  await openView(page, 'Sessions');
   await page.locator('#ask-subject').fill('/chat/tried');
   await it.until('who gets the record', page, () => {
     const said = document.getElementById('verdict').textContent;
@@ -107,6 +117,7 @@ export async function run(it) {
   });
   it.check(/topic chat, partition \d, offset \d+.*from the console.*\/chat\/tried, at /.test(await page.locator('#facts').textContent()), 'the search does not show the record and the session');
   await it.shots(page, 'console');
+  await openView(page, 'Topics');
   await page.locator('#sub-subject').fill('/chat/tried');
   await page.keyboard.press('Tab');
   await it.until('no schema of what has none', page, () => document.getElementById('schema').hidden);

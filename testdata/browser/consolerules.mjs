@@ -1,7 +1,10 @@
 // The console's search names the rule that decides about a user, and the key that is there or missing.
+import { openView } from './consolelib.mjs';
+
 export async function run(it) {
   const page = await it.page(await it.browser());
   await page.goto(it.args.admin);
+  await openView(page, 'Sessions');
   await page.locator('#ask-subject').fill('/queue/7/17');
 
   await page.locator('#ask-user').fill('anna');

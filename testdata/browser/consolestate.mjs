@@ -1,8 +1,11 @@
 // With the switch beside Subscribe, the console shows the newest record of each key that exists, and
 // says if a topic has no state. Without it, the console shows the history.
+import { openView } from './consolelib.mjs';
+
 export async function run(it) {
   const page = await it.page(await it.browser());
   await page.goto(it.args.admin);
+  await openView(page, 'Topics');
   const subject = '/orders/console/*';
   const withState = page.getByLabel('with the newest record of each key');
   const subscribe = async (text) => {

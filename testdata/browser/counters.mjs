@@ -8,11 +8,12 @@ export async function run(it) {
   const answers = [];
   let wake = () => {};
   let topics = [];
+  const summary = { health: { level: 'ok', headline: 'Data flows', problems: [] }, ingest: { topics: 0, partitions: 0, lag: 0, unknown_lag: 0 } };
   await page.route('**/status?*', async (route) => {
     while (answers.length === 0) await new Promise((resolve) => { wake = resolve; });
     const next = answers.shift();
     // If the page has given up, fulfill fails: keep the answer for its next request.
-    await route.fulfill({ json: { nodes: next, topics: { all: topics.length, shown: topics }, partitions: { all: 0, found: 0, largest_lag: 0, epochs: 0, shown: [] } } }).catch(() => answers.unshift(next));
+    await route.fulfill({ json: { ...summary, nodes: next, topics: { all: topics.length, shown: topics }, partitions: { all: 0, found: 0, largest_lag: 0, epochs: 0, shown: [] } } }).catch(() => answers.unshift(next));
   });
   const node = (name, uptime, delivered) => ({
     node: name, version: '', uptime_seconds: uptime, ready: true, connections: 3, subscriptions: 4, client: 'c', groups: [], partitions: [],
@@ -36,6 +37,9 @@ export async function run(it) {
   it.check(/these nodes do not report it/.test(await page.locator('#tiles').textContent()), 'the page does not say why there are no rates');
   await shows('a node that builds a state', [{ ...node('a', 11, null), state: [{ topic: 'orders', waiting: 3, percent: 40 }] }], ['–', '–']);
   it.check((await page.locator('#node-list').textContent()).includes('indexing orders: 40%'), 'the page does not show how far the state is');
+
+  await shows('clients only on edges', [{ ...node('a', 11, null), connections: 0, edges: 2 }], ['–', '–']);
+  it.check((await page.locator('#apps-scope').textContent()).endsWith('; 2 edges unknown'), 'the page does not say that it lacks the clients of edges');
 
   const index = (keys, bytes, room) => ({ topic: 'orders', keys, bytes, room });
   const orders = () => page.locator('#topic-rows td').allTextContents();

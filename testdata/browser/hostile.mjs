@@ -2,6 +2,8 @@
 // script runs, no element is added, and the pages stay as wide as the window. it.args.hostile has
 // the keys that the Go test subscribes to and publishes with. It also uses them as values and
 // headers. A node cannot have a hostile name, so these come in faked answers.
+import { openView } from './consolelib.mjs';
+
 export async function run(it) {
   const { hostile } = it.args;
   const context = await it.browser();
@@ -14,6 +16,12 @@ export async function run(it) {
     it.check(found.made === 0, `${what}: ${found.made} elements were made of data`);
     await it.noOverflow(page, what);
   };
+  const innocentViews = async (page, what) => {
+    for (const view of ['Overview', 'Sessions', 'Cluster', 'Topics']) {
+      await openView(page, view);
+      await innocent(page, `${what}, ${view}`);
+    }
+  };
 
   const page = await it.page(context, new URL('/console/', it.args.admin).href);
   await page.setViewportSize({ width: 390, height: 844 });
@@ -23,6 +31,7 @@ export async function run(it) {
     return document.getElementById('session-list').textContent.includes('<img src=x onerror=');
   });
   // Records with hostile keys, values and headers, in the list.
+  await openView(page, 'Topics');
   await page.locator('#sub-history').fill('-1');
   await page.locator('#sub-subject').fill('/chat/*');
   await page.locator('#sub-subject').press('Enter');
@@ -34,7 +43,7 @@ export async function run(it) {
   await page.locator('#sub-subject').fill(`/chat/${hostile[0]}`);
   await page.locator('#sub-subject').press('Enter');
   await it.until('two subscriptions', page, () => document.querySelectorAll('#subs li').length === 2);
-  await innocent(page, 'the console');
+  await innocentViews(page, 'the console');
   await it.shot(page, 'console-hostile-phone');
 
   // Faked answers, which no node would give.
@@ -48,9 +57,8 @@ export async function run(it) {
     s.partitions.last_epoch = nasty;
     s.topics.shown[0].topic = nasty;
     for (const p of s.partitions.shown) Object.assign(p, { topic: nasty, coordinator: nasty, lag: 1e15, epoch: 1e6 });
-    s.nodes[1].not_served = [{ topic: nasty, message: `no topic ${nasty}` }];
-    s.nodes[1].warnings = [{ topic: nasty, message: `they lack ${nasty}` }];
-    s.nodes[1].differs = [{ node: 'zz', settings: [nasty] }];
+    s.nodes[0].kafka.brokers = [nasty];
+    s.health.problems = [{ key: nasty, level: 'degraded', stage: 'kafka', title: nasty, effect: nasty, cause: nasty, remedy: nasty, details: [nasty] }];
     await route.fulfill({ json: s });
   });
   await faked.route('**/sessions?*', (route) => route.fulfill({ json: { node: nasty, now: Date.now(), connections: 1, subscriptions: 1, blocked: 1, behind: 1,
@@ -60,11 +68,12 @@ export async function run(it) {
   await faked.goto(new URL('/console/', it.args.admin).href);
   await it.until('the faked nodes', faked, (n) => document.getElementById('node-list').textContent.includes(n) && document.getElementById('session-list').textContent.includes(n) &&
     document.getElementById('groups').textContent.includes(n) && document.getElementById('parts').textContent.includes(n) &&
-    document.getElementById('missing').checkVisibility() && document.getElementById('missing').textContent.replace(/^n\d/, '') === ` and zz differ in ${n}no topic ${n}they lack ${n}`, nasty);
+    document.getElementById('problems').checkVisibility() && document.getElementById('problems').textContent === `${n}${n}Cause${n}Remedy${n}1 related message${n}`, nasty);
+  await openView(faked, 'Sessions');
   await faked.locator('#ask-subject').fill('/chat/x');
   await faked.locator('#ask-subject').press('Enter');
   await it.until('the faked report', faked, (n) => document.getElementById('verdict').textContent === n && document.getElementById('facts').textContent.includes(n), nasty);
-  await innocent(faked, 'the console with hostile answers');
+  await innocentViews(faked, 'the console with hostile answers');
   await it.shot(faked, 'console-hostile-answers-phone');
 
   // The demo's page: prices with hostile keys, a chat with hostile names and texts.

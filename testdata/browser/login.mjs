@@ -1,6 +1,8 @@
 // If the admin port requires a token, the console asks for it, and refuses a wrong one. With the
 // right one it shows everything and can subscribe, also after a reload. No script can read the
 // token.
+import { openView } from './consolelib.mjs';
+
 export async function run(it) {
   const context = await it.browser();
   const page = await it.page(context, it.args.admin);
@@ -17,6 +19,7 @@ export async function run(it) {
   await enter(it.args.token);
   const shown = () => !document.getElementById('login').open && document.querySelectorAll('#node-list .card').length === 1 && document.getElementById('silent').hidden;
   await it.until('the console', page, shown);
+  await openView(page, 'Topics');
   await page.getByLabel('Subject').first().fill('/none/k');
   await page.getByRole('button', { name: 'Subscribe', exact: true }).click();
   await it.until('an answer over its WebSocket', page, () => /bad_subject/.test(document.getElementById('log').textContent));

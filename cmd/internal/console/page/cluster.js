@@ -1,3 +1,4 @@
+// The view of nodes, Raft groups and partitions.
 import { $, element, put, Keyed, cells, count, counted, rate, bytes, span } from './dom.js';
 
 // bestGroups returns the newest report on each group: that with the highest term, preferably from its coordinator.
@@ -57,7 +58,7 @@ export function showNodes(nodes, unreachable, rates, groups) {
     put(row.name, n.node);
     put(row.state, n.unreachable !== undefined ? 'unreachable' : n.ready ? 'ready' : 'not ready');
     row.state.classList.toggle('off', !n.ready);
-    put(row.why, n.unreachable ?? [...(n.not_ready ?? []), ...(n.open ?? []), ...statesAtWork(n)].join('; '));
+    put(row.why, n.unreachable ?? [...(n.not_ready ?? []), ...statesAtWork(n)].join('; '));
     row.why.hidden = row.why.textContent === '';
     row.dl.hidden = row.cache.hidden = n.unreachable !== undefined;
     if (n.unreachable !== undefined) return;
@@ -77,8 +78,6 @@ export function showNodes(nodes, unreachable, rates, groups) {
     row.meter.title = `${Math.round(100 * used)}%`;
     put(row.cacheText, `cache ${bytes(n.cache.bytes)} of ${bytes(n.cache.budget)}, ${counted(n.cache.records, 'record')}`);
   });
-  const self = nodes.find((n) => n.node === $('self').textContent);
-  document.title = self && !self.ready ? `${self.node} is not ready – Tidewire` : 'Tidewire console';
 }
 
 // Groups, and how evenly they are spread.
@@ -105,70 +104,6 @@ export function showGroups(nodes, groups) {
     put(row.name, n.node);
     put(row.list, own.length ? own.join(' ') : 'none');
   });
-}
-
-// Configured topics that Kafka does not have, that cannot be read, or that have a warning, and
-// the settings in which nodes differ. The nodes' lists may differ.
-const missingRows = new Keyed($('missing'), () => {
-  const root = element('li');
-  return { root, why: root.appendChild(element('bdi')) };
-});
-
-// Both nodes report a difference, and the order makes the two lines the same.
-const differences = (n) => (n.differs ?? []).map((d) => ({ message: `${[n.node, d.node].sort().join(' and ')} differ in ${d.settings.join(', ')}` }));
-
-export function showMissing(nodes) {
-  const all = [...new Set(nodes.flatMap((n) => [...(n.not_served ?? []), ...(n.warnings ?? []), ...differences(n)]).map((m) => m.message))].sort();
-  missingRows.sync(all, (m) => m, (row, m) => put(row.why, m));
-  $('missing').hidden = all.length === 0;
-}
-
-// This table shows the unmapped records. All nodes count the same ones, but some have begun later, so the highest count is shown.
-const unlistedRows = new Keyed($('unlisted-rows'), () => cells(['topic or mapping', 'reason', 'records', 'last partition', 'last offset'], [2, 3, 4]));
-
-export function showUnlisted(nodes) {
-  const rising = nodes.flatMap((n) => n.unlisted ?? []).sort((a, b) => a.records - b.records);
-  const highest = new Map(rising.map((u) => [`${u.topic} ${u.reason}`, u]));
-  unlistedRows.sync([...highest.keys()].sort(), (key) => key, (row, key) => {
-    const u = highest.get(key);
-    row.fill([u.topic, u.reason.replaceAll('_', ' '), count(u.records), u.partition, u.offset]);
-    row.root.classList.toggle('bad', u.warns);
-  });
-  const now = new Map(nodes.flatMap((n) => n.state ?? []).filter((s) => s.unlisted).map((s) => [s.topic, s.unlisted]));
-  put($('unlisted-now'), [...now].map(([topic, rows]) => `${topic} lacks ${counted(rows, 'row')} now`).join(', '));
-  $('unlisted').hidden = highest.size + now.size === 0;
-}
-
-// Topics: the first ones by name.
-const topicRows = new Keyed($('topic-rows'), () => {
-  const row = cells(['topic', 'partitions', 'records/s', 'lag', 'keys', 'index', 'memory left'], [1, 2, 3, 4, 5, 6]);
-  return { ...row, mapping: row.root.firstChild.appendChild(element('small', undefined, 'mapping dim')) };
-});
-
-const mappingRows = new Keyed($('mappings'), () => ({ root: element('li') }));
-
-// tightestIndexes returns each topic's index on the node where it does not fit, or else has the least room.
-function tightestIndexes(nodes) {
-  const room = (s) => (s.message ? -1 : (s.room ?? Number.MAX_VALUE)); // nodes of an earlier release do not say it
-  const all = nodes.flatMap((n) => n.state ?? []).sort((a, b) => room(b) - room(a));
-  return new Map(all.map((s) => [s.topic, s]));
-}
-
-function indexCells(s) {
-  if (!s) return ['–', '–'];
-  return [s.needs ? `needs ${bytes(s.needs)}` : bytes(s.bytes), s.room === undefined ? '–' : bytes(s.room)];
-}
-
-export function showTopics({ all, shown }, nodes) {
-  const keys = new Map(nodes.flatMap((n) => n.state ?? []).filter((s) => !s.waiting && !s.message).map((s) => [s.topic, s.keys]));
-  const indexes = tightestIndexes(nodes);
-  put($('topics-count'), `${count(all)}${shown.length < all ? `, first ${shown.length} shown` : ''}`);
-  topicRows.sync(shown, (t) => t.topic, (row, t) => {
-    const keyCount = keys.has(t.topic) ? count(keys.get(t.topic)) : '–';
-    row.fill([t.topic, count(t.partitions), rate(t.rate), count(t.lag), keyCount, ...indexCells(indexes.get(t.topic))]);
-    put(row.mapping, t.mapping ? 'mapping' : '');
-  });
-  mappingRows.sync(shown.filter((t) => t.mapping), (t) => t.topic, (row, t) => put(row.root, `${t.topic} = ${t.mapping}`));
 }
 
 // Partitions: those that the node chose by the filter and the order.

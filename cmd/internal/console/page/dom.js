@@ -13,18 +13,39 @@ export function element(name, text, cls) {
 // data returns an element for text from users or Kafka.
 export const data = (text, cls) => element('bdi', text, cls);
 
-// put sets a text only if it changes, so that a selection stays and nothing is redrawn needlessly.
+/**
+ * hasSelection reports whether the user has selected text of an element.
+ * @param {Element} e
+ * @returns {boolean}
+ */
+export function hasSelection(e) {
+  const selection = getSelection();
+  const range = selection?.rangeCount ? selection.getRangeAt(0) : null;
+  return range !== null && !range.collapsed && range.intersectsNode(e);
+}
+
+// put replaces only the part of a text that changes, so that a selection stays and nothing is redrawn needlessly.
 export function put(e, value) {
   const text = String(value);
-  if (e.textContent !== text) e.textContent = text;
+  const old = e.textContent;
+  if (old === text) return;
+  if (!old || !text) {
+    e.textContent = text;
+    return;
+  }
+  const shorter = Math.min(old.length, text.length);
+  let head = 0, tail = 0;
+  while (head < shorter && old[head] === text[head]) head++;
+  while (head + tail < shorter && old.at(-1 - tail) === text.at(-1 - tail)) tail++;
+  e.firstChild.replaceData(head, old.length - head - tail, text.slice(head, text.length - tail));
 }
 
 export function attribute(e, name, value) {
   if (e.getAttribute(name) !== String(value)) e.setAttribute(name, value);
 }
 
-// A list of elements by key. sync adds, removes and orders them. While an element of the list has the focus, existing
-// elements are not moved, because a moved element would lose it.
+// A list of elements by key. sync adds, removes and orders them. While an element of the list has the focus or a selection,
+// existing elements are not moved, because a moved element would lose it.
 export class Keyed {
   constructor(root, make) {
     this.root = root;
@@ -39,7 +60,7 @@ export class Keyed {
       row.root.remove();
       this.rows.delete(key);
     }
-    const focused = this.root.contains(document.activeElement);
+    const focused = this.root.contains(document.activeElement) || hasSelection(this.root);
     let place = this.root.firstElementChild;
     for (const [i, item] of items.entries()) {
       const key = keyOf(item, i);
@@ -56,6 +77,19 @@ export class Keyed {
       show(row, item);
     }
   }
+}
+
+/**
+ * textList returns a function that shows texts as the items of a list.
+ * @param {HTMLElement} root
+ * @returns {(texts: string[]) => void}
+ */
+export function textList(root) {
+  const rows = new Keyed(root, () => {
+    const item = element('li');
+    return { root: item, text: item.appendChild(data('')) };
+  });
+  return (texts) => rows.sync(texts.map((text, i) => ({ text, i })), ({ i }) => i, (row, { text }) => put(row.text, text));
 }
 
 // cells makes a table row with a cell for each name; numbers has the indexes of cells with numbers. On a phone the cells show the

@@ -1,5 +1,5 @@
 // Poll requests an address repeatedly: less often if the answers are slow, as for a large cluster, with growing pauses
-// after failures, and not at all while the page is hidden.
+// after failures, and not at all while the page is hidden or on.isWanted() is false.
 
 const TIMEOUT = 8000, SLOWEST = 10000, LONGEST = 30000;
 
@@ -20,6 +20,7 @@ export class Poll {
   now() {
     clearTimeout(this.timer);
     this.timer = 0;
+    if (this.on.isWanted?.() === false) return;
     if (this.requesting) this.again = true;
     else this.request();
   }

@@ -2,6 +2,7 @@
 // zero again, and for older nodes, which have no counters.
 
 export const KEEP = 120; // points of a series
+const AGE_POINTS = 10; // Ages are sampled, so a single point often has none.
 
 // between returns a node's rates per second from one status to the next, null where they are unknown.
 export function between(before, now, seconds) {
@@ -38,6 +39,7 @@ export class Rates {
     this.add('records', most('records'));
     this.add('record_bytes', most('record_bytes'));
     for (const name of ['delivered', 'delivered_bytes', 'publishes', 'not_published', 'slow_closes']) this.add(name, sum(of(name)));
+    for (const name of ['record_age_ms', 'record_age_samples', 'delivered_age_ms', 'delivered_age_samples']) this.add(name, sum(of(name)));
     for (const name of ['connections', 'subscriptions', 'blocked']) this.add(name, sum(cluster.nodes.map((n) => n[name]).filter((v) => typeof v === 'number')));
   }
 
@@ -46,6 +48,23 @@ export class Rates {
     if (!s) this.series.set(name, (s = []));
     s.push(value);
     if (s.length > KEEP) s.shift();
+  }
+
+  /** interrupt makes all rates unknown, and keeps the next ones from averaging over the time without answers. */
+  interrupt() {
+    this.last.clear();
+    this.feed({ nodes: [] }, 0);
+  }
+
+  /**
+   * age returns the mean age of recent records in milliseconds, or null if none was measured.
+   * @param {'record' | 'delivered'} where
+   * @returns {number | null}
+   */
+  age(where) {
+    const recent = (name) => sum((this.series.get(name) ?? []).slice(-AGE_POINTS));
+    const samples = recent(`${where}_age_samples`);
+    return samples ? recent(`${where}_age_ms`) / samples : null;
   }
 
   now(name) { return this.series.get(name)?.at(-1) ?? null; }

@@ -26,7 +26,7 @@ function textOf({ root, types }) {
   return text.length > MOST ? `${text.slice(0, MOST)}…` : text;
 }
 
-async function show(subject) {
+export async function showSchema(subject) {
   const selected = subject.split('/')[1] ?? '';
   if (selected === topic) return;
   topic = selected;
@@ -45,4 +45,4 @@ async function show(subject) {
   put($('schema-types'), textOf(model));
 }
 
-for (const id of ['sub-subject', 'pub-subject']) $(id).addEventListener('change', (event) => show(event.target.value));
+for (const id of ['sub-subject', 'pub-subject']) $(id).addEventListener('change', (event) => showSchema(event.target.value));

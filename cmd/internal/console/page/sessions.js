@@ -28,7 +28,7 @@ function makeSub() {
   return { root, subject, lag, how };
 }
 
-const behind = (n) => (n > 0 ? `${count(n)} behind` : 'up to date');
+const behind = (n) => (n > 0 ? `${count(n)} behind` : 'no backlog');
 
 function show(page) {
   put($('self'), page.node);
@@ -56,7 +56,10 @@ function show(page) {
 }
 
 export function watchSessions() {
-  const poll = new Poll(() => `/sessions?limit=${PAGE}&offset=${offset}&subscriptions=20`, 2000, { answer: show });
+  const poll = new Poll(() => `/sessions?limit=${PAGE}&offset=${offset}&subscriptions=20`, 2000, {
+    answer: show,
+    failure: () => put($('sessions-count'), 'not up to date'),
+  });
   const turn = (by) => { offset = Math.min(Math.max(0, offset + by), MOST - PAGE); poll.now(); };
   $('newer').addEventListener('click', () => turn(-PAGE));
   $('older').addEventListener('click', () => turn(PAGE));

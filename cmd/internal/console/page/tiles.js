@@ -39,6 +39,7 @@ export function showTiles(rates, nodes) {
 
 // why returns the reason why there is no rate.
 function why(nodes) {
-  if (nodes.length && nodes.every((n) => !n.counters)) return 'these nodes do not report it';
+  if (nodes.length === 0) return 'unknown';
+  if (nodes.every((n) => !n.counters)) return 'these nodes do not report it';
   return 'measuring…';
 }

@@ -1,0 +1,83 @@
+// The list of topics and mappings, with real subjects that open the live view.
+import { $, element, data, put, Keyed, count, textList } from './dom.js';
+import { setClientPort } from './code.js';
+import { Poll } from './poll.js';
+import { watch } from './subscribe.js';
+import { currentView } from './views.js';
+
+/**
+ * @typedef {object} Entry
+ * @property {string} topic
+ * @property {string} format
+ * @property {boolean} subscribe
+ * @property {boolean} publish
+ * @property {boolean} state
+ * @property {string} [mapping]
+ * @property {string} [missing]
+ * @property {string} [fields]
+ * @property {string[]} [samples]
+ */
+
+const rows = new Keyed($('catalogue'), (/** @type {Entry} */ entry) => {
+  const root = element('li');
+  root.appendChild(element('h4')).append(data(entry.topic));
+  const row = {
+    root, entry, samples: [],
+    showTags: textList(root.appendChild(element('ul', undefined, 'tags'))),
+    template: root.appendChild(element('code', '', 'template')),
+    subjects: new Keyed(root.appendChild(element('div', undefined, 'samples')), (subject) => {
+      const button = element('button');
+      button.append(data(subject));
+      button.addEventListener('click', () => watch(subject, row.entry.state));
+      return { root: button };
+    }),
+    note: root.appendChild(element('p', '', 'dim')),
+  };
+  return row;
+});
+
+/** @type {(entry: Entry) => string[]} */
+function tagsOf(entry) {
+  if (entry.missing) return ['missing'];
+  return [entry.mapping && 'mapping', `format: ${entry.format}`, entry.state && 'state', entry.publish ? 'takes publishes' : 'read-only'].filter(Boolean);
+}
+
+/** @type {(entry: Entry, hasSamples: boolean) => string} */
+function noteOf(entry, hasSamples) {
+  if (entry.missing) return entry.missing;
+  if (!entry.subscribe) return 'Apps cannot subscribe to it.';
+  return [!hasSamples && 'No recent record gives a sample subject.', entry.fields && `Apps see only these fields: ${entry.fields}`].filter(Boolean).join(' ');
+}
+
+/** @param {{client: string, tls: boolean, tokens: boolean, found: number, shown: Entry[]}} listing */
+function show(listing) {
+  const { found, shown } = listing;
+  setClientPort(listing);
+  $('token-field').hidden = !listing.tokens;
+  put($('catalogue-count'), `${count(found)}${shown.length < found ? `, first ${shown.length} shown` : ''}`);
+  rows.sync(shown, (entry) => entry.topic, (row, entry) => {
+    row.entry = entry;
+    // A busy topic has other samples each time, and its buttons must not change under the pointer.
+    const samples = entry.samples ?? [];
+    row.samples = entry.subscribe ? [...new Set([...row.samples, ...samples])].slice(0, Math.max(row.samples.length, samples.length)) : [];
+    row.root.classList.toggle('missing', Boolean(entry.missing));
+    row.showTags(tagsOf(entry));
+    put(row.template, entry.mapping ? `${entry.topic} = ${entry.mapping}` : '');
+    row.subjects.sync(entry.subscribe ? [`/${entry.topic}/*`, ...row.samples] : [], (subject) => subject, () => {});
+    put(row.note, noteOf(entry, row.samples.length > 0));
+  });
+}
+
+export const catalogue = new Poll(() => `/console/topics?${new URLSearchParams({ topic: $('catalogue-filter').value.trim() })}`, 3000, {
+  answer: show,
+  failure: () => put($('catalogue-count'), 'not up to date'),
+  isWanted: () => currentView() === 'topics',
+});
+
+/** @param {string} topic */
+export function findTopic(topic) {
+  $('catalogue-filter').value = topic;
+}
+
+$('catalogue-filter').addEventListener('input', () => catalogue.now());
+addEventListener('hashchange', () => catalogue.now());

@@ -1,0 +1,104 @@
+// The live view's connection: the protocol of docs/protocol.md over the admin port's WebSocket. It has the permissions
+// of any client, and those of the token in the form. It does not reconnect by itself.
+import { $, put } from './dom.js';
+import { answer, showWarnings } from './answers.js';
+import { addLine } from './log.js';
+
+/** @typedef {{op: string, id?: number, subject?: string, warnings?: string[], [field: string]: any}} Message */
+/** @typedef {(m: Message, asked: Message | undefined, frame: string) => void} Handler */
+
+/** @type {WebSocket | null} */
+let socket = null;
+let isReady = false, lastId = 0;
+/** @type {Map<number, Message>} These ops have no answer yet. Until isReady, they are not sent either. */
+const waiting = new Map();
+/** @type {Map<string, Handler>} */
+const handlers = new Map();
+
+/**
+ * on sets the handler for an op of the server, or for 'close'.
+ * @param {string} op
+ * @param {Handler} handler
+ */
+export function on(op, handler) {
+  handlers.set(op, handler);
+}
+
+/** @param {Message} op */
+export function send(op) {
+  answer(op.op, '…');
+  showWarnings(op.op, []);
+  const numbered = { ...op, id: ++lastId };
+  waiting.set(numbered.id, numbered);
+  if (isReady) socket.send(JSON.stringify(numbered));
+  else if (!socket) connect();
+}
+
+/** @param {string} [why] The answer to the ops that still wait. */
+export function disconnect(why = 'no answer: the connection ended') {
+  if (!socket) return;
+  socket.onmessage = socket.onclose = null;
+  socket.close();
+  socket = null;
+  isReady = false;
+  showState('not connected', 'idle');
+  handlers.get('close')?.({ op: 'close' }, undefined, '');
+  for (const op of waiting.values()) answer(op.op, why, true);
+  waiting.clear();
+}
+
+/**
+ * @param {string} text
+ * @param {'' | 'idle' | 'off'} [look]
+ */
+function showState(text, look = '') {
+  put($('wire'), text);
+  $('wire').className = `pill ${look}`;
+}
+
+function connect() {
+  showState('connecting…', 'idle');
+  socket = new WebSocket(`${location.protocol === 'https:' ? 'wss' : 'ws'}://${location.host}/console/ws`, 'tidewire.v1.json');
+  socket.onmessage = (event) => receive(JSON.parse(event.data), event.data);
+  socket.onclose = (event) => {
+    disconnect(isReady ? undefined : 'the node refused the connection');
+    if (!event.wasClean) showState('not connected', 'off');
+    addLine('error', '', `connection closed${event.code === 1006 ? '' : ` (${event.code} ${event.reason})`}: subscribe again to continue`);
+  };
+}
+
+/**
+ * @param {Message} m
+ * @param {string} frame
+ */
+function receive(m, frame) {
+  const asked = waiting.get(m.id);
+  waiting.delete(m.id);
+  handlers.get(m.op)?.(m, asked, frame);
+  if (!m.warnings) return;
+  showWarnings(asked?.op, m.warnings);
+  for (const warning of m.warnings) addLine('warning', asked?.subject ?? '', warning);
+}
+
+function sendWaiting() {
+  isReady = true;
+  for (const op of waiting.values()) socket.send(JSON.stringify(op));
+}
+
+on('welcome', (m) => {
+  showState(`connected to ${m.node}`);
+  const token = $('token').value.trim();
+  if (token) socket.send(JSON.stringify({ op: 'auth', token }));
+  else if (m.auth === 'required') disconnect("Apps need a token here: enter a user's token, and try again.");
+  else sendWaiting();
+});
+on('authed', sendWaiting);
+on('error', (m, asked) => {
+  const text = `${m.code}: ${m.message}`;
+  addLine('error', asked?.subject ?? '', text);
+  if (isReady) answer(asked?.op, text, true);
+  else disconnect(text); // The token was refused.
+});
+on('bye', (m) => addLine('error', '', `the node ends the connection: ${m.reason}`));
+
+$('token').addEventListener('input', () => disconnect());

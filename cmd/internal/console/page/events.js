@@ -1,0 +1,44 @@
+// The list of what has changed since the page was opened.
+import { $, element, data, clock, counted } from './dom.js';
+
+let previous = null; // the status to which logChanges compares the next one
+
+function logEvent(...parts) {
+  const li = element('li');
+  li.append(element('time', clock()), ...parts);
+  $('events').prepend(li);
+  while ($('events').childElementCount > 50) $('events').lastChild.remove();
+}
+
+// logChanges lists what has changed since the last status: nodes, coordinators, epochs, partitions.
+export function logChanges(nodes, unreachable, groups, partitions, headline) {
+  const now = {
+    headline,
+    nodes: new Map([...nodes.map((n) => [n.node, n.ready ? 'ready' : 'not ready']), ...Object.keys(unreachable).map((n) => [n, 'unreachable'])]),
+    leaders: new Map(groups.map((g) => [g.group, g.leader])),
+    epochs: partitions.epochs,
+    partitions: partitions.all,
+  };
+  const why = (name) => {
+    const text = unreachable[name] ?? (nodes.find((n) => n.node === name)?.not_ready ?? []).join('; ');
+    return text ? [': ', data(text, 'dim')] : [];
+  };
+  if (previous) {
+    for (const [n, state] of now.nodes) {
+      if (previous.nodes.get(n) === state) continue;
+      if (unreachable[n]?.startsWith(`${n} does not answer`)) logEvent(data(unreachable[n]));
+      else logEvent(data(n), ` is ${state}`, ...why(n));
+    }
+    for (const [g, leader] of now.leaders) {
+      const was = previous.leaders.get(g);
+      if (was !== leader) logEvent(`group ${g}: `, data(was || 'none'), ' → ', data(leader || 'none'));
+    }
+    const epochs = now.epochs - previous.epochs, appeared = now.partitions - previous.partitions;
+    if (epochs > 0) logEvent(data(partitions.last_epoch), `${epochs > 1 ? ` and ${counted(epochs - 1, 'more partition')}` : ''} began a new epoch`);
+    if (appeared > 0) logEvent(counted(appeared, 'new partition'));
+    if (headline !== previous.headline) logEvent(headline);
+  } else {
+    logEvent('watching');
+  }
+  previous = now;
+}

@@ -1,0 +1,57 @@
+// Shows the node's verdict: in the header of every view, and as the overview's list of problems. Package health decides it.
+import { $, element, data, put, attribute, Keyed, counted, textList } from './dom.js';
+
+/** @typedef {'ok' | 'notice' | 'degraded' | 'down' | 'unknown'} Level */
+/** @typedef {{key: string, level: Level, stage: string, title: string, cause: string, effect?: string, remedy?: string, details?: string[]}} Problem */
+/** @typedef {{level: Level, headline: string, problems: Problem[]}} Report */
+
+const MAX_DETAILS = 30;
+
+const rows = new Keyed($('problems'), () => {
+  const root = element('li');
+  const title = root.appendChild(element('h3')).appendChild(data(''));
+  const effect = root.appendChild(element('p'));
+  const facts = root.appendChild(element('dl'));
+  const [cause, remedy] = ['Cause', 'Remedy'].map((name) => {
+    const fact = facts.appendChild(element('div'));
+    fact.append(element('dt', name));
+    return fact.appendChild(element('dd')).appendChild(data('', name.toLowerCase()));
+  });
+  const details = root.appendChild(element('details'));
+  const summary = details.appendChild(element('summary'));
+  return { root, title, effect, cause, remedy, details, summary, showDetails: textList(details.appendChild(element('ul'))) };
+});
+
+/** @type {(report: Report) => string} */
+function summaryOf({ level, problems }) {
+  const serious = counted(problems.filter((p) => p.level !== 'notice').length, 'problem');
+  switch (level) {
+    case 'ok': return 'Yes. The nodes read every topic from Kafka.';
+    case 'notice': return `Yes. The nodes read every topic from Kafka, and have ${counted(problems.length, 'notice')}.`;
+    case 'degraded': return `${serious} may delay or stop some of it.`;
+    case 'down': return 'No. New records do not reach the apps.';
+    default: return 'That is unknown until this node answers. The console of another node may know.';
+  }
+}
+
+/**
+ * @param {Report} report
+ * @param {string} nodes A few words on the nodes, for the header.
+ */
+export function showHealth(report, nodes) {
+  const isFine = report.level === 'ok' || report.level === 'notice';
+  attribute($('status'), 'data-level', isFine ? 'ok' : report.level);
+  put($('headline'), report.headline);
+  put($('health'), nodes);
+  put($('summary'), summaryOf(report));
+  document.title = isFine ? 'Tidewire console' : `${report.headline} – Tidewire console`;
+  rows.sync(report.problems, (p) => p.key, (row, p) => {
+    const details = p.details ?? [];
+    attribute(row.root, 'data-level', p.level);
+    for (const name of ['title', 'effect', 'cause', 'remedy']) put(row[name], p[name] ?? '');
+    row.remedy.closest('div').hidden = !p.remedy;
+    row.details.hidden = details.length === 0;
+    put(row.summary, `${counted(details.length, 'related message')}${details.length > MAX_DETAILS ? `, first ${MAX_DETAILS} shown` : ''}`);
+    row.showDetails(details.slice(0, MAX_DETAILS));
+  });
+}

@@ -1,0 +1,46 @@
+// The form that publishes a record.
+import { $ } from './dom.js';
+import { answer } from './answers.js';
+import { on, send } from './connection.js';
+import { addLine } from './log.js';
+
+// headersOf reads "name: value" lines.
+function headersOf(text) {
+  const headers = {};
+  for (const l of text.split('\n')) {
+    if (!l.trim()) continue;
+    const i = l.indexOf(':');
+    if (i < 1) throw new Error(`a header must be "name: value", not ${JSON.stringify(l)}`);
+    headers[l.slice(0, i).trim()] = l.slice(i + 1).trim();
+  }
+  return headers;
+}
+
+$('pub').addEventListener('submit', (event) => {
+  event.preventDefault();
+  const form = $('pub-form').value, value = $('pub-value').value;
+  const op = { op: 'pub', subject: $('pub-subject').value, ack: 'replicated' };
+  try {
+    if (form === 'data') {
+      JSON.parse(value); // throws if it is not JSON
+      op.text = value; // unchanged: JSON.stringify would round its numbers
+    } else if (form !== 'null') op[form] = value;
+    const headers = headersOf($('pub-headers').value);
+    if (Object.keys(headers).length) op.headers = headers;
+  } catch (err) {
+    const why = `not sent: ${form === 'data' && err instanceof SyntaxError ? `the value is not JSON (${err.message}); choose text to send it as it is` : err.message}`;
+    addLine('error', op.subject, why);
+    answer('pub', why, true);
+    return;
+  }
+  op.mid = [...crypto.getRandomValues(new Uint8Array(16))].map((b) => b.toString(16).padStart(2, '0')).join('');
+  send(op);
+});
+
+$('pub-form').addEventListener('input', () => { $('pub-value').disabled = $('pub-form').value === 'null'; });
+
+on('acked', (m, asked) => {
+  const text = `published${m.duplicate ? ', a duplicate' : ''}: partition ${m.partition}, offset ${m.offset}`;
+  addLine('note', asked?.subject ?? '', text, m.pos ? `[${m.pos.join(', ')}]` : '');
+  answer('pub', text);
+});
