@@ -10,7 +10,7 @@ import (
 )
 
 // ErrForm says which forms Parse accepts.
-var ErrForm = errors.New("write a duration such as 90s, 1h or 7d, unix milliseconds, or a time with its zone such as 2026-01-31T08:00:00Z")
+var ErrForm = errors.New("write a duration such as 90s, 1h or 7d, unix milliseconds such as 1769846400000, a time with its zone such as 2026-01-31T08:00:00Z, or 0 for the earliest record")
 
 // A Value is either a time or a duration before now.
 type Value struct {

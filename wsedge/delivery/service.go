@@ -185,7 +185,7 @@ func (svc *Service) Ready(ctx context.Context, topic string) (bridge.TopicView, 
 	}
 	view, ok := svc.Backend.Topic(topic) // not earlier: the node may have learned of it meanwhile
 	if !ok || !view.Exposed || view.Partitions < 1 {
-		return view, &protocol.Error{Code: protocol.CodeBadSubject, Message: "clients cannot read a topic of this name", Status: http.StatusNotFound}
+		return view, &protocol.Error{Code: protocol.CodeBadSubject, Message: "clients cannot read a topic of this name: check its spelling; GET /asyncapi.json lists the topics that you may use", Status: http.StatusNotFound}
 	}
 	return view, nil
 }

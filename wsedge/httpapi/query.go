@@ -103,6 +103,8 @@ func subjectOf(path, raw string, q url.Values) (subject protocol.Subject, text s
 		if inPath, err := url.PathUnescape(raw); raw != "" && raw != "/" && (err != nil || inPath != text) {
 			return subject, "", protocol.BadRequest("the path and ?subject= name different subjects: use only one of them")
 		}
+	case (raw == "" || raw == "/") && path == pathPublish:
+		return subject, "", protocol.BadSubject("subject is missing: /publish?subject=/topic/key, with only the value as the body")
 	case raw == "" || raw == "/":
 		return subject, "", protocol.BadSubject("subject is missing: " + path + "?subject=/topic/key")
 	default:

@@ -34,6 +34,17 @@ func Body(contentType string, body []byte) string {
 	case envelopeStart.Match(start):
 		return "The body looks like an envelope, and all of it became the value: send only the value, and put the key into ?subject=/topic/key." + silence
 	}
+	return Data(body)
+}
+
+// Data explains a JSON value that is probably not what its sender meant.
+func Data(value []byte) string {
+	switch {
+	case string(value) == "null":
+		return "The value is JSON's null, which does not delete the key: to delete it, send a pub without data on a WebSocket."
+	case bytes.HasPrefix(value, []byte(`"{\"`)), bytes.HasPrefix(value, []byte(`"[{\"`)):
+		return "The value was encoded as JSON twice, so subscribers get a string: leave out one JSON.stringify or json.dumps."
+	}
 	return ""
 }
 

@@ -69,13 +69,17 @@ func Instead(name string, known []string) string {
 		return "leave it out, because the key in the subject selects the partition"
 	case "group", "groupid", "consumergroup":
 		return "leave it out, because there are no consumer groups, and each subscriber gets every record"
-	case "offset", "frombeginning", "earliest", "autooffsetreset", "auto.offset.reset":
+	case "offset", "offsets":
+		return `to start with older records, subscribe with history, since or state. To continue after a record, send its pos in "resume":[pos], or its event's id as Last-Event-ID`
+	case "frombeginning", "earliest", "autooffsetreset", "auto.offset.reset":
 		return "to start with older records, subscribe with history, since or state"
 	}
 	meant := Meant(name, known...)
 	switch {
 	case meant == "subject":
 		return `write "subject", with a value such as /topic/key`
+	case normalize(name) == "last" && meant != "" && slices.Contains(known, "since"):
+		return `write "` + meant + `" for a number of records, or "since" for a duration such as 1h`
 	case meant != "":
 		return `write "` + meant + `"`
 	case Meant(name, "token") != "":

@@ -107,6 +107,7 @@ func (f *opFields) review(op *protocol.Op, text []byte, err error) error {
 	}
 	if op.Value != nil {
 		op.Warnings.Add(hints.Written(&op.Subject))
+		op.Warnings.Add(hints.Data(f.data))
 	}
 	if f.usesAll(op.Kind) {
 		return nil

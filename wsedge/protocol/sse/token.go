@@ -94,7 +94,7 @@ func End(dst []byte, at int) []byte {
 // Token has the vectors of a token that was parsed.
 type Token map[uint64]protocol.Vector // by Hash
 
-var errToken = protocol.BadRequest("the resume token (Last-Event-ID or ?resume=) is invalid or incomplete: connect without it")
+var errToken = protocol.BadRequest("the resume token (Last-Event-ID or ?resume=) is invalid or incomplete: send the whole id of the last event that you got, or connect without it")
 
 // Parse decodes a token. The text may be anything that a client sends.
 func Parse(text string) (Token, error) {
