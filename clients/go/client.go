@@ -69,17 +69,18 @@ func New(cfg Config) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	return startClient(cfg, &warnings{show: cfg.OnWarning, shown: map[string]bool{}}), nil
+	return startClient(cfg, &warnings{show: cfg.OnWarning, shown: map[string]bool{}}, &watchQueue{}), nil
 }
 
-func startClient(cfg Config, shown *warnings) *Client {
+// startClient starts a client or one of its extra connections, which share shown and watches.
+func startClient(cfg Config, shown *warnings, watches *watchQueue) *Client {
 	c := &Client{
 		cfg: cfg, warnings: shown, http: cfg.HTTPClient, done: make(chan struct{}), used: make(chan struct{}, 1),
 		slots: make(chan struct{}, cfg.MaxPublishes),
 		subs:  map[*Subscription]struct{}{}, feeds: map[string]*feed{}, under: map[string]int{}, served: map[string][]*Subscription{}, wants: map[string]wanted{},
 		pubs: map[int64]*publish{}, lanes: map[string][]*publish{}, held: map[string]*heldKey{},
 		conflated: map[*Subscription]struct{}{},
-		requests:  requests{checking: make(chan struct{}, 1)},
+		requests:  requests{checking: make(chan struct{}, 1), watches: watches},
 	}
 	if c.http == nil {
 		c.http = &http.Client{Transport: &http.Transport{Proxy: http.ProxyFromEnvironment}}
@@ -201,6 +202,9 @@ func (c *Client) run(order *dialorder.Order) {
 			c.cfg.OnState(State{Addr: addr, Node: out.node, Err: out.err})
 			c.fail(out.err)
 			return
+		}
+		if hasCode(out.err, CodeLimit) {
+			c.connectionLimited()
 		}
 		if out.useful {
 			wait.reset()

@@ -17,7 +17,7 @@ func (c *Client) Requests() (queued, sent []string) {
 
 // LastInTurn returns the reply subject of the request whose turn comes last, if so many wait and none is urgent.
 func (c *Client) LastInTurn(count int) string {
-	q := &c.requests.watches
+	q := c.requests.watches
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if len(q.all) != count || len(q.urgent) > 0 || len(q.others) == 0 {

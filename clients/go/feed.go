@@ -144,6 +144,9 @@ func (f *feed) sub(n *conn, r request, conflate time.Duration, then func(*answer
 			if a.Op == "subbed" {
 				f.c.ignored.known(f.want)
 			}
+			if a.Code == CodeLimit {
+				f.c.requests.watches.limited(r.Subject, a.RetryMS > 0)
+			}
 			then(a)
 		}
 	})

@@ -65,8 +65,8 @@ type Gap struct {
 	// partitions, so the subscription started again too.
 	//
 	// A reason that starts with "since_" says that the subscription starts later than SubOptions.Since:
-	// "since_limit" (the operator's bound), "since_retention" (Kafka no longer has the records) or
-	// "since_unsupported" (the node runs an older release).
+	// "since_limit" (the operator's bound), "since_retention" (Kafka no longer has the records), "since_start"
+	// (they are from before the cluster read the topic) or "since_unsupported" (the node runs an older release).
 	Reason string
 	At     Vector // where the subscription continues
 	Lost   []Lost // the missing records, if known

@@ -20,7 +20,7 @@ var errUnreadableReply = fmt.Errorf("%w: it may be among records that the cluste
 // requests is what the running calls of Request share. Each call does its work on its caller's goroutine.
 type requests struct {
 	checking chan struct{} // one slot, taken by the request that checks whether replies can be read
-	watches  watchQueue
+	watches  *watchQueue
 	readable atomic.Bool // a watch has been live, and none was refused since
 	running  []*call     // the oldest first; guarded by Client.mu
 }
@@ -34,6 +34,9 @@ type call struct {
 	ended        <-chan struct{}
 	sent         atomic.Bool // it has been acknowledged
 	mayBeWritten bool
+	replyWithin  time.Duration
+	// limitedSince is when the limit of subscriptions first kept it from being sent. The watch queue's mutex guards it.
+	limitedSince time.Time
 }
 
 // Request publishes a message and waits for the backend's reply: the record under Config.Replies whose last
@@ -62,6 +65,7 @@ func (c *Client) Request(ctx context.Context, subject string, m Message) (*Recor
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	r := &call{c: c, mid: m.Mid, reply: c.cfg.Replies + "/" + escapeKey(m.Mid), cancel: cancel, ended: ctx.Done()}
+	r.replyWithin = cmp.Or(m.ReplyWithin, 24*time.Hour)
 	earlier, err := r.begin(m.After)
 	if err != nil {
 		return nil, err
@@ -125,7 +129,7 @@ func (r *call) run(ctx context.Context, subject string, m Message, earlier []*ca
 	r.mayBeWritten = true
 	if publishErr == nil {
 		r.sent.Store(true)
-		return r.awaitReply(ctx, time.Now().Add(cmp.Or(m.ReplyWithin, 24*time.Hour)))
+		return r.awaitReply(ctx, time.Now().Add(r.replyWithin))
 	}
 	// The request may never have been written, so it gets only one check for its reply.
 	reply, err := r.awaitReply(ctx, time.Now())
@@ -148,8 +152,8 @@ func (r *call) publish(ctx context.Context, subject string, m Message) error {
 }
 
 func (r *call) awaitReply(ctx context.Context, until time.Time) (*Record, error) {
-	queue := &r.c.requests.watches
-	w := queue.join(r.c, r.reply)
+	queue := r.c.requests.watches
+	w := queue.join(r.c, r.reply, r.cancel)
 	defer queue.leave(w)
 	noReply := ErrNoReply
 	for {
@@ -162,6 +166,8 @@ func (r *call) awaitReply(ctx context.Context, until time.Time) (*Record, error)
 		reply, err := r.watch(ctx, until, w)
 		queue.release(w)
 		switch {
+		case errors.Is(err, errYielded):
+			continue
 		case errors.Is(err, errUnreadableReply):
 			until, noReply = time.Now(), err
 		case hasCode(err, CodeUnauthenticated) && r.c.cfg.TokenSource != nil && !isLast:
@@ -182,6 +188,10 @@ func (r *call) awaitReply(ctx context.Context, until time.Time) (*Record, error)
 // request with the same id.
 func (r *call) check(ctx context.Context) (*Record, error) {
 	shared := &r.c.requests
+	if shared.readable.Load() {
+		return nil, nil
+	}
+	defer shared.watches.awaitCheck(r)()
 	select {
 	case shared.checking <- struct{}{}:
 		defer func() { <-shared.checking }()
@@ -192,7 +202,7 @@ func (r *call) check(ctx context.Context) (*Record, error) {
 		return nil, nil
 	}
 	reply, err := r.watch(ctx, time.Time{}, nil)
-	if errors.Is(err, errUnreadableReply) {
+	if errors.Is(err, errUnreadableReply) || errors.Is(err, errYielded) {
 		return nil, nil // The request is not sent yet.
 	}
 	return reply, err
@@ -203,28 +213,46 @@ func (r *call) check(ctx context.Context) (*Record, error) {
 func (r *call) watch(ctx context.Context, until time.Time, w *watcher) (reply *Record, err error) {
 	shared := &r.c.requests
 	defer func() {
-		if err != nil && ctx.Err() == nil && !errors.Is(err, errUnreadableReply) {
+		if err != nil && ctx.Err() == nil && !errors.Is(err, errUnreadableReply) && !errors.Is(err, errYielded) {
 			shared.readable.Store(false)
 		}
 	}()
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
-	sub, err := r.c.Subscribe(ctx, r.reply, SubOptions{State: true})
+	turn, endTurn := context.WithCancelCause(ctx)
+	defer endTurn(nil)
+	shared.watches.began(w, func() { endTurn(errYielded) })
+	sub, err := r.subscribe(turn)
 	if err != nil {
 		return nil, err
 	}
 	defer sub.Close()
 	shared.readable.Store(true)
-	turn, endTurn := context.WithCancelCause(ctx)
-	defer endTurn(nil)
 	if w != nil {
 		shared.watches.becameLive(w, func() { endTurn(ErrNoReply) })
 	}
 	for {
 		reply, err := firstValue(turn, sub, min(watchTurn, time.Until(until)))
+		if hasCode(err, CodeLimit) && ctx.Err() == nil {
+			return nil, errYielded // It was refused after a reconnect.
+		}
 		if reply != nil || err != nil || turn.Err() != nil || !time.Now().Before(until) || shared.watches.hasWaiting() {
 			return reply, err
+		}
+	}
+}
+
+// subscribe asks again after any CodeLimit, also after that of a session, which Subscribe takes as final.
+func (r *call) subscribe(ctx context.Context) (*Subscription, error) {
+	for {
+		sub, err := r.c.Subscribe(ctx, r.reply, SubOptions{State: true})
+		if !hasCode(err, CodeLimit) {
+			return sub, err
+		}
+		err = waitFor(ctx, watchTurn)
+		if err != nil {
+			return nil, err
 		}
 	}
 }

@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	// maxWatches is how many replies are watched at a time, because a node limits a session's subscriptions.
+	// maxWatches is how many replies are watched at a time, unless watchLimit allows fewer.
 	maxWatches = 64
 	// watchTurn is how long a live watch keeps its place while other requests wait for one.
 	watchTurn = 5 * time.Second
@@ -26,21 +26,27 @@ type watchQueue struct {
 	urgent         []*watcher // The newest is last and goes first, so that it need not wait for all old ones.
 	others         []*watcher // The one that has waited longest is first.
 	stopNewReplies context.CancelFunc
+	limit          watchLimit
+	unchecked      []*call // These requests wait for the check whether replies can be read.
+	endCheck       func()  // It ends the watch of that check, which a live watch makes needless.
 }
 
 // watcher is a request in the queue. The queue's mutex guards the fields after granted.
 type watcher struct {
 	c       *Client
 	reply   string
+	fail    func(error)   // It ends the request.
 	granted chan struct{} // It has one slot.
 
-	isUrgent   bool   // The reply may have come since the last turn began, or there was none yet.
-	endTurn    func() // It is set while the watch is live.
-	isYielding bool   // endTurn has been called.
+	isUrgent   bool      // The reply may have come since the last turn began, or there was none yet.
+	endTurn    func()    // It is set while the watch is live.
+	isYielding bool      // Its watch has been told to end.
+	yield      func()    // It ends the watch, live or not.
+	until      time.Time // This is the request's deadline.
 }
 
-func (q *watchQueue) join(c *Client, reply string) *watcher {
-	w := &watcher{c: c, reply: reply, granted: make(chan struct{}, 1), isUrgent: true}
+func (q *watchQueue) join(c *Client, reply string, fail func(error)) *watcher {
+	w := &watcher{c: c, reply: reply, fail: fail, granted: make(chan struct{}, 1), isUrgent: true}
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.all = append(q.all, w)
@@ -53,17 +59,13 @@ func (q *watchQueue) leave(w *watcher) {
 	for _, list := range []*[]*watcher{&q.all, &q.active, &q.urgent, &q.others} {
 		removeWatcher(list, w)
 	}
-	// The subscription needs a connection of its own, so it is not closed as soon as all requests fit again.
-	if q.stopNewReplies != nil && len(q.all) <= maxWatches/2 {
-		q.stopNewReplies()
-		q.stopNewReplies = nil
-	}
 	q.schedule()
 }
 
 // awaitTurn waits until w may watch. It becomes urgent at the request's deadline.
 func (q *watchQueue) awaitTurn(ctx context.Context, w *watcher, until time.Time) error {
 	q.mu.Lock()
+	w.until = until
 	if w.isUrgent {
 		q.urgent = append(q.urgent, w)
 	} else {
@@ -85,18 +87,36 @@ func (q *watchQueue) awaitTurn(ctx context.Context, w *watcher, until time.Time)
 	}
 }
 
+// began says that w is about to subscribe, and how to end that. w is nil for a check.
+func (q *watchQueue) began(w *watcher, yield func()) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	switch {
+	case w == nil:
+		q.endCheck = yield
+	case w.isYielding:
+		yield()
+	default:
+		w.yield = yield
+	}
+}
+
 // becameLive says that the watch of w has loaded its state, so endTurn may be called from now on.
 func (q *watchQueue) becameLive(w *watcher, endTurn func()) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	w.endTurn = endTurn
+	if q.endCheck != nil {
+		q.endCheck()
+		q.endCheck = nil
+	}
 	q.schedule()
 }
 
 func (q *watchQueue) release(w *watcher) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	w.endTurn, w.isYielding = nil, false
+	w.endTurn, w.yield, w.isYielding = nil, nil, false
 	removeWatcher(&q.active, w)
 	q.schedule()
 }
@@ -124,7 +144,14 @@ func (q *watchQueue) markUrgent(matches func(*watcher) bool) {
 
 // schedule fills the free places, and frees one for each urgent request that is left. mu is held.
 func (q *watchQueue) schedule() {
-	for len(q.active) < maxWatches && len(q.urgent)+len(q.others) > 0 {
+	size := q.limit.size()
+	// The subscription needs a connection of its own, so it is not closed as soon as all requests fit again. It must
+	// not take the last place from the watches.
+	if q.stopNewReplies != nil && (len(q.all) <= size/2 || size == 1) {
+		q.stopNewReplies()
+		q.stopNewReplies = nil
+	}
+	for len(q.active) < size && len(q.urgent)+len(q.others) > 0 {
 		var w *watcher
 		if last := len(q.urgent) - 1; last >= 0 {
 			w = q.urgent[last]
@@ -148,7 +175,7 @@ func (q *watchQueue) schedule() {
 			continue
 		}
 		// A watch exists by now, so this subscription is the one that gets the additional connection.
-		if len(q.all) > maxWatches && q.stopNewReplies == nil {
+		if len(q.all) > size && size > 1 && q.stopNewReplies == nil {
 			ctx, cancel := context.WithCancel(w.c.ctx)
 			q.stopNewReplies = cancel
 			go q.followNewReplies(ctx, w.c)

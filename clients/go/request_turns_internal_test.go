@@ -18,7 +18,7 @@ func TestAnUrgentRequestEndsOneWatchAtMost(t *testing.T) {
 			q := &watchQueue{}
 			began := make(chan string, 10_000)
 			request := func(reply string) {
-				w := q.join(closed, reply)
+				w := q.join(closed, reply, nil)
 				defer q.leave(w)
 				for q.awaitTurn(ctx, w, time.Now().Add(time.Hour)) == nil && ctx.Err() == nil {
 					began <- reply

@@ -83,7 +83,7 @@ func (c *Client) add(s *Subscription) error {
 	}
 	cfg := c.cfg
 	cfg.OnState, cfg.HTTPClient = func(State) {}, c.http
-	e := startClient(cfg, c.warnings)
+	e := startClient(cfg, c.warnings, c.requests.watches)
 	c.extra = append(c.extra, e)
 	e.mu.Lock()
 	defer e.mu.Unlock()

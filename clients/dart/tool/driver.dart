@@ -70,6 +70,8 @@ Future<void> obey(String verb, String name, String subject, Json o) async {
     case 'sub':
       final records = client.records(
         subject,
+        since: o['since'] == null ? null : DateTime.fromMillisecondsSinceEpoch(o['since'] as int),
+        sinceAgo: timeOf(o['since_ms']),
         history: o['history'] as int? ?? 0,
         resume: o['resume'] == null ? null : Cursor.parse(jsonEncode(o['resume'])),
         filter: filter,
@@ -211,6 +213,7 @@ Tidewire connect(Json o) {
     transport: ca == null ? null : IoTransport(HttpClient(context: SecurityContext()..setTrustedCertificates(ca))),
     replies: o['replies'] as String?,
     inOrder: true,
+    onWarning: (text) => say('warnings', 'next', {'text': text}),
     maxBackoff: Duration(milliseconds: o['backoff_ms'] as int),
   );
 }

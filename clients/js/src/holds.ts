@@ -40,10 +40,12 @@ function fieldOf(value: unknown): string {
 /** Brings the keys that the node has in line with those that the application holds. @internal */
 export class Holds {
   private _keys = new Map<string, Key>();
-  private _loginRetry: Timer;
-  private _loginAttempts = 0;
 
   constructor(private _link: Sender) {}
+
+  get _isEmpty(): boolean {
+    return !this._keys.size;
+  }
 
   /** With `ended`, returns a hold that has ended for this reason. */
   _hold<T>(subject: string, first: T, ended: TidewireError | undefined): Hold<T> {
@@ -99,16 +101,8 @@ export class Holds {
     }
   }
 
-  /** The cluster requires a token, and there is none. An open hold calls `connect` after a backoff, as a refused list does. */
-  _retryLogin(connect: () => void): void {
-    clearTimeout(this._loginRetry);
-    if (!this._keys.size) return;
-    this._loginRetry = unref(setTimeout(() => this._keys.size && connect(), backoff(this._loginAttempts++)));
-  }
-
   /** A token has named `user`. Suspended holds go on if they are this user's, and otherwise end with `why`. */
   _sawUser(user: Identity, why: () => TidewireError): void {
-    this._loginAttempts = 0;
     for (const key of [...this._keys.values()]) {
       if (!key._awaited) continue;
       if (!isSame(key._awaited, user)) {
@@ -126,7 +120,6 @@ export class Holds {
   _end(why: TidewireError): void {
     const all = [...this._keys.values()];
     this._keys.clear();
-    clearTimeout(this._loginRetry);
     for (const key of all) this._reset(key, why);
   }
 

@@ -1,5 +1,6 @@
 import type { TidewireError } from './errors.js';
 import type { Message } from './message.js';
+import type { Shape } from './mistakes.js';
 import type { Acked, Pending, PublishOptions } from './publish.js';
 
 /**
@@ -26,6 +27,9 @@ export interface ListOptions {
   /** `false`: the list is neither kept in the client's `store` nor filled from it. Use it for who is online. */
   store?: boolean;
 }
+
+/** @internal */
+export const LIST_OPTIONS: Shape<ListOptions> = { filter: 'string', order: 'string', limit: 'number', conflateMs: 'number', store: 'boolean' };
 
 /**
  * A list at one moment. It never changes: the next one is a new object. Records that have not changed are the same

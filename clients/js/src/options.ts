@@ -1,3 +1,4 @@
+import type { Shape } from './mistakes.js';
 import type { Store } from './store.js';
 
 /**
@@ -98,6 +99,13 @@ export interface Options {
   /** The longest wait of the backoff. Default: 20,000. */
   backoffCapMs?: number;
 }
+
+/** @internal */
+export const OPTIONS: Shape<Options> = {
+  nodes: 'object', token: 'string or function', WebSocket: 'function', inOrder: 'boolean', hiddenMs: 'number', maxPublishes: 'number',
+  maxPublishBytes: 'number', maxConnections: 'number', store: 'object', storeKey: 'string or number', maxStoreBytes: 'number', replies: 'string',
+  connectTimeoutMs: 'number', backoffBaseMs: 'number', backoffCapMs: 'number',
+};
 
 /** The options with every default filled in. @internal */
 export type Settings = Required<Omit<Options, 'token' | 'WebSocket' | 'store'>> & Pick<Options, 'token' | 'WebSocket' | 'store'>;

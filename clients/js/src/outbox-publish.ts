@@ -56,6 +56,7 @@ export interface Publish {
   _triedBefore?: Tried; // `_tried` had this value before the last attempt.
   _timer?: Timer;
   _forbiddenRetries?: number; // A request with `after` has been retried this often after `forbidden`.
+  _limitedSince?: number; // The limit of subscriptions first kept the request from being sent at this time of `now`.
   _isAnswered?: boolean; // The reply has been seen. The request may still wait for a listener.
 
   // These fields track the entry in the store.

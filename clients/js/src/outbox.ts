@@ -1,4 +1,4 @@
-import { unref, type Timer } from './clock.js';
+import { now, unref, type Timer } from './clock.js';
 import { errorOf, retryMs, type Answer, type Connection, type Sender } from './connection.js';
 import { TidewireError } from './errors.js';
 import { newID } from './id.js';
@@ -12,7 +12,7 @@ import { OutboxWriter } from './outbox-writer.js';
 import { position } from './position.js';
 import type { Acked, Pending, PublishOptions } from './publish.js';
 import { Refusals } from './refusals.js';
-import { Replies, type ReplyHandler } from './replies.js';
+import { noSubscription, Replies, type ReplyHandler } from './replies.js';
 import type { Reply, RequestOptions } from './request.js';
 import { utf8Length } from './subject.js';
 import type { Subscription } from './subscription.js';
@@ -120,6 +120,9 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
       if (!((o[name] ?? 1) > 0)) throw new TypeError(`${name} is ${o[name]}: pass a time above 0`);
     }
     if (typeof (o.after ?? '') !== 'string') throw new TypeError('after is not a text: pass the mid of the earlier request');
+    if (value === null && (o.as ? o.as !== 'json' : ['value', 'data'].some((name) => (o as Record<string, unknown>)[name] != null))) {
+      throw new TypeError("null would delete the key: pass the value as the second argument, or { as: 'json' } for JSON's null");
+    }
     const p = this._make(subject, mid, newEntry({ subject, mid }, value, o, origin, this._settings.replies));
     if (p._bytes > this._settings.maxPublishBytes) {
       fail('too_large', `the publish has ${p._bytes} bytes, and maxPublishBytes is ${this._settings.maxPublishBytes}: send a smaller value`);
@@ -223,6 +226,18 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
 
   _checked(): void {
     this._resend();
+  }
+
+  _limited(subject: string, isTemporary: boolean): void {
+    if (!this._isClosed) this._replies._limited(subject, isTemporary);
+  }
+
+  _checkLimited(): void {
+    for (const p of this._unsent) {
+      if (!p._entry.reply || !isIn(p, 'queued') || this._dependents._mustWait(p) || !this._isAwaited(p)) continue;
+      p._limitedSince ??= now();
+      if (now() - p._limitedSince >= (p._entry.replyMs ?? REPLY_MS)) this._missed(p, noSubscription(p._entry));
+    }
   }
 
   _replied(p: Publish, reply: Message): void {
@@ -526,6 +541,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     this._replies._add(p);
     this._removeFromQueue(p, this._outboxStore && this._enqueue(p, store));
     p._connection = undefined;
+    this._replies._endCheck(p);
     this._watchReplies();
     this._changed();
   }
@@ -665,6 +681,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     this._removeFromQueue(p, removed);
     this._sendDependents(p);
     if (this._replies._remove(p)) this._watchReplies();
+    if (!this._isClosed) this._replies._endCheck(p);
     this._changed();
   }
 

@@ -38,7 +38,7 @@ function useEvent(client: Tidewire, event: 'pending' | 'refused'): (changed: () 
  */
 export function useList<T = any>(client: Tidewire, subject: string, options: ListOptions = {}): ListResult<T> {
   const { filter, order, limit, conflateMs, store } = options;
-  const list = useMemo(() => client.list<T>(subject, { filter, order, limit, conflateMs, store }), [client, subject, filter, order, limit, conflateMs, store]);
+  const list = useMemo(() => client.list<T>(subject, options), [client, subject, filter, order, limit, conflateMs, store]);
   const snapshot = useSyncExternalStore<Snapshot<T>>(list.subscribe, list.get, () => NOTHING);
   const isLoading = !snapshot.asOf && !snapshot.error;
   const shown = useRef<[Tidewire, string, List<T>, Snapshot<T>] | undefined>(undefined);

@@ -3,6 +3,7 @@ import type { TidewireError } from './errors.js';
 import type { Message } from './message.js';
 import type { OutboxEntry } from './outbox-entry.js';
 import type { Subscription } from './subscription.js';
+import { WatchLimit } from './watch-limit.js';
 
 /** `Replies` calls these methods of the outbox. `R` is the type of a request. @internal */
 export interface ReplyHandler<R> {
@@ -14,6 +15,8 @@ export interface ReplyHandler<R> {
   _isAwaited(request: R): boolean;
   /** The permission check has ended, so waiting requests can be sent, or start a check of their own. */
   _checked(): void;
+  /** The permission check was refused with `limit`, and is tried again. */
+  _checkLimited(): void;
   _replied(request: R, reply: Message): void;
   /** The reply cannot be read, or has not come in time. */
   _missed(request: R, why: Pick<TidewireError, 'code' | 'message'>): void;
@@ -29,7 +32,13 @@ interface Watch {
   _notBefore?: number;
 }
 
-const MAX_WATCHES = 64; // A node limits the subscriptions of a session, and the application needs some too.
+/** A check is the subscription that shows whether replies can be read, before a request is sent. */
+interface Check<R> {
+  _request: R;
+  _sub?: Subscription;
+}
+
+const FEW = 8;
 // A live watch gives way to waiting requests after this time. It is also the delay after a failure.
 const ROTATE_MS = 5000;
 
@@ -48,7 +57,8 @@ export class Replies<R extends { _entry: OutboxEntry }> {
   _areReadable = false;
 
   private _watches = new Map<R, Watch>(); // The request that has waited longest comes first.
-  private _checking: Subscription | undefined;
+  private _limit = new WatchLimit();
+  private _checking: Check<R> | undefined;
   private _newReplies: Subscription | undefined;
 
   /** `_prefix` is the client's option `replies`. */
@@ -56,12 +66,39 @@ export class Replies<R extends { _entry: OutboxEntry }> {
 
   /** Checks that the user may read the reply to a request, before the request is sent. */
   _check(request: R): void {
-    const end = (): void => {
-      void this._checking?.close();
-      this._checking = undefined;
-      this._handler._checked();
-    };
-    this._checking ??= this._watch(request, end, end);
+    if (this._checking) return;
+    const end = (): void => this._endCheck(request);
+    const checking: Check<R> = { _request: request };
+    this._checking = checking;
+    checking._sub = this._watch(request, end, end);
+  }
+
+  /** Ends the check of this request, if one runs. */
+  _endCheck(request: R | undefined): void {
+    if (!this._checking || this._checking._request !== request) return;
+    void this._checking._sub?.close();
+    this._checking = undefined;
+    this._handler._checked();
+  }
+
+  /** Frees subscriptions, because the cluster has refused one to `subject` with `limit`. */
+  _limited(subject: string, isTemporary: boolean): void {
+    const active = [...this._watches].filter(([, watch]) => watch._sub);
+    const isOwn = active.some(([request]) => request._entry.reply === subject);
+    const isCheck = this._checking?._request._entry.reply === subject;
+    // A final refusal may be about a list that is too long, which no free subscription helps.
+    if (!isTemporary && !isOwn && !isCheck && active.length <= FEW) return;
+    const isExhausted = this._limit._reduce(active.length + (this._newReplies ? 1 : 0));
+    const isLive = ([, watch]: [R, Watch]): boolean => watch._sub?.state === 'live';
+    for (const entry of [...new Set([...active.filter(isLive), ...active])].slice(this._limit._size)) {
+      stop(entry[1], entry[1]._isUrgent || !isLive(entry));
+      this._moveToEnd(...entry);
+    }
+    for (const [request, watch] of isExhausted && isOwn ? [...this._watches] : []) {
+      if (isLate(request, watch) && this._handler._isAwaited(request)) this._handler._missed(request, noSubscription(request._entry));
+    }
+    if (isCheck) this._handler._checkLimited();
+    this._handler._watchReplies();
   }
 
   _add(request: R): void {
@@ -76,8 +113,6 @@ export class Replies<R extends { _entry: OutboxEntry }> {
   /** Shares the limited number of subscriptions among the requests that wait for a reply. */
   _updateWatches(): void {
     const time = now();
-    const date = Date.now();
-    const isLate = (request: R, watch: Watch): boolean => !!watch._hasGap || date >= (request._entry.until as number);
     const active: [R, Watch][] = [];
     const urgent: [R, Watch][] = [];
     const others: [R, Watch][] = [];
@@ -88,7 +123,7 @@ export class Replies<R extends { _entry: OutboxEntry }> {
       (watch._sub ? active : watch._isUrgent ? urgent : others).push([request, watch]);
     });
     const waiting = urgent.length + others.length;
-    let room = MAX_WATCHES - active.length;
+    let room = this._limit._size - active.length;
     if (waiting > room) urgent.reverse(); // A new request must not wait until all old ones have had their turn.
     for (const [request, watch] of active) {
       if (watch._liveSince === undefined || room >= (time - watch._liveSince > ROTATE_MS ? waiting : urgent.length)) continue;
@@ -104,18 +139,20 @@ export class Replies<R extends { _entry: OutboxEntry }> {
   }
 
   _close(): void {
-    void this._checking?.close();
+    void this._checking?._sub?.close();
     this._updateNewReplies(0);
     for (const request of [...this._watches.keys()]) this._remove(request);
   }
 
   private _updateNewReplies(count: number): void {
     // The subscription needs a connection of its own, so it is not closed as soon as all requests fit again.
-    if (count <= MAX_WATCHES / 2) {
+    // It must not take the last place from the watches.
+    const size = this._limit._size;
+    if (count <= size / 2 || size === 1) {
       void this._newReplies?.close();
       this._newReplies = undefined;
     }
-    if (count <= MAX_WATCHES || this._newReplies || !this._prefix) return;
+    if (count <= size || size === 1 || this._newReplies || !this._prefix) return;
     try {
       this._newReplies = this._handler._watch(`${this._prefix}/*`, false);
     } catch {
@@ -125,6 +162,9 @@ export class Replies<R extends { _entry: OutboxEntry }> {
       for (const watch of this._watches.values()) watch._isUrgent = true;
       this._handler._watchReplies();
     };
+    this._newReplies.on('denied', ({ code }) => {
+      if (code === 'unauthenticated' && !this._areReadable) this._newReplies = undefined; // It is needed again after the login.
+    });
     this._newReplies.on('live', checkAll);
     this._newReplies.on('gap', checkAll);
     this._newReplies.on('message', ({ subject }) => {
@@ -152,7 +192,7 @@ export class Replies<R extends { _entry: OutboxEntry }> {
       if (reply) this._handler._replied(request, reply);
       else if (isLast) this._handler._missed(request, { code: 'uncertain', message: whyNoReply(request._entry, watch) });
       if (reply && !this._handler._isAwaited(request)) watch._notBefore = undefined; // A later listener needs no delay.
-      if (this._watches.size > MAX_WATCHES && this._watches.has(request)) this._handler._watchReplies();
+      if (this._watches.size > this._limit._size && this._watches.has(request)) this._handler._watchReplies();
     }, delay);
     watch._sub?.on('gap', ({ reason }) => {
       if (reason !== 'unreadable') return;
@@ -175,10 +215,12 @@ export class Replies<R extends { _entry: OutboxEntry }> {
     };
     try {
       const sub = this._handler._watch(subject, true);
+      sub._outlastsLimit = true;
       sub.on('denied', denied);
       sub.on('state', (all) => {
         this._areReadable = true;
         seen(all.get(subject));
+        this._endCheck(this._checking?._request);
       });
       return sub;
     } catch (error) {
@@ -186,6 +228,15 @@ export class Replies<R extends { _entry: OutboxEntry }> {
       return undefined;
     }
   }
+}
+
+/** Says why a request ends for which no subscription was free in its time. @internal */
+export function noSubscription({ reply }: OutboxEntry): Pick<TidewireError, 'code' | 'message'> {
+  return { code: 'limit', message: `cannot read the reply at ${reply} in its time: the limit of subscriptions or connections is reached` };
+}
+
+function isLate({ _entry: entry }: { _entry: OutboxEntry }, watch: Watch): boolean {
+  return !!watch._hasGap || Date.now() >= (entry.until as number);
 }
 
 function stop(watch: Watch, isUrgent: boolean | undefined): void {

@@ -1,6 +1,7 @@
 import type { TidewireError } from './errors.js';
 import type { Message } from './message.js';
-import type { Pending, PublishOptions } from './publish.js';
+import type { Shape } from './mistakes.js';
+import { PUBLISH_OPTIONS, type Pending, type PublishOptions } from './publish.js';
 
 /**
  * The options of a request.
@@ -21,6 +22,9 @@ export interface RequestOptions extends Omit<PublishOptions, 'edits'> {
    */
   after?: string;
 }
+
+/** @internal */
+export const REQUEST_OPTIONS: Shape<RequestOptions> = { ...PUBLISH_OPTIONS, replyMs: 'number', after: 'string' };
 
 /**
  * The end of a request from before a reload: its reply, or why there is none.

@@ -135,7 +135,7 @@ for (const limit of ['maxStoreBytes', 'room']) {
   test(`searches do not push out the daily list when the store is at its ${limit}`, async (t) => {
     const { node, client } = await table(t);
     const store = Object.assign(memoryStore(), { [limit]: 4500 });
-    const options = { store, [limit]: 4500 };
+    const options = { store, maxStoreBytes: store.maxStoreBytes };
     for (let n = 0; n < 9; n++) node.put(`/t/${n}`, { n, text: 'x'.repeat(1000) });
     for (const n of [0, 0, 1, 2, 3, 4, 5, 6, 7, 8]) await visit(client(options), '/t/*', { filter: `n=${n}` });
     assert.deepEqual(keysOf(store, 'list').map((key) => /n=(.)/.exec(key)[1]), ['0', '7', '8']);

@@ -1,13 +1,17 @@
-// Anna's app publishes, asks and withdraws while its tabs are paused, hidden and killed, and while the network, the store
-// and the token function fail. The seed chooses these, the timing of everything, the platform, the number of tabs, and
+// Anna's app publishes, asks, holds and withdraws under a quota while its tabs are paused, hidden and killed, and while the network,
+// the store and the token function fail. The seed chooses these, the timing of everything, the platform, the number of tabs, and
 // whether there are Web Locks. testdata/phones/README.md lists the invariants under "The model".
 import assert from 'node:assert/strict';
 import { HIDDEN_MS } from './support/outbox/app.js';
 import { GATED } from './support/outbox/node.js';
 import { World } from './support/outbox/world.js';
 import { testModel } from './support/sim/seeds.js';
+import { watch } from './support/table.js';
 
 const STEPS = 30;
+// Seed 152 found a publish that overtook another, and 837 one that had expired although it was written. More choices
+// would give them other steps.
+const PINNED_SEEDS = [152, 837];
 
 function publish({ sim, world, app }) {
   const subject = sim.oneOf(['/notes/a', '/notes/a', '/notes/b', GATED]);
@@ -59,6 +63,67 @@ async function benStarts({ sim, world }) {
   for (const app of world.apps) world.restart(app);
 }
 
+/** The backend may never answer the first request, which then ends in its time. */
+function requestInTurn({ sim, world, app }) {
+  const first = world.publish(app, { subject: '/notes/first', isRequest: true, isSlow: !sim.pick(3), replyMs: 8000 });
+  world.publish(app, { subject: '/notes/second', isRequest: true, after: first.mid });
+}
+
+/** The page is loaded again with a stored publish, and has no token at first. */
+async function logInLate(step) {
+  const { sim, world, app } = step;
+  world.node.isDown = true;
+  world.node.cut();
+  publish(step);
+  await sim.sleep(1000);
+  world.login = 'null';
+  world.healNetwork();
+  world.restart(app);
+  await sim.sleep(sim.oneOf([3000, 40_000]));
+  await world.settle();
+}
+
+/** The token is missing for a moment, which only the second connection of an overlapping list notices. */
+async function connectWithoutToken({ sim, world, app }) {
+  world.openList(app);
+  await world.settle();
+  world.login = 'null';
+  const detail = watch(app.k.list('/t/a', { store: false }));
+  await sim.sleep(sim.oneOf([500, 5000]));
+  detail.stop();
+  await world.settle();
+}
+
+/** Requests that wait for a backend leave the app its share of the quota, and end in their time without one. */
+async function fillQuota({ sim, world, app }) {
+  const { node } = world;
+  const ask = (options) => world.publish(app, { subject: '/notes/many', isRequest: true, ...options });
+  await sim.sleep(120_000); // The node still counts the subscriptions of dead connections.
+  world.setQuota(node.active + sim.oneOf([2, 4, 7]));
+  const slow = Array.from({ length: 8 }, () => ask({ isSlow: true, replyMs: 86_400_000 }));
+  await sim.until('the slow requests are sent', () => slow.every((note) => note.isWritten));
+  await sim.sleep(sim.oneOf([2000, 40_000]));
+  const list = watch(app.k.list('/more/*', { store: false }));
+  const quick = ask({});
+  // A list that is refused for good takes no subscription from a few requests.
+  await sim.until('a reply and a list beside slow requests', () => quick.replies && (list.now.isLive || !node.quotaRetryMs));
+  if (!sim.pick(2)) {
+    world.login = 'null';
+    node.cut();
+    await sim.sleep(10_000);
+    world.login = 'anna';
+  }
+  world.setQuota(0);
+  const late = ask({ isSlow: true, replyMs: 5000 });
+  await sim.until('a request ends without a free subscription', () => late.failure);
+  list.stop();
+  for (const note of slow) node.reply(note.mid);
+  await world.settle();
+  assert.ok(slow.every((note) => note.replies), 'a slow request has lost its reply');
+}
+
+const weighted = ([weight, take]) => Array.from({ length: weight }, () => take);
+
 // Each step has a weight. A fault lasts until another step ends it.
 const CHOICES = [
   [18, publish],
@@ -109,7 +174,15 @@ const CHOICES = [
   [1, benStarts],
   [3, ({ sim }) => sim.sleep(sim.oneOf([1000, 1000, 6000, HIDDEN_MS + 1000, 25_000]))],
   [2, ({ world }) => world.settle()],
-].flatMap(([weight, take]) => Array.from({ length: weight }, () => take));
+].flatMap(weighted);
+
+const MORE_CHOICES = [
+  [4, requestInTurn],
+  [3, ({ sim, app }) => app.changeHold(sim.pick(3) && 1 + sim.pick(1000))],
+  [3, ({ sim, world }) => world.setQuota(sim.pick(4))],
+  [1, logInLate],
+  [1, connectWithoutToken],
+].flatMap(weighted);
 
 /** The next start has the refused publishes that were not dismissed, and a logout then empties the store and all tabs. */
 async function restartAndLogOut(sim, world) {
@@ -128,20 +201,21 @@ async function restartAndLogOut(sim, world) {
 
 async function play(sim) {
   const world = new World(sim);
+  const choices = PINNED_SEEDS.includes(sim.seed) ? CHOICES : [...CHOICES, ...MORE_CHOICES];
   world.changeRow();
   for (let n = 0; n < STEPS; n++) {
     world.revive();
-    await sim.oneOf(CHOICES)({ sim, world, app: sim.oneOf(world.apps) });
+    await sim.oneOf(choices)({ sim, world, app: sim.oneOf(world.apps) });
     await sim.sleep(5 * sim.delay('step'));
     for (const app of world.apps) app.checkPaused();
   }
   await world.settle();
   for (const app of world.apps) app.keep();
   await world.settle();
+  if (!sim.pick(4)) await fillQuota({ sim, world, app: sim.oneOf(world.apps) });
   await restartAndLogOut(sim, world);
   world.checkSnapshots();
   assert.deepEqual(world.node.errors, []);
 }
 
-// Seed 152 found a publish that overtook another, and 837 one that had expired although it was written.
-testModel('publishes are written once or handed back, and the lifecycle holds', import.meta.url, '1-150,152,837', play);
+testModel('publishes are written once or handed back, and the lifecycle holds', import.meta.url, `1-150,${PINNED_SEEDS}`, play);

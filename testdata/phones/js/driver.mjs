@@ -93,6 +93,10 @@ async function obey({ do: verb, name, subject, options: o }) {
       client.request(subject, o.data, { mid: o.mid, headers: o.headers, expiresMs: o.expires_ms, replyMs: o.reply_ms, after: o.after })
         .then((reply) => say(name, 'replied', { mid: o.mid, data: reply.value }), (error) => say(name, 'refused', failure(error)));
       return store.idle();
+    case 'holds': {
+      const hold = client.hold(subject, o.data);
+      return hold.onChange(() => say(name, 'held', { subject: hold.subject, error: hold.error?.code }));
+    }
     case 'pending':
       await store.idle();
       return say(name, 'pending', { letters: client.pending.map((p) => ({ ...letter(p), stored: p.isStored })) });

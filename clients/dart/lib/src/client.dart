@@ -25,6 +25,7 @@ import 'snapshot.dart';
 import 'store.dart';
 import 'transport.dart';
 import 'user_store.dart';
+import 'warnings.dart';
 
 /// The client of one user. At the end of the login call [logout], and make another client for the next one.
 final class Tidewire {
@@ -35,6 +36,9 @@ final class Tidewire {
   /// token expires. With a [store], lists and publishes outlive the process. The store belongs to the first user whom
   /// a token names: with the token of another one, nothing of it is sent, shown or deleted. A [request] needs
   /// [replies], the subject under which the backend answers this user, such as `subjectOf('replies', user)`.
+  ///
+  /// [onWarning] hears once of each thing that a node accepts but takes for a mistake, such as a filter that can match
+  /// nothing. By default warnings are printed.
   Tidewire(
     List<String> nodes, {
     FutureOr<String?> Function()? token,
@@ -43,6 +47,7 @@ final class Tidewire {
     Transport? transport,
     bool inOrder = false,
     Duration maxBackoff = const Duration(seconds: 20),
+    void Function(String)? onWarning,
   }) : _store = store,
        _replies = replies {
     final urls = [...nodes.map(Uri.parse)];
@@ -71,6 +76,8 @@ final class Tidewire {
       login: _login,
       transport: transport ?? defaultTransport(),
       report: _report,
+      warnings: Warnings(onWarning),
+      onLimit: (subject, {required isTemporary}) => _outbox.noteLimit(subject, isTemporary: isTemporary),
     ));
     final listCache = ListCache(_userStore);
     _lists = Lists(_links, listCache, _publish);
@@ -165,8 +172,13 @@ final class Tidewire {
   /// It starts after [resume], or else with the newest [history] records. With [left], a record that does not match the
   /// [filter] any more comes as a null. The stream ends with a [TidewireException] if the cluster refuses it.
   /// [onDelayed] hears of the refusals after which the client asks again, such as that of a whole connection.
+  ///
+  /// Without [resume] it can also start with the records [since] a time, or from [sinceAgo] before a node accepts it.
+  /// If the node cannot start that early, the first event is a [Gap].
   Stream<Event> records(
     String subject, {
+    DateTime? since,
+    Duration? sinceAgo,
     int history = 0,
     Cursor? resume,
     String? filter,
@@ -174,6 +186,10 @@ final class Tidewire {
     Duration conflate = Duration.zero,
     void Function(TidewireException)? onDelayed,
   }) {
+    final start = {
+      if (history != 0) 'history': history,
+      if (since != null || sinceAgo != null) 'since': sinceField(since, sinceAgo),
+    };
     final fields = {
       if (_orNull(filter) != null) 'filter': filter,
       if (left) 'left': true,
@@ -182,7 +198,7 @@ final class Tidewire {
     return Stream.multi((out) {
       if (_isClosed) return out.close().ignore();
       final queue = StreamController<Event>();
-      final records = Records(_links, subject, fields, history, resume, queue, onDelayed);
+      final records = Records(_links, subject, fields, start, resume, queue, onDelayed);
       _records.add(records..attach());
       final taking = queue.stream.listen(
         (event) {

@@ -30,5 +30,6 @@ final class Gap extends Event {
   const Gap(super.cursor, this.reason);
 
   /// The protocol's reason, such as `evicted`; or `refused` if the cursor does not fit the topic any more.
+  /// `since_limit`, `since_retention` and `since_unsupported` say why a subscription starts later than its `since`.
   final String reason;
 }

@@ -11,6 +11,7 @@ import 'login.dart';
 import 'op.dart';
 import 'replaceable.dart';
 import 'transport.dart';
+import 'warnings.dart';
 
 /// What all connections of a client share.
 typedef Settings =
@@ -21,6 +22,8 @@ typedef Settings =
       Login login,
       Transport transport,
       void Function(TidewireException) report,
+      Warnings warnings,
+      void Function(String subject, {required bool isTemporary}) onLimit,
     });
 
 /// A user of a link: a subscription or the outbox.
@@ -325,6 +328,7 @@ final class Link {
     if (const {'live', 'acked', 'hb'}.contains(op['op'])) _hasServed = true;
     if (op['op'] == 'welcome') skew = null;
     if (op['now'] case final int now) skew = now - clock().millisecondsSinceEpoch;
+    _settings.warnings.addAll(op);
     if (op['id'] case final int id) return _answers.remove(id)?.call(op);
     switch (op['op']) {
       case 'welcome':

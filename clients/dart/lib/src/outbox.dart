@@ -395,6 +395,17 @@ final class Outbox implements Rider, ReplyHandler {
   @override
   void checked() => _advance();
 
+  void noteLimit(String subject, {required bool isTemporary}) => _watches.noteLimit(subject, isTemporary: isTemporary);
+
+  @override
+  void checkLimited() {
+    for (final entry in [..._unblocked(_outboxStore.waiting)]) {
+      if (entry.reply == null || !entry.isActive || entry.stage != Stage.idle) continue;
+      final since = entry.limitedSince ??= uptimeMs();
+      if (uptimeMs() - since >= entry.replyMs) missed(entry, 'limit', Watches.noSubscription(entry));
+    }
+  }
+
   @override
   void missed(OutboxEntry request, String code, String message) {
     _refuse(request, code, message);

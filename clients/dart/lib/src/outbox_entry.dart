@@ -89,6 +89,9 @@ final class OutboxEntry {
   /// The reply may have come since the last watch began, or there was none yet.
   var isUrgent = true;
 
+  /// When the limit of subscriptions first kept this request from being sent, by [uptimeMs].
+  int? limitedSince;
+
   /// If this is set, the request has been sent, and waits for its reply until this time, in unix milliseconds by the
   /// device's clock.
   int? until;

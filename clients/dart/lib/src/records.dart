@@ -1,4 +1,5 @@
 import 'dart:async';
+import 'dart:math';
 
 import 'cursor.dart';
 import 'event.dart';
@@ -7,23 +8,32 @@ import 'message.dart';
 import 'op.dart';
 import 'subscription.dart';
 
+/// Returns `since` of a `sub`. A duration is left to the node, because the device's clock may be wrong.
+Object sinceField(DateTime? time, Duration? ago) {
+  if (ago == null) return max(0, time!.millisecondsSinceEpoch);
+  if (time != null) throw ArgumentError('Pass either since or sinceAgo');
+  if (ago <= Duration.zero) throw ArgumentError.value(ago, 'sinceAgo', 'Pass a positive duration');
+  return '${(ago.inMicroseconds / Duration.microsecondsPerSecond).ceil()}s';
+}
+
 /// A subscription to every record, for one listener.
 ///
 /// `await for` pauses a stream for each event, so a pause ends nothing. Only when too much waits does it leave the node,
 /// and it resumes when half of that is taken.
 final class Records extends Subscription {
-  Records(super.links, super.subject, this._fields, this._history, Cursor? resume, this._out, this._onDelayed) {
+  Records(super.links, super.subject, this._fields, this._start, Cursor? resume, this._out, this._onDelayed) {
     at = resume;
+    _asksSince = resume == null && _start.containsKey('since');
   }
 
   static const _maxWaiting = 8 << 20; // as _size counts
 
   final Op _fields;
-  final int _history;
+  final Op _start; // These fields say where a `sub` without a vector starts.
   final StreamSink<Event> _out;
   final void Function(TidewireException)? _onDelayed;
   var _waiting = 0;
-  var _isOver = false;
+  var _isOver = false, _asksSince = false;
 
   static int _size(Event event) => 1024 + (event is Received ? event.message.frame.length : 0);
 
@@ -40,12 +50,21 @@ final class Records extends Subscription {
   }
 
   @override
-  Op request() => {..._fields, if (at == null && _history != 0) 'history': _history};
+  Op request() => {..._fields, if (at == null) ..._start};
 
   @override
   void onSubbed(Op answer, String? gap) {
-    if (gap != null) return _emit(Gap(at!, gap));
+    final reason = _asksSince ? _sinceGap(answer) : gap;
+    _asksSince = false;
+    if (reason != null) return _emit(Gap(at!, reason));
     if (answer['recovered'] == true) _emit(Recovered(at!));
+  }
+
+  String? _sinceGap(Op answer) {
+    if (answer['since_limited'] != null) return 'since_${answer['since_limited']}';
+    if (answer['since'] != null) return null;
+    links.settings.warnings.add(subject, 'The node runs an older release, which ignores since: upgrade it.');
+    return 'since_unsupported';
   }
 
   @override

@@ -11,6 +11,8 @@ import 'subject.dart';
 abstract base class Subscription implements Rider, FreshnessListener {
   Subscription(this.links, this.subject);
 
+  static const _pause = Duration(seconds: 5);
+
   final Links links;
   final String subject;
 
@@ -29,6 +31,9 @@ abstract base class Subscription implements Rider, FreshnessListener {
 
   /// What has arrived may lack the changes after this time. It is null while the subscription is fresh.
   DateTime? get staleSince => earlier(_reportedStale, link?.lateness?.since);
+
+  /// It asks again after any `limit`, also after that of a session, which has no `retry_ms`.
+  bool get outlastsLimit => false;
 
   /// Returns the fields of the next `sub`, except subject and vector.
   Op request();
@@ -115,7 +120,9 @@ abstract base class Subscription implements Rider, FreshnessListener {
     _id = null;
     // A token that was good has just expired, and the next connection gets a fresh one.
     final isExpired = answer['code'] == 'unauthenticated' && link!.hasToken;
-    if (isExpired ? const Duration(seconds: 5) : retryAfter(answer) case final wait?) {
+    final isLimit = answer['code'] == 'limit';
+    final wait = isExpired ? _pause : retryAfter(answer) ?? (isLimit && outlastsLimit ? _pause : null);
+    if (wait != null) {
       _delay(TidewireException.from(answer), wait);
     } else if (answer['code'] == 'bad_request' && at != null) {
       at = null; // the topic was created again with fewer partitions
@@ -124,6 +131,7 @@ abstract base class Subscription implements Rider, FreshnessListener {
     } else {
       _end(TidewireException.from(answer));
     }
+    if (isLimit) links.settings.onLimit(subject, isTemporary: wait != null);
   }
 
   void _end(TidewireException error) {

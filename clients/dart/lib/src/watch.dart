@@ -35,8 +35,8 @@ final class Watch extends Subscription {
   /// By the device's clock, in unix milliseconds.
   final begun = clock().millisecondsSinceEpoch;
 
-  /// Runs from the first `live`.
-  final lived = Stopwatch();
+  /// When it was first live, by [uptimeMs].
+  int? firstLive;
 
   late Link _lastLink;
   Message? _reply;
@@ -48,6 +48,11 @@ final class Watch extends Subscription {
     super.attach(withFreshToken: withFreshToken);
     _lastLink = link!;
   }
+
+  bool get isLive => _isLive;
+
+  @override
+  bool get outlastsLimit => true;
 
   @override
   Op request() => const {'state': true};
@@ -66,7 +71,7 @@ final class Watch extends Subscription {
     if (op['op'] == 'gap' && op['reason'] == 'unreadable') onUnreadable();
     if (op['op'] != 'live') return;
     _isLive = true;
-    lived.start();
+    firstLive ??= uptimeMs();
     onSeen(_reply);
   }
 

@@ -8,6 +8,7 @@ import 'message.dart';
 import 'new_replies.dart';
 import 'outbox_entry.dart';
 import 'watch.dart';
+import 'watch_limit.dart';
 
 /// [Watches] calls these methods of the outbox.
 abstract interface class ReplyHandler {
@@ -16,6 +17,9 @@ abstract interface class ReplyHandler {
 
   /// The permission check has passed, so requests may be sent.
   void checked();
+
+  /// The permission check was refused with `limit`, and is tried again.
+  void checkLimited();
 
   void replied(OutboxEntry request, Message reply);
 
@@ -31,11 +35,12 @@ abstract interface class ReplyHandler {
 final class Watches {
   Watches(this._links, this._handler);
 
-  static const _maxWatches = 64; // A node limits the subscriptions of a session, and the app needs some too.
+  static const _few = 8;
   static const _rotateMs = 5000; // A live watch gives way to waiting requests after this time.
 
   final Links _links;
   final ReplyHandler _handler;
+  final _limit = WatchLimit();
   final _slots = <OutboxEntry, Watch?>{}; // The request that has waited longest comes first.
   ({OutboxEntry request, Watch watch})? _check;
   NewReplies? _newReplies;
@@ -62,6 +67,30 @@ final class Watches {
     _rotate();
   }
 
+  /// Frees subscriptions, because the cluster has refused one to [subject] with `limit`.
+  void noteLimit(String subject, {required bool isTemporary}) {
+    final active = [..._slots.keys.where((request) => _slots[request] != null)];
+    // A final refusal may be about a list that is too long, which no free subscription helps.
+    if (!isTemporary && active.length <= _few) return;
+    final isExhausted = _limit.reduce(active.length + (_newReplies == null ? 0 : 1));
+    final byWorth = {...active.where((request) => _slots[request]!.isLive), ...active};
+    for (final request in byWorth.skip(_limit.size)) {
+      if (!_slots[request]!.isLive) request.isUrgent = true;
+      _requeue(request);
+    }
+    if (isExhausted && active.any((request) => request.reply == subject)) {
+      final now = clock().millisecondsSinceEpoch;
+      for (final request in [..._slots.keys.where((request) => request.until! <= now)]) {
+        _handler.missed(request, 'limit', noSubscription(request));
+      }
+    }
+    if (_check?.request.reply == subject) _handler.checkLimited();
+    _rotate();
+  }
+
+  static String noSubscription(OutboxEntry request) =>
+      'cannot read the reply at ${request.reply} in its time: the limit of subscriptions is reached';
+
   void close() {
     _endCheck();
     update({});
@@ -78,13 +107,13 @@ final class Watches {
     }
     final waiting = [..._slots.keys.where((request) => _slots[request] == null)];
     final urgent = [...waiting.where((request) => request.isUrgent)];
-    var room = _maxWatches - (_slots.length - waiting.length);
+    var room = _limit.size - (_slots.length - waiting.length);
     // A new request must not wait until all old ones have had their turn.
     final next = [...waiting.length > room ? urgent.reversed : urgent, ...waiting.where((other) => !other.isUrgent)];
     for (final request in [..._slots.keys]) {
-      final lived = _slots[request]?.lived;
-      if (lived == null || !lived.isRunning) continue;
-      if (room >= (lived.elapsedMilliseconds < _rotateMs ? urgent : waiting).length) continue;
+      final firstLive = _slots[request]?.firstLive;
+      if (firstLive == null) continue;
+      if (room >= (uptimeMs() - firstLive < _rotateMs ? urgent : waiting).length) continue;
       _requeue(request);
       room++;
     }
@@ -107,10 +136,11 @@ final class Watches {
 
   void _updateNewReplies() {
     // The subscription needs a connection of its own, so it is not closed as soon as all requests fit again.
-    if (_slots.length <= _maxWatches ~/ 2) {
+    // It must not take the last place from the watches.
+    if (_slots.length <= _limit.size ~/ 2 || _limit.size == 1) {
       _newReplies?.close();
       _newReplies = null;
-    } else if (_slots.length > _maxWatches) {
+    } else if (_slots.length > _limit.size) {
       _newReplies ??= NewReplies(_links, _slots.keys.last, _markUrgent);
     }
   }
@@ -128,7 +158,7 @@ final class Watches {
     if (reply != null) return _handler.replied(request, reply);
     if (_slots[request]!.begun >= request.until!) {
       _handler.missed(request, 'expired', 'no reply has come at ${request.reply} in its time, or it is unreadable');
-    } else if (_slots.length > _maxWatches) {
+    } else if (_slots.length > _limit.size) {
       _rotate();
     }
   }

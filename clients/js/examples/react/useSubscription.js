@@ -32,6 +32,6 @@ export function feed(client, subject, { keep = 50, ...options } = {}) {
 
 // useSubscription returns { messages, state, gap, error } of a subject and renders again when it changes.
 export function useSubscription(client, subject, options) {
-  const f = useMemo(() => feed(client, subject, options), [client, subject, options?.state, options?.filter, options?.left, options?.history, options?.keep]);
+  const f = useMemo(() => feed(client, subject, options), [client, subject, options?.state, options?.filter, options?.left, options?.history, options?.since?.valueOf(), options?.keep]);
   return useSyncExternalStore(f.subscribe, f.snapshot, f.initial);
 }

@@ -129,6 +129,9 @@ class Run {
       token: o.tokens ? async () => (tokens.length > 1 ? tokens.shift() : tokens[0]) : o.token,
       replies: o.replies, store: this.stores.get(o.store),
     });
+    const warnings = new Queue();
+    this.subs.set('warnings', { told: warnings });
+    this.client.on('warning', (text) => warnings.push(['next', { text }]));
     this.client.on('denied', (e) => this.clientTold.push(['denied', { code: e.code }]));
   }
 
@@ -146,6 +149,7 @@ class Run {
       const kept = this.storages.get(o.storage);
       const subscription = this.client.subscribe(subject, {
         history: o.history, resume: o.resume, state: o.state, filter: o.filter, left: o.left, conflateMs: o.conflate_ms,
+        since: o.since_ms ? `${Math.ceil(o.since_ms / 1000)}s` : o.since && new Date(o.since),
         storage: kept && { getItem: (k) => kept.get(k), setItem: (k, v) => void kept.set(k, v) },
       });
       const queue = new Queue();
@@ -156,7 +160,7 @@ class Run {
     if (what === 'list') {
       const queue = new Queue();
       let last;
-      const list = this.client.list(subject, o);
+      const list = this.client.list(subject, { filter: o.filter, order: o.order, limit: o.limit, conflateMs: o.conflate_ms });
       const s = { list, told: queue };
       s.stop = list.subscribe(({ records, isLive, hasMore }) => {
         s.wasLive ||= isLive;

@@ -40,6 +40,7 @@ export class TableNode {
   auth = 'none';
   clock; // returns the `now` of welcome. Without it the node is one before 0.4.0
   namesUsers = false; // as nodes do since `authed` has `user`
+  held = new Map(); // Each connection holds at most one key, whose value is here.
   authors = []; // of the publishes that were written
   refuse = () => undefined; // returns the error for an op
   onPage = async () => {}; // is called when a page is made, before it is sent
@@ -140,6 +141,10 @@ export class TableNode {
         user = userOf(token);
         say({ op: 'authed', id, expires: null, ...(this.namesUsers && { user }) });
       },
+      hold: ({ id, subject, data }) => {
+        this.held.set(ws, data);
+        say({ op: 'held', id, subject: `${subject}/1` });
+      },
       unsub: ({ id, subject }) => {
         this.active -= subs.delete(subject);
         say({ op: 'unsubbed', id, subject, reason: 'asked' });
@@ -193,6 +198,7 @@ export class TableNode {
       }
     });
     ws.on('close', () => (this.active -= subs.size));
+    ws.on('close', () => this.held.delete(ws));
     ws.on('error', () => {});
   }
 

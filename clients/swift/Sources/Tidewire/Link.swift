@@ -8,6 +8,7 @@ struct Settings: Sendable {
     let token: (@Sendable () async throws -> String?)?
     let transport: any Transport
     let report: @Engine @Sendable (TidewireError) -> Void
+    let warnings = Warnings()
 }
 
 /// A user of a link: a subscription or the outbox.
@@ -328,6 +329,7 @@ final class Link {
         if ["live", "acked", "hb"].contains(kind) { hasServed = true }
         if kind == "welcome" { skew = nil }
         if let now = op["now"]?.integer { skew = now - Date().milliseconds }
+        settings.warnings.addAll(of: op)
         if let id = op["id"]?.integer { return try answers.removeValue(forKey: Int(clamping: id))?(op) ?? () }
         switch kind {
         case "welcome": try greet(op)

@@ -5,6 +5,8 @@ final class Links {
     let account: Account
     /// Carries the publishes, and stays open without riders.
     let first: Link
+    /// It is called with a subject that was refused with `limit`, and with whether that is asked for again.
+    var limited: (Subject, _ isTemporary: Bool) -> Void = { _, _ in }
     private var all: [Link]
     private(set) var isPaused = false
     private var nextBadRequest = uptime()

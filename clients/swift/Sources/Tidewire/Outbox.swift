@@ -479,6 +479,23 @@ final class Outbox: Rider {
         advance()
     }
 
+    func limited(_ subject: Subject, isTemporary: Bool) { watches.limited(subject, isTemporary: isTemporary) }
+
+    /// Is called when the permission check was refused with `limit`, and is tried again.
+    func checkLimited() {
+        for entry in unblocked(entries) where entry.reply != nil && entry.isBetweenAttempts {
+            let since = entry.limitedSince ?? uptime()
+            entry.limitedSince = since
+            if Int64((uptime() - since) * 1000) >= entry.replyMilliseconds { giveUp(entry) }
+        }
+    }
+
+    /// Ends a request for which no subscription was free in its time.
+    func giveUp(_ request: OutboxEntry) {
+        let reply = request.reply?.text ?? ""
+        missed(request, .limit, "cannot read the reply at \(reply) in its time: the limit of subscriptions is reached")
+    }
+
     /// Deletes a request whose reply is no longer needed.
     func finish(_ request: OutboxEntry) {
         guard !isOver, request.stage != .ending else { return }

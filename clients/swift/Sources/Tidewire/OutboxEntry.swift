@@ -86,6 +86,8 @@ final class OutboxEntry {
     var isAnswered = false
     /// The reply may have come since the last watch began, or there was none yet.
     var isUrgent = true
+    /// When the limit of subscriptions first kept this request from being sent, by ``uptime()``.
+    var limitedSince: TimeInterval?
     /// If this is set, the request has been sent, and waits for its reply until this time, in unix milliseconds by the
     /// device's clock.
     var until: Int64?

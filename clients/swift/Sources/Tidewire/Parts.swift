@@ -32,6 +32,7 @@ final class Parts {
         account.changed = { [weak self] in self?.accessChanged(isOtherUser: $0) }
         account.learned = { [weak self] in self?.holds.learned(isOtherUser: $0) }
         account.verify = { [weak self] in self?.links.verify() }
+        links.limited = { [weak self] in self?.outbox.limited($0, isTemporary: $1) }
         account.start()
     }
 

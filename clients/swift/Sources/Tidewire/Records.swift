@@ -9,7 +9,8 @@ public struct Event: Sendable {
         /// The subscription continues after a break, and nothing is missing.
         case recovered
         /// Records are lost for good. The reason is the protocol's, such as `evicted`; or `refused` if the cursor does
-        /// not fit the topic any more.
+        /// not fit the topic any more. `since_limit`, `since_retention` and `since_unsupported` say why a subscription
+        /// starts later than ``Records/since(_:)`` has asked.
         case gap(reason: String)
     }
 
@@ -31,6 +32,25 @@ public struct Records: AsyncSequence, Sendable {
     let history: Int
     let resume: Cursor?
     var delayed: @Sendable (TidewireError) -> Void = { _ in }
+    var sinceField: String?
+
+    /// Returns the records from a time on, unless they have a cursor to resume from. If the node cannot start that
+    /// early, the first event is a gap.
+    public func since(_ date: Date) -> Records {
+        let seconds = date.timeIntervalSince1970
+        var records = self
+        records.sinceField = seconds > 0 ? "\(Int64((Swift.min(seconds, 1e11) * 1000).rounded()))" : "0"
+        return records
+    }
+
+    /// The same from so many seconds before a node accepts the subscription, by the node's clock. The sign does not
+    /// matter, because Foundation writes an hour ago as -3600.
+    public func since(secondsAgo: TimeInterval) -> Records {
+        let seconds = (Tidewire.milliseconds(abs(secondsAgo)) + 999) / 1000
+        var records = self
+        records.sinceField = JSON.quote("\(Swift.max(seconds, 1))s")
+        return records
+    }
 
     /// Returns the same records with a listener for refusals that do not end a loop, since the client asks again: too
     /// many connections, a bad token, or a permission that cannot be checked now. It must not block.
@@ -66,6 +86,7 @@ public struct Records: AsyncSequence, Sendable {
             guard !parts.isClosed else { return out.finish() }
             parts.readers[id] = reader
             reader.onDelay = delayed
+            reader.since = sinceField
             reader.start(Subscription(parts.links, subject), from: resume)
         }
         return AsyncIterator(client: client, reader: reader, events: events.makeAsyncIterator())
@@ -78,12 +99,15 @@ final class Reader: Subscriber {
     private static let maxWaiting = 8 << 20  // as `size` counts
 
     var onDelay: (TidewireError) -> Void = { _ in }
+    /// This is the JSON text of that field of a `sub`.
+    var since: String?
 
     private let fields: JSON.Fields
     private let history: Int
     private let out: AsyncThrowingStream<Event, any Error>.Continuation
     private var subscription: Subscription?  // nil when it is over
     private var waiting = 0
+    private var asksSince = false
 
     nonisolated init(fields: JSON.Fields, history: Int, out: AsyncThrowingStream<Event, any Error>.Continuation) {
         self.fields = fields
@@ -93,6 +117,7 @@ final class Reader: Subscriber {
 
     func start(_ subscription: Subscription, from cursor: Cursor?) {
         self.subscription = subscription
+        asksSince = cursor == nil && since != nil
         subscription.at = cursor
         subscription.attach(self)
     }
@@ -118,13 +143,25 @@ final class Reader: Subscriber {
         if waiting > Self.maxWaiting { subscription?.detach() }
     }
 
-    var request: JSON.Fields { fields + [("history", subscription?.at == nil && history != 0 ? "\(history)" : nil)] }
+    var request: JSON.Fields {
+        let start: JSON.Fields = [("history", history != 0 ? "\(history)" : nil), ("since", since)]
+        return subscription?.at == nil ? fields + start : fields
+    }
 
     func preparation(on link: Link) -> (@Engine () async -> Void)? { nil }
 
     func subbed(_ answer: Op, gap: String?) {
-        if let gap { return emit(.gap(reason: gap)) }
+        let reason = asksSince ? sinceGap(answer) : gap
+        asksSince = false
+        if let reason { return emit(.gap(reason: reason)) }
         if answer.flag("recovered") == true { emit(.recovered) }
+    }
+
+    private func sinceGap(_ answer: Op) -> String? {
+        if let reason = answer["since_limited"]?.string { return "since_\(reason)" }
+        guard answer["since"] == nil else { return nil }
+        subscription?.warn("The node runs an older release, which ignores since: upgrade it.")
+        return "since_unsupported"
     }
 
     func received(_ message: Message) { emit(.message(message)) }

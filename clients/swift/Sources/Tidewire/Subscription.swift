@@ -43,6 +43,8 @@ final class Subscription: Rider {
     let subject: Subject
     /// Everything up to here has arrived. Nil: the next `sub` starts anew.
     var at: Cursor?
+    /// It asks again after any `limit`, also after that of a session, which has no `retry_ms`.
+    var outlastsLimit = false
     /// Nil while it is detached.
     private(set) var link: Link?
 
@@ -76,6 +78,8 @@ final class Subscription: Rider {
             opened()
         }
     }
+
+    func warn(_ text: String) { links.settings.warnings.add(text, about: subject) }
 
     func detach() {
         guard let link else { return }
@@ -134,7 +138,10 @@ final class Subscription: Rider {
         id = nil
         // A token that was good has just expired, and the next connection gets a fresh one.
         let isExpired = answer.error.code == .unauthenticated && link?.hasToken == true
-        if let wait = isExpired ? 5 : answer.retryAfter {
+        let isLimit = answer.error.code == .limit
+        var wait = answer.retryAfter
+        if isExpired || (wait == nil && isLimit && outlastsLimit) { wait = 5 }
+        if let wait {
             putOff(for: wait, answer.error)
         } else if answer.error.code == .badRequest && at != nil {
             at = nil  // the topic was created again with fewer partitions
@@ -143,6 +150,7 @@ final class Subscription: Rider {
         } else {
             end(answer.error)
         }
+        if isLimit { links.limited(subject, wait != nil) }
     }
 
     private func putOff(for wait: TimeInterval, _ error: TidewireError) {

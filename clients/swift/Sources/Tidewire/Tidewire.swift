@@ -58,6 +58,12 @@ public final class Tidewire: Sendable {
         AsyncStream(bufferingPolicy: .bufferingNewest(1000)) { out in Engine.post { [reports] in reports.add(out) } }
     }
 
+    /// Sets who hears once of each thing that a node accepts but takes for a mistake, such as a filter that can match
+    /// nothing. It must not block. By default warnings go to standard error, and so to Xcode's console.
+    public func onWarning(_ listener: @escaping @Sendable (String) -> Void) {
+        post { $0.links.settings.warnings.listener = listener }
+    }
+
     /// The newest record of each key of a subject: the stored ones at once, then the current ones, then each change.
     ///
     /// - Parameters:
@@ -80,7 +86,7 @@ public final class Tidewire: Sendable {
     /// Every record of a subject once, each partition in order, over any break.
     ///
     /// It starts after `resume`, or else with the newest `history` records. With `left`, a record that does not match
-    /// the `filter` any more comes as a null.
+    /// the `filter` any more comes as a null. ``Records/since(_:)`` starts from a time instead.
     public func records(
         _ subject: String, history: Int = 0, resume: Cursor? = nil, filter: String? = nil, left: Bool = false,
         conflate: TimeInterval = 0

@@ -17,7 +17,7 @@ final class Watch: Subscriber {
     private let denied: (TidewireError) -> Void
     private var lastLink: Link?
     private var reply: Message?
-    private var isLive = false
+    private(set) var isLive = false
     private var retrying: Alarm?
 
     /// `seen` is called at `live` and after each later record, with the reply if there is one. `unreadable` is called
@@ -31,6 +31,7 @@ final class Watch: Subscriber {
         self.unreadable = unreadable
         self.denied = denied
         subscription = Subscription(links, subject)
+        subscription.outlastsLimit = true
         attach(withFreshToken: false)
     }
 

@@ -9,12 +9,13 @@ import Foundation
 final class Watches {
     private typealias Slot = (request: OutboxEntry, watch: Watch?)
 
-    private static let maxCount = 64  // A node limits the subscriptions of a session, and the app needs some too.
+    private static let few = 8
     private static let rotateAfter: TimeInterval = 5  // A live watch gives way to waiting requests after this time.
 
     private let links: Links
     private weak var outbox: Outbox?
     private var slots: [Slot] = []  // The request that has waited longest comes first.
+    private var limit = WatchLimit()
     private var check: Slot?
     private var newReplies: NewReplies?
     // This user may read replies: a watch has become live, and none has been refused since.
@@ -45,6 +46,24 @@ final class Watches {
             request.isUrgent = true
             slots.append((request, nil))
         }
+        rotate()
+    }
+
+    /// Frees subscriptions, because the cluster has refused one to a subject with `limit`.
+    func limited(_ subject: Subject, isTemporary: Bool) {
+        let live = slots.filter { $0.watch?.isLive == true }
+        let active = live + slots.filter { $0.watch?.isLive == false }
+        // A final refusal may be about a list that is too long, which no free subscription helps.
+        guard isTemporary || active.count > Self.few else { return }
+        let isExhausted = limit.reduce(used: active.count + (newReplies == nil ? 0 : 1))
+        for (request, watch) in active.dropFirst(limit.size) {
+            if watch?.isLive == false { request.isUrgent = true }
+            requeue(request)
+        }
+        if isExhausted && active.contains(where: { $0.request.reply == subject }) {
+            for (request, _) in slots where request.isLate(at: Date().milliseconds) { outbox?.giveUp(request) }
+        }
+        if check?.request.reply == subject { outbox?.checkLimited() }
         rotate()
     }
 
@@ -79,7 +98,7 @@ final class Watches {
     private func makeRoom() -> [OutboxEntry] {
         let waiting = slots.filter { $0.watch == nil }.map(\.request)
         var urgent = waiting.filter(\.isUrgent)
-        var room = Self.maxCount - (slots.count - waiting.count)
+        var room = limit.size - (slots.count - waiting.count)
         // A new request must not wait until all old ones have had their turn.
         if waiting.count > room { urgent.reverse() }
         for (request, watch) in slots {
@@ -100,10 +119,11 @@ final class Watches {
 
     private func updateNewReplies() {
         // The subscription needs a connection of its own, so it is not closed as soon as all requests fit again.
-        if slots.count <= Self.maxCount / 2 {
+        // It must not take the last place from the watches.
+        if slots.count <= limit.size / 2 || limit.size == 1 {
             newReplies?.close()
             newReplies = nil
-        } else if slots.count > Self.maxCount, newReplies == nil, let newest = slots.last?.request {
+        } else if slots.count > limit.size, newReplies == nil, let newest = slots.last?.request {
             newReplies = NewReplies(links, like: newest) { [self] in markUrgent($0) }
         }
     }

@@ -62,11 +62,13 @@ type backend struct {
 	count    atomic.Int64
 }
 
+var deviceTopics = []string{"notes", "rows", "long", "replies", "presence"}
+
 func newBackend(t *testing.T) *backend {
 	b := &backend{kafka: kafkatest.Start(t, kafkatest.Options{})}
 	b.kafka.CreateTopic("notes", 2, nil)
 	// With one partition, a list's states are in one order. Nothing is compacted within a test.
-	for _, topic := range []string{"rows", "long", "replies"} {
+	for _, topic := range []string{"rows", "long", "replies", "presence"} {
 		b.kafka.CreateTopic(topic, 1, map[string]string{"cleanup.policy": "compact", "min.compaction.lag.ms": "86400000"})
 	}
 	b.answerRequests(t)
@@ -76,7 +78,11 @@ func newBackend(t *testing.T) *backend {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, n := range nodetest.Serve(t, 3, b.kafka.Brokers(), "notes,rows,long,replies", func(c *config.Config) {
+	for _, n := range nodetest.Serve(t, 3, b.kafka.Brokers(), strings.Join(deviceTopics, ","), func(c *config.Config) {
+		err := c.SetPresence("presence")
+		if err != nil {
+			t.Fatal(err)
+		}
 		c.Auth = &jwtauth.Config{Secret: func() []byte { return []byte(secret) }, Claim: "tidewire"}
 		c.Webhook = &webhook.Config{URL: &url.URL{Scheme: "http", Host: service.Listener.Addr().String()}, Timeout: waitTime}
 		if c.NodeID != "n1" { // which requires a token
@@ -149,7 +155,7 @@ func (h *handset) newShop(topic string) *shop {
 func (h *handset) start() { phones{h.phone}.start() }
 
 func (h *handset) logIn(name string, life time.Duration) {
-	h.setToken(token(h.user(name), life, "notes", "rows", "long", "replies"))
+	h.setToken(token(h.user(name), life, deviceTopics...))
 }
 
 // setToken replaces the file as a whole, because an empty one means that nobody is logged in.

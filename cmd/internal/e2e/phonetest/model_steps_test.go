@@ -77,8 +77,8 @@ func (m *model) publishSome() {
 	}
 }
 
-// publish publishes a new note, which expires after some milliseconds unless they are 0.
-func (m *model) publish(key string, expires int) *note {
+// newNote returns a note of the current tab, and the options of its publish.
+func (m *model) newNote(key string, expires int) (*note, object) {
 	n := &note{number: len(m.ledger.notes), subject: m.subject("notes", key), expires: expires > 0}
 	n.mid = fmt.Sprint(m.id, "-", n.number)
 	n.launch, n.blind = m.ledger.launches, strings.HasPrefix(m.fault, "fail")
@@ -89,6 +89,12 @@ func (m *model) publish(key string, expires int) *note {
 	if n.expires {
 		options["expires_ms"] = expires
 	}
+	return n, options
+}
+
+// publish publishes a new note, which expires after some milliseconds unless they are 0.
+func (m *model) publish(key string, expires int) *note {
+	n, options := m.newNote(key, expires)
 	mustRestore := m.fault == "none" && len(m.tabs) == 1
 	verb := "pub"
 	if n.number%3 == 1 {

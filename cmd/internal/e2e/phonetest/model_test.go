@@ -108,6 +108,9 @@ func (m *model) finish() {
 	}
 	m.nobodyStarts()
 	m.settle()
+	if !m.hasPages() {
+		m.logInLateWithQuota()
+	}
 	m.readLayers()
 	m.untilRight("to have the refused publishes", func() error {
 		return m.ledger.judgeRefusals(m.ask("refused", "refusals"))

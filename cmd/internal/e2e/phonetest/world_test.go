@@ -59,13 +59,17 @@ func newWorld(t *testing.T) *world {
 
 // token returns one of a user who may read and write these topics.
 func token(user string, life time.Duration, topics ...string) string {
+	return limitedToken(user, life, object{}, topics)
+}
+
+func limitedToken(user string, life time.Duration, quotas object, topics []string) string {
 	var rights []string
 	for _, topic := range topics {
 		rights = append(rights, "/"+topic+"/*")
 	}
 	now := time.Now()
 	return tokentest.HS256(secret, tokentest.Claims{"sub": user, "iat": now.Unix(),
-		"exp": now.Add(life).Unix(), "tidewire": object{"sub": rights, "pub": rights}})
+		"exp": now.Add(life).Unix(), "tidewire": object{"sub": rights, "pub": rights, "max": quotas}})
 }
 
 // request asks a node as another user, and returns the body of a good answer, or nil. mid is for a

@@ -18,8 +18,30 @@ final class Cluster implements Transport {
   final written = <String>{};
   var isReachable = true, forbidsLists = false;
 
-  Tidewire client({Store? store, FutureOr<String?> Function()? token}) =>
-      Tidewire(['ws://a.test', 'ws://b.test', 'ws://c.test'], store: store, transport: this, token: token ?? () => 't');
+  /// The user may have so many subscriptions on all connections together.
+  var quota = 10000;
+
+  /// The message ids of the requests in Kafka.
+  final requests = <String>{};
+  final _replies = <String>[]; // These are their subjects, in the order of one partition.
+
+  bool hasReply(String mid) => _replies.contains('/replies/anna/$mid');
+
+  void reply(String mid) {
+    if (hasReply(mid)) return;
+    _replies.add('/replies/anna/$mid');
+    for (final socket in sockets) {
+      if ([_replies.last, '/replies/anna/*'].any(socket._subjects.contains)) socket._sayReply(_replies.last);
+    }
+  }
+
+  Tidewire client({Store? store, FutureOr<String?> Function()? token}) => Tidewire(
+    ['ws://a.test', 'ws://b.test', 'ws://c.test'],
+    store: store,
+    transport: this,
+    replies: '/replies/anna',
+    token: token ?? () => 't',
+  );
 
   Future<void> delay() => Future.delayed(Duration(milliseconds: _random.nextInt(40)));
 
@@ -47,6 +69,15 @@ final class ClusterSocket implements TextSocket {
   /// The node's frames are lost, as after a change of the network.
   var isDead = false;
 
+  /// The value of the key that this connection holds.
+  Object? held;
+  final _subjects = <Object?>{};
+
+  void _sayReply(String subject) {
+    final position = [0, 1, _cluster._replies.indexOf(subject) + 1];
+    _say({'op': 'msg', 'subject': subject, 'pos': position, 'ts': 1, 'text': 'done'});
+  }
+
   void _say(Map<String, Object?> op) => isDead || _ops.isClosed ? null : _ops.add({...op, 'now': 5000000});
 
   @override
@@ -58,16 +89,27 @@ final class ClusterSocket implements TextSocket {
   @override
   void send(String frame) {
     _cluster._log(frame);
-    switch (jsonDecode(frame)) {
+    final op = jsonDecode(frame) as Map<String, Object?>;
+    switch (op) {
+      case {'op': 'hold', 'id': final id, 'subject': final subject}:
+        held = op['text'];
+        _say({'op': 'held', 'id': id, 'subject': '$subject/1'});
+      case {'op': 'unsub', 'subject': final subject}:
+        _subjects.remove(subject);
+      case {'op': 'sub', 'id': final id} when _cluster.sockets.expand((s) => s._subjects).length >= _cluster.quota:
+        _say({'op': 'error', 'id': id, 'code': 'limit', 'retry_ms': 5000});
       case {'op': 'auth', 'id': final id}:
         _say({'op': 'authed', 'id': id, 'user': 'anna'});
       case {'op': 'pub', 'id': final id, 'mid': final String mid} when !_ops.isClosed:
-        _cluster.written.add(mid);
+        (op['text'] == 'quick' || op['text'] == 'slow' ? _cluster.requests : _cluster.written).add(mid);
+        if (op['text'] == 'quick') _cluster.reply(mid);
         _say({'op': 'acked', 'id': id, 'partition': 0, 'offset': 0});
       case {'op': 'sub', 'id': final id} when _cluster.forbidsLists:
         _say({'op': 'error', 'id': id, 'code': 'forbidden'});
-      case {'op': 'sub', 'id': final id, 'subject': final subject}:
+      case {'op': 'sub', 'id': final id, 'subject': final String subject}:
+        _subjects.add(subject);
         _say({'op': 'subbed', 'id': id, 'at': <Object>[], 'state': true});
+        if (_cluster._replies.contains(subject)) _sayReply(subject);
         _say({'op': 'live', 'subject': subject});
     }
   }

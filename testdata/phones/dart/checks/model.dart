@@ -1,4 +1,5 @@
-/// A model of the lifecycle and the outbox. Its seed decides the steps, and when each frame and each write arrives.
+/// A model of the lifecycle, the login, the outbox, requests under a quota, and a hold. Its seed decides the steps, and
+/// when each frame and each write arrives.
 library;
 
 import 'dart:async';
@@ -49,6 +50,7 @@ final class _Model {
   final _owed = <String>{}; // These publishes were shown as pending.
   var _published = 0;
   var _token = _Token.works;
+  final _requests = <String, String?>{}; // The value is the request on which one depends.
 
   // These end with the app's process.
   late Zone _process;
@@ -57,6 +59,10 @@ final class _Model {
   final _pauses = <Future<void>, int>{}; // These calls have not ended. The value is when each began.
   int? _pausedAt;
   var _isLive = false, _pending = 0;
+  var _hasList = false;
+  var _waiting = <String>{}; // These requests are pending.
+  Hold? _hold;
+  String? _held;
 
   void _log(String line) => _story.add('${_time.now} $line');
 
@@ -69,6 +75,9 @@ final class _Model {
   Future<List<String>> run() async {
     final steps = <(String, FutureOr<void> Function())>[
       for (var i = 0; i < 3; i++) ('publish', _publish),
+      ('requests', _requestSome),
+      ('the quota changes', () => _log('${_cluster.quota = _oneOf([1, 2, 3, 6, 100])}')),
+      ('the hold changes', _changeHold),
       ('keep', _keep),
       for (var i = 0; i < 2; i++) ('release', _release),
       ('pause', () => _notePause(_client.pause())),
@@ -91,21 +100,81 @@ final class _Model {
       await (take == _restart || take == _heal ? outside : _process).run(take);
       await _time.pass(_oneOf([0, 0, 10, 50, 300, 690, 2000, 8000, 70000]));
       _check(_pauses.values.every((begun) => _time.now - begun < _longestPause), 'a pause does not end');
+      for (final MapEntry(key: mid, value: after) in _requests.entries) {
+        final isEarly = _cluster.requests.contains(mid) && _waiting.contains(after) && !_cluster.hasReply(after!);
+        _check(!isEarly, '$mid has not waited for $after');
+      }
       if (_pausedAt case final at? when _time.now - at > _longestPause) {
         _check(_cluster.sockets.isEmpty, 'a paused app is connected');
       }
     }
     await _heal();
+    await _finishRequests();
     return _story;
   }
 
   void _launch() {
     _client = _cluster.client(store: _store, token: _fetchToken);
-    _client.list('/orders/*', store: false).listen((snapshot) => _log('live: ${_isLive = snapshot.isLive}'));
+    _client.replies.listen((reply) => _log('${reply.request.mid} has ended: ${reply.error}'));
     _client.pending.listen((all) {
-      _pending = all.length;
-      _owed.addAll(all.map((publish) => publish.mid));
+      final publishes = all.where((publish) => publish.state == null);
+      _pending = publishes.length;
+      _owed.addAll(publishes.map((publish) => publish.mid));
+      _waiting = {...all.where((publish) => publish.state != null).map((request) => request.mid)};
     });
+    // Without a list, only the outbox makes the client ask for a token again.
+    _hasList = _random.nextInt(3) > 0;
+    if (!_hasList) return;
+    _client.list('/orders/*', store: false).listen((snapshot) => _log('live: ${_isLive = snapshot.isLive}'));
+  }
+
+  /// The backend answers a `quick` request at once, and a `slow` one only at the end.
+  Future<String> _request(String pace, int seconds, {String? after}) {
+    final mid = 'r${_requests.length}';
+    _requests[mid] = after;
+    return _client
+        .request('/commands/$mid', text: pace, mid: mid, after: after, replyWithin: Duration(seconds: seconds))
+        .then((_) => 'replied')
+        .onError<TidewireException>((error, _) => error.code);
+  }
+
+  void _requestSome() {
+    for (var left = _oneOf([1, 2, 6]); left > 0; left--) {
+      _request(_oneOf(['quick', 'slow']), _oneOf([5, 60]), after: _oneOf([null, _requests.keys.lastOrNull]));
+    }
+  }
+
+  void _changeHold() {
+    _hold?.close();
+    _held = _oneOf([null, 'here', 'away']);
+    _hold = _held == null ? null : _client.hold('/presence/anna', text: _held);
+  }
+
+  Future<void> _eventually(String what, bool Function() isDone, {int ms = 120000}) async {
+    await _time.pass(ms, until: isDone);
+    _check(isDone(), 'never: $what; $_waiting wait');
+  }
+
+  /// Requests end in their time even without a free subscription, and leave the app its share of the quota.
+  Future<void> _finishRequests() async {
+    _cluster.quota = _oneOf([0, 2]);
+    _process.run(_requestSome);
+    await _time.pass(1000);
+    await _eventually('all requests end', () => _waiting.isEmpty, ms: 1000000);
+
+    _cluster.quota = _oneOf([3, 6, 12]);
+    final ends = <String>[];
+    void ask(String pace, int seconds) => _process.run(() => _request(pace, seconds).then(ends.add));
+    for (var i = 0; i < 12; i++) {
+      ask('slow', 86400);
+    }
+    await _time.pass(_oneOf([3000, 100000]));
+    var isLive = false;
+    _process.run(() => _client.list('/more/*', store: false).listen((snapshot) => isLive = snapshot.isLive));
+    ask('quick', 60);
+    await _eventually('a list and a reply beside slow requests', () => isLive && '$ends' == '[replied]');
+    _cluster.requests.forEach(_cluster.reply);
+    await _eventually('all replies', () => ends.where((end) => end == 'replied').length == 13);
   }
 
   void _restart() {
@@ -115,6 +184,8 @@ final class _Model {
     _pauses.clear();
     _pausedAt = null;
     _isLive = false;
+    _hold = null;
+    _held = null;
     _process = _time.fork()..run(_launch);
   }
 
@@ -161,14 +232,16 @@ final class _Model {
   Future<void> _heal() async {
     _token = _Token.works;
     _store.isFull = false;
+    _cluster.quota = 100;
     _cluster.isReachable = true;
     if (_pausedAt != null) _process.run(_keep);
     final tellsOfNetwork = _random.nextBool();
     await _time.pass(_oneOf([0, 5100]));
     if (tellsOfNetwork) _process.run(_client.networkChanged);
-    bool isDone() => _isLive && _pending == 0 && _cluster.sockets.every((socket) => !socket.isDead);
+    bool isHeld() => _cluster.sockets.map((socket) => socket.held).nonNulls.singleOrNull == _held;
+    bool isDone() => _isLive == _hasList && _pending == 0 && isHeld() && _cluster.sockets.every((s) => !s.isDead);
     await _time.pass(tellsOfNetwork ? 31000 : 700000, until: isDone);
-    _check(isDone(), 'live: $_isLive, and $_pending publishes wait');
+    _check(isDone(), 'live: $_isLive, held: ${isHeld()}, and $_pending publishes wait');
     _check(_cluster.written.containsAll(_owed), 'these are lost: ${_owed.difference(_cluster.written)}');
     final order = [..._cluster.written.map(int.parse)];
     _check('$order' == '${[...order]..sort()}', 'Kafka has $order');

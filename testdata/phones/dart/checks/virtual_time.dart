@@ -8,6 +8,8 @@ final class VirtualTime {
   /// Runs [test] with a seeded client and a clock that follows this time.
   static Future<T> run<T>(int seed, Future<T> Function(VirtualTime) test) async {
     final time = VirtualTime();
+    final realUptime = uptimeMs;
+    uptimeMs = () => time.now;
     random = Random(seed);
     clock = () => DateTime.utc(2030).add(Duration(milliseconds: time.now));
     try {
@@ -15,6 +17,7 @@ final class VirtualTime {
     } finally {
       random = Random();
       clock = DateTime.now;
+      uptimeMs = realUptime;
     }
   }
 

@@ -6,7 +6,7 @@ struct Command: Decodable {
     struct Options: Decodable {
         var nodes, tokens: [String]?
         var ca, filter, order, text, b64, mid, ack, tokenFile, list, replies, after: String?
-        var storeBytes, backoffMs, conflateMs, expiresMs, replyMs, limit, history: Int?
+        var storeBytes, backoffMs, conflateMs, expiresMs, replyMs, limit, history, since, sinceMs: Int?
         var resume: [[Int64]]?
         var left, deaf, faulty, brief, wait: Bool?
         var faults: Faults?
@@ -90,9 +90,12 @@ final class Driver {
                 say(name, "paged")
             }
         case "sub":
-            let records = client.records(
+            let all = client.records(
                 subject, history: o.history ?? 0, resume: o.resume.flatMap { Cursor("\($0)") }, filter: o.filter,
                 left: o.left == true, conflate: conflate)
+            let fromDate = o.since.map { all.since(Date(timeIntervalSince1970: TimeInterval($0) / 1000)) }
+            let recent = o.sinceMs.map { all.since(secondsAgo: TimeInterval($0) / 1000) }
+            let records = fromDate ?? recent ?? all
             await start(name) { started in
                 var events = records.makeAsyncIterator()
                 started()
@@ -190,6 +193,7 @@ final class Driver {
             o.nodes ?? [], store: faulty ?? files,
             transport: transport, inOrder: true, maxBackoff: TimeInterval(o.backoffMs ?? 0) / 1000,
             replies: o.replies, token: tokens.isEmpty && o.tokenFile == nil ? nil : token)
+        client.onWarning { say("warnings", "next", ["text": quote($0)]) }
         if o.deaf != true { listen() }
     }
 

@@ -65,13 +65,21 @@ export class App {
     this.list ??= watch(this.k.list('/t/*'));
   }
 
+  /** Holds the tab's key with a new value, or lets it go. */
+  changeHold(value) {
+    this.log('holds', value);
+    this.hold?.close();
+    this.held = value;
+    this.hold = value ? this.k.hold(`/presence/${this.tab.name}`, value) : undefined;
+  }
+
   publish(options) {
     const { ledger } = this.#world;
     const note = ledger.add(this, options);
-    const { mid, subject, value, expiresMs } = note;
+    const { mid, subject, value, expiresMs, replyMs, after } = note;
     this.log('publishes', mid, JSON.stringify(options));
     const answered = note.isRequest
-      ? this.k.request(subject, value, { mid, expiresMs, replyMs: 30_000 }).then((reply) => () => ledger.replied(note, reply))
+      ? this.k.request(subject, value, { mid, expiresMs, replyMs, after }).then((reply) => () => ledger.replied(note, reply))
       : this.k.publish(subject, value, { mid, expiresMs }).then(() => () => ledger.acked(note));
     this.#when(answered.catch((error) => () => {
       this.log('is told', mid, error.code, error.message);

@@ -13,6 +13,12 @@ export class OutboxNode extends SimulatedTableNode {
   isGateOpen = true;
   /** Publishes get the answer `unavailable`, and some of them are written nevertheless. */
   isUnavailable = false;
+  /** The backend has answered the requests with these message ids. */
+  replied = new Set();
+  /** The user may have so many subscriptions. */
+  quota = Infinity;
+  /** Without it, the refusal is that of a session's limit. */
+  quotaRetryMs = 5000;
 
   #writtenAt = new Map();
 
@@ -21,6 +27,7 @@ export class OutboxNode extends SimulatedTableNode {
     super(sim);
     this.clock = () => sim.unixMs;
     this.refuse = (op, user) => {
+      if (op.op === 'sub' && this.active >= this.quota) return { code: 'limit', retry_ms: this.quotaRetryMs };
       if (op.op !== 'pub') return undefined;
       if (op.subject === GATED && !this.isGateOpen) return { code: 'forbidden' };
       const unavailable = this.isUnavailable ? { code: 'unavailable', retry_ms: 1000 } : undefined;
@@ -29,9 +36,14 @@ export class OutboxNode extends SimulatedTableNode {
       this.mids.set(op.mid, this.put(op.subject, op.data));
       this.#writtenAt.set(op.mid, sim.unixMs);
       onWrite(op, user);
-      if (op.data.isRequest) sim.after(10 * sim.delay('backend'), () => this.put(`/replies/${user}/${op.mid}`, { to: op.mid }));
+      if (op.data.isRequest && !op.data.isSlow) sim.after(10 * sim.delay('backend'), () => this.reply(op.mid));
       return unavailable;
     };
+  }
+
+  reply(mid) {
+    this.replied.add(mid);
+    this.put(`/replies/anna/${mid}`, { to: mid });
   }
 
   #isDuplicate({ mid, tried }) {

@@ -24,7 +24,7 @@ export class World {
     this.platform = sim.oneOf(['browser', 'browser', 'browser', 'browser', 'ReactNative', 'node']);
     const isBrowser = this.platform === 'browser';
     this.mayStopTimers = this.platform === 'ReactNative';
-    this.node = new OutboxNode(sim, (op, user) => this.ledger.written(op, user));
+    this.node = new OutboxNode(sim, (op, user) => this.#written(op, user));
     this.device = new Device(this.node.network, { hasLocks: isBrowser && sim.pick(3) > 0, product: this.platform });
     this.device.storeFault = (...call) => this.#strike(...call);
     this.apps = Array.from({ length: isBrowser ? 1 + sim.pick(3) : 1 }, (_, i) => this.#newApp(i > 0 && !sim.pick(2)));
@@ -57,6 +57,13 @@ export class World {
     // It may overtake what only the store knows of: the publishes of other tabs and of earlier starts.
     note.earlier = note.earlier.filter((other) => other.app === note.app);
     note.isUnordered ||= this.hasTabs;
+  }
+
+  setQuota(quota) {
+    this.sim.trace?.('the quota is', quota);
+    this.ledger.hadQuota = true;
+    this.node.quota = quota;
+    this.node.quotaRetryMs = this.sim.oneOf([5000, 5000, undefined]);
   }
 
   changeRow() {
@@ -107,17 +114,21 @@ export class World {
     this.healStore();
     this.healNetwork();
     this.login = 'anna';
+    this.node.quota = Infinity;
     for (const app of this.apps) app.startTimers();
     await sim.sleep(1000); // The answers of the last faults are still on their way.
     if (!this.apps.some((app) => app.expected === 'connected')) sim.oneOf(this.apps).keep();
     const awake = this.apps.filter((app) => app.expected === 'connected');
-    // An app owes its client a call after a login.
-    if (this.#wasLoggedOut) for (const app of awake) app.resume();
+    // A client asks for a token by itself while something waits for the login. An idle one needs a call.
+    const isIdle = (app) => !app.list && !app.hold && !app.k.pending.length;
+    const wakeIdle = this.#wasLoggedOut;
     this.#wasLoggedOut = false;
 
     const isDue = (note) => note.app.tab.isDead || awake.includes(note.app);
     const problem = () => {
-      for (const { k, tab, list } of awake) {
+      for (const app of awake) if (wakeIdle && isIdle(app) && app.k.state === 'paused') app.resume();
+      for (const { k, tab, list, hold, held } of awake) {
+        if (hold && !(hold.subject && [...this.node.held.values()].includes(held))) return `${tab.name} does not hold ${held}`;
         if (k.state !== 'live') return `${tab.name} is ${k.state}`;
         if (list && !(list.now.isLive && rowsOf(list.now) === this.#trueRows())) return `the list of ${tab.name} is not up to date`;
         const waiting = k.pending.find((pending) => isDue(ledger.noteOf(pending)));
@@ -136,6 +147,13 @@ export class World {
   /** Checks that each snapshot was a state of the list at some time. */
   checkSnapshots() {
     for (const { seen } of this.#lists) for (const snapshot of seen) assert.ok(this.#states.has(rowsOf(snapshot)), `the list never was ${rowsOf(snapshot)}`);
+  }
+
+  #written(op, user) {
+    this.ledger.written(op, user);
+    const { after, mid, isUnstored } = this.ledger.notes[op.data.number];
+    const first = this.ledger.notes.find((note) => note.mid === after);
+    assert.ok(!first?.isOpen || this.node.replied.has(after) || isUnstored || first.mayRepeatReply, `${mid} has not waited for ${after}`);
   }
 
   #trueRows() {

@@ -23,6 +23,7 @@ export class Simulation {
   /** If there is a `trace`, it gets a line for each thing that happens. */
   constructor(seed, trace) {
     /** Returns an integer from 0 to n - 1. */
+    this.seed = seed;
     this.pick = random(seed);
     this.trace = trace && ((...parts) => trace(`${this.now.toFixed(3)} ${parts.join(' ')}`));
   }

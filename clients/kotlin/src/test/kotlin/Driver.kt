@@ -32,6 +32,7 @@ import tidewire.Message
 import tidewire.Op
 import tidewire.Order
 import tidewire.Position
+import tidewire.Since
 import tidewire.Snapshot
 import tidewire.Store
 import tidewire.Tidewire
@@ -86,6 +87,7 @@ private class App(private val scope: CoroutineScope) {
                     store = faulty
                 }
                 client = connect(o, store)
+                client.onWarning = { say("warnings", "next", opOf("text" to it)) }
                 if (o.flag("deaf") != true) listen()
             }
             "errors" -> listen()
@@ -103,9 +105,13 @@ private class App(private val scope: CoroutineScope) {
             "sub" -> start(name, "denied") {
                 val history = o.number("history")?.toInt() ?: 0
                 val resume = o["resume"]?.let { Cursor.parse("$it") }
-                client.records(subject, history, resume, filter, o.flag("left") == true, conflate) {
-                    say("client", "error", failure(it).with("subject" to subject))
-                }.collect { event ->
+                val left = o.flag("left") == true
+                val onError = { e: TidewireException -> say("client", "error", failure(e).with("subject" to subject)) }
+                val since = o.number("since")?.let { Since.epochMillis(it) }
+                    ?: o.number("since_ms")?.let { Since.ago(it.milliseconds) }
+                val records = since?.let { client.records(subject, it, resume, filter, left, conflate, onError) }
+                    ?: client.records(subject, history, resume, filter, left, conflate, onError)
+                records.collect { event ->
                     held.first { name !in it }
                     report(name, event)
                 }

@@ -3,6 +3,7 @@ import kotlinx.coroutines.Job
 import kotlinx.coroutines.delay
 import kotlinx.coroutines.launch
 import kotlinx.coroutines.withContext
+import tidewire.Hold
 import tidewire.KeepConnected
 import tidewire.Snapshot
 import tidewire.Tidewire
@@ -38,6 +39,10 @@ fun main() {
  * 5. No list is live after a change of the network.
  * 6. No call of the token function begins in the first five seconds of another.
  * 7. Each publish is written once, in the order of its subject.
+ * 8. A stored publish is sent after a late login, although the app does nothing else.
+ * 9. A request waits for the one that it names, and ends in its time even without a free subscription.
+ * 10. Waiting requests leave the app its share of the quota.
+ * 11. A client that has recovered holds the newest value of its key.
  */
 private class LifecycleModel(private val seed: Int) {
     private enum class Token { Good, Slow, Null, Throws, Hangs }
@@ -54,11 +59,16 @@ private class LifecycleModel(private val seed: Int) {
     private var tokenCalls = 0
     private var wereCallsAtOnce = false
     private var shown = Snapshot()
-    private var client = start()
+    private val requests = LinkedHashMap<String, String?>() // The value is the request on which one depends.
+    private var waiting = emptySet<String?>() // These publishes and requests are pending.
+    private var hold: Hold? = null
+    private var held: String? = null
+    private var client = start().also(::openList)
 
     private val steps = listOf(
         ::keep, ::keep, ::release, ::release, ::release, ::pause, ::resume, ::publish, ::publish, ::publish,
         ::changeNetwork, ::flightMode, ::cut, ::changeToken, ::recover, ::restart,
+        ::requestSome, ::changeQuota, ::changeHold, ::logInLate,
     )
 
     fun run(): List<String> {
@@ -71,6 +81,7 @@ private class LifecycleModel(private val seed: Int) {
             }
             keep()
             recover()
+            finishRequests()
             val written = world.kafka.map { it.text("subject") to it.text("mid") }
             check(written.groupBy { it.first } == published.groupBy { it.first }) { "Kafka has $written" }
         } catch (e: IllegalStateException) {
@@ -92,6 +103,9 @@ private class LifecycleModel(private val seed: Int) {
             check(world.dials == dials) { "a paused client has connected" }
         }
         check(!wereCallsAtOnce) { "two calls of the token function have run at once" }
+        for ((mid, after) in requests) {
+            check(mid !in world.requests || after !in waiting || world.hasReply(after)) { "$mid has not waited" }
+        }
         ending.removeAll { it.isCompleted }
         check(ending.isEmpty() || world.now() < endingSince + 6500) { "a pause or a release does not end" }
     }
@@ -100,9 +114,83 @@ private class LifecycleModel(private val seed: Int) {
         val calls = ArrayList<Long>() // The running calls began at these times.
         val function = suspend { withContext(world.confined) { playToken(calls) } }
         val nodes = listOf("ws://n1/ws", "ws://n2/ws", "ws://n3/ws")
-        return Tidewire(world, nodes, function, store, false, 20.seconds, null).also { started ->
-            world.scope.launch { started.list("/k/*").collect { shown = it } }
+        return Tidewire(world, nodes, function, store, false, 20.seconds, "/replies/anna").also { started ->
+            world.scope.launch { started.replies.collect { world.note("${it.request.mid} has ended") } }
+            world.scope.launch { started.pending.collect { all -> waiting = all.map { it.mid }.toSet() } }
         }
+    }
+
+    private fun openList(of: Tidewire) {
+        world.scope.launch { of.list("/k/*").collect { shown = it } }
+    }
+
+    /** The backend answers a `quick` request at once, and a `slow` one only at the end. */
+    private fun request(pace: String, seconds: Int, after: String? = null, replied: () -> Unit = {}) {
+        val mid = "r${requests.size}"
+        requests[mid] = after
+        world.scope.launch {
+            try {
+                client.request("/commands/$mid", text = pace, mid = mid, replyWithin = seconds.seconds, after = after)
+                replied()
+            } catch (e: TidewireException) {
+                if (e.code !in setOf("stored", "uncertain", "limit")) throw e
+            }
+        }
+        world.advance(0)
+    }
+
+    private fun requestSome() {
+        repeat(listOf(1, 2, 6).random(random)) {
+            val after = requests.keys.lastOrNull()?.takeIf { random.nextBoolean() }
+            request(listOf("quick", "slow").random(random), listOf(5, 60).random(random), after)
+        }
+    }
+
+    private fun changeQuota() {
+        world.quota = listOf(1, 2, 3, 6, 100).random(random)
+    }
+
+    private fun changeHold() {
+        hold?.close()
+        held = listOf(null, "here", "away").random(random)
+        hold = held?.let { client.hold("/presence/anna", text = it) }
+    }
+
+    private fun eventually(what: String, seconds: Int = 120, isDone: () -> Boolean) {
+        repeat(seconds) {
+            pass(1000)
+            if (isDone()) return
+        }
+        error("never: $what; $waiting wait")
+    }
+
+    private fun logInLate() {
+        flightMode()
+        publish()
+        token = Token.Null
+        replaceClient()
+        world.isOnline = true
+        pass(listOf(3000L, 65_000L).random(random))
+        token = Token.Good
+        eventually("the stored publishes are sent") { world.kafka.size == published.size }
+        openList(client)
+    }
+
+    private fun finishRequests() {
+        world.quota = listOf(0, 2).random(random)
+        requestSome()
+        eventually("all requests end", 1000) { waiting.isEmpty() }
+
+        world.quota = listOf(3, 6, 12).random(random)
+        var replies = 0
+        repeat(12) { request("slow", 86_400) { replies++ } }
+        pass(listOf(3000L, 100_000L).random(random))
+        var isLive = false
+        world.scope.launch { client.list("/more").collect { isLive = it.isLive } }
+        request("quick", 60) { replies++ }
+        eventually("a list and a reply beside slow requests") { isLive && replies == 1 }
+        world.requests.forEach(world::reply)
+        eventually("all replies") { replies == 13 }
     }
 
     private suspend fun playToken(calls: MutableList<Long>): String? {
@@ -186,11 +274,16 @@ private class LifecycleModel(private val seed: Int) {
     private fun recover() {
         if (pausesAt != null) return
         token = Token.Good
+        world.quota = 100
         changeNetwork()
         pass(10_000)
         val rows = shown.records.mapValues { it.value.text }
         check(shown.isLive && rows == published.toMap()) { "the list is $shown" }
-        check(store.outboxItemNames().isEmpty()) { "publishes wait" }
+        check(published.none { it.second in waiting }) { "publishes wait" }
+        check(world.connections.mapNotNull { it.held } == listOfNotNull(held)) { "the key is not $held" }
+        eventually("all requests end", 1000) { waiting.isEmpty() }
+        pass(1000)
+        check(store.outboxItemNames().none { it.startsWith("out-") }) { "publishes are still stored" }
 
         val costs = world.dials to tokenCalls
         keep()
@@ -203,12 +296,19 @@ private class LifecycleModel(private val seed: Int) {
     }
 
     private fun restart() {
+        replaceClient()
+        openList(client)
+    }
+
+    private fun replaceClient() {
         val closed = client.close()
         pausesAt = null
         world.advance(1000)
         check(closed.isCompleted && ending.all { it.isCompleted }) { "the client does not close" }
         check(world.connections.isEmpty()) { "a closed client is connected" }
         handles.clear()
+        hold = null
+        held = null
         shown = Snapshot()
         client = start()
     }

@@ -52,6 +52,13 @@ internal class Simulation(seed: Int) : Platform {
     var dials = 0
     var isOnline = true
 
+    /** The user may have so many subscriptions on all connections together. */
+    var quota = 10_000
+
+    /** These are the message ids of the requests that the node has written. */
+    val requests = LinkedHashSet<String>()
+    private val replies = ArrayList<String>() // These are their subjects, in the order of one partition.
+
     /** The time of day has gone on for this long without the monotonic clock and the timers. */
     var sleptMs = 0L
 
@@ -63,6 +70,15 @@ internal class Simulation(seed: Int) : Platform {
 
     fun note(what: Any) {
         log += "${scheduler.currentTime} $what"
+    }
+
+    fun hasReply(mid: String?): Boolean = "/replies/anna/$mid" in replies
+
+    fun reply(mid: String) {
+        if (hasReply(mid)) return
+        val subject = "/replies/anna/$mid"
+        replies += subject
+        connections.filter { subject in it.subjects || "/replies/anna/*" in it.subjects }.forEach { it.reply(subject) }
     }
 
     fun advance(ms: Long) {
@@ -91,7 +107,10 @@ internal class Simulation(seed: Int) : Platform {
     inner class Wire(private val request: Request, private val listener: WebSocketListener) : WebSocket {
         private val up = Lane()
         private val down = Lane()
-        private var isSubscribed = false
+        val subjects = HashSet<String>()
+
+        /** This is the value of the key that the connection holds. */
+        var held: String? = null
 
         /** Frames are lost without a sign, as on a network that the phone has left. */
         var isDead = false
@@ -123,7 +142,16 @@ internal class Simulation(seed: Int) : Platform {
 
         private fun serve(op: Op) {
             val answer = opOf("id" to op.number("id"), "subject" to op.text("subject"))
+            val subject = op.text("subject").orEmpty()
+            val isFull = connections.sumOf { it.subjects.size } >= quota
             when {
+                op.kind == "hold" -> {
+                    held = op.text("text")
+                    say(answer.with("op" to "held", "subject" to "$subject/1"))
+                }
+                op.kind == "unsub" -> subjects -= subject
+                op.kind == "sub" && isFull -> say(answer.with("op" to "error", "code" to "limit", "retry_ms" to 5000))
+                op.kind == "sub" && (subject.startsWith("/replies/") || subject == "/more") -> watch(subject, answer)
                 op.kind == "auth" -> say(answer.with("op" to "authed", "user" to "anna"))
                 op.kind == "pub" -> say(answer.with("op" to "acked", "partition" to 0, "offset" to write(op)))
                 op.kind == "sub" && op.text("subject") == "/k/*" -> subscribe(op, answer)
@@ -133,10 +161,16 @@ internal class Simulation(seed: Int) : Platform {
 
         /** As a real node does for a late retry, it looks for a duplicate only if the publish has `tried`. */
         private fun write(op: Op): Int {
+            if (op.text("text") == "quick" || op.text("text") == "slow") {
+                val mid = op.text("mid").orEmpty()
+                requests += mid
+                if (op.text("text") == "quick") this@Simulation.reply(mid)
+                return 0
+            }
             val earlier = kafka.indexOfFirst { it.text("mid") == op.text("mid") }
             if (earlier >= 0 && "tried" in op) return earlier
             kafka += op
-            connections.filter { it.isSubscribed }.forEach { it.sayRecord(kafka.lastIndex) }
+            connections.filter { "/k/*" in it.subjects }.forEach { it.sayRecord(kafka.lastIndex) }
             return kafka.lastIndex
         }
 
@@ -147,7 +181,19 @@ internal class Simulation(seed: Int) : Platform {
             val newest = kafka.indices.associateBy { kafka[it].text("subject") }.values.sorted()
             newest.filter { it >= (seen ?: 0) }.forEach(::sayRecord)
             say(opOf("op" to "live", "subject" to "/k/*"))
-            isSubscribed = true
+            subjects += "/k/*"
+        }
+
+        private fun watch(subject: String, answer: Op) {
+            subjects += subject
+            say(answer.with("op" to "subbed", "state" to true, "at" to listOf(listOf(0, 0, 0))))
+            if (subject in replies) reply(subject)
+            say(opOf("op" to "live", "subject" to subject))
+        }
+
+        fun reply(subject: String) {
+            val position = listOf(0, 1, replies.indexOf(subject) + 1)
+            say(opOf("op" to "msg", "subject" to subject, "pos" to position, "ts" to 1, "text" to "done"))
         }
 
         private fun sayRecord(offset: Int) {

@@ -144,6 +144,7 @@ internal class Connection(
     private fun handle(op: Op, size: Int) {
         if (op.kind in SERVICES) hasServed = true
         op.number("now")?.let { skew = it - settings.platform.now() }
+        settings.warnings.addAll(op)
         val id = op.number("id")
         when {
             id != null -> answers.remove(id)?.invoke(op)

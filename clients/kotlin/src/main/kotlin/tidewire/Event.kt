@@ -18,6 +18,7 @@ public sealed interface Event {
      * Records are lost for good.
      *
      * @property reason the protocol's, such as `evicted`; or `refused` if the cursor does not fit the topic any more.
+     *   `since_limit`, `since_retention` and `since_unsupported` say why a subscription starts after its [Since].
      */
     public data class Gap(override val cursor: Cursor, val reason: String) : Event
 }

@@ -20,6 +20,7 @@ internal class Settings(
     val login: Login,
     val platform: Platform,
     val scope: CoroutineScope,
+    val warnings: Warnings,
     val report: (TidewireException) -> Unit,
 )
 
@@ -175,9 +176,10 @@ internal class Link(
 /**
  * The links of a client. A record does not name its subscription, so subjects that overlap need one each.
  *
+ * @property limited is called with a subject that was refused with `limit`, and with whether it is asked for again.
  * @property denied is called with a subject whose rows the user may not keep.
  */
-internal class Links(val settings: Settings, val denied: (String) -> Unit) {
+internal class Links(val settings: Settings, val limited: (String, Boolean) -> Unit, val denied: (String) -> Unit) {
     private val isOffline = MutableStateFlow(false)
     private val all = mutableListOf(Link(settings, isOffline, isPaused = false))
     private var nextBadRequest = settings.platform.monotonic.markNow()

@@ -7,6 +7,7 @@ import kotlinx.serialization.json.jsonObject
 import kotlinx.serialization.json.jsonPrimitive
 import kotlinx.serialization.json.long
 import okio.utf8Size
+import kotlin.time.TimeMark
 
 /**
  * An outbox entry is one publish, with its attempts and its state. With a [reply] it is a request.
@@ -22,7 +23,7 @@ internal class OutboxEntry(
     val expiresAt: Long?,
     var author: Identity,
     val reply: String? = null,
-    private var replyMs: Long? = null,
+    var replyMs: Long? = null,
     val after: String? = null,
 ) {
     var pending = Pending(op, reply?.let { RequestState.Queued })
@@ -56,6 +57,7 @@ internal class OutboxEntry(
     var isDelivered = false // The app is certain to receive the reply.
     var isAnswered = false // The reply has been seen. The request may still wait for a listener.
     var isUrgent = true // The reply may have come since the last watch began, or there was none yet.
+    var limitedSince: TimeMark? = null // The limit of subscriptions first kept the request from being sent then.
     var forbiddenRetries = 0
     var isStored = false
     var mayBeStored = false // A write was started, and may have taken effect even if it threw.

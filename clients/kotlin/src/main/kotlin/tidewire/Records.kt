@@ -3,22 +3,21 @@ package tidewire
 import kotlinx.coroutines.channels.Channel
 import kotlinx.coroutines.flow.FlowCollector
 import kotlinx.coroutines.launch
+import kotlinx.serialization.json.JsonObject
 import java.util.concurrent.atomic.AtomicLong
 
 /**
  * A subscription to every record, for one collector. When too much waits for that, it leaves the node, and resumes when
  * half of it is taken. So a slow collector holds up no other subscription.
+ *
+ * @param start has the fields that say where a `sub` without a vector starts.
  */
-internal class Records(
-    links: Links,
-    subject: String,
-    private val fields: Op,
-    private val history: Int,
-    resume: Cursor?,
-) : Subscription(links, subject) {
+internal class Records(links: Links, subject: String, private val fields: Op, private val start: Op, resume: Cursor?) :
+    Subscription(links, subject) {
     private val queue = Channel<Pair<Result<Event>, Int>>(Channel.UNLIMITED) // `waiting` limits it
     private val waiting = AtomicLong()
     private var isOver = false
+    private var asksSince = resume == null && "since" in start
 
     init {
         at = resume
@@ -52,11 +51,20 @@ internal class Records(
         if (isFull) detach()
     }
 
-    override fun request() = fields.with("history" to history.takeIf { at == null && it != 0 })
+    override fun request(): Op = if (at == null) JsonObject(fields + start) else fields
 
     override fun onSubbed(answer: Op, at: Cursor, gap: String?) {
-        if (gap != null) return add(Event.Gap(at, gap))
+        val reason = if (asksSince) sinceGap(answer) else gap
+        asksSince = false
+        if (reason != null) return add(Event.Gap(at, reason))
         if (answer.flag("recovered") == true) add(Event.Recovered(at))
+    }
+
+    private fun sinceGap(answer: Op): String? {
+        if ("since_limited" in answer) return "since_${answer.text("since_limited")}"
+        if ("since" in answer) return null
+        links.settings.warnings.add(subject, "The node runs an older release, which ignores since: upgrade it.")
+        return "since_unsupported"
     }
 
     override fun onMessage(message: Message, at: Cursor, size: Int) = add(Event.Received(at, message), size)

@@ -17,6 +17,7 @@ internal class Replies(private val links: Links, private val userStore: UserStor
     private val platform = links.settings.platform
     private val listeners = LinkedHashSet<SendChannel<Pair<OutboxEntry, Reply>>>()
     private val watches = LinkedHashMap<OutboxEntry, Watch?>() // The request that has waited longest comes first.
+    private val limit = WatchLimit(platform.monotonic)
     private var check: Pair<OutboxEntry, Watch>? = null
     private var newReplies: NewReplies? = null
 
@@ -71,6 +72,38 @@ internal class Replies(private val links: Links, private val userStore: UserStor
         return false
     }
 
+    /** Frees subscriptions, because the cluster has refused one to [subject] with `limit`. */
+    fun limited(subject: String, isTemporary: Boolean) {
+        val active = watches.filterValues { it != null }.keys
+        // A final refusal may be about a list that is too long, which no free subscription helps.
+        if (!isTemporary && active.size <= FEW) return
+        val isExhausted = limit.reduce(active.size + (if (newReplies == null) 0 else 1))
+        val (live, others) = active.partition { watches[it]?.isLive == true }
+        for (request in (live + others).drop(limit.size)) {
+            if (request in others) request.isUrgent = true
+            requeue(request)
+        }
+        if (isExhausted && active.any { it.reply == subject }) {
+            watches.keys.filter { it.isLateAt(platform.now()) }.forEach(::giveUp)
+        }
+        if (check?.first?.reply == subject) checkLimited()
+        outbox.show()
+    }
+
+    private fun checkLimited() {
+        for (entry in outbox.sendable) {
+            if (entry.reply == null || entry.until != null || entry.refusal != null || entry.isSent) continue
+            val since = entry.limitedSince ?: platform.monotonic.markNow()
+            entry.limitedSince = since
+            if (since.elapsedNow().inWholeMilliseconds >= (entry.replyMs ?: 0L)) giveUp(entry)
+        }
+    }
+
+    private fun giveUp(request: OutboxEntry) {
+        val message = "cannot read the reply at ${request.reply} in its time: the limit of subscriptions is reached"
+        outbox.refuse(request, "limit", message)
+    }
+
     fun userChanged() {
         areReadable = false
         endCheck()
@@ -113,7 +146,7 @@ internal class Replies(private val links: Links, private val userStore: UserStor
         }
         val (urgent, others) = watches.filterValues { it == null }.keys.partition { it.isUrgent }
         val waiting = urgent.size + others.size
-        var room = MAX_WATCHES - (watches.size - waiting)
+        var room = limit.size - (watches.size - waiting)
         // A new request must not wait until all old ones have had their turn.
         val next = (if (waiting > room) urgent.asReversed() else urgent) + others
         for ((request, watch) in watches.toList()) {
@@ -135,10 +168,11 @@ internal class Replies(private val links: Links, private val userStore: UserStor
 
     private fun updateNewReplies() {
         // The subscription needs a connection of its own, so it is not closed as soon as all requests fit again.
-        if (watches.size <= MAX_WATCHES / 2) {
+        // It must not take the last place from the watches.
+        if (watches.size <= limit.size / 2 || limit.size == 1) {
             newReplies?.detach()
             newReplies = null
-        } else if (watches.size > MAX_WATCHES && newReplies == null) {
+        } else if (watches.size > limit.size && newReplies == null) {
             newReplies = NewReplies(links, watches.keys.last(), ::markUrgent).apply { attach() }
         }
     }
@@ -193,7 +227,7 @@ internal class Replies(private val links: Links, private val userStore: UserStor
     }
 
     private companion object {
-        const val MAX_WATCHES = 64 // A node limits the subscriptions of a session, and the app needs some too.
+        const val FEW = 8
         const val ROTATE_MS = 5000L // A live watch gives way to waiting requests after this time.
         const val ABANDONED_MS = 7 * 86_400_000L
     }

@@ -18,6 +18,9 @@ internal abstract class Subscription(protected val links: Links, val subject: St
     /** What has arrived may lack the changes after this unix time. It is null while the subscription is fresh. */
     protected val staleSince: Long? get() = earlier(reportedStale, link?.ready?.lateness?.since)
 
+    /** It asks again after any `limit`, also after that of a session, which has no `retry_ms`. */
+    protected open val outlastsLimit: Boolean = false
+
     /** Returns the fields of the next `sub`, except subject and vector. */
     protected abstract fun request(): Op
 
@@ -84,8 +87,10 @@ internal abstract class Subscription(protected val links: Links, val subject: St
     private fun failed(connection: Connection, answer: Op) {
         id = null
         val error = answer.toException()
+        val isLimit = error.code == "limit"
+        val retryMs = answer.retryMs ?: 5000L.takeIf { isLimit && outlastsLimit }
         // A token that was good has just expired, and the next connection gets a fresh one.
-        val waitMs = if (error.code == "unauthenticated" && connection.hasToken) 5000 else answer.retryMs
+        val waitMs = if (error.code == "unauthenticated" && connection.hasToken) 5000 else retryMs
         if (waitMs != null) {
             askLater(connection, waitMs, error)
         } else if (error.code == "bad_request" && at != null) {
@@ -95,6 +100,7 @@ internal abstract class Subscription(protected val links: Links, val subject: St
         } else {
             refused(error)
         }
+        if (isLimit) links.limited(subject, waitMs != null)
     }
 
     private fun askLater(connection: Connection, waitMs: Long, error: TidewireException) {

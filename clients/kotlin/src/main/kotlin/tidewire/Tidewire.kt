@@ -26,6 +26,7 @@ import okio.ByteString.Companion.toByteString
 import tidewire.Lifecycle.Action
 import tidewire.Lifecycle.State
 import java.security.SecureRandom
+import java.util.logging.Logger
 import kotlin.time.Duration
 import kotlin.time.Duration.Companion.days
 import kotlin.time.Duration.Companion.seconds
@@ -64,14 +65,22 @@ public class Tidewire internal constructor(
         replies: String? = null,
     ) : this(Jvm(http), nodes, token, store, inOrder, maxBackoff, replies)
 
+    /**
+     * Hears once of each thing that a node accepts but takes for a mistake, such as a filter that can match nothing. It
+     * must not block. By default warnings go to `java.util.logging`, and so to Logcat.
+     */
+    @Volatile
+    public var onWarning: (String) -> Unit = { Logger.getLogger("tidewire").warning(it) }
+
     private val confined = platform.confined
     private val scope = CoroutineScope(confined + SupervisorJob())
     private val reports = MutableSharedFlow<TidewireException>(64, 0, BufferOverflow.DROP_OLDEST)
     private val login: Login = Login(token, scope, platform, ::learned)
+    private val warnings = Warnings { warning -> scope.launch { onWarning(warning) } }
     private val settings =
-        Settings(urls(nodes), inOrder, maxBackoff.inWholeMilliseconds, login, platform, scope, ::report)
+        Settings(urls(nodes), inOrder, maxBackoff.inWholeMilliseconds, login, platform, scope, warnings, ::report)
     private val userStore: UserStore = UserStore(store, settings, ::userChanged) { outbox.onPossibleLoss() }
-    private val links: Links = Links(settings) { lists.deny(it) }
+    private val links: Links = Links(settings, ::limited) { lists.deny(it) }
     private val lists: Lists = Lists(links, userStore, confined)
     private val outbox: Outbox = Outbox(links, userStore)
     private val holds: Holds = Holds(links)
@@ -165,13 +174,30 @@ public class Tidewire internal constructor(
         left: Boolean = false,
         conflate: Duration = Duration.ZERO,
         onError: (TidewireException) -> Unit = {},
-    ): Flow<Event> = flow {
-        val fields = opOf(
-            "filter" to filter?.ifEmpty { null },
-            "left" to left.takeIf { it },
-            "conflate_ms" to conflate.inWholeMilliseconds.takeIf { it > 0 },
-        )
-        val subscription = Records(links, subject, fields, history, resume)
+    ): Flow<Event> {
+        val start = opOf("history" to history.takeIf { it != 0 })
+        return follow(onError) { Records(links, subject, subFields(filter, left, conflate), start, resume) }
+    }
+
+    /**
+     * The same from a time on, as in `records("/prices/EURUSD", Since.ago(1.hours))`. If the node cannot start that
+     * early, the first event is an [Event.Gap]. [resume] takes precedence.
+     */
+    public fun records(
+        subject: String,
+        since: Since,
+        resume: Cursor? = null,
+        filter: String? = null,
+        left: Boolean = false,
+        conflate: Duration = Duration.ZERO,
+        onError: (TidewireException) -> Unit = {},
+    ): Flow<Event> {
+        val start = opOf("since" to since.wire)
+        return follow(onError) { Records(links, subject, subFields(filter, left, conflate), start, resume) }
+    }
+
+    private fun follow(onError: (TidewireException) -> Unit, subscribe: () -> Records): Flow<Event> = flow {
+        val subscription = subscribe()
         try {
             withContext(confined) {
                 records += subscription
@@ -406,6 +432,8 @@ public class Tidewire internal constructor(
         if (userStore.isLocked && reports.replayCache.none { it.code == "other_user" }) reports.tryEmit(lockedError())
     }
 
+    private fun limited(subject: String, isTemporary: Boolean): Unit = outbox.replies.limited(subject, isTemporary)
+
     private fun learned(isOtherUser: Boolean) {
         holds.learned(isOtherUser)
         userStore.checkOwner(isOtherUser)
@@ -431,6 +459,12 @@ public class Tidewire internal constructor(
 
         fun pubOp(subject: String, value: Op, headers: Map<String, String>?, mid: String) =
             value.with("op" to "pub", "subject" to subject, "mid" to mid, "headers" to headers)
+
+        fun subFields(filter: String?, left: Boolean, conflate: Duration): Op = opOf(
+            "filter" to filter?.ifEmpty { null },
+            "left" to left.takeIf { it },
+            "conflate_ms" to conflate.inWholeMilliseconds.takeIf { it > 0 },
+        )
 
         fun urls(nodes: List<String>) = nodes.mapNotNull(::nodeUrl).also {
             require(it.isNotEmpty() && it.size == nodes.size) { "$nodes: pass addresses such as wss://example.com/ws" }

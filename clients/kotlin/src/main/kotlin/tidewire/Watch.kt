@@ -25,9 +25,13 @@ internal class Watch(
     var firstLive: TimeMark? = null
         private set
 
+    var isLive: Boolean = false
+        private set
+
+    override val outlastsLimit: Boolean = true
+
     private var askedOn: Connection? = null
     private var reply: Message? = null
-    private var isLive = false
     private var retrying: Job? = null
 
     fun close() {

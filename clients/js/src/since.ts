@@ -1,0 +1,18 @@
+import type { Answer } from './connection.js';
+
+// Unix seconds and durations in milliseconds are below this number, and as unix milliseconds would be before 1974.
+const LEAST_UNIX_MS = 1e11;
+
+/** Returns `since` of a `sub`. A text is left to the node, because the device's clock may be wrong. @internal */
+export function sinceField(since: Date | number | string | undefined): number | string | undefined {
+  if (since == null || typeof since === 'string') return since || undefined;
+  const ms = Math.floor(Number(since));
+  if (Number.isSafeInteger(ms) && (typeof since === 'object' || since === 0 || ms >= LEAST_UNIX_MS)) return Math.max(ms, 0);
+  throw new TypeError(`since is ${String(since)}: pass a Date, unix milliseconds, or a duration such as "1h"`);
+}
+
+/** Returns the reason of a gap if the answer to a `sub` with `since` starts later than that. @internal */
+export function sinceGap(a: Answer): string | undefined {
+  if (a.since_limited) return `since_${a.since_limited}`;
+  return a.since === undefined ? 'since_unsupported' : undefined;
+}
