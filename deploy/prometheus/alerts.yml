@@ -39,10 +39,12 @@ groups:
           summary: "The nodes differ in {{ $labels.setting }}"
           description: What clients get and may do depends on their node. Finish the rollout or the rollback. `tidectl status` names the voters, and `/status` on an edge what differs there.
 
+      # The lag is absent while Kafka does not answer. The ranges keep a short absence from restarting the 10 minutes.
       - alert: TidewireLagGrows
         expr: |
-          max by (job, topic) (tidewire_ingest_lag_offsets) > 1000
-          and max by (job, topic) (tidewire_ingest_lag_offsets) > max by (job, topic) (tidewire_ingest_lag_offsets offset 10m)
+          max by (job, topic) (last_over_time(tidewire_ingest_lag_offsets[3m])) > 1000
+          and max by (job, topic) (last_over_time(tidewire_ingest_lag_offsets[3m]))
+            > max by (job, topic) (last_over_time(tidewire_ingest_lag_offsets[3m] offset 10m))
         for: 10m
         labels: {severity: warning}
         annotations:

@@ -100,3 +100,13 @@ tests:
     promql_expr_test:
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 20m}
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 35m}
+
+  - name: a growing lag is noticed although it is unknown now and then
+    interval: 1m
+    input_series:
+      - {series: 'tidewire_ingest_lag_offsets{job="tidewire", instance="n1", topic="prices", partition="0"}', values: '2000+500x14 stale 10000+500x11 stale 16500+500x5'}
+    promql_expr_test:
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="TidewireLagGrows"}', value: 1}
