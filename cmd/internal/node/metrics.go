@@ -162,8 +162,8 @@ func (m *metrics) Ingested(topic string, records []bridge.Record) {
 	s.bytes.Add(float64(n))
 	last := records[len(records)-1].Timestamp
 	age := max(0, now.Sub(time.UnixMilli(last)))
-	s.delay.Observe(age.Seconds())
-	if last > 0 { // A record may have no timestamp.
+	if last >= 0 { // A record may have no timestamp.
+		s.delay.Observe(age.Seconds())
 		m.ageMillis.Add(age.Milliseconds())
 		m.ageSamples.Add(1)
 	}
