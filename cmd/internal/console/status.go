@@ -136,7 +136,11 @@ func (v *View) update(status health.Cluster, now time.Time) {
 				out.Rate = &rate
 			}
 		}
-		waiting := v.seen[tp].backlog.observe(p, now)
+		waiting := v.seen[tp].backlog
+		if p.Next < v.seen[tp].next { // After a failover, or in a re-created topic, the old offsets mean nothing.
+			waiting = nil
+		}
+		waiting = waiting.observe(p, now)
 		out.behind = waiting.age(now)
 		seen[tp] = seenPartition{p.Epoch, p.Next, waiting}
 		v.partitions = append(v.partitions, out)

@@ -95,3 +95,15 @@ func TestLaggingDependsOnTimeAndDoesNotFlap(t *testing.T) {
 		}
 	}
 }
+
+func TestBusyTopicDoesNotLagAfterItsOffsetsStartAgain(t *testing.T) {
+	v := View{IsRead: func(topic string) bool { return topic == "a" }}
+	start := time.Now()
+	v.update(onePartition(1e9, 10), start)
+	for second := 1; second <= 10; second++ {
+		v.update(onePartition(bridge.Offset(1000*second), 10), start.Add(time.Duration(second)*time.Second))
+	}
+	if v.health.Level != health.OK {
+		t.Errorf("%+v", v.health)
+	}
+}

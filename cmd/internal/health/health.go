@@ -37,6 +37,9 @@ const (
 	Down     Level = "down"     // No new record reaches any app.
 )
 
+// Unknown is the level of a report from a node that cannot ask the others yet. No problem has it.
+const Unknown Level = "unknown"
+
 func (l Level) rank() int { return slices.Index([]Level{OK, Notice, Degraded, Down}, l) }
 
 // A Stage is a place on a record's way.
@@ -106,12 +109,19 @@ func Diagnose(c Cluster, topics []Progress) Report {
 		r.Level = d.problems[0].Level
 	}
 	switch {
+	case d.isStarting():
+		r.Level, r.Headline = Unknown, "Starting"
 	case r.Level == Down || d.readsNothing():
 		r.Level, r.Headline = Down, "No data flows"
 	case r.Level == Degraded:
 		r.Headline = "Degraded"
 	}
 	return r
+}
+
+// isStarting reports whether the only status is that of a starting node. Its peers may well be serving.
+func (d *diagnosis) isStarting() bool {
+	return len(d.Nodes) == 1 && d.Nodes[0].Kafka == nil && !d.Nodes[0].Ready
 }
 
 func (d *diagnosis) readsNothing() bool {

@@ -52,7 +52,10 @@ func (d *diagnosis) findKafkaFailure(failure port.KafkaFailure) {
 	affectsAll := true
 	for _, n := range d.Nodes {
 		switch {
-		case n.Kafka == nil: // An older or starting node does not say.
+		case n.Kafka == nil: // A starting node does not say, and an older one only by its warnings.
+			if n.Ready && !slices.ContainsFunc(n.Warnings, func(w port.TopicWarning) bool { return w.Topic == "" }) {
+				affectsAll = false
+			}
 		case n.Kafka.Failure == "":
 			affectsAll = false
 		case n.Kafka.Failure == failure:
@@ -89,7 +92,7 @@ func kafkaAdvice(k *port.KafkaStatus, nodes string, affectsAll bool) (title, rem
 	case k.Failure == port.KafkaIsAnother:
 		return "Another Kafka cluster answers " + nodes, "Correct TIDEWIRE_KAFKA_BROKERS. To move to a mirror, use tidectl failover."
 	case !affectsAll:
-		return nodes + " cannot reach Kafka", "Other nodes reach it, so run tidewire check --kafka on " + nodes + ", and check the network from there."
+		return nodes + " cannot reach Kafka", "Other nodes report no failure, so run tidewire check --kafka on " + nodes + ", and check the network from there."
 	case len(k.Brokers) == 0:
 		return "Kafka has not answered yet", "Check that Kafka runs, and that TIDEWIRE_KAFKA_BROKERS names it. tidewire check --kafka tests the settings."
 	}

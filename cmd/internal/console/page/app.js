@@ -1,5 +1,5 @@
 // The console polls the status of the whole cluster, and the other modules show it.
-import { $, put, clock, counted, span } from './dom.js';
+import { $, control, put, clock, counted, span } from './dom.js';
 import { catalogue } from './catalogue.js';
 import { showNodes, showGroups, showPartitions, bestGroups } from './cluster.js';
 import { logChanges } from './events.js';
@@ -35,7 +35,7 @@ function showUnknown(why) {
   for (const figure of document.querySelectorAll('[data-name=lag] bdi, [data-name="records/s"] bdi')) put(figure, '?');
 }
 
-const cluster = new Poll(() => `/status?${new URLSearchParams({ view: 'console', topic: $('filter').value.trim(), order: $('order').value })}`, 1000, {
+const cluster = new Poll(() => `/status?${new URLSearchParams({ view: 'console', topic: control('filter').value.trim(), order: control('order').value })}`, 1000, {
   answer(s) {
     if (!s.health) { // The node was rolled back to a release that has another page.
       showUnknown('reload this page');

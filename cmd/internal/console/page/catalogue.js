@@ -1,5 +1,5 @@
 // The list of topics and mappings, with real subjects that open the live view.
-import { $, element, data, put, Keyed, count, textList } from './dom.js';
+import { $, control, element, data, put, Keyed, count, textList } from './dom.js';
 import { setClientPort } from './code.js';
 import { Poll } from './poll.js';
 import { watch } from './subscribe.js';
@@ -68,7 +68,7 @@ function show(listing) {
   });
 }
 
-export const catalogue = new Poll(() => `/console/topics?${new URLSearchParams({ topic: $('catalogue-filter').value.trim() })}`, 3000, {
+export const catalogue = new Poll(() => `/console/topics?${new URLSearchParams({ topic: control('catalogue-filter').value.trim() })}`, 3000, {
   answer: show,
   failure: () => put($('catalogue-count'), 'not up to date'),
   isWanted: () => currentView() === 'topics',
@@ -76,7 +76,7 @@ export const catalogue = new Poll(() => `/console/topics?${new URLSearchParams({
 
 /** @param {string} topic */
 export function findTopic(topic) {
-  $('catalogue-filter').value = topic;
+  control('catalogue-filter').value = topic;
 }
 
 $('catalogue-filter').addEventListener('input', () => catalogue.now());

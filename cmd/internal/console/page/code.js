@@ -1,5 +1,5 @@
 // The panel with the code for the last subscription.
-import { $, element, put } from './dom.js';
+import { $, control, element, put } from './dom.js';
 import { LANGUAGES } from './snippets.js';
 
 /** @type {import('./snippets.js').Subscription | undefined} */
@@ -8,7 +8,7 @@ let language = 'JavaScript', needsToken = false;
 
 function draw() {
   if (!subscription) return;
-  const typed = ($('code-address').value.trim() || $('code-address').defaultValue).replace(/^ws(?=s?:\/)/, 'http').replace(/\/(ws)?$/, '');
+  const typed = (control('code-address').value.trim() || control('code-address').defaultValue).replace(/^ws(?=s?:\/)/, 'http').replace(/\/(ws)?$/, '');
   const address = /^https?:/.test(typed) ? typed : `http://${typed}`;
   const { write, note } = LANGUAGES[language];
   put($('snippet'), write(subscription, { address, needsToken }));
@@ -29,8 +29,8 @@ export function showCode(sub) {
  */
 export function setClientPort({ client, tls, tokens }) {
   const address = `${tls ? 'https' : 'http'}://${client.replace(/^(\[::\]|0\.0\.0\.0)(?=:)/, location.hostname)}`;
-  if (address === $('code-address').defaultValue && tokens === needsToken) return;
-  $('code-address').defaultValue = address;
+  if (address === control('code-address').defaultValue && tokens === needsToken) return;
+  control('code-address').defaultValue = address;
   needsToken = tokens;
   draw();
 }

@@ -1,6 +1,6 @@
 // The live view's connection: the protocol of docs/protocol.md over the admin port's WebSocket. It has the permissions
 // of any client, and those of the token in the form. It does not reconnect by itself.
-import { $, put } from './dom.js';
+import { $, control, put } from './dom.js';
 import { answer, showWarnings } from './answers.js';
 import { addLine } from './log.js';
 
@@ -87,7 +87,7 @@ function sendWaiting() {
 
 on('welcome', (m) => {
   showState(`connected to ${m.node}`);
-  const token = $('token').value.trim();
+  const token = control('token').value.trim();
   if (token) socket.send(JSON.stringify({ op: 'auth', token }));
   else if (m.auth === 'required') disconnect("Apps need a token here: enter a user's token, and try again.");
   else sendWaiting();

@@ -3,6 +3,12 @@
 
 export const $ = (id) => document.getElementById(id);
 
+/**
+ * control returns a form control. Its type has only what the page uses, because it may also be a select or a button.
+ * @type {(id: string) => Pick<HTMLInputElement, 'value' | 'defaultValue' | 'checked' | 'disabled'>}
+ */
+export const control = (id) => /** @type {HTMLInputElement} */ ($(id));
+
 export function element(name, text, cls) {
   const e = document.createElement(name);
   if (text !== undefined) e.textContent = text;

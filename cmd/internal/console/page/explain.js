@@ -1,5 +1,5 @@
 // The search: why a user has a record or lacks it, as tidectl explain says it.
-import { $, element, data, put } from './dom.js';
+import { $, control, element, data, put } from './dom.js';
 
 const TIMEOUT = 30000;
 let asked = 0; // an answer counts only if no later question was asked
@@ -19,7 +19,7 @@ $('ask').addEventListener('submit', async (event) => {
   const own = ++asked;
   show('Looking in Kafka and on all nodes…', [], true);
   try {
-    const query = new URLSearchParams({ subject: $('ask-subject').value.trim(), user: $('ask-user').value.trim() });
+    const query = new URLSearchParams({ subject: control('ask-subject').value.trim(), user: control('ask-user').value.trim() });
     const answer = await fetch(`/explain?${query}`, { signal: AbortSignal.timeout(TIMEOUT), cache: 'no-store' });
     if (!answer.ok) throw new Error((await answer.text()).slice(0, 300));
     const report = await answer.json();

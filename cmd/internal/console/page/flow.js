@@ -61,7 +61,8 @@ function showIngest(status, rates) {
   const age = Number.isFinite(idle) && (isDown || idle >= 3) ? `last record ${span(idle)} ago` : ageText(rates.age('record'));
   let lagText = `lag ${count(lag)}${behind >= 2 ? `, ${span(behind)} behind` : ''}`;
   if (unknown || !partitions) lagText = lag ? `lag at least ${count(lag)}` : 'lag unknown';
-  const level = unknown ? 'degraded' : levelOf(status, 'ingest');
+  let level = unknown ? 'degraded' : levelOf(status, 'ingest');
+  if (status.health.level === 'unknown') level = 'unknown';
   showLink('ingest', isDown ? 'down' : level, rates.now('records'), age, lagText);
 }
 

@@ -1,5 +1,5 @@
 // The list of records and notes in the live view, the newest first.
-import { $, element, data, put, clock, counted, hasSelection } from './dom.js';
+import { $, control, element, data, put, clock, counted, hasSelection } from './dom.js';
 
 const MAX_LINES = 200, MAX_CHARACTERS = 2000;
 
@@ -39,7 +39,7 @@ function draw() {
   isScheduled = false;
   const isSelecting = hasSelection($('log'));
   put($('heard'), received ? counted(received, 'message') + (isSelecting ? ', paused while you select' : '') : '');
-  if ($('hold').checked || isSelecting) return;
+  if (control('hold').checked || isSelecting) return;
   for (const line of pending) {
     const li = element('li', undefined, line.kind);
     li.append(element('time', clock(line.at)));

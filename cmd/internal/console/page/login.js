@@ -1,24 +1,25 @@
 // The admin port may require a token. It is sent once and not stored: the answer is a cookie that scripts cannot read, valid
 // for twelve hours.
-import { $, put } from './dom.js';
+import { $, control, put } from './dom.js';
 
+const dialog = /** @type {HTMLDialogElement} */ ($('login'));
 let done = () => {};
 
 export function login(after) {
   done = after;
-  if ($('login').open) return;
+  if (dialog.open) return;
   put($('login-why'), '');
-  $('login').showModal();
+  dialog.showModal();
 }
 
 $('login-form').addEventListener('submit', async (event) => {
   event.preventDefault();
-  const token = $('login-token').value;
-  $('login-token').value = '';
+  const token = control('login-token').value;
+  control('login-token').value = '';
   try {
     const answer = await fetch('/console/login', { method: 'POST', headers: { 'Content-Type': 'application/json' }, body: JSON.stringify({ token }) });
     if (!answer.ok) throw new Error((await answer.text()).slice(0, 300));
-    $('login').close();
+    dialog.close();
     done();
   } catch (err) {
     put($('login-why'), err.message);

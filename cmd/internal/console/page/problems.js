@@ -30,7 +30,7 @@ function summaryOf({ level, problems }) {
     case 'notice': return `Yes. The nodes read every topic from Kafka, and have ${counted(problems.length, 'notice')}.`;
     case 'degraded': return `${serious} may delay or stop some of it.`;
     case 'down': return 'No. New records do not reach the apps.';
-    default: return 'That is unknown until this node answers. The console of another node may know.';
+    default: return 'This node cannot tell at the moment. The console of another node may know.';
   }
 }
 

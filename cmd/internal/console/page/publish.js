@@ -1,5 +1,5 @@
 // The form that publishes a record.
-import { $ } from './dom.js';
+import { $, control } from './dom.js';
 import { answer } from './answers.js';
 import { on, send } from './connection.js';
 import { addLine } from './log.js';
@@ -18,14 +18,14 @@ function headersOf(text) {
 
 $('pub').addEventListener('submit', (event) => {
   event.preventDefault();
-  const form = $('pub-form').value, value = $('pub-value').value;
-  const op = { op: 'pub', subject: $('pub-subject').value, ack: 'replicated' };
+  const form = control('pub-form').value, value = control('pub-value').value;
+  const op = { op: 'pub', subject: control('pub-subject').value, ack: 'replicated' };
   try {
     if (form === 'data') {
       JSON.parse(value); // throws if it is not JSON
       op.text = value; // unchanged: JSON.stringify would round its numbers
     } else if (form !== 'null') op[form] = value;
-    const headers = headersOf($('pub-headers').value);
+    const headers = headersOf(control('pub-headers').value);
     if (Object.keys(headers).length) op.headers = headers;
   } catch (err) {
     const why = `not sent: ${form === 'data' && err instanceof SyntaxError ? `the value is not JSON (${err.message}); choose text to send it as it is` : err.message}`;
@@ -37,7 +37,7 @@ $('pub').addEventListener('submit', (event) => {
   send(op);
 });
 
-$('pub-form').addEventListener('input', () => { $('pub-value').disabled = $('pub-form').value === 'null'; });
+$('pub-form').addEventListener('input', () => { control('pub-value').disabled = control('pub-form').value === 'null'; });
 
 on('acked', (m, asked) => {
   const text = `published${m.duplicate ? ', a duplicate' : ''}: partition ${m.partition}, offset ${m.offset}`;

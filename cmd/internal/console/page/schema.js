@@ -1,5 +1,5 @@
 // Shows the schema of a topic's values next to the forms that try it.
-import { $, put } from './dom.js';
+import { $, control, put } from './dom.js';
 
 const MOST = 20000; // characters of all types
 let topic = '';
@@ -45,4 +45,4 @@ export async function showSchema(subject) {
   put($('schema-types'), textOf(model));
 }
 
-for (const id of ['sub-subject', 'pub-subject']) $(id).addEventListener('change', (event) => showSchema(event.target.value));
+for (const id of ['sub-subject', 'pub-subject']) $(id).addEventListener('change', () => showSchema(control(id).value));

@@ -1,4 +1,4 @@
-import { $, element, put, Keyed, count, counted, span } from './dom.js';
+import { $, control, element, put, Keyed, count, counted, span } from './dom.js';
 import { Poll } from './poll.js';
 
 // The sessions of this node, the furthest behind first, a page at a time.
@@ -51,8 +51,8 @@ function show(page) {
   const end = offset + page.sessions.length;
   put($('sessions-note'), page.sessions.length ? `${count(offset + 1)}–${count(end)} of ${count(page.connections)}, furthest behind first` : offset ? 'No more sessions.' : 'No clients on this node yet.');
   $('newer').parentElement.hidden = offset === 0 && page.sessions.length < PAGE;
-  $('newer').disabled = offset === 0;
-  $('older').disabled = page.sessions.length < PAGE || end >= MOST;
+  control('newer').disabled = offset === 0;
+  control('older').disabled = page.sessions.length < PAGE || end >= MOST;
 }
 
 export function watchSessions() {

@@ -20,7 +20,7 @@ function jsLiteral(value) {
 }
 
 /** @type {(sub: Subscription) => string} */
-const query = (sub) => String(new URLSearchParams(sub)).replaceAll('%2F', '/');
+const query = (sub) => String(new URLSearchParams(Object.entries(sub).map(([name, value]) => [name, String(value)]))).replaceAll('%2F', '/');
 
 /** @type {(target: Target) => string} */
 const socketURL = ({ address }) => `${address.replace(/^http/, 'ws')}/ws`;

@@ -1,5 +1,5 @@
 // The form that subscribes, and the list of subscriptions.
-import { $, element, data, counted } from './dom.js';
+import { $, control, element, data, counted } from './dom.js';
 import { answer } from './answers.js';
 import { showCode } from './code.js';
 import { disconnect, on, send } from './connection.js';
@@ -28,10 +28,10 @@ function chip(subject) {
 /** @param {boolean} staysWithinPage Whether a subscription with a limit gets only the changes of its page. */
 function subscribe(staysWithinPage) {
   /** @type {import('./snippets.js').Subscription} */
-  const sub = { subject: $('sub-subject').value };
-  const filter = $('sub-filter').value.trim(), limit = Number($('sub-limit').value), history = Number($('sub-history').value);
-  if (limit) $('sub-state').checked = true; // Only a state has pages.
-  if ($('sub-state').checked) sub.state = true;
+  const sub = { subject: control('sub-subject').value };
+  const filter = control('sub-filter').value.trim(), limit = Number(control('sub-limit').value), history = Number(control('sub-history').value);
+  if (limit) control('sub-state').checked = true; // Only a state has pages.
+  if (control('sub-state').checked) sub.state = true;
   else if (history) sub.history = history;
   if (limit) sub.limit = limit;
   if (filter) sub.filter = filter;
@@ -48,12 +48,12 @@ export function watch(subject, hasState) {
   const wantsState = hasState && subject.lastIndexOf('/') > 0; // Records without a key are in no state.
   disconnect();
   clearLog();
-  $('hold').checked = false;
-  $('sub-subject').value = subject;
-  $('sub-filter').value = '';
-  $('sub-state').checked = wantsState;
-  $('sub-history').value = wantsState ? '' : FIRST_RECORDS;
-  $('sub-limit').value = wantsState && subject.endsWith('/*') ? FIRST_RECORDS : '';
+  control('hold').checked = false;
+  control('sub-subject').value = subject;
+  control('sub-filter').value = '';
+  control('sub-state').checked = wantsState;
+  control('sub-history').value = wantsState ? '' : String(FIRST_RECORDS);
+  control('sub-limit').value = wantsState && subject.endsWith('/*') ? String(FIRST_RECORDS) : '';
   subscribe(false);
   showSchema(subject);
   $('h-try').focus({ preventScroll: true });

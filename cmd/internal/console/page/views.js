@@ -1,8 +1,7 @@
 // Shows the view that the URL's fragment names, so that links, reloads and the back button work.
 import { $, attribute } from './dom.js';
 
-/** @type {HTMLElement[]} */
-const views = [...document.querySelectorAll('[data-view]')];
+const views = /** @type {HTMLElement[]} */ ([...document.querySelectorAll('[data-view]')]);
 
 /** @returns {string} */
 export function currentView() {
@@ -13,7 +12,7 @@ function show() {
   const name = currentView();
   const losesFocus = views.some((view) => view.dataset.view !== name && view.contains(document.activeElement));
   for (const view of views) view.hidden = view.dataset.view !== name;
-  for (const link of document.querySelectorAll('nav a')) attribute(link, 'aria-current', link.hash === `#/${name}` ? 'page' : 'false');
+  for (const link of document.querySelectorAll('nav a')) attribute(link, 'aria-current', link.getAttribute('href') === `#/${name}` ? 'page' : 'false');
   if (losesFocus) $('main').focus();
   scrollTo(0, 0);
 }
