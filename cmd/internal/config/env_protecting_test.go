@@ -59,7 +59,7 @@ func TestMisspeltProtectionPreventsTheStart(t *testing.T) {
 		slices.Reverse(words)
 		for _, name := range []string{
 			f.Name + "S", f.Name[:len(f.Name)-1], f.Name + "_URL", strings.ToLower(f.Name), strings.ReplaceAll(f.Name, "_", "-"),
-			"TIDWIRE_" + rest, "TIDE_WIRE_" + rest, "TIDEWIRE" + rest, prefix + "_" + strings.Join(words, "_"),
+			"TIDWIRE_" + rest, "TIDEWRIE_" + rest, "TIDE_WIRE_" + rest, "TIDEWIRE" + rest, prefix + "_" + strings.Join(words, "_"),
 		} {
 			wantRenaming(t, name, f.Name)
 		}
@@ -77,6 +77,7 @@ func TestOtherUnknownVariablesAreHarmless(t *testing.T) {
 	set := map[string]string{
 		"TIDEWIRE_FIELDS": "prices=bid", "TIDEWIRE_FIELD": "x", "TIDEWIRE_AUHT": "", "TIDECTL_ADMIN_TOKEN": "x", "AUTH": "x",
 		"TIDEWIRE_ADMIN_TOKEN": "0123456789abcdef", "TIDEWIRE_ADMIN_TOKEN_FIEL": "x",
+		"LIVEWIRE_HOST": "x", "TIDEWAVE_ALLOWED_ORIGINS": "x",
 	}
 	for name := range strings.FieldsSeq(`TOKEN PUBLISH KAFKA_CACHE FAULTS_CLOCK RECOVERY_KAFKA TEST_AUTH GROUP KAFKA_TOPIC
 HOME PATH URL PORT VERSION IMAGE STAGE NAME CLUSTER CLUSTER_NAME KAFKA KAFKA_HOST ADMIN_URL DOMAIN`) {
@@ -124,4 +125,23 @@ func TestMappingOfAnUncompressedTopicIsUncompressed(t *testing.T) {
 	if err != nil || !c.NeverCompressed("my-pay") || c.NeverCompressed("my-news") {
 		t.Errorf("my-pay: %v, my-news: %v, error %v", c.NeverCompressed("my-pay"), c.NeverCompressed("my-news"), err)
 	}
+}
+
+// A setting is the closest to its own name in any case and with any separator, and other programs' names are close to none.
+func FuzzClosestVariables(f *testing.F) {
+	for _, name := range []string{"", "_", "tidewire-auth", "export TIDEWIRE_FIELD", "TIDEWIRE_URL", "TIDE_WIRE_\xff", "TIDEWIRE_TLS_TLS_É"} {
+		f.Add(name)
+	}
+	all := variableFields()
+	f.Fuzz(func(t *testing.T, name string) {
+		isMeant := func(v field) bool {
+			return strings.HasPrefix(v.Name, prefix) && v.Name == strings.ToUpper(strings.ReplaceAll(name, "-", "_"))
+		}
+		if slices.ContainsFunc(closestVariables(name, all), isMeant) != slices.ContainsFunc(all, isMeant) {
+			t.Errorf("%q is not recognised", name)
+		}
+		if closestVariables("OTHER_"+name, all) != nil {
+			t.Errorf("OTHER_%s is taken for a setting", name)
+		}
+	})
 }

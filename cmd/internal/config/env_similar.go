@@ -43,12 +43,13 @@ func closestVariables(name string, all []field) (closest []field) {
 	return closest
 }
 
-// afterPrefix returns the rest of a name whose prefix is ours, or a misspelling of it.
+// afterPrefix returns the rest of a name whose prefix is ours, or one typing error from it. Two errors make the
+// names of other programs, such as LIVEWIRE, whose variables must not prevent the start.
 func afterPrefix(name string) (rest string, ok bool) {
 	product := strings.TrimSuffix(prefix, "_")
 	name = strings.TrimPrefix(name, "EXPORT ") // Not every reader of a file of variables knows the shell's keyword.
 	for i, r := range name {
-		if isSeparator(r) && typo.Near(name[:i], product, 2) {
+		if isSeparator(r) && typo.Single(name[:i], product) {
 			return name[i:], true
 		}
 	}
