@@ -156,6 +156,8 @@ func TestFirstSubjectsAndFilters(t *testing.T) {
 		{"/events/* ", "", "remove it"},
 		{"/events/*,/deep/*", "", "not a list"},
 		{"/events/s1,s2", "", "key=a|b"},
+		{"/events/s1|s2", "", "key=a|b"},
+		{"/events/100017|100018", "", "key=a|b"},
 		{"/events/*?state=true", "", "& before each other"},
 		{"/events/${id}", "", "not filled in"},
 		{"/quoted/a/17", "", `write /quoted/"a/17",`},
@@ -178,6 +180,8 @@ func TestFirstSubjectsAndFilters(t *testing.T) {
 		{"/caps/*", "kind=A", "no JSON fields"},
 
 		{"/events/s2", "", ""},
+		{"/deep/auth0|5f7c8ec7c33c6c004bbafe82/*", "", ""},
+		{"/events/github|583231", "", ""},
 		{"/events/later/*", "", ""},
 		{`/quoted/"b"`, "", ""},
 		{"/deep/ben", "", ""},

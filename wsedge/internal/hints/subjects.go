@@ -2,11 +2,15 @@ package hints
 
 import (
 	"bytes"
+	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/tidewire/tidewire/wsedge/subject"
 )
+
+// providerUserID matches the ids that Auth0 gives its users, such as github|583231. Keys often contain them.
+var providerUserID = regexp.MustCompile(`(^|/)[a-z][a-z0-9-]*\|[0-9a-f]{6}`)
 
 // Spelling explains a subject to read that is valid, but looks like a pattern, a list or a typing error. Any text may
 // be a key, so the caller should drop the hint if the subject has records.
@@ -30,7 +34,7 @@ func Spelling(s *subject.Subject) string {
 	case at >= 0:
 		return named(s) + " is taken literally, because the only wildcard is a last segment that is exactly *: write " + patternBefore(s.Topic, key, at) +
 			", and narrow it with a filter such as key^=" + prefixExample(key[:at]) + "."
-	case strings.ContainsAny(key, ",|") && !strings.Contains(key, `"`):
+	case strings.ContainsAny(key, ",|") && !strings.Contains(key, `"`) && !providerUserID.MatchString(key):
 		return named(s) + " names a single key, not a list: for several keys, subscribe to each, or to /" + s.Topic + "/* with a filter such as key=a|b."
 	case key[0] == '/':
 		return named(s) + " has a key that begins with a slash: write a single slash after the topic."
