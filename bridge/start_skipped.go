@@ -57,3 +57,16 @@ func (b *Bridge) Skipped(ctx context.Context) (out []Skipped) {
 	wg.Wait()
 	return out
 }
+
+// HasSkippedStart reports whether this node has seen a topic being created, but the cluster has not read a partition of
+// it from the first record. A coordinator that started after the creation cannot tell that the topic is new.
+func (b *Bridge) HasSkippedStart(tp TopicPartition) (hasSkipped bool) {
+	tp = b.replica.InKafka(tp)
+	m, _ := b.replica.TopicMeta(tp.Topic)
+	p := b.replica.StartedPartition(tp)
+	if p == nil || m.Initial || m.HiddenUntil != 0 {
+		return false
+	}
+	p.View(func(l *ledger.Ledger) { hasSkipped = l.Started() && l.Epochs()[0].First > 0 })
+	return hasSkipped
+}

@@ -2,6 +2,7 @@ package delivery
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -42,6 +43,21 @@ var notCreated = new(port.MissingTopicError).Error()
 
 // isTopicStart reports whether a vector is that of a pending subscription. It stands for the start of all partitions.
 func isTopicStart(v protocol.Vector) bool { return len(v) == 1 && v[0] == protocol.PartitionPosition{} }
+
+// gapStart is the reason for a gap if the cluster began to read a new topic after its first records.
+const gapStart = "start"
+
+// A startReporter is a Backend that knows where it began to read new topics.
+type startReporter interface {
+	HasSkippedStart(tp port.TopicPartition) bool
+}
+
+func (svc *Service) hasSkippedStart(topic string, partitions []int32) bool {
+	backend, ok := svc.Backend.(startReporter)
+	return ok && slices.ContainsFunc(partitions, func(p int32) bool {
+		return backend.HasSkippedStart(port.TopicPartition{Topic: topic, Partition: p})
+	})
+}
 
 // mayBePending reports whether a sub can wait for its topic. The others lose nothing by retrying: they have a position,
 // or ask for a state and would take the answer for its end.
@@ -164,11 +180,8 @@ func (s *Subscriber) startPending(sub *Subscription) {
 // locateAndAttach does for a pending subscription what Locate and Subscribe do for a new one.
 func (s *Subscriber) locateAndAttach(ctx context.Context, sub *Subscription, op *protocol.Op) *protocol.Error {
 	o, oe := s.svc.Locate(ctx, op)
-	switch {
-	case oe != nil:
+	if oe != nil {
 		return oe
-	case o.gap != "":
-		return &protocol.Error{Code: protocol.CodeUnrecoverable, Message: "the first records of the topic are lost"}
 	}
 	th := s.svc.hub.topic(op.Subject.Topic)
 	if op.State {
@@ -209,6 +222,9 @@ func (s *Subscriber) attach(sub *Subscription, op *protocol.Op, o *Opening, th *
 	sub.counted = int32(len(cursors))
 	s.cursors += len(cursors)
 	protocol.SortVector(at)
+	if o.gap != "" {
+		s.SendLocked(protocol.Gap{Subject: sub.Text, At: at, Reason: o.gap})
+	}
 	// The client's vector must name all partitions before it advances in one.
 	if sub.wrapper != nil {
 		for _, position := range at {

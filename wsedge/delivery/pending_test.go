@@ -88,3 +88,24 @@ func TestPendingTopicsAreLimited(t *testing.T) {
 		}
 	})
 }
+
+// evictingAll is a node whose Kafka has deleted the records after each position.
+type evictingAll struct{ selectingAll }
+
+func (evictingAll) Resolve(context.Context, bridge.TopicPartition, bridge.Position) (bridge.Resolution, error) {
+	return bridge.Resolution{Verdict: bridge.Lost, Reason: bridge.ReasonEvicted}, nil
+}
+
+func TestPendingSubscriptionContinuesAfterAGap(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		e := edgetest.New(t, cache.Config{}, func(c *wsedge.Config) { c.Backend = evictingAll{selectingAll{c.Backend}} })
+		c := e.Dial()
+		c.Send(`{"op":"sub","subject":"/later/*"}`)
+		c.Next()
+		e.Node.SetTopic("later", bridge.TopicView{Partitions: 1, Exposed: true})
+		m := c.Next()
+		if m.Op != "gap" || m.Reason != bridge.ReasonEvicted || c.Next().Op != "live" {
+			t.Errorf("got %s, want a gap and then live", m.Raw)
+		}
+	})
+}

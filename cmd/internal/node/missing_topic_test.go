@@ -207,3 +207,46 @@ func TestAnswersAboutAMissingTopic(t *testing.T) {
 		wantRows(t, "a late resume", "012345", ws.next)
 	})
 }
+
+// Voters that start after a topic was created take it for an old one, and begin at its end.
+func TestSkippedFirstRecordsOfALaterTopicAreAGap(t *testing.T) {
+	t.Parallel()
+	simnet.Bubble(t, func(t *testing.T) {
+		k := &aKafka{brokers: kafkatest.Fake(t).Brokers()}
+		c := startCluster(t, k, 3, "rows", func(cfg *config.Config) {
+			withEdges(cfg)
+			withMappingsOf(t, "rows", cfg)
+			cfg.IsolationGrace = time.Hour
+		})
+		c.addEdge("e1")
+		ws, list := dial(t, c.addr(3)), dial(t, c.addr(3))
+		ws.sub("/rows/*", "")
+		list.sub("/rows/*", `,"state":true`)
+		stream := openStream(t, c.addr(3), "", url.Values{"subject": {"/mine/anna/*"}})
+		stream.next()
+		for i := range 3 {
+			c.kill(i)
+		}
+		createWithRows(t, k, "rows")
+		for i := range 3 {
+			c.start(i)
+		}
+		c.waitReady()
+		readers := map[string]func() *frame{"WebSocket": ws.next, "event stream": func() *frame { _, f := stream.next(); return f }}
+		for name, next := range readers {
+			f := next()
+			if f.Op != "gap" || f.Reason != "start" || len(f.At) != 3 {
+				t.Fatalf("%s: %+v", name, f)
+			}
+		}
+		wantRows(t, "list", "012345", list.next)
+		resumed := dial(t, c.addr(3)).sub("/rows/*", `,"resume":[[0,0,0]]`)
+		if resumed.Gap != "start" {
+			t.Errorf("resume: %+v", resumed)
+		}
+		kafkatest.NewProducer(t, k.brokers).Produce(&kafkatest.Record{Topic: "rows", Key: []byte("k6"), Value: []byte(`{"user":"anna","n":6}`)})
+		for name, next := range readers {
+			wantRows(t, name, "6", next)
+		}
+	})
+}
