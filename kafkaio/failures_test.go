@@ -54,6 +54,40 @@ func TestRefusedLoginIsALastingFailure(t *testing.T) {
 	})
 }
 
+func TestFailuresEndWithTheOutageThatCausedThem(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		k := kafkatest.Fake(t, kfake.SeedTopics(1, "a"))
+		var isUp atomic.Bool
+		client, err := NewClient(Config{Brokers: k.Brokers(), DialNet: func(ctx context.Context, network, addr string) (net.Conn, error) {
+			if !isUp.Load() {
+				return nil, net.ErrClosed
+			}
+			return simnet.DialContext(ctx, network, addr)
+		}})
+		must(t, err)
+		defer client.Close()
+		topics, group := NewTopics(client, TopicsConfig{}), &Group{cfg: GroupConfig{Client: client}}
+		for second := range 40 {
+			wire.FailuresOf(client).Record(wire.OpProduce, "a", kerr.TopicAuthorizationFailed)
+			if second >= 20 {
+				_, err := client.Dialer().DialContext(t.Context(), "tcp", wire.AnyBroker)
+				group.joinFailed(err)
+				_ = topics.ask(t.Context())
+			}
+			time.Sleep(time.Second)
+		}
+		status := fmt.Sprint(Operations(client))
+		if !slices.Equal(failing(client), []string{"metadata", "group", "produce"}) || strings.Contains(status, wire.AnyBroker) {
+			t.Errorf("during the outage: %s", status)
+		}
+		isUp.Store(true)
+		must(t, topics.ask(t.Context()))
+		if !slices.Equal(failing(client), []string{"produce"}) {
+			t.Errorf("after the outage: %v", Operations(client))
+		}
+	})
+}
+
 // Brokers that demanded another session timeout than ten seconds stopped all commits for good.
 func TestGroupAdaptsItsSessionTimeout(t *testing.T) {
 	for _, tc := range []struct{ min, max, want time.Duration }{

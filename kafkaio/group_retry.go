@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/segmentio/kafka-go"
@@ -64,7 +65,7 @@ func (g *Group) joinFailed(err error) time.Duration {
 			return minJoinBackoff
 		}
 	}
-	err = adviseJoin(err, g.timeouts)
+	err = adviseJoin(withoutAnyBroker(err), g.timeouts)
 	g.noteJoin(err)
 	ev := g.cfg.Log.Debug()
 	if text := err.Error(); text != g.failure { // Only the first attempt is worth a warning.
@@ -91,4 +92,12 @@ func adviseJoin(err error, timeouts []time.Duration) error {
 		return err
 	}
 	return fmt.Errorf("%s: %w", advice, err)
+}
+
+// withoutAnyBroker removes the wrappers in which kafka-go names the placeholder address. The cause has the real ones.
+func withoutAnyBroker(err error) error {
+	for strings.Contains(err.Error(), wire.AnyBroker) && errors.Unwrap(err) != nil {
+		err = errors.Unwrap(err)
+	}
+	return err
 }

@@ -305,7 +305,7 @@ func (t *Topics) ask(ctx context.Context) error {
 	if err != nil && !fresh && ctx.Err() == nil {
 		err = t.askOnce(ctx) // the old connection was broken, which says nothing about the cluster
 	}
-	wire.FailuresOf(t.client).Record(wire.OpMetadata, t, err)
+	wire.FailuresOf(t.client).RecordProbe(t, err)
 	switch {
 	case err == nil && t.failing:
 		t.failing = false

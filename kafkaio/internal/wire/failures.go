@@ -25,6 +25,9 @@ const (
 	failureLasts = 15 * time.Second
 	// failureExpires is how long a failure counts if nobody tries again. All retries come sooner.
 	failureExpires = time.Minute
+	// minOutage is how long probes must have failed to explain other failures. Otherwise occasional lost
+	// requests could hide a lasting refusal.
+	minOutage = 5 * time.Second
 )
 
 // Failures records which operations of a Client keep failing. Each part of a node reports its attempts
@@ -75,6 +78,19 @@ func (f *Failures) Record(op Operation, source any, err error) {
 		f.streaks = map[failureKey]Failure{}
 	}
 	f.streaks[key] = s
+}
+
+// RecordProbe records the regular metadata request that shows whether Kafka answers at all. The end of an
+// outage also ends the other operations' failures, because their next attempts may be far off. Only those
+// remain that were lasting before the outage.
+func (f *Failures) RecordProbe(source any, err error) {
+	f.mu.Lock()
+	outage, wasFailing := f.streaks[failureKey{OpMetadata, source}]
+	if err == nil && wasFailing && time.Since(outage.Since) >= minOutage {
+		maps.DeleteFunc(f.streaks, func(_ failureKey, s Failure) bool { return outage.Since.Sub(s.Since) < failureLasts })
+	}
+	f.mu.Unlock()
+	f.Record(OpMetadata, source, err)
 }
 
 func (s Failure) expired(now time.Time) bool { return now.Sub(s.Last) > failureExpires }
