@@ -28,6 +28,8 @@ export async function run(it) {
     '#flow-kafka': /^\[ok\]/,
     '#flow-ingest': /^\[degraded\].* lag \d+, .+ behind$/,
     '.lagging [data-name=lag]': '240',
+    '#topic-rows a': 'orders|chat|prices',
+    '#topics-more': '',
   });
   if (it.args.update) await pictureForTheManual(page);
   await it.shots(page, 'console-lagging');
@@ -42,6 +44,7 @@ export async function run(it) {
     '#problems .remedy': /^Start n3/,
     '#flow-node-list li': /^\[ok\] n1.*\[ok\] n2.*\[down\] n3 unreachable$/,
     '#flow-ingest': /^\[ok\]/,
+    '#delivery-rate': /^[1-9]/,
     '#apps-scope': 'on 2 nodes; others unknown',
   });
   await it.shots(page, 'console-node-down');
@@ -54,6 +57,7 @@ export async function run(it) {
     '#problems .remedy': /^These settings have worked/,
     '#flow-kafka': /^\[down\]/,
     '#flow-ingest': /^\[down\] .* last record .+ ago lag unknown$/,
+    '#delivery-age': /^last record .+ ago$/,
     [LAGS]: '?|?|?',
   });
   it.check(!/docker|advertised|TIDEWIRE_KAFKA/.test(await page.locator('#problems').textContent()), 'the advice blames a setting that has worked');

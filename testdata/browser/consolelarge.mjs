@@ -5,6 +5,7 @@ import { act, openView, shows } from './consolelib.mjs';
 export async function run(it) {
   const page = await it.page(await it.browser(), it.args.admin);
   await shows(it, page, { '#status': /^\[ok\]/, '#flow-kafka': /250 topics 2,000 partitions/, '#topics-count': '250, first 200 shown', '#parts tr': '' });
+  await shows(it, page, { '#topics-more': /^Scroll/, '#delivery-age': 'waiting for records' });
   const size = (await (await page.waitForResponse('**/status?*')).body()).length;
   it.check(size < 100_000, `a refresh has ${size} bytes`);
 

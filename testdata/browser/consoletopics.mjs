@@ -27,7 +27,16 @@ export async function run(it) {
   const choose = (subject) => page.locator('#catalogue').getByRole('button', { name: subject, exact: true }).press('Enter');
 
   await choose('/my-orders/anna/*');
-  await shows(it, page, { '#sub-answer': /^Apps need a token/, '#log .msg': '' });
+  await shows(it, page, { '#sub-answer': /^Apps need a token.*"A user's token"/, '#token-field:focus-within': /^A user's token/, '#log .msg': '' });
+  await choose('/chat/*');
+  await shows(it, page, { '#sub-answer': /^Apps need a token/ });
+  await page.locator('#token').fill(it.args.token);
+  await filterBy(page, 'colour=red');
+  await shows(it, page, { '#sub-answer': 'subscribed to /chat/*', '#sub-warnings li': /no text or number in colour/ });
+  await filterBy(page, 'text=greetings');
+  await shows(it, page, { '#sub-answer': 'subscribed to /chat/*', '#sub-warnings li': '', '#log .msg .value': '{"text":"greetings"}' });
+  await filterBy(page, 'text=other');
+  await shows(it, page, { '#log .note': /live: /, '#subs bdi': '/chat/*', '#log .msg, #log .error': '' });
   await page.locator('#token').fill('wrong');
   await choose('/my-orders/anna/*');
   await shows(it, page, { '#sub-answer': /^unauthenticated/, '#log .msg': '' });
@@ -44,14 +53,24 @@ export async function run(it) {
   await choose(it.args.subject);
   await shows(it, page, { '#log .msg .value': '{"text":"greetings"}' });
   await page.getByRole('button', { name: 'Unsubscribe' }).click();
-  await page.locator('#sub-filter').fill('text!="it\'s & more"');
-  await page.locator('#sub-filter').press('Enter');
+  await filterBy(page, 'text!="it\'s & more"');
   await runSnippets(it, page, 'greetings');
 
   await choose('/chat/*');
   await page.locator('#sub-subject').fill('/chat/s*');
   await page.locator('#sub-subject').press('Enter');
   await shows(it, page, { '#sub-warnings li': /\*/, '#log .warning .subject': '/chat/s*' });
+
+  await page.goto(it.args.partlyPublic);
+  await openView(page, 'Topics');
+  await choose('/chat/*');
+  await shows(it, page, { '#log .error': /Apps need a token/, '#token-field:focus-within': /^A user's token/ });
+}
+
+/** @type {(page: import('playwright-core').Page, filter: string) => Promise<void>} */
+async function filterBy(page, filter) {
+  await page.locator('#sub-filter').fill(filter);
+  await page.locator('#sub-filter').press('Enter');
 }
 
 /** @type {(it: import('./lib.mjs').It, page: import('playwright-core').Page, wanted: string) => Promise<void>} */

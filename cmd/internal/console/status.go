@@ -76,14 +76,15 @@ const (
 type View struct {
 	Ask      func(context.Context) health.Cluster
 	Mappings []*bridge.Mapping
-	// IsRead reports whether a topic should be read. A status also has topics that are no longer configured.
-	IsRead func(topic string) bool
+	// KafkaTopics returns Kafka's last list, or nil before the first. It says what should be read: a status
+	// lacks partitions that have never started, and has topics that are no longer configured.
+	KafkaTopics func() map[string]bridge.TopicMeta
 
 	mu         sync.Mutex
 	at         time.Time
 	cluster    health.Cluster
 	partitions []Partition // by name
-	topics     []Topic     // by name; answers share it, so it is replaced and never changed
+	topics     []Topic     // those with problems first; answers share it, so it is replaced and never changed
 	health     health.Report
 	ingest     Ingest
 	seen       map[bridge.TopicPartition]seenPartition
@@ -149,15 +150,20 @@ func (v *View) update(status health.Cluster, now time.Time) {
 		status.Nodes[i].Partitions = nil
 	}
 	v.at, v.cluster, v.seen = now, status, seen
-	v.topics = sumByTopic(v.partitions)
+	inKafka := v.KafkaTopics()
+	v.topics = withUnstarted(sumByTopic(v.partitions), inKafka, v.Mappings)
+	broken := brokenTopics(status.Nodes)
 	var progress []health.Progress
 	for i := range v.topics {
 		t := &v.topics[i]
 		_, t.Mapping = sourceOf(v.Mappings, t.Topic)
-		if t.Mapping == "" && v.IsRead(t.Topic) {
+		isRead := t.Mapping != "" || inKafka == nil || inKafka[t.Topic].Exposed
+		t.isBroken = broken[t.Topic] || isRead && t.UnknownLag > 0
+		if t.Mapping == "" && isRead {
 			progress = append(progress, t.progress())
 		}
 	}
+	slices.SortStableFunc(v.topics, func(a, b Topic) int { return cmp.Compare(b.severity(), a.severity()) })
 	v.health, v.ingest = health.Diagnose(status, progress), sumUp(progress)
 }
 

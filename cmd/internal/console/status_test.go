@@ -32,7 +32,7 @@ func manyPartitions(parts int, epoch bridge.Epoch, next func(i int) bridge.Offse
 // 5 MB with 10,000 partitions.
 func TestConsoleGetsWhatItShows(t *testing.T) {
 	const parts = 10_000
-	v := View{IsRead: func(string) bool { return true }}
+	v := View{KafkaTopics: func() map[string]bridge.TopicMeta { return nil }}
 	now := time.Now()
 	v.update(manyPartitions(parts, 7, func(int) bridge.Offset { return 100 }), now)
 	first := v.status("", "name")
@@ -67,8 +67,26 @@ func onePartition(next bridge.Offset, lag int64) health.Cluster {
 	return health.Cluster{Nodes: []bridge.NodeStatus{{Node: "n1", Ready: true, Partitions: partitions}}}
 }
 
+func onlyTopicA() map[string]bridge.TopicMeta {
+	return map[string]bridge.TopicMeta{"a": {Partitions: 1, Exposed: true}, "publish-only": {Partitions: 1, Publish: true}}
+}
+
+func TestUnstartedPartitionsAreUnknownAndComeFirst(t *testing.T) {
+	for topic, unknown := range map[string]int{"a": 2, "z": 3} {
+		inKafka := onlyTopicA()
+		inKafka[topic] = bridge.TopicMeta{Partitions: 3, Exposed: true}
+		v := View{KafkaTopics: func() map[string]bridge.TopicMeta { return inKafka }}
+		v.update(onePartition(5, 0), time.Now())
+		s := v.status("", "")
+		first := s.Topics.Shown[0]
+		if first.Topic != topic || first.Partitions != 3 || s.Ingest.UnknownLag != unknown || s.Health.Level != health.Degraded {
+			t.Errorf("%s: %+v", topic, s)
+		}
+	}
+}
+
 func TestUnknownFiguresAreNotZero(t *testing.T) {
-	v := View{IsRead: func(topic string) bool { return topic == "a" }}
+	v := View{KafkaTopics: onlyTopicA}
 	now := time.Now()
 	v.update(onePartition(5, 0), now)
 	v.update(onePartition(5, -1), now.Add(time.Second))
@@ -82,7 +100,7 @@ func TestUnknownFiguresAreNotZero(t *testing.T) {
 // The cluster reads 1,000 records a second, and stays behind by a constant time.
 func TestLaggingDependsOnTimeAndDoesNotFlap(t *testing.T) {
 	for _, secondsBehind := range []int64{0, 2, 8, 20, 100} {
-		v := View{IsRead: func(topic string) bool { return topic == "a" }}
+		v := View{KafkaTopics: onlyTopicA}
 		start := time.Now()
 		for second := range 300 {
 			elapsed := time.Duration(second) * time.Second
@@ -97,7 +115,7 @@ func TestLaggingDependsOnTimeAndDoesNotFlap(t *testing.T) {
 }
 
 func TestBusyTopicDoesNotLagAfterItsOffsetsStartAgain(t *testing.T) {
-	v := View{IsRead: func(topic string) bool { return topic == "a" }}
+	v := View{KafkaTopics: onlyTopicA}
 	start := time.Now()
 	v.update(onePartition(1e9, 10), start)
 	for second := 1; second <= 10; second++ {

@@ -1,8 +1,11 @@
 package console
 
 import (
+	"slices"
+	"strings"
 	"time"
 
+	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cmd/internal/health"
 )
 
@@ -26,7 +29,8 @@ type Topic struct {
 	// Mapping is how the node makes the topic from another, as in orders:${customerId}/${key}. Empty: it is in Kafka.
 	Mapping string `json:"mapping,omitempty"`
 
-	behind time.Duration
+	behind   time.Duration
+	isBroken bool
 }
 
 // sumByTopic needs the partitions of each topic to follow each other.
@@ -39,6 +43,57 @@ func sumByTopic(partitions []Partition) []Topic {
 		all[len(all)-1].add(p)
 	}
 	return all
+}
+
+// withUnstarted adds the partitions that should be read and that no node reports. It sorts the topics by name.
+func withUnstarted(topics []Topic, inKafka map[string]bridge.TopicMeta, mappings []*bridge.Mapping) []Topic {
+	index := make(map[string]int, len(topics))
+	for i, t := range topics {
+		index[t.Topic] = i
+	}
+	for name, meta := range inKafka {
+		_, mapping := sourceOf(mappings, name)
+		if !meta.Exposed || mapping != "" { // A mapping replaces a topic of the same name.
+			continue
+		}
+		i, hasStarted := index[name]
+		if !hasStarted {
+			i = len(topics)
+			topics = append(topics, Topic{Topic: name, Lag: -1})
+		}
+		unstarted := max(0, int(meta.Partitions)-topics[i].Partitions)
+		topics[i].Partitions += unstarted
+		topics[i].UnknownLag += unstarted
+	}
+	slices.SortFunc(topics, func(a, b Topic) int { return strings.Compare(a.Topic, b.Topic) })
+	return topics
+}
+
+// brokenTopics returns the topics whose records or state some node cannot serve.
+func brokenTopics(nodes []bridge.NodeStatus) map[string]bool {
+	broken := map[string]bool{}
+	for _, n := range nodes {
+		for _, t := range n.NotServed {
+			broken[t.Topic] = true
+		}
+		for _, s := range n.State {
+			if s.Message != "" {
+				broken[s.Topic] = true
+			}
+		}
+	}
+	return broken
+}
+
+// severity orders the list. It ignores the size of the lag, so that rows do not move with each refresh.
+func (t *Topic) severity() int {
+	switch {
+	case t.isBroken:
+		return 2
+	case t.IsLagging:
+		return 1
+	}
+	return 0
 }
 
 func (t *Topic) add(p Partition) {

@@ -77,7 +77,7 @@ func (d *diagnosis) findUnread() {
 		d.problems = append(d.problems, Problem{
 			Key: "unknown lag", Level: Degraded, Stage: Ingest, Title: "The lag of " + names(unread) + " is unknown",
 			Cause:  "No coordinator has a recent answer from Kafka for some partitions.",
-			Remedy: "This is normal for a few seconds during an election, in Kafka or among the nodes. If it lasts, the cause appears here.",
+			Remedy: "This is normal for a few seconds with new partitions, and during an election, in Kafka or among the nodes. If it lasts, the cause appears here.",
 		})
 	case len(d.topics) == 0 && !slices.ContainsFunc(d.problems, func(p Problem) bool { return p.Stage == Kafka }):
 		d.problems = append(d.problems, Problem{

@@ -28,9 +28,12 @@ func (n *Node) consoleRoutes(mux *http.ServeMux) {
 
 // consoleView returns what answers GET /status?view=console.
 func (n *Node) consoleView() *console.View {
-	return &console.View{Ask: n.ClusterStatus, Mappings: n.cfg.Mappings, IsRead: func(topic string) bool {
+	return &console.View{Ask: n.ClusterStatus, Mappings: n.cfg.Mappings, KafkaTopics: func() map[string]bridge.TopicMeta {
 		topics := n.kafkaTopics.Load()
-		return topics == nil || (*topics)[topic].Exposed
+		if topics == nil {
+			return nil
+		}
+		return *topics
 	}}
 }
 

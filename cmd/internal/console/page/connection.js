@@ -85,16 +85,40 @@ function sendWaiting() {
   for (const op of waiting.values()) socket.send(JSON.stringify(op));
 }
 
+/**
+ * askForToken moves the focus to the token's field.
+ * @returns {string} The text to show. The server's own text names ops and headers, which are of no use here.
+ */
+function askForToken() {
+  $('token-field').hidden = false;
+  $('token').focus();
+  return 'Apps need a token for this: enter one in the field "A user\'s token", and try again.';
+}
+
+/** @param {Message} sub */
+function replaceSubscription(sub) {
+  send({ op: 'unsub', subject: sub.subject });
+  send(sub);
+}
+
+/** @type {(subject: string) => boolean} */
+export const isSubscribing = (subject) => [...waiting.values()].some((m) => m.op === 'sub' && m.subject === subject);
+
 on('welcome', (m) => {
   showState(`connected to ${m.node}`);
   const token = control('token').value.trim();
   if (token) socket.send(JSON.stringify({ op: 'auth', token }));
-  else if (m.auth === 'required') disconnect("Apps need a token here: enter a user's token, and try again.");
+  else if (m.auth === 'required') disconnect(askForToken());
   else sendWaiting();
 });
 on('authed', sendWaiting);
 on('error', (m, asked) => {
-  const text = `${m.code}: ${m.message}`;
+  if (m.code === 'already_subscribed' && asked) {
+    replaceSubscription(asked);
+    return;
+  }
+  const lacksToken = m.code === 'unauthenticated' && !control('token').value.trim();
+  const text = lacksToken ? askForToken() : `${m.code}: ${m.message}`;
   addLine('error', asked?.subject ?? '', text);
   if (isReady) answer(asked?.op, text, true);
   else disconnect(text); // The token was refused.

@@ -12,6 +12,7 @@ import { $, element, data, put, attribute, Keyed, count, counted, rate, span } f
  * @property {{topics: number, partitions: number, lag: number, unknown_lag: number, behind_seconds: number}} ingest
  */
 
+const IDLE_SECONDS = 3; // After this time without records, a link shows when the last one passed.
 const WORDS = { ok: 'healthy', degraded: 'degraded', down: 'down', unknown: 'unknown' };
 
 const nodeRows = new Keyed($('flow-node-list'), () => {
@@ -58,7 +59,7 @@ function showIngest(status, rates) {
   const { lag, partitions, unknown_lag: unknown, behind_seconds: behind } = status.ingest;
   const isDown = status.health.level === 'down';
   const idle = Math.min(...status.nodes.map((n) => n.kafka?.idle_seconds).filter((seconds) => seconds >= 0));
-  const age = Number.isFinite(idle) && (isDown || idle >= 3) ? `last record ${span(idle)} ago` : ageText(rates.age('record'));
+  const age = Number.isFinite(idle) && (isDown || idle >= IDLE_SECONDS) ? `last record ${span(idle)} ago` : ageText(rates.age('record'));
   let lagText = `lag ${count(lag)}${behind >= 2 ? `, ${span(behind)} behind` : ''}`;
   if (unknown || !partitions) lagText = lag ? `lag at least ${count(lag)}` : 'lag unknown';
   let level = unknown ? 'degraded' : levelOf(status, 'ingest');
@@ -90,6 +91,13 @@ function uncountedNodes({ nodes, unreachable }) {
   return edges > 0 ? counted(edges, 'edge') : '';
 }
 
+/** @type {(rates: Rates, isDown: boolean) => string} */
+function deliveryText(rates, isDown) {
+  const age = isDown ? null : rates.age('delivered'), idle = rates.secondsSinceDelivery;
+  if (idle === null) return rates.now('delivered') === 0 ? 'waiting for records' : ageText(age);
+  return age === null || idle >= IDLE_SECONDS ? `last record ${span(idle)} ago` : ageText(age);
+}
+
 /** @type {(status: Status, rates: Rates) => void} */
 function showApps(status, rates) {
   const connections = rates.now('connections'), subscriptions = rates.now('subscriptions');
@@ -97,8 +105,7 @@ function showApps(status, rates) {
   const isUnknown = connections === null || (connections === 0 && uncounted !== '');
   const delivered = isUnknown ? null : rates.now('delivered');
   const isDown = status.health.level === 'down', level = levelOf(status, 'apps');
-  const age = isDown ? null : rates.age('delivered');
-  showLink('delivery', isDown || !subscriptions ? 'unknown' : 'ok', delivered, age === null && delivered === 0 ? 'nothing was sent' : ageText(age), '');
+  showLink('delivery', isDown || !subscriptions ? 'unknown' : 'ok', delivered, isUnknown ? ageText(null) : deliveryText(rates, isDown), '');
   if (level !== 'ok') showStage('apps', level);
   else if (!connections) showStage('apps', 'unknown', isUnknown ? 'unknown' : 'none');
   else if (isDown) showStage('apps', 'unknown', 'waiting');

@@ -22,6 +22,10 @@ export class Rates {
     this.last = new Map(); // node -> {at, status}
     this.nodes = new Map(); // node -> its rates now
     this.series = new Map(); // name -> the last values, null where unknown
+    /** @type {number | null} This is the time of the last status that showed a delivery. */
+    this.deliveredAt = null;
+    /** @type {number | null} It is null unless the page has seen a delivery, and all rates since. */
+    this.secondsSinceDelivery = null;
   }
 
   // feed adds a cluster's status. at is its time in milliseconds.
@@ -41,6 +45,9 @@ export class Rates {
     for (const name of ['delivered', 'delivered_bytes', 'publishes', 'not_published', 'slow_closes']) this.add(name, sum(of(name)));
     for (const name of ['record_age_ms', 'record_age_samples', 'delivered_age_ms', 'delivered_age_samples']) this.add(name, sum(of(name)));
     for (const name of ['connections', 'subscriptions', 'blocked']) this.add(name, sum(cluster.nodes.map((n) => n[name]).filter((v) => typeof v === 'number')));
+    const delivered = this.now('delivered');
+    if (delivered !== 0) this.deliveredAt = delivered === null ? null : at;
+    this.secondsSinceDelivery = this.deliveredAt === null ? null : (at - this.deliveredAt) / 1000;
   }
 
   add(name, value) {

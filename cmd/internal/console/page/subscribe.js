@@ -2,7 +2,7 @@
 import { $, control, element, data, counted } from './dom.js';
 import { answer } from './answers.js';
 import { showCode } from './code.js';
-import { disconnect, on, send } from './connection.js';
+import { disconnect, isSubscribing, on, send } from './connection.js';
 import { addLine, clearLog } from './log.js';
 import { addRecord, expectPage, forgetPages, showPage } from './records.js';
 import { showSchema } from './schema.js';
@@ -84,6 +84,10 @@ on('unsubbed', (m) => {
   subs.get(m.subject)?.remove();
   subs.delete(m.subject);
   showPage(m.subject);
+  if (isSubscribing(m.subject)) {
+    clearLog(); // The old records would look as if they matched the new filter.
+    return;
+  }
   addLine('note', m.subject, `unsubscribed (${m.reason})`);
   answer('sub', `unsubscribed from ${m.subject}`);
 });

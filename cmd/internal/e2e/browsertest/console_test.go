@@ -21,6 +21,7 @@ import (
 	"github.com/tidewire/tidewire/internal/fields"
 	"github.com/tidewire/tidewire/internal/testutil/tokentest"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
+	"github.com/tidewire/tidewire/wsedge/auth"
 	"github.com/tidewire/tidewire/wsedge/jwtauth"
 	"github.com/tidewire/tidewire/wsedge/protocol/native"
 )
@@ -130,6 +131,15 @@ func TestConsoleShowsWhatAppsCanSubscribeTo(t *testing.T) {
 		&kafkatest.Record{Topic: "chat", Key: []byte(key), Value: []byte(`{"text":"greetings"}`)},
 		&kafkatest.Record{Topic: "inbox", Key: []byte("concealed"), Value: []byte("1")})
 
+	// This node accepts a connection without a token, and refuses only the subscription.
+	public, err := auth.ParseRights([]string{"/chat/lobby"}, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	partlyPublic := nodetest.Serve(t, 1, kafkatest.Fake(t, kfake.SeedTopics(1, "chat")).Brokers(), "chat", func(c *config.Config) {
+		c.Auth, c.Anonymous = &jwtauth.Config{Secret: func() []byte { return []byte(secret) }, Claim: "tidewire"}, public
+	})[0]
+
 	bin := t.TempDir()
 	out, err := exec.CommandContext(t.Context(), "go", "build", "-o", bin, root+"cmd/tidectl").CombinedOutput()
 	if err != nil {
@@ -140,5 +150,6 @@ func TestConsoleShowsWhatAppsCanSubscribeTo(t *testing.T) {
 	})
 	consoleOf(b, kafka, n).run(t, "consoletopics", map[string]any{
 		"token": token, "bin": bin, "examples": filepath.Dir(builtExamples(t)), "subject": "/chat/" + subjectText(key),
+		"partlyPublic": "http://" + partlyPublic.AdminAddr() + "/",
 	})
 }
