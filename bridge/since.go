@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/tidewire/tidewire/bridge/internal/replica"
+	"github.com/tidewire/tidewire/bridge/internal/state"
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
@@ -31,5 +32,10 @@ func (b *Bridge) resolveTime(ctx context.Context, tp TopicPartition, since int64
 	if err != nil {
 		return port.TimeStart{}, err
 	}
-	return p.ResolveTime(ctx, replica.TimedOffsets{Offsets: b.cfg.Offsets, RecordFinder: finder}, since)
+	start, err := p.ResolveTime(ctx, replica.TimedOffsets{Offsets: b.cfg.Offsets, RecordFinder: finder}, since)
+	unindexed := state.UnindexedTo(p)
+	if unindexed.After(start.TombstonesAfter) {
+		start.TombstonesAfter = unindexed
+	}
+	return start, err
 }

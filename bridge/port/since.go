@@ -17,4 +17,8 @@ type TimeStart struct {
 	// the reader has asked for, Limited has the reason.
 	Complete int64
 	Limited  string
+	// DerivesTombstones is set for a mapping with state. Kafka lacks the tombstones of the rows that leave its subjects,
+	// and the cache has only those after TombstonesAfter.
+	DerivesTombstones bool
+	TombstonesAfter   Position
 }

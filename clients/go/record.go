@@ -59,7 +59,7 @@ type Lost struct {
 
 // Gap says, at its place in the stream, that records are missing and cannot be delivered.
 type Gap struct {
-	// Reason is "evicted", "truncated", "unreadable", "unknown_epoch", "failover" or "seek" from the cluster,
+	// Reason is "evicted", "truncated", "unreadable", "unknown_epoch", "failover", "seek" or "start" from the cluster,
 	// or one of two reasons from the client. "missed": a record showed that one before it was never received,
 	// and subscribing again did not bring it. "refused": the topic was created again with fewer
 	// partitions, so the subscription started again too.

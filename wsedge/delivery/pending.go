@@ -2,6 +2,7 @@ package delivery
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -37,9 +38,12 @@ type pendingTopics struct {
 	quota limiter.Quota[rights.User] // A topic counts for the first user who waits for it.
 }
 
-// notCreated is the message for a topic that the cluster has never read. In any other, the first position is that of an
+// isNotCreated reports whether err is about a topic that the cluster has never read. In any other, the first position is that of an
 // earlier topic of the name, so clients must retry instead.
-var notCreated = new(port.MissingTopicError).Error()
+func isNotCreated(err error) bool {
+	missing, ok := errors.AsType[*port.MissingTopicError](err)
+	return ok && !missing.WasRead
+}
 
 // isTopicStart reports whether a vector is that of a pending subscription. It stands for the start of all partitions.
 func isTopicStart(v protocol.Vector) bool { return len(v) == 1 && v[0] == protocol.PartitionPosition{} }
@@ -93,7 +97,7 @@ func (s *Subscriber) subscribePending(op *protocol.Op, o *Opening) (*Subscriptio
 		return nil, protocol.Unavailable("Kafka does not have this topic, and clients already wait for too many others: check its name, or try again", nil)
 	}
 	warned := *op // After ErrChanged the topic may exist.
-	warned.Warnings.Add(notCreated + ". The subscription waits for its first record.")
+	warned.Warnings.Add(new(port.MissingTopicError).Error() + ". The subscription waits for its first record.")
 	return s.begin(&warned, o, th, 0)
 }
 

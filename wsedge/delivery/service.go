@@ -50,6 +50,7 @@ type Service struct {
 	frames        *frameCache
 	lists         *listScheduler
 	invalidations invalidations
+	rowSamples    sampleLimiter
 
 	timeLookups, timedHistories *limiter.FairSemaphore[rights.User] // see since.go and since_history.go
 
@@ -179,7 +180,9 @@ func (svc *Service) Ready(ctx context.Context, topic string) (bridge.TopicView, 
 	if err := svc.Backend.Ready(ctx, topic); err != nil {
 		missing, isMissing := errors.AsType[*port.MissingTopicError](err)
 		if isMissing {
-			return bridge.TopicView{}, protocol.Unavailable(missing.Error(), err)
+			oe := protocol.Unavailable(missing.Error(), err)
+			oe.Cause = missing
+			return bridge.TopicView{}, oe
 		}
 		return bridge.TopicView{}, protocol.Unavailable("the node is not ready to serve the topic yet; try again", err)
 	}

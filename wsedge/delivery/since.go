@@ -49,10 +49,19 @@ func (svc *Service) openSince(ctx context.Context, op *protocol.Op, view bridge.
 			how = nil // The replay then resolves the position itself, and reports the gap.
 		}
 		st.seek(st.pos, how)
+		warnOfTombstones(op, found[i], st.from == fromIndex)
 		st.skipQuiet(&op.Subject)
 		o.starts = append(o.starts, st)
 	}
 	return o, nil
+}
+
+// warnOfTombstones adds a warning if a reader may not learn of rows that have left the subject.
+func warnOfTombstones(op *protocol.Op, start port.TimeStart, isCached bool) {
+	hasAll := isCached && !start.TombstonesAfter.After(start.After)
+	if start.DerivesTombstones && start.Head.After(start.After) && !hasAll {
+		op.Warnings.Add("Deletions and moves of rows may be missing, because the node knows only the recent ones of a mapping: for the current rows, use state instead of since.")
+	}
 }
 
 // resolveTime finds the op's StartTime in each partition. It adds a warning to the op if records may be missing.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/wsedge/history"
 	"github.com/tidewire/tidewire/wsedge/limits"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/rights"
@@ -24,7 +25,7 @@ const (
 	maxTimedHistoryBytes = 8 << 20
 )
 
-// HistorySince returns the first records from op.StartTime on, at most limit. It reads them from Kafka as one replay,
+// HistorySince returns the first records from op.StartTime on, at most limit. It reads them as one replay,
 // and adds a warning to the op if any are missing.
 func (svc *Service) HistorySince(ctx context.Context, op *protocol.Op, view bridge.TopicView, limit int) (*protocol.TimedHistory, *protocol.Error) {
 	who := rights.UserIn(ctx)
@@ -44,11 +45,11 @@ func (svc *Service) HistorySince(ctx context.Context, op *protocol.Op, view brid
 	if err != nil {
 		return nil, protocol.Unavailable("cannot read the records from Kafka in time; try again, ask for a later since, or use /sse, which has no time limit", err)
 	}
-	history := c.history
+	result := c.history
 	for _, r := range c.records {
-		history.Frames = append(history.Frames, r.frame)
+		result.Frames = append(result.Frames, r.frame)
 	}
-	return &history, nil
+	return &result, nil
 }
 
 // A historyCollector reads one partition after the other, and keeps the oldest records of all.
@@ -88,9 +89,13 @@ func (c *historyCollector) readAll(ctx context.Context, partitions []int32, foun
 		if !start.Head.After(start.Replay.At) {
 			continue
 		}
-		err := c.read(ctx, i, start)
-		if err != nil {
-			return err
+		isCached := start.DerivesTombstones && c.readCache(i, start)
+		warnOfTombstones(c.op, start, isCached)
+		if !isCached {
+			err := c.read(ctx, i, start)
+			if err != nil {
+				return err
+			}
 		}
 		c.trim()
 	}
@@ -132,6 +137,38 @@ func (c *historyCollector) read(ctx context.Context, part int, start port.TimeSt
 		}
 		return nil
 	})
+}
+
+// readCache is like read, but uses the cache. If that does not reach back to the start, it collects nothing and returns false.
+func (c *historyCollector) readCache(part int, start port.TimeStart) bool {
+	log := c.svc.Cache.Log(c.op.Subject.Topic, c.history.At[part].Partition)
+	from, ok := log.Seek(start.After)
+	bounds := log.Bounds()
+	if !ok || start.After.After(bounds.Head) {
+		return false
+	}
+	gaps := log.Gaps(from)
+	reader := history.Read(&c.op.Subject, c.op.Filter, c.limit+1, []history.Part{{Log: log, Bounds: bounds, Found: true, From: from}})
+	next := collectedRecord{part: part, before: start.After}
+	var records []collectedRecord
+	for size := 0; !c.exceeds(len(records), size); size += len(next.frame) {
+		frame, err := reader.Next()
+		if err != nil || log.Bounds().Start > from { // The reader skips first records that were evicted meanwhile.
+			return false
+		}
+		if frame == nil {
+			break
+		}
+		next.frame, next.order = bytes.Clone(frame), max(next.order, reader.Timestamp())
+		records = append(records, next)
+		_, next.before = reader.Position()
+	}
+	for _, gap := range gaps {
+		c.noteGap(gap.Reason)
+	}
+	c.records = append(c.records, records...)
+	c.history.At[part].Position = bounds.Head
+	return true
 }
 
 func (c *historyCollector) exceeds(count, size int) bool {

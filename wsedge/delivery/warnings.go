@@ -12,7 +12,7 @@ import (
 )
 
 // This file compares a request with a small sample of its topic, to warn of a subject or filter that finds nothing by
-// mistake. It reads only memory.
+// mistake. It reads only memory, except for the rows of a state (warnings_rows.go).
 
 // These constants limit the work for one request.
 const (
@@ -42,7 +42,11 @@ func (svc *Service) AddWarnings(op *protocol.Op, readsTopic bool) {
 		op.Warnings.Add(warning)
 	}
 	if op.Filter != nil {
-		for _, warning := range op.Filter.Warnings(s.payloads(&op.Subject)) {
+		payloads := s.payloads(&op.Subject)
+		if len(payloads) == 0 && op.State && svc.rowSamples.allow() {
+			payloads = s.rows(op)
+		}
+		for _, warning := range op.Filter.Warnings(payloads) {
 			op.Warnings.Add(warning)
 		}
 	}
@@ -74,22 +78,28 @@ func (s *sampler) keys(topic string) [][]byte {
 }
 
 func (s *sampler) stateKeys(subject *protocol.Subject) (keys [][]byte) {
+	listed, _ := s.listKeys(subject, sampledKeys)
+	for _, k := range listed {
+		keys = append(keys, k.Key)
+	}
+	return keys
+}
+
+// listKeys returns the first n keys of a subject's state, and the partitions to which they refer.
+func (s *sampler) listKeys(subject *protocol.Subject, n int) ([]bridge.ListedKey, []int32) {
 	pager, ok := s.svc.Backend.(Pager)
 	if !ok || !s.view.State {
-		return nil
+		return nil, nil
 	}
 	partitions := protocol.PartitionsOf(subject, s.view.OfState())
 	partitions = partitions[:min(len(partitions), sampledPartitions)]
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel() // An index that is ready answers nevertheless, and a warning is no reason to wait for any other.
-	list, err := pager.StateKeys(ctx, bridge.KeyQuery{Topic: subject.Topic, Partitions: partitions, Key: subject.Key, Prefix: subject.IsPattern(), Most: sampledKeys})
+	list, err := pager.StateKeys(ctx, bridge.KeyQuery{Topic: subject.Topic, Partitions: partitions, Key: subject.Key, Prefix: subject.IsPattern(), Most: n})
 	if err != nil {
-		return nil
+		return nil, nil
 	}
-	for _, listed := range list.Keys {
-		keys = append(keys, listed.Key)
-	}
-	return keys
+	return list.Keys, partitions
 }
 
 func (s *sampler) hasRecords(subject *protocol.Subject) bool {

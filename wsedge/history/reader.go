@@ -20,7 +20,11 @@ type Reader struct {
 
 	partition int32
 	at        cache.Position
+	timestamp int64
 }
+
+// Timestamp returns the timestamp of the record that Next has returned last, in unix milliseconds.
+func (r *Reader) Timestamp() int64 { return r.timestamp }
 
 // Position returns the position of the record that Next has returned last.
 func (r *Reader) Position() (partition int32, at cache.Position) { return r.partition, r.at }
@@ -67,6 +71,7 @@ func (r *Reader) Next() ([]byte, error) {
 	}
 	frame := first.items[0].Frame
 	r.partition, r.at = first.log.Partition(), first.items[0].Pos
+	r.timestamp = first.items[0].Timestamp
 	first.items, first.begun = first.items[1:], true
 	r.left--
 	return frame, nil

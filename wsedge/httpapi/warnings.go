@@ -22,7 +22,7 @@ type warningRecords interface {
 
 // warnOfRead adds the warnings about the subject and the filter of a history or a state.
 func (a *API) warnOfRead(r *http.Request, h *records, wants *filter.Filter) {
-	op := protocol.Op{Subject: h.subject, Filter: wants, Warnings: h.warnings}
+	op := protocol.Op{Subject: h.subject, Filter: wants, State: h.tag != "", Warnings: h.warnings}
 	if r.ContentLength > 0 {
 		op.Warnings.Add("The body of a GET is ignored: put the parameters into the URL, with curl -G or with params= in Python.")
 	}

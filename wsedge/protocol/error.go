@@ -42,6 +42,7 @@ type Error struct {
 	Reason  string // with Retry: the reason in the bye, if one is sent instead of the error
 	Now     int64  // late: the node's clock, unix milliseconds
 	Status  int    // HTTP status, if Code does not decide it; 0: it does
+	Cause   error  // It is set only where the node acts on it, and is never sent.
 }
 
 func (e *Error) Error() string { return e.Code + ": " + e.Message }

@@ -27,6 +27,8 @@ type partition struct {
 	recent recentBatches
 	// batchEnd is the Kafka offset to which End will advance the index. It is 0 outside of Begin and End.
 	batchEnd port.Offset
+	// unindexedTo is the last position that Move has passed on without an index.
+	unindexedTo port.Position
 }
 
 var _ replica.Tap = (*partition)(nil)
@@ -106,9 +108,18 @@ func (p *partition) onLiveBatch(batch *rowfile.Batch) {
 func (p *partition) Move(plain []port.Record, at []port.Position, to replica.Rekeyed) replica.Rekeyed {
 	// Without an index, no reader with state is following this log, so it needs no deletions (invariant 4).
 	if p.index == nil {
+		if len(at) > 0 {
+			p.unindexedTo = at[len(at)-1]
+		}
 		return to
 	}
 	return p.index.addMapped(p, plain, at, to)
+}
+
+// UnindexedTo returns the position up to which a mapped partition's cache may lack tombstones, because its index was not built.
+func UnindexedTo(p *replica.Partition) (at port.Position) {
+	p.View(func(*ledger.Ledger) { at = tapOf(p).unindexedTo })
+	return at
 }
 
 // Dropped implements replica.Tap.

@@ -57,8 +57,8 @@ export interface Lost {
  */
 export interface Gap {
   /**
-   * `evicted`, `truncated`, `unreadable`, `unknown_epoch`, `failover` or `seek` from the cluster, or one of two reasons
-   * from the client.
+   * `evicted`, `truncated`, `unreadable`, `unknown_epoch`, `failover`, `seek` or `start` from the cluster,
+   * or one of two reasons from the client.
    * `missed`: a record showed that one before it was never received, and subscribing again did not bring it. `refused`:
    * the topic was created again with fewer partitions, or the stored vector could not be read, so the subscription
    * started again too. A reason that starts with `since_`, such as `since_retention`, says why a subscription starts later

@@ -211,24 +211,31 @@ func TestAnswersAboutAMissingTopic(t *testing.T) {
 // Voters that start after a topic was created take it for an old one, and begin at its end.
 func TestSkippedFirstRecordsOfALaterTopicAreAGap(t *testing.T) {
 	t.Parallel()
+	for _, voters := range []int{1, 3} {
+		t.Run(fmt.Sprint(voters, " voters"), func(t *testing.T) { testSkippedFirstRecords(t, voters) })
+	}
+}
+
+func testSkippedFirstRecords(t *testing.T, voters int) {
 	simnet.Bubble(t, func(t *testing.T) {
 		k := &aKafka{brokers: kafkatest.Fake(t).Brokers()}
-		c := startCluster(t, k, 3, "rows", func(cfg *config.Config) {
+		c := startCluster(t, k, voters, "rows", func(cfg *config.Config) {
 			withEdges(cfg)
 			withMappingsOf(t, "rows", cfg)
 			cfg.IsolationGrace = time.Hour
+			asOwnPeer(cfg)
 		})
 		c.addEdge("e1")
-		ws, list := dial(t, c.addr(3)), dial(t, c.addr(3))
+		ws, list := dial(t, c.addr(voters)), dial(t, c.addr(voters))
 		ws.sub("/rows/*", "")
 		list.sub("/rows/*", `,"state":true`)
-		stream := openStream(t, c.addr(3), "", url.Values{"subject": {"/mine/anna/*"}})
+		stream := openStream(t, c.addr(voters), "", url.Values{"subject": {"/mine/anna/*"}})
 		stream.next()
-		for i := range 3 {
+		for i := range voters {
 			c.kill(i)
 		}
 		createWithRows(t, k, "rows")
-		for i := range 3 {
+		for i := range voters {
 			c.start(i)
 		}
 		c.waitReady()
@@ -240,7 +247,7 @@ func TestSkippedFirstRecordsOfALaterTopicAreAGap(t *testing.T) {
 			}
 		}
 		wantRows(t, "list", "012345", list.next)
-		resumed := dial(t, c.addr(3)).sub("/rows/*", `,"resume":[[0,0,0]]`)
+		resumed := dial(t, c.addr(voters)).sub("/rows/*", `,"resume":[[0,0,0]]`)
 		if resumed.Gap != "start" {
 			t.Errorf("resume: %+v", resumed)
 		}
