@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"slices"
@@ -13,8 +14,54 @@ import (
 type ticks struct{ busy, all int64 }
 
 // since returns how busy the cores were since before, in percent.
-func (t ticks) since(before ticks) float64 {
-	return 100 * float64(t.busy-before.busy) / float64(max(1, t.all-before.all))
+func (t ticks) since(before ticks) float64 { return t.sub(before).percent() }
+
+func (t ticks) sub(o ticks) ticks { return ticks{t.busy - o.busy, t.all - o.all} }
+
+func (t ticks) percent() float64 { return 100 * float64(t.busy) / float64(max(1, t.all)) }
+
+// A coreMeter measures how busy the server's cores and the others have been since its start. The zero value knows nothing.
+type coreMeter struct {
+	b            *bench
+	server, rest ticks
+}
+
+// meterCores starts a meter. Only a local bench knows the cores.
+func (b *bench) meterCores() coreMeter {
+	if !b.o.Local {
+		return coreMeter{}
+	}
+	server, err1 := ticksOf(b.o.ServerCPUs)
+	rest, err2 := ticksOf(b.o.LoadCPUs)
+	if err := cmp.Or(err1, err2); err != nil {
+		b.problem("latencies on busy cores are not marked: %v", err)
+		return coreMeter{}
+	}
+	return coreMeter{b, server, rest}
+}
+
+func (c coreMeter) elapsed() (server, rest ticks, known bool) {
+	if c.b == nil {
+		return server, rest, false
+	}
+	now := c.b.meterCores()
+	return now.server.sub(c.server), now.rest.sub(c.rest), now.b != nil
+}
+
+// note adds to v how busy the cores were for the latencies with these prefixes (see wasBusy). If the cores are divided, a record
+// passes through both parts, so the busier one counts.
+func (c coreMeter) note(v map[string]float64, prefixes ...string) {
+	server, rest, known := c.elapsed()
+	if !known {
+		return
+	}
+	busy := max(server.percent(), rest.percent())
+	if c.b.shared != nil {
+		busy = ticks{server.busy + rest.busy, server.all + rest.all}.percent()
+	}
+	for _, prefix := range prefixes {
+		v[prefix+"busy"] = busy
+	}
 }
 
 // ticksOf returns the times of cores. They include all programs.

@@ -50,6 +50,7 @@ func (h *shop) crowd(ctx context.Context, v map[string]float64, n *rig.Node, loa
 		patience = oldCrowdWait
 		load.roam() // it may tell customers to try again
 	}
+	defer h.b.meterCores().note(v, "list_", "crowd_")
 	t, lists, began := load.threads[0], make([]listing, h.b.clientsOf(h.s)), time.Now()
 	for i := range lists {
 		l, customer := &lists[i], h.nextCustomer()

@@ -60,7 +60,7 @@ func (m *measurement) edges(ctx context.Context) (map[string]float64, error) {
 			return nil, err
 		}
 		took := time.Since(from.at).Seconds()
-		started = map[string]float64{"start_s": took, "start_cores": v["cores"], "start_p99_ms": v["p99_ms"],
+		started = map[string]float64{"start_s": took, "start_cores": v["cores"], "start_p99_ms": v["p99_ms"], "start_busy": v["busy"],
 			"start_kafka_cores": (after.cpu - kafka.cpu).Seconds() / took, "start_kafka_mb": float64(after.written-kafka.written) / 1e6}
 	}
 	if err := m.pace(ctx, m.b.o.Warmup); err != nil {
@@ -93,6 +93,7 @@ func (b *bench) kafkaUsage() (sum usage, err error) {
 			return sum, err
 		}
 		sum.cpu += u.cpu
+		sum.compiler += compilerTime(pid)
 		sum.written += u.written
 	}
 	return sum, err

@@ -210,6 +210,7 @@ func (f *fleet) hold(ctx context.Context, v map[string]float64) error {
 	took := to.at.Sub(from.at).Seconds()
 	latencies(v, "", h)
 	v["cores"], v["busy_server"] = (to.nodes.cpu-from.nodes.cpu).Seconds()/took, to.cores.since(from.cores)
+	v["busy"] = v["busy_server"]
 	v["kb_conn"], v["probes_s"] = float64(to.nodes.rss)/1e3/float64(f.n), float64(to.probes-from.probes)/took
 	if f.s.fills { // the kernel needs too long to list a million connections
 		return nil

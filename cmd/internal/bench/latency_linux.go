@@ -135,6 +135,8 @@ func (m *measurement) latency(ctx context.Context) (map[string]map[string]float6
 	}
 	theirs := map[string]float64{}
 	latencies(theirs, "", plain)
+	from.cores.note(theirs, "")
+	from.cores.note(v, "n1_", "n2_", "n3_", "more_")
 	for i := range min(len(t.addrs), maxGroups) {
 		h := &w.groups[i]
 		p50, p99 := millis(h.quantile(0.5)), millis(h.quantile(0.99))

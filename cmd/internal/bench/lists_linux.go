@@ -148,6 +148,7 @@ func (h *shop) visit(ctx context.Context, v map[string]float64, n *rig.Node, ser
 func (h *shop) usualDelay(ctx context.Context, m *measurement, v map[string]float64) (float64, error) {
 	const leastWindows, mostWindows = 2, 6
 	const stall = 4 // times the median
+	defer h.b.meterCores().note(v, "usual_")
 	var all []float64
 	for stalled := true; len(all) < leastWindows || stalled && len(all) < mostWindows; {
 		delays, err := h.whileLive(ctx, m, v, func(ctx context.Context) error { return mono.Sleep(ctx, h.b.o.Duration) })

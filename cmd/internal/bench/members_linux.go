@@ -203,14 +203,15 @@ func (r *membersRun) measure(ctx context.Context, v map[string]float64, agents i
 	if err := r.pace(ctx, r.b.o.Warmup); err != nil {
 		return err
 	}
-	if err := r.window(ctx, v, "usual_p99_ms", "usual_cores"); err != nil {
+	if err := r.window(ctx, v, "usual_"); err != nil {
 		return err
 	}
 	var removing errgroup.Group
 	removing.Go(func() error { return r.remove(ctx, agents) })
-	if err := errors.Join(r.window(ctx, v, "removing_p99_ms", "removing_cores"), removing.Wait()); err != nil {
+	if err := errors.Join(r.window(ctx, v, "removing_"), removing.Wait()); err != nil {
 		return err
 	}
+	v["ends_busy"] = v["removing_busy"]
 	const lateEnds = 3 * time.Second
 	if err := r.pace(ctx, lateEnds); err != nil {
 		return err
@@ -228,14 +229,15 @@ func (r *membersRun) measure(ctx context.Context, v map[string]float64, agents i
 }
 
 // window notes the delay of the other clients, and the CPU time of the first node.
-func (r *membersRun) window(ctx context.Context, v map[string]float64, delay, cores string) error {
+func (r *membersRun) window(ctx context.Context, v map[string]float64, prefix string) error {
+	defer r.b.meterCores().note(v, prefix)
 	r.load.collect()
 	before, _, err1 := r.nodes.usage()
 	began := time.Now()
 	err2 := r.pace(ctx, r.b.o.Duration)
 	after, _, err3 := r.nodes.usage()
-	v[cores] = float64(after.cpu-before.cpu) / float64(time.Since(began))
-	v[delay] = millis(r.load.collect().groups[0].quantile(0.99))
+	v[prefix+"cores"] = float64(after.cpu-before.cpu) / float64(time.Since(began))
+	v[prefix+"p99_ms"] = millis(r.load.collect().groups[0].quantile(0.99))
 	return errors.Join(err1, err2, err3)
 }
 

@@ -34,6 +34,7 @@ figures.
 
 Each figure is the median of the runs, with the lowest and the highest in brackets. ÷ is Tidewire's figure divided by another server's in the same
 run. *÷ without* is Tidewire with TLS, tokens or another protocol divided by Tidewire without them.
+` + busyLegend + `
 
 Everything ran on one machine. The measured server had cores to itself; the load, Kafka and the other nodes shared the rest, so latencies
 are longer than on separate machines. All servers got the same messages at the same pace. CPU time and memory are the server process's, as the kernel counts

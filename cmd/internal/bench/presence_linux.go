@@ -109,10 +109,12 @@ func (p *presenceRun) arrive(ctx context.Context, v map[string]float64) error {
 // kill measures the usual delay of records, kills the holders' node, and waits until their keys are gone.
 func (p *presenceRun) kill(ctx context.Context, v map[string]float64) error {
 	p.load.collect()
+	cores := p.b.meterCores()
 	if err := p.pace(ctx, p.b.o.Duration); err != nil {
 		return err
 	}
 	v["usual_p99_ms"] = millis(p.load.collect().groups[0].quantile(0.99))
+	cores.note(v, "usual_")
 	before, err := p.written(ctx)
 	if err != nil {
 		return err
@@ -123,13 +125,14 @@ func (p *presenceRun) kill(ctx context.Context, v map[string]float64) error {
 	if err := p.awaitKeys(ctx, bystanders, func(keys int) {
 		window := p.load.collect()
 		if keys == all {
-			v["deleting_from_s"] = time.Since(killed).Seconds()
+			v["deleting_from_s"], cores = time.Since(killed).Seconds(), p.b.meterCores()
 		} else {
 			deleting.merge(&window.groups[0])
 		}
 	}); err != nil {
 		return err
 	}
+	cores.note(v, "deleting_")
 	v["right_s"] = time.Since(killed).Seconds()
 	v["deleting_p99_ms"], v["deleting_max_ms"] = millis(deleting.quantile(0.99)), millis(time.Duration(deleting.max))
 	after, err := p.written(ctx)

@@ -178,7 +178,8 @@ type usage struct {
 	written int64         // bytes written to files and sockets since its start
 	disk    int64         // bytes that it has caused to be written to a disk
 
-	pauses pauses // garbage collection since its start; only for nodes
+	compiler time.Duration // the part of cpu that Java's compiler took; only for Kafka
+	pauses   pauses        // garbage collection since its start; only for nodes
 }
 
 // clockTick is the unit of times in /proc: sysconf(_SC_CLK_TCK). It is 100 per second on every

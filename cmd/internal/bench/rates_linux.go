@@ -18,7 +18,7 @@ const (
 // highestRate finds the highest rate at which records are timely, and returns the values of its window.
 func (m *measurement) highestRate(ctx context.Context, c *contender) (map[string]float64, error) {
 	first := m.b.rateOf(m.s)
-	if err := m.flow(ctx, first, m.b.o.Warmup); err != nil {
+	if err := m.warmUp(ctx, first); err != nil {
 		return nil, err
 	}
 	clients := m.b.clientsOf(m.s)

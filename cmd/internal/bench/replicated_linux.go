@@ -56,10 +56,11 @@ func (b *bench) plainConsumer(ctx context.Context, s *Scenario) (map[string]map[
 	}
 	defer c.close()
 	m := &measurement{b: b, s: s, sys: t}
-	if err := m.pace(ctx, b.o.Warmup); err != nil {
+	if err := m.warmUp(ctx, b.rateOf(s)); err != nil {
 		return nil, err
 	}
 	c.collect()
+	cores := b.meterCores()
 	if err := m.pace(ctx, b.o.Duration); err != nil {
 		return nil, err
 	}
@@ -68,5 +69,6 @@ func (b *bench) plainConsumer(ctx context.Context, s *Scenario) (map[string]map[
 		return nil, errNothing
 	}
 	latencies(v, "", got)
+	cores.note(v, "")
 	return map[string]map[string]float64{ServerConsumer: v}, nil
 }

@@ -28,6 +28,20 @@ type Sample struct {
 	Values   map[string]float64 `json:"values"`
 }
 
+// maxBusy is how busy the cores may be, in percent, before a latency mostly measures the wait for one of them.
+const maxBusy = 70
+
+// wasBusy reports whether a metric is a latency that was taken on busy cores. The value busy says that for p50_ms, p99_ms and so on,
+// and list_busy for list_p50_ms.
+func (s Sample) wasBusy(metric string) bool {
+	for _, quantile := range []string{"p50_ms", "p99_ms", "p999_ms", "max_ms"} {
+		if prefix, ok := strings.CutSuffix(metric, quantile); ok {
+			return s.Values[prefix+"busy"] > maxBusy
+		}
+	}
+	return false
+}
+
 // Outcome is the summary of a scenario.
 type Outcome struct {
 	Scenario string    `json:"scenario"`
@@ -45,6 +59,8 @@ type Figure struct {
 	// with additions, such as TLS, it has that value divided by Tidewire's value without them, or
 	// by that of Outcome.Base.
 	Ratios map[string]Spread `json:"ratios,omitempty"`
+	// Busy has the servers for which this is a latency that some run took on busy cores.
+	Busy map[string]bool `json:"busy,omitempty"`
 }
 
 // Spread is the lowest, the median and the highest value of the runs.
@@ -62,6 +78,7 @@ type Verdict struct {
 	Met    bool    `json:"met"`
 	// MissedBy is by which share of the limit the value exceeds it.
 	MissedBy float64 `json:"missed_by,omitempty"`
+	Busy     bool    `json:"busy,omitempty"` // see Figure.Busy
 }
 
 // isTidewire reports whether a server is Tidewire, with or without additions such as TLS.
@@ -90,18 +107,22 @@ func (r *Report) summarize(scenarios []Scenario) {
 		o := Outcome{Scenario: sc.Name, About: sc.About, Base: cmp.Or(sc.base, ServerTidewire)}
 		for _, m := range metrics {
 			values := map[string]map[int]float64{} // by server and run
+			busy := map[string]bool{}
 			for _, s := range r.Samples {
 				if v, ok := s.Values[m.Name]; ok && s.Scenario == sc.Name {
 					if values[s.Server] == nil {
 						values[s.Server] = map[int]float64{}
 					}
 					values[s.Server][s.Run] = v
+					if s.wasBusy(m.Name) {
+						busy[s.Server] = true
+					}
 				}
 			}
 			if len(values) == 0 {
 				continue
 			}
-			f := Figure{Metric: m, Servers: map[string]Spread{}, Ratios: map[string]Spread{}}
+			f := Figure{Metric: m, Servers: map[string]Spread{}, Ratios: map[string]Spread{}, Busy: busy}
 			for server, runs := range values {
 				var all, ratios []float64
 				for run, v := range runs {
@@ -150,7 +171,7 @@ func judge(t Target, figures []Figure) (Verdict, bool) {
 		if !ok {
 			return Verdict{}, false
 		}
-		v := Verdict{Target: t, Value: s.Median}
+		v := Verdict{Target: t, Value: s.Median, Busy: f.Busy[cmp.Or(t.Of, ServerTidewire)] || f.Busy[t.Over]}
 		if v.Met = s.Median >= t.Bound; t.AtMost {
 			v.Met = s.Median <= t.Bound
 		}

@@ -199,3 +199,35 @@ func TestWrongOptions(t *testing.T) {
 		}
 	}
 }
+
+func TestLatenciesOnBusyCoresAreMarked(t *testing.T) {
+	r := &Report{Samples: []Sample{
+		{"peer-5000", ServerTidewire, 1, map[string]float64{"cores": 1, "p50_ms": 2, "busy": 70, "list_p99_ms": 9, "list_busy": 95}},
+		{"peer-5000", ServerCentrifuge, 1, map[string]float64{"cores": 1, "p50_ms": 4, "busy": 71}},
+	}}
+	r.summarize(Scenarios())
+	want := [][]string{
+		{"CPU, cores", "1", "1", "1"},
+		{"latency, median, ms", "2", "4 †", "0.50 †"},
+		{"cores busy meanwhile, %", "70", "71", ""},
+		{"crowd: time of a list, 99%, ms", "9 †", "", ""},
+	}
+	if rows := r.Outcomes[0].table().Rows[1:]; !slices.EqualFunc(rows, want, slices.Equal) {
+		t.Errorf("got %q", rows)
+	}
+	if verdict := r.Outcomes[0].Verdicts[0].String(); !strings.Contains(verdict, "†") {
+		t.Error(verdict)
+	}
+}
+
+func TestMissingRedisIsReportedBeforeAnythingStarts(t *testing.T) {
+	t.Setenv("PATH", t.TempDir())
+	o := Options{Local: true, KafkaPath: "benchkafka", Centrifuge: "benchcentrifuge", Scenarios: "fanout-50|peer-200"}
+	if report, err := Run(t.Context(), o); report != nil || err == nil || !strings.Contains(err.Error(), "install redis-server") {
+		t.Error(report, err)
+	}
+	o.ClusterSize, o.Servers = 1, []string{ServerCentrifuge}
+	if err := o.checkRedis(o.selected()); err != nil {
+		t.Error("one server needs no Redis:", err)
+	}
+}

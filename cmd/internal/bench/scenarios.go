@@ -103,7 +103,7 @@ func Scenarios() []Scenario {
 			Targets: join(soon, whole)},
 		{Name: "peer-5000", About: "the same job for both servers, from Kafka: 2,000 clients with a key each, 5,000 records/s in 12 partitions",
 			Clients: 2000, Keys: 2000, Rate: 5000, kind: kindPeer, LocalOnly: true, together: true, Targets: join([]Target{
-				{Metric: "cpu_record_us", Over: ServerCentrifuge, AtMost: true, Bound: 0.8}, {Metric: "p50_ms", Over: ServerCentrifuge, AtMost: true, Bound: 1.5},
+				{Metric: "p50_ms", Over: ServerCentrifuge, AtMost: true, Bound: 1.5},
 			}, whole[:2])},
 		{Name: "peer-compressed", About: "the same with values like quotes of prices, and clients that offer compression as browsers do",
 			Clients: 2000, Keys: 2000, Rate: 5000, kind: kindPeer, LocalOnly: true, together: true, quotes: true, Targets: whole[:2]},

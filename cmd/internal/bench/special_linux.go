@@ -202,7 +202,7 @@ func (m *measurement) dead(ctx context.Context) (map[string]float64, error) {
 	}
 	// Includes the time in which the sockets were filled.
 	v["closed"] = float64(m.load.counters().closed)
-	v["before_p99_ms"] = before["p99_ms"]
+	v["before_p99_ms"], v["before_busy"] = before["p99_ms"], before["busy"]
 	if before["p99_ms"] > 0 {
 		v["p99_ratio"] = v["p99_ms"] / before["p99_ms"]
 	}

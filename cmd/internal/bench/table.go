@@ -56,7 +56,7 @@ func (o *Outcome) table() *rig.Table {
 		row := []string{title}
 		for _, s := range cols {
 			if sp, ok := f.Servers[s]; ok {
-				row = append(row, sp.String())
+				row = append(row, sp.String()+busyMark(f.Busy[s]))
 			} else {
 				row = append(row, "")
 			}
@@ -66,7 +66,7 @@ func (o *Outcome) table() *rig.Table {
 				continue
 			}
 			if sp, ok := f.Ratios[s]; ok {
-				row = append(row, sp.String())
+				row = append(row, sp.String()+busyMark(f.Busy[s] || f.Busy[o.Base]))
 			} else {
 				row = append(row, "")
 			}
@@ -74,6 +74,15 @@ func (o *Outcome) table() *rig.Table {
 		t.Rows = append(t.Rows, row)
 	}
 	return t
+}
+
+const busyLegend = "† marks a latency that some run took on cores over 70% busy: it mostly measures the wait for a core."
+
+func busyMark(busy bool) string {
+	if busy {
+		return " †"
+	}
+	return ""
 }
 
 // compared reports whether an outcome has a ratio to a server.
@@ -153,7 +162,7 @@ func (v Verdict) parts() (name, value, bound, verdict string) {
 	default:
 		verdict = "missed by " + number(math.Ceil(100*v.MissedBy)) + "%"
 	}
-	return name, value, bound, verdict
+	return name, value + busyMark(v.Busy), bound, verdict
 }
 
 // String returns the target, and whether it was met.
@@ -191,7 +200,7 @@ func (r *Report) WriteText(w io.Writer) error {
 	if r.Cut {
 		fmt.Fprintln(w, "NOTE: stopped early")
 	}
-	_, err = fmt.Fprintln(w, "Figures are medians, with the lowest and the highest run. ÷ is Tidewire's figure divided by the other's in the same run (÷ without: Tidewire with something more, such as TLS, divided by Tidewire without it).")
+	_, err = fmt.Fprintln(w, "Figures are medians, with the lowest and the highest run. ÷ is Tidewire's figure divided by the other's in the same run (÷ without: Tidewire with something more, such as TLS, divided by Tidewire without it).", busyLegend)
 	return err
 }
 

@@ -24,6 +24,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"runtime"
 	"strconv"
 	"strings"
 	"time"
@@ -103,6 +104,11 @@ func run(listen string, size, keys int, compress bool, from source, in io.Reader
 		ProcessCommandsOffReadLoop: true,
 		Compression:                compress, CompressionLevel: 1, // the fastest
 	}))
+	mux.HandleFunc("/metrics", func(w http.ResponseWriter, _ *http.Request) {
+		var stats runtime.MemStats
+		runtime.ReadMemStats(&stats)
+		fmt.Fprintln(w, "go_memstats_mallocs_total", stats.Mallocs)
+	})
 	srv := &http.Server{Handler: mux, ReadHeaderTimeout: 10 * time.Second}
 	served := make(chan struct{})
 	go func() {
