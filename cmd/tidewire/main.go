@@ -188,6 +188,7 @@ func serve(stderr io.Writer) int {
 		cfg.Log.Warn().Str("variable", s.Variable).Str("remedy", s.Remedy).Msg(s.What)
 	}
 	cfg.LimitMemory()
+	raiseTimerSlack()
 	syscall.Umask(0o077) // only the node's user may read its files
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
 	defer stop()
