@@ -52,6 +52,10 @@ func guard(cfg *options, next http.Handler) http.Handler {
 			http.Error(rw, "unknown host name "+strconv.Quote(r.Host)+": use one of the addresses that the demo has printed. To use a proxy, run your own nodes", http.StatusForbidden)
 			return
 		}
+		if strings.EqualFold(r.Header.Get("Upgrade"), "websocket") {
+			http.Error(rw, "this is the demo's page: open a WebSocket at a node's /ws, as in /ws?subject=/prices/*", http.StatusNotFound)
+			return
+		}
 		h := rw.Header()
 		h.Set("Content-Security-Policy", "default-src 'self'; connect-src 'self' ws:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'")
 		h.Set("X-Content-Type-Options", "nosniff")
