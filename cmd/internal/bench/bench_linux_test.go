@@ -129,6 +129,11 @@ func TestBenchOfThisMachine(t *testing.T) {
 		"idle-10000 tidewire", "idle-10000 floor", "latency tidewire", "latency consumer", "ingest tidewire", "ingest consumer",
 		"storm tidewire", "dead tidewire", "edges tidewire", "edges tidewire+4edges", "edges tidewire+12edges",
 	})
+	for _, s := range r.Samples {
+		if v := s.Values; s.Scenario == "peer-5000" && (v["switches_record"] <= 0 || v["allocations_record"] <= 0 || v["busy"] <= 0) {
+			t.Error(oneLine(v))
+		}
+	}
 }
 
 // The scenario state checks each list itself, and fails if one is wrong.

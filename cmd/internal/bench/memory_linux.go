@@ -92,6 +92,8 @@ func (h *shop) watchCrowd(ctx context.Context, v map[string]float64, nodes *rig.
 		return err
 	}
 	defer func() { _ = load.Close() }()
+	h.b.prof.start(h.b, "state-memory-crowd-"+nodes.Name(0), nodes.List[0].Admin, h.b.o.Duration)
+	defer h.b.prof.wait()
 	err = watchPeak(ctx, nodes, v, "crowd_mb", func() error { return h.crowd(ctx, v, nodes.List[0], load) })
 	return errors.Join(err, h.sizes(v, nodes.List[0]))
 }
