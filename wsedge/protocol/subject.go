@@ -36,7 +36,7 @@ func patternAdvice(text string) string {
 	if strings.HasPrefix(text, "/") && !strings.ContainsAny(text, "*#+>,") {
 		return ""
 	}
-	return "; to read all records of one topic write /topic/*, and for the keys that begin with a/ write /topic/a/*. There are no other wildcards, and no lists"
+	return "; to read all records of one topic write /topic/*, and for the keys that begin with a/ write /topic/a/*. There are no other wildcards, and no lists: select among those records with a filter on a field, or in your app"
 }
 
 // AppendKeyText appends a key as it is written in a subject.

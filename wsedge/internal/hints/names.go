@@ -70,7 +70,8 @@ func Instead(name string, known []string) string {
 	case "group", "groupid", "consumergroup":
 		return "leave it out, because there are no consumer groups, and each subscriber gets every record"
 	case "offset", "offsets":
-		return `to start with older records, subscribe with history, since or state. To continue after a record, send its pos in "resume":[pos], or its event's id as Last-Event-ID`
+		return `clients cannot use Kafka's offsets. To start with older records, subscribe with history, since or state. To continue a subscription, ` +
+			`send "resume" with the at of its subbed, in which each partition has the pos of its last record; for an event stream, send Last-Event-ID`
 	case "frombeginning", "earliest", "autooffsetreset", "auto.offset.reset":
 		return "to start with older records, subscribe with history, since or state"
 	}
