@@ -11,12 +11,12 @@ import (
 
 // With up to three voters, a follower that has written an entry knows that it is committed
 // (group.majorityWith). Other followers learn it from the leader's next message. Under load that
-// comes at once, but after the last entry of a burst the library waits for CommitTimeout (50 to 100
+// comes at once, but after the last entry of a burst the library waits for CommitTimeout (100 to 200
 // ms). A nudge tells them at once. It is an AppendEntries without entries that says "entry c of
 // term t is committed". It writes nothing to any log.
 //
 // With nudges, a follower applies an entry 0.2 to 0.4 ms after the leader. Without them it takes 5
-// ms at 200 entries/s and 75 ms at 10 entries/s (five nodes, medians of BenchmarkFollowerDelay),
+// ms at 200 entries/s and up to CommitTimeout at lower rates (five nodes, BenchmarkFollowerDelay),
 // and subscribers on other nodes would notice.
 //
 // A nudge is safe, by the library's appendEntries (raft.go) and the rules of the Raft paper:
