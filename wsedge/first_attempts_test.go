@@ -52,7 +52,7 @@ func TestFirstOps(t *testing.T) {
 		{pub + `,"text":"{\"a\":1}"}`, "acked", ""},
 		{sub + `,"history":"1h"}`, "error", `"since":"1h"`},
 		{sub + `,"offset":10}`, "subbed", `"resume" with the at`},
-		{`{"op":"sub","subject":"/one/*/3"}`, "error", "only as the last segment"},
+		{`{"op":"sub","subject":"/one/*/3"}`, "error", "at the end, and nowhere else"},
 		{`{"op":"sub","subject":"/onne/*"}`, "error", "check its spelling"},
 		{pub + `,"data":1,"key":"7"}`, "acked", "/topic/key"},
 		{pub + `,"data":1,"acks":"all"}`, "acked", `write "ack"`},

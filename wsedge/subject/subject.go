@@ -136,7 +136,7 @@ func parseKeyText(text string) ([]byte, error) {
 	}
 	if canonical := AppendKey(make([]byte, 0, len(text)), key); string(canonical) != text {
 		if strings.Contains("/"+text, "/*/") {
-			return nil, errors.New("a * is a wildcard only as the last segment (a key that really has this segment is written with %2A)")
+			return nil, errors.New("a segment * is a pattern at the end, and nowhere else (a key that really has this segment is written with %2A)")
 		}
 		if len(canonical) > 200 {
 			return nil, errors.New("the key is not written correctly: write invalid UTF-8, control characters, % and a segment that is exactly * as %XX, and nothing else")
