@@ -16,7 +16,7 @@ import (
 // term t is committed". It writes nothing to any log.
 //
 // With nudges, a follower applies an entry 0.2 to 0.4 ms after the leader. Without them it takes 5
-// ms at 200 entries/s and up to CommitTimeout at lower rates (five nodes, BenchmarkFollowerDelay),
+// ms at 200 entries/s and up to twice CommitTimeout at lower rates (five nodes, BenchmarkFollowerDelay),
 // and subscribers on other nodes would notice.
 //
 // A nudge is safe, by the library's appendEntries (raft.go) and the rules of the Raft paper:
