@@ -50,7 +50,7 @@ func TestRequests(t *testing.T) {
 	running.expect(told...)
 	app("again", "anna").expect("done last")
 
-	app("unreadable", "anna").expect("/hidden/anna: bad_subject", "/absent/anna: bad_subject", "/replies/ben: forbidden", "/commands/anna: no_state")
+	app("unreadable", "anna").expect("/hidden/anna: bad_subject", "/absent/anna: expired", "/replies/ben: forbidden", "/commands/anna: no_state")
 	var written []string
 	for _, r := range kafkatest.ReadCommitted(t, brokers, "commands") {
 		written = append(written, string(r.Value))

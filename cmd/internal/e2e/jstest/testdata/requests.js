@@ -69,7 +69,9 @@ const starts = {
 
   async unreadable() {
     const all = ['/hidden/anna', '/absent/anna', '/replies/ben', '/commands/anna'];
-    say(await Promise.all(all.map(async (replies) => `${replies}: ${await ask(open('anna', { replies }), 'unreadable')}`)));
+    // A configured topic may still be created, so that request waits, unsent, until it expires.
+    const options = { '/absent/anna': { expiresMs: 3000 } };
+    say(await Promise.all(all.map(async (replies) => `${replies}: ${await ask(open('anna', { replies }), 'unreadable', options[replies])}`)));
   },
 };
 
