@@ -136,17 +136,34 @@ func TestBenchOfThisMachine(t *testing.T) {
 	}
 }
 
-// The scenario state checks each list itself, and fails if one is wrong.
+// The scenario state checks each list itself, and fails if one is wrong. An old build takes the same steps.
 func TestBenchOfTheState(t *testing.T) {
 	o := local(t)
 	t.Parallel()
-	o.Scenarios, o.Records, o.ClusterSize = "state", 2000, 1
+	o.Scenarios, o.Records, o.ClusterSize, o.Old = "state", 2000, 1, o.Tidewire
 	r, err := Run(t.Context(), o)
-	check(t, r, err, []string{"state tidewire", "state tidewire+edge", "state tidewire+mapping", "state tidewire+mapping+edge"})
+	check(t, r, err, []string{
+		"state tidewire", "state tidewire+edge", "state tidewire+mapping", "state tidewire+mapping+edge",
+		"state old", "state old+edge", "state old+mapping", "state old+mapping+edge",
+	})
 	for _, s := range r.Samples {
 		onDisk := !strings.HasSuffix(s.Server, onEdge)
+		_, hasIngested := s.Values["cpu_record_us"]
+		if hasIngested != onDisk {
+			t.Errorf("%s: voters, and only those, have a cost per record: %s", s.Server, oneLine(s.Values))
+		}
 		if v := s.Values; v["lists_complete"] != 100 || v["fetched"] != 0 || v["crowd_ratio"] == 0 || v["key_bytes"] == 0 || v["disk_mb"] > 0 != onDisk {
 			t.Errorf("%s: %s", s.Server, oneLine(v))
+		}
+	}
+}
+
+func TestServersTakeTurnsInGoingFirst(t *testing.T) {
+	servers := []string{"a", "b", "c"}
+	for i, want := range []string{"abc", "cba", "abc", "cba"} {
+		got := strings.Join(orderOfRun(i+1, servers), "")
+		if got != want {
+			t.Errorf("run %d has the order %s, want %s", i+1, got, want)
 		}
 	}
 }

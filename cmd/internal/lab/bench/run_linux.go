@@ -87,7 +87,7 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 	}
 	for run := 1; run <= b.o.Runs && ctx.Err() == nil; run++ {
 		for i := range scenarios {
-			for _, server := range scenarios[i].possible(&b.o) {
+			for _, server := range orderOfRun(run, scenarios[i].possible(&b.o)) {
 				if ctx.Err() != nil {
 					break
 				}
@@ -96,6 +96,16 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 		}
 	}
 	return b.finish(ctx, scenarios)
+}
+
+// orderOfRun reverses the servers in every second run. A measurement leaves work to Kafka and the disk,
+// and in a fixed order the same server would pay for that each time.
+func orderOfRun(run int, servers []string) []string {
+	servers = slices.Clone(servers)
+	if run%2 == 0 {
+		slices.Reverse(servers)
+	}
+	return servers
 }
 
 // finish completes the report.

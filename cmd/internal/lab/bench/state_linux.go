@@ -55,7 +55,7 @@ func (b *bench) state(ctx context.Context, s *Scenario, server string) (_ map[st
 	}
 	h.orderBook = b.books[h.mapped]
 	voter, edge := map[string]float64{}, map[string]float64{}
-	if err = h.serve(ctx, voter, edge); err == nil && !h.old {
+	if err = h.serve(ctx, voter, edge); err == nil {
 		err = h.ingest(ctx, voter)
 	}
 	if errors.Is(err, errOldIsSlow) {
@@ -161,11 +161,8 @@ func (h *shop) serve(ctx context.Context, voter, edge map[string]float64) (err e
 	if err := h.visit(ctx, voter, h.cluster.List[0], h.server); err != nil {
 		return err
 	}
-	// An edge of an old build reads Kafka just as its voter does, so it would show nothing new.
-	if !h.old {
-		if err := h.visitEdge(ctx, edge); err != nil {
-			return err
-		}
+	if err := h.visitEdge(ctx, edge); err != nil {
+		return err
 	}
 	// The kill is first, while the last live records may not be on the disk yet.
 	h.cluster.Kill(0)

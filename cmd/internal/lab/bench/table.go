@@ -15,7 +15,8 @@ import (
 // serverOrder is the order of the columns in tables.
 var serverOrder = []string{ServerTidewire, ServerSDK, ServerJWT, ServerTLS, ServerTLSJWT, ServerAvro, ServerProtobuf, ServerDeflate, ServerChained,
 	ServerOneFilter, ServerManyFilters, ServerRareFilters, ServerFourEdges, ServerTwelveEdges,
-	ServerTidewire + onEdge, ServerTidewire + withMapping, ServerTidewire + withMapping + onEdge, ServerOld, ServerOld + withMapping,
+	ServerTidewire + onEdge, ServerTidewire + withMapping, ServerTidewire + withMapping + onEdge,
+	ServerOld, ServerOld + onEdge, ServerOld + withMapping, ServerOld + withMapping + onEdge,
 	ServerFloor, ServerCentrifuge, ServerConsumer}
 
 // columns returns the servers for which an outcome has values.
