@@ -57,6 +57,10 @@ func check(t *testing.T, r *Report, err error, want []string) {
 	problems := slices.DeleteFunc(slices.Clone(r.Problems), func(p string) bool {
 		return strings.HasPrefix(p, "ingest: ") || strings.Contains(p, "did not keep up")
 	})
+	_, err = os.ReadFile("/sys/kernel/tracing/events/raw_syscalls/sys_enter/id")
+	if err != nil { // The tests must need neither root nor tracefs.
+		problems = slices.DeleteFunc(problems, func(p string) bool { return strings.HasPrefix(p, "system calls were not counted") })
+	}
 	if len(problems) > 0 || len(r.Failed) > 0 || r.Cut {
 		t.Errorf("problems %q, failed %q, cut %v", r.Problems, r.Failed, r.Cut)
 	}
