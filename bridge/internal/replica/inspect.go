@@ -9,7 +9,8 @@ import (
 
 // Decode implements port.Inspector.
 func (b *Replica) Decode(ctx context.Context, tp port.TopicPartition, records []port.Record) []port.Record {
-	return b.schemas.Decode(ctx, &Partition{From: tp, Scale: 1, Group: GroupOf(tp, b.cfg.Groups), decoder: b.Decoder(tp.Topic)}, records)
+	p := &Partition{From: tp, Scale: 1, Group: GroupOf(tp, b.cfg.Groups), decoder: b.Decoder(tp.Topic)}
+	return b.schemas.Decode(ctx, p, port.TopicID{}, records)
 }
 
 // Locate implements port.Inspector.

@@ -173,6 +173,17 @@ func TestTapGetsEachRecordOnceBeforeTheCache(t *testing.T) {
 	r.want("a batch that is refused")
 }
 
+// A lateReplayer returns one record, and calls meanwhile while that is on its way.
+type lateReplayer struct {
+	port.Replayer
+	meanwhile func()
+}
+
+func (l *lateReplayer) Replay(_ context.Context, r port.ReplayRange, emit func(port.Fetched) error) error {
+	l.meanwhile()
+	return emit(port.Fetched{From: r.From, Next: r.From + 1, Leader: port.NoLeaderEpoch, Records: []port.Record{{Offset: r.From}}})
+}
+
 func TestFormatGetsTheTopicIDOfEachRecord(t *testing.T) {
 	type finder = func(port.SchemaID, bool) port.ValueReader
 	var ids []byte
@@ -183,14 +194,22 @@ func TestFormatGetsTheTopicIDOfEachRecord(t *testing.T) {
 			return r, nil
 		},
 	}
-	r := newRecorder(t, func(c *replica.Config) { c.Formats = func(string) *port.RecordFormat { return format } })
+	replayer := &lateReplayer{}
+	r := newRecorder(t, func(c *replica.Config) {
+		c.Formats = func(string) *port.RecordFormat { return format }
+		c.Replayer = replayer
+	})
 	r.apply(&ledger.StartOp{TP: Orders0, Topic: port.TopicID{1}, Partitions: 1})
 	r.read(0, "a")
 	r.apply(&ledger.ResetOp{TP: Orders0, Topic: port.TopicID{2}, Expect: 1, Reason: port.ReasonTruncated})
 	r.read(0, "b")
-	r.replica.Schemas().Decode(t.Context(), r.replica.Lookup(Orders0), []port.Record{{}})
-	if !bytes.Equal(ids, []byte{1, 2, 2}) {
-		t.Errorf("the format got the ids %v", ids)
+	replayer.meanwhile = func() {
+		r.apply(&ledger.ResetOp{TP: Orders0, Topic: port.TopicID{3}, Expect: 1, Reason: port.ReasonTruncated})
+		r.read(0, "c")
+	}
+	err := r.replica.Replay(t.Context(), Orders0, 0, nil, func(port.Replayed) error { return nil })
+	if !bytes.Equal(ids, []byte{1, 2, 3, 2}) {
+		t.Errorf("the format got the ids %v, and the replay ended with %v", ids, err)
 	}
 }
 

@@ -181,13 +181,13 @@ func (g *generation) addHistorical(ctx context.Context, source *partition, batch
 		if x.mapping == nil {
 			records := batch.Records
 			if g.decoder.Format.Convert != nil { // Only the record format knows which records are deletions.
-				decoded = schemas.Decode(ctx, source.Partition, records)
+				decoded = schemas.Decode(ctx, source.Partition, batch.To.Topic, records)
 				records = decoded
 			}
 			x.add(batch.Partition, records, schemas.OldKeys(ctx, source.Partition, records))
 		} else {
 			if decoded == nil {
-				decoded = schemas.Decode(ctx, source.Partition, batch.Records)
+				decoded = schemas.Decode(ctx, source.Partition, batch.To.Topic, batch.Records)
 			}
 			x.addMappedUncached(p, p.Scale.Records(decoded))
 		}

@@ -49,11 +49,12 @@ func (g *generation) checkRevision(f *rowfile.File, m *manifest) error {
 	permit := limiter.Permit{Of: g.svc.scanPermits}
 	defer permit.Release()
 	for _, p := range g.partitions {
+		topic := f.Header().Partitions[p.TP.Partition].Topic
 		err := f.Scan(p.TP.Partition, 0, func(records []port.Record) error {
 			if g.hasRevisedRecords() {
 				return port.ErrStop
 			}
-			g.svc.replica.Schemas().Decode(g.ctx, p.Partition, records)
+			g.svc.replica.Schemas().Decode(g.ctx, p.Partition, topic, records)
 			return permit.Acquire(g.ctx)
 		})
 		if errors.Is(err, port.ErrStop) || errors.Is(err, rowfile.ErrRowsMissing) {
