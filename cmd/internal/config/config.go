@@ -226,7 +226,7 @@ func (e *env) parse() (Config, error) {
 		c.Ineffective = e.findIneffective(&c)
 		c.Misconfigurations = e.findMisconfigurations(&c)
 		c.PermissionTopics = e.permissionTopics(&c)
-		c.Shared = e.shared()
+		c.Shared = e.shared(c.Edge)
 		c.oddSecrets = e.secrets.odd
 	}
 	return c, p.err()

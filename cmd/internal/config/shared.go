@@ -24,7 +24,7 @@ const (
 
 // shared returns Config.Shared. Nodes of different releases compare the digests, so the way to make them
 // must not change.
-func (e *env) shared() map[string]string {
+func (e *env) shared(isEdge bool) map[string]string {
 	digests := make(map[string]string)
 	for _, f := range variableFields() {
 		if f.shared == "" {
@@ -45,6 +45,9 @@ func (e *env) shared() map[string]string {
 		}
 		sum := sha256.Sum256([]byte(value))
 		digests[f.Name] = hex.EncodeToString(sum[:8])
+	}
+	if isEdge { // An edge joins no consumer group, and is told to leave the variable out.
+		delete(digests, e.KafkaGroupID.name)
 	}
 	return digests
 }

@@ -61,3 +61,20 @@ func TestSharedSettings(t *testing.T) {
 		}
 	}
 }
+
+// Otherwise an edge would get a warning with such a variable, and an alert without it.
+func TestEdgeComparesNothingThatItShouldLeaveOut(t *testing.T) {
+	setEnv(t, map[string]string{
+		"TIDEWIRE_ROLE": "edge", "TIDEWIRE_NODE_ID": "e1", "TIDEWIRE_EDGE_SECRET": clusterSecret, "TIDEWIRE_CLUSTER_PEERS": "n1=127.0.0.1:7070",
+		"TIDEWIRE_KAFKA_TOPICS": "prices", "TIDEWIRE_KAFKA_GROUP_ID": "shop", "TIDEWIRE_KAFKA_START": "earliest",
+	})
+	c, err := FromEnv()
+	if err != nil || len(c.Ineffective) != 2 || c.Shared["TIDEWIRE_KAFKA_TOPICS"] == "" {
+		t.Fatal(err, c.Ineffective, c.Shared)
+	}
+	for _, s := range c.Ineffective {
+		if c.Shared[s.Variable] != "" {
+			t.Errorf("the edge compares it with the voters, although %s", s)
+		}
+	}
+}
