@@ -63,9 +63,16 @@ func (s *Subscriber) MessageEnded() {
 // Pong takes the payload of a WebSocket pong from the client.
 func (s *Subscriber) Pong(payload []byte) {
 	s.mu.Lock()
-	s.pacer.flow.Pong(payload, mono.Milliseconds())
+	now := mono.Milliseconds()
+	s.pacer.flow.Pong(payload, now)
 	throttled := s.pacer.isThrottled()
+	releasesRecords := throttled && s.pacer.flow.Room(now) > 0
 	s.mu.Unlock()
+	// Linux delays an acknowledgement by 40 ms unless data carries it. Until then, a client with Nagle's algorithm, such as
+	// OkHttp, holds back its next op, or the pong that would open the window. Heartbeats are too rare for that to matter.
+	if !releasesRecords && len(payload) == flow.PayloadSize {
+		socket.AckNow(s.Conn)
+	}
 	if throttled {
 		s.Enqueue()
 	}

@@ -29,6 +29,9 @@ func SetUserTimeout(conn net.Conn, d time.Duration) {
 	set(conn, unix.TCP_USER_TIMEOUT, int(d.Milliseconds()))
 }
 
+// AckNow makes the kernel send an acknowledgement that it is delaying (TCP_QUICKACK).
+func AckNow(conn net.Conn) { set(conn, unix.TCP_QUICKACK, 1) }
+
 // set sets a TCP option. Other sockets ignore it.
 func set(conn net.Conn, option, value int) {
 	if raw := Raw(conn); raw != nil {

@@ -43,4 +43,5 @@ func WaitWritable(syscall.RawConn) error { return errors.ErrUnsupported }
 
 func LimitUnsent(net.Conn)                   {}
 func LimitUnsentTo(net.Conn, int)            {}
+func AckNow(net.Conn)                        {}
 func SetUserTimeout(net.Conn, time.Duration) {}

@@ -60,7 +60,7 @@ const (
 	connsPerSource = 10000
 )
 
-// connect starts to connect.
+// connect starts to connect. Nagle's algorithm stays on, as in OkHttp, so that a delayed acknowledgement shows as latency.
 func (t *thread) connect(c *conn) error {
 	family := unix.AF_INET
 	if !c.to.Addr().Is4() {
