@@ -3,7 +3,9 @@ import kotlinx.coroutines.flow.collect
 import kotlinx.coroutines.launch
 import kotlinx.coroutines.runBlocking
 import okhttp3.HttpUrl.Companion.toHttpUrl
+import okhttp3.OkHttpClient
 import tidewire.Addresses
+import tidewire.Jvm
 import tidewire.Tidewire
 import tidewire.TokenCalls
 import tidewire.opOf
@@ -23,6 +25,7 @@ fun main() {
     lateTokenServesUnlessOvertaken()
     hangingCallFailsAfterAMinute()
     callerDoesNotBuildOkHttp()
+    defaultSocketsHaveNoDelay()
     listIsStaleAfterASleep(hasFrame = false)
     listIsStaleAfterASleep(hasFrame = true)
 }
@@ -108,6 +111,11 @@ private fun listIsStaleAfterASleep(hasFrame: Boolean) {
     if (hasFrame) wire.say(opOf("op" to "hb"))
     world.advance(1000)
     check(!isLive) { "the list is live after a sleep, hasFrame=$hasFrame" }
+}
+
+private fun defaultSocketsHaveNoDelay() {
+    val http = runBlocking { Jvm(null).sockets() } as OkHttpClient
+    check(http.socketFactory.createSocket().use { it.tcpNoDelay }) { "Nagle's algorithm would delay pongs" }
 }
 
 /** Loads the library anew, and notes the thread that first needs each class. */

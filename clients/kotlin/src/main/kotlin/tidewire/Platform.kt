@@ -53,7 +53,7 @@ internal class Jvm(private var http: OkHttpClient?) : Platform {
         // Its threads do not keep a JVM from ending.
         val shared: OkHttpClient by lazy {
             val threads = Executors.newCachedThreadPool { Thread(it, "Tidewire").apply { isDaemon = true } }
-            OkHttpClient.Builder().dispatcher(Dispatcher(threads)).build()
+            OkHttpClient.Builder().dispatcher(Dispatcher(threads)).socketFactory(NoDelaySockets).build()
         }
     }
 }
