@@ -178,6 +178,67 @@ test('a client that is closed while a pause sends stays closed', async (t) => {
   assert.deepEqual([k.state, pauses, w.open.length], ['closed', 0, 0]);
 });
 
+// visitPhases takes a client through each of its phases. The listener that is called as number `at` calls the method `call`.
+// It returns whether there were that many.
+async function visitPhases(w, { auth, call, at }) {
+  Object.assign(w, { auth, sockets: [] });
+  let token = jwt('anna');
+  const k = w.client({ token: () => token });
+  const heard = [];
+  const wrong = [];
+  let announced;
+  let lastCall;
+  const act = (method) => {
+    lastCall = method;
+    k[method]();
+  };
+  const hear = (what) => heard.push(what) === at && act(call);
+  for (const state of ['connecting', 'live', 'paused']) {
+    k.on(state, () => {
+      announced = state;
+      if (k.state !== state) wrong.push(`the event ${state} in the state ${k.state}`);
+    });
+  }
+  for (const event of ['connecting', 'live', 'paused', 'denied', 'pending', 'refused']) k.on(event, () => hear(event));
+  const s = k.subscribe('/t/*');
+  for (const event of ['connecting', 'denied']) s.on(event, () => hear(`subscription ${event}`));
+  // A list needs a second connection beside a subscription to the same topic.
+  k.list('/t/*').subscribe(() => hear('list'));
+  const cut = () => w.open.forEach((ws) => ws.cut());
+  const publishInVain = () => {
+    for (const ws of w.open) ws.isDead = true;
+    track(k.publish('/t/a', 1));
+  };
+  const pause = () => act('pause');
+  const resume = () => act('resume');
+  const useToken = (next) => () => (token = next);
+  for (const steps of [[], [cut], [pause], [resume], [publishInVain, pause], [resume], [useToken(undefined), cut], [useToken(jwt('anna'))], [resume]]) {
+    for (const step of steps) step();
+    await w.pass(20_000);
+    const mayAskForToken = auth === 'required' && !token;
+    if (lastCall === 'pause' && !['paused', 'closed'].includes(k.state)) wrong.push(`it is ${k.state} although it was paused`);
+    if (k.state === 'connecting' && !mayAskForToken) wrong.push('it stays connecting');
+    const needed = s.state === 'denied' ? 1 : 2;
+    if (k.state === 'live' ? w.open.length < needed : w.open.length > 0) wrong.push(`it is ${k.state} with ${w.open.length} connections`);
+    if (['live', 'paused'].includes(k.state) && announced !== k.state) wrong.push(`it is ${k.state} after the event ${announced}`);
+    assert.deepEqual(wrong, [], `${call} in listener ${at} of: ${heard.join(', ')}`);
+  }
+  await k.close();
+  return heard.length >= at;
+}
+
+for (const auth of ['optional', 'required']) {
+  for (const call of ['close', 'pause', 'resume']) {
+    test(`state, events and connections agree whichever listener calls ${call}, with ${auth} tokens`, async (t) => {
+      const w = world(t);
+      t.mock.method(Math, 'random', () => 0.5);
+      let at = 1;
+      while (await visitPhases(w, { auth, call, at })) at++;
+      assert.ok(at > 20, `only ${at} listeners were called`);
+    });
+  }
+}
+
 test('a change of the network reconnects at once, but ends no pause and respects retry_ms', async (t) => {
   const w = world(t);
   const k = w.client();
