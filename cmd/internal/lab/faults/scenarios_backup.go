@@ -12,7 +12,7 @@ import (
 // backupScenarios return disks to an older state.
 func backupScenarios() []Scenario {
 	return []Scenario{
-		{Name: "backup-all", About: "all nodes are killed and come back with disks copied some failovers earlier", Run: backupAll},
+		{Name: "backup-all", About: "all nodes are killed and come back with disks copied some leader elections earlier", Run: backupAll},
 		{Name: "backup-one", About: "a node comes back with an older disk while another one is dead", Run: backupOne},
 	}
 }
