@@ -55,12 +55,13 @@ func (b *bench) state(ctx context.Context, s *Scenario, server string) (_ map[st
 	}
 	h.orderBook = b.books[h.mapped]
 	voter, edge := map[string]float64{}, map[string]float64{}
-	if err = h.serve(ctx, voter, edge); err == nil {
-		err = h.ingest(ctx, voter)
-	}
+	err = h.serve(ctx, voter, edge)
 	if errors.Is(err, errOldIsSlow) {
 		b.problem("%s, %s: %v", s.Name, server, err)
 		err = nil
+	}
+	if err == nil {
+		err = h.ingest(ctx, voter)
 	}
 	return map[string]map[string]float64{server: voter, server + onEdge: edge}, err
 }
