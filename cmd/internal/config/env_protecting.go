@@ -30,9 +30,16 @@ func checkProtectingNames(p *problems) {
 	}
 }
 
-// isGiven reports whether the environment has a value for the variable. A secret and its file count as one.
+// tokenKeys are the variables with keys for tokens. One of them protects the node, and each further one only admits more
+// tokens. So a backend may keep its own key, such as TIDEWIRE_JWT_SECRET, in the same environment.
+var tokenKeys = []string{prefix + "AUTH_JWT_SECRET", prefix + "AUTH_JWT_SECRET_FILE", prefix + "AUTH_JWT_KEY_FILE", prefix + "AUTH_JWKS_URL"}
+
+// isGiven reports whether the environment has a value for the variable. A secret and its file count as one, and so do
+// the keys for tokens.
 func (f field) isGiven() bool {
 	switch {
+	case slices.Contains(tokenKeys, f.Name):
+		return slices.ContainsFunc(tokenKeys, func(name string) bool { return os.Getenv(name) != "" })
 	case os.Getenv(f.Name) != "":
 		return true
 	case f.index < 0:

@@ -61,16 +61,58 @@ func TestMisspeltProtectionPreventsTheStart(t *testing.T) {
 			f.Name + "S", f.Name[:len(f.Name)-1], f.Name + "_URL", strings.ToLower(f.Name), strings.ReplaceAll(f.Name, "_", "-"),
 			"TIDWIRE_" + rest, "TIDEWRIE_" + rest, "TIDE_WIRE_" + rest, "TIDEWIRE" + rest, prefix + "_" + strings.Join(words, "_"),
 		} {
-			wantRenaming(t, name, f.Name)
+			if !slices.Contains(strings.Fields(namesOfApps), strings.TrimPrefix(name, prefix)) {
+				wantRenaming(t, name, f.Name)
+			}
 		}
 	}
 	for name, meant := range map[string]string{
 		"FIELDS_FILE": "FIELDS", "KAFKA_FIELDS": "FIELDS", "FEILD": "FIELDS", "AUTHENTICATION": "AUTH", "REQUIRE_AUTH": "AUTH", "WEBHOOK_URL": "AUTH_WEBHOOK",
 		"JWT_SECRET": "AUTH_JWT_SECRET", "AUTH_ISSUER": "AUTH_JWT_ISSUER", "JWT_AUD": "AUTH_JWT_AUDIENCE", "AUTH_JWT_KEY": "AUTH_JWT_KEY_FILE",
-		"TLS_CERT_FILE": "TLS_CERT", "TLS_CA": "TLS_CLIENT_CA", "KAFKA_SSL": "KAFKA_TLS", "ALLOWED_HOSTS": "HOSTS", "AUDIT_LOG": "AUDIT",
+		"TLS_CERT_FILE": "TLS_CERT", "CLIENT_CA": "TLS_CLIENT_CA", "KAFKA_SSL": "KAFKA_TLS", "ALLOWED_HOSTS": "HOSTS", "AUDIT_LOG": "AUDIT",
+		"FIELD": "FIELDS", "JWT_ISSUER": "AUTH_JWT_ISSUER", "ISSUER_URL": "AUTH_JWT_ISSUER", "JWKS_URI": "AUTH_JWKS_URL", "HOTSS": "HOSTS",
+		"AUTH_MODE": "AUTH", "AUTH_ENABLED": "AUTH", "AUTH_METHOD": "AUTH", "SSL_CERTIFICATE": "TLS_CERT", "TLS_KEY_PATH": "TLS_KEY",
+		"ADMIN_CLIENT_CA": "ADMIN_TLS_CLIENT_CA", "ALLOWED_ORIGIN": "ALLOWED_ORIGINS", "CLUSTER_TLS": "CLUSTER_TLS_CA",
 	} {
 		wantRenaming(t, prefix+name, prefix+meant)
 	}
+}
+
+// An app, its backend or a proxy may keep these in an environment that it shares with the node.
+const namesOfApps = `
+HOST HOST_URL HOST_ADDR HOST_NAME HOST_PORT HOSTNAME HOSTS_URL PUBLIC_HOST WS_HOST WS_HOSTS DOMAIN ORIGIN URL WS_URL BASE_URL ENDPOINT PORT
+SSL TLS HTTPS USE_TLS SSL_MODE TLS_ENABLED TLS_PORT SSL_PORT HTTPS_PORT HTTPS_URL TLS_HOST TLS_VERIFY TLS_SKIP_VERIFY TLS_SERVER_NAME
+CA CA_FILE CA_CERT TLS_CA TLS_CA_FILE SSL_CA_CERT CERT CERT_FILE CLIENT_CERT TLS_CLIENT_CERT TLS_CLIENT_KEY TLS_CERT_PIN TLS_CERT_URL TLS_KEY_URL
+TOKEN TOKEN_URL JWT JWT_TOKEN JWT_KEY API_KEY KEY SECRET USER PASSWORD CLIENT_ID OAUTH_URL OAUTH_TOKEN WS_COMPRESSION COMPRESSION_URL
+AUTH_URL AUTH_ENDPOINT AUTH_TOKEN AUTH_KEY AUTH_JWT AUTH_HEADER AUTH_USER AUTH_PASSWORD BASIC_AUTH AUTH_JWT_KEY_FILE_URL
+ADMIN_URL ADMIN_HOST ADMIN_PORT ADMIN_KEY ADMIN_TLS ADMIN_TOKEN_URL ADMIN_TOKEN_FILE_URL ADMIN_TLS_CERT_URL ADMIN_TLS_KEY_URL`
+
+// The advice to rename such a variable would do harm: with an app's HOST as HOSTS, the node refuses its public name.
+func TestNamesOfAppsAreOnlyLogged(t *testing.T) {
+	for name := range strings.FieldsSeq(namesOfApps) {
+		t.Run(name, func(t *testing.T) {
+			setEnv(t, map[string]string{prefix + name: "x"})
+			_, err := FromEnv()
+			if err != nil || Misspelt() != nil {
+				t.Errorf("the start says %v, and the check %v", err, Misspelt())
+			}
+			if logged := Unknown(); !slices.Equal(logged, []string{prefix + name}) {
+				t.Errorf("the log has %q", logged)
+			}
+		})
+	}
+}
+
+func TestKeyOfABackendBesideThatOfTheNode(t *testing.T) {
+	setEnv(t, map[string]string{
+		"TIDEWIRE_AUTH": "jwt", "TIDEWIRE_AUTH_JWKS_URL": "https://login.example.com/keys", "TIDEWIRE_JWT_SECRET": "x", "TIDEWIRE_AUTH_SECRET": "x",
+	})
+	var p problems
+	checkProtectingNames(&p)
+	if err := p.err(); err != nil {
+		t.Error(err)
+	}
+	wantRenaming(t, "TIDEWIRE_JWT_ISSUER", "TIDEWIRE_AUTH_JWT_ISSUER")
 }
 
 func TestOtherUnknownVariablesAreHarmless(t *testing.T) {
@@ -80,7 +122,7 @@ func TestOtherUnknownVariablesAreHarmless(t *testing.T) {
 		"LIVEWIRE_HOST": "x", "TIDEWAVE_ALLOWED_ORIGINS": "x",
 	}
 	for name := range strings.FieldsSeq(`TOKEN PUBLISH KAFKA_CACHE FAULTS_CLOCK RECOVERY_KAFKA TEST_AUTH GROUP KAFKA_TOPIC
-HOME PATH URL PORT VERSION IMAGE STAGE NAME CLUSTER CLUSTER_NAME KAFKA KAFKA_HOST ADMIN_URL DOMAIN`) {
+HOME PATH URL PORT VERSION IMAGE STAGE NAME CLUSTER CLUSTER_NAME KAFKA KAFKA_HOST ADMIN_URL DOMAIN CLIENT_SECRET`) {
 		set[prefix+name] = "x"
 	}
 	for _, service := range []string{"TIDEWIRE", "TIDEWIRE_ADMIN", "TIDEWIRE_AUTH", "TIDEWIRE2_AUTH", "TIDEWIRE_AUTH_WEBHOOK", "TIDEWIRE_AUDIT"} {

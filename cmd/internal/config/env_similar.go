@@ -11,15 +11,17 @@ import (
 // This file finds the variables that an unknown name may stand for.
 
 var (
-	// fillerWords describe the form of a value, so people add or omit them freely.
-	fillerWords = []string{"URL", "URI", "ENDPOINT", "ADDR", "ADDRESS", "FILE", "PATH", "LIST", "MODE", "TYPE", "ENABLE", "ENABLED"}
+	addressWords = []string{"URL", "URI", "ENDPOINT", "ADDR", "ADDRESS"}
+	formWords    = []string{"FILE", "PATH", "LIST", "MODE", "TYPE", "ENABLE", "ENABLED"}
+	// fillerWords only describe a value, so people add or omit them freely.
+	fillerWords = slices.Concat(addressWords, formWords)
 	// synonyms has the words that other programs use for ours.
 	synonyms = map[string]string{
 		"SSL": "TLS", "HTTPS": "TLS", "CERTIFICATE": "CERT", "CRT": "CERT", "AUTHENTICATION": "AUTH", "AUTHORIZATION": "AUTH",
 		"AUD": "AUDIENCE", "ISS": "ISSUER", "ALG": "ALGORITHMS", "HOOK": "WEBHOOK", "COLUMNS": "FIELDS",
 	}
 	// distinctWords identify a setting without the rest of its name. Others, such as VERSION, are common in deployment scripts.
-	distinctWords = []string{"WEBHOOK", "ISSUER", "AUDIENCE", "ALGORITHMS", "JWKS", "UNCOMPRESSED", "TLS", "CERT"}
+	distinctWords = []string{"WEBHOOK", "ISSUER", "AUDIENCE", "ALGORITHMS", "JWKS", "UNCOMPRESSED"}
 )
 
 // closestVariables returns the variables that are most similar to an unknown name, or none if none is similar.
@@ -33,7 +35,7 @@ func closestVariables(name string, all []field) (closest []field) {
 		known, isOurs := strings.CutPrefix(f.Name, prefix)
 		distance, isSimilar := nameDistance(given, known)
 		switch {
-		case !isOurs || !isSimilar:
+		case !isOurs || !isSimilar || isOfAnApp(given, known):
 		case closest == nil || distance < least:
 			closest, least = []field{f}, distance
 		case distance == least:
@@ -62,12 +64,13 @@ func withoutSeparators(name string) string {
 	return strings.Join(strings.FieldsFunc(name, isSeparator), "")
 }
 
-func significantWords(name string) (words []string) {
+// wordsWithout returns the words of a name that are not ignored, with ours instead of their synonyms.
+func wordsWithout(ignored []string, name string) (words []string) {
 	for word := range strings.FieldsFuncSeq(name, isSeparator) {
 		if synonyms[word] != "" {
 			word = synonyms[word]
 		}
-		if !slices.Contains(fillerWords, word) {
+		if !slices.Contains(ignored, word) {
 			words = append(words, word)
 		}
 	}
@@ -79,7 +82,7 @@ func nameDistance(given, known string) (distance int, isSimilar bool) {
 	// Two changed letters make another word of a short name, such as PATH of AUTH.
 	const longName = 6
 	a, b := withoutSeparators(given), withoutSeparators(known)
-	givenWords, knownWords := significantWords(given), significantWords(known)
+	givenWords, knownWords := wordsWithout(fillerWords, given), wordsWithout(fillerWords, known)
 	switch {
 	case a == b:
 		return 0, true
