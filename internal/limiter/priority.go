@@ -44,6 +44,17 @@ func (w *waiterHeap) Pop() any {
 	return last
 }
 
+// TryAcquire acquires a permit if one is free. If it returns true, the caller must call Release.
+func (q *PrioritySemaphore[User]) TryAcquire() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.free == 0 {
+		return false
+	}
+	q.free--
+	return true
+}
+
 // Acquire waits for a permit. If it returns nil, the caller must call Release.
 func (q *PrioritySemaphore[User]) Acquire(ctx context.Context, who User, priority int64) error {
 	q.mu.Lock()

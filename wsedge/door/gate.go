@@ -2,6 +2,7 @@ package door
 
 import (
 	"container/list"
+	"context"
 	"net"
 	"net/netip"
 	"sync"
@@ -11,8 +12,8 @@ import (
 	"github.com/tidewire/tidewire/wsedge/limits"
 )
 
-// gate counts connections, in all and by address, and lists the handshakes in the order in which
-// they began.
+// gate counts connections, in all and by address. It lists the handshakes, and the connections that wait for
+// theirs, in the order in which they began.
 type gate struct {
 	limits *limits.Limits
 	all    limiter.Slots // connections
@@ -21,6 +22,7 @@ type gate struct {
 	addresses  map[netip.Addr]int
 	handshakes map[net.Conn]*list.Element
 	order      list.List // of handshake, the oldest first
+	waiting    list.List // of the functions that end the waits of new connections, the oldest first
 }
 
 type handshake struct {
@@ -123,4 +125,28 @@ func (g *gate) remove(conn net.Conn) {
 		g.order.Remove(e)
 		delete(g.handshakes, conn)
 	}
+}
+
+// waitersPerHandshake is how many connections may wait for each handshake that the limit allows. One that waits takes
+// about a quarter of the memory.
+const waitersPerHandshake = 4
+
+// beginWait moves a connection from the handshakes to those that wait. endWait must follow. If too many wait, it ends
+// the wait of the oldest, whose turn would come last, and reports that.
+func (g *gate) beginWait(conn net.Conn, end context.CancelFunc) (place *list.Element, displaced bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.remove(conn)
+	displaced = g.limits.Handshakes > 0 && g.waiting.Len() >= waitersPerHandshake*g.limits.Handshakes
+	if displaced {
+		g.waiting.Remove(g.waiting.Front()).(context.CancelFunc)()
+	}
+	return g.waiting.PushBack(end), displaced
+}
+
+// endWait removes a connection from those that wait, unless it was displaced before.
+func (g *gate) endWait(place *list.Element) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.waiting.Remove(place)
 }
