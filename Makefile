@@ -204,14 +204,15 @@ microbench: ## the benchmarks of the packages
 bench: ## measures Tidewire beside a bare writer and centrifuge, with a real Kafka (SCENARIO= RUNS= DURATION= DOC= JSON=)
 	CGO_ENABLED=0 $(GO) build -trimpath -o bin/ ./cmd/tidewire ./cmd/tidectl ./cmd/internal/lab/bench/benchkafka
 	cd testdata/bench/centrifuge && CGO_ENABLED=0 $(GO) build -trimpath -o ../../../bin/benchcentrifuge .
-	@$(if $(MOBILE_FLAGS),$(MAKE) --no-print-directory old OLD=$(UNPACED))
+	@$(if $(MOBILE_FLAGS),$(MAKE) --no-print-directory old OLD=$(UNPACED) && $(MAKE) --no-print-directory old OLD=$(PACED))
 	@exec $(if $(filter million clients-150000 mobile,$(SCENARIO)),$(OWN_NETWORK)) ./bin/tidectl bench -local $(MOBILE_FLAGS) \
 	  $(if $(SCENARIO),-scenario '$(SCENARIO)') $(if $(RUNS),-runs $(RUNS)) $(if $(DURATION),-duration $(DURATION)) \
 	  $(if $(DOC),-doc $(DOC)) $(if $(JSON),-json $(JSON)) $(if $(KAFKA),-kafka-version $(KAFKA)) $(BENCHFLAGS)
 
-# The scenario mobile compares with 0.6.0, the last release without pacing. A backlog needs this long to show.
+# The scenario mobile compares with 0.6.0, the last release without pacing, and with 0.7.0, the first with it. A backlog needs this long to show.
 UNPACED = 39467066
-MOBILE_FLAGS = $(if $(filter mobile,$(SCENARIO)),-old bin/tidewire-$(UNPACED) -warmup 15s -duration 30s)
+PACED = ae78dcf3
+MOBILE_FLAGS = $(if $(filter mobile,$(SCENARIO)),-old bin/tidewire-$(UNPACED) -previous bin/tidewire-$(PACED) -warmup 15s -duration 30s)
 
 # Where Docker runs, the kernel tracks connections, and only 262,144 of them. It does not in a new network namespace.
 OWN_NETWORK = unshare --net --map-root-user sh -c 'ip link set lo up && exec "$$@"' sh

@@ -31,6 +31,7 @@ var metrics = []Metric{
 	{"busy", "cores busy meanwhile", "%", 0},
 	{"age_p50_s", "age of the oldest row, median", "s", -1},
 	{"age_p99_s", "age of the oldest row, 99%", "s", -1},
+	{"first_publish_s", "answer to the first publish", "s", -1},
 	{"publish_p50_s", "answer to a publish, median", "s", -1},
 	{"publish_max_s", "answer to a publish, worst", "s", -1},
 	{"loaded_s", "time to load the list", "s", -1},
@@ -136,4 +137,7 @@ type Target struct {
 	Over   string  `json:"over,omitempty"` // the limit is for the ratio to this server's value
 	AtMost bool    `json:"at_most"`        // the limit is a maximum; false: a minimum
 	Bound  float64 `json:"bound"`
+	// Slack allows for noise in a maximum with Over. If it is not zero, the limit is for the value
+	// itself: Bound times the other server's highest run, plus Slack.
+	Slack float64 `json:"slack,omitempty"`
 }

@@ -189,9 +189,16 @@ func (p *phone) watch(ctx context.Context, warmup, window time.Duration) (map[st
 	connection, ctx := errgroup.WithContext(ctx)
 	connection.Go(func() error { return p.stayConnected(ctx) })
 	began := time.Now()
+	p.publishAt = began.Add(publishInterval)
+	if p.activity == watchAndAskLate {
+		p.publishAt = began.Add(warmup)
+	}
 	p.sampleAges(ctx, began, warmup)
 	received := p.path.Received()
 	p.beginWindow()
+	if p.activity == watchBeside {
+		connection.Go(func() error { return p.path.Upload(ctx) })
+	}
 	ages := p.sampleAges(ctx, began, warmup+window)
 	interrupted := ctx.Err()
 	stop()
@@ -205,7 +212,10 @@ func (p *phone) watch(ctx context.Context, warmup, window time.Duration) (map[st
 	}
 	// Without this, a server that never answers would have the best figure.
 	if len(p.unanswered) > 0 {
-		p.answers.add(int64(time.Since(slices.MinFunc(slices.Collect(maps.Values(p.unanswered)), time.Time.Compare))))
+		p.onAnswer(slices.Min(slices.Collect(maps.Keys(p.unanswered))))
+	}
+	if p.firstAnswer > 0 {
+		values["first_publish_s"] = p.firstAnswer.Seconds()
 	}
 	if p.answers.quantile(1) > 0 {
 		values["publish_p50_s"], values["publish_max_s"] = p.answers.quantile(0.5).Seconds(), p.answers.quantile(1).Seconds()
@@ -220,6 +230,9 @@ func (p *phone) beginWindow() {
 	if p.slowsTo != 0 {
 		p.path.SetRate(p.slowsTo)
 	}
+	if p.jumpsTo != 0 {
+		p.path.SetRoundTrip(p.jumpsTo)
+	}
 	if p.activity == watchUpload {
 		p.publish(uploadSize)
 	}
@@ -228,11 +241,13 @@ func (p *phone) beginWindow() {
 // sampleAges samples the age of the oldest row until a time after began, and publishes meanwhile.
 func (p *phone) sampleAges(ctx context.Context, began time.Time, until time.Duration) *histogram {
 	ages := new(histogram)
-	publishes := p.activity == watchList || p.activity == watchPlain
 	for mono.Sleep(ctx, sampleInterval) == nil && time.Since(began) < until {
 		ages.add(int64(min(time.Since(p.oldest()), time.Since(began))))
-		if publishes && p.publishes < int(time.Since(began)/publishInterval) {
-			p.publish(publishSize)
+		if time.Now().After(p.publishAt) {
+			p.publishAt = p.publishAt.Add(publishInterval)
+			if p.mayPublish() {
+				p.publish(publishSize)
+			}
 		}
 	}
 	return ages

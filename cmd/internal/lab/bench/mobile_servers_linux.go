@@ -41,6 +41,9 @@ func (s *mobileServers) start(ctx context.Context) error {
 	if err == nil && slices.Contains(o.Servers, ServerTidewire) {
 		err = s.startServer(ServerTidewire, o.Tidewire)
 	}
+	if err == nil && o.Previous != "" {
+		err = s.startServer(ServerPrevious, o.Previous)
+	}
 	if err == nil && o.Old != "" {
 		err = s.startServer(ServerOld, o.Old)
 	}

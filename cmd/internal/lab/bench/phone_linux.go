@@ -39,6 +39,8 @@ type phone struct {
 	server string
 	path   *shaper.Path
 	out    chan []byte
+	// publishAt is the time of the next small publish.
+	publishAt time.Time
 
 	mu          sync.Mutex
 	subscribed  time.Time
@@ -50,6 +52,7 @@ type phone struct {
 	publishes   int
 	unanswered  map[int]time.Time
 	answers     histogram
+	firstAnswer time.Duration // only if the activity separates it from the other answers
 }
 
 // stayConnected reconnects until ctx ends or the server refuses something.
@@ -99,6 +102,11 @@ func (p *phone) connect(ctx context.Context) error {
 	}
 	p.subscribed = time.Now()
 	tasks.Go(func() { p.write(ctx, conn) })
+	if p.pause > 0 {
+		batches := &batchReader{ctx: ctx, pause: p.pause, packets: make(chan []byte, batchPackets)}
+		tasks.Go(func() { batches.fill(in) })
+		return p.readFrames(batches)
+	}
 	return p.readFrames(in)
 }
 
@@ -125,7 +133,7 @@ func (p *phone) subscription() []byte {
 	if p.activity == loadList {
 		topic = largeTopic
 	}
-	return fmt.Appendf(nil, `{"op":"sub","id":1,"subject":"/%s/*","state":%t}`, topic, p.activity != watchPlain)
+	return fmt.Appendf(nil, `{"op":"sub","id":1,"subject":"/%s/*","state":%t}`, topic, !p.plain)
 }
 
 // write subscribes, and then sends the queue. The reader reports a broken connection.
@@ -147,6 +155,28 @@ func (p *phone) send(op byte, payload []byte) {
 	case p.out <- rig.AppendClientFrame(nil, rig.Fin|op, payload):
 	default:
 	}
+}
+
+// asks reports whether the first publish has a figure of its own.
+func (p *phone) asks() bool { return p.activity == watchAndAsk || p.activity == watchAndAskLate }
+
+// mayPublish reports whether the phone sends the small publish that is due. One that asks waits for
+// its first answer, because publishes until then would measure the same backlog again.
+func (p *phone) mayPublish() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.activity == watchAndPublish || p.asks() && (p.publishes == 0 || p.firstAnswer > 0)
+}
+
+// onAnswer notes for how long a publish has waited.
+func (p *phone) onAnswer(id int) {
+	waited := time.Since(p.unanswered[id])
+	delete(p.unanswered, id)
+	if id == firstPublishID && p.asks() {
+		p.firstAnswer = waited
+		return
+	}
+	p.answers.add(int64(waited))
 }
 
 func (p *phone) publish(size int) {
@@ -223,15 +253,14 @@ func (p *phone) onMessage(text []byte) error {
 		Error json.RawMessage
 	}
 	err = json.Unmarshal(text, &message)
-	sent, isAnswer := p.unanswered[message.ID]
+	_, isAnswer := p.unanswered[message.ID]
 	switch {
 	case err != nil || message.Op == "error" || message.Op == "unsubbed" || message.Error != nil:
 		return fmt.Errorf("%w: %.300s", errRefused, text)
 	case message.Op == "live" && p.activity == loadList:
 		return errLoaded
 	case isAnswer:
-		p.answers.add(int64(time.Since(sent)))
-		delete(p.unanswered, message.ID)
+		p.onAnswer(message.ID)
 	case string(text) == "{}": // The centrifuge library's ping and pong are empty objects.
 		p.send(rig.OpText, text)
 	}

@@ -76,6 +76,8 @@ type Verdict struct {
 	Target Target  `json:"target"`
 	Value  float64 `json:"value"`
 	Met    bool    `json:"met"`
+	// Limit is the target's bound, or what follows from it if the target has a slack.
+	Limit float64 `json:"limit"`
 	// MissedBy is by which share of the limit the value exceeds it.
 	MissedBy float64 `json:"missed_by,omitempty"`
 	Busy     bool    `json:"busy,omitempty"` // see Figure.Busy
@@ -165,18 +167,24 @@ func judge(t Target, figures []Figure) (Verdict, bool) {
 			continue
 		}
 		s, ok := f.Servers[cmp.Or(t.Of, ServerTidewire)]
-		if t.Over != "" {
+		limit := t.Bound
+		switch {
+		case t.Slack != 0:
+			other, measured := f.Servers[t.Over]
+			limit, ok = t.Bound*other.Max+t.Slack, ok && measured
+		case t.Over != "":
 			s, ok = f.Ratios[cmp.Or(t.Of, t.Over)]
 		}
 		if !ok {
 			return Verdict{}, false
 		}
-		v := Verdict{Target: t, Value: s.Median, Busy: f.Busy[cmp.Or(t.Of, ServerTidewire)] || f.Busy[t.Over]}
-		if v.Met = s.Median >= t.Bound; t.AtMost {
-			v.Met = s.Median <= t.Bound
+		v := Verdict{Target: t, Value: s.Median, Limit: limit, Busy: f.Busy[cmp.Or(t.Of, ServerTidewire)] || f.Busy[t.Over]}
+		v.Met = s.Median >= limit
+		if t.AtMost {
+			v.Met = s.Median <= limit
 		}
-		if !v.Met && t.Bound != 0 {
-			v.MissedBy = s.Median/t.Bound - 1
+		if !v.Met && limit != 0 {
+			v.MissedBy = s.Median/limit - 1
 			if !t.AtMost {
 				v.MissedBy = -v.MissedBy
 			}

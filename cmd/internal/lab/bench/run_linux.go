@@ -262,8 +262,11 @@ func (b *bench) prepareLocal() error {
 			return fmt.Errorf("%w: `make bench` builds it", err)
 		}
 	}
-	if _, err := os.Stat(b.o.Old); err != nil && b.o.Old != "" {
-		return fmt.Errorf("%w: `make old OLD=commit` builds bin/tidewire-commit", err)
+	for _, path := range []string{b.o.Old, b.o.Previous} {
+		_, err := os.Stat(path)
+		if err != nil && path != "" {
+			return fmt.Errorf("%w: `make old OLD=commit` builds bin/tidewire-commit", err)
+		}
 	}
 	// A new folder, because the data of an earlier bench is useless here.
 	b.o.Dir = filepath.Join(b.o.Dir, fmt.Sprintf("bench-%d", b.began.Unix()))

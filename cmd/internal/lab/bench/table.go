@@ -16,7 +16,7 @@ import (
 var serverOrder = []string{ServerTidewire, ServerSDK, ServerJWT, ServerTLS, ServerTLSJWT, ServerAvro, ServerProtobuf, ServerDeflate, ServerChained,
 	ServerOneFilter, ServerManyFilters, ServerRareFilters, ServerFourEdges, ServerTwelveEdges,
 	ServerTidewire + onEdge, ServerTidewire + withMapping, ServerTidewire + withMapping + onEdge,
-	ServerOld, ServerOld + onEdge, ServerOld + withMapping, ServerOld + withMapping + onEdge,
+	ServerPrevious, ServerOld, ServerOld + onEdge, ServerOld + withMapping, ServerOld + withMapping + onEdge,
 	ServerFloor, ServerCentrifuge, ServerConsumer}
 
 // columns returns the servers for which an outcome has values.
@@ -148,7 +148,11 @@ func (v Verdict) parts() (name, value, bound, verdict string) {
 	if v.Target.Of != "" {
 		name += " of " + v.Target.Of
 	}
-	if v.Target.Over != "" {
+	switch {
+	case v.Target.Slack != 0:
+		name += " beside the " + v.Target.Over + "'s"
+		bound = "≤ " + number(v.Limit)
+	case v.Target.Over != "":
 		name += " over the " + v.Target.Over + "'s"
 		unit = "×"
 	}

@@ -13,6 +13,8 @@ type Link struct {
 	Down, Up  int
 	RoundTrip time.Duration
 	Loss      float64 // share of the packets that are lost, in each direction
+	// UpQueue is how long the uplink's queue is, if that is more than the usual second.
+	UpQueue time.Duration
 }
 
 // A queue holds a second of its link's rate. The minimum lets TCP's initial window pass a slow link.
@@ -26,6 +28,7 @@ const (
 type queue struct {
 	rate    int
 	delay   time.Duration
+	length  time.Duration
 	loss    float64
 	random  *rand.Rand
 	idleAt  time.Duration // when the link has sent all packets that it has accepted
@@ -38,10 +41,10 @@ type packet struct {
 }
 
 func newQueues(l Link, seed uint64) (down, up *queue) {
-	direction := func(rate int, stream uint64) *queue {
-		return &queue{rate: rate, delay: l.RoundTrip / 2, loss: l.Loss, random: rand.New(rand.NewPCG(seed, stream))}
+	direction := func(rate int, length time.Duration, stream uint64) *queue {
+		return &queue{rate: rate, delay: l.RoundTrip / 2, length: length, loss: l.Loss, random: rand.New(rand.NewPCG(seed, stream))}
 	}
-	return direction(l.Down, 0), direction(l.Up, 1)
+	return direction(l.Down, queueTime, 0), direction(l.Up, max(queueTime, l.UpQueue), 1)
 }
 
 func (q *queue) sendTime(bytes int) time.Duration {
@@ -51,7 +54,7 @@ func (q *queue) sendTime(bytes int) time.Duration {
 // push accepts or drops a packet. One that is lost has still taken its time on the link.
 func (q *queue) push(now time.Duration, data []byte) {
 	sent := max(now, q.idleAt) + q.sendTime(len(data))
-	if sent-now > max(queueTime, q.sendTime(minQueueBytes)) {
+	if sent-now > max(q.length, q.sendTime(minQueueBytes)) {
 		return
 	}
 	q.idleAt = sent

@@ -53,6 +53,18 @@ func TestFullQueueDrops(t *testing.T) {
 	}
 }
 
+func TestUpQueueLengthensOnlyTheUplink(t *testing.T) {
+	down, up := newQueues(Link{Down: 1_000_000, Up: 1_000_000, UpQueue: 4 * time.Second}, 1)
+	for range 1000 {
+		down.push(0, make([]byte, 1000))
+		up.push(0, make([]byte, 1000))
+	}
+	gotDown, gotUp := len(arrivals(down, time.Hour)), len(arrivals(up, time.Hour))
+	if gotDown != 125 || gotUp != 500 {
+		t.Errorf("%d packets arrive down and %d up, want 125 and 500", gotDown, gotUp)
+	}
+}
+
 func TestLossFollowsTheSeed(t *testing.T) {
 	run := func(seed uint64) []time.Duration {
 		q, _ := newQueues(Link{Down: 1_000_000, Loss: 0.05}, seed)

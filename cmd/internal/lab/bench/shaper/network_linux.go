@@ -53,6 +53,8 @@ type Path struct {
 	to       netip.AddrPort
 	down, up *queue
 	received atomic.Int64
+	// uploadPort is the port to which Upload sends. The network's lock guards it.
+	uploadPort uint16
 }
 
 // Open creates the device. It needs the program ip, and CAP_NET_ADMIN in the network namespace.
@@ -169,7 +171,7 @@ func (n *Network) route(data []byte) {
 	copy(data[12:], destination[:])
 	copy(data[16:], source[:])
 	q := p.down
-	if port == p.to.Port() {
+	if port == p.to.Port() || port == p.uploadPort {
 		q = p.up
 	}
 	q.push(time.Since(n.began), data)
@@ -195,8 +197,10 @@ func (n *Network) writeDue() error {
 }
 
 // Dial connects to the server. The client's end uses CUBIC as phones do, whatever the server uses.
-func (p *Path) Dial(ctx context.Context) (net.Conn, error) {
-	conn, err := new(net.Dialer).DialTCP(ctx, "tcp", netip.AddrPort{}, p.to)
+func (p *Path) Dial(ctx context.Context) (net.Conn, error) { return dial(ctx, p.to) }
+
+func dial(ctx context.Context, to netip.AddrPort) (net.Conn, error) {
+	conn, err := new(net.Dialer).DialTCP(ctx, "tcp", netip.AddrPort{}, to)
 	if err != nil {
 		return nil, err
 	}
@@ -218,6 +222,13 @@ func (p *Path) SetRate(rate int) {
 	p.network.mu.Lock()
 	defer p.network.mu.Unlock()
 	p.down.rate, p.up.rate = rate, rate
+}
+
+// SetRoundTrip changes the round trip for the packets that follow.
+func (p *Path) SetRoundTrip(roundTrip time.Duration) {
+	p.network.mu.Lock()
+	defer p.network.mu.Unlock()
+	p.down.delay, p.up.delay = roundTrip/2, roundTrip/2
 }
 
 // Received returns the bytes of the IP packets that have reached the client.
