@@ -34,6 +34,7 @@ type heldKey struct {
 	asking bool        // an op waits for its answer
 	stuck  string      // the code with which any other value would be refused too
 	retry  *time.Timer // set until the next op may be sent
+	hurry  func()      // ends the latest backoff, if that still runs
 }
 
 // Hold puts a value under a key of the topic of TIDEWIRE_PRESENCE, for as long as the client is connected and
@@ -249,13 +250,30 @@ func (k *heldKey) sendLater(a *answer) {
 		k.refusals++
 	}
 	var timer *time.Timer
-	timer = k.c.later(wait, isVerdict, func() {
+	again := func() {
 		if k.retry == timer {
 			k.retry = nil
 			k.send()
 		}
-	})
+	}
+	calls := k.c.tokenCalls.Load()
+	timer = k.c.later(wait, isVerdict, again)
 	k.retry = timer
+	k.hurry = func() {
+		if isVerdict && timer.Stop() {
+			k.c.withToken(true, calls, again)
+		}
+	}
+}
+
+// retryHolds ends the backoff of refused holds, because the user may just have got the permission. A wait that the
+// node has asked for goes on. mu is held.
+func (c *Client) retryHolds() {
+	for _, k := range c.held {
+		if k.hurry != nil {
+			k.hurry()
+		}
+	}
 }
 
 func (k *heldKey) stopRetry() {

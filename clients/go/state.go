@@ -356,6 +356,9 @@ func (s *Subscription) show(now []newest) {
 			s.push(r.copy())
 		}
 	}
+	if s.refusals > 0 {
+		s.c.retryHolds()
+	}
 	s.placed, s.broken, s.refusals = true, false, 0
 	s.updateFreshness()
 	s.stir()

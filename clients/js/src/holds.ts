@@ -19,6 +19,7 @@ interface Wire {
   _isAsking?: boolean;
   _isStuck?: boolean; // another value would be refused too, and count as a bad request
   _retry?: Timer; // set until the next op may be sent
+  _refusedAt?: number; // The key has been in its backoff since this time. A wait that the node has asked for has none.
 }
 
 /** A subject that is held. */
@@ -85,6 +86,16 @@ export class Holds {
     for (const key of [...this._keys.values()]) this._send(key);
   }
 
+  /**
+   * Ends the backoff of refused holds, because the user may just have got the permission. Their token must have been
+   * asked for after `since`, by default after their refusal.
+   */
+  _retryNow(since?: number): void {
+    for (const key of [...this._keys.values()]) {
+      if (key._wire._refusedAt !== undefined) this._endBackoff(key, since ?? key._wire._refusedAt);
+    }
+  }
+
   _disconnected(): void {
     for (const key of [...this._keys.values()]) {
       key._previous = key._wire._full ?? key._previous;
@@ -110,7 +121,7 @@ export class Holds {
         this._reset(key, why());
       } else if (this._link._conn?._speaksFor(user)) {
         clearTimeout(key._wire._retry);
-        key._awaited = key._wire._retry = undefined;
+        key._awaited = key._wire._retry = key._wire._refusedAt = undefined;
         this._send(key);
       }
     }
@@ -178,15 +189,23 @@ export class Holds {
 
   private _sendLater(key: Key, waitMs: number): void {
     const wire = key._wire;
-    const again = (): void => {
-      wire._retry = undefined;
-      this._send(key);
-    };
     const refusedAt = now();
     wire._sent = undefined;
+    wire._refusedAt = waitMs ? undefined : refusedAt;
     clearTimeout(wire._retry);
-    // After a verdict, a fresher token may have the permission.
-    wire._retry = unref(waitMs ? setTimeout(again, waitMs) : setTimeout(() => this._link._conn?._await(again, refusedAt), backoff(key._refusals++)));
+    wire._retry = unref(waitMs ? setTimeout(() => this._sendAgain(key), waitMs) : setTimeout(() => this._endBackoff(key, refusedAt), backoff(key._refusals++)));
+  }
+
+  /** After a verdict, a token that is fresher than `since` may have the permission. */
+  private _endBackoff(key: Key, since: number): void {
+    clearTimeout(key._wire._retry);
+    key._wire._refusedAt = undefined;
+    this._link._conn?._await(() => this._sendAgain(key), since);
+  }
+
+  private _sendAgain(key: Key): void {
+    key._wire._retry = undefined;
+    this._send(key);
   }
 
   /** The node has one key less, so one that was too many may fit. */

@@ -94,9 +94,12 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     return [...this._queues.values()].flat();
   }
 
-  /** A publish waits for its acknowledgement, was not made during the current pause, and waits for no reply. */
+  /**
+   * A publish waits for its acknowledgement, and was not made during the current pause. One that waits with `after`
+   * counts too, because the earlier request may be answered at any moment.
+   */
   get _hasUnsent(): boolean {
-    return [...this._queues.values()].some((queue) => !this._dependents._mustWait(queue[0] as Publish) && queue.some((p) => !isIn(p, 'deferred')));
+    return [...this._queues.values()].some((queue) => queue.some((p) => !isIn(p, 'deferred')));
   }
 
   /** A publish that may not be retried is in flight, so it would fail if the connection were replaced. */

@@ -21,6 +21,8 @@ export interface ListOwner {
   _isOffline(): boolean;
   /** The user may no longer see the records of this subject. */
   _forbidden(subject: string): void;
+  /** A list that was forbidden is live again. */
+  _permitted(): void;
   /** Returns whether it is this list's turn to repeat a request that the node has counted as bad. */
   _mayErr(): boolean;
   /** Starts the subscription of a list. Throws if the client has ended or cannot connect. */
@@ -279,6 +281,7 @@ export class Source extends Emitter<{ snapshot: Snapshot; checked: void }> imple
   }
 
   _live(): void {
+    if (this._refusal && takesRecords(this._refusal)) this._owner._permitted();
     this._isLive = true;
     this._isWithheld = false;
     this._error = this._refusal = this._fallback = undefined;

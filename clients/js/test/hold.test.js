@@ -41,6 +41,24 @@ test('a pause lets go, and a resume holds the newest value', async (t) => {
   assert.deepEqual([seen, k.hold('/p/anna', 1).error.code], [['/p/anna/r.1', undefined, '/p/anna/r.2', 'closed'], 'closed']);
 });
 
+test('a resume ends the backoff of a refused hold with a fresh token, but not a wait for retry_ms', async (t) => {
+  let calls = 0;
+  const { k, accept } = await stand(t, { token: () => `t${++calls}` });
+  const [delayed, refused] = [k.hold('/p/delayed', 1), k.hold('/p/refused', 1)];
+  const node = await accept();
+  node.say({ op: 'authed', id: (await node.hear('auth')).id, expires: null });
+  const [first, second] = [await node.hear('hold'), await node.hear('hold')];
+  const resumed = new Promise((resolve) => refused.onChange(() => resolve(k.resume())));
+  node.say({ op: 'error', id: first.id, code: 'unavailable', retry_ms: 600_000 });
+  node.say({ op: 'error', id: second.id, code: 'forbidden' });
+  await resumed;
+  await new Promise(setImmediate);
+  assert.equal(calls, 2);
+  const auth = await node.hear('auth');
+  node.say({ op: 'authed', id: auth.id, expires: null });
+  assert.deepEqual([auth.token, (await held(node)).subject, delayed.error.code], ['t2', '/p/refused', 'unavailable']);
+});
+
 test('a hold does not go on without its user', async (t) => {
   let token = jwt('anna');
   const { k, accept } = await stand(t, { token: () => token });

@@ -188,7 +188,7 @@ test('dismiss gives up a request from before a reload, but not one that is just 
   assert.equal(await asked, 'done');
 });
 
-test('a request with after waits for the reply over a reload, without a listener, and holds up no pause', async (t) => {
+test('a request with after waits for the reply over a reload, without a listener', async (t) => {
   const { node, told, open, listen, ask, answer } = await desk(t);
   const first = open();
   first.pause();
@@ -197,10 +197,8 @@ test('a request with after waits for the reply over a reload, without a listener
   await first.close();
   const k = open();
   await eventually('sent', () => states(k) === 'create sent,comment queued');
-  let isPaused = false;
-  k.on('paused', () => (isPaused = true));
-  k.pause();
-  assert.ok(isPaused);
+  await k.pause(); // No reply comes, so the pause gives up.
+  assert.equal(states(k), 'create sent,comment queued');
   k.resume();
   await k.publish('/t/1', 1);
   assert.deepEqual(node.pubs.map((p) => p.subject), ['/commands/new', '/t/1']);

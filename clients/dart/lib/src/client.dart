@@ -78,6 +78,7 @@ final class Tidewire {
       report: _report,
       warnings: Warnings(onWarning),
       onLimit: (subject, {required isTemporary}) => _outbox.noteLimit(subject, isTemporary: isTemporary),
+      onPermitted: () => _holds.retry(),
     ));
     final listCache = ListCache(_userStore);
     _lists = Lists(_links, listCache, _publish);

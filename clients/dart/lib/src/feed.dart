@@ -173,6 +173,7 @@ final class Feed extends Subscription {
       ..asOf = staleSince ?? link!.heardAt;
     cache.endFallback();
     _wasLive = true;
+    if (_isRevoked) links.settings.onPermitted();
     _isRevoked = false;
     _error = null;
     _tokenRefused = null;

@@ -108,6 +108,7 @@ final class Holds implements Rider {
   var _hasUser = false; // the latest token has named somebody
   var _isPolling = false; // a timer asks for a token
   final _pollBackoff = Backoff();
+  final _retries = <void Function()>{}; // Each of these functions follows a backoff that still runs.
 
   Link get _link => _links.first;
 
@@ -137,6 +138,13 @@ final class Holds implements Rider {
         ..show(key.full, _loggedOut);
     }
     if (_keys.isNotEmpty) _sendSoon();
+  }
+
+  /// Ends the backoff of refused holds, because the user may just have got the permission.
+  void retry() => [..._retries].forEach(_endBackoff);
+
+  void _endBackoff(void Function() then) {
+    if (_retries.remove(then)) then();
   }
 
   /// Ends all holds.
@@ -213,12 +221,16 @@ final class Holds implements Rider {
       ..sent = null
       ..waits += 1;
     final calls = _links.settings.login.calls;
-    _link.later(wait ?? key.backoff.next(), () async {
+    Future<void> again() async {
       // A fresher token may have the permission.
       if (wait == null && key.holds.isNotEmpty) await _link.renew(after: calls);
       key.waits = max(0, key.waits - 1); // the connection may have ended just after the renewal
       _sendAll();
-    });
+    }
+
+    if (wait != null) return _link.later(wait, again);
+    _retries.add(again);
+    _link.later(key.backoff.next(), () => _endBackoff(again));
   }
 
   /// The node has one key less, so one that was too many may fit.
@@ -244,6 +256,7 @@ final class Holds implements Rider {
   @override
   void broke(int? closeCode) {
     _isPolling = false;
+    _retries.clear();
     for (final key in _keys.values) {
       key
         ..previous = key.full ?? key.previous

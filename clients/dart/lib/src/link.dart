@@ -24,6 +24,7 @@ typedef Settings =
       void Function(TidewireException) report,
       Warnings warnings,
       void Function(String subject, {required bool isTemporary}) onLimit,
+      void Function() onPermitted, // A list that was forbidden is live again.
     });
 
 /// A user of a link: a subscription or the outbox.

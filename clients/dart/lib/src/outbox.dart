@@ -71,8 +71,9 @@ final class Outbox implements Rider, ReplyHandler {
   List<Pending> get pending => [for (final entry in _outboxStore.waiting) entry.pending];
   List<Refused> get refused => [for (final entry in _outboxStore.refused) entry.refused];
 
-  /// No publish waits to be sent, apart from those that wait for the end of a pause or for a reply.
-  bool get isDrained => _unblocked(_all).every((entry) => entry.waitsForResume);
+  /// No publish waits to be sent, apart from those that wait for the end of a pause. One that waits with `after` counts
+  /// too, because the earlier request may be answered at any moment.
+  bool get isDrained => _all.every((entry) => entry.isStoredAsSent || entry.waitsForResume);
 
   /// Returns the entries that are not sent yet, and do not wait for a reply by themselves or behind another one.
   static Iterable<OutboxEntry> _unblocked(Iterable<OutboxEntry> entries) sync* {

@@ -139,6 +139,11 @@ class Run {
     const o = JSON.parse(json.join(' ') || '{}');
     if (!this.client) this.make({});
     if (what === 'close') return this.client.close().then(() => this.subs.forEach((s) => s.told.push(['closed', {}])));
+    if (what === 'begins' && name === 'pause') {
+      const queue = new Queue();
+      this.pubs.set(subject, queue);
+      return void this.client.pause().then(() => queue.push(['ended', {}]));
+    }
     if (what === 'unsub') {
       const s = this.subs.get(name);
       if (s.list) return s.stop();

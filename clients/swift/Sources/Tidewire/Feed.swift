@@ -234,6 +234,7 @@ final class Feed: Subscriber {
         rows.settle()
         staleSince = subscription.staleSince
         asOf = staleSince ?? Date()
+        if isForbidden { links.permitted() }
         error = nil
         isForbidden = false
         isPurged = false

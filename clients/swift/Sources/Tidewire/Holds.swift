@@ -36,6 +36,7 @@ final class Holds: Rider {
     private var closed: TidewireError?
     private var pollBackoff = Backoff(from: 1, to: 24)
     private var isPolling = false  // a timer asks for a token
+    private var retries: [UUID: Engine.Job] = [:]  // Each of these jobs follows a backoff that still runs.
 
     private static let loggedOut = TidewireError(.unauthenticated, "the user has logged out")
 
@@ -78,6 +79,13 @@ final class Holds: Rider {
         }
         if !keys.isEmpty { sendSoon() }
     }
+
+    /// Ends the backoff of refused holds, because the user may just have got the permission.
+    func retry() {
+        for id in Array(retries.keys) { endBackoff(id) }
+    }
+
+    private func endBackoff(_ id: UUID) { retries.removeValue(forKey: id)?() }
 
     private func endAll(_ reason: TidewireError) {
         for holder in keys.flatMap(\.holders) { end(holder, reason) }
@@ -171,11 +179,14 @@ final class Holds: Rider {
             key.waits -= 1
             sendAll()
         }
+        if let wait { return link.later(wait, again) }
         let calls = links.account.tokens.calls
-        link.later(wait ?? key.backoff.next()) { [self] in
+        let id = UUID()
+        retries[id] = { [self] in
             // A fresher token may have the permission.
-            if wait == nil && !key.holders.isEmpty { link.renew(since: calls) { again() } } else { again() }
+            if key.holders.isEmpty { again() } else { link.renew(since: calls) { again() } }
         }
+        link.later(key.backoff.next()) { self.endBackoff(id) }
     }
 
     /// The node has one key less, so one that was too many may fit.
@@ -198,6 +209,7 @@ final class Holds: Rider {
 
     func broke(closeCode: Int?) {
         isPolling = false
+        retries = [:]
         for key in keys {
             key.previous = key.state.subject ?? key.previous
             key.sent = nil

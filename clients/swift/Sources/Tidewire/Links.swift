@@ -7,6 +7,8 @@ final class Links {
     let first: Link
     /// It is called with a subject that was refused with `limit`, and with whether that is asked for again.
     var limited: (Subject, _ isTemporary: Bool) -> Void = { _, _ in }
+    /// It is called when a list that was forbidden is live again.
+    var permitted: () -> Void = {}
     private var all: [Link]
     private(set) var isPaused = false
     private var nextBadRequest = uptime()

@@ -53,8 +53,9 @@ final class Outbox: Rider {
 
     var pending: [Pending] { entries.filter { $0.stage != .new }.map(\.pending) }
 
-    /// At least one publish waits to be sent, apart from those that wait for the end of a pause or for a reply.
-    var hasWork: Bool { unblocked(entries + early).contains { !$0.waitsForResume } }
+    /// At least one publish waits to be sent, apart from those that wait for the end of a pause. One that waits with
+    /// `after` counts too, because the earlier request may be answered at any moment.
+    var hasWork: Bool { (entries + early).contains { !$0.isStoredAsSent && !$0.waitsForResume } }
 
     /// Returns the entries that are not sent yet, and do not wait for a reply by themselves or behind another one.
     private func unblocked(_ all: [OutboxEntry]) -> [OutboxEntry] {

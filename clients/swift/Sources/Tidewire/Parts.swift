@@ -33,6 +33,7 @@ final class Parts {
         account.learned = { [weak self] in self?.holds.learned(isOtherUser: $0) }
         account.verify = { [weak self] in self?.links.verify() }
         links.limited = { [weak self] in self?.outbox.limited($0, isTemporary: $1) }
+        links.permitted = { [weak self] in self?.holds.retry() }
         account.start()
     }
 

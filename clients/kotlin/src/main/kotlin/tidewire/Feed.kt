@@ -205,6 +205,7 @@ internal class Feed(links: Links, private val cacheQueue: ListCacheQueue, val qu
         val hasResumedFromCache = !wasLive && !rows.isWhole
         rows.settle()
         wasLive = true
+        if (error?.isDenial == true) links.permitted()
         error = null
         tokenRefusedAt = null
         refusals.reset()

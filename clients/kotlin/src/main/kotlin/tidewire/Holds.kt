@@ -1,6 +1,8 @@
 package tidewire
 
+import kotlinx.coroutines.Job
 import kotlinx.coroutines.launch
+import kotlinx.coroutines.withTimeoutOrNull
 import kotlinx.coroutines.yield
 import okio.utf8Size
 
@@ -35,6 +37,7 @@ internal class Holds(private val links: Links) : Rider {
     private val pollBackoff = Backoff(links.settings.platform.random)
     private var isPolling = false // a timer asks for a token
     private var closed: TidewireException? = null
+    private var permission = Job() // Its completion ends the backoffs that have begun so far.
 
     /** No hold is sent, so an app in the background that connects for its outbox does not seem to be there. */
     var isPaused = false
@@ -65,6 +68,13 @@ internal class Holds(private val links: Links) : Rider {
             key.show(key.full, loggedOut)
         }
         if (keys.isNotEmpty()) change {}
+    }
+
+    /** Ends the backoff of refused holds, because the user may just have got the permission. */
+    fun retry() {
+        val granted = permission
+        permission = Job()
+        granted.complete()
     }
 
     fun close() {
@@ -152,7 +162,9 @@ internal class Holds(private val links: Links) : Rider {
         key.sent = null
         key.waits++
         val refusedAt = links.settings.login.callCount
-        connection.launch(waitMs ?: key.backoff.nextMs()) {
+        val granted = permission
+        connection.launch(waitMs ?: 0) {
+            if (waitMs == null) withTimeoutOrNull(key.backoff.nextMs()) { granted.join() }
             // A fresher token may have the permission.
             if (waitMs == null && key.values.isNotEmpty()) connection.renew(refusedAt)?.join()
             key.waits--

@@ -177,9 +177,15 @@ internal class Link(
  * The links of a client. A record does not name its subscription, so subjects that overlap need one each.
  *
  * @property limited is called with a subject that was refused with `limit`, and with whether it is asked for again.
+ * @property permitted is called when a list that was denied is live again.
  * @property denied is called with a subject whose rows the user may not keep.
  */
-internal class Links(val settings: Settings, val limited: (String, Boolean) -> Unit, val denied: (String) -> Unit) {
+internal class Links(
+    val settings: Settings,
+    val limited: (String, Boolean) -> Unit,
+    val permitted: () -> Unit,
+    val denied: (String) -> Unit,
+) {
     private val isOffline = MutableStateFlow(false)
     private val all = mutableListOf(Link(settings, isOffline, isPaused = false))
     private var nextBadRequest = settings.platform.monotonic.markNow()

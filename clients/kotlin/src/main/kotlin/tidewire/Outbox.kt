@@ -63,6 +63,9 @@ internal class Outbox(links: Links, private val userStore: UserStore) {
             }
         }
 
+    /** A pause waits for entries with `after` too, because the earlier request may be answered at any moment. */
+    private val hasUnsent: Boolean get() = visible.any { !it.waitsForResume && !it.isStoredAsSent }
+
     /** Runs [job] after the earlier jobs. It runs to its end even if the caller is cancelled. */
     fun <T> enqueue(job: suspend () -> T): Deferred<T> =
         settings.scope.async(start = CoroutineStart.UNDISPATCHED) { mutex.withLock { job() } }
@@ -183,12 +186,12 @@ internal class Outbox(links: Links, private val userStore: UserStore) {
     /** Makes later publishes wait for [resume]. Returns whether there may be earlier ones to [drain]. */
     fun pause(): Boolean {
         releasePaused(isPaused = true)
-        return sendable.isNotEmpty() || adding.isNotEmpty() || (wasResumed && !isLoaded)
+        return hasUnsent || adding.isNotEmpty() || (wasResumed && !isLoaded)
     }
 
     suspend fun drain() {
         enqueue {}.await()
-        pending.first { sendable.isEmpty() }
+        pending.first { !hasUnsent }
     }
 
     fun resume() {

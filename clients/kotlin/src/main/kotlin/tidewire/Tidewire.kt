@@ -80,7 +80,7 @@ public class Tidewire internal constructor(
     private val settings =
         Settings(urls(nodes), inOrder, maxBackoff.inWholeMilliseconds, login, platform, scope, warnings, ::report)
     private val userStore: UserStore = UserStore(store, settings, ::userChanged) { outbox.onPossibleLoss() }
-    private val links: Links = Links(settings, ::limited) { lists.deny(it) }
+    private val links: Links = Links(settings, ::limited, ::permitted) { lists.deny(it) }
     private val lists: Lists = Lists(links, userStore, confined)
     private val outbox: Outbox = Outbox(links, userStore)
     private val holds: Holds = Holds(links)
@@ -431,6 +431,8 @@ public class Tidewire internal constructor(
         // A late collector must hear of the lock, however many errors have followed.
         if (userStore.isLocked && reports.replayCache.none { it.code == "other_user" }) reports.tryEmit(lockedError())
     }
+
+    private fun permitted(): Unit = holds.retry()
 
     private fun limited(subject: String, isTemporary: Boolean): Unit = outbox.replies.limited(subject, isTemporary)
 
