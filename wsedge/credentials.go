@@ -198,7 +198,7 @@ func (s *session) authenticate(op *rights.Request) *protocol.Error {
 	}
 	s.chargeFrames(authFrames)
 	s.srv.api.WarnPlaintextToken(s.plaintextRemedy, s.addr, "")
-	id, oe := s.srv.guard.Identify(s.srv.crew.Context, op.Token)
+	id, oe := s.srv.guard.Identify(rights.WithUser(s.srv.crew.Context, rights.UserOf(s.identity(), s.addr)), op.Token)
 	if oe == nil && op.OnlyUser != "" && op.OnlyUser != id.Subject {
 		oe = &protocol.Error{Code: protocol.CodeOtherUser, Message: "the token names another user than the field user does; nothing has changed: open a new connection for that user"}
 	}

@@ -85,6 +85,11 @@ func (m *metrics) watch(srv *Server) {
 	gauge("tidewire_subscriptions", "Subscriptions of clients.", func() int64 { return srv.delivery.Stats().Subscriptions })
 	gauge("tidewire_open_sockets", "Sockets of clients, handshakes and plain HTTP included.", srv.door.Connections)
 	gauge("tidewire_handshakes", "Sockets of clients that are in the handshake.", srv.door.Handshakes)
+	for what, count := range srv.waitingFor() {
+		m.all = append(m.all, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+			Name: "tidewire_clients_waiting", Help: "Connections and requests that wait, by work: handshake, token, subscription, webhook.", ConstLabels: prometheus.Labels{"work": what},
+		}, func() float64 { return float64(count.Load()) }))
+	}
 	gauge("tidewire_pending_bytes", "Bytes that wait for slow sockets, and of incomplete messages.", srv.limits.Held.Load)
 	gauge("tidewire_replays", "Cursors that read from Kafka.", func() int64 { return srv.delivery.Stats().Replays })
 	gauge("tidewire_replays_waiting", "Cursors that wait to read from Kafka or for their clients.", func() int64 { return srv.delivery.Stats().Waiting })

@@ -72,7 +72,7 @@ func (s *session) partitions(op *rights.Request) *protocol.Error {
 func (s *session) history(op *rights.Request) *protocol.Error {
 	ctx, cancel := s.opContext(&op.Op)
 	defer cancel()
-	past, oe := s.srv.delivery.Past(ctx, &op.Op)
+	past, oe := s.srv.delivery.Past(rights.WithUser(ctx, s.User), &op.Op)
 	if oe == nil && op.Grant.Ended(mono.Milliseconds()) {
 		// The Decider's permission ended while the topic got ready.
 		oe = s.askDecider(ctx, op)

@@ -2,6 +2,7 @@ package wsedge
 
 import (
 	"bytes"
+	"context"
 	"log"
 	"net"
 	"net/http"
@@ -10,6 +11,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/tidewire/tidewire/wsedge/door"
+	"github.com/tidewire/tidewire/wsedge/internal/cpushare"
 )
 
 // ErrServerClosed is what Serve returns after Drain or Close.
@@ -44,6 +46,7 @@ func (srv *Server) newHTTPServer() *http.Server {
 	protocols.SetUnencryptedHTTP2(true)
 	return &http.Server{
 		Handler:           http.HandlerFunc(srv.serveHTTP),
+		BaseContext:       func(net.Listener) context.Context { return cpushare.NewContext(context.Background(), srv.cpu) },
 		Protocols:         &protocols,
 		ReadHeaderTimeout: srv.cfg.Limits.HandshakeTimeout,
 		// Without it the server would wait forever for a body that never comes, even after a 404.

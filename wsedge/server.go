@@ -23,6 +23,7 @@ import (
 	"github.com/tidewire/tidewire/wsedge/delivery"
 	"github.com/tidewire/tidewire/wsedge/door"
 	"github.com/tidewire/tidewire/wsedge/httpapi"
+	"github.com/tidewire/tidewire/wsedge/internal/cpushare"
 	"github.com/tidewire/tidewire/wsedge/internal/removals"
 	"github.com/tidewire/tidewire/wsedge/limits"
 	"github.com/tidewire/tidewire/wsedge/presence"
@@ -159,14 +160,16 @@ type Server struct {
 	guard     *rights.Guard
 	limits    *limits.State
 	crew      *limits.Crew
+	cpu       *cpushare.Share // The contexts of the crew and of HTTP requests carry it to the packages that compute for clients.
 	poller    socket.Poller
 	schedule  schedule
 
 	removals *removals.Log // the keys that Config.Tables has lost; nil without tables
 	removed  chan struct{} // has one slot, and wakes recheckSessions
 
-	askers  limiter.Slots // goroutines that ask the Decider in addition to the sessions' own
-	leaving atomic.Bool   // see Leave
+	askers    limiter.Slots // goroutines that ask the Decider in addition to the sessions' own
+	questions atomic.Int64  // that the Decider has not answered yet
+	leaving   atomic.Bool   // see Leave
 
 	mu         sync.Mutex
 	sessions   map[*session]bool
@@ -182,18 +185,23 @@ func New(cfg Config) (*Server, error) {
 	}
 	srv := &Server{
 		cfg:      cfg,
+		cpu:      cpushare.New(),
 		log:      cfg.Logger.With().Str("component", "edge").Logger(),
 		sessions: make(map[*session]bool),
 		left:     make(chan struct{}),
 		removed:  make(chan struct{}, 1),
+	}
+	if cfg.Decider != nil {
+		srv.cfg.Decider = countedDecider{cfg.Decider, &srv.questions}
 	}
 	srv.schedule.half = max(cfg.Heartbeat, minPulse).Milliseconds() / 2
 	if cfg.Tables != nil {
 		srv.removals = new(removals.Log)
 	}
 	srv.limits, srv.crew = limits.New(&srv.cfg.Limits, srv.log), limits.NewCrew()
+	srv.crew.Context = cpushare.NewContext(srv.crew.Context, srv.cpu)
 	srv.users = &rights.Users{Limits: srv.limits}
-	srv.guard = &rights.Guard{Auth: cfg.Auth, Anonymous: cfg.Anonymous, Revoked: cfg.Revoked, Decider: cfg.Decider, Tables: cfg.Tables, Log: srv.log}
+	srv.guard = &rights.Guard{Auth: cfg.Auth, Anonymous: cfg.Anonymous, Revoked: cfg.Revoked, Decider: srv.cfg.Decider, Tables: cfg.Tables, Log: srv.log}
 	srv.metrics = newMetrics()
 	srv.delivery = delivery.New(delivery.Config{
 		Backend: cfg.Backend, Cache: cfg.Cache, Encoder: cfg.Encoder, Limits: srv.limits, Crew: srv.crew, Log: srv.log, Nodes: cfg.Nodes,

@@ -7,6 +7,7 @@ import (
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cache"
 	"github.com/tidewire/tidewire/wsedge/history"
+	"github.com/tidewire/tidewire/wsedge/internal/cpushare"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 )
 
@@ -33,7 +34,9 @@ func (svc *Service) Past(ctx context.Context, op *protocol.Op) (m protocol.Past,
 	if op.Reverse {
 		n = min(op.History, maxPastRecords)
 	}
+	cpu := cpushare.Begin(ctx, cpushare.Subscription)
 	parts := history.Newest(&op.Subject, nil, n, logs)
+	cpu.Release()
 	for _, part := range parts {
 		m.At = append(m.At, protocol.PartitionPosition{Partition: part.Log.Partition(), Position: part.Bounds.Head})
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/tidewire/tidewire/wsedge/internal/cpushare"
 	"github.com/tidewire/tidewire/wsedge/limits"
 	"github.com/tidewire/tidewire/wsedge/rights"
+	"github.com/tidewire/tidewire/wsedge/socket"
 )
 
 // This file makes new connections wait while the node has no CPU for them.
@@ -31,7 +32,7 @@ func (d *Door) wait(raw net.Conn, deadline *time.Time, acquire func(context.Cont
 	if displaced {
 		d.cfg.Limits.Reached(limits.Handshakes)
 	}
-	waiting := d.cfg.CPU.Waiting(cpushare.Handshake)
+	waiting := d.cpu.Waiting(cpushare.Handshake)
 	waiting.Add(1)
 	err := acquire(ctx)
 	waiting.Add(-1)
@@ -45,6 +46,24 @@ func (d *Door) wait(raw net.Conn, deadline *time.Time, acquire func(context.Cont
 	}
 	*deadline = deadline.Add(time.Since(began))
 	return raw.SetDeadline(*deadline)
+}
+
+// minPatience is how long every client waits for an answer. One that stops sending earlier may still be reading, as a
+// request that is piped into a socket does.
+const minPatience = time.Second
+
+// admit makes a request for a session wait while the node is busy with the tokens and subscriptions of earlier ones. It
+// returns false if the connection must be closed.
+func (d *Door) admit(v *clientConn, deadline *time.Time) bool {
+	if !d.cpu.IsBusy() {
+		return true
+	}
+	raw, began := v.Conn.Conn, time.Now()
+	err := d.wait(raw, deadline, func(ctx context.Context) error { return d.cpu.Admit(ctx, v.user()) })
+	if socket.IsTimeout(err) {
+		d.cfg.Limits.Reached(limits.HandshakeTime)
+	}
+	return err == nil && (time.Since(began) < minPatience || !socket.HasHungUp(raw))
 }
 
 // waitError returns what a read would have returned in place of a wait that has ended with a context's error.

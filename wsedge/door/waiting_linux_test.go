@@ -1,12 +1,14 @@
 package door
 
 import (
+	"io"
 	"net"
 	"testing"
 	"time"
 
 	"github.com/tidewire/tidewire/internal/wait"
 	"github.com/tidewire/tidewire/wsedge/limits"
+	"github.com/tidewire/tidewire/wsedge/rights"
 	"github.com/tidewire/tidewire/wsedge/socket"
 )
 
@@ -46,5 +48,31 @@ func TestNothingIsSignedForAClientThatHasGone(t *testing.T) {
 	ours, _ = d.connectTCP(t)
 	if !d.visit(ours, d.client) {
 		t.Error("a client that stays did not get in")
+	}
+}
+
+// A request for a session whose client has left while it waited is not served.
+func TestNoSessionForAClientThatHasGone(t *testing.T) {
+	until := wait.Within(time.Minute)
+	d := newSecureDoor(t, limits.Limits{HandshakeTimeout: time.Hour}, nil)
+	d.tls = nil
+	for _, hasGone := range []bool{true, false} {
+		permit := d.cpu.Ops.Permit(rights.User{})
+		permit.TryAcquire()
+		ours, theirs := d.connectTCP(t)
+		defer ours.Close()
+		_, _ = io.WriteString(ours, "GET /ws HTTP/1.1\r\n\r\n")
+		until(t, "the client to wait", func() bool { return d.waiters() == 1 })
+		want := "in"
+		if hasGone {
+			socket.CloseWrite(ours) // It could still read an answer.
+			until(t, "its end to arrive", func() bool { return socket.HasHungUp(theirs) })
+			want = ""
+		}
+		time.Sleep(minPatience)
+		permit.Release()
+		if answer, _ := io.ReadAll(ours); string(answer) != want {
+			t.Errorf("the answer is %q, want %q", answer, want)
+		}
 	}
 }

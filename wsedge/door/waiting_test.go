@@ -52,7 +52,7 @@ func (k *slowKey) counts() (signed, most int) {
 	return k.signed, k.most
 }
 
-// A secureDoor is a door with TLS and one permit for handshakes, which does not expire.
+// A secureDoor is a door with TLS and one permit each for handshakes and for ops, which do not expire.
 type secureDoor struct {
 	*Door
 	port    *Queue
@@ -71,10 +71,9 @@ func newSecureDoor(t *testing.T, given limits.Limits, change func(*tls.Config)) 
 	if change != nil {
 		change(server)
 	}
-	cpu := cpushare.New()
-	cpu.Handshakes = cpushare.NewPool(1, time.Hour)
 	given.SetDefaults(1 << 20)
-	d.Door = New(Config{TLS: server, CPU: cpu, Paths: []string{"/ws"}, Handler: greeter{}, Limits: limits.New(&given, zerolog.Nop()), Crew: limits.NewCrew()})
+	d.Door = New(Config{TLS: server, Paths: []string{"/ws"}, Handler: greeter{}, Limits: limits.New(&given, zerolog.Nop()), Crew: limits.NewCrew()})
+	d.cpu.Handshakes, d.cpu.Ops = cpushare.NewPool(1, time.Hour), cpushare.NewPool(1, time.Hour)
 	go func() { _ = d.Serve(d.port) }()
 	t.Cleanup(func() {
 		d.stop()
@@ -115,12 +114,12 @@ func (d *secureDoor) send(conn net.Conn) <-chan bool {
 
 // occupy takes the only permit.
 func (d *secureDoor) occupy() *cpushare.Permit {
-	permit := d.cfg.CPU.Handshakes.Permit(rights.User{})
+	permit := d.cpu.Handshakes.Permit(rights.User{})
 	_ = permit.Acquire(context.Background(), cpushare.OldestFirst)
 	return permit
 }
 
-func (d *secureDoor) waiters() int64 { return d.cfg.CPU.Waiting(cpushare.Handshake).Load() }
+func (d *secureDoor) waiters() int64 { return d.cpu.Waiting(cpushare.Handshake).Load() }
 
 // Clients arrive twice as fast as the node can sign, for much longer than they wait. In order of arrival, the node
 // would soon sign only for those who give up before they are in.
@@ -416,5 +415,36 @@ func TestOneAddressTakesEverySecondTurnAtMost(t *testing.T) {
 		if n := len(slices.DeleteFunc(flood, func(result <-chan bool) bool { return len(result) > 0 })); n < 90 {
 			t.Errorf("only %d of the flood still wait", n)
 		}
+	})
+}
+
+// A crowd that waits to be admitted is not in the queue of ops, where it would delay connected clients and backends.
+func TestCrowdLeavesTheQueueOfOpsShort(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newSecureDoor(t, limits.Limits{}, nil)
+		d.tls = nil
+		permit := d.cpu.Ops.Permit(rights.User{})
+		permit.TryAcquire()
+		const crowd = 200
+		for range crowd {
+			conn := d.connect()
+			d.clients.Go(func() {
+				_, _ = io.WriteString(conn, "GET /ws HTTP/1.1\r\n\r\n")
+				if answer, _ := io.ReadAll(conn); string(answer) != "in" {
+					t.Errorf("the answer is %q", answer)
+				}
+			})
+		}
+		synctest.Wait()
+		d.clients.Go(func() {
+			defer cpushare.Begin(cpushare.NewContext(t.Context(), d.cpu), cpushare.Token).Release()
+			time.Sleep(time.Millisecond)
+			if n := d.waiters(); n < crowd/2 {
+				t.Errorf("a token had its turn when only %d still waited", n)
+			}
+		})
+		synctest.Wait()
+		permit.Release()
+		d.clients.Wait()
 	})
 }

@@ -34,7 +34,7 @@ func (a *API) identify(r *http.Request) (*auth.Identity, *protocol.Error) {
 	client, _ := a.Limits.ClientOf(r)
 	a.WarnPlaintextToken(a.plaintextRemedy(r), client, r.Header.Get("Origin"))
 	// Not the request's context: that of a handshake never ends.
-	return a.Guard.Identify(a.Crew.Context, token)
+	return a.Guard.Identify(rights.WithUser(a.Crew.Context, rights.UserOf(nil, client)), token)
 }
 
 // isSiteLogin reports whether a header Authorization has a scheme that browsers send by themselves

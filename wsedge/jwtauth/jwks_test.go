@@ -19,6 +19,7 @@ import (
 	"github.com/tidewire/tidewire/internal/testutil/printed"
 	"github.com/tidewire/tidewire/internal/testutil/tokentest"
 	"github.com/tidewire/tidewire/wsedge/auth"
+	"github.com/tidewire/tidewire/wsedge/internal/cpushare"
 )
 
 // provider serves a key set.
@@ -437,4 +438,27 @@ func FuzzJWKS(f *testing.F) {
 			}
 		}
 	})
+}
+
+// A provider that is slow to send its keys delays no token that needs none of them.
+func TestFetchHoldsNoPermit(t *testing.T) {
+	p := newProvider(t)
+	p.answer(set(jwk(t, "old", publicOf("RS"))))
+	v := startVerifier(t, p.URL)
+	v.takes(t, tokenOf(t, "RS256", "RS", "old"))
+	v.allowFetch()
+	share := cpushare.New()
+	share.Ops = cpushare.NewPool(1, time.Hour)
+	wasBusy := make(chan bool, 1)
+	keys := set(jwk(t, "new", publicOf("RS2")))
+	p.answer(func(w http.ResponseWriter, r *http.Request) {
+		wasBusy <- share.IsBusy()
+		keys(w, r)
+	})
+	if _, err := v.Authenticate(cpushare.NewContext(t.Context(), share), tokenOf(t, "RS256", "RS2", "new")); err != nil {
+		t.Fatal(err)
+	}
+	if <-wasBusy || share.IsBusy() {
+		t.Error("the permit was held during the fetch, or after the token was verified")
+	}
 }

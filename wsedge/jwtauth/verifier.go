@@ -24,6 +24,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/tidewire/tidewire/wsedge/auth"
+	"github.com/tidewire/tidewire/wsedge/internal/cpushare"
 )
 
 // Config says which tokens are valid. At least one of Secret, SecondSecret, Keys and JWKS is
@@ -148,6 +149,8 @@ func (v *Verifier) Authenticate(ctx context.Context, token string) (*auth.Identi
 	if strings.TrimLeft(token, tokenChars) != "" {
 		return nil, refused("the token is not a JSON Web Token in compact form")
 	}
+	cpu := cpushare.Begin(ctx, cpushare.Token)
+	defer cpu.Release()
 	claims := jwt.MapClaims{}
 	// An error of our own, which is used instead of the library's, as that may quote the token.
 	var known error
@@ -155,7 +158,7 @@ func (v *Verifier) Authenticate(ctx context.Context, token string) (*auth.Identi
 	_, err := v.parser.ParseWithClaims(token, claims, func(t *jwt.Token) (any, error) {
 		asked = true
 		var keys jwt.VerificationKeySet
-		keys, known = v.keysFor(ctx, t)
+		keys, known = v.keysFor(ctx, t, cpu)
 		return keys, known
 	})
 	if err != nil {
@@ -192,8 +195,8 @@ func (v *Verifier) algorithmError() error {
 }
 
 // keysFor returns the keys with which a token may be signed: those for its algorithm, from all
-// sources.
-func (v *Verifier) keysFor(ctx context.Context, t *jwt.Token) (jwt.VerificationKeySet, error) {
+// sources. It releases cpu while it waits for the key set.
+func (v *Verifier) keysFor(ctx context.Context, t *jwt.Token, cpu *cpushare.Op) (jwt.VerificationKeySet, error) {
 	var keys jwt.VerificationKeySet
 	if _, ok := t.Header["crit"]; ok {
 		// RFC 7515, section 4.1.11.
@@ -218,9 +221,15 @@ func (v *Verifier) keysFor(ctx context.Context, t *jwt.Token) (jwt.VerificationK
 	}
 	if v.jwks != nil && !signedWith(t, keys.Keys) {
 		// The set is used only if no other key fits, as its server may be down.
-		set, err := v.jwks.keysFor(ctx, t)
-		if err != nil {
-			return keys, err
+		set := v.jwks.find(t)
+		if len(set) == 0 {
+			cpu.Release()
+			var err error
+			set, err = v.jwks.keysFor(ctx, t)
+			if err != nil {
+				return keys, err
+			}
+			cpu.Acquire()
 		}
 		keys.Keys = nil
 		for _, k := range set {

@@ -37,11 +37,15 @@ type Config struct {
 //  1. Only a complete, well-formed answer with status 200 can allow something.
 //  2. An answer is used only as long as it says, and only for exactly the same question.
 //  3. At most maxAsking questions are sent at the same time, half as many for one user. Others wait,
-//     within their time limit.
+//     for at most Config.Timeout. A question that is sent has that time again for its answer.
+//  4. A renewal (auth.Question.Fresh) waits behind at most maxAsking other questions that are no renewals.
 type Client struct {
 	cfg   Config
 	http  *http.Client
 	turns *limiter.FairSemaphore[string] // one for each question that was sent
+	// firstQuestions has a permit for each question that is no renewal, and holds a turn or waits for one. Otherwise
+	// the permissions of connected clients would expire while their renewals wait behind a crowd.
+	firstQuestions *limiter.FairSemaphore[string]
 
 	mu      sync.Mutex
 	answers map[[32]byte]answer
@@ -78,6 +82,7 @@ func New(cfg Config) *Client {
 	}
 	return &Client{
 		cfg: cfg, turns: limiter.NewFairSemaphore[string](maxAsking), answers: make(map[[32]byte]answer),
+		firstQuestions: limiter.NewFairSemaphore[string](maxAsking),
 		http: &http.Client{
 			Transport: trust.Transport(&http.Transport{
 				Proxy: http.ProxyFromEnvironment, MaxIdleConnsPerHost: maxAsking, MaxConnsPerHost: maxAsking, IdleConnTimeout: time.Minute,
@@ -104,7 +109,7 @@ func (c *Client) Decide(ctx context.Context, q auth.Question) (auth.Decision, er
 			return d, nil
 		}
 	}
-	d, err := c.ask(ctx, q.User, body)
+	d, err := c.ask(ctx, q, body)
 	if !errors.Is(ctx.Err(), context.Canceled) {
 		// A canceled question says nothing about the service: the client has disconnected.
 		c.report(err)
@@ -116,14 +121,38 @@ func (c *Client) Decide(ctx context.Context, q auth.Question) (auth.Decision, er
 	return d, nil
 }
 
-func (c *Client) ask(ctx context.Context, user string, body []byte) (auth.Decision, error) {
+// awaitTurn waits until a question may be sent. After a nil error, the caller must call end.
+func (c *Client) awaitTurn(ctx context.Context, q auth.Question) (end func(), err error) {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
 	defer cancel()
-	end, err := c.turns.Acquire(ctx, user, nil)
+	leave := func() {}
+	if !q.Fresh {
+		leave, err = c.firstQuestions.Acquire(ctx, q.User, nil)
+		if err != nil {
+			return nil, err
+		}
+	}
+	endTurn, err := c.turns.Acquire(ctx, q.User, nil)
+	if err != nil {
+		leave()
+		return nil, err
+	}
+	return func() {
+		endTurn()
+		leave()
+	}, nil
+}
+
+func (c *Client) ask(ctx context.Context, q auth.Question, body []byte) (auth.Decision, error) {
+	end, err := c.awaitTurn(ctx, q)
 	if err != nil {
 		return auth.Decision{}, fmt.Errorf("%d other requests are waiting for an answer: %w", c.turns.InUse(), err)
 	}
 	defer end()
+	// The time starts now. If the wait counted, a long queue would let each question go just before its time is over,
+	// and the service would work only for answers that nobody waits for.
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
+	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, c.cfg.URL.String(), bytes.NewReader(body))
 	if err != nil {
 		return auth.Decision{}, errors.New("invalid address")

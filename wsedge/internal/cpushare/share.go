@@ -1,26 +1,53 @@
 package cpushare
 
 import (
+	"context"
 	"runtime"
 	"sync/atomic"
 	"time"
+
+	"github.com/tidewire/tidewire/wsedge/rights"
 )
 
-// maxHandshakeHold is several times as long as a signature with an RSA key of 4,096 bits takes on a busy core.
-const maxHandshakeHold = 200 * time.Millisecond
+const (
+	// maxHandshakeHold is several times as long as a signature with an RSA key of 4,096 bits takes on a busy core.
+	maxHandshakeHold = 200 * time.Millisecond
+	// maxOpHold is far longer than a token or a subscription takes, unless it waits for a disk.
+	maxOpHold = 20 * time.Millisecond
+	// maxAdmissions is how many new sessions may be in the queue of ops at once. With only one, a few clients that
+	// keep sending costly ops would let hardly anybody in.
+	maxAdmissions = 32
+)
 
-// A Share is the part of a node's cores that clients get for connecting. Any goroutine may use it.
+// A Share is the part of a node's cores that clients get for connecting and subscribing. Any goroutine may use it.
 type Share struct {
 	// Handshakes has the permits for TLS handshakes.
 	Handshakes *Pool
+	// Ops has the permits for verifying tokens and starting subscriptions. They are separate, so that no connected
+	// client and no backend waits for a crowd's signatures.
+	Ops *Pool
 
-	waiting [numKinds]atomic.Int64
+	admissions *Pool
+	waiting    [numKinds]atomic.Int64
 }
 
-// New returns a Share of half of the cores.
+// New returns a Share whose pools have permits for half of the cores.
 func New() *Share {
 	half := max(1, runtime.GOMAXPROCS(0)/2)
-	return &Share{Handshakes: NewPool(half, maxHandshakeHold)}
+	return &Share{Handshakes: NewPool(half, maxHandshakeHold), Ops: NewPool(half, maxOpHold), admissions: NewPool(maxAdmissions, time.Minute)}
+}
+
+type shareKey struct{}
+
+// NewContext returns a context whose work counts towards a Share.
+func NewContext(ctx context.Context, s *Share) context.Context {
+	return context.WithValue(ctx, shareKey{}, s)
+}
+
+// FromContext returns the Share of NewContext, or nil.
+func FromContext(ctx context.Context) *Share {
+	s, _ := ctx.Value(shareKey{}).(*Share)
+	return s
 }
 
 // A Kind is a kind of work for which clients wait.
@@ -28,8 +55,62 @@ type Kind int
 
 const (
 	Handshake Kind = iota
+	Token
+	Subscription
 	numKinds
 )
 
 // Waiting returns the number of clients that wait for a kind of work. Whoever makes a client wait adds it.
 func (s *Share) Waiting(kind Kind) *atomic.Int64 { return &s.waiting[kind] }
+
+// IsBusy reports whether an op would have to wait now.
+func (s *Share) IsBusy() bool { return s.Ops.permits.Available() == 0 }
+
+// Admit waits until a new session may begin, which is when the ops that were waiting before it have had their turn.
+// So a node takes clients no faster than it can verify their tokens and start their subscriptions, and the queue of
+// ops stays short for the clients that it has. Its only error is that of ctx.
+func (s *Share) Admit(ctx context.Context, who rights.User) error {
+	admission, turn := s.admissions.Permit(who), s.Ops.Permit(who)
+	defer admission.Release()
+	defer turn.Release()
+	if err := admission.Acquire(ctx, NewestFirst); err != nil {
+		return err
+	}
+	return turn.Acquire(ctx, OldestFirst)
+}
+
+// An Op is a computation for a client, with a permit of Share.Ops. A nil Op has no limit.
+type Op struct {
+	permit  Permit
+	waiting *atomic.Int64
+}
+
+// Begin waits for a permit of the context's Share, for the user of rights.WithUser. Release must follow. Without a
+// Share it returns nil at once.
+func Begin(ctx context.Context, kind Kind) *Op {
+	s := FromContext(ctx)
+	if s == nil {
+		return nil
+	}
+	op := &Op{permit: Permit{pool: s.Ops, who: rights.UserIn(ctx)}, waiting: s.Waiting(kind)}
+	op.Acquire()
+	return op
+}
+
+// Acquire waits for the permit again. It cannot fail: all who are ahead hold theirs for a limited time, and the client
+// would only repeat an op that timed out.
+func (op *Op) Acquire() {
+	if op == nil || op.permit.TryAcquire() {
+		return
+	}
+	op.waiting.Add(1)
+	defer op.waiting.Add(-1)
+	_ = op.permit.Acquire(context.Background(), OldestFirst)
+}
+
+// Release releases the permit if it is held.
+func (op *Op) Release() {
+	if op != nil {
+		op.permit.Release()
+	}
+}

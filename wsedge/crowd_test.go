@@ -1,0 +1,120 @@
+package wsedge_test
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/tidewire/tidewire/cache"
+	"github.com/tidewire/tidewire/internal/testutil/simnet"
+	"github.com/tidewire/tidewire/internal/testutil/tokentest"
+	"github.com/tidewire/tidewire/wsedge"
+	"github.com/tidewire/tidewire/wsedge/auth"
+	"github.com/tidewire/tidewire/wsedge/internal/cpushare"
+	"github.com/tidewire/tidewire/wsedge/internal/edgetest"
+	"github.com/tidewire/tidewire/wsedge/jwtauth"
+	"github.com/tidewire/tidewire/wsedge/rights"
+)
+
+// crowdedEdge returns an edge that verifies real tokens and has one permit for ops, which does not expire. It also
+// returns a valid token, and a handle on that permit.
+func crowdedEdge(t *testing.T, decider auth.Decider) (*edgetest.Edge, string, *cpushare.Permit) {
+	const secret = "a secret of thirty-two characters"
+	verifier, err := jwtauth.New(jwtauth.Config{Secret: func() []byte { return []byte(secret) }, Claim: "tidewire"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	e := edgetest.New(t, cache.Config{}, func(c *wsedge.Config) {
+		c.Auth, c.Anonymous, c.Decider = verifier, edgetest.RightsOf(t, "/one/*"), decider
+	})
+	e.Server.CPU().Ops = cpushare.NewPool(1, time.Hour)
+	token := tokentest.HS256(secret, tokentest.Claims{"sub": "alice", "exp": time.Now().Add(time.Hour).Unix()})
+	return e, token, e.Server.CPU().Ops.Permit(rights.User{})
+}
+
+// awaitArrival lets all that was sent arrive.
+func awaitArrival() {
+	time.Sleep(100 * time.Millisecond)
+	synctest.Wait()
+}
+
+// While the node's share of the cores is taken, each kind of work for a crowd waits. Records still reach their clients.
+func TestCrowdWaitsForTheCPU(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		e, token, permit := crowdedEdge(t, nil)
+		earlier, renews, subscribes := e.Dial(), e.Dial(), e.Dial()
+		earlier.Send(`{"op":"sub","subject":"/one/*"}`)
+		for earlier.Next().Op != "live" {
+		}
+		if !permit.TryAcquire() {
+			t.Fatal("a subscription has kept its permit")
+		}
+		renews.Send(`{"op":"auth","token":%q}`, token)
+		subscribes.Send(`{"op":"sub","subject":"/one/k"}`)
+		var others sync.WaitGroup
+		others.Go(func() { e.Dial() })
+		for _, header := range []string{"", "Authorization: Bearer " + token + "\r\n"} {
+			conn := e.Plain()
+			defer conn.Close()
+			fmt.Fprintf(conn, "GET /history/one/k HTTP/1.1\r\nHost: x\r\n%s\r\n", header)
+			others.Go(func() {
+				if status, _ := bufio.NewReader(conn).ReadString('\n'); status != "HTTP/1.1 200 OK\r\n" {
+					t.Errorf("the history's status is %q", status)
+				}
+			})
+		}
+		awaitArrival()
+		expectWaiting(t, e, map[string]int64{"handshake": 1, "token": 2, "subscription": 2})
+		e.Node.Put("one", 0, []byte("other"), []byte("1"))
+		if m := earlier.Next(); m.Op != "msg" {
+			t.Errorf("the earlier client got %s", m.Op)
+		}
+		permit.Release()
+		others.Wait()
+		if authed, subbed := renews.Next(), subscribes.Next(); authed.Op != "authed" || subbed.Op != "subbed" {
+			t.Errorf("the answers are %s and %s", authed.Op, subbed.Op)
+		}
+		expectWaiting(t, e, nil)
+	})
+}
+
+// lateDecider allows everything after five seconds.
+type lateDecider struct{}
+
+func (lateDecider) Decide(context.Context, auth.Question) (auth.Decision, error) {
+	time.Sleep(5 * time.Second)
+	return auth.Decision{Allow: true, For: time.Hour}, nil
+}
+
+func TestSubHoldsNoPermitWhileTheWebhookDecides(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		e, _, permit := crowdedEdge(t, lateDecider{})
+		c := e.Dial()
+		c.Send(`{"op":"sub","subject":"/one/k"}`)
+		awaitArrival()
+		expectWaiting(t, e, map[string]int64{"webhook": 1})
+		if !permit.TryAcquire() {
+			t.Error("the sub holds the permit")
+		}
+		permit.Release()
+		if m := c.Next(); m.Op != "subbed" {
+			t.Errorf("the answer is %s", m.Op)
+		}
+		expectWaiting(t, e, nil)
+	})
+}
+
+// expectWaiting checks what operators see, in the status and in the metrics.
+func expectWaiting(t *testing.T, e *edgetest.Edge, want map[string]int64) {
+	t.Helper()
+	for _, what := range []string{"handshake", "token", "subscription", "webhook"} {
+		got, isKnown := e.Server.Waiting()[what]
+		if metric := e.Metric("tidewire_clients_waiting", what); !isKnown || got != want[what] || metric != float64(got) {
+			t.Errorf("%s: %d wait, and the metric is %v; want %d", what, got, metric, want[what])
+		}
+	}
+}
