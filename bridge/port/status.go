@@ -16,6 +16,7 @@ type NodeStatus struct {
 	Connections   int64               `json:"connections"`
 	Subscriptions int64               `json:"subscriptions"`
 	Blocked       int64               `json:"blocked"`                 // connections whose socket is full
+	Waiting       map[string]int64    `json:"waiting,omitempty"`       // connections and requests, by what they wait for; nil: the node's version has none
 	Client        string              `json:"client"`                  // where its clients connect, as configured
 	ClusterPort   string              `json:"cluster_port,omitempty"`  // how it is protected; INSECURE if it is not
 	Open          []string            `json:"open,omitempty"`          // parts of its configuration that are open, probably by mistake

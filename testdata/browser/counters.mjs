@@ -38,6 +38,10 @@ export async function run(it) {
   await shows('a node that builds a state', [{ ...node('a', 11, null), state: [{ topic: 'orders', waiting: 3, percent: 40 }] }], ['–', '–']);
   it.check((await page.locator('#node-list').textContent()).includes('indexing orders: 40%'), 'the page does not show how far the state is');
 
+  await shows('a crowd', [{ ...node('a', 11, null), waiting: { handshake: 400, token: 0, webhook: 12 } }, { ...node('b', 11, null), waiting: { handshake: 0 } }], ['–', '–']);
+  const waiting = await page.locator('#node-list dt:text-is("waiting") + dd').allTextContents();
+  it.check(waiting.join('; ') === 'handshake 400, webhook 12; nobody; –', `the page says that these wait: ${waiting}`);
+
   await shows('clients only on edges', [{ ...node('a', 11, null), connections: 0, edges: 2 }], ['–', '–']);
   it.check((await page.locator('#apps-scope').textContent()).endsWith('; 2 edges unknown'), 'the page does not say that it lacks the clients of edges');
 

@@ -102,6 +102,7 @@ func Diagnose(c Cluster, topics []Progress) Report {
 	d.findBacklogs()
 	d.findUnread()
 	d.findBlockedClients()
+	d.findCrowds()
 	slices.SortStableFunc(d.problems, func(a, b Problem) int { return cmp.Compare(b.Level.rank(), a.Level.rank()) })
 
 	r := Report{Level: OK, Headline: "Data flows", Problems: d.problems}

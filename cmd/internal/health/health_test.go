@@ -139,6 +139,10 @@ func TestOneProblemForEachCause(t *testing.T) {
 			f.Nodes[1].Differs = []port.DifferentSettings{{Node: "n1", Settings: []string{"X"}}, {Node: "n3", Settings: []string{"X"}}}
 		}, Notice, "The nodes' settings differ", "n1 and n2 differ in X"},
 		{"blocked clients", func(f *fixture) { f.Nodes[1].Blocked = 2 }, Notice, "2 connections are blocked", "console of n2"},
+		{"a crowd", func(f *fixture) {
+			f.Nodes[0].Waiting = map[string]int64{"token": minCrowd - 1, "replay": 500}
+			f.Nodes[1].Waiting = map[string]int64{"handshake": 4000, "token": 0, "webhook": 12, "replay": 7}
+		}, Notice, "4012 clients are waiting", "On n2 they wait: 4000 for a handshake, 12 for the webhook."},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			f := healthy()

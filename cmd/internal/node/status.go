@@ -33,6 +33,7 @@ func (n *Node) Status() bridge.NodeStatus {
 	}
 	edge, store := n.edge.Stats(), n.store.Stats()
 	s.Connections, s.Subscriptions, s.Blocked, s.Away = edge.Connections, edge.Subscriptions, edge.Blocked, edge.NotServing
+	s.Waiting = n.edge.Waiting()
 	s.Counters = &bridge.Counters{
 		Records: n.metrics.records.Load(), RecordBytes: n.metrics.recordBytes.Load(),
 		Delivered: edge.Delivered, DeliveredBytes: edge.Bytes, Publishes: edge.Acked, NotPublished: edge.NotAcked,

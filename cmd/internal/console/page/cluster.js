@@ -51,6 +51,13 @@ function statesAtWork(n) {
   });
 }
 
+// waitingFor says how many of a node's clients wait, and for what.
+function waitingFor(n) {
+  if (!n.waiting) return '–';
+  const some = Object.entries(n.waiting).filter(([, clients]) => clients > 0);
+  return some.map(([work, clients]) => `${work} ${count(clients)}`).join(', ') || 'nobody';
+}
+
 export function showNodes(nodes, unreachable, rates, groups) {
   const all = [...nodes, ...Object.entries(unreachable).map(([node, why]) => ({ node, unreachable: String(why) }))];
   all.sort((a, b) => (a.node < b.node ? -1 : 1));
@@ -66,6 +73,7 @@ export function showNodes(nodes, unreachable, rates, groups) {
     field(row, 'address', n.client);
     field(row, 'connections', count(n.connections) + (n.blocked ? `, ${count(n.blocked)} blocked` : ''));
     field(row, 'subscriptions', count(n.subscriptions));
+    field(row, 'waiting', waitingFor(n));
     field(row, 'delivered', r ? `${rate(r.delivered)}/s` : '–');
     field(row, 'publishes', r ? `${rate(r.publishes)}/s` : '–');
     field(row, 'coordinates', counted(groups.filter((g) => g.leader === n.node).length, 'group'));
