@@ -19,7 +19,11 @@ func (w frameSource) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func (w frameSource) Frame() { w.s.chargeFrames(1) }
+func (w frameSource) Frame() {
+	if !w.s.takeDuePong() {
+		w.s.chargeFrames(1)
+	}
+}
 
 // Control answers a ping, and passes a pong on to flow control.
 func (w frameSource) Control(kind byte, payload []byte) {

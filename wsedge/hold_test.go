@@ -2,6 +2,7 @@ package wsedge_test
 
 import (
 	"context"
+	"io"
 	"runtime"
 	"strings"
 	"sync/atomic"
@@ -16,7 +17,9 @@ import (
 	"github.com/tidewire/tidewire/internal/testutil/simnet"
 	"github.com/tidewire/tidewire/wsedge"
 	"github.com/tidewire/tidewire/wsedge/internal/edgetest"
+	"github.com/tidewire/tidewire/wsedge/internal/flow"
 	"github.com/tidewire/tidewire/wsedge/presence"
+	"github.com/tidewire/tidewire/wsedge/wsframe"
 )
 
 // Package node tests holds with tokens, tables and Kafka. This file has what needs a Decider or a full socket.
@@ -120,6 +123,29 @@ func TestSlowClientKeepsItsKeyForAGracePeriod(t *testing.T) {
 	if deletions.count.Load() > 0 {
 		t.Error("the key was deleted before its client could connect again")
 	}
+}
+
+// A proxy goes on taking the records of a dead client, which look like a backlog in front of the heartbeat's pings.
+func TestDeadClientWithAHoldAndManyRecordsIsNoticedInTime(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		service := newPresence(t)
+		e := edgetest.New(t, cache.Config{}, func(c *wsedge.Config) { c.Presence, c.Heartbeat = service, time.Second })
+		c := e.DialByHand(0)
+		c.Write(edgetest.Masked(1, `{"op":"hold","subject":"/presence/anna","data":1}`+"\n"+`{"op":"sub","subject":"/one/*"}`))
+		if _, err := c.R.ReadString(wsframe.Ping); err != nil {
+			t.Fatal(err)
+		}
+		ping, _ := c.R.Peek(1 + flow.PayloadSize)
+		c.Write(edgetest.Masked(10, string(ping[1:])))
+		go func() { _, _ = io.Copy(io.Discard, c.R) }()
+		for range 45 {
+			e.Node.Put("one", 0, []byte("k"), []byte(strings.Repeat("1", 4000)))
+			time.Sleep(100 * time.Millisecond)
+		}
+		if held := service.Stats().Held; held != 0 {
+			t.Errorf("%d keys are held after four heartbeats", held)
+		}
+	})
 }
 
 func TestIdleHoldsHaveNoGoroutine(t *testing.T) {

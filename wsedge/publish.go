@@ -3,6 +3,7 @@ package wsedge
 import (
 	"context"
 
+	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/wsedge/audit"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/publish"
@@ -24,6 +25,7 @@ func (s *session) publishQueue() *publish.Queue {
 
 // mayPublishNow checks a publish's content and the rates of its session and its user.
 func (s *session) mayPublishNow(op *rights.Request) *protocol.Error {
+	s.lastPublish.Store(mono.Milliseconds())
 	oe := s.srv.publisher.CheckHeaders(&op.Op)
 	if oe == nil {
 		oe = s.checkEdit(&op.Op)

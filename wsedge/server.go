@@ -58,6 +58,8 @@ type Config struct {
 	// Centrifuge (TIDEWIRE_CENTRIFUGE) serves Centrifugo's SDKs at /connection/websocket.
 	Centrifuge  bool
 	Compression Compression // TIDEWIRE_COMPRESSION, default CompressNone
+	// NoFlowControl (TIDEWIRE_FLOW_CONTROL=off) lets only their sockets limit what WebSockets are sent.
+	NoFlowControl bool
 	// Uncompressed (TIDEWIRE_UNCOMPRESSED_TOPICS) reports whether the records of a topic are never
 	// compressed. Nil: all may be.
 	Uncompressed func(topic string) bool

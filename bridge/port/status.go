@@ -15,7 +15,7 @@ type NodeStatus struct {
 	Away          string              `json:"away,omitempty"`      // why it sends its clients to other nodes, such as "isolated"
 	Connections   int64               `json:"connections"`
 	Subscriptions int64               `json:"subscriptions"`
-	Blocked       int64               `json:"blocked"`                 // connections whose socket is full
+	Blocked       int64               `json:"blocked"`                 // connections that take no data
 	Waiting       map[string]int64    `json:"waiting,omitempty"`       // connections and requests, by what they wait for; nil: the node's version has none
 	Client        string              `json:"client"`                  // where its clients connect, as configured
 	ClusterPort   string              `json:"cluster_port,omitempty"`  // how it is protected; INSECURE if it is not

@@ -50,21 +50,30 @@ func (svc *Service) CheckSlow() {
 	}
 }
 
+// updateBlocked is called when the result of Blocked may have changed. mu is held.
+func (s *Subscriber) updateBlocked() {
+	if s.pacer.takesNoData() {
+		s.svc.blocked.add(s)
+	} else {
+		s.svc.blocked.remove(s)
+	}
+}
+
 // block marks a subscriber as blocked until wait returns. A new goroutine calls wait. If the server
 // is closed, block does nothing and returns false. mu is held.
 func (s *Subscriber) block(wait func() error) bool {
 	if !s.svc.Crew.TryGo(func() { s.unblock(wait()) }) {
 		return false
 	}
-	s.svc.blocked.add(s)
 	s.pacer.block()
+	s.updateBlocked()
 	return true
 }
 
 func (s *Subscriber) unblock(err error) {
 	s.mu.Lock()
-	s.svc.blocked.remove(s)
 	s.pacer.unblock()
+	s.updateBlocked()
 	s.writer.copied = 0
 	s.updateHeld()
 	s.writer.clearInFlight() // encrypted bytes may still wait

@@ -64,6 +64,7 @@ func (s *Subscriber) beginClosing() {
 	s.subs.clear()
 	s.queue.clear()
 	s.unthrottle()
+	s.setUnresponsive(false)
 	s.writer.wakeReader()
 }
 

@@ -47,6 +47,16 @@ func (q *cursorQueue) takeWoken(activate func(*cursor)) {
 
 func (q *cursorQueue) hasActive() bool { return q.first != nil }
 
+// hasActivePlain reports whether a cursor of a subscription that skips no records is active.
+func (q *cursorQueue) hasActivePlain() bool {
+	for c := q.first; c != nil; c = c.next {
+		if !c.sub.skipsRecords() {
+			return true
+		}
+	}
+	return false
+}
+
 func (q *cursorQueue) isActive(c *cursor) bool { return c.next != nil || c == q.last }
 
 // push puts a cursor that is not active at the end of the active ones.

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"testing"
 	"time"
+	"unicode/utf8"
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cache"
@@ -32,6 +33,13 @@ type link struct {
 	pongEvery time.Duration
 	// readEvery makes the client read only during the first 150 ms of each such interval.
 	readEvery time.Duration
+	// uplinkQueue delays what the client sends, as another connection's upload does.
+	uplinkQueue time.Duration
+	// keepsPong makes the client send a pong only when it reads the next data frame, as libcurl does.
+	keepsPong bool
+	// dropsPings makes the client ignore a ping that comes within this time of one that it has answered, as
+	// libwebsockets does while its pong is unsent.
+	dropsPings time.Duration
 }
 
 var (
@@ -45,14 +53,11 @@ type received struct {
 	Elapsed int64 `json:"elapsed_ms"`
 	Timeout int64 `json:"timeout_ms"`
 	at      time.Time
+	written time.Time // of a record of feed
 }
 
 // age returns how long ago a record of feed was written when it arrived.
-func (a *received) age() time.Duration {
-	var value struct{ At int64 }
-	_ = json.Unmarshal(a.Data, &value)
-	return a.at.Sub(time.UnixMilli(value.At))
-}
+func (a *received) age() time.Duration { return a.at.Sub(a.written) }
 
 type phone struct {
 	t      *testing.T
@@ -64,6 +69,7 @@ type phone struct {
 	got      []received
 	pings    int
 	lastPing []byte
+	pongAt   time.Time
 	closed   bool
 }
 
@@ -86,8 +92,8 @@ func newListEdge(t *testing.T, cc cache.Config, change func(*wsedge.Config)) *ed
 func dialPhone(t *testing.T, e *edgetest.Edge, l link) *phone {
 	raw, began := e.DialByHand(0), time.Now()
 	p := &phone{t: t, ctx: t.Context(), link: l}
-	p.uplink = p.carry(func(l link) int { return l.up }, func(b []byte) { _, _ = raw.Conn.Write(b) })
-	downlink := p.carry(func(l link) int { return l.down }, func(frame []byte) {
+	p.uplink = p.carry(func(l link) (int, time.Duration) { return l.up, l.uplinkQueue }, func(b []byte) { _, _ = raw.Conn.Write(b) })
+	downlink := p.carry(func(l link) (int, time.Duration) { return l.down, 0 }, func(frame []byte) {
 		if l.readEvery > 0 {
 			if into := time.Since(began) % l.readEvery; into > 150*time.Millisecond {
 				pause(p.ctx, l.readEvery-into)
@@ -119,8 +125,8 @@ func dialPhone(t *testing.T, e *edgetest.Edge, l link) *phone {
 	return p
 }
 
-// carry returns the queue of one direction of the link.
-func (p *phone) carry(rate func(link) int, deliver func([]byte)) chan []byte {
+// carry returns the queue of one direction of the link, which has a rate and an additional delay.
+func (p *phone) carry(direction func(link) (int, time.Duration), deliver func([]byte)) chan []byte {
 	type packet struct {
 		bytes []byte
 		due   time.Time
@@ -135,8 +141,9 @@ func (p *phone) carry(rate func(link) int, deliver func([]byte)) chan []byte {
 			case b := <-queue:
 				var now link
 				p.change(func(l *link) { now = *l })
-				pause(p.ctx, time.Duration(len(b))*time.Second/time.Duration(rate(now)))
-				underWay <- packet{b, time.Now().Add(now.roundTrip / 2)}
+				rate, delay := direction(now)
+				pause(p.ctx, time.Duration(len(b))*time.Second/time.Duration(rate))
+				underWay <- packet{b, time.Now().Add(now.roundTrip/2 + delay)}
 			}
 		}
 	}()
@@ -162,8 +169,14 @@ func (p *phone) receive(frame []byte) {
 	switch payload := wsframe.Payload(frame); frame[0] {
 	case wsframe.Ping:
 		p.pings++
+		if !utf8.Valid(payload) {
+			p.t.Errorf("a ping has the payload %q, which is no text", payload)
+		}
+		if time.Since(p.pongAt) < p.link.dropsPings {
+			return
+		}
 		p.lastPing = payload
-		if p.link.pongEvery == 0 {
+		if p.link.pongEvery == 0 && !p.link.keepsPong {
 			p.pong()
 		}
 	case wsframe.Close:
@@ -171,7 +184,13 @@ func (p *phone) receive(frame []byte) {
 	default:
 		a := received{at: time.Now()}
 		_ = json.Unmarshal(payload, &a)
+		var written int64
+		_, _ = fmt.Sscanf(string(a.Data[:min(len(a.Data), 24)]), `{"at":%d`, &written)
+		a.written, a.Data = time.UnixMilli(written), nil
 		p.got = append(p.got, a)
+		if p.link.keepsPong {
+			p.pong()
+		}
 	}
 }
 
@@ -179,7 +198,7 @@ func (p *phone) receive(frame []byte) {
 func (p *phone) pong() {
 	if p.lastPing != nil {
 		p.uplink <- []byte(edgetest.Masked(10, string(p.lastPing)))
-		p.lastPing = nil
+		p.lastPing, p.pongAt = nil, time.Now()
 	}
 }
 
@@ -229,6 +248,13 @@ func (p *phone) subscribe(fields string) {
 	p.await("live")
 }
 
+// publish waits for the answer, and returns how long that took.
+func (p *phone) publish() time.Duration {
+	p.t.Helper()
+	p.send(`{"op":"pub","id":1,"subject":"/one/a","data":1}`)
+	return p.await("acked")
+}
+
 // oldestRow lets some time pass, and returns the greatest age that a row had meanwhile.
 func (p *phone) oldestRow(during time.Duration) (oldest time.Duration) {
 	p.t.Helper()
@@ -242,7 +268,7 @@ func (p *phone) oldestRow(during time.Duration) (oldest time.Duration) {
 		if before, ok := written[a.Subject]; ok && a.at.After(began) {
 			oldest = max(oldest, a.at.Sub(before))
 		}
-		written[a.Subject] = a.at.Add(-a.age())
+		written[a.Subject] = a.written
 	}
 	if len(written) == 0 {
 		p.t.Fatal("no record has arrived")

@@ -20,11 +20,36 @@ import (
 // Subscriber.mu guards all fields. The atomic ones may be read without it.
 type pacer struct {
 	flow         flow.Window
+	peer         flow.Peer    // the Owner, if it is one; nil: there is no flow control. Set once
+	listEndedAt  int64        // when a subscription that skips records last ended; 0: never
+	pongAt       int64        // when the last pong of any kind arrived, or else the connection began
+	sincePong    int64        // bytes of records that were sent since then
 	throttledAt  int64        // since when cursors have had to wait for pongs; 0: they have caught up
 	lastText     atomic.Int64 // when the last text frame was sent, by mono.Milliseconds
 	blocked      atomic.Bool  // only the goroutine that waits for the socket may write
 	lagging      bool         // was blocked and has not caught up since
+	unresponsive bool         // records have had to wait, and the client has not answered a ping for seconds
 	pingDeferred bool         // see Subscriber.ping
+}
+
+// slowestLink is the rate, in bytes a second, above which records may be the reason for a late pong.
+const slowestLink = 8000
+
+// sent counts bytes of records that were written to the connection.
+func (p *pacer) sent(n int, now int64) {
+	p.sincePong += int64(n)
+	p.flow.Sent(n, now)
+}
+
+func (p *pacer) pong(payload []byte, now int64) {
+	p.pongAt, p.sincePong = now, 0
+	p.flow.Pong(payload, now)
+}
+
+// mayHaveBacklog reports whether all unanswered pings may be waiting behind records. The socket need not be full for
+// that, because a proxy takes megabytes. With flow control there are pings between the records.
+func (p *pacer) mayHaveBacklog(now int64) bool {
+	return !p.flow.IsOn() && (p.lagging || p.sincePong > (now-p.pongAt)*slowestLink/1000)
 }
 
 func (p *pacer) block() {
@@ -35,6 +60,9 @@ func (p *pacer) block() {
 func (p *pacer) unblock() { p.blocked.Store(false) }
 
 func (p *pacer) isBlocked() bool { return p.blocked.Load() }
+
+// takesNoData reports whether operators see the client as blocked. Flow control usually stops before the socket is full.
+func (p *pacer) takesNoData() bool { return p.isBlocked() || p.unresponsive }
 
 // endLag records that nothing waits for the socket any more.
 func (p *pacer) endLag() { p.lagging = false }

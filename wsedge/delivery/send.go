@@ -76,11 +76,7 @@ func (s *Subscriber) Beat(heartbeat, ping bool) bool {
 	}
 	// The heartbeat comes first, because only the first frame in control decides whether a flush counts for lastText.
 	if heartbeat && !busy {
-		if s.busy.hasDeadline { // A plain heartbeat would cancel the deadline, so the next check is made now.
-			s.busy.checkAt = mono.Milliseconds()
-		} else {
-			s.SendLocked(protocol.Heartbeat{})
-		}
+		s.heartbeat(mono.Milliseconds())
 	}
 	if ping && !s.Stream {
 		s.writer.addFrame([]byte{wsframe.Ping, 0})
@@ -89,6 +85,15 @@ func (s *Subscriber) Beat(heartbeat, ping bool) bool {
 		}
 	}
 	return true
+}
+
+// heartbeat makes the next flush send a heartbeat of the client's protocol. Subscriber.mu is held.
+func (s *Subscriber) heartbeat(now int64) {
+	if s.busy.hasDeadline { // A plain heartbeat would cancel the deadline, so the next check is made now.
+		s.busy.checkAt = now
+	} else {
+		s.SendLocked(protocol.Heartbeat{})
+	}
 }
 
 // WaitRoom blocks the session's reader while too many answers wait for the client.

@@ -62,7 +62,7 @@ type Service struct {
 	subscriptions atomic.Int64
 	slowCloses    atomic.Int64
 	staleLists    atomic.Int64
-	blocked       blockedSet // their socket is full
+	blocked       blockedSet // see Subscriber.Blocked
 	throttled     blockedSet // see throttle.go
 }
 
@@ -199,7 +199,7 @@ type Stats struct {
 	Delivered     int64 // messages
 	Bytes         int64 // of messages, including frame headers
 	SlowCloses    int64 // clients disconnected because they were too slow
-	Blocked       int64 // connections whose socket is full
+	Blocked       int64 // connections whose client takes no data
 	Replays       int64 // cursors that read from Kafka
 	Waiting       int64 // cursors that wait for Kafka or for their clients
 	Throttled     int64 // connections whose records wait for pongs

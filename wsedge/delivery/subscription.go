@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/cache"
+	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/wsedge/internal/removals"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/rights"
@@ -69,6 +70,9 @@ type Subscription struct {
 
 // Ended reports whether the subscription gets no more records. The subscriber's lock is held.
 func (sub *Subscription) Ended() bool { return sub.ended }
+
+// skipsRecords reports whether a newer record of the same key may replace one that waits.
+func (sub *Subscription) skipsRecords() bool { return sub.state || sub.every > 0 }
 
 // cursorFor returns the cursor for a partition, or nil.
 func (sub *Subscription) cursorFor(partition int32) *cursor {
@@ -142,6 +146,9 @@ func (sub *Subscription) end() {
 		return
 	}
 	sub.s.subs.remove(sub.Text)
+	if sub.skipsRecords() {
+		sub.s.pacer.listEndedAt = mono.Milliseconds()
+	}
 	sub.release()
 }
 

@@ -9,32 +9,50 @@ import (
 
 // This file applies flow control to a subscriber. While its flow.Window is full, the subscriber is throttled: a flush
 // sends answers, but reads no cursors.
+//
+// Holding a record back pays only if a newer one may replace it, or if an answer may overtake it. So flow control is on
+// only while a connection has a subscription that skips records or is publishing, and for a minute afterwards. Any other
+// connection gets no pings for it, and only its socket limits it. The answer to a first publish therefore waits behind
+// whatever is in the buffers by then. A connection with holds always has flow control, because without its pings a slow
+// client cannot be told from a dead one.
+//
+// A plain subscription is one that skips nothing. On a connection with flow control it waits for the window too, but
+// not for a client that has stopped answering: see bypassesWindow.
 
 const (
 	// throttleTick is how often a throttled subscriber is flushed without a pong, in milliseconds, because time alone
 	// may open its window or show that it is too slow.
 	throttleTick = 100
+	// keepFlowControl is for how many milliseconds it stays on after a publish or a list, because another is likely to
+	// follow, or a backend's reply.
+	keepFlowControl = 60_000
 	// streamUnsent replaces socket.MaxUnsent for an event stream with a list. Such a stream has no pongs, so only its
 	// socket can show a backlog.
 	streamUnsent = 8 << 10
 )
 
-// A pongReader is an Owner that calls Pong, Received and MessageEnded. Other owners have no flow control.
-type pongReader interface {
-	// IsWorking reports whether it is carrying out an op, during which it reads nothing.
-	IsWorking() bool
-	// IsReceiving reports whether it has read only a part of a message.
-	IsReceiving() bool
+// startFlowControl is called for each new subscription, before its first record. Subscriber.mu is held.
+func (s *Subscriber) startFlowControl(sub *Subscription, now int64) {
+	s.updateFlowControl(now)
+	if s.Stream && sub.state {
+		socket.LimitUnsentTo(s.Conn, streamUnsent)
+	}
 }
 
-// startFlowControl is called for each new subscription. Subscriber.mu is held.
-func (s *Subscriber) startFlowControl(sub *Subscription, now int64) {
-	_, readsPongs := s.owner.(pongReader)
-	switch {
-	case s.Stream && sub.state:
-		socket.LimitUnsentTo(s.Conn, streamUnsent)
-	case !s.Stream && readsPongs && s.pacer.flow.Start(now):
+// updateFlowControl turns flow control on if the connection gains by it now, and otherwise off. Subscriber.mu is held.
+func (s *Subscriber) updateFlowControl(now int64) {
+	peer := s.pacer.peer
+	if peer == nil || !peer.AllowsFlowControl() {
+		return
+	}
+	neededAt := max(s.pacer.listEndedAt, peer.LastPublish())
+	switch gains := s.subs.skipping > 0 || peer.HasHolds() || now-neededAt < keepFlowControl; {
+	case gains && s.pacer.flow.Start(now):
 		s.ping(now)
+	case !gains && s.pacer.flow.IsStarted():
+		s.pacer.flow.Stop()
+		s.pacer.pingDeferred = false
+		s.setUnresponsive(false)
 	}
 }
 
@@ -43,9 +61,9 @@ func (s *Subscriber) ping(now int64) {
 	frame := s.pacer.flow.AppendPing(append(make([]byte, 0, 2+flow.PayloadSize), wsframe.Ping, flow.PayloadSize), now)
 	// A client cannot answer in the middle of a frame. Some libraries stop reading until they can, and coder/websocket
 	// closes the connection after five seconds. So one ping after the message stands for all that were due during it.
-	owner, ok := s.owner.(pongReader)
-	s.pacer.pingDeferred = ok && owner.IsReceiving()
+	s.pacer.pingDeferred = s.pacer.peer.IsReceiving()
 	if !s.pacer.pingDeferred && !s.Ending() {
+		s.pacer.peer.ExpectPong()
 		s.writer.addFrame(frame)
 	}
 }
@@ -64,7 +82,10 @@ func (s *Subscriber) MessageEnded() {
 func (s *Subscriber) Pong(payload []byte) {
 	s.mu.Lock()
 	now := mono.Milliseconds()
-	s.pacer.flow.Pong(payload, now)
+	s.pacer.pong(payload, now)
+	if !s.pacer.flow.IsUnresponsive(now) {
+		s.setUnresponsive(false)
+	}
 	throttled := s.pacer.isThrottled()
 	releasesRecords := throttled && s.pacer.flow.Room(now) > 0
 	s.mu.Unlock()
@@ -85,25 +106,63 @@ func (s *Subscriber) Received(n int) {
 	s.mu.Unlock()
 }
 
-// throttle makes the active cursors wait if the window is full, and reports whether they must. Subscriber.mu is held.
+// bypassesWindow reports whether plain subscriptions have records that are sent although the window is full. The link
+// of an unresponsive client may well be idle, and time that it loses is never made up for them. Subscriber.mu is held.
+func (s *Subscriber) bypassesWindow(now int64) bool {
+	return s.pacer.flow.IsUnresponsive(now) && s.queue.hasActivePlain()
+}
+
+// readPlain is readCursors for plain subscriptions alone. Subscriber.mu is held.
+func (f *flusher) readPlain(s *Subscriber) {
+	last := s.queue.last
+	for s.queue.hasActive() && !f.over() {
+		c := s.queue.pop()
+		if c.sub.skipsRecords() {
+			s.queue.push(c)
+		} else {
+			f.read(s, c)
+		}
+		if s.Ending() || c == last {
+			return
+		}
+	}
+}
+
+// throttle makes the active cursors wait if the window is full, and reports whether nothing is left for another flush
+// until a pong or a timer comes. Subscriber.mu is held.
 func (s *Subscriber) throttle(now int64) bool {
-	if s.pacer.flow.Room(now) > 0 {
+	w := &s.pacer.flow
+	if w.Room(now) > 0 {
 		return false
 	}
-	if owner, ok := s.owner.(pongReader); ok && owner.IsWorking() {
-		s.pacer.flow.Obstructed(now)
+	if s.pacer.peer.IsWorking() {
+		w.Obstructed(now)
 	}
 	if s.pacer.throttle(now) {
 		s.svc.throttled.add(s)
 	}
 	// The tick slows down, so that clients that read nothing cost little.
-	s.WakeAt(now + min(max(throttleTick, s.pacer.flow.Silence(now)/16), maxDelay))
-	return true
+	s.WakeAt(now + min(max(throttleTick, w.Silence(now)/16), maxDelay))
+	s.setUnresponsive(w.IsUnresponsive(now))
+	if w.ShouldRetry(now) {
+		s.ping(now)
+		s.heartbeat(now)
+		return false
+	}
+	return !s.bypassesWindow(now)
 }
 
 // unthrottle is called when no cursor waits any more. Subscriber.mu is held.
 func (s *Subscriber) unthrottle() {
 	if s.pacer.unthrottle() {
 		s.svc.throttled.remove(s)
+	}
+}
+
+// setUnresponsive records whether the client has left records waiting without answering pings. Subscriber.mu is held.
+func (s *Subscriber) setUnresponsive(is bool) {
+	if s.pacer.unresponsive != is {
+		s.pacer.unresponsive = is
+		s.updateBlocked()
 	}
 }

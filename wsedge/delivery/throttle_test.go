@@ -24,8 +24,7 @@ func TestListIsCurrentOnASlowLink(t *testing.T) {
 		feed(t, e, "prices", 8)
 		atMost(t, "the oldest row at first", p.oldestRow(5*time.Second), 3500*time.Millisecond)
 		atMost(t, "the oldest row", p.oldestRow(20*time.Second), 2*time.Second)
-		p.send(`{"op":"pub","id":1,"subject":"/one/a","data":1}`)
-		atMost(t, "a publish", p.await("acked"), 1500*time.Millisecond)
+		atMost(t, "a publish", p.publish(), 1500*time.Millisecond)
 		if len(p.all("stale")) > 0 {
 			t.Error("the list was called stale")
 		}
@@ -50,48 +49,6 @@ func TestListFollowsALinkThatChanges(t *testing.T) {
 			t.Errorf("%d of 300 changes have arrived on a link that is fast again", got)
 		}
 	})
-}
-
-// Each of these links has room for all records, but the pongs suggest otherwise.
-func TestLatePongsDoNotHoldRecordsBack(t *testing.T) {
-	for name, tt := range map[string]struct {
-		link  link
-		later time.Duration // the round trip after five seconds
-	}{
-		"long round trip":    {link{down: mbit50, up: mbit50, roundTrip: 1200 * time.Millisecond}, 1200 * time.Millisecond},
-		"growing round trip": {link{down: mbit50, up: mbit50, roundTrip: 20 * time.Millisecond}, 1500 * time.Millisecond},
-		"merged pongs":       {link{down: mbit50, up: mbit50, pongEvery: time.Second}, 0},
-		"rare pongs":         {link{down: mbit50, up: mbit50, pongEvery: 3 * time.Second}, 0},
-		"no pongs":           {link{down: mbit50, up: mbit50, pongEvery: -1}, 0},
-	} {
-		t.Run(name, func(t *testing.T) {
-			simnet.Bubble(t, func(t *testing.T) {
-				e := newListEdge(t, cache.Config{}, nil)
-				p := dialPhone(t, e, tt.link)
-				time.Sleep(990 * time.Millisecond) // The first pong may be prompt by chance.
-				p.subscribe(`"/prices/*"`)
-				feed(t, e, "prices", 8)
-				time.Sleep(5 * time.Second)
-				p.change(func(l *link) { l.roundTrip = tt.later })
-				atMost(t, "the oldest row at first", p.oldestRow(10*time.Second), 4*time.Second)
-				atMost(t, "the oldest row", p.oldestRow(25*time.Second), tt.later/2+200*time.Millisecond)
-			})
-		})
-	}
-}
-
-// A script reads all that has arrived, and then works for a while.
-func TestClientThatReadsInBatchesGetsAllThereIs(t *testing.T) {
-	for _, every := range []time.Duration{2 * time.Second, 4 * time.Second} {
-		simnet.Bubble(t, func(t *testing.T) {
-			e := newListEdge(t, cache.Config{}, nil)
-			p := dialPhone(t, e, link{down: mbit50, up: mbit50, roundTrip: 100 * time.Millisecond, readEvery: every})
-			p.subscribe(`"/prices/*"`)
-			feed(t, e, "prices", 8)
-			atMost(t, "the oldest row at first", p.oldestRow(5*every), 3*every)
-			atMost(t, "the oldest row", p.oldestRow(8*every), every+200*time.Millisecond)
-		})
-	}
 }
 
 func TestUploadDoesNotFreezeAList(t *testing.T) {
@@ -141,6 +98,7 @@ func TestBusySubjectsDoNotStarveAQuietOne(t *testing.T) {
 		p := dialPhone(t, e, slowLink)
 		p.subscribe(`"/one/reply"`)
 		p.subscribe(`"/ticks/*"`)
+		p.publish() // This is the request.
 		stop := feed(t, e, "ticks", 200)
 		time.Sleep(10 * time.Second)
 		putRow(e, "one", "reply", 0)
@@ -257,6 +215,7 @@ func TestSlowLinkAndASmallCache(t *testing.T) {
 		list, plain := dialPhone(t, e, slowLink), dialPhone(t, e, slowLink)
 		list.subscribe(priceList)
 		plain.subscribe(`"/prices/*"`)
+		plain.publish() // Without flow control, this link's proxy would take all records.
 		feed(t, e, "prices", 40)
 		atMost(t, "the oldest row", list.oldestRow(20*time.Second), 8*time.Second)
 		if n := e.Server.Stats().SlowCloses; n != 1 {

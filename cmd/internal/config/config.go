@@ -106,6 +106,8 @@ type Config struct {
 	AuthRoots   func() *x509.CertPool
 	Centrifuge  bool               // serve Centrifugo's SDKs too
 	Compression wsedge.Compression // of WebSocket messages
+	// NoFlowControl lets only their sockets limit what WebSockets are sent.
+	NoFlowControl bool
 
 	// Uncompressed are the topics whose records are never compressed.
 	Uncompressed      kafkaio.Selectors
@@ -366,6 +368,11 @@ func (e *env) parseEdge(c *Config, p *problems) {
 	if c.Centrifuge, ok = onOff(e.Centrifuge.value); !ok {
 		p.refuse(e.Centrifuge, "want on or off")
 	}
+	flowControl, ok := onOff(e.FlowControl.value)
+	if !ok {
+		p.refuse(e.FlowControl, "want on or off")
+	}
+	c.NoFlowControl = !flowControl
 	if on, ok := onOff(e.Compression.value); on {
 		c.Compression = wsedge.CompressAll
 	} else if ok {

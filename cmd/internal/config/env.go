@@ -96,6 +96,7 @@ type env struct {
 	MaxFrameBytes  setting `envconfig:"TIDEWIRE_MAX_FRAME_BYTES" default:"1048576" range:"1KiB..64MiB" desc:"largest frame from a client, in bytes"`
 	Compression    setting `envconfig:"TIDEWIRE_COMPRESSION" protects:"true" default:"auto" desc:"auto: WebSocket clients that ask for it get compressed records, except Apple's and Node.js. on: those too. off: nobody"`
 	Uncompressed   setting `envconfig:"TIDEWIRE_UNCOMPRESSED_TOPICS" protects:"true" show:"none" shared:"items" desc:"topics whose records are never compressed, because the length of a message would reveal too much; in the form of TIDEWIRE_KAFKA_TOPICS"`
+	FlowControl    setting `envconfig:"TIDEWIRE_FLOW_CONTROL" default:"on" desc:"off: no pings measure what a WebSocket has read, for a library that cannot take them. Lists on slow links then fall behind, and say so"`
 	Centrifuge     setting `envconfig:"TIDEWIRE_CENTRIFUGE" default:"on" desc:"on serves Centrifugo's SDKs at /connection/websocket"`
 
 	TLSCert       setting `group:"TLS for clients" envconfig:"TIDEWIRE_TLS_CERT" protects:"true" show:"none" desc:"PEM file, certificate with its chain: the client port then speaks only https and wss; reloaded when it changes"`

@@ -73,6 +73,15 @@ func TestCompressionOfTheEnvironment(t *testing.T) {
 	}
 }
 
+func TestFlowControlOfTheEnvironment(t *testing.T) {
+	for value, isOff := range map[string]bool{"": false, "on": false, "off": true, "false": true} {
+		setEnv(t, map[string]string{"TIDEWIRE_FLOW_CONTROL": value})
+		if c, err := FromEnv(); err != nil || c.NoFlowControl != isOff {
+			t.Errorf("%q: got %v, %v", value, c.NoFlowControl, err)
+		}
+	}
+}
+
 // Each `docker run` makes a container with a new host name, but the volume keeps the data folder.
 // So a single node keeps the name that its folder has. If the node has peers, or its name is set,
 // the folder must have the same name.
@@ -132,6 +141,7 @@ func TestEveryWrongValueIsNamed(t *testing.T) {
 		{"TIDEWIRE_ISOLATION_GRACE", "soon", "duration"},
 		{"TIDEWIRE_ALLOWED_ORIGINS", "example.com", "https://"},
 		{"TIDEWIRE_COMPRESSION", "gzip", "auto, on or off"},
+		{"TIDEWIRE_FLOW_CONTROL", "auto", "on or off"},
 		{"TIDEWIRE_LOG_LEVEL", "loud", "debug"},
 		{"TIDEWIRE_LOG_FORMAT", "xml", "json or console"},
 	} {

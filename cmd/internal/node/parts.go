@@ -345,7 +345,7 @@ func (n *Node) buildEdge() error {
 		Node: string(cfg.NodeID), Nodes: cfg.ClientNodes,
 		TLS: clientTLS, Hosts: hosts, AllowedOrigins: cfg.AllowedOrigins, HTTP: cfg.HTTP,
 		Heartbeat: cfg.Heartbeat, MaxFrameBytes: int64(cfg.MaxFrameBytes), Limits: cfg.Limits,
-		Compression: cfg.Compression, Uncompressed: cfg.NeverCompressed, Centrifuge: cfg.Centrifuge,
+		Compression: cfg.Compression, Uncompressed: cfg.NeverCompressed, Centrifuge: cfg.Centrifuge, NoFlowControl: cfg.NoFlowControl,
 		Auth: tokens, Anonymous: cfg.Anonymous, Revoked: n.isRevoked, Tables: tables, Decider: decider,
 		Audit: n.audit, Presence: n.presence, Tracer: tracer, Logger: cfg.Log, Registerer: n.metrics.registry,
 	})

@@ -53,7 +53,7 @@ func (h *Holder) UntilLive(c *Client) (subbed string) {
 		switch m.Op {
 		case "subbed":
 			_, subbed, _ = strings.Cut(m.Raw, `,"at":`)
-		case "msg":
+		case "msg", "hb":
 		case "live":
 			return subbed
 		default:

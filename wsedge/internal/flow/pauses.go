@@ -15,8 +15,11 @@ type pauses struct {
 	needed   int64 // the size of a window that the next pause would not fill
 }
 
-// A batch of pongs takes at most this fraction of the silence before it.
-const batchFraction = 16
+const (
+	// A batch of pongs takes at most this fraction of the silence before it.
+	batchFraction = 16
+	maxPause      = 60_000
+)
 
 // length returns for how long the client usually reads nothing, or 0.
 func (p *pauses) length() int64 {
@@ -36,7 +39,7 @@ func (w *Window) notePause(acked, now int64) (size int64) {
 			w.pauses = new(pauses)
 		}
 		p := w.pauses
-		p.silence, p.brokenAt, p.batchEnd = min(silence, maxRoundTrip), now, w.pinged
+		p.silence, p.brokenAt, p.batchEnd = min(silence, maxPause), now, w.pinged
 		p.needed = min((w.sent-w.acked)*pingsPerWindow, maxSize)
 	}
 	p := w.pauses

@@ -5,13 +5,12 @@
 // A socket does not show what a proxy has buffered, so the acknowledgements are pongs. RFC 6455 makes each client
 // return the payload of a ping, which it can only do after it has read everything before that ping.
 //
+// Libraries drop, merge and delay pongs, so a missing one only slows a connection down. See silence.go.
+//
 // The package has no clock and no lock. All times are monotonic milliseconds.
 package flow
 
-import (
-	"encoding/binary"
-	"math"
-)
+import "math"
 
 const (
 	// initialSize is about TCP's initial window.
@@ -40,39 +39,37 @@ const (
 	maxProbeInterval   = 20_000
 	// longDelay is the delay of a pong from which the round trip may be outdated.
 	longDelay = 1000
-
-	// uploadBytes is how much a client must have sent since its last pong for the next one to be behind an upload.
-	uploadBytes = 2 << 10
 )
-
-// PayloadSize is the length of a ping's payload. It has the bytes sent before the ping, the bytes in flight, and the
-// time, so that a Window need not remember its pings.
-const PayloadSize = 16
 
 // A phase says how far the measurement of the round trip is. A probe is a ping with nothing in flight before it: only
 // its delay tells a long round trip, or a runtime that answers late, from a queue.
 type phase uint8
 
 const (
-	off         phase = iota // Start has not been called.
+	off         phase = iota // Start has not been called, or Stop has.
 	unsupported              // A pong without the payload came first. Only one with it leads to steady.
 	starting                 // The first probe is unanswered. Its pong leads to steady.
 	steady                   // No probe is under way. A pong may lead to draining or drained.
-	draining                 // Nothing is sent until all is acknowledged, which leads to drained.
+	draining                 // Nothing is sent until all is acknowledged, which leads to drained. Sending anyway leads to steady.
 	drained                  // The next ping is a probe, and leads to probing.
 	probing                  // A probe is unanswered. Its pong leads to steady.
 )
 
 // A Window decides how many bytes a connection may send, and when it pings. The zero value limits nothing.
 //
+// Before a flush, the caller pings if ShouldPing says so, and sends at most Room. Then it calls Sent, and pings if
+// MustPing says so. While records wait for Room, it calls ShouldRetry and Room again from time to time.
+//
 // Invariants:
 //  1. acked <= pinged <= sent.
-//  2. Room is 0 only if a ping is due, or if an unanswered one follows everything that was sent.
+//  2. Room is 0 only if a ping is due or unanswered.
+//  3. Unless a ping is due, time alone makes Room positive again, within maxFloorWait.
 type Window struct {
-	sent   int64 // bytes of records
-	pinged int64 // sent, at the last ping
-	acked  int64 // sent, at the last ping that was answered
-	size   int64 // how many bytes may be in flight
+	sent         int64 // bytes of records
+	pinged       int64 // sent, at the last ping
+	pingedBefore int64 // sent, at the ping before that
+	acked        int64 // sent, at the last ping that was answered
+	size         int64 // how many bytes may be in flight
 
 	roundTrip int64 // without a queue
 	delay     int64 // of the last pong
@@ -80,7 +77,8 @@ type Window struct {
 	pingedAt     int64
 	probedAt     int64
 	waitingSince int64 // the time of the last pong, or of the oldest unanswered ping if that is later
-	obstructedAt int64 // see Obstructed
+	floorAt      int64 // from when the floor may be used again
+	obstructedAt int64 // when pongs were last known to be behind an upload or a slow op
 	received     int64 // bytes from the client since its last pong
 
 	pauses *pauses // nil until pongs have been late
@@ -92,9 +90,18 @@ func (w *Window) Start(now int64) bool {
 	if w.phase != off {
 		return false
 	}
-	*w = Window{phase: starting, size: initialSize, roundTrip: initialRoundTrip, probedAt: now}
+	*w = Window{
+		phase: starting, size: initialSize, roundTrip: initialRoundTrip, probedAt: now,
+		sent: w.sent, pinged: w.sent, acked: w.sent,
+	}
 	return true
 }
+
+// Stop turns flow control off. The count of bytes goes on, so that a late pong means nothing after the next Start.
+func (w *Window) Stop() { *w = Window{sent: w.sent, pinged: w.sent, acked: w.sent} }
+
+// IsStarted reports whether Start was called last, and not Stop.
+func (w *Window) IsStarted() bool { return w.phase != off }
 
 // IsOn reports whether the client has returned a payload.
 func (w *Window) IsOn() bool { return w.phase > starting }
@@ -102,7 +109,7 @@ func (w *Window) IsOn() bool { return w.phase > starting }
 // step returns how many bytes lie between two pings. It grows for a client that answers none.
 func (w *Window) step() int64 {
 	if w.phase == starting {
-		return min(max(w.size, w.pinged), maxSize) / pingsPerWindow
+		return min(max(w.size, w.pinged-w.acked), maxSize) / pingsPerWindow
 	}
 	return w.size / pingsPerWindow
 }
@@ -111,17 +118,26 @@ func (w *Window) step() int64 {
 // window to grow as fast as TCP's.
 func (w *Window) target() int64 { return w.roundTrip + max(queueDelay, w.roundTrip*3/2) }
 
-// Room returns how many bytes may be sent before the next ping. The last record may exceed it.
+// Room returns how many bytes may be sent now. The last record may exceed it.
 func (w *Window) Room(now int64) int {
-	if w.phase < starting {
+	switch {
+	case w.phase < starting:
 		return math.MaxInt
+	case !w.isFull(now):
+		return w.ToNextPing()
+	case w.isFloorOpen(now):
+		return minSize
 	}
-	// Room is granted for all bytes between two pings at once. Otherwise the steps would get ever smaller.
-	step := w.step()
-	if w.sent == w.pinged && w.sent > w.acked && w.sent-w.acked+step/2 > w.limit(now) {
-		return 0
-	}
-	return int(max(0, w.pinged+step-w.sent))
+	return 0
+}
+
+// ToNextPing returns how many bytes may be sent before a ping is due.
+func (w *Window) ToNextPing() int { return int(max(0, w.pinged+w.step()-w.sent)) }
+
+// isFull reports whether the bytes up to the next ping must wait. They are granted all at once, because otherwise the
+// steps would get ever smaller.
+func (w *Window) isFull(now int64) bool {
+	return w.AwaitsPong() && w.pinged-w.acked+w.step()/2 > w.limit(now)
 }
 
 // limit returns how many bytes may be in flight now.
@@ -129,9 +145,8 @@ func (w *Window) limit(now int64) int64 {
 	switch {
 	case w.phase == starting && now-w.probedAt >= firstPongTimeout:
 		return math.MaxInt64
-	case w.obstructedAt > w.waitingSince:
-		// The rate is a little below the last one, so that an error in it builds no queue.
-		return w.size + w.size*(w.obstructedAt-w.waitingSince)/w.target()*7/8
+	case w.isObstructed():
+		return w.size + w.sentWhileObstructed()
 	case w.phase == draining || w.isOverdue(now):
 		return 0
 	}
@@ -139,19 +154,25 @@ func (w *Window) limit(now int64) int64 {
 }
 
 // Sent counts bytes of records that were written to the connection.
-func (w *Window) Sent(n int) { w.sent += int64(n) }
+func (w *Window) Sent(n int, now int64) {
+	w.sent += int64(n)
+	// What an unresponsive client gets without Room must not use up the floor, or it would starve the client's lists.
+	if w.IsOn() && (now >= w.floorAt || !w.IsUnresponsive(now)) {
+		w.closeFloor(int64(n), now)
+	}
+	if w.phase == draining {
+		w.phase = steady
+	}
+}
 
 // MustPing reports whether a ping must be sent before any more records.
 func (w *Window) MustPing() bool {
-	return w.phase == drained || w.phase >= starting && w.sent-w.pinged >= w.step()
+	return w.phase == drained || w.phase == draining && w.sent > w.pinged || w.phase >= starting && w.ToNextPing() == 0
 }
 
 // ShouldPing reports whether a ping should go with the next records. Such pings notice that a link has become slower
 // long before a large window is full.
 func (w *Window) ShouldPing(now int64) bool {
-	if w.sent > w.pinged && w.limit(now) == 0 { // The ping withdraws the room that was granted.
-		return w.phase >= starting
-	}
 	return w.MustPing() || w.IsOn() && w.sent-w.pinged >= minSize && now-w.pingedAt >= pingInterval
 }
 
@@ -166,48 +187,56 @@ func (w *Window) AppendPing(dst []byte, now int64) []byte {
 	if w.phase == drained {
 		w.phase, w.probedAt = probing, now
 	}
-	w.pinged, w.pingedAt = w.sent, now
-	inFlight := min(w.sent-w.acked, maxSize)
-	if w.obstructedAt > w.waitingSince { // Most of it has arrived long ago, so this ping measures no rate.
-		inFlight = 0
+	p := payload{sent: w.sent, time: uint32(now)}
+	// A retry follows its records late, and during an obstruction most of them have arrived long ago.
+	if w.sent > w.pinged && !w.isObstructed() {
+		p.inFlight = uint32(min(w.sent-w.acked, maxSize))
 	}
-	dst = binary.BigEndian.AppendUint64(dst, uint64(w.sent))
-	dst = binary.BigEndian.AppendUint32(dst, uint32(inFlight))
-	return binary.BigEndian.AppendUint32(dst, uint32(now))
+	w.pingedBefore, w.pinged, w.pingedAt = w.pinged, w.sent, now
+	return p.append(dst)
 }
 
-// Pong takes the payload of a pong, which also answers all earlier pings. It ignores a payload that no unanswered
-// ping can have had. A client that forges one changes only its own window.
-func (w *Window) Pong(payload []byte, now int64) {
-	if len(payload) != PayloadSize && w.phase == starting {
+// Pong takes the payload of a pong, which also answers all earlier pings. It ignores a pong that says nothing new. A
+// client that forges one changes only its own window.
+func (w *Window) Pong(text []byte, now int64) {
+	p, ok := parsePayload(text)
+	if !ok && w.phase == starting {
 		w.phase = unsupported
 	}
-	if len(payload) != PayloadSize || w.phase == off {
+	if !ok || w.phase == off || p.sent < w.acked || p.sent > w.pinged {
 		return
 	}
-	acked := int64(binary.BigEndian.Uint64(payload))
-	inFlight := int64(binary.BigEndian.Uint32(payload[8:]))
-	delay := int64(uint32(now) - binary.BigEndian.Uint32(payload[12:]))
-	if acked < w.acked || acked > w.pinged {
+	acked, inFlight, delay := p.sent, int64(p.inFlight), int64(uint32(now)-p.time)
+	endsProbe := (!w.IsOn() || w.phase == probing) && now-delay >= w.probedAt
+	if !endsProbe && (acked == w.acked || !w.IsOn()) {
 		return
 	}
-	wasFull := w.sent == w.pinged && w.Room(now) == 0
-	silence := w.Silence(now)
-	wasObstructed := now-delay <= w.obstructedAt
+	wasFull := w.isFull(now)
+	progress, silence := acked-w.acked, w.Silence(now)
+	wasObstructed := w.isObstructed() || now-delay <= w.obstructedAt
 	var forPauses int64
 	if !wasObstructed {
 		forPauses = w.notePause(acked, now)
 	}
 	w.acked, w.waitingSince, w.received = acked, now, 0
 
-	if !w.IsOn() || w.phase == probing {
+	if !w.IsOn() { // A first pong that took long has limited nothing, and must not stop what is flowing.
+		w.size = min(max(w.size, w.sent-acked), maxSize)
+	}
+	if endsProbe {
 		w.phase = steady
 		w.setRoundTrip(now - w.probedAt)
 	}
 	// If the client answers only the last ping, the earlier ones have waited longer.
 	w.roundTrip = min(w.roundTrip, max(delay, silence))
-	if inFlight > 0 && !wasObstructed {
-		w.measure(inFlight, delay, now)
+	switch {
+	case wasObstructed:
+	case inFlight > 0:
+		w.measure(inFlight, delay, now, wasFull)
+	case progress > 0 && silence <= w.target(): // Only a retry was answered.
+		w.measure(progress, silence, now, wasFull)
+	case progress > 0: // The ping before it may have been lost, so the link need not be slow.
+		w.delay = silence
 	}
 	w.size = max(w.size, forPauses)
 	if w.acked == w.sent && (wasFull || w.phase == draining) {
@@ -224,7 +253,7 @@ func (w *Window) setRoundTrip(probe int64) {
 }
 
 // measure adapts the window to a pong, which shows that the client read inFlight bytes within the delay.
-func (w *Window) measure(inFlight, delay, now int64) {
+func (w *Window) measure(inFlight, delay, now int64, wasFull bool) {
 	target := w.target()
 	wasLate := w.delay > target
 	w.delay = delay
@@ -240,13 +269,13 @@ func (w *Window) measure(inFlight, delay, now int64) {
 	default:
 		w.size = max(min(w.size, size), minSize)
 	}
-	if w.needsProbe(now) {
+	if wasFull && w.needsProbe(now) {
 		w.phase = draining
 	}
 }
 
 // needsProbe reports whether the round trip should be measured again. With too short a one the window shrinks to its
-// minimum, and with too long a one it allows a long queue.
+// minimum, and with too long a one it allows a long queue. Neither matters until the window is full.
 func (w *Window) needsProbe(now int64) bool {
 	if w.pauses.length() > 0 {
 		return false
@@ -255,39 +284,6 @@ func (w *Window) needsProbe(now int64) bool {
 		return false
 	}
 	return w.delay > max(longDelay, w.roundTrip*3/2) || w.size == minSize
-}
-
-// Received counts bytes from the client, behind which its pongs may be waiting.
-func (w *Window) Received(n int, now int64) {
-	w.received += int64(n)
-	if w.received >= uploadBytes {
-		w.Obstructed(now)
-	}
-}
-
-// Obstructed reports that pongs cannot arrive now, for a reason that says nothing about the downlink. While the caller
-// keeps reporting that, the connection continues at its last rate.
-func (w *Window) Obstructed(now int64) {
-	if !w.AwaitsPong() || now-w.waitingSince < w.target() {
-		return
-	}
-	// If the client has not read what it got during the last obstruction, that rate was too high.
-	if w.obstructedAt > w.waitingSince || w.pinged-w.acked <= 2*w.size {
-		w.obstructedAt = now
-	}
-}
-
-// Silence returns for how long a pong has been awaited in vain.
-func (w *Window) Silence(now int64) int64 {
-	if !w.AwaitsPong() {
-		return 0
-	}
-	return now - w.waitingSince
-}
-
-// isOverdue reports whether the client has stopped reading, or its link has become much slower.
-func (w *Window) isOverdue(now int64) bool {
-	return w.Silence(now) > (w.target()+w.pauses.length())*3/2
 }
 
 // Delay estimates how long records take to reach the client. It is 0 without a recent measurement.

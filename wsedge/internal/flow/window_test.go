@@ -1,12 +1,13 @@
 package flow
 
 import (
+	"encoding/hex"
 	"math/rand/v2"
 	"testing"
 )
 
-// FuzzWindow lets a client answer pings late, merged, twice or with other payloads. Whatever it has done, the answer
-// to the last ping must let records flow again.
+// FuzzWindow lets a client answer pings late, merged, twice or with other payloads. Whatever it has done, both the answer
+// to the last ping and time alone must let records flow again.
 func FuzzWindow(f *testing.F) {
 	for seed := range byte(20) {
 		script := make([]byte, 2000)
@@ -18,7 +19,7 @@ func FuzzWindow(f *testing.F) {
 		now := int64(1<<32 - 5000) // The time in the payload wraps around soon.
 		w.Start(now)
 		pings := [][]byte{w.AppendPing(nil, now)}
-		for ; len(script) >= PayloadSize; script = script[2:] {
+		for ; len(script) >= rawPayloadSize; script = script[2:] {
 			n := int(script[1])
 			ping := pings[max(0, len(pings)-1-n%5)]
 			switch script[0] % 8 {
@@ -27,23 +28,27 @@ func FuzzWindow(f *testing.F) {
 			case 1:
 				w.Pong(ping, now)
 			case 2:
-				w.Pong(append(ping[:n%9:n%9], script[:PayloadSize-n%9]...), now)
+				kept := n % 13
+				w.Pong(hex.AppendEncode(ping[:2*kept:2*kept], script[:rawPayloadSize-kept]), now)
 			case 3:
 				w.Received(n*n, now)
 			default:
-				if w.Room(now) > 0 {
-					w.Sent(n * n)
+				if w.Room(now) > 0 || n%4 == 0 && w.IsUnresponsive(now) {
+					w.Sent(n*n, now)
 				}
 			}
-			if w.ShouldPing(now) {
+			if w.ShouldPing(now) || w.Room(now) == 0 && w.ShouldRetry(now) {
 				pings = append(pings, w.AppendPing(nil, now))
 			}
 			if w.acked > w.pinged || w.pinged > w.sent || w.size < minSize || w.size > maxSize {
 				t.Fatalf("%+v", w)
 			}
+			if w.Room(now+maxFloorWait) == 0 && !w.MustPing() {
+				t.Fatalf("no room without a pong: %+v", w)
+			}
 			if answered := w; w.Room(now) == 0 {
 				answered.Pong(pings[len(pings)-1], now)
-				if answered.Room(now) == 0 {
+				if answered.Room(now) == 0 && !answered.MustPing() {
 					t.Fatalf("no room after the last pong: %+v", answered)
 				}
 			}
