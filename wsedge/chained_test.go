@@ -208,7 +208,8 @@ func TestWhoGetsCompression(t *testing.T) {
 		{chrome, `permessage-deflate; server_max_window_bits=9; server_no_context_takeover, permessage-deflate; server_max_window_bits="15"`, both + "; server_max_window_bits=15", both + "; server_max_window_bits=15"},
 		{"app", "permessage-deflate; client_no_context_takeover", both, both},
 		{"app", "permessage-deflate; unknown", "", ""},
-		{"orders-service/1", "deflate-frame,permessage-deflate;client_max_window_bits", "permessage-deflate", "permessage-deflate"}, // Netty
+		{"Shop/7", "permessage-deflate; client_max_window_bits; server_max_window_bits=15", "", "permessage-deflate; server_no_context_takeover; server_max_window_bits=15"}, // Starscream
+		{"orders-service/1", "deflate-frame,permessage-deflate;client_max_window_bits", "permessage-deflate", "permessage-deflate"},                                          // Netty
 		{"", "permessage-deflate;client_max_window_bits", "", "permessage-deflate"},
 		{"node", "permessage-deflate; client_max_window_bits", "", both},
 		{"", "permessage-deflate; client_max_window_bits", "", both},

@@ -16,14 +16,22 @@ const (
 	CompressAll                // of every client that offers it
 )
 
-const extensions = "Sec-WebSocket-Extensions"
+const (
+	extensions      = "Sec-WebSocket-Extensions"
+	starscreamOffer = "permessage-deflate; client_max_window_bits; server_max_window_bits=15"
+)
 
 // proven reports whether a client is known to read compressed messages that refer to earlier ones.
 //
 // Apple's WebSocket is not: Safari 15.0 to 15.3 break off, and there are reports about later
 // versions. Its offer has no parameter. Only Firefox and OkHttp make the same one, and say who they
 // are.
+//
+// Starscream, a library for iOS, also compresses its pongs, which RFC 7692 forbids. Its offer is rare among others.
 func proven(r *http.Request) bool {
+	if offer(r) == starscreamOffer {
+		return false
+	}
 	if strings.Contains(offer(r), ";") {
 		return true
 	}
