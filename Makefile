@@ -128,6 +128,8 @@ missing:
 	  echo "*** NOT RUN: some tests of chart and alarms: there is no $$program (see docs/testing.md)"; done
 	@[ -n "$$TIDEWIRE_TEST_SDKS" ] || for sdk in js go python java; do testdata/centrifuge/run.sh $$sdk >/dev/null 2>&1 || \
 	  echo "*** NOT RUN: the tests with the Centrifuge SDK for $$sdk, which cannot be installed (see docs/testing.md)"; done
+	@[ -n "$$TIDEWIRE_TEST_SDKS" ] || for library in libwebsockets libcurl; do testdata/libraries/run.sh $$library >/dev/null 2>&1 || \
+	  echo "*** NOT RUN: the tests with $$library, which cannot be installed (see docs/testing.md)"; done
 	@[ -n "$$TIDEWIRE_TEST_REGISTRY" ] || testdata/registry/run.sh >/dev/null 2>&1 || \
 	  echo "*** NOT RUN: the tests with a schema registry, which cannot be installed (see docs/testing.md)"
 	@[ -n "$$TIDEWIRE_TEST_TABLES" ] || testdata/tables/run.sh >/dev/null 2>&1 || \

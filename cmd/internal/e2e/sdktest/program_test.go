@@ -75,6 +75,7 @@ func installed(t *testing.T) (usable []sdk) {
 // event is a line that a program prints.
 type event struct {
 	Event         string
+	Op            string // in a message that a program of testdata/libraries prints
 	Channel       string
 	Code          uint32
 	Reason        string
@@ -86,7 +87,7 @@ type event struct {
 	line          string
 }
 
-// program is a process that uses an SDK.
+// program is a process that uses an SDK or a library.
 type program struct {
 	name  string
 	stdin io.WriteCloser
@@ -104,6 +105,12 @@ func start(t *testing.T, s sdk, env []string, url string, channels ...string) *p
 	if s.protobuf {
 		cmd.Env = append(cmd.Env, "SDK_PROTOBUF=1")
 	}
+	return startProgram(t, s.String(), cmd)
+}
+
+// startProgram starts a program that prints events, and that ends at the end of its input.
+func startProgram(t *testing.T, name string, cmd *exec.Cmd) *program {
+	t.Helper()
 	cmd.WaitDelay = waitTime
 	errs := &printed.Text{}
 	cmd.Stderr = errs
@@ -111,7 +118,7 @@ func start(t *testing.T, s sdk, env []string, url string, channels ...string) *p
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := &program{name: s.String()}
+	p := &program{name: name}
 	if p.stdin, err = cmd.StdinPipe(); err != nil {
 		t.Fatal(err)
 	}
@@ -199,7 +206,7 @@ func (p *program) count(f func(event) bool) (n int) {
 func (p *program) tail() string {
 	var all []string
 	for _, e := range p.said(0) {
-		if e.Event != "publication" {
+		if e.Event != "publication" && e.Op != "msg" {
 			all = append(all, e.line)
 		}
 	}
