@@ -23,12 +23,18 @@ func (l *Log) NewestKey(key []byte, n int) []Item { return l.OlderKey(endOfLog, 
 // OlderAll locates the last n records before an index, oldest first. Fewer than n mean that there
 // are no more.
 func (l *Log) OlderAll(before Index, n int) []Item {
-	return l.olderWhere(before, n, noMark, func(_ *segment, e *entry) bool { return e.key != keyGap })
+	return l.olderWhere(0, before, n, noMark, func(_ *segment, e *entry) bool { return e.key != keyGap })
 }
 
 // OlderPrefix is OlderAll for the keys that begin with a prefix.
 func (l *Log) OlderPrefix(before Index, prefix []byte, n int) []Item {
-	return l.olderWhere(before, n, markOf(prefix), func(s *segment, e *entry) bool { return s.hasPrefix(e, prefix) })
+	return l.PrefixBetween(0, before, prefix, n)
+}
+
+// PrefixBetween is OlderPrefix for the entries from an index on. So the caller can limit the search for a prefix that
+// has no records, which otherwise visits the whole log.
+func (l *Log) PrefixBetween(from, before Index, prefix []byte, n int) []Item {
+	return l.olderWhere(from, before, n, markOf(prefix), func(s *segment, e *entry) bool { return s.hasPrefix(e, prefix) })
 }
 
 // OlderKey is OlderAll for one key. The cost is the number of records returned if the entry at the
@@ -84,9 +90,9 @@ func (l *Log) Previous(i Index) (before Index, ok bool) {
 	return i - back, true
 }
 
-// olderWhere returns up to n matching records before an index. Unless mark is noMark, it skips
+// olderWhere returns up to n matching records in [from, before). Unless mark is noMark, it skips
 // blocks that have no key with that prefix.
-func (l *Log) olderWhere(before Index, n int, mark prefixMark, match func(*segment, *entry) bool) []Item {
+func (l *Log) olderWhere(from, before Index, n int, mark prefixMark, match func(*segment, *entry) bool) []Item {
 	if n == 0 {
 		return nil
 	}
@@ -94,7 +100,7 @@ func (l *Log) olderWhere(before Index, n int, mark prefixMark, match func(*segme
 	l.rw.RLock()
 	defer l.rw.RUnlock()
 	var s *segment
-	for i, steps := min(before, l.end), 1; i > l.start; steps++ {
+	for i, steps := min(before, l.end), 1; i > max(from, l.start); steps++ {
 		if steps >= lockStep {
 			steps, s = 0, nil
 			l.pause()

@@ -20,6 +20,9 @@ const (
 	sampledRecords    = 16
 	sampledBytes      = 64 << 10
 	sampledPartitions = 256
+	// searchedRecords is how many of a topic's newest records are searched for a prefix, in all partitions together.
+	// A key needs no such limit, because the cache has an index of keys.
+	searchedRecords = 16 << 10
 )
 
 // AddWarnings adds warnings about its subject and its filter to a read that is allowed, and whose topic is ready.
@@ -103,14 +106,14 @@ func (s *sampler) listKeys(subject *protocol.Subject, n int) ([]bridge.ListedKey
 }
 
 func (s *sampler) hasRecords(subject *protocol.Subject) bool {
-	return len(s.stateKeys(subject)) > 0 || slices.ContainsFunc(s.logs, func(log *cache.Log) bool { return len(newestOf(log, subject, 1)) > 0 })
+	return len(s.stateKeys(subject)) > 0 || slices.ContainsFunc(s.logs, func(log *cache.Log) bool { return len(s.newestOf(log, subject, 1)) > 0 })
 }
 
 // payloads returns some of a subject's newest records that have a value, as clients get them.
 func (s *sampler) payloads(subject *protocol.Subject) (payloads [][]byte) {
 	records, room := sampledRecords, sampledBytes
 	for _, log := range s.logs[:min(len(s.logs), sampledPartitions)] {
-		for _, item := range slices.Backward(newestOf(log, subject, records)) {
+		for _, item := range slices.Backward(s.newestOf(log, subject, records)) {
 			chunk := log.ReadAll(item.Index, 1)
 			records, room = records-1, room-len(chunk.Bytes)
 			if room >= 0 && chunk.Count() > 0 && !s.svc.Encoder.IsNull(chunk.Item(0).Frame) {
@@ -124,12 +127,14 @@ func (s *sampler) payloads(subject *protocol.Subject) (payloads [][]byte) {
 	return payloads
 }
 
-func newestOf(log *cache.Log, subject *protocol.Subject, n int) []cache.Item {
+func (s *sampler) newestOf(log *cache.Log, subject *protocol.Subject, n int) []cache.Item {
 	switch subject.Kind {
 	case protocol.TopicPattern:
 		return log.NewestAll(n)
 	case protocol.PrefixPattern:
-		return log.NewestPrefix(subject.Key, n)
+		end := log.Bounds().End
+		searched := cache.Index(max(1, searchedRecords/len(s.logs)))
+		return log.PrefixBetween(end-min(end, searched), end, subject.Key, n)
 	}
 	return log.NewestKey(subject.Key, n)
 }
