@@ -91,8 +91,8 @@ func (m *metrics) watch(srv *Server) {
 		}, func() float64 { return float64(count.Load()) }))
 	}
 	gauge("tidewire_pending_bytes", "Bytes that wait for slow sockets, and of incomplete messages.", srv.limits.Held.Load)
-	gauge("tidewire_replays", "Cursors that read from Kafka.", func() int64 { return srv.delivery.Stats().Replays })
-	gauge("tidewire_replays_waiting", "Cursors that wait to read from Kafka or for their clients.", func() int64 { return srv.delivery.Stats().Waiting })
+	gauge("tidewire_replays", "Fetches from Kafka for replays and lists.", func() int64 { return srv.delivery.Stats().Replays })
+	gauge("tidewire_replays_waiting", "Replays that share a fetch from Kafka, or wait for one or for their clients.", func() int64 { return srv.delivery.Stats().Waiting })
 	gauge("tidewire_blocked_connections", "Connections that take no data: their socket is full, or records wait for a pong that is seconds late.", func() int64 { return srv.delivery.Stats().Blocked })
 	gauge("tidewire_throttled_connections", "Connections whose records wait until the client has read earlier ones.", func() int64 { return srv.delivery.Stats().Throttled })
 	gauge("tidewire_stale_lists", "Lists whose clients were told that they are stale.", func() int64 { return srv.delivery.Stats().StaleLists })

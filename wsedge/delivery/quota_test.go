@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cache"
 	"github.com/tidewire/tidewire/wsedge"
 	"github.com/tidewire/tidewire/wsedge/filter"
@@ -123,15 +124,18 @@ func TestOneUserLeavesReplayPermitsForOthers(t *testing.T) {
 	e, tokens := edgetest.NewWithAuth(t, cache.Config{Budget: 64 << 10, SegmentBytes: 16 << 10}, func(c *wsedge.Config) {
 		c.Limits.Replays, c.Limits.ReplayBytes = most, 1 // no replay gets far
 	})
-	tokens.Give(t, "alice", "alice", 0, "/one/*")
-	tokens.Give(t, "bob", "bob", 0, "/one/*")
-	for range 200 {
-		e.Node.Put("one", 0, []byte("k"), bytes.Repeat([]byte("x"), 10_000))
+	// Each replay has a topic of its own, because those of one partition share a permit.
+	replay := func(user string, i int) {
+		topic := fmt.Sprint(user, i)
+		e.Node.SetTopic(topic, bridge.TopicView{Partitions: 1, Exposed: true})
+		e.Node.Miss(topic, 0, 200, bytes.Repeat([]byte("x"), 10_000))
+		tokens.Give(t, topic, user, 0, "/"+topic+"/*")
+		answer(e.DialAs(topic), "/"+topic+"/x", from)
 	}
-	for range 2 * most {
-		answer(e.DialAs("alice"), "/one/x", from)
+	for i := range 2 * most {
+		replay("alice", i)
 	}
 	edgetest.Until(t, "the user's other replays to wait", func() bool { return e.Metric("tidewire_limited_total", "replays") >= 2*most-most/2 })
-	answer(e.DialAs("bob"), "/one/x", from)
+	replay("bob", 0)
 	edgetest.Until(t, "another user's replay to read", func() bool { return e.Metric("tidewire_replays", "") == most/2+1 })
 }

@@ -21,15 +21,19 @@ import (
 // its client disconnects.
 func TestReplaysKeepToTheirPace(t *testing.T) {
 	e := edgetest.New(t, cache.Config{Budget: 64 << 10, SegmentBytes: 16 << 10}, func(c *wsedge.Config) { c.Limits.ReplayBytes = 1 << 10 })
-	const run = 7 // records at a time
-	for range 3 * run {
-		e.Node.Put("one", 0, []byte("k"), []byte(`"`+strings.Repeat("x", 10_000)+`"`))
+	const run = 7                    // records at a time
+	topics := []string{"one", "two"} // replays of one partition would share their fetches
+	e.Node.SetTopic("two", bridge.TopicView{Partitions: 1, Exposed: true})
+	for _, topic := range topics {
+		for range 3 * run {
+			e.Node.Put(topic, 0, []byte("k"), []byte(`"`+strings.Repeat("x", 10_000)+`"`))
+		}
 	}
 	var clients []*edgetest.Client
-	for i := range 2 {
+	for i, topic := range topics {
 		c := e.Dial()
 		clients = append(clients, c)
-		c.Send(`{"op":"sub","subject":"/one/k","resume":[[0,1,1]]}`)
+		c.Send(`{"op":"sub","subject":"/%s/k","resume":[[0,1,1]]}`, topic)
 		c.Next()
 		if i == 0 { // the first replay reads a minute's worth at once
 			for n := range run {

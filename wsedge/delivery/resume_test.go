@@ -384,7 +384,7 @@ func TestResumeAfterTheTopicGrew(t *testing.T) {
 		e.Node.Lock()
 		e.Node.AtStart = map[string]int32{"prices": tc.atStart}
 		e.Node.Unlock()
-		before := e.Node.Replayed()
+		before := e.Metric("tidewire_resumes_total", "kafka")
 		c := e.Dial()
 		c.Send(`{"op":"sub","subject":%q,"resume":%s}`, tc.subject, tc.vector)
 		if m := c.Next(); m.Recovered == nil || !*m.Recovered {
@@ -399,7 +399,7 @@ func TestResumeAfterTheTopicGrew(t *testing.T) {
 				t.Fatalf("%+v: %s, not record %d", tc, m.Raw, next)
 			}
 		}
-		if read := e.Node.Replayed() > before; read != tc.whole {
+		if read := e.Metric("tidewire_resumes_total", "kafka") > before; read != tc.whole {
 			t.Errorf("%+v: read from Kafka: %v", tc, read)
 		}
 		c.WS.CloseNow()

@@ -32,10 +32,11 @@ import (
 //   - one for each topic that subscriptions wait for;
 //   - one wheel, which calls subscribers at set times;
 //   - one that tells lists when the node lags behind Kafka;
-//   - one for each connection while its socket is full, and one for each replay from Kafka.
+//   - one for each connection while its socket is full;
+//   - one for each replay from Kafka, and one for each pass over a partition that replays share.
 //
 // Locks, in the order in which they are taken: Subscriber.mu, topicHub.mu, then one of the small
-// ones (Subscription.mu, shard.mu, wheel.mu, those of the cache). Dispatchers never take a
+// ones (Subscription.mu, shard.mu, wheel.mu, sharedReads.mu, those of the cache). Dispatchers never take a
 // Subscriber.mu, so that a busy client delays no dispatch.
 type Service struct {
 	Config
@@ -44,7 +45,8 @@ type Service struct {
 	pending       pendingTopics
 	wheel         wheel
 	shards        []*shard
-	replays       *limiter.FairSemaphore[rights.User] // one for each replay that reads from Kafka
+	replays       *limiter.FairSemaphore[rights.User] // one for each fetch from Kafka
+	reads         *sharedReads
 	replayPace    *limits.ReplayRate
 	throttledLog  zerolog.Logger // for replays that keep failing, and missing topics: a line a minute
 	frames        *frameCache
@@ -52,7 +54,7 @@ type Service struct {
 	invalidations invalidations
 	rowSamples    sampleLimiter
 
-	timeLookups, timedHistories *limiter.FairSemaphore[rights.User] // see since.go and since_history.go
+	timeLookups, timedHistories, largeHistories *limiter.FairSemaphore[rights.User] // see since.go and since_history.go
 
 	Deflated native.Deflated // counts what compression saves
 
@@ -140,6 +142,8 @@ func New(cfg Config) *Service {
 	}
 	svc.timeLookups = limiter.NewFairSemaphore[rights.User](maxTimeLookups)
 	svc.timedHistories = limiter.NewFairSemaphore[rights.User](maxTimedHistories)
+	svc.largeHistories = limiter.NewFairSemaphore[rights.User](maxLargeHistories)
+	svc.reads = newSharedReads(svc)
 	svc.hub.init(svc)
 	cfg.Cache.OnAppend(svc.hub.appended)
 	svc.wheel.init(svc)
@@ -200,7 +204,7 @@ type Stats struct {
 	Bytes         int64 // of messages, including frame headers
 	SlowCloses    int64 // clients disconnected because they were too slow
 	Blocked       int64 // connections whose client takes no data
-	Replays       int64 // cursors that read from Kafka
+	Replays       int64 // fetches from Kafka for replays
 	Waiting       int64 // cursors that wait for Kafka or for their clients
 	Throttled     int64 // connections whose records wait for pongs
 	StaleLists    int64 // subscriptions whose clients were told that they are stale

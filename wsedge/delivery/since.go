@@ -20,6 +20,12 @@ type timeResolver interface {
 	ResolveTime(ctx context.Context, tp bridge.TopicPartition, since int64) (port.TimeStart, error)
 }
 
+// A timeStart is where a reader from a time begins in a partition.
+type timeStart struct {
+	port.TimeStart
+	resolvedIn bridge.Epoch // see headEpoch
+}
+
 const (
 	// maxTimeLookups is how many requests look up their time at once.
 	maxTimeLookups = 16
@@ -43,7 +49,7 @@ func (svc *Service) openSince(ctx context.Context, op *protocol.Op, view bridge.
 	}
 	o := &Opening{reach: reach}
 	for i, p := range partitions {
-		st := start{partition: p, log: svc.Cache.Log(op.Subject.Topic, p), pos: found[i].After}
+		st := start{partition: p, log: svc.Cache.Log(op.Subject.Topic, p), pos: found[i].After, resolvedIn: found[i].resolvedIn}
 		how := &found[i].Replay
 		if how.Verdict == bridge.Lost {
 			how = nil // The replay then resolves the position itself, and reports the gap.
@@ -57,7 +63,7 @@ func (svc *Service) openSince(ctx context.Context, op *protocol.Op, view bridge.
 }
 
 // warnOfTombstones adds a warning if a reader may not learn of rows that have left the subject.
-func warnOfTombstones(op *protocol.Op, start port.TimeStart, isCached bool) {
+func warnOfTombstones(op *protocol.Op, start timeStart, isCached bool) {
 	hasAll := isCached && !start.TombstonesAfter.After(start.After)
 	if start.DerivesTombstones && start.Head.After(start.After) && !hasAll {
 		op.Warnings.Add("Deletions and moves of rows may be missing, because the node knows only the recent ones of a mapping: for the current rows, use state instead of since.")
@@ -65,7 +71,7 @@ func warnOfTombstones(op *protocol.Op, start port.TimeStart, isCached bool) {
 }
 
 // resolveTime finds the op's StartTime in each partition. It adds a warning to the op if records may be missing.
-func (svc *Service) resolveTime(ctx context.Context, op *protocol.Op, partitions []int32) ([]port.TimeStart, protocol.Reach, *protocol.Error) {
+func (svc *Service) resolveTime(ctx context.Context, op *protocol.Op, partitions []int32) ([]timeStart, protocol.Reach, *protocol.Error) {
 	reach := protocol.Reach{IsSet: true, Complete: op.StartTime.At}
 	bound := op.StartTime.Ago(svc.Limits.Since)
 	if svc.Limits.Since > 0 && reach.Complete < bound {
@@ -87,7 +93,7 @@ func (svc *Service) resolveTime(ctx context.Context, op *protocol.Op, partitions
 	return found, reach, nil
 }
 
-func (svc *Service) lookUpTime(ctx context.Context, topic string, partitions []int32, since int64) ([]port.TimeStart, error) {
+func (svc *Service) lookUpTime(ctx context.Context, topic string, partitions []int32, since int64) ([]timeStart, error) {
 	resolver, ok := svc.Backend.(timeResolver)
 	if !ok {
 		return nil, errors.ErrUnsupported
@@ -97,7 +103,7 @@ func (svc *Service) lookUpTime(ctx context.Context, topic string, partitions []i
 		return nil, err
 	}
 	defer release()
-	found := make([]port.TimeStart, len(partitions))
+	found := make([]timeStart, len(partitions))
 	lookups, ctx := errgroup.WithContext(ctx)
 	lookups.SetLimit(lookupPartitions)
 	for i, p := range partitions {
@@ -105,7 +111,8 @@ func (svc *Service) lookUpTime(ctx context.Context, topic string, partitions []i
 			if ctx.Err() != nil {
 				return ctx.Err()
 			}
-			found[i], err = resolver.ResolveTime(ctx, bridge.TopicPartition{Topic: topic, Partition: p}, since)
+			found[i].resolvedIn = headEpoch(svc.Cache.Log(topic, p))
+			found[i].TimeStart, err = resolver.ResolveTime(ctx, bridge.TopicPartition{Topic: topic, Partition: p}, since)
 			return err
 		})
 	}

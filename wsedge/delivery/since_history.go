@@ -4,12 +4,13 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/tidewire/tidewire/bridge"
-	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/cache"
+	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/wsedge/history"
-	"github.com/tidewire/tidewire/wsedge/limits"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/rights"
 	"github.com/tidewire/tidewire/wsedge/wsframe"
@@ -19,8 +20,12 @@ import (
 // the head of the response must say whether it is complete.
 
 const (
-	// maxTimedHistories is how many are collected at once.
-	maxTimedHistories = 8
+	// maxTimedHistories is how many are collected at once. They share their fetches from Kafka, so more are cheaper.
+	maxTimedHistories = 512
+	// A history with more than largeHistoryBytes of frames is large, and only maxLargeHistories of those are collected
+	// at once.
+	largeHistoryBytes = 128 << 10
+	maxLargeHistories = 8
 	// maxTimedHistoryBytes limits the frames of one. Its first record may be larger.
 	maxTimedHistoryBytes = 8 << 20
 )
@@ -36,30 +41,39 @@ func (svc *Service) HistorySince(ctx context.Context, op *protocol.Op, view brid
 	svc.replaying.Add(1)
 	defer svc.replaying.Add(-1)
 	partitions := partitionsOf(op, view)
-	found, reach, oe := svc.resolveTime(ctx, op, partitions)
-	if oe != nil {
-		return nil, oe
+	for {
+		found, reach, oe := svc.resolveTime(ctx, op, partitions)
+		if oe != nil {
+			return nil, oe
+		}
+		c := &historyCollector{svc: svc, who: who, op: op, limit: limit, history: protocol.TimedHistory{Reach: reach}}
+		err := c.readAll(ctx, partitions, found)
+		if errors.Is(err, errNewEpoch) { // Nothing has been sent yet, so the history can simply start again.
+			continue
+		}
+		if err != nil {
+			return nil, protocol.Unavailable("cannot read the records from Kafka in time; try again, ask for a later since, or use /sse, which has no time limit", err)
+		}
+		result := c.history
+		for _, r := range c.records {
+			result.Frames = append(result.Frames, r.frame)
+		}
+		return &result, nil
 	}
-	c := &historyCollector{svc: svc, op: op, limit: limit, history: protocol.TimedHistory{Reach: reach}}
-	err := c.readAll(ctx, partitions, found)
-	if err != nil {
-		return nil, protocol.Unavailable("cannot read the records from Kafka in time; try again, ask for a later since, or use /sse, which has no time limit", err)
-	}
-	result := c.history
-	for _, r := range c.records {
-		result.Frames = append(result.Frames, r.frame)
-	}
-	return &result, nil
 }
 
 // A historyCollector reads one partition after the other, and keeps the oldest records of all.
 type historyCollector struct {
 	svc     *Service
+	who     rights.User
 	op      *protocol.Op
 	limit   int
 	history protocol.TimedHistory
 	records []collectedRecord
 	cutAt   int64 // If history.More is set, this is the order of the first record that was dropped.
+
+	collected int    // This is the size of all frames so far, also of those that were dropped.
+	endLarge  func() // This releases the permit for a large history. It is nil without one.
 }
 
 type collectedRecord struct {
@@ -70,17 +84,24 @@ type collectedRecord struct {
 	before bridge.Position // A client that lacks the record continues from here.
 }
 
-func (c *historyCollector) readAll(ctx context.Context, partitions []int32, found []port.TimeStart) error {
-	endHistory, err := c.svc.timedHistories.Acquire(ctx, rights.UserIn(ctx), nil)
+// A partitionHistory is what has been collected of one partition.
+type partitionHistory struct {
+	records []collectedRecord
+	size    int
+	next    collectedRecord // This has the part, the order and the position before the next record.
+}
+
+func (c *historyCollector) readAll(ctx context.Context, partitions []int32, found []timeStart) error {
+	endHistory, err := c.svc.timedHistories.Acquire(ctx, c.who, nil)
 	if err != nil {
 		return err
 	}
 	defer endHistory()
-	endReplay, err := c.svc.replays.Acquire(ctx, rights.UserIn(ctx), c.svc.replayWaits)
-	if err != nil {
-		return err
-	}
-	defer endReplay()
+	defer func() {
+		if c.endLarge != nil {
+			c.endLarge()
+		}
+	}()
 	for i, start := range found {
 		c.history.At = append(c.history.At, protocol.PartitionPosition{Partition: partitions[i], Position: start.Head})
 		if start.Replay.Verdict == bridge.Lost {
@@ -89,30 +110,53 @@ func (c *historyCollector) readAll(ctx context.Context, partitions []int32, foun
 		if !start.Head.After(start.Replay.At) {
 			continue
 		}
-		isCached := start.DerivesTombstones && c.readCache(i, start)
+		p := &partitionHistory{next: collectedRecord{part: i, before: start.After}}
+		log := c.svc.Cache.Log(c.op.Subject.Topic, partitions[i])
+		isCached := c.readCache(ctx, p, log, start.After, start.Head)
 		warnOfTombstones(c.op, start, isCached)
 		if !isCached {
-			err := c.read(ctx, i, start)
+			err := c.read(ctx, p, log, start)
 			if err != nil {
 				return err
 			}
 		}
+		c.records = append(c.records, p.records...)
 		c.trim()
 	}
 	return nil
 }
 
-// read collects a partition's records up to its head, or up to one that trim will certainly drop.
-func (c *historyCollector) read(ctx context.Context, part int, start port.TimeStart) error {
-	svc := c.svc
-	tp := bridge.TopicPartition{Topic: c.op.Subject.Topic, Partition: c.history.At[part].Partition}
-	rate := svc.replayPace.Reader(func() { svc.Limits.Reached(limits.ReplayBytes) })
-	defer rate.End()
-	next := collectedRecord{part: part, before: start.After}
-	count, size := 0, 0
+// add collects a copy of a frame. It returns false if trim will certainly drop that record, and so all later ones.
+func (c *historyCollector) add(p *partitionHistory, frame []byte, pos bridge.Position, timestamp int64) bool {
+	p.next.frame, p.next.order = bytes.Clone(frame), max(p.next.order, timestamp)
+	p.records = append(p.records, p.next)
+	p.next.before = pos
+	p.size += len(frame)
+	c.collected += len(frame)
+	isAfterCut := c.history.More && p.next.order > c.cutAt
+	return !isAfterCut && !c.exceeds(len(p.records), p.size)
+}
+
+// needsLargePermit reports whether nothing more may be collected before acquireLargePermit.
+func (c *historyCollector) needsLargePermit() bool {
+	return c.endLarge == nil && c.collected > largeHistoryBytes
+}
+
+func (c *historyCollector) acquireLargePermit(ctx context.Context) (err error) {
+	if c.needsLargePermit() {
+		c.endLarge, err = c.svc.largeHistories.Acquire(ctx, c.who, nil)
+	}
+	return err
+}
+
+// read collects a partition's records up to its head, or up to one that trim will certainly drop. It reads them from
+// Kafka until it reaches the cache.
+func (c *historyCollector) read(ctx context.Context, p *partitionHistory, log *cache.Log, start timeStart) error {
+	reader := c.svc.newSharedReader(c.who, log, &c.op.Subject)
+	defer reader.close()
+	reader.seek(start.After, &start.Replay, start.resolvedIn)
 	var frame []byte
-	return svc.Backend.Replay(ctx, tp, start.Replay.Offset, rate.Before, func(batch bridge.Replayed) error {
-		rate.Read(replayedBytes(batch))
+	collect := func(batch bridge.Replayed) (bridge.Position, error) {
 		if batch.Gap != "" {
 			c.noteGap(batch.Gap)
 		}
@@ -120,54 +164,80 @@ func (c *historyCollector) read(ctx context.Context, part int, start port.TimeSt
 			if r.Pos.After(start.Head) || !c.op.Subject.Matches(r.Key) {
 				continue
 			}
-			frame = svc.Encoder.AppendMsg(frame[:0], tp, r.Record, r.Pos, bridge.Position{}, false)
+			frame = c.svc.Encoder.AppendMsg(frame[:0], reader.tp, r.Record, r.Pos, bridge.Position{}, false)
 			if c.op.Filter != nil && !c.op.Filter.Test(wsframe.Payload(frame)) {
 				continue
 			}
-			next.frame, next.order = bytes.Clone(frame), max(next.order, r.Timestamp)
-			c.records = append(c.records, next)
-			next.before = r.Pos
-			count, size = count+1, size+len(frame)
-			if c.exceeds(count, size) || c.history.More && next.order > c.cutAt {
-				return bridge.ErrStop
+			if !c.add(p, frame, r.Pos, r.Timestamp) || r.Pos == start.Head {
+				return r.Pos, bridge.ErrStop
+			}
+			if c.needsLargePermit() {
+				return r.Pos, errPaused
 			}
 		}
 		if !start.Head.After(batch.At) {
-			return bridge.ErrStop
+			return batch.At, bridge.ErrStop
 		}
-		return nil
-	})
+		if _, isCached := log.Seek(batch.At); isCached {
+			return batch.At, errPaused
+		}
+		return batch.At, nil
+	}
+	for {
+		if err := c.acquireLargePermit(ctx); err != nil {
+			return err
+		}
+		err := reader.read(ctx, collect)
+		if !errors.Is(err, errPaused) {
+			return err
+		}
+		if c.readCache(ctx, p, log, reader.at, start.Head) {
+			return nil
+		}
+	}
 }
 
-// readCache is like read, but uses the cache. If that does not reach back to the start, it collects nothing and returns false.
-func (c *historyCollector) readCache(part int, start port.TimeStart) bool {
-	log := c.svc.Cache.Log(c.op.Subject.Topic, c.history.At[part].Partition)
-	from, ok := log.Seek(start.After)
+// readCache is like read, but uses only the cache. If that lacks any record after the position after and up to head, or
+// if ctx ends, it collects nothing and returns false.
+func (c *historyCollector) readCache(ctx context.Context, p *partitionHistory, log *cache.Log, after, head bridge.Position) bool {
+	from, ok := log.Seek(after)
 	bounds := log.Bounds()
-	if !ok || start.After.After(bounds.Head) {
+	if !ok || head.After(bounds.Head) {
+		return false
+	}
+	cpu := listReader{svc: c.svc, who: c.who, priority: mono.Now()}
+	defer cpu.release()
+	if cpu.acquire(ctx) != nil {
 		return false
 	}
 	gaps := log.Gaps(from)
 	reader := history.Read(&c.op.Subject, c.op.Filter, c.limit+1, []history.Part{{Log: log, Bounds: bounds, Found: true, From: from}})
-	next := collectedRecord{part: part, before: start.After}
-	var records []collectedRecord
-	for size := 0; !c.exceeds(len(records), size); size += len(next.frame) {
+	extended := *p
+	for {
+		if c.needsLargePermit() {
+			cpu.release()
+			if c.acquireLargePermit(ctx) != nil {
+				return false
+			}
+		}
 		frame, err := reader.Next()
 		if err != nil || log.Bounds().Start > from { // The reader skips first records that were evicted meanwhile.
 			return false
 		}
+		_, pos := reader.Position()
 		if frame == nil {
 			break
 		}
-		next.frame, next.order = bytes.Clone(frame), max(next.order, reader.Timestamp())
-		records = append(records, next)
-		_, next.before = reader.Position()
+		if !c.add(&extended, frame, pos, reader.Timestamp()) {
+			gaps = slices.DeleteFunc(gaps, func(gap cache.Gap) bool { return gap.At.After(pos) })
+			break
+		}
 	}
 	for _, gap := range gaps {
 		c.noteGap(gap.Reason)
 	}
-	c.records = append(c.records, records...)
-	c.history.At[part].Position = bounds.Head
+	*p = extended
+	c.history.At[p.next.part].Position = bounds.Head
 	return true
 }
 

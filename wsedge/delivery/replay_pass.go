@@ -1,0 +1,233 @@
+package delivery
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+
+	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/wsedge/limits"
+)
+
+// A pass fetches a partition from Kafka for the readers that wait in its queue. It starts at the earliest of them and
+// only moves forward. It hands each batch to all readers whose position that batch continues, and skips the records that
+// nobody waits for. It ends when no reader waits ahead of it. A reader that it has passed takes the next pass.
+//
+// A partition has several passes at once, so that no reader waits much longer than its own records would take:
+//   - Replays of very different lengths have separate passes, so short ones overtake long ones.
+//   - Slow readers have separate passes. Each needs just one fetch before it pauses again, and would otherwise wait for
+//     a whole pass of the others each time.
+//
+// A permit covers one fetch, so the passes of all partitions take turns.
+type pass struct {
+	// Set once.
+	queue  *readQueue
+	isSlow bool          // whether it is for slow readers
+	first  bridge.Offset // where it began
+
+	// Guarded by sharedReads.mu, and changed only by run.
+	at         bridge.Position // the next batch continues this position
+	offset     bridge.Offset
+	isFetching bool
+	cancel     context.CancelFunc // ends the current call of Backend.Replay
+
+	// Owned by run.
+	pace    *limits.ReplayReader
+	permits []func() // these release the permits of the current fetch
+}
+
+const (
+	// A reader waits for a pass behind it that has at most maxDetour times as many records left as the reader.
+	maxDetour = 4
+	// maxShortReplay is the most records that a pass may have left to count as short.
+	maxShortReplay = 4096
+)
+
+var errNobodyWaits = errors.New("no reader waits for the next records")
+
+// recordsLeft returns about how many records there are from an offset to the cache, and at least 1.
+func (q *readQueue) recordsLeft(from bridge.Offset) bridge.Offset { return max(1, q.end-from) }
+
+// willReach reports whether the group is at the pass or ahead of it, and one of those that the pass is for.
+func (p *pass) willReach(g *readerGroup) bool {
+	q := p.queue
+	return g.isSlow == p.isSlow && !p.at.After(g.at) && q.recordsLeft(p.offset)/maxDetour <= q.recordsLeft(g.offset)
+}
+
+// isAwaitedBy reports whether a group waits for this pass to reach it or to end, instead of starting another.
+func (p *pass) isAwaitedBy(g *readerGroup) bool {
+	q := p.queue
+	if p.at.After(g.at) {
+		// The group does not wait for passes that were far shorter, because those could follow each other without end.
+		return g.isSlow == p.isSlow && q.recordsLeft(g.offset)/2 <= q.recordsLeft(p.first)
+	}
+	return p.at == g.at || p.willReach(g)
+}
+
+func (q *readQueue) hasPassFor(g *readerGroup) bool {
+	return slices.ContainsFunc(q.passes, func(p *pass) bool { return p.isAwaitedBy(g) })
+}
+
+// earliest returns the group with the lowest position among those that pass a test, or nil.
+func (q *readQueue) earliest(test func(*readerGroup) bool) (first *readerGroup) {
+	for _, g := range q.groups {
+		if (first == nil || first.at.After(g.at)) && test(g) {
+			first = g
+		}
+	}
+	return first
+}
+
+// startPasses starts passes until each group has one to wait for.
+func (q *readQueue) startPasses() {
+	for {
+		g := q.earliest(func(g *readerGroup) bool { return !q.hasPassFor(g) })
+		if g == nil {
+			return
+		}
+		q.startPass(g)
+	}
+}
+
+func (q *readQueue) startPass(g *readerGroup) {
+	p := &pass{queue: q, isSlow: g.isSlow, first: g.offset, at: g.at, offset: g.offset}
+	if q.reads.svc.Crew.TryGo(p.run) {
+		q.passes = append(q.passes, p)
+	} else {
+		q.handOut(g, handout{err: context.Canceled})
+	}
+}
+
+// cancelNeedlessFetches cancels the fetches whose readers have left, or have got their records from another pass.
+func (q *readQueue) cancelNeedlessFetches() {
+	for _, p := range q.passes {
+		if p.isFetching && q.groups[groupKey{p.at, false}] == nil && q.groups[groupKey{p.at, true}] == nil {
+			p.cancel()
+		}
+	}
+}
+
+func (p *pass) run() {
+	svc := p.queue.reads.svc
+	p.pace = svc.replayPace.Reader(func() { svc.Limits.Reached(limits.ReplayBytes) })
+	for {
+		ctx, cancel := context.WithCancel(svc.Crew.Context)
+		if !p.skipToReaders(cancel) {
+			cancel()
+			return
+		}
+		err := svc.Backend.Replay(ctx, p.queue.tp, p.offset, p.beforeFetch, p.emit)
+		p.endFetch()
+		switch {
+		case svc.Crew.Context.Err() != nil:
+			p.fail(context.Canceled)
+		case ctx.Err() != nil, errors.Is(err, errNobodyWaits):
+		case err == nil:
+			p.fail(errNotYet)
+		default:
+			p.fail(err)
+		}
+		cancel()
+	}
+}
+
+// skipToReaders moves the pass to the next group that waits for it. If there is none, it ends the pass and returns false.
+func (p *pass) skipToReaders(cancel context.CancelFunc) bool {
+	q := p.queue
+	q.reads.mu.Lock()
+	defer q.reads.mu.Unlock()
+	g := q.groups[groupKey{p.at, p.isSlow}]
+	if g == nil {
+		g = q.earliest(p.willReach)
+	}
+	if g != nil {
+		p.at, p.offset, p.isFetching, p.cancel = g.at, g.offset, true, cancel
+	} else {
+		q.passes = slices.DeleteFunc(q.passes, func(other *pass) bool { return other == p })
+	}
+	q.startPasses()
+	q.dropIfUnused()
+	return g != nil
+}
+
+// beforeFetch waits for the permits and the rate limit, if a reader wants the next records.
+func (p *pass) beforeFetch(ctx context.Context) error {
+	q, reads, svc := p.queue, p.queue.reads, p.queue.reads.svc
+	p.endFetch()
+	reads.mu.Lock()
+	g := q.groups[groupKey{p.at, p.isSlow}]
+	p.isFetching = g != nil
+	isLong := q.recordsLeft(p.offset) > maxShortReplay
+	q.startPasses()
+	reads.mu.Unlock()
+	if g == nil {
+		return errNobodyWaits
+	}
+	if isLong {
+		release, err := reads.longFetches.Acquire(ctx, g.who, svc.replayWaits)
+		if err != nil {
+			return err
+		}
+		p.permits = append(p.permits, release)
+	}
+	release, err := svc.replays.Acquire(ctx, g.who, svc.replayWaits)
+	if err != nil {
+		return err
+	}
+	p.permits = append(p.permits, release)
+	return p.pace.Before(ctx)
+}
+
+func (p *pass) endFetch() {
+	p.pace.End()
+	for _, release := range p.permits {
+		release()
+	}
+	p.permits = p.permits[:0]
+}
+
+// emit hands a batch to its readers, and waits until they have gone through it or paused. Otherwise the fastest reader
+// would drive the pass on, and leave the others behind.
+func (p *pass) emit(fetched bridge.Replayed) error {
+	q := p.queue
+	p.pace.Read(replayedBytes(fetched))
+	if headEpoch(q.log) != q.epoch {
+		return errNewEpoch
+	}
+	if !fetched.At.After(p.at) {
+		return nil
+	}
+	batch := newSharedBatch(p.at, fetched)
+	var readers sync.WaitGroup
+	q.reads.mu.Lock()
+	p.at, p.offset, p.isFetching = batch.At, max(p.offset, batch.offsetAfter(batch.At)), false
+	q.addRecent(batch)
+	for _, g := range q.groups {
+		if batch.continues(g.at) {
+			q.handOut(g, handout{batch: batch, readers: &readers})
+		}
+	}
+	q.cancelNeedlessFetches()
+	q.reads.mu.Unlock()
+	readers.Wait()
+	// One fetch may give several batches. The Backend must not wait with the rest for records that are yet to be committed.
+	if _, isCached := q.log.Seek(batch.At); isCached {
+		return errNobodyWaits
+	}
+	return nil
+}
+
+// fail gives an error to the readers for which the pass was fetching. Those ahead of it may well be able to read theirs,
+// unless the epoch has ended.
+func (p *pass) fail(err error) {
+	q := p.queue
+	q.reads.mu.Lock()
+	defer q.reads.mu.Unlock()
+	for _, g := range q.groups {
+		if g.at == p.at || errors.Is(err, errNewEpoch) {
+			q.handOut(g, handout{err: err})
+		}
+	}
+	q.cancelNeedlessFetches()
+}

@@ -1,0 +1,128 @@
+package delivery
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/wsedge/protocol"
+	"github.com/tidewire/tidewire/wsedge/rights"
+)
+
+// endlessTopic has a record of 100 KB at each offset, in epoch 2. A fetch has ten and takes a millisecond, but that of
+// hangingOffset never ends.
+type endlessTopic struct{ oneTopic }
+
+const hangingOffset = 1 << 20
+
+func (endlessTopic) Replay(ctx context.Context, _ bridge.TopicPartition, from bridge.Offset, before func(context.Context) error, emit func(bridge.Replayed) error) error {
+	for {
+		if err := before(ctx); err != nil {
+			return err
+		}
+		if from == hangingOffset {
+			<-ctx.Done()
+			return ctx.Err()
+		}
+		time.Sleep(time.Millisecond)
+		var batch bridge.Replayed
+		for range 10 {
+			batch.At = beforeOffset(from + 1)
+			batch.Records = append(batch.Records, bridge.ReplayedRecord{Record: bridge.Record{Offset: from, Value: make([]byte, 100_000)}, Pos: batch.At})
+			from++
+		}
+		if err := emit(batch); err != nil {
+			return err
+		}
+	}
+}
+
+func beforeOffset(o bridge.Offset) bridge.Position {
+	return bridge.Position{Epoch: 2, Seqno: bridge.Seqno(o)}
+}
+
+func newEndlessRoom(t *testing.T) *room {
+	r := newRoom(t)
+	r.svc.Backend = endlessTopic{}
+	r.log.Reset(beforeOffset(2 * hangingOffset))
+	return r
+}
+
+// readerAt returns a reader whose position was resolved to an offset.
+func (r *room) readerAt(at bridge.Position, offset bridge.Offset) *sharedReader {
+	reader := r.svc.newSharedReader(rights.User{}, r.log, &protocol.Subject{Kind: protocol.TopicPattern, Topic: "t"})
+	reader.seek(at, &bridge.Resolution{Verdict: bridge.FromKafka, Offset: offset, At: beforeOffset(offset)}, headEpoch(r.log))
+	return reader
+}
+
+// Recent batches stay within their limit. Readers that end, pause or are cancelled leave neither memory nor permits behind.
+func TestSharedReadsAreBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newEndlessRoom(t)
+		reads := r.svc.reads
+		fast := r.readerAt(beforeOffset(0), 0)
+		err := fast.read(t.Context(), func(batch bridge.Replayed) (bridge.Position, error) {
+			if batch.At == beforeOffset(500) {
+				return batch.Records[0].Pos, errPaused
+			}
+			return batch.At, nil
+		})
+		if !errors.Is(err, errPaused) || reads.keptBatches.InUse() != 1 {
+			t.Errorf("a reader that pauses gets %v, and keeps %d batches", err, reads.keptBatches.InUse())
+		}
+		fast.close()
+		reads.mu.Lock()
+		size := 0
+		for _, batch := range reads.queues[queueKey{r.log, 2}].recent {
+			size += len(batch.Records) * len(batch.Records[0].Value)
+		}
+		reads.mu.Unlock()
+		if size > maxRecentBytes || size < maxRecentBytes/2 {
+			t.Errorf("%d bytes of 50 MB are kept", size)
+		}
+
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		err = r.readerAt(beforeOffset(hangingOffset), hangingOffset).read(ctx, nil)
+		if !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("a reader that is cancelled gets %v", err)
+		}
+		time.Sleep(recentTime)
+		reads.mu.Lock()
+		defer reads.mu.Unlock()
+		permits := reads.keptBatches.InUse() + reads.longFetches.InUse() + r.svc.replays.InUse()
+		if len(reads.queues) > 0 || reads.recentBytes > 0 || permits > 0 {
+			t.Errorf("%d queues, %d bytes and %d permits are left", len(reads.queues), reads.recentBytes, permits)
+		}
+	})
+}
+
+// After a failover, clients have positions of the old Kafka, which all lie before those of the mirror. Only their
+// translations say which records each client lacks.
+func TestSharedReadersStartAtTheirTranslation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newEndlessRoom(t)
+		var readers sync.WaitGroup
+		for _, offset := range []bridge.Offset{35, 3, 5} {
+			readers.Go(func() {
+				reader := r.readerAt(bridge.Position{Epoch: 1, Seqno: 1000 + bridge.Seqno(offset)}, offset)
+				defer reader.close()
+				err := reader.read(t.Context(), func(batch bridge.Replayed) (bridge.Position, error) {
+					if batch.Records[0].Offset != offset {
+						t.Errorf("the reader at offset %d begins at %d", offset, batch.Records[0].Offset)
+					}
+					return batch.At, bridge.ErrStop
+				})
+				if err != nil {
+					t.Error(err)
+				}
+			})
+			synctest.Wait()
+		}
+		readers.Wait()
+	})
+}
