@@ -190,6 +190,40 @@ func TestBenchOfAFleet(t *testing.T) {
 	}
 }
 
+// A crowd comes back, with and without TLS, and the backend's publishes succeed.
+func TestBenchOfCrowds(t *testing.T) {
+	o := local(t)
+	t.Parallel()
+	o.Scenarios, o.ClusterSize = "crowds-plain|crowds-rsa2048", 1
+	r, err := runEnough(t, o, whatever)
+	check(t, r, err, []string{"crowds-plain tidewire", "crowds-rsa2048 tidewire"})
+	for _, s := range r.Samples {
+		if v := s.Values; v["conns"] != 300 || v["not_back"] != 0 || v["publish_max_s"] == 0 || v["publish_failed"] != 0 {
+			t.Error(oneLine(v))
+		}
+	}
+}
+
+func TestCrowdsSelectsItsParts(t *testing.T) {
+	for expression, want := range map[string]string{
+		"":             "storm",
+		"storm":        "storm",
+		"crowds-nginx": "crowds-nginx",
+		"crowds":       "storm crowds-plain crowds-p256 crowds-rsa2048 crowds-nginx crowds-haproxy",
+	} {
+		o := Options{Local: true, ClusterSize: 3, Scenarios: expression}
+		var got []string
+		for _, s := range o.selected() {
+			if s.group == "crowds" {
+				got = append(got, s.Name)
+			}
+		}
+		if strings.Join(got, " ") != want {
+			t.Errorf("%q selects %v", expression, got)
+		}
+	}
+}
+
 // The scenario mobile needs a network namespace, so no expression for several scenarios includes it.
 func TestMobileRunsOnlyAlone(t *testing.T) {
 	for expression, want := range map[string]bool{"": false, "m.*": false, "mobile": true} {

@@ -30,6 +30,8 @@ type conn struct {
 	before []byte    // text of the previous compressed message
 	wire   *wire     // nil: no TLS
 	sealed *tls.Conn // nil: no TLS
+
+	attempts int // to connect, if it backs off
 }
 
 type connState uint8
@@ -81,6 +83,9 @@ func (t *thread) connect(c *conn) error {
 			// it.
 			_ = unix.SetsockoptInt(fd, unix.IPPROTO_IP, unix.IP_BIND_ADDRESS_NO_PORT, 1)
 			source := int(c.slot) / connsPerSource
+			if c.backsOff { // A node treats many waiting connections of one address as a flood.
+				source = int(c.slot)
+			}
 			if err := unix.Bind(fd, &unix.SockaddrInet4{Addr: [4]byte{127, byte(1 + t.id), byte(source >> 8), byte(1 + source)}}); err != nil {
 				_ = unix.Close(fd)
 				return fmt.Errorf("bind: %w", err)
@@ -246,6 +251,8 @@ func (t *thread) lost(c *conn, why error) {
 // server. Otherwise, failing before the first subscription is an error.
 func (t *thread) gone(c *conn, live bool, why error) {
 	switch {
+	case c.backsOff:
+		t.backOff(c)
 	case t.roaming:
 		if c.other.IsValid() {
 			c.to = c.other

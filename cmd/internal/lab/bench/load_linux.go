@@ -34,22 +34,23 @@ const (
 
 // client describes a connection that a thread opens.
 type client struct {
-	dialect dialect
-	addr    netip.AddrPort
-	other   netip.AddrPort // next server if this one is lost, see Load.roam; zero: the same
-	host    string         // for the header Host
-	path    string
-	tls     *tls.Config // nil: no TLS
-	token   string      // for Tidewire; may be empty
-	offer   string      // WebSocket extensions to offer; may be empty
-	subject string      // Tidewire's subject or Centrifuge's channel
-	filter  string      // of Tidewire's subscription; may be empty
-	group   uint8       // latencies are counted for each group
-	small   bool        // has a small receive buffer, which is soon full
-	several bool        // gets several keys, so missing records can only be found by their number
-	resumes bool        // keeps its vector for resuming
-	holds   bool        // holds its subject instead of subscribing to it
-	list    *listing    // not nil: it asks for the state, which is checked and not counted
+	dialect  dialect
+	addr     netip.AddrPort
+	other    netip.AddrPort // next server if this one is lost, see Load.roam; zero: the same
+	host     string         // for the header Host
+	path     string
+	tls      *tls.Config // nil: no TLS
+	token    string      // for Tidewire; may be empty
+	offer    string      // WebSocket extensions to offer; may be empty
+	subject  string      // Tidewire's subject or Centrifuge's channel
+	filter   string      // of Tidewire's subscription; may be empty
+	group    uint8       // latencies are counted for each group
+	small    bool        // has a small receive buffer, which is soon full
+	several  bool        // gets several keys, so missing records can only be found by their number
+	resumes  bool        // keeps its vector for resuming
+	holds    bool        // holds its subject instead of subscribing to it
+	backsOff bool        // connects as the clients of a crowd do, see backOff
+	list     *listing    // not nil: it asks for the state, which is checked and not counted
 }
 
 // maxGroups is how many groups of clients there may be: client.group is less than this.

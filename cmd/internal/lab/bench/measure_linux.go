@@ -38,6 +38,8 @@ func (b *bench) measure(ctx context.Context, s *Scenario, server string) (_ map[
 		return b.replicated(ctx, s, server)
 	case kindFleet:
 		return b.fleet(ctx, s, server)
+	case kindCrowd:
+		return b.handshakes(ctx, s, server)
 	case kindPresence:
 		return b.presence(ctx, s)
 	}

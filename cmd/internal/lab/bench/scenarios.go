@@ -30,6 +30,12 @@ type Scenario struct {
 	table  bool // records are the changes of a table, as Debezium writes them
 	fills  bool // it adds clients only until the cores are full, and kills a voter
 
+	// group is another name that selects the scenario, together with others.
+	group string
+
+	certificate keyKind // of the nodes that get a crowd; empty: no TLS
+	forwarder   string  // the proxy through which the crowd comes: nginx or haproxy; empty: none
+
 	syncDelay time.Duration // is added to each sync of the nodes
 
 	// forms are the variants of Tidewire that the scenario compares. It then measures no other
@@ -39,6 +45,15 @@ type Scenario struct {
 	// base is the variant of Tidewire with which the others are compared; empty: Tidewire as it is.
 	base string
 }
+
+// A keyKind is the kind of a certificate's key.
+type keyKind string
+
+const (
+	keyP256    keyKind = "P-256"
+	keyRSA2048 keyKind = "RSA-2048"
+	keyRSA4096 keyKind = "RSA-4096"
+)
 
 type kind uint8
 
@@ -58,6 +73,7 @@ const (
 	kindPeer
 	kindPresence
 	kindReplicated
+	kindCrowd  // these take minutes, and some need proxies, so they run only on request
 	kindMobile // this needs its own network namespace, so it runs only alone
 	kindFleet  // these need the whole machine, so they run only on request
 )
@@ -88,6 +104,20 @@ func Scenarios() []Scenario {
 			{Metric: "p50_ms", Over: ServerOld, AtMost: true, Bound: ofOld}, {Metric: "p50_ms", Over: ServerCentrifuge, AtMost: true, Bound: 1},
 		}, whole[:2])
 	}
+	crowd := func(name, about string, clients int, certificate keyKind, forwarder string, back Target) Scenario {
+		return Scenario{
+			Name: "crowds-" + name, group: "crowds", About: about + ", while ten earlier clients get 100 records/s; only on request",
+			Clients: clients, Keys: 1, Rate: 100, kind: kindCrowd, LocalOnly: true, certificate: certificate, forwarder: forwarder,
+			Targets: join([]Target{
+				back, {Metric: "not_back", AtMost: true}, {Metric: "elections", AtMost: true}, {Metric: "unready", AtMost: true}, {Metric: "closed", AtMost: true},
+				{Metric: "p50_ratio", AtMost: true, Bound: 2}, {Metric: "max_ms", AtMost: true, Bound: 500},
+			}, whole[:2]),
+		}
+	}
+	backBy := func(ofOld float64) Target {
+		return Target{Metric: "resume_s", Over: ServerOld, AtMost: true, Bound: ofOld}
+	}
+	backByCPU := Target{Metric: "back_ratio", AtMost: true, Bound: 1.3}
 	return []Scenario{
 		{Name: "fanout-50", About: "1 subject, 1,000 subscribers, 50 messages/s", Clients: 1000, Keys: 1, Rate: 50, Targets: join([]Target{floor}, whole)},
 		{Name: "fanout-200", About: "1 subject, 1,000 subscribers, 200 messages/s", Clients: 1000, Keys: 1, Rate: 200, Targets: join([]Target{floor}, whole)},
@@ -144,8 +174,13 @@ func Scenarios() []Scenario {
 		{Name: "members", About: "a million memberships, 20,000 subscriptions by a rule with two conditions, and 100 removals a second; ten other clients get 200 records/s",
 			Clients: 20000, Keys: 1, Rate: 200, kind: kindMembers, LocalOnly: true, together: true, forms: []string{ServerTidewire},
 			Targets: join([]Target{{Metric: "ends_max_ms", AtMost: true, Bound: 1000}, {Metric: "ends_wrong", AtMost: true}}, whole[:2])},
-		{Name: "storm", About: "10,000 clients with one key each move to another node at once, at 1,000 messages/s", Clients: 10000, Keys: 10000, Rate: 1000, kind: kindStorm, LocalOnly: true,
+		{Name: "storm", About: "10,000 clients with one key each move to another node at once, at 1,000 messages/s", Clients: 10000, Keys: 10000, Rate: 1000, kind: kindStorm, LocalOnly: true, group: "crowds",
 			Targets: join([]Target{{Metric: "resume_s", AtMost: true, Bound: 5}, {Metric: "not_resumed", AtMost: true}}, whole)},
+		crowd("plain", "15,000 clients with tokens arrive at once, without TLS", 15000, "", "", backBy(1)),
+		crowd("p256", "15,000 clients with tokens arrive at once, at a P-256 certificate", 15000, keyP256, "", backBy(1)),
+		crowd("rsa2048", "15,000 clients with tokens arrive at once, at an RSA-2048 certificate", 15000, keyRSA2048, "", backBy(0.75)),
+		crowd("nginx", "5,000 clients with tokens arrive at once through nginx, at an RSA-4096 certificate", 5000, keyRSA4096, "nginx", backByCPU),
+		crowd("haproxy", "5,000 clients with tokens arrive at once through HAProxy, at an RSA-4096 certificate", 5000, keyRSA4096, "haproxy", backByCPU),
 		{Name: "presence", About: "a node with 15,000 holders of a key each is killed, while ten clients of another node get 200 records/s",
 			Clients: 15000, Keys: 1, Rate: 200, kind: kindPresence, LocalOnly: true, together: true, forms: []string{ServerTidewire},
 			Targets: join([]Target{{Metric: "right_s", AtMost: true, Bound: 60}}, whole[:2])},
@@ -190,13 +225,14 @@ func (o *Options) selected() []Scenario {
 	match := regexp.MustCompile("^(?:" + o.Scenarios + ")$")
 	var out []Scenario
 	for _, s := range Scenarios() {
-		if o.Scenarios != "" && !match.MatchString(s.Name) || s.LocalOnly && !o.Local || s.kind == kindStorm && o.ClusterSize < 2 {
+		isNamed := match.MatchString(s.Name) || s.group != "" && match.MatchString(s.group)
+		if o.Scenarios != "" && !isNamed || s.LocalOnly && !o.Local || s.kind == kindStorm && o.ClusterSize < 2 {
 			continue
 		}
 		if (s.kind == kindPresence || s.fills) && o.ClusterSize < 3 { // those that are left need a majority
 			continue
 		}
-		if s.kind == kindFleet && o.Scenarios == "" || s.kind == kindMobile && o.Scenarios != s.Name {
+		if (s.kind == kindFleet || s.kind == kindCrowd) && o.Scenarios == "" || s.kind == kindMobile && o.Scenarios != s.Name {
 			continue
 		}
 		out = append(out, s)
@@ -222,7 +258,7 @@ func (s *Scenario) possible(o *Options) []string {
 			continue // it only differs in how records are sent
 		case s.kind == kindLatency || s.kind == kindIngest:
 			continue // these compare Tidewire with a plain consumer
-		case s.kind == kindFilter || s.kind == kindFleet:
+		case s.kind == kindFilter || s.kind == kindFleet || s.kind == kindCrowd:
 			continue // these compare Tidewire with itself
 		case name == ServerFloor && (s.kind == kindPeer || s.kind == kindReplicated):
 			continue // it reads no Kafka
@@ -240,7 +276,7 @@ func (s *Scenario) possible(o *Options) []string {
 	case s.kind == kindState:
 		out = append(out, ServerOld, ServerOld+withMapping)
 	case s.forms == nil && (s.kind == kindSteady || s.kind == kindIdle || s.kind == kindPeer),
-		s.kind == kindReplicated, s.kind == kindFleet && !s.fills:
+		s.kind == kindReplicated, s.kind == kindCrowd, s.kind == kindFleet && !s.fills:
 		out = append(out, ServerOld)
 	}
 	if s.kind == kindReplicated {

@@ -227,7 +227,11 @@ func (t *thread) add(clients []client) {
 	for _, cl := range clients {
 		c := &conn{client: cl, fd: -1, slot: int32(len(t.conns)), to: cl.addr}
 		t.conns = append(t.conns, c)
-		t.waiting = append(t.waiting, c)
+		if c.backsOff {
+			t.backOff(c)
+		} else {
+			t.waiting = append(t.waiting, c)
+		}
 	}
 }
 

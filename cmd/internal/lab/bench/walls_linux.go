@@ -1,9 +1,11 @@
 package bench
 
 import (
+	"crypto"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
+	"crypto/rsa"
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
@@ -53,23 +55,46 @@ func (b *bench) wallsOf(server string) (w walls, err error) {
 		w.env = append(w.env, "TIDEWIRE_COMPRESSION=on")
 	}
 	if server == ServerJWT || server == ServerTLSJWT {
-		w.secret = []byte(rand.Text() + rand.Text()) // 52 characters; HS256 needs 32
-		w.env = append(w.env, "TIDEWIRE_AUTH=jwt", "TIDEWIRE_AUTH_JWT_SECRET="+string(w.secret))
+		w.requireTokens()
 	}
 	if server == ServerTLS || server == ServerTLSJWT {
-		cert, key := filepath.Join(b.o.Dir, "cert.pem"), filepath.Join(b.o.Dir, "key.pem")
-		if w.tls, err = writeCertificate(cert, key); err != nil {
-			return walls{}, fmt.Errorf("a certificate for the nodes: %w", err)
-		}
-		w.env = append(w.env, "TIDEWIRE_TLS_CERT="+cert, "TIDEWIRE_TLS_KEY="+key)
+		err = w.requireTLS(b.o.Dir, keyP256)
 	}
-	return w, nil
+	return w, err
 }
 
-// writeCertificate writes a new P-256 key and a self-signed certificate for 127.0.0.1. It returns
+func (w *walls) requireTokens() {
+	w.secret = []byte(rand.Text() + rand.Text()) // 52 characters; HS256 needs 32
+	w.env = append(w.env, "TIDEWIRE_AUTH=jwt", "TIDEWIRE_AUTH_JWT_SECRET="+string(w.secret))
+}
+
+const certificateFile = "cert.pem"
+
+// requireTLS gives the nodes a new certificate, whose files are in dir.
+func (w *walls) requireTLS(dir string, kind keyKind) (err error) {
+	cert, key := filepath.Join(dir, certificateFile), filepath.Join(dir, "key.pem")
+	w.tls, err = writeCertificate(cert, key, kind)
+	if err != nil {
+		return fmt.Errorf("a certificate for the nodes: %w", err)
+	}
+	w.env = append(w.env, "TIDEWIRE_TLS_CERT="+cert, "TIDEWIRE_TLS_KEY="+key)
+	return nil
+}
+
+func newKey(kind keyKind) (crypto.Signer, error) {
+	switch kind {
+	case keyRSA2048:
+		return rsa.GenerateKey(rand.Reader, 2048)
+	case keyRSA4096:
+		return rsa.GenerateKey(rand.Reader, 4096)
+	}
+	return ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+}
+
+// writeCertificate writes a new key and a self-signed certificate for 127.0.0.1. It returns
 // the configuration for clients, which trusts only this certificate.
-func writeCertificate(certFile, keyFile string) (*tls.Config, error) {
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+func writeCertificate(certFile, keyFile string, kind keyKind) (*tls.Config, error) {
+	key, err := newKey(kind)
 	if err != nil {
 		return nil, err
 	}
@@ -78,7 +103,7 @@ func writeCertificate(certFile, keyFile string) (*tls.Config, error) {
 		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(wallsFor), IsCA: true, BasicConstraintsValid: true,
 		KeyUsage: x509.KeyUsageDigitalSignature | x509.KeyUsageCertSign, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 	}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
+	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {
 		return nil, err
 	}

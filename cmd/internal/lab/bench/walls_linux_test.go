@@ -64,6 +64,12 @@ func TestServersOfScenarios(t *testing.T) {
 			}
 			continue
 		}
+		if s.kind == kindCrowd {
+			if got := s.possible(&o); !slices.Equal(got, []string{ServerTidewire, ServerOld}) {
+				t.Errorf("%s: %v", s.Name, got)
+			}
+			continue
+		}
 		if strings.HasPrefix(s.Name, "peer-") {
 			if got := s.possible(&o); !slices.Equal(got, []string{ServerTidewire, ServerCentrifuge, ServerOld}) {
 				t.Errorf("%s: %v", s.Name, got)

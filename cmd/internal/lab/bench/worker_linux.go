@@ -27,6 +27,7 @@ type worker struct {
 type workerOrder struct {
 	Node, Topic  string
 	First, Count int
+	Crowd        *crowdOrder // not nil: send this crowd instead
 }
 
 // A workerResult has the totals of a worker, and the latencies since its last result.
@@ -34,6 +35,7 @@ type workerResult struct {
 	Ready, Messages, Repeated, Closed int64
 	Latencies                         map[int]uint64 // by bucket of a histogram
 	Worst                             int64
+	LastReady                         int64 // when the last client got its subscription, in unix nanoseconds
 }
 
 // Worker is the program of a worker. It ends at the end of its input.
@@ -56,8 +58,16 @@ func Worker(ctx context.Context, in io.Reader, out io.Writer) error {
 				return err
 			}
 		}
+		if o.Crowd != nil {
+			if err := o.Crowd.send(load); err != nil {
+				return err
+			}
+		}
+		if err := load.err(); err != nil {
+			return err
+		}
 		w := load.collect()
-		r := workerResult{w.count.ready, w.count.messages, w.count.repeated, w.count.closed, map[int]uint64{}, w.groups[0].max}
+		r := workerResult{w.count.ready, w.count.messages, w.count.repeated, w.count.closed, map[int]uint64{}, w.groups[0].max, w.count.lastReady}
 		for bucket, n := range &w.groups[0].counts {
 			if n > 0 {
 				r.Latencies[bucket] = n

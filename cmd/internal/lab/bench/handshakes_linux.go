@@ -1,0 +1,284 @@
+package bench
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/golang-jwt/jwt/v5"
+
+	"github.com/tidewire/tidewire/internal/mono"
+)
+
+// The scenarios crowds-… send a crowd with tokens to the first node, and watch the clients that were there before, a
+// backend, and the cluster.
+
+// crowdLimit is how long a crowd keeps trying.
+const crowdLimit = 2 * time.Minute
+
+// A crowdOrder tells a worker to send a crowd. Client i has Tokens[i], and subscribes to a key of its own.
+type crowdOrder struct {
+	Node, Topic string
+	Certificate []byte // PEM; empty: no TLS
+	Tokens      []string
+}
+
+// send starts the crowd, and does not wait for it.
+func (o *crowdOrder) send(load *Load) error {
+	addr, err := netip.ParseAddrPort(o.Node)
+	if err != nil {
+		return err
+	}
+	var secure *tls.Config
+	if len(o.Certificate) > 0 {
+		// A post-quantum key share would cost the load more than it costs the node.
+		secure = &tls.Config{RootCAs: x509.NewCertPool(), ServerName: addr.Addr().String(), CurvePreferences: []tls.CurveID{tls.X25519}}
+		secure.RootCAs.AppendCertsFromPEM(o.Certificate)
+	}
+	const firstKey = 1000 // The earlier clients have a lower one.
+	clients := make([]client, len(o.Tokens))
+	for i, token := range o.Tokens {
+		clients[i] = client{dialect: speakTidewire, addr: addr, host: o.Node, path: "/ws", tls: secure, token: token, subject: "/" + o.Topic + "/" + keyName(firstKey+i), backsOff: true}
+	}
+	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + 1) // The thread keeps its slot while it waits, and the handshakes need one too.
+	t := load.threads[0]
+	t.do(func() { t.add(clients) })
+	return nil
+}
+
+// A crowdRun is a measurement with a crowd.
+type crowdRun struct {
+	*measurement
+	nodes *tidewire
+	walls walls
+}
+
+func (b *bench) handshakes(ctx context.Context, s *Scenario, server string) (map[string]map[string]float64, error) {
+	w := walls{old: server == ServerOld}
+	w.requireTokens()
+	if s.certificate != "" {
+		if err := w.requireTLS(b.o.Dir, s.certificate); err != nil {
+			return nil, err
+		}
+	}
+	if s.forwarder != "" {
+		w.env = append(w.env, "TIDEWIRE_PROXY_PROTOCOL=true", "TIDEWIRE_TRUSTED_PROXIES="+forwarderSource)
+	}
+	if len(b.o.ServerCPUs) == 1 && !slices.ContainsFunc(b.o.NodeEnv, func(v string) bool { return strings.HasPrefix(v, "GOMAXPROCS=") }) {
+		w.env = append(w.env, "GOMAXPROCS=2") // This is what Go chooses in a container with a limit of one core.
+	}
+	nodes, err := b.startTidewire(ctx, b.keysOf(s), w)
+	if err != nil {
+		return nil, err
+	}
+	defer nodes.close()
+	load, err := newLoad(1)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = load.Close() }()
+	r := &crowdRun{measurement: &measurement{b: b, s: s, server: server, sys: nodes, load: load}, nodes: nodes, walls: w}
+	v := map[string]float64{}
+	if err := r.measureUsual(ctx, v); err != nil {
+		return nil, err
+	}
+	if err := r.measureCrowd(ctx, v); err != nil {
+		return nil, errors.Join(err, nodes.died())
+	}
+	if v["closed"] == 0 { // Otherwise the records of the closed clients never come.
+		err = r.drain(ctx, v, int64(r.sent)*bystanders)
+	}
+	return map[string]map[string]float64{server: v}, err
+}
+
+// measureUsual connects the earlier clients, and measures their latency without a crowd.
+func (r *crowdRun) measureUsual(ctx context.Context, v map[string]float64) error {
+	if err := r.open(ctx, r.nodes.clients(bystanders)); err != nil {
+		return err
+	}
+	if err := r.pace(ctx, r.b.o.Warmup); err != nil {
+		return err
+	}
+	r.load.collect()
+	cores := r.b.meterCores()
+	if err := r.pace(ctx, r.b.o.Duration/2); err != nil {
+		return err
+	}
+	usual := r.load.collect().groups[0]
+	if usual.n == 0 {
+		return errNothing
+	}
+	v["usual_p50_ms"] = millis(usual.quantile(0.5))
+	cores.note(v, "usual_")
+	return nil
+}
+
+// order returns the order for the crowd, which connects to addr.
+func (r *crowdRun) order(addr string) (*crowdOrder, error) {
+	o := &crowdOrder{Node: addr, Topic: r.nodes.topic, Tokens: make([]string, r.b.clientsOf(r.s))}
+	for i := range o.Tokens {
+		o.Tokens[i] = r.nodes.token()
+	}
+	if r.walls.tls == nil {
+		return o, nil
+	}
+	var err error
+	o.Certificate, err = os.ReadFile(filepath.Join(r.b.o.Dir, certificateFile))
+	return o, err
+}
+
+// measureCrowd sends the crowd, and waits until all are subscribed or the time is over.
+func (r *crowdRun) measureCrowd(ctx context.Context, v map[string]float64) error {
+	cluster := r.nodes.cluster
+	node := cluster.List[0]
+	addr := node.Client
+	if r.s.forwarder != "" {
+		proxy, front, err := r.b.startForwarder(ctx, r.s.forwarder, cluster.Dir, node.Client, r.b.clientsOf(r.s))
+		if err != nil {
+			return err
+		}
+		defer proxy.Kill()
+		addr = front
+	}
+	order, err := r.order(addr)
+	if err != nil {
+		return err
+	}
+	// The crowd has a process with a low priority, so that it delays neither the earlier clients nor the other nodes.
+	crowd, err := startWorker(slices.Concat([]string{"nice", "-n", "10"}, r.b.o.WorkerCommand), filepath.Join(cluster.Dir, "crowd.log"))
+	if err != nil {
+		return err
+	}
+	defer crowd.close()
+	terms, err1 := r.sumOfTerms(ctx)
+	before, err2 := usageOf(node.Proc.Cmd.Process.Pid)
+	if err := errors.Join(err1, err2); err != nil {
+		return err
+	}
+	r.load.collect()
+	cores, began := r.b.meterCores(), time.Now()
+	back, err := r.watch(ctx, v, func(ctx context.Context) (workerResult, error) {
+		back, err := crowd.ask(ctx, workerOrder{Crowd: order})
+		for err == nil && back.Ready < int64(len(order.Tokens)) && time.Since(began) < crowdLimit {
+			_ = mono.Sleep(ctx, lookEvery) // If ctx has ended, ask says so.
+			back, err = crowd.ask(ctx, workerOrder{})
+		}
+		return back, err
+	})
+	if err != nil {
+		return err
+	}
+	window := r.load.collect()
+	cores.note(v, "")
+	after, err1 := usageOf(node.Proc.Cmd.Process.Pid)
+	generator, err2 := usageOf(crowd.Cmd.Process.Pid)
+	termsAfter, err3 := r.sumOfTerms(ctx)
+	if err := errors.Join(err1, err2, err3); err != nil {
+		return err
+	}
+	clients, cpu := float64(len(order.Tokens)), after.cpu-before.cpu
+	v["conns"], v["not_back"], v["elections"] = clients, clients-float64(back.Ready), float64(termsAfter-terms)
+	v["closed"], v["rss_mb"], v["generator_s"] = float64(window.count.closed+back.Closed), float64(after.rss)/1e6, generator.cpu.Seconds()
+	if v["not_back"] == 0 && cpu > 0 {
+		took := time.Unix(0, back.LastReady).Sub(began)
+		v["resume_s"], v["client_cpu_ms"], v["back_ratio"] = took.Seconds(), millis(cpu)/clients, took.Seconds()/cpu.Seconds()
+	}
+	if window.groups[0].n > 0 {
+		latencies(v, "", &window.groups[0])
+		v["p50_ratio"] = v["p50_ms"] / v["usual_p50_ms"]
+	}
+	return nil
+}
+
+// sumOfTerms returns a number that grows with each election.
+func (r *crowdRun) sumOfTerms(ctx context.Context) (sum int64, err error) {
+	terms, err := r.nodes.cluster.Terms(ctx)
+	for _, term := range terms {
+		sum += int64(term)
+	}
+	return sum, err
+}
+
+// watch calls crowd. Meanwhile it sends records, lets a backend publish, and asks whether the node is ready.
+func (r *crowdRun) watch(ctx context.Context, v map[string]float64, crowd func(context.Context) (workerResult, error)) (workerResult, error) {
+	publish, err := r.backend()
+	if err != nil {
+		return workerResult{}, err
+	}
+	during, end := context.WithCancel(ctx)
+	defer end()
+	var watchers sync.WaitGroup
+	repeat := func(f func()) {
+		watchers.Go(func() {
+			for f(); mono.Sleep(during, lookEvery) == nil; {
+				f()
+			}
+		})
+	}
+	var waits histogram
+	var failed, unready float64
+	var flowed error
+	repeat(func() {
+		began := time.Now()
+		if publish(ctx) != nil {
+			failed++
+		}
+		waits.add(int64(time.Since(began)))
+	})
+	repeat(func() {
+		if _, err := r.nodes.cluster.Get(ctx, 0, "/readyz"); err != nil {
+			unready++
+		}
+	})
+	watchers.Go(func() { flowed = r.pace(during, 2*crowdLimit) })
+	back, err := crowd(ctx)
+	end()
+	watchers.Wait()
+	v["publish_p50_s"], v["publish_max_s"] = waits.quantile(0.5).Seconds(), time.Duration(waits.max).Seconds()
+	v["publish_failed"], v["unready"] = failed, unready
+	if errors.Is(flowed, context.Canceled) {
+		flowed = nil
+	}
+	return back, errors.Join(err, flowed)
+}
+
+// backend returns a function that publishes a record that no client gets, over a new connection to the node.
+func (r *crowdRun) backend() (publish func(context.Context) error, err error) {
+	subject := "/" + r.nodes.topic + "/backend"
+	token, err := jwt.NewWithClaims(jwt.SigningMethodHS256, jwt.MapClaims{
+		"sub": "backend", "exp": time.Now().Add(wallsFor).Unix(), "tidewire": map[string][]string{"pub": {subject}},
+	}).SignedString(r.walls.secret)
+	url := "http://" + r.nodes.hosts[0] + "/publish" + subject
+	if r.walls.tls != nil {
+		url = "https" + strings.TrimPrefix(url, "http")
+	}
+	client := &http.Client{Timeout: attemptTimeout, Transport: &http.Transport{TLSClientConfig: r.nodes.tls[0], DisableKeepAlives: true}}
+	return func(ctx context.Context) error {
+		req, err := http.NewRequestWithContext(ctx, http.MethodPost, url, strings.NewReader("1"))
+		if err != nil {
+			return err
+		}
+		req.Header.Set("Authorization", "Bearer "+token)
+		req.Header.Set("Content-Type", "application/json")
+		resp, err := client.Do(req)
+		if err != nil {
+			return err
+		}
+		defer resp.Body.Close()
+		if resp.StatusCode != http.StatusOK {
+			return fmt.Errorf("the publish got %s", resp.Status)
+		}
+		return nil
+	}, err
+}
