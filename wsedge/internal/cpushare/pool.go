@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/internal/limiter"
+	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/wsedge/rights"
 )
 
@@ -32,6 +33,10 @@ type Pool struct {
 	permits  *limiter.PrioritySemaphore[rights.User]
 	maxHold  time.Duration
 	arrivals atomic.Int64 // numbers the waiters
+
+	// pauses is for a process with one core, of which no permit can leave a half free. See pauseIfDue.
+	pauses    bool
+	lastPause atomic.Int64 // when it ended, by mono.Now
 }
 
 // NewPool returns a pool with n permits. It takes a permit back after maxHold, because a goroutine that needs so long
@@ -75,8 +80,20 @@ func (p *Permit) Acquire(ctx context.Context, order Order) error {
 	if err := p.pool.permits.Acquire(ctx, p.who, priority); err != nil {
 		return err
 	}
+	p.pool.pauseIfDue()
 	p.hold()
 	return nil
+}
+
+const pause, pauseEvery = time.Millisecond, 3 * time.Millisecond
+
+// pauseIfDue leaves the only core idle for a moment. Go polls the network at once only when it has nothing to run, and
+// else every 10 ms. So while waiters follow each other, each message of Raft or Kafka would wait that long.
+func (p *Pool) pauseIfDue() {
+	if p.pauses && time.Duration(mono.Now()-p.lastPause.Load()) >= pauseEvery {
+		time.Sleep(pause)
+		p.lastPause.Store(mono.Now())
+	}
 }
 
 func (p *Permit) hold() {

@@ -1,6 +1,8 @@
 package cpushare
 
 import (
+	"runtime"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -23,6 +25,27 @@ func TestPermitExpires(t *testing.T) {
 				t.Fatal("two hold the only permit")
 			}
 			next.Release()
+		}
+	})
+}
+
+// On a single core, waiters that follow each other leave it idle for a quarter of the time.
+func TestWaitersLeaveTheOnlyCoreIdle(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	synctest.Test(t, func(t *testing.T) {
+		pool, began := New().Handshakes, time.Now()
+		var waiters sync.WaitGroup
+		for range 300 {
+			waiters.Go(func() {
+				permit := pool.Permit(rights.User{})
+				defer permit.Release()
+				_ = permit.Acquire(t.Context(), OldestFirst)
+				time.Sleep(time.Millisecond)
+			})
+		}
+		waiters.Wait()
+		if took := time.Since(began); took < 399*time.Millisecond || took > 400*time.Millisecond {
+			t.Errorf("300 ms of work took %v", took)
 		}
 	})
 }

@@ -33,8 +33,11 @@ type Share struct {
 
 // New returns a Share whose pools have permits for half of the cores.
 func New() *Share {
-	half := max(1, runtime.GOMAXPROCS(0)/2)
-	return &Share{Handshakes: NewPool(half, maxHandshakeHold), Ops: NewPool(half, maxOpHold), admissions: NewPool(maxAdmissions, time.Minute)}
+	cores := runtime.GOMAXPROCS(0)
+	half := max(1, cores/2)
+	s := &Share{Handshakes: NewPool(half, maxHandshakeHold), Ops: NewPool(half, maxOpHold), admissions: NewPool(maxAdmissions, time.Minute)}
+	s.Handshakes.pauses = cores == 1
+	return s
 }
 
 type shareKey struct{}
