@@ -39,8 +39,9 @@ type dispatcher struct {
 	index      cache.Index
 	head       bridge.Position // position that a reader at index has reached
 	entries    []cache.Entry
-	ready      [][]*Subscriber // subscribers to queue, by shard
-	key        []byte          // of the record that is being dispatched
+	ready      [][]*Subscriber      // subscribers to queue, by shard
+	marked     map[*bucket]struct{} // see wakeOnce
+	key        []byte               // of the record that is being dispatched
 	evaluator  evaluator
 	overloaded bool // whether it has stopped evaluating filters, see maxEvalBacklog
 }
@@ -52,7 +53,7 @@ func newDispatcher(th *topicHub, l *cache.Log, from cache.Index, head bridge.Pos
 	return &dispatcher{
 		th: th, log: l, index: from, head: head,
 		wakeup: make(chan struct{}, 1), stopCh: make(chan struct{}),
-		ready: make([][]*Subscriber, len(th.svc.shards)),
+		ready: make([][]*Subscriber, len(th.svc.shards)), marked: make(map[*bucket]struct{}),
 	}
 }
 
@@ -139,12 +140,14 @@ func (d *dispatcher) step() bool {
 			d.th.mu.RUnlock()
 			d.queue()
 			d.evaluator.cost = 0
+			clear(d.marked) // A bucket may get subscriptions meanwhile.
 			d.th.mu.RLock()
 		}
 		d.dispatch(&entries[i])
 	}
 	d.th.mu.RUnlock()
 	clear(entries)
+	clear(d.marked)
 	d.key = nil
 	d.index, d.head = next, head // not the log's present end: it may have been reset since
 	d.doneMu.Lock()
@@ -183,14 +186,33 @@ func (d *dispatcher) dispatch(e *cache.Entry) {
 	}
 }
 
+// minSharedBucket is the number of subscriptions from which looking a bucket up costs less than going through it.
+const minSharedBucket = 8
+
+// wakeOnce marks the cursors of a bucket for a record, unless all of them were marked earlier in this step. A marked
+// cursor reads up to the end of the log, which already has all entries of the step. So a burst costs a subscription
+// one look, also while its client takes nothing.
+func (d *dispatcher) wakeOnce(b *bucket, found uint64, i cache.Index) {
+	if len(b.subs) < minSharedBucket {
+		d.wakeAll(b, found, i, true)
+		return
+	}
+	if _, isMarked := d.marked[b]; !isMarked && d.wakeAll(b, found, i, true) {
+		d.marked[b] = struct{}{}
+	}
+}
+
 // wakeAll marks the cursors of a bucket. record means that the entry at i is a record of the
-// bucket's subject: then a subscription without a cursor for this partition gets one.
-func (d *dispatcher) wakeAll(b *bucket, found uint64, i cache.Index, record bool) {
+// bucket's subject: then a subscription without a cursor for this partition gets one. It returns
+// false if it has left one out because of the record's key.
+func (d *dispatcher) wakeAll(b *bucket, found uint64, i cache.Index, record bool) (all bool) {
+	all = true
 	for _, sub := range b.subs {
 		if sub.onlyPartition != 0 && sub.onlyPartition != d.log.Partition()+1 {
 			continue
 		}
 		if record && sub.pages.excludes(d.key) {
+			all = false
 			continue
 		}
 		c := sub.cursorFor(d.log.Partition())
@@ -205,6 +227,7 @@ func (d *dispatcher) wakeAll(b *bucket, found uint64, i cache.Index, record bool
 			d.ready[k] = append(d.ready[k], sub.s)
 		}
 	}
+	return all
 }
 
 // queue puts the subscribers that were found into the queues of their shards, with one push for

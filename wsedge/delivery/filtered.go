@@ -103,11 +103,11 @@ func (d *dispatcher) isOverloaded() bool {
 // wakeFor wakes the cursors in a bucket that need the record at index i: those without a filter, and those
 // whose filter has something to send. The caller holds th.mu for reading.
 func (d *dispatcher) wakeFor(b *bucket, found uint64, i cache.Index) {
-	d.wakeAll(b, found, i, true)
+	d.wakeOnce(b, found, i)
 	for w, some := range b.filtered {
 		if d.overloaded || d.evaluator.evaluate(w, d.th.namedFields(), d.log, cache.Index(d.begun.Load()), i, nil) != sendNothing ||
 			w.reportsLeft && d.th.rank(d.log, i, nil) != bridge.RankAlone {
-			d.wakeAll(some, found, i, true)
+			d.wakeOnce(some, found, i)
 		}
 	}
 }
