@@ -15,13 +15,17 @@ var connectionWords = slices.Concat(addressWords, strings.Fields(`
 	TLS CERT KEY CA CLIENT PEM BUNDLE PIN FINGERPRINT VERIFY SKIP INSECURE
 	AUTH OAUTH JWT TOKEN BEARER BASIC ACCESS REFRESH HEADER COOKIE ID USER USERNAME PASS PASSWORD CREDENTIALS`))
 
+// serverPhrases consist of connection words, but name what only a server has: its own certificate, a CA for its clients,
+// and the key that verifies tokens.
+var serverPhrases = strings.Fields("CLIENT_CA SERVER_CERT SERVER_KEY ADMIN_CERT TLS_CERT_PEM TLS_KEY_PEM JWT_KEY PUBLIC_KEY")
+
 // isOfAnApp reports whether a name describes an app's connection, instead of standing for the known one. Such a name has
 // only connection words, and not just those of the known name. Any other word, a misspelt one too, leaves it suspect.
 // Both names are without their prefix.
 func isOfAnApp(given, known string) bool {
 	words := wordsWithout(formWords, given)
-	// An app has a CA and a client certificate, but only a server has a CA for its clients.
-	if strings.Contains(strings.Join(words, "_")+"_", "CLIENT_CA_") {
+	phrase := "_" + strings.Join(words, "_") + "_"
+	if slices.ContainsFunc(serverPhrases, func(p string) bool { return strings.Contains(phrase, "_"+p+"_") }) {
 		return false
 	}
 	for _, word := range words {
