@@ -16,6 +16,14 @@ func (s *session) LastPublish() int64 { return s.lastPublish.Load() }
 
 func (s *session) HasHolds() bool { return s.holds != nil }
 
+// BacklogTimeout keeps a client whose link carries a ninth of its records. Presence must not wait that long.
+func (s *session) BacklogTimeout() int64 {
+	if s.HasHolds() {
+		return 0
+	}
+	return 3 * beatsUntilDead * s.srv.cfg.Heartbeat.Milliseconds()
+}
+
 func (s *session) IsWorking() bool { return s.working.Load() }
 
 func (s *session) IsReceiving() bool { return s.frameSince.Load() != 0 }

@@ -132,11 +132,6 @@ func TestDeadClientWithAHoldAndManyRecordsIsNoticedInTime(t *testing.T) {
 		e := edgetest.New(t, cache.Config{}, func(c *wsedge.Config) { c.Presence, c.Heartbeat = service, time.Second })
 		c := e.DialByHand(0)
 		c.Write(edgetest.Masked(1, `{"op":"hold","subject":"/presence/anna","data":1}`+"\n"+`{"op":"sub","subject":"/one/*"}`))
-		if _, err := c.R.ReadString(wsframe.Ping); err != nil {
-			t.Fatal(err)
-		}
-		ping, _ := c.R.Peek(1 + flow.PayloadSize)
-		c.Write(edgetest.Masked(10, string(ping[1:])))
 		go func() { _, _ = io.Copy(io.Discard, c.R) }()
 		for range 45 {
 			e.Node.Put("one", 0, []byte("k"), []byte(strings.Repeat("1", 4000)))
@@ -144,6 +139,19 @@ func TestDeadClientWithAHoldAndManyRecordsIsNoticedInTime(t *testing.T) {
 		}
 		if held := service.Stats().Held; held != 0 {
 			t.Errorf("%d keys are held after four heartbeats", held)
+		}
+	})
+}
+
+// Without its pings, a client that is merely slow would be disconnected as early.
+func TestHoldTurnsFlowControlOn(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		e := edgetest.New(t, cache.Config{}, func(c *wsedge.Config) { c.Presence = newPresence(t) })
+		c := e.DialByHand(0)
+		c.Write(edgetest.Masked(1, `{"op":"hold","subject":"/presence/anna","data":1}`+"\n"+`{"op":"sub","subject":"/one/*"}`))
+		_, _ = c.R.ReadString(wsframe.Ping)
+		if size, err := c.R.ReadByte(); size != flow.PayloadSize {
+			t.Errorf("the first ping has %d bytes: %v", size, err)
 		}
 	})
 }

@@ -47,10 +47,10 @@ func (q *cursorQueue) takeWoken(activate func(*cursor)) {
 
 func (q *cursorQueue) hasActive() bool { return q.first != nil }
 
-// hasActivePlain reports whether a cursor of a subscription that skips no records is active.
-func (q *cursorQueue) hasActivePlain() bool {
+// hasActiveFor reports whether a cursor that may use a grant is active.
+func (q *cursorQueue) hasActiveFor(g grant) bool {
 	for c := q.first; c != nil; c = c.next {
-		if !c.sub.skipsRecords() {
+		if g.covers(c.sub) {
 			return true
 		}
 	}

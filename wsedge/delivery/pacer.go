@@ -36,9 +36,16 @@ type pacer struct {
 const slowestLink = 8000
 
 // sent counts bytes of records that were written to the connection.
-func (p *pacer) sent(n int, now int64) {
+func (p *pacer) sent(n int, by grant, now int64) {
 	p.sincePong += int64(n)
-	p.flow.Sent(n, now)
+	switch by {
+	case byWindow:
+		p.flow.Sent(n, now)
+	case byFloor:
+		p.flow.SentOnFloor(n, now)
+	case byBypass:
+		p.flow.SentInBypass(n, now)
+	}
 }
 
 func (p *pacer) pong(payload []byte, now int64) {
@@ -49,7 +56,9 @@ func (p *pacer) pong(payload []byte, now int64) {
 // mayHaveBacklog reports whether all unanswered pings may be waiting behind records. The socket need not be full for
 // that, because a proxy takes megabytes. With flow control there are pings between the records.
 func (p *pacer) mayHaveBacklog(now int64) bool {
-	return !p.flow.IsOn() && (p.lagging || p.sincePong > (now-p.pongAt)*slowestLink/1000)
+	silence := now - p.pongAt
+	isInProxy := p.peer != nil && silence <= p.peer.BacklogTimeout() && p.sincePong > silence*slowestLink/1000
+	return !p.flow.IsOn() && (p.lagging || isInProxy)
 }
 
 func (p *pacer) block() {

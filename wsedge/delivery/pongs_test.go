@@ -130,14 +130,14 @@ func TestLibrariesWithOddPongsGetLargeRecordsAtOnce(t *testing.T) {
 	}
 }
 
-// A script reads all that has arrived, and then works for a while.
+// A script reads all that has arrived, and then works for a while. During its first pause the rate of its link is unknown.
 func TestClientThatReadsInBatchesGetsAllThereIs(t *testing.T) {
 	for _, every := range []time.Duration{2 * time.Second, 4 * time.Second, 15 * time.Second} {
 		t.Run(every.String(), func(t *testing.T) {
 			l := link{down: mbit50, up: mbit50, roundTrip: 100 * time.Millisecond, readEvery: every}
 			eachPacedClient(t, l, func(t *testing.T, e *edgetest.Edge, p *phone) {
 				feed(t, e, "prices", 8)
-				atMost(t, "the oldest row at first", p.oldestRow(3*every), every+max(2*time.Second, every/4))
+				atMost(t, "the oldest row at first", p.oldestRow(3*every), 2*every)
 				atMost(t, "the oldest row", p.oldestRow(2*every), every+200*time.Millisecond)
 			})
 		})
@@ -185,6 +185,46 @@ func TestRecordsGoOnWhenPongsEnd(t *testing.T) {
 	})
 }
 
+// A silence must not move a backlog from the node into the buffers, where lists and answers would wait behind it.
+func TestSilenceOnASlowLinkKeepsPlainRecordsInTheNode(t *testing.T) {
+	for name, tt := range map[string]struct {
+		size  int
+		stall time.Duration
+		limit time.Duration
+	}{
+		"a stall":                              {size: 2000, stall: 3 * time.Second, limit: 3 * time.Second},
+		"records that each take three seconds": {size: 37_000, limit: 8 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simnet.Bubble(t, func(t *testing.T) {
+				e := newListEdge(t, cache.Config{}, nil)
+				p := dialPhone(t, e, slowLink)
+				p.subscribe(priceList)
+				p.subscribe(`"/one/*"`)
+				feed(t, e, "prices", 2)
+				for range 1000_000 / tt.size {
+					putRow(e, "one", "k", tt.size)
+				}
+				time.Sleep(10 * time.Second)
+				p.change(func(l *link) { l.roundTrip += 2 * tt.stall })
+				time.Sleep(300 * time.Millisecond)
+				p.change(func(l *link) { *l = slowLink })
+				time.Sleep(10 * time.Second)
+				atMost(t, "a publish", p.publish(), tt.limit)
+				since := time.Now()
+				time.Sleep(10 * time.Second)
+				var newest time.Time
+				for _, a := range p.all("msg") {
+					if a.Subject != "/one/k" {
+						newest = a.written
+					}
+				}
+				atMost(t, "the list's age", since.Add(10*time.Second).Sub(newest), tt.limit)
+			})
+		})
+	}
+}
+
 // Without a publish before it, nothing has kept the backlog out of the proxy.
 func TestOnlyTheFirstPublishWaitsBehindPlainRecords(t *testing.T) {
 	simnet.Bubble(t, func(t *testing.T) {
@@ -199,6 +239,8 @@ func TestOnlyTheFirstPublishWaitsBehindPlainRecords(t *testing.T) {
 			t.Errorf("the first publish took only %v, so the plain records were held back", took)
 		}
 		atMost(t, "a later publish", early.publish(), 1500*time.Millisecond)
+		time.Sleep(30 * time.Second)
+		atMost(t, "a publish after the buffers have drained", late.publish(), 4*time.Second)
 	})
 }
 
@@ -213,6 +255,11 @@ func TestPlainClientThatReadsABacklogStaysConnected(t *testing.T) {
 		time.Sleep(40 * time.Second)
 		if n := e.Server.Stats().Connections; n != 1 {
 			t.Errorf("%d connections are left", n)
+		}
+		p.change(func(l *link) { l.pongEvery = -1 })
+		time.Sleep(20 * time.Second)
+		if n := e.Server.Stats().Connections; n != 0 {
+			t.Error("the client is still connected after ten heartbeats without a pong")
 		}
 	})
 }

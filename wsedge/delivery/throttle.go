@@ -15,9 +15,6 @@ import (
 // connection gets no pings for it, and only its socket limits it. The answer to a first publish therefore waits behind
 // whatever is in the buffers by then. A connection with holds always has flow control, because without its pings a slow
 // client cannot be told from a dead one.
-//
-// A plain subscription is one that skips nothing. On a connection with flow control it waits for the window too, but
-// not for a client that has stopped answering: see bypassesWindow.
 
 const (
 	// throttleTick is how often a throttled subscriber is flushed without a pong, in milliseconds, because time alone
@@ -106,28 +103,6 @@ func (s *Subscriber) Received(n int) {
 	s.mu.Unlock()
 }
 
-// bypassesWindow reports whether plain subscriptions have records that are sent although the window is full. The link
-// of an unresponsive client may well be idle, and time that it loses is never made up for them. Subscriber.mu is held.
-func (s *Subscriber) bypassesWindow(now int64) bool {
-	return s.pacer.flow.IsUnresponsive(now) && s.queue.hasActivePlain()
-}
-
-// readPlain is readCursors for plain subscriptions alone. Subscriber.mu is held.
-func (f *flusher) readPlain(s *Subscriber) {
-	last := s.queue.last
-	for s.queue.hasActive() && !f.over() {
-		c := s.queue.pop()
-		if c.sub.skipsRecords() {
-			s.queue.push(c)
-		} else {
-			f.read(s, c)
-		}
-		if s.Ending() || c == last {
-			return
-		}
-	}
-}
-
 // throttle makes the active cursors wait if the window is full, and reports whether nothing is left for another flush
 // until a pong or a timer comes. Subscriber.mu is held.
 func (s *Subscriber) throttle(now int64) bool {
@@ -149,7 +124,8 @@ func (s *Subscriber) throttle(now int64) bool {
 		s.heartbeat(now)
 		return false
 	}
-	return !s.bypassesWindow(now)
+	room, _ := s.room(now)
+	return room == 0
 }
 
 // unthrottle is called when no cursor waits any more. Subscriber.mu is held.

@@ -52,7 +52,7 @@ func TestLatePongsLeadToAProbe(t *testing.T) {
 			if l.MustPing() {
 				inFlight = append(inFlight, l.AppendPing(nil, l.now))
 			}
-			inFlight = append(inFlight, l.send(int64(l.ToNextPing())))
+			inFlight = append(inFlight, l.send(int64(l.toNextPing())))
 			l.now += 100 // Pongs come one by one, so the window is never empty by itself.
 		}
 		p, _ := parsePayload(inFlight[0])

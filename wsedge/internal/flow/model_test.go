@@ -99,7 +99,14 @@ func (m *model) flush() {
 			m.ping()
 			m.send(0, modelFrame{})
 		}
-		if w.Room(m.now) == 0 && (m.isList || !w.IsUnresponsive(m.now)) {
+		sent := w.Sent
+		switch {
+		case w.Room(m.now) > 0:
+		case m.isList && w.FloorRoom(m.now) > 0:
+			sent = w.SentOnFloor
+		case !m.isList && w.BypassRoom(m.now) > 0:
+			sent = w.SentInBypass
+		default:
 			return
 		}
 		if m.isList {
@@ -107,7 +114,7 @@ func (m *model) flush() {
 		}
 		m.send(m.recordSize, modelFrame{written: m.waiting[0]})
 		m.waiting = m.waiting[1:]
-		w.Sent(m.recordSize, m.now)
+		sent(m.recordSize, m.now)
 		if w.MustPing() {
 			m.ping()
 		}
@@ -167,23 +174,22 @@ func (m *model) run(duration int64) {
 }
 
 // isOrdinary reports whether the client's pongs are like those of real libraries: most arrive, and soon after they are due.
-func (m *model) isOrdinary() bool { return m.late <= 100 && m.lost <= 10 && m.alter == nil }
+func (m *model) isOrdinary() bool {
+	return m.late <= 100 && m.lost <= 10 && m.mergeEvery <= 1000 && m.alter == nil
+}
 
 func TestNoClientThatReadsGoesWithoutRecords(t *testing.T) {
 	for seed := range uint64(1000) {
 		m := generateModel(seed)
 		m.run(90_000)
-		limit := int64(maxFloorWait + 1000)
-		switch {
-		case !m.isList && m.alter == nil:
-			limit = 4000
-		case m.alter == nil:
+		limit := int64(maxWait + 1000)
+		if m.alter == nil {
 			limit = 7000
 		}
 		if m.longestWait > limit {
 			t.Errorf("seed %d: no record came for %d ms (%v)", seed, m.longestWait, m)
 		}
-		if m.isOrdinary() && m.longestDelay > 2500+3*min(m.mergeEvery, 1000) {
+		if m.isOrdinary() && m.longestDelay > 2500+3*m.mergeEvery {
 			t.Errorf("seed %d: a record was %d ms late (%v)", seed, m.longestDelay, m)
 		}
 	}

@@ -8,6 +8,8 @@ type Peer interface {
 	LastPublish() int64
 	// HasHolds reports whether the client uses presence, for which its end must be noticed in time.
 	HasHolds() bool
+	// BacklogTimeout returns for how long records in a proxy may explain that no pong comes.
+	BacklogTimeout() int64
 	// IsWorking reports whether an op is being carried out, during which nothing is read.
 	IsWorking() bool
 	// IsReceiving reports whether only a part of a message has been read.

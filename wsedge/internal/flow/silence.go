@@ -6,9 +6,10 @@ package flow
 // the Window sends less, but never nothing:
 //
 //   - The ping is retried.
-//   - After two seconds the client counts as unresponsive. A full window then still lets about minSize bytes through
-//     each second, which is called the floor. That keeps a small list current, and adds little to a slow link's queue.
-//   - The caller then also stops holding back records that it cannot skip.
+//   - After two seconds the client counts as unresponsive. Its lists then get about minSize bytes each second, which is
+//     called the floor. That keeps a small list current, and adds little to a slow link's queue.
+//   - Records that cannot be skipped then bypass the window, at the highest rate that the link has shown lately. Time
+//     that an idle link loses is never made up for them, while a slow link gets no more than the silence would have carried.
 //
 // If the caller knows why pongs cannot arrive, the connection continues at its last rate instead. See Obstructed.
 
@@ -17,7 +18,11 @@ const (
 	unresponsiveAfter = 2000
 	retryMargin       = 50
 	maxRetryInterval  = 10_000
-	maxFloorWait      = 30_000
+	maxWait           = 30_000
+	// bestRateLife is for how long the highest measured rate counts.
+	bestRateLife = 30_000
+	// bypassSlack is how far the bypass may be ahead of its rate, since the caller looks only from time to time.
+	bypassSlack = 200
 	// uploadBytes is how much a client must have sent since its last pong for the next one to be behind an upload.
 	uploadBytes = 2 << 10
 )
@@ -35,8 +40,7 @@ func (w *Window) isOverdue(now int64) bool {
 	return w.Silence(now) > (w.target()+w.pauses.length())*3/2
 }
 
-// IsUnresponsive reports whether pongs have been missing for so long that the window says nothing about the link. The
-// caller may then send up to ToNextPing bytes of records that must be delivered anyway, although there is no Room.
+// IsUnresponsive reports whether pongs have been missing for so long that the window says nothing about the link.
 func (w *Window) IsUnresponsive(now int64) bool {
 	return w.IsOn() && w.Silence(now) > unresponsiveAfter
 }
@@ -47,22 +51,61 @@ func (w *Window) retryInterval(now int64) int64 {
 	return min(max(pingInterval, w.Silence(now)/4), maxRetryInterval)
 }
 
-// isFloorOpen reports whether minSize bytes may be sent although the window is full.
-func (w *Window) isFloorOpen(now int64) bool {
-	if w.phase == draining && w.Silence(now) < min(w.delay*3/2, maxRoundTrip) {
-		return false // The queue that is to be drained may delay each pong as much as the last one.
+// FloorRoom returns how many bytes of lists may be sent although there is no Room. The caller reports them with SentOnFloor.
+func (w *Window) FloorRoom(now int64) int {
+	// The queue that is to be drained may delay each pong as much as the last one.
+	mayBeDraining := w.phase == draining && w.Silence(now) < min(w.delay*3/2, maxRoundTrip)
+	if !w.IsUnresponsive(now) || mayBeDraining || now < w.floorAt {
+		return 0
 	}
-	return w.IsUnresponsive(now) && now >= w.floorAt
+	return minSize
 }
 
-// closeFloor delays the next use of the floor by the time that n bytes need. A large record counts at two thirds of the
+// SentOnFloor is Sent for the bytes that FloorRoom has allowed.
+func (w *Window) SentOnFloor(n int, now int64) {
+	w.count(n)
+	w.delayFloor(int64(n), now)
+}
+
+// delayFloor delays the next use of the floor by the time that n bytes need. A large record counts at two thirds of the
 // window's rate, so that its pong comes first on a link that is merely slow.
-func (w *Window) closeFloor(n, now int64) {
+func (w *Window) delayFloor(n, now int64) {
 	wait := min(n, minSize) * w.retryInterval(now) / minSize
 	if n > minSize {
 		wait += (n - minSize) * w.target() * 3 / 2 / w.size
 	}
-	w.floorAt = now + min(wait, maxFloorWait)
+	w.floorAt = now + min(wait, maxWait)
+}
+
+// BypassRoom returns how many bytes of records that cannot be skipped may be sent although there is no Room. The caller
+// reports them with SentInBypass.
+func (w *Window) BypassRoom(now int64) int {
+	if !w.IsUnresponsive(now) || now+bypassSlack < w.idleAt/1000 {
+		return 0
+	}
+	return w.toNextPing()
+}
+
+// SentInBypass is Sent for the bytes that BypassRoom has allowed.
+func (w *Window) SentInBypass(n int, now int64) {
+	w.count(n)
+	w.delayIdle(int64(n), now)
+}
+
+// delayIdle adds the time that n bytes need at a little less than the best rate, so that an error in it builds no queue.
+func (w *Window) delayIdle(n, now int64) {
+	rate := w.bestRate
+	if rate == 0 {
+		rate = w.size * 1000 / w.target()
+	}
+	w.idleAt = min(max(w.idleAt, now*1000)+n*1000_000/max(1, rate*7/8), (now+maxWait)*1000)
+}
+
+// noteRate takes a pong's proof that the client read n bytes within the delay.
+func (w *Window) noteRate(n, delay, now int64) {
+	if rate := n * 1000 / max(delay, 1); rate >= w.bestRate || now-w.bestRateAt > bestRateLife {
+		w.bestRate, w.bestRateAt = rate, now
+	}
 }
 
 // ShouldRetry is called while records wait for Room. It reports whether the caller must send another ping, and then a

@@ -58,12 +58,12 @@ const (
 // A Window decides how many bytes a connection may send, and when it pings. The zero value limits nothing.
 //
 // Before a flush, the caller pings if ShouldPing says so, and sends at most Room. Then it calls Sent, and pings if
-// MustPing says so. While records wait for Room, it calls ShouldRetry and Room again from time to time.
+// MustPing says so. While records wait for Room, it calls ShouldRetry, FloorRoom and BypassRoom from time to time.
 //
 // Invariants:
 //  1. acked <= pinged <= sent.
 //  2. Room is 0 only if a ping is due or unanswered.
-//  3. Unless a ping is due, time alone makes Room positive again, within maxFloorWait.
+//  3. While a ping is unanswered and none is due, time alone makes FloorRoom and BypassRoom positive, within maxWait.
 type Window struct {
 	sent         int64 // bytes of records
 	pinged       int64 // sent, at the last ping
@@ -71,8 +71,11 @@ type Window struct {
 	acked        int64 // sent, at the last ping that was answered
 	size         int64 // how many bytes may be in flight
 
-	roundTrip int64 // without a queue
-	delay     int64 // of the last pong
+	roundTrip  int64 // without a queue
+	delay      int64 // of the last pong
+	bestRate   int64 // the highest that a pong has shown lately, in bytes a second; 0: none has
+	bestRateAt int64
+	idleAt     int64 // when the link would have carried everything at that rate, in microseconds
 
 	pingedAt     int64
 	probedAt     int64
@@ -123,16 +126,14 @@ func (w *Window) Room(now int64) int {
 	switch {
 	case w.phase < starting:
 		return math.MaxInt
-	case !w.isFull(now):
-		return w.ToNextPing()
-	case w.isFloorOpen(now):
-		return minSize
+	case w.isFull(now):
+		return 0
 	}
-	return 0
+	return w.toNextPing()
 }
 
-// ToNextPing returns how many bytes may be sent before a ping is due.
-func (w *Window) ToNextPing() int { return int(max(0, w.pinged+w.step()-w.sent)) }
+// toNextPing returns how many bytes may be sent before a ping is due.
+func (w *Window) toNextPing() int { return int(max(0, w.pinged+w.step()-w.sent)) }
 
 // isFull reports whether the bytes up to the next ping must wait. They are granted all at once, because otherwise the
 // steps would get ever smaller.
@@ -155,11 +156,15 @@ func (w *Window) limit(now int64) int64 {
 
 // Sent counts bytes of records that were written to the connection.
 func (w *Window) Sent(n int, now int64) {
-	w.sent += int64(n)
-	// What an unresponsive client gets without Room must not use up the floor, or it would starve the client's lists.
-	if w.IsOn() && (now >= w.floorAt || !w.IsUnresponsive(now)) {
-		w.closeFloor(int64(n), now)
+	w.count(n)
+	if w.IsOn() {
+		w.delayFloor(int64(n), now)
+		w.delayIdle(int64(n), now)
 	}
+}
+
+func (w *Window) count(n int) {
+	w.sent += int64(n)
 	if w.phase == draining {
 		w.phase = steady
 	}
@@ -167,7 +172,7 @@ func (w *Window) Sent(n int, now int64) {
 
 // MustPing reports whether a ping must be sent before any more records.
 func (w *Window) MustPing() bool {
-	return w.phase == drained || w.phase == draining && w.sent > w.pinged || w.phase >= starting && w.ToNextPing() == 0
+	return w.phase == drained || w.phase == draining && w.sent > w.pinged || w.phase >= starting && w.toNextPing() == 0
 }
 
 // ShouldPing reports whether a ping should go with the next records. Such pings notice that a link has become slower
@@ -220,7 +225,8 @@ func (w *Window) Pong(text []byte, now int64) {
 	}
 	w.acked, w.waitingSince, w.received = acked, now, 0
 
-	if !w.IsOn() { // A first pong that took long has limited nothing, and must not stop what is flowing.
+	// On a long round trip, much has been sent before the first pong, and that must not stop what is flowing.
+	if !w.IsOn() && delay <= unresponsiveAfter {
 		w.size = min(max(w.size, w.sent-acked), maxSize)
 	}
 	if endsProbe {
@@ -239,6 +245,11 @@ func (w *Window) Pong(text []byte, now int64) {
 		w.delay = silence
 	}
 	w.size = max(w.size, forPauses)
+	if progress > 0 && !wasObstructed {
+		w.noteRate(max(inFlight, progress), delay, now)
+	}
+	w.idleAt = 0
+	w.delayIdle(w.sent-w.acked, now)
 	if w.acked == w.sent && (wasFull || w.phase == draining) {
 		w.phase = drained
 	}

@@ -33,8 +33,13 @@ func FuzzWindow(f *testing.F) {
 			case 3:
 				w.Received(n*n, now)
 			default:
-				if w.Room(now) > 0 || n%4 == 0 && w.IsUnresponsive(now) {
+				switch {
+				case w.Room(now) > 0:
 					w.Sent(n*n, now)
+				case n%2 == 0 && w.FloorRoom(now) > 0:
+					w.SentOnFloor(n*n, now)
+				case w.BypassRoom(now) > 0:
+					w.SentInBypass(n*n, now)
 				}
 			}
 			if w.ShouldPing(now) || w.Room(now) == 0 && w.ShouldRetry(now) {
@@ -43,7 +48,7 @@ func FuzzWindow(f *testing.F) {
 			if w.acked > w.pinged || w.pinged > w.sent || w.size < minSize || w.size > maxSize {
 				t.Fatalf("%+v", w)
 			}
-			if w.Room(now+maxFloorWait) == 0 && !w.MustPing() {
+			if later := now + maxWait; w.Room(later) == 0 && !w.MustPing() && (w.FloorRoom(later) == 0 || w.BypassRoom(later) == 0) {
 				t.Fatalf("no room without a pong: %+v", w)
 			}
 			if answered := w; w.Room(now) == 0 {
