@@ -174,6 +174,7 @@ func TestExplainNamesWhyAnOrderIsMissing(t *testing.T) {
 		s.write("events", fmt.Sprint(i), `{"note":"`+strings.Repeat("x", 500_000)+`"}`)
 	}
 	s.explain("/events/39 -user gus", "takes no data and is ")
+	s.explain("/events/0 -user gus", "app or its network takes no data")
 
 	for _, ws := range s.clients { // or the node would wait for them
 		_ = ws.CloseNow()

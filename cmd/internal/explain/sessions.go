@@ -192,6 +192,8 @@ func (e *explanation) judgeSubscription(r *report.Report, who string, s *wsedge.
 		r.Conclude(report.Behind, "The record waits for %s, whose app or network takes no data and is %d records behind.", who, sub.Lag)
 	case sub.Lag > 0 && t.pos.After(sub.At):
 		r.Conclude(report.Behind, "The record is on its way to %s, who is %d records behind.", who, sub.Lag)
+	case s.Blocked:
+		r.Conclude(report.Behind, "The record was sent to %s, but may not have arrived: that app or its network takes no data.", who)
 	default:
 		r.Conclude(report.Sent, "Nothing holds the record back from %s, so look at the app: it gets it as %s, unless it is on a page that was not loaded.", who, sub.Covers)
 	}
