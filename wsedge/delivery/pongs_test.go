@@ -154,6 +154,23 @@ func TestUploadOnAnotherConnectionDelaysRecordsOnlyBriefly(t *testing.T) {
 	})
 }
 
+// The window has taken the upload's queue for the round trip, and then allows as long a queue of its own. Only a probe
+// after a drain shows the difference.
+func TestSlowLinkIsMeasuredAgainAfterAnUpload(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		e := newListEdge(t, cache.Config{}, noHeartbeat)
+		p := dialPhone(t, e, slowLink)
+		p.subscribe(priceList)
+		feed(t, e, "prices", 8)
+		time.Sleep(5 * time.Second)
+		p.change(func(l *link) { l.uplinkQueue = 4 * time.Second })
+		time.Sleep(30 * time.Second)
+		p.change(func(l *link) { l.uplinkQueue = 0 })
+		time.Sleep(30 * time.Second)
+		atMost(t, "the oldest row", p.oldestRow(10*time.Second), 2*time.Second)
+	})
+}
+
 // The plain subscription has ten times the bytes that the list gets meanwhile, and must not use up the list's share.
 func TestRecordsGoOnWhenPongsEnd(t *testing.T) {
 	simnet.Bubble(t, func(t *testing.T) {

@@ -43,27 +43,6 @@ func TestOneLatePongDoesNotShrinkTheWindow(t *testing.T) {
 	}
 }
 
-// Without a probe, the window would stay at its minimum on a link whose round trip has grown.
-func TestLatePongsLeadToAProbe(t *testing.T) {
-	l := newLink()
-	var inFlight [][]byte
-	for range 12 {
-		for len(inFlight) == 0 || l.Room(l.now) > 0 {
-			if l.MustPing() {
-				inFlight = append(inFlight, l.AppendPing(nil, l.now))
-			}
-			inFlight = append(inFlight, l.send(int64(l.toNextPing())))
-			l.now += 100 // Pongs come one by one, so the window is never empty by itself.
-		}
-		p, _ := parsePayload(inFlight[0])
-		l.answer(inFlight[0], max(0, int64(p.time)+1500-l.now))
-		inFlight = inFlight[1:]
-	}
-	if l.roundTrip < 1400 {
-		t.Errorf("the round trip is %d ms, although all pongs take 1,500", l.roundTrip)
-	}
-}
-
 // A window that has grown on a fast link holds many seconds of a slow one.
 func TestOverduePongClosesALargeWindow(t *testing.T) {
 	l := newLink()
