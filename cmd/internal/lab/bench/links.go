@@ -21,7 +21,7 @@ type activity uint8
 const (
 	watchAndPublish activity = iota // shows the prices, and publishes now and then
 	watchOnly                       // shows the prices, and sends nothing but pongs
-	watchAndAsk                     // publishes once, and now and then after the answer to that
+	watchAndAsk                     // publishes at once, and now and then after the answer to that
 	watchAndAskLate                 // does the same, but begins after the warm-up
 	watchStream                     // reads the prices as an event stream
 	watchUpload                     // shows the prices, and publishes one large value

@@ -77,9 +77,23 @@ func (m *mobileBench) newPhone(c linkCase, server mobileServer, seed int) (*phon
 	}, err
 }
 
+// run measures the direct links and then those behind nginx, because two cores cannot carry all at once.
 func (m *mobileBench) run(ctx context.Context, run int) error {
+	for _, proxied := range []bool{false, true} {
+		cases := slices.DeleteFunc(m.b.o.linkCases(), func(c linkCase) bool { return c.proxied != proxied })
+		if len(cases) == 0 {
+			continue
+		}
+		if err := m.runCases(ctx, run, cases); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (m *mobileBench) runCases(ctx context.Context, run int, cases []linkCase) error {
 	var watchers, loaders []*phone
-	for _, c := range m.b.o.linkCases() {
+	for _, c := range cases {
 		for _, server := range m.servers.list {
 			if server.name == ServerCentrifuge && (c.activity == loadList || c.activity == watchStream) {
 				continue // That server has neither snapshots nor event streams.
@@ -190,7 +204,10 @@ func (p *phone) watch(ctx context.Context, warmup, window time.Duration) (map[st
 	connection.Go(func() error { return p.stayConnected(ctx) })
 	began := time.Now()
 	p.publishAt = began.Add(publishInterval)
-	if p.activity == watchAndAskLate {
+	switch p.activity {
+	case watchAndAsk:
+		p.publishAt = began
+	case watchAndAskLate:
 		p.publishAt = began.Add(warmup)
 	}
 	p.sampleAges(ctx, began, warmup)
