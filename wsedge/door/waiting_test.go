@@ -333,11 +333,15 @@ func TestWaitersHaveALimitOfTheirOwn(t *testing.T) {
 		if n := d.cfg.Limits.Limited[limits.Handshakes].Count.Load(); n != 2 {
 			t.Errorf("%d were counted", n)
 		}
-		permit.Release()
 		for i, result := range results[2:] {
-			if !<-result {
-				t.Errorf("client %d did not get in", i+2)
+			if len(result) > 0 {
+				t.Errorf("client %d no longer waits", i+2)
 			}
+		}
+		// Only the first turn is certain: with a limit this low, a later one may find all handshakes taken.
+		permit.Release()
+		if !<-results[len(results)-1] {
+			t.Error("the newest client did not get in")
 		}
 	})
 }
