@@ -359,3 +359,20 @@ func TestListWithoutFlowControlSaysWhenItIsStale(t *testing.T) {
 		}
 	})
 }
+
+// This link has no slow start of its own, so it shows the most that the growth of the window costs.
+func TestFirstMegabyteOfAList(t *testing.T) {
+	for roundTrip, limit := range map[time.Duration]time.Duration{200 * time.Millisecond: 1500 * time.Millisecond, 1200 * time.Millisecond: 3 * time.Second} {
+		for _, isOff := range []bool{false, true} {
+			simnet.Bubble(t, func(t *testing.T) {
+				e := newListEdge(t, cache.Config{}, func(c *wsedge.Config) { c.NoFlowControl = isOff })
+				for i := range 1000 {
+					putRow(e, "prices", fmt.Sprint(i), 900)
+				}
+				p := dialPhone(t, e, link{down: mbit50, up: mbit50, roundTrip: roundTrip})
+				p.send(`{"op":"sub","subject":%s}`, priceList)
+				atMost(t, fmt.Sprintf("round trip %v, flow control %v", roundTrip, !isOff), p.await("live"), limit)
+			})
+		}
+	}
+}
