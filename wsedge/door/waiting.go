@@ -48,9 +48,9 @@ func (d *Door) wait(raw net.Conn, deadline *time.Time, acquire func(context.Cont
 	return raw.SetDeadline(*deadline)
 }
 
-// minPatience is how long every client waits for an answer. One that stops sending earlier may still be reading, as a
+// minClientTimeout is how long every client waits for an answer. One that stops sending earlier may still be reading, as a
 // request that is piped into a socket does.
-const minPatience = time.Second
+const minClientTimeout = time.Second
 
 // admit makes a request for a session wait while the node is busy with the tokens and subscriptions of earlier ones. It
 // returns false if the connection must be closed.
@@ -63,7 +63,7 @@ func (d *Door) admit(v *clientConn, deadline *time.Time) bool {
 	if socket.IsTimeout(err) {
 		d.cfg.Limits.Reached(limits.HandshakeTime)
 	}
-	return err == nil && (time.Since(began) < minPatience || !socket.HasHungUp(raw))
+	return err == nil && (time.Since(began) < minClientTimeout || !socket.HasHungUp(raw))
 }
 
 // waitError returns what a read would have returned in place of a wait that has ended with a context's error.

@@ -69,7 +69,7 @@ func TestNoSessionForAClientThatHasGone(t *testing.T) {
 			until(t, "its end to arrive", func() bool { return socket.HasHungUp(theirs) })
 			want = ""
 		}
-		time.Sleep(minPatience)
+		time.Sleep(minClientTimeout)
 		permit.Release()
 		if answer, _ := io.ReadAll(ours); string(answer) != want {
 			t.Errorf("the answer is %q, want %q", answer, want)
