@@ -30,6 +30,7 @@ type pass struct {
 	at         bridge.Position // the next batch continues this position
 	offset     bridge.Offset
 	isFetching bool
+	fetches    int                // how many have begun since at last changed
 	cancel     context.CancelFunc // ends the current call of Backend.Replay
 
 	// Owned by run.
@@ -42,6 +43,8 @@ const (
 	maxDetour = 4
 	// maxShortReplay is the most records that a pass may have left to count as short.
 	maxShortReplay = 4096
+	// After more than maxFetches at one position a pass is stuck, as in tiered storage that does not answer in time.
+	maxFetches = 2
 )
 
 var errNobodyWaits = errors.New("no reader waits for the next records")
@@ -58,6 +61,9 @@ func (p *pass) willReach(g *readerGroup) bool {
 // isAwaitedBy reports whether a group waits for this pass to reach it or to end, instead of starting another.
 func (p *pass) isAwaitedBy(g *readerGroup) bool {
 	q := p.queue
+	if p.fetches > maxFetches {
+		return p.at == g.at
+	}
 	if p.at.After(g.at) {
 		// The group does not wait for passes that were far shorter, because those could follow each other without end.
 		return g.isSlow == p.isSlow && q.recordsLeft(g.offset)/2 <= q.recordsLeft(p.first)
@@ -117,7 +123,12 @@ func (p *pass) run() {
 			cancel()
 			return
 		}
-		err := svc.Backend.Replay(ctx, p.queue.tp, p.offset, p.beforeFetch, p.emit)
+		err := svc.Backend.Replay(ctx, p.queue.tp, p.offset, p.beforeFetch, func(fetched bridge.Replayed) error {
+			if ctx.Err() != nil { // The Backend has then not waited for schemas, so keys and values may be undecoded.
+				return ctx.Err()
+			}
+			return p.emit(fetched)
+		})
 		p.endFetch()
 		switch {
 		case svc.Crew.Context.Err() != nil:
@@ -142,7 +153,7 @@ func (p *pass) skipToReaders(cancel context.CancelFunc) bool {
 		g = q.earliest(p.willReach)
 	}
 	if g != nil {
-		p.at, p.offset, p.isFetching, p.cancel = g.at, g.offset, true, cancel
+		p.at, p.offset, p.isFetching, p.fetches, p.cancel = g.at, g.offset, true, 0, cancel
 	} else {
 		q.passes = slices.DeleteFunc(q.passes, func(other *pass) bool { return other == p })
 	}
@@ -158,6 +169,7 @@ func (p *pass) beforeFetch(ctx context.Context) error {
 	reads.mu.Lock()
 	g := q.groups[groupKey{p.at, p.isSlow}]
 	p.isFetching = g != nil
+	p.fetches++
 	isLong := q.recordsLeft(p.offset) > maxShortReplay
 	q.startPasses()
 	reads.mu.Unlock()
@@ -202,6 +214,7 @@ func (p *pass) emit(fetched bridge.Replayed) error {
 	var readers sync.WaitGroup
 	q.reads.mu.Lock()
 	p.at, p.offset, p.isFetching = batch.At, max(p.offset, batch.offsetAfter(batch.At)), false
+	p.fetches = 0
 	q.addRecent(batch)
 	for _, g := range q.groups {
 		if batch.continues(g.at) {

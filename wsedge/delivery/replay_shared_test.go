@@ -36,6 +36,10 @@ type fleet struct {
 	fetched atomic.Int64 // records
 	// fails is asked before each fetch. It may be nil, and is set before the first client comes.
 	fails func(from bridge.Offset) bool
+	// isEmpty likewise makes a fetch return nothing, so that it is repeated.
+	isEmpty func(from bridge.Offset) bool
+	// decodeTime is how long a batch waits for its schemas. If its context ends meanwhile, its keys stay undecoded.
+	decodeTime time.Duration
 }
 
 const fleetStart = 900_000_000_000
@@ -70,6 +74,9 @@ func (b fleetBackend) Replay(ctx context.Context, tp bridge.TopicPartition, from
 		if b.fleet.fails != nil && b.fleet.fails(from) {
 			return &bridge.UnavailableError{Err: errors.New("the broker is down")}
 		}
+		if b.fleet.isEmpty != nil && b.fleet.isEmpty(from) {
+			continue
+		}
 		b.Lock()
 		p := b.Part(tp)
 		to := min(from+fetchRecords, p.Next)
@@ -82,6 +89,11 @@ func (b fleetBackend) Replay(ctx context.Context, tp bridge.TopicPartition, from
 		}
 		b.Unlock()
 		b.fleet.fetched.Add(int64(to - from))
+		if b.fleet.decodeTime > 0 && !pause(ctx, b.fleet.decodeTime) {
+			for i := range batch.Records {
+				batch.Records[i].Key = []byte("undecoded")
+			}
+		}
 		if err := emit(batch); err != nil {
 			return err
 		}
@@ -361,6 +373,52 @@ func TestFailingFetchFailsOnlyItsReaders(t *testing.T) {
 		time.Sleep(fetchTime / 2)
 		f.check("later", trip{subject: "/cars/*", from: 600, kind: "history"})
 		failing.Wait()
+	})
+}
+
+// Kafka answers without records while a segment is still being read from tiered storage.
+func TestStuckFetchDelaysOnlyItsReaders(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		f := newFleet(t, nil)
+		f.writeUncached("cars", 2000, 0)
+		f.isEmpty = func(from bridge.Offset) bool { return from < 500 }
+		var stuck sync.WaitGroup
+		stuck.Go(func() { f.run("early", trip{subject: "/cars/*", kind: "resume", tokenLife: 8 * time.Second}) })
+		time.Sleep(fetchTime / 2)
+		began := time.Now()
+		f.check("later", trip{subject: "/cars/" + car(7), from: 600, kind: "resume"})
+		atMost(t, "the later resume", time.Since(began), 2*time.Second)
+		stuck.Wait()
+	})
+}
+
+// The next client would not find its key in that batch, and would pass its records without a gap.
+func TestBatchOfACancelledFetchIsNotShared(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		f := newFleet(t, nil)
+		f.writeUncached("cars", 600, 0)
+		f.decodeTime = 2 * time.Second
+		f.run("leaves", trip{subject: "/cars/*", kind: "resume", tokenLife: time.Second})
+		time.Sleep(fetchTime)
+		f.check("next", trip{subject: "/cars/" + car(7), kind: "resume"})
+	})
+}
+
+// Both are equally far from the cache, but the history ends after one fetch.
+func TestShortHistoryDoesNotWaitForALongPass(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		f := newFleet(t, nil)
+		f.writeUncached("cars", 20_000, 0)
+		var long sync.WaitGroup
+		long.Go(func() { f.check("phone", trip{subject: "/cars/" + car(7), kind: "resume"}) })
+		time.Sleep(fetchTime / 2)
+		f.tokens.Give(t, "backend", "backend", 0, "/cars/*")
+		began := time.Now()
+		resp, _ := f.Request("GET", fmt.Sprintf("/history?subject=/cars/*&limit=10&since=%d", fleetStart+10_000), nil, "Authorization", "Bearer backend")
+		if took := time.Since(began); resp.StatusCode != http.StatusOK || took > 2*fetchTime {
+			t.Errorf("%s after %v", resp.Status, took)
+		}
+		long.Wait()
 	})
 }
 

@@ -154,6 +154,7 @@ func (c *historyCollector) acquireLargePermit(ctx context.Context) (err error) {
 func (c *historyCollector) read(ctx context.Context, p *partitionHistory, log *cache.Log, start timeStart) error {
 	reader := c.svc.newSharedReader(c.who, log, &c.op.Subject)
 	defer reader.close()
+	reader.isSlow = true // One fetch often reaches the limit, and that must not wait for a whole pass of others.
 	reader.seek(start.After, &start.Replay, start.resolvedIn)
 	var frame []byte
 	collect := func(batch bridge.Replayed) (bridge.Position, error) {
