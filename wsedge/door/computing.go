@@ -38,6 +38,7 @@ func (c *computingConn) begin() error {
 	if n > 0 && first[0] == recordTypeHandshake && socket.HasHungUp(c.Conn) {
 		return io.EOF
 	}
+	c.door.gate.answer(c.Conn)
 	return nil
 }
 

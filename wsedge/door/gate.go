@@ -1,6 +1,7 @@
 package door
 
 import (
+	"cmp"
 	"container/list"
 	"context"
 	"net"
@@ -21,7 +22,8 @@ type gate struct {
 	mu         sync.Mutex
 	addresses  map[netip.Addr]int
 	handshakes map[net.Conn]*list.Element
-	order      list.List // of handshake, the oldest first
+	order      list.List // of the handshakes that are not in answered, the oldest first
+	answered   list.List // of those for which the node has computed an answer, likewise
 	waiting    list.List // of the functions that end the waits of new connections, the oldest first
 }
 
@@ -98,19 +100,39 @@ const minHandshakeAge = time.Second
 
 // begin records a handshake. If there are too many, the oldest is cut: an honest client needs only
 // a moment, and clients that keep handshakes open must not keep others out. If even the oldest is
-// younger than minHandshakeAge, all of them may be honest, and the new one is refused. mu is held.
+// younger than minHandshakeAge, all of them may be honest, and the new one is refused.
+//
+// Those that the node has answered are cut last. Otherwise the retries of a slow crowd would cut
+// each handshake between its signature and its end, and nobody would get in. mu is held.
 func (g *gate) begin(conn net.Conn) (goes net.Conn, ok bool) {
 	now := time.Now()
 	if g.limits.Handshakes > 0 && len(g.handshakes) >= g.limits.Handshakes {
-		oldest := g.order.Front().Value.(handshake)
-		if now.Sub(oldest.began) < minHandshakeAge {
+		goes = cmp.Or(oldestToCut(&g.order, now), oldestToCut(&g.answered, now))
+		if goes == nil {
 			return nil, false
 		}
-		g.remove(oldest.conn)
-		goes = oldest.conn
+		g.remove(goes)
 	}
 	g.handshakes[conn] = g.order.PushBack(handshake{conn, now})
 	return goes, true
+}
+
+// oldestToCut returns the connection of a list's first handshake if that is old enough, and otherwise nil.
+func oldestToCut(handshakes *list.List, now time.Time) net.Conn {
+	if e := handshakes.Front(); e != nil && now.Sub(e.Value.(handshake).began) >= minHandshakeAge {
+		return e.Value.(handshake).conn
+	}
+	return nil
+}
+
+// answer records that the node computes its answer to a client's hello, unless the handshake was cut before.
+func (g *gate) answer(conn net.Conn) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.handshakes[conn] != nil {
+		g.remove(conn)
+		g.handshakes[conn] = g.answered.PushBack(handshake{conn, time.Now()})
+	}
 }
 
 // end removes a handshake that is over, unless it was cut before.
@@ -122,7 +144,9 @@ func (g *gate) end(conn net.Conn) {
 
 func (g *gate) remove(conn net.Conn) {
 	if e := g.handshakes[conn]; e != nil {
+		// A list ignores an element of the other.
 		g.order.Remove(e)
+		g.answered.Remove(e)
 		delete(g.handshakes, conn)
 	}
 }
