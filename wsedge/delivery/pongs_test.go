@@ -203,6 +203,8 @@ func TestRecordsGoOnWhenPongsEnd(t *testing.T) {
 }
 
 // A silence must not move a backlog from the node into the buffers, where lists and answers would wait behind it.
+// That backlog takes 80 seconds. Of the large records, up to three are in flight, depending on whether the first one or
+// the list is sent first, and the list waits for one more.
 func TestSilenceOnASlowLinkKeepsPlainRecordsInTheNode(t *testing.T) {
 	for name, tt := range map[string]struct {
 		size  int
@@ -210,7 +212,7 @@ func TestSilenceOnASlowLinkKeepsPlainRecordsInTheNode(t *testing.T) {
 		limit time.Duration
 	}{
 		"a stall":                              {size: 2000, stall: 3 * time.Second, limit: 3 * time.Second},
-		"records that each take three seconds": {size: 37_000, limit: 8 * time.Second},
+		"records that each take three seconds": {size: 37_000, limit: 15 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			simnet.Bubble(t, func(t *testing.T) {
