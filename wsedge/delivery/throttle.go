@@ -8,7 +8,7 @@ import (
 )
 
 // This file applies flow control to a subscriber. While its flow.Window is full, the subscriber is throttled: a flush
-// sends answers, but reads no cursors.
+// sends answers, but reads no cursors unless the client is unresponsive (see grant.go).
 //
 // Holding a record back pays only if a newer one may replace it, or if an answer may overtake it. So flow control is on
 // only while a connection has a subscription that skips records or is publishing, and for a minute afterwards. Any other

@@ -16,9 +16,11 @@ package flow
 const (
 	// unresponsiveAfter is longer than most stalls of a link that loses packets.
 	unresponsiveAfter = 2000
-	retryMargin       = 50
-	maxRetryInterval  = 10_000
-	maxWait           = 30_000
+	// retryMargin is by how much a pong may exceed the round trip before the first retry.
+	retryMargin      = 50
+	maxRetryInterval = 10_000
+	// maxWait limits how long a large record delays the floor or the bypass.
+	maxWait = 30_000
 	// bestRateLife is for how long the highest measured rate counts.
 	bestRateLife = 30_000
 	// bypassSlack is how far the bypass may be ahead of its rate, since the caller looks only from time to time.
