@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/tidewire/tidewire/internal/timetext"
 )
 
 const failoverSynopsis = `failover -to CLUSTER_ID [flags]
@@ -101,7 +103,7 @@ func runFailover(ctx context.Context, args []string, e env) error {
 }
 
 func runSeek(ctx context.Context, args []string, e env) error {
-	c := newKafkaCommand("seek", seekSynopsis, "the `place`: latest, earliest, an age such as 2h, or a time as in RFC 3339", e)
+	c := newKafkaCommand("seek", seekSynopsis, "the `place`: latest, earliest, an age such as 2h or 7d, a time as in RFC 3339, or unix milliseconds or seconds", e)
 	rest, err := parse(c.flagSet, args)
 	if err != nil {
 		return err
@@ -110,8 +112,9 @@ func runSeek(ctx context.Context, args []string, e env) error {
 		return fmt.Errorf("%w: seek needs the name of one topic (see tidectl seek -h)", errUsage)
 	}
 	to := c.request.To
-	if age, err := time.ParseDuration(to); err == nil && age > 0 {
-		to = time.Now().Add(-age).UTC().Format(time.RFC3339Nano)
+	// Older nodes take only RFC 3339, and an age must mean the same time if the request goes on to another node.
+	if at, ok := timetext.ParseInstant(to, time.Now()); ok {
+		to = at.Format(time.RFC3339Nano)
 	}
 	c.request.Topic, c.request.To = rest[0], to
 	return c.run(ctx, fmt.Sprintf("%s continues at %s.", rest[0], to))

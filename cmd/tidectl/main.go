@@ -20,6 +20,7 @@ import (
 
 	tidewire "github.com/tidewire/tidewire/clients/go"
 	"github.com/tidewire/tidewire/cmd/internal/version"
+	"github.com/tidewire/tidewire/internal/timetext"
 	"github.com/tidewire/tidewire/internal/typo"
 	"github.com/tidewire/tidewire/internal/usertext"
 )
@@ -148,7 +149,7 @@ func run(ctx context.Context, args []string, e env) int {
 
 // flagSet is a flag.FlagSet with the help of its command.
 type flagSet struct {
-	*flag.FlagSet
+	timetext.FlagSet
 	help   func()
 	stderr io.Writer
 }
@@ -159,7 +160,7 @@ func flags(name, synopsis string, e env) *flagSet {
 	f := flag.NewFlagSet(name, flag.ContinueOnError)
 	f.SetOutput(io.Discard)
 	f.Usage = func() {} // package flag calls it after every error, but help is only for -h
-	return &flagSet{f, func() {
+	return &flagSet{timetext.FlagSet{FlagSet: f}, func() {
 		fmt.Fprintf(e.out, "usage: tidectl %s\n\n", synopsis)
 		f.SetOutput(e.out)
 		f.PrintDefaults()

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	tidewire "github.com/tidewire/tidewire/clients/go"
-	"github.com/tidewire/tidewire/internal/since"
+	"github.com/tidewire/tidewire/internal/timetext"
 )
 
 const subSynopsis = `sub [flags] SUBJECT...
@@ -63,7 +63,7 @@ func runSub(ctx context.Context, args []string, e env) error {
 	}
 	opts := tidewire.SubOptions{History: *history, State: *state, Filter: *filter, Left: *left}
 	if *from != "" {
-		start, err := since.Parse(*from)
+		start, err := timetext.Parse(*from)
 		if err != nil {
 			return fmt.Errorf("%w: -since: %w", errUsage, err)
 		}

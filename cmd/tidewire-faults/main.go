@@ -24,6 +24,7 @@ import (
 	"github.com/tidewire/tidewire/cmd/internal/lab/faults/attack"
 	"github.com/tidewire/tidewire/cmd/internal/lab/rig"
 	"github.com/tidewire/tidewire/cmd/internal/version"
+	"github.com/tidewire/tidewire/internal/timetext"
 )
 
 const (
@@ -51,7 +52,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		}
 		return exitOK
 	}
-	f := flag.NewFlagSet("tidewire-faults", flag.ContinueOnError)
+	f := timetext.FlagSet{FlagSet: flag.NewFlagSet("tidewire-faults", flag.ContinueOnError)}
 	f.SetOutput(stderr)
 	seed := f.Uint64("seed", 0, "`seed` of the schedule; 0: a new one")
 	only := f.String("scenario", "", "run only scenarios whose whole name matches this `expression`; -list lists them")

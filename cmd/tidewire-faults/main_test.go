@@ -41,6 +41,7 @@ func TestFlags(t *testing.T) {
 		"half a pattern":  {[]string{"-attack", "("}, exitUsage, "missing closing"},
 		"no such program": {[]string{"-tidewire", "nowhere/tidewire"}, exitUsage, "nowhere/tidewire"},
 		"a short attack":  {[]string{"-for", "1s"}, exitUsage, "take 3s at least"},
+		"days":            {[]string{"-list", "-soak", "7d", "-attack", "pings"}, exitOK, "pings"},
 		"an attacker":     {[]string{"attacker", "{"}, exitFailed, "target"},
 	} {
 		var out, errs bytes.Buffer

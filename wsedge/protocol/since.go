@@ -3,7 +3,7 @@ package protocol
 import (
 	"time"
 
-	"github.com/tidewire/tidewire/internal/since"
+	"github.com/tidewire/tidewire/internal/timetext"
 )
 
 // A StartTime is the `since` of a request. The zero value means that it has none.
@@ -45,7 +45,7 @@ func (op *Op) SetStartTime(text string, now time.Time) {
 	if text == "" || text == "null" || len(op.Resume) > 0 {
 		return
 	}
-	value, err := since.Parse(text)
+	value, err := timetext.Parse(text)
 	switch {
 	case op.State:
 		op.Warnings.Add("since was ignored, because a state has the newest record of each key, however old it is: leave out state to get all records from that time on.")

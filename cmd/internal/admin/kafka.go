@@ -16,6 +16,7 @@ import (
 	"github.com/tidewire/tidewire/cmd/internal/config"
 	"github.com/tidewire/tidewire/cmd/internal/kafkaid"
 	"github.com/tidewire/tidewire/internal/mono"
+	"github.com/tidewire/tidewire/internal/timetext"
 )
 
 // The admin port of any voter changes where the cluster reads in Kafka:
@@ -196,10 +197,10 @@ func parseSeekTime(to string, now time.Time) (time.Time, error) {
 	case "earliest":
 		return time.UnixMilli(0), nil
 	}
-	t, err := time.Parse(time.RFC3339, to)
+	t, ok := timetext.ParseInstant(to, now)
 	switch {
-	case err != nil || t.Before(time.UnixMilli(0)):
-		return t, fmt.Errorf("%q is neither latest, earliest nor a time such as 2026-03-01T09:30:00Z (tidectl also takes an age such as 48h)", to)
+	case !ok:
+		return t, fmt.Errorf("%q is neither latest, earliest nor a time such as 2026-03-01T09:30:00Z or an age such as 2h or 7d", to)
 	case t.After(now):
 		// A wrong time zone would otherwise skip records that the operator wanted to get again.
 		return t, fmt.Errorf("%s is in the future: to skip all that Kafka has, seek to latest", to)

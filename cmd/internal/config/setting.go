@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/tidewire/tidewire/internal/since"
+	"github.com/tidewire/tidewire/internal/timetext"
 	"github.com/tidewire/tidewire/internal/usertext"
 )
 
@@ -74,12 +74,8 @@ func (p *problems) bytes(s setting) int {
 
 func (p *problems) duration(s setting) time.Duration {
 	d, low, high, ok := inRange(s, func(text string) (time.Duration, bool) {
-		d, err := time.ParseDuration(text)
-		if err == nil {
-			return d, true
-		}
-		withDays, err := since.Parse(text)
-		return withDays.Ago, err == nil && withDays.At.IsZero()
+		d, err := timetext.ParseDuration(text)
+		return d, err == nil
 	})
 	if !ok {
 		p.refuse(s, "want a duration such as 30s, from %v to %v", low, high)

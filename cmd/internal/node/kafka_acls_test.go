@@ -21,6 +21,7 @@ import (
 	"github.com/tidewire/tidewire/cmd/internal/config"
 	"github.com/tidewire/tidewire/internal/secret"
 	"github.com/tidewire/tidewire/internal/testutil/simnet"
+	"github.com/tidewire/tidewire/internal/timetext"
 	"github.com/tidewire/tidewire/kafkaio"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 )
@@ -83,7 +84,7 @@ func TestNodeWithTheDocumentedACLs(t *testing.T) {
 	if missing, warned, err := CheckKafka(t.Context(), &c.nodes[0].cfg, &out); missing || warned || err != nil {
 		t.Errorf("check: %v\n%s", err, &out)
 	}
-	idle, err := time.ParseDuration(os.Getenv("TIDEWIRE_TEST_IDLE"))
+	idle, err := timetext.ParseDuration(os.Getenv("TIDEWIRE_TEST_IDLE"))
 	if err != nil {
 		idle = 6 * time.Second // This is longer than the interval of all frequent requests.
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/tidewire/tidewire/internal/timetext"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 )
 
@@ -161,7 +162,7 @@ broker.session.timeout.ms=60000
 // partitions, and one that is first idle and then gets 50 small records a second. The node may cost three
 // times the bytes of the consumer that commits, as a node does.
 func TestTrafficBesideJava(t *testing.T) {
-	window, err := time.ParseDuration(os.Getenv("TIDEWIRE_TEST_TRAFFIC"))
+	window, err := timetext.ParseDuration(os.Getenv("TIDEWIRE_TEST_TRAFFIC"))
 	if err != nil {
 		t.Skip("this is a measurement: run make traffic")
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidewire/tidewire/cmd/internal/lab/rig"
 	"github.com/tidewire/tidewire/internal/mono"
+	"github.com/tidewire/tidewire/internal/timetext"
 	"github.com/tidewire/tidewire/internal/topology"
 )
 
@@ -181,7 +182,7 @@ func (f *fleet) whatIsFull(ctx context.Context, more int) (string, error) {
 func (b *bench) heartbeat() time.Duration {
 	for _, v := range slices.Backward(b.o.NodeEnv) {
 		text, found := strings.CutPrefix(v, "TIDEWIRE_HEARTBEAT=")
-		if d, err := time.ParseDuration(text); found && err == nil {
+		if d, err := timetext.ParseDuration(text); found && err == nil {
 			return d
 		}
 	}
