@@ -9,6 +9,7 @@ import (
 	"github.com/tidewire/tidewire/wsedge/audit"
 	"github.com/tidewire/tidewire/wsedge/auth"
 	"github.com/tidewire/tidewire/wsedge/delivery"
+	"github.com/tidewire/tidewire/wsedge/internal/cpushare"
 	"github.com/tidewire/tidewire/wsedge/internal/removals"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/rights"
@@ -114,7 +115,12 @@ func (s *session) identity() *auth.Identity {
 // checkOp returns why an op is refused, or nil. It checks rights first, then limits, and asks the
 // Decider last: so the Decider gets no more questions than the session's limits allow.
 func (s *session) checkOp(ctx context.Context, op *rights.Request) *protocol.Error {
+	var cpu *cpushare.Op
+	if op.Reads() && s.srv.cfg.Tables != nil { // A rule may go through auth.MaxVisits keys.
+		cpu = cpushare.Begin(rights.WithUser(ctx, s.User), cpushare.Subscription)
+	}
 	oe := s.checkRights(op)
+	cpu.Release()
 	if oe != nil {
 		return oe
 	}

@@ -4,6 +4,9 @@ import (
 	"bufio"
 	"context"
 	"fmt"
+	"io"
+	"net"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -22,14 +25,17 @@ import (
 
 // crowdedEdge returns an edge that verifies real tokens and has one permit for ops, which does not expire. It also
 // returns a valid token, and a handle on that permit.
-func crowdedEdge(t *testing.T, decider auth.Decider) (*edgetest.Edge, string, *cpushare.Permit) {
+func crowdedEdge(t *testing.T, changes ...func(*wsedge.Config)) (*edgetest.Edge, string, *cpushare.Permit) {
 	const secret = "a secret of thirty-two characters"
 	verifier, err := jwtauth.New(jwtauth.Config{Secret: func() []byte { return []byte(secret) }, Claim: "tidewire"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	e := edgetest.New(t, cache.Config{}, func(c *wsedge.Config) {
-		c.Auth, c.Anonymous, c.Decider = verifier, edgetest.RightsOf(t, "/one/*"), decider
+		c.Auth, c.Anonymous = verifier, edgetest.RightsOf(t, "/one/*")
+		for _, change := range changes {
+			change(c)
+		}
 	})
 	e.Server.CPU().Ops = cpushare.NewPool(1, time.Hour)
 	token := tokentest.HS256(secret, tokentest.Claims{"sub": "alice", "exp": time.Now().Add(time.Hour).Unix()})
@@ -45,7 +51,7 @@ func awaitArrival() {
 // While the node's share of the cores is taken, each kind of work for a crowd waits. Records still reach their clients.
 func TestCrowdWaitsForTheCPU(t *testing.T) {
 	simnet.Bubble(t, func(t *testing.T) {
-		e, token, permit := crowdedEdge(t, nil)
+		e, token, permit := crowdedEdge(t)
 		earlier, renews, subscribes := e.Dial(), e.Dial(), e.Dial()
 		earlier.Send(`{"op":"sub","subject":"/one/*"}`)
 		for earlier.Next().Op != "live" {
@@ -68,17 +74,97 @@ func TestCrowdWaitsForTheCPU(t *testing.T) {
 			})
 		}
 		awaitArrival()
-		expectWaiting(t, e, map[string]int64{"handshake": 1, "token": 2, "subscription": 2})
+		expectWaiting(t, e, map[string]int64{"handshake": 1, "request": 2, "token": 1, "subscription": 1})
 		e.Node.Put("one", 0, []byte("other"), []byte("1"))
 		if m := earlier.Next(); m.Op != "msg" {
 			t.Errorf("the earlier client got %s", m.Op)
 		}
+		// This lets everybody who waits have one turn. The requests are admitted then, and need permits for their work.
+		next := e.Server.CPU().Ops.Permit(rights.User{Name: "next"})
+		go func() { _ = next.Acquire(t.Context(), cpushare.OldestFirst) }()
+		synctest.Wait()
 		permit.Release()
+		awaitArrival()
+		expectWaiting(t, e, map[string]int64{"token": 1, "subscription": 1})
+		next.Release()
 		others.Wait()
 		if authed, subbed := renews.Next(), subscribes.Next(); authed.Op != "authed" || subbed.Op != "subbed" {
 			t.Errorf("the answers are %s and %s", authed.Op, subbed.Op)
 		}
 		expectWaiting(t, e, nil)
+	})
+}
+
+// Requests that net/http serves are not in the queue of ops, where thousands would delay the connected clients. The
+// node does nothing for those whose client has given up.
+func TestRequestsWaitOutsideTheQueueOfOps(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		e, token, permit := crowdedEdge(t)
+		permit.TryAcquire()
+		request := func(line string) net.Conn {
+			conn := e.Plain()
+			t.Cleanup(func() { conn.Close() })
+			fmt.Fprintf(conn, "%s HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer %s\r\n\r\n", line, token)
+			return conn
+		}
+		var crowd []net.Conn
+		for range 50 {
+			crowd = append(crowd, request("GET /history/one/k"))
+		}
+		request("POST /publish/one/k")
+		awaitArrival()
+		expectWaiting(t, e, map[string]int64{"request": 50, "token": 1})
+		for _, conn := range crowd[1:] {
+			conn.Close()
+		}
+		awaitArrival()
+		expectWaiting(t, e, map[string]int64{"request": 1, "token": 1})
+		permit.Release()
+		if status, _ := bufio.NewReader(crowd[0]).ReadString('\n'); status != "HTTP/1.1 200 OK\r\n" {
+			t.Errorf("the status is %q", status)
+		}
+		if n := e.Metric("tidewire_http_requests_total", "/history"); n != 1 {
+			t.Errorf("%v requests were served", n)
+		}
+	})
+}
+
+// An EventSource never reconnects after an error status, which is what a proxy makes of a closed connection.
+func TestStreamWhoseTurnDoesNotComeIsToldToRetry(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		e, _, permit := crowdedEdge(t)
+		permit.TryAcquire()
+		defer permit.Release()
+		conn := e.Plain()
+		defer conn.Close()
+		fmt.Fprint(conn, "GET /sse?subject=/one/k HTTP/1.1\r\nHost: x\r\nAccept: text/event-stream\r\n\r\n")
+		answer, _ := io.ReadAll(conn)
+		for _, want := range []string{"HTTP/1.1 200 OK", "retry:", `"reason":"unavailable"`} {
+			if !strings.Contains(string(answer), want) {
+				t.Errorf("%s is missing in %q", want, answer)
+			}
+		}
+	})
+}
+
+// noKeys has permission tables that are empty.
+type noKeys struct{}
+
+func (noKeys) Keys(string, []byte, bool, int, func([]byte, bool) bool) (int, error) { return 0, nil }
+
+// A sub that no rule allows never starts, but its rules may have gone through a thousand keys.
+func TestRulesNeedAPermit(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		e, _, permit := crowdedEdge(t, func(c *wsedge.Config) { c.Tables = noKeys{} })
+		c := e.Dial()
+		permit.TryAcquire()
+		c.Send(`{"op":"sub","subject":"/other/k"}`)
+		awaitArrival()
+		expectWaiting(t, e, map[string]int64{"subscription": 1})
+		permit.Release()
+		if m := c.Next(); m.Op != "error" {
+			t.Errorf("the answer is %s", m.Op)
+		}
 	})
 }
 
@@ -92,7 +178,7 @@ func (lateDecider) Decide(context.Context, auth.Question) (auth.Decision, error)
 
 func TestSubHoldsNoPermitWhileTheWebhookDecides(t *testing.T) {
 	simnet.Bubble(t, func(t *testing.T) {
-		e, _, permit := crowdedEdge(t, lateDecider{})
+		e, _, permit := crowdedEdge(t, func(c *wsedge.Config) { c.Decider = lateDecider{} })
 		c := e.Dial()
 		c.Send(`{"op":"sub","subject":"/one/k"}`)
 		awaitArrival()
@@ -111,7 +197,7 @@ func TestSubHoldsNoPermitWhileTheWebhookDecides(t *testing.T) {
 // expectWaiting checks what operators see, in the status and in the metrics.
 func expectWaiting(t *testing.T, e *edgetest.Edge, want map[string]int64) {
 	t.Helper()
-	for _, what := range []string{"handshake", "token", "subscription", "webhook"} {
+	for _, what := range []string{"handshake", "request", "token", "subscription", "webhook"} {
 		got, isKnown := e.Server.Waiting()[what]
 		if metric := e.Metric("tidewire_clients_waiting", what); !isKnown || got != want[what] || metric != float64(got) {
 			t.Errorf("%s: %d wait, and the metric is %v; want %d", what, got, metric, want[what])

@@ -87,7 +87,7 @@ func (m *metrics) watch(srv *Server) {
 	gauge("tidewire_handshakes", "Sockets of clients that are in the handshake.", srv.door.Handshakes)
 	for what, count := range srv.waitingFor() {
 		m.all = append(m.all, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "tidewire_clients_waiting", Help: "Connections and requests that wait, by work: handshake, token, subscription, webhook.", ConstLabels: prometheus.Labels{"work": what},
+			Name: "tidewire_clients_waiting", Help: "Connections and requests that wait, by work: handshake, request, token, subscription, webhook.", ConstLabels: prometheus.Labels{"work": what},
 		}, func() float64 { return float64(count.Load()) }))
 	}
 	gauge("tidewire_pending_bytes", "Bytes that wait for slow sockets, and of incomplete messages.", srv.limits.Held.Load)

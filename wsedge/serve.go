@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidewire/tidewire/wsedge/door"
 	"github.com/tidewire/tidewire/wsedge/internal/cpushare"
+	"github.com/tidewire/tidewire/wsedge/rights"
 )
 
 // ErrServerClosed is what Serve returns after Drain or Close.
@@ -32,6 +33,14 @@ const writeTimeout = time.Minute
 func (srv *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 	if srv.leaving.Load() {
 		w.Header().Set("Connection", "close")
+	}
+	// Phones also come in crowds over HTTP/2, through a proxy's open connections, or to poll. A backend's publish
+	// does not wait for them.
+	if r.Method == http.MethodGet {
+		addr, _ := srv.cfg.Limits.ClientOf(r)
+		if cpushare.AdmitRequest(r.Context(), rights.UserOf(nil, addr)) != nil {
+			panic(http.ErrAbortHandler) // The client has gone. If the handler returned, net/http would answer 200.
+		}
 	}
 	srv.api.ServeHTTP(w, r)
 }

@@ -14,14 +14,15 @@ import (
 func (srv *Server) waitingFor() map[string]*atomic.Int64 {
 	return map[string]*atomic.Int64{
 		"handshake":    srv.cpu.Waiting(cpushare.Handshake),
+		"request":      srv.cpu.Waiting(cpushare.Request),
 		"token":        srv.cpu.Waiting(cpushare.Token),
 		"subscription": srv.cpu.Waiting(cpushare.Subscription),
 		"webhook":      &srv.questions,
 	}
 }
 
-// Waiting returns how many connections and requests wait now, by what they wait for: handshake, token, subscription,
-// webhook or replay. Any goroutine may call it.
+// Waiting returns how many connections and requests wait now, by what they wait for: handshake, request, token,
+// subscription, webhook or replay. Any goroutine may call it.
 func (srv *Server) Waiting() map[string]int64 {
 	waiting := map[string]int64{"replay": srv.delivery.Stats().Waiting}
 	for what, count := range srv.waitingFor() {

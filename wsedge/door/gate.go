@@ -161,12 +161,26 @@ func (g *gate) beginWait(conn net.Conn, end context.CancelFunc) (place *list.Ele
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.remove(conn)
-	displaced = g.limits.Handshakes > 0 && g.waiting.Len() >= waitersPerHandshake*g.limits.Handshakes
+	displaced = g.hasTooManyWaiters()
 	if displaced {
 		g.waiting.Remove(g.waiting.Front()).(context.CancelFunc)()
 	}
 	return g.waiting.PushBack(end), displaced
 }
+
+// hasTooManyWaiters also reports true if the node is about to reach its limit of connections. At that limit it would
+// refuse the newest connections, such as a backend's, and keep those whose turn may never come. mu is held.
+func (g *gate) hasTooManyWaiters() bool {
+	waiters, most := g.waiting.Len(), g.limits.Connections
+	if g.limits.Handshakes > 0 && waiters >= waitersPerHandshake*g.limits.Handshakes {
+		return true
+	}
+	return most > 0 && waiters > spareConnections && g.all.InUse() > int64(most-spareConnections)
+}
+
+// spareConnections is how many connections the waiters leave free. That is enough for those that were accepted and have
+// not begun to wait.
+const spareConnections = 4 * maxStarting
 
 // endWait removes a connection from those that wait, unless it was displaced before.
 func (g *gate) endWait(place *list.Element) {

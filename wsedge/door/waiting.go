@@ -2,12 +2,14 @@ package door
 
 import (
 	"context"
+	"io"
 	"net"
 	"os"
 	"time"
 
 	"github.com/tidewire/tidewire/wsedge/internal/cpushare"
 	"github.com/tidewire/tidewire/wsedge/limits"
+	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/rights"
 	"github.com/tidewire/tidewire/wsedge/socket"
 )
@@ -53,17 +55,25 @@ func (d *Door) wait(raw net.Conn, deadline *time.Time, acquire func(context.Cont
 const minClientTimeout = time.Second
 
 // admit makes a request for a session wait while the node is busy with the tokens and subscriptions of earlier ones. It
-// returns false if the connection must be closed.
-func (d *Door) admit(v *clientConn, deadline *time.Time) bool {
+// returns io.EOF if the client has gone meanwhile, and another error if its turn has not come.
+func (d *Door) admit(v *clientConn, deadline *time.Time) error {
 	if !d.cpu.IsBusy() {
-		return true
+		return nil
 	}
 	raw, began := v.Conn.Conn, time.Now()
 	err := d.wait(raw, deadline, func(ctx context.Context) error { return d.cpu.Admit(ctx, v.user()) })
 	if socket.IsTimeout(err) {
 		d.cfg.Limits.Reached(limits.HandshakeTime)
 	}
-	return err == nil && (time.Since(began) < minClientTimeout || !socket.HasHungUp(raw))
+	if time.Since(began) >= minClientTimeout && socket.HasHungUp(raw) {
+		return io.EOF
+	}
+	return err
+}
+
+// busyError is the answer to a request whose turn has not come.
+func busyError() *protocol.Error {
+	return &protocol.Error{Code: protocol.CodeUnavailable, Message: "this node cannot take more clients now: try again, or connect to another node", Retry: limits.ReconnectSpread}
 }
 
 // waitError returns what a read would have returned in place of a wait that has ended with a context's error.

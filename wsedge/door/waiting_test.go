@@ -453,3 +453,20 @@ func TestCrowdLeavesTheQueueOfOpsShort(t *testing.T) {
 		d.clients.Wait()
 	})
 }
+
+// A crowd that is larger than the node must not use up the connections, or a backend could not even wait.
+func TestWaitersLeaveRoomForNewConnections(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const most = 3 * spareConnections
+		d := newSecureDoor(t, limits.Limits{Connections: most}, nil)
+		permit := d.occupy()
+		for range most {
+			d.send(d.connect())
+		}
+		backend := d.send(d.connect())
+		permit.Release()
+		if !<-backend {
+			t.Error("the newest connection did not get in")
+		}
+	})
+}

@@ -88,7 +88,7 @@ type env struct {
 	AuthTLSCA          setting `envconfig:"TIDEWIRE_AUTH_TLS_CA" show:"the system's" desc:"PEM file of more CAs to trust for TIDEWIRE_AUTH_JWKS_URL, TIDEWIRE_AUTH_WEBHOOK, TIDEWIRE_KAFKA_OAUTH_TOKEN_URL and TIDEWIRE_SCHEMA_REGISTRY; reloaded when it changes"`
 	AuthWebhook        setting `envconfig:"TIDEWIRE_AUTH_WEBHOOK" protects:"true" show:"none" shared:"presence" desc:"https address of your service that decides about each session and subject, in addition to the tokens' permissions"`
 	AuthWebhookToken   setting `envconfig:"TIDEWIRE_AUTH_WEBHOOK_TOKEN" show:"none" desc:"bearer token that the node sends to it" secret:"true"`
-	AuthWebhookTimeout setting `envconfig:"TIDEWIRE_AUTH_WEBHOOK_TIMEOUT" default:"2s" range:"10ms..10s" desc:"how long it may take, and a question may wait for its turn; after that the client gets an error, and retries"`
+	AuthWebhookTimeout setting `envconfig:"TIDEWIRE_AUTH_WEBHOOK_TIMEOUT" default:"2s" range:"10ms..10s" desc:"how long the webhook may take to answer; a question may wait as long for its turn; after either, the client gets an error and retries"`
 
 	AllowedOrigins setting `group:"Client connections" envconfig:"TIDEWIRE_ALLOWED_ORIGINS" protects:"true" show:"same host" shared:"items" desc:"other origins whose pages may connect: https://app.example.com; * for all. While it is empty, pages on loopback may use any port"`
 	Hosts          setting `envconfig:"TIDEWIRE_HOSTS" protects:"true" show:"any; the admin port: this machine's" desc:"your host names for the nodes, in addition to IP addresses and localhost: live.example.com,*.example.com. Other names are refused, which stops DNS rebinding"`
@@ -153,7 +153,7 @@ type env struct {
 
 	MaxConnections       setting `group:"Limits" envconfig:"TIDEWIRE_MAX_CONNECTIONS" show:"80% of file descriptors" range:"1..10000000" desc:"client connections"`
 	MaxConnectionsPerIP  setting `envconfig:"TIDEWIRE_MAX_CONNECTIONS_PER_IP" show:"a quarter of TIDEWIRE_MAX_CONNECTIONS" range:"0..100000000" desc:"client connections from one address (IPv6: one /64); 0: no limit"`
-	MaxHandshakes        setting `envconfig:"TIDEWIRE_MAX_HANDSHAKES" default:"8192" range:"1..10000000" desc:"connections in the handshake at once; one more closes the oldest"`
+	MaxHandshakes        setting `envconfig:"TIDEWIRE_MAX_HANDSHAKES" default:"8192" range:"1..10000000" desc:"connections in the handshake at once; one more closes the oldest, if that is a second old"`
 	HandshakeTimeout     setting `envconfig:"TIDEWIRE_HANDSHAKE_TIMEOUT" default:"10s" range:"100ms..10m" desc:"time from connecting to the complete request, TLS included"`
 	IdleTimeout          setting `envconfig:"TIDEWIRE_IDLE_TIMEOUT" default:"70m" range:"1s..24h" desc:"how long an HTTP connection may be idle between requests; must be longer than a load balancer keeps it"`
 	MaxHeaderBytes       setting `envconfig:"TIDEWIRE_MAX_HEADER_BYTES" default:"16384" range:"12KiB..1MiB" desc:"bytes of a request's line and headers"`

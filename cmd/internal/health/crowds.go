@@ -14,6 +14,7 @@ const minCrowd = 100
 // also wait for clients that read slowly.
 var crowdWork = []struct{ key, words string }{
 	{"handshake", "a handshake"},
+	{"request", "the start of an HTTP request"},
 	{"token", "the check of a token"},
 	{"subscription", "a subscription"},
 	{"webhook", "the webhook"},

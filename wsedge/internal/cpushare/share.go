@@ -14,8 +14,8 @@ const (
 	maxHandshakeHold = 200 * time.Millisecond
 	// maxOpHold is far longer than a token or a subscription takes, unless it waits for a disk.
 	maxOpHold = 20 * time.Millisecond
-	// maxAdmissions is how many new sessions may be in the queue of ops at once. With only one, a few clients that
-	// keep sending costly ops would let hardly anybody in.
+	// maxAdmissions is how many new connections may be in the queue of ops at once, and as many HTTP requests. With
+	// only one, a few clients that keep sending costly ops would let hardly anybody in.
 	maxAdmissions = 32
 )
 
@@ -27,15 +27,17 @@ type Share struct {
 	// client and no backend waits for a crowd's signatures.
 	Ops *Pool
 
-	admissions *Pool
-	waiting    [numKinds]atomic.Int64
+	// Connections and requests are admitted separately, so that a crowd of one kind cannot keep the other out.
+	connections, requests *Pool
+	waiting               [numKinds]atomic.Int64
 }
 
 // New returns a Share whose pools have permits for half of the cores.
 func New() *Share {
 	cores := runtime.GOMAXPROCS(0)
 	half := max(1, cores/2)
-	s := &Share{Handshakes: NewPool(half, maxHandshakeHold), Ops: NewPool(half, maxOpHold), admissions: NewPool(maxAdmissions, time.Minute)}
+	s := &Share{Handshakes: NewPool(half, maxHandshakeHold), Ops: NewPool(half, maxOpHold)}
+	s.connections, s.requests = NewPool(maxAdmissions, time.Minute), NewPool(maxAdmissions, time.Minute)
 	s.Handshakes.pauses = cores == 1
 	return s
 }
@@ -58,6 +60,7 @@ type Kind int
 
 const (
 	Handshake Kind = iota
+	Request
 	Token
 	Subscription
 	numKinds
@@ -73,10 +76,26 @@ func (s *Share) IsBusy() bool { return s.Ops.permits.Available() == 0 }
 // So a node takes clients no faster than it can verify their tokens and start their subscriptions, and the queue of
 // ops stays short for the clients that it has. Its only error is that of ctx.
 func (s *Share) Admit(ctx context.Context, who rights.User) error {
-	admission, turn := s.admissions.Permit(who), s.Ops.Permit(who)
+	return s.admit(ctx, s.connections, NewestFirst, who)
+}
+
+// AdmitRequest is Admit for an HTTP request, with the Share of its context. Requests go in order of arrival, so that a
+// steady overload delays all of them alike. That is safe because net/http ends the context when the client gives up.
+func AdmitRequest(ctx context.Context, who rights.User) error {
+	s := FromContext(ctx)
+	if s == nil || !s.IsBusy() {
+		return nil
+	}
+	s.Waiting(Request).Add(1)
+	defer s.Waiting(Request).Add(-1)
+	return s.admit(ctx, s.requests, OldestFirst, who)
+}
+
+func (s *Share) admit(ctx context.Context, admissions *Pool, order Order, who rights.User) error {
+	admission, turn := admissions.Permit(who), s.Ops.Permit(who)
 	defer admission.Release()
 	defer turn.Release()
-	if err := admission.Acquire(ctx, NewestFirst); err != nil {
+	if err := admission.Acquire(ctx, order); err != nil {
 		return err
 	}
 	return turn.Acquire(ctx, OldestFirst)
