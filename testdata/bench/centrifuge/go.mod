@@ -4,6 +4,7 @@ go 1.26.0
 
 require (
 	github.com/centrifugal/centrifuge v0.40.1
+	github.com/golang-jwt/jwt/v5 v5.3.1
 	github.com/segmentio/encoding v0.5.4
 	github.com/twmb/franz-go v1.22.2
 )

@@ -21,7 +21,6 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"runtime"
@@ -41,6 +40,10 @@ func main() {
 	flag.StringVar(&from.topic, "topic", "", "`topic` to consume")
 	flag.StringVar(&from.redis, "redis", "", "`address` of Redis")
 	flag.BoolVar(&from.table, "table", false, "the topic has Debezium's events for a table of orders")
+	var access access
+	flag.StringVar(&access.secret, "secret", "", "`secret` of the HS256 tokens that clients must have")
+	flag.StringVar(&access.cert, "cert", "", "`file` with a certificate for TLS")
+	flag.StringVar(&access.key, "key", "", "`file` with its key")
 	compress := flag.Bool("compress", false, "compress messages for clients that offer it")
 	version := flag.Bool("version", false, "print the library's version")
 	flag.Parse()
@@ -48,7 +51,7 @@ func main() {
 		fmt.Println(libraryVersion())
 		return
 	}
-	if err := run(*listen, *size, *keys, *compress, from, os.Stdin, os.Stdout); err != nil {
+	if err := run(*listen, *size, *keys, *compress, from, access, os.Stdin, os.Stdout); err != nil {
 		fmt.Fprintln(os.Stderr, "benchcentrifuge:", err)
 		os.Exit(1)
 	}
@@ -60,7 +63,7 @@ type source struct {
 	table                 bool
 }
 
-func run(listen string, size, keys int, compress bool, from source, in io.Reader, out io.Writer) (err error) {
+func run(listen string, size, keys int, compress bool, from source, access access, in io.Reader, out io.Writer) (err error) {
 	node, err := centrifuge.New(centrifuge.Config{LogLevel: centrifuge.LogLevelError, LogHandler: func(e centrifuge.LogEntry) {
 		fmt.Fprintln(os.Stderr, e.Message, e.Fields)
 	}})
@@ -91,7 +94,7 @@ func run(listen string, size, keys int, compress bool, from source, in io.Reader
 		defer cancel()
 		err = errors.Join(err, node.Shutdown(ctx))
 	}()
-	ln, err := net.Listen("tcp", listen)
+	ln, err := access.listen(listen)
 	if err != nil {
 		return err
 	}
@@ -109,7 +112,7 @@ func run(listen string, size, keys int, compress bool, from source, in io.Reader
 		runtime.ReadMemStats(&stats)
 		fmt.Fprintln(w, "go_memstats_mallocs_total", stats.Mallocs)
 	})
-	srv := &http.Server{Handler: mux, ReadHeaderTimeout: 10 * time.Second}
+	srv := &http.Server{Handler: access.guard(mux), ReadHeaderTimeout: 10 * time.Second}
 	served := make(chan struct{})
 	go func() {
 		defer close(served)

@@ -198,7 +198,8 @@ func TestBenchOfCrowds(t *testing.T) {
 	r, err := runEnough(t, o, whatever)
 	check(t, r, err, []string{"crowds-plain tidewire", "crowds-rsa2048 tidewire"})
 	for _, s := range r.Samples {
-		if v := s.Values; v["conns"] != 300 || v["not_back"] != 0 || v["publish_max_s"] == 0 || v["publish_failed"] != 0 {
+		if v := s.Values; v["conns"] != 300 || v["not_back"] != 0 || v["publish_max_s"] == 0 || v["publish_failed"] != 0 ||
+			v["other_resume_s"] == 0 || v["other_resume_failed"] != 0 || v["peak_ratio"] == 0 {
 			t.Error(oneLine(v))
 		}
 	}

@@ -27,9 +27,13 @@ import (
 // crowdLimit is how long a crowd keeps trying.
 const crowdLimit = 2 * time.Minute
 
+// crowdMemoryMiB is the memory limit of the nodes, which is the default of the Helm chart.
+const crowdMemoryMiB = 1024
+
 // A crowdOrder tells a worker to send a crowd. Client i has Tokens[i], and subscribes to a key of its own.
 type crowdOrder struct {
 	Node, Topic string
+	Centrifuge  bool   // the server is that of centrifuge
 	Certificate []byte // PEM; empty: no TLS
 	Tokens      []string
 }
@@ -51,6 +55,11 @@ func (o *crowdOrder) send(load *Load) error {
 	for i, token := range o.Tokens {
 		clients[i] = client{dialect: speakTidewire, addr: addr, host: o.Node, path: "/ws", tls: secure, token: token, subject: "/" + o.Topic + "/" + keyName(firstKey+i), backsOff: true}
 	}
+	for i := range clients {
+		if c := &clients[i]; o.Centrifuge {
+			c.dialect, c.path, c.subject = speakCentrifuge, "/connection/websocket", keyName(i)
+		}
+	}
 	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + 1) // The thread keeps its slot while it waits, and the handshakes need one too.
 	t := load.threads[0]
 	t.do(func() { t.add(clients) })
@@ -60,13 +69,15 @@ func (o *crowdOrder) send(load *Load) error {
 // A crowdRun is a measurement with a crowd.
 type crowdRun struct {
 	*measurement
-	nodes *tidewire
-	walls walls
+	nodes   *tidewire
+	walls   walls
+	resumer *resumer
 }
 
 func (b *bench) handshakes(ctx context.Context, s *Scenario, server string) (map[string]map[string]float64, error) {
 	w := walls{old: server == ServerOld}
 	w.requireTokens()
+	w.env = append(w.env, crowdCacheTTL, fmt.Sprintf("GOMEMLIMIT=%dMiB", crowdMemoryMiB))
 	if s.certificate != "" {
 		if err := w.requireTLS(b.o.Dir, s.certificate); err != nil {
 			return nil, err
@@ -161,6 +172,11 @@ func (r *crowdRun) measureCrowd(ctx context.Context, v map[string]float64) error
 		return err
 	}
 	defer crowd.close()
+	r.resumer, err = newResumer(ctx, r.nodes)
+	if err != nil {
+		return err
+	}
+	defer r.resumer.close()
 	terms, err1 := r.sumOfTerms(ctx)
 	before, err2 := usageOf(node.Proc.Cmd.Process.Pid)
 	if err := errors.Join(err1, err2); err != nil {
@@ -190,6 +206,7 @@ func (r *crowdRun) measureCrowd(ctx context.Context, v map[string]float64) error
 	clients, cpu := float64(len(order.Tokens)), after.cpu-before.cpu
 	v["conns"], v["not_back"], v["elections"] = clients, clients-float64(back.Ready), float64(termsAfter-terms)
 	v["closed"], v["rss_mb"], v["generator_s"] = float64(window.count.closed+back.Closed), float64(after.rss)/1e6, generator.cpu.Seconds()
+	v["peak_ratio"] = float64(after.peak) / (crowdMemoryMiB << 20)
 	if v["not_back"] == 0 && cpu > 0 {
 		took := time.Unix(0, back.LastReady).Sub(began)
 		v["resume_s"], v["client_cpu_ms"], v["back_ratio"] = took.Seconds(), millis(cpu)/clients, took.Seconds()/cpu.Seconds()
@@ -210,7 +227,7 @@ func (r *crowdRun) sumOfTerms(ctx context.Context) (sum int64, err error) {
 	return sum, err
 }
 
-// watch calls crowd. Meanwhile it sends records, lets a backend publish, and asks whether the node is ready.
+// watch calls crowd. Meanwhile it sends records, lets a backend publish and an earlier client resume, and asks whether the node is ready.
 func (r *crowdRun) watch(ctx context.Context, v map[string]float64, crowd func(context.Context) (workerResult, error)) (workerResult, error) {
 	publish, err := r.backend()
 	if err != nil {
@@ -241,12 +258,16 @@ func (r *crowdRun) watch(ctx context.Context, v map[string]float64, crowd func(c
 			unready++
 		}
 	})
+	var resumeWait time.Duration
+	var resumesFailed float64
+	watchers.Go(func() { resumeWait, resumesFailed = r.resumer.run(ctx, during) })
 	watchers.Go(func() { flowed = r.pace(during, 2*crowdLimit) })
 	back, err := crowd(ctx)
 	end()
 	watchers.Wait()
 	v["publish_p50_s"], v["publish_max_s"] = waits.quantile(0.5).Seconds(), time.Duration(waits.max).Seconds()
 	v["publish_failed"], v["unready"] = failed, unready
+	v["other_resume_s"], v["other_resume_failed"] = resumeWait.Seconds(), resumesFailed
 	if errors.Is(flowed, context.Canceled) {
 		flowed = nil
 	}

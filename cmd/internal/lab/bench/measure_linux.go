@@ -23,6 +23,9 @@ func (b *bench) measure(ctx context.Context, s *Scenario, server string) (_ map[
 			return nil, err2
 		}
 	}
+	if s.kind == kindCrowd && server == ServerCentrifuge {
+		return b.crowdAtCentrifuge(ctx, s)
+	}
 	switch s.kind {
 	case kindIngest:
 		return b.ingest(ctx, s)

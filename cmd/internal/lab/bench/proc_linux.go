@@ -174,6 +174,7 @@ func tail(file string) string {
 type usage struct {
 	cpu     time.Duration // since its start
 	rss     int64         // current resident memory, in bytes
+	peak    int64         // the most resident memory since its start, in bytes
 	anon    int64         // the part of rss that is not pages of files
 	written int64         // bytes written to files and sockets since its start
 	disk    int64         // bytes that it has caused to be written to a disk
@@ -207,7 +208,8 @@ func usageOf(pid int) (usage, error) {
 	}
 	rss, err1 := parseRSS(status)
 	anon, err2 := parseLine(status, "RssAnon:")
-	if err := cmp.Or(err1, err2); err != nil {
+	peak, err3 := parseLine(status, "VmHWM:")
+	if err := cmp.Or(err1, err2, err3); err != nil {
 		return usage{}, fmt.Errorf("/proc/%d/status: %w", pid, err)
 	}
 	written, err1 := parseLine(io, "wchar:")
@@ -217,7 +219,7 @@ func usageOf(pid int) (usage, error) {
 	if err := cmp.Or(err1, err2, err3); err != nil {
 		return usage{}, fmt.Errorf("/proc/%d/io: %w", pid, err)
 	}
-	return usage{cpu: cpu, rss: rss, anon: anon << 10, written: written, disk: disk - cancelled}, nil
+	return usage{cpu: cpu, rss: rss, anon: anon << 10, peak: peak << 10, written: written, disk: disk - cancelled}, nil
 }
 
 // parseStat returns the sum of utime and stime, which are the 14th and 15th field. The second field

@@ -78,6 +78,9 @@ const (
 	kindFleet  // these need the whole machine, so they run only on request
 )
 
+// failedNodeClients is the size of the crowds that also go to the centrifuge server.
+const failedNodeClients = 15000
+
 // deadShare is the share of clients that stop reading in the scenario of dead readers.
 const deadShare = 0.1
 
@@ -111,6 +114,7 @@ func Scenarios() []Scenario {
 			Targets: join([]Target{
 				back, {Metric: "not_back", AtMost: true}, {Metric: "elections", AtMost: true}, {Metric: "unready", AtMost: true}, {Metric: "closed", AtMost: true},
 				{Metric: "p50_ratio", AtMost: true, Bound: 2}, {Metric: "max_ms", AtMost: true, Bound: 500},
+				{Metric: "other_resume_s", AtMost: true, Bound: 1}, {Metric: "other_resume_failed", AtMost: true}, {Metric: "peak_ratio", AtMost: true, Bound: 1},
 			}, whole[:2]),
 		}
 	}
@@ -176,9 +180,9 @@ func Scenarios() []Scenario {
 			Targets: join([]Target{{Metric: "ends_max_ms", AtMost: true, Bound: 1000}, {Metric: "ends_wrong", AtMost: true}}, whole[:2])},
 		{Name: "storm", About: "10,000 clients with one key each move to another node at once, at 1,000 messages/s", Clients: 10000, Keys: 10000, Rate: 1000, kind: kindStorm, LocalOnly: true, group: "crowds",
 			Targets: join([]Target{{Metric: "resume_s", AtMost: true, Bound: 5}, {Metric: "not_resumed", AtMost: true}}, whole)},
-		crowd("plain", "15,000 clients with tokens arrive at once, without TLS", 15000, "", "", backBy(1)),
-		crowd("p256", "15,000 clients with tokens arrive at once, at a P-256 certificate", 15000, keyP256, "", backBy(1)),
-		crowd("rsa2048", "15,000 clients with tokens arrive at once, at an RSA-2048 certificate", 15000, keyRSA2048, "", backBy(0.75)),
+		crowd("plain", "15,000 clients with tokens arrive at once, without TLS", failedNodeClients, "", "", backBy(1)),
+		crowd("p256", "15,000 clients with tokens arrive at once, at a P-256 certificate", failedNodeClients, keyP256, "", backBy(1)),
+		crowd("rsa2048", "15,000 clients with tokens arrive at once, at an RSA-2048 certificate", failedNodeClients, keyRSA2048, "", backBy(0.75)),
 		crowd("nginx", "5,000 clients with tokens arrive at once through nginx, at an RSA-4096 certificate", 5000, keyRSA4096, "nginx", backByCPU),
 		crowd("haproxy", "5,000 clients with tokens arrive at once through HAProxy, at an RSA-4096 certificate", 5000, keyRSA4096, "haproxy", backByCPU),
 		{Name: "presence", About: "a node with 15,000 holders of a key each is killed, while ten clients of another node get 200 records/s",
@@ -258,6 +262,7 @@ func (s *Scenario) possible(o *Options) []string {
 			continue // it only differs in how records are sent
 		case s.kind == kindLatency || s.kind == kindIngest:
 			continue // these compare Tidewire with a plain consumer
+		case name == ServerCentrifuge && o.Centrifuge != "" && s.group == "crowds" && s.Clients == failedNodeClients:
 		case s.kind == kindFilter || s.kind == kindFleet || s.kind == kindCrowd:
 			continue // these compare Tidewire with itself
 		case name == ServerFloor && (s.kind == kindPeer || s.kind == kindReplicated):

@@ -68,11 +68,11 @@ func (w *walls) requireTokens() {
 	w.env = append(w.env, "TIDEWIRE_AUTH=jwt", "TIDEWIRE_AUTH_JWT_SECRET="+string(w.secret))
 }
 
-const certificateFile = "cert.pem"
+const certificateFile, privateKeyFile = "cert.pem", "key.pem"
 
 // requireTLS gives the nodes a new certificate, whose files are in dir.
 func (w *walls) requireTLS(dir string, kind keyKind) (err error) {
-	cert, key := filepath.Join(dir, certificateFile), filepath.Join(dir, "key.pem")
+	cert, key := filepath.Join(dir, certificateFile), filepath.Join(dir, privateKeyFile)
 	w.tls, err = writeCertificate(cert, key, kind)
 	if err != nil {
 		return fmt.Errorf("a certificate for the nodes: %w", err)

@@ -1,0 +1,63 @@
+package bench
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/tidewire/tidewire/internal/mono"
+)
+
+// crowdAtCentrifuge sends the same crowd to one centrifuge server, which verifies the same tokens. That server has no
+// Kafka and no cluster, so only the time until all are back is comparable.
+func (b *bench) crowdAtCentrifuge(ctx context.Context, s *Scenario) (map[string]map[string]float64, error) {
+	var w walls
+	w.requireTokens()
+	order := &crowdOrder{Centrifuge: true, Tokens: make([]string, b.clientsOf(s))}
+	args := []string{"-listen", "127.0.0.1:0", "-size", strconv.Itoa(b.o.Size), "-secret", string(w.secret)}
+	if s.certificate != "" {
+		cert := filepath.Join(b.o.Dir, certificateFile)
+		err1 := w.requireTLS(b.o.Dir, s.certificate)
+		pem, err2 := os.ReadFile(cert)
+		if err := errors.Join(err1, err2); err != nil {
+			return nil, err
+		}
+		order.Certificate, args = pem, append(args, "-cert", cert, "-key", filepath.Join(b.o.Dir, privateKeyFile))
+	}
+	token := w.tokens("bench")
+	for i := range order.Tokens {
+		order.Tokens[i] = token()
+	}
+	sys, err := b.startPiped("centrifuge", speakCentrifuge, 1, b.o.Centrifuge, args...)
+	if err != nil {
+		return nil, err
+	}
+	defer sys.close()
+	order.Node = sys.clients(1)[0].host
+	crowd, err := startWorker(slices.Concat([]string{"nice", "-n", "10"}, b.o.WorkerCommand), filepath.Join(b.o.Dir, "centrifuge-crowd.log"))
+	if err != nil {
+		return nil, err
+	}
+	defer crowd.close()
+	began := time.Now()
+	back, err := crowd.ask(ctx, workerOrder{Crowd: order})
+	for err == nil && back.Ready < int64(len(order.Tokens)) && time.Since(began) < crowdLimit {
+		_ = mono.Sleep(ctx, lookEvery) // If ctx has ended, ask says so.
+		back, err = crowd.ask(ctx, workerOrder{})
+	}
+	use, _, err1 := sys.usage()
+	generator, err2 := usageOf(crowd.Cmd.Process.Pid)
+	if err := errors.Join(err, err1, err2, sys.died()); err != nil {
+		return nil, err
+	}
+	clients := float64(len(order.Tokens))
+	v := map[string]float64{"conns": clients, "not_back": clients - float64(back.Ready), "rss_mb": float64(use.rss) / 1e6, "generator_s": generator.cpu.Seconds()}
+	if v["not_back"] == 0 {
+		v["resume_s"], v["client_cpu_ms"] = time.Unix(0, back.LastReady).Sub(began).Seconds(), millis(use.cpu)/clients
+	}
+	return map[string]map[string]float64{ServerCentrifuge: v}, nil
+}
