@@ -15,7 +15,7 @@ import (
 type computingConn struct {
 	net.Conn
 	door     *Door
-	permit   *cpushare.Permit
+	permits  *cpushare.TLSHandshake
 	deadline *time.Time
 	unread   []byte // what was read before the handshake had a permit
 }
@@ -28,8 +28,8 @@ func (c *computingConn) begin() error {
 		return err
 	}
 	c.unread = first[:n]
-	if !c.permit.TryAcquire() {
-		err := c.door.wait(c.Conn, c.deadline, func(ctx context.Context) error { return c.permit.Acquire(ctx, cpushare.NewestFirst) })
+	if !c.permits.TryBegin() {
+		err := c.door.wait(c.Conn, c.deadline, c.permits.Begin)
 		if err != nil {
 			return err
 		}
@@ -47,12 +47,12 @@ const recordTypeHandshake = 22
 
 // resume acquires the permit again, before all handshakes that have not begun.
 func (c *computingConn) resume() error {
-	if c.permit.TryAcquire() {
+	if c.permits.Compute.TryAcquire() {
 		return nil
 	}
 	ctx, cancel := context.WithDeadline(c.door.cfg.Crew.Context, *c.deadline)
 	defer cancel()
-	if err := c.permit.Acquire(ctx, cpushare.OldestFirst); err != nil {
+	if err := c.permits.Compute.Acquire(ctx, cpushare.OldestFirst); err != nil {
 		return waitError(err)
 	}
 	return nil
@@ -64,7 +64,7 @@ func (c *computingConn) Read(p []byte) (int, error) {
 		c.unread = c.unread[n:]
 		return n, nil
 	}
-	c.permit.Release()
+	c.permits.Compute.Release()
 	n, err := c.Conn.Read(p)
 	if err != nil {
 		return n, err
@@ -76,6 +76,6 @@ func (c *computingConn) Read(p []byte) (int, error) {
 }
 
 func (c *computingConn) Write(p []byte) (int, error) {
-	c.permit.Release()
+	c.permits.Compute.Release()
 	return c.Conn.Write(p)
 }

@@ -148,6 +148,61 @@ func TestCrowdGetsInAsFastAsTheNodeSigns(t *testing.T) {
 	}
 }
 
+// All clients share one core, as those of a load generator do, and it needs twice as long as they wait. If the node
+// answered them all at once, their steps would take turns, and most would time out just before their last one.
+func TestClientsThatShareACoreGetIn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newSecureDoor(t, limits.Limits{}, nil)
+		d.cpu.Answers = cpushare.NewPool(10, 2*time.Second)
+		core := make(chan struct{}, 1)
+		var in atomic.Int32
+		permit := d.occupy()
+		for range 200 {
+			conn := &sharedCoreConn{Conn: d.connect(), core: core}
+			d.clients.Go(func() {
+				if d.visit(conn, d.client) {
+					in.Add(1)
+				}
+			})
+		}
+		synctest.Wait()
+		permit.Release()
+		d.clients.Wait()
+		if signed, _ := d.key.counts(); in.Load() < 70 || int(in.Load()) != signed {
+			t.Errorf("%d got in for %d signatures", in.Load(), signed)
+		}
+	})
+}
+
+// A sharedCoreConn needs a core for 50 ms before each write that follows the hello.
+type sharedCoreConn struct {
+	net.Conn
+	core   chan struct{}
+	writes int
+}
+
+func (c *sharedCoreConn) Write(p []byte) (int, error) {
+	if c.writes++; c.writes > 1 {
+		c.core <- struct{}{}
+		time.Sleep(50 * time.Millisecond)
+		<-c.core
+	}
+	return c.Conn.Write(p)
+}
+
+// Clients that never finish their handshake take all answers, but only for two seconds.
+func TestUnfinishedHandshakesDelayOthersBriefly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newSecureDoor(t, limits.Limits{}, nil)
+		for d.cpu.Answers.Permit(rights.User{}).TryAcquire() {
+		}
+		began := time.Now()
+		if !<-d.send(d.connect()) || time.Since(began) > 2100*time.Millisecond {
+			t.Errorf("the client is not in after %v", time.Since(began))
+		}
+	})
+}
+
 // A distantConn delays what the client sends.
 type distantConn struct{ net.Conn }
 

@@ -23,10 +23,13 @@ const (
 type Share struct {
 	// Handshakes has the permits for TLS handshakes.
 	Handshakes *Pool
+	// Answers has a permit for each TLS handshake that the node has answered and the client has not finished.
+	Answers *Pool
 	// Ops has the permits for verifying tokens and starting subscriptions. They are separate, so that no connected
 	// client and no backend waits for a crowd's signatures.
 	Ops *Pool
 
+	handshakeTurn *Pool
 	// Connections and requests are admitted separately, so that a crowd of one kind cannot keep the other out.
 	connections, requests *Pool
 	waiting               [numKinds]atomic.Int64
@@ -38,6 +41,7 @@ func New() *Share {
 	half := max(1, cores/2)
 	s := &Share{Handshakes: NewPool(half, maxHandshakeHold), Ops: NewPool(half, maxOpHold)}
 	s.connections, s.requests = NewPool(maxAdmissions, time.Minute), NewPool(maxAdmissions, time.Minute)
+	s.Answers, s.handshakeTurn = NewPool(answersPerCore*cores, maxAnswerHold), NewPool(1, time.Minute)
 	s.Handshakes.pauses = cores == 1
 	return s
 }
