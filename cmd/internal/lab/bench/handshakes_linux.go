@@ -104,6 +104,8 @@ func (b *bench) handshakes(ctx context.Context, s *Scenario, server string) (map
 	if err := r.measureUsual(ctx, v); err != nil {
 		return nil, err
 	}
+	b.prof.start(b, s.Name+"-"+server, nodes.cluster.List[0].Admin, resumeEvery+b.o.Duration)
+	defer b.prof.wait()
 	if err := r.measureCrowd(ctx, v); err != nil {
 		return nil, errors.Join(err, nodes.died())
 	}
