@@ -24,7 +24,13 @@ type pattern struct {
 // match reports whether the pattern selects a topic. It never selects an internal one, see
 // Selectors.Match.
 func (p pattern) match(topic string, internal bool) bool {
-	return !internal && !strings.HasPrefix(topic, "__") && p.re.MatchString(topic)
+	return !internal && !strings.HasPrefix(topic, "__") && !isMirrorMakers(topic) && p.re.MatchString(topic)
+}
+
+// isMirrorMakers reports whether MirrorMaker 2 keeps its own data under this name. It never copies such a topic, so a
+// failover would find it missing. Other names that end with "internal", and "heartbeats", may be those of an app.
+func isMirrorMakers(topic string) bool {
+	return strings.HasPrefix(topic, "mm2-") && strings.HasSuffix(topic, "internal") || strings.HasSuffix(topic, ".checkpoints.internal")
 }
 
 // maxTopicName is Kafka's limit.
@@ -139,8 +145,8 @@ func (t *Topics) Access(topic string) (isExposed, isPublishable bool) {
 func (s Selectors) Empty() bool { return len(s.names) == 0 && len(s.patterns) == 0 }
 
 // Match reports whether the topic is selected. An internal topic must be selected by its full name,
-// not by a regular expression. Internal topics are those that Kafka marks as such, and those whose
-// names start with two underscores, like Kafka's own.
+// not by a regular expression. Internal topics are those that Kafka marks as such, those whose
+// names start with two underscores, like Kafka's own, and those of MirrorMaker.
 func (s Selectors) Match(topic string, internal bool) bool {
 	if s.names[topic] {
 		return true

@@ -54,12 +54,15 @@ func (r *Result) forecastWithMatches(ctx context.Context, f *Forecast) error {
 	last := r.Matches[len(r.Matches)-1]
 	f.newestMatch, f.surplus = last.Timestamp, r.total.surplus
 	f.lacks = r.total.missing
-	f.duplicates = int64(last.InMirror + 1 - f.Next)
+	if err := r.forecastTail(ctx, f, last); err != nil {
+		return err
+	}
+	again, err := r.recordsBetween(ctx, f.Next, last.InMirror+1)
 	switch {
 	case r.total.surplus > 0 && r.partition.SkipsSurplus:
 		f.findings = append(f.findings, surplusSkipped)
 	case r.total.surplus > 0:
-		f.duplicates -= r.total.surplus
+		again -= r.total.surplus
 		f.findings = append(f.findings, surplusDelivered)
 	case r.total.isUnclear && !r.partition.SkipsSurplus:
 		f.findings = append(f.findings, countsDiffer)
@@ -67,45 +70,63 @@ func (r *Result) forecastWithMatches(ctx context.Context, f *Forecast) error {
 	if r.mayHaveBegunLate {
 		f.findings = append(f.findings, mayHaveBegunLate)
 	}
-	f.isVague = r.total.isUnclear || r.mayHaveBegunLate
-	f.duplicates = max(0, f.duplicates)
+	f.isVague = f.isVague || r.total.isUnclear || r.mayHaveBegunLate
+	f.duplicates += max(0, again)
 	if r.total.missing > 0 {
 		f.findings = append(f.findings, olderRecordsAbsent)
 	}
-	return r.forecastTail(ctx, f, last)
+	return err
+}
+
+// recordsBetween counts the records in [from, to), or the offsets if the range is too large to read.
+func (r *Result) recordsBetween(ctx context.Context, from, to port.Offset) (records int64, err error) {
+	if to-from <= 1 { // That is at most the last match.
+		return int64(max(0, to-from)), nil
+	}
+	isComplete, err := r.log.scan(ctx, from, to, func(*port.Record) { records++ })
+	if !isComplete {
+		records = int64(to - from)
+	}
+	return records, err
 }
 
 // forecastTail adds the records after the last match. Those that are newer than all samples are new to subscribers,
-// and the others count as records that the cluster has read.
+// and the others count as records that the cluster has read. With -skip-surplus, the partition may continue after some.
 func (r *Result) forecastTail(ctx context.Context, f *Forecast, last ledger.Match) error {
 	newest := r.lookups[len(r.lookups)-1]
 	from := last.InMirror + 1
 	to := min(r.log.latest, from+port.Offset(4*last.Following+minTailOffsets))
-	var known, added int64
+	var known, added, again int64
 	hasNewest, endsAt := newest.isSame, last.Timestamp
-	isComplete, err := r.log.scan(ctx, from, to, func(record *port.Record) {
+	markers, isComplete, err := r.log.scanWithMarkers(ctx, from, to, func(record *port.Record) {
 		hasNewest = hasNewest || record.Timestamp == newest.Timestamp && ledger.Checksum(record) == newest.Checksum
 		endsAt = record.Timestamp
 		if record.Timestamp > newest.Timestamp {
 			added++
-		} else {
-			known++
+			return
+		}
+		known++
+		if record.Offset >= f.Next {
+			again++
 		}
 	})
 	if err == nil && !isComplete {
-		to, _, err = r.log.atTime(ctx, newest.Timestamp+1)
-		known, added = int64(max(0, to-from)), 0
+		var end place
+		end, err = r.log.firstFrom(ctx, newest.Timestamp+1)
+		to = end.offset
+		known, added, markers = int64(max(0, to-from)), 0, 0
+		again = int64(max(0, to-max(from, f.Next)))
 	}
-	f.duplicates += known
+	f.duplicates += again
 	if endsAt < last.Timestamp && known > last.Following {
-		f.duplicates += int64(r.log.latest - to)
+		f.duplicates += int64(r.log.latest - max(to, f.Next))
 		f.isVague = f.isVague || to < r.log.latest
 		f.findings = append(f.findings, endsWithOlderRecords)
 		f.revertsRows = endsAt < last.Timestamp-maxDisorder.Milliseconds()
 	}
 
-	// An offset without a record may have had one before compaction.
-	lacks := max(0, last.Following-max(0, int64(to-from)-added))
+	// An offset with neither a record nor a marker may have had a record before compaction.
+	lacks := max(0, last.Following-max(0, int64(to-from)-added-markers))
 	f.lacks += lacks
 	f.isVague = f.isVague || lacks == 0 && !hasNewest // Other records stand in the place of those that are missing.
 	first := slices.IndexFunc(r.lookups, func(l lookup) bool {

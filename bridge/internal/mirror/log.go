@@ -7,7 +7,6 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"github.com/tidewire/tidewire/bridge/internal/ledger"
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
@@ -19,7 +18,7 @@ const (
 
 // Kafka reads the mirror.
 type Kafka struct {
-	// Offsets should also implement port.RecordFinder. Otherwise no sample matches.
+	// Offsets should also implement port.RecordFinder. Otherwise its AtTime is trusted.
 	Offsets  port.Offsets
 	Replayer port.Replayer
 	// Normalize returns records as the time index has seen them.
@@ -36,8 +35,22 @@ type partitionLog struct {
 	// policy asks Kafka at its first call, because most searches do not need it.
 	policy func() (port.LogPolicy, error)
 
-	offsetsLeft port.Offset
-	bytesLeft   int
+	// Searches by time have a budget of their own, so that a long one leaves enough to count records.
+	searchBudget, scanBudget budget
+	places                   []place // These are the results of the searches so far.
+}
+
+// A budget is what may still be read.
+type budget struct {
+	offsets port.Offset
+	bytes   int
+}
+
+func (b budget) isSpent() bool { return b.offsets <= 0 || b.bytes <= 0 }
+
+func (l *partitionLog) resetLimits() {
+	full := budget{maxScanOffsets, maxScanBytes}
+	l.searchBudget, l.scanBudget = full, full
 }
 
 func openLog(ctx context.Context, kafka Kafka, tp port.TopicPartition) (l *partitionLog, err error) {
@@ -58,8 +71,6 @@ func openLog(ctx context.Context, kafka Kafka, tp port.TopicPartition) (l *parti
 	return l, err
 }
 
-func (l *partitionLog) resetLimits() { l.offsetsLeft, l.bytesLeft = maxScanOffsets, maxScanBytes }
-
 // atTime returns the offset and the timestamp of the first record from a timestamp on, or else latest and -1.
 func (l *partitionLog) atTime(ctx context.Context, from int64) (offset port.Offset, timestamp int64, err error) {
 	finder, ok := l.kafka.Offsets.(port.RecordFinder)
@@ -74,51 +85,58 @@ func (l *partitionLog) atTime(ctx context.Context, from int64) (offset port.Offs
 	return offset, timestamp, err
 }
 
-// find looks a sample up by its timestamp.
-func (l *partitionLog) find(ctx context.Context, sample ledger.Sample) (lookup, error) {
-	offset, timestamp, err := l.atTime(ctx, sample.Timestamp)
-	found := lookup{Match: ledger.Match{Sample: sample, InMirror: offset}, hasTimestamp: timestamp == sample.Timestamp}
-	if err != nil || !found.hasTimestamp {
-		return found, err
-	}
-	// It may be another record of the same millisecond, above all if the mirror has timestamps of its own.
-	one := port.ReplayRange{TP: l.tp, From: offset, To: offset + 1, One: true, Impatient: true}
-	err = l.kafka.Replayer.Replay(ctx, one, func(f port.Fetched) error {
-		for _, r := range l.kafka.Normalize(l.tp.Topic, f.Records) {
-			found.isSame = found.isSame || r.Offset == offset && ledger.Checksum(&r) == sample.Checksum
-		}
-		return nil
-	})
-	return found, err
-}
-
 // scan calls visit with the records in [from, to). It reports whether it could read all of them within the limits.
 func (l *partitionLog) scan(ctx context.Context, from, to port.Offset, visit func(*port.Record)) (isComplete bool, err error) {
+	_, isComplete, err = l.scanWithMarkers(ctx, from, to, visit)
+	return isComplete, err
+}
+
+// scanWithMarkers is like scan, and also counts the transaction markers.
+func (l *partitionLog) scanWithMarkers(ctx context.Context, from, to port.Offset, visit func(*port.Record)) (markers int64, isComplete bool, err error) {
 	if from >= to {
-		return true, nil
+		return 0, true, nil
 	}
-	if to-from > l.offsetsLeft || l.bytesLeft <= 0 {
-		return false, nil
+	if to-from > l.scanBudget.offsets || l.scanBudget.bytes <= 0 {
+		return 0, false, nil
 	}
-	l.offsetsLeft -= to - from
-	err = l.kafka.Scans.Acquire(ctx, 1)
-	if err != nil {
-		return false, err
-	}
-	defer l.kafka.Scans.Release(1)
-	err = l.kafka.Replayer.Replay(ctx, port.ReplayRange{TP: l.tp, From: from, To: to, Impatient: true}, func(f port.Fetched) error {
-		if f.Unreadable != nil || l.bytesLeft <= 0 {
-			return port.ErrStop
+	l.scanBudget.offsets -= to - from
+	err = l.readRange(ctx, port.ReplayRange{From: from, To: to, ListsMarkers: true}, func(f port.Fetched) bool {
+		if f.Unreadable != nil || l.scanBudget.bytes <= 0 {
+			return false
 		}
 		records := l.kafka.Normalize(l.tp.Topic, f.Records)
 		for i := range records {
 			visit(&records[i])
 		}
-		l.bytesLeft -= f.Bytes
+		markers += int64(len(f.Markers))
+		l.scanBudget.bytes -= f.Bytes
 		isComplete = f.Next >= to
+		return true
+	})
+	return markers, isComplete, err
+}
+
+// readRange is like read, for a range that may take megabytes.
+func (l *partitionLog) readRange(ctx context.Context, r port.ReplayRange, visit func(port.Fetched) bool) error {
+	if err := l.kafka.Scans.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer l.kafka.Scans.Release(1)
+	return l.read(ctx, r, visit)
+}
+
+// read calls visit with each fetch of a range for as long as it returns true.
+func (l *partitionLog) read(ctx context.Context, r port.ReplayRange, visit func(port.Fetched) bool) error {
+	if r.From >= r.To {
+		return nil
+	}
+	r.TP, r.Impatient = l.tp, true
+	return l.kafka.Replayer.Replay(ctx, r, func(f port.Fetched) error {
+		if !visit(f) {
+			return port.ErrStop
+		}
 		return nil
 	})
-	return isComplete, err
 }
 
 // mustHave reports whether a record with a timestamp is too young for the retention of a topic to have deleted it.

@@ -17,12 +17,16 @@ import (
 
 var testPartition = port.TopicPartition{Topic: "t"}
 
-// A memoryLog is a partition. An offset whose record has no value is a transaction marker, or was compacted.
+// A memoryLog is a partition. An offset whose record has no value is a transaction marker if it has a timestamp, and
+// was otherwise compacted.
 type memoryLog struct {
 	port.Offsets
 	records  []port.Record
 	earliest port.Offset
 	policy   port.LogPolicy
+	// batch is the size of compressed batches, of which a search by time names the first record, or 0.
+	batch   int
+	fetches int
 }
 
 func (m *memoryLog) Earliest(context.Context, port.TopicPartition) (port.Offset, error) {
@@ -37,15 +41,33 @@ func (m *memoryLog) LogPolicy(context.Context, string) (port.LogPolicy, error) {
 
 func (m *memoryLog) RecordAtTime(_ context.Context, _ port.TopicPartition, t time.Time) (port.Offset, int64, error) {
 	for o, r := range m.records {
-		if port.Offset(o) >= m.earliest && r.Value != nil && r.Timestamp >= t.UnixMilli() {
-			return port.Offset(o), r.Timestamp, nil
+		if port.Offset(o) >= m.earliest && r.Timestamp > 0 && r.Timestamp >= t.UnixMilli() {
+			o -= o % max(1, m.batch)
+			return port.Offset(o), m.records[o].Timestamp, nil
 		}
 	}
 	return -1, -1, nil
 }
 
 func (m *memoryLog) Replay(_ context.Context, r port.ReplayRange, emit func(port.Fetched) error) error {
-	return emit(port.Fetched{From: r.From, Next: r.To, Records: between(m.records, r.From, r.To)})
+	step := port.Offset(500)
+	if r.One {
+		step = 1
+	}
+	for from := r.From; from < r.To; from += step {
+		m.fetches++
+		f := port.Fetched{From: from, Next: min(from+step, r.To)}
+		f.Records = between(m.records, f.From, f.Next)
+		for o := f.From; o < f.Next && r.ListsMarkers; o++ {
+			if m.records[o].Value == nil && m.records[o].Timestamp > 0 {
+				f.Markers = append(f.Markers, o)
+			}
+		}
+		if emit(f) != nil { // The callers only return port.ErrStop.
+			break
+		}
+	}
+	return nil
 }
 
 func between(log []port.Record, from, to port.Offset) (records []port.Record) {
@@ -106,6 +128,16 @@ func (m *memoryLog) sendAgain(at, count int) {
 	m.records = slices.Insert(m.records, at, slices.Clone(m.records[at-count:at])...)
 }
 
+// commitEvery ends each batch of some records with a marker, as MirrorMaker's exactly-once mode does. It has copied the
+// records with a delay.
+func (m *memoryLog) commitEvery(count int, delay time.Duration) {
+	var records []port.Record
+	for batch := range slices.Chunk(m.records, count) {
+		records = append(append(records, batch...), port.Record{Timestamp: batch[len(batch)-1].Timestamp + delay.Milliseconds()})
+	}
+	m.records = records
+}
+
 func (s *source) search(t *testing.T, m *memoryLog, p Partition) *Result {
 	t.Helper()
 	p.TP, p.Ledger, p.Samples = testPartition, &s.ledger, s.index.Samples(&s.ledger)
@@ -149,6 +181,25 @@ func TestPlans(t *testing.T) {
 		{name: "a backend hides all samples", change: func(m *memoryLog) { m.insertOwn(10, time.Hour) }, want: "offset 4. Duplicates: up to", says: "nothing shows"},
 		{name: "a surplus is skipped", change: func(m *memoryLog) { m.insertOwn(42, ahead) }, partition: Partition{SkipsSurplus: true},
 			want: "offset 50. Duplicates: 1.", says: "skips them"},
+		{name: "the translated offset is after the last match", change: func(m *memoryLog) { m.insertOwn(22, time.Hour) },
+			partition: Partition{SkipsSurplus: true, Commit: &port.CommitOffset{Offset: 48}}, want: "offset 48. Duplicates: 3."},
+		{name: "exactly once", change: func(m *memoryLog) { m.commitEvery(4, 25*time.Second) }, want: "offset 61. Duplicates: 1. Missing in the mirror: 0"},
+		{name: "exactly once, from a backlog", change: func(m *memoryLog) { m.commitEvery(4, time.Hour) }, want: "offset 61. Duplicates: 1. Missing in the mirror: 0"},
+		{name: "exactly once, with transactions", hasTransactions: true, change: func(m *memoryLog) { m.commitEvery(1, time.Hour) }, want: "offset 98. Duplicates: 1."},
+		{name: "exactly once, lagging", change: func(m *memoryLog) { m.records = m.records[:43]; m.commitEvery(1, time.Hour) },
+			want: "offset 78. Duplicates: 4. Missing in the mirror: 7"},
+		{name: "exactly once, compacted", change: func(m *memoryLog) {
+			m.commitEvery(4, time.Hour)
+			m.records[21], m.records[31], m.policy.IsCompacted = port.Record{}, port.Record{}, true
+		}, want: "offset 61. Duplicates: 1."},
+		{name: "exactly once, and a backend", change: func(m *memoryLog) { m.insertOwn(42, ahead); m.commitEvery(4, time.Hour) },
+			want: "offset 48. Duplicates: 11. Missing in the mirror: 0. Surplus: 1", says: "continues before them"},
+		{name: "exactly once, and a backend in place of a compacted record", change: func(m *memoryLog) {
+			m.insertOwn(42, ahead)
+			m.commitEvery(4, time.Hour)
+			m.records[50], m.policy.IsCompacted = port.Record{}, true
+		}, want: "offset 48.", says: "continues before them"},
+		{name: "compressed batches", change: func(m *memoryLog) { m.batch = 8 }, want: "offset 49. Duplicates: 1. Missing in the mirror: 0"},
 		{name: "own timestamps", change: func(m *memoryLog) {
 			for i := range m.records {
 				m.records[i].Timestamp += 7
@@ -209,7 +260,7 @@ func TestPlans(t *testing.T) {
 }
 
 func TestNoReaderMissesARecordOfTheMirror(t *testing.T) {
-	for seed := range uint64(300) {
+	for seed := range uint64(1000) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		s := newSource()
 		for range 1 + rng.IntN(60) {
@@ -229,6 +280,12 @@ func TestNoReaderMissesARecordOfTheMirror(t *testing.T) {
 		for range rng.IntN(3) {
 			m.sendAgain(10+rng.IntN(len(m.records)-9), rng.IntN(9))
 		}
+		switch seed % 4 {
+		case 1:
+			m.commitEvery(1+rng.IntN(6), time.Duration(rng.IntN(3)*rng.IntN(3600))*time.Second)
+		case 2:
+			m.batch = 1 + rng.IntN(9)
+		}
 		translation := s.search(t, m, Partition{}).Translation
 		for reader := s.ledger.First(); reader <= s.ledger.Next(); reader += port.Offset(1 + rng.IntN(8)) {
 			has := map[string]bool{}
@@ -236,7 +293,7 @@ func TestNoReaderMissesARecordOfTheMirror(t *testing.T) {
 				has[string(r.Value)] = true
 			}
 			for _, r := range m.records {
-				if !has[string(r.Value)] {
+				if r.Value != nil && !has[string(r.Value)] {
 					t.Fatalf("seed %d: the reader at %d continues at %d, and misses %s", seed, reader, translation.Of(reader), r.Value)
 				}
 			}
@@ -254,8 +311,39 @@ func TestSurplusInALongRangeIsDelivered(t *testing.T) {
 	m := s.copied()
 	m.sendAgain(11, 3)
 	found := s.search(t, m, Partition{})
-	if found.Translation.Next != 10 || found.Surplus() != 3 || found.log.offsetsLeft != maxScanOffsets {
-		t.Errorf("it continues at %d with a surplus of %d, and may still read %d offsets", found.Translation.Next, found.Surplus(), found.log.offsetsLeft)
+	if found.Translation.Next != 10 || found.Surplus() != 3 || found.log.scanBudget.offsets != maxScanOffsets {
+		t.Errorf("it continues at %d with a surplus of %d, and may still read %d offsets", found.Translation.Next, found.Surplus(), found.log.scanBudget.offsets)
+	}
+}
+
+// The first marker of a backlog is Kafka's answer for all samples, and the backlog is too long to read.
+func TestSamplesAreFoundInALongBacklog(t *testing.T) {
+	s := newSource()
+	for range 30 {
+		for range maxScanOffsets / 10 {
+			s.clock = s.clock.Add(time.Millisecond - 10*time.Second)
+			s.write("read")
+		}
+		s.read(true)
+	}
+	m := s.copied()
+	m.commitEvery(100, time.Hour)
+	found := s.search(t, m, Partition{SkipsSurplus: true})
+	samples := s.index.Samples(&s.ledger)
+	if len(found.Matches) != len(samples) || int(found.Translation.Next) != len(m.records)-2 {
+		t.Errorf("%d of %d samples are found, and it continues at %d of %d", len(found.Matches), len(samples), found.Translation.Next, len(m.records))
+	}
+	if most := 2*maxScanOffsets/500 + 20*len(samples); m.fetches > most {
+		t.Errorf("%d fetches, want at most %d", m.fetches, most)
+	}
+}
+
+func TestMirrorMakersHeartbeatsStopNoFailover(t *testing.T) {
+	for _, f := range []Forecast{{IsAbsent: true}, {oldestAbsent: 1}} {
+		own, other := FailoverPlan(Topic{Name: "heartbeats"}, []Forecast{f}, 0), FailoverPlan(Topic{Name: "orders"}, []Forecast{f}, 0)
+		if len(own.Refusals) != 0 || len(own.Warnings) != 1 || len(other.Refusals) != 1 {
+			t.Errorf("%+v and %+v", own, other)
+		}
 	}
 }
 
@@ -294,6 +382,7 @@ func TestMirroringThatHasStoppedIsNoLag(t *testing.T) {
 	s := newSource()
 	m := s.copied()
 	m.records = m.records[:5]
+	m.commitEvery(5, 48*time.Hour) // The marker is newer than all rows.
 	expect := func(rows port.RowTimes, mirroredUntil int64, refusal, warning string) {
 		t.Helper()
 		forecast, err := s.search(t, m, Partition{}).Forecast(t.Context(), rows)

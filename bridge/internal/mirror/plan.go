@@ -76,6 +76,10 @@ var findingTexts = map[finding]string{
 	neverWritten:     "the mirror has never had a record in %s, although the first Kafka has. Unless these have expired, the topic is not mirrored",
 }
 
+// heartbeatsTopic is the name under which MirrorMaker writes heartbeats to each Kafka. It copies them only under another
+// name. Patterns select the topic nevertheless, because an app may have one of that name.
+const heartbeatsTopic = "heartbeats"
+
 // A Topic is one that the cluster has read.
 type Topic struct {
 	Name               string
@@ -116,9 +120,12 @@ func FailoverPlan(topic Topic, forecasts []Forecast, mirroredUntil int64) Plan {
 	}
 	for _, found := range slices.Sorted(maps.Keys(partitions)) {
 		text := fmt.Sprintf(findingTexts[found], enumerate("partition", partitions[found]))
-		if found < surplusDelivered {
+		switch {
+		case found <= notMirrored && topic.Name == heartbeatsTopic:
+			p.Warnings = append(p.Warnings, text+". If these are MirrorMaker's own heartbeats, no app needs them")
+		case found < surplusDelivered:
 			p.Refusals = append(p.Refusals, text)
-		} else {
+		default:
 			p.Warnings = append(p.Warnings, text)
 		}
 	}

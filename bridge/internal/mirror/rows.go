@@ -19,15 +19,15 @@ func (r *Result) checkRows(ctx context.Context, f *Forecast, rows port.RowTimes)
 		return err
 	}
 	// The table has been quiet since the cluster's start, so only its rows can show that mirroring stopped before that.
-	afterRow, _, err := r.log.atTime(ctx, rows.Newest)
+	afterRow, err := r.log.firstFrom(ctx, rows.Newest)
 	if err != nil {
 		return err
 	}
-	afterDeletion, _, err := r.log.atTime(ctx, rows.NewestDeletion)
+	afterDeletion, err := r.log.firstFrom(ctx, rows.NewestDeletion)
 	switch r.log.latest {
-	case afterRow:
+	case afterRow.offset:
 		f.isVague, f.findings = true, append(f.findings, newestRowsAbsent)
-	case afterDeletion:
+	case afterDeletion.offset:
 		f.isVague, f.findings = true, append(f.findings, deletionAbsent)
 	}
 	return err
@@ -36,14 +36,14 @@ func (r *Result) checkRows(ctx context.Context, f *Forecast, rows port.RowTimes)
 // checkOldestRow finds a mirror that began after the oldest row of a list was written. Samples cannot show that,
 // because compaction removes them too, and because rows may be older than the cluster.
 func (r *Result) checkOldestRow(ctx context.Context, f *Forecast, row int64) error {
-	offset, timestamp, err := r.log.atTime(ctx, row)
+	found, err := r.log.firstFrom(ctx, row)
 	mayBeLag := f.oldestAbsent != 0 && row >= f.oldestAbsent
-	if err != nil || timestamp == row || mayBeLag {
+	if err != nil || found.record != nil && found.record.timestamp == row || mayBeLag {
 		return err
 	}
 	// If the mirror has an older record, it has replaced the row or will get it.
-	first, _, err := r.log.atTime(ctx, 0)
-	if err != nil || offset > first {
+	first, err := r.log.firstFrom(ctx, 0)
+	if err != nil || found.offset > first.offset {
 		return err
 	}
 	policy, err := r.log.policy()
@@ -52,7 +52,7 @@ func (r *Result) checkOldestRow(ctx context.Context, f *Forecast, row int64) err
 		return err
 	}
 	hasRow := false // Timestamps may be out of order.
-	_, err = r.log.scan(ctx, first, min(first+r.log.offsetsLeft, r.log.latest), func(record *port.Record) {
+	_, err = r.log.scan(ctx, first.offset, min(first.offset+r.log.scanBudget.offsets, r.log.latest), func(record *port.Record) {
 		hasRow = hasRow || record.Timestamp == row
 	})
 	if !hasRow {

@@ -1,13 +1,21 @@
 // Package mirror finds out where a partition continues in a mirror of its Kafka, and what that means for subscribers.
 // It only reads, so the plan that an operator sees and the move that a coordinator proposes use the same code.
 //
-// The first Kafka may be lost, so all that is known of it is the ledger and the samples of its time index. A record of
-// the mirror is skipped only if these show that the cluster has read it:
+// The first Kafka may be lost, so all that is known of it is the ledger and the samples of its time index. A sample has
+// the offset, timestamp and checksum of a record, and says how many records the cluster has read up to the next sample.
+// A failover finds its offset in three steps:
 //
-//  1. Samples that the mirror has with the same timestamp and checksum give exact offsets. Between two of them, the
-//     mirror must have as many records as the cluster has read (surplus.go).
-//  2. If the mirror sets its own timestamps, its offsets for the times of the samples count.
-//  3. Without samples, the consumer group's offset counts, which MirrorMaker has translated or an operator has set.
+//  1. It searches the mirror for each sample by its timestamp (find.go). A record with the same timestamp and checksum
+//     is a match, and gives an exact offset.
+//  2. It checks that the mirror has as many records between two matches as the cluster has read (surplus.go). The
+//     partition continues at the last match before the first difference. That is normally the newest sample, which is
+//     then the only duplicate.
+//  3. The ledger translates the positions of subscribers that are further back, from the matches before them
+//     (ledger.Ledger.Mirror).
+//
+// Without a match there is weaker evidence. If the mirror sets its own timestamps, its offsets for the times of the samples
+// count. Without samples, the consumer group's offset counts, which MirrorMaker has translated or an operator has set.
+// In case of doubt the partition continues earlier, because a duplicate does less harm than a skipped record.
 package mirror
 
 import (
@@ -75,7 +83,8 @@ func (r *Result) IsCopy() bool {
 	return r.Method == ByCommit || r.Method == BySamples && !hasChanged
 }
 
-// A lookup is the mirror's first record from the timestamp of a sample on, or else the end of its log.
+// A lookup is the mirror's first record from the timestamp of a sample on, or else the end of its log. If the search has
+// reached its limit, it is an earlier offset.
 type lookup struct {
 	ledger.Match
 	hasTimestamp, isSame bool
@@ -131,20 +140,21 @@ func (r *Result) lookUpSamples(ctx context.Context) error {
 	// A backend may have written to the mirror before the first Kafka got the record that is the first sample.
 	start, isKnown := r.partition.Ledger.StartSample()
 	if isKnown && (len(samples) == 0 || start.Timestamp < samples[0].Timestamp && start.Offset <= samples[0].Offset) {
-		offset, _, err := r.log.atTime(ctx, start.Timestamp)
+		first, err := r.log.firstFrom(ctx, start.Timestamp)
 		if err != nil {
 			return err
 		}
-		r.lookups = append(r.lookups, lookup{Match: ledger.Match{Sample: start, InMirror: offset}})
+		r.lookups = append(r.lookups, lookup{Match: ledger.Match{Sample: start, InMirror: first.offset}})
 	}
+	var after port.Offset
 	for _, sample := range samples {
-		found, err := r.log.find(ctx, sample)
+		found, err := r.log.find(ctx, sample, after)
 		if err != nil {
 			return err
 		}
 		r.lookups = append(r.lookups, found)
 		if found.isSame {
-			r.Matches = append(r.Matches, found.Match)
+			r.Matches, after = append(r.Matches, found.Match), found.InMirror+1
 		}
 	}
 	return nil
@@ -155,11 +165,11 @@ func (r *Result) lookUpSamples(ctx context.Context) error {
 // time show what the cluster has read.
 func (r *Result) withoutMatches(ctx context.Context) (bounds []ledger.Bound, err error) {
 	for _, l := range r.lookups {
-		offset, _, err := r.log.atTime(ctx, l.Timestamp-maxBackdating.Milliseconds())
+		first, err := r.log.firstFrom(ctx, l.Timestamp-maxBackdating.Milliseconds())
 		if err != nil {
 			return nil, err
 		}
-		bounds = append(bounds, ledger.Bound{Offset: l.Offset, InMirror: offset})
+		bounds = append(bounds, ledger.Bound{Offset: l.Offset, InMirror: first.offset})
 	}
 	hasContent, hasTimestamp, err := r.scanForSamples(ctx, bounds)
 	if err != nil {

@@ -13,6 +13,17 @@ import (
 // that MirrorMaker has sent again, or of records that another producer has written to the mirror. Subscribers lack
 // the latter, so the partition continues before the first surplus that is not shown to consist of copies. It also
 // continues before missing records, because they would hide a surplus.
+//
+// For example, the cluster has read the records a to g, of which a, d and g are samples. It has counted three records from
+// each sample up to the next. In the mirror, b was sent twice, | is a transaction marker, and a backend has written X:
+//
+//	offset   20  21  22  23  24  25  26  27  28  29
+//	record   a   b   b   c   |   d   e   X   f   g
+//
+// From a to d the mirror has five offsets instead of three, so the range is read. It has three distinct records, and d
+// is accepted. From d to g it has four distinct records, which is a surplus of one. Nothing shows which of the four is
+// new, so the partition continues at d, offset 25. Subscribers get X, and d, e, f and g again. With -skip-surplus it
+// continues at g, offset 29: they get only g again, and never get X.
 
 // A difference says how a range of the mirror differs from what the cluster has read.
 type difference struct {
@@ -61,16 +72,16 @@ func (r *Result) beforeSurplus(ctx context.Context) (matches []ledger.Match, bou
 // surplusAtStart returns the surplus before the first match.
 func (r *Result) surplusAtStart(ctx context.Context) (surplus int64, err error) {
 	start, first, last := r.lookups[0], r.Matches[0], r.Matches[len(r.Matches)-1]
-	var afterDisorder port.Offset
+	var afterDisorder place
 	isMature := last.Timestamp-start.Timestamp > matureIndex.Milliseconds()
 	if !start.isSame && start.Offset > 0 && (isMature || r.keepsOffsets()) {
-		afterDisorder, _, err = r.log.atTime(ctx, start.Timestamp+maxDisorder.Milliseconds())
+		afterDisorder, err = r.log.firstFrom(ctx, start.Timestamp+maxDisorder.Milliseconds())
 	}
 	for _, l := range r.lookups {
 		if l.isSame || err != nil || surplus > 0 {
 			break
 		}
-		l.InMirror = max(l.InMirror, afterDisorder)
+		l.InMirror = max(l.InMirror, afterDisorder.offset)
 		_, most := l.RecordsUntil(first.Sample)
 		if int64(first.InMirror-l.InMirror) > most {
 			var count recordCount
@@ -162,36 +173,37 @@ func (r *Result) countRecords(ctx context.Context, from, to ledger.Match) (count
 	if err != nil {
 		return count, err
 	}
-	type identity struct {
-		timestamp int64
-		checksum  uint32
-	}
-	seen := make(map[identity]bool)
-	// If the cluster has read the range in an earlier mirror, its count includes the copies there. Leaving these out
-	// would hide as many records of a backend.
-	mayHaveReadCopies := r.partition.Ledger.HasMovedSince(from.Timestamp)
 	offsets := int64(to.InMirror - from.InMirror)
 	least, most := from.RecordsUntil(to.Sample)
-	// The originals of copies may precede the range, and may have copies between them.
-	begin := max(r.log.earliest, from.InMirror-port.Offset(4*(offsets-least)))
-	isComplete, err := r.log.scan(ctx, begin, to.InMirror, func(record *port.Record) {
-		id := identity{record.Timestamp, ledger.Checksum(record)}
-		if record.Offset >= from.InMirror {
-			count.all++
-			if !seen[id] || mayHaveReadCopies {
-				count.distinct++
-			}
-		}
-		seen[id] = true
+	distinct := make(map[identity]bool)
+	markers, isComplete, err := r.log.scanWithMarkers(ctx, from.InMirror, to.InMirror, func(record *port.Record) {
+		count.all++
+		distinct[identity{record.Timestamp, ledger.Checksum(record)}] = true
 	})
 	switch {
 	case (!isComplete || policy.IsCompacted) && r.keepsOffsets() && from.InMirror >= from.Offset:
 		return recordCount{most, most}, err
 	case !isComplete:
 		return recordCount{offsets, offsets}, err
-	case policy.IsCompacted: // An offset without a record may have had one.
-		return recordCount{offsets, offsets - (count.all - count.distinct)}, err
 	}
+	var compacted int64
+	if policy.IsCompacted { // An offset with neither a record nor a marker may have had a record.
+		compacted = offsets - markers - count.all
+	}
+	count.all += compacted
+	// If the cluster has read the range in an earlier mirror, its count includes the copies there. Leaving these out
+	// would hide as many records of a backend.
+	if r.partition.Ledger.HasMovedSince(from.Timestamp) {
+		return recordCount{count.all, count.all}, err
+	}
+	// The originals of copies may precede the range, and may have copies and markers between them.
+	begin := max(r.log.earliest, from.InMirror-port.Offset(4*(count.all-least)*(1+min(1, markers))))
+	if err == nil {
+		_, err = r.log.scan(ctx, begin, from.InMirror, func(record *port.Record) {
+			delete(distinct, identity{record.Timestamp, ledger.Checksum(record)})
+		})
+	}
+	count.distinct = int64(len(distinct)) + compacted
 	return count, err
 }
 

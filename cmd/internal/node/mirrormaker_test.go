@@ -23,12 +23,19 @@ func TestFailoverWithMirrorMaker(t *testing.T) {
 	if os.Getenv("TIDEWIRE_TEST_MIRRORMAKER") == "" {
 		t.Skip("make failover runs it")
 	}
-	const mirrorID = "dGlkZXdpcmUtdGVzdC0wMg"
 	tidectl := filepath.Join(t.TempDir(), "tidectl")
 	if out, err := exec.Command("go", "build", "-o", tidectl, "../../tidectl").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	first, second := kafkatest.Start(t, kafkatest.Options{}), kafkatest.Start(t, kafkatest.Options{ClusterID: mirrorID})
+	t.Run("default", func(t *testing.T) { failOverWithMirrorMaker(t, tidectl, false) })
+	t.Run("exactly once", func(t *testing.T) { failOverWithMirrorMaker(t, tidectl, true) })
+}
+
+func failOverWithMirrorMaker(t *testing.T, tidectl string, isExactlyOnce bool) {
+	const mirrorID = "dGlkZXdpcmUtdGVzdC0wMg"
+	// Three JVMs may starve each other, and a broker that misses its heartbeats would give up its partitions.
+	patient := map[string]string{"broker.session.timeout.ms": "120000"}
+	first, second := kafkatest.Start(t, kafkatest.Options{Config: patient}), kafkatest.Start(t, kafkatest.Options{Config: patient, ClusterID: mirrorID})
 	mirror := &aKafka{brokers: second.Brokers(), real: second}
 	r := startFailoverRun(t, &aKafka{brokers: first.Brokers(), real: first})
 	for partition := range failoverTopics[failoverEvents] { // So the mirror has other offsets.
@@ -37,7 +44,7 @@ func TestFailoverWithMirrorMaker(t *testing.T) {
 	time.Sleep(2 * time.Second)
 	r.readers["offline"].goOffline()
 
-	stopMirrorMaker := startMirrorMaker(t, first, second, r.group)
+	stopMirrorMaker := startMirrorMaker(t, first, second, r.group, isExactlyOnce)
 	commits := kadm.NewClient(mirror.client(t))
 	wait.Within(5*time.Minute)(t, "MirrorMaker to translate the group's offsets", func() bool {
 		offsets, err := commits.FetchOffsets(t.Context(), r.group)
@@ -109,7 +116,7 @@ func TestFailoverWithMirrorMaker(t *testing.T) {
 }
 
 // startMirrorMaker runs MirrorMaker 2 with the settings in docs/failover.md.
-func startMirrorMaker(t *testing.T, from, to *kafkatest.Cluster, group string) (stop func()) {
+func startMirrorMaker(t *testing.T, from, to *kafkatest.Cluster, group string, isExactlyOnce bool) (stop func()) {
 	page, err := os.ReadFile("../../../docs/failover.md")
 	if err != nil {
 		t.Fatal(err)
@@ -122,7 +129,10 @@ func startMirrorMaker(t *testing.T, from, to *kafkatest.Cluster, group string) (
 	for _, topic := range []string{"", "checkpoints.topic.", "heartbeats.topic.", "offset-syncs.topic.", "offset.storage.", "status.storage.", "config.storage."} {
 		settings += topic + "replication.factor = 1\n"
 	}
-	settings += "refresh.groups.interval.seconds = 5\n"
+	settings += "refresh.groups.interval.seconds = 5\noffset.storage.partitions = 1\nstatus.storage.partitions = 1\n"
+	if isExactlyOnce {
+		settings += "mirror.exactly.once.source.support = enabled\ndedicated.mode.enable.internal.rest = true\nlisteners = http://127.0.0.1:0\n"
+	}
 	file := filepath.Join(t.TempDir(), "mm2.properties")
 	if err := os.WriteFile(file, []byte(settings), 0o600); err != nil {
 		t.Fatal(err)

@@ -78,6 +78,8 @@ type Parsed struct {
 	First  bridge.Offset
 	Next   bridge.Offset      // where to continue
 	Leader bridge.LeaderEpoch // of all batches that were read
+	// Markers has the offsets of the transaction markers, if Parser.ListsMarkers is set.
+	Markers []bridge.Offset
 	// partial means that the bytes end inside a batch. needed is the size of that batch, or 0 if it
 	// is unknown. If there is no batch before it, the next fetch needs a larger limit.
 	partial bool
@@ -89,6 +91,8 @@ type Parsed struct {
 // Parser keeps what can be reused for the next partition. The zero value is ready to use, by one
 // goroutine at a time.
 type Parser struct {
+	ListsMarkers bool // ListsMarkers asks for Parsed.Markers.
+
 	aborting map[int64]struct{} // producers inside an aborted transaction
 	// names has the known header keys: most topics have a few that each record repeats.
 	names   map[string]string
@@ -219,6 +223,9 @@ func (p *Parser) parseBatch(b []byte, aborted []wire.AbortedTxn, out *Parsed) ([
 			}
 		}
 		out.control++
+		if p.ListsMarkers && last >= out.Next {
+			out.Markers = append(out.Markers, last)
+		}
 		out.Next = max(out.Next, last+1)
 		return aborted, nil
 	}
