@@ -31,6 +31,7 @@ function useEvent(client: Tidewire, event: 'pending' | 'refused'): (changed: () 
 /**
  * Returns the current records of a subject, and renders again when they change. The options may be a new object each
  * time. When they change, the records before stay until the new ones are loaded; those of another subject never do.
+ * Another filter is another list, so keep a time in it, such as an hour before `Date.now()`, in `useState` or `useMemo`.
  *
  * @example
  * const { rows } = useList<Order>(k, '/orders/anna/*', { filter: filter({ state }) });
@@ -77,7 +78,7 @@ export function useRefused<T = any>(client: Tidewire): readonly Refused<T>[] {
 
 /**
  * Holds a key while the component is mounted, unless the subject is null. The value may be a new object each time: only
- * changes are sent. Returns the key's full subject and the error, as {@link Hold} has them.
+ * changes are sent, so keep `Date.now()` in `useState`. Returns the key's full subject and the error, as {@link Hold} has them.
  *
  * @example
  * const me = useHold(k, subject('presence', `${team}/${user}`), { viewing: ticket.id });

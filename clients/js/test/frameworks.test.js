@@ -11,6 +11,7 @@ import { compile } from 'svelte/compiler';
 import { filter, subject } from 'tidewire';
 import { useHold, useList, usePending } from 'tidewire/react';
 import { tidewireCollectionOptions } from 'tidewire/tanstack-db';
+import { useSubscription } from '../examples/react/useSubscription.js';
 import { eventually } from './support/queue.js';
 import { stand } from './support/stand.js';
 import { jwt, memoryStore, table } from './support/table.js';
@@ -56,6 +57,55 @@ test('React', async (t) => {
   root.render(h(StrictMode, null, h(Orders)));
   await follows(() => root.unmount());
 });
+
+for (const [form, make] of [['a number', (ms) => ms], ['a Date', (ms) => new Date(ms)]]) {
+  test(`the example's hook starts again only if since, as ${form}, really changes`, async (t) => {
+    const hour = 3600e3;
+    const { k, accept } = await stand(t);
+    const subscribe = t.mock.method(k, 'subscribe');
+    const page = document.createElement('div');
+    // The clock moves only here, between two renders.
+    let now = Date.now();
+    t.mock.method(Date, 'now', () => now);
+    const Chart = ({ name, subject: text, since }) => `${name} ${useSubscription(k, text, { since: make(since()) }).messages.length}`;
+    const root = createRoot(page);
+    t.after(() => root.unmount());
+    const shows = (text) => eventually(text, () => page.textContent === text);
+    // render returns the times from which the hook subscribes.
+    const render = async (name, since, text = '/chart') => {
+      subscribe.mock.resetCalls();
+      now += 5000;
+      let isRendered = false;
+      const Probe = () => useEffect(() => void (isRendered = true));
+      root.render(h(StrictMode, null, h(Chart, { name, subject: text, since }), h(Probe)));
+      await eventually(name, () => isRendered);
+      return [...new Set(subscribe.mock.calls.map((call) => Number(call.arguments[1].since)))];
+    };
+
+    assert.deepEqual(await render('first', () => Date.now() - hour), [now - hour]);
+    const node = await accept();
+    const sub = await node.subbed([[0, 1, 0]], { since: now - hour });
+    assert.equal(sub.since, now - hour);
+    for (let i = 1; i <= 3; i++) {
+      now += 700;
+      node.msg('/chart', i);
+      await shows(`first ${i}`);
+    }
+    assert.deepEqual(await render('later', () => Date.now() - hour), []);
+    const fromParent = now + 5000 - hour;
+    assert.deepEqual(await render('from a parent', () => fromParent), []);
+    assert.deepEqual(await render('the same again', () => fromParent), []);
+    await shows('the same again 3');
+
+    assert.deepEqual(await render('two hours', () => Date.now() - 2 * hour), [now - 2 * hour]);
+    await shows('two hours 0');
+    assert.deepEqual(await render('a minute', () => Date.now() - 60e3), [now - 60e3]);
+    assert.deepEqual(await render('another subject', () => Date.now() - 60e3, '/other'), [now - 60e3]);
+    for (const chosen of [fromParent, fromParent + 1, fromParent]) {
+      assert.deepEqual(await render('a chosen time', () => chosen, '/other'), [chosen]);
+    }
+  });
+}
 
 test('an effect of React may end with pause(), as it could when that returned nothing', async (t) => {
   const { k, page, shows } = await orders(t);

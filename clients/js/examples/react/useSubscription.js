@@ -1,4 +1,4 @@
-import { useMemo, useSyncExternalStore } from 'react';
+import { useEffect, useMemo, useRef, useSyncExternalStore } from 'react';
 
 // feed makes what useSyncExternalStore wants of a subscription: the last `keep` messages, or with
 // `state` that of each key that exists now; and how it stands. The subscription lives as long as
@@ -30,8 +30,27 @@ export function feed(client, subject, { keep = 50, ...options } = {}) {
   };
 }
 
+// useSince returns a value that changes only when `since` really does. One such as Date.now() - 3600e3 is later in each
+// render, and a new subscription for it would cause the next render. So a time that has only moved on with the clock,
+// give or take a second, counts as unchanged.
+function useSince(since) {
+  const value = since?.valueOf();
+  const rendered = useRef(undefined);
+  const last = rendered.current;
+  const age = Date.now() - value;
+  const followsClock = typeof value === 'number' && value >= last?.value && Math.abs(age - last.age) < 1000;
+  const next = last && (value === last.value || followsClock) ? { ...last, value } : { first: value, value, age };
+  useEffect(() => {
+    rendered.current = next;
+  });
+  return next.first;
+}
+
 // useSubscription returns { messages, state, gap, error } of a subject and renders again when it changes.
+// It starts again when the subject or one of the options below changes.
 export function useSubscription(client, subject, options) {
-  const f = useMemo(() => feed(client, subject, options), [client, subject, options?.state, options?.filter, options?.left, options?.history, options?.since?.valueOf(), options?.keep]);
+  const { state, filter, left, history, conflateMs, keep } = options ?? {};
+  const since = useSince(options?.since);
+  const f = useMemo(() => feed(client, subject, options), [client, subject, state, filter, left, history, since, conflateMs, keep]);
   return useSyncExternalStore(f.subscribe, f.snapshot, f.initial);
 }
