@@ -176,7 +176,7 @@ func TestFirstSubjectsAndFilters(t *testing.T) {
 		{"/events/*", "tpye=A", "write type if"},
 		{"/events/*", "city=Ulm", "write who.city if"},
 		{"/events/*", "tags=a", "write tags[*]"},
-		{"/events/*", "kind=A", "They have type, paid"},
+		{"/events//s1", "", "single slash"},
 		{"/caps/*", "kind=A", "no JSON fields"},
 
 		{"/events/s2", "", ""},
@@ -186,6 +186,7 @@ func TestFirstSubjectsAndFilters(t *testing.T) {
 		{`/quoted/"b"`, "", ""},
 		{"/deep/ben", "", ""},
 		{"/one", "", ""},
+		{"/events/*", "kind=A", ""},
 		{"/odd/s*", "data.type=A or B", ""},
 		{"/one/*", `value.data.type="A or B",value.coupon`, ""},
 		{"/events/*", "type=='B',coupon && log.level=info,note=x,!deleted,kind!=x", ""},

@@ -31,8 +31,8 @@ export async function run(it) {
   await choose('/chat/*');
   await shows(it, page, { '#sub-answer': /^Apps need a token/ });
   await page.locator('#token').fill(it.args.token);
-  await filterBy(page, 'colour=red');
-  await shows(it, page, { '#sub-answer': 'subscribed to /chat/*', '#sub-warnings li': /no text or number in colour/ });
+  await filterBy(page, 'txet=red');
+  await shows(it, page, { '#sub-answer': 'subscribed to /chat/*', '#sub-warnings li': /no text or number in txet/ });
   await filterBy(page, 'text=greetings');
   await shows(it, page, { '#sub-answer': 'subscribed to /chat/*', '#sub-warnings li': '', '#log .msg .value': '{"text":"greetings"}' });
   await filterBy(page, 'text=other');

@@ -16,10 +16,13 @@ import (
 
 // These constants limit the work for one request.
 const (
-	sampledKeys       = 4
+	sampledKeys       = 8
 	sampledRecords    = 16
 	sampledBytes      = 64 << 10
 	sampledPartitions = 256
+	// Before a filter gets a warning, it is compared with this many records of all partitions, and at least one of each.
+	recheckedRecords = 128
+	recheckedBytes   = 256 << 10
 	// searchedRecords is how many of a topic's newest records are searched for a prefix, in all partitions together.
 	// A key needs no such limit, because the cache has an index of keys.
 	searchedRecords = 16 << 10
@@ -45,14 +48,23 @@ func (svc *Service) AddWarnings(op *protocol.Op, readsTopic bool) {
 		op.Warnings.Add(warning)
 	}
 	if op.Filter != nil {
-		payloads := s.payloads(&op.Subject)
-		if len(payloads) == 0 && op.State && svc.rowSamples.allow() {
-			payloads = s.rows(op)
-		}
-		for _, warning := range op.Filter.Warnings(payloads) {
+		for _, warning := range s.filterWarnings(op) {
 			op.Warnings.Add(warning)
 		}
 	}
+}
+
+// filterWarnings looks at a small sample first, which is enough to show that most filters are right.
+func (s *sampler) filterWarnings(op *protocol.Op) []string {
+	payloads := s.payloads(&op.Subject, sampledRecords, sampledRecords, sampledBytes)
+	if len(payloads) == 0 && op.State && s.svc.rowSamples.allow() {
+		return op.Filter.Warnings(s.rows(op))
+	}
+	warnings := op.Filter.Warnings(payloads)
+	if len(warnings) == 0 || len(payloads) == 0 {
+		return warnings
+	}
+	return op.Filter.Warnings(s.payloads(&op.Subject, recheckedRecords, max(recheckedRecords, sampledPartitions), recheckedBytes))
 }
 
 // A sampler finds a few keys and records of one topic.
@@ -65,10 +77,13 @@ type sampler struct {
 // keys returns some of the topic's newest keys or, if none is cached, some of its state.
 func (s *sampler) keys(topic string) [][]byte {
 	keys := make([][]byte, 0, sampledKeys)
-	for _, log := range s.logs[:min(len(s.logs), sampledPartitions)] {
-		bounds := log.Bounds()
-		for end := bounds.End; end > bounds.Start; end-- {
-			keys = append(keys, log.Key(end-1))
+	for turn := range cache.Index(sampledKeys) { // The partitions take turns, because one may have keys of one form.
+		for _, log := range s.logs[:min(len(s.logs), sampledPartitions)] {
+			bounds := log.Bounds()
+			if turn >= bounds.End-bounds.Start {
+				continue
+			}
+			keys = append(keys, log.Key(bounds.End-1-turn))
 			if len(keys) == sampledKeys {
 				return keys
 			}
@@ -109,12 +124,24 @@ func (s *sampler) hasRecords(subject *protocol.Subject) bool {
 	return len(s.stateKeys(subject)) > 0 || slices.ContainsFunc(s.logs, func(log *cache.Log) bool { return len(s.newestOf(log, subject, 1)) > 0 })
 }
 
-// payloads returns some of a subject's newest records that have a value, as clients get them.
-func (s *sampler) payloads(subject *protocol.Subject) (payloads [][]byte) {
-	records, room := sampledRecords, sampledBytes
-	for _, log := range s.logs[:min(len(s.logs), sampledPartitions)] {
-		for _, item := range slices.Backward(s.newestOf(log, subject, records)) {
-			chunk := log.ReadAll(item.Index, 1)
+// payloads returns some of a subject's newest records that have a value, as clients get them. The partitions share a
+// number of records equally, and take turns until the limit of records or of bytes is reached.
+func (s *sampler) payloads(subject *protocol.Subject, shared, records, room int) (payloads [][]byte) {
+	logs := s.logs[:min(len(s.logs), sampledPartitions)]
+	each := shared // The records of one key are usually in one partition.
+	if subject.IsPattern() {
+		each = max(1, shared/max(1, len(logs)))
+	}
+	newest := make([][]cache.Item, len(logs))
+	for turn := range each {
+		for i, log := range logs {
+			if turn == 0 {
+				newest[i] = s.newestOf(log, subject, each)
+			}
+			if turn >= len(newest[i]) {
+				continue
+			}
+			chunk := log.ReadAll(newest[i][len(newest[i])-1-turn].Index, 1)
 			records, room = records-1, room-len(chunk.Bytes)
 			if room >= 0 && chunk.Count() > 0 && !s.svc.Encoder.IsNull(chunk.Item(0).Frame) {
 				payloads = append(payloads, wsframe.Payload(chunk.Item(0).Frame))

@@ -96,7 +96,7 @@ func TestFilterIsComparedWithTheRowsOfAQuietTable(t *testing.T) {
 			return fmt.Sprint(dial(t, c.addr(node)).sub("/mine/anna/*", `,"state":true,"filter":"`+filter+`"`).Warnings)
 		}
 		for node := range 2 {
-			for filter, want := range map[string]string{"usre=anna": "write user", "user=anna": "[]", "n=7": "[]", "secrte=1": "no text or number"} {
+			for filter, want := range map[string]string{"usre=anna": "write user", "user=anna": "[]", "n=7": "[]", "secrte=1": "[]"} {
 				got := warningsOf(node, filter)
 				if !strings.Contains(got, want) || strings.Contains(got, "secret") {
 					t.Errorf("node %d, %s: %s", node, filter, got)
