@@ -143,10 +143,12 @@ func (c *Client) awaitTurn(ctx context.Context, q auth.Question) (end func(), er
 	}, nil
 }
 
+var errNoTurn = errors.New("the question was not sent")
+
 func (c *Client) ask(ctx context.Context, q auth.Question, body []byte) (auth.Decision, error) {
 	end, err := c.awaitTurn(ctx, q)
 	if err != nil {
-		return auth.Decision{}, fmt.Errorf("%d other requests are waiting for an answer: %w", c.turns.InUse(), err)
+		return auth.Decision{}, fmt.Errorf("%w, since %d other requests are waiting for an answer: %w", errNoTurn, c.turns.InUse(), err)
 	}
 	defer end()
 	// The time starts now. If the wait counted, a long queue would let each question go just before its time is over,
@@ -219,6 +221,8 @@ func (c *Client) report(err error) {
 		c.failed = time.Now()
 	}
 	switch {
+	case errors.Is(err, errNoTurn) && well:
+		c.cfg.Log.Warn().Err(err).Str("webhook", c.cfg.URL.Host).Msg("the authorization service cannot keep up with the questions: some requests are denied")
 	case err != nil && well:
 		c.cfg.Log.Warn().Err(err).Str("webhook", c.cfg.URL.Host).Msg("the authorization service is unavailable: requests are denied")
 	case err == nil && !well && time.Since(c.failed) >= recoveredAfter:

@@ -239,7 +239,7 @@ func TestWaitingInVainIsReported(t *testing.T) {
 		if d, err := s.c.Decide(ask.ctx, question); err == nil || d.Allow {
 			t.Errorf("%+v, %v", d, err)
 		}
-		if log := s.log.String(); strings.Count(log, "is unavailable") != ask.logged {
+		if log := s.log.String(); strings.Count(log, "cannot keep up") != ask.logged {
 			t.Errorf("logged %s, want %d lines", log, ask.logged)
 		}
 	}
