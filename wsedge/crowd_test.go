@@ -114,16 +114,20 @@ func TestRequestsWaitOutsideTheQueueOfOps(t *testing.T) {
 		request("POST /publish/one/k")
 		awaitArrival()
 		expectWaiting(t, e, map[string]int64{"request": 50, "token": 1})
-		for _, conn := range crowd[1:] {
+		// To net/http, a client that has only stopped sending after its request looks like this one.
+		crowd[1].Close()
+		time.Sleep(cpushare.MinClientTimeout)
+		for _, conn := range crowd[2:] {
 			conn.Close()
 		}
 		awaitArrival()
-		expectWaiting(t, e, map[string]int64{"request": 1, "token": 1})
+		expectWaiting(t, e, map[string]int64{"request": 2, "token": 1})
 		permit.Release()
 		if status, _ := bufio.NewReader(crowd[0]).ReadString('\n'); status != "HTTP/1.1 200 OK\r\n" {
 			t.Errorf("the status is %q", status)
 		}
-		if n := e.Metric("tidewire_http_requests_total", "/history"); n != 1 {
+		awaitArrival()
+		if n := e.Metric("tidewire_http_requests_total", "/history"); n < 1 || n > 2 {
 			t.Errorf("%v requests were served", n)
 		}
 	})
@@ -143,6 +147,32 @@ func TestStreamWhoseTurnDoesNotComeIsToldToRetry(t *testing.T) {
 			if !strings.Contains(string(answer), want) {
 				t.Errorf("%s is missing in %q", want, answer)
 			}
+		}
+	})
+}
+
+// With a limit above the number of cached records, all filtering happens while the answer is written.
+func TestFilteringAHistoryNeedsAPermit(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		e, _, permit := crowdedEdge(t)
+		e.Node.Put("one", 0, []byte("k"), []byte(`{"a":1}`))
+		permit.TryAcquire()
+		conn := e.Plain()
+		defer conn.Close()
+		fmt.Fprint(conn, "GET /history/one/k?limit=10&filter=a=1 HTTP/1.0\r\n\r\n")
+		for range 2 { // The request is admitted, and then searches.
+			awaitArrival()
+			next := e.Server.CPU().Ops.Permit(rights.User{})
+			go func() { _ = next.Acquire(t.Context(), cpushare.OldestFirst) }()
+			synctest.Wait()
+			permit.Release()
+			permit = next
+		}
+		awaitArrival()
+		expectWaiting(t, e, map[string]int64{"subscription": 1})
+		permit.Release()
+		if answer, _ := io.ReadAll(conn); !strings.Contains(string(answer), `{"a":1}`) {
+			t.Errorf("the answer is %q", answer)
 		}
 	})
 }

@@ -36,7 +36,7 @@ func (srv *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	// Phones also come in crowds over HTTP/2, through a proxy's open connections, or to poll. A backend's publish
 	// does not wait for them.
-	if r.Method == http.MethodGet {
+	if r.Method == http.MethodGet || r.Method == http.MethodHead {
 		addr, _ := srv.cfg.Limits.ClientOf(r)
 		if cpushare.AdmitRequest(r.Context(), rights.UserOf(nil, addr)) != nil {
 			panic(http.ErrAbortHandler) // The client has gone. If the handler returned, net/http would answer 200.

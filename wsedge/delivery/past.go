@@ -6,8 +6,8 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cache"
-	"github.com/tidewire/tidewire/wsedge/history"
 	"github.com/tidewire/tidewire/wsedge/internal/cpushare"
+	"github.com/tidewire/tidewire/wsedge/internal/history"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 )
 
@@ -35,7 +35,7 @@ func (svc *Service) Past(ctx context.Context, op *protocol.Op) (m protocol.Past,
 		n = min(op.History, maxPastRecords)
 	}
 	cpu := cpushare.Begin(ctx, cpushare.Subscription)
-	parts := history.Newest(&op.Subject, nil, n, logs)
+	parts := history.Newest(cpu, &op.Subject, nil, n, logs)
 	cpu.Release()
 	for _, part := range parts {
 		m.At = append(m.At, protocol.PartitionPosition{Partition: part.Log.Partition(), Position: part.Bounds.Head})
@@ -51,13 +51,13 @@ func (svc *Service) Past(ctx context.Context, op *protocol.Op) (m protocol.Past,
 		}
 	}
 	if len(parts) == 1 {
-		if last := history.Newest(&op.Subject, nil, 1, logs)[0]; last.Found {
+		if last := history.Newest(nil, &op.Subject, nil, 1, logs)[0]; last.Found {
 			if at := last.Log.At(last.From + 1); at.After(m.At[0].Position) {
 				m.NextOffset = svc.offsetOf(op.Subject.Topic, m.At[0].Partition, at) + 1
 			}
 		}
 	}
-	m.Records, m.Cut, oe = svc.readPast(op, history.Read(&op.Subject, nil, min(op.History, maxPastRecords), parts))
+	m.Records, m.Cut, oe = svc.readPast(op, history.Read(nil, &op.Subject, nil, min(op.History, maxPastRecords), parts))
 	return m, oe
 }
 

@@ -50,10 +50,6 @@ func (d *Door) wait(raw net.Conn, deadline *time.Time, acquire func(context.Cont
 	return raw.SetDeadline(*deadline)
 }
 
-// minClientTimeout is how long every client waits for an answer. One that stops sending earlier may still be reading, as a
-// request that is piped into a socket does.
-const minClientTimeout = time.Second
-
 // admit makes a request for a session wait while the node is busy with the tokens and subscriptions of earlier ones. It
 // returns io.EOF if the client has gone meanwhile, and another error if its turn has not come.
 func (d *Door) admit(v *clientConn, deadline *time.Time) error {
@@ -65,7 +61,7 @@ func (d *Door) admit(v *clientConn, deadline *time.Time) error {
 	if socket.IsTimeout(err) {
 		d.cfg.Limits.Reached(limits.HandshakeTime)
 	}
-	if time.Since(began) >= minClientTimeout && socket.HasHungUp(raw) {
+	if time.Since(began) >= cpushare.MinClientTimeout && socket.HasHungUp(raw) {
 		return io.EOF
 	}
 	return err

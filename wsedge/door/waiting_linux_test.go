@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/internal/wait"
+	"github.com/tidewire/tidewire/wsedge/internal/cpushare"
 	"github.com/tidewire/tidewire/wsedge/limits"
 	"github.com/tidewire/tidewire/wsedge/rights"
 	"github.com/tidewire/tidewire/wsedge/socket"
@@ -69,7 +70,7 @@ func TestNoSessionForAClientThatHasGone(t *testing.T) {
 			until(t, "its end to arrive", func() bool { return socket.HasHungUp(theirs) })
 			want = ""
 		}
-		time.Sleep(minClientTimeout)
+		time.Sleep(cpushare.MinClientTimeout)
 		permit.Release()
 		if answer, _ := io.ReadAll(ours); string(answer) != want {
 			t.Errorf("the answer is %q, want %q", answer, want)

@@ -153,7 +153,7 @@ func TestCrowdGetsInAsFastAsTheNodeSigns(t *testing.T) {
 func TestClientsThatShareACoreGetIn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newSecureDoor(t, limits.Limits{}, nil)
-		d.cpu.Answers = cpushare.NewPool(10, 2*time.Second)
+		d.cpu.LimitAnswers(8)
 		core := make(chan struct{}, 1)
 		var in atomic.Int32
 		permit := d.occupy()
@@ -190,17 +190,29 @@ func (c *sharedCoreConn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// Clients that never finish their handshake take all answers, but only for two seconds.
-func TestUnfinishedHandshakesDelayOthersBriefly(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		d := newSecureDoor(t, limits.Limits{}, nil)
-		for d.cpu.Answers.Permit(rights.User{}).TryAcquire() {
-		}
-		began := time.Now()
-		if !<-d.send(d.connect()) || time.Since(began) > 2100*time.Millisecond {
-			t.Errorf("the client is not in after %v", time.Since(began))
-		}
-	})
+// Clients of many addresses that never finish their handshakes take all answers, but only for two seconds. Those of one
+// address delay nobody else.
+func TestUnfinishedHandshakesKeepNobodyOut(t *testing.T) {
+	for addresses, want := range map[int]time.Duration{1: 0, 100: 2 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			d := newSecureDoor(t, limits.Limits{ProxyProtocol: true, TrustedProxies: []netip.Prefix{netip.MustParsePrefix("192.0.2.1/32")}}, nil)
+			d.cpu.LimitAnswers(32)
+			from := func(host int) net.Conn {
+				ours, theirs := net.Pipe()
+				d.port.Put(proxiedConn{theirs})
+				fmt.Fprintf(ours, "PROXY TCP4 198.51.100.%d 192.0.2.2 1 2\r\n", host)
+				return ours
+			}
+			for i := range 100 {
+				_, _ = from(1 + i%addresses).Write([]byte{recordTypeHandshake, 3, 1})
+			}
+			synctest.Wait()
+			began := time.Now()
+			if !<-d.send(from(200)) || time.Since(began).Round(time.Second) != want {
+				t.Errorf("beside %d addresses, the client is not in after %v", addresses, time.Since(began))
+			}
+		})
+	}
 }
 
 // A distantConn delays what the client sends.

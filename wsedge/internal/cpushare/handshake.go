@@ -2,6 +2,7 @@ package cpushare
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"github.com/tidewire/tidewire/wsedge/rights"
@@ -17,18 +18,69 @@ const (
 	maxAnswerHold = 2 * time.Second
 )
 
+// maxNormalHandshakes is how many handshakes of one address are in the normal queue.
+const maxNormalHandshakes = 16
+
+// handshakeQueues has the queues for answers. They take turns, so an address that begins many handshakes, and perhaps
+// finishes none, uses up only the permits of the overflow queue.
+type handshakeQueues struct {
+	normal, overflow handshakeQueue
+
+	mu       sync.Mutex
+	inNormal map[rights.User]int
+}
+
+type handshakeQueue struct {
+	answers *Pool // A permit is held from the node's answer until the handshake ends.
+	turn    *Pool // Only the holder of its one permit waits for the others, so this alone decides the order.
+}
+
+// LimitAnswers sets how many answers of each queue may be outstanding. It must be called before the first handshake.
+func (s *Share) LimitAnswers(n int) {
+	for _, q := range [...]*handshakeQueue{&s.queues.normal, &s.queues.overflow} {
+		q.answers, q.turn = NewPool(n, maxAnswerHold), NewPool(1, time.Minute)
+	}
+	s.queues.inNormal = make(map[rights.User]int)
+}
+
+// enterNormal reports whether a user has room in the normal queue. After true, leaveNormal must follow.
+func (q *handshakeQueues) enterNormal(who rights.User) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.inNormal[who] >= maxNormalHandshakes {
+		return false
+	}
+	q.inNormal[who]++
+	return true
+}
+
+func (q *handshakeQueues) leaveNormal(who rights.User) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.inNormal[who]--
+	if q.inNormal[who] == 0 {
+		delete(q.inNormal, who)
+	}
+}
+
 // A TLSHandshake has the permits of one TLS handshake.
 type TLSHandshake struct {
 	// Compute is held while the handshake computes.
 	Compute *Permit
 
-	answer *Permit // This is held from the node's answer until the handshake ends.
-	turn   *Permit // Only the handshake that holds this waits for the other two, so that one queue decides the order.
+	answer, turn *Permit
+	normalOf     *handshakeQueues // It is nil in the overflow queue.
 }
 
-// NewHandshake returns the permits for a handshake. End must follow.
-func (s *Share) NewHandshake(who rights.User) *TLSHandshake {
-	return &TLSHandshake{Compute: s.Handshakes.Permit(who), answer: s.Answers.Permit(who), turn: s.handshakeTurn.Permit(who)}
+// NewHandshake returns the permits for a handshake. End must follow once. A connection that will only be told why it is
+// refused goes to the overflow queue, or the retries of refused clients would overtake all who are admitted.
+func (s *Share) NewHandshake(who rights.User, isRefused bool) *TLSHandshake {
+	h, q := &TLSHandshake{Compute: s.Handshakes.Permit(who)}, &s.queues.overflow
+	if !isRefused && s.queues.enterNormal(who) {
+		h.normalOf, q = &s.queues, &s.queues.normal
+	}
+	h.answer, h.turn = q.answers.Permit(who), q.turn.Permit(who)
+	return h
 }
 
 // TryBegin is Begin if that needs no waiting. After false, Begin or End must follow.
@@ -43,12 +95,14 @@ func (h *TLSHandshake) TryBegin() bool {
 // Begin waits until the node may answer the client's hello, and acquires Compute. Its only error is that of ctx.
 func (h *TLSHandshake) Begin(ctx context.Context) error {
 	defer h.turn.Release()
-	for _, permit := range [...]*Permit{h.turn, h.answer, h.Compute} {
-		if err := permit.Acquire(ctx, NewestFirst); err != nil {
-			return err
-		}
+	err := h.turn.Acquire(ctx, NewestFirst)
+	if err == nil {
+		err = h.answer.Acquire(ctx, OldestFirst)
 	}
-	return nil
+	if err == nil {
+		err = h.Compute.Acquire(ctx, Last) // The handshakes that have begun go first.
+	}
+	return err
 }
 
 // End releases the permits that are held.
@@ -56,4 +110,7 @@ func (h *TLSHandshake) End() {
 	h.Compute.Release()
 	h.answer.Release()
 	h.turn.Release()
+	if h.normalOf != nil {
+		h.normalOf.leaveNormal(h.turn.who)
+	}
 }

@@ -26,6 +26,8 @@ const (
 	// NewestFirst is for new connections. If more arrive than the node can serve before their clients give up, then
 	// in order of arrival it would serve only those who are about to give up, and nobody would get in.
 	NewestFirst
+	// Last is for work that others should overtake. These waiters go after all others, in order of arrival.
+	Last
 )
 
 // A Pool has permits to compute. Any goroutine may use it.
@@ -74,8 +76,12 @@ func (p *Permit) Acquire(ctx context.Context, order Order) error {
 		return nil
 	}
 	priority := p.pool.arrivals.Add(1)
-	if order == NewestFirst {
-		priority = math.MaxInt64 - priority
+	const middle = math.MaxInt64 / 2
+	switch order {
+	case NewestFirst:
+		priority = middle - priority
+	case Last:
+		priority += middle
 	}
 	if err := p.pool.permits.Acquire(ctx, p.who, priority); err != nil {
 		return err

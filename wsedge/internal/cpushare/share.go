@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/wsedge/rights"
 )
 
@@ -14,6 +15,8 @@ const (
 	maxHandshakeHold = 200 * time.Millisecond
 	// maxOpHold is far longer than a token or a subscription takes, unless it waits for a disk.
 	maxOpHold = 20 * time.Millisecond
+	// opSlice is how long a long op computes before it lets others go first. It is well below maxOpHold.
+	opSlice = 2 * time.Millisecond
 	// maxAdmissions is how many new connections may be in the queue of ops at once, and as many HTTP requests. With
 	// only one, a few clients that keep sending costly ops would let hardly anybody in.
 	maxAdmissions = 32
@@ -23,13 +26,11 @@ const (
 type Share struct {
 	// Handshakes has the permits for TLS handshakes.
 	Handshakes *Pool
-	// Answers has a permit for each TLS handshake that the node has answered and the client has not finished.
-	Answers *Pool
 	// Ops has the permits for verifying tokens and starting subscriptions. They are separate, so that no connected
 	// client and no backend waits for a crowd's signatures.
 	Ops *Pool
 
-	handshakeTurn *Pool
+	queues handshakeQueues
 	// Connections and requests are admitted separately, so that a crowd of one kind cannot keep the other out.
 	connections, requests *Pool
 	waiting               [numKinds]atomic.Int64
@@ -41,7 +42,7 @@ func New() *Share {
 	half := max(1, cores/2)
 	s := &Share{Handshakes: NewPool(half, maxHandshakeHold), Ops: NewPool(half, maxOpHold)}
 	s.connections, s.requests = NewPool(maxAdmissions, time.Minute), NewPool(maxAdmissions, time.Minute)
-	s.Answers, s.handshakeTurn = NewPool(answersPerCore*cores, maxAnswerHold), NewPool(1, time.Minute)
+	s.LimitAnswers(answersPerCore * cores)
 	s.Handshakes.pauses = cores == 1
 	return s
 }
@@ -92,8 +93,20 @@ func AdmitRequest(ctx context.Context, who rights.User) error {
 	}
 	s.Waiting(Request).Add(1)
 	defer s.Waiting(Request).Add(-1)
-	return s.admit(ctx, s.requests, OldestFirst, who)
+	began := time.Now()
+	wanted, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	defer context.AfterFunc(ctx, func() {
+		if time.Since(began) >= MinClientTimeout {
+			cancel()
+		}
+	})()
+	return s.admit(wanted, s.requests, OldestFirst, who)
 }
+
+// MinClientTimeout is how long every client waits for an answer. One that stops sending earlier may still be reading,
+// as a request that is piped into a socket does.
+const MinClientTimeout = time.Second
 
 func (s *Share) admit(ctx context.Context, admissions *Pool, order Order, who rights.User) error {
 	admission, turn := admissions.Permit(who), s.Ops.Permit(who)
@@ -109,6 +122,7 @@ func (s *Share) admit(ctx context.Context, admissions *Pool, order Order, who ri
 type Op struct {
 	permit  Permit
 	waiting *atomic.Int64
+	since   int64 // when it got the permit, by mono.Now
 }
 
 // Begin waits for a permit of the context's Share, for the user of rights.WithUser. Release must follow. Without a
@@ -126,12 +140,28 @@ func Begin(ctx context.Context, kind Kind) *Op {
 // Acquire waits for the permit again. It cannot fail: all who are ahead hold theirs for a limited time, and the client
 // would only repeat an op that timed out.
 func (op *Op) Acquire() {
-	if op == nil || op.permit.TryAcquire() {
+	if op != nil {
+		op.acquire(OldestFirst)
+	}
+}
+
+// Yield must be called often during a long computation, which would otherwise outlast its permit and go on without
+// one. After each opSlice it lets all other waiters go first. It returns with the permit held, whether or not it was.
+func (op *Op) Yield() {
+	if op == nil || op.permit.held.Load() && time.Duration(mono.Now()-op.since) < opSlice {
 		return
 	}
-	op.waiting.Add(1)
-	defer op.waiting.Add(-1)
-	_ = op.permit.Acquire(context.Background(), OldestFirst)
+	op.Release()
+	op.acquire(Last)
+}
+
+func (op *Op) acquire(order Order) {
+	if !op.permit.TryAcquire() {
+		op.waiting.Add(1)
+		_ = op.permit.Acquire(context.Background(), order)
+		op.waiting.Add(-1)
+	}
+	op.since = mono.Now()
 }
 
 // Release releases the permit if it is held.

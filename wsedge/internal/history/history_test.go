@@ -45,7 +45,7 @@ func TestHistoryAgainstSorting(t *testing.T) {
 	} {
 		for _, n := range []int{1, 2, 3, 63, 64, 65, 200, 500, 899} {
 			logs := logsOf(cache.NewStore(cache.Config{}), 3, 300, []byte("x"))
-			parts := Newest(&s, nil, n, logs)
+			parts := Newest(nil, &s, nil, n, logs)
 			tails := make([][]cache.Item, len(logs))
 			for p := range logs {
 				tails[p] = naiveNewest(logs[p], &s)
@@ -125,7 +125,7 @@ func TestHistoryEndsWhereItWasFound(t *testing.T) {
 	for _, s := range []subject.Subject{{Kind: subject.WholeTopic}, {Kind: subject.KeyPrefix, Key: []byte("k")}, {Kind: subject.OneKey, Key: []byte("k1")}} {
 		store := cache.NewStore(cache.Config{})
 		logs := logsOf(store, 1, 10, []byte("old"))
-		r := Read(&s, nil, 100, Newest(&s, nil, 100, logs))
+		r := Read(nil, &s, nil, 100, Newest(nil, &s, nil, 100, logs))
 		logsOf(store, 1, 10, []byte("new"))
 		frame, err := r.Next()
 		for ; len(frame) > 0; frame, err = r.Next() {
@@ -163,7 +163,7 @@ func TestHistoryTestsTheNewestOfAllPartitions(t *testing.T) {
 		})
 	}
 	for _, s := range []subject.Subject{{Topic: "t", Kind: subject.WholeTopic}, {Topic: "t", Kind: subject.KeyPrefix, Key: []byte("k")}, {Topic: "t", Kind: subject.OneKey, Key: []byte("k1")}} {
-		if parts := Newest(&s, f, 1, logs); parts[0].Found || !parts[1].Found || parts[1].From != fits {
+		if parts := Newest(nil, &s, f, 1, logs); parts[0].Found || !parts[1].Found || parts[1].From != fits {
 			t.Errorf("%+v: %+v, want the record at %d of partition 1", s, parts, fits)
 		}
 	}

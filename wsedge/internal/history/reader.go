@@ -6,6 +6,7 @@ import (
 
 	"github.com/tidewire/tidewire/cache"
 	"github.com/tidewire/tidewire/wsedge/filter"
+	"github.com/tidewire/tidewire/wsedge/internal/cpushare"
 	"github.com/tidewire/tidewire/wsedge/subject"
 	"github.com/tidewire/tidewire/wsedge/wsframe"
 )
@@ -13,6 +14,7 @@ import (
 // A Reader reads a history directly from the cache. It merges the partitions by timestamp, and
 // keeps the order of each.
 type Reader struct {
+	cpu     *cpushare.Op
 	subject *subject.Subject
 	filter  *filter.Filter // nil: every record fits
 	left    int            // how many records Next may still return
@@ -30,9 +32,9 @@ func (r *Reader) Timestamp() int64 { return r.timestamp }
 func (r *Reader) Position() (partition int32, at cache.Position) { return r.partition, r.at }
 
 // Read returns a Reader for the n newest records in the parts that Newest has found with the same
-// filter. Later records are not included.
-func Read(s *subject.Subject, f *filter.Filter, n int, parts []Part) *Reader {
-	r := &Reader{subject: s, filter: f, left: n}
+// filter. Later records are not included. The caller does not hold cpu: Next does while it filters.
+func Read(cpu *cpushare.Op, s *subject.Subject, f *filter.Filter, n int, parts []Part) *Reader {
+	r := &Reader{cpu: cpu, subject: s, filter: f, left: n}
 	for _, p := range parts {
 		if p.Found {
 			r.reels = append(r.reels, &partReader{log: p.Log, next: p.From, end: p.Bounds.End})
@@ -50,10 +52,11 @@ func (r *Reader) Next() ([]byte, error) {
 	if r.left == 0 {
 		return nil, nil
 	}
+	defer r.cpu.Release()
 	var first *partReader
 	for i := 0; i < len(r.reels); {
 		l := r.reels[i]
-		some, err := l.fill(r.subject, r.filter)
+		some, err := l.fill(r.cpu, r.subject, r.filter)
 		if err != nil {
 			return nil, err
 		}
@@ -90,7 +93,7 @@ type partReader struct {
 }
 
 // fill reads more records if none are left, and reports whether there is one.
-func (l *partReader) fill(s *subject.Subject, f *filter.Filter) (bool, error) {
+func (l *partReader) fill(cpu *cpushare.Op, s *subject.Subject, f *filter.Filter) (bool, error) {
 	for len(l.items) == 0 && l.next < l.end {
 		var next cache.Index
 		var behind bool
@@ -123,6 +126,7 @@ func (l *partReader) fill(s *subject.Subject, f *filter.Filter) (bool, error) {
 			l.items = l.items[:n-1]
 		}
 		if f != nil {
+			cpu.Yield()
 			l.items = slices.DeleteFunc(l.items, func(it cache.Item) bool { return !f.Test(wsframe.Payload(it.Frame)) })
 		}
 	}
