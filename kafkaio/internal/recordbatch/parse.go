@@ -16,6 +16,7 @@ import (
 // documentation. parseRecords converts the bytes that a fetch returned for one partition into the
 // records that a read_committed consumer sees, and the offset to continue from. Keys and values are
 // slices of the answer's buffer, or of the buffer of a decompressed batch: no record is copied.
+// legacy.go has the older formats.
 //
 // Fields of a batch, big-endian, and their places:
 //
@@ -59,10 +60,9 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // The reasons why a batch cannot be read. A *BatchError wraps one of these.
 var (
-	// ErrOldFormat: the batch is in a format from before Kafka 0.11 (magic 0 or 1). It must be
-	// rewritten in Kafka. Kafka 4 has none of these any more.
+	// ErrOldFormat is no longer returned, because these formats are read. It stays for programs that name it.
 	ErrOldFormat = errors.New("message format before Kafka 0.11 is not supported")
-	// ErrChecksum: the CRC-32C does not match.
+	// ErrChecksum: the CRC does not match.
 	ErrChecksum = errors.New("checksum mismatch")
 	// ErrMalformed: lengths, counts or offsets contradict each other, or decompression fails.
 	ErrMalformed = errors.New("malformed record batch")
@@ -115,27 +115,17 @@ func (p *Parser) parseRecords(tp bridge.TopicPartition, raw []byte, from bridge.
 		slices.SortFunc(aborted, byOffset)
 	}
 	for len(raw) > 0 {
-		if len(raw) > magicAt && raw[magicAt] < currentMagic {
-			// Messages in old formats may be shorter than a header.
-			return out, batchError(tp, out.Next, raw, fmt.Errorf("%w (magic %d)", ErrOldFormat, raw[magicAt]))
-		}
-		if len(raw) < batchHeader {
+		if len(raw) < batchPrefix {
 			out.partial = true
-			if len(raw) < batchPrefix {
-				return out, nil
-			}
-			// A complete batch can be shorter than a header only if it is broken.
-			if out.needed = batchSize(raw); out.needed < batchHeader {
-				return out, batchError(tp, out.Next, raw, fmt.Errorf("%w: a batch of %d bytes", ErrMalformed, out.needed))
-			}
 			return out, nil
 		}
-		if m := raw[magicAt]; m > currentMagic {
-			return out, batchError(tp, out.Next, raw, fmt.Errorf("%w: unknown magic %d", ErrMalformed, m))
-		}
+		// If the bytes end before the magic, they may be of the shortest format.
+		isLegacy := len(raw) <= magicAt || raw[magicAt] < currentMagic
 		size := batchSize(raw)
 		switch {
-		case size < batchHeader:
+		case !isLegacy && raw[magicAt] > currentMagic:
+			return out, batchError(tp, out.Next, raw, fmt.Errorf("%w: unknown magic %d", ErrMalformed, raw[magicAt]))
+		case size < minLegacyBytes, !isLegacy && size < batchHeader:
 			return out, batchError(tp, out.Next, raw, fmt.Errorf("%w: a batch of %d bytes", ErrMalformed, size))
 		case size > wire.MaxFrame:
 			return out, batchError(tp, out.Next, raw, fmt.Errorf("%w: %d bytes", ErrBatchTooLarge, size))
@@ -143,7 +133,10 @@ func (p *Parser) parseRecords(tp bridge.TopicPartition, raw []byte, from bridge.
 			out.partial, out.needed = true, size
 			return out, nil
 		}
-		leader := bridge.LeaderEpoch(int32(binary.BigEndian.Uint32(raw[leaderAt:])))
+		leader := bridge.NoLeaderEpoch
+		if !isLegacy {
+			leader = bridge.LeaderEpoch(int32(binary.BigEndian.Uint32(raw[leaderAt:])))
+		}
 		if out.Next > from && leader != out.Leader {
 			return out, nil // a result has the records of one leader epoch
 		}
@@ -151,7 +144,12 @@ func (p *Parser) parseRecords(tp bridge.TopicPartition, raw []byte, from bridge.
 			out.First = bridge.Offset(binary.BigEndian.Uint64(raw))
 		}
 		var err error
-		if aborted, err = p.parseBatch(raw[:size:size], aborted, &out); err != nil {
+		if isLegacy {
+			err = p.parseLegacy(raw[:size:size], &out)
+		} else {
+			aborted, err = p.parseBatch(raw[:size:size], aborted, &out)
+		}
+		if err != nil {
 			return out, batchError(tp, out.Next, raw, err)
 		}
 		if out.Next > from {
@@ -166,12 +164,16 @@ func (p *Parser) parseRecords(tp bridge.TopicPartition, raw []byte, from bridge.
 // number. With it the slice of records is allocated once.
 func announced(raw []byte) (n int) {
 	const believable = 8192
-	for len(raw) >= batchHeader && n < believable {
+	for len(raw) >= minLegacyBytes && n < believable {
 		size := batchSize(raw)
-		if size < batchHeader || size > len(raw) {
+		if size < minLegacyBytes || size > len(raw) {
 			break
 		}
-		n += int(min(binary.BigEndian.Uint32(raw[numRecordsAt:]), believable))
+		if raw[magicAt] < currentMagic || size < batchHeader {
+			n++
+		} else {
+			n += int(min(binary.BigEndian.Uint32(raw[numRecordsAt:]), believable))
+		}
 		raw = raw[size:]
 	}
 	return min(n, believable)

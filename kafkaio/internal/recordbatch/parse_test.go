@@ -209,8 +209,6 @@ func TestParseBroken(t *testing.T) {
 		raw  []byte
 		want error
 	}{
-		"magic 0":           {patch(magicAt, 0), ErrOldFormat},
-		"magic 1":           {patch(magicAt, 1), ErrOldFormat},
 		"magic 3":           {patch(magicAt, 3), ErrMalformed},
 		"crc":               {patch(crcAt, 1, 2, 3, 4), ErrChecksum},
 		"flipped value":     {patch(batchHeader+8, 0xff), ErrChecksum},
@@ -311,6 +309,12 @@ func FuzzRecordBatch(f *testing.F) {
 		b.xerial = true
 		f.Add(slices.Concat(b.bytes(f), newBatch(8, "x").txn(4).bytes(f), marker(9, 4, controlAbort).bytes(f)), int64(6), int64(4))
 	}
+	for magic := range int8(2) {
+		for _, codec := range []uint16{0, codecGzip, codecSnappy, codecLZ4} {
+			old := legacySet{magic: magic, attrs: codec, records: newBatch(5, "a", "b").records}
+			f.Add(slices.Concat(old.bytes(f), newBatch(8, "x").bytes(f)), int64(6), int64(-1))
+		}
+	}
 	empty := newBatch(3)
 	empty.lastDelta = 8
 	f.Add(empty.bytes(f), int64(3), int64(0))
@@ -319,14 +323,7 @@ func FuzzRecordBatch(f *testing.F) {
 		if len(raw) > 1<<16 || from < 0 {
 			return
 		}
-		for rest := raw; len(rest) >= batchHeader; {
-			size := batchSize(rest)
-			if size < batchHeader || size > len(rest) {
-				break
-			}
-			sealed(rest[:size])
-			rest = rest[size:]
-		}
+		sealAll(raw)
 		before := bytes.Clone(raw)
 		if next, _ := SkipUncommitted(raw, bridge.Offset(from)); next < bridge.Offset(from) {
 			t.Fatalf("skipped back from %d to %d", from, next)
@@ -340,21 +337,41 @@ func FuzzRecordBatch(f *testing.F) {
 		if !bytes.Equal(raw, before) {
 			t.Fatal("the input was changed")
 		}
-		var be *BatchError
-		if err != nil && (!errors.As(err, &be) || be.Offset != out.Next || be.Next <= be.Offset) {
-			t.Fatalf("error %v with next %d", err, out.Next)
-		}
-		last := bridge.Offset(from) - 1
-		for _, r := range out.Records {
-			if r.Offset <= last || r.Offset >= out.Next {
-				t.Fatalf("record %d after %d, next %d", r.Offset, last, out.Next)
-			}
-			last = r.Offset
-		}
-		if out.Next < bridge.Offset(from) {
-			t.Fatalf("next %d before %d", out.Next, from)
-		}
+		checkConsistent(t, bridge.Offset(from), out, err)
 	})
+}
+
+// sealAll corrects the CRC of each complete batch or message in raw.
+func sealAll(raw []byte) {
+	for len(raw) >= minLegacyBytes {
+		size := batchSize(raw)
+		switch {
+		case size < minLegacyBytes || size > len(raw):
+			return
+		case raw[magicAt] < currentMagic:
+			sealedLegacy(raw[:size])
+		default:
+			sealed(raw[:size])
+		}
+		raw = raw[size:]
+	}
+}
+
+func checkConsistent(t *testing.T, from bridge.Offset, out Parsed, err error) {
+	var be *BatchError
+	if err != nil && (!errors.As(err, &be) || be.Offset != out.Next || be.Next <= be.Offset) {
+		t.Fatalf("error %v with next %d", err, out.Next)
+	}
+	last := from - 1
+	for _, r := range out.Records {
+		if r.Offset <= last || r.Offset >= out.Next {
+			t.Fatalf("record %d after %d, next %d", r.Offset, last, out.Next)
+		}
+		last = r.Offset
+	}
+	if out.Next < from {
+		t.Fatalf("next %d before %d", out.Next, from)
+	}
 }
 
 // BenchmarkParse reports the cost of a record: 100 records of 512 bytes in a batch, 10 batches.

@@ -14,7 +14,7 @@ import (
 // cannot be read counts as committed, because it may be.
 func SkipUncommitted(raw []byte, from bridge.Offset) (next bridge.Offset, committed bool) {
 	next = from
-	for len(raw) >= batchHeader {
+	for len(raw) > magicAt {
 		size := batchSize(raw)
 		if raw[magicAt] != currentMagic || size < batchHeader {
 			return next, true

@@ -50,7 +50,7 @@ const brokenTries = 5
 
 // Skip reports whether to skip a batch that could not be read this many times.
 func Skip(e *BatchError, tries int) bool {
-	return tries >= brokenTries || errors.Is(e, ErrOldFormat) || errors.Is(e, ErrBatchTooLarge)
+	return tries >= brokenTries || errors.Is(e, ErrBatchTooLarge)
 }
 
 // batchError returns the error for the batch at the start of raw, which is at offset from.
@@ -60,29 +60,30 @@ func batchError(tp bridge.TopicPartition, from bridge.Offset, raw []byte, err er
 
 // offsetAfter returns the offset after the batch at the start of raw, and at least from+1. Any part
 // of the batch may be broken, so the start of the next batch counts more than the number of offsets
-// that this one claims. Messages of the old formats are stored one by one, each with its offset.
-// Several of them in a row count as one batch.
+// that this one claims.
 func offsetAfter(raw []byte, from bridge.Offset) bridge.Offset {
 	next := from + 1
-	for len(raw) > magicAt {
-		at, size := bridge.Offset(binary.BigEndian.Uint64(raw)), batchSize(raw)
-		old := raw[magicAt] < currentMagic
-		if !old && len(raw) >= batchHeader {
-			at += bridge.Offset(max(0, int32(binary.BigEndian.Uint32(raw[lastDeltaAt:]))))
-		}
-		if at >= next && at < math.MaxInt64 {
-			next = at + 1
-		}
-		if size <= magicAt || size > len(raw)-batchPrefix {
-			break
-		}
-		raw = raw[size:]
-		if !old || len(raw) > magicAt && raw[magicAt] >= currentMagic {
-			if begins := bridge.Offset(binary.BigEndian.Uint64(raw)); begins > from {
-				next = min(next, begins)
-			}
-			break
-		}
+	if len(raw) <= magicAt {
+		return next
 	}
-	return next
+	last, size := bridge.Offset(binary.BigEndian.Uint64(raw)), batchSize(raw)
+	isLegacy := raw[magicAt] < currentMagic // Such a message starts with its last offset.
+	if !isLegacy && len(raw) >= batchHeader {
+		last += bridge.Offset(max(0, int32(binary.BigEndian.Uint32(raw[lastDeltaAt:]))))
+	}
+	if last >= next && last < math.MaxInt64 {
+		next = last + 1
+	}
+	if size <= magicAt || size > len(raw)-batchPrefix {
+		return next
+	}
+	following := raw[size:]
+	begins := bridge.Offset(binary.BigEndian.Uint64(following))
+	switch {
+	case begins <= from:
+		return next
+	case isLegacy && len(following) > magicAt && following[magicAt] == currentMagic:
+		return begins // The magic may be what is broken, and the batch may have many offsets.
+	}
+	return min(next, begins)
 }
