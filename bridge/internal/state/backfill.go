@@ -24,6 +24,7 @@ func (g *generation) backfill(ctx context.Context, p *partition, from, to port.O
 		if f.Unreadable != nil {
 			g.trackSkipped(p.TP.Partition, f.Next)
 		}
+		g.noteSkipped(&batch) // This comes first, so that the manifest has it when the file advances.
 		g.store.append(g.ctx, []rowfile.Batch{batch}, hasOffsetGaps(&batch))
 		emit(batch)
 		return ctx.Err()
@@ -84,6 +85,7 @@ func (g *generation) batchOf(p *partition, from port.Offset, f port.Fetched) (ba
 			err = replica.ErrLogChanged
 		default:
 			batch.To = checkpointAt(l, 1, f.Next)
+			batch.SkippedFrom, batch.SkippedTo = skippedRange(l, f)
 		}
 	})
 	return batch, err

@@ -148,6 +148,7 @@ func (g *generation) addCatchUpBatch(ctx context.Context, p *partition, batch *r
 		g.stale.Store(true)
 	}
 	g.lastBatchAt.Store(new(time.Now()))
+	g.noteSkipped(batch)
 	if hasOffsetGaps(batch) && g.stale.Load() {
 		g.discardStale()
 	}

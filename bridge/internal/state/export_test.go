@@ -11,13 +11,14 @@ import (
 // state_test. This file exports the internals that they use.
 
 const (
-	StoreRetryInterval  = storeRetryInterval
-	RaftCatchUpTimeout  = raftCatchUpTimeout
-	WatchInterval       = watchInterval
-	NotCompacted        = reasonNotCompacted
-	PolicyCheckInterval = policyCheckInterval
-	PolicyUnknown       = reasonPolicyUnknown
-	StateTooLarge       = reasonTooLarge
+	StoreRetryInterval   = storeRetryInterval
+	RaftCatchUpTimeout   = raftCatchUpTimeout
+	SkippedCheckInterval = skippedCheckInterval
+	WatchInterval        = watchInterval
+	NotCompacted         = reasonNotCompacted
+	PolicyCheckInterval  = policyCheckInterval
+	PolicyUnknown        = reasonPolicyUnknown
+	StateTooLarge        = reasonTooLarge
 )
 
 type Manifest = manifest

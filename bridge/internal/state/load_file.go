@@ -32,6 +32,9 @@ func (g *generation) loadFile() error {
 	if g.isPermissionTable && m.lacksUnreadableTracking() {
 		return errors.New("permissions now depend on it, and an earlier release did not track which records it could not read")
 	}
+	if m.mayLackOldFormats(g.topic) {
+		return errors.New("an earlier release has skipped records, which may be readable now")
+	}
 	if err := g.checkRevision(f, m); err != nil {
 		return err
 	}

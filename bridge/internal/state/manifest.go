@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -22,6 +23,9 @@ type manifest struct {
 	// revision.go.
 	KnowsRevision bool `json:"KnowsRevision,omitempty"`
 	Revised       bool `json:"Revised,omitempty"`
+	// TracksSkipped means that the indexes were built by a release that sets Skipped. See skipped.go.
+	TracksSkipped bool          `json:"TracksSkipped,omitempty"`
+	Skipped       *skippedBatch `json:"Skipped,omitempty"`
 	// SyncedAt is a time at which the file, or the transferred index, had all records that Kafka had.
 	SyncedAt time.Time `json:"Followed"`
 	// Age is the time since SyncedAt. An edge node uses this instead, because its clock may differ from the voter's.
@@ -70,6 +74,8 @@ func (g *generation) newManifest() *manifest {
 		RecordFormat:    g.decoder.Name,
 		KnowsRevision:   g.mayHaveRevisedRecords(),
 		Revised:         g.hasRevisedRecords(),
+		TracksSkipped:   !g.mayLackOldFormats.Load(),
+		Skipped:         g.skipped.Load(),
 		SyncedAt:        *g.syncedAt.Load(),
 		DeleteRetention: time.Duration(g.deleteRetention.Load()),
 		Partitions:      len(g.partitions),
@@ -96,6 +102,7 @@ func (x *index) snapshotFor(m *manifest) *keyindex.Snapshot {
 
 // refreshManifest implements storeOwner.
 func (t *table) refreshManifest(m *manifest) {
+	m.Skipped = cmp.Or(m.Skipped, t.skipped.Load())
 	m.DeleteRetention = time.Duration(t.deleteRetention.Load())
 	for _, x := range t.indexes {
 		if saved, ok := m.Indexes[x.name]; ok {

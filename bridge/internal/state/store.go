@@ -164,6 +164,7 @@ func (d *diskStore) recreate() error {
 	}
 	d.needsSave = true
 	d.manifest.HasOffsetGaps = false
+	d.manifest.Skipped = nil
 	d.manifest.SyncedAt = time.Time{}
 	d.manifest.CompactedAt = time.Now()
 	f, err := d.dir.Open(d.topic)

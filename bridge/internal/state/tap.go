@@ -137,8 +137,12 @@ func (p *partition) End() {
 // contiguous.
 func (p *partition) Skipped(l *ledger.Ledger, from port.Offset) {
 	batch := rowfile.Batch{Partition: p.TP.Partition, From: from, To: checkpointAt(l, p.Scale, l.Next())}
+	if p.source == p { // A mapped partition has scaled offsets, and its source reports the same batch.
+		batch.SkippedFrom, batch.SkippedTo = from, batch.To.Next
+	}
 	p.recent.add(batch)
 	if p.index != nil {
+		p.index.table.noteSkipped(&batch)
 		p.index.table.trackSkipped(batch.Partition, batch.To.Next)
 		p.index.setCheckpoint(batch.Partition, batch.To)
 		p.index.advance(p, batch.To.Next)

@@ -8,6 +8,7 @@ import (
 	"github.com/tidewire/tidewire/bridge"
 	. "github.com/tidewire/tidewire/bridge/internal/bridgetest"
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
+	"github.com/tidewire/tidewire/bridge/internal/state"
 )
 
 // Readers never get the duplicate of a publish. But Kafka's log compaction keeps the duplicate and removes the
@@ -60,7 +61,7 @@ func TestStateMovesPastAnUnreadableRecord(t *testing.T) {
 
 		s.k.Damage(Orders0, 2, true)
 		s.order(0, "4", "ben")
-		time.Sleep(10 * time.Minute)
+		time.Sleep(state.SkippedCheckInterval - time.Minute)
 		n.WantNext(Orders0, 3)
 		if _, head := n.StateOf(t, bridge.StateQuery{TP: Orders0, Prefix: true}); head != n.Head() {
 			t.Errorf("the state ends at %v, and the ledger at %v", head, n.Head())

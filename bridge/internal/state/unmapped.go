@@ -111,6 +111,7 @@ func (s *Service) Warnings() (out []port.TopicWarning) {
 		if t.serving() == nil { // The build is not complete, and later records may still resolve the problem.
 			continue
 		}
+		out = append(out, t.skippedWarnings()...)
 		if counts, _ := t.indexes[0].size(); counts.TiedConflicts > 0 {
 			out = append(out, port.TopicWarning{Topic: t.topic, Message: fmt.Sprintf(tiedWarning, t.topic)})
 		}

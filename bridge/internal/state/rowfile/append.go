@@ -17,6 +17,9 @@ type Batch struct {
 	From      port.Offset
 	To        Checkpoint
 	Records   []port.Record
+	// [SkippedFrom, SkippedTo) has records that lists lack because they could not be read. It is usually empty, and the
+	// file does not store it.
+	SkippedFrom, SkippedTo port.Offset
 }
 
 // maxBytes returns an upper bound on the disk space that the batch's rows take.
