@@ -410,11 +410,15 @@ func (f *Feed) outOfRange(ctx context.Context, fl flight) {
 	if err == nil {
 		hi, err = f.offsets.logEnd(ctx, fl.p.tp)
 	}
+	var leader bridge.LeaderEpoch
+	if err == nil {
+		leader, err = f.offsets.currentEpoch(ctx, fl.req)
+	}
 	// Kafka gives the same error if its leader epoch is lower than that of the last record that was
 	// read. Then the log was restored from a backup, or the topic was created again and has no id
 	// that would show it. All records of the current epoch are new. So the logs differ from the end
 	// of the previous epoch on, or from the log's start if there is no previous epoch.
-	if leader := bridge.LeaderEpoch(fl.req.Epoch); err == nil && leader >= 0 && leader < fl.req.Last {
+	if err == nil && leader >= 0 && leader < fl.req.Last {
 		var end bridge.Offset
 		if leader, end, err = f.offsets.EpochEnd(ctx, fl.p.tp, leader-1); err == nil {
 			f.diverged(fl, &wire.PartitionResponse{Leader: leader, LeaderEnd: max(end, lo)})

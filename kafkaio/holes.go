@@ -211,8 +211,12 @@ func (f *Feed) pastHole(ctx context.Context, req wire.PartitionRequest, end brid
 	if !f.offsets.holes.empty(ctx, req, end) {
 		return req.Offset, bridge.NoLeaderEpoch, nil
 	}
+	current, err := f.offsets.currentEpoch(ctx, req)
+	if err != nil {
+		return req.Offset, bridge.NoLeaderEpoch, err
+	}
 	leader = bridge.NoLeaderEpoch
-	for lo, hi := req.Last, bridge.LeaderEpoch(req.Epoch); req.Last >= 0 && lo <= hi; {
+	for lo, hi := req.Last, current; req.Last >= 0 && lo <= hi; {
 		mid := lo + (hi-lo)/2
 		found, until, err := f.offsets.EpochEnd(ctx, req.TP, mid)
 		switch {

@@ -13,11 +13,15 @@ import (
 
 // Metadata, versions 5 to 12 (see versions.go). It has leader epochs since version 7 and topic
 // ids since version 10. The encoding is flexible since version 9.
+//
+// Before version 9 (Kafka 2.4), the epoch may be outdated for as long as a reassignment runs, and the leader then
+// refuses requests that have it (KAFKA-9212). So it is ignored, as Kafka's own client does.
 const (
-	metadataMin    = 5
-	metadataEpochs = 7
-	metadataIDs    = 10
-	metadataMax    = 12
+	metadataMin            = 5
+	metadataEpochs         = 7
+	metadataReliableEpochs = 9
+	metadataIDs            = 10
+	metadataMax            = 12
 )
 
 // provisionalClusterID is what older versions of Redpanda report until a new cluster has its id.
@@ -45,12 +49,19 @@ type PartitionAnswer struct {
 	Index  int32
 	code   int16
 	Leader int32 // node id; -1: none
-	Epoch  int32 // -1: the broker does not say
+	Epoch  int32 // -1: the broker does not say, or not reliably
 }
 
 // Metadata asks for topics by name, or for all if names is nil. It never creates a topic.
 func (w *Conn) Metadata(ctx context.Context, names []string) (ClusterMeta, error) {
 	return w.metadata(ctx, names, false)
+}
+
+// UsesZooKeeper reports whether the broker gets its metadata from a controller that uses ZooKeeper. Only such
+// brokers accept that controller's requests.
+func (w *Conn) UsesZooKeeper() bool {
+	_, accepts := w.versions[protocol.UpdateMetadata]
+	return accepts
 }
 
 // MayWrite asks which of the topics our user may write to. The answer lacks those for which Kafka
@@ -136,8 +147,10 @@ func decodeMetadata(body []byte, version int16) (ClusterMeta, error) {
 		t.Internal = d.i8() != 0
 		for p := d.array(17); p > 0 && d.err == nil; p-- {
 			a := PartitionAnswer{code: d.i16(), Index: d.i32(), Leader: d.i32(), Epoch: -1}
-			if version >= metadataEpochs {
+			if version >= metadataReliableEpochs {
 				a.Epoch = d.i32()
+			} else if version >= metadataEpochs {
+				d.i32()
 			}
 			for range 3 { // replicas, in sync, offline
 				d.next(4 * d.array(4))

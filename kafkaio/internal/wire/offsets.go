@@ -30,7 +30,7 @@ type LogAsk struct {
 
 // LogAnswer is the leader's answer.
 type LogAnswer struct {
-	Leader    bridge.LeaderEpoch // the highest epoch up to the requested one
+	Leader    bridge.LeaderEpoch // the highest epoch up to the requested one; for TimeLatest, the current one
 	Offset    bridge.Offset      // -1: none
 	Timestamp int64              // of the record that AskTime has found; -1: none
 	Err       error              // a kafka.Error
@@ -85,8 +85,8 @@ func decodeListOffsets(body []byte) (map[bridge.TopicPartition]LogAnswer, error)
 			part, code := d.i32(), d.i16()
 			timestamp := d.i64()
 			off := bridge.Offset(d.i64())
-			d.i32() // leader epoch
-			out[bridge.TopicPartition{Topic: topic, Partition: part}] = LogAnswer{Offset: off, Timestamp: timestamp, Err: KafkaError(code)}
+			leader := bridge.LeaderEpoch(d.i32())
+			out[bridge.TopicPartition{Topic: topic, Partition: part}] = LogAnswer{Leader: leader, Offset: off, Timestamp: timestamp, Err: KafkaError(code)}
 		}
 	}
 	return out, d.err
