@@ -14,7 +14,11 @@ import (
 // topic has one replica for each broker, but at most three. configs may be nil.
 func (c *Cluster) CreateTopic(name string, partitions int, configs map[string]string) {
 	c.t.Helper()
-	c.must(c.admin().CreateTopic(context.Background(), name, partitions, -1, configs))
+	copies := -1
+	if isKafka2(c.k.options.Version) { // Before 2.4, a request cannot ask for the brokers' default.
+		copies = min(c.k.options.Brokers, 3)
+	}
+	c.must(c.admin().CreateTopic(context.Background(), name, partitions, copies, configs))
 }
 
 // AddPartitions raises a topic's number of partitions to total, and waits like

@@ -41,6 +41,8 @@ type Options struct {
 	SASL    bool              // adds the listeners of SASLBrokers and TLSBrokers
 	// ClusterID is 16 bytes in base64, for a test that needs two clusters with different ids.
 	ClusterID string
+	// ZooKeeper replaces KRaft, and chooses the cluster id itself. Kafka 2 always has it, and Kafka 4 cannot.
+	ZooKeeper bool
 }
 
 // Cluster is a real Kafka, together with the test that uses it.
@@ -63,14 +65,15 @@ type Cluster struct {
 // cluster is the part that all views of one Kafka share.
 type cluster struct {
 	// Set once.
-	external []string // TIDEWIRE_TEST_BROKERS; if set, the fields below are not
-	source   *source
-	dir      string
-	options  Options
-	nodes    []*node
-	certs    certFiles
-	training bool // may write a class archive, see archive.go
-	jvm      []string
+	external  []string // TIDEWIRE_TEST_BROKERS; if set, the fields below are not
+	source    *source
+	dir       string
+	options   Options
+	nodes     []*node
+	zookeeper *node // nil with KRaft
+	certs     certFiles
+	training  bool // may write a class archive, see archive.go
+	jvm       []string
 
 	mu sync.Mutex // guards node.proc
 }
@@ -91,7 +94,7 @@ func Start(t testing.TB, o Options) *Cluster {
 	t.Helper()
 	external := externalBrokers(t)
 	if external != nil {
-		if o.SASL || o.Brokers > 1 || len(o.Config) > 0 {
+		if o.SASL || o.ZooKeeper || o.Brokers > 1 || len(o.Config) > 0 {
 			t.Skipf("REAL KAFKA NOT RUN: %s is set, and this test needs a Kafka of its own (%+v)", envBrokers, o)
 		}
 		return At(t, external)
@@ -220,8 +223,13 @@ func (k *cluster) start() error {
 		n.log = filepath.Join(k.dir, "broker"+strconv.Itoa(i)+".log")
 		k.nodes = append(k.nodes, n)
 	}
+	if k.options.ZooKeeper || isKafka2(k.options.Version) {
+		if err := k.startZooKeeper(); err != nil {
+			return err
+		}
+	}
 	for _, n := range k.nodes {
-		if err := k.source.layOut(n.dir, cmp.Or(k.options.ClusterID, clusterID), n.id, k.properties(n)); err != nil {
+		if err := k.layOut(n, cmp.Or(k.options.ClusterID, clusterID)); err != nil {
 			return err
 		}
 	}
@@ -273,6 +281,9 @@ func (k *cluster) kill() {
 		if p := k.process(n); p != nil {
 			wg.Go(p.kill)
 		}
+	}
+	if k.zookeeper != nil && k.process(k.zookeeper) != nil {
+		wg.Go(k.process(k.zookeeper).kill)
 	}
 	wg.Wait()
 }

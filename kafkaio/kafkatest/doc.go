@@ -16,7 +16,8 @@
 //
 // Otherwise the test is skipped with a line that starts with "REAL KAFKA NOT RUN", or fails if
 // TIDEWIRE_TEST_KAFKA=required. TIDEWIRE_TEST_KAFKA=off always skips it.
-// TIDEWIRE_TEST_KAFKA_VERSIONS=3.9 or =4 limits [Versions].
+// TIDEWIRE_TEST_KAFKA_VERSIONS=3.9 or =4 limits [Versions]. It may also name a line of Kafka 2 in
+// testdata/kafka/versions, which runs with ZooKeeper.
 //
 // # Independence
 //

@@ -71,6 +71,9 @@ func (k *cluster) properties(n *node) string {
 		"num.io.threads":                                              "4",
 		"background.threads":                                          "4",
 	}
+	if k.zookeeper != nil {
+		k.useZooKeeper(p, n)
+	}
 	if k.options.SASL {
 		p["listeners"] += ",SASL://" + loopback(n.sasl) + ",MTLS://" + loopback(n.mtls)
 		p["advertised.listeners"] += ",SASL://" + loopback(n.sasl) + ",MTLS://" + loopback(n.mtls)

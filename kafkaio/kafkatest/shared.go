@@ -52,7 +52,7 @@ func stopShared() {
 }
 
 // Shared returns the cluster that all tests of this binary share for a version. It has one broker
-// with the listeners of [Options.SASL], and is started on first use. The binary's TestMain must use
+// with the listeners of [Options.SASL], unless it is a Kafka 2, and is started on first use. The binary's TestMain must use
 // [Main].
 //
 // A test must take its topic and group names from [Topic], and leave the broker running. A test
@@ -83,6 +83,9 @@ func SharedSASL(t testing.TB, version string) *Cluster {
 	t.Helper()
 	c := Shared(t, version)
 	c.ownOnly("use TLS and SASL")
+	if !c.k.options.SASL {
+		t.Skipf("REAL KAFKA NOT RUN: the shared Kafka %s has no TLS and SASL", version)
+	}
 	return c
 }
 
@@ -108,7 +111,7 @@ func startShared(t testing.TB, version string) *sharedCluster {
 	begin := time.Now()
 	// Nobody restarts a shared broker, so its session may last longer than any pause of a busy
 	// machine. When it expires, the controller fences the broker and nobody can read for seconds.
-	s.k, s.err = start(Options{Version: version, SASL: true, Config: map[string]string{"broker.session.timeout.ms": "60000"}}, dir, true)
+	s.k, s.err = start(Options{Version: version, SASL: !isKafka2(version), Config: map[string]string{"broker.session.timeout.ms": "60000"}}, dir, true)
 	if s.err == nil {
 		t.Logf("shared Kafka %s ready after %v", version, time.Since(begin).Round(time.Millisecond))
 	}

@@ -60,12 +60,18 @@ trap 'rm -rf "$work"' EXIT
 
 # fetch RELEASE puts its jars into $work/jars.
 fetch() {
-  local release=$1 log4j1=
-  # Both lines log through slf4j, bound to its simplest logger, which writes to
-  # stderr and is set with system properties. Kafka 3 also wants log4j 1 to be
-  # there (reload4j is its maintained successor).
-  if [[ ${release%%.*} -lt 4 ]]; then
-    log4j1='<dependency><groupId>ch.qos.reload4j</groupId><artifactId>reload4j</artifactId><version>1.2.25</version></dependency>'
+  local release=$1 major minor scala=2.13 more=
+  IFS=. read -r major minor _ <<<"$release"
+  # All lines log through slf4j, bound to its simplest logger, which writes to
+  # stderr and is set with system properties. Before Kafka 4, log4j 1 must also
+  # be there (reload4j is its maintained successor).
+  if ((major < 4)); then
+    more+='<dependency><groupId>ch.qos.reload4j</groupId><artifactId>reload4j</artifactId><version>1.2.25</version></dependency>'
+  fi
+  # These releases lack a build for Scala 2.13, or their ZooKeeper client cannot connect on Java 17.
+  if ((major == 2 && minor < 5)); then
+    scala=2.12
+    more+='<dependency><groupId>org.apache.zookeeper</groupId><artifactId>zookeeper</artifactId><version>3.5.9</version></dependency>'
   fi
   rm -rf "$work/jars"
   cat >"$work/pom.xml" <<POM
@@ -76,17 +82,18 @@ fetch() {
   <version>1</version>
   <packaging>pom</packaging>
   <dependencies>
-    <dependency><groupId>org.apache.kafka</groupId><artifactId>kafka_2.13</artifactId><version>$release</version></dependency>
+    <dependency><groupId>org.apache.kafka</groupId><artifactId>kafka_$scala</artifactId><version>$release</version></dependency>
     <dependency><groupId>org.apache.kafka</groupId><artifactId>kafka-tools</artifactId><version>$release</version>
       <exclusions><exclusion><groupId>org.slf4j</groupId><artifactId>slf4j-reload4j</artifactId></exclusion></exclusions></dependency>
     <dependency><groupId>org.slf4j</groupId><artifactId>slf4j-simple</artifactId><version>1.7.36</version></dependency>
-    $log4j1
+    $more
   </dependencies>
 </project>
 POM
   (cd "$work" && mvn -q -B -Dstyle.color=never dependency:copy-dependencies \
     -DincludeScope=runtime -DoutputDirectory="$work/jars") >"$work/maven.log" 2>&1 || return 1
-  compgen -G "$work/jars/kafka_2.13-$release.jar" >/dev/null
+  rm -f "$work"/jars/{slf4j-log4j12,log4j-1}*.jar # Kafka 2 brings a second logger.
+  compgen -G "$work/jars/kafka_$scala-$release.jar" >/dev/null
 }
 
 for release in $releases; do
