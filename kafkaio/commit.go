@@ -362,8 +362,7 @@ func (c *committer) fetch(ctx context.Context, tps []bridge.TopicPartition) (map
 		for _, p := range t.Partitions {
 			tp := bridge.TopicPartition{Topic: t.Name, Partition: p.PartitionIndex}
 			switch {
-			case kafka.Error(p.ErrorCode) == kafka.UnknownTopicOrPartition:
-			case p.ErrorCode != 0:
+			case p.ErrorCode != 0: // Even an unknown partition may have a commit, if the broker has just started.
 				err := fmt.Errorf("%s: %w", tp, kafka.Error(p.ErrorCode))
 				c.dropIfMoved(err)
 				return nil, err

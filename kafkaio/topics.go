@@ -36,8 +36,9 @@ type Topics struct {
 	sought     map[string]bridge.TopicID // see seek
 
 	// Owned by Run.
-	reported map[string]bridge.TopicMeta // the topics that the listener got last
-	missing  map[string]missing          // by entry of the configuration
+	reported   map[string]bridge.TopicMeta // the topics that the listener got last
+	missing    map[string]missing          // by entry of the configuration
+	emptySince time.Time                   // see confirmFirst
 }
 
 var _ bridge.TopicIDs = (*Topics)(nil)
@@ -138,8 +139,12 @@ func (t *Topics) OnChange(fn func()) {
 
 // handleAnswer is the poller's metadataHandler. It asks about what the answer leaves open, gives all of
 // it to the classifier, and announces the result.
-func (t *Topics) handleAnswer(ctx context.Context, conn *wire.Conn, m wire.ClusterMeta, asked time.Time) (answerSummary, error) {
-	err := t.askAgain(ctx, conn, &m)
+func (t *Topics) handleAnswer(ctx context.Context, conn *wire.Conn, m wire.ClusterMeta, req metadataRequest) (answerSummary, error) {
+	err := t.confirmFirst(ctx, conn, &m, req)
+	if err != nil {
+		return answerSummary{}, err
+	}
+	err = t.askAgain(ctx, conn, &m)
 	if err != nil {
 		return answerSummary{}, err
 	}
@@ -154,7 +159,7 @@ func (t *Topics) handleAnswer(ctx context.Context, conn *wire.Conn, m wire.Clust
 	}
 
 	t.mu.Lock()
-	summary := t.classifier.update(m, revealed, asked)
+	summary := t.classifier.update(m, revealed, req)
 	wire.Learn(t.client, t.classifier.brokers, conn.Addr())
 	wire.LearnClusterID(t.client, m.ClusterID)
 	changed := slices.Clone(t.changed)
@@ -162,6 +167,7 @@ func (t *Topics) handleAnswer(ctx context.Context, conn *wire.Conn, m wire.Clust
 	for _, fn := range changed {
 		fn()
 	}
+	m.Topics = t.classifier.withAbsent(m.Topics)
 	t.reportMissing(m)
 	return summary, nil
 }

@@ -14,7 +14,7 @@ import (
 //
 // An answer may come from a broker that is behind. So as long as a topic keeps its id:
 //
-//  1. It is dropped only after maxMisses answers without it, and never while it is hidden.
+//  1. It is dropped only after an absence (topics_absent.go), and never while it is hidden.
 //  2. Its number of partitions never falls.
 //  3. A leader is replaced by one of an older epoch only after maxStale such answers.
 type topicClassifier struct {
@@ -36,7 +36,7 @@ type topicClassifier struct {
 }
 
 const (
-	// maxMisses is after how many answers in a row without a topic the topic counts as deleted. One
+	// maxMisses is after how many answers in a row without a topic it is reported as missing. One
 	// is not enough: a broker that has just started, or is behind, knows fewer topics.
 	maxMisses = 2
 	// maxStale is how many answers in a row with an older leader epoch are ignored. After that the
@@ -59,7 +59,7 @@ type topicState struct {
 	id          bridge.TopicID
 	partitions  int32
 	internal    bool
-	misses      int
+	absence     absence
 	hidden      bool
 	hiddenUntil int64 // see bridge.TopicMeta
 }
@@ -73,9 +73,9 @@ func newTopicClassifier(cfg TopicsConfig) topicClassifier {
 	}
 }
 
-// update applies the answer to a request that was sent at the time asked. Its topics have passed through
+// update applies the answer to a request. Its topics have passed through
 // markHidden, and revealed is the result of the method of that name.
-func (c *topicClassifier) update(m wire.ClusterMeta, revealed map[string]int64, asked time.Time) answerSummary {
+func (c *topicClassifier) update(m wire.ClusterMeta, revealed map[string]int64, req metadataRequest) answerSummary {
 	first := c.initial == nil
 	if first {
 		c.initial = map[string]bridge.TopicID{}
@@ -93,8 +93,11 @@ func (c *topicClassifier) update(m wire.ClusterMeta, revealed map[string]int64, 
 		if a.Code == wire.TopicMissing || !c.wanted(a) {
 			continue
 		}
-		seen[a.Name] = true
 		c.ids[a.Name] = a.ID
+		if s, known := c.topics[a.Name]; known && s.lacksPartitions(a) {
+			continue
+		}
+		seen[a.Name] = true
 		if first && a.Code != wire.TopicHidden {
 			c.initial[a.Name] = a.ID
 		}
@@ -103,24 +106,16 @@ func (c *topicClassifier) update(m wire.ClusterMeta, revealed map[string]int64, 
 			summary.mayBeStale = summary.mayBeStale || hasStaleLeader
 		}
 		if s, known := c.topics[a.Name]; known {
-			s.hidden = a.Code == wire.TopicHidden
+			s.hidden, s.absence = a.Code == wire.TopicHidden, absence{}
 			c.topics[a.Name] = s
 		}
 	}
-	for name, s := range c.topics {
-		if seen[name] {
-			continue
-		}
-		if s.misses++; s.misses < maxMisses {
-			c.topics[name], summary.mayBeStale = s, true
-			continue
-		}
-		delete(c.topics, name)
-		for p := range s.partitions {
-			delete(c.leaders, bridge.TopicPartition{Topic: name, Partition: p})
+	for name := range c.topics {
+		if !seen[name] && c.extendAbsence(name, req) {
+			summary.mayBeStale = true
 		}
 	}
-	c.rememberAnswer(m, asked)
+	c.rememberAnswer(m, req.asked)
 	return summary
 }
 
@@ -131,16 +126,14 @@ func (c *topicClassifier) wanted(a wire.TopicAnswer) bool {
 // updateTopic updates one topic, and reports whether it has ignored a leader of an older epoch.
 func (c *topicClassifier) updateTopic(a wire.TopicAnswer, brokers map[int32]string, hiddenUntil int64) (hasStaleLeader bool) {
 	s, known := c.topics[a.Name]
-	if known && s.id != a.ID {
-		for p := range s.partitions {
-			delete(c.leaders, bridge.TopicPartition{Topic: a.Name, Partition: p})
-		}
-		known = false
+	// After an absence, a topic without an id may be another one, whose leader epochs start again.
+	if known && (s.id != a.ID || s.id.IsZero() && s.absence.answers >= maxMisses) {
+		c.forgetLeaders(a.Name, s.partitions)
 	}
+	known = known && s.id == a.ID
 	if !known {
 		s = topicState{id: a.ID, internal: a.Internal, hiddenUntil: hiddenUntil}
 	}
-	s.misses = 0
 	for _, p := range a.Partitions {
 		if p.Index < 0 || p.Index >= maxPartitions {
 			continue

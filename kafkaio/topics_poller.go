@@ -33,13 +33,21 @@ type metadataPoller struct {
 	addr           string        // of the last connection
 	dialled        time.Time     // when conn was opened
 	last           answerSummary // zero before the first answer
+	hasFailed      bool          // the last request has failed, if only on a connection that was closed
 	outage         outageLog
 	featuresLogged bool // logged that Kafka does not report truncated logs
 }
 
-// A metadataHandler processes the answer to a request that was sent at the time asked. It may send
-// follow-up requests on conn. If it fails, the whole request counts as failed.
-type metadataHandler func(ctx context.Context, conn *wire.Conn, m wire.ClusterMeta, asked time.Time) (answerSummary, error)
+// A metadataRequest says how a request relates to the last successful one.
+type metadataRequest struct {
+	asked          time.Time
+	isSameConn     bool
+	followsFailure bool // A request has failed in between, if only because its connection was closed.
+}
+
+// A metadataHandler processes the answer to a request. It may send follow-up requests on conn. If it
+// fails, the whole request counts as failed.
+type metadataHandler func(ctx context.Context, conn *wire.Conn, m wire.ClusterMeta, req metadataRequest) (answerSummary, error)
 
 // answerSummary is what the poller must know of an answer to plan the next request.
 type answerSummary struct {
@@ -204,6 +212,7 @@ var errStarting = errors.New("the broker has just started and does not know the 
 
 func (p *metadataPoller) askOnce(ctx context.Context) (err error) {
 	defer func() {
+		p.hasFailed = err != nil
 		if err != nil {
 			p.disconnect()
 		}
@@ -218,7 +227,7 @@ func (p *metadataPoller) askOnce(ctx context.Context) (err error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, metadataTimeout)
 	defer cancel()
-	asked := time.Now()
+	req := metadataRequest{asked: time.Now(), isSameConn: !fresh, followsFailure: p.hasFailed}
 	m, err := p.conn.Metadata(ctx, p.names)
 	isFirstAnswer := p.last.brokers == 0
 	if fresh && isFirstAnswer && wire.ConfigOf(p.client).SASL == nil { // After a first answer, the cause is a broker that stops.
@@ -230,7 +239,7 @@ func (p *metadataPoller) askOnce(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	summary, err := p.handle(ctx, p.conn, m, asked)
+	summary, err := p.handle(ctx, p.conn, m, req)
 	if err != nil {
 		return err
 	}

@@ -78,13 +78,14 @@ const beyondAnyEnd port.Offset = 1 << 50
 // fetchLogEnds asks Kafka for the log end offsets, which include records that no consumer can read yet.
 //
 // An authorization error is no outage: the table goes on changing, and the other topics still arrive. So it
-// counts as lag. It gives end offsets that are out of reach until a later answer lowers them.
+// counts as lag. It gives end offsets that are out of reach until a later answer lowers them. The same goes for a
+// topic that Kafka calls unknown, because it may have been deleted.
 func (g *generation) fetchLogEnds() (*offsetBounds, error) {
 	at := time.Now()
 	ctx, cancel := context.WithTimeout(g.ctx, replica.ResolveTimeout)
 	defer cancel()
 	ends, err := g.fetchOffsets(ctx, g.svc.cfg.Offsets.End)
-	if errors.Is(err, port.ErrMayNotRead) {
+	if errors.Is(err, port.ErrMayNotRead) || errors.Is(err, port.ErrNoTopic) {
 		return &offsetBounds{at: at, ends: slices.Repeat([]port.Offset{beyondAnyEnd}, len(ends))}, nil
 	}
 	return &offsetBounds{at: at, ends: ends}, err

@@ -223,7 +223,7 @@ func TestDeletedTopicDoesNotStopAFailover(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(30 * time.Second)
+		time.Sleep(time.Minute)
 		c.restartAllWith(mirror, "mirror")
 		plans, failure := c.nodes[0].changeWithPlans("/admin/failover", admin.KafkaChange{To: "mirror"})
 		if failure != "" || len(plans) != 1 {

@@ -1,0 +1,218 @@
+package kafkaio
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
+
+	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/internal/testutil/simnet"
+	"github.com/tidewire/tidewire/kafkaio/internal/wire"
+	"github.com/tidewire/tidewire/kafkaio/kafkatest"
+)
+
+// A startingBroker answers requests for metadata as one with ZooKeeper does around a restart.
+type startingBroker struct {
+	isDown, isEmpty atomic.Bool
+}
+
+func newStartingBroker(k *kafkatest.FakeCluster) *startingBroker {
+	b := &startingBroker{}
+	k.ControlKey(int16(kmsg.Metadata), func(req kmsg.Request) (kmsg.Response, error, bool) {
+		k.KeepControl()
+		if b.isDown.Load() {
+			return nil, errors.New("down"), true
+		}
+		res := metadataOfOneBroker(k, req)
+		for _, asked := range req.(*kmsg.MetadataRequest).Topics {
+			code := wire.TopicMissing
+			if asked.Topic == nil {
+				code = kerr.UnknownTopicID.Code
+			}
+			res.Topics = append(res.Topics, kmsg.MetadataResponseTopic{ErrorCode: code, Topic: asked.Topic, TopicID: asked.TopicID})
+		}
+		if !b.isEmpty.Load() {
+			return nil, nil, false
+		}
+		return res, nil, true
+	})
+	return b
+}
+
+func (r *rig) wantListed(when, topic string, want bool) {
+	r.t.Helper()
+	if _, got := r.meta(topic); got != want {
+		r.t.Fatalf("%s, the topic is listed: %v", when, got)
+	}
+}
+
+func TestTopicsSurviveARestartOfKafka(t *testing.T) {
+	for name, versions := range map[string]*kversion.Versions{"with ids": kversion.Stable(), "without": kversion.V2_1_0()} {
+		for _, selectors := range []string{"a", "/a.*/"} {
+			t.Run(fmt.Sprint(name, " ", selectors), func(t *testing.T) {
+				simnet.Bubble(t, func(t *testing.T) {
+					k := kafkatest.Fake(t, kfake.SeedTopics(2, "a"), kfake.MaxVersions(versions))
+					broker := newStartingBroker(k)
+					r := newRig(t, k.Brokers(), selectors)
+					// The second start fails, and the time until the third does not count.
+					for _, succeeds := range []bool{true, false, true} {
+						broker.isDown.Store(true)
+						time.Sleep(2 * deletedAfterOutage)
+						broker.isEmpty.Store(true)
+						broker.isDown.Store(false)
+						time.Sleep(2 * time.Minute)
+						broker.isEmpty.Store(!succeeds)
+						time.Sleep(2 * defaultTopicsInterval)
+					}
+					r.until("the topics", func() bool { return len(r.metas) > 0 })
+					if len(r.metas) != 1 || r.logs.Count("correct TIDEWIRE_KAFKA_TOPICS") > 0 {
+						t.Errorf("the listener got %+v", r.metas)
+					}
+
+					broker.isDown.Store(true)
+					time.Sleep(time.Minute)
+					must(t, k.DeleteTopic("a"))
+					broker.isDown.Store(false)
+					time.Sleep(deletedAfterOutage + 3*defaultTopicsInterval)
+					r.wantListed("after a deletion during an outage", "a", false)
+				})
+			})
+		}
+	}
+}
+
+// However often Kafka is asked, only time turns an unknown topic into a deleted one. A misspelt name needs none.
+func TestDeletionIsNoticedAfterAWhile(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		k := kafkatest.Fake(t, kfake.SeedTopics(1, "a"))
+		r := newRig(t, k.Brokers(), "a,misspelt")
+		if _, err := r.topics.TopicID(t.Context(), "misspelt"); !errors.Is(err, bridge.ErrNoTopic) || len(r.topics.Missing()) != 1 {
+			t.Errorf("a misspelt topic: %v, missing: %v", err, r.topics.Missing())
+		}
+		must(t, k.DeleteTopic("a"))
+		for began := time.Now(); time.Since(began) < deletedAfter-time.Second; {
+			refresh(t, r.topics)
+		}
+		r.wantListed("at first", "a", true)
+		time.Sleep(2 * defaultTopicsInterval)
+		r.wantListed("later", "a", false)
+		if len(r.topics.Missing()) == 0 {
+			t.Error("nothing is missing")
+		}
+	})
+}
+
+// Subscriptions cannot continue with fewer partitions, so the listener must see the deletion.
+func TestSmallerTopicEndsAnAbsence(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		k := kafkatest.Fake(t, kfake.SeedTopics(2, "a"))
+		r := newRig(t, k.Brokers(), "a")
+		must(t, k.DeleteTopic("a"))
+		time.Sleep(2*defaultTopicsInterval + time.Second)
+		must(t, k.CreateTopic("a", 1, nil))
+		time.Sleep(2 * defaultTopicsInterval)
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		if len(r.metas) != 3 || len(r.metas[1]) != 0 || r.metas[2]["a"].Partitions != 1 {
+			t.Errorf("the listener got %+v", r.metas)
+		}
+	})
+}
+
+// Without ids, a topic that is created again can only be told from the old one by the deletion in between, or by its size.
+func TestTopicWithoutAnIDThatIsCreatedAgain(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		k := kafkatest.Fake(t, kfake.SeedTopics(3, "a"), kfake.MaxVersions(kversion.V2_5_0()))
+		r := newRig(t, k.Brokers(), "a")
+		must(t, k.DeleteTopic("a"))
+		time.Sleep(3 * defaultTopicsInterval)
+		r.wantListed("after a deletion at a broker that has not restarted", "a", false)
+
+		for _, partitions := range []int32{2, 1} {
+			must(t, k.CreateTopic("a", partitions, nil))
+			time.Sleep(4 * defaultTopicsInterval)
+			if m, _ := r.meta("a"); m.Partitions != partitions {
+				t.Errorf("%d partitions, want %d", m.Partitions, partitions)
+			}
+			must(t, k.DeleteTopic("a"))
+		}
+	})
+}
+
+// A topic that the first answer lacks would later count as new, and be read from its first record.
+func TestNodeThatStartsTogetherWithKafka(t *testing.T) {
+	for name, tc := range map[string]struct {
+		usesZooKeeper bool
+		emptyFor      time.Duration
+		selectors     string
+		wantWait      time.Duration
+	}{
+		"a name":              {true, 10 * time.Second, "a", 10 * time.Second},
+		"a pattern":           {true, 10 * time.Second, "/a.*/", 10 * time.Second},
+		"a misspelt name":     {true, 0, "b", 0},
+		"an empty Kafka":      {true, time.Hour, "a", deletedAfter},
+		"an empty KRaft node": {false, time.Hour, "a", 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simnet.Bubble(t, func(t *testing.T) {
+				k := kafkatest.Fake(t, kfake.SeedTopics(1, "a"))
+				if tc.usesZooKeeper {
+					advertiseZooKeeper(t, k)
+				}
+				broker := newStartingBroker(k)
+				broker.isEmpty.Store(tc.emptyFor > 0)
+				defer time.AfterFunc(tc.emptyFor, func() { broker.isEmpty.Store(false) }).Stop()
+				began := time.Now()
+				r := newRig(t, k.Brokers(), tc.selectors)
+				r.until("the topics", func() bool { return len(r.metas) > 0 })
+				if waited := time.Since(began); waited < tc.wantWait || waited > tc.wantWait+2*time.Second {
+					t.Errorf("the first list came after %v", waited)
+				}
+				if m, _ := r.meta("a"); m.Initial != (tc.wantWait == tc.emptyFor && tc.emptyFor > 0) {
+					t.Errorf("the first list has %+v", m)
+				}
+			})
+		})
+	}
+}
+
+// advertiseZooKeeper adds a request of ZooKeeper's controller to those that a broker supports.
+func advertiseZooKeeper(t *testing.T, k *kafkatest.FakeCluster) {
+	client := kafkatest.NewProducer(t, k.Brokers()).Client
+	supported, err := kmsg.NewPtrApiVersionsRequest().RequestWith(t.Context(), client)
+	must(t, err)
+	client.Close()
+	k.ControlKey(int16(kmsg.ApiVersions), func(req kmsg.Request) (kmsg.Response, error, bool) {
+		k.KeepControl()
+		res := req.ResponseKind().(*kmsg.ApiVersionsResponse)
+		res.ApiKeys = append([]kmsg.ApiVersionsResponseApiKey{{ApiKey: int16(kmsg.UpdateMetadata)}}, supported.ApiKeys...)
+		return res, nil, true
+	})
+}
+
+// Without its commit, a partition would start at the end of its log.
+func TestUnknownPartitionMayHaveACommit(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		k := kafkatest.Fake(t, kfake.SeedTopics(1, "a"))
+		k.ControlKey(int16(kmsg.OffsetFetch), func(req kmsg.Request) (kmsg.Response, error, bool) {
+			res := req.ResponseKind().(*kmsg.OffsetFetchResponse)
+			res.Topics = []kmsg.OffsetFetchResponseTopic{{Topic: "a", Partitions: []kmsg.OffsetFetchResponseTopicPartition{{Offset: -1, ErrorCode: wire.TopicMissing}}}}
+			return res, nil, true
+		})
+		commits := newCommitter(GroupConfig{Client: newRig(t, k.Brokers(), "a").client, GroupID: "g"})
+		defer commits.close()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		if got, err := commits.fetch(ctx, []bridge.TopicPartition{tp("a", 0)}); err == nil {
+			t.Errorf("the commits are %v", got)
+		}
+	})
+}
