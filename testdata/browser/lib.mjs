@@ -35,12 +35,13 @@ export class It {
     return context;
   }
 
-  // page opens a page. An error of the page is a problem of the scenario.
+  // page opens a page. An error of the page, or a warning about its subject or filter, is a problem of the scenario.
   async page(context, address) {
     const page = await context.newPage();
     page.on('pageerror', (err) => this.problem(`an error in the page: ${err.stack ?? err}`));
     page.on('console', (m) => {
       if (m.type() === 'error' && !/net::ERR|WebSocket connection to|Failed to load resource/.test(m.text())) this.problem(`the page complains: ${m.text()}`);
+      if (m.type() === 'warning' && /^tidewire: .*\b(subject|filter)s?\b/i.test(m.text())) this.problem(`the client warns: ${m.text()}`);
     });
     page.on('dialog', (d) => { this.problem(`the page shows a dialog: ${d.message()}`); d.dismiss(); });
     if (address) await page.goto(address);

@@ -19,4 +19,14 @@ export async function run(it) {
   await page.getByRole('link', { name: 'Log out' }).click();
   const bens = await logIn('ben');
   it.check(bens.join() === '<b>chair: new', `ben sees ${bens}`);
+
+  // These have no orders, and ids as identity providers make them. A warning would be a problem of the page.
+  for (const user of it.args.newUsers) {
+    await page.getByRole('link', { name: 'Log out' }).click();
+    let isLive = false;
+    page.once('websocket', (ws) => ws.on('framereceived', ({ payload }) => { isLive ||= payload.includes('"op":"live"'); }));
+    await page.getByLabel('Name').fill(user);
+    await page.getByRole('button', { name: 'Log in' }).click();
+    await it.settles((check) => check(isLive, `the list of ${user} does not become live`));
+  }
 }

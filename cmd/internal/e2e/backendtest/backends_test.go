@@ -19,6 +19,7 @@ import (
 	"github.com/tidewire/tidewire/cmd/internal/e2e/nodetest"
 	"github.com/tidewire/tidewire/internal/child"
 	"github.com/tidewire/tidewire/internal/testutil/tokentest"
+	"github.com/tidewire/tidewire/internal/testutil/userids"
 	"github.com/tidewire/tidewire/internal/wait"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 )
@@ -93,7 +94,7 @@ func (s *stage) run(show string) {
 	s.ask(app, show, "b", `{"book":1}`, `{"left":7}`)
 
 	// The same id from another user is another request.
-	s.ask(s.client(s.user+"'s friend"), show, "a", `{"book":1}`, `{"left":6}`)
+	s.ask(s.client(userids.Auth0+s.group), show, "a", `{"book":1}`, `{"left":6}`)
 	s.ask(app, show, "c", `{"book":7}`, `{"refused":"Too few seats are left."}`)
 
 	header := func(key, value string) kgo.RecordHeader { return kgo.RecordHeader{Key: key, Value: []byte(value)} }
@@ -162,7 +163,7 @@ func (s *stage) start(stdout io.Writer) *child.Process {
 func (s *stage) client(user string) *tidewire.Client {
 	claims := tokentest.Claims{"sub": user, "exp": time.Now().Add(time.Hour).Unix()}
 	token := tokentest.HS256(secret, claims)
-	client, err := tidewire.New(tidewire.Config{Nodes: s.nodes, Token: token, Replies: tidewire.Subject("replies", user)})
+	client, err := tidewire.New(tidewire.Config{Nodes: s.nodes, Token: token, Replies: tidewire.Subject("replies", user), OnWarning: nodetest.WantNoAdvice(s.t)})
 	if err != nil {
 		s.t.Fatal(err)
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/tidewire/tidewire/internal/child"
 	"github.com/tidewire/tidewire/internal/freeport"
 	"github.com/tidewire/tidewire/internal/mono"
+	"github.com/tidewire/tidewire/internal/testutil/userids"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 	"github.com/tidewire/tidewire/wsedge/jwtauth"
 )
@@ -46,6 +47,8 @@ func TestMyOrders(t *testing.T) {
 	d.produce(t, order("anna/1", "lamp", "new"), order("anna/2", "book", "new"), order("anna/3", "tent", "new"), order("ben/4", "<b>chair", "new"),
 		order("anna/2", "book", "paid"), &kgo.Record{Topic: "my-orders", Key: []byte("anna/3")})
 
+	users := []string{userids.Auth0, userids.Entra, userids.Keycloak, userids.SAML}
+
 	ports, err := freeport.Take(1)
 	if err != nil {
 		t.Fatal(err)
@@ -74,5 +77,5 @@ func TestMyOrders(t *testing.T) {
 			}
 		}
 	})
-	d.run(t, "myorders", nil)
+	d.run(t, "myorders", map[string]any{"newUsers": users})
 }

@@ -16,7 +16,7 @@ func TestGoHolds(t *testing.T) {
 	brokers := kafkatest.Fake(t).Brokers()
 	createTopic(t, brokers, "presence", "compact")
 	nodes := nodetest.Start(t, 1, brokers, "presence", "TIDEWIRE_PRESENCE=presence")
-	client, err := tidewire.New(tidewire.Config{Nodes: nodetest.Addresses(nodes)})
+	client, err := tidewire.New(tidewire.Config{Nodes: nodetest.Addresses(nodes), OnWarning: nodetest.WantNoAdvice(t)})
 	if err != nil {
 		t.Fatal(err)
 	}

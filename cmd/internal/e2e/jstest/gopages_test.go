@@ -8,11 +8,13 @@ import (
 	"testing"
 
 	tidewire "github.com/tidewire/tidewire/clients/go"
+	"github.com/tidewire/tidewire/cmd/internal/e2e/nodetest"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 )
 
 func goClient(t *testing.T, cfg tidewire.Config) *tidewire.Client {
 	t.Helper()
+	cfg.OnWarning = nodetest.WantNoAdvice(t)
 	c, err := tidewire.New(cfg)
 	if err != nil {
 		t.Fatal(err)

@@ -74,6 +74,7 @@ func run(t testing.TB, dir, name string, args ...string) string {
 	if err := cmd.Run(); err != nil {
 		t.Fatalf("%s: %v\n%s%s", cmd, err, &stdout, &stderr)
 	}
+	nodetest.WantNoAdviceIn(t, stderr.String())
 	return stdout.String()
 }
 
@@ -123,6 +124,7 @@ func start(t *testing.T, dir, name string, args ...string) *script {
 		if err := cmd.Wait(); err != nil && !t.Failed() {
 			t.Errorf("%s: %v", name, err)
 		}
+		nodetest.WantNoAdviceIn(t, stderr.String())
 		if stderr.Len() > 0 {
 			t.Logf("%s said:\n%s", name, &stderr)
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -14,6 +15,7 @@ import (
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cmd/internal/e2e/nodetest"
 	"github.com/tidewire/tidewire/internal/testutil/tokentest"
+	"github.com/tidewire/tidewire/internal/testutil/userids"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 )
 
@@ -61,9 +63,12 @@ func TestRequests(t *testing.T) {
 
 	// A claim with a slash gives no permission, or its user could read the replies of another.
 	users := []string{"*", "0b9e6f0c-5d1e-4c57-9a39-7d1f0f6f2a11", "100%", "anna+x@example.com", "anna/b", "auth0|123", "zoë k"}
+	// The client itself refuses a subject for replies that ends with a slash.
+	users = append(users, slices.DeleteFunc(userids.All(), func(id string) bool { return strings.HasSuffix(id, "/") })...)
+	users = slices.Compact(slices.Sorted(slices.Values(users)))
 	told = nil
 	for _, user := range users {
-		if user == "anna/b" {
+		if strings.Contains(user, "/") {
 			told = append(told, user+": forbidden")
 			continue
 		}

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidewire/tidewire/cmd/internal/e2e/nodetest"
 	"github.com/tidewire/tidewire/internal/child"
 	"github.com/tidewire/tidewire/internal/testutil/printed"
 	"github.com/tidewire/tidewire/internal/wait"
@@ -83,6 +84,17 @@ func startApp(t *testing.T, l language) *app {
 	}()
 	t.Cleanup(a.kill)
 	return a
+}
+
+// wantNoAdvice fails the test at its end if a node has told the app to change a subject or a filter.
+func (a *app) wantNoAdvice() {
+	a.t.Cleanup(func() {
+		a.kill()
+		nodetest.WantNoAdviceIn(a.t, a.stderr.String()) // The driver for JavaScript does not listen.
+		for _, e := range a.said("warnings") {
+			nodetest.WantNoAdvice(a.t)(fmt.Sprint(e.Fields["text"]))
+		}
+	})
 }
 
 func (a *app) read(stdout io.Reader) {

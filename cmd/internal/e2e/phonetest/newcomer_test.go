@@ -41,5 +41,6 @@ func TestNewcomer(t *testing.T) {
 		if err := cmd.Run(); err != nil || out.String() != "/orders/anna/1 kettle\n/orders/anna/2 teapot\n" {
 			t.Errorf("%v; it printed:\n%s\n%s", err, &out, &errs)
 		}
+		nodetest.WantNoAdviceIn(t, errs.String())
 	})
 }

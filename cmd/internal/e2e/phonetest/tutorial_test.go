@@ -16,6 +16,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tidewire/tidewire/cmd/internal/e2e/nodetest"
 	"github.com/tidewire/tidewire/cmd/internal/e2e/terminal"
 	"github.com/tidewire/tidewire/internal/freeport"
 )
@@ -63,7 +64,9 @@ func TestTutorial(t *testing.T) {
 			running = append(running, shell)
 			continue
 		}
-		got := terminal.Start(t, dir, env, commands).Output(t)
+		shell := terminal.Start(t, dir, env, commands)
+		got := shell.Output(t)
+		nodetest.WantNoAdviceIn(t, shell.Said())
 		want := strings.ReplaceAll(regexp.QuoteMeta(strings.TrimSpace(s.output)), "…", ".*")
 		if !regexp.MustCompile("^" + want + "$").MatchString(strings.TrimSpace(got)) {
 			t.Fatalf("%sprinted\n%s\nand the page shows\n%s", commands, got, s.output)

@@ -220,6 +220,7 @@ func (w *world) newPhones(t *testing.T, change ...func(options object)) (all pho
 func (all phones) start() {
 	for _, p := range all {
 		p.app = startApp(p.t, p.language)
+		p.wantNoAdvice()
 		p.tell("client", "", "", p.options)
 	}
 }
