@@ -61,6 +61,15 @@ func TestRandomIDsInBase64CauseNoWarning(t *testing.T) {
 	}
 }
 
+// The examples chat on /chat, while other programs write to the same topic with keys.
+func TestSubjectWithoutAKeyCausesNoWarningWhereClientsPublish(t *testing.T) {
+	e := edgetest.New(t, cache.Config{}, nil)
+	e.Node.SetTopic("chat", bridge.TopicView{Partitions: 1, Exposed: true, Publish: true})
+	e.Node.Put("chat", 0, []byte("room"), []byte("1"))
+	resp, _ := e.Request("GET", "/history?subject=/chat", nil)
+	wantAdvice(t, "/chat", resp.Header.Values("Tidewire-Warning"), "")
+}
+
 // The first partition has only a field with a similar name, and one record of the last has the filter's own.
 func TestFilterIsComparedWithAllPartitions(t *testing.T) {
 	for _, partitions := range []int32{2, 40} {

@@ -41,6 +41,8 @@ func (svc *Service) AddWarnings(op *protocol.Op, readsTopic bool) {
 	case warning != "", op.Subject.Kind == protocol.TopicPattern:
 	case op.Subject.Kind == protocol.NullSubject && view.State:
 		warning = hints.Keyless(&op.Subject)
+	case op.Subject.Kind == protocol.NullSubject && view.Publish:
+		// The app itself may write records without a key, as a chat does, whatever keys other producers use.
 	case readsTopic:
 		warning = hints.Unlike(&op.Subject, s.keys(op.Subject.Topic), s.hasRecords)
 	}
