@@ -10,6 +10,7 @@ import (
 
 var (
 	_ port.RecordFinder = (*Offsets)(nil)
+	_ port.NewestFinder = (*Offsets)(nil)
 	_ port.LogPolicies  = (*Offsets)(nil)
 )
 

@@ -5,9 +5,10 @@ import (
 	"time"
 )
 
-// RecordFinder is an optional interface of an Offsets, with which a failover finds records in a mirror.
+// RecordFinder is an optional interface of an Offsets, with which a search by time checks Kafka's answers.
 type RecordFinder interface {
-	// RecordAtTime returns the first record at or after a time. Both results are negative if there is none.
+	// RecordAtTime returns the first record at or after a time. Both results are negative if Kafka finds none,
+	// which does not prove that there is none.
 	RecordAtTime(ctx context.Context, tp TopicPartition, t time.Time) (o Offset, timestamp int64, err error)
 }
 

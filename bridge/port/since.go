@@ -1,10 +1,13 @@
 package port
 
+import "context"
+
 // The reasons why a reader cannot start as far back in time as it has asked.
 const (
-	SinceLimit     = "limit"     // The operator has set a bound.
-	SinceRetention = "retention" // Kafka may have deleted records from that time on.
-	SinceStart     = "start"     // Kafka has the records, but they precede the first one with a position.
+	SinceLimit      = "limit"      // The operator has set a bound.
+	SinceRetention  = "retention"  // Kafka may have deleted records from that time on.
+	SinceStart      = "start"      // Kafka has the records, but they precede the first one that the cluster serves.
+	SinceTimestamps = "timestamps" // Kafka cannot search the partition, and it is too large to read.
 )
 
 // A TimeStart says where a reader begins who wants a partition's records from a time on.
@@ -17,8 +20,19 @@ type TimeStart struct {
 	// the reader has asked for, Limited has the reason.
 	Complete int64
 	Limited  string
+	// NeedsMaxSince means that the reader would get more if the operator set TIDEWIRE_MAX_SINCE.
+	NeedsMaxSince bool
+	// IsUnread means that After precedes the first record that the cluster has read.
+	IsUnread bool
 	// DerivesTombstones is set for a mapping with state. Kafka lacks the tombstones of the rows that leave its subjects,
 	// and the cache has only those after TombstonesAfter.
 	DerivesTombstones bool
 	TombstonesAfter   Position
+}
+
+// NewestFinder is an optional interface of a RecordFinder.
+type NewestFinder interface {
+	// NewestRecord returns the record with the largest timestamp on the broker's own disks. Both results are negative if
+	// Kafka does not say, for whatever reason.
+	NewestRecord(ctx context.Context, tp TopicPartition) (o Offset, timestamp int64)
 }

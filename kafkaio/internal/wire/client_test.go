@@ -99,7 +99,7 @@ func TestClientVersions(t *testing.T) {
 				k.MaxVersion = 3
 			}
 			return true
-		}, "no common version of ListOffsets: the broker has v0 to v3, this program v4 to v5 (Kafka 2.1 or newer is needed)"},
+		}, "no common version of ListOffsets: the broker has v0 to v3, this program v4 to v7 (Kafka 2.1 or newer is needed)"},
 		"Azure Event Hubs without idempotence": {func(k *kmsg.ApiVersionsResponseApiKey) bool {
 			switch k.ApiKey { // as of 2025
 			case int16(kmsg.Produce):

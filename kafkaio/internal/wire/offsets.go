@@ -14,6 +14,14 @@ import (
 const (
 	TimeLatest   = -1
 	TimeEarliest = -2
+	TimeLargest  = -3
+)
+
+const (
+	// listOffsetsPlain is the version for all other times. It differs from 4 only in an error code.
+	listOffsetsPlain = 5
+	// listOffsetsLargest is the first version with TimeLargest (Kafka 3.0). It has the flexible encoding.
+	listOffsetsLargest = 7
 )
 
 const (
@@ -44,6 +52,7 @@ const (
 	AskLogEnd                   // high watermarks
 	AskTime                     // offsets by time: the broker reads an index or tiered storage
 	AskEpochEnds                // ends of leader epochs
+	AskLargest                  // records with the largest timestamp
 )
 
 // AskLogs asks the leader about partitions. asks must have each partition only once, and is sorted.
@@ -53,17 +62,50 @@ func (w *Conn) AskLogs(ctx context.Context, kind AskKind, asks []LogAsk) (map[br
 		return w.epochEnds(ctx, asks)
 	case AskLogEnd:
 		return w.listOffsets(ctx, isolationUncommitted, asks)
+	case AskLargest:
+		return w.largestTimestamps(ctx, asks)
 	}
 	return w.listOffsets(ctx, isolationCommitted, asks)
+}
+
+// largestTimestamps asks the leader for the record with the largest timestamp in each partition. A broker that
+// cannot say is not asked.
+func (w *Conn) largestTimestamps(ctx context.Context, asks []LogAsk) (map[bridge.TopicPartition]LogAnswer, error) {
+	if w.versions[protocol.ListOffsets] < listOffsetsLargest || isEventHubs(w.versions) {
+		return noAnswers(asks), nil
+	}
+	body, err := w.do(ctx, protocol.ListOffsets, listOffsetsLargest, true, 0, func(plain *writer) {
+		e := versionedWriter{plain, true}
+		e.i32(replicaConsumer)
+		e.i8(isolationCommitted)
+		e.eachTopic(asks, func(a LogAsk) {
+			e.i32(a.TP.Partition)
+			e.i32(a.Epoch)
+			e.i64(TimeLargest)
+		})
+		e.end()
+	})
+	if err != nil {
+		return nil, err
+	}
+	return decodeOffsets(versionedReader{reader{b: body}, true})
+}
+
+func noAnswers(asks []LogAsk) map[bridge.TopicPartition]LogAnswer {
+	out := make(map[bridge.TopicPartition]LogAnswer, len(asks))
+	for _, a := range asks {
+		out[a.TP] = LogAnswer{Leader: bridge.NoLeaderEpoch, Offset: -1}
+	}
+	return out
 }
 
 // listOffsets asks the leader for offsets at times (or TimeLatest, TimeEarliest). asks must have
 // each partition only once.
 func (w *Conn) listOffsets(ctx context.Context, isolation int8, asks []LogAsk) (map[bridge.TopicPartition]LogAnswer, error) {
-	body, err := w.do(ctx, protocol.ListOffsets, w.versions[protocol.ListOffsets], false, 0, func(e *writer) {
+	body, err := w.do(ctx, protocol.ListOffsets, min(w.versions[protocol.ListOffsets], listOffsetsPlain), false, 0, func(e *writer) {
 		e.i32(replicaConsumer)
 		e.i8(isolation)
-		e.eachTopic(asks, func(a LogAsk) {
+		versionedWriter{e, false}.eachTopic(asks, func(a LogAsk) {
 			e.i32(a.TP.Partition)
 			e.i32(a.Epoch)
 			e.i64(a.At)
@@ -76,18 +118,23 @@ func (w *Conn) listOffsets(ctx context.Context, isolation int8, asks []LogAsk) (
 }
 
 func decodeListOffsets(body []byte) (map[bridge.TopicPartition]LogAnswer, error) {
-	d := reader{b: body}
+	return decodeOffsets(versionedReader{reader{b: body}, false})
+}
+
+func decodeOffsets(d versionedReader) (map[bridge.TopicPartition]LogAnswer, error) {
 	d.i32() // throttle
 	out := map[bridge.TopicPartition]LogAnswer{}
-	for t := d.count(6); t > 0 && d.err == nil; t-- {
-		topic := d.str()
-		for p := d.count(26); p > 0 && d.err == nil; p-- {
+	for t := d.array(6); t > 0 && d.err == nil; t-- {
+		topic := d.string()
+		for p := d.array(26); p > 0 && d.err == nil; p-- {
 			part, code := d.i32(), d.i16()
 			timestamp := d.i64()
 			off := bridge.Offset(d.i64())
 			leader := bridge.LeaderEpoch(d.i32())
+			d.end()
 			out[bridge.TopicPartition{Topic: topic, Partition: part}] = LogAnswer{Leader: leader, Offset: off, Timestamp: timestamp, Err: KafkaError(code)}
 		}
+		d.end()
 	}
 	return out, d.err
 }
@@ -100,15 +147,11 @@ const epochEndVersion = 3
 // must have each partition only once.
 func (w *Conn) epochEnds(ctx context.Context, asks []LogAsk) (map[bridge.TopicPartition]LogAnswer, error) {
 	if w.versions[protocol.OffsetForLeaderEpoch] != epochEndVersion {
-		out := make(map[bridge.TopicPartition]LogAnswer, len(asks))
-		for _, a := range asks {
-			out[a.TP] = LogAnswer{Leader: bridge.NoLeaderEpoch, Offset: -1}
-		}
-		return out, nil
+		return noAnswers(asks), nil
 	}
 	body, err := w.do(ctx, protocol.OffsetForLeaderEpoch, epochEndVersion, false, 0, func(e *writer) {
 		e.i32(replicaConsumer)
-		e.eachTopic(asks, func(a LogAsk) {
+		versionedWriter{e, false}.eachTopic(asks, func(a LogAsk) {
 			e.i32(a.TP.Partition)
 			e.i32(a.Epoch)
 			e.i32(int32(a.At))
@@ -137,7 +180,7 @@ func decodeEpochEnds(body []byte) (map[bridge.TopicPartition]LogAnswer, error) {
 
 // eachTopic writes an array of topics, each with an array of its partitions. Kafka requires that
 // each topic and each partition appears only once.
-func (e *writer) eachTopic(asks []LogAsk, partition func(LogAsk)) {
+func (e versionedWriter) eachTopic(asks []LogAsk, partition func(LogAsk)) {
 	slices.SortFunc(asks, func(a, b LogAsk) int { return CompareTP(a.TP, b.TP) })
 	var topics [][]LogAsk
 	for from, i := 0, 1; i <= len(asks); i++ {
@@ -146,13 +189,15 @@ func (e *writer) eachTopic(asks []LogAsk, partition func(LogAsk)) {
 			from = i
 		}
 	}
-	e.i32(int32(len(topics)))
+	e.array(len(topics))
 	for _, of := range topics {
-		e.str(of[0].TP.Topic)
-		e.i32(int32(len(of)))
+		e.string(of[0].TP.Topic)
+		e.array(len(of))
 		for _, a := range of {
 			partition(a)
+			e.end()
 		}
+		e.end()
 	}
 }
 

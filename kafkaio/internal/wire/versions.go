@@ -18,7 +18,7 @@ type versionRange struct{ min, max int16 }
 // newer than Fetch 11, ListOffsets 4 and Metadata 8. The newest versions exist since Kafka 3.1.
 var ownRequests = map[protocol.ApiKey]versionRange{
 	protocol.Fetch:       {fetchMin, fetchByID},
-	protocol.ListOffsets: {4, 5}, // they differ only in an error code
+	protocol.ListOffsets: {4, listOffsetsLargest},
 	protocol.Metadata:    {metadataMin, metadataMax},
 	// Optional: a Kafka before 2.3 is treated as one without leader epochs.
 	protocol.OffsetForLeaderEpoch: {epochEndVersion, epochEndVersion},

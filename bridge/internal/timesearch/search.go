@@ -1,0 +1,174 @@
+// Package timesearch finds the first record of a partition from a time on. It only reads, and keeps nothing.
+//
+// Kafka's own search (ListOffsets) looks into a single segment: the first whose largest timestamp is new enough. If it
+// finds a record there, all earlier records are older. But it has two faults:
+//
+//  1. It answers "none" if that segment has no such record, whatever later segments have. A segment that compaction has
+//     emptied, or whose records have no timestamps, counts with the time of its file. The largest timestamp also stays
+//     after DeleteRecords has removed its record.
+//  2. A record from the future is the answer for every time after the records that precede it.
+//
+// So Find takes only a record with a plausible timestamp from Kafka. Otherwise it narrows the range with what Kafka can
+// still tell, and reads the rest itself (scan.go). Times are in unix milliseconds.
+package timesearch
+
+import (
+	"context"
+	"time"
+
+	"github.com/tidewire/tidewire/bridge/port"
+)
+
+const (
+	// maxAhead is how far a producer's clock may be ahead before its records count as being from the future.
+	maxAhead = time.Minute
+	// fewOffsets is a range that costs less to read than to narrow further.
+	fewOffsets = 1000
+)
+
+// Kafka has the requests of a search.
+type Kafka struct {
+	offsets  port.Offsets
+	finder   port.RecordFinder
+	replayer port.Replayer
+}
+
+// In returns the searches of a Kafka. Unless offsets is a port.RecordFinder, or wraps one, its AtTime is trusted.
+func In(offsets port.Offsets, replayer port.Replayer) Kafka {
+	finder, _ := offsets.(port.RecordFinder)
+	wrapper, ok := offsets.(interface{ GuardedFinder() port.RecordFinder })
+	if ok {
+		finder = wrapper.GuardedFinder()
+	}
+	return Kafka{offsets, finder, replayer}
+}
+
+// A Query asks for the first record of a partition whose timestamp is at least Time.
+type Query struct {
+	TP   port.TopicPartition
+	Time int64
+	// After is an offset before which the caller knows all records to be older, or 0. It only saves work.
+	After port.Offset
+	// IsBestEffort accepts "none" unless the partition's largest timestamp contradicts it. It is for callers that promise
+	// nothing about the result, and must not wait for the last record of each quiet partition, which may be in tiered storage.
+	IsBestEffort bool
+}
+
+// A Result says where a reader begins. In case of doubt that is before the first record from the time on.
+type Result struct {
+	Offset port.Offset
+	// IsEnd means that there is no such record, and that Offset is the end of the log.
+	IsEnd bool
+	// Timestamp is that of the record at Offset if it is known to be the first from the time on, and otherwise -1.
+	Timestamp int64
+	// IsUndated means that the records at Offset have no timestamps, so they may be of any age.
+	IsUndated bool
+	// Checked is an offset before which no record is from the time on. It is below Offset if the range between them was too
+	// large to read. Timestamps there are then assumed to be out of order by at most maxDisorder.
+	Checked port.Offset
+}
+
+// IsEstimate reports whether records from the time on may precede Offset.
+func (r Result) IsEstimate() bool { return r.Checked < r.Offset }
+
+func at(offset port.Offset, timestamp int64) Result {
+	return Result{Offset: offset, Timestamp: timestamp, Checked: offset}
+}
+
+// A search is one call of Find.
+type search struct {
+	Query
+	kafka   Kafka
+	horizon int64       // Later timestamps are from the future.
+	end     port.Offset // This is the last stable offset, from before the answers that it limits.
+}
+
+// Find searches a partition. For a time up to 0 it returns the start of the log.
+func (k Kafka) Find(ctx context.Context, q Query) (Result, error) {
+	if q.Time <= 0 {
+		earliest, err := k.offsets.Earliest(ctx, q.TP)
+		return at(earliest, -1), err
+	}
+	if k.finder == nil {
+		offset, err := k.offsets.AtTime(ctx, q.TP, time.UnixMilli(q.Time))
+		return at(offset, -1), err
+	}
+	s := &search{Query: q, kafka: k, horizon: max(q.Time, time.Now().UnixMilli()) + maxAhead.Milliseconds()}
+	offset, timestamp, err := s.ask(ctx, q.Time)
+	if err != nil || offset >= 0 && timestamp <= s.horizon {
+		return at(offset, timestamp), err
+	}
+	s.end, err = k.offsets.Latest(ctx, q.TP)
+	if err != nil {
+		return Result{}, err
+	}
+	if offset >= 0 {
+		return s.scan(ctx, max(offset, q.After))
+	}
+	return s.checkNone(ctx)
+}
+
+func (s *search) none() Result {
+	return Result{Offset: s.end, IsEnd: true, Timestamp: -1, Checked: s.end}
+}
+
+func (s *search) ask(ctx context.Context, t int64) (offset port.Offset, timestamp int64, err error) {
+	return s.kafka.finder.RecordAtTime(ctx, s.TP, time.UnixMilli(t))
+}
+
+// checkNone continues a search after Kafka has found nothing.
+func (s *search) checkNone(ctx context.Context) (Result, error) {
+	none := s.none()
+	if s.After >= s.end {
+		return none, nil
+	}
+	newest, largest := port.Offset(-1), int64(-1)
+	finder, ok := s.kafka.finder.(port.NewestFinder)
+	if ok {
+		newest, largest = finder.NewestRecord(ctx, s.TP)
+	}
+	isQuiet := largest > 0 && largest < s.Time
+	if isQuiet && newest+1 >= s.end || s.IsBestEffort && largest < s.Time {
+		return none, nil
+	}
+	earliest, err := s.kafka.offsets.Earliest(ctx, s.TP)
+	from := max(earliest, s.After)
+	if err != nil || from >= s.end {
+		return none, err
+	}
+	// The largest timestamp says nothing about records that have none.
+	last, err := s.lastTimestamp(ctx, from)
+	if err != nil || isQuiet && last > 0 && last < s.Time {
+		return none, err
+	}
+	from, err = s.narrow(ctx, from, last)
+	if err != nil {
+		return Result{}, err
+	}
+	return s.scan(ctx, from)
+}
+
+// narrow returns an offset, at least from, before which all records are older than the time. Each record that Kafka
+// finds for an earlier time gives one, so it looks for the latest time that still has an answer. On a quiet partition
+// that is the timestamp of the last record.
+func (s *search) narrow(ctx context.Context, from port.Offset, lastTimestamp int64) (port.Offset, error) {
+	low, high := int64(1), s.Time
+	next := max(low, min(lastTimestamp, high))
+	for low <= high && s.end-from > fewOffsets {
+		offset, timestamp, err := s.ask(ctx, next)
+		if err != nil {
+			return 0, err
+		}
+		if offset >= 0 {
+			from, low = max(from, offset), max(next, timestamp)+1
+		} else {
+			high = next - 1
+		}
+		// Until Kafka has found something, the earliest time is next. An emptied first segment blocks even that.
+		next = low
+		if low > 1 {
+			next += (high - low) / 2
+		}
+	}
+	return from, nil
+}
