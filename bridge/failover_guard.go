@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"github.com/tidewire/tidewire/bridge/port"
 )
 
 // During a failover, a node uses the mirror before its ledgers have moved there, or still uses the first Kafka after
@@ -50,6 +52,49 @@ func (g guardedOffsets) EpochEnd(ctx context.Context, tp TopicPartition, of Lead
 		return end, err
 	})
 	return leader, end, err
+}
+
+// LogPolicy passes on the optional method of port.LogPolicies.
+func (g guardedOffsets) LogPolicy(ctx context.Context, topic string) (port.LogPolicy, error) {
+	kafka, ok := g.b.unguarded.(port.LogPolicies)
+	if !ok {
+		return port.LogPolicy{}, nil
+	}
+	return kafka.LogPolicy(ctx, topic)
+}
+
+// GuardedFinder returns the optional port.RecordFinder, or nil. See timesearch.In.
+func (g guardedOffsets) GuardedFinder() port.RecordFinder {
+	finder, ok := g.b.unguarded.(port.RecordFinder)
+	if !ok {
+		return nil
+	}
+	return guardedFinder{g, finder}
+}
+
+type guardedFinder struct {
+	guard guardedOffsets
+	kafka port.RecordFinder
+}
+
+func (g guardedFinder) RecordAtTime(ctx context.Context, tp TopicPartition, t time.Time) (offset Offset, timestamp int64, err error) {
+	offset, err = g.guard.ask(tp, func() (found Offset, err error) {
+		found, timestamp, err = g.kafka.RecordAtTime(ctx, tp, t)
+		return found, err
+	})
+	return offset, timestamp, err
+}
+
+func (g guardedFinder) NewestRecord(ctx context.Context, tp TopicPartition) (Offset, int64) {
+	kafka, ok := g.kafka.(port.NewestFinder)
+	if !ok {
+		return -1, -1
+	}
+	offset, timestamp := kafka.NewestRecord(ctx, tp)
+	if g.guard.b.checkKafka(tp) != nil {
+		return -1, -1
+	}
+	return offset, timestamp
 }
 
 // SkipUncommitted passes on the optional method that package state uses. Without it, nothing is skipped.

@@ -17,7 +17,7 @@ func (b *Bridge) revealedStart(ctx context.Context, tp TopicPartition, hiddenUnt
 	if err != nil {
 		return 0, err
 	}
-	byTime, err := b.cfg.Offsets.AtTime(ctx, tp, hiddenUntil)
+	byTime, err := b.startAtTime(ctx, tp, hiddenUntil)
 	return min(byPolicy, byTime), err
 }
 

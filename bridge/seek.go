@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
 	"github.com/tidewire/tidewire/bridge/internal/mirror"
+	"github.com/tidewire/tidewire/bridge/internal/timesearch"
 )
 
 // parallelSeeks is how many partitions of a group seek at the same time.
@@ -46,10 +47,11 @@ func (c *coordinator) seek(ctx context.Context, tp TopicPartition, m TopicMeta, 
 	if p == nil || b.readAnother(p, m) {
 		return fmt.Errorf("the cluster has not started to read %v yet: try again", tp)
 	}
-	offset, err := b.seekTarget(ctx, tp, to)
+	target, err := b.seekTarget(ctx, tp, to)
 	if err != nil {
 		return err
 	}
+	offset := target.Offset
 	var move *ledger.MoveOp
 	p.View(func(l *ledger.Ledger) {
 		// The ledger may have passed the end that Kafka has just named.
@@ -78,17 +80,18 @@ func (c *coordinator) seek(ctx context.Context, tp TopicPartition, m TopicMeta, 
 	}
 }
 
-// seekTarget asks Kafka for the offset at which a seek continues.
-func (b *Bridge) seekTarget(ctx context.Context, tp TopicPartition, to time.Time) (offset Offset, err error) {
+// seekTarget asks Kafka where a seek continues.
+func (b *Bridge) seekTarget(ctx context.Context, tp TopicPartition, to time.Time) (found timesearch.Result, err error) {
 	if to.IsZero() {
-		offset, err = b.cfg.Offsets.Latest(ctx, tp)
+		found.Offset, err = b.cfg.Offsets.Latest(ctx, tp)
+		found.Checked = found.Offset
 	} else {
-		offset, err = b.cfg.Offsets.AtTime(ctx, tp, to)
+		found, err = b.findTime(ctx, tp, to)
 	}
 	if err != nil {
-		return 0, fmt.Errorf("ask Kafka for the offset of %v: %w", tp, err)
+		return found, fmt.Errorf("ask Kafka for the offset of %v: %w", tp, err)
 	}
-	return offset, nil
+	return found, nil
 }
 
 // PlanSeek returns what LocalSeek would do to all partitions of a topic. It changes nothing.
@@ -112,7 +115,8 @@ func (b *Bridge) forecastSeek(ctx context.Context, tp TopicPartition, m TopicMet
 	if p == nil || b.readAnother(p, m) {
 		return s, fmt.Errorf("the cluster has not started to read %v yet", tp)
 	}
-	s.To, err = b.seekTarget(ctx, tp, to)
+	target, err := b.seekTarget(ctx, tp, to)
+	s.To, s.IsEstimate = target.Offset, target.IsEstimate()
 	p.View(func(l *ledger.Ledger) { s.From = l.Next() })
 	if to.IsZero() {
 		s.To = max(s.To, s.From)

@@ -2,16 +2,18 @@ package bridge
 
 import (
 	"context"
-	"errors"
 	"fmt"
+	"time"
 
 	"github.com/tidewire/tidewire/bridge/internal/replica"
 	"github.com/tidewire/tidewire/bridge/internal/state"
+	"github.com/tidewire/tidewire/bridge/internal/timesearch"
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
 // ResolveTime returns where a reader begins in a partition: at the first record whose timestamp is at least since, in
-// unix milliseconds. It never goes further back than a resume can. An error is an *UnavailableError.
+// unix milliseconds. With Config.MaxSince, to which the caller must limit since, that may be a record from before the
+// cluster's start. An error is an *UnavailableError.
 func (b *Bridge) ResolveTime(ctx context.Context, tp TopicPartition, since int64) (port.TimeStart, error) {
 	ctx, cancel := context.WithTimeout(ctx, replica.ResolveTimeout)
 	defer cancel()
@@ -23,19 +25,26 @@ func (b *Bridge) ResolveTime(ctx context.Context, tp TopicPartition, since int64
 }
 
 func (b *Bridge) resolveTime(ctx context.Context, tp TopicPartition, since int64) (port.TimeStart, error) {
-	// Each lookup also asks the guarded Offsets, and so fails during a failover.
-	finder, ok := b.unguarded.(port.RecordFinder)
-	if !ok {
-		return port.TimeStart{}, errors.ErrUnsupported
-	}
 	p, err := b.replica.WaitStarted(ctx, tp)
 	if err != nil {
 		return port.TimeStart{}, err
 	}
-	start, err := p.ResolveTime(ctx, replica.TimedOffsets{Offsets: b.cfg.Offsets, RecordFinder: finder}, since)
+	start, err := b.replica.ResolveTime(ctx, p, since)
 	unindexed := state.UnindexedTo(p)
 	if unindexed.After(start.TombstonesAfter) {
 		start.TombstonesAfter = unindexed
 	}
 	return start, err
+}
+
+// HasReadSince reports whether the cluster reads all records that were written to a partition from a time on, in unix
+// milliseconds. Only of those does it know whether their keys are where murmur2 puts them.
+func (b *Bridge) HasReadSince(tp TopicPartition, since int64) bool {
+	p := b.replica.StartedPartition(tp)
+	return p != nil && p.HasReadSince(since)
+}
+
+// findTime returns the first record of a partition from a time on.
+func (b *Bridge) findTime(ctx context.Context, tp TopicPartition, t time.Time) (timesearch.Result, error) {
+	return timesearch.In(b.cfg.Offsets, b.cfg.Replayer).Find(ctx, timesearch.Query{TP: tp, Time: t.UnixMilli()})
 }

@@ -54,9 +54,19 @@ func (b *Bridge) policyStart(ctx context.Context, tp TopicPartition) (Offset, er
 	case b.cfg.Start.Earliest:
 		return b.cfg.Offsets.Earliest(ctx, tp)
 	case b.cfg.Start.Age > 0:
-		return b.cfg.Offsets.AtTime(ctx, tp, time.Now().Add(-b.cfg.Start.Age))
+		return b.startAtTime(ctx, tp, time.Now().Add(-b.cfg.Start.Age))
 	}
 	return b.cfg.Offsets.Latest(ctx, tp)
+}
+
+// startAtTime returns the offset at which a partition starts to get the records from a time on.
+func (b *Bridge) startAtTime(ctx context.Context, tp TopicPartition, t time.Time) (Offset, error) {
+	found, err := b.findTime(ctx, tp, t)
+	if err == nil && found.IsEstimate() {
+		b.log.Warn().Str("topic", tp.Topic).Int32("partition", tp.Partition).Int64("offset", int64(found.Offset)).Int64("checked", int64(found.Checked)).
+			Msg("Kafka cannot search this partition by time, so its start is an estimate: records with timestamps far out of order may be skipped")
+	}
+	return found.Offset, err
 }
 
 // adopt completes the start of a partition that an earlier cluster has read. That cluster had

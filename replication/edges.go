@@ -15,7 +15,7 @@ import (
 )
 
 // edges serves the edge nodes that follow this voter. They have a gRPC server of their own, which
-// only offers what they need: they can read logs, heads, states and sessions, publish for their clients and revoke
+// only offers what they need: they can read logs, heads, states, time indexes and sessions, publish for their clients and revoke
 // tokens. They have no access to Raft and to changes of the members.
 type edges struct {
 	n      *Node
@@ -37,6 +37,7 @@ func serveEdges(n *Node) *edges {
 	n.serveState(e.server)
 	n.mux.copies = n.cfg.State
 	n.serveSessions(e.server)
+	n.serveTimeIndexes(e.server)
 	n.serving.Add(1)
 	go func() {
 		defer n.serving.Done()

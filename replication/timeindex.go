@@ -2,6 +2,7 @@ package replication
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc"
@@ -13,11 +14,23 @@ import (
 // timeIndexTimeout is how long a failover waits for the time index of one voter.
 const timeIndexTimeout = 2 * time.Second
 
-var _ port.TimeIndexPeers = (*Node)(nil)
+var (
+	_ port.TimeIndexPeers = (*Node)(nil)
+	_ port.TimeIndexPeers = (*Edge)(nil)
+)
 
 // TimeIndexes implements port.TimeIndexPeers.
-func (n *Node) TimeIndexes(ctx context.Context, tp port.TopicPartition) (indexes [][]byte) {
-	for _, node := range n.reachable() {
+func (n *Node) TimeIndexes(ctx context.Context, tp port.TopicPartition) [][]byte {
+	return n.timeIndexesOf(ctx, n.reachable(), tp)
+}
+
+// TimeIndexes implements port.TimeIndexPeers. Voters of older releases do not answer an edge node.
+func (e *Edge) TimeIndexes(ctx context.Context, tp port.TopicPartition) [][]byte {
+	return e.timeIndexesOf(ctx, slices.DeleteFunc(e.MemberIDs(), func(id port.NodeID) bool { return !e.alive(id) }), tp)
+}
+
+func (n *calls) timeIndexesOf(ctx context.Context, voters []port.NodeID, tp port.TopicPartition) (indexes [][]byte) {
+	for _, node := range voters {
 		index, err := n.timeIndexOf(ctx, node, tp)
 		if err == nil && len(index) > 0 {
 			indexes = append(indexes, index)
@@ -26,7 +39,7 @@ func (n *Node) TimeIndexes(ctx context.Context, tp port.TopicPartition) (indexes
 	return indexes
 }
 
-func (n *Node) timeIndexOf(ctx context.Context, node port.NodeID, tp port.TopicPartition) ([]byte, error) {
+func (n *calls) timeIndexOf(ctx context.Context, node port.NodeID, tp port.TopicPartition) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeIndexTimeout)
 	defer cancel()
 	c, err := n.peers.connected(ctx, node)

@@ -242,6 +242,6 @@ func (sub *Subscription) attach(op *protocol.Op, o *Opening, th *topicHub, chang
 	if sub.waiting == 0 {
 		sub.sendLive(at)
 	}
-	sub.startCursors(cursors, o, 0)
+	sub.startCursors(op, cursors, o, 0)
 	return nil
 }

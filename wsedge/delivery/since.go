@@ -3,6 +3,7 @@ package delivery
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -20,9 +21,15 @@ type timeResolver interface {
 	ResolveTime(ctx context.Context, tp bridge.TopicPartition, since int64) (port.TimeStart, error)
 }
 
+// A lateReader is a Backend that may have begun to read a partition after its first records.
+type lateReader interface {
+	HasReadSince(tp bridge.TopicPartition, since int64) bool
+}
+
 // A timeStart is where a reader from a time begins in a partition.
 type timeStart struct {
 	port.TimeStart
+	partition  int32
 	resolvedIn bridge.Epoch // see headEpoch
 }
 
@@ -35,20 +42,24 @@ const (
 
 // limitedBecause has the end of the warning for each reason why records start later than asked.
 var limitedBecause = map[string]string{
-	port.SinceLimit:     "this node allows no earlier since: ask for less, or have the operator raise TIDEWIRE_MAX_SINCE.",
-	port.SinceRetention: "Kafka has deleted older ones: ask for less, or have the operator raise the topic's retention.",
-	port.SinceStart:     "the cluster serves none from before it began to read the topic: ask for less, or have the operator go back with tidectl seek (for a new cluster, TIDEWIRE_KAFKA_START).",
+	port.SinceLimit:      "this node allows no earlier since: ask for less, or have the operator raise TIDEWIRE_MAX_SINCE.",
+	port.SinceRetention:  "Kafka has deleted older ones: ask for less, or have the operator raise the topic's retention.",
+	port.SinceStart:      "the cluster serves none from before it began to read the topic: ask for less, or have the operator go back with tidectl seek.",
+	port.SinceTimestamps: "Kafka cannot search this topic by time: only records whose timestamps are over a minute out of order are affected; have the operator look for a producer with a wrong clock.",
 }
+
+// needsMaxSince replaces the text for port.SinceStart where the setting would help.
+const needsMaxSince = "they are from before the cluster began to read the topic: have the operator set TIDEWIRE_MAX_SINCE to allow them, or go back with tidectl seek."
 
 // openSince is open for a sub with a StartTime.
 func (svc *Service) openSince(ctx context.Context, op *protocol.Op, view bridge.TopicView) (*Opening, *protocol.Error) {
-	partitions := partitionsOf(op, view)
-	found, reach, oe := svc.resolveTime(ctx, op, partitions)
+	found, reach, oe := svc.resolveTime(ctx, op, view)
 	if oe != nil {
 		return nil, oe
 	}
 	o := &Opening{reach: reach}
-	for i, p := range partitions {
+	for i := range found {
+		p := found[i].partition
 		st := start{partition: p, log: svc.Cache.Log(op.Subject.Topic, p), pos: found[i].After, resolvedIn: found[i].resolvedIn}
 		how := &found[i].Replay
 		if how.Verdict == bridge.Lost {
@@ -70,27 +81,53 @@ func warnOfTombstones(op *protocol.Op, start timeStart, isCached bool) {
 	}
 }
 
-// resolveTime finds the op's StartTime in each partition. It adds a warning to the op if records may be missing.
-func (svc *Service) resolveTime(ctx context.Context, op *protocol.Op, partitions []int32) ([]timeStart, protocol.Reach, *protocol.Error) {
+// resolveTime finds the op's StartTime in each partition that may have records of its subject. It adds a warning to the
+// op if records may be missing.
+func (svc *Service) resolveTime(ctx context.Context, op *protocol.Op, view bridge.TopicView) ([]timeStart, protocol.Reach, *protocol.Error) {
 	reach := protocol.Reach{IsSet: true, Complete: op.StartTime.At}
 	bound := op.StartTime.Ago(svc.Limits.Since)
 	if svc.Limits.Since > 0 && reach.Complete < bound {
 		reach.Complete, reach.Limited = bound, port.SinceLimit
 	}
-	found, err := svc.lookUpTime(ctx, op.Subject.Topic, partitions, reach.Complete)
+	found, err := svc.lookUpSubject(ctx, op, view, reach.Complete)
 	if err != nil {
 		return nil, reach, protocol.Unavailable("cannot look up since now, because Kafka does not answer or the node is behind it; try again", err)
 	}
+	because := limitedBecause[reach.Limited]
 	for _, f := range found {
-		if f.Complete > reach.Complete {
-			reach.Complete, reach.Limited = f.Complete, f.Limited
+		if f.Complete <= reach.Complete {
+			continue
+		}
+		reach.Complete, reach.Limited, because = f.Complete, f.Limited, limitedBecause[f.Limited]
+		if f.NeedsMaxSince {
+			because = needsMaxSince
 		}
 	}
 	if reach.Limited != "" {
 		from := time.UnixMilli(reach.Complete).UTC().Format(time.RFC3339Nano)
-		op.Warnings.Add("Records before " + from + " may be missing, because " + limitedBecause[reach.Limited])
+		op.Warnings.Add("Records before " + from + " may be missing, because " + because)
+	}
+	// Of the records that the cluster has read, a key has none in other partitions than these.
+	own := partitionsOf(op, view)
+	if len(found) > len(own) {
+		found = slices.DeleteFunc(found, func(f timeStart) bool { return !f.IsUnread && !slices.Contains(own, f.partition) })
 	}
 	return found, reach, nil
+}
+
+// lookUpSubject looks a time up in the subject's partitions. For a key it adds all others that may have records from
+// before the cluster's start, because nobody knows how the producers of those have chosen partitions.
+func (svc *Service) lookUpSubject(ctx context.Context, op *protocol.Op, view bridge.TopicView, since int64) ([]timeStart, error) {
+	partitions := partitionsOf(op, view)
+	cluster, ok := svc.Backend.(lateReader)
+	if ok && op.OnlyPartition == 0 && len(partitions) == 1 {
+		for p := range view.Partitions {
+			if p != partitions[0] && !cluster.HasReadSince(bridge.TopicPartition{Topic: op.Subject.Topic, Partition: p}, since) {
+				partitions = append(partitions, p)
+			}
+		}
+	}
+	return svc.lookUpTime(ctx, op.Subject.Topic, partitions, since)
 }
 
 func (svc *Service) lookUpTime(ctx context.Context, topic string, partitions []int32, since int64) ([]timeStart, error) {
@@ -111,7 +148,7 @@ func (svc *Service) lookUpTime(ctx context.Context, topic string, partitions []i
 			if ctx.Err() != nil {
 				return ctx.Err()
 			}
-			found[i].resolvedIn = headEpoch(svc.Cache.Log(topic, p))
+			found[i].partition, found[i].resolvedIn = p, headEpoch(svc.Cache.Log(topic, p))
 			found[i].TimeStart, err = resolver.ResolveTime(ctx, bridge.TopicPartition{Topic: topic, Partition: p}, since)
 			return err
 		})

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cache"
@@ -16,7 +17,7 @@ import (
 	"github.com/tidewire/tidewire/wsedge/wsframe"
 )
 
-// This file reads a history from a time on. It is collected in memory, because its partitions are merged, and because
+// This file reads a history from a time or a vector on. It is collected in memory, because its partitions are merged, and because
 // the head of the response must say whether it is complete.
 
 const (
@@ -28,9 +29,13 @@ const (
 	maxLargeHistories = 8
 	// maxTimedHistoryBytes limits the frames of one. Its first record may be larger.
 	maxTimedHistoryBytes = 8 << 20
+	// maxClockAhead is how far a timestamp may be in the future and still decide a record's place among other partitions.
+	maxClockAhead = time.Minute
+	// historyRetry is the pause before a history starts again.
+	historyRetry = 5 * time.Millisecond
 )
 
-// HistorySince returns the first records from op.StartTime on, at most limit. It reads them as one replay,
+// HistorySince returns the first records from op.StartTime on or after op.Resume, at most limit. It reads them as one replay,
 // and adds a warning to the op if any are missing.
 func (svc *Service) HistorySince(ctx context.Context, op *protocol.Op, view bridge.TopicView, limit int) (*protocol.TimedHistory, *protocol.Error) {
 	who := rights.UserIn(ctx)
@@ -40,15 +45,16 @@ func (svc *Service) HistorySince(ctx context.Context, op *protocol.Op, view brid
 	defer svc.replayQuota.Release(who, 1)
 	svc.replaying.Add(1)
 	defer svc.replaying.Add(-1)
-	partitions := partitionsOf(op, view)
 	for {
-		found, reach, oe := svc.resolveTime(ctx, op, partitions)
+		found, reach, oe := svc.startHistory(ctx, op, view)
 		if oe != nil {
 			return nil, oe
 		}
-		c := &historyCollector{svc: svc, who: who, op: op, limit: limit, history: protocol.TimedHistory{Reach: reach}}
-		err := c.readAll(ctx, partitions, found)
-		if errors.Is(err, errNewEpoch) { // Nothing has been sent yet, so the history can simply start again.
+		c := &historyCollector{svc: svc, who: who, op: op, limit: limit, maxBytes: maxTimedHistoryBytes, history: protocol.TimedHistory{Reach: reach}}
+		c.isSlow = true // One fetch often reaches the limit, and that must not wait for a whole pass of others.
+		err := c.readAll(ctx, found)
+		// Nothing has been sent yet, so the history can simply start again.
+		if (errors.Is(err, errNewEpoch) || errors.Is(err, errNotYet)) && mono.Sleep(ctx, historyRetry) == nil {
 			continue
 		}
 		if err != nil {
@@ -62,15 +68,66 @@ func (svc *Service) HistorySince(ctx context.Context, op *protocol.Op, view brid
 	}
 }
 
+// startHistory finds where a history begins in each partition.
+func (svc *Service) startHistory(ctx context.Context, op *protocol.Op, view bridge.TopicView) ([]timeStart, protocol.Reach, *protocol.Error) {
+	if op.StartTime.IsSet() {
+		return svc.resolveTime(ctx, op, view)
+	}
+	view, oe := svc.resumeView(ctx, op)
+	if oe != nil {
+		return nil, protocol.Reach{}, oe
+	}
+	found, err := svc.resumeHistory(ctx, op, partitionsOf(op, view))
+	if err != nil {
+		return nil, protocol.Reach{}, protocol.Unavailable("cannot look up the position to resume from now; try again", err)
+	}
+	return found, protocol.Reach{}, nil
+}
+
+func (svc *Service) resumeView(ctx context.Context, op *protocol.Op) (bridge.TopicView, *protocol.Error) {
+	oe := svc.checkPositions(op)
+	if oe != nil {
+		return bridge.TopicView{}, oe
+	}
+	return svc.view(ctx, op)
+}
+
+// resumeHistory returns the starts after op.Resume. They are those of a subscription with that vector.
+func (svc *Service) resumeHistory(ctx context.Context, op *protocol.Op, partitions []int32) ([]timeStart, error) {
+	positions, err := svc.resolve(ctx, op, partitions)
+	if err != nil {
+		return nil, err
+	}
+	found := make([]timeStart, len(partitions))
+	for i, client := range positions {
+		bounds := svc.Cache.Log(op.Subject.Topic, partitions[i]).Bounds()
+		if !client.given {
+			client.how = bridge.Resolution{Verdict: bridge.FromCache, At: bounds.Base}
+		}
+		start := timeStart{partition: partitions[i], resolvedIn: client.epoch}
+		start.After, start.Head, start.Replay = client.at, bounds.Head, client.how
+		if client.how.Verdict == bridge.Lost || client.how.At.After(client.at) {
+			start.After = client.how.At
+		}
+		if start.After.After(start.Head) { // The vector may be from a node whose cache is ahead of this one.
+			start.Head = start.After
+		}
+		found[i] = start
+	}
+	return found, nil
+}
+
 // A historyCollector reads one partition after the other, and keeps the oldest records of all.
 type historyCollector struct {
-	svc     *Service
-	who     rights.User
-	op      *protocol.Op
-	limit   int
-	history protocol.TimedHistory
-	records []collectedRecord
-	cutAt   int64 // If history.More is set, this is the order of the first record that was dropped.
+	svc      *Service
+	who      rights.User
+	op       *protocol.Op
+	limit    int
+	maxBytes int
+	isSlow   bool // See sharedReader.
+	history  protocol.TimedHistory
+	records  []collectedRecord
+	cutAt    int64 // If history.More is set, this is the order of the first record that was dropped.
 
 	collected int    // This is the size of all frames so far, also of those that were dropped.
 	endLarge  func() // This releases the permit for a large history. It is nil without one.
@@ -80,7 +137,8 @@ type collectedRecord struct {
 	frame []byte
 	// order is the highest timestamp of the partition so far, so that sorting by it keeps each partition's order.
 	order  int64
-	part   int             // This is the partition's index in the vector.
+	part   int // This is the partition's index in the vector.
+	pos    bridge.Position
 	before bridge.Position // A client that lacks the record continues from here.
 }
 
@@ -91,7 +149,7 @@ type partitionHistory struct {
 	next    collectedRecord // This has the part, the order and the position before the next record.
 }
 
-func (c *historyCollector) readAll(ctx context.Context, partitions []int32, found []timeStart) error {
+func (c *historyCollector) readAll(ctx context.Context, found []timeStart) error {
 	endHistory, err := c.svc.timedHistories.Acquire(ctx, c.who, nil)
 	if err != nil {
 		return err
@@ -103,17 +161,20 @@ func (c *historyCollector) readAll(ctx context.Context, partitions []int32, foun
 		}
 	}()
 	for i, start := range found {
-		c.history.At = append(c.history.At, protocol.PartitionPosition{Partition: partitions[i], Position: start.Head})
+		c.history.At = append(c.history.At, protocol.PartitionPosition{Partition: start.partition, Position: start.Head})
 		if start.Replay.Verdict == bridge.Lost {
 			c.noteGap(start.Replay.Reason)
 		}
-		if !start.Head.After(start.Replay.At) {
+		if !start.Head.After(start.Replay.At) || !start.Head.After(start.After) {
 			continue
 		}
 		p := &partitionHistory{next: collectedRecord{part: i, before: start.After}}
-		log := c.svc.Cache.Log(c.op.Subject.Topic, partitions[i])
+		log := c.svc.Cache.Log(c.op.Subject.Topic, start.partition)
 		isCached := c.readCache(ctx, p, log, start.After, start.Head)
 		warnOfTombstones(c.op, start, isCached)
+		if !isCached && start.Replay.Verdict == bridge.FromCache { // The records have just left the cache.
+			return errNotYet
+		}
 		if !isCached {
 			err := c.read(ctx, p, log, start)
 			if err != nil {
@@ -128,7 +189,10 @@ func (c *historyCollector) readAll(ctx context.Context, partitions []int32, foun
 
 // add collects a copy of a frame. It returns false if trim will certainly drop that record, and so all later ones.
 func (c *historyCollector) add(p *partitionHistory, frame []byte, pos bridge.Position, timestamp int64) bool {
-	p.next.frame, p.next.order = bytes.Clone(frame), max(p.next.order, timestamp)
+	p.next.frame, p.next.pos = bytes.Clone(frame), pos
+	if timestamp > p.next.order && time.Until(time.UnixMilli(timestamp)) <= maxClockAhead {
+		p.next.order = timestamp
+	}
 	p.records = append(p.records, p.next)
 	p.next.before = pos
 	p.size += len(frame)
@@ -154,7 +218,7 @@ func (c *historyCollector) acquireLargePermit(ctx context.Context) (err error) {
 func (c *historyCollector) read(ctx context.Context, p *partitionHistory, log *cache.Log, start timeStart) error {
 	reader := c.svc.newSharedReader(c.who, log, &c.op.Subject)
 	defer reader.close()
-	reader.isSlow = true // One fetch often reaches the limit, and that must not wait for a whole pass of others.
+	reader.isSlow = c.isSlow
 	reader.seek(start.After, &start.Replay, start.resolvedIn)
 	var frame []byte
 	collect := func(batch bridge.Replayed) (bridge.Position, error) {
@@ -243,7 +307,7 @@ func (c *historyCollector) readCache(ctx context.Context, p *partitionHistory, l
 }
 
 func (c *historyCollector) exceeds(count, size int) bool {
-	return count > c.limit || count > 1 && size > maxTimedHistoryBytes
+	return count > c.limit || count > 1 && size > c.maxBytes
 }
 
 // trim sorts the records, drops those that do not fit, and moves the vector back before them.
@@ -270,5 +334,5 @@ func (c *historyCollector) trim() {
 // noteGap reports lost records. An array has no place for a gap, and their times are unknown.
 func (c *historyCollector) noteGap(reason string) {
 	c.history.Reach.Complete, c.history.Reach.Limited = c.op.StartTime.Asked, reason
-	c.op.Warnings.Add("Some records are missing (" + reason + "): subscribe with since to see where.")
+	c.op.Warnings.Add("Some records are missing (" + reason + "): subscribe with the same since or resume to see where.")
 }

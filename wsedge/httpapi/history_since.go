@@ -21,7 +21,7 @@ type timedRecords interface {
 // timedHistoryTimeout limits how long a history is read from Kafka. Many proxies wait 30 seconds for a response.
 const timedHistoryTimeout = 25 * time.Second
 
-// openHistorySince finds the records of GET /history with since. A client that names no limit expects all records, and
+// openHistorySince finds the records of GET /history with since or resume. A client that names no limit expects all records, and
 // may not look at headers. So it gets all of them or an error.
 func (a *API) openHistorySince(ctx context.Context, h *records, op *protocol.Op, view bridge.TopicView, limit int, hasLimit bool) error {
 	source, ok := a.Records.(timedRecords)
@@ -45,12 +45,13 @@ func (a *API) openHistorySince(ctx context.Context, h *records, op *protocol.Op,
 		return oe
 	}
 	count := strconv.Itoa(len(found.Frames))
-	if found.More && (!hasLimit || len(found.Frames) < limit) {
-		return &protocol.Error{Code: protocol.CodeLimit, Message: "there are more records since that time than fit into a response: " +
+	// A client that pages has shown that it reads the headers, so its page may be shorter than its limit.
+	if found.More && (!hasLimit || len(found.Frames) < limit && !op.Resumed) {
+		return &protocol.Error{Code: protocol.CodeLimit, Message: "there are more records than fit into a response: " +
 			"use /sse with the same since to get all, a later since, or limit=" + count + " to get the oldest"}
 	}
-	if found.More {
-		op.Warnings.Add("These are only the oldest " + count + " records since that time: leave out limit, or subscribe with Tidewire-Vector as resume to get the rest.")
+	if found.More && !op.Resumed {
+		op.Warnings.Add("These are only the oldest " + count + " records since that time: leave out limit, or send Tidewire-Vector as resume to get the next.")
 	}
 	var size int64
 	for _, frame := range found.Frames {
@@ -73,12 +74,14 @@ func (a *API) openHistorySince(ctx context.Context, h *records, op *protocol.Op,
 	return nil
 }
 
-// setReach says how complete a history with since is. For other responses, history is nil.
+// setReach says how complete a history with since or resume is. For other responses, history is nil.
 func setReach(head http.Header, history *protocol.TimedHistory) {
 	if history == nil {
 		return
 	}
-	head.Set("Tidewire-Since", strconv.FormatInt(history.Reach.Complete, 10))
+	if history.Reach.IsSet {
+		head.Set("Tidewire-Since", strconv.FormatInt(history.Reach.Complete, 10))
+	}
 	if history.Reach.Limited != "" {
 		head.Set("Tidewire-Since-Limited", history.Reach.Limited)
 	}

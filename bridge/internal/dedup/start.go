@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/tidewire/tidewire/bridge/internal/timesearch"
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
@@ -91,8 +92,8 @@ func (s *search) isAbsentFrom(from port.Offset, w window) bool {
 // offsetAtTime returns an offset before which every record in Kafka is older than t.
 func (s *search) offsetAtTime(ctx context.Context, t time.Time) (port.Offset, error) {
 	start, err := s.lookup(ctx, lookupKey{"start", t.UnixMilli()}, func(ctx context.Context) (int64, error) {
-		start, err := s.cfg.Offsets.AtTime(ctx, s.current, t)
-		return int64(start), err
+		found, err := timesearch.In(s.cfg.Offsets, s.cfg.Replayer).Find(ctx, timesearch.Query{TP: s.current, Time: t.UnixMilli()})
+		return int64(found.Checked), err
 	})
 	return port.Offset(start), err
 }

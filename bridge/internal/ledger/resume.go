@@ -23,6 +23,10 @@ func (l *Ledger) Resolve(at port.Position) (from port.Position, o Onward, known 
 // Replayed returns the records of f that can be emitted next, in [from, to), and where they end:
 // before a hole that the cluster could not read, or after it.
 func (l *Ledger) Replayed(f port.Fetched, from, to port.Offset) (next port.Offset, out port.Replayed) {
+	if from < min(to, l.First()) && l.HasUnread() {
+		to = min(to, l.First())
+		return to, l.replayedUnread(f, to)
+	}
 	hole, holeEnd, ok := l.epochs.Hole(from, to)
 	switch {
 	case ok && hole == from:

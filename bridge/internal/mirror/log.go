@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/tidewire/tidewire/bridge/internal/timesearch"
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
@@ -71,18 +72,18 @@ func openLog(ctx context.Context, kafka Kafka, tp port.TopicPartition) (l *parti
 	return l, err
 }
 
-// atTime returns the offset and the timestamp of the first record from a timestamp on, or else latest and -1.
+// atTime returns the offset and the timestamp of the first record from a timestamp on, or else latest and -1. If only an
+// earlier offset is certain, it returns that and -1.
 func (l *partitionLog) atTime(ctx context.Context, from int64) (offset port.Offset, timestamp int64, err error) {
-	finder, ok := l.kafka.Offsets.(port.RecordFinder)
-	if !ok {
-		offset, err = l.kafka.Offsets.AtTime(ctx, l.tp, time.UnixMilli(from))
-		return min(offset, l.latest), -1, err
+	// For time 0 the search would return the start of the log, which need not have a record.
+	found, err := timesearch.In(l.kafka.Offsets, l.kafka.Replayer).Find(ctx, timesearch.Query{TP: l.tp, Time: max(from, 1)})
+	if found.IsEstimate() && found.Timestamp != from {
+		found.Offset, found.Timestamp = found.Checked, -1
 	}
-	offset, timestamp, err = finder.RecordAtTime(ctx, l.tp, time.UnixMilli(from))
-	if offset < 0 || offset >= l.latest {
+	if found.Offset >= l.latest {
 		return l.latest, -1, err
 	}
-	return offset, timestamp, err
+	return found.Offset, found.Timestamp, err
 }
 
 // scan calls visit with the records in [from, to). It reports whether it could read all of them within the limits.

@@ -152,17 +152,18 @@ func (p Plan) failoverSummary(offsets []port.Offset) string {
 }
 
 // A Seek moves one partition within its log. IsCutShort means that Kafka may have deleted records from the time on
-// that was asked for.
+// that was asked for, and IsEstimate that such records may precede To.
 type Seek struct {
 	From, To   port.Offset
 	IsCutShort bool
+	IsEstimate bool
 }
 
 // SeekPlan sums up the seeks of a topic's partitions.
 func SeekPlan(topic string, seeks []Seek) Plan {
 	p := Plan{Topic: topic}
 	var offsets []port.Offset
-	var cutShort []int
+	var cutShort, estimated []int
 	for partition, s := range seeks {
 		offsets = append(offsets, s.To)
 		p.Duplicates += int64(max(0, s.From-s.To))
@@ -170,9 +171,15 @@ func SeekPlan(topic string, seeks []Seek) Plan {
 		if s.IsCutShort {
 			cutShort = append(cutShort, partition)
 		}
+		if s.IsEstimate {
+			estimated = append(estimated, partition)
+		}
 	}
 	if len(cutShort) > 0 {
 		p.Warnings = []string{fmt.Sprintf("Kafka has deleted older records of %s, so the seek may not reach back to that time", enumerate("partition", cutShort))}
+	}
+	if len(estimated) > 0 {
+		p.Warnings = append(p.Warnings, fmt.Sprintf("Kafka cannot search %s by time, so the seek may miss records whose timestamps are far out of order", enumerate("partition", estimated)))
 	}
 	p.Summary = fmt.Sprintf("continues at %s. Duplicates: %d. Skipped: %d", enumerate("offset", offsets), p.Duplicates, p.Skipped)
 	return p

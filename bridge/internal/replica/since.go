@@ -5,54 +5,49 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
+	"github.com/tidewire/tidewire/bridge/internal/timesearch"
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
 // This file turns a time into a position. Times are in unix milliseconds.
 
-// TimedOffsets has the requests to Kafka that a lookup by time needs.
-type TimedOffsets struct {
-	port.Offsets
-	port.RecordFinder
-}
+const (
+	// unreadGrace is how much further than MaxSince a resume may reach. A reader that has started at that bound needs
+	// time to move on.
+	unreadGrace = time.Minute
+	// unreadStep rounds that time, so that concurrent resumes share a lookup.
+	unreadStep = time.Second
+)
 
-// A ledgerSpan is the range of Kafka's offsets that a resume can reach.
+// A ledgerSpan is the range of Kafka's offsets that the ledger has read.
 type ledgerSpan struct {
 	reset       port.Epoch // Offsets keep their meaning for as long as this stays the same.
 	first, next port.Offset
+	unreadTo    port.Offset // The records before it have positions although the ledger has not read them.
 }
 
 // A timeAnswer is what Kafka has said about a time.
 type timeAnswer struct {
-	offset    port.Offset // This is the first record from the time on, or else the end of the log.
-	timestamp int64       // It is negative at the end of the log.
-	earliest  port.Offset
-	limited   string
-	complete  int64 // It is set together with limited.
+	timesearch.Result
+	earliest port.Offset
+	start    port.Offset // A reader begins here.
+	limited  string
+	complete int64 // It is set together with limited.
 }
 
-// ResolveTime returns where a reader begins who wants the records from a time on.
-func (p *Partition) ResolveTime(ctx context.Context, kafka TimedOffsets, since int64) (port.TimeStart, error) {
-	var span ledgerSpan
-	err := p.Source().Wait(ctx, func(l *ledger.Ledger) bool {
-		if l.Started() {
-			oldest, _ := l.Epochs().Resolve(port.Position{})
-			span = ledgerSpan{reset: l.LastReset(), first: oldest.Next, next: l.Next()}
-		}
-		return l.Started()
-	})
-	if err != nil {
-		return port.TimeStart{}, err
-	}
-	answer, err := p.Source().timeLookups.share(ctx, span, since, func() (timeAnswer, error) { return p.Source().lookUpTime(ctx, kafka, span, since) })
+// ResolveTime returns where a reader begins who wants the records from a time on. The caller has limited the time
+// to Config.MaxSince.
+func (b *Replica) ResolveTime(ctx context.Context, p *Partition, since int64) (port.TimeStart, error) {
+	span, answer, err := b.sharedLookUp(ctx, p.Source(), since)
 	if err != nil {
 		return port.TimeStart{}, err
 	}
 	start := port.TimeStart{Complete: since}
 	if answer.complete > since {
 		start.Complete, start.Limited = answer.complete, answer.limited
+		start.NeedsMaxSince = b.cfg.MaxSince == 0 && answer.Offset < span.unreadTo
 	}
-	offset := p.Scale.Edge(max(answer.offset, answer.earliest, span.first))
+	offset := p.Scale.Edge(answer.start)
 	hasChanged := false
 	// Kafka may be ahead of this node, and an offset has no position before the ledger has reached it.
 	err = p.Wait(ctx, func(l *ledger.Ledger) bool {
@@ -60,7 +55,7 @@ func (p *Partition) ResolveTime(ctx context.Context, kafka TimedOffsets, since i
 		if hasChanged {
 			return true
 		}
-		start.After, start.Head = l.Before(offset), l.Head()
+		start.After, start.Head = l.BeforeAny(offset), l.Head()
 		start.DerivesTombstones, start.TombstonesAfter = p.MappedWithState(), p.fill.head
 		return l.Next() >= offset
 	})
@@ -70,58 +65,109 @@ func (p *Partition) ResolveTime(ctx context.Context, kafka TimedOffsets, since i
 	if err != nil {
 		return port.TimeStart{}, err
 	}
-	start.Replay = p.ResolveFrom(start.After, p.Scale.Edge(answer.earliest))
+	start.IsUnread = ledger.IsUnread(start.After)
+	if start.IsUnread {
+		start.Replay = port.Resolution{Verdict: port.FromKafka, Offset: offset, At: start.After}
+	} else {
+		start.Replay = p.ResolveFrom(start.After, p.Scale.Edge(answer.earliest))
+	}
 	return start, nil
 }
 
+// ResolveUnread returns the resolution for a position among the records from before the ledger's start. Clients can
+// make up such a position, so it reaches no further back than Config.MaxSince. ok is false if it is no such position,
+// or if the operator has not allowed any.
+func (b *Replica) ResolveUnread(ctx context.Context, p *Partition, at port.Position) (r port.Resolution, ok bool, err error) {
+	if b.cfg.MaxSince == 0 || !ledger.IsUnread(at) {
+		return r, false, nil
+	}
+	bound := time.Now().Add(-b.cfg.MaxSince - unreadGrace).Truncate(unreadStep)
+	span, answer, err := b.sharedLookUp(ctx, p.Source(), max(0, bound.UnixMilli()))
+	if err != nil {
+		return r, false, err
+	}
+	p.View(func(l *ledger.Ledger) {
+		if !l.Started() || l.LastReset() != span.reset {
+			err = ErrLogChanged
+			return
+		}
+		r.Verdict = port.FromKafka
+		r.Offset, ok = l.UnreadOffset(at)
+		// The bound does not apply to records that the ledger has read.
+		lowest := max(min(p.Scale.Edge(answer.start), l.First()), min(p.Scale.Edge(answer.earliest), l.Next()))
+		if r.Offset < lowest {
+			r = port.Resolution{Verdict: port.Lost, Reason: port.ReasonEvicted, Offset: lowest}
+		}
+		r.At = l.BeforeAny(r.Offset)
+	})
+	return r, ok, err
+}
+
+// HasReadSince reports whether the ledger has read all records that were written from a time on.
+func (p *Partition) HasReadSince(since int64) (hasRead bool) {
+	p.View(func(l *ledger.Ledger) {
+		hasRead = l.Started() && (l.First() == 0 || l.Epochs().OpenedBefore(time.UnixMilli(since)))
+	})
+	return hasRead
+}
+
+// sharedLookUp returns the answer for a time in a partition that is not mapped, and the ledger to which it applies.
+func (b *Replica) sharedLookUp(ctx context.Context, p *Partition, since int64) (span ledgerSpan, answer timeAnswer, err error) {
+	err = p.Wait(ctx, func(l *ledger.Ledger) bool {
+		if !l.Started() {
+			return false
+		}
+		oldest, _ := l.Epochs().Resolve(port.Position{})
+		span = ledgerSpan{reset: l.LastReset(), first: oldest.Next, next: l.Next()}
+		if l.HasUnread() {
+			span.unreadTo = l.First()
+		}
+		return true
+	})
+	if err != nil {
+		return span, answer, err
+	}
+	answer, err = p.timeLookups.share(ctx, span, since, func() (timeAnswer, error) { return b.lookUpTime(ctx, p, span, since) })
+	return span, answer, err
+}
+
+func (b *Replica) findTime(ctx context.Context, p *Partition, since int64) (timesearch.Result, error) {
+	query := timesearch.Query{TP: p.From, Time: since}
+	older, isSure := p.OlderThan(time.UnixMilli(since))
+	if isSure {
+		query.After = older
+	}
+	return timesearch.In(b.cfg.Offsets, b.cfg.Replayer).Find(ctx, query)
+}
+
 // lookUpTime asks Kafka for the first record from a time on, and whether a reader would miss any.
-func (p *Partition) lookUpTime(ctx context.Context, kafka TimedOffsets, span ledgerSpan, since int64) (a timeAnswer, err error) {
-	a.offset, a.timestamp, err = p.firstFrom(ctx, kafka, span, since)
+func (b *Replica) lookUpTime(ctx context.Context, p *Partition, span ledgerSpan, since int64) (a timeAnswer, err error) {
+	a.Result, err = b.findTime(ctx, p, since)
 	if err != nil {
 		return a, err
 	}
 	// This is asked second, so that it shows every deletion that has affected the first answer.
-	a.earliest, err = kafka.Earliest(ctx, p.From)
+	a.earliest, err = b.cfg.Offsets.Earliest(ctx, p.From)
 	if err != nil {
 		return a, err
 	}
 	now := time.Now().UnixMilli()
-	if a.offset < span.first {
-		a.limited = port.SinceStart
-		a.complete, err = p.timeOfStart(ctx, kafka, span, a.timestamp+1, now)
-		return a, err
-	}
-	older, isSure := p.OlderThan(time.UnixMilli(since))
-	if a.earliest == 0 || isSure && older >= a.earliest {
-		return a, nil
-	}
-	// Kafka does not say how new its deleted records were. They count as older if a record that remains is.
-	oldest, timestamp, err := kafka.RecordAtTime(ctx, p.From, time.UnixMilli(0))
+	a.start = max(a.Offset, a.earliest)
+	// Records without timestamps may be older than the operator allows.
+	isAllowed := b.cfg.MaxSince > 0 && a.start < span.unreadTo && !a.IsUndated
 	switch {
-	case oldest < 0:
-		a.limited, a.complete = port.SinceRetention, now
-	case oldest >= a.offset:
-		a.limited, a.complete = port.SinceRetention, min(timestamp+1, now)
+	case a.start < span.first && !isAllowed:
+		a.start, a.limited = span.first, port.SinceStart
+		a.complete, err = b.timeOfStart(ctx, p, span, min(max(since, a.Timestamp)+1, now), now)
+	case a.IsEstimate():
+		a.limited, a.complete = port.SinceTimestamps, now
+	default:
+		a.complete, err = b.timeAfterDeleted(ctx, p, a, since)
+		if a.complete > since {
+			a.limited = port.SinceRetention
+		}
 	}
 	return a, err
-}
-
-// firstFrom returns the first record from a time on. If there is none, it returns an end of the log that was known
-// before Kafka said so, because a later end could be after a record that was written in between.
-func (p *Partition) firstFrom(ctx context.Context, kafka TimedOffsets, span ledgerSpan, since int64) (port.Offset, int64, error) {
-	offset, timestamp, err := kafka.RecordAtTime(ctx, p.From, time.UnixMilli(since))
-	if err != nil || offset >= 0 {
-		return offset, timestamp, err
-	}
-	end, err := kafka.Latest(ctx, p.From)
-	if err != nil || end <= span.next {
-		return span.next, -1, err
-	}
-	offset, timestamp, err = kafka.RecordAtTime(ctx, p.From, time.UnixMilli(since))
-	if offset < 0 {
-		return end, -1, err
-	}
-	return offset, timestamp, err
 }
 
 // A startSearch is the progress of timeOfStart: the result lies in [low, high].
@@ -131,10 +177,10 @@ type startSearch struct {
 	low, high int64
 }
 
-// timeOfStart returns the earliest time from which all records have positions. It is at least low. Timestamps may be
-// out of order, so no single record shows it, and a binary search asks Kafka up to some forty times. Its progress is
+// timeOfStart returns the earliest time from which the ledger has read all records. It is at least low. Timestamps may be
+// out of order, so no single record shows it, and a binary search needs up to some forty steps. Its progress is
 // kept, so that this happens once, and ends even if a distant Kafka makes some lookups time out.
-func (p *Partition) timeOfStart(ctx context.Context, kafka TimedOffsets, span ledgerSpan, low, now int64) (int64, error) {
+func (b *Replica) timeOfStart(ctx context.Context, p *Partition, span ledgerSpan, low, now int64) (int64, error) {
 	for {
 		s := startSearch{reset: span.reset, first: span.first, low: low, high: now}
 		known := p.startSearch.Load()
@@ -142,17 +188,17 @@ func (p *Partition) timeOfStart(ctx context.Context, kafka TimedOffsets, span le
 			s = *known
 		}
 		if s.low >= s.high {
-			return max(s.low, low), nil
+			return min(max(s.low, low), now), nil
 		}
 		middle := s.low + (s.high-s.low)/2
-		offset, timestamp, err := kafka.RecordAtTime(ctx, p.From, time.UnixMilli(middle))
+		found, err := b.findTime(ctx, p, middle)
 		switch {
 		case err != nil:
 			return 0, err
-		case offset < 0 || offset >= span.first:
+		case found.Offset >= span.first:
 			s.high = middle
 		default:
-			s.low = max(middle, timestamp) + 1
+			s.low = max(middle, found.Timestamp) + 1
 		}
 		p.startSearch.CompareAndSwap(known, &s)
 	}

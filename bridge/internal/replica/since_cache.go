@@ -41,13 +41,17 @@ func (l *timeLookup) serves(span ledgerSpan, since int64) bool {
 		return since == l.since
 	case time.Since(l.answered) > timeLookupTTL:
 		return false
-	case l.answer.limited == port.SinceRetention && since != l.since: // A later time may be known to be complete.
+	case l.answer.IsEnd && span.next > l.answer.Offset: // The newer records may have older timestamps.
 		return false
-	case l.answer.timestamp < 0:
-		return span.next <= l.answer.offset
+	case since == l.since:
+		return true
+	case l.answer.limited != "" && l.answer.limited != port.SinceStart: // A later time may be known to be complete.
+		return false
+	case l.answer.Timestamp < 0:
+		return l.answer.IsEnd
 	}
 	// All earlier records are older than l.since, so the same record is the first for each time up to its own.
-	return since <= l.answer.timestamp
+	return since <= l.answer.Timestamp
 }
 
 // share returns the answer of a recent or running lookup that serves a time, or else that of ask.

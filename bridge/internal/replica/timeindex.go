@@ -104,11 +104,7 @@ func (b *Replica) Samples(ctx context.Context, p *Partition) (l *ledger.Ledger, 
 	}
 	p.View(func(current *ledger.Ledger) { l, encoded = current.Clone(), append(encoded, b.TimeIndex(p.TP)) })
 	for _, content := range encoded {
-		indexes, err := ledger.DecodeTimeIndexes(content)
-		if err != nil || indexes[p.TP] == nil {
-			continue
-		}
-		samples := indexes[p.TP].Samples(l)
+		samples := samplesIn(content, p.TP, l)
 		if len(best) == 0 || len(samples) > 0 && samples[0].Following >= best[0].Following {
 			best = samples
 		}

@@ -164,7 +164,7 @@ func (n *Node) buildBridge() error {
 		SkipsSurplus: func() bool { return n.kafkaGate.Report().Binding.SkipsSurplus },
 		StateDir:     n.inDataDir("state"), StateDiskBytes: cfg.StateDiskBytes, Restarted: disk.FolderOf(cfg.DataDir) != "",
 		Start: cfg.Start, AnyPartitioner: cfg.AnyPartition, Librdkafka: cfg.Librdkafka, Arriving: n.arriving, Presence: cfg.Presence,
-		Metrics: n.metrics, Log: n.component("bridge"),
+		MaxSince: cfg.Limits.Since, Metrics: n.metrics, Log: n.component("bridge"),
 	})
 	if err != nil {
 		return err

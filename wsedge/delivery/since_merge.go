@@ -1,0 +1,170 @@
+package delivery
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/wsedge/protocol"
+)
+
+// When partitions are added, a key moves to another partition. Cursors read independently, so its newer records would
+// overtake the older ones. A keyMerge prevents that while the subscription catches up: it reads the key's history in pages,
+// which are ordered by timestamp, and sends them through the replays of all cursors. Then it starts these replays, which
+// join the cache.
+type keyMerge struct {
+	s       *Subscriber
+	op      protocol.Op // It has only the subject and the filter.
+	replays []*replay   // They end together, because their subscription does.
+}
+
+// mergePageBytes limits the frames of a page, which stay in memory until the client has read them.
+const mergePageBytes = 256 << 10
+
+// needsMerge reports whether the records of a key could arrive out of order from these starts.
+func (svc *Service) needsMerge(op *protocol.Op, view bridge.TopicView, o *Opening) bool {
+	// A history has no notices for records that do not match a filter, and a client that counts in offsets follows one
+	// partition at a time.
+	if op.Subject.Kind != protocol.KeySubject || len(o.starts) < 2 || op.State || op.Left || op.NewestOnly || op.NextOffset != 0 {
+		return false
+	}
+	cached, uncached, isUnread := 0, 0, false
+	for i := range o.starts {
+		switch st := &o.starts[i]; {
+		case st.from == fromReplay:
+			uncached++
+			isUnread = isUnread || st.pos.Epoch == 0 && st.pos.Seqno > 0
+		case st.from != fromIndex:
+			return false
+		case !st.atEnd():
+			cached++
+		}
+	}
+	if uncached == 0 && cached < 2 {
+		return false
+	}
+	// Resumes come in crowds, so they read one partition after the other only if keys may have moved.
+	return op.StartTime.IsSet() || o.gap == "" && (isUnread || svc.Backend.PartitionsAtStart(op.Subject.Topic) < view.Partitions)
+}
+
+// startKeyMerge gives each cursor a replay, and starts their merge. The caller holds Subscriber.mu.
+func (s *Subscriber) startKeyMerge(op *protocol.Op, cursors []*cursor, o *Opening) {
+	m := &keyMerge{s: s, op: protocol.Op{Subject: op.Subject, Filter: op.Filter}}
+	for i, c := range cursors {
+		if o.starts[i].from == fromReplay {
+			m.replays = append(m.replays, s.newCountedReplay(c, start{}))
+		} else {
+			m.replays = append(m.replays, s.newReplay(c, start{}))
+		}
+	}
+	slices.SortFunc(m.replays, func(a, b *replay) int { return cmp.Compare(a.tp.Partition, b.tp.Partition) })
+	if !s.svc.Crew.TryGo(m.run) {
+		m.startReplays()
+	}
+}
+
+func (m *keyMerge) startReplays() {
+	for _, r := range m.replays {
+		r.start(nil)
+	}
+}
+
+func (m *keyMerge) run() {
+	defer m.startReplays()
+	first := m.replays[0]
+	pause := 5 * time.Millisecond
+	for first.ctx.Err() == nil {
+		page, err := m.readPage()
+		if err != nil {
+			if pause >= maxReplayPause && first.ctx.Err() == nil {
+				m.s.svc.throttledLog.Warn().Err(err).Str("topic", first.tp.Topic).Msg("a client waits for older records that cannot be read, trying again")
+			}
+			pause = first.sleep(pause, err)
+			continue
+		}
+		pause = 5 * time.Millisecond
+		if page.history.Reach.Limited != "" { // Only the replays can tell the client where records are missing.
+			return
+		}
+		err = m.send(page)
+		if errors.Is(err, errNotReading) {
+			m.s.mu.Lock()
+			m.s.closeSlow()
+			m.s.mu.Unlock()
+			m.s.Enqueue()
+		}
+		if err != nil || !page.history.More {
+			return
+		}
+	}
+}
+
+func (m *keyMerge) readPage() (*historyCollector, error) {
+	first := m.replays[0]
+	end, err := first.begin()
+	if err != nil {
+		return nil, err
+	}
+	defer end()
+	op := m.op
+	op.Resumed = true
+	var partitions []int32
+	for _, r := range m.replays {
+		partitions = append(partitions, r.tp.Partition)
+		op.Resume = append(op.Resume, protocol.PartitionPosition{Partition: r.tp.Partition, Position: r.at})
+	}
+	starts, err := m.s.svc.resumeHistory(first.ctx, &op, partitions)
+	if err != nil {
+		return nil, err
+	}
+	page := &historyCollector{svc: m.s.svc, who: first.lists.who, op: &op, limit: mergePageBytes, maxBytes: mergePageBytes}
+	return page, page.readAll(first.ctx, starts)
+}
+
+// send returns when the client's socket has taken a page.
+func (m *keyMerge) send(page *historyCollector) error {
+	records := page.records
+	if m.replays[0].c.conflate != nil && len(records) > 0 {
+		records = records[len(records)-1:]
+	}
+	for len(records) > 0 {
+		part, frames := records[0].part, []byte(nil)
+		r := m.replays[part]
+		for len(records) > 0 && records[0].part == part {
+			// Compaction may have removed the record that prev names, and the client would think that it has missed it.
+			frames = append(frames, m.s.svc.Encoder.WithoutPrev(records[0].frame)...)
+			r.at, records = records[0].pos, records[1:]
+		}
+		r.push(frames)
+		err := m.waitSent(r)
+		if err != nil {
+			return err
+		}
+	}
+	for i, r := range m.replays {
+		r.at = page.history.At[i].Position
+		r.push(nil)
+	}
+	return nil
+}
+
+// waitSent waits until a replay has no frames left. It returns errNotReading if the client stalls.
+func (m *keyMerge) waitSent(r *replay) error {
+	for {
+		m.s.mu.Lock()
+		isSent := len(r.pending) == 0
+		m.s.mu.Unlock()
+		if isSent {
+			return r.ctx.Err()
+		}
+		select {
+		case <-r.room:
+		case <-time.After(m.s.svc.StallTimeout):
+			return errNotReading
+		case <-r.ctx.Done():
+			return r.ctx.Err()
+		}
+	}
+}
