@@ -15,7 +15,7 @@ real: PACKAGES = 4
 race: PACKAGES = 3
 race: PARALLEL = 1
 # These build programs. Without information for debuggers, linking takes half the time.
-test e2e real race benchtests blindfuzz: GOFLAGS += -ldflags=-w
+test e2e real race benchtests oldkafkas blindfuzz: GOFLAGS += -ldflags=-w
 
 .PHONY: help build run test test-all lint fuzz bench microbench clean
 
@@ -67,8 +67,16 @@ BENCHTESTS = ^TestBench(Of(ThisMachine|TheState|AFleet|Crowds|Filters|Compressio
 benchtests: ## the long tests of the benchmarks
 	$(ALONE) GO='$(GO)' testdata/gotest.sh benchtests ./cmd/internal/lab/bench -count 1 -run '$(BENCHTESTS)' -timeout 20m -parallel $(PARALLEL)
 
+# Kafka 2.8 is the oldest with full support, and 2.1 the oldest with any. These tests need nothing of a later one.
+OLDKAFKAS ?= 2.8,2.1
+OLDKAFKATESTS = ^Test(Kafka(WithZooKeeper|Codecs|Transactions|OffsetsAndRange)|Real(Produce|Group)|PublishesArriveOnceOnEveryNode|PermissionsFromTables)$$
+.PHONY: oldkafkas
+oldkafkas: ## reading, publishing, rules and a restart with real Kafkas 2.8 and 2.1, which have ZooKeeper (OLDKAFKAS=2.3.1)
+	TIDEWIRE_TEST_KAFKA=required TIDEWIRE_TEST_KAFKA_VERSIONS=$(OLDKAFKAS) TIDEWIRE_TEST_EMBEDDED=off GO='$(GO)' \
+	  testdata/gotest.sh oldkafkas "./kafkaio ./cmd/internal/node" -count 1 -run '$(OLDKAFKATESTS)' -timeout 30m -p 1 -parallel $(PARALLEL)
+
 .PHONY: nightly
-nightly: benchtests storm fuzz ## what is too long for each commit: benchtests, storm and fuzz (SEEDS= FUZZTIME=)
+nightly: benchtests storm fuzz oldkafkas ## what is too long for each commit: benchtests, storm, fuzz and oldkafkas (SEEDS= FUZZTIME=)
 
 # What has no time limits gets what the others leave of the processors.
 test-all: e2e ## what `test` leaves out, except `phones` and `nightly`; it is faster after `test` (docs/testing.md says what it needs)

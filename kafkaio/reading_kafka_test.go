@@ -174,6 +174,9 @@ func TestKafkaOffsetsAndRange(t *testing.T) {
 				t.Errorf("%+v, want %+v", got, want)
 			}
 		}
+		if version == "2.1" { // Its fetches cannot have the last leader epoch.
+			return
+		}
 		// If a topic is created again and Kafka has no topic ids, its leader epochs are lower than
 		// the one that was read last. Kafka then answers that the offset is out of range, although
 		// it is not. The feed must report that the whole log is new.

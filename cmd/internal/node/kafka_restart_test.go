@@ -213,6 +213,9 @@ func TestKafkaWithZooKeeper(t *testing.T) {
 			}
 			broker := kafkatest.Start(t, kafkatest.Options{Version: version, ZooKeeper: true, Config: settings})
 			k := &aKafka{brokers: broker.Brokers(), real: broker}
+			if version == "2.1" {
+				k.unknownSetting = "max.compaction.lag.ms"
+			}
 			k.create(t, "ballast", 50, nil) // The broker knows no topic until it has opened all partitions.
 			wantOldFormatsRead := writeOldFormats(t, k)
 			tm := startTeam(t, k, 1)
