@@ -11,7 +11,7 @@ import (
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cache"
 	"github.com/tidewire/tidewire/internal/mono"
-	"github.com/tidewire/tidewire/wsedge/history"
+	"github.com/tidewire/tidewire/wsedge/internal/history"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/rights"
 	"github.com/tidewire/tidewire/wsedge/wsframe"
@@ -125,9 +125,12 @@ type historyCollector struct {
 	limit    int
 	maxBytes int
 	isSlow   bool // See sharedReader.
-	history  protocol.TimedHistory
-	records  []collectedRecord
-	cutAt    int64 // If history.More is set, this is the order of the first record that was dropped.
+	// isPage is set for a keyMerge. It has its subscriber's limits instead of the permits for histories, with which a
+	// crowd would be served in many passes.
+	isPage  bool
+	history protocol.TimedHistory
+	records []collectedRecord
+	cutAt   int64 // If history.More is set, this is the order of the first record that was dropped.
 
 	collected int    // This is the size of all frames so far, also of those that were dropped.
 	endLarge  func() // This releases the permit for a large history. It is nil without one.
@@ -146,15 +149,17 @@ type collectedRecord struct {
 type partitionHistory struct {
 	records []collectedRecord
 	size    int
-	next    collectedRecord // This has the part, the order and the position before the next record.
+	next    collectedRecord // This has the part, and the order so far.
 }
 
 func (c *historyCollector) readAll(ctx context.Context, found []timeStart) error {
-	endHistory, err := c.svc.timedHistories.Acquire(ctx, c.who, nil)
-	if err != nil {
-		return err
+	if !c.isPage {
+		endHistory, err := c.svc.timedHistories.Acquire(ctx, c.who, nil)
+		if err != nil {
+			return err
+		}
+		defer endHistory()
 	}
-	defer endHistory()
 	defer func() {
 		if c.endLarge != nil {
 			c.endLarge()
@@ -168,7 +173,7 @@ func (c *historyCollector) readAll(ctx context.Context, found []timeStart) error
 		if !start.Head.After(start.Replay.At) || !start.Head.After(start.After) {
 			continue
 		}
-		p := &partitionHistory{next: collectedRecord{part: i, before: start.After}}
+		p := &partitionHistory{next: collectedRecord{part: i}}
 		log := c.svc.Cache.Log(c.op.Subject.Topic, start.partition)
 		isCached := c.readCache(ctx, p, log, start.After, start.Head)
 		warnOfTombstones(c.op, start, isCached)
@@ -193,8 +198,9 @@ func (c *historyCollector) add(p *partitionHistory, frame []byte, pos bridge.Pos
 	if timestamp > p.next.order && time.Until(time.UnixMilli(timestamp)) <= maxClockAhead {
 		p.next.order = timestamp
 	}
+	// If the record is dropped, the next page need not search again for it from the previous match.
+	p.next.before = bridge.Position{Epoch: pos.Epoch, Seqno: pos.Seqno - 1}
 	p.records = append(p.records, p.next)
-	p.next.before = pos
 	p.size += len(frame)
 	c.collected += len(frame)
 	isAfterCut := c.history.More && p.next.order > c.cutAt
@@ -203,7 +209,7 @@ func (c *historyCollector) add(p *partitionHistory, frame []byte, pos bridge.Pos
 
 // needsLargePermit reports whether nothing more may be collected before acquireLargePermit.
 func (c *historyCollector) needsLargePermit() bool {
-	return c.endLarge == nil && c.collected > largeHistoryBytes
+	return !c.isPage && c.endLarge == nil && c.collected > largeHistoryBytes
 }
 
 func (c *historyCollector) acquireLargePermit(ctx context.Context) (err error) {
@@ -276,7 +282,7 @@ func (c *historyCollector) readCache(ctx context.Context, p *partitionHistory, l
 		return false
 	}
 	gaps := log.Gaps(from)
-	reader := history.Read(&c.op.Subject, c.op.Filter, c.limit+1, []history.Part{{Log: log, Bounds: bounds, Found: true, From: from}})
+	reader := history.Read(nil, &c.op.Subject, c.op.Filter, c.limit+1, []history.Part{{Log: log, Bounds: bounds, Found: true, From: from}})
 	extended := *p
 	for {
 		if c.needsLargePermit() {

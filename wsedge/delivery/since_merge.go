@@ -76,38 +76,44 @@ func (m *keyMerge) run() {
 	first := m.replays[0]
 	pause := 5 * time.Millisecond
 	for first.ctx.Err() == nil {
-		page, err := m.readPage()
-		if err != nil {
-			if pause >= maxReplayPause && first.ctx.Err() == nil {
-				m.s.svc.throttledLog.Warn().Err(err).Str("topic", first.tp.Topic).Msg("a client waits for older records that cannot be read, trying again")
-			}
-			pause = first.sleep(pause, err)
-			continue
-		}
-		pause = 5 * time.Millisecond
-		if page.history.Reach.Limited != "" { // Only the replays can tell the client where records are missing.
-			return
-		}
-		err = m.send(page)
-		if errors.Is(err, errNotReading) {
+		hasMore, err := m.servePage()
+		switch {
+		case errors.Is(err, errNotReading):
 			m.s.mu.Lock()
 			m.s.closeSlow()
 			m.s.mu.Unlock()
 			m.s.Enqueue()
-		}
-		if err != nil || !page.history.More {
+			return
+		case err != nil:
+			if pause >= maxReplayPause && first.ctx.Err() == nil {
+				m.s.svc.throttledLog.Warn().Err(err).Str("topic", first.tp.Topic).Msg("a client waits for older records that cannot be read, trying again")
+			}
+			pause = first.sleep(pause, err)
+		case hasMore:
+			pause = 5 * time.Millisecond
+		default:
 			return
 		}
 	}
 }
 
-func (m *keyMerge) readPage() (*historyCollector, error) {
-	first := m.replays[0]
-	end, err := first.begin()
+// servePage reads a page and sends it. It keeps one of the subscriber's permits until then, which limits the pages that
+// wait in memory for a client that does not read.
+func (m *keyMerge) servePage() (hasMore bool, err error) {
+	end, err := m.replays[0].begin()
 	if err != nil {
-		return nil, err
+		return false, err
 	}
 	defer end()
+	page, err := m.readPage()
+	if err != nil || page.history.Reach.Limited != "" { // Only the replays can tell the client where records are missing.
+		return false, err
+	}
+	return page.history.More, m.send(page)
+}
+
+func (m *keyMerge) readPage() (*historyCollector, error) {
+	first := m.replays[0]
 	op := m.op
 	op.Resumed = true
 	var partitions []int32
@@ -119,7 +125,7 @@ func (m *keyMerge) readPage() (*historyCollector, error) {
 	if err != nil {
 		return nil, err
 	}
-	page := &historyCollector{svc: m.s.svc, who: first.lists.who, op: &op, limit: mergePageBytes, maxBytes: mergePageBytes}
+	page := &historyCollector{svc: m.s.svc, who: first.lists.who, op: &op, limit: mergePageBytes, maxBytes: mergePageBytes, isPage: true}
 	return page, page.readAll(first.ctx, starts)
 }
 

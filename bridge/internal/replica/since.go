@@ -133,6 +133,9 @@ func (b *Replica) sharedLookUp(ctx context.Context, p *Partition, since int64) (
 
 func (b *Replica) findTime(ctx context.Context, p *Partition, since int64) (timesearch.Result, error) {
 	query := timesearch.Query{TP: p.From, Time: since}
+	if b.cfg.MaxSince > 0 {
+		query.NotBefore = time.Now().Add(-b.cfg.MaxSince - unreadGrace).UnixMilli()
+	}
 	older, isSure := p.OlderThan(time.UnixMilli(since))
 	if isSure {
 		query.After = older
@@ -153,8 +156,8 @@ func (b *Replica) lookUpTime(ctx context.Context, p *Partition, span ledgerSpan,
 	}
 	now := time.Now().UnixMilli()
 	a.start = max(a.Offset, a.earliest)
-	// Records without timestamps may be older than the operator allows.
-	isAllowed := b.cfg.MaxSince > 0 && a.start < span.unreadTo && !a.IsUndated
+	// Records without plausible timestamps may be older than the operator allows.
+	isAllowed := b.cfg.MaxSince > 0 && a.start < span.unreadTo && !a.IsUndated && !a.MayBeTooOld
 	switch {
 	case a.start < span.first && !isAllowed:
 		a.start, a.limited = span.first, port.SinceStart

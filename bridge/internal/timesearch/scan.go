@@ -78,18 +78,20 @@ func (c *scanner) isDone() bool { return c.match != nil || c.next >= c.end }
 
 // isClose reports whether a reader who begins here goes back at most half as far again as it has asked. That is better
 // than an estimate, which may miss records.
-func (c *scanner) isClose() bool { return c.Time-c.lastOld <= (time.Now().UnixMilli()-c.Time)/2 }
+func (c *scanner) isClose() bool {
+	return c.lastOld >= c.NotBefore && c.Time-c.lastOld <= (time.Now().UnixMilli()-c.Time)/2
+}
 
 func (c *scanner) result() Result {
 	switch {
 	case c.match != nil:
 		return *c.match
 	case c.unplaced >= 0:
-		return Result{Offset: c.unplaced, Timestamp: -1, Checked: c.unplaced, IsUndated: c.unplaced != c.future}
+		return Result{Offset: c.unplaced, Timestamp: -1, Checked: c.unplaced, IsUndated: c.unplaced != c.future, MayBeTooOld: c.lastOld < c.NotBefore}
 	case c.next >= c.end:
 		return c.none()
 	}
-	return at(c.next, -1)
+	return Result{Offset: c.next, Timestamp: -1, Checked: c.next, MayBeTooOld: c.lastOld < c.NotBefore}
 }
 
 // readTo reads whole fetches until it has a match, has reached an offset, or has used up its bytes or its time.
@@ -136,11 +138,14 @@ func (s *search) bisect(ctx context.Context, from port.Offset, endsWithTimestamp
 	low, high := from, s.end
 	for low < high {
 		middle := low + (high-low)/2
-		newest, isUndated, next, bytes := int64(0), true, middle, 0
+		newest, seen, dated, next, bytes := int64(0), 0, 0, middle, 0
 		err := s.read(ctx, port.ReplayRange{From: middle, To: high, Bytes: probeBytes}, func(f port.Fetched) bool {
 			for i := range f.Records {
 				timestamp := f.Records[i].Timestamp
-				isUndated = isUndated && timestamp <= 0
+				seen++
+				if timestamp > 0 {
+					dated++
+				}
 				if s.isPlausible(timestamp) {
 					newest = max(newest, timestamp)
 				}
@@ -151,7 +156,10 @@ func (s *search) bisect(ctx context.Context, from port.Offset, endsWithTimestamp
 		if err != nil {
 			return 0, err
 		}
-		if newest > 0 && newest < s.Time-maxDisorder.Milliseconds() || isUndated && endsWithTimestamps && next < high {
+		// A probe that sees no record, as among aborted ones, says nothing about the time.
+		isOld := newest > 0 && newest < s.Time-maxDisorder.Milliseconds()
+		precedesTimestamps := seen > 0 && dated == 0 && endsWithTimestamps && next < high
+		if isOld || precedesTimestamps {
 			low = next
 		} else {
 			high = middle

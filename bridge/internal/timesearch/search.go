@@ -49,6 +49,8 @@ type Query struct {
 	Time int64
 	// After is an offset before which the caller knows all records to be older, or 0. It only saves work.
 	After port.Offset
+	// NotBefore is the time before which the caller may read no record, or 0. See Result.MayBeTooOld.
+	NotBefore int64
 	// IsBestEffort accepts "none" unless the partition's largest timestamp contradicts it. It is for callers that promise
 	// nothing about the result, and must not wait for the last record of each quiet partition, which may be in tiered storage.
 	IsBestEffort bool
@@ -63,6 +65,9 @@ type Result struct {
 	Timestamp int64
 	// IsUndated means that the records at Offset have no timestamps, so they may be of any age.
 	IsUndated bool
+	// MayBeTooOld means that the search has found no record from the time on, and that those at Offset may be from before
+	// Query.NotBefore.
+	MayBeTooOld bool
 	// Checked is an offset before which no record is from the time on. It is below Offset if the range between them was too
 	// large to read. Timestamps there are then assumed to be out of order by at most maxDisorder.
 	Checked port.Offset

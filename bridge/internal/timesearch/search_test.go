@@ -25,6 +25,8 @@ type segmentedLog struct {
 	knowsNewest    bool
 	asked          []int64
 	fetches, bytes int
+	// The records in [abortedFrom, abortedTo) take their bytes, but a reader does not get them.
+	abortedFrom, abortedTo port.Offset
 }
 
 // write appends a segment. A timestamp of 0 stands for an offset that compaction has left without a record.
@@ -95,6 +97,7 @@ func (l *segmentedLog) Replay(_ context.Context, r port.ReplayRange, emit func(p
 		if n < len(rest) {
 			f.Next = rest[n].Offset
 		}
+		f.Records = slices.DeleteFunc(slices.Clone(f.Records), func(r port.Record) bool { return r.Offset >= l.abortedFrom && r.Offset < l.abortedTo })
 		from, rest = f.Next, rest[n:]
 		l.fetches, l.bytes = l.fetches+1, l.bytes+f.Bytes
 		if emit(f) != nil {
@@ -202,6 +205,33 @@ func TestALargeRangeIsEstimatedAndSaysSo(t *testing.T) {
 		if int(found.Offset) != len(blocking)+49_000 || found.IsEstimate() {
 			t.Errorf("%s, with a hint: %+v", name, found)
 		}
+	}
+}
+
+func TestAbortedRecordsDoNotMisleadTheEstimate(t *testing.T) {
+	l := &segmentedLog{recordBytes: 1000, abortedFrom: 24_000, abortedTo: 28_000}
+	timestamps := series(50_000, 72*time.Hour, 0)
+	l.write(ago(0), ago(-720*time.Hour))
+	l.write(ago(0), timestamps...)
+	if found := l.find(t, Query{Time: timestamps[20_000]}); found.Offset > 20_001 {
+		t.Errorf("%+v skips records", found)
+	}
+}
+
+// The caller may serve no record from before a time, whatever the producers' clocks say.
+func TestASearchSaysIfItMayStartTooEarly(t *testing.T) {
+	day := ago(24 * time.Hour)
+	microseconds := &segmentedLog{recordBytes: 1000}
+	microseconds.write(ago(0), ago(72*time.Hour)*1000, ago(0)*1000)
+	if found := microseconds.find(t, Query{Time: ago(time.Second), NotBefore: day}); !found.MayBeTooOld {
+		t.Errorf("with timestamps in microseconds: %+v", found)
+	}
+	l := &segmentedLog{recordBytes: 1000}
+	timestamps := series(100_000, 35*time.Hour, 0)
+	l.write(ago(0), ago(-720*time.Hour))
+	l.write(ago(0), timestamps...)
+	if found := l.find(t, Query{Time: day, NotBefore: day}); found.MayBeTooOld || found.Timestamp < day {
+		t.Errorf("after a record from the future: %+v", found)
 	}
 }
 

@@ -103,6 +103,22 @@ func TestSinceReachesBeforeTheFirstStartOnlyIfAllowed(t *testing.T) {
 	})
 }
 
+// No record has followed, so there is nothing that a replay could read to reach the cache.
+func TestResumeAfterTheLastRecordBeforeTheFirstStartGetsLive(t *testing.T) {
+	t.Parallel()
+	simnet.Bubble(t, func(t *testing.T) {
+		ch := newChart(t, 1)
+		ch.writeKey(90, 95, 0, func(int) int32 { return 0 })
+		c := startCluster(t, ch.aKafka, 1, "t", func(cfg *config.Config) { cfg.Limits.Since = 24 * time.Hour })
+		_, msgs := subKey(t, c.addr(0), `,"since":"1h"`)
+		wantInOrder(t, "since", msgs, 90, 95)
+		f, rest := subKey(t, c.addr(0), resumeField([][]uint64{msgs[4].Pos}))
+		if !*f.Recovered || len(rest) > 0 {
+			t.Errorf("%+v, and %d records", f, len(rest))
+		}
+	})
+}
+
 func TestSinceMapsRecordsFromBeforeTheFirstStart(t *testing.T) {
 	t.Parallel()
 	simnet.Bubble(t, func(t *testing.T) {
@@ -290,6 +306,27 @@ func TestSinceTrustsRetentionForRecordsThatWereNeverRead(t *testing.T) {
 			if f.SinceLimited != want {
 				t.Errorf("since %s: %+v", asked, f)
 			}
+		}
+	})
+}
+
+// Each page would otherwise read the second partition again from its start.
+func TestHistoryMovesPastRecordsThatDoNotMatch(t *testing.T) {
+	t.Parallel()
+	simnet.Bubble(t, func(t *testing.T) {
+		ch := newChart(t, 2)
+		c := startCluster(t, ch.aKafka, 1, "t", nil)
+		ch.writeKey(60, 70, 0, func(int) int32 { return 0 })
+		for range 5 {
+			ch.producer.Produce(&kafkatest.Record{Topic: "t", Partition: 1, Key: []byte("other"), Value: []byte("0"), Timestamp: time.UnixMilli(ch.timeOf(60))})
+		}
+		ch.writeKey(70, 72, 0, func(int) int32 { return 1 })
+		c.waitIngested("t")
+		res, _ := httpDo(t, c, http.MethodGet, "/history?subject=/t/k&since=1h&limit=3", nil, nil)
+		var vector [][]uint64
+		_ = json.Unmarshal([]byte(res.Header.Get("Tidewire-Vector")), &vector)
+		if len(vector) != 2 || vector[0][2] != 3 || vector[1][2] != 5 {
+			t.Errorf("the vector is %v", vector)
 		}
 	})
 }
