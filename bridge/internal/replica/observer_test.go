@@ -327,3 +327,19 @@ func TestObserverDescribesTopics(t *testing.T) {
 		t.Errorf("the topic is %+v, want one with a state and without strays", view)
 	}
 }
+
+// While a mapping's index is built, its log gets no records. If the log kept its epoch at a truncation, a replay that was
+// waiting for its next fetch would continue with the new records at its old offset, and report no gap.
+func TestStoppedLogOfAMappingShowsATruncation(t *testing.T) {
+	r := newRecorder(t, WithMapping(t, "mine+state=orders:all/${key}"))
+	r.apply(&ledger.StartOp{TP: Orders0, Partitions: 1})
+	r.read(0, "a", "b", "c")
+	p := r.replica.Lookup(port.TopicPartition{Topic: "mine"})
+	before := p.Log.Bounds().Head
+	r.apply(&ledger.ResetOp{TP: Orders0, Expect: 3, First: 1, Reason: port.ReasonTruncated})
+	locked := p.Lock()
+	defer locked.Unlock()
+	if got, want := p.Log.Bounds().Head, locked.Ledger().Head(); !locked.Filling() || got != want || got.Epoch == before.Epoch {
+		t.Errorf("the log was at %v and is at %v, and the ledger at %v; stopped: %v", before, got, want, locked.Filling())
+	}
+}
