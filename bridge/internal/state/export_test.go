@@ -59,13 +59,18 @@ func (s *Service) StoredRows(tp port.TopicPartition) int64 {
 func (s *Service) IsWorthSecondPass() bool { return s.isWorthSecondPass() }
 
 // HoldScans takes all scan permits, so that no scan of a file or an index can begin until end is called.
-func (s *Service) HoldScans() (end func()) {
-	for range cap(s.scanPermits) {
-		s.scanPermits <- struct{}{}
+func (s *Service) HoldScans() (end func()) { return holdAll(s.scanPermits) }
+
+// HoldQueries does the same for the queries of lists.
+func (s *Service) HoldQueries() (end func()) { return holdAll(s.queryPermits) }
+
+func holdAll(permits chan struct{}) (end func()) {
+	for range cap(permits) {
+		permits <- struct{}{}
 	}
 	return func() {
-		for range cap(s.scanPermits) {
-			<-s.scanPermits
+		for range cap(permits) {
+			<-permits
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/tidewire/tidewire/bridge/internal/replica"
 	"github.com/tidewire/tidewire/bridge/internal/state/keyindex"
 	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/internal/limiter"
 )
 
 // State runs a query against the index, and returns the list of matching records without reading them. It waits until
@@ -70,7 +71,14 @@ func (s *Service) query(ctx context.Context, q port.StateQuery, selectKeys keySe
 	// A reader whose missing changes are all in the cache needs no rows. But if keys have conflicting records, only the
 	// index's rows show whether those changes are enough.
 	if !q.Cached || m.index.Contested() {
+		// The permit is taken only now, so that queries that wait for an index or a cache delay no others. The lookups of
+		// single keys, which rules make too, need none.
+		permit := limiter.Permit{Of: s.queryPermits}
+		if q.Prefix && permit.Acquire(ctx) != nil {
+			return nil, replica.Unavailable(fmt.Errorf("too many lists are being opened: %w", ctx.Err()))
+		}
 		list.result, err = m.keys.List(list.query, nil)
+		permit.Release()
 		if err != nil {
 			return nil, err
 		}
