@@ -72,3 +72,32 @@ func TestSchemaOfOtherGroupsWithoutRegistry(t *testing.T) {
 		n.WantShownLast(Orders0, "Right(c)@1,3")
 	})
 }
+
+// A replay says whether it has lacked a schema, so that its records are not kept for readers that could decode them.
+func TestReplayReportsAMissingSchema(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k, f := NewKafka(), NewSchemaRegistry("A")
+		f.Gone = true
+		k.Write(Orders0, "", Written(1, "a"))
+		n := NewRaft().AddNode(t, k, "n1", WithSchemas(f))
+		n.TopicsChanged(TopicMap("orders", 1, 1))
+		n.TakeLead()
+		n.WantShown(Orders0, Written(1, "a")+"@1,1")
+		wantReplayed := func(value string, lacksSchema bool) {
+			t.Helper()
+			err := n.Replay(Context(t), Orders0, 0, nil, func(run bridge.Replayed) error {
+				if got := string(run.Records[0].Value); got != value || run.LacksSchema != lacksSchema {
+					t.Errorf("got %q, and a schema is missing: %v; want %q and %v", got, run.LacksSchema, value, lacksSchema)
+				}
+				return bridge.ErrStop
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		wantReplayed(Written(1, "a"), true)
+		f.Do(func() { f.Gone = false })
+		Eventually(t, func() bool { return answers(n.Replica.Schemas(), 1) }, func() string { return "the registry is not asked again" })
+		wantReplayed("A(a)", false)
+	})
+}
