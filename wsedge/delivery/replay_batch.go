@@ -2,6 +2,7 @@ package delivery
 
 import (
 	"bytes"
+	"hash/maphash"
 	"slices"
 	"sort"
 	"sync"
@@ -21,7 +22,9 @@ type sharedBatch struct {
 
 	lookups atomic.Int32
 	sorting sync.Once
-	byKey   []int32 // the indexes of Records, sorted by key
+	byKey   []int32 // the indexes of Records, sorted by key, for prefixes
+	hashing sync.Once
+	byHash  []uint64 // for single keys: a key's hash in the upper half and the record's index in the lower half, sorted
 }
 
 const (
@@ -38,7 +41,7 @@ const (
 func newSharedBatch(after bridge.Position, fetched bridge.Replayed) *sharedBatch {
 	b := &sharedBatch{after: after, Replayed: bridge.Replayed{At: fetched.At, Gap: fetched.Gap}}
 	b.Records = slices.Clone(fetched.Records[firstAfter(fetched.Records, after):])
-	b.size = len(b.Records) * int(unsafe.Sizeof(bridge.ReplayedRecord{})+unsafe.Sizeof(b.byKey[0]))
+	b.size = len(b.Records) * int(unsafe.Sizeof(bridge.ReplayedRecord{})+unsafe.Sizeof(b.byKey[0])+unsafe.Sizeof(b.byHash[0]))
 	var chunk []byte
 	clone := func(data []byte) []byte {
 		if len(data) == 0 || len(data) > copyChunk/8 {
@@ -103,7 +106,11 @@ func (b *sharedBatch) partFor(subject *protocol.Subject, after bridge.Position) 
 		return part
 	}
 	part.Records = make([]bridge.ReplayedRecord, 0, len(found))
-	for _, i := range slices.Sorted(slices.Values(found)) {
+	if !slices.IsSorted(found) {
+		found = slices.Clone(found)
+		slices.Sort(found)
+	}
+	for _, i := range found {
 		if int(i) >= first {
 			part.Records = append(part.Records, b.Records[i])
 		}
@@ -111,8 +118,7 @@ func (b *sharedBatch) partFor(subject *protocol.Subject, after bridge.Position) 
 	return part
 }
 
-// find returns the indexes of a subject's records, in any order. They must not be changed. The index does not tell a null
-// key from an empty one.
+// find returns the indexes of a subject's records, in any order. They must not be changed.
 func (b *sharedBatch) find(subject *protocol.Subject) (found []int32) {
 	if b.lookups.Add(1) <= maxScans {
 		for i := range b.Records {
@@ -122,6 +128,9 @@ func (b *sharedBatch) find(subject *protocol.Subject) (found []int32) {
 		}
 		return found
 	}
+	if subject.Kind != protocol.PrefixPattern {
+		return b.findKey(subject)
+	}
 	b.sorting.Do(func() {
 		b.byKey = make([]int32, len(b.Records))
 		for i := range b.byKey {
@@ -129,10 +138,31 @@ func (b *sharedBatch) find(subject *protocol.Subject) (found []int32) {
 		}
 		slices.SortFunc(b.byKey, func(i, k int32) int { return bytes.Compare(b.Records[i].Key, b.Records[k].Key) })
 	})
-	matches := bytes.Equal
-	if subject.Kind == protocol.PrefixPattern {
-		matches = bytes.HasPrefix
-	}
 	found = b.byKey[sort.Search(len(b.byKey), func(i int) bool { return bytes.Compare(b.Records[b.byKey[i]].Key, subject.Key) >= 0 }):]
-	return found[:sort.Search(len(found), func(i int) bool { return !matches(b.Records[found[i]].Key, subject.Key) })]
+	return found[:sort.Search(len(found), func(i int) bool { return !bytes.HasPrefix(b.Records[found[i]].Key, subject.Key) })]
+}
+
+var keySeed = maphash.MakeSeed()
+
+// findKey is find for a single key. Sorting hashes takes a fraction of the time that sorting the keys would.
+func (b *sharedBatch) findKey(subject *protocol.Subject) (found []int32) {
+	hash := func(key []byte) uint64 { return maphash.Bytes(keySeed, key) << 32 }
+	b.hashing.Do(func() {
+		b.byHash = make([]uint64, len(b.Records))
+		for i := range b.byHash {
+			b.byHash[i] = hash(b.Records[i].Key) | uint64(i)
+		}
+		slices.Sort(b.byHash)
+	})
+	wanted := hash(subject.Key)
+	first, _ := slices.BinarySearch(b.byHash, wanted)
+	for _, entry := range b.byHash[first:] {
+		if entry>>32 != wanted>>32 {
+			break
+		}
+		if i := int32(entry); subject.Matches(b.Records[i].Key) {
+			found = append(found, i)
+		}
+	}
+	return found
 }

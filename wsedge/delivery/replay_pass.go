@@ -5,8 +5,10 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/wsedge/internal/cpushare"
 	"github.com/tidewire/tidewire/wsedge/limits"
 )
 
@@ -20,6 +22,9 @@ import (
 //     a whole pass of the others each time.
 //
 // A permit covers one fetch, so the passes of all partitions take turns.
+//
+// A pass itself goes through a batch for the readers that have few records in it. If it woke hundreds of goroutines for that,
+// Raft and live records would queue behind them in Go's scheduler.
 type pass struct {
 	// Set once.
 	queue  *readQueue
@@ -35,7 +40,9 @@ type pass struct {
 
 	// Owned by run.
 	pace    *limits.ReplayReader
-	permits []func() // these release the permits of the current fetch
+	permits []func()         // these release the permits of the current fetch
+	cpu     *cpushare.Permit // see sharedReads.cpu
+	isLong  bool             // whether it had more than maxShortReplay records left at the last fetch
 }
 
 const (
@@ -45,6 +52,9 @@ const (
 	maxShortReplay = 4096
 	// After more than maxFetches at one position a pass is stuck, as in tiered storage that does not answer in time.
 	maxFetches = 2
+	// maxPassPermitTime is when a pass loses its CPU permit. The Backend fetches and decodes in one call, so the permit covers
+	// the wait for Kafka too, and a distant broker must not keep the other passes waiting for long.
+	maxPassPermitTime = 10 * time.Millisecond
 )
 
 var errNobodyWaits = errors.New("no reader waits for the next records")
@@ -97,11 +107,11 @@ func (q *readQueue) startPasses() {
 }
 
 func (q *readQueue) startPass(g *readerGroup) {
-	p := &pass{queue: q, isSlow: g.isSlow, first: g.offset, at: g.at, offset: g.offset}
+	p := &pass{queue: q, isSlow: g.isSlow, first: g.offset, at: g.at, offset: g.offset, cpu: q.reads.cpu.Permit(g.who)}
 	if q.reads.svc.Crew.TryGo(p.run) {
 		q.passes = append(q.passes, p)
 	} else {
-		q.handOut(g, handout{err: context.Canceled})
+		q.fail(g, context.Canceled)
 	}
 }
 
@@ -170,13 +180,13 @@ func (p *pass) beforeFetch(ctx context.Context) error {
 	g := q.groups[groupKey{p.at, p.isSlow}]
 	p.isFetching = g != nil
 	p.fetches++
-	isLong := q.recordsLeft(p.offset) > maxShortReplay
+	p.isLong = q.recordsLeft(p.offset) > maxShortReplay
 	q.startPasses()
 	reads.mu.Unlock()
 	if g == nil {
 		return errNobodyWaits
 	}
-	if isLong {
+	if p.isLong {
 		release, err := reads.longFetches.Acquire(ctx, g.who, svc.replayWaits)
 		if err != nil {
 			return err
@@ -188,10 +198,22 @@ func (p *pass) beforeFetch(ctx context.Context) error {
 		return err
 	}
 	p.permits = append(p.permits, release)
-	return p.pace.Before(ctx)
+	if err := p.pace.Before(ctx); err != nil {
+		return err
+	}
+	return p.acquireCPU(ctx)
+}
+
+// acquireCPU waits for a CPU permit, unless the pass has one or is short.
+func (p *pass) acquireCPU(ctx context.Context) error {
+	if !p.isLong {
+		return nil
+	}
+	return p.cpu.Acquire(ctx, cpushare.OldestFirst)
 }
 
 func (p *pass) endFetch() {
+	p.cpu.Release()
 	p.pace.End()
 	for _, release := range p.permits {
 		release()
@@ -199,7 +221,7 @@ func (p *pass) endFetch() {
 	p.permits = p.permits[:0]
 }
 
-// emit hands a batch to its readers, and waits until they have gone through it or paused. Otherwise the fastest reader
+// emit serves the readers of a batch, and waits until they have gone through it or paused. Otherwise the fastest reader
 // would drive the pass on, and leave the others behind.
 func (p *pass) emit(fetched bridge.Replayed) error {
 	q := p.queue
@@ -211,19 +233,22 @@ func (p *pass) emit(fetched bridge.Replayed) error {
 		return nil
 	}
 	batch := newSharedBatch(p.at, fetched)
-	var readers sync.WaitGroup
 	q.reads.mu.Lock()
 	p.at, p.offset, p.isFetching = batch.At, max(p.offset, batch.offsetAfter(batch.At)), false
 	p.fetches = 0
-	q.addRecent(batch)
-	for _, g := range q.groups {
-		if batch.continues(g.at) {
-			q.handOut(g, handout{batch: batch, readers: &readers})
-		}
+	if !fetched.LacksSchema { // The registry may have answered by the time that a later reader comes.
+		q.addRecent(batch)
 	}
+	readers := q.takeReaders(batch)
 	q.cancelNeedlessFetches()
 	q.reads.mu.Unlock()
-	readers.Wait()
+	var woken sync.WaitGroup
+	for _, r := range readers {
+		_ = p.acquireCPU(q.reads.svc.Crew.Context) // Even if the node is stopping, each reader needs its handout.
+		q.endServing(r, r.serve(batch, &woken))
+	}
+	p.cpu.Release()
+	woken.Wait()
 	// One fetch may give several batches. The Backend must not wait with the rest for records that are yet to be committed.
 	if _, isCached := q.log.Seek(batch.At); isCached {
 		return errNobodyWaits
@@ -239,7 +264,7 @@ func (p *pass) fail(err error) {
 	defer q.reads.mu.Unlock()
 	for _, g := range q.groups {
 		if g.at == p.at || errors.Is(err, errNewEpoch) {
-			q.handOut(g, handout{err: err})
+			q.fail(g, err)
 		}
 	}
 	q.cancelNeedlessFetches()

@@ -1,6 +1,7 @@
 package delivery
 
 import (
+	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -8,6 +9,7 @@ import (
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cache"
 	"github.com/tidewire/tidewire/internal/limiter"
+	"github.com/tidewire/tidewire/wsedge/internal/cpushare"
 	"github.com/tidewire/tidewire/wsedge/rights"
 )
 
@@ -22,6 +24,8 @@ type sharedReads struct {
 	// before it at the rate limit.
 	longFetches *limiter.FairSemaphore[rights.User]
 	keptBatches *limiter.FairSemaphore[rights.User] // see keptBatch
+	// cpu has permits for half of the cores, for long passes. The other half is left to Raft and live records.
+	cpu *cpushare.Pool
 
 	mu          sync.Mutex
 	queues      map[queueKey]*readQueue
@@ -75,7 +79,8 @@ type groupKey struct {
 	isSlow bool
 }
 
-// A handout ends a reader's wait, with a batch or an error. With a batch, the reader must call readers.Done.
+// A handout ends a reader's wait, with a batch or an error. With a batch, the reader must call readers.Done. With neither,
+// it looks for its next batch again.
 type handout struct {
 	batch   *sharedBatch
 	readers *sync.WaitGroup
@@ -87,6 +92,7 @@ func newSharedReads(svc *Service) *sharedReads {
 		svc: svc, queues: make(map[queueKey]*readQueue),
 		longFetches: limiter.NewFairSemaphore[rights.User](max(1, svc.Limits.Replays/2)),
 		keptBatches: limiter.NewFairSemaphore[rights.User](svc.Limits.Replays),
+		cpu:         cpushare.NewPool(max(1, runtime.GOMAXPROCS(0)/2), maxPassPermitTime),
 	}
 }
 
@@ -111,6 +117,11 @@ func (s *sharedReads) recentOrEnqueue(r *sharedReader) *sharedBatch {
 		q = &readQueue{queueKey: key, reads: s, tp: r.tp, groups: make(map[groupKey]*readerGroup)}
 		s.queues[key] = q
 	}
+	q.enqueue(r)
+	return nil
+}
+
+func (q *readQueue) enqueue(r *sharedReader) {
 	q.end = max(q.end, r.end)
 	place := groupKey{r.at, r.isSlow}
 	g := q.groups[place]
@@ -123,14 +134,14 @@ func (s *sharedReads) recentOrEnqueue(r *sharedReader) *sharedBatch {
 	if !q.hasPassFor(g) {
 		q.startPass(g)
 	}
-	return nil
 }
 
-// dequeue ends a reader's wait. It returns false if the reader has its handout already.
+// dequeue ends a reader's wait. It returns false if the reader has its handout already, or is about to get it.
 func (s *sharedReads) dequeue(r *sharedReader) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(r.got) > 0 {
+	if r.isServed || len(r.got) > 0 {
+		r.isLeaving = r.isServed
 		return false
 	}
 	q := s.queues[queueKey{r.log, r.epoch}]
@@ -156,15 +167,40 @@ func (q *readQueue) recentAfter(at bridge.Position) *sharedBatch {
 	return nil
 }
 
-// handOut ends the wait of a group's readers.
-func (q *readQueue) handOut(g *readerGroup, h handout) {
-	if h.readers != nil {
-		h.readers.Add(len(g.readers))
-	}
+// fail ends the wait of a group's readers with an error.
+func (q *readQueue) fail(g *readerGroup, err error) {
 	for r := range g.readers {
-		r.got <- h
+		r.got <- handout{err: err}
 	}
 	delete(q.groups, g.groupKey)
+}
+
+// takeReaders removes the readers whose position a batch continues. The caller must call endServing for each.
+func (q *readQueue) takeReaders(batch *sharedBatch) (readers []*sharedReader) {
+	for key, g := range q.groups {
+		if !batch.continues(g.at) {
+			continue
+		}
+		for r := range g.readers {
+			r.isServed = true
+			readers = append(readers, r)
+		}
+		delete(q.groups, key)
+	}
+	return readers
+}
+
+// endServing gives a reader its handout. If that is empty and the reader has to wait for another fetch, it is queued again
+// instead, and its goroutine sleeps on.
+func (q *readQueue) endServing(r *sharedReader, h handout) {
+	q.reads.mu.Lock()
+	defer q.reads.mu.Unlock()
+	if h.batch == nil && h.err == nil && !r.isLeaving && q.recentAfter(r.at) == nil {
+		q.enqueue(r)
+	} else {
+		r.got <- h
+	}
+	r.isServed, r.isLeaving = false, false
 }
 
 // addRecent keeps a new batch, and evicts the oldest ones of all partitions to make room.

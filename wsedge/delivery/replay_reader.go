@@ -21,7 +21,7 @@ import (
 // client or the CPU is busy, it pauses: it gives the batch back, and later continues from its position. So that this
 // needs no second fetch, a limited number of paused readers keep their batch.
 //
-// A sharedReader belongs to one goroutine, which must call close.
+// A sharedReader belongs to one goroutine, which must call close. While that waits in a queue, a pass may call serve.
 type sharedReader struct {
 	// Set once.
 	reads   *sharedReads
@@ -41,6 +41,11 @@ type sharedReader struct {
 	handedBy         *sync.WaitGroup // the pass that waits for this reader, or nil
 	cpu              listReader
 	kept             keptBatch
+	emit             func(bridge.Replayed) (bridge.Position, error) // that of the current call of read
+
+	// Guarded by sharedReads.mu.
+	isServed  bool // a pass has taken the reader from its queue, and is yet to give it a handout or to queue it again
+	isLeaving bool // its context has ended meanwhile
 }
 
 var (
@@ -89,39 +94,68 @@ func (r *sharedReader) close() { r.kept.release() }
 
 // read calls emit with consecutive batches, which have at least the records of the subject, until emit returns an error.
 // For bridge.ErrStop it returns nil. emit must neither wait nor change the records. It may return errPaused with the
-// position up to which it has taken them, and the next call of read then continues there.
+// position up to which it has taken them, and the next call of read then continues there. Another goroutine may call emit
+// while read waits.
 func (r *sharedReader) read(ctx context.Context, emit func(bridge.Replayed) (bridge.Position, error)) error {
 	defer r.giveBack()
 	defer r.cpu.release()
+	r.emit = emit
 	hadTurn := false // A reader that has queued for the CPU does not queue again before it has made progress.
 	for {
 		batch, err := r.next(ctx)
 		if err != nil {
-			return err
+			return unlessStop(err)
+		}
+		if batch == nil {
+			continue
 		}
 		part := batch.partFor(r.subject, r.at)
 		if len(part.Records) > fewRecords && !hadTurn && r.cpu.acquire(noWait) != nil {
 			r.pause(batch, r.at)
+			r.giveBack()
 			if err := r.cpu.acquire(ctx); err != nil {
 				return err
 			}
 			hadTurn = true
 			continue
 		}
-		reached, err := emit(part)
+		err = r.take(batch, part)
 		r.cpu.release()
 		hadTurn = false
-		switch {
-		case err == nil:
-			r.advance(batch, batch.At)
-			continue
-		case errors.Is(err, errPaused):
-			r.pause(batch, reached)
-		case errors.Is(err, bridge.ErrStop):
-			return nil
+		if err != nil {
+			return unlessStop(err)
 		}
-		return err
 	}
+}
+
+func unlessStop(err error) error {
+	if errors.Is(err, bridge.ErrStop) {
+		return nil
+	}
+	return err
+}
+
+// take emits the reader's part of a batch, and moves on as far as that was taken.
+func (r *sharedReader) take(batch *sharedBatch, part bridge.Replayed) error {
+	reached, err := r.emit(part)
+	switch {
+	case err == nil:
+		r.advance(batch, batch.At)
+	case errors.Is(err, errPaused):
+		r.pause(batch, reached)
+	}
+	return err
+}
+
+// serve goes through a batch for a waiting reader. If the reader has many records in it, serve leaves that to the reader's
+// own goroutine, and adds that to woken.
+func (r *sharedReader) serve(batch *sharedBatch, woken *sync.WaitGroup) handout {
+	part := batch.partFor(r.subject, r.at)
+	if len(part.Records) > fewRecords {
+		woken.Add(1)
+		return handout{batch: batch, readers: woken}
+	}
+	return handout{err: r.take(batch, part)}
 }
 
 // noWait has ended, so a semaphore grants a permit for it only if one is free.
@@ -131,7 +165,8 @@ var noWait = func() context.Context {
 	return ctx
 }()
 
-// next returns the batch that continues the reader's position.
+// next returns the batch that continues the reader's position. If passes serve the reader while it waits, next returns the
+// error of emit instead, or nil if the caller must ask again.
 func (r *sharedReader) next(ctx context.Context) (*sharedBatch, error) {
 	if ctx.Err() != nil {
 		return nil, ctx.Err()
@@ -199,7 +234,6 @@ func (r *sharedReader) pause(batch *sharedBatch, at bridge.Position) {
 	if r.isPaused && r.kept.acquire(noWait, r.reads, r.who) == nil {
 		r.kept.set(batch)
 	}
-	r.giveBack()
 }
 
 // keepTime is how long a reader may keep a batch while other readers wait for a permit to keep theirs.

@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/wsedge/internal/cpushare"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/rights"
 )
@@ -124,5 +126,63 @@ func TestSharedReadersStartAtTheirTranslation(t *testing.T) {
 			synctest.Wait()
 		}
 		readers.Wait()
+	})
+}
+
+// A reader's context ends while the pass goes through a batch for it, and the next fetch never ends. The reader must not be
+// queued for that fetch.
+func TestReaderLeavesWhileItIsServed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newEndlessRoom(t)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		reader := r.readerAt(beforeOffset(hangingOffset-10), hangingOffset-10)
+		defer reader.close()
+		err := reader.read(ctx, func(batch bridge.Replayed) (bridge.Position, error) {
+			cancel()
+			synctest.Wait()
+			return batch.At, nil
+		})
+		if !errors.Is(err, context.Canceled) {
+			t.Errorf("got %v", err)
+		}
+	})
+}
+
+// However many partitions are replayed, only as many long passes work at once as there are CPU permits.
+func TestLongPassesShareTheCPU(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newEndlessRoom(t)
+		r.svc.reads.cpu = cpushare.NewPool(1, time.Hour)
+		var readers sync.WaitGroup
+		var working, overlaps atomic.Int32
+		for partition := range int32(4) {
+			log := r.svc.Cache.Log("other", partition)
+			log.Reset(beforeOffset(hangingOffset))
+			reader := r.svc.newSharedReader(rights.User{}, log, &protocol.Subject{Kind: protocol.TopicPattern, Topic: "other"})
+			reader.seek(beforeOffset(0), &bridge.Resolution{Verdict: bridge.FromKafka}, headEpoch(log))
+			reader.end = hangingOffset
+			readers.Go(func() {
+				defer reader.close()
+				err := reader.read(t.Context(), func(batch bridge.Replayed) (bridge.Position, error) {
+					if working.Add(1) > 1 {
+						overlaps.Add(1)
+					}
+					time.Sleep(5 * time.Millisecond)
+					working.Add(-1)
+					if batch.At == beforeOffset(30) {
+						return batch.At, bridge.ErrStop
+					}
+					return batch.At, nil
+				})
+				if err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		readers.Wait()
+		if overlaps.Load() > 0 {
+			t.Errorf("%d times, two passes worked at once", overlaps.Load())
+		}
 	})
 }

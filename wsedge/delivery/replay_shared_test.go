@@ -40,6 +40,8 @@ type fleet struct {
 	isEmpty func(from bridge.Offset) bool
 	// decodeTime is how long a batch waits for its schemas. If its context ends meanwhile, its keys stay undecoded.
 	decodeTime time.Duration
+	// While lacksSchema is set, all keys stay undecoded.
+	lacksSchema atomic.Bool
 }
 
 const fleetStart = 900_000_000_000
@@ -89,7 +91,8 @@ func (b fleetBackend) Replay(ctx context.Context, tp bridge.TopicPartition, from
 		}
 		b.Unlock()
 		b.fleet.fetched.Add(int64(to - from))
-		if b.fleet.decodeTime > 0 && !pause(ctx, b.fleet.decodeTime) {
+		batch.LacksSchema = b.fleet.lacksSchema.Load()
+		if batch.LacksSchema || b.fleet.decodeTime > 0 && !pause(ctx, b.fleet.decodeTime) {
 			for i := range batch.Records {
 				batch.Records[i].Key = []byte("undecoded")
 			}
@@ -400,6 +403,18 @@ func TestBatchOfACancelledFetchIsNotShared(t *testing.T) {
 		f.decodeTime = 2 * time.Second
 		f.run("leaves", trip{subject: "/cars/*", kind: "resume", tokenLife: time.Second})
 		time.Sleep(fetchTime)
+		f.check("next", trip{subject: "/cars/" + car(7), kind: "resume"})
+	})
+}
+
+// The registry times out for one client, and answers before the next one comes.
+func TestBatchWithoutItsSchemaIsNotKept(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		f := newFleet(t, nil)
+		f.writeUncached("cars", 600, 0)
+		f.lacksSchema.Store(true)
+		f.run("first", trip{subject: "/cars/*", kind: "resume"})
+		f.lacksSchema.Store(false)
 		f.check("next", trip{subject: "/cars/" + car(7), kind: "resume"})
 	})
 }

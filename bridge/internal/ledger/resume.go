@@ -36,10 +36,11 @@ func (l *Ledger) Replayed(f port.Fetched, from, to port.Offset) (next port.Offse
 	case ok:
 		to = hole
 	}
-	s := l.StampOld(f.Records, to)
-	out = port.Replayed{At: s.Head, Records: make([]port.ReplayedRecord, len(s.Records))}
-	for i, r := range s.Records {
-		out.Records[i] = port.ReplayedRecord{Record: r, Pos: s.Positions[i]}
+	out = port.Replayed{At: l.Before(to), Records: make([]port.ReplayedRecord, 0, len(f.Records))}
+	for _, r := range f.Records {
+		if pos, ok := l.oldPosition(r.Offset, to); ok {
+			out.Records = append(out.Records, port.ReplayedRecord{Record: r, Pos: pos})
+		}
 	}
 	return to, out
 }
@@ -106,15 +107,20 @@ func (l *Ledger) Fillable(to port.Offset) port.Offset {
 func (l *Ledger) StampOld(records []port.Record, next port.Offset) Stamped {
 	var s Stamped
 	for _, r := range records {
-		pos, ok := l.epochs.Position(r.Offset)
-		if !ok || r.Offset >= next || l.IsDropped(r.Offset) {
-			continue
+		if pos, ok := l.oldPosition(r.Offset, next); ok {
+			s.Records = append(s.Records, r)
+			s.Positions = append(s.Positions, pos)
 		}
-		s.Records = append(s.Records, r)
-		s.Positions = append(s.Positions, pos)
 	}
 	s.Head = l.Before(next)
 	return s
+}
+
+// oldPosition returns the position of a record that was read again. ok is false if readers do not get it, or if it is not
+// before next.
+func (l *Ledger) oldPosition(o, next port.Offset) (pos port.Position, ok bool) {
+	pos, ok = l.epochs.Position(o)
+	return pos, ok && o < next && !l.IsDropped(o)
 }
 
 // StateNext returns the offset after a position from StateAt. ok is false if records
