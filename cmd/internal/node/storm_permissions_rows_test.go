@@ -97,7 +97,7 @@ func randomMember(rng *rand.Rand, user, team string, softDeletion bool) generate
 	return r
 }
 
-// configureStorm adds a rule for the rows of tickets. With softDeletion all rules follow the manual's recipe for it.
+// configureStorm adds rules for the rows of tickets and the archives of teams. With softDeletion all rules follow the manual's recipe for it.
 func (d desk) configureStorm(t *testing.T, cfg *config.Config, softDeletion bool) {
 	d.configure(t, cfg)
 	if softDeletion {
@@ -125,5 +125,6 @@ func (d desk) configureStorm(t *testing.T, cfg *config.Config, softDeletion bool
 		return parsed
 	}
 	const ticketRule = "/tickets/{ticket} if /team-of/{ticket}/{team}/* /members/${sub}/{team}"
-	cfg.Auth.Rules = auth.NewRules(parse(cfg.Auth.Rules.Sub, ticketRule), parse(cfg.Auth.Rules.Pub))
+	const archiveRule = "/" + archiveTopic + "/{team}/* if /members/${sub}/{team}"
+	cfg.Auth.Rules = auth.NewRules(parse(cfg.Auth.Rules.Sub, ticketRule, archiveRule), parse(cfg.Auth.Rules.Pub))
 }

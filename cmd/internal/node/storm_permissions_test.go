@@ -17,6 +17,7 @@ import (
 
 	"github.com/tidewire/tidewire/cmd/internal/config"
 	"github.com/tidewire/tidewire/internal/testutil/simnet"
+	"github.com/tidewire/tidewire/internal/testutil/tokentest"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 )
 
@@ -27,6 +28,8 @@ import (
 // The checker knows what every version of every row means, and when each node has read it. It checks each record,
 // answer and acknowledgement against guarantee I8, and also each refusal, because apps delete their lists
 // at one. At the end each agent must have exactly what the tables allow.
+//
+// With an odd seed, crowds also replay the archives of teams from Kafka (storm_replays_test.go).
 func TestStormOfPermissions(t *testing.T) {
 	simnet.Seeds(t, 4, func(t *testing.T, seed uint64) { newDeskStorm(t, seed).run() })
 }
@@ -49,6 +52,7 @@ type deskStorm struct {
 	began    time.Time
 	// softDeletion means that the rules look at the field deleted_at, and not only at the keys of members.
 	softDeletion bool
+	crowd        *replayCrowd // nil: there is none
 
 	// Of the goroutine that makes the faults.
 	rng           *rand.Rand
@@ -84,14 +88,26 @@ func newDeskStorm(t *testing.T, seed uint64) *deskStorm {
 		s.changeRow(s.rng)
 	}
 	groups := 1 + s.rng.IntN(2)
-	s.aCluster = startCluster(t, k, stormVoters, d.topics(), func(cfg *config.Config) {
+	topics, hasCrowds := d.topics(), seed%2 == 1
+	if hasCrowds {
+		k.create(t, archiveTopic, 1, nil)
+		topics += "," + archiveTopic
+	}
+	s.aCluster = startCluster(t, k, stormVoters, topics, func(cfg *config.Config) {
 		cfg.Groups, cfg.CacheBytes = groups, 16<<20
+		if hasCrowds {
+			cfg.CacheTTL = crowdCacheTTL
+		}
 		d.configureStorm(t, cfg, s.softDeletion)
 	})
 	s.addEdge("e1")
 	for i, a := range s.nodes {
 		s.addrs, s.running = append(s.addrs, a.cfg.Listen), append(s.running, nil)
 		s.noteStart(i, s.began)
+	}
+	if hasCrowds {
+		s.crowd = newReplayCrowd(t, s.fake, seed, s.addrs)
+		s.crowd.login = s.loginForArchive
 	}
 	for _, user := range deskUsers {
 		for i := range 2 {
@@ -129,6 +145,9 @@ func (s *deskStorm) run() {
 			}
 		}
 	})
+	if s.crowd != nil {
+		defer s.crowd.start()()
+	}
 	faults := []func(){s.restart, s.restart, s.isolate, s.holdPeers, s.loseKafka, s.shortTransaction}
 	if s.seed%4 == 0 {
 		s.longLag()
@@ -307,6 +326,28 @@ func (s *deskStorm) follow(ctx context.Context, a *agent, w *wire, n *deskNode) 
 		}
 	}
 	return false
+}
+
+// loginForArchive is replayCrowd.login. Every second client has the permission in its token, so that the others lose theirs
+// in a pass that goes on.
+func (s *deskStorm) loginForArchive(ctx context.Context, w *wire, node, client int, team string) (judge func(bool, string), ok bool) {
+	s.mu.Lock()
+	n := s.running[node]
+	s.mu.Unlock()
+	v := deskView{user: deskUsers[client/2%len(deskUsers)], team: team}
+	token, judge := plainToken(s.t, v.user), func(allowed bool, what string) { s.judge(n, v, allowed, what, nil) }
+	if client%2 == 1 {
+		token = tokentest.HS256(tokenSecret, tokentest.Claims{
+			"sub": "archivist", "exp": time.Now().Add(time.Hour).Unix(), "tidewire": map[string][]string{"sub": {"/" + archiveTopic + "/*"}},
+		})
+		judge = func(allowed bool, what string) {
+			if !allowed {
+				s.t.Errorf("the archivist was refused: %s", what)
+			}
+		}
+	}
+	f, err := w.ask(ctx, 1, map[string]any{"op": "auth", "token": token})
+	return judge, err == nil && f.Op == "authed"
 }
 
 // askOtherwise asks for the view over HTTP, or publishes a command.

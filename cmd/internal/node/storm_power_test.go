@@ -11,7 +11,7 @@ import (
 // records or disks are lost too, package verify is not told: clients must notice nothing but a pause.
 func TestStormOfPowerCuts(t *testing.T) {
 	simnet.Seeds(t, 2, func(t *testing.T, seed uint64) {
-		s := newStorm(t, seed)
+		s := newStorm(t, seed, false)
 		s.faults, s.nonvotersMayExit = powerFaults, true
 		s.run()
 	})
