@@ -215,7 +215,7 @@ bench: ## measures Tidewire beside a bare writer and centrifuge, with a real Kaf
 	CGO_ENABLED=0 $(GO) build -trimpath -o bin/ ./cmd/tidewire ./cmd/tidectl ./cmd/internal/lab/bench/benchkafka
 	cd testdata/bench/centrifuge && CGO_ENABLED=0 $(GO) build -trimpath -o ../../../bin/benchcentrifuge .
 	@$(if $(MOBILE_FLAGS),$(MAKE) --no-print-directory old OLD=$(UNPACED) && $(MAKE) --no-print-directory old OLD=$(PACED))
-	@$(if $(CROWDS_FLAGS),$(MAKE) --no-print-directory old OLD=$(UNBOUNDED))
+	@$(if $(CROWDS_FLAGS),$(MAKE) --no-print-directory old OLD=$(UNBOUNDED) && $(MAKE) --no-print-directory old OLD=$(UNPACED))
 	@exec $(if $(filter million clients-150000 mobile,$(SCENARIO)),$(OWN_NETWORK)) ./bin/tidectl bench -local $(MOBILE_FLAGS) $(CROWDS_FLAGS) \
 	  $(if $(SCENARIO),-scenario '$(SCENARIO)') $(if $(RUNS),-runs $(RUNS)) $(if $(DURATION),-duration $(DURATION)) \
 	  $(if $(DOC),-doc $(DOC)) $(if $(JSON),-json $(JSON)) $(if $(KAFKA),-kafka-version $(KAFKA)) $(BENCHFLAGS)
@@ -225,9 +225,9 @@ UNPACED = 39467066
 PACED = ae78dcf3
 MOBILE_FLAGS = $(if $(filter mobile,$(SCENARIO)),-old bin/tidewire-$(UNPACED) -previous bin/tidewire-$(PACED) -warmup 15s -duration 30s)
 
-# The scenarios crowds compare with 0.7.0, the last release in which handshakes could take all cores.
+# The scenarios crowds compare with 0.7.0, the last release in which handshakes could take all cores. Slow lists compare with 0.6.0.
 UNBOUNDED = ae78dcf3
-CROWDS_FLAGS = $(if $(filter crowds%,$(SCENARIO)),-old bin/tidewire-$(UNBOUNDED))
+CROWDS_FLAGS = $(if $(filter crowds%,$(SCENARIO)),-old bin/tidewire-$(UNBOUNDED) -previous bin/tidewire-$(UNPACED))
 
 # Where Docker runs, the kernel tracks connections, and only 262,144 of them. It does not in a new network namespace.
 OWN_NETWORK = unshare --net --map-root-user sh -c 'ip link set lo up && exec "$$@"' sh

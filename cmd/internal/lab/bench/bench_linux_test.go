@@ -205,12 +205,26 @@ func TestBenchOfCrowds(t *testing.T) {
 	}
 }
 
+// The bench itself checks that each client of a replaying crowd gets all its records once.
+func TestBenchOfReplaysAndSlowLists(t *testing.T) {
+	o := local(t)
+	t.Parallel()
+	o.Scenarios, o.ClusterSize = "crowds-replay-2000|crowds-slow-lists", 1
+	r, err := runEnough(t, o, whatever)
+	check(t, r, err, []string{"crowds-replay-2000 tidewire", "crowds-slow-lists tidewire"})
+	for i, figure := range []string{"fewer_ratio", "fast_p99_ms"} {
+		if i < len(r.Samples) && (r.Samples[i].Values[figure] == 0 || r.Samples[i].Values["not_back"] != 0) {
+			t.Error(oneLine(r.Samples[i].Values))
+		}
+	}
+}
+
 func TestCrowdsSelectsItsParts(t *testing.T) {
 	for expression, want := range map[string]string{
 		"":             "storm",
 		"storm":        "storm",
 		"crowds-nginx": "crowds-nginx",
-		"crowds":       "storm crowds-plain crowds-p256 crowds-rsa2048 crowds-nginx crowds-haproxy",
+		"crowds":       "storm crowds-plain crowds-p256 crowds-rsa2048 crowds-nginx crowds-haproxy crowds-replay-200 crowds-replay-2000 crowds-replay-large crowds-slow-lists",
 	} {
 		o := Options{Local: true, ClusterSize: 3, Scenarios: expression}
 		var got []string

@@ -184,7 +184,8 @@ func (t *thread) handshake(c *conn, b []byte) ([]byte, error) {
 			Filter  string          `json:"filter,omitempty"`
 			Resume  json.RawMessage `json:"resume,omitempty"`
 			State   bool            `json:"state,omitempty"`
-		}{"sub", 1, c.subject, c.filter, nil, c.list != nil}
+			Since   string          `json:"since,omitempty"`
+		}{"sub", 1, c.subject, c.filter, nil, c.list != nil || c.slowList, c.since}
 		if c.opened && c.resumes {
 			op.Resume = c.vector
 		}
@@ -374,10 +375,18 @@ func (t *thread) text(c *conn, p []byte) error {
 		} else if m.Recovered != nil {
 			t.count.notResumed++
 		}
-		t.opened(c)
+		if c.slowList {
+			t.leaveToReadSlowly(c)
+		}
+		if c.since == "" {
+			t.opened(c)
+		}
 	case "held":
 		t.opened(c)
 	case "live":
+		if c.since != "" && c.state == stateOpening {
+			t.opened(c)
+		}
 		if c.list != nil && c.list.complete.IsZero() {
 			c.list.live()
 			t.listed++

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -36,7 +37,13 @@ type crowdOrder struct {
 	Centrifuge  bool   // the server is that of centrifuge
 	Certificate []byte // PEM; empty: no TLS
 	Tokens      []string
+
+	Since           string // not empty: a client is back when it has replayed from then on
+	ReadsListSlowly bool   // all subscribe to the state of the whole topic instead, see readSlowly
 }
+
+// firstCrowdKey is the key of a crowd's first client. The earlier clients have a lower one.
+const firstCrowdKey = 1000
 
 // send starts the crowd, and does not wait for it.
 func (o *crowdOrder) send(load *Load) error {
@@ -50,10 +57,12 @@ func (o *crowdOrder) send(load *Load) error {
 		secure = &tls.Config{RootCAs: x509.NewCertPool(), ServerName: addr.Addr().String(), CurvePreferences: []tls.CurveID{tls.X25519}}
 		secure.RootCAs.AppendCertsFromPEM(o.Certificate)
 	}
-	const firstKey = 1000 // The earlier clients have a lower one.
 	clients := make([]client, len(o.Tokens))
 	for i, token := range o.Tokens {
-		clients[i] = client{dialect: speakTidewire, addr: addr, host: o.Node, path: "/ws", tls: secure, token: token, subject: "/" + o.Topic + "/" + keyName(firstKey+i), backsOff: true}
+		clients[i] = client{dialect: speakTidewire, addr: addr, host: o.Node, path: "/ws", tls: secure, token: token, subject: "/" + o.Topic + "/" + keyName(firstCrowdKey+i), backsOff: true, since: o.Since}
+		if o.ReadsListSlowly {
+			clients[i].subject, clients[i].slowList, clients[i].small, clients[i].several = "/"+o.Topic+"/*", true, true, true
+		}
 	}
 	for i := range clients {
 		if c := &clients[i]; o.Centrifuge {
@@ -63,6 +72,9 @@ func (o *crowdOrder) send(load *Load) error {
 	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + 1) // The thread keeps its slot while it waits, and the handshakes need one too.
 	t := load.threads[0]
 	t.do(func() { t.add(clients) })
+	if o.ReadsListSlowly {
+		t.do(func() { t.readSlowly(0) })
+	}
 	return nil
 }
 
@@ -72,15 +84,21 @@ type crowdRun struct {
 	nodes   *tidewire
 	walls   walls
 	resumer *resumer
+
+	wants crowdOrder                  // what the crowd subscribes to; zero: a key of the nodes' topic
+	limit time.Duration               // replaces crowdLimit, unless it is zero
+	stay  func(context.Context) error // runs while the whole crowd is subscribed; may be nil
+	back  workerResult                // what the crowd had got at the end of measureCrowd
 }
 
-func (b *bench) handshakes(ctx context.Context, s *Scenario, server string) (map[string]map[string]float64, error) {
-	w := walls{old: server == ServerOld}
+// crowdWalls returns the settings of the nodes that get a crowd.
+func (b *bench) crowdWalls(s *Scenario, server string) (walls, error) {
+	w := walls{old: server == ServerOld, previous: server == ServerPrevious}
 	w.requireTokens()
 	w.env = append(w.env, crowdCacheTTL, fmt.Sprintf("GOMEMLIMIT=%dMiB", crowdMemoryMiB))
 	if s.certificate != "" {
 		if err := w.requireTLS(b.o.Dir, s.certificate); err != nil {
-			return nil, err
+			return w, err
 		}
 	}
 	if s.forwarder != "" {
@@ -88,6 +106,14 @@ func (b *bench) handshakes(ctx context.Context, s *Scenario, server string) (map
 	}
 	if len(b.o.ServerCPUs) == 1 && !slices.ContainsFunc(b.o.NodeEnv, func(v string) bool { return strings.HasPrefix(v, "GOMAXPROCS=") }) {
 		w.env = append(w.env, "GOMAXPROCS=2") // This is what Go chooses in a container with a limit of one core.
+	}
+	return w, nil
+}
+
+func (b *bench) handshakes(ctx context.Context, s *Scenario, server string) (map[string]map[string]float64, error) {
+	w, err := b.crowdWalls(s, server)
+	if err != nil {
+		return nil, err
 	}
 	nodes, err := b.startTidewire(ctx, b.keysOf(s), w)
 	if err != nil {
@@ -139,9 +165,13 @@ func (r *crowdRun) measureUsual(ctx context.Context, v map[string]float64) error
 
 // order returns the order for the crowd, which connects to addr.
 func (r *crowdRun) order(addr string) (*crowdOrder, error) {
-	o := &crowdOrder{Node: addr, Topic: r.nodes.topic, Tokens: make([]string, r.b.clientsOf(r.s))}
+	o, token := new(r.wants), r.nodes.token
+	if o.Topic != "" {
+		token = r.walls.tokens(o.Topic)
+	}
+	o.Node, o.Topic, o.Tokens = addr, cmp.Or(o.Topic, r.nodes.topic), make([]string, r.b.clientsOf(r.s))
 	for i := range o.Tokens {
-		o.Tokens[i] = r.nodes.token()
+		o.Tokens[i] = token()
 	}
 	if r.walls.tls == nil {
 		return o, nil
@@ -188,8 +218,14 @@ func (r *crowdRun) measureCrowd(ctx context.Context, v map[string]float64) error
 	cores, began := r.b.meterCores(), time.Now()
 	back, err := r.watch(ctx, v, func(ctx context.Context) (workerResult, error) {
 		back, err := crowd.ask(ctx, workerOrder{Crowd: order})
-		for err == nil && back.Ready < int64(len(order.Tokens)) && time.Since(began) < crowdLimit {
+		for err == nil && back.Ready < int64(len(order.Tokens)) && time.Since(began) < cmp.Or(r.limit, crowdLimit) {
 			_ = mono.Sleep(ctx, lookEvery) // If ctx has ended, ask says so.
+			back, err = crowd.ask(ctx, workerOrder{})
+		}
+		if err == nil && r.stay != nil {
+			if err := r.stay(ctx); err != nil {
+				return back, err
+			}
 			back, err = crowd.ask(ctx, workerOrder{})
 		}
 		return back, err
@@ -197,6 +233,7 @@ func (r *crowdRun) measureCrowd(ctx context.Context, v map[string]float64) error
 	if err != nil {
 		return err
 	}
+	r.back = back
 	window := r.load.collect()
 	cores.note(v, "")
 	after, err1 := usageOf(node.Proc.Cmd.Process.Pid)
@@ -262,7 +299,14 @@ func (r *crowdRun) watch(ctx context.Context, v map[string]float64, crowd func(c
 	})
 	var resumeWait time.Duration
 	var resumesFailed float64
-	watchers.Go(func() { resumeWait, resumesFailed = r.resumer.run(ctx, during) })
+	watchers.Go(func() {
+		_ = mono.Sleep(ctx, 2*minBackoff) // By then the crowd has arrived. A short one may be over before a second resume.
+		resumes := ctx
+		if r.limit > 0 { // A crowd that is cut off goes on, and so might the resume's wait.
+			resumes = during
+		}
+		resumeWait, resumesFailed = r.resumer.run(resumes, during)
+	})
 	watchers.Go(func() { flowed = r.pace(during, 2*crowdLimit) })
 	back, err := crowd(ctx)
 	end()

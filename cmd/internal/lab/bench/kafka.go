@@ -72,8 +72,11 @@ func (p *producer) produce(key int, count uint64) {
 }
 
 // write is like produce, for any record.
-func (p *producer) write(key, value []byte) {
-	p.cl.Produce(context.Background(), &kgo.Record{Topic: p.topic, Key: key, Value: value}, func(_ *kgo.Record, err error) {
+func (p *producer) write(key, value []byte) { p.writeRecord(&kgo.Record{Key: key, Value: value}) }
+
+func (p *producer) writeRecord(r *kgo.Record) {
+	r.Topic = p.topic
+	p.cl.Produce(context.Background(), r, func(_ *kgo.Record, err error) {
 		if err != nil {
 			p.failed.CompareAndSwap(nil, &err)
 		}

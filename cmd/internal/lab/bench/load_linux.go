@@ -51,6 +51,8 @@ type client struct {
 	holds    bool        // holds its subject instead of subscribing to it
 	backsOff bool        // connects as the clients of a crowd do, see backOff
 	list     *listing    // not nil: it asks for the state, which is checked and not counted
+	since    string      // not empty: it replays from then on, and counts as subscribed when it is live
+	slowList bool        // it asks for the state, and reads only in readSlowly
 }
 
 // maxGroups is how many groups of clients there may be: client.group is less than this.

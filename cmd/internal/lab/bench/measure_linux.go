@@ -42,6 +42,12 @@ func (b *bench) measure(ctx context.Context, s *Scenario, server string) (_ map[
 	case kindFleet:
 		return b.fleet(ctx, s, server)
 	case kindCrowd:
+		switch {
+		case s.dayRecords > 0:
+			return b.replays(ctx, s, server)
+		case s.slowLists:
+			return b.slowLists(ctx, s, server)
+		}
 		return b.handshakes(ctx, s, server)
 	case kindPresence:
 		return b.presence(ctx, s)

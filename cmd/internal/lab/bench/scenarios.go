@@ -36,6 +36,10 @@ type Scenario struct {
 	certificate keyKind // of the nodes that get a crowd; empty: no TLS
 	forwarder   string  // the proxy through which the crowd comes: nginx or haproxy; empty: none
 
+	dayRecords   int  // not zero: the crowd replays a day of this many records
+	fewerClients int  // not zero: a crowd of this size replays the day first, for comparison
+	slowLists    bool // the crowd reads a busy list slowly
+
 	syncDelay time.Duration // is added to each sync of the nodes
 
 	// forms are the variants of Tidewire that the scenario compares. It then measures no other
@@ -121,6 +125,17 @@ func Scenarios() []Scenario {
 	backBy := func(ofOld float64) Target {
 		return Target{Metric: "resume_s", Over: ServerOld, AtMost: true, Bound: ofOld}
 	}
+	replay := func(name, about string, clients, records int) Scenario {
+		s := crowd(name, about, clients, "", "", Target{Metric: "kafka_days", AtMost: true, Bound: 3})
+		s.dayRecords = records
+		return s
+	}
+	manyReplays := replay("replay-2000", "2,000 clients replay a day of their own keys, from 600,000 records", 2000, 600_000)
+	manyReplays.fewerClients = 200
+	manyReplays.Targets = append(manyReplays.Targets, Target{Metric: "fewer_ratio", AtMost: true, Bound: 2})
+	slowLists := crowd("slow-lists", "1,500 clients read 4 KB/s of a list with 12,000 changes/s, and one reads all", 1500, "", "",
+		Target{Metric: "fast_p99_ms", Over: ServerPrevious, AtMost: true, Bound: 1})
+	slowLists.slowLists = true
 	backByCPU := Target{Metric: "back_ratio", AtMost: true, Bound: 1.3}
 	return []Scenario{
 		{Name: "fanout-50", About: "1 subject, 1,000 subscribers, 50 messages/s", Clients: 1000, Keys: 1, Rate: 50, Targets: join([]Target{floor}, whole)},
@@ -185,6 +200,10 @@ func Scenarios() []Scenario {
 		crowd("rsa2048", "15,000 clients with tokens arrive at once, at an RSA-2048 certificate", failedNodeClients, keyRSA2048, "", backBy(0.75)),
 		crowd("nginx", "5,000 clients with tokens arrive at once through nginx, at an RSA-4096 certificate", 5000, keyRSA4096, "nginx", backByCPU),
 		crowd("haproxy", "5,000 clients with tokens arrive at once through HAProxy, at an RSA-4096 certificate", 5000, keyRSA4096, "haproxy", backByCPU),
+		replay("replay-200", "200 clients replay a day of their own keys, from 600,000 records", 200, 600_000),
+		manyReplays,
+		replay("replay-large", "200 clients replay a day of their own keys, from six million records", 200, 6_000_000),
+		slowLists,
 		{Name: "presence", About: "a node with 15,000 holders of a key each is killed, while ten clients of another node get 200 records/s",
 			Clients: 15000, Keys: 1, Rate: 200, kind: kindPresence, LocalOnly: true, together: true, forms: []string{ServerTidewire},
 			Targets: join([]Target{{Metric: "right_s", AtMost: true, Bound: 60}}, whole[:2])},
@@ -277,7 +296,9 @@ func (s *Scenario) possible(o *Options) []string {
 		out = append(out, name)
 	}
 	switch {
-	case o.Old == "":
+	case s.slowLists && o.Previous != "":
+		out = append(out, ServerPrevious)
+	case o.Old == "", s.slowLists:
 	case s.kind == kindState:
 		out = append(out, ServerOld, ServerOld+withMapping)
 	case s.forms == nil && (s.kind == kindSteady || s.kind == kindIdle || s.kind == kindPeer),

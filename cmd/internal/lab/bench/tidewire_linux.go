@@ -55,17 +55,25 @@ func (b *bench) startTidewire(ctx context.Context, keys int, w walls) (*tidewire
 	if err != nil {
 		return nil, err
 	}
-	var by map[int32]string
-	if err = settled(ctx, t.cluster, t.topic); err == nil {
-		by, err = t.cluster.Coordinators(ctx, t.topic, partitions)
-	}
-	if err != nil {
+	if err := t.settle(ctx); err != nil {
 		t.close()
 		return nil, err
 	}
+	return t, nil
+}
+
+// settle waits until every node leads its share of the groups, and then chooses the keys.
+func (t *tidewire) settle(ctx context.Context) error {
+	if err := settled(ctx, t.cluster, t.topic); err != nil {
+		return err
+	}
+	by, err := t.cluster.Coordinators(ctx, t.topic, partitions)
+	if err != nil {
+		return err
+	}
 	maps.DeleteFunc(by, func(_ int32, node string) bool { return node != t.cluster.Name(0) })
 	t.nameKeys(by)
-	return t, nil
+	return nil
 }
 
 // program returns the path of this build, or of the older one.
@@ -106,7 +114,14 @@ func (b *bench) launchTidewire(ctx context.Context, keys int, w walls, prepare f
 		}
 		env = append(env, "TIDEWIRE_KAFKA_FORMATS="+topic+"=schema", "TIDEWIRE_SCHEMA_REGISTRY="+url)
 	}
-	if t.cluster, err = b.startCluster(b.program(w.old), topic, topic, env); err != nil {
+	program := b.program(w.old)
+	if w.previous {
+		program = b.o.Previous
+	}
+	if w.alsoExposed != "" {
+		env = append(env, "TIDEWIRE_KAFKA_TOPICS="+topic+","+w.alsoExposed)
+	}
+	if t.cluster, err = b.startCluster(program, topic, topic, env); err != nil {
 		return nil, err
 	}
 	for _, n := range t.cluster.List {

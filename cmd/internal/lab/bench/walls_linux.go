@@ -33,6 +33,9 @@ type walls struct {
 	quotes bool        // values look like quotes of prices
 	old    bool        // the nodes are those of Options.Old
 	offer  string      // WebSocket extensions that clients offer
+
+	previous    bool   // the nodes are those of Options.Previous
+	alsoExposed string // a second topic of the nodes; may be empty
 }
 
 // wallsFor is how long the certificate and the tokens are valid. It is longer than any bench, and
