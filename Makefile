@@ -62,7 +62,7 @@ e2e: ## the tests with whole nodes that need nothing but Go, and those of the ma
 	$(ALONE) GO='$(GO)' testdata/gotest.sh e2e "$(E2E)" -count 1 -skip '$(BENCHTESTS)' -timeout 20m -p $(PACKAGES) -parallel $(PARALLEL)
 
 # These take long, and test the scenarios of the benchmarks. `e2e` keeps a bench of a running cluster, and one that starts its own nodes.
-BENCHTESTS = ^TestBench(Of(ThisMachine|TheState|AFleet|Crowds|Filters|Compression)|WithTLSAndTokens)$$
+BENCHTESTS = ^TestBench(Of(ThisMachine|TheState|AFleet|Crowds|ReplaysAndSlowLists|Filters|Compression)|WithTLSAndTokens)$$
 .PHONY: benchtests
 benchtests: ## the long tests of the benchmarks
 	$(ALONE) GO='$(GO)' testdata/gotest.sh benchtests ./cmd/internal/lab/bench -count 1 -run '$(BENCHTESTS)' -timeout 20m -parallel $(PARALLEL)
