@@ -75,6 +75,10 @@ func (r *sharedReader) seek(at bridge.Position, how *bridge.Resolution, epoch br
 		at = how.At
 	}
 	r.epoch, r.at, r.offset, r.end = epoch, at, how.Offset, r.cacheStart()
+	if r.end == 0 && at.Epoch == 0 {
+		// No record has come since the cluster's first start, so nothing says how many there are before it.
+		r.end = r.offset + math.MaxInt32
+	}
 	r.cpu.priority = listPriority(int(min(r.end-r.offset, math.MaxInt32)))
 }
 

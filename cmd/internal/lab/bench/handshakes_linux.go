@@ -126,6 +126,9 @@ func (b *bench) handshakes(ctx context.Context, s *Scenario, server string) (map
 	}
 	defer func() { _ = load.Close() }()
 	r := &crowdRun{measurement: &measurement{b: b, s: s, server: server, sys: nodes, load: load}, nodes: nodes, walls: w}
+	if s.certificate == keyRSA4096 { // On a slow core, these signatures alone take most of crowdLimit.
+		r.limit = crowdLimit * 3 / 2
+	}
 	v := map[string]float64{}
 	if err := r.measureUsual(ctx, v); err != nil {
 		return nil, err
