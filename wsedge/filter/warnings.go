@@ -86,8 +86,9 @@ func suspectValue(name, key string, unquoted []string) suspect {
 		switch {
 		case foreignValue.MatchString(value):
 		case value == "True", value == "False":
+			isBoolean := func(text string) bool { return text == "true" || text == "false" }
 			s.isMistake = func(in *sample) bool {
-				return !in.hasText(key, func(text string) bool { return text != "true" && text != "false" })
+				return in.hasText(key, isBoolean) && !in.hasText(key, func(text string) bool { return !isBoolean(text) })
 			}
 		case value == "None", value == "NULL":
 			s.isMistake = func(in *sample) bool { return in.shape().isNull[key] }

@@ -44,6 +44,7 @@ func TestCorrectFiltersGetNoWarning(t *testing.T) {
 		`team=R&D,title=Trick or Treat`:      {`{"team":"Sales","title":"Heat"}`},
 		`color=Black and White,vat=7%`:       {`{"color":"Black","vat":"17%"}`},
 		`priority=None,path=/docs/,tag=(no)`: {`{"priority":"High","path":"/","tag":"x"}`},
+		`status=True`:                        {`{"id":1}`, `{"id":2,"status":null}`},
 		`answer=True`:                        {`{"answer":"False"}`},
 		`code=aB3x,currency=GBp`:             {`{"code":"Ab3X","currency":"GBP"}`},
 		`header.trace=1,key.id=1`:            {`{"id":1}`},
