@@ -58,7 +58,7 @@ test('React', async (t) => {
   await follows(() => root.unmount());
 });
 
-for (const [form, make] of [['a number', (ms) => ms], ['a Date', (ms) => new Date(ms)]]) {
+for (const [form, make] of [['a number', (ms) => ms], ['a Date', (ms) => new Date(ms)], ['a text', (ms) => new Date(ms).toISOString()]]) {
   test(`the example's hook starts again only if since, as ${form}, really changes`, async (t) => {
     const hour = 3600e3;
     const { k, accept } = await stand(t);
@@ -79,13 +79,13 @@ for (const [form, make] of [['a number', (ms) => ms], ['a Date', (ms) => new Dat
       const Probe = () => useEffect(() => void (isRendered = true));
       root.render(h(StrictMode, null, h(Chart, { name, subject: text, since }), h(Probe)));
       await eventually(name, () => isRendered);
-      return [...new Set(subscribe.mock.calls.map((call) => Number(call.arguments[1].since)))];
+      return [...new Set(subscribe.mock.calls.map((call) => new Date(call.arguments[1].since).getTime()))];
     };
 
     assert.deepEqual(await render('first', () => Date.now() - hour), [now - hour]);
     const node = await accept();
     const sub = await node.subbed([[0, 1, 0]], { since: now - hour });
-    assert.equal(sub.since, now - hour);
+    assert.equal(new Date(sub.since).getTime(), now - hour);
     for (let i = 1; i <= 3; i++) {
       now += 700;
       node.msg('/chart', i);

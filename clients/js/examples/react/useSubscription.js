@@ -30,15 +30,21 @@ export function feed(client, subject, { keep = 50, ...options } = {}) {
   };
 }
 
+// timeOf returns the unix milliseconds of a time, also of one in a text. For a duration such as "1h" it returns NaN.
+function timeOf(since) {
+  return typeof since === 'string' && /^\d{4}-/.test(since) ? Date.parse(since) : Number(since);
+}
+
 // useSince returns a value that changes only when `since` really does. One such as Date.now() - 3600e3 is later in each
 // render, and a new subscription for it would cause the next render. So a time that has only moved on with the clock,
-// give or take a second, counts as unchanged.
+// give or take a second, counts as unchanged. That includes a later Date.now(): to start again from now, give the
+// component another React `key`.
 function useSince(since) {
   const value = since?.valueOf();
   const rendered = useRef(undefined);
   const last = rendered.current;
-  const age = Date.now() - value;
-  const followsClock = typeof value === 'number' && value >= last?.value && Math.abs(age - last.age) < 1000;
+  const age = Date.now() - timeOf(value);
+  const followsClock = timeOf(value) >= timeOf(last?.value) && Math.abs(age - last.age) < 1000;
   const next = last && (value === last.value || followsClock) ? { ...last, value } : { first: value, value, age };
   useEffect(() => {
     rendered.current = next;
