@@ -47,6 +47,7 @@ func (l *partitionLog) find(ctx context.Context, sample ledger.Sample, after por
 	if err != nil {
 		return lookup{}, err
 	}
+	olderBefore := first.offset
 	if first.record == nil && first.offset < l.latest {
 		// A binary search assumes that timestamps rise, so its result counts only if it is the sample itself.
 		guess, err := l.bisect(ctx, sample.Timestamp, max(first.offset, after))
@@ -57,7 +58,7 @@ func (l *partitionLog) find(ctx context.Context, sample ledger.Sample, after por
 			first = guess
 		}
 	}
-	found := lookup{Match: ledger.Match{Sample: sample, InMirror: first.offset}}
+	found := lookup{Match: ledger.Match{Sample: sample, InMirror: first.offset}, olderBefore: olderBefore}
 	if first.record != nil && first.offset >= after {
 		// It may be another record of the same millisecond, above all if the mirror has timestamps of its own.
 		found.hasTimestamp, found.isSame = first.record.timestamp == sample.Timestamp, first.has(sample)

@@ -338,6 +338,34 @@ func TestSamplesAreFoundInALongBacklog(t *testing.T) {
 	}
 }
 
+// The search reaches its limit in the records from before the ledger's start, and a backend has written among the rest.
+func TestRecordBeforeAFirstMatchByBinarySearchIsDelivered(t *testing.T) {
+	const past = maxScanOffsets + 10_000
+	s := &source{clock: time.Now().Add(-24 * time.Hour)}
+	for range past {
+		s.clock = s.clock.Add(time.Millisecond - 10*time.Second)
+		s.write("past")
+	}
+	// The ledger starts after its first record was written, so that only the samples are looked up.
+	s.ledger.Start(1, ledger.StartOp{Number: ledger.NextNumber(0, s.clock.Add(time.Minute)), TP: testPartition, First: past})
+	for range 8 {
+		s.write("read")
+		s.read(true)
+	}
+	m := s.copied()
+	m.insertOwn(past-5000, time.Hour)
+	m.commitEvery(100, time.Hour)
+	own := slices.IndexFunc(m.records, func(r port.Record) bool { return strings.HasPrefix(string(r.Value), "own") })
+	found := s.search(t, m, Partition{})
+	if len(found.Matches) == 0 || int(found.Translation.Next) > own || !found.total.isUnclear {
+		t.Errorf("with %d matches and %+v it continues at %d, and the backend's record is at %d", len(found.Matches), found.total, found.Translation.Next, own)
+	}
+	found = s.search(t, m, Partition{SkipsSurplus: true})
+	if last := found.Matches[len(found.Matches)-1]; found.Translation.Next != last.InMirror {
+		t.Errorf("with SkipsSurplus it continues at %d, want %d", found.Translation.Next, last.InMirror)
+	}
+}
+
 func TestMirrorMakersHeartbeatsStopNoFailover(t *testing.T) {
 	for _, f := range []Forecast{{IsAbsent: true}, {oldestAbsent: 1}} {
 		own, other := FailoverPlan(Topic{Name: "heartbeats"}, []Forecast{f}, 0), FailoverPlan(Topic{Name: "orders"}, []Forecast{f}, 0)

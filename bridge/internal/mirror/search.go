@@ -88,6 +88,9 @@ func (r *Result) IsCopy() bool {
 type lookup struct {
 	ledger.Match
 	hasTimestamp, isSame bool
+	// olderBefore is the offset before which all records are known to be older than the sample. It is below InMirror if
+	// a binary search has found the sample.
+	olderBefore port.Offset
 }
 
 // Search looks for the records of a partition in a mirror.
@@ -144,7 +147,7 @@ func (r *Result) lookUpSamples(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		r.lookups = append(r.lookups, lookup{Match: ledger.Match{Sample: start, InMirror: first.offset}})
+		r.lookups = append(r.lookups, lookup{Match: ledger.Match{Sample: start, InMirror: first.offset}, olderBefore: first.offset})
 	}
 	var after port.Offset
 	for _, sample := range samples {

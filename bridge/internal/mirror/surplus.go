@@ -48,13 +48,18 @@ func (r *Result) beforeSurplus(ctx context.Context) (matches []ledger.Match, bou
 	if err != nil {
 		return nil, nil, err
 	}
+	// What a binary search has passed over may include a backend's records, and no earlier match allows an exact count.
+	first := r.lookups[slices.IndexFunc(r.lookups, func(l lookup) bool { return l.isSame })]
+	r.total.isUnclear = first.olderBefore < first.InMirror
 	switch {
 	case r.total == difference{}:
 		matches = r.Matches[:1]
 	case r.total.missing > 0:
 		// There is no bound, because records with older timestamps may have followed the missing sample.
+	case r.total.surplus > 0:
+		bounds = []ledger.Bound{{Offset: first.Offset, InMirror: r.lookups[0].InMirror}}
 	default:
-		bounds = []ledger.Bound{{Offset: r.Matches[0].Offset, InMirror: r.lookups[0].InMirror}}
+		bounds = []ledger.Bound{{Offset: first.Offset, InMirror: first.olderBefore}}
 	}
 	for i := 1; i < len(r.Matches); i++ {
 		d, err := r.compare(ctx, r.Matches[i-1], r.Matches[i])
