@@ -86,6 +86,7 @@ func (g *generation) batchOf(p *partition, from port.Offset, f port.Fetched) (ba
 		default:
 			batch.To = checkpointAt(l, 1, f.Next)
 			batch.SkippedFrom, batch.SkippedTo = skippedRange(l, f)
+			batch.IsSkippedReadable = f.Unreadable == nil
 		}
 	})
 	return batch, err

@@ -23,6 +23,8 @@ type skippedBatch struct {
 	Partition int32       `json:"Partition"`
 	From      port.Offset `json:"From"`
 	To        port.Offset `json:"To"`
+	// IsReadable means that the batch can be read now, but could not when the coordinator came to it.
+	IsReadable bool `json:"IsReadable,omitempty"`
 }
 
 // An unreadableRow is an indexed record that a list could not fetch from Kafka.
@@ -34,8 +36,13 @@ type unreadableRow struct {
 // skippedCheckInterval is how often a skipped batch is fetched again, and how long the warning about an unreadableRow lasts.
 const skippedCheckInterval = 10 * time.Minute
 
-const skippedWarning = "lists of topic %s may lack rows or have old ones, because the record batch at offset %d of partition %d could not be read: " +
-	"it is corrupt or too large. Write those rows again, and have Kafka compact or delete the batch"
+const (
+	skippedPrefix      = "lists of topic %s may lack rows or have old ones, because the record batch at offset %d of partition %d could not be read"
+	unreadableWarning  = skippedPrefix + ": it is corrupt or too large. Write those rows again, and have Kafka compact or delete the batch"
+	noPositionsWarning = skippedPrefix + " when the cluster came to it, for example by a release that did not know the formats before Kafka 0.11. " +
+		"It is readable now, but its records have no positions, so reading the topic again does not help. " +
+		"Copy those rows from the topic and write them again. This warning ends when Kafka has compacted or deleted the old ones"
+)
 
 // skippedRange returns the first offsets of a fetch whose records cannot be in a list: they are unreadable, or were when
 // the coordinator came to them and so have no position.
@@ -59,21 +66,25 @@ func skippedRange(l *ledger.Ledger, f port.Fetched) (from, to port.Offset) {
 // noteSkipped remembers a batch if it is the table's first unreadable one. It takes no lock.
 func (t *table) noteSkipped(batch *rowfile.Batch) {
 	if batch.SkippedFrom < batch.SkippedTo {
-		t.skipped.CompareAndSwap(nil, &skippedBatch{Partition: batch.Partition, From: batch.SkippedFrom, To: batch.SkippedTo})
+		t.skipped.CompareAndSwap(nil, &skippedBatch{Partition: batch.Partition, From: batch.SkippedFrom, To: batch.SkippedTo, IsReadable: batch.IsSkippedReadable})
 	}
 }
 
 // skippedWarnings returns at most one warning.
 func (t *table) skippedWarnings() []port.TopicWarning {
 	var at recordID
+	format := unreadableWarning
 	if batch := t.skipped.Load(); batch != nil {
 		at = recordID{partition: batch.Partition, offset: batch.From}
+		if batch.IsReadable {
+			format = noPositionsWarning
+		}
 	} else if row := t.unreadableRow.Load(); row != nil && time.Since(row.at) < skippedCheckInterval {
 		at = row.recordID
 	} else {
 		return nil
 	}
-	message := fmt.Sprintf(skippedWarning, t.topic, at.offset, at.partition)
+	message := fmt.Sprintf(format, t.topic, at.offset, at.partition)
 	return []port.TopicWarning{{Topic: t.topic, Key: "unreadable_batch", Message: message}}
 }
 
@@ -93,6 +104,9 @@ func (g *generation) rebuildIfRepaired() {
 		fetched, err := g.batchOf(p, f.From, f)
 		if err == nil && fetched.SkippedFrom < fetched.SkippedTo {
 			isStillSkipped = true
+			current := *batch
+			current.IsReadable = fetched.IsSkippedReadable
+			g.skipped.CompareAndSwap(batch, &current)
 			return port.ErrStop
 		}
 		return err
@@ -107,7 +121,8 @@ func (g *generation) rebuildIfRepaired() {
 }
 
 // mayLackOldFormats reports whether an earlier release has skipped records of the topic. Those releases could not read
-// the formats before Kafka 0.11, and did not save why they had skipped something.
+// the formats before Kafka 0.11, and did not save why they had skipped something. An index from before they tracked
+// skipped records at all does not count, because nearly all of these would be read again for nothing.
 func (m *manifest) mayLackOldFormats(topic string) bool {
 	return !m.TracksSkipped && m.Indexes[topic].Unreadable.Before != nil
 }

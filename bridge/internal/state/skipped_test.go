@@ -23,6 +23,14 @@ func (n *shopNode) wantBatchWarning(who string, want bool) {
 	}
 }
 
+func (n *shopNode) wantCause(who, cause string) {
+	n.s.t.Helper()
+	all := n.WrongLists()
+	if !slices.ContainsFunc(all, func(w port.TopicWarning) bool { return strings.Contains(w.Message, cause) }) {
+		n.s.t.Errorf("%s has the warnings %v, want one with %q", who, all, cause)
+	}
+}
+
 // Every node whose lists lack a batch warns, however it got its index. The warning ends when Kafka has the batch no
 // more. A repair alone is not enough, because the cluster has given these records no positions.
 func TestUnreadableBatchWarnsUntilItIsRemoved(t *testing.T) {
@@ -53,12 +61,19 @@ func TestUnreadableBatchWarnsUntilItIsRemoved(t *testing.T) {
 				}
 				time.Sleep(2 * state.SkippedCheckInterval)
 				nodes["a restarted node"].wantFetched("while the batch is unreadable", 0)
+				for who, n := range nodes {
+					n.wantCause(who, "corrupt or too large")
+				}
 				s.k.Damage(Orders0, 1, false)
-				nodes["a node that is new after the repair"] = s.start(t.TempDir(), "", nil)
+				late := s.start(t.TempDir(), "", nil)
+				nodes["a node that is new after the repair"] = late
+				time.Sleep(5 * time.Second)
+				late.wantCause("a node that has just started", "It is readable now")
 				time.Sleep(2 * state.SkippedCheckInterval)
 				apps := map[string]*app{}
 				for who, n := range nodes {
 					n.wantBatchWarning(who, true)
+					n.wantCause(who, "It is readable now")
 					apps[who] = &app{topic: "orders"}
 					apps[who].want(n, viaResync, "a c")
 				}

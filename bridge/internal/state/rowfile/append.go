@@ -20,6 +20,8 @@ type Batch struct {
 	// [SkippedFrom, SkippedTo) has records that lists lack because they could not be read. It is usually empty, and the
 	// file does not store it.
 	SkippedFrom, SkippedTo port.Offset
+	// IsSkippedReadable means that those records can be read now, but have no positions.
+	IsSkippedReadable bool
 }
 
 // maxBytes returns an upper bound on the disk space that the batch's rows take.
