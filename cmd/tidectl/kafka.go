@@ -103,7 +103,7 @@ func runFailover(ctx context.Context, args []string, e env) error {
 }
 
 func runSeek(ctx context.Context, args []string, e env) error {
-	c := newKafkaCommand("seek", seekSynopsis, "the `place`: latest, earliest, an age such as 2h or 7d, a time as in RFC 3339, or unix milliseconds or seconds", e)
+	c := newKafkaCommand("seek", seekSynopsis, "the `place`: latest, earliest, an age such as 2h or 7d, a time as in RFC 3339, or unix milliseconds", e)
 	rest, err := parse(c.flagSet, args)
 	if err != nil {
 		return err

@@ -49,7 +49,8 @@ func Parse(text string) (Value, error) {
 }
 
 // ParseInstant returns the time that text names, in a form of Parse. It is for commands that change what all clients
-// get, so it refuses what a script's unset variable would give: 0, 0s, and a time before 1970.
+// get, so it refuses what a script's unset variable would give: 0, 0s, and a time before 1970. It also refuses unix
+// seconds, because such a number may be meant as an offset.
 func ParseInstant(text string, now time.Time) (at time.Time, ok bool) {
 	age, err := ParseDuration(text)
 	if err == nil {
@@ -57,7 +58,7 @@ func ParseInstant(text string, now time.Time) (at time.Time, ok bool) {
 		return at, age > 0 && !at.Before(time.UnixMilli(0))
 	}
 	value, err := Parse(text)
-	if err != nil || value.At.IsZero() || value.before1970 {
+	if err != nil || value.At.IsZero() || value.before1970 || value.InSeconds {
 		return time.Time{}, false
 	}
 	if number.MatchString(text) {

@@ -53,10 +53,9 @@ func TestParseInstant(t *testing.T) {
 		"2026-03-01 09:30:00Z":        "2026-03-01T09:30:00Z",
 		"1970-01-01T00:00:00Z":        "1970-01-01T00:00:00Z",
 		"1772357400000":               "2026-03-01T09:30:00Z",
-		"1772357400":                  "2026-03-01T09:30:00Z",
 
 		"": refused, "0": refused, "0.0": refused, "0s": refused, "-2h": refused, "4711": refused, "30000d": refused, "9999999d": refused,
-		"0001-01-01T00:00:00Z": refused, "2026-03-01T09:30:00": refused,
+		"0001-01-01T00:00:00Z": refused, "2026-03-01T09:30:00": refused, "1500000000": refused, "99999999999": refused,
 	} {
 		got := refused
 		if at, ok := ParseInstant(text, now); ok {
