@@ -42,6 +42,7 @@ const checkStep = 10 * time.Second
 func Check(ctx context.Context, client *Client, cfg CheckConfig) (topics []string, found []Finding) {
 	c := &checker{client: client, topics: NewTopics(client, TopicsConfig{Expose: cfg.Expose, Publish: cfg.Publish, Presence: cfg.Presence}), conns: map[string]*wire.Conn{}}
 	defer c.close()
+	c.topics.isForCheck = true
 	if err := step(ctx, c.topics.poller.askOnce); err != nil {
 		what := "cannot connect and list the topics: "
 		if wire.IsRefused(err) {

@@ -47,3 +47,26 @@ func TestOutdatedEpochOfOldMetadataIsIgnored(t *testing.T) {
 		r.untilNext(tp("a", 0), 1)
 	})
 }
+
+// A former leader that is cut off still names itself. Its epoch shows that, even if it is not fit for requests.
+func TestEpochOfOldMetadataStillOrdersAnswers(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		k := kafkatest.Fake(t, kfake.NumBrokers(1), kfake.SeedTopics(1, "a"), kfake.MaxVersions(kversion.V2_3_0()))
+		must(t, k.MoveTopicPartition("a", 0, 0)) // This raises the epoch.
+		r := newRig(t, k.Brokers(), "a", sought)
+		k.ControlKey(int16(kmsg.Metadata), func(req kmsg.Request) (kmsg.Response, error, bool) {
+			k.KeepControl()
+			res := metadataOfOneBroker(k, req)
+			former := res.Brokers[0]
+			former.NodeID, former.Port = 1, former.Port+1
+			res.Brokers = append(res.Brokers, former)
+			res.Topics = []kmsg.MetadataResponseTopic{{Topic: new("a"), Partitions: []kmsg.MetadataResponseTopicPartition{{Leader: 1, LeaderEpoch: 0}}}}
+			return res, nil, true
+		})
+		refresh(t, r.topics)
+		addr, epoch, _ := r.topics.Leader(tp("a", 0))
+		if addr != k.Brokers()[0] || epoch != -1 {
+			t.Errorf("the leader is %s with the epoch %d", addr, epoch)
+		}
+	})
+}

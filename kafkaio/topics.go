@@ -24,6 +24,8 @@ type Topics struct {
 	cfg    TopicsConfig
 	client *Client
 	log    zerolog.Logger
+	// isForCheck means that only one answer is asked for, and that no partition starts from it.
+	isForCheck bool
 
 	poller  *metadataPoller
 	answers brokerAnswers // the Feed writes them for Reach; it has its own lock
@@ -36,9 +38,9 @@ type Topics struct {
 	sought     map[string]bridge.TopicID // see seek
 
 	// Owned by Run.
-	reported   map[string]bridge.TopicMeta // the topics that the listener got last
-	missing    map[string]missing          // by entry of the configuration
-	emptySince time.Time                   // see confirmFirst
+	reported map[string]bridge.TopicMeta // the topics that the listener got last
+	missing  map[string]missing          // by entry of the configuration
+	empty    emptyStart                  // see confirmFirst
 }
 
 var _ bridge.TopicIDs = (*Topics)(nil)
@@ -81,6 +83,9 @@ func (t *Topics) Leader(tp bridge.TopicPartition) (addr string, epoch int32, ok 
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	l, ok := t.classifier.leaders[tp]
+	if l.mayBeOutdated {
+		l.epoch = -1
+	}
 	return l.addr, l.epoch, ok && l.addr != ""
 }
 
@@ -149,6 +154,10 @@ func (t *Topics) handleAnswer(ctx context.Context, conn *wire.Conn, m wire.Clust
 		return answerSummary{}, err
 	}
 	err = t.findHidden(ctx, conn, m)
+	if err != nil {
+		return answerSummary{}, err
+	}
+	req.isInformed, err = t.isInformed(ctx, conn, m)
 	if err != nil {
 		return answerSummary{}, err
 	}

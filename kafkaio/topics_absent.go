@@ -33,6 +33,13 @@ type absence struct {
 	// isWitnessed means that the first answer came on the connection that had just shown the topic, so that broker has
 	// not restarted.
 	isWitnessed bool
+	// informed counts the answers from brokers that knew other topics, and so had their metadata.
+	informed int
+}
+
+// mayBeDeletion reports whether an absence is more than a restart of the brokers explains.
+func (a absence) mayBeDeletion() bool {
+	return a.informed >= maxMisses || a.answers >= maxMisses && !a.hadOutage
 }
 
 // extendAbsence adds an answer to the absence of a known topic, and drops the topic if it now counts as deleted. It
@@ -46,6 +53,9 @@ func (c *topicClassifier) extendAbsence(name string, req metadataRequest) (askAn
 		a.duration += min(req.asked.Sub(c.lastAsked), maxAbsenceStep)
 	}
 	a.answers++
+	if req.isInformed {
+		a.informed++
+	}
 	a.hadOutage = a.hadOutage || req.followsFailure
 	c.topics[name] = s
 	if s.isDeleted() || s.isReplacedBy(c.ids[name]) {
@@ -62,11 +72,45 @@ func (s *topicState) isDeleted() bool {
 	case a.hadOutage:
 		return a.duration >= deletedAfterOutage
 	case s.id.IsZero() && a.isWitnessed:
-		// Without an id, a topic that is created again would pass for the old one, and keep its rows and permissions.
+		// Without an id, a topic that is created again would pass for the old one, and subscribers could miss records.
 		return a.answers >= maxMisses
 	default:
 		return a.duration >= deletedAfter
 	}
+}
+
+// noteReappearance is called for each topic that an answer has. After an absence, one without an id may be another
+// topic, whose leader epochs start again and whose rows must be read again.
+func (c *topicClassifier) noteReappearance(name string, at time.Time) {
+	s := c.topics[name]
+	if s.id.IsZero() && s.absence.answers >= maxMisses {
+		c.forgetLeaders(name, s.partitions)
+		if s.absence.mayBeDeletion() {
+			s.reappearedAt = at.UnixMilli()
+			c.topics[name] = s
+		}
+	}
+}
+
+// isKnown reports whether a broker knows a topic. It refuses a name because of its ACLs even if it does not.
+func isKnown(a wire.TopicAnswer) bool {
+	return a.Code != wire.TopicMissing && a.Code != wire.TopicHidden
+}
+
+// isInformed reports whether the broker that gave an answer knows any topic. It asks for all topics only while the
+// absence of one without an id depends on that.
+func (t *Topics) isInformed(ctx context.Context, conn *wire.Conn, m wire.ClusterMeta) (bool, error) {
+	if slices.ContainsFunc(m.Topics, isKnown) {
+		return true, nil
+	}
+	for name, s := range t.classifier.topics {
+		_, isHidden := t.classifier.hidden[name]
+		if s.id.IsZero() && !isHidden && !s.absence.mayBeDeletion() && t.poller.names != nil {
+			all, err := conn.Metadata(ctx, nil)
+			return len(all.Topics) > 0, err
+		}
+	}
+	return false, nil
 }
 
 // lacksPartitions reports whether an answer may be about a smaller topic that has replaced the known one. Subscriptions
@@ -107,19 +151,51 @@ func (t *Topics) isAbsent(topic string) bool {
 // errNoTopics may also mean an empty Kafka, or one whose ACLs hide everything.
 var errNoTopics = errors.New("the broker shows no topic at all: it has just started, or the Kafka user may see none, or none was created yet")
 
-// confirmFirst refuses a first answer from a broker with ZooKeeper that knows no topic, for up to deletedAfter. Topics
-// that the first answer lacks count as new when they appear, so they would be read from their first record, and a
-// mirror's copies would count as created again. Other brokers do not answer before they have their metadata.
+// An emptyStart measures for how long Kafka has answered without any topic, before the first answer is accepted.
+type emptyStart struct {
+	duration  time.Duration
+	lastAsked time.Time
+}
+
+// maxEmptyStep limits how much one answer adds to an emptyStart, so that the time in which Kafka is down does not count.
+// A refused answer is asked for again within a second.
+const maxEmptyStep = 2 * time.Second
+
+func (e *emptyStart) extend(asked time.Time) {
+	if !e.lastAsked.IsZero() {
+		e.duration += min(asked.Sub(e.lastAsked), maxEmptyStep)
+	}
+	e.lastAsked = asked
+}
+
+// hasReadNamedTopic reports whether the cluster has ever read a topic that the settings name.
+func (t *Topics) hasReadNamedTopic() bool {
+	if t.cfg.WasRead == nil {
+		return false
+	}
+	for name := range t.cfg.namedTopics() {
+		_, wasRead := t.cfg.WasRead(name)
+		if wasRead {
+			return true
+		}
+	}
+	return false
+}
+
+// confirmFirst refuses a first answer from a broker with ZooKeeper that knows no topic, for up to deletedAfter, or
+// deletedAfterOutage if Kafka is known to have had one. Topics that the first answer lacks count as new when they
+// appear, so they would be read from their first record, and a mirror's copies would count as created again. Other
+// brokers do not answer before they have their metadata.
 func (t *Topics) confirmFirst(ctx context.Context, conn *wire.Conn, m *wire.ClusterMeta, req metadataRequest) error {
-	isKnown := func(a wire.TopicAnswer) bool { return a.Code != wire.TopicMissing }
-	names := t.poller.names
-	if t.classifier.initial != nil || !conn.UsesZooKeeper() || slices.ContainsFunc(m.Topics, isKnown) || names != nil && len(names) == 0 {
+	if t.classifier.initial != nil || t.isForCheck || !conn.UsesZooKeeper() {
 		return nil
 	}
-	if t.emptySince.IsZero() {
-		t.emptySince = req.asked
+	names := t.poller.names
+	if slices.ContainsFunc(m.Topics, isKnown) || names != nil && len(names) == 0 {
+		return nil
 	}
-	if req.asked.Sub(t.emptySince) >= deletedAfter {
+	t.empty.extend(req.asked)
+	if t.empty.duration >= deletedAfterOutage || t.empty.duration >= deletedAfter && !t.hasReadNamedTopic() {
 		return nil
 	}
 	all, err := conn.Metadata(ctx, nil)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -36,6 +37,8 @@ func newStartingBroker(k *kafkatest.FakeCluster) *startingBroker {
 			code := wire.TopicMissing
 			if asked.Topic == nil {
 				code = kerr.UnknownTopicID.Code
+			} else if *asked.Topic == "forbidden" {
+				code = wire.TopicHidden
 			}
 			res.Topics = append(res.Topics, kmsg.MetadataResponseTopic{ErrorCode: code, Topic: asked.Topic, TopicID: asked.TopicID})
 		}
@@ -147,6 +150,44 @@ func TestTopicWithoutAnIDThatIsCreatedAgain(t *testing.T) {
 	})
 }
 
+// After a failed request or a change of the connection, the deletion is not noticed in time. So the listener must learn
+// that the topic may be another.
+func TestTopicWithoutAnIDThatIsCreatedAgainDuringAnAbsence(t *testing.T) {
+	for name, tc := range map[string]struct {
+		topics    []string
+		selectors string
+		hasOutage bool
+	}{
+		"after an outage":                    {[]string{"a", "b"}, "a,b", true},
+		"after an outage, as the only name":  {[]string{"a", "b"}, "a", true},
+		"at another broker, as the only one": {[]string{"a"}, "a", false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simnet.Bubble(t, func(t *testing.T) {
+				k := kafkatest.Fake(t, kfake.NumBrokers(2), kfake.SeedTopics(1, tc.topics...), kfake.MaxVersions(kversion.V2_5_0()))
+				broker := newStartingBroker(k)
+				r := newRig(t, k.Brokers(), tc.selectors)
+				broker.isDown.Store(tc.hasOutage)
+				time.Sleep(askOneFor - time.Second)
+				if !tc.hasOutage {
+					refresh(t, r.topics)
+					time.Sleep(time.Second) // The next request is the first after askOneFor, and goes to another broker.
+				}
+				must(t, k.DeleteTopic("a"))
+				broker.isDown.Store(false)
+				time.Sleep(4 * defaultTopicsInterval)
+				before, isListed := r.meta("a")
+				must(t, k.CreateTopic("a", 1, nil))
+				time.Sleep(2 * defaultTopicsInterval)
+				after, _ := r.meta("a")
+				if !isListed || before.ReappearedAt != 0 || after.ReappearedAt == 0 {
+					t.Errorf("the topic was %+v, and is %+v", before, after)
+				}
+			})
+		})
+	}
+}
+
 // A topic that the first answer lacks would later count as new, and be read from its first record.
 func TestNodeThatStartsTogetherWithKafka(t *testing.T) {
 	for name, tc := range map[string]struct {
@@ -155,11 +196,12 @@ func TestNodeThatStartsTogetherWithKafka(t *testing.T) {
 		selectors     string
 		wantWait      time.Duration
 	}{
-		"a name":              {true, 10 * time.Second, "a", 10 * time.Second},
-		"a pattern":           {true, 10 * time.Second, "/a.*/", 10 * time.Second},
-		"a misspelt name":     {true, 0, "b", 0},
-		"an empty Kafka":      {true, time.Hour, "a", deletedAfter},
-		"an empty KRaft node": {false, time.Hour, "a", 0},
+		"a name":               {true, 10 * time.Second, "a", 10 * time.Second},
+		"a pattern":            {true, 10 * time.Second, "/a.*/", 10 * time.Second},
+		"a forbidden name too": {true, 10 * time.Second, "a,forbidden", 10 * time.Second},
+		"a misspelt name":      {true, 0, "b", 0},
+		"an empty Kafka":       {true, time.Hour, "a", deletedAfter},
+		"an empty KRaft node":  {false, time.Hour, "a", 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			simnet.Bubble(t, func(t *testing.T) {
@@ -182,6 +224,66 @@ func TestNodeThatStartsTogetherWithKafka(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestFirstAnswerWaitsForASlowStartOfKafka(t *testing.T) {
+	for name, tc := range map[string]struct {
+		wasRead           bool
+		downFor, emptyFor time.Duration
+		wantInitial       bool
+	}{
+		"Kafka is down in between":       {false, time.Minute, 15 * time.Second, true},
+		"the topic was read":             {true, 0, 2 * time.Minute, true},
+		"the topic was read and is gone": {true, 0, deletedAfterOutage + time.Minute, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simnet.Bubble(t, func(t *testing.T) {
+				k := kafkatest.Fake(t, kfake.SeedTopics(1, "a"))
+				advertiseZooKeeper(t, k)
+				broker := newStartingBroker(k)
+				broker.isEmpty.Store(true)
+				selectors, err := ParseSelectors("a")
+				must(t, err)
+				topics := NewTopics(clientOf(t, k), TopicsConfig{Expose: selectors,
+					WasRead: func(string) (bridge.TopicID, bool) { return bridge.TopicID{}, tc.wasRead }})
+				ctx, stop := context.WithCancel(t.Context())
+				var running sync.WaitGroup
+				running.Go(func() { topics.Run(ctx) })
+				time.Sleep(5 * time.Second)
+				broker.isDown.Store(true)
+				time.Sleep(tc.downFor)
+				broker.isDown.Store(false)
+				time.Sleep(tc.emptyFor)
+				broker.isEmpty.Store(false)
+				time.Sleep(2 * defaultTopicsInterval)
+				stop()
+				running.Wait()
+				if m := topics.reported["a"]; m.Partitions != 1 || m.Initial != tc.wantInitial {
+					t.Errorf("the topic is %+v", m)
+				}
+			})
+		})
+	}
+}
+
+func TestCheckOfAnEmptyKafkaWithZooKeeper(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		k := kafkatest.Fake(t)
+		advertiseZooKeeper(t, k)
+		selectors, err := ParseSelectors("a")
+		must(t, err)
+		_, found := Check(t.Context(), clientOf(t, k), CheckConfig{Expose: selectors})
+		if len(found) != 1 || found[0].Where != "topic a" {
+			t.Errorf("the findings are %+v", found)
+		}
+	})
+}
+
+func clientOf(t *testing.T, k *kafkatest.FakeCluster) *Client {
+	client, err := NewClient(Config{Brokers: k.Brokers(), DialNet: simnet.DialContext})
+	must(t, err)
+	t.Cleanup(func() { _ = client.Close() })
+	return client
 }
 
 // advertiseZooKeeper adds a request of ZooKeeper's controller to those that a broker supports.

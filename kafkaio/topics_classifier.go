@@ -53,15 +53,18 @@ type leaderInfo struct {
 	epoch int32
 	id    bridge.TopicID
 	stale int // answers in a row with an older epoch
+	// mayBeOutdated is as in wire.PartitionAnswer. An epoch that is too old delays a new leader by at most maxStale answers.
+	mayBeOutdated bool
 }
 
 type topicState struct {
-	id          bridge.TopicID
-	partitions  int32
-	internal    bool
-	absence     absence
-	hidden      bool
-	hiddenUntil int64 // see bridge.TopicMeta
+	id           bridge.TopicID
+	partitions   int32
+	internal     bool
+	absence      absence
+	hidden       bool
+	hiddenUntil  int64 // see bridge.TopicMeta
+	reappearedAt int64 // see bridge.TopicMeta
 }
 
 func newTopicClassifier(cfg TopicsConfig) topicClassifier {
@@ -101,6 +104,7 @@ func (c *topicClassifier) update(m wire.ClusterMeta, revealed map[string]int64, 
 		if first && a.Code != wire.TopicHidden {
 			c.initial[a.Name] = a.ID
 		}
+		c.noteReappearance(a.Name, req.asked)
 		if a.Code == 0 || len(a.Partitions) > 0 {
 			hasStaleLeader := c.updateTopic(a, m.Brokers, revealed[a.Name])
 			summary.mayBeStale = summary.mayBeStale || hasStaleLeader
@@ -126,13 +130,12 @@ func (c *topicClassifier) wanted(a wire.TopicAnswer) bool {
 // updateTopic updates one topic, and reports whether it has ignored a leader of an older epoch.
 func (c *topicClassifier) updateTopic(a wire.TopicAnswer, brokers map[int32]string, hiddenUntil int64) (hasStaleLeader bool) {
 	s, known := c.topics[a.Name]
-	// After an absence, a topic without an id may be another one, whose leader epochs start again.
-	if known && (s.id != a.ID || s.id.IsZero() && s.absence.answers >= maxMisses) {
+	if known && s.id != a.ID {
 		c.forgetLeaders(a.Name, s.partitions)
 	}
 	known = known && s.id == a.ID
 	if !known {
-		s = topicState{id: a.ID, internal: a.Internal, hiddenUntil: hiddenUntil}
+		s = topicState{id: a.ID, internal: a.Internal, hiddenUntil: hiddenUntil, reappearedAt: s.reappearedAt}
 	}
 	for _, p := range a.Partitions {
 		if p.Index < 0 || p.Index >= maxPartitions {
@@ -142,7 +145,7 @@ func (c *topicClassifier) updateTopic(a wire.TopicAnswer, brokers map[int32]stri
 		// is behind.
 		s.partitions = max(s.partitions, p.Index+1)
 		tp := bridge.TopicPartition{Topic: a.Name, Partition: p.Index}
-		l := leaderInfo{addr: brokers[p.Leader], epoch: p.Epoch, id: a.ID}
+		l := leaderInfo{addr: brokers[p.Leader], epoch: p.Epoch, id: a.ID, mayBeOutdated: p.MayBeOutdated}
 		old, had := c.leaders[tp]
 		isOlder := p.Epoch < old.epoch && (p.Epoch >= 0 || l.addr == "") // A leader may come without an epoch.
 		if had && old.id == a.ID && isOlder && old.stale < maxStale {
@@ -163,13 +166,14 @@ func (c *topicClassifier) snapshot() map[string]bridge.TopicMeta {
 		// A topic that was created again is a new one.
 		initial = initial && (id == s.id || id.IsZero())
 		all[name] = bridge.TopicMeta{
-			ID:          s.id,
-			Partitions:  s.partitions,
-			Exposed:     c.expose.Match(name, s.internal),
-			Publish:     c.publish.Match(name, s.internal),
-			Initial:     initial,
-			Hidden:      s.hidden,
-			HiddenUntil: s.hiddenUntil,
+			ID:           s.id,
+			Partitions:   s.partitions,
+			Exposed:      c.expose.Match(name, s.internal),
+			Publish:      c.publish.Match(name, s.internal),
+			Initial:      initial,
+			Hidden:       s.hidden,
+			HiddenUntil:  s.hiddenUntil,
+			ReappearedAt: s.reappearedAt,
 		}
 	}
 	return all

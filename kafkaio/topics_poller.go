@@ -43,6 +43,7 @@ type metadataRequest struct {
 	asked          time.Time
 	isSameConn     bool
 	followsFailure bool // A request has failed in between, if only because its connection was closed.
+	isInformed     bool // The broker knows some topic. The handler sets this.
 }
 
 // A metadataHandler processes the answer to a request. It may send follow-up requests on conn. If it

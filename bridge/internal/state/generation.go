@@ -76,6 +76,12 @@ func newGeneration(ctx context.Context, t *table, partitions []*partition) *gene
 func (g *generation) activate() {
 	if !g.afterGrowth {
 		g.fromScratch = g.validity.reset() == mustRebuild
+		at, hasReappeared := g.newReappearance()
+		if hasReappeared {
+			g.log.Info().Msg("Kafka did not know the topic for a while, and it may have been created again: reading it from Kafka again")
+			g.reappearedAt.Store(at)
+			g.fromScratch = true
+		}
 	}
 	g.current.Store(g)
 	g.eachLocked(func(p *partition, locked replica.Locked) {

@@ -24,7 +24,7 @@ const voterTimeout = time.Minute
 // stays empty. It fails only if the generation ends.
 func (g *generation) loadFromVoter(x *index) error {
 	peers, ok := g.svc.cfg.Peers.(port.StatePeers)
-	if !ok {
+	if !ok || g.voterMayHaveOldTopic() {
 		return nil
 	}
 	var (
@@ -73,6 +73,11 @@ func (g *generation) loadFromVoter(x *index) error {
 		}
 	}
 	return nil
+}
+
+// voterMayHaveOldTopic reports whether the topic has reappeared so recently that the voter may not have noticed yet.
+func (t *table) voterMayHaveOldTopic() bool {
+	return time.Since(time.UnixMilli(t.reappearedAt.Load())) < voterTimeout
 }
 
 // receiveIndex makes one attempt to get an index from the voter. It calls onProgress for each chunk or heartbeat. The

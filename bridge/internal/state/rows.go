@@ -16,7 +16,7 @@ import (
 // storedRows returns the rows for one batch of a list, from this node or from its voter.
 func (g *generation) storedRows(ctx context.Context, wants []port.RowsWanted) ([]port.RowsFound, error) {
 	voter := g.voter()
-	if voter == nil {
+	if voter == nil || g.voterMayHaveOldTopic() {
 		return g.localRows(wants, maxBatchBytes), nil
 	}
 	found, err := voter.Rows(ctx, g.topic, wants, maxBatchBytes)

@@ -30,10 +30,7 @@ func TestMetadataCut(t *testing.T) {
 		whole := res.AppendTo(nil)
 		m, err := decodeMetadata(whole, version)
 		must(t, err)
-		want := PartitionAnswer{Index: 1, Leader: 4, Epoch: 9}
-		if version < metadataEpochs {
-			want.Epoch = -1
-		}
+		want := PartitionAnswer{Index: 1, Leader: 4, Epoch: 9, MayBeOutdated: version < 9}
 		if m.Brokers[4] != "host:9092" || len(m.Topics) != 2 || m.Topics[1].Name != "two" || m.Topics[0].Partitions[0] != want {
 			t.Errorf("v%d: %+v", version, m)
 		}

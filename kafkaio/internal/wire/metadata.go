@@ -15,7 +15,7 @@ import (
 // ids since version 10. The encoding is flexible since version 9.
 //
 // Before version 9 (Kafka 2.4), the epoch may be outdated for as long as a reassignment runs, and the leader then
-// refuses requests that have it (KAFKA-9212). So it is ignored, as Kafka's own client does.
+// refuses requests that have it (KAFKA-9212). So it must not be sent, and Kafka's own client does not send it either.
 const (
 	metadataMin            = 5
 	metadataEpochs         = 7
@@ -49,7 +49,9 @@ type PartitionAnswer struct {
 	Index  int32
 	code   int16
 	Leader int32 // node id; -1: none
-	Epoch  int32 // -1: the broker does not say, or not reliably
+	Epoch  int32 // -1: the broker does not say
+	// MayBeOutdated means that the leader may have a later epoch. This one can order answers, but must not be sent.
+	MayBeOutdated bool
 }
 
 // Metadata asks for topics by name, or for all if names is nil. It never creates a topic.
@@ -147,10 +149,8 @@ func decodeMetadata(body []byte, version int16) (ClusterMeta, error) {
 		t.Internal = d.i8() != 0
 		for p := d.array(17); p > 0 && d.err == nil; p-- {
 			a := PartitionAnswer{code: d.i16(), Index: d.i32(), Leader: d.i32(), Epoch: -1}
-			if version >= metadataReliableEpochs {
-				a.Epoch = d.i32()
-			} else if version >= metadataEpochs {
-				d.i32()
+			if version >= metadataEpochs {
+				a.Epoch, a.MayBeOutdated = d.i32(), version < metadataReliableEpochs
 			}
 			for range 3 { // replicas, in sync, offline
 				d.next(4 * d.array(4))
