@@ -71,14 +71,7 @@ func (s *Service) query(ctx context.Context, q port.StateQuery, selectKeys keySe
 	// A reader whose missing changes are all in the cache needs no rows. But if keys have conflicting records, only the
 	// index's rows show whether those changes are enough.
 	if !q.Cached || m.index.Contested() {
-		// The permit is taken only now, so that queries that wait for an index or a cache delay no others. The lookups of
-		// single keys, which rules make too, need none.
-		permit := limiter.Permit{Of: s.queryPermits}
-		if q.Prefix && permit.Acquire(ctx) != nil {
-			return nil, replica.Unavailable(fmt.Errorf("too many lists are being opened: %w", ctx.Err()))
-		}
-		list.result, err = m.keys.List(list.query, nil)
-		permit.Release()
+		list.result, err = s.countRows(ctx, m.keys, list.query)
 		if err != nil {
 			return nil, err
 		}
@@ -92,6 +85,26 @@ func (s *Service) query(ctx context.Context, q port.StateQuery, selectKeys keySe
 	}
 	m.add(list)
 	return list.asState(q.TP), nil
+}
+
+// fewKeys is the length up to which going through a list costs less than the request for it.
+const fewKeys = 256
+
+// countRows goes through the keys of a query. Only a long list needs a permit for that, so no short one waits behind
+// another user's long ones. The permit is taken this late so that queries that wait for an index delay no others.
+func (s *Service) countRows(ctx context.Context, keys *keyindex.View, q keyindex.Query) (keyindex.ListResult, error) {
+	short := q
+	short.Limit = min(q.Limit, fewKeys)
+	result, err := keys.List(short, nil)
+	if err == nil || short.Limit == q.Limit {
+		return result, err
+	}
+	permit := limiter.Permit{Of: s.queryPermits}
+	if permit.Acquire(ctx) != nil {
+		return result, replica.Unavailable(fmt.Errorf("too many lists are being opened: %w", ctx.Err()))
+	}
+	defer permit.Release()
+	return keys.List(q, nil)
 }
 
 func errNotStarted(tp port.TopicPartition) error {
