@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 )
 
@@ -24,18 +23,19 @@ type keyMerge struct {
 const mergePageBytes = 256 << 10
 
 // needsMerge reports whether the records of a key could arrive out of order from these starts.
-func (svc *Service) needsMerge(op *protocol.Op, view bridge.TopicView, o *Opening) bool {
+func needsMerge(op *protocol.Op, o *Opening) bool {
 	// A history has no notices for records that do not match a filter, and a client that counts in offsets follows one
 	// partition at a time.
 	if op.Subject.Kind != protocol.KeySubject || len(o.starts) < 2 || op.State || op.Left || op.NewestOnly || op.NextOffset != 0 {
 		return false
 	}
-	cached, uncached, isUnread := 0, 0, false
+	cached, uncached := 0, 0
 	for i := range o.starts {
 		switch st := &o.starts[i]; {
 		case st.from == fromReplay:
 			uncached++
-			isUnread = isUnread || st.pos.Epoch == 0 && st.pos.Seqno > 0
+		case st.from == fromHistory && op.Resumed: // The client's vector does not name this partition.
+			cached += len(st.log.NewestKey(op.Subject.Key, 1))
 		case st.from != fromIndex:
 			return false
 		case !st.atEnd():
@@ -45,8 +45,8 @@ func (svc *Service) needsMerge(op *protocol.Op, view bridge.TopicView, o *Openin
 	if uncached == 0 && cached < 2 {
 		return false
 	}
-	// Resumes come in crowds, so they read one partition after the other only if keys may have moved.
-	return op.StartTime.IsSet() || o.gap == "" && (isUnread || svc.Backend.PartitionsAtStart(op.Subject.Topic) < view.Partitions)
+	// Whether a key has moved is not known, because the topic may have grown before the cluster first read it.
+	return op.StartTime.IsSet() || o.gap == ""
 }
 
 // startKeyMerge gives each cursor a replay, and starts their merge. The caller holds Subscriber.mu.

@@ -246,6 +246,34 @@ func TestSinceKeepsAKeysOrderAcrossPartitions(t *testing.T) {
 	})
 }
 
+// The key has moved without the cluster seeing the topic grow, or the topic grows while the client is away.
+func TestResumeKeepsAKeysOrderAcrossPartitions(t *testing.T) {
+	t.Parallel()
+	own := bridge.PartitionFor([]byte("k"), 2)
+	simnet.Bubble(t, func(t *testing.T) {
+		ch := newChart(t, 2)
+		c := startCluster(t, ch.aKafka, 1, "t", nil)
+		ch.writeKey(60, 80, 0, func(i int) int32 { return int32(i / 5 % 2) })
+		c.waitIngested("t")
+		f, msgs := subKey(t, c.addr(0), `,"since":"1h"`)
+		f.At[msgs[1].Pos[0]] = msgs[1].Pos
+		_, msgs = subKey(t, c.addr(0), resumeField(f.At))
+		wantInOrder(t, "after a move", msgs, 62, 80)
+	})
+	simnet.Bubble(t, func(t *testing.T) {
+		ch := newChart(t, 2)
+		ch.writeKey(60, 70, 0, func(int) int32 { return own })
+		c := startCluster(t, ch.aKafka, 1, "t", func(cfg *config.Config) { cfg.Limits.Since = 24 * time.Hour })
+		_, msgs := subKey(t, c.addr(0), `,"since":"1h"`)
+		kafkatest.At(t, ch.brokers).AddPartitions("t", 4)
+		ch.producer = kafkatest.NewManualProducer(t, ch.brokers)
+		ch.writeKey(70, 73, 0, func(int) int32 { return 3 })
+		c.waitIngested("t")
+		_, msgs = subKey(t, c.addr(0), resumeField([][]uint64{msgs[2].Pos}))
+		wantInOrder(t, "after growing", msgs, 63, 73)
+	})
+}
+
 func TestSinceHasNoFalseGapOnAQuietPartition(t *testing.T) {
 	t.Parallel()
 	simnet.Bubble(t, func(t *testing.T) {
