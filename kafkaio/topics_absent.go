@@ -86,7 +86,7 @@ func (c *topicClassifier) noteReappearance(name string, at time.Time) {
 	if s.id.IsZero() && s.absence.answers >= maxMisses {
 		c.forgetLeaders(name, s.partitions)
 		if s.absence.mayBeDeletion() {
-			s.reappearedAt = at.UnixMilli()
+			s.reappearedAt = at
 			c.topics[name] = s
 		}
 	}

@@ -180,7 +180,7 @@ func TestTopicWithoutAnIDThatIsCreatedAgainDuringAnAbsence(t *testing.T) {
 				must(t, k.CreateTopic("a", 1, nil))
 				time.Sleep(2 * defaultTopicsInterval)
 				after, _ := r.meta("a")
-				if !isListed || before.ReappearedAt != 0 || after.ReappearedAt == 0 {
+				if !isListed || !before.ReappearedAt.IsZero() || after.ReappearedAt.IsZero() {
 					t.Errorf("the topic was %+v, and is %+v", before, after)
 				}
 			})

@@ -63,8 +63,8 @@ type topicState struct {
 	internal     bool
 	absence      absence
 	hidden       bool
-	hiddenUntil  int64 // see bridge.TopicMeta
-	reappearedAt int64 // see bridge.TopicMeta
+	hiddenUntil  int64     // see bridge.TopicMeta
+	reappearedAt time.Time // see bridge.TopicMeta
 }
 
 func newTopicClassifier(cfg TopicsConfig) topicClassifier {

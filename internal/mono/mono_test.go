@@ -28,7 +28,7 @@ var timesOfDay = map[string]int{
 	"kafkaio/internal/login/refusals_file.go":   1, // tells a keytab from an earlier one
 	"bridge/internal/state/watch.go":            1, // Kafka's timestamp
 	"bridge/internal/state/unreadable.go":       1, // is compared with Kafka's timestamps
-	"bridge/internal/dedup/start.go":            2, // a time that Kafka is asked about, and when it was asked
+	"bridge/internal/dedup/start.go":            3, // a time that Kafka is asked about, and when it was asked
 	"bridge/internal/dedup/search.go":           1, // is compared with Kafka's timestamps
 	"bridge/internal/replica/timeline.go":       4, // the same, and with the times of clients' attempts
 	"bridge/internal/ledger/timeindex.go":       1, // is compared with Kafka's timestamps
@@ -64,7 +64,13 @@ var timesOfDay = map[string]int{
 	"wsedge/protocol/centrifuge/replies.go":     1, // when a token expires
 	"wsedge/publish/attempts.go":                1, // the clock by which clients name their attempts
 	"wsedge/protocol/since.go":                  2, // is compared with Kafka's timestamps
-	"bridge/internal/replica/since.go":          1, // is compared with Kafka's timestamps
+	"bridge/internal/replica/since.go":          3, // is compared with Kafka's timestamps
+	"bridge/internal/replica/since_deleted.go":  2, // is compared with Kafka's timestamps
+	"bridge/internal/replica/fill.go":           1, // is compared with Kafka's timestamps
+	"bridge/internal/timesearch/scan.go":        1, // is compared with Kafka's timestamps
+	"bridge/internal/timesearch/search.go":      1, // is compared with Kafka's timestamps
+	"bridge/since.go":                           1, // is compared with Kafka's timestamps
+	"internal/timetext/time.go":                 1, // is compared with Kafka's timestamps
 	"wsedge/session.go":                         2, // for people; that clock
 	"wsedge/credentials.go":                     2, // when a token expires
 }

@@ -79,7 +79,7 @@ func (g *generation) activate() {
 		at, hasReappeared := g.newReappearance()
 		if hasReappeared {
 			g.log.Info().Msg("Kafka did not know the topic for a while, and it may have been created again: reading it from Kafka again")
-			g.reappearedAt.Store(at)
+			g.reappearedAt.Store(&at)
 			g.fromScratch = true
 		}
 	}

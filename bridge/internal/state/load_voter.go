@@ -77,7 +77,8 @@ func (g *generation) loadFromVoter(x *index) error {
 
 // voterMayHaveOldTopic reports whether the topic has reappeared so recently that the voter may not have noticed yet.
 func (t *table) voterMayHaveOldTopic() bool {
-	return time.Since(time.UnixMilli(t.reappearedAt.Load())) < voterTimeout
+	at := t.reappearedAt.Load()
+	return at != nil && time.Since(*at) < voterTimeout
 }
 
 // receiveIndex makes one attempt to get an index from the voter. It calls onProgress for each chunk or heartbeat. The

@@ -17,7 +17,7 @@ func TestTableOfATopicThatHasReappearedIsReadAgain(t *testing.T) {
 		s.k.Do(func() { s.k.Part(Orders0).Records[0].Key = []byte("new") })
 		topics := TopicMap("orders", 2, 1)
 		orders := topics["orders"]
-		orders.ReappearedAt = time.Now().UnixMilli()
+		orders.ReappearedAt = time.Now()
 		topics["orders"] = orders
 		for _, n := range []*shopNode{edge, voter} { // The edge node notices it before its voter.
 			a := &app{topic: "orders"}
