@@ -65,7 +65,15 @@ func TestServersOfScenarios(t *testing.T) {
 			continue
 		}
 		if s.kind == kindCrowd {
-			if got := s.possible(&o); !slices.Equal(got, []string{ServerTidewire, ServerOld}) {
+			want, o := []string{ServerTidewire, ServerOld}, o
+			o.Previous = "x"
+			switch s.Name {
+			case "crowds-plain", "crowds-p256", "crowds-rsa2048":
+				want = []string{ServerTidewire, ServerCentrifuge, ServerOld}
+			case "crowds-slow-lists":
+				want = []string{ServerTidewire, ServerPrevious}
+			}
+			if got := s.possible(&o); !slices.Equal(got, want) {
 				t.Errorf("%s: %v", s.Name, got)
 			}
 			continue
