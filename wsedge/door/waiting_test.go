@@ -182,7 +182,8 @@ type sharedCoreConn struct {
 }
 
 func (c *sharedCoreConn) Write(p []byte) (int, error) {
-	if c.writes++; c.writes > 1 {
+	c.writes++
+	if c.writes > 1 {
 		c.core <- struct{}{}
 		time.Sleep(50 * time.Millisecond)
 		<-c.core

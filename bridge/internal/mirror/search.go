@@ -15,7 +15,7 @@
 //
 // Without a match there is weaker evidence. If the mirror sets its own timestamps, its offsets for the times of the samples
 // count. Without samples, the consumer group's offset counts, which MirrorMaker has translated or an operator has set.
-// In case of doubt the partition continues earlier, because a duplicate does less harm than a skipped record.
+// Where the offset is uncertain, the partition continues earlier, because a duplicate does less harm than a skipped record.
 package mirror
 
 import (

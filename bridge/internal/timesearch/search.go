@@ -56,7 +56,7 @@ type Query struct {
 	IsBestEffort bool
 }
 
-// A Result says where a reader begins. In case of doubt that is before the first record from the time on.
+// A Result says where a reader begins. If the search is uncertain, that is before the first record from the time on.
 type Result struct {
 	Offset port.Offset
 	// IsEnd means that there is no such record, and that Offset is the end of the log.
