@@ -28,12 +28,11 @@ func TestMappedTopic(t *testing.T) {
 	want := []string{"by-customer/1/o1@1,1", "by-customer/2/o1@1,3"}
 	n1.WantShown(byCustomer, want...)
 	n1.WantShown(Orders0, "orders/o1@1,1", "orders/o1@1,2", "orders/o1@1,3")
-	n1.Lag(1, Orders0, 7)
-	for _, s := range n1.PartitionStatuses() {
-		if s.Lag != 7 {
-			t.Errorf("%+v: want the lag of the source topic", s)
-		}
-	}
+	// The coordinator learns that the records are applied only after they are shown, and counts them as lag until then.
+	Eventually(t, func() bool {
+		n1.Lag(1, Orders0, 7)
+		return !slices.ContainsFunc(n1.PartitionStatuses(), func(s bridge.PartitionStatus) bool { return s.Lag != 7 })
+	}, func() string { return fmt.Sprintf("%+v: want the lag of the source topic", n1.PartitionStatuses()) })
 	if v, ok := n1.Topic("by-customer"); !ok || v.Publish || !v.Exposed || !v.Scattered || v.Partitions != 1 {
 		t.Errorf("%+v %v", v, ok)
 	}
