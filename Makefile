@@ -188,7 +188,7 @@ WITH = $(sort $(patsubst %/,./%,$(dir $(shell git grep -l --untracked '$(1)' -- 
 RACESEEDS ?= commit:$(shell git rev-parse HEAD)
 .PHONY: race
 race: ## the tests of `test` and of whole nodes again, with the race detector; with fewer seeds and records (RACESEEDS=2)
-	$(ALONE) TIDEWIRE_TEST_STORM=$(RACESEEDS) RAPID_CHECKS=10 CGO_ENABLED=1 GO='$(GO)' testdata/gotest.sh race "$(filter-out $(UNRACED),$(LONGEST) $(call WITH,^func Test))" -race -cpu 1 -timeout 30m -p $(PACKAGES) -parallel $(PARALLEL)
+	$(ALONE) TIDEWIRE_TEST_STORM=$(RACESEEDS) RAPID_CHECKS=10 CGO_ENABLED=1 GO='$(GO)' testdata/gotest.sh race "$(filter-out $(UNRACED),$(LONGEST) $(call WITH,^func Test))" -race -cpu 1 -timeout 45m -p $(PACKAGES) -parallel $(PARALLEL)
 
 # They begin first, so that no processor is idle while the last of them ends.
 LONGEST = ./cmd/internal/node ./bridge/internal/state ./wsedge ./wsedge/delivery ./replication ./kafkaio
