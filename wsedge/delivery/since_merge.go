@@ -24,9 +24,10 @@ const mergePageBytes = 256 << 10
 
 // needsMerge reports whether the records of a key could arrive out of order from these starts.
 func needsMerge(op *protocol.Op, o *Opening) bool {
-	// A history has no notices for records that do not match a filter, and a client that counts in offsets follows one
-	// partition at a time.
-	if op.Subject.Kind != protocol.KeySubject || len(o.starts) < 2 || op.State || op.Left || op.NewestOnly || op.NextOffset != 0 {
+	// A history has no notices for records that do not match a filter, and a Centrifuge SDK follows one partition at a
+	// time. Only the resumes of an SDK have both Replace and IgnoreUnknown.
+	isSDK := op.NextOffset != 0 || op.Replace && op.IgnoreUnknown
+	if op.Subject.Kind != protocol.KeySubject || len(o.starts) < 2 || op.State || op.Left || op.NewestOnly || isSDK {
 		return false
 	}
 	cached, uncached := 0, 0
