@@ -36,6 +36,7 @@ function javaScript({ subject, state, ...options }, target) {
     ? [`client.list(${args}).subscribe(({ records }) => {`, '  for (const m of records.values()) console.log(m.subject, m.value);', '});']
     : [`for await (const m of client.subscribe(${args})) {`, '  console.log(m.subject, m.value);', '}'];
   return [
+    "// This package is not on npm. Install it from Tidewire's repository, as clients/js/README.md says.",
     'import { Tidewire } from "tidewire";',
     '',
     `const client = new Tidewire({ nodes: [${jsLiteral(socketURL(target))}]${target.needsToken ? ', token: process.env.TOKEN' : ''} });`,
