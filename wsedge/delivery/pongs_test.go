@@ -3,6 +3,7 @@ package delivery_test
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/tidewire/tidewire/cache"
@@ -294,6 +295,8 @@ func TestFrozenClientCountsAsBlocked(t *testing.T) {
 			time.Sleep(3 * time.Second)
 			for range 20 {
 				time.Sleep(100 * time.Millisecond)
+				// A write to a pipe counts as blocked until it returns, and one may be under way at this instant.
+				synctest.Wait()
 				page, err := e.Server.Sessions(t.Context(), wsedge.SessionQuery{Limit: 1})
 				if err != nil || page.Blocked != want || len(page.Sessions) > 0 && page.Sessions[0].Blocked != (want == 1) {
 					t.Fatalf("%s: %+v, %v", when, page, err)
