@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/tidewire/tidewire/bridge"
 )
@@ -66,11 +67,15 @@ func TestNestedUnionsTakeNoTime(t *testing.T) {
 	s := bridge.Schema{Text: `{"type":"record","name":"a","fields":[{"name":"x","type":["null","int","a",{"type":"record","name":"b","fields":[
 		{"name":"x","type":["null","a","b"]},{"name":"y","type":"int"}]},{"type":"record","name":"c","fields":[{"name":"x","type":["null","a","b","c"]},{"name":"z","type":"int"}]}]}]}`}
 	deep := strings.Repeat(`{"x":`, 100) + "1" + strings.Repeat("}", 100)
-	value, err := writerFor(t, s)([]byte(deep))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got, err := readerOf(t, s).AppendJSON(nil, value); err != nil || string(got) != deep {
-		t.Errorf("%s %v", got, err)
-	}
+	write, reader := writerFor(t, s), readerOf(t, s)
+	// The clock stands still, so only the budget's steps count, and not how busy the machine is.
+	synctest.Test(t, func(t *testing.T) {
+		value, err := write([]byte(deep))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got, err := reader.AppendJSON(nil, value); err != nil || string(got) != deep {
+			t.Errorf("%s %v", got, err)
+		}
+	})
 }
