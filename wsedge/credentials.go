@@ -10,6 +10,7 @@ import (
 	"github.com/tidewire/tidewire/wsedge/auth"
 	"github.com/tidewire/tidewire/wsedge/delivery"
 	"github.com/tidewire/tidewire/wsedge/internal/cpushare"
+	"github.com/tidewire/tidewire/wsedge/internal/outcome"
 	"github.com/tidewire/tidewire/wsedge/internal/removals"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/rights"
@@ -114,12 +115,16 @@ func (s *session) identity() *auth.Identity {
 
 // checkOp returns why an op is refused, or nil. It checks rights first, then limits, and asks the
 // Decider last: so the Decider gets no more questions than the session's limits allow.
-func (s *session) checkOp(ctx context.Context, op *rights.Request) *protocol.Error {
+func (s *session) checkOp(ctx context.Context, op *rights.Request) (oe *protocol.Error) {
+	action := actionOf(op)
+	if action != "" {
+		defer func() { outcome.OfAccess(s.srv.crew.Context, s.addr, op.By, action, op.Subject.Topic, oe) }()
+	}
 	var cpu *cpushare.Op
 	if op.Reads() && s.srv.cfg.Tables != nil { // A rule may go through auth.MaxVisits keys.
 		cpu = cpushare.Begin(rights.WithUser(ctx, s.User), cpushare.Subscription)
 	}
-	oe := s.checkRights(op)
+	oe = s.checkRights(op)
 	cpu.Release()
 	if oe != nil {
 		return oe
@@ -205,6 +210,7 @@ func (s *session) authenticate(op *rights.Request) *protocol.Error {
 	s.chargeFrames(authFrames)
 	s.srv.api.WarnPlaintextToken(s.plaintextRemedy, s.addr, "")
 	id, oe := s.srv.guard.Identify(rights.WithUser(s.srv.crew.Context, rights.UserOf(s.identity(), s.addr)), op.Token)
+	outcome.OfToken(s.srv.crew.Context, s.addr, op.Token, oe)
 	if oe == nil && op.OnlyUser != "" && op.OnlyUser != id.Subject {
 		oe = &protocol.Error{Code: protocol.CodeOtherUser, Message: "the token names another user than the field user does; nothing has changed: open a new connection for that user"}
 	}
@@ -231,6 +237,7 @@ func (s *session) authenticate(op *rights.Request) *protocol.Error {
 		if op.Kind == protocol.OpConnect && oe.Expired {
 			return nil // the SDK sends a new token
 		}
+		s.srv.metrics.ended.WithLabelValues(byeUnauthenticated).Inc()
 		s.Close(4001, byeUnauthenticated, "the token was refused")
 	} else {
 		s.countBad() // its previous token is still valid

@@ -18,6 +18,7 @@ import (
 	"github.com/tidewire/tidewire/cache"
 	"github.com/tidewire/tidewire/internal/limiter"
 	"github.com/tidewire/tidewire/internal/mono"
+	"github.com/tidewire/tidewire/internal/refusals"
 	"github.com/tidewire/tidewire/wsedge/audit"
 	"github.com/tidewire/tidewire/wsedge/auth"
 	"github.com/tidewire/tidewire/wsedge/delivery"
@@ -202,6 +203,11 @@ func New(cfg Config) (*Server, error) {
 	}
 	srv.limits, srv.crew = limits.New(&srv.cfg.Limits, srv.log), limits.NewCrew()
 	srv.crew.Context = cpushare.NewContext(srv.crew.Context, srv.cpu)
+	// Config has no field for the tracker, because other modules cannot name its type.
+	sink, wantsRefusals := cfg.Registerer.(interface{ Refusals() *refusals.Tracker })
+	if wantsRefusals {
+		srv.crew.Context = refusals.NewContext(srv.crew.Context, sink.Refusals())
+	}
 	srv.users = &rights.Users{Limits: srv.limits}
 	srv.guard = &rights.Guard{Auth: cfg.Auth, Anonymous: cfg.Anonymous, Revoked: cfg.Revoked, Decider: srv.cfg.Decider, Tables: cfg.Tables, Log: srv.log}
 	srv.metrics = newMetrics()

@@ -155,7 +155,7 @@ func printStatus(w io.Writer, s *clusterStatus) error {
 	}
 	outages := health.Outages(*s)
 	isExplained := func(message string) bool {
-		return slices.ContainsFunc(outages, func(p health.Problem) bool { return slices.Contains(p.Details, message) })
+		return slices.ContainsFunc(outages, func(p health.Problem) bool { return p.Cause == message || slices.Contains(p.Details, message) })
 	}
 	not := slices.DeleteFunc(notServed(s), isExplained)
 	if len(not) > 0 {

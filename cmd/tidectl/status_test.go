@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/internal/refusals"
 )
 
 func TestStatusNamesAnOutageOnce(t *testing.T) {
@@ -27,6 +28,29 @@ func TestStatusNamesAnOutageOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, want := range []string{"PROBLEM: Kafka is unreachable", "connection refused", "remedy: ", " ?\n", "producers disagree"} {
+		if strings.Count(out.String(), want) != 1 {
+			t.Errorf("want %q once in\n%s", want, &out)
+		}
+	}
+}
+
+func TestStatusSaysWhyClientsAreRefused(t *testing.T) {
+	verdict := refusals.Verdict{Refusal: refusals.Refusal{Reason: refusals.Issuer, Detail: "https://id.example/"}, Clients: 20, Attempts: 40}
+	status := clusterStatus{Nodes: []port.NodeStatus{{Node: "older", Ready: true}}}
+	for _, id := range []string{"n1", "n2"} {
+		status.Nodes = append(status.Nodes, port.NodeStatus{Node: port.NodeID(id), Ready: true, Warnings: []port.TopicWarning{
+			{Kind: refusals.WarningKind, Key: string(verdict.Reason), Message: verdict.Message(id)},
+		}})
+	}
+	status.Nodes[2].Warnings = append(status.Nodes[2].Warnings, port.TopicWarning{Kind: refusals.WarningKind, Key: "later", Message: "a reason of a newer version"})
+	var out strings.Builder
+	err := printStatus(&out, &status)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{
+		"PROBLEM: Most clients are refused on n1 and n2: their tokens are from another issuer", `"https://id.example/"`, "TIDEWIRE_AUTH_JWT_ISSUER", "cause: a reason of a newer version",
+	} {
 		if strings.Count(out.String(), want) != 1 {
 			t.Errorf("want %q once in\n%s", want, &out)
 		}

@@ -91,6 +91,14 @@ groups:
           summary: "Apps may lack rows of {{ $labels.topic }}, or have old ones"
           description: A table was truncated, or a setting does not match the records. The warnings in /status say what to do.
 
+      - alert: TidewireClientsRefused
+        expr: tidewire_most_clients_refused > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} refuses most clients: {{ $labels.reason }}"
+          description: A secret, a certificate, a clock or a permission does not match the apps, or the key set or the webhook is down. The node's log, its console and tidectl status say what to do.
+
       - alert: TidewireLimitMet
         expr: rate(tidewire_limited_total{limit=~"connections|address|handshakes|pending_bytes"}[5m]) > 0
         for: 10m

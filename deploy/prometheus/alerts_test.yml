@@ -20,6 +20,7 @@ tests:
       - {series: 'tidewire_state_index_limit_bytes{job="tidewire", instance="n2"}', values: '100x40'}
       - {series: 'tidewire_cache_advised_bytes{job="tidewire", instance="n2"}', values: '137x40'}
       - {series: 'tidewire_topic_warnings{job="tidewire", instance="n2", topic="orders"}', values: '_x20 1x20'}
+      - {series: 'tidewire_most_clients_refused{job="tidewire", instance="n2", reason="signature"}', values: '_x30 1x10'}
       - {series: 'tidewire_limited_total{job="tidewire", instance="n2", limit="address"}', values: '0+5x40'}
       - {series: 'tidewire_tls_certificate_not_after_seconds{job="tidewire", instance="n2"}', values: '864000x40'}
       - {series: 'tidewire_kafka_client_certificate_not_after_seconds{job="tidewire", instance="n2"}', values: '864000x40'}
@@ -44,6 +45,7 @@ tests:
           - {labels: '{alertname="TidewireStateRefused"}', value: 1}
           - {labels: '{alertname="TidewireIndexesNearlyFull"}', value: 1}
           - {labels: '{alertname="TidewireTopicWarning"}', value: 1}
+          - {labels: '{alertname="TidewireClientsRefused"}', value: 1}
           - {labels: '{alertname="TidewireLimitMet"}', value: 1}
           - {labels: '{alertname="TidewireCertificateExpires"}', value: 1}
           - {labels: '{alertname="TidewireKafkaCertificateExpires"}', value: 1}
@@ -86,6 +88,7 @@ tests:
       - {series: 'tidewire_state_index_limit_bytes{job="tidewire", instance="n2"}', values: '100x40'}
       - {series: 'tidewire_cache_advised_bytes{job="tidewire", instance="n2"}', values: '135x40'}
       - {series: 'tidewire_limited_total{job="tidewire", instance="n1", limit="subscriptions"}', values: '0+5x40'}
+      - {series: 'tidewire_most_clients_refused{job="tidewire", instance="n1", reason="webhook"}', values: '_x20 1 stale _x19'}
       # Without TLS it is 0.
       - {series: 'tidewire_tls_certificate_not_after_seconds{job="tidewire", instance="n1"}', values: '0x40'}
       - {series: 'tidewire_tls_certificate_not_after_seconds{job="tidewire", instance="n2"}', values: '5184000x40'}

@@ -25,6 +25,9 @@ type clientConn struct {
 	counted  netip.Addr
 	admitted bool            // limits count it
 	refusal  *protocol.Error // not nil: the client only gets this error
+
+	// isPlainApp is set if a port with TLS gets an unencrypted request for a session. Scanners ask for other paths.
+	isPlainApp bool
 }
 
 func (d *Door) newClientConn(conn net.Conn) *clientConn {
@@ -103,12 +106,12 @@ const (
 	refusalsPerSecond = 200
 )
 
-type refusals struct {
+type refusalLimit struct {
 	active limiter.Slots
 	rate   limiter.Rates[struct{}]
 }
 
-func (t *refusals) begin() bool {
+func (t *refusalLimit) begin() bool {
 	if !t.active.Acquire(1, maxRefusals) {
 		return false
 	}
@@ -119,7 +122,7 @@ func (t *refusals) begin() bool {
 	return true
 }
 
-func (t *refusals) end() { t.active.Release(1) }
+func (t *refusalLimit) end() { t.active.Release(1) }
 
 // limitError is the error for a limit on connections.
 func limitError(limit string) *protocol.Error {

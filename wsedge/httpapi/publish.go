@@ -91,6 +91,7 @@ func (a *API) askDecider(r *http.Request, op *rights.Request) (oe *protocol.Erro
 	if op.Grant, oe = a.Guard.Ask(r.Context(), op.By, "", auth.ActionPub, op.Text); oe != nil {
 		a.Publisher.Count(publish.Refused)
 	}
+	a.reportAccess(r, op.By, auth.ActionPub, op.Subject.Topic, oe)
 	return oe
 }
 
@@ -135,6 +136,7 @@ func (a *API) readPublish(w http.ResponseWriter, r *http.Request, raw string, op
 	}
 	if oe := a.Guard.CheckWrite(id, op.Subject); oe != nil {
 		a.Publisher.Count(publish.Refused)
+		a.reportAccess(r, id, auth.ActionPub, op.Subject.Topic, oe)
 		return oe
 	}
 	addr, _ := a.Limits.ClientOf(r)

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/tidewire/tidewire/wsedge/auth"
+	"github.com/tidewire/tidewire/wsedge/internal/outcome"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/rights"
 )
@@ -34,7 +35,18 @@ func (a *API) identify(r *http.Request) (*auth.Identity, *protocol.Error) {
 	client, _ := a.Limits.ClientOf(r)
 	a.WarnPlaintextToken(a.plaintextRemedy(r), client, r.Header.Get("Origin"))
 	// Not the request's context: that of a handshake never ends.
-	return a.Guard.Identify(rights.WithUser(a.Crew.Context, rights.UserOf(nil, client)), token)
+	id, oe := a.Guard.Identify(rights.WithUser(a.Crew.Context, rights.UserOf(nil, client)), token)
+	outcome.OfToken(a.Crew.Context, client, token, oe)
+	return id, oe
+}
+
+// reportAccess reports the check of a request's permission, unless its client has given up: then the question to the
+// Decider has failed for that reason alone.
+func (a *API) reportAccess(r *http.Request, id *auth.Identity, action, topic string, oe *protocol.Error) {
+	if r.Context().Err() == nil {
+		client, _ := a.Limits.ClientOf(r)
+		outcome.OfAccess(a.Crew.Context, client, id, action, topic, oe)
+	}
 }
 
 // isSiteLogin reports whether a header Authorization has a scheme that browsers send by themselves

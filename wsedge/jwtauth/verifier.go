@@ -25,6 +25,7 @@ import (
 
 	"github.com/tidewire/tidewire/wsedge/auth"
 	"github.com/tidewire/tidewire/wsedge/internal/cpushare"
+	"github.com/tidewire/tidewire/wsedge/internal/outcome"
 )
 
 // Config says which tokens are valid. At least one of Secret, SecondSecret, Keys and JWKS is
@@ -175,13 +176,13 @@ func (v *Verifier) explain(err, known error, asked bool) error {
 	case errors.Is(err, jwt.ErrTokenSignatureInvalid) && !asked:
 		return v.algorithmError()
 	case errors.Is(err, jwt.ErrTokenSignatureInvalid):
-		return refused("the token's signature matches none of the known keys")
+		return refused(outcome.WrongSignature)
 	case errors.Is(err, jwt.ErrTokenExpired):
-		return &auth.RefusedError{Message: "the token has expired", Expired: true}
+		return &auth.RefusedError{Message: outcome.Expired, Expired: true}
 	case errors.Is(err, jwt.ErrTokenNotValidYet), errors.Is(err, jwt.ErrTokenUsedBeforeIssued):
-		return refused("the token is not valid yet: compare the clocks")
+		return refused(outcome.NotYetValid)
 	case errors.Is(err, jwt.ErrTokenInvalidIssuer):
-		return refused("the token is from another issuer (iss)")
+		return refused(outcome.WrongIssuer)
 	case errors.Is(err, jwt.ErrTokenRequiredClaimMissing):
 		return refused("the token lacks a required claim: exp, or a configured iss or aud")
 	case errors.Is(err, jwt.ErrTokenUnverifiable):
@@ -239,7 +240,7 @@ func (v *Verifier) keysFor(ctx context.Context, t *jwt.Token, cpu *cpushare.Op) 
 		}
 	}
 	if len(keys.Keys) == 0 {
-		return keys, refused("no key matches the token's algorithm and key id")
+		return keys, refused(outcome.NoMatchingKey)
 	}
 	return keys, nil
 }

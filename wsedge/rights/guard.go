@@ -16,6 +16,7 @@ import (
 	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/wsedge/audit"
 	"github.com/tidewire/tidewire/wsedge/auth"
+	"github.com/tidewire/tidewire/wsedge/internal/outcome"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 )
 
@@ -70,9 +71,9 @@ func (g *Guard) Invalid(id *auth.Identity) *protocol.Error {
 	switch {
 	case id == nil:
 	case !id.Expires.IsZero() && !time.Now().Before(id.Expires):
-		return &protocol.Error{Code: protocol.CodeUnauthenticated, Message: "the token has expired", Expired: true}
+		return &protocol.Error{Code: protocol.CodeUnauthenticated, Message: outcome.Expired, Expired: true}
 	case g.IsRevoked(id):
-		return &protocol.Error{Code: protocol.CodeUnauthenticated, Message: "the token has been revoked", Expired: true}
+		return &protocol.Error{Code: protocol.CodeUnauthenticated, Message: outcome.Revoked, Expired: true}
 	}
 	return nil
 }
@@ -174,7 +175,7 @@ func (g *Guard) Ask(ctx context.Context, id *auth.Identity, session, action, tex
 	case err != nil:
 		// The code is not `unavailable`, which would mean that a publish may have been written.
 		return Grant{}, &protocol.Error{
-			Code: protocol.CodeForbidden, Message: "the authorization service is unavailable; try again", Retry: RetryPause,
+			Code: protocol.CodeForbidden, Message: outcome.WebhookFails, Retry: RetryPause,
 			Reason: protocol.CodeUnavailable, Status: http.StatusServiceUnavailable,
 		}
 	case d.Allow:
@@ -182,7 +183,7 @@ func (g *Guard) Ask(ctx context.Context, id *auth.Identity, session, action, tex
 	case id == nil && g.Auth != nil:
 		return Grant{}, &protocol.Error{Code: protocol.CodeUnauthenticated, Message: "the authorization service does not allow this without a token"}
 	}
-	return Grant{}, &protocol.Error{Code: protocol.CodeForbidden, Message: "the authorization service does not allow this"}
+	return Grant{}, &protocol.Error{Code: protocol.CodeForbidden, Message: outcome.WebhookDenies}
 }
 
 // Question returns a question for the Decider. id is nil for a client without a token.

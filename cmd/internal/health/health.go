@@ -6,6 +6,7 @@ package health
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/tidewire/tidewire/bridge/port"
@@ -89,10 +90,11 @@ func diagnoseOutages(c Cluster, topics []Progress) *diagnosis {
 	for _, failure := range []port.KafkaFailure{port.KafkaUnreachable, port.KafkaRefusesLogin, port.KafkaIsAnother} {
 		d.findKafkaFailure(failure)
 	}
+	d.findRefusals()
 	return d
 }
 
-// Outages returns only the problems in which nodes are unreachable, or cannot use Kafka at all.
+// Outages returns only the problems in which nodes are unreachable, cannot use Kafka at all, or refuse most clients.
 func Outages(c Cluster) []Problem { return diagnoseOutages(c, nil).problems }
 
 // Diagnose returns all problems. topics has the topics that the cluster should read, without mappings.
@@ -114,6 +116,8 @@ func Diagnose(c Cluster, topics []Progress) Report {
 		r.Level, r.Headline = Unknown, "Starting"
 	case r.Level == Down || d.readsNothing():
 		r.Level, r.Headline = Down, "No data flows"
+	case r.Level == Degraded && strings.HasPrefix(d.problems[0].Key, refusedKey):
+		r.Headline = "Clients are refused"
 	case r.Level == Degraded:
 		r.Headline = "Degraded"
 	}

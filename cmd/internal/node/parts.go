@@ -183,6 +183,7 @@ func (n *Node) buildBridge() error {
 func (n *Node) buildWarnings() error {
 	n.warnings = &warnings.Watcher{Config: &n.cfg, Log: n.log, Bridge: n.bridge, Client: n.client, Producer: n.producer, KafkaTopics: n.listedTopics}
 	n.metrics.registry.MustRegister(n.warnings.Collectors()...)
+	n.metrics.registry.MustRegister(&n.refusals)
 	return nil
 }
 
@@ -246,7 +247,7 @@ func (n *Node) leaveGroup(ctx context.Context) error {
 func (n *Node) startTasks() error {
 	tasks := []func(context.Context){
 		n.runFileChecks, n.topics.Run, n.bridge.Run, n.sweepCache,
-		n.watchReady, n.watchIsolation, n.logCoordinators, n.warnings.Run,
+		n.watchReady, n.watchIsolation, n.logCoordinators, n.warnings.Run, n.watchRefusals,
 		func(ctx context.Context) { warnings.LogExposures(ctx, &n.cfg, n.log) },
 		func(ctx context.Context) { n.survey.Run(ctx, n.replication) },
 		func(ctx context.Context) {
@@ -347,7 +348,7 @@ func (n *Node) buildEdge() error {
 		Heartbeat: cfg.Heartbeat, MaxFrameBytes: int64(cfg.MaxFrameBytes), Limits: cfg.Limits,
 		Compression: cfg.Compression, Uncompressed: cfg.NeverCompressed, Centrifuge: cfg.Centrifuge, NoFlowControl: cfg.NoFlowControl,
 		Auth: tokens, Anonymous: cfg.Anonymous, Revoked: n.isRevoked, Tables: tables, Decider: decider,
-		Audit: n.audit, Presence: n.presence, Tracer: tracer, Logger: cfg.Log, Registerer: n.metrics.registry,
+		Audit: n.audit, Presence: n.presence, Tracer: tracer, Logger: cfg.Log, Registerer: edgeMetrics{n.metrics.registry, &n.refusals.Tracker},
 	})
 	if err != nil {
 		return err

@@ -58,7 +58,7 @@ func (n *Node) Status() bridge.NodeStatus {
 		s.State = n.bridge.StateTopics()
 		s.Cache.Indexes = n.bridge.IndexMemory()
 		s.NotServed = slices.Concat(n.topics.Missing(), stuck)
-		s.Warnings = append(n.warnings.OfKafka(), n.warnings.OfTopics()...)
+		s.Warnings = slices.Concat(n.warnings.OfKafka(), n.warnings.OfTopics(), n.refusals.Warnings())
 		s.Differs = n.survey.Result().Differs
 		s.Unlisted = n.bridge.Unlisted()
 	}

@@ -1,0 +1,233 @@
+// Package refusals decides whether a node refuses most of its clients, and why. The edge reports whom it serves and
+// whom it refuses, and the node asks for the verdict every few seconds.
+//
+// It counts clients instead of requests, so that an app that retries in a loop does not outweigh the others. A refusal
+// is forgotten when its client is served, so that an expired token that is renewed leaves no trace. The package has no
+// clock and no goroutine, and its memory is fixed.
+package refusals
+
+import (
+	"cmp"
+	"context"
+	"net/netip"
+	"strings"
+	"sync"
+	"time"
+)
+
+const (
+	// Window is how long a client counts after its last request.
+	Window = time.Minute
+	// Grace is how long a refused client has to succeed, for example with a new token, before it counts.
+	Grace = 10 * time.Second
+	// MinRefusals is how many refusals a verdict needs. Half as many keep it, so that it does not flap.
+	MinRefusals = 10
+	// maxServedBesideFew applies if the refusals come from few addresses. Those may be a proxy with many apps, or one
+	// app in a loop, and only the number of served clients tells them apart.
+	maxServedBesideFew = 5
+	// maxConnected limits the weight of clients that connected earlier. They would hide for hours that nobody else can
+	// connect, as after a certificate has expired.
+	maxConnected = 100
+	// slots is the size of the sample of clients.
+	slots = 2048
+	// maxDetail limits a text that a client has chosen, in bytes.
+	maxDetail = 120
+)
+
+// A Client is told from others by its user, or else by its address.
+type Client struct {
+	Addr netip.Addr // All clients without a valid address count as one.
+	User string     // It is empty unless a valid token names it.
+}
+
+// An Access is what a client asks a permission for.
+type Access struct {
+	Topic     string
+	IsPublish bool
+}
+
+// A Refusal is the reason why one request has failed.
+type Refusal struct {
+	Reason Reason
+	Detail string // It may come from the client, and must hold no secret.
+	Access Access // It is zero if the client was refused as a whole.
+}
+
+// An entry is the last outcome for one client.
+type entry struct {
+	hash        uint64
+	refusal     Refusal // It is zero if the client was served.
+	attempts    int     // These are the refusals since the client was last served.
+	first, last time.Duration
+}
+
+func (e *entry) isLive(now time.Duration) bool { return e.hash != 0 && now-e.last < Window }
+
+// A Tracker keeps a sample of the recent clients. Any goroutine may use it, and a nil Tracker ignores all reports. All
+// times are readings of one monotonic clock.
+type Tracker struct {
+	mu       sync.Mutex
+	entries  [slots]entry
+	isRaised bool
+}
+
+// entryOf returns a client's entry, or nil if the client is not in the sample. Of two clients with the same slot, the one
+// with the lower hash has it. So the sample does not prefer those who ask most often.
+func (t *Tracker) entryOf(c Client, now time.Duration) *entry {
+	hash := c.hash()
+	e := &t.entries[hash%slots]
+	if !e.isLive(now) || hash < e.hash {
+		*e = entry{hash: hash}
+	}
+	if e.hash != hash {
+		return nil
+	}
+	return e
+}
+
+// Refused reports a refusal. One without a reason is ignored.
+func (t *Tracker) Refused(c Client, r Refusal, now time.Duration) {
+	if t == nil || r.Reason == "" {
+		return
+	}
+	r.Detail, r.Access.Topic = bounded(r.Detail), bounded(r.Access.Topic)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	e := t.entryOf(c, now)
+	if e == nil {
+		return
+	}
+	if e.attempts == 0 {
+		e.first = now
+	}
+	if e.attempts == 0 || r.Reason != NoCertificate { // A load balancer's TLS health check has no certificate either.
+		e.attempts++
+	}
+	e.refusal, e.last = r, now
+}
+
+// Authenticated reports a valid token. It ends the refusal of an address, which was all that was known of the client.
+func (t *Tracker) Authenticated(addr netip.Addr) {
+	if t == nil {
+		return
+	}
+	hash := Client{Addr: addr}.hash()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	e := &t.entries[hash%slots]
+	if e.hash == hash && e.attempts > 0 && (e.refusal.Access == Access{} || e.refusal.Reason == NoToken) {
+		*e = entry{}
+	}
+}
+
+// Served reports that a client was allowed an access. That does not end the refusal of another access or of a token,
+// because most apps also read something that everybody may.
+func (t *Tracker) Served(c Client, a Access, now time.Duration) {
+	if t == nil {
+		return
+	}
+	a.Topic = a.Topic[:min(len(a.Topic), maxDetail)]
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	e := t.entryOf(c, now)
+	if e != nil && (e.attempts == 0 || e.refusal.Access == a || e.refusal.Reason.precedesTokens()) {
+		*e = entry{hash: e.hash, last: now}
+	}
+}
+
+// A Verdict says that most clients are refused. Its numbers come from a sample, so the true ones may be higher.
+type Verdict struct {
+	Refusal      // It is the most frequent one.
+	Clients  int // These are the refused users and addresses.
+	Attempts int
+}
+
+// Load is what a node serves at the moment. It includes the clients that have been quiet for longer than Window.
+type Load struct{ Connections, Subscriptions int }
+
+// Decide returns the verdict, or nil if most clients are not refused.
+func (t *Tracker) Decide(load Load, now time.Duration) *Verdict {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	var v Verdict
+	var refused []*entry
+	served := 0
+	for i := range t.entries {
+		switch e := &t.entries[i]; {
+		case !e.isLive(now):
+		case e.attempts == 0:
+			served++
+		case now-e.first >= Grace:
+			refused = append(refused, e)
+			v.Attempts += e.attempts
+		}
+	}
+	v.Clients, v.Refusal = len(refused), mostFrequent(refused)
+	connected := load.Connections
+	if v.Access != (Access{}) { // These clients stay connected, without subscriptions or with others.
+		connected = min(load.Connections, load.Subscriptions) - v.Clients
+	}
+	served = max(served, min(connected, maxConnected))
+	needed := MinRefusals
+	if t.isRaised {
+		needed /= 2
+	}
+	t.isRaised = v.Attempts >= needed && (v.Clients > served || served <= maxServedBesideFew)
+	if !t.isRaised {
+		return nil
+	}
+	return &v
+}
+
+// mostFrequent returns the refusal of most clients: first by its reason, and then by its text.
+func mostFrequent(refused []*entry) (best Refusal) {
+	byReason, byText := map[Reason]int{}, map[Refusal]int{}
+	for _, e := range refused {
+		weight := min(e.attempts, MinRefusals)
+		byReason[e.refusal.Reason] += weight
+		byText[e.refusal] += weight
+	}
+	for _, e := range refused {
+		r := e.refusal
+		if cmp.Or(cmp.Compare(byReason[r.Reason], byReason[best.Reason]), cmp.Compare(byText[r], byText[best])) > 0 {
+			best = r
+		}
+	}
+	return best
+}
+
+// hash is FNV-1a, with the high bits folded into those that select the slot. It is never 0.
+func (c Client) hash() uint64 {
+	hash := uint64(14695981039346656037)
+	add := func(b byte) { hash = (hash ^ uint64(b)) * 1099511628211 }
+	for i := range len(c.User) {
+		add(c.User[i])
+	}
+	if c.User == "" {
+		addr := c.Addr.Unmap()
+		bytes := addr.As16()
+		if addr.Is6() { // One customer usually has a /64.
+			clear(bytes[8:])
+		}
+		for _, b := range bytes {
+			add(b)
+		}
+	}
+	return max(1, hash^hash>>32)
+}
+
+// bounded copies the beginning of a text, so that an entry does not keep a whole request in memory.
+func bounded(text string) string { return strings.Clone(text[:min(len(text), maxDetail)]) }
+
+type contextKey struct{}
+
+// NewContext returns a context that carries t to the packages that refuse clients.
+func NewContext(ctx context.Context, t *Tracker) context.Context {
+	return context.WithValue(ctx, contextKey{}, t)
+}
+
+// FromContext returns the Tracker of NewContext, or nil.
+func FromContext(ctx context.Context) *Tracker {
+	t, _ := ctx.Value(contextKey{}).(*Tracker)
+	return t
+}
