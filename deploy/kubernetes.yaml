@@ -4,6 +4,11 @@
 #     --from-literal=cluster-secret="$(openssl rand -base64 32)" --from-literal=admin-token="$(openssl rand -hex 24)"
 #   kubectl apply -f kubernetes.yaml
 #
+# These settings are for a trial: clients need no token, and the admin port has no TLS. If you set TIDEWIRE_ADMIN_TLS_CERT, give both
+# probes the scheme HTTPS. For production, this writes a manifest that has all of it:
+#
+#   helm template tidewire helm/tidewire -f helm/production.yaml
+#
 # Made from the chart in helm/tidewire, which can do more: go test ./cmd/internal/e2e/installtest -update
 ---
 apiVersion: networking.k8s.io/v1

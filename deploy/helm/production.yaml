@@ -1,5 +1,5 @@
 # Three nodes for the Internet, behind a Gateway that speaks TLS. The Secret has, besides cluster-secret and admin-token, the keys
-# kafka-password, jwt-secret and prometheus-token.
+# kafka-password, jwt-secret, prometheus-token, and admin.crt and admin.key for the admin port (docs/production.md makes them).
 image: registry.example.com/tidewire:v1.2.3
 secret: tidewire
 env:
@@ -14,6 +14,8 @@ env:
   TIDEWIRE_AUTH_JWT_SECRET_FILE: /secrets/jwt-secret
   TIDEWIRE_HOSTS: live.example.com
   TIDEWIRE_ALLOWED_ORIGINS: https://www.example.com
+  TIDEWIRE_ADMIN_TLS_CERT: /secrets/admin.crt
+  TIDEWIRE_ADMIN_TLS_KEY: /secrets/admin.key
   # The network of the gateway's pods.
   TIDEWIRE_TRUSTED_PROXIES: 10.244.0.0/16
 resources:

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/cmd/internal/config"
+	"github.com/tidewire/tidewire/internal/testutil/certtest"
 	"github.com/tidewire/tidewire/wsedge/jwtauth"
 	"github.com/tidewire/tidewire/wsedge/subject"
 )
@@ -61,8 +62,7 @@ func TestTokenExamples(t *testing.T) {
 	}
 }
 
-// A node accepts the whole configuration of docs/production.md, and warns only that the admin port
-// has no TLS.
+// The whole configuration of docs/production.md passes `tidewire check --strict`.
 func TestProductionSettings(t *testing.T) {
 	b, err := os.ReadFile(root + "docs/production.md")
 	if err != nil {
@@ -80,6 +80,8 @@ func TestProductionSettings(t *testing.T) {
 		}
 	}
 	dir := t.TempDir()
+	cert, key := certtest.NewCA(t).Write(t, dir, 1)
+	file = strings.NewReplacer("/etc/tidewire/admin.crt", cert, "/etc/tidewire/admin.key", key).Replace(file)
 	for line := range strings.Lines(file) {
 		name, value, ok := strings.Cut(strings.TrimSpace(line), "=")
 		if !ok || strings.HasPrefix(line, "#") {
@@ -87,23 +89,16 @@ func TestProductionSettings(t *testing.T) {
 		}
 		if strings.HasSuffix(name, "_FILE") {
 			value = filepath.Join(dir, filepath.Base(value))
-			if err := os.WriteFile(value, []byte(name+" 0123456789abcdef0123456789abcdef"), 0o600); err != nil {
+			if err := os.WriteFile(value, []byte(name+"-0123456789abcdef0123456789abcdef"), 0o600); err != nil {
 				t.Fatal(err)
 			}
 		}
 		t.Setenv(name, value)
 	}
-	if unknown := config.Unknown(); len(unknown) > 0 {
-		t.Errorf("unknown variables: %v", unknown)
-	}
-	cfg, err := config.FromEnv()
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, e := range cfg.Exposures() {
-		if e.Warn && !strings.Contains(e.Remedy, "TIDEWIRE_ADMIN_TLS_CERT") {
-			t.Errorf("the node warns: %s", e)
-		}
+	var report strings.Builder
+	faults, err := config.Check(&report)
+	if faults || err != nil {
+		t.Errorf("%v\n%s", err, &report)
 	}
 }
 

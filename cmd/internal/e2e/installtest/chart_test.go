@@ -2,6 +2,7 @@ package installtest
 
 import (
 	"bytes"
+	"crypto/tls"
 	"errors"
 	"flag"
 	"fmt"
@@ -20,6 +21,7 @@ import (
 	"github.com/tidewire/tidewire/cmd/internal/config"
 	"github.com/tidewire/tidewire/cmd/internal/e2e/nodetest"
 	"github.com/tidewire/tidewire/internal/freeport"
+	"github.com/tidewire/tidewire/internal/testutil/certtest"
 	"github.com/tidewire/tidewire/internal/wait"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 )
@@ -84,7 +86,7 @@ func everyOption(t *testing.T, servers []*kubernetes) {
 		"no timeouts":        {[]string{"-f", production, "--set", "route.timeouts=null"}, `port: 8080\s+---`},
 		"no network policy":  {[]string{"-f", production, "--set", "networkPolicy.enabled=false"}, ``},
 		"monitoring labels":  {[]string{"-f", production, "--set", "monitoring.labels.release=prometheus"}, `release: prometheus`},
-		"admin port and TLS": {[]string{"-f", production, "--set", "env.TIDEWIRE_ADMIN_TLS_CERT=/secrets/crt"}, `path: /readyz, port: admin, scheme: HTTPS`},
+		"admin port and TLS": {[]string{"-f", production}, `path: /readyz, port: admin, scheme: HTTPS`},
 		"more for the pods":  {[]string{"-f", production, "--set", "pod.serviceAccountName=kafka,pod.nodeSelector.disk=ssd"}, `serviceAccountName: kafka`},
 	} {
 		out, err := render(t, c.args...)
@@ -155,7 +157,7 @@ type container struct {
 }
 
 type probe struct {
-	Get struct{ Path string } `yaml:"httpGet"`
+	Get struct{ Path, Scheme string } `yaml:"httpGet"`
 }
 
 // containerOf returns the container of the pods that a chart's output has for a kind: StatefulSet
@@ -191,6 +193,8 @@ func (c container) configure(t *testing.T, pod string, changed ...string) config
 		}
 	}
 	dir := t.TempDir()
+	cert, key := certtest.NewCA(t).Issue(t, 1)
+	adminTLS := map[string][]byte{"admin.crt": cert, "admin.key": key}
 	places := strings.NewReplacer(changed...)
 	for _, v := range c.Env {
 		value := places.Replace(strings.ReplaceAll(v.Value, "$(TIDEWIRE_NODE_ID)", pod))
@@ -199,9 +203,11 @@ func (c container) configure(t *testing.T, pod string, changed ...string) config
 		}
 		if file, ok := strings.CutPrefix(value, "/secrets/"); ok {
 			value = filepath.Join(dir, file)
-			if err := os.WriteFile(value, []byte(v.Name+" 0123456789abcdef0123456789abcdef"), 0o600); err != nil {
-				t.Fatal(err)
+			content, isPEM := adminTLS[file]
+			if !isPEM {
+				content = []byte(v.Name + "-0123456789abcdef0123456789abcdef")
 			}
+			certtest.WriteFile(t, value, content)
 		}
 		t.Setenv(v.Name, value)
 	}
@@ -220,26 +226,27 @@ func (c container) configure(t *testing.T, pod string, changed ...string) config
 	return cfg
 }
 
-// With the settings for production, nodes warn only that the admin port has no TLS.
+// The settings for production pass `tidewire check --strict`.
 func TestChartProduction(t *testing.T) {
 	out, err := render(t, "-f", production, "--set", "edges.secret=tidewire-edges")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, kind := range []string{"StatefulSet", "Deployment"} {
-		cfg := containerOf(t, out, kind).configure(t, map[string]string{"StatefulSet": "tidewire-0", "Deployment": "tidewire-edge-7d4b9-x2x9k"}[kind])
-		for _, e := range cfg.Exposures() {
-			if e.Warn && !strings.Contains(e.Remedy, "TIDEWIRE_ADMIN_TLS_CERT") {
-				t.Errorf("%s: the node warns: %s", kind, e)
-			}
+		containerOf(t, out, kind).configure(t, map[string]string{"StatefulSet": "tidewire-0", "Deployment": "tidewire-edge-7d4b9-x2x9k"}[kind])
+		var report strings.Builder
+		faults, err := config.Check(&report)
+		if faults || err != nil {
+			t.Errorf("%s: %v\n%s", kind, err, &report)
 		}
 	}
 }
 
-// Three voters and an edge node with the chart's settings find each other and pass their probes.
-// Only names and addresses are replaced by ports of this machine.
+// Three voters and an edge node with the chart's settings find each other and pass their probes, with TLS on the
+// admin port as in production. Only names and addresses are replaced by ports of this machine.
 func TestChartCluster(t *testing.T) {
-	out, err := render(t, "-f", firstTry, "--set", "image=x,replicas=3,edges.secret=tidewire-edges")
+	out, err := render(t, "-f", firstTry, "--set", "image=x,replicas=3,edges.secret=tidewire-edges",
+		"--set", "env.TIDEWIRE_ADMIN_TLS_CERT=/secrets/admin.crt,env.TIDEWIRE_ADMIN_TLS_KEY=/secrets/admin.key")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -261,13 +268,15 @@ func TestChartCluster(t *testing.T) {
 		nodes = append(nodes, nodetest.Run(t, containerOf(t, out, kind).configure(t, pod, append(changed, ":7070", fmt.Sprintf("127.0.0.1:%d", port))...)))
 	}
 	c := containerOf(t, out, "StatefulSet")
+	// The kubelet does not verify certificates.
+	kubelet := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true}}
 	for _, n := range nodes {
 		for _, p := range []probe{c.Readiness, c.Liveness} {
 			if p.Get.Path == "" {
 				t.Fatal("the pods have no probe")
 			}
 			wait.Until(t, waitTime, func() bool {
-				res, err := http.Get("http://" + n.AdminAddr() + p.Get.Path)
+				res, err := kubelet.Get(strings.ToLower(p.Get.Scheme) + "://" + n.AdminAddr() + p.Get.Path)
 				if err != nil {
 					return false
 				}
@@ -290,6 +299,11 @@ func TestPlainManifest(t *testing.T) {
 #   kubectl create secret generic tidewire \
 #     --from-literal=cluster-secret="$(openssl rand -base64 32)" --from-literal=admin-token="$(openssl rand -hex 24)"
 #   kubectl apply -f kubernetes.yaml
+#
+# These settings are for a trial: clients need no token, and the admin port has no TLS. If you set TIDEWIRE_ADMIN_TLS_CERT, give both
+# probes the scheme HTTPS. For production, this writes a manifest that has all of it:
+#
+#   helm template tidewire helm/tidewire -f helm/production.yaml
 #
 # Made from the chart in helm/tidewire, which can do more: go test ./cmd/internal/e2e/installtest -update
 ` + text

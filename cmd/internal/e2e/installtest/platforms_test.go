@@ -68,8 +68,17 @@ func TestChartByFlux(t *testing.T) {
 // policies it checks pods by requesting /, which they answer with 404, and it ends every stream
 // after 30 s.
 func TestChartOnGKE(t *testing.T) {
-	for admin, scheme := range map[string]string{"": "http", ",env.TIDEWIRE_ADMIN_TLS_CERT=/secrets/crt": "https"} {
-		out, err := render(t, "-f", production, "--set", "route.gke=true"+admin)
+	values, err := os.ReadFile(production)
+	if err != nil {
+		t.Fatal(err)
+	}
+	withoutTLS := filepath.Join(t.TempDir(), "values.yaml")
+	err = os.WriteFile(withoutTLS, regexp.MustCompile(`.*TIDEWIRE_ADMIN_TLS_.*\n`).ReplaceAll(values, nil), 0o600)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for file, scheme := range map[string]string{withoutTLS: "http", production: "https"} {
+		out, err := render(t, "-f", file, "--set", "route.gke=true")
 		if err != nil {
 			t.Fatal(err)
 		}

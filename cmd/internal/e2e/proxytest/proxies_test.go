@@ -100,19 +100,28 @@ func fill(t *testing.T, text string, pairs ...string) string {
 }
 
 // nodesOf replaces the three nodes of a configuration by those of the cluster. If the cluster has
-// fewer, some are there more than once.
+// fewer, some are there more than once. Their admin ports have no TLS, so the checks change as the page says.
 func (c *cluster) nodesOf(t *testing.T, text string) string {
+	t.Helper()
+	var clients, admins []string
+	for _, n := range c.nodes {
+		clients, admins = append(clients, n.Client), append(admins, n.Admin)
+	}
+	return withNodes(t, strings.ReplaceAll(text, " check-ssl verify none", ""), clients, admins)
+}
+
+// withNodes replaces the addresses of the three nodes of a configuration.
+func withNodes(t *testing.T, text string, clients, admins []string) string {
 	t.Helper()
 	const example, check = "10.0.0.%d:8080", "check port 8081"
 	for i := range 3 {
-		n := c.nodes[i%len(c.nodes)]
 		before, after, ok := strings.Cut(text, fmt.Sprintf(example, i+1))
 		if !ok {
 			t.Fatalf("the configuration has no node %d:\n%s", i+1, text)
 		}
 		line, rest, _ := strings.Cut(after, "\n")
-		_, port, _ := net.SplitHostPort(n.Admin)
-		text = before + n.Client + strings.Replace(line, check, "check port "+port, 1) + "\n" + rest
+		_, port, _ := net.SplitHostPort(admins[i%len(admins)])
+		text = before + clients[i%len(clients)] + strings.Replace(line, check, "check port "+port, 1) + "\n" + rest
 	}
 	return text
 }
