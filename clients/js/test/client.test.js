@@ -426,3 +426,25 @@ test('a socket that was closed while it connected is closed when it opens', asyn
   sockets[0].onopen({});
   assert.equal(sockets[0].closed, true);
 });
+
+test('the error of a connection that was never welcomed says that WebSockets may be blocked', async () => {
+  const welcome = JSON.stringify({ op: 'welcome', version: 1, node: 'n', session: 's' });
+  const hint = ' (no node is reachable, or the network or a proxy blocks WebSockets)';
+  for (const [happen, want] of [
+    [(ws) => ws.onerror({}), `the connection failed${hint}`],
+    [(ws) => ws.onerror({ message: 'Unexpected server response: 426' }), `Unexpected server response: 426${hint}`],
+    [() => {}, `nothing heard in time${hint}`],
+    [(ws) => [ws.onmessage({ data: welcome }), ws.onerror({})], 'the connection failed'],
+  ]) {
+    class Blocked {
+      constructor() {
+        queueMicrotask(() => happen(this));
+      }
+      close() {}
+    }
+    const k = new Tidewire({ nodes: ['h:1'], WebSocket: Blocked, connectTimeoutMs: 20 });
+    const { error } = await once(k, 'connecting');
+    await k.close();
+    assert.equal(error.message, want);
+  }
+});
