@@ -1,5 +1,5 @@
 #!/bin/sh
-# build.sh DIR builds the helpdesk into DIR: the programs helpdesk and tidewire, and the app's files in helpdesk-app.
+# build.sh DIR builds the helpdesk into DIR: the programs helpdesk, helpdesk-notifier and tidewire, and the app's files in helpdesk-app.
 # The app takes the client from this repository, and React and esbuild from the client's packages.
 set -eu
 mkdir -p "$1"
@@ -19,3 +19,4 @@ fi
     --outdir="$out/helpdesk-app" --log-level=warning
 )
 "${GO:-go}" build -o "$out/" ./cmd/tidewire ./examples/helpdesk
+"${GO:-go}" build -o "$out/helpdesk-notifier" ./examples/helpdesk/notifier

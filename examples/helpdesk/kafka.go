@@ -15,6 +15,9 @@ var topics = map[string]string{
 	"comments": "compact",
 	"members":  "compact",
 	"presence": "compact",
+	"devices":  "compact",
+	"receipts": "compact,delete",
+	"pushed":   "compact,delete",
 	"replies":  "compact,delete",
 	"commands": "delete",
 }

@@ -1,10 +1,10 @@
 // Command helpdesk runs the whole example on this machine, and keeps nothing after its end:
 //
 //	app ◀─▶ node ◀─▶ Kafka ◀─▶ backend
-//	                   └─────▶ notifier
+//	                   └◀────▶ notifier ─▶ push service
 //
-// What an app of your own needs is in app, backend and tidewire.env. This program only stands in for
-// your infrastructure. It looks for the node and the app's files beside itself, where build.sh puts them.
+// What an app of your own needs is in app, backend, notifier and tidewire.env. This program only stands in for
+// your infrastructure. It looks for the other programs and the app's files beside itself, where build.sh puts them.
 package main
 
 import (
@@ -23,6 +23,8 @@ import (
 	"syscall"
 	"time"
 
+	webpush "github.com/SherClockHolmes/webpush-go"
+
 	"github.com/tidewire/tidewire/examples/helpdesk/backend"
 )
 
@@ -39,11 +41,12 @@ The node's console is at http://%[2]s/, and Kafka at %[3]s. Ctrl-C ends everythi
 
 func main() {
 	port := flag.Int("port", 3000, "`port` of the app; all other parts take free ones")
+	services := flag.String("push-services", "", "the `origins` to which notifications may go, in place of those of the known browsers")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
 	// What fails because the user has stopped it is no failure.
-	if err := run(ctx, *port); err != nil && ctx.Err() == nil {
+	if err := run(ctx, *port, *services); err != nil && ctx.Err() == nil {
 		fmt.Fprintln(os.Stderr, "helpdesk:", err)
 		os.Exit(1)
 	}
@@ -51,7 +54,7 @@ func main() {
 }
 
 // run returns when ctx ends or a part fails. The parts stop in the reverse order of their start.
-func run(ctx context.Context, port int) error {
+func run(ctx context.Context, port int, pushServices string) error {
 	program, err := os.Executable()
 	if err != nil {
 		return err
@@ -75,7 +78,18 @@ func run(ctx context.Context, port int) error {
 	defer parts.Wait()
 	defer fail(nil)
 	parts.Go(func() { fail(backend.Serve(ctx, broker)) })
-	parts.Go(func() { fail(backend.Notify(ctx, broker, os.Stdout)) })
+
+	// Keep your own pair of keys for good: browsers tie their subscriptions to it.
+	privateKey, publicKey, err := webpush.GenerateVAPIDKeys()
+	if err != nil {
+		return err
+	}
+	keys := []string{"VAPID_PRIVATE_KEY=" + privateKey, "VAPID_PUBLIC_KEY=" + publicKey}
+	args := []string{"-brokers", broker}
+	if pushServices != "" {
+		args = append(args, "-push-services", pushServices)
+	}
+	parts.Go(func() { fail(superviseNotifier(ctx, filepath.Join(bin, "helpdesk-notifier"), args, keys)) })
 
 	secret := rand.Text() + rand.Text()
 	node, err := newNode(filepath.Join(bin, "tidewire"), broker, secret)
@@ -91,6 +105,7 @@ func run(ctx context.Context, port int) error {
 	routes := http.NewServeMux()
 	routes.Handle("/", http.FileServer(http.Dir(filepath.Join(bin, "helpdesk-app"))))
 	routes.Handle("/token", backend.Tokens([]byte(secret)))
+	routes.HandleFunc("/push-key", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, publicKey) })
 	routes.Handle("/live/", http.StripPrefix("/live", httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: node.addr})))
 	server := &http.Server{Handler: routes, ReadHeaderTimeout: 10 * time.Second}
 	defer server.Close()

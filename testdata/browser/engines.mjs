@@ -59,7 +59,8 @@ const engines = {
     return { goto: (url) => page.goto(url), evaluate: (code) => page.evaluate(code), shot: (name) => it.shot(page, name) };
   },
 
-  async firefox(it) {
+  // With pushServer, Firefox uses that push service, and a scenario may run scripts in the browser's own windows.
+  async firefox(it, pushServer) {
     const home = newHome(it);
     // Firefox sends all requests but those to loopback addresses to this proxy, which drops them.
     const proxy = createServer((socket) => socket.destroy());
@@ -72,9 +73,10 @@ const engines = {
       'network.captive-portal-service.enabled': false, 'network.connectivity-service.enabled': false, 'dom.push.connection.enabled': false,
       'browser.newtabpage.enabled': false, 'dom.ipc.processPrelaunch.enabled': false,
       'network.websocket.delay-failed-reconnects': false, // it would wait for up to a minute
+      ...(pushServer && { 'dom.push.serverURL': pushServer, 'dom.push.testing.allowInsecureServerURL': true }),
     };
     writeFileSync(join(home, 'user.js'), Object.entries(preferences).map(([name, value]) => `user_pref("${name}", ${JSON.stringify(value)});\n`).join(''));
-    start(it, home, it.args.program, ['--headless', '--no-remote', '--profile', home, '--remote-debugging-port', it.args.port], { MOZ_CRASHREPORTER_DISABLE: '1' });
+    start(it, home, it.args.program, ['--headless', '--no-remote', '--profile', home, '--remote-debugging-port', it.args.port, ...(pushServer ? ['--remote-allow-system-access'] : [])], { MOZ_CRASHREPORTER_DISABLE: '1' });
     const socket = await until('Firefox to start', async () => {
       const socket = new WebSocket(`ws://127.0.0.1:${it.args.port}/session`);
       await once(socket, 'open');
@@ -95,6 +97,7 @@ const engines = {
     await ask('session.new', { capabilities: {} });
     const { context } = await ask('browsingContext.create', { type: 'tab' });
     return {
+      ask,
       goto: (url) => ask('browsingContext.navigate', { context, url, wait: 'complete' }),
       evaluate: async (expression) => (await ask('script.evaluate', { expression, target: { context }, awaitPromise: true })).result.value,
     };
@@ -127,6 +130,8 @@ const engines = {
     return { goto, evaluate };
   },
 };
+
+export const { firefox } = engines;
 
 // engine starts the browser it.args.engine. run calls a function in its page, with an argument and a result that are JSON.
 // Only Chromium takes screenshots: WebKit's driver may never answer.

@@ -14,14 +14,13 @@ export async function run(it) {
   const anna = await Agent.logIn(it, context, 'anna', it.args.relays[0]);
   const ben = await Agent.logIn(it, context, 'ben', it.args.relays[1]);
 
-  const [first, second, third] = await order(it, anna);
+  const [first, second] = await order(it, anna);
   await viewers(anna, ben, first, second);
   await bothAssign(it, anna, ben, first);
   await offlineOverAReload(it, anna, ben, second);
   await createdOffline(anna, ben, second);
   await removedAndAdded(it, anna, ben, admin, first, second);
   await moved(it, anna, ben, admin, second);
-  await notified(it, anna, ben, third);
 }
 
 // The queue is in the order of the values, over its pages. Returns the most urgent tickets that nobody has.
@@ -174,21 +173,6 @@ async function moved(it, anna, ben, admin, ticket) {
   await anna.press('billing');
 }
 
-// No earlier comment has caused a notification: their agents were online, or no longer in the team.
-async function notified(it, anna, ben, ticket) {
-  await anna.open(ticket);
-  await ben.open(ticket);
-  await ben.press('Assign to me');
-  await eventually('the assignee', () => anna.texts('.assignee b'), ['ben']);
-  await eventually('Ben is there', () => anna.viewers(), ['ben']);
-  await anna.comment('He reads this.');
-  await eventually('the comment', async () => (await ben.thread()).at(-1), 'He reads this.');
-  await ben.page.close();
-  await eventually('Ben has left', () => anna.viewers(), []);
-  await anna.comment('He misses this.');
-  await eventually('the notification', () => notifications(it), [`would notify ben, who is offline: anna wrote "He misses this." on #${ticket}`]);
-}
-
 class Agent {
   received = ''; // all frames from the node
 
@@ -258,7 +242,6 @@ class Agent {
 }
 
 const printed = (it) => readFileSync(it.args.log, 'utf8');
-const notifications = (it) => printed(it).split('\n').filter((line) => line.startsWith('would notify'));
 
 function expect(got, want, what) {
   if (!isDeepStrictEqual(got, want)) throw new Error(`${what}: got ${JSON.stringify(got)}, want ${JSON.stringify(want)}`);

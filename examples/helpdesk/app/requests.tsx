@@ -22,6 +22,9 @@ export function ask(about: number | `new/${string}` | 'members', command: Comman
 // A request from before a reload has no promise any more.
 k.on('reply', ({ reply }: { reply?: Message<Answer> }) => reply && show(reply.value));
 
+// Receipts and devices wait in the same outbox.
+const isRequest = (publish: { subject: string }) => publish.subject.startsWith('/commands/');
+
 /** Returns the requests about a ticket or the members that have no answer yet. */
 export function useWaiting(about: number | 'members'): Pending<Command>[] {
   return usePending<Command>(k).filter((request) => request.subject === subject('commands', about));
@@ -29,7 +32,7 @@ export function useWaiting(about: number | 'members'): Pending<Command>[] {
 
 /** Returns the request that creates a ticket, while it has no answer. */
 export function useCreating(id: number): Pending<Command> | undefined {
-  return usePending<Command>(k).find(({ value }) => value.do === 'create' && value.id === id);
+  return usePending<Command>(k).filter(isRequest).find(({ value }) => value.do === 'create' && value.id === id);
 }
 
 /** Shows `queued` while a request waits for the cluster, and `sent` while it waits for the backend. */
@@ -51,14 +54,14 @@ function onAnswers(listener: () => void) {
   return () => listeners.delete(listener);
 }
 
-function show(answer: Answer) {
+export function show(answer: Answer) {
   if (answer.done ?? answer.refused) setAnswers([...answers, answer].slice(-3));
 }
 
 /** Shows the backend's answers, and the requests that got none, such as those that the node has refused. */
 export function Notices() {
   const shown = useSyncExternalStore(onAnswers, () => answers);
-  const failed = useRefused<Command>(k);
+  const failed = useRefused<Command>(k).filter(isRequest);
   return (
     <div className="notices" role="log">
       {shown.map((answer, i) => (

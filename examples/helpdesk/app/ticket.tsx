@@ -4,6 +4,7 @@ import type { Pending } from 'tidewire';
 import { useList } from 'tidewire/react';
 import { Avatar } from './avatar';
 import { k, me } from './client';
+import { useReceipt } from './notifications';
 import { People, usePeople } from './presence';
 import { Facts, Priority } from './queue';
 import { ask, State, useCreating, useWaiting } from './requests';
@@ -49,6 +50,7 @@ function Existing({ id }: { id: number }) {
   // A comment's row may come before the reply to its request, and must not be shown twice then.
   const waiting = useWaiting(id).filter(({ mid }) => !comments.some((comment) => comment.mid === mid));
   const ticket = rows[0]?.value;
+  useReceipt(id, ticket && comments.at(-1)?.id);
   if (!ticket) return <p className="empty">{error?.code === 'forbidden' ? `#${id} is not in your teams.` : `Waiting for #${id}…`}</p>;
 
   return (

@@ -119,7 +119,7 @@ func changeMembers(db *database, c command) reply {
 		return reply{}
 	}
 	db.deleteMember(m)
-	// Their tickets go back to the team. Otherwise notifications would still tell them of comments.
+	// Their tickets go back to the team. Otherwise nobody else could take them.
 	for _, t := range db.tickets {
 		if t.Team == m.Team && t.Assignee == m.User {
 			t.Assignee = ""

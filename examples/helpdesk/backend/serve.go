@@ -1,6 +1,6 @@
 // Package backend is the helpdesk's own server side. It uses a Kafka client, and nothing of Tidewire.
 //
-// Serve answers the app's requests, Notify looks for agents who are offline, and Tokens logs users in.
+// Serve answers the app's requests, and Tokens logs users in.
 package backend
 
 import (

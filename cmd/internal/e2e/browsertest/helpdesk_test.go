@@ -22,7 +22,7 @@ func TestHelpdesk(t *testing.T) {
 	if out, err := exec.CommandContext(t.Context(), root+"examples/helpdesk/build.sh", bin).CombinedOutput(); err != nil {
 		t.Fatalf("build.sh: %v\n%s", err, out)
 	}
-	ports, err := freeport.Take(3)
+	ports, err := freeport.Take(5)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -31,7 +31,8 @@ func TestHelpdesk(t *testing.T) {
 
 	temp := t.TempDir()
 	log := filepath.Join(t.TempDir(), "helpdesk.log")
-	cmd := exec.Command(filepath.Join(bin, "helpdesk"), "-port", fmt.Sprint(ports[0]))
+	// The list replaces the push services of real browsers, so the notifier can reach none of them.
+	cmd := exec.Command(filepath.Join(bin, "helpdesk"), "-port", fmt.Sprint(ports[0]), "-push-services", fmt.Sprint("http://127.0.0.1:", ports[3]))
 	cmd.Env = append(cmd.Environ(), "TMPDIR="+temp)
 	helpdesk, err := child.Start(cmd, log)
 	if err != nil {
@@ -48,7 +49,14 @@ func TestHelpdesk(t *testing.T) {
 		}
 	})
 
-	d.run(t, "helpdesk", map[string]any{"log": log, "relays": ports[1:]})
+	d.run(t, "helpdesk", map[string]any{"log": log, "relays": ports[1:3]})
+
+	// Firefox subscribes at a push service on loopback, and decrypts and shows what it gets from there.
+	t.Run("notifications", func(t *testing.T) {
+		firefox := engines("")[1].needs
+		needPrograms(t, firefox)
+		t.Log(d.run(t, "notifications", map[string]any{"log": log, "relay": ports[1], "pushPort": ports[3], "program": firefox[0], "port": fmt.Sprint(ports[4])}))
+	})
 
 	// A terminal sends Ctrl-C to the whole group of processes.
 	if err := syscall.Kill(-cmd.Process.Pid, syscall.SIGINT); err != nil {

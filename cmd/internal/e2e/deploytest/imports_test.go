@@ -63,6 +63,11 @@ var importRules = []struct {
 		never:    "testing",
 	},
 	{
+		why:      "push notifications are an example, and no part of what we ship",
+		packages: "cmd/tidewire cmd/tidectl cmd/tidewire-demo clients/go",
+		never:    "examples/... github.com/SherClockHolmes/webpush-go",
+	},
+	{
 		why:      "the server ships nothing that tests or measures it",
 		packages: "cmd/tidewire",
 		never: "cmd/internal/e2e/... cmd/internal/lab/... " +

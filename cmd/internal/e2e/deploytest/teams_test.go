@@ -20,7 +20,7 @@ func TestTeamsHasTheSettingsOfTheHelpdesk(t *testing.T) {
 
 // Each line of code on that page is one of the example.
 func TestTeamsQuotesTheHelpdesk(t *testing.T) {
-	for language, pattern := range map[string]string{"tsx": "app/*.ts*", "go": "backend/*.go"} {
+	for language, pattern := range map[string]string{"tsx": "app/*.ts*", "go": "*/*.go"} {
 		files, err := filepath.Glob(root + "examples/helpdesk/" + pattern)
 		if err != nil {
 			t.Fatal(err)

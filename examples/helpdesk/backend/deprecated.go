@@ -10,8 +10,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// Notify prints a line for each new comment on a ticket whose agent is offline. Yours would send a
-// push notification. It runs until ctx ends or Kafka fails.
+// Notify prints a line for each new comment on a ticket whose agent is offline. It runs until ctx ends
+// or Kafka fails. The helpdesk does not use this file, so do not copy it.
+//
+// Deprecated: It misses a phone that has just lost its network. Use the program in ../notifier.
 func Notify(ctx context.Context, broker string, out io.Writer) error {
 	// It has no consumer group, because it needs the topics from their beginning at each start.
 	kafka, err := kgo.NewClient(kgo.SeedBrokers(broker), kgo.ConsumeTopics("presence", "tickets", "comments"))

@@ -1,0 +1,63 @@
+// The app's part of push notifications: it registers this browser, and confirms what it has shown.
+import { useEffect, useState, useSyncExternalStore } from 'react';
+import { subject, type TidewireError } from 'tidewire';
+import { useList } from 'tidewire/react';
+import { k, me } from './client';
+import { show } from './requests';
+
+/** Tells the notifier that the user has seen a ticket's comments up to this one. A hidden tab shows nothing. */
+export function useReceipt(ticket: number, comment: number | undefined) {
+  const isVisible = useSyncExternalStore(onVisibility, () => document.visibilityState === 'visible');
+  useEffect(() => {
+    if (isVisible && comment) k.publish(subject('receipts', `${me}/${ticket}`), { comment }).catch(dismiss);
+  }, [ticket, comment, isVisible]);
+}
+
+function onVisibility(changed: () => void) {
+  document.addEventListener('visibilitychange', changed);
+  return () => document.removeEventListener('visibilitychange', changed);
+}
+
+// A lost receipt costs at most one needless notification, so the user is not told.
+function dismiss({ mid }: TidewireError) {
+  if (mid) k.dismiss(mid).catch(() => {});
+}
+
+/** Shows a button until the notifier knows this browser, and again when it has forgotten it. */
+export function NotifyMe() {
+  const { rows, asOf } = useList<PushSubscriptionJSON>(k, `${subject('devices', me)}/*`, { store: false });
+  const [endpoint, setEndpoint] = useState<string>();
+  useEffect(() => void subscription().then((current) => setEndpoint(current?.endpoint)), [rows]);
+  if (!('PushManager' in window) || asOf === undefined) return null;
+  if (endpoint && rows.some((row) => row.value.endpoint === endpoint)) return <small>Notifications are on</small>;
+  return <button onClick={() => void register().catch((error: Error) => show({ refused: `No notifications: ${error.message}` }))}>Notify me</button>;
+}
+
+async function register() {
+  if ((await Notification.requestPermission()) !== 'granted') throw new Error('the browser does not allow them.');
+  // The old subscription may be gone, or be that of the previous user of this browser.
+  await (await subscription())?.unsubscribe();
+  const applicationServerKey = await (await fetch('/push-key')).text();
+  const { pushManager } = await navigator.serviceWorker.ready;
+  const device = await pushManager.subscribe({ userVisibleOnly: true, applicationServerKey });
+  await k.publish(deviceSubject(device), device.toJSON());
+}
+
+/** Ends this browser's notifications, and removes those that it shows. Call it before the logout. */
+export async function unregister() {
+  const device = await subscription();
+  if (!device) return;
+  // Without a network the tombstone is lost. Then the push service tells the notifier that the device is gone.
+  const forgotten = k.publish(deviceSubject(device), null, { signal: AbortSignal.timeout(3000) }).catch(dismiss);
+  await Promise.all([forgotten, device.unsubscribe()]);
+  for (const shown of await (await navigator.serviceWorker.ready).getNotifications()) shown.close();
+}
+
+async function subscription() {
+  return (await navigator.serviceWorker?.getRegistration())?.pushManager?.getSubscription();
+}
+
+// Each subscription has a public key of its own, whose end serves as its id.
+function deviceSubject(device: PushSubscription) {
+  return subject('devices', `${me}/${device.toJSON().keys!.p256dh.slice(-16)}`);
+}

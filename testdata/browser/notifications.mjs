@@ -1,0 +1,199 @@
+// Ben uses examples/helpdesk in Firefox, and Anna comments on his tickets over HTTP.
+import { deepStrictEqual } from 'node:assert';
+import { randomUUID } from 'node:crypto';
+import { readFileSync } from 'node:fs';
+import { firefox, until } from './engines.mjs';
+import { patiently } from './lib.mjs';
+import { pushService } from './pushservice.mjs';
+import { relay } from './relay.mjs';
+
+const [SEEN, FROZEN, HIDDEN, CLOSED, RESTARTED] = [9001, 9002, 9003, 9004, 9005]; // tickets
+
+export async function run(it) {
+  const service = await pushService(it, it.args.pushPort);
+  const ben = await Browser.start(it, service);
+  for (const id of [SEEN, FROZEN, HIDDEN, CLOSED, RESTARTED]) {
+    await command(it, 'ben', 'new/billing', { do: 'create', id, text: 'Help' });
+    await command(it, 'ben', id, { do: 'assign' });
+  }
+  await ben.open(SEEN);
+  await ben.press('Notify me');
+  await ben.shows('Notifications are on');
+
+  for (const step of [onlyForOneself, noneForASeenComment, aFrozenAndAHiddenTab, aClosedTab, acrossARestart, aClickOpensTheTicket, aGoneDevice, aLogout, earlierVersions]) {
+    const began = Date.now();
+    await step(it, ben, service);
+    console.log(`${step.name}: ${Date.now() - began} ms`);
+  }
+}
+
+async function onlyForOneself(it) {
+  for (const [path, status] of [
+    ['publish/devices/ben/hers', 403], [`publish/receipts/ben/${CLOSED}`, 403], ['publish/pushed/ben/hers', 403], ['publish/receipts/anna/1', 403],
+    [`publish/receipts/anna/${CLOSED}`, 200],
+  ]) {
+    await eventually(`Anna's ${path}`, async () => (await call(it, 'anna', path, { comment: 1e6, user: 'ben' })).status, status);
+  }
+  deepStrictEqual((await call(it, 'anna', 'state?subject=/devices/ben/*')).status, 403);
+}
+
+// The next step shows that no notification follows. The notifier is stopped, so that a slow machine cannot make the receipt late.
+async function noneForASeenComment(it, ben) {
+  const pid = notifier(it);
+  process.kill(pid, 'SIGSTOP');
+  await comment(it, SEEN, 'He reads this.');
+  await ben.shows('He reads this.');
+  await ben.press('Create', 'Its reply comes after the receipt');
+  await ben.shows('is created');
+  process.kill(pid, 'SIGCONT');
+}
+
+// Each tab has its ticket open. The frozen one keeps its connection, over which nothing arrives any more.
+async function aFrozenAndAHiddenTab(it, ben, service) {
+  const hidden = await ben.open(HIDDEN, new URL(it.args.page).origin);
+  ben.tab = undefined;
+  await ben.open(FROZEN);
+  await until('the first tab to be hidden', () => ben.evaluate(hidden, () => document.hidden));
+  ben.isFrozen = true;
+  await comment(it, FROZEN, 'Are you there? Grüße 🙂');
+  await comment(it, HIDDEN, 'Behind another tab.');
+  await ben.isNotified([`#${FROZEN} Help | anna: Are you there? Grüße 🙂`, `#${HIDDEN} Help | anna: Behind another tab.`]);
+  deepStrictEqual(service.posts, 2);
+  for (const context of [hidden, ben.tab]) await ben.ask('browsingContext.close', { context });
+  ben.isFrozen = false;
+}
+
+async function aClosedTab(it, ben) {
+  await comment(it, CLOSED, 'He misses this.');
+  await ben.isNotified([`#${CLOSED} Help | anna: He misses this.`]);
+  await until('the notifier to record its pushes', () => printed(it).match(/: pushed$/gm).length === 3);
+}
+
+// The comment is written while no notifier runs.
+async function acrossARestart(it, ben, service) {
+  const pid = notifier(it);
+  process.kill(pid, 'SIGSTOP');
+  await comment(it, RESTARTED, 'Nobody was there.');
+  process.kill(pid, 'SIGKILL');
+  await ben.isNotified([`#${RESTARTED} Help | anna: Nobody was there.`]);
+  deepStrictEqual([notifier(it) !== pid, service.posts], [true, 4]);
+}
+
+async function aClickOpensTheTicket(it, ben) {
+  await ben.click(`#${RESTARTED}`);
+  await ben.shows(`#${RESTARTED} ·`);
+  await ben.shows('Nobody was there.');
+}
+
+async function aGoneDevice(it, ben, service) {
+  await ben.shows('Notifications are on');
+  service.channels.clear();
+  await comment(it, CLOSED, 'To a device that is gone.');
+  await ben.press('Notify me');
+  await ben.shows('Notifications are on');
+  await eventually('his devices', () => devices(it), 1);
+}
+
+async function aLogout(it, ben, service) {
+  await ben.press('Log out');
+  await ben.shows('You have logged out.');
+  await eventually('devices, subscriptions and notifications', async () => [await devices(it), service.channels.size, await ben.alerts()], [0, 0, []]);
+}
+
+// docs/teams.md says that a ticket's new team can read what the ticket was before.
+async function earlierVersions(it) {
+  const id = 9010;
+  await command(it, 'anna', 'new/technical', { do: 'create', id, text: 'Ours' });
+  await command(it, 'anna', id, { do: 'assign' });
+  deepStrictEqual((await call(it, 'ben', `history/tickets/${id}`)).status, 403);
+  await command(it, 'admin', id, { do: 'move', team: 'billing' });
+  await until('Ben to read it', async () => (await (await call(it, 'ben', `history/tickets/${id}`)).text()).includes('"team":"technical"'));
+}
+
+class Browser {
+  isFrozen = false;
+  expected = []; // all notifications so far
+
+  static async start(it, service) {
+    const browser = new Browser();
+    browser.ask = (await firefox(it, service.url)).ask;
+    browser.url = (await relay(it, it.args.relay, new URL(it.args.page).host, () => !browser.isFrozen)).url;
+    browser.window = (await browser.ask('browsingContext.getTree', { 'moz:scope': 'chrome' })).contexts[0].context;
+    // Firefox draws the notifications itself, for 20 seconds each. WebDriver has turned the push connection off.
+    await browser.evaluate(browser.window, () => {
+      const { prefs } = globalThis.Services;
+      prefs.setBoolPref('alerts.useSystemBackend', false);
+      prefs.setIntPref('ui.prefersReducedMotion', 1); // so that closing waits for no animation
+      prefs.setIntPref('permissions.default.desktop-notification', 1);
+      prefs.setBoolPref('dom.push.connection.enabled', true);
+    });
+    return browser;
+  }
+
+  async evaluate(context, f, ...args) {
+    const expression = `JSON.stringify((${f})(...${JSON.stringify(args)}) ?? null)`;
+    return JSON.parse((await this.ask('script.evaluate', { expression, target: { context }, awaitPromise: false, userActivation: true })).result.value);
+  }
+
+  async open(ticket, origin = this.url) {
+    this.tab ??= (await this.ask('browsingContext.create', { type: 'tab' })).context;
+    await this.ask('browsingContext.navigate', { context: this.tab, url: `${origin}/?as=ben#${ticket}`, wait: 'complete' });
+    await this.shows(`#${ticket} ·`);
+    return this.tab;
+  }
+
+  shows(text) { return until(text, () => this.evaluate(this.tab, (text) => document.body.innerText.includes(text), text)); }
+
+  press(name, input) {
+    return until(`the button ${name}`, () => this.evaluate(this.tab, (name, input) => {
+      const button = [...document.querySelectorAll('button')].find((button) => button.textContent === name);
+      if (input) button.form.querySelector('input').value = input;
+      button.click();
+      return true;
+    }, name, input));
+  }
+
+  // alerts returns the texts of the windows in which Firefox shows notifications.
+  alerts() {
+    return this.evaluate(this.window, () => [...globalThis.Services.wm.getEnumerator('alert:alert')].map(({ document }) => (
+      `${document.getElementById('alertTitleLabel')?.value} | ${document.getElementById('alertTextLabel')?.textContent}`
+    )));
+  }
+
+  // isNotified waits for these notifications. Firefox closes each after some seconds, so earlier ones may be there or not.
+  async isNotified(texts) {
+    await eventually('new notifications', async () => (await this.alerts()).filter((text) => !this.expected.includes(text)).sort(), texts);
+    this.expected.push(...texts);
+  }
+
+  async click(title) {
+    await this.evaluate(this.window, (title) => {
+      const windows = [...globalThis.Services.wm.getEnumerator('alert:alert')];
+      windows.map(({ document }) => document.getElementById('alertTitleLabel')).find(({ value }) => value.startsWith(title)).click();
+    }, title);
+    const tab = await until('a new tab', async () => (await this.ask('browsingContext.getTree', {})).contexts.find(({ url }) => url.startsWith(this.url)));
+    this.tab = tab.context;
+  }
+}
+
+async function call(it, user, path, value) {
+  const token = await (await fetch(`${it.args.page}token?user=${user}`)).text();
+  const headers = { Authorization: `Bearer ${token}`, ...(value && { 'Content-Type': 'application/json', 'Idempotency-Key': randomUUID() }) };
+  return fetch(`${it.args.page}live/${path}`, { headers, ...(value && { method: 'POST', body: JSON.stringify(value) }) });
+}
+
+// The rules allow a command only once the node has read its ticket.
+const command = (it, user, about, value) => until(`${user} to ${value.do}`, async () => (await call(it, user, `publish/commands/${about}`, value)).ok);
+
+async function comment(it, ticket, text) {
+  await command(it, 'anna', ticket, { do: 'comment', text });
+  await until('the comment', async () => (await (await call(it, 'anna', `state?subject=/thread/${ticket}/*`)).text()).includes(text));
+}
+
+const devices = async (it) => (await (await call(it, 'ben', 'state?subject=/devices/ben/*')).text()).split('"endpoint"').length - 1;
+const printed = (it) => readFileSync(it.args.log, 'utf8');
+const notifier = (it) => Number([...printed(it).matchAll(/^notifier: running as process (\d+)$/gm)].at(-1)[1]);
+const eventually = (what, get, want) => patiently(async () => {
+  const got = await get();
+  deepStrictEqual(got, want, `${what}: got ${JSON.stringify(got)}, want ${JSON.stringify(want)}`);
+});
