@@ -106,7 +106,7 @@ js: ## clients/js: install, build, lint it and the pages' scripts, test; says so
 	else cd clients/js && npm ci --prefer-offline --ignore-scripts && npm test; fi
 
 .PHONY: installers
-installers: ## installs clients/js from git as the READMEs say, with the newest npm and pnpm, which it downloads
+installers: ## installs clients/js from a packed file and from git, as its README says, with the newest npm and pnpm, which it downloads
 	testdata/installers.sh
 
 .PHONY: python
@@ -305,7 +305,7 @@ programs: # into the folder TO, for GOOS and GOARCH
 
 # PLATFORMS=linux/amd64 makes fewer, and so does PACKAGERS=deb, or PACKAGERS= for neither deb nor rpm.
 .PHONY: release
-release: ## a release of this commit, into bin/release: archives, deb, rpm, the packed clients/js, the jar of clients/kotlin, SBOM and checksums. A tag must match cmd/internal/version (PLATFORMS=)
+release: ## a release of this source, into bin/release: archives, deb, rpm, the packed clients/js, the jar of clients/kotlin, SBOM and checksums. A tag must match cmd/internal/version (PLATFORMS=)
 	@deploy/release/build.sh
 
 .PHONY: image

@@ -386,7 +386,6 @@ services:
     build:
       context: .
       target: demo
-    image: tidewire-demo:local
     restart: unless-stopped
     read_only: true
     cap_drop: [ALL]

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# make installers: installs clients/js from this clone's last commit as the READMEs say, with the newest npm and pnpm. The other
+# make installers: installs clients/js from this clone's last commit as its README says, with the newest npm and pnpm. The other
 # tests use the machine's npm. TOOLS= names a directory in which the package managers are kept for the next run.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -18,14 +18,19 @@ export PATH=$tools/node_modules/.bin:$PATH
 
 imports() { [ "$(node -p "require('tidewire').subject('orders', '7')")" = /orders/7 ]; }
 
-echo "== npm $(npm --version)"
-mkdir "$tmp/npm" && cd "$tmp/npm"
-commands=$(grep -B 1 '^npm install git+' "$repository/README.md")
-[ "$commands" = "$(grep -B 1 '^npm install git+' "$repository/clients/js/README.md")" ] || { echo "the two READMEs have different commands"; exit 1; }
-sh -ec "${commands/https:\/\/github.com\/tidewire\/tidewire/file://$repository}"
-imports
-npm ci
-imports
+# printed prints the README's block of commands that has this text.
+printed() { awk -v text="$1" '/^```/ { if (index(block, text)) printf "%s", block; block = ""; inside = ($0 == "```sh"); next } inside { block = block $0 "\n" }' "$tmp/tidewire/clients/js/README.md"; }
+
+git clone --quiet "$repository" "$tmp/tidewire"
+for command in 'npm pack' 'git+'; do
+  echo "== npm $(npm --version), with $command"
+  cd "$(mktemp -d "$tmp/npm-XXXXXX")"
+  echo '{"private":true}' >package.json
+  REPOSITORY=file://$repository sh -ec "$(printed "$command")"
+  imports
+  npm ci
+  imports
+done
 
 echo "== pnpm $(pnpm --version)"
 mkdir "$tmp/pnpm" && cd "$tmp/pnpm"

@@ -20,15 +20,12 @@ tar=$(command -v gtar || command -v tar)
 command -v npm >/dev/null || die "clients/js needs Node.js 20 or newer and npm"
 [ -z "$kotlin" ] || command -v mvn >/dev/null || die "clients/kotlin needs a JDK and Maven (KOTLIN= leaves it out)"
 
-# The tag's. Without one it sorts after the release before, and before the release that this source becomes.
-number=$(sed -n 's/^const Number = "\(.*\)"$/\1/p' cmd/internal/version/version.go)
-export TZ=UTC
-tag=$(git describe --tags --exact-match --match 'v[0-9]*' 2>/dev/null) || tag=$(git log -1 --date=format-local:%Y%m%d%H%M%S --format="v$number-%cd-%h" --abbrev=12)
-[ "${tag%%-*}" = "v$number" ] || die "the tag is $tag, but the source is $number: change Number in cmd/internal/version, and run its tests"
-[ -z "$(git status --porcelain)" ] || tag=$tag+dirty
+tag=$(deploy/release/version.sh)
 version=${tag#v}
-SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
-export SOURCE_DATE_EPOCH
+# Without a commit the files get a fixed time, the start of 2000, so that the same source still makes the same bytes.
+SOURCE_DATE_EPOCH=946684800
+[ ! -e .git ] || SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
+export SOURCE_DATE_EPOCH TZ=UTC
 
 tmp=$(mktemp -d)
 trap 'rm -rf "$tmp"' EXIT
@@ -54,10 +51,10 @@ for platform in $platforms; do
 done
 
 # Packed from a copy, whose version is the tag's.
-git ls-files -z clients/js | xargs -0 "$tar" -cf - | "$tar" -xf - -C "$tmp"
+"$tar" --exclude=node_modules --exclude=dist --exclude=package.json.whole -cf - clients/js | "$tar" -xf - -C "$tmp"
 (cd "$tmp/clients/js" && npm pkg set "version=$version" && npm pack --silent --pack-destination "$out" >/dev/null)
 
-[ -z "$kotlin" ] || deploy/release/kotlin.sh "$version" "$out"
+[ -z "$kotlin" ] || deploy/release/kotlin.sh "$out"
 
 cd "$out"
 sha256sum tidewire* >SHA256SUMS

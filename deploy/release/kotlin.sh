@@ -1,8 +1,13 @@
 #!/usr/bin/env bash
-# kotlin.sh VERSION OUT: builds clients/kotlin as this version, and puts its jar and its POM into OUT. `make release` calls it.
+# kotlin.sh OUT: builds clients/kotlin, and puts its jar and its POM into the folder OUT. Users and `make release` call it.
+# The version is the POM's at every commit, because that is the one which the README tells apps to depend on.
 set -euo pipefail
-version=$1 out=$(cd "$2" && pwd)
+[ $# = 1 ] || { echo "usage: kotlin.sh FOLDER" >&2; exit 2; }
+command -v mvn >/dev/null || { echo "kotlin.sh needs a JDK and Maven" >&2; exit 1; }
+mkdir -p "$1"
+out=$(cd "$1" && pwd)
 cd "$(dirname "$0")/../.."
+version=$(sed -n 's|^  <version>\(.*\)</version>$|\1|p' clients/kotlin/pom.xml)
 
 tmp=$(mktemp -d)
 trap 'rm -rf "$tmp"' EXIT
@@ -10,9 +15,9 @@ mkdir "$tmp/src"
 cp -R clients/kotlin/src/main "$tmp/src"
 mkdir -p "$tmp/src/main/resources/META-INF/tidewire"
 cp LICENSE "$tmp/src/main/resources/META-INF/tidewire"
-# The POM gets the release's version, and loses the profile of our own checks.
-sed -e "s|^  <version>.*|  <version>$version</version>|" -e '/<profiles>/,/<\/profiles>/d' clients/kotlin/pom.xml >"$tmp/pom.xml"
+# The POM loses the profile of our own checks.
+sed '/<profiles>/,/<\/profiles>/d' clients/kotlin/pom.xml >"$tmp/pom.xml"
 mvn -q -B -Dstyle.color=never -gs testdata/phones/kotlin/settings.xml -f "$tmp" -Dmaven.test.skip \
-  -Dproject.build.outputTimestamp="${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct)}" package >&2
+  -Dproject.build.outputTimestamp="${SOURCE_DATE_EPOCH:-946684800}" package >&2
 cp "$tmp/target/tidewire-$version.jar" "$out"
 cp "$tmp/pom.xml" "$out/tidewire-$version.pom"

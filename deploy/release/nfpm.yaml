@@ -5,12 +5,11 @@ platform: linux
 arch: ${ARCH}
 section: net
 priority: optional
-maintainer: Tidewire <tidewire@users.noreply.github.com>
+maintainer: Tidewire
 description: |
   Opens Kafka topics to web and mobile apps over WebSocket and SSE.
   A cluster of nodes serves records from memory, in order, without loss or repeats.
 license: Apache-2.0
-homepage: https://github.com/tidewire/tidewire
 contents:
   - src: ${FILES}/tidewire
     dst: /usr/bin/tidewire

@@ -8,7 +8,7 @@ pluginManagement {
 dependencyResolutionManagement {
     repositoriesMode.set(RepositoriesMode.FAIL_ON_PROJECT_REPOS)
     repositories {
-        // Tidewire is in no registry yet. `mvn install` in clients/kotlin puts it into your local repository.
+        // Tidewire is in no registry. `mvn install` in clients/kotlin puts it into your local repository.
         exclusiveContent {
             forRepository { mavenLocal() }
             filter { includeGroup("io.github.tidewire") }

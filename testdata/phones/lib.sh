@@ -3,7 +3,8 @@
 #   install DIR       puts the toolchain into DIR
 #   build             lints the library, and builds its driver into $out
 #   driver            becomes the driver
-#   newcomer DIR URL  makes a new project in DIR that uses the library, and runs it
+#   newcomer DIR URL  makes a new project in DIR/app that uses the library, and runs it. DIR/tidewire is a copy of the
+#                     repository, and $PRINTED is the first block under "Install" in the library's README
 #
 # and two variables: `toolchain`, a name with its version, and `megabytes`, the room that it needs. If tests need
 # something of a build that is outside $out, its path is added to `outputs`.
@@ -22,16 +23,6 @@ fail() {
 
 need() { # TOOL HOW
   command -v "$1" >/dev/null || fail "$1 is not installed ($2)"
-}
-
-# Copies files of the checkout, also uncommitted ones, into a new git repository with the tag v0.1.0.
-repository() { # DIR PATH...
-  mkdir -p "$1"
-  git -C "$root" ls-files -z --cached --others --exclude-standard "${@:2}" | tar -C "$root" --null -T - -cf - | tar -C "$1" -xf -
-  git -C "$1" init -q -b main
-  git -C "$1" add .
-  git -C "$1" -c user.name=test -c user.email=test@example.com -c commit.gpgsign=false commit -q -m release
-  git -C "$1" tag v0.1.0
 }
 
 # Installs what clients/js needs, in the current directory. The builds of two folders may ask for it at the same time.

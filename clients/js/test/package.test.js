@@ -149,7 +149,7 @@ test('installs from a git URL of the repository in the same way', () => {
     for (const name of ['package.json', 'package-lock.json', '.gitignore', 'README.md', 'go.mod']) cpSync(join(root, '../..', name), join(repository, name));
     const git = (...args) => execFileSync('git', ['-c', 'user.name=test', '-c', 'user.email=test@example.com', '-c', 'commit.gpgsign=false', ...args], { cwd: repository });
     git('init', '--quiet');
-    // The link to node_modules is committed too, so that nothing is downloaded. TestReadmeNewcomer does without it.
+    // The link to node_modules is committed too, so that nothing is downloaded. `make installers` does without it.
     git('add', '--all');
     git('commit', '--quiet', '-m', 'the client');
     // Yarn 4 lets npm pack a repository that has this file. Otherwise it skips `prepare`, and installs no code.

@@ -15,17 +15,18 @@ func TestVersionsAgree(t *testing.T) {
 		packed = `tidewire-(\S*)\.tgz`
 	)
 	for file, pattern := range map[string]string{
+		"README.md": packed,
+		"testdata/phones/kotlin/newcomer/pom.xml": maven,
 		"CHANGELOG.md":                                  `(?s)\A.*?\n## (\d\S*)`, // the first heading with a number
 		"clients/dart/pubspec.yaml":                     `(?m)^version: (.*)`,
 		"clients/go/version.go":                         `func Release\(\) string \{ return "(.*)"`,
 		"clients/js/README.md":                          packed,
 		"clients/js/package-lock.json":                  npm,
 		"clients/js/package.json":                       npm,
-		"clients/kotlin/README.md":                      gradle,
+		"clients/kotlin/README.md":                      `io[./]github[./]tidewire[:/]tidewire[:/]([^"\s]*)`, // the dependency, and the folder of the jar
 		"clients/kotlin/pom.xml":                        maven,
 		"clients/swift/Sources/Tidewire/Tidewire.swift": `static let version = "(.*)"`,
 		"deploy/helm/tidewire/Chart.yaml":               `(?m)^(?:version|appVersion): "?([^"\n]*)`,
-		"docs/phones.md":                                gradle,
 		"examples/my-orders-react/README.md":            packed,
 		"examples/react-native/README.md":               packed,
 		"examples/android/app/build.gradle.kts":         gradle,

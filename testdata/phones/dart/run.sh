@@ -36,7 +36,6 @@ build() {
 driver() { exec "$out/driver"; }
 
 newcomer() {
-  repository "$1/tidewire" clients/dart
   mkdir -p "$1/app/bin"
   cd "$1/app"
   cp "$here"/{orders,web}.dart bin
@@ -44,9 +43,7 @@ newcomer() {
 name: orders
 environment:
   sdk: ^3.7.0
-dependencies:
-  tidewire:
-    git: {url: "file://$1/tidewire", path: clients/dart, ref: v0.1.0}
+$PRINTED
 END
   export PUB_CACHE=$1/pub
   dart pub get >&2

@@ -45,12 +45,11 @@ driver() {
 }
 
 newcomer() {
-  cp "$here"/newcomer/* "$1"
-  local version=0.0.0-newcomer path=io/github/tidewire/tidewire
-  rm -rf "${tools:?}/$path/$version" # Maven would keep the jar of the last run.
-  mkdir -p "$1/libs/$path/$version"
-  MAVEN_OPTS="${quick[*]} -Xms512m -Dmaven.repo.local=$tools" "$root/deploy/release/kotlin.sh" $version "$1/libs/$path/$version"
-  cd "$1"
+  mkdir "$1/app"
+  cd "$1/app"
+  cp "$here"/newcomer/* .
+  MAVEN_OPTS="${quick[*]} -Xms512m -Dmaven.repo.local=$tools" sh -ec "$PRINTED"
+  rm -rf "${tools:?}/io/github/tidewire" # Maven would prefer the jar of the build, or of the last run, to that in libs.
   maven compile dependency:build-classpath -Dmdep.outputFile=classpath >&2
   java "${quick[@]}" -cp "target/classes:$(cat classpath)" OrdersKt "$2"
 }

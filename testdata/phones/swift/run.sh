@@ -78,7 +78,6 @@ driver() {
 }
 
 newcomer() {
-  repository "$1/tidewire" Package.swift clients/swift
   mkdir -p "$1/app/Sources"
   cp "$here/Orders.swift" "$1/app/Sources"
   cat >"$1/app/Package.swift" <<END
@@ -88,7 +87,7 @@ import PackageDescription
 let package = Package(
     name: "Orders",
     platforms: [.macOS(.v12)],
-    dependencies: [.package(url: "file://$1/tidewire", from: "0.1.0")],
+    dependencies: [$PRINTED],
     targets: [.executableTarget(name: "Orders", dependencies: [.product(name: "Tidewire", package: "tidewire")])]
 )
 END

@@ -18,8 +18,8 @@ import (
 	"github.com/tidewire/tidewire/internal/freeport"
 )
 
-// Commands in the docs are blocks that begin with ```sh. Blocks that begin with ```go are run too,
-// but only if they are marked. The line above a block says which test runs it:
+// Commands in the docs are blocks that begin with ```sh. Blocks that begin with ```go may name a
+// test too. The line above a block says which test runs it:
 //
 //	<!-- run -->                                 TestCommands, with the cluster of `make run`
 //	<!-- run until Ctrl-C -->                    the same; the command runs until it prints a line
@@ -113,10 +113,6 @@ func TestCommands(t *testing.T) {
 	if len(blocks) == 0 {
 		t.Fatal("no page has a block to run")
 	}
-	repository, err := filepath.Abs(root)
-	if err != nil {
-		t.Fatal(err)
-	}
 	dir, ports := startDemo(t)
 	t.Run("flags of tidectl", func(t *testing.T) { checkTidectlFlags(t, filepath.Join(dir, "bin", "tidectl")) })
 	tokens := startProduction(t, dir, ports.Replace("127.0.0.1:9092"))
@@ -129,13 +125,6 @@ func TestCommands(t *testing.T) {
 			script := ports.Replace(b.text)
 			if b.mark == "run until Ctrl-C" { // one line is enough: the command ends when it writes the next
 				script = strings.TrimSpace(script) + " | grep -m 1 ."
-			}
-			if b.language == "go" {
-				program := filepath.Join(t.TempDir(), "main.go")
-				if err := os.WriteFile(program, []byte(ports.Replace(b.text)), 0o600); err != nil {
-					t.Fatal(err)
-				}
-				script = fmt.Sprintf("cd '%s' && go run '%s' | grep -m 1 .", repository, program)
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 			defer cancel()

@@ -7,6 +7,9 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/tidewire/tidewire/cmd/internal/e2e/terminal"
+	"github.com/tidewire/tidewire/cmd/internal/version"
 )
 
 // A release refuses a Go that is older than the toolchain of go.mod.
@@ -35,5 +38,31 @@ func TestReleaseNeedsPatchedGo(t *testing.T) {
 		if out, err := cmd.CombinedOutput(); err == nil || !strings.Contains(string(out), want) {
 			t.Errorf("with %s: %v: %s, want %q", version, err, out, want)
 		}
+	}
+}
+
+// Only a tag or a folder without .git gives a release the plain number. The tags of a repository
+// that contains the folder are not Tidewire's.
+func TestReleaseVersion(t *testing.T) {
+	outer := t.TempDir()
+	source, err := filepath.Abs(root)
+	if err != nil {
+		t.Fatal(err)
+	}
+	cmd := exec.CommandContext(t.Context(), "sh", "-ec", `
+		commit() { git init -q; git add .; git -c user.name=test -c user.email=test@example.com commit -qm source; }
+		mkdir -p tidewire/deploy/release tidewire/cmd/internal/version
+		cp "$SOURCE/deploy/release/version.sh" tidewire/deploy/release
+		cp "$SOURCE/cmd/internal/version/version.go" tidewire/cmd/internal/version
+		commit; git tag v99.0.0
+		cd tidewire; deploy/release/version.sh
+		commit; deploy/release/version.sh
+		git tag "v$NUMBER"; deploy/release/version.sh
+		touch new; deploy/release/version.sh`)
+	cmd.Dir, cmd.Env = outer, terminal.Env("SOURCE="+source, "NUMBER="+version.Number, "GIT_CONFIG_GLOBAL="+os.DevNull)
+	out, err := cmd.CombinedOutput()
+	want := strings.ReplaceAll(`^V\nV-\d{14}-[0-9a-f]{12}\nV\nV\+dirty\n$`, "V", regexp.QuoteMeta("v"+version.Number))
+	if err != nil || !regexp.MustCompile(want).Match(out) {
+		t.Errorf("%v; without .git, at a commit, at a tag and after a change the versions are:\n%s", err, out)
 	}
 }

@@ -7,7 +7,9 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -17,10 +19,10 @@ import (
 
 const root = "../../../../"
 
-// The README's commands for newcomers work as they stand: clone, start, open the page, install the
-// client from git into an empty directory, subscribe, see data. Only the ports differ, so that a
-// demo may run at the same time; there are fewer prices, which nobody reads here; and the clone
-// and the client come from this working tree.
+// The README's commands for newcomers work as they stand, in a copy of the repository without .git:
+// start, open the page, install the client into a new project, subscribe, see data. So do the
+// commands that install the clients for JavaScript and Go beside that copy. Only the ports differ, so
+// that a demo may run at the same time; and there are fewer prices, which nobody reads here.
 func TestReadmeNewcomer(t *testing.T) {
 	needNode(t)
 	blocks := newcomerBlocks(t)
@@ -29,16 +31,16 @@ func TestReadmeNewcomer(t *testing.T) {
 		t.Fatal(err)
 	}
 	list := func(ports []int) string { return strings.Trim(strings.ReplaceAll(fmt.Sprint(ports), " ", ","), "[]") }
-	const github = "https://github.com/tidewire/tidewire"
-	repository := terminal.Copy(t, root)
+	address := func(i int) string { return fmt.Sprintf("127.0.0.1:%d", ports[i]) }
+	ourPorts := strings.NewReplacer("127.0.0.1:8080", address(0), "127.0.0.1:8180", address(1), "127.0.0.1:8280", address(2))
+	repository := terminal.Files(t, root)
 	env := terminal.Env("npm_config_prefer_offline=true",
-		"GIT_CONFIG_COUNT=1", "GIT_CONFIG_KEY_0=url."+repository+".insteadOf", "GIT_CONFIG_VALUE_0="+github,
 		fmt.Sprintf("DEMOFLAGS=-rate 2 -client-ports %s -admin-ports %s -cluster-ports %s -kafka-port %d", list(ports[:3]), list(ports[3:6]), list(ports[6:9]), ports[9]))
 
 	// In the first terminal, a cluster runs and serves a page.
-	first := terminal.Start(t, t.TempDir(), env, blocks[0])
+	first := terminal.Start(t, repository, env, blocks[0])
 	first.Until(t, "Tidewire is up", 1)
-	resp, err := http.Get(fmt.Sprintf("http://127.0.0.1:%d/", ports[0]))
+	resp, err := http.Get("http://" + address(0))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -49,20 +51,37 @@ func TestReadmeNewcomer(t *testing.T) {
 	}
 
 	// In the second terminal, a program subscribes.
-	// npm downloads from GitHub without git, whatever form the URL has, so insteadOf would not keep it here.
-	if blocks[1] != "echo allow-git=root >> .npmrc\nnpm install git+"+github+"\n" {
-		t.Fatalf("the README does not allow git and install the client from git+%s:\n%s", github, blocks[1])
-	}
-	script := strings.Replace(blocks[1], github, "file://"+repository, 1) + blocks[2]
-	for i, port := range []string{"127.0.0.1:8080", "127.0.0.1:8180", "127.0.0.1:8280"} {
-		if strings.Count(script, port) != 1 {
-			t.Fatalf("the README's program does not connect to %s", port)
-		}
-		script = strings.Replace(script, port, fmt.Sprintf("127.0.0.1:%d", ports[i]), 1)
-	}
-	second := terminal.Start(t, t.TempDir(), env, script)
+	second := terminal.Start(t, repository, env, blocks[1]+ourPorts.Replace(blocks[2]))
 	second.Until(t, `^/orders/[a-z]+/\d+ (new|paid|packed|sent|is gone)$`, 20) // more lines than there are orders, so some are changes
 	second.Interrupt(t)
+
+	newProject := func(t *testing.T, name string) string {
+		dir := filepath.Join(repository, "..", name)
+		if err := os.Mkdir(dir, 0o700); err != nil {
+			t.Fatal(err)
+		}
+		return dir
+	}
+	t.Run("JavaScript", func(t *testing.T) {
+		dir := newProject(t, "js")
+		write(t, filepath.Join(dir, "package.json"), `{"private":true}`)
+		write(t, filepath.Join(dir, "list.mjs"), listScript)
+		install := terminal.Blocks(t, root+"clients/js/README.md", "## Install")[0]
+		app := terminal.Start(t, dir, env, install+"node --experimental-websocket list.mjs "+address(0))
+		app.Until(t, `^list: /orders/[a-z]+/\d+=[a-z]+ /orders/`, 1)
+	})
+	t.Run("Go", func(t *testing.T) {
+		dir := newProject(t, "go")
+		printed := terminal.Blocks(t, root+"docs/clients.md", "## Go")
+		if len(printed) != 2 {
+			t.Fatalf("the page has %d blocks for Go; want a program and its commands", len(printed))
+		}
+		write(t, filepath.Join(dir, "main.go"), ourPorts.Replace(printed[0]))
+		// Go asks no server for these modules, so it fails if the commands do not take ours from the copy.
+		app := terminal.Start(t, dir, append(slices.Clone(env), "GONOPROXY=github.com/tidewire", "GOVCS=*:off"), printed[1])
+		app.Until(t, `^/orders/[a-z]+/\d+ \{.*"total":`, 3)
+	})
+
 	first.Interrupt(t)
 	if !strings.Contains(first.Said(), "Everything has stopped.") {
 		t.Errorf("Ctrl-C did not end make run in order:\n%s", first.Said())

@@ -26,8 +26,8 @@ k.list('/orders/*').subscribe(({ records }) => {
 `
 
 // The server of a release's archive and the release's packed client show a list and its change, in
-// a directory that knows nothing of the checkout. TestDebianPackage installs the deb, and
-// TestNewcomer of phonetest the Kotlin library.
+// a directory that knows nothing of the source. The release is built in a folder without .git.
+// TestDebianPackage installs the deb, and TestNewcomer of phonetest the Kotlin library.
 func TestReleaseShowsAList(t *testing.T) {
 	needNode(t)
 	if runtime.GOOS != "linux" {
@@ -35,7 +35,7 @@ func TestReleaseShowsAList(t *testing.T) {
 	}
 	out, dir := t.TempDir(), t.TempDir()
 	env := terminal.Env("npm_config_prefer_offline=true", "OUT="+out)
-	terminal.Start(t, terminal.Copy(t, root), env, "make release KOTLIN= PACKAGERS= PLATFORMS=linux/"+runtime.GOARCH).Output(t)
+	terminal.Start(t, terminal.Files(t, root), env, "make release KOTLIN= PACKAGERS= PLATFORMS=linux/"+runtime.GOARCH).Output(t)
 
 	write(t, filepath.Join(dir, "package.json"), `{"private":true}`)
 	write(t, filepath.Join(dir, "list.mjs"), listScript)
@@ -45,8 +45,8 @@ func TestReleaseShowsAList(t *testing.T) {
 		./tidewire version
 		node -p "'v' + require('tidewire/package.json').version"`).Output(t)
 	server, client, _ := strings.Cut(strings.TrimSpace(versions), "\n")
-	if server != client || !strings.HasPrefix(server, "v"+version.Number+"-") {
-		t.Errorf("the server is %s and the client %s; want both to be a build of %s", server, client, version.Number)
+	if server != client || server != "v"+version.Number {
+		t.Errorf("the server is %s and the client %s; want both to be v%s", server, client, version.Number)
 	}
 
 	kafka := kafkatest.Fake(t)

@@ -4,17 +4,23 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kfake"
 
 	"github.com/tidewire/tidewire/cmd/internal/e2e/nodetest"
+	"github.com/tidewire/tidewire/cmd/internal/e2e/terminal"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 )
 
-// TestNewcomer installs each library into a new project outside the checkout, as its README says.
+var readmes = map[language]string{"dart": "clients/dart/README.md", "kotlin": "clients/kotlin/README.md", "swift": "clients/swift/README.md"}
+
+// TestNewcomer installs each library into a new project beside a copy of the repository without
+// .git. It takes the command or the dependency from the library's README, and changes nothing in it.
 func TestNewcomer(t *testing.T) {
 	t.Parallel()
 	languages(t)
@@ -36,7 +42,9 @@ func TestNewcomer(t *testing.T) {
 		var out, errs strings.Builder
 		ctx, cancel := context.WithTimeout(t.Context(), 5*waitTime) // it compiles
 		defer cancel()
-		cmd := exec.CommandContext(ctx, l.script(), "newcomer", t.TempDir(), "ws://"+node.Client+"/ws")
+		repository := terminal.Files(t, testdata+"/..")
+		cmd := exec.CommandContext(ctx, l.script(), "newcomer", filepath.Dir(repository), "ws://"+node.Client+"/ws")
+		cmd.Env = append(os.Environ(), "PRINTED="+terminal.Blocks(t, filepath.Join(repository, readmes[l]), "## Install")[0])
 		cmd.Stdout, cmd.Stderr, cmd.WaitDelay = &out, &errs, waitTime
 		if err := cmd.Run(); err != nil || out.String() != "/orders/anna/1 kettle\n/orders/anna/2 teapot\n" {
 			t.Errorf("%v; it printed:\n%s\n%s", err, &out, &errs)

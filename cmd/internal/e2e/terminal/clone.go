@@ -21,18 +21,19 @@ func Env(more ...string) (env []string) {
 // Copy returns a new repository with the files of the working tree at root, also uncommitted ones.
 func Copy(t *testing.T, root string) (dir string) {
 	t.Helper()
-	git := func(in string, args ...string) string {
-		t.Helper()
-		cmd := exec.CommandContext(t.Context(), "git", args...)
-		cmd.Dir, cmd.Stderr = in, os.Stderr
-		out, err := cmd.Output()
-		if err != nil {
-			t.Fatalf("%s: %v", cmd, err)
-		}
-		return string(out)
-	}
-	dir = t.TempDir()
-	files := git(root, "ls-files", "-z", "--cached", "--others", "--exclude-standard")
+	dir = Files(t, root)
+	git(t, dir, "init", "--quiet")
+	git(t, dir, "add", "--all")
+	git(t, dir, "-c", "user.name=test", "-c", "user.email=test@example.com", "-c", "commit.gpgsign=false", "commit", "--quiet", "-m", "as it is")
+	return dir
+}
+
+// Files returns a folder with the files of the working tree at root, and without .git. It is named
+// tidewire and is alone in its parent, so a project beside it finds it where the READMEs expect it.
+func Files(t *testing.T, root string) (dir string) {
+	t.Helper()
+	dir = filepath.Join(t.TempDir(), "tidewire")
+	files := git(t, root, "ls-files", "-z", "--cached", "--others", "--exclude-standard")
 	for name := range strings.SplitSeq(strings.TrimRight(files, "\x00"), "\x00") {
 		info, err := os.Stat(filepath.Join(root, name))
 		if os.IsNotExist(err) {
@@ -53,8 +54,16 @@ func Copy(t *testing.T, root string) (dir string) {
 			t.Fatal(err)
 		}
 	}
-	git(dir, "init", "--quiet")
-	git(dir, "add", "--all")
-	git(dir, "-c", "user.name=test", "-c", "user.email=test@example.com", "-c", "commit.gpgsign=false", "commit", "--quiet", "-m", "as it is")
 	return dir
+}
+
+func git(t *testing.T, dir string, args ...string) string {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), "git", args...)
+	cmd.Dir, cmd.Stderr = dir, os.Stderr
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("%s: %v", cmd, err)
+	}
+	return string(out)
 }

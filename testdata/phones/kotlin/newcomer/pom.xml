@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- A new project whose only dependency is the library, from the jar and the POM of a release. -->
+<!-- A new project whose only dependency is the library, from the jar and the POM that its README builds. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>com.example</groupId>
@@ -19,7 +19,7 @@
     <dependency>
       <groupId>io.github.tidewire</groupId>
       <artifactId>tidewire</artifactId>
-      <version>0.0.0-newcomer</version>
+      <version>0.7.0</version>
     </dependency>
   </dependencies>
   <build>
