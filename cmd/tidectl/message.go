@@ -74,7 +74,7 @@ func (m *messageFlags) warnOfValue(w io.Writer, s string) {
 		warn(w, "the value %q is not a tombstone: pub --null deletes a key", s)
 	case s[0] == '@':
 		warn(w, `the value is published as text, and not read as a file: write "$(cat FILE)", or confirm it with --text`)
-	case strings.IndexAny(strings.TrimLeft(s, "' "), "{[") == 0 && !json.Valid([]byte(s)):
+	case strings.IndexAny(strings.TrimLeft(s, "'\" \t\r\n\ufeff"), "{[") == 0 && !json.Valid([]byte(s)):
 		warn(w, "the value is not valid JSON, so it is published as text: check the quotes, or confirm it with --text")
 	}
 }

@@ -21,6 +21,7 @@ set the format, --null publishes a tombstone. tidectl retries a message with the
 cluster has acknowledged or refused it, so it is written once.
 
 In an input of JSON objects or arrays, each is one value, also if it is indented over several lines.
+A line among them that is not JSON is published as text, with a warning; --json stops there instead.
 
   tidectl pub /chat '{"from":"me","text":"hello"}'
   tidectl pub /prices/EURUSD --null
@@ -101,9 +102,9 @@ func runPub(ctx context.Context, args []string, e env) error {
 		return publish(first)
 	}
 	values := joiner{plain: m.asText || m.asB64}
-	isEmpty := true
+	checker := lineChecker{out: e.err}
+	defer checker.end()
 	publishLine := func(line string) error {
-		isEmpty = false
 		text, complete, err := values.add(line)
 		if !complete {
 			return err
@@ -112,12 +113,15 @@ func runPub(ctx context.Context, args []string, e env) error {
 		if err != nil {
 			return err
 		}
+		if m.forms() == 0 {
+			checker.check(values.lines, text)
+		}
 		return publish(v)
 	}
 	if err := eachLine(ctx, e.in, publishLine); err != nil {
 		return err
 	}
-	if isEmpty {
+	if values.lines == 0 {
 		warn(e.err, "standard input is empty, so nothing was published. In a container, pass it on with -i")
 	}
 	return values.end()

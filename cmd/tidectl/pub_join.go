@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/bits"
 	"strings"
 )
 
@@ -17,12 +18,24 @@ type joiner struct {
 	begun   bool   // there has been an object or array
 	pending []byte // the lines of one that is not complete
 	depth   int    // how many of its brackets are open
+	lines   int    // how many lines have been added
+	start   int    // the number of the first line in pending
 }
 
-var errBrokenJSON = errors.New("JSON of several lines is malformed or incomplete: correct it, or publish each line as it is with --text")
+var errBrokenJSON = errors.New("malformed or incomplete, and nothing from there on was published: correct it, or publish each line as it is with --text")
+
+func (j *joiner) broken() error {
+	return fmt.Errorf("the JSON that begins in line %d is %w", j.start, errBrokenJSON)
+}
+
+// isIncomplete reports whether more text could make JSON of text.
+func isIncomplete(text []byte) bool {
+	return errors.Is(json.NewDecoder(bytes.NewReader(text)).Decode(new(json.RawMessage)), io.ErrUnexpectedEOF)
+}
 
 // add takes the next line, and returns a value if that completes one.
 func (j *joiner) add(line string) (value string, complete bool, err error) {
+	j.lines++
 	if j.pending == nil {
 		text := strings.TrimSpace(line)
 		switch {
@@ -31,13 +44,13 @@ func (j *joiner) add(line string) (value string, complete bool, err error) {
 		case text == "":
 			return line, !j.begun, nil
 		}
-		err := json.NewDecoder(strings.NewReader(text)).Decode(new(json.RawMessage))
-		isOpen := errors.Is(err, io.ErrUnexpectedEOF)
+		isOpen := isIncomplete([]byte(text))
 		j.begun = (text[0] == '{' || text[0] == '[') && (isOpen || json.Valid([]byte(text)))
 		j.plain = !j.begun
 		if j.plain || !isOpen {
 			return line, true, nil
 		}
+		j.start = j.lines
 	}
 	j.pending = append(append(j.pending, line...), '\n')
 	if len(j.pending) > maxLine {
@@ -45,11 +58,15 @@ func (j *joiner) add(line string) (value string, complete bool, err error) {
 	}
 	j.depth += opened(line)
 	if j.depth > 0 {
+		// The brackets of a line that was cut off never close. Parsing only when the lines have doubled takes linear time.
+		if bits.OnesCount(uint(j.lines-j.start+1)) == 1 && !isIncomplete(j.pending) {
+			return "", false, j.broken()
+		}
 		return "", false, nil
 	}
 	var compact bytes.Buffer
 	if json.Compact(&compact, j.pending) != nil {
-		return "", false, errBrokenJSON
+		return "", false, j.broken()
 	}
 	j.pending = nil
 	return compact.String(), true, nil
@@ -58,7 +75,7 @@ func (j *joiner) add(line string) (value string, complete bool, err error) {
 // end returns an error if the input has ended within a value.
 func (j *joiner) end() error {
 	if j.pending != nil {
-		return errBrokenJSON
+		return j.broken()
 	}
 	return nil
 }

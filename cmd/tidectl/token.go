@@ -2,6 +2,7 @@ package main
 
 import (
 	"crypto/rand"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -64,6 +65,10 @@ func runToken(args []string, e env) error {
 	for _, text := range more {
 		if err := addClaim(claims, text); err != nil {
 			return fmt.Errorf("%w: -claim %q: %v", errUsage, text, err)
+		}
+		name, value, _ := strings.Cut(text, "=")
+		if strings.IndexAny(value, "{[") == 0 && json.Valid([]byte(value)) {
+			warn(e.err, "the claim %s is a text, although it looks like JSON: -claim makes no arrays, and objects only from names with dots", name)
 		}
 	}
 	if err := checkPermissions(slices.Concat(sub, pub), claims); err != nil {
