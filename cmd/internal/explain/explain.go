@@ -31,6 +31,8 @@ type Node struct {
 	Replayer  port.Replayer
 	Encoder   *native.FrameEncoder
 	Members   func() []bridge.NodeID
+	// KafkaTopics returns Kafka's last list of topics, if there has been one.
+	KafkaTopics func() (topics map[string]bridge.TopicMeta, isListed bool)
 	// Ask gets the result of Answer from a node, which may be this one.
 	Ask func(ctx context.Context, node bridge.NodeID, inquiry []byte) ([]byte, error)
 }
@@ -91,10 +93,14 @@ func (e *explanation) find(ctx context.Context) bool {
 		}
 	}
 	if s.view, _ = e.Bridge.Topic(s.topic); !s.view.Exposed {
-		if e.Config.Topics.Match(s.topic, false) {
-			e.Conclude(report.NoTopic, "Kafka has no topic %s, or hides it from Tidewire's user: create it, or see tidectl status.", s.topic)
-		} else {
+		_, isListed := e.KafkaTopics()
+		switch {
+		case !e.Config.Topics.Match(s.topic, false):
 			e.Conclude(report.NoTopic, "Clients cannot read %s, because it is neither in TIDEWIRE_KAFKA_TOPICS nor a mapping of TIDEWIRE_SUBJECTS.", s.topic)
+		case !isListed:
+			e.concludeUnanswered(s.topic)
+		default:
+			e.Conclude(report.NoTopic, "Kafka has no topic %s, or hides it from Tidewire's user: check its name, create it, or see tidectl status.", s.topic)
 		}
 		return false
 	}
@@ -124,6 +130,11 @@ func (e *explanation) find(ctx context.Context) bool {
 	return true
 }
 
+// concludeUnanswered outranks all that sessions can say, because the node's own copy of the record may be outdated.
+func (e *explanation) concludeUnanswered(topic string) {
+	e.Conclude(report.NotRead, "Kafka does not answer %s about %s, so the newest record is unknown, and apps may not have it: see the console's overview or tidectl status.", e.Config.NodeID, topic)
+}
+
 func (e *explanation) notFound(s *search) {
 	what := "with this subject"
 	if s.byKey {
@@ -136,6 +147,9 @@ func (e *explanation) notFound(s *search) {
 		e.note("other keys", "%d are not decoded, and one of them may be this one", s.undecoded)
 	}
 	switch {
+	case s.isUnanswered:
+		e.note("Kafka", "does not answer: %v", s.stopped)
+		e.concludeUnanswered(s.topic)
 	case s.undecoded > 0 && s.undecoded == s.read:
 		e.Conclude(report.Unreadable, "The keys of %s are not decoded, so no record is found %s: see TIDEWIRE_KAFKA_FORMATS, TIDEWIRE_SCHEMA_REGISTRY and the node's log.", s.topic, what)
 	case s.stopped == nil:
@@ -159,6 +173,9 @@ func (e *explanation) describe(s *search) {
 	}
 	if s.stopped != nil {
 		e.note("Kafka", "may have a newer record: %v", s.stopped)
+	}
+	if s.isUnanswered {
+		e.concludeUnanswered(s.topic)
 	}
 	switch {
 	case r.Value == nil:

@@ -30,15 +30,16 @@ type search struct {
 	hasLists bool // the topic or one of its mappings has a state
 	matches  func(*bridge.Record) bool
 
-	record    *bridge.Record // decoded; nil: none was found
-	partition int32
-	newest    map[int32]*bridge.Record // the last one that matches in each partition
-	inState   bool                     // the topic's state was asked
-	other     []byte                   // the key of a record that does not match
-	read      int
-	undecoded int // of those, with keys that name a schema or are withheld
-	bytes     int
-	stopped   error // why it has not seen all records
+	record       *bridge.Record // decoded; nil: none was found
+	partition    int32
+	newest       map[int32]*bridge.Record // the last one that matches in each partition
+	inState      bool                     // the topic's state was asked
+	other        []byte                   // the key of a record that does not match
+	read         int
+	undecoded    int // of those, with keys that name a schema or are withheld
+	bytes        int
+	stopped      error // why it has not seen all records
+	isUnanswered bool  // Kafka has not even said where the partitions begin and end
 }
 
 func allPartitions(view bridge.TopicView) []int32 {
@@ -92,6 +93,7 @@ func (s *search) askState(ctx context.Context, partitions []int32) error {
 // those that the node has not applied can be newer. Else a key of a list is sought in each partition,
 // because the record that wins may be far from the end of its own.
 func (s *search) readKafka(ctx context.Context, partitions []int32) (err error) {
+	s.isUnanswered = true
 	left := make([]port.ReplayRange, len(partitions))
 	for i, p := range partitions {
 		r := &left[i]
@@ -106,6 +108,7 @@ func (s *search) readKafka(ctx context.Context, partitions []int32) (err error) 
 			r.From = max(r.From, next)
 		}
 	}
+	s.isUnanswered = false
 	known := s.record
 	inEach := known == nil && s.byKey && s.hasLists
 	isDone := func(r port.ReplayRange) bool { return r.From >= r.To || inEach && s.newest[r.TP.Partition] != nil }
