@@ -15,6 +15,7 @@ const longTransaction = 2 * time.Second
 // Status reports whether Kafka answers, and which transactions the Feed waits for. The caller adds IdleSeconds.
 func (f *Feed) Status() port.KafkaStatus {
 	s := port.KafkaStatus{Brokers: f.topics.BrokerAddrs(), OpenTransactions: f.openTransactions()}
+	s.FailingSeconds = int64(f.topics.poller.failingFor().Seconds())
 	err := f.topics.Err()
 	switch {
 	case err == nil:

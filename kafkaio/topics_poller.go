@@ -23,10 +23,11 @@ type metadataPoller struct {
 	handle   metadataHandler
 	wake     chan struct{} // wakes run because there are waiters; one slot
 
-	mu      sync.Mutex
-	closed  bool
-	waiters []chan error // calls of refresh that wait for the next answer
-	err     error        // why the last request failed; nil: it succeeded, or there was none
+	mu       sync.Mutex
+	closed   bool
+	waiters  []chan error // calls of refresh that wait for the next answer
+	err      error        // why the last request failed; nil: it succeeded, or there was none
+	errSince time.Time    // when the first of the current failures ended
 
 	// Owned by run.
 	conn           *wire.Conn
@@ -98,6 +99,9 @@ func (p *metadataPoller) run(ctx context.Context, answered func()) {
 		p.rotateBroker(len(waiters) > 0)
 		err := p.ask(ctx)
 		p.mu.Lock()
+		if p.err == nil {
+			p.errSince = time.Now()
+		}
 		p.err = err
 		p.mu.Unlock()
 		for _, w := range waiters {
@@ -188,6 +192,16 @@ func (p *metadataPoller) lastErr() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.err
+}
+
+// failingFor returns how long all requests have failed.
+func (p *metadataPoller) failingFor() time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.err == nil || p.errSince.IsZero() {
+		return 0
+	}
+	return time.Since(p.errSince)
 }
 
 // ask sends one request, on the open connection or a new one, and handles the answer.

@@ -17,7 +17,7 @@ type NodeStatus struct {
 	Subscriptions int64               `json:"subscriptions"`
 	Blocked       int64               `json:"blocked"`                 // connections that take no data
 	Waiting       map[string]int64    `json:"waiting,omitempty"`       // connections and requests, by what they wait for; nil: the node's version has none
-	Client        string              `json:"client"`                  // where its clients connect, as configured
+	Client        string              `json:"client"`                  // where its clients connect
 	ClusterPort   string              `json:"cluster_port,omitempty"`  // how it is protected; INSECURE if it is not
 	Open          []string            `json:"open,omitempty"`          // parts of its configuration that are open, probably by mistake
 	KafkaCluster  string              `json:"kafka_cluster,omitempty"` // the id of the Kafka that it belongs to

@@ -7,6 +7,8 @@ type KafkaStatus struct {
 	// Failure and Error say why the last request for metadata has failed. They are empty if it has not.
 	Failure KafkaFailure `json:"failure,omitempty"`
 	Error   string       `json:"error,omitempty"`
+	// FailingSeconds is how long these requests have been failing.
+	FailingSeconds int64 `json:"failing_seconds,omitempty"`
 	// IdleSeconds is the time since the last record reached the node's cache, or -1 if none has.
 	IdleSeconds int64 `json:"idle_seconds"`
 	// OpenTransactions has the oldest one of each topic, among the partitions that the node coordinates.

@@ -106,18 +106,13 @@ func (a *API) handler(cas *certs.CAs) http.Handler {
 		fmt.Fprintln(w, "ready")
 	})
 	mux.Handle("GET /metrics", promhttp.HandlerFor(a.Metrics, promhttp.HandlerOpts{}))
-	view := a.consoleView()
+	whole, redacted := a.statusHandler(nil), a.statusHandler(a.Config.Fields)
 	mux.HandleFunc("GET /status", func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Query().Get("view") == "console" {
-			w.Header().Set("Cache-Control", "no-store")
-			writeJSON(w, view.Status(r.Context(), r.URL.Query().Get("topic"), r.URL.Query().Get("order")))
+		if guard.authentication(r) == byReadToken {
+			redacted.ServeHTTP(w, r)
 			return
 		}
-		if r.URL.Query().Get("cluster") == "true" {
-			writeJSON(w, a.ClusterStatus(r.Context()))
-			return
-		}
-		writeJSON(w, a.Status())
+		whole.ServeHTTP(w, r)
 	})
 	a.membersRoutes(mux)
 	a.revokeRoutes(mux)

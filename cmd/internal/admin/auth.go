@@ -44,6 +44,9 @@ func newGuard(access *config.AdminAccess) *guard {
 // authenticated reports whether a request is authenticated for what it asks.
 func (g *guard) authenticated(r *http.Request) bool { return g.authentication(r) != "" }
 
+// byReadToken is how authentication describes TIDEWIRE_ADMIN_READ_TOKEN.
+const byReadToken = "read token"
+
 // authentication describes how a request is authenticated, for the log; "" if it is not. Browsers
 // send the cookie with every request, so a request that changes something may use the cookie only
 // if it comes from the console's page.
@@ -59,7 +62,7 @@ func (g *guard) authentication(r *http.Request) string {
 		case isToken(token, g.access.Token):
 			return "token"
 		case allowedToRead(r) && isToken(token, g.access.ReadToken):
-			return "read token"
+			return byReadToken
 		}
 	}
 	c, err := r.Cookie(adminCookie)

@@ -1,11 +1,13 @@
 package admin
 
 import (
+	"context"
 	"net/http"
 	"strings"
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cmd/internal/console"
+	"github.com/tidewire/tidewire/cmd/internal/health"
 )
 
 // consoleRoutes adds the console, and the paths that it requests, to the admin port.
@@ -21,8 +23,8 @@ func (a *API) consoleRoutes(mux *http.ServeMux) {
 }
 
 // consoleView returns what answers GET /status?view=console.
-func (a *API) consoleView() *console.View {
-	return &console.View{Ask: a.ClusterStatus, Mappings: a.Config.Mappings, KafkaTopics: func() map[string]bridge.TopicMeta {
+func (a *API) consoleView(ask func(context.Context) health.Cluster, hidden projections) *console.View {
+	return &console.View{Ask: ask, HidesFields: hidden.has, Mappings: a.Config.Mappings, KafkaTopics: func() map[string]bridge.TopicMeta {
 		topics, _ := a.KafkaTopics()
 		return topics
 	}}

@@ -1,8 +1,11 @@
 package config
 
 import (
+	"net"
+	"net/netip"
 	"os"
 	"slices"
+	"strconv"
 
 	"github.com/tidewire/tidewire/wsedge/httpapi"
 )
@@ -12,4 +15,22 @@ import (
 func (c *Config) HostNames() httpapi.Hosts {
 	host, _ := os.Hostname() // empty if the machine has no name
 	return append(append(slices.Clone(c.Hosts), host), c.names()...)
+}
+
+// ReachableAt returns the address of a listener for people. If it listens on all interfaces, its host is the same on
+// every node, so the host by which the other nodes know this one takes its place, or else the machine's name.
+func (c *Config) ReachableAt(listening string) string {
+	addr, err := netip.ParseAddrPort(listening)
+	if err != nil || !addr.Addr().IsUnspecified() {
+		return listening
+	}
+	host, _, _ := net.SplitHostPort(c.ClusterAdvertise)
+	ip := net.ParseIP(host)
+	if host == "" || host == "localhost" || ip.IsUnspecified() || ip.IsLoopback() {
+		host, _ = os.Hostname()
+	}
+	if host == "" {
+		return listening
+	}
+	return net.JoinHostPort(host, strconv.Itoa(int(addr.Port())))
 }

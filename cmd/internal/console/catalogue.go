@@ -30,6 +30,7 @@ type Catalogue struct {
 // A Listing is the answer to GET /console/topics.
 type Listing struct {
 	ClientAddr string  `json:"client"`
+	PublicURL  string  `json:"public,omitempty"`
 	HasTLS     bool    `json:"tls"`
 	HasTokens  bool    `json:"tokens"`
 	Found      int     `json:"found"`
@@ -68,7 +69,7 @@ func (c Catalogue) List(ctx context.Context, text string) Listing {
 		isIndexed[t.Topic] = t.Waiting == 0 && t.Message == ""
 	}
 	out := Listing{
-		ClientAddr: c.ClientAddr, HasTLS: c.Config.TLS.Cert != "" || len(c.Config.TLS.ACMEDomains) > 0, HasTokens: c.Config.Auth != nil,
+		ClientAddr: c.ClientAddr, PublicURL: publicURL(c.Config, c.ClientAddr), HasTLS: hasTLS(c.Config), HasTokens: c.Config.Auth != nil,
 		Found: len(names), Shown: []Entry{},
 	}
 	for _, name := range names[:min(len(names), maxTopics)] {

@@ -23,6 +23,8 @@ type Status struct {
 	Topics     Topics        `json:"topics"`
 	Health     health.Report `json:"health"`
 	Ingest     Ingest        `json:"ingest"`
+	// Durations has an entry for the key of each problem in Health.
+	Durations map[string]Duration `json:"durations"`
 }
 
 // Ingest sums up the topics that the cluster reads from Kafka. Mappings would count their sources again.
@@ -79,14 +81,19 @@ type View struct {
 	// KafkaTopics returns Kafka's last list, or nil before the first. It says what should be read: a status
 	// lacks partitions that have never started, and has topics that are no longer configured.
 	KafkaTopics func() map[string]bridge.TopicMeta
+	// HidesFields reports whether the answers must omit a mapping's template, which names fields. It may be nil.
+	HidesFields func(mapping string) bool
 
 	mu         sync.Mutex
 	at         time.Time
 	cluster    health.Cluster
 	partitions []Partition // by name
-	topics     []Topic     // those with problems first; answers share it, so it is replaced and never changed
+	topics     []Topic     // those with problems first, then the busiest; answers share it, so it is replaced and never changed
 	health     health.Report
 	ingest     Ingest
+	durations  map[string]Duration
+	clock      problemClock
+	ranking    ranking
 	seen       map[bridge.TopicPartition]seenPartition
 	epochs     int64
 	lastEpoch  string
@@ -156,15 +163,23 @@ func (v *View) update(status health.Cluster, now time.Time) {
 	var progress []health.Progress
 	for i := range v.topics {
 		t := &v.topics[i]
-		_, t.Mapping = sourceOf(v.Mappings, t.Topic)
+		source, definition := sourceOf(v.Mappings, t.Topic)
+		t.Mapping = definition
+		if definition != "" && v.HidesFields != nil && v.HidesFields(t.Topic) {
+			t.Mapping = source + ":…"
+		}
 		isRead := t.Mapping != "" || inKafka == nil || inKafka[t.Topic].Exposed
 		t.isBroken = broken[t.Topic] || isRead && t.UnknownLag > 0
 		if t.Mapping == "" && isRead {
 			progress = append(progress, t.progress())
 		}
 	}
-	slices.SortStableFunc(v.topics, func(a, b Topic) int { return cmp.Compare(b.severity(), a.severity()) })
+	v.ranking.observe(v.topics, now)
+	slices.SortStableFunc(v.topics, func(a, b Topic) int {
+		return cmp.Or(cmp.Compare(b.severity(), a.severity()), cmp.Compare(v.ranking.scores[b.Topic], v.ranking.scores[a.Topic]))
+	})
 	v.health, v.ingest = health.Diagnose(status, progress), sumUp(progress)
+	v.durations = v.clock.observe(status, v.health.Problems, now)
 }
 
 // status returns the topics whose names contain text. The order is by lag, by rate or else by name.
@@ -172,7 +187,7 @@ func (v *View) status(text, order string) Status {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	out := Status{
-		Now: v.at.UnixMilli(), Cluster: v.cluster, Health: v.health, Ingest: v.ingest,
+		Now: v.at.UnixMilli(), Cluster: v.cluster, Health: v.health, Ingest: v.ingest, Durations: v.durations,
 		Topics:     Topics{All: len(v.topics), Shown: v.topics[:min(len(v.topics), maxTopics)]},
 		Partitions: Partitions{All: len(v.partitions), LargestLag: -1, Epochs: v.epochs, LastEpoch: v.lastEpoch},
 	}

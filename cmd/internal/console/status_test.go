@@ -125,3 +125,50 @@ func TestBusyTopicDoesNotLagAfterItsOffsetsStartAgain(t *testing.T) {
 		t.Errorf("%+v", v.health)
 	}
 }
+
+func TestBusiestTopicsComeFirstAndDoNotSwapEachSecond(t *testing.T) {
+	v := View{KafkaTopics: func() map[string]bridge.TopicMeta { return nil }}
+	now := time.Now()
+	var next [3]bridge.Offset
+	firstAfter := func(records [3]bridge.Offset) string {
+		for i := range next {
+			next[i] += records[i]
+		}
+		now = now.Add(time.Second)
+		status := manyPartitions(30, 1, func(i int) bridge.Offset { return next[i/10] })
+		for i := range status.Nodes[0].Partitions {
+			status.Nodes[0].Partitions[i].Lag = 0
+		}
+		v.update(status, now)
+		return v.topics[0].Topic
+	}
+	firstAfter([3]bridge.Offset{})
+	if got := firstAfter([3]bridge.Offset{0, 5, 9}); got != "topic-002" {
+		t.Errorf("%s is first as soon as there are rates", got)
+	}
+	for elapsed := time.Second; elapsed <= rankEvery; elapsed += time.Second {
+		got := firstAfter([3]bridge.Offset{0, 9, 5})
+		if (got == "topic-001") != (elapsed == rankEvery) {
+			t.Errorf("%s is first after %v", got, elapsed)
+		}
+	}
+}
+
+func TestAProblemLastsOnlyAsLongAsItWasSeen(t *testing.T) {
+	var clock problemClock
+	now := time.Now()
+	for i, step := range []struct {
+		after   time.Duration
+		key     string
+		seconds int64
+	}{
+		{0, "a", 0}, {10 * time.Second, "a", 10}, {10 * time.Second, "a", 20},
+		{time.Second, "b", 0}, {time.Second, "a", 0}, {time.Hour, "a", 0},
+	} {
+		now = now.Add(step.after)
+		got := clock.observe(health.Cluster{}, []health.Problem{{Key: step.key}}, now)[step.key]
+		if got != (Duration{Seconds: step.seconds, IsLowerBound: true}) {
+			t.Errorf("step %d: %+v", i, got)
+		}
+	}
+}

@@ -16,6 +16,8 @@ import (
 type Cluster struct {
 	Nodes       []port.NodeStatus      `json:"nodes"`
 	Unreachable map[port.NodeID]string `json:"unreachable,omitempty"`
+	// SilentSeconds says how long ago the unreachable nodes last answered. It lacks those that never have.
+	SilentSeconds map[port.NodeID]int64 `json:"silent_seconds,omitempty"`
 }
 
 // Progress says how well the cluster keeps up with a topic in Kafka.

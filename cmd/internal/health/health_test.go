@@ -119,7 +119,7 @@ func TestOneProblemForEachCause(t *testing.T) {
 			f.stuck(port.ProblemUnreadable, "a")
 			f.stuck(port.ProblemHidden, "a")
 			f.warn(port.ProblemOperation, "", "metadata")
-		}, Degraded, "Kafka's ACLs hide topic a", ""},
+		}, Degraded, "Topic a is missing, or Kafka's ACLs hide it", ""},
 		{"the only topic is missing", func(f *fixture) {
 			f.topics = nil
 			f.stuck(port.ProblemMissing, "c")

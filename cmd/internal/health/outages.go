@@ -10,6 +10,12 @@ import (
 
 // This file finds the causes that affect whole nodes.
 
+// KeyUnreachable is the key of the problem that nodes are unreachable.
+const KeyUnreachable = "unreachable"
+
+// KafkaKey returns the key of the problem that nodes cannot use Kafka.
+func KafkaKey(failure port.KafkaFailure) string { return "kafka " + string(failure) }
+
 func (d *diagnosis) findUnreachableNodes() {
 	ids := slices.Sorted(maps.Keys(d.Unreachable))
 	if len(ids) == 0 {
@@ -24,7 +30,7 @@ func (d *diagnosis) findUnreachableNodes() {
 	voters := answering + len(ids)
 	majority := voters/2 + 1
 	p := Problem{
-		Key: "unreachable", Level: Degraded, Stage: Nodes,
+		Key: KeyUnreachable, Level: Degraded, Stage: Nodes,
 		Title:  names(ids) + plural(len(ids), " is", " are") + " unreachable",
 		Effect: "The other nodes take over the partitions and the clients.",
 		Cause:  d.Unreachable[ids[0]],
@@ -69,7 +75,7 @@ func (d *diagnosis) findKafkaFailure(failure port.KafkaFailure) {
 	if witness == nil {
 		return
 	}
-	p := Problem{Key: "kafka " + string(failure), Level: Degraded, Stage: Ingest, Cause: witness.Error}
+	p := Problem{Key: KafkaKey(failure), Level: Degraded, Stage: Ingest, Cause: witness.Error}
 	p.Title, p.Remedy = kafkaAdvice(witness, names(ids), affectsAll)
 	p.Effect = "Publishes and resumes that need Kafka may fail on " + names(ids) + "."
 	if affectsAll {

@@ -131,7 +131,8 @@ func describe(s symptom) Problem {
 	case port.ProblemMissing:
 		return Problem{Level: Degraded, Stage: Kafka, Title: "Topic " + s.Topic + " is missing", Effect: "It is served as soon as it exists."}
 	case port.ProblemHidden:
-		return Problem{Level: Degraded, Stage: Kafka, Title: "Kafka's ACLs hide topic " + s.Topic, Effect: "Its subscribers get no new records."}
+		return Problem{Level: Degraded, Stage: Kafka, Title: "Topic " + s.Topic + " is missing, or Kafka's ACLs hide it", Effect: "Its subscribers get no new records.",
+			Remedy: "Check the spelling of the name, and then the ACLs. A Kafka with ACLs gives the same answer for a topic that does not exist."}
 	case port.ProblemBroker:
 		return Problem{Level: Degraded, Stage: Kafka, Title: "Partitions have no broker that answers", Effect: noRecords,
 			Remedy: "Start the broker that leads them, or check the network to it. tidewire check --kafka tries each broker."}

@@ -21,7 +21,7 @@ func (n *Node) Status() bridge.NodeStatus {
 		Version:       Version(),
 		Formats:       replication.Formats(),
 		UptimeSeconds: int64(time.Since(n.created).Seconds()),
-		Client:        n.Addr(),
+		Client:        n.cfg.ReachableAt(n.Addr()),
 		NotReady:      n.notReady(),
 		KafkaCluster:  n.kafkaGate.Report().Binding.ID,
 	}
@@ -103,6 +103,10 @@ func (n *Node) ClusterStatus(ctx context.Context) ClusterStatus {
 		}
 		if out.Unreachable == nil {
 			out.Unreachable = make(map[bridge.NodeID]string)
+			out.SilentSeconds = make(map[bridge.NodeID]int64)
+		}
+		if heard, ok := n.survey.Result().LastHeard(id); ok {
+			out.SilentSeconds[id] = int64(time.Since(heard).Seconds())
 		}
 		switch {
 		case errors.Is(errs[i], bridge.ErrNotCoordinator):

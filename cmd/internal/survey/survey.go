@@ -70,6 +70,13 @@ type Result struct {
 	NotServed []bridge.NotServed       // which these are, sorted by topic
 
 	voters map[bridge.NodeID]judged
+	heard  map[bridge.NodeID]time.Time
+}
+
+// LastHeard returns when a voter last answered, if it has since this node started.
+func (r *Result) LastHeard(id bridge.NodeID) (at time.Time, ok bool) {
+	at, ok = r.heard[id]
+	return at, ok
 }
 
 type judged struct {
@@ -90,7 +97,8 @@ func (r *Result) Coverage(id bridge.NodeID, g bridge.GroupID) election.Coverage 
 type Survey struct {
 	cfg    Config
 	peers  map[bridge.NodeID]*peer
-	hidden lasting[string] // topics that others serve, and that Kafka does not list for this node
+	heard  map[bridge.NodeID]time.Time // unlike peers, it keeps voters that have stopped answering
+	hidden lasting[string]             // topics that others serve, and that Kafka does not list for this node
 	unread lasting[bridge.TopicPartition]
 }
 
@@ -101,7 +109,9 @@ type peer struct {
 }
 
 // New returns a Survey that has heard nobody.
-func New(cfg Config) *Survey { return &Survey{cfg: cfg, peers: make(map[bridge.NodeID]*peer)} }
+func New(cfg Config) *Survey {
+	return &Survey{cfg: cfg, peers: make(map[bridge.NodeID]*peer), heard: make(map[bridge.NodeID]time.Time)}
+}
 
 // maxPartitions is more than Kafka gives a topic. It limits the work that a peer's numbers cause.
 const maxPartitions = 1 << 17
@@ -113,6 +123,9 @@ func (s *Survey) Hear(now time.Time, id bridge.NodeID, setup Setup) {
 
 // Conclude returns what follows from the answers so far.
 func (s *Survey) Conclude(now time.Time, own Own) *Result {
+	for id, p := range s.peers {
+		s.heard[id] = p.heard
+	}
 	maps.DeleteFunc(s.peers, func(_ bridge.NodeID, p *peer) bool { return now.Sub(p.heard) > Memory })
 	served := make(map[string]Topic)
 	merge(served, own.Topics)
@@ -125,6 +138,7 @@ func (s *Survey) Conclude(now time.Time, own Own) *Result {
 	r := &Result{
 		Setup:  Setup{Settings: s.cfg.Settings, Topics: own.Topics, Missed: s.ownMissed(now, own, served)},
 		voters: make(map[bridge.NodeID]judged),
+		heard:  maps.Clone(s.heard),
 	}
 	r.voters[s.cfg.Node] = judged{missed: r.Setup.Missed}
 	for _, id := range slices.Sorted(maps.Keys(s.peers)) {
