@@ -2,6 +2,7 @@ package main
 
 import (
 	"io/fs"
+	"os"
 	"regexp"
 	"strings"
 	"testing"
@@ -34,5 +35,24 @@ func TestPageTakesNoMarkupAndNothingFromOutside(t *testing.T) {
 	})
 	if err != nil {
 		t.Fatal(err)
+	}
+}
+
+// The demo and the console are served by different programs, so each has its own copy of the colours and the logo.
+func TestPageLooksLikeTheConsole(t *testing.T) {
+	shared := regexp.MustCompile(`(?s):root \{.*?\n  \}\n\}|<svg.*`)
+	for _, name := range []string{"page/style.css", "page/icon.svg"} {
+		own, err := fs.ReadFile(page, name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		console, err := os.ReadFile("../internal/console/" + name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		got, want := string(shared.Find(own)), string(shared.Find(console))
+		if got != want || want == "" {
+			t.Errorf("%s has\n%s\nand the console's\n%s", name, got, want)
+		}
 	}
 }

@@ -38,7 +38,8 @@ export async function run(it) {
   });
   await openView(page, 'Overview');
   await it.settles(async (check) => {
-    check(/^chat\s+2\s+[\d.,k]+\s+[\d,]+\s+–\s+–\s+–$/.test(await page.locator('#topic-rows tr').first().innerText()), 'the first topic is not chat with two partitions');
+    check(/^chat\s+2\s+[\d.,k]+\s+[\d,]+\s+–\s+–\s+–$/.test(await page.locator('#topic-rows tr', { hasText: 'chat' }).innerText()), 'chat does not have two partitions');
+    check(await page.locator('#topic-rows a').first().innerText() === 'prices', 'the busiest topic is not the first');
   });
   const view = page.viewportSize();
   await page.setViewportSize({ width: 1366, height: 768 });
@@ -94,7 +95,7 @@ export async function run(it) {
   await page.keyboard.type('trace: 17');
   await page.keyboard.press('Tab');
   await page.keyboard.press('Enter');
-  await it.until('the record', page, () => [...document.querySelectorAll('#log .msg')].filter((li) => li.textContent.includes('/chat/tried') && li.textContent.includes('{"text": "from the console", "id": 9007199254740993}  {"trace":"17"}')).length === 1);
+  await it.until('the record', page, () => [...document.querySelectorAll('#log .msg')].filter((li) => li.textContent.includes('/chat/tried') && li.textContent.endsWith('trace: 17JSON{\n  "text": "from the console",\n  "id": 9007199254740993\n}')).length === 1);
   await it.until('the answer, beside its button', page, () => /^published: partition \d, offset \d+/.test(document.getElementById('pub-answer').textContent));
   await page.locator('#pub-value').fill('not JSON');
   await page.getByRole('button', { name: 'Publish' }).click();
@@ -129,6 +130,6 @@ export async function run(it) {
   await page.locator('#sub-subject').fill('/prices/*');
   await page.locator('#sub-subject').press('Enter');
   await it.until('more messages than fit', page, () => parseInt(document.getElementById('heard').textContent.replace(',', '')) > 300);
-  it.check(await page.locator('#log li').count() <= 200, 'the list grows without end');
+  it.check(await page.locator('#log > li').count() <= 200, 'the list grows without end');
   it.check((await page.locator('#pub-answer').textContent()).includes('bad_subject'), 'the answer to the publish is gone');
 }

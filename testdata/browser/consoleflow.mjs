@@ -1,6 +1,7 @@
 // One open page sees a topic lag, a node stop, Kafka stop, and at last its own node stop. Each cause appears once, at its
 // place in the drawing, and no unknown figure looks like 0.
 import { fileURLToPath } from 'node:url';
+import { accessible } from './axe.mjs';
 import { act, openView, refreshed, shows } from './consolelib.mjs';
 
 const LAGS = '#topic-rows [data-name=lag]';
@@ -28,11 +29,13 @@ export async function run(it) {
     '#flow-kafka': /^\[ok\]/,
     '#flow-ingest': /^\[degraded\].* lag \d+, .+ behind$/,
     '.lagging [data-name=lag]': '240',
-    '#topic-rows a': 'orders|chat|prices',
+    '#topic-rows a': 'orders|prices|chat',
+    '#problems .since': /^for at least \d+ (s|min), since .+ or earlier$/,
     '#topics-more': '',
   });
   if (it.args.update) await pictureForTheManual(page);
   await it.shots(page, 'console-lagging');
+  await accessible(it, page, 'a topic that lags');
   await selectionInAChangingText(it, page);
   await act(it, 'commit');
   await shows(it, page, { '#status': /^\[ok\]/, '#problems h3': '', '.lagging': '' });
@@ -53,6 +56,7 @@ export async function run(it) {
   await shows(it, page, {
     '#status': /^\[down\] No data flows/,
     '#problems h3': 'Kafka is unreachable|n3 is unreachable',
+    '#problems .since': /^for \d+ (s|min), since [^|]+\|for \d+ (s|min), since /,
     '#problems .cause': /connection refused/,
     '#problems .remedy': /^These settings have worked/,
     '#flow-kafka': /^\[down\]/,
@@ -62,10 +66,12 @@ export async function run(it) {
   });
   it.check(!/docker|advertised|TIDEWIRE_KAFKA/.test(await page.locator('#problems').textContent()), 'the advice blames a setting that has worked');
   await it.shots(page, 'console-kafka-down');
+  await accessible(it, page, 'an outage');
 
   await act(it, 'stop-n1');
   await shows(it, page, { '#status': '[unknown] Unknown not connected', '#flow [data-level]:not([data-level=unknown])': '', '#tiles strong': '–|–|–|–' });
   await it.shot(page, 'console-unknown');
+  await accessible(it, page, 'a node that does not answer');
 }
 
 /** @type {(it: import('./lib.mjs').It, page: import('playwright-core').Page) => Promise<void>} */

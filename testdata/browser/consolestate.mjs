@@ -12,7 +12,7 @@ export async function run(it) {
     await page.locator('#sub-subject').fill(text);
     await page.getByRole('button', { name: 'Subscribe', exact: true }).click();
   };
-  const totals = async () => (await page.locator('#log .msg').allTextContents()).map((text) => /"total":(\d)/.exec(text)?.[1] ?? 'null').sort().join();
+  const totals = async () => (await page.locator('#log .msg').allTextContents()).map((text) => /"total": (\d)/.exec(text)?.[1] ?? 'null').sort().join();
 
   // The history comes first: when it is complete, the node has all records.
   await subscribe(subject);

@@ -34,7 +34,7 @@ export async function run(it) {
   await filterBy(page, 'txet=red');
   await shows(it, page, { '#sub-answer': 'subscribed to /chat/*', '#sub-warnings li': /no text or number in txet/ });
   await filterBy(page, 'text=greetings');
-  await shows(it, page, { '#sub-answer': 'subscribed to /chat/*', '#sub-warnings li': '', '#log .msg .value': '{"text":"greetings"}' });
+  await shows(it, page, { '#sub-answer': 'subscribed to /chat/*', '#sub-warnings li': '', '#log .msg .value': '{ "text": "greetings" }' });
   await filterBy(page, 'text=other');
   await shows(it, page, { '#log .note': /live: /, '#subs bdi': '/chat/*', '#log .msg, #log .error': '' });
   await page.locator('#token').fill('wrong');
@@ -44,14 +44,14 @@ export async function run(it) {
   await choose('/my-orders/ben/18');
   await shows(it, page, { '#sub-answer': /^forbidden/, '#log .msg': '' });
   await choose('/my-orders/anna/*');
-  await shows(it, page, { '#log .msg .value': '{"item":"teapot"}' });
+  await shows(it, page, { '#log .msg .value': '{ "item": "teapot" }' });
   const html = await page.content();
   it.check(!html.includes('concealed') && !html.includes(it.args.token), 'the page has a hidden field, a key that apps cannot read, or the token');
   await it.shots(page, 'console-topics');
   await runSnippets(it, page, 'teapot');
 
   await choose(it.args.subject);
-  await shows(it, page, { '#log .msg .value': '{"text":"greetings"}' });
+  await shows(it, page, { '#log .msg .value': '{ "text": "greetings" }' });
   await page.getByRole('button', { name: 'Unsubscribe' }).click();
   await filterBy(page, 'text!="it\'s & more"');
   await runSnippets(it, page, 'greetings');

@@ -36,8 +36,11 @@ export async function run(it) {
   await page.locator('#sub-subject').fill('/chat/*');
   await page.locator('#sub-subject').press('Enter');
   for (const key of hostile) {
-    await it.until(`the value ${JSON.stringify(key.slice(0, 60))} as it is`, page,
-      (k) => [...document.querySelectorAll('#log .msg .value')].some((v) => v.textContent.includes(JSON.stringify(k).slice(0, 200))), key);
+    await it.until(`the header and the value ${JSON.stringify(key.slice(0, 60))} as they are`, page, (k) => {
+      const has = (selector) => [...document.querySelectorAll(`#log .msg ${selector}`)].some((e) => e.textContent.includes(k.slice(0, 200)));
+      const json = [...document.querySelectorAll('#log .msg .value')].map((e) => /^ {2}"from": (".*"),$/m.exec(e.textContent)?.[1]);
+      return has('.headers') && (has('.value') || json.some((text) => text && JSON.parse(text) === k));
+    }, key);
   }
   // Subscribing to a hostile subject puts it into a chip and its button.
   await page.locator('#sub-subject').fill(`/chat/${hostile[0]}`);

@@ -1,6 +1,7 @@
 // If the admin port requires a token, the console asks for it, and refuses a wrong one. With the
 // right one it shows everything and can subscribe, also after a reload. No script can read the
 // token.
+import { accessible } from './axe.mjs';
 import { openView } from './consolelib.mjs';
 
 export async function run(it) {
@@ -16,6 +17,7 @@ export async function run(it) {
   await enter('not the token at all');
   await it.until('the wrong one to be refused', page, () => document.getElementById('login-why').textContent.includes('wrong token'));
   await it.shots(page, 'console-login');
+  await accessible(it, page, 'the login');
   await enter(it.args.token);
   const shown = () => !document.getElementById('login').open && document.querySelectorAll('#node-list .card').length === 1 && document.getElementById('silent').hidden;
   await it.until('the console', page, shown);

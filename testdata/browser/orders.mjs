@@ -1,3 +1,4 @@
+import { accessible } from './axe.mjs';
 import { number, patiently } from './lib.mjs';
 
 // The demo's page leads with the orders of one user: all of them as soon as it is connected, and
@@ -59,6 +60,7 @@ export async function run(it) {
   });
   it.check(frozen !== '' && await shown() === frozen, `in flight mode, ${frozen} became ${await shown()}`);
   await it.shot(page, 'orders-flight-mode');
+  await accessible(it, page, 'flight mode');
   await page.getByRole('switch', { name: 'Flight mode' }).uncheck();
   await live('the list after flight mode');
   await differs('the changes that it missed', frozen);

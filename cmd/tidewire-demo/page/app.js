@@ -68,10 +68,10 @@ function chatLine(from, text) {
   const li = element('li');
   li.saved = [from, text];
   li.append(element('b', `${from}: `), text);
-  const box = $('chat');
+  const box = $('chat-log'), lines = $('chat');
   const atEnd = box.scrollHeight - box.scrollTop - box.clientHeight < 30;
-  box.append(li);
-  while (box.childElementCount > 200) box.firstChild.remove();
+  lines.append(li);
+  while (lines.childElementCount > 200) lines.firstChild.remove();
   if (atEnd) box.scrollTop = box.scrollHeight;
   return li;
 }
@@ -114,7 +114,7 @@ $('say').addEventListener('submit', (event) => {
   li.append(element('span', 'sending…', 'meta'));
   mine.set(mid, li);
   $('text').value = '';
-  $('chat').scrollTop = $('chat').scrollHeight;
+  $('chat-log').scrollTop = $('chat-log').scrollHeight;
   client.publish('/chat', { from, text }, { mid, headers: { 'chat-line': mid }, ack: 'replicated' }).catch((err) => {
     mine.delete(mid);
     li.querySelector('.meta').textContent = `not sent: ${err.message}`;
@@ -133,8 +133,9 @@ function where(text, node) {
   put('where', text);
   $('where').classList.toggle('off', !node);
   const at = nodes.find((n) => n.id === node);
-  $('console').hidden = !at;
-  if (at) $('console').href = `http://${location.hostname}:${at.admin}/console/`;
+  if (!at) return; // The link stays, so that the header does not move.
+  $('console').hidden = false;
+  $('console').href = `http://${location.hostname}:${at.admin}/console/`;
 }
 let last; // the node before
 client.on('live', ({ node }) => {
@@ -264,6 +265,7 @@ function showNode(n) {
   const label = `${n.id}: ${n.state === 'running' && !n.ready ? 'running, not ready' : n.state}` +
     (n.state === 'running' ? `, ${n.connections} connected` : '') + (n.id === here ? ', you are here' : '');
   if (r.what.textContent !== label) r.what.textContent = label;
+  r.what.dataset.level = n.state === 'stopped' ? 'down' : n.state === 'running' && n.ready ? 'ok' : 'degraded';
   r.what.classList.toggle('here', n.id === here);
   r.button.dataset.what = n.state === 'stopped' ? 'start' : 'stop';
   const text = n.state === 'stopped' ? `Start ${n.id} again` : `Stop ${n.id}`;

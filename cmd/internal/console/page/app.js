@@ -49,7 +49,7 @@ const cluster = new Poll(() => `/status?${new URLSearchParams({ view: 'console',
     if (s.now === undefined || s.now !== ratedAt) rates.feed({ nodes }, s.now ?? performance.now());
     ratedAt = s.now;
     const groups = bestGroups(nodes), partitions = s.partitions;
-    showHealth(s.health, readiness(nodes, unreachable, groups));
+    showHealth(s.health, readiness(nodes, unreachable, groups), s.durations);
     showFlow({ ...s, nodes, unreachable }, rates);
     logChanges(nodes, unreachable, groups, partitions, s.health.headline);
     showTiles(rates, nodes);

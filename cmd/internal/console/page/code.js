@@ -24,11 +24,11 @@ export function showCode(sub) {
 }
 
 /**
- * setClientPort proposes an address. The user can change it, because a node does not know the proxies in front of it.
- * @param {{client: string, tls: boolean, tokens: boolean}} listing
+ * setClientPort proposes an address. The user can change it, because a node can only guess the proxies in front of it.
+ * @param {{client: string, public?: string, tls: boolean, tokens: boolean}} listing
  */
-export function setClientPort({ client, tls, tokens }) {
-  const address = `${tls ? 'https' : 'http'}://${client.replace(/^(\[::\]|0\.0\.0\.0)(?=:)/, location.hostname)}`;
+export function setClientPort({ client, public: publicURL, tls, tokens }) {
+  const address = publicURL ?? `${tls ? 'https' : 'http'}://${client.replace(/^(\[::\]|0\.0\.0\.0)(?=:)/, location.hostname)}`;
   if (address === control('code-address').defaultValue && tokens === needsToken) return;
   control('code-address').defaultValue = address;
   needsToken = tokens;

@@ -1,26 +1,44 @@
 // The list of records and notes in the live view, the newest first.
 import { $, control, element, data, put, clock, counted, hasSelection } from './dom.js';
+import { drawRecord, positionOf, shortened } from './record.js';
 
-const MAX_LINES = 200, MAX_CHARACTERS = 2000;
+const MAX_LINES = 200;
+// A waiting record keeps its whole frame, and the list may be paused for long.
+const MAX_PENDING_CHARACTERS = 16 << 20;
 
-/** @typedef {{kind: 'msg' | 'note' | 'warning' | 'error', subject: string, text: string, position?: string, at: Date}} Line */
+/** @typedef {{kind: string, size: number, draw: () => HTMLElement[]}} Line */
 
-/** @type {Line[]} These lines are not drawn yet. */
+/** @type {Line[]} These lines are not drawn yet. On a busy topic, most never are. */
 let pending = [];
 let received = 0, isScheduled = false;
 
+/** @param {Line} line */
+function add(line) {
+  pending.push(line);
+  let size = pending.reduce((sum, l) => sum + l.size, 0);
+  while (pending.length > MAX_LINES || (size > MAX_PENDING_CHARACTERS && pending.length > 1)) size -= pending.shift().size;
+  scheduleDraw();
+}
+
 /**
- * @param {Line['kind']} kind
+ * @param {'note' | 'warning' | 'error'} kind
  * @param {string} subject
  * @param {string} text
- * @param {string} [position]
+ * @param {number[]} [position]
  */
 export function addLine(kind, subject, text, position) {
-  if (kind === 'msg') received++;
-  const shown = text.length > MAX_CHARACTERS ? `${text.slice(0, MAX_CHARACTERS)}… (${text.length} characters)` : text;
-  pending.push({ kind, subject, text: shown, position, at: new Date() });
-  if (pending.length > MAX_LINES) pending.shift();
-  scheduleDraw();
+  const at = new Date();
+  const parts = () => [element('time', clock(at)), subject && data(subject, 'subject'), data(shortened(text), 'value'), position && positionOf(position)];
+  add({ kind, size: text.length, draw: () => parts().filter(Boolean) });
+}
+
+/**
+ * @param {import('./connection.js').Message} m
+ * @param {string} frame
+ */
+export function showRecord(m, frame) {
+  received++;
+  add({ kind: 'msg', size: frame.length, draw: () => drawRecord(m, frame) });
 }
 
 export function clearLog() {
@@ -42,10 +60,7 @@ function draw() {
   if (control('hold').checked || isSelecting) return;
   for (const line of pending) {
     const li = element('li', undefined, line.kind);
-    li.append(element('time', clock(line.at)));
-    if (line.subject) li.append(data(line.subject, 'subject'));
-    if (line.position) li.append(element('span', line.position, 'position'));
-    li.append(data(line.text, 'value'));
+    li.append(...line.draw());
     $('log').prepend(li);
   }
   while ($('log').childElementCount > MAX_LINES) $('log').lastChild.remove();

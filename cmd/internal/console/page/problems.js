@@ -1,15 +1,18 @@
 // Shows the node's verdict: in the header of every view, and as the overview's list of problems. Package health decides it.
-import { $, element, data, put, attribute, Keyed, counted, textList } from './dom.js';
+import { $, element, data, put, attribute, Keyed, counted, span, textList } from './dom.js';
 
 /** @typedef {'ok' | 'notice' | 'degraded' | 'down' | 'unknown'} Level */
 /** @typedef {{key: string, level: Level, stage: string, title: string, cause: string, effect?: string, remedy?: string, details?: string[]}} Problem */
 /** @typedef {{level: Level, headline: string, problems: Problem[]}} Report */
+/** @typedef {{seconds: number, at_least?: boolean}} Duration */
 
 const MAX_DETAILS = 30;
 
 const rows = new Keyed($('problems'), () => {
   const root = element('li');
-  const title = root.appendChild(element('h3')).appendChild(data(''));
+  const head = root.appendChild(element('div', undefined, 'head'));
+  const title = head.appendChild(element('h3')).appendChild(data(''));
+  const since = head.appendChild(element('span', '', 'since dim'));
   const effect = root.appendChild(element('p'));
   const facts = root.appendChild(element('dl'));
   const [cause, remedy] = ['Cause', 'Remedy'].map((name) => {
@@ -19,7 +22,7 @@ const rows = new Keyed($('problems'), () => {
   });
   const details = root.appendChild(element('details'));
   const summary = details.appendChild(element('summary'));
-  return { root, title, effect, cause, remedy, details, summary, showDetails: textList(details.appendChild(element('ul'))) };
+  return { root, title, since, effect, cause, remedy, details, summary, showDetails: textList(details.appendChild(element('ul'))) };
 });
 
 /** @type {(report: Report) => string} */
@@ -35,10 +38,23 @@ function summaryOf({ level, problems }) {
 }
 
 /**
+ * sinceText counts back from this computer's clock, which may differ from the node's.
+ * @type {(duration: Duration | undefined) => string}
+ */
+function sinceText(duration) {
+  if (!duration) return '';
+  const start = new Date(Date.now() - 1000 * duration.seconds);
+  const minute = start.toLocaleTimeString(undefined, { timeStyle: 'short' });
+  const when = start.toDateString() === new Date().toDateString() ? minute : `${start.toLocaleDateString()} ${minute}`;
+  return duration.at_least ? `for at least ${span(duration.seconds)}, since ${when} or earlier` : `for ${span(duration.seconds)}, since ${when}`;
+}
+
+/**
  * @param {Report} report
  * @param {string} nodes A few words on the nodes, for the header.
+ * @param {Record<string, Duration>} [durations] How long each problem has lasted, by its key.
  */
-export function showHealth(report, nodes) {
+export function showHealth(report, nodes, durations = {}) {
   const isFine = report.level === 'ok' || report.level === 'notice';
   attribute($('status'), 'data-level', isFine ? 'ok' : report.level);
   put($('headline'), report.headline);
@@ -49,6 +65,7 @@ export function showHealth(report, nodes) {
     const details = p.details ?? [];
     attribute(row.root, 'data-level', p.level);
     for (const name of ['title', 'effect', 'cause', 'remedy']) put(row[name], p[name] ?? '');
+    put(row.since, sinceText(durations[p.key]));
     row.remedy.closest('div').hidden = !p.remedy;
     row.details.hidden = details.length === 0;
     put(row.summary, `${counted(details.length, 'related message')}${details.length > MAX_DETAILS ? `, first ${MAX_DETAILS} shown` : ''}`);

@@ -41,6 +41,6 @@ $('pub-form').addEventListener('input', () => { control('pub-value').disabled = 
 
 on('acked', (m, asked) => {
   const text = `published${m.duplicate ? ', a duplicate' : ''}: partition ${m.partition}, offset ${m.offset}`;
-  addLine('note', asked?.subject ?? '', text, m.pos ? `[${m.pos.join(', ')}]` : '');
+  addLine('note', asked?.subject ?? '', text, m.pos);
   answer('pub', text);
 });

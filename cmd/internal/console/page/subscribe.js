@@ -4,7 +4,7 @@ import { answer } from './answers.js';
 import { showCode } from './code.js';
 import { disconnect, isSubscribing, on, send } from './connection.js';
 import { addLine, clearLog } from './log.js';
-import { addRecord, expectPage, forgetPages, showPage } from './records.js';
+import { addRecord, expectPage, forgetPages, showPage } from './pages.js';
 import { showSchema } from './schema.js';
 
 const FIRST_RECORDS = 20; // One click must not load a whole table.

@@ -23,7 +23,7 @@ new ResizeObserver(() => {
   $('topics-more').hidden = $('topic-list').scrollHeight <= $('topic-list').clientHeight;
 }).observe($('topic-rows'));
 
-// The node sends the topics with problems first, and the others by name.
+// The node sends the topics with problems first, and then the busiest.
 const topicRows = new Keyed($('topic-rows'), ({ topic }) => {
   const row = cells(['topic', 'partitions', 'records/s', 'lag', 'keys', 'index', 'memory left'], [1, 2, 3, 4, 5, 6]);
   const link = row.root.firstChild.appendChild(element('a'));

@@ -15,12 +15,13 @@ import (
 func TestBrowser(t *testing.T) {
 	d := startDemo(t)
 	t.Run("page", func(t *testing.T) { d.run(t, "live", nil) })
+	t.Run("accessibility", func(t *testing.T) { d.run(t, "accessible", nil) })
 	t.Run("orders", func(t *testing.T) {
 		d.produce(t, &kgo.Record{Topic: "orders", Key: []byte("chloe/101"), Value: []byte(`{"item":"tea","total":1,"state":"sent"}`)},
 			&kgo.Record{Topic: "orders", Key: []byte("chloe/104"), Value: []byte(`{"item":"cup","total":2,"state":"new"}`)})
 		d.run(t, "orders", nil)
 	})
-	t.Run("node stopped", func(t *testing.T) { d.run(t, "stop", nil) })
+	t.Run("node stopped", func(t *testing.T) { d.run(t, "stop", map[string]any{"update": *update}) })
 	t.Run("EventSource", func(t *testing.T) { d.run(t, "eventsource", map[string]any{"clients": d.Clients}) })
 	t.Run("EventSource behind a service worker", func(t *testing.T) { d.run(t, "passedon", map[string]any{"clients": d.Clients}) })
 	t.Run("React example with ten widgets", func(t *testing.T) {

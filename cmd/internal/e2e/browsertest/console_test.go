@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -26,7 +27,7 @@ import (
 	"github.com/tidewire/tidewire/wsedge/protocol/native"
 )
 
-var update = flag.Bool("update", false, "TestConsoleShowsWhereDataStops writes docs/console.png")
+var update = flag.Bool("update", false, "TestConsoleShowsWhereDataStops writes docs/console.png, and TestBrowser docs/demo.png")
 
 // consoleOf returns a demo whose scenarios open the console of a node.
 func consoleOf(b *browser, kafka *kafkatest.FakeCluster, n *nodetest.Served) *demo {
@@ -82,6 +83,23 @@ func TestConsoleShowsWhereDataStops(t *testing.T) {
 			return nil
 		},
 	})})
+}
+
+func TestConsoleShowsRecords(t *testing.T) {
+	b := findBrowser(t)
+	kafka := kafkatest.Fake(t, kfake.SeedTopics(1, "orders"))
+	n := nodetest.Serve(t, 1, kafka.Brokers(), "orders", func(c *config.Config) { c.Hosts = []string{"live.example.com"} })[0]
+	kafkatest.NewProducer(t, kafka.Brokers()).Produce(
+		&kafkatest.Record{
+			Topic: "orders", Key: []byte("anna/100%"), Timestamp: time.Date(2020, 6, 15, 12, 0, 0, 123e6, time.UTC),
+			Headers: []kgo.RecordHeader{{Key: "trace", Value: []byte("<i>17</i>")}, {Key: "raw", Value: []byte{0xff}}},
+			Value:   []byte(`{"id":9007199254740993, "total":1.10,"note":"a, \"b\": {c} <b>bold</b>","lines":[{"n":1e400},[]],"data":{}}`),
+		},
+		&kafkatest.Record{Topic: "orders", Value: []byte("{not JSON")},
+		&kafkatest.Record{Topic: "orders", Key: []byte{0xff}, Value: []byte{0, 1}},
+		&kafkatest.Record{Topic: "orders", Key: []byte("long"), Value: []byte(strings.Repeat("[", 39) + `"` + strings.Repeat("x", 3000) + `"` + strings.Repeat("]", 39))},
+		&kafkatest.Record{Topic: "orders", Key: []byte("gone")})
+	consoleOf(b, kafka, n).run(t, "consolerecords", nil)
 }
 
 func TestConsoleWith2000Partitions(t *testing.T) {

@@ -1,6 +1,5 @@
-// Turns the records of subscriptions into lines of the log.
-import { dataOf } from './exact.js';
-import { addLine } from './log.js';
+// Passes the records of subscriptions to the log, those of a first page in the order of their keys.
+import { showRecord } from './log.js';
 
 /** @typedef {import('./connection.js').Message} Message */
 
@@ -8,12 +7,6 @@ const MAX_HELD = 2000; // A page has at most 1,000 records, but changes may arri
 
 /** @type {Map<string, [Message, string][]>} The records of each subject's first page wait here until it is live. */
 const pages = new Map();
-
-const valueOf = (m, frame) => ('data' in m ? dataOf(frame) : m.text ?? (m.b64 !== undefined ? `(bytes) ${m.b64}` : m.left ? '(left the list)' : m.null ? '(null)' : ''));
-
-function showRecord(m, frame) {
-  addLine('msg', m.subject, valueOf(m, frame) + (m.headers ? `  ${JSON.stringify(m.headers)}` : ''), `[${m.pos.join(', ')}]`);
-}
 
 // A page arrives in the order of positions, so its records wait until they can be shown in that of their keys.
 function holdForPage(m, frame) {
