@@ -30,14 +30,14 @@ func TestNoPushForASeenComment(t *testing.T) {
 	deskTest(t, func(d *desk) {
 		first, second := d.comment(1), d.comment(1)
 		time.Sleep(4 * time.Second)
-		d.put("receipts", "ben/1", receipt{second})
-		d.put("receipts", "ben/1", receipt{first}) // from a tab that was offline
+		d.put("receipts", "ben/1", receipt{Comment: second})
+		d.put("receipts", "ben/1", receipt{Comment: first}) // from a tab that was offline
 		d.expect(time.Minute)
 
 		// A receipt counts only for its user and its ticket.
 		third := d.comment(1)
-		d.put("receipts", "chloe/1", receipt{third})
-		d.put("receipts", "ben/2", receipt{third})
+		d.put("receipts", "chloe/1", receipt{Comment: third})
+		d.put("receipts", "ben/2", receipt{Comment: third})
 		d.expect(soon, "ben/phone")
 	})
 }
@@ -56,7 +56,7 @@ func TestARestartSkipsNothingAndRepeatsNothing(t *testing.T) {
 		d.expectBodies("anna: text 1", "anna: text 2", "anna: text 3")
 
 		d.stop()
-		d.put("receipts", "ben/1", receipt{d.comment(1)})
+		d.put("receipts", "ben/1", receipt{Comment: d.comment(1)})
 		time.Sleep(time.Hour)
 		d.start(kgo.FetchMaxBytes(1)) // The topics then arrive one after the other.
 		d.expect(time.Minute)
@@ -233,11 +233,14 @@ func TestCommentsAndProgressAreBounded(t *testing.T) {
 		tables.apply(d.record("comments", strconv.Itoa(id), comment{ID: id, Ticket: 1, Created: now}), now)
 	}
 	tables.apply(progressRecord("ben/phone", progress{Comments: map[int]int{1: 7}}), now)
-	if tables.prune(now); len(tables.comments[1]) != maxComments || len(tables.pushed) != 1 {
-		t.Errorf("%d comments and the progress %v are kept", len(tables.comments[1]), tables.pushed)
+	confirmed := d.record("receipts", "ben/1", receipt{Comment: 5})
+	confirmed.Timestamp = now
+	tables.apply(confirmed, now)
+	if tables.prune(now); len(tables.comments[1]) != maxComments || len(tables.pushed) != 1 || len(tables.receipts) != 1 {
+		t.Errorf("%d comments, the progress %v and the receipts %v are kept", len(tables.comments[1]), tables.pushed, tables.receipts)
 	}
-	if tables.prune(now.Add(maxAge + time.Second)); len(tables.comments)+len(tables.pushed) != 0 {
-		t.Errorf("a day later it has %v and %v", tables.comments, tables.pushed)
+	if tables.prune(now.Add(maxAge + time.Second)); len(tables.comments)+len(tables.pushed)+len(tables.receipts) != 0 {
+		t.Errorf("a day later it has %v, %v and %v", tables.comments, tables.pushed, tables.receipts)
 	}
 }
 
@@ -270,7 +273,7 @@ func TestTransactionsAndRetentionDoNotStallIt(t *testing.T) {
 	deskTest(t, func(d *desk) {
 		d.stop()
 		kafkatest.NewTransactionalProducer(d.T, d.brokers, "test").Abort(d.record("members", "ben/billing", nil))
-		expired := d.record("receipts", "ben/2", receipt{1})
+		expired := d.record("receipts", "ben/2", receipt{Comment: 1})
 		d.producer.Produce(expired)
 		if err := kafkatest.Admin(d.brokers).DeleteRecords(d.Context(), "receipts", expired.Partition, expired.Offset+1); err != nil {
 			d.Fatal(err)

@@ -50,6 +50,8 @@ type tables struct {
 // A receipt says that the user has seen a ticket's comments up to this one.
 type receipt struct {
 	Comment int
+
+	written time.Time // to Kafka. The comments that it confirms are older.
 }
 
 func newTables() *tables {
@@ -74,7 +76,7 @@ func (t *tables) apply(r *kgo.Record, now time.Time) {
 		setRow(t.pushed, r)
 	case "receipts":
 		// A tab that was offline may confirm less than another one already has.
-		var seen receipt
+		seen := receipt{written: r.Timestamp}
 		if json.Unmarshal(r.Value, &seen) == nil && seen.Comment > t.receipts[string(r.Key)].Comment {
 			t.receipts[string(r.Key)] = seen
 		}
@@ -131,6 +133,7 @@ func (t *tables) prune(now time.Time) (tombstones []*kgo.Record) {
 			delete(t.comments, id)
 		}
 	}
+	maps.DeleteFunc(t.receipts, func(_ string, r receipt) bool { return isOld(r.written) })
 	for key, p := range t.pushed {
 		maps.DeleteFunc(p.Comments, func(ticket, _ int) bool { return t.comments[ticket] == nil })
 		if len(p.Comments) == 0 && isOld(p.NotBefore) {
