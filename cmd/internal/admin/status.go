@@ -41,6 +41,9 @@ type projections map[string]*fields.List
 
 func (p projections) has(topic string) bool { return p[topic] != nil }
 
+// warningsWithoutFields are the keys of the warnings that never name a field. Any other one might.
+var warningsWithoutFields = []string{"unreadable_batch", "partitioner", "retention"}
+
 // redact replaces the messages about the records of projected topics, because they may name any field. It goes by kinds
 // and not by texts, so it also covers the messages of other releases.
 func (p projections) redact(s bridge.NodeStatus) bridge.NodeStatus {
@@ -54,7 +57,7 @@ func (p projections) redact(s bridge.NodeStatus) bridge.NodeStatus {
 		case !p.has(w.Topic):
 		case w.Kind == port.ProblemUnmapped:
 			s.Warnings[i].Message = unmapped(w.Topic, w.Key)
-		case w.Kind == "":
+		case w.Kind == "" && !slices.Contains(warningsWithoutFields, w.Key):
 			s.Warnings[i].Message = fmt.Sprintf("there is a warning about %s: %s", w.Topic, why)
 		}
 	}

@@ -99,7 +99,7 @@ func expiryWarnings(ctx context.Context, client *kafkaio.Client, cfg *config.Con
 		if slices.Contains(ofRules, topic) {
 			effect = "users lose the permissions of rows that do not change"
 		}
-		out = append(out, port.TopicWarning{Topic: topic, Message: fmt.Sprintf(
+		out = append(out, port.TopicWarning{Topic: topic, Key: "retention", Message: fmt.Sprintf(
 			"the cleanup.policy of topic %s includes delete, so %s when Kafka deletes their records (%s): set cleanup.policy=compact on it", topic, effect, limit)})
 	}
 	return out, err
