@@ -6,8 +6,10 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/internal/mono"
+	"github.com/tidewire/tidewire/internal/refusals"
 	"github.com/tidewire/tidewire/wsedge/auth"
 	"github.com/tidewire/tidewire/wsedge/httpapi"
+	"github.com/tidewire/tidewire/wsedge/internal/outcome"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/protocol/centrifuge"
 	"github.com/tidewire/tidewire/wsedge/protocol/native"
@@ -37,6 +39,7 @@ func (s *session) connect(op *rights.Request) *protocol.Error {
 	}
 	s.Unlock()
 	if refused {
+		outcome.Refused(s.srv.crew.Context, s.addr, refusals.NoToken, "")
 		return &protocol.Error{Code: protocol.CodeUnauthenticated, Message: "a token is required: set token or getToken of the client"}
 	}
 	s.Send(m)

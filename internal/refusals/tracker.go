@@ -22,8 +22,11 @@ const (
 	Grace = 10 * time.Second
 	// MinRefusals is how many refusals a verdict needs. Half as many keep it, so that it does not flap.
 	MinRefusals = 10
-	// maxServedBesideFew applies if the refusals come from few addresses. Those may be a proxy with many apps, or one
-	// app in a loop, and only the number of served clients tells them apart.
+	// maxRetries is how many refusals count for a client on the internet. One or two strangers in a loop can therefore
+	// not raise a verdict on a quiet node, and one cannot keep it.
+	maxRetries = MinRefusals/2 - 1
+	// maxServedBesideFew applies if the refusals come from few internal addresses. Those may be a proxy with many apps,
+	// or one app in a loop, and only the number of served clients tells them apart.
 	maxServedBesideFew = 5
 	// maxConnected limits the weight of clients that connected earlier. They would hide for hours that nobody else can
 	// connect, as after a certificate has expired.
@@ -59,6 +62,8 @@ type entry struct {
 	refusal     Refusal // It is zero if the client was served.
 	attempts    int     // These are the refusals since the client was last served.
 	first, last time.Duration
+	isInternal  bool // This is about the address of the last refusal.
+	hasUser     bool
 }
 
 func (e *entry) isLive(now time.Duration) bool { return e.hash != 0 && now-e.last < Window }
@@ -66,9 +71,10 @@ func (e *entry) isLive(now time.Duration) bool { return e.hash != 0 && now-e.las
 // A Tracker keeps a sample of the recent clients. Any goroutine may use it, and a nil Tracker ignores all reports. All
 // times are readings of one monotonic clock.
 type Tracker struct {
-	mu       sync.Mutex
-	entries  [slots]entry
-	isRaised bool
+	mu        sync.Mutex
+	entries   [slots]entry
+	isRaised  bool
+	hasServed bool // Until then nothing shows that the settings work, so even one refused app is worth a verdict.
 }
 
 // entryOf returns a client's entry, or nil if the client is not in the sample. Of two clients with the same slot, the one
@@ -104,6 +110,7 @@ func (t *Tracker) Refused(c Client, r Refusal, now time.Duration) {
 		e.attempts++
 	}
 	e.refusal, e.last = r, now
+	e.isInternal, e.hasUser = isInternal(c.Addr), c.User != ""
 }
 
 // Authenticated reports a valid token. It ends the refusal of an address, which was all that was known of the client.
@@ -129,6 +136,7 @@ func (t *Tracker) Served(c Client, a Access, now time.Duration) {
 	a.Topic = a.Topic[:min(len(a.Topic), maxDetail)]
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	t.hasServed = true
 	e := t.entryOf(c, now)
 	if e != nil && (e.attempts == 0 || e.refusal.Access == a || e.refusal.Reason.precedesTokens()) {
 		*e = entry{hash: e.hash, last: now}
@@ -151,7 +159,7 @@ func (t *Tracker) Decide(load Load, now time.Duration) *Verdict {
 	defer t.mu.Unlock()
 	var v Verdict
 	var refused []*entry
-	served := 0
+	served, counted, mayBeProxy := 0, 0, false
 	for i := range t.entries {
 		switch e := &t.entries[i]; {
 		case !e.isLive(now):
@@ -160,6 +168,12 @@ func (t *Tracker) Decide(load Load, now time.Duration) *Verdict {
 		case now-e.first >= Grace:
 			refused = append(refused, e)
 			v.Attempts += e.attempts
+			if t.hasServed && !e.isInternal {
+				counted += min(e.attempts, maxRetries)
+				continue
+			}
+			counted += e.attempts
+			mayBeProxy = mayBeProxy || !e.hasUser
 		}
 	}
 	v.Clients, v.Refusal = len(refused), mostFrequent(refused)
@@ -172,7 +186,7 @@ func (t *Tracker) Decide(load Load, now time.Duration) *Verdict {
 	if t.isRaised {
 		needed /= 2
 	}
-	t.isRaised = v.Attempts >= needed && (v.Clients > served || served <= maxServedBesideFew)
+	t.isRaised = counted >= needed && (v.Clients > served || mayBeProxy && served <= maxServedBesideFew)
 	if !t.isRaised {
 		return nil
 	}
@@ -230,4 +244,13 @@ func NewContext(ctx context.Context, t *Tracker) context.Context {
 func FromContext(ctx context.Context) *Tracker {
 	t, _ := ctx.Value(contextKey{}).(*Tracker)
 	return t
+}
+
+// sharedAddresses is the range of RFC 6598, which many Kubernetes clusters give to their pods.
+var sharedAddresses = netip.MustParsePrefix("100.64.0.0/10")
+
+// isInternal reports whether an address is missing or not on the internet, as that of the operator's proxy usually is.
+func isInternal(addr netip.Addr) bool {
+	addr = addr.Unmap()
+	return !addr.IsGlobalUnicast() || addr.IsPrivate() || sharedAddresses.Contains(addr)
 }

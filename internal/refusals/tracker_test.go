@@ -18,6 +18,9 @@ func stranger(i int) Client {
 	return Client{Addr: netip.AddrFrom4([4]byte{10, byte(i >> 16), byte(i >> 8), byte(i)})}
 }
 
+// outsider has an address on the internet, so it is no proxy of the operator.
+func outsider(i int) Client { return Client{Addr: netip.AddrFrom4([4]byte{203, 0, 113, byte(i)})} }
+
 func user(i int) Client { return Client{Addr: stranger(i).Addr, User: fmt.Sprint("user", i)} }
 
 // A day lets a test act once in each second.
@@ -61,6 +64,16 @@ func TestOrdinaryDays(t *testing.T) {
 			if d.second()%10 == 0 {
 				d.refuse(d.second(), 1, badSignature)
 			}
+		},
+		"two strangers in a loop at night, after the last user has left": func(d *day) {
+			if d.now == 0 {
+				d.serve(0, 1, orders)
+			}
+			d.Refused(outsider(d.second()%2), badSignature, d.now)
+		},
+		"one of three users keeps asking for a ticket that has moved": func(d *day) {
+			d.load = Load{3, 9}
+			d.Refused(user(0), forbidden, d.now)
 		},
 		"all tokens have expired, and are renewed after five seconds": func(d *day) {
 			switch d.second() % 100 {
@@ -118,6 +131,19 @@ func TestMostAreRefused(t *testing.T) {
 			d.load = Load{50_000, 90_000}
 			d.refuse(10*d.second(), 10, Refusal{Reason: TLS})
 		}, Refusal{Reason: TLS}},
+		"the first app of a new installation": {func(d *day) { d.Refused(outsider(0), badSignature, d.now) }, badSignature},
+		"the key set fails at night, with three apps": {func(d *day) {
+			if d.now == 0 {
+				d.serve(0, 1, orders)
+			}
+			d.Refused(outsider(d.second()%3), Refusal{Reason: KeySet}, d.now)
+		}, Refusal{Reason: KeySet}},
+		"the key set fails behind a proxy that names no client": {func(d *day) {
+			if d.now == 0 {
+				d.serve(1, 3, orders)
+			}
+			d.Refused(Client{}, Refusal{Reason: KeySet}, d.now)
+		}, Refusal{Reason: KeySet}},
 		"one of two permissions matches nobody": {func(d *day) {
 			d.load = Load{30, 30}
 			for i := range 30 {
@@ -152,6 +178,28 @@ func TestVerdictEndsWhenClientsAreServed(t *testing.T) {
 	after, _ := d.run(1, func(d *day) { d.serve(0, 50, orders) })
 	if before == nil || after != nil {
 		t.Errorf("the verdicts are %+v, and then %+v", before, after)
+	}
+}
+
+func TestOneStrangerDoesNotKeepAVerdict(t *testing.T) {
+	d := new(day)
+	act := func(d *day) { d.Refused(outsider(0), badSignature, d.now) }
+	before, _ := d.run(15, act)
+	d.serve(0, 1, orders)
+	_, raised := d.run(200, act)
+	if before == nil || raised > 0 {
+		t.Errorf("the verdict is %+v, and then there is one in %d seconds", before, raised)
+	}
+}
+
+func TestAddressesThatMayBeProxies(t *testing.T) {
+	for text, want := range map[string]bool{
+		"127.0.0.1": true, "::1": true, "10.1.2.3": true, "::ffff:192.168.0.1": true, "100.64.0.1": true, "fd00::1": true, "fe80::1": true,
+		"203.0.113.1": false, "::ffff:203.0.113.1": false, "2001:db8::1": false,
+	} {
+		if isInternal(netip.MustParseAddr(text)) != want {
+			t.Errorf("%s: want %t", text, want)
+		}
 	}
 }
 

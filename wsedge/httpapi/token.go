@@ -22,22 +22,32 @@ func (a *API) identify(r *http.Request) (*auth.Identity, *protocol.Error) {
 		return nil, nil
 	}
 	headers := slices.DeleteFunc(slices.Clone(r.Header.Values("Authorization")), isSiteLogin)
-	switch {
-	case len(headers) == 0:
+	if len(headers) == 0 {
 		return nil, nil
-	case len(headers) > 1:
-		return nil, &protocol.Error{Code: protocol.CodeUnauthenticated, Message: "the header Authorization occurs twice: send it once"}
-	}
-	scheme, token, _ := strings.Cut(headers[0], " ")
-	if token = strings.TrimSpace(token); !strings.EqualFold(scheme, "Bearer") || token == "" {
-		return nil, &protocol.Error{Code: protocol.CodeUnauthenticated, Message: "the header Authorization must be: Bearer, a space, the token"}
 	}
 	client, _ := a.Limits.ClientOf(r)
-	a.WarnPlaintextToken(a.plaintextRemedy(r), client, r.Header.Get("Origin"))
-	// Not the request's context: that of a handshake never ends.
-	id, oe := a.Guard.Identify(rights.WithUser(a.Crew.Context, rights.UserOf(nil, client)), token)
+	var id *auth.Identity
+	token, oe := bearerToken(headers)
+	if oe == nil {
+		a.WarnPlaintextToken(a.plaintextRemedy(r), client, r.Header.Get("Origin"))
+		// Not the request's context: that of a handshake never ends.
+		id, oe = a.Guard.Identify(rights.WithUser(a.Crew.Context, rights.UserOf(nil, client)), token)
+	}
 	outcome.OfToken(a.Crew.Context, client, token, oe)
 	return id, oe
+}
+
+// bearerToken returns the token in the values of the header Authorization, of which there is at least one.
+func bearerToken(headers []string) (string, *protocol.Error) {
+	if len(headers) > 1 {
+		return "", &protocol.Error{Code: protocol.CodeUnauthenticated, Message: "the header Authorization occurs twice: send it once"}
+	}
+	scheme, token, _ := strings.Cut(headers[0], " ")
+	token = strings.TrimSpace(token)
+	if !strings.EqualFold(scheme, "Bearer") || token == "" {
+		return "", &protocol.Error{Code: protocol.CodeUnauthenticated, Message: "the header Authorization must be: Bearer, a space, the token"}
+	}
+	return token, nil
 }
 
 // reportAccess reports the check of a request's permission, unless its client has given up: then the question to the

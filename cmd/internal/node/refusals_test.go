@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coder/websocket"
 	"github.com/rs/zerolog"
 
 	"github.com/tidewire/tidewire/cmd/internal/config"
@@ -90,6 +91,23 @@ func subscribeMany(t *testing.T, a *aNode, token, subject string) {
 	}
 }
 
+// connectManySDKs sends the first command of a Centrifuge SDK on twenty WebSockets.
+func connectManySDKs(t *testing.T, a *aNode, token string) {
+	t.Helper()
+	for range 20 {
+		ws, _, err := websocket.Dial(t.Context(), "ws://"+a.node.Addr()+"/connection/websocket", nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		err = ws.Write(t.Context(), websocket.MessageText, fmt.Appendf(nil, `{"id":1,"connect":{"token":%q}}`, token))
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, _, _ = ws.Read(t.Context()) // The refusal is an answer or the end of the connection.
+		_ = ws.CloseNow()
+	}
+}
+
 func TestNodeSaysWhyMostClientsAreRefused(t *testing.T) {
 	t.Parallel()
 	simnet.Bubble(t, func(t *testing.T) {
@@ -98,7 +116,7 @@ func TestNodeSaysWhyMostClientsAreRefused(t *testing.T) {
 		log := &printed.Text{}
 		a := startCluster(t, k, 1, "orders", func(cfg *config.Config) {
 			withTokens(cfg)
-			cfg.Groups = 1
+			cfg.Groups, cfg.Centrifuge = 1, true
 			cfg.Auth.Issuer, cfg.Auth.Audience, cfg.Auth.UserSub = "https://id.example", []string{"live"}, []string{"/orders/${sub}/*"}
 			cfg.Hosts, cfg.Log = []string{"live.example"}, zerolog.New(log).Level(zerolog.InfoLevel)
 		}).nodes[0]
@@ -132,6 +150,9 @@ func TestNodeSaysWhyMostClientsAreRefused(t *testing.T) {
 			{request("GET", "/history?subject=/orders/*", "Authorization", "Bearer "+good), refusals.Permission, `to read topic "orders"`},
 			{request("POST", "/publish?subject=/orders/1", "Authorization", "Bearer "+good), refusals.Permission, `to publish to topic "orders"`},
 			{request("GET", "/sse?subject=/orders/anna/*"), refusals.NoToken, "send no token"},
+			{request("GET", "/sse?subject=/orders/anna/*", "Authorization", good), refusals.OtherToken, "must be: Bearer"},
+			{func() { connectManySDKs(t, a, forged) }, refusals.Signature, "matches no key"},
+			{func() { connectManySDKs(t, a, "") }, refusals.NoToken, "send no token"},
 			{request("GET", "/ws", "Origin", "https://www.example"), refusals.Origin, `(origin "https://www.example")`},
 			{request("GET", "/ws", "Host", "other.example"), refusals.Host, `(host "other.example")`},
 			{request("GET", "/ws", "Sec-WebSocket-Key", "AAAAAAAAAAAAAAAAAAAAAA=="), refusals.Upgrade, "arrive incomplete"},
@@ -150,8 +171,8 @@ func TestNodeSaysWhyMostClientsAreRefused(t *testing.T) {
 			}
 		}
 		_, metrics := a.ask("/metrics")
-		if !strings.Contains(metrics, `tidewire_token_closes_total{reason="unauthenticated"} 120`+"\n") {
-			t.Error("the metric does not count the 120 connections whose first token was rejected")
+		if !strings.Contains(metrics, `tidewire_token_closes_total{reason="unauthenticated"} 140`+"\n") {
+			t.Error("the metric does not count the 140 connections whose first token was rejected")
 		}
 		if strings.Contains(log.String(), "eyJ") || strings.Contains(log.String(), tokenSecret) {
 			t.Errorf("the log has a token or the secret:\n%s", log)
