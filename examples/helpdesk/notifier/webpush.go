@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"net/url"
 	"regexp"
@@ -32,7 +33,7 @@ func newWebPush(services []string, contact, publicKey, privateKey string) *webPu
 			// A redirect could lead to a host that is not listed.
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		},
-		Subscriber:      contact,
+		Subscriber:      strings.TrimPrefix(contact, "mailto:"), // the library adds it, and Apple refuses it twice
 		VAPIDPublicKey:  publicKey,
 		VAPIDPrivateKey: privateKey,
 		TTL:             int(maxAge.Seconds()),
@@ -66,7 +67,9 @@ func (w *webPush) send(ctx context.Context, device []byte, n notification) (retr
 	case status == http.StatusNotFound || status == http.StatusGone:
 		return 0, errGone
 	default:
-		return parseRetryAfter(response.Header.Get("Retry-After")), fmt.Errorf("the push service answers %d", status)
+		// Only the text tells a refused contact from changed keys.
+		reason, _ := io.ReadAll(io.LimitReader(response.Body, 300))
+		return parseRetryAfter(response.Header.Get("Retry-After")), fmt.Errorf("the push service answers %d %q", status, reason)
 	}
 }
 

@@ -1,9 +1,16 @@
 package main
 
 import (
+	"context"
+	"encoding/json"
+	"io"
+	"net/http"
 	"strings"
 	"testing"
 	"time"
+
+	webpush "github.com/SherClockHolmes/webpush-go"
+	"github.com/golang-jwt/jwt/v5"
 )
 
 // This test only compares texts, and sends nothing.
@@ -53,4 +60,53 @@ func TestStrangeRetryAfter(t *testing.T) {
 			t.Errorf("Retry-After: %s gives a wait of %s, want %s", header, got, want)
 		}
 	}
+}
+
+// sendAs sends one notification to Ben's phone, with another contact than the desk's.
+func (d *desk) sendAs(contact string) error {
+	keys := d.sender.options
+	sender := newWebPush(d.sender.services, contact, keys.VAPIDPublicKey, keys.VAPIDPrivateKey)
+	sender.options.HTTPClient = keys.HTTPClient
+	device, err := json.Marshal(webpush.Subscription{Endpoint: d.service + "/ben/phone", Keys: webpush.Keys{Auth: "AAAAAAAAAAAAAAAAAAAAAA", P256dh: keys.VAPIDPublicKey}})
+	if err != nil {
+		d.Fatal(err)
+	}
+	_, err = sender.send(context.Background(), device, notification{})
+	return err
+}
+
+// Apple's service refuses a subject such as mailto:mailto:help@example.com, which the others accept.
+func TestTheContactMayBeAnAddressOrAURL(t *testing.T) {
+	deskTest(t, func(d *desk) {
+		for contact, want := range map[string]string{
+			"help@example.com": "mailto:help@example.com", "mailto:help@example.com": "mailto:help@example.com", "https://example.com": "https://example.com",
+		} {
+			d.answer("ben/phone", func(_ http.ResponseWriter, r *http.Request) {
+				token, _, _ := strings.Cut(strings.TrimPrefix(r.Header.Get("Authorization"), "vapid t="), ",")
+				var claims jwt.RegisteredClaims
+				_, _, err := jwt.NewParser().ParseUnverified(token, &claims)
+				if err != nil || claims.Subject != want {
+					d.Errorf("%s gives the subject %q, %v", contact, claims.Subject, err)
+				}
+			})
+			err := d.sendAs(contact)
+			if err != nil {
+				d.Error(err)
+			}
+		}
+	})
+}
+
+// A refused contact and a changed key have the same status, so the operator needs the service's own words.
+func TestTheErrorHasTheReasonOfThePushService(t *testing.T) {
+	deskTest(t, func(d *desk) {
+		d.answer("ben/phone", func(w http.ResponseWriter, _ *http.Request) {
+			w.WriteHeader(http.StatusForbidden)
+			_, _ = io.WriteString(w, "BadJwtToken\n"+strings.Repeat("x", 10_000))
+		})
+		err := d.sendAs("help@localhost")
+		if err == nil || !strings.Contains(err.Error(), `403 "BadJwtToken\n`) || len(err.Error()) > 400 {
+			d.Errorf("the error is %.500v", err)
+		}
+	})
 }
