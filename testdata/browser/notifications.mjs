@@ -1,6 +1,6 @@
 // Ben uses examples/helpdesk in Firefox, and Anna comments on his tickets over HTTP.
 import { deepStrictEqual } from 'node:assert';
-import { randomUUID } from 'node:crypto';
+import { createECDH, randomUUID } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { firefox, until } from './engines.mjs';
 import { patiently } from './lib.mjs';
@@ -17,14 +17,26 @@ export async function run(it) {
     await command(it, 'ben', id, { do: 'assign' });
   }
   await ben.open(SEEN);
-  await ben.press('Notify me');
-  await ben.shows('Notifications are on');
 
-  for (const step of [onlyForOneself, noneForASeenComment, aFrozenAndAHiddenTab, aClosedTab, acrossARestart, aClickOpensTheTicket, aGoneDevice, aLogout, earlierVersions]) {
+  for (const step of [changedKeys, onlyForOneself, noneForASeenComment, aFrozenAndAHiddenTab, aClosedTab, acrossARestart, aClickOpensTheTicket, aGoneDevice, aLogout, earlierVersions]) {
     const began = Date.now();
     await step(it, ben, service);
     console.log(`${step.name}: ${Date.now() - began} ms`);
   }
+}
+
+// Ben subscribes while the backend has other VAPID keys. After the change, the page asks him again and replaces his device.
+async function changedKeys(it, ben) {
+  await ben.evaluate(ben.tab, (oldKey) => {
+    const { fetch } = globalThis;
+    globalThis.fetch = async (url, options) => (url === '/push-key' ? new Response(oldKey) : fetch(url, options));
+  }, createECDH('prime256v1').generateKeys('base64url'));
+  await ben.press('Notify me');
+  await ben.shows('Notifications are on');
+  await ben.ask('browsingContext.reload', { context: ben.tab, wait: 'complete' });
+  await ben.press('Notify me');
+  await ben.shows('Notifications are on');
+  await eventually('his devices', () => devices(it), 1);
 }
 
 async function onlyForOneself(it) {

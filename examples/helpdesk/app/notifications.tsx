@@ -23,11 +23,11 @@ function dismiss({ mid }: TidewireError) {
   if (mid) k.dismiss(mid).catch(() => {});
 }
 
-/** Shows a button until the notifier knows this browser, and again when it has forgotten it. */
+/** Shows a button until the notifier knows this browser, and again when it has forgotten it or has new keys. */
 export function NotifyMe() {
   const { rows, asOf } = useList<PushSubscriptionJSON>(k, `${subject('devices', me)}/*`, { store: false });
   const [endpoint, setEndpoint] = useState<string>();
-  useEffect(() => void subscription().then((current) => setEndpoint(current?.endpoint)), [rows]);
+  useEffect(() => void usableEndpoint().then(setEndpoint, () => {}), [rows]); // without a network it stays as it is
   if (!('PushManager' in window) || asOf === undefined) return null;
   if (endpoint && rows.some((row) => row.value.endpoint === endpoint)) return <small>Notifications are on</small>;
   return <button onClick={() => void register().catch((error: Error) => show({ refused: `No notifications: ${error.message}` }))}>Notify me</button>;
@@ -35,9 +35,9 @@ export function NotifyMe() {
 
 async function register() {
   if ((await Notification.requestPermission()) !== 'granted') throw new Error('the browser does not allow them.');
-  // The old subscription may be gone, or be that of the previous user of this browser.
-  await (await subscription())?.unsubscribe();
-  const applicationServerKey = await (await fetch('/push-key')).text();
+  const applicationServerKey = await pushKey();
+  // The old subscription may be gone, have old keys, or be that of the previous user of this browser.
+  await unregister();
   const { pushManager } = await navigator.serviceWorker.ready;
   const device = await pushManager.subscribe({ userVisibleOnly: true, applicationServerKey });
   await k.publish(deviceSubject(device), device.toJSON());
@@ -51,6 +51,21 @@ export async function unregister() {
   const forgotten = k.publish(deviceSubject(device), null, { signal: AbortSignal.timeout(3000) }).catch(dismiss);
   await Promise.all([forgotten, device.unsubscribe()]);
   for (const shown of await (await navigator.serviceWorker.ready).getNotifications()) shown.close();
+}
+
+// Push services refuse all messages for a subscription that was made with another key.
+async function usableEndpoint() {
+  const device = await subscription();
+  if (!device) return undefined;
+  const base64 = btoa(String.fromCharCode(...new Uint8Array(device.options.applicationServerKey!)));
+  const base64url = base64.replace(/\+/g, '-').replace(/\//g, '_').replace(/=/g, '');
+  return base64url === (await pushKey()) ? device.endpoint : undefined;
+}
+
+async function pushKey() {
+  const response = await fetch('/push-key');
+  if (!response.ok) throw new Error(`the backend answers ${response.status}.`);
+  return response.text();
 }
 
 async function subscription() {
