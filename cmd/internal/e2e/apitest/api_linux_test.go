@@ -6,6 +6,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -21,17 +22,48 @@ func broken(released []string, objects map[string]types.Object) (out []string) {
 		names = append(names, name)
 	}
 	now := describe(objects, slices.Compact(slices.Sorted(slices.Values(names))))
-	for i, fact := range released {
-		if _, found := slices.BinarySearch(now, fact); found {
+	aliases := releasedAliases(released, names)
+	for _, fact := range released {
+		want := resolveAliases(fact, aliases)
+		if _, found := slices.BinarySearch(now, want); found {
 			continue
 		}
-		instead := slices.DeleteFunc(slices.Clone(now), func(f string) bool { return !strings.HasPrefix(f, names[i]+" ") })
+		name, _, _ := strings.Cut(want, " ")
+		instead := slices.DeleteFunc(slices.Clone(now), func(f string) bool { return !strings.HasPrefix(f, name+" ") })
 		if len(instead) == 0 {
 			instead = []string{"gone"}
 		}
 		out = append(out, fact+"\n\tnow: "+strings.Join(instead, "\n\tnow: "))
 	}
 	return out
+}
+
+// releasedAliases returns, for each released name that is an alias of another, that other name.
+func releasedAliases(released, names []string) map[string]string {
+	aliases := map[string]string{}
+	for _, fact := range released {
+		if alias, target, ok := strings.Cut(fact, " type = "); ok && slices.Contains(names, target) {
+			aliases[alias] = target
+		}
+	}
+	return aliases
+}
+
+var qualifiedName = regexp.MustCompile(`[\w/]+\.\w+`)
+
+// resolveAliases returns a fact as describe would write it today. describe calls a type by the first of its names in
+// the alphabet, so the facts of an older release have another name if a later one has added such an alias.
+func resolveAliases(fact string, aliases map[string]string) string {
+	resolve := func(name string) string {
+		for aliases[name] != "" {
+			name = aliases[name]
+		}
+		return name
+	}
+	if alias, target, ok := strings.Cut(fact, " type = "); ok {
+		return alias + " type = " + qualifiedName.ReplaceAllStringFunc(target, resolve)
+	}
+	return qualifiedName.ReplaceAllStringFunc(fact, resolve)
 }
 
 func factsOf(t *testing.T, dir string) []string {
@@ -94,26 +126,28 @@ func releasedFacts(t *testing.T) map[string][]string {
 	return facts
 }
 
+// writeModule returns the directory of a module with the package a, and the internal package moved.
+func writeModule(t *testing.T, a, moved string) string {
+	dir := t.TempDir()
+	for file, text := range map[string]string{
+		"go.mod":                  "module " + strings.TrimSuffix(module, "/") + "\ngo 1.24\n",
+		"a/a.go":                  "package a\n" + a,
+		"a/internal/moved/new.go": "package moved\n" + moved,
+	} {
+		file = filepath.Join(dir, file)
+		if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(file, []byte(text), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return dir
+}
+
 // Each name in package a shows one kind of change. Those that start with Bad break a program.
 func TestWhatCountsAsBroken(t *testing.T) {
-	write := func(a, moved string) string {
-		dir := t.TempDir()
-		for file, text := range map[string]string{
-			"go.mod":                  "module " + strings.TrimSuffix(module, "/") + "\ngo 1.24\n",
-			"a/a.go":                  "package a\n" + a,
-			"a/internal/moved/new.go": "package moved\n" + moved,
-		} {
-			file = filepath.Join(dir, file)
-			if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
-				t.Fatal(err)
-			}
-			if err := os.WriteFile(file, []byte(text), 0o644); err != nil {
-				t.Fatal(err)
-			}
-		}
-		return dir
-	}
-	before := write(`
+	before := writeModule(t, `
 		type Moved struct{ Next *Moved }
 		func (*Moved) Method(Moved) {}
 		func UsesMoved(m map[string][]Moved, b byte) {}
@@ -139,7 +173,7 @@ func TestWhatCountsAsBroken(t *testing.T) {
 		type BadAlias = int
 		func GivesHidden() (h badHidden) { return }
 		type badHidden struct{ F int }`, "")
-	after := write(`import "`+module+`a/internal/moved"
+	after := writeModule(t, `import "`+module+`a/internal/moved"
 		type Moved = moved.Renamed
 		type Added = moved.Renamed
 		func UsesMoved(other map[string][]moved.Renamed, b uint8) {}
@@ -180,5 +214,28 @@ func TestWhatCountsAsBroken(t *testing.T) {
 	}
 	if !maps.Equal(got, want) || len(want) != 16 {
 		t.Errorf("broken: %v\nwant all 16 of %v", slices.Sorted(maps.Keys(got)), slices.Sorted(maps.Keys(want)))
+	}
+}
+
+// Each release adds a name for one type, which comes earlier in the alphabet.
+func TestRenamedTypeInTheFactsOfSeveralReleases(t *testing.T) {
+	const others = "\nfunc Use(C) {}\ntype Other struct{ F int }"
+	var released []string
+	for _, source := range []string{
+		"type C struct{ F int }",
+		"type B struct{ F int }; type C = B",
+		"type A struct{ F int }; type B = A; type C = A",
+	} {
+		released = append(released, factsOf(t, writeModule(t, source+others, ""))...)
+	}
+	for source, wantBroken := range map[string]bool{
+		"type A struct{ F int }; type B = A; type C = A":    false,
+		"type A struct{ F string }; type B = A; type C = A": true,
+		"type A struct{ F int }; type B A; type C = A":      true,
+		"type A = Other; type B = A; type C = A":            true,
+	} {
+		if got := broken(released, load(t, writeModule(t, source+others, ""))); (len(got) > 0) != wantBroken {
+			t.Errorf("%s: broken: %q", source, got)
+		}
 	}
 }
