@@ -217,7 +217,7 @@ func (r *scenario) make(text string) error {
 	cfg := tidewire.Config{InOrder: true, Token: o.Token, Replies: o.Replies, BackoffBase: time.Millisecond, BackoffMax: 20 * time.Millisecond}
 	cfg.HTTPClient = &http.Client{Transport: simnet.Transport{}}
 	for _, name := range slices.Concat(o.Nodes, r.names)[:cmp.Or(len(o.Nodes), len(r.names))] {
-		cfg.Nodes = append(cfg.Nodes, r.nodes[name].url())
+		cfg.Nodes = append(cfg.Nodes, r.nodes[name].URL)
 	}
 	if len(o.Tokens) > 0 {
 		var mu sync.Mutex

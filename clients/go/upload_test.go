@@ -46,25 +46,25 @@ func TestPingsAreAnsweredDuringAnUpload(t *testing.T) {
 			return slowUplink{conn, open.Done(), cancel}, err
 		}
 		node := newScriptedNode(t, "n1")
-		client, err := tidewire.New(tidewire.Config{Nodes: []string{node.url()}, HTTPClient: &http.Client{Transport: &http.Transport{DialContext: dial}}})
+		client, err := tidewire.New(tidewire.Config{Nodes: []string{node.URL}, HTTPClient: &http.Client{Transport: &http.Transport{DialContext: dial}}})
 		must(err)
 		defer client.Close()
 		photo := strings.Repeat("x", 400_000)
 		_, err = client.PublishAsync("/photos", tidewire.Message{Value: tidewire.Text(photo)})
 		must(err)
-		conn := <-node.accepted
-		must(conn.send(`{"op":"welcome","version":1}`))
+		conn := <-node.Accepted
+		must(conn.Send(t.Context(), `{"op":"welcome","version":1}`))
 
 		time.Sleep(time.Second)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		must(conn.ws.Ping(ctx))
+		must(conn.WS.Ping(ctx))
 		select {
-		case got := <-conn.ops:
-			if got.op.(map[string]any)["text"] != photo {
+		case got := <-conn.Ops:
+			if got.Op.(map[string]any)["text"] != photo {
 				t.Error("the value has changed")
 			}
-		case <-conn.closed:
+		case <-conn.Closed:
 			t.Error("the client has closed the connection")
 		}
 	})

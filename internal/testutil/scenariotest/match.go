@@ -1,5 +1,6 @@
 // Package scenariotest compares what a client does with the JSON patterns of the protocol scenarios in
 // testdata/protocol, which clients/README.md describes. Patterns and values are as encoding/json decodes them.
+// It also has the [Node] that those scenarios control.
 package scenariotest
 
 import (

@@ -94,7 +94,7 @@ func play(t *testing.T, a *app, script string) {
 	for _, m := range nodeName.FindAllStringSubmatch(script, -1) {
 		if name := m[1] + m[2]; s.nodes[name] == nil {
 			s.nodes[name] = newScriptedNode(t)
-			s.vars["$addr:"+name] = s.nodes[name].url
+			s.vars["$addr:"+name] = s.nodes[name].URL
 		}
 	}
 	s.lines = slices.DeleteFunc(strings.Split(withJWTs(script), "\n"), func(l string) bool { return l == "" || l[0] == '#' })
@@ -192,7 +192,7 @@ func (s *scenario) connect(o object) {
 	}
 	var urls []string
 	for _, name := range names {
-		urls = append(urls, s.nodes[name].url)
+		urls = append(urls, s.nodes[name].URL)
 	}
 	o["nodes"], o["backoff_ms"] = urls, 20
 	if name, ok := o["store"].(string); ok {
@@ -318,22 +318,22 @@ func (s *scenario) node(name, what, rest string) (err error) {
 	n := s.nodes[name]
 	switch what {
 	case "accept":
-		if n.conn, err = receive(n.accepted); err != nil {
+		if n.conn, err = receive(n.Accepted); err != nil {
 			return err
 		}
-		return notSooner(n.conn.accepted, s.step)
+		return notSooner(n.conn.AcceptedAt, s.step)
 	case "returns":
-		spoke := n.conn.spoke
-		if n.conn, err = receive(n.accepted); err != nil {
+		spoke := n.conn.SpokeAt
+		if n.conn, err = receive(n.Accepted); err != nil {
 			return err
 		}
-		return notSooner(n.conn.accepted, spoke)
+		return notSooner(n.conn.AcceptedAt, spoke)
 	case "unvisited":
-		if len(n.accepted) > 0 {
+		if len(n.Accepted) > 0 {
 			return errors.New("the client has connected")
 		}
 	case "forbids":
-		return n.conn.forbid(s.t.Context(), s.parse(rest))
+		return n.forbid(s.t.Context(), s.parse(rest))
 	case "refuse":
 		status, err := strconv.Atoi(rest)
 		n.refusal.Store(int64(status))
@@ -341,49 +341,49 @@ func (s *scenario) node(name, what, rest string) (err error) {
 	case "ping":
 		ctx, cancel := context.WithTimeout(s.t.Context(), waitTime)
 		defer cancel()
-		return n.conn.ws.Ping(ctx) // It waits for a pong with the same payload.
+		return n.conn.WS.Ping(ctx) // It waits for a pong with the same payload.
 	case "page":
 		return n.givePage(s.parse(rest))
 	case "welcome":
 		w := object{"op": "welcome", "version": 1, "node": name, "session": "s", "heartbeat_ms": 300000, "max_frame_bytes": 1 << 20, "auth": "none"}
 		maps.Copy(w, s.parse(rest))
-		n.conn.send(s.t.Context(), text(s.vars.fill(w)))
+		n.send(s.t.Context(), text(s.vars.fill(w)))
 	case "<":
 		if strings.HasPrefix(rest, "{") {
 			rest = text(s.vars.fill(s.parse(rest)))
 		}
-		n.conn.send(s.t.Context(), rest)
+		n.send(s.t.Context(), rest)
 	case ">", ">~":
 		patterns := []object{s.parse(rest)}
 		for prefix := name + " >~ "; what == ">~" && s.nextIs(prefix); s.lines = s.lines[1:] {
 			patterns = append(patterns, s.parse(s.lines[0][len(prefix):]))
 		}
 		for len(patterns) > 0 {
-			got, err := receive(n.conn.ops)
+			got, err := receive(n.conn.Ops)
 			if err != nil {
 				return err
 			}
-			if patterns, err = s.without(patterns, got.op); err != nil {
+			if patterns, err = s.without(patterns, got.Op); err != nil {
 				return err
 			}
-			if err := notSooner(got.at, n.conn.spoke); err != nil {
+			if err := notSooner(got.At, n.conn.SpokeAt); err != nil {
 				return err
 			}
 		}
 	case "cut", "close":
-		if len(n.conn.ops) > 0 {
-			return fmt.Errorf("the client had sent more: %s", text((<-n.conn.ops).op))
+		if len(n.conn.Ops) > 0 {
+			return fmt.Errorf("the client had sent more: %s", text((<-n.conn.Ops).Op))
 		}
 		if what == "cut" {
-			return n.conn.ws.CloseNow()
+			return n.conn.WS.CloseNow()
 		}
 		code, reason, _ := strings.Cut(rest, " ")
 		status, err := strconv.Atoi(code)
-		_ = n.conn.ws.Close(websocket.StatusCode(status), reason) // the client need not answer
+		_ = n.conn.WS.Close(websocket.StatusCode(status), reason) // the client need not answer
 		return err
 	case "closed":
-		at, err := receive(n.conn.closed)
-		return cmp.Or(err, notSooner(at, n.conn.spoke))
+		at, err := receive(n.conn.Closed)
+		return cmp.Or(err, notSooner(at, n.conn.SpokeAt))
 	default:
 		return errors.New("no such line")
 	}

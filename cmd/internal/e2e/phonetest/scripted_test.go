@@ -5,27 +5,22 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
-
-	"github.com/coder/websocket"
 
 	"github.com/tidewire/tidewire/internal/testutil/scenariotest"
 )
 
 // A scriptedNode does nothing by itself: the lines of a scenario play it.
 type scriptedNode struct {
-	url      string
-	accepted chan *scriptedConn
-	conn     *scriptedConn // the one that the lines are about
-	pages    chan pageRequest
-	refusal  atomic.Int64 // the status with which handshakes fail, or 0
+	*scenariotest.Node
+	conn    *scenariotest.Conn // the one that the lines are about
+	pages   chan pageRequest
+	refusal atomic.Int64 // the status with which handshakes fail, or 0
 }
 
 // A pageRequest is a GET /state that waits for its line.
@@ -34,50 +29,20 @@ type pageRequest struct {
 	answer chan object
 }
 
-type scriptedConn struct {
-	ws       *websocket.Conn
-	accepted time.Time
-	spoke    time.Time // when the node last sent something
-	ops      chan heard
-	closed   chan time.Time
-}
-
-type heard struct {
-	op any
-	at time.Time
-}
-
 func newScriptedNode(t *testing.T) *scriptedNode {
-	n := &scriptedNode{accepted: make(chan *scriptedConn, 100), pages: make(chan pageRequest, 100)}
-	var handlers sync.WaitGroup
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		handlers.Add(1)
-		defer handlers.Done()
+	n := &scriptedNode{pages: make(chan pageRequest, 100)}
+	intercept := func(w http.ResponseWriter, r *http.Request) bool {
 		if status := n.refusal.Load(); status != 0 {
 			w.WriteHeader(int(status))
-			return
+			return true
 		}
 		if after := r.URL.Query().Get("after"); after != "" {
 			n.servePage(t.Context(), w, after)
-			return
+			return true
 		}
-		ws, err := websocket.Accept(w, r, &websocket.AcceptOptions{Subprotocols: []string{"tidewire.v1.json"}})
-		if err != nil {
-			return
-		}
-		defer ws.CloseNow()
-		c := &scriptedConn{ws: ws, accepted: time.Now(), ops: make(chan heard, 100), closed: make(chan time.Time, 1)}
-		select {
-		case n.accepted <- c:
-			c.read(t.Context())
-		case <-t.Context().Done():
-		}
-	}))
-	t.Cleanup(func() {
-		server.Close()
-		handlers.Wait()
-	})
-	n.url = "ws://" + server.Listener.Addr().String() + "/ws"
+		return false
+	}
+	n.Node = scenariotest.StartNode(t, scenariotest.NodeConfig{Intercept: intercept})
 	return n
 }
 
@@ -111,50 +76,31 @@ func (n *scriptedNode) givePage(page object) error {
 	return nil
 }
 
-func (c *scriptedConn) read(ctx context.Context) {
-	defer func() { c.closed <- time.Now() }()
-	for {
-		_, frame, err := c.ws.Read(ctx)
-		if err != nil {
-			return
-		}
-		for line := range strings.Lines(string(frame)) {
-			var op any = line // what is not JSON fits no line of a scenario
-			_ = json.Unmarshal([]byte(line), &op)
-			select {
-			case c.ops <- heard{op, time.Now()}:
-			case <-ctx.Done():
-				return
-			}
-		}
-	}
-}
-
 // send ignores a failure: the client may leave while the node speaks, and later lines say whether
 // that was right.
-func (c *scriptedConn) send(ctx context.Context, frame string) {
-	c.spoke = time.Now()
-	_ = c.ws.Write(ctx, websocket.MessageText, []byte(frame))
+func (n *scriptedNode) send(ctx context.Context, frame string) {
+	n.conn.SpokeAt = time.Now()
+	_ = n.conn.Send(ctx, frame)
 }
 
 // forbid accepts every token and refuses every sub, until it has refused want["subs"] of them. The
 // last token must then be one of want["last_token"].
-func (c *scriptedConn) forbid(ctx context.Context, want object) error {
+func (n *scriptedNode) forbid(ctx context.Context, want object) error {
 	var token any
 	for refused := 0.0; refused < want["subs"].(float64); {
-		got, err := receive(c.ops)
+		got, err := receive(n.conn.Ops)
 		if err != nil {
 			return err
 		}
-		switch op, _ := got.op.(object); op["op"] {
+		switch op, _ := got.Op.(object); op["op"] {
 		case "auth":
 			token = op["token"]
-			c.send(ctx, text(object{"op": "authed", "id": op["id"], "expires": nil}))
+			n.send(ctx, text(object{"op": "authed", "id": op["id"], "expires": nil}))
 		case "sub":
 			refused++
-			c.send(ctx, text(object{"op": "error", "id": op["id"], "code": "forbidden", "message": "no"}))
+			n.send(ctx, text(object{"op": "error", "id": op["id"], "code": "forbidden", "message": "no"}))
 		default:
-			return fmt.Errorf("the client sent %s", text(got.op))
+			return fmt.Errorf("the client sent %s", text(got.Op))
 		}
 	}
 	if !slices.Contains(want["last_token"].([]any), token) {
