@@ -18,17 +18,20 @@ import (
 	"github.com/coder/websocket"
 
 	"github.com/tidewire/tidewire/internal/mono"
+	"github.com/tidewire/tidewire/internal/testutil/simnet"
 	"github.com/tidewire/tidewire/internal/testutil/tokentest"
 )
 
 const presenceList = "/presence/*"
 
-// A slowReader is a client behind a slowLink, written from the protocol and not with a library. It reconnects to the
+const fastRate = 1 << 20
+
+// A slowReader is a client behind a simnet.SlowLink, written from the protocol and not with a library. It reconnects to the
 // next node and resumes. readerRig.mu guards what changes.
 type slowReader struct {
 	rig        *readerRig
 	name       string
-	link       slowLink
+	link       simnet.SlowLink
 	isStream   bool // It has an event stream with one subscription.
 	compresses bool
 	holds      bool
@@ -122,7 +125,7 @@ func (r *slowReader) run(ctx context.Context) {
 		addr := r.rig.addrs[r.node]
 		r.rig.mu.Unlock()
 		client := &http.Client{Transport: &http.Transport{
-			DialContext: func(context.Context, string, string) (net.Conn, error) { return r.link.dial(visit, addr) },
+			DialContext: func(context.Context, string, string) (net.Conn, error) { return r.link.Dial(visit, addr) },
 		}}
 		read := r.readSocket
 		if r.isStream {
@@ -250,7 +253,7 @@ func (r *slowReader) receive(data []byte) {
 		return
 	}
 	brief, _, _ := bytes.Cut(data, []byte(`,"text"`))
-	sentAt, _ := r.link.progress()
+	sentAt, _ := r.link.Progress()
 	r.note("after %.1f s: %s", time.Since(sentAt).Seconds(), brief)
 	if r.beats.began.IsZero() {
 		r.beats.began = time.Now()
@@ -295,7 +298,7 @@ func (r *slowReader) apply(sub *slowSub, f *slowFrame) bool {
 			sub.rows, sub.lastKey = map[string]int{}, string(lastKey)
 		} else {
 			r.rig.counts["resumes"]++
-			sentAt, _ := r.link.progress()
+			sentAt, _ := r.link.Progress()
 			if sentAt.Before(r.rig.healed) {
 				sub.resumedAt = sentAt
 			}
@@ -349,7 +352,7 @@ func (r *slowReader) applyRecord(sub *slowSub, f *slowFrame) {
 		return
 	}
 	if sub.isLoaded {
-		sentAt, _ := r.link.progress()
+		sentAt, _ := r.link.Progress()
 		r.beats.noteChange(sentAt)
 	}
 	if f.Null {

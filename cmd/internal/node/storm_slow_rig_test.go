@@ -96,7 +96,7 @@ func configureTickets(t *testing.T, cfg *config.Config) {
 func (g *readerRig) addReader(r *slowReader, views ...ticketView) {
 	g.mu.Lock()
 	r.rig, r.name, r.node = g, fmt.Sprint("reader", len(g.readers)), len(g.readers)%len(g.addrs)
-	r.link.set(fastRate, 0)
+	r.link.Set(fastRate, 0)
 	for _, v := range views {
 		r.subs = append(r.subs, &slowSub{ticketView: v, got: g.model.ends()})
 	}
@@ -171,7 +171,7 @@ func (g *readerRig) checkAges() {
 		now := time.Now()
 		// A client cannot notice a delay before it has a deadline, which is a limit of I11. Its lists must then have been
 		// current when the node sent what the client is waiting for.
-		sentAt, hasBacklog := r.link.progress()
+		sentAt, hasBacklog := r.link.Progress()
 		if hasBacklog && !r.beats.isBusy() {
 			now = sentAt
 		}

@@ -61,10 +61,10 @@ func (s *slowStorm) anyList(subjects ...string) ticketView {
 func (s *slowStorm) run() {
 	s.awaitCurrent(waitTime)
 	// The first two links never change, so that each run has a conflated list and a late connection.
-	s.readers[0].link.set(3000, 0)
-	s.readers[1].link.set(1500, 0)
+	s.readers[0].link.Set(3000, 0)
+	s.readers[1].link.Set(1500, 0)
 	for _, r := range s.readers[2:] {
-		r.link.set(pick(s.rng, slowRates), 0)
+		r.link.Set(pick(s.rng, slowRates), 0)
 	}
 	stop := s.repeat(rand.New(rand.NewPCG(s.rng.Uint64(), 6)), func(rng *rand.Rand) {
 		// Tickets with high numbers change seldom, so that no later record hides a lost one.
@@ -85,7 +85,7 @@ func (s *slowStorm) run() {
 	time.Sleep(s.between(0, 5))
 	s.note("all links are fast")
 	for _, r := range s.readers {
-		r.link.set(fastRate, 0)
+		r.link.Set(fastRate, 0)
 	}
 	s.awaitCurrent(waitTime)
 	for _, what := range []string{"live", "conflated", "stale", "late", "resumes"} {
@@ -114,7 +114,7 @@ func (s *slowStorm) disturbLink(rng *rand.Rand) {
 		return
 	}
 	r.note("its link stalls for %v, and then carries %d bytes a second", stall, rate)
-	r.link.set(rate, stall)
+	r.link.Set(rate, stall)
 }
 
 func (s *slowStorm) restartNode() {

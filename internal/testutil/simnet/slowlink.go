@@ -1,4 +1,4 @@
-package node
+package simnet
 
 import (
 	"context"
@@ -8,12 +8,11 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/internal/mono"
-	"github.com/tidewire/tidewire/internal/testutil/simnet"
 )
 
-// A slowLink is a client's downlink behind a proxy that buffers all that the node sends. It carries one connection at
+// A SlowLink is a client's downlink behind a proxy that buffers all that the node sends. It carries one connection at
 // a time.
-type slowLink struct {
+type SlowLink struct {
 	mu           sync.Mutex
 	rate         int // bytes a second
 	stalledUntil time.Time
@@ -21,18 +20,15 @@ type slowLink struct {
 	hasBacklog   bool
 }
 
-const (
-	fastRate    = 1 << 20
-	packetBytes = 1400
-)
+const packetBytes = 1400
 
-func (l *slowLink) set(rate int, stall time.Duration) {
+func (l *SlowLink) Set(rate int, stall time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.rate, l.stalledUntil = rate, time.Now().Add(stall)
 }
 
-func (l *slowLink) progress() (sentAt time.Time, hasBacklog bool) {
+func (l *SlowLink) Progress() (sentAt time.Time, hasBacklog bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.sentAt, l.hasBacklog
@@ -46,14 +42,14 @@ type sentPacket struct {
 type slowConn struct {
 	net.Conn
 	ctx     context.Context
-	link    *slowLink
+	link    *SlowLink
 	packets chan sentPacket
 	arrived []byte
 }
 
-// dial returns a connection that ends with ctx.
-func (l *slowLink) dial(ctx context.Context, addr string) (net.Conn, error) {
-	conn, err := simnet.DialContext(ctx, "tcp", addr)
+// Dial returns a connection that ends with ctx.
+func (l *SlowLink) Dial(ctx context.Context, addr string) (net.Conn, error) {
+	conn, err := DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return nil, err
 	}
