@@ -12,26 +12,6 @@ import (
 	"github.com/tidewire/tidewire/internal/testutil/simnet"
 )
 
-// A slowUplink sends 50 KB a second.
-type slowUplink struct {
-	net.Conn
-	closed <-chan struct{}
-	cancel context.CancelFunc
-}
-
-func (c slowUplink) Close() error {
-	c.cancel()
-	return c.Conn.Close()
-}
-
-func (c slowUplink) Write(b []byte) (int, error) {
-	select {
-	case <-time.After(time.Duration(len(b)) * 20 * time.Microsecond):
-	case <-c.closed:
-	}
-	return c.Conn.Write(b)
-}
-
 func TestPingsAreAnsweredDuringAnUpload(t *testing.T) {
 	simnet.Bubble(t, func(t *testing.T) {
 		must := func(err error) {
@@ -40,11 +20,8 @@ func TestPingsAreAnsweredDuringAnUpload(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
-			conn, err := simnet.DialContext(ctx, network, addr)
-			open, cancel := context.WithCancel(t.Context())
-			return slowUplink{conn, open.Done(), cancel}, err
-		}
+		link := &simnet.SlowLink{UplinkRate: 50_000}
+		dial := func(_ context.Context, _, addr string) (net.Conn, error) { return link.Dial(t.Context(), addr) }
 		node := newScriptedNode(t, "n1")
 		client, err := tidewire.New(tidewire.Config{Nodes: []string{node.URL}, HTTPClient: &http.Client{Transport: &http.Transport{DialContext: dial}}})
 		must(err)
