@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
-	"io"
 	"maps"
 	"net"
 	"os"
@@ -17,14 +16,15 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/tidewire/tidewire/internal/testutil/tcpproxy"
 	"github.com/tidewire/tidewire/internal/timetext"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 )
 
 // A meter is a proxy before one listener of a broker. It counts what passes in both directions.
 type meter struct {
-	name     string
-	listener net.Listener
+	name  string
+	proxy *tcpproxy.Proxy
 
 	mu       sync.Mutex
 	bytes    map[string]int // by kind of request, with the answers
@@ -32,64 +32,58 @@ type meter struct {
 }
 
 func startMeter(t *testing.T, name, to string) *meter {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	m := &meter{name: name, listener: listener, bytes: map[string]int{}}
-	var running sync.WaitGroup
-	t.Cleanup(func() { _ = listener.Close(); running.Wait() })
-	running.Go(func() {
-		for {
-			client, err := listener.Accept()
-			if err != nil {
-				return
-			}
-			broker, err := net.Dial("tcp", to)
-			if err != nil {
-				_ = client.Close()
-				continue
-			}
-			var kinds sync.Map // by correlation id
-			running.Go(func() {
-				m.copyFrames(broker, client, 1, func(frame []byte) any {
-					kind := kmsg.NameForKey(int16(binary.BigEndian.Uint16(frame)))
-					kinds.Store([4]byte(frame[4:]), kind)
-					return kind
-				})
-			})
-			running.Go(func() {
-				m.copyFrames(client, broker, 0, func(frame []byte) any {
-					kind, _ := kinds.LoadAndDelete([4]byte(frame))
-					return kind
-				})
-			})
+	m := &meter{name: name, bytes: map[string]int{}}
+	m.proxy = tcpproxy.Start(t, tcpproxy.Config{Dial: func() (net.Conn, error) {
+		broker, err := net.Dial("tcp", to)
+		if err != nil {
+			return nil, err
 		}
-	})
+		return &meteredConn{Conn: broker, meter: m, kinds: map[[4]byte]string{}}, nil
+	}})
 	return m
 }
 
-// copyFrames copies until a connection ends. Each frame counts as so many requests.
-func (m *meter) copyFrames(to, from net.Conn, requests int, kindOf func(frame []byte) any) {
-	defer to.Close()
-	defer from.Close()
-	for {
-		size := make([]byte, 4)
-		if _, err := io.ReadFull(from, size); err != nil {
-			return
+// A meteredConn is a connection to a broker. The meter's lock guards its fields.
+type meteredConn struct {
+	net.Conn
+	meter           *meter
+	kinds           map[[4]byte]string // of the requests without a response, by correlation id
+	request, answer []byte             // the frames that are still incomplete
+}
+
+func (c *meteredConn) Write(b []byte) (int, error) {
+	c.count(&c.request, b, func(frame []byte) string {
+		kind := kmsg.NameForKey(int16(binary.BigEndian.Uint16(frame)))
+		c.kinds[[4]byte(frame[4:])] = kind
+		c.meter.requests++
+		return kind
+	})
+	return c.Conn.Write(b)
+}
+
+func (c *meteredConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	c.count(&c.answer, b[:n], func(frame []byte) string {
+		defer delete(c.kinds, [4]byte(frame))
+		return c.kinds[[4]byte(frame)]
+	})
+	return n, err
+}
+
+// count appends b to the incomplete frame of one direction, and counts each frame that is then complete.
+func (c *meteredConn) count(incomplete *[]byte, b []byte, kindOf func(frame []byte) string) {
+	c.meter.mu.Lock()
+	defer c.meter.mu.Unlock()
+	rest := append(*incomplete, b...)
+	for len(rest) >= 4 {
+		size := 4 + int(binary.BigEndian.Uint32(rest))
+		if len(rest) < size {
+			break
 		}
-		frame := append(size, make([]byte, binary.BigEndian.Uint32(size))...)
-		if _, err := io.ReadFull(from, frame[4:]); err != nil {
-			return
-		}
-		m.mu.Lock()
-		m.bytes[fmt.Sprint(kindOf(frame[4:]))] += len(frame)
-		m.requests += requests
-		m.mu.Unlock()
-		if _, err := to.Write(frame); err != nil {
-			return
-		}
+		c.meter.bytes[kindOf(rest[4:size])] += size
+		rest = rest[size:]
 	}
+	*incomplete = rest
 }
 
 // take returns the counts since its last call.
@@ -130,7 +124,7 @@ func startMeteredKafka(t *testing.T, release kafkatest.Release, names ...string)
 		addr := kafkatest.Address(t)
 		meters = append(meters, startMeter(t, name, addr))
 		listeners += fmt.Sprintf(",M%d://%s", i, addr)
-		advertised += fmt.Sprintf(",M%d://%s", i, meters[i].listener.Addr())
+		advertised += fmt.Sprintf(",M%d://%s", i, meters[i].proxy.Addr())
 		protocols += fmt.Sprintf(",M%d:PLAINTEXT", i)
 	}
 	err := release.LayOut(dir, 1, fmt.Sprintf(`process.roles=broker,controller
@@ -178,10 +172,10 @@ func TestTrafficBesideJava(t *testing.T) {
 	}
 	for i, commits := range []bool{true, false} {
 		runUntilCleanup(t, append(release.Java("org.apache.kafka.tools.consumer.ConsoleConsumer"),
-			"--bootstrap-server", meters[1+i].listener.Addr().String(), "--include", "t-.*", "--group", fmt.Sprint("java-", i),
+			"--bootstrap-server", meters[1+i].proxy.Addr(), "--include", "t-.*", "--group", fmt.Sprint("java-", i),
 			"--isolation-level", "read_committed", "--consumer-property", fmt.Sprint("enable.auto.commit=", commits))...)
 	}
-	c := startCluster(t, &aKafka{brokers: []string{meters[0].listener.Addr().String()}}, 1, "/t-.*/", nil)
+	c := startCluster(t, &aKafka{brokers: []string{meters[0].proxy.Addr()}}, 1, "/t-.*/", nil)
 	for _, m := range meters {
 		awaitJVM(t, m.name+" to fetch", func() bool { bytes, _ := m.take(); return bytes["Fetch"] > 0 })
 	}
