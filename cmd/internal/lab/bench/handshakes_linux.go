@@ -110,22 +110,36 @@ func (b *bench) crowdWalls(s *Scenario, server string) (walls, error) {
 	return w, nil
 }
 
+// startCrowdRun starts nodes, and the load for their earlier clients. The caller must close the result.
+func (b *bench) startCrowdRun(ctx context.Context, s *Scenario, server string, w walls) (*crowdRun, error) {
+	nodes, err := b.startTidewire(ctx, b.keysOf(s), w)
+	if err != nil {
+		return nil, err
+	}
+	load, err := newLoad(1)
+	if err != nil {
+		nodes.close()
+		return nil, err
+	}
+	return &crowdRun{measurement: &measurement{b: b, s: s, server: server, sys: nodes, load: load}, nodes: nodes, walls: w}, nil
+}
+
+// close ends what startCrowdRun has started.
+func (r *crowdRun) close() {
+	_ = r.load.Close()
+	r.nodes.close()
+}
+
 func (b *bench) handshakes(ctx context.Context, s *Scenario, server string) (map[string]map[string]float64, error) {
 	w, err := b.crowdWalls(s, server)
 	if err != nil {
 		return nil, err
 	}
-	nodes, err := b.startTidewire(ctx, b.keysOf(s), w)
+	r, err := b.startCrowdRun(ctx, s, server, w)
 	if err != nil {
 		return nil, err
 	}
-	defer nodes.close()
-	load, err := newLoad(1)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = load.Close() }()
-	r := &crowdRun{measurement: &measurement{b: b, s: s, server: server, sys: nodes, load: load}, nodes: nodes, walls: w}
+	defer r.close()
 	if s.certificate == keyRSA4096 { // On a slow core, these signatures alone take most of crowdLimit.
 		r.limit = crowdLimit * 3 / 2
 	}
@@ -133,10 +147,10 @@ func (b *bench) handshakes(ctx context.Context, s *Scenario, server string) (map
 	if err := r.measureUsual(ctx, v); err != nil {
 		return nil, err
 	}
-	b.prof.start(b, s.Name+"-"+server, nodes.cluster.List[0].Admin, resumeEvery+b.o.Duration)
+	b.prof.start(b, s.Name+"-"+server, r.nodes.cluster.List[0].Admin, resumeEvery+b.o.Duration)
 	defer b.prof.wait()
 	if err := r.measureCrowd(ctx, v); err != nil {
-		return nil, errors.Join(err, nodes.died())
+		return nil, errors.Join(err, r.nodes.died())
 	}
 	if v["closed"] == 0 { // Otherwise the records of the closed clients never come.
 		err = r.drain(ctx, v, int64(r.sent)*bystanders)

@@ -42,22 +42,17 @@ func (b *bench) slowLists(ctx context.Context, s *Scenario, server string) (map[
 	w.alsoExposed = list.topic
 	// With the other crowds' short cache, the slow clients would lose their place in it, and the older build would drop them.
 	w.env = slices.DeleteFunc(w.env, func(v string) bool { return v == crowdCacheTTL })
-	nodes, err := b.startTidewire(ctx, b.keysOf(s), w)
+	r, err := b.startCrowdRun(ctx, s, server, w)
 	if err != nil {
 		return nil, err
 	}
-	defer nodes.close()
-	load, err := newLoad(1)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = load.Close() }()
+	defer r.close()
 	fast, err := newLoad(1)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = fast.Close() }()
-	everything := nodes.client(0, "/"+list.topic+"/*")
+	everything := r.nodes.client(0, "/"+list.topic+"/*")
 	everything.token, everything.several = w.tokens(list.topic)(), true
 	if err := fast.open(ctx, []client{everything}); err != nil {
 		return nil, err
@@ -67,24 +62,23 @@ func (b *bench) slowLists(ctx context.Context, s *Scenario, server string) (map[
 	changed := make(chan error, 1)
 	go func() { changed <- b.changeList(changing, list) }()
 	v := map[string]float64{}
-	r := &crowdRun{measurement: &measurement{b: b, s: s, server: server, sys: nodes, load: load}, nodes: nodes, walls: w}
 	r.wants = crowdOrder{Topic: list.topic, ReadsListSlowly: true}
 	r.stay = func(ctx context.Context) error { return r.measureFastClient(ctx, v, fast) }
 	err = r.measureUsual(ctx, v)
 	if err == nil {
-		b.prof.start(b, s.Name+"-"+server, nodes.cluster.List[0].Admin, resumeEvery+b.o.Duration)
+		b.prof.start(b, s.Name+"-"+server, r.nodes.cluster.List[0].Admin, resumeEvery+b.o.Duration)
 		err = r.measureCrowd(ctx, v)
 		b.prof.wait()
 	}
 	stop()
 	if err := errors.Join(err, <-changed); err != nil {
-		return nil, errors.Join(err, nodes.died())
+		return nil, errors.Join(err, r.nodes.died())
 	}
 	v["closed"] += float64(fast.counters().closed)
 	delete(v, "back_ratio") // Most of the CPU time is from after the lists had begun.
 	delete(v, "client_cpu_ms")
 	delete(v, "other_resume_s") // It came from the cache.
-	if load.counters().closed == 0 {
+	if r.load.counters().closed == 0 {
 		err = r.drain(ctx, v, int64(r.sent)*bystanders)
 	}
 	return map[string]map[string]float64{server: v}, err
