@@ -1,4 +1,4 @@
-# Everything a developer runs. Each target says in its line what it does; `make help` lists them.
+# Everything a developer runs. Each target says in its line what it does; `make help ALL=1` lists them.
 
 GO ?= go
 # Programs, tests and the programs that tests build are compiled in one way, so nothing is compiled twice; a clone in another folder
@@ -19,8 +19,18 @@ test e2e real race benchtests oldkafkas blindfuzz: GOFLAGS += -ldflags=-w
 
 .PHONY: help build run test test-all lint fuzz bench microbench clean
 
-help: ## this list
-	@grep -hE '^[a-z0-9]+:.*## ' $(MAKEFILE_LIST) | sed 's/:.*## /\t/'
+# CONTRIBUTING.md opens with the same targets.
+EVERYDAY = run build test e2e lint js page test-all
+DESCRIBE = sed 's/:.*\#\# /\t/' | expand -t 14
+
+help: ## the targets that a contributor needs (ALL=1 adds the others)
+	@for target in $(EVERYDAY); do grep -hE "^$$target:.*## " $(MAKEFILE_LIST); done | $(DESCRIBE)
+	@echo
+ifdef ALL
+	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | grep -v $(EVERYDAY:%=-e ^%:) | $(DESCRIBE)
+else
+	@echo "make help ALL=1 adds the targets for longer tests, measurements and releases."
+endif
 
 build: ## the binaries, into ./bin
 	CGO_ENABLED=0 $(GO) build -trimpath -o bin/ ./cmd/tidewire ./cmd/tidectl ./cmd/tidewire-demo
