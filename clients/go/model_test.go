@@ -22,6 +22,7 @@ import (
 
 // TestModel makes requests and holds a key in virtual time, while the login, the quota and the connections change.
 // A seed fixes the steps, but not the order of goroutines or the client's jitter.
+// TIDEWIRE_TEST_GO_SEEDS selects a seed or a range, such as 7 or 1-500.
 func TestModel(t *testing.T) {
 	from, to, _ := strings.Cut(cmp.Or(os.Getenv("TIDEWIRE_TEST_GO_SEEDS"), "1-20"), "-")
 	first, badFirst := strconv.ParseUint(from, 10, 32)

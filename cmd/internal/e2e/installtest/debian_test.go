@@ -32,7 +32,8 @@ type machine struct {
 
 // The package works as its users need it, on a new Debian with a real Kafka. The test installs it,
 // starts it too early, follows the comments in its file of settings, lets a client publish and
-// subscribe, installs it again and removes it.
+// subscribe, installs it again and removes it. It runs only with TIDEWIRE_TEST_DEPLOY=package, and
+// needs root and mmdebstrap.
 func TestDebianPackage(t *testing.T) {
 	m := boot(t)
 	k := kafkatest.Start(t, kafkatest.Options{Version: "4"})

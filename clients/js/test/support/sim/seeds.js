@@ -1,5 +1,5 @@
-// This file runs a model with many seeds. TIDEWIRE_TEST_SEEDS=7,100-200 selects them, and TIDEWIRE_TEST_TRACE=1 prints
-// all that happens.
+// This file runs a model with many seeds (see ../../models.md). TIDEWIRE_TEST_SEEDS=7,100-200 selects them, and
+// TIDEWIRE_TEST_TRACE=1 prints all that happens.
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
