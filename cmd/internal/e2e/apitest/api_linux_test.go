@@ -12,7 +12,9 @@ import (
 	"testing"
 )
 
-var release = flag.String("release", "", "first write the list of the release in this `directory` to testdata")
+var release = flag.String("release", "", "first add the facts of the release in this `directory` to "+releasedFile)
+
+const releasedFile = "testdata/released.txt"
 
 // broken returns the facts of a release that are no longer true, each with what is true instead.
 func broken(released []string, objects map[string]types.Object) (out []string) {
@@ -73,16 +75,14 @@ func factsOf(t *testing.T, dir string) []string {
 
 func TestReleasedNames(t *testing.T) {
 	if *release != "" {
-		file := filepath.Join("testdata", filepath.Base(*release)+".txt")
-		if err := os.WriteFile(file, []byte(strings.Join(factsOf(t, *release), "\n")+"\n"), 0o644); err != nil {
+		facts := append(releasedFacts(t), factsOf(t, *release)...)
+		slices.Sort(facts)
+		if err := os.WriteFile(releasedFile, []byte(strings.Join(slices.Compact(facts), "\n")+"\n"), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
-	objects := load(t, "../../../..")
-	for file, facts := range releasedFacts(t) {
-		for _, b := range broken(facts, objects) {
-			t.Errorf("programs may rely on this line of %s:\n\twas: %s", file, b)
-		}
+	for _, b := range broken(releasedFacts(t), load(t, "../../../..")) {
+		t.Errorf("programs may rely on this line of %s:\n\twas: %s", releasedFile, b)
 	}
 }
 
@@ -96,10 +96,8 @@ func TestNoNewImportablePackage(t *testing.T) {
 	for name := range load(t, "../../../..") {
 		added[packageOf(name)] = true
 	}
-	for _, facts := range releasedFacts(t) {
-		for _, fact := range facts {
-			delete(added, packageOf(fact))
-		}
+	for _, fact := range releasedFacts(t) {
+		delete(added, packageOf(fact))
 	}
 	for path := range added {
 		if !strings.HasPrefix(path, "clients/") {
@@ -108,22 +106,14 @@ func TestNoNewImportablePackage(t *testing.T) {
 	}
 }
 
-// releasedFacts returns the lines of each list in testdata, by the name of its file.
-func releasedFacts(t *testing.T) map[string][]string {
+// releasedFacts returns the facts of all releases.
+func releasedFacts(t *testing.T) []string {
 	t.Helper()
-	files, err := filepath.Glob("testdata/*.txt")
-	if err != nil || len(files) == 0 {
-		t.Fatal("no lists in testdata: ", err)
+	list, err := os.ReadFile(releasedFile)
+	if err != nil {
+		t.Fatal(err)
 	}
-	facts := map[string][]string{}
-	for _, file := range files {
-		list, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		facts[file] = strings.Split(strings.TrimSpace(string(list)), "\n")
-	}
-	return facts
+	return strings.Split(strings.TrimSpace(string(list)), "\n")
 }
 
 // writeModule returns the directory of a module with the package a, and the internal package moved.

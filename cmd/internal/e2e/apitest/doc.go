@@ -1,8 +1,12 @@
 // Package apitest checks that Go programs that import the packages of a release still compile, and
 // that the server gets no new importable package.
 //
-// Each file in testdata lists the exported API of a release, one fact in a line. To add the list of
-// a new release, unpack it into a directory that is named after its commit, and run:
+// testdata/released.txt lists the exported API of the releases from 0.3.0 to 0.7.0, one fact in a
+// line. Lines are only ever added. After each release, add its facts from the repository's root:
 //
-//	go test ./cmd/internal/e2e/apitest -run TestReleasedNames -release /path/to/COMMIT
+//	source=$(mktemp -d)
+//	git archive COMMIT | tar -x -C "$source"
+//	go test ./cmd/internal/e2e/apitest -count 1 -run TestReleasedNames -release "$source"
+//
+// Then name the release above, check that git diff removes no line of the list, and commit both files.
 package apitest
