@@ -39,22 +39,7 @@ func (m *CountMetrics) Undecoded(string)               { m.Undecodable.Add(1) }
 
 var Orders0 = bridge.TopicPartition{Topic: "orders", Partition: 0}
 
-var ledgerTP = bridge.TopicPartition{Topic: "t", Partition: 3}
-
 func At(e bridge.Epoch, s bridge.Seqno) bridge.Position { return bridge.Position{Epoch: e, Seqno: s} }
-
-// LedgerBytes is the snapshot of one ledger.
-func LedgerBytes(l *ledger.Ledger) []byte {
-	return ledger.EncodeSnapshot(map[bridge.TopicPartition]*ledger.Ledger{ledgerTP: l}, nil)
-}
-
-func Restored(t interface{ Fatalf(string, ...any) }, b []byte) *ledger.Ledger {
-	ledgers, _, _, err := ledger.DecodeSnapshot(b)
-	if err != nil {
-		t.Fatalf("restore: %v", err)
-	}
-	return ledgers[ledgerTP]
-}
 
 // MidRecord returns a record with the headers of a publish.
 func MidRecord(o bridge.Offset, user, mid string) bridge.Record {

@@ -69,17 +69,6 @@ func New(o Options) (*Driver, error) {
 	return d, nil
 }
 
-// Run puts load on a cluster until the duration in the options is over or ctx ends. Then it waits
-// until the subscribers have everything that is in Kafka, and returns the history. If Kafka cannot
-// be read at the end, it returns an error with an incomplete history, in which Settled is false.
-func Run(ctx context.Context, o Options) (History, error) {
-	d, err := New(o)
-	if err != nil {
-		return History{}, err
-	}
-	return d.Run(ctx)
-}
-
 // Seed returns the seed of the random choices.
 func (d *Driver) Seed() uint64 { return d.o.Seed }
 
@@ -119,7 +108,10 @@ const subscribeTime = time.Minute
 // exposeTime is how long the nodes may refuse a topic that existed before the run.
 const exposeTime = 10 * time.Second
 
-// Run does what the function Run describes. Call it only once.
+// Run puts load on a cluster until the duration in the options is over or ctx ends. Then it waits
+// until the subscribers have everything that is in Kafka, and returns the history. If Kafka cannot
+// be read at the end, it returns an error with an incomplete history, in which Settled is false.
+// Call it only once.
 func (d *Driver) Run(ctx context.Context) (History, error) {
 	o := &d.o
 	before, err := d.prepare(ctx)

@@ -207,7 +207,11 @@ func notExposedIsSaid(t *testing.T, c *aCluster) {
 	} {
 		o := options(t, c, topic)
 		o.Create = false
-		if _, err := Run(t.Context(), o); err == nil || !strings.Contains(err.Error(), want) {
+		d, err := New(o)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := d.Run(t.Context()); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v", topic, err)
 		}
 	}
