@@ -24,12 +24,9 @@ import (
 // writer encodes a valid JSON text, without the schema id. A *mismatchError is the client's fault.
 type writer func(json []byte) ([]byte, error)
 
-// newWriter returns a writer whose errors are all *mismatchError: if a value fails once, it fails each
-// time, so clients must not repeat it.
-func newWriter(s bridge.Schema) (writer, error) { return newWriterOf(s, false) }
-
 // newWriterOf returns a writer for values or keys. For clients a key is text, so the type that it
-// represents is unknown.
+// represents is unknown. The writer's errors are all *mismatchError: if a value fails once, it fails
+// each time, so clients must not repeat it.
 func newWriterOf(s bridge.Schema, keys bool) (writer, error) {
 	write, err := contained(func() (writer, error) { return writerOf(s, keys) })
 	if err != nil {

@@ -22,6 +22,9 @@ import (
 	"github.com/tidewire/tidewire/bridge"
 )
 
+// newWriter returns a writer for values.
+func newWriter(s bridge.Schema) (writer, error) { return newWriterOf(s, false) }
+
 const purchase = `{"type":"record","name":"Purchase","namespace":"shop","fields":[
 	{"name":"id","type":"long"},{"name":"note","type":["null","string"],"default":null},{"name":"state","type":{"type":"enum","name":"State","symbols":["NEW","PAID"]},"default":"NEW"},
 	{"name":"price","type":{"type":"bytes","logicalType":"decimal","precision":6,"scale":2}},{"name":"at","type":["null",{"type":"long","logicalType":"timestamp-millis"}],"default":null},
