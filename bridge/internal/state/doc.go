@@ -47,7 +47,7 @@
 //   - A resync point says which resuming clients must get the whole state instead of the changes, because they
 //     may have missed a change that has no record, such as a key that retention has deleted. See resync.go.
 //   - A table is stale if it has lagged behind Kafka for longer than delete.retention.ms, usually a day, and so may
-//     have missed a tombstone. In this package, "stale" alone always means this. See stale.go.
+//     have missed a tombstone. In this package, "stale" alone always means this. See missed_tombstones.go.
 //   - A permission table is one on which rules depend. It is fresh while it lags behind Kafka by at most maxLag,
 //     30 seconds. Otherwise it is too stale for permissions, and lookups in it fail closed. That does not affect its
 //     lists, and discards nothing. See freshness.go.

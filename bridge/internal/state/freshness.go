@@ -12,7 +12,7 @@ import (
 )
 
 // An index that answers queries may still be too stale for permissions, long before it is stale in the sense of
-// stale.go. A build ends even if the ledgers lag, and an open transaction hides all later records, also from a node
+// missed_tombstones.go. A build ends even if the ledgers lag, and an open transaction hides all later records, also from a node
 // that has caught up. So a permission table polls Kafka for the end of its committed records, and measures how long the
 // indexes take to get there.
 

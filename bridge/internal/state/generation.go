@@ -34,7 +34,7 @@ type generation struct {
 	// once, in startServing.
 	buildDuration atomic.Int64
 	// stale means that the table lagged by more than delete.retention.ms at some time during this generation's load or
-	// build: see stale.go. The runner sets it in load, and builders set it in addCatchUpBatch.
+	// build: see missed_tombstones.go. The runner sets it in load, and builders set it in addCatchUpBatch.
 	stale atomic.Bool
 	// logStarts has each partition's log start offset, from the last offset bounds that the ledgers have reached. Keys
 	// whose records lie before it have expired. The runner writes it in expire.
