@@ -11,10 +11,11 @@ import (
 // A sub with since always needs an answer from Kafka. It waits for that in a goroutine of its own, so that the
 // session's other ops go on. Only those wait whose result depends on it.
 
-// maxPendingSubs is how many such subs a session may have under way. With more, its reader waits.
-const maxPendingSubs = 16
+// maxBackgroundSubs is how many such subs a session may have under way. With more, its reader waits.
+const maxBackgroundSubs = 16
 
-type pendingSub struct {
+// A backgroundSub is such a sub that has no answer yet.
+type backgroundSub struct {
 	subject string
 	cancel  context.CancelFunc
 	done    chan struct{}
@@ -22,13 +23,13 @@ type pendingSub struct {
 
 // subscribeInBackground carries out a sub that is allowed, and reports its result. Only the reader calls it.
 func (s *session) subscribeInBackground(op rights.Request) {
-	if len(s.pendingSubs) == maxPendingSubs {
-		<-s.pendingSubs[0].done
-		s.pendingSubs = slices.Delete(s.pendingSubs, 0, 1)
+	if len(s.backgroundSubs) == maxBackgroundSubs {
+		<-s.backgroundSubs[0].done
+		s.backgroundSubs = slices.Delete(s.backgroundSubs, 0, 1)
 	}
 	ctx, cancel := s.opContext(&op.Op)
 	done := make(chan struct{})
-	s.pendingSubs = append(s.pendingSubs, pendingSub{subject: op.Text, cancel: cancel, done: done})
+	s.backgroundSubs = append(s.backgroundSubs, backgroundSub{subject: op.Text, cancel: cancel, done: done})
 	go func() {
 		defer close(done)
 		defer cancel()
@@ -36,9 +37,9 @@ func (s *session) subscribeInBackground(op rights.Request) {
 	}()
 }
 
-// awaitPendingSubs waits for the subs that must precede an op: those of its subject, or all before a new token.
-func (s *session) awaitPendingSubs(op *protocol.Op) {
-	s.pendingSubs = slices.DeleteFunc(s.pendingSubs, func(p pendingSub) bool {
+// awaitBackgroundSubs waits for the subs that must precede an op: those of its subject, or all before a new token.
+func (s *session) awaitBackgroundSubs(op *protocol.Op) {
+	s.backgroundSubs = slices.DeleteFunc(s.backgroundSubs, func(p backgroundSub) bool {
 		if op.Kind == protocol.OpAuth || (op.Kind == protocol.OpSub || op.Kind == protocol.OpUnsub) && op.Text == p.subject {
 			<-p.done
 		}
@@ -51,9 +52,9 @@ func (s *session) awaitPendingSubs(op *protocol.Op) {
 	})
 }
 
-// cancelPendingSubs ends the subs that are under way, and waits for their goroutines.
-func (s *session) cancelPendingSubs() {
-	for _, p := range s.pendingSubs {
+// cancelBackgroundSubs ends the subs that are under way, and waits for their goroutines.
+func (s *session) cancelBackgroundSubs() {
+	for _, p := range s.backgroundSubs {
 		p.cancel()
 		<-p.done
 	}

@@ -125,7 +125,7 @@ func (r *currentReader) readAll(ctx context.Context, partition int32, list *brid
 			return errReplaced
 		}
 		for records := batch.Records; len(records) > 0; {
-			for r.frames = r.frames[:0]; len(records) > 0 && len(r.frames) < maxPending; records = records[1:] {
+			for r.frames = r.frames[:0]; len(records) > 0 && len(r.frames) < maxBuffered; records = records[1:] {
 				from := len(r.frames)
 				r.frames = r.svc.Encoder.AppendMsg(r.frames, tp, records[0].Record, records[0].Pos, bridge.Position{}, false)
 				if r.svc.Encoder.IsNull(r.frames[from:]) || r.filter != nil && !r.filter.Test(wsframe.Payload(r.frames[from:])) {

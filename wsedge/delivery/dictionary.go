@@ -12,21 +12,23 @@ import (
 
 // This file compresses records, and is the only one that decides what they may refer to.
 //
-// A client's decompressor keeps the texts of earlier compressed messages in its window (context
-// takeover, RFC 7692). Most records look like the one before them, so a record that refers to that
-// one needs few bytes. No connection needs a compressor for this: all clients whose last compressed
-// message was A get the same frame for B.
+// A client's decompressor keeps the texts of earlier compressed messages as its dictionary (context
+// takeover; RFC 7692 calls it the LZ77 sliding window). Most records look like the one before them, so a record that
+// refers to that one needs few bytes.
 //
-// Deflate has no checksum. If the window held another text than the node thinks, the client would
+// No connection needs a compressor for this: all clients whose last compressed message
+// was A get the same frame for B.
+//
+// Deflate has no checksum. If the dictionary held another text than the node thinks, the client would
 // get a wrong record without an error. Hence these rules:
 //
-//  1. A window is known by the hash of its last text, not by the record's name. The same record may
+//  1. A dictionary is known by the hash of its last text, not by the record's name. The same record may
 //     have another text after a reset or an eviction, or if its frame is converted again.
 //  2. A record refers to that text only, and only if the node finds it again with the same hash.
-//     Otherwise it is compressed alone, which is right for every window.
-//  3. The window changes when a compressed frame was sent or begun, in commit, like the cursor.
+//     Otherwise it is compressed alone, which is right for every dictionary.
+//  3. The dictionary changes when a compressed frame was sent or begun, in commit, like the cursor.
 //     Messages that are not compressed do not change it.
-type window struct {
+type dictionary struct {
 	contextTakeover bool // Set once: the client keeps its texts between messages
 	last            text // Guarded by Subscriber.mu
 }
@@ -62,22 +64,22 @@ func hashOf(text []byte) uint64 { return max(1, maphash.Bytes(hashSeed, text)) }
 
 // Deflate makes the node compress the client's records. keeps means that the client keeps the texts
 // of earlier messages. Call it before the first subscription.
-func (s *Subscriber) Deflate(keeps bool) { s.window = &window{contextTakeover: keeps} }
+func (s *Subscriber) Deflate(keeps bool) { s.dictionary = &dictionary{contextTakeover: keeps} }
 
 // Deflates reports whether the client takes compressed messages.
-func (s *Subscriber) Deflates() bool { return s.window != nil }
+func (s *Subscriber) Deflates() bool { return s.dictionary != nil }
 
 // deflates reports whether records of the subscription may be compressed.
-func (sub *Subscription) deflates() bool { return sub.s.window != nil && !sub.th.plain }
+func (sub *Subscription) deflates() bool { return sub.s.dictionary != nil && !sub.th.plain }
 
 // compress compresses the record of a piece that is about to be added, if that makes it shorter.
 func (f *flusher) compress(p *piece, at cache.Index) {
-	if !f.window.contextTakeover && len(p.buf) < minAlone || len(p.buf) == 0 || p.head != nil || p.tail != nil {
+	if !f.dictionary.contextTakeover && len(p.buf) < minAlone || len(p.buf) == 0 || p.head != nil || p.tail != nil {
 		return
 	}
 	key := frameKey{converter: p.c.sub.converter, log: p.c.log, at: at}
-	m, last := (*madeFrame)(nil), f.window.last
-	if f.window.contextTakeover && (last.log != nil || last.replayed != nil) {
+	m, last := (*madeFrame)(nil), f.dictionary.last
+	if f.dictionary.contextTakeover && (last.log != nil || last.replayed != nil) {
 		// A record has maxBases slots for the texts that it may refer to, and the first text in a
 		// slot stays. A client with another text in that slot gets the record compressed alone.
 		key.compression = compressedAfter + compression(last.hash%maxBases)
@@ -89,11 +91,11 @@ func (f *flusher) compress(p *piece, at cache.Index) {
 		key.compression = compressedAlone
 		m = f.compressed(key, p.buf, text{})
 	}
-	if m == nil || m.frame == nil || !f.window.contextTakeover && len(m.frame) >= len(p.buf) {
+	if m == nil || m.frame == nil || !f.dictionary.contextTakeover && len(m.frame) >= len(p.buf) {
 		return
 	}
 	p.buf, p.text = m.frame, m
-	f.window.last = m.text()
+	f.dictionary.last = m.text()
 }
 
 // compressed returns the record of a key compressed after a text, or alone if that has no hash. The
@@ -131,11 +133,11 @@ func (f *flusher) compressed(key frameKey, frame []byte, after text) *madeFrame 
 // to the one before it if that is sent in the same flush: nobody keeps the texts of replays for
 // longer.
 func (f *flusher) compressReplayed(p *piece) {
-	keeps := f.window.contextTakeover
+	keeps := f.dictionary.contextTakeover
 	if !keeps && len(p.buf) < minAlone || len(p.buf) == 0 || p.head != nil || p.tail != nil || !f.effort.allowed() {
 		return
 	}
-	text, base, most := wsframe.Payload(p.buf), f.window.last.replayed, len(p.buf)
+	text, base, most := wsframe.Payload(p.buf), f.dictionary.last.replayed, len(p.buf)
 	made := f.sh.svc.Deflated.Make(p.buf, base)
 	f.effort.spent(mono.Now(), len(p.buf)+len(base))
 	if keeps && base == nil {
@@ -146,12 +148,12 @@ func (f *flusher) compressReplayed(p *piece) {
 	}
 	p.buf, p.text = made, &madeFrame{hash: hashOf(text)}
 	if keeps {
-		f.window.last = p.text.text()
-		f.window.last.replayed = text
+		f.dictionary.last = p.text.text()
+		f.dictionary.last.replayed = text
 	}
 }
 
-// text returns the text in the window of a client that got the frame last.
+// text returns the text in the dictionary of a client that got the frame last.
 func (m *madeFrame) text() text {
 	return text{hash: m.hash, converter: m.key.converter, log: m.key.log, at: m.key.at}
 }

@@ -45,7 +45,7 @@ func TestWindows(t *testing.T) {
 			m := newFair(t, seed)
 			m.run()
 			for _, g := range m.guests {
-				if !g.unlike && !g.phase.isAborted() && g.Subscriber.window.contextTakeover {
+				if !g.unlike && !g.phase.isAborted() && g.Subscriber.dictionary.contextTakeover {
 					plain, packed = plain+g.twin.bytes, packed+g.bytes
 				}
 			}
@@ -350,7 +350,7 @@ func (m *fair) read(g *guest, b []byte) {
 			if text, err = io.ReadAll(flate.NewReaderDict(io.MultiReader(bytes.NewReader(text), strings.NewReader("\x00\x00\xff\xff\x01\x00\x00\xff\xff")), g.window)); err != nil {
 				m.t.Fatalf("after %q: %v", g.window, err)
 			}
-			if g.Subscriber.window.contextTakeover {
+			if g.Subscriber.dictionary.contextTakeover {
 				g.window = append(g.window, text...)
 				g.window = g.window[max(0, len(g.window)-32<<10):]
 			}
@@ -481,9 +481,9 @@ func TestCompressionsOfARecord(t *testing.T) {
 		if !ok {
 			t.Fatal("a record has gone")
 		}
-		f.window = window{contextTakeover: true, last: text{hash: hashOf(wsframe.Payload(before.Frame)), log: r.log, at: before.Index}}
+		f.dictionary = dictionary{contextTakeover: true, last: text{hash: hashOf(wsframe.Payload(before.Frame)), log: r.log, at: before.Index}}
 		p := piece{buf: newest.Frame, c: c}
-		if f.compress(&p, newest.Index); p.text == nil || f.window.last.at != newest.Index {
+		if f.compress(&p, newest.Index); p.text == nil || f.dictionary.last.at != newest.Index {
 			t.Fatalf("client %d gets a plain frame", i)
 		}
 		if p.text.base != 0 && p.text.base != hashOf(wsframe.Payload(before.Frame)) {

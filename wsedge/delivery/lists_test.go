@@ -304,7 +304,7 @@ func TestWaitingListIsFreed(t *testing.T) {
 		s := newRoom(t).client()
 		s.mu.Lock()
 		r := s.newReplay(&cursor{sub: &Subscription{state: true}}, start{list: listOf(1, 0)})
-		r.all.bytes = 2 * maxSessionPending
+		r.all.bytes = 2 * maxSessionBuffered
 		s.mu.Unlock()
 		list, ended := weak.Make(r.list), make(chan error)
 		go func() { ended <- r.replayState() }()

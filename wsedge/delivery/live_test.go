@@ -15,7 +15,7 @@ func TestLiveOmitsPartitionsThatWait(t *testing.T) {
 	s := r.client()
 	s.Hold()
 	sub := &Subscription{s: s, Text: "/t/*", waiting: 1}
-	replayed := &cursor{sub: sub, partition: 0, live: true, pos: bridge.Position{Epoch: 1, Seqno: 9}, replay: &replay{pending: []byte("x"), joined: true}}
+	replayed := &cursor{sub: sub, partition: 0, live: true, pos: bridge.Position{Epoch: 1, Seqno: 9}, replay: &replay{buffered: []byte("x"), joined: true}}
 	passes := &cursor{sub: sub, partition: 1, pos: bridge.Position{Epoch: 1, Seqno: 5}}
 	sub.cursors.Store(&[]*cursor{replayed, passes})
 	s.Lock()

@@ -15,7 +15,7 @@ import (
 func (c *cursor) idleAt() (done bridge.Position, idle bool) {
 	if r := c.replay; r != nil {
 		// A replay of a state does not scan the log, so it has no such position.
-		return r.reached, len(r.pending) == 0 && r.reached != bridge.Position{} && !c.sub.state && !c.sub.ended
+		return r.reached, len(r.buffered) == 0 && r.reached != bridge.Position{} && !c.sub.state && !c.sub.ended
 	}
 	// While the node drains, new subscriptions are not registered with a dispatcher (see Recall), so the
 	// dispatcher's position says nothing about them.

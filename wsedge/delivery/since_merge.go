@@ -161,7 +161,7 @@ func (m *keyMerge) send(page *historyCollector) error {
 func (m *keyMerge) waitSent(r *replay) error {
 	for {
 		m.s.mu.Lock()
-		isSent := len(r.pending) == 0
+		isSent := len(r.buffered) == 0
 		m.s.mu.Unlock()
 		if isSent {
 			return r.ctx.Err()

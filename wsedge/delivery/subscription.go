@@ -164,8 +164,8 @@ func (sub *Subscription) release() {
 		s.queue.forgetParked(c)
 		if r := c.replay; r != nil {
 			r.cancel()
-			// This does not call replay.sent, because a flush may be sending the pending bytes right now.
-			r.all.sent(len(r.pending))
+			// This does not call replay.sent, because a flush may be sending the buffered bytes right now.
+			r.all.sent(len(r.buffered))
 		}
 	}
 	if sub.staleAsOf != 0 {

@@ -44,10 +44,10 @@ func (f *flusher) wrap(p *piece, gap bool) bool {
 
 // addReplayed adds the frames that a replay has read for a cursor one by one, for clients that need
 // each converted or compressed. Subscriber.mu is held.
-func (f *flusher) addReplayed(c *cursor, pending []byte) {
-	for len(pending) > 0 && !f.over() {
-		n := wsframe.Len(pending)
-		p := piece{kind: pieceReplay, buf: pending[:n], raw: n, c: c, count: 1}
+func (f *flusher) addReplayed(c *cursor, buffered []byte) {
+	for len(buffered) > 0 && !f.over() {
+		n := wsframe.Len(buffered)
+		p := piece{kind: pieceReplay, buf: buffered[:n], raw: n, c: c, count: 1}
 		pos, gap := f.sh.svc.Encoder.Read(p.buf)
 		p.pos = pos
 		if form := c.sub.converter; form != nil && !gap && !form.Fits(p.buf) {
@@ -62,7 +62,7 @@ func (f *flusher) addReplayed(c *cursor, pending []byte) {
 			f.compressReplayed(&p)
 		}
 		f.add(p)
-		pending = pending[n:]
+		buffered = buffered[n:]
 	}
 }
 
