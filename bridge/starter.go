@@ -89,11 +89,11 @@ func (b *Bridge) readAnother(p *replica.Partition, m TopicMeta) bool {
 	return id != m.ID && !id.IsZero() && !m.ID.IsZero()
 }
 
-// errTopicStale: topic discovery has not noticed yet that a topic was created again.
-var errTopicStale = errors.New("the topic was created again, and this node still has its old description")
+// errTopicOutdated: topic discovery has not noticed yet that a topic was created again.
+var errTopicOutdated = errors.New("the topic was created again, and this node still has its old description")
 
 // current asks Kafka whether m still describes the topic with that name. If not it returns
-// errTopicStale.
+// errTopicOutdated.
 func (s *starter) current(ctx context.Context, name string, m TopicMeta) error {
 	ids := s.c.b.cfg.TopicIDs
 	if ids == nil || m.ID.IsZero() {
@@ -103,7 +103,7 @@ func (s *starter) current(ctx context.Context, name string, m TopicMeta) error {
 	defer cancel()
 	id, err := ids.TopicID(ctx, name)
 	if err == nil && !id.IsZero() && id != m.ID {
-		return errTopicStale
+		return errTopicOutdated
 	}
 	return err
 }

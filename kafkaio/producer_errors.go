@@ -30,9 +30,9 @@ func unanswered(err error) answer { return answer{code: noCode, err: err, ambigu
 type verdict uint8
 
 const (
-	verdictWritten verdict = iota
-	verdictRetry           // send the same batch again after a pause
-	verdictStaleID         // Kafka does not accept the producer id or the sequence number
+	verdictWritten    verdict = iota
+	verdictRetry              // send the same batch again after a pause
+	verdictRejectedID         // Kafka does not accept the producer id or the sequence number
 	// verdictRepeat: Kafka has had a batch with this sequence number, but no longer knows its
 	// offset.
 	verdictRepeat
@@ -56,7 +56,7 @@ func verdictOf(a answer) verdict {
 	switch kafka.Error(a.code) {
 	case kafka.OutOfOrderSequenceNumber, kafka.InvalidProducerEpoch, kafka.InvalidProducerIDMapping,
 		errUnknownProducerID, kafka.ProducerFenced:
-		return verdictStaleID
+		return verdictRejectedID
 	case errDuplicate:
 		return verdictRepeat
 	case kafka.MessageSizeTooLarge, kafka.RecordListTooLarge:

@@ -144,7 +144,7 @@ func (p *Producer) idFailed(err error) (refused bool) {
 	}
 	p.forbidden = err
 	for pt := range p.waiting {
-		if pt.gen == 0 && p.generation <= pt.staleGen {
+		if pt.gen == 0 && p.generation <= pt.retiredGen {
 			p.forbid(pt)
 		}
 	}
@@ -160,7 +160,7 @@ func (p *Producer) retryID() {
 	p.wanted = p.generation
 	for pt := range p.waiting {
 		if pt.gen == 0 && pt.queue.Len() > 0 {
-			p.wanted = max(p.wanted, pt.staleGen+1)
+			p.wanted = max(p.wanted, pt.retiredGen+1)
 		}
 	}
 }
@@ -171,7 +171,7 @@ func (p *Producer) idArrived(id recordbatch.ProducerID) {
 	p.current, p.idErr = id, nil
 	p.generation++
 	for pt := range p.waiting {
-		if pt.gen == 0 && p.generation > pt.staleGen && pt.failures == 0 {
+		if pt.gen == 0 && p.generation > pt.retiredGen && pt.failures == 0 {
 			pt.retryAt = time.Time{}
 			p.schedule(pt)
 		} else if pt.gen == 0 {

@@ -32,10 +32,10 @@ type partitionQueue struct {
 	failedAt string    // the leader that failed last; another leader is tried at once
 	lastErr  error     // for callers whose context ends
 
-	pid      recordbatch.ProducerID
-	gen      uint64 // the generation of pid; 0: the partition needs one
-	staleGen uint64 // do not use generations up to this one again here
-	sequence int32  // of the next batch
+	pid        recordbatch.ProducerID
+	gen        uint64 // the generation of pid; 0: the partition needs one
+	retiredGen uint64 // do not use generations up to this one again here
+	sequence   int32  // of the next batch
 
 	limit      int // size of a batch, found out after a refusal; 0: unknown
 	limitUntil time.Time
@@ -151,7 +151,7 @@ func (b *batch) encode(pid recordbatch.ProducerID) {
 
 // dropID makes the partition use a newer producer id for its next batch.
 func (pt *partitionQueue) dropID() {
-	pt.staleGen = max(pt.staleGen, pt.gen)
+	pt.retiredGen = max(pt.retiredGen, pt.gen)
 	pt.gen = 0
 }
 
@@ -168,12 +168,12 @@ func (p *Producer) schedule(pt *partitionQueue) {
 		return
 	}
 	if pt.gen == 0 { // it has no batch then: invariant 3
-		if p.generation <= pt.staleGen {
+		if p.generation <= pt.retiredGen {
 			if p.forbidden != nil {
 				p.forbid(pt)
 				return
 			}
-			p.needID(pt.staleGen + 1)
+			p.needID(pt.retiredGen + 1)
 			pt.retryAt = now.Add(time.Second) // the new id arrives sooner
 			p.wait(pt)
 			return
@@ -251,7 +251,7 @@ func (p *Producer) withdraw(pt *partitionQueue) {
 		return
 	case b.ambiguous:
 		pt.dropID()
-		p.needID(pt.staleGen + 1)
+		p.needID(pt.retiredGen + 1)
 	default:
 		pt.requeue(b.records)
 	}
@@ -301,7 +301,7 @@ func (p *Producer) handleAnswer(pt *partitionQueue, addr string, a answer) {
 		pt.batch = nil
 		pt.dropID()
 
-	case v == verdictStaleID, v == verdictRepeat:
+	case v == verdictRejectedID, v == verdictRepeat:
 		// The first attempt was refused, so nothing was written. The same records may be sent with
 		// a new id.
 		p.cfg.Log.Info().Stringer("partition", pt.tp).Err(a.err).Msg("the partition needs a new producer id")

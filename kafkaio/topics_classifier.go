@@ -16,7 +16,7 @@ import (
 //
 //  1. It is dropped only after an absence (topics_absent.go), and never while it is hidden.
 //  2. Its number of partitions never falls.
-//  3. A leader is replaced by one of an older epoch only after maxStale such answers.
+//  3. A leader is replaced by one of an older epoch only after maxOlderAnswers such answers.
 type topicClassifier struct {
 	expose, publish Selectors
 
@@ -39,21 +39,21 @@ const (
 	// maxMisses is after how many answers in a row without a topic it is reported as missing. One
 	// is not enough: a broker that has just started, or is behind, knows fewer topics.
 	maxMisses = 2
-	// maxStale is how many answers in a row with an older leader epoch are ignored. After that the
+	// maxOlderAnswers is how many answers in a row with an older leader epoch are ignored. After that the
 	// older epoch is accepted, because the cluster may have been restored from a backup. The
 	// answers come from all brokers in turn.
-	maxStale = 20
+	maxOlderAnswers = 20
 )
 
 // maxPartitions limits how many partitions of a topic are accepted.
 const maxPartitions = 1 << 17
 
 type leaderInfo struct {
-	addr  string // empty: no leader now
-	epoch int32
-	id    bridge.TopicID
-	stale int // answers in a row with an older epoch
-	// mayBeOutdated is as in wire.PartitionAnswer. An epoch that is too old delays a new leader by at most maxStale answers.
+	addr         string // empty: no leader now
+	epoch        int32
+	id           bridge.TopicID
+	olderAnswers int // answers in a row with an older epoch
+	// mayBeOutdated is as in wire.PartitionAnswer. An epoch that is too old delays a new leader by at most maxOlderAnswers answers.
 	mayBeOutdated bool
 }
 
@@ -106,8 +106,8 @@ func (c *topicClassifier) update(m wire.ClusterMeta, revealed map[string]int64, 
 		}
 		c.noteReappearance(a.Name, req.asked)
 		if a.Code == 0 || len(a.Partitions) > 0 {
-			hasStaleLeader := c.updateTopic(a, m.Brokers, revealed[a.Name])
-			summary.mayBeStale = summary.mayBeStale || hasStaleLeader
+			hasOlderLeader := c.updateTopic(a, m.Brokers, revealed[a.Name])
+			summary.contradictsEarlier = summary.contradictsEarlier || hasOlderLeader
 		}
 		if s, known := c.topics[a.Name]; known {
 			s.hidden, s.absence = a.Code == wire.TopicHidden, absence{}
@@ -116,7 +116,7 @@ func (c *topicClassifier) update(m wire.ClusterMeta, revealed map[string]int64, 
 	}
 	for name := range c.topics {
 		if !seen[name] && c.extendAbsence(name, req) {
-			summary.mayBeStale = true
+			summary.contradictsEarlier = true
 		}
 	}
 	c.rememberAnswer(m, req.asked)
@@ -128,7 +128,7 @@ func (c *topicClassifier) wanted(a wire.TopicAnswer) bool {
 }
 
 // updateTopic updates one topic, and reports whether it has ignored a leader of an older epoch.
-func (c *topicClassifier) updateTopic(a wire.TopicAnswer, brokers map[int32]string, hiddenUntil int64) (hasStaleLeader bool) {
+func (c *topicClassifier) updateTopic(a wire.TopicAnswer, brokers map[int32]string, hiddenUntil int64) (hasOlderLeader bool) {
 	s, known := c.topics[a.Name]
 	if known && s.id != a.ID {
 		c.forgetLeaders(a.Name, s.partitions)
@@ -148,14 +148,14 @@ func (c *topicClassifier) updateTopic(a wire.TopicAnswer, brokers map[int32]stri
 		l := leaderInfo{addr: brokers[p.Leader], epoch: p.Epoch, id: a.ID, mayBeOutdated: p.MayBeOutdated}
 		old, had := c.leaders[tp]
 		isOlder := p.Epoch < old.epoch && (p.Epoch >= 0 || l.addr == "") // A leader may come without an epoch.
-		if had && old.id == a.ID && isOlder && old.stale < maxStale {
-			old.stale++
-			l, hasStaleLeader = old, true
+		if had && old.id == a.ID && isOlder && old.olderAnswers < maxOlderAnswers {
+			old.olderAnswers++
+			l, hasOlderLeader = old, true
 		}
 		c.leaders[tp] = l
 	}
 	c.topics[a.Name] = s
-	return hasStaleLeader
+	return hasOlderLeader
 }
 
 // snapshot returns the known topics, in a new map.

@@ -71,7 +71,7 @@ func TestTopicsOfABrokerThatLags(t *testing.T) {
 			if e := ask(false); e != 5 || asked != 0 {
 				t.Errorf("epoch %d of broker %d: sent back to a former leader", e, asked)
 			}
-			for i := range 3 * maxStale {
+			for i := range 3 * maxOlderAnswers {
 				if e := ask(true); e != 5 {
 					t.Fatalf("refresh %d: sent back to a former leader", i)
 				}
@@ -79,7 +79,7 @@ func TestTopicsOfABrokerThatLags(t *testing.T) {
 			// If all brokers name the old leader, the cluster was restored from a backup.
 			leaders, epochs = [2]int32{0, 0}, [2]int32{4, 4}
 			for i := 0; ask(true) != 4; i++ {
-				if i > maxStale {
+				if i > maxOlderAnswers {
 					t.Fatal("what all brokers say is not believed")
 				}
 			}

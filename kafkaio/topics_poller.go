@@ -54,7 +54,7 @@ type metadataHandler func(ctx context.Context, conn *wire.Conn, m wire.ClusterMe
 // answerSummary is what the poller must know of an answer to plan the next request.
 type answerSummary struct {
 	brokers, partitions int
-	mayBeStale          bool // the answer contradicts earlier ones
+	contradictsEarlier  bool // the answer contradicts earlier ones
 }
 
 const (
@@ -273,12 +273,12 @@ func (p *metadataPoller) logMissingFeatures() {
 }
 
 // rotateBroker closes the connection so that another broker is asked, if there is one. It does so if
-// the last answer may be stale, and also from time to time: a partitioned broker continues to return
+// the last answer contradicts earlier ones, and also from time to time: a partitioned broker continues to return
 // outdated metadata, and may be the former leader that we would read from without end. The regular
 // change is postponed while callers wait for an answer.
 func (p *metadataPoller) rotateBroker(awaited bool) {
 	isDue := !awaited && time.Since(p.dialled) > askOneFor
-	if (p.last.mayBeStale || isDue) && p.last.brokers > 1 {
+	if (p.last.contradictsEarlier || isDue) && p.last.brokers > 1 {
 		p.disconnect()
 	}
 }

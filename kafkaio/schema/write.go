@@ -69,11 +69,11 @@ const (
 type newest struct {
 	// mu is held during a request to the registry, so that publishes to the topic wait for the same
 	// answer.
-	mu     sync.Mutex
-	asked  time.Time // when the last request to the registry started
-	since  time.Time // when that request ended
-	failed error     // why no schema is known
-	stale  bool      // the newest schema cannot be used, and this was logged
+	mu        sync.Mutex
+	asked     time.Time // when the last request to the registry started
+	since     time.Time // when that request ended
+	failed    error     // why no schema is known
+	hasWarned bool      // whether it was logged that the newest schema cannot be used
 	codec
 }
 
@@ -218,16 +218,16 @@ func (r *Registry) newestOf(ctx context.Context, subject string, after time.Time
 	n.since, n.failed = time.Now(), nil
 	switch {
 	case err != nil && n.write == nil:
-		if n.failed = noWriter(subject, err); !n.stale {
-			n.stale = true
+		if n.failed = noWriter(subject, err); !n.hasWarned {
+			n.hasWarned = true
 			r.log.Warn().Err(err).Str("subject", subject).Msg("cannot publish to this topic: it has no schema to encode records with")
 		}
-	case err != nil && !n.stale: // the last known schema is better than none
-		n.stale = true
+	case err != nil && !n.hasWarned: // the last known schema is better than none
+		n.hasWarned = true
 		r.log.Warn().Err(err).Str("subject", subject).Uint32("schema", n.id).
 			Msg("cannot use the newest schema: publishes are encoded with the previous one")
-	case err == nil && n.stale:
-		n.stale = false
+	case err == nil && n.hasWarned:
+		n.hasWarned = false
 		r.log.Info().Str("subject", subject).Uint32("schema", n.id).Msg("publishes are encoded with the newest schema again")
 	}
 	if n.failed != nil {
@@ -238,7 +238,7 @@ func (r *Registry) newestOf(ctx context.Context, subject string, after time.Time
 
 // current returns the schema for newestOf. mu is held.
 func (n *newest) current(after time.Time) (codec, error) {
-	if n.stale && !after.IsZero() {
+	if n.hasWarned && !after.IsZero() {
 		return codec{}, errors.New("the value does not match the known schema, and the registry cannot be asked for a newer one")
 	}
 	return n.codec, nil

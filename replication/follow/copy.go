@@ -56,7 +56,7 @@ func (s *Source) Cache(r *peerpb.CacheRequest, out grpc.ServerStreamingServer[pe
 func (f *Follower) Cached(ctx context.Context, tp bridge.TopicPartition, to bridge.Position, emit func(bridge.CachedRun) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	// The followed voter's last state may be stale, because this process may have been paused.
+	// The followed voter's last state may be outdated, because this process may have been paused.
 	followed := f.source.Load()
 	for _, v := range f.cfg.Voters() {
 		if followed == nil || v.ID != followed.id {

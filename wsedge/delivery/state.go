@@ -162,7 +162,7 @@ func (st *start) startAfter(at bridge.Position) {
 }
 
 // seekState is Log.Seek for a subscription with state. It also fails if the cache has a gap after the position,
-// because only the index can then tell which of the client's records are stale.
+// because only the index can then tell which of the client's records are outdated.
 func seekState(l *cache.Log, at bridge.Position) (cache.Index, bool) {
 	if at.Epoch == 0 && at.Seqno > 0 {
 		// The cluster started to consume after this record, so the cache may lack the changes in between.

@@ -58,7 +58,7 @@ func (r *reconciliation) observe(key []byte, partition int32, offset bridge.Offs
 }
 
 // end finishes the scan: it queues the orphaned keys for deletion, and rewrites the local keys that were
-// missing or stale. heads has, for each partition, the position that the state had reached when the scan began.
+// missing or outdated. heads has, for each partition, the position that the state had reached when the scan began.
 func (r *reconciliation) end(heads []bridge.Position) {
 	k := r.local
 	k.anyKeys = r.anyKeys

@@ -96,7 +96,7 @@ func (s *search) fetchContext() (context.Context, context.CancelFunc) {
 func (s *search) fetchRange(n readRequest, after *summary) port.ReplayRange {
 	// Kafka also sends the records after the requested span, and they are kept for later searches. Records that
 	// the ledger has not consumed yet are left out, because the ledger would not notice if Kafka truncated
-	// them, and the cache would become stale.
+	// them, and the cache would become outdated.
 	r := port.ReplayRange{TP: s.current, From: n.from, To: -1, One: n.oneBatch, Impatient: true}
 	if s.partition != nil {
 		s.partition.View(func(l *ledger.Ledger) { r.To = max(n.next, l.Next()) })

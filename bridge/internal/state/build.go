@@ -82,7 +82,7 @@ func (g *generation) logRetry(err error) {
 //
 // An index that started empty is affected, because Kafka may have removed tombstones. So is a mapping's index, because
 // it cannot know which subjects the removed records had. Any other index has seen all deletions, or the table would
-// have been stale.
+// have lagged by more than delete.retention.ms.
 func (g *generation) markOffsetGaps(bounds *offsetBounds) (found bool) {
 	for i, p := range g.partitions {
 		if _, hasGaps := g.offsetGaps.Load(int32(i)); !hasGaps {
@@ -139,18 +139,19 @@ func (g *generation) catchUp(ctx context.Context, p *partition) error {
 	return ctx.Err()
 }
 
-// addCatchUpBatch indexes a batch that the ledger read before the partition was attached. If the table is stale and the
-// batch has offset gaps, a deletion may be missing, so it discards the state instead. fromKafka means that the batch
-// was fetched again, and that Kafka's log compaction may have removed records from it since.
+// addCatchUpBatch indexes a batch that the ledger read before the partition was attached. If the table has lagged by
+// more than delete.retention.ms and the batch has offset gaps, a deletion may be missing, so it discards the state
+// instead. fromKafka means that the batch was fetched again, and that Kafka's log compaction may have removed records
+// from it since.
 func (g *generation) addCatchUpBatch(ctx context.Context, p *partition, batch *rowfile.Batch, fromKafka bool) {
 	g.detectStall()
-	if g.isStale() {
-		g.stale.Store(true)
+	if g.exceedsDeleteRetention() {
+		g.mayHaveMissedTombstones.Store(true)
 	}
 	g.lastBatchAt.Store(new(time.Now()))
 	g.noteSkipped(batch)
-	if hasOffsetGaps(batch) && g.stale.Load() {
-		g.discardStale()
+	if hasOffsetGaps(batch) && g.mayHaveMissedTombstones.Load() {
+		g.discardAndRebuild()
 	}
 	if hasOffsetGaps(batch) && fromKafka {
 		g.offsetGaps.Store(batch.Partition, true)

@@ -46,10 +46,10 @@
 //     Most tables have one generation for as long as the node runs.
 //   - A resync point says which resuming clients must get the whole state instead of the changes, because they
 //     may have missed a change that has no record, such as a key that retention has deleted. See resync.go.
-//   - A table is stale if it has lagged behind Kafka for longer than delete.retention.ms, usually a day, and so may
-//     have missed a tombstone. In this package, "stale" alone always means this. See missed_tombstones.go.
+//   - A table is beyond delete retention if it has lagged behind Kafka for longer than delete.retention.ms, usually
+//     a day, and so may have missed a tombstone. See missed_tombstones.go.
 //   - A permission table is one on which rules depend. It is fresh while it lags behind Kafka by at most maxLag,
-//     30 seconds. Otherwise it is too stale for permissions, and lookups in it fail closed. That does not affect its
+//     30 seconds. Otherwise it is stale, and the rules' lookups in it fail closed. That does not affect its
 //     lists, and discards nothing. See freshness.go.
 //
 // # A table's phases
@@ -69,7 +69,7 @@
 //	cause                              call                     the next generation           connected readers
 //	the topic has gained partitions    cancel                   skips load, adds partitions   stay subscribed
 //	a ledger has jumped                interrupt                keeps what matches the log    subscribe again
-//	a stale table meets an offset gap  discardStale             starts from scratch           get the whole state
+//	a gap beyond delete retention      discardAndRebuild        starts from scratch           get the whole state
 //	a build evicted needed tombstones  rebuildIfTombstonesLost  starts from scratch           get the whole state
 //	a missed schema has arrived        rebuildIfSchemaArrived   starts from scratch           get the whole state
 //
@@ -98,8 +98,8 @@
 //     checkpoints lie in the ledgers' logs. Keys must also have been indexed with this node's settings, and rows
 //     stored with its decoding. TestFilesThatCannotBeUsed, TestIndexOfAVoterWithAnotherLog,
 //     TestMappingThatChanges.
-//  6. No index keeps a key whose tombstone Kafka may have removed before the node read it: a stale table that
-//     meets an offset gap starts again from scratch. TestDeletionThatNobodySaw.
+//  6. No index keeps a key whose tombstone Kafka may have removed before the node read it: a table that is beyond
+//     delete retention and meets an offset gap starts again from scratch. TestDeletionThatNobodySaw.
 //  7. A change that has no record opens the resync point, and the connected readers of the affected keys are told
 //     to subscribe again. The resync point opens before they can resume. Settings that merely differ between
 //     nodes only open it, and notify nobody. TestRetention, TestResyncPointOpensBeforeReadersAreNotified.
@@ -152,7 +152,7 @@
 //
 //	which topics   service, topics, topics_unknown_policy, reconcile; memory and quota: the memory limits
 //	generations    table, generation, validity; load, load_file, load_voter, load_chunks; build, backfill;
-//	               watch, stale, schemas
+//	               watch, missed_tombstones, schemas
 //	live records   tap, recent, index; packages keyindex and keytree: the data structures of an index
 //	disk store     write, save, store, manifest; package rowfile: the format on disk
 //	resumes        resync, invalidation, settings, revision

@@ -11,8 +11,8 @@ import (
 	"github.com/tidewire/tidewire/internal/mono"
 )
 
-// An index that answers queries may still be too stale for permissions, long before it is stale in the sense of
-// missed_tombstones.go. A build ends even if the ledgers lag, and an open transaction hides all later records, also from a node
+// An index that answers queries may still be stale, which means that it lags too far behind Kafka for
+// permissions. A build ends even if the ledgers lag, and an open transaction hides all later records, also from a node
 // that has caught up. So a permission table polls Kafka for the end of its committed records, and measures how long the
 // indexes take to get there.
 

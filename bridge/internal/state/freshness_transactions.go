@@ -25,12 +25,12 @@ type uncommittedRange struct {
 }
 
 // transactionTimeout limits the reading of transactions in one poll. It is short, so that a slow broker does not delay
-// the moment at which the table counts as too stale for permissions. The next poll continues where this one has
+// the moment at which the table counts as stale. The next poll continues where this one has
 // stopped.
 const transactionTimeout = time.Second
 
 // excludeUncommitted lowers the end offset of each partition to its last stable offset, if only uncommitted records lie
-// between the two. After an error the end offset stays, so the table may become too stale for permissions.
+// between the two. After an error the end offset stays, so the table may become stale.
 func (g *generation) excludeUncommitted(ends []port.Offset, ranges []uncommittedRange) {
 	reader, ok := g.svc.cfg.Offsets.(transactionReader)
 	if !ok {

@@ -33,9 +33,9 @@ type generation struct {
 	// buildDuration is the time.Duration from startedAt to the end of the build, and 0 until then. The runner writes it
 	// once, in startServing.
 	buildDuration atomic.Int64
-	// stale means that the table lagged by more than delete.retention.ms at some time during this generation's load or
-	// build: see missed_tombstones.go. The runner sets it in load, and builders set it in addCatchUpBatch.
-	stale atomic.Bool
+	// mayHaveMissedTombstones means that the table lagged by more than delete.retention.ms at some time during this
+	// generation's load or build. The runner sets it in load, and builders set it in addCatchUpBatch.
+	mayHaveMissedTombstones atomic.Bool
 	// logStarts has each partition's log start offset, from the last offset bounds that the ledgers have reached. Keys
 	// whose records lie before it have expired. The runner writes it in expire.
 	logStarts []atomic.Int64

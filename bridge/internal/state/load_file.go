@@ -51,7 +51,7 @@ func (g *generation) loadFile() error {
 			return err
 		}
 	}
-	if m.HasOffsetGaps && g.isStale() {
+	if m.HasOffsetGaps && g.exceedsDeleteRetention() {
 		return errors.New("it was not written for longer than delete.retention.ms")
 	}
 	return g.runBuilders(func(ctx context.Context, p *partition) error { return g.scanFile(ctx, p, f, m) })

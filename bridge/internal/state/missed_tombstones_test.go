@@ -21,7 +21,7 @@ func (s *shop) missDeletion(key string) {
 }
 
 // All nodes were down for a long time, and one loads its file before the cluster resumes consuming. It must still count
-// as stale when the offset gaps arrive, or it would keep the deleted key for ever.
+// as beyond delete retention when the offset gaps arrive, or it would keep the deleted key for ever.
 func TestStalenessThatShowsAfterTheStart(t *testing.T) {
 	// The cluster resumes either during the node's build or after it.
 	for _, later := range []time.Duration{0, time.Minute} {
@@ -118,7 +118,7 @@ func TestStateStartsAgainAfterAnUpgradeWithFields(t *testing.T) {
 	})
 }
 
-// The node is not yet stale when it starts, but becomes stale while it cannot reach Kafka.
+// The node is not yet beyond delete retention when it starts, but gets there while it cannot reach Kafka.
 func TestOutageThatContinuesAfterTheStart(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()
@@ -172,7 +172,7 @@ func TestOutageWithinTheFirstBuild(t *testing.T) {
 }
 
 // This is like the test above, but the node also gets a Raft snapshot during the outage. The new generation must not
-// reset the measurement of staleness.
+// reset the measurement of its lag.
 func TestOutageAndSnapshotWithinTheFirstBuild(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()

@@ -82,15 +82,15 @@ func (p *partition) Begin(l *ledger.Ledger, from port.Offset, raw, converted []p
 	return x != nil
 }
 
-// onLiveBatch does the work for a live batch that is needed only once for all indexes. It checks whether a stale table
-// has met an offset gap, tracks the schemas, and wakes the writer if enough records are buffered. p must be an attached
-// source partition.
+// onLiveBatch does the work for a live batch that is needed only once for all indexes. It checks whether an offset gap
+// may hide a missed tombstone, tracks the schemas, and wakes the writer if enough records are buffered. p must be an
+// attached source partition.
 func (p *partition) onLiveBatch(batch *rowfile.Batch) {
 	g := p.generation
 	if hasOffsetGaps(batch) {
 		g.detectStall()
-		if g.isStale() {
-			g.discardStale()
+		if g.exceedsDeleteRetention() {
+			g.discardAndRebuild()
 		}
 	}
 	g.trackSchemas(batch.Records, p.Finder())

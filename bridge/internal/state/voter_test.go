@@ -83,7 +83,7 @@ func TestEdgeAsksAgainAfterALongWait(t *testing.T) {
 	})
 }
 
-// A voter's clock is hours behind. Its edge node must not take the transferred indexes for stale and request them
+// A voter's clock is hours behind. Its edge node must not take the transferred indexes for too old and request them
 // again.
 func TestEdgeOfAVoterWithAnotherClock(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
@@ -108,7 +108,7 @@ func TestEdgeOfAVoterWithAnotherClock(t *testing.T) {
 }
 
 // A voter restarts with its clock set back by more than its downtime. The file's timestamps then lie in the future, and
-// the file must count as stale instead of new.
+// the file must count as too old instead of new.
 func TestStaleFileWithAClockThatWasSetBack(t *testing.T) {
 	inShop(t, func(t *testing.T, s *shop) {
 		s.threeOrders()

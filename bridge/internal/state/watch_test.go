@@ -134,7 +134,7 @@ func TestDeletionThatNobodySaw(t *testing.T) {
 				time.Sleep(away)
 				if away > s.deleteRetention {
 					s.compact()
-				} else { // An offset gap alone, without staleness, must not cause a rebuild.
+				} else { // An offset gap alone, without a long lag, must not cause a rebuild.
 					s.k.Do(func() { p := s.k.Part(Orders0); p.Records = append(p.Records[:3:3], p.Records[4]) })
 				}
 				if down == "the cluster" { // The node loads its file before the coordinator resumes consuming.
