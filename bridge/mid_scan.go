@@ -183,7 +183,7 @@ var errMidScanIncomplete = errors.New("more message ids must be read")
 // midsKnown marks an adopted partition as one whose ledger has its message ids again.
 func (c *coordinator) midsKnown(tp TopicPartition) {
 	c.mu.Lock()
-	c.role(tp).midsRestored = true
+	c.role(tp).hasScannedMids = true
 	c.mu.Unlock()
 	if p := c.b.replica.StartedPartition(tp); p != nil {
 		p.Wake() // publishes wait for it
@@ -199,5 +199,5 @@ func (c *coordinator) knowsMids(tp TopicPartition, led *ledger.Ledger) bool {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.role(tp).midsRestored
+	return c.role(tp).hasScannedMids
 }

@@ -67,7 +67,8 @@ func (n *Node) mayHaveOlderNodes() bool {
 	return n.hasOlderMember() || n.older.exist.Load() || n.hasOlderEdges()
 }
 
-// hasOlderEdges reports whether an older edge node follows this voter, or one that it reaches.
+// hasOlderEdges reports whether an edge node of an older release follows this voter, or follows any other voter that
+// this one can reach.
 func (n *Node) hasOlderEdges() bool {
 	return n.older.edges.Load() > 0 || slices.ContainsFunc(n.reachable(), func(id bridge.NodeID) bool {
 		v, _ := n.views.Get(id)

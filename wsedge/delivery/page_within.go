@@ -43,18 +43,20 @@ func (s *Subscriber) Continue(op *protocol.Op) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.subs.continuePages(op)
+	s.subs.inheritInvalidationNumber(op)
 }
 
-// rememberPages is called for a subscription that the client has ended, because its next sub may continue the pages.
-func (l *subscriptions) rememberPages(sub *Subscription) {
+// rememberInvalidationNumber is called for a subscription that the client has ended. If that had `within`, the next sub
+// may continue its pages, and must then know which invalidations have happened since these were loaded.
+func (l *subscriptions) rememberInvalidationNumber(sub *Subscription) {
 	if sub.pages != nil {
 		l.ended = &endedPagedSub{text: sub.Text, since: sub.pages.since}
 	}
 }
 
-// continuePages gives a sub what rememberPages has kept of its subject, and forgets that.
-func (l *subscriptions) continuePages(op *protocol.Op) {
+// inheritInvalidationNumber sets op.Since to the remembered number, if that is for the same subject. The number is
+// forgotten in any case, because only the very next sub with `continues` may use it.
+func (l *subscriptions) inheritInvalidationNumber(op *protocol.Op) {
 	if l.ended != nil && l.ended.text == op.Text {
 		op.Since = l.ended.since
 	}

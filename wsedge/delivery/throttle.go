@@ -111,7 +111,7 @@ func (s *Subscriber) throttle(now int64) bool {
 		return false
 	}
 	if s.pacer.peer.IsWorking() {
-		w.Obstructed(now)
+		w.NotePongsBlocked(now)
 	}
 	if s.pacer.throttle(now) {
 		s.svc.throttled.add(s)

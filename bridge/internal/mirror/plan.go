@@ -84,7 +84,8 @@ const heartbeatsTopic = "heartbeats"
 type Topic struct {
 	Name               string
 	PartitionsInMirror int
-	// IsEphemeral means that nodes write its records again, so that the mirror only needs its partitions.
+	// IsEphemeral is set for the topic of presence. After a failover the nodes write its keys again, so the mirror must
+	// have its partitions, but may lack its records.
 	IsEphemeral bool
 }
 

@@ -39,7 +39,8 @@ type Partition struct {
 	Samples []ledger.Sample
 	// Commit is the consumer group's commit in the mirror, or nil.
 	Commit *port.CommitOffset
-	// SkipsSurplus means that an operator has confirmed that only the mirroring tool has written to the mirror.
+	// SkipsSurplus is the operator's flag -skip-surplus, which says that only the mirroring tool has written to the
+	// mirror. Extra records there are then taken for duplicates, and the partition continues after them.
 	SkipsSurplus bool
 }
 

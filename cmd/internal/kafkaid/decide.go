@@ -13,7 +13,8 @@ type Binding struct {
 	ID string `json:"id"` // ID is Kafka's cluster id. It is empty while the node has none.
 	// Failover is when an operator last moved the cluster to another Kafka, in Unix milliseconds, or 0.
 	Failover uint64 `json:"failover,omitempty"`
-	// SkipsSurplus is what that operator chose. Release 0.6.0 drops it, which only causes duplicates.
+	// SkipsSurplus is whether that operator gave the flag -skip-surplus. Release 0.6.0 drops the field, which only
+	// causes duplicates.
 	SkipsSurplus bool `json:"skips_surplus,omitempty"`
 }
 

@@ -16,7 +16,8 @@ const (
 	// acceptedFor is how long after a success attempts may run in parallel. Otherwise they run one at a
 	// time, or the connections that a node opens together could lock an account by themselves.
 	acceptedFor = time.Second
-	// attemptStagger is how long an attempt delays those at other servers, because its own may hang.
+	// attemptStagger is how long a login waits for one that is under way at another server. It does not wait for the
+	// result, because that server may hang.
 	attemptStagger = 500 * time.Millisecond
 )
 
@@ -47,11 +48,11 @@ type credential struct {
 	backoff *backoff
 	id      fingerprint
 
-	refusals refusals
-	reason   error          // It is that of the last refusal.
-	running  map[string]int // It counts the attempts by server.
-	begun    time.Time      // The last attempt has begun then.
-	ended    chan struct{}  // It is closed and replaced when an attempt ends.
+	refusals    refusals
+	reason      error          // the error of the last refusal
+	running     map[string]int // the number of attempts under way, by server
+	lastBegunAt time.Time      // when the last attempt began
+	ended       chan struct{}  // closed and replaced when an attempt ends
 }
 
 func (b *backoff) of(id fingerprint) *credential {
@@ -96,11 +97,11 @@ func (c *credential) tryBegin(server string) (<-chan struct{}, error) {
 		return nil, fmt.Errorf("%w (%w, or until %s)", c.reason, ErrPaused, next.UTC().Format(time.RFC3339))
 	}
 	works := !c.refusals.isRefused() && now.Sub(c.refusals.acceptedAt) < acceptedFor
-	if !works && (c.running[server] > 0 || len(c.running) > 0 && now.Sub(c.begun) < attemptStagger) {
+	if !works && (c.running[server] > 0 || len(c.running) > 0 && now.Sub(c.lastBegunAt) < attemptStagger) {
 		return c.ended, nil
 	}
 	c.running[server]++
-	c.begun = now
+	c.lastBegunAt = now
 	return nil, nil
 }
 

@@ -44,8 +44,8 @@ func (p *pause) extend(s schedule, now time.Time) {
 	p.Until = now.Add(p.Length)
 }
 
-// maxRefusers limits how many servers are remembered.
-const maxRefusers = 1024
+// maxRefusingServers limits how many servers are remembered.
+const maxRefusingServers = 1024
 
 // refusals is what servers have answered to one credential. Its exported fields are stored.
 //
@@ -53,36 +53,36 @@ const maxRefusers = 1024
 // from one of them extends. So a faulty broker cannot keep a node from the healthy ones, and the
 // attempts with a wrong credential do not grow with the number of brokers.
 type refusals struct {
-	Servers   []string `json:"servers"` // Their last answer was a refusal.
-	Refusers  pause    `json:"refusers"`
-	Others    pause    `json:"others"`
-	Restarted bool     `json:"restarted"` // A restart has already ended a pause.
+	Servers      []string `json:"servers"`   // the servers whose last answer was a refusal
+	ServersPause pause    `json:"refusers"`  // the pause before the next attempt at one of Servers
+	OthersPause  pause    `json:"others"`    // the pause before the next attempt at any other server
+	Restarted    bool     `json:"restarted"` // whether a restart has already ended a pause
 
 	acceptedAt time.Time
 }
 
 // isRefused reports whether there was a refusal after the last success.
-func (r *refusals) isRefused() bool { return !r.Refusers.Since.IsZero() }
+func (r *refusals) isRefused() bool { return !r.ServersPause.Since.IsZero() }
 
 // next returns when server may be asked.
 func (r *refusals) next(server string) time.Time {
 	if slices.Contains(r.Servers, server) {
-		return r.Refusers.Until
+		return r.ServersPause.Until
 	}
-	return r.Others.Until
+	return r.OthersPause.Until
 }
 
 func (r *refusals) refuse(server string, s schedule, now time.Time) {
 	isFirst := !r.isRefused()
-	r.Refusers.extend(s, now)
+	r.ServersPause.extend(s, now)
 	if slices.Contains(r.Servers, server) {
 		return
 	}
-	r.Servers = append(r.Servers[max(0, len(r.Servers)+1-maxRefusers):], server)
+	r.Servers = append(r.Servers[max(0, len(r.Servers)+1-maxRefusingServers):], server)
 	// If a credential has worked so far, a single refusal may be the fault of the server.
 	if !isFirst || r.acceptedAt.IsZero() {
-		r.Others.extend(s, now)
-		r.Others.Until = now.Add(r.Others.Length * 3 / 4) // The next attempt should go to another server.
+		r.OthersPause.extend(s, now)
+		r.OthersPause.Until = now.Add(r.OthersPause.Length * 3 / 4) // The next attempt should go to another server.
 	}
 }
 
@@ -90,7 +90,7 @@ func (r *refusals) accept(server string, now time.Time) {
 	after := refusals{acceptedAt: now}
 	if !slices.Contains(r.Servers, server) {
 		// The credential is right, but the servers that have refused it may still be faulty.
-		after.Servers, after.Refusers.Until = r.Servers, earlier(r.Refusers.Until, now.Add(briefPauses.first))
+		after.Servers, after.ServersPause.Until = r.Servers, earlier(r.ServersPause.Until, now.Add(briefPauses.first))
 	}
 	*r = after
 }
@@ -98,7 +98,7 @@ func (r *refusals) accept(server string, now time.Time) {
 // restart ends the pause once, for an operator who has repaired the account or changed the password. A
 // restart loop gets no further attempts.
 func (r *refusals) restart(now time.Time) {
-	for _, p := range []*pause{&r.Refusers, &r.Others} {
+	for _, p := range []*pause{&r.ServersPause, &r.OthersPause} {
 		limit := now
 		if r.Restarted {
 			limit = now.Add(p.Length) // The clock may have been set back.

@@ -5,8 +5,8 @@ package flow
 //
 // A retransmission looks the same. So only repeated pauses count, and any other late pong shrinks the window again.
 type pauses struct {
-	usual   int64 // the length of a pause, while the client keeps making them; otherwise 0
-	endedAt int64 // of the last pause
+	typicalLength int64 // how long the client's repeated pauses last; 0 if it makes none
+	endedAt       int64 // when the last pause ended
 
 	// These describe the last silence, which was a pause if the pongs up to batchEnd follow at once.
 	silence  int64
@@ -26,7 +26,7 @@ func (p *pauses) length() int64 {
 	if p == nil {
 		return 0
 	}
-	return p.usual
+	return p.typicalLength
 }
 
 // notePause is called for each pong, before it changes the window. If the pong ends one of the client's usual pauses,
@@ -46,17 +46,17 @@ func (w *Window) notePause(acked, now int64) (size int64) {
 	if p == nil {
 		return 0
 	}
-	isRecent := now-p.endedAt <= 2*max(p.silence, p.usual)+pingInterval
+	isRecent := now-p.endedAt <= 2*max(p.silence, p.typicalLength)+pingInterval
 	if !isRecent {
-		p.usual = 0
+		p.typicalLength = 0
 	}
 	if p.batchEnd == 0 || acked < p.batchEnd || now-p.brokenAt > p.silence/batchFraction {
 		return 0
 	}
 	p.batchEnd, p.endedAt = 0, now
-	if !isRecent || p.usual == 0 && p.silence <= 2*w.target() {
+	if !isRecent || p.typicalLength == 0 && p.silence <= 2*w.target() {
 		return 0
 	}
-	p.usual = max(p.silence, p.usual*7/8)
+	p.typicalLength = max(p.silence, p.typicalLength*7/8)
 	return p.needed
 }

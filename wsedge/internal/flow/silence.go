@@ -11,7 +11,7 @@ package flow
 //   - Records that cannot be skipped then bypass the window, at the highest rate that the link has shown lately. Time
 //     that an idle link loses is never made up for them, while a slow link gets no more than the silence would have carried.
 //
-// If the caller knows why pongs cannot arrive, the connection continues at its last rate instead. See Obstructed.
+// If the caller knows why pongs cannot arrive, the connection continues at its last rate instead. See NotePongsBlocked.
 
 const (
 	// unresponsiveAfter is longer than most stalls of a link that loses packets.
@@ -126,22 +126,23 @@ func (w *Window) ShouldRetry(now int64) bool {
 func (w *Window) Received(n int, now int64) {
 	w.received += int64(n)
 	if w.received >= uploadBytes {
-		w.Obstructed(now)
+		w.NotePongsBlocked(now)
 	}
 }
 
-// Obstructed reports that pongs cannot arrive now, for a reason that says nothing about the downlink. While the caller
-// keeps reporting that, the connection continues at its last rate.
-func (w *Window) Obstructed(now int64) {
+// NotePongsBlocked records that pongs cannot arrive now, because the client is uploading or the session's reader is
+// busy with an op. That says nothing about the downlink, so the connection continues at its last rate while the caller
+// keeps calling this.
+func (w *Window) NotePongsBlocked(now int64) {
 	if w.Silence(now) >= w.target() {
-		w.obstructedAt = now
+		w.pongsBlockedAt = now
 	}
 }
 
-func (w *Window) isObstructed() bool { return w.obstructedAt > w.waitingSince }
+func (w *Window) arePongsBlocked() bool { return w.pongsBlockedAt > w.waitingSince }
 
-// sentWhileObstructed returns how many bytes the link is assumed to have carried since the last pong. The rate is a
-// little below the last one, so that an error in it builds no queue.
-func (w *Window) sentWhileObstructed() int64 {
-	return w.size * (w.obstructedAt - w.waitingSince) / w.target() * 7 / 8
+// sentWhilePongsBlocked returns how many bytes the link is assumed to have carried since the last pong. The
+// last rate was one window in each target delay. This takes 7/8 of it, so that an error in it builds no queue.
+func (w *Window) sentWhilePongsBlocked() int64 {
+	return w.size * (w.pongsBlockedAt - w.waitingSince) / w.target() * 7 / 8
 }

@@ -77,12 +77,12 @@ type Window struct {
 	bestRateAt int64
 	idleAt     int64 // when the link would have carried everything at that rate, in microseconds
 
-	pingedAt     int64
-	probedAt     int64
-	waitingSince int64 // the time of the last pong, or of the oldest unanswered ping if that is later
-	floorAt      int64 // from when the floor may be used again
-	obstructedAt int64 // when pongs were last known to be behind an upload or a slow op
-	received     int64 // bytes from the client since its last pong
+	pingedAt       int64
+	probedAt       int64
+	waitingSince   int64 // the time of the last pong, or of the oldest unanswered ping if that is later
+	floorAt        int64 // from when the floor may be used again
+	pongsBlockedAt int64 // when pongs were last known to wait behind the client's upload, or for a slow op to end
+	received       int64 // bytes from the client since its last pong
 
 	pauses *pauses // nil until pongs have been late
 	phase  phase
@@ -146,8 +146,8 @@ func (w *Window) limit(now int64) int64 {
 	switch {
 	case w.phase == starting && now-w.probedAt >= firstPongTimeout:
 		return math.MaxInt64
-	case w.isObstructed():
-		return w.size + w.sentWhileObstructed()
+	case w.arePongsBlocked():
+		return w.size + w.sentWhilePongsBlocked()
 	case w.phase == draining || w.isOverdue(now):
 		return 0
 	}
@@ -193,8 +193,8 @@ func (w *Window) AppendPing(dst []byte, now int64) []byte {
 		w.phase, w.probedAt = probing, now
 	}
 	p := payload{sent: w.sent, time: uint32(now)}
-	// A retry follows its records late, and during an obstruction most of them have arrived long ago.
-	if w.sent > w.pinged && !w.isObstructed() {
+	// A retry follows its records late, and while pongs are blocked most of them have arrived long ago.
+	if w.sent > w.pinged && !w.arePongsBlocked() {
 		p.inFlight = uint32(min(w.sent-w.acked, maxSize))
 	}
 	w.pingedBefore, w.pinged, w.pingedAt = w.pinged, w.sent, now
@@ -218,9 +218,9 @@ func (w *Window) Pong(text []byte, now int64) {
 	}
 	wasFull := w.isFull(now)
 	progress, silence := acked-w.acked, w.Silence(now)
-	wasObstructed := w.isObstructed() || now-delay <= w.obstructedAt
+	werePongsBlocked := w.arePongsBlocked() || now-delay <= w.pongsBlockedAt
 	var forPauses int64
-	if !wasObstructed {
+	if !werePongsBlocked {
 		forPauses = w.notePause(acked, now)
 	}
 	w.acked, w.waitingSince, w.received = acked, now, 0
@@ -236,7 +236,7 @@ func (w *Window) Pong(text []byte, now int64) {
 	// If the client answers only the last ping, the earlier ones have waited longer.
 	w.roundTrip = min(w.roundTrip, max(delay, silence))
 	switch {
-	case wasObstructed:
+	case werePongsBlocked:
 	case inFlight > 0:
 		w.measure(inFlight, delay, now, wasFull)
 	case progress > 0 && silence <= w.target(): // Only a retry was answered.
@@ -245,7 +245,7 @@ func (w *Window) Pong(text []byte, now int64) {
 		w.delay = silence
 	}
 	w.size = max(w.size, forPauses)
-	if progress > 0 && !wasObstructed {
+	if progress > 0 && !werePongsBlocked {
 		w.noteRate(max(inFlight, progress), delay, now)
 	}
 	w.idleAt = 0
