@@ -26,10 +26,11 @@ func (b *Bridge) Commits() []CommitOffset {
 		since := b.beganAt[p.Group]
 		b.mu.RUnlock()
 		p.View(func(l *ledger.Ledger) {
+			// The offsets of a ledger that has not moved yet would replace the translated ones in the mirror.
+			isInThisKafka := l.Started() && l.Failover() == b.failover()
 			// A commit of an adopted ledger means that it has its message ids again: a cluster that
 			// adopts this commit does not search for older ones.
-			// The offsets of a ledger that has not moved yet would replace the translated ones in the mirror.
-			if l.Started() && l.Failover() == b.failover() && (!l.Adopted() || c != nil && c.knowsMids(p.TP, l)) {
+			if isInThisKafka && (!l.Adopted() || c != nil && c.knowsMids(p.TP, l)) {
 				out = append(out, CommitOffset{TP: p.TP, Offset: l.Next(), Metadata: l.Metadata(since)})
 			}
 		})

@@ -247,7 +247,9 @@ func (c *topicClassifier) appeared(m wire.ClusterMeta) []string {
 	var names []string
 	for _, a := range m.Topics {
 		_, known := c.topics[a.Name]
-		if !known && c.lastCodes[a.Name] != wire.TopicMissing && c.wanted(a) && (a.Code == 0 || len(a.Partitions) > 0) {
+		isNew := !known && c.lastCodes[a.Name] != wire.TopicMissing
+		exists := a.Code == 0 || len(a.Partitions) > 0
+		if isNew && c.wanted(a) && exists {
 			names = append(names, a.Name)
 		}
 	}

@@ -125,7 +125,8 @@ func checkTopicName(name string) error {
 		return fmt.Errorf("topic name %.20q... is longer than %d characters", name, maxTopicName)
 	}
 	for _, r := range name {
-		if (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') && (r < '0' || r > '9') && r != '.' && r != '_' && r != '-' {
+		isAlphanumeric := 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9'
+		if !isAlphanumeric && r != '.' && r != '_' && r != '-' {
 			return fmt.Errorf("topic name %q: the character %q is not allowed in Kafka (regular expressions go between slashes)", name, r)
 		}
 	}

@@ -131,8 +131,9 @@ func (w *watcher) run(ctx context.Context) {
 			if was {
 				d := outageDown
 				var ne net.Error
-				if errors.As(err, &ne) && ne.Timeout() || errors.Is(err, context.DeadlineExceeded) ||
-					errors.Is(err, syscall.EHOSTUNREACH) || errors.Is(err, syscall.ENETUNREACH) {
+				timedOut := errors.As(err, &ne) && ne.Timeout() || errors.Is(err, context.DeadlineExceeded)
+				hasNoRoute := errors.Is(err, syscall.EHOSTUNREACH) || errors.Is(err, syscall.ENETUNREACH)
+				if timedOut || hasNoRoute {
 					d = outageUnreachable
 				}
 				w.lost(d, err)

@@ -156,7 +156,9 @@ func (n *Node) mayLead(id bridge.NodeID, g bridge.GroupID) bool {
 	}
 	age, alive := n.aliveFor(id)
 	v, known := n.views.Get(id)
-	if !alive || age < n.cfg.MinUptime || !known || v.Draining || int(g) >= len(v.Groups) {
+	isUpLongEnough := alive && age >= n.cfg.MinUptime
+	reportsGroup := known && int(g) < len(v.Groups)
+	if !isUpLongEnough || !reportsGroup || v.Draining {
 		return false
 	}
 	if !n.servesEnough(id, g) || v.Groups[g].Recovering {

@@ -46,7 +46,8 @@ func (g *group) inspectLog() *closedLog {
 	first, err1 := g.log.FirstIndex()
 	last, err2 := g.log.LastIndex()
 	c := new(closedLog)
-	if formats == nil || err1 != nil || err2 != nil || first == 1 && g.log.Read(1, &c.first) != nil {
+	hasBounds := err1 == nil && err2 == nil
+	if formats == nil || !hasBounds || first == 1 && g.log.Read(1, &c.first) != nil {
 		return nil
 	}
 	for index := max(first, g.fsm.applied.Load()+1); index <= last; index++ {

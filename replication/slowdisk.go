@@ -97,7 +97,9 @@ func (n *Node) callSuccessor(ctx context.Context, g *group, gaveUp uint64, views
 	var heirs []Peer
 	for _, p := range election.Preference(g.id, n.voters(g.id)) {
 		v, there := views[p.ID]
-		if p.ID != n.cfg.NodeID && there && int(g.id) < len(v.Groups) && !v.Draining && !v.Groups[g.id].NotCandidate {
+		reportsGroup := there && int(g.id) < len(v.Groups)
+		mayLead := reportsGroup && !v.Draining && !v.Groups[g.id].NotCandidate
+		if p.ID != n.cfg.NodeID && mayLead {
 			heirs = append(heirs, p)
 		}
 	}

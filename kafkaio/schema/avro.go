@@ -223,7 +223,8 @@ func (r *avroReader) binary(t *avroType, b []byte) (err error) {
 		inner := avroReader{b: b}
 		unscaled, err := inner.bytes()
 		scale, bad := inner.long()
-		if err != nil || bad != nil || len(inner.b) > 0 || scale < -maxScale || scale > maxScale {
+		isWellFormed := err == nil && bad == nil && len(inner.b) == 0
+		if !isWellFormed || scale < -maxScale || scale > maxScale {
 			return errNoNumber
 		}
 		return r.binary(&avroType{kind: avroDecimal, scale: int(scale)}, unscaled)

@@ -111,7 +111,8 @@ func (w *avroWriter) scalar(dst []byte, t *avroType, json []byte) ([]byte, error
 
 // uuid parses a UUID in the usual form with hyphens.
 func uuid(text string) ([]byte, bool) {
-	if len(text) != 36 || text[8] != '-' || text[13] != '-' || text[18] != '-' || text[23] != '-' {
+	hasLayout := len(text) == 36 && text[8] == '-' && text[13] == '-' && text[18] == '-' && text[23] == '-'
+	if !hasLayout {
 		return nil, false
 	}
 	b, err := hex.DecodeString(strings.ReplaceAll(text, "-", ""))
@@ -156,8 +157,9 @@ func appendFloating(dst []byte, kind avroKind, json []byte) ([]byte, error) {
 	v, err := strconv.ParseFloat(text, bits)
 	digits, _, _ := strings.Cut(strings.ToLower(text), "e")
 	whole := !named && !strings.ContainsAny(text, ".eE")
-	if err != nil || v == 0 && strings.Trim(digits, "-0.") != "" ||
-		whole && v != 0 && strconv.FormatFloat(v, 'f', -1, bits) != text {
+	underflows := v == 0 && strings.Trim(digits, "-0.") != ""
+	losesDigits := whole && v != 0 && strconv.FormatFloat(v, 'f', -1, bits) != text
+	if err != nil || underflows || losesDigits {
 		return dst, want("a number that a "+name+" can hold", json)
 	}
 	if kind == avroFloat {

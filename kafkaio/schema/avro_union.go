@@ -45,7 +45,8 @@ func (w *avroWriter) union(dst []byte, t *avroType, json []byte, depth int) ([]b
 	exact := w.exact
 	defer func() { w.exact = exact }()
 	for _, w.exact = range []bool{true, false} {
-		if w.exact && (w.plain || w.key) || !w.exact && exact {
+		skipsExactPass, skipsInexactPass := w.plain || w.key, exact
+		if w.exact && skipsExactPass || !w.exact && skipsInexactPass {
 			continue
 		}
 		out, fits, err := w.first(dst, t, json, depth)

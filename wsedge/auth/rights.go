@@ -232,7 +232,9 @@ func split(text string) (plain string, parts []part, ok bool) {
 		}
 		name, more, closed := strings.Cut(after, "}")
 		each, ok := parseEach(name)
-		if !closed || name == "" || !ok || each != nil && hasEach {
+		isWellFormed := closed && name != "" && ok
+		isSecondEach := each != nil && hasEach
+		if !isWellFormed || isSecondEach {
 			return "", nil, false
 		}
 		hasEach = hasEach || each != nil

@@ -120,8 +120,9 @@ func (s *Subscriber) CheckSlow() {
 	}
 	s.activateWoken()
 	for c := s.queue.first; c != nil; c = c.next {
-		if c.replay == nil && c.evicted() && s.pacer.isTooSlow(c.sub) && (c.live || s.pacer.isStalled(s.svc.StallTimeout)) {
-			// A new client that still reads is not slow: it gets these records from Kafka.
+		hasLeftCache := c.replay == nil && c.evicted()
+		// A new client that still reads is not slow: it gets these records from Kafka.
+		if hasLeftCache && s.pacer.isTooSlow(c.sub) && (c.live || s.pacer.isStalled(s.svc.StallTimeout)) {
 			s.closeSlow()
 			s.Enqueue()
 			return

@@ -72,9 +72,15 @@ func (s *Subscriber) Deflates() bool { return s.dictionary != nil }
 // deflates reports whether records of the subscription may be compressed.
 func (sub *Subscription) deflates() bool { return sub.s.dictionary != nil && !sub.th.plain }
 
+// isCompressible reports whether a piece is one whole frame, and long enough to gain by compression.
+func (f *flusher) isCompressible(p *piece) bool {
+	isWholeFrame := len(p.buf) > 0 && p.head == nil && p.tail == nil
+	return isWholeFrame && (f.dictionary.contextTakeover || len(p.buf) >= minAlone)
+}
+
 // compress compresses the record of a piece that is about to be added, if that makes it shorter.
 func (f *flusher) compress(p *piece, at cache.Index) {
-	if !f.dictionary.contextTakeover && len(p.buf) < minAlone || len(p.buf) == 0 || p.head != nil || p.tail != nil {
+	if !f.isCompressible(p) {
 		return
 	}
 	key := frameKey{converter: p.c.sub.converter, log: p.c.log, at: at}
@@ -134,7 +140,7 @@ func (f *flusher) compressed(key frameKey, frame []byte, after text) *madeFrame 
 // longer.
 func (f *flusher) compressReplayed(p *piece) {
 	keeps := f.dictionary.contextTakeover
-	if !keeps && len(p.buf) < minAlone || len(p.buf) == 0 || p.head != nil || p.tail != nil || !f.effort.allowed() {
+	if !f.isCompressible(p) || !f.effort.allowed() {
 		return
 	}
 	text, base, most := wsframe.Payload(p.buf), f.dictionary.last.replayed, len(p.buf)

@@ -160,7 +160,8 @@ func (f *flusher) filter(c *cursor, it *cache.Item) filterResult {
 	f.effort.flushCost += f.evaluator.cost + maxCompressed/cachedRecords
 	// The client must be told even though the key's previous record did not match either. It may have the key from
 	// another partition, or a page may have given it a record that conflation has dropped.
-	if v == sendNothing && w.reportsLeft && (c.conflate != nil && c.sub.paged || rank == bridge.RankWins) {
+	mayHaveKeyAnyway := c.conflate != nil && c.sub.paged || rank == bridge.RankWins
+	if v == sendNothing && w.reportsLeft && mayHaveKeyAnyway {
 		v = sendLeft
 	}
 	if v == sendNothing || c.sub.sentKeys == nil {

@@ -18,7 +18,9 @@ import (
 // It is also zero for protocols other than the native one, since they have no `at` message.
 func (s *Subscriber) keyAtOf(op *protocol.Op, view bridge.TopicView) int {
 	fixed := bytes.Count(op.Subject.Key, []byte("/"))
-	if !op.State || !op.Subject.IsPattern() || s.wrapper != nil || fixed < view.Sorted.OnceFrom || fixed >= view.Sorted.KeyAt {
+	hasEachRowOnce, rowsCanMove := fixed >= view.Sorted.OnceFrom, fixed < view.Sorted.KeyAt
+	isNativeList := op.State && op.Subject.IsPattern() && s.wrapper == nil
+	if !isNativeList || !hasEachRowOnce || !rowsCanMove {
 		return 0
 	}
 	return view.Sorted.KeyAt

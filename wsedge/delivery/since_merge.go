@@ -22,12 +22,19 @@ type keyMerge struct {
 // mergePageBytes limits the frames of a page, which stay in memory until the client has read them.
 const mergePageBytes = 256 << 10
 
+// isCentrifugeResume reports whether a sub is the resume of a Centrifuge SDK. An Op does not name its protocol, but only
+// that protocol sets NextOffset, and only its resumes have both Replace and IgnoreUnknown.
+func isCentrifugeResume(op *protocol.Op) bool {
+	return op.NextOffset != 0 || op.Replace && op.IgnoreUnknown
+}
+
 // needsMerge reports whether the records of a key could arrive out of order from these starts.
 func needsMerge(op *protocol.Op, o *Opening) bool {
+	keyMayHaveMoved := op.Subject.Kind == protocol.KeySubject && len(o.starts) >= 2
+	wantsOnlyNewest := op.State || op.NewestOnly
 	// A history has no notices for records that do not match a filter, and a Centrifuge SDK follows one partition at a
-	// time. Only the resumes of an SDK have both Replace and IgnoreUnknown.
-	isSDK := op.NextOffset != 0 || op.Replace && op.IgnoreUnknown
-	if op.Subject.Kind != protocol.KeySubject || len(o.starts) < 2 || op.State || op.Left || op.NewestOnly || isSDK {
+	// time.
+	if !keyMayHaveMoved || wantsOnlyNewest || op.Left || isCentrifugeResume(op) {
 		return false
 	}
 	cached, uncached := 0, 0

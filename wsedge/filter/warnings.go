@@ -162,7 +162,8 @@ func (s *sample) warningFor(c condition) string {
 	}
 	exists := s.holds(c, opExists)
 	for _, suspect := range s.filter.suspects {
-		if suspect.key == c.key && (suspect.ofValue || !exists) && (suspect.isMistake == nil || suspect.isMistake(s)) {
+		concernsCondition := suspect.key == c.key && (suspect.ofValue || !exists)
+		if concernsCondition && (suspect.isMistake == nil || suspect.isMistake(s)) {
 			return suspect.warning
 		}
 	}

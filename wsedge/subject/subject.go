@@ -108,7 +108,8 @@ func validTopic(name string) bool {
 	}
 	for i := 0; i < len(name); i++ {
 		c := name[i]
-		if (c|0x20 < 'a' || c|0x20 > 'z') && (c < '0' || c > '9') && c != '.' && c != '_' && c != '-' {
+		isAlphanumeric := 'a' <= c|0x20 && c|0x20 <= 'z' || '0' <= c && c <= '9'
+		if !isAlphanumeric && c != '.' && c != '_' && c != '-' {
 			return false
 		}
 	}

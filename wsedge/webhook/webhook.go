@@ -190,7 +190,8 @@ func (c *Client) cached(key [32]byte, action string) (auth.Decision, bool) {
 	defer c.mu.Unlock()
 	a, ok := c.answers[key]
 	left := time.Until(a.until)
-	if !ok || left <= 0 || a.Allow && action == auth.ActionSub && left < a.For/5 {
+	needsRenewalSoon := a.Allow && action == auth.ActionSub && left < a.For/5
+	if !ok || left <= 0 || needsRenewalSoon {
 		return auth.Decision{}, false
 	}
 	return auth.Decision{Allow: a.Allow, For: left}, true

@@ -89,7 +89,8 @@ func ParseMapping(text string) (*Mapping, error) {
 		m.optional = true
 	}
 	m.Name, m.hasState = strings.CutSuffix(m.Name, StateSuffix)
-	if !ok || !hasTemplate || !topicName.MatchString(m.Name) || !topicName.MatchString(m.Source) || m.Name == m.Source {
+	namesTwoTopics := topicName.MatchString(m.Name) && topicName.MatchString(m.Source) && m.Name != m.Source
+	if !ok || !hasTemplate || !namesTwoTopics {
 		return nil, errors.New("want name=topic:key, such as orders-by-customer=orders:${value.customerId}/${key}")
 	}
 	template = strings.TrimSpace(template)

@@ -111,7 +111,8 @@ func (p *Partition) LacksKey(key []byte, from port.Offset) bool {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
 	isPlain := !p.rekeys() && p.decoder.Format.Convert == nil
-	if len(key) == 0 || !isPlain || p.fill.active || !p.ledger.Started() || from < p.timeline.first {
+	cacheCoversOffset := !p.fill.active && p.ledger.Started() && from >= p.timeline.first
+	if len(key) == 0 || !isPlain || !cacheCoversOffset {
 		return false
 	}
 	before := p.ledger.Before(from)

@@ -66,7 +66,8 @@ func (g *guard) authentication(r *http.Request) string {
 		}
 	}
 	c, err := r.Cookie(adminCookie)
-	if err == nil && g.access.Token.IsSet() && g.validCookie(c.Value, time.Now()) && (isReadOnly(r.Method) || sameOrigin(r)) {
+	isLoggedIn := err == nil && g.access.Token.IsSet() && g.validCookie(c.Value, time.Now())
+	if isLoggedIn && (isReadOnly(r.Method) || sameOrigin(r)) {
 		return "console"
 	}
 	return ""

@@ -30,7 +30,9 @@ func checkHost(cfg *config.Config, listening net.Addr, next http.Handler) http.H
 		names = cfg.HostNames()
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path != "/healthz" && r.Host != "" && !names.Contain(r.Host) && (addr.IP.IsLoopback() || r.URL.Path != "/readyz" && fromPage(r)) {
+		isUnknownHost := r.Host != "" && !names.Contain(r.Host)
+		needsKnownHost := r.URL.Path != "/healthz" && (addr.IP.IsLoopback() || r.URL.Path != "/readyz" && fromPage(r))
+		if isUnknownHost && needsKnownHost {
 			http.Error(w, fmt.Sprintf("unknown host name %q: use the node's address, or add the name to TIDEWIRE_HOSTS, which must also list all names that clients use", r.Host), http.StatusForbidden)
 			return
 		}

@@ -393,7 +393,9 @@ func (e *env) parseEdge(c *Config, p *problems) {
 		c.Hosts = append(c.Hosts, h)
 	}
 	for _, o := range e.AllowedOrigins.list() {
-		if u, err := url.Parse(o); o != "*" && (err != nil || u.Scheme == "" || u.Host == "" || strings.Trim(u.Path, "/") != "") {
+		u, err := url.Parse(o)
+		isOrigin := err == nil && u.Scheme != "" && u.Host != "" && strings.Trim(u.Path, "/") == ""
+		if o != "*" && !isOrigin {
 			p.add(e.AllowedOrigins.name, o, "want * or origins such as https://app.example.com")
 			continue
 		}

@@ -46,7 +46,12 @@ func (r *RecordFormats) Of(topic string) *port.RecordFormat {
 func (r *RecordFormats) nameOf(topic string, key bool) string {
 	var found *formatEntry
 	for i := range r.entries {
-		if f := &r.entries[i]; f.key == key && (f.topic == topic || found == nil && f.isPattern() && f.topics.Match(topic, false)) {
+		f := &r.entries[i]
+		if f.key != key {
+			continue
+		}
+		isFirstMatch := found == nil && f.isPattern() && f.topics.Match(topic, false)
+		if f.topic == topic || isFirstMatch {
 			found = f
 		}
 	}

@@ -224,7 +224,9 @@ func bestPartitions(nodes []bridge.NodeStatus) []bridge.PartitionStatus {
 			tp := bridge.TopicPartition{Topic: p.Topic, Partition: p.Partition}
 			old, there := best[tp]
 			newer := p.Epoch > old.Epoch || p.Epoch == old.Epoch && p.Seqno > old.Seqno
-			if !there || p.Lag >= 0 && (old.Lag < 0 || newer) || old.Lag < 0 && newer {
+			hasLag, oldHasLag := p.Lag >= 0, old.Lag >= 0
+			isBetter := hasLag && !oldHasLag || hasLag == oldHasLag && newer
+			if !there || isBetter {
 				best[tp] = p
 			}
 		}

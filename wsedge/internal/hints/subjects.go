@@ -93,7 +93,9 @@ func hasBase64(key string) bool {
 // isPlain recognises most keys that need no hint in one pass, because each publish is examined.
 func isPlain(key []byte) bool {
 	for _, c := range key {
-		if (c < '-' || c > ':') && (c|0x20 < 'a' || c|0x20 > 'z') && c != '_' {
+		isLetter := 'a' <= c|0x20 && c|0x20 <= 'z'
+		isDigitOrSeparator := '-' <= c && c <= ':' || c == '_' // The range is - . / 0 to 9 and :.
+		if !isLetter && !isDigitOrSeparator {
 			return false
 		}
 	}

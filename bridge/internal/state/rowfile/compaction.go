@@ -159,7 +159,9 @@ func (c *Compaction) pickSegments() (from, to int) {
 	var size, read int64
 	takes := func(s *segment) bool {
 		keptBytes, due := c.estimateKept(s)
-		if read > 0 && (size+keptBytes > limit || read > 2*limit || !due && s.size > limit/4) {
+		exceedsLimits := size+keptBytes > limit || read > 2*limit
+		isWorthRewriting := due || s.size <= limit/4
+		if read > 0 && (exceedsLimits || !isWorthRewriting) {
 			return false
 		}
 		size += keptBytes
