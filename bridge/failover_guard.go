@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/tidewire/tidewire/bridge/internal/timesearch"
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
@@ -86,7 +87,7 @@ func (g guardedFinder) RecordAtTime(ctx context.Context, tp TopicPartition, t ti
 }
 
 func (g guardedFinder) NewestRecord(ctx context.Context, tp TopicPartition) (Offset, int64) {
-	kafka, ok := g.kafka.(port.NewestFinder)
+	kafka, ok := g.kafka.(timesearch.NewestFinder)
 	if !ok {
 		return -1, -1
 	}

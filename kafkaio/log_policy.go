@@ -10,7 +10,6 @@ import (
 
 var (
 	_ port.RecordFinder = (*Offsets)(nil)
-	_ port.NewestFinder = (*Offsets)(nil)
 	_ port.LogPolicies  = (*Offsets)(nil)
 )
 

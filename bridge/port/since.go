@@ -1,7 +1,5 @@
 package port
 
-import "context"
-
 // The reasons why a reader cannot start as far back in time as it has asked.
 const (
 	SinceLimit      = "limit"      // The operator has set a bound.
@@ -28,11 +26,4 @@ type TimeStart struct {
 	// and the cache has only those after TombstonesAfter.
 	DerivesTombstones bool
 	TombstonesAfter   Position
-}
-
-// NewestFinder is an optional interface of a RecordFinder.
-type NewestFinder interface {
-	// NewestRecord returns the record with the largest timestamp on the broker's own disks. Both results are negative if
-	// Kafka does not say, for whatever reason.
-	NewestRecord(ctx context.Context, tp TopicPartition) (o Offset, timestamp int64)
 }

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/wsedge/internal/cpushare"
-	"github.com/tidewire/tidewire/wsedge/socket"
 )
 
 // A computingConn lies below TLS during a handshake. It releases the handshake's permit before each read and write,
@@ -35,7 +34,7 @@ func (c *computingConn) begin() error {
 		}
 	}
 	// Only a client that has sent a hello needs to send more. Another may still read why it is refused.
-	if n > 0 && first[0] == recordTypeHandshake && socket.HasHungUp(c.Conn) {
+	if n > 0 && first[0] == recordTypeHandshake && hasHungUp(c.Conn) {
 		return io.EOF
 	}
 	c.door.gate.answer(c.Conn)

@@ -61,7 +61,7 @@ func (d *Door) admit(v *clientConn, deadline *time.Time) error {
 	if socket.IsTimeout(err) {
 		d.cfg.Limits.Reached(limits.HandshakeTime)
 	}
-	if time.Since(began) >= cpushare.MinClientTimeout && socket.HasHungUp(raw) {
+	if time.Since(began) >= cpushare.MinClientTimeout && hasHungUp(raw) {
 		return io.EOF
 	}
 	return err

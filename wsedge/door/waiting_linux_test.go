@@ -40,7 +40,7 @@ func TestNothingIsSignedForAClientThatHasGone(t *testing.T) {
 	d.clients.Go(func() { d.visit(ours, d.client) })
 	until(t, "the client to wait", func() bool { return d.waiters() == 1 })
 	ours.Close()
-	until(t, "its end to arrive", func() bool { return socket.HasHungUp(theirs) })
+	until(t, "its end to arrive", func() bool { return hasHungUp(theirs) })
 	permit.Release()
 	until(t, "the connection to be closed", func() bool { return d.Connections() == 0 })
 	if signed, _ := d.key.counts(); signed != 0 {
@@ -67,7 +67,7 @@ func TestNoSessionForAClientThatHasGone(t *testing.T) {
 		want := "in"
 		if hasGone {
 			socket.CloseWrite(ours) // It could still read an answer.
-			until(t, "its end to arrive", func() bool { return socket.HasHungUp(theirs) })
+			until(t, "its end to arrive", func() bool { return hasHungUp(theirs) })
 			want = ""
 		}
 		time.Sleep(cpushare.MinClientTimeout)

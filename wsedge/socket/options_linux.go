@@ -32,18 +32,6 @@ func SetUserTimeout(conn net.Conn, d time.Duration) {
 // AckNow makes the kernel send an acknowledgement that it is delaying (TCP_QUICKACK).
 func AckNow(conn net.Conn) { set(conn, unix.TCP_QUICKACK, 1) }
 
-// HasHungUp reports whether the client has closed or reset the connection, even if what it sent before is still unread.
-// It returns false if the system cannot tell.
-func HasHungUp(conn net.Conn) (hungUp bool) {
-	if raw := Raw(conn); raw != nil {
-		_ = raw.Control(func(fd uintptr) {
-			n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}}, 0)
-			hungUp = err == nil && n > 0
-		})
-	}
-	return hungUp
-}
-
 // set sets a TCP option. Other sockets ignore it.
 func set(conn net.Conn, option, value int) {
 	if raw := Raw(conn); raw != nil {

@@ -41,8 +41,6 @@ func (*Writer) Write(syscall.RawConn) (int, error) { return 0, errors.ErrUnsuppo
 
 func WaitWritable(syscall.RawConn) error { return errors.ErrUnsupported }
 
-func HasHungUp(net.Conn) bool { return false }
-
 func LimitUnsent(net.Conn)                   {}
 func LimitUnsentTo(net.Conn, int)            {}
 func AckNow(net.Conn)                        {}

@@ -33,6 +33,13 @@ type Kafka struct {
 	replayer port.Replayer
 }
 
+// NewestFinder is an optional interface of a port.RecordFinder.
+type NewestFinder interface {
+	// NewestRecord returns the record with the largest timestamp on the broker's own disks. Both results are negative if
+	// Kafka does not say, for whatever reason.
+	NewestRecord(ctx context.Context, tp port.TopicPartition) (o port.Offset, timestamp int64)
+}
+
 // In returns the searches of a Kafka. Unless offsets is a port.RecordFinder, or wraps one, its AtTime is trusted.
 func In(offsets port.Offsets, replayer port.Replayer) Kafka {
 	finder, _ := offsets.(port.RecordFinder)
@@ -128,7 +135,7 @@ func (s *search) checkNone(ctx context.Context) (Result, error) {
 		return none, nil
 	}
 	newest, largest := port.Offset(-1), int64(-1)
-	finder, ok := s.kafka.finder.(port.NewestFinder)
+	finder, ok := s.kafka.finder.(NewestFinder)
 	if ok {
 		newest, largest = finder.NewestRecord(ctx, s.TP)
 	}
