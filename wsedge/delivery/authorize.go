@@ -1,23 +1,14 @@
 package delivery
 
 import (
+	"github.com/tidewire/tidewire/wsedge/internal/optional"
 	"github.com/tidewire/tidewire/wsedge/internal/removals"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 )
 
-// An authorizer is an Owner whose permissions may depend on tables. Its methods are called with the
-// subscriber's lock held.
-type authorizer interface {
-	// AuthorizeSubscription returns why a subscription must not start, or sets its Witness.
-	AuthorizeSubscription(sub *Subscription) *protocol.Error
-	// ReauthorizeSubscription reports whether a subscription is still allowed, although a key of its Witness may
-	// have been removed. If not, it ends the subscription.
-	ReauthorizeSubscription(sub *Subscription) (allowed bool)
-}
-
 // authorize asks the owner about a subscription that is about to start. Subscriber.mu is held.
 func (sub *Subscription) authorize() *protocol.Error {
-	if owner, ok := sub.s.owner.(authorizer); ok {
+	if owner, ok := sub.s.owner.(optional.Authorizer[Subscription]); ok {
 		return owner.AuthorizeSubscription(sub)
 	}
 	return nil
@@ -33,7 +24,7 @@ func (f *flusher) stillAuthorized(s *Subscriber) bool {
 		if c.sub.Witness == (removals.Dependencies{}) || i > 0 && f.cursors[i-1].sub == c.sub {
 			continue
 		}
-		if owner, ok := s.owner.(authorizer); ok && !owner.ReauthorizeSubscription(c.sub) {
+		if owner, ok := s.owner.(optional.Authorizer[Subscription]); ok && !owner.ReauthorizeSubscription(c.sub) {
 			return false
 		}
 	}

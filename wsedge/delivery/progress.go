@@ -2,6 +2,7 @@ package delivery
 
 import (
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/wsedge/internal/optional"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 )
 
@@ -81,17 +82,13 @@ func (s *Subscriber) reportProgressToWrapper() {
 				old = old || (sub.filter != nil || c.replay != nil) && distance(c.known, done) > maxUnreported
 			}
 		}
-		if r, ok := sub.wrapper.(renewObserver); ok && old && !sub.awaitsState() {
+		if r, ok := sub.wrapper.(optional.RenewObserver); ok && old && !sub.awaitsState() {
 			if d := r.Renew(); d.End != "" {
 				sub.resubscribe(d)
 			}
 		}
 	}
 }
-
-// A renewObserver is a SubscriptionWrapper that wants to know when its client's position has become old. If the
-// protocol can send a position only in the answer to a subscribe, Renew tells the client to subscribe again.
-type renewObserver interface{ Renew() protocol.Wrapped }
 
 // maxUnreported is how many irrelevant records may follow the client's last known position before it gets a
 // newer one. On a resume the node has to scan these records again.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cache"
+	"github.com/tidewire/tidewire/wsedge/internal/optional"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 )
 
@@ -185,13 +186,9 @@ func stateQuery(subject *protocol.Subject, partition int32, after bridge.Positio
 	}
 }
 
-// A liveObserver is a SubscriptionWrapper that wants to know when its subscription has caught up. Its result
-// can tell the client to subscribe again.
-type liveObserver interface{ Live() protocol.Wrapped }
-
 // afterLive notifies the subscription's protocol that it has caught up. The caller holds Subscriber.mu.
 func (sub *Subscription) afterLive() {
-	if t, ok := sub.wrapper.(liveObserver); ok {
+	if t, ok := sub.wrapper.(optional.LiveObserver); ok {
 		if d := t.Live(); d.End != "" {
 			sub.resubscribe(d)
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidewire/tidewire/cache"
 	"github.com/tidewire/tidewire/internal/mono"
+	"github.com/tidewire/tidewire/wsedge/internal/optional"
 	"github.com/tidewire/tidewire/wsedge/internal/removals"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/rights"
@@ -123,7 +124,7 @@ func (sub *Subscription) cursorAt(d *dispatcher, i cache.Index, found uint64) *c
 // becomeLive sends `live` with the positions of the cursors. Subscriber.mu is held.
 func (sub *Subscription) becomeLive() {
 	// A client that must subscribe again for a new position gets none with `live`.
-	_, renews := sub.wrapper.(renewObserver)
+	_, renews := sub.wrapper.(optional.RenewObserver)
 
 	// The vector also covers the records of other subjects, so that a resume need not scan them again.
 	var at protocol.Vector

@@ -4,6 +4,7 @@ import (
 	"math/rand/v2"
 	"slices"
 
+	"github.com/tidewire/tidewire/wsedge/internal/optional"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/wsframe"
 )
@@ -120,10 +121,6 @@ func (sub *Subscription) nextOf(cursors []*cursor, filtered bool) int {
 // app would take that for the end of its state. Subscriber.mu is held.
 func (sub *Subscription) awaitsState() bool { return sub.state && sub.waiting > 0 }
 
-// A drainObserver is a SubscriptionWrapper that is called before its client is sent to another
-// node, which may not understand the client's position.
-type drainObserver interface{ Recall() protocol.Wrapped }
-
 // Recall is called before a client is sent to another node. It ends the subscriptions whose
 // position the client could not express there, so that the client subscribes again, and reports
 // whether there are any. The answer to the new sub has a position that every node understands. No
@@ -134,7 +131,7 @@ func (s *Subscriber) Recall() bool {
 	defer s.mu.Unlock()
 	asked := s.phase == phaseDraining
 	for sub := range s.subs.all {
-		r, ok := sub.wrapper.(drainObserver)
+		r, ok := sub.wrapper.(optional.DrainObserver)
 		if !ok {
 			break
 		}
