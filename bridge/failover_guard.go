@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/tidewire/tidewire/bridge/internal/state"
 	"github.com/tidewire/tidewire/bridge/internal/timesearch"
 	"github.com/tidewire/tidewire/bridge/port"
 )
@@ -30,6 +31,14 @@ func (b *Bridge) checkKafka(tp TopicPartition) error {
 
 // guardedOffsets is the Offsets of all parts of a Bridge.
 type guardedOffsets struct{ b *Bridge }
+
+// The guards must pass on each optional interface of what they wrap.
+var (
+	_ port.LogPolicies         = guardedOffsets{}
+	_ state.TransactionReader  = guardedOffsets{}
+	_ timesearch.FinderWrapper = guardedOffsets{}
+	_ timesearch.NewestFinder  = guardedFinder{}
+)
 
 func (g guardedOffsets) Earliest(ctx context.Context, tp TopicPartition) (Offset, error) {
 	return g.ask(tp, func() (Offset, error) { return g.b.unguarded.Earliest(ctx, tp) })
@@ -100,9 +109,7 @@ func (g guardedFinder) NewestRecord(ctx context.Context, tp TopicPartition) (Off
 
 // SkipUncommitted passes on the optional method that package state uses. Without it, nothing is skipped.
 func (g guardedOffsets) SkipUncommitted(ctx context.Context, tp TopicPartition, from, to Offset) (Offset, error) {
-	kafka, ok := g.b.unguarded.(interface {
-		SkipUncommitted(ctx context.Context, tp TopicPartition, from, to Offset) (Offset, error)
-	})
+	kafka, ok := g.b.unguarded.(state.TransactionReader)
 	if !ok {
 		return from, nil
 	}

@@ -204,7 +204,7 @@ func New(cfg Config) (*Server, error) {
 	srv.limits, srv.crew = limits.New(&srv.cfg.Limits, srv.log), limits.NewCrew()
 	srv.crew.Context = cpushare.NewContext(srv.crew.Context, srv.cpu)
 	// Config has no field for the tracker, because other modules cannot name its type.
-	sink, wantsRefusals := cfg.Registerer.(interface{ Refusals() *refusals.Tracker })
+	sink, wantsRefusals := cfg.Registerer.(refusals.Source)
 	if wantsRefusals {
 		srv.crew.Context = refusals.NewContext(srv.crew.Context, sink.Refusals())
 	}

@@ -31,6 +31,12 @@ func contained[T any](f func() (T, error)) (result T, err error) {
 // containedReader wraps a reader's calls in contained.
 type containedReader struct{ bridge.ValueReader }
 
+var (
+	_ port.RowReader = containedReader{}
+	_ port.RowReader = (*avroType)(nil)
+	_ port.RowReader = (*protobufReader)(nil)
+)
+
 // AppendJSON implements bridge.ValueReader.
 func (r containedReader) AppendJSON(dst, value []byte) ([]byte, error) {
 	return appendContained(r.ValueReader.AppendJSON, dst, value)

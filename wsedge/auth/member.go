@@ -26,6 +26,10 @@ type limitObserver interface {
 	RuleExceededLimit(rule *Rule)
 }
 
+// The node's implementation is in cmd/internal/warnings, and neither package can name the other's type. So both are
+// checked against this signature, and must change together.
+var _ limitObserver = interface{ RuleExceededLimit(*Rule) }(nil)
+
 // MaxVisits is how many keys one rule may go through for one request. Checking a further condition for one of
 // these keys does not count again.
 const MaxVisits = 1024

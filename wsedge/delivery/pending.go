@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/internal/limiter"
 	"github.com/tidewire/tidewire/internal/mono"
@@ -56,6 +57,8 @@ const gapStart = "start"
 type startReporter interface {
 	HasSkippedStart(tp port.TopicPartition) bool
 }
+
+var _ startReporter = (*bridge.Bridge)(nil)
 
 func (svc *Service) hasSkippedStart(topic string, partitions []int32) bool {
 	backend, ok := svc.Backend.(startReporter)

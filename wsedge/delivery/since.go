@@ -21,10 +21,14 @@ type timeResolver interface {
 	ResolveTime(ctx context.Context, tp bridge.TopicPartition, since int64) (port.TimeStart, error)
 }
 
+var _ timeResolver = (*bridge.Bridge)(nil)
+
 // A lateReader is a Backend that may have begun to read a partition after its first records.
 type lateReader interface {
 	HasReadSince(tp bridge.TopicPartition, since int64) bool
 }
+
+var _ lateReader = (*bridge.Bridge)(nil)
 
 // A timeStart is where a reader from a time begins in a partition.
 type timeStart struct {

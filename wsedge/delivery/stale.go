@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 )
@@ -25,6 +26,8 @@ const (
 type lagReporter interface {
 	StateLag(topic string) (lag time.Duration, ok bool)
 }
+
+var _ lagReporter = (*bridge.Bridge)(nil)
 
 // StateLag returns an upper bound for how far this node's state of a topic is behind Kafka. ok is false if the topic
 // has no state, or if the Backend cannot tell.

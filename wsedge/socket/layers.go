@@ -93,16 +93,27 @@ func Raw(conn net.Conn) syscall.RawConn {
 	return raw
 }
 
+// These are the optional methods of the connection at the bottom.
+type (
+	halfCloser   interface{ CloseWrite() error }
+	lingerSetter interface{ SetLinger(seconds int) error }
+)
+
+var (
+	_ halfCloser   = (*net.TCPConn)(nil)
+	_ lingerSetter = (*net.TCPConn)(nil)
+)
+
 // CloseWrite ends the sending direction, if the connection below conn supports that.
 func CloseWrite(conn net.Conn) {
-	if c, ok := Bottom(conn).(interface{ CloseWrite() error }); ok {
+	if c, ok := Bottom(conn).(halfCloser); ok {
 		_ = c.CloseWrite()
 	}
 }
 
 // DiscardUnsent makes the system drop unsent bytes when conn is closed.
 func DiscardUnsent(conn net.Conn) {
-	if c, ok := Bottom(conn).(interface{ SetLinger(int) error }); ok {
+	if c, ok := Bottom(conn).(lingerSetter); ok {
 		_ = c.SetLinger(0)
 	}
 }

@@ -41,6 +41,12 @@ type Polled struct {
 	try bool // Read does not block; owned by the reader. Here it fits into padding
 }
 
+var (
+	_ halfCloser   = (*Polled)(nil)
+	_ lingerSetter = (*Polled)(nil)
+	_ syscall.Conn = (*Polled)(nil)
+)
+
 // A side is one direction of a connection: reading or writing.
 type side struct {
 	signaled bool        // epoll has reported something since the last attempt

@@ -14,15 +14,15 @@ import (
 // missingRetry is well above DiscoverEvery, for which each retry holds up its connection.
 const missingRetry = 2 * time.Second
 
-// topicAccess is implemented by a port.TopicIDs that knows for what the settings select a name.
-type topicAccess interface {
+// TopicAccess is implemented by a port.TopicIDs that knows for what the settings select a name.
+type TopicAccess interface {
 	Access(topic string) (isExposed, isPublishable bool)
 }
 
 // CheckMissing is called after Discover. If Kafka lacks a topic that clients could otherwise read, or with isPublish
 // write, it returns an *UnavailableError that wraps a *port.MissingTopicError.
 func (b *Replica) CheckMissing(topic string, isPublish bool) error {
-	settings, ok := b.cfg.TopicIDs.(topicAccess)
+	settings, ok := b.cfg.TopicIDs.(TopicAccess)
 	if !ok || topic == "" {
 		return nil
 	}

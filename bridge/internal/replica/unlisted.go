@@ -47,8 +47,13 @@ func (p *Partition) count(records []port.Record, positions []port.Position, to R
 // Cuts reports whether the encoder hides fields of a topic or mapping.
 func (b *Replica) Cuts(name string) bool { return b.cfg.cuts(name) }
 
+// A ProjectingEncoder is an encoder that may leave out fields of a topic's values.
+type ProjectingEncoder interface {
+	Cuts(topic string) bool
+}
+
 func (c *Config) cuts(name string) bool {
-	e, ok := c.Encoder.(interface{ Cuts(topic string) bool })
+	e, ok := c.Encoder.(ProjectingEncoder)
 	return ok && e.Cuts(name)
 }
 

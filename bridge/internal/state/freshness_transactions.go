@@ -11,9 +11,9 @@ import (
 // fresh, however long the transaction takes. The table lags if the transaction hides a committed record that another
 // producer has written after it. Offsets alone cannot tell the two cases apart, so the node reads the batches.
 
-// A transactionReader is a port.Offsets that can read beyond the last stable offset, as kafkaio.Offsets can.
+// A TransactionReader is a port.Offsets that can read beyond the last stable offset, as kafkaio.Offsets can.
 // Without one, every record behind an open transaction counts as committed.
-type transactionReader interface {
+type TransactionReader interface {
 	SkipUncommitted(ctx context.Context, tp port.TopicPartition, from, to port.Offset) (port.Offset, error)
 }
 
@@ -32,7 +32,7 @@ const transactionTimeout = time.Second
 // excludeUncommitted lowers the end offset of each partition to its last stable offset, if only uncommitted records lie
 // between the two. After an error the end offset stays, so the table may become stale.
 func (g *generation) excludeUncommitted(ends []port.Offset, ranges []uncommittedRange) {
-	reader, ok := g.svc.cfg.Offsets.(transactionReader)
+	reader, ok := g.svc.cfg.Offsets.(TransactionReader)
 	if !ok {
 		return
 	}

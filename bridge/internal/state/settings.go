@@ -26,7 +26,7 @@ func (s *Service) settingsHash(topic string, m *mapping.Mapping) uint64 {
 		name = m.Name
 		fmt.Fprint(h, mapping.Fingerprint(m), mapping.Revision(m))
 	}
-	if e, ok := s.cfg.Encoder.(interface{ Settings(topic string) string }); ok {
+	if e, ok := s.cfg.Encoder.(SettingsEncoder); ok {
 		fmt.Fprint(h, e.Settings(name))
 	}
 	d := s.replica.Decoder(topic)
@@ -143,4 +143,9 @@ func (s *Service) reportSettings(ctx context.Context, own port.StateSettings) (a
 		return answer, err == nil
 	}
 	return answer, false
+}
+
+// A SettingsEncoder is an encoder that describes the settings on which a topic's frames depend.
+type SettingsEncoder interface {
+	Settings(topic string) string
 }

@@ -40,10 +40,16 @@ type NewestFinder interface {
 	NewestRecord(ctx context.Context, tp port.TopicPartition) (o port.Offset, timestamp int64)
 }
 
+// A FinderWrapper is a port.Offsets that wraps another, which may be a port.RecordFinder.
+type FinderWrapper interface {
+	// GuardedFinder returns the wrapped finder, or nil if there is none.
+	GuardedFinder() port.RecordFinder
+}
+
 // In returns the searches of a Kafka. Unless offsets is a port.RecordFinder, or wraps one, its AtTime is trusted.
 func In(offsets port.Offsets, replayer port.Replayer) Kafka {
 	finder, _ := offsets.(port.RecordFinder)
-	wrapper, ok := offsets.(interface{ GuardedFinder() port.RecordFinder })
+	wrapper, ok := offsets.(FinderWrapper)
 	if ok {
 		finder = wrapper.GuardedFinder()
 	}

@@ -14,6 +14,8 @@ type edgeMetrics struct {
 	tracker *refusals.Tracker
 }
 
+var _ refusals.Source = edgeMetrics{}
+
 // Refusals is the optional method for which wsedge.New looks.
 func (m edgeMetrics) Refusals() *refusals.Tracker { return m.tracker }
 

@@ -139,9 +139,18 @@ type Attempt struct {
 
 func (a Attempt) attempt() Attempt { return a }
 
+// A sessionWithAttempt is a SASL session that embeds an Attempt.
+type sessionWithAttempt interface{ attempt() Attempt }
+
+var (
+	_ sessionWithAttempt = passwordSession{}
+	_ sessionWithAttempt = (*oauthSession)(nil)
+	_ sessionWithAttempt = (*gssapiSession)(nil)
+)
+
 // AttemptOf returns the attempt of a session, which is zero for other packages' mechanisms.
 func AttemptOf(session sasl.StateMachine) Attempt {
-	s, ok := session.(interface{ attempt() Attempt })
+	s, ok := session.(sessionWithAttempt)
 	if !ok {
 		return Attempt{}
 	}

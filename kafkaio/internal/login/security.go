@@ -146,6 +146,15 @@ type passwordMechanism struct {
 	backoff    *backoff
 }
 
+// A UserMechanism is a sasl.Mechanism that can name its user, for error messages.
+type UserMechanism interface{ Username() string }
+
+var (
+	_ UserMechanism = passwordMechanism{}
+	_ UserMechanism = (*oauthMechanism)(nil)
+	_ UserMechanism = (*kerberosMechanism)(nil)
+)
+
 // passwordSession is one authentication with a password.
 type passwordSession struct {
 	sasl.StateMachine

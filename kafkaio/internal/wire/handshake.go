@@ -135,7 +135,7 @@ func endSASL(addr string, session sasl.StateMachine, err error) {
 
 func newAuthError(mech sasl.Mechanism, err error) error {
 	e := &AuthError{Mechanism: mech.Name(), Err: err}
-	u, ok := mech.(interface{ Username() string })
+	u, ok := mech.(login.UserMechanism)
 	if ok {
 		e.User = u.Username()
 	}

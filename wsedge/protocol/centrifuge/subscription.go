@@ -6,6 +6,7 @@ import (
 	"unique"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/wsedge/internal/optional"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/wsframe"
 )
@@ -209,4 +210,8 @@ func (p publications) Convert(tp bridge.TopicPartition, pos bridge.Position, fra
 var (
 	_ protocol.Wrapper   = (*Protocol)(nil)
 	_ protocol.Converter = publications{}
+
+	_ optional.LiveObserver  = (*subscription)(nil)
+	_ optional.RenewObserver = (*subscription)(nil)
+	_ optional.DrainObserver = (*subscription)(nil)
 )
