@@ -22,20 +22,7 @@ import (
 )
 
 // A Service sends cached records to their subscribers. The cache reports new records to it, and
-// TopicsChanged reports changed topics.
-//
-// Its goroutines all belong to the Crew:
-//   - one for each shard, which writes to sockets;
-//   - one for each log of the cache, which finds the subscribers of its records;
-//   - one for each topic that subscriptions wait for;
-//   - one wheel, which calls subscribers at set times;
-//   - one that tells lists when the node lags behind Kafka;
-//   - one for each connection while its socket is full;
-//   - one for each replay from Kafka, and one for each pass over a partition that replays share.
-//
-// Locks, in the order in which they are taken: Subscriber.mu, topicHub.mu, then one of the small
-// ones (Subscription.mu, shard.mu, wheel.mu, sharedReads.mu, those of the cache). Dispatchers never take a
-// Subscriber.mu, so that a busy client delays no dispatch.
+// TopicsChanged reports changed topics. The package comment lists its goroutines and locks.
 type Service struct {
 	Config
 

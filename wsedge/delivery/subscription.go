@@ -20,7 +20,6 @@ type Subscription struct {
 	s             *Subscriber
 	Subject       protocol.Subject
 	Text          string
-	th            *topicHub
 	every         time.Duration                // conflation interval; 0: every record
 	wrapper       protocol.SubscriptionWrapper // nil: frames are sent as they are in the cache, or as converter makes them
 	converter     protocol.Converter           // nil: frames are sent as they are in the cache
@@ -31,8 +30,13 @@ type Subscription struct {
 	moves         bool                         // rows move within the subject, see moves.go
 	paged         bool                         // the client may load rows that the subscription has not sent
 	sentKeys      *sentKeys                    // nil without a filter, or if the client may have keys from elsewhere
-	filter        *sharedFilter                // nil without a filter
 	pages         *loadedRange                 // nil without `within`
+
+	// These change once if the subscription begins as pending: attach replaces them before there is any cursor, with
+	// Subscriber.mu and the lock of the new topicHub held. So they may be read under Subscriber.mu, or by way of a cursor
+	// or of that hub.
+	th     *topicHub
+	filter *sharedFilter // nil without a filter
 
 	// Guarded by topicHub.mu.
 	slot   int32 // index in its bucket

@@ -14,16 +14,16 @@ import (
 // the latter, so the partition continues before the first surplus that is not shown to consist of copies. It also
 // continues before missing records, because they would hide a surplus.
 //
-// For example, the cluster has read the records a to g, of which a, d and g are samples. It has counted three records from
-// each sample up to the next. In the mirror, b was sent twice, | is a transaction marker, and a backend has written X:
+// For example, the cluster has counted three records from the sample a up to the sample d, and three from there up to g.
+// In the mirror, b was sent twice, | is a transaction marker, and a backend has written X:
 //
 //	offset   20  21  22  23  24  25  26  27  28  29
 //	record   a   b   b   c   |   d   e   X   f   g
 //
-// From a to d the mirror has five offsets instead of three, so the range is read. It has three distinct records, and d
-// is accepted. From d to g it has four distinct records, which is a surplus of one. Nothing shows which of the four is
-// new, so the partition continues at d, offset 25. Subscribers get X, and d, e, f and g again. With -skip-surplus it
-// continues at g, offset 29: they get only g again, and never get X.
+// From a to d, compare finds five offsets instead of three, so countRecords reads the range. It has four records, of which
+// three are distinct, so there is no difference. From d to g there are four distinct records, which is a surplus of one. So
+// beforeSurplus returns the matches a and d, and the partition continues at offset 25. With -skip-surplus it continues at
+// g, offset 29: subscribers get only g again, and never get X.
 
 // A difference says how a range of the mirror differs from what the cluster has read.
 type difference struct {
