@@ -43,8 +43,9 @@
 //  4. The cursor is live. A dispatcher wakes it for a new record, a flush reads up to the end of the log, and the cursor
 //     moves past the frames that the socket has taken. If the socket takes only a part of a frame, the rest is copied,
 //     and goes out before anything else.
-//  5. If the cache evicts the cursor's next entry, the cursor gets a replay, and then returns to the cache. But if a live
-//     cursor's client is to blame, the connection is closed with code 4008, and the client resumes from its position.
+//  5. If the cache evicts the cursor's next entry, the cursor gets a replay, and then returns to the cache. But if the
+//     cursor is live and its client too slow, as defined below, the connection is closed with code 4008. The client then
+//     resumes from its position.
 //  6. The cursor ends with its subscription, which cancels its replay.
 //
 // A dispatcher also creates cursors, which begin at step 4: for a new partition, or for a key that appears in an
@@ -75,7 +76,8 @@
 //  1. The record is appended to the cache. The dispatcher wakes the list's cursor, and queues the subscriber at its
 //     shard. It copies nothing.
 //  2. The flush finds the window full. It sends answers, but reads no cursor, and the subscriber is throttled. So the
-//     record waits in the cache, where it can still be skipped, and not in the buffers of the kernel or a proxy.
+//     record waits in the cache, where it can still be skipped, and not in the buffers of the kernel or a proxy. Only
+//     a client whose pongs have stopped gets a few records despite a full window, because its library may have dropped a ping.
 //  3. Each pong makes room in the window, and causes a flush. The connection's subscriptions share that room equally.
 //     If the cursor gets to the record within about a second, the record is sent like any other.
 //  4. Once records have waited for over a second, the list is conflated, although its client has not asked for that
@@ -84,19 +86,23 @@
 //     long as the client stays behind. Then the list gets every record again.
 //  5. Meanwhile the node checks the list's age every two seconds: how long ago Kafka had the oldest change that still
 //     waits, which includes the node's own lag. Above 10 seconds the client gets `stale`, and at 5 or less `fresh`. These
-//     messages do not wait for the window. Each check also sends a heartbeat with a deadline for the next one, so that
-//     the client notices by itself if nothing gets through.
+//     messages do not wait for the window. While records flow or wait, each check also sends a heartbeat with a
+//     deadline for the next one, so that the client notices by itself if nothing gets through.
 //  6. If the cache evicts the record before the cursor gets there, what happens depends on the pongs. If the client has
 //     answered no ping for over 10 seconds, the connection is closed with 4008. Otherwise the cursor gets a replay, which
 //     asks the state for the keys that have changed after the cursor's position. That has the newest record for "gold",
-//     or its tombstone. If the state cannot tell, the client must subscribe again, and may get the whole list.
+//     or its tombstone. If the state has forgotten those changes, or too many keys have changed, the client must
+//     subscribe again, and may get the whole list.
 //
 // An event stream has no pongs, and so no window. Its records wait when its socket is full, and steps 4 and 5 are the
 // same. But at step 6 it is closed if it is behind.
 //
 // A plain subscription skips records only if its client has asked for conflation. If it is live and its next record is
-// evicted while the subscriber is behind, the connection is closed with 4008. A wait for pongs of up to a second does not
-// count. A connection that has only unconflated plain subscriptions, and neither publishes nor holds keys, has no window.
+// evicted while the subscriber lags after a full socket, or has been throttled for over a second, the connection is closed
+// with 4008.
+//
+// A connection has a window only while it has a list, a conflated subscription or a hold (a key that exists for as long as
+// the connection does), and for a minute after such a subscription or a publish. Others would gain nothing from it.
 //
 // # Replays
 //

@@ -12,23 +12,26 @@
 //
 //   - The ledger says up to which offset the cluster has read. It also maps offsets to positions, which are what
 //     subscribers keep in order to resume.
-//   - The time index has samples, which each voter takes while the cluster reads: a few dozen records, many recent ones
-//     and fewer old ones. A sample has the record's offset, its timestamp, a checksum of its key and value, and the
+//   - The time index has samples, which each voter (a member of Raft) takes while the cluster reads: a few dozen records,
+//     many recent ones and fewer old ones. A sample has the record's offset, its timestamp, a checksum of its key and value, and the
 //     number of records that the cluster has read up to the next sample. Only a record with a higher timestamp than all
-//     before it becomes a sample, so that Kafka's search by time finds it. Usually the last record read is one.
+//     before it becomes a sample, so that Kafka's search by time finds it. The last record read is usually a sample.
 //
 // # How a failover finds its offset
 //
 //  1. It searches the mirror for each sample by its timestamp, which mirroring preserves (find.go). A record with the
 //     same timestamp and checksum is a match: a record whose offset is known in both Kafkas.
 //  2. It goes through the matches from the oldest on, and checks that the mirror has as many records between two of them
-//     as the cluster has read (surplus.go). If the offsets differ by that number, they agree. If they differ by more,
-//     it reads the range, and counts without transaction markers and without records that were mirrored twice. What is
-//     still too many is a surplus: records that another producer may have written, and that no subscriber has. Too few
-//     records are a difference too, because they could hide a surplus.
-//  3. The partition continues at the last match before the first difference, and delivers that record again. Normally
-//     there is no difference, and the mirror has the last record that the cluster has read. That is then the only
-//     duplicate. If the mirror lags, its records from its newest sample on are duplicates.
+//     as the cluster has read (surplus.go). If the distance between their offsets in the mirror equals that count, the
+//     range agrees. If it is larger, the failover reads the range, and counts without transaction markers and without
+//     records that were mirrored twice. What is still too many is a surplus: records that another producer may have
+//     written, and that no subscriber has. Too few records are a difference too, because they could hide a surplus,
+//     unless the topic is compacted.
+//  3. The partition continues at the last match before the first difference. It delivers that record again, so that the
+//     next failover has a sample. Normally there is no difference, and the mirror has the last record that the cluster
+//     has read. That is then the only duplicate. If the mirror lags, subscribers get everything from the last match on
+//     again. The range before the first match is checked too. After a difference there, the partition continues before
+//     that match, and at the start of the log if records are missing.
 //  4. The positions of subscribers that are further back are translated from the match before them, by counting records
 //     from there (ledger.Ledger.Mirror). That can give too early an offset, but not too late a one.
 //
@@ -59,7 +62,8 @@
 //
 //   - If the mirror sets its own timestamps, the partition continues at the mirror's offset for a minute before the time
 //     of the newest sample.
-//   - If the mirror keeps timestamps but has none of the samples, it continues before the time of the oldest one.
+//   - If the mirror keeps timestamps but has none of the samples, it continues a minute before the time of the oldest
+//     one, or before the ledger's start if that is earlier.
 //   - If there are no samples, it continues at the consumer group's offset in the mirror, which MirrorMaker has
 //     translated or an operator has set. Without such an offset it continues at the start of the log.
 package mirror
