@@ -44,8 +44,8 @@ func (p projections) has(topic string) bool { return p[topic] != nil }
 // warningsWithoutFields are the keys of the warnings that never name a field. Any other one might.
 var warningsWithoutFields = []string{"unreadable_batch", "partitioner", "retention"}
 
-// redact replaces the messages about the records of projected topics, because they may name any field. It goes by kinds
-// and not by texts, so it also covers the messages of other releases.
+// redact replaces the messages about the records of projected topics, because they may name any field. It looks at kinds
+// and not at texts, so it also covers the messages of other releases.
 func (p projections) redact(s bridge.NodeStatus) bridge.NodeStatus {
 	const why = "the details may name fields that TIDEWIRE_FIELDS hides, so they need TIDEWIRE_ADMIN_TOKEN, or see the node's log"
 	s.Warnings, s.Unlisted = slices.Clone(s.Warnings), slices.Clone(s.Unlisted)
