@@ -64,7 +64,8 @@ func decodePosition(text []byte) (p protocol.PartitionPosition, err error) {
 			if i < len(n) {
 				n[i], ok = jsontext.Number(value, limit)
 			}
-			if i++; !ok {
+			i++
+			if !ok {
 				return protocol.BadRequest(vectorForm)
 			}
 			return nil
