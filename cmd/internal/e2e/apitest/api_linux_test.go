@@ -106,6 +106,76 @@ func TestNoNewImportablePackage(t *testing.T) {
 	}
 }
 
+// exportedOnPurpose has the server's exported names that no pinned release has. Each extends a released type or set
+// of constants, and another package needs it. Empty this list when you pin their release.
+var exportedOnPurpose = []string{
+	"bridge.Bridge.HasReadSince",
+	"bridge.Config.MaxSince",
+	"bridge.Fetched.Markers",
+	"bridge.NodeStatus.Waiting",
+	"bridge.ReplayRange.ListsMarkers",
+	"bridge.Replayed.LacksSchema",
+	"bridge.TopicMeta.ReappearedAt",
+	"bridge/port.KafkaStatus.FailingSeconds",
+	"bridge/port.SinceTimestamps",
+	"bridge/port.TimeStart.IsUnread",
+	"bridge/port.TimeStart.NeedsMaxSince",
+	"cache.Log.PrefixBetween",
+	"kafkaio.Offsets.NewestRecord",
+	"kafkaio/kafkatest.Cluster.Restart",
+	"kafkaio/kafkatest.Options.ZooKeeper",
+	"replication.Edge.TimeIndexes",
+	"wsedge.Config.NoFlowControl",
+	"wsedge.Server.Waiting",
+}
+
+// addedNames returns the names, also of fields and methods, that only the later facts have. Clients may add names.
+func addedNames(earlier, later []string) []string {
+	added := map[string]bool{}
+	for _, fact := range later {
+		name, _, _ := strings.Cut(fact, " ")
+		added[name] = true
+	}
+	for _, fact := range earlier {
+		name, _, _ := strings.Cut(fact, " ")
+		delete(added, name)
+	}
+	maps.DeleteFunc(added, func(name string, _ bool) bool { return strings.HasPrefix(name, "clients/") })
+	return slices.Sorted(maps.Keys(added))
+}
+
+func TestNoNewExportedName(t *testing.T) {
+	added := addedNames(releasedFacts(t), factsOf(t, "../../../.."))
+	for _, name := range added {
+		if !slices.Contains(exportedOnPurpose, name) {
+			t.Errorf("the next release would freeze %s: unexport it, or move it below a directory named internal", name)
+		}
+	}
+	for _, name := range exportedOnPurpose {
+		if !slices.Contains(added, name) {
+			t.Errorf("%s is pinned or gone: remove it from exportedOnPurpose", name)
+		}
+	}
+}
+
+func TestWhatCountsAsAdded(t *testing.T) {
+	before := writeModule(t, `
+		type Grows struct{ A int }
+		func GivesHidden() (h hidden) { return }
+		type hidden struct{}`, "")
+	after := writeModule(t, `
+		type Grows struct{ A, Field, unexported int }
+		func (Grows) Method() {}
+		const Constant = 1
+		func GivesHidden() (h hidden) { return }
+		type hidden struct{ Field int }
+		type unreachable struct{ Field int }`, "func Internal() {}")
+	want := []string{"a.Constant", "a.Grows.Field", "a.Grows.Method", "hidden.hidden.Field"}
+	if got := addedNames(factsOf(t, before), factsOf(t, after)); !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 // releasedFacts returns the facts of all releases.
 func releasedFacts(t *testing.T) []string {
 	t.Helper()
