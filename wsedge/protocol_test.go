@@ -280,7 +280,7 @@ func TestResumeVerdicts(t *testing.T) {
 	}
 	e.Node.Lock()
 	e.Node.Down = false
-	e.Node.Stale = 1 // Resolve says that the cache has the records, but it has them no longer
+	e.Node.FalseCacheHits = 1 // Resolve says that the cache has the records, but it has them no longer
 	e.Node.Unlock()
 	cl.Send(`{"op":"sub","id":1,"subject":"/one/*","resume":[[0,1,60]]}`)
 	if m := cl.Next(); m.Recovered == nil || !*m.Recovered {

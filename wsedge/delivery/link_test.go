@@ -18,7 +18,8 @@ import (
 	"github.com/tidewire/tidewire/wsedge/wsframe"
 )
 
-// This file has a client behind a slow link and a proxy that buffers everything, in virtual time.
+// This file has a client behind a slow link and a proxy that buffers everything, in virtual time. Unlike
+// simnet.SlowLink, the link carries whole frames, has a round trip, and treats pings as various libraries do.
 
 // Rates are in bytes a second.
 const (

@@ -38,10 +38,10 @@ type Node struct {
 	Replays   int    // how often Replay was called
 	OnReplay  func() // called with mu held
 	// OnResolve is called, without mu, before a position is resolved. Set once.
-	OnResolve func(bridge.TopicPartition)
-	Resolved  int // positions so far
-	Waiting   int // how many wait in Ready
-	Stale     int // how many more times Resolve returns FromCache by mistake
+	OnResolve      func(bridge.TopicPartition)
+	Resolved       int // positions so far
+	Waiting        int // how many wait in Ready
+	FalseCacheHits int // how many more times Resolve returns FromCache by mistake
 	// Of State: how often it was called, and how many runs of records were read. OnState is called
 	// with mu held.
 	Lists, StateReads int
@@ -189,8 +189,8 @@ func (n *Node) Resolve(_ context.Context, tp bridge.TopicPartition, at bridge.Po
 	if at.After(p.Head) {
 		return bridge.Resolution{Verdict: bridge.Lost, Reason: bridge.ReasonUnknownEpoch, Offset: p.Next, At: p.Head}, nil
 	}
-	if n.Stale > 0 {
-		n.Stale--
+	if n.FalseCacheHits > 0 {
+		n.FalseCacheHits--
 		return bridge.Resolution{Verdict: bridge.FromCache}, nil
 	}
 	if b := n.Store.Log(tp.Topic, tp.Partition).Bounds(); !b.Base.After(at) {
