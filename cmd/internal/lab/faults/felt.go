@@ -84,6 +84,7 @@ func (f *felt) figures(s Siege, a attack.Attack, latency map[string]time.Duratio
 	case did > 0 && did < need.least:
 		effects.Target = fmt.Sprintf("%s %d, or the defence is not tested", need.what, need.least)
 		effects.Missed = true
+		effects.Value += "; too weak to test the defence" // The report shows no targets, and must not imply that it held.
 	default:
 		effects.Breach = fmt.Sprintf("it had none of its expected effects (%q): it was no attack", a.Meets)
 	}

@@ -32,7 +32,7 @@ func TestAttacksAreJudged(t *testing.T) {
 		"goroutines":     {func(f *felt, _ map[string]time.Duration, _ *int) { f.after[0].goroutines += slack + 1 }, "and held [{100 50}"},
 		"files":          {func(f *felt, _ map[string]time.Duration, _ *int) { f.after[1].files += slack + 1 }, "and held [{100 50}"},
 		"a node unseen":  {func(f *felt, _ map[string]time.Duration, _ *int) { f.after = f.after[:1] }, "and held [{100 50}"},
-		"too weak":       {func(f *felt, _ map[string]time.Duration, _ *int) { f.counted = map[string]int64{"connections": 5000} }, "not tested: MISSED"},
+		"too weak":       {func(f *felt, _ map[string]time.Duration, _ *int) { f.counted = map[string]int64{"connections": 5000} }, "connections 5000; too weak to test the defence (target connections 15000, or the defence is not tested: MISSED"},
 		"at the limit":   {func(f *felt, _ map[string]time.Duration, _ *int) { f.counted["peak tidewire_handshakes"] = 8192 }, ""},
 		"weak, but over the limit": {func(f *felt, _ map[string]time.Duration, _ *int) {
 			f.counted = map[string]int64{"connections": 12000, "peak tidewire_handshakes": 8193}

@@ -88,7 +88,7 @@ A failed run prints its seed and keeps the logs of all processes. Scenario and s
   time.
 - **Stuck** is a silence, a resume, a publish or a step of a node that takes more than %v. It fails the run.
 
-The table shows the longest of all runs. Shorter times depend on the machine, and do not fail a run.
+The table shows the longest of all runs. Shorter times depend on the machine, and do not fail a run. Two cores are fully busy, so there they are mostly waits for a core.
 `, rig.StuckTimeout)
 	for from := 0; from < len(groups); {
 		family := groups[from].s.Family
