@@ -1,4 +1,6 @@
 import kotlinx.coroutines.CompletableDeferred
+import kotlinx.coroutines.Dispatchers
+import kotlinx.coroutines.asExecutor
 import kotlinx.coroutines.flow.collect
 import kotlinx.coroutines.launch
 import kotlinx.coroutines.runBlocking
@@ -14,6 +16,7 @@ import java.net.InetAddress
 import java.net.ServerSocket
 import java.net.URLClassLoader
 import java.util.concurrent.ConcurrentHashMap
+import java.util.concurrent.CountDownLatch
 import kotlin.random.Random
 import kotlin.time.Duration.Companion.seconds
 
@@ -26,6 +29,7 @@ fun main() {
     hangingCallFailsAfterAMinute()
     callerDoesNotBuildOkHttp()
     defaultSocketsHaveNoDelay()
+    connectsWhileTheAppsDispatchersAreBlocked()
     listIsStaleAfterASleep(hasFrame = false)
     listIsStaleAfterASleep(hasFrame = true)
 }
@@ -116,6 +120,23 @@ private fun listIsStaleAfterASleep(hasFrame: Boolean) {
 private fun defaultSocketsHaveNoDelay() {
     val http = runBlocking { Jvm(null).sockets() } as OkHttpClient
     check(http.socketFactory.createSocket().use { it.tcpNoDelay }) { "Nagle's algorithm would delay pongs" }
+}
+
+/** A lost wake-up in the shared scheduler cannot be forced, so this shows that the client does not need it at all. */
+private fun connectsWhileTheAppsDispatchersAreBlocked() {
+    val cores = Runtime.getRuntime().availableProcessors()
+    val end = CountDownLatch(1)
+    for ((dispatcher, threads) in listOf(Dispatchers.IO to maxOf(64, cores), Dispatchers.Default to maxOf(2, cores))) {
+        repeat(threads) { dispatcher.asExecutor().execute { end.await() } }
+    }
+    ServerSocket(0, 8, InetAddress.getByName("127.0.0.1")).use { node ->
+        val client = Tidewire(listOf("ws://127.0.0.1:${node.localPort}/ws"), { "t" }, MemoryStore())
+        client.hold("/presence/1/anna", text = "here")
+        node.soTimeout = 120_000
+        check(runCatching { node.accept().close() }.isSuccess) { "the client waits for the app's dispatchers" }
+        runBlocking { client.close().join() }
+    }
+    end.countDown()
 }
 
 /** Loads the library anew, and notes the thread that first needs each class. */

@@ -1,12 +1,13 @@
 package tidewire
 
 import kotlinx.coroutines.CoroutineDispatcher
-import kotlinx.coroutines.Dispatchers
+import kotlinx.coroutines.asCoroutineDispatcher
 import kotlinx.coroutines.withContext
 import okhttp3.Call
 import okhttp3.Dispatcher
 import okhttp3.OkHttpClient
 import okhttp3.WebSocket
+import java.util.concurrent.ExecutorService
 import java.util.concurrent.Executors
 import kotlin.random.Random
 import kotlin.time.TimeSource
@@ -33,10 +34,16 @@ internal interface Platform {
     suspend fun calls(): Call.Factory
 }
 
-/** The platform of apps. If [http] is null, it uses one that all clients of the process share. */
+/**
+ * The platform of apps. If [http] is null, it uses one that all clients of the process share.
+ *
+ * It uses neither `Dispatchers.Default` nor `Dispatchers.IO`. Their scheduler can lose a wake-up while one of its
+ * threads blocks, and that task then waits until the scheduler gets another. The client's later tasks and timeouts all
+ * queue behind it in [confined], so in an idle app the client would stop without an error.
+ */
 internal class Jvm(private var http: OkHttpClient?) : Platform {
-    override val confined: CoroutineDispatcher = Dispatchers.Default.limitedParallelism(1)
-    override val blocking: CoroutineDispatcher = Dispatchers.IO
+    override val confined: CoroutineDispatcher = threads.asCoroutineDispatcher().limitedParallelism(1)
+    override val blocking: CoroutineDispatcher = threads.asCoroutineDispatcher().limitedParallelism(MAX_BLOCKING)
     override val monotonic: TimeSource = TimeSource.Monotonic
     override val random: Random = Random.Default
 
@@ -50,9 +57,14 @@ internal class Jvm(private var http: OkHttpClient?) : Platform {
     private suspend fun http(): OkHttpClient = http ?: withContext(blocking) { shared }.also { http = it }
 
     private companion object {
-        // Its threads do not keep a JVM from ending.
+        // Each call of a token function that never returns keeps a thread, so their number needs a limit.
+        const val MAX_BLOCKING = 64
+
+        // These threads end when they are idle, and do not keep a JVM from ending.
+        val threads: ExecutorService =
+            Executors.newCachedThreadPool { Thread(it, "Tidewire").apply { isDaemon = true } }
+
         val shared: OkHttpClient by lazy {
-            val threads = Executors.newCachedThreadPool { Thread(it, "Tidewire").apply { isDaemon = true } }
             OkHttpClient.Builder().dispatcher(Dispatcher(threads)).socketFactory(NoDelaySockets).build()
         }
     }
