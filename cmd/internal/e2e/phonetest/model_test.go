@@ -71,6 +71,9 @@ func runModel(t *testing.T, h *handset, seed uint64, tabs int) {
 		lists: map[string]*view{}, tabs: make([]*modelTab, tabs), random: rand.New(rand.NewPCG(seed, 0))}
 	defer func() {
 		if t.Failed() {
+			// These counts tell a client that has stopped from a node that does not answer.
+			m.narrate("%d connections reached a node, %d WebSockets are open, and the app received %d bytes",
+				m.dialed.Load(), m.sockets.Load(), m.received.Load())
 			t.Logf("%s\nthe store has %v\nagain: TIDEWIRE_TEST_DEVICE_SEEDS=%d make phones PHONES=%s RUN=%s",
 				strings.Join(m.story, "\n"), slices.Sorted(maps.Keys(m.entries())), seed, h.language, t.Name())
 		}
