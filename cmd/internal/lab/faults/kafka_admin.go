@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/tidewire/tidewire/internal/wait"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
@@ -26,11 +27,16 @@ func (k *Kafka) Admin() kafkatest.Admin {
 // MoveLeaders moves the leadership of each partition to the next replica. It makes that replica the
 // preferred one and starts an election.
 func (k *Kafka) MoveLeaders(ctx context.Context, name string) error {
+	// The replicas are read in a step of their own, so that a retry does not rotate them twice.
+	var meta *kmsg.MetadataResponseTopic
+	err := k.Admin().Do(ctx, "find replicas of "+name, func(ctx context.Context, cl *kgo.Client) (err error) {
+		meta, err = kafkatest.TopicMetadata(ctx, cl, name)
+		return err
+	})
+	if err != nil {
+		return err
+	}
 	return k.Admin().Do(ctx, "move leaders of "+name, func(ctx context.Context, cl *kgo.Client) error {
-		meta, err := kafkatest.TopicMetadata(ctx, cl, name)
-		if err != nil {
-			return err
-		}
 		var turned kadm.AlterPartitionAssignmentsReq
 		var all kadm.TopicsSet
 		for _, p := range meta.Partitions {
