@@ -61,7 +61,7 @@ func (k *cluster) finish() {
 	if k.training && k.source.archive != "" {
 		if _, err := os.Stat(k.source.archive); err != nil {
 			for _, n := range k.nodes {
-				if p := k.process(n); p != nil && p.stop(stopGrace) {
+				if p := k.process(n); p != nil && p.stop(adminTimeout) {
 					// If another test binary was faster, its archive is as good. A missing one only
 					// costs time.
 					_ = os.Rename(k.newArchive(), k.source.archive)

@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
@@ -28,7 +27,7 @@ func (k *cluster) createSCRAM(ctx context.Context) error {
 	defer cl.Close()
 	// One request for each mechanism: Kafka refuses a request that has a user twice.
 	for _, mechanism := range []kadm.ScramMechanism{kadm.ScramSha256, kadm.ScramSha512} {
-		err := pollOn(ctx, func(err error) bool { return brokersAway(err) || kerr.IsRetriable(err) }, func() error {
+		err := pollOn(ctx, isTemporary, func() error {
 			return failed(kadm.NewClient(cl).AlterUserSCRAMs(ctx, nil, []kadm.UpsertSCRAM{
 				{User: saslUser, Mechanism: mechanism, Iterations: scramIterations, Password: saslPassword},
 			}))

@@ -77,7 +77,8 @@ func (c *Cluster) Restart() {
 	var stopping sync.WaitGroup
 	for i := range c.Brokers() {
 		p := c.takeProcess(i)
-		stopping.Go(func() { p.stop(stopGrace) })
+		// A broker that is killed stays registered in ZooKeeper, and then refuses to start.
+		stopping.Go(func() { p.stop(adminTimeout) })
 	}
 	stopping.Wait()
 	if c.k.zookeeper != nil {
