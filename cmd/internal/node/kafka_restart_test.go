@@ -24,6 +24,10 @@ import (
 
 // This file tests a cluster whose brokers call its topics unknown, as they do after a restart with ZooKeeper.
 
+// A test's client answers pings only while it reads, which it does not while it waits for a real broker. That can take
+// minutes on a busy machine, and with the default heartbeat the node would disconnect it.
+const heartbeatBeyondRestart = time.Hour
+
 // A team is a cluster with a member who has a subscription, a list and a hold, all permitted by rules.
 type team struct {
 	*aCluster
@@ -47,6 +51,9 @@ func startTeam(t *testing.T, k *aKafka, size int) *team {
 	}
 	tm := &team{aCluster: presenceCluster(t, k, size, func(cfg *config.Config) {
 		withTokens(cfg)
+		if k.real != nil {
+			cfg.Heartbeat = heartbeatBeyondRestart
+		}
 		cfg.Auth.Rules = auth.NewRules(rules("/chat/{team}", "/orders/{team}/*"), rules("/presence/{team}/${sub}", "/chat/{team}"))
 		cfg.Topics, _ = cfg.Topics.With("members")
 		cfg.Topics, _ = cfg.Topics.With("orders")

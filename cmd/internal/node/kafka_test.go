@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cmd/internal/config"
 	"github.com/tidewire/tidewire/internal/secret"
@@ -33,6 +35,14 @@ func TestConsumerGroupShowsMembersPartitionsAndLag(t *testing.T) {
 		topic := k.topic(t, 6, nil)
 		c := startCluster(t, k, 3, topic, nil)
 		produce(t, k, topic, 20, 300, "v")
+		// Each run of the tool starts a JVM, so on a busy machine there may be time for only one.
+		admin := kadm.NewClient(k.client(t))
+		eventually(t, "all records to be committed", func() bool {
+			commits, err := admin.FetchOffsets(t.Context(), c.group)
+			var records int64
+			commits.Each(func(o kadm.OffsetResponse) { records += o.At })
+			return err == nil && records == 300
+		})
 		var text string
 		eventually(t, "the group to show what the cluster does", func() bool {
 			text = k.real.ConsumerGroupsDescribe(c.group)
