@@ -282,7 +282,7 @@ func (p *phone) oldestRow(during time.Duration) (oldest time.Duration) {
 
 func putRow(e *edgetest.Edge, topic, key string, padding int) {
 	view, _ := e.Node.Topic(topic)
-	value := fmt.Appendf(nil, `{"at":%d,"more":%q}`, time.Now().UnixMilli(), strings.Repeat("x", padding))
+	value := fmt.Appendf(nil, `{"at":%d,"more":"%s"}`, time.Now().UnixMilli(), strings.Repeat("x", padding))
 	e.Node.Put(topic, bridge.PartitionFor([]byte(key), view.Partitions), []byte(key), value)
 }
 

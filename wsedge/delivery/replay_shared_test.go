@@ -123,7 +123,7 @@ func (f *fleet) write(topic string, records, size int) {
 	first := int(f.Node.Part(bridge.TopicPartition{Topic: topic}).Next)
 	f.Node.Unlock()
 	for i := first; i < first+records; i++ {
-		value := fmt.Appendf(nil, `{"n":%d,"text":%q}`, i, strings.Repeat("x", size))
+		value := fmt.Appendf(nil, `{"n":%d,"text":"%s"}`, i, strings.Repeat("x", size))
 		f.Node.PutRecord(topic, 0, bridge.Record{Timestamp: fleetStart + int64(i), Key: []byte(car(i)), Value: value})
 	}
 }

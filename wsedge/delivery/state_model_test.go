@@ -188,7 +188,7 @@ func (m *stateModel) write(p int32) {
 	w := written{key: m.key(p)}
 	var value []byte
 	if m.rng.IntN(4) > 0 {
-		w.value = fmt.Sprintf(`{"n":%d,"open":%v,"more":%q}`, len(m.log[p]), m.rng.IntN(2) == 0, strings.Repeat("x", m.rng.IntN(40)*m.rng.IntN(1000)))
+		w.value = fmt.Sprintf(`{"n":%d,"open":%v,"more":"%s"}`, len(m.log[p]), m.rng.IntN(2) == 0, strings.Repeat("x", m.rng.IntN(40)*m.rng.IntN(1000)))
 		value = []byte(w.value)
 	}
 	m.mu.Lock()

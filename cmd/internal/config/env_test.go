@@ -16,6 +16,11 @@ import (
 func setEnv(t *testing.T, set map[string]string) {
 	t.Helper()
 	for _, v := range Variables() {
+		if _, isSet := os.LookupEnv(v.Name); !isSet {
+			// Go keeps a slot for each variable that was ever set, so setting all would slow down os.Environ.
+			t.Cleanup(func() { _ = os.Unsetenv(v.Name) })
+			continue
+		}
 		t.Setenv(v.Name, "") // so that it is restored after the test
 		if err := os.Unsetenv(v.Name); err != nil {
 			t.Fatal(err)

@@ -41,7 +41,7 @@ func TestCrowdResumesAMapping(t *testing.T) {
 		for first := 0; first < records; first += 50 {
 			var batch []*kafkatest.Record
 			for i := first; i < first+50; i++ {
-				value := fmt.Appendf(nil, `{"to":["u%d","u%d"],"n":%d,"text":%q}`, i%users, (i+1)%users, i, strings.Repeat("x", 2000))
+				value := fmt.Appendf(nil, `{"to":["u%d","u%d"],"n":%d,"text":"%s"}`, i%users, (i+1)%users, i, strings.Repeat("x", 2000))
 				batch = append(batch, &kafkatest.Record{Topic: "t", Key: fmt.Append(nil, i%5), Value: value})
 			}
 			producer.Produce(batch...)

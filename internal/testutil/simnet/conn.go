@@ -56,7 +56,7 @@ type flow struct {
 	way way
 
 	mu      sync.Mutex
-	changed chan struct{} // closed at each change
+	changed chan struct{} // closed at the next change; nil until somebody waits for one
 	pieces  []piece
 	unread  int  // bytes in pieces
 	ended   bool // closed by the side that writes
@@ -71,7 +71,7 @@ type piece struct {
 	data []byte    // nil: the end of the stream
 }
 
-func newFlow(n *Network, w way) *flow { return &flow{net: n, way: w, changed: make(chan struct{})} }
+func newFlow(n *Network, w way) *flow { return &flow{net: n, way: w} }
 
 func (f *flow) change(how func()) {
 	f.mu.Lock()
@@ -81,8 +81,10 @@ func (f *flow) change(how func()) {
 }
 
 func (f *flow) notify() {
-	close(f.changed)
-	f.changed = make(chan struct{})
+	if f.changed != nil {
+		close(f.changed)
+		f.changed = nil
+	}
 }
 
 // await calls try with the lock held until it is done: after each change, and at the time that try
@@ -102,6 +104,9 @@ func (f *flow) await(deadline *time.Time, try func() (done bool, next time.Time)
 		}
 		if next.IsZero() || !deadline.IsZero() && deadline.Before(next) {
 			next = *deadline
+		}
+		if f.changed == nil {
+			f.changed = make(chan struct{})
 		}
 		changed := f.changed
 		f.mu.Unlock()
