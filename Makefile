@@ -155,7 +155,7 @@ missing:
 
 # Packages with tests that start other programs. They begin with the longest, so that no processor is idle at the end.
 # Only kafkatest is before them: on a new machine, it leaves an archive of classes with which brokers start twice as fast.
-REAL = ./kafkaio/kafkatest ./kafkaio ./cmd/internal/e2e/browsertest ./cmd/internal/node ./cmd/internal/e2e/sdktest ./cmd/internal/e2e/jstest ./cmd/internal/e2e/tabletest ./cmd/internal/e2e/proxytest \
+REAL = ./kafkaio/kafkatest ./kafkaio ./cmd/internal/e2e/browsertest ./cmd/internal/e2e/jstest ./cmd/internal/node ./cmd/internal/e2e/sdktest ./cmd/internal/e2e/tabletest ./cmd/internal/e2e/proxytest \
   ./cmd/internal/e2e/registrytest ./cmd/internal/e2e/backendtest ./cmd/internal/e2e/deploytest ./cmd/internal/e2e/installtest ./cmd/tidewire ./cmd/internal/lab/verify
 
 .PHONY: real
