@@ -282,8 +282,8 @@ abuse: ## the scenarios of `faults` that attack a cluster while it serves honest
 
 VERSION = github.com/tidewire/tidewire/cmd/internal/version.release
 
-# The commits from which scenarios upgrade, node by node. OLD is the last release, 0.7.0. OLDEST is 0.1.0, which a SLICE leaves out.
-OLD ?= ae78dcf3
+# The commits from which scenarios upgrade, node by node. OLD is the last release, 0.8.0. OLDEST is 0.1.0, which a SLICE leaves out.
+OLD ?= bf11aec2
 OLDEST = 1add8f4dbd05
 .PHONY: old
 old:

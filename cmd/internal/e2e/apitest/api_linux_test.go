@@ -108,26 +108,7 @@ func TestNoNewImportablePackage(t *testing.T) {
 
 // exportedOnPurpose has the server's exported names that no pinned release has. Each extends a released type or set
 // of constants, and another package needs it. Empty this list when you pin their release.
-var exportedOnPurpose = []string{
-	"bridge.Bridge.HasReadSince",
-	"bridge.Config.MaxSince",
-	"bridge.Fetched.Markers",
-	"bridge.NodeStatus.Waiting",
-	"bridge.ReplayRange.ListsMarkers",
-	"bridge.Replayed.LacksSchema",
-	"bridge.TopicMeta.ReappearedAt",
-	"bridge/port.KafkaStatus.FailingSeconds",
-	"bridge/port.SinceTimestamps",
-	"bridge/port.TimeStart.IsUnread",
-	"bridge/port.TimeStart.NeedsMaxSince",
-	"cache.Log.PrefixBetween",
-	"kafkaio.Offsets.NewestRecord",
-	"kafkaio/kafkatest.Cluster.Restart",
-	"kafkaio/kafkatest.Options.ZooKeeper",
-	"replication.Edge.TimeIndexes",
-	"wsedge.Config.NoFlowControl",
-	"wsedge.Server.Waiting",
-}
+var exportedOnPurpose = []string{}
 
 // addedNames returns the names, also of fields and methods, that only the later facts have. Clients may add names.
 func addedNames(earlier, later []string) []string {
