@@ -11,11 +11,11 @@ FUZZTIME ?= 10s
 PARALLEL ?= 4
 # Packages at a time. Some wait for brokers and timers; this many keep two processors full, so more would not help.
 PACKAGES ?= 6
-real: PACKAGES = 4
-race: PACKAGES = 3
-race: PARALLEL = 1
+real kafka: PACKAGES = 4
+race quickrace: PACKAGES = 3
+race quickrace: PARALLEL = 1
 # These build programs. Without information for debuggers, linking takes half the time.
-test e2e real race benchtests oldkafkas blindfuzz: GOFLAGS += -ldflags=-w
+test e2e real kafka race quickrace benchtests oldkafkas blindfuzz: GOFLAGS += -ldflags=-w
 
 .PHONY: help build run test test-all lint fuzz bench microbench clean
 
@@ -113,7 +113,7 @@ js: ## clients/js: install, build, lint it and the pages' scripts, test; says so
 	@if ! command -v node >/dev/null || ! command -v npm >/dev/null; then \
 	  echo "NOT RUN: clients/js needs Node.js 20 or newer and npm (Debian: apt-get install nodejs npm)"; \
 	  [ "$$TIDEWIRE_TEST_NODE" != required ]; \
-	else cd clients/js && npm ci --prefer-offline --ignore-scripts && npm test; fi
+	else cd clients/js && npm ci --prefer-offline --ignore-scripts && npm test && node_modules/.bin/tsc -p ../../testdata/browser/tsconfig.my-orders-react.json; fi
 
 .PHONY: installers
 installers: ## installs clients/js from a packed file and from git, as its README says, with the newest npm and pnpm, which it downloads
@@ -130,11 +130,19 @@ python: ## ruff and mypy on examples/backends; says so and goes on where they ca
 page: ## the client in the demo's page, built from clients/js: commit it
 	cd clients/js && npm ci --prefer-offline && npm run page
 
-lint: licences ## gofmt, go vet, staticcheck, licences, and that all compiles for macOS
+lint: quicklint ## gofmt, go vet, staticcheck, licences, and that all compiles for macOS
+	GOOS=darwin GOARCH=arm64 $(GO) build ./...
+
+.PHONY: quicklint
+quicklint: licences ## `lint` without the build for macOS, which compiles everything again
 	@unformatted=$$(gofmt -l $$(git ls-files '*.go')); if [ -n "$$unformatted" ]; then echo "gofmt:" $$unformatted; exit 1; fi
 	$(GO) vet ./...
 	$(GO) tool staticcheck ./...
-	GOOS=darwin GOARCH=arm64 $(GO) build ./...
+
+.PHONY: cilint
+cilint: ## actionlint on GitHub's workflows, and shellcheck on .ci; both must be installed
+	actionlint
+	shellcheck .ci/*
 
 .PHONY: missing
 missing:
@@ -157,10 +165,15 @@ missing:
 # Only kafkatest is before them: on a new machine, it leaves an archive of classes with which brokers start twice as fast.
 REAL = ./kafkaio/kafkatest ./kafkaio ./cmd/internal/e2e/browsertest ./cmd/internal/e2e/jstest ./cmd/internal/node ./cmd/internal/e2e/sdktest ./cmd/internal/e2e/tabletest ./cmd/internal/e2e/proxytest \
   ./cmd/internal/e2e/registrytest ./cmd/internal/e2e/backendtest ./cmd/internal/e2e/deploytest ./cmd/internal/e2e/installtest ./cmd/tidewire ./cmd/internal/lab/verify
+TEST_REAL = TIDEWIRE_TEST_EMBEDDED=off GO='$(GO)' testdata/gotest.sh real "$(1)" $$(testdata/skipped.sh) -count 1 -timeout 30m -p $(PACKAGES) -parallel $(PARALLEL)
 
 .PHONY: real
 real: js missing ## tests with real Kafkas, browsers, proxies, SDKs, a registry and Kubernetes, where they are installed
-	TIDEWIRE_TEST_EMBEDDED=off GO='$(GO)' testdata/gotest.sh real "$(REAL)" $$(testdata/skipped.sh) -count 1 -timeout 30m -p $(PACKAGES) -parallel $(PARALLEL)
+	$(call TEST_REAL,$(REAL))
+
+.PHONY: kafka
+kafka: ## the part of `real` that tests the server with a real Kafka, and with no browser, proxy or SDK
+	$(call TEST_REAL,$(filter-out ./cmd/internal/e2e/%,$(REAL)))
 
 # A language is a folder with a run.sh (testdata/phones/README.md). The tests mostly wait, so all run side by side.
 PHONES ?= $(patsubst testdata/phones/%/run.sh,%,$(wildcard testdata/phones/*/run.sh))
@@ -196,9 +209,16 @@ WITH = $(sort $(patsubst %/,./%,$(dir $(shell git grep -l --untracked '$(1)' -- 
 # One test at a time: one that waits in real time would starve beside those that compute in virtual time.
 # `test` and `e2e` run all usual seeds of a storm, so this runs one of them, which the commit selects.
 RACESEEDS ?= commit:$(shell git rev-parse HEAD)
+TEST_RACE = $(ALONE) TIDEWIRE_TEST_STORM=$(RACESEEDS) RAPID_CHECKS=10 CGO_ENABLED=1 GO='$(GO)' testdata/gotest.sh race "$(1)" -race -cpu 1 -timeout 45m -p $(PACKAGES) -parallel $(PARALLEL)
 .PHONY: race
 race: ## the tests of `test` and of whole nodes again, with the race detector; with fewer seeds and records (RACESEEDS=2)
-	$(ALONE) TIDEWIRE_TEST_STORM=$(RACESEEDS) RAPID_CHECKS=10 CGO_ENABLED=1 GO='$(GO)' testdata/gotest.sh race "$(filter-out $(UNRACED),$(LONGEST) $(call WITH,^func Test))" -race -cpu 1 -timeout 45m -p $(PACKAGES) -parallel $(PARALLEL)
+	$(call TEST_RACE,$(filter-out $(UNRACED),$(LONGEST) $(call WITH,^func Test)))
+
+# The detector has found races in these packages. Add the next one, if `.ci/run` then still takes at most 30 minutes.
+QUICKRACE = ./wsedge ./wsedge/delivery ./replication ./clients/go
+.PHONY: quickrace
+quickrace: ## the part of `race` with the packages in which it has found races
+	$(call TEST_RACE,$(QUICKRACE))
 
 # They begin first, so that no processor is idle while the last of them ends.
 LONGEST = ./cmd/internal/node ./bridge/internal/state ./wsedge ./wsedge/delivery ./replication ./kafkaio
@@ -283,6 +303,7 @@ abuse: ## the scenarios of `faults` that attack a cluster while it serves honest
 VERSION = github.com/tidewire/tidewire/cmd/internal/version.release
 
 # The commits from which scenarios upgrade, node by node. OLD is the last release, 0.8.0. OLDEST is 0.1.0, which a SLICE leaves out.
+# `.ci/run` tests the phone clients that differ from OLD.
 OLD ?= bf11aec2
 OLDEST = 1add8f4dbd05
 .PHONY: old
@@ -321,6 +342,10 @@ release: ## a release of this source, into bin/release: archives, deb, rpm, the 
 .PHONY: image
 image: ## builds the Dockerfile and runs a node from its image, with buildah in a chroot: needs root, and no Docker
 	TIDEWIRE_TEST_DEPLOY=image $(GO) test -count=1 -timeout 20m -run '^TestImage$$' ./cmd/internal/e2e/installtest
+
+.PHONY: debian
+debian: ## installs the deb package on a new Debian with systemd, in namespaces: needs root and mmdebstrap
+	TIDEWIRE_TEST_DEPLOY=package $(GO) test -count=1 -timeout 20m -run '^TestDebianPackage$$' ./cmd/internal/e2e/installtest
 
 .PHONY: reproducible
 reproducible: ## builds the programs twice, from copies of the tree in two directories with caches of their own, and compares the bytes (RELEASED=)

@@ -4,13 +4,17 @@ name: ci
 on:
   push:
     branches: [main]
+    tags: ["v*"]
   pull_request:
+  schedule:
+    - cron: "47 2 * * *"
+  workflow_dispatch:
 
 permissions:
   contents: read
 
 concurrency:
-  group: ci-${{ github.ref }}
+  group: ci-${{ github.event_name }}-${{ github.ref }} # A push must not cancel a run of all stages.
   cancel-in-progress: true
 
 jobs:
@@ -18,13 +22,16 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [test, e2e, real, race, phones, faults, lint]
+        # A change gets the short tier. A release's tag, each night and a manual start get the stages of `all`, as parallel jobs.
+        stage: >-
+          ${{ fromJSON((github.event_name == 'pull_request' || (github.event_name == 'push' && github.ref_type == 'branch'))
+          && '["short"]' || '["test", "e2e", "real", "race", "phones", "faults", "lint"]') }}
     runs-on: ubuntu-24.04 # later images have neither conda nor Swift
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@11d5960a326750d5838078e36cf38b85af677262 # v4.4.0
         with:
-          fetch-depth: 0 # a scenario upgrades from an earlier build
+          fetch-depth: 0 # A scenario upgrades from the last release, and the phone clients are compared with it.
       - uses: actions/setup-go@40f1582b2485089dde7abd97c1529aa768e1baff # v5.6.0
         with:
           go-version-file: go.mod

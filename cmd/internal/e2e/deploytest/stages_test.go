@@ -3,23 +3,18 @@ package deploytest
 import (
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 )
 
 func TestGitHubRunsEveryStage(t *testing.T) {
 	var stages []string
-	for _, m := range regexp.MustCompile(`(?m)^stage (\w+) `).FindAllStringSubmatch(exactText(t, root+".ci/run"), -1) {
-		stages = append(stages, m[1])
+	for _, s := range plannedStages(t, "all") {
+		stages = append(stages, s.name)
 	}
-	for file, want := range map[string]string{
-		".ci/run":                  "all=(" + strings.Join(stages, " ") + ")",
-		".github/workflows/ci.yml": "stage: [" + strings.Join(stages, ", ") + "]",
-	} {
-		if !strings.Contains(exactText(t, root+file), want) {
-			t.Errorf("%s lacks %q", file, want)
-		}
+	want := `'["short"]' || '["` + strings.Join(stages, `", "`) + `"]'`
+	if !strings.Contains(exactText(t, root+".github/workflows/ci.yml"), want) {
+		t.Errorf("ci.yml lacks %s", want)
 	}
 }
 

@@ -77,7 +77,7 @@ run. They need Go and a JVM, and fetch Kafka:
 	commands.Row("`make faults SCENARIO=kill-coordinator`", "runs one scenario")
 	commands.Row("`make faults SOAK=2h`", "runs for two hours with new seeds")
 	commands.Row("`make faults SCENARIO=edges SOAK=10m`", "lets edges come and go for ten minutes")
-	commands.Row("`make faults SLICE=3m`", "is what CI runs")
+	commands.Row("`make faults SLICE=3m`", "is what `.ci/run all` runs")
 	commands.Row("`make abuse`", "runs the attacks alone")
 	commands.WriteMarkdown(&b)
 	fmt.Fprintf(&b, `
