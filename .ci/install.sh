@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# This part of .ci/run installs what the selected stages need, and nothing else. It is sourced, because the stages need its PATH.
+# This part of .ci/run installs what the selected stages need. It is sourced, because the stages need its PATH.
 
 # Some tests of e2e run examples in other languages, and would be skipped without them.
 needs_java() { selected e2e kafka real phones faults; }
@@ -14,7 +14,7 @@ find_missing_packages() {
   if selected kafka real phones faults; then command -v mvn >/dev/null || need+=(maven); fi
   if selected real quickrace race; then command -v gcc >/dev/null || need+=(gcc libc6-dev); fi
   if selected e2e real phones; then command -v curl >/dev/null || need+=(curl); fi
-  if selected quicklint lint; then command -v shellcheck >/dev/null || need+=(shellcheck); fi
+  if selected cilint; then command -v shellcheck >/dev/null || need+=(shellcheck); fi
   if selected kafka real; then # Nodes log in to Kafka with Kerberos.
     [ -x /usr/sbin/krb5kdc ] || need+=(krb5-kdc)
     [ -x /usr/sbin/kadmin.local ] || need+=(krb5-admin-server)
@@ -124,7 +124,7 @@ install_for_stages() { # PHONE_CLIENTS
     for v in 3.9 4; do testdata/kafka/get-kafka.sh "$v"; done
   fi
   if selected real; then install_for_real; fi
-  if selected quicklint lint; then
+  if selected cilint; then
     say "what checks GitHub's workflows"
     export PATH=$PATH:$tools/actionlint/bin
     command -v actionlint >/dev/null || from_conda actionlint actionlint

@@ -25,7 +25,7 @@ jobs:
         # A change gets the short tier. A release's tag, each night and a manual start get the stages of `all`, as parallel jobs.
         stage: >-
           ${{ fromJSON((github.event_name == 'pull_request' || (github.event_name == 'push' && github.ref_type == 'branch'))
-          && '["short"]' || '["test", "e2e", "real", "race", "phones", "faults", "lint"]') }}
+          && '["short"]' || '["cilint", "test", "e2e", "real", "race", "phones", "faults", "lint"]') }}
     runs-on: ubuntu-24.04 # later images have neither conda nor Swift
     timeout-minutes: 60
     steps:

@@ -106,13 +106,16 @@ func TestEverySkippedPackageHasAStage(t *testing.T) {
 		"cmd/tidewire-demo":              "make e2e runs it with Node.js, which that stage installs",
 		"wsedge":                         "it skips nothing on Linux",
 	}
-	const skips = `\.Skip(f|Now)?\(|kafkatest\.(Start|Shared|SharedSASL)\(`
 	staged := packagesIn(t, makeTrace(t, "all"), "real|phones")
-	for file := range strings.FieldsSeq(shellOutput(t, "git grep -lE --untracked '"+skips+"' -- '*_test.go'")) {
-		if name := path.Dir(file); exempt[name] == "" && !slices.Contains(staged, "./"+name) {
-			t.Errorf("%s may skip tests, and no later stage runs them: add ./%s to REAL in the Makefile", file, name)
+	check := func(pattern string, exempt map[string]string) {
+		for file := range strings.FieldsSeq(shellOutput(t, "git grep -lE --untracked '"+pattern+"' -- '*_test.go'")) {
+			if name := path.Dir(file); exempt[name] == "" && !slices.Contains(staged, "./"+name) {
+				t.Errorf("%s may skip tests, and no later stage runs them: add ./%s to REAL in the Makefile", file, name)
+			}
 		}
 	}
+	check(`\.Skip(f|Now)?\(`, exempt)
+	check(`kafkatest\.(Start|Shared|SharedSASL)\(|Skipf?\(".*=off`, nil)
 }
 
 // A test that waits for a variable is skipped even in its package's stage, unless something sets that variable.
@@ -141,12 +144,16 @@ func TestEveryTestFileHasAStage(t *testing.T) {
 	const format = `{{$p := .ImportPath}}{{range .TestGoFiles}}{{$p}}/{{.}} {{end}}{{range .XTestGoFiles}}{{$p}}/{{.}} {{end}}`
 	patterns := wordsOf(t, `github.com/tidewire/tidewire/(\S+)`, shellOutput(t, "GOOS=linux CGO_ENABLED=0 go list -f '"+format+"' ./..."))
 	patterns = append(patterns,
-		"clients/js/test/*.test.js",                 // make js runs them.
-		"deploy/prometheus/alerts_test.yml",         // installtest runs it.
-		"testdata/phones/react-native/app.test.mjs", // phonetest runs it.
-		"testdata/tries/tries_test.go",              // The tests of gotest.sh run it.
+		"clients/js/test/*.test.js",                      // make js runs them.
+		"deploy/prometheus/alerts_test.yml",              // installtest runs it.
+		"testdata/phones/react-native/app.test.mjs",      // phonetest runs it.
+		"testdata/tries/tries_test.go",                   // The tests of gotest.sh run it.
+		"testdata/phones/kotlin/android/test/AppTest.kt", // phonetest runs it.
 	)
-	for file := range strings.FieldsSeq(shellOutput(t, "git grep -l --untracked '' -- '*_test.*' '*.test.*' '*/test_*.py'")) {
+	for _, name := range wordsOf(t, `(\w+)Kt\b`, exactText(t, root+"testdata/phones/kotlin/run.sh")) {
+		patterns = append(patterns, "clients/kotlin/src/test/kotlin/"+name+".kt")
+	}
+	for file := range strings.FieldsSeq(shellOutput(t, "git grep -l --untracked '' -- '*_test.*' '*.test.*' '*/test_*.py' '*Test.*' '*Tests.*'")) {
 		matches := func(pattern string) bool {
 			ok, _ := path.Match(pattern, file) // An invalid pattern matches nothing, and so fails the test.
 			return ok
@@ -172,7 +179,7 @@ func TestContributingSaysWhenToRunEachSuite(t *testing.T) {
 	_, section, _ := strings.Cut(exactText(t, root+"CONTRIBUTING.md"), "| if you change | also run |")
 	table, _, _ := strings.Cut(section, "\n\n")
 	named := wordsOf(t, "(?:make|\\.ci/run) ([^`]+)`", table)
-	suites, short := suitesByHand(t), plannedStages(t, "test e2e")
+	suites, short := suitesByHand(t), plannedStages(t, "cilint test e2e")
 	for _, s := range plannedStages(t, "all") {
 		if !slices.Contains(short, s) {
 			suites = append(suites, s.name)

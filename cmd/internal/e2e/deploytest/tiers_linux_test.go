@@ -35,10 +35,10 @@ func runCI(t *testing.T, commands string) (output string, err error) {
 func TestTiersSelectTheirStages(t *testing.T) {
 	const (
 		everyPhone = "phones dart kotlin react-native "
-		all        = "test e2e real race " + everyPhone + "faults cilint patient flaky"
+		all        = "cilint test e2e real race " + everyPhone + "faults patient flaky"
 	)
 	short := func(phones string) string {
-		return "test e2e js kafka quickrace " + phones + "cilint python quicklint flaky"
+		return "cilint test e2e js kafka quickrace " + phones + "python quicklint flaky"
 	}
 	for _, tc := range []struct{ name, commands, want string }{
 		{"no change", ".ci/run", short("")},
@@ -54,7 +54,7 @@ func TestTiersSelectTheirStages(t *testing.T) {
 		{"all", ".ci/run all", all},
 		{"all is not narrowed", "PHONES=dart .ci/run all", all},
 		{"nothing runs twice", ".ci/run short all phones", all},
-		{"stages", ".ci/run lint kafka", "kafka cilint patient flaky"},
+		{"stages", ".ci/run lint kafka", "kafka patient flaky"},
 		{"phones", ".ci/run phones", everyPhone + "flaky"},
 		{"one more phone", "touch clients/dart/b; PHONES=kotlin .ci/run short phones", short("phones dart kotlin ")},
 	} {
@@ -70,7 +70,7 @@ func TestTiersSelectTheirStages(t *testing.T) {
 func TestSummaryNamesWhatWasLeftOut(t *testing.T) {
 	for commands, want := range map[string]string{
 		"touch clients/dart/b; .ci/run": "real race phones kotlin react-native faults lint by hand",
-		".ci/run e2e js race phones":    "test real kafka faults lint quicklint by hand",
+		".ci/run e2e js race phones":    "cilint test real faults lint by hand",
 		".ci/run all":                   "by hand",
 	} {
 		out, err := runCI(t, commands)
@@ -87,13 +87,25 @@ func TestFailuresFailCI(t *testing.T) {
 		"BROKEN=python .ci/run":                       `quickrace .* ok\nquicklint .* FAILED\n`,
 		"BROKEN=patient .ci/run all":                  `\nlint .* FAILED\n`,
 		"touch clients/dart/b; BROKEN=phones .ci/run": `phones .* FAILED\n`,
-		"sed -i 's/:/false; :/' .ci/i*; .ci/run":      `install .* FAILED\ntest +not reached\n`,
+		"sed -i 's/:/false; :/' .ci/i*; .ci/run":      `install .* FAILED\ncilint +not reached\n`,
 		".ci/run test rael":                           `^.ci/run: there is no stage rael`,
+		".ci/run 'race phones'":                       `^.ci/run: there is no stage race phones`,
 		"PHONES=kotiln .ci/run phones":                `^.ci/run: there is no phone client kotiln`,
 	} {
 		out, err := runCI(t, commands)
 		if err == nil || !regexp.MustCompile(want).MatchString(out) {
 			t.Errorf("%s ends with %v, want a failure and %s\n%s", commands, err, want, out)
 		}
+	}
+}
+
+func TestNoProcessOutlivesCI(t *testing.T) {
+	// All processes of the run inherit the pipe, so cat ends when the last of them does.
+	out, err := runCI(t, `mkfifo started
+		echo 'install_for_stages() { (sleep 100 & echo $$ >started; wait; echo SURVIVED) & wait; }' >.ci/install.sh
+		(kill "$(cat started)") &
+		.ci/run | timeout 90 cat`)
+	if err != nil || strings.Contains(out, "SURVIVED") || !strings.Contains(out, "FAILED") {
+		t.Errorf("after SIGTERM: %v\n%s", err, out)
 	}
 }
