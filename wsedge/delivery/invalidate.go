@@ -50,12 +50,24 @@ func (svc *Service) Outdated(topic string, keys [][]byte) {
 	}
 	for _, sub := range th.covering(keys) {
 		if sub.state {
-			sub.s.mu.Lock()
-			sub.resubscribe(stateLost)
-			sub.s.mu.Unlock()
-			sub.s.Enqueue()
+			sub.invalidate()
 		}
 	}
+}
+
+// invalidate ends a subscription that has lost its state. If that is because the topic was deleted, TopicsChanged
+// may not have run yet, and the client must still get the reason that makes it delete its stored list. The caller
+// holds no lock.
+func (sub *Subscription) invalidate() {
+	s := sub.s
+	if view, ok := s.svc.Backend.Topic(sub.Subject.Topic); !ok || !view.Exposed {
+		sub.topicGone()
+		return
+	}
+	s.mu.Lock()
+	sub.resubscribe(stateLost)
+	s.mu.Unlock()
+	s.Enqueue()
 }
 
 // covering returns the subscriptions whose subject matches any of the keys, or all subscriptions if keys is
