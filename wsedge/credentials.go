@@ -118,7 +118,7 @@ func (s *session) identity() *auth.Identity {
 func (s *session) checkOp(ctx context.Context, op *rights.Request) (oe *protocol.Error) {
 	action := actionOf(op)
 	if action != "" {
-		defer func() { outcome.OfAccess(s.srv.crew.Context, s.addr, op.By, action, op.Subject.Topic, oe) }()
+		defer func() { outcome.OfAccess(s.srv.tracker, s.addr, op.By, action, op.Subject.Topic, oe) }()
 	}
 	var cpu *cpushare.Op
 	if op.Reads() && s.srv.cfg.Tables != nil { // A rule may go through auth.MaxVisits keys.
@@ -210,7 +210,7 @@ func (s *session) authenticate(op *rights.Request) *protocol.Error {
 	s.chargeFrames(authFrames)
 	s.srv.api.WarnPlaintextToken(s.plaintextRemedy, s.addr, "")
 	id, oe := s.srv.guard.Identify(rights.WithUser(s.srv.crew.Context, rights.UserOf(s.identity(), s.addr)), op.Token)
-	outcome.OfToken(s.srv.crew.Context, s.addr, op.Token, oe)
+	outcome.OfToken(s.srv.tracker, s.addr, op.Token, oe)
 	if oe == nil && op.OnlyUser != "" && op.OnlyUser != id.Subject {
 		oe = &protocol.Error{Code: protocol.CodeOtherUser, Message: "the token names another user than the field user does; nothing has changed: open a new connection for that user"}
 	}

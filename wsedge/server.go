@@ -154,6 +154,7 @@ type Server struct {
 	log     zerolog.Logger
 	metrics *metrics
 	httpd   *http.Server
+	tracker *refusals.Tracker // It is nil if nobody reads its verdict.
 
 	delivery  *delivery.Service
 	door      *door.Door
@@ -181,6 +182,18 @@ type Server struct {
 	left       chan struct{} // closed when the server drains and the last session has ended
 }
 
+// apiSessions and doorHandler add what the released Configs of httpapi and door have no field for.
+type (
+	apiSessions struct {
+		*Server
+		refusals.Source
+	}
+	doorHandler struct {
+		*httpapi.API
+		refusals.Source
+	}
+)
+
 // New makes a server and starts its goroutines. The caller must Close it.
 func New(cfg Config) (*Server, error) {
 	if err := cfg.setDefaults(); err != nil {
@@ -203,11 +216,7 @@ func New(cfg Config) (*Server, error) {
 	}
 	srv.limits, srv.crew = limits.New(&srv.cfg.Limits, srv.log), limits.NewCrew()
 	srv.crew.Context = cpushare.NewContext(srv.crew.Context, srv.cpu)
-	// Config has no field for the tracker, because other modules cannot name its type.
-	sink, wantsRefusals := cfg.Registerer.(refusals.Source)
-	if wantsRefusals {
-		srv.crew.Context = refusals.NewContext(srv.crew.Context, sink.Refusals())
-	}
+	srv.tracker = refusals.TrackerOf(cfg.Registerer)
 	srv.users = &rights.Users{Limits: srv.limits}
 	srv.guard = &rights.Guard{Auth: cfg.Auth, Anonymous: cfg.Anonymous, Revoked: cfg.Revoked, Decider: srv.cfg.Decider, Tables: cfg.Tables, Log: srv.log}
 	srv.metrics = newMetrics()
@@ -218,13 +227,13 @@ func New(cfg Config) (*Server, error) {
 	})
 	srv.publisher = &publish.Publisher{Backend: cfg.Backend, Limits: srv.limits, Users: srv.users, Crew: srv.crew, Log: srv.log, Outcomes: srv.metrics.publishes}
 	srv.api = httpapi.New(httpapi.Config{
-		Sessions: srv, Records: srv.delivery, Publisher: srv.publisher, Guard: srv.guard, Cache: cfg.Cache, Catalogue: cfg.Catalogue, Limits: srv.limits, Crew: srv.crew, Audit: cfg.Audit, Log: srv.log,
+		Sessions: apiSessions{srv, srv.tracker}, Records: srv.delivery, Publisher: srv.publisher, Guard: srv.guard, Cache: cfg.Cache, Catalogue: cfg.Catalogue, Limits: srv.limits, Crew: srv.crew, Audit: cfg.Audit, Log: srv.log,
 		Others: cfg.HTTP, Hosts: cfg.Hosts, AllowedOrigins: cfg.AllowedOrigins, Nodes: cfg.Nodes, TLS: cfg.TLS != nil, Centrifuge: cfg.Centrifuge, Traced: cfg.Tracer != nil,
 		MaxFrameBytes: cfg.MaxFrameBytes, ReadyTimeout: cfg.ReadyTimeout, Uncompressed: cfg.Uncompressed,
 		Errors: srv.metrics.errors, Requests: srv.metrics.requests,
 	})
 	srv.door = door.New(door.Config{
-		TLS: cfg.TLS, SendBuffer: cfg.SendBuffer, Paths: srv.api.OwnPaths(), Handler: srv.api, Limits: srv.limits, Crew: srv.crew, Log: srv.log,
+		TLS: cfg.TLS, SendBuffer: cfg.SendBuffer, Paths: srv.api.OwnPaths(), Handler: doorHandler{srv.api, srv.tracker}, Limits: srv.limits, Crew: srv.crew, Log: srv.log,
 	})
 	srv.api.Door = srv.door
 	srv.metrics.watch(srv)

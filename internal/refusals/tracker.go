@@ -8,7 +8,6 @@ package refusals
 
 import (
 	"cmp"
-	"context"
 	"net/netip"
 	"strings"
 	"sync"
@@ -232,19 +231,6 @@ func (c Client) hash() uint64 {
 
 // bounded copies the beginning of a text, so that an entry does not keep a whole request in memory.
 func bounded(text string) string { return strings.Clone(text[:min(len(text), maxDetail)]) }
-
-type contextKey struct{}
-
-// NewContext returns a context that carries t to the packages that refuse clients.
-func NewContext(ctx context.Context, t *Tracker) context.Context {
-	return context.WithValue(ctx, contextKey{}, t)
-}
-
-// FromContext returns the Tracker of NewContext, or nil.
-func FromContext(ctx context.Context) *Tracker {
-	t, _ := ctx.Value(contextKey{}).(*Tracker)
-	return t
-}
 
 // sharedAddresses is the range of RFC 6598, which many Kubernetes clusters give to their pods.
 var sharedAddresses = netip.MustParsePrefix("100.64.0.0/10")

@@ -5,6 +5,8 @@ import (
 	"context"
 	"encoding/json"
 	"time"
+
+	"github.com/tidewire/tidewire/internal/refusals"
 )
 
 // Identity is what a valid token says. It never changes.
@@ -41,11 +43,15 @@ func (q Quota) Or(other Quota) Quota {
 	}
 }
 
+// label carries an error's reason to the node's warning about refusals. The alias keeps the embedded field unexported.
+type label = refusals.Label
+
 // RefusedError means that a token is not valid and never will be. Message is for the client, and
 // has no part of the token. Expired means that the token was valid but has expired.
 type RefusedError struct {
 	Message string
 	Expired bool
+	label
 }
 
 func (e *RefusedError) Error() string { return "token refused: " + e.Message }
@@ -55,6 +61,7 @@ func (e *RefusedError) Error() string { return "token refused: " + e.Message }
 type UnavailableError struct {
 	Message    string
 	RetryAfter time.Duration
+	label
 }
 
 func (e *UnavailableError) Error() string { return "token cannot be verified now: " + e.Message }

@@ -18,6 +18,7 @@ import (
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cache"
 	"github.com/tidewire/tidewire/internal/limiter"
+	"github.com/tidewire/tidewire/internal/refusals"
 	"github.com/tidewire/tidewire/wsedge/audit"
 	"github.com/tidewire/tidewire/wsedge/auth"
 	"github.com/tidewire/tidewire/wsedge/door"
@@ -136,6 +137,7 @@ type API struct {
 	// PlaintextTokens counts tokens that were sent unencrypted, see WarnPlaintextToken.
 	PlaintextTokens limits.Tally
 
+	tracker     *refusals.Tracker          // It is nil if nobody reads its verdict.
 	misspelled  limits.Tally               // unknown parameters, see queryOf
 	compressing limiter.Quota[rights.User] // answers that are being compressed
 	listed      limiter.Quota[rights.User] // keys of the states that are being sent
@@ -145,7 +147,7 @@ type API struct {
 
 // New makes an API. It starts no goroutines.
 func New(cfg Config) *API {
-	a := &API{Config: cfg, Setup: limits.NewTallies(setupOrigin, setupHost, setupUpgrade)}
+	a := &API{Config: cfg, tracker: refusals.TrackerOf(cfg.Sessions), Setup: limits.NewTallies(setupOrigin, setupHost, setupUpgrade)}
 	if a.Others == nil {
 		a.Others = http.HandlerFunc(a.notFound)
 	}

@@ -12,8 +12,8 @@ import (
 
 	"github.com/golang-jwt/jwt/v5"
 
+	"github.com/tidewire/tidewire/internal/refusals"
 	"github.com/tidewire/tidewire/wsedge/auth"
-	"github.com/tidewire/tidewire/wsedge/internal/outcome"
 )
 
 // farFuture limits a token's exp. A token that expires later counts as one that never expires,
@@ -98,7 +98,7 @@ func (v *Verifier) checkAudience(claims jwt.MapClaims) error {
 		audience = []string{client}
 	}
 	if err != nil || !slices.ContainsFunc(audience, func(a string) bool { return slices.Contains(v.cfg.Audience, a) }) {
-		return refused(outcome.WrongAudience+" (%s)", name)
+		return refusedFor(refusals.Audience, "the token is for another audience ("+name+")")
 	}
 	return nil
 }

@@ -18,9 +18,9 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/tidewire/tidewire/internal/mono"
+	"github.com/tidewire/tidewire/internal/refusals"
 	"github.com/tidewire/tidewire/internal/trust"
 	"github.com/tidewire/tidewire/wsedge/auth"
-	"github.com/tidewire/tidewire/wsedge/internal/outcome"
 )
 
 // A keySet is a JSON Web Key Set (RFC 7517) from a server. The library jwkset parses the keys. We
@@ -163,12 +163,12 @@ func (s *keySet) fetch(ctx context.Context) {
 	s.fetched, s.err = time.Now(), err
 }
 
-var errUnknownKey = &auth.RefusedError{Message: outcome.UnknownKeyID}
+var errUnknownKey = refusedFor(refusals.Signature, "the key set has no key with the token's key id (kid)")
 
 // keysFor returns the keys with which a token may be signed. It waits for a fetch if that may help.
 func (s *keySet) keysFor(ctx context.Context, t *jwt.Token) ([]crypto.PublicKey, error) {
 	kid, _ := t.Header[jwkset.HeaderKID].(string)
-	away := &auth.UnavailableError{Message: outcome.KeySetFails, RetryAfter: 2 * time.Second}
+	away := refusals.WithReason(refusals.KeySet, &auth.UnavailableError{Message: "cannot fetch the keys now; try again", RetryAfter: 2 * time.Second})
 	for came := time.Now(); ; {
 		if keys := s.find(t); len(keys) > 0 {
 			return keys, nil
@@ -193,7 +193,7 @@ func (s *keySet) keysFor(ctx context.Context, t *jwt.Token) ([]crypto.PublicKey,
 		case s.missing[kid]:
 			return nil, errUnknownKey
 		case s.fetched.Before(came):
-			return nil, &auth.UnavailableError{Message: outcome.KeySetIsRecent, RetryAfter: pause}
+			return nil, refusals.WithReason(refusals.KeySet, &auth.UnavailableError{Message: "the token's key is unknown, and the key set was fetched a moment ago; try again", RetryAfter: pause})
 		}
 		if len(s.missing) < maxMissing {
 			s.missing[kid] = true

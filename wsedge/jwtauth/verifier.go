@@ -23,9 +23,9 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 	"github.com/rs/zerolog"
 
+	"github.com/tidewire/tidewire/internal/refusals"
 	"github.com/tidewire/tidewire/wsedge/auth"
 	"github.com/tidewire/tidewire/wsedge/internal/cpushare"
-	"github.com/tidewire/tidewire/wsedge/internal/outcome"
 )
 
 // Config says which tokens are valid. At least one of Secret, SecondSecret, Keys and JWKS is
@@ -142,6 +142,11 @@ func refused(format string, args ...any) error {
 	return &auth.RefusedError{Message: fmt.Sprintf(format, args...)}
 }
 
+// refusedFor returns a refusal for which the operator gets advice of its own.
+func refusedFor(reason refusals.Reason, message string) error {
+	return refusals.WithReason(reason, &auth.RefusedError{Message: message})
+}
+
 // Authenticate implements auth.Authenticator.
 func (v *Verifier) Authenticate(ctx context.Context, token string) (*auth.Identity, error) {
 	if len(token) > maxToken {
@@ -176,13 +181,13 @@ func (v *Verifier) explain(err, known error, asked bool) error {
 	case errors.Is(err, jwt.ErrTokenSignatureInvalid) && !asked:
 		return v.algorithmError()
 	case errors.Is(err, jwt.ErrTokenSignatureInvalid):
-		return refused(outcome.WrongSignature)
+		return refusedFor(refusals.Signature, "the token's signature matches none of the known keys")
 	case errors.Is(err, jwt.ErrTokenExpired):
-		return &auth.RefusedError{Message: outcome.Expired, Expired: true}
+		return refusals.WithReason(refusals.Expired, &auth.RefusedError{Message: "the token has expired", Expired: true})
 	case errors.Is(err, jwt.ErrTokenNotValidYet), errors.Is(err, jwt.ErrTokenUsedBeforeIssued):
-		return refused(outcome.NotYetValid)
+		return refusedFor(refusals.NotYetValid, "the token is not valid yet: compare the clocks")
 	case errors.Is(err, jwt.ErrTokenInvalidIssuer):
-		return refused(outcome.WrongIssuer)
+		return refusedFor(refusals.Issuer, "the token is from another issuer (iss)")
 	case errors.Is(err, jwt.ErrTokenRequiredClaimMissing):
 		return refused("the token lacks a required claim: exp, or a configured iss or aud")
 	case errors.Is(err, jwt.ErrTokenUnverifiable):
@@ -240,7 +245,7 @@ func (v *Verifier) keysFor(ctx context.Context, t *jwt.Token, cpu *cpushare.Op) 
 		}
 	}
 	if len(keys.Keys) == 0 {
-		return keys, refused(outcome.NoMatchingKey)
+		return keys, refusedFor(refusals.Signature, "no key matches the token's algorithm and key id")
 	}
 	return keys, nil
 }

@@ -2,9 +2,9 @@
 package outcome
 
 import (
-	"context"
 	"encoding/base64"
 	"encoding/json"
+	"errors"
 	"net/netip"
 	"strings"
 	"time"
@@ -15,63 +15,46 @@ import (
 	"github.com/tidewire/tidewire/wsedge/protocol"
 )
 
-// The errors of released packages have no field for a reason. So the packages that refuse take these messages from
-// here, and the reason follows from the message.
-const (
-	WrongSignature = "the token's signature matches none of the known keys"
-	NoMatchingKey  = "no key matches the token's algorithm and key id"
-	UnknownKeyID   = "the key set has no key with the token's key id (kid)"
-	KeySetFails    = "cannot fetch the keys now; try again"
-	KeySetIsRecent = "the token's key is unknown, and the key set was fetched a moment ago; try again"
-	Expired        = "the token has expired"
-	Revoked        = "the token has been revoked"
-	NotYetValid    = "the token is not valid yet: compare the clocks"
-	WrongIssuer    = "the token is from another issuer (iss)"
-	WrongAudience  = "the token is for another audience" // The name of the claim follows.
-	WebhookFails   = "the authorization service is unavailable; try again"
-	WebhookDenies  = "the authorization service does not allow this"
-)
+// ErrRevoked is the cause of the answer to a revoked token. That refusal is intended, so it is not reported.
+var ErrRevoked = errors.New("the token has been revoked")
 
-// Refused reports a client that was refused before its token was read. ctx carries the tracker.
-func Refused(ctx context.Context, addr netip.Addr, reason refusals.Reason, detail string) {
-	refusals.FromContext(ctx).Refused(refusals.Client{Addr: addr}, refusals.Refusal{Reason: reason, Detail: detail}, now())
+// Refused reports a client that was refused before its token was read.
+func Refused(tracker *refusals.Tracker, addr netip.Addr, reason refusals.Reason, detail string) {
+	tracker.Refused(refusals.Client{Addr: addr}, refusals.Refusal{Reason: reason, Detail: detail}, now())
 }
 
 // OfToken reports the check of a token. oe is nil if it is valid.
-func OfToken(ctx context.Context, addr netip.Addr, token string, oe *protocol.Error) {
+func OfToken(tracker *refusals.Tracker, addr netip.Addr, token string, oe *protocol.Error) {
 	if oe == nil {
-		refusals.FromContext(ctx).Authenticated(addr)
+		tracker.Authenticated(addr)
 		return
 	}
 	reason, detail := classifyToken(token, oe)
-	Refused(ctx, addr, reason, detail)
+	Refused(tracker, addr, reason, detail)
 }
 
 // classifyToken reads claims only after errors that follow the check of the signature, so strangers cannot choose them.
 func classifyToken(token string, oe *protocol.Error) (reason refusals.Reason, detail string) {
-	switch message := oe.Message; {
-	case message == WrongSignature, message == NoMatchingKey, message == UnknownKeyID:
-		return refusals.Signature, ""
-	case message == KeySetFails, message == KeySetIsRecent:
-		return refusals.KeySet, ""
-	case message == Expired:
-		return refusals.Expired, timeClaim(token, "exp")
-	case message == NotYetValid:
-		return refusals.NotYetValid, timeClaim(token, "nbf", "iat")
-	case message == WrongIssuer:
-		return refusals.Issuer, textClaim(token, "iss")
-	case strings.HasPrefix(message, WrongAudience):
-		return refusals.Audience, textClaim(token, "aud", "client_id", "azp")
-	case message == Revoked, oe.Code != protocol.CodeUnauthenticated:
-		return "", ""
+	reason = refusals.ReasonOf(oe.Cause)
+	switch {
+	case reason == refusals.Expired:
+		return reason, timeClaim(token, "exp")
+	case reason == refusals.NotYetValid:
+		return reason, timeClaim(token, "nbf", "iat")
+	case reason == refusals.Issuer:
+		return reason, textClaim(token, "iss")
+	case reason == refusals.Audience:
+		return reason, textClaim(token, "aud", "client_id", "azp")
+	case reason == "" && oe.Code == protocol.CodeUnauthenticated && !errors.Is(oe.Cause, ErrRevoked):
+		return refusals.OtherToken, oe.Message // An Authenticator's message has no part of the token.
 	}
-	return refusals.OtherToken, oe.Message // An Authenticator's message has no part of the token.
+	return reason, ""
 }
 
 // OfAccess reports the check of a permission. id may be nil, and oe is nil if the access is allowed. Errors that
 // say nothing about permissions are ignored, and so is a stale table, which has its own warning.
-func OfAccess(ctx context.Context, addr netip.Addr, id *auth.Identity, action, topic string, oe *protocol.Error) {
-	tracker, client := refusals.FromContext(ctx), refusals.Client{Addr: addr}
+func OfAccess(tracker *refusals.Tracker, addr netip.Addr, id *auth.Identity, action, topic string, oe *protocol.Error) {
+	client := refusals.Client{Addr: addr}
 	if id != nil {
 		client.User = id.Subject
 	}
@@ -80,10 +63,8 @@ func OfAccess(ctx context.Context, addr netip.Addr, id *auth.Identity, action, t
 	case oe == nil:
 		tracker.Served(client, r.Access, now())
 		return
-	case oe.Message == WebhookFails:
-		r.Reason = refusals.Webhook
-	case oe.Message == WebhookDenies:
-		r.Reason = refusals.WebhookDenies
+	case refusals.ReasonOf(oe.Cause) != "":
+		r.Reason = refusals.ReasonOf(oe.Cause)
 	case oe.Code == protocol.CodeUnauthenticated && id == nil:
 		r.Reason = refusals.NoToken
 	case oe.Code == protocol.CodeForbidden && oe.Retry == 0:
