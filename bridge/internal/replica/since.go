@@ -11,14 +11,6 @@ import (
 
 // This file turns a time into a position. Times are in unix milliseconds.
 
-const (
-	// unreadGrace is how much further than MaxSince a resume may reach. A reader that has started at that bound needs
-	// time to move on.
-	unreadGrace = time.Minute
-	// unreadStep rounds that time, so that concurrent resumes share a lookup.
-	unreadStep = time.Second
-)
-
 // A ledgerSpan is the range of Kafka's offsets that the ledger has read.
 type ledgerSpan struct {
 	reset       port.Epoch // Offsets keep their meaning for as long as this stays the same.
@@ -81,8 +73,7 @@ func (b *Replica) ResolveUnread(ctx context.Context, p *Partition, at port.Posit
 	if b.cfg.MaxSince == 0 || !ledger.IsUnread(at) {
 		return r, false, nil
 	}
-	bound := time.Now().Add(-b.cfg.MaxSince - unreadGrace).Truncate(unreadStep)
-	span, answer, err := b.sharedLookUp(ctx, p.Source(), max(0, bound.UnixMilli()))
+	span, answer, err := b.sharedLookUp(ctx, p.Source(), b.unreadBound().oldest)
 	if err != nil {
 		return r, false, err
 	}
@@ -134,7 +125,7 @@ func (b *Replica) sharedLookUp(ctx context.Context, p *Partition, since int64) (
 func (b *Replica) findTime(ctx context.Context, p *Partition, since int64) (timesearch.Result, error) {
 	query := timesearch.Query{TP: p.From, Time: since}
 	if b.cfg.MaxSince > 0 {
-		query.NotBefore = time.Now().Add(-b.cfg.MaxSince - unreadGrace).UnixMilli()
+		query.NotBefore = b.unreadBound().oldest
 	}
 	older, isSure := p.OlderThan(time.UnixMilli(since))
 	if isSure {
