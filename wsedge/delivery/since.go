@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sort"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -54,6 +56,15 @@ var limitedBecause = map[string]string{
 
 // needsMaxSince replaces the text for port.SinceStart where the setting would help.
 const needsMaxSince = "they are from before the cluster began to read the topic: have the operator set TIDEWIRE_MAX_SINCE to allow them, or go back with tidectl seek."
+
+// needsRoom replaces it if a key is read only in its own partition. See protocol.Op.OwnPartitionOnly.
+const needsRoom = "this connection has too many subjects to look for each key in all partitions: only records that producers have not placed by murmur2 are affected; for those, use several connections."
+
+// lacksRoomForOtherPartitions reports whether a key must be located again, in its own partition only. Other partitions
+// get at most half of a session's cursors, so that they do not keep later subscriptions out. Subscriber.mu is held.
+func (s *Subscriber) lacksRoomForOtherPartitions(op *protocol.Op, o *Opening) bool {
+	return s.subs.cursors+len(o.starts) > maxCursors/2 && o.reach.IsSet && !o.isPending && len(o.starts) > len(partitionsOf(op, o.view))
+}
 
 // openSince is open for a sub with a StartTime.
 func (svc *Service) openSince(ctx context.Context, op *protocol.Op, view bridge.TopicView) (*Opening, *protocol.Error) {
@@ -107,16 +118,32 @@ func (svc *Service) resolveTime(ctx context.Context, op *protocol.Op, view bridg
 			because = needsMaxSince
 		}
 	}
+	if own := partitionsOf(op, view); len(found) > len(own) {
+		isOther := func(f timeStart) bool { return !slices.Contains(own, f.partition) }
+		// Of the records that the cluster has read, a key has none in other partitions than its own.
+		found = slices.DeleteFunc(found, func(f timeStart) bool { return isOther(f) && !f.IsUnread })
+		if op.OwnPartitionOnly && len(found) > len(own) {
+			reach.Complete = svc.timeOfFirstRead(op, found, reach.Complete)
+			reach.Limited, because = port.SinceStart, needsRoom
+			found = slices.DeleteFunc(found, isOther)
+		}
+	}
 	if reach.Limited != "" {
 		from := time.UnixMilli(reach.Complete).UTC().Format(time.RFC3339Nano)
 		op.Warnings.Add("Records before " + from + " may be missing, because " + because)
 	}
-	// Of the records that the cluster has read, a key has none in other partitions than these.
-	own := partitionsOf(op, view)
-	if len(found) > len(own) {
-		found = slices.DeleteFunc(found, func(f timeStart) bool { return !f.IsUnread && !slices.Contains(own, f.partition) })
-	}
 	return found, reach, nil
+}
+
+// timeOfFirstRead returns the earliest time, between from and that of the request, since which the cluster has read all
+// these partitions.
+func (svc *Service) timeOfFirstRead(op *protocol.Op, starts []timeStart, from int64) int64 {
+	cluster := svc.Backend.(lateReader) // Otherwise lookUpSubject would have added no partition.
+	for _, start := range starts {
+		tp := bridge.TopicPartition{Topic: op.Subject.Topic, Partition: start.partition}
+		from += int64(sort.Search(int(op.StartTime.Asked-from), func(ms int) bool { return cluster.HasReadSince(tp, from+int64(ms)) }))
+	}
+	return from
 }
 
 // lookUpSubject looks a time up in the subject's partitions. For a key it adds all others that may have records from
@@ -145,16 +172,25 @@ func (svc *Service) lookUpTime(ctx context.Context, topic string, partitions []i
 	}
 	defer release()
 	found := make([]timeStart, len(partitions))
+	var answered atomic.Int32
 	lookups, ctx := errgroup.WithContext(ctx)
 	lookups.SetLimit(lookupPartitions)
 	for i, p := range partitions {
 		lookups.Go(func() (err error) {
-			if ctx.Err() != nil {
-				return ctx.Err()
+			for ctx.Err() == nil {
+				before := answered.Load()
+				found[i].partition, found[i].resolvedIn = p, headEpoch(svc.Cache.Log(topic, p))
+				found[i].TimeStart, err = resolver.ResolveTime(ctx, bridge.TopicPartition{Topic: topic, Partition: p}, since)
+				if err == nil {
+					answered.Add(1)
+				}
+				// A broker gets few fetches at a time, so a lookup may have spent its time waiting behind the others.
+				mayHaveQueued := errors.Is(err, context.DeadlineExceeded) && answered.Load() > before
+				if !mayHaveQueued {
+					return err
+				}
 			}
-			found[i].partition, found[i].resolvedIn = p, headEpoch(svc.Cache.Log(topic, p))
-			found[i].TimeStart, err = resolver.ResolveTime(ctx, bridge.TopicPartition{Topic: topic, Partition: p}, since)
-			return err
+			return ctx.Err()
 		})
 	}
 	return found, lookups.Wait()
