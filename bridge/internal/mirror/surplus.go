@@ -172,6 +172,11 @@ func (r *Result) dropsMarkers() bool {
 // A recordCount is the most records that a range of the mirror can have had, with and without MirrorMaker's copies.
 type recordCount struct{ all, distinct int64 }
 
+// lookBackPerCopy is how many records before a range are searched for originals, for each record that the range has too
+// many. One suffices if MirrorMaker has restarted once. The rest is a margin for earlier restarts, whose copies lie between.
+// A copy whose original is further back counts as a distinct record.
+const lookBackPerCopy = 4
+
 // countRecords reads the mirror between two places, to tell copies and transaction markers from other records.
 func (r *Result) countRecords(ctx context.Context, from, to ledger.Match) (count recordCount, err error) {
 	policy, err := r.log.policy()
@@ -201,8 +206,11 @@ func (r *Result) countRecords(ctx context.Context, from, to ledger.Match) (count
 	if r.partition.Ledger.HasMovedSince(from.Timestamp) {
 		return recordCount{count.all, count.all}, err
 	}
-	// The originals of copies may precede the range, and may have copies and markers between them.
-	begin := max(r.log.earliest, from.InMirror-port.Offset(4*(count.all-least)*(1+min(1, markers))))
+	lookBack := (count.all - least) * lookBackPerCopy
+	if markers > 0 { // At worst each record has a transaction, and so a marker, of its own.
+		lookBack *= 2
+	}
+	begin := max(r.log.earliest, from.InMirror-port.Offset(lookBack))
 	if err == nil {
 		_, err = r.log.scan(ctx, begin, from.InMirror, func(record *port.Record) {
 			delete(distinct, identity{record.Timestamp, ledger.Checksum(record)})
