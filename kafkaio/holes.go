@@ -28,6 +28,8 @@ import (
 //  2. The broker has sent nothing in holeAnswers answers over holeConfirmTime, with the same last
 //     stable offset. Each was for this partition alone, and none was throttled.
 //
+// A replay with TrustsEmpty needs only two such answers, and no other reader relies on its conclusion.
+//
 // A hole ends at that last stable offset, so it has no record of an open transaction. The feed and
 // all replays share what is known, so that only the first of them waits. Any goroutine may call the
 // methods.

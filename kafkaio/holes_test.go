@@ -314,3 +314,24 @@ func TestOldEmptyAnswersProveNoHole(t *testing.T) {
 		}
 	})
 }
+
+func TestTrustsEmptyOnlyWhereCompactionRemovesATail(t *testing.T) {
+	for name, settings := range map[string]map[string]string{
+		"compacted": compactedHere, "not compacted": {"cleanup.policy": "delete"}, "hidden settings": nil,
+		"tiered storage": {"cleanup.policy": "compact", "redpanda.remote.read": "true"},
+	} {
+		simnet.Bubble(t, func(t *testing.T) {
+			replayer := newReplayer(t, newRig(t, newTailless(t, 1, settings).Brokers(), "t"))
+			limit := time.Minute
+			if name == "compacted" {
+				limit = time.Second
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), limit)
+			defer cancel()
+			err := replayer.Replay(ctx, bridge.ReplayRange{TP: tp("t", 0), To: 4, TrustsEmpty: true}, func(bridge.Fetched) error { return nil })
+			if (err == nil) != (name == "compacted") {
+				t.Errorf("%s: %v", name, err)
+			}
+		})
+	}
+}

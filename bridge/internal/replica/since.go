@@ -122,8 +122,8 @@ func (b *Replica) sharedLookUp(ctx context.Context, p *Partition, since int64) (
 	return span, answer, err
 }
 
-func (b *Replica) findTime(ctx context.Context, p *Partition, since int64) (timesearch.Result, error) {
-	query := timesearch.Query{TP: p.From, Time: since}
+func (b *Replica) findTime(ctx context.Context, p *Partition, span ledgerSpan, since int64) (timesearch.Result, error) {
+	query := timesearch.Query{TP: p.From, Time: since, TrustsEmpty: true, Cache: &p.searchCache, Reset: span.reset}
 	if b.cfg.MaxSince > 0 {
 		query.NotBefore = b.unreadBound().oldest
 	}
@@ -136,7 +136,7 @@ func (b *Replica) findTime(ctx context.Context, p *Partition, since int64) (time
 
 // lookUpTime asks Kafka for the first record from a time on, and whether a reader would miss any.
 func (b *Replica) lookUpTime(ctx context.Context, p *Partition, span ledgerSpan, since int64) (a timeAnswer, err error) {
-	a.Result, err = b.findTime(ctx, p, since)
+	a.Result, err = b.findTime(ctx, p, span, since)
 	if err != nil {
 		return a, err
 	}
@@ -156,7 +156,7 @@ func (b *Replica) lookUpTime(ctx context.Context, p *Partition, span ledgerSpan,
 	case a.IsEstimate():
 		a.limited, a.complete = port.SinceTimestamps, now
 	default:
-		a.complete, err = b.timeAfterDeleted(ctx, p, a, since)
+		a.complete, err = b.timeAfterDeleted(ctx, p, span, a, since)
 		if a.complete > since {
 			a.limited = port.SinceRetention
 		}
@@ -185,7 +185,7 @@ func (b *Replica) timeOfStart(ctx context.Context, p *Partition, span ledgerSpan
 			return min(max(s.low, low), now), nil
 		}
 		middle := s.low + (s.high-s.low)/2
-		found, err := b.findTime(ctx, p, middle)
+		found, err := b.findTime(ctx, p, span, middle)
 		switch {
 		case err != nil:
 			return 0, err

@@ -20,7 +20,7 @@ const (
 )
 
 // timeAfterDeleted returns a time from which Kafka has deleted no record. That is since, if there is evidence for it.
-func (b *Replica) timeAfterDeleted(ctx context.Context, p *Partition, a timeAnswer, since int64) (int64, error) {
+func (b *Replica) timeAfterDeleted(ctx context.Context, p *Partition, span ledgerSpan, a timeAnswer, since int64) (int64, error) {
 	older, isSure := p.OlderThan(time.UnixMilli(since))
 	if a.earliest == 0 || isSure && older >= a.earliest {
 		return since, nil
@@ -29,11 +29,11 @@ func (b *Replica) timeAfterDeleted(ctx context.Context, p *Partition, a timeAnsw
 	// The deleted records count as older if a record that remains is.
 	hasOlder := a.Offset > a.earliest
 	if hasOlder && policy.IsCompacted { // Its offsets may have no records, but Kafka keeps no such topic in tiered storage.
-		oldest, err := b.findTime(ctx, p, 1)
+		var err error
+		hasOlder, err = b.hasOlderRecord(ctx, p, span, a, since)
 		if err != nil {
 			return 0, err
 		}
-		hasOlder = oldest.Offset < a.Offset
 	}
 	if hasOlder || b.wereDeletedBefore(ctx, p, a.earliest, since, policy.Retention) {
 		return since, nil
@@ -43,6 +43,28 @@ func (b *Replica) timeAfterDeleted(ctx context.Context, p *Partition, a timeAnsw
 		return now, nil
 	}
 	return min(a.Timestamp+1, now), nil
+}
+
+// An oldestRecord has the timestamp of the first record after the deleted ones. It says as much about them after
+// compaction has removed it.
+type oldestRecord struct {
+	reset     port.Epoch
+	earliest  port.Offset
+	timestamp int64
+}
+
+// hasOlderRecord reports whether a record lies between the deleted ones and the answer. That record is cached, because
+// finding it takes a fetch if compaction has emptied the first segment.
+func (b *Replica) hasOlderRecord(ctx context.Context, p *Partition, span ledgerSpan, a timeAnswer, since int64) (bool, error) {
+	known := p.oldestRecord.Load()
+	if known != nil && known.reset == span.reset && known.earliest == a.earliest && known.timestamp < since {
+		return true, nil
+	}
+	oldest, err := b.findTime(ctx, p, span, 1)
+	if err == nil && oldest.Timestamp > 0 {
+		p.oldestRecord.Store(&oldestRecord{reset: span.reset, earliest: a.earliest, timestamp: oldest.Timestamp})
+	}
+	return oldest.Offset < a.Offset, err
 }
 
 // wereDeletedBefore reports whether the records before earliest were older than a time. The topic's retention alone shows

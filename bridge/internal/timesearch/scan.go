@@ -21,8 +21,6 @@ const (
 	maxDisorder = time.Minute
 	// A probe of the binary search fetches probeBytes at a time, and gives up after maxProbeBytes.
 	probeBytes, maxProbeBytes = 16 << 10, 256 << 10
-	// maxTailOffsets limits how far lastTimestamp looks behind transaction markers and aborted records.
-	maxTailOffsets = 8192
 )
 
 // A scanner reads a log forwards until it finds a record from the time on.
@@ -34,26 +32,52 @@ type scanner struct {
 	// unknown age, and future the first from the future. Both are -1 if there is none.
 	lastOld          int64
 	unplaced, future port.Offset
-	bytes            int
-	stopAt           time.Time // It is zero if the caller has no deadline.
+	// nearestFuture is the lowest timestamp from the future, or 0.
+	nearestFuture int64
+	// olderThan is a time that all plausible timestamps before next precede.
+	olderThan int64
+	// recordsEnd is an offset from which the log has no record.
+	recordsEnd port.Offset
+	bytes      int
+	stopAt     time.Time // It is zero if the caller has no deadline.
+	isLate     bool      // A read has ended because of stopAt.
+	// lacksTimestamps means that neither the first records nor the last one have any, so the rest is not read.
+	lacksTimestamps bool
 }
 
-// scan returns the result, given that all records before an offset are older than the time.
-func (s *search) scan(ctx context.Context, from port.Offset) (Result, error) {
-	c := &scanner{search: s, next: min(from, s.end), unplaced: -1, future: -1}
+// scan returns the result by reading the log after a prefix.
+func (s *search) scan(ctx context.Context, old prefix) (Result, error) {
+	c := &scanner{search: s, next: min(old.end, s.end), olderThan: old.olderThan, recordsEnd: s.end, unplaced: -1, future: -1}
 	deadline, ok := ctx.Deadline()
 	if ok {
 		c.stopAt = time.Now().Add(time.Until(deadline) / 2)
 	}
+	result, err := c.run(ctx)
+	if err == nil {
+		c.cache(result)
+	}
+	return result, err
+}
+
+func (c *scanner) run(ctx context.Context) (Result, error) {
+	from := c.next
 	err := c.readTo(ctx, from+1)
 	if err != nil || c.isDone() {
 		return c.result(), err
 	}
-	last, err := s.lastTimestamp(ctx, c.next)
-	if err != nil || last <= 0 && c.lastOld == 0 && c.unplaced >= 0 { // Nothing suggests that the log has timestamps.
+	last, err := c.readTail(ctx, c.next)
+	if err != nil {
+		return Result{}, err
+	}
+	c.recordsEnd = last.end
+	if !last.isFound { // Compaction may have removed all the rest, and each probe there would wait for the broker.
+		err = c.readTo(ctx, c.next+1)
+	}
+	c.lacksTimestamps = last.timestamp <= 0 && c.lastOld == 0 && c.unplaced >= 0
+	if err != nil || c.isDone() || c.lacksTimestamps {
 		return c.result(), err
 	}
-	near, err := s.bisect(ctx, c.next, last > 0)
+	near, err := c.bisect(ctx, last.timestamp > 0)
 	if err != nil {
 		return Result{}, err
 	}
@@ -61,20 +85,21 @@ func (s *search) scan(ctx context.Context, from port.Offset) (Result, error) {
 	if near-c.next <= fewOffsets || float64(near-c.next)*bytesPerOffset < maxScanBytes {
 		err = c.readTo(ctx, near)
 	}
-	checked := s.end
+	checked := c.end
 	if !c.isDone() && c.next < near && !c.isClose() {
 		checked = c.next
 		c.next, c.unplaced, c.future = near, -1, -1
+		c.olderThan = c.Time
 	}
 	if err == nil {
-		err = c.readTo(ctx, s.end)
+		err = c.readTo(ctx, c.recordsEnd)
 	}
 	result := c.result()
 	result.Checked = min(result.Checked, checked)
 	return result, err
 }
 
-func (c *scanner) isDone() bool { return c.match != nil || c.next >= c.end }
+func (c *scanner) isDone() bool { return c.match != nil || c.next >= c.recordsEnd }
 
 // isClose reports whether a reader who begins here goes back at most half as far again as it has asked. That is better
 // than an estimate, which may miss records.
@@ -88,7 +113,7 @@ func (c *scanner) result() Result {
 		return *c.match
 	case c.unplaced >= 0:
 		return Result{Offset: c.unplaced, Timestamp: -1, Checked: c.unplaced, IsUndated: c.unplaced != c.future, MayBeTooOld: c.lastOld < c.NotBefore}
-	case c.next >= c.end:
+	case c.next >= c.recordsEnd:
 		return c.none()
 	}
 	return Result{Offset: c.next, Timestamp: -1, Checked: c.next, MayBeTooOld: c.lastOld < c.NotBefore}
@@ -108,6 +133,7 @@ func (c *scanner) readTo(ctx context.Context, offset port.Offset) error {
 		}
 		c.next, c.bytes = f.Next, c.bytes+f.Bytes
 		isLate := !c.stopAt.IsZero() && time.Now().After(c.stopAt) && offset-c.next > fewOffsets
+		c.isLate = c.isLate || isLate
 		return c.match == nil && c.next < offset && c.bytes < maxScanBytes && !isLate
 	})
 }
@@ -121,8 +147,12 @@ func (c *scanner) visit(r *port.Record) {
 		if c.future < 0 && r.Timestamp > 0 {
 			c.future = r.Offset
 		}
+		if r.Timestamp > 0 && (c.nearestFuture == 0 || r.Timestamp < c.nearestFuture) {
+			c.nearestFuture = r.Timestamp
+		}
 	case r.Timestamp < c.Time:
 		c.lastOld, c.unplaced, c.future = r.Timestamp, -1, -1
+		c.olderThan = max(c.olderThan, r.Timestamp+1)
 	case c.future >= 0:
 		c.match = new(at(c.future, -1))
 	default:
@@ -132,21 +162,21 @@ func (c *scanner) visit(r *port.Record) {
 
 func (s *search) isPlausible(timestamp int64) bool { return timestamp > 0 && timestamp <= s.horizon }
 
-// bisect returns an offset, at least from, before which the records seem to be older than the time by maxDisorder.
+// bisect returns an offset, at least next, before which the records seem to be older than the time by maxDisorder.
 // If the log ends with timestamps, records without any count as being from before its producers had them.
-func (s *search) bisect(ctx context.Context, from port.Offset, endsWithTimestamps bool) (port.Offset, error) {
-	low, high := from, s.end
+func (c *scanner) bisect(ctx context.Context, endsWithTimestamps bool) (port.Offset, error) {
+	low, high := c.next, c.recordsEnd
 	for low < high {
 		middle := low + (high-low)/2
 		newest, seen, dated, next, bytes := int64(0), 0, 0, middle, 0
-		err := s.read(ctx, port.ReplayRange{From: middle, To: high, Bytes: probeBytes}, func(f port.Fetched) bool {
+		err := c.read(ctx, port.ReplayRange{From: middle, To: high, Bytes: probeBytes}, func(f port.Fetched) bool {
 			for i := range f.Records {
 				timestamp := f.Records[i].Timestamp
 				seen++
 				if timestamp > 0 {
 					dated++
 				}
-				if s.isPlausible(timestamp) {
+				if c.isPlausible(timestamp) {
 					newest = max(newest, timestamp)
 				}
 			}
@@ -157,7 +187,7 @@ func (s *search) bisect(ctx context.Context, from port.Offset, endsWithTimestamp
 			return 0, err
 		}
 		// A probe that sees no record, as among aborted ones, says nothing about the time.
-		isOld := newest > 0 && newest < s.Time-maxDisorder.Milliseconds()
+		isOld := newest > 0 && newest < c.Time-maxDisorder.Milliseconds()
 		precedesTimestamps := seen > 0 && dated == 0 && endsWithTimestamps && next < high
 		if isOld || precedesTimestamps {
 			low = next
@@ -168,27 +198,9 @@ func (s *search) bisect(ctx context.Context, from port.Offset, endsWithTimestamp
 	return low, nil
 }
 
-// lastTimestamp returns the timestamp of the log's last record. It is -1 if that has none, precedes from, or is not found.
-func (s *search) lastTimestamp(ctx context.Context, from port.Offset) (timestamp int64, err error) {
-	timestamp = -1
-	isFound, to := false, s.end
-	// The first range has room for a record and the marker of its transaction.
-	for length := port.Offset(2); !isFound && err == nil && to > from && length <= maxTailOffsets; length *= 8 {
-		begin := max(from, s.end-length)
-		err = s.read(ctx, port.ReplayRange{From: begin, To: to}, func(f port.Fetched) bool {
-			if len(f.Records) > 0 {
-				timestamp, isFound = f.Records[len(f.Records)-1].Timestamp, true
-			}
-			return true
-		})
-		to = begin
-	}
-	return timestamp, err
-}
-
 // read calls visit with each fetch of a range for as long as it returns true.
 func (s *search) read(ctx context.Context, r port.ReplayRange, visit func(port.Fetched) bool) error {
-	r.TP, r.Impatient = s.TP, true
+	r.TP, r.Impatient, r.TrustsEmpty = s.TP, true, s.TrustsEmpty
 	err := s.kafka.replayer.Replay(ctx, r, func(f port.Fetched) error {
 		if !visit(f) || f.Next >= r.To {
 			return port.ErrStop

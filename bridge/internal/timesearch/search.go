@@ -1,4 +1,4 @@
-// Package timesearch finds the first record of a partition from a time on. It only reads, and keeps nothing.
+// Package timesearch finds the first record of a partition from a time on. It only reads.
 //
 // Kafka's own search (ListOffsets) looks into a single segment: the first whose largest timestamp is new enough. If it
 // finds a record there, all earlier records are older. But it has two faults:
@@ -67,6 +67,11 @@ type Query struct {
 	// IsBestEffort accepts "none" unless the partition's largest timestamp contradicts it. It is for callers that promise
 	// nothing about the result, and must not wait for the last record of each quiet partition, which may be in tiered storage.
 	IsBestEffort bool
+	// TrustsEmpty is that of port.ReplayRange.
+	TrustsEmpty bool
+	// Cache is the partition's, or nil. Reset must change whenever the log's offsets may have changed their meaning.
+	Cache *Cache
+	Reset port.Epoch
 }
 
 // A Result says where a reader begins. If the search is uncertain, that is before the first record from the time on.
@@ -111,6 +116,9 @@ func (k Kafka) Find(ctx context.Context, q Query) (Result, error) {
 		offset, err := k.offsets.AtTime(ctx, q.TP, time.UnixMilli(q.Time))
 		return at(offset, -1), err
 	}
+	if q.Cache == nil {
+		q.Cache = new(Cache)
+	}
 	s := &search{Query: q, kafka: k, horizon: max(q.Time, time.Now().UnixMilli()) + maxAhead.Milliseconds()}
 	offset, timestamp, err := s.ask(ctx, q.Time)
 	if err != nil || offset >= 0 && timestamp <= s.horizon {
@@ -120,8 +128,11 @@ func (k Kafka) Find(ctx context.Context, q Query) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
+	if result, ok := s.cached(); ok {
+		return result, nil
+	}
 	if offset >= 0 {
-		return s.scan(ctx, max(offset, q.After))
+		return s.scan(ctx, prefix{end: max(offset, q.After), olderThan: q.Time})
 	}
 	return s.checkNone(ctx)
 }
@@ -134,51 +145,72 @@ func (s *search) ask(ctx context.Context, t int64) (offset port.Offset, timestam
 	return s.kafka.finder.RecordAtTime(ctx, s.TP, time.UnixMilli(t))
 }
 
+func (s *search) isOld(timestamp int64) bool { return timestamp > 0 && timestamp < s.Time }
+
+// A prefix is the part of a log before end. Its records are older than a time, which is at most that of the search.
+type prefix struct {
+	end       port.Offset
+	olderThan int64
+}
+
 // checkNone continues a search after Kafka has found nothing.
 func (s *search) checkNone(ctx context.Context) (Result, error) {
-	none := s.none()
-	if s.After >= s.end {
-		return none, nil
-	}
 	newest, largest := port.Offset(-1), int64(-1)
 	finder, ok := s.kafka.finder.(NewestFinder)
 	if ok {
 		newest, largest = finder.NewestRecord(ctx, s.TP)
 	}
-	isQuiet := largest > 0 && largest < s.Time
-	if isQuiet && newest+1 >= s.end || s.IsBestEffort && largest < s.Time {
-		return none, nil
+	contradictsNone := largest >= s.Time
+	if s.IsBestEffort && !contradictsNone {
+		return s.none(), nil
+	}
+	// The largest timestamp says nothing about records that have none, so the last record must be old too.
+	newestIsLast := newest+1 >= s.end
+	if s.isOld(largest) && newestIsLast {
+		return s.cacheNone(largest + 1), nil
 	}
 	earliest, err := s.kafka.offsets.Earliest(ctx, s.TP)
-	from := max(earliest, s.After)
-	if err != nil || from >= s.end {
-		return none, err
+	if err != nil || earliest >= s.end {
+		return s.none(), err
 	}
-	// The largest timestamp says nothing about records that have none.
-	last, err := s.lastTimestamp(ctx, from)
-	if err != nil || isQuiet && last > 0 && last < s.Time {
-		return none, err
+	old := prefix{end: earliest}
+	if s.After > earliest {
+		old = prefix{end: s.After, olderThan: s.Time}
 	}
-	from, err = s.narrow(ctx, from, last)
+	last, err := s.readTail(ctx, old.end)
 	if err != nil {
 		return Result{}, err
 	}
-	return s.scan(ctx, from)
+	if s.isOld(largest) && s.isOld(last.timestamp) {
+		return s.cacheNone(max(largest, last.timestamp) + 1), nil
+	}
+	old, err = s.narrow(ctx, old, last)
+	if err != nil {
+		return Result{}, err
+	}
+	onlyLastRemains := old.end+1 == last.end
+	if onlyLastRemains && s.isOld(last.timestamp) {
+		return s.cacheNone(max(old.olderThan, last.timestamp+1)), nil
+	}
+	return s.scan(ctx, old)
 }
 
-// narrow returns an offset, at least from, before which all records are older than the time. Each record that Kafka
-// finds for an earlier time gives one, so it looks for the latest time that still has an answer. On a quiet partition
-// that is the timestamp of the last record.
-func (s *search) narrow(ctx context.Context, from port.Offset, lastTimestamp int64) (port.Offset, error) {
+// narrow extends a prefix. Each record that Kafka finds for an earlier time ends one, so it looks for the latest time that
+// still has an answer. On a quiet partition that is the timestamp of the last record. That guess is tried however few
+// offsets are left, because it saves all reading.
+func (s *search) narrow(ctx context.Context, old prefix, last tail) (prefix, error) {
 	low, high := int64(1), s.Time
-	next := max(low, min(lastTimestamp, high))
-	for low <= high && s.end-from > fewOffsets {
+	next := max(low, min(last.timestamp, high))
+	for hasGuess := s.isOld(last.timestamp); low <= high && (hasGuess || last.end-old.end > fewOffsets); hasGuess = false {
 		offset, timestamp, err := s.ask(ctx, next)
 		if err != nil {
-			return 0, err
+			return old, err
+		}
+		if offset >= old.end {
+			old = prefix{end: offset, olderThan: next}
 		}
 		if offset >= 0 {
-			from, low = max(from, offset), max(next, timestamp)+1
+			low = max(next, timestamp) + 1
 		} else {
 			high = next - 1
 		}
@@ -188,5 +220,5 @@ func (s *search) narrow(ctx context.Context, from port.Offset, lastTimestamp int
 			next += (high - low) / 2
 		}
 	}
-	return from, nil
+	return old, nil
 }

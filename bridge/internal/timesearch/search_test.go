@@ -157,9 +157,13 @@ func TestFindEqualsAFullScan(t *testing.T) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		l := randomLog(random)
 		records := slices.DeleteFunc(l.all(), func(r port.Record) bool { return r.Offset < l.earliest })
+		cache := new(Cache)
 		for range 10 {
 			since, now := ago(time.Duration(60+random.IntN(42))*time.Hour), ago(0)
 			found := l.find(t, Query{Time: since})
+			if cached := l.find(t, Query{Time: since, Cache: cache}); cached != found {
+				t.Fatalf("seed %d: %+v with a cache, and %+v without", seed, cached, found)
+			}
 			first := slices.IndexFunc(records, func(r port.Record) bool { return r.Timestamp >= since && r.Timestamp <= now })
 			if first < 0 {
 				first = len(records)
@@ -242,9 +246,86 @@ func TestAQuietPartitionIsCheap(t *testing.T) {
 		timestamps := series(50_000, 72*time.Hour, 2*time.Hour)
 		l.write(ago(0), timestamps...)
 		found := l.find(t, Query{Time: ago(time.Hour)})
-		isCheap := l.fetches == 0 && len(l.asked) == 1 || !knowsNewest && l.fetches <= 2 && slices.Min(l.asked) == slices.Max(timestamps)
+		isCheap := l.fetches == 0 && len(l.asked) == 1 || !knowsNewest && l.fetches == 1 && slices.Min(l.asked) == slices.Max(timestamps)
 		if !found.IsEnd || !isCheap {
 			t.Errorf("knows the newest record: %v; %+v after %d fetches and the searches %v", knowsNewest, found, l.fetches, l.asked)
 		}
+	}
+}
+
+func TestAQuietPartitionIsReadOnce(t *testing.T) {
+	old := series(80, 5*time.Hour, 4*time.Hour)
+	for name, segments := range map[string][][]int64{
+		"in order":         {old},
+		"one timestamp":    {slices.Repeat(old[:1], 80)},
+		"emptied segment":  {{0, 0}, old},
+		"removed tail":     {old, make([]int64, 20)},
+		"all removed":      {make([]int64, 20_000)},
+		"undated":          {slices.Repeat([]int64{-1}, 800)},
+		"future at first":  {{ago(-720 * time.Hour)}, old},
+		"future at last":   {old, {ago(-720 * time.Hour)}},
+		"too much to read": {{0, 0}, series(5000, 72*time.Hour, 4*time.Hour)},
+	} {
+		l, cache := &segmentedLog{recordBytes: 10_000}, new(Cache)
+		for _, timestamps := range segments {
+			l.write(ago(0), timestamps...)
+		}
+		first := l.find(t, Query{Time: ago(2 * time.Hour), Cache: cache})
+		l.fetches = 0
+		later := Query{Time: ago(time.Hour), Cache: cache}
+		if again := l.find(t, later); again != first || l.fetches > 0 {
+			t.Errorf("%s: %+v, and then %+v after %d fetches", name, first, again, l.fetches)
+		}
+		l.write(ago(0), ago(0))
+		if found := l.find(t, later); found.Offset >= l.end {
+			t.Errorf("%s: %+v skips a new record", name, found)
+		}
+	}
+}
+
+func TestTheCacheEndsWithWhatItKnows(t *testing.T) {
+	blocked := func(timestamps ...int64) *segmentedLog {
+		l := &segmentedLog{recordBytes: 100}
+		l.write(ago(-720*time.Hour), 0)
+		l.write(ago(0), timestamps...)
+		return l
+	}
+	cache, old, soon := new(Cache), ago(5*time.Hour), ago(-time.Hour)
+	l := blocked(soon, old, old-1)
+	l.find(t, Query{Time: ago(time.Hour), Cache: cache})
+	l.fetches = 0
+	if found := l.find(t, Query{Time: old + 1, Cache: cache}); !found.IsEnd || l.fetches > 0 {
+		t.Errorf("after the newest record: %+v, and %d fetches", found, l.fetches)
+	}
+	for _, at := range []int64{old, soon} {
+		if found := l.find(t, Query{Time: at, Cache: cache}); found.IsEnd {
+			t.Errorf("the record at %d is skipped", at)
+		}
+	}
+	if found := blocked(old, old, ago(0)).find(t, Query{Time: ago(time.Hour), Cache: cache, Reset: 2}); found.Offset != 3 {
+		t.Errorf("in another log with the same end: %+v", found)
+	}
+}
+
+func TestAnEstimateFindsARecordThatIsLessThanAMinuteOutOfOrder(t *testing.T) {
+	l := &segmentedLog{recordBytes: 1000}
+	timestamps := series(50_000, 5000*time.Second, 0)
+	const early = 49_000 - 590 // There are ten records a second.
+	timestamps[early] = timestamps[49_000]
+	l.write(ago(0), 0)
+	l.write(ago(0), timestamps...)
+	if found := l.find(t, Query{Time: timestamps[49_000]}); found.Offset != 1+early || !found.IsEstimate() {
+		t.Errorf("%+v", found)
+	}
+}
+
+// All 50 MB are within the minute before the time, so the binary search can skip none.
+func TestAScanStopsAfter16MiB(t *testing.T) {
+	l := &segmentedLog{recordBytes: 1000}
+	timestamps := series(50_000, time.Hour+50*time.Second, time.Hour)
+	l.write(ago(0), 0)
+	l.write(ago(0), timestamps...)
+	if found := l.find(t, Query{Time: timestamps[49_000]}); found.Offset > 49_001 || l.bytes > 18<<20 {
+		t.Errorf("%+v after %d bytes", found, l.bytes)
 	}
 }
