@@ -23,8 +23,9 @@ const (
 func (n *Node) watchIsolation(ctx context.Context) {
 	w := isolation{grace: n.cfg.IsolationGrace}
 	for mono.Sleep(ctx, isolationCheckEvery) == nil {
+		n.lag.observe(n.replication) // A timer of its own would wake an idle node more often.
 		why := n.replication.Isolated()
-		switch w.observe(time.Now(), why != "", w.left && len(n.lacks()) == 0) {
+		switch w.observe(time.Now(), why != "", w.left && len(n.lacks(missingNow)) == 0) {
 		case leave:
 			n.log.Warn().Str("why", why).Msg("partitioned from the other nodes")
 			n.edge.SetNotServing(isolated)

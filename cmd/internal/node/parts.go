@@ -75,7 +75,7 @@ func (n *Node) startAdmin() (err error) {
 		Config: &n.cfg, Log: n.log, Metrics: n.metrics.registry, ClientAddr: n.Addr(),
 		Bridge: n.bridge, Cache: n.store, Edge: n.edge, Encoder: n.encoder, Catalogue: (*catalogue)(n),
 		Topics: n.topics, Offsets: n.offsets, Replayer: n.replayer, Replication: (*adminReplication)(n), Mover: n.mover(),
-		Status: n.Status, ClusterStatus: n.ClusterStatus, NotReady: n.notReady, KafkaTopics: n.listedTopics, CheckFiles: n.checkFiles,
+		Status: n.Status, ClusterStatus: n.ClusterStatus, NotReady: n.readiness, KafkaTopics: n.listedTopics, CheckFiles: n.checkFiles,
 	}
 	n.adminServer, err = api.Start(n.admin)
 	return err

@@ -35,9 +35,30 @@ func (n *Node) watchReady(ctx context.Context) {
 // topics yet.
 const stateWait = 5 * time.Minute
 
-// notReady returns why the node is not ready, or nothing if it is.
-func (n *Node) notReady() []string {
-	why := n.lacks()
+// readiness returns why the node is not ready, as /readyz and /status report it. A node must have caught up to get ready,
+// and only keep up to stay so.
+func (n *Node) readiness() []string {
+	select {
+	case <-n.ready:
+		return n.notReadyBy(n.lag.observe)
+	default:
+		return n.notReady()
+	}
+}
+
+// notReady is readiness without any tolerance for lag.
+func (n *Node) notReady() []string { return n.notReadyBy(missingNow) }
+
+// A logCheck returns what a node lacks of the Raft logs.
+type logCheck func(cluster) []string
+
+func missingNow(c cluster) []string {
+	_, missing := c.CaughtUp()
+	return missing
+}
+
+func (n *Node) notReadyBy(check logCheck) []string {
+	why := n.lacks(check)
 	if len(why) == 0 && n.edge.NotServing() != "" {
 		return []string{"it was partitioned from the other nodes, and still sends clients to them"}
 	}
@@ -53,14 +74,14 @@ func (n *Node) otherKafka() error {
 }
 
 // lacks returns what the node still needs to serve clients.
-func (n *Node) lacks() (why []string) {
+func (n *Node) lacks(check logCheck) (why []string) {
 	if !n.isUp() {
 		return []string{"starting"}
 	}
 	if n.stopping.Load() {
 		return []string{"stopping"}
 	}
-	if _, missing := n.replication.CaughtUp(); len(missing) > 0 {
+	if missing := check(n.replication); len(missing) > 0 {
 		why = append(why, "not caught up: "+strings.Join(missing, ", "))
 	}
 	if n.tokens != nil && !n.tokens.knows() {

@@ -22,7 +22,7 @@ func (n *Node) Status() bridge.NodeStatus {
 		Formats:       replication.Formats(),
 		UptimeSeconds: int64(time.Since(n.created).Seconds()),
 		Client:        n.cfg.ReachableAt(n.Addr()),
-		NotReady:      n.notReady(),
+		NotReady:      n.readiness(),
 		KafkaCluster:  n.kafkaGate.Report().Binding.ID,
 	}
 	s.Ready = len(s.NotReady) == 0
