@@ -205,6 +205,20 @@ func TestBenchOfCrowds(t *testing.T) {
 	}
 }
 
+// The bench itself checks each client's rows and records.
+func TestBenchOfMixedCrowds(t *testing.T) {
+	o := local(t)
+	t.Parallel()
+	o.Scenarios, o.ClusterSize = "crowds-mixed-p256-1|crowds-busy", 1
+	r, err := runEnough(t, o, whatever)
+	check(t, r, err, []string{"crowds-mixed-p256-1 tidewire", "crowds-busy tidewire"})
+	for _, s := range r.Samples {
+		if v := s.Values; v["conns"] == 0 || v["not_back"] != 0 || v["closed"] != 0 || v["other_resume_failed"] != 0 {
+			t.Error(oneLine(v))
+		}
+	}
+}
+
 // The bench itself checks that each client of a replaying crowd gets all its records once.
 func TestBenchOfReplaysAndSlowLists(t *testing.T) {
 	o := local(t)
@@ -224,7 +238,8 @@ func TestCrowdsSelectsItsParts(t *testing.T) {
 		"":             "storm",
 		"storm":        "storm",
 		"crowds-nginx": "crowds-nginx",
-		"crowds":       "storm crowds-plain crowds-p256 crowds-rsa2048 crowds-nginx crowds-haproxy crowds-replay-200 crowds-replay-2000 crowds-replay-large crowds-slow-lists",
+		"crowds": "storm crowds-plain crowds-p256 crowds-rsa2048 crowds-nginx crowds-haproxy crowds-replay-200 crowds-replay-2000 crowds-replay-large crowds-slow-lists " +
+			"crowds-mixed-plain-1 crowds-mixed-plain-2 crowds-mixed-p256-1 crowds-mixed-p256-2 crowds-busy",
 	} {
 		o := Options{Local: true, ClusterSize: 3, Scenarios: expression}
 		var got []string

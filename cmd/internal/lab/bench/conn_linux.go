@@ -173,6 +173,12 @@ func (t *thread) handshake(c *conn, b []byte) ([]byte, error) {
 	case speakCentrifuge:
 		t.sendText(c, []byte(`{"id":1,"connect":{}}`+"\n"+`{"id":2,"subscribe":{"channel":"`+c.subject+`"}}`))
 	case speakTidewire:
+		if c.app != nil {
+			for i := range c.app.ops {
+				t.sendAppOp(c, i)
+			}
+			break
+		}
 		if c.holds {
 			t.sendText(c, []byte(`{"op":"hold","id":1,"subject":"`+c.subject+`","data":{"viewing":7}}`))
 			break
@@ -245,6 +251,9 @@ func (t *thread) lost(c *conn, why error) {
 	} else {
 		t.connecting--
 	}
+	if c.app != nil && c.state == stateOpening { // It may have had a part of what it asked for.
+		t.count.closed++
+	}
 	t.gone(c, c.state == stateLive, why)
 }
 
@@ -279,6 +288,13 @@ func (t *thread) frame(op byte, p []byte) error {
 	}
 	switch op {
 	case rig.OpText:
+		if c.app != nil {
+			err := t.appFrame(c, p)
+			if err != nil {
+				t.fail(err) // Otherwise the client would connect again, and hide it.
+			}
+			return err
+		}
 		if bytes.HasPrefix(p, msgPrefix) && c.dialect != speakCentrifuge {
 			t.message(c, p)
 			return nil
@@ -375,7 +391,7 @@ func (t *thread) text(c *conn, p []byte) error {
 		} else if m.Recovered != nil {
 			t.count.notResumed++
 		}
-		if c.slowList {
+		if c.slowList || c.audience {
 			t.leaveToReadSlowly(c)
 		}
 		if c.since == "" {

@@ -38,8 +38,10 @@ type crowdOrder struct {
 	Certificate []byte // PEM; empty: no TLS
 	Tokens      []string
 
-	Since           string // not empty: a client is back when it has replayed from then on
-	ReadsListSlowly bool   // all subscribe to the state of the whole topic instead, see readSlowly
+	Since           string     // not empty: a client is back when it has replayed from then on
+	ReadsListSlowly bool       // all subscribe to the state of the whole topic instead, see readSlowly
+	App             *appTopics // not nil: the clients are apps
+	AudienceOf      string     // not empty: all subscribe to this subject instead, and read it in batches, which costs the load little
 }
 
 // firstCrowdKey is the key of a crowd's first client. The earlier clients have a lower one.
@@ -63,6 +65,12 @@ func (o *crowdOrder) send(load *Load) error {
 		if o.ReadsListSlowly {
 			clients[i].subject, clients[i].slowList, clients[i].small, clients[i].several = "/"+o.Topic+"/*", true, true, true
 		}
+		if o.App != nil {
+			clients[i].app = o.App.newApp(i)
+		}
+		if o.AudienceOf != "" {
+			clients[i].subject, clients[i].audience = o.AudienceOf, true
+		}
 	}
 	for i := range clients {
 		if c := &clients[i]; o.Centrifuge {
@@ -73,7 +81,10 @@ func (o *crowdOrder) send(load *Load) error {
 	t := load.threads[0]
 	t.do(func() { t.add(clients) })
 	if o.ReadsListSlowly {
-		t.do(func() { t.readSlowly(0) })
+		t.do(func() { t.readSlowly(0, slowReadBytes) })
+	}
+	if o.AudienceOf != "" {
+		t.do(func() { t.readSlowly(0, readSize) })
 	}
 	return nil
 }
@@ -104,7 +115,9 @@ func (b *bench) crowdWalls(s *Scenario, server string) (walls, error) {
 	if s.forwarder != "" {
 		w.env = append(w.env, "TIDEWIRE_PROXY_PROTOCOL=true", "TIDEWIRE_TRUSTED_PROXIES="+forwarderSource)
 	}
-	if len(b.o.ServerCPUs) == 1 && !slices.ContainsFunc(b.o.NodeEnv, func(v string) bool { return strings.HasPrefix(v, "GOMAXPROCS=") }) {
+	if s.threads > 0 {
+		w.env = append(w.env, fmt.Sprint("GOMAXPROCS=", s.threads))
+	} else if len(b.o.ServerCPUs) == 1 && !slices.ContainsFunc(b.o.NodeEnv, func(v string) bool { return strings.HasPrefix(v, "GOMAXPROCS=") }) {
 		w.env = append(w.env, "GOMAXPROCS=2") // This is what Go chooses in a container with a limit of one core.
 	}
 	return w, nil
@@ -143,11 +156,16 @@ func (b *bench) handshakes(ctx context.Context, s *Scenario, server string) (map
 	if s.certificate == keyRSA4096 { // On a slow core, these signatures alone take most of crowdLimit.
 		r.limit = crowdLimit * 3 / 2
 	}
-	v := map[string]float64{}
+	return r.measure(ctx)
+}
+
+// measure watches the earlier clients before and during the crowd, and checks that they have got all records.
+func (r *crowdRun) measure(ctx context.Context) (_ map[string]map[string]float64, err error) {
+	b, v := r.b, map[string]float64{}
 	if err := r.measureUsual(ctx, v); err != nil {
 		return nil, err
 	}
-	b.prof.start(b, s.Name+"-"+server, r.nodes.cluster.List[0].Admin, resumeEvery+b.o.Duration)
+	b.prof.start(b, r.s.Name+"-"+r.server, r.nodes.cluster.List[0].Admin, resumeEvery+b.o.Duration)
 	defer b.prof.wait()
 	if err := r.measureCrowd(ctx, v); err != nil {
 		return nil, errors.Join(err, r.nodes.died())
@@ -155,7 +173,7 @@ func (b *bench) handshakes(ctx context.Context, s *Scenario, server string) (map
 	if v["closed"] == 0 { // Otherwise the records of the closed clients never come.
 		err = r.drain(ctx, v, int64(r.sent)*bystanders)
 	}
-	return map[string]map[string]float64{server: v}, err
+	return map[string]map[string]float64{r.server: v}, err
 }
 
 // measureUsual connects the earlier clients, and measures their latency without a crowd.
@@ -168,9 +186,14 @@ func (r *crowdRun) measureUsual(ctx context.Context, v map[string]float64) error
 	}
 	r.load.collect()
 	cores := r.b.meterCores()
-	if err := r.pace(ctx, r.b.o.Duration/2); err != nil {
+	pid, window := r.nodes.cluster.List[0].Proc.Cmd.Process.Pid, r.b.o.Duration/2
+	before, err1 := usageOf(pid)
+	err2 := r.pace(ctx, window)
+	after, err3 := usageOf(pid)
+	if err := errors.Join(err1, err2, err3); err != nil {
 		return err
 	}
+	v["usual_cores"] = (after.cpu - before.cpu).Seconds() / window.Seconds()
 	usual := r.load.collect().groups[0]
 	if usual.n == 0 {
 		return errNothing
@@ -188,7 +211,11 @@ func (r *crowdRun) order(addr string) (*crowdOrder, error) {
 	}
 	o.Node, o.Topic, o.Tokens = addr, cmp.Or(o.Topic, r.nodes.topic), make([]string, r.b.clientsOf(r.s))
 	for i := range o.Tokens {
-		o.Tokens[i] = token()
+		if o.App != nil {
+			o.Tokens[i] = r.walls.token(appKey(i), o.App.newApp(i).permissions())
+		} else {
+			o.Tokens[i] = token()
+		}
 	}
 	if r.walls.tls == nil {
 		return o, nil
@@ -263,6 +290,9 @@ func (r *crowdRun) measureCrowd(ctx context.Context, v map[string]float64) error
 	v["conns"], v["not_back"], v["elections"] = clients, clients-float64(back.Ready), float64(termsAfter-terms)
 	v["closed"], v["rss_mb"], v["generator_s"] = float64(window.count.closed+back.Closed), float64(after.rss)/1e6, generator.cpu.Seconds()
 	v["peak_ratio"] = float64(after.peak) / (crowdMemoryMiB << 20)
+	if order.App != nil {
+		v["refused_ops"] = float64(back.Refused)
+	}
 	if v["not_back"] == 0 && cpu > 0 {
 		took := time.Unix(0, back.LastReady).Sub(began)
 		v["resume_s"], v["client_cpu_ms"], v["back_ratio"] = took.Seconds(), millis(cpu)/clients, took.Seconds()/cpu.Seconds()
@@ -312,6 +342,9 @@ func (r *crowdRun) watch(ctx context.Context, v map[string]float64, crowd func(c
 	repeat(func() {
 		if _, err := r.nodes.cluster.Get(ctx, 0, "/readyz"); err != nil {
 			unready++
+			if unready == 1 {
+				r.b.o.Progress("  the first failed /readyz: %v", err)
+			}
 		}
 	})
 	var resumeWait time.Duration

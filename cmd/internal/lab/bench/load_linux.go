@@ -53,6 +53,8 @@ type client struct {
 	list     *listing    // not nil: it asks for the state, which is checked and not counted
 	since    string      // not empty: it replays from then on, and counts as subscribed when it is live
 	slowList bool        // it asks for the state, and reads only in readSlowly
+	audience bool        // it reads only in readSlowly
+	app      *appClient  // not nil: it sends these ops instead of one subscription
 }
 
 // maxGroups is how many groups of clients there may be: client.group is less than this.
@@ -72,6 +74,7 @@ type counters struct {
 	closed     int64 // connections that the server closed
 	resumed    int64 // resumes after which the server reported no missing records
 	notResumed int64 // resumes after which the server reported missing records
+	refused    int64 // ops that an app had to retry; only collect reports them
 	lastReady  int64 // time of the last subscription, in unix nanoseconds
 }
 
@@ -165,6 +168,7 @@ func (c *counters) add(o counters) {
 	c.repeated += o.repeated
 	c.foreign += o.foreign
 	c.closed += o.closed
+	c.refused += o.refused
 	c.resumed += o.resumed
 	c.notResumed += o.notResumed
 	c.lastReady = max(c.lastReady, o.lastReady)
@@ -180,6 +184,7 @@ func (c counters) sub(o counters) counters {
 	c.repeated -= o.repeated
 	c.foreign -= o.foreign
 	c.closed -= o.closed
+	c.refused -= o.refused
 	c.resumed -= o.resumed
 	c.notResumed -= o.notResumed
 	return c

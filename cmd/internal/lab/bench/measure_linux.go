@@ -45,6 +45,8 @@ func (b *bench) measure(ctx context.Context, s *Scenario, server string) (_ map[
 		switch {
 		case s.dayRecords > 0:
 			return b.replays(ctx, s, server)
+		case s.asks != asksKey:
+			return b.mixed(ctx, s, server)
 		case s.slowLists:
 			return b.slowLists(ctx, s, server)
 		}

@@ -106,6 +106,7 @@ var metrics = []Metric{
 	{"start_p99_ms", "latency, 99%, meanwhile", "ms", -1},
 	{"resume_s", "until all are subscribed again", "s", -1},
 	{"not_back", "clients that are not back within the time limit", "", -1},
+	{"refused_ops", "ops that were refused and retried", "", -1},
 	{"client_cpu_ms", "CPU per client that comes back", "ms", -1},
 	{"back_ratio", "time until all are back ÷ the node's CPU time", "×", -1},
 	{"kafka_days", "bytes that Kafka sends ÷ those of the day", "×", -1},

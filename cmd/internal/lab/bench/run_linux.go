@@ -28,6 +28,7 @@ type bench struct {
 
 	books map[bool]*orderBook // the topics of the scenario state, by orders.mapped
 	days  map[int]*day        // by Scenario.dayRecords
+	apps  map[int]*appData    // by the number of clients
 }
 
 // Run measures what the options say and returns the report. If it returns an error, the report has
@@ -38,7 +39,7 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 	if err := o.fill(); err != nil {
 		return nil, err
 	}
-	b := &bench{o: o, began: time.Now(), prof: profiler{dir: o.Profiles}, books: make(map[bool]*orderBook), days: make(map[int]*day)}
+	b := &bench{o: o, began: time.Now(), prof: profiler{dir: o.Profiles}, books: make(map[bool]*orderBook), days: make(map[int]*day), apps: make(map[int]*appData)}
 	scenarios := b.o.selected()
 	if len(scenarios) == 0 {
 		return nil, fmt.Errorf("%w: no scenario matches %q, or those that do need other options", ErrOptions, o.Scenarios)
@@ -71,6 +72,9 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 	defer func() {
 		for _, book := range b.books {
 			dropTopic(book.ordered)
+		}
+		for _, d := range b.apps {
+			d.close()
 		}
 		for _, d := range b.days {
 			d.close()

@@ -36,6 +36,10 @@ type Scenario struct {
 	certificate keyKind // of the nodes that get a crowd; empty: no TLS
 	forwarder   string  // the proxy through which the crowd comes: nginx or haproxy; empty: none
 
+	asks     asks // what each client of the crowd asks for
+	threads  int  // GOMAXPROCS of the nodes that get the crowd; zero: as in a container
+	audience int  // so many more clients get the earlier clients' records
+
 	dayRecords   int  // not zero: the crowd replays a day of this many records
 	fewerClients int  // not zero: a crowd of this size replays the day first, for comparison
 	slowLists    bool // the crowd reads a busy list slowly
@@ -57,6 +61,14 @@ const (
 	keyP256    keyKind = "P-256"
 	keyRSA2048 keyKind = "RSA-2048"
 	keyRSA4096 keyKind = "RSA-4096"
+)
+
+type asks uint8
+
+const (
+	asksKey   asks = iota // one subscription
+	asksList              // a list of its own
+	asksMixed             // a list, records from Kafka and a hold
 )
 
 type kind uint8
@@ -111,20 +123,36 @@ func Scenarios() []Scenario {
 			{Metric: "p50_ms", Over: ServerOld, AtMost: true, Bound: ofOld}, {Metric: "p50_ms", Over: ServerCentrifuge, AtMost: true, Bound: 1},
 		}, whole[:2])
 	}
+	unharmed := join([]Target{
+		{Metric: "not_back", AtMost: true}, {Metric: "elections", AtMost: true}, {Metric: "unready", AtMost: true}, {Metric: "closed", AtMost: true},
+		{Metric: "other_resume_s", AtMost: true, Bound: 1}, {Metric: "other_resume_failed", AtMost: true}, {Metric: "peak_ratio", AtMost: true, Bound: 1},
+	}, whole[:2])
+	atMostDoubled := Target{Metric: "p50_ratio", AtMost: true, Bound: 2}
+	// The slack is the time within which a crowd arrives.
+	backAsBefore := Target{Metric: "resume_s", Over: ServerPrevious, AtMost: true, Bound: 1, Slack: 0.25}
 	crowd := func(name, about string, clients int, certificate keyKind, forwarder string, back Target) Scenario {
 		return Scenario{
 			Name: "crowds-" + name, group: "crowds", About: about + ", while ten earlier clients get 100 records/s; only on request",
 			Clients: clients, Keys: 1, Rate: 100, kind: kindCrowd, LocalOnly: true, certificate: certificate, forwarder: forwarder,
-			Targets: join([]Target{
-				back, {Metric: "not_back", AtMost: true}, {Metric: "elections", AtMost: true}, {Metric: "unready", AtMost: true}, {Metric: "closed", AtMost: true},
-				{Metric: "p50_ratio", AtMost: true, Bound: 2}, {Metric: "max_ms", AtMost: true, Bound: 500},
-				{Metric: "other_resume_s", AtMost: true, Bound: 1}, {Metric: "other_resume_failed", AtMost: true}, {Metric: "peak_ratio", AtMost: true, Bound: 1},
-			}, whole[:2]),
+			Targets: join([]Target{back, backAsBefore, atMostDoubled, {Metric: "max_ms", AtMost: true, Bound: 500}}, unharmed),
 		}
 	}
 	backBy := func(ofOld float64) Target {
 		return Target{Metric: "resume_s", Over: ServerOld, AtMost: true, Bound: ofOld}
 	}
+	plain := crowd("plain", "15,000 clients with tokens arrive at once, without TLS", failedNodeClients, "", "", backBy(1))
+	plain.Targets = append(plain.Targets, Target{Metric: "client_cpu_ms", Over: ServerPrevious, AtMost: true, Bound: 0.75})
+	mixed := func(name, about string, certificate keyKind, threads int) Scenario {
+		back := Target{Metric: "resume_s", Over: ServerPrevious, AtMost: true, Bound: 1.4}
+		s := crowd("mixed-"+name, "15,000 clients with tokens each open a list, catch up from Kafka and hold a key, "+about, failedNodeClients, certificate, "", back)
+		s.asks, s.threads = asksMixed, threads
+		s.Targets = join([]Target{back, {Metric: "p50_ms", AtMost: true, Bound: 10}, {Metric: "max_ms", AtMost: true, Bound: 1000}}, unharmed)
+		return s
+	}
+	backInTwice := Target{Metric: "resume_s", Over: ServerPrevious, AtMost: true, Bound: 2}
+	busy := crowd("busy", "5,000 clients with tokens open a list each, at a voter whose one thread is full of live records", 5000, "", "", backInTwice)
+	busy.asks, busy.threads, busy.audience = asksList, 1, 2000
+	busy.Targets = join([]Target{backInTwice, atMostDoubled}, unharmed)
 	replay := func(name, about string, clients, records int) Scenario {
 		s := crowd(name, about, clients, "", "", Target{Metric: "kafka_days", AtMost: true, Bound: 3})
 		s.dayRecords = records
@@ -194,8 +222,8 @@ func Scenarios() []Scenario {
 			Clients: 20000, Keys: 1, Rate: 200, kind: kindMembers, LocalOnly: true, together: true, forms: []string{ServerTidewire},
 			Targets: join([]Target{{Metric: "ends_max_ms", AtMost: true, Bound: 1000}, {Metric: "ends_wrong", AtMost: true}}, whole[:2])},
 		{Name: "storm", About: "10,000 clients with one key each move to another node at once, at 1,000 messages/s", Clients: 10000, Keys: 10000, Rate: 1000, kind: kindStorm, LocalOnly: true, group: "crowds",
-			Targets: join([]Target{{Metric: "resume_s", AtMost: true, Bound: 5}, {Metric: "not_resumed", AtMost: true}}, whole)},
-		crowd("plain", "15,000 clients with tokens arrive at once, without TLS", failedNodeClients, "", "", backBy(1)),
+			Targets: join([]Target{{Metric: "resume_s", AtMost: true, Bound: 5}, backAsBefore, {Metric: "not_resumed", AtMost: true}}, whole)},
+		plain,
 		crowd("p256", "15,000 clients with tokens arrive at once, at a P-256 certificate", failedNodeClients, keyP256, "", backBy(1)),
 		crowd("rsa2048", "15,000 clients with tokens arrive at once, at an RSA-2048 certificate", failedNodeClients, keyRSA2048, "", backBy(0.75)),
 		crowd("nginx", "5,000 clients with tokens arrive at once through nginx, at an RSA-4096 certificate", 5000, keyRSA4096, "nginx", backByCPU),
@@ -204,6 +232,11 @@ func Scenarios() []Scenario {
 		manyReplays,
 		replay("replay-large", "200 clients replay a day of their own keys, from six million records", 200, 6_000_000),
 		slowLists,
+		mixed("plain-1", "without TLS and on one thread", "", 1),
+		mixed("plain-2", "without TLS and on two threads", "", 2),
+		mixed("p256-1", "with P-256 and on one thread", keyP256, 1),
+		mixed("p256-2", "with P-256 and on two threads", keyP256, 2),
+		busy,
 		{Name: "presence", About: "a node with 15,000 holders of a key each is killed, while ten clients of another node get 200 records/s",
 			Clients: 15000, Keys: 1, Rate: 200, kind: kindPresence, LocalOnly: true, together: true, forms: []string{ServerTidewire},
 			Targets: join([]Target{{Metric: "right_s", AtMost: true, Bound: 60}}, whole[:2])},
@@ -281,7 +314,7 @@ func (s *Scenario) possible(o *Options) []string {
 			continue // it only differs in how records are sent
 		case s.kind == kindLatency || s.kind == kindIngest:
 			continue // these compare Tidewire with a plain consumer
-		case name == ServerCentrifuge && o.Centrifuge != "" && s.group == "crowds" && s.Clients == failedNodeClients:
+		case name == ServerCentrifuge && o.Centrifuge != "" && s.group == "crowds" && s.Clients == failedNodeClients && s.asks == asksKey:
 		case s.kind == kindFilter || s.kind == kindFleet || s.kind == kindCrowd:
 			continue // these compare Tidewire with itself
 		case name == ServerFloor && (s.kind == kindPeer || s.kind == kindReplicated):
@@ -295,10 +328,11 @@ func (s *Scenario) possible(o *Options) []string {
 		}
 		out = append(out, name)
 	}
-	switch {
-	case s.slowLists && o.Previous != "":
+	if s.group == "crowds" && o.Previous != "" {
 		out = append(out, ServerPrevious)
-	case o.Old == "", s.slowLists:
+	}
+	switch {
+	case o.Old == "", s.slowLists, s.asks != asksKey:
 	case s.kind == kindState:
 		out = append(out, ServerOld, ServerOld+withMapping)
 	case s.forms == nil && (s.kind == kindSteady || s.kind == kindIdle || s.kind == kindPeer),

@@ -141,15 +141,15 @@ func (r *crowdRun) measureFastClient(ctx context.Context, v map[string]float64, 
 	return nil
 }
 
-// readSlowly lets the subscribed clients of one turn read a little, and schedules the next turn. They answer a ping when
+// readSlowly lets the subscribed clients of one turn read up to size bytes, and schedules the next turn. They answer a ping when
 // they get to it.
-func (t *thread) readSlowly(turn int) {
+func (t *thread) readSlowly(turn, size int) {
 	if t.ended {
 		return
 	}
-	time.AfterFunc(slowReadEvery/slowReadTurns, func() { t.post(func() { t.readSlowly((turn + 1) % slowReadTurns) }) })
+	time.AfterFunc(slowReadEvery/slowReadTurns, func() { t.post(func() { t.readSlowly((turn+1)%slowReadTurns, size) }) })
 	whole := t.buf
-	t.buf = whole[:slowReadBytes]
+	t.buf = whole[:size]
 	for i := turn; i < len(t.conns); i += slowReadTurns {
 		if c := t.conns[i]; c.state == stateLive {
 			t.ready(c, unix.EPOLLIN)

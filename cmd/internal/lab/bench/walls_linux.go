@@ -35,7 +35,7 @@ type walls struct {
 	offer  string      // WebSocket extensions that clients offer
 
 	previous    bool   // the nodes are those of Options.Previous
-	alsoExposed string // a second topic of the nodes; may be empty
+	alsoExposed string // more topics of the nodes, with commas; may be empty
 }
 
 // wallsFor is how long the certificate and the tokens are valid. It is longer than any bench, and
@@ -48,6 +48,7 @@ const browserOffer = "permessage-deflate; client_max_window_bits"
 // wallsOf returns the walls of a variant of Tidewire.
 func (b *bench) wallsOf(server string) (w walls, err error) {
 	w.sdk, w.old, w.form = server == ServerSDK, server == ServerOld, writtenBy[server]
+	w.previous = server == ServerPrevious
 	switch server {
 	case ServerDeflate:
 		w.offer = "permessage-deflate; server_no_context_takeover"
@@ -131,19 +132,23 @@ func (w walls) tokens(topic string) func() string {
 	if w.secret == nil {
 		return nil
 	}
-	users, now := 0, time.Now()
+	users := 0
 	return func() string {
 		users++
-		text, err := jwt.NewWithClaims(jwt.SigningMethodHS256, jwt.MapClaims{
-			"sub": fmt.Sprintf("user%06d", users), "iat": now.Unix(), "exp": now.Add(wallsFor).Unix(),
-			"tidewire": map[string][]string{"sub": {"/" + topic + "/*", "/orders/${sub}/*"}},
-		}).SignedString(w.secret)
-		if err != nil {
-			// Cannot fail, because the claims and the key are ours.
-			panic(fmt.Sprintf("an HMAC of %d bytes of key: %v", len(w.secret), err))
-		}
-		return text
+		return w.token(fmt.Sprintf("user%06d", users), map[string][]string{"sub": {"/" + topic + "/*", "/orders/${sub}/*"}})
 	}
+}
+
+func (w walls) token(user string, permissions map[string][]string) string {
+	now := time.Now()
+	text, err := jwt.NewWithClaims(jwt.SigningMethodHS256, jwt.MapClaims{
+		"sub": user, "iat": now.Unix(), "exp": now.Add(wallsFor).Unix(), "tidewire": permissions,
+	}).SignedString(w.secret)
+	if err != nil {
+		// Cannot fail, because the claims and the key are ours.
+		panic(fmt.Sprintf("an HMAC of %d bytes of key: %v", len(w.secret), err))
+	}
+	return text
 }
 
 // namedFor returns a copy of c for one node, whose certificate must have the node's name. If c is

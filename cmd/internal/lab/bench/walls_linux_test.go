@@ -65,12 +65,12 @@ func TestServersOfScenarios(t *testing.T) {
 			continue
 		}
 		if s.kind == kindCrowd {
-			want, o := []string{ServerTidewire, ServerOld}, o
+			want, o := []string{ServerTidewire, ServerPrevious, ServerOld}, o
 			o.Previous = "x"
 			switch s.Name {
 			case "crowds-plain", "crowds-p256", "crowds-rsa2048":
-				want = []string{ServerTidewire, ServerCentrifuge, ServerOld}
-			case "crowds-slow-lists":
+				want = []string{ServerTidewire, ServerCentrifuge, ServerPrevious, ServerOld}
+			case "crowds-slow-lists", "crowds-mixed-plain-1", "crowds-mixed-plain-2", "crowds-mixed-p256-1", "crowds-mixed-p256-2", "crowds-busy":
 				want = []string{ServerTidewire, ServerPrevious}
 			}
 			if got := s.possible(&o); !slices.Equal(got, want) {

@@ -36,6 +36,7 @@ type workerResult struct {
 	Latencies                         map[int]uint64 // by bucket of a histogram
 	Worst                             int64
 	LastReady                         int64 // when the last client got its subscription, in unix nanoseconds
+	Refused                           int64 // ops that were retried
 }
 
 // Worker is the program of a worker. It ends at the end of its input.
@@ -67,7 +68,7 @@ func Worker(ctx context.Context, in io.Reader, out io.Writer) error {
 			return err
 		}
 		w := load.collect()
-		r := workerResult{w.count.ready, w.count.messages, w.count.repeated, w.count.closed, map[int]uint64{}, w.groups[0].max, w.count.lastReady}
+		r := workerResult{w.count.ready, w.count.messages, w.count.repeated, w.count.closed, map[int]uint64{}, w.groups[0].max, w.count.lastReady, w.count.refused}
 		for bucket, n := range &w.groups[0].counts {
 			if n > 0 {
 				r.Latencies[bucket] = n
