@@ -15,6 +15,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/internal/httpclient"
 	"github.com/tidewire/tidewire/internal/secret"
 )
 
@@ -64,7 +65,7 @@ func NewRegistry(c RegistryConfig) (*Registry, error) {
 	client, err := sr.NewClient(sr.URLs(c.URLs...), sr.UserAgent("tidewire"),
 		sr.HTTPClient(&http.Client{
 			Transport: &bounded{c.Transport}, Timeout: registryTimeout,
-			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+			CheckRedirect: httpclient.NoRedirects,
 		}),
 		sr.PreReq(func(r *http.Request) error { // for each request, because secrets may change
 			if c.Headers != nil {

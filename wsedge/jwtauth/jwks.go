@@ -17,9 +17,9 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 	"github.com/rs/zerolog"
 
+	"github.com/tidewire/tidewire/internal/httpclient"
 	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/internal/refusals"
-	"github.com/tidewire/tidewire/internal/trust"
 	"github.com/tidewire/tidewire/wsedge/auth"
 )
 
@@ -89,11 +89,8 @@ func newKeySet(u *url.URL, roots func() *x509.CertPool, log zerolog.Logger) *key
 	s.keys.Store(new([]jwkset.JWK))
 	s.neverFetched.Store(new(errors.New("no answer yet")))
 	s.client = &http.Client{
-		Timeout: fetchTimeout,
-		Transport: trust.Transport(&http.Transport{
-			Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true, ForceAttemptHTTP2: true,
-			TLSHandshakeTimeout: fetchTimeout, MaxResponseHeaderBytes: 64 << 10,
-		}, roots),
+		Timeout:   fetchTimeout,
+		Transport: httpclient.NewTransport(httpclient.Config{Roots: roots, DisableKeepAlives: true, HandshakeTimeout: fetchTimeout}),
 		CheckRedirect: func(req *http.Request, via []*http.Request) error {
 			if req.URL.Host != u.Host || req.URL.Scheme != u.Scheme {
 				return errors.New("the server redirects to another host")
@@ -220,7 +217,7 @@ func (s *keySet) get(ctx context.Context) ([]jwkset.JWK, error) {
 		return nil, errors.New("invalid address")
 	}
 	req.Header.Set("Accept", "application/jwk-set+json, application/json")
-	body, err := trust.Fetch(s.client, req, maxSet)
+	body, err := httpclient.Fetch(s.client, req, maxSet)
 	if err != nil {
 		return nil, err
 	}

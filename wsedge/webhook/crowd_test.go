@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidewire/tidewire/internal/httpclient"
 	"github.com/tidewire/tidewire/internal/testutil/simnet"
 	"github.com/tidewire/tidewire/wsedge/auth"
 )
@@ -30,8 +31,7 @@ func crowdedService(t *testing.T) (*Client, *atomic.Int32) {
 	})}
 	go func() { _ = server.Serve(ln) }()
 	c := New(Config{URL: &url.URL{Scheme: "http", Host: ln.Addr().String()}})
-	transport := c.http.Transport.(*http.Transport)
-	transport.DialContext, transport.Proxy = simnet.DialContext, nil
+	c.http.Transport = httpclient.NewTransport(httpclient.Config{Dial: simnet.DialContext, MaxConnections: maxAsking})
 	t.Cleanup(func() {
 		c.Close()
 		_ = server.Shutdown(context.Background())

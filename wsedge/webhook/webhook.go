@@ -16,8 +16,8 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/tidewire/tidewire/internal/httpclient"
 	"github.com/tidewire/tidewire/internal/limiter"
-	"github.com/tidewire/tidewire/internal/trust"
 	"github.com/tidewire/tidewire/wsedge/auth"
 )
 
@@ -84,12 +84,9 @@ func New(cfg Config) *Client {
 		cfg: cfg, turns: limiter.NewFairSemaphore[string](maxAsking), answers: make(map[[32]byte]answer),
 		firstQuestions: limiter.NewFairSemaphore[string](maxAsking),
 		http: &http.Client{
-			Transport: trust.Transport(&http.Transport{
-				Proxy: http.ProxyFromEnvironment, MaxIdleConnsPerHost: maxAsking, MaxConnsPerHost: maxAsking, IdleConnTimeout: time.Minute,
-				ForceAttemptHTTP2: true, MaxResponseHeaderBytes: 64 << 10, TLSHandshakeTimeout: cfg.Timeout,
-			}, cfg.Roots),
+			Transport: httpclient.NewTransport(httpclient.Config{Roots: cfg.Roots, MaxConnections: maxAsking, HandshakeTimeout: cfg.Timeout}),
 			// Follow no redirects: questions and the token are only for this service.
-			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+			CheckRedirect: httpclient.NoRedirects,
 		},
 	}
 }
@@ -164,7 +161,7 @@ func (c *Client) ask(ctx context.Context, q auth.Question, body []byte) (auth.De
 	if c.cfg.Token != nil {
 		req.Header.Set("Authorization", "Bearer "+c.cfg.Token())
 	}
-	text, err := trust.Fetch(c.http, req, maxAnswer)
+	text, err := httpclient.Fetch(c.http, req, maxAnswer)
 	if err != nil {
 		return auth.Decision{}, err
 	}

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/crypto/acme/autocert"
 	"golang.org/x/net/idna"
 
+	"github.com/tidewire/tidewire/internal/httpclient"
 	"github.com/tidewire/tidewire/internal/mono"
 )
 
@@ -181,7 +182,7 @@ func (a *ACME) keep(ctx context.Context, name string) {
 // 8555, section 6.6; RFC 9110, section 10.2.3), it sends nothing before that time. Without it, the
 // manager would either sleep until then, which could not be interrupted, or try earlier.
 type acmeTransport struct {
-	base *http.Transport
+	base *httpclient.Transport
 	ctx  context.Context
 	stop context.CancelFunc
 
@@ -253,11 +254,7 @@ func (t *acmeTransport) wait(ctx context.Context) error {
 }
 
 func newACMETransport() *acmeTransport {
-	base, ok := http.DefaultTransport.(*http.Transport)
-	if !ok { // the program has replaced it
-		base = &http.Transport{Proxy: http.ProxyFromEnvironment}
-	}
-	t := &acmeTransport{base: base.Clone()}
+	t := &acmeTransport{base: httpclient.NewTransport(httpclient.Config{})}
 	t.ctx, t.stop = context.WithCancel(context.Background())
 	return t
 }

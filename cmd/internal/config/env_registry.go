@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/cmd/internal/certs"
-	"github.com/tidewire/tidewire/internal/trust"
+	"github.com/tidewire/tidewire/internal/httpclient"
 	"github.com/tidewire/tidewire/internal/usertext"
 	"github.com/tidewire/tidewire/kafkaio"
 	"github.com/tidewire/tidewire/kafkaio/schema"
@@ -62,11 +62,8 @@ func (e *env) parseRegistry(c *Config, p *problems) {
 		p.refuse(e.SchemaRegistry, "no topic has schemas: name those that do, as in TIDEWIRE_KAFKA_FORMATS=orders=schema")
 	}
 	e.registryLogin(c, &r, p)
-	transport := &http.Transport{
-		// Short, so that the next address is tried while records still wait for their schemas.
-		DialContext: (&net.Dialer{Timeout: time.Second}).DialContext,
-		Proxy:       http.ProxyFromEnvironment, MaxIdleConnsPerHost: 4, IdleConnTimeout: time.Minute, TLSHandshakeTimeout: 5 * time.Second, ForceAttemptHTTP2: true,
-	}
+	// The timeouts are short, so that the next address is tried while records still wait for their schemas.
+	transport := httpclient.Config{Roots: c.AuthRoots, Dial: (&net.Dialer{Timeout: time.Second}).DialContext, HandshakeTimeout: 5 * time.Second}
 	before := len(*p)
 	p.pair(e.SchemaRegistryTLSCert, e.SchemaRegistryTLSKey)
 	if e.SchemaRegistryTLSCert.isSet() && len(*p) == before {
@@ -75,11 +72,11 @@ func (e *env) parseRegistry(c *Config, p *problems) {
 			p.refuse(e.SchemaRegistryTLSCert, "%v", err)
 			return
 		}
-		transport.TLSClientConfig = &tls.Config{MinVersion: tls.VersionTLS12, GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+		transport.TLS = &tls.Config{MinVersion: tls.VersionTLS12, GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 			return files.GetCertificate(nil)
 		}}
 	}
-	r.Transport = trust.Transport(transport, c.AuthRoots)
+	r.Transport = httpclient.NewTransport(transport)
 	c.Registry = &r
 }
 

@@ -7,7 +7,6 @@
 package traces
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,8 +22,6 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/codes"
 	"go.opentelemetry.io/otel/exporters/otlp/otlptrace"
-	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracegrpc"
-	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracehttp"
 	"go.opentelemetry.io/otel/sdk/resource"
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/trace"
@@ -89,11 +86,7 @@ func Open(node, version string, log zerolog.Logger) (*Traces, error) {
 	}))
 	ctx := context.Background()
 	var err error
-	if cmp.Or(os.Getenv("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL"), os.Getenv("OTEL_EXPORTER_OTLP_PROTOCOL")) == "grpc" {
-		t.exporter, err = otlptracegrpc.New(ctx)
-	} else {
-		t.exporter, err = otlptracehttp.New(ctx)
-	}
+	t.exporter, err = newExporter(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -15,8 +15,8 @@ import (
 	"golang.org/x/oauth2"
 	"golang.org/x/oauth2/clientcredentials"
 
+	"github.com/tidewire/tidewire/internal/httpclient"
 	"github.com/tidewire/tidewire/internal/secret"
-	"github.com/tidewire/tidewire/internal/trust"
 )
 
 // OAuth says where the token for OAUTHBEARER comes from: either Token, or TokenURL with ClientID
@@ -200,14 +200,7 @@ func scrub(text string, secrets ...string) string {
 func tokenHTTPClient(roots func() *x509.CertPool) *http.Client {
 	return &http.Client{
 		Timeout:       tokenTimeout,
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-		Transport: trust.Transport(&http.Transport{
-			Proxy:                  http.ProxyFromEnvironment,
-			DialContext:            (&net.Dialer{Timeout: tokenTimeout}).DialContext,
-			ForceAttemptHTTP2:      true,
-			MaxIdleConns:           1,
-			IdleConnTimeout:        time.Minute,
-			MaxResponseHeaderBytes: 64 << 10,
-		}, roots),
+		CheckRedirect: httpclient.NoRedirects,
+		Transport:     httpclient.NewTransport(httpclient.Config{Roots: roots}),
 	}
 }
