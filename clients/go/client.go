@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/internal/dialorder"
+	"github.com/tidewire/tidewire/internal/httpclient"
 )
 
 // Client is a connection to a cluster. It reconnects by itself, and may be used by several
@@ -84,6 +85,11 @@ func startClient(cfg Config, shown *warnings, watches *watchQueue) *Client {
 	}
 	if c.http == nil {
 		c.http = &http.Client{Transport: &http.Transport{Proxy: http.ProxyFromEnvironment}}
+	}
+	if c.http.CheckRedirect == nil { // After a redirect to ws:// the token would be sent unencrypted.
+		own := *c.http
+		own.CheckRedirect = httpclient.NoDowngrades
+		c.http = &own
 	}
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
 	go c.run(dialorder.New(cfg.Nodes, cfg.InOrder))

@@ -53,6 +53,7 @@ type Config struct {
 	// call Close. Nil: warnings go to Log, or without one to slog's default logger.
 	OnWarning func(warning string)
 	// HTTPClient is used for the WebSocket handshake and for pages. Nil: the client creates its own.
+	// Unless it has a CheckRedirect, the client refuses a redirect to an address without TLS.
 	HTTPClient *http.Client
 	// DialTimeout limits the time from dialling to the server's welcome. Zero: 10 s.
 	DialTimeout time.Duration

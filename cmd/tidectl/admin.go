@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strings"
 
 	"github.com/tidewire/tidewire/internal/secret"
 	"github.com/tidewire/tidewire/internal/usertext"
@@ -19,9 +18,13 @@ const nodeAdminListen = "127.0.0.1:8081"
 
 // adminFlags are the flags of the commands that use an admin port: its addresses, and the CA to
 // trust.
-type adminFlags struct{ list, ca string }
+type adminFlags struct {
+	list, ca string
+	env      env
+}
 
 func (a *adminFlags) register(f *flagSet, e env) {
+	a.env = e
 	f.StringVar(&a.list, "admin", or(or(e.get("TIDECTL_ADMIN"), nodeAdminAddr(e)), defaultAdmin),
 		"admin `addresses`, tried in this order (TIDECTL_ADMIN; with a node's variables, that node's address)")
 	f.StringVar(&a.ca, "ca", "", "PEM `file` with the CA of their certificates; turns on TLS, as does https:// before an address (TIDECTL_ADMIN_CA)")
@@ -29,13 +32,26 @@ func (a *adminFlags) register(f *flagSet, e env) {
 
 // urls returns the addresses as URLs.
 func (a *adminFlags) urls() []string {
-	all := usertext.List(a.list)
+	all := secureAddresses(a.list, adminTLSSetting(a.env, a.ca) != "" || a.env.get("TIDEWIRE_ADMIN_TLS_CERT") != "")
 	for i, addr := range all {
-		if !strings.Contains(addr, "://") {
-			all[i] = map[bool]string{true: "https://", false: "http://"}[a.ca != ""] + addr
+		if schemeOf(addr) == "" {
+			all[i] = "http://" + addr
 		}
 	}
 	return all
+}
+
+// adminTLSSetting returns the name of the first of tidectl's settings that asks for TLS, or "". ca is the value of -ca.
+func adminTLSSetting(e env, ca string) string {
+	if ca != "" {
+		return "-ca"
+	}
+	for _, name := range []string{"TIDECTL_ADMIN_CA", "TIDECTL_ADMIN_CERT"} {
+		if e.get(name) != "" {
+			return name
+		}
+	}
+	return ""
 }
 
 // nodeAdminAddr returns the admin address of a node on this machine, if the environment has its
@@ -60,11 +76,8 @@ func nodeAdminAddr(e env) string {
 //
 // ca is the value of -ca.
 func adminTransport(e env, admin []string, ca string, base *http.Transport) (http.RoundTripper, error) {
-	from := "-ca"
-	if ca == "" {
-		from, ca = "TIDECTL_ADMIN_CA", e.get("TIDECTL_ADMIN_CA")
-	}
-	cfg, err := readTLS(true, from, ca)
+	setting := adminTLSSetting(e, ca)
+	cfg, err := readTLS(true, setting, or(ca, e.get("TIDECTL_ADMIN_CA")))
 	if err != nil {
 		return nil, err
 	}
@@ -75,7 +88,8 @@ func adminTransport(e env, admin []string, ca string, base *http.Transport) (htt
 		}
 		cfg.Certificates = []tls.Certificate{pair}
 	}
-	if cert := e.get("TIDEWIRE_ADMIN_TLS_CERT"); cert != "" && cfg.RootCAs == nil && slices.Equal(admin, []string{nodeAdminAddr(e)}) {
+	isOwnNode := slices.Equal(admin, []string{nodeAdminAddr(e)})
+	if cert := e.get("TIDEWIRE_ADMIN_TLS_CERT"); cert != "" && cfg.RootCAs == nil && isOwnNode {
 		own, err := usertext.KeyPair(cert, e.get("TIDEWIRE_ADMIN_TLS_KEY"))
 		if err != nil {
 			return nil, fmt.Errorf("TIDEWIRE_ADMIN_TLS_CERT, TIDEWIRE_ADMIN_TLS_KEY: %w", err)
@@ -98,6 +112,12 @@ func adminTransport(e env, admin []string, ca string, base *http.Transport) (htt
 			return nil, fmt.Errorf("TIDEWIRE_ADMIN_TOKEN_FILE: %w", err)
 		}
 		token = s.Value()
+	}
+	// The node on this machine is an exception: its own variables say whether it has TLS, and no network lies between.
+	if token != "" && setting != "" && !isOwnNode {
+		if err := requireTLS(admin, setting+" is set"); err != nil {
+			return nil, err
+		}
 	}
 	return &tokenTransport{base: base, token: token}, nil
 }

@@ -160,13 +160,15 @@ func runBench(ctx context.Context, args []string, e env) error {
 
 // clusterBench completes the options for a running cluster: how to reach it and authenticate.
 func clusterBench(o *bench.Options, c *clientFlags, k *kafkaFlags, e env) (err error) {
-	o.Nodes, o.Brokers = usertext.List(c.nodes), usertext.List(k.brokers)
+	o.Brokers = usertext.List(k.brokers)
 	if o.Token, err = c.fixedToken(e); err != nil {
 		return err
 	}
-	if o.TLS, err = c.tlsConfig(); err != nil {
+	if o.Nodes, o.TLS, err = c.hosts(); err != nil {
 		return err
 	}
+	admin := adminFlags{list: strings.Join(o.Admin, ","), env: e} // Here -ca is for the client ports.
+	o.Admin = admin.urls()
 	if o.AdminTransport, err = adminTransport(e, o.Admin, "", &http.Transport{DisableKeepAlives: true}); err != nil {
 		return err
 	}

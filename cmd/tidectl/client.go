@@ -5,7 +5,10 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
+	"net/url"
+	"slices"
 	"strings"
 
 	tidewire "github.com/tidewire/tidewire/clients/go"
@@ -30,8 +33,41 @@ func (c *clientFlags) register(f *flagSet, e env) {
 	f.StringVar(&c.ca, "ca", "", "PEM `file` with the CA of their certificates; turns on -tls")
 }
 
-// tlsConfig returns the TLS settings of -tls and -ca. Nil: the addresses decide about TLS.
-func (c *clientFlags) tlsConfig() (*tls.Config, error) { return readTLS(c.tls, "-ca", c.ca) }
+// addresses returns those of -nodes, and the TLS settings of -tls and -ca. If these are nil, each address decides about TLS.
+func (c *clientFlags) addresses() ([]string, *tls.Config, error) {
+	secure, err := readTLS(c.tls, "-ca", c.ca)
+	nodes := secureAddresses(c.nodes, secure != nil)
+	if secure != nil {
+		err = requireTLS(nodes, "-tls or -ca is set")
+	}
+	return nodes, secure, err
+}
+
+// hosts is addresses for verify and bench, which take no schemes, and use TLS for all nodes or for none.
+func (c *clientFlags) hosts() ([]string, *tls.Config, error) {
+	nodes, secure, err := c.addresses()
+	if err == nil && secure == nil && slices.ContainsFunc(nodes, hasTLS) {
+		secure, err = &tls.Config{MinVersion: tls.VersionTLS12}, requireTLS(nodes, "another one has it")
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	defaultPort := "80"
+	if secure != nil {
+		defaultPort = "443"
+	}
+	for i, node := range nodes {
+		if schemeOf(node) == "" {
+			continue
+		}
+		u, err := url.Parse(node)
+		if err != nil {
+			return nil, nil, fmt.Errorf("%w: -nodes: %w", errUsage, err)
+		}
+		nodes[i] = net.JoinHostPort(u.Hostname(), or(u.Port(), defaultPort)) + strings.TrimSuffix(strings.TrimSuffix(u.Path, "/"), "/ws")
+	}
+	return nodes, secure, nil
+}
 
 // fixedToken returns the token for a command that does not renew it. Empty: none.
 func (c *clientFlags) fixedToken(e env) (string, error) {
@@ -63,7 +99,7 @@ func readToken(path string) (string, error) {
 
 // config returns the settings for a client: addresses, token and TLS.
 func (c *clientFlags) config(e env) (cfg tidewire.Config, err error) {
-	cfg = tidewire.Config{Nodes: usertext.List(c.nodes), InOrder: true}
+	cfg = tidewire.Config{InOrder: true}
 	if cfg.Token, err = c.fixedToken(e); err != nil {
 		return cfg, err
 	}
@@ -71,17 +107,10 @@ func (c *clientFlags) config(e env) (cfg tidewire.Config, err error) {
 	if c.tokenFile != "" {
 		cfg.TokenSource = func(context.Context) (string, error) { return readToken(c.tokenFile) }
 	}
-	secure, err := c.tlsConfig()
+	var secure *tls.Config
+	cfg.Nodes, secure, err = c.addresses()
 	if err != nil || secure == nil {
 		return cfg, err
-	}
-	for i, node := range cfg.Nodes {
-		switch scheme, _, ok := strings.Cut(node, "://"); {
-		case !ok:
-			cfg.Nodes[i] = "https://" + node
-		case scheme == "ws" || scheme == "http":
-			return cfg, fmt.Errorf("%w: %s is an address without TLS, but -tls or -ca is set", errUsage, node)
-		}
 	}
 	cfg.HTTPClient = &http.Client{Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: secure, DisableKeepAlives: true}}
 	return cfg, nil

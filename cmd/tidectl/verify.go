@@ -98,11 +98,11 @@ func runVerify(ctx context.Context, args []string, e env) error {
 			return err
 		}
 	} else {
-		o.Nodes, o.Topics, o.Brokers = usertext.List(c.nodes), usertext.List(*topics), usertext.List(k.brokers)
+		o.Topics, o.Brokers = usertext.List(*topics), usertext.List(k.brokers)
 		if o.Token, err = c.fixedToken(e); err != nil {
 			return err
 		}
-		if o.TLS, err = c.tlsConfig(); err != nil {
+		if o.Nodes, o.TLS, err = c.hosts(); err != nil {
 			return err
 		}
 		if o.Kafka, err = k.options(e); err != nil {

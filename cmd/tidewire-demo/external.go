@@ -155,7 +155,8 @@ func (o *externalCluster) ask(ctx context.Context) ([]*bridge.NodeStatus, error)
 // addresses parses a list of host:port.
 func addresses(text string) (out []string, err error) {
 	for part := range strings.SplitSeq(text, ",") {
-		if _, _, err := net.SplitHostPort(strings.TrimSpace(part)); err != nil {
+		// SplitHostPort takes https://n1 for the host https, which would get the token unencrypted.
+		if _, _, err := net.SplitHostPort(strings.TrimSpace(part)); err != nil || strings.Contains(part, "://") {
 			return nil, errors.New("want addresses such as n1:8081,n2:8081")
 		}
 		out = append(out, strings.TrimSpace(part))

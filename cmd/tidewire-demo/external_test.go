@@ -48,3 +48,9 @@ func TestPageOfAnotherCluster(t *testing.T) {
 		t.Errorf("by another name: %d", code)
 	}
 }
+
+func TestAdminAddressesHaveNoScheme(t *testing.T) {
+	if got, err := addresses("https://n1"); err == nil {
+		t.Errorf("the demo accepts %q, and would send the token without TLS", got)
+	}
+}

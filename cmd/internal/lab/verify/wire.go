@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/coder/websocket"
+
+	"github.com/tidewire/tidewire/internal/httpclient"
 )
 
 // frame is any op from a node.
@@ -106,7 +108,7 @@ func (o *Options) dial(ctx context.Context, addr string, pace *throttle) (*wire,
 		}
 		return noEOFConn{c}, nil
 	}}
-	options := &websocket.DialOptions{Subprotocols: []string{"tidewire.v1.json"}, HTTPClient: &http.Client{Transport: transport}, HTTPHeader: http.Header{}}
+	options := &websocket.DialOptions{Subprotocols: []string{"tidewire.v1.json"}, HTTPClient: &http.Client{Transport: transport, CheckRedirect: httpclient.NoDowngrades}, HTTPHeader: http.Header{}}
 	if o.Token != "" {
 		options.HTTPHeader.Set("Authorization", "Bearer "+o.Token)
 	}
