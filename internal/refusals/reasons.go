@@ -97,6 +97,10 @@ func (v *Verdict) Message(node string) string {
 	if v.Clients > 1 {
 		from = fmt.Sprintf("%d users or addresses", v.Clients)
 	}
-	return fmt.Sprintf("%s refuses most clients, because %s%s. It has counted %d refusals of %s. %s",
-		node, v.Reason.Cause(), example, v.Attempts, from, v.Reason.Remedy())
+	scope := ""
+	if v.IsAboutNewClients {
+		scope = " This concerns new clients: those that connected earlier are still served."
+	}
+	return fmt.Sprintf("%s refuses most clients, because %s%s.%s It has counted %d refusals of %s. %s",
+		node, v.Reason.Cause(), example, scope, v.Attempts, from, v.Reason.Remedy())
 }

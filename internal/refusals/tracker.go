@@ -1,5 +1,5 @@
-// Package refusals decides whether a node refuses most of its clients, and why. The edge reports whom it serves and
-// whom it refuses, and the node asks for the verdict every few seconds.
+// Package refusals decides whether a node refuses most of its clients, or most new ones, and why. The edge reports whom it
+// serves and whom it refuses, and the node asks for the verdict every few seconds.
 //
 // It counts clients instead of requests, so that an app that retries in a loop does not outweigh the others. A refusal
 // is forgotten when its client is served, so that an expired token that is renewed leaves no trace. The package has no
@@ -7,7 +7,6 @@
 package refusals
 
 import (
-	"cmp"
 	"net/netip"
 	"strings"
 	"sync"
@@ -27,8 +26,8 @@ const (
 	// maxServedBesideFew applies if the refusals come from few internal addresses. Those may be a proxy with many apps,
 	// or one app in a loop, and only the number of served clients tells them apart.
 	maxServedBesideFew = 5
-	// maxConnected limits the weight of clients that connected earlier. They would hide for hours that nobody else can
-	// connect, as after a certificate has expired.
+	// maxConnected limits the weight of clients that connected earlier, in the verdict about new clients. They would hide
+	// for hours that nobody else can connect, as after a certificate has expired.
 	maxConnected = 100
 	// slots is the size of the sample of clients.
 	slots = 2048
@@ -61,7 +60,8 @@ type entry struct {
 	refusal     Refusal // It is zero if the client was served.
 	attempts    int     // These are the refusals since the client was last served.
 	first, last time.Duration
-	isInternal  bool // This is about the address of the last refusal.
+	validTokens uint64 // This is the Tracker's count at the first refusal.
+	isInternal  bool   // This is about the address of the last refusal.
 	hasUser     bool
 }
 
@@ -70,10 +70,11 @@ func (e *entry) isLive(now time.Duration) bool { return e.hash != 0 && now-e.las
 // A Tracker keeps a sample of the recent clients. Any goroutine may use it, and a nil Tracker ignores all reports. All
 // times are readings of one monotonic clock.
 type Tracker struct {
-	mu        sync.Mutex
-	entries   [slots]entry
-	isRaised  bool
-	hasServed bool // Until then nothing shows that the settings work, so even one refused app is worth a verdict.
+	mu          sync.Mutex
+	entries     [slots]entry
+	validTokens uint64 // This counts the calls of Authenticated.
+	isRaised    bool
+	hasServed   bool // Until then nothing shows that the settings work, so even one refused app is worth a verdict.
 }
 
 // entryOf returns a client's entry, or nil if the client is not in the sample. Of two clients with the same slot, the one
@@ -103,7 +104,7 @@ func (t *Tracker) Refused(c Client, r Refusal, now time.Duration) {
 		return
 	}
 	if e.attempts == 0 {
-		e.first = now
+		e.first, e.validTokens = now, t.validTokens
 	}
 	if e.attempts == 0 || r.Reason != NoCertificate { // A load balancer's TLS health check has no certificate either.
 		e.attempts++
@@ -120,6 +121,7 @@ func (t *Tracker) Authenticated(addr netip.Addr) {
 	hash := Client{Addr: addr}.hash()
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	t.validTokens++
 	e := &t.entries[hash%slots]
 	if e.hash == hash && e.attempts > 0 && (e.refusal.Access == Access{} || e.refusal.Reason == NoToken) {
 		*e = entry{}
@@ -142,74 +144,7 @@ func (t *Tracker) Served(c Client, a Access, now time.Duration) {
 	}
 }
 
-// A Verdict says that most clients are refused. Its numbers come from a sample, so the true ones may be higher.
-type Verdict struct {
-	Refusal      // It is the most frequent one.
-	Clients  int // These are the refused users and addresses.
-	Attempts int
-}
-
-// Load is what a node serves at the moment. It includes the clients that have been quiet for longer than Window.
-type Load struct{ Connections, Subscriptions int }
-
-// Decide returns the verdict, or nil if most clients are not refused.
-func (t *Tracker) Decide(load Load, now time.Duration) *Verdict {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	var v Verdict
-	var refused []*entry
-	served, counted, mayBeProxy := 0, 0, false
-	for i := range t.entries {
-		switch e := &t.entries[i]; {
-		case !e.isLive(now):
-		case e.attempts == 0:
-			served++
-		case now-e.first >= Grace:
-			refused = append(refused, e)
-			v.Attempts += e.attempts
-			if t.hasServed && !e.isInternal {
-				counted += min(e.attempts, maxRetries)
-				continue
-			}
-			counted += e.attempts
-			mayBeProxy = mayBeProxy || !e.hasUser
-		}
-	}
-	v.Clients, v.Refusal = len(refused), mostFrequent(refused)
-	connected := load.Connections
-	if v.Access != (Access{}) { // These clients stay connected, without subscriptions or with others.
-		connected = min(load.Connections, load.Subscriptions) - v.Clients
-	}
-	served = max(served, min(connected, maxConnected))
-	needed := MinRefusals
-	if t.isRaised {
-		needed /= 2
-	}
-	t.isRaised = counted >= needed && (v.Clients > served || mayBeProxy && served <= maxServedBesideFew)
-	if !t.isRaised {
-		return nil
-	}
-	return &v
-}
-
-// mostFrequent returns the refusal of most clients: first by its reason, and then by its text.
-func mostFrequent(refused []*entry) (best Refusal) {
-	byReason, byText := map[Reason]int{}, map[Refusal]int{}
-	for _, e := range refused {
-		weight := min(e.attempts, MinRefusals)
-		byReason[e.refusal.Reason] += weight
-		byText[e.refusal] += weight
-	}
-	for _, e := range refused {
-		r := e.refusal
-		if cmp.Or(cmp.Compare(byReason[r.Reason], byReason[best.Reason]), cmp.Compare(byText[r], byText[best])) > 0 {
-			best = r
-		}
-	}
-	return best
-}
-
-// hash is FNV-1a, with the high bits folded into those that select the slot. It is never 0.
+// hash is FNV-1a, mixed once more, because the slot needs uniform low bits and clientsPerEntry uniform high ones. It is never 0.
 func (c Client) hash() uint64 {
 	hash := uint64(14695981039346656037)
 	add := func(b byte) { hash = (hash ^ uint64(b)) * 1099511628211 }
@@ -226,6 +161,7 @@ func (c Client) hash() uint64 {
 			add(b)
 		}
 	}
+	hash = (hash ^ hash>>32) * 0x9e3779b97f4a7c15
 	return max(1, hash^hash>>32)
 }
 

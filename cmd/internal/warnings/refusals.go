@@ -59,7 +59,7 @@ func (r *Refusals) Warnings() []port.TopicWarning {
 	return []port.TopicWarning{*w}
 }
 
-var refusedDesc = prometheus.NewDesc("tidewire_most_clients_refused", "1 while this node refuses most of its clients, by the most frequent reason.", []string{"reason"}, nil)
+var refusedDesc = prometheus.NewDesc("tidewire_most_clients_refused", "1 while this node refuses most of its clients or most new ones, by the most frequent reason.", []string{"reason"}, nil)
 
 // Describe implements prometheus.Collector.
 func (*Refusals) Describe(ch chan<- *prometheus.Desc) { ch <- refusedDesc }

@@ -91,12 +91,13 @@ groups:
           summary: "Apps may lack rows of {{ $labels.topic }}, or have old ones"
           description: A table was truncated, or a setting does not match the records. The warnings in /status say what to do.
 
+      # Forgotten tabs that all appear at once can count as new clients for a minute, so this must wait longer.
       - alert: TidewireClientsRefused
         expr: tidewire_most_clients_refused > 0
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} refuses most clients: {{ $labels.reason }}"
+          summary: "{{ $labels.instance }} refuses most clients, or most new ones: {{ $labels.reason }}"
           description: A secret, a certificate, a clock or a permission does not match the apps, or the key set or the webhook is down. The node's log, its console and tidectl status say what to do.
 
       - alert: TidewireLimitMet
