@@ -14,8 +14,8 @@ fi
   cd clients/js
   [ -e node_modules/.package-lock.json ] || npm ci --prefer-offline --ignore-scripts --no-audit --no-fund
   app=../../examples/helpdesk/app
-  NODE_PATH=node_modules node_modules/.bin/esbuild $app/main.tsx $app/style.css $app/worker.js $app/index.html \
-    --bundle --minify --sourcemap --format=esm --loader:.html=copy --alias:tidewire=./src \
+  NODE_PATH=node_modules node_modules/.bin/esbuild $app/main.tsx $app/style.css $app/worker.js $app/index.html $app/manifest.json \
+    --bundle --minify --sourcemap --format=esm --loader:.html=copy --loader:.json=copy --alias:tidewire=./src \
     --outdir="$out/helpdesk-app" --log-level=warning
 )
 "${GO:-go}" build -o "$out/" ./cmd/tidewire ./examples/helpdesk

@@ -18,7 +18,7 @@ export async function run(it) {
   }
   await ben.open(SEEN);
 
-  for (const step of [changedKeys, onlyForOneself, noneForASeenComment, aFrozenAndAHiddenTab, aClosedTab, acrossARestart, aClickOpensTheTicket, aGoneDevice, aLogout, earlierVersions]) {
+  for (const step of [changedKeys, onlyForOneself, noneForASeenComment, aFrozenAndAHiddenTab, aClosedTab, acrossARestart, aClickOpensTheTicket, aGoneDevice, aLogout, logoutsThatCannotUnsubscribe, aManifest, earlierVersions]) {
     const began = Date.now();
     await step(it, ben, service);
     console.log(`${step.name}: ${Date.now() - began} ms`);
@@ -110,6 +110,40 @@ async function aLogout(it, ben, service) {
   await ben.press('Log out');
   await ben.shows('You have logged out.');
   await eventually('devices, subscriptions and notifications', async () => [await devices(it), service.channels.size, await ben.alerts()], [0, 0, []]);
+}
+
+// Firefox rejects unsubscribe() without a network, and takes long if its push service is silent. The tombstone is lost
+// too, so the notifier goes on pushing.
+async function logoutsThatCannotUnsubscribe(it, ben, service) {
+  for (const hangs of [false, true]) {
+    await ben.ask('browsingContext.reload', { context: ben.tab, wait: 'complete' });
+    const tabs = [ben.tab];
+    if (hangs) {
+      ben.tab = undefined;
+      tabs.push(await ben.open(SEEN));
+    }
+    await ben.press('Notify me');
+    await ben.shows('Notifications are on');
+    await ben.press('Create', 'Its notice must go too');
+    await ben.shows('is created');
+    await ben.evaluate(ben.tab, (hangs) => {
+      globalThis.PushSubscription.prototype.unsubscribe = () => new Promise((_, reject) => hangs || reject(new Error('unreachable')));
+      globalThis.WebSocket.prototype.send = () => {};
+    }, hangs);
+    await ben.press('Log out');
+    for (const tab of tabs) {
+      await eventually('the page', () => ben.evaluate(tab, () => [...document.querySelectorAll('header ~ *')].map((part) => part.textContent)), ['You have logged out.']);
+    }
+    if (!hangs) continue; // The next login must replace the subscription that is left.
+    await comment(it, CLOSED, 'Not for the next user.');
+    await eventually('subscriptions and notifications', async () => [service.channels.size, await ben.alerts()], [0, []]);
+  }
+}
+
+// An iPhone needs this for notifications.
+async function aManifest(it, ben) {
+  const url = await ben.evaluate(ben.tab, () => document.querySelector('link[rel=manifest]').href);
+  deepStrictEqual((await (await fetch(url)).json()).display, 'standalone');
 }
 
 // docs/teams.md says that a ticket's new team can read what the ticket was before.

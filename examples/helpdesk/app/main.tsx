@@ -1,12 +1,15 @@
-import { StrictMode, useState, useSyncExternalStore } from 'react';
+import { StrictMode, useEffect, useState, useSyncExternalStore } from 'react';
 import { createRoot } from 'react-dom/client';
 import { Admin } from './admin';
 import { Avatar } from './avatar';
 import { k, me } from './client';
 import { Desk } from './desk';
 import { NotifyMe, unregister } from './notifications';
-import { Notices, show } from './requests';
+import { Notices } from './requests';
 import { AGENTS } from './rows';
+
+const LOGGED_OUT = 'You have logged out.';
+const UNREGISTER_WAIT_MS = 3000;
 
 function onConnection(changed: () => void) {
   const stops = [k.on('live', changed), k.on('connecting', changed), k.on('paused', changed)];
@@ -17,11 +20,20 @@ const Screen = me === 'admin' ? Admin : Desk;
 
 function App() {
   const status = useSyncExternalStore(onConnection, () => (k.state === 'live' ? 'live' : 'offline'));
-  const [isLoggedIn, setLoggedIn] = useState(true);
+  const [farewell, setFarewell] = useState<string>(); // It replaces all that the user has seen.
+  const isLoggedIn = !farewell;
+  useEffect(() => k.on('denied', ({ code }) => code === 'closed' && setFarewell(LOGGED_OUT)), []); // Another tab has logged out.
   const logOut = async () => {
-    await unregister();
-    await k.logout();
-    setLoggedIn(false);
+    setFarewell('Logging out…');
+    // The device's tombstone needs the connected client. But no failure or delay of notifications may prevent the logout.
+    const unregistered = unregister().catch(() => {});
+    if (k.state === 'live') await Promise.race([unregistered, new Promise((resolve) => setTimeout(resolve, UNREGISTER_WAIT_MS))]);
+    try {
+      await k.logout();
+      setFarewell(LOGGED_OUT);
+    } catch {
+      setFarewell(`${LOGGED_OUT} This browser may still have your tickets: delete its data for this site.`);
+    }
   };
   return (
     <>
@@ -31,19 +43,19 @@ function App() {
         {isLoggedIn && me !== 'admin' && <NotifyMe />}
         <nav aria-label="Log in as">
           {[...AGENTS, 'admin'].map((user) => (
-            <a key={user} href={`?as=${user}`} aria-current={user === me}>
+            <a key={user} href={`?as=${user}`} aria-current={isLoggedIn && user === me}>
               <Avatar user={user} />
               <span className="name">{user}</span>
             </a>
           ))}
         </nav>
-        {isLoggedIn && <button onClick={() => void logOut().catch((error: Error) => show({ refused: error.message }))}>Log out</button>}
+        {isLoggedIn && <button onClick={() => void logOut()}>Log out</button>}
       </header>
-      {isLoggedIn ? <Screen /> : <p className="empty">You have logged out.</p>}
-      <Notices />
+      {isLoggedIn ? <Screen /> : <p className="empty">{farewell}</p>}
+      {isLoggedIn && <Notices />}
     </>
   );
 }
 
-void navigator.serviceWorker?.register('/worker.js');
+navigator.serviceWorker?.register('/worker.js').catch(() => {}); // A browser that blocks cookies allows no worker.
 createRoot(document.getElementById('root')!).render(<StrictMode><App /></StrictMode>);

@@ -5,6 +5,9 @@ import { useList } from 'tidewire/react';
 import { k, me } from './client';
 import { show } from './requests';
 
+// While a cache with this name exists, worker.js shows no notifications. A worker cannot read localStorage.
+const MUTED = 'helpdesk-muted';
+
 /** Tells the notifier that the user has seen a ticket's comments up to this one. A hidden tab shows nothing. */
 export function useReceipt(ticket: number, comment: number | undefined) {
   const isVisible = useSyncExternalStore(onVisibility, () => document.visibilityState === 'visible');
@@ -28,7 +31,9 @@ export function NotifyMe() {
   const { rows, asOf } = useList<PushSubscriptionJSON>(k, `${subject('devices', me)}/*`, { store: false });
   const [endpoint, setEndpoint] = useState<string>();
   useEffect(() => void usableEndpoint().then(setEndpoint, () => {}), [rows]); // without a network it stays as it is
-  if (!('PushManager' in window) || asOf === undefined) return null;
+  // Only Apple's browsers have standalone.
+  if (!('PushManager' in window)) return 'standalone' in navigator && !navigator.standalone && <small>For notifications, add this page to the Home Screen</small>;
+  if (asOf === undefined) return null;
   if (endpoint && rows.some((row) => row.value.endpoint === endpoint)) return <small>Notifications are on</small>;
   return <button onClick={() => void register().catch((error: Error) => show({ refused: `No notifications: ${error.message}` }))}>Notify me</button>;
 }
@@ -38,25 +43,39 @@ async function register() {
   const applicationServerKey = await pushKey();
   // The old subscription may be gone, have old keys, or be that of the previous user of this browser.
   await unregister();
+  if (await subscription()) throw new Error('the browser keeps its old subscription.');
   const { pushManager } = await navigator.serviceWorker.ready;
   const device = await pushManager.subscribe({ userVisibleOnly: true, applicationServerKey });
+  await caches.delete(MUTED);
   await k.publish(deviceSubject(device), device.toJSON());
 }
 
-/** Ends this browser's notifications, and removes those that it shows. Call it before the logout. */
+/**
+ * Ends this browser's notifications, and removes those that it shows. Call it before the logout.
+ * It can reject or hang, as in Firefox without a network. The worker then shows no more pushes, and unsubscribes at the next one.
+ */
 export async function unregister() {
+  await caches.open(MUTED).catch(() => {}); // With a full disk the other steps must still run.
+  await Promise.all([closeNotifications().catch(() => {}), unsubscribe()]);
+}
+
+async function closeNotifications() {
+  const worker = await navigator.serviceWorker.getRegistration();
+  for (const shown of (await worker?.getNotifications()) ?? []) shown.close();
+}
+
+async function unsubscribe() {
   const device = await subscription();
   if (!device) return;
   // Without a network the tombstone is lost. Then the push service tells the notifier that the device is gone.
   const forgotten = k.publish(deviceSubject(device), null, { signal: AbortSignal.timeout(3000) }).catch(dismiss);
-  await Promise.all([forgotten, device.unsubscribe()]);
-  for (const shown of await (await navigator.serviceWorker.ready).getNotifications()) shown.close();
+  await device.unsubscribe().finally(() => forgotten);
 }
 
 // Push services refuse all messages for a subscription that was made with another key.
 async function usableEndpoint() {
   const device = await subscription();
-  if (!device) return undefined;
+  if (!device || (await caches.has(MUTED))) return undefined;
   const base64 = btoa(String.fromCharCode(...new Uint8Array(device.options.applicationServerKey!)));
   const base64url = base64.replace(/\+/g, '-').replace(/\//g, '_').replace(/=/g, '');
   return base64url === (await pushKey()) ? device.endpoint : undefined;

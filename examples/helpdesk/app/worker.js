@@ -10,12 +10,16 @@ self.addEventListener('fetch', (event) => {
   }
 });
 
-// The browser starts this worker for a push, also while no tab is open. A ticket's notification replaces its previous one.
-self.addEventListener('push', (event) => {
-  const { title, body, url } = event.data.json();
-  event.waitUntil(self.registration.showNotification(title, { body, tag: url, renotify: true, data: url }));
-});
+// The browser starts this worker for a push, also while no tab is open.
+self.addEventListener('push', (event) => event.waitUntil(notify(event.data.json())));
 self.addEventListener('notificationclick', (event) => {
   event.notification.close();
   event.waitUntil(self.clients.openWindow(event.notification.data));
 });
+
+async function notify({ title, body, url }) {
+  // The user has logged out, but the page could not end the subscription. See unregister in notifications.tsx.
+  if (await caches.has('helpdesk-muted')) return (await self.registration.pushManager.getSubscription())?.unsubscribe();
+  // A ticket's notification replaces its previous one, except on an iPhone, which ignores the tag.
+  return self.registration.showNotification(title, { body, tag: url, renotify: true, data: url });
+}

@@ -16,8 +16,12 @@ import (
 	webpush "github.com/SherClockHolmes/webpush-go"
 )
 
-// knownServices are those of Chrome, Firefox, Safari and Edge.
-const knownServices = "https://fcm.googleapis.com,https://updates.push.services.mozilla.com,https://*.push.apple.com,https://*.notify.windows.com"
+// knownServices are the browsers' push services. Chromium has its two in components/push_messaging/push_messaging_constants.cc.
+const knownServices = "https://fcm.googleapis.com," + // Chromium's stable channel
+	"https://jmt17.google.com," + // its other channels, and builds without one
+	"https://updates.push.services.mozilla.com," + // Firefox
+	"https://*.push.apple.com," + // Safari
+	"https://*.notify.windows.com" // Edge
 
 var errNotListed = errors.New("the endpoint is at none of -push-services")
 

@@ -18,6 +18,8 @@ func TestKnownServicesAndLookAlikes(t *testing.T) {
 	for endpoint, want := range map[string]bool{
 		"https://fcm.googleapis.com/fcm/send/a":                true,
 		"https://updates.push.services.mozilla.com/wpush/v2/a": true,
+		"https://jmt17.google.com/fcm/send/a":                  true,
+		"https://fcm.googleapis.com/preprod/wp/a":              true,
 		"https://web.push.apple.com/a":                         true,
 		"https://wns2-by3p.notify.windows.com/w/?token=a":      true,
 
@@ -28,6 +30,7 @@ func TestKnownServicesAndLookAlikes(t *testing.T) {
 		"https://user@fcm.googleapis.com/a":         false,
 		"https://fcmxgoogleapis.com/a":              false,
 		"https://a.fcm.googleapis.com/a":            false,
+		"https://script.google.com/fcm/send/a":      false,
 		"https://storage.googleapis.com/a":          false,
 		"https://fcm.googleapis.cоm/a":              false, // with a Cyrillic letter
 		"https://webpush.apple.com/a":               false,
