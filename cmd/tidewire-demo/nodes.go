@@ -198,7 +198,7 @@ func (n *demoNode) startStandIn() {
 		n.nodes.cfg.log.Warn().Err(err).Str("node", n.id).Msg("could not serve the page at the stopped node's address")
 		return
 	}
-	server := &http.Server{Handler: n.nodes.web, ReadHeaderTimeout: 5 * time.Second, IdleTimeout: 30 * time.Second}
+	server := &http.Server{Handler: newStandIn(n.id, n.nodes.web), ReadHeaderTimeout: 5 * time.Second, IdleTimeout: 30 * time.Second}
 	n.standIn = server
 	go server.Serve(l) // returns when stopStandIn closes the server
 }

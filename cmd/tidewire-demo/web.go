@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"net"
 	"net/http"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -29,11 +30,20 @@ func newWeb(ns *nodes) http.Handler {
 	mux.HandleFunc("GET /demo/status", w.status)
 	mux.HandleFunc("POST /demo/stop", w.control(func(n *demoNode) error { n.stop(); return nil }))
 	mux.HandleFunc("POST /demo/start", w.control((*demoNode).start))
-	// Only reached on a stand-in.
-	mux.HandleFunc("GET /ws", func(rw http.ResponseWriter, _ *http.Request) {
-		http.Error(rw, "this node is stopped", http.StatusServiceUnavailable)
-	})
 	return guard(&ns.cfg, mux)
+}
+
+// newStandIn returns the handler at a stopped node's address. It serves the page, and answers every other request with how
+// to start the node again.
+func newStandIn(id string, web http.Handler) http.Handler {
+	return http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
+		_, err := fs.Stat(page, path.Join("page", r.URL.Path))
+		if err == nil || strings.HasPrefix(r.URL.Path, "/demo/") {
+			web.ServeHTTP(rw, r)
+			return
+		}
+		http.Error(rw, "node "+id+" is stopped: start it again on the demo's page, or use another node's port", http.StatusServiceUnavailable)
+	})
 }
 
 func pageFiles() fs.FS {
