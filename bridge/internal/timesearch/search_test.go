@@ -277,7 +277,7 @@ func TestAQuietPartitionIsReadOnce(t *testing.T) {
 			t.Errorf("%s: %+v, and then %+v after %d fetches", name, first, again, l.fetches)
 		}
 		l.write(ago(0), ago(0))
-		if found := l.find(t, later); found.Offset >= l.end {
+		if found := l.find(t, later); found.IsEnd || found.Offset >= l.end {
 			t.Errorf("%s: %+v skips a new record", name, found)
 		}
 	}

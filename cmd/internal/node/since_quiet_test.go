@@ -47,6 +47,7 @@ func newQuietTopic(t *testing.T, partitions int, delay time.Duration, removedFro
 		}
 		return nil, nil, false
 	})
+	t.Cleanup(func() { time.Sleep(time.Minute) }) // Fetches may still be waiting, and must end before the broker.
 	return q
 }
 
@@ -84,9 +85,13 @@ func TestSinceReadsAQuietPartitionOnce(t *testing.T) {
 				c := startCluster(t, q.aKafka, 1, "t", nil)
 				for i, since := range []string{"1h", "1h", "30m", "90m"} {
 					q.fetches.Store(0)
-					head, msgs := historySince(t, c, "since="+since)
-					if len(msgs) > 0 || head.Get("Tidewire-Since-Limited") != "" || (q.fetches.Load() > 0) != (i == 0) {
-						t.Errorf("request %d: %d records after %d fetches, and %v", i, len(msgs), q.fetches.Load(), head)
+					// The helpers for subs and histories would try again after unavailable.
+					k := dial(t, c.addr(0))
+					k.raw(fmt.Sprintf(`{"op":"sub","id":1,"subject":"/t/*","since":%q}`, since))
+					f := k.want("subbed")
+					k.want("live")
+					if f.SinceLimited != "" || (q.fetches.Load() > 0) != (i == 0) {
+						t.Errorf("request %d: %+v after %d fetches", i, f, q.fetches.Load())
 					}
 					time.Sleep(3 * time.Second) // The answer itself expires.
 				}
