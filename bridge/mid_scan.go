@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tidewire/tidewire/bridge/internal/dedup"
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
 	"github.com/tidewire/tidewire/bridge/internal/replica"
 )
@@ -52,6 +53,8 @@ type midScan struct {
 	until Offset // the scan ends here at the latest
 	seen  ledger.MidCollector
 	stuck time.Time
+
+	relabeler dedup.Relabeler
 }
 
 func newMidScan(c *coordinator, p *replica.Partition) *midScan {
@@ -146,7 +149,7 @@ func (r *midScan) read(ctx context.Context) error {
 			r.at = end
 			return ErrStop
 		}
-		for _, rec := range f.Records {
+		for _, rec := range r.relabeler.Relabel(ctx, r.c.b.dedup, nil, r.p.TP, f) {
 			r.seen.Add(r.p.TP.Topic, rec)
 		}
 		if r.at = f.Next; r.at >= end {

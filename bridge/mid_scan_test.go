@@ -293,8 +293,10 @@ func publishWaitsForTheMidScan(t *testing.T, older bool) {
 			t.Errorf("%d records in the cache, %v", len(n2.Shown(Orders0)), err)
 		}
 		// n1 coordinates again when the ledger has the ids: it need not read them again, and may
-		// not.
+		// not. Only a retry reads Kafka, for the key of its record.
 		n1.TakeLead()
+		MustPublish(t, n1.Bridge, Pub("unused", "v"))
+		close(gate.open)
 		repeated(t, n1, where)
 		n1.WantNext(Orders0, k.EndOf(Orders0))
 	})

@@ -4,16 +4,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
+	"github.com/tidewire/tidewire/bridge/internal/dedup"
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
 	"github.com/tidewire/tidewire/bridge/internal/replica"
 	"github.com/tidewire/tidewire/internal/mono"
 )
 
 // publishing handles the publishes of a coordinator's group. It writes each message id of a user
-// once.
+// once for each subject: see dedup.Identity.
 //
 // Three places know a message id, one after the other and without a gap in between. While the
 // record is written to Kafka, and then until the ledger has read it, the id is here in flights.
@@ -64,6 +66,17 @@ type flight struct {
 	done   chan struct{}
 	at     landing // valid when done is closed and err is nil
 	err    error
+
+	recordKey ledger.KeyHash
+}
+
+func (f *flight) isDone() bool {
+	select {
+	case <-f.done:
+		return true
+	default:
+		return false
+	}
 }
 
 // wait returns the result of the write, for a retry of the publish that has started it.
@@ -114,7 +127,8 @@ func (p *publishing) publish(ctx context.Context, tp TopicPartition, req Publish
 	if req.Mid == "" {
 		return p.publishWithoutMid(ctx, tp, req)
 	}
-	part, key := p.part(tp), ledger.KeyOfMid(req.User, req.Mid)
+	part, id := p.part(tp), p.c.b.dedup.Identify(req)
+	var read ledger.MidEntry
 	for {
 		if err := p.catchUp(ctx, tp, part); err != nil {
 			return PublishResult{}, err
@@ -123,25 +137,39 @@ func (p *publishing) publish(ctx context.Context, tp TopicPartition, req Publish
 			// The leadership has ended: the next coordinator writes it.
 			return PublishResult{}, ErrNotCoordinator
 		}
-		claim, err := p.claim(tp, part, key, req.OverShare)
+		claim, err := p.claim(tp, part, id, read, req.OverShare)
 		if err != nil {
 			return PublishResult{}, err
+		}
+		if claim.record.Key == id.Derived { // No outcome with this id leads to another claim.
+			req.Headers = append(slices.Clip(req.Headers), Header{Key: dedup.HeaderReusedMid, Value: []byte(req.Mid)})
+			req.Mid = id.DerivedMid
 		}
 		var at landing
 		switch claim.outcome {
 		case midUncertain:
 			continue
+		case midContended:
+			// The other subject's error is not that of this publish.
+			if _, err = claim.flight.wait(ctx); claim.flight.isDone() {
+				continue
+			}
+		case midKeyUnknown:
+			read = claim.record
+			if read.RecordKey, err = p.c.b.dedup.ReadKey(ctx, tp, req, read.Offset); err == nil {
+				continue
+			}
 		case midNew:
-			at, err = p.write(ctx, tp, req, part, key, claim.flight)
+			at, err = p.write(ctx, tp, req, part, claim.record.Key, claim.flight)
 		case midInFlight:
 			at, err = claim.flight.wait(ctx)
 		case midWritten:
-			at.offset = claim.offset
+			at.offset = claim.record.Offset
 		}
 		if err != nil {
 			return PublishResult{}, err
 		}
-		return p.result(ctx, tp, req, at, claim.outcome != midNew)
+		return p.result(ctx, tp, req, id, at, claim.outcome != midNew)
 	}
 }
 
@@ -159,7 +187,7 @@ func (p *publishing) publishWithoutMid(ctx context.Context, tp TopicPartition, r
 	if err != nil {
 		return PublishResult{}, err
 	}
-	return p.result(ctx, tp, req, at, false)
+	return p.result(ctx, tp, req, dedup.Identity{}, at, false)
 }
 
 // write writes the record of a flight that the caller has claimed. If Kafka has not answered by ctx's deadline, the
@@ -237,70 +265,6 @@ func (p *publishing) ledgerOf(tp TopicPartition) *replica.Partition {
 	return p.c.b.replica.StartedPartition(tp)
 }
 
-// A claimOutcome says what the coordinator knows of a message id, and so what a publish must do next.
-type claimOutcome uint8
-
-const (
-	// midUncertain means that Kafka may have ids which the ledger lacks, after a seek or a write whose outcome is
-	// unknown. The caller must call catchUp, and then claim again.
-	midUncertain claimOutcome = iota
-	// midNew means that the caller has got a new flight, and must write its record.
-	midNew
-	// midInFlight means that an earlier attempt has the flight. The caller shares its result.
-	midInFlight
-	// midWritten means that a deduplication window has the id.
-	midWritten
-)
-
-// A midClaim is the result of claim.
-type midClaim struct {
-	outcome claimOutcome
-	flight  *flight // flight is set for midNew and midInFlight.
-	offset  Offset  // offset is that of the record, for midWritten.
-}
-
-// claim looks up a message id, and adds a flight for it if it is new. Only a new id can be refused: with ErrOverShare
-// if overShare is set, or because the partition has too many flights.
-func (p *publishing) claim(tp TopicPartition, part *publishPart, key ledger.MidKey, overShare bool) (midClaim, error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if f := part.flights[key]; f != nil {
-		return midClaim{outcome: midInFlight, flight: f}, nil
-	}
-	// A flight is removed only after the ledger has its id, so checking the ledger second misses
-	// none.
-	if lp := p.ledgerOf(tp); lp != nil {
-		found := false
-		var offset Offset
-		var lastMove Epoch
-		lp.View(func(l *ledger.Ledger) {
-			offset, found = l.FindMid(key)
-			lastMove = l.LastMove()
-		})
-		if found {
-			return midClaim{outcome: midWritten, offset: offset}, nil
-		}
-		if lastMove != part.lastMove {
-			part.lastMove = lastMove
-			part.mustCatchUp()
-		}
-		if !part.caughtUp {
-			return midClaim{outcome: midUncertain}, nil
-		}
-	} else if o, found := part.written.Find(key); found {
-		return midClaim{outcome: midWritten, offset: o}, nil
-	}
-	if overShare {
-		return midClaim{}, ErrOverShare
-	}
-	if len(part.flights) >= maxFlights {
-		return midClaim{}, replica.Unavailable(fmt.Errorf("%d publishes to %v are waiting to be read back", maxFlights, tp))
-	}
-	f := &flight{done: make(chan struct{})}
-	part.flights[key] = f
-	return midClaim{outcome: midNew, flight: f}, nil
-}
-
 // finish ends the write of a flight. If it reached Kafka the flight stays until the ledger has its
 // id.
 func (p *publishing) finish(tp TopicPartition, part *publishPart, key ledger.MidKey, f *flight) {
@@ -319,7 +283,7 @@ func (p *publishing) finish(tp TopicPartition, part *publishPart, key ledger.Mid
 	case lp == nil:
 		delete(part.flights, key)
 		if _, seen := part.written.Find(key); !seen {
-			part.written.Add(key, f.at.offset)
+			part.written.Add(ledger.MidEntry{Key: key, Offset: f.at.offset, RecordKey: f.recordKey})
 		}
 	default:
 		read := false
@@ -340,12 +304,8 @@ func (p *publishing) ledgerMoved(tp TopicPartition) {
 	}
 	lp.View(func(l *ledger.Ledger) {
 		for key, f := range part.flights {
-			select {
-			case <-f.done:
-				if f.err == nil && f.at.in(l) {
-					delete(part.flights, key)
-				}
-			default:
+			if f.isDone() && f.err == nil && f.at.in(l) {
+				delete(part.flights, key)
 			}
 		}
 	})
@@ -459,7 +419,7 @@ func (p *publishing) tooLarge(ctx context.Context, tp TopicPartition, why error)
 
 // result returns the result of a publish. If the client asked for it, it first waits until the
 // cluster has committed the record.
-func (p *publishing) result(ctx context.Context, tp TopicPartition, req PublishRequest, at landing, duplicate bool) (PublishResult, error) {
+func (p *publishing) result(ctx context.Context, tp TopicPartition, req PublishRequest, id dedup.Identity, at landing, duplicate bool) (PublishResult, error) {
 	res := PublishResult{Partition: tp.Partition, Offset: at.offset, Duplicate: duplicate}
 	lp := p.ledgerOf(tp)
 	if req.Ack == AckReplicated {
@@ -476,7 +436,7 @@ func (p *publishing) result(ctx context.Context, tp TopicPartition, req PublishR
 	if lp == nil {
 		return res, nil
 	}
-	lost := false
+	lost, displaced := false, false
 	lp.View(func(l *ledger.Ledger) {
 		if !at.in(l) {
 			return
@@ -484,14 +444,19 @@ func (p *publishing) result(ctx context.Context, tp TopicPartition, req PublishR
 		lost = at.lost(l)
 		if req.Mid != "" {
 			// Several attempts may have written the message. The ledger has the first record.
-			if first, ok := l.FindMid(ledger.KeyOfMid(req.User, req.Mid)); ok && (lost || l.IsDropped(at.offset)) {
-				res.Offset, res.Duplicate, lost = first, duplicate || first != at.offset, false
+			if first, ok := id.FindIn(l); ok && (lost || l.IsDropped(at.offset)) {
+				same, _ := id.IsSubject(first.RecordKey)
+				displaced = !same && first.Key == id.Given && first.RecordKey.IsKnown()
+				res.Offset, res.Duplicate, lost = first.Offset, duplicate || first.Offset != at.offset, false
 			}
 		}
 		if !lost {
 			res.Pos, _ = l.Epochs().Position(res.Offset)
 		}
 	})
+	if displaced { // An older build has read the record, or Kafka has lost it. A retry gets the derived id.
+		return PublishResult{}, replica.Unavailable(errors.New("another write has taken the message id for another subject"))
+	}
 	if lost && req.Ack == AckReplicated { // a repeat is written again
 		return PublishResult{}, replica.Unavailable(errors.New("the record left Kafka before the cluster read it"))
 	}

@@ -17,7 +17,7 @@ func (b *Bridge) writtenTo(tp TopicPartition, req PublishRequest, key []byte) To
 	if req.Mid == "" || !scattered {
 		return tp
 	}
-	mid := ledger.KeyOfMid(req.User, req.Mid)
+	id := b.dedup.Identify(req)
 	for i := range t.Partitions {
 		p := b.replica.Lookup(TopicPartition{Topic: tp.Topic, Partition: i})
 		if p == nil || i == tp.Partition {
@@ -25,8 +25,8 @@ func (b *Bridge) writtenTo(tp TopicPartition, req PublishRequest, key []byte) To
 		}
 		var at Position
 		p.View(func(l *ledger.Ledger) {
-			if o, ok := l.FindMid(mid); ok {
-				at, _ = l.Epochs().Position(o)
+			if found, ok := id.FindIn(l); ok {
+				at, _ = l.Epochs().Position(found.Offset)
 			}
 		})
 		same := func(r cache.Item) bool { return r.Pos == at }

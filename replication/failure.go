@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/replication/peerpb"
 )
 
@@ -14,6 +15,10 @@ import (
 
 // defaultRetry is when to try again, if the error does not say.
 const defaultRetry = time.Second
+
+// neverRetry as the RetryAfterMs of FAILURE_UNAVAILABLE stands for port.ErrUncertain. Older builds take it for
+// defaultRetry, so they too tell the client that the record may have been written.
+const neverRetry = -1
 
 // maxErrorText limits the text of an error that crosses, in bytes.
 const maxErrorText = 1024
@@ -33,6 +38,8 @@ func toFailure(err error) *peerpb.Failure {
 	case errors.As(err, &unavailable):
 		f.Kind = peerpb.FailureKind_FAILURE_UNAVAILABLE
 		f.RetryAfterMs = unavailable.RetryAfter.Milliseconds()
+	case errors.Is(err, port.ErrUncertain):
+		f.Kind, f.RetryAfterMs = peerpb.FailureKind_FAILURE_UNAVAILABLE, neverRetry
 	case errors.Is(err, bridge.ErrNotExposed):
 		f.Kind = peerpb.FailureKind_FAILURE_NOT_EXPOSED
 	case errors.As(err, &rejected):
@@ -68,6 +75,9 @@ func fromFailure(f *peerpb.Failure) error {
 	case peerpb.FailureKind_FAILURE_NOT_COORDINATOR:
 		return remoteError{bridge.ErrNotCoordinator, f.Message}
 	default:
+		if f.RetryAfterMs == neverRetry {
+			return remoteError{port.ErrUncertain, f.Message}
+		}
 		retry := time.Duration(f.RetryAfterMs) * time.Millisecond
 		if retry <= 0 || retry > time.Minute {
 			retry = defaultRetry

@@ -58,7 +58,7 @@ func TestCallsBetweenNodes(t *testing.T) {
 		c.svcs[1].publish = func(context.Context, bridge.TopicPartition, bridge.PublishRequest) (bridge.PublishResult, error) {
 			return bridge.PublishResult{}, answer
 		}
-		for _, sentinel := range []error{bridge.ErrNotExposed, bridge.ErrTooLarge, bridge.ErrNotCoordinator, bridge.ErrOverShare} {
+		for _, sentinel := range []error{bridge.ErrNotExposed, bridge.ErrTooLarge, bridge.ErrNotCoordinator, bridge.ErrOverShare, port.ErrUncertain} {
 			answer = sentinel
 			if _, err := c.nodes[0].Publish(ctx, "n1", tp, want); !errors.Is(err, sentinel) {
 				t.Errorf("%v became %v", sentinel, err)

@@ -64,7 +64,7 @@ var (
 	ErrTooLarge = errors.New("value is too large for the topic")
 	// ErrOverShare: the keys of the user take too much of the memory for states. Nothing was written.
 	ErrOverShare = errors.New("this user's keys take too much of the memory for states: delete keys, or ask the operator to raise TIDEWIRE_CACHE_BYTES")
-	// ErrUncertain: nobody can find out whether one of PublishRequest.Tried was written.
+	// ErrUncertain: nobody can find out whether an earlier attempt was written.
 	ErrUncertain = errors.New("an earlier attempt of this publish may have been written")
 )
 

@@ -26,6 +26,7 @@ const typeEvents = "text/event-stream; charset=utf-8"
 var statuses = map[string]int{
 	protocol.CodeForbidden:       http.StatusForbidden,
 	protocol.CodeUnauthenticated: http.StatusUnauthorized,
+	protocol.CodeUncertain:       http.StatusConflict,
 	protocol.CodeTooLarge:        http.StatusRequestEntityTooLarge,
 	protocol.CodeRateLimited:     http.StatusTooManyRequests,
 	protocol.CodeUnavailable:     http.StatusServiceUnavailable,

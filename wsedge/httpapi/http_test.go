@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/cache"
 	"github.com/tidewire/tidewire/wsedge"
 	"github.com/tidewire/tidewire/wsedge/internal/edgetest"
@@ -66,6 +67,7 @@ func TestPublishOverHTTPRefused(t *testing.T) {
 	e.Node.SetTopic("quiet", bridge.TopicView{Partitions: 1, Exposed: true})
 	outcomes := map[string]error{
 		"large": bridge.ErrTooLarge, "closed": bridge.ErrNotExposed, "refused": &bridge.RejectedError{Err: errors.New("no")},
+		"uncertain": port.ErrUncertain,
 		"forbidden": &bridge.RejectedError{Forbidden: true, Err: errors.New("no")},
 		"away":      &bridge.UnavailableError{RetryAfter: 1200 * time.Millisecond, Err: errors.New("no")},
 	}
@@ -99,6 +101,7 @@ func TestPublishOverHTTPRefused(t *testing.T) {
 		{"/publish", 400, "bad_subject", nil}, {"/publish/", 400, "bad_subject", nil}, {"/publish/a%20b/k", 400, "bad_subject", nil}, {"/publish//k", 400, "bad_subject", nil},
 		{"/publish/one/*", 400, "bad_subject", nil}, {"/publish/one/a/*", 400, "bad_subject", nil}, {"/publish/one/%0A", 400, "bad_subject", nil}, {"/publish/one/%FF", 400, "bad_subject", nil},
 		{"/publish/one/%2541", 400, "bad_subject", nil}, {"/publish/one/a%25", 400, "bad_subject", nil},
+		{"/publish/one/uncertain", 409, "uncertain", nil},
 		{"/publish/none/k", 404, "bad_subject", nil}, {"/publish/quiet/k", 404, "bad_subject", nil}, {"/publish/one/closed", 404, "bad_subject", nil},
 		{"/publish/one/k?ack=all", 400, "bad_request", nil}, {"/publish/one/k?ack=", 400, "bad_request", nil}, {"/publish/one/k?ack=kafka&ack=replicated", 400, "bad_request", nil},
 		{"/publish/one/k", 400, "bad_request", []string{"Idempotency-Key", ""}}, {"/publish/one/k", 400, "bad_request", []string{"Idempotency-Key", strings.Repeat("m", 129)}},

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// maxSummaryBytes limits the memory of all cached fetch summaries on a node. It is enough for half a
-	// million publishes.
+	// maxSummaryBytes limits the memory of all cached fetch summaries on a node. It is enough for about
+	// 300,000 publishes.
 	maxSummaryBytes = 16 << 20
 	// cacheTTL is how long a partition's cache is kept after a search has last used it.
 	cacheTTL = 45 * time.Second

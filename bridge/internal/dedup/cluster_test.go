@@ -1,6 +1,7 @@
 package dedup_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	. "github.com/tidewire/tidewire/bridge/internal/bridgetest"
+	"github.com/tidewire/tidewire/bridge/internal/dedup"
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
 	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/cache"
@@ -54,8 +56,13 @@ type outboxEntry struct {
 func newCluster(t *testing.T, cached bool) *cluster {
 	w := &cluster{Kafka: NewKafka(), t: t, raft: NewRaft(), partitions: 1, exposed: true, cached: cached}
 	w.OnProduce = func(_ bridge.TopicPartition, r bridge.Record) (bool, error) {
+		headers := map[string]string{}
+		for _, h := range r.Headers {
+			headers[h.Key] = string(h.Value)
+		}
+		user, mid := headers[port.HeaderUser], cmp.Or(headers[dedup.HeaderReusedMid], headers[port.HeaderMid])
 		for _, l := range w.outbox {
-			if mid, _ := ledger.MidOf("orders", r); mid == ledger.KeyOfMid(l.User, l.Mid) {
+			if l.Mid == mid && l.User == user && slices.Equal(l.Key, r.Key) && (l.Key == nil) == (r.Key == nil) {
 				l.writes++
 			}
 		}

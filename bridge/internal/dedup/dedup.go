@@ -1,4 +1,5 @@
-// Package dedup deduplicates retried publishes that are too old for the ledger's deduplication window.
+// Package dedup deduplicates retried publishes that are too old for the ledger's deduplication window. It also
+// defines which publishes are the same message (identity.go).
 //
 // The ledger (a partition's replicated state machine) keeps only the latest message ids, but Kafka has all of
 // them in the record headers. So a client that retries a publish sends the times of its earlier attempts, and
@@ -24,7 +25,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/tidewire/tidewire/bridge/internal/ledger"
 	"github.com/tidewire/tidewire/bridge/internal/replica"
 	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/internal/limiter"
@@ -63,7 +63,7 @@ type Finder struct {
 // A searchKey identifies a retried publish, so that the next retry finds its paused search.
 type searchKey struct {
 	tp    port.TopicPartition
-	mid   ledger.MidKey
+	id    Identity
 	tried port.Attempts
 }
 
@@ -77,7 +77,7 @@ func New(cfg *replica.Config, r *replica.Replica) *Finder {
 // Apart from the errors of write, it returns port.ErrUncertain, *port.SearchingError and
 // *port.UnavailableError.
 func (f *Finder) Once(ctx context.Context, tp port.TopicPartition, req port.PublishRequest, write func() (port.PublishResult, error)) (port.PublishResult, error) {
-	key := searchKey{tp, ledger.KeyOfMid(req.User, req.Mid), *req.Tried}
+	key := searchKey{tp, f.Identify(req), *req.Tried}
 	s := f.resume(key)
 	s.requestState = requestState{request: ctx, recordKey: req.Key}
 	searchCtx, cancel := context.WithTimeout(ctx, searchTimeout)

@@ -43,6 +43,7 @@ func runModel(t *testing.T, w *cluster, seed uint64) {
 		}
 	}
 	floods := 0
+	published := map[string]int{} // by key
 	for range 60 {
 		switch step := r.IntN(12); {
 		case step < 3:
@@ -51,6 +52,10 @@ func runModel(t *testing.T, w *cluster, seed uint64) {
 				key = ""
 			}
 			l := w.newPublish(key)
+			if seed%4 >= 2 { // Each key counts its own ids, so the keys share them.
+				published[key]++
+				l.Mid = fmt.Sprint(published[key])
+			}
 			if r.IntN(5) == 0 {
 				l.Value = nil
 			}

@@ -177,17 +177,14 @@ func (s *search) window(ctx context.Context) (window, error) {
 	}
 	var log logID
 	readLedger := func(l *ledger.Ledger) {
-		if o, ok := l.FindMid(s.mid); ok {
-			w.found = o
-		}
 		w.from, w.complete = l.MidsFrom()
 		w.next = l.Next()
 		w.firstConsumed, _ = l.Began()
 		log = logID{l.Topic(), l.LastReset()}
 	}
 	if s.partition != nil {
-		if s.partition.View(readLedger); w.found != none {
-			return w, nil
+		if w.found, err = s.findInLedger(ctx, readLedger); err != nil || w.found != none {
+			return w, err
 		}
 	}
 	end, err := s.cfg.Offsets.Latest(ctx, s.current)
@@ -202,9 +199,9 @@ func (s *search) window(ctx context.Context) (window, error) {
 	if err := s.partition.Wait(ctx, func(l *ledger.Ledger) bool { return l.Next() >= end }); err != nil {
 		return w, err
 	}
-	s.partition.View(readLedger)
+	w.found, err = s.findInLedger(ctx, readLedger)
 	s.cached = s.cache.get(s.current, log)
-	return w, nil
+	return w, err
 }
 
 // scan searches the offsets from s.at up to, but not including, to. It returns the record's offset, or none.
@@ -215,8 +212,8 @@ func (s *search) scan(ctx context.Context, to port.Offset) (port.Offset, error) 
 			return none, err
 		}
 		part := span{s.at, min(p.next, to)}
-		if at := p.find(s.mid, part); at != none {
-			return at, nil
+		if at, err := p.find(s.id, part); err != nil || at != none {
+			return at, err
 		}
 		later := p.publishAfter(s.tried.Last.Add(marginAfter).UnixMilli())
 		if later != none && later < part.next && !s.tried.First.IsZero() {

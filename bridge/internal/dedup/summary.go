@@ -62,7 +62,7 @@ func newSummary(topic string, f port.Fetched) *summary {
 		if !published {
 			continue
 		}
-		p.mids = append(p.mids, ledger.MidEntry{Key: mid, Offset: r.Offset})
+		p.mids = append(p.mids, ledger.MidEntry{Key: mid, Offset: r.Offset, RecordKey: ledger.HashKey(r.Key)})
 		if len(p.timeIndex) == 0 || r.Timestamp-1000 >= p.timeIndex[len(p.timeIndex)-1].at {
 			p.timeIndex = append(p.timeIndex, timeIndexEntry{r.Offset, r.Timestamp})
 		}
@@ -105,16 +105,31 @@ func fetchCost(f port.Fetched) int {
 
 // memory estimates how many bytes the summary occupies.
 func (p *summary) memory() int {
-	return 256 + 24*cap(p.mids) + 16*(cap(p.timeIndex)+cap(p.holes)+cap(p.keys))
+	return 256 + 40*cap(p.mids) + 16*(cap(p.timeIndex)+cap(p.holes)+cap(p.keys))
 }
 
-// find returns the first offset in the span whose record has the message id, or none.
-func (p *summary) find(mid ledger.MidKey, in span) port.Offset {
-	i, _ := slices.BinarySearchFunc(p.mids, ledger.MidEntry{Key: mid, Offset: in.from}, compareMids)
-	if i == len(p.mids) || p.mids[i].Key != mid || p.mids[i].Offset >= in.next {
-		return none
+// find returns an offset in the span whose record is the message, or none.
+func (p *summary) find(id Identity, in span) (port.Offset, error) {
+	if derived := p.withMid(id.Derived, in); len(derived) > 0 {
+		return derived[0].Offset, nil
 	}
-	return p.mids[i].Offset
+	for _, e := range p.withMid(id.Given, in) {
+		same, err := id.IsSubject(e.RecordKey)
+		if err != nil {
+			return none, err
+		}
+		if same {
+			return e.Offset, nil
+		}
+	}
+	return none, nil
+}
+
+// withMid returns the records in the span that have the message id, oldest first.
+func (p *summary) withMid(mid ledger.MidKey, in span) []ledger.MidEntry {
+	first, _ := slices.BinarySearchFunc(p.mids, ledger.MidEntry{Key: mid, Offset: in.from}, compareMids)
+	n, _ := slices.BinarySearchFunc(p.mids[first:], ledger.MidEntry{Key: mid, Offset: in.next}, compareMids)
+	return p.mids[first : first+n]
 }
 
 // hasKey reports whether a record at or after the offset from has the key. A hash collision gives a false

@@ -37,7 +37,7 @@ func sampleOps() []Op {
 		&ResetOp{Number: 30_411_000_123, TP: tp},
 		&NoteOp{TP: tp, Partitions: 13, Scattered: true},
 		&NoteOp{TP: tp, Partitions: 13},
-		&RestoreMidsOp{TP: tp, Next: 120, Mids: []MidEntry{{MidKey{1}, 0}, {MidKey{2}, 118}, {MidKey{255}, 119}}, Dropped: []port.Offset{7, 119}},
+		&RestoreMidsOp{TP: tp, Next: 120, Mids: []MidEntry{{Key: MidKey{1}}, {Key: MidKey{2}, Offset: 118}, {Key: MidKey{255}, Offset: 119}}, Dropped: []port.Offset{7, 119}},
 		&RestoreMidsOp{TP: tp, Next: 0},
 		&RevokeOp{Now: 1_700_000_000_000, Revocations: sampleRevocations().List()},
 		&RevokeOp{Now: port.MaxUnixMs},
@@ -158,7 +158,7 @@ func TestEntryRefused(t *testing.T) {
 func restoreOfMany(mids, dropped int) *RestoreMidsOp {
 	o := &RestoreMidsOp{TP: ledgerTP, Next: 1 << 40}
 	for i := range mids {
-		o.Mids = append(o.Mids, MidEntry{MidKey{byte(i), byte(i >> 8)}, port.Offset(i) << 20})
+		o.Mids = append(o.Mids, MidEntry{Key: MidKey{byte(i), byte(i >> 8)}, Offset: port.Offset(i) << 20})
 	}
 	for i := range dropped {
 		o.Dropped = append(o.Dropped, port.Offset(i)<<20)
@@ -228,6 +228,9 @@ func TestSnapshotRoundTripAndSize(t *testing.T) {
 		}
 		for tp, l := range m {
 			g := got[tp]
+			for i := range l.mids.ring {
+				l.mids.ring[i].RecordKey = KeyHash{} // It is not stored.
+			}
 			if g.topic != l.topic || g.term != l.term || g.partitions != l.partitions || g.atStart != l.atStart || !reflect.DeepEqual(g.leaders, l.leaders) || g.scattered != l.scattered ||
 				!reflect.DeepEqual(g.epochs, l.epochs) || !reflect.DeepEqual(g.dropped, l.dropped) ||
 				!reflect.DeepEqual(g.mids.entries(), l.mids.entries()) {

@@ -209,7 +209,7 @@ func (r *ledgerRun) restoreMids() {
 			continue
 		}
 		k, _ := MidOf(ledgerTP.Topic, m)
-		mids, rec.Mids = append(mids, twinMid{id, o}), append(rec.Mids, MidEntry{k, o})
+		mids, rec.Mids = append(mids, twinMid{id, o}), append(rec.Mids, MidEntry{Key: k, Offset: o})
 	}
 	ops, err := DecodeEntry(encodeOps([]Op{rec}))
 	if err != nil {
@@ -258,8 +258,8 @@ func (r *ledgerRun) check() {
 			r.t.Fatalf("%d mids (%d in the index), want %d", len(mids), len(l.mids.index), len(r.w.mids))
 		}
 		for i, m := range mids {
-			if o, ok := l.mids.Find(m.Key); !ok || o != m.Offset || o != r.w.mids[i].off {
-				r.t.Fatalf("mid %d at %d, found at %d (%v), want %d", i, m.Offset, o, ok, r.w.mids[i].off)
+			if o, ok := l.mids.Find(m.Key); !ok || o != m || o.Offset != r.w.mids[i].off {
+				r.t.Fatalf("mid %d at %d, found at %d (%v), want %d", i, m.Offset, o.Offset, ok, r.w.mids[i].off)
 			}
 		}
 	}

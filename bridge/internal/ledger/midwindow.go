@@ -68,35 +68,39 @@ const MidWindowSize = 1024
 type MidEntry struct {
 	Key    MidKey
 	Offset port.Offset
+	// RecordKey is known only if this process has seen the record.
+	RecordKey KeyHash
 }
 
 // MidWindow remembers the last message ids of one partition with their offsets, oldest first.
 type MidWindow struct {
 	ring  []MidEntry // in order of arrival from head on
 	head  int
-	index map[MidKey]port.Offset
+	index map[MidKey]int // the places in ring
 }
 
-// Find returns the offset of the record with the message id k.
-func (w *MidWindow) Find(k MidKey) (port.Offset, bool) {
-	o, ok := w.index[k]
-	return o, ok
+// Find returns the entry with the message id k.
+func (w *MidWindow) Find(k MidKey) (MidEntry, bool) {
+	i, ok := w.index[k]
+	if !ok {
+		return MidEntry{}, false
+	}
+	return w.ring[i], true
 }
 
-// Add adds k, and removes the oldest id if the window is full. k must not be in it.
-func (w *MidWindow) Add(k MidKey, o port.Offset) {
+// Add adds e, and removes the oldest id if the window is full. The id of e must not be in it.
+func (w *MidWindow) Add(e MidEntry) {
 	if w.index == nil {
-		w.index = make(map[MidKey]port.Offset)
+		w.index = make(map[MidKey]int)
 	}
-	e := MidEntry{k, o}
 	if len(w.ring) < MidWindowSize {
+		w.index[e.Key] = len(w.ring)
 		w.ring = append(w.ring, e)
-	} else {
-		delete(w.index, w.ring[w.head].Key)
-		w.ring[w.head] = e
-		w.head = (w.head + 1) % MidWindowSize
+		return
 	}
-	w.index[k] = o
+	delete(w.index, w.ring[w.head].Key)
+	w.ring[w.head], w.index[e.Key] = e, w.head
+	w.head = (w.head + 1) % MidWindowSize
 }
 
 // entries returns the ids, the oldest first.
@@ -111,7 +115,7 @@ func (w *MidWindow) forget(gone func(port.Offset) bool) {
 	kept := MidWindow{}
 	for _, e := range w.entries() {
 		if !gone(e.Offset) {
-			kept.Add(e.Key, e.Offset)
+			kept.Add(e)
 		}
 	}
 	*w = kept

@@ -42,8 +42,8 @@ func (l *Ledger) AdoptedAt() (commit port.Offset, ok bool) {
 	return l.confirmed.End, l.confirmed.Epoch != 0
 }
 
-// FindMid returns the offset of the record with a message id.
-func (l *Ledger) FindMid(k MidKey) (port.Offset, bool) { return l.mids.Find(k) }
+// FindMid returns what the deduplication window has for a message id.
+func (l *Ledger) FindMid(k MidKey) (MidEntry, bool) { return l.mids.Find(k) }
 
 // MidsFrom returns the offset from which the ledger remembers every message id. whole: that is where
 // the cluster started to read, so it has forgotten none.

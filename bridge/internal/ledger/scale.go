@@ -126,7 +126,7 @@ func (scale Scale) Ledger(l *Ledger) *Ledger {
 	mids := scale.mids(l.mids.entries())
 	l.mids = MidWindow{}
 	for _, m := range mids {
-		l.mids.Add(m.Key, m.Offset)
+		l.mids.Add(m)
 	}
 	return l
 }

@@ -195,7 +195,7 @@ func (r *reader) ledger() *Ledger {
 			r.fail()
 			return nil
 		}
-		l.mids.Add(k, o)
+		l.mids.Add(MidEntry{Key: k, Offset: o})
 	}
 	dropped := r.count(1)
 	if dropped > maxDropped {

@@ -104,17 +104,21 @@ func keyIs(key string) func(kafkatest.Record) bool {
 // coordinator changed. Subscribers get only the first.
 func firstOfEach() func(kafkatest.Record) bool {
 	type publish struct {
-		partition int32
-		user, mid string
+		partition      int32
+		user, mid, key string
 	}
 	seen := map[publish]bool{}
 	return func(r kafkatest.Record) bool {
-		p := publish{partition: r.Partition}
+		p := publish{partition: r.Partition, key: string(r.Key)}
 		for _, h := range r.Headers {
 			switch h.Key {
 			case bridge.HeaderUser:
 				p.user = string(h.Value)
 			case bridge.HeaderMid:
+				if p.mid == "" {
+					p.mid = string(h.Value)
+				}
+			case "tidewire-reused-mid":
 				p.mid = string(h.Value)
 			}
 		}

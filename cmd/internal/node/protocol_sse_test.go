@@ -221,6 +221,16 @@ func protocolPublishOverHTTP(t *testing.T, c *aCluster, topic string) {
 	if f := dial(t, c.addr(0)).pub("/"+topic+"/a%25b", "m3", `,"data":1`); !f.Duplicate {
 		t.Errorf("the same mid by WebSocket: %+v", f)
 	}
+	_, other := httpDo(t, c, http.MethodPost, "/publish/"+topic+"/anna", strings.NewReader("x"), http.Header{"Idempotency-Key": {"m3"}})
+	if f := parse(t, other); f.Offset != offset {
+		t.Errorf("the same Idempotency-Key for another subject: %s", other)
+	}
+	for _, key := range []string{"anna", "ben"} {
+		if f := dial(t, c.addr(0)).pub("/"+topic+"/"+key, "m3", `,"data":1`); f.Offset != offset {
+			t.Errorf("the same mid for %s by WebSocket: %+v", key, f)
+		}
+		offset++
+	}
 	for target, status := range map[string]int{"/*": 400, "/a/*": 400, "/%0A": 400, "/k?ack=all": 400} {
 		res, body := httpDo(t, c, http.MethodPost, "/publish/"+topic+target, strings.NewReader("x"), nil)
 		refusedHTTP(t, target, res, body, status, "")

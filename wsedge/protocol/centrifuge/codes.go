@@ -10,6 +10,7 @@ import (
 // after CodeUnrecoverable, see tries.go.
 var codes = map[string]uint32{
 	protocol.CodeBadRequest:      107,
+	protocol.CodeUncertain:       107,
 	protocol.CodeBadSubject:      102,
 	protocol.CodeForbidden:       103,
 	protocol.CodeUnauthenticated: 101,

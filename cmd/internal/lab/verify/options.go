@@ -41,6 +41,8 @@ type Options struct {
 	State string
 	// StatePlain: nothing is written to that topic in transactions.
 	StatePlain bool
+	// ReuseMids makes publishers use each message id for many subjects, which nodes up to 0.8.0 take for retries.
+	ReuseMids bool
 
 	Duration    time.Duration // of the load; default 30 s
 	Rate        int           // records per second written directly to Kafka; default 200

@@ -14,7 +14,7 @@ import (
 	"github.com/tidewire/tidewire/internal/mono"
 )
 
-// publisher publishes one message after the other, each with its own mid. Until a message is
+// publisher publishes one message after the other, each with a mid that is new for its subject. Until a message is
 // acknowledged, it sends it again with the same mid, to any node that it reaches. It also repeats
 // some messages that were acknowledged. One of the publishers uses clients/go, which repeats
 // messages itself.
@@ -73,10 +73,29 @@ func (p *publisher) run(load, ctx context.Context, rate int) {
 	}
 }
 
+// sharedMids numbers the messages of each subject. So all subjects use the same ids, from different publishers.
+type sharedMids struct {
+	mu     sync.Mutex
+	counts map[string]int
+}
+
+func (s *sharedMids) next(run, subject string) string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.counts == nil {
+		s.counts = map[string]int{}
+	}
+	s.counts[subject]++
+	return fmt.Sprintf("m-%s-%d", run, s.counts[subject])
+}
+
 func (p *publisher) message(ctx context.Context, n int) {
 	id := fmt.Sprintf("%s-%s-%d", p.d.run, p.name, n)
 	topic, key := p.d.o.Topics[p.rng.IntN(len(p.d.o.Topics))], keys[p.rng.IntN(len(keys))]
 	x := Publish{Topic: topic, Subject: subjectOf(topic, key), ID: id, Mid: "m-" + id}
+	if p.d.o.ReuseMids {
+		x.Mid = p.d.sharedMids.next(p.d.run, x.Subject)
+	}
 	p.mu.Lock()
 	p.list = append(p.list, x)
 	i := len(p.list) - 1
@@ -102,6 +121,8 @@ func (p *publisher) message(ctx context.Context, n int) {
 		case a.Outcome == Acked:
 			p.d.counters.acked.Add(1)
 			return
+		case a.Code == tidewire.CodeUncertain && p.lib == nil:
+			return // The attempt had no `tried`, so the next one would get the same answer.
 		case a.RefusedForGood():
 			// One node may not know a new topic yet. But if all of them refuse for a while, the
 			// topic is not open for publishing.

@@ -130,6 +130,8 @@ func (d *Driver) taken(r *kgo.Record) Record {
 			_, want := valueOf(t.ID)
 			t.Damaged = string(want) != string(r.Value) || (want == nil) != (r.Value == nil)
 		case headerMid:
+			t.Mid = or(t.Mid, string(h.Value))
+		case headerReusedMid:
 			t.Mid = string(h.Value)
 		case headerUser:
 			t.User = string(h.Value)

@@ -45,6 +45,8 @@ type Driver struct {
 	// Shared strings. All subscribers use the map for each record, so it must not make them wait
 	// for each other.
 	strings sync.Map
+
+	sharedMids sharedMids
 }
 
 // Errors of Run, in addition to ErrOptions.

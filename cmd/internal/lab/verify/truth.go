@@ -207,10 +207,10 @@ func (l *line) markSeconds(r *Report) {
 		}
 	}
 	slices.SortFunc(list, func(a, b *entry) int { return cmp.Compare(a.offset, b.offset) })
-	type author struct{ user, mid string }
-	had := map[author]bool{}
+	type message struct{ user, mid, subject string }
+	had := map[message]bool{}
 	for _, e := range list {
-		a := author{e.user, e.mid}
+		a := message{e.user, e.mid, e.subject}
 		e.second = had[a]
 		had[a] = true
 		if e.second {

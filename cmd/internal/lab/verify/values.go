@@ -16,8 +16,9 @@ const headerID = "verify-id"
 
 // The headers that Tidewire adds to a publish.
 const (
-	headerMid  = "tidewire-mid"
-	headerUser = "tidewire-user"
+	headerMid       = "tidewire-mid"
+	headerReusedMid = "tidewire-reused-mid"
+	headerUser      = "tidewire-user"
 )
 
 // form is the way in which a value is written in an op. The protocol has a rule for each.
