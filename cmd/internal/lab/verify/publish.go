@@ -109,6 +109,7 @@ func (p *publisher) message(ctx context.Context, n int) {
 		p.disconnect()
 	}
 	repeat := p.rng.IntN(repeatOneIn) == 0
+	wasUncertain := false
 	for failures := 0; ctx.Err() == nil; {
 		a, retry := p.attempt(ctx, x, ack)
 		p.mu.Lock()
@@ -121,8 +122,8 @@ func (p *publisher) message(ctx context.Context, n int) {
 		case a.Outcome == Acked:
 			p.d.counters.acked.Add(1)
 			return
-		case a.Code == tidewire.CodeUncertain && p.lib == nil:
-			return // The attempt had no `tried`, so the next one would get the same answer.
+		case a.Code == tidewire.CodeUncertain && wasUncertain:
+			return // It is refused without `tried` too, so the next attempt would get the same answer.
 		case a.RefusedForGood():
 			// One node may not know a new topic yet. But if all of them refuse for a while, the
 			// topic is not open for publishing.
@@ -132,6 +133,7 @@ func (p *publisher) message(ctx context.Context, n int) {
 			return
 		}
 		failures++
+		wasUncertain = a.Code == tidewire.CodeUncertain
 		_ = mono.Sleep(ctx, max(retry, publishRetry*time.Duration(min(failures, 10))))
 	}
 }
