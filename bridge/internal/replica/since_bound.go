@@ -19,6 +19,8 @@ const (
 	unreadGrace = time.Minute
 	// unreadStep rounds that time, so that concurrent resumes share a lookup.
 	unreadStep = time.Second
+	// minTimestamp is in April 1970. A lower timestamp is missing or in seconds, so its record may be recent.
+	minTimestamp = 10_000_000_000
 )
 
 // An unreadBound has the timestamps that an unread record may have, in unix milliseconds. It reaches as far into the
@@ -71,7 +73,7 @@ func (b *Replica) lastMissed(ctx context.Context, p *Partition, bound unreadBoun
 		return -1, err
 	}
 	for i, r := range slices.Backward(records) {
-		hasUnknownAge := r.Timestamp <= 0 || r.Timestamp > bound.newest
+		hasUnknownAge := r.Timestamp < minTimestamp || r.Timestamp > bound.newest
 		if bound.excludes(r) && (hasUnknownAge || r.Offset < p.Scale.Edge(firstAllowed.Offset)) {
 			return i, nil
 		}

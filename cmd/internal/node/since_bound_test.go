@@ -23,6 +23,7 @@ func TestMaxSinceHoldsAfterAWrongTimestamp(t *testing.T) {
 		"ten days old":    {func() time.Time { return time.Now().Add(-240 * time.Hour) }, "0 2 4"},
 		"undated":         {func() time.Time { return time.UnixMilli(-1) }, "0 2 gap 4"},
 		"years ahead":     {func() time.Time { return time.Now().AddDate(50, 0, 0) }, "0 2 gap 4"},
+		"in seconds":      {func() time.Time { return time.UnixMilli(time.Now().Unix()) }, "0 2 gap 4"},
 		"minutes ahead":   {func() time.Time { return time.Now().Add(10 * time.Minute) }, "0 1 2 3 4"},
 		"late but within": {func() time.Time { return time.Now().Add(-50 * time.Minute) }, "0 1 2 3 4"},
 	} {
