@@ -9,13 +9,14 @@ import (
 	"github.com/tidewire/tidewire/bridge/internal/state"
 	"github.com/tidewire/tidewire/bridge/internal/timesearch"
 	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/internal/waitctx"
 )
 
 // ResolveTime returns where a reader begins in a partition: at the first record whose timestamp is at least since, in
 // unix milliseconds. With Config.MaxSince, to which the caller must limit since, that may be a record from before the
 // cluster's start. An error is an *UnavailableError.
 func (b *Bridge) ResolveTime(ctx context.Context, tp TopicPartition, since int64) (port.TimeStart, error) {
-	ctx, cancel := context.WithTimeout(ctx, replica.ResolveTimeout)
+	ctx, cancel := waitctx.WithTimeout(ctx, replica.ResolveTimeout)
 	defer cancel()
 	start, err := b.resolveTime(ctx, tp, since)
 	if err != nil {

@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/internal/mono"
+	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/wsedge/audit"
 	"github.com/tidewire/tidewire/wsedge/auth"
 	"github.com/tidewire/tidewire/wsedge/delivery"
-	"github.com/tidewire/tidewire/wsedge/internal/cpushare"
 	"github.com/tidewire/tidewire/wsedge/internal/outcome"
 	"github.com/tidewire/tidewire/wsedge/internal/removals"
 	"github.com/tidewire/tidewire/wsedge/protocol"
@@ -114,18 +114,17 @@ func (s *session) identity() *auth.Identity {
 }
 
 // checkOp returns why an op is refused, or nil. It checks rights first, then limits, and asks the
-// Decider last: so the Decider gets no more questions than the session's limits allow.
-func (s *session) checkOp(ctx context.Context, op *rights.Request) (oe *protocol.Error) {
+// Decider last: so the Decider gets no more questions than the session's limits allow. It may acquire
+// cpu, which the caller must release.
+func (s *session) checkOp(cpu *sched.Permit, op *rights.Request) (oe *protocol.Error) {
 	action := actionOf(op)
 	if action != "" {
 		defer func() { outcome.OfAccess(s.srv.tracker, s.addr, op.By, action, op.Subject.Topic, oe) }()
 	}
-	var cpu *cpushare.Op
 	if op.Reads() && s.srv.cfg.Tables != nil { // A rule may go through auth.MaxVisits keys.
-		cpu = cpushare.Begin(rights.WithUser(ctx, s.User), cpushare.Subscription)
+		cpu.Await(s.srv.crew.Context)
 	}
 	oe = s.checkRights(op)
-	cpu.Release()
 	if oe != nil {
 		return oe
 	}
@@ -137,10 +136,10 @@ func (s *session) checkOp(ctx context.Context, op *rights.Request) (oe *protocol
 	case op.Kind == protocol.OpHold && op.Value != nil:
 		oe = s.mayHoldNow(op)
 	}
-	if oe != nil {
+	if oe != nil || s.srv.cfg.Decider == nil {
 		return oe
 	}
-	return s.askDecider(ctx, op)
+	return s.askDecider(cpu.UntilWait(s.srv.crew.Context), op)
 }
 
 // checkRights refuses an op to which the client has no right, and sets op.By.

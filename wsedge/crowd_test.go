@@ -13,19 +13,18 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/cache"
+	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/internal/testutil/simnet"
 	"github.com/tidewire/tidewire/internal/testutil/tokentest"
 	"github.com/tidewire/tidewire/wsedge"
 	"github.com/tidewire/tidewire/wsedge/auth"
-	"github.com/tidewire/tidewire/wsedge/internal/cpushare"
 	"github.com/tidewire/tidewire/wsedge/internal/edgetest"
 	"github.com/tidewire/tidewire/wsedge/jwtauth"
-	"github.com/tidewire/tidewire/wsedge/rights"
 )
 
-// crowdedEdge returns an edge that verifies real tokens and has one permit for ops, which does not expire. It also
+// crowdedEdge returns an edge that verifies real tokens and has one permit, which does not expire. It also
 // returns a valid token, and a handle on that permit.
-func crowdedEdge(t *testing.T, changes ...func(*wsedge.Config)) (*edgetest.Edge, string, *cpushare.Permit) {
+func crowdedEdge(t *testing.T, changes ...func(*wsedge.Config)) (*edgetest.Edge, string, *sched.Permit) {
 	const secret = "a secret of thirty-two characters"
 	verifier, err := jwtauth.New(jwtauth.Config{Secret: func() []byte { return []byte(secret) }, Claim: "tidewire"})
 	if err != nil {
@@ -37,9 +36,9 @@ func crowdedEdge(t *testing.T, changes ...func(*wsedge.Config)) (*edgetest.Edge,
 			change(c)
 		}
 	})
-	e.Server.CPU().Ops = cpushare.NewPool(1, time.Hour)
+	e.Server.CPU().SetStrict()
 	token := tokentest.HS256(secret, tokentest.Claims{"sub": "alice", "exp": time.Now().Add(time.Hour).Unix()})
-	return e, token, e.Server.CPU().Ops.Permit(rights.User{})
+	return e, token, e.Server.CPU().Permit(sched.LongRead, sched.User{})
 }
 
 // awaitArrival lets all that was sent arrive.
@@ -56,6 +55,7 @@ func TestCrowdWaitsForTheCPU(t *testing.T) {
 		earlier.Send(`{"op":"sub","subject":"/one/*"}`)
 		for earlier.Next().Op != "live" {
 		}
+		synctest.Wait()
 		if !permit.TryAcquire() {
 			t.Fatal("a subscription has kept its permit")
 		}
@@ -79,14 +79,7 @@ func TestCrowdWaitsForTheCPU(t *testing.T) {
 		if m := earlier.Next(); m.Op != "msg" {
 			t.Errorf("the earlier client got %s", m.Op)
 		}
-		// This lets everybody who waits have one turn. The requests are admitted then, and need permits for their work.
-		next := e.Server.CPU().Ops.Permit(rights.User{Name: "next"})
-		go func() { _ = next.Acquire(t.Context(), cpushare.OldestFirst) }()
-		synctest.Wait()
 		permit.Release()
-		awaitArrival()
-		expectWaiting(t, e, map[string]int64{"token": 1, "subscription": 1})
-		next.Release()
 		others.Wait()
 		if authed, subbed := renews.Next(), subscribes.Next(); authed.Op != "authed" || subbed.Op != "subbed" {
 			t.Errorf("the answers are %s and %s", authed.Op, subbed.Op)
@@ -100,7 +93,7 @@ func TestCrowdWaitsForTheCPU(t *testing.T) {
 func TestRequestsWaitOutsideTheQueueOfOps(t *testing.T) {
 	simnet.Bubble(t, func(t *testing.T) {
 		e, token, permit := crowdedEdge(t)
-		permit.TryAcquire()
+		permit.Await(t.Context())
 		request := func(line string) net.Conn {
 			conn := e.Plain()
 			t.Cleanup(func() { conn.Close() })
@@ -116,7 +109,7 @@ func TestRequestsWaitOutsideTheQueueOfOps(t *testing.T) {
 		expectWaiting(t, e, map[string]int64{"request": 50, "token": 1})
 		// To net/http, a client that has only stopped sending after its request looks like this one.
 		crowd[1].Close()
-		time.Sleep(cpushare.MinClientTimeout)
+		time.Sleep(sched.MinClientTimeout)
 		for _, conn := range crowd[2:] {
 			conn.Close()
 		}
@@ -137,7 +130,7 @@ func TestRequestsWaitOutsideTheQueueOfOps(t *testing.T) {
 func TestStreamWhoseTurnDoesNotComeIsToldToRetry(t *testing.T) {
 	simnet.Bubble(t, func(t *testing.T) {
 		e, _, permit := crowdedEdge(t)
-		permit.TryAcquire()
+		permit.Await(t.Context())
 		defer permit.Release()
 		conn := e.Plain()
 		defer conn.Close()
@@ -156,14 +149,14 @@ func TestFilteringAHistoryNeedsAPermit(t *testing.T) {
 	simnet.Bubble(t, func(t *testing.T) {
 		e, _, permit := crowdedEdge(t)
 		e.Node.Put("one", 0, []byte("k"), []byte(`{"a":1}`))
-		permit.TryAcquire()
+		permit.Await(t.Context())
 		conn := e.Plain()
 		defer conn.Close()
 		fmt.Fprint(conn, "GET /history/one/k?limit=10&filter=a=1 HTTP/1.0\r\n\r\n")
 		for range 2 { // The request is admitted, and then searches.
 			awaitArrival()
-			next := e.Server.CPU().Ops.Permit(rights.User{})
-			go func() { _ = next.Acquire(t.Context(), cpushare.OldestFirst) }()
+			next := e.Server.CPU().Permit(sched.LongRead, sched.User{})
+			go func() { _ = next.Acquire(t.Context()) }()
 			synctest.Wait()
 			permit.Release()
 			permit = next
@@ -187,7 +180,7 @@ func TestRulesNeedAPermit(t *testing.T) {
 	simnet.Bubble(t, func(t *testing.T) {
 		e, _, permit := crowdedEdge(t, func(c *wsedge.Config) { c.Tables = noKeys{} })
 		c := e.Dial()
-		permit.TryAcquire()
+		permit.Await(t.Context())
 		c.Send(`{"op":"sub","subject":"/other/k"}`)
 		awaitArrival()
 		expectWaiting(t, e, map[string]int64{"subscription": 1})

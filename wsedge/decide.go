@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/internal/mono"
+	"github.com/tidewire/tidewire/internal/waitctx"
 	"github.com/tidewire/tidewire/wsedge/auth"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/rights"
@@ -29,12 +30,15 @@ const (
 
 // askDecider asks the Decider about an op of the session.
 func (s *session) askDecider(ctx context.Context, op *rights.Request) (oe *protocol.Error) {
-	switch action := actionOf(op); {
-	case s.srv.cfg.Decider == nil:
-	case action == auth.ActionSub:
+	if s.srv.cfg.Decider == nil {
+		return nil
+	}
+	waitctx.Announce(ctx) // A program's own Decider may wait without its context.
+	switch action := actionOf(op); action {
+	case auth.ActionSub:
 		// op.Text may name only a part of the subject.
 		op.Grant, oe = s.srv.guard.Ask(ctx, op.By, s.Name(), action, op.Subject.String())
-	case action == auth.ActionPub:
+	case auth.ActionPub:
 		op.Grant, oe = s.srv.guard.Ask(ctx, op.By, s.Name(), action, op.Text)
 	}
 	return oe

@@ -10,10 +10,10 @@ import (
 
 	"github.com/tidewire/tidewire/internal/limiter"
 	"github.com/tidewire/tidewire/internal/mono"
+	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/wsedge/delivery"
 	"github.com/tidewire/tidewire/wsedge/door"
 	"github.com/tidewire/tidewire/wsedge/httpapi"
-	"github.com/tidewire/tidewire/wsedge/internal/cpushare"
 	"github.com/tidewire/tidewire/wsedge/limits"
 	"github.com/tidewire/tidewire/wsedge/protocol/native"
 	"github.com/tidewire/tidewire/wsedge/publish"
@@ -54,7 +54,7 @@ func (srv *Server) Parts() Parts {
 	return Parts{srv.api, &srv.askers, srv.crew, srv.delivery, srv.door, srv.limits, &srv.poller, srv.publisher, srv.users}
 }
 
-func (srv *Server) CPU() *cpushare.Share { return srv.cpu }
+func (srv *Server) CPU() *sched.Scheduler { return srv.cpu }
 
 func (srv *Server) AllSessions() []*Session {
 	srv.mu.Lock()

@@ -11,6 +11,7 @@ import (
 type frameSource struct{ s *session }
 
 func (w frameSource) Read(p []byte) (int, error) {
+	w.s.dropPermit()
 	n, err := w.s.Conn.Read(p)
 	if n > 0 {
 		w.s.Received(n)
@@ -29,7 +30,7 @@ func (w frameSource) Frame() {
 func (w frameSource) Control(kind byte, payload []byte) {
 	if kind == wsframe.Ping {
 		w.s.SendFrame(append(wsframe.AppendHead(nil, wsframe.Pong, len(payload)), payload...))
-		w.s.WaitRoom()
+		w.s.awaitRoom()
 	} else {
 		w.s.lastPong.Store(mono.Milliseconds())
 		w.s.Pong(payload)

@@ -88,7 +88,7 @@ func (m *metrics) watch(srv *Server) {
 	for what, count := range srv.waitingFor() {
 		m.all = append(m.all, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "tidewire_clients_waiting", Help: "Connections and requests that wait, by work: handshake, request, token, subscription, webhook.", ConstLabels: prometheus.Labels{"work": what},
-		}, func() float64 { return float64(count.Load()) }))
+		}, func() float64 { return float64(count()) }))
 	}
 	gauge("tidewire_pending_bytes", "Bytes that wait for slow sockets, and of incomplete messages.", srv.limits.Held.Load)
 	gauge("tidewire_replays", "Fetches from Kafka for replays and lists.", func() int64 { return srv.delivery.Stats().Replays })

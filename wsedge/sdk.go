@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/internal/refusals"
+	"github.com/tidewire/tidewire/internal/waitctx"
 	"github.com/tidewire/tidewire/wsedge/auth"
 	"github.com/tidewire/tidewire/wsedge/httpapi"
 	"github.com/tidewire/tidewire/wsedge/internal/outcome"
@@ -57,7 +58,7 @@ func (s *session) opContext(op *protocol.Op) (context.Context, context.CancelFun
 	if op.Timeout > 0 {
 		most = min(most, max(minOpTime, op.Timeout-time.Duration(mono.Now()-s.asked)))
 	}
-	return context.WithTimeout(s.srv.crew.Context, most)
+	return waitctx.WithTimeout(s.srv.crew.Context, most)
 }
 
 // partitions answers how many partitions a topic has.

@@ -2,7 +2,6 @@ package wsedge
 
 import (
 	"bytes"
-	"context"
 	"log"
 	"net"
 	"net/http"
@@ -10,8 +9,9 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/tidewire/tidewire/internal/mono"
+	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/wsedge/door"
-	"github.com/tidewire/tidewire/wsedge/internal/cpushare"
 	"github.com/tidewire/tidewire/wsedge/rights"
 )
 
@@ -36,13 +36,25 @@ func (srv *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	// Phones also come in crowds over HTTP/2, through a proxy's open connections, or to poll. A backend's publish
 	// does not wait for them.
-	if r.Method == http.MethodGet || r.Method == http.MethodHead {
-		addr, _ := srv.cfg.Limits.ClientOf(r)
-		if cpushare.AdmitRequest(r.Context(), rights.UserOf(nil, addr)) != nil {
-			panic(http.ErrAbortHandler) // The client has gone. If the handler returned, net/http would answer 200.
-		}
+	isRead := r.Method == http.MethodGet || r.Method == http.MethodHead
+	if isRead && !srv.admitRequest(r) {
+		panic(http.ErrAbortHandler) // The client has gone. If the handler returned, net/http would answer 200.
 	}
 	srv.api.ServeHTTP(w, r)
+}
+
+// admitRequest waits for a request's turn, and returns false if its client gives up first. Because net/http tells that,
+// requests can go in order of arrival, and a steady overload delays all of them alike.
+func (srv *Server) admitRequest(r *http.Request) bool {
+	addr, _ := srv.cfg.Limits.ClientOf(r)
+	cpu := srv.cpu.Permit(sched.Request, sched.User(rights.UserOf(nil, addr)))
+	defer cpu.Release()
+	cpu.Began = mono.Now()
+	if cpu.Acquire(r.Context()) != nil && time.Duration(mono.Now()-cpu.Began) >= sched.MinClientTimeout {
+		return false
+	}
+	cpu.Await(r.Context())
+	return true
 }
 
 // newHTTPServer serves connections whose first request is not for /ws or /sse.
@@ -55,7 +67,6 @@ func (srv *Server) newHTTPServer() *http.Server {
 	protocols.SetUnencryptedHTTP2(true)
 	return &http.Server{
 		Handler:           http.HandlerFunc(srv.serveHTTP),
-		BaseContext:       func(net.Listener) context.Context { return cpushare.NewContext(context.Background(), srv.cpu) },
 		Protocols:         &protocols,
 		ReadHeaderTimeout: srv.cfg.Limits.HandshakeTimeout,
 		// Without it the server would wait forever for a body that never comes, even after a 404.

@@ -19,12 +19,12 @@ import (
 	"github.com/tidewire/tidewire/internal/limiter"
 	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/internal/refusals"
+	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/wsedge/audit"
 	"github.com/tidewire/tidewire/wsedge/auth"
 	"github.com/tidewire/tidewire/wsedge/delivery"
 	"github.com/tidewire/tidewire/wsedge/door"
 	"github.com/tidewire/tidewire/wsedge/httpapi"
-	"github.com/tidewire/tidewire/wsedge/internal/cpushare"
 	"github.com/tidewire/tidewire/wsedge/internal/removals"
 	"github.com/tidewire/tidewire/wsedge/limits"
 	"github.com/tidewire/tidewire/wsedge/presence"
@@ -164,7 +164,7 @@ type Server struct {
 	guard     *rights.Guard
 	limits    *limits.State
 	crew      *limits.Crew
-	cpu       *cpushare.Share // The contexts of the crew and of HTTP requests carry it to the packages that compute for clients.
+	cpu       *sched.Scheduler
 	poller    socket.Poller
 	schedule  schedule
 
@@ -201,7 +201,6 @@ func New(cfg Config) (*Server, error) {
 	}
 	srv := &Server{
 		cfg:      cfg,
-		cpu:      cpushare.New(),
 		log:      cfg.Logger.With().Str("component", "edge").Logger(),
 		sessions: make(map[*session]bool),
 		left:     make(chan struct{}),
@@ -215,7 +214,10 @@ func New(cfg Config) (*Server, error) {
 		srv.removals = new(removals.Log)
 	}
 	srv.limits, srv.crew = limits.New(&srv.cfg.Limits, srv.log), limits.NewCrew()
-	srv.crew.Context = cpushare.NewContext(srv.crew.Context, srv.cpu)
+	srv.cpu = sched.Of(srv.limits)
+	if verifier, ok := cfg.Auth.(sched.Owner); ok {
+		sched.Set(verifier, srv.cpu)
+	}
 	srv.tracker = refusals.TrackerOf(cfg.Registerer)
 	srv.users = &rights.Users{Limits: srv.limits}
 	srv.guard = &rights.Guard{Auth: cfg.Auth, Anonymous: cfg.Anonymous, Revoked: cfg.Revoked, Decider: srv.cfg.Decider, Tables: cfg.Tables, Log: srv.log}

@@ -24,6 +24,7 @@ type backgroundSub struct {
 // subscribeInBackground carries out a sub that is allowed, and reports its result. Only the reader calls it.
 func (s *session) subscribeInBackground(op rights.Request) {
 	if len(s.backgroundSubs) == maxBackgroundSubs {
+		s.cpu.Release()
 		<-s.backgroundSubs[0].done
 		s.backgroundSubs = slices.Delete(s.backgroundSubs, 0, 1)
 	}
@@ -33,7 +34,10 @@ func (s *session) subscribeInBackground(op rights.Request) {
 	go func() {
 		defer close(done)
 		defer cancel()
-		s.report(&op, s.subscribeUntil(ctx, &op))
+		cpu := s.newPermit()
+		defer cpu.Release()
+		cpu.Await(s.srv.crew.Context)
+		s.report(&op, s.subscribeUntil(ctx, cpu, &op))
 	}()
 }
 
@@ -41,6 +45,7 @@ func (s *session) subscribeInBackground(op rights.Request) {
 func (s *session) awaitBackgroundSubs(op *protocol.Op) {
 	s.backgroundSubs = slices.DeleteFunc(s.backgroundSubs, func(p backgroundSub) bool {
 		if op.Kind == protocol.OpAuth || (op.Kind == protocol.OpSub || op.Kind == protocol.OpUnsub) && op.Text == p.subject {
+			s.cpu.Release()
 			<-p.done
 		}
 		select {

@@ -4,20 +4,23 @@ import (
 	"context"
 	"sync/atomic"
 
+	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/wsedge/auth"
-	"github.com/tidewire/tidewire/wsedge/internal/cpushare"
 )
 
 // This file tells operators how many clients wait, and for what.
 
 // waitingFor returns the gauges of tidewire_clients_waiting, by label.
-func (srv *Server) waitingFor() map[string]*atomic.Int64 {
-	return map[string]*atomic.Int64{
-		"handshake":    srv.cpu.Waiting(cpushare.Handshake),
-		"request":      srv.cpu.Waiting(cpushare.Request),
-		"token":        srv.cpu.Waiting(cpushare.Token),
-		"subscription": srv.cpu.Waiting(cpushare.Subscription),
-		"webhook":      &srv.questions,
+func (srv *Server) waitingFor() map[string]func() int64 {
+	in := func(class sched.Class) func() int64 {
+		return func() int64 { return srv.cpu.Waiting(class) }
+	}
+	return map[string]func() int64{
+		"handshake":    srv.cpu.NewConnections.Load,
+		"request":      in(sched.Request),
+		"token":        in(sched.Token),
+		"subscription": in(sched.Subscription),
+		"webhook":      srv.questions.Load,
 	}
 }
 
@@ -26,7 +29,7 @@ func (srv *Server) waitingFor() map[string]*atomic.Int64 {
 func (srv *Server) Waiting() map[string]int64 {
 	waiting := map[string]int64{"replay": srv.delivery.Stats().Waiting}
 	for what, count := range srv.waitingFor() {
-		waiting[what] = count.Load()
+		waiting[what] = count()
 	}
 	return waiting
 }

@@ -3,7 +3,6 @@
 //
 //	Rate, Rates        limit how often something happens, with a burst
 //	FairSemaphore      limits concurrency; callers wait, and one user gets at most half of the permits
-//	PrioritySemaphore  limits concurrency; callers wait in order of priority
 //	Slots              limits concurrency; callers are refused instead of waiting
 //	Quota              limits an amount for a whole node, and each user's part of it; callers are refused
 //	LogThrottle        limits how often a message is logged

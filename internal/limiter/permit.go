@@ -13,6 +13,15 @@ type Permit struct {
 // steps.
 func (p *Permit) Acquire(ctx context.Context) error {
 	p.Release()
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	select { // A free permit does not count as a wait: see package waitctx.
+	case p.Of <- struct{}{}:
+		p.held = true
+		return nil
+	default:
+	}
 	select {
 	case p.Of <- struct{}{}:
 		p.held = true

@@ -8,6 +8,7 @@ import (
 	"hash/fnv"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/wsedge/filter"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/rights"
@@ -43,7 +44,7 @@ func (svc *Service) Current(ctx context.Context, subject *protocol.Subject, matc
 		// The topic's partitions changed while the queries waited, so a key may be in one that was not queried.
 		return svc.Current(ctx, subject, match)
 	}
-	r := &currentReader{listReader: listReader{svc: svc, who: rights.UserIn(ctx), priority: listPriority(snapshot.Keys)}, topic: subject.Topic, filter: match}
+	r := &currentReader{listReader: svc.newListReader(rights.UserIn(ctx), listPriority(snapshot.Keys)), topic: subject.Topic, filter: match}
 	var err error
 	if snapshot.Tag, snapshot.FormerTag, err = r.etags(ctx, lists); err != nil {
 		return nil, stateError(err)
@@ -61,7 +62,7 @@ func (svc *Service) Current(ctx context.Context, subject *protocol.Subject, matc
 
 // A currentReader reads the records of a protocol.CurrentState and computes its ETag.
 type currentReader struct {
-	listReader
+	*listReader
 	topic  string
 	filter *filter.Filter // nil selects all records
 	frames []byte
@@ -71,17 +72,14 @@ type currentReader struct {
 // settings; it is empty if the settings have changed since.
 func (r *currentReader) etags(ctx context.Context, lists []*bridge.State) (tag, former string, _ error) {
 	undecoded := lists[0].List.Undecoded(ctx)
-	if r.priority == 0 {
-		end, err := r.svc.lists.etags.Acquire(ctx, r.who, nil)
-		if err != nil {
-			return "", "", err
-		}
-		defer end()
+	cpu := r.cpu
+	if !r.isShort() {
+		cpu = r.svc.cpu.Permit(sched.Scan, sched.User(r.who))
 	}
-	if err := r.acquire(ctx); err != nil {
+	if err := cpu.Acquire(ctx); err != nil {
 		return "", "", err
 	}
-	defer r.release()
+	defer cpu.Release()
 	if lists[0].SameSettings {
 		former = r.etag(lists, 0, undecoded)
 	}
@@ -120,6 +118,7 @@ func (r *currentReader) readAll(ctx context.Context, partition int32, list *brid
 		return nil
 	}
 	tp := bridge.TopicPartition{Topic: r.topic, Partition: partition}
+	defer r.release()
 	return r.read(ctx, list, func(batch bridge.Replayed) error {
 		if list.Lacks() {
 			return errReplaced

@@ -15,8 +15,8 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/bridge/port"
-	"github.com/tidewire/tidewire/internal/limiter"
 	"github.com/tidewire/tidewire/internal/mono"
+	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/wsedge/limits"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/rights"
@@ -43,12 +43,17 @@ func listOf(runs, fetched int) *bridge.State {
 	})
 }
 
+func readList(t *testing.T, r *listReader, list *bridge.State) error {
+	defer r.release()
+	return r.read(t.Context(), list, func(bridge.Replayed) error { return nil })
+}
+
 // Short lists complete in order of arrival, with all their partitions, and overtake a long list that arrived
 // earlier.
 func TestShortListsAreReadInOrderOfArrival(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		svc := newRoom(t).svc
-		svc.lists.cpu = limiter.NewPrioritySemaphore[rights.User](1)
+		svc.cpu.SetStrict()
 		var wg sync.WaitGroup
 		var mu sync.Mutex
 		var done []string
@@ -59,8 +64,8 @@ func TestShortListsAreReadInOrderOfArrival(t *testing.T) {
 				for range 2 {
 					partitions.Go(func() {
 						for range 3 {
-							r := listReader{svc: svc, priority: place}
-							_ = r.read(t.Context(), listOf(3, 0), func(bridge.Replayed) error { return nil })
+							r := svc.newListReader(rights.User{}, place)
+							_ = readList(t, r, listOf(3, 0))
 						}
 					})
 				}
@@ -73,11 +78,11 @@ func TestShortListsAreReadInOrderOfArrival(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Millisecond)
 		defer cancel()
-		if svc.lists.cpu.Acquire(ctx, rights.User{}, listPriority(1)) == nil {
+		if svc.permit(rights.User{}, listPriority(1)).Acquire(ctx) == nil {
 			t.Error("a reader has passed the others")
 		}
-		if wg.Wait(); strings.Join(done, ", ") != "1 true, 2 true, 3 true, 4 true, 0 false" || svc.lists.cpu.Available() != 1 {
-			t.Errorf("the lists were complete in the order %v, and %d permits are free", done, svc.lists.cpu.Available())
+		if wg.Wait(); strings.Join(done, ", ") != "1 true, 2 true, 3 true, 4 true, 0 false" || svc.cpu.Held() > 0 {
+			t.Errorf("the lists were complete in the order %v, and %d permits are held", done, svc.cpu.Held())
 		}
 	})
 }
@@ -88,27 +93,11 @@ func TestOnlyFetchesOfAListCount(t *testing.T) {
 		svc := newRoom(t).svc
 		svc.replayPace = limits.NewReplayRate(100_000, mono.Now)
 		for _, fetched := range []int{0, 200_000} {
-			r, begun := listReader{svc: svc}, time.Now()
-			_ = r.read(t.Context(), listOf(11, fetched), func(bridge.Replayed) error { return nil })
+			r, begun := svc.newListReader(rights.User{}, 0), time.Now()
+			_ = readList(t, r, listOf(11, fetched))
 			if took := time.Since(begun) + svc.replayPace.Wait(); took.Round(time.Second) != time.Duration(11*fetched/100_000)*time.Second {
 				t.Errorf("with fetches of %d bytes: %v", fetched, took)
 			}
-		}
-	})
-}
-
-// A reader that is blocked on the disk or on another node loses its CPU permit, so that other lists can
-// proceed.
-func TestStalledListLosesItsPermit(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		svc := newRoom(t).svc
-		svc.lists.cpu = limiter.NewPrioritySemaphore[rights.User](1)
-		stalled, next, begun := listReader{svc: svc}, listReader{svc: svc}, time.Now()
-		_, _ = stalled.acquire(t.Context()), next.acquire(t.Context())
-		synctest.Wait()
-		stalled.release()
-		if next.release(); time.Since(begun) != maxPermitTime || svc.lists.cpu.Available() != 1 {
-			t.Errorf("the next one waited %v, and %d permits are free", time.Since(begun), svc.lists.cpu.Available())
 		}
 	})
 }
@@ -118,19 +107,19 @@ func TestListsWaitForTheVoterWithoutAPermit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const voter = 100 * time.Millisecond
 		svc := newRoom(t).svc
-		svc.lists.cpu = limiter.NewPrioritySemaphore[rights.User](1)
+		svc.cpu.SetStrict()
 		var wg sync.WaitGroup
 		var asked atomic.Int64
 		for range 2 * maxPrefetches {
-			list, r := listOf(1, 0), listReader{svc: svc, priority: listPriority(50)}
+			list, r := listOf(1, 0), svc.newListReader(rights.User{}, listPriority(50))
 			list.Ask = func(context.Context) { asked.Add(1); time.Sleep(voter) }
-			wg.Go(func() { _ = r.read(t.Context(), list, func(bridge.Replayed) error { return nil }) })
+			wg.Go(func() { _ = readList(t, r, list) })
 		}
 		if time.Sleep(voter / 2); asked.Load() != maxPrefetches {
 			t.Errorf("%d lists wait for the voter, want %d", asked.Load(), maxPrefetches)
 		}
-		if wg.Wait(); svc.lists.cpu.Available() != 1 || svc.lists.prefetches.Available() != maxPrefetches {
-			t.Errorf("%d permits and %d permits to prefetch are free", svc.lists.cpu.Available(), svc.lists.prefetches.Available())
+		if wg.Wait(); svc.cpu.Held() > 0 || svc.lists.prefetches.InUse() > 0 {
+			t.Errorf("%d permits and %d permits to prefetch are held", svc.cpu.Held(), svc.lists.prefetches.InUse())
 		}
 	})
 }
@@ -147,8 +136,8 @@ func TestFilteredPageIsScheduledAsALongList(t *testing.T) {
 	r := newPageReader(t.Context(), newRoom(t).svc, slowPager{}, "t", []int32{0}, nil)
 	keys := slices.Repeat([]bridge.ListedKey{{Key: []byte("k")}}, maxShortList*2/3)
 	for i, short := range []bool{true, false} {
-		if _, err := r.read(t.Context(), keys, maxPageBytes); err != nil || (r.lists.priority != 0) != short {
-			t.Errorf("read %d: priority %d, %v", i, r.lists.priority, err)
+		if _, err := r.read(t.Context(), keys, maxPageBytes); err != nil || r.lists.isShort() != short {
+			t.Errorf("read %d: priority %d, %v", i, r.lists.cpu.Began, err)
 		}
 	}
 }
@@ -169,7 +158,7 @@ func (l slowList) Positions() []bridge.Position {
 }
 
 // Many clients request long lists over HTTP. Only a few ETags may be computed at a time, since each keeps its
-// keys in memory. The CPU permit cannot ensure that, because it expires after maxPermitTime.
+// keys in memory.
 func TestConcurrentETagsOfLongListsAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		svc := newRoom(t).svc
@@ -179,7 +168,7 @@ func TestConcurrentETagsOfLongListsAreLimited(t *testing.T) {
 			wg.Go(func() {
 				list := listOf(1, 0)
 				list.List = slowList{list.List, &now, &most}
-				r := &currentReader{listReader: listReader{svc: svc, priority: listPriority(maxShortList + 1)}}
+				r := &currentReader{listReader: svc.newListReader(rights.User{}, listPriority(maxShortList+1))}
 				if _, _, err := r.etags(t.Context(), []*bridge.State{list}); err != nil {
 					t.Error(err)
 				}
@@ -195,10 +184,10 @@ func TestConcurrentETagsOfLongListsAreLimited(t *testing.T) {
 func TestFloodOfListsLetsOthersPass(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		svc := newRoom(t).svc
-		svc.lists.cpu = limiter.NewPrioritySemaphore[rights.User](1)
+		svc.cpu.SetStrict()
 		read := func(user string) {
-			r := listReader{svc: svc, who: rights.User{Name: user}, priority: listPriority(50)}
-			if err := r.read(t.Context(), listOf(1, 0), func(bridge.Replayed) error { return nil }); err != nil {
+			r := svc.newListReader(rights.User{Name: user}, listPriority(50))
+			if err := readList(t, r, listOf(1, 0)); err != nil {
 				t.Error(err)
 			}
 		}
@@ -211,8 +200,8 @@ func TestFloodOfListsLetsOthersPass(t *testing.T) {
 		if read("anna"); time.Since(begun) > 5*time.Millisecond {
 			t.Errorf("anna's list took %v", time.Since(begun))
 		}
-		if wg.Wait(); svc.lists.cpu.Available() != 1 || svc.lists.cpu.WaitingUsers() > 0 {
-			t.Errorf("%d permits are free, and %d users wait", svc.lists.cpu.Available(), svc.lists.cpu.WaitingUsers())
+		if wg.Wait(); svc.cpu.Held() > 0 || svc.cpu.Waiting(sched.ShortRead) > 0 {
+			t.Errorf("%d permits are held, and %d wait", svc.cpu.Held(), svc.cpu.Waiting(sched.ShortRead))
 		}
 	})
 }

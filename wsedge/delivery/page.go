@@ -9,6 +9,7 @@ import (
 	"strconv"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/internal/waitctx"
 	"github.com/tidewire/tidewire/wsedge/filter"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/rights"
@@ -128,6 +129,7 @@ func (svc *Service) buildPage(ctx context.Context, subject *protocol.Subject, ma
 	if !ok {
 		return nil, protocol.BadRequest("this node has no pages: leave out limit and order")
 	}
+	waitctx.Announce(ctx) // A page has permits of its own.
 	partitions := protocol.PartitionsOf(subject, view)
 	// This empty query waits until the index is ready. It comes before the permit, so that the wait does not
 	// block the pages of other topics. It names the last partition because that may be new and not indexed yet.
@@ -170,7 +172,7 @@ func (svc *Service) buildPage(ctx context.Context, subject *protocol.Subject, ma
 	if b.Next == "" && which.After == nil && which.Before == nil {
 		b.Total, b.Counted = len(b.rows), true
 	}
-	b.cheap = b.lists.priority != 0 && !b.fetched
+	b.cheap = b.lists.isShort() && !b.fetched
 	// The copy lets the builder be garbage-collected.
 	found := b.page
 	return &found, nil

@@ -10,7 +10,7 @@ import (
 // A pagePermit allows one page to be built, which bounds the memory of all pages. Pages that fetch from Kafka
 // use a separate semaphore, so that a slow broker does not block the pages that can be read locally.
 type pagePermit struct {
-	lists   *listScheduler
+	lists   *listLimits
 	who     rights.User
 	fetches bool   // whether the page is known to need Kafka
 	release func() // releases the permit; it must be called after a successful acquire

@@ -25,7 +25,7 @@ type pageReader struct {
 }
 
 func newPageReader(ctx context.Context, svc *Service, pager Pager, topic string, partitions []int32, match *filter.Filter) pageReader {
-	return pageReader{lists: &listReader{svc: svc, who: rights.UserIn(ctx), priority: listPriority(0)}, pager: pager, topic: topic, numbers: partitions, filter: match, batchKeys: maxPageKeys}
+	return pageReader{lists: svc.newListReader(rights.UserIn(ctx), listPriority(0)), pager: pager, topic: topic, numbers: partitions, filter: match, batchKeys: maxPageKeys}
 }
 
 var (
@@ -40,7 +40,7 @@ func (r *pageReader) read(ctx context.Context, keys []bridge.ListedKey, most int
 		rows := make([]pageRow, min(len(keys), r.batchKeys))
 		if r.readKeys+len(rows) > maxShortList || r.readBytes > maxPageBytes {
 			// A page that reads this much is scheduled as a long list, so that short lists overtake it.
-			r.lists.priority = 0
+			setPriority(r.lists.cpu, 0)
 		}
 		byPart := make(map[int][]*pageRow)
 		for i := range rows {
@@ -105,6 +105,7 @@ func (r *pageReader) fill(ctx context.Context, tp bridge.TopicPartition, rows []
 			}
 			return nil
 		})
+		r.lists.release()
 		if err != nil || read >= state.Len() {
 			return err
 		}

@@ -66,13 +66,13 @@ func (svc *Service) openPage(ctx context.Context, op *protocol.Op, view bridge.T
 
 // nextList returns what the replay must send next: the rest of the first page, or else the result of the query
 // q.
-func (r *replay) nextList(q bridge.StateQuery) (*bridge.State, error) {
+func (r *replay) nextList(ctx context.Context, q bridge.StateQuery) (*bridge.State, error) {
 	page := r.page
 	if page == nil || !page.head.After(r.at) {
 		r.page = nil
-		return r.s.svc.Backend.State(r.ctx, q)
+		return r.s.svc.Backend.State(ctx, q)
 	}
-	current, err := r.s.svc.Backend.(Pager).StateOfKeys(r.ctx, r.tp, page.keys)
+	current, err := r.s.svc.Backend.(Pager).StateOfKeys(ctx, r.tp, page.keys)
 	if err != nil {
 		return nil, err
 	}

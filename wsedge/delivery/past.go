@@ -6,9 +6,10 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cache"
-	"github.com/tidewire/tidewire/wsedge/internal/cpushare"
+	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/wsedge/internal/history"
 	"github.com/tidewire/tidewire/wsedge/protocol"
+	"github.com/tidewire/tidewire/wsedge/rights"
 )
 
 const (
@@ -34,7 +35,8 @@ func (svc *Service) Past(ctx context.Context, op *protocol.Op) (m protocol.Past,
 	if op.Reverse {
 		n = min(op.History, maxPastRecords)
 	}
-	cpu := cpushare.Begin(ctx, cpushare.Subscription)
+	cpu := svc.cpu.Permit(sched.Subscription, sched.User(rights.UserIn(ctx)))
+	cpu.Await(ctx)
 	parts := history.Newest(cpu, &op.Subject, nil, n, logs)
 	cpu.Release()
 	for _, part := range parts {

@@ -10,11 +10,11 @@ import (
 // and the client for each would cost more than reading them.
 //
 // The group splits when it gives up its permit, which happens before a replay waits for Kafka, for the client
-// or for a retry, and after maxPermitTime. Each remaining replay then gets its own goroutine, so that a slow
+// or for a retry, and after sched.MaxHold. Each remaining replay then gets its own goroutine, so that a slow
 // partition does not delay the others.
 type replayGroup struct {
 	s       *Subscriber
-	lists   listReader // shared by the replays that run in the group
+	lists   *listReader // shared by the replays that run in the group
 	isSplit atomic.Bool
 
 	mu   sync.Mutex
@@ -27,7 +27,9 @@ func (s *Subscriber) startReplayGroup(replays []*replay) {
 		return
 	}
 	g := &replayGroup{s: s, rest: replays}
-	g.lists = listReader{svc: s.svc, who: s.User, priority: replays[0].lists.priority, group: g}
+	g.lists = s.svc.newListReader(s.User, replays[0].lists.cpu.Began)
+	g.lists.onWait = g.split
+	g.lists.cpu.OnExpiry(g.split)
 	if !s.svc.Crew.TryGo(g.run) {
 		g.split()
 	}
@@ -37,7 +39,7 @@ func (g *replayGroup) run() {
 	growStack()
 	defer g.lists.release()
 	for r := g.next(); r != nil; r = g.next() {
-		r.lists = &g.lists
+		r.lists, r.group = g.lists, g
 		r.run(nil)
 	}
 }
@@ -56,9 +58,8 @@ func (g *replayGroup) next() (r *replay) {
 func (g *replayGroup) isIntact() bool { return g != nil && !g.isSplit.Load() }
 
 // split schedules a flush of what has been read so far, and starts each remaining replay in its own goroutine.
-// g may be nil.
 func (g *replayGroup) split() {
-	if g == nil || g.isSplit.Swap(true) {
+	if g.isSplit.Swap(true) {
 		return
 	}
 	g.s.Enqueue()

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 )
 
@@ -43,13 +44,13 @@ func TestReplayGroup(t *testing.T) {
 	for _, test := range []struct {
 		waitsFor string
 		early    time.Duration // the time by which the client has the other partitions
-	}{{"nothing", maxPermitTime - 1}, {"Kafka", maxPermitTime - 1}, {"another attempt", maxPermitTime - 1}, {"its disk", 2*maxPermitTime - 1}} {
+	}{{"nothing", sched.MaxHold - 1}, {"Kafka", sched.MaxHold - 1}, {"another attempt", sched.MaxHold - 1}, {"its disk", 2*sched.MaxHold - 1}} {
 		synctest.Test(t, func(t *testing.T) {
 			r := newRoom(t)
 			for p := range int32(12) {
 				r.svc.Cache.Log("t", p).Reset(bridge.Position{Epoch: 1, Seqno: 1})
 			}
-			free, failed := r.svc.lists.cpu.Available(), false
+			failed := false
 			r.svc.Backend = twelvePartitions{read: func(ctx context.Context, partition int32, beforeFetch func(context.Context) error) (err error) {
 				switch time.Sleep(time.Microsecond); {
 				case partition != slow || test.waitsFor == "nothing":
@@ -87,8 +88,8 @@ func TestReplayGroup(t *testing.T) {
 			mu.Unlock()
 			time.Sleep(5 * time.Second)
 			synctest.Wait()
-			if records != 12 || !live || r.svc.lists.cpu.Available() != free || r.svc.replaying.Load() != 0 {
-				t.Errorf("after waiting for %s: %d records, live %v, %d of %d permits free, %d replays", test.waitsFor, records, live, r.svc.lists.cpu.Available(), free, r.svc.replaying.Load())
+			if records != 12 || !live || r.svc.cpu.Held() > 0 || r.svc.replaying.Load() != 0 {
+				t.Errorf("after waiting for %s: %d records, live %v, %d permits held, %d replays", test.waitsFor, records, live, r.svc.cpu.Held(), r.svc.replaying.Load())
 			}
 		})
 	}

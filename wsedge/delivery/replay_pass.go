@@ -4,11 +4,10 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync"
-	"time"
 
 	"github.com/tidewire/tidewire/bridge"
-	"github.com/tidewire/tidewire/wsedge/internal/cpushare"
+	"github.com/tidewire/tidewire/internal/mono"
+	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/wsedge/limits"
 )
 
@@ -17,13 +16,14 @@ import (
 // nobody waits for. It ends when no reader waits ahead of it. A reader that it has passed takes the next pass.
 //
 // A partition has several passes at once, so that no reader waits much longer than its own records would take:
-//   - Replays of very different lengths have separate passes, so short ones overtake long ones.
+//   - Replays of very different lengths have separate passes, so short ones overtake long ones. A history with a
+//     limit counts as long as it expects to be.
 //   - Slow readers have separate passes. Each needs just one fetch before it pauses again, and would otherwise wait for
 //     a whole pass of the others each time.
 //
 // A permit covers one fetch, so the passes of all partitions take turns.
 //
-// A pass itself goes through a batch for the readers that have few records in it. If it woke hundreds of goroutines for that,
+// A pass itself goes through a batch for its readers. If it woke hundreds of goroutines for that,
 // Raft and live records would queue behind them in Go's scheduler.
 type pass struct {
 	// Set once.
@@ -40,9 +40,8 @@ type pass struct {
 
 	// Owned by run.
 	pace    *limits.ReplayReader
-	permits []func()         // these release the permits of the current fetch
-	cpu     *cpushare.Permit // see sharedReads.cpu
-	isLong  bool             // whether it had more than maxShortReplay records left at the last fetch
+	permits []func() // these release the permits of the current fetch
+	cpu     *sched.Permit
 }
 
 const (
@@ -52,15 +51,23 @@ const (
 	maxShortReplay = 4096
 	// After more than maxFetches at one position a pass is stuck, as in tiered storage that does not answer in time.
 	maxFetches = 2
-	// maxPassPermitTime is when a pass loses its CPU permit. The Backend fetches and decodes in one call, so the permit covers
-	// the wait for Kafka too, and a distant broker must not keep the other passes waiting for long.
-	maxPassPermitTime = 10 * time.Millisecond
+	// maxCostlyReaders is for how many readers with more than fewRecords a pass goes through one batch. The others pause,
+	// and do that with permits of their own, so that they use more cores and delay no other reader.
+	maxCostlyReaders = 16
 )
 
 var errNobodyWaits = errors.New("no reader waits for the next records")
 
 // recordsLeft returns about how many records there are from an offset to the cache, and at least 1.
 func (q *readQueue) recordsLeft(from bridge.Offset) bridge.Offset { return max(1, q.end-from) }
+
+// needs returns about how many records a group has yet to go through.
+func (q *readQueue) needs(g *readerGroup) bridge.Offset { return min(g.needs, q.recordsLeft(g.offset)) }
+
+// isWorthWaiting reports whether a group should wait while a pass goes through so many records of no use to it.
+func (q *readQueue) isWorthWaiting(g *readerGroup, records bridge.Offset) bool {
+	return records/maxDetour <= q.needs(g)
+}
 
 // willReach reports whether the group is at the pass or ahead of it, and one of those that the pass is for.
 func (p *pass) willReach(g *readerGroup) bool {
@@ -76,9 +83,9 @@ func (p *pass) isAwaitedBy(g *readerGroup) bool {
 	}
 	if p.at.After(g.at) {
 		// The group does not wait for passes that were far shorter, because those could follow each other without end.
-		return g.isSlow == p.isSlow && q.recordsLeft(g.offset)/2 <= q.recordsLeft(p.first)
+		return g.isSlow == p.isSlow && q.recordsLeft(g.offset)/2 <= q.recordsLeft(p.first) && q.isWorthWaiting(g, q.recordsLeft(p.offset))
 	}
-	return p.at == g.at || p.willReach(g)
+	return p.at == g.at || p.willReach(g) && q.isWorthWaiting(g, g.offset-p.offset)
 }
 
 func (q *readQueue) hasPassFor(g *readerGroup) bool {
@@ -107,7 +114,7 @@ func (q *readQueue) startPasses() {
 }
 
 func (q *readQueue) startPass(g *readerGroup) {
-	p := &pass{queue: q, isSlow: g.isSlow, first: g.offset, at: g.at, offset: g.offset, cpu: q.reads.cpu.Permit(g.who)}
+	p := &pass{queue: q, isSlow: g.isSlow, first: g.offset, at: g.at, offset: g.offset, cpu: q.reads.svc.permit(g.who, 0)}
 	if q.reads.svc.Crew.TryGo(p.run) {
 		q.passes = append(q.passes, p)
 	} else {
@@ -180,13 +187,15 @@ func (p *pass) beforeFetch(ctx context.Context) error {
 	g := q.groups[groupKey{p.at, p.isSlow}]
 	p.isFetching = g != nil
 	p.fetches++
-	p.isLong = q.recordsLeft(p.offset) > maxShortReplay
+	isLong := g != nil && q.needs(g) > maxShortReplay
 	q.startPasses()
 	reads.mu.Unlock()
 	if g == nil {
 		return errNobodyWaits
 	}
-	if p.isLong {
+	p.cpu.Class = sched.ShortRead
+	if isLong {
+		p.cpu.Class = sched.LongRead
 		release, err := reads.longFetches.Acquire(ctx, g.who, svc.replayWaits)
 		if err != nil {
 			return err
@@ -198,22 +207,10 @@ func (p *pass) beforeFetch(ctx context.Context) error {
 		return err
 	}
 	p.permits = append(p.permits, release)
-	if err := p.pace.Before(ctx); err != nil {
-		return err
-	}
-	return p.acquireCPU(ctx)
-}
-
-// acquireCPU waits for a CPU permit, unless the pass has one or is short.
-func (p *pass) acquireCPU(ctx context.Context) error {
-	if !p.isLong {
-		return nil
-	}
-	return p.cpu.Acquire(ctx, cpushare.OldestFirst)
+	return p.pace.Before(ctx)
 }
 
 func (p *pass) endFetch() {
-	p.cpu.Release()
 	p.pace.End()
 	for _, release := range p.permits {
 		release()
@@ -221,8 +218,7 @@ func (p *pass) endFetch() {
 	p.permits = p.permits[:0]
 }
 
-// emit serves the readers of a batch, and waits until they have gone through it or paused. Otherwise the fastest reader
-// would drive the pass on, and leave the others behind.
+// emit hands a batch to its readers.
 func (p *pass) emit(fetched bridge.Replayed) error {
 	q := p.queue
 	p.pace.Read(replayedBytes(fetched))
@@ -232,6 +228,9 @@ func (p *pass) emit(fetched bridge.Replayed) error {
 	if !fetched.At.After(p.at) {
 		return nil
 	}
+	p.cpu.Began = mono.Now()
+	p.cpu.Yield()
+	defer p.cpu.Release()
 	batch := newSharedBatch(p.at, fetched)
 	q.reads.mu.Lock()
 	p.at, p.offset, p.isFetching = batch.At, max(p.offset, batch.offsetAfter(batch.At)), false
@@ -242,18 +241,30 @@ func (p *pass) emit(fetched bridge.Replayed) error {
 	readers := q.takeReaders(batch)
 	q.cancelNeedlessFetches()
 	q.reads.mu.Unlock()
-	var woken sync.WaitGroup
-	for _, r := range readers {
-		_ = p.acquireCPU(q.reads.svc.Crew.Context) // Even if the node is stopping, each reader needs its handout.
-		q.endServing(r, r.serve(batch, &woken))
-	}
-	p.cpu.Release()
-	woken.Wait()
+	p.serve(batch, readers)
 	// One fetch may give several batches. The Backend must not wait with the rest for records that are yet to be committed.
 	if _, isCached := q.log.Seek(batch.At); isCached {
 		return errNobodyWaits
 	}
 	return nil
+}
+
+func (p *pass) serve(batch *sharedBatch, readers []*sharedReader) {
+	costly := 0
+	for _, r := range readers {
+		p.cpu.Yield()
+		part := batch.partFor(r.subject, r.at)
+		isCostly := len(part.Records) > fewRecords
+		if isCostly {
+			costly++
+		}
+		if isCostly && costly > maxCostlyReaders {
+			r.pause(batch, r.at)
+			p.queue.endServing(r, nil)
+		} else {
+			p.queue.endServing(r, r.take(batch, part))
+		}
+	}
 }
 
 // fail gives an error to the readers for which the pass was fetching. Those ahead of it may well be able to read theirs,

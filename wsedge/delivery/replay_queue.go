@@ -1,7 +1,6 @@
 package delivery
 
 import (
-	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -9,7 +8,6 @@ import (
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cache"
 	"github.com/tidewire/tidewire/internal/limiter"
-	"github.com/tidewire/tidewire/wsedge/internal/cpushare"
 	"github.com/tidewire/tidewire/wsedge/rights"
 )
 
@@ -24,8 +22,6 @@ type sharedReads struct {
 	// before it at the rate limit.
 	longFetches *limiter.FairSemaphore[rights.User]
 	keptBatches *limiter.FairSemaphore[rights.User] // see keptBatch
-	// cpu has permits for half of the cores, for long passes. The other half is left to Raft and live records.
-	cpu *cpushare.Pool
 
 	mu          sync.Mutex
 	queues      map[queueKey]*readQueue
@@ -55,7 +51,8 @@ type queueKey struct {
 
 // A readQueue is the shared state of one partition. sharedReads.mu guards it.
 //
-// Invariant: each group has a pass that it waits for (see pass.isAwaitedBy), or a pass will soon call startPasses.
+// No group is forgotten, because a queue with groups always has a pass: enqueue starts one unless the group can wait for
+// another (pass.isAwaitedBy). Each pass repeats that check for all groups before each fetch and at its end.
 type readQueue struct {
 	queueKey
 	reads  *sharedReads
@@ -70,6 +67,7 @@ type readQueue struct {
 type readerGroup struct {
 	groupKey
 	offset  bridge.Offset // where to fetch them
+	needs   bridge.Offset // the least sharedReader.needs of its readers
 	who     rights.User   // whose permit the fetch takes
 	readers map[*sharedReader]struct{}
 }
@@ -79,20 +77,11 @@ type groupKey struct {
 	isSlow bool
 }
 
-// A handout ends a reader's wait, with a batch or an error. With a batch, the reader must call readers.Done. With neither,
-// it looks for its next batch again.
-type handout struct {
-	batch   *sharedBatch
-	readers *sync.WaitGroup
-	err     error
-}
-
 func newSharedReads(svc *Service) *sharedReads {
 	return &sharedReads{
 		svc: svc, queues: make(map[queueKey]*readQueue),
 		longFetches: limiter.NewFairSemaphore[rights.User](max(1, svc.Limits.Replays/2)),
 		keptBatches: limiter.NewFairSemaphore[rights.User](svc.Limits.Replays),
-		cpu:         cpushare.NewPool(max(1, runtime.GOMAXPROCS(0)/2), maxPassPermitTime),
 	}
 }
 
@@ -103,7 +92,7 @@ func (s *sharedReads) recentFor(r *sharedReader) *sharedBatch {
 	return s.queues[queueKey{r.log, r.epoch}].recentAfter(r.at)
 }
 
-// recentOrEnqueue is like recentFor. But if it returns nil, the reader has been queued, and will get one handout.
+// recentOrEnqueue is like recentFor. But if it returns nil, the reader has been queued, and will get one answer.
 func (s *sharedReads) recentOrEnqueue(r *sharedReader) *sharedBatch {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -123,29 +112,33 @@ func (s *sharedReads) recentOrEnqueue(r *sharedReader) *sharedBatch {
 
 func (q *readQueue) enqueue(r *sharedReader) {
 	q.end = max(q.end, r.end)
-	place := groupKey{r.at, r.isSlow}
+	place := r.place()
 	g := q.groups[place]
 	if g == nil {
-		g = &readerGroup{groupKey: place, who: r.who, readers: make(map[*sharedReader]struct{})}
+		g = &readerGroup{groupKey: place, needs: r.needs, who: r.who, readers: make(map[*sharedReader]struct{})}
 		q.groups[place] = g
 	}
-	g.offset = max(g.offset, r.offset)
+	g.offset, g.needs = max(g.offset, r.offset), min(g.needs, r.needs)
+	r.wait = waitQueued
 	g.readers[r] = struct{}{}
 	if !q.hasPassFor(g) {
 		q.startPass(g)
 	}
 }
 
-// dequeue ends a reader's wait. It returns false if the reader has its handout already, or is about to get it.
+// dequeue ends a reader's wait. It returns false if the reader has its answer already, or is about to get it.
 func (s *sharedReads) dequeue(r *sharedReader) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if r.isServed || len(r.got) > 0 {
-		r.isLeaving = r.isServed
+	if r.wait == waitServed {
+		r.wait = waitLeaving
+	}
+	if r.wait != waitQueued {
 		return false
 	}
+	r.wait = waitNone
 	q := s.queues[queueKey{r.log, r.epoch}]
-	g := q.groups[groupKey{r.at, r.isSlow}]
+	g := q.groups[r.place()]
 	delete(g.readers, r)
 	if len(g.readers) == 0 {
 		delete(q.groups, g.groupKey)
@@ -170,7 +163,8 @@ func (q *readQueue) recentAfter(at bridge.Position) *sharedBatch {
 // fail ends the wait of a group's readers with an error.
 func (q *readQueue) fail(g *readerGroup, err error) {
 	for r := range g.readers {
-		r.got <- handout{err: err}
+		r.wait = waitNone
+		r.got <- err
 	}
 	delete(q.groups, g.groupKey)
 }
@@ -182,7 +176,7 @@ func (q *readQueue) takeReaders(batch *sharedBatch) (readers []*sharedReader) {
 			continue
 		}
 		for r := range g.readers {
-			r.isServed = true
+			r.wait = waitServed
 			readers = append(readers, r)
 		}
 		delete(q.groups, key)
@@ -190,17 +184,17 @@ func (q *readQueue) takeReaders(batch *sharedBatch) (readers []*sharedReader) {
 	return readers
 }
 
-// endServing gives a reader its handout. If that is empty and the reader has to wait for another fetch, it is queued again
-// instead, and its goroutine sleeps on.
-func (q *readQueue) endServing(r *sharedReader, h handout) {
+// endServing answers a reader. If that would only wait for the next fetch, it is queued again instead, and its goroutine
+// sleeps on.
+func (q *readQueue) endServing(r *sharedReader, err error) {
 	q.reads.mu.Lock()
 	defer q.reads.mu.Unlock()
-	if h.batch == nil && h.err == nil && !r.isLeaving && q.recentAfter(r.at) == nil {
+	if err == nil && r.wait == waitServed && r.pace != pacePaused && q.recentAfter(r.at) == nil {
 		q.enqueue(r)
-	} else {
-		r.got <- h
+		return
 	}
-	r.isServed, r.isLeaving = false, false
+	r.wait = waitNone
+	r.got <- err
 }
 
 // addRecent keeps a new batch, and evicts the oldest ones of all partitions to make room.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cache"
+	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/rights"
 )
@@ -17,11 +18,11 @@ import (
 // the batch that continues its position, from those that were fetched recently or else from a pass (replay_pass.go).
 // Which batch it gets affects only the cost. What its client gets follows from the reader's own position and subject.
 //
-// A pass waits until its readers have gone through a batch, so a reader must wait for nothing while it has one. If its
-// client or the CPU is busy, it pauses: it gives the batch back, and later continues from its position. So that this
-// needs no second fetch, a limited number of paused readers keep their batch.
+// A pass goes through its batch for each waiting reader, so a reader must wait for nothing while it takes records. If its
+// client or the CPU is busy, it pauses, and later continues from its position. So that this needs no second fetch, a
+// limited number of paused readers keep their batch.
 //
-// A sharedReader belongs to one goroutine, which must call close. While that waits in a queue, a pass may call serve.
+// A sharedReader belongs to one goroutine, which must call close. While that waits in a queue, a pass may call take and pause.
 type sharedReader struct {
 	// Set once.
 	reads   *sharedReads
@@ -29,24 +30,41 @@ type sharedReader struct {
 	log     *cache.Log
 	tp      bridge.TopicPartition
 	subject *protocol.Subject
-	got     chan handout // what a pass has for the waiting reader; one slot
+	got     chan error // ends a wait in the queue, with nil if the reader must look for its next batch; one slot
+	cpu     *sched.Permit
 
 	epoch  bridge.Epoch    // see headEpoch
 	at     bridge.Position // the reader has everything up to here
 	offset bridge.Offset   // no record after at has a lower offset
 	end    bridge.Offset   // where the cache began at the last seek
-	// isPaused is set from a pause until the reader has finished that batch, and isSlow until it has finished one without
-	// a pause.
-	isPaused, isSlow bool
-	handedBy         *sync.WaitGroup // the pass that waits for this reader, or nil
-	cpu              listReader
-	kept             keptBatch
-	emit             func(bridge.Replayed) (bridge.Position, error) // that of the current call of read
+	needs  bridge.Offset   // about how many more records it will go through, if it may stop before end
+	pace   readerPace
+	kept   keptBatch
+	emit   func(bridge.Replayed) (bridge.Position, error) // that of the current call of read
 
-	// Guarded by sharedReads.mu.
-	isServed  bool // a pass has taken the reader from its queue, and is yet to give it a handout or to queue it again
-	isLeaving bool // its context has ended meanwhile
+	wait readerWait // guarded by sharedReads.mu
 }
+
+// A readerPace says whether a reader keeps up with the fetches.
+type readerPace uint8
+
+const (
+	paceFast   readerPace = iota // It has finished its last batch without a pause.
+	pacePaused                   // It has paused in its current batch.
+	paceSlow                     // It has finished its last batch after a pause.
+)
+
+// A readerWait says where a reader is in its wait for a pass.
+type readerWait uint8
+
+const (
+	waitNone    readerWait = iota // It does not wait, or got has its answer.
+	waitQueued                    // It is in a readerGroup.
+	waitServed                    // A pass has taken it from there, and will answer it or queue it again.
+	waitLeaving                   // Its context has ended while it was served, so the pass must answer it.
+)
+
+func (r *sharedReader) place() groupKey { return groupKey{r.at, r.pace != paceFast} }
 
 var (
 	errPaused   = errors.New("the reader cannot take more records now")
@@ -59,9 +77,9 @@ func headEpoch(log *cache.Log) bridge.Epoch { return log.Bounds().Head.Epoch }
 
 func (svc *Service) newSharedReader(who rights.User, log *cache.Log, subject *protocol.Subject) *sharedReader {
 	return &sharedReader{
-		reads: svc.reads, who: who, log: log, subject: subject, got: make(chan handout, 1),
+		reads: svc.reads, who: who, log: log, subject: subject, got: make(chan error, 1),
 		tp:  bridge.TopicPartition{Topic: log.Topic(), Partition: log.Partition()},
-		cpu: listReader{svc: svc, who: who},
+		cpu: svc.permit(who, 0), needs: math.MaxInt32,
 	}
 }
 
@@ -79,7 +97,13 @@ func (r *sharedReader) seek(at bridge.Position, how *bridge.Resolution, epoch br
 		// No record has come since the cluster's first start, so nothing says how many there are before it.
 		r.end = r.offset + math.MaxInt32
 	}
-	r.cpu.priority = listPriority(int(min(r.end-r.offset, math.MaxInt32)))
+	r.expect(r.needs)
+}
+
+// expect tells the reader that it will probably stop after so many more records. Only the order of work depends on that.
+func (r *sharedReader) expect(records bridge.Offset) {
+	r.needs = records
+	setPriority(r.cpu, listPriority(int(min(r.end-r.offset, records))))
 }
 
 // cacheStart returns about the offset at which the cache begins. Only the order of replays depends on it.
@@ -101,31 +125,20 @@ func (r *sharedReader) close() { r.kept.release() }
 // position up to which it has taken them, and the next call of read then continues there. Another goroutine may call emit
 // while read waits.
 func (r *sharedReader) read(ctx context.Context, emit func(bridge.Replayed) (bridge.Position, error)) error {
-	defer r.giveBack()
-	defer r.cpu.release()
+	defer r.cpu.Release()
 	r.emit = emit
-	hadTurn := false // A reader that has queued for the CPU does not queue again before it has made progress.
 	for {
 		batch, err := r.next(ctx)
-		if err != nil {
-			return unlessStop(err)
-		}
-		if batch == nil {
-			continue
-		}
-		part := batch.partFor(r.subject, r.at)
-		if len(part.Records) > fewRecords && !hadTurn && r.cpu.acquire(noWait) != nil {
-			r.pause(batch, r.at)
-			r.giveBack()
-			if err := r.cpu.acquire(ctx); err != nil {
-				return err
+		if batch != nil {
+			part := batch.partFor(r.subject, r.at)
+			if len(part.Records) <= fewRecords || r.cpu.TryAcquire() {
+				err = r.take(batch, part)
+				r.cpu.Release()
+			} else {
+				r.pause(batch, r.at)
+				err = r.cpu.Acquire(ctx)
 			}
-			hadTurn = true
-			continue
 		}
-		err = r.take(batch, part)
-		r.cpu.release()
-		hadTurn = false
 		if err != nil {
 			return unlessStop(err)
 		}
@@ -151,17 +164,6 @@ func (r *sharedReader) take(batch *sharedBatch, part bridge.Replayed) error {
 	return err
 }
 
-// serve goes through a batch for a waiting reader. If the reader has many records in it, serve leaves that to the reader's
-// own goroutine, and adds that to woken.
-func (r *sharedReader) serve(batch *sharedBatch, woken *sync.WaitGroup) handout {
-	part := batch.partFor(r.subject, r.at)
-	if len(part.Records) > fewRecords {
-		woken.Add(1)
-		return handout{batch: batch, readers: woken}
-	}
-	return handout{err: r.take(batch, part)}
-}
-
 // noWait has ended, so a semaphore grants a permit for it only if one is free.
 var noWait = func() context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
@@ -182,42 +184,30 @@ func (r *sharedReader) next(ctx context.Context) (*sharedBatch, error) {
 	if batch != nil && batch.continues(r.at) {
 		return batch, nil
 	}
-	if r.isPaused {
+	if r.pace == pacePaused {
 		batch = r.reads.recentFor(r)
 		if batch != nil {
 			return batch, nil
 		}
 		// The reader has lost its batch. Unless it may keep the next one, it could fetch the same records after each pause.
-		r.cpu.release()
+		r.cpu.Release()
 		if err := r.kept.acquire(ctx, r.reads, r.who); err != nil {
 			return nil, err
 		}
 	}
 	batch = r.reads.recentOrEnqueue(r)
-	// The pass goes on only now, when it can see that this reader wants more.
-	r.giveBack()
 	if batch != nil {
 		return batch, nil
 	}
-	r.cpu.release()
-	var got handout
+	r.cpu.Release()
 	select {
-	case got = <-r.got:
+	case err := <-r.got:
+		return nil, err
 	case <-ctx.Done():
 		if r.reads.dequeue(r) {
 			return nil, ctx.Err()
 		}
-		got = <-r.got
-	}
-	r.handedBy = got.readers
-	return got.batch, got.err
-}
-
-// giveBack lets the pass go on that has handed the reader its batch.
-func (r *sharedReader) giveBack() {
-	if r.handedBy != nil {
-		r.handedBy.Done()
-		r.handedBy = nil
+		return nil, <-r.got
 	}
 }
 
@@ -226,16 +216,21 @@ func (r *sharedReader) advance(batch *sharedBatch, to bridge.Position) {
 	if to.After(r.at) {
 		r.at, r.offset = to, max(r.offset, batch.offsetAfter(to))
 	}
-	if !batch.continues(r.at) {
-		r.isSlow, r.isPaused = r.isPaused, false
-		r.kept.release()
+	if batch.continues(r.at) {
+		return
+	}
+	r.kept.release()
+	if r.pace == pacePaused {
+		r.pace = paceSlow
+	} else {
+		r.pace = paceFast
 	}
 }
 
 func (r *sharedReader) pause(batch *sharedBatch, at bridge.Position) {
-	r.isPaused, r.isSlow = true, true
+	r.pace = pacePaused
 	r.advance(batch, at)
-	if r.isPaused && r.kept.acquire(noWait, r.reads, r.who) == nil {
+	if r.pace == pacePaused && r.kept.acquire(noWait, r.reads, r.who) == nil {
 		r.kept.set(batch)
 	}
 }

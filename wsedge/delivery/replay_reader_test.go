@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/bridge"
-	"github.com/tidewire/tidewire/wsedge/internal/cpushare"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/rights"
 )
@@ -153,7 +152,7 @@ func TestReaderLeavesWhileItIsServed(t *testing.T) {
 func TestLongPassesShareTheCPU(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newEndlessRoom(t)
-		r.svc.reads.cpu = cpushare.NewPool(1, time.Hour)
+		r.svc.cpu.SetStrict()
 		var readers sync.WaitGroup
 		var working, overlaps atomic.Int32
 		for partition := range int32(4) {
@@ -183,6 +182,27 @@ func TestLongPassesShareTheCPU(t *testing.T) {
 		readers.Wait()
 		if overlaps.Load() > 0 {
 			t.Errorf("%d times, two passes worked at once", overlaps.Load())
+		}
+	})
+}
+
+// In a new epoch offsets may mean other records, so a paused reader must not go on in the batch that it has kept.
+func TestKeptBatchEndsWithItsEpoch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newEndlessRoom(t)
+		reader := r.readerAt(beforeOffset(0), 0)
+		defer reader.close()
+		takeOne := func(batch bridge.Replayed) (bridge.Position, error) { return batch.Records[0].Pos, errPaused }
+		if err := reader.read(t.Context(), takeOne); !errors.Is(err, errPaused) || reader.kept.get() == nil {
+			t.Fatalf("the reader keeps no batch: %v", err)
+		}
+		r.log.Reset(bridge.Position{Epoch: 3})
+		if err := reader.read(t.Context(), takeOne); !errors.Is(err, errNewEpoch) {
+			t.Errorf("got %v", err)
+		}
+		reader.seek(reader.at, &bridge.Resolution{Verdict: bridge.FromKafka}, 3)
+		if reader.kept.get() != nil {
+			t.Error("the batch of the old epoch is kept")
 		}
 	})
 }

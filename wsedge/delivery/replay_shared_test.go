@@ -531,3 +531,51 @@ func TestExpiredTokenLeavesThePass(t *testing.T) {
 		other.Wait()
 	})
 }
+
+// The page needs several fetches, all of which the long pass has made too long ago.
+func TestPageOfSeveralFetchesDoesNotWaitForALongPass(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		f := newFleet(t, nil)
+		f.writeUncached("cars", 30_000, 0)
+		var long sync.WaitGroup
+		long.Go(func() { f.check("phone", trip{subject: "/cars/" + car(7), kind: "resume"}) })
+		time.Sleep(7 * time.Second)
+		f.tokens.Give(t, "backend", "backend", 0, "/cars/*")
+		began := time.Now()
+		resp, _ := f.Request("GET", fmt.Sprintf("/history?subject=/cars/%s&limit=3&since=%d", car(8), fleetStart), nil, "Authorization", "Bearer backend")
+		if took := time.Since(began); resp.StatusCode != http.StatusOK || took > 9*fetchTime {
+			t.Errorf("%s after %v", resp.Status, took)
+		}
+		long.Wait()
+	})
+}
+
+// The partitions of a key are read four at a time, and its records still come in the order of their timestamps.
+func TestKeyInManyPartitionsIsReadConcurrently(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		const partitions = 48
+		f := newFleet(t, nil)
+		f.Node.SetTopic("cars", bridge.TopicView{Partitions: partitions, Exposed: true, Scattered: true})
+		for i := range partitions {
+			p := int32(i * 7 % partitions)
+			f.Node.PutRecord("cars", p, bridge.Record{Timestamp: fleetStart + int64(i), Key: []byte("k"), Value: edgetest.Value(i)})
+			f.Node.Evict("cars", p)
+		}
+		f.tokens.Give(t, "phone", "phone", 0, "/cars/k")
+		c := f.DialAs("phone")
+		var vector []string
+		for p := range partitions {
+			vector = append(vector, fmt.Sprintf("[%d,1,0]", p))
+		}
+		began, got := time.Now(), 0
+		c.Send(`{"op":"sub","subject":"/cars/k","resume":[%s]}`, strings.Join(vector, ","))
+		for m := c.Next(); m.Op != "live"; m = c.Next() {
+			if m.Op == "msg" && string(m.Data) == string(edgetest.Value(got)) {
+				got++
+			}
+		}
+		if took := time.Since(began); got != partitions || took.Round(fetchTime) != partitions/4*fetchTime {
+			t.Errorf("%d records in order after %v", got, took)
+		}
+	})
+}

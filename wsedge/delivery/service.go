@@ -15,6 +15,7 @@ import (
 	"github.com/tidewire/tidewire/cache"
 	"github.com/tidewire/tidewire/internal/limiter"
 	"github.com/tidewire/tidewire/internal/mono"
+	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/wsedge/limits"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/protocol/native"
@@ -26,6 +27,7 @@ import (
 type Service struct {
 	Config
 
+	cpu           *sched.Scheduler
 	hub           hub
 	pending       pendingTopics
 	wheel         wheel
@@ -35,7 +37,7 @@ type Service struct {
 	replayPace    *limits.ReplayRate
 	throttledLog  zerolog.Logger // for replays that keep failing, and missing topics: a line a minute
 	frames        *frameCache
-	lists         *listScheduler
+	lists         *listLimits
 	invalidations invalidations
 	rowSamples    sampleLimiter
 
@@ -119,9 +121,10 @@ type Backend interface {
 func New(cfg Config) *Service {
 	svc := &Service{
 		Config:       cfg,
+		cpu:          sched.Of(cfg.Limits),
 		replays:      limiter.NewFairSemaphore[rights.User](cfg.Limits.Replays),
 		replayPace:   limits.NewReplayRate(cfg.Limits.ReplayBytes, mono.Now),
-		lists:        newListScheduler(),
+		lists:        newListLimits(),
 		frames:       newFrameCache(frameCacheBytes),
 		throttledLog: cfg.Log.Sample(limiter.LogSampler(1, time.Minute)),
 	}

@@ -8,10 +8,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/internal/waitctx"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/rights"
 )
@@ -173,25 +172,22 @@ func (svc *Service) lookUpTime(ctx context.Context, topic string, partitions []i
 	defer release()
 	found := make([]timeStart, len(partitions))
 	var answered atomic.Int32
-	lookups, ctx := errgroup.WithContext(ctx)
-	lookups.SetLimit(lookupPartitions)
-	for i, p := range partitions {
-		lookups.Go(func() (err error) {
-			for ctx.Err() == nil {
-				before := answered.Load()
-				found[i].partition, found[i].resolvedIn = p, headEpoch(svc.Cache.Log(topic, p))
-				found[i].TimeStart, err = resolver.ResolveTime(ctx, bridge.TopicPartition{Topic: topic, Partition: p}, since)
-				if err == nil {
-					answered.Add(1)
-				}
-				// A broker gets few fetches at a time, so a lookup may have spent its time waiting behind the others.
-				mayHaveQueued := errors.Is(err, context.DeadlineExceeded) && answered.Load() > before
-				if !mayHaveQueued {
-					return err
-				}
+	err = waitctx.ForEach(ctx, len(partitions), lookupPartitions, func(ctx context.Context, i int) (err error) {
+		p := partitions[i]
+		for ctx.Err() == nil {
+			before := answered.Load()
+			found[i].partition, found[i].resolvedIn = p, headEpoch(svc.Cache.Log(topic, p))
+			found[i].TimeStart, err = resolver.ResolveTime(ctx, bridge.TopicPartition{Topic: topic, Partition: p}, since)
+			if err == nil {
+				answered.Add(1)
 			}
-			return ctx.Err()
-		})
-	}
-	return found, lookups.Wait()
+			// A broker gets few fetches at a time, so a lookup may have spent its time waiting behind the others.
+			mayHaveQueued := errors.Is(err, context.DeadlineExceeded) && answered.Load() > before
+			if !mayHaveQueued {
+				return err
+			}
+		}
+		return ctx.Err()
+	})
+	return found, err
 }

@@ -5,12 +5,15 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"math"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cache"
 	"github.com/tidewire/tidewire/internal/mono"
+	"github.com/tidewire/tidewire/internal/waitctx"
 	"github.com/tidewire/tidewire/wsedge/internal/history"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/rights"
@@ -51,7 +54,6 @@ func (svc *Service) HistorySince(ctx context.Context, op *protocol.Op, view brid
 			return nil, oe
 		}
 		c := &historyCollector{svc: svc, who: who, op: op, limit: limit, maxBytes: maxTimedHistoryBytes, history: protocol.TimedHistory{Reach: reach}}
-		c.isSlow = true // One fetch often reaches the limit, and that must not wait for a whole pass of others.
 		err := c.readAll(ctx, found)
 		// Nothing has been sent yet, so the history can simply start again.
 		if (errors.Is(err, errNewEpoch) || errors.Is(err, errNotYet)) && mono.Sleep(ctx, historyRetry) == nil {
@@ -117,17 +119,18 @@ func (svc *Service) resumeHistory(ctx context.Context, op *protocol.Op, partitio
 	return found, nil
 }
 
-// A historyCollector reads one partition after the other, and keeps the oldest records of all.
+// A historyCollector reads several partitions, and keeps the oldest records of all.
 type historyCollector struct {
 	svc      *Service
 	who      rights.User
 	op       *protocol.Op
 	limit    int
 	maxBytes int
-	isSlow   bool // See sharedReader.
 	// isPage is set for a keyMerge. It has its subscriber's limits instead of the permits for histories, with which a
 	// crowd would be served in many passes.
-	isPage  bool
+	isPage bool
+
+	mu      sync.Mutex // It guards the following fields and the op's warnings while partitions are read concurrently.
 	history protocol.TimedHistory
 	records []collectedRecord
 	cutAt   int64 // If history.More is set, this is the order of the first record that was dropped.
@@ -153,7 +156,9 @@ type partitionHistory struct {
 }
 
 func (c *historyCollector) readAll(ctx context.Context, found []timeStart) error {
+	atOnce := c.svc.Limits.SessionReplays
 	if !c.isPage {
+		atOnce = 1 // Each partition may take maxTimedHistoryBytes.
 		endHistory, err := c.svc.timedHistories.Acquire(ctx, c.who, nil)
 		if err != nil {
 			return err
@@ -165,30 +170,35 @@ func (c *historyCollector) readAll(ctx context.Context, found []timeStart) error
 			c.endLarge()
 		}
 	}()
-	for i, start := range found {
+	for _, start := range found {
 		c.history.At = append(c.history.At, protocol.PartitionPosition{Partition: start.partition, Position: start.Head})
-		if start.Replay.Verdict == bridge.Lost {
-			c.noteGap(start.Replay.Reason)
-		}
-		if !start.Head.After(start.Replay.At) || !start.Head.After(start.After) {
-			continue
-		}
-		p := &partitionHistory{next: collectedRecord{part: i}}
-		log := c.svc.Cache.Log(c.op.Subject.Topic, start.partition)
-		isCached := c.readCache(ctx, p, log, start.After, start.Head)
-		warnOfTombstones(c.op, start, isCached)
-		if !isCached && start.Replay.Verdict == bridge.FromCache { // The records have just left the cache.
-			return errNotYet
-		}
-		if !isCached {
-			err := c.read(ctx, p, log, start)
-			if err != nil {
-				return err
-			}
-		}
-		c.records = append(c.records, p.records...)
-		c.trim()
 	}
+	return waitctx.ForEach(ctx, len(found), atOnce, func(ctx context.Context, i int) error { return c.readPartition(ctx, i, found[i]) })
+}
+
+func (c *historyCollector) readPartition(ctx context.Context, part int, start timeStart) error {
+	if start.Replay.Verdict == bridge.Lost {
+		c.noteGap(start.Replay.Reason)
+	}
+	if !start.Head.After(start.Replay.At) || !start.Head.After(start.After) {
+		return nil
+	}
+	p := &partitionHistory{next: collectedRecord{part: part}}
+	log := c.svc.Cache.Log(c.op.Subject.Topic, start.partition)
+	isCached := c.readCache(ctx, p, log, start.After, start.Head)
+	if !isCached && start.Replay.Verdict == bridge.FromCache { // The records have just left the cache.
+		return errNotYet
+	}
+	if !isCached {
+		if err := c.read(ctx, p, log, start); err != nil {
+			return err
+		}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	warnOfTombstones(c.op, start, isCached)
+	c.records = append(c.records, p.records...)
+	c.trim()
 	return nil
 }
 
@@ -202,9 +212,21 @@ func (c *historyCollector) add(p *partitionHistory, frame []byte, pos bridge.Pos
 	p.next.before = bridge.Position{Epoch: pos.Epoch, Seqno: pos.Seqno - 1}
 	p.records = append(p.records, p.next)
 	p.size += len(frame)
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	c.collected += len(frame)
 	isAfterCut := c.history.More && p.next.order > c.cutAt
 	return !isAfterCut && !c.exceeds(len(p.records), p.size)
+}
+
+// expectedRecords estimates how many more records of a partition must be read to reach the limit, from how many of those
+// so far have matched. A keyMerge goes on after its limit.
+func (c *historyCollector) expectedRecords(p *partitionHistory, read bridge.Offset) bridge.Offset {
+	if c.isPage {
+		return math.MaxInt32
+	}
+	perMatch := max(1, read/bridge.Offset(len(p.records)+1))
+	return bridge.Offset(c.limit+1-len(p.records)) * perMatch
 }
 
 // needsLargePermit reports whether nothing more may be collected before acquireLargePermit.
@@ -224,7 +246,7 @@ func (c *historyCollector) acquireLargePermit(ctx context.Context) (err error) {
 func (c *historyCollector) read(ctx context.Context, p *partitionHistory, log *cache.Log, start timeStart) error {
 	reader := c.svc.newSharedReader(c.who, log, &c.op.Subject)
 	defer reader.close()
-	reader.isSlow = c.isSlow
+	reader.needs = c.expectedRecords(p, 0)
 	reader.seek(start.After, &start.Replay, start.resolvedIn)
 	var frame []byte
 	collect := func(batch bridge.Replayed) (bridge.Position, error) {
@@ -249,6 +271,7 @@ func (c *historyCollector) read(ctx context.Context, p *partitionHistory, log *c
 		if !start.Head.After(batch.At) {
 			return batch.At, bridge.ErrStop
 		}
+		reader.expect(c.expectedRecords(p, reader.offset-start.Replay.Offset))
 		if _, isCached := log.Seek(batch.At); isCached {
 			return batch.At, errPaused
 		}
@@ -276,9 +299,9 @@ func (c *historyCollector) readCache(ctx context.Context, p *partitionHistory, l
 	if !ok || head.After(bounds.Head) {
 		return false
 	}
-	cpu := listReader{svc: c.svc, who: c.who, priority: mono.Now()}
-	defer cpu.release()
-	if cpu.acquire(ctx) != nil {
+	cpu := c.svc.permit(c.who, mono.Now())
+	defer cpu.Release()
+	if cpu.Acquire(ctx) != nil {
 		return false
 	}
 	gaps := log.Gaps(from)
@@ -286,10 +309,14 @@ func (c *historyCollector) readCache(ctx context.Context, p *partitionHistory, l
 	extended := *p
 	for {
 		if c.needsLargePermit() {
-			cpu.release()
+			cpu.Release()
 			if c.acquireLargePermit(ctx) != nil {
 				return false
 			}
+		}
+		if !cpu.HasTime() {
+			setPriority(cpu, 0)
+			cpu.Yield()
 		}
 		frame, err := reader.Next()
 		if err != nil || log.Bounds().Start > from { // The reader skips first records that were evicted meanwhile.
@@ -318,7 +345,7 @@ func (c *historyCollector) exceeds(count, size int) bool {
 
 // trim sorts the records, drops those that do not fit, and moves the vector back before them.
 func (c *historyCollector) trim() {
-	slices.SortStableFunc(c.records, func(a, b collectedRecord) int { return cmp.Compare(a.order, b.order) })
+	slices.SortStableFunc(c.records, func(a, b collectedRecord) int { return cmp.Or(cmp.Compare(a.order, b.order), a.part-b.part) })
 	size := 0
 	for i, r := range c.records {
 		size += len(r.frame)
@@ -339,6 +366,8 @@ func (c *historyCollector) trim() {
 
 // noteGap reports lost records. An array has no place for a gap, and their times are unknown.
 func (c *historyCollector) noteGap(reason string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	c.history.Reach.Complete, c.history.Reach.Limited = c.op.StartTime.Asked, reason
 	c.op.Warnings.Add("Some records are missing (" + reason + "): subscribe with the same since or resume to see where.")
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cache"
+	"github.com/tidewire/tidewire/internal/waitctx"
 	"github.com/tidewire/tidewire/wsedge/internal/optional"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 )
@@ -207,7 +208,7 @@ func (r *replay) beginWithList() (_ *bridge.State, end func(), err error) {
 	// The replay drops its reference, because a list that has been read can take megabytes while the client is
 	// slow.
 	r.list = nil
-	if r.lists.priority == 0 {
+	if !r.lists.isShort() {
 		defer time.AfterFunc(maxListWait, func() { list.Store(nil) }).Stop()
 	}
 	end, err = r.begin()
@@ -223,12 +224,13 @@ func (r *replay) replayState() error {
 	}
 	defer end()
 	if list == nil {
+		ctx := waitctx.OnWait(r.ctx, r.lists.release)
 		q := stateQuery(&r.c.sub.Subject, r.tp.Partition, r.at)
 		q.Whole, q.Again, q.Borrow = r.snapshotHead, true, true
 		if pages := r.c.sub.pages; pages != nil {
 			q.Within = pages.keys
 		}
-		if list, err = r.nextList(q); err != nil {
+		if list, err = r.nextList(ctx, q); err != nil {
 			return err
 		}
 		r.skippedConflict = r.skippedConflict || list.Hidden != bridge.Position{}

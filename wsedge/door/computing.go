@@ -6,7 +6,8 @@ import (
 	"net"
 	"time"
 
-	"github.com/tidewire/tidewire/wsedge/internal/cpushare"
+	"github.com/tidewire/tidewire/internal/sched"
+	"github.com/tidewire/tidewire/internal/waitctx"
 )
 
 // A computingConn lies below TLS during a handshake. It releases the handshake's permit before each read and write,
@@ -14,24 +15,26 @@ import (
 type computingConn struct {
 	net.Conn
 	door     *Door
-	permits  *cpushare.TLSHandshake
+	cpu      *sched.Permit
+	answer   *answer // It is nil until the helloQueue allows one.
 	deadline *time.Time
 	unread   []byte // what was read before the handshake had a permit
 }
 
 // begin waits for the client's first bytes, and then for the permit.
-func (c *computingConn) begin() error {
+func (c *computingConn) begin(q *helloQueue, who sched.User) error {
 	first := make([]byte, firstRead)
 	n, err := c.Conn.Read(first)
 	if n == 0 && err != nil {
 		return err
 	}
 	c.unread = first[:n]
-	if !c.permits.TryBegin() {
-		err := c.door.wait(c.Conn, c.deadline, c.permits.Begin)
-		if err != nil {
-			return err
-		}
+	err = c.door.wait(c.Conn, c.deadline, func(ctx context.Context) (err error) {
+		c.answer, err = q.begin(ctx, who, c.cpu)
+		return err
+	})
+	if err != nil {
+		return err
 	}
 	// Only a client that has sent a hello needs to send more. Another may still read why it is refused.
 	if n > 0 && first[0] == recordTypeHandshake && hasHungUp(c.Conn) {
@@ -44,14 +47,11 @@ func (c *computingConn) begin() error {
 // recordTypeHandshake is the first byte of a client's hello (RFC 8446, section 5.1).
 const recordTypeHandshake = 22
 
-// resume acquires the permit again, before all handshakes that have not begun.
+// resume acquires the permit again.
 func (c *computingConn) resume() error {
-	if c.permits.Compute.TryAcquire() {
-		return nil
-	}
-	ctx, cancel := context.WithDeadline(c.door.cfg.Crew.Context, *c.deadline)
+	ctx, cancel := waitctx.WithTimeout(c.door.cfg.Crew.Context, time.Until(*c.deadline))
 	defer cancel()
-	if err := c.permits.Compute.Acquire(ctx, cpushare.OldestFirst); err != nil {
+	if err := c.cpu.Acquire(ctx); err != nil {
 		return waitError(err)
 	}
 	return nil
@@ -63,7 +63,7 @@ func (c *computingConn) Read(p []byte) (int, error) {
 		c.unread = c.unread[n:]
 		return n, nil
 	}
-	c.permits.Compute.Release()
+	c.cpu.Release()
 	n, err := c.Conn.Read(p)
 	if err != nil {
 		return n, err
@@ -75,6 +75,6 @@ func (c *computingConn) Read(p []byte) (int, error) {
 }
 
 func (c *computingConn) Write(p []byte) (int, error) {
-	c.permits.Compute.Release()
+	c.cpu.Release()
 	return c.Conn.Write(p)
 }

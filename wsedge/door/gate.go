@@ -180,7 +180,7 @@ func (g *gate) hasTooManyWaiters() bool {
 
 // spareConnections is how many connections the waiters leave free. That is enough for those that were accepted and have
 // not begun to wait.
-const spareConnections = 4 * maxStarting
+const spareConnections = 4 * acceptBatch
 
 // endWait removes a connection from those that wait, unless it was displaced before.
 func (g *gate) endWait(place *list.Element) {

@@ -7,7 +7,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/tidewire/tidewire/wsedge/internal/cpushare"
+	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/wsedge/limits"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/rights"
@@ -34,10 +34,9 @@ func (d *Door) wait(raw net.Conn, deadline *time.Time, acquire func(context.Cont
 	if displaced {
 		d.cfg.Limits.Reached(limits.Handshakes)
 	}
-	waiting := d.cpu.Waiting(cpushare.Handshake)
-	waiting.Add(1)
+	d.cpu.NewConnections.Add(1)
 	err := acquire(ctx)
-	waiting.Add(-1)
+	d.cpu.NewConnections.Add(-1)
 	d.gate.endWait(place)
 	if err != nil {
 		return waitError(err)
@@ -50,18 +49,20 @@ func (d *Door) wait(raw net.Conn, deadline *time.Time, acquire func(context.Cont
 	return raw.SetDeadline(*deadline)
 }
 
-// admit makes a request for a session wait while the node is busy with the tokens and subscriptions of earlier ones. It
+// admit makes a request for a session wait while the node is busy with what earlier ones have asked for. It
 // returns io.EOF if the client has gone meanwhile, and another error if its turn has not come.
 func (d *Door) admit(v *clientConn, deadline *time.Time) error {
-	if !d.cpu.IsBusy() {
+	cpu := d.cpu.Permit(sched.Session, v.user())
+	defer cpu.Release()
+	if cpu.TryAcquire() {
 		return nil
 	}
 	raw, began := v.Conn.Conn, time.Now()
-	err := d.wait(raw, deadline, func(ctx context.Context) error { return d.cpu.Admit(ctx, v.user()) })
+	err := d.wait(raw, deadline, cpu.Acquire)
 	if socket.IsTimeout(err) {
 		d.cfg.Limits.Reached(limits.HandshakeTime)
 	}
-	if time.Since(began) >= cpushare.MinClientTimeout && hasHungUp(raw) {
+	if time.Since(began) >= sched.MinClientTimeout && hasHungUp(raw) {
 		return io.EOF
 	}
 	return err
@@ -81,4 +82,4 @@ func waitError(err error) error {
 }
 
 // user returns whose turn a connection takes. One address cannot keep the others waiting.
-func (v *clientConn) user() rights.User { return rights.UserOf(nil, v.counted) }
+func (v *clientConn) user() sched.User { return sched.User(rights.UserOf(nil, v.counted)) }

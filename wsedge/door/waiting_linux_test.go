@@ -6,10 +6,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/internal/wait"
-	"github.com/tidewire/tidewire/wsedge/internal/cpushare"
 	"github.com/tidewire/tidewire/wsedge/limits"
-	"github.com/tidewire/tidewire/wsedge/rights"
 	"github.com/tidewire/tidewire/wsedge/socket"
 )
 
@@ -58,8 +57,7 @@ func TestNoSessionForAClientThatHasGone(t *testing.T) {
 	d := newSecureDoor(t, limits.Limits{HandshakeTimeout: time.Hour}, nil)
 	d.tls = nil
 	for _, hasGone := range []bool{true, false} {
-		permit := d.cpu.Ops.Permit(rights.User{})
-		permit.TryAcquire()
+		permit := d.occupy()
 		ours, theirs := d.connectTCP(t)
 		defer ours.Close()
 		_, _ = io.WriteString(ours, "GET /ws HTTP/1.1\r\n\r\n")
@@ -70,7 +68,7 @@ func TestNoSessionForAClientThatHasGone(t *testing.T) {
 			until(t, "its end to arrive", func() bool { return hasHungUp(theirs) })
 			want = ""
 		}
-		time.Sleep(cpushare.MinClientTimeout)
+		time.Sleep(sched.MinClientTimeout)
 		permit.Release()
 		if answer, _ := io.ReadAll(ours); string(answer) != want {
 			t.Errorf("the answer is %q, want %q", answer, want)

@@ -17,10 +17,9 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/internal/testutil/certtest"
-	"github.com/tidewire/tidewire/wsedge/internal/cpushare"
 	"github.com/tidewire/tidewire/wsedge/limits"
-	"github.com/tidewire/tidewire/wsedge/rights"
 )
 
 // slowKey is a real key whose signatures take virtual time, as those of RSA take a core's.
@@ -52,7 +51,7 @@ func (k *slowKey) counts() (signed, most int) {
 	return k.signed, k.most
 }
 
-// A secureDoor is a door with TLS and one permit each for handshakes and for ops, which do not expire.
+// A secureDoor is a door with TLS and one permit, which does not expire.
 type secureDoor struct {
 	*Door
 	port    *Queue
@@ -73,7 +72,7 @@ func newSecureDoor(t *testing.T, given limits.Limits, change func(*tls.Config)) 
 	}
 	given.SetDefaults(1 << 20)
 	d.Door = New(Config{TLS: server, Paths: []string{"/ws"}, Handler: greeter{}, Limits: limits.New(&given, zerolog.Nop()), Crew: limits.NewCrew()})
-	d.cpu.Handshakes, d.cpu.Ops = cpushare.NewPool(1, time.Hour), cpushare.NewPool(1, time.Hour)
+	d.cpu.SetStrict()
 	go func() { _ = d.Serve(d.port) }()
 	t.Cleanup(func() {
 		d.stop()
@@ -113,13 +112,17 @@ func (d *secureDoor) send(conn net.Conn) <-chan bool {
 }
 
 // occupy takes the only permit.
-func (d *secureDoor) occupy() *cpushare.Permit {
-	permit := d.cpu.Handshakes.Permit(rights.User{})
-	_ = permit.Acquire(context.Background(), cpushare.OldestFirst)
+func (d *secureDoor) occupy() *sched.Permit {
+	permit := d.cpu.Permit(sched.LongRead, sched.User{})
+	_ = permit.Acquire(context.Background())
 	return permit
 }
 
-func (d *secureDoor) waiters() int64 { return d.cpu.Waiting(cpushare.Handshake).Load() }
+func (d *secureDoor) limitAnswers(n int) {
+	d.hellos.normal.window.initial, d.hellos.overflow.window.initial = n, n
+}
+
+func (d *secureDoor) waiters() int64 { return d.cpu.NewConnections.Load() }
 
 // Clients arrive twice as fast as the node can sign, for much longer than they wait. In order of arrival, the node
 // would soon sign only for those who give up before they are in.
@@ -153,7 +156,7 @@ func TestCrowdGetsInAsFastAsTheNodeSigns(t *testing.T) {
 func TestClientsThatShareACoreGetIn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newSecureDoor(t, limits.Limits{}, nil)
-		d.cpu.LimitAnswers(8)
+		d.limitAnswers(8)
 		core := make(chan struct{}, 1)
 		var in atomic.Int32
 		permit := d.occupy()
@@ -197,7 +200,7 @@ func TestUnfinishedHandshakesKeepNobodyOut(t *testing.T) {
 	for addresses, want := range map[int]time.Duration{1: 0, 100: 2 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			d := newSecureDoor(t, limits.Limits{ProxyProtocol: true, TrustedProxies: []netip.Prefix{netip.MustParsePrefix("192.0.2.1/32")}}, nil)
-			d.cpu.LimitAnswers(32)
+			d.limitAnswers(32)
 			from := func(host int) net.Conn {
 				ours, theirs := net.Pipe()
 				d.port.Put(proxiedConn{theirs})
@@ -496,8 +499,7 @@ func TestCrowdLeavesTheQueueOfOpsShort(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newSecureDoor(t, limits.Limits{}, nil)
 		d.tls = nil
-		permit := d.cpu.Ops.Permit(rights.User{})
-		permit.TryAcquire()
+		permit := d.occupy()
 		const crowd = 200
 		for range crowd {
 			conn := d.connect()
@@ -510,7 +512,9 @@ func TestCrowdLeavesTheQueueOfOpsShort(t *testing.T) {
 		}
 		synctest.Wait()
 		d.clients.Go(func() {
-			defer cpushare.Begin(cpushare.NewContext(t.Context(), d.cpu), cpushare.Token).Release()
+			token := d.cpu.Permit(sched.Token, sched.User{})
+			token.Await(t.Context())
+			defer token.Release()
 			time.Sleep(time.Millisecond)
 			if n := d.waiters(); n < crowd/2 {
 				t.Errorf("a token had its turn when only %d still waited", n)
@@ -535,6 +539,44 @@ func TestWaitersLeaveRoomForNewConnections(t *testing.T) {
 		permit.Release()
 		if !<-backend {
 			t.Error("the newest connection did not get in")
+		}
+	})
+}
+
+// A farConn delays the client's second flight by a round trip.
+type farConn struct {
+	net.Conn
+	roundTrip time.Duration
+	writes    int
+}
+
+func (c *farConn) Write(p []byte) (int, error) {
+	c.writes++
+	if c.writes == 2 {
+		time.Sleep(c.roundTrip)
+	}
+	return c.Conn.Write(p)
+}
+
+// A window that stayed at its initial size would let only half of them in before their wait ends.
+func TestDistantClientsAreNotTurnedAway(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const window, crowd = 128, 1100
+		d := newSecureDoor(t, limits.Limits{}, nil)
+		d.limitAnswers(window)
+		d.key.takes = 100 * time.Microsecond
+		var in atomic.Int32
+		for range crowd {
+			conn := &farConn{Conn: d.connect(), roundTrip: 1900 * time.Millisecond}
+			d.clients.Go(func() {
+				if d.visit(conn, d.client) {
+					in.Add(1)
+				}
+			})
+		}
+		d.clients.Wait()
+		if in.Load() != crowd {
+			t.Errorf("%d of %d got in", in.Load(), crowd)
 		}
 	})
 }

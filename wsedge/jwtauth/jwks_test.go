@@ -16,10 +16,10 @@ import (
 	"github.com/MicahParks/jwkset"
 	"github.com/rs/zerolog"
 
+	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/internal/testutil/printed"
 	"github.com/tidewire/tidewire/internal/testutil/tokentest"
 	"github.com/tidewire/tidewire/wsedge/auth"
-	"github.com/tidewire/tidewire/wsedge/internal/cpushare"
 )
 
 // provider serves a key set.
@@ -447,18 +447,19 @@ func TestFetchHoldsNoPermit(t *testing.T) {
 	v := startVerifier(t, p.URL)
 	v.takes(t, tokenOf(t, "RS256", "RS", "old"))
 	v.allowFetch()
-	share := cpushare.New()
-	share.Ops = cpushare.NewPool(1, time.Hour)
+	cpu := sched.New()
+	cpu.SetStrict()
+	sched.Set(v, cpu)
 	wasBusy := make(chan bool, 1)
 	keys := set(jwk(t, "new", publicOf("RS2")))
 	p.answer(func(w http.ResponseWriter, r *http.Request) {
-		wasBusy <- share.IsBusy()
+		wasBusy <- cpu.Held() > 0
 		keys(w, r)
 	})
-	if _, err := v.Authenticate(cpushare.NewContext(t.Context(), share), tokenOf(t, "RS256", "RS2", "new")); err != nil {
+	if _, err := v.Authenticate(t.Context(), tokenOf(t, "RS256", "RS2", "new")); err != nil {
 		t.Fatal(err)
 	}
-	if <-wasBusy || share.IsBusy() {
+	if <-wasBusy || cpu.Held() > 0 {
 		t.Error("the permit was held during the fetch, or after the token was verified")
 	}
 }

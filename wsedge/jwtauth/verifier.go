@@ -24,8 +24,9 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/tidewire/tidewire/internal/refusals"
+	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/wsedge/auth"
-	"github.com/tidewire/tidewire/wsedge/internal/cpushare"
+	"github.com/tidewire/tidewire/wsedge/rights"
 )
 
 // Config says which tokens are valid. At least one of Secret, SecondSecret, Keys and JWKS is
@@ -76,7 +77,11 @@ type Verifier struct {
 	cfg    Config
 	parser *jwt.Parser
 	jwks   *keySet // nil: there is no key set
+	scheduler
 }
+
+// scheduler is the field in which a server sets its scheduler. Without a server, verifying needs no permit.
+type scheduler = sched.Field
 
 const (
 	// maxToken is the length limit for a token, in bytes. It is checked before parsing. Tokens of
@@ -155,7 +160,8 @@ func (v *Verifier) Authenticate(ctx context.Context, token string) (*auth.Identi
 	if strings.TrimLeft(token, tokenChars) != "" {
 		return nil, refused("the token is not a JSON Web Token in compact form")
 	}
-	cpu := cpushare.Begin(ctx, cpushare.Token)
+	cpu := sched.Of(v).Permit(sched.Token, sched.User(rights.UserIn(ctx)))
+	cpu.Await(context.Background())
 	defer cpu.Release()
 	claims := jwt.MapClaims{}
 	// An error of our own, which is used instead of the library's, as that may quote the token.
@@ -202,7 +208,7 @@ func (v *Verifier) algorithmError() error {
 
 // keysFor returns the keys with which a token may be signed: those for its algorithm, from all
 // sources. It releases cpu while it waits for the key set.
-func (v *Verifier) keysFor(ctx context.Context, t *jwt.Token, cpu *cpushare.Op) (jwt.VerificationKeySet, error) {
+func (v *Verifier) keysFor(ctx context.Context, t *jwt.Token, cpu *sched.Permit) (jwt.VerificationKeySet, error) {
 	var keys jwt.VerificationKeySet
 	if _, ok := t.Header["crit"]; ok {
 		// RFC 7515, section 4.1.11.
@@ -235,7 +241,7 @@ func (v *Verifier) keysFor(ctx context.Context, t *jwt.Token, cpu *cpushare.Op) 
 			if err != nil {
 				return keys, err
 			}
-			cpu.Acquire()
+			cpu.Await(ctx)
 		}
 		keys.Keys = nil
 		for _, k := range set {

@@ -7,6 +7,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/tidewire/tidewire/internal/limiter"
+	"github.com/tidewire/tidewire/internal/sched"
 )
 
 // State is the limits of a server, how often each was reached, and the memory that all clients
@@ -25,12 +26,17 @@ type State struct {
 	Limited Tallies
 
 	log zerolog.Logger
+	scheduler
 }
+
+// scheduler is the field that sched.Of returns. It limits the CPU that clients use together.
+type scheduler = sched.Field
 
 // New makes a State. The limits must have their defaults.
 func New(l *Limits, log zerolog.Logger) *State {
 	b := &State{Limits: l, Limited: NewTallies(limitNames[:]...), log: log}
 	b.Windows.state = b
+	sched.Set(b, sched.New())
 	return b
 }
 

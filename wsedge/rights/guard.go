@@ -15,6 +15,7 @@ import (
 
 	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/internal/refusals"
+	"github.com/tidewire/tidewire/internal/waitctx"
 	"github.com/tidewire/tidewire/wsedge/audit"
 	"github.com/tidewire/tidewire/wsedge/auth"
 	"github.com/tidewire/tidewire/wsedge/internal/outcome"
@@ -50,7 +51,7 @@ func (g *Guard) Identify(ctx context.Context, token string) (*auth.Identity, *pr
 	if len(token) > maxToken {
 		return nil, &protocol.Error{Code: protocol.CodeUnauthenticated, Message: fmt.Sprintf("token must have at most %d bytes", maxToken)}
 	}
-	ctx, cancel := context.WithTimeout(ctx, Timeout)
+	ctx, cancel := waitctx.WithTimeout(ctx, Timeout)
 	defer cancel()
 	id, err := g.Auth.Authenticate(ctx, token)
 	var refused *auth.RefusedError

@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/internal/mono"
+	"github.com/tidewire/tidewire/internal/waitctx"
 )
 
 // This file says whether partitions have started and their caches are filled.
@@ -31,9 +32,7 @@ func (b *Replica) WaitStarted(ctx context.Context, tp port.TopicPartition) (*Par
 // reading may start at the latest record, and records from before would then be missing from a
 // subscription that must be complete.
 func (b *Replica) Ready(ctx context.Context, topic string) error {
-	select {
-	case <-b.known:
-	case <-ctx.Done():
+	if waitctx.Closed(ctx, b.known) != nil {
 		return Unavailable(fmt.Errorf("the topics in Kafka are not known yet: %w", ctx.Err()))
 	}
 	if err := b.Discover(ctx, topic); err != nil {
@@ -49,9 +48,7 @@ func (b *Replica) Ready(ctx context.Context, topic string) error {
 		if err != nil {
 			return Unavailable(fmt.Errorf("the cluster has not started to read %s/%d: %w", topic, i, err))
 		}
-		select {
-		case <-p.Ready():
-		case <-ctx.Done():
+		if waitctx.Closed(ctx, p.Ready()) != nil {
 			return Unavailable(fmt.Errorf("the cache of %v is still being filled: %w", p.TP, ctx.Err()))
 		}
 	}

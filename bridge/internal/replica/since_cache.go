@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/internal/waitctx"
 )
 
 const (
@@ -63,9 +64,7 @@ func (c *timeLookups) share(ctx context.Context, span ledgerSpan, since int64, a
 			c.finish(l, answer, err)
 			return answer, err
 		}
-		select {
-		case <-l.done:
-		case <-ctx.Done():
+		if waitctx.Closed(ctx, l.done) != nil {
 			return timeAnswer{}, ctx.Err()
 		}
 		// An error is not shared, because it may only mean that the other reader has gone.

@@ -10,6 +10,7 @@ import (
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
 	"github.com/tidewire/tidewire/bridge/internal/state/keyindex"
 	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/internal/limiter"
 )
 
 // A querySnapshot is a snapshot of the keys that a query has selected, across all partitions. The per-partition lists
@@ -142,12 +143,11 @@ func (s *stateList) rowRequest(offsets []port.Offset) port.RowsWanted {
 // to the voter or a wait for the disk costs far more than a few extra rows. Only the first call does the work, and
 // concurrent calls wait for it.
 func (m *querySnapshot) prefetchRows(ctx context.Context) {
-	select {
-	case m.prefetching <- struct{}{}:
-		defer func() { <-m.prefetching }()
-	case <-ctx.Done():
+	permit := limiter.Permit{Of: m.prefetching}
+	if permit.Acquire(ctx) != nil {
 		return
 	}
+	defer permit.Release()
 	lists := m.lists
 	m.lists = nil
 	if len(lists) == 0 || m.rows > maxBatchRows {

@@ -14,6 +14,7 @@ import (
 	"github.com/tidewire/tidewire/bridge/internal/state/keyindex"
 	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/internal/limiter"
+	"github.com/tidewire/tidewire/internal/waitctx"
 )
 
 // State runs a query against the index, and returns the list of matching records without reading them. It waits until
@@ -51,9 +52,7 @@ func (s *Service) query(ctx context.Context, q port.StateQuery, selectKeys keySe
 	}
 	// After the list, the reader continues from the record cache. That lags behind the index until its initial fill is
 	// complete, so the query waits for it.
-	select {
-	case <-p.Ready():
-	case <-ctx.Done():
+	if waitctx.Closed(ctx, p.Ready()) != nil {
 		return nil, replica.Unavailable(fmt.Errorf("the cache of %v is still being filled: %w", p.TP, ctx.Err()))
 	}
 
@@ -179,6 +178,7 @@ func (s *Service) snapshotForQuery(ctx context.Context, p *partition, q port.Sta
 	if q.Held != nil && x.Contested() {
 		// The reader's previous node may have withheld a record because a newer, conflicting one wins, which the reader
 		// has yet to get. The reader's positions do not show this, so this node first tries to catch up with Kafka.
+		waitctx.Announce(ctx)
 		if bounds, err := g.fetchBounds(resumeTimeout); err == nil {
 			g.awaitBounds(bounds, resumeTimeout)
 		}

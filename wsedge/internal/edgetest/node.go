@@ -14,6 +14,7 @@ import (
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cache"
 	"github.com/tidewire/tidewire/internal/wait"
+	"github.com/tidewire/tidewire/internal/waitctx"
 	"github.com/tidewire/tidewire/wsedge"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/protocol/native"
@@ -175,8 +176,9 @@ func (n *Node) PartitionsAtStart(topic string) int32 {
 	return cmp.Or(n.AtStart[topic], n.Topics[topic].Partitions)
 }
 
-func (n *Node) Resolve(_ context.Context, tp bridge.TopicPartition, at bridge.Position) (bridge.Resolution, error) {
+func (n *Node) Resolve(ctx context.Context, tp bridge.TopicPartition, at bridge.Position) (bridge.Resolution, error) {
 	if n.OnResolve != nil {
+		waitctx.Announce(ctx)
 		n.OnResolve(tp)
 	}
 	n.mu.Lock()

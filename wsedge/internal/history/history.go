@@ -5,8 +5,8 @@ import (
 	"container/heap"
 
 	"github.com/tidewire/tidewire/cache"
+	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/wsedge/filter"
-	"github.com/tidewire/tidewire/wsedge/internal/cpushare"
 	"github.com/tidewire/tidewire/wsedge/subject"
 	"github.com/tidewire/tidewire/wsedge/wsframe"
 )
@@ -35,7 +35,7 @@ const (
 // a few records at a time, and returns only where each part starts.
 //
 // The caller holds cpu, which Newest yields from time to time.
-func Newest(cpu *cpushare.Op, s *subject.Subject, f *filter.Filter, n int, logs []*cache.Log) []Part {
+func Newest(cpu *sched.Permit, s *subject.Subject, f *filter.Filter, n int, logs []*cache.Log) []Part {
 	parts := make([]Part, len(logs))
 	cached := 0
 	for i, l := range logs {

@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/tidewire/tidewire/cache"
+	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/wsedge/filter"
-	"github.com/tidewire/tidewire/wsedge/internal/cpushare"
 	"github.com/tidewire/tidewire/wsedge/subject"
 	"github.com/tidewire/tidewire/wsedge/wsframe"
 )
@@ -14,7 +14,7 @@ import (
 // A Reader reads a history directly from the cache. It merges the partitions by timestamp, and
 // keeps the order of each.
 type Reader struct {
-	cpu     *cpushare.Op
+	cpu     *sched.Permit
 	subject *subject.Subject
 	filter  *filter.Filter // nil: every record fits
 	left    int            // how many records Next may still return
@@ -33,7 +33,7 @@ func (r *Reader) Position() (partition int32, at cache.Position) { return r.part
 
 // Read returns a Reader for the n newest records in the parts that Newest has found with the same
 // filter. Later records are not included. The caller does not hold cpu: Next does while it filters.
-func Read(cpu *cpushare.Op, s *subject.Subject, f *filter.Filter, n int, parts []Part) *Reader {
+func Read(cpu *sched.Permit, s *subject.Subject, f *filter.Filter, n int, parts []Part) *Reader {
 	r := &Reader{cpu: cpu, subject: s, filter: f, left: n}
 	for _, p := range parts {
 		if p.Found {
@@ -93,7 +93,7 @@ type partReader struct {
 }
 
 // fill reads more records if none are left, and reports whether there is one.
-func (l *partReader) fill(cpu *cpushare.Op, s *subject.Subject, f *filter.Filter) (bool, error) {
+func (l *partReader) fill(cpu *sched.Permit, s *subject.Subject, f *filter.Filter) (bool, error) {
 	for len(l.items) == 0 && l.next < l.end {
 		var next cache.Index
 		var behind bool

@@ -1,0 +1,152 @@
+package sched
+
+import (
+	"slices"
+	"time"
+)
+
+// A Class is a kind of work.
+type Class uint8
+
+const (
+	Accept       Class = iota // a batch of connections from a listener
+	Handshake                 // a step of a TLS handshake
+	Session                   // the admission of a WebSocket or an event stream
+	Request                   // the admission of another GET request
+	Token                     // the verification of a token
+	Subscription              // the start of a subscription, a hold, or a history from the cache
+	ShortRead                 // a list, page or replay of few records
+	LongRead                  // a step of one with many, or of any other work that has yielded
+	Scan                      // a computation that cannot yield, and waits for nothing
+	numClasses
+)
+
+const (
+	minSlice, maxSlice = 300 * time.Microsecond, 50 * time.Millisecond
+	// stepCost stands for what any step causes outside its permit, such as a new goroutine or a write.
+	stepCost = 30 * time.Microsecond
+	// clientCost is more than an ordinary client needs of any class. An admission counts as that much. So the other
+	// classes finish their work faster than new clients add to it, and a crowd waits outside, where it delays nobody.
+	clientCost = time.Millisecond
+	// longWeight leaves long work about a tenth of the time while short work waits.
+	longWeight = 9
+	// MaxHold is far longer than a step computes, so a holder that needs more is probably waiting.
+	MaxHold = 20 * time.Millisecond
+)
+
+// rules has what differs between the classes.
+var rules = [numClasses]struct {
+	classCost, sliceCost time.Duration // A step counts at least so much for its class, and against the slice.
+	weight time.Duration // Its time counts so many times for its class.
+	maxHold              time.Duration
+}{
+	Accept: {clientCost, clientCost, 1, MaxHold},
+	// A handshake has at least two steps. A signature with an RSA key of 4,096 bits can outlast MaxHold on a busy core.
+	Handshake:    {clientCost / 2, stepCost, 1, 10 * MaxHold},
+	Session:      {clientCost, stepCost, 1, MaxHold},
+	Request:      {clientCost, stepCost, 1, MaxHold},
+	Token:        {stepCost, stepCost, 1, MaxHold},
+	Subscription: {stepCost, stepCost, 1, MaxHold},
+	ShortRead:    {stepCost, stepCost, 1, MaxHold},
+	LongRead:     {stepCost, stepCost, longWeight, MaxHold},
+	Scan:         {stepCost, stepCost, longWeight, time.Minute},
+}
+
+// A core has the scheduler's state. Each permit is free, held or paused, and none is free while anybody waits. Times are
+// those of mono.Now.
+type core struct {
+	free   []time.Duration // For each free permit, this has the rest of its slice.
+	held   []holding
+	paused int
+
+	queues [numClasses]queue
+	used   [numClasses]time.Duration
+	// floor is what the class had used that got the last permit. No class counts as having used less, so one that was
+	// idle has saved nothing up.
+	floor time.Duration
+}
+
+type holding struct {
+	holder *waiter
+	class  Class
+	since  int64
+	slice  time.Duration // This is what was left of the slice then.
+}
+
+func (h holding) expiry() int64 { return h.since + int64(rules[h.class].maxHold) }
+
+func newCore(permits int) core {
+	c := core{free: slices.Repeat([]time.Duration{minSlice}, permits)}
+	c.queues[Session].isForConnections = true
+	return c
+}
+
+// tryAcquire gives w a permit if one is free.
+func (c *core) tryAcquire(w *waiter, class Class, now int64) bool {
+	last := len(c.free) - 1
+	if last < 0 {
+		return false
+	}
+	c.grant(w, class, c.free[last], now)
+	c.free = c.free[:last]
+	return true
+}
+
+// enqueue makes w wait, after tryAcquire has failed. began is when its work began.
+func (c *core) enqueue(w *waiter, class Class, began int64) {
+	c.used[class] = max(c.used[class], c.floor)
+	c.queues[class].push(w, began)
+}
+
+func (c *core) grant(w *waiter, class Class, slice time.Duration, now int64) {
+	c.floor = max(c.used[class], c.floor)
+	c.used[class] = c.floor + rules[class].classCost
+	c.held = append(c.held, holding{w, class, now, slice})
+}
+
+// release takes the permit from its holder w. It returns the next holder, or nil if the permit is free or paused now.
+func (c *core) release(w *waiter, now int64) *waiter {
+	i := slices.IndexFunc(c.held, func(h holding) bool { return h.holder == w })
+	h := c.held[i]
+	c.held = slices.Delete(c.held, i, i+1)
+	took, rule := time.Duration(now-h.since), rules[h.class]
+	c.used[h.class] += max(0, took*rule.weight-rule.classCost)
+	left := h.slice - max(took, rule.sliceCost)
+	if left <= 0 {
+		c.paused++
+		return nil
+	}
+	return c.passOn(left, now)
+}
+
+// resume ends the pause of one permit. It returns the next holder, or nil.
+func (c *core) resume(pause time.Duration, now int64) *waiter {
+	c.paused--
+	return c.passOn(min(max(pause, minSlice), maxSlice), now)
+}
+
+func (c *core) passOn(slice time.Duration, now int64) *waiter {
+	next := numClasses
+	for class := range numClasses {
+		if c.queues[class].len() > 0 && (next == numClasses || c.used[class] < c.used[next]) {
+			next = class
+		}
+	}
+	if next == numClasses {
+		c.free = append(c.free, slice)
+		return nil
+	}
+	w := c.queues[next].pop(now)
+	c.grant(w, next, slice, now)
+	return w
+}
+
+// nextExpiry returns the holder that must be the first to give its permit back, and when. It returns nil without holders.
+func (c *core) nextExpiry() (holder *waiter, at int64) {
+	for _, h := range c.held {
+		if holder == nil || h.expiry() < at {
+			holder, at = h.holder, h.expiry()
+		}
+	}
+	return holder, at
+}

@@ -1,0 +1,184 @@
+package sched
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"testing"
+	"time"
+)
+
+// A job always wants to compute. It queues again as soon as it has had a turn.
+type job struct {
+	waiter
+	class   Class
+	step    time.Duration
+	used    time.Duration
+	queued  int64
+	longest time.Duration // of its waits
+}
+
+// simulate runs jobs on one permit, whose pauses take that long.
+func simulate(jobs []*job, pause, duration time.Duration) {
+	c, now, jobOf := newCore(1), int64(0), map[*waiter]*job{}
+	for _, j := range jobs {
+		jobOf[&j.waiter] = j
+		if !c.tryAcquire(&j.waiter, j.class, now) {
+			c.enqueue(&j.waiter, j.class, now)
+		}
+	}
+	for j := jobs[0]; now < int64(duration); {
+		j.longest = max(j.longest, time.Duration(now-j.queued))
+		now += int64(j.step)
+		j.used, j.queued = j.used+j.step, now
+		c.enqueue(&j.waiter, j.class, now)
+		next := c.release(&j.waiter, now)
+		if next == nil {
+			now += int64(pause)
+			next = c.resume(pause, now)
+		}
+		j = jobOf[next]
+	}
+	for _, j := range jobs {
+		j.longest = max(j.longest, time.Duration(now-j.queued))
+	}
+}
+
+// crowd returns jobs of one user, or without a name of as many users.
+func crowd(n int, class Class, step time.Duration, name string) (jobs []*job) {
+	for i := range n {
+		j := &job{class: class, step: step}
+		j.user.Name = name
+		if name == "" {
+			j.user.Name = fmt.Sprint(i)
+		}
+		jobs = append(jobs, j)
+	}
+	return jobs
+}
+
+func usedBy(jobs []*job) (sum time.Duration) {
+	for _, j := range jobs {
+		sum += j.used
+	}
+	return sum
+}
+
+// Whatever happens, all classes together hold no more than the permits, and no permit is lost or idle while anybody waits.
+func TestPermitsAreConserved(t *testing.T) {
+	for seed := range uint64(200) {
+		random := rand.New(rand.NewPCG(seed, 0))
+		permits := 1 + random.IntN(4)
+		c, now := newCore(permits), int64(0)
+		jobs := crowd(60, 0, 0, "one")
+		holders, waiters := map[*waiter]bool{}, map[*waiter]bool{}
+		for range 1000 {
+			now += random.Int64N(int64(50 * time.Microsecond))
+			j := jobs[random.IntN(len(jobs))]
+			w := &j.waiter
+			var next *waiter
+			switch holder, _ := c.nextExpiry(); {
+			case c.paused > 0 && random.IntN(3) == 0:
+				next = c.resume(time.Duration(random.IntN(2e6)), now)
+			case holder != nil && random.IntN(3) == 0:
+				w = holder
+				fallthrough
+			case holders[w]:
+				delete(holders, w)
+				next = c.release(w, now)
+			case waiters[w]:
+				delete(waiters, w)
+				c.queues[j.class].remove(w)
+			default:
+				j.class = Class(random.Uint64N(1 + seed%uint64(numClasses)))
+				if c.tryAcquire(w, j.class, now) {
+					holders[w] = true
+				} else {
+					waiters[w] = true
+					c.enqueue(w, j.class, now)
+				}
+			}
+			if next != nil {
+				if !waiters[next] {
+					t.Fatalf("seed %d: a permit went to somebody who did not wait", seed)
+				}
+				delete(waiters, next)
+				holders[next] = true
+			}
+			if len(holders)+len(c.free)+c.paused != permits || len(c.free) > 0 && len(waiters) > 0 {
+				t.Fatalf("seed %d: of %d permits, %d are held, %d free and %d paused; %d wait", seed, permits, len(holders), len(c.free), c.paused, len(waiters))
+			}
+		}
+	}
+}
+
+// One job's wait does not depend on the size of a crowd in another class, or of one user's flood in its own.
+func TestNoClassAndNoUserStarves(t *testing.T) {
+	for seed := range uint64(50) {
+		random := rand.New(rand.NewPCG(seed, 0))
+		step := func() time.Duration { return time.Duration(1+random.IntN(10)) * 100 * time.Microsecond }
+		anna := crowd(1, Class(random.IntN(int(numClasses))), step(), "anna")
+		jobs := crowd(500, anna[0].class, step(), "eve")
+		for class := range numClasses {
+			if class != anna[0].class && random.IntN(3) == 0 {
+				jobs = append(jobs, crowd(200, class, step(), "")...)
+			}
+		}
+		simulate(append(jobs, anna...), 0, 5*time.Second)
+		if turns := anna[0].used / anna[0].step; turns < 25 {
+			t.Errorf("seed %d: anna had %d turns in class %d", seed, turns, anna[0].class)
+		}
+	}
+}
+
+func TestSharesOfClasses(t *testing.T) {
+	const step = 100 * time.Microsecond
+	for class, want := range map[Class]time.Duration{Token: 500, ShortRead: 500, LongRead: 100, Session: 90} {
+		many := crowd(1000, class, step, "")
+		simulate(append(crowd(2, Subscription, step, ""), many...), 0, time.Second)
+		if got := usedBy(many).Round(10 * time.Millisecond); got != want*time.Millisecond {
+			t.Errorf("beside subscriptions, class %d got %v of a second", class, got)
+		}
+	}
+}
+
+func TestIdleClassSavesNothingUp(t *testing.T) {
+	c, now := newCore(1), int64(0)
+	var busy, first, second waiter
+	for range 1000 {
+		c.tryAcquire(&busy, ShortRead, now)
+		now += int64(time.Millisecond)
+		c.release(&busy, now)
+		c.resume(0, now)
+	}
+	c.tryAcquire(&first, Token, now)
+	c.enqueue(&second, Token, now)
+	c.enqueue(&busy, ShortRead, now)
+	c.release(&first, now+int64(2*time.Millisecond))
+	if c.resume(0, now) != &busy {
+		t.Error("the class that was idle goes on")
+	}
+}
+
+// Each client connects again as soon as it is in, so it is always the newest.
+func TestSteadyLoadStarvesNoConnection(t *testing.T) {
+	for _, address := range []string{"", "proxy"} {
+		jobs := crowd(200, Session, time.Millisecond, address)
+		simulate(jobs, 0, 10*time.Second)
+		for i, j := range jobs {
+			if j.longest > 500*time.Millisecond {
+				t.Fatalf("client %d waited %v", i, j.longest)
+			}
+		}
+	}
+}
+
+// Live records fill the core, so each pause is long. The waiters neither starve nor take over.
+func TestBusyNodeGivesHalfOfItsTime(t *testing.T) {
+	for _, pause := range []time.Duration{minSlice, 10 * time.Millisecond, maxSlice} {
+		jobs := crowd(100, ShortRead, 100*time.Microsecond, "")
+		simulate(jobs, pause, 10*time.Second)
+		if used := usedBy(jobs); used.Round(200*time.Millisecond) != 5*time.Second {
+			t.Errorf("with pauses of %v, the waiters got %v of 10 s", pause, used)
+		}
+	}
+}

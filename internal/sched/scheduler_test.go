@@ -1,0 +1,124 @@
+package sched
+
+import (
+	"context"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func withPermits(n int) *Scheduler {
+	s := New()
+	s.core = newCore(n)
+	return s
+}
+
+func TestHalfOfTheThreadsStayFree(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(0))
+	for threads, want := range map[int]int{1: 1, 2: 1, 8: 4} {
+		runtime.GOMAXPROCS(threads)
+		if got := len(New().core.free); got != want {
+			t.Errorf("%d permits for %d threads", got, threads)
+		}
+	}
+}
+
+// Some give up at the very moment of their turn.
+func TestAllClassesShareThePermits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := withPermits(3)
+		var computing atomic.Int32
+		var all sync.WaitGroup
+		for i := range 900 {
+			all.Go(func() {
+				ctx, cancel := context.WithTimeout(t.Context(), time.Duration(i%200)*time.Millisecond)
+				defer cancel()
+				p := s.Permit(Class(i%int(numClasses)), User{})
+				if p.Acquire(ctx) != nil {
+					return
+				}
+				defer p.Release()
+				defer computing.Add(-1)
+				if n := computing.Add(1); n > 3 {
+					t.Errorf("%d compute at once", n)
+				}
+				time.Sleep(time.Millisecond)
+			})
+		}
+		all.Wait()
+		synctest.Wait()
+		if len(s.core.free) != 3 {
+			t.Errorf("%d permits are free", len(s.core.free))
+		}
+	})
+}
+
+// A holder that waits for something unforeseen loses its permit, and its late release frees no second one.
+func TestPermitExpires(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := withPermits(1)
+		stuck, next, third := s.Permit(ShortRead, User{}), s.Permit(Scan, User{}), s.Permit(Token, User{})
+		for range 2 { // The second time, the timer is set for a later expiry.
+			began := time.Now()
+			if !stuck.TryAcquire() || next.Acquire(t.Context()) != nil || time.Since(began) != MaxHold {
+				t.Fatalf("the next holder waited for %v", time.Since(began))
+			}
+			stuck.Release()
+			if third.TryAcquire() {
+				t.Fatal("two hold the only permit")
+			}
+			next.Release()
+		}
+	})
+}
+
+func TestWaitingForASecondPermitReleasesTheFirst(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := New()
+		s.SetStrict()
+		outer, inner := s.Permit(Subscription, User{}), s.Permit(ShortRead, User{})
+		ctx := outer.UntilWait(t.Context())
+		for _, acquire := range []func(){func() { inner.Await(ctx) }, func() { _ = inner.Acquire(ctx) }} {
+			outer.Await(t.Context())
+			acquire()
+			if outer.IsHeld() || !inner.IsHeld() {
+				t.Error("the wrong permit is held")
+			}
+			inner.Release()
+		}
+	})
+}
+
+// Ops that take far longer than a permit lasts still compute one at a time, and a short op overtakes them all.
+func TestLongOpsYield(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := withPermits(1)
+		var computing atomic.Int32
+		var long sync.WaitGroup
+		for range 10 {
+			long.Go(func() {
+				p := s.Permit(Subscription, User{})
+				defer p.Release()
+				for range 100 {
+					p.Yield()
+					if computing.Add(1) > 1 {
+						t.Error("two ops compute at once")
+					}
+					time.Sleep(time.Millisecond)
+					computing.Add(-1)
+				}
+			})
+		}
+		time.Sleep(100 * time.Millisecond)
+		began, short := time.Now(), s.Permit(Subscription, User{})
+		short.Await(t.Context())
+		short.Release()
+		if waited := time.Since(began); waited > 2*time.Millisecond {
+			t.Errorf("the short op waited %v", waited)
+		}
+		long.Wait()
+	})
+}
