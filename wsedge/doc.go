@@ -30,6 +30,7 @@
 // Records:
 //
 //	delivery  decides who gets a record, and sends it
+//	past      (internal) reads older records: replays, since, lists and pages
 //	history   finds the newest records of a subject in the cache
 //	filter    matches records against a client's conditions
 //	publish   passes publishes on, in order and within limits

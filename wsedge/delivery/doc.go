@@ -1,5 +1,5 @@
-// Package delivery decides which clients get a record, and sends it: from the cache, or from Kafka to clients that are
-// further behind.
+// Package delivery decides which clients get a record, and sends it: from the cache, or from package past to clients
+// that are further behind.
 //
 // There is no queue of live records for each client. The cache has one log for each partition, in which each record is
 // already encoded as a frame, and a client has only cursors into these logs, much as a Kafka consumer has offsets. So a
@@ -111,18 +111,7 @@
 // the cache reaches back to the replay's position, the cursor joins the cache at the next entry, so no record is missed
 // or sent twice.
 //
-// The replay of a list reads from the state, and never scans Kafka's log, where compaction may have removed a tombstone
-// that the client needs. The replay of a plain subscription reads the log. After an outage thousands of clients need
-// nearly the same records, so these replays share their fetches:
-//
-//  1. Each replay has a sharedReader, which knows its position. It takes the batch that continues this position from
-//     those that were fetched in the last five seconds. If there is none, it waits in the partition's readQueue.
-//  2. A pass fetches for that queue. It starts at the earliest reader, only moves forward, and hands each batch to all
-//     readers whose position the batch continues. It ends when no reader waits ahead of it.
-//  3. A reader whose buffer is full pauses, and the pass goes on without it. The reader later continues from its own
-//     position. Slow readers have passes of their own, and so have replays of very different lengths.
-//
-// Sharing decides only when records are fetched. Each replay still selects, filters and encodes its own frames.
+// Package past finds where a subscription starts, and reads the records for a replay. The replay selects, filters and encodes them.
 //
 // # Goroutines
 //
@@ -131,7 +120,6 @@
 //   - one for each shard;
 //   - a dispatcher for each log whose topic has had a subscription;
 //   - one for each replay, or for all replays of a short list (replayGroup) or of a moved key (keyMerge);
-//   - one for each pass;
 //   - one for each blocked subscriber, which waits for its socket;
 //   - one for each topic that pending subscriptions wait for;
 //   - the wheel, which is the timer of all subscribers;
@@ -147,7 +135,7 @@
 //  2. pendingTopics.mu guards the hubs of topics that Kafka lacks.
 //  3. topicHub.mu guards a topic's subscriptions, and dispatchers hold it for reading. While a pending subscription
 //     moves to its topic's hub, that hub's lock comes before the lock of the one that it leaves.
-//  4. The small locks guard one structure each: Subscription.mu, shard.mu, wheel.mu, sharedReads.mu, blockedSet.mu,
+//  4. The small locks guard one structure each: Subscription.mu, shard.mu, wheel.mu, blockedSet.mu,
 //     invalidations.mu, and those of the cache.
 //
 // A dispatcher never takes a Subscriber.mu, so that a busy client delays no other. It wakes cursors with atomic operations.
@@ -157,12 +145,11 @@
 //
 // # Files
 //
-//	subscribing     locate, subscribe, subscription, subscriptions, pending, warnings, authorize
+//	subscribing     reads, subscribe, subscription, subscriptions, pending, warnings, authorize
 //	live records    hub, dispatch, cursor, cursor_queue, shard, flush, commit, progress
 //	connections     subscriber, phase, send, socket_writer, seal, close, wheel
 //	frames          wrap: other protocols; dictionary: compression; frame_cache; filtered and evaluator: filters
 //	slow clients    pacer, throttle, grant, fair, blocked, conflate; for lists: delay, stale, busy
-//	lists           state, lists, invalidate, moves, conflicts; page and page_*: pages; current: over HTTP
-//	replays         replay, replay_group, replay_quota; shared: replay_reader, replay_queue, replay_pass, replay_batch
-//	older records   since, since_history, since_merge: from a time; past: the histories of other protocols
+//	lists           invalidate, moves, conflicts, page_within
+//	replays         replay, replay_group, replay_quota, since_merge
 package delivery

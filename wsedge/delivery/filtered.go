@@ -205,7 +205,7 @@ func (r *replay) appendFiltered(dst []byte, rec *bridge.ReplayedRecord) []byte {
 	case !r.c.sub.sentKeys.mayContain(rec.Key) && r.c.sub.th.conflictRanks() == nil:
 		return dst[:from]
 	// A record of the initial snapshot needs no notice, because the client has never had its key.
-	case !w.reportsLeft || !rec.Pos.After(r.snapshotHead):
+	case !w.reportsLeft || !rec.Pos.After(r.list.SnapshotHead):
 		return dst[:from]
 	}
 	return append(dst[:from], r.s.svc.Encoder.Left(dst[from:])...)

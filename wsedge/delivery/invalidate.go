@@ -1,6 +1,11 @@
 package delivery
 
-import "sync"
+import (
+	"sync"
+
+	"github.com/tidewire/tidewire/wsedge/internal/past"
+	"github.com/tidewire/tidewire/wsedge/protocol"
+)
 
 // A state can change without a new record, as when retention removes a key. The protocol has no position for
 // such a change, so the node invalidates the subscriptions that may have the key. Their clients subscribe again
@@ -96,3 +101,7 @@ func (th *topicHub) covering(keys [][]byte) (subs []*Subscription) {
 	}
 	return subs
 }
+
+// stateLost ends a subscription that cannot continue from what its client has. The client then subscribes
+// again, and the answer tells it whether changes or a full snapshot follow.
+var stateLost = protocol.Wrapped{End: past.GapState}

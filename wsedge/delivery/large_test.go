@@ -24,7 +24,12 @@ type largeState struct {
 	lists  atomic.Int32  // that it has made
 }
 
-const largeKeys = 2 * largeList
+// These follow the limits that docs/limits.md states for large lists.
+const (
+	largeKeys     = 2 * 4096
+	maxLargeLists = 16
+	yieldAfter    = 2 * time.Second
+)
 
 func (b *largeState) State(_ context.Context, q bridge.StateQuery) (*bridge.State, error) {
 	b.lists.Add(1)
@@ -51,7 +56,7 @@ func (b *largeState) State(_ context.Context, q bridge.StateQuery) (*bridge.Stat
 
 func newLargeRoom(t *testing.T) (*room, *largeState) {
 	r, state := newRoom(t), new(largeState)
-	r.svc.Backend = state
+	r.svc.past.Backend = state
 	r.log.Reset(bridge.Position{Epoch: 1, Seqno: largeKeys})
 	return r, state
 }

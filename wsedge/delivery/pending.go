@@ -3,15 +3,14 @@ package delivery
 import (
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"time"
 
-	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/internal/limiter"
 	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/wsedge/internal/optional"
+	"github.com/tidewire/tidewire/wsedge/internal/past"
 	"github.com/tidewire/tidewire/wsedge/limits"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/rights"
@@ -47,26 +46,6 @@ func isNotCreated(err error) bool {
 	return ok && !missing.WasRead
 }
 
-// isTopicStart reports whether a vector is that of a pending subscription. It stands for the start of all partitions.
-func isTopicStart(v protocol.Vector) bool { return len(v) == 1 && v[0] == protocol.PartitionPosition{} }
-
-// gapStart is the reason for a gap if the cluster began to read a new topic after its first records.
-const gapStart = "start"
-
-// A startReporter is a Backend that knows where it began to read new topics.
-type startReporter interface {
-	HasSkippedStart(tp port.TopicPartition) bool
-}
-
-var _ startReporter = (*bridge.Bridge)(nil)
-
-func (svc *Service) hasSkippedStart(topic string, partitions []int32) bool {
-	backend, ok := svc.Backend.(startReporter)
-	return ok && slices.ContainsFunc(partitions, func(p int32) bool {
-		return backend.HasSkippedStart(port.TopicPartition{Topic: topic, Partition: p})
-	})
-}
-
 // mayBePending reports whether a sub can wait for its topic. The others lose nothing by retrying: they have a position,
 // or ask for a state and would take the answer for its end.
 func mayBePending(op *protocol.Op) bool {
@@ -90,7 +69,7 @@ func (svc *Service) isAwaited(topic string) bool {
 func (svc *Service) openPending(op *protocol.Op) *Opening {
 	// All records will follow, so they are complete from any time on.
 	reach := protocol.Reach{IsSet: op.StartTime.IsSet(), Complete: op.StartTime.At}
-	return &Opening{isPending: true, reach: reach, nextInvalidation: svc.invalidations.next()}
+	return &Opening{isPending: true, found: past.Opening{Reach: reach}, nextInvalidation: svc.invalidations.next()}
 }
 
 // subscribePending is Subscribe for a topic that Kafka lacks.
@@ -199,7 +178,7 @@ func (sub *Subscription) locateAndAttach(ctx context.Context, op *protocol.Op) *
 	}
 	changes := th.changeCount()
 	view, exists := s.svc.Backend.Topic(op.Subject.Topic)
-	if !exists || view != o.view {
+	if !exists || view != o.found.View {
 		return ErrChanged
 	}
 	return sub.attach(op, o, th, changes)
@@ -232,8 +211,8 @@ func (sub *Subscription) attach(op *protocol.Op, o *Opening, th *topicHub, chang
 
 	s.subs.countCursors(sub, len(cursors))
 	protocol.SortVector(at)
-	if o.gap != "" {
-		s.SendLocked(protocol.Gap{Subject: sub.Text, At: at, Reason: o.gap})
+	if o.found.Gap != "" {
+		s.SendLocked(protocol.Gap{Subject: sub.Text, At: at, Reason: o.found.Gap})
 	}
 	// The client's vector must name all partitions before it advances in one.
 	if sub.wrapper != nil {

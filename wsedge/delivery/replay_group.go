@@ -3,6 +3,8 @@ package delivery
 import (
 	"sync"
 	"sync/atomic"
+
+	"github.com/tidewire/tidewire/wsedge/internal/past"
 )
 
 // A replayGroup runs the replays of all partitions of a short list sequentially: in one goroutine, under one
@@ -14,7 +16,7 @@ import (
 // partition does not delay the others.
 type replayGroup struct {
 	s       *Subscriber
-	lists   *listReader // shared by the replays that run in the group
+	lists   *past.ListReader // shared by the replays that run in the group
 	isSplit atomic.Bool
 
 	mu   sync.Mutex
@@ -27,9 +29,7 @@ func (s *Subscriber) startReplayGroup(replays []*replay) {
 		return
 	}
 	g := &replayGroup{s: s, rest: replays}
-	g.lists = s.svc.newListReader(s.User, replays[0].lists.cpu.Began)
-	g.lists.onWait = g.split
-	g.lists.cpu.OnExpiry(g.split)
+	g.lists = s.svc.past.NewListReader(s.User, &replays[0].list, g.split)
 	if !s.svc.Crew.TryGo(g.run) {
 		g.split()
 	}
@@ -37,7 +37,7 @@ func (s *Subscriber) startReplayGroup(replays []*replay) {
 
 func (g *replayGroup) run() {
 	growStack()
-	defer g.lists.release()
+	defer g.lists.Release()
 	for r := g.next(); r != nil; r = g.next() {
 		r.lists, r.group = g.lists, g
 		r.run(nil)

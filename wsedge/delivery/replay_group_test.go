@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/internal/sched"
+	"github.com/tidewire/tidewire/wsedge/internal/past"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 )
 
@@ -59,11 +60,12 @@ func TestReplayGroup(t *testing.T) {
 					err = beforeFetch(ctx)
 				case test.waitsFor == "another attempt" && !failed:
 					failed = true
-					return &bridge.UnavailableError{Err: errNotYet, RetryAfter: time.Second}
+					return &bridge.UnavailableError{Err: past.ErrNotYet, RetryAfter: time.Second}
 				}
 				time.Sleep(time.Second)
 				return err
 			}}
+			r.svc.past.Backend = r.svc.Backend
 			ours, theirs := net.Pipe()
 			var mu sync.Mutex
 			records, writes, live := 0, 0, false
@@ -88,8 +90,8 @@ func TestReplayGroup(t *testing.T) {
 			mu.Unlock()
 			time.Sleep(5 * time.Second)
 			synctest.Wait()
-			if records != 12 || !live || r.svc.cpu.Held() > 0 || r.svc.replaying.Load() != 0 {
-				t.Errorf("after waiting for %s: %d records, live %v, %d permits held, %d replays", test.waitsFor, records, live, r.svc.cpu.Held(), r.svc.replaying.Load())
+			if records != 12 || !live || sched.Of(r.svc.Limits).Held() > 0 || r.svc.replaying.Load() != 0 {
+				t.Errorf("after waiting for %s: %d records, live %v, %d permits held, %d replays", test.waitsFor, records, live, sched.Of(r.svc.Limits).Held(), r.svc.replaying.Load())
 			}
 		})
 	}

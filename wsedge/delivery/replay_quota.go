@@ -3,6 +3,7 @@ package delivery
 import (
 	"time"
 
+	"github.com/tidewire/tidewire/wsedge/internal/past"
 	"github.com/tidewire/tidewire/wsedge/limits"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 )
@@ -17,8 +18,8 @@ const replayRetryAfter = 2 * time.Second
 // caller holds Subscriber.mu.
 func (s *Subscriber) checkReplayQuota(o *Opening) *protocol.Error {
 	need, most := int64(0), int64(s.svc.Limits.WaitingReplays)
-	for i := range o.starts {
-		if o.starts[i].from == fromReplay {
+	for i := range o.found.Starts {
+		if o.found.Starts[i].From == past.FromReplay {
 			need++
 		}
 	}
@@ -37,7 +38,7 @@ func (svc *Service) tooManyReplays() *protocol.Error {
 
 // newCountedReplay creates a replay that counts towards the user's quota until it ends. The caller holds
 // Subscriber.mu.
-func (s *Subscriber) newCountedReplay(c *cursor, found start) *replay {
+func (s *Subscriber) newCountedReplay(c *cursor, found past.Start) *replay {
 	s.svc.replayQuota.Add(s.User, 1)
 	r := s.newReplay(c, found)
 	r.counted = true
@@ -49,8 +50,8 @@ func (s *Subscriber) newCountedReplay(c *cursor, found start) *replay {
 // use up the node-wide limit. The caller holds Subscriber.mu.
 func (s *Subscriber) startCatchUpReplay(c *cursor) {
 	if s.svc.replayQuota.Allows(s.User, 1, int64(s.svc.Limits.WaitingReplays)) {
-		s.newCountedReplay(c, start{}).start(nil)
+		s.newCountedReplay(c, past.Start{}).start(nil)
 	} else {
-		s.newReplay(c, start{}).start(nil)
+		s.newReplay(c, past.Start{}).start(nil)
 	}
 }

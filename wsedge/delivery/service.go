@@ -1,23 +1,16 @@
 package delivery
 
 import (
-	"context"
-	"errors"
-	"net/http"
 	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 
-	"github.com/tidewire/tidewire/bridge"
-	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/cache"
 	"github.com/tidewire/tidewire/internal/limiter"
-	"github.com/tidewire/tidewire/internal/mono"
-	"github.com/tidewire/tidewire/internal/sched"
+	"github.com/tidewire/tidewire/wsedge/internal/past"
 	"github.com/tidewire/tidewire/wsedge/limits"
-	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/protocol/native"
 	"github.com/tidewire/tidewire/wsedge/rights"
 )
@@ -27,21 +20,15 @@ import (
 type Service struct {
 	Config
 
-	cpu           *sched.Scheduler
+	past          *past.Service
 	hub           hub
 	pending       pendingTopics
 	wheel         wheel
 	shards        []*shard
-	replays       *limiter.FairSemaphore[rights.User] // one for each fetch from Kafka
-	reads         *sharedReads
-	replayPace    *limits.ReplayRate
 	throttledLog  zerolog.Logger // for replays that keep failing, and missing topics: a line a minute
 	frames        *frameCache
-	lists         *listLimits
 	invalidations invalidations
 	rowSamples    sampleLimiter
-
-	timeLookups, timedHistories, largeHistories *limiter.FairSemaphore[rights.User] // see since.go and since_history.go
 
 	Deflated native.Deflated // counts what compression saves
 
@@ -83,55 +70,21 @@ type Config struct {
 }
 
 // Backend is what a Service needs from its node.
-type Backend interface {
-	// Topic describes a topic as it is now. ok is false if it does not exist, or if clients may
-	// neither read nor write it.
-	Topic(name string) (t bridge.TopicView, ok bool)
-	// Ready waits until the node knows all topics. If it has this one, Ready also waits until the
-	// cluster has started to read it and this node's cache of it is filled. It returns early when
-	// ctx ends. It is called for topics that do not exist, too.
-	Ready(ctx context.Context, topic string) error
-	// Grown looks again at a topic of which a client names an unknown partition, for a few seconds
-	// at most, and describes the topic as it is then. An error is a *bridge.UnavailableError.
-	Grown(ctx context.Context, topic string, partition int32) (bridge.TopicView, error)
-	// PartitionsAtStart returns how many partitions a topic had when the cluster started to read
-	// it. Later ones were added since.
-	PartitionsAtStart(topic string) int32
-	// Resolve returns how to continue after the position at. An error is a
-	// *bridge.UnavailableError.
-	Resolve(ctx context.Context, tp bridge.TopicPartition, at bridge.Position) (bridge.Resolution, error)
-	// OffsetOf returns the Kafka offset of a record. ok is false if the node no longer remembers
-	// its epoch.
-	OffsetOf(tp bridge.TopicPartition, at bridge.Position) (o bridge.Offset, ok bool)
-	// Follow returns the position of the record at an offset, for a reader that has missed nothing
-	// between the position since and that record. Resolve decides about a position that cannot
-	// exist. An error is a *bridge.UnavailableError.
-	Follow(ctx context.Context, tp bridge.TopicPartition, since bridge.Position, o bridge.Offset) (bridge.Position, error)
-	// Replay reads records from Kafka with their positions, starting at an offset. It continues
-	// with new records until emit returns an error; bridge.ErrStop ends it without one. Repeated
-	// records that the ledger dropped are left out. If Kafka no longer has the offset, it returns a
-	// *bridge.OffsetOutOfRangeError. before is called before each fetch, and its error ends the
-	// replay.
-	Replay(ctx context.Context, tp bridge.TopicPartition, from bridge.Offset, before func(context.Context) error, emit func(bridge.Replayed) error) error
-	// State finds the newest record of each key that a query selects, without reading them.
-	State(ctx context.Context, q bridge.StateQuery) (*bridge.State, error)
-}
+type Backend = past.Backend
+
+// A Pager is a Backend that can divide a state into pages.
+type Pager = past.Pager
 
 // New makes a Service, which follows the logs of cfg.Cache. It does nothing before Start.
 func New(cfg Config) *Service {
 	svc := &Service{
 		Config:       cfg,
-		cpu:          sched.Of(cfg.Limits),
-		replays:      limiter.NewFairSemaphore[rights.User](cfg.Limits.Replays),
-		replayPace:   limits.NewReplayRate(cfg.Limits.ReplayBytes, mono.Now),
-		lists:        newListLimits(),
 		frames:       newFrameCache(frameCacheBytes),
 		throttledLog: cfg.Log.Sample(limiter.LogSampler(1, time.Minute)),
 	}
-	svc.timeLookups = limiter.NewFairSemaphore[rights.User](maxTimeLookups)
-	svc.timedHistories = limiter.NewFairSemaphore[rights.User](maxTimedHistories)
-	svc.largeHistories = limiter.NewFairSemaphore[rights.User](maxLargeHistories)
-	svc.reads = newSharedReads(svc)
+	svc.past = past.New(past.Config{
+		Backend: cfg.Backend, Cache: cfg.Cache, Encoder: cfg.Encoder, Limits: cfg.Limits, Crew: cfg.Crew, Resumes: cfg.Resumes, WasInvalidated: svc.invalidations.since,
+	})
 	svc.hub.init(svc)
 	cfg.Cache.OnAppend(svc.hub.appended)
 	svc.wheel.init(svc)
@@ -167,24 +120,6 @@ func (svc *Service) TopicsChanged() {
 	}
 }
 
-// Ready waits until the node can serve a topic's records.
-func (svc *Service) Ready(ctx context.Context, topic string) (bridge.TopicView, *protocol.Error) {
-	if err := svc.Backend.Ready(ctx, topic); err != nil {
-		missing, isMissing := errors.AsType[*port.MissingTopicError](err)
-		if isMissing {
-			oe := protocol.Unavailable(missing.Error(), err)
-			oe.Cause = missing
-			return bridge.TopicView{}, oe
-		}
-		return bridge.TopicView{}, protocol.Unavailable("the node is not ready to serve the topic yet; try again", err)
-	}
-	view, ok := svc.Backend.Topic(topic) // not earlier: the node may have learned of it meanwhile
-	if !ok || !view.Exposed || view.Partitions < 1 {
-		return view, &protocol.Error{Code: protocol.CodeBadSubject, Message: "clients cannot read a topic of this name: check its spelling; GET /asyncapi.json lists the topics that you may use", Status: http.StatusNotFound}
-	}
-	return view, nil
-}
-
 // Stats are a Service's numbers at one moment.
 type Stats struct {
 	Subscriptions int64
@@ -200,7 +135,7 @@ type Stats struct {
 
 // Stats returns the current numbers. Any goroutine may call it.
 func (svc *Service) Stats() Stats {
-	st := Stats{Subscriptions: svc.subscriptions.Load(), SlowCloses: svc.slowCloses.Load(), Blocked: svc.blocked.count(), Replays: int64(svc.replays.InUse())}
+	st := Stats{Subscriptions: svc.subscriptions.Load(), SlowCloses: svc.slowCloses.Load(), Blocked: svc.blocked.count(), Replays: int64(svc.past.Fetches())}
 	st.Throttled, st.StaleLists = svc.throttled.count(), svc.staleLists.Load()
 	st.Waiting = max(0, svc.replaying.Load()-st.Replays)
 	for _, sh := range svc.shards {

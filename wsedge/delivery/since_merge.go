@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tidewire/tidewire/wsedge/internal/past"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 )
 
@@ -19,9 +20,6 @@ type keyMerge struct {
 	replays []*replay   // They end together, because their subscription does.
 }
 
-// mergePageBytes limits the frames of a page, which stay in memory until the client has read them.
-const mergePageBytes = 256 << 10
-
 // isCentrifugeResume reports whether a sub is the resume of a Centrifuge SDK. An Op does not name its protocol, but only
 // that protocol sets NextOffset, and only its resumes have both Replace and IgnoreUnknown.
 func isCentrifugeResume(op *protocol.Op) bool {
@@ -29,8 +27,8 @@ func isCentrifugeResume(op *protocol.Op) bool {
 }
 
 // needsMerge reports whether the records of a key could arrive out of order from these starts.
-func needsMerge(op *protocol.Op, o *Opening) bool {
-	keyMayHaveMoved := op.Subject.Kind == protocol.KeySubject && len(o.starts) >= 2
+func needsMerge(op *protocol.Op, o *past.Opening) bool {
+	keyMayHaveMoved := op.Subject.Kind == protocol.KeySubject && len(o.Starts) >= 2
 	wantsOnlyNewest := op.State || op.NewestOnly
 	// A history has no notices for records that do not match a filter, and a Centrifuge SDK follows one partition at a
 	// time.
@@ -38,15 +36,15 @@ func needsMerge(op *protocol.Op, o *Opening) bool {
 		return false
 	}
 	cached, uncached := 0, 0
-	for i := range o.starts {
-		switch st := &o.starts[i]; {
-		case st.from == fromReplay:
+	for i := range o.Starts {
+		switch st := &o.Starts[i]; {
+		case st.From == past.FromReplay:
 			uncached++
-		case st.from == fromHistory && op.Resumed: // The client's vector does not name this partition.
-			cached += len(st.log.NewestKey(op.Subject.Key, 1))
-		case st.from != fromIndex:
+		case st.From == past.FromHistory && op.Resumed: // The client's vector does not name this partition.
+			cached += len(st.Log.NewestKey(op.Subject.Key, 1))
+		case st.From != past.FromIndex:
 			return false
-		case !st.atEnd():
+		case !st.AtEnd():
 			cached++
 		}
 	}
@@ -54,17 +52,17 @@ func needsMerge(op *protocol.Op, o *Opening) bool {
 		return false
 	}
 	// Whether a key has moved is not known, because the topic may have grown before the cluster first read it.
-	return op.StartTime.IsSet() || o.gap == ""
+	return op.StartTime.IsSet() || o.Gap == ""
 }
 
 // startKeyMerge gives each cursor a replay, and starts their merge. The caller holds Subscriber.mu.
 func (s *Subscriber) startKeyMerge(op *protocol.Op, cursors []*cursor, o *Opening) {
 	m := &keyMerge{s: s, op: protocol.Op{Subject: op.Subject, Filter: op.Filter}}
 	for i, c := range cursors {
-		if o.starts[i].from == fromReplay {
-			m.replays = append(m.replays, s.newCountedReplay(c, start{}))
+		if o.found.Starts[i].From == past.FromReplay {
+			m.replays = append(m.replays, s.newCountedReplay(c, past.Start{}))
 		} else {
-			m.replays = append(m.replays, s.newReplay(c, start{}))
+			m.replays = append(m.replays, s.newReplay(c, past.Start{}))
 		}
 	}
 	slices.SortFunc(m.replays, func(a, b *replay) int { return cmp.Compare(a.tp.Partition, b.tp.Partition) })
@@ -114,13 +112,13 @@ func (m *keyMerge) servePage() (hasMore bool, err error) {
 	}
 	defer end()
 	page, err := m.readPage()
-	if err != nil || page.history.Reach.Limited != "" { // Only the replays can tell the client where records are missing.
+	if err != nil || page.Reach.Limited != "" { // Only the replays can tell the client where records are missing.
 		return false, err
 	}
-	return page.history.More, m.send(page)
+	return page.More, m.send(page)
 }
 
-func (m *keyMerge) readPage() (*historyCollector, error) {
+func (m *keyMerge) readPage() (*past.Merged, error) {
 	first := m.replays[0]
 	op := m.op
 	op.Resumed = true
@@ -129,27 +127,22 @@ func (m *keyMerge) readPage() (*historyCollector, error) {
 		partitions = append(partitions, r.tp.Partition)
 		op.Resume = append(op.Resume, protocol.PartitionPosition{Partition: r.tp.Partition, Position: r.at})
 	}
-	starts, err := m.s.svc.resumeHistory(first.ctx, &op, partitions)
-	if err != nil {
-		return nil, err
-	}
-	page := &historyCollector{svc: m.s.svc, who: first.lists.who, op: &op, limit: mergePageBytes, maxBytes: mergePageBytes, isPage: true}
-	return page, page.readAll(first.ctx, starts)
+	return m.s.svc.past.Merge(first.ctx, first.who, &op, partitions)
 }
 
 // send returns when the client's socket has taken a page.
-func (m *keyMerge) send(page *historyCollector) error {
-	records := page.records
+func (m *keyMerge) send(page *past.Merged) error {
+	records := page.Records
 	if m.replays[0].c.conflate != nil && len(records) > 0 {
 		records = records[len(records)-1:]
 	}
 	for len(records) > 0 {
-		part, frames := records[0].part, []byte(nil)
+		part, frames := records[0].Part, []byte(nil)
 		r := m.replays[part]
-		for len(records) > 0 && records[0].part == part {
+		for len(records) > 0 && records[0].Part == part {
 			// Compaction may have removed the record that prev names, and the client would think that it has missed it.
-			frames = append(frames, m.s.svc.Encoder.WithoutPrev(records[0].frame)...)
-			r.at, records = records[0].pos, records[1:]
+			frames = append(frames, m.s.svc.Encoder.WithoutPrev(records[0].Frame)...)
+			r.at, records = records[0].Pos, records[1:]
 		}
 		r.push(frames)
 		err := m.waitSent(r)
@@ -158,7 +151,7 @@ func (m *keyMerge) send(page *historyCollector) error {
 		}
 	}
 	for i, r := range m.replays {
-		r.at = page.history.At[i].Position
+		r.at = page.At[i].Position
 		r.push(nil)
 	}
 	return nil

@@ -25,7 +25,7 @@ type Subscription struct {
 	converter     protocol.Converter           // nil: frames are sent as they are in the cache
 	answer        bool                         // whether it stands for a one-time response, see Subscriber.SendRecordsLocked
 	onlyPartition int32                        // the only partition to read, plus one; 0: all partitions
-	state         bool                         // the client holds the newest record of each key, see state.go
+	state         bool                         // the client holds the newest record of each key, see past/state.go
 	reconnects    bool                         // the client can subscribe again only on another connection
 	moves         bool                         // rows move within the subject, see moves.go
 	paged         bool                         // the client may load rows that the subscription has not sent
@@ -217,4 +217,13 @@ func (sub *Subscription) resubscribe(d protocol.Wrapped) {
 	}
 	sub.end()
 	s.SendLocked(protocol.Unsubbed{Subject: sub.Text, Reason: d.End, Again: true})
+}
+
+// afterLive notifies the subscription's protocol that it has caught up. The caller holds Subscriber.mu.
+func (sub *Subscription) afterLive() {
+	if t, ok := sub.wrapper.(optional.LiveObserver); ok {
+		if d := t.Live(); d.End != "" {
+			sub.resubscribe(d)
+		}
+	}
 }

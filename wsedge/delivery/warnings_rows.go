@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/internal/mono"
+	"github.com/tidewire/tidewire/wsedge/internal/past"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/wsframe"
 )
@@ -61,7 +62,7 @@ func (s *sampler) rows(op *protocol.Op) (payloads [][]byte) {
 
 // row returns the payload of a key's newest record, or nil if that has no value or cannot be read without Kafka.
 func (s *sampler) row(ctx context.Context, tp bridge.TopicPartition, key []byte) (payload []byte) {
-	list, err := s.svc.Backend.State(ctx, bridge.StateQuery{TP: tp, Key: key, Most: maxStateKeys, Again: true, Borrow: true})
+	list, err := s.svc.Backend.State(ctx, bridge.StateQuery{TP: tp, Key: key, Most: past.MaxStateKeys, Again: true, Borrow: true})
 	if err != nil {
 		return nil
 	}

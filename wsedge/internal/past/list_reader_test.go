@@ -1,4 +1,4 @@
-package delivery
+package past
 
 import (
 	"context"
@@ -43,8 +43,8 @@ func listOf(runs, fetched int) *bridge.State {
 	})
 }
 
-func readList(t *testing.T, r *listReader, list *bridge.State) error {
-	defer r.release()
+func readList(t *testing.T, r *ListReader, list *bridge.State) error {
+	defer r.Release()
 	return r.read(t.Context(), list, func(bridge.Replayed) error { return nil })
 }
 
@@ -168,7 +168,7 @@ func TestConcurrentETagsOfLongListsAreLimited(t *testing.T) {
 			wg.Go(func() {
 				list := listOf(1, 0)
 				list.List = slowList{list.List, &now, &most}
-				r := &currentReader{listReader: svc.newListReader(rights.User{}, listPriority(maxShortList+1))}
+				r := &currentReader{ListReader: svc.newListReader(rights.User{}, listPriority(maxShortList+1))}
 				if _, _, err := r.etags(t.Context(), []*bridge.State{list}); err != nil {
 					t.Error(err)
 				}
@@ -290,20 +290,16 @@ func TestFloodOfPagesLetsOthersPass(t *testing.T) {
 // an old version of the index.
 func TestWaitingListIsFreed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newRoom(t).client()
-		s.mu.Lock()
-		r := s.newReplay(&cursor{sub: &Subscription{state: true}}, start{list: listOf(1, 0)})
-		r.all.bytes = 2 * maxSessionBuffered
-		s.mu.Unlock()
-		list, ended := weak.Make(r.list), make(chan error)
-		go func() { ended <- r.replayState() }()
-		for _, kept := range []bool{true, false} {
-			time.Sleep(maxListWait * 2 / 3)
-			if runtime.GC(); (list.Value() != nil) != kept {
-				t.Errorf("it should be kept: %v", kept)
+		l := List{result: listOf(1, 0)}
+		list := weak.Make(l.result)
+		l.KeepDuring(func() {
+			for _, kept := range []bool{true, false} {
+				time.Sleep(maxListWait * 2 / 3)
+				if runtime.GC(); (list.Value() != nil) != kept {
+					t.Errorf("it should be kept: %v", kept)
+				}
 			}
-		}
-		r.finish()
-		<-ended
+		})
+		runtime.KeepAlive(&l)
 	})
 }

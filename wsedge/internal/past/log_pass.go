@@ -1,4 +1,4 @@
-package delivery
+package past
 
 import (
 	"context"
@@ -152,7 +152,7 @@ func (p *pass) run() {
 			p.fail(context.Canceled)
 		case ctx.Err() != nil, errors.Is(err, errNobodyWaits):
 		case err == nil:
-			p.fail(errNotYet)
+			p.fail(ErrNotYet)
 		default:
 			p.fail(err)
 		}
@@ -222,7 +222,7 @@ func (p *pass) endFetch() {
 func (p *pass) emit(fetched bridge.Replayed) error {
 	q := p.queue
 	p.pace.Read(replayedBytes(fetched))
-	if headEpoch(q.log) != q.epoch {
+	if HeadEpoch(q.log) != q.epoch {
 		return errNewEpoch
 	}
 	if !fetched.At.After(p.at) {
@@ -249,7 +249,7 @@ func (p *pass) emit(fetched bridge.Replayed) error {
 	return nil
 }
 
-func (p *pass) serve(batch *sharedBatch, readers []*sharedReader) {
+func (p *pass) serve(batch *sharedBatch, readers []*LogReader) {
 	costly := 0
 	for _, r := range readers {
 		p.cpu.Yield()

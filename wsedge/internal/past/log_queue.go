@@ -1,4 +1,4 @@
-package delivery
+package past
 
 import (
 	"slices"
@@ -43,7 +43,7 @@ type recentBatch struct {
 	expires time.Time
 }
 
-// Readers share only within an epoch, because their offsets may mean other records in the next. See headEpoch.
+// Readers share only within an epoch, because their offsets may mean other records in the next. See HeadEpoch.
 type queueKey struct {
 	log   *cache.Log
 	epoch bridge.Epoch
@@ -67,9 +67,9 @@ type readQueue struct {
 type readerGroup struct {
 	groupKey
 	offset  bridge.Offset // where to fetch them
-	needs   bridge.Offset // the least sharedReader.needs of its readers
+	needs   bridge.Offset // the least LogReader.needs of its readers
 	who     rights.User   // whose permit the fetch takes
-	readers map[*sharedReader]struct{}
+	readers map[*LogReader]struct{}
 }
 
 type groupKey struct {
@@ -86,14 +86,14 @@ func newSharedReads(svc *Service) *sharedReads {
 }
 
 // recentFor returns a recent batch that continues the reader's position, or nil.
-func (s *sharedReads) recentFor(r *sharedReader) *sharedBatch {
+func (s *sharedReads) recentFor(r *LogReader) *sharedBatch {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.queues[queueKey{r.log, r.epoch}].recentAfter(r.at)
 }
 
 // recentOrEnqueue is like recentFor. But if it returns nil, the reader has been queued, and will get one answer.
-func (s *sharedReads) recentOrEnqueue(r *sharedReader) *sharedBatch {
+func (s *sharedReads) recentOrEnqueue(r *LogReader) *sharedBatch {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	key := queueKey{r.log, r.epoch}
@@ -110,12 +110,12 @@ func (s *sharedReads) recentOrEnqueue(r *sharedReader) *sharedBatch {
 	return nil
 }
 
-func (q *readQueue) enqueue(r *sharedReader) {
+func (q *readQueue) enqueue(r *LogReader) {
 	q.end = max(q.end, r.end)
 	place := r.place()
 	g := q.groups[place]
 	if g == nil {
-		g = &readerGroup{groupKey: place, needs: r.needs, who: r.who, readers: make(map[*sharedReader]struct{})}
+		g = &readerGroup{groupKey: place, needs: r.needs, who: r.who, readers: make(map[*LogReader]struct{})}
 		q.groups[place] = g
 	}
 	g.offset, g.needs = max(g.offset, r.offset), min(g.needs, r.needs)
@@ -127,7 +127,7 @@ func (q *readQueue) enqueue(r *sharedReader) {
 }
 
 // dequeue ends a reader's wait. It returns false if the reader has its answer already, or is about to get it.
-func (s *sharedReads) dequeue(r *sharedReader) bool {
+func (s *sharedReads) dequeue(r *LogReader) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if r.wait == waitServed {
@@ -170,7 +170,7 @@ func (q *readQueue) fail(g *readerGroup, err error) {
 }
 
 // takeReaders removes the readers whose position a batch continues. The caller must call endServing for each.
-func (q *readQueue) takeReaders(batch *sharedBatch) (readers []*sharedReader) {
+func (q *readQueue) takeReaders(batch *sharedBatch) (readers []*LogReader) {
 	for key, g := range q.groups {
 		if !batch.continues(g.at) {
 			continue
@@ -186,7 +186,7 @@ func (q *readQueue) takeReaders(batch *sharedBatch) (readers []*sharedReader) {
 
 // endServing answers a reader. If that would only wait for the next fetch, it is queued again instead, and its goroutine
 // sleeps on.
-func (q *readQueue) endServing(r *sharedReader, err error) {
+func (q *readQueue) endServing(r *LogReader, err error) {
 	q.reads.mu.Lock()
 	defer q.reads.mu.Unlock()
 	if err == nil && r.wait == waitServed && r.pace != pacePaused && q.recentAfter(r.at) == nil {

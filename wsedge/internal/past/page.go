@@ -1,4 +1,4 @@
-package delivery
+package past
 
 import (
 	"context"
@@ -71,7 +71,7 @@ func (p *page) isAhead() bool {
 // Page returns one page of a subject's state without subscribing. It is the paginated form of Current.
 func (svc *Service) Page(ctx context.Context, subject *protocol.Subject, match *filter.Filter, which protocol.Page) (*protocol.CurrentState, *protocol.Error) {
 	if subject.Kind == protocol.NullSubject {
-		return nil, errKeyless
+		return nil, ErrKeyless
 	}
 	view, oe := svc.Ready(ctx, subject.Topic)
 	if oe != nil {

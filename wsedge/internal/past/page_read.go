@@ -1,4 +1,4 @@
-package delivery
+package past
 
 import (
 	"context"
@@ -13,7 +13,7 @@ import (
 
 // A pageReader reads the records of a page's keys.
 type pageReader struct {
-	lists   *listReader
+	lists   *ListReader
 	pager   Pager
 	topic   string
 	numbers []int32        // the partition numbers, indexed by ListedKey.Part
@@ -105,7 +105,7 @@ func (r *pageReader) fill(ctx context.Context, tp bridge.TopicPartition, rows []
 			}
 			return nil
 		})
-		r.lists.release()
+		r.lists.Release()
 		if err != nil || read >= state.Len() {
 			return err
 		}

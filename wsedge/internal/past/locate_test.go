@@ -1,4 +1,4 @@
-package delivery
+package past
 
 import (
 	"testing"
@@ -28,7 +28,7 @@ func TestPositionOfAQuietKeyAdvances(t *testing.T) {
 		if oe != nil {
 			t.Fatal(oe)
 		}
-		if got := o.starts[0].pos; got != at(want) {
+		if got := o.Starts[0].Pos; got != at(want) {
 			t.Errorf("%s continues from %v after %d, want %d", text, got, from, want)
 		}
 	}
@@ -47,9 +47,9 @@ func TestPositionOfAQuietKeyAdvances(t *testing.T) {
 func TestPositionBeforeAResetStays(t *testing.T) {
 	r := newRoom(t)
 	r.put("k")
-	st := start{log: r.log, from: fromIndex, index: r.log.Bounds().End, pos: r.head}
+	st := Start{Log: r.log, From: FromIndex, Index: r.log.Bounds().End, Pos: r.head}
 	r.log.Reset(bridge.Position{Epoch: 1, Seqno: 100})
-	if st.skipQuiet(&protocol.Subject{Kind: protocol.KeySubject, Topic: "t", Key: []byte("k")}); st.pos != r.head {
-		t.Errorf("moved from %v to %v", r.head, st.pos)
+	if st.skipQuiet(&protocol.Subject{Kind: protocol.KeySubject, Topic: "t", Key: []byte("k")}); st.Pos != r.head {
+		t.Errorf("moved from %v to %v", r.head, st.Pos)
 	}
 }

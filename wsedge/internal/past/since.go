@@ -1,4 +1,4 @@
-package delivery
+package past
 
 import (
 	"context"
@@ -35,7 +35,7 @@ var _ lateReader = (*bridge.Bridge)(nil)
 type timeStart struct {
 	port.TimeStart
 	partition  int32
-	resolvedIn bridge.Epoch // see headEpoch
+	resolvedIn bridge.Epoch // see HeadEpoch
 }
 
 const (
@@ -59,30 +59,24 @@ const needsMaxSince = "they are from before the cluster began to read the topic:
 // needsRoom replaces it if a key is read only in its own partition. See protocol.Op.OwnPartitionOnly.
 const needsRoom = "this connection has too many subjects to look for each key in all partitions: only records that producers have not placed by murmur2 are affected; for those, use several connections."
 
-// lacksRoomForOtherPartitions reports whether a key must be located again, in its own partition only. Other partitions
-// get at most half of a session's cursors, so that they do not keep later subscriptions out. Subscriber.mu is held.
-func (s *Subscriber) lacksRoomForOtherPartitions(op *protocol.Op, o *Opening) bool {
-	return s.subs.cursors+len(o.starts) > maxCursors/2 && o.reach.IsSet && !o.isPending && len(o.starts) > len(partitionsOf(op, o.view))
-}
-
 // openSince is open for a sub with a StartTime.
 func (svc *Service) openSince(ctx context.Context, op *protocol.Op, view bridge.TopicView) (*Opening, *protocol.Error) {
 	found, reach, oe := svc.resolveTime(ctx, op, view)
 	if oe != nil {
 		return nil, oe
 	}
-	o := &Opening{reach: reach}
+	o := &Opening{Reach: reach}
 	for i := range found {
 		p := found[i].partition
-		st := start{partition: p, log: svc.Cache.Log(op.Subject.Topic, p), pos: found[i].After, resolvedIn: found[i].resolvedIn}
+		st := Start{Partition: p, Log: svc.Cache.Log(op.Subject.Topic, p), Pos: found[i].After, ResolvedIn: found[i].resolvedIn}
 		how := &found[i].Replay
 		if how.Verdict == bridge.Lost {
 			how = nil // The replay then resolves the position itself, and reports the gap.
 		}
-		st.seek(st.pos, how)
-		warnOfTombstones(op, found[i], st.from == fromIndex)
+		st.seek(st.Pos, how)
+		warnOfTombstones(op, found[i], st.From == FromIndex)
 		st.skipQuiet(&op.Subject)
-		o.starts = append(o.starts, st)
+		o.Starts = append(o.Starts, st)
 	}
 	return o, nil
 }
@@ -117,7 +111,7 @@ func (svc *Service) resolveTime(ctx context.Context, op *protocol.Op, view bridg
 			because = needsMaxSince
 		}
 	}
-	if own := partitionsOf(op, view); len(found) > len(own) {
+	if own := PartitionsOf(op, view); len(found) > len(own) {
 		isOther := func(f timeStart) bool { return !slices.Contains(own, f.partition) }
 		// Of the records that the cluster has read, a key has none in other partitions than its own.
 		found = slices.DeleteFunc(found, func(f timeStart) bool { return isOther(f) && !f.IsUnread })
@@ -148,7 +142,7 @@ func (svc *Service) timeOfFirstRead(op *protocol.Op, starts []timeStart, from in
 // lookUpSubject looks a time up in the subject's partitions. For a key it adds all others that may have records from
 // before the cluster's start, because nobody knows how the producers of those have chosen partitions.
 func (svc *Service) lookUpSubject(ctx context.Context, op *protocol.Op, view bridge.TopicView, since int64) ([]timeStart, error) {
-	partitions := partitionsOf(op, view)
+	partitions := PartitionsOf(op, view)
 	cluster, ok := svc.Backend.(lateReader)
 	if ok && op.OnlyPartition == 0 && len(partitions) == 1 {
 		for p := range view.Partitions {
@@ -176,7 +170,7 @@ func (svc *Service) lookUpTime(ctx context.Context, topic string, partitions []i
 		p := partitions[i]
 		for ctx.Err() == nil {
 			before := answered.Load()
-			found[i].partition, found[i].resolvedIn = p, headEpoch(svc.Cache.Log(topic, p))
+			found[i].partition, found[i].resolvedIn = p, HeadEpoch(svc.Cache.Log(topic, p))
 			found[i].TimeStart, err = resolver.ResolveTime(ctx, bridge.TopicPartition{Topic: topic, Partition: p}, since)
 			if err == nil {
 				answered.Add(1)

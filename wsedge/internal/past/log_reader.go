@@ -1,4 +1,4 @@
-package delivery
+package past
 
 import (
 	"context"
@@ -14,16 +14,16 @@ import (
 	"github.com/tidewire/tidewire/wsedge/rights"
 )
 
-// A sharedReader reads a partition from Kafka for one resume, since or history. It fetches nothing by itself: it takes
-// the batch that continues its position, from those that were fetched recently or else from a pass (replay_pass.go).
+// A LogReader reads a partition from Kafka for one resume, since or history. It fetches nothing by itself: it takes
+// the batch that continues its position, from those that were fetched recently or else from a pass (log_pass.go).
 // Which batch it gets affects only the cost. What its client gets follows from the reader's own position and subject.
 //
 // A pass goes through its batch for each waiting reader, so a reader must wait for nothing while it takes records. If its
 // client or the CPU is busy, it pauses, and later continues from its position. So that this needs no second fetch, a
 // limited number of paused readers keep their batch.
 //
-// A sharedReader belongs to one goroutine, which must call close. While that waits in a queue, a pass may call take and pause.
-type sharedReader struct {
+// A LogReader belongs to one goroutine, which must call Close. While that waits in a queue, a pass may call take and pause.
+type LogReader struct {
 	// Set once.
 	reads   *sharedReads
 	who     rights.User
@@ -33,7 +33,7 @@ type sharedReader struct {
 	got     chan error // ends a wait in the queue, with nil if the reader must look for its next batch; one slot
 	cpu     *sched.Permit
 
-	epoch  bridge.Epoch    // see headEpoch
+	epoch  bridge.Epoch    // see HeadEpoch
 	at     bridge.Position // the reader has everything up to here
 	offset bridge.Offset   // no record after at has a lower offset
 	end    bridge.Offset   // where the cache began at the last seek
@@ -64,27 +64,31 @@ const (
 	waitLeaving                   // Its context has ended while it was served, so the pass must answer it.
 )
 
-func (r *sharedReader) place() groupKey { return groupKey{r.at, r.pace != paceFast} }
+func (r *LogReader) place() groupKey { return groupKey{r.at, r.pace != paceFast} }
 
 var (
-	errPaused   = errors.New("the reader cannot take more records now")
+	// ErrNotYet means that the caller should resolve its position and try again.
+	ErrNotYet = errors.New("the cache does not reach back to the position yet")
+	// ErrPaused is for the emit of Read.
+	ErrPaused   = errors.New("the reader cannot take more records now")
 	errNewEpoch = errors.New("the partition has a new epoch, so the position must be resolved again")
 )
 
-// headEpoch returns the newest epoch of a log. A caller reads it before it resolves a position, and the resolution holds
+// HeadEpoch returns the newest epoch of a log. A caller reads it before it resolves a position, and the resolution holds
 // for as long as the epoch stays the same: whatever changes the meaning of offsets, or loses records, opens a new epoch.
-func headEpoch(log *cache.Log) bridge.Epoch { return log.Bounds().Head.Epoch }
+func HeadEpoch(log *cache.Log) bridge.Epoch { return log.Bounds().Head.Epoch }
 
-func (svc *Service) newSharedReader(who rights.User, log *cache.Log, subject *protocol.Subject) *sharedReader {
-	return &sharedReader{
+// NewLogReader returns a reader of a subject in one partition. Seek must follow.
+func (svc *Service) NewLogReader(who rights.User, log *cache.Log, subject *protocol.Subject) *LogReader {
+	return &LogReader{
 		reads: svc.reads, who: who, log: log, subject: subject, got: make(chan error, 1),
 		tp:  bridge.TopicPartition{Topic: log.Topic(), Partition: log.Partition()},
 		cpu: svc.permit(who, 0), needs: math.MaxInt32,
 	}
 }
 
-// seek makes the reader continue after a position, which was resolved in that epoch.
-func (r *sharedReader) seek(at bridge.Position, how *bridge.Resolution, epoch bridge.Epoch) {
+// Seek makes the reader continue after a position, which was resolved in that epoch.
+func (r *LogReader) Seek(at bridge.Position, how *bridge.Resolution, epoch bridge.Epoch) {
 	if epoch != r.epoch {
 		r.kept.release()
 	}
@@ -101,13 +105,13 @@ func (r *sharedReader) seek(at bridge.Position, how *bridge.Resolution, epoch br
 }
 
 // expect tells the reader that it will probably stop after so many more records. Only the order of work depends on that.
-func (r *sharedReader) expect(records bridge.Offset) {
+func (r *LogReader) expect(records bridge.Offset) {
 	r.needs = records
 	setPriority(r.cpu, listPriority(int(min(r.end-r.offset, records))))
 }
 
 // cacheStart returns about the offset at which the cache begins. Only the order of replays depends on it.
-func (r *sharedReader) cacheStart() bridge.Offset {
+func (r *LogReader) cacheStart() bridge.Offset {
 	bounds := r.log.Bounds()
 	for _, at := range []bridge.Position{bounds.Base, bounds.Head} {
 		offset, ok := r.reads.svc.Backend.OffsetOf(r.tp, at)
@@ -118,13 +122,14 @@ func (r *sharedReader) cacheStart() bridge.Offset {
 	return 0
 }
 
-func (r *sharedReader) close() { r.kept.release() }
+// Close releases what the reader keeps.
+func (r *LogReader) Close() { r.kept.release() }
 
-// read calls emit with consecutive batches, which have at least the records of the subject, until emit returns an error.
-// For bridge.ErrStop it returns nil. emit must neither wait nor change the records. It may return errPaused with the
+// Read calls emit with consecutive batches, which have at least the records of the subject, until emit returns an error.
+// For bridge.ErrStop it returns nil. emit must neither wait nor change the records. It may return ErrPaused with the
 // position up to which it has taken them, and the next call of read then continues there. Another goroutine may call emit
 // while read waits.
-func (r *sharedReader) read(ctx context.Context, emit func(bridge.Replayed) (bridge.Position, error)) error {
+func (r *LogReader) Read(ctx context.Context, emit func(bridge.Replayed) (bridge.Position, error)) error {
 	defer r.cpu.Release()
 	r.emit = emit
 	for {
@@ -153,12 +158,12 @@ func unlessStop(err error) error {
 }
 
 // take emits the reader's part of a batch, and moves on as far as that was taken.
-func (r *sharedReader) take(batch *sharedBatch, part bridge.Replayed) error {
+func (r *LogReader) take(batch *sharedBatch, part bridge.Replayed) error {
 	reached, err := r.emit(part)
 	switch {
 	case err == nil:
 		r.advance(batch, batch.At)
-	case errors.Is(err, errPaused):
+	case errors.Is(err, ErrPaused):
 		r.pause(batch, reached)
 	}
 	return err
@@ -173,11 +178,11 @@ var noWait = func() context.Context {
 
 // next returns the batch that continues the reader's position. If passes serve the reader while it waits, next returns the
 // error of emit instead, or nil if the caller must ask again.
-func (r *sharedReader) next(ctx context.Context) (*sharedBatch, error) {
+func (r *LogReader) next(ctx context.Context) (*sharedBatch, error) {
 	if ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
-	if headEpoch(r.log) != r.epoch {
+	if HeadEpoch(r.log) != r.epoch {
 		return nil, errNewEpoch
 	}
 	batch := r.kept.get()
@@ -212,7 +217,7 @@ func (r *sharedReader) next(ctx context.Context) (*sharedBatch, error) {
 }
 
 // advance moves the reader to a position in a batch, or at its end.
-func (r *sharedReader) advance(batch *sharedBatch, to bridge.Position) {
+func (r *LogReader) advance(batch *sharedBatch, to bridge.Position) {
 	if to.After(r.at) {
 		r.at, r.offset = to, max(r.offset, batch.offsetAfter(to))
 	}
@@ -227,7 +232,7 @@ func (r *sharedReader) advance(batch *sharedBatch, to bridge.Position) {
 	}
 }
 
-func (r *sharedReader) pause(batch *sharedBatch, at bridge.Position) {
+func (r *LogReader) pause(batch *sharedBatch, at bridge.Position) {
 	r.pace = pacePaused
 	r.advance(batch, at)
 	if r.pace == pacePaused && r.kept.acquire(noWait, r.reads, r.who) == nil {

@@ -1,4 +1,4 @@
-package delivery
+package past
 
 import (
 	"bytes"
@@ -38,16 +38,10 @@ const (
 	historyRetry = 5 * time.Millisecond
 )
 
-// HistorySince returns the first records from op.StartTime on or after op.Resume, at most limit. It reads them as one replay,
-// and adds a warning to the op if any are missing.
+// HistorySince returns the first records from op.StartTime on or after op.Resume, at most limit. It adds
+// a warning to the op if any are missing.
 func (svc *Service) HistorySince(ctx context.Context, op *protocol.Op, view bridge.TopicView, limit int) (*protocol.TimedHistory, *protocol.Error) {
 	who := rights.UserIn(ctx)
-	if !svc.replayQuota.Take(who, 1, int64(svc.Limits.WaitingReplays)) {
-		return nil, svc.tooManyReplays()
-	}
-	defer svc.replayQuota.Release(who, 1)
-	svc.replaying.Add(1)
-	defer svc.replaying.Add(-1)
 	for {
 		found, reach, oe := svc.startHistory(ctx, op, view)
 		if oe != nil {
@@ -56,7 +50,7 @@ func (svc *Service) HistorySince(ctx context.Context, op *protocol.Op, view brid
 		c := &historyCollector{svc: svc, who: who, op: op, limit: limit, maxBytes: maxTimedHistoryBytes, history: protocol.TimedHistory{Reach: reach}}
 		err := c.readAll(ctx, found)
 		// Nothing has been sent yet, so the history can simply start again.
-		if (errors.Is(err, errNewEpoch) || errors.Is(err, errNotYet)) && mono.Sleep(ctx, historyRetry) == nil {
+		if (errors.Is(err, errNewEpoch) || errors.Is(err, ErrNotYet)) && mono.Sleep(ctx, historyRetry) == nil {
 			continue
 		}
 		if err != nil {
@@ -64,10 +58,30 @@ func (svc *Service) HistorySince(ctx context.Context, op *protocol.Op, view brid
 		}
 		result := c.history
 		for _, r := range c.records {
-			result.Frames = append(result.Frames, r.frame)
+			result.Frames = append(result.Frames, r.Frame)
 		}
 		return &result, nil
 	}
+}
+
+// mergePageBytes limits the frames of a page, which stay in memory until the client has read them.
+const mergePageBytes = 256 << 10
+
+// Merged is a page of a key's records from several partitions, in the order of their timestamps.
+type Merged struct {
+	protocol.TimedHistory // It has no Frames.
+	Records               []Record
+}
+
+// Merge returns the next page after op.Resume for a subscription that catches up. The caller limits how many run at once.
+func (svc *Service) Merge(ctx context.Context, who rights.User, op *protocol.Op, partitions []int32) (*Merged, error) {
+	starts, err := svc.resumeHistory(ctx, op, partitions)
+	if err != nil {
+		return nil, err
+	}
+	c := &historyCollector{svc: svc, who: who, op: op, limit: mergePageBytes, maxBytes: mergePageBytes, isMerge: true}
+	err = c.readAll(ctx, starts)
+	return &Merged{c.history, c.records}, err
 }
 
 // startHistory finds where a history begins in each partition.
@@ -79,7 +93,7 @@ func (svc *Service) startHistory(ctx context.Context, op *protocol.Op, view brid
 	if oe != nil {
 		return nil, protocol.Reach{}, oe
 	}
-	found, err := svc.resumeHistory(ctx, op, partitionsOf(op, view))
+	found, err := svc.resumeHistory(ctx, op, PartitionsOf(op, view))
 	if err != nil {
 		return nil, protocol.Reach{}, protocol.Unavailable("cannot look up the position to resume from now; try again", err)
 	}
@@ -126,38 +140,39 @@ type historyCollector struct {
 	op       *protocol.Op
 	limit    int
 	maxBytes int
-	// isPage is set for a keyMerge. It has its subscriber's limits instead of the permits for histories, with which a
+	// isMerge is set for Merge. It has its subscriber's limits instead of the permits for histories, with which a
 	// crowd would be served in many passes.
-	isPage bool
+	isMerge bool
 
 	mu      sync.Mutex // It guards the following fields and the op's warnings while partitions are read concurrently.
 	history protocol.TimedHistory
-	records []collectedRecord
+	records []Record
 	cutAt   int64 // If history.More is set, this is the order of the first record that was dropped.
 
 	collected int    // This is the size of all frames so far, also of those that were dropped.
 	endLarge  func() // This releases the permit for a large history. It is nil without one.
 }
 
-type collectedRecord struct {
-	frame []byte
+// A Record is a record of a history.
+type Record struct {
+	Frame []byte
 	// order is the highest timestamp of the partition so far, so that sorting by it keeps each partition's order.
 	order  int64
-	part   int // This is the partition's index in the vector.
-	pos    bridge.Position
+	Part   int // This is the partition's index in the vector.
+	Pos    bridge.Position
 	before bridge.Position // A client that lacks the record continues from here.
 }
 
 // A partitionHistory is what has been collected of one partition.
 type partitionHistory struct {
-	records []collectedRecord
+	records []Record
 	size    int
-	next    collectedRecord // This has the part, and the order so far.
+	next    Record // This has the part, and the order so far.
 }
 
 func (c *historyCollector) readAll(ctx context.Context, found []timeStart) error {
 	atOnce := c.svc.Limits.SessionReplays
-	if !c.isPage {
+	if !c.isMerge {
 		atOnce = 1 // Each partition may take maxTimedHistoryBytes.
 		endHistory, err := c.svc.timedHistories.Acquire(ctx, c.who, nil)
 		if err != nil {
@@ -183,11 +198,11 @@ func (c *historyCollector) readPartition(ctx context.Context, part int, start ti
 	if !start.Head.After(start.Replay.At) || !start.Head.After(start.After) {
 		return nil
 	}
-	p := &partitionHistory{next: collectedRecord{part: part}}
+	p := &partitionHistory{next: Record{Part: part}}
 	log := c.svc.Cache.Log(c.op.Subject.Topic, start.partition)
 	isCached := c.readCache(ctx, p, log, start.After, start.Head)
 	if !isCached && start.Replay.Verdict == bridge.FromCache { // The records have just left the cache.
-		return errNotYet
+		return ErrNotYet
 	}
 	if !isCached {
 		if err := c.read(ctx, p, log, start); err != nil {
@@ -204,7 +219,7 @@ func (c *historyCollector) readPartition(ctx context.Context, part int, start ti
 
 // add collects a copy of a frame. It returns false if trim will certainly drop that record, and so all later ones.
 func (c *historyCollector) add(p *partitionHistory, frame []byte, pos bridge.Position, timestamp int64) bool {
-	p.next.frame, p.next.pos = bytes.Clone(frame), pos
+	p.next.Frame, p.next.Pos = bytes.Clone(frame), pos
 	if timestamp > p.next.order && time.Until(time.UnixMilli(timestamp)) <= maxClockAhead {
 		p.next.order = timestamp
 	}
@@ -220,9 +235,9 @@ func (c *historyCollector) add(p *partitionHistory, frame []byte, pos bridge.Pos
 }
 
 // expectedRecords estimates how many more records of a partition must be read to reach the limit, from how many of those
-// so far have matched. A keyMerge goes on after its limit.
+// so far have matched. A merge goes on after its limit.
 func (c *historyCollector) expectedRecords(p *partitionHistory, read bridge.Offset) bridge.Offset {
-	if c.isPage {
+	if c.isMerge {
 		return math.MaxInt32
 	}
 	perMatch := max(1, read/bridge.Offset(len(p.records)+1))
@@ -231,7 +246,7 @@ func (c *historyCollector) expectedRecords(p *partitionHistory, read bridge.Offs
 
 // needsLargePermit reports whether nothing more may be collected before acquireLargePermit.
 func (c *historyCollector) needsLargePermit() bool {
-	return !c.isPage && c.endLarge == nil && c.collected > largeHistoryBytes
+	return !c.isMerge && c.endLarge == nil && c.collected > largeHistoryBytes
 }
 
 func (c *historyCollector) acquireLargePermit(ctx context.Context) (err error) {
@@ -244,10 +259,10 @@ func (c *historyCollector) acquireLargePermit(ctx context.Context) (err error) {
 // read collects a partition's records up to its head, or up to one that trim will certainly drop. It reads them from
 // Kafka until it reaches the cache.
 func (c *historyCollector) read(ctx context.Context, p *partitionHistory, log *cache.Log, start timeStart) error {
-	reader := c.svc.newSharedReader(c.who, log, &c.op.Subject)
-	defer reader.close()
+	reader := c.svc.NewLogReader(c.who, log, &c.op.Subject)
+	defer reader.Close()
 	reader.needs = c.expectedRecords(p, 0)
-	reader.seek(start.After, &start.Replay, start.resolvedIn)
+	reader.Seek(start.After, &start.Replay, start.resolvedIn)
 	var frame []byte
 	collect := func(batch bridge.Replayed) (bridge.Position, error) {
 		if batch.Gap != "" {
@@ -265,7 +280,7 @@ func (c *historyCollector) read(ctx context.Context, p *partitionHistory, log *c
 				return r.Pos, bridge.ErrStop
 			}
 			if c.needsLargePermit() {
-				return r.Pos, errPaused
+				return r.Pos, ErrPaused
 			}
 		}
 		if !start.Head.After(batch.At) {
@@ -273,7 +288,7 @@ func (c *historyCollector) read(ctx context.Context, p *partitionHistory, log *c
 		}
 		reader.expect(c.expectedRecords(p, reader.offset-start.Replay.Offset))
 		if _, isCached := log.Seek(batch.At); isCached {
-			return batch.At, errPaused
+			return batch.At, ErrPaused
 		}
 		return batch.At, nil
 	}
@@ -281,8 +296,8 @@ func (c *historyCollector) read(ctx context.Context, p *partitionHistory, log *c
 		if err := c.acquireLargePermit(ctx); err != nil {
 			return err
 		}
-		err := reader.read(ctx, collect)
-		if !errors.Is(err, errPaused) {
+		err := reader.Read(ctx, collect)
+		if !errors.Is(err, ErrPaused) {
 			return err
 		}
 		if c.readCache(ctx, p, log, reader.at, start.Head) {
@@ -335,7 +350,7 @@ func (c *historyCollector) readCache(ctx context.Context, p *partitionHistory, l
 		c.noteGap(gap.Reason)
 	}
 	*p = extended
-	c.history.At[p.next.part].Position = bounds.Head
+	c.history.At[p.next.Part].Position = bounds.Head
 	return true
 }
 
@@ -345,10 +360,10 @@ func (c *historyCollector) exceeds(count, size int) bool {
 
 // trim sorts the records, drops those that do not fit, and moves the vector back before them.
 func (c *historyCollector) trim() {
-	slices.SortStableFunc(c.records, func(a, b collectedRecord) int { return cmp.Or(cmp.Compare(a.order, b.order), a.part-b.part) })
+	slices.SortStableFunc(c.records, func(a, b Record) int { return cmp.Or(cmp.Compare(a.order, b.order), a.Part-b.Part) })
 	size := 0
 	for i, r := range c.records {
-		size += len(r.frame)
+		size += len(r.Frame)
 		isAfterCut := c.history.More && r.order > c.cutAt
 		if !isAfterCut && !c.exceeds(i+1, size) {
 			continue
@@ -357,7 +372,7 @@ func (c *historyCollector) trim() {
 			c.history.More, c.cutAt = true, r.order
 		}
 		for _, dropped := range slices.Backward(c.records[i:]) {
-			c.history.At[dropped.part].Position = dropped.before
+			c.history.At[dropped.Part].Position = dropped.before
 		}
 		c.records = slices.Delete(c.records, i, len(c.records))
 		return

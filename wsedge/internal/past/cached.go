@@ -1,4 +1,4 @@
-package delivery
+package past
 
 import (
 	"context"
@@ -19,16 +19,16 @@ const (
 	maxPastBytes   = 1 << 20
 )
 
-// Past returns cached records of a subject: the first ones, those after a position, or the newest
+// Cached returns cached records of a subject: the first ones, those after a position, or the newest
 // in reverse order.
-func (svc *Service) Past(ctx context.Context, op *protocol.Op) (m protocol.Past, oe *protocol.Error) {
+func (svc *Service) Cached(ctx context.Context, op *protocol.Op) (m protocol.Past, oe *protocol.Error) {
 	view, oe := svc.view(ctx, op)
 	if oe != nil {
 		return m, oe
 	}
 	m.ID, m.Subject = op.ID, op.Text
 	var logs []*cache.Log
-	for _, p := range partitionsOf(&protocol.Op{Subject: op.Subject, OnlyPartition: op.OnlyPartition}, view) {
+	for _, p := range PartitionsOf(&protocol.Op{Subject: op.Subject, OnlyPartition: op.OnlyPartition}, view) {
 		logs = append(logs, svc.Cache.Log(op.Subject.Topic, p))
 	}
 	n := -1

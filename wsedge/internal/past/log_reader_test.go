@@ -1,4 +1,4 @@
-package delivery
+package past
 
 import (
 	"context"
@@ -54,9 +54,9 @@ func newEndlessRoom(t *testing.T) *room {
 }
 
 // readerAt returns a reader whose position was resolved to an offset.
-func (r *room) readerAt(at bridge.Position, offset bridge.Offset) *sharedReader {
-	reader := r.svc.newSharedReader(rights.User{}, r.log, &protocol.Subject{Kind: protocol.TopicPattern, Topic: "t"})
-	reader.seek(at, &bridge.Resolution{Verdict: bridge.FromKafka, Offset: offset, At: beforeOffset(offset)}, headEpoch(r.log))
+func (r *room) readerAt(at bridge.Position, offset bridge.Offset) *LogReader {
+	reader := r.svc.NewLogReader(rights.User{}, r.log, &protocol.Subject{Kind: protocol.TopicPattern, Topic: "t"})
+	reader.Seek(at, &bridge.Resolution{Verdict: bridge.FromKafka, Offset: offset, At: beforeOffset(offset)}, HeadEpoch(r.log))
 	return reader
 }
 
@@ -66,16 +66,16 @@ func TestSharedReadsAreBounded(t *testing.T) {
 		r := newEndlessRoom(t)
 		reads := r.svc.reads
 		fast := r.readerAt(beforeOffset(0), 0)
-		err := fast.read(t.Context(), func(batch bridge.Replayed) (bridge.Position, error) {
+		err := fast.Read(t.Context(), func(batch bridge.Replayed) (bridge.Position, error) {
 			if batch.At == beforeOffset(500) {
-				return batch.Records[0].Pos, errPaused
+				return batch.Records[0].Pos, ErrPaused
 			}
 			return batch.At, nil
 		})
-		if !errors.Is(err, errPaused) || reads.keptBatches.InUse() != 1 {
+		if !errors.Is(err, ErrPaused) || reads.keptBatches.InUse() != 1 {
 			t.Errorf("a reader that pauses gets %v, and keeps %d batches", err, reads.keptBatches.InUse())
 		}
-		fast.close()
+		fast.Close()
 		reads.mu.Lock()
 		size := 0
 		for _, batch := range reads.queues[queueKey{r.log, 2}].recent {
@@ -88,7 +88,7 @@ func TestSharedReadsAreBounded(t *testing.T) {
 
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		err = r.readerAt(beforeOffset(hangingOffset), hangingOffset).read(ctx, nil)
+		err = r.readerAt(beforeOffset(hangingOffset), hangingOffset).Read(ctx, nil)
 		if !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("a reader that is cancelled gets %v", err)
 		}
@@ -111,8 +111,8 @@ func TestSharedReadersStartAtTheirTranslation(t *testing.T) {
 		for _, offset := range []bridge.Offset{35, 3, 5} {
 			readers.Go(func() {
 				reader := r.readerAt(bridge.Position{Epoch: 1, Seqno: 1000 + bridge.Seqno(offset)}, offset)
-				defer reader.close()
-				err := reader.read(t.Context(), func(batch bridge.Replayed) (bridge.Position, error) {
+				defer reader.Close()
+				err := reader.Read(t.Context(), func(batch bridge.Replayed) (bridge.Position, error) {
 					if batch.Records[0].Offset != offset {
 						t.Errorf("the reader at offset %d begins at %d", offset, batch.Records[0].Offset)
 					}
@@ -136,8 +136,8 @@ func TestReaderLeavesWhileItIsServed(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		reader := r.readerAt(beforeOffset(hangingOffset-10), hangingOffset-10)
-		defer reader.close()
-		err := reader.read(ctx, func(batch bridge.Replayed) (bridge.Position, error) {
+		defer reader.Close()
+		err := reader.Read(ctx, func(batch bridge.Replayed) (bridge.Position, error) {
 			cancel()
 			synctest.Wait()
 			return batch.At, nil
@@ -158,12 +158,12 @@ func TestLongPassesShareTheCPU(t *testing.T) {
 		for partition := range int32(4) {
 			log := r.svc.Cache.Log("other", partition)
 			log.Reset(beforeOffset(hangingOffset))
-			reader := r.svc.newSharedReader(rights.User{}, log, &protocol.Subject{Kind: protocol.TopicPattern, Topic: "other"})
-			reader.seek(beforeOffset(0), &bridge.Resolution{Verdict: bridge.FromKafka}, headEpoch(log))
+			reader := r.svc.NewLogReader(rights.User{}, log, &protocol.Subject{Kind: protocol.TopicPattern, Topic: "other"})
+			reader.Seek(beforeOffset(0), &bridge.Resolution{Verdict: bridge.FromKafka}, HeadEpoch(log))
 			reader.end = hangingOffset
 			readers.Go(func() {
-				defer reader.close()
-				err := reader.read(t.Context(), func(batch bridge.Replayed) (bridge.Position, error) {
+				defer reader.Close()
+				err := reader.Read(t.Context(), func(batch bridge.Replayed) (bridge.Position, error) {
 					if working.Add(1) > 1 {
 						overlaps.Add(1)
 					}
@@ -191,16 +191,16 @@ func TestKeptBatchEndsWithItsEpoch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newEndlessRoom(t)
 		reader := r.readerAt(beforeOffset(0), 0)
-		defer reader.close()
-		takeOne := func(batch bridge.Replayed) (bridge.Position, error) { return batch.Records[0].Pos, errPaused }
-		if err := reader.read(t.Context(), takeOne); !errors.Is(err, errPaused) || reader.kept.get() == nil {
+		defer reader.Close()
+		takeOne := func(batch bridge.Replayed) (bridge.Position, error) { return batch.Records[0].Pos, ErrPaused }
+		if err := reader.Read(t.Context(), takeOne); !errors.Is(err, ErrPaused) || reader.kept.get() == nil {
 			t.Fatalf("the reader keeps no batch: %v", err)
 		}
 		r.log.Reset(bridge.Position{Epoch: 3})
-		if err := reader.read(t.Context(), takeOne); !errors.Is(err, errNewEpoch) {
+		if err := reader.Read(t.Context(), takeOne); !errors.Is(err, errNewEpoch) {
 			t.Errorf("got %v", err)
 		}
-		reader.seek(reader.at, &bridge.Resolution{Verdict: bridge.FromKafka}, 3)
+		reader.Seek(reader.at, &bridge.Resolution{Verdict: bridge.FromKafka}, 3)
 		if reader.kept.get() != nil {
 			t.Error("the batch of the old epoch is kept")
 		}

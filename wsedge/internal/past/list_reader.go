@@ -1,4 +1,4 @@
-package delivery
+package past
 
 import (
 	"context"
@@ -79,8 +79,8 @@ func setPriority(cpu *sched.Permit, priority int64) {
 	}
 }
 
-// A listReader reads lists under a CPU permit. Its fetches from Kafka count towards the same limits as replays.
-type listReader struct {
+// A ListReader reads lists under a CPU permit. Its fetches from Kafka count towards the same limits as replays.
+type ListReader struct {
 	svc    *Service
 	who    rights.User
 	cpu    *sched.Permit
@@ -88,22 +88,22 @@ type listReader struct {
 	page   *pagePermit // the permit of the page that is being built, or nil
 }
 
-func (svc *Service) newListReader(who rights.User, priority int64) *listReader {
-	return &listReader{svc: svc, who: who, cpu: svc.permit(who, priority)}
+func (svc *Service) newListReader(who rights.User, priority int64) *ListReader {
+	return &ListReader{svc: svc, who: who, cpu: svc.permit(who, priority)}
 }
 
-func (r *listReader) isShort() bool { return r.cpu.Began != 0 }
+func (r *ListReader) isShort() bool { return r.cpu.Began != 0 }
 
 // acquire waits for the CPU permit. A short list keeps one that it has, while a long list lets others go first.
-func (r *listReader) acquire(ctx context.Context) error {
+func (r *ListReader) acquire(ctx context.Context) error {
 	if !r.isShort() && !r.cpu.HasTime() {
 		r.cpu.Release()
 	}
 	return r.cpu.Acquire(ctx)
 }
 
-// release must be called before the reader waits for its client, and at its end.
-func (r *listReader) release() {
+// Release must be called before the reader waits for its client, and at its end.
+func (r *ListReader) Release() {
 	r.cpu.Release()
 	if r.onWait != nil {
 		r.onWait()
@@ -112,7 +112,7 @@ func (r *listReader) release() {
 
 // prefetchAndAcquire acquires a CPU permit. On an edge node it first fetches a short list's records from the
 // voter, so that no permit is held during that round trip.
-func (r *listReader) prefetchAndAcquire(ctx context.Context, list *bridge.State) error {
+func (r *ListReader) prefetchAndAcquire(ctx context.Context, list *bridge.State) error {
 	if r.isShort() && list.Ask != nil && !r.cpu.IsHeld() {
 		end, err := r.svc.lists.prefetches.Acquire(ctx, r.who, nil)
 		if err != nil {
@@ -139,7 +139,7 @@ func (svc *Service) queryState(ctx context.Context, q bridge.StateQuery, records
 
 // read calls list.Read under the node's limits: it holds the CPU permit unless it waits, and a replay permit and the
 // replay rate apply while it fetches from Kafka. The caller must call release.
-func (r *listReader) read(ctx context.Context, list *bridge.State, emit func(bridge.Replayed) error) error {
+func (r *ListReader) read(ctx context.Context, list *bridge.State, emit func(bridge.Replayed) error) error {
 	svc := r.svc
 	var endFetch func() // nil unless a replay permit is held
 	pace := svc.replayPace.Reader(func() { svc.Limits.Reached(limits.ReplayBytes) })
@@ -154,8 +154,8 @@ func (r *listReader) read(ctx context.Context, list *bridge.State, emit func(bri
 	if err := r.prefetchAndAcquire(ctx, list); err != nil {
 		return err
 	}
-	return list.Read(waitctx.OnWait(ctx, r.release), func(ctx context.Context) (err error) {
-		if r.release(); r.page != nil {
+	return list.Read(waitctx.OnWait(ctx, r.Release), func(ctx context.Context) (err error) {
+		if r.Release(); r.page != nil {
 			if err := r.page.beforeFetch(ctx); err != nil {
 				return err
 			}

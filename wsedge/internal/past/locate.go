@@ -1,4 +1,4 @@
-package delivery
+package past
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 	"strconv"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/cache"
 	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/internal/waitctx"
@@ -18,49 +19,40 @@ import (
 
 // This file finds where a subscription starts.
 
-// start is where a subscription starts in one partition.
-type start struct {
-	partition int32
-	log       *cache.Log
-	from      startKind
-	index     cache.Index        // for fromHistory and fromIndex; 0: everything that is cached
-	pos       bridge.Position    // for fromIndex, fromReplay: the client has all up to here
-	how       *bridge.Resolution // for fromReplay; nil: the replay asks
-	page      *firstPage         // for fromReplay with a limit
+// A Start is where a subscription starts in one partition.
+type Start struct {
+	Partition int32
+	Log       *cache.Log
+	From      StartKind
+	Index     cache.Index        // for FromHistory and FromIndex; 0: everything that is cached
+	Pos       bridge.Position    // for FromIndex, FromReplay: the client has all up to here
+	How       *bridge.Resolution // for FromReplay; nil: the replay asks
+	List      List               // for FromReplay with state
 
-	resolvedIn bridge.Epoch // for how, see headEpoch
-
-	// For fromReplay with state.
-	list         *bridge.State   // nil: the replay asks
-	snapshotHead bridge.Position // see bridge.StateQuery
-	priority     int64           // see listPriority
+	ResolvedIn bridge.Epoch // for how, see HeadEpoch
 }
 
-type startKind uint8
+// A StartKind says where a subscription gets its first record.
+type StartKind uint8
 
 const (
-	fromHead    startKind = iota // the next record
-	fromHistory                  // an entry of the cache, or the first one after it
-	fromIndex                    // the cached entry after the client's position
-	fromReplay                   // Kafka
+	FromHead    StartKind = iota // the next record
+	FromHistory                  // an entry of the cache, or the first one after it
+	FromIndex                    // the cached entry after the client's position
+	FromReplay                   // Kafka
 )
 
-// Opening is the start of a subscription. It is found before any lock is taken.
+// Opening is the start of a subscription.
 type Opening struct {
-	view   bridge.TopicView // of the topic that the starts are for
-	starts []start
-	gap    string // why records are missing; empty: none are
-	lost   []protocol.LostRange
-	reach  protocol.Reach
-	merges bool // see keyMerge
-	// isPending means that Kafka lacks the topic, so there are no starts. See pending.go.
-	isPending bool
+	View   bridge.TopicView // of the topic that the starts are for
+	Starts []Start
+	Gap    string // why records are missing; empty: none are
+	Lost   []protocol.LostRange
+	Reach  protocol.Reach
 
-	pageEnd protocol.PageEnd
-	within  bridge.KeyRange // the keys whose changes follow, see loadedRange
-	// With state.
-	ranks            bridge.Ranks
-	nextInvalidation uint64 // the number of the first invalidation that the starts do not reflect
+	PageEnd protocol.PageEnd
+	Within  bridge.KeyRange // the keys whose changes follow with `within`
+	Ranks   bridge.Ranks    // with state
 }
 
 // Locate finds where a subscription starts. That may take until ctx ends.
@@ -68,13 +60,7 @@ func (svc *Service) Locate(ctx context.Context, op *protocol.Op) (*Opening, *pro
 	if oe := svc.checkPositions(op); oe != nil {
 		return nil, oe
 	}
-	if mayBePending(op) && svc.isAwaited(op.Subject.Topic) {
-		return svc.openPending(op), nil
-	}
 	view, oe := svc.view(ctx, op)
-	if oe != nil && isNotCreated(oe.Cause) && mayBePending(op) {
-		return svc.openPending(op), nil
-	}
 	if oe == nil {
 		oe = svc.resolveOffset(ctx, op)
 	}
@@ -87,12 +73,11 @@ func (svc *Service) Locate(ctx context.Context, op *protocol.Op) (*Opening, *pro
 	} else if op.StartTime.IsSet() {
 		open = svc.openSince
 	}
-	nextInvalidation := svc.invalidations.next()
 	o, oe := open(ctx, op, view)
 	if oe != nil {
 		return nil, oe
 	}
-	o.view, o.nextInvalidation, o.merges = view, nextInvalidation, needsMerge(op, o)
+	o.View = view
 	return o, nil
 }
 
@@ -164,33 +149,33 @@ func (svc *Service) resolveOffset(ctx context.Context, op *protocol.Op) *protoco
 func (svc *Service) open(ctx context.Context, op *protocol.Op, view bridge.TopicView) (*Opening, *protocol.Error) {
 	o := new(Opening)
 	var fresh []int // indexes in o.starts
-	partitions := partitionsOf(op, view)
+	partitions := PartitionsOf(op, view)
 	positions, err := svc.resolve(ctx, op, partitions)
 	if err != nil {
 		return nil, protocol.Unavailable("cannot look up the position to resume from now; try again", err)
 	}
 	for i, p := range partitions {
-		st := start{partition: p, log: svc.Cache.Log(op.Subject.Topic, p)}
+		st := Start{Partition: p, Log: svc.Cache.Log(op.Subject.Topic, p)}
 		switch {
 		case !op.Resumed:
-			st.from = fromHead
-			fresh = append(fresh, len(o.starts))
+			st.From = FromHead
+			fresh = append(fresh, len(o.Starts))
 		case positions[i].given:
 			svc.resume(o, &st, positions[i])
-			if positions[i].how.Reason == bridge.ReasonUnknownEpoch && st.atEnd() {
+			if positions[i].how.Reason == bridge.ReasonUnknownEpoch && st.AtEnd() {
 				// The position shows nothing, so the client gets the history that it asked for, if
 				// any.
-				fresh = append(fresh, len(o.starts))
+				fresh = append(fresh, len(o.Starts))
 			}
 		default:
-			st.from = fromHistory
+			st.From = FromHistory
 		}
-		o.starts = append(o.starts, st)
+		o.Starts = append(o.Starts, st)
 	}
 	if op.History != 0 {
 		logs := make([]*cache.Log, len(fresh))
 		for k, i := range fresh {
-			logs[k] = o.starts[i].log
+			logs[k] = o.Starts[i].Log
 		}
 		cpu := svc.cpu.Permit(sched.Subscription, sched.User(rights.UserIn(ctx)))
 		cpu.Await(ctx)
@@ -198,12 +183,12 @@ func (svc *Service) open(ctx context.Context, op *protocol.Op, view bridge.Topic
 		cpu.Release()
 		for k, part := range parts {
 			if part.Found {
-				o.starts[fresh[k]].from, o.starts[fresh[k]].index = fromHistory, part.From
+				o.Starts[fresh[k]].From, o.Starts[fresh[k]].Index = FromHistory, part.From
 			}
 		}
 	}
-	for i := range o.starts {
-		o.starts[i].skipQuiet(&op.Subject)
+	for i := range o.Starts {
+		o.Starts[i].skipQuiet(&op.Subject)
 	}
 	if op.Gap != "" {
 		o.addGap(op.Gap)
@@ -211,16 +196,16 @@ func (svc *Service) open(ctx context.Context, op *protocol.Op, view bridge.Topic
 	if isTopicStart(op.Resume) && svc.hasSkippedStart(op.Subject.Topic, partitions) {
 		o.addGap(gapStart)
 	}
-	if op.Strict && o.gap != "" {
+	if op.Strict && o.Gap != "" {
 		return nil, &protocol.Error{Code: protocol.CodeUnrecoverable, Message: "records after this position are missing: load the state again"}
 	}
 	return o, nil
 }
 
-// partitionsOf lists the partitions of a subscription, the key's own first: those that may have
+// PartitionsOf lists the partitions of a subscription, the key's own first: those that may have
 // records of the subject, and those in the client's vector. When the vector was made, the topic may
 // have had fewer partitions, or its keys may have been scattered.
-func partitionsOf(op *protocol.Op, view bridge.TopicView) []int32 {
+func PartitionsOf(op *protocol.Op, view bridge.TopicView) []int32 {
 	if op.OnlyPartition != 0 {
 		return []int32{op.OnlyPartition - 1}
 	}
@@ -245,7 +230,7 @@ type resolved struct {
 	given bool
 	at    bridge.Position
 	how   bridge.Resolution
-	epoch bridge.Epoch // see headEpoch
+	epoch bridge.Epoch // see HeadEpoch
 }
 
 // resolve finds how to continue after the positions of a sub, for each of the partitions. It stops
@@ -269,7 +254,7 @@ func (svc *Service) resolve(ctx context.Context, op *protocol.Op, partitions []i
 		// elsewhere, it may have records here: producers may use another partitioner, which is no
 		// longer checked once a topic has grown, and the topic may have grown twice.
 		if p.given = p.given || partition >= added; p.given {
-			p.epoch = headEpoch(svc.Cache.Log(op.Subject.Topic, partition))
+			p.epoch = HeadEpoch(svc.Cache.Log(op.Subject.Topic, partition))
 			p.how, err = svc.Backend.Resolve(ctx, bridge.TopicPartition{Topic: op.Subject.Topic, Partition: partition}, p.at)
 		}
 		return err
@@ -287,26 +272,26 @@ func positionIn(v []protocol.PartitionPosition, partition int32) (bridge.Positio
 }
 
 // resume sets the start of a partition to continue after a position.
-func (svc *Service) resume(o *Opening, st *start, client resolved) {
+func (svc *Service) resume(o *Opening, st *Start, client resolved) {
 	at, how := client.at, client.how
 	svc.Resumes.WithLabelValues(outcome(&how)).Inc()
-	st.pos, st.resolvedIn = at, client.epoch
+	st.Pos, st.ResolvedIn = at, client.epoch
 	switch how.Verdict {
 	case bridge.FromCache:
 		// how.At is the same position, perhaps expressed in the next epoch. If it was dropped from
 		// the cache since, the replay resolves it again.
 		if how.At.After(at) {
-			st.pos = how.At
+			st.Pos = how.At
 		}
-		st.seek(st.pos, nil)
+		st.seek(st.Pos, nil)
 	case bridge.FromKafka:
-		st.from, st.how = fromReplay, &how
+		st.From, st.How = FromReplay, &how
 	default:
 		o.addGap(how.Reason)
 		if how.LostFrom != (bridge.Position{}) || how.LostTo != (bridge.Position{}) {
-			o.lost = append(o.lost, protocol.LostRange{Partition: st.partition, From: how.LostFrom, To: how.LostTo})
+			o.Lost = append(o.Lost, protocol.LostRange{Partition: st.Partition, From: how.LostFrom, To: how.LostTo})
 		}
-		st.pos = how.At
+		st.Pos = how.At
 		st.seek(how.At, &how)
 	}
 }
@@ -325,39 +310,59 @@ func outcome(how *bridge.Resolution) string {
 }
 
 // seek starts in the cache after a position if the cache reaches back that far, else in Kafka.
-func (st *start) seek(at bridge.Position, how *bridge.Resolution) {
-	if index, ok := st.log.Seek(at); ok {
-		st.from, st.index = fromIndex, index
+func (st *Start) seek(at bridge.Position, how *bridge.Resolution) {
+	if index, ok := st.Log.Seek(at); ok {
+		st.From, st.Index = FromIndex, index
 	} else {
-		st.from, st.how = fromReplay, how
+		st.From, st.How = FromReplay, how
 	}
 }
 
 // skipQuiet moves the position of a quiet key to the end of the log, if the key has no later
 // record. Otherwise the position would become older than the cache, and each resume would read more
 // from Kafka and find nothing.
-func (st *start) skipQuiet(subject *protocol.Subject) {
-	b := st.log.Bounds()
-	if st.from != fromIndex || subject.IsPattern() || !b.Head.After(st.pos) || b.Base.After(st.pos) {
+func (st *Start) skipQuiet(subject *protocol.Subject) {
+	b := st.Log.Bounds()
+	if st.From != FromIndex || subject.IsPattern() || !b.Head.After(st.Pos) || b.Base.After(st.Pos) {
 		return
 	}
-	if newest := st.log.NewestKey(subject.Key, 1); len(newest) > 0 && newest[0].Index >= st.index {
+	if newest := st.Log.NewestKey(subject.Key, 1); len(newest) > 0 && newest[0].Index >= st.Index {
 		return
 	}
-	if r := st.log.ReadKey(st.index, subject.Key, 1, nil); len(r.Items) == 0 && r.Gap == nil && !r.Behind {
-		st.index, st.pos = b.End, b.Head
+	if r := st.Log.ReadKey(st.Index, subject.Key, 1, nil); len(r.Items) == 0 && r.Gap == nil && !r.Behind {
+		st.Index, st.Pos = b.End, b.Head
 	}
 }
 
-// atEnd reports whether the start is at the end of the cached log.
-func (st *start) atEnd() bool { return st.from == fromIndex && st.index >= st.log.Bounds().End }
+// AtEnd reports whether the start is at the end of the cached log.
+func (st *Start) AtEnd() bool { return st.From == FromIndex && st.Index >= st.Log.Bounds().End }
 
 // reasonPriority lists the reasons for a gap that replace other reasons, the most informative last.
 var reasonPriority = []string{bridge.ReasonTruncated, bridge.ReasonSeek, bridge.ReasonFailover, bridge.ReasonUnknownEpoch}
 
 // addGap records that records are missing. Of several reasons it keeps the one that says most.
 func (o *Opening) addGap(reason string) {
-	if o.gap == "" || slices.Index(reasonPriority, reason) > slices.Index(reasonPriority, o.gap) {
-		o.gap = reason
+	if o.Gap == "" || slices.Index(reasonPriority, reason) > slices.Index(reasonPriority, o.Gap) {
+		o.Gap = reason
 	}
+}
+
+// isTopicStart reports whether a vector is that of a pending subscription. It stands for the start of all partitions.
+func isTopicStart(v protocol.Vector) bool { return len(v) == 1 && v[0] == protocol.PartitionPosition{} }
+
+// gapStart is the reason for a gap if the cluster began to read a new topic after its first records.
+const gapStart = "start"
+
+// A startReporter is a Backend that knows where it began to read new topics.
+type startReporter interface {
+	HasSkippedStart(tp port.TopicPartition) bool
+}
+
+var _ startReporter = (*bridge.Bridge)(nil)
+
+func (svc *Service) hasSkippedStart(topic string, partitions []int32) bool {
+	backend, ok := svc.Backend.(startReporter)
+	return ok && slices.ContainsFunc(partitions, func(p int32) bool {
+		return backend.HasSkippedStart(port.TopicPartition{Topic: topic, Partition: p})
+	})
 }

@@ -1,4 +1,4 @@
-package delivery
+package past
 
 import (
 	"context"
@@ -19,7 +19,7 @@ import (
 // that match the filter, or all if the filter is nil. The snapshot is of the same moment in all partitions.
 func (svc *Service) Current(ctx context.Context, subject *protocol.Subject, match *filter.Filter) (*protocol.CurrentState, *protocol.Error) {
 	if subject.Kind == protocol.NullSubject {
-		return nil, errKeyless
+		return nil, ErrKeyless
 	}
 	view, oe := svc.Ready(ctx, subject.Topic)
 	if oe != nil {
@@ -29,7 +29,7 @@ func (svc *Service) Current(ctx context.Context, subject *protocol.Subject, matc
 	var lists []*bridge.State
 	for _, p := range protocol.PartitionsOf(subject, view.OfState()) {
 		q := stateQuery(subject, p, bridge.Position{})
-		if q.Most = maxStateKeys - snapshot.Keys; len(lists) > 0 {
+		if q.Most = MaxStateKeys - snapshot.Keys; len(lists) > 0 {
 			q.With = lists[0]
 		}
 		list, err := svc.queryState(ctx, q, snapshot.Keys)
@@ -44,7 +44,7 @@ func (svc *Service) Current(ctx context.Context, subject *protocol.Subject, matc
 		// The topic's partitions changed while the queries waited, so a key may be in one that was not queried.
 		return svc.Current(ctx, subject, match)
 	}
-	r := &currentReader{listReader: svc.newListReader(rights.UserIn(ctx), listPriority(snapshot.Keys)), topic: subject.Topic, filter: match}
+	r := &currentReader{ListReader: svc.newListReader(rights.UserIn(ctx), listPriority(snapshot.Keys)), topic: subject.Topic, filter: match}
 	var err error
 	if snapshot.Tag, snapshot.FormerTag, err = r.etags(ctx, lists); err != nil {
 		return nil, stateError(err)
@@ -62,7 +62,7 @@ func (svc *Service) Current(ctx context.Context, subject *protocol.Subject, matc
 
 // A currentReader reads the records of a protocol.CurrentState and computes its ETag.
 type currentReader struct {
-	*listReader
+	*ListReader
 	topic  string
 	filter *filter.Filter // nil selects all records
 	frames []byte
@@ -111,6 +111,9 @@ func (r *currentReader) etag(lists []*bridge.State, settings uint64, undecoded [
 // deliver an older record of the key.
 var errReplaced = errors.New("a record of the state was removed from Kafka after it was listed")
 
+// frameBatch is how many bytes of frames are encoded before they are written.
+const frameBatch = 128 << 10
+
 // readAll emits a frame for each record of a list, except for tombstones and records that do not match the
 // filter.
 func (r *currentReader) readAll(ctx context.Context, partition int32, list *bridge.State, emit func([]byte) error) error {
@@ -118,20 +121,20 @@ func (r *currentReader) readAll(ctx context.Context, partition int32, list *brid
 		return nil
 	}
 	tp := bridge.TopicPartition{Topic: r.topic, Partition: partition}
-	defer r.release()
+	defer r.Release()
 	return r.read(ctx, list, func(batch bridge.Replayed) error {
 		if list.Lacks() {
 			return errReplaced
 		}
 		for records := batch.Records; len(records) > 0; {
-			for r.frames = r.frames[:0]; len(records) > 0 && len(r.frames) < maxBuffered; records = records[1:] {
+			for r.frames = r.frames[:0]; len(records) > 0 && len(r.frames) < frameBatch; records = records[1:] {
 				from := len(r.frames)
 				r.frames = r.svc.Encoder.AppendMsg(r.frames, tp, records[0].Record, records[0].Pos, bridge.Position{}, false)
 				if r.svc.Encoder.IsNull(r.frames[from:]) || r.filter != nil && !r.filter.Test(wsframe.Payload(r.frames[from:])) {
 					r.frames = r.frames[:from]
 				}
 			}
-			r.release()
+			r.Release()
 			for b := r.frames; len(b) > 0; b = b[wsframe.Len(b):] {
 				if err := emit(b[:wsframe.Len(b)]); err != nil {
 					return err

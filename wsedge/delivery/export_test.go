@@ -1,4 +1,0 @@
-package delivery
-
-// ErrKeyless is an error that all sessions share.
-var ErrKeyless = errKeyless

@@ -1,0 +1,136 @@
+package past
+
+import (
+	"context"
+	"errors"
+	"net/http"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/cache"
+	"github.com/tidewire/tidewire/internal/limiter"
+	"github.com/tidewire/tidewire/internal/mono"
+	"github.com/tidewire/tidewire/internal/sched"
+	"github.com/tidewire/tidewire/wsedge/limits"
+	"github.com/tidewire/tidewire/wsedge/protocol"
+	"github.com/tidewire/tidewire/wsedge/protocol/native"
+	"github.com/tidewire/tidewire/wsedge/rights"
+)
+
+// A Service reads for all clients of a node. Any goroutine may use it.
+type Service struct {
+	Config
+
+	cpu        *sched.Scheduler
+	replays    *limiter.FairSemaphore[rights.User] // one for each fetch from Kafka
+	replayPace *limits.ReplayRate
+	reads      *sharedReads
+	lists      *listLimits
+
+	timeLookups, timedHistories, largeHistories *limiter.FairSemaphore[rights.User] // see since.go and history.go
+}
+
+// Config is what a Service needs. Except for WasInvalidated, its fields are those of delivery.Config.
+type Config struct {
+	Backend Backend
+	Cache   *cache.Store
+	Encoder *native.FrameEncoder
+	Limits  *limits.State
+	Crew    *limits.Crew
+	Resumes *prometheus.CounterVec
+	// WasInvalidated reports whether a topic's lists have had the invalidation with that number, or a later one.
+	WasInvalidated func(topic string, number uint64) bool
+}
+
+// Backend is what a Service needs from its node.
+type Backend interface {
+	// Topic describes a topic as it is now. ok is false if it does not exist, or if clients may
+	// neither read nor write it.
+	Topic(name string) (t bridge.TopicView, ok bool)
+	// Ready waits until the node knows all topics. If it has this one, Ready also waits until the
+	// cluster has started to read it and this node's cache of it is filled. It returns early when
+	// ctx ends. It is called for topics that do not exist, too.
+	Ready(ctx context.Context, topic string) error
+	// Grown looks again at a topic of which a client names an unknown partition, for a few seconds
+	// at most, and describes the topic as it is then. An error is a *bridge.UnavailableError.
+	Grown(ctx context.Context, topic string, partition int32) (bridge.TopicView, error)
+	// PartitionsAtStart returns how many partitions a topic had when the cluster started to read
+	// it. Later ones were added since.
+	PartitionsAtStart(topic string) int32
+	// Resolve returns how to continue after the position at. An error is a
+	// *bridge.UnavailableError.
+	Resolve(ctx context.Context, tp bridge.TopicPartition, at bridge.Position) (bridge.Resolution, error)
+	// OffsetOf returns the Kafka offset of a record. ok is false if the node no longer remembers
+	// its epoch.
+	OffsetOf(tp bridge.TopicPartition, at bridge.Position) (o bridge.Offset, ok bool)
+	// Follow returns the position of the record at an offset, for a reader that has missed nothing
+	// between the position since and that record. Resolve decides about a position that cannot
+	// exist. An error is a *bridge.UnavailableError.
+	Follow(ctx context.Context, tp bridge.TopicPartition, since bridge.Position, o bridge.Offset) (bridge.Position, error)
+	// Replay reads records from Kafka with their positions, starting at an offset. It continues
+	// with new records until emit returns an error; bridge.ErrStop ends it without one. Repeated
+	// records that the ledger dropped are left out. If Kafka no longer has the offset, it returns a
+	// *bridge.OffsetOutOfRangeError. before is called before each fetch, and its error ends the
+	// replay.
+	Replay(ctx context.Context, tp bridge.TopicPartition, from bridge.Offset, before func(context.Context) error, emit func(bridge.Replayed) error) error
+	// State finds the newest record of each key that a query selects, without reading them.
+	State(ctx context.Context, q bridge.StateQuery) (*bridge.State, error)
+}
+
+// New makes a Service.
+func New(cfg Config) *Service {
+	svc := &Service{
+		Config:         cfg,
+		cpu:            sched.Of(cfg.Limits),
+		replays:        limiter.NewFairSemaphore[rights.User](cfg.Limits.Replays),
+		replayPace:     limits.NewReplayRate(cfg.Limits.ReplayBytes, mono.Now),
+		lists:          newListLimits(),
+		timeLookups:    limiter.NewFairSemaphore[rights.User](maxTimeLookups),
+		timedHistories: limiter.NewFairSemaphore[rights.User](maxTimedHistories),
+		largeHistories: limiter.NewFairSemaphore[rights.User](maxLargeHistories),
+	}
+	svc.reads = newSharedReads(svc)
+	return svc
+}
+
+// Ready waits until the node can serve a topic's records.
+func (svc *Service) Ready(ctx context.Context, topic string) (bridge.TopicView, *protocol.Error) {
+	if err := svc.Backend.Ready(ctx, topic); err != nil {
+		missing, isMissing := errors.AsType[*port.MissingTopicError](err)
+		if isMissing {
+			oe := protocol.Unavailable(missing.Error(), err)
+			oe.Cause = missing
+			return bridge.TopicView{}, oe
+		}
+		return bridge.TopicView{}, protocol.Unavailable("the node is not ready to serve the topic yet; try again", err)
+	}
+	view, ok := svc.Backend.Topic(topic) // not earlier: the node may have learned of it meanwhile
+	if !ok || !view.Exposed || view.Partitions < 1 {
+		return view, &protocol.Error{Code: protocol.CodeBadSubject, Message: "clients cannot read a topic of this name: check its spelling; GET /asyncapi.json lists the topics that you may use", Status: http.StatusNotFound}
+	}
+	return view, nil
+}
+
+// Fetches returns how many fetches from Kafka are under way.
+func (svc *Service) Fetches() int { return svc.replays.InUse() }
+
+func (svc *Service) replayWaits() { svc.Limits.Reached(limits.Replays) }
+
+// recordBytes is what a record costs in addition to its bytes.
+const recordBytes = 64
+
+// replayedBytes returns what a batch of records costs against the replay rate: all their bytes, whether or not
+// they match the subscription, plus recordBytes for each. If Kafka had to send more than that, those bytes
+// count instead.
+func replayedBytes(batch bridge.Replayed) (n int) {
+	for i := range batch.Records {
+		r := &batch.Records[i]
+		n += len(r.Key) + len(r.Value) + recordBytes
+		for _, h := range r.Headers {
+			n += len(h.Key) + len(h.Value)
+		}
+	}
+	return max(n, batch.Fetched)
+}
