@@ -23,5 +23,7 @@
 // [Permit.UntilWait], which releases the permit if it does. A long computation calls [Permit.Yield] often. If a holder
 // takes too long nevertheless, as when a disk stalls, the scheduler takes the permit back, and the holder goes on without it.
 //
-// core.go and queue.go make the decisions, and have no clock, lock or goroutine. scheduler.go carries them out.
+// A new TLS handshake first passes [Hellos], which keeps the node from answering faster than its clients can finish.
+//
+// core.go, queue.go and hello_window.go make the decisions, and have no clock, lock or goroutine.
 package sched

@@ -15,8 +15,8 @@ type User struct {
 	Addr netip.Addr
 }
 
-// MaxNormalWaiters is how many waiters a user may have before further ones go to the overflow queue.
-const MaxNormalWaiters = 16
+// maxNormalWaiters is how many waiters a user may have before further ones go to the overflow queue.
+const maxNormalWaiters = 16
 
 // MinClientTimeout is how long every client waits for an answer. One that stops sending earlier may still be reading,
 // as a request that is piped into a socket does, and must keep its place.
@@ -63,7 +63,7 @@ func (q *queue) push(w *waiter, began int64) {
 	}
 	q.pushed++
 	w.in, w.began, w.number = &q.normal, began, q.pushed
-	if q.waiters[w.user] >= MaxNormalWaiters {
+	if q.waiters[w.user] >= maxNormalWaiters {
 		w.in = &q.overflow
 	}
 	q.waiters[w.user]++

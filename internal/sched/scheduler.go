@@ -14,7 +14,7 @@ import (
 
 // A Scheduler has a node's permits. Any goroutine may use it.
 type Scheduler struct {
-	// NewConnections counts for the metrics how many new connections wait, for a permit or a ConnectionMutex.
+	// NewConnections counts for the metrics how many new connections wait, for a permit or in Hellos.
 	NewConnections atomic.Int64
 
 	awaitPoll func()

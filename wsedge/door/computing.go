@@ -10,19 +10,23 @@ import (
 	"github.com/tidewire/tidewire/internal/waitctx"
 )
 
+// answersPerThread is how many handshakes may be open at first. That keeps the permits busy at a round trip of a few
+// hundred milliseconds.
+const answersPerThread = 256
+
 // A computingConn lies below TLS during a handshake. It releases the handshake's permit before each read and write,
 // either of which the client can delay, and acquires it again when a read has brought something to compute.
 type computingConn struct {
 	net.Conn
 	door     *Door
 	cpu      *sched.Permit
-	answer   *answer // It is nil until the helloQueue allows one.
+	end      func(isFinished bool) // It is nil until the hello may be answered.
 	deadline *time.Time
 	unread   []byte // what was read before the handshake had a permit
 }
 
 // begin waits for the client's first bytes, and then for the permit.
-func (c *computingConn) begin(q *helloQueue, who sched.User) error {
+func (c *computingConn) begin(isRefused bool) error {
 	first := make([]byte, firstRead)
 	n, err := c.Conn.Read(first)
 	if n == 0 && err != nil {
@@ -30,7 +34,7 @@ func (c *computingConn) begin(q *helloQueue, who sched.User) error {
 	}
 	c.unread = first[:n]
 	err = c.door.wait(c.Conn, c.deadline, func(ctx context.Context) (err error) {
-		c.answer, err = q.begin(ctx, who, c.cpu)
+		c.end, err = c.door.hellos.Begin(ctx, c.cpu, isRefused)
 		return err
 	})
 	if err != nil {

@@ -118,10 +118,6 @@ func (d *secureDoor) occupy() *sched.Permit {
 	return permit
 }
 
-func (d *secureDoor) limitAnswers(n int) {
-	d.hellos.normal.window.initial, d.hellos.overflow.window.initial = n, n
-}
-
 func (d *secureDoor) waiters() int64 { return d.cpu.NewConnections.Load() }
 
 // Clients arrive twice as fast as the node can sign, for much longer than they wait. In order of arrival, the node
@@ -156,7 +152,7 @@ func TestCrowdGetsInAsFastAsTheNodeSigns(t *testing.T) {
 func TestClientsThatShareACoreGetIn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newSecureDoor(t, limits.Limits{}, nil)
-		d.limitAnswers(8)
+		d.hellos = sched.NewHellos(8)
 		core := make(chan struct{}, 1)
 		var in atomic.Int32
 		permit := d.occupy()
@@ -200,7 +196,7 @@ func TestUnfinishedHandshakesKeepNobodyOut(t *testing.T) {
 	for addresses, want := range map[int]time.Duration{1: 0, 100: 2 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			d := newSecureDoor(t, limits.Limits{ProxyProtocol: true, TrustedProxies: []netip.Prefix{netip.MustParsePrefix("192.0.2.1/32")}}, nil)
-			d.limitAnswers(32)
+			d.hellos = sched.NewHellos(32)
 			from := func(host int) net.Conn {
 				ours, theirs := net.Pipe()
 				d.port.Put(proxiedConn{theirs})
@@ -563,7 +559,7 @@ func TestDistantClientsAreNotTurnedAway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const window, crowd = 128, 1100
 		d := newSecureDoor(t, limits.Limits{}, nil)
-		d.limitAnswers(window)
+		d.hellos = sched.NewHellos(window)
 		d.key.takes = 100 * time.Microsecond
 		var in atomic.Int32
 		for range crowd {
