@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/tidewire/tidewire/wsedge/internal/past"
+	"github.com/tidewire/tidewire/wsedge/internal/stack"
 )
 
 // A replayGroup runs the replays of all partitions of a short list sequentially: in one goroutine, under one
@@ -36,7 +37,7 @@ func (s *Subscriber) startReplayGroup(replays []*replay) {
 }
 
 func (g *replayGroup) run() {
-	growStack()
+	stack.Grow()
 	defer g.lists.Release()
 	for r := g.next(); r != nil; r = g.next() {
 		r.lists, r.group = g.lists, g

@@ -103,19 +103,27 @@ func (w *Answer) Send() error {
 	if mux, ok := w.Conn.(*muxConn); ok {
 		return mux.answer(w.status, w.Header(), w.body)
 	}
-	resp := http.Response{
-		ProtoMajor: 1, ProtoMinor: 1,
-		StatusCode: w.status, Header: w.Header(),
+	if w.status == http.StatusSwitchingProtocols {
+		return w.sendUpgrade()
 	}
-	if w.status != http.StatusSwitchingProtocols {
-		resp.ContentLength = int64(len(w.body))
-		resp.Body = io.NopCloser(bytes.NewReader(w.body))
-		resp.Close = true
+	resp := http.Response{
+		ProtoMajor: 1, ProtoMinor: 1, StatusCode: w.status, Header: w.Header(),
+		ContentLength: int64(len(w.body)), Body: io.NopCloser(bytes.NewReader(w.body)), Close: true,
 	}
 	var out bytes.Buffer
 	if err := resp.Write(&out); err != nil {
 		return err
 	}
+	_, err := w.Conn.Write(out.Bytes())
+	return err
+}
+
+// sendUpgrade writes the same bytes as http.Response would, at a fraction of the cost.
+func (w *Answer) sendUpgrade() error {
+	out := bytes.NewBuffer(make([]byte, 0, 256))
+	out.WriteString("HTTP/1.1 101 Switching Protocols\r\n")
+	_ = w.Header().Write(out)
+	out.WriteString("\r\n")
 	_, err := w.Conn.Write(out.Bytes())
 	return err
 }
