@@ -8,9 +8,18 @@ import (
 // A session's reader keeps its CPU permit from one sub or hold to the next, while they have arrived already and its slice
 // lasts. If each op queued again, a client with many subscriptions would wait for all others many times.
 
-// newPermit returns a permit for the session's ops, which is not held yet.
+// firstTurns is how many of a session's turns take their place from the session's start. So a crowd's clients are served
+// one after the other, and those that were there before overtake them. Without a limit, old sessions could starve new ones.
+const firstTurns = 16
+
+// newPermit returns a permit for the session's next turn, which is not held yet.
 func (s *session) newPermit() *sched.Permit {
-	return s.srv.cpu.Permit(sched.Subscription, sched.User(s.User))
+	cpu := s.srv.cpu.Permit(sched.Subscription, sched.User(s.User))
+	if s.turns.Load() < firstTurns {
+		s.turns.Add(1)
+		cpu.Class, cpu.Began = sched.FirstOps, s.began
+	}
+	return cpu
 }
 
 // preparePermit makes sure that the reader has a permit if an op may need one, and holds none if the op may wait.

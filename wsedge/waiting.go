@@ -19,7 +19,7 @@ func (srv *Server) waitingFor() map[string]func() int64 {
 		"handshake":    srv.cpu.NewConnections.Load,
 		"request":      in(sched.Request),
 		"token":        in(sched.Token),
-		"subscription": in(sched.Subscription),
+		"subscription": func() int64 { return srv.cpu.Waiting(sched.FirstOps) + srv.cpu.Waiting(sched.Subscription) },
 		"webhook":      srv.questions.Load,
 	}
 }

@@ -11,10 +11,11 @@ type Class uint8
 const (
 	Accept       Class = iota // a batch of connections from a listener
 	Handshake                 // a step of a TLS handshake
-	Session                   // the admission of a WebSocket or an event stream
+	Session                   // the admission of a WebSocket, an event stream or a TLS handshake
 	Request                   // the admission of another GET request
 	Token                     // the verification of a token
-	Subscription              // the start of a subscription, a hold, or a history from the cache
+	FirstOps                  // the first subscriptions and holds of a session
+	Subscription              // its later ones, or a history from the cache
 	ShortRead                 // a list, page or replay of few records
 	LongRead                  // a step of one with many, or of any other work that has yielded
 	Scan                      // a computation that cannot yield, and waits for nothing
@@ -25,8 +26,8 @@ const (
 	minSlice, maxSlice = 300 * time.Microsecond, 50 * time.Millisecond
 	// stepCost stands for what any step causes outside its permit, such as a new goroutine or a write.
 	stepCost = 30 * time.Microsecond
-	// clientCost is more than an ordinary client needs of any class. An admission counts as that much. So the other
-	// classes finish their work faster than new clients add to it, and a crowd waits outside, where it delays nobody.
+	// clientCost is more than an ordinary op causes in any other class. The steps of new clients count as that much, so
+	// those classes finish their work faster than a crowd adds to it, and their queues stay short.
 	clientCost = time.Millisecond
 	// longWeight leaves long work about a tenth of the time while short work waits.
 	longWeight = 9
@@ -37,15 +38,16 @@ const (
 // rules has what differs between the classes.
 var rules = [numClasses]struct {
 	classCost, sliceCost time.Duration // A step counts at least so much for its class, and against the slice.
-	weight time.Duration // Its time counts so many times for its class.
+	weight               time.Duration // Its time counts so many times for its class.
 	maxHold              time.Duration
 }{
 	Accept: {clientCost, clientCost, 1, MaxHold},
-	// A handshake has at least two steps. A signature with an RSA key of 4,096 bits can outlast MaxHold on a busy core.
-	Handshake:    {clientCost / 2, stepCost, 1, 10 * MaxHold},
+	// A signature with an RSA key of 4,096 bits can outlast MaxHold on a busy core.
+	Handshake:    {stepCost, stepCost, 1, 10 * MaxHold},
 	Session:      {clientCost, stepCost, 1, MaxHold},
 	Request:      {clientCost, stepCost, 1, MaxHold},
 	Token:        {stepCost, stepCost, 1, MaxHold},
+	FirstOps:     {clientCost, stepCost, 1, MaxHold},
 	Subscription: {stepCost, stepCost, 1, MaxHold},
 	ShortRead:    {stepCost, stepCost, 1, MaxHold},
 	LongRead:     {stepCost, stepCost, longWeight, MaxHold},
@@ -125,10 +127,17 @@ func (c *core) resume(pause time.Duration, now int64) *waiter {
 	return c.passOn(min(max(pause, minSlice), maxSlice), now)
 }
 
+// maxFirstOps keeps a crowd outside, where it takes less memory and none of its ops times out.
+const maxFirstOps = 256
+
+func (c *core) mayGo(class Class) bool {
+	return c.queues[class].len() > 0 && (class != Session || c.queues[FirstOps].len() < maxFirstOps)
+}
+
 func (c *core) passOn(slice time.Duration, now int64) *waiter {
 	next := numClasses
 	for class := range numClasses {
-		if c.queues[class].len() > 0 && (next == numClasses || c.used[class] < c.used[next]) {
+		if c.mayGo(class) && (next == numClasses || c.used[class] < c.used[next]) {
 			next = class
 		}
 	}

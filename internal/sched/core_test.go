@@ -182,3 +182,13 @@ func TestBusyNodeGivesHalfOfItsTime(t *testing.T) {
 		}
 	}
 }
+
+func TestNobodyIsAdmittedWhileManyWaitForTheirFirstOps(t *testing.T) {
+	for waiting, isAdmitted := range map[int]bool{maxFirstOps / 2: true, 2 * maxFirstOps: false} {
+		outside := crowd(10, Session, stepCost, "")
+		simulate(append(crowd(waiting, FirstOps, stepCost, ""), outside...), 0, 10*time.Millisecond)
+		if usedBy(outside) > 0 != isAdmitted {
+			t.Errorf("beside %d, admissions got %v", waiting, usedBy(outside))
+		}
+	}
+}

@@ -10,6 +10,7 @@
 //
 //  1. Work names its [Class], and the class that has used the least time is next. So no kind of work starves, and a
 //     class with little to do hardly waits. The time of long reads counts several times, so short work overtakes them.
+//     A crowd has classes of its own, and none of it is admitted while many who are in still wait for their first ops.
 //  2. Work names its [User]. Within a class, what a user has waiting beyond 16 goes to an overflow queue, which gets
 //     every second turn. Otherwise the oldest is first, except among new connections: see queue.go.
 //  3. A permit passes from holder to holder for a time slice, and then pauses until Go has polled the network. Go does

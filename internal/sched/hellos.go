@@ -46,7 +46,7 @@ func (h *Hellos) Begin(ctx context.Context, cpu *Permit, isRefused bool) (end fu
 	}
 	h.mu.Unlock()
 	isHead := h.becomeHead(q, user, ctx.Done())
-	mayBegin := isHead && h.awaitRoom(q, ctx.Done()) && cpu.Acquire(ctx) == nil
+	mayBegin := isHead && h.awaitRoom(q, ctx.Done()) && cpu.s.Pass(ctx, Session, user) == nil && cpu.Acquire(ctx) == nil
 
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -62,12 +62,19 @@ func (s *Scheduler) Permit(class Class, user User) *Permit {
 	return &Permit{Class: class, s: s, w: waiter{user: user}}
 }
 
+// Pass waits for a turn, and gives the permit back at once. Its only error is that of ctx.
+func (s *Scheduler) Pass(ctx context.Context, class Class, user User) error {
+	p := s.Permit(class, user)
+	defer p.Release()
+	return p.Acquire(ctx)
+}
+
 // A Permit is one goroutine's handle on a Scheduler, which can be acquired and released many times. A nil Permit is for
 // code that runs outside a server, and never waits.
 type Permit struct {
 	// Class applies from the next wait on.
 	Class Class
-	// Began is the work's place in its queue, by mono.Now. Short work of several steps sets it, so that under load one
+	// Began is the work's place in its queue, by mono.Now or a clock that its whole class uses. Short work of several steps sets it, so that under load one
 	// client after the other is done, instead of all late. If it is 0, each step queues behind those that wait.
 	Began int64
 

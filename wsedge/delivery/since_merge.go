@@ -15,9 +15,10 @@ import (
 // which are ordered by timestamp, and sends them through the replays of all cursors. Then it starts these replays, which
 // join the cache.
 type keyMerge struct {
-	s       *Subscriber
-	op      protocol.Op // It has only the subject and the filter.
-	replays []*replay   // They end together, because their subscription does.
+	s          *Subscriber
+	op         protocol.Op // It has only the subject and the filter.
+	replays    []*replay   // They end together, because their subscription does.
+	isComplete bool        // All pages are sent, so most replays can join the cache without a goroutine.
 }
 
 // isCentrifugeResume reports whether a sub is the resume of a Centrifuge SDK. An Op does not name its protocol, but only
@@ -73,7 +74,11 @@ func (s *Subscriber) startKeyMerge(op *protocol.Op, cursors []*cursor, o *Openin
 
 func (m *keyMerge) startReplays() {
 	for _, r := range m.replays {
-		r.start(nil)
+		if m.isComplete && r.join() {
+			r.finish()
+		} else {
+			r.start(nil)
+		}
 	}
 }
 
@@ -115,7 +120,9 @@ func (m *keyMerge) servePage() (hasMore bool, err error) {
 	if err != nil || page.Reach.Limited != "" { // Only the replays can tell the client where records are missing.
 		return false, err
 	}
-	return page.More, m.send(page)
+	err = m.send(page)
+	m.isComplete = err == nil && !page.More
+	return page.More, err
 }
 
 func (m *keyMerge) readPage() (*past.Merged, error) {

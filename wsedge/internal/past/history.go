@@ -48,7 +48,7 @@ func (svc *Service) HistorySince(ctx context.Context, op *protocol.Op, view brid
 			return nil, oe
 		}
 		c := &historyCollector{svc: svc, who: who, op: op, limit: limit, maxBytes: maxTimedHistoryBytes, history: protocol.TimedHistory{Reach: reach}}
-		err := c.readAll(ctx, found)
+		err := c.readAll(ctx, found, 1) // Each partition that is being read may take maxTimedHistoryBytes.
 		// Nothing has been sent yet, so the history can simply start again.
 		if (errors.Is(err, errNewEpoch) || errors.Is(err, ErrNotYet)) && mono.Sleep(ctx, historyRetry) == nil {
 			continue
@@ -80,7 +80,13 @@ func (svc *Service) Merge(ctx context.Context, who rights.User, op *protocol.Op,
 		return nil, err
 	}
 	c := &historyCollector{svc: svc, who: who, op: op, limit: mergePageBytes, maxBytes: mergePageBytes, isMerge: true}
-	err = c.readAll(ctx, starts)
+	// A crowd uses all permits for fetches anyway, and reading concurrently would only take more memory.
+	atOnce := svc.Limits.SessionReplays
+	if svc.merges.Add(1) > int64(svc.Limits.Replays) {
+		atOnce = 1
+	}
+	defer svc.merges.Add(-1)
+	err = c.readAll(ctx, starts, atOnce)
 	return &Merged{c.history, c.records}, err
 }
 
@@ -170,10 +176,8 @@ type partitionHistory struct {
 	next    Record // This has the part, and the order so far.
 }
 
-func (c *historyCollector) readAll(ctx context.Context, found []timeStart) error {
-	atOnce := c.svc.Limits.SessionReplays
+func (c *historyCollector) readAll(ctx context.Context, found []timeStart, atOnce int) error {
 	if !c.isMerge {
-		atOnce = 1 // Each partition may take maxTimedHistoryBytes.
 		endHistory, err := c.svc.timedHistories.Acquire(ctx, c.who, nil)
 		if err != nil {
 			return err

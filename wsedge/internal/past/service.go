@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -28,6 +29,7 @@ type Service struct {
 	replayPace *limits.ReplayRate
 	reads      *sharedReads
 	lists      *listLimits
+	merges     atomic.Int64 // the calls of Merge that are under way
 
 	timeLookups, timedHistories, largeHistories *limiter.FairSemaphore[rights.User] // see since.go and history.go
 }
