@@ -73,7 +73,7 @@ type Message struct {
 	Value   Value
 	Headers map[string]string
 	// Mid is the message id, at most 128 bytes. Publishes with the same id, from the same user to
-	// the same partition, are the same message, which is written once. Empty: an id is generated.
+	// the same subject, are the same message, which is written once. Empty: an id is generated.
 	Mid string
 	Ack Ack
 	// ReplyWithin is how long Request waits for the reply once the message is acknowledged. Unlike a

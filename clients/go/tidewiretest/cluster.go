@@ -63,7 +63,7 @@ type Cluster struct {
 
 	mu      sync.Mutex
 	records []Record
-	mids    map[string]Record
+	mids    map[messageID]Record
 	epoch   uint64
 	next    map[int32]uint64
 	grew    chan struct{} // closed when there is something new for subscriptions
@@ -91,7 +91,7 @@ type Node struct {
 // Start starts n nodes named n1, n2, … on free ports of the loopback interface.
 func (c *Cluster) Start(n int) error {
 	c.mu.Lock()
-	c.epoch, c.next, c.mids, c.grew = 1, map[int32]uint64{}, map[string]Record{}, make(chan struct{})
+	c.epoch, c.next, c.mids, c.grew = 1, map[int32]uint64{}, map[messageID]Record{}, make(chan struct{})
 	c.Partitions = cmp.Or(c.Partitions, 1)
 	c.mu.Unlock()
 	ports, err := freeport.Take(n) // so that a node that starts again finds its port free

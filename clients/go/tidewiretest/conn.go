@@ -123,6 +123,9 @@ func (op *Op) value() json.RawMessage {
 	return nil
 }
 
+// A messageID is what a retry has in common with its first attempt.
+type messageID struct{ subject, mid string }
+
 func (c *conn) publish(op *Op) {
 	cl := c.node.cluster
 	r := Record{Subject: op.Subject, Headers: op.Headers, Value: op.value()}
@@ -130,13 +133,14 @@ func (c *conn) publish(op *Op) {
 		r.Value = json.RawMessage(`"null":true`)
 	}
 	cl.mu.Lock()
-	seen, duplicate := cl.mids[op.Mid]
+	id := messageID{op.Subject, op.Mid}
+	seen, duplicate := cl.mids[id]
 	if duplicate && op.Mid != "" {
 		r = seen
 	} else {
 		r = cl.appendLocked(r)
 		if op.Mid != "" {
-			cl.mids[op.Mid] = r
+			cl.mids[id] = r
 		}
 	}
 	cl.mu.Unlock()

@@ -146,12 +146,17 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     });
   }
 
-  /** Cancels a publish if it has certainly not been written. Returns whether it was cancelled. */
+  /** Cancels the publishes with this message id if none can have been written. Returns whether all were cancelled. */
   async _withdraw(mid: string): Promise<boolean> {
-    const find = (): Publish | undefined => [...this._all].find((p) => p.mid === mid);
-    if (!find() && this._outboxStore) await this._scan();
-    const p = find();
-    if (!p || p._tried || isIn(p, 'ending')) return false;
+    const find = (): Publish[] => [...this._all].filter((p) => p.mid === mid);
+    if (!find().length && this._outboxStore) await this._scan();
+    const found = find();
+    if (!found.length || found.some((p) => !!p._tried || isIn(p, 'ending'))) return false;
+    // The newest goes first, because the end of a publish sends the next one of its subject.
+    return (await Promise.all(found.reverse().map((p) => this._withdrawOne(p)))).every(Boolean);
+  }
+
+  private async _withdrawOne(p: Publish): Promise<boolean> {
     const wasDeferred = isIn(p, 'deferred');
     const end = (): boolean => {
       this._fail(p, this._errorOf(p, 'aborted', 'withdrawn'));
@@ -372,7 +377,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     return { id: this._link._nextID(), mid, _subject: subject, _entry: entry, _bytes: utf8Length(entry.op), _state: entry.until ? 'awaitingReply' : 'queued', _lastWrite: 'new' };
   }
 
-  /** Stores a new publish after all entries of other tabs. It replaces a refused publish with the same message id. */
+  /** Stores a new publish after all entries of other tabs. It replaces a refused publish with the same message id and subject. */
   private async _storeNew(p: Publish, mayReplace: boolean): Promise<void> {
     if (this._outboxStore) {
       await this._scan();
@@ -384,7 +389,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
       // The session has changed, so the store was wiped.
       if (oldest?._session && oldest._session !== p._session) void this._repair();
     }
-    if (mayReplace) await this._refusals._dismiss(p.mid).catch(this._outboxStore?._userStore._report);
+    if (mayReplace) await this._refusals._dismiss(p.mid, p._subject).catch(this._outboxStore?._userStore._report);
   }
 
   private _add(p: Publish): void {

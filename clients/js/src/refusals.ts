@@ -51,10 +51,10 @@ export class Refusals {
     this._changed();
   }
 
-  /** Deletes the refused publishes with this message id. Rejects if the store fails. */
-  async _dismiss(mid: string): Promise<void> {
+  /** Deletes the refused publishes with this message id, of one subject or of all. Rejects if the store fails. */
+  async _dismiss(mid: string, subject?: string): Promise<void> {
     for (const [key, kept] of [...this._all]) {
-      if (kept._refused.mid !== mid) continue;
+      if (kept._refused.mid !== mid || (subject && kept._refused.subject !== subject)) continue;
       await this._outboxStore?._dismiss(key);
       this._drop(key);
     }

@@ -29,6 +29,19 @@ test('a refused publish stays until it is dismissed or published again', async (
   assert.deepEqual([k.refused, first.refused, keysOf(store, 'back'), written(node)], [[], [], [], [2]]);
 });
 
+test('one mid for several subjects is several publishes', async (t) => {
+  const { node, client } = await table(t);
+  node.refuse = ({ subject }) => subject === '/t/a' && { code: 'forbidden' };
+  const k = client({ store: memoryStore() });
+  await assert.rejects(k.publish('/t/a', 1, { mid: 'm' }), { code: 'forbidden' });
+  await k.publish('/t/b', 2, { mid: 'm' });
+  assert.deepEqual(k.refused.map((r) => r.subject), ['/t/a']);
+
+  const offline = paused(client, { store: memoryStore() });
+  for (const subject of ['/t/b', '/t/c']) void outcome(offline.publish(subject, 3, { mid: 'n' }));
+  assert.deepEqual([await offline.withdraw('n'), offline.pending], [true, []]);
+});
+
 test('an app that dismisses nothing can still publish', async (t) => {
   const { node, client } = await table(t);
   const store = memoryStore();

@@ -296,7 +296,7 @@ final class Tidewire {
 
   /// The stored publishes that were refused, are uncertain or have expired, oldest first: now, and after each change.
   ///
-  /// Each stays, also over restarts, until [dismiss] or a new publish with its `mid`.
+  /// Each stays, also over restarts, until [dismiss] or a new publish with its `mid` and subject.
   Stream<List<Refused>> get refused => _watch(() => _outbox.refused);
 
   Stream<T> _watch<T>(T Function() look) => Stream.multi((out) {

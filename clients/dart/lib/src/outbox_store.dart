@@ -61,7 +61,7 @@ final class OutboxStore {
     _isLoaded = true;
     replaced.forEach(_userStore.discard);
     for (final entry in found..sort(_byAge)) {
-      _replaceRefused(entry.mid);
+      _replaceRefused(entry);
       (entry.refusal == null ? waiting : refused).add(entry);
     }
     for (final name in broken) {
@@ -88,7 +88,7 @@ final class OutboxStore {
       rethrow;
     }
     waiting.add(entry);
-    _replaceRefused(entry.mid);
+    _replaceRefused(entry);
   }
 
   Future<void> save(OutboxEntry entry) async {
@@ -161,7 +161,7 @@ final class OutboxStore {
     waiting.remove(entry);
     entry.outNames.where((name) => name != entry.backName).forEach(_userStore.discard);
     if (!_userStore.exists) return;
-    _replaceRefused(entry.mid);
+    _replaceRefused(entry);
     refused
       ..add(entry)
       ..sort(_byAge);
@@ -176,12 +176,14 @@ final class OutboxStore {
 
   Future<void> dismiss(String mid) async {
     await load();
-    _replaceRefused(mid);
+    _dropRefused((entry) => entry.mid == mid);
     await _userStore.flushDeletes();
   }
 
-  void _replaceRefused(String mid) {
-    for (final entry in [...refused.where((entry) => entry.mid == mid)]) {
+  void _replaceRefused(OutboxEntry by) => _dropRefused((old) => old.mid == by.mid && old.subject == by.subject);
+
+  void _dropRefused(bool Function(OutboxEntry) matches) {
+    for (final entry in [...refused.where(matches)]) {
       refused.remove(entry);
       _userStore.discard(entry.backName);
     }

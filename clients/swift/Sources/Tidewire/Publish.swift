@@ -49,7 +49,7 @@ public struct Refused: Equatable, Sendable {
 /// What a publish has besides its subject and value.
 public struct PublishOptions: Sendable {
     public var headers: [String: String]
-    /// The same message id is the same record. Nil: a random one.
+    /// The same message id with the same subject is the same record. Nil: a random one.
     public var mid: String?
     public var ack: Ack
     /// After so many seconds no attempt starts, and the publish is refused. Nil: it waits for ever.

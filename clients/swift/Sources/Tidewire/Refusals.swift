@@ -27,9 +27,11 @@ final class Refusals {
         entries.last { $0.has(entry.mid) && $0.subject == entry.subject }?.tried
     }
 
-    /// Drops the refused entries whose message id the app has published again.
+    /// Drops the refused entries whose message id the app has published again to the same subject.
     func replace(by entry: OutboxEntry) {
-        for old in entries where !isOver && old.key < entry.key && old.has(entry.mid) { discard(old) }
+        for old in entries where !isOver && old.key < entry.key && old.has(entry.mid) && old.subject == entry.subject {
+            discard(old)
+        }
     }
 
     func dismiss(_ mid: String, then done: @escaping @Engine @Sendable (TidewireError?) -> Void) {

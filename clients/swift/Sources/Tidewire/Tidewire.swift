@@ -160,7 +160,7 @@ public final class Tidewire: Sendable {
 
     /// The publishes that were refused, have expired or are `uncertain`, oldest first: now, and after each change.
     ///
-    /// Each stays in the store until ``dismiss(_:)``, or until a publish with the same `mid` is stored.
+    /// Each stays in the store until ``dismiss(_:)``, or until a publish with the same `mid` and subject is stored.
     public var refused: AsyncStream<[Refused]> {
         AsyncStream(bufferingPolicy: .bufferingNewest(1)) { out in
             post { parts in

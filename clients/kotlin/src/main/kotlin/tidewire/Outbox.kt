@@ -126,8 +126,8 @@ internal class Outbox(links: Links, private val userStore: UserStore) {
 
     private fun dropRepublished() {
         if (refusedEntries.isEmpty()) return
-        val newest = (entries + refusedEntries).sortedBy { it.id }.associateBy { it.pending.mid }
-        refusedEntries.filter { newest[it.pending.mid] != it }.forEach(::discard)
+        val newest = (entries + refusedEntries).sortedBy { it.id }.associateBy { it.pending.mid to it.pending.subject }
+        refusedEntries.filter { newest[it.pending.mid to it.pending.subject] != it }.forEach(::discard)
     }
 
     private fun discard(entry: OutboxEntry) {

@@ -111,7 +111,7 @@ public class Tidewire internal constructor(
 
     /**
      * The stored publishes that were refused, have expired or are `uncertain`, oldest first. Each stays, over restarts,
-     * until you [dismiss] it or publish with its message id again. Beyond 1,000 or 8 MiB the oldest goes to [errors].
+     * until you [dismiss] it or publish it again with its id. Beyond 1,000 or 8 MiB the oldest goes to [errors].
      */
     public val refused: Flow<List<Refused>> = afterEarlierCalls(outbox.refused)
 
@@ -215,7 +215,7 @@ public class Tidewire internal constructor(
      *
      * The value is [data], [text] or [bytes]. Without any, the record deletes its key.
      *
-     * @param mid the same id is the same record. The default is random.
+     * @param mid the same id with the same subject is the same record. The default is random.
      * @param expires after this time no attempt starts, and the publish is refused with `expired` or `uncertain`.
      * @throws TidewireException if it is refused, or the client is closed first.
      */
