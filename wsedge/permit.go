@@ -13,9 +13,10 @@ import (
 const firstTurns = 16
 
 // newPermit returns a permit for the session's next turn, which is not held yet.
-func (s *session) newPermit() *sched.Permit {
+func (s *session) newPermit(op *protocol.Op) *sched.Permit {
 	cpu := s.srv.cpu.Permit(sched.Subscription, sched.User(s.User))
-	if s.turns.Load() < firstTurns {
+	// A client that gives an op up after a few seconds must not be behind a whole crowd.
+	if op.Timeout == 0 && s.turns.Load() < firstTurns {
 		s.turns.Add(1)
 		cpu.Class, cpu.Began = sched.FirstOps, s.began
 	}
@@ -29,7 +30,7 @@ func (s *session) preparePermit(op *protocol.Op) {
 		s.dropPermit()
 	}
 	if s.cpu == nil && (mayKeep || op.Reads()) {
-		s.cpu = s.newPermit()
+		s.cpu = s.newPermit(op)
 	}
 }
 

@@ -63,7 +63,7 @@ func TestNobodyWaitsForAPermitWhileHoldingOne(t *testing.T) {
 func TestSessionThatWaitsHoldsNoPermit(t *testing.T) {
 	simnet.Bubble(t, func(t *testing.T) {
 		e, _, _ := crowdedEdge(t, func(c *wsedge.Config) {
-			c.Limits.Frames, c.Anonymous = 2, edgetest.RightsOf(t, "/one/*,/prices/*")
+			c.Limits.Frames, c.Anonymous = 2, edgetest.RightsOf(t, "/one/*", "/prices/*")
 		})
 		e.Node.Filling["prices"] = make(chan struct{})
 		e.DialTo("/ws?subject=/one/k&subject=/prices/k", nil)

@@ -34,7 +34,7 @@ func (s *session) subscribeInBackground(op rights.Request) {
 	go func() {
 		defer close(done)
 		defer cancel()
-		cpu := s.newPermit()
+		cpu := s.newPermit(&op.Op)
 		defer cpu.Release()
 		cpu.Await(s.srv.crew.Context)
 		s.report(&op, s.subscribeUntil(ctx, cpu, &op))

@@ -40,6 +40,7 @@ func (s *session) subscribeFromURL() {
 	ops := u.waiting
 	u.waiting = nil
 	for _, op := range ops {
+		s.awaitRoom()
 		if s.isClosing() {
 			return
 		}

@@ -17,8 +17,7 @@ const (
 	FirstOps                  // the first subscriptions and holds of a session
 	Subscription              // its later ones, or a history from the cache
 	ShortRead                 // a list, page or replay of few records
-	LongRead                  // a step of one with many, or of any other work that has yielded
-	Scan                      // a computation that cannot yield, and waits for nothing
+	LongRead                  // a step of one with many, or of any other work that has turned out long
 	numClasses
 )
 
@@ -51,7 +50,6 @@ var rules = [numClasses]struct {
 	Subscription: {stepCost, stepCost, 1, MaxHold},
 	ShortRead:    {stepCost, stepCost, 1, MaxHold},
 	LongRead:     {stepCost, stepCost, longWeight, MaxHold},
-	Scan:         {stepCost, stepCost, longWeight, time.Minute},
 }
 
 // A core has the scheduler's state. Each permit is free, held or paused, and none is free while anybody waits. Times are
@@ -127,8 +125,9 @@ func (c *core) resume(pause time.Duration, now int64) *waiter {
 	return c.passOn(min(max(pause, minSlice), maxSlice), now)
 }
 
-// maxFirstOps keeps a crowd outside, where it takes less memory and none of its ops times out.
-const maxFirstOps = 256
+// maxFirstOps limits the memory of sessions that wait, to about 200 MB. It is so high because outside a client can wait only
+// a few seconds, and each further attempt costs the node about as much as its ops.
+const maxFirstOps = 12_000
 
 func (c *core) mayGo(class Class) bool {
 	return c.queues[class].len() > 0 && (class != Session || c.queues[FirstOps].len() < maxFirstOps)

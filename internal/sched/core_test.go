@@ -184,11 +184,19 @@ func TestBusyNodeGivesHalfOfItsTime(t *testing.T) {
 }
 
 func TestNobodyIsAdmittedWhileManyWaitForTheirFirstOps(t *testing.T) {
-	for waiting, isAdmitted := range map[int]bool{maxFirstOps / 2: true, 2 * maxFirstOps: false} {
+	for waiting, isAdmitted := range map[int]bool{maxFirstOps - 2: true, maxFirstOps + 2: false} {
 		outside := crowd(10, Session, stepCost, "")
 		simulate(append(crowd(waiting, FirstOps, stepCost, ""), outside...), 0, 10*time.Millisecond)
 		if usedBy(outside) > 0 != isAdmitted {
 			t.Errorf("beside %d, admissions got %v", waiting, usedBy(outside))
 		}
+	}
+}
+
+func TestOverflowGetsEverySecondTurn(t *testing.T) {
+	flood := crowd(500, Token, time.Millisecond, "eve")
+	simulate(append(crowd(100, Token, time.Millisecond, ""), flood...), 0, 10*time.Second)
+	if used := usedBy(flood); used.Round(time.Second) != 5*time.Second {
+		t.Errorf("one user's flood got %v of 10 s", used)
 	}
 }

@@ -1,6 +1,6 @@
 // Package sched decides who computes next for clients. Go's scheduler has no priorities, so without it Raft, Kafka and
 // live records would queue behind thousands of runnable goroutines whenever a crowd arrives. Those three need no permit.
-// All work that a client starts does, except for publishes and pings, and there are permits for half of the threads.
+// The costly steps of connecting, subscribing and reading do, and there are permits for half of the threads.
 //
 //	cpu := scheduler.Permit(sched.ShortRead, user)
 //	if err := cpu.Acquire(ctx); err != nil { … }

@@ -14,13 +14,14 @@ import (
 type answerWindow struct {
 	initial, growth int
 	open            []time.Time   // These are the times of the answers, in order.
-	usual           time.Duration // This is a moving average of the handshakes that began while few were open.
+	usual           time.Duration // This is a moving average of the handshakes that began before the window grew.
 }
 
 // An answer is a handshake's place in the window.
 type answer struct {
-	at     time.Time
-	others int // So many were open before it.
+	at       time.Time
+	isSample bool // It counts for the usual time.
+	others   int  // So many were open before it.
 }
 
 // stallTime keeps clients that never finish from keeping others out: in that time, an initial window of answers is always allowed.
@@ -41,19 +42,26 @@ func (w *answerWindow) begin(now time.Time) answer {
 		w.growth = 0
 	}
 	w.open = append(w.open, now)
-	return answer{now, len(w.open) - 1}
+	return answer{now, w.growth == 0, len(w.open) - 1}
 }
 
 func (w *answerWindow) end(a answer, isFinished bool, now time.Time) {
 	i, _ := slices.BinarySearchFunc(w.open, a.at, time.Time.Compare)
 	w.open = slices.Delete(w.open, i, i+1)
-	const averaged = 16 // A crowd's first handshakes outweigh all earlier ones.
-	switch took := now.Sub(a.at); {
+	took := now.Sub(a.at)
+	// Handshakes beside few others show the round trip, so a crowd's first ones outweigh all earlier ones. The others may
+	// have queued, but they count a little, or a window that never empties would never learn.
+	const averagedOfFew, averagedOfMany = 16, 256
+	switch {
 	case isFinished && w.areFew(a.others):
-		w.usual += (took - w.usual) / averaged
-	case isFinished && took <= w.usual*3/2:
+		w.usual += (took - w.usual) / averagedOfFew
+		return
+	case isFinished && a.isSample:
+		w.usual += (took - w.usual) / averagedOfMany
+	}
+	if isFinished && took <= w.usual*3/2 {
 		w.growth = min(w.growth+1, max(w.growth, 2*a.others)) // A size that was never tried says nothing.
-	default:
+	} else {
 		w.growth = max(0, w.growth-1)
 	}
 }

@@ -78,9 +78,13 @@ type Permit struct {
 	// client after the other is done, instead of all late. If it is 0, each step queues behind those that wait.
 	Began int64
 
-	s *Scheduler
-	w waiter
+	s      *Scheduler
+	w      waiter
+	slices int // It counts those that Yield has ended.
 }
+
+// maxShortSlices is a few milliseconds of work.
+const maxShortSlices = 12
 
 // OnExpiry makes the scheduler call f whenever it takes the permit back. It must precede the first Acquire.
 func (p *Permit) OnExpiry(f func()) { p.w.onExpiry = f }
@@ -119,14 +123,17 @@ func (p *Permit) Await(ctx context.Context) {
 	}
 }
 
-// Yield must be called often during a long computation. After each slice it lets others go first, and work without Began
-// then waits as a LongRead. It returns with the permit held, whether or not it was.
+// Yield must be called often during a long computation. After each slice it lets others go first. After maxShortSlices,
+// work without Began waits as a LongRead. It returns with the permit held, whether or not it was.
 func (p *Permit) Yield() {
 	if p == nil || p.HasTime() {
 		return
 	}
 	class := p.Class
 	if p.IsHeld() && p.Began == 0 {
+		p.slices++
+	}
+	if p.slices > maxShortSlices {
 		class = LongRead
 	}
 	p.Release()

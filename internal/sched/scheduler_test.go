@@ -60,7 +60,7 @@ func TestAllClassesShareThePermits(t *testing.T) {
 func TestPermitExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := withPermits(1)
-		stuck, next, third := s.Permit(ShortRead, User{}), s.Permit(Scan, User{}), s.Permit(Token, User{})
+		stuck, next, third := s.Permit(ShortRead, User{}), s.Permit(Handshake, User{}), s.Permit(Token, User{})
 		for range 2 { // The second time, the timer is set for a later expiry.
 			began := time.Now()
 			if !stuck.TryAcquire() || next.Acquire(t.Context()) != nil || time.Since(began) != MaxHold {
@@ -112,7 +112,7 @@ func TestLongOpsYield(t *testing.T) {
 				}
 			})
 		}
-		time.Sleep(100 * time.Millisecond)
+		time.Sleep(200 * time.Millisecond)
 		began, short := time.Now(), s.Permit(Subscription, User{})
 		short.Await(t.Context())
 		short.Release()

@@ -8,7 +8,6 @@ import (
 	"hash/fnv"
 
 	"github.com/tidewire/tidewire/bridge"
-	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/wsedge/filter"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/rights"
@@ -72,14 +71,17 @@ type currentReader struct {
 // settings; it is empty if the settings have changed since.
 func (r *currentReader) etags(ctx context.Context, lists []*bridge.State) (tag, former string, _ error) {
 	undecoded := lists[0].List.Undecoded(ctx)
-	cpu := r.cpu
 	if !r.isShort() {
-		cpu = r.svc.cpu.Permit(sched.Scan, sched.User(r.who))
+		end, err := r.svc.lists.etags.Acquire(ctx, r.who, nil)
+		if err != nil {
+			return "", "", err
+		}
+		defer end()
 	}
-	if err := cpu.Acquire(ctx); err != nil {
+	if err := r.acquire(ctx); err != nil {
 		return "", "", err
 	}
-	defer cpu.Release()
+	defer r.Release()
 	if lists[0].SameSettings {
 		former = r.etag(lists, 0, undecoded)
 	}
@@ -95,6 +97,7 @@ func (r *currentReader) etag(lists []*bridge.State, settings uint64, undecoded [
 		_, _ = tag.Write([]byte(r.filter.String()))
 	}
 	for _, list := range lists {
+		r.cpu.Yield()
 		list.Sum(tag)
 	}
 	if settings != 0 {

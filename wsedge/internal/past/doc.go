@@ -27,7 +27,7 @@
 // Kafka. A reader takes them in this order, and skips those that do not apply. It holds no CPU permit while it waits for one.
 //
 //	for its answer  timedHistories and largeHistories; pages or fetchingPages; large, for a list
-//	for a step      timeLookups; keyScans; prefetches; keptBatches
+//	for a step      timeLookups; keyScans; etags; prefetches; keptBatches
 //	for a fetch     longFetches, replays, and the rate limit
 //	to compute      the CPU permit
 package past

@@ -13,6 +13,7 @@ import (
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cache"
 	"github.com/tidewire/tidewire/internal/mono"
+	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/internal/waitctx"
 	"github.com/tidewire/tidewire/wsedge/internal/history"
 	"github.com/tidewire/tidewire/wsedge/protocol"
@@ -318,7 +319,7 @@ func (c *historyCollector) readCache(ctx context.Context, p *partitionHistory, l
 	if !ok || head.After(bounds.Head) {
 		return false
 	}
-	cpu := c.svc.permit(c.who, mono.Now())
+	cpu := c.svc.cpu.Permit(sched.ShortRead, sched.User(c.who))
 	defer cpu.Release()
 	if cpu.Acquire(ctx) != nil {
 		return false
@@ -333,10 +334,7 @@ func (c *historyCollector) readCache(ctx context.Context, p *partitionHistory, l
 				return false
 			}
 		}
-		if !cpu.HasTime() {
-			setPriority(cpu, 0)
-			cpu.Yield()
-		}
+		cpu.Yield()
 		frame, err := reader.Next()
 		if err != nil || log.Bounds().Start > from { // The reader skips first records that were evicted meanwhile.
 			return false

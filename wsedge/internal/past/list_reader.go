@@ -40,6 +40,7 @@ const (
 type listLimits struct {
 	large                *limiter.FairSemaphore[rights.User] // a permit for each large list that is being read
 	pages, fetchingPages *limiter.FairSemaphore[rights.User] // see pagePermit
+	etags                *limiter.FairSemaphore[rights.User] // one for each long list whose keys are in memory for its ETag
 	// keyScans has a permit for each page in order of change that scans its subject's keys. That can neither yield nor
 	// keep its CPU permit for so long, and the index's own limit is not fair between users.
 	keyScans   *limiter.FairSemaphore[rights.User]
@@ -47,9 +48,11 @@ type listLimits struct {
 }
 
 func newListLimits() *listLimits {
+	scans := max(2, runtime.GOMAXPROCS(0)/2)
 	return &listLimits{
+		etags:         limiter.NewFairSemaphore[rights.User](scans),
 		large:         limiter.NewFairSemaphore[rights.User](maxLargeLists),
-		keyScans:      limiter.NewFairSemaphore[rights.User](max(2, runtime.GOMAXPROCS(0)/2)),
+		keyScans:      limiter.NewFairSemaphore[rights.User](scans),
 		pages:         limiter.NewFairSemaphore[rights.User](maxPages),
 		fetchingPages: limiter.NewFairSemaphore[rights.User](maxPages),
 		prefetches:    limiter.NewFairSemaphore[rights.User](maxPrefetches),
@@ -129,8 +132,10 @@ func (r *ListReader) prefetchAndAcquire(ctx context.Context, list *bridge.State)
 func (svc *Service) queryState(ctx context.Context, q bridge.StateQuery, records int) (*bridge.State, error) {
 	if records > maxShortList {
 		cpu := svc.permit(rights.UserIn(ctx), 0)
-		cpu.Began = 1 // The op has a timeout, so it goes before the long lists that are being sent.
-		cpu.Await(ctx)
+		cpu.Began = mono.Now() - int64(time.Second) // The op has a timeout, so it gets a head start on the lists that are being sent.
+		if err := cpu.Acquire(ctx); err != nil {
+			return nil, err
+		}
 		defer cpu.Release()
 		ctx = cpu.UntilWait(ctx)
 	}
