@@ -27,7 +27,7 @@ const (
 	stepCost = 30 * time.Microsecond
 	// clientCost is more than an ordinary op causes in any other class. The steps of new clients count as that much, so
 	// those classes finish their work faster than a crowd adds to it, and their queues stay short.
-	clientCost = time.Millisecond
+	clientCost = 500 * time.Microsecond
 	// longWeight leaves long work about a tenth of the time while short work waits.
 	longWeight = 9
 	// MaxHold is far longer than a step computes, so a holder that needs more is probably waiting.
@@ -40,13 +40,14 @@ var rules = [numClasses]struct {
 	weight               time.Duration // Its time counts so many times for its class.
 	maxHold              time.Duration
 }{
-	Accept: {clientCost, clientCost, 1, MaxHold},
+	Accept: {2 * clientCost, 2 * clientCost, 1, MaxHold},
 	// A signature with an RSA key of 4,096 bits can outlast MaxHold on a busy core.
-	Handshake:    {stepCost, stepCost, 1, 10 * MaxHold},
-	Session:      {clientCost, stepCost, 1, MaxHold},
-	Request:      {clientCost, stepCost, 1, MaxHold},
-	Token:        {stepCost, stepCost, 1, MaxHold},
-	FirstOps:     {clientCost, stepCost, 1, MaxHold},
+	Handshake: {stepCost, stepCost, 1, 10 * MaxHold},
+	Session:   {clientCost, stepCost, 1, MaxHold},
+	Request:   {clientCost, stepCost, 1, MaxHold},
+	Token:     {stepCost, stepCost, 1, MaxHold},
+	// A crowd with costly ops is let in faster than it is served: see maxFirstOps.
+	FirstOps:     {clientCost * 3 / 4, stepCost, longWeight, MaxHold},
 	Subscription: {stepCost, stepCost, 1, MaxHold},
 	ShortRead:    {stepCost, stepCost, 1, MaxHold},
 	LongRead:     {stepCost, stepCost, longWeight, MaxHold},
@@ -104,6 +105,20 @@ func (c *core) grant(w *waiter, class Class, slice time.Duration, now int64) {
 	c.held = append(c.held, holding{w, class, now, slice})
 }
 
+// maxHandover is how much of the time between a grant and the new holder's start counts against the slice. A short delay
+// is the rest of the previous step. In a longer one other work had the thread, and a busy node would lose each slice that way.
+const maxHandover = 150 * time.Microsecond
+
+// start records that w, which has waited, runs now.
+func (c *core) start(w *waiter, now int64) {
+	for i := range c.held {
+		if h := &c.held[i]; h.holder == w {
+			h.slice -= min(time.Duration(now-h.since), maxHandover)
+			h.since = now
+		}
+	}
+}
+
 // release takes the permit from its holder w. It returns the next holder, or nil if the permit is free or paused now.
 func (c *core) release(w *waiter, now int64) *waiter {
 	i := slices.IndexFunc(c.held, func(h holding) bool { return h.holder == w })
@@ -122,7 +137,7 @@ func (c *core) release(w *waiter, now int64) *waiter {
 // resume ends the pause of one permit. It returns the next holder, or nil.
 func (c *core) resume(pause time.Duration, now int64) *waiter {
 	c.paused--
-	return c.passOn(min(max(pause, minSlice), maxSlice), now)
+	return c.passOn(min(max(pause/2, minSlice), maxSlice), now)
 }
 
 // maxFirstOps limits the memory of sessions that wait, to about 200 MB. It is so high because outside a client can wait only

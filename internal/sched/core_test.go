@@ -132,7 +132,7 @@ func TestNoClassAndNoUserStarves(t *testing.T) {
 
 func TestSharesOfClasses(t *testing.T) {
 	const step = 100 * time.Microsecond
-	for class, want := range map[Class]time.Duration{Token: 500, ShortRead: 500, LongRead: 100, Session: 90} {
+	for class, want := range map[Class]time.Duration{Token: 500, ShortRead: 500, LongRead: 100, Session: 170} {
 		many := crowd(1000, class, step, "")
 		simulate(append(crowd(2, Subscription, step, ""), many...), 0, time.Second)
 		if got := usedBy(many).Round(10 * time.Millisecond); got != want*time.Millisecond {
@@ -173,12 +173,12 @@ func TestSteadyLoadStarvesNoConnection(t *testing.T) {
 }
 
 // Live records fill the core, so each pause is long. The waiters neither starve nor take over.
-func TestBusyNodeGivesHalfOfItsTime(t *testing.T) {
-	for _, pause := range []time.Duration{minSlice, 10 * time.Millisecond, maxSlice} {
+func TestBusyNodeGivesAThirdOfItsTime(t *testing.T) {
+	for _, pause := range []time.Duration{2 * minSlice, 10 * time.Millisecond, maxSlice} {
 		jobs := crowd(100, ShortRead, 100*time.Microsecond, "")
-		simulate(jobs, pause, 10*time.Second)
-		if used := usedBy(jobs); used.Round(200*time.Millisecond) != 5*time.Second {
-			t.Errorf("with pauses of %v, the waiters got %v of 10 s", pause, used)
+		simulate(jobs, pause, 9*time.Second)
+		if used := usedBy(jobs); used.Round(200*time.Millisecond) != 3*time.Second {
+			t.Errorf("with pauses of %v, the waiters got %v of 9 s", pause, used)
 		}
 	}
 }
@@ -198,5 +198,17 @@ func TestOverflowGetsEverySecondTurn(t *testing.T) {
 	simulate(append(crowd(100, Token, time.Millisecond, ""), flood...), 0, 10*time.Second)
 	if used := usedBy(flood); used.Round(time.Second) != 5*time.Second {
 		t.Errorf("one user's flood got %v of 10 s", used)
+	}
+}
+
+// On a full core, a holder may run long after its grant. If that used up the slice, each pause would allow only one step.
+func TestLateStartKeepsTheSlice(t *testing.T) {
+	c, late := newCore(1), int64(15*time.Millisecond)
+	var first, second waiter
+	c.tryAcquire(&first, Token, 0)
+	c.enqueue(&second, Token, 0)
+	c.start(&first, late)
+	if c.release(&first, late) != &second {
+		t.Error("the permit has paused")
 	}
 }

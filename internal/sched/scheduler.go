@@ -164,7 +164,17 @@ func (p *Permit) wait(class Class, done <-chan struct{}) bool {
 		return true
 	}
 	s.core.enqueue(w, class, cmp.Or(p.Began, now))
-	return w.park(&s.core.queues[class], &s.mu, done)
+	if !w.park(&s.core.queues[class], &s.mu, done) {
+		return false
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if p.IsHeld() {
+		now = mono.Now()
+		w.since.Store(now)
+		s.core.start(w, now)
+	}
+	return true
 }
 
 // park unlocks mu, which guards q, and waits for w's turn. It returns false if done is closed first.

@@ -29,6 +29,20 @@ func (c *observed) Done() <-chan struct{} {
 // Announce must be called before a wait that does not use ctx.
 func Announce(ctx context.Context) { ctx.Done() }
 
+type resumeKey struct{}
+
+// OnResume returns a context for which Resume calls f.
+func OnResume(ctx context.Context, f func()) context.Context {
+	return context.WithValue(ctx, resumeKey{}, f)
+}
+
+// Resume must be called between a wait and a long computation. It may block until the caller has a CPU for that.
+func Resume(ctx context.Context) {
+	if f, ok := ctx.Value(resumeKey{}).(func()); ok {
+		f()
+	}
+}
+
 // Closed waits until a channel is closed. If it is closed already, that does not count as a wait. The only error is
 // that of ctx.
 func Closed(ctx context.Context, c <-chan struct{}) error {

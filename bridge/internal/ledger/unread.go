@@ -1,6 +1,8 @@
 package ledger
 
 import (
+	"slices"
+
 	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/internal/unread"
 )
@@ -50,6 +52,7 @@ func (l *Ledger) BeforeAny(o port.Offset) port.Position {
 // replayedUnread is Replayed for a range of unread records.
 func (l *Ledger) replayedUnread(f port.Fetched, to port.Offset) port.Replayed {
 	out := port.Replayed{At: l.BeforeAny(to)}
+	out.Records = slices.Grow(out.Records, len(f.Records))
 	if f.Unreadable != nil {
 		out.Gap = port.ReasonUnreadable
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/internal/sched"
+	"github.com/tidewire/tidewire/internal/waitctx"
 	"github.com/tidewire/tidewire/wsedge/limits"
 )
 
@@ -140,7 +141,8 @@ func (p *pass) run() {
 			cancel()
 			return
 		}
-		err := svc.Backend.Replay(ctx, p.queue.tp, p.offset, p.beforeFetch, func(fetched bridge.Replayed) error {
+		// The Backend fetches and decodes in one call, and only the decoding needs the CPU.
+		err := svc.Backend.Replay(waitctx.OnResume(p.cpu.UntilWait(ctx), p.cpu.Yield), p.queue.tp, p.offset, p.beforeFetch, func(fetched bridge.Replayed) error {
 			if ctx.Err() != nil { // The Backend has then not waited for schemas, so keys and values may be undecoded.
 				return ctx.Err()
 			}
@@ -193,7 +195,7 @@ func (p *pass) beforeFetch(ctx context.Context) error {
 	if g == nil {
 		return errNobodyWaits
 	}
-	p.cpu.Class = sched.ShortRead
+	p.cpu.Class, p.cpu.Began = sched.ShortRead, mono.Now()
 	if isLong {
 		p.cpu.Class = sched.LongRead
 		release, err := reads.longFetches.Acquire(ctx, g.who, svc.replayWaits)
@@ -211,6 +213,7 @@ func (p *pass) beforeFetch(ctx context.Context) error {
 }
 
 func (p *pass) endFetch() {
+	p.cpu.Release()
 	p.pace.End()
 	for _, release := range p.permits {
 		release()
@@ -228,7 +231,6 @@ func (p *pass) emit(fetched bridge.Replayed) error {
 	if !fetched.At.After(p.at) {
 		return nil
 	}
-	p.cpu.Began = mono.Now()
 	p.cpu.Yield()
 	defer p.cpu.Release()
 	batch := newSharedBatch(p.at, fetched)
