@@ -47,7 +47,7 @@ var rules = [numClasses]struct {
 	Request:   {clientCost, stepCost, 1, MaxHold},
 	Token:     {stepCost, stepCost, 1, MaxHold},
 	// A crowd with costly ops is let in faster than it is served: see maxFirstOps.
-	FirstOps:     {clientCost * 3 / 4, stepCost, longWeight, MaxHold},
+	FirstOps:     {clientCost * 3 / 4, stepCost, 5, MaxHold},
 	Subscription: {stepCost, stepCost, 1, MaxHold},
 	ShortRead:    {stepCost, stepCost, 1, MaxHold},
 	LongRead:     {stepCost, stepCost, longWeight, MaxHold},

@@ -26,6 +26,7 @@ const MinClientTimeout = time.Second
 type waiter struct {
 	user     User
 	onExpiry func()
+	onGrant  func()        // If it is set, it runs in a new goroutine in place of a signal on granted.
 	granted  chan struct{} // It has one slot.
 	since    atomic.Int64  // This is when it got its permit, or 0 while it has none.
 

@@ -69,6 +69,33 @@ func (s *Scheduler) Pass(ctx context.Context, class Class, user User) error {
 	return p.Acquire(ctx)
 }
 
+// PassThen is Pass without a goroutine that waits, whose stack would be the largest cost of a new connection. It returns at
+// once, and later calls then in a new goroutine.
+func (s *Scheduler) PassThen(ctx context.Context, class Class, user User, then func(error)) {
+	p := s.Permit(class, user)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	stop := context.AfterFunc(ctx, func() {
+		s.mu.Lock()
+		wasWaiting := s.core.queues[class].remove(&p.w)
+		s.mu.Unlock()
+		if wasWaiting {
+			then(ctx.Err())
+		}
+	})
+	p.w.onGrant = func() {
+		stop()
+		s.start(&p.w)
+		p.Release()
+		then(nil)
+	}
+	if now := mono.Now(); s.core.tryAcquire(&p.w, class, now) {
+		s.wake(&p.w, now)
+	} else {
+		s.core.enqueue(&p.w, class, now)
+	}
+}
+
 // A Permit is one goroutine's handle on a Scheduler, which can be acquired and released many times. A nil Permit is for
 // code that runs outside a server, and never waits.
 type Permit struct {
@@ -164,17 +191,19 @@ func (p *Permit) wait(class Class, done <-chan struct{}) bool {
 		return true
 	}
 	s.core.enqueue(w, class, cmp.Or(p.Began, now))
-	if !w.park(&s.core.queues[class], &s.mu, done) {
-		return false
-	}
+	defer s.start(w)
+	return w.park(&s.core.queues[class], &s.mu, done)
+}
+
+// start records that w runs again.
+func (s *Scheduler) start(w *waiter) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if p.IsHeld() {
-		now = mono.Now()
+	if w.since.Load() != 0 {
+		now := mono.Now()
 		w.since.Store(now)
 		s.core.start(w, now)
 	}
-	return true
 }
 
 // park unlocks mu, which guards q, and waits for w's turn. It returns false if done is closed first.
@@ -220,10 +249,15 @@ func (s *Scheduler) release(w *waiter, now int64) {
 }
 
 func (s *Scheduler) wake(next *waiter, now int64) {
-	if next != nil {
-		next.since.Store(now)
+	if next == nil {
+		return
+	}
+	next.since.Store(now)
+	s.setTimer(now)
+	if next.onGrant != nil {
+		go next.onGrant()
+	} else {
 		next.granted <- struct{}{}
-		s.setTimer(now)
 	}
 }
 

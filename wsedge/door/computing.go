@@ -1,7 +1,6 @@
 package door
 
 import (
-	"context"
 	"io"
 	"net"
 	"time"
@@ -33,11 +32,9 @@ func (c *computingConn) begin(isRefused bool) error {
 		return err
 	}
 	c.unread = first[:n]
-	err = c.door.wait(c.Conn, c.deadline, func(ctx context.Context) (err error) {
-		c.end, err = c.door.hellos.Begin(ctx, c.cpu, isRefused)
-		return err
-	})
-	if err != nil {
+	ctx, endWait := c.door.prepareWait(c.Conn, c.deadline)
+	c.end, err = c.door.hellos.Begin(ctx, c.cpu, isRefused)
+	if err := endWait(err); err != nil {
 		return err
 	}
 	// Only a client that has sent a hello needs to send more. Another may still read why it is refused.
