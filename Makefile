@@ -214,8 +214,8 @@ TEST_RACE = $(ALONE) TIDEWIRE_TEST_STORM=$(RACESEEDS) RAPID_CHECKS=10 CGO_ENABLE
 race: ## the tests of `test` and of whole nodes again, with the race detector; with fewer seeds and records (RACESEEDS=2)
 	$(call TEST_RACE,$(filter-out $(UNRACED),$(LONGEST) $(call WITH,^func Test)))
 
-# The detector has found races in these packages. Add the next one, if `.ci/run` then still takes at most 30 minutes.
-QUICKRACE = ./wsedge ./wsedge/delivery ./replication ./clients/go
+# The detector has found races in these packages, or they schedule the work of those. Add the next one, if `.ci/run` then still takes at most 30 minutes.
+QUICKRACE = ./wsedge ./wsedge/delivery ./wsedge/internal/past ./internal/sched ./internal/waitctx ./clients/go
 .PHONY: quickrace
 quickrace: ## the part of `race` with the packages in which it has found races
 	$(call TEST_RACE,$(QUICKRACE))

@@ -102,3 +102,31 @@ func TestSubsThatHaveArrivedShareOneTurn(t *testing.T) {
 		}
 	})
 }
+
+// The crowd's subs have queued first, but the earlier client's has the next turn.
+func TestEarlierClientOvertakesACrowd(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		e, token, permit := crowdedEdge(t)
+		earlier := e.DialAs(token)
+		awaitArrival()
+		var crowd []*edgetest.Client
+		for range 10 {
+			crowd = append(crowd, e.Dial())
+		}
+		permit.Await(t.Context())
+		for _, c := range append(crowd, earlier) {
+			c.Send(`{"op":"sub","subject":"/one/k"}`)
+			awaitArrival()
+		}
+		next := e.Server.CPU().Permit(sched.ShortRead, sched.User{}) // It ends the first ops after one turn.
+		go next.Await(t.Context())
+		awaitArrival()
+		permit.Release()
+		defer next.Release()
+		awaitArrival()
+		expectWaiting(t, e, map[string]int64{"subscription": int64(len(crowd))})
+		if m := earlier.Next(); m.Op != "subbed" {
+			t.Errorf("the earlier client got %s", m.Raw)
+		}
+	})
+}

@@ -23,11 +23,19 @@ const (
 
 const (
 	minSlice, maxSlice = 300 * time.Microsecond, 50 * time.Millisecond
+	// ownPause is about how long the writes and wake-ups take that a slice itself has caused. If they lengthened the next
+	// slice, that would cause more of them.
+	ownPause = 3 * time.Millisecond
 	// stepCost stands for what any step causes outside its permit, such as a new goroutine or a write.
 	stepCost = 30 * time.Microsecond
 	// clientCost is more than an ordinary op causes in any other class. The steps of new clients count as that much, so
 	// those classes finish their work faster than a crowd adds to it, and their queues stay short.
 	clientCost = 500 * time.Microsecond
+	// A cheap first op counts less than an admission, so a plain crowd waits outside, which takes the least memory. A
+	// costly one counts more, so a crowd that would time out there is let in faster than it is served.
+	firstOpCost, firstOpWeight = clientCost * 3 / 4, 5
+	// acceptCost is about what the goroutines of a batch of new connections compute before they wait.
+	acceptCost = time.Millisecond
 	// longWeight leaves long work about a tenth of the time while short work waits.
 	longWeight = 9
 	// MaxHold is far longer than a step computes, so a holder that needs more is probably waiting.
@@ -40,14 +48,13 @@ var rules = [numClasses]struct {
 	weight               time.Duration // Its time counts so many times for its class.
 	maxHold              time.Duration
 }{
-	Accept: {2 * clientCost, 2 * clientCost, 1, MaxHold},
+	Accept: {acceptCost, acceptCost, 1, MaxHold},
 	// A signature with an RSA key of 4,096 bits can outlast MaxHold on a busy core.
-	Handshake: {stepCost, stepCost, 1, 10 * MaxHold},
-	Session:   {clientCost, stepCost, 1, MaxHold},
-	Request:   {clientCost, stepCost, 1, MaxHold},
-	Token:     {stepCost, stepCost, 1, MaxHold},
-	// A crowd with costly ops is let in faster than it is served: see maxFirstOps.
-	FirstOps:     {clientCost * 3 / 4, stepCost, 5, MaxHold},
+	Handshake:    {stepCost, stepCost, 1, 10 * MaxHold},
+	Session:      {clientCost, stepCost, 1, MaxHold},
+	Request:      {clientCost, stepCost, 1, MaxHold},
+	Token:        {stepCost, stepCost, 1, MaxHold},
+	FirstOps:     {firstOpCost, stepCost, firstOpWeight, MaxHold},
 	Subscription: {stepCost, stepCost, 1, MaxHold},
 	ShortRead:    {stepCost, stepCost, 1, MaxHold},
 	LongRead:     {stepCost, stepCost, longWeight, MaxHold},
@@ -137,7 +144,7 @@ func (c *core) release(w *waiter, now int64) *waiter {
 // resume ends the pause of one permit. It returns the next holder, or nil.
 func (c *core) resume(pause time.Duration, now int64) *waiter {
 	c.paused--
-	return c.passOn(min(max(pause/2, minSlice), maxSlice), now)
+	return c.passOn(min(max(pause-ownPause, minSlice), maxSlice), now)
 }
 
 // maxFirstOps limits the memory of sessions that wait, to about 200 MB. It is so high because outside a client can wait only

@@ -173,12 +173,12 @@ func TestSteadyLoadStarvesNoConnection(t *testing.T) {
 }
 
 // Live records fill the core, so each pause is long. The waiters neither starve nor take over.
-func TestBusyNodeGivesAThirdOfItsTime(t *testing.T) {
-	for _, pause := range []time.Duration{2 * minSlice, 10 * time.Millisecond, maxSlice} {
+func TestBusyNodeGivesAlmostHalfOfItsTime(t *testing.T) {
+	for _, pause := range []time.Duration{minSlice, 10 * time.Millisecond, maxSlice} {
 		jobs := crowd(100, ShortRead, 100*time.Microsecond, "")
-		simulate(jobs, pause, 9*time.Second)
-		if used := usedBy(jobs); used.Round(200*time.Millisecond) != 3*time.Second {
-			t.Errorf("with pauses of %v, the waiters got %v of 9 s", pause, used)
+		simulate(jobs, pause, 10*time.Second)
+		if used := usedBy(jobs); used < 4*time.Second || used > 5100*time.Millisecond {
+			t.Errorf("with pauses of %v, the waiters got %v of 10 s", pause, used)
 		}
 	}
 }

@@ -15,8 +15,8 @@
 //     every second turn. Otherwise the oldest is first, except among new connections: see queue.go.
 //  3. A permit passes from holder to holder for a time slice, and then pauses until Go has polled the network. Go does
 //     that when a thread has nothing to run, and else every 10 ms. So all other work goes first, even with one thread.
-//  4. The next slice is half as long as that pause, so a node that is never idle still gives a third of its time to the
-//     waiters. With more, the writes that one slice causes would lengthen the next pause, and so the next slice.
+//  4. The next slice is nearly as long as that pause. So a node that is never idle still gives almost half of its time
+//     to the waiters.
 //
 // # Holding a permit
 //

@@ -24,7 +24,8 @@ type answer struct {
 	others   int  // So many were open before it.
 }
 
-// stallTime keeps clients that never finish from keeping others out: in that time, an initial window of answers is always allowed.
+// stallTime keeps clients that never finish from keeping others out: in that time, an initial window of answers is always
+// allowed. No handshake that takes longer grows the window, because its client has further round trips before its timeout.
 const stallTime = 2 * time.Second
 
 // untilRoom returns how long the next answer must wait if no handshake ends.
@@ -59,7 +60,7 @@ func (w *answerWindow) end(a answer, isFinished bool, now time.Time) {
 	case isFinished && a.isSample:
 		w.usual += (took - w.usual) / averagedOfMany
 	}
-	if isFinished && took <= w.usual*3/2 {
+	if isFinished && took <= min(w.usual*3/2, stallTime) {
 		w.growth = min(w.growth+1, max(w.growth, 2*a.others)) // A size that was never tried says nothing.
 	} else {
 		w.growth = max(0, w.growth-1)

@@ -55,6 +55,10 @@ type queue struct {
 // maxFairWait leaves enough time for a client that gives up after five seconds.
 const maxFairWait = 3 * time.Second
 
+// With more than maxFairWaiters the newest is always first. The clients of such a crowd are often slow themselves, and need
+// all their time.
+const maxFairWaiters = 1000
+
 func (q *queue) len() int { return q.normal.Len() + q.overflow.Len() }
 
 func (q *queue) push(w *waiter, began int64) {
@@ -113,7 +117,7 @@ type lane struct {
 
 func (l *lane) next(now int64) *waiter {
 	l.turns++
-	for l.turns%2 == 0 && l.recent.Len() > 0 {
+	for l.turns%2 == 0 && l.Len() <= maxFairWaiters && l.recent.Len() > 0 {
 		oldest := l.recent.Remove(l.recent.Front()).(*waiter)
 		if time.Duration(now-oldest.began) < maxFairWait {
 			return oldest

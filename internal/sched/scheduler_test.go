@@ -122,3 +122,27 @@ func TestLongOpsYield(t *testing.T) {
 		long.Wait()
 	})
 }
+
+// Some give up at the very moment of their turn. Each must get exactly one answer.
+func TestPassThenAnswersOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := withPermits(1)
+		s.Permit(Token, User{}).TryAcquire()
+		var passed, failed atomic.Int32
+		for i := range 300 {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Duration(i%3)*MaxHold)
+			s.PassThen(ctx, Session, User{}, func(err error) {
+				cancel()
+				if err == nil {
+					passed.Add(1)
+				} else {
+					failed.Add(1)
+				}
+			})
+		}
+		time.Sleep(time.Second)
+		if passed.Load() < 100 || failed.Load() < 100 || passed.Load()+failed.Load() != 300 || s.Held() > 0 {
+			t.Errorf("%d passed, %d failed, and %d permits are held", passed.Load(), failed.Load(), s.Held())
+		}
+	})
+}
