@@ -65,6 +65,7 @@ var timesOfDay = map[string]int{
 	"wsedge/publish/attempts.go":                1, // the clock by which clients name their attempts
 	"wsedge/protocol/since.go":                  2, // is compared with Kafka's timestamps
 	"bridge/internal/replica/since.go":          3, // is compared with Kafka's timestamps
+	"bridge/internal/replica/since_bound.go":    2, // is compared with Kafka's timestamps
 	"bridge/internal/replica/since_deleted.go":  2, // is compared with Kafka's timestamps
 	"bridge/internal/replica/fill.go":           1, // is compared with Kafka's timestamps
 	"bridge/internal/timesearch/scan.go":        1, // is compared with Kafka's timestamps
