@@ -51,6 +51,7 @@ type label = refusals.Label
 type RefusedError struct {
 	Message string
 	Expired bool
+	//lint:ignore U1000 Package refusals uses its methods.
 	label
 }
 
@@ -61,6 +62,7 @@ func (e *RefusedError) Error() string { return "token refused: " + e.Message }
 type UnavailableError struct {
 	Message    string
 	RetryAfter time.Duration
+	//lint:ignore U1000 Package refusals uses its methods.
 	label
 }
 

@@ -77,6 +77,7 @@ type Verifier struct {
 	cfg    Config
 	parser *jwt.Parser
 	jwks   *keySet // nil: there is no key set
+	//lint:ignore U1000 Package sched uses its method.
 	scheduler
 }
 

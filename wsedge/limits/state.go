@@ -26,6 +26,7 @@ type State struct {
 	Limited Tallies
 
 	log zerolog.Logger
+	//lint:ignore U1000 Package sched uses its method.
 	scheduler
 }
 
