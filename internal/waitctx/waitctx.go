@@ -29,17 +29,19 @@ func (c *observed) Done() <-chan struct{} {
 // Announce must be called before a wait that does not use ctx.
 func Announce(ctx context.Context) { ctx.Done() }
 
-type resumeKey struct{}
+// OnResume returns a context for which Resume calls f. Contexts that are derived from it do not inherit f, because they
+// report no further wait, and may belong to other goroutines.
+func OnResume(ctx context.Context, f func()) context.Context { return &resumable{ctx, f} }
 
-// OnResume returns a context for which Resume calls f.
-func OnResume(ctx context.Context, f func()) context.Context {
-	return context.WithValue(ctx, resumeKey{}, f)
+type resumable struct {
+	context.Context
+	onResume func()
 }
 
 // Resume must be called between a wait and a long computation. It may block until the caller has a CPU for that.
 func Resume(ctx context.Context) {
-	if f, ok := ctx.Value(resumeKey{}).(func()); ok {
-		f()
+	if c, ok := ctx.(*resumable); ok {
+		c.onResume()
 	}
 }
 

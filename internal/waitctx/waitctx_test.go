@@ -88,3 +88,15 @@ func TestForEachIsConcurrentFromTheFirstWait(t *testing.T) {
 		}
 	})
 }
+
+func TestDerivedContextDoesNotResume(t *testing.T) {
+	calls := 0
+	ctx := OnResume(t.Context(), func() { calls++ })
+	derived, cancel := context.WithCancel(ctx)
+	defer cancel()
+	Resume(ctx)
+	Resume(derived)
+	if calls != 1 {
+		t.Errorf("%d calls", calls)
+	}
+}
