@@ -60,8 +60,8 @@ func TestProtocolRepeats(t *testing.T) {
 		if err := kafkatest.Admin(k.brokers).DeleteRecords(t.Context(), topic, 0, 500); err != nil {
 			t.Fatal(err)
 		}
-		// The edge still knows what it has fetched.
-		if f := pub(first, "written", tried); f.Code != "uncertain" || f.RetryMS != 0 {
+		// The edge still knows what it has fetched. The first connection has answered no ping meanwhile, and may be closed.
+		if f := pub(dial(t, c.addr(0)), "written", tried); f.Code != "uncertain" || f.RetryMS != 0 {
 			t.Errorf("after retention: %+v", f)
 		}
 	})
