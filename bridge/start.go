@@ -120,6 +120,28 @@ func (b *Bridge) PartitionsAtStart(topic string) int32 {
 	return n
 }
 
+// BeforeGrowth returns where a reader of a key continues in the original partitions of a topic that has grown, if it has no
+// position there. A zero position means that the key has moved to that partition, but this node does not know when.
+func (b *Bridge) BeforeGrowth(topic string, key []byte) map[int32]Position {
+	m, _ := b.replica.TopicMeta(topic)
+	original := b.PartitionsAtStart(topic)
+	if m.Partitions <= original || b.replica.Mapping(topic) != nil {
+		return nil
+	}
+	positions := map[int32]Position{PartitionFor(key, m.Partitions): {}}
+	// Added partitions come first. Each has the size of the topic at its start.
+	for i := m.Partitions - 1; i >= 0; i-- {
+		switch p := b.replica.StartedPartition(TopicPartition{Topic: topic, Partition: i}); {
+		case p == nil:
+		case i >= original:
+			p.View(func(l *ledger.Ledger) { positions[PartitionFor(key, max(1, l.AtStart()))] = Position{} })
+		case p.UnscatteredTo() != Position{}:
+			positions[i] = p.UnscatteredTo()
+		}
+	}
+	return positions
+}
+
 // topicPast is what is known about a topic before its partitions start.
 type topicPast struct {
 	commits map[TopicPartition]CommitOffset // the consumer group's commits

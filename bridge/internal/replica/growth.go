@@ -53,3 +53,18 @@ type grownAnswer struct {
 	at  time.Time
 	err error
 }
+
+// UnscatteredTo returns a position up to which no key has moved into the partition. Snapshots have no room for it, so it is
+// zero if this node has only known the ledger as scattered.
+func (p *Partition) UnscatteredTo() port.Position {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	return p.unscatteredToLocked()
+}
+
+func (p *Partition) unscatteredToLocked() port.Position {
+	if p.ledger.Started() && !p.ledger.Scattered() {
+		return p.ledger.Head()
+	}
+	return p.unscatteredTo
+}

@@ -1,12 +1,14 @@
 package node
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cmd/internal/config"
 	"github.com/tidewire/tidewire/internal/testutil/simnet"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
@@ -62,4 +64,76 @@ func TestResumeWhereTheTopicHasNotGrown(t *testing.T) {
 			checkSDK(t, k, w, topic, func(kafkatest.Record) bool { return true })
 		}
 	})
+}
+
+// Growth moves a key to another of the topic's original partitions, and its record there leaves the cache while the key's
+// clients are away. They get it from Kafka, or, from a node that has started since, learn that they may have missed it.
+func TestResumeAfterGrowthHasMovedTheKey(t *testing.T) {
+	t.Parallel()
+	for _, sizes := range [][]int32{{5}, {6}, {5, 6}, {5, 6, 8}, {8}} {
+		t.Run(fmt.Sprint(sizes), func(t *testing.T) {
+			t.Parallel()
+			simnet.Bubble(t, func(t *testing.T) { resumeAfterGrowth(t, sizes) })
+		})
+	}
+}
+
+func resumeAfterGrowth(t *testing.T, sizes []int32) {
+	const original = 4
+	key := []byte("k1")
+	k := &aKafka{brokers: kafkatest.Fake(t).Brokers()}
+	topic := k.topic(t, original, nil)
+	c := startCluster(t, k, 3, topic, func(cfg *config.Config) { withEdges(cfg); cfg.Centrifuge, cfg.CacheTTL = true, time.Second })
+	c.addEdge("e1")
+	back := make(chan struct{})
+	returnTo := func(node int) func(int) string {
+		return func(attempt int) string {
+			if attempt == 0 {
+				return c.addr(0)
+			}
+			<-back
+			return c.addr(node)
+		}
+	}
+	produce := func(size int32) {
+		value := fmt.Append(nil, size)
+		kafkatest.NewManualProducer(t, k.brokers).Produce(&kafkatest.Record{Topic: topic, Partition: bridge.PartitionFor(key, size),
+			Key: key, Value: value, Headers: []kgo.RecordHeader{{Key: recordID, Value: value}}})
+		c.waitIngested(topic)
+	}
+	subject := "/" + topic + "/" + string(key)
+	exact := []*watcher{watch(t, subject, 0, returnTo(0)), watch(t, subject, 0, returnTo(3)), watchSSE(t, subject, returnTo(0))}
+	sdk, atNewNode := watchSDK(t, subject, returnTo(0)), watch(t, subject, 0, returnTo(4))
+	produce(original)
+	for _, w := range append([]*watcher{sdk, atNewNode}, exact...) {
+		eventually(t, "the first record", func() bool { return w.count() == 1 })
+		w.cut()
+	}
+	hasMoved := false
+	for _, size := range sizes {
+		if err := kafkatest.Admin(k.brokers).AddPartitions(t.Context(), topic, int(size)); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Minute)
+		produce(size)
+		to := bridge.PartitionFor(key, size)
+		hasMoved = hasMoved || to < original && to != bridge.PartitionFor(key, original)
+	}
+	c.addEdge("e2")
+	c.waitEvicted(topic)
+	close(back)
+
+	all, n := expected(t, k, topic, nil)
+	checkSDK(t, k, sdk, topic, func(kafkatest.Record) bool { return true })
+	if hasMoved {
+		eventually(t, "a gap at the new node", func() bool { return len(atNewNode.gapList()) > 0 })
+	} else {
+		exact = append(exact, atNewNode)
+	}
+	for _, w := range exact {
+		compare(t, w, all, n)
+		if gaps := w.gapList(); len(gaps) > 0 {
+			t.Errorf("a client that has missed nothing got the gaps %+v", gaps)
+		}
+	}
 }

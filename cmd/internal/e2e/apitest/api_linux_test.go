@@ -109,6 +109,7 @@ func TestNoNewImportablePackage(t *testing.T) {
 // exportedOnPurpose has the server's exported names that no pinned release has. Each extends a released type or set
 // of constants, and another package needs it. Empty this list when you pin their release.
 var exportedOnPurpose = []string{
+	"bridge.Bridge.BeforeGrowth",
 	"bridge.ReplayRange.TrustsEmpty",
 	"wsedge/protocol.Op.OwnPartitionOnly",
 	"wsedge/rights.Request.OwnPartitionOnly",
