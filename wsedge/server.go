@@ -284,14 +284,11 @@ func (srv *Server) Stats() Stats {
 	return st
 }
 
-// open reports whether the server accepts clients. mu is held.
-func (srv *Server) open() bool { return !srv.draining && srv.crew.Context.Err() == nil }
-
 // register adds a session. It returns false if the server accepts no more sessions.
 func (srv *Server) register(s *session) bool {
 	srv.mu.Lock()
 	defer srv.mu.Unlock()
-	if !srv.open() || srv.notServing != "" {
+	if srv.draining || srv.crew.Context.Err() != nil || srv.notServing != "" {
 		return false
 	}
 	srv.sessions[s] = true

@@ -5,5 +5,5 @@
 //	FairSemaphore      limits concurrency; callers wait, and one user gets at most half of the permits
 //	Slots              limits concurrency; callers are refused instead of waiting
 //	Quota              limits an amount for a whole node, and each user's part of it; callers are refused
-//	LogThrottle        limits how often a message is logged
+//	LogThrottle        limits how often a message is logged, or a warning is looked for
 package limiter

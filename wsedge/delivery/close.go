@@ -110,11 +110,9 @@ func (s *Subscriber) Finish(linger bool) (ours bool) {
 	s.mu.Unlock()
 	if wait != nil && linger {
 		s.Enqueue()
-		t := time.NewTimer(s.svc.CloseTimeout)
-		defer t.Stop()
 		select {
 		case <-wait:
-		case <-t.C:
+		case <-time.After(s.svc.CloseTimeout):
 		}
 	}
 	return ours

@@ -28,7 +28,7 @@ type Service struct {
 	throttledLog  zerolog.Logger // for replays that keep failing, and missing topics: a line a minute
 	frames        *frameCache
 	invalidations invalidations
-	rowSamples    sampleLimiter
+	rowSamples    limiter.LogThrottle // see rowSamplesPerSecond
 
 	Deflated native.Deflated // counts what compression saves
 

@@ -3,6 +3,7 @@ package delivery
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cache"
@@ -59,7 +60,7 @@ func (svc *Service) AddWarnings(op *protocol.Op, readsTopic bool) {
 // filterWarnings looks at a small sample first, which is enough to show that most filters are right.
 func (s *sampler) filterWarnings(op *protocol.Op) []string {
 	payloads := s.payloads(&op.Subject, sampledRecords, sampledRecords, sampledBytes)
-	if len(payloads) == 0 && op.State && s.svc.rowSamples.allow() {
+	if len(payloads) == 0 && op.State && s.svc.rowSamples.AllowBurst(rowSamplesPerSecond, time.Second) {
 		return op.Filter.Warnings(s.rows(op))
 	}
 	warnings := op.Filter.Warnings(payloads)

@@ -2,11 +2,9 @@ package delivery
 
 import (
 	"context"
-	"sync"
 	"time"
 
 	"github.com/tidewire/tidewire/bridge"
-	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/wsedge/internal/past"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/wsframe"
@@ -20,24 +18,6 @@ const (
 	rowSamplesPerSecond = 10
 	rowSampleTimeout    = 250 * time.Millisecond
 )
-
-// A sampleLimiter enforces rowSamplesPerSecond.
-type sampleLimiter struct {
-	mu     sync.Mutex
-	second int64
-	count  int
-}
-
-func (l *sampleLimiter) allow() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	second := mono.Now() / int64(time.Second)
-	if second != l.second {
-		l.second, l.count = second, 0
-	}
-	l.count++
-	return l.count <= rowSamplesPerSecond
-}
 
 // rows returns the payloads of the subject's first rows. It stops as soon as they show no mistake in the filter, which is
 // usually after one.

@@ -52,10 +52,7 @@ const recordTypeHandshake = 22
 func (c *computingConn) resume() error {
 	ctx, cancel := waitctx.WithTimeout(c.door.cfg.Crew.Context, time.Until(*c.deadline))
 	defer cancel()
-	if err := c.cpu.Acquire(ctx); err != nil {
-		return waitError(err)
-	}
-	return nil
+	return c.cpu.Acquire(ctx)
 }
 
 func (c *computingConn) Read(p []byte) (int, error) {

@@ -3,7 +3,6 @@ package door
 import (
 	"context"
 	"net"
-	"os"
 	"time"
 
 	"github.com/tidewire/tidewire/internal/sched"
@@ -40,7 +39,7 @@ func (d *Door) prepareWait(raw net.Conn, deadline *time.Time) (ctx context.Conte
 		d.cpu.NewConnections.Add(-1)
 		d.gate.endWait(place)
 		if err != nil {
-			return waitError(err)
+			return err
 		}
 		// It is the youngest handshake now, so the limit on those does not cut it just after the node has worked for it.
 		if !d.recordHandshake(raw) {
@@ -94,14 +93,6 @@ func (d *Door) admit(v *clientConn, r *sessionRequest, done func()) {
 // busyError is the answer to a request whose turn has not come.
 func busyError() *protocol.Error {
 	return &protocol.Error{Code: protocol.CodeUnavailable, Message: "this node cannot take more clients now: try again, or connect to another node", Retry: limits.ReconnectSpread}
-}
-
-// waitError returns what a read would have returned in place of a wait that has ended with a context's error.
-func waitError(err error) error {
-	if err == context.DeadlineExceeded {
-		return os.ErrDeadlineExceeded
-	}
-	return net.ErrClosed
 }
 
 // user returns whose turn a connection takes. One address cannot keep the others waiting.

@@ -74,9 +74,7 @@ func (w *Answer) Header() http.Header {
 }
 
 func (w *Answer) WriteHeader(status int) {
-	if w.status == 0 {
-		w.status = status
-	}
+	w.status = cmp.Or(w.status, status)
 }
 
 func (w *Answer) Write(p []byte) (int, error) {
@@ -104,7 +102,8 @@ func (w *Answer) Send() error {
 		return mux.answer(w.status, w.Header(), w.body)
 	}
 	if w.status == http.StatusSwitchingProtocols {
-		return w.sendUpgrade()
+		_, err := w.Conn.Write(responseHead("HTTP/1.1 101 Switching Protocols\r\n", w.Header()))
+		return err
 	}
 	resp := http.Response{
 		ProtoMajor: 1, ProtoMinor: 1, StatusCode: w.status, Header: w.Header(),
@@ -118,14 +117,12 @@ func (w *Answer) Send() error {
 	return err
 }
 
-// sendUpgrade writes the same bytes as http.Response would, at a fraction of the cost.
-func (w *Answer) sendUpgrade() error {
+// responseHead returns the same bytes as http.Response would write before a body, at a fraction of the cost.
+func responseHead(statusLine string, h http.Header) []byte {
 	out := bytes.NewBuffer(make([]byte, 0, 256))
-	out.WriteString("HTTP/1.1 101 Switching Protocols\r\n")
-	_ = w.Header().Write(out)
-	out.WriteString("\r\n")
-	_, err := w.Conn.Write(out.Bytes())
-	return err
+	out.WriteString(statusLine)
+	_ = h.Write(out)
+	return append(out.Bytes(), "\r\n"...)
 }
 
 // auditRequest writes the result of a request to the audit log, if there is one.

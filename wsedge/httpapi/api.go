@@ -3,6 +3,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"net/http"
@@ -172,7 +173,17 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case path == "":
 		a.Others.ServeHTTP(w, r)
 		return
-	case path != pathSSE: // a stream is counted for its whole duration
+	}
+	sw := &statusWriter{ResponseWriter: w}
+	a.servePath(sw, r, path, raw)
+	if sw.status != 0 { // A request whose connection is taken over counts itself.
+		a.countRequest(path, sw.status)
+	}
+}
+
+// servePath serves a request for one of the paths in methods. raw is the URL's whole path.
+func (a *API) servePath(w *statusWriter, r *http.Request, path, raw string) {
+	if path != pathSSE { // a stream is counted for its whole duration
 		addr, counted, oe := a.Door.EnterRequest(r)
 		if counted {
 			defer a.Door.LeaveAddress(addr)
@@ -181,36 +192,32 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			oe = a.Door.Rate(addr)
 		}
 		if oe != nil {
-			a.count(w, path, func(w http.ResponseWriter) {
-				if a.admit(w, r, allMethods) {
-					a.answerError(w, oe)
-				}
-			})
+			if a.admit(w, r, allMethods) {
+				a.answerError(w, oe)
+			}
 			return
 		}
 	}
-	a.count(w, path, func(w http.ResponseWriter) {
-		switch {
-		case !a.admit(w, r, methods[path]):
-		case !slices.Contains(strings.Split(methods[path], ", "), r.Method):
-			w.Header().Set("Allow", methods[path])
-			a.answerError(w, &protocol.Error{Code: protocol.CodeBadRequest, Status: http.StatusMethodNotAllowed, Message: "the method must be " + strings.ReplaceAll(methods[path], ", ", " or ") + methodAdvice(r.Method, path)})
-		case path == pathPublish:
-			a.publish(w, r, raw[len(path):])
-		case path == pathHistory, path == pathState:
-			a.records(w, r, path, raw[len(path):])
-		case path == pathAsyncAPI:
-			a.asyncAPI(w, r)
-		case path == pathOpenAPI:
-			writeJSON(w, http.StatusOK, openAPI())
-		case r.Method == http.MethodHead:
-			w.Header().Set("Content-Type", typeEvents)
-		case r.ProtoMajor > 1:
-			a.streamOverHTTP2(w.(*statusWriter).ResponseWriter, r) // it counts the request itself
-		default:
-			a.hijack(w, r, a.stream)
-		}
-	})
+	switch {
+	case !a.admit(w, r, methods[path]):
+	case !slices.Contains(strings.Split(methods[path], ", "), r.Method):
+		w.Header().Set("Allow", methods[path])
+		a.answerError(w, &protocol.Error{Code: protocol.CodeBadRequest, Status: http.StatusMethodNotAllowed, Message: "the method must be " + strings.ReplaceAll(methods[path], ", ", " or ") + methodAdvice(r.Method, path)})
+	case path == pathPublish:
+		a.publish(w, r, raw[len(path):])
+	case path == pathHistory, path == pathState:
+		a.records(w, r, path, raw[len(path):])
+	case path == pathAsyncAPI:
+		a.asyncAPI(w, r)
+	case path == pathOpenAPI:
+		writeJSON(w, http.StatusOK, openAPI())
+	case r.Method == http.MethodHead:
+		w.Header().Set("Content-Type", typeEvents)
+	case r.ProtoMajor > 1:
+		a.streamOverHTTP2(w.ResponseWriter, r) // it counts the request itself
+	default:
+		a.hijack(w, r, a.stream)
+	}
 }
 
 // headMargin is how much longer than its limit net/http allows headers to be. Clients that publish
@@ -249,30 +256,16 @@ type statusWriter struct {
 }
 
 func (w *statusWriter) WriteHeader(status int) {
-	if w.status == 0 {
-		w.status = status
-	}
+	w.status = cmp.Or(w.status, status)
 	w.ResponseWriter.WriteHeader(status)
 }
 
 func (w *statusWriter) Write(p []byte) (int, error) {
-	if w.status == 0 {
-		w.status = http.StatusOK
-	}
+	w.status = cmp.Or(w.status, http.StatusOK)
 	return w.ResponseWriter.Write(p)
 }
 
 func (w *statusWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
-
-// count serves a request and counts its status. A request whose connection is taken over counts
-// itself.
-func (a *API) count(w http.ResponseWriter, path string, serve func(http.ResponseWriter)) {
-	sw := &statusWriter{ResponseWriter: w}
-	serve(sw)
-	if sw.status != 0 {
-		a.countRequest(path, sw.status)
-	}
-}
 
 func (a *API) countRequest(path string, status int) {
 	a.Requests.WithLabelValues(path, strconv.Itoa(status)).Inc()

@@ -203,12 +203,10 @@ func (a *API) admit(w http.ResponseWriter, r *http.Request, methods string) bool
 // connect can choose the rest of its requests freely too.
 func allowedHeaders(asked []string) string {
 	var names []string
-	for _, list := range asked {
-		for name := range strings.SplitSeq(list, ",") {
-			name = strings.ToLower(strings.TrimSpace(name))
-			if name != "" && strings.Trim(name, headerNameChars) == "" {
-				names = append(names, name)
-			}
+	for name := range strings.SplitSeq(strings.Join(asked, ","), ",") {
+		name = strings.ToLower(strings.TrimSpace(name))
+		if name != "" && strings.Trim(name, headerNameChars) == "" {
+			names = append(names, name)
 		}
 	}
 	return strings.Join(names, ", ")

@@ -3,6 +3,7 @@ package httpapi
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"errors"
 	"math/rand/v2"
 	"net"
@@ -173,8 +174,7 @@ func (a *API) stream(conn net.Conn, r *http.Request, _ []byte) {
 		var asks rights.Request
 		var err error
 		if run, err = a.openStream(w, r, &asks); err != nil {
-			var oe *protocol.Error
-			errors.As(err, &oe)
+			oe, _ := errors.AsType[*protocol.Error](err)
 			a.auditRequest(r, audit.Subscribe, asks.By, asks.Text, oe)
 			a.refuseStream(w, r, oe)
 		}
@@ -270,12 +270,7 @@ func (w *Answer) beginStream(r *http.Request, lines []byte) (words *sse.Stream, 
 	} else {
 		h.Set("Content-Length", endless)
 	}
-	var out bytes.Buffer
-	out.WriteString("HTTP/1.1 200 OK\r\n")
-	_ = h.Write(&out)
-	out.WriteString("\r\n")
-	out.Write(lines)
-	return words, out.Bytes()
+	return words, append(responseHead("HTTP/1.1 200 OK\r\n", h), lines...)
 }
 
 // isBrowserEventSource reports whether a request may be from WebKit's EventSource, which needs all of sse.Preface.
@@ -309,10 +304,7 @@ func (a *API) refuseStream(w *Answer, r *http.Request, oe *protocol.Error) {
 		return
 	}
 	a.Errors.WithLabelValues(oe.Code).Inc()
-	reason := oe.Reason
-	if reason == "" {
-		reason = oe.Code
-	}
+	reason := cmp.Or(oe.Reason, oe.Code)
 	retry := max(oe.Retry.Milliseconds(), sse.Retry())
 	nodes := slices.Clone(a.Nodes) // Clients try them in order, and must not all go to the same one.
 	rand.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })

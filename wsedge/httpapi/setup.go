@@ -6,8 +6,6 @@ import (
 	"net/http"
 	"strconv"
 
-	"github.com/rs/zerolog"
-
 	"github.com/tidewire/tidewire/internal/refusals"
 	"github.com/tidewire/tidewire/wsedge/internal/outcome"
 	"github.com/tidewire/tidewire/wsedge/limits"
@@ -70,18 +68,13 @@ func (a *API) parseProblem(head []byte, remote net.Addr) string {
 		return "the request is not HTTP/1.1"
 	}
 	const remedy = "a proxy must send only one (nginx: a single proxy_set_header Host, including that of an included proxy_params)"
-	a.setupLine(setupHost, remote.String()).Msg("refused a request with two Host headers: " + remedy)
+	a.Setup[setupHost].Warn(&a.Log).Str("remote", remote.String()).Msg("refused a request with two Host headers: " + remedy)
 	return "the request has two Host headers: " + remedy
 }
 
 func (a *API) warnSetup(reason string, r *http.Request, remedy string) {
-	a.setupLine(reason, r.RemoteAddr).Str("origin", shorten(r.Header.Get("Origin"))).Str("host", shorten(r.Host)).Str("protocol", r.Proto).Msg(remedy)
-}
-
-// setupLine counts a refusal. It returns a line for the log, or nil if the last one is too recent.
-// The methods of a nil Event do nothing.
-func (a *API) setupLine(reason, remote string) *zerolog.Event {
-	return a.Setup[reason].Warn(&a.Log).Str("remote", remote)
+	a.Setup[reason].Warn(&a.Log).Str("remote", r.RemoteAddr).
+		Str("origin", shorten(r.Header.Get("Origin"))).Str("host", shorten(r.Host)).Str("protocol", r.Proto).Msg(remedy)
 }
 
 // shorten limits what a client's text may add to logs and answers.

@@ -62,13 +62,11 @@ func (l *Limits) forwarded(h http.Header) (found netip.Addr) {
 
 // forwardedEntry parses an address with or without a port, and IPv6 with or without brackets.
 func forwardedEntry(s string) (netip.Addr, bool) {
-	if a, err := netip.ParseAddr(strings.Trim(s, "[]")); err == nil {
-		return a.Unmap().WithZone(""), true
+	a, err := netip.ParseAddr(strings.Trim(s, "[]"))
+	if err != nil {
+		a = AddressIn(s)
 	}
-	if ap, err := netip.ParseAddrPort(s); err == nil {
-		return ap.Addr().Unmap().WithZone(""), true
-	}
-	return netip.Addr{}, false
+	return a.Unmap().WithZone(""), a.IsValid()
 }
 
 // ClientOf returns the client's address, and whether a trusted proxy has sent the request. If the

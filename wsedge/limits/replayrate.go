@@ -56,15 +56,11 @@ func (p *ReplayRate) Wait() time.Duration { return p.add(0) }
 // reserve waits until the rate allows more, then counts n bytes as read. If ctx ends first, it
 // returns ctx's error and counts nothing.
 func (p *ReplayRate) reserve(ctx context.Context, n int) error {
-	if ctx.Err() != nil {
-		return ctx.Err()
+	turn := limiter.Permit{Of: p.turn}
+	if err := turn.Acquire(ctx); err != nil {
+		return err
 	}
-	select {
-	case p.turn <- struct{}{}:
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-	defer func() { <-p.turn }()
+	defer turn.Release()
 	for left := p.Wait(); left > 0; left = p.Wait() { // may get shorter when others give bytes back
 		if mono.Sleep(ctx, min(left, replayBurst)) != nil {
 			return ctx.Err()

@@ -2,6 +2,7 @@ package presence
 
 import (
 	"github.com/tidewire/tidewire/bridge"
+	"maps"
 )
 
 // A reconciliation is one scan of all keys in the topic's state. It finds the local keys for which Kafka
@@ -19,11 +20,9 @@ type reconciliation struct {
 func (k *localKeys) beginReconciliation() *reconciliation {
 	// The entry of a deleted key is kept for one more reconciliation, because that scan may still see the key
 	// and would delete it a second time.
-	for key, e := range k.entries {
-		if e.value == nil && !e.pending && e.writtenIn < k.generation {
-			delete(k.entries, key)
-		}
-	}
+	maps.DeleteFunc(k.entries, func(_ string, e *entry) bool {
+		return e.value == nil && !e.pending && e.writtenIn < k.generation
+	})
 	k.generation++
 	k.detector.beginReconciliation()
 	return &reconciliation{local: k, deleteThreshold: k.detector.deleteThreshold(), room: maxPending}

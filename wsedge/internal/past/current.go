@@ -72,7 +72,7 @@ type currentReader struct {
 func (r *currentReader) etags(ctx context.Context, lists []*bridge.State) (tag, former string, _ error) {
 	undecoded := lists[0].List.Undecoded(ctx)
 	if !r.isShort() {
-		end, err := r.svc.lists.etags.Acquire(ctx, r.who, nil)
+		end, err := r.svc.etags.Acquire(ctx, r.who, nil)
 		if err != nil {
 			return "", "", err
 		}

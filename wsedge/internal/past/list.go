@@ -109,7 +109,7 @@ var errYielded = errors.New("others wait while the client reads a large list slo
 func (r *ListReader) readLarge(ctx context.Context, list *bridge.State, emit func(bridge.Replayed) error) error {
 	svc := r.svc
 	r.Release()
-	end, err := svc.lists.large.Acquire(ctx, r.who, svc.replayWaits)
+	end, err := svc.large.Acquire(ctx, r.who, svc.replayWaits)
 	if err != nil {
 		return err
 	}
@@ -122,7 +122,7 @@ func (r *ListReader) readLarge(ctx context.Context, list *bridge.State, emit fun
 		if err := emit(batch); err != nil || batch.At == list.Head {
 			return err
 		}
-		if waited += time.Since(begun); waited >= yieldAfter && svc.lists.large.HasWaiters(r.who) {
+		if waited += time.Since(begun); waited >= yieldAfter && svc.large.HasWaiters(r.who) {
 			return errYielded
 		}
 		return nil

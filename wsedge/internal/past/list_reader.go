@@ -2,11 +2,9 @@ package past
 
 import (
 	"context"
-	"runtime"
 	"time"
 
 	"github.com/tidewire/tidewire/bridge"
-	"github.com/tidewire/tidewire/internal/limiter"
 	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/internal/waitctx"
@@ -34,30 +32,6 @@ const (
 	// to those that do not. Each page may take megabytes that no other limit accounts for.
 	maxPages = 32
 )
-
-// listLimits has the semaphores for the memory of lists and pages. They are separate so that work that waits for one
-// resource, such as a slow broker, does not block work that needs only another.
-type listLimits struct {
-	large                *limiter.FairSemaphore[rights.User] // a permit for each large list that is being read
-	pages, fetchingPages *limiter.FairSemaphore[rights.User] // see pagePermit
-	etags                *limiter.FairSemaphore[rights.User] // one for each long list whose keys are in memory for its ETag
-	// keyScans has a permit for each page in order of change that scans its subject's keys. That can neither yield nor
-	// keep its CPU permit for so long, and the index's own limit is not fair between users.
-	keyScans   *limiter.FairSemaphore[rights.User]
-	prefetches *limiter.FairSemaphore[rights.User] // see maxPrefetches
-}
-
-func newListLimits() *listLimits {
-	scans := max(2, runtime.GOMAXPROCS(0)/2)
-	return &listLimits{
-		etags:         limiter.NewFairSemaphore[rights.User](scans),
-		large:         limiter.NewFairSemaphore[rights.User](maxLargeLists),
-		keyScans:      limiter.NewFairSemaphore[rights.User](scans),
-		pages:         limiter.NewFairSemaphore[rights.User](maxPages),
-		fetchingPages: limiter.NewFairSemaphore[rights.User](maxPages),
-		prefetches:    limiter.NewFairSemaphore[rights.User](maxPrefetches),
-	}
-}
 
 // listPriority returns the sched.Permit.Began of a list with that many records in all its partitions. A short list keeps
 // its place for all of them. For a long list it is 0, so each batch queues again.
@@ -117,7 +91,7 @@ func (r *ListReader) Release() {
 // voter, so that no permit is held during that round trip.
 func (r *ListReader) prefetchAndAcquire(ctx context.Context, list *bridge.State) error {
 	if r.isShort() && list.Ask != nil && !r.cpu.IsHeld() {
-		end, err := r.svc.lists.prefetches.Acquire(ctx, r.who, nil)
+		end, err := r.svc.prefetches.Acquire(ctx, r.who, nil)
 		if err != nil {
 			return err
 		}
@@ -161,7 +135,7 @@ func (r *ListReader) read(ctx context.Context, list *bridge.State, emit func(bri
 	}
 	return list.Read(waitctx.OnWait(ctx, r.Release), func(ctx context.Context) (err error) {
 		if r.Release(); r.page != nil {
-			if err := r.page.beforeFetch(ctx); err != nil {
+			if err := r.page.beforeFetch(); err != nil {
 				return err
 			}
 		}

@@ -118,8 +118,8 @@ func TestListsWaitForTheVoterWithoutAPermit(t *testing.T) {
 		if time.Sleep(voter / 2); asked.Load() != maxPrefetches {
 			t.Errorf("%d lists wait for the voter, want %d", asked.Load(), maxPrefetches)
 		}
-		if wg.Wait(); svc.cpu.Held() > 0 || svc.lists.prefetches.InUse() > 0 {
-			t.Errorf("%d permits and %d permits to prefetch are held", svc.cpu.Held(), svc.lists.prefetches.InUse())
+		if wg.Wait(); svc.cpu.Held() > 0 || svc.prefetches.InUse() > 0 {
+			t.Errorf("%d permits and %d permits to prefetch are held", svc.cpu.Held(), svc.prefetches.InUse())
 		}
 	})
 }

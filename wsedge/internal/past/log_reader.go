@@ -144,17 +144,13 @@ func (r *LogReader) Read(ctx context.Context, emit func(bridge.Replayed) (bridge
 				err = r.cpu.Acquire(ctx)
 			}
 		}
+		if errors.Is(err, bridge.ErrStop) {
+			return nil
+		}
 		if err != nil {
-			return unlessStop(err)
+			return err
 		}
 	}
-}
-
-func unlessStop(err error) error {
-	if errors.Is(err, bridge.ErrStop) {
-		return nil
-	}
-	return err
 }
 
 // take emits the reader's part of a batch, and moves on as far as that was taken.

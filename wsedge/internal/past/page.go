@@ -137,7 +137,7 @@ func (svc *Service) buildPage(ctx context.Context, subject *protocol.Subject, ma
 		return nil, stateError(err)
 	}
 	var b *pageBuilder
-	permit := &pagePermit{lists: svc.lists, who: rights.UserIn(ctx)}
+	permit := &pagePermit{svc: svc, who: rights.UserIn(ctx)}
 	attempt := func() error {
 		// The records of an earlier attempt are freed before the wait.
 		b = nil
@@ -274,7 +274,7 @@ func (b *pageBuilder) mergeChanges(ctx context.Context, next []bridge.Offset, is
 	if b.filter != nil {
 		most = max(most, maxPageKeys/len(b.partitions))
 	}
-	endScan, err := b.lists.svc.lists.keyScans.Acquire(ctx, b.lists.who, nil)
+	endScan, err := b.lists.svc.keyScans.Acquire(ctx, b.lists.who, nil)
 	if err != nil {
 		return false, err
 	}

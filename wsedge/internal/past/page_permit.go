@@ -10,7 +10,7 @@ import (
 // A pagePermit allows one page to be built, which bounds the memory of all pages. Pages that fetch from Kafka
 // use a separate semaphore, so that a slow broker does not block the pages that can be read locally.
 type pagePermit struct {
-	lists   *listLimits
+	svc     *Service
 	who     rights.User
 	fetches bool   // whether the page is known to need Kafka
 	release func() // releases the permit; it must be called after a successful acquire
@@ -21,9 +21,9 @@ type pagePermit struct {
 var errMustQueue = errors.New("too many pages are being fetched from Kafka")
 
 func (p *pagePermit) acquire(ctx context.Context) (err error) {
-	sem := p.lists.pages
+	sem := p.svc.pages
 	if p.fetches {
-		sem = p.lists.fetchingPages
+		sem = p.svc.fetchingPages
 	}
 	p.release, err = sem.Acquire(ctx, p.who, nil)
 	return err
@@ -31,14 +31,12 @@ func (p *pagePermit) acquire(ctx context.Context) (err error) {
 
 // beforeFetch swaps the permit for one that allows fetching from Kafka. It does not wait: if none is free, it
 // returns errMustQueue.
-func (p *pagePermit) beforeFetch(ctx context.Context) error {
+func (p *pagePermit) beforeFetch() error {
 	if p.fetches {
 		return nil
 	}
 	p.fetches = true
-	ctx, giveUp := context.WithCancel(ctx)
-	defer giveUp()
-	end, err := p.lists.fetchingPages.Acquire(ctx, p.who, giveUp)
+	end, err := p.svc.fetchingPages.Acquire(noWait, p.who, nil)
 	if err != nil {
 		return errMustQueue
 	}

@@ -71,7 +71,7 @@ func TestPagesDoNotWaitForTheFetchesOfOthers(t *testing.T) {
 			if ask(t.Context(), "0", "near"); time.Since(begun) > 0 {
 				t.Errorf("order %d: a page that needs no Kafka took %v", order, time.Since(begun))
 			}
-			if wg.Wait(); svc.lists.pages.InUse()+svc.lists.fetchingPages.InUse() > 0 {
+			if wg.Wait(); svc.pages.InUse()+svc.fetchingPages.InUse() > 0 {
 				t.Errorf("order %d: permits are left", order)
 			}
 		})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"runtime"
 	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -25,13 +26,22 @@ type Service struct {
 	Config
 
 	cpu        *sched.Scheduler
-	replays    *limiter.FairSemaphore[rights.User] // one for each fetch from Kafka
 	replayPace *limits.ReplayRate
 	reads      *sharedReads
-	lists      *listLimits
 	merges     atomic.Int64 // the calls of Merge that are under way
 
-	timeLookups, timedHistories, largeHistories *limiter.FairSemaphore[rights.User] // see since.go and history.go
+	// The semaphores are separate so that work that waits for one resource, such as a slow broker, does not block work
+	// that needs only another.
+	replays                        *limiter.FairSemaphore[rights.User] // one for each fetch from Kafka
+	timeLookups                    *limiter.FairSemaphore[rights.User] // see maxTimeLookups
+	timedHistories, largeHistories *limiter.FairSemaphore[rights.User] // see history.go
+	large                          *limiter.FairSemaphore[rights.User] // one for each large list that is being read
+	pages, fetchingPages           *limiter.FairSemaphore[rights.User] // see pagePermit
+	etags                          *limiter.FairSemaphore[rights.User] // one for each long list whose keys are in memory for its ETag
+	prefetches                     *limiter.FairSemaphore[rights.User] // see maxPrefetches
+	// keyScans has a permit for each page in order of change that scans its subject's keys. That can neither yield nor
+	// keep its CPU permit for so long, and the index's own limit is not fair between users.
+	keyScans *limiter.FairSemaphore[rights.User]
 }
 
 // Config is what a Service needs. Except for WasInvalidated, its fields are those of delivery.Config.
@@ -83,12 +93,18 @@ type Backend interface {
 
 // New makes a Service.
 func New(cfg Config) *Service {
+	scans := max(2, runtime.GOMAXPROCS(0)/2)
 	svc := &Service{
 		Config:         cfg,
 		cpu:            sched.Of(cfg.Limits),
 		replays:        limiter.NewFairSemaphore[rights.User](cfg.Limits.Replays),
 		replayPace:     limits.NewReplayRate(cfg.Limits.ReplayBytes, mono.Now),
-		lists:          newListLimits(),
+		large:          limiter.NewFairSemaphore[rights.User](maxLargeLists),
+		pages:          limiter.NewFairSemaphore[rights.User](maxPages),
+		fetchingPages:  limiter.NewFairSemaphore[rights.User](maxPages),
+		etags:          limiter.NewFairSemaphore[rights.User](scans),
+		prefetches:     limiter.NewFairSemaphore[rights.User](maxPrefetches),
+		keyScans:       limiter.NewFairSemaphore[rights.User](scans),
 		timeLookups:    limiter.NewFairSemaphore[rights.User](maxTimeLookups),
 		timedHistories: limiter.NewFairSemaphore[rights.User](maxTimedHistories),
 		largeHistories: limiter.NewFairSemaphore[rights.User](maxLargeHistories),
