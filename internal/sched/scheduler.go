@@ -72,6 +72,7 @@ func (s *Scheduler) Pass(ctx context.Context, class Class, user User) error {
 // PassThen is Pass without a goroutine that waits, whose stack would be the largest cost of a new connection. It returns at
 // once, and later calls then in a new goroutine.
 func (s *Scheduler) PassThen(ctx context.Context, class Class, user User, then func(error)) {
+	waitctx.Announce(ctx) // Otherwise AfterFunc would release the caller's own permit while mu is held.
 	p := s.Permit(class, user)
 	s.mu.Lock()
 	defer s.mu.Unlock()

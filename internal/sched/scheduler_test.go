@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/tidewire/tidewire/internal/mono"
 )
 
 func withPermits(n int) *Scheduler {
@@ -145,4 +147,40 @@ func TestPassThenAnswersOnce(t *testing.T) {
 			t.Errorf("%d passed, %d failed, and %d permits are held", passed.Load(), failed.Load(), s.Held())
 		}
 	})
+}
+
+// PassThen released the caller's permit with the scheduler's lock held, which was a deadlock.
+func TestPassThenReleasesTheCallersPermit(t *testing.T) {
+	s := New()
+	s.SetStrict()
+	outer, passed := s.Permit(Subscription, User{}), make(chan error)
+	outer.Await(t.Context())
+	s.PassThen(outer.UntilWait(t.Context()), Session, User{}, func(err error) { passed <- err })
+	if err := <-passed; err != nil || s.Held() > 0 {
+		t.Errorf("%v, and %d permits are held", err, s.Held())
+	}
+}
+
+// The grant is dated back, as if the waiter's goroutine had got a thread only a second after it.
+func TestLateStartDoesNotCountForTheClass(t *testing.T) {
+	for name, pass := range map[string]func(*Scheduler){
+		"Pass":     func(s *Scheduler) { _ = s.Pass(context.Background(), Session, User{}) },
+		"PassThen": func(s *Scheduler) { s.PassThen(context.Background(), Session, User{}, func(error) {}) },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s := New()
+			s.SetStrict()
+			s.core.free, s.core.paused = nil, 1
+			go pass(s)
+			synctest.Wait()
+			s.mu.Lock()
+			granted := mono.Now() - int64(time.Second)
+			s.wake(s.core.resume(0, granted), granted)
+			s.mu.Unlock()
+			synctest.Wait()
+			if used := s.core.used[Session]; used >= time.Second {
+				t.Errorf("%s has used %v", name, used)
+			}
+		})
+	}
 }

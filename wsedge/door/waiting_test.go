@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -20,6 +21,7 @@ import (
 	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/internal/testutil/certtest"
 	"github.com/tidewire/tidewire/wsedge/limits"
+	"github.com/tidewire/tidewire/wsedge/socket"
 )
 
 // slowKey is a real key whose signatures take virtual time, as those of RSA take a core's.
@@ -575,4 +577,43 @@ func TestDistantClientsAreNotTurnedAway(t *testing.T) {
 			t.Errorf("%d of %d got in", in.Load(), crowd)
 		}
 	})
+}
+
+// Such a request has no goroutine while it waits. Whatever ends the wait must answer it, and free all that it has used.
+func TestRequestThatGetsNoTurnIsRefused(t *testing.T) {
+	for name, timeouts := range map[string]int64{"drain": 0, "timeout": 1} {
+		synctest.Test(t, func(t *testing.T) {
+			d := newSecureDoor(t, limits.Limits{}, nil)
+			d.tls = nil
+			defer d.occupy().Release()
+			conn := d.connect()
+			time.Sleep(d.cfg.Limits.HandshakeTimeout / 2) // So the connection's first deadline passes before its wait ends.
+			_, _ = io.WriteString(conn, "GET /ws HTTP/1.1\r\n\r\n")
+			synctest.Wait()
+			if name == "drain" {
+				d.Drain()
+			}
+			answer, _ := io.ReadAll(conn)
+			synctest.Wait()
+			counted := d.cfg.Limits.Limited[limits.HandshakeTime].Count.Load()
+			if !strings.Contains(string(answer), busyError().Message) || counted != timeouts || d.waiters() != 0 || d.Connections() != 0 {
+				t.Errorf("%s: %q, with %d timeouts, %d waiters and %d connections", name, answer, counted, d.waiters(), d.Connections())
+			}
+		})
+	}
+}
+
+// Heads are read into pooled buffers. If a waiting request kept its buffer, it would be served with another's token.
+func TestHeadOutlivesItsBuffer(t *testing.T) {
+	d := newSecureDoor(t, limits.Limits{}, nil)
+	heads := map[string][]byte{}
+	for i := range 20 {
+		sent := fmt.Sprintf("GET /ws?%d HTTP/1.1\r\n\r\n", i)
+		heads[sent], _, _ = d.readHead(&socket.Prefixed{Prefix: []byte(sent)})
+	}
+	for sent, head := range heads {
+		if string(head) != sent {
+			t.Fatalf("%q has become %q", sent, head)
+		}
+	}
 }
