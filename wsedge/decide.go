@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/internal/mono"
+	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/internal/waitctx"
 	"github.com/tidewire/tidewire/wsedge/auth"
 	"github.com/tidewire/tidewire/wsedge/protocol"
@@ -42,6 +43,16 @@ func (s *session) askDecider(ctx context.Context, op *rights.Request) (oe *proto
 		op.Grant, oe = s.srv.guard.Ask(ctx, op.By, s.Name(), action, op.Text)
 	}
 	return oe
+}
+
+// renewGrant asks again if the Decider's permission has ended while an op waited. That releases cpu, which may be nil.
+// The op must not wait for it again, or the next permission might end too.
+func (s *session) renewGrant(ctx context.Context, cpu *sched.Permit, op *rights.Request) *protocol.Error {
+	if !op.Grant.Ended(mono.Milliseconds()) {
+		return nil
+	}
+	cpu.Release()
+	return s.askDecider(ctx, op)
 }
 
 // setGrant gives an access the Decider's permission, and schedules its renewal. Without a Decider the grant is

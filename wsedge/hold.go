@@ -116,6 +116,10 @@ func (srv *Server) checkHoldTopic(topic string) *protocol.Error {
 
 // hold carries out a hold with a value that is allowed, and answers it.
 func (s *session) hold(op *rights.Request) *protocol.Error {
+	s.cpu.Await(s.srv.crew.Context)
+	if oe := s.renewGrant(s.srv.crew.Context, s.cpu, op); oe != nil {
+		return oe
+	}
 	s.Lock()
 	defer s.Enqueue()
 	defer s.Unlock()

@@ -52,18 +52,18 @@ func (s *session) connect(op *rights.Request) *protocol.Error {
 const minOpTime = 20 * time.Millisecond
 
 // opContext returns a context for how long an op may wait until its topic is ready. The time that
-// the op waited for earlier ops counts too.
-func (s *session) opContext(op *protocol.Op) (context.Context, context.CancelFunc) {
+// the op waited for earlier ops counts against its own Timeout, so only the reader may pass an op that has one.
+func (s *session) opContext(ctx context.Context, op *protocol.Op) (context.Context, context.CancelFunc) {
 	most := s.srv.cfg.ReadyTimeout
 	if op.Timeout > 0 {
 		most = min(most, max(minOpTime, op.Timeout-time.Duration(mono.Now()-s.asked)))
 	}
-	return waitctx.WithTimeout(s.srv.crew.Context, most)
+	return waitctx.WithTimeout(ctx, most)
 }
 
 // partitions answers how many partitions a topic has.
 func (s *session) partitions(op *rights.Request) *protocol.Error {
-	ctx, cancel := s.opContext(&op.Op)
+	ctx, cancel := s.opContext(s.srv.crew.Context, &op.Op)
 	defer cancel()
 	view, oe := s.srv.delivery.Ready(ctx, op.Subject.Topic)
 	if oe == nil {
@@ -74,12 +74,11 @@ func (s *session) partitions(op *rights.Request) *protocol.Error {
 
 // history answers with cached records.
 func (s *session) history(op *rights.Request) *protocol.Error {
-	ctx, cancel := s.opContext(&op.Op)
+	ctx, cancel := s.opContext(s.srv.crew.Context, &op.Op)
 	defer cancel()
 	past, oe := s.srv.delivery.Past(rights.WithUser(ctx, s.User), &op.Op)
-	if oe == nil && op.Grant.Ended(mono.Milliseconds()) {
-		// The Decider's permission ended while the topic got ready.
-		oe = s.askDecider(ctx, op)
+	if oe == nil {
+		oe = s.renewGrant(ctx, nil, op)
 	}
 	if oe != nil {
 		return oe

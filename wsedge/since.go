@@ -28,7 +28,7 @@ func (s *session) subscribeInBackground(op rights.Request) {
 		<-s.backgroundSubs[0].done
 		s.backgroundSubs = slices.Delete(s.backgroundSubs, 0, 1)
 	}
-	ctx, cancel := s.opContext(&op.Op)
+	ctx, cancel := context.WithCancel(s.srv.crew.Context)
 	done := make(chan struct{})
 	s.backgroundSubs = append(s.backgroundSubs, backgroundSub{subject: op.Text, cancel: cancel, done: done})
 	go func() {
@@ -36,8 +36,7 @@ func (s *session) subscribeInBackground(op rights.Request) {
 		defer cancel()
 		cpu := s.newPermit(&op.Op)
 		defer cpu.Release()
-		cpu.Await(s.srv.crew.Context)
-		s.report(&op, s.subscribeUntil(ctx, cpu, &op))
+		s.report(&op, s.subscribe(ctx, cpu, &op))
 	}()
 }
 
