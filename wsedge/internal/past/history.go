@@ -107,14 +107,6 @@ func (svc *Service) startHistory(ctx context.Context, op *protocol.Op, view brid
 	return found, protocol.Reach{}, nil
 }
 
-func (svc *Service) resumeView(ctx context.Context, op *protocol.Op) (bridge.TopicView, *protocol.Error) {
-	oe := svc.checkPositions(op)
-	if oe != nil {
-		return bridge.TopicView{}, oe
-	}
-	return svc.view(ctx, op)
-}
-
 // resumeHistory returns the starts after op.Resume. They are those of a subscription with that vector.
 func (svc *Service) resumeHistory(ctx context.Context, op *protocol.Op, partitions []int32) ([]timeStart, error) {
 	positions, err := svc.resolve(ctx, op, partitions)

@@ -57,10 +57,7 @@ type Opening struct {
 
 // Locate finds where a subscription starts. That may take until ctx ends.
 func (svc *Service) Locate(ctx context.Context, op *protocol.Op) (*Opening, *protocol.Error) {
-	if oe := svc.checkPositions(op); oe != nil {
-		return nil, oe
-	}
-	view, oe := svc.view(ctx, op)
+	view, oe := svc.resumeView(ctx, op)
 	if oe == nil {
 		oe = svc.resolveOffset(ctx, op)
 	}
@@ -81,12 +78,13 @@ func (svc *Service) Locate(ctx context.Context, op *protocol.Op) (*Opening, *pro
 	return o, nil
 }
 
-func (svc *Service) checkPositions(op *protocol.Op) *protocol.Error {
+// resumeView is view for an op whose vector must be within the limit.
+func (svc *Service) resumeView(ctx context.Context, op *protocol.Op) (bridge.TopicView, *protocol.Error) {
 	if most := svc.Limits.Positions; most > 0 && len(op.Resume) > most {
 		svc.Limits.Reached(limits.Positions)
-		return &protocol.Error{Code: protocol.CodeLimit, Message: "resume must have at most " + strconv.Itoa(most) + " positions"}
+		return bridge.TopicView{}, &protocol.Error{Code: protocol.CodeLimit, Message: "resume must have at most " + strconv.Itoa(most) + " positions"}
 	}
-	return nil
+	return svc.view(ctx, op)
 }
 
 // view returns the topic of an op, with all partitions that the op names.
