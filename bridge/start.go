@@ -120,23 +120,31 @@ func (b *Bridge) PartitionsAtStart(topic string) int32 {
 	return n
 }
 
-// BeforeGrowth returns where a reader of a key continues in the original partitions of a topic that has grown, if it has no
-// position there. A zero position means that the key has moved to that partition, but this node does not know when.
+// BeforeGrowth returns the original partitions of a topic to which its growth may have moved a key, each with a position before
+// the key's first record there. That is zero if this node has not seen the topic grow.
 func (b *Bridge) BeforeGrowth(topic string, key []byte) map[int32]Position {
 	m, _ := b.replica.TopicMeta(topic)
 	original := b.PartitionsAtStart(topic)
-	if m.Partitions <= original || b.replica.Mapping(topic) != nil {
+	if original < 1 || m.Partitions <= original || b.replica.Mapping(topic) != nil {
 		return nil
 	}
-	positions := map[int32]Position{PartitionFor(key, m.Partitions): {}}
-	// Added partitions come first. Each has the size of the topic at its start.
-	for i := m.Partitions - 1; i >= 0; i-- {
-		switch p := b.replica.StartedPartition(TopicPartition{Topic: topic, Partition: i}); {
-		case p == nil:
-		case i >= original:
-			p.View(func(l *ledger.Ledger) { positions[PartitionFor(key, max(1, l.AtStart()))] = Position{} })
-		case p.UnscatteredTo() != Position{}:
-			positions[i] = p.UnscatteredTo()
+	noticed := map[int32]bool{m.Partitions: true}
+	for i := original; i < m.Partitions; i++ {
+		if p := b.replica.StartedPartition(TopicPartition{Topic: topic, Partition: i}); p != nil {
+			p.View(func(l *ledger.Ledger) { noticed[l.AtStart()] = true })
+		}
+	}
+	positions := make(map[int32]Position)
+	for size := original + 1; size <= m.Partitions; size++ {
+		p := b.replica.StartedPartition(TopicPartition{Topic: topic, Partition: PartitionFor(key, size)})
+		if p == nil || p.TP.Partition >= original {
+			continue
+		}
+		// The topic may have had a size too briefly for the cluster to notice. That is too unlikely to read a whole
+		// partition for it, or to slow down a growth by a multiple, which moves no key between original partitions.
+		at := p.UnscatteredTo()
+		if noticed[size] || at != (Position{}) && m.Partitions%original != 0 {
+			positions[p.TP.Partition] = at
 		}
 	}
 	return positions

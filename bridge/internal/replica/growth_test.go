@@ -258,3 +258,28 @@ func TestStartedPartitionsCount(t *testing.T) {
 	n2.TopicsChanged(TopicMap("orders", 1, 2))
 	want("created again with one", 1)
 }
+
+// A key's readers continue where the topic grew, and only in partitions to which it may have moved. This key is in partition
+// 1 of 4, 2 of 5, 5 of 6, and 1 of 8.
+func TestBeforeGrowth(t *testing.T) {
+	for size, partition := range map[int32]int32{5: 2, 6: 2, 8: 1} {
+		k := NewKafka()
+		n := NewRaft().AddNode(t, k, "n1")
+		tp := bridge.TopicPartition{Topic: "orders", Partition: partition}
+		n.TopicsChanged(TopicMap("orders", 4, 1))
+		n.TakeLead()
+		k.Write(tp, "", "before")
+		n.WantShown(tp, "before@1,1")
+		n.TopicsChanged(TopicMap("orders", size, 1))
+		Eventually(t, func() (isScattered bool) {
+			ReplicaOf(n.Bridge).Lookup(tp).View(func(l *ledger.Ledger) { isScattered = l.Scattered() })
+			return isScattered
+		}, func() string { return "the partition has not noted the growth" })
+		k.Write(tp, "", "after")
+		n.WantNext(tp, 2)
+		got := n.BeforeGrowth("orders", []byte("k1"))
+		if len(got) != 1 || got[partition] != (bridge.Position{Epoch: 1, Seqno: 1}) {
+			t.Errorf("with %d partitions: %v", size, got)
+		}
+	}
+}

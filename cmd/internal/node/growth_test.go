@@ -67,10 +67,10 @@ func TestResumeWhereTheTopicHasNotGrown(t *testing.T) {
 }
 
 // Growth moves a key to another of the topic's original partitions, and its record there leaves the cache while the key's
-// clients are away. They get it from Kafka, or, from a node that has started since, learn that they may have missed it.
+// clients are away. They get it from Kafka, also at a node that has started since.
 func TestResumeAfterGrowthHasMovedTheKey(t *testing.T) {
 	t.Parallel()
-	for _, sizes := range [][]int32{{5}, {6}, {5, 6}, {5, 6, 8}, {8}} {
+	for _, sizes := range [][]int32{{5}, {5, 6, 8}} {
 		t.Run(fmt.Sprint(sizes), func(t *testing.T) {
 			t.Parallel()
 			simnet.Bubble(t, func(t *testing.T) { resumeAfterGrowth(t, sizes) })
@@ -80,7 +80,7 @@ func TestResumeAfterGrowthHasMovedTheKey(t *testing.T) {
 
 func resumeAfterGrowth(t *testing.T, sizes []int32) {
 	const original = 4
-	key := []byte("k1")
+	key := []byte("k1") // It is in partition 1 of 4, 2 of 5, 5 of 6, and 1 of 8.
 	k := &aKafka{brokers: kafkatest.Fake(t).Brokers()}
 	topic := k.topic(t, original, nil)
 	c := startCluster(t, k, 3, topic, func(cfg *config.Config) { withEdges(cfg); cfg.Centrifuge, cfg.CacheTTL = true, time.Second })
@@ -102,22 +102,19 @@ func resumeAfterGrowth(t *testing.T, sizes []int32) {
 		c.waitIngested(topic)
 	}
 	subject := "/" + topic + "/" + string(key)
-	exact := []*watcher{watch(t, subject, 0, returnTo(0)), watch(t, subject, 0, returnTo(3)), watchSSE(t, subject, returnTo(0))}
-	sdk, atNewNode := watchSDK(t, subject, returnTo(0)), watch(t, subject, 0, returnTo(4))
+	exact := []*watcher{watch(t, subject, 0, returnTo(0)), watch(t, subject, 0, returnTo(3)), watch(t, subject, 0, returnTo(4)), watchSSE(t, subject, returnTo(0))}
+	sdk := watchSDK(t, subject, returnTo(0))
 	produce(original)
-	for _, w := range append([]*watcher{sdk, atNewNode}, exact...) {
+	for _, w := range append([]*watcher{sdk}, exact...) {
 		eventually(t, "the first record", func() bool { return w.count() == 1 })
 		w.cut()
 	}
-	hasMoved := false
 	for _, size := range sizes {
 		if err := kafkatest.Admin(k.brokers).AddPartitions(t.Context(), topic, int(size)); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Minute)
 		produce(size)
-		to := bridge.PartitionFor(key, size)
-		hasMoved = hasMoved || to < original && to != bridge.PartitionFor(key, original)
 	}
 	c.addEdge("e2")
 	c.waitEvicted(topic)
@@ -125,11 +122,6 @@ func resumeAfterGrowth(t *testing.T, sizes []int32) {
 
 	all, n := expected(t, k, topic, nil)
 	checkSDK(t, k, sdk, topic, func(kafkatest.Record) bool { return true })
-	if hasMoved {
-		eventually(t, "a gap at the new node", func() bool { return len(atNewNode.gapList()) > 0 })
-	} else {
-		exact = append(exact, atNewNode)
-	}
 	for _, w := range exact {
 		compare(t, w, all, n)
 		if gaps := w.gapList(); len(gaps) > 0 {

@@ -167,9 +167,6 @@ func (svc *Service) open(ctx context.Context, op *protocol.Op, view bridge.Topic
 			}
 		default:
 			st.From = FromHistory
-			if positions[i].mayLackRecords {
-				o.addGap(bridge.ReasonEvicted)
-			}
 		}
 		o.Starts = append(o.Starts, st)
 	}
@@ -232,8 +229,11 @@ type resolved struct {
 	at    bridge.Position
 	how   bridge.Resolution
 	epoch bridge.Epoch // see HeadEpoch
+}
 
-	mayLackRecords bool // The key has moved to this partition at an unknown position, perhaps before the cache's start.
+// A growthReporter is a Backend that knows where added partitions have moved a key.
+type growthReporter interface {
+	BeforeGrowth(topic string, key []byte) map[int32]bridge.Position
 }
 
 // resolve finds how to continue after the positions of a sub, for each of the partitions. It stops
@@ -246,7 +246,7 @@ func (svc *Service) resolve(ctx context.Context, op *protocol.Op, partitions []i
 	var beforeGrowth map[int32]bridge.Position
 	if n := len(op.Resume); n > 0 && n < len(partitions) {
 		added = svc.Backend.PartitionsAtStart(op.Subject.Topic)
-		if backend, ok := svc.Backend.(startReporter); ok && op.Subject.Kind == protocol.KeySubject && !op.State {
+		if backend, ok := svc.Backend.(growthReporter); ok && op.Subject.Kind == protocol.KeySubject && !op.State {
 			beforeGrowth = backend.BeforeGrowth(op.Subject.Topic, op.Subject.Key)
 		}
 	}
@@ -257,9 +257,8 @@ func (svc *Service) resolve(ctx context.Context, op *protocol.Op, partitions []i
 	err := waitctx.ForEach(ctx, len(partitions), resolving, func(ctx context.Context, i int) (err error) {
 		p, partition := &positions[i], partitions[i]
 		p.at, p.given = positionIn(op.Resume, partition)
-		if at, ok := beforeGrowth[partition]; ok && !p.given && partition < added {
-			p.at, p.given = at, at != bridge.Position{}
-			p.mayLackRecords = !p.given && svc.Cache.Log(op.Subject.Topic, partition).Bounds().Base.After(bridge.Position{Epoch: 1})
+		if !p.given {
+			p.at, p.given = beforeGrowth[partition]
 		}
 		// The client lacks all records of an added partition. Even if murmur2 puts the key
 		// elsewhere, it may have records here: producers may use another partitioner, which is no
@@ -364,10 +363,9 @@ func isTopicStart(v protocol.Vector) bool { return len(v) == 1 && v[0] == protoc
 // gapStart is the reason for a gap if the cluster began to read a new topic after its first records.
 const gapStart = "start"
 
-// A startReporter is a Backend that knows where it began to read new topics, and where topics have grown.
+// A startReporter is a Backend that knows where it began to read new topics.
 type startReporter interface {
 	HasSkippedStart(tp port.TopicPartition) bool
-	BeforeGrowth(topic string, key []byte) map[int32]bridge.Position
 }
 
 var _ startReporter = (*bridge.Bridge)(nil)

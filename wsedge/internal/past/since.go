@@ -34,9 +34,8 @@ var _ lateReader = (*bridge.Bridge)(nil)
 // A timeStart is where a reader from a time begins in a partition.
 type timeStart struct {
 	port.TimeStart
-	partition      int32
-	resolvedIn     bridge.Epoch // see HeadEpoch
-	mayLackRecords bool         // See resolved.
+	partition  int32
+	resolvedIn bridge.Epoch // see HeadEpoch
 }
 
 const (
