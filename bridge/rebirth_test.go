@@ -341,6 +341,25 @@ func TestNewClusterKnowsThatKeysAreScattered(t *testing.T) {
 	}
 }
 
+// The topic grows while no cluster runs. The new one has not read the records since the last commit, so it must not assume that
+// they lack a key that has moved.
+func TestGrowthBeforeANewCluster(t *testing.T) {
+	k := NewKafka()
+	tp := bridge.TopicPartition{Topic: "orders", Partition: bridge.PartitionFor([]byte("k1"), 5)}
+	n := NewRaft().AddNode(t, k, "n1")
+	n.TopicsChanged(TopicMap("orders", 4, 1))
+	n.TakeLead()
+	n.WantNext(tp, 0)
+	k.Commit(n)
+	n.Depose()
+	k.Write(tp, "k1", "moved")
+	n = reborn(t, k, 5)
+	n.WantNext(tp, 1)
+	if at, ok := n.BeforeGrowth("orders", []byte("k1"))[tp.Partition]; !ok || at.Seqno != 0 {
+		t.Errorf("a reader of the key continues after %v (%v)", at, ok)
+	}
+}
+
 // Kafka is unreachable while the new cluster starts: a client that resumes is asked to try again.
 // It used to get an answer that its position was unknown.
 func TestResumeBeforeTheNewClusterHasStarted(t *testing.T) {

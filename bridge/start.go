@@ -142,7 +142,7 @@ func (b *Bridge) BeforeGrowth(topic string, key []byte) map[int32]Position {
 		}
 		// The topic may have had a size too briefly for the cluster to notice. That is too unlikely to read a whole
 		// partition for it, or to slow down a growth by a multiple, which moves no key between original partitions.
-		at := p.UnscatteredTo()
+		at := p.UnscatteredTo(original)
 		if noticed[size] || at != (Position{}) && m.Partitions%original != 0 {
 			positions[p.TP.Partition] = at
 		}

@@ -33,6 +33,12 @@ func (l *Ledger) AtStart() int32 { return l.atStart }
 // Scattered reports whether the records of one key may be in several partitions.
 func (l *Ledger) Scattered() bool { return l.scattered }
 
+// HasCheckedAllKeys reports whether every key so far was where murmur2 puts it among AtStart partitions. An adoption or a
+// recovery gives positions to records without reading them.
+func (l *Ledger) HasCheckedAllKeys() bool {
+	return l.Started() && !l.scattered && l.partitions == l.atStart && l.confirmed == epochEnd{}
+}
+
 // Dropped returns the offsets of the last records that were dropped as repeated publishes.
 func (l *Ledger) Dropped() []port.Offset { return l.dropped }
 

@@ -54,16 +54,19 @@ type grownAnswer struct {
 	err error
 }
 
-// UnscatteredTo returns a position up to which no key has moved into the partition. Snapshots have no room for it, so it is
-// zero if this node has only known the ledger as scattered.
-func (p *Partition) UnscatteredTo() port.Position {
+// UnscatteredTo returns a position up to which no key has moved into the partition since its topic had that size.
+// Snapshots have no room for it, so it is zero if this node has not known the ledger from then.
+func (p *Partition) UnscatteredTo(size int32) port.Position {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
+	if p.ledger.AtStart() != size {
+		return port.Position{}
+	}
 	return p.unscatteredToLocked()
 }
 
 func (p *Partition) unscatteredToLocked() port.Position {
-	if p.ledger.Started() && !p.ledger.Scattered() {
+	if p.ledger.HasCheckedAllKeys() {
 		return p.ledger.Head()
 	}
 	return p.unscatteredTo
