@@ -156,6 +156,8 @@ missing:
 	  echo "*** NOT RUN: the tests with the Centrifuge SDK for $$sdk, which cannot be installed (see docs/testing.md)"; done
 	@[ -n "$$TIDEWIRE_TEST_SDKS" ] || for library in libwebsockets libcurl; do testdata/libraries/run.sh $$library >/dev/null 2>&1 || \
 	  echo "*** NOT RUN: the tests with $$library, which cannot be installed (see docs/testing.md)"; done
+	@[ -n "$$TIDEWIRE_TEST_SDKS" ] || for library in django jjwt; do testdata/logins/run.sh $$library >/dev/null 2>&1 || \
+	  echo "*** NOT RUN: the test with tokens of $$library, which cannot be installed (see docs/testing.md)"; done
 	@[ -n "$$TIDEWIRE_TEST_REGISTRY" ] || testdata/registry/run.sh >/dev/null 2>&1 || \
 	  echo "*** NOT RUN: the tests with a schema registry, which cannot be installed (see docs/testing.md)"
 	@[ -n "$$TIDEWIRE_TEST_TABLES" ] || testdata/tables/run.sh >/dev/null 2>&1 || \

@@ -94,6 +94,7 @@ x-node-environment: &node-environment
   TIDEWIRE_AUTH_JWT_SECRET_FILE:
   TIDEWIRE_AUTH_JWT_SECRET_2:
   TIDEWIRE_AUTH_JWT_SECRET_2_FILE:
+  TIDEWIRE_AUTH_JWT_SECRET_ENCODING:
   TIDEWIRE_AUTH_JWT_KEY_FILE:
   TIDEWIRE_AUTH_JWKS_URL:
   TIDEWIRE_AUTH_JWT_ALGORITHMS:
@@ -101,6 +102,7 @@ x-node-environment: &node-environment
   TIDEWIRE_AUTH_JWT_AUDIENCE:
   TIDEWIRE_AUTH_JWT_LEEWAY:
   TIDEWIRE_AUTH_JWT_CLAIM:
+  TIDEWIRE_AUTH_JWT_USER_CLAIM:
   TIDEWIRE_AUTH_MAX_LIFETIME:
   TIDEWIRE_USER_SUB:
   TIDEWIRE_USER_PUB:
@@ -290,6 +292,7 @@ services:
       preferred_username: *unquoted
       org_id: *unquoted
       uid: *unquoted
+      user_id: *unquoted
       key: *unquoted
       TIDEWIRE_ADMIN_TOKEN: "${TIDEWIRE_ADMIN_TOKEN:-}"
       TIDEWIRE_CLUSTER_SECRET: "${TIDEWIRE_CLUSTER_SECRET:-}"

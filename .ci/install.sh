@@ -91,6 +91,9 @@ install_for_real() {
   say "WebSocket libraries for C"
   for library in libwebsockets libcurl; do testdata/libraries/run.sh "$library"; done
 
+  say "libraries that sign tokens"
+  for library in django jjwt; do testdata/logins/run.sh "$library"; done
+
   say "what the backend in Python needs"
   testdata/backends/run.sh
 

@@ -56,7 +56,7 @@ type Unlisted struct {
 
 // TopicWarning is about a topic that is served, but probably not as its operator wants.
 type TopicWarning struct {
-	Topic   string `json:"topic"`   // empty for an operation against Kafka that keeps failing, and for refused clients
+	Topic   string `json:"topic"`   // empty for an operation against Kafka that keeps failing, and for what concerns clients or their tokens
 	Message string `json:"message"` // what is wrong, and what to do about it
 
 	Kind ProblemKind `json:"kind,omitempty"`

@@ -28,7 +28,7 @@ func runExplain(ctx context.Context, args []string, e env) error {
 	f := flags("explain", explainSynopsis, e)
 	var admin adminFlags
 	admin.register(f, e)
-	user := f.String("user", "", "the `user` (the token's sub) or the id of a session; default: all that subscribe")
+	user := f.String("user", "", "a token's `user`, or the id of a session; default: all that subscribe")
 	output := f.String("o", "text", "`form`: text or json")
 	timeout := f.Duration("timeout", 30*time.Second, "how long an address may take to answer")
 	rest, err := parse(f, args)

@@ -12,6 +12,8 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 
 	tidewire "github.com/tidewire/tidewire/clients/go"
+	"github.com/tidewire/tidewire/internal/userid"
+	"github.com/tidewire/tidewire/wsedge/auth"
 )
 
 const requestSynopsis = `request [flags] SUBJECT VALUE
@@ -33,7 +35,7 @@ func runRequest(ctx context.Context, args []string, e env) error {
 	c.register(f, e)
 	var m messageFlags
 	m.register(f)
-	replies := f.String("replies", "", "`subject` of this user's replies; default: /replies/ and the token's sub")
+	replies := f.String("replies", "", "`subject` of this user's replies; default: /replies/ and the token's sub, or its claim that "+userClaimVariable+" names")
 	timeout := f.Duration("timeout", 30*time.Second, "how long to wait for the reply")
 	rest, err := parse(f, args)
 	switch {
@@ -59,9 +61,10 @@ func runRequest(ctx context.Context, args []string, e env) error {
 	if err != nil {
 		return err
 	}
-	cfg.Replies = or(*replies, repliesOf(cfg.Token))
+	cfg.Replies = or(*replies, repliesOf(cfg.Token, userClaim(e)))
 	if cfg.Replies == "" {
-		return fmt.Errorf("%w: replies go to a user: set TIDECTL_TOKEN to a token with a sub, or name their subject with -replies", errUsage)
+		return fmt.Errorf("%w: replies go to a user: set TIDECTL_TOKEN to a token with a %s, or name their subject with -replies, or their claim in %s",
+			errUsage, userClaim(e), userClaimVariable)
 	}
 	client, err := connect(cfg, e)
 	if err != nil {
@@ -95,12 +98,12 @@ func runRequest(ctx context.Context, args []string, e env) error {
 
 // repliesOf returns the usual subject of a user's replies; empty if the token does not name one. The node
 // verifies the token.
-func repliesOf(token string) string {
+func repliesOf(token, claim string) string {
 	var claims jwt.MapClaims
-	if _, _, err := jwt.NewParser().ParseUnverified(token, &claims); err != nil {
+	if _, _, err := jwt.NewParser(jwt.WithJSONNumber()).ParseUnverified(token, &claims); err != nil {
 		return ""
 	}
-	user, _ := claims["sub"].(string)
+	user, _ := userid.Of(auth.Claim(claims, claim))
 	if user == "" {
 		return ""
 	}

@@ -40,6 +40,7 @@ type revocation struct {
 type revokeAnswer struct {
 	Committed bool `json:"committed"`
 	revocation
+	Warning string `json:"warning,omitempty"`
 }
 
 type revocationsAnswer struct {
@@ -51,7 +52,7 @@ func runRevoke(ctx context.Context, args []string, e env) error {
 	f := flags("revoke", revokeSynopsis, e)
 	var admin adminFlags
 	admin.register(f, e)
-	subject := f.String("subject", "", "the `user` whose tokens to revoke (claim sub)")
+	subject := f.String("subject", "", "the `user` whose tokens to revoke (claim sub, or the nodes' TIDEWIRE_AUTH_JWT_USER_CLAIM)")
 	tokenID := f.String("token-id", "", "the `id` of the token to revoke (claim jti)")
 	keep := f.Duration("keep", 0, "how long to keep the revocation, such as 48h: until these tokens have expired; 0: as long as a token may live")
 	reason := f.String("reason", "", "a note for people, at most 128 bytes")
@@ -114,6 +115,9 @@ func (m *adminClient) revoke(ctx context.Context, req map[string]any) error {
 	}
 	if !a.Committed {
 		return errors.New("the answer does not confirm the revocation (is this an admin address?)")
+	}
+	if a.Warning != "" {
+		warn(m.env.err, "%s", a.Warning)
 	}
 	if m.json {
 		return json.NewEncoder(m.out).Encode(a)

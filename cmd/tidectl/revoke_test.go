@@ -89,3 +89,17 @@ func TestRevokeRefusals(t *testing.T) {
 		}
 	}
 }
+
+func TestRevokePrintsTheWarning(t *testing.T) {
+	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprintln(w, `{"committed":true,"subject":"42","warning":"the user may still have access"}`)
+	}))
+	defer srv.Close()
+	for _, form := range []string{"table", "json"} {
+		r := startCmd(t, map[string]string{"TIDECTL_ADMIN": srv.URL}, nil, "revoke", "-subject", "42", "-o", form)
+		r.wait(t, exitOK)
+		if !strings.Contains(r.err.String(), "warning: the user may still have access") {
+			t.Errorf("%s: %q", form, r.err.String())
+		}
+	}
+}

@@ -12,6 +12,7 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 
 	"github.com/tidewire/tidewire/internal/secret"
+	"github.com/tidewire/tidewire/internal/userid"
 	"github.com/tidewire/tidewire/internal/usertext"
 	"github.com/tidewire/tidewire/wsedge/auth"
 	"github.com/tidewire/tidewire/wsedge/jwtauth"
@@ -21,18 +22,26 @@ const tokenSynopsis = `token -user NAME [flags]
 
 Prints a token for trying things. It asks no node, and reads the nodes' own variables: it signs with
 TIDEWIRE_AUTH_JWT_SECRET or the file in TIDEWIRE_AUTH_JWT_SECRET_FILE, and obeys TIDEWIRE_AUTH_JWT_ISSUER,
-TIDEWIRE_AUTH_JWT_AUDIENCE, TIDEWIRE_AUTH_JWT_CLAIM and TIDEWIRE_AUTH_JWT_ALGORITHMS.
+TIDEWIRE_AUTH_JWT_AUDIENCE, TIDEWIRE_AUTH_JWT_CLAIM, TIDEWIRE_AUTH_JWT_USER_CLAIM,
+TIDEWIRE_AUTH_JWT_SECRET_ENCODING and TIDEWIRE_AUTH_JWT_ALGORITHMS.
 
   tidectl token -user anna -sub '/prices/*,/orders/${sub}/*' -pub /chat
   tidectl token -user anna -claim app_metadata.customer=42      for the claims in TIDEWIRE_USER_SUB
   export TIDECTL_TOKEN=$(tidectl token -user anna -sub '/prices/*')`
 
-const secretVariable = "TIDEWIRE_AUTH_JWT_SECRET"
+const (
+	secretVariable    = "TIDEWIRE_AUTH_JWT_SECRET"
+	encodingVariable  = "TIDEWIRE_AUTH_JWT_SECRET_ENCODING"
+	userClaimVariable = "TIDEWIRE_AUTH_JWT_USER_CLAIM"
+)
+
+// userClaim returns the name of the claim that identifies a token's user.
+func userClaim(e env) string { return or(e.get(userClaimVariable), userid.DefaultClaim) }
 
 func runToken(args []string, e env) error {
 	f := flags("token", tokenSynopsis, e)
 	var sub, pub, more []string
-	user := f.String("user", "", "the user's `name` (claim sub)")
+	user := f.String("user", "", "the user's `name` (claim sub, or that of "+userClaimVariable+")")
 	f.Func("sub", "`subjects` and patterns that the user may subscribe to, with commas", func(s string) error { sub = append(sub, usertext.List(s)...); return nil })
 	f.Func("pub", "`subjects` and patterns that the user may publish to, with commas", func(s string) error { pub = append(pub, usertext.List(s)...); return nil })
 	f.Func("claim", "another claim as `name=text`; dots nest it, unless the name is an address. May be repeated", func(s string) error { more = append(more, s); return nil })
@@ -49,7 +58,7 @@ func runToken(args []string, e env) error {
 		return fmt.Errorf("%w: -ttl must be at least 1s", errUsage)
 	}
 	now := time.Now()
-	claims := jwt.MapClaims{"sub": *user, "iat": now.Unix(), "exp": now.Add(*ttl).Unix(), "jti": rand.Text()}
+	claims := jwt.MapClaims{"iat": now.Unix(), "exp": now.Add(*ttl).Unix(), "jti": rand.Text()}
 	if issuer := e.get("TIDEWIRE_AUTH_JWT_ISSUER"); issuer != "" {
 		claims["iss"] = issuer
 	}
@@ -61,6 +70,9 @@ func runToken(args []string, e env) error {
 			Sub []string `json:"sub,omitempty"`
 			Pub []string `json:"pub,omitempty"`
 		}{sub, pub}
+	}
+	if err := addClaim(claims, userClaim(e)+"="+*user); err != nil {
+		return fmt.Errorf("%w: %s: %v", errUsage, userClaimVariable, err)
 	}
 	for _, text := range more {
 		if err := addClaim(claims, text); err != nil {
@@ -130,21 +142,30 @@ func checkPermissions(texts []string, claims map[string]any) error {
 
 // signingKey returns the nodes' secret, read as they read it, and an algorithm that they accept.
 func signingKey(e env) (jwt.SigningMethod, []byte, error) {
+	isBase64, err := secret.IsBase64(e.get(encodingVariable))
+	if err != nil {
+		return nil, nil, fmt.Errorf("%s: %w", encodingVariable, err)
+	}
 	key, file := e.get(secretVariable), e.get(secretVariable+"_FILE")
 	if file != "" {
 		if key != "" {
 			return nil, nil, fmt.Errorf("set %s or %[1]s_FILE, not both", secretVariable)
 		}
-		s, err := secret.File{Path: file, Exact: true}.Secret()
+		s, err := secret.File{Path: file, Exact: true, Base64: isBase64}.Secret()
 		if err != nil {
 			return nil, nil, fmt.Errorf("%s_FILE: %w", secretVariable, err)
 		}
 		key = s.Value()
+	} else if isBase64 && key != "" {
+		key, err = secret.DecodeBase64(key)
+		if err != nil {
+			return nil, nil, fmt.Errorf("%s: %w: see %s", secretVariable, err, encodingVariable)
+		}
 	}
 	if len(key) < jwtauth.MinSecret {
 		return nil, nil, fmt.Errorf("set %s or %[1]s_FILE to the nodes' secret, of at least %d bytes. Tokens for a key set come only from its provider", secretVariable, jwtauth.MinSecret)
 	}
-	if odd := usertext.Suspicious(key); odd != "" {
+	if odd := usertext.Suspicious(key); odd != "" && !isBase64 {
 		fmt.Fprintf(e.err, "tidectl: the secret has %s, and is used with these characters: remove them if they are not part of it\n", odd)
 	}
 	accepted := usertext.List(e.get("TIDEWIRE_AUTH_JWT_ALGORITHMS"))

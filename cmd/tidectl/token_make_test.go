@@ -1,6 +1,7 @@
 package main
 
 import (
+	"encoding/base64"
 	"os"
 	"path/filepath"
 	"strings"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/cmd/internal/config"
+	"github.com/tidewire/tidewire/internal/testutil/tokentest"
 	"github.com/tidewire/tidewire/wsedge/jwtauth"
 )
 
@@ -75,5 +77,37 @@ func TestTokenThatWouldNotWork(t *testing.T) {
 	r := startCmd(t, nil, nil, "token", "-user", "a")
 	if r.wait(t, exitUsage); !strings.Contains(r.err.String(), secretVariable) {
 		t.Error(r.err.String())
+	}
+}
+
+func TestTokenWithUserClaimAndBase64(t *testing.T) {
+	key := []byte(strings.Repeat("\xfb", 31) + "\n")
+	text, file := base64.StdEncoding.EncodeToString(key), filepath.Join(t.TempDir(), "secret")
+	if err := os.WriteFile(file, []byte(text+"\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for claim, vars := range map[string]map[string]string{
+		"user_id": {secretVariable: text}, "user.id": {secretVariable + "_FILE": file}, "https://shop.example/id": {secretVariable: text},
+	} {
+		vars[userClaimVariable], vars[encodingVariable] = claim, "Base64"
+		r := startCmd(t, vars, nil, "token", "-user", "42", "-sub", "/inbox/${"+claim+"}")
+		r.wait(t, exitOK)
+		v, err := jwtauth.New(jwtauth.Config{Secret: func() []byte { return key }, UserClaim: claim})
+		if err != nil {
+			t.Fatal(err)
+		}
+		id, err := v.Authenticate(t.Context(), strings.TrimSpace(r.out.String()))
+		if err != nil || id.Subject != "42" || r.err.String() != "" {
+			t.Errorf("%s: %+v, %v, %q", claim, id, err, r.err.String())
+		}
+	}
+}
+
+func TestRepliesOfAnIntegerUser(t *testing.T) {
+	token := tokentest.HS256("key", tokentest.Claims{"sub": 7, "user_id": int64(9007199254740993)})
+	for claim, want := range map[string]string{"sub": "/replies/7", "user_id": "/replies/9007199254740993", "uid": ""} {
+		if got := repliesOf(token, claim); got != want {
+			t.Errorf("%s: %q, want %q", claim, got, want)
+		}
 	}
 }

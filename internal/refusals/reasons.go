@@ -54,7 +54,7 @@ var advice = map[Reason]struct{ cause, detail, remedy string }{
 	NoToken: {"they send no token", "",
 		"Give the apps tokens, and let the proxy forward Authorization. If they need none, compare their subjects with TIDEWIRE_ANONYMOUS_SUB and TIDEWIRE_ANONYMOUS_PUB."},
 	Signature: {"the signature of their tokens matches no key", "",
-		"Give the nodes the secret or key with which the backend signs: compare TIDEWIRE_AUTH_JWT_SECRET, the public keys or TIDEWIRE_AUTH_JWKS_URL."},
+		"Give the nodes the secret or key with which the backend signs: compare TIDEWIRE_AUTH_JWT_SECRET and TIDEWIRE_AUTH_JWT_SECRET_ENCODING, the public keys or TIDEWIRE_AUTH_JWKS_URL."},
 	Issuer: {"their tokens are from another issuer", "iss",
 		"Compare the tokens' iss with TIDEWIRE_AUTH_JWT_ISSUER. A slash at the end counts."},
 	Audience: {"their tokens are for another audience", "audience",

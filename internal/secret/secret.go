@@ -57,6 +57,8 @@ type File struct {
 	// Exact removes only newlines at the end, and converts nothing. It is for secrets that older
 	// nodes or other programs read from the same file, because these do not convert it either.
 	Exact bool
+	// Base64 makes the secret the bytes that the text encodes. See DecodeBase64.
+	Base64 bool
 	// Least is how many bytes a new value must have to replace the old one. It does not apply to
 	// the first value, which the caller checks.
 	Least int
@@ -73,8 +75,8 @@ func FromFile(path string, report func(error)) (Secret, error) {
 }
 
 // Secret returns the secret in the file, converted to UTF-8, without a byte-order mark and without
-// newlines at the end. Errors are those of reading the file, ErrEmpty and ErrTooLarge. They have
-// the path, but nothing of the content.
+// newlines at the end. Errors are those of reading the file, ErrEmpty, ErrTooLarge and ErrNotBase64.
+// They have the path, but nothing of the content.
 //
 // Value reads the file again if the last time was at least a second ago. If the file is then
 // missing, empty, too short or unreadable, the old value stays, because a file may be replaced in
@@ -90,13 +92,19 @@ func (f File) Secret() (Secret, error) {
 			text = usertext.Text(text)
 		}
 		value := strings.TrimRight(string(text), "\r\n")
+		var err error
+		if f.Base64 && value != "" {
+			value, err = DecodeBase64(string(text))
+		}
 		switch {
+		case err != nil:
+			return "", fmt.Errorf("%s: %w", f.Path, err)
 		case value == "":
 			return "", fmt.Errorf("%s: %w", f.Path, ErrEmpty)
 		case len(value) < f.Least && !first:
 			return "", fmt.Errorf("%s: %w: want at least %d bytes", f.Path, ErrShort, f.Least)
 		}
-		if odd := usertext.Suspicious(value); odd != "" && f.Odd != nil {
+		if odd := usertext.Suspicious(value); odd != "" && f.Odd != nil && !f.Base64 {
 			f.Odd(odd)
 		}
 		first = false

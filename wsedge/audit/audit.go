@@ -44,7 +44,7 @@ const (
 type Event struct {
 	Action  Action
 	Result  string
-	User    string // the token's claim sub
+	User    string // the token's user
 	Token   string // the token's claim jti
 	Address netip.Addr
 	Session uint64

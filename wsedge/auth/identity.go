@@ -11,7 +11,7 @@ import (
 
 // Identity is what a valid token says. It never changes.
 type Identity struct {
-	Subject  string    // the user (claim sub); empty: not in the token
+	Subject  string    // the user (by default the claim sub); empty: not in the token
 	TokenID  string    // the token's id (claim jti); empty: not in the token
 	IssuedAt time.Time // zero: not in the token
 	Expires  time.Time // when the token expires, including leeway; zero: never

@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"slices"
 	"strings"
+
+	"github.com/tidewire/tidewire/internal/userid"
 )
 
 // Unverified has the claims that a token itself calls unverified, as with "email_verified": false
@@ -59,7 +61,7 @@ func (u *Unverified) find(prefix string, object map[string]any) {
 			continue
 		}
 		u.names = append(u.names, prefix+name)
-		if text, _ := value.(string); text != "" && prefix == "" && (about == "email" || about == "phone") {
+		if text, _ := userid.Of(value); text != "" && prefix == "" && (about == "email" || about == "phone") {
 			u.contacts = append(u.contacts, text)
 		}
 	}

@@ -1,6 +1,7 @@
 package jwtauth
 
 import (
+	"cmp"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
@@ -13,6 +14,7 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 
 	"github.com/tidewire/tidewire/internal/refusals"
+	"github.com/tidewire/tidewire/internal/userid"
 	"github.com/tidewire/tidewire/wsedge/auth"
 )
 
@@ -30,23 +32,16 @@ func (v *Verifier) identity(token string, claims jwt.MapClaims) (*auth.Identity,
 	if err := v.checkAudience(claims); err != nil {
 		return nil, err
 	}
-	id := &auth.Identity{}
-	for _, c := range []struct {
-		name string
-		to   *string
-	}{{"sub", &id.Subject}, {"jti", &id.TokenID}} {
-		value, there := claims[c.name]
-		text, ok := value.(string)
-		if there && (!ok || len(text) > maxName || strings.ContainsRune(text, utf8.RuneError)) {
-			return nil, refused("the token's claim %s must be text of at most %d bytes", c.name, maxName)
-		}
-		*c.to = text
+	user, err := v.user(claims)
+	if err != nil {
+		return nil, err
 	}
-	if auth.FindUnverified(claims).Has("sub", id.Subject) {
-		// The webhook and the readers of tidewire-user would trust the name. To leave it out instead would
-		// put the token beyond its user's revocation.
-		return nil, refused("the token's claim sub is not verified, as the token says: verify the address, or let the issuer put the user's id there")
+	value, there := claims["jti"]
+	tokenID, ok := value.(string)
+	if there && (!ok || !isName(tokenID)) {
+		return nil, refused("the token's claim jti must be text of at most %d bytes", maxName)
 	}
+	id := &auth.Identity{Subject: user, TokenID: tokenID}
 	if at, err := claims.GetIssuedAt(); err == nil && at != nil {
 		id.IssuedAt = at.Time
 	}
@@ -74,6 +69,29 @@ func (v *Verifier) identity(token string, claims jwt.MapClaims) (*auth.Identity,
 		id.Claims = payload
 	}
 	return id, nil
+}
+
+func isName(text string) bool {
+	return len(text) <= maxName && !strings.ContainsRune(text, utf8.RuneError)
+}
+
+// user returns the id of a token's user, which may be empty only without Config.UserClaim.
+func (v *Verifier) user(claims jwt.MapClaims) (string, error) {
+	name := cmp.Or(v.cfg.UserClaim, userid.DefaultClaim)
+	value := auth.Claim(claims, name)
+	_, there := claims[name] // This tells a null from a missing claim.
+	user, ok := userid.Of(value)
+	switch {
+	case (there || value != nil) && (!ok || !isName(user)):
+		return "", refused("the token's claim %s must be text or an integer, of at most %d bytes (TIDEWIRE_AUTH_JWT_USER_CLAIM)", name, maxName)
+	case user == "" && v.cfg.UserClaim != "":
+		return "", refused("the token names no user in the claim %s (TIDEWIRE_AUTH_JWT_USER_CLAIM)", name)
+	case auth.FindUnverified(claims).Has(name, user):
+		// The webhook and the readers of tidewire-user would trust the name. To leave it out instead would
+		// put the token beyond its user's revocation.
+		return "", refused("the token's claim %s is not verified, as the token says: verify the address, or let the issuer put the user's id there", name)
+	}
+	return user, nil
 }
 
 // checkAudience checks a token's audience. Access tokens of Amazon Cognito have no aud. They name

@@ -23,8 +23,10 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 	"github.com/rs/zerolog"
 
+	"github.com/tidewire/tidewire/internal/limiter"
 	"github.com/tidewire/tidewire/internal/refusals"
 	"github.com/tidewire/tidewire/internal/sched"
+	secrets "github.com/tidewire/tidewire/internal/secret"
 	"github.com/tidewire/tidewire/wsedge/auth"
 	"github.com/tidewire/tidewire/wsedge/rights"
 )
@@ -61,6 +63,9 @@ type Config struct {
 	MaxLifetime time.Duration
 	// Claim is the name of the claim with the rights: {"sub":["/topic/*"],"pub":["/topic/key"]}.
 	Claim string
+	// UserClaim is the name of the claim that identifies the user, which every token must then have. See auth.Claim
+	// for nested ones. If it is empty, the claim is sub, and a token may lack it.
+	UserClaim string
 	// UserSub and UserPub are permissions that every valid token has, in addition to its own. See
 	// auth.CheckTemplate.
 	UserSub, UserPub []string
@@ -74,9 +79,10 @@ type Config struct {
 
 // Verifier verifies tokens. Any goroutine may use it.
 type Verifier struct {
-	cfg    Config
-	parser *jwt.Parser
-	jwks   *keySet // nil: there is no key set
+	cfg           Config
+	parser        *jwt.Parser
+	jwks          *keySet // nil: there is no key set
+	encodingHints limiter.LogThrottle
 	//lint:ignore U1000 Package sched uses its method.
 	scheduler
 }
@@ -88,7 +94,7 @@ const (
 	// maxToken is the length limit for a token, in bytes. It is checked before parsing. Tokens of
 	// Entra ID may have 200 groups, which is 12 KB.
 	maxToken = 16 << 10
-	// maxName is the length limit for the claims sub and jti, in bytes: they are stored, logged,
+	// maxName is the length limit for a user's id and the claim jti, in bytes: they are stored, logged,
 	// compared and written to Kafka.
 	maxName = 256
 )
@@ -168,16 +174,32 @@ func (v *Verifier) Authenticate(ctx context.Context, token string) (*auth.Identi
 	// An error of our own, which is used instead of the library's, as that may quote the token.
 	var known error
 	asked := false
-	_, err := v.parser.ParseWithClaims(token, claims, func(t *jwt.Token) (any, error) {
+	parsed, err := v.parser.ParseWithClaims(token, claims, func(t *jwt.Token) (any, error) {
 		asked = true
 		var keys jwt.VerificationKeySet
 		keys, known = v.keysFor(ctx, t, cpu)
 		return keys, known
 	})
+	if asked && errors.Is(err, jwt.ErrTokenSignatureInvalid) {
+		v.hintAtEncoding(parsed)
+	}
 	if err != nil {
 		return nil, v.explain(err, known, asked)
 	}
 	return v.identity(token, claims)
+}
+
+// hintAtEncoding tells the operator if a refused token is signed with the bytes that a secret encodes.
+func (v *Verifier) hintAtEncoding(t *jwt.Token) {
+	var keys []jwt.VerificationKey
+	for _, text := range v.cfg.secrets() {
+		if key, err := secrets.DecodeBase64(string(text)); err == nil {
+			keys = append(keys, []byte(key))
+		}
+	}
+	if signedWith(t, keys) && v.encodingHints.Allow(time.Minute) {
+		v.cfg.Log.Warn().Msg("refused a token that is signed with the decoded secret: set TIDEWIRE_AUTH_JWT_SECRET_ENCODING=base64")
+	}
 }
 
 // explain returns an error in our own words.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/internal/userid"
 )
 
 // The admin port of any node revokes tokens, and shows what was revoked:
@@ -23,7 +24,7 @@ import (
 
 // RevokeRequest is the body of POST /admin/revoke. Either Subject or TokenID must be set.
 type RevokeRequest struct {
-	Subject string `json:"subject"`
+	Subject any    `json:"subject"` // It is a string or an integer, as in a token.
 	TokenID string `json:"token_id"`
 	// Expires is how long to keep the revocation, in unix milliseconds: until those tokens have
 	// expired. Zero: until all tokens that were issued up to now have expired, by
@@ -47,6 +48,8 @@ type RevocationStatus struct {
 type RevokeAnswer struct {
 	Committed bool `json:"committed"` // always true
 	RevocationStatus
+	// Warning says why a revoked user may still have access.
+	Warning string `json:"warning,omitempty"`
 }
 
 // RevocationList is the answer to GET /admin/revocations: the revocations that this node has
@@ -60,7 +63,8 @@ type RevocationList struct {
 const MaxRevokeBody = 8192
 
 func (a *API) revokeRoutes(mux *http.ServeMux) {
-	mux.HandleFunc("POST /admin/revoke", a.revoke)
+	warner := &revokeWarner{status: a.ClusterStatus}
+	mux.HandleFunc("POST /admin/revoke", func(w http.ResponseWriter, r *http.Request) { a.revoke(w, r, warner) })
 	mux.HandleFunc("GET /admin/revocations", func(w http.ResponseWriter, _ *http.Request) {
 		list := RevocationList{Node: a.Config.NodeID, Revocations: []RevocationStatus{}}
 		for _, r := range a.Bridge.Revocations() {
@@ -82,7 +86,7 @@ func revocationStatus(r bridge.Revocation) RevocationStatus {
 }
 
 // revoke answers POST /admin/revoke.
-func (a *API) revoke(w http.ResponseWriter, r *http.Request) {
+func (a *API) revoke(w http.ResponseWriter, r *http.Request, warner *revokeWarner) {
 	if a.Config.Auth == nil {
 		http.Error(w, "this node needs no tokens (TIDEWIRE_AUTH=none): there is nothing to revoke", http.StatusConflict)
 		return
@@ -93,6 +97,7 @@ func (a *API) revoke(w http.ResponseWriter, r *http.Request) {
 	}
 	var req RevokeRequest
 	dec := json.NewDecoder(http.MaxBytesReader(w, r.Body, MaxRevokeBody))
+	dec.UseNumber()
 	dec.DisallowUnknownFields()
 	err := dec.Decode(&req)
 	if err == nil {
@@ -118,7 +123,8 @@ func (a *API) revoke(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "starting", http.StatusServiceUnavailable)
 		return
 	}
-	log := a.Log.With().Str("subject", req.Subject).Str("token_id", req.TokenID).Str("reason", req.Reason).Str("remote", r.RemoteAddr).Logger()
+	answer := RevokeAnswer{Committed: true, RevocationStatus: revocationStatus(revocation)}
+	log := a.Log.With().Str("subject", answer.Subject).Str("token_id", req.TokenID).Str("reason", req.Reason).Str("remote", r.RemoteAddr).Logger()
 	if err := a.Bridge.Revoke(r.Context(), revocation); err != nil {
 		log.Warn().Err(err).Msg("could not confirm that the tokens are revoked")
 		status := http.StatusServiceUnavailable
@@ -130,16 +136,23 @@ func (a *API) revoke(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	log.Info().Msg("tokens revoked")
-	writeJSON(w, RevokeAnswer{Committed: true, RevocationStatus: revocationStatus(revocation)})
+	if revocation.By == bridge.BySubject {
+		answer.Warning = warner.warning(r.Context())
+	}
+	writeJSON(w, answer)
 }
 
 // revocation converts a request that arrives at now. This node must ask clients for tokens.
 func (a *API) revocation(req RevokeRequest, now time.Time) (bridge.Revocation, error) {
-	r := bridge.Revocation{By: bridge.BySubject, Value: req.Subject, Reason: req.Reason}
+	user, ok := userid.Of(req.Subject)
+	if !ok && req.Subject != nil {
+		return bridge.Revocation{}, errors.New(`want a string or an integer as "subject"`)
+	}
+	r := bridge.Revocation{By: bridge.BySubject, Value: user, Reason: req.Reason}
 	if req.TokenID != "" {
 		r.By, r.Value = bridge.ByTokenID, req.TokenID
 	}
-	if (req.Subject == "") == (req.TokenID == "") {
+	if (user == "") == (req.TokenID == "") {
 		return r, errors.New(`want either "subject" or "token_id"`)
 	}
 	// The issuer's clock may be ahead of this one, by up to the leeway that verification allows. A

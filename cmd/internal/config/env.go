@@ -71,6 +71,7 @@ type env struct {
 	Auth               setting `group:"Tokens and permissions" envconfig:"TIDEWIRE_AUTH" protects:"true" default:"none" shared:"text" desc:"none: everybody may read and publish everything that is exposed. jwt: each client may do what its JSON Web Token says" words:"true"`
 	AuthJWTSecret      setting `envconfig:"TIDEWIRE_AUTH_JWT_SECRET" protects:"true" show:"none" shared:"presence" desc:"key for tokens with HS256, HS384 or HS512, of at least 32, 48 or 64 bytes" secret:"exact"`
 	AuthJWTSecret2     setting `envconfig:"TIDEWIRE_AUTH_JWT_SECRET_2" show:"none" shared:"presence" desc:"a second valid key, to replace the first without a gap" secret:"exact"`
+	AuthJWTEncoding    setting `envconfig:"TIDEWIRE_AUTH_JWT_SECRET_ENCODING" default:"text" shared:"text" desc:"text: both secrets are the keys as they are written. base64: the keys are their decoded bytes" words:"true"`
 	AuthJWTKeyFile     setting `envconfig:"TIDEWIRE_AUTH_JWT_KEY_FILE" protects:"true" show:"none" shared:"presence" desc:"PEM file of public keys or certificates for tokens with RS…, PS…, ES… or EdDSA; reloaded when it changes"`
 	AuthJWKSURL        setting `envconfig:"TIDEWIRE_AUTH_JWKS_URL" protects:"true" show:"none" shared:"text" desc:"https address of a JSON Web Key Set for the same; fetched every 5 minutes, and when a token names an unknown key"`
 	AuthJWTAlgorithms  setting `envconfig:"TIDEWIRE_AUTH_JWT_ALGORITHMS" protects:"true" show:"all that the keys are for" shared:"items" desc:"accepted signature algorithms, such as ES256,EdDSA"`
@@ -78,6 +79,7 @@ type env struct {
 	AuthJWTAudience    setting `envconfig:"TIDEWIRE_AUTH_JWT_AUDIENCE" protects:"true" show:"any" shared:"items" desc:"accepted values of the claim aud, or in tokens without it of client_id or azp"`
 	AuthJWTLeeway      setting `envconfig:"TIDEWIRE_AUTH_JWT_LEEWAY" protects:"true" default:"5s" range:"0..10m" desc:"allowed difference between the issuer's clock and this node's"`
 	AuthJWTClaim       setting `envconfig:"TIDEWIRE_AUTH_JWT_CLAIM" protects:"true" default:"tidewire" shared:"text" desc:"the claim that holds the permissions"`
+	AuthJWTUserClaim   setting `envconfig:"TIDEWIRE_AUTH_JWT_USER_CLAIM" protects:"true" show:"sub, if the token has it" shared:"text" desc:"the claim that identifies the user, such as user_id. If it is set, tokens without that claim are refused"`
 	AuthMaxLifetime    setting `envconfig:"TIDEWIRE_AUTH_MAX_LIFETIME" protects:"true" default:"720h" shared:"text" range:"0..87600h" desc:"longest lifetime of a token; also how long revocations are kept. 0 accepts any"`
 	UserSub            setting `envconfig:"TIDEWIRE_USER_SUB" show:"none" shared:"items" desc:"with jwt: subjects and patterns that every valid token may subscribe to, such as /my-orders/${sub}/*"`
 	UserPub            setting `envconfig:"TIDEWIRE_USER_PUB" show:"none" shared:"items" desc:"with jwt: subjects and patterns that every valid token may publish to"`
@@ -170,7 +172,7 @@ type env struct {
 	MaxPublishes         setting `envconfig:"TIDEWIRE_MAX_PUBLISHES" default:"4096" range:"1..1000000" desc:"publishes of all clients on their way to Kafka at once"`
 	MaxSessionPublishes  setting `envconfig:"TIDEWIRE_MAX_SESSION_PUBLISHES_PER_SECOND" default:"1000" range:"0..100000000" desc:"publishes per second from a session; 0: no limit"`
 	MaxUserPublishes     setting `envconfig:"TIDEWIRE_MAX_USER_PUBLISHES_PER_SECOND" default:"5000" range:"0..100000000" desc:"publishes per second from a user to this node (without tokens: from an address); 0: no limit. A token can set its user's own value, here and in the next three"`
-	MaxUserConnections   setting `envconfig:"TIDEWIRE_MAX_USER_CONNECTIONS" default:"0" range:"0..100000000" desc:"connections of a user (the token's sub) to this node; 0: no limit"`
+	MaxUserConnections   setting `envconfig:"TIDEWIRE_MAX_USER_CONNECTIONS" default:"0" range:"0..100000000" desc:"connections of a token's user to this node; 0: no limit"`
 	MaxUserSubscriptions setting `envconfig:"TIDEWIRE_MAX_USER_SUBSCRIPTIONS" default:"0" range:"0..100000000" desc:"subscriptions of a user on this node, all connections together (without tokens: of an address); 0: no limit"`
 	MaxUserBytes         setting `envconfig:"TIDEWIRE_MAX_USER_BYTES_PER_SECOND" default:"0" range:"0..1TiB" desc:"bytes per second from a user to this node (without tokens: from an address); 0: no limit"`
 	MaxReplays           setting `envconfig:"TIDEWIRE_MAX_REPLAYS" default:"64" range:"1..10000" desc:"partitions read from Kafka at once for clients that resume"`

@@ -4,9 +4,11 @@ import (
 	"crypto"
 	"errors"
 	"os"
+	"strings"
 
 	"github.com/tidewire/tidewire/cmd/internal/certs"
 	"github.com/tidewire/tidewire/internal/reload"
+	"github.com/tidewire/tidewire/internal/secret"
 	"github.com/tidewire/tidewire/wsedge/auth"
 	"github.com/tidewire/tidewire/wsedge/jwtauth"
 	"github.com/tidewire/tidewire/wsedge/webhook"
@@ -20,7 +22,7 @@ func (e *env) parseAuth(c *Config, p *problems) {
 	case "none":
 		for _, s := range []setting{
 			e.masked(e.AuthJWTSecret), e.masked(e.AuthJWTSecret2), e.AuthJWTKeyFile, e.AuthJWKSURL, e.AuthJWTIssuer, e.AuthJWTAudience, e.AuthJWTAlgorithms,
-			e.AnonymousSub, e.AnonymousPub, e.UserSub, e.UserPub, e.MemberSub, e.MemberPub,
+			e.AuthJWTUserClaim, e.AnonymousSub, e.AnonymousPub, e.UserSub, e.UserPub, e.MemberSub, e.MemberPub,
 		} {
 			if s.isSet() {
 				p.refuse(s, "clients need no token, so everything is open to everybody: set TIDEWIRE_AUTH=jwt too, or leave this out")
@@ -34,9 +36,16 @@ func (e *env) parseAuth(c *Config, p *problems) {
 	before := len(*p)
 	cfg := &jwtauth.Config{
 		Algorithms: e.AuthJWTAlgorithms.list(), Issuer: e.AuthJWTIssuer.value, Audience: e.AuthJWTAudience.list(), Claim: e.AuthJWTClaim.value,
+		UserClaim:   e.AuthJWTUserClaim.value,
 		Leeway:      p.duration(e.AuthJWTLeeway),
 		MaxLifetime: p.duration(e.AuthMaxLifetime),
 		Log:         c.Log.With().Str("component", "auth").Logger(),
+	}
+	if strings.ContainsAny(cfg.UserClaim, "{}[],") || strings.HasPrefix(cfg.UserClaim, "$.") {
+		p.refuse(e.AuthJWTUserClaim, "want only the name of one claim, such as user_id or user.id")
+	}
+	if _, err := secret.IsBase64(e.AuthJWTEncoding.value); err != nil {
+		p.refuse(e.AuthJWTEncoding, "%v", err)
 	}
 	if key := e.secret(e.AuthJWTSecret); key.IsSet() {
 		cfg.Secret = func() []byte { return []byte(key.Value()) }
@@ -44,7 +53,7 @@ func (e *env) parseAuth(c *Config, p *problems) {
 	if key := e.secret(e.AuthJWTSecret2); key.IsSet() {
 		cfg.SecondSecret = func() []byte { return []byte(key.Value()) }
 		if n := len(key.Value()); n < jwtauth.MinSecret {
-			p.add(e.AuthJWTSecret2.name, mask, "it has %d bytes: want at least %d, as for TIDEWIRE_AUTH_JWT_SECRET", n, jwtauth.MinSecret)
+			p.add(e.AuthJWTSecret2.name, mask, "it has %d bytes: want at least %d, as for TIDEWIRE_AUTH_JWT_SECRET%s", n, jwtauth.MinSecret, e.decodingNote(e.AuthJWTSecret2.name))
 		}
 	}
 	e.parseKeyFile(cfg, p)
@@ -59,13 +68,13 @@ func (e *env) parseAuth(c *Config, p *problems) {
 	cfg.UserSub = parseUserRights(e.UserSub, cfg, p)
 	cfg.UserPub = parseUserRights(e.UserPub, cfg, p)
 	cfg.Rules = auth.NewRules(parseRules(e.MemberSub, cfg, p), parseRules(e.MemberPub, cfg, p))
-	if len(*p) > before || cfg.Secret == nil && os.Getenv(e.AuthJWTSecret.name+fileSuffix) != "" {
+	if len(*p) > before || cfg.Secret == nil && (e.AuthJWTSecret.isSet() || os.Getenv(e.AuthJWTSecret.name+fileSuffix) != "") {
 		return // the problems have been reported, and missing keys would only repeat them
 	}
 	for _, err := range parts(cfg.Check()) {
 		switch {
 		case errors.Is(err, jwtauth.ErrSecret):
-			p.add(e.AuthJWTSecret.name, mask, "%v", err)
+			p.add(e.AuthJWTSecret.name, mask, "%v%s", err, e.decodingNote(e.AuthJWTSecret.name))
 		case errors.Is(err, jwtauth.ErrAlgorithm):
 			p.refuse(e.AuthJWTAlgorithms, "%v", err)
 		case errors.Is(err, jwtauth.ErrNoKeys):

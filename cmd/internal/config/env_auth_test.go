@@ -38,7 +38,7 @@ func TestAuthOfTheEnvironment(t *testing.T) {
 	setEnv(t, map[string]string{
 		"TIDEWIRE_NODE_ID": "n1", "TIDEWIRE_AUTH": "jwt", "TIDEWIRE_AUTH_JWT_SECRET": longSecret, "TIDEWIRE_AUTH_JWT_KEY_FILE": keyFile(t),
 		"TIDEWIRE_AUTH_JWKS_URL": "https://idp.example.com/jwks", "TIDEWIRE_AUTH_JWT_ALGORITHMS": "HS256, ES256", "TIDEWIRE_AUTH_JWT_ISSUER": "me",
-		"TIDEWIRE_AUTH_WEBHOOK": "https://authz.example.com/ask", "TIDEWIRE_AUTH_WEBHOOK_TOKEN": "t0ken",
+		"TIDEWIRE_AUTH_WEBHOOK": "https://authz.example.com/ask", "TIDEWIRE_AUTH_WEBHOOK_TOKEN": "t0ken", "TIDEWIRE_AUTH_JWT_USER_CLAIM": "userId",
 		"TIDEWIRE_AUTH_JWT_AUDIENCE": "a, b", "TIDEWIRE_ANONYMOUS_SUB": "/prices/*, /news", "TIDEWIRE_ANONYMOUS_PUB": "/chat/hello",
 	})
 	c, err := FromEnv()
@@ -47,7 +47,7 @@ func TestAuthOfTheEnvironment(t *testing.T) {
 	}
 	a := c.Auth
 	if a == nil || string(a.Secret()) != longSecret || len(a.Keys()) != 1 || a.JWKS.Host != "idp.example.com" || fmt.Sprintf("%v %v %v", a.Algorithms, a.Issuer, a.Audience) != "[HS256 ES256] me [a b]" ||
-		a.Leeway != 5*time.Second || a.MaxLifetime != 30*24*time.Hour || a.Claim != "tidewire" || c.Anonymous.Empty() {
+		a.Leeway != 5*time.Second || a.MaxLifetime != 30*24*time.Hour || a.Claim != "tidewire" || a.UserClaim != "userId" || c.Anonymous.Empty() {
 		t.Errorf("%+v", a)
 	}
 	if w := c.Webhook; w == nil || w.URL.Host != "authz.example.com" || w.Token() != "t0ken" || w.Timeout != 2*time.Second || !a.KeepClaims {
@@ -72,6 +72,12 @@ func TestWrongAuthIsNamed(t *testing.T) {
 		{set{"AUTH": "basic"}, []string{"TIDEWIRE_AUTH", "basic", "none or jwt"}},
 		{set{"AUTH": "jwt"}, []string{"TIDEWIRE_AUTH", "TIDEWIRE_AUTH_JWT_SECRET", "TIDEWIRE_AUTH_JWKS_URL"}},
 		{set{"AUTH_JWT_SECRET": longSecret}, []string{"TIDEWIRE_AUTH_JWT_SECRET", "TIDEWIRE_AUTH=jwt"}},
+		{set{"AUTH_JWT_USER_CLAIM": "uid"}, []string{"TIDEWIRE_AUTH_JWT_USER_CLAIM", "TIDEWIRE_AUTH=jwt"}},
+		{set{"AUTH": "jwt", "AUTH_JWT_SECRET": longSecret, "AUTH_JWT_USER_CLAIM": "${uid}"}, []string{"TIDEWIRE_AUTH_JWT_USER_CLAIM", "only the name"}},
+		{set{"AUTH": "jwt", "AUTH_JWT_SECRET": longSecret, "AUTH_JWT_USER_CLAIM": "uid", "MEMBER_SUB": "/a/{uid} if /b/{uid}"}, []string{"TIDEWIRE_MEMBER_SUB", "write ${uid}"}},
+		{set{"AUTH": "jwt", "AUTH_JWT_SECRET": longSecret, "AUTH_JWT_SECRET_ENCODING": "hex"}, []string{"TIDEWIRE_AUTH_JWT_SECRET_ENCODING", "text or base64"}},
+		{set{"AUTH": "jwt", "AUTH_JWT_SECRET": longSecret + "!", "AUTH_JWT_SECRET_ENCODING": "base64"}, []string{"TIDEWIRE_AUTH_JWT_SECRET", "not Base64", "_ENCODING"}},
+		{set{"AUTH": "jwt", "AUTH_JWT_SECRET": longSecret[:40], "AUTH_JWT_SECRET_ENCODING": "base64"}, []string{"TIDEWIRE_AUTH_JWT_SECRET", "30 bytes", "_ENCODING"}},
 		{set{"AUTH_JWT_KEY_FILE": keys}, []string{"TIDEWIRE_AUTH_JWT_KEY_FILE", "TIDEWIRE_AUTH=jwt"}},
 		{set{"AUTH_JWKS_URL": "https://a/b"}, []string{"TIDEWIRE_AUTH_JWKS_URL", "TIDEWIRE_AUTH=jwt"}},
 		{set{"ANONYMOUS_SUB": "/prices/*"}, []string{"TIDEWIRE_ANONYMOUS_SUB", "TIDEWIRE_AUTH=jwt"}},

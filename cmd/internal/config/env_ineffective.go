@@ -122,6 +122,9 @@ func (e *env) ineffectiveRights(c *Config, i *ineffective) {
 			i.add(s, none)
 		}
 	}
+	if c.Auth == nil || c.Auth.Secret == nil && c.Auth.SecondSecret == nil {
+		i.add(e.AuthJWTEncoding, "there is no TIDEWIRE_AUTH_JWT_SECRET")
+	}
 	if c.Webhook == nil {
 		i.add(e.AuthWebhookTimeout, "there is no TIDEWIRE_AUTH_WEBHOOK")
 	}

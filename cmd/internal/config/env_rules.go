@@ -6,6 +6,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/internal/fields"
+	"github.com/tidewire/tidewire/internal/userid"
 	"github.com/tidewire/tidewire/wsedge/auth"
 	"github.com/tidewire/tidewire/wsedge/jwtauth"
 )
@@ -54,9 +55,9 @@ func parseRules(s setting, cfg *jwtauth.Config, p *problems) (rules []*auth.Rule
 			p.add(s.name, text, "%v. A rule looks like %s", err, auth.RuleExample)
 			continue
 		}
-		if lacksDollar(rule) {
-			p.add(s.name, text, "{sub} is a name that matches any user, so the rule allows the same to everybody: write ${sub} for the user of the token. "+
-				"If it is meant for everybody, choose another name")
+		if claim := lacksDollar(rule, userid.DefaultClaim, cfg.UserClaim); claim != "" {
+			p.add(s.name, text, "{%s} is a name that matches any user, so the rule allows the same to everybody: write ${%[1]s} for the user of the token. "+
+				"If it is meant for everybody, choose another name", claim)
 		}
 		rules = append(rules, rule)
 	}
@@ -66,10 +67,15 @@ func parseRules(s setting, cfg *jwtauth.Config, p *problems) (rules []*auth.Rule
 	return rules
 }
 
-// lacksDollar reports whether a rule has the name {sub} and no claim. Such a rule gives each user the
-// permissions of all others, so a warning would not be enough.
-func lacksDollar(rule *auth.Rule) bool {
-	return strings.Contains(rule.String(), "{sub}") && !strings.Contains(rule.String(), "${")
+// lacksDollar returns the user's claim if a rule has it as a name, such as {sub}, and has no claim. Such a rule gives
+// each user the permissions of all others, so a warning would not be enough.
+func lacksDollar(rule *auth.Rule, userClaims ...string) string {
+	for _, claim := range userClaims {
+		if strings.Contains(rule.String(), "{"+claim+"}") && !strings.Contains(rule.String(), "${") {
+			return claim
+		}
+	}
+	return ""
 }
 
 // checkRuleTables refuses conditions that could never hold, and those that clients could make true themselves.

@@ -51,24 +51,56 @@ func (e *env) readSecrets(p *problems) {
 		if !f.secret {
 			continue
 		}
-		value, name := e.at(f).value, f.Name+fileSuffix
-		if !f.exact {
-			value = usertext.Secret(value)
+		from, s := e.readSecret(f, p)
+		e.secrets.by[f.Name] = s
+		// Decoded bytes may begin and end with anything.
+		if odd := usertext.Suspicious(s.Value()); odd != "" && !e.isBase64(f.Name) {
+			e.secrets.odd = append(e.secrets.odd, [2]string{from, odd})
 		}
-		path := os.Getenv(name)
-		switch {
-		case path == "":
-			e.secrets.keep(f.Name, f.Name, secret.Of(value))
-			continue
-		case value != "":
-			p.add(name, path, "%s is given too: want one of them", f.Name)
-		}
-		s, err := secret.File{Path: path, Exact: f.exact, Least: e.minSecretBytes(f.Name), Report: e.secrets.report(name), Odd: e.secrets.reportOdd(name)}.Secret()
-		if err != nil {
-			p.add(name, path, "want a file that holds the secret: %v", err)
-		}
-		e.secrets.keep(f.Name, name, s)
 	}
+}
+
+// readSecret returns one secret, and the name of the variable that it came from.
+func (e *env) readSecret(f field, p *problems) (from string, s secret.Secret) {
+	value, name := e.at(f).value, f.Name+fileSuffix
+	if !f.exact {
+		value = usertext.Secret(value)
+	}
+	path := os.Getenv(name)
+	switch {
+	case path == "" && value != "" && e.isBase64(f.Name):
+		decoded, err := secret.DecodeBase64(value)
+		if err != nil {
+			p.add(f.Name, mask, "%v%s", err, e.decodingNote(f.Name))
+		}
+		return f.Name, secret.Of(decoded)
+	case path == "":
+		return f.Name, secret.Of(value)
+	case value != "":
+		p.add(name, path, "%s is given too: want one of them", f.Name)
+	}
+	s, err := secret.File{
+		Path: path, Exact: f.exact, Base64: e.isBase64(f.Name), Least: e.minSecretBytes(f.Name),
+		Report: e.secrets.report(name), Odd: e.secrets.reportOdd(name),
+	}.Secret()
+	if err != nil {
+		p.add(name, path, "want a file that holds the secret: %v%s", err, e.decodingNote(f.Name))
+	}
+	return name, s
+}
+
+// isBase64 reports whether the secret of this name must be decoded.
+func (e *env) isBase64(name string) bool {
+	is, _ := secret.IsBase64(e.AuthJWTEncoding.value) // parseAuth reports a wrong value.
+	return is && (name == e.AuthJWTSecret.name || name == e.AuthJWTSecret2.name)
+}
+
+// decodingNote ends an error about a secret, which would be puzzling to somebody who looks at the encoded text.
+func (e *env) decodingNote(name string) string {
+	if !e.isBase64(name) {
+		return ""
+	}
+	return " (it is decoded because of " + e.AuthJWTEncoding.name + ")"
 }
 
 // minSecretBytes returns the minimum length of a secret, or 0. A shorter secret prevents the start. If a
@@ -81,14 +113,6 @@ func (e *env) minSecretBytes(name string) int {
 		return jwtauth.MinSecret
 	}
 	return 0
-}
-
-// keep stores a secret by the name without _FILE. from is the variable that it came from.
-func (s *secrets) keep(name, from string, value secret.Secret) {
-	s.by[name] = value
-	if odd := usertext.Suspicious(value.Value()); odd != "" {
-		s.odd = append(s.odd, [2]string{from, odd})
-	}
 }
 
 // logSuspiciousSecrets warns about secrets that may have a line end, spaces or quotes by mistake.

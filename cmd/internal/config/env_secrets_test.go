@@ -2,6 +2,7 @@ package config
 
 import (
 	"bytes"
+	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -129,6 +130,31 @@ func TestSecretsAreTagged(t *testing.T) {
 			if strings.HasSuffix(name, word) && tt.Field(i).Tag.Get("secret") == "" {
 				t.Errorf(`%s is not tagged secret:"true"`, name)
 			}
+		}
+	}
+}
+
+// The key has a space and a line end around it, which must neither be removed nor cause a warning.
+func TestOnlyTokenSecretsAreDecoded(t *testing.T) {
+	key := " " + strings.Repeat("\xfb", 32) + "\n"
+	text, file := base64.StdEncoding.EncodeToString([]byte(key)), filepath.Join(t.TempDir(), "secret")
+	if err := os.WriteFile(file, []byte(text+"\r\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for suffix, value := range map[string]string{"": text, fileSuffix: file} {
+		setEnv(t, map[string]string{
+			"TIDEWIRE_AUTH_JWT_SECRET_ENCODING": "base64", "TIDEWIRE_AUTH_JWT_SECRET" + suffix: value,
+			"TIDEWIRE_AUTH_JWT_SECRET_2" + suffix: value, "TIDEWIRE_CLUSTER_SECRET" + suffix: value,
+		})
+		e, err := readEnv()
+		if err != nil {
+			t.Fatal(err)
+		}
+		var p problems
+		e.readSecrets(&p)
+		got := [...]string{e.secret(e.AuthJWTSecret).Value(), e.secret(e.AuthJWTSecret2).Value(), e.secret(e.ClusterSecret).Value()}
+		if got != [...]string{key, key, text} || p.err() != nil || len(e.secrets.odd) > 0 {
+			t.Errorf("%q: got %q, %v, and the warnings %q", suffix, got, p.err(), e.secrets.odd)
 		}
 	}
 }

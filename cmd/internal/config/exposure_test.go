@@ -37,6 +37,7 @@ func TestExposures(t *testing.T) {
 		{"an address", []set{keySet, ours, {"TIDEWIRE_USER_SUB": "/prices/${email}"}}, nil, "add email_verified"},
 		{"a login", []set{keySet, ours, {"TIDEWIRE_USER_SUB": "/prices/${preferred_username}"}}, nil, "change preferred_username"},
 		{"a nickname", []set{keySet, ours, {"TIDEWIRE_USER_SUB": "/prices/${nickname}"}}, []string{"users can change nickname|app_metadata"}, ""},
+		{"an id that users write", []set{keySet, ours, {"TIDEWIRE_AUTH_JWT_USER_CLAIM": "user_metadata.live"}}, []string{"users can change user_metadata.live|app_metadata"}, ""},
 		{"permissions that users write", []set{keySet, ours, {"TIDEWIRE_AUTH_JWT_CLAIM": "user_metadata.live"}}, []string{"users can change user_metadata.live|app_metadata"}, ""},
 		{"a name of somebody else", []set{{local: "127.0.0.1:8080"}}, nil, "DNS rebinding"},
 		{"nothing", []set{jwt, {local: "127.0.0.1:8080", "TIDEWIRE_ADMIN_TOKEN": strings.Repeat("a", 24)}}, nil, "Nothing is open"},

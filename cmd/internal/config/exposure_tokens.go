@@ -44,7 +44,7 @@ func tokenExposures(cfg *jwtauth.Config, port string) (all []Exposure) {
 		all = append(all, Exposure{Where: port, What: "everybody who can sign in may " + may,
 			Remedy: "If this is not intended, put a claim such as ${sub} into TIDEWIRE_USER_SUB and TIDEWIRE_USER_PUB"})
 	}
-	claims = slices.Concat(claims, cfg.Rules.Claims(), []string{cfg.Claim})
+	claims = slices.Concat(claims, cfg.Rules.Claims(), []string{cfg.Claim, cfg.UserClaim})
 	slices.Sort(claims)
 	for _, name := range slices.Compact(claims) {
 		if e := claimExposure(name, cfg.Issuer); e.What != "" {

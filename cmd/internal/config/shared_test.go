@@ -30,8 +30,12 @@ func TestSharedSettings(t *testing.T) {
 	// Nodes of different releases compare the digests, so those of release 0.5.0 must stay as they are. A
 	// variable that is shared since then must be left out of this hash.
 	const released = "e6ccca14541d9472c9561ace8509cd39479ea7c8770863a57e2608f92f4b33d5"
-	if got := fmt.Sprintf("%x", sha256.Sum256(fmt.Append(nil, usual))); len(usual) != 30 || got != released {
-		t.Errorf("the digests of %d variables have the hash %s, want 30 and %s: %v", len(usual), got, released, usual)
+	old := maps.Clone(usual)
+	for _, name := range []string{"TIDEWIRE_AUTH_JWT_SECRET_ENCODING", "TIDEWIRE_AUTH_JWT_USER_CLAIM"} {
+		delete(old, name)
+	}
+	if got := fmt.Sprintf("%x", sha256.Sum256(fmt.Append(nil, old))); len(old) != 30 || got != released {
+		t.Errorf("the digests of %d variables have the hash %s, want 30 and %s: %v", len(old), got, released, old)
 	}
 	for _, tc := range []struct {
 		name, value string
@@ -42,6 +46,8 @@ func TestSharedSettings(t *testing.T) {
 		{"TIDEWIRE_USER_SUB", "/prices/*", true},
 		{"TIDEWIRE_AUTH", "JWT", false},
 		{"TIDEWIRE_KAFKA_GROUP_ID", "tidewire", false},
+		{"TIDEWIRE_AUTH_JWT_USER_CLAIM", "sub", true},
+		{"TIDEWIRE_AUTH_JWT_SECRET_ENCODING", "Text", false},
 		// Nothing of a secret goes into a digest.
 		{"TIDEWIRE_AUTH_JWT_SECRET", strings.Repeat("12345678", 4), false},
 		{"TIDEWIRE_AUTH_JWKS_URL", "https://keys.example/set?key=two", false},

@@ -1,10 +1,12 @@
 package explain
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
 	"github.com/tidewire/tidewire/cmd/internal/explain/report"
+	"github.com/tidewire/tidewire/internal/userid"
 	"github.com/tidewire/tidewire/wsedge"
 	"github.com/tidewire/tidewire/wsedge/subject"
 )
@@ -63,8 +65,9 @@ func (e *explanation) judgeAbsentUser() {
 			}
 		}
 	}
-	findings := wsedge.ExplainRules(rules.Member(map[string]any{"sub": e.user}), e.Bridge, subjects)
+	claim := cmp.Or(e.Config.Auth.UserClaim, userid.DefaultClaim)
+	findings := wsedge.ExplainRules(rules.Member(map[string]any{claim: e.user}), e.Bridge, subjects)
 	e.noteRules(slices.DeleteFunc(findings, func(f wsedge.RuleFinding) bool {
-		return strings.Contains(strings.ReplaceAll(f.Rule, "${sub}", ""), "${")
+		return strings.Contains(strings.ReplaceAll(f.Rule, "${"+claim+"}", ""), "${")
 	}))
 }

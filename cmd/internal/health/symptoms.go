@@ -20,6 +20,9 @@ const (
 	exposed   port.ProblemKind = "open"
 )
 
+// NoUser is the kind of the warning that a node accepts tokens that name no user.
+const NoUser port.ProblemKind = "no_user"
+
 // causesFirst orders the kinds so that each comes before those that it can explain. All others follow.
 var causesFirst = []port.ProblemKind{
 	port.ProblemMissing, port.ProblemHidden, port.ProblemBroker, port.ProblemUnreadable, port.ProblemUncommitted, port.ProblemUnread,
@@ -166,6 +169,8 @@ func describe(s symptom) Problem {
 		return Problem{Level: Notice, Stage: Nodes, Title: "The nodes' settings differ", Remedy: "Finish the rollout or the rollback, so that all nodes have the same settings."}
 	case noCopy:
 		return Problem{Level: Notice, Stage: Nodes, Title: string(s.node) + " reads lists from Kafka", Effect: "Lists load slowly.", Remedy: "Check the node's disk and its free space."}
+	case NoUser:
+		return Problem{Level: Notice, Stage: Apps, Title: "Some tokens name no user"}
 	case exposed:
 		return Problem{Level: Notice, Stage: Nodes, Title: "The configuration leaves access open"}
 	}

@@ -295,7 +295,8 @@ func (n *Node) buildRights() (err error) {
 	if n.verifier, err = jwtauth.New(*cfg.Auth); err != nil {
 		return err
 	}
-	n.tokens = &revocationGate{Authenticator: n.verifier, Owner: n.verifier, upToDate: n.knowsRevoked}
+	n.userless.Next, n.userless.Log = n.verifier, n.component("auth")
+	n.tokens = &revocationGate{Authenticator: &n.userless, Owner: n.verifier, upToDate: n.knowsRevoked}
 	for _, secret := range []func() []byte{cfg.Auth.Secret, cfg.Auth.SecondSecret} {
 		if secret != nil {
 			n.checkFiles(func() { secret() })

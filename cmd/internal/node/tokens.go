@@ -21,7 +21,10 @@ func (n *Node) isRevoked(id *auth.Identity) bool {
 // endRevoked ends the sessions of revoked tokens. The bridge calls it after each revocation that
 // this node applies, and after a snapshot. So it also ends sessions that the node accepted before
 // it knew of the revocation.
-func (n *Node) endRevoked() { n.edge.EndSessions(n.isRevoked) }
+func (n *Node) endRevoked() {
+	n.edge.EndSessions(n.isRevoked)
+	n.userless.LogAtRevocation()
+}
 
 // revocationGate accepts no token until this node knows what was revoked while it was down. A
 // node that starts only knows what is on its disk, or nothing.

@@ -111,6 +111,7 @@ func TestNoNewImportablePackage(t *testing.T) {
 var exportedOnPurpose = []string{
 	"bridge.Bridge.BeforeGrowth",
 	"bridge.ReplayRange.TrustsEmpty",
+	"wsedge/jwtauth.Config.UserClaim",
 	"wsedge/protocol.Op.OwnPartitionOnly",
 	"wsedge/rights.Request.OwnPartitionOnly",
 }
