@@ -5,7 +5,7 @@ import "context"
 // A RecordFormat says how to read a topic whose records are not what apps should get, such as the
 // change events of a table. Raft's logs and the nodes' files have the records of Kafka, and each
 // node converts them before its indexes, mappings and cache see them. So a restart can change a
-// format. Clients cannot publish to such a topic.
+// format. Clients can publish to such a topic only if it has Encode.
 type RecordFormat struct {
 	Name string // differs for formats that convert differently; nodes save and compare it
 	// Revised reports whether Convert has had a record that release 01220a2f read in another way under
@@ -20,6 +20,9 @@ type RecordFormat struct {
 	// ConvertIn is called in place of Convert if it is set. It also gets the id of the record's topic, or zero if that
 	// is unknown. A restarted node applies its Raft log again, which may have records of a deleted topic of that name.
 	ConvertIn func(topic TopicID, r Record, find func(id SchemaID, key bool) ValueReader) (_ Record, err error)
+	// Encode replaces the key and the value of a publish by what Convert would turn into them. Its errors are
+	// *SchemaMismatchError. It is nil if nodes only read the format. Any goroutine may call it.
+	Encode func(*PublishRequest) error
 }
 
 // Decoding says what a RecordFormat does with keys, or with values.

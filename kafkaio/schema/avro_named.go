@@ -18,8 +18,10 @@ const typeField = "@type"
 const avroNamed = "AVRO with named unions"
 
 // dialect returns a schema with the Type that says how this registry's values look.
-func (r *Registry) dialect(s bridge.Schema) bridge.Schema {
-	if r.namedUnions && (s.Type == "" || s.Type == "AVRO") {
+func (r *Registry) dialect(s bridge.Schema) bridge.Schema { return inDialect(s, r.namedUnions) }
+
+func inDialect(s bridge.Schema, namedUnions bool) bridge.Schema {
+	if namedUnions && (s.Type == "" || s.Type == "AVRO") {
 		s.Type = avroNamed
 	}
 	return s

@@ -1,6 +1,7 @@
 package schema
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"strconv"
@@ -46,50 +47,13 @@ type avroBuilder struct {
 }
 
 func (b *avroBuilder) parse(text string) (*avroType, error) {
-	d := json.NewDecoder(strings.NewReader(uncommented(text)))
+	d := json.NewDecoder(bytes.NewReader(jsontext.BlankComments(text)))
 	d.UseNumber()
 	var n any
 	if err := d.Decode(&n); err != nil {
 		return nil, fmt.Errorf("it is not JSON: %w", err)
 	}
 	return b.build(n, "", 0), nil
-}
-
-// uncommented removes the comments that Java's parser accepts in JSON.
-func uncommented(text string) string {
-	if !strings.Contains(text, "//") && !strings.Contains(text, "/*") {
-		return text
-	}
-	var out strings.Builder
-	for i := 0; i < len(text); {
-		end, keep := i+1, true
-		switch rest := text[i:]; {
-		case rest[0] == '"':
-			if at, ok := jsontext.EndOfString([]byte(rest), 0); ok {
-				end = i + at
-			} else {
-				end = len(text)
-			}
-		case strings.HasPrefix(rest, "//"):
-			end, keep = endOf(text, i, "\n"), false
-		case strings.HasPrefix(rest, "/*"):
-			end, keep = endOf(text, i+2, "*/"), false
-		}
-		if keep {
-			out.WriteString(text[i:end])
-		} else {
-			out.WriteByte(' ')
-		}
-		i = end
-	}
-	return out.String()
-}
-
-func endOf(text string, from int, mark string) int {
-	if i := strings.Index(text[from:], mark); i >= 0 {
-		return from + i + len(mark)
-	}
-	return len(text)
 }
 
 func newType(kind avroKind, name string) *avroType {

@@ -2,7 +2,6 @@ package schema
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"regexp"
 	"strconv"
@@ -27,10 +26,11 @@ const ModelRefs = "#/components/schemas/"
 // given name. A schema may contain anything. What cannot be described is left out, so that the
 // description is correct and valid.
 func ModelOf(s bridge.Schema, name string) (*Model, error) {
-	return contained(func() (*Model, error) { return modelOf(s, name) })
+	return contained(func() (*Model, error) { return modelOf(s, "", name) })
 }
 
-func modelOf(s bridge.Schema, name string) (m *Model, err error) {
+// modelOf takes the message of a Protobuf schema as messageIn does.
+func modelOf(s bridge.Schema, message, name string) (m *Model, err error) {
 	b := modelBuilder{types: make(map[string]any), made: make(map[string]int), names: make(map[any]string)}
 	var root object
 	switch s.Type {
@@ -45,10 +45,11 @@ func modelOf(s bridge.Schema, name string) (m *Model, err error) {
 		if err != nil {
 			return nil, err
 		}
-		if file.Messages().Len() == 0 {
-			return nil, errors.New("the schema defines no message")
+		which, err := messageIn(file, message)
+		if err != nil {
+			return nil, err
 		}
-		root = b.message(file.Messages().Get(0))
+		root = b.message(which)
 	case "JSON":
 		if root, err = b.document(s, name); err != nil {
 			return nil, err

@@ -19,9 +19,11 @@ import (
 // protobufReader decodes the messages of a file to Protobuf's standard JSON. Fields without a value
 // are included, because otherwise an enum with its first name would be missing.
 type protobufReader struct {
-	file  protoreflect.FileDescriptor
+	file  linker.File
 	types linker.Resolver // the types that the schema knows
 	as    protojson.MarshalOptions
+	// plain is the type of all values if they do not start with the path to theirs. It is nil with a registry.
+	plain protoreflect.MessageDescriptor
 }
 
 func newProtobuf(s bridge.Schema) (*protobufReader, error) {
@@ -30,11 +32,29 @@ func newProtobuf(s bridge.Schema) (*protobufReader, error) {
 		return nil, err
 	}
 	types := linker.ResolverFromFile(file)
-	return &protobufReader{file, types, protojson.MarshalOptions{AllowPartial: true, EmitDefaultValues: true, Resolver: anyTypes{types}}}, nil
+	as := protojson.MarshalOptions{AllowPartial: true, EmitDefaultValues: true, Resolver: anyTypes{types}}
+	return &protobufReader{file: file, types: types, as: as}, nil
+}
+
+// messageIn returns the message with a full name, or the file's first one if the name is empty.
+func messageIn(file linker.File, name string) (protoreflect.MessageDescriptor, error) {
+	if file.Messages().Len() == 0 {
+		return nil, errors.New("the schema defines no message")
+	}
+	if name == "" {
+		return file.Messages().Get(0), nil
+	}
+	if m, ok := file.FindDescriptorByName(protoreflect.FullName(name)).(protoreflect.MessageDescriptor); ok {
+		return m, nil
+	}
+	return nil, errors.New("the schema defines no message " + name)
 }
 
 // AppendJSON implements bridge.ValueReader.
 func (r *protobufReader) AppendJSON(dst, value []byte) ([]byte, error) {
+	if r.plain != nil {
+		return r.appendMessage(dst, value, r.plain, value, false)
+	}
 	which, rest, err := r.message(value)
 	if err == nil {
 		return r.appendMessage(dst, value, which, rest, false)
@@ -81,7 +101,7 @@ func (r *protobufReader) appendMessage(dst, value []byte, which protoreflect.Mes
 
 // parse returns the message in rest, which is a part of value.
 func (r *protobufReader) parse(value []byte, which protoreflect.MessageDescriptor, rest []byte) (*dynamicpb.Message, error) {
-	scan := protobufScan{left: forRecord(value), types: r.types}
+	scan := protobufScan{left: forRecord(value), types: r.types, checksWireTypes: r.plain != nil}
 	if err := scan.message(which, rest, 0); err != nil {
 		return nil, err
 	}

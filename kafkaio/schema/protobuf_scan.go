@@ -1,6 +1,7 @@
 package schema
 
 import (
+	"fmt"
 	"unicode/utf8"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -16,6 +17,9 @@ type protobufScan struct {
 		FindMessageByURL(string) (protoreflect.MessageType, error)
 	}
 	isOdd bool // a string is not valid UTF-8
+	// checksWireTypes refuses a field that the library would skip. Without a schema id, such a field is the only sign that
+	// a value has another type.
+	checksWireTypes bool
 }
 
 // objectBytes is the memory of the library's object for a message, beyond what the message's own
@@ -58,6 +62,9 @@ func (s *protobufScan) message(m protoreflect.MessageDescriptor, value []byte, d
 		f := fields.ByNumber(number)
 		if f == nil {
 			continue
+		}
+		if s.checksWireTypes && !hasWireType(f, kind) {
+			return fmt.Errorf("its field %d does not have the type of %s", number, f.FullName())
 		}
 		switch kind {
 		case protowire.BytesType:
@@ -104,6 +111,22 @@ func (s *protobufScan) message(m protoreflect.MessageDescriptor, value []byte, d
 		return nil // it stays encoded
 	}
 	return s.message(found.Descriptor(), inner, depth+1)
+}
+
+// hasWireType reports whether a field may be encoded in this way. Any list of numbers may be packed.
+func hasWireType(f protoreflect.FieldDescriptor, kind protowire.Type) bool {
+	want := protowire.VarintType
+	switch f.Kind() {
+	case protoreflect.GroupKind:
+		return kind == protowire.StartGroupType
+	case protoreflect.StringKind, protoreflect.BytesKind, protoreflect.MessageKind:
+		want = protowire.BytesType
+	case protoreflect.Fixed32Kind, protoreflect.Sfixed32Kind, protoreflect.FloatKind:
+		want = protowire.Fixed32Type
+	case protoreflect.Fixed64Kind, protoreflect.Sfixed64Kind, protoreflect.DoubleKind:
+		want = protowire.Fixed64Type
+	}
+	return kind == want || f.IsList() && kind == protowire.BytesType
 }
 
 // enums counts the names that replace the numbers of an enum.

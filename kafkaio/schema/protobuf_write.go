@@ -1,7 +1,6 @@
 package schema
 
 import (
-	"errors"
 	"strconv"
 	"strings"
 
@@ -22,17 +21,22 @@ func protobufWriter(s bridge.Schema) (writer, error) {
 	if err != nil {
 		return nil, err
 	}
-	if r.file.Messages().Len() == 0 {
-		return nil, errors.New("the schema defines no message")
+	first, err := messageIn(r.file, "")
+	if err != nil {
+		return nil, err
 	}
-	first := r.file.Messages().Get(0)
+	return r.writer(first, "\x00"), nil
+}
+
+// writer returns a writer that puts path before each message of a type: see protobufReader.message.
+func (r *protobufReader) writer(which protoreflect.MessageDescriptor, path string) writer {
 	from := protojson.UnmarshalOptions{RecursionLimit: maxAvroDepth, Resolver: r.types}
 	return func(json []byte) ([]byte, error) {
 		check := protobufCheck{left: forPublish(json), types: r.types}
-		if err := check.message(first, json, 0); err != nil {
+		if err := check.message(which, json, 0); err != nil {
 			return nil, err
 		}
-		m := dynamicpb.NewMessage(first)
+		m := dynamicpb.NewMessage(which)
 		if err := from.Unmarshal(json, m); err != nil {
 			// The error may start with the library's own position, such as "proto: (line 1:7): ".
 			why := err.Error()
@@ -41,8 +45,8 @@ func protobufWriter(s bridge.Schema) (writer, error) {
 			}
 			return nil, &mismatchError{why: strings.TrimLeft(strings.TrimPrefix(why, "proto:"), " \u00a0")}
 		}
-		return proto.MarshalOptions{Deterministic: true}.MarshalAppend([]byte{0}, m)
-	}, nil
+		return proto.MarshalOptions{Deterministic: true}.MarshalAppend([]byte(path), m)
+	}
 }
 
 // protobufCheck examines JSON before the library reads it. It ignores errors that the library finds

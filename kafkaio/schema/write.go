@@ -32,13 +32,18 @@ func newWriterOf(s bridge.Schema, keys bool) (writer, error) {
 	if err != nil {
 		return nil, err
 	}
+	return containedWriter(write), nil
+}
+
+// containedWriter turns each failure of a writer into a *mismatchError.
+func containedWriter(write writer) writer {
 	return func(json []byte) ([]byte, error) {
 		value, err := contained(func() ([]byte, error) { return write(json) })
 		if err != nil && !errors.As(err, new(*mismatchError)) {
 			err = &mismatchError{why: err.Error()}
 		}
 		return value, err
-	}, nil
+	}
 }
 
 func writerOf(s bridge.Schema, keys bool) (writer, error) {
@@ -106,18 +111,21 @@ func (r *Registry) Encode(ctx context.Context, topic string, json []byte) ([]byt
 	if !jsontext.Valid(json) {
 		return nil, &bridge.SchemaMismatchError{Err: errNotJSON}
 	}
-	return r.encode(ctx, topic+"-value", func(c codec) ([]byte, error) {
-		value, err := c.encode(bytes.TrimSpace(json))
-		if err == nil {
-			// Refuse values that apps could not decode again: a few bytes may stand for a very long
-			// value.
-			_, err = c.read.AppendJSON(nil, value[5:])
-		}
-		if err != nil {
-			return nil, &bridge.SchemaMismatchError{Err: err}
-		}
-		return value, nil
-	})
+	return r.encode(ctx, topic+"-value", func(c codec) ([]byte, error) { return c.encodeValue(json) })
+}
+
+// encodeValue encodes the valid JSON of a value.
+func (c *codec) encodeValue(json []byte) ([]byte, error) {
+	value, err := c.encode(bytes.TrimSpace(json))
+	if err == nil {
+		// Refuse values that apps could not decode again: a few bytes may stand for a very long
+		// value.
+		_, err = c.read.AppendJSON(nil, value[5:])
+	}
+	if err != nil {
+		return nil, &bridge.SchemaMismatchError{Err: err}
+	}
+	return value, nil
 }
 
 // encode calls with for the newest schema of a subject. A client may know a newer schema than this

@@ -18,7 +18,7 @@ func (s *Service) IsOverShare(ctx context.Context, tp port.TopicPartition, req *
 	switch {
 	case t == nil || req.Key == nil:
 		return false
-	case !t.decoder.KeysWithSchema:
+	case !t.decoder.KeysDecoded:
 		return t.mayGrowIndex(req.Key, req.Value) && !s.isWithinQuota(req.User)
 	case s.isWithinQuota(req.User):
 		// This is checked first, so that only users who are over quota wait for the schema registry.
@@ -27,7 +27,12 @@ func (s *Service) IsOverShare(ctx context.Context, tp port.TopicPartition, req *
 	schemas := s.replica.Schemas()
 	find, cancel := t.decoder.FindOrAsk(ctx, s.replica.GroupOf(tp))
 	defer cancel()
-	key := schemas.TextKeys(find, []port.Record{{Key: req.Key}})[0]
+	record := port.Record{Key: req.Key}
+	if t.decoder.Format.Key != port.Unchanged {
+		// A format that takes publishes needs no registry. TextKeys recognizes a key that it withholds.
+		record, _ = t.decoder.Format.Convert(record, func(port.SchemaID, bool) port.ValueReader { return nil })
+	}
+	key := schemas.TextKeys(find, []port.Record{record})[0]
 	if key == nil { // The key cannot be decoded now, but may turn out to be a new key later.
 		return true
 	}

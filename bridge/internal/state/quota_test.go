@@ -98,8 +98,27 @@ func TestRetryOverTheQuotaGetsItsAnswer(t *testing.T) {
 // The coordinator has less memory than the node that receives the publishes, and gets their keys encoded with a schema.
 // It must decode them to enforce the quota, or its state would be disabled.
 func TestOneUserCannotFillTheIndexWithSchemaKeys(t *testing.T) {
+	testQuotaOfEncodedKeys(t, WithSchemaKeys(NewSchemaRegistry("A")))
+}
+
+func TestOneUserCannotFillTheIndexWithKeysOfAFormat(t *testing.T) {
+	format := &port.RecordFormat{
+		Name: "prefixed", Key: port.Decoded,
+		Convert: func(r port.Record, _ func(port.SchemaID, bool) port.ValueReader) (port.Record, error) {
+			r.Key = r.Key[1:]
+			return r, nil
+		},
+		Encode: func(req *port.PublishRequest) error {
+			req.Key = append([]byte{'#'}, req.Key...)
+			return nil
+		},
+	}
+	testQuotaOfEncodedKeys(t, func(c *bridge.Config) { c.Formats = func(string) *port.RecordFormat { return format } })
+}
+
+func testQuotaOfEncodedKeys(t *testing.T, keys Option) {
 	synctest.Test(t, func(t *testing.T) {
-		k, raft, keys := NewKafka(), NewRaft(), WithSchemaKeys(NewSchemaRegistry("A"))
+		k, raft := NewKafka(), NewRaft()
 		small, large := raft.AddNode(t, k, "small", withState, keys, withIndexMemory(512<<10)), raft.AddNode(t, k, "large", withState, keys, withCache(8<<20))
 		small.TopicsChanged(TopicMap("orders", 1, 1))
 		large.TopicsChanged(TopicMap("orders", 1, 1))

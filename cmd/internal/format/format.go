@@ -1,6 +1,6 @@
-// Package format reads the records that Debezium, Kafka Connect and Kafka Streams write, and makes
-// rows of them: a key as text, and a JSON value or a deletion. The result depends only on the record
-// and its schemas, so all nodes get the same. isDocument describes the one exception.
+// Package format reads the records that Debezium, Kafka Connect and Kafka Streams write, and those whose
+// schemas are files. It makes rows of them: a key as text, and a JSON value or a deletion. The result
+// depends only on the record and its schemas, so all nodes get the same. isDocument describes the one exception.
 package format
 
 import (
@@ -37,7 +37,7 @@ func IsKey(name string) bool {
 }
 
 // NeedsRegistry reports whether keys of this format always have schemas.
-func NeedsRegistry(key string) bool { return strings.HasSuffix(key, ":schema") }
+func NeedsRegistry(key string) bool { return IsKey(key) && strings.HasSuffix(key, ":schema") }
 
 // A Topic converts the records of one topic. Any goroutine may use it.
 type Topic struct {
@@ -48,6 +48,7 @@ type Topic struct {
 	window     int  // how many bytes of a key are its window
 	registry   bool // there is one
 	json       schema.ConnectJSON
+	files      Files
 
 	revised atomic.Bool // see revise
 	hasRows atomic.Bool // the last value was a table's, and not a document
@@ -64,7 +65,7 @@ type conversion struct {
 	row    []byte
 }
 
-// New returns the converter for a format of keys and one of values, which IsKey and IsValue accept.
+// New returns the converter for a format of keys and one of values, which IsKey, IsValue or FileType accept.
 // An empty one leaves that part as it is, but a table's keys are read like its values.
 func New(key, value string, registry bool) *Topic {
 	if key == "" && IsTable(value) {
@@ -115,14 +116,14 @@ func (t *Topic) convertIn(topicID port.TopicID, r port.Record, find func(port.Sc
 	ofValues := func(id port.SchemaID) port.ValueReader { return find(id, false) }
 	c := conversion{Topic: t, topicID: topicID, writtenKey: r.Key, ofKeys: ofKeys}
 	if t.Value != port.Unchanged && r.Value != nil {
-		if r.Value, err = read("value", c.readValue, r.Value, ofValues); errors.Is(err, errNoRow) {
+		if r.Value, err = read("value", c.readValue, r.Value, ofValues, t.files.Value == nil); errors.Is(err, errNoRow) {
 			r.Key = withheld // it is about the whole table: all its readers get a gap
 			return r, err
 		}
 	}
 	if t.Key != port.Unchanged && r.Key != nil {
 		var bad error
-		if r.Key, bad = read("key", c.readKey, r.Key, ofKeys); err == nil {
+		if r.Key, bad = read("key", c.readKey, r.Key, ofKeys, t.files.Key == nil); err == nil {
 			err = bad
 		}
 	}
@@ -133,8 +134,9 @@ func (t *Topic) convertIn(topicID port.TopicID, r port.Record, find func(port.Sc
 }
 
 // read converts a key or value. Records are in the nodes' logs, so a panic would end all nodes, and
-// again at each start.
-func read(what string, with func([]byte, finder) ([]byte, error), written []byte, find finder) (out []byte, err error) {
+// again at each start. Types from files have the limits of package schema instead of limitsGrowth, because even an empty
+// Protobuf message has the names of all its fields.
+func read(what string, with func([]byte, finder) ([]byte, error), written []byte, find finder, limitsGrowth bool) (out []byte, err error) {
 	defer func() {
 		if fault := recover(); fault != nil {
 			err = fmt.Errorf("a bug in this release, please report it: %v", fault)
@@ -143,13 +145,16 @@ func read(what string, with func([]byte, finder) ([]byte, error), written []byte
 			out, err = withheld, fmt.Errorf("the %s: %w", what, err)
 		}
 	}()
-	if out, err = with(written, find); len(out) > minRoom+maxGrowth*len(written) {
+	if out, err = with(written, find); limitsGrowth && len(out) > minRoom+maxGrowth*len(written) {
 		err = errTooLong
 	}
 	return out, err
 }
 
 func (c *conversion) readValue(value []byte, find finder) ([]byte, error) {
+	if c.files.Value != nil {
+		return c.byFile(c.files.Value, value, registryValues)
+	}
 	if number := numbers[c.value]; number != nil {
 		return number(value)
 	}

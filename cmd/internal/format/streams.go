@@ -70,6 +70,8 @@ func (c *conversion) readKey(key []byte, find finder) (text []byte, err error) {
 	default:
 		if number := numbers[c.key]; number != nil {
 			text, err = number(text)
+		} else if c.files.Key != nil {
+			text, err = c.byFile(c.files.Key, text, registryKeys)
 		} else {
 			text, err = c.bySchema(text, find, false)
 		}

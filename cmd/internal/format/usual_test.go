@@ -36,8 +36,8 @@ func compareWithWhole(t *testing.T, format string, earlier, value []byte) (isUsu
 		return c
 	}
 	whole, quick := start(), start()
-	want, wantErr := read("value", whole.readWholeValue, value, nil)
-	got, err := read("value", quick.readValue, value, nil)
+	want, wantErr := read("value", whole.readWholeValue, value, nil, true)
+	got, err := read("value", quick.readValue, value, nil, true)
 	if !bytes.Equal(got, want) || (got == nil) != (want == nil) || fmt.Sprint(err) != fmt.Sprint(wantErr) {
 		t.Fatalf("%s:\n got %s, %v\nwant %s, %v", value, got, err, want, wantErr)
 	}

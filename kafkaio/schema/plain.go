@@ -1,0 +1,73 @@
+package schema
+
+import (
+	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/internal/jsontext"
+)
+
+// Plain converts the keys or values of one type that have no schema id before them. Their JSON is the same as with a
+// registry. Any goroutine may use it.
+type Plain struct {
+	schema       bridge.Schema
+	message      string
+	keys, values codec
+}
+
+// NewPlain compiles a schema. For Protobuf, message is the full name of a message in it; otherwise it is empty.
+// namedUnions is as in RegistryConfig.
+func NewPlain(s bridge.Schema, message string, namedUnions bool) (*Plain, error) {
+	p := &Plain{schema: inDialect(s, namedUnions), message: message}
+	if message != "" {
+		return contained(p.compileMessage)
+	}
+	var err error
+	if p.keys, err = newCodec(0, p.schema, true); err != nil {
+		return nil, err
+	}
+	if p.values, err = newCodec(0, p.schema, false); err != nil {
+		return nil, err
+	}
+	return p, nil
+}
+
+func (p *Plain) compileMessage() (*Plain, error) {
+	r, err := newProtobuf(p.schema)
+	if err != nil {
+		return nil, err
+	}
+	if r.plain, err = messageIn(r.file, p.message); err != nil {
+		return nil, err
+	}
+	p.values = codec{read: containedReader{r}, write: containedWriter(r.writer(r.plain, ""))}
+	p.keys = p.values
+	return p, nil
+}
+
+// AppendJSON implements bridge.ValueReader.
+func (p *Plain) AppendJSON(dst, value []byte) ([]byte, error) {
+	return p.values.read.AppendJSON(dst, value)
+}
+
+// Encode encodes the JSON of a value. Its errors are *bridge.SchemaMismatchError.
+func (p *Plain) Encode(json []byte) ([]byte, error) {
+	if !jsontext.Valid(json) {
+		return nil, &bridge.SchemaMismatchError{Err: errNotJSON}
+	}
+	return withoutID(p.values.encodeValue(json))
+}
+
+// EncodeKey encodes a key as clients write it. Its errors are *bridge.SchemaMismatchError.
+func (p *Plain) EncodeKey(key []byte) ([]byte, error) { return withoutID(p.keys.encodeKey(key)) }
+
+// withoutID removes the id that a codec writes. An empty message stays distinct from nil, which would be a tombstone.
+func withoutID(written []byte, err error) ([]byte, error) {
+	if err != nil {
+		return nil, err
+	}
+	return written[5:], nil
+}
+
+// Model is ModelOf for the type.
+func (p *Plain) Model(name string) (*Model, error) {
+	return contained(func() (*Model, error) { return modelOf(p.schema, p.message, name) })
+}
