@@ -222,6 +222,7 @@ func (e *env) parse() (Config, error) {
 	e.parseFields(&c, &p)
 	e.checkProtectingValues(&c, &p)
 	e.parseRegistry(&c, &p)
+	e.parseSchemaFiles(&c, &p)
 	e.parseAudit(&c, &p)
 	e.parseTraces(&c)
 	if len(p) == 0 {
@@ -229,6 +230,7 @@ func (e *env) parse() (Config, error) {
 		c.Misconfigurations = e.findMisconfigurations(&c)
 		c.PermissionTopics = e.permissionTopics(&c)
 		c.Shared = e.shared(c.Edge)
+		e.shareSchemaFiles(&c)
 		c.oddSecrets = e.secrets.odd
 	}
 	return c, p.err()

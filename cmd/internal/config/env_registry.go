@@ -27,8 +27,8 @@ func (e *env) parseRegistry(c *Config, p *problems) {
 	switch {
 	case e.SchemaUnions.value != "plain" && e.SchemaUnions.value != "named":
 		p.refuse(e.SchemaUnions, "want plain or named")
-	case e.SchemaUnions.value == "named" && !e.SchemaRegistry.isSet():
-		p.refuse(e.SchemaUnions, "given without TIDEWIRE_SCHEMA_REGISTRY")
+	case e.SchemaUnions.value == "named" && !e.SchemaRegistry.isSet() && !e.SchemaFiles.isSet():
+		p.refuse(e.SchemaUnions, "given without TIDEWIRE_SCHEMA_REGISTRY or TIDEWIRE_SCHEMA_FILES")
 	}
 	if !e.SchemaRegistry.isSet() {
 		for _, s := range []setting{
@@ -40,7 +40,8 @@ func (e *env) parseRegistry(c *Config, p *problems) {
 			}
 		}
 		if some {
-			p.add(e.SchemaRegistry.name, "", "the form schema in TIDEWIRE_KAFKA_FORMATS needs the registry's address, such as http://registry:8081")
+			p.add(e.SchemaRegistry.name, "", "the form schema in TIDEWIRE_KAFKA_FORMATS needs the registry's address, such as http://registry:8081. "+
+				"Without a registry, see TIDEWIRE_SCHEMA_FILES")
 		}
 		return
 	}

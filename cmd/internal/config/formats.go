@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/cmd/internal/schemafiles"
 	"github.com/tidewire/tidewire/internal/usertext"
 	"github.com/tidewire/tidewire/kafkaio"
 	"github.com/tidewire/tidewire/wsedge/protocol/native"
@@ -21,6 +22,8 @@ type formatEntry struct {
 	key    bool
 	form   string
 	topics kafkaio.Selectors
+	// fileType is the type of TIDEWIRE_SCHEMA_FILES that form selects, or nil.
+	fileType *schemafiles.Type
 }
 
 func (f *formatEntry) isPattern() bool { return strings.HasPrefix(f.topic, "/") }

@@ -15,14 +15,21 @@ type RecordFormats struct {
 	entries  []formatEntry // all, because the others take precedence too
 	registry bool
 	topics   sync.Map // name → *format.Topic, which is nil if the topic has no such format
+	// hidesFields has format.Files.HidesFields by topic.
+	hidesFields map[string]bool
 }
 
-// name returns the entry's format in lower case.
-func (f *formatEntry) name() string { return strings.ToLower(f.form) }
+// name returns the entry's format in lower case. The name of a type keeps its case.
+func (f *formatEntry) name() string {
+	if _, typ, ok := format.FileType(f.form, f.key); ok {
+		return strings.ToLower(strings.TrimSuffix(f.form, typ)) + typ
+	}
+	return strings.ToLower(f.form)
+}
 
 // converts reports whether the entry has a format of package format.
 func (f *formatEntry) converts() bool {
-	return f.key && format.IsKey(f.name()) || !f.key && format.IsValue(f.name())
+	return f.usesFiles() || f.key && format.IsKey(f.name()) || !f.key && format.IsValue(f.name())
 }
 
 // Of returns the format of a topic in Kafka, or nil. It implements bridge.Config.Formats.
@@ -32,6 +39,7 @@ func (r *RecordFormats) Of(topic string) *port.RecordFormat {
 		var t *format.Topic
 		if key, value := r.nameOf(topic, true), r.nameOf(topic, false); key != "" || value != "" {
 			t = format.New(key, value, r.registry)
+			t.UseFiles(format.Files{Key: r.entryOf(topic, true).fileType, Value: r.ValueType(topic), HidesFields: r.hidesFields[topic]})
 		}
 		found, _ = r.topics.LoadOrStore(topic, t)
 	}
@@ -41,9 +49,17 @@ func (r *RecordFormats) Of(topic string) *port.RecordFormat {
 	return nil
 }
 
-// nameOf returns the format that converts a topic's keys or values, or nothing. The last entry with
+// isReadOnly reports whether nodes refuse publishes because of a topic's format. r may be nil.
+func (r *RecordFormats) isReadOnly(topic string) bool {
+	return r != nil && r.Of(topic) != nil && r.Of(topic).Encode == nil
+}
+
+// nameOf returns the format that converts a topic's keys or values, or nothing.
+func (r *RecordFormats) nameOf(topic string, key bool) string { return r.entryOf(topic, key).name() }
+
+// entryOf returns the entry that converts a topic's keys or values, or an empty one. The last entry with
 // the topic's name counts, else the first expression that matches.
-func (r *RecordFormats) nameOf(topic string, key bool) string {
+func (r *RecordFormats) entryOf(topic string, key bool) *formatEntry {
 	var found *formatEntry
 	for i := range r.entries {
 		f := &r.entries[i]
@@ -56,9 +72,9 @@ func (r *RecordFormats) nameOf(topic string, key bool) string {
 		}
 	}
 	if found == nil || !found.converts() {
-		return ""
+		return &formatEntry{}
 	}
-	return found.name()
+	return found
 }
 
 // ValueFormat returns the name of the format that converts a topic's values, or nothing. r may be nil.
@@ -75,7 +91,7 @@ func (r *RecordFormats) joinsColumns(topic string) bool {
 		return false
 	}
 	key := r.nameOf(topic, true)
-	return strings.HasSuffix(key, format.Connect) || key == "" && format.IsTable(r.nameOf(topic, false))
+	return format.IsKey(key) && strings.HasSuffix(key, format.Connect) || key == "" && format.IsTable(r.nameOf(topic, false))
 }
 
 // Warnings returns what the formats have noticed in the records of these topics. r may be nil.

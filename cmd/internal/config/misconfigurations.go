@@ -139,7 +139,7 @@ func (s *misconfigurations) cutAndWritten(c *Config) {
 	}
 	slices.Sort(named)
 	for _, topic := range slices.Compact(named) {
-		if !strings.Contains(topic, "/") && c.PublishTopics.Match(topic, false) && c.Records.Of(topic) != nil {
+		if !strings.Contains(topic, "/") && c.PublishTopics.Match(topic, false) && c.Records.isReadOnly(topic) {
 			s.add("TIDEWIRE_KAFKA_PUBLISH_TOPICS", remedy, "nodes only read the format of %s, and refuse every publish to it", topic)
 		}
 	}

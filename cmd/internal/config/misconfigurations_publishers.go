@@ -16,8 +16,7 @@ import (
 // chosenByPublishers reports each mapping in which publishers choose a segment that decides who may read.
 func (s *misconfigurations) chosenByPublishers(c *Config, permissions []permission) {
 	for _, m := range c.Mappings {
-		isReadOnly := c.Records != nil && c.Records.Of(m.Source) != nil // Nodes refuse publishes in such a format.
-		if !c.PublishTopics.Match(m.Source, false) || isReadOnly {
+		if !c.PublishTopics.Match(m.Source, false) || c.Records.isReadOnly(m.Source) {
 			continue
 		}
 		var reads, publishes []permission

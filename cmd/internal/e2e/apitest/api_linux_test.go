@@ -111,6 +111,13 @@ func TestNoNewImportablePackage(t *testing.T) {
 var exportedOnPurpose = []string{
 	"bridge.Bridge.BeforeGrowth",
 	"bridge.ReplayRange.TrustsEmpty",
+	"bridge/port.RecordFormat.Encode",
+	"kafkaio/schema.NewPlain",
+	"kafkaio/schema.Plain",
+	"kafkaio/schema.Plain.AppendJSON",
+	"kafkaio/schema.Plain.Encode",
+	"kafkaio/schema.Plain.EncodeKey",
+	"kafkaio/schema.Plain.Model",
 	"wsedge/jwtauth.Config.UserClaim",
 	"wsedge/protocol.Op.OwnPartitionOnly",
 	"wsedge/rights.Request.OwnPartitionOnly",
