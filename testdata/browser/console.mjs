@@ -122,6 +122,10 @@ export async function run(it) {
   await page.locator('#sub-subject').fill('/chat/tried');
   await page.keyboard.press('Tab');
   await it.until('no schema of what has none', page, () => document.getElementById('schema').hidden);
+  it.check(await page.locator('#format-hint').isHidden(), 'JSON gets a hint about formats');
+  await page.locator('#pub-subject').fill('/chat/tried');
+  await page.getByRole('button', { name: 'Publish' }).click();
+  await it.until('the formats for what is not JSON', page, () => document.querySelector('#format-hint:not([hidden])')?.textContent.includes('TIDEWIRE_SCHEMA_FILES'));
   await page.getByRole('button', { name: 'Unsubscribe /chat/tried' }).click();
   await it.until('the end of the subscription', page, () => document.querySelectorAll('#subs li').length === 0);
 
@@ -131,5 +135,5 @@ export async function run(it) {
   await page.locator('#sub-subject').press('Enter');
   await it.until('more messages than fit', page, () => parseInt(document.getElementById('heard').textContent.replace(',', '')) > 300);
   it.check(await page.locator('#log > li').count() <= 200, 'the list grows without end');
-  it.check((await page.locator('#pub-answer').textContent()).includes('bad_subject'), 'the answer to the publish is gone');
+  it.check((await page.locator('#pub-answer').textContent()).startsWith('published'), 'the answer to the publish is gone');
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/cmd/internal/config"
 	"github.com/tidewire/tidewire/cmd/internal/explain/report"
+	"github.com/tidewire/tidewire/internal/fields"
 	"github.com/tidewire/tidewire/wsedge/protocol/native"
 	"github.com/tidewire/tidewire/wsedge/subject"
 	"github.com/tidewire/tidewire/wsedge/wsframe"
@@ -187,6 +188,10 @@ func (e *explanation) describe(s *search) {
 		e.note("value", "%s", r.Value)
 	default:
 		e.note("value", "%d bytes that are not decoded, beginning with %.16x", len(r.Value), r.Value)
+	}
+	if len(r.Value) > 0 && fields.JSON(r.Value) == nil && e.Config.Format(tp.Topic) == native.FormatByContent {
+		e.note("format", "none, and the value is not JSON. For Protobuf or Avro, add %s=protobuf:TYPE or %[1]s=avro:TYPE to TIDEWIRE_KAFKA_FORMATS, "+
+			"and set TIDEWIRE_SCHEMA_FILES. With a schema registry, add %[1]s=schema", tp.Topic)
 	}
 	for _, h := range r.Headers[:min(len(r.Headers), 20)] {
 		e.note("header", "%s: %.200s", h.Key, h.Value)

@@ -84,3 +84,23 @@ func TestInquiriesAreShort(t *testing.T) {
 		t.Errorf("the inquiry has %d bytes, and its first frame %d", n, len(e.topics[0].frames[0]))
 	}
 }
+
+func TestValueThatIsNotJSONPointsToFormats(t *testing.T) {
+	for _, c := range []struct {
+		value  string
+		format native.Format
+		want   bool
+	}{
+		{"\x08\x96\x01", native.FormatByContent, true},
+		{"\x08paidT", native.FormatByContent, true}, // Avro is often valid UTF-8.
+		{`{"a":1}`, native.FormatByContent, false},
+		{"\x08\x96\x01", native.FormatBinary, false},
+	} {
+		e := explaining(t, "/orders/17", &bridge.Record{Value: []byte(c.value)})
+		e.Config.Formats = map[string]native.Format{"orders": c.format}
+		e.describe(&search{Node: e.Node, topic: "orders"})
+		if facts := fmt.Append(nil, e.Record); bytes.Contains(facts, []byte("orders=protobuf:TYPE")) != c.want {
+			t.Errorf("%q: %s", c.value, facts)
+		}
+	}
+}

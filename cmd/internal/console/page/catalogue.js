@@ -1,6 +1,7 @@
 // The list of topics and mappings, with real subjects that open the live view.
 import { $, control, element, data, put, Keyed, count, textList } from './dom.js';
 import { setClientPort } from './code.js';
+import { rememberFormats } from './formats.js';
 import { Poll } from './poll.js';
 import { watch } from './subscribe.js';
 import { currentView } from './views.js';
@@ -53,6 +54,7 @@ function noteOf(entry, hasSamples) {
 function show(listing) {
   const { found, shown } = listing;
   setClientPort(listing);
+  rememberFormats(shown);
   $('token-field').hidden = !listing.tokens;
   put($('catalogue-count'), `${count(found)}${shown.length < found ? `, first ${shown.length} shown` : ''}`);
   rows.sync(shown, (entry) => entry.topic, (row, entry) => {

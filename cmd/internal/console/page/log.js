@@ -1,5 +1,6 @@
 // The list of records and notes in the live view, the newest first.
 import { $, control, element, data, put, clock, counted, hasSelection } from './dom.js';
+import { suggestFormat } from './formats.js';
 import { drawRecord, positionOf, shortened } from './record.js';
 
 const MAX_LINES = 200;
@@ -38,11 +39,13 @@ export function addLine(kind, subject, text, position) {
  */
 export function showRecord(m, frame) {
   received++;
+  suggestFormat(m);
   add({ kind: 'msg', size: frame.length, draw: () => drawRecord(m, frame) });
 }
 
 export function clearLog() {
   $('log').replaceChildren();
+  $('format-hint').hidden = true;
   pending = [];
   received = 0;
   scheduleDraw();
