@@ -13,6 +13,7 @@ import org.apache.avro.*;
 import org.apache.avro.data.TimeConversions;
 import org.apache.avro.generic.*;
 import org.apache.avro.io.*;
+import org.apache.avro.message.*;
 import org.apache.kafka.clients.consumer.*;
 import org.apache.kafka.clients.producer.*;
 import org.apache.kafka.common.TopicPartition;
@@ -26,9 +27,12 @@ public class Company {
   static final GenericData types = new GenericData();
   static final Schema LONG = Schema.create(Schema.Type.LONG); // the keys of payments
   static String registry;
+  static boolean hasRegistry, isSingleObject;
 
   public static void main(String[] args) throws Exception {
     registry = args[1];
+    hasRegistry = registry.startsWith("http");
+    isSingleObject = registry.equals("avro-single-object");
     types.addLogicalTypeConversion(new Conversions.DecimalConversion());
     types.addLogicalTypeConversion(new Conversions.UUIDConversion());
     types.addLogicalTypeConversion(new TimeConversions.DateConversion());
@@ -78,13 +82,18 @@ public class Company {
           .setCustomer("Ann").setAt(Timestamp.newBuilder().setSeconds(at.getEpochSecond()).setNanos(at.getNano())).putTags("a", "b")
           .addRefunds(Refund.newBuilder().setPayment(1)).build())));
       to.send(new ProducerRecord<>(payments, two, protobuf(id, Payment.newBuilder().setCompanyNumber(0).setNote("").build())));
-      to.send(new ProducerRecord<>(payments, one, protobuf(id, Refund.newBuilder().setPayment(1).setAmount(euro).build())));
+      // Only the prefix of a registry lets one topic have two kinds of messages.
+      if (hasRegistry) to.send(new ProducerRecord<>(payments, one, protobuf(id, Refund.newBuilder().setPayment(1).setAmount(euro).build())));
     }
   }
 
   static byte[] avro(int id, Schema schema, Object value) throws Exception {
     ByteArrayOutputStream out = new ByteArrayOutputStream();
-    out.write(ByteBuffer.allocate(5).put((byte) 0).putInt(id).array());
+    if (isSingleObject) {
+      new BinaryMessageEncoder<>(types, schema).encode(value, out);
+      return out.toByteArray();
+    }
+    if (hasRegistry) out.write(ByteBuffer.allocate(5).put((byte) 0).putInt(id).array());
     BinaryEncoder to = EncoderFactory.get().binaryEncoder(out, null);
     new GenericDatumWriter<>(schema, types).write(value, to);
     to.flush();
@@ -92,6 +101,7 @@ public class Company {
   }
 
   static byte[] protobuf(int id, Message value) throws Exception {
+    if (!hasRegistry) return value.toByteArray();
     ByteArrayOutputStream out = new ByteArrayOutputStream();
     out.write(ByteBuffer.allocate(5).put((byte) 0).putInt(id).array());
     CodedOutputStream to = CodedOutputStream.newInstance(out);
@@ -115,6 +125,7 @@ public class Company {
         from.assign(List.of(p));
         from.seekToBeginning(List.of(p));
         long end = from.endOffsets(List.of(p)).get(p);
+        if (!hasRegistry) from.seek(p, end - 1); // Earlier records have another version, and plain Avro does not say which.
         while (from.position(p) < end)
           for (ConsumerRecord<byte[], byte[]> r : from.poll(java.time.Duration.ofSeconds(1)))
             System.out.println(topic.equals(orders) ? new String(r.key()) + " " + (r.value() == null ? null : order(r.value()))
@@ -131,11 +142,14 @@ public class Company {
   }
 
   static Object avro(byte[] value, Schema as) throws Exception {
+    if (isSingleObject) return new BinaryMessageDecoder<>(types, as).decode(value);
+    if (!hasRegistry) return new RawMessageDecoder<>(types, as).decode(value);
     return new GenericDatumReader<>(written(ByteBuffer.wrap(value).getInt(1)), as, types)
         .read(null, DecoderFactory.get().binaryDecoder(value, 5, value.length - 5, null));
   }
 
   static String payment(byte[] value) throws Exception {
+    if (!hasRegistry) return TextFormat.printer().emittingSingleLine(true).printToString(Payment.parseFrom(value));
     CodedInputStream from = CodedInputStream.newInstance(value, 5, value.length - 5);
     int at = 0;
     for (int n = from.readSInt32(); n > 0; n--) at = from.readSInt32();
@@ -155,6 +169,7 @@ public class Company {
 
   // Registers a schema that refers to others, given by their name and subject.
   static int register(String subject, String type, String text, String... references) throws Exception {
+    if (!hasRegistry) return 0;
     ObjectNode body = json.createObjectNode().put("schemaType", type).put("schema", text);
     ArrayNode refs = body.putArray("references");
     for (int i = 0; i < references.length; i += 2) refs.addObject().put("name", references[i]).put("subject", references[i + 1]).put("version", 1);

@@ -3,7 +3,9 @@
 # schemas only in memory. It offers Confluent's API at http://127.0.0.1:PORT/apis/ccompat/v6
 #
 # run.sh write|read REGISTRY BROKERS ORDERS PAYMENTS runs Company.java, which writes or reads these
-# two topics.
+# two topics. For records without a registry, REGISTRY is avro or avro-single-object.
+#
+# run.sh describe FILE lets protoc write the descriptor set of payment.proto.
 #
 # Without arguments, run.sh only installs both, with Maven as it is configured. They are kept in
 #   ${XDG_CACHE_HOME:-$HOME/.cache}/tidewire/registry/
@@ -47,6 +49,7 @@ fi
 
 case ${1-} in
   '') ;;
+  describe) exec "$dir"/jars/protoc-*.exe -I"$dir" -I"$dir/jars" --include_imports --include_source_info -o "$2" payment.proto ;;
   serve)
     exec java -Xmx300m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Dquarkus.http.host=127.0.0.1 -Dquarkus.http.port="$2" \
       -jar "$dir"/registry/*-runner.jar

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/kafkaio/schema"
 	"github.com/tidewire/tidewire/wsedge/describe"
 	"github.com/tidewire/tidewire/wsedge/httpapi"
 	"github.com/tidewire/tidewire/wsedge/protocol/native"
@@ -33,10 +34,7 @@ func (c *catalogue) Model(ctx context.Context, topic string) (describe.Model, er
 			topic = m.Source
 		}
 	}
-	if c.registry == nil || c.cfg.Format(topic) != native.FormatSchema {
-		return describe.Model{}, nil
-	}
-	m, err := c.registry.Model(ctx, topic)
+	m, err := c.modelOf(ctx, topic)
 	if m == nil {
 		return describe.Model{}, err
 	}
@@ -45,4 +43,15 @@ func (c *catalogue) Model(ctx context.Context, topic string) (describe.Model, er
 		return describe.Model{Root: root, Types: types, Cut: true}, nil
 	}
 	return describe.Model{Root: m.Root, Types: m.Types}, nil
+}
+
+// modelOf describes all fields of the values of a topic in Kafka. It returns nil if they have no schema.
+func (c *catalogue) modelOf(ctx context.Context, topic string) (*schema.Model, error) {
+	if typ := c.cfg.Records.ValueType(topic); typ != nil {
+		return typ.Model(), nil
+	}
+	if c.registry == nil || c.cfg.Format(topic) != native.FormatSchema {
+		return nil, nil
+	}
+	return c.registry.Model(ctx, topic)
 }

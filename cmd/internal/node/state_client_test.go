@@ -27,6 +27,8 @@ type stateClient struct {
 	lives   int
 	refusal string   // the code of the error that the last sub got
 	changes []change // all records that it got
+	// expectsUnreadable accepts the gap for a record that the node cannot read.
+	expectsUnreadable bool
 }
 
 type heldRecord struct {
@@ -183,6 +185,10 @@ func (sc *stateClient) apply(f *frame) {
 		sc.changes = append(sc.changes, change{f.Subject, r.value})
 		f.At = [][]uint64{f.Pos}
 	case "at", "bye":
+	case "gap":
+		if !sc.expectsUnreadable || f.Reason != "unreadable" {
+			sc.t.Errorf("%s: %+v", sc.subject, f)
+		}
 	default:
 		sc.t.Errorf("%s: %+v", sc.subject, f)
 	}

@@ -23,6 +23,13 @@ env: {}
 #  TIDEWIRE_AUTH_JWT_SECRET_FILE: /secrets/jwt-secret
 #  OTEL_EXPORTER_OTLP_ENDPOINT: http://collector.monitoring:4318
 
+# For Protobuf or Avro without a registry (docs/formats.md): a ConfigMap of yours with .proto and .avsc files. All nodes get it in /schemas,
+# as TIDEWIRE_SCHEMA_FILES. They read it at their start, so give a changed one a new name, which restarts them one by one.
+#
+#   kubectl create configmap schemas-1 --from-file=schemas/ --from-file=schemas/shop/
+schemas:
+  configMap: ""
+
 # Of each node. 40% of the memory is for records and indexes: 1Gi holds two million rows with UUIDs and a mapping.
 resources:
   requests: {cpu: 500m, memory: 1Gi}

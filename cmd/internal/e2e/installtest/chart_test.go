@@ -78,6 +78,7 @@ func everyOption(t *testing.T, servers []*kubernetes) {
 		"edges":              {[]string{"-f", production, "--set", "edges.secret=tidewire-edges,edges.max=30"}, `maxReplicas: 30\n`},
 		"large number":       {[]string{"-f", production, "--set-json", "env.TIDEWIRE_MAX_FRAME_BYTES=2097152"}, `value: "2097152"`},
 		"pull secrets":       {[]string{"-f", production, "--set", "imagePullSecrets[0].name=pull"}, `imagePullSecrets:\s+- name: pull`},
+		"schema files":       {[]string{"-f", production, "--set", "schemas.configMap=schemas-1"}, `name: schemas-1`},
 		"five nodes":         {[]string{"-f", production, "--set", "replicas=5"}, `,tidewire-4=tidewire-4:7070"\n`},
 		"storage class":      {[]string{"-f", production, "--set", "storage.class=fast"}, `storageClassName: fast`},
 		"load balancer":      {[]string{"-f", production, "--set", "service.type=LoadBalancer,service.port=443,service.annotations.a=b"}, `port: 443`},
@@ -333,5 +334,20 @@ func checkGenerated(t *testing.T, file, want string) {
 	}
 	if got, err := os.ReadFile(root + file); err != nil || string(got) != want {
 		t.Errorf("%s is not up to date (%v): go test ./cmd/internal/e2e/installtest -update", file, err)
+	}
+}
+
+func TestChartMountsSchemasOnVotersAndEdges(t *testing.T) {
+	out, err := render(t, "-f", production, "--set", "edges.secret=edges,schemas.configMap=schemas-1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	text := strings.Join(strings.Fields(string(out)), " ")
+	for _, want := range []string{
+		`name: TIDEWIRE_SCHEMA_FILES value: "/schemas"`, "{name: schemas, mountPath: /schemas, readOnly: true}", "- configMap: name: schemas-1 name: schemas",
+	} {
+		if n := strings.Count(text, want); n != 2 {
+			t.Errorf("%d kinds of pods have %s, want 2", n, want)
+		}
 	}
 }

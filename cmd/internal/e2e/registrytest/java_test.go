@@ -11,9 +11,9 @@ import (
 )
 
 // company runs Company.java, and returns the lines that it printed.
-func company(t *testing.T, does string, r *aRegistry, kafka *kafkatest.Cluster, orders, payments string) []string {
+func company(t *testing.T, does, registry string, kafka *kafkatest.Cluster, orders, payments string) []string {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), runner, does, r.url, strings.Join(kafka.Brokers(), ","), orders, payments)
+	cmd := exec.CommandContext(t.Context(), runner, does, registry, strings.Join(kafka.Brokers(), ","), orders, payments)
 	var errs strings.Builder
 	cmd.Stderr = &errs
 	out, err := cmd.Output()
@@ -45,6 +45,11 @@ var (
 	}
 )
 
+const (
+	publishedOrder       = `{"id":5,"customer":{"number":9007199254740993,"name":"Zoë"},"total":"12.50","at":"2024-01-01T00:00:00.001Z","lines":[{"sku":"c"}]}`
+	publishedOrderInJava = `o5 {"id": 5, "currency": "EUR", "customer": {"number": 9007199254740993, "name": "Zoë", "card": null}, "total": 12.50, "state": "NEW", "at": "2024-01-01T00:00:00.001Z", "lines": [{"sku": "c", "count": 1}]}`
+)
+
 // Values that Java's libraries have encoded reach the clients of all nodes as the same JSON. Java
 // can decode what a client publishes.
 func testJava(t *testing.T, r *aRegistry, kafka *kafkatest.Cluster, nodes []string, orders, payments string) {
@@ -52,7 +57,7 @@ func testJava(t *testing.T, r *aRegistry, kafka *kafkatest.Cluster, nodes []stri
 	for _, n := range nodes {
 		watchers = append(watchers, watch(t, []string{n}, orders, payments))
 	}
-	company(t, "write", r, kafka, orders, payments)
+	company(t, "write", r.url, kafka, orders, payments)
 	wantSeen(t, watchers, orders, wantOrders)
 	wantSeen(t, watchers, payments, wantPayments)
 
@@ -61,7 +66,7 @@ func testJava(t *testing.T, r *aRegistry, kafka *kafkatest.Cluster, nodes []stri
 		return err
 	}
 	for subject, value := range map[string]string{
-		"/" + orders + "/o5":  `{"id":5,"customer":{"number":9007199254740993,"name":"Zoë"},"total":"12.50","at":"2024-01-01T00:00:00.001Z","lines":[{"sku":"c"}]}`,
+		"/" + orders + "/o5":  publishedOrder,
 		"/" + payments + "/5": `{"payment":"9007199254740993","amount":{"currency":"CHF","cents":-5}}`,
 	} {
 		if err := publish(subject, value); err != nil {
@@ -73,9 +78,9 @@ func testJava(t *testing.T, r *aRegistry, kafka *kafkatest.Cluster, nodes []stri
 	}
 	wantSeen(t, watchers, orders, append(wantOrders[:len(wantOrders):len(wantOrders)],
 		`o5 {"id":5,"currency":"EUR","customer":{"number":9007199254740993,"name":"Zoë","card":null},"total":"12.50","state":"NEW","at":"2024-01-01T00:00:00.001Z","lines":[{"sku":"c","count":1}]}`))
-	read := strings.Join(company(t, "read", r, kafka, orders, payments), "\n")
+	read := strings.Join(company(t, "read", r.url, kafka, orders, payments), "\n")
 	for _, want := range []string{
-		`o5 {"id": 5, "currency": "EUR", "customer": {"number": 9007199254740993, "name": "Zoë", "card": null}, "total": 12.50, "state": "NEW", "at": "2024-01-01T00:00:00.001Z", "lines": [{"sku": "c", "count": 1}]}`,
+		publishedOrderInJava,
 		`5 payment: 9007199254740993 amount { currency: "CHF" cents: -5 }`,
 	} {
 		if !strings.Contains(read, want) {

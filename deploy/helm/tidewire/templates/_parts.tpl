@@ -47,6 +47,7 @@ needs it to join. So it is noted on the disks, which outlast a release. A cluste
   "TIDEWIRE_CLUSTER_PEERS" (include "peers" .root)) }}
 {{- if $values.edges.secret }}{{ $_ := set $env "TIDEWIRE_EDGE_SECRET_FILE" "/secrets/edge-secret" }}{{ end }}
 {{- if $values.monitoring.enabled }}{{ $_ := set $env "TIDEWIRE_ADMIN_READ_TOKEN_FILE" "/secrets/prometheus-token" }}{{ end }}
+{{- if ($values.schemas).configMap }}{{ $_ := set $env "TIDEWIRE_SCHEMA_FILES" "/schemas" }}{{ end }}
 {{- with include "groups" .root }}{{ $_ := set $env "TIDEWIRE_GROUPS" . }}{{ end }}
 {{- range $variable, $value := $values.env }}{{ $_ := set $env $variable $value }}{{ end }}
 {{- $_ := required "set env.TIDEWIRE_KAFKA_BROKERS to some of your brokers: kafka:9092" (get $env "TIDEWIRE_KAFKA_BROKERS") }}
@@ -91,6 +92,9 @@ spec:
         - {name: data, mountPath: /data}
         {{- end }}
         - {name: secrets, mountPath: /secrets, readOnly: true}
+        {{- if ($values.schemas).configMap }}
+        - {name: schemas, mountPath: /schemas, readOnly: true}
+        {{- end }}
 {{- end }}
 
 {{- /* What the value pod may change. */}}
@@ -123,4 +127,9 @@ volumes:
     secret:
       secretName: {{ .secret }}
       defaultMode: 0440
+  {{- with (.root.Values.schemas).configMap }}
+  - name: schemas
+    configMap:
+      name: {{ quote . }}
+  {{- end }}
 {{- end }}

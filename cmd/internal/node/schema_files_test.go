@@ -1,0 +1,176 @@
+package node
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/tidewire/tidewire/cmd/internal/config"
+	"github.com/tidewire/tidewire/internal/testutil/simnet"
+	"github.com/tidewire/tidewire/kafkaio/kafkatest"
+)
+
+// withSchemaFiles returns the settings of a node that has these files. Its mapping mine hides the field secret.
+func withSchemaFiles(t *testing.T, formats string, files map[string]string) func(*config.Config) {
+	dir := t.TempDir()
+	for name, text := range files {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	var from config.Config
+	var err error
+	t.Run("settings", func(t *testing.T) { // The subtest restores the environment, so the caller may run in parallel afterwards.
+		setEnv(t, map[string]string{
+			"TIDEWIRE_KAFKA_TOPICS": "orders", "TIDEWIRE_KAFKA_PUBLISH_TOPICS": "orders", "TIDEWIRE_KAFKA_FORMATS": formats, "TIDEWIRE_SCHEMA_FILES": dir,
+			"TIDEWIRE_SUBJECTS": "mine+state=orders:${value.customer}/${key}", "TIDEWIRE_FIELDS": "mine=customer|tip",
+		})
+		from, err = config.FromEnv()
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return func(cfg *config.Config) {
+		withEdges(cfg)
+		cfg.Groups, cfg.PublishTopics, cfg.Shared = 2, from.PublishTopics, from.Shared
+		cfg.Records, cfg.Formats, cfg.Mappings, cfg.Fields = from.Records, from.Formats, from.Mappings, from.Fields
+	}
+}
+
+func protoOrder(moreFields string) map[string]string {
+	return map[string]string{"id.avsc": `"long"`, "order.proto": `syntax = "proto3"; message Order { int32 customer = 1; string secret = 2; ` + moreFields + `}`}
+}
+
+// A field is added in a rolling restart of three voters and an edge node, under live lists. If the nodes get the schema
+// before the producers, all have the same rows at each step. Otherwise they must correct the rows that they have misread.
+func TestSchemaFileChangesInARollingRestart(t *testing.T) {
+	const avro = `{"type":"record","name":"Order","fields":[{"name":"customer","type":"int"},{"name":"secret","type":"string"}%s]}`
+	oldAvro, newAvro := fmt.Sprintf(avro, ""), fmt.Sprintf(avro, `,{"name":"tip","type":"int"}`)
+	rollouts := map[string]func(*testing.T){}
+	for _, c := range []struct {
+		format        string
+		before, after map[string]string
+		value, tip    string
+	}{
+		{"protobuf", protoOrder(""), protoOrder("optional int32 tip = 3;"), "\x08\x07\x12\x01s", "\x18\x02"},
+		{"avro", map[string]string{"order.avsc": oldAvro}, map[string]string{"order.avsc": oldAvro, "order-next.avsc": newAvro}, "\x0e\x02s", "\x04"},
+	} {
+		formats := "orders=" + c.format + ":Order"
+		before, after := withSchemaFiles(t, formats, c.before), withSchemaFiles(t, formats, c.after)
+		for _, first := range []string{"nodes", "producers"} {
+			rollouts[c.format+", "+first+" first"] = func(t *testing.T) { rollOutSchema(t, before, after, c.value, c.value+c.tip, first == "nodes") }
+		}
+	}
+	t.Parallel()
+	for name, rollout := range rollouts {
+		t.Run(name, func(t *testing.T) { simnet.Bubble(t, rollout) })
+	}
+}
+
+func rollOutSchema(t *testing.T, before, after func(*config.Config), oldValue, newValue string, areNodesFirst bool) {
+	k := &aKafka{brokers: kafkatest.Fake(t).Brokers()}
+	k.create(t, "orders", 2, compacted)
+	producer, want := kafkatest.NewProducer(t, k.brokers), map[string]string{}
+	write := func(hasTip bool) {
+		key, value, row := fmt.Sprint(len(want)), oldValue, `{"customer":7}`
+		if hasTip {
+			value, row = newValue, `{"customer":7,"tip":2}`
+		}
+		producer.Produce(order(key, value))
+		want["/mine/7/"+key] = row
+	}
+	write(false)
+	c := startCluster(t, k, 3, "orders", before)
+	c.addEdge("e1")
+	var addrs []string
+	var lists []*stateClient
+	for i := range c.nodes {
+		addrs = append(addrs, c.addr(i))
+	}
+	for i := range addrs {
+		lists = append(lists, holdState(t, "/mine/7/*", func(int) string { return addrs[i] }))
+		lists = append(lists, holdState(t, "/mine/7/*", func(attempt int) string { return addrs[(i+attempt)%len(addrs)] }))
+	}
+	for _, list := range lists {
+		list.mu.Lock()
+		list.expectsUnreadable = !areNodesFirst
+		list.mu.Unlock()
+	}
+	awaitAll := func() {
+		t.Helper()
+		for _, list := range lists {
+			list.await(want)
+		}
+	}
+	awaitAll()
+	for step, i := range []int{0, 3, 1, 2} {
+		write(!areNodesFirst)
+		time.Sleep(time.Second)
+		c.stop(i)
+		write(false)
+		after(&c.nodes[i].cfg)
+		c.start(i)
+		c.waitReady()
+		if areNodesFirst {
+			awaitAll()
+		}
+		eventually(t, "the status says whether the files differ", func() bool {
+			return strings.Contains(fmt.Sprint(c.nodes[i].node.Status().Differs), "TIDEWIRE_SCHEMA_FILES") == (step < 3)
+		})
+	}
+	write(true)
+	awaitAll()
+}
+
+func TestPublishesAndHiddenFieldsWithSchemaFiles(t *testing.T) {
+	settings := withSchemaFiles(t, "orders=protobuf:Order,orders/key=avro:id.avsc", protoOrder(""))
+	t.Parallel()
+	simnet.Bubble(t, func(t *testing.T) {
+		k := &aKafka{brokers: kafkatest.Fake(t).Brokers()}
+		k.create(t, "orders", 2, compacted)
+		c := startCluster(t, k, 3, "orders", settings)
+		edge := c.addEdge("e1")
+		kafkatest.NewProducer(t, k.brokers).Produce(order("\x08", "\x0a\x06secret"), order("\x0a", `{"customer":7,"secret":"s"}`))
+		c.waitIngested("orders")
+		w, err := dialWire(t.Context(), edge.cfg.Listen)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer w.close()
+		for _, p := range []struct{ key, value, code string }{
+			{"1", `{"customer":7,"secret":"s"}`, ""},
+			{"2", `{}`, ""}, // An empty message is no tombstone.
+			{"3", `{"customer":7}`, ""},
+			{"3", "", ""},
+			{"03", `{}`, "bad_request"},
+			{"3", `{"costumer":7}`, "bad_request"},
+		} {
+			op := map[string]any{"op": "pub", "subject": "/orders/" + p.key, "null": true}
+			if p.value != "" {
+				delete(op, "null")
+				op["data"] = json.RawMessage(p.value)
+			}
+			if f := w.publish(t, op); f.Code != p.code {
+				t.Errorf("%v: %+v", p, f)
+			}
+		}
+		c.waitIngested("orders")
+		for i := range c.nodes {
+			holdState(t, "/mine/*", func(int) string { return c.addr(i) }).await(map[string]string{"/mine/7/1": `{"customer":7}`, "/mine/0/2": `{"customer":0}`})
+		}
+		eventually(t, "the records that do not match are counted", func() bool {
+			_, metrics := c.nodes[0].ask("/metrics")
+			return strings.Contains(metrics, `tidewire_undecoded_total{topic="orders"}`)
+		})
+		for topic, showsSecret := range map[string]bool{"orders": true, "mine": false} {
+			_, model := edge.ask("/console/schema?topic=" + topic)
+			if !strings.Contains(model, "customer") || strings.Contains(model, "secret") != showsSecret {
+				t.Errorf("the model of %s: %s", topic, model)
+			}
+		}
+	})
+}
