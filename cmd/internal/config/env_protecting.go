@@ -18,7 +18,10 @@ import (
 func checkProtectingNames(p *problems) {
 	for _, v := range unknownVariables() {
 		var meant []string
-		for _, f := range v.closest {
+		candidates := slices.DeleteFunc(variableFields(), func(f field) bool {
+			return slices.Contains(newerVariables, f.Name) && !spellsOut(v.name, f.Name)
+		})
+		for _, f := range closestVariables(v.name, candidates) {
 			protects := f.protects == "true" || strings.EqualFold(f.protects, os.Getenv(v.name))
 			if protects && !f.isGiven() {
 				meant = append(meant, f.Name)
@@ -29,6 +32,11 @@ func checkProtectingNames(p *problems) {
 		}
 	}
 }
+
+// newerVariables were added after 0.8.0. They count in checkProtectingNames only for a name that spells them out.
+// Otherwise an upgrade would refuse a backend's own TIDEWIRE_USER_CLAIM, and no longer take TIDEWIRE_SCHEMA_FIELDS for
+// TIDEWIRE_FIELDS.
+var newerVariables = []string{prefix + "AUTH_JWT_USER_CLAIM", prefix + "AUTH_JWT_SECRET_ENCODING", prefix + "SCHEMA_FILES"}
 
 // tokenKeys are the variables with keys for tokens. One of them protects the node, and each further one only admits more
 // tokens. So a backend may keep its own key, such as TIDEWIRE_JWT_SECRET, in the same environment.

@@ -105,6 +105,22 @@ func TestNamesOfAppsAreOnlyLogged(t *testing.T) {
 	}
 }
 
+// Release 0.8.0 starts with the first three names, and refuses the last two.
+func TestNewerVariablesKeepTheVerdictOnOtherNames(t *testing.T) {
+	setEnv(t, map[string]string{
+		"TIDEWIRE_AUTH": "jwt", "TIDEWIRE_AUTH_JWT_SECRET": strings.Repeat("s", 32),
+		"TIDEWIRE_USER_CLAIM": "uid", "TIDEWIRE_JWT_USER_CLAIM": "uid", "TIDEWIRE_AUTH_USER_CLAIM": "uid",
+	})
+	if _, err := FromEnv(); err != nil || Misspelt() != nil {
+		t.Errorf("the start says %v, and the check %v", err, Misspelt())
+	}
+	if logged := fmt.Sprint(Unknown()); strings.Count(logged, "did you mean TIDEWIRE_AUTH_JWT_USER_CLAIM") != 3 {
+		t.Errorf("the log has %s", logged)
+	}
+	wantRenaming(t, "TIDEWIRE_SCHEMA_FIELDS", "TIDEWIRE_FIELDS")
+	wantRenaming(t, "TIDEWIRE_AUTH_JWT_USER_ID_CLAIM", "TIDEWIRE_AUTH_JWT_USER_CLAIM")
+}
+
 func TestKeyOfABackendBesideThatOfTheNode(t *testing.T) {
 	setEnv(t, map[string]string{
 		"TIDEWIRE_AUTH": "jwt", "TIDEWIRE_AUTH_JWKS_URL": "https://login.example.com/keys", "TIDEWIRE_JWT_SECRET": "x", "TIDEWIRE_AUTH_SECRET": "x",

@@ -40,8 +40,7 @@ func Misspelt() error {
 
 type unknownVariable struct {
 	name    string
-	similar string  // a known name, or empty if none is similar
-	closest []field // that variable, and those that are as similar
+	similar string // a known name, or empty if none is similar
 }
 
 func unknownVariables() []unknownVariable {
@@ -53,9 +52,9 @@ func unknownVariables() []unknownVariable {
 		if value == "" || known(name) || strings.HasPrefix(name, prefix+"TEST_") || ofKubernetes(name, value) {
 			continue
 		}
-		v := unknownVariable{name: name, closest: closestVariables(name, all)}
-		if len(v.closest) > 0 {
-			v.similar = v.closest[0].Name
+		v := unknownVariable{name: name}
+		if closest := closestVariables(name, all); len(closest) > 0 {
+			v.similar = closest[0].Name
 		}
 		if strings.HasPrefix(name, prefix) || v.similar != "" {
 			out = append(out, v)
