@@ -74,3 +74,17 @@ func TestDecodedSecretIsLoggedAndRefused(t *testing.T) {
 		}
 	}
 }
+
+// The issuer has dropped the incomplete last group of the secret, which the node has as text or has decoded.
+func TestTruncatedSecretIsLoggedAndRefused(t *testing.T) {
+	key := strings.Repeat("\xfb", 33)
+	encoded := base64.StdEncoding.EncodeToString([]byte(key))
+	for _, ofNode := range []string{encoded + "Q", encoded + "QQ", encoded + "QUE", key + "A", key + "AA"} {
+		var log strings.Builder
+		v := newVerifier(t, Config{Secret: secretOf(ofNode), Log: zerolog.New(&log)})
+		refusal(t, v, tokentest.HS256(key, claims{}), "signature")
+		if !strings.Contains(log.String(), "multiple of four") {
+			t.Errorf("%q: the log has %q", ofNode, &log)
+		}
+	}
+}

@@ -191,14 +191,26 @@ func (v *Verifier) Authenticate(ctx context.Context, token string) (*auth.Identi
 
 // hintAtEncoding tells the operator if a refused token is signed with the bytes that a secret encodes.
 func (v *Verifier) hintAtEncoding(t *jwt.Token) {
-	var keys []jwt.VerificationKey
+	var keys, truncated []jwt.VerificationKey
 	for _, text := range v.cfg.secrets() {
 		if key, err := secrets.DecodeBase64(string(text)); err == nil {
 			keys = append(keys, []byte(key))
 		}
+		// Old releases of JJWT drop an incomplete last group of Base64. The node may have decoded the secret already.
+		truncated = append(truncated, text[:len(text)/3*3])
+		if key, err := secrets.DecodeBase64(string(text[:len(text)/4*4])); err == nil {
+			truncated = append(truncated, []byte(key))
+		}
 	}
-	if signedWith(t, keys) && v.encodingHints.Allow(time.Minute) {
-		v.cfg.Log.Warn().Msg("refused a token that is signed with the decoded secret: set TIDEWIRE_AUTH_JWT_SECRET_ENCODING=base64")
+	hint := "refused a token that is signed with the decoded secret: set TIDEWIRE_AUTH_JWT_SECRET_ENCODING=base64"
+	if !signedWith(t, keys) {
+		if !signedWith(t, truncated) {
+			return
+		}
+		hint += ", and shorten the secret to a multiple of four characters, because the issuer ignores the rest"
+	}
+	if v.encodingHints.Allow(time.Minute) {
+		v.cfg.Log.Warn().Msg(hint)
 	}
 }
 

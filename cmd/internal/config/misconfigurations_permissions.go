@@ -115,7 +115,7 @@ func (s *misconfigurations) inRules(c *Config, forAll []string) {
 			p.isCondition = true
 			s.inPermission(c, p)
 		}
-		if name := claimAsName(rule.String()); name != "" {
+		if name := claimAsName(rule.String(), c.Auth.UserClaim); name != "" {
 			s.add(variable, "Write ${"+name+"} for the claim of the token. If any user is meant, choose another name",
 				"in %s, %s is not the claim, and so does not stand for the user who asks", rule, name)
 		}
@@ -136,8 +136,11 @@ func (s *misconfigurations) inRules(c *Config, forAll []string) {
 var userClaimSegment = regexp.MustCompile(`(?i)/(?:\{(sub|uid|oid|email|preferred_username)\}|(sub))(?:/| |$)`)
 
 // claimAsName returns a claim that a rule has without its $, or nothing. In a rule that has other claims, a name
-// such as {email} may well stand for a teammate, so only {sub} counts there.
-func claimAsName(rule string) string {
+// such as {email} may well stand for a teammate, so only {sub} and the user's claim count there.
+func claimAsName(rule, userClaim string) string {
+	if strings.Contains(rule, "/{"+userClaim+"}") {
+		return userClaim
+	}
 	hasClaims := strings.Contains(rule, "${")
 	for _, found := range userClaimSegment.FindAllStringSubmatch(rule, -1) {
 		if !hasClaims || found[1] == "sub" {

@@ -89,6 +89,7 @@ func TestCheckNoticesSlips(t *testing.T) {
 		{set{"MEMBER_SUB": "/mine/{c}/* if /orders/sub/{c}"}, "sub is not the claim"},
 		{set{"MEMBER_SUB": "/mine/{email}/* if /orders/{email}"}, "email is not the claim"},
 		{set{"MEMBER_SUB": "/mine/{sub}/* if /orders/${org}/{sub}"}, "sub is not the claim"},
+		{set{"MEMBER_SUB": "/mine/{user_id}/* if /orders/${org}/{user_id}", "AUTH_JWT_USER_CLAIM": "user_id"}, "user_id is not the claim"},
 		{set{"MEMBER_SUB": "/mine/{email}/* if /orders/${org}/{email}"}, ""},
 		{set{"MEMBER_SUB": "/mine/{c}/* if /orders/public/{c}"}, ""},
 		{set{"SUBJECTS": "mine+state=orders:${c}/${gone[asc]}/${key}", "MEMBER_SUB": "/orders/1 if /mine/${sub}/null/*"}, ""},
