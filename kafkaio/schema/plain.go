@@ -39,13 +39,21 @@ func (p *Plain) compileMessage() (*Plain, error) {
 		return nil, err
 	}
 	p.values = codec{read: containedReader{r}, write: containedWriter(r.writer(r.plain, ""))}
-	p.keys = p.values
+	ofKeys := *r
+	ofKeys.refusesUnknown = true
+	p.keys = codec{read: containedReader{&ofKeys}, write: p.values.write}
 	return p, nil
 }
 
 // AppendJSON implements bridge.ValueReader.
 func (p *Plain) AppendJSON(dst, value []byte) ([]byte, error) {
 	return p.values.read.AppendJSON(dst, value)
+}
+
+// AppendKeyJSON is AppendJSON for a key. It refuses a Protobuf field that the schema lacks, because keys that differ only
+// in that field would get the same subject, and replace each other.
+func (p *Plain) AppendKeyJSON(dst, key []byte) ([]byte, error) {
+	return p.keys.read.AppendJSON(dst, key)
 }
 
 // Encode encodes the JSON of a value. Its errors are *bridge.SchemaMismatchError.

@@ -24,6 +24,8 @@ type protobufReader struct {
 	as    protojson.MarshalOptions
 	// plain is the type of all values if they do not start with the path to theirs. It is nil with a registry.
 	plain protoreflect.MessageDescriptor
+	// refusesUnknown makes a field that the schema lacks an error, at any depth.
+	refusesUnknown bool
 }
 
 func newProtobuf(s bridge.Schema) (*protobufReader, error) {
@@ -31,7 +33,9 @@ func newProtobuf(s bridge.Schema) (*protobufReader, error) {
 	if err != nil {
 		return nil, err
 	}
-	types := linker.ResolverFromFile(file)
+	// If the resolver recognizes the linker's own type of file, it notes each import that it uses in a map without a
+	// lock. Two records with an Any would then crash the node, so the struct hides that type.
+	types := linker.ResolverFromFile(struct{ linker.File }{file})
 	as := protojson.MarshalOptions{AllowPartial: true, EmitDefaultValues: true, Resolver: anyTypes{types}}
 	return &protobufReader{file: file, types: types, as: as}, nil
 }
@@ -101,7 +105,7 @@ func (r *protobufReader) appendMessage(dst, value []byte, which protoreflect.Mes
 
 // parse returns the message in rest, which is a part of value.
 func (r *protobufReader) parse(value []byte, which protoreflect.MessageDescriptor, rest []byte) (*dynamicpb.Message, error) {
-	scan := protobufScan{left: forRecord(value), types: r.types, checksWireTypes: r.plain != nil}
+	scan := protobufScan{left: forRecord(value), types: r.types, checksWireTypes: r.plain != nil, refusesUnknown: r.refusesUnknown}
 	if err := scan.message(which, rest, 0); err != nil {
 		return nil, err
 	}

@@ -4,6 +4,7 @@ import (
 	"encoding/base64"
 	"fmt"
 	"maps"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -164,15 +165,32 @@ func (c *protobufCompiler) described(name string, binary []byte) (linker.File, e
 		return nil, err
 	}
 	said.Name = &name
+	for _, m := range said.MessageType {
+		distinctNames(m)
+	}
 	imports, err := c.imports(said)
 	if err != nil {
 		return nil, err
 	}
-	file, err := protodesc.NewFile(said, imports.AsResolver())
+	file, err := protodesc.NewFile(said, withPublicImports(imports).AsResolver())
 	if err != nil {
 		return nil, err
 	}
 	return linker.NewFile(file, imports)
+}
+
+// withPublicImports adds the files that these pass on with "import public", in which the resolver does not look by itself.
+func withPublicImports(files linker.Files) linker.Files {
+	files = slices.Clone(files)
+	for i := 0; i < len(files); i++ {
+		imports := files[i].Imports()
+		for j := range imports.Len() {
+			if imported := imports.Get(j); imported.IsPublic && files.FindFileByPath(imported.Path()) == nil {
+				files = append(files, files[i].FindImportByPath(imported.Path()))
+			}
+		}
+	}
+	return files
 }
 
 // distinctNames lets fields keep their own names if they would have the same name in JSON, such as
@@ -183,7 +201,7 @@ func distinctNames(m *descriptorpb.DescriptorProto) {
 		times[f.GetJsonName()]++
 	}
 	for _, f := range m.Field {
-		if times[f.GetJsonName()] > 1 {
+		if f.JsonName != nil && times[f.GetJsonName()] > 1 { // The descriptors in generated code omit default names.
 			f.JsonName = f.Name
 		}
 	}

@@ -20,6 +20,7 @@ type protobufScan struct {
 	// checksWireTypes refuses a field that the library would skip. Without a schema id, such a field is the only sign that
 	// a value has another type.
 	checksWireTypes bool
+	refusesUnknown  bool // It is that of the protobufReader.
 }
 
 // objectBytes is the memory of the library's object for a message, beyond what the message's own
@@ -60,6 +61,9 @@ func (s *protobufScan) message(m protoreflect.MessageDescriptor, value []byte, d
 			return err
 		}
 		f := fields.ByNumber(number)
+		if f == nil && s.refusesUnknown {
+			return fmt.Errorf("%s has no field %d", m.FullName(), number)
+		}
 		if f == nil {
 			continue
 		}

@@ -18,7 +18,7 @@ func TestSettingsOfSchemaFiles(t *testing.T) {
 		"id.avsc":    `"long"`,
 		"blob.avsc":  `{"type":"fixed","name":"Blob","size":12}`,
 		"event.avsc": `[{"type":"record","name":"A","fields":[]},{"type":"record","name":"B","fields":[]}]`,
-		"shop.proto": `syntax = "proto3"; message Schema { int32 n = 1; } message Wide { int32 ` + longName + ` = 1; }`,
+		"shop.proto": `syntax = "proto3"; message Schema { int32 n = 1; } message Outer { Schema in = 1; } message Wide { int32 ` + longName + ` = 1; }`,
 	}) {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
@@ -45,6 +45,10 @@ func TestSettingsOfSchemaFiles(t *testing.T) {
 	}{
 		{"/pri.*/=Protobuf: Schema,prices/key=avro:id.avsc", "", "\x54", "\x08\x01", "42", `{"n":1}`, true, ""},
 		{"prices=protobuf:Wide", "", "k", "", "k", `{"` + longName + `":0}`, true, ""},
+		// A value may have fields that the file lacks. Without them, different keys would get one subject.
+		{"prices=protobuf:Schema,prices/key=protobuf:Schema", "", "\x08\x01\x10\x02", "\x08\x01\x10\x02", port.Withheld, `{"n":1}`, true, ""},
+		{"prices/key=protobuf:Outer", "", "\x0a\x02\x10\x02", "v", port.Withheld, "v", true, ""},
+		{"prices/key=protobuf:Outer", "", "\x0a\x02\x08\x02", "v", `{"in":{"n":2}}`, "v", true, ""},
 		{"prices=avro:event.avsc", "", "k", "\x02", "k", `{"@type":"B"}`, true, ""},
 		{"prices/key=windowed:avro:id.avsc", "", "\x54\x00\x00\x00\x00\x00\x00\x00\x07", "v", "42/7", "v", false, ""},
 		{"prices=avro:id.avsc,prices/key=int", "", "\x00\x00\x00\x07", "\x54", "7", "42", false, ""},

@@ -39,6 +39,9 @@ func (t *Topic) UseFiles(files Files) {
 	if files.Key == nil && files.Value == nil {
 		return
 	}
+	if files.Key != nil {
+		files.Key = files.Key.ForKeys()
+	}
 	t.files = files
 	for _, typ := range []*schemafiles.Type{files.Key, files.Value} {
 		if typ != nil {

@@ -3,6 +3,7 @@ package node
 import (
 	"encoding/json"
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"github.com/tidewire/tidewire/cmd/internal/config"
 	"github.com/tidewire/tidewire/internal/testutil/simnet"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
+	"github.com/tidewire/tidewire/wsedge/auth"
 )
 
 // withSchemaFiles returns the settings of a node that has these files. Its mapping mine hides the field secret.
@@ -170,6 +172,87 @@ func TestPublishesAndHiddenFieldsWithSchemaFiles(t *testing.T) {
 			_, model := edge.ask("/console/schema?topic=" + topic)
 			if !strings.Contains(model, "customer") || strings.Contains(model, "secret") != showsSecret {
 				t.Errorf("the model of %s: %s", topic, model)
+			}
+		}
+	})
+}
+
+// A Protobuf key with only default values has no bytes, and must not become a null key on its way to the coordinator.
+func TestRetriesFiltersAndReplaysWithSchemaFiles(t *testing.T) {
+	settings := withSchemaFiles(t, "orders=protobuf:Order,orders/key=protobuf:Order.Id", protoOrder("int32 tip = 3; message Id { int32 n = 1; }"))
+	t.Parallel()
+	simnet.Bubble(t, func(t *testing.T) {
+		k := &aKafka{brokers: kafkatest.Fake(t).Brokers()}
+		k.create(t, "orders", 1, compacted)
+		c := startCluster(t, k, 3, "orders", func(cfg *config.Config) {
+			settings(cfg)
+			cfg.CacheTTL = 5 * time.Second
+		})
+		c.addEdge("e1")
+		const edge, voter = 3, 0
+		start := dial(t, c.addr(edge)).sub("/mine/7/*", "")
+		for _, i := range []int{edge, voter} {
+			for n := range 3 {
+				f := dial(t, c.addr(i)).pub(fmt.Sprintf(`/orders/{"n":%d}`, n), "same-id", fmt.Sprintf(`,"data":{"customer":7,"secret":"s","tip":%d}`, n))
+				if f.Offset != int64(n) {
+					t.Errorf("key %d on node %d: %+v", n, i, f)
+				}
+			}
+		}
+		c.waitIngested("orders")
+		time.Sleep(time.Minute) // The records leave the cache.
+		for i := range c.nodes {
+			for _, from := range []string{`,"state":true`, `,"since":"1h"`, resumeField(start.At)} {
+				for filter, want := range map[string]string{"tip<2": `{"customer":7,"tip":0}{"customer":7,"tip":1}`, "secret=s": ""} {
+					client, got := dial(t, c.addr(i)), ""
+					client.sub("/mine/7/*", fmt.Sprintf(`%s,"filter":%q`, from, filter))
+					for _, f := range client.backlog("/mine/7/*") {
+						got += string(f.Data)
+					}
+					if got != want {
+						t.Errorf("node %d with %s and %s: %s", i, from, filter, got)
+					}
+				}
+			}
+		}
+	})
+}
+
+// A record that the file cannot read may be the one that removes a member, and must never add one.
+func TestRulesFailClosedWithSchemaFiles(t *testing.T) {
+	settings := withSchemaFiles(t, "orders=protobuf:Order,orders/key=protobuf:Order.Id", protoOrder("message Id { int32 n = 1; }"))
+	rule, err := auth.ParseRule("/orders/* if /mine/${sub}/*")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Parallel()
+	simnet.Bubble(t, func(t *testing.T) {
+		k := &aKafka{brokers: kafkatest.Fake(t).Brokers()}
+		k.create(t, "orders", 1, compacted)
+		c := startCluster(t, k, 3, "orders", func(cfg *config.Config) {
+			settings(cfg)
+			withTokens(cfg)
+			cfg.Auth.Rules = auth.NewRules([]*auth.Rule{rule}, nil)
+		})
+		c.addEdge("e1")
+		producer := kafkatest.NewProducer(t, k.brokers)
+		for _, step := range []struct {
+			name, key, value string
+			allows           bool
+		}{
+			{"a member", "\x08\x01", "\x08\x07", true},
+			{"a value of another type", "\x08\x01", "\x0a\x017", false},
+			{"the member again", "\x08\x01", "\x08\x07", true},
+			{"a tombstone", "\x08\x01", "", false},
+			{"a key with an unknown field", "\x08\x01\x10\x02", "\x08\x07", false},
+		} {
+			producer.Produce(order(step.key, step.value))
+			c.waitIngested("orders")
+			time.Sleep(5 * time.Second)
+			for i := range c.nodes {
+				if status, body := getAs(t, c.addr(i), "7", "/history?subject=/orders/*"); (status == http.StatusOK) != step.allows {
+					t.Errorf("after %s, node %d answers %d %s", step.name, i, status, body)
+				}
 			}
 		}
 	})

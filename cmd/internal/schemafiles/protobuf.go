@@ -19,11 +19,13 @@ import (
 	"github.com/tidewire/tidewire/kafkaio/schema"
 )
 
-// protoFiles is an index of Protobuf files. Only those that a topic needs are linked, so the others may lack imports.
+// protoFiles is an index of Protobuf files. Only those that a topic needs are linked, so the others may lack imports,
+// or have a syntax that the parser does not know.
 type protoFiles struct {
 	byPath          map[string]*protoFile
 	byMessage       map[string][]*protoFile
 	enums           []string
+	unparsed        []*protoFile
 	isDescriptorSet bool
 }
 
@@ -31,6 +33,7 @@ type protoFile struct {
 	file
 	imports []string
 	digest  [sha256.Size]byte // It covers the descriptor without its name and comments.
+	err     error             // It says why the file cannot be parsed.
 }
 
 func newProtoFiles() *protoFiles {
@@ -45,7 +48,9 @@ func parseProtoFiles(files []file) (*protoFiles, error) {
 		}
 		descriptor, err := parseProto(f)
 		if err != nil {
-			return nil, err
+			p.byPath[f.path] = &protoFile{file: f, err: err}
+			p.unparsed = append(p.unparsed, p.byPath[f.path])
+			continue
 		}
 		if err := p.add(f, descriptor); err != nil {
 			return nil, err
@@ -98,17 +103,38 @@ func (p *protoFiles) addTypes(f *protoFile, scope string, messages []*descriptor
 	}
 }
 
-// compile links a message with all that its file imports.
-func (p *protoFiles) compile(message string) (version, error) {
+// fileOf returns the file that defines a message.
+func (p *protoFiles) fileOf(message string) (*protoFile, error) {
+	// An older copy of a file must not stand in for one with a mistake.
+	name := message[strings.LastIndexByte(message, '.')+1:]
+	for _, f := range p.unparsed {
+		if slices.ContainsFunc(messageDefinition.FindAllStringSubmatch(f.text, -1), func(match []string) bool { return match[1] == name }) {
+			return nil, f.err
+		}
+	}
 	defining := p.byMessage[message]
 	if len(defining) == 0 {
-		return version{}, undefinedError("Protobuf message", message, slices.Collect(maps.Keys(p.byMessage)))
-	}
-	root := defining[0]
-	for _, other := range defining {
-		if other.digest != root.digest {
-			return version{}, fmt.Errorf("both %s and %s define %s: keep only the newest, which reads older records too", root.path, other.path, message)
+		err := undefinedError("Protobuf message", message, slices.Collect(maps.Keys(p.byMessage)))
+		if len(p.unparsed) > 0 {
+			err = fmt.Errorf("%w. A file was skipped: %w", err, p.unparsed[0].err)
 		}
+		return nil, err
+	}
+	for _, other := range defining {
+		if other.digest != defining[0].digest {
+			return nil, fmt.Errorf("both %s and %s define %s: keep only the newest, which reads older records too", defining[0].path, other.path, message)
+		}
+	}
+	return defining[0], nil
+}
+
+var messageDefinition = regexp.MustCompile(`\bmessage\s+(\w+)`)
+
+// compile links a message with all that its file imports.
+func (p *protoFiles) compile(message string) (version, error) {
+	root, err := p.fileOf(message)
+	if err != nil {
+		return version{}, err
 	}
 	imports := make(map[string]*protoFile)
 	if err := p.collectImports(root, imports); err != nil {
@@ -140,6 +166,9 @@ func (p *protoFiles) collectImports(f *protoFile, imports map[string]*protoFile)
 		found, err := p.findImport(f, name)
 		if err != nil {
 			return err
+		}
+		if found.err != nil {
+			return found.err
 		}
 		imports[name] = found
 		if err := p.collectImports(found, imports); err != nil {

@@ -104,6 +104,25 @@ func TestBothDirections(t *testing.T) {
 	}
 }
 
+// Users of other programs that read schema files have reported each of these.
+func TestFoldersOfOtherProjects(t *testing.T) {
+	const head, withAny = `syntax = "proto3"; package a; `, `import "google/protobuf/any.proto"; message M { google.protobuf.Any x = 1; }`
+	const anyMoney, one = "\x0a\x11\x0a\x0b/shop.Money\x12\x02\x08\x2a", "\x0a\x02\x08\x01"
+	for _, c := range []struct{ name, text, other, written, json string }{
+		{"an Any that is imported", `import "shop/money.proto"; ` + withAny, "", anyMoney, `{"x":{"@type":"/shop.Money","cents":42}}`},
+		{"an Any that is not imported", withAny, "", anyMoney, `{"x":{"@type":"/shop.Money","value":"CCo="}}`},
+		{"a leading dot", `import "shop/money.proto"; message M { .shop.Money x = 1; }`, "", one, `{"x":{"cents":1}}`},
+		{"a file named like Google's", `import "wrappers.proto"; message M { Int32Value x = 1; }`, head + `message Int32Value { int32 value = 1; }`, one, `{"x":{"value":1}}`},
+		{"a name in two packages", `message M { bool x = 1; }`, `package b; message M {}`, "\x08\x01", `{"x":true}`},
+		{"a service that the parser refuses", `message M {}`, head + `service S { rpc R(b.stream.Q) returns (M); }`, "", `{}`},
+		{"a newer edition in another file", `message M {}`, `edition = "2024"; message More {}`, "", `{}`},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			wantJSON(t, mustLoad(t, writeFolder(t, shop("a/m.proto", head+c.text, "a/wrappers.proto", c.other)), "protobuf:a.M"), c.written, c.json)
+		})
+	}
+}
+
 func TestRecordsThatDoNotMatch(t *testing.T) {
 	dir := writeFolder(t, shop())
 	for _, c := range []struct{ format, written, want string }{
@@ -114,6 +133,7 @@ func TestRecordsThatDoNotMatch(t *testing.T) {
 		{"avro:shop.Trip", paidTrip + "\x02", "left over"},
 		{"avro:shop.Trip", "\x00\x00\x00\x00\x07" + paidTrip, "the format schema"},
 		{"avro:shop.Trip", singleObjectMarker + "12345678" + paidTrip, "fingerprint 3132333435363738"},
+		{"avro:shop.Trip", "Obj\x01\x02\x16avro.schema", "container file"},
 		{"avro-single-object:shop.Trip", paidTrip, "avro:shop.Trip"},
 	} {
 		_, err := mustLoad(t, dir, c.format).Decode([]byte(c.written), false)
@@ -208,6 +228,8 @@ func TestMistakesAreLocated(t *testing.T) {
 		{order, replace("shop/money.proto", "shop;", `shop; import "shop/order.proto";`), "shop/order.proto", "imports itself"},
 		{order, shop("order copy.proto", "package shop; message Order {}"), "order copy.proto and shop/order.proto", "keep only"},
 		{order, shop("shop/money.proto", "", "a/shop/money.proto", moneyProto, "money.proto", moneyProto), "order.proto:3:", "several files"},
+		{order, shop("new.proto", "package shop; message Order {"), "new.proto:1:", "syntax error"},
+		{order, replace("shop/order.proto", "message Order", "mesage Order"), "shop/order.proto:5:", "no Protobuf message"},
 		{trip, replace("money.avsc", "Money", "Monies"), "trip.avsc:4:", "no file defines the type shop.Money"},
 		{trip, replace("trip.avsc", "string", "String"), "trip.avsc:3:", "string"},
 		{trip, replace("trip.avsc", "}]", "},]"), "trip.avsc:4:", "not JSON"},
@@ -234,10 +256,10 @@ func TestDigest(t *testing.T) {
 	}
 }
 
-func descriptorSet(t testing.TB, paths ...string) []byte {
+func descriptorSet(t testing.TB, files map[string]string, paths ...string) []byte {
 	var set descriptorpb.FileDescriptorSet
 	for _, path := range paths {
-		descriptor, err := parseProto(file{path, shop()[path]})
+		descriptor, err := parseProto(file{path, files[path]})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -252,7 +274,7 @@ func descriptorSet(t testing.TB, paths ...string) []byte {
 
 func TestDescriptorSet(t *testing.T) {
 	dir := writeFolder(t, map[string]string{
-		"whole": string(descriptorSet(t, "shop/money.proto", "shop/order.proto")), "part": string(descriptorSet(t, "shop/order.proto")), "json": `{"file":[]}`,
+		"whole": string(descriptorSet(t, shop(), "shop/money.proto", "shop/order.proto")), "part": string(descriptorSet(t, shop(), "shop/order.proto")), "json": `{"file":[]}`,
 	})
 	wantJSON(t, mustLoad(t, dir+"/whole", "protobuf:shop.Order"), paidOrder, paidJSON)
 	for name, want := range map[string]string{"part": "imports shop/money.proto", "json": "binary descriptor set", "hole": "Similar names: whole", "": "name its file"} {
@@ -261,11 +283,26 @@ func TestDescriptorSet(t *testing.T) {
 	}
 }
 
+// The set lacks Google's file, as it does without --include_imports.
+func TestImportsInADescriptorSet(t *testing.T) {
+	files := shop("old.proto", `import public "moved.proto";`, "moved.proto", `import public "shop/money.proto";`, "m.proto",
+		`syntax = "proto3"; import "old.proto"; import "google/protobuf/timestamp.proto"; message M { shop.Money x = 1; google.protobuf.Timestamp at = 2; }`)
+	dir := writeFolder(t, map[string]string{"all.desc": string(descriptorSet(t, files, "m.proto", "old.proto", "moved.proto", "shop/money.proto"))})
+	wantJSON(t, mustLoad(t, dir+"/all.desc", "protobuf:M"), "\x0a\x02\x08\x01\x12\x02\x08\x01", `{"x":{"cents":1},"at":"1970-01-01T00:00:01Z"}`)
+}
+
+// In proto2, protoc only warns of such names. With one name for both, a projection could not hide either field.
+func TestConflictingNamesInADescriptorSet(t *testing.T) {
+	files := shop("m.proto", `message M { optional int32 foo_bar = 1; optional int32 fooBar = 2; }`)
+	dir := writeFolder(t, map[string]string{"all.desc": string(descriptorSet(t, files, "m.proto"))})
+	wantJSON(t, mustLoad(t, dir+"/all.desc", "protobuf:M"), "\x08\x01\x10\x02", `{"foo_bar":1,"fooBar":2}`)
+}
+
 // No file and no record may cause a panic, or give anything but JSON. Hidden fields only make a type refuse more.
 func FuzzFiles(f *testing.F) {
 	f.Add([]byte(orderProto), moneyProto, []byte(paidOrder))
 	f.Add([]byte(tripAvro), moneyAvro, []byte(paidTrip))
-	f.Add(descriptorSet(f, "shop/money.proto", "shop/order.proto"), "", []byte(paidOrder))
+	f.Add(descriptorSet(f, shop(), "shop/money.proto", "shop/order.proto"), "", []byte(paidOrder))
 	f.Fuzz(func(t *testing.T, content []byte, imported string, record []byte) {
 		set, err := parseDescriptorSet(content)
 		if err != nil {

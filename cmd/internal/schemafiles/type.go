@@ -22,6 +22,14 @@ type Type struct {
 	name     string
 	encoding Encoding
 	versions []version // The first one is for publishes.
+	isKey    bool
+}
+
+// ForKeys returns a copy of the type that decodes keys: see schema.Plain.AppendKeyJSON.
+func (t *Type) ForKeys() *Type {
+	keys := *t
+	keys.isKey = true
+	return &keys
 }
 
 // A version is one definition of a type, with all that it refers to.
@@ -34,6 +42,11 @@ type version struct {
 
 // ErrRegistryPrefix means that a record seems to be written by the serializer of a schema registry.
 var ErrRegistryPrefix = errors.New("it starts with the schema id of a registry: such records need the format schema, and TIDEWIRE_SCHEMA_REGISTRY")
+
+// containerMagic starts an object container file of Avro.
+const containerMagic = "Obj\x01"
+
+var errContainer = errors.New("it is an Avro container file with an embedded schema, which nodes do not read: let the producer write each record without one")
 
 // Decode returns the JSON of a key or value. Its errors have none of the content.
 //
@@ -49,6 +62,9 @@ func (t *Type) Decode(written []byte, hidesFields bool) ([]byte, error) {
 	}
 	if t.hasRegistryPrefix(written) {
 		return nil, ErrRegistryPrefix
+	}
+	if bytes.HasPrefix(written, []byte(containerMagic)) {
+		return nil, errContainer
 	}
 	return json, err
 }
@@ -86,7 +102,11 @@ func (t *Type) decodeWith(versions []version, body []byte) ([]byte, error) {
 	var agreedPath string
 	var firstErr error
 	for i, v := range versions {
-		json, err := v.AppendJSON(nil, body)
+		read := v.AppendJSON
+		if t.isKey {
+			read = v.AppendKeyJSON
+		}
+		json, err := read(nil, body)
 		switch {
 		case err != nil:
 			if i == 0 {

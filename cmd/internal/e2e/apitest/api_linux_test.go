@@ -115,6 +115,7 @@ var exportedOnPurpose = []string{
 	"kafkaio/schema.NewPlain",
 	"kafkaio/schema.Plain",
 	"kafkaio/schema.Plain.AppendJSON",
+	"kafkaio/schema.Plain.AppendKeyJSON",
 	"kafkaio/schema.Plain.Encode",
 	"kafkaio/schema.Plain.EncodeKey",
 	"kafkaio/schema.Plain.Model",
