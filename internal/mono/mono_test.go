@@ -54,6 +54,7 @@ var timesOfDay = map[string]int{
 	"kafkaio/group.go":                          1, // tells a process from an earlier one
 	"kafkaio/topics_classifier.go":              2, // is compared with Kafka's timestamps
 	"cmd/internal/warnings/certificate.go":      1, // when a certificate ends
+	"cmd/internal/warnings/userless.go":         2, // when tokens expire
 	"kafkaio/offsets.go":                        1, // Kafka's timestamp
 	"kafkaio/producer.go":                       1, // Kafka's timestamp
 	"kafkaio/schema/avro_scalar.go":             2, // a date or time in a record
