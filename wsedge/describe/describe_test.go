@@ -29,18 +29,57 @@ func described(t *testing.T, topics ...Topic) (doc struct {
 	return doc
 }
 
-// Every message in docs/protocol.md is valid by the AsyncAPI description.
-func TestOpsAreAsDocumented(t *testing.T) {
-	page, err := os.ReadFile("../../docs/protocol.md")
-	if err != nil {
-		t.Fatal(err)
+// readPages returns the text of pages, whose paths start at the root of the repository.
+func readPages(t *testing.T, paths ...string) string {
+	t.Helper()
+	var text strings.Builder
+	for _, path := range paths {
+		page, err := os.ReadFile("../../" + path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		text.Write(page)
 	}
+	return text.String()
+}
+
+// The reference has an example of every op in the AsyncAPI description, and names each of its fields.
+func TestReferenceHasEveryOpAndField(t *testing.T) {
+	page := readPages(t, "docs/protocol.md")
+	ops := 0
+	for name, text := range described(t).Components.Schemas {
+		op, isOp := strings.CutSuffix(name, "Op")
+		if !isOp {
+			continue
+		}
+		ops++
+		if !strings.Contains(page, `{"op":"`+strings.ToLower(op)+`"`) {
+			t.Errorf("the reference has no example of %s", name)
+		}
+		var schema struct{ Properties object }
+		if err := json.Unmarshal(text, &schema); err != nil {
+			t.Fatal(err)
+		}
+		for field := range schema.Properties {
+			if !strings.Contains(page, "`"+field+"`") && !strings.Contains(page, `"`+field+`":`) {
+				t.Errorf("the reference lacks the field %s of %s", field, name)
+			}
+		}
+	}
+	if ops < 24 {
+		t.Errorf("only %d ops were found", ops)
+	}
+}
+
+// Every message in the reference, and in the pages with its details, is valid by the AsyncAPI description.
+func TestOpsAreAsDocumented(t *testing.T) {
+	pages := readPages(t, "docs/protocol.md", "clients/README.md", "docs/client-behaviour.md", "docs/clients.md")
 	doc, err := jsonschema.UnmarshalJSON(bytes.NewReader(AsyncAPI(Server{}, []Topic{topic("orders", "{}")})))
 	if err != nil {
 		t.Fatal(err)
 	}
 	seen := make(map[string]bool)
-	for _, text := range regexp.MustCompile(`\{"op":"\w+".*\}`).FindAllString(string(page), -1) {
+	for _, text := range regexp.MustCompile(`\{"op":"\w+".*\}`).FindAllString(pages, -1) {
 		text = strings.ReplaceAll(text, "{…}", "{}")
 		value, err := jsonschema.UnmarshalJSON(strings.NewReader(text))
 		if err != nil {

@@ -12,6 +12,7 @@ import (
 var (
 	link    = regexp.MustCompile(`\]\(([^()\s]+)\)`)
 	heading = regexp.MustCompile(`(?m)^#+ +(.+)$`)
+	htmlID  = regexp.MustCompile(`<a id="([^"]+)"></a>`)
 	fence   = regexp.MustCompile("(?ms)^```.*?^```$")
 )
 
@@ -66,9 +67,12 @@ func text(t *testing.T, page string) string {
 }
 
 // anchors returns the anchors that GitHub makes of a page's headings: of lower-case letters,
-// digits, - and _, with - for a space.
+// digits, - and _, with - for a space. It adds those that the page declares in HTML.
 func anchors(page string) map[string]bool {
 	out := map[string]bool{}
+	for _, m := range htmlID.FindAllStringSubmatch(page, -1) {
+		out[m[1]] = true
+	}
 	for _, m := range heading.FindAllStringSubmatch(page, -1) {
 		out[strings.Map(func(r rune) rune {
 			switch {

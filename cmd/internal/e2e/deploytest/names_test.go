@@ -18,7 +18,9 @@ type snippet struct{ page, text string }
 
 func snippets(t *testing.T) (all []snippet) {
 	t.Helper()
-	inManual := func(page string) bool { return page == "README.md" || strings.HasPrefix(page, "docs/") }
+	inManual := func(page string) bool {
+		return page == "README.md" || page == "clients/README.md" || strings.HasPrefix(page, "docs/")
+	}
 	span := regexp.MustCompile("`([^`]+)`")
 	for _, file := range pages(t) {
 		if page := strings.TrimPrefix(filepath.ToSlash(file), root); inManual(page) {
