@@ -9,7 +9,7 @@ import (
 
 // In a sorted mapping a row moves as a null at its old subject and a record at its new one. The end of the
 // subject, its own key, stays. Two rules keep the row in the state exactly once: a null waits for the next at op,
-// and of two rows with one own key only the later stays. See "Rows that move" in docs/protocol.md.
+// and of two rows with one own key only the later stays. See "Show a row that moves once" in clients/README.md.
 
 // setKeyAt notes where own keys begin, as subbed has said.
 func (k *keys) setKeyAt(keyAt int) {

@@ -14,7 +14,7 @@ import (
 	"github.com/tidewire/tidewire/wsedge/internal/edgetest"
 )
 
-// A pagingClient implements the rules of docs/protocol.md for a subscription with `within`.
+// A pagingClient implements the rules of clients/README.md for a subscription with `within`.
 type pagingClient struct {
 	tb                    *table
 	prefix, order, filter string

@@ -169,7 +169,7 @@ func (s *search) see(partition int32, r *bridge.Record) {
 }
 
 // losesTo reports whether lists prefer the newest record of a partition to s.record: the later one, then a
-// deletion, then the higher partition (docs/protocol.md).
+// deletion, then the higher partition (clients/README.md).
 func (s *search) losesTo(partition int32, r *bridge.Record) bool {
 	switch {
 	case r.Timestamp != s.record.Timestamp:

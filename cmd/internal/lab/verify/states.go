@@ -295,7 +295,7 @@ func (s *holder) msg(e *Event) {
 	s.seen[e.Partition] = c.Offset
 }
 
-// conflatedAfter is how far a list must be behind before its node skips replaced changes (docs/protocol.md, slow links).
+// conflatedAfter is how far a list must be behind before its node skips replaced changes (clients/README.md, slow links).
 const conflatedAfter = time.Second
 
 // noteDelay is called when the client gets or passes a change.
