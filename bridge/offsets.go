@@ -8,8 +8,19 @@ import (
 	"github.com/tidewire/tidewire/bridge/internal/replica"
 )
 
-// OffsetOf returns the Kafka offset of the record at a position. ok is false if this node no longer
-// knows the epoch.
+// KafkaOffset returns the offset at which Kafka's tools find the record at a position. For a mapping, that is in its
+// source topic. ok is false if this node does not know the position, or if the offset now belongs to another record.
+func (b *Bridge) KafkaOffset(tp TopicPartition, at Position) (o Offset, ok bool) {
+	p := b.replica.StartedPartition(tp)
+	if p == nil {
+		return 0, false
+	}
+	p.View(func(l *ledger.Ledger) { o, ok = l.StateOffset(at) })
+	return p.Scale.Kafka(o), ok
+}
+
+// OffsetOf returns the Kafka offset of the record at a position, which a mapping may scale. ok is false if this node no
+// longer knows the epoch.
 func (b *Bridge) OffsetOf(tp TopicPartition, at Position) (o Offset, ok bool) {
 	if p := b.replica.Lookup(tp); p != nil {
 		p.View(func(l *ledger.Ledger) { o, ok = l.Epochs().Offset(at) })

@@ -62,6 +62,8 @@ type TopicWarning struct {
 	Kind ProblemKind `json:"kind,omitempty"`
 	// Key tells the warnings of one topic and kind apart. It is needed only if Message varies while its cause stays.
 	Key string `json:"key,omitempty"`
+	// Seconds is how long the node has had the warning. It is 0 unless the node times it, as it does for refused clients.
+	Seconds int64 `json:"seconds,omitempty"`
 }
 
 // NotServed is a configured topic, or a regular expression between slashes, of which clients get no

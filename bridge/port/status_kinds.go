@@ -20,6 +20,7 @@ const (
 
 // Identity returns a value that is equal for two warnings with the same cause, also if they come from different nodes.
 func (w TopicWarning) Identity() TopicWarning {
+	w.Seconds = 0
 	if w.Key != "" {
 		w.Message = ""
 	}

@@ -1,5 +1,6 @@
 // With 2,000 partitions in 250 topics, the page gets and draws only some, finds the others, and shows an outage once.
 import { act, openView, shows } from './consolelib.mjs';
+import { DESKTOP, PHONE } from './lib.mjs';
 
 /** @param {import('./lib.mjs').It} it */
 export async function run(it) {
@@ -10,7 +11,7 @@ export async function run(it) {
   it.check(size < 100_000, `a refresh has ${size} bytes`);
 
   await openView(page, 'Cluster');
-  await shows(it, page, { '#parts-count': '2,000, first 200 shown' });
+  await shows(it, page, { '#parts-count': '2,000, first 200 shown', '#parts-more': /^Scroll/ });
   it.check(await page.locator('#parts tr').count() === 200, 'the table does not have 200 partitions');
   await it.shots(page, 'console-2000');
   await page.getByLabel('Filter topics').fill('249');
@@ -18,8 +19,12 @@ export async function run(it) {
 
   await openView(page, 'Topics');
   await shows(it, page, { '#catalogue-count': '250, first 200 shown' });
+  await page.setViewportSize(PHONE);
+  await shows(it, page, { '#catalogue-more': /^Scroll/ });
+  await it.shot(page, 'console-catalogue-phone');
   await page.getByLabel('Find a topic').fill('249');
-  await shows(it, page, { '#catalogue h4': 'region-249' });
+  await shows(it, page, { '#catalogue h4': 'region-249', '#catalogue-more': '' });
+  await page.setViewportSize(DESKTOP);
 
   await act(it, 'stop-kafka');
   await page.goBack();

@@ -21,7 +21,8 @@ export async function run(it) {
   await page.getByRole('button', { name: '/orders/*', exact: true }).click();
   const record = (n) => `#log > :nth-last-child(${n} of .msg)`;
   await shows(it, page, {
-    [`${record(1)} .position`]: /^partition 0 · epoch \d+ · seqno \d+$/,
+    [`${record(1)} .position`]: /^partition 0 · offset 2 · epoch \d+ · seqno \d+$/,
+    [`${record(5)} .offset`]: '· offset 6',
     [`${record(1)} time`]: /2020/,
     [`${record(1)} dt`]: 'key|headers|JSON',
     [`${record(1)} .key`]: 'anna/100%',
@@ -38,4 +39,8 @@ export async function run(it) {
   it.check(value === INDENTED, `the value is ${value}`);
   await page.locator('#log').evaluate((log) => log.scrollTo(0, log.scrollHeight));
   await it.shots(page, 'console-records');
+
+  // A mapping with a state has two seqnos for each offset, and its rows are older than the node.
+  await page.getByRole('button', { name: '/mine/*', exact: true }).click();
+  await shows(it, page, { '#log .msg .subject': '/mine/anna/17', '#log .offset': '· offset 1' });
 }

@@ -8,8 +8,9 @@ export async function run(it) {
 
   await act(it, 'refuse');
   await shows(it, page, {
-    '#status': /^\[degraded\] Clients are refused/,
-    '#flow-apps': /^\[degraded\]/,
+    '#status': /^\[down\] Clients are refused/,
+    '#flow-apps': /^\[down\]/,
+    '#flow-ingest': /^\[ok\]/,
     '#problems h3': /^Most clients are refused on n1: the signature .*\|.* on n2: the origin .*\|.* on n3: the webhook /,
     '#problems .cause': /n1 refuses .*\|.*n2 refuses .*\(origin "https:\/\/<img src=x>\.example"\).*\|.*n3 refuses /,
     '#problems .remedy': /TIDEWIRE_AUTH_JWT_SECRET.*\|.*TIDEWIRE_ALLOWED_ORIGINS.*\|.*TIDEWIRE_AUTH_WEBHOOK/,

@@ -142,6 +142,19 @@ func (l *Ledger) StateNext(at port.Position) (next port.Offset, ok bool) {
 	return o.Next, o.Next >= l.epochs[i].First+port.Offset(at.Seqno)
 }
 
+// StateOffset is the inverse of StateAt. ok is false for a position that StateAt does not give now, as after a truncation.
+func (l *Ledger) StateOffset(at port.Position) (o port.Offset, ok bool) {
+	o, ok = l.epochs.Offset(at)
+	if at.Epoch == 0 {
+		o, ok = port.Offset(at.Seqno)-1, true
+	}
+	if !ok || o < 0 {
+		return 0, false
+	}
+	current, ok := l.StateAt(o)
+	return o, ok && current == at
+}
+
 // StateAt returns the position of a record. Those that are older than the ledger's epochs get one
 // in epoch 0, which is before all others. ok is false for a record that the cluster has skipped.
 func (l *Ledger) StateAt(o port.Offset) (pos port.Position, ok bool) {

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"strings"
 
@@ -17,6 +18,7 @@ func (a *API) consoleRoutes(mux *http.ServeMux) {
 	mux.Handle("GET /console/ws", http.HandlerFunc(a.Edge.ServeWS))
 	mux.HandleFunc("GET /console/schema", a.topicSchema)
 	mux.HandleFunc("GET /console/topics", a.consoleTopics)
+	mux.HandleFunc("GET /console/offsets", a.consoleOffsets)
 	mux.Handle("GET /explain", a.explainHandler())
 	listing := make(chan struct{}, 1) // one at a time, because a list goes through every session
 	mux.HandleFunc("GET /sessions", func(w http.ResponseWriter, r *http.Request) { a.sessions(w, r, listing) })
@@ -39,6 +41,26 @@ func (a *API) consoleTopics(w http.ResponseWriter, r *http.Request) {
 	c := console.Catalogue{Config: a.Config, Bridge: a.Bridge, Cache: a.Cache, ClientAddr: a.ClientAddr, Missing: a.Topics.Missing()}
 	w.Header().Set("Cache-Control", "no-store")
 	writeJSON(w, c.List(r.Context(), r.URL.Query().Get("topic")))
+}
+
+// consoleOffsets answers GET /console/offsets?topic=&at=partition-epoch-seqno with Kafka's offset for each at, or null.
+// The live view is an ordinary client, and those get only positions.
+func (a *API) consoleOffsets(w http.ResponseWriter, r *http.Request) {
+	query := r.URL.Query()
+	offsets := make([]*bridge.Offset, len(query["at"]))
+	for i, text := range query["at"] {
+		tp := bridge.TopicPartition{Topic: query.Get("topic")}
+		var at bridge.Position
+		if _, err := fmt.Sscanf(text, "%d-%d-%d", &tp.Partition, &at.Epoch, &at.Seqno); err != nil {
+			http.Error(w, "at must have the form partition-epoch-seqno", http.StatusBadRequest)
+			return
+		}
+		if offset, ok := a.Bridge.KafkaOffset(tp, at); ok {
+			offsets[i] = &offset
+		}
+	}
+	w.Header().Set("Cache-Control", "no-store")
+	writeJSON(w, offsets)
 }
 
 // topicSchema answers GET /console/schema?topic=. The console shows the same model that apps get in

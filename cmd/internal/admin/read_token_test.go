@@ -40,6 +40,8 @@ func TestAdminReadToken(t *testing.T) {
 		{"GET", "/debug/pprof/heap", read, "", 403, "the read token"},
 		{"GET", "/console/topics", read, "", 403, "the read token"},
 		{"GET", "/console/topics", "", "", 401, ""},
+		{"GET", "/console/offsets", read, "", 403, "the read token"},
+		{"GET", "/console/offsets", "", "", 401, ""},
 		{"GET", "/console/ws", read, "", 403, "the read token"},
 		{"POST", "/members/remove", read, "", 403, "the read token"},
 		{"POST", "/admin/revoke", read, "", 403, "the read token"},

@@ -34,7 +34,7 @@ func (c *problemClock) observe(cluster health.Cluster, problems []health.Problem
 		}
 		firstSeen[p.Key] = first
 		d := reportedDuration(cluster, p.Key)
-		d.Seconds = max(d.Seconds, int64(now.Sub(first).Seconds()))
+		d.Seconds = max(d.Seconds, p.Seconds, int64(now.Sub(first).Seconds()))
 		durations[p.Key] = d
 	}
 	c.at, c.firstSeen = now, firstSeen

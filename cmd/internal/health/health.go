@@ -6,7 +6,6 @@ package health
 import (
 	"cmp"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/tidewire/tidewire/bridge/port"
@@ -66,6 +65,8 @@ type Problem struct {
 	Cause   string   `json:"cause"`
 	Remedy  string   `json:"remedy,omitempty"`  // It is empty if Cause is a node's message that includes the remedy.
 	Details []string `json:"details,omitempty"` // These are the other messages that this problem explains.
+	// Seconds is the longest time for which a node has reported one of the symptoms. It is 0 if no node times them.
+	Seconds int64 `json:"-"`
 }
 
 // A Report says whether data flows.
@@ -107,6 +108,7 @@ func Diagnose(c Cluster, topics []Progress) Report {
 	d.findUnread()
 	d.findBlockedClients()
 	d.findCrowds()
+	d.escalateRefusals()
 	slices.SortStableFunc(d.problems, func(a, b Problem) int { return cmp.Compare(b.Level.rank(), a.Level.rank()) })
 
 	r := Report{Level: OK, Headline: "Data flows", Problems: d.problems}
@@ -116,9 +118,9 @@ func Diagnose(c Cluster, topics []Progress) Report {
 	switch {
 	case d.isStarting():
 		r.Level, r.Headline = Unknown, "Starting"
-	case r.Level == Down || d.readsNothing():
+	case d.isDownBeforeApps():
 		r.Level, r.Headline = Down, "No data flows"
-	case r.Level == Degraded && strings.HasPrefix(d.problems[0].Key, refusedKey):
+	case r.Level != OK && d.problems[0].isRefusal():
 		r.Headline = "Clients are refused"
 	case r.Level == Degraded:
 		r.Headline = "Degraded"
@@ -131,6 +133,11 @@ func (d *diagnosis) isStarting() bool {
 	return len(d.Nodes) == 1 && d.Nodes[0].Kafka == nil && !d.Nodes[0].Ready
 }
 
+// isDownBeforeApps reports whether the nodes get no new records.
+func (d *diagnosis) isDownBeforeApps() bool {
+	return d.readsNothing() || slices.ContainsFunc(d.problems, func(p Problem) bool { return p.Level == Down && p.Stage != Apps })
+}
+
 func (d *diagnosis) readsNothing() bool {
 	return !slices.ContainsFunc(d.topics, func(t Progress) bool { return t.Unknown < t.Partitions })
 }
@@ -141,6 +148,7 @@ func (d *diagnosis) add(p Problem, explains func(symptom) bool) {
 		if !explains(s) {
 			return false
 		}
+		p.Seconds = max(p.Seconds, s.Seconds)
 		if s.Message != p.Cause {
 			p.Details = append(p.Details, s.Message)
 		}

@@ -195,3 +195,38 @@ func TestEachMessageIsInExactlyOneProblem(t *testing.T) {
 		}
 	}
 }
+
+func TestRefusalsAreAnOutageIfNoAppIsSubscribed(t *testing.T) {
+	for _, c := range []struct {
+		name     string
+		change   func(*fixture)
+		level    Level
+		headline string
+	}{
+		{"no subscription", func(*fixture) {}, Down, "Clients are refused"},
+		{"one subscription", func(f *fixture) { f.Nodes[2].Subscriptions = 1 }, Degraded, "Clients are refused"},
+		{"an edge that was not asked", func(f *fixture) { f.Nodes[0].Edges = 1 }, Degraded, "Clients are refused"},
+		{"the only edge was asked", func(f *fixture) { f.Nodes[0].Edges, f.Nodes[2].Role = 1, "edge" }, Down, "Clients are refused"},
+		{"an unreachable node", (*fixture).stopNode, Degraded, "Degraded"},
+		{"no Kafka", (*fixture).stopKafka, Degraded, "No data flows"},
+	} {
+		f := healthy()
+		f.warn("refused", "", "signature")
+		c.change(f)
+		r := Diagnose(f.Cluster, f.topics)
+		level := r.Problems[slices.IndexFunc(r.Problems, Problem.isRefusal)].Level
+		if level != c.level || r.Headline != c.headline {
+			t.Errorf("%s: %s under %q, want %s under %q", c.name, level, r.Headline, c.level, c.headline)
+		}
+	}
+}
+
+func TestNodesThatBeganToRefuseAtDifferentTimesShareAProblem(t *testing.T) {
+	f := healthy()
+	f.warn("refused", "", "signature")
+	f.Nodes[0].Warnings[0].Seconds, f.Nodes[1].Warnings[0].Seconds = 20, 360
+	problems := Diagnose(f.Cluster, f.topics).Problems
+	if len(problems) != 1 || problems[0].Seconds != 360 {
+		t.Errorf("want one problem of 360 seconds, got %+v", problems)
+	}
+}

@@ -37,3 +37,32 @@ func (d *diagnosis) findRefusals() {
 		d.add(p, first.explains)
 	}
 }
+
+func (p Problem) isRefusal() bool { return strings.HasPrefix(p.Key, refusedKey) }
+
+// escalateRefusals marks refusals as an outage if they are the reason why no app gets records.
+func (d *diagnosis) escalateRefusals() {
+	if d.isDownBeforeApps() || d.mayHaveSubscribers() {
+		return
+	}
+	for i := range d.problems {
+		if p := &d.problems[i]; p.isRefusal() {
+			p.Level, p.Effect = Down, "No app has a subscription, so none gets new records."
+		}
+	}
+}
+
+// mayHaveSubscribers is also true if the status lacks a node. It has no edge but the one that was asked.
+func (d *diagnosis) mayHaveSubscribers() bool {
+	missingEdges := 0
+	for _, n := range d.Nodes {
+		if n.Subscriptions > 0 {
+			return true
+		}
+		missingEdges += n.Edges
+		if n.Role != "" {
+			missingEdges--
+		}
+	}
+	return missingEdges > 0 || len(d.Unreachable) > 0
+}

@@ -64,7 +64,7 @@ func symptomsOf(nodes []port.NodeStatus) (all []symptom) {
 			if w.Topic == "" && w.Kind == "" {
 				w.Kind = port.ProblemOperation
 			}
-			add(w.Kind, w.Topic, w.Key, w.Message)
+			all = append(all, symptom{w, n.Node})
 		}
 		for _, d := range n.Differs {
 			// Both nodes report it, and the order makes the two messages the same.

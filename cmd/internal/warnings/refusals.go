@@ -28,7 +28,7 @@ type Refusals struct {
 
 // Run keeps the warning current until ctx ends.
 func (r *Refusals) Run(ctx context.Context, node port.NodeID, load func() refusals.Load, log zerolog.Logger) {
-	var nextLine time.Duration
+	var nextLine, raisedAt time.Duration
 	isLogged := false
 	for mono.Sleep(ctx, refusalsEvery) == nil {
 		now := time.Duration(mono.Now())
@@ -41,7 +41,10 @@ func (r *Refusals) Run(ctx context.Context, node port.NodeID, load func() refusa
 			isLogged = false
 			continue
 		}
-		w := &port.TopicWarning{Kind: refusals.WarningKind, Key: string(v.Reason), Message: v.Message(string(node))}
+		if r.warning.Load() == nil {
+			raisedAt = now
+		}
+		w := &port.TopicWarning{Kind: refusals.WarningKind, Key: string(v.Reason), Message: v.Message(string(node)), Seconds: int64((now - raisedAt).Seconds())}
 		if nextLine == 0 || now >= nextLine {
 			log.Warn().Str("reason", w.Key).Msg(w.Message)
 			nextLine, isLogged = now+logRefusalsEvery, true

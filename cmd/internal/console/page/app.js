@@ -13,6 +13,7 @@ import { showTiles } from './tiles.js';
 import { showTopics, showUnlisted } from './topics.js';
 import './explain.js';
 import './publish.js';
+import './scrolling.js';
 
 const rates = new Rates();
 let ratedAt; // the time of the status from which the rates were computed

@@ -57,7 +57,7 @@ function showKafka(status) {
 /** @type {(status: Status, rates: Rates) => void} */
 function showIngest(status, rates) {
   const { lag, partitions, unknown_lag: unknown, behind_seconds: behind } = status.ingest;
-  const isDown = status.health.level === 'down';
+  const isDown = status.health.level === 'down' && levelOf(status, 'apps') !== 'down'; // Refused apps do not stop the nodes' reading.
   const idle = Math.min(...status.nodes.map((n) => n.kafka?.idle_seconds).filter((seconds) => seconds >= 0));
   const age = Number.isFinite(idle) && (isDown || idle >= IDLE_SECONDS) ? `last record ${span(idle)} ago` : ageText(rates.age('record'));
   let lagText = `lag ${count(lag)}${behind >= 2 ? `, ${span(behind)} behind` : ''}`;

@@ -1,6 +1,7 @@
 // The list of records and notes in the live view, the newest first.
 import { $, control, element, data, put, clock, counted, hasSelection } from './dom.js';
 import { suggestFormat } from './formats.js';
+import { fillOffsets } from './offsets.js';
 import { drawRecord, positionOf, shortened } from './record.js';
 
 const MAX_LINES = 200;
@@ -68,6 +69,7 @@ function draw() {
   }
   while ($('log').childElementCount > MAX_LINES) $('log').lastChild.remove();
   pending = [];
+  fillOffsets();
 }
 
 $('empty').addEventListener('click', clearLog);

@@ -1,6 +1,7 @@
 // Draws one record as its subscriber got it: time, subject, position, key, headers and value.
 import { element, data, count } from './dom.js';
 import { dataOf, indented } from './exact.js';
+import { offsetOf } from './offsets.js';
 
 /** @typedef {import('./connection.js').Message} Message */
 
@@ -16,8 +17,12 @@ const omission = (text, limit = MAX_CHARACTERS) => (text.length > limit ? `… (
 /** @type {(text: string, limit?: number) => string} */
 export const shortened = (text, limit = MAX_CHARACTERS) => text.slice(0, limit) + omission(text, limit);
 
-/** @type {(pos: number[]) => HTMLElement} */
-export const positionOf = ([partition, epoch, seqno]) => element('span', `partition ${partition} · epoch ${epoch} · seqno ${seqno}`, 'position');
+/** @type {(pos: number[], offset?: HTMLElement) => HTMLElement} */
+export function positionOf([partition, epoch, seqno], offset) {
+  const position = element('span', `partition ${partition}`, 'position');
+  position.append(offset ?? '', ` · epoch ${epoch} · seqno ${seqno}`);
+  return position;
+}
 
 /**
  * timeOf shows Kafka's timestamp. A producer may leave it out, which gives -1, or set one that is no date.
@@ -82,5 +87,5 @@ export function drawRecord(m, frame) {
   add('key', keyOf(m.subject));
   if (m.headers) add('headers', headersOf(m.headers));
   add(...valueOf(m, frame));
-  return [timeOf(m.ts), data(m.subject, 'subject'), positionOf(m.pos), parts];
+  return [timeOf(m.ts), data(m.subject, 'subject'), positionOf(m.pos, offsetOf(m.subject, m.pos)), parts];
 }

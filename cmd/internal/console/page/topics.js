@@ -18,11 +18,6 @@ export function showUnlisted(nodes) {
   $('unlisted').hidden = highest.size + now.size === 0;
 }
 
-// Many browsers hide scroll bars, so a list that is cut off between two rows would look complete.
-new ResizeObserver(() => {
-  $('topics-more').hidden = $('topic-list').scrollHeight <= $('topic-list').clientHeight;
-}).observe($('topic-rows'));
-
 // The node sends the topics with problems first, and then the busiest.
 const topicRows = new Keyed($('topic-rows'), ({ topic }) => {
   const row = cells(['topic', 'partitions', 'records/s', 'lag', 'keys', 'index', 'memory left'], [1, 2, 3, 4, 5, 6]);

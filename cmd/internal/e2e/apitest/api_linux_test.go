@@ -110,8 +110,10 @@ func TestNoNewImportablePackage(t *testing.T) {
 // of constants, and another package needs it. Empty this list when you pin their release.
 var exportedOnPurpose = []string{
 	"bridge.Bridge.BeforeGrowth",
+	"bridge.Bridge.KafkaOffset",
 	"bridge.ReplayRange.TrustsEmpty",
 	"bridge/port.RecordFormat.Encode",
+	"bridge/port.TopicWarning.Seconds",
 	"kafkaio/schema.NewPlain",
 	"kafkaio/schema.Plain",
 	"kafkaio/schema.Plain.AppendJSON",

@@ -88,8 +88,23 @@ func TestConsoleShowsWhereDataStops(t *testing.T) {
 func TestConsoleShowsRecords(t *testing.T) {
 	b := findBrowser(t)
 	kafka := kafkatest.Fake(t, kfake.SeedTopics(1, "orders"))
-	n := nodetest.Serve(t, 1, kafka.Brokers(), "orders", func(c *config.Config) { c.Hosts = []string{"live.example.com"} })[0]
-	kafkatest.NewProducer(t, kafka.Brokers()).Produce(
+	err := kafkatest.Admin(kafka.Brokers()).CreateTopic(t.Context(), "rows", 1, 1, map[string]string{"cleanup.policy": "compact"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	mine, err := bridge.ParseMapping("mine+state=rows:${customer}/${key}")
+	if err != nil {
+		t.Fatal(err)
+	}
+	// These records are older than the node, so that offsets differ from seqnos.
+	producer := kafkatest.NewProducer(t, kafka.Brokers())
+	for _, topic := range []string{"orders", "orders", "rows", "rows"} {
+		producer.Produce(&kafkatest.Record{Topic: topic, Key: []byte("17"), Value: []byte(`{"customer":"anna"}`)})
+	}
+	n := nodetest.Serve(t, 1, kafka.Brokers(), "orders,rows", func(c *config.Config) {
+		c.Hosts, c.Mappings = []string{"live.example.com"}, []*bridge.Mapping{mine}
+	})[0]
+	producer.Produce(
 		&kafkatest.Record{
 			Topic: "orders", Key: []byte("anna/100%"), Timestamp: time.Date(2020, 6, 15, 12, 0, 0, 123e6, time.UTC),
 			Headers: []kgo.RecordHeader{{Key: "trace", Value: []byte("<i>17</i>")}, {Key: "raw", Value: []byte{0xff}}},
