@@ -89,7 +89,7 @@ oldkafkas: ## reading, publishing, rules and a restart with real Kafkas 2.8 and 
 nightly: benchtests storm fuzz oldkafkas ## what is too long for each commit: benchtests, storm, fuzz and oldkafkas (SEEDS= FUZZTIME=)
 
 # What has no time limits gets what the others leave of the processors.
-test-all: e2e ## what `test` leaves out, except `phones` and `nightly`; it is faster after `test` (docs/testing.md says what it needs)
+test-all: e2e ## what `test` leaves out, except `phones` and `nightly`; it is faster after `test` (TESTING.md says what it needs)
 	@$(MAKE) --no-print-directory -j2 timed patient
 	@$(MAKE) --no-print-directory flaky
 
@@ -122,7 +122,7 @@ installers: ## installs clients/js from a packed file and from git, as its READM
 .PHONY: python
 python: ## ruff and mypy on examples/backends; says so and goes on where they cannot be installed, unless TIDEWIRE_TEST_PYTHON=required
 	@if testdata/backends/run.sh >/dev/null; then testdata/backends/run.sh lint; else \
-	  echo "*** NOT RUN: the backend in Python and its linters, which cannot be installed (see docs/testing.md)"; \
+	  echo "*** NOT RUN: the backend in Python and its linters, which cannot be installed (see TESTING.md)"; \
 	  [ "$$TIDEWIRE_TEST_PYTHON" != required ]; fi
 
 # In the repository, so that `make run` needs Go alone; a test of clients/js fails while it is not up to date.
@@ -146,22 +146,22 @@ cilint: ## actionlint on GitHub's workflows, and shellcheck on .ci; both must be
 
 .PHONY: missing
 missing:
-	@[ -x /usr/bin/chromium-headless-shell ] || [ -x /usr/bin/chromium ] || [ -n "$$TIDEWIRE_TEST_BROWSER" ] || echo "*** NOT RUN: the tests in a real browser: there is no Chromium (see docs/testing.md)"
+	@[ -x /usr/bin/chromium-headless-shell ] || [ -x /usr/bin/chromium ] || [ -n "$$TIDEWIRE_TEST_BROWSER" ] || echo "*** NOT RUN: the tests in a real browser: there is no Chromium (see TESTING.md)"
 	@{ command -v firefox-esr || command -v firefox; } >/dev/null && command -v WebKitWebDriver >/dev/null && command -v Xvfb >/dev/null || \
-	  echo "*** NOT RUN: the tests in Firefox or WebKit: a program is missing (see docs/testing.md)"
-	@[ -x /usr/sbin/nginx ] && [ -x /usr/sbin/haproxy ] || [ -n "$$TIDEWIRE_TEST_PROXIES" ] || echo "*** NOT RUN: the tests behind real proxies: there is no nginx or no HAProxy (see docs/testing.md)"
+	  echo "*** NOT RUN: the tests in Firefox or WebKit: a program is missing (see TESTING.md)"
+	@[ -x /usr/sbin/nginx ] && [ -x /usr/sbin/haproxy ] || [ -n "$$TIDEWIRE_TEST_PROXIES" ] || echo "*** NOT RUN: the tests behind real proxies: there is no nginx or no HAProxy (see TESTING.md)"
 	@[ -n "$$TIDEWIRE_TEST_DEPLOY" ] || for program in helm kube-apiserver promtool; do command -v $$program >/dev/null || \
-	  echo "*** NOT RUN: some tests of chart and alarms: there is no $$program (see docs/testing.md)"; done
+	  echo "*** NOT RUN: some tests of chart and alarms: there is no $$program (see TESTING.md)"; done
 	@[ -n "$$TIDEWIRE_TEST_SDKS" ] || for sdk in js go python java; do testdata/centrifuge/run.sh $$sdk >/dev/null 2>&1 || \
-	  echo "*** NOT RUN: the tests with the Centrifuge SDK for $$sdk, which cannot be installed (see docs/testing.md)"; done
+	  echo "*** NOT RUN: the tests with the Centrifuge SDK for $$sdk, which cannot be installed (see TESTING.md)"; done
 	@[ -n "$$TIDEWIRE_TEST_SDKS" ] || for library in libwebsockets libcurl; do testdata/libraries/run.sh $$library >/dev/null 2>&1 || \
-	  echo "*** NOT RUN: the tests with $$library, which cannot be installed (see docs/testing.md)"; done
+	  echo "*** NOT RUN: the tests with $$library, which cannot be installed (see TESTING.md)"; done
 	@[ -n "$$TIDEWIRE_TEST_SDKS" ] || for library in django jjwt; do testdata/logins/run.sh $$library >/dev/null 2>&1 || \
-	  echo "*** NOT RUN: the test with tokens of $$library, which cannot be installed (see docs/testing.md)"; done
+	  echo "*** NOT RUN: the test with tokens of $$library, which cannot be installed (see TESTING.md)"; done
 	@[ -n "$$TIDEWIRE_TEST_REGISTRY" ] || testdata/registry/run.sh >/dev/null 2>&1 || \
-	  echo "*** NOT RUN: the tests with a schema registry, which cannot be installed (see docs/testing.md)"
+	  echo "*** NOT RUN: the tests with a schema registry, which cannot be installed (see TESTING.md)"
 	@[ -n "$$TIDEWIRE_TEST_TABLES" ] || testdata/tables/run.sh >/dev/null 2>&1 || \
-	  echo "*** NOT RUN: the tests with Debezium and Kafka Streams, which cannot be installed (see docs/testing.md)"
+	  echo "*** NOT RUN: the tests with Debezium and Kafka Streams, which cannot be installed (see TESTING.md)"
 
 # Packages with tests that start other programs. They begin with the longest, so that no processor is idle at the end.
 # Only kafkatest is before them: on a new machine, it leaves an archive of classes with which brokers start twice as fast.

@@ -34,9 +34,9 @@ func program(t *testing.T, name string) string {
 		}
 	}
 	if os.Getenv("TIDEWIRE_TEST_KAFKA") != "required" {
-		t.Skipf("REAL KAFKA NOT RUN: %s is missing (see docs/testing.md)", name)
+		t.Skipf("REAL KAFKA NOT RUN: %s is missing (see TESTING.md)", name)
 	}
-	t.Fatalf("%s is missing (see docs/testing.md)", name)
+	t.Fatalf("%s is missing (see TESTING.md)", name)
 	return ""
 }
 

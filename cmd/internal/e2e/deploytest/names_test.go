@@ -19,7 +19,7 @@ type snippet struct{ page, text string }
 func snippets(t *testing.T) (all []snippet) {
 	t.Helper()
 	inManual := func(page string) bool {
-		return page == "README.md" || page == "clients/README.md" || strings.HasPrefix(page, "docs/")
+		return page == "README.md" || page == "TESTING.md" || page == "clients/README.md" || strings.HasPrefix(page, "docs/")
 	}
 	span := regexp.MustCompile("`([^`]+)`")
 	for _, file := range pages(t) {
