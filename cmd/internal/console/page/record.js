@@ -20,7 +20,7 @@ export const shortened = (text, limit = MAX_CHARACTERS) => text.slice(0, limit) 
 /** @type {(pos: number[], offset?: HTMLElement) => HTMLElement} */
 export function positionOf([partition, epoch, seqno], offset) {
   const position = element('span', `partition ${partition}`, 'position');
-  position.append(offset ?? '', ` · epoch ${epoch} · seqno ${seqno}`);
+  position.append(offset ?? '', ` · epoch\u00a0${epoch} · seqno\u00a0${seqno}`); // A narrow line must not break before a number.
   return position;
 }
 
