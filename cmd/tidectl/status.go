@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"maps"
@@ -17,6 +18,7 @@ import (
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/cmd/internal/health"
+	"github.com/tidewire/tidewire/internal/mono"
 )
 
 const statusSynopsis = `status [flags]
@@ -24,9 +26,10 @@ const statusSynopsis = `status [flags]
 Shows the nodes, the Raft groups with their coordinators and terms, and the partitions with coordinator,
 epoch, last sequence number and lag, as the first admin address that answers sees them. A lag of ? is unknown.
 Then it lists what is wrong, such as a missing topic or an unreachable Kafka, and what to do.
-It fails if no address answers or a node is unreachable.
+It fails if no address answers or a node is unreachable. With -ready or -wait it also fails if a node is not ready.
 
   tidectl status
+  tidectl status -wait 5m
   tidectl status -o json -admin 10.0.0.5:8081`
 
 // clusterStatus is the answer to GET /status?cluster=true.
@@ -41,6 +44,8 @@ func runStatus(ctx context.Context, args []string, e env) error {
 	admin.register(f, e)
 	output := f.String("o", "table", "`form`: table or json")
 	timeout := f.Duration("timeout", 10*time.Second, "how long an address may take to answer")
+	ready := f.Bool("ready", false, "fail unless every node is ready")
+	wait := f.Duration("wait", 0, "like -ready, but first wait up to this long for every node to answer and be ready")
 	rest, err := parse(f, args)
 	switch {
 	case err != nil:
@@ -57,16 +62,14 @@ func runStatus(ctx context.Context, args []string, e env) error {
 		return err
 	}
 	client := &http.Client{Timeout: *timeout, Transport: transport}
-	var status *clusterStatus
-	var failed []error
-	for _, addr := range admin.urls() {
-		if status, err = fetchStatus(ctx, client, addr); err == nil {
-			break
-		}
-		failed = append(failed, fmt.Errorf("%s: %w", addr, explainNetwork(err)))
+	// A script that computes the time may arrive at -wait 0, and still asks for readiness.
+	f.Visit(func(given *flag.Flag) { *ready = *ready || given.Name == "wait" })
+	status, err := awaitReady(ctx, client, admin.urls(), *wait)
+	if *ready && ctx.Err() != nil {
+		return errors.New("interrupted before the nodes were ready") // The context's own error would exit with 0.
 	}
-	if status == nil {
-		return errNoAdmin(failed)
+	if err != nil {
+		return err
 	}
 	if *output == "json" {
 		enc := json.NewEncoder(e.out)
@@ -75,14 +78,66 @@ func runStatus(ctx context.Context, args []string, e env) error {
 	} else {
 		err = printStatus(e.out, status)
 	}
-	if err == nil && len(status.Unreachable) > 0 {
-		var names []string
-		for _, id := range slices.Sorted(maps.Keys(status.Unreachable)) {
-			names = append(names, string(id))
-		}
-		err = fmt.Errorf("unreachable: %s", strings.Join(names, ", "))
+	switch {
+	case err != nil:
+		return err
+	case *ready:
+		return checkReady(status)
 	}
-	return err
+	return checkReachable(status)
+}
+
+// readyPoll is the pause between the requests of -wait.
+const readyPoll = 500 * time.Millisecond
+
+// awaitReady asks at least once, and then until all nodes are ready or the time is over. It returns the last result.
+func awaitReady(ctx context.Context, client *http.Client, addrs []string, wait time.Duration) (*clusterStatus, error) {
+	deadline := time.Now().Add(wait)
+	for {
+		status, err := firstStatus(ctx, client, addrs)
+		isReady := err == nil && checkReady(status) == nil
+		left := time.Until(deadline)
+		if isReady || left <= 0 || mono.Sleep(ctx, min(left, readyPoll)) != nil {
+			return status, err
+		}
+	}
+}
+
+// firstStatus returns the status from the first address that answers.
+func firstStatus(ctx context.Context, client *http.Client, addrs []string) (*clusterStatus, error) {
+	var failed []error
+	for _, addr := range addrs {
+		status, err := fetchStatus(ctx, client, addr)
+		if err == nil {
+			return status, nil
+		}
+		failed = append(failed, fmt.Errorf("%s: %w", addr, explainNetwork(err)))
+	}
+	return nil, errNoAdmin(failed)
+}
+
+func checkReachable(s *clusterStatus) error {
+	var names []string
+	for _, id := range slices.Sorted(maps.Keys(s.Unreachable)) {
+		names = append(names, string(id))
+	}
+	if len(names) > 0 {
+		return fmt.Errorf("unreachable: %s", strings.Join(names, ", "))
+	}
+	return nil
+}
+
+func checkReady(s *clusterStatus) error {
+	if len(s.Nodes) == 0 {
+		return errors.New("the answer names no node: is this an admin address?")
+	}
+	failed := []error{checkReachable(s)}
+	for _, n := range s.Nodes {
+		if !n.Ready {
+			failed = append(failed, fmt.Errorf("%s is not ready: %s", n.Node, strings.Join(n.NotReady, ", ")))
+		}
+	}
+	return errors.Join(failed...)
 }
 
 var errNoAdminToken = errors.New("HTTP 401: set TIDECTL_ADMIN_TOKEN to the node's TIDEWIRE_ADMIN_TOKEN")

@@ -1,7 +1,12 @@
 package main
 
 import (
+	"context"
+	"io"
+	"net/http"
+	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/tidewire/tidewire/bridge/port"
@@ -54,5 +59,45 @@ func TestStatusSaysWhyClientsAreRefused(t *testing.T) {
 		if strings.Count(out.String(), want) != 1 {
 			t.Errorf("want %q once in\n%s", want, &out)
 		}
+	}
+}
+
+func TestStatusTellsScriptsWhetherNodesAreReady(t *testing.T) {
+	const (
+		ready       = `{"nodes":[{"node":"n1","ready":true}]}`
+		unready     = `{"nodes":[{"node":"n1","ready":true},{"node":"n2"}]}`
+		unreachable = `{"nodes":[{"node":"n1","ready":true}],"unreachable":{"n2":"down"}}`
+		interrupt   = "Ctrl-C"
+	)
+	for _, tc := range []struct {
+		args    string
+		answers []string // The last one is repeated.
+		code    int
+	}{
+		{"status", []string{unready}, exitOK},
+		{"status -ready", []string{ready}, exitOK},
+		{"status -ready", []string{unready, ready}, exitFailed},
+		{"status -ready -o json", []string{unready}, exitFailed},
+		{"status -ready", []string{unreachable}, exitFailed},
+		{"status -ready", []string{"{}"}, exitFailed},
+		{"status -wait 0s", []string{unready}, exitFailed},
+		{"status -wait 10ms", []string{unready}, exitFailed},
+		{"status -wait 1h", []string{"", unready, ready}, exitOK},
+		{"status -wait 1h", []string{interrupt}, exitFailed},
+	} {
+		t.Run(tc.args, func(t *testing.T) {
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			var requests atomic.Int32
+			node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				answer := tc.answers[min(int(requests.Add(1)), len(tc.answers))-1]
+				if answer == interrupt {
+					cancel()
+				}
+				_, _ = io.WriteString(w, answer)
+			}))
+			defer node.Close()
+			startCmdIn(ctx, map[string]string{"TIDECTL_ADMIN": node.URL}, nil, strings.Fields(tc.args)...).wait(t, tc.code)
+		})
 	}
 }
