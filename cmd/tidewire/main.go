@@ -5,7 +5,8 @@
 //	tidewire config       prints the values in use, secrets masked
 //	tidewire check        prints what the variables leave open, to whom and how to close it, and
 //	                      which variables have no effect. It fails for a name that is one typing error
-//	                      from a real one. With --strict the exit code is 3 if there
+//	                      from a real one, and for a data directory that the node would refuse.
+//	                      With --strict the exit code is 3 if there
 //	                      is a warning, or a variable that is unknown or has no effect. With --kafka
 //	                      it also logs in to Kafka, fails if something is missing there, and shows from
 //	                      a sample of each topic what apps will get
@@ -111,19 +112,22 @@ func check(flags []string, stdout, stderr io.Writer) int {
 	if err != nil {
 		return misconfigured(stderr, err)
 	}
+	cfg, err := config.FromEnv()
+	if err != nil {
+		return misconfigured(stderr, err)
+	}
+	failed, lacksAccess := node.CheckDataDir(&cfg, stdout)
+	faults = faults || lacksAccess
 	if kafka {
-		cfg, err := config.FromEnv()
-		if err != nil {
-			return misconfigured(stderr, err)
-		}
 		missing, warned, err := node.CheckKafka(context.Background(), &cfg, stdout)
 		if err != nil {
 			return misconfigured(stderr, err)
 		}
-		if missing {
-			return exitFailure
-		}
+		failed = failed || missing
 		faults = faults || warned
+	}
+	if failed {
+		return exitFailure
 	}
 	if strict && faults {
 		return exitFaults
@@ -139,6 +143,7 @@ Usage:
   tidewire config       print the values in use, secrets masked
   tidewire check        print what the settings leave open, to whom, how to close it, and which have no effect.
                         It fails for a wrong value, and for a name that is one typing error from a real one.
+                        It exits with 1 if the node would refuse its data directory, such as another node's.
                         With --strict the exit code is 3 if there is a warning or a variable without effect.
                         With --kafka it also logs in to Kafka, exits with 1 if something is missing there,
                         and shows from a sample of each topic what apps will get

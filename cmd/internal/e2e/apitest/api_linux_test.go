@@ -121,6 +121,7 @@ var exportedOnPurpose = []string{
 	"kafkaio/schema.Plain.Encode",
 	"kafkaio/schema.Plain.EncodeKey",
 	"kafkaio/schema.Plain.Model",
+	"replication/disk.Meta.CheckDir",
 	"wsedge/jwtauth.Config.UserClaim",
 	"wsedge/protocol.Op.OwnPartitionOnly",
 	"wsedge/rights.Request.OwnPartitionOnly",
