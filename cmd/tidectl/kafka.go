@@ -18,7 +18,8 @@ refuse it, and name its cluster id in their logs and in "tidectl status".
   tidectl failover -to b2Rn7cVqS0GxJ4uLw9yZAQ       print the plan, and move
 
 The plan says where each topic continues, how many duplicates to expect, and what the mirror lacks. If that is more
-than its lag, the command refuses and changes nothing.
+than its lag, the command refuses and changes nothing. A dry run also fails if the nodes would lack something else
+there, such as an ACL. The failover itself only warns of that.
 
 Subscribers get the gap "failover", and then every record of the mirror that they may lack. If the command is
 interrupted after the plan, the failover goes on: run it again to wait for the end. See docs/failover.md.`

@@ -52,6 +52,7 @@ func TestCheckKafka(t *testing.T) {
 		"no Write":       {set{"KAFKA_SASL_USERNAME": "lacks-write"}, exitFailure, "topic chat give the Kafka user the permission Write"},
 		"no group":       {set{"KAFKA_SASL_USERNAME": "lacks-group"}, exitFailure, "group tidewire give the Kafka user the permission Read"},
 		"no settings":    {set{"KAFKA_SASL_USERNAME": "lacks-settings"}, exitFaults, "WARNING topic orders clients get no state"},
+		"no audit topic": {set{"AUDIT": "topic:hidden"}, exitFaults, "WARNING topic hidden Kafka does not list the topic of TIDEWIRE_AUDIT"},
 		"state by name":  {set{"KAFKA_SASL_USERNAME": "lacks-settings", "STATE": "orders"}, exitOK, "Topics found: 2"},
 	} {
 		t.Run(name, func(t *testing.T) {

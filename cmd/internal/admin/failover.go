@@ -31,8 +31,11 @@ func (m *Mover) failOver(ctx context.Context, c KafkaChange, out changeOutput) e
 	}
 	hasPlan := c.DryRun || m.mustBind(c.To)
 	if hasPlan {
-		plans, err := m.planFailover(ctx, c, out)
+		plans, hasUnmetNeeds, err := m.planFailover(ctx, c, out)
 		err = out.review(ctx, c, plans, err)
+		if err == nil && hasUnmetNeeds {
+			return errUnmetNeeds
+		}
 		if err != nil || c.DryRun {
 			return err
 		}

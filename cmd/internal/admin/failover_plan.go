@@ -25,7 +25,8 @@ const (
 )
 
 // planFailover examines a mirror. It has connections of its own, because the node's refuse any other Kafka.
-func (m *Mover) planFailover(ctx context.Context, c KafkaChange, out changeOutput) ([]bridge.MovePlan, error) {
+// hasUnmetNeeds is the result of reportNeeds.
+func (m *Mover) planFailover(ctx context.Context, c KafkaChange, out changeOutput) (plans []bridge.MovePlan, hasUnmetNeeds bool, err error) {
 	if c.Force && !c.DryRun {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, forcedPlanTimeout)
@@ -34,7 +35,7 @@ func (m *Mover) planFailover(ctx context.Context, c KafkaChange, out changeOutpu
 	var reached atomic.Value
 	client, err := m.mirrorClient(c, &reached)
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
 	defer func() { _ = client.Close() }()
 
@@ -55,7 +56,7 @@ func (m *Mover) planFailover(ctx context.Context, c KafkaChange, out changeOutpu
 		err = topics.Refresh(ctx)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("list the mirror's topics: %w", err)
+		return nil, false, fmt.Errorf("list the mirror's topics: %w", err)
 	}
 
 	offsets := kafkaio.NewOffsets(client, topics)
@@ -65,7 +66,7 @@ func (m *Mover) planFailover(ctx context.Context, c KafkaChange, out changeOutpu
 	// It gets no topics, so it neither joins the consumer group nor commits.
 	group, err := kafkaio.NewGroup(kafkaio.GroupConfig{Client: client, GroupID: m.Config.KafkaGroupID, Node: m.Config.NodeID, Coordinator: m.Bridge.Coordinator})
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
 	defer func() { _ = group.Close(ctx) }()
 
@@ -74,10 +75,13 @@ func (m *Mover) planFailover(ctx context.Context, c KafkaChange, out changeOutpu
 	if c.Brokers != "" && id == m.KafkaGate.Report().Binding.ID {
 		out.tell("warning: the cluster's own Kafka has the same id. If this is a mirror, nodes move there as soon as they reach it, without a plan or any flags")
 	}
-	return m.planTopics(ctx, bridge.Mirror{
-		Topics: <-listed, Offsets: offsets, Replayer: replayer, Committed: group, SkipsSurplus: c.SkipSurplus,
+	mirrored := <-listed
+	hasUnmetNeeds = m.reportNeeds(ctx, c, client, mirrored, out)
+	plans, err = m.planTopics(ctx, bridge.Mirror{
+		Topics: mirrored, Offsets: offsets, Replayer: replayer, Committed: group, SkipsSurplus: c.SkipSurplus,
 		Reads: func(topic string) bool { return m.Config.Topics.Match(topic, false) },
 	}, out)
+	return plans, hasUnmetNeeds, err
 }
 
 func (m *Mover) planTopics(ctx context.Context, mirror bridge.Mirror, out changeOutput) ([]bridge.MovePlan, error) {

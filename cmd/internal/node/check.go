@@ -10,6 +10,7 @@ import (
 	"text/tabwriter"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/cmd/internal/auditlog"
 	"github.com/tidewire/tidewire/cmd/internal/config"
 	"github.com/tidewire/tidewire/cmd/internal/kafkaid"
 	"github.com/tidewire/tidewire/cmd/internal/preview"
@@ -44,6 +45,10 @@ func CheckKafka(ctx context.Context, cfg *config.Config, w io.Writer) (missing, 
 	found = append(found, warnings.RetentionFindings(ctx, client, cfg, topics)...)
 	if !slices.ContainsFunc(found, func(f kafkaio.Finding) bool { return !f.Minor }) { // Otherwise the cause is reported already.
 		found = append(found, unknownInPermissions(cfg, topics)...)
+		for _, f := range auditlog.Check(ctx, client, cfg.Audit.Topic) {
+			f.Minor = true // Clients are served without the audit log.
+			found = append(found, f)
+		}
 	}
 	found = append(found, warnings.CertificateFindings(tlsConfig)...)
 	if other.Load() != nil {
