@@ -77,7 +77,7 @@ BENCHTESTS = ^TestBench(Of(ThisMachine|TheState|AFleet|Crowds|MixedCrowds|Replay
 benchtests: ## the long tests of the benchmarks
 	$(ALONE) GO='$(GO)' testdata/gotest.sh benchtests ./cmd/internal/lab/bench -count 1 -run '$(BENCHTESTS)' -timeout 20m -parallel $(PARALLEL)
 
-# Kafka 2.8 is the oldest with full support, and 2.1 the oldest with any. These tests need nothing of a later one.
+# Kafka 2.8 is the oldest that reports every truncation, and 2.1 the oldest with any support. These tests need nothing of a later one.
 OLDKAFKAS ?= 2.8,2.1
 OLDKAFKATESTS = ^Test(Kafka(WithZooKeeper|Codecs|Transactions|OffsetsAndRange)|Real(Produce|Group)|PublishesArriveOnceOnEveryNode|PermissionsFromTables)$$
 .PHONY: oldkafkas
@@ -166,7 +166,7 @@ missing:
 # Packages with tests that start other programs. They begin with the longest, so that no processor is idle at the end.
 # Only kafkatest is before them: on a new machine, it leaves an archive of classes with which brokers start twice as fast.
 REAL = ./kafkaio/kafkatest ./kafkaio ./cmd/internal/e2e/browsertest ./cmd/internal/e2e/jstest ./cmd/internal/node ./cmd/internal/e2e/sdktest ./cmd/internal/e2e/tabletest ./cmd/internal/e2e/proxytest \
-  ./cmd/internal/e2e/registrytest ./cmd/internal/e2e/backendtest ./cmd/internal/e2e/deploytest ./cmd/internal/e2e/installtest ./cmd/tidewire ./cmd/internal/lab/verify
+  ./cmd/internal/e2e/emergencytest ./cmd/internal/e2e/registrytest ./cmd/internal/e2e/backendtest ./cmd/internal/e2e/deploytest ./cmd/internal/e2e/installtest ./cmd/tidewire ./cmd/internal/lab/verify
 TEST_REAL = TIDEWIRE_TEST_EMBEDDED=off GO='$(GO)' testdata/gotest.sh real "$(1)" $$(testdata/skipped.sh) -count 1 -timeout 30m -p $(PACKAGES) -parallel $(PARALLEL)
 
 .PHONY: real
