@@ -13,7 +13,7 @@ var (
 	link    = regexp.MustCompile(`\]\(([^()\s]+)\)`)
 	heading = regexp.MustCompile(`(?m)^#+ +(.+)$`)
 	htmlID  = regexp.MustCompile(`<a id="([^"]+)"></a>`)
-	fence   = regexp.MustCompile("(?ms)^```.*?^```$")
+	fence   = regexp.MustCompile("(?ms)^ *```.*?^ *```$")
 )
 
 // pages returns the paths of the manual, and of the pages that lie beside code.
