@@ -1,5 +1,5 @@
 // Adds Kafka's offsets to the records in the live view. A subscriber gets only positions, so the page asks the admin port.
-import { $, element } from './dom.js';
+import { $, element, hasSelection } from './dom.js';
 
 const PAUSE = 250, PAUSE_AFTER_FAILURE = 5000, TIMEOUT = 8000;
 
@@ -21,12 +21,13 @@ async function fill(topic, offsets) {
   const answer = await fetch(`/console/offsets?${query}`, { signal: AbortSignal.timeout(TIMEOUT), cache: 'no-store' });
   if (!answer.ok) throw new Error(`status ${answer.status}`);
   const numbers = await answer.json();
+  if (hasSelection($('log'))) return; // A longer line would move what the user is selecting.
   for (const [i, e] of offsets.entries()) e.textContent = ` · offset ${numbers[i] ?? 'unknown'}`;
 }
 
 /** fillOffsets sends one request at a time, for the topic that has waited longest, until no record in the list lacks its offset. */
 export async function fillOffsets() {
-  if (isAsking) return;
+  if (isAsking || hasSelection($('log'))) return;
   const empty = /** @type {HTMLElement[]} */ ([...$('log').querySelectorAll('.offset:empty')]);
   if (empty.length === 0) return;
   isAsking = true;
@@ -37,3 +38,5 @@ export async function fillOffsets() {
     fillOffsets();
   }, pause);
 }
+
+document.addEventListener('selectionchange', fillOffsets);
