@@ -265,6 +265,16 @@ CROWDS_FLAGS = $(if $(filter crowds%,$(SCENARIO)),-old bin/tidewire-$(UNBOUNDED)
 # Where Docker runs, the kernel tracks connections, and only 262,144 of them. It does not in a new network namespace.
 OWN_NETWORK = unshare --net --map-root-user sh -c 'ip link set lo up && exec "$$@"' sh
 
+# With only Java's quick compiler, Kafka's CPU is steady after seconds instead of minutes.
+.PHONY: charts
+charts: export _JAVA_OPTIONS = -XX:TieredStopAtLevel=1
+charts: ## measures for half an hour, and draws the charts of docs/performance.md; needs redis-server
+	mkdir -p bin/charts
+	$(MAKE) bench JSON=bin/charts/three.json SCENARIO='crowds-(plain|p256)|peer-200' DURATION=6s BENCHFLAGS='-servers tidewire,centrifuge -old= -warmup 1s'
+	$(MAKE) bench JSON=bin/charts/one.json SCENARIO='peer-(5000|max|table)|fanout-max' DURATION=4s BENCHFLAGS='-servers tidewire,centrifuge -cluster-size 1 -env TIDEWIRE_GROUPS=3'
+	$(MAKE) bench JSON=bin/charts/links.json SCENARIO=mobile MOBILE_FLAGS= DURATION=30s BENCHFLAGS="-warmup 15s -links '^(100k|1m|5m-loss|20m-slows|50m-batch4)/cubic/direct'"
+	$(GO) run ./cmd/internal/lab/bench/benchcharts docs/charts bin/charts/three.json bin/charts/one.json bin/charts/links.json
+
 .PHONY: traffic
 traffic: ## bytes and requests at a real broker, of a node beside Kafka's Java consumer: six minutes (DURATION=30s)
 	TIDEWIRE_TEST_TRAFFIC=$(or $(DURATION),30s) $(GO) test ./cmd/internal/node -count 1 -v -timeout 0 -run '^TestTrafficBesideJava$$'

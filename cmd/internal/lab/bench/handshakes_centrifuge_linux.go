@@ -5,15 +5,16 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/tidewire/tidewire/internal/mono"
 )
 
 // crowdAtCentrifuge sends the same crowd to one centrifuge server, which verifies the same tokens. That server has no
-// Kafka and no cluster, so only the time until all are back is comparable.
+// Kafka and no cluster, so the records of its earlier clients come from its own process.
 func (b *bench) crowdAtCentrifuge(ctx context.Context, s *Scenario) (map[string]map[string]float64, error) {
 	var w walls
 	w.requireTokens()
@@ -38,16 +39,41 @@ func (b *bench) crowdAtCentrifuge(ctx context.Context, s *Scenario) (map[string]
 	}
 	defer sys.close()
 	order.Node = sys.clients(1)[0].host
-	crowd, err := startWorker(slices.Concat([]string{"nice", "-n", "10"}, b.o.WorkerCommand), filepath.Join(b.o.Dir, "centrifuge-crowd.log"))
+	crowd, err := b.startCrowdWorker(s, filepath.Join(b.o.Dir, "centrifuge-crowd.log"))
 	if err != nil {
 		return nil, err
 	}
 	defer crowd.close()
-	began := time.Now()
+	load, err := newLoad(1)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = load.Close() }()
+	m := &measurement{b: b, s: s, server: ServerCentrifuge, sys: sys, load: load}
+	secure, err := namedFor(w.tls, order.Node)
+	if err != nil {
+		return nil, err
+	}
+	earlier := sys.clients(bystanders)
+	for i := range earlier {
+		earlier[i].tls, earlier[i].token = secure, token()
+	}
+	if err := m.open(ctx, earlier); err != nil {
+		return nil, err
+	}
+	during, end := context.WithCancel(ctx)
+	defer end()
+	var records errgroup.Group
+	records.Go(func() error { return m.pace(during, 2*crowdLimit) })
+	cores, began := b.meterCores(), time.Now()
 	back, err := crowd.ask(ctx, workerOrder{Crowd: order})
 	for err == nil && back.Ready < int64(len(order.Tokens)) && time.Since(began) < crowdLimit {
 		_ = mono.Sleep(ctx, lookEvery) // If ctx has ended, ask says so.
 		back, err = crowd.ask(ctx, workerOrder{})
+	}
+	end()
+	if flowed := records.Wait(); !errors.Is(flowed, context.Canceled) {
+		err = errors.Join(err, flowed)
 	}
 	use, _, err1 := sys.usage()
 	generator, err2 := usageOf(crowd.Cmd.Process.Pid)
@@ -58,6 +84,10 @@ func (b *bench) crowdAtCentrifuge(ctx context.Context, s *Scenario) (map[string]
 	v := map[string]float64{"conns": clients, "not_back": clients - float64(back.Ready), "rss_mb": float64(use.rss) / 1e6, "generator_s": generator.cpu.Seconds()}
 	if v["not_back"] == 0 {
 		v["resume_s"], v["client_cpu_ms"] = time.Unix(0, back.LastReady).Sub(began).Seconds(), millis(use.cpu)/clients
+	}
+	if got := load.collect().groups[0]; got.n > 0 {
+		latencies(v, "", &got)
+		cores.note(v, "")
 	}
 	return map[string]map[string]float64{ServerCentrifuge: v}, nil
 }

@@ -74,7 +74,7 @@ func (o *crowdOrder) send(load *Load) error {
 	}
 	for i := range clients {
 		if c := &clients[i]; o.Centrifuge {
-			c.dialect, c.path, c.subject = speakCentrifuge, "/connection/websocket", keyName(i)
+			c.dialect, c.path, c.subject = speakCentrifuge, "/connection/websocket", keyName(firstCrowdKey+i)
 		}
 	}
 	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + 1) // The thread keeps its slot while it waits, and the handshakes need one too.
@@ -87,6 +87,22 @@ func (o *crowdOrder) send(load *Load) error {
 		t.do(func() { t.readSlowly(0, readSize) })
 	}
 	return nil
+}
+
+// startCrowdWorker starts the crowd's process. Its priority is low, so that it delays neither the earlier clients nor the nodes.
+//
+// A handshake with P-256 costs the client more than the server. With only what Kafka and the other nodes leave of a core,
+// the clients would time out in their own queue while the server idles. So that crowd may use the server's cores too.
+func (b *bench) startCrowdWorker(s *Scenario, log string) (*worker, error) {
+	w, err := startWorker(slices.Concat([]string{"nice", "-n", "10"}, b.o.WorkerCommand), log)
+	if err != nil || s.certificate != keyP256 {
+		return w, err
+	}
+	if err := pinProcess(w.Cmd.Process.Pid, slices.Concat(b.o.ServerCPUs, b.o.LoadCPUs)); err != nil {
+		w.close()
+		return nil, err
+	}
+	return w, nil
 }
 
 // A crowdRun is a measurement with a crowd.
@@ -242,8 +258,7 @@ func (r *crowdRun) measureCrowd(ctx context.Context, v map[string]float64) error
 	if err != nil {
 		return err
 	}
-	// The crowd has a process with a low priority, so that it delays neither the earlier clients nor the other nodes.
-	crowd, err := startWorker(slices.Concat([]string{"nice", "-n", "10"}, r.b.o.WorkerCommand), filepath.Join(cluster.Dir, "crowd.log"))
+	crowd, err := r.b.startCrowdWorker(r.s, filepath.Join(cluster.Dir, "crowd.log"))
 	if err != nil {
 		return err
 	}

@@ -18,12 +18,16 @@ func (r *Report) WriteDoc(file string) error {
 	dir := strings.TrimSuffix(file, filepath.Ext(file))
 	var page bytes.Buffer
 	r.writePage(&page, filepath.Base(dir))
+	return errors.Join(writeCharts(dir, r.charts()), os.WriteFile(file, page.Bytes(), 0o644))
+}
+
+func writeCharts(dir string, charts []chart) error {
 	errs := []error{os.MkdirAll(dir, 0o755)}
-	for _, c := range r.charts() {
+	for _, c := range charts {
 		var svg bytes.Buffer
 		errs = append(errs, c.write(&svg), os.WriteFile(filepath.Join(dir, c.file), svg.Bytes(), 0o644))
 	}
-	return errors.Join(append(errs, os.WriteFile(file, page.Bytes(), 0o644))...)
+	return errors.Join(errs...)
 }
 
 // pageIntro says how the values were measured.

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"fmt"
 	"html"
 	"io"
@@ -13,6 +14,9 @@ type chart struct {
 	title string
 	unit  string
 	bars  []bar
+	notes []string // These lines are below the bars.
+
+	scalesGroups bool // Each group has a scale of its own, because their units or sizes differ.
 }
 
 type bar struct {
@@ -22,36 +26,40 @@ type bar struct {
 	spread Spread
 }
 
-// svgStyle has colours that are readable on white and on black. Text and lines follow the reader's
-// preference for dark or light pages, even if the chart is an image in a page.
+// svgStyle follows the reader's preference for dark or light pages. A page's theme can differ from that
+// preference, so a chart has a background of its own.
 const svgStyle = `text{font:13px system-ui,sans-serif;fill:#1f2328}.head{font-weight:600}.note{fill:#59636e}
-.axis{stroke:#818b98;stroke-width:1}.whisker{stroke:#1f2328;stroke-width:1.5}
+.page{fill:#fff}.whisker{stroke:#1f2328;stroke-width:1.5}
 .tidewire{fill:#1f77d0}.floor{fill:#8a939d}.centrifuge{fill:#d9730d}.consumer{fill:#2f9e55}
-@media(prefers-color-scheme:dark){text{fill:#e6edf3}.note{fill:#9198a1}.whisker{stroke:#e6edf3}}`
+@media(prefers-color-scheme:dark){.page{fill:#0d1117}text{fill:#e6edf3}.note{fill:#9198a1}.whisker{stroke:#e6edf3}}`
 
 const (
 	svgWidth  = 760
 	svgLeft   = 130 // width of the labels
-	svgRight  = 190 // width of the values
+	svgRight  = 250 // width of the values
 	barHeight = 18
 	rowHeight = 24
 )
 
+// scale returns the pixels for a unit in a group.
+func (c *chart) scale(group string) float64 {
+	most := 0.0
+	for _, bar := range c.bars {
+		if bar.group == group || !c.scalesGroups {
+			most = max(most, bar.spread.Max)
+		}
+	}
+	return (svgWidth - svgLeft - svgRight) / cmp.Or(most, 1)
+}
+
 // write writes the chart as SVG.
 func (c *chart) write(w io.Writer) error {
 	var b strings.Builder
-	most := 0.0
-	for _, bar := range c.bars {
-		most = max(most, bar.spread.Max)
-	}
-	if most == 0 {
-		most = 1
-	}
-	scale := float64(svgWidth-svgLeft-svgRight) / most
+	b.WriteString(`<rect class="page" width="100%" height="100%" rx="6"/>` + "\n")
 	y := 24
 	fmt.Fprintf(&b, `<text class="head" x="8" y="%d">%s</text>`+"\n", y, html.EscapeString(c.title))
 	y += 10
-	top, group := y, ""
+	group := ""
 	for _, bar := range c.bars {
 		if bar.group != group {
 			group = bar.group
@@ -59,7 +67,7 @@ func (c *chart) write(w io.Writer) error {
 			fmt.Fprintf(&b, `<text class="note" x="8" y="%d">%s</text>`+"\n", y, html.EscapeString(group))
 			y += 8
 		}
-		mid := y + barHeight/2
+		mid, scale := y+barHeight/2, c.scale(group)
 		fmt.Fprintf(&b, `<text x="%d" y="%d" text-anchor="end">%s</text>`+"\n", svgLeft-8, mid+5, html.EscapeString(bar.label))
 		fmt.Fprintf(&b, `<rect class="%s" x="%d" y="%d" width="%.1f" height="%d" rx="2"/>`+"\n", bar.class, svgLeft, y, max(1, bar.spread.Median*scale), barHeight)
 		if bar.spread.Runs > 1 {
@@ -69,7 +77,10 @@ func (c *chart) write(w io.Writer) error {
 		fmt.Fprintf(&b, `<text x="%.1f" y="%d">%s</text>`+"\n", svgLeft+max(bar.spread.Median, bar.spread.Max)*scale+8, mid+5, html.EscapeString(strings.TrimSpace(bar.spread.String()+" "+c.unit)))
 		y += rowHeight
 	}
-	fmt.Fprintf(&b, `<path class="axis" d="M%d %dV%d"/>`+"\n", svgLeft, top+8, y)
+	for _, note := range c.notes {
+		y += rowHeight
+		fmt.Fprintf(&b, `<text class="note" x="8" y="%d">%s</text>`+"\n", y, html.EscapeString(note))
+	}
 	_, err := fmt.Fprintf(w, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %d %d" role="img" aria-label="%s">`+"\n<style>%s</style>\n%s</svg>\n",
 		svgWidth, y+12, svgWidth, y+12, html.EscapeString(c.title), svgStyle, b.String())
 	return err
@@ -120,13 +131,18 @@ func (r *Report) charts() []chart {
 
 // spread returns the values of a metric.
 func (r *Report) spread(scenario, name, server string) (Spread, bool) {
+	s, ok := r.figure(scenario, name).Servers[server]
+	return s, ok
+}
+
+// figure returns a metric of a scenario. It has no servers if it was not measured.
+func (r *Report) figure(scenario, name string) Figure {
 	for _, o := range r.Outcomes {
 		for _, f := range o.Figures {
 			if o.Scenario == scenario && f.Metric.Name == name {
-				s, ok := f.Servers[server]
-				return s, ok
+				return f
 			}
 		}
 	}
-	return Spread{}, false
+	return Figure{}
 }
