@@ -116,8 +116,7 @@ func check(flags []string, stdout, stderr io.Writer) int {
 	if err != nil {
 		return misconfigured(stderr, err)
 	}
-	failed, lacksAccess := node.CheckDataDir(&cfg, stdout)
-	faults = faults || lacksAccess
+	failed := node.CheckDataDir(&cfg, stdout)
 	if kafka {
 		missing, warned, err := node.CheckKafka(context.Background(), &cfg, stdout)
 		if err != nil {

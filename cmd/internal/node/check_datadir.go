@@ -15,21 +15,22 @@ import (
 )
 
 // CheckDataDir prints why a voter would not start with its data directory. It takes no lock and writes nothing, so
-// the node may be running. A lack of access is only a warning, because the node may have another user or other mounts.
-func CheckDataDir(cfg *config.Config, w io.Writer) (refused, warned bool) {
+// the node may be running. A lack of access does not fail even --strict, because a deployment script often has
+// another user or other mounts than the node.
+func CheckDataDir(cfg *config.Config, w io.Writer) (refused bool) {
 	if cfg.Edge {
-		return false, false
+		return false
 	}
 	err := inspectDataDir(cfg)
 	switch {
 	case err == nil:
-		return false, false
+		return false
 	case errors.Is(err, fs.ErrPermission), errors.Is(err, unix.EROFS):
-		fmt.Fprintf(w, "WARNING  TIDEWIRE_DATA_DIR  %v: run the check as the node's user, who must be able to read and write there\n", err)
-		return false, true
+		fmt.Fprintf(w, "NOTE  TIDEWIRE_DATA_DIR  is not fully checked: %v: run the check as the node's user, who must be able to read and write there\n", err)
+		return false
 	}
 	fmt.Fprintf(w, "ERROR  TIDEWIRE_DATA_DIR  the node would not start: %v\n", err)
-	return true, false
+	return true
 }
 
 // inspectDataDir accepts a directory that does not exist, because systemd or a volume may provide it at the start.
