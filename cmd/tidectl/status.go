@@ -64,7 +64,7 @@ func runStatus(ctx context.Context, args []string, e env) error {
 	client := &http.Client{Timeout: *timeout, Transport: transport}
 	// A script that computes the time may arrive at -wait 0, and still asks for readiness.
 	f.Visit(func(given *flag.Flag) { *ready = *ready || given.Name == "wait" })
-	status, err := awaitReady(ctx, client, admin.urls(), *wait)
+	status, err := awaitReady(ctx, client, admin.urls(), *wait, e.err)
 	if *ready && ctx.Err() != nil {
 		return errors.New("interrupted before the nodes were ready") // The context's own error would exit with 0.
 	}
@@ -87,17 +87,33 @@ func runStatus(ctx context.Context, args []string, e env) error {
 	return checkReachable(status)
 }
 
-// readyPoll is the pause between the requests of -wait.
-const readyPoll = 500 * time.Millisecond
+const (
+	// readyPoll is the pause between the requests of -wait.
+	readyPoll = 500 * time.Millisecond
+	// readyProgress is how often -wait says why it waits.
+	readyProgress = 15 * time.Second
+)
 
 // awaitReady asks at least once, and then until all nodes are ready or the time is over. It returns the last result.
-func awaitReady(ctx context.Context, client *http.Client, addrs []string, wait time.Duration) (*clusterStatus, error) {
+// It prints why it waits, because some causes, such as a wrong token, do not end by themselves.
+func awaitReady(ctx context.Context, client *http.Client, addrs []string, wait time.Duration, progress io.Writer) (*clusterStatus, error) {
 	deadline := time.Now().Add(wait)
+	var toldAt time.Time
 	for {
 		status, err := firstStatus(ctx, client, addrs)
-		isReady := err == nil && checkReady(status) == nil
+		cause := err
+		if err == nil {
+			cause = checkReady(status)
+		}
 		left := time.Until(deadline)
-		if isReady || left <= 0 || mono.Sleep(ctx, min(left, readyPoll)) != nil {
+		if cause == nil || left <= 0 {
+			return status, err
+		}
+		if time.Since(toldAt) >= readyProgress {
+			fmt.Fprintf(progress, "waiting: %v\n", cause)
+			toldAt = time.Now()
+		}
+		if mono.Sleep(ctx, min(left, readyPoll)) != nil {
 			return status, err
 		}
 	}

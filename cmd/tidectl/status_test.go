@@ -101,3 +101,21 @@ func TestStatusTellsScriptsWhetherNodesAreReady(t *testing.T) {
 		})
 	}
 }
+
+// With a wrong token, -wait 10m printed nothing for ten minutes.
+func TestStatusSaysWhyItWaits(t *testing.T) {
+	var requests atomic.Int32
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		if requests.Add(1) == 1 {
+			w.WriteHeader(http.StatusUnauthorized)
+			return
+		}
+		_, _ = io.WriteString(w, `{"nodes":[{"node":"n1","ready":true}]}`)
+	}))
+	defer node.Close()
+	r := startCmd(t, map[string]string{"TIDECTL_ADMIN": node.URL}, nil, "status", "-wait", "1h", "-o", "json")
+	r.wait(t, exitOK)
+	if !strings.Contains(r.err.String(), "TIDECTL_ADMIN_TOKEN") || !strings.HasPrefix(r.out.String(), "{") {
+		t.Errorf("stderr has %q, and stdout %q", r.err.String(), r.out.String())
+	}
+}
