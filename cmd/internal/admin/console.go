@@ -44,7 +44,7 @@ func (a *API) consoleTopics(w http.ResponseWriter, r *http.Request) {
 }
 
 // consoleOffsets answers GET /console/offsets?topic=&at=partition-epoch-seqno with Kafka's offset for each at, or null.
-// The live view is an ordinary client, and those get only positions.
+// The live view is an ordinary client, and those get only positions. The server's MaxHeaderBytes limits their number.
 func (a *API) consoleOffsets(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
 	offsets := make([]*bridge.Offset, len(query["at"]))
