@@ -70,7 +70,7 @@ func suitesByHand(t *testing.T) []string {
 func TestEveryTargetHasAStage(t *testing.T) {
 	known := slices.Concat(
 		strings.Fields("help build run helpdesk page programs release clean"), // They test nothing.
-		strings.Fields("bench microbench traffic"),                            // They measure.
+		strings.Fields("bench microbench traffic charts"),                     // They measure.
 		strings.Fields("test-all timed"),                                      // They combine other targets.
 		strings.Fields("kafka quickrace"),                                     // See TestAllIncludesTheShortTier.
 		strings.Fields("flaky"),                                               // It reports after the last stage.

@@ -14,6 +14,8 @@ func changeScenarios() []Scenario {
 			Slice: true, Silence: 4 * time.Second, Old: true, Edges: 2, Run: upgrade},
 		{Name: "upgrade-oldest", About: "the same upgrade from the first release, 0.1.0",
 			Silence: 4 * time.Second, Old: true, Oldest: true, Edges: 2, Run: upgrade},
+		{Name: "rollback", About: "the last release is replaced node by node, and then brought back in the same way",
+			Silence: 4 * time.Second, Old: true, Run: rollback},
 		{Name: "new-settings", About: "one node after the other is restarted with another cache and another heartbeat", Slice: true, Silence: 2 * time.Second,
 			Run: newSettings},
 	}
@@ -80,6 +82,26 @@ func upgrade(ctx context.Context, r *Rig) error {
 		r.Note("SIGTERM %s", r.Edges.Name(i))
 		if err := errors.Join(r.Edges.Stop(i), r.Edges.Start(i), r.Edges.WaitReady(ctx)); err != nil {
 			return err
+		}
+	}
+	return r.Sleep(ctx, 2*time.Second)
+}
+
+// rollback follows docs/upgrades.md, which asks for a clean stop before the older version starts.
+func rollback(ctx context.Context, r *Rig) error {
+	for _, build := range []struct{ name, program string }{{"new", ""}, {"old", r.Nodes.List[0].Program}} {
+		for _, i := range r.Some(r.Nodes.Len()) {
+			if err := r.Pause(ctx, time.Second, 2*time.Second); err != nil {
+				return err
+			}
+			r.Note("SIGTERM %s, which gets the %s build", r.Nodes.Name(i), build.name)
+			if err := r.Nodes.Stop(i); err != nil {
+				return err
+			}
+			r.Nodes.List[i].Program = build.program
+			if err := restart(ctx, r, false, i); err != nil {
+				return err
+			}
 		}
 	}
 	return r.Sleep(ctx, 2*time.Second)
