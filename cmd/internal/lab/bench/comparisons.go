@@ -2,7 +2,7 @@ package bench
 
 import "fmt"
 
-// A comparison is a chart of docs/performance.md. Its text describes the settings with which `make charts` measures.
+// A comparison is a chart of Tidewire beside centrifuge. Its text describes the settings with which `make charts` measures.
 type comparison struct {
 	file, title string
 	panels      []panel
@@ -43,7 +43,7 @@ var comparisons = []comparison{
 // minRuns is the least number of runs that gives a median and a spread.
 const minRuns = 3
 
-// WriteComparisons draws the charts of the manual into dir. It writes none unless the report has all their figures.
+// WriteComparisons draws the comparisons into dir. It writes none unless the report has all their figures.
 func (r *Report) WriteComparisons(dir string) error {
 	var charts []chart
 	for _, c := range comparisons {

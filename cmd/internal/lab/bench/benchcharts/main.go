@@ -1,4 +1,4 @@
-// Command benchcharts draws the charts of docs/performance.md from the JSON reports of `tidectl bench`. `make charts` runs both.
+// Command benchcharts draws Tidewire beside centrifuge from the JSON reports of `tidectl bench`. `make charts` runs both.
 package main
 
 import (
