@@ -96,11 +96,12 @@ func TestNodeWithTheDocumentedACLs(t *testing.T) {
 		t.Fatalf("the authorizer has logged %d refusals, such as: %s", len(all), all[0])
 	}
 
-	// One topic is hidden, one is deleted together with its ACLs, and an old one becomes visible.
+	// One topic is hidden, one is deleted together with its ACLs, and an old one becomes visible. The deletion comes first,
+	// because a node that finds the topic hidden in between asks again only after a minute.
+	broker.DeleteTopic("shop.brief")
 	if _, err := admin.DeleteACLs(t.Context(), read("shop.orders", "shop.brief")); err != nil {
 		t.Fatal(err)
 	}
-	broker.DeleteTopic("shop.brief")
 	grant(read("shop.old"))
 	eventually(t, "the node to tell the hidden topic from the deleted one", func() bool {
 		_ = node.topics.Refresh(t.Context())
