@@ -26,6 +26,9 @@ const (
 	// ownPause is about how long the writes and wake-ups take that a slice itself has caused. If they lengthened the next
 	// slice, that would cause more of them.
 	ownPause = 3 * time.Millisecond
+	// handshakeAllowance is how long TLS handshakes may compute between two pauses without counting against the slice. One
+	// key exchange outlasts minSlice, so each client would otherwise cause several pauses.
+	handshakeAllowance = 2 * time.Millisecond
 	// stepCost stands for what any step causes outside its permit, such as a new goroutine or a write.
 	stepCost = 30 * time.Microsecond
 	// clientCost is more than an ordinary op causes in any other class. The steps of new clients count as that much, so
@@ -66,6 +69,8 @@ type core struct {
 	free   []time.Duration // For each free permit, this has the rest of its slice.
 	held   []holding
 	paused int
+	// allowanceUsed is how much of handshakeAllowance has been used since the last pause.
+	allowanceUsed time.Duration
 
 	queues [numClasses]queue
 	used   [numClasses]time.Duration
@@ -133,6 +138,11 @@ func (c *core) release(w *waiter, now int64) *waiter {
 	c.held = slices.Delete(c.held, i, i+1)
 	took, rule := time.Duration(now-h.since), rules[h.class]
 	c.used[h.class] += max(0, took*rule.weight-rule.classCost)
+	if h.class == Handshake {
+		allowed := min(took, handshakeAllowance-c.allowanceUsed)
+		c.allowanceUsed += allowed
+		took -= allowed
+	}
 	left := h.slice - max(took, rule.sliceCost)
 	if left <= 0 {
 		c.paused++
@@ -144,6 +154,7 @@ func (c *core) release(w *waiter, now int64) *waiter {
 // resume ends the pause of one permit. It returns the next holder, or nil.
 func (c *core) resume(pause time.Duration, now int64) *waiter {
 	c.paused--
+	c.allowanceUsed = 0
 	return c.passOn(min(max(pause-ownPause, minSlice), maxSlice), now)
 }
 

@@ -212,3 +212,21 @@ func TestLateStartKeepsTheSlice(t *testing.T) {
 		t.Error("the permit has paused")
 	}
 }
+
+// Key exchanges share a pause, but a signature with RSA does not.
+func TestHandshakesBetweenTwoPauses(t *testing.T) {
+	for step, want := range map[time.Duration]int{400 * time.Microsecond: 6, 3 * time.Millisecond: 1} {
+		c := newCore(1)
+		for range 2 {
+			var w waiter
+			steps := 0
+			for ; c.tryAcquire(&w, Handshake, 0); steps++ {
+				c.release(&w, int64(step))
+			}
+			if steps != want {
+				t.Errorf("the permit paused after %d steps of %v, want %d", steps, step, want)
+			}
+			c.resume(0, 0)
+		}
+	}
+}

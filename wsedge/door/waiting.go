@@ -63,7 +63,8 @@ func (d *Door) admit(v *clientConn, r *sessionRequest, done func()) {
 		stack.Grow()
 		d.cfg.Handler.Serve(r.conn, r.head, r.ahead)
 	}
-	if cpu := d.cpu.Permit(sched.Session, v.user()); cpu.TryAcquire() {
+	// With TLS the turn came before the handshake. A second wait could time out, which would waste the signature.
+	if cpu := d.cpu.Permit(sched.Session, v.user()); d.tls != nil || cpu.TryAcquire() {
 		defer done()
 		cpu.Release()
 		serve()

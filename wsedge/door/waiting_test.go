@@ -337,6 +337,24 @@ func TestLaterFlightNeedsAPermit(t *testing.T) {
 	})
 }
 
+func TestClientWithTLSIsAdmittedOnlyOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newSecureDoor(t, limits.Limits{}, nil)
+		d.client.MaxVersion = tls.VersionTLS12 // With this version the server has finished when the client has.
+		conn := d.connect()
+		defer conn.Close()
+		sealed := tls.Client(conn, d.client)
+		if err := sealed.Handshake(); err != nil {
+			t.Fatal(err)
+		}
+		defer d.occupy().Release()
+		_, _ = io.WriteString(sealed, "GET /ws HTTP/1.1\r\n\r\n")
+		if answer, _ := io.ReadAll(sealed); string(answer) != "in" {
+			t.Errorf("the answer is %q", answer)
+		}
+	})
+}
+
 // An ACME authority can take seconds for a certificate.
 func TestSlowCallbackHoldsNoPermit(t *testing.T) {
 	for _, callback := range []string{"GetCertificate", "GetConfigForClient"} {
