@@ -267,7 +267,7 @@ OWN_NETWORK = unshare --net --map-root-user sh -c 'ip link set lo up && exec "$$
 
 # Kafka needs Java's full compiler here. With only the quick one, its CPU limits both servers.
 .PHONY: charts
-charts: ## measures beside centrifuge for half an hour or more, and draws four charts into docs/charts; needs redis-server
+charts: ## measures beside centrifuge for about half an hour, and draws four charts into docs/charts; needs redis-server
 	mkdir -p bin/charts
 	$(MAKE) bench JSON=bin/charts/three.json SCENARIO='crowds-(plain|p256)|peer-200' DURATION=6s BENCHFLAGS='-servers tidewire,centrifuge -old= -warmup 1s'
 	$(MAKE) bench JSON=bin/charts/one.json SCENARIO='peer-(5000|max|table)|fanout-max' DURATION=4s BENCHFLAGS='-servers tidewire,centrifuge -cluster-size 1 -env TIDEWIRE_GROUPS=3'

@@ -1,6 +1,9 @@
 package bench
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+)
 
 // A comparison is a chart of Tidewire beside centrifuge. Its text describes the settings with which `make charts` measures.
 type comparison struct {
@@ -34,8 +37,10 @@ var comparisons = []comparison{
 	}},
 	{"crowds.svg", "15,000 clients connect at once (less is better)", []panel{
 		{"crowds-plain", "resume_s", "No TLS: until all are subscribed, s"},
+		{"crowds-plain", "p50_ms", "No TLS: earlier clients' median latency meanwhile, ms"},
 		{"crowds-plain", "p99_ms", "No TLS: earlier clients' p99 meanwhile, ms"},
 		{"crowds-p256", "resume_s", "TLS with P-256: until all are subscribed, s"},
+		{"crowds-p256", "p50_ms", "TLS with P-256: earlier clients' median latency meanwhile, ms"},
 		{"crowds-p256", "p99_ms", "TLS with P-256: earlier clients' p99 meanwhile, ms"},
 	}},
 }
@@ -57,9 +62,12 @@ func (r *Report) WriteComparisons(dir string) error {
 }
 
 func (c comparison) chart(r *Report) (chart, error) {
-	drawn := chart{file: c.file, title: c.title, scalesGroups: true, notes: []string{
-		"A bar is the median of the runs, and its line their range. Each pair has its own scale, which begins at zero.",
-	}}
+	hasSeveralMetrics := slices.ContainsFunc(c.panels, func(p panel) bool { return p.metric != c.panels[0].metric })
+	legend := "A bar is the median of the runs, and its line their range."
+	if hasSeveralMetrics {
+		legend += " Each pair has its own scale, which begins at zero."
+	}
+	drawn := chart{file: c.file, title: c.title, scalesGroups: hasSeveralMetrics, notes: []string{legend}}
 	wasBusy := false
 	for _, p := range c.panels {
 		f := r.figure(p.scenario, p.metric)
