@@ -37,10 +37,8 @@ var comparisons = []comparison{
 	}},
 	{"crowds.svg", "15,000 clients connect at once (less is better)", []panel{
 		{"crowds-plain", "resume_s", "No TLS: until all are subscribed, s"},
-		{"crowds-plain", "p50_ms", "No TLS: earlier clients' median latency meanwhile, ms"},
 		{"crowds-plain", "p99_ms", "No TLS: earlier clients' p99 meanwhile, ms"},
 		{"crowds-p256", "resume_s", "TLS with P-256: until all are subscribed, s"},
-		{"crowds-p256", "p50_ms", "TLS with P-256: earlier clients' median latency meanwhile, ms"},
 		{"crowds-p256", "p99_ms", "TLS with P-256: earlier clients' p99 meanwhile, ms"},
 	}},
 }
