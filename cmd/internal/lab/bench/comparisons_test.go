@@ -46,6 +46,25 @@ func TestComparisonsSayWhoIsAhead(t *testing.T) {
 	}
 }
 
+func TestOnlyBarsOfOneMetricShareAScale(t *testing.T) {
+	for _, c := range comparisons {
+		report := comparedReport(20, 20, 20)
+		first := report.figure(c.panels[0].scenario, c.panels[0].metric)
+		first.Servers[ServerTidewire] = Spread{Median: 80, Min: 80, Max: 80, Runs: minRuns}
+		drawn, err := c.chart(report)
+		if err != nil {
+			t.Fatal(err)
+		}
+		want := 4.0
+		if c.file == "links.svg" {
+			want = 1
+		}
+		if got := drawn.scale(drawn.bars[2].group) / drawn.scale(drawn.bars[0].group); got != want {
+			t.Errorf("%s: the second pair has %v times the scale of the first, want %v", c.file, got, want)
+		}
+	}
+}
+
 func TestComparisonsNeedThreeRuns(t *testing.T) {
 	dir := t.TempDir()
 	err := comparedReport(20, 30).WriteComparisons(dir)

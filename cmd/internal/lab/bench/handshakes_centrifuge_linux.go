@@ -33,7 +33,7 @@ func (b *bench) crowdAtCentrifuge(ctx context.Context, s *Scenario) (map[string]
 	for i := range order.Tokens {
 		order.Tokens[i] = token()
 	}
-	sys, err := b.startPiped("centrifuge", speakCentrifuge, 1, b.o.Centrifuge, args...)
+	sys, err := b.startPiped("centrifuge", speakCentrifuge, 1, b.crowdRuntime(s), b.o.Centrifuge, args...)
 	if err != nil {
 		return nil, err
 	}

@@ -122,7 +122,7 @@ type crowdRun struct {
 func (b *bench) crowdWalls(s *Scenario, server string) (walls, error) {
 	w := walls{old: server == ServerOld, previous: server == ServerPrevious}
 	w.requireTokens()
-	w.env = append(w.env, crowdCacheTTL, fmt.Sprintf("GOMEMLIMIT=%dMiB", crowdMemoryMiB))
+	w.env = append(append(w.env, crowdCacheTTL), b.crowdRuntime(s)...)
 	if s.certificate != "" {
 		if err := w.requireTLS(b.o.Dir, s.certificate); err != nil {
 			return w, err
@@ -131,12 +131,23 @@ func (b *bench) crowdWalls(s *Scenario, server string) (walls, error) {
 	if s.forwarder != "" {
 		w.env = append(w.env, "TIDEWIRE_PROXY_PROTOCOL=true", "TIDEWIRE_TRUSTED_PROXIES="+forwarderSource)
 	}
-	if s.threads > 0 {
-		w.env = append(w.env, fmt.Sprint("GOMAXPROCS=", s.threads))
-	} else if len(b.o.ServerCPUs) == 1 && !slices.ContainsFunc(b.o.NodeEnv, func(v string) bool { return strings.HasPrefix(v, "GOMAXPROCS=") }) {
-		w.env = append(w.env, "GOMAXPROCS=2") // This is what Go chooses in a container with a limit of one core.
-	}
 	return w, nil
+}
+
+// crowdRuntime returns the settings of Go's runtime for a server that gets a crowd. Centrifuge gets the same as the nodes,
+// because the number of threads changes the earlier clients' latency.
+func (b *bench) crowdRuntime(s *Scenario) []string {
+	env := []string{fmt.Sprintf("GOMEMLIMIT=%dMiB", crowdMemoryMiB)}
+	given := slices.IndexFunc(b.o.NodeEnv, func(v string) bool { return strings.HasPrefix(v, "GOMAXPROCS=") })
+	switch {
+	case s.threads > 0:
+		return append(env, fmt.Sprint("GOMAXPROCS=", s.threads))
+	case given >= 0:
+		return append(env, b.o.NodeEnv[given])
+	case len(b.o.ServerCPUs) == 1:
+		return append(env, "GOMAXPROCS=2") // This is what Go chooses in a container with a limit of one core.
+	}
+	return env
 }
 
 // startCrowdRun starts nodes, and the load for their earlier clients. The caller must close the result.

@@ -81,17 +81,17 @@ const startWait = 20 * time.Second
 // startFloor starts this program again as the floor.
 func (b *bench) startFloor(keys int) (system, error) {
 	args := append(b.o.FloorCommand[1:], "-listen", "127.0.0.1:0", "-size", strconv.Itoa(b.o.Size), "-keys", strconv.Itoa(keys))
-	return b.startPiped("floor", speakFloor, keys, b.o.FloorCommand[0], args...)
+	return b.startPiped("floor", speakFloor, keys, nil, b.o.FloorCommand[0], args...)
 }
 
 // startCentrifuge starts the small server in testdata/bench/centrifuge.
 func (b *bench) startCentrifuge(keys int) (system, error) {
-	return b.startPiped("centrifuge", speakCentrifuge, keys, b.o.Centrifuge,
+	return b.startPiped("centrifuge", speakCentrifuge, keys, nil, b.o.Centrifuge,
 		"-listen", "127.0.0.1:0", "-size", strconv.Itoa(b.o.Size), "-keys", strconv.Itoa(keys))
 }
 
-func (b *bench) startPiped(name string, d dialect, keys int, path string, args ...string) (system, error) {
-	proc, err := spawn(b.measuredCPUs(), filepath.Join(b.o.Dir, name+".log"), os.Environ(), path, args...)
+func (b *bench) startPiped(name string, d dialect, keys int, env []string, path string, args ...string) (system, error) {
+	proc, err := spawn(b.measuredCPUs(), filepath.Join(b.o.Dir, name+".log"), append(os.Environ(), env...), path, args...)
 	if err != nil {
 		return nil, err
 	}
