@@ -29,19 +29,3 @@ func (s *Subscriber) room(now int64) (int, grant) {
 	}
 	return 0, byWindow
 }
-
-// readGranted is readCursors for the cursors that the flush's grant covers. Subscriber.mu is held.
-func (f *flusher) readGranted(s *Subscriber) {
-	last := s.queue.last
-	for s.queue.hasActive() && !f.over() {
-		c := s.queue.pop()
-		if f.grant.covers(c.sub) {
-			f.read(s, c)
-		} else {
-			s.queue.push(c)
-		}
-		if s.Ending() || c == last {
-			return
-		}
-	}
-}
