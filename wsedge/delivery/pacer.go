@@ -76,24 +76,6 @@ func (p *pacer) takesNoData() bool { return p.isBlocked() || p.unresponsive }
 // endLag records that nothing waits for the socket any more.
 func (p *pacer) endLag() { p.lagging = false }
 
-// throttle records that cursors wait for pongs, and reports whether none did before.
-func (p *pacer) throttle(now int64) (changed bool) {
-	if p.isThrottled() {
-		return false
-	}
-	p.throttledAt = now
-	return true
-}
-
-// unthrottle records that no cursor waits, and reports whether any did before.
-func (p *pacer) unthrottle() (changed bool) {
-	if !p.isThrottled() {
-		return false
-	}
-	p.throttledAt = 0
-	return true
-}
-
 func (p *pacer) isThrottled() bool { return p.throttledAt != 0 }
 
 // isBehind reports whether the client has made its cursors wait, and has not caught up since.

@@ -113,7 +113,8 @@ func (s *Subscriber) throttle(now int64) bool {
 	if s.pacer.peer.IsWorking() {
 		w.NotePongsBlocked(now)
 	}
-	if s.pacer.throttle(now) {
+	if !s.pacer.isThrottled() {
+		s.pacer.throttledAt = now
 		s.svc.throttled.add(s)
 	}
 	// The tick slows down, so that clients that read nothing cost little.
@@ -130,7 +131,8 @@ func (s *Subscriber) throttle(now int64) bool {
 
 // unthrottle is called when no cursor waits any more. Subscriber.mu is held.
 func (s *Subscriber) unthrottle() {
-	if s.pacer.unthrottle() {
+	if s.pacer.isThrottled() {
+		s.pacer.throttledAt = 0
 		s.svc.throttled.remove(s)
 	}
 }
