@@ -57,12 +57,7 @@ func newDispatcher(th *topicHub, l *cache.Log, from cache.Index, head bridge.Pos
 	}
 }
 
-func (d *dispatcher) notify() {
-	select {
-	case d.wakeup <- struct{}{}:
-	default:
-	}
-}
+func (d *dispatcher) notify() { signal(d.wakeup) }
 
 func (d *dispatcher) stop() { d.once.Do(func() { close(d.stopCh) }) }
 

@@ -37,8 +37,13 @@ func (sh *shard) push(subscribers ...*Subscriber) {
 	sh.mu.Lock()
 	sh.queue = append(sh.queue, subscribers...)
 	sh.mu.Unlock()
+	signal(sh.wake)
+}
+
+// signal wakes the goroutine that waits on a channel with one slot. It never blocks, so several signals count as one.
+func signal(c chan<- struct{}) {
 	select {
-	case sh.wake <- struct{}{}:
+	case c <- struct{}{}:
 	default:
 	}
 }

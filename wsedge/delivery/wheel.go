@@ -48,10 +48,7 @@ func (w *wheel) set(s *Subscriber, at int64) {
 	}
 	if w.count == 0 {
 		w.last = mono.Milliseconds()/wheelTick - 1
-		select {
-		case w.wakeup <- struct{}{}:
-		default:
-		}
+		signal(w.wakeup)
 	}
 	s.wakeAt = max(at, (w.last+1)*wheelTick)
 	slot := &w.slots[slotOf(s.wakeAt)]
