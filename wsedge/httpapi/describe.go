@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -68,7 +67,7 @@ func (a *API) asyncAPI(w http.ResponseWriter, r *http.Request) {
 func (a *API) describe(ctx context.Context, r *http.Request, id *auth.Identity) ([]byte, error) {
 	who := a.userOf(r, id)
 	if a.Limits.Full() || !a.describing.Take(who, 1, maxDescribing) {
-		return nil, tryAgainError("the node is busy; try again")
+		return nil, protocol.Unavailable("the node is busy; try again", nil)
 	}
 	defer a.describing.Release(who, 1)
 	topics, err := a.topicsOf(ctx, id)
@@ -86,7 +85,7 @@ func (a *API) topicsOf(ctx context.Context, id *auth.Identity) ([]describe.Topic
 	}
 	names, err := a.Catalogue.Topics(ctx)
 	if err != nil {
-		return nil, tryAgainError("the node does not know its topics yet; try again")
+		return nil, protocol.Unavailable("the node does not know its topics yet; try again", nil)
 	}
 	all := make([]describe.Topic, len(names))
 	var oe *protocol.Error
@@ -144,11 +143,7 @@ func (a *API) complete(ctx context.Context, id *auth.Identity, t *describe.Topic
 	var err error
 	if t.Model, err = a.Catalogue.Model(ctx, t.Name); err != nil {
 		a.Log.Warn().Err(err).Str("topic", t.Name).Msg("could not describe the schema of a topic")
-		return tryAgainError("the schema registry is unavailable; try again")
+		return protocol.Unavailable("the schema registry is unavailable; try again", nil)
 	}
 	return nil
-}
-
-func tryAgainError(why string) *protocol.Error {
-	return &protocol.Error{Code: protocol.CodeUnavailable, Message: why, Retry: time.Second}
 }
