@@ -29,11 +29,8 @@ const (
 	maxAskers = 1024
 )
 
-// askDecider asks the Decider about an op of the session.
+// askDecider asks the Decider about an op of the session. Config.Decider must be set.
 func (s *session) askDecider(ctx context.Context, op *rights.Request) (oe *protocol.Error) {
-	if s.srv.cfg.Decider == nil {
-		return nil
-	}
 	waitctx.Announce(ctx) // A program's own Decider may wait without its context.
 	switch action := actionOf(op); action {
 	case auth.ActionSub:

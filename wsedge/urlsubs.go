@@ -53,14 +53,11 @@ func (s *session) subscribeFromURL() {
 	}
 }
 
-// withSubject makes the error of a sub say which subject is refused, because those of a URL have no id. u may be nil.
-func (u *urlSubs) withSubject(op *protocol.Op, oe *protocol.Error) *protocol.Error {
-	if u == nil || op.Kind != protocol.OpSub || op.ID != 0 {
-		return oe
+// addSubject makes the error of a sub say which subject is refused, because those of a URL have no id. u may be nil.
+func (u *urlSubs) addSubject(op *protocol.Op, oe *protocol.Error) {
+	if u != nil && op.Kind == protocol.OpSub && op.ID == 0 {
+		oe.Message = "subject " + hints.Quote(op.Text) + ": " + oe.Message
 	}
-	named := *oe
-	named.Message = "subject " + hints.Quote(op.Text) + ": " + oe.Message
-	return &named
 }
 
 // yieldTo lets a client's own sub or unsub take the place of the URL's. Earlier releases ignored the URL, so a client
