@@ -15,6 +15,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cache"
+	"github.com/tidewire/tidewire/internal/testutil/certtest"
 	"github.com/tidewire/tidewire/internal/testutil/race"
 	"github.com/tidewire/tidewire/internal/testutil/simnet"
 	"github.com/tidewire/tidewire/wsedge"
@@ -181,19 +182,20 @@ func testStalledTLSHandshakes(t *testing.T) {
 // After the certificate is replaced, new connections get the new one, and existing ones stay open.
 func TestNewCertificate(t *testing.T) {
 	var now atomic.Pointer[tls.Certificate]
-	first, second := edgetest.NewCertificate(t, 11), edgetest.NewCertificate(t, 12)
+	firstCA, secondCA := certtest.NewCA(t), certtest.NewCA(t)
+	first, second := firstCA.Pair(t, 11), secondCA.Pair(t, 12)
 	now.Store(&first)
 	e := secureEdge(t, func(c *wsedge.Config) {
 		c.TLS = &tls.Config{GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return now.Load(), nil }}
 	})
-	e.TLS = edgetest.Trusting(first)
+	e.TLS = edgetest.Trusting(firstCA)
 	before := e.Dial()
 	now.Store(&second)
-	if conn, err := tls.Dial("tcp", e.Addr, edgetest.Trusting(first)); err == nil {
+	if conn, err := tls.Dial("tcp", e.Addr, edgetest.Trusting(firstCA)); err == nil {
 		conn.Close()
 		t.Error("the old certificate is still in use")
 	}
-	e.TLS = edgetest.Trusting(second)
+	e.TLS = edgetest.Trusting(secondCA)
 	for _, c := range []*edgetest.Client{before, e.Dial()} {
 		c.Send(`{"op":"ping"}`)
 		c.Expect(`{"op":"pong"}`)

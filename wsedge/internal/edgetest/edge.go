@@ -9,9 +9,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
-	"strings"
 	"testing"
 
 	"github.com/coder/websocket"
@@ -19,6 +19,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cache"
+	"github.com/tidewire/tidewire/internal/testutil/certtest"
 	"github.com/tidewire/tidewire/internal/testutil/simnet"
 	"github.com/tidewire/tidewire/wsedge"
 )
@@ -48,7 +49,8 @@ func New(t testing.TB, cc cache.Config, change func(*wsedge.Config)) *Edge {
 	cfg := wsedge.Config{Backend: node, Cache: node.Store, Encoder: node.Encoder, Node: "n1", Registerer: reg}
 	var clients *tls.Config
 	if OverTLS {
-		cfg.TLS, clients = &tls.Config{Certificates: []tls.Certificate{testCertificate()}}, Trusting(testCertificate())
+		ca := certtest.NewCA(t)
+		cfg.TLS, clients = &tls.Config{Certificates: []tls.Certificate{ca.Pair(t, 1)}}, Trusting(ca)
 	}
 	if change != nil {
 		change(&cfg)
@@ -245,13 +247,6 @@ func (e *Edge) Get(path string) (*http.Response, string) {
 		e.T.Fatal(err)
 	}
 	defer resp.Body.Close()
-	var b strings.Builder
-	buf := make([]byte, 1024)
-	for {
-		n, err := resp.Body.Read(buf)
-		b.Write(buf[:n])
-		if err != nil {
-			return resp, b.String()
-		}
-	}
+	body, _ := io.ReadAll(resp.Body) // An aborted answer counts as far as it came.
+	return resp, string(body)
 }

@@ -1,18 +1,11 @@
 package edgetest
 
 import (
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
-	"crypto/x509"
-	"math/big"
 	"net"
 	"net/http"
-	"sync"
-	"testing"
-	"time"
 
+	"github.com/tidewire/tidewire/internal/testutil/certtest"
 	"github.com/tidewire/tidewire/internal/testutil/simnet"
 )
 
@@ -20,41 +13,9 @@ import (
 // top-level tests of this package run in parallel.
 var OverTLS bool
 
-// NewCertificate makes a self-signed certificate for 127.0.0.1.
-func NewCertificate(t testing.TB, serial int64) tls.Certificate {
-	t.Helper()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	template := &x509.Certificate{
-		SerialNumber: big.NewInt(serial), NotBefore: time.Unix(0, 0) /* virtual time begins in 2000 */, NotAfter: time.Now().AddDate(50, 0, 0),
-		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, IsCA: true, BasicConstraintsValid: true,
-	}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	leaf, err := x509.ParseCertificate(der)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key, Leaf: leaf}
-}
-
-var testCertificate = sync.OnceValue(func() tls.Certificate { return NewCertificate(nopT{}, 1) })
-
-type nopT struct{ testing.TB }
-
-func (nopT) Helper() {}
-
-func (nopT) Fatal(args ...any) { panic(args) }
-
-// Trusting returns a client's configuration that trusts a certificate.
-func Trusting(c tls.Certificate) *tls.Config {
-	pool := x509.NewCertPool()
-	pool.AddCert(c.Leaf)
-	return &tls.Config{RootCAs: pool, ServerName: "127.0.0.1"}
+// Trusting returns a client's configuration that trusts only this authority.
+func Trusting(ca *certtest.CA) *tls.Config {
+	return &tls.Config{RootCAs: ca.Pool(), ServerName: "127.0.0.1"}
 }
 
 // Connect opens a connection to the edge, with TLS if the edge uses it.
