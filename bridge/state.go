@@ -53,6 +53,10 @@ func (b *Bridge) StateDisk() int64 { return b.state.StateDisk() }
 // StateTopics returns the topics that have state, and those whose keys do not fit into memory.
 func (b *Bridge) StateTopics() (out []StateTopic) { return b.state.StateTopics() }
 
+// WasCompacted reports whether this node has saved a state of a topic, and Kafka compacted the topic at that time.
+// Unlike StateTopics, it works before Kafka has listed its topics.
+func (b *Bridge) WasCompacted(topic string) bool { return b.state.WasCompacted(topic) }
+
 // IndexMemory returns how much memory the indexes of all states take, and may take.
 func (b *Bridge) IndexMemory() port.IndexMemory { return b.state.IndexMemory() }
 

@@ -24,10 +24,8 @@ func (s *Service) hadStateBeforeStart(ctx context.Context, names []string, clean
 		}
 		if s.dir == nil {
 			unknown = append(unknown, name)
-		} else if s.dir.Has(name) {
-			// A file alone proves nothing, because it may exist for a mapping, or for an earlier value of
-			// TIDEWIRE_STATE.
-			had[name] = cleanupPolicy(s.dir.SavedSettings(name, policySetting)) == policyCompact
+		} else {
+			had[name] = s.WasCompacted(name)
 		}
 	}
 	if len(unknown) == 0 {
@@ -44,6 +42,12 @@ func (s *Service) hadStateBeforeStart(ctx context.Context, names []string, clean
 		return had, fmt.Errorf("ask the leader which topics have a state: %w", err)
 	}
 	return had, nil
+}
+
+// WasCompacted reports whether this node has saved a state of a topic, and Kafka compacted the topic at that time.
+func (s *Service) WasCompacted(topic string) bool {
+	// A file alone proves nothing, because it may exist for a mapping, or for an earlier value of TIDEWIRE_STATE.
+	return s.dir != nil && s.dir.Has(topic) && cleanupPolicy(s.dir.SavedSettings(topic, policySetting)) == policyCompact
 }
 
 // askRaftLeaderForStates asks the leader of Raft group 0 which of the given topics have a state on that node.

@@ -68,23 +68,39 @@ func (m *Mover) checkAccess(ctx context.Context, client *kafkaio.Client, topics 
 
 // checkPublishTopics finds the missing topics that apps only publish to. They have no ledger from which a plan could know them.
 func (m *Mover) checkPublishTopics(topics map[string]bridge.TopicMeta) (found []kafkaio.Finding) {
-	own, _ := m.KafkaTopics()
-	for _, name := range slices.Sorted(maps.Keys(own)) {
-		if own[name].Publish && !own[name].Exposed && topics[name].Partitions == 0 {
+	for _, name := range m.publishOnlyTopics() {
+		if topics[name].Partitions == 0 {
 			found = append(found, kafkaio.Finding{Where: "topic " + name, What: "apps publish to it: create it in the mirror, and give the Kafka user the permission Write on it"})
 		}
 	}
 	return found
 }
 
-// checkLists finds the topics that have a state now because Kafka compacts them, and would have none in the mirror.
-func (m *Mover) checkLists(ctx context.Context, client *kafkaio.Client, topics map[string]bridge.TopicMeta) (found []kafkaio.Finding) {
-	var names []string
-	for _, state := range m.Bridge.StateTopics() {
-		if topics[state.Topic].Exposed && !m.Config.State.Match(state.Topic, false) {
-			names = append(names, state.Topic)
-		}
+// publishOnlyTopics returns, sorted, the topics that apps publish to and cannot read. A node that was restarted with the
+// mirror's addresses has no list of the first Kafka's topics, and knows only those that its settings name.
+func (m *Mover) publishOnlyTopics() []string {
+	own, isListed := m.KafkaTopics()
+	if !isListed {
+		return slices.DeleteFunc(m.Config.PublishTopics.Names(), func(name string) bool { return m.Config.Topics.Match(name, false) })
 	}
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(own)), func(name string) bool { return !own[name].Publish || own[name].Exposed })
+}
+
+// stateTopics returns, sorted, the topics that have a state. Without a list of the first Kafka's topics the node has
+// started none, so it returns those of the mirror's topics that had one for being compacted.
+func (m *Mover) stateTopics(mirrored map[string]bridge.TopicMeta) (names []string) {
+	if _, isListed := m.KafkaTopics(); !isListed && !m.Config.NoState {
+		return slices.DeleteFunc(slices.Sorted(maps.Keys(mirrored)), func(name string) bool { return !m.Bridge.WasCompacted(name) })
+	}
+	for _, state := range m.Bridge.StateTopics() {
+		names = append(names, state.Topic)
+	}
+	return names
+}
+
+// checkLists finds the topics that have a state because Kafka compacts them, and would have none in the mirror.
+func (m *Mover) checkLists(ctx context.Context, client *kafkaio.Client, topics map[string]bridge.TopicMeta) (found []kafkaio.Finding) {
+	names := slices.DeleteFunc(m.stateTopics(topics), func(name string) bool { return !topics[name].Exposed || m.Config.State.Match(name, false) })
 	if len(names) == 0 {
 		return nil
 	}

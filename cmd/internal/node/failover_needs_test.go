@@ -24,21 +24,25 @@ func TestRehearsalFailsIfNodesWouldLackSomething(t *testing.T) {
 			simnet.Bubble(t, func(t *testing.T) {
 				own, _ := kafkaThatLacks(t, "own", "nothing")
 				mirror, groupRefusal := kafkaThatLacks(t, "mirror", lacks)
-				c := startCluster(t, own, 1, "t", func(cfg *config.Config) {
+				c := startCluster(t, own, 1, "t,events", func(cfg *config.Config) {
 					openForPublishing(t, "commands")(cfg)
 					cfg.Groups, cfg.Audit.Topic = 1, "audit"
 				})
 				writeToAll(t, "row", 3, own, mirror)
 				rehearsal := admin.KafkaChange{DryRun: true, Brokers: mirror.brokers[0]}
-				err := c.nodes[0].change("/admin/failover", rehearsal)
-				if fails := lacks != "nothing"; (err != nil) != fails || strings.Contains(fmt.Sprint(err), "could not do all their work") != fails {
-					t.Errorf("the rehearsal: %v", err)
+				rehearse := func(when string, rehearsal admin.KafkaChange) {
+					err := c.nodes[0].change("/admin/failover", rehearsal)
+					if fails := lacks != "nothing"; (err != nil) != fails || strings.Contains(fmt.Sprint(err), "could not do all their work") != fails {
+						t.Errorf("the rehearsal %s: %v", when, err)
+					}
 				}
+				rehearse("before the restart", rehearsal)
 				rehearsal.Force = true
 				if err := c.nodes[0].change("/admin/failover", rehearsal); err != nil {
 					t.Errorf("with -force: %v", err)
 				}
 				c.restartAllWith(mirror, "mirror")
+				rehearse("after the restart", admin.KafkaChange{DryRun: true})
 				if groupRefusal != nil { // The failover waits until the nodes may join their group.
 					defer time.AfterFunc(10*time.Second, groupRefusal.Remove).Stop()
 				}
@@ -62,6 +66,7 @@ func kafkaThatLacks(t *testing.T, id, lacks string) (k *aKafka, groupRefusal *kf
 	case "settings":
 		fake.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.DescribeConfigs}, Err: kerr.TopicAuthorizationFailed, Count: -1})
 	}
+	k.create(t, "events", 1, nil) // It has no state, so it needs no compaction in the mirror.
 	for _, topic := range []string{"t", "commands", "audit"} {
 		if topic != lacks {
 			k.create(t, topic, 1, map[string]string{"cleanup.policy": policy})

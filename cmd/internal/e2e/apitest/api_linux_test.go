@@ -111,6 +111,7 @@ func TestNoNewImportablePackage(t *testing.T) {
 var exportedOnPurpose = []string{
 	"bridge.Bridge.BeforeGrowth",
 	"bridge.Bridge.KafkaOffset",
+	"bridge.Bridge.WasCompacted",
 	"bridge.ReplayRange.TrustsEmpty",
 	"bridge/port.RecordFormat.Encode",
 	"bridge/port.TopicWarning.Seconds",
