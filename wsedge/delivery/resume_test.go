@@ -356,7 +356,7 @@ func TestLiveHasThePositionAfterAReplay(t *testing.T) {
 // records of the new one have left the cache. Before, clients got the cached ones, and no gap. The
 // key is one that murmur2 puts into another partition, because producers may use other
 // partitioners. If a partition existed all the time, the vector omits it for another reason, and
-// nothing is read from Kafka.
+// nothing is read from Kafka. That is a gap, unless the vector is of a key, which was then elsewhere.
 func TestResumeAfterTheTopicGrew(t *testing.T) {
 	const records = 500
 	e := edgetest.New(t, cache.Config{Budget: 20 << 10, SegmentBytes: 1 << 10}, nil)
@@ -387,7 +387,7 @@ func TestResumeAfterTheTopicGrew(t *testing.T) {
 		before := e.Metric("tidewire_resumes_total", "kafka")
 		c := e.Dial()
 		c.Send(`{"op":"sub","subject":%q,"resume":%s}`, tc.subject, tc.vector)
-		if m := c.Next(); m.Recovered == nil || !*m.Recovered {
+		if m := c.Next(); m.Recovered == nil || *m.Recovered != (tc.whole || tc.subject != "/prices/*") {
 			t.Fatalf("%+v: %s", tc, m.Raw)
 		}
 		for next := uint64(1); next <= records; next++ {
@@ -401,6 +401,27 @@ func TestResumeAfterTheTopicGrew(t *testing.T) {
 		}
 		if read := e.Metric("tidewire_resumes_total", "kafka") > before; read != tc.whole {
 			t.Errorf("%+v: read from Kafka: %v", tc, read)
+		}
+		c.WS.CloseNow()
+	}
+}
+
+// The vector of a key needs only the key's own partition. Without that, the client gets the cached records and a gap.
+func TestResumeOfAKeyWithoutItsPartition(t *testing.T) {
+	e := edgetest.New(t, cache.Config{Budget: 20 << 10, SegmentBytes: 1 << 10}, nil)
+	own := bridge.PartitionFor([]byte("k"), 2)
+	for i := range 500 {
+		e.Node.Put("prices", own, []byte("k"), edgetest.Value(i))
+	}
+	for vector, isScattered := range map[string]bool{"[]": true, fmt.Sprintf("[[%d,1,0]]", 1-own): false} {
+		e.Node.SetTopic("prices", bridge.TopicView{Partitions: 2, Exposed: true, Scattered: isScattered})
+		c := e.Dial()
+		c.Send(`{"op":"sub","subject":"/prices/k","resume":%s}`, vector)
+		if m := c.Next(); m.Gap != bridge.ReasonUnknownEpoch {
+			t.Errorf("%s: %s", vector, m.Raw)
+		}
+		if m := c.Next(); m.Op != "msg" || e.Node.Replayed() > 0 {
+			t.Errorf("%s: %s, after %d replays", vector, m.Raw, e.Node.Replayed())
 		}
 		c.WS.CloseNow()
 	}

@@ -119,7 +119,7 @@ func (svc *Service) resumeHistory(ctx context.Context, op *protocol.Op, partitio
 		if !client.given {
 			client.how = bridge.Resolution{Verdict: bridge.FromCache, At: bounds.Base}
 		}
-		start := timeStart{partition: partitions[i], resolvedIn: client.epoch}
+		start := timeStart{partition: partitions[i], resolvedIn: client.epoch, skipsOlder: client.skipsOlder}
 		start.After, start.Head, start.Replay = client.at, bounds.Head, client.how
 		if client.how.Verdict == bridge.Lost || client.how.At.After(client.at) {
 			start.After = client.how.At
@@ -191,6 +191,8 @@ func (c *historyCollector) readAll(ctx context.Context, found []timeStart, atOnc
 func (c *historyCollector) readPartition(ctx context.Context, part int, start timeStart) error {
 	if start.Replay.Verdict == bridge.Lost {
 		c.noteGap(start.Replay.Reason)
+	} else if start.skipsOlder {
+		c.noteGap(bridge.ReasonUnknownEpoch)
 	}
 	if !start.Head.After(start.Replay.At) || !start.Head.After(start.After) {
 		return nil

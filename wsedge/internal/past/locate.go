@@ -194,6 +194,9 @@ func (svc *Service) open(ctx context.Context, op *protocol.Op, view bridge.Topic
 	if isTopicStart(op.Resume) && svc.hasSkippedStart(op.Subject.Topic, partitions) {
 		o.addGap(gapStart)
 	}
+	if o.Gap == "" && slices.ContainsFunc(positions, func(r resolved) bool { return r.skipsOlder }) {
+		o.Gap = bridge.ReasonUnknownEpoch
+	}
 	if op.Strict && o.Gap != "" {
 		return nil, &protocol.Error{Code: protocol.CodeUnrecoverable, Message: "records after this position are missing: load the state again"}
 	}
@@ -229,6 +232,9 @@ type resolved struct {
 	at    bridge.Position
 	how   bridge.Resolution
 	epoch bridge.Epoch // see HeadEpoch
+
+	// skipsOlder means that the client has no position, and may lack records from before the cache, where it starts.
+	skipsOlder bool
 }
 
 // A growthReporter is a Backend that knows where added partitions have moved a key.
@@ -266,10 +272,35 @@ func (svc *Service) resolve(ctx context.Context, op *protocol.Op, partitions []i
 		if p.given = p.given || partition >= added; p.given {
 			p.epoch = HeadEpoch(svc.Cache.Log(op.Subject.Topic, partition))
 			p.how, err = svc.Backend.Resolve(ctx, bridge.TopicPartition{Topic: op.Subject.Topic, Partition: partition}, p.at)
+		} else if svc.needsEveryPosition(op) {
+			*p, err = svc.resolveOmitted(ctx, bridge.TopicPartition{Topic: op.Subject.Topic, Partition: partition})
 		}
 		return err
 	})
 	return positions, err
+}
+
+// needsEveryPosition reports whether a client may lack any record of a partition that its vector omits. That is not so
+// for a state, which sends all keys of that partition. Nor is it for a key whose vector may be from before the topic's
+// keys were scattered: it had no records in other partitions then.
+func (svc *Service) needsEveryPosition(op *protocol.Op) bool {
+	view, _ := svc.Backend.Topic(op.Subject.Topic)
+	mayPredateScattering := op.Subject.Kind == protocol.KeySubject && len(op.Resume) > 0 && view.Scattered
+	return !op.State && !mayPredateScattering
+}
+
+// resolveOmitted resolves a partition of which the client has nothing. It gets only the cached records, which may be all.
+func (svc *Service) resolveOmitted(ctx context.Context, tp bridge.TopicPartition) (resolved, error) {
+	log := svc.Cache.Log(tp.Topic, tp.Partition)
+	if log.Bounds().Base.Seqno > 0 { // Resolve would ask Kafka, which this client does not need.
+		return resolved{skipsOlder: true}, nil
+	}
+	epoch := HeadEpoch(log)
+	how, err := svc.Backend.Resolve(ctx, tp, bridge.Position{})
+	if err != nil || how.Verdict != bridge.FromCache {
+		return resolved{skipsOlder: true}, err
+	}
+	return resolved{given: true, how: how, epoch: epoch}, nil
 }
 
 func positionIn(v []protocol.PartitionPosition, partition int32) (bridge.Position, bool) {

@@ -36,6 +36,7 @@ type timeStart struct {
 	port.TimeStart
 	partition  int32
 	resolvedIn bridge.Epoch // see HeadEpoch
+	skipsOlder bool         // see resolved
 }
 
 const (
