@@ -50,11 +50,18 @@ func (d *Door) prepareWait(raw net.Conn, deadline *time.Time) (ctx context.Conte
 	}
 }
 
+// maxRequestDelay is how long after a TLS handshake its turn also counts for the request. A distant or busy client needs up
+// to about two seconds to send that.
+const maxRequestDelay = 3 * time.Second
+
 // A sessionRequest is a connection whose first request is for the Handler.
 type sessionRequest struct {
 	conn        net.Conn
 	head, ahead []byte
 	deadline    time.Time
+	// hasHadTurn says that it has come right after its TLS handshake, which has waited for a turn. A second wait could time
+	// out and waste the signature. A connection that a browser or proxy has opened in advance must wait again.
+	hasHadTurn bool
 }
 
 // admit serves a request for a session when its turn has come, and then calls done. It may return before that.
@@ -63,8 +70,7 @@ func (d *Door) admit(v *clientConn, r *sessionRequest, done func()) {
 		stack.Grow()
 		d.cfg.Handler.Serve(r.conn, r.head, r.ahead)
 	}
-	// With TLS the turn came before the handshake. A second wait could time out, which would waste the signature.
-	if cpu := d.cpu.Permit(sched.Session, v.user()); d.tls != nil || cpu.TryAcquire() {
+	if cpu := d.cpu.Permit(sched.Session, v.user()); r.hasHadTurn || cpu.TryAcquire() {
 		defer done()
 		cpu.Release()
 		serve()

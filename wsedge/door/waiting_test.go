@@ -347,8 +347,34 @@ func TestClientWithTLSIsAdmittedOnlyOnce(t *testing.T) {
 		if err := sealed.Handshake(); err != nil {
 			t.Fatal(err)
 		}
+		time.Sleep(2 * time.Second) // A distant client needs that long.
 		defer d.occupy().Release()
 		_, _ = io.WriteString(sealed, "GET /ws HTTP/1.1\r\n\r\n")
+		if answer, _ := io.ReadAll(sealed); string(answer) != "in" {
+			t.Errorf("the answer is %q", answer)
+		}
+	})
+}
+
+// Otherwise a proxy's pool of idle connections would let a whole crowd in at once.
+func TestTLSConnectionOpenedInAdvanceWaitsAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newSecureDoor(t, limits.Limits{}, nil)
+		d.client.MaxVersion = tls.VersionTLS12 // With this version the server has finished when the client has.
+		conn := d.connect()
+		defer conn.Close()
+		sealed := tls.Client(conn, d.client)
+		if err := sealed.Handshake(); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(4 * time.Second)
+		permit := d.occupy()
+		_, _ = io.WriteString(sealed, "GET /ws HTTP/1.1\r\n\r\n")
+		synctest.Wait()
+		if n := d.waiters(); n != 1 {
+			t.Errorf("%d connections wait, want 1", n)
+		}
+		permit.Release()
 		if answer, _ := io.ReadAll(sealed); string(answer) != "in" {
 			t.Errorf("the answer is %q", answer)
 		}
