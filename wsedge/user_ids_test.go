@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cache"
+	"github.com/tidewire/tidewire/internal/testutil/race"
 	"github.com/tidewire/tidewire/internal/testutil/userids"
 	"github.com/tidewire/tidewire/wsedge/internal/edgetest"
 	"github.com/tidewire/tidewire/wsedge/internal/hints"
@@ -50,7 +51,7 @@ func TestUserIDsCauseNoWarning(t *testing.T) {
 // SAML's persistent ids are random bytes in base64, so some have a slash or a plus in any place.
 func TestRandomIDsInBase64CauseNoWarning(t *testing.T) {
 	random := rand.NewChaCha8([32]byte{})
-	for i := range 50_000 {
+	for i := range race.Less(50_000, 1000) {
 		id := make([]byte, []int{20, 24, 32, 48}[i%4])
 		_, _ = random.Read(id)
 		s := subject.Subject{Kind: subject.OneKey, Topic: "t", Key: base64.StdEncoding.AppendEncode(nil, id)}

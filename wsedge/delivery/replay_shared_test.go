@@ -17,6 +17,7 @@ import (
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/cache"
+	"github.com/tidewire/tidewire/internal/testutil/race"
 	"github.com/tidewire/tidewire/internal/testutil/simnet"
 	"github.com/tidewire/tidewire/wsedge"
 	"github.com/tidewire/tidewire/wsedge/internal/edgetest"
@@ -462,7 +463,7 @@ func TestHistorySinceUsesTheCache(t *testing.T) {
 // Clients of all kinds come late, stall, leave and lose their tokens, while fetches fail and the cache moves on. Each gets
 // exactly what a full scan gives, or the beginning of that if it does not stay.
 func TestSharedReplaysAgainstScan(t *testing.T) {
-	for seed := range uint64(6) {
+	for seed := range race.Less[uint64](6, 2) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { simnet.Bubble(t, func(t *testing.T) { sharedReplaysAgainstScan(t, seed) }) })
 	}
 }

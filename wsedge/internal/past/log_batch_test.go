@@ -8,13 +8,14 @@ import (
 	"testing"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/internal/testutil/race"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 )
 
 // Each reader of a batch finds what a full scan of the fetched records finds, and a rare subject gets little else.
 func TestSharedBatchAgainstScan(t *testing.T) {
 	const records = 2000
-	for seed := range uint64(5) {
+	for seed := range race.Less[uint64](5, 1) {
 		fetch := func() bridge.Replayed {
 			random := rand.New(rand.NewPCG(seed, 0))
 			fetched := bridge.Replayed{At: bridge.Position{Epoch: 1, Seqno: records}}
