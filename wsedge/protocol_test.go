@@ -248,7 +248,7 @@ func TestResumeVerdicts(t *testing.T) {
 		{`[[0,0,0]]`, `"at":[[0,1,50]],"recovered":false,"gap":"evicted","lost":[{"partition":0,"from":[1,1],"to":[1,50]}]}`, 51},
 		{`[[0,1,301]]`, `"at":[[0,1,300]],"recovered":false,"gap":"unknown_epoch"}`, 0},
 		{`[[0,9,1]],"history":2`, `"at":[[0,1,298]],"recovered":false,"gap":"unknown_epoch"}`, 299},
-		{`[]`, fmt.Sprintf(`"at":[[0,1,%d]],"recovered":true}`, base), uint64(base) + 1},
+		{`[]`, fmt.Sprintf(`"at":[[0,1,%d]],"recovered":false,"gap":"unknown_epoch"}`, base), uint64(base) + 1},
 	} {
 		cl := e.Dial()
 		cl.Send(`{"op":"sub","subject":"/one/*","resume":%s}`, c.resume)

@@ -298,7 +298,7 @@ func (svc *Service) resolveOmitted(ctx context.Context, tp bridge.TopicPartition
 	epoch := HeadEpoch(log)
 	how, err := svc.Backend.Resolve(ctx, tp, bridge.Position{})
 	if err != nil || how.Verdict != bridge.FromCache {
-		return resolved{skipsOlder: true}, err
+		return resolved{skipsOlder: true}, ctx.Err() // The cache can be served even while Kafka is unavailable.
 	}
 	return resolved{given: true, how: how, epoch: epoch}, nil
 }
