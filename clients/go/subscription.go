@@ -385,11 +385,18 @@ func (s *Subscription) passed(at Vector) {
 	if !s.placed || s.pace.waits() || s.opts.State {
 		return
 	}
+	takesAll := s.takesAllPartitions()
 	for _, p := range at {
-		if was, known := s.vector.At(p.Partition); known && p.After(was) || !known && s.feed.subject == s.subject {
+		if was, known := s.vector.At(p.Partition); known && p.After(was) || !known && takesAll {
 			s.vector.set(p)
 		}
 	}
+}
+
+// takesAllPartitions reports whether each partition of the feed may have records for this subscription. The vector of a
+// topic that does not exist yet names only partition 0, but stands for all. mu is held.
+func (s *Subscription) takesAllPartitions() bool {
+	return s.feed.subject == s.subject || slices.Equal(s.vector, Vector{{}})
 }
 
 // record handles a record after the subscription's vector. mu is held.
@@ -453,7 +460,7 @@ func (s *Subscription) tellLive() {
 // gap handles a gap in the stream, if it is in one of the subscription's partitions. mu is held.
 func (s *Subscription) gap(a *answer) {
 	vector, concerns := slices.Clone(s.vector), false
-	own := s.opts.State || s.feed.subject == s.subject
+	own := s.opts.State || s.takesAllPartitions()
 	isPast := false // The gap is among earlier records, which the feed replays for another subscription.
 	for _, p := range a.At {
 		had, known := vector.At(p.Partition)

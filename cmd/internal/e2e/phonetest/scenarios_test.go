@@ -23,7 +23,7 @@ import (
 var notForPhones = map[string]string{
 	"06":             "they do not check prev: the node reports each loss as a gap",
 	"17 24 27 30 31": "a client is one user, whose token comes from a function",
-	"32 36 42 76":    "subscriptions that overlap get a connection each",
+	"32 36 42 76 81": "subscriptions that overlap get a connection each",
 	"35 40":          "they keep looking for a node that is new enough, and report each old one",
 }
 
