@@ -427,6 +427,47 @@ func TestResumeOfAKeyWithoutItsPartition(t *testing.T) {
 	}
 }
 
+// The gap of an omitted partition is before its cached records, so those of a key that has moved still come in order.
+func TestResumeWithoutPositionsKeepsAKeysOrder(t *testing.T) {
+	const records = 6
+	e := edgetest.New(t, cache.Config{Budget: 20 << 10, SegmentBytes: 1 << 10}, nil)
+	e.Node.SetTopic("prices", bridge.TopicView{Partitions: 2, Exposed: true, Scattered: true})
+	for i := range 500 {
+		e.Node.Put("prices", 0, []byte("evicted"), edgetest.Value(i))
+	}
+	began := time.Now().UnixMilli()
+	for i := range records {
+		e.Node.PutRecord("prices", int32(i%2), bridge.Record{Timestamp: began + int64(i), Key: []byte("k"), Value: edgetest.Value(i)})
+	}
+	c := e.Dial()
+	c.Send(`{"op":"sub","subject":"/prices/k","resume":[]}`)
+	if m := c.Next(); m.Gap != bridge.ReasonUnknownEpoch {
+		t.Fatalf("want a gap, got %s", m.Raw)
+	}
+	for i := range records {
+		if m := c.Next(); string(m.Data) != string(edgetest.Value(i)) {
+			t.Fatalf("want record %d, got %s", i, m.Raw)
+		}
+	}
+}
+
+// While Kafka is down, a node cannot tell whether the cache has all of an omitted partition. It serves the cache, with a gap.
+func TestResumeWithoutPositionsWhileKafkaIsDown(t *testing.T) {
+	for isDown, gap := range map[bool]string{false: "", true: bridge.ReasonUnknownEpoch} {
+		e := edgetest.New(t, cache.Config{}, nil)
+		e.Node.Put("one", 0, []byte("k"), edgetest.Value(1))
+		e.Node.Down = isDown
+		c := e.Dial()
+		c.Send(`{"op":"sub","subject":"/one/*","resume":[]}`)
+		if m := c.Next(); m.Recovered == nil || *m.Recovered == isDown || m.Gap != gap {
+			t.Fatalf("Kafka is down: %t; want the gap %q, got %s", isDown, gap, m.Raw)
+		}
+		if m := c.Next(); m.Op != "msg" {
+			t.Errorf("Kafka is down: %t; want the cached record, got %s", isDown, m.Raw)
+		}
+	}
+}
+
 // While a client's position is resolved, its topic gets another partition, and a key has a record
 // in an unexpected one. The node dispatches both before the subscription begins. Before, these
 // records were lost.

@@ -53,7 +53,7 @@ func needsMerge(op *protocol.Op, o *past.Opening) bool {
 		return false
 	}
 	// Whether a key has moved is not known, because the topic may have grown before the cluster first read it.
-	return op.StartTime.IsSet() || o.Gap == ""
+	return op.StartTime.IsSet() || o.Gap == "" || o.SkipsOnlyOlder
 }
 
 // startKeyMerge gives each cursor a replay, and starts their merge. The caller holds Subscriber.mu.
