@@ -269,7 +269,7 @@ OWN_NETWORK = unshare --net --map-root-user sh -c 'ip link set lo up && exec "$$
 .PHONY: charts
 charts: ## measures beside centrifuge for about half an hour, and draws four charts into docs/charts; needs redis-server
 	mkdir -p bin/charts
-	$(MAKE) bench JSON=bin/charts/three.json SCENARIO='crowds-(plain|p256)|peer-200' DURATION=6s BENCHFLAGS='-servers tidewire,centrifuge -old= -warmup 1s'
+	$(MAKE) bench JSON=bin/charts/three.json SCENARIO='crowds-(plain|p256)|peer-200' CROWDS_FLAGS= DURATION=6s BENCHFLAGS='-servers tidewire,centrifuge -warmup 1s'
 	$(MAKE) bench JSON=bin/charts/one.json SCENARIO='peer-(5000|max|table)|fanout-max' DURATION=4s BENCHFLAGS='-servers tidewire,centrifuge -cluster-size 1 -env TIDEWIRE_GROUPS=3'
 	$(MAKE) bench JSON=bin/charts/links.json SCENARIO=mobile MOBILE_FLAGS= DURATION=30s BENCHFLAGS="-warmup 15s -links '^(100k|1m|5m-loss|20m-slows|50m-batch4)/cubic/direct'"
 	$(GO) run ./cmd/internal/lab/bench/benchcharts docs/charts bin/charts/three.json bin/charts/one.json bin/charts/links.json
