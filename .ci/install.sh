@@ -117,6 +117,8 @@ install_for_real() {
 
 install_for_stages() { # PHONE_CLIENTS
   install_packages
+  go mod download & # It runs beside the next steps, which leave a processor idle.
+  local modules_pid=$!
   if selected phones; then
     # The toolchains are mostly downloads, so they come beside the next steps. `make phones` waits for their locks,
     # and retries an installation that has failed.
@@ -133,5 +135,5 @@ install_for_stages() { # PHONE_CLIENTS
     command -v actionlint >/dev/null || from_conda actionlint actionlint
   fi
   say "modules"
-  go mod download
+  wait "$modules_pid"
 }
