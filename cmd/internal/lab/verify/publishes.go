@@ -83,10 +83,12 @@ func judgeRepeats(p *Publish, t *truth, r *Report) {
 // a later attempt was written. The cluster forgets the message with that copy, or it would be lost.
 func (t *truth) lostBetween(p *Publish, first, later *Attempt) bool {
 	l := t.line(Partition{p.Topic, first.Partition})
-	lost := l.at(p.ID, first.Offset)
-	if lost == nil || lost.gone == "" || lost.gone == Deleted {
+	lost, second := l.at(p.ID, first.Offset), l.at(p.ID, later.Offset)
+	if lost == nil || lost.gone == "" || second == nil {
 		return false
 	}
-	second := l.at(p.ID, later.Offset)
-	return second != nil && second.by != lost.by
+	if lost.gone == Deleted { // A message id outlasts retention, but not its topic.
+		return l.life(second.by) > l.life(lost.by)
+	}
+	return second.by != lost.by
 }

@@ -38,3 +38,36 @@ func TestRepeatAfterKafkaLostTheFirstCopy(t *testing.T) {
 		}
 	}
 }
+
+// A topic that is created again starts without message ids, also without those whose records retention had deleted.
+func TestRetryAfterRetention(t *testing.T) {
+	for name, c := range map[string]struct {
+		isRecreated bool
+		duplicates  int
+	}{
+		"into the same topic": {false, 1},
+		"into a new topic":    {true, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newScene()
+			p := s.publish("p", "/t/k0")
+			subscriber := s.client("/t/*").begin(Pos{}).all()
+			s.remove(Deleted, 0, 11)
+			pos := posAt(11)
+			if c.isRecreated {
+				s.remove(Recreated, 0, 0)
+				subscriber.gap(Pos{3, 0}, "truncated")
+				pos = Pos{3, 12}
+			}
+			s.Kafka = append(s.Kafka, Record{Partition: Partition{topic, 0}, Offset: 11, ID: p.ID, Subject: p.Subject, Mid: p.Mid})
+			p.Attempts = append(p.Attempts, Attempt{Sent: s.tick(), Answered: s.tick(), Outcome: Acked, Offset: 11, Pos: pos})
+			s.write("next", "/t/k1")
+			subscriber.msgAs(p.ID, pos).msgAs("next", Pos{pos.Epoch, pos.Seqno + 1})
+
+			r := Judge(s.History)
+			if r.Counts[AckedTwice] != c.duplicates || r.Counts[Doubled] != c.duplicates || len(r.Breaches) != 2*c.duplicates {
+				t.Errorf("want %d written twice, and as many delivered twice:\n%s", c.duplicates, r.text())
+			}
+		})
+	}
+}

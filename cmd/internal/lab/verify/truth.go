@@ -196,7 +196,8 @@ func (t *truth) learnPublishes(h *History) {
 }
 
 // markSeconds marks messages that Kafka accepted twice. A record that was lost in an unclean
-// election does not count as the first, because the cluster forgets it too.
+// election does not count as the first, because the cluster forgets it too. Neither does one of an
+// earlier topic with the same name, even if retention had deleted it before that topic ended.
 func (l *line) markSeconds(r *Report) {
 	var list []*entry
 	for _, es := range l.byID {
@@ -207,10 +208,13 @@ func (l *line) markSeconds(r *Report) {
 		}
 	}
 	slices.SortFunc(list, func(a, b *entry) int { return cmp.Compare(a.offset, b.offset) })
-	type message struct{ user, mid, subject string }
+	type message struct {
+		user, mid, subject string
+		life               uint64
+	}
 	had := map[message]bool{}
 	for _, e := range list {
-		a := message{e.user, e.mid, e.subject}
+		a := message{e.user, e.mid, e.subject, l.life(e.by)}
 		e.second = had[a]
 		had[a] = true
 		if e.second {
