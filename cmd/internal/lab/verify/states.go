@@ -193,6 +193,9 @@ type holder struct {
 	seen  map[int32]int64    // by partition: it has all changes up to this offset
 	live  bool
 	lives int
+	// unresolvedLive has the positions of `live` whose offsets are unknown, each until the next record of its
+	// partition. That happens if no client got a record of the position's epoch.
+	unresolvedLive map[int32]Pos
 	// slowUntil is the time up to which the node may skip replaced changes, because the client is behind.
 	slowUntil time.Duration
 }
@@ -219,9 +222,12 @@ func (s *holder) event(e *Event) {
 	case Live:
 		s.live = true
 		s.lives++
+		s.unresolvedLive = map[int32]Pos{}
 		for _, at := range e.At {
 			if offset, ok := s.t.offset(at); ok {
 				s.compare(e, at.Partition, offset)
+			} else {
+				s.unresolvedLive[at.Partition] = at.Pos
 			}
 		}
 	case Msg:
@@ -275,10 +281,14 @@ func (s *holder) msg(e *Event) {
 		s.breach(WrongAnswer, e, "%s came before the subscription", c.ID)
 		return
 	}
-	s.held[e.Subject] = c
-	if c.Offset < 0 {
-		return
+	if c.Offset >= 0 {
+		s.advance(e, c)
 	}
+	s.held[e.Subject] = c
+}
+
+// advance checks that a change is the next one of its partition that the client must get.
+func (s *holder) advance(e *Event, c *change) {
 	seen, known := s.seen[e.Partition]
 	if known && c.Offset <= seen {
 		s.breach(OutOfOrder, e, "%s at offset %d came after offset %d", c.ID, c.Offset, seen)
@@ -287,12 +297,33 @@ func (s *holder) msg(e *Event) {
 	if s.live && known && !s.behind(e.Time) {
 		s.noteDelay(c, e.Time)
 		for _, missed := range s.t.between(e.Partition, seen, c.Offset) {
-			if matches(s.s.Subject, missed.Subject) && !s.mayBeConflated(missed, e.Time) && !s.t.compacted(missed, e.Time) && !s.t.overtaken(missed) {
+			if !matches(s.s.Subject, missed.Subject) || s.mayBeDeletedInSnapshot(missed, e.Pos, c.Offset) {
+				continue
+			}
+			if !s.mayBeConflated(missed, e.Time) && !s.t.compacted(missed, e.Time) && !s.t.overtaken(missed) {
 				s.breach(Lost, e, "the change %s of %s at offset %d did not come before offset %d", missed.ID, missed.Subject, missed.Offset, c.Offset)
 			}
 		}
 	}
 	s.seen[e.Partition] = c.Offset
+	delete(s.unresolvedLive, e.Partition)
+}
+
+// mayBeDeletedInSnapshot reports whether the client's snapshot may have ended after a tombstone of the change's key.
+// A snapshot omits deleted keys, so its last record does not show where it ends. But the client's next record, with
+// the given position and offset, shows where it ends at the latest.
+func (s *holder) mayBeDeletedInSnapshot(c *change, next Pos, nextOffset int64) bool {
+	live, isUnresolved := s.unresolvedLive[c.Index]
+	row := s.held[c.Subject]
+	if !isUnresolved || row != nil && !row.null {
+		return false
+	}
+	end := nextOffset - int64(next.Seqno)
+	if next.Epoch == live.Epoch {
+		end += int64(live.Seqno)
+	}
+	deletesKey := func(t *change) bool { return t.null && t.Subject == c.Subject }
+	return slices.ContainsFunc(s.t.between(c.Index, c.Offset-1, end+1), deletesKey)
 }
 
 // conflatedAfter is how far a list must be behind before its node skips replaced changes (clients/README.md, slow links).

@@ -10,6 +10,11 @@ func (c client) liveAt(offset int64) client {
 	return c.add(Event{Kind: Live, Detail: &Detail{At: []Place{{0, posAt(offset)}}}})
 }
 
+// liveInEpoch3 adds a `live` in an epoch that begins at offset 10, and of which no client gets a record.
+func (c client) liveInEpoch3(seqno uint64) client {
+	return c.add(Event{Kind: Live, Detail: &Detail{At: []Place{{0, Pos{3, seqno}}}}})
+}
+
 // The judge checks what clients with state get. Kafka has only the newest record of each key.
 func TestJudgeStates(t *testing.T) {
 	gone := "" // the identity of a record that deletes its key
@@ -32,6 +37,39 @@ func TestJudgeStates(t *testing.T) {
 			c := s.client("/t/*").begin(Pos{}).msg(8, 9).liveAt(9).cut()
 			s.write(gone, "/t/k0")
 			c.resume("n2", posAt(9)).msgOf("", "/t/k0", posAt(10)).liveAt(10)
+		}},
+		"a snapshot that ends in an epoch with only a deleted key": {nil, func(s *scene) {
+			s.write("r10", "/t/k0")
+			s.write(gone, "/t/k0")
+			s.write("r12", "/t/k0")
+			s.client("/t/*").begin(Pos{}).msg(9).liveInEpoch3(2).msgAs("r12", Pos{4, 1})
+		}},
+		"such a snapshot that still has the key": {want{Lost: 1}, func(s *scene) {
+			s.write(gone, "/t/k0")
+			s.write("r11", "/t/k0")
+			s.client("/t/*").begin(Pos{}).msg(8, 9).liveInEpoch3(1).msgAs("r11", Pos{4, 1})
+		}},
+		"such a snapshot, and a missed change after the tombstone": {want{Lost: 1}, func(s *scene) {
+			s.write(gone, "/t/k0")
+			s.write("r11", "/t/k0")
+			s.write("r12", "/t/k0")
+			s.client("/t/*").begin(Pos{}).msg(9).liveInEpoch3(1).msgAs("r12", Pos{4, 2})
+		}},
+		"such a snapshot, and a missed tombstone in the next epoch": {want{Lost: 1}, func(s *scene) {
+			s.write(gone, "/t/k2")
+			s.write("r11", "/t/k0")
+			s.client("/t/*").begin(Pos{}).msg(8, 9).liveInEpoch3(0).msgAs("r11", Pos{4, 2})
+		}},
+		"a missed tombstone after the first change that follows such a snapshot": {want{Lost: 1}, func(s *scene) {
+			s.write("r10", "/t/k0")
+			s.write(gone, "/t/k2")
+			s.write("r12", "/t/k0")
+			s.client("/t/*").begin(Pos{}).msg(8, 9).liveInEpoch3(0).msgAs("r10", Pos{4, 1}).msgAs("r12", Pos{5, 1})
+		}},
+		"a missed tombstone after a snapshot whose end is known": {want{Lost: 1}, func(s *scene) {
+			s.write(gone, "/t/k2")
+			s.write("r11", "/t/k0")
+			s.client("/t/*").begin(Pos{}).msg(8, 9).liveAt(9).msg(11)
 		}},
 		"a change left out and replaced, on a node that was down": {nil, func(s *scene) {
 			c := s.client("/t/*").begin(Pos{}).msg(4, 5).liveAt(5)
