@@ -62,6 +62,10 @@ type Options struct {
 	Seed     uint64        // for all random choices; 0: a new one
 	Limits   Limits
 
+	// RunID begins the id of each record, and ids decide the values, including which are tombstones. The default is
+	// random despite a Seed, because the topics may have the records of an earlier run with that seed.
+	RunID string
+
 	// Progress, if not nil, gets messages for people about what the driver does next. Only one
 	// goroutine calls it.
 	Progress func(format string, args ...any)
@@ -89,6 +93,9 @@ func (o Options) withDefaults() (Options, error) {
 		return o, fmt.Errorf("%w: no topics", ErrOptions)
 	case o.Duration < 0 || o.Settle < 0:
 		return o, fmt.Errorf("%w: a duration is negative", ErrOptions)
+	}
+	if o.RunID == "" {
+		o.RunID = strconv.FormatUint(rand.Uint64()>>32, 36)
 	}
 	for _, d := range []struct {
 		v  *int

@@ -7,7 +7,6 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"slices"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -65,7 +64,7 @@ func New(o Options) (*Driver, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &Driver{o: o, run: strconv.FormatUint(rand.Uint64()>>32, 36), began: time.Now(), loading: make(chan struct{}),
+	d := &Driver{o: o, run: o.RunID, began: time.Now(), loading: make(chan struct{}),
 		failed: make(chan error, 1), keys: keys}
 	d.states = d.statesOf()
 	return d, nil
