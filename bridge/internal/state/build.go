@@ -23,19 +23,14 @@ func (g *generation) build() error {
 	if err != nil {
 		return err
 	}
-	timeout := watchInterval
-	if g.markOffsetGaps(bounds) {
-		// Kafka's log compaction may have removed a record in favour of a newer one that the ledger has not read yet.
-		// Until it has, the index lacks that key entirely, which justifies a longer wait.
-		timeout = raftCatchUpTimeout
-	}
+	hasGaps := g.markOffsetGaps(bounds)
 	if g.syncedAt.Load().IsZero() {
 		// The build started from scratch, so the indexes count as up to date as of the last batch that they got.
 		g.syncedAt.Store(cmp.Or(g.lastBatchAt.Load(), &bounds.at))
 	}
 	// If the ledgers do not reach Kafka's end offsets in time, the build ends anyway. A Raft group may have no leader,
 	// and an outdated state is better than none.
-	if g.awaitBounds(bounds, timeout) {
+	if g.awaitCatchUp(bounds, hasGaps) {
 		g.syncedAt.Store(&bounds.at)
 		g.verifiedAt.Store(&bounds.at)
 		g.expire(bounds)
@@ -52,6 +47,23 @@ func (g *generation) build() error {
 	// been read by then.
 	g.tombstonesEvicted.Store(false)
 	return nil
+}
+
+// awaitCatchUp reports whether the indexes reach the end offsets in bounds in time. It waits longer if the state would
+// otherwise be worse than that of the other nodes, which lag too:
+//
+//   - With offset gaps, log compaction may have removed a record in favour of a newer one that the ledger has not read
+//     yet. Until it has, the index lacks that key entirely.
+//   - Indexes that were just loaded may have keys that the other nodes have expired hours ago. These cannot be removed
+//     yet, because an unread record may have replaced them.
+func (g *generation) awaitCatchUp(bounds *offsetBounds, hasGaps bool) bool {
+	if g.awaitBounds(bounds, watchInterval) {
+		return true
+	}
+	hasExpired := g.ctx.Err() == nil && g.hasExpiredKeys(bounds)
+	g.isExpiryPending.Store(hasExpired)
+	waitsLonger := hasGaps || hasExpired && !g.afterGrowth
+	return waitsLonger && g.awaitBounds(bounds, raftCatchUpTimeout-watchInterval)
 }
 
 // fetchBoundsWithRetry fetches the topic's offset bounds from Kafka, and retries until it succeeds. It fails only if

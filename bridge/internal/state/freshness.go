@@ -50,7 +50,8 @@ func (g *generation) checkFreshness() {
 			pending = append(pending, newest)
 		}
 		for len(pending) > 0 && g.awaitBounds(pending[0], watchInterval-time.Since(began)) {
-			if time.Since(pending[0].at) <= maxLag {
+			// Retention is applied after another poll than this one, and an expired key must grant nothing until then.
+			if time.Since(pending[0].at) <= maxLag && !g.isExpiryPending.Load() {
 				g.freshness.Store(int32(upToDate))
 			}
 			pending = pending[1:]

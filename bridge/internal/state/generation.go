@@ -39,6 +39,9 @@ type generation struct {
 	// logStarts has each partition's log start offset, from the last offset bounds that the ledgers have reached. Keys
 	// whose records lie before it have expired. The runner writes it in expire.
 	logStarts []atomic.Int64
+	// isExpiryPending means that the build has found keys before the log start offsets, which are not removed yet. The
+	// runner sets it in awaitCatchUp, and clears it in expire.
+	isExpiryPending atomic.Bool
 	// backfillStarts has each partition's log start offset as of its last backfill, for reporting progress. Builders
 	// and the writer write it in backfill.
 	backfillStarts []atomic.Int64
