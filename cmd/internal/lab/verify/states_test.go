@@ -69,7 +69,7 @@ func TestJudgeStates(t *testing.T) {
 		"a missed tombstone after a snapshot whose end is known": {want{Lost: 1}, func(s *scene) {
 			s.write(gone, "/t/k2")
 			s.write("r11", "/t/k0")
-			s.client("/t/*").begin(Pos{}).msg(8, 9).liveAt(9).msg(11)
+			s.client("/t/*").begin(Pos{}).msg(8, 9).liveAt(9).msgAs("r11", Pos{3, 1})
 		}},
 		"a change left out and replaced, on a node that was down": {nil, func(s *scene) {
 			c := s.client("/t/*").begin(Pos{}).msg(4, 5).liveAt(5)
