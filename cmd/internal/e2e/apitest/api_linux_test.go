@@ -108,25 +108,7 @@ func TestNoNewImportablePackage(t *testing.T) {
 
 // exportedOnPurpose has the server's exported names that no pinned release has. Each extends a released type or set
 // of constants, and another package needs it. Empty this list when you pin their release.
-var exportedOnPurpose = []string{
-	"bridge.Bridge.BeforeGrowth",
-	"bridge.Bridge.KafkaOffset",
-	"bridge.Bridge.WasCompacted",
-	"bridge.ReplayRange.TrustsEmpty",
-	"bridge/port.RecordFormat.Encode",
-	"bridge/port.TopicWarning.Seconds",
-	"kafkaio/schema.NewPlain",
-	"kafkaio/schema.Plain",
-	"kafkaio/schema.Plain.AppendJSON",
-	"kafkaio/schema.Plain.AppendKeyJSON",
-	"kafkaio/schema.Plain.Encode",
-	"kafkaio/schema.Plain.EncodeKey",
-	"kafkaio/schema.Plain.Model",
-	"replication/disk.Meta.CheckDir",
-	"wsedge/jwtauth.Config.UserClaim",
-	"wsedge/protocol.Op.OwnPartitionOnly",
-	"wsedge/rights.Request.OwnPartitionOnly",
-}
+var exportedOnPurpose = []string{}
 
 // addedNames returns the names, also of fields and methods, that only the later facts have. Clients may add names.
 func addedNames(earlier, later []string) []string {

@@ -1,7 +1,7 @@
 // Package apitest checks that Go programs that import the packages of a release still compile, and
 // that the server exports no new name by accident.
 //
-// testdata/released.txt lists the exported API of the releases from 0.3.0 to 0.8.0, one fact in a
+// testdata/released.txt lists the exported API of the releases from 0.3.0 to 0.9.0, one fact in a
 // line. Lines are only ever added. After each release, add its facts from the repository's root:
 //
 //	source=$(mktemp -d)
