@@ -56,7 +56,8 @@ type Client struct {
 	extra   []*Client
 	isExtra bool
 	ignored ignored
-	// asyncQueues has the publishes of PublishAsync, by subject. The first of each is running.
+	// asyncQueues has the publishes of PublishAsync, and those of Publish behind them, by subject. The first of each
+	// is running.
 	asyncQueues map[string][]*publish
 	held        map[string]*heldKey // by subject
 	// nextBadRequest is when a subscription whose refusal counts as a bad request may next ask again.
@@ -98,15 +99,17 @@ func startClient(cfg Config, shown *warnings, watches *watchQueue) *Client {
 
 // Close ends all subscriptions, publishes, requests and holds with ErrClosed, stores the vectors,
 // and waits for the client's goroutines. That takes at most about a second, for the server to close
-// the connection. The only possible error is ErrStore. Close may be called again.
+// the connection. It does not wait for the answers to publishes: call Pending.Wait first. The possible
+// errors are ErrUnanswered and ErrStore. Close may be called again.
 func (c *Client) Close() error {
 	c.mu.Lock()
 	var subs []*Subscription
 	for s := range c.subs {
 		subs = append(subs, s)
 	}
+	unanswered := c.unanswered()
+	c.endAll(ErrClosed)
 	c.mu.Unlock()
-	c.fail(ErrClosed)
 	errs := make([]error, len(subs)+len(c.extra)) // nobody changes extra any more
 	var extra sync.WaitGroup
 	for i, e := range c.extra {
@@ -120,7 +123,7 @@ func (c *Client) Close() error {
 	if c.cfg.HTTPClient == nil {
 		c.http.CloseIdleConnections()
 	}
-	return errors.Join(errs...)
+	return errors.Join(append(errs, unanswered)...)
 }
 
 // Node returns the name of the node that the client is connected to; empty if there is no
@@ -137,12 +140,17 @@ func (c *Client) Node() string {
 // fail ends the client for good. The first reason is kept.
 func (c *Client) fail(why error) {
 	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.endAll(why)
+}
+
+// endAll does the work of fail. mu is held.
+func (c *Client) endAll(why error) {
 	if c.end == nil {
 		c.end = why
 		c.refuseAll(why)
 		c.endHolds(why)
 	}
-	c.mu.Unlock()
 	c.cancel(why)
 }
 

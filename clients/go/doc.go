@@ -91,9 +91,15 @@
 //
 // A publish has a message id. It is repeated with the same id until the cluster acknowledges or
 // refuses it, so it is written once however often it was sent. [Client.Publish] waits for the
-// answer. [Client.PublishAsync] does not, and keeps the order of publishes to the same subject.
+// answer. [Client.PublishAsync] does not, and keeps the order of publishes to the same subject,
+// also before a later Publish or Request. Readers see that order if the subject has a key.
 // A repeat says when it was tried before, so that also holds hours later. If the cluster cannot
 // find out whether an attempt was written, the publish fails with [ErrUncertain].
+//
+// [Client.Close] does not wait for answers. It ends the publishes that have none, and returns
+// [ErrUnanswered] if any came from PublishAsync. So call [Pending.Wait] for each of them first.
+//
+// When [Client.Subscribe] has returned, the subscription gets the records of all later publishes.
 //
 // With a [VectorStore] a subscription stores its vector, and a later process continues from it:
 //

@@ -15,6 +15,9 @@ var (
 	// ErrQueueFull: PublishAsync was called while Config.MaxPublishes publishes were running. Wait
 	// for some of them.
 	ErrQueueFull = errors.New("tidewire: too many publishes are under way")
+	// ErrUnanswered means that Close has given up messages of PublishAsync. Pending.Wait says of each whether it may
+	// have been written.
+	ErrUnanswered = errors.New("tidewire: the client was closed while publishes had no answer")
 	// ErrNoReply: a request has no reply after Message.ReplyWithin. It is joined with ErrUncertain.
 	ErrNoReply = errors.New("tidewire: the backend has not replied in time")
 	// ErrStore: a vector could not be loaded from or saved to SubOptions.Store. It is joined with

@@ -180,6 +180,8 @@ func (f *feed) stop() {
 	if f.at != nil {
 		for s := range f.readers {
 			s.passed(f.at)
+			// The next sub brings the waiting records again, or newer ones, which they must not follow.
+			s.pace.forget()
 		}
 	}
 	f.at = nil

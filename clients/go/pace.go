@@ -36,9 +36,15 @@ func (p *pace) hold(r *Record) {
 // takeNewest queues the waiting records and starts the next interval, unless the current one is
 // still running. mu is held.
 func (s *Subscription) takeNewest() {
-	if s.pace.timer != nil || !s.pace.waits() {
+	if s.pace.timer != nil || !s.pace.waits() || !s.takeWaiting() {
 		return
 	}
+	s.tellLive()
+	s.startInterval()
+}
+
+// takeWaiting queues the waiting records, and reports whether the queue had room for all. mu is held.
+func (s *Subscription) takeWaiting() bool {
 	newest := slices.SortedFunc(maps.Values(s.pace.newest), func(a, b *Record) int {
 		if a.Position.Partition == b.Position.Partition && a.Position.After(b.Position) {
 			return 1
@@ -48,11 +54,10 @@ func (s *Subscription) takeNewest() {
 	s.pace.forget()
 	for _, r := range newest {
 		if !s.pushRecord(r) {
-			return
+			return false
 		}
 	}
-	s.tellLive()
-	s.startInterval()
+	return true
 }
 
 func (s *Subscription) startInterval() {

@@ -3,6 +3,7 @@ package tidewire
 import (
 	"context"
 	"crypto/rand"
+	"fmt"
 	"slices"
 )
 
@@ -28,8 +29,8 @@ func (c *Client) PublishAsync(subject string, m Message) (*Pending, error) {
 	default:
 		return nil, ErrQueueFull
 	}
-	p := &publish{c: c, mid: m.Mid, result: make(chan publishResult, 1)}
-	if err := p.begin(context.Background(), subject, m, "async "+subject); err != nil {
+	p := &publish{c: c, mid: m.Mid, isAsync: true, result: make(chan publishResult, 1)}
+	if err := p.begin(context.Background(), subject, m); err != nil {
 		return nil, err
 	}
 	return &Pending{subject: subject, p: p}, nil
@@ -50,19 +51,54 @@ func (w *Pending) Wait(ctx context.Context) (Acked, error) {
 	}
 }
 
-// dequeue removes p from its queue, and sends the publish that is then first in it. mu is held.
+// enqueue puts p behind the running calls of PublishAsync for its subject. mu is held.
+func (p *publish) enqueue() {
+	queue := p.c.asyncQueues[p.subject]
+	if p.isAsync || len(queue) > 0 {
+		p.isQueued = true
+		p.c.asyncQueues[p.subject] = append(queue, p)
+	}
+}
+
+// dequeue removes p from its queue, and sends the publishes that have waited only for it. A call of Publish leaves
+// the queue when its turn comes, so that concurrent calls do not wait for each other. mu is held.
 func (p *publish) dequeue() {
-	queue := p.c.asyncQueues[p.queueKey]
+	queue := p.c.asyncQueues[p.subject]
 	i := slices.Index(queue, p)
 	if i < 0 {
 		return
 	}
-	if queue = slices.Delete(queue, i, i+1); len(queue) == 0 {
-		delete(p.c.asyncQueues, p.queueKey)
-		return
+	queue = slices.Delete(queue, i, i+1)
+	var due []*publish
+	for len(queue) > 0 && !queue[0].isAsync {
+		queue[0].isQueued = false
+		due = append(due, queue[0])
+		queue = queue[1:]
 	}
-	p.c.asyncQueues[p.queueKey] = queue
-	queue[0].send()
+	if len(queue) == 0 {
+		delete(p.c.asyncQueues, p.subject)
+	} else {
+		p.c.asyncQueues[p.subject] = queue
+		due = append(due, queue[0])
+	}
+	for _, next := range due {
+		next.send()
+	}
+}
+
+// unanswered returns the error for a Close that ends calls of PublishAsync, or nil if none is running. A caller of
+// Publish gets its own error, but a Pending may have nobody who waits for it. mu is held.
+func (c *Client) unanswered() error {
+	count := 0
+	for _, p := range c.pubs {
+		if p.isAsync {
+			count++
+		}
+	}
+	if count == 0 {
+		return nil
+	}
+	return fmt.Errorf("%w (%d of them): call Wait for each before Close", ErrUnanswered, count)
 }
 
 // refuseLargest is called when the server has closed a connection because of a frame that was too

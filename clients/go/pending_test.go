@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	tidewire "github.com/tidewire/tidewire/clients/go"
 	"github.com/tidewire/tidewire/clients/go/tidewiretest"
@@ -84,7 +85,9 @@ func TestPublishAsyncIsBounded(t *testing.T) {
 		t.Fatalf("wait: %v", err)
 	}
 	eventually(t, "the first is sent", func() bool { return len(cl.Ops()) == 1 })
-	c.Close()
+	if err := c.Close(); !errors.Is(err, tidewire.ErrUnanswered) {
+		t.Fatalf("Close with two publishes that have no answer: %v", err)
+	}
 	if _, err := first.Wait(deadline(t)); !errors.Is(err, tidewire.ErrUncertain) || !errors.Is(err, tidewire.ErrClosed) {
 		t.Fatalf("the first, which was sent: %v", err)
 	}
@@ -93,5 +96,45 @@ func TestPublishAsyncIsBounded(t *testing.T) {
 	}
 	if _, err := c.PublishAsync("/a", msg); !errors.Is(err, tidewire.ErrClosed) {
 		t.Fatalf("after Close: %v", err)
+	}
+}
+
+// A call of Publish that gives up while it is queued is never sent, and the next one still waits for the earlier ones.
+func TestPublishWaitsForPublishAsync(t *testing.T) {
+	cl := &tidewiretest.Cluster{}
+	var isOpen atomic.Bool
+	cl.OnOp = func(op *tidewiretest.Op) any {
+		if op.Op == "pub" && !isOpen.Load() {
+			return map[string]any{"op": "error", "id": op.ID, "code": "unavailable", "message": "later", "retry_ms": 1}
+		}
+		return nil
+	}
+	c := start(t, cl, 1, nil)
+	for i := range 9 {
+		if _, err := c.PublishAsync("/jobs/7", tidewire.Message{Value: tidewire.JSON(i)}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	short, cancel := context.WithTimeout(deadline(t), 100*time.Millisecond)
+	defer cancel()
+	_, err := c.Publish(short, "/jobs/7", tidewire.Message{Value: tidewire.Text("given up")})
+	if !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, tidewire.ErrUncertain) {
+		t.Fatalf("the publish that gave up in the queue: %v", err)
+	}
+	isOpen.Store(true)
+	if _, err := c.Publish(deadline(t), "/jobs/7", tidewire.Message{Value: tidewire.JSON(9)}); err != nil {
+		t.Fatal(err)
+	}
+	if err := c.Close(); err != nil {
+		t.Fatal(err)
+	}
+	records := cl.Records()
+	if len(records) != 10 {
+		t.Fatalf("%d records, want 10", len(records))
+	}
+	for i, r := range records {
+		if want := fmt.Sprintf(`"data":%d`, i); string(r.Value) != want {
+			t.Fatalf("%s, want %s", r.Value, want)
+		}
 	}
 }

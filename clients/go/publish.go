@@ -110,20 +110,22 @@ func (m *Message) check() error {
 
 // publish is a running publish.
 type publish struct {
-	c        *Client
-	id       int64
-	mid      string
-	frame    []byte
-	queueKey string             // not empty: it is from PublishAsync, and waits for those before it
-	result   chan publishResult // one slot, filled once
+	c       *Client
+	id      int64
+	mid     string
+	frame   []byte
+	subject string
+	isAsync bool               // It is from PublishAsync, so later publishes to its subject wait for it.
+	result  chan publishResult // one slot, filled once
 
 	// Guarded by Client.mu.
-	sentOn *conn // the connection on which it waits for an answer; nil: not sent
-	tried  attempts
-	before attempts // the value of tried before the last attempt
-	author identity
-	over   bool
-	timer  *time.Timer
+	isQueued bool  // It is in its subject's queue, of which only the first publish is sent.
+	sentOn   *conn // the connection on which it waits for an answer; nil: not sent
+	tried    attempts
+	before   attempts // the value of tried before the last attempt
+	author   identity
+	over     bool
+	timer    *time.Timer
 }
 
 type publishResult struct {
@@ -135,8 +137,8 @@ type publishResult struct {
 // same message id, over any number of connections. Errors: *Error (refused), the error of ctx, or
 // ErrClosed (given up). Each is joined with ErrUncertain if the message may still have been
 // written. The returned Acked always has the message id. Publishes that are made one after the
-// other are written in that order. Publishes that run at the same time may not be: use PublishAsync
-// for these.
+// other are written in that order, and after earlier calls of PublishAsync for the subject. Publishes
+// that run at the same time may not be: use PublishAsync for these.
 func (c *Client) Publish(ctx context.Context, subject string, m Message) (Acked, error) {
 	if m.Mid == "" {
 		m.Mid = rand.Text()
@@ -152,7 +154,7 @@ func (c *Client) Publish(ctx context.Context, subject string, m Message) (Acked,
 	case <-c.ctx.Done():
 		return Acked{Mid: m.Mid}, context.Cause(c.ctx)
 	}
-	if err := p.begin(ctx, subject, m, ""); err != nil {
+	if err := p.begin(ctx, subject, m); err != nil {
 		return Acked{Mid: m.Mid}, err
 	}
 	var result publishResult
@@ -177,7 +179,7 @@ func (r publishResult) of(subject, mid string) (Acked, error) {
 
 // begin registers the publish, and sends it if possible. If it fails it releases the slot, as
 // finish does.
-func (p *publish) begin(ctx context.Context, subject string, m Message, queueKey string) error {
+func (p *publish) begin(ctx context.Context, subject string, m Message) error {
 	c, v := p.c, m.Value
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -186,7 +188,7 @@ func (p *publish) begin(ctx context.Context, subject string, m Message, queueKey
 		<-c.slots
 		return err
 	}
-	p.id, p.queueKey, p.author = c.id(), queueKey, c.user
+	p.id, p.subject, p.author = c.id(), subject, c.user
 	r := request{Op: "pub", ID: p.id, Subject: subject, Data: v.data, Text: v.text, B64: v.b64, Headers: m.Headers, Mid: m.Mid, Ack: string(m.Ack)}
 	frame, err := r.encode()
 	if err != nil {
@@ -195,9 +197,7 @@ func (p *publish) begin(ctx context.Context, subject string, m Message, queueKey
 	}
 	p.frame = frame
 	c.pubs[p.id] = p
-	if queueKey != "" {
-		c.asyncQueues[queueKey] = append(c.asyncQueues[queueKey], p)
-	}
+	p.enqueue()
 	p.send()
 	return nil
 }
@@ -206,7 +206,7 @@ func (p *publish) begin(ctx context.Context, subject string, m Message, queueKey
 // one. mu is held.
 func (p *publish) send() {
 	n := p.c.conn
-	if n == nil || n.closed || p.over || p.sentOn == n || p.queueKey != "" && p.c.asyncQueues[p.queueKey][0] != p {
+	if n == nil || n.closed || p.over || p.sentOn == n || p.isQueued && p.c.asyncQueues[p.subject][0] != p {
 		return
 	}
 	if !n.login.speaksFor(p.author) {

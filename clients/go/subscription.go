@@ -423,6 +423,9 @@ func (s *Subscription) pushRecord(r *Record) bool {
 
 // missed reports records between two positions that were never received. mu is held.
 func (s *Subscription) missed(at, prev Position) {
+	if !s.takeWaiting() { // The gap moves the vector past them.
+		return
+	}
 	if own, known := s.vector.At(at.Partition); known {
 		at = own
 	}
@@ -459,6 +462,9 @@ func (s *Subscription) tellLive() {
 
 // gap handles a gap in the stream, if it is in one of the subscription's partitions. mu is held.
 func (s *Subscription) gap(a *answer) {
+	if !s.opts.State && !s.takeWaiting() { // The gap moves the vector past them.
+		return
+	}
 	vector, concerns := slices.Clone(s.vector), false
 	own := s.opts.State || s.takesAllPartitions()
 	isPast := false // The gap is among earlier records, which the feed replays for another subscription.
