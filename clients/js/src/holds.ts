@@ -3,12 +3,14 @@ import { errorOf, retryMs, type Answer, type Sender } from './connection.js';
 import { Emitter } from './emitter.js';
 import { TidewireError } from './errors.js';
 import type { Hold } from './hold.js';
+import type { Starts } from './starts.js';
 import { isKnown, isSame, type Identity } from './user.js';
 import { field } from './value.js';
 
 /** One call of `hold`. */
 interface Holder {
   _value: string; // the field of the op
+  _mark: number; // `Starts` had this mark when the value was set.
   _events: Emitter<{ change: void }>;
 }
 
@@ -42,7 +44,7 @@ function fieldOf(value: unknown): string {
 export class Holds {
   private _keys = new Map<string, Key>();
 
-  constructor(private _link: Sender) {}
+  constructor(private _link: Sender, private _starts: Starts) {}
 
   get _isEmpty(): boolean {
     return !this._keys.size;
@@ -50,7 +52,7 @@ export class Holds {
 
   /** With `ended`, returns a hold that has ended for this reason. */
   _hold<T>(subject: string, first: T, ended: TidewireError | undefined): Hold<T> {
-    const holder: Holder = { _value: fieldOf(first), _events: new Emitter() };
+    const holder: Holder = { _value: fieldOf(first), _mark: this._starts._mark, _events: new Emitter() };
     const key = this._keys.get(subject) ?? { _subject: subject, _holders: new Set(), _wire: {}, _error: ended, _refusals: 0 };
     if (!ended) this._keys.set(subject, key);
     // Wait for a microtask: frameworks close a hold and make the next one at once.
@@ -70,6 +72,7 @@ export class Holds {
         const next = fieldOf(value);
         if (next === holder._value || !key._holders.delete(holder)) return;
         holder._value = next;
+        holder._mark = this._starts._mark;
         key._holders.add(holder);
         changed();
       },
@@ -152,7 +155,7 @@ export class Holds {
 
   private _send(key: Key): void {
     const { _subject: subject, _wire: wire } = key;
-    const value = [...key._holders].at(-1)?._value;
+    const { _value: value, _mark: mark = 0 } = [...key._holders].at(-1) ?? {};
     const c = this._link._conn;
     if (this._keys.get(subject) !== key || wire._isAsking) return;
     if (!value && !wire._full) {
@@ -161,6 +164,7 @@ export class Holds {
       return;
     }
     if (!c || wire._retry || (value && (wire._isStuck || value === wire._sent))) return;
+    if (this._starts._mustWait(mark, c)) return;
     if (key._awaited && !c._speaksFor(key._awaited)) return this._sendLater(key, 0);
     key._awaited = undefined;
     const op = { op: 'hold', id: this._link._nextID(), subject, previous: value && key._previous };

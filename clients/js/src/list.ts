@@ -73,7 +73,7 @@ export interface List<T = any> {
   readonly more: () => Promise<void>;
   /**
    * Publishes to a subject of this list, and resolves when a snapshot shows the result: that is the moment to drop an
-   * optimistic change. It also resolves if the record does not match the filter, or a newer one has replaced it.
+   * optimistic change. It also resolves if the record is outside the filter or the loaded pages, or a newer one has replaced it.
    */
   readonly publish: (subject: string, value: T | null, options?: Omit<PublishOptions, 'ack'>) => Promise<Acked>;
   /**

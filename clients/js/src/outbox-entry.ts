@@ -36,6 +36,8 @@ export interface OutboxEntry {
   tried?: Tried;
   /** No attempt starts after this time, in unix milliseconds by the device's clock. */
   expires?: number;
+  /** Other tabs do not send the publish before this time, because a subscription of its own tab may be starting. */
+  reservedUntil?: number;
   /** The publish was made through a list with this filter. The text is empty for a list without a filter. */
   filter?: string;
   /** The publish is a request, and its reply will have this subject. Earlier releases send it as a plain publish. */

@@ -12,7 +12,7 @@ import type { Acked, Pending } from './publish.js';
  * | from | to | when |
  * | --- | --- | --- |
  * | `deferred` | `queued` | the client resumes |
- * | `queued` | `preparing` | it is the first of its subject, there is a connection, and it waits for no other request. The attempt is being stored |
+ * | `queued` | `preparing` | it is the first of its subject, there is a connection, and it waits for no other request and no subscription. The attempt is being stored |
  * | `preparing` | `sent` | the attempt goes to the node |
  * | `queued`, `preparing`, `sent` | `backoff` | the node or the store asks for a later attempt, or a login is needed |
  * | `backoff` | `queued` | that wait is over |
@@ -51,6 +51,7 @@ export interface Publish {
 
   // These fields track the sending.
   _state: PublishState;
+  _mark?: number; // `Starts` had this mark at the call. A publish that was taken over has none.
   _connection?: Connection; // The current attempt uses this connection. It is cleared for a retry.
   _tried?: Tried; // The attempts in this time range may have been written.
   _triedBefore?: Tried; // `_tried` had this value before the last attempt.

@@ -14,6 +14,7 @@ import type { Acked, Pending, PublishOptions } from './publish.js';
 import { Refusals } from './refusals.js';
 import { noSubscription, Replies, type ReplyHandler } from './replies.js';
 import type { Reply, RequestOptions } from './request.js';
+import { START_WAIT_MS, type Starts } from './starts.js';
 import { utf8Length } from './subject.js';
 import type { Subscription } from './subscription.js';
 import type { TabMessage } from './tabs.js';
@@ -56,6 +57,7 @@ const TICKS_PER_CHECK = 10; // Every so many ticks, the outbox checks whether a 
  * 5. A request that may have been written does not end. It leaves its subject's queue and waits for the reply.
  *    Unless it was acknowledged, it ends after one check for that reply.
  * 6. A request with `after` stays in its queue, and blocks it, until the earlier request is answered or has ended.
+ * 7. A publish also blocks its queue while it waits for the start of an earlier subscription, as `Starts` explains.
  *
  * @internal
  */
@@ -77,7 +79,13 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
   private _isClosed = false;
   private _writer!: OutboxWriter; // It exists, and is used, only with a store.
 
-  constructor(private _link: Sender, private _settings: Settings, private _outboxStore: OutboxStore | undefined, private _events: OutboxEvents) {
+  constructor(
+    private _link: Sender,
+    private _settings: Settings,
+    private _outboxStore: OutboxStore | undefined,
+    private _starts: Starts,
+    private _events: OutboxEvents,
+  ) {
     this._replies = new Replies<Publish>(this, _settings.replies);
     this._refusals = new Refusals(_settings, _outboxStore, () => _events._changed('refused'), (error) => _events._failed(error));
     if (!_outboxStore) return;
@@ -140,6 +148,8 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
       p._unlisten = () => o.signal?.removeEventListener('abort', abort);
       p._resolve = resolve;
       p._reject = reject;
+      p._mark = this._starts._mark;
+      if (!this._starts._isEmpty) p._entry.reservedUntil = Date.now() + START_WAIT_MS;
       if (this._events._isPaused()) p._state = 'deferred';
       p._lastJob = this._track(this._storeNew(p, !!o.mid));
       this._add(p);
@@ -461,6 +471,9 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     if (!queue.some((one) => !!one._resolve || this._dependsOn(one.mid) || this._outboxStore?._hasLock(one._key as string))) return;
     if (this._dependents._mustWait(p)) return this._watchReplies();
     if (p._entry.reply && !this._replies._areReadable) return this._replies._check(p);
+    if (this._starts._mustWait(p._mark ?? 0, c)) return;
+    const reservedMs = this._reservedMs(p);
+    if (reservedMs) return this._retryAfter(p, reservedMs);
     clearTimeout(p._timer);
     p._state = 'preparing';
     p._connection = c;
@@ -471,6 +484,13 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     void this._enqueue(p, (outboxStore) => this._sendStored(p, c, outboxStore)).then((isDone) => {
       if (!isDone && p._connection === c && isIn(p, 'preparing')) this._retryAfter(p, TICK_MS);
     });
+  }
+
+  /** Returns how long a publish is still left to the open tab that has made it, whose subscription may be starting. */
+  private _reservedMs(p: Publish): number {
+    const ms = (p._entry.reservedUntil ?? 0) - Date.now();
+    const isReserved = ms > 0 && ms <= START_WAIT_MS; // A longer time means that the clock was set back.
+    return isReserved && !p._resolve && !this._outboxStore?._hasLock(p._key as string) && !this._events._isPaused() ? ms : 0;
   }
 
   /** Records an attempt in the store and then sends it. Returns false if the caller must retry later. */

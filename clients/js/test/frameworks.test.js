@@ -372,3 +372,20 @@ test('TanStack DB asks the backend, waits for the row, and rolls back at a refus
   await idle.isPersisted.promise;
   assert.ok(!all.has(4), 'the backend has written no row');
 });
+
+test("the example's hook subscribes before an effect publishes, also that of a child", async (t) => {
+  const { k, accept } = await stand(t);
+  k.subscribe('/other');
+  const node = await accept();
+  await node.subbed();
+  const Join = () => useEffect(() => void k.publish('/room/1', 'joined').catch(() => {}), []);
+  const Room = () => [useSubscription(k, '/room/1').messages.map((m) => m.value).join(), h(Join, { key: 1 })];
+  const page = document.createElement('div');
+  const root = createRoot(page);
+  t.after(() => root.unmount());
+  root.render(h(StrictMode, null, h(Room)));
+  await node.subbed();
+  await node.hear('pub');
+  node.msg('/room/1', 1, 'joined');
+  await eventually('its own record', () => page.textContent === 'joined');
+});

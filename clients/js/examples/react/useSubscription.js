@@ -1,4 +1,4 @@
-import { useEffect, useMemo, useRef, useSyncExternalStore } from 'react';
+import { useEffect, useLayoutEffect, useMemo, useRef, useSyncExternalStore } from 'react';
 
 // feed makes what useSyncExternalStore wants of a subscription: the last `keep` messages, or with
 // `state` that of each key that exists now; and how it stands. The subscription lives as long as
@@ -7,24 +7,38 @@ export function feed(client, subject, { keep = 50, ...options } = {}) {
   const initial = { messages: [], state: 'connecting', gap: null, error: null };
   let snapshot = initial;
   let resume;
+  let subscription;
+  const listeners = new Set();
+  const start = () => {
+    const s = client.subscribe(subject, resume ? { ...options, resume } : options);
+    const set = (change) => {
+      snapshot = { ...snapshot, state: s.state, ...change };
+      for (const changed of [...listeners]) changed();
+    };
+    if (options.state) s.on('state', (all) => set({ messages: [...all.values()] }));
+    else s.on('message', (m) => set({ messages: [...snapshot.messages, m].slice(-keep) }));
+    s.on('gap', (gap) => set({ gap }));
+    s.on('denied', (error) => set({ error }));
+    s.on('live', () => set({}));
+    s.on('connecting', () => set({}));
+    return s;
+  };
+  const stopIfUnused = () => {
+    if (listeners.size || !subscription) return;
+    resume = subscription.vector;
+    void subscription.close();
+    subscription = undefined;
+  };
   return {
     snapshot: () => snapshot,
     initial: () => initial, // what a server renders, and the page first
     subscribe(changed) {
-      const s = client.subscribe(subject, resume ? { ...options, resume } : options);
-      const set = (change) => {
-        snapshot = { ...snapshot, state: s.state, ...change };
-        changed();
-      };
-      if (options.state) s.on('state', (all) => set({ messages: [...all.values()] }));
-      else s.on('message', (m) => set({ messages: [...snapshot.messages, m].slice(-keep) }));
-      s.on('gap', (gap) => set({ gap }));
-      s.on('denied', (error) => set({ error }));
-      s.on('live', () => set({}));
-      s.on('connecting', () => set({}));
+      subscription ??= start();
+      listeners.add(changed);
       return () => {
-        resume = s.vector;
-        void s.close();
+        listeners.delete(changed);
+        // StrictMode ends each effect and runs it again at once. A new subscription could miss what was published between.
+        queueMicrotask(stopIfUnused);
       };
     },
   };
@@ -58,5 +72,7 @@ export function useSubscription(client, subject, options) {
   const { state, filter, left, history, conflateMs, keep } = options ?? {};
   const since = useSince(options?.since);
   const f = useMemo(() => feed(client, subject, options), [client, subject, state, filter, left, history, since, conflateMs, keep]);
+  // Layout effects run before all other effects, also those of children. So what an effect publishes comes after this.
+  useLayoutEffect(() => f.subscribe(() => {}), [f]);
   return useSyncExternalStore(f.subscribe, f.snapshot, f.initial);
 }

@@ -1,0 +1,180 @@
+// These tests check the order of two calls, where a scenario cannot express it.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { useLocks } from './support/locks.js';
+import { eventually, once, stand } from './support/stand.js';
+import { keysOf, memoryStore, table, written } from './support/table.js';
+
+const START_WAIT_MS = 3000;
+
+/**
+ * Keeps the wait for a subscription from running out, so that a publish which waits by mistake is never sent.
+ *
+ * @param {import('node:test').TestContext} t
+ */
+function waitForever(t) {
+  const real = setTimeout;
+  t.mock.method(globalThis, 'setTimeout', (f, ms, ...args) => real(ms === START_WAIT_MS ? () => {} : f, ms, ...args));
+}
+
+/**
+ * Returns a client whose first connection serves `/t/*`, so that a subscription with a filter needs a second one.
+ *
+ * @param {import('node:test').TestContext} t
+ */
+async function connected(t) {
+  waitForever(t);
+  const { k, accept } = await stand(t);
+  k.subscribe('/t/*');
+  const first = await accept();
+  await first.subbed();
+  return { k, accept, first };
+}
+
+/** @type {(k: import('tidewire').Tidewire, subject: string) => void} */
+const send = (k, subject) => void k.publish(subject, 1).catch(() => {});
+
+/** This store of vectors never answers, so its subscription never starts. */
+const hanging = { getItem: () => new Promise(() => {}), setItem: () => {} };
+
+for (const [name, options] of Object.entries({ resume: { resume: [[0, 1, 0]] }, state: { state: true }, since: { since: '1h' } })) {
+  test(`a publish does not wait for a subscription with ${name}`, async (t) => {
+    const { k, first } = await connected(t);
+    k.subscribe('/t/a', { filter: 'a=1', ...options });
+    send(k, '/t/a');
+    await first.hear('pub');
+  });
+}
+
+test('a publish waits for no later subscription, and for none that is closed', async (t) => {
+  waitForever(t);
+  const { k, accept } = await stand(t);
+  send(k, '/t/before');
+  const s = k.subscribe('/t/*', { storage: hanging });
+  send(k, '/t/after');
+  const n = await accept();
+  assert.equal((await n.hear('pub')).subject, '/t/before');
+  k.subscribe('/other', { state: true });
+  await n.hear('sub');
+  void s.close();
+  assert.equal((await n.hear('pub')).subject, '/t/after');
+});
+
+test('a publish does not wait for a subscription that is refused for now', async (t) => {
+  const { k, accept, first } = await connected(t);
+  k.subscribe('/t/a', { filter: 'a=1' });
+  send(k, '/t/a');
+  const second = await accept();
+  second.say({ op: 'error', id: (await second.hear('sub')).id, code: 'unavailable', message: '', retry_ms: 600_000 });
+  await first.hear('pub');
+});
+
+test('a publish of an earlier page load waits for no subscription', async (t) => {
+  waitForever(t);
+  const { node, client } = await table(t);
+  const store = memoryStore();
+  const before = client({ store });
+  before.pause();
+  send(before, '/t/a');
+  await eventually('stored', () => keysOf(store, 'out').length);
+  await before.close();
+  client({ store }).subscribe('/t/*', { storage: hanging });
+  await eventually('written', () => written(node).length);
+});
+
+test("another tab does not send a publish that waits for its own tab's subscription", async (t) => {
+  waitForever(t);
+  useLocks(t);
+  const { node, client } = await table(t);
+  const store = memoryStore();
+  const began = Date.now();
+  t.mock.method(Date, 'now', () => began);
+  const [first, second] = [client({ store }), client({ store })];
+  const s = first.subscribe('/t/a', { storage: hanging });
+  const waiting = first.publish('/t/a', 1);
+  await eventually('stored', () => keysOf(store, 'out').length);
+  const behind = second.publish('/t/a', 2);
+  await eventually('taken over', () => second.pending.length === 2);
+  await second.publish('/t/b', 0);
+  assert.deepEqual(written(node), [0]);
+  void s.close();
+  await Promise.all([waiting, behind]);
+  assert.deepEqual(written(node), [0, 1, 2]);
+});
+
+test('a hold waits for an earlier subscription', async (t) => {
+  const { k, accept, first } = await connected(t);
+  k.subscribe('/t/a/*', { filter: 'a=1' });
+  k.hold('/t/a', { a: 1 });
+  const second = await accept();
+  k.subscribe('/other', { state: true });
+  await first.hear('sub');
+  await second.subbed([[0, 1, 0]], { filter: true });
+  await first.hear('hold');
+});
+
+test('a subscription keeps its start when a wider one follows the publish', async (t) => {
+  const { k, accept } = await stand(t);
+  const s = k.subscribe('/t/a');
+  const message = once(s, 'message');
+  send(k, '/t/a');
+  const n = await accept();
+  const narrow = await n.hear('sub');
+  await n.hear('pub');
+  k.subscribe('/t/*');
+  n.say({ op: 'subbed', id: narrow.id, subject: '/t/a', at: [[0, 1, 5]] });
+  // The record is written at 6, so each later sub without a vector starts after it.
+  for (;;) {
+    const { op } = await n.conn.ops.next('the sub that brings the record');
+    if (op.op !== 'sub') continue;
+    n.say({ op: 'subbed', id: op.id, subject: op.subject, at: op.resume ?? [[0, 1, 6]], recovered: op.resume && true });
+    if (op.subject === '/t/*' && op.resume?.[0][2] === 5) break;
+  }
+  n.msg('/t/a', 6);
+  assert.equal((await message).value, 6);
+});
+
+test('live comes before the loop, and the loop still gets the history', async (t) => {
+  const { k, accept } = await stand(t);
+  const s = k.subscribe('/t/a', { history: 2 });
+  let lives = 0;
+  s.on('live', () => lives++);
+  const n = await accept();
+  await n.subbed();
+  for (const seqno of [1, 2]) n.msg('/t/a', seqno);
+  n.say({ op: 'live', subject: '/t/a' });
+  await eventually('live', () => lives);
+  assert.deepEqual(s.vector, [[0, 1, 0]]);
+  n.msg('/t/a', 3);
+  const values = [];
+  for await (const m of s) if (values.push(m.value) === 3) break;
+  assert.deepEqual([values, lives], [[1, 2, 3], 1]);
+});
+
+test('a warning says that live cannot come while the buffer is full', async (t) => {
+  const { k, accept } = await stand(t);
+  const warnings = [];
+  k.on('warning', (warning) => warnings.push(warning));
+  k.subscribe('/t/a', { history: 3, buffer: 2 }).on('live', () => {});
+  const n = await accept();
+  await n.subbed();
+  for (const seqno of [1, 2, 3]) n.msg('/t/a', seqno);
+  await eventually('the warning', () => warnings.length);
+  assert.match(JSON.stringify(warnings), /live cannot come/);
+});
+
+test('a conflated subscription gets what the client holds back before a gap', async (t) => {
+  const { k, accept } = await stand(t);
+  const seen = [];
+  const tile = k.subscribe('/t/a', { conflateMs: 3_600_000 });
+  tile.on('message', (m) => seen.push(m.value));
+  tile.on('gap', () => seen.push('gap'));
+  k.subscribe('/t/a');
+  const n = await accept();
+  await n.subbed();
+  n.say({ op: 'live', subject: '/t/a' });
+  for (const seqno of [1, 2]) n.msg('/t/a', seqno);
+  n.say({ op: 'gap', subject: '/t/a', reason: 'unreadable', at: [[0, 1, 3]] });
+  await eventually('the gap', () => seen.includes('gap'));
+  assert.deepEqual(seen, [1, 2, 'gap']);
+});
