@@ -108,7 +108,11 @@ func (r *scenario) more(name string) {
 			r.ended(name, err)
 			return
 		}
-		r.tell(name, "paged", map[string]any{})
+		values := []json.RawMessage{}
+		for _, record := range s.Records() {
+			values = append(values, record.Data)
+		}
+		r.tell(name, "paged", map[string]any{"values": values})
 	})
 }
 

@@ -41,6 +41,9 @@ func TestScenarios(t *testing.T) {
 			if needsStore.Match(text) {
 				t.Skip("this client stores no publishes")
 			}
+			if needsListPublish.Match(text) {
+				t.Skip("this client does not publish through a list")
+			}
 			play(t, string(text))
 		})
 	}
@@ -49,9 +52,9 @@ func TestScenarios(t *testing.T) {
 func play(t *testing.T, text string) {
 	simnet.Bubble(t, func(t *testing.T) {
 		r := &scenario{
-			t: t, lines: strings.Split(text, "\n"), vars: map[string]any{}, nodes: map[string]*scriptedNode{},
+			t: t, lines: strings.Split(forOthers.ReplaceAllString(text, ""), "\n"), vars: map[string]any{}, nodes: map[string]*scriptedNode{},
 			stores: map[string]memoryStore{}, events: map[string]chan appEvent{"client": make(chan appEvent, 100), "warnings": make(chan appEvent, 100)}, subs: map[string]chan *tidewire.Subscription{},
-			lists: map[string]*scriptedList{}, holds: map[string]*tidewire.Hold{},
+			lists: map[string]*scriptedList{}, holds: map[string]*tidewire.Hold{}, returned: map[string]chan struct{}{},
 		}
 		r.run()
 	})
@@ -73,27 +76,31 @@ func (m memoryStore) Save(_ context.Context, key string, v tidewire.Vector) erro
 }
 
 type scenario struct {
-	t      *testing.T
-	lines  []string
-	vars   map[string]any
-	nodes  map[string]*scriptedNode
-	names  []string
-	stores map[string]memoryStore
-	client *tidewire.Client
-	events map[string]chan appEvent               // by name of the subscription or publish
-	subs   map[string]chan *tidewire.Subscription // one slot each, filled when the node has accepted it
-	lists  map[string]*scriptedList
-	holds  map[string]*tidewire.Hold
-	wg     sync.WaitGroup
-	stop   context.CancelFunc
-	ctx    context.Context
-	step   time.Time // when the last line began
+	t        *testing.T
+	lines    []string
+	vars     map[string]any
+	nodes    map[string]*scriptedNode
+	names    []string
+	stores   map[string]memoryStore
+	client   *tidewire.Client
+	events   map[string]chan appEvent               // by name of the subscription or publish
+	subs     map[string]chan *tidewire.Subscription // one slot each, filled when the node has accepted it
+	returned map[string]chan struct{}               // Each is closed when its call of Subscribe has returned.
+	lists    map[string]*scriptedList
+	holds    map[string]*tidewire.Hold
+	wg       sync.WaitGroup
+	stop     context.CancelFunc
+	ctx      context.Context
+	step     time.Time // when the last line began
 }
 
 var (
-	nodeName   = regexp.MustCompile(`(?m)^(n\d+) |\$addr:(n\d+)`)
-	needsStore = regexp.MustCompile(`(?m)^client .*"store":`)
-	afterMS    = regexp.MustCompile(`^(.*?) ?after (\d+)$`)
+	nodeName         = regexp.MustCompile(`(?m)^(n\d+) |\$addr:(n\d+)`)
+	needsStore       = regexp.MustCompile(`(?m)^client .*"store":`)
+	needsListPublish = regexp.MustCompile(`(?m)^app pub .*"list":`)
+	// This client shares a sub, so it drops the word `shared`, and the lines for clients that do not.
+	forOthers = regexp.MustCompile(`(?m)^shared |^separate .*`)
+	afterMS   = regexp.MustCompile(`^(.*?) ?after (\d+)$`)
 )
 
 func (r *scenario) run() {
@@ -254,7 +261,12 @@ func (r *scenario) app(what, rest string) error {
 	text = cmp.Or(text, "{}")
 	switch what {
 	case "close":
-		return r.client.Close()
+		if err := r.client.Close(); !errors.Is(err, tidewire.ErrUnanswered) {
+			return err
+		}
+		return nil
+	case "reads": // Live is an item like a record, so the application has been reading from the start.
+		return nil
 	case "unsub":
 		if r.lists[name] != nil {
 			r.lists[name].cancel()
@@ -279,7 +291,7 @@ func (r *scenario) app(what, rest string) error {
 	}
 	switch what {
 	case "pub":
-		return r.publish(name, subject, m)
+		return r.publish(name, subject, text, m)
 	case "request":
 		r.request(name, subject, m)
 		return nil
@@ -320,8 +332,11 @@ func (r *scenario) subscribe(name, subject, text string) error {
 	}
 	client, accepted := r.client, make(chan *tidewire.Subscription, 1)
 	r.events[name], r.subs[name] = make(chan appEvent, 100), accepted
+	returned := make(chan struct{})
+	r.returned[name] = returned
 	r.wg.Go(func() {
 		s, err := client.Subscribe(r.ctx, subject, opts)
+		close(returned)
 		if err != nil {
 			r.ended(name, err)
 			return
@@ -427,14 +442,31 @@ func messageOf(text string) (m tidewire.Message, err error) {
 	return m, nil
 }
 
-func (r *scenario) publish(name, subject string, m tidewire.Message) error {
-	r.events[name] = make(chan appEvent, 100)
-	pending, err := r.client.PublishAsync(subject, m)
-	if err != nil {
+func (r *scenario) publish(name, subject, text string, m tidewire.Message) error {
+	var o struct {
+		Follows  string
+		Blocking bool
+	}
+	if err := json.Unmarshal([]byte(text), &o); err != nil {
 		return err
 	}
+	r.events[name] = make(chan appEvent, 100)
+	client, subscribed := r.client, r.returned[o.Follows]
+	result := func(ctx context.Context) (tidewire.Acked, error) {
+		if subscribed != nil {
+			<-subscribed
+		}
+		return client.Publish(ctx, subject, m)
+	}
+	if subscribed == nil && !o.Blocking {
+		pending, err := client.PublishAsync(subject, m)
+		if err != nil {
+			return err
+		}
+		result = pending.Wait
+	}
 	r.wg.Go(func() {
-		acked, err := pending.Wait(context.Background()) // ends with the client
+		acked, err := result(context.Background()) // ends with the client
 		if err != nil {
 			r.refused(name, err)
 			return

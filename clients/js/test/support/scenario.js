@@ -27,6 +27,10 @@ const told = {
 
 const valueOf = (o) => ('data' in o ? o.data : 'text' in o ? o.text : 'b64' in o ? Buffer.from(o.b64, 'base64') : null);
 
+async function read({ subscription, told: queue }) {
+  for await (const m of subscription) queue.push(told.message(m));
+}
+
 class Run {
   vars = {};
   nodes = new Map();
@@ -41,7 +45,7 @@ class Run {
   began = Date.now();
 
   constructor(lines) {
-    this.lines = lines;
+    this.lines = lines.map((line) => line.replace(/^shared |^separate .*/, ''));
   }
 
   async run() {
@@ -86,7 +90,7 @@ class Run {
     if (this.nodes.has(who)) return this.node(this.nodes.get(who), what, rest, also.map((l) => l.split(' ').slice(2).join(' ')));
     if (what === 'stale') return this.stale(this.subs.get(who), JSON.parse(rest));
     if (what === 'fresh') return this.fresh(this.subs.get(who), JSON.parse(rest || '{}'));
-    if (what === 'paged') return this.subs.get(who).paged;
+    if (what === 'paged') return this.subs.get(who).paged.then((values) => this.until(rest || '{}', () => ({ values })));
     if (what === 'has') return this.until(rest, () => ({ values: [...this.subs.get(who).list.get().records.values()].map((m) => m.value) }));
     if (this.subs.has(who)) return this.expect(this.subs.get(who).told, who, what, rest);
     if (this.pubs.has(who)) return this.expect(this.pubs.get(who), who, what, rest);
@@ -158,10 +162,11 @@ class Run {
         storage: kept && { getItem: (k) => kept.get(k), setItem: (k, v) => void kept.set(k, v) },
       });
       const queue = new Queue();
-      for (const [event, f] of Object.entries(told)) subscription.on(event, (v) => queue.push(f(v)));
+      for (const [event, f] of Object.entries(told)) if (!o.unread || event !== 'message') subscription.on(event, (v) => queue.push(f(v)));
       this.subs.set(name, { subscription, told: queue });
       return;
     }
+    if (what === 'reads') return void read(this.subs.get(name));
     if (what === 'list') {
       const queue = new Queue();
       let last;
@@ -169,7 +174,8 @@ class Run {
       const s = { list, told: queue };
       s.stop = list.subscribe(({ records, isLive, hasMore }) => {
         s.wasLive ||= isLive;
-        const now = JSON.stringify({ values: [...records.values()].map((m) => m.value), more: hasMore });
+        s.values = [...records.values()].map((m) => m.value);
+        const now = JSON.stringify({ values: s.values, more: hasMore });
         if (isLive && now !== last) queue.push(['shows', JSON.parse((last = now))]);
       });
       this.subs.set(name, s);
@@ -177,7 +183,7 @@ class Run {
     }
     if (what === 'more') {
       const s = this.subs.get(name);
-      s.paged = s.list.more();
+      s.paged = s.list.more().then(() => s.values);
       return;
     }
     if (what === 'holds') return void this.holds.set(name, this.client.hold(subject, valueOf(o)));
@@ -193,8 +199,10 @@ class Run {
     }
     const options = { headers: o.headers, ack: o.ack, mid: o.mid, as: 'data' in o ? 'json' : undefined, replyMs: o.reply_ms, after: o.after };
     this.pubs.set(name, queue);
+    const through = this.subs.get(o.list);
+    const acked = ({ position, ...fields }) => queue.push(['acked', { ...fields, pos: position, values: through?.values }]);
     if (what === 'request') this.client.request(subject, valueOf(o), options).then(replied, refused);
-    else if (what === 'pub') this.client.publish(subject, valueOf(o), options).then(({ position, ...acked }) => queue.push(['acked', { ...acked, pos: position }]), refused);
+    else if (what === 'pub') (through?.list ?? this.client).publish(subject, valueOf(o), options).then(acked, refused);
     else throw new Error(`unknown: app ${what}`);
   }
 
