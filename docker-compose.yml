@@ -9,7 +9,7 @@
 #
 #   docker compose exec n1 tidectl sub -n 5 '/prices/*'
 #   docker compose exec n1 tidectl sub -n 1 '/my-trades/anna/*'
-#   docker compose exec n1 tidectl pub /chat '{"from":"me","text":"hello"}'
+#   docker compose exec n1 tidectl pub /chat/general '{"from":"me","text":"hello"}'
 #   docker compose exec n1 tidectl status
 #   docker compose exec kafka /opt/kafka/bin/kafka-topics.sh --bootstrap-server kafka:19092 --describe
 #   docker compose run --rm secrets cat /secrets/admin-token

@@ -23,7 +23,7 @@ cluster has acknowledged or refused it, so it is written once.
 In an input of JSON objects or arrays, each is one value, also if it is indented over several lines.
 A line among them that is not JSON is published as text, with a warning; --json stops there instead.
 
-  tidectl pub /chat '{"from":"me","text":"hello"}'
+  tidectl pub /chat/general '{"from":"me","text":"hello"}'
   tidectl pub /prices/EURUSD --null
   tidectl pub /orders/17 - < order.json
   seq 1000 | tidectl pub /numbers/n -`
@@ -46,7 +46,7 @@ func runPub(ctx context.Context, args []string, e env) error {
 	}
 	switch {
 	case len(rest) == 0:
-		return fmt.Errorf("%w: a subject is missing, such as /chat", errUsage)
+		return fmt.Errorf("%w: a subject is missing, such as /chat/general", errUsage)
 	case m.forms() > 1 || *asNull && m.forms() > 0:
 		return fmt.Errorf("%w: --text, --json, --b64 and --null exclude each other", errUsage)
 	case *asNull && len(rest) > 1:

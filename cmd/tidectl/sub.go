@@ -25,7 +25,7 @@ that on standard error, as it does when a -state is stale. It ends with Ctrl-C, 
   tidectl sub -since 1h /prices/EURUSD
   tidectl sub -state '/orders/*'
   tidectl sub -filter 'state=open|paid,total>100' '/orders/*'
-  tidectl sub -history 5 -n 10 '/prices/*' /chat`
+  tidectl sub -history 5 -n 10 '/prices/*' /chat/general`
 
 func runSub(ctx context.Context, args []string, e env) error {
 	f := flags("sub", subSynopsis, e)

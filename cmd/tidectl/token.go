@@ -25,7 +25,7 @@ TIDEWIRE_AUTH_JWT_SECRET or the file in TIDEWIRE_AUTH_JWT_SECRET_FILE, and obeys
 TIDEWIRE_AUTH_JWT_AUDIENCE, TIDEWIRE_AUTH_JWT_CLAIM, TIDEWIRE_AUTH_JWT_USER_CLAIM,
 TIDEWIRE_AUTH_JWT_SECRET_ENCODING and TIDEWIRE_AUTH_JWT_ALGORITHMS.
 
-  tidectl token -user anna -sub '/prices/*,/orders/${sub}/*' -pub /chat
+  tidectl token -user anna -sub '/prices/*,/orders/${sub}/*' -pub '/chat/*'
   tidectl token -user anna -claim app_metadata.customer=42      for the claims in TIDEWIRE_USER_SUB
   export TIDECTL_TOKEN=$(tidectl token -user anna -sub '/prices/*')`
 

@@ -245,7 +245,7 @@ Tidewire is up: three nodes, Kafka on %s.
   console    http://%s/
   subscribe  bin/tidectl sub%s /prices/EURUSD
              bin/tidectl sub%s '/my-trades/anna/*'     Avro in Kafka, only Anna's
-  publish    bin/tidectl pub%s /chat '{"from":"me","text":"hello"}'
+  publish    bin/tidectl pub%s /chat/general '{"from":"me","text":"hello"}'
   cluster    bin/tidectl status%s
 
 Ctrl-C ends everything.

@@ -6,7 +6,7 @@ def encode(data):
 
 def token(user):
     now = int(time.time())
-    permissions = {"sub": ["/prices/*", f"/orders/{user}/*"], "pub": ["/chat"]}
+    permissions = {"sub": ["/prices/*", f"/orders/{user}/*"], "pub": ["/chat/*"]}
     claims = {"sub": user, "iat": now, "exp": now + 3600, "tidewire": permissions}
     text = b".".join(encode(json.dumps(part).encode()) for part in ({"alg": "HS256", "typ": "JWT"}, claims))
     key = os.environ["TIDEWIRE_AUTH_JWT_SECRET"].encode()

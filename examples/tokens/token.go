@@ -13,7 +13,7 @@ import (
 
 func token(user string) (string, error) {
 	now := time.Now()
-	permissions := map[string][]string{"sub": {"/prices/*", "/orders/" + user + "/*"}, "pub": {"/chat"}}
+	permissions := map[string][]string{"sub": {"/prices/*", "/orders/" + user + "/*"}, "pub": {"/chat/*"}}
 	claims := jwt.MapClaims{"sub": user, "iat": now.Unix(), "exp": now.Add(time.Hour).Unix(), "tidewire": permissions}
 	return jwt.NewWithClaims(jwt.SigningMethodHS256, claims).SignedString([]byte(os.Getenv("TIDEWIRE_AUTH_JWT_SECRET")))
 }

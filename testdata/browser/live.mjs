@@ -18,4 +18,16 @@ export async function run(it) {
   await it.until('what the page counts', page, () => Number(document.getElementById('received').textContent) > 100);
   stream.judge(it, 'live');
   await it.shots(page, 'page');
+
+  // The topic has two partitions, so only a key keeps these lines in order for a later tab.
+  const lines = Array.from({ length: 16 }, (_, i) => `line ${i + 1}`);
+  for (const line of lines) {
+    await page.getByLabel('Message').fill(line);
+    await page.getByLabel('Message').press('Enter');
+  }
+  await it.until('all lines are written', page, () => !document.querySelector('#chat .waiting'));
+  const later = await it.page(context, it.args.page);
+  await it.until('the lines in a later tab', later, () => document.getElementById('chat').textContent.match(/line \d+/g)?.length === 16);
+  const shown = (await later.locator('#chat').textContent()).match(/line \d+/g).join();
+  it.check(shown === lines.join(), `a later tab shows ${shown}`);
 }

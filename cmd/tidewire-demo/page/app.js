@@ -115,7 +115,7 @@ $('say').addEventListener('submit', (event) => {
   mine.set(mid, li);
   $('text').value = '';
   $('chat-log').scrollTop = $('chat-log').scrollHeight;
-  client.publish('/chat', { from, text }, { mid, headers: { 'chat-line': mid }, ack: 'replicated' }).catch((err) => {
+  client.publish('/chat/general', { from, text }, { mid, headers: { 'chat-line': mid }, ack: 'replicated' }).catch((err) => {
     mine.delete(mid);
     li.querySelector('.meta').textContent = `not sent: ${err.message}`;
   });
@@ -180,7 +180,7 @@ function stream(subject, history, show, state) {
 }
 
 const prices = stream('/prices/*', 200, price, () => [...tiles.values()].map((t) => [t.symbol, t.bids]));
-const talk = stream('/chat', 20, chat, () => [...$('chat').children].map((li) => li.saved).filter((line) => line[2]).slice(-50));
+const talk = stream('/chat/general', 20, chat, () => [...$('chat').children].map((li) => li.saved).filter((line) => line[2]).slice(-50));
 for (const [symbol, bids] of prices.before) {
   const t = tileFor(symbol);
   if (t) {

@@ -8,13 +8,13 @@ const client = new Tidewire({ nodes: nodes.length ? nodes : ['127.0.0.1:8080', '
 import.meta.hot?.dispose(() => client.close()); // Vite replaces this module when you save it
 
 function Chat() {
-  const { messages, state, gap, error } = useSubscription(client, '/chat', { history: 20 });
+  const { messages, state, gap, error } = useSubscription(client, '/chat/general', { history: 20 });
   const [text, setText] = useState('');
   const [failed, setFailed] = useState('');
   const send = (event) => {
     event.preventDefault();
     setText('');
-    client.publish('/chat', { from: 'react', text }).then(() => setFailed(''), (e) => setFailed(e.message));
+    client.publish('/chat/general', { from: 'react', text }).then(() => setFailed(''), (e) => setFailed(e.message));
   };
   return (
     <main>

@@ -67,6 +67,7 @@ func TestBrowser(t *testing.T) {
 			records = append(records,
 				&kgo.Record{Topic: "chat", Key: []byte(h), Value: value, Headers: headers},
 				&kgo.Record{Topic: "chat", Value: value, Headers: headers},
+				&kgo.Record{Topic: "chat", Key: []byte("general"), Value: value, Headers: headers},
 				// The same with bytes that are not UTF-8, in the key, the header and the value.
 				&kgo.Record{Topic: "chat", Key: []byte(h + "\xff\xed\xa0\x80"), Value: []byte(h + "\xff\xed\xa0\x80"), Headers: []kgo.RecordHeader{{Key: h + "\xff", Value: []byte(h + "\xff")}}})
 			quotes = append(quotes, &kgo.Record{Topic: "prices", Key: []byte(h), Value: quote})

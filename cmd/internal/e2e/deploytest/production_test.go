@@ -55,7 +55,8 @@ func TestTokenExamples(t *testing.T) {
 				t.Fatalf("%s: %v", out, err)
 			}
 			if id.Subject != "alice" || !may(id.Rights.MaySubscribe, "/prices/EURUSD") || !may(id.Rights.MaySubscribe, "/orders/alice/7") ||
-				may(id.Rights.MaySubscribe, "/orders/bob/7") || !may(id.Rights.MayPublish, "/chat") || may(id.Rights.MayPublish, "/prices/EURUSD") {
+				may(id.Rights.MaySubscribe, "/orders/bob/7") || !may(id.Rights.MayPublish, "/chat") ||
+				!may(id.Rights.MayPublish, "/chat/general") || may(id.Rights.MayPublish, "/prices/EURUSD") {
 				t.Errorf("%+v", id)
 			}
 		})
