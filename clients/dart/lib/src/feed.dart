@@ -310,8 +310,12 @@ final class Feed extends Subscription {
 
   /// Shows more of what the device has, or else loads the next page as soon as the list is connected.
   Future<void> more() async {
-    if (cache.fallback?.grow() ?? false) return _show();
-    if (!isRefused) await _pager.more();
+    if (cache.fallback?.grow() ?? false) {
+      _show();
+    } else if (!isRefused) {
+      await _pager.more();
+    }
+    await _awaitListeners();
   }
 
   /// Completes when a snapshot has everything up to [position], or when the list is refused or over.
@@ -328,6 +332,9 @@ final class Feed extends Subscription {
       subscribeAgain();
       _isChecking = false;
     }
-    await Future<void>.delayed(Duration.zero); // listeners get that snapshot in microtasks
+    await _awaitListeners();
   }
+
+  /// Listeners get a snapshot in microtasks, and all of these run before a timer.
+  static Future<void> _awaitListeners() => Future.delayed(Duration.zero);
 }

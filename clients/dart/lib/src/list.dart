@@ -21,10 +21,11 @@ final class LiveList extends Stream<Snapshot> {
 
   /// Loads the next page as soon as the list is connected.
   ///
-  /// Completes when a snapshot has the page or an error, or when nobody listens any more. It never fails.
+  /// Completes when the listeners have the page or an error, or when nobody listens any more. It never fails. A listener
+  /// that has paused, as `await for` does during its body, gets the page when it resumes.
   Future<void> more() => _lists._feeds[_query]?.more() ?? Future.value();
 
-  /// Publishes as the client does, and completes when a snapshot of this list has the result.
+  /// Publishes as the client does, and completes when the listeners have the result, as for [more].
   ///
   /// Throws an [ArgumentError] if [subject] is not in the list.
   Future<Acked> publish(

@@ -1,3 +1,4 @@
+import 'dart:async';
 import 'dart:convert';
 import 'dart:io';
 import 'dart:isolate';
@@ -44,11 +45,21 @@ final class IoTransport implements Transport {
 }
 
 final class _Socket implements TextSocket, Replaceable {
-  _Socket(this._socket);
+  /// The socket is read to its end, also when nobody takes the frames any more. Otherwise `dart:io` would not see the
+  /// node's close frame, and its timer for that would keep the program running for five seconds.
+  _Socket(this._socket) {
+    final reading = _socket.listen(_frames.add, onError: _frames.addError, onDone: _frames.close);
+    _frames
+      ..onPause = reading.pause
+      ..onResume = reading.resume
+      ..onCancel = reading.resume;
+  }
+
   final WebSocket _socket;
+  final _frames = StreamController<Object?>();
 
   @override
-  Stream<String> get frames => _socket.cast();
+  Stream<String> get frames => _frames.stream.cast();
 
   @override
   int? get closeCode => _socket.closeCode;

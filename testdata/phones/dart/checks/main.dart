@@ -1,4 +1,4 @@
-/// Checks what a driver cannot show, without a network.
+/// Checks what a driver cannot show, without a node.
 library;
 
 import 'dart:async';
@@ -11,6 +11,7 @@ import 'package:tidewire/tidewire.dart';
 
 import '../screen.dart' as screen;
 import 'app.dart';
+import 'closing.dart';
 import 'fakes.dart';
 import 'layers.dart';
 import 'lifecycle.dart';
@@ -42,6 +43,7 @@ Future<void> main() async {
     await aHandleCutsTheBackoffShort();
     await aLateTokenCountsUnlessALaterOneHasCome();
     await refusedListsThatOverlapShareTokens();
+    await noTimerOutlastsAClose();
     await runModels();
   } finally {
     folder.deleteSync(recursive: true);
