@@ -13,6 +13,7 @@ typedef Json = Map<String, Object?>;
 late Tidewire client;
 late FaultyStore faulty;
 final lists = <String, LiveList>{};
+final shown = <String, Snapshot>{}; // Each list's listener has got this snapshot last.
 final holds = <String, Hold>{};
 final handles = <String, KeepConnected>{};
 final listeners = <String, StreamSubscription<void>>{};
@@ -62,11 +63,11 @@ Future<void> obey(String verb, String name, String subject, Json o) async {
         store: o['store'] != false,
       );
       listeners[name] = lists[name]!.listen(
-        (snapshot) => show(name, snapshot, isBrief: o['brief'] == true),
+        (snapshot) => show(name, shown[name] = snapshot, isBrief: o['brief'] == true),
         onDone: () => say(name, 'closed'),
       );
     case 'more':
-      unawaited(lists[name]!.more().then((_) => say(name, 'paged')));
+      unawaited(lists[name]!.more().then((_) => say(name, 'paged', latest(name, o))));
     case 'sub':
       final records = client.records(
         subject,
@@ -271,11 +272,16 @@ Future<void> publish(String name, String subject, Json o) async {
       'offset': acked.offset,
       'pos': position(acked.position),
       'duplicate': acked.isDuplicate,
+      ...latest(o['list'], o),
     });
   } on TidewireException catch (error) {
     say(name, 'refused', failure(error));
   }
 }
+
+Json latest(Object? list, Json o) => {
+  if (o['latest'] == true) 'values': [...?shown[list]?.records.values.map((m) => plain(m.value))],
+};
 
 List<int>? position(Position? p) => p == null ? null : [p.partition, p.epoch, p.seqno];
 

@@ -8,6 +8,7 @@ import 'event.dart';
 import 'exception.dart';
 import 'hold.dart';
 import 'lifecycle.dart';
+import 'link.dart';
 import 'links.dart';
 import 'list.dart';
 import 'list_cache.dart';
@@ -69,7 +70,7 @@ final class Tidewire {
       onSwitch: _switchUser,
       onClaim: () => _outbox.notePossibleLoss(),
     );
-    _links = Links((
+    final Settings settings = (
       nodes: urls,
       inOrder: inOrder,
       maxBackoff: maxBackoff,
@@ -79,7 +80,8 @@ final class Tidewire {
       warnings: Warnings(onWarning),
       onLimit: (subject, {required isTemporary}) => _outbox.noteLimit(subject, isTemporary: isTemporary),
       onPermitted: () => _holds.retry(),
-    ));
+    );
+    _links = Links(settings, resend: _resend);
     final listCache = ListCache(_userStore);
     _lists = Lists(_links, listCache, _publish);
     _outbox = Outbox(_links, listCache, _replyListeners, _outboxChanged);
@@ -136,6 +138,13 @@ final class Tidewire {
     _links.restart();
     _outbox = Outbox(_links, listCache, _replyListeners, _outboxChanged);
     _outboxChanged();
+  }
+
+  void _resend() {
+    if (!_links.first.isReady) return;
+    for (final writer in <Rider>[_holds, _outbox]) {
+      if (_links.first.riders.contains(writer)) writer.opened();
+    }
   }
 
   void _outboxChanged() {
@@ -220,6 +229,8 @@ final class Tidewire {
   }
 
   /// Stores a record, and sends it until Kafka has it once. Publishes to one subject keep their order.
+  ///
+  /// It is sent after the start of the [records] that have a listener by now, so these get the record.
   ///
   /// The value is [data] as JSON, [text] or [bytes]. Without any, the record deletes its key. The same [mid] is the
   /// same record; the default is random. After [expires] it is [refused] instead of sent.
@@ -371,6 +382,7 @@ final class Tidewire {
 
   void _beginPhase() {
     _holds.isPaused = _lifecycle.isPaused;
+    _links.starts.notePause(isPaused: _lifecycle.isPaused);
     _phaseLimit?.cancel();
     if (_lifecycle.limit case final limit?) {
       _phaseLimit = Timer(limit, () => _handle(_lifecycle.timeOut));
@@ -404,6 +416,8 @@ final class Tidewire {
   }
 
   /// Ends all streams and holds, and completes when the store is not used any more. The outbox stays there.
+  ///
+  /// It does not wait for the answers to publishes, whose calls fail: await them first.
   Future<void> close() => _end(wipe: false);
 
   /// Closes the client, empties its lists, and deletes everything in the store, also publishes that wait.

@@ -19,12 +19,13 @@ typedef Held = ({String? subject, TidewireException? error});
 
 /// A key that exists while the client is connected.
 final class Hold {
-  Hold._(this._holds, this._key, this._value);
+  Hold._(this._holds, this._key, this._value) : _earlierStarts = _holds._links.starts.count;
 
   final Holds _holds;
   final _Key _key;
   final _changes = StreamController<Held>.broadcast();
   String _value; // the fields of the op, as JSON
+  int _earlierStarts; // The app had begun this many subscriptions when it set the value.
   Held _state = (subject: null, error: null);
 
   Held get state => _state;
@@ -40,6 +41,7 @@ final class Hold {
     final value = _valueOf(data, text, bytes);
     if (value == _value || !_key.holds.remove(this)) return;
     _value = value;
+    _earlierStarts = _holds._links.starts.count;
     _key.holds.add(this);
     _holds._sendSoon();
   }
@@ -172,6 +174,7 @@ final class Holds implements Rider {
     if (isSuspended && key.holds.isNotEmpty) _pollToken();
     final value = isSuspended ? null : key.holds.lastOrNull?._value;
     if (key.waits > 0 || (value == null ? key.full == null : key.isStuck || value == key.sent)) return;
+    if (value != null && _links.starts.mustWait(key.holds.last._earlierStarts)) return;
     final op = {'op': 'hold', 'subject': key.subject, ...parseOp(value ?? '{}')};
     if (value != null && key.previous != null) op['previous'] = key.previous;
     key.sent = value;

@@ -100,6 +100,9 @@ final class Link {
 
   bool get hasToken => _token != null;
 
+  /// This number rises whenever a connection or an attempt ends.
+  int get turn => _turn;
+
   bool get isOffline => _isPaused || _hasFailed;
 
   /// Returns whether [author] is somebody, and this connection would write as nobody.

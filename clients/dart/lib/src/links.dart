@@ -1,12 +1,17 @@
 import 'link.dart';
+import 'starts.dart';
 import 'subject.dart';
 import 'subscription.dart';
 
 /// The connections of a client. A record does not name its subscription, so subjects that overlap need one each.
 final class Links {
-  Links(this.settings) : _all = [Link(settings, paused: false)];
+  /// [resend] must offer each waiting write to [starts] again.
+  Links(this.settings, {required void Function() resend}) : _all = [Link(settings, paused: false)] {
+    starts = Starts(first, resend);
+  }
 
   final Settings settings;
+  late final Starts starts;
   final List<Link> _all;
   var _isPaused = false;
   Stopwatch? _erred; // since [mayRepeat] has last allowed a bad request

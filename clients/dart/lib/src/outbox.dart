@@ -32,6 +32,7 @@ typedef Delivery = void Function(void Function(Reply) give);
 /// 5. A request that may have been written waits for its reply. The next publish to its subject is sent once the
 ///    request is stored as sent.
 /// 6. A request with `after` blocks its subject until the earlier request is answered or has ended.
+/// 7. A publish also blocks its subject while it waits for the start of an earlier subscription.
 final class Outbox implements Rider, ReplyHandler {
   Outbox(this._links, ListCache listCache, this._listeners, this._onChange)
     : _userStore = listCache.userStore,
@@ -95,6 +96,7 @@ final class Outbox implements Rider, ReplyHandler {
     if (all.length >= maxEntries || sizeOf(all) + entry.size > maxEntryBytes) {
       return Future.error(entry.failure('queue_full', '${all.length} publishes wait: try later'));
     }
+    entry.earlierStarts = _links.starts.count;
     _adding.add(entry..isOwn = true);
     _login.start(); // The token is fetched now, so that the entry gets an author even if no connection is attempted.
     noteAuthor();
@@ -286,7 +288,7 @@ final class Outbox implements Rider, ReplyHandler {
     if (entry.size + envelope > _link.maxFrameBytes) {
       return _refuse(entry, 'too_large', 'a publish may have ${_link.maxFrameBytes - envelope} bytes');
     }
-    if (!_watches.allow(entry)) return;
+    if (!_watches.allow(entry) || _links.starts.mustWait(entry.earlierStarts)) return;
     final generation = _connectionGeneration;
     final op = entry.attempt(clock().millisecondsSinceEpoch, _link.skew);
     if (op == null) return _refuse(entry, 'uncertain', 'this node cannot look for an earlier attempt: upgrade it');

@@ -126,6 +126,9 @@ final class OutboxEntry {
   /// The publish was made while the client was paused.
   var waitsForResume = false;
 
+  /// The app had begun this many subscriptions when it made the publish. It is 0 for one from the store.
+  var earlierStarts = 0;
+
   /// The publish was made through this outbox, and not loaded from the store.
   var isOwn = false;
 

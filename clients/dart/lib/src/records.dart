@@ -6,6 +6,7 @@ import 'event.dart';
 import 'exception.dart';
 import 'message.dart';
 import 'op.dart';
+import 'starts.dart';
 import 'subscription.dart';
 
 /// Returns `since` of a `sub`. A duration is left to the node, because the device's clock may be wrong.
@@ -20,10 +21,11 @@ Object sinceField(DateTime? time, Duration? ago) {
 ///
 /// `await for` pauses a stream for each event, so a pause ends nothing. Only when too much waits does it leave the node,
 /// and it resumes when half of that is taken.
-final class Records extends Subscription {
+final class Records extends Subscription implements Starter {
   Records(super.links, super.subject, this._fields, this._start, Cursor? resume, this._out, this._onDelayed) {
     at = resume;
     _asksSince = resume == null && _start.containsKey('since');
+    if (resume == null && !_asksSince) links.starts.add(this);
   }
 
   static const _maxWaiting = 8 << 20; // as _size counts
@@ -34,6 +36,18 @@ final class Records extends Subscription {
   final void Function(TidewireException)? _onDelayed;
   var _waiting = 0;
   var _isOver = false, _asksSince = false;
+  var _isPutOff = false; // A node has refused the subscription or its connection since the last `sub`.
+
+  /// A node carries out the ops of a connection in order, so on that of the writes the `sub` only has to be first.
+  @override
+  bool get delaysWrites => !_isPutOff && !(link == links.first && isAsked);
+
+  @override
+  void opened() {
+    super.opened();
+    if (isAsked) _isPutOff = false;
+    links.starts.wake();
+  }
 
   static int _size(Event event) => 1024 + (event is Received ? event.message.frame.length : 0);
 
@@ -54,6 +68,7 @@ final class Records extends Subscription {
 
   @override
   void onSubbed(Op answer, String? gap) {
+    links.starts.remove(this);
     final reason = _asksSince ? _sinceGap(answer) : gap;
     _asksSince = false;
     if (reason != null) return _emit(Gap(at!, reason));
@@ -78,6 +93,9 @@ final class Records extends Subscription {
 
   @override
   void onDelayed(TidewireException error) {
+    // If the connection of the writes is refused, they lose nothing by waiting.
+    if (link != links.first || links.first.isReady) _isPutOff = true;
+    links.starts.wake();
     // The app's code may throw, or close the client.
     scheduleMicrotask(() => _isOver ? null : _onDelayed?.call(error));
   }
@@ -91,6 +109,7 @@ final class Records extends Subscription {
   @override
   void close() {
     _isOver = true;
+    links.starts.remove(this);
     detach();
     _out.close();
   }

@@ -32,6 +32,9 @@ abstract base class Subscription implements Rider, FreshnessListener {
   /// What has arrived may lack the changes after this time. It is null while the subscription is fresh.
   DateTime? get staleSince => earlier(_reportedStale, link?.lateness?.since);
 
+  /// A `sub` has been written on the current connection, and is not refused.
+  bool get isAsked => _id != null;
+
   /// It asks again after any `limit`, also after that of a session, which has no `retry_ms`.
   bool get outlastsLimit => false;
 

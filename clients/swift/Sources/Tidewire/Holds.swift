@@ -49,6 +49,7 @@ final class Holds: Rider {
         if key(holder.subject) == nil { keys.append(Key(holder.subject)) }
         guard let key = key(holder.subject) else { return }
         holder.value = value
+        holder.earlierStarts = links.starts.count
         holder.show(key.shown)
         if key.holders.isEmpty { key.needsUser = hasUser }
         key.holders.append(holder)
@@ -58,6 +59,7 @@ final class Holds: Rider {
     func set(_ holder: Holder, _ value: Holder.Field) {
         guard holder.value != value, let key = take(holder) else { return }
         holder.value = value
+        holder.earlierStarts = links.starts.count
         key.holders.append(holder)
     }
 
@@ -126,6 +128,7 @@ final class Holds: Rider {
         if isSuspended && !key.holders.isEmpty { pollToken() }
         let value = isSuspended ? nil : key.holders.last?.value
         guard value == nil ? key.state.subject != nil : !key.isStuck && value != key.sent else { return }
+        if value != nil && links.starts.mustWait(after: key.holders.last?.earlierStarts ?? 0) { return }
         var op: JSON.Fields = [("op", #""hold""#), ("subject", JSON.quote(key.subject.text))]
         if let value { op.append((value.name, String(decoding: value.text, as: UTF8.self))) }
         if value != nil, let previous = key.previous { op.append(("previous", JSON.quote(previous))) }

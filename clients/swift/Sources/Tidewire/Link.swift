@@ -76,6 +76,8 @@ final class Link {
     /// What is published here is written under the name of the outbox's author.
     var isAuthor: Bool { account.isAuthor(token: token, user: user) }
 
+    /// This number rises whenever a connection or an attempt ends.
+    private(set) var generation = 0
     /// Ops may be sent.
     private(set) var isReady = false
     /// The largest frame that the node takes.
@@ -296,6 +298,7 @@ final class Link {
 
     /// Gives up the connection without waiting for its end, and plans the next one.
     private func drop(closeCode: Int? = nil) {
+        generation += 1
         lateness?.stop()
         lateness = nil
         out?.finish()

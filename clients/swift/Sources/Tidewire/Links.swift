@@ -5,6 +5,7 @@ final class Links {
     let account: Account
     /// Carries the publishes, and stays open without riders.
     let first: Link
+    let starts: Starts
     /// It is called with a subject that was refused with `limit`, and with whether that is asked for again.
     var limited: (Subject, _ isTemporary: Bool) -> Void = { _, _ in }
     /// It is called when a list that was forbidden is live again.
@@ -19,6 +20,7 @@ final class Links {
         self.settings = settings
         first = Link(settings, account, isPaused: false)
         all = [first]
+        starts = Starts(first)
     }
 
     /// Returns a link on which nothing overlaps with a subject.
@@ -49,6 +51,7 @@ final class Links {
     /// With `exceptFirst`, the link of the publishes connects instead.
     func pause(exceptFirst: Bool = false) {
         isPaused = true
+        starts.isPaused = true
         for link in all {
             if exceptFirst && link === first { link.hurry() } else { link.pause() }
         }
@@ -65,6 +68,7 @@ final class Links {
 
     func resume() {
         isPaused = false
+        starts.isPaused = false
         for link in all { link.resume() }
     }
 

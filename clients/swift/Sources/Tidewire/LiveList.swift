@@ -27,7 +27,8 @@ public struct LiveList: AsyncSequence, Sendable {
 
     /// Loads the next page as soon as the list is connected.
     ///
-    /// It returns when a snapshot has the page or an error, or when no loop follows the list any more.
+    /// It returns when the latest snapshot has the page or an error, or when no loop follows the list any more. A loop
+    /// that runs may get that snapshot later, but a new one starts with it.
     public func more() async {
         await Engine.wait { done in client.parts.lists.more(of: query, then: done) }
     }
@@ -40,7 +41,8 @@ public struct LiveList: AsyncSequence, Sendable {
         try await publish(subject, value: Value(encoding: value), options: options)
     }
 
-    /// Publishes to a subject of this list, and returns when a snapshot has the change, or the list is refused.
+    /// Publishes to a subject of this list, and returns when the latest snapshot has the change, or the list is
+    /// refused. As with ``more()``, a loop may get that snapshot later.
     ///
     /// Throws a ``TidewireError``. If the task is cancelled, only the waiting ends.
     @discardableResult

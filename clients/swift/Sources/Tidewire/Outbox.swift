@@ -10,6 +10,7 @@ import Foundation
 /// 5. A request that may have been written waits for its reply. The next publish to its subject is sent once the
 ///    request is stored as sent.
 /// 6. A request with `after` blocks its subject until the earlier request is answered or has ended.
+/// 7. A publish also blocks its subject while it waits for the start of an earlier subscription.
 @Engine
 final class Outbox: Rider {
     // A request that nobody listens for is deleted this many milliseconds after its deadline.
@@ -322,8 +323,8 @@ final class Outbox: Rider {
         guard entry.size + Link.envelope <= link.maxFrameBytes else {
             return refuse(entry, .tooLarge, "a publish may have \(link.maxFrameBytes - Link.envelope) bytes")
         }
-        guard watches.allow(entry) else {
-            entry.stage = .idle  // The outbox advances again when the permission check ends.
+        guard watches.allow(entry), !links.starts.mustWait(after: entry.earlierStarts) else {
+            entry.stage = .idle  // The outbox advances again when the permission check or the wait ends.
             return
         }
         guard let op = entry.attempt(now: Date().milliseconds, skew: link.skew) else {

@@ -34,6 +34,7 @@ final class Parts {
         account.verify = { [weak self] in self?.links.verify() }
         links.limited = { [weak self] in self?.outbox.limited($0, isTemporary: $1) }
         links.permitted = { [weak self] in self?.holds.retry() }
+        links.starts.resend = { [weak self] in self?.resend() }
         account.start()
     }
 
@@ -42,7 +43,14 @@ final class Parts {
     func publish(_ entry: OutboxEntry) {
         guard !isClosed else { return entry.fail(Self.closed.code, Self.closed.message) }
         entry.waitsForResume = links.isPaused
+        entry.earlierStarts = links.starts.count
         outbox.add(entry)
+    }
+
+    private func resend() {
+        guard links.first.isReady else { return }
+        holds.opened()
+        outbox.advance()
     }
 
     /// Runs a job when the outbox of the current user is ready.

@@ -119,6 +119,7 @@ final class Reader: Subscriber {
         self.subscription = subscription
         asksSince = cursor == nil && since != nil
         subscription.at = cursor
+        if cursor == nil && since == nil { subscription.precedeWrites() }
         subscription.attach(self)
     }
 

@@ -39,7 +39,7 @@ extension Subscriber {
 
 /// A `sub` that is sent on each connection, and its vector.
 @Engine
-final class Subscription: Rider {
+final class Subscription: Rider, Starter {
     let subject: Subject
     /// Everything up to here has arrived. Nil: the next `sub` starts anew.
     var at: Cursor?
@@ -56,14 +56,26 @@ final class Subscription: Rider {
     private var awaitsToken = false
     private var callsAtRefusal = 0  // Only a later call of the token function gives a fresh token.
     private var wasRefused = false  // the node did not take the vector
+    private var isPutOff = false  // A node has refused the subscription or its connection since the last `sub`.
     private var reportedStale: Date?  // The node has reported this time for the current `sub`.
 
     /// What has arrived may lack the changes after this time. It is nil while the subscription is fresh.
     var staleSince: Date? { [reportedStale, link?.lateness?.since].compactMap { $0 }.min() }
 
+    /// A node carries out the ops of a connection in order, so on that of the writes the `sub` only has to be first.
+    var delaysWrites: Bool { !isPutOff && !(link === links.first && id != nil) }
+
     init(_ links: Links, _ subject: Subject) {
         self.links = links
         self.subject = subject
+    }
+
+    /// Makes the writes that follow wait until the subscription has its start.
+    func precedeWrites() { links.starts.add(self) }
+
+    private func note(isPutOff: Bool) {
+        self.isPutOff = isPutOff
+        links.starts.wake()
     }
 
     func attach(_ owner: any Subscriber, withFreshToken: Bool = false) {
@@ -85,6 +97,7 @@ final class Subscription: Rider {
         guard let link else { return }
         unsubscribe()
         (self.link, owner) = (nil, nil)
+        links.starts.remove(self)
         links.leave(link, self)
     }
 
@@ -100,6 +113,8 @@ final class Subscription: Rider {
     }
 
     func offline(refusal: TidewireError?) {
+        // If the connection of the writes is refused, they lose nothing by waiting.
+        if refusal != nil && link !== links.first { note(isPutOff: true) }
         if let refusal { owner?.delayed(by: refusal) }
         owner?.offline()
     }
@@ -116,6 +131,7 @@ final class Subscription: Rider {
     }
 
     private func subscribe(on link: Link) {
+        note(isPutOff: false)
         let request = owner?.request ?? []
         let op = [("op", #""sub""#), ("subject", JSON.quote(subject.text)), ("resume", at?.description)] + request
         id = link.ask(op) { [self] answer in
@@ -130,6 +146,7 @@ final class Subscription: Rider {
             let gap = wasRefused ? "refused" : answer.flag("recovered") == false ? answer["gap"]?.string ?? "" : nil
             (isAccepted, wasRefused) = (true, false)
             reportedStale = nil
+            links.starts.remove(self)
             owner?.subbed(answer, gap: gap)
         }
     }
@@ -154,6 +171,7 @@ final class Subscription: Rider {
     }
 
     private func putOff(for wait: TimeInterval, _ error: TidewireError) {
+        note(isPutOff: true)
         links.settings.report(error)
         owner?.delayed(by: error)
         link?.later(wait) { self.opened() }

@@ -108,7 +108,8 @@ public final class Tidewire: Sendable {
 
     /// Stores a record, and sends it until Kafka has it once. Throws a ``TidewireError``.
     ///
-    /// If the task is cancelled, only the waiting ends.
+    /// If the task is cancelled, only the waiting ends. It is sent after the start of the records whose loops have
+    /// begun, so these get the record.
     @discardableResult
     public func publish(
         _ subject: String, value: Value, options: PublishOptions = PublishOptions()
@@ -213,6 +214,8 @@ public final class Tidewire: Sendable {
     public func networkChanged() { post { parts in parts.handle { $0.networkChanged() } } }
 
     /// Ends all loops and holds, and returns when the store is not used any more. The outbox stays there.
+    ///
+    /// It does not wait for the answers to publishes, whose calls throw: await them first.
     public func close() async { _ = await close(wiping: false) }
 
     /// Closes the client, empties its lists, and deletes everything in the store, also the publishes that wait.

@@ -41,7 +41,7 @@ func (l *expectedList) expect(s *scenario, name, what string, want object) error
 	case "paged":
 		l.pages++
 		s.app.until("to have another page of "+name, func() bool { return len(s.app.said(name, "paged")) >= l.pages })
-		return nil
+		return s.vars.match(want, s.app.said(name, "paged")[l.pages-1].Fields)
 	case "has":
 		newest(want)
 		return nil

@@ -141,6 +141,10 @@ func (s *scenario) do(line string) error {
 	who, rest, _ := strings.Cut(line, " ")
 	what, rest, _ := strings.Cut(rest, " ")
 	switch {
+	case who == "shared": // These clients give subscriptions that overlap a connection each.
+	case who == "separate":
+		return s.do(what + " " + rest)
+	case who == "app" && what == "reads": // One stream has both events and records, so the app has been reading all along.
 	case who == "wait":
 		ms, err := strconv.Atoi(what)
 		time.Sleep(time.Duration(ms) * time.Millisecond) // the scenario says so
@@ -233,6 +237,11 @@ func (s *scenario) command(verb, rest string) {
 			o["resume"] = e.Fields["at"]
 		}
 		s.storage[key] = name
+	}
+	if verb == "more" || o["list"] != nil {
+		// The driver looks only if a line asks for it, because another listener makes a refused list ask again.
+		asks := regexp.MustCompile(`^` + regexp.QuoteMeta(name) + ` (paged|acked) .*"values"`)
+		o["latest"] = slices.ContainsFunc(s.lines, asks.MatchString)
 	}
 	s.taken[name] += 0
 	s.verbs[name] = cmp.Or(s.verbs[name], verb)

@@ -8,7 +8,7 @@ struct Command: Decodable {
         var ca, filter, order, text, b64, mid, ack, tokenFile, list, replies, after: String?
         var storeBytes, backoffMs, conflateMs, expiresMs, replyMs, limit, history, since, sinceMs: Int?
         var resume: [[Int64]]?
-        var left, deaf, faulty, brief, wait: Bool?
+        var left, deaf, faulty, brief, wait, latest: Bool?
         var faults: Faults?
     }
 
@@ -87,7 +87,7 @@ final class Driver {
         case "more":
             Task { [list = lists[name]] in
                 await list?.more()
-                say(name, "paged")
+                say(name, "paged", o.latest == true ? await values(of: list) : [:])
             }
         case "sub":
             let all = client.records(
@@ -261,7 +261,8 @@ final class Driver {
     }
 
     private func publish(_ name: String, _ subject: String, _ o: Command.Options, _ raw: [String: Any]) throws {
-        let enqueue = o.list.flatMap { lists[$0] }?.enqueue ?? client.enqueue
+        let list = o.list.flatMap { lists[$0] }
+        let enqueue = list?.enqueue ?? client.enqueue
         let answer = enqueue(
             subject, try value(o, raw),
             PublishOptions(
@@ -270,7 +271,9 @@ final class Driver {
         others.append(
             Task {
                 switch await answer.result {
-                case .success(let acked): say(name, "acked", fields(of: acked))
+                case .success(let acked):
+                    let latest = o.latest == true ? await values(of: list) : [:]
+                    say(name, "acked", fields(of: acked).merging(latest) { $1 })
                 case .failure(let error): say(name, "refused", fields(of: error))
                 }
             })

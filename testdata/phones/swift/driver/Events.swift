@@ -84,6 +84,12 @@ func fields(of s: Snapshot, isBrief: Bool) -> Fields {
     ]
 }
 
+/// Returns the values of a list's latest snapshot.
+func values(of list: LiveList?) async -> Fields {
+    let latest = await list?.first { _ in true }
+    return ["values": array(latest?.records.map { text(of: $0.value) } ?? [])]
+}
+
 func report(_ name: String, _ result: Result<Message, some Error>, mid: String?) {
     switch result {
     case .success(let reply): say(name, "replied", fields(of: reply).merging(["mid": quote(mid)]) { $1 })

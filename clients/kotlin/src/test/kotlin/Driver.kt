@@ -100,7 +100,7 @@ private class App(private val scope: CoroutineScope) {
             }
             "more" -> scope.launch {
                 lists.getValue(name).more()
-                say(name, "paged")
+                say(name, "paged", opOf("values" to latest(lists[name], o)))
             }
             "sub" -> start(name, "denied") {
                 val history = o.number("history")?.toInt() ?: 0
@@ -240,9 +240,13 @@ private class App(private val scope: CoroutineScope) {
         val acked = list?.publish(subject, o["data"], o.text("text"), bytes, headers, o.text("mid"), expires)
             ?: client.publish(subject, o["data"], o.text("text"), bytes, headers, o.text("mid"), ack, expires)
         val where = opOf("partition" to acked.partition, "offset" to acked.offset, "pos" to acked.position?.numbers)
-        say(name, "acked", where.with("mid" to acked.mid, "duplicate" to acked.isDuplicate))
+        val values = latest(list, o)
+        say(name, "acked", where.with("mid" to acked.mid, "duplicate" to acked.isDuplicate, "values" to values))
     }
 }
+
+private suspend fun latest(list: LiveList?, o: Op): List<Any?>? =
+    list?.takeIf { o.flag("latest") == true }?.first()?.records?.values?.map { record(it)["data"] }
 
 private fun connect(o: Op, store: Store?): Tidewire {
     fun texts(field: String) = o[field]?.jsonArray.orEmpty().map { it.jsonPrimitive.content }

@@ -47,12 +47,15 @@ internal class Holds(private val links: Links) : Rider {
         val key = keys.getOrPut(hold.subject) { Key(hold.subject, Backoff(links.settings.platform.random)) }
         if (key.values.isEmpty()) key.needsUser = hasUser
         key.values[hold] = value
+        hold.earlierStarts = links.starts.count
         hold.show(key.state)
     }
 
     fun set(hold: Hold, value: Op): Unit = change {
         val values = keys[hold.subject]?.values ?: return@change
-        if (values[hold] != value && values.remove(hold) != null) values[hold] = value
+        if (values[hold] == value || values.remove(hold) == null) return@change
+        values[hold] = value
+        hold.earlierStarts = links.starts.count
     }
 
     fun drop(hold: Hold): Unit = change { if (keys[hold.subject]?.values?.remove(hold) != null) hold.show(Held()) }
@@ -112,6 +115,7 @@ internal class Holds(private val links: Links) : Rider {
         val value = key.values.values.lastOrNull().takeUnless { isSuspended }
         val isDue = if (value == null) key.full != null else !key.isStuck && value != key.sent
         if (key.waits > 0 || !isDue) return
+        if (value != null && links.starts.mustWait(key.values.keys.last().earlierStarts, connection)) return
         val previous = key.previous.takeIf { value != null }
         val op = (value ?: opOf()).with("op" to "hold", "subject" to key.subject, "previous" to previous)
         key.sent = value

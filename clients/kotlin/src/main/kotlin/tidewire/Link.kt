@@ -178,14 +178,18 @@ internal class Link(
  *
  * @property limited is called with a subject that was refused with `limit`, and with whether it is asked for again.
  * @property permitted is called when a list that was denied is live again.
+ * @param resend must offer each waiting write to [starts] again.
  * @property denied is called with a subject whose rows the user may not keep.
  */
 internal class Links(
     val settings: Settings,
     val limited: (String, Boolean) -> Unit,
     val permitted: () -> Unit,
+    resend: () -> Unit,
     val denied: (String) -> Unit,
 ) {
+    val starts: Starts = Starts(settings.scope, resend)
+
     private val isOffline = MutableStateFlow(false)
     private val all = mutableListOf(Link(settings, isOffline, isPaused = false))
     private var nextBadRequest = settings.platform.monotonic.markNow()

@@ -20,14 +20,14 @@ public class LiveList internal constructor(
     override suspend fun collect(collector: FlowCollector<Snapshot>): Unit = lists.collect(query, collector)
 
     /**
-     * Loads the next page as soon as the list is connected. Returns when a snapshot has the page or an error, or when nobody
-     * collects any more.
+     * Loads the next page as soon as the list is connected. Returns when the latest snapshot has the page or an error,
+     * or when nobody collects any more. A collector may get that snapshot later, but `first()` returns it.
      */
     public suspend fun more(): Unit = lists.more(query)
 
     /**
      * Publishes as [Tidewire.publish] does, and returns when the list's latest snapshot has the change, or would have
-     * if it matched the filter. The list must cover [subject].
+     * if it matched the filter. As with [more], a collector may get it later. The list must cover [subject].
      */
     public suspend fun publish(
         subject: String,

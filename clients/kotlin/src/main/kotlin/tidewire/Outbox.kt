@@ -23,7 +23,7 @@ import kotlinx.coroutines.yield
  *    is stored as sent.
  * 5. A request with `after` blocks its subject until the earlier request is answered or has ended.
  */
-internal class Outbox(links: Links, private val userStore: UserStore) {
+internal class Outbox(private val links: Links, private val userStore: UserStore) {
     val pending = MutableStateFlow(emptyList<Pending>())
     val refused = MutableStateFlow(emptyList<Refused>())
     val replies = Replies(links, userStore, this)
@@ -86,6 +86,7 @@ internal class Outbox(links: Links, private val userStore: UserStore) {
         if (entry.size > MAX_BYTES) throw entry.error("too_large", "a publish may have at most $MAX_BYTES bytes")
         if (exceedsLimits(all + entry)) throw entry.error("queue_full", "${all.size} publishes wait: try later")
         entry.waitsForResume = isPaused
+        entry.earlierStarts = links.starts.count
         entry.isOwn = true
         entry.hasCaller = true
         adding += entry

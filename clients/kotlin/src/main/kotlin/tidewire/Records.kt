@@ -13,14 +13,30 @@ import java.util.concurrent.atomic.AtomicLong
  * @param start has the fields that say where a `sub` without a vector starts.
  */
 internal class Records(links: Links, subject: String, private val fields: Op, private val start: Op, resume: Cursor?) :
-    Subscription(links, subject) {
+    Subscription(links, subject),
+    Starter {
     private val queue = Channel<Pair<Result<Event>, Int>>(Channel.UNLIMITED) // `waiting` limits it
     private val waiting = AtomicLong()
     private var isOver = false
     private var asksSince = resume == null && "since" in start
+    private var isPutOff = false // A node has refused the subscription or its connection since the last `sub`.
+
+    /** A node carries out the ops of a connection in order, so on that of the writes the `sub` only has to be first. */
+    override val delaysWrites: Boolean get() = !isPutOff && !(link == links.first && isAsked)
 
     init {
         at = resume
+    }
+
+    fun begin() {
+        if (at == null && !asksSince) links.starts.add(this)
+        attach()
+    }
+
+    override fun opened(connection: Connection) {
+        super.opened(connection)
+        if (isAsked) isPutOff = false
+        links.starts.wake()
     }
 
     /** Runs in the collector's context. */
@@ -36,13 +52,19 @@ internal class Records(links: Links, subject: String, private val fields: Op, pr
 
     fun close(error: TidewireException? = null) {
         isOver = true
+        links.starts.remove(this)
         detach()
         queue.close(error)
     }
 
     private fun add(event: Event, frameSize: Int = 0): Unit = enqueue(Result.success(event), frameSize)
 
-    override fun putOff(error: TidewireException): Unit = enqueue(Result.failure(error), error.message.length)
+    override fun putOff(error: TidewireException) {
+        // If the connection of the writes is refused, they lose nothing by waiting.
+        if (link != links.first || links.first.ready != null) isPutOff = true
+        links.starts.wake()
+        enqueue(Result.failure(error), error.message.length)
+    }
 
     private fun enqueue(event: Result<Event>, frameSize: Int) {
         val size = 1024 + frameSize
@@ -54,6 +76,7 @@ internal class Records(links: Links, subject: String, private val fields: Op, pr
     override fun request(): Op = if (at == null) JsonObject(fields + start) else fields
 
     override fun onSubbed(answer: Op, at: Cursor, gap: String?) {
+        links.starts.remove(this)
         val reason = if (asksSince) sinceGap(answer) else gap
         asksSince = false
         if (reason != null) return add(Event.Gap(at, reason))

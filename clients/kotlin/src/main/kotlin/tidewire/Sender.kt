@@ -7,6 +7,7 @@ package tidewire
  *    duplicate.
  * 2. Only the first publish of each subject is in flight.
  * 3. A publish is sent only in its author's name, and a stored publish is never dropped for a missing or bad token.
+ * 4. A publish blocks its subject while it waits for the start of an earlier subscription.
  */
 internal class Sender(
     private val links: Links,
@@ -43,8 +44,8 @@ internal class Sender(
         if (!maySend(connection, entry)) return
         val most = connection.maxFrameBytes - ENVELOPE
         if (entry.size > most) return outbox.refuse(entry, "too_large", "a publish may have $most bytes")
-        if (!outbox.replies.allow(entry)) {
-            started -= entry // The sender is woken again when the permission check ends.
+        if (!outbox.replies.allow(entry) || links.starts.mustWait(entry.earlierStarts, connection)) {
+            started -= entry // The sender is woken again when the permission check or the wait ends.
             return
         }
         val op = entry.attempt(settings.platform.now(), connection.skew)

@@ -18,6 +18,9 @@ internal abstract class Subscription(protected val links: Links, val subject: St
     /** What has arrived may lack the changes after this unix time. It is null while the subscription is fresh. */
     protected val staleSince: Long? get() = earlier(reportedStale, link?.ready?.lateness?.since)
 
+    /** A `sub` has been written on the current connection, and is not refused. */
+    protected val isAsked: Boolean get() = id != null
+
     /** It asks again after any `limit`, also after that of a session, which has no `retry_ms`. */
     protected open val outlastsLimit: Boolean = false
 

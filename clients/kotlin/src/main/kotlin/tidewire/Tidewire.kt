@@ -80,7 +80,7 @@ public class Tidewire internal constructor(
     private val settings =
         Settings(urls(nodes), inOrder, maxBackoff.inWholeMilliseconds, login, platform, scope, warnings, ::report)
     private val userStore: UserStore = UserStore(store, settings, ::userChanged) { outbox.onPossibleLoss() }
-    private val links: Links = Links(settings, ::limited, ::permitted) { lists.deny(it) }
+    private val links: Links = Links(settings, ::limited, ::permitted, ::resend) { lists.deny(it) }
     private val lists: Lists = Lists(links, userStore, confined)
     private val outbox: Outbox = Outbox(links, userStore)
     private val holds: Holds = Holds(links)
@@ -201,7 +201,7 @@ public class Tidewire internal constructor(
         try {
             withContext(confined) {
                 records += subscription
-                if (isClosed) subscription.close() else subscription.attach()
+                if (isClosed) subscription.close() else subscription.begin()
             }
             subscription.emitTo(this, onError)
         } finally {
@@ -210,8 +210,9 @@ public class Tidewire internal constructor(
     }
 
     /**
-     * Stores a record, and sends it until Kafka has it once. Publishes to one subject keep their order. If the caller
-     * is cancelled, the publish goes on.
+     * Stores a record, and sends it until Kafka has it once. Publishes to one subject keep the order of the calls,
+     * but coroutines that are launched one after the other may call in any order. If the caller is cancelled, the
+     * publish goes on. It is sent after the start of the [records] that are being collected, so these get the record.
      *
      * The value is [data], [text] or [bytes]. Without any, the record deletes its key.
      *
@@ -322,7 +323,11 @@ public class Tidewire internal constructor(
         scope.launch { perform(lifecycle.resume()) }
     }
 
-    /** Ends subscriptions and holds. The job completes when the store is not used any more. The outbox stays there. */
+    /**
+     * Ends subscriptions and holds. The job completes when the store is not used any more. The outbox stays there.
+     *
+     * It does not wait for the answers to publishes, whose calls fail: let them return first.
+     */
     public fun close(): Job = scope.launch { end(isLogout = false) }
 
     /**
@@ -373,6 +378,7 @@ public class Tidewire internal constructor(
         login.hurry()
         if (userStore.isRead) login.askEarly() // a client without a connection must notice another user too
         holds.isPaused = false
+        links.starts.isPaused = false
         links.resume()
         outbox.resume()
         lists.retry()
@@ -382,6 +388,7 @@ public class Tidewire internal constructor(
     private suspend fun drain() {
         draining?.cancel()
         holds.isPaused = true
+        links.starts.isPaused = true
         lists.settle()
         if (!outbox.pause()) return disconnect()
         links.first.hurry()
@@ -430,6 +437,11 @@ public class Tidewire internal constructor(
         reports.tryEmit(error)
         // A late collector must hear of the lock, however many errors have followed.
         if (userStore.isLocked && reports.replayCache.none { it.code == "other_user" }) reports.tryEmit(lockedError())
+    }
+
+    private fun resend() {
+        val connection = links.first.ready ?: return
+        links.first.riders.filter { it !is Subscription }.forEach { it.opened(connection) }
     }
 
     private fun permitted(): Unit = holds.retry()
