@@ -1,8 +1,9 @@
-# What the run.sh of all languages share. Each defines four functions, then calls `main "$@"`:
+# What the run.sh of all languages share. Each defines five functions, then calls `main "$@"`:
 #
 #   install DIR       puts the toolchain into DIR
 #   build             lints the library, and builds its driver into $out
 #   driver            becomes the driver
+#   example URL DIR   runs the first example of the library's README, with its store in DIR
 #   newcomer DIR URL  makes a new project in DIR/app that uses the library, and runs it. DIR/tidewire is a copy of the
 #                     repository, and $PRINTED is the first block under "Install" in the library's README
 #
@@ -91,7 +92,7 @@ main() {
       build_if_changed
       ;;
     where) echo "$tools" ;;
-    driver | newcomer) "$@" ;;
-    *) fail "usage: run.sh install | build | build-if-changed | where | driver | newcomer DIR URL" ;;
+    driver | example | newcomer) "$@" ;;
+    *) fail "usage: run.sh install | build | build-if-changed | where | driver | example URL DIR | newcomer DIR URL" ;;
   esac
 }

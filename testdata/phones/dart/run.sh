@@ -27,6 +27,7 @@ build() {
   dart format --output none --set-exit-if-changed .
   dart analyze --fatal-infos
   dart run --verbosity error checks/main.dart
+  dart compile exe example.dart -o "$out/example"
   cd "$root/examples/my-orders/phone" # the tutorial's
   dart pub get --offline
   dart format --output none --set-exit-if-changed .
@@ -34,6 +35,8 @@ build() {
 }
 
 driver() { exec "$out/driver"; }
+
+example() { exec "$out/example" "$@"; }
 
 newcomer() {
   mkdir -p "$1/app/bin"

@@ -44,6 +44,8 @@ driver() {
   exec java "${quick[@]}" -Xmx400m -cp "$classes" DriverKt
 }
 
+example() { exec java "${quick[@]}" -cp "$classes" ExampleKt "$@"; }
+
 newcomer() {
   mkdir "$1/app"
   cd "$1/app"

@@ -59,6 +59,7 @@ build() {
   within "$out" swiftc "${strict[@]}" -I . -I "$here/system" -o driver "$here"/driver/*.swift Tidewire.o
   within "$out" swiftc "${strict[@]}" -I . -parse-as-library -o parsers "$here"/{Lifecycles,Parsers,Promises,Stores}.swift Tidewire.o
   within "$out" ./parsers
+  within "$out" swiftc "${strict[@]}" -I . -parse-as-library -o example "$here/Example.swift" Tidewire.o
   # The screen of docs/phones.md.
   mkdir -p "$out/standins"
   for framework in Network SwiftUI UIKit; do
@@ -70,12 +71,16 @@ build() {
   within "$out" ./scenes
 }
 
-# The toolchain's loader finds its libraries without the mounts, so the driver sees the tests' files.
-driver() {
-  if has_swift; then exec "$out/driver"; fi
+# The toolchain's loader finds its libraries without the mounts, so the program sees the tests' files.
+become() { # PROGRAM ARGUMENT…
+  if has_swift; then exec "$@"; fi
   local libraries=("$tools"/usr/lib/*-linux-gnu)
-  exec "$libraries"/ld-linux-*.so.? --library-path "$libraries:$tools/usr/libexec/swift/lib/swift/linux" "$out/driver"
+  exec "$libraries"/ld-linux-*.so.? --library-path "$libraries:$tools/usr/libexec/swift/lib/swift/linux" "$@"
 }
+
+driver() { become "$out/driver"; }
+
+example() { become "$out/example" "$@"; }
 
 newcomer() {
   mkdir -p "$1/app/Sources"

@@ -29,15 +29,7 @@ func TestNewcomer(t *testing.T) {
 		kafkatest.NewProducer(t, kafka.Brokers()).Produce(&kafkatest.Record{Topic: "orders", Key: []byte(key), Value: []byte(text(object{"item": item}))})
 	}
 	node := nodetest.Start(t, 1, kafka.Brokers(), "orders", "TIDEWIRE_STATE=orders")[0]
-	eventually(t, "the orders", func() bool {
-		answer, err := http.Get("http://" + node.Client + "/state?subject=/orders/anna/*")
-		if err != nil {
-			return false
-		}
-		defer answer.Body.Close()
-		var records []any
-		return json.NewDecoder(answer.Body).Decode(&records) == nil && len(records) == 2
-	})
+	eventually(t, "the orders", func() bool { return hasOrders(node, 2) })
 	forEachLanguage(t, func(t *testing.T, l language) {
 		var out, errs strings.Builder
 		ctx, cancel := context.WithTimeout(t.Context(), 5*waitTime) // it compiles
@@ -51,4 +43,15 @@ func TestNewcomer(t *testing.T) {
 		}
 		nodetest.WantNoAdviceIn(t, errs.String())
 	})
+}
+
+// hasOrders reports whether the node has this many orders of Anna's.
+func hasOrders(node *nodetest.Node, count int) bool {
+	answer, err := http.Get("http://" + node.Client + "/state?subject=/orders/anna/*")
+	if err != nil {
+		return false
+	}
+	defer answer.Body.Close()
+	var records []any
+	return json.NewDecoder(answer.Body).Decode(&records) == nil && len(records) == count
 }
