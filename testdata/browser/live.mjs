@@ -30,4 +30,19 @@ export async function run(it) {
   await it.until('the lines in a later tab', later, () => document.getElementById('chat').textContent.match(/line \d+/g)?.length === 16);
   const shown = (await later.locator('#chat').textContent()).match(/line \d+/g).join();
   it.check(shown === lines.join(), `a later tab shows ${shown}`);
+
+  // A line from flight mode is written after one that another tab has sent meanwhile, and both tabs show that.
+  await later.locator('#flight').check();
+  await it.until('flight mode', later, () => document.getElementById('where').textContent === 'flight mode');
+  for (const [tab, line] of [[later, 'line 18'], [page, 'line 17']]) {
+    await tab.getByLabel('Message').fill(line);
+    await tab.getByLabel('Message').press('Enter');
+  }
+  await it.until('the line of the first tab', page, () => /line 17\[/.test(document.getElementById('chat').textContent));
+  await later.locator('#flight').uncheck();
+  for (const tab of [page, later]) {
+    await it.until('the line from flight mode', tab, () => /line 18\[/.test(document.getElementById('chat').textContent));
+    const last = (await tab.locator('#chat').textContent()).match(/line \d+/g).slice(-2).join();
+    it.check(last === 'line 17,line 18', `after flight mode a tab shows ${last}`);
+  }
 }

@@ -89,6 +89,9 @@ function chat(m) {
     li = chatLine(isMessage ? String(d.from ?? '?') : '?',
       isMessage ? String(d.text) : { text: d, bytes: '(bytes)', null: '(tombstone)' }[m.kind] ?? m.json);
   }
+  // Lines that are still being sent stay last, so that every tab shows the others in Kafka's order.
+  const unsent = [...mine.values()].find((line) => line.isConnected) ?? null;
+  if (li.nextSibling !== unsent) $('chat').insertBefore(li, unsent);
   arrived(li, m.position);
 }
 
