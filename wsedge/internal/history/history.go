@@ -19,6 +19,15 @@ type Part struct {
 	From   cache.Index
 }
 
+// Last returns the index of a subject's newest record within a part's bounds, if there is one.
+func Last(s *subject.Subject, p *Part) (_ cache.Index, found bool) {
+	t := tail{part: p, subject: s, want: 1}
+	if !t.load(p.Bounds.End) {
+		return 0, false
+	}
+	return t.newest().Index, true
+}
+
 // maxTested is how many records are tested to find those that fit a filter. A history may have
 // fewer records for this reason. A long record counts once more for each testedBytes.
 const (

@@ -53,8 +53,9 @@ func (svc *Service) Cached(ctx context.Context, op *protocol.Op) (m protocol.Pas
 		}
 	}
 	if len(parts) == 1 {
-		if last := history.Newest(nil, &op.Subject, nil, 1, logs)[0]; last.Found {
-			if at := last.Log.At(last.From + 1); at.After(m.At[0].Position) {
+		// A client continues after NextOffset, so it must not name a record that has arrived since the history's end.
+		if last, found := history.Last(&op.Subject, &parts[0]); found {
+			if at := parts[0].Log.At(last + 1); at.After(m.At[0].Position) {
 				m.NextOffset = svc.offsetOf(op.Subject.Topic, m.At[0].Partition, at) + 1
 			}
 		}

@@ -163,7 +163,7 @@ func (svc *Service) open(ctx context.Context, op *protocol.Op, view bridge.Topic
 			fresh = append(fresh, len(o.Starts))
 		case positions[i].given:
 			svc.resume(o, &st, positions[i])
-			if positions[i].how.Reason == bridge.ReasonUnknownEpoch && st.AtEnd() {
+			if positions[i].how.Reason == bridge.ReasonUnknownEpoch && st.From == FromIndex && st.Index >= positions[i].end {
 				// The position shows nothing, so the client gets the history that it asked for, if
 				// any.
 				fresh = append(fresh, len(o.Starts))
@@ -183,8 +183,12 @@ func (svc *Service) open(ctx context.Context, op *protocol.Op, view bridge.Topic
 		parts := history.Newest(cpu, &op.Subject, op.Filter, op.History, logs)
 		cpu.Release()
 		for k, part := range parts {
-			if part.Found {
-				o.Starts[fresh[k]].From, o.Starts[fresh[k]].Index = FromHistory, part.From
+			switch st := &o.Starts[fresh[k]]; {
+			case part.Found:
+				st.From, st.Index = FromHistory, part.From
+			case st.From == FromHead:
+				// Subscribe reads the head later. A record that arrives until then would be neither in the history nor live.
+				st.From, st.Index = FromHistory, part.Bounds.End
 			}
 		}
 	}
@@ -235,6 +239,7 @@ type resolved struct {
 	at    bridge.Position
 	how   bridge.Resolution
 	epoch bridge.Epoch // see HeadEpoch
+	end   cache.Index  // The cached log ended here before the position was resolved.
 
 	// skipsOlder means that the client has no position, and may lack records from before the cache, where it starts.
 	skipsOlder bool
@@ -273,7 +278,8 @@ func (svc *Service) resolve(ctx context.Context, op *protocol.Op, partitions []i
 		// elsewhere, it may have records here: producers may use another partitioner, which is no
 		// longer checked once a topic has grown, and the topic may have grown twice.
 		if p.given = p.given || partition >= added; p.given {
-			p.epoch = HeadEpoch(svc.Cache.Log(op.Subject.Topic, partition))
+			log := svc.Cache.Log(op.Subject.Topic, partition)
+			p.epoch, p.end = HeadEpoch(log), log.Bounds().End
 			p.how, err = svc.Backend.Resolve(ctx, bridge.TopicPartition{Topic: op.Subject.Topic, Partition: partition}, p.at)
 		} else if svc.needsEveryPosition(op) {
 			*p, err = svc.resolveOmitted(ctx, bridge.TopicPartition{Topic: op.Subject.Topic, Partition: partition})

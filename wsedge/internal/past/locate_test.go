@@ -1,6 +1,7 @@
 package past
 
 import (
+	"context"
 	"testing"
 
 	"github.com/tidewire/tidewire/bridge"
@@ -51,5 +52,60 @@ func TestPositionBeforeAResetStays(t *testing.T) {
 	r.log.Reset(bridge.Position{Epoch: 1, Seqno: 100})
 	if st.skipQuiet(&protocol.Subject{Kind: protocol.KeySubject, Topic: "t", Key: []byte("k")}); st.Pos != r.head {
 		t.Errorf("moved from %v to %v", r.head, st.Pos)
+	}
+}
+
+// busyTopic is a Backend whose partition gets a record while a position is resolved.
+type busyTopic struct {
+	oneTopic
+	r       *room
+	verdict bridge.Resolution
+}
+
+func (b busyTopic) Resolve(context.Context, bridge.TopicPartition, bridge.Position) (bridge.Resolution, error) {
+	b.r.put("k")
+	return b.verdict, nil
+}
+
+func (busyTopic) OffsetOf(_ bridge.TopicPartition, at bridge.Position) (bridge.Offset, bool) {
+	return bridge.Offset(at.Seqno) - 1, true
+}
+
+// A position that the cluster does not know leaves the client its history, also if a record arrives meanwhile.
+func TestUnknownPositionGetsItsHistoryOnABusyTopic(t *testing.T) {
+	r := newRoom(t)
+	first := r.log.Bounds().End
+	r.put("k")
+	r.svc.Backend = busyTopic{r: r, verdict: bridge.Resolution{Verdict: bridge.Lost, Reason: bridge.ReasonUnknownEpoch, At: r.head}}
+	op := protocol.Op{
+		Subject: protocol.Subject{Kind: protocol.KeySubject, Topic: "t", Key: []byte("k")},
+		History: 5, Resumed: true, Resume: protocol.Vector{{Position: bridge.Position{Epoch: 9}}},
+	}
+	o, oe := r.svc.Locate(t.Context(), &op)
+	if oe != nil {
+		t.Fatal(oe)
+	}
+	if st := o.Starts[0]; st.From != FromHistory || st.Index != first {
+		t.Errorf("the start is %+v, want the history from index %d", st, first)
+	}
+}
+
+// An SDK subscribes from the offset of a history, so it would skip a record that the offset covers and the history lacks.
+func TestOffsetOfAHistoryEndsWithItsRecords(t *testing.T) {
+	r := newRoom(t)
+	r.put("k")
+	held := r.head
+	r.put("k")
+	r.svc.Backend = busyTopic{r: r, verdict: bridge.Resolution{Verdict: bridge.FromCache}}
+	op := protocol.Op{
+		Subject: protocol.Subject{Kind: protocol.KeySubject, Topic: "t", Key: []byte("k")},
+		History: 5, Resumed: true, Resume: protocol.Vector{{Position: held}},
+	}
+	past, oe := r.svc.Cached(t.Context(), &op)
+	if oe != nil {
+		t.Fatal(oe)
+	}
+	if len(past.Records) != 1 || past.NextOffset != past.Records[0].Offset+1 {
+		t.Errorf("%d records, and then the offset %d", len(past.Records), past.NextOffset)
 	}
 }
