@@ -6,8 +6,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/wsedge/internal/past"
 	"github.com/tidewire/tidewire/wsedge/protocol"
+	"github.com/tidewire/tidewire/wsedge/wsframe"
 )
 
 // When partitions are added, a key moves to another partition. Cursors read independently, so its newer records would
@@ -16,7 +18,7 @@ import (
 // join the cache.
 type keyMerge struct {
 	s          *Subscriber
-	op         protocol.Op // It has only the subject and the filter.
+	op         protocol.Op // It has only the subject, the filter and Left.
 	replays    []*replay   // They end together, because their subscription does.
 	isComplete bool        // All pages are sent, so most replays can join the cache without a goroutine.
 }
@@ -31,9 +33,9 @@ func isCentrifugeResume(op *protocol.Op) bool {
 func needsMerge(op *protocol.Op, o *past.Opening) bool {
 	keyMayHaveMoved := op.Subject.Kind == protocol.KeySubject && len(o.Starts) >= 2
 	wantsOnlyNewest := op.State || op.NewestOnly
-	// A history has no notices for records that do not match a filter, and a Centrifuge SDK follows one partition at a
-	// time.
-	if !keyMayHaveMoved || wantsOnlyNewest || op.Left || isCentrifugeResume(op) {
+	// A Centrifuge SDK follows one partition at a time. Only its ops have a Timeout.
+	followsOnePartition := isCentrifugeResume(op) || op.Timeout > 0 && op.History != 0
+	if !keyMayHaveMoved || wantsOnlyNewest || followsOnePartition {
 		return false
 	}
 	cached, uncached := 0, 0
@@ -41,24 +43,23 @@ func needsMerge(op *protocol.Op, o *past.Opening) bool {
 		switch st := &o.Starts[i]; {
 		case st.From == past.FromReplay:
 			uncached++
-		case st.From == past.FromHistory && op.Resumed: // The client's vector does not name this partition.
-			cached += len(st.Log.NewestKey(op.Subject.Key, 1))
+		case st.From == past.FromHistory:
+			if newest := st.Log.NewestKey(op.Subject.Key, 1); len(newest) > 0 && newest[0].Index >= st.Index {
+				cached++
+			}
 		case st.From != past.FromIndex:
 			return false
 		case !st.AtEnd():
 			cached++
 		}
 	}
-	if uncached == 0 && cached < 2 {
-		return false
-	}
 	// Whether a key has moved is not known, because the topic may have grown before the cluster first read it.
-	return op.StartTime.IsSet() || o.Gap == "" || o.SkipsOnlyOlder
+	return uncached > 0 || cached >= 2
 }
 
 // startKeyMerge gives each cursor a replay, and starts their merge. The caller holds Subscriber.mu.
 func (s *Subscriber) startKeyMerge(op *protocol.Op, cursors []*cursor, o *Opening) {
-	m := &keyMerge{s: s, op: protocol.Op{Subject: op.Subject, Filter: op.Filter}}
+	m := &keyMerge{s: s, op: protocol.Op{Subject: op.Subject, Filter: op.Filter, Left: op.Left}}
 	for i, c := range cursors {
 		if o.found.Starts[i].From == past.FromReplay {
 			m.replays = append(m.replays, s.newCountedReplay(c, past.Start{}))
@@ -117,7 +118,7 @@ func (m *keyMerge) servePage() (hasMore bool, err error) {
 	}
 	defer end()
 	page, err := m.readPage()
-	if err != nil || page.Reach.Limited != "" { // Only the replays can tell the client where records are missing.
+	if err != nil {
 		return false, err
 	}
 	err = m.send(page)
@@ -129,6 +130,9 @@ func (m *keyMerge) readPage() (*past.Merged, error) {
 	first := m.replays[0]
 	op := m.op
 	op.Resumed = true
+	if op.Left { // The client needs a notice for each record that does not match.
+		op.Filter = nil
+	}
 	var partitions []int32
 	for _, r := range m.replays {
 		partitions = append(partitions, r.tp.Partition)
@@ -147,8 +151,8 @@ func (m *keyMerge) send(page *past.Merged) error {
 		part, frames := records[0].Part, []byte(nil)
 		r := m.replays[part]
 		for len(records) > 0 && records[0].Part == part {
-			// Compaction may have removed the record that prev names, and the client would think that it has missed it.
-			frames = append(frames, m.s.svc.Encoder.WithoutPrev(records[0].Frame)...)
+			frames = m.appendGaps(frames, page, part, records[0].Pos)
+			frames = append(frames, m.frameOf(&records[0])...)
 			r.at, records = records[0].Pos, records[1:]
 		}
 		r.push(frames)
@@ -159,9 +163,39 @@ func (m *keyMerge) send(page *past.Merged) error {
 	}
 	for i, r := range m.replays {
 		r.at = page.At[i].Position
-		r.push(nil)
+		frames := m.appendGaps(nil, page, i, r.at)
+		r.push(frames)
+		if len(frames) == 0 {
+			continue
+		}
+		if err := m.waitSent(r); err != nil {
+			return err
+		}
 	}
 	return nil
+}
+
+// frameOf returns what the client gets for a record.
+func (m *keyMerge) frameOf(record *past.Record) []byte {
+	// Compaction may have removed the record that prev names, and the client would think that it has missed it.
+	frame := m.s.svc.Encoder.WithoutPrev(record.Frame)
+	if m.op.Left && m.op.Filter != nil && !m.op.Filter.Test(wsframe.Payload(frame)) {
+		return m.s.svc.Encoder.Left(frame)
+	}
+	return frame
+}
+
+// appendGaps appends the frames of a partition's gaps up to a position, and removes these gaps from the page.
+func (m *keyMerge) appendGaps(frames []byte, page *past.Merged, part int, upTo bridge.Position) []byte {
+	r := m.replays[part]
+	page.Gaps = slices.DeleteFunc(page.Gaps, func(gap past.Gap) bool {
+		isDue := gap.Part == part && !gap.At.After(upTo)
+		if isDue {
+			frames = m.s.svc.Encoder.AppendGap(frames, r.c.sub.Text, r.tp.Partition, gap.At, gap.Reason)
+		}
+		return isDue
+	})
+	return frames
 }
 
 // waitSent waits until a replay has no frames left. It returns errNotReading if the client stalls.

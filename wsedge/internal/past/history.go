@@ -72,6 +72,13 @@ const mergePageBytes = 256 << 10
 type Merged struct {
 	protocol.TimedHistory // It has no Frames.
 	Records               []Record
+	Gaps                  []Gap // Those of one partition are in order. None is after the page's vector.
+}
+
+// A Gap says that records of a partition are missing up to a position.
+type Gap struct {
+	cache.Gap
+	Part int // This is the partition's index in the vector.
 }
 
 // Merge returns the next page after op.Resume for a subscription that catches up. The caller limits how many run at once.
@@ -88,7 +95,8 @@ func (svc *Service) Merge(ctx context.Context, who rights.User, op *protocol.Op,
 	}
 	defer svc.merges.Add(-1)
 	err = c.readAll(ctx, starts, atOnce)
-	return &Merged{c.history, c.records}, err
+	gaps := slices.DeleteFunc(c.gaps, func(gap Gap) bool { return gap.At.After(c.history.At[gap.Part].Position) })
+	return &Merged{c.history, c.records, gaps}, err
 }
 
 // startHistory finds where a history begins in each partition.
@@ -146,6 +154,7 @@ type historyCollector struct {
 	mu      sync.Mutex // It guards the following fields and the op's warnings while partitions are read concurrently.
 	history protocol.TimedHistory
 	records []Record
+	gaps    []Gap
 	cutAt   int64 // If history.More is set, this is the order of the first record that was dropped.
 
 	collected int    // This is the size of all frames so far, also of those that were dropped.
@@ -190,9 +199,9 @@ func (c *historyCollector) readAll(ctx context.Context, found []timeStart, atOnc
 
 func (c *historyCollector) readPartition(ctx context.Context, part int, start timeStart) error {
 	if start.Replay.Verdict == bridge.Lost {
-		c.noteGap(start.Replay.Reason)
+		c.noteGap(part, cache.Gap{At: start.After, Reason: start.Replay.Reason})
 	} else if start.skipsOlder {
-		c.noteGap(bridge.ReasonUnknownEpoch)
+		c.noteGap(part, cache.Gap{At: start.After, Reason: bridge.ReasonUnknownEpoch})
 	}
 	if !start.Head.After(start.Replay.At) || !start.Head.After(start.After) {
 		return nil
@@ -264,8 +273,9 @@ func (c *historyCollector) read(ctx context.Context, p *partitionHistory, log *c
 	reader.Seek(start.After, &start.Replay, start.resolvedIn)
 	var frame []byte
 	collect := func(batch bridge.Replayed) (bridge.Position, error) {
-		if batch.Gap != "" {
-			c.noteGap(batch.Gap)
+		// A subscription has been told of a gap that its position is past.
+		if batch.Gap != "" && (!c.isMerge || batch.At.After(start.After)) {
+			c.noteGap(p.next.Part, cache.Gap{At: batch.At, Reason: batch.Gap})
 		}
 		for _, r := range batch.Records {
 			if r.Pos.After(start.Head) || !c.op.Subject.Matches(r.Key) {
@@ -343,7 +353,7 @@ func (c *historyCollector) readCache(ctx context.Context, p *partitionHistory, l
 		}
 	}
 	for _, gap := range gaps {
-		c.noteGap(gap.Reason)
+		c.noteGap(p.next.Part, gap)
 	}
 	*p = extended
 	c.history.At[p.next.Part].Position = bounds.Head
@@ -376,9 +386,13 @@ func (c *historyCollector) trim() {
 }
 
 // noteGap reports lost records. An array has no place for a gap, and their times are unknown.
-func (c *historyCollector) noteGap(reason string) {
+func (c *historyCollector) noteGap(part int, gap cache.Gap) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.history.Reach.Complete, c.history.Reach.Limited = c.op.StartTime.Asked, reason
-	c.op.Warnings.Add("Some records are missing (" + reason + "): subscribe with the same since or resume to see where.")
+	if c.isMerge {
+		c.gaps = append(c.gaps, Gap{gap, part})
+		return
+	}
+	c.history.Reach.Complete, c.history.Reach.Limited = c.op.StartTime.Asked, gap.Reason
+	c.op.Warnings.Add("Some records are missing (" + gap.Reason + "): subscribe with the same since or resume to see where.")
 }

@@ -50,9 +50,6 @@ type Opening struct {
 	Lost   []protocol.LostRange
 	Reach  protocol.Reach
 
-	// SkipsOnlyOlder means that the only missing records are from before the cache, in partitions that the vector omits.
-	SkipsOnlyOlder bool
-
 	PageEnd protocol.PageEnd
 	Within  bridge.KeyRange // the keys whose changes follow with `within`
 	Ranks   bridge.Ranks    // with state
@@ -202,7 +199,7 @@ func (svc *Service) open(ctx context.Context, op *protocol.Op, view bridge.Topic
 		o.addGap(gapStart)
 	}
 	if o.Gap == "" && slices.ContainsFunc(positions, func(r resolved) bool { return r.skipsOlder }) {
-		o.Gap, o.SkipsOnlyOlder = bridge.ReasonUnknownEpoch, true
+		o.Gap = bridge.ReasonUnknownEpoch
 	}
 	if op.Strict && o.Gap != "" {
 		return nil, &protocol.Error{Code: protocol.CodeUnrecoverable, Message: "records after this position are missing: load the state again"}
