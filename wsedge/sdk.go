@@ -74,6 +74,7 @@ func (s *session) partitions(op *rights.Request) *protocol.Error {
 
 // history answers with cached records.
 func (s *session) history(op *rights.Request) *protocol.Error {
+	s.input.Await(s.srv.crew.Context, s.srv.cfg.Backend, &op.Subject)
 	ctx, cancel := s.opContext(s.srv.crew.Context, &op.Op)
 	defer cancel()
 	past, oe := s.srv.delivery.Past(rights.WithUser(ctx, s.User), &op.Op)

@@ -29,14 +29,14 @@ func (s *session) subscribeInBackground(op rights.Request) {
 		s.backgroundSubs = slices.Delete(s.backgroundSubs, 0, 1)
 	}
 	ctx, cancel := context.WithCancel(s.srv.crew.Context)
-	done := make(chan struct{})
+	done, input := make(chan struct{}), s.input
 	s.backgroundSubs = append(s.backgroundSubs, backgroundSub{subject: op.Text, cancel: cancel, done: done})
 	go func() {
 		defer close(done)
 		defer cancel()
 		cpu := s.newPermit(&op.Op)
 		defer cpu.Release()
-		s.report(&op, s.subscribe(ctx, cpu, &op))
+		s.report(&op, s.subscribe(ctx, cpu, &op, &input))
 	}()
 }
 

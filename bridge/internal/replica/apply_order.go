@@ -34,6 +34,19 @@ func (p *Partition) applyWithMappings(term port.Term, o ledger.Op) OpResult {
 	return res
 }
 
+// AppliedEverywhere returns the offset in Kafka before which a source partition and all its mappings have applied all records.
+func (p *Partition) AppliedEverywhere() (next port.Offset) {
+	p.View(func(l *ledger.Ledger) {
+		if l.Started() {
+			next = p.Scale.Kafka(l.Next())
+		}
+	})
+	for _, mapped := range p.mapped {
+		next = min(next, mapped.AppliedEverywhere())
+	}
+	return next
+}
+
 func (p *Partition) applyWithPermissionTables(term port.Term, o ledger.Op) OpResult {
 	p.deferCacheWrites()
 	defer p.flushCacheWrites()
