@@ -108,7 +108,7 @@ func (s *State) Len() int { return s.List.Len() }
 // Sum adds the positions of the records to a hash. All nodes add the same for the same records.
 func (s *State) Sum(h hash.Hash) {
 	positions := s.List.Positions()
-	b := append([]byte(s.tp.Topic), 0)
+	b := append(append(make([]byte, 0, len(s.tp.Topic)+32+16*min(len(positions), 257)), s.tp.Topic...), 0)
 	b = binary.BigEndian.AppendUint32(b, uint32(s.tp.Partition))
 	b = append(b, s.topic[:]...)
 	b = binary.BigEndian.AppendUint64(b, uint64(len(positions)))

@@ -157,7 +157,7 @@
 //	disk store     write, save, store, manifest; package rowfile: the format on disk
 //	resumes        resync, invalidation, settings, revision
 //	permissions    permissions, freshness, unreadable, kinds
-//	readers        query, list, read, rows, fetch, page; peers: for edge nodes; status, unmapped: for operators
+//	readers        query, list, read, prefetch, rows, fetch, page; peers: for edges; status, unmapped: for operators
 //
 // # Changing it
 //

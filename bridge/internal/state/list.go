@@ -10,7 +10,6 @@ import (
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
 	"github.com/tidewire/tidewire/bridge/internal/state/keyindex"
 	"github.com/tidewire/tidewire/bridge/port"
-	"github.com/tidewire/tidewire/internal/limiter"
 )
 
 // A querySnapshot is a snapshot of the keys that a query has selected, across all partitions. The per-partition lists
@@ -22,20 +21,6 @@ type querySnapshot struct {
 	index         *index
 	keys          *keyindex.View
 	neverResynced bool // neverResynced means that the index's resync point has never been opened.
-
-	// prefetching is a mutex whose wait can be cancelled by a context. Once the lists are being read, it guards the
-	// fields below.
-	prefetching chan struct{}
-	lists       []*stateList // lists has the lists whose rows prefetchRows has yet to request.
-	rows        int          // rows is the total number of rows in all lists.
-}
-
-// add registers a list for prefetching. All lists must be added before any is read.
-func (m *querySnapshot) add(s *stateList) {
-	m.rows += s.Len()
-	if s.Len() > 0 && m.rows <= maxBatchRows {
-		m.lists = append(m.lists, s)
-	}
 }
 
 // A stateList is the result of a query in one partition: the records of a querySnapshot that the reader does not have
@@ -49,9 +34,10 @@ type stateList struct {
 	result    keyindex.ListResult
 	topic     port.TopicID
 	head      port.Position // The list has all changes up to this position.
+	prefetch  *prefetch
 
 	// prefetched has the list's first rows. prefetchRows stores them, possibly on behalf of another list of the
-	// snapshot, and the reader of this list takes them.
+	// same prefetch, and the reader of this list takes them.
 	prefetched atomic.Pointer[port.RowsFound]
 
 	// The entries are built on first use, so that a list needs little memory while it is queued for reading.
@@ -137,30 +123,6 @@ func (s *stateList) rowRequest(offsets []port.Offset) port.RowsWanted {
 	head := s.head
 	head.Seqno /= port.Seqno(s.partition.Scale)
 	return port.RowsWanted{Partition: s.partition.TP.Partition, Head: head, Offsets: offsets}
-}
-
-// prefetchRows reads the rows of all the snapshot's lists in one request, if together they fit into one batch. A call
-// to the voter or a wait for the disk costs far more than a few extra rows. Only the first call does the work, and
-// concurrent calls wait for it.
-func (m *querySnapshot) prefetchRows(ctx context.Context) {
-	permit := limiter.Permit{Of: m.prefetching}
-	if permit.Acquire(ctx) != nil {
-		return
-	}
-	defer permit.Release()
-	lists := m.lists
-	m.lists = nil
-	if len(lists) == 0 || m.rows > maxBatchRows {
-		return
-	}
-	wants := make([]port.RowsWanted, len(lists))
-	for i, s := range lists {
-		wants[i] = s.rowRequest(s.nextOffsets(s.entries()))
-	}
-	all, _ := m.generation.storedRows(ctx, wants) // After an error each list requests its own rows.
-	for i := range min(len(all), len(lists)) {
-		lists[i].prefetched.Store(&all[i])
-	}
 }
 
 // generationHasEnded reports whether the list's offsets may no longer match Kafka's log. It takes the partition's lock,

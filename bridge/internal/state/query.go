@@ -82,7 +82,9 @@ func (s *Service) query(ctx context.Context, q port.StateQuery, selectKeys keySe
 	if !q.Again {
 		s.queriesServed.Add(1)
 	}
-	m.add(list)
+	if q.With != nil {
+		list.PrefetchWith(q.With.List)
+	}
 	return list.asState(q.TP), nil
 }
 
@@ -193,7 +195,6 @@ func (s *Service) snapshotForQuery(ctx context.Context, p *partition, q port.Sta
 		index:         x,
 		keys:          selectKeys(x.keys),
 		neverResynced: x.resync.wasNeverOpened(),
-		prefetching:   make(chan struct{}, 1),
 	}, nil
 }
 

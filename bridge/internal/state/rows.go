@@ -17,7 +17,7 @@ import (
 func (g *generation) storedRows(ctx context.Context, wants []port.RowsWanted) ([]port.RowsFound, error) {
 	voter := g.voter()
 	if voter == nil || g.voterMayHaveOldTopic() {
-		return g.localRows(wants, maxBatchBytes), nil
+		return g.localRows(ctx, wants, maxBatchBytes), nil
 	}
 	found, err := voter.Rows(ctx, g.topic, wants, maxBatchBytes)
 	if err != nil && ctx.Err() == nil && g.warnings.Allow(logInterval) {
@@ -35,7 +35,7 @@ func (g *generation) voter() port.StatePeers {
 }
 
 // localRows returns those of the wanted records that this node has. It stops once their total size reaches maxBytes.
-func (g *generation) localRows(wants []port.RowsWanted, maxBytes int) []port.RowsFound {
+func (g *generation) localRows(ctx context.Context, wants []port.RowsWanted, maxBytes int) []port.RowsFound {
 	all := make([]port.RowsFound, len(wants))
 	bytesLeft := maxBytes
 	// take appends the record for the next offset of wants[i] to the response. rec is nil if the node lacks that
@@ -65,7 +65,7 @@ func (g *generation) localRows(wants []port.RowsWanted, maxBytes int) []port.Row
 		p.View(func(*ledger.Ledger) { recent[i] = p.recent.find(want.Offsets) })
 		older[i].Offsets = want.Offsets[:len(want.Offsets)-len(recent[i])]
 	}
-	fileFailed := !g.store.get(older, take)
+	fileFailed := !g.store.get(ctx, older, take)
 	for i := range all {
 		if fileFailed { // The older records are reported as missing, so the reader fetches them from Kafka.
 			all[i].Looked = len(older[i].Offsets)

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"context"
 	"errors"
 	"time"
 
@@ -18,12 +19,12 @@ const reasonSlowDisk = "lists wait too long for the disk: give TIDEWIRE_DATA_DIR
 
 // get looks up records like rowfile.File.GetAll. It returns false if the store cannot be read, and the caller must then
 // fetch them from Kafka.
-func (d *diskStore) get(wants []port.RowsWanted, found func(want int, r *port.Record) bool) bool {
+func (d *diskStore) get(ctx context.Context, wants []port.RowsWanted, found func(want int, r *port.Record) bool) bool {
 	f := d.usableFile()
 	if f == nil {
 		return false
 	}
-	err := f.GetAll(wants, found)
+	err := f.GetAll(ctx, wants, found)
 	if err != nil {
 		d.readFailed(err)
 	}

@@ -8,16 +8,21 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// A View is an immutable snapshot of some keys of an index, across all partitions. It can be read without a lock. It
-// shares memory with the index, so it costs little until the index has changed much.
+// A View is an immutable snapshot of some keys of an index, across all partitions. It can be read without the
+// index's lock. It shares memory with the index, so it costs little until the index has changed much.
 type View struct {
-	keys     keytree.View
-	progress []Progress
+	keys        keytree.View
+	progress    []Progress
+	partitioner partitioner
+}
+
+func (x *Index) viewOf(keys keytree.View) *View {
+	return &View{keys: keys, progress: slices.Clone(x.progress), partitioner: partitioner{walk: keys.Iterator()}}
 }
 
 // ViewPrefix returns a snapshot of all keys with a prefix.
 func (x *Index) ViewPrefix(prefix []byte) *View {
-	return &View{x.keys.View(prefix), slices.Clone(x.progress)}
+	return x.viewOf(x.keys.View(prefix))
 }
 
 // maxRangeKeys is the most keys, including tombstones, that ViewRange copies.
@@ -47,7 +52,7 @@ func (x *Index) ViewRange(prefix []byte, within port.KeyRange) *View {
 
 // ViewKeys returns a snapshot of those of the given keys that the index has. The keys must be sorted.
 func (x *Index) ViewKeys(keys ...[]byte) *View {
-	return &View{x.keys.ViewKeys(keys...), slices.Clone(x.progress)}
+	return x.viewOf(x.keys.ViewKeys(keys...))
 }
 
 // Walk calls f with each key >= from in ascending order, until f returns false. With backward it visits the keys < from
@@ -124,16 +129,10 @@ const longKeyBytes = 256
 func (m *View) List(q Query, each func(key []byte, r Row)) (found ListResult, err error) {
 	// Keys that have not changed count against the limit too, so that a resume fails wherever a first read would.
 	keys, tombstones := 0, 0
-	var rs rows
-	for key, value := range m.keys.All {
-		if isOnlyInOtherPartition(value, q.Partition) {
-			continue
-		}
+	rs := make(rows, 0, 1)
+	for key, value := range m.inPartition(q.Partition) {
 		rs, _ = rs[:0].decode(value, key)
 		r := rs.inPartition(q.Partition)
-		if r == nil {
-			continue
-		}
 		isNeeded := r.Offset >= q.From && (!r.Deleted || r.Offset >= q.TombstonesFrom) && q.Within.Contains(key)
 		switch {
 		case isNeeded && (r.lostConflict && q.Resumed || r.crossPartition && !r.lostConflict):

@@ -179,18 +179,19 @@ func (rs rows) encode(b, key []byte) []byte {
 	return b
 }
 
-// isOnlyInOtherPartition reports whether b encodes exactly one row without optional fields, and that row is in another
-// partition. Most keys are like that, and this check is several times faster than decode.
-func isOnlyInOtherPartition(b []byte, partition int32) bool {
+// onlyPartition returns the partition if b encodes exactly one row with at most one optional field. Most keys are like
+// that, and this check is several times faster than decode.
+func onlyPartition(b []byte) (partition int32, ok bool) {
 	first, n := binary.Uvarint(b)
-	if n <= 0 || first == uint64(partition) {
-		return false
+	if n <= 0 {
+		return 0, false
 	}
 	varints := 0
 	for _, c := range b[n:] {
 		varints += int(^c >> 7)
 	}
-	return varints == 2 || varints == 3 // The third varint has the flags and the tag.
+	// The flags and the tag are a third varint, and a second row would add at least three.
+	return int32(first & math.MaxInt32), varints >= 2 && varints <= 4
 }
 
 // decodeLocation returns the location of a key from its encoded rows. For a single row without flags it is several

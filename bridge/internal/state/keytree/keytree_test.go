@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"maps"
+	"math/bits"
 	"math/rand/v2"
 	"runtime"
 	"slices"
@@ -29,6 +30,27 @@ func checkView(t *testing.T, v View, prefix string, want map[string]string) {
 	}
 	if i != len(keys) {
 		t.Fatalf("%d keys under %.50q, want %d", i, prefix, len(keys))
+	}
+	checkSubsets(t, v, keys, want)
+}
+
+// checkSubsets deals the keys of a view out to subsets of very different sizes, and compares each with what it was dealt.
+func checkSubsets(t *testing.T, v View, keys []string, values map[string]string) {
+	t.Helper()
+	var subsets [8]Subset
+	var dealt [8][]string
+	r := rand.New(rand.NewPCG(uint64(len(keys)), 0))
+	for it, i := v.Iterator(), 0; it.Next(); i++ {
+		to := min(bits.TrailingZeros64(r.Uint64()), len(subsets)-1)
+		subsets[to].Add(&it)
+		dealt[to] = append(dealt[to], keys[i]+"="+values[keys[i]])
+	}
+	for i, s := range subsets {
+		var got []string
+		v.Each(s, func(key, value []byte) bool { got = append(got, string(key)+"="+string(value)); return true })
+		if !slices.Equal(got, dealt[i]) {
+			t.Fatalf("subset %d has %.50q, want %.50q", i, got, dealt[i])
+		}
 	}
 }
 

@@ -1,7 +1,5 @@
 package keytree
 
-import "bytes"
-
 // A View is an immutable snapshot of the keys with a prefix, and can be read without a lock. It shares the tree's
 // leaves, which the tree copies before it changes them.
 type View struct {
@@ -39,15 +37,9 @@ func (t *Tree) ViewKeys(keys ...[]byte) (v View) {
 
 // All yields the keys in order, with their values. Both are valid only until the next key.
 func (v View) All(yield func(key, value []byte) bool) {
-	var c cursor
-	from := v.prefix
-	for i, leaf := range v.leaves {
-		isLast := i == len(v.leaves)-1
-		for c.reset(leaf, from); c.next(); {
-			if isLast && !bytes.HasPrefix(c.key, v.prefix) || !yield(c.key, c.value) {
-				return
-			}
+	for it := v.Iterator(); it.Next(); {
+		if !yield(it.Entry()) {
+			return
 		}
-		from = nil
 	}
 }

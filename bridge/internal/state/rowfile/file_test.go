@@ -2,6 +2,7 @@ package rowfile
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -57,7 +58,7 @@ func scan(f *File, partition int32, from port.Offset) (all []port.Record, err er
 }
 
 func get(f *File, partition int32, offsets []port.Offset, found func(*port.Record) bool) error {
-	return f.GetAll([]port.RowsWanted{{Partition: partition, Offsets: offsets}}, func(_ int, r *port.Record) bool { return found(r) })
+	return f.GetAll(context.Background(), []port.RowsWanted{{Partition: partition, Offsets: offsets}}, func(_ int, r *port.Record) bool { return found(r) })
 }
 
 func chunksOf(chunks ...[]byte) Chunks {
@@ -209,7 +210,7 @@ func checkWants(t *testing.T, r *rand.Rand, f *File, has [2][]port.Record, next 
 		}
 	}
 	expected = expected[:min(len(expected), 1+r.IntN(2*len(expected)+1))]
-	must(t, f.GetAll(wants, func(want int, record *port.Record) bool {
+	must(t, f.GetAll(t.Context(), wants, func(want int, record *port.Record) bool {
 		if len(expected) == 0 || !reflect.DeepEqual(answer{want, record}, expected[0]) {
 			t.Fatalf("the answer with %d more to come is wrong", len(expected))
 		}

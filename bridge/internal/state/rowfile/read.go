@@ -1,6 +1,7 @@
 package rowfile
 
 import (
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/internal/waitctx"
 )
 
 // maxReadBytes limits how many bytes of rows or index chunks are read at a time. The last block or chunk may exceed it.
@@ -139,12 +141,13 @@ var ErrBusy = errors.New("too many readers wait for the disk")
 
 // acquireReader takes a permit from the semaphore of readers. It returns ErrBusy if none becomes free within
 // readerTimeout.
-func (d *Dir) acquireReader() error {
+func (d *Dir) acquireReader(ctx context.Context) error {
 	select {
 	case d.readers <- struct{}{}:
 		return nil
 	default:
 	}
+	waitctx.Announce(ctx)
 	select {
 	case d.readers <- struct{}{}:
 		return nil
@@ -155,12 +158,13 @@ func (d *Dir) acquireReader() error {
 
 // GetAll looks up the offsets of each request in wants. For each offset it calls found with the index of the request
 // and the record, or with nil if the file lacks the record, until found returns false. The record is valid only during
-// the call. The reads for all partitions are issued together, so they share one wait for the disk.
-func (f *File) GetAll(wants []port.RowsWanted, found func(want int, r *port.Record) bool) error {
+// the call. The reads for all partitions are issued together, so they share one wait for the disk. That wait is
+// announced to ctx, but cannot be cancelled.
+func (f *File) GetAll(ctx context.Context, wants []port.RowsWanted, found func(want int, r *port.Record) bool) error {
 	if !slices.ContainsFunc(wants, func(w port.RowsWanted) bool { return len(w.Offsets) > 0 }) {
 		return nil
 	}
-	if err := f.dir.acquireReader(); err != nil {
+	if err := f.dir.acquireReader(ctx); err != nil {
 		return err
 	}
 	defer func() { <-f.dir.readers }()
@@ -170,7 +174,7 @@ func (f *File) GetAll(wants []port.RowsWanted, found func(want int, r *port.Reco
 		for at := (requestCursor{}); at.want < len(wants); {
 			next := f.planLookup(l, wants, at)
 			l.b = slices.Grow(l.b[:0], l.size)[:l.size]
-			err := readBlocks(l.blocks, l.b)
+			err := readBlocks(ctx, l.blocks, l.b)
 			if err != nil && f.firstErr.Load() == nil && slices.ContainsFunc(l.blocks, blockRef.wasMoved) {
 				continue
 			} else if err != nil {
@@ -254,7 +258,7 @@ func (f *File) nextBlocks(partition int32, from, until port.Offset) (refs []bloc
 }
 
 // readBlocks reads blocks into b, which must have their total size, and verifies their checksums.
-func readBlocks(refs []blockRef, b []byte) error {
+func readBlocks(ctx context.Context, refs []blockRef, b []byte) error {
 	type read struct {
 		file *os.File
 		at   int64
@@ -270,6 +274,7 @@ func readBlocks(refs []blockRef, b []byte) error {
 			size += int64(refs[i].size)
 		}
 		if !readCached(file, rest[:size], at) {
+			waitctx.Announce(ctx)
 			adviseWillNeed(file, at, size) // The hints let the disk read all missing blocks in parallel.
 			waiting = append(waiting, read{file, at, rest[:size]})
 		}
@@ -321,7 +326,7 @@ var errDamagedRow = fmt.Errorf("%w: a row is not as it was written", ErrDamaged)
 
 // readRows reads blocks into b, and calls row for each of their rows.
 func readRows(refs []blockRef, b []byte, row func(port.Offset, storedRow) error) error {
-	if err := readBlocks(refs, b); err != nil {
+	if err := readBlocks(context.Background(), refs, b); err != nil {
 		return err
 	}
 	return eachRow(refs, b, row)
