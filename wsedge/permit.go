@@ -18,7 +18,7 @@ func (s *session) newPermit(op *protocol.Op) *sched.Permit {
 	// A client that gives an op up after a few seconds must not be behind a whole crowd.
 	if op.Timeout == 0 && s.turns.Load() < firstTurns {
 		s.turns.Add(1)
-		cpu.Class, cpu.Began = sched.FirstOps, s.began
+		cpu.Class, cpu.Began = sched.FirstOps, s.startedAt
 	}
 	return cpu
 }

@@ -21,6 +21,10 @@ const (
 	numClasses
 )
 
+// isSlow reports whether one step of the class can take milliseconds. If such steps had all threads, live records would
+// wait for their end.
+func (c Class) isSlow() bool { return c == Handshake || c == LongRead }
+
 const (
 	minSlice, maxSlice = 300 * time.Microsecond, 50 * time.Millisecond
 	// ownPause is about how long the writes and wake-ups take that a slice itself has caused. If they lengthened the next
@@ -63,17 +67,20 @@ var rules = [numClasses]struct {
 	LongRead:     {stepCost, stepCost, longWeight, MaxHold},
 }
 
-// A core has the scheduler's state. Each permit is free, held or paused, and none is free while anybody waits. Times are
-// those of mono.Now.
+// A core has the scheduler's state. Each permit is free, held or paused. None is free while anybody waits, except in a
+// slow class. Times are those of mono.Now.
 type core struct {
 	free   []time.Duration // For each free permit, this has the rest of its slice.
 	held   []holding
 	paused int
+	// slowRoom is how many more permits the slow classes may hold together.
+	slowRoom int
 	// allowanceUsed is how much of handshakeAllowance has been used since the last pause.
 	allowanceUsed time.Duration
 
 	queues [numClasses]queue
 	used   [numClasses]time.Duration
+	turns  [numClasses]int64 // turns counts the permits that each class has got.
 	// floor is what the class had used that got the last permit. No class counts as having used less, so one that was
 	// idle has saved nothing up.
 	floor time.Duration
@@ -89,15 +96,15 @@ type holding struct {
 func (h holding) expiry() int64 { return h.since + int64(rules[h.class].maxHold) }
 
 func newCore(permits int) core {
-	c := core{free: slices.Repeat([]time.Duration{minSlice}, permits)}
+	c := core{free: slices.Repeat([]time.Duration{minSlice}, permits), slowRoom: max(1, permits/2)}
 	c.queues[Session].isForConnections = true
 	return c
 }
 
-// tryAcquire gives w a permit if one is free.
+// tryAcquire gives w a permit if one is free, and its class may have it.
 func (c *core) tryAcquire(w *waiter, class Class, now int64) bool {
 	last := len(c.free) - 1
-	if last < 0 {
+	if last < 0 || class.isSlow() && !c.hasRoomForSlowStep() {
 		return false
 	}
 	c.grant(w, class, c.free[last], now)
@@ -105,16 +112,24 @@ func (c *core) tryAcquire(w *waiter, class Class, now int64) bool {
 	return true
 }
 
+// hasRoomForSlowStep reports whether a new slow step is within the limit, and would overtake none that waits.
+func (c *core) hasRoomForSlowStep() bool {
+	return c.slowRoom > 0 && c.queues[Handshake].len()+c.queues[LongRead].len() == 0
+}
+
 // enqueue makes w wait, after tryAcquire has failed. began is when its work began.
 func (c *core) enqueue(w *waiter, class Class, began int64) {
-	c.used[class] = max(c.used[class], c.floor)
 	c.queues[class].push(w, began)
 }
 
 func (c *core) grant(w *waiter, class Class, slice time.Duration, now int64) {
+	c.turns[class]++
 	c.floor = max(c.used[class], c.floor)
 	c.used[class] = c.floor + rules[class].classCost
 	c.held = append(c.held, holding{w, class, now, slice})
+	if class.isSlow() {
+		c.slowRoom--
+	}
 }
 
 // maxHandover is how much of the time between a grant and the new holder's start counts against the slice. A short delay
@@ -136,6 +151,9 @@ func (c *core) release(w *waiter, now int64) *waiter {
 	i := slices.IndexFunc(c.held, func(h holding) bool { return h.holder == w })
 	h := c.held[i]
 	c.held = slices.Delete(c.held, i, i+1)
+	if h.class.isSlow() {
+		c.slowRoom++
+	}
 	took, rule := time.Duration(now-h.since), rules[h.class]
 	c.used[h.class] += max(0, took*rule.weight-rule.classCost)
 	if h.class == Handshake {
@@ -163,7 +181,13 @@ func (c *core) resume(pause time.Duration, now int64) *waiter {
 const maxFirstOps = 12_000
 
 func (c *core) mayGo(class Class) bool {
-	return c.queues[class].len() > 0 && (class != Session || c.queues[FirstOps].len() < maxFirstOps)
+	switch {
+	case c.queues[class].len() == 0:
+		return false
+	case class.isSlow():
+		return c.slowRoom > 0
+	}
+	return class != Session || c.queues[FirstOps].len() < maxFirstOps
 }
 
 func (c *core) passOn(slice time.Duration, now int64) *waiter {

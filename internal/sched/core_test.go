@@ -2,6 +2,7 @@ package sched
 
 import (
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"testing"
 	"time"
@@ -63,7 +64,8 @@ func usedBy(jobs []*job) (sum time.Duration) {
 	return sum
 }
 
-// Whatever happens, all classes together hold no more than the permits, and no permit is lost or idle while anybody waits.
+// Whatever happens, all classes together hold no more than the permits, and the slow ones no more than half. No permit is
+// lost, or idle while anybody waits who may have it. A slow step may wait for a permit that is paused.
 func TestPermitsAreConserved(t *testing.T) {
 	for seed := range uint64(200) {
 		random := rand.New(rand.NewPCG(seed, 0))
@@ -104,7 +106,16 @@ func TestPermitsAreConserved(t *testing.T) {
 				delete(waiters, next)
 				holders[next] = true
 			}
-			if len(holders)+len(c.free)+c.paused != permits || len(c.free) > 0 && len(waiters) > 0 {
+			slow, mayGo := 0, false
+			for _, j := range jobs {
+				if holders[&j.waiter] && j.class.isSlow() {
+					slow++
+				}
+			}
+			for _, j := range jobs {
+				mayGo = mayGo || waiters[&j.waiter] && (!j.class.isSlow() || slow < max(1, permits/2) && c.paused == 0)
+			}
+			if len(holders)+len(c.free)+c.paused != permits || slow > max(1, permits/2) || len(c.free) > 0 && mayGo {
 				t.Fatalf("seed %d: of %d permits, %d are held, %d free and %d paused; %d wait", seed, permits, len(holders), len(c.free), c.paused, len(waiters))
 			}
 		}
@@ -132,12 +143,56 @@ func TestNoClassAndNoUserStarves(t *testing.T) {
 
 func TestSharesOfClasses(t *testing.T) {
 	const step = 100 * time.Microsecond
-	for class, want := range map[Class]time.Duration{Token: 500, ShortRead: 500, LongRead: 100, Session: 170} {
+	for class, want := range map[Class]time.Duration{Token: 500, ShortRead: 500, LongRead: 100, Session: 170, Request: 170, Accept: 90} {
 		many := crowd(1000, class, step, "")
 		simulate(append(crowd(2, Subscription, step, ""), many...), 0, time.Second)
 		if got := usedBy(many).Round(10 * time.Millisecond); got != want*time.Millisecond {
 			t.Errorf("beside subscriptions, class %d got %v of a second", class, got)
 		}
+	}
+}
+
+// A crowd with cheap first ops waits outside, which takes less memory. One with costly ops would time out there.
+func TestAdmissionsKeepPaceWithFirstOps(t *testing.T) {
+	for step, want := range map[time.Duration]float64{20 * time.Microsecond: 0.75, time.Millisecond: 10} {
+		outside, inside := crowd(10, Session, stepCost, ""), crowd(10, FirstOps, step, "")
+		simulate(append(inside, outside...), 0, time.Second)
+		if got := float64(usedBy(outside)/stepCost) / float64(usedBy(inside)/step); math.Abs(got/want-1) > 0.05 {
+			t.Errorf("for each first op of %v, %.2f clients were admitted, want %v", step, got, want)
+		}
+	}
+}
+
+// A pause that the slice itself has caused lengthens no slice, and after a stall others still get their turns soon.
+func TestSliceAfterAPause(t *testing.T) {
+	for pause, want := range map[time.Duration]time.Duration{2 * time.Millisecond: minSlice, 13 * time.Millisecond: 10 * time.Millisecond, time.Minute: maxSlice} {
+		c := newCore(1)
+		c.free, c.paused = nil, 1
+		if c.resume(pause, 0); c.free[0] != want {
+			t.Errorf("a pause of %v is followed by a slice of %v, want %v", pause, c.free[0], want)
+		}
+	}
+}
+
+// If a slow signature lost its permit, further ones would begin beside it, and take all threads.
+func TestSlowHandshakeKeepsItsPermit(t *testing.T) {
+	c := newCore(1)
+	c.tryAcquire(new(waiter), Handshake, 0)
+	if _, at := c.nextExpiry(); time.Duration(at) < 100*time.Millisecond {
+		t.Errorf("it expires after %v", time.Duration(at))
+	}
+}
+
+// Waking the next holder takes time too. If that were free, a slice of tiny steps would last many times as long.
+func TestHandoverCountsAgainstTheSlice(t *testing.T) {
+	const handover = 100 * time.Microsecond
+	c, now := newCore(1), int64(0)
+	for w := new(waiter); c.tryAcquire(w, Token, now); c.release(w, now) {
+		now += int64(handover)
+		c.start(w, now)
+	}
+	if time.Duration(now) > minSlice+handover {
+		t.Errorf("the slice has lasted %v", time.Duration(now))
 	}
 }
 
@@ -169,6 +224,49 @@ func TestSteadyLoadStarvesNoConnection(t *testing.T) {
 				t.Fatalf("client %d waited %v", i, j.longest)
 			}
 		}
+	}
+}
+
+// The oldest of a large crowd have too little time left, so they get no turns, while those of a small one do.
+func TestNewestOfALargeCrowdGoFirst(t *testing.T) {
+	const turns = 10
+	for size, wantOldest := range map[int]int{maxFairWaiters: turns / 2, maxFairWaiters + turns: 0} {
+		q := queue{isForConnections: true}
+		for _, j := range crowd(size, Session, 0, "") {
+			q.push(&j.waiter, 0)
+		}
+		oldest := 0
+		for range turns {
+			if q.pop(0).number <= turns {
+				oldest++
+			}
+		}
+		if oldest != wantOldest {
+			t.Errorf("the oldest of %d have got %d of %d turns, want %d", size, oldest, turns, wantOldest)
+		}
+	}
+}
+
+// A connection that has waited too long would time out during its handshake, so its turn goes to a younger one.
+func TestFairTurnSkipsWhoWaitedTooLong(t *testing.T) {
+	q, jobs := queue{isForConnections: true}, crowd(4, Session, 0, "")
+	for i, j := range jobs {
+		q.push(&j.waiter, int64(i)*int64(time.Second))
+	}
+	if now := int64(3500 * time.Millisecond); q.pop(now) != &jobs[3].waiter || q.pop(now) != &jobs[1].waiter {
+		t.Error("the turns are not those of the newest, and of the oldest that has waited less than three seconds")
+	}
+}
+
+// A slow step that ends a slice leaves room for another, but that room is for the one that waits already.
+func TestNewSlowStepOvertakesNoneThatWaits(t *testing.T) {
+	c := newCore(2)
+	var first, second, third waiter
+	c.tryAcquire(&first, LongRead, 0)
+	c.enqueue(&second, LongRead, 0)
+	c.release(&first, int64(time.Millisecond))
+	if c.tryAcquire(&third, LongRead, 0) || c.resume(0, 0) != &second {
+		t.Error("the step that has waited is not next")
 	}
 }
 

@@ -1,6 +1,7 @@
 // Package sched decides who computes next for clients. Go's scheduler has no priorities, so without it Raft, Kafka and
 // live records would queue behind thousands of runnable goroutines whenever a crowd arrives. Those three need no permit.
-// The costly steps of connecting, subscribing and reading do, and there are permits for half of the threads.
+// The costly steps of connecting, subscribing and reading do. There is a permit for each thread, but
+// handshakes and long reads, whose steps can take milliseconds, together hold at most half of them.
 //
 //	cpu := scheduler.Permit(sched.ShortRead, user)
 //	if err := cpu.Acquire(ctx); err != nil { … }

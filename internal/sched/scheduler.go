@@ -27,9 +27,9 @@ type Scheduler struct {
 	timerAt   int64 // This is when the timer fires, or 0 if it is not set.
 }
 
-// New returns a Scheduler with permits for half of the threads, and at least one.
+// New returns a Scheduler with a permit for each thread.
 func New() *Scheduler {
-	return &Scheduler{core: newCore(max(1, runtime.GOMAXPROCS(0)/2)), awaitPoll: pollWaiter()}
+	return &Scheduler{core: newCore(runtime.GOMAXPROCS(0)), awaitPoll: pollWaiter()}
 }
 
 // SetStrict leaves an unused Scheduler with one permit, which it never takes back. It is for tests, where a holder that
@@ -45,6 +45,13 @@ func (s *Scheduler) Waiting(class Class) int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return int64(s.core.queues[class].len())
+}
+
+// Turns returns how often a class has got a permit.
+func (s *Scheduler) Turns(class Class) int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.core.turns[class]
 }
 
 // Held returns how many permits are held.
@@ -102,9 +109,12 @@ func (s *Scheduler) PassThen(ctx context.Context, class Class, user User, then f
 type Permit struct {
 	// Class applies from the next wait on.
 	Class Class
-	// Began is the work's place in its queue, by mono.Now or a clock that its whole class uses. Short work of several steps sets it, so that under load one
-	// client after the other is done, instead of all late. If it is 0, each step queues behind those that wait.
+	// Began is the mono.Now from which the work counts as waiting, which orders its class's queue. Work of several steps
+	// sets it, so that under load one client after the other is done, instead of all late. If it is 0, each step counts
+	// from its own start.
 	Began int64
+	// KeepsClass is for work whose length was judged beforehand. Otherwise Yield turns it into a LongRead if it is long.
+	KeepsClass bool
 
 	s      *Scheduler
 	w      waiter
@@ -152,13 +162,13 @@ func (p *Permit) Await(ctx context.Context) {
 }
 
 // Yield must be called often during a long computation. After each slice it lets others go first. After maxShortSlices,
-// work without Began waits as a LongRead. It returns with the permit held, whether or not it was.
+// the work waits as a LongRead, unless KeepsClass is set. It returns with the permit held, whether or not it was.
 func (p *Permit) Yield() {
 	if p == nil || p.HasTime() {
 		return
 	}
 	class := p.Class
-	if p.IsHeld() && p.Began == 0 {
+	if p.IsHeld() && !p.KeepsClass {
 		p.slices++
 	}
 	if p.slices > maxShortSlices {

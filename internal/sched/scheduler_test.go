@@ -18,13 +18,41 @@ func withPermits(n int) *Scheduler {
 	return s
 }
 
-func TestHalfOfTheThreadsStayFree(t *testing.T) {
+func TestSlowStepsGetHalfOfTheThreadsAndOthersAll(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(0))
-	for threads, want := range map[int]int{1: 1, 2: 1, 8: 4} {
+	for threads, half := range map[int]int{1: 1, 2: 1, 3: 1, 8: 4} {
 		runtime.GOMAXPROCS(threads)
-		if got := len(New().core.free); got != want {
-			t.Errorf("%d permits for %d threads", got, threads)
+		s := New()
+		s.keepsHeld = true
+		for i := range 2 * threads {
+			s.Permit([]Class{Handshake, LongRead}[i%2], User{}).TryAcquire()
 		}
+		slow := s.Held()
+		for range 2 * threads {
+			s.Permit(ShortRead, User{}).TryAcquire()
+		}
+		if slow != half || s.Held() != threads {
+			t.Errorf("of %d threads, slow steps have got %d, and all steps %d", threads, slow, s.Held())
+		}
+	}
+}
+
+// Work that was judged short beforehand, as a pass through Kafka's log is, stays so however long it runs.
+func TestYieldMakesWorkLongUnlessItKeepsItsClass(t *testing.T) {
+	for keepsClass, wantLong := range map[bool]bool{false: true, true: false} {
+		synctest.Test(t, func(t *testing.T) {
+			s := withPermits(1)
+			p := s.Permit(ShortRead, User{})
+			p.KeepsClass, p.Began = keepsClass, mono.Now()
+			for range 2 * maxShortSlices {
+				p.Yield()
+				time.Sleep(time.Millisecond)
+			}
+			p.Release()
+			if long := s.Turns(LongRead); long > 0 != wantLong {
+				t.Errorf("with KeepsClass %v, it has had %d turns as a long read", keepsClass, long)
+			}
+		})
 	}
 }
 

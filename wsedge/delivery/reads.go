@@ -21,6 +21,9 @@ type Opening struct {
 	nextInvalidation uint64 // the number of the first invalidation that the starts do not reflect
 }
 
+// HasRows reports whether the subscription is a list that is known to start with rows.
+func (o *Opening) HasRows() bool { return o.found.Rows > 0 }
+
 // Locate finds where a subscription starts. That may take until ctx ends.
 func (svc *Service) Locate(ctx context.Context, op *protocol.Op) (*Opening, *protocol.Error) {
 	if mayBePending(op) && svc.isAwaited(op.Subject.Topic) {

@@ -28,7 +28,8 @@ func (a *API) warnOfRead(r *http.Request, h *records, wants *filter.Filter) {
 	}
 	records, ok := a.Records.(warningRecords)
 	if ok {
-		records.AddWarnings(&op, a.Guard.MayReadTopic(h.by, h.subject.Topic))
+		// A subject with rows is right, so it needs no comparison with other subjects.
+		records.AddWarnings(&op, h.listed == 0 && a.Guard.MayReadTopic(h.by, h.subject.Topic))
 	}
 	h.warnings = op.Warnings
 }

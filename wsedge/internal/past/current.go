@@ -8,6 +8,7 @@ import (
 	"hash/fnv"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/internal/bufpool"
 	"github.com/tidewire/tidewire/wsedge/filter"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/rights"
@@ -24,11 +25,13 @@ func (svc *Service) Current(ctx context.Context, subject *protocol.Subject, matc
 	if oe != nil {
 		return nil, oe
 	}
-	snapshot := new(protocol.CurrentState)
-	var lists []*bridge.State
-	for _, p := range protocol.PartitionsOf(subject, view.OfState()) {
+	partitions := protocol.PartitionsOf(subject, view.OfState())
+	snapshot := &protocol.CurrentState{At: make(protocol.Vector, 0, len(partitions))}
+	lists := make([]*bridge.State, 0, len(partitions))
+	for _, p := range partitions {
 		q := stateQuery(subject, p, bridge.Position{})
-		if q.Most = MaxStateKeys - snapshot.Keys; len(lists) > 0 {
+		q.Most, q.Borrow = MaxStateKeys-snapshot.Keys, true
+		if len(lists) > 0 {
 			q.With = lists[0]
 		}
 		list, err := svc.queryState(ctx, q, snapshot.Keys)
@@ -43,18 +46,21 @@ func (svc *Service) Current(ctx context.Context, subject *protocol.Subject, matc
 		// The topic's partitions changed while the queries waited, so a key may be in one that was not queried.
 		return svc.Current(ctx, subject, match)
 	}
-	r := &currentReader{ListReader: svc.newListReader(rights.UserIn(ctx), listPriority(snapshot.Keys)), topic: subject.Topic, filter: match}
+	r := &currentReader{ListReader: svc.newListReader(rights.UserIn(ctx), priorityOf(snapshot.Keys)), topic: subject.Topic, filter: match}
 	var err error
 	if snapshot.Tag, snapshot.FormerTag, err = r.etags(ctx, lists); err != nil {
 		return nil, stateError(err)
 	}
 	snapshot.Read = func(ctx context.Context, emit func([]byte) error) error {
+		defer r.Release()
+		r.frames = bufpool.Get(frameBatch + frameBatch/4)
+		defer func() { bufpool.Put(r.frames) }()
 		for i, list := range lists {
 			if err := r.readAll(ctx, snapshot.At[i].Partition, list, emit); err != nil {
 				return err
 			}
 		}
-		return nil
+		return r.flush(emit)
 	}
 	return snapshot, nil
 }
@@ -64,28 +70,33 @@ type currentReader struct {
 	*ListReader
 	topic  string
 	filter *filter.Filter // nil selects all records
-	frames []byte
+	frames []byte         // frames has the encoded records that have not been emitted yet.
 }
 
 // etags computes the ETag of the snapshot. former is the ETag that older releases computed, without the
 // settings; it is empty if the settings have changed since.
 func (r *currentReader) etags(ctx context.Context, lists []*bridge.State) (tag, former string, _ error) {
 	undecoded := lists[0].List.Undecoded(ctx)
+	// The ETag of a short list costs no more than its query, which the request's admission has paid for.
 	if !r.isShort() {
 		end, err := r.svc.etags.Acquire(ctx, r.who, nil)
 		if err != nil {
 			return "", "", err
 		}
 		defer end()
+		if err := r.acquire(ctx); err != nil {
+			return "", "", err
+		}
+		defer r.Release()
 	}
-	if err := r.acquire(ctx); err != nil {
-		return "", "", err
+	tag = r.etag(lists, lists[0].Settings, undecoded)
+	switch {
+	case !lists[0].SameSettings:
+		return tag, "", nil
+	case lists[0].Settings == 0:
+		return tag, tag, nil
 	}
-	defer r.Release()
-	if lists[0].SameSettings {
-		former = r.etag(lists, 0, undecoded)
-	}
-	return r.etag(lists, lists[0].Settings, undecoded), former, nil
+	return tag, r.etag(lists, 0, undecoded), nil
 }
 
 // etag hashes everything that determines the response, so that the records need not be read: their positions,
@@ -97,7 +108,9 @@ func (r *currentReader) etag(lists []*bridge.State, settings uint64, undecoded [
 		_, _ = tag.Write([]byte(r.filter.String()))
 	}
 	for _, list := range lists {
-		r.cpu.Yield()
+		if !r.isShort() {
+			r.cpu.Yield()
+		}
 		list.Sum(tag)
 	}
 	if settings != 0 {
@@ -115,35 +128,47 @@ func (r *currentReader) etag(lists []*bridge.State, settings uint64, undecoded [
 var errReplaced = errors.New("a record of the state was removed from Kafka after it was listed")
 
 // frameBatch is how many bytes of frames are encoded before they are written.
-const frameBatch = 128 << 10
+const frameBatch = 64 << 10
 
-// readAll emits a frame for each record of a list, except for tombstones and records that do not match the
-// filter.
+// readAll encodes a frame for each record of a list, except for tombstones and records that do not match the filter. It
+// keeps its permit and the last frames for the next partition, so a short list queues once and is emitted at once.
 func (r *currentReader) readAll(ctx context.Context, partition int32, list *bridge.State, emit func([]byte) error) error {
 	if list.Len() == 0 {
 		return nil
 	}
 	tp := bridge.TopicPartition{Topic: r.topic, Partition: partition}
-	defer r.Release()
 	return r.read(ctx, list, func(batch bridge.Replayed) error {
 		if list.Lacks() {
 			return errReplaced
 		}
-		for records := batch.Records; len(records) > 0; {
-			for r.frames = r.frames[:0]; len(records) > 0 && len(r.frames) < frameBatch; records = records[1:] {
-				from := len(r.frames)
-				r.frames = r.svc.Encoder.AppendMsg(r.frames, tp, records[0].Record, records[0].Pos, bridge.Position{}, false)
-				if r.svc.Encoder.IsNull(r.frames[from:]) || r.filter != nil && !r.filter.Test(wsframe.Payload(r.frames[from:])) {
-					r.frames = r.frames[:from]
-				}
+		for i := range batch.Records {
+			rec, from := &batch.Records[i], len(r.frames)
+			r.frames = r.svc.Encoder.AppendMsg(r.frames, tp, rec.Record, rec.Pos, bridge.Position{}, false)
+			if r.svc.Encoder.IsNull(r.frames[from:]) || r.filter != nil && !r.filter.Test(wsframe.Payload(r.frames[from:])) {
+				r.frames = r.frames[:from]
 			}
-			r.Release()
-			for b := r.frames; len(b) > 0; b = b[wsframe.Len(b):] {
-				if err := emit(b[:wsframe.Len(b)]); err != nil {
-					return err
-				}
+			if len(r.frames) < frameBatch {
+				continue
+			}
+			if err := r.flush(emit); err != nil {
+				return err
+			}
+			if err := r.acquire(ctx); err != nil {
+				return err
 			}
 		}
 		return nil
 	})
+}
+
+// flush emits the frames. It releases the permit first, because the client may be slow.
+func (r *currentReader) flush(emit func([]byte) error) error {
+	r.Release()
+	for b := r.frames; len(b) > 0; b = b[wsframe.Len(b):] {
+		if err := emit(b[:wsframe.Len(b)]); err != nil {
+			return err
+		}
+	}
+	r.frames = r.frames[:0]
+	return nil
 }

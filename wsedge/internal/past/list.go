@@ -3,7 +3,6 @@ package past
 import (
 	"context"
 	"errors"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -15,17 +14,17 @@ import (
 
 // A List is what Locate has found of a list's rows in one partition. The zero value stands for the changes after any position.
 type List struct {
-	// HasHidden is set once a query of Continue has left out a record because of a conflicting one.
+	// HasHidden is set once a page or a query of Continue has left out a record because of a conflicting one.
 	HasHidden bool
 
 	result       *bridge.State   // the query result to send first; if nil, Continue queries the state
 	page         *firstPage      // the page to send first; nil for the whole state
 	SnapshotHead bridge.Position // see bridge.StateQuery.Whole
-	priority     int64           // see listPriority
+	priority     listPriority
 }
 
 // IsShort reports whether the list is known to have few rows in all its partitions.
-func (l *List) IsShort() bool { return l.priority != 0 }
+func (l *List) IsShort() bool { return l.priority.isShort }
 
 // maxListWait is how long a replay keeps a long query result while it waits for a slow client. The result pins
 // an old version of the index, which costs more memory with every change.
@@ -83,22 +82,7 @@ func (l *List) next(ctx context.Context, backend Backend, q bridge.StateQuery) (
 	if err != nil {
 		return nil, err
 	}
-	// A key that has changed since the page was built is left out here, and arrives with the changes that
-	// follow the page.
-	list := bridge.NewState(q.TP, bridge.TopicID{}, page.head, nil, func(ctx context.Context, before func(context.Context) error, emit func(bridge.Replayed) error) error {
-		return current.Read(ctx, before, func(batch bridge.Replayed) error {
-			if !batch.At.After(page.head) {
-				return emit(batch)
-			}
-			records := slices.DeleteFunc(batch.Records, func(rec bridge.ReplayedRecord) bool { return rec.Pos.After(page.head) })
-			if err := emit(bridge.Replayed{Records: records, At: page.head}); err != nil {
-				return err
-			}
-			return bridge.ErrStop
-		})
-	})
-	list.Hidden = current.Hidden
-	return list, nil
+	return page.listOf(q.TP, current), nil
 }
 
 var errYielded = errors.New("others wait while the client reads a large list slowly")

@@ -33,26 +33,32 @@ const (
 	maxPages = 32
 )
 
-// listPriority returns the sched.Permit.Began of a list with that many records in all its partitions. A short list keeps
-// its place for all of them. For a long list it is 0, so each batch queues again.
-func listPriority(records int) int64 {
-	if records > maxShortList {
-		return 0
-	}
-	return max(mono.Now(), 1)
+// A listPriority says how the reads of a list queue for the CPU. The zero value is that of a long list, each of whose
+// batches queues again.
+type listPriority struct {
+	isShort bool
+	began   int64 // A short list keeps its place in the queue for all its partitions: see sched.Permit.Began.
 }
 
-// permit returns a CPU permit for a read with that listPriority. It is not held yet.
-func (svc *Service) permit(who rights.User, priority int64) *sched.Permit {
+// priorityOf returns the priority of a list that begins now, and has that many records in all its partitions.
+func priorityOf(records int) listPriority {
+	if records > maxShortList {
+		return listPriority{}
+	}
+	return listPriority{isShort: true, began: mono.Now()}
+}
+
+// permit returns a CPU permit for a list. It is not held yet.
+func (svc *Service) permit(who rights.User, priority listPriority) *sched.Permit {
 	cpu := svc.cpu.Permit(sched.ShortRead, sched.User(who))
 	setPriority(cpu, priority)
 	return cpu
 }
 
-func setPriority(cpu *sched.Permit, priority int64) {
-	cpu.Class, cpu.Began = sched.ShortRead, priority
-	if priority == 0 {
-		cpu.Class = sched.LongRead
+func setPriority(cpu *sched.Permit, priority listPriority) {
+	cpu.Class, cpu.Began = sched.LongRead, priority.began
+	if priority.isShort {
+		cpu.Class = sched.ShortRead
 	}
 }
 
@@ -65,11 +71,11 @@ type ListReader struct {
 	page   *pagePermit // the permit of the page that is being built, or nil
 }
 
-func (svc *Service) newListReader(who rights.User, priority int64) *ListReader {
+func (svc *Service) newListReader(who rights.User, priority listPriority) *ListReader {
 	return &ListReader{svc: svc, who: who, cpu: svc.permit(who, priority)}
 }
 
-func (r *ListReader) isShort() bool { return r.cpu.Began != 0 }
+func (r *ListReader) isShort() bool { return r.cpu.Class == sched.ShortRead }
 
 // acquire waits for the CPU permit. A short list keeps one that it has, while a long list lets others go first.
 func (r *ListReader) acquire(ctx context.Context) error {
@@ -79,8 +85,11 @@ func (r *ListReader) acquire(ctx context.Context) error {
 	return r.cpu.Acquire(ctx)
 }
 
-// Release must be called before the reader waits for its client, and at its end.
+// Release must be called before the reader waits for its client, and at its end. A nil reader holds nothing.
 func (r *ListReader) Release() {
+	if r == nil {
+		return
+	}
 	r.cpu.Release()
 	if r.onWait != nil {
 		r.onWait()
@@ -105,8 +114,8 @@ func (r *ListReader) prefetchAndAcquire(ctx context.Context, list *bridge.State)
 // Once the list has turned out to be long, the query itself is long work.
 func (svc *Service) queryState(ctx context.Context, q bridge.StateQuery, records int) (*bridge.State, error) {
 	if records > maxShortList {
-		cpu := svc.permit(rights.UserIn(ctx), 0)
-		cpu.Began = mono.Now() - int64(time.Second) // The op has a timeout, so it gets a head start on the lists that are being sent.
+		// The op has a timeout, so it gets a head start on the lists that are being sent.
+		cpu := svc.permit(rights.UserIn(ctx), listPriority{began: mono.Now() - int64(time.Second)})
 		if err := cpu.Acquire(ctx); err != nil {
 			return nil, err
 		}

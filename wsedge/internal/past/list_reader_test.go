@@ -58,7 +58,7 @@ func TestShortListsAreReadInOrderOfArrival(t *testing.T) {
 		var mu sync.Mutex
 		var done []string
 		for i, records := range []int{maxShortList + 1, 50, 50, 50, 50} {
-			place := listPriority(records)
+			place, began := priorityOf(records), mono.Now()
 			wg.Go(func() {
 				var partitions sync.WaitGroup
 				for range 2 {
@@ -72,13 +72,13 @@ func TestShortListsAreReadInOrderOfArrival(t *testing.T) {
 				partitions.Wait()
 				mu.Lock()
 				defer mu.Unlock()
-				done = append(done, fmt.Sprint(i, time.Duration(mono.Now()-place) < time.Duration(i)*20*time.Millisecond+10*time.Millisecond))
+				done = append(done, fmt.Sprint(i, time.Duration(mono.Now()-began) < time.Duration(i)*20*time.Millisecond+10*time.Millisecond))
 			})
 			time.Sleep(time.Microsecond)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Millisecond)
 		defer cancel()
-		if svc.permit(rights.User{}, listPriority(1)).Acquire(ctx) == nil {
+		if svc.permit(rights.User{}, priorityOf(1)).Acquire(ctx) == nil {
 			t.Error("a reader has passed the others")
 		}
 		if wg.Wait(); strings.Join(done, ", ") != "1 true, 2 true, 3 true, 4 true, 0 false" || svc.cpu.Held() > 0 {
@@ -93,7 +93,7 @@ func TestOnlyFetchesOfAListCount(t *testing.T) {
 		svc := newRoom(t).svc
 		svc.replayPace = limits.NewReplayRate(100_000, mono.Now)
 		for _, fetched := range []int{0, 200_000} {
-			r, begun := svc.newListReader(rights.User{}, 0), time.Now()
+			r, begun := svc.newListReader(rights.User{}, listPriority{}), time.Now()
 			_ = readList(t, r, listOf(11, fetched))
 			if took := time.Since(begun) + svc.replayPace.Wait(); took.Round(time.Second) != time.Duration(11*fetched/100_000)*time.Second {
 				t.Errorf("with fetches of %d bytes: %v", fetched, took)
@@ -111,7 +111,7 @@ func TestListsWaitForTheVoterWithoutAPermit(t *testing.T) {
 		var wg sync.WaitGroup
 		var asked atomic.Int64
 		for range 2 * maxPrefetches {
-			list, r := listOf(1, 0), svc.newListReader(rights.User{}, listPriority(50))
+			list, r := listOf(1, 0), svc.newListReader(rights.User{}, priorityOf(50))
 			list.Ask = func(context.Context) { asked.Add(1); time.Sleep(voter) }
 			wg.Go(func() { _ = readList(t, r, list) })
 		}
@@ -168,7 +168,7 @@ func TestConcurrentETagsOfLongListsAreLimited(t *testing.T) {
 			wg.Go(func() {
 				list := listOf(1, 0)
 				list.List = slowList{list.List, &now, &most}
-				r := &currentReader{ListReader: svc.newListReader(rights.User{}, listPriority(maxShortList+1))}
+				r := &currentReader{ListReader: svc.newListReader(rights.User{}, priorityOf(maxShortList+1))}
 				if _, _, err := r.etags(t.Context(), []*bridge.State{list}); err != nil {
 					t.Error(err)
 				}
@@ -186,7 +186,7 @@ func TestFloodOfListsLetsOthersPass(t *testing.T) {
 		svc := newRoom(t).svc
 		svc.cpu.SetStrict()
 		read := func(user string) {
-			r := svc.newListReader(rights.User{Name: user}, listPriority(50))
+			r := svc.newListReader(rights.User{Name: user}, priorityOf(50))
 			if err := readList(t, r, listOf(1, 0)); err != nil {
 				t.Error(err)
 			}

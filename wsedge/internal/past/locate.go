@@ -53,6 +53,7 @@ type Opening struct {
 	PageEnd protocol.PageEnd
 	Within  bridge.KeyRange // the keys whose changes follow with `within`
 	Ranks   bridge.Ranks    // with state
+	Rows    int             // A list starts with this many rows.
 }
 
 // Locate finds where a subscription starts. That may take until ctx ends.

@@ -115,7 +115,7 @@ func (q *readQueue) startPasses() {
 }
 
 func (q *readQueue) startPass(g *readerGroup) {
-	p := &pass{queue: q, isSlow: g.isSlow, first: g.offset, at: g.at, offset: g.offset, cpu: q.reads.svc.permit(g.who, 0)}
+	p := &pass{queue: q, isSlow: g.isSlow, first: g.offset, at: g.at, offset: g.offset, cpu: q.reads.svc.permit(g.who, listPriority{})}
 	if q.reads.svc.Crew.TryGo(p.run) {
 		q.passes = append(q.passes, p)
 	} else {
@@ -195,7 +195,7 @@ func (p *pass) beforeFetch(ctx context.Context) error {
 	if g == nil {
 		return errNobodyWaits
 	}
-	p.cpu.Class, p.cpu.Began = sched.ShortRead, mono.Now()
+	p.cpu.Class, p.cpu.KeepsClass, p.cpu.Began = sched.ShortRead, true, mono.Now()
 	if isLong {
 		p.cpu.Class = sched.LongRead
 		release, err := reads.longFetches.Acquire(ctx, g.who, svc.replayWaits)

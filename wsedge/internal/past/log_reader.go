@@ -83,7 +83,7 @@ func (svc *Service) NewLogReader(who rights.User, log *cache.Log, subject *proto
 	return &LogReader{
 		reads: svc.reads, who: who, log: log, subject: subject, got: make(chan error, 1),
 		tp:  bridge.TopicPartition{Topic: log.Topic(), Partition: log.Partition()},
-		cpu: svc.permit(who, 0), needs: math.MaxInt32,
+		cpu: svc.permit(who, listPriority{}), needs: math.MaxInt32,
 	}
 }
 
@@ -107,7 +107,7 @@ func (r *LogReader) Seek(at bridge.Position, how *bridge.Resolution, epoch bridg
 // expect tells the reader that it will probably stop after so many more records. Only the order of work depends on that.
 func (r *LogReader) expect(records bridge.Offset) {
 	r.needs = records
-	setPriority(r.cpu, listPriority(int(min(r.end-r.offset, records))))
+	setPriority(r.cpu, priorityOf(int(min(r.end-r.offset, records))))
 }
 
 // cacheStart returns about the offset at which the cache begins. Only the order of replays depends on it.

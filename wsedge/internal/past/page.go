@@ -153,6 +153,7 @@ func (svc *Service) buildPage(ctx context.Context, subject *protocol.Subject, ma
 			limit:      which.Limit,
 		}
 		b.lists.page = permit
+		defer b.lists.Release()
 		// With a filter the index cannot count the total, since only the records show which keys match.
 		if match == nil {
 			b.query.Count = maxCountedKeys
@@ -180,6 +181,7 @@ func (svc *Service) buildPage(ctx context.Context, subject *protocol.Subject, ma
 
 // list queries the index for the next keys. The first query also fixes the page's vector and total.
 func (b *pageBuilder) list(ctx context.Context, most int) (*bridge.KeyList, error) {
+	b.lists.Release() // The query may wait, or scan many keys.
 	b.query.Most = most
 	list, err := b.pager.StateKeys(ctx, b.query)
 	if err == nil && b.parts == nil {
@@ -274,6 +276,7 @@ func (b *pageBuilder) mergeChanges(ctx context.Context, next []bridge.Offset, is
 	if b.filter != nil {
 		most = max(most, maxPageKeys/len(b.partitions))
 	}
+	b.lists.Release()
 	endScan, err := b.lists.svc.keyScans.Acquire(ctx, b.lists.who, nil)
 	if err != nil {
 		return false, err
@@ -293,6 +296,9 @@ func (b *pageBuilder) mergeChanges(ctx context.Context, next []bridge.Offset, is
 				next[p] = max(next[p], queues[i].keys[0].Offset+1)
 			}
 		}
+	}
+	if err := b.readFirstChanges(ctx, queues); err != nil {
+		return false, err
 	}
 	for taken := 0; ; taken++ {
 		var newest *changeQueue
@@ -330,4 +336,20 @@ func (b *pageBuilder) mergeChanges(ctx context.Context, next []bridge.Offset, is
 		next[b.partitions[newest.keys[0].Part]] = newest.keys[0].Offset
 		newest.keys, newest.ahead = newest.keys[1:], newest.ahead[1:]
 	}
+}
+
+// readFirstChanges reads ahead in all partitions at once, because the merge begins with the newest record of each.
+func (b *pageBuilder) readFirstChanges(ctx context.Context, queues []changeQueue) error {
+	var keys []bridge.ListedKey
+	for _, q := range queues {
+		keys = append(keys, q.keys[:min(len(q.keys), 1+b.limit/len(queues))]...)
+	}
+	if len(keys) == 0 {
+		return nil
+	}
+	rows, err := b.read(ctx, keys, maxPageBytes)
+	for _, row := range rows {
+		queues[row.Part].ahead = append(queues[row.Part].ahead, row)
+	}
+	return err
 }

@@ -6,6 +6,7 @@ import (
 	"math"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/wsedge/filter"
 	"github.com/tidewire/tidewire/wsedge/rights"
 	"github.com/tidewire/tidewire/wsedge/wsframe"
@@ -25,7 +26,7 @@ type pageReader struct {
 }
 
 func newPageReader(ctx context.Context, svc *Service, pager Pager, topic string, partitions []int32, match *filter.Filter) pageReader {
-	return pageReader{lists: svc.newListReader(rights.UserIn(ctx), listPriority(0)), pager: pager, topic: topic, numbers: partitions, filter: match, batchKeys: maxPageKeys}
+	return pageReader{lists: svc.newListReader(rights.UserIn(ctx), priorityOf(0)), pager: pager, topic: topic, numbers: partitions, filter: match, batchKeys: maxPageKeys}
 }
 
 var (
@@ -40,9 +41,9 @@ func (r *pageReader) read(ctx context.Context, keys []bridge.ListedKey, most int
 		rows := make([]pageRow, min(len(keys), r.batchKeys))
 		if r.readKeys+len(rows) > maxShortList || r.readBytes > maxPageBytes {
 			// A page that reads this much is scheduled as a long list, so that short lists overtake it.
-			setPriority(r.lists.cpu, 0)
+			setPriority(r.lists.cpu, listPriority{})
 		}
-		byPart := make(map[int][]*pageRow)
+		byPart := make([][]*pageRow, len(r.numbers))
 		for i := range rows {
 			// A key whose record is gone keeps the maximum time, so a merge by time skips it at once.
 			rows[i] = pageRow{ListedKey: keys[i], time: math.MaxInt64}
@@ -52,12 +53,7 @@ func (r *pageReader) read(ctx context.Context, keys []bridge.ListedKey, most int
 		if len(rows) == 1 {
 			room = math.MaxInt
 		}
-		var err error
-		for part, some := range byPart {
-			if err = r.fill(ctx, bridge.TopicPartition{Topic: r.topic, Partition: r.numbers[part]}, some, &room); err != nil {
-				break
-			}
-		}
+		err := r.fillAll(ctx, byPart, &room)
 		if !errors.Is(err, errLargeRecords) {
 			r.readKeys += len(rows)
 			return rows, err
@@ -66,25 +62,60 @@ func (r *pageReader) read(ctx context.Context, keys []bridge.ListedKey, most int
 	}
 }
 
-// fill reads the records of rows in one partition, and subtracts their size from room. If compaction has
-// removed a record since it was listed, fill retries with the key's newer record.
-func (r *pageReader) fill(ctx context.Context, tp bridge.TopicPartition, rows []*pageRow, room *int) error {
+// fillAll reads the records of the rows of each partition. It keeps the CPU permit unless it waits.
+func (r *pageReader) fillAll(ctx context.Context, byPart [][]*pageRow, room *int) error {
+	keys := make([][][]byte, len(byPart))
+	for part, rows := range byPart {
+		for _, row := range rows {
+			keys[part] = append(keys[part], row.Key)
+		}
+	}
+	states, err := statesOfKeys(r.lists.cpu.UntilWait(ctx), r.pager, r.topic, r.numbers, keys)
+	for part := 0; part < len(states) && err == nil; part++ {
+		if states[part] != nil {
+			err = r.fill(ctx, bridge.TopicPartition{Topic: r.topic, Partition: r.numbers[part]}, states[part], byPart[part], room)
+		}
+	}
+	return err
+}
+
+// A prefetcher is a port.StateList that can get its rows in one request with those of other lists.
+type prefetcher interface{ PrefetchWith(first port.StateList) }
+
+// statesOfKeys queries the keys of each of the partitions. A partition without keys has no state. The others share their
+// requests to the disk or the voter.
+func statesOfKeys(ctx context.Context, pager Pager, topic string, partitions []int32, keys [][][]byte) ([]*bridge.State, error) {
+	states := make([]*bridge.State, len(partitions))
+	var first port.StateList
+	for i, partition := range partitions {
+		if len(keys[i]) == 0 {
+			continue
+		}
+		state, err := pager.StateOfKeys(ctx, bridge.TopicPartition{Topic: topic, Partition: partition}, keys[i])
+		if err != nil {
+			return nil, err
+		}
+		states[i] = state
+		if first == nil {
+			first = state.List
+		} else if list, ok := state.List.(prefetcher); ok {
+			list.PrefetchWith(first)
+		}
+	}
+	return states, nil
+}
+
+// fill reads the records of rows in one partition from their state, and subtracts their size from room. If compaction
+// has removed a record since it was listed, fill retries with the key's newer record.
+func (r *pageReader) fill(ctx context.Context, tp bridge.TopicPartition, state *bridge.State, rows []*pageRow, room *int) error {
 	unread := make(map[string]*pageRow, len(rows))
 	for _, row := range rows {
 		unread[string(row.Key)] = row
 	}
 	const attempts = 5
 	for range attempts {
-		keys := make([][]byte, 0, len(unread))
-		for _, row := range unread {
-			keys = append(keys, row.Key)
-		}
-		state, err := r.pager.StateOfKeys(ctx, tp, keys)
-		if err != nil {
-			return err
-		}
 		read := 0
-		err = r.lists.read(ctx, state, func(batch bridge.Replayed) error {
+		err := r.lists.read(ctx, state, func(batch bridge.Replayed) error {
 			r.fetched = r.fetched || batch.Fetched > 0
 			r.readBytes += replayedBytes(bridge.Replayed{Records: batch.Records})
 			for i := range batch.Records {
@@ -105,8 +136,15 @@ func (r *pageReader) fill(ctx context.Context, tp bridge.TopicPartition, rows []
 			}
 			return nil
 		})
-		r.lists.Release()
 		if err != nil || read >= state.Len() {
+			return err
+		}
+		keys := make([][]byte, 0, len(unread))
+		for _, row := range unread {
+			keys = append(keys, row.Key)
+		}
+		state, err = r.pager.StateOfKeys(r.lists.cpu.UntilWait(ctx), tp, keys)
+		if err != nil {
 			return err
 		}
 	}

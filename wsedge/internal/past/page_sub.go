@@ -21,6 +21,25 @@ type firstPage struct {
 	head bridge.Position // the position after which the changes follow
 }
 
+// listOf returns the page's part of the current state of its keys. A key that has changed since the page was built is
+// left out here, and arrives with the changes that follow the page.
+func (page *firstPage) listOf(tp bridge.TopicPartition, current *bridge.State) *bridge.State {
+	list := bridge.NewState(tp, bridge.TopicID{}, page.head, nil, func(ctx context.Context, before func(context.Context) error, emit func(bridge.Replayed) error) error {
+		return current.Read(ctx, before, func(batch bridge.Replayed) error {
+			if !batch.At.After(page.head) {
+				return emit(batch)
+			}
+			records := slices.DeleteFunc(batch.Records, func(rec bridge.ReplayedRecord) bool { return rec.Pos.After(page.head) })
+			if err := emit(bridge.Replayed{Records: records, At: page.head}); err != nil {
+				return err
+			}
+			return bridge.ErrStop
+		})
+	})
+	list.Hidden, list.Ask = current.Hidden, current.Ask
+	return list
+}
+
 // openPage finds where a subscription with a limit starts. It resumes if it can, and otherwise builds the first
 // page.
 func (svc *Service) openPage(ctx context.Context, op *protocol.Op, view bridge.TopicView, partitions []int32, positions []resolved) (*Opening, *protocol.Error) {
@@ -51,14 +70,22 @@ func (svc *Service) openPage(ctx context.Context, op *protocol.Op, view bridge.T
 	for _, r := range p.rows {
 		keys[r.Part] = append(keys[r.Part], r.Key)
 	}
-	priority := listPriority(len(p.rows))
+	// buildPage has checked that the backend is a Pager.
+	states, err := statesOfKeys(ctx, svc.Backend.(Pager), op.Subject.Topic, p.partitions, keys)
+	if err != nil {
+		return nil, stateError(err)
+	}
+	o.Rows = len(p.rows)
+	priority := priorityOf(o.Rows)
 	for i, partition := range p.partitions {
 		st := &o.Starts[i]
 		*st = Start{Partition: partition, Log: svc.Cache.Log(op.Subject.Topic, partition), From: FromReplay}
 		if keys[i] == nil {
 			st.startAfter(p.parts[i].Head)
 		} else {
-			st.List = List{page: &firstPage{keys[i], p.parts[i].Head}, SnapshotHead: p.parts[i].Head, priority: priority}
+			page := &firstPage{keys[i], p.parts[i].Head}
+			result := page.listOf(bridge.TopicPartition{Topic: op.Subject.Topic, Partition: partition}, states[i])
+			st.List = List{result: result, page: page, SnapshotHead: page.head, priority: priority, HasHidden: result.Hidden != bridge.Position{}}
 		}
 	}
 	return o, nil

@@ -72,7 +72,7 @@ func (svc *Service) stateAfter(ctx context.Context, op *protocol.Op, view bridge
 			held[at.Partition] = at.Position
 		}
 	}
-	o, records := &Opening{Within: op.Held}, 0
+	o, records := &Opening{Within: op.Held, Starts: make([]Start, 0, len(partitions))}, 0
 	limit := resumeLimitOf(op)
 	var first *bridge.State
 	for i, p := range partitions {
@@ -112,7 +112,8 @@ func (svc *Service) stateAfter(ctx context.Context, op *protocol.Op, view bridge
 		st.skipQuiet(&op.Subject)
 		o.Starts = append(o.Starts, st)
 	}
-	priority := listPriority(records)
+	o.Rows = records
+	priority := priorityOf(records)
 	for i := range o.Starts {
 		o.Starts[i].List.priority = priority
 	}

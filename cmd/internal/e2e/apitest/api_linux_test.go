@@ -108,7 +108,10 @@ func TestNoNewImportablePackage(t *testing.T) {
 
 // exportedOnPurpose has the server's exported names that no pinned release has. Each extends a released type or set
 // of constants, and another package needs it. Empty this list when you pin their release.
-var exportedOnPurpose = []string{"bridge.Bridge.AwaitAcked"}
+var exportedOnPurpose = []string{
+	"bridge.Bridge.AwaitAcked",
+	"wsedge/delivery.Opening.HasRows",
+}
 
 // addedNames returns the names, also of fields and methods, that only the later facts have. Clients may add names.
 func addedNames(earlier, later []string) []string {

@@ -1,0 +1,95 @@
+package wsedge_test
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/internal/sched"
+	"github.com/tidewire/tidewire/internal/testutil/simnet"
+	"github.com/tidewire/tidewire/wsedge"
+	"github.com/tidewire/tidewire/wsedge/internal/edgetest"
+)
+
+// storedRows is a node that has the rows of its lists in the page cache, so it never waits for them.
+type storedRows struct{ *edgetest.Node }
+
+func (n storedRows) State(ctx context.Context, q bridge.StateQuery) (*bridge.State, error) {
+	state, err := n.Node.State(ctx, q)
+	return withoutFetches(q.TP, state), err
+}
+
+func (n storedRows) StateOfKeys(ctx context.Context, tp bridge.TopicPartition, keys [][]byte) (*bridge.State, error) {
+	state, err := n.Node.StateOfKeys(ctx, tp, keys)
+	return withoutFetches(tp, state), err
+}
+
+func withoutFetches(tp bridge.TopicPartition, s *bridge.State) *bridge.State {
+	if s == nil {
+		return nil
+	}
+	return bridge.NewState(tp, bridge.TopicID{}, s.Head, s.List.Positions(), func(ctx context.Context, _ func(context.Context) error, emit func(bridge.Replayed) error) error {
+		return s.Read(ctx, nil, emit)
+	})
+}
+
+// A list that queued for each partition would wait behind a long replay as many times.
+func TestShortListTakesOneTurn(t *testing.T) {
+	const rows = 50
+	get := func(query string) func(*edgetest.Edge, string) int {
+		return func(e *edgetest.Edge, _ string) int {
+			_, body := e.Get("/state?subject=/orders/anna/*" + query)
+			return strings.Count(body, `"op":"msg"`)
+		}
+	}
+	subscribe := func(fields string) func(*edgetest.Edge, string) int {
+		return func(e *edgetest.Edge, vector string) (got int) {
+			c := e.Dial()
+			c.Send(`{"op":"sub","subject":"/orders/anna/*","state":true%s}`, strings.ReplaceAll(fields, "VECTOR", vector))
+			for m := c.Next(); m.Op != "live" && m.Op != "error"; m = c.Next() {
+				if m.Op == "msg" {
+					got++
+				}
+			}
+			return got
+		}
+	}
+	for name, way := range map[string]struct {
+		open  func(e *edgetest.Edge, vector string) int
+		turns int64
+	}{
+		"GET":          {get(""), 1},
+		"subscription": {subscribe(""), 1},
+		"resume":       {subscribe(`,"resume":VECTOR`), 1},
+		"page":         {get("&limit=100"), 1},
+		// This page is built before the subscription begins, and sent afterwards.
+		"subscription to a page": {subscribe(`,"limit":100`), 2},
+	} {
+		for _, partitions := range []int32{1, 96} {
+			simnet.Bubble(t, func(t *testing.T) {
+				e, _, _ := crowdedEdge(t, func(c *wsedge.Config) {
+					c.Anonymous, c.Backend = edgetest.RightsOf(t, "/orders/*"), storedRows{c.Backend.(*edgetest.Node)}
+				})
+				e.Node.SetTopic("orders", bridge.TopicView{Partitions: partitions, Exposed: true, State: true})
+				var vector []string
+				for p := range partitions {
+					at := e.Node.Put("orders", p, fmt.Append(nil, "ben/", p), []byte("1"))
+					vector = append(vector, fmt.Sprintf("[%d,%d,%d]", p, at.Epoch, at.Seqno))
+				}
+				for i := range int32(rows) {
+					e.Node.Put("orders", i%partitions, fmt.Append(nil, "anna/", i), []byte("1"))
+				}
+				for p := range partitions {
+					e.Node.Evict("orders", p)
+				}
+				got := way.open(e, "["+strings.Join(vector, ",")+"]")
+				cpu := e.Server.CPU()
+				if turns := cpu.Turns(sched.ShortRead) + cpu.Turns(sched.LongRead); got != rows || turns != way.turns {
+					t.Errorf("%s from %d partitions: %d rows in %d turns, want %d in %d", name, partitions, got, turns, rows, way.turns)
+				}
+			})
+		}
+	}
+}
