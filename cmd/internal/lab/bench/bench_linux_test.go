@@ -162,6 +162,24 @@ func TestBenchOfTheState(t *testing.T) {
 	}
 }
 
+// The scenario lists counts the rows of each list itself, and fails if one is missing.
+func TestBenchOfLists(t *testing.T) {
+	o := local(t)
+	t.Parallel()
+	o.Scenarios, o.ClusterSize, o.Previous = "lists", 1, o.Tidewire
+	want := []string{"lists tidewire", "lists previous"}
+	if postgresPrograms() != "" {
+		want = append(want, "lists postgres")
+	}
+	r, err := Run(t.Context(), o)
+	check(t, r, err, want)
+	for _, s := range r.Samples {
+		if s.Server == ServerPostgres && s.Values[usualGet.cpuMetric()] == 0 || s.Server != ServerPostgres && s.Values[usualSub.rateMetric()] == 0 {
+			t.Errorf("%s: %s", s.Server, oneLine(s.Values))
+		}
+	}
+}
+
 func TestServersTakeTurnsInGoingFirst(t *testing.T) {
 	servers := []string{"a", "b", "c"}
 	for i, want := range []string{"abc", "cba", "abc", "cba"} {

@@ -53,7 +53,7 @@ func membership(user, team int) []byte { return []byte(userID(user) + "/" + team
 func (b *bench) members(ctx context.Context, s *Scenario) (map[string]map[string]float64, error) {
 	r := &membersRun{teams: max(teamsEach, b.scaled(teams)), removed: map[[2]int]time.Time{}}
 	for _, topic := range []**producer{&r.members, &r.tickets} {
-		p, err := b.orderTopic(ctx)
+		p, err := b.orderTopic(ctx, orderPartitions)
 		if err != nil {
 			return nil, err
 		}

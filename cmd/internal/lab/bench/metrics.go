@@ -11,7 +11,7 @@ type Metric struct {
 
 // metrics are in the order of the tables. The latency of a message is the time from when its
 // producer made the record until the read(2) that received it has returned.
-var metrics = []Metric{
+var metrics = append([]Metric{
 	{"timely_rate", "highest rate with 99% within 100 ms", "rec/s", 1},
 	{"cpu_us", "CPU per delivered message", "µs", -1},
 	{"cpu_record_us", "CPU per record", "µs", -1},
@@ -135,7 +135,7 @@ var metrics = []Metric{
 	{"busy_rest", "other cores busy", "%", 0},
 	{"load_busy", "time that the load ran or waited for a core", "%", 0},
 	{"per_read", "messages per read", "", 0},
-}
+}, listMetrics()...)
 
 // metric returns the metric with a name.
 func metric(name string) Metric {

@@ -51,7 +51,7 @@ type Options struct {
 	OrderSize   int      // size of a value in the scenario state; zero: 1,000
 	Tidewire    string   // path of the program
 	Old         string   // path of an older build; empty: do not measure one
-	Previous    string   // path of a second older build, for the scenarios mobile and crowds; empty: do not measure one
+	Previous    string   // path of a second older build, for the scenarios mobile, crowds, state and lists; empty: do not measure one
 	Centrifuge  string   // path of the program; empty: do not measure it
 	KafkaPath   string   // path of benchkafka; empty: use Brokers, a Kafka only for this bench
 	KafkaLine   string   // release line of Kafka; empty: 4
@@ -94,8 +94,10 @@ const (
 	ServerOld   = "old"
 	withMapping = "+mapping" // clients use a mapping with +state
 	onEdge      = "+edge"    // clients connect to an edge node
-	// ServerPrevious is a second older build, in the scenarios mobile and crowds.
+	// ServerPrevious is a second older build, in the scenarios mobile, crowds, state and lists.
 	ServerPrevious = "previous"
+	// ServerPostgres is PostgreSQL, in the scenario lists.
+	ServerPostgres = "postgres"
 	// ServerConsumer is a plain Kafka consumer, in the scenarios that compare Tidewire with one.
 	ServerConsumer = "consumer"
 )

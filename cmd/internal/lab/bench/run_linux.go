@@ -29,6 +29,8 @@ type bench struct {
 	books map[bool]*orderBook // the topics of the scenario state, by orders.mapped
 	days  map[int]*day        // by Scenario.dayRecords
 	apps  map[int]*appData    // by the number of clients
+
+	listTable *listTable // It is nil until the scenario lists runs.
 }
 
 // Run measures what the options say and returns the report. If it returns an error, the report has
@@ -72,6 +74,9 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 	defer func() {
 		for _, book := range b.books {
 			dropTopic(book.ordered)
+		}
+		if b.listTable != nil {
+			b.listTable.close()
 		}
 		for _, d := range b.apps {
 			d.close()

@@ -81,6 +81,7 @@ const (
 	kindIngest
 	kindState
 	kindMemory
+	kindLists
 	kindStorm
 	kindDead
 	kindEdges
@@ -218,6 +219,8 @@ func Scenarios() []Scenario {
 			Clients: 2000, kind: kindMemory, LocalOnly: true, together: true, forms: []string{ServerTidewire + withMapping}, Targets: []Target{
 				{Metric: "key_bytes", Of: ServerTidewire + withMapping, AtMost: true, Bound: 130}, {Metric: "lists_quick", Of: ServerTidewire + withMapping, Bound: 99},
 			}},
+		{Name: "lists", About: "lists a second for 32 clients, and the node's CPU for a list by its rows and partitions; only on request",
+			Clients: 32, kind: kindLists, LocalOnly: true, together: true, forms: []string{ServerTidewire}, Targets: listTargets()},
 		{Name: "members", About: "a million memberships, 20,000 subscriptions by a rule with two conditions, and 100 removals a second; ten other clients get 200 records/s",
 			Clients: 20000, Keys: 1, Rate: 200, kind: kindMembers, LocalOnly: true, together: true, forms: []string{ServerTidewire},
 			Targets: join([]Target{{Metric: "ends_max_ms", AtMost: true, Bound: 1000}, {Metric: "ends_wrong", AtMost: true}}, whole[:2])},
@@ -288,7 +291,7 @@ func (o *Options) selected() []Scenario {
 		if (s.kind == kindPresence || s.fills) && o.ClusterSize < 3 { // those that are left need a majority
 			continue
 		}
-		if (s.kind == kindFleet || s.kind == kindCrowd) && o.Scenarios == "" || s.kind == kindMobile && o.Scenarios != s.Name {
+		if (s.kind == kindFleet || s.kind == kindCrowd || s.kind == kindLists) && o.Scenarios == "" || s.kind == kindMobile && o.Scenarios != s.Name {
 			continue
 		}
 		out = append(out, s)
@@ -328,7 +331,11 @@ func (s *Scenario) possible(o *Options) []string {
 		}
 		out = append(out, name)
 	}
-	if s.group == "crowds" && o.Previous != "" {
+	switch {
+	case o.Previous == "":
+	case s.kind == kindState:
+		out = append(out, ServerPrevious, ServerPrevious+withMapping)
+	case s.group == "crowds", s.kind == kindLists:
 		out = append(out, ServerPrevious)
 	}
 	switch {
@@ -336,11 +343,14 @@ func (s *Scenario) possible(o *Options) []string {
 	case s.kind == kindState:
 		out = append(out, ServerOld, ServerOld+withMapping)
 	case s.forms == nil && (s.kind == kindSteady || s.kind == kindIdle || s.kind == kindPeer),
-		s.kind == kindReplicated, s.kind == kindCrowd, s.kind == kindFleet && !s.fills:
+		s.kind == kindReplicated, s.kind == kindLists, s.kind == kindCrowd, s.kind == kindFleet && !s.fills:
 		out = append(out, ServerOld)
 	}
 	if s.kind == kindReplicated {
 		out = append(out, ServerConsumer)
+	}
+	if s.kind == kindLists && postgresPrograms() != "" {
+		out = append(out, ServerPostgres)
 	}
 	return out
 }

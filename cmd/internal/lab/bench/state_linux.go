@@ -45,7 +45,7 @@ type shop struct {
 // no order is in their caches.
 func (b *bench) state(ctx context.Context, s *Scenario, server string) (_ map[string]map[string]float64, err error) {
 	h := &shop{b: b, s: s, server: server, mapped: strings.HasSuffix(server, withMapping), old: !isTidewire(server)}
-	h.program = b.program(h.old)
+	h.program = b.programOf(server)
 	if b.books[h.mapped] == nil { // all servers and runs share it
 		book, err := b.writeOrders(ctx, h.mapped)
 		if err != nil {
@@ -78,7 +78,7 @@ type orderBook struct {
 func (b *bench) writeOrders(ctx context.Context, mapped bool) (*orderBook, error) {
 	o := newOrders(b.o.Records, b.o.OrderSize, mapped)
 	b.o.Progress("  writing %d orders", o.count())
-	p, err := b.orderTopic(ctx)
+	p, err := b.orderTopic(ctx, orderPartitions)
 	if err != nil {
 		return nil, err
 	}
@@ -90,16 +90,16 @@ func (b *bench) writeOrders(ctx context.Context, mapped bool) (*orderBook, error
 }
 
 // orderTopic creates a compacted topic, and returns a producer for live records in it.
-func (b *bench) orderTopic(ctx context.Context) (*producer, error) {
+func (b *bench) orderTopic(ctx context.Context, partitions int) (*producer, error) {
 	b.topics++
 	p, err := newProducer(b.brokers, b.o.Kafka, fmt.Sprintf("bench-%d-%d", b.began.Unix(), b.topics), b.o.OrderSize, 0)
 	if err != nil {
 		return nil, err
 	}
 	p.field = `"customer":"` + liveCustomer + `"`
-	_, err = kadm.NewClient(p.cl).CreateTopic(ctx, orderPartitions, -1, map[string]*string{"cleanup.policy": kadm.StringPtr("compact")}, p.topic)
+	_, err = kadm.NewClient(p.cl).CreateTopic(ctx, int32(partitions), -1, map[string]*string{"cleanup.policy": kadm.StringPtr("compact")}, p.topic)
 	if err == nil {
-		_, err = createTopic(ctx, p.cl, p.topic, orderPartitions, true) // waits for the leaders
+		_, err = createTopic(ctx, p.cl, p.topic, partitions, true) // waits for the leaders
 	}
 	if err != nil {
 		dropTopic(p)
@@ -253,7 +253,7 @@ func (h *shop) ingest(ctx context.Context, v map[string]float64) error {
 func (h *shop) ingestCost(ctx context.Context, state bool) (float64, error) {
 	o := newOrders(h.b.o.Records/8, h.b.o.OrderSize, h.mapped)
 	records := 2 * o.count()
-	p, err := h.b.orderTopic(ctx)
+	p, err := h.b.orderTopic(ctx, orderPartitions)
 	if err != nil {
 		return 0, err
 	}

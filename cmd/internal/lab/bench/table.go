@@ -16,8 +16,9 @@ import (
 var serverOrder = []string{ServerTidewire, ServerSDK, ServerJWT, ServerTLS, ServerTLSJWT, ServerAvro, ServerProtobuf, ServerDeflate, ServerChained,
 	ServerOneFilter, ServerManyFilters, ServerRareFilters, ServerFourEdges, ServerTwelveEdges,
 	ServerTidewire + onEdge, ServerTidewire + withMapping, ServerTidewire + withMapping + onEdge,
-	ServerPrevious, ServerOld, ServerOld + onEdge, ServerOld + withMapping, ServerOld + withMapping + onEdge,
-	ServerFloor, ServerCentrifuge, ServerConsumer}
+	ServerPrevious, ServerPrevious + onEdge, ServerPrevious + withMapping, ServerPrevious + withMapping + onEdge,
+	ServerOld, ServerOld + onEdge, ServerOld + withMapping, ServerOld + withMapping + onEdge,
+	ServerFloor, ServerCentrifuge, ServerConsumer, ServerPostgres}
 
 // columns returns the servers for which an outcome has values.
 func (o *Outcome) columns() []string {

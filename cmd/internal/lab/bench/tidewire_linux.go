@@ -84,6 +84,14 @@ func (b *bench) program(old bool) string {
 	return b.o.Tidewire
 }
 
+// programOf returns the path of the build that a server's name begins with.
+func (b *bench) programOf(server string) string {
+	if strings.HasPrefix(server, ServerPrevious) {
+		return b.o.Previous
+	}
+	return b.program(!isTidewire(server))
+}
+
 // launchTidewire creates a topic, calls prepare, and starts nodes that expose the topic. It does
 // not wait until they are ready.
 func (b *bench) launchTidewire(ctx context.Context, keys int, w walls, prepare func(*producer) error) (_ *tidewire, err error) {
