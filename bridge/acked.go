@@ -13,8 +13,8 @@ import (
 )
 
 // A publish is acknowledged before its node has applied the record, so a read that follows could lack it. The node
-// therefore remembers the offsets that it has acknowledged, and reads wait for them (guarantee I12). That needs no state
-// for a client, so it also covers HTTP and a client's other connections.
+// therefore remembers the offsets that it has acknowledged, and reads wait for them (guarantee I12). That needs no
+// state for a client, so it also covers HTTP and a client's other connections.
 
 const (
 	// maxAckWait is for how long after its acknowledgement a record can delay reads.

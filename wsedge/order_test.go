@@ -10,8 +10,8 @@ import (
 	"github.com/tidewire/tidewire/wsedge/internal/edgetest"
 )
 
-// Clients send a pub right after a sub, without waiting for `subbed`, and rely on getting their own record. The sub here
-// waits for its topic, so a pub that overtook it would be written before the subscription's start.
+// Clients send a pub right after a sub, without waiting for `subbed`, and rely on getting their own record. The sub
+// here waits for its topic, so a pub that overtook it would be written before the subscription's start.
 func TestSubStartsBeforeALaterPubIsWritten(t *testing.T) {
 	const sub, pub = `{"op":"sub","id":1,"subject":"/one/k"}`, `{"op":"pub","id":2,"subject":"/one/k","data":7}`
 	for name, frames := range map[string][]string{"two frames": {sub, pub}, "one frame": {sub + "\n" + pub}} {

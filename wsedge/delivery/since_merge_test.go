@@ -11,8 +11,8 @@ import (
 	"github.com/tidewire/tidewire/wsedge/internal/edgetest"
 )
 
-// Growth has moved a key from partition 1 to partition 0, whose cursor reads first. The key has the records 0 to 3 in the
-// old partition, and 4 and 5 in the new one.
+// Growth has moved a key from partition 1 to partition 0, whose cursor reads first. The key has the records 0 to 3 in
+// the old partition, and 4 and 5 in the new one.
 func TestMovedKeyArrivesInOrder(t *testing.T) {
 	const fromTheStart = `"resume":[[0,1,0],[1,1,0]]`
 	old := bridge.TopicPartition{Topic: "prices", Partition: 1}

@@ -34,7 +34,7 @@ func (p *Partition) applyWithMappings(term port.Term, o ledger.Op) OpResult {
 	return res
 }
 
-// AppliedEverywhere returns the offset in Kafka before which a source partition and all its mappings have applied all records.
+// AppliedEverywhere returns the offset in Kafka up to which a source partition and all its mappings have read.
 func (p *Partition) AppliedEverywhere() (next port.Offset) {
 	p.View(func(l *ledger.Ledger) {
 		if l.Started() {

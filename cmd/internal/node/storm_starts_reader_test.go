@@ -289,7 +289,7 @@ func (r *startReader) checkOwnWrites(isFirst bool) error {
 	return nil
 }
 
-// checkRecords looks for holes. A plain subscription may begin anywhere, and lists and conflation skip records on purpose.
+// checkRecords looks for holes. A plain subscription may begin anywhere, and lists and conflation skip records.
 func (r *startReader) checkRecords() error {
 	if r.isList || r.conflates {
 		return nil

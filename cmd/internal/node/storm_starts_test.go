@@ -53,6 +53,7 @@ type jobRecord struct {
 type job struct {
 	name                  string
 	before, during, after []jobRecord
+	crowdDelay            time.Duration // It is about what the second phase needs to reach a node.
 }
 
 type startStorm struct {
@@ -81,7 +82,7 @@ func newStartStorm(t *testing.T, seed uint64) *startStorm {
 }
 
 func (s *startStorm) newJob(name string) *job {
-	j, n := &job{name: name}, 0
+	j, n := &job{name: name, crowdDelay: time.Duration(5+s.rng.IntN(7)) * startStep}, 0
 	record := func(row string) jobRecord {
 		n++
 		return jobRecord{row: row, n: n, isOpen: s.rng.IntN(4) > 0}
@@ -107,6 +108,7 @@ func (s *startStorm) newJob(name string) *job {
 func (s *startStorm) play(name string) {
 	j := s.newJob(name)
 	home := s.rng.IntN(len(s.nodes))
+	s.slowReplication(time.Duration(len(j.before)) * startStep) // Only a node that is behind can break I12.
 	for _, record := range j.before {
 		s.writeAndWait(home, j, record)
 	}
@@ -182,7 +184,10 @@ func (s *startStorm) newReader(j *job, home int, wires []*wire) *startReader {
 		r.node = s.rng.IntN(len(s.nodes))
 	}
 	r.isAtHome, r.nextNode = r.node == home, s.rng.IntN(len(s.nodes))
-	r.delay = time.Duration(s.rng.IntN(16)) * startStep
+	r.delay = time.Duration(s.rng.IntN(12)) * startStep
+	if len(j.before) == 0 { // Starts that arrive together queue for the CPU, which gives a record time to get between.
+		r.delay = j.crowdDelay
+	}
 	r.route = pick(s.rng, []string{"ws", "ws", "ws", "sse", "sse", "http"})
 	r.endsAt = pick(s.rng, []string{"", "", "subbed", "msg", "live"})
 

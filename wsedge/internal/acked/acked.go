@@ -1,4 +1,4 @@
-// Package acked makes a read wait for the publishes that its node has acknowledged, so that an app reads its own writes.
+// Package acked makes a read wait for the publishes that its node has acknowledged, so that apps read their writes.
 package acked
 
 import (

@@ -90,7 +90,7 @@ func TestUnknownPositionGetsItsHistoryOnABusyTopic(t *testing.T) {
 	}
 }
 
-// An SDK subscribes from the offset of a history, so it would skip a record that the offset covers and the history lacks.
+// An SDK subscribes from the offset of a history, so it would skip a record that only the offset covers.
 func TestOffsetOfAHistoryEndsWithItsRecords(t *testing.T) {
 	r := newRoom(t)
 	r.put("k")
