@@ -180,6 +180,19 @@ func TestBenchOfLists(t *testing.T) {
 	}
 }
 
+func TestBenchOfListsBesideWrites(t *testing.T) {
+	o := local(t)
+	t.Parallel()
+	o.Scenarios = "lists-writes"
+	r, err := Run(t.Context(), o)
+	check(t, r, err, []string{"lists-writes tidewire"})
+	for _, s := range r.Samples {
+		if s.Values["ack_ms"] == 0 || s.Values["lag_list_ms"] == 0 {
+			t.Errorf("%s: %s", s.Server, oneLine(s.Values))
+		}
+	}
+}
+
 func TestServersTakeTurnsInGoingFirst(t *testing.T) {
 	servers := []string{"a", "b", "c"}
 	for i, want := range []string{"abc", "cba", "abc", "cba"} {

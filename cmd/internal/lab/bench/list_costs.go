@@ -56,7 +56,7 @@ var listRatios = []listRatio{
 	{Metric{"tenfold_rows", "CPU, 20,000 rows ÷ 2,000", "×", 0}, listCase{true, longList, orderPartitions}, listCase{true, mediumList, orderPartitions}, 12},
 }
 
-// listMetrics returns the metrics of the scenario lists.
+// listMetrics returns the metrics of the scenarios lists and lists-writes.
 func listMetrics() (all []Metric) {
 	for _, c := range []listCase{usualSub, usualGet} {
 		all = append(all, Metric{c.rateMetric(), "lists of 50 rows by " + c.way(), "/s", 1})
@@ -74,7 +74,15 @@ func listMetrics() (all []Metric) {
 	for _, r := range listRatios {
 		all = append(all, r.Metric)
 	}
-	return append(all, Metric{"long_anon_mb", "memory without pages of files, after the long lists", "MB", -1})
+	return append(all,
+		Metric{"long_anon_mb", "memory without pages of files, after the long lists", "MB", -1},
+		Metric{"quiet_list_ms", "a list without publishes: median", "ms", -1},
+		Metric{"busy_list_ms", "a list beside publishes: median", "ms", -1},
+		Metric{"busy_list_p99_ms", "a list beside publishes: p99", "ms", -1},
+		Metric{"ack_ms", "a publish: median", "ms", -1},
+		Metric{"lag_list_ms", "a list while the cluster lags: median", "ms", -1},
+		Metric{"lag_list_max_ms", "a list while the cluster lags: longest", "ms", -1},
+	)
 }
 
 // listTargets returns the targets of the scenario lists. `make bench` gives it 0.8.0 as the old build, and 0.9.0 as the

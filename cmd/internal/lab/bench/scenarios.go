@@ -82,6 +82,7 @@ const (
 	kindState
 	kindMemory
 	kindLists
+	kindListsAndWrites
 	kindStorm
 	kindDead
 	kindEdges
@@ -221,6 +222,9 @@ func Scenarios() []Scenario {
 			}},
 		{Name: "lists", About: "lists a second for 32 clients, and the node's CPU for a list by its rows and partitions; only on request",
 			Clients: 32, kind: kindLists, LocalOnly: true, together: true, forms: []string{ServerTidewire}, Targets: listTargets()},
+		{Name: "lists-writes", About: "the time to open a list while 20 other clients publish 1,000 records/s on its node, and while the cluster lags; only on request",
+			Clients: 20, Keys: 1000, Rate: 1000, kind: kindListsAndWrites, LocalOnly: true, together: true, forms: []string{ServerTidewire},
+			Targets: []Target{{Metric: "lag_list_max_ms", AtMost: true, Bound: 1100}}},
 		{Name: "members", About: "a million memberships, 20,000 subscriptions by a rule with two conditions, and 100 removals a second; ten other clients get 200 records/s",
 			Clients: 20000, Keys: 1, Rate: 200, kind: kindMembers, LocalOnly: true, together: true, forms: []string{ServerTidewire},
 			Targets: join([]Target{{Metric: "ends_max_ms", AtMost: true, Bound: 1000}, {Metric: "ends_wrong", AtMost: true}}, whole[:2])},
@@ -291,7 +295,7 @@ func (o *Options) selected() []Scenario {
 		if (s.kind == kindPresence || s.fills) && o.ClusterSize < 3 { // those that are left need a majority
 			continue
 		}
-		if (s.kind == kindFleet || s.kind == kindCrowd || s.kind == kindLists) && o.Scenarios == "" || s.kind == kindMobile && o.Scenarios != s.Name {
+		if (s.kind == kindFleet || s.kind == kindCrowd || s.kind == kindLists || s.kind == kindListsAndWrites) && o.Scenarios == "" || s.kind == kindMobile && o.Scenarios != s.Name {
 			continue
 		}
 		out = append(out, s)
@@ -335,7 +339,7 @@ func (s *Scenario) possible(o *Options) []string {
 	case o.Previous == "":
 	case s.kind == kindState:
 		out = append(out, ServerPrevious, ServerPrevious+withMapping)
-	case s.group == "crowds", s.kind == kindLists:
+	case s.group == "crowds", s.kind == kindLists, s.kind == kindListsAndWrites:
 		out = append(out, ServerPrevious)
 	}
 	switch {

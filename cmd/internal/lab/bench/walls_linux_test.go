@@ -55,6 +55,12 @@ func TestServersOfScenarios(t *testing.T) {
 			}
 			continue
 		}
+		if want := map[string][]string{"lists": {ServerTidewire, ServerOld}, "lists-writes": {ServerTidewire}}[s.Name]; want != nil {
+			if got := slices.DeleteFunc(s.possible(&o), func(name string) bool { return name == ServerPostgres }); !slices.Equal(got, want) {
+				t.Errorf("%s: %v", s.Name, got)
+			}
+			continue
+		}
 		compared := []string{ServerTidewire, ServerCentrifuge, ServerOld, ServerConsumer}
 		if want := map[string][]string{
 			"replicated": compared, "replicated-slow": compared, "clients-150000": {ServerTidewire, ServerOld}, "million": {ServerTidewire},
