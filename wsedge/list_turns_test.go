@@ -4,9 +4,11 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/internal/testutil/simnet"
 	"github.com/tidewire/tidewire/wsedge"
@@ -91,5 +93,54 @@ func TestShortListTakesOneTurn(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+// shrinkableRows is a node that counts how often its lists are shrunk.
+type shrinkableRows struct {
+	*edgetest.Node
+	shrunk *atomic.Int64
+}
+
+type shrinkableList struct {
+	port.StateList
+	shrunk *atomic.Int64
+}
+
+func (l shrinkableList) Shrink() { l.shrunk.Add(1) }
+
+func (n shrinkableRows) State(ctx context.Context, q bridge.StateQuery) (*bridge.State, error) {
+	state, err := n.Node.State(ctx, q)
+	if err == nil {
+		state.List = shrinkableList{state.List, n.shrunk}
+	}
+	return state, err
+}
+
+// A long list may wait behind a crowd, so it must be small. A short one must not pay for another walk through its keys.
+func TestOnlyLongListIsShrunkBeforeItQueues(t *testing.T) {
+	for rows, want := range map[int32]int64{1024: 0, 1025: 1} {
+		simnet.Bubble(t, func(t *testing.T) {
+			var shrunk atomic.Int64
+			e, _, _ := crowdedEdge(t, func(c *wsedge.Config) {
+				c.Anonymous, c.Backend = edgetest.RightsOf(t, "/orders/*"), shrinkableRows{c.Backend.(*edgetest.Node), &shrunk}
+			})
+			e.Node.SetTopic("orders", bridge.TopicView{Partitions: 3, Exposed: true, State: true})
+			for i := range rows {
+				e.Node.Put("orders", i%3, fmt.Append(nil, i), []byte("1"))
+			}
+			e.Get("/state?subject=/orders/*")
+			if got := shrunk.Swap(0); got != want {
+				t.Errorf("a GET of %d rows was shrunk %d times, want %d", rows, got, want)
+			}
+			c := e.Dial()
+			c.Send(`{"op":"sub","subject":"/orders/*","state":true}`)
+			for m := c.Next(); m.Op != "live" && m.Op != "error"; {
+				m = c.Next()
+			}
+			if got := shrunk.Load(); got != want {
+				t.Errorf("a subscription of %d rows was shrunk %d times, want %d", rows, got, want)
+			}
+		})
 	}
 }

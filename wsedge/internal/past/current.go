@@ -46,6 +46,7 @@ func (svc *Service) Current(ctx context.Context, subject *protocol.Subject, matc
 		// The topic's partitions changed while the queries waited, so a key may be in one that was not queried.
 		return svc.Current(ctx, subject, match)
 	}
+	shrinkIfLong(lists[0], snapshot.Keys)
 	r := &currentReader{ListReader: svc.newListReader(rights.UserIn(ctx), priorityOf(snapshot.Keys)), topic: subject.Topic, filter: match}
 	var err error
 	if snapshot.Tag, snapshot.FormerTag, err = r.etags(ctx, lists); err != nil {
@@ -130,8 +131,8 @@ var errReplaced = errors.New("a record of the state was removed from Kafka after
 // frameBatch is how many bytes of frames are encoded before they are written.
 const frameBatch = 64 << 10
 
-// readAll encodes a frame for each record of a list, except for tombstones and records that do not match the filter. It
-// keeps its permit and the last frames for the next partition, so a short list queues once and is emitted at once.
+// readAll encodes a frame for each record of a list, except for tombstones and records that do not match the filter.
+// It keeps its permit and the last frames for the next partition, so a short list queues once for each frameBatch.
 func (r *currentReader) readAll(ctx context.Context, partition int32, list *bridge.State, emit func([]byte) error) error {
 	if list.Len() == 0 {
 		return nil

@@ -125,8 +125,20 @@ func (svc *Service) queryState(ctx context.Context, q bridge.StateQuery, records
 	return svc.Backend.State(ctx, q)
 }
 
+// shrinkIfLong must be called when all partitions of a list have been queried. first is the result for the first one, and
+// records counts all. A crowd's long lists all wait at once, so each must be small until its turn. That costs another
+// walk through the keys, which is little beside reading so many records.
+func shrinkIfLong(first *bridge.State, records int) {
+	if records <= maxShortList {
+		return
+	}
+	if list, ok := first.List.(interface{ Shrink() }); ok {
+		list.Shrink()
+	}
+}
+
 // read calls list.Read under the node's limits: it holds the CPU permit unless it waits, and a replay permit and the
-// replay rate apply while it fetches from Kafka. The caller must call release.
+// replay rate apply while it fetches from Kafka. The caller must call Release.
 func (r *ListReader) read(ctx context.Context, list *bridge.State, emit func(bridge.Replayed) error) error {
 	svc := r.svc
 	var endFetch func() // nil unless a replay permit is held

@@ -112,6 +112,7 @@ func (svc *Service) stateAfter(ctx context.Context, op *protocol.Op, view bridge
 		st.skipQuiet(&op.Subject)
 		o.Starts = append(o.Starts, st)
 	}
+	shrinkIfLong(first, records)
 	o.Rows = records
 	priority := priorityOf(records)
 	for i := range o.Starts {

@@ -60,6 +60,14 @@ func (p *partitioner) add(partition int32, partitions int) {
 	p.subsets[partition].Add(&p.walk)
 }
 
+// Shrink frees what the walk has collected, which is several times the size of the View. The next List walks again.
+func (m *View) Shrink() {
+	p := &m.partitioner
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.walk, p.subsets = m.keys.Iterator(), nil
+}
+
 // Visited returns how many keys the calls of List have decoded so far.
 func (m *View) Visited() int {
 	m.partitioner.mu.Lock()

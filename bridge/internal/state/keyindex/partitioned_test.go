@@ -3,6 +3,8 @@ package keyindex
 import (
 	"errors"
 	"fmt"
+	"runtime"
+	"slices"
 	"testing"
 
 	"github.com/tidewire/tidewire/bridge/port"
@@ -47,4 +49,39 @@ func TestListOfTooManyKeysIsRefusedEarly(t *testing.T) {
 	if found, err := view.List(Query{Limit: 100_000}, nil); err != nil || found.Rows != 2*(20_000/partitions+1) {
 		t.Errorf("%+v, %v", found, err)
 	}
+}
+
+func TestShrunkViewIsSmallAndListsTheSameKeys(t *testing.T) {
+	const rows, partitions = 20_000, 12
+	list := func(view *View) (keys []string) {
+		for p := range int32(partitions) {
+			_, err := view.List(Query{Partition: p, Limit: rows}, func(key []byte, _ Row) { keys = append(keys, string(key)) })
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		return keys
+	}
+	heap := func() int {
+		var stats runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&stats)
+		return int(stats.HeapAlloc)
+	}
+	x, views := indexOfRows(rows, partitions), make([]*View, 20)
+	want := list(x.ViewPrefix([]byte("anna/")))
+	before := heap()
+	for i := range views {
+		views[i] = x.ViewPrefix([]byte("anna/"))
+		list(views[i])
+		views[i].Shrink()
+	}
+	if each := (heap() - before) / len(views); each > rows {
+		t.Errorf("a view of %d keys keeps %d bytes", rows, each)
+	}
+	if got := list(views[0]); len(got) != rows || !slices.Equal(got, want) {
+		t.Errorf("the view lists %d keys, which are not the %d that it had", len(got), len(want))
+	}
+	runtime.KeepAlive(x)
+	runtime.KeepAlive(views)
 }
