@@ -8,8 +8,8 @@ import (
 	"github.com/tidewire/tidewire/internal/limiter"
 )
 
-// maxPrefetchedRows is the most rows that the lists of a prefetch may have together. Their readers may be slow, and the
-// rows stay in memory until then.
+// maxPrefetchedRows is the most rows that the lists of a prefetch may have together. Longer lists request their own
+// rows, because prefetched ones stay in memory until they are read, and a client may be slow.
 const maxPrefetchedRows = 4 * maxBatchRows
 
 // A prefetch reads the rows of several partitions' lists in one request. A call to the voter or a wait for the disk costs

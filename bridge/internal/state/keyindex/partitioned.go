@@ -16,7 +16,8 @@ type partitioner struct {
 	visited int              // visited counts the keys that were decoded, in the walk or from a subset.
 }
 
-// inPartition yields the keys that have a row in a partition, in order and with their encoded rows.
+// inPartition yields the keys that have a row in a partition, in order and with their encoded rows. The loop
+// runs with the partitioner's lock held, so it must neither wait nor list the View again.
 func (m *View) inPartition(partition int32) iter.Seq2[[]byte, []byte] {
 	return func(yield func(key, value []byte) bool) { m.eachInPartition(partition, yield) }
 }
@@ -25,6 +26,7 @@ func (m *View) eachInPartition(partition int32, yield func(key, value []byte) bo
 	p := &m.partitioner
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	// The subset has the keys that the walk has passed, and the walk then finds the others.
 	if int(partition) < len(p.subsets) {
 		wantsMore := m.keys.Each(p.subsets[partition], func(key, value []byte) bool {
 			p.visited++

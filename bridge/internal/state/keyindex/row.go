@@ -179,8 +179,8 @@ func (rs rows) encode(b, key []byte) []byte {
 	return b
 }
 
-// onlyPartition returns the partition if b encodes exactly one row with at most one optional field. Most keys are like
-// that, and this check is several times faster than decode.
+// onlyPartition returns the partition if b is too short to encode more than one row. Most keys are like that, and this
+// check is several times faster than decode.
 func onlyPartition(b []byte) (partition int32, ok bool) {
 	first, n := binary.Uvarint(b)
 	if n <= 0 {
@@ -190,7 +190,7 @@ func onlyPartition(b []byte) (partition int32, ok bool) {
 	for _, c := range b[n:] {
 		varints += int(^c >> 7)
 	}
-	// The flags and the tag are a third varint, and a second row would add at least three.
+	// Two rows have at least five varints after the first partition.
 	return int32(first & math.MaxInt32), varints >= 2 && varints <= 4
 }
 
