@@ -6,6 +6,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/internal/limiter"
+	"github.com/tidewire/tidewire/internal/waitctx"
 )
 
 // maxPrefetchedRows is the most rows that the lists of a prefetch may have together. Longer lists request their own
@@ -79,8 +80,17 @@ func (s *stateList) prefetchRows(ctx context.Context) {
 	for i, l := range lists {
 		wants[i] = l.rowRequest(l.nextOffsets(l.entries()))
 	}
-	all, _ := s.generation.storedRows(ctx, wants) // After an error each list requests its own rows.
+	all, _ := s.requestRows(ctx, wants) // After an error each list requests its own rows.
 	for i := range min(len(all), len(lists)) {
 		lists[i].prefetched.Store(&all[i])
 	}
+}
+
+// requestRows must be called after prefetchRows. A short list announces its wait for the voter, which releases the
+// reader's CPU permit. A long one keeps its permit, or else a crowd of them would take all connections to the voter.
+func (s *stateList) requestRows(ctx context.Context, wants []port.RowsWanted) ([]port.RowsFound, error) {
+	if s.generation.voter() != nil && s.prefetch.rows <= maxPrefetchedRows {
+		waitctx.Announce(ctx)
+	}
+	return s.generation.storedRows(ctx, wants)
 }

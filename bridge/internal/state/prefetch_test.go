@@ -7,6 +7,7 @@ import (
 	"github.com/tidewire/tidewire/bridge"
 	. "github.com/tidewire/tidewire/bridge/internal/bridgetest"
 	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/internal/waitctx"
 )
 
 // The partitions of a page have a query each. An edge node still needs only as many calls to its voter as the rows need
@@ -47,4 +48,29 @@ func TestPartitionsOfAPageShareTheirCalls(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A reader keeps its CPU permit from one batch to the next, so it must learn of each call to the voter.
+func TestShortListAnnouncesEachCallToTheVoter(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		var keys [][]byte
+		for i := range 600 {
+			keys = append(keys, fmt.Append(nil, i))
+			s.order(0, fmt.Sprint(i), "anna")
+		}
+		edge := s.start("", "", s.start(t.TempDir(), "", nil))
+		state, err := edge.StateOfKeys(Context(t), orders(0), keys)
+		if err != nil {
+			t.Fatal(err)
+		}
+		edge.calls.Store(0)
+		announced := map[int64]bool{}
+		ctx := waitctx.OnWait(Context(t), func() { announced[edge.calls.Load()] = true })
+		if err := state.Read(ctx, nil, func(bridge.Replayed) error { return nil }); err != nil {
+			t.Fatal(err)
+		}
+		if calls := edge.calls.Load(); calls != 3 || !announced[0] || !announced[1] || !announced[2] {
+			t.Errorf("%d calls, and waits were announced after so many of them: %v", calls, announced)
+		}
+	})
 }
