@@ -3,12 +3,15 @@ package wsedge_test
 import (
 	"context"
 	"fmt"
+	"runtime"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/cache"
 	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/internal/testutil/simnet"
 	"github.com/tidewire/tidewire/wsedge"
@@ -143,4 +146,61 @@ func TestOnlyLongListIsShrunkBeforeItQueues(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The op of a list has a permit, and its queries take another once the list has turned out to be long. With two threads,
+// one list would then stop all others.
+func TestLongListHoldsOnePermitAtATime(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))
+	simnet.Bubble(t, func(t *testing.T) {
+		e := edgetest.New(t, cache.Config{}, nil)
+		e.Node.SetTopic("orders", bridge.TopicView{Partitions: 2, Exposed: true, State: true})
+		for i := range 1025 {
+			e.Node.Put("orders", 0, fmt.Append(nil, i), []byte("1"))
+		}
+		var held atomic.Int64
+		e.Node.OnState = func(q bridge.StateQuery) {
+			if q.TP.Partition == 1 {
+				held.Store(int64(e.Server.CPU().Held()))
+			}
+		}
+		c := e.Dial()
+		c.Send(`{"op":"sub","subject":"/orders/*","state":true}`)
+		if m := c.Next(); m.Op != "subbed" || held.Load() != 1 {
+			t.Errorf("%s after a query with %d permits", m.Raw, held.Load())
+		}
+	})
+}
+
+// A crowd's requests may all wait at once for a permit, for the voter or for Kafka.
+func TestWaitingGETHasNoBuffers(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		const requests, bufferBytes = 100, 64 << 10
+		e := edgetest.NewWithState(t, cache.Config{}, nil)
+		e.Node.Put("orders", 0, []byte("a"), []byte("1"))
+		kafkaResponds := make(chan struct{})
+		e.Node.OnStateRead = func() { <-kafkaResponds }
+		heap := func() int {
+			var stats runtime.MemStats
+			runtime.GC()
+			runtime.GC() // The second collection empties the pools.
+			runtime.ReadMemStats(&stats)
+			return int(stats.HeapAlloc)
+		}
+		before := heap()
+		var crowd sync.WaitGroup
+		for range requests {
+			crowd.Go(func() {
+				if resp, body := e.Get("/state?subject=/orders/*"); !strings.Contains(body, "/orders/a") {
+					t.Errorf("%s: %s", resp.Status, body)
+				}
+			})
+		}
+		awaitArrival()
+		if each := (heap() - before) / requests; each >= bufferBytes {
+			t.Errorf("a waiting request and its client take %d bytes", each)
+		}
+		close(kafkaResponds)
+		crowd.Wait()
+	})
 }

@@ -54,8 +54,10 @@ func (svc *Service) Current(ctx context.Context, subject *protocol.Subject, matc
 	}
 	snapshot.Read = func(ctx context.Context, emit func([]byte) error) error {
 		defer r.Release()
-		r.frames = bufpool.Get(frameBatch + frameBatch/4)
-		defer func() { bufpool.Put(r.frames) }()
+		defer func() {
+			bufpool.Put(r.frames)
+			r.frames = nil
+		}()
 		for i, list := range lists {
 			if err := r.readAll(ctx, snapshot.At[i].Partition, list, emit); err != nil {
 				return err
@@ -141,6 +143,9 @@ func (r *currentReader) readAll(ctx context.Context, partition int32, list *brid
 	return r.read(ctx, list, func(batch bridge.Replayed) error {
 		if list.Lacks() {
 			return errReplaced
+		}
+		if r.frames == nil { // The buffer is taken this late because a crowd's requests may all wait for their first rows.
+			r.frames = bufpool.Get(frameBatch + frameBatch/4)
 		}
 		for i := range batch.Records {
 			rec, from := &batch.Records[i], len(r.frames)

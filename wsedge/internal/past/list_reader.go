@@ -114,6 +114,7 @@ func (r *ListReader) prefetchAndAcquire(ctx context.Context, list *bridge.State)
 // Once the list has turned out to be long, the query itself is long work.
 func (svc *Service) queryState(ctx context.Context, q bridge.StateQuery, records int) (*bridge.State, error) {
 	if records > maxShortList {
+		waitctx.Announce(ctx) // The op must give up its own permit, even if another one is free.
 		// The op has a timeout, so it gets a head start on the lists that are being sent.
 		cpu := svc.permit(rights.UserIn(ctx), listPriority{began: mono.Now() - int64(time.Second)})
 		if err := cpu.Acquire(ctx); err != nil {
