@@ -228,7 +228,7 @@ final class Tidewire {
     });
   }
 
-  /// Stores a record, and sends it until Kafka has it once. Publishes to one subject keep their order.
+  /// Stores a record, and sends it until Kafka has it once. Publishes to one subject with a key keep their order.
   ///
   /// It is sent after the start of the [records] that have a listener by now, so these get the record.
   ///

@@ -117,7 +117,7 @@ public final class Tidewire: Sendable {
         try await add(subject, value, options)()
     }
 
-    /// Publishes without waiting. Calls for one subject keep their order, which tasks that publish would not.
+    /// Publishes without waiting. Calls for one key keep their order, which tasks that publish would not.
     @discardableResult
     public func enqueue(
         _ subject: String, value: Value, options: PublishOptions = PublishOptions()

@@ -210,7 +210,7 @@ public class Tidewire internal constructor(
     }
 
     /**
-     * Stores a record, and sends it until Kafka has it once. Publishes to one subject keep the order of the calls,
+     * Stores a record, and sends it until Kafka has it once. Publishes to one key keep the order of the calls,
      * but coroutines that are launched one after the other may call in any order. If the caller is cancelled, the
      * publish goes on. It is sent after the start of the [records] that are being collected, so these get the record.
      *
