@@ -73,9 +73,9 @@ export class Starts {
 
   private _limitWait(waits: Waits, mark: number): void {
     if (mark <= waits._timed) return;
-    waits._timed = mark;
+    const last = (waits._timed = this._mark); // Otherwise the waits of one subject's publishes would add up.
     unref(setTimeout(() => {
-      waits._expired = mark;
+      waits._expired = last;
       this._wake();
     }, START_WAIT_MS));
   }

@@ -69,6 +69,19 @@ test('a publish does not wait for a subscription that is refused for now', async
   await first.hear('pub');
 });
 
+test('a publish does not wait for a refused subscription that needs a new token', async (t) => {
+  waitForever(t);
+  let hangs = false;
+  const { k, accept } = await stand(t, { token: () => (hangs ? new Promise(() => {}) : null) });
+  k.subscribe('/t/a');
+  send(k, '/open/a');
+  const n = await accept(0, { auth: 'optional' });
+  const { id } = await n.hear('sub');
+  hangs = true;
+  n.say({ op: 'error', id, code: 'unauthenticated', message: '' });
+  await n.hear('pub');
+});
+
 test('a publish of an earlier page load waits for no subscription', async (t) => {
   waitForever(t);
   const { node, client } = await table(t);
@@ -113,25 +126,41 @@ test('a hold waits for an earlier subscription', async (t) => {
   await first.hear('hold');
 });
 
-test('a subscription keeps its start when a wider one follows the publish', async (t) => {
+test('a publish waits for the start of a subscription that a wider one has taken over', async (t) => {
+  waitForever(t);
   const { k, accept } = await stand(t);
   const s = k.subscribe('/t/a');
   const message = once(s, 'message');
   send(k, '/t/a');
   const n = await accept();
   const narrow = await n.hear('sub');
-  await n.hear('pub');
   k.subscribe('/t/*');
   n.say({ op: 'subbed', id: narrow.id, subject: '/t/a', at: [[0, 1, 5]] });
   // The record is written at 6, so each later sub without a vector starts after it.
-  for (;;) {
-    const { op } = await n.conn.ops.next('the sub that brings the record');
+  let [head, from] = [5, Infinity];
+  while (head === 5 || from > 5) {
+    const { op } = await n.conn.ops.next('the publish, and the sub that brings its record');
+    if (op.op === 'pub') head = 6;
     if (op.op !== 'sub') continue;
-    n.say({ op: 'subbed', id: op.id, subject: op.subject, at: op.resume ?? [[0, 1, 6]], recovered: op.resume && true });
-    if (op.subject === '/t/*' && op.resume?.[0][2] === 5) break;
+    const at = op.resume ?? [[0, 1, head]];
+    n.say({ op: 'subbed', id: op.id, subject: op.subject, at, recovered: op.resume && true });
+    if (op.subject === '/t/*') from = at[0][2];
   }
   n.msg('/t/a', 6);
   assert.equal((await message).value, 6);
+});
+
+test('the publishes of one subject share their wait for subscriptions that do not start', async (t) => {
+  const real = setTimeout;
+  let waits = 0;
+  t.mock.method(globalThis, 'setTimeout', (f, ms, ...args) => real(f, ms === START_WAIT_MS && ++waits ? 0 : ms, ...args));
+  const { client } = await table(t);
+  const k = client();
+  await Promise.all([1, 2, 3].map((value) => {
+    k.subscribe(`/t/${value}`, { storage: hanging });
+    return k.publish('/t/a', value);
+  }));
+  assert.equal(waits, 1);
 });
 
 test('live comes before the loop, and the loop still gets the history', async (t) => {

@@ -38,15 +38,14 @@ final class Records extends Subscription implements Starter {
   var _isOver = false, _asksSince = false;
   var _isPutOff = false; // A node has refused the subscription or its connection since the last `sub`.
 
-  /// A node carries out the ops of a connection in order, so on that of the writes the `sub` only has to be first.
+  /// It is not enough that the `sub` is sent first: if its answer is lost, the next one starts later.
   @override
-  bool get delaysWrites => !_isPutOff && !(link == links.first && isAsked);
+  bool get delaysWrites => !_isPutOff;
 
   @override
   void opened() {
     super.opened();
     if (isAsked) _isPutOff = false;
-    links.starts.wake();
   }
 
   static int _size(Event event) => 1024 + (event is Received ? event.message.frame.length : 0);

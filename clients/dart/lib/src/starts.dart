@@ -5,7 +5,7 @@ import 'link.dart';
 
 /// A subscription that would miss a record which is written before a node has set its vector.
 abstract interface class Starter {
-  /// Whether a write that is sent now could reach a node before this subscription does.
+  /// Whether writes must wait for this subscription.
   bool get delaysWrites;
 }
 

@@ -3,7 +3,7 @@ import Foundation
 /// A subscription that would miss a record which is written before a node has set its vector.
 @Engine
 protocol Starter: AnyObject {
-    /// This is true while a write that is sent now could reach a node before this subscription does.
+    /// This is true while writes must wait for this subscription.
     var delaysWrites: Bool { get }
 }
 

@@ -62,8 +62,8 @@ final class Subscription: Rider, Starter {
     /// What has arrived may lack the changes after this time. It is nil while the subscription is fresh.
     var staleSince: Date? { [reportedStale, link?.lateness?.since].compactMap { $0 }.min() }
 
-    /// A node carries out the ops of a connection in order, so on that of the writes the `sub` only has to be first.
-    var delaysWrites: Bool { !isPutOff && !(link === links.first && id != nil) }
+    /// It is not enough that the `sub` is sent first: if its answer is lost, the next one starts later.
+    var delaysWrites: Bool { !isPutOff }
 
     init(_ links: Links, _ subject: Subject) {
         self.links = links

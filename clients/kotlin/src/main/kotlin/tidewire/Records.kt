@@ -21,8 +21,8 @@ internal class Records(links: Links, subject: String, private val fields: Op, pr
     private var asksSince = resume == null && "since" in start
     private var isPutOff = false // A node has refused the subscription or its connection since the last `sub`.
 
-    /** A node carries out the ops of a connection in order, so on that of the writes the `sub` only has to be first. */
-    override val delaysWrites: Boolean get() = !isPutOff && !(link == links.first && isAsked)
+    /** It is not enough that the `sub` is sent first: if its answer is lost, the next one starts later. */
+    override val delaysWrites: Boolean get() = !isPutOff
 
     init {
         at = resume
@@ -36,7 +36,6 @@ internal class Records(links: Links, subject: String, private val fields: Op, pr
     override fun opened(connection: Connection) {
         super.opened(connection)
         if (isAsked) isPutOff = false
-        links.starts.wake()
     }
 
     /** Runs in the collector's context. */

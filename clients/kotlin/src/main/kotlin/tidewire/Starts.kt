@@ -5,7 +5,7 @@ import kotlinx.coroutines.launch
 
 /** A subscription that would miss a record which is written before a node has set its vector. */
 internal interface Starter {
-    /** This is true while a write that is sent now could reach a node before this subscription does. */
+    /** This is true while writes must wait for this subscription. */
     val delaysWrites: Boolean
 }
 
