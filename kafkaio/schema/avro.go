@@ -22,6 +22,7 @@ type avroType struct {
 	symbols      []string     // of an enum, quoted
 	size         int          // of a fixed
 	scale        int          // of a decimal
+	keepsLength  bool         // of bytes that are a whole schema: see lacksLength
 	connect      *connectType // what Kafka Connect means by it; nil: nothing else
 	// For encoding (avro_write.go): the type's name, the digits of a decimal, and the index of each
 	// field of a record.
@@ -97,9 +98,13 @@ func (t *avroType) AppendJSON(dst, value []byte) ([]byte, error) { return t.deco
 // AppendRow implements port.RowReader.
 func (t *avroType) AppendRow(dst, value []byte) ([]byte, error) { return t.decode(dst, value, true) }
 
+// lacksLength reports whether a whole value of the type is bytes without Avro's length before them. The serializers of
+// registries write it so.
+func (t *avroType) lacksLength() bool { return t.kind == avroBytes && !t.keepsLength }
+
 func (t *avroType) decode(dst, value []byte, row bool) ([]byte, error) {
 	r := avroReader{b: value, out: dst, made: len(dst), budget: *forRecord(value), row: row}
-	if t.kind == avroBytes { // Java's serializers write no length if the whole value is bytes
+	if t.lacksLength() {
 		err := r.binary(t, value)
 		return r.out, err
 	}

@@ -31,7 +31,7 @@ func (t *avroType) reads(written, json []byte) bool {
 	}
 	given, err := strconv.ParseFloat(string(json), 64)
 	read, bad := strconv.ParseFloat(string(r.out), 64)
-	return bytes.Equal(json, r.out) || err == nil && bad == nil && given == read
+	return bytes.Equal(json, r.out) || err == nil && bad == nil && math.Float64bits(given) == math.Float64bits(read)
 }
 
 // scalar encodes a value that is not a record, array, map or union.
@@ -61,10 +61,15 @@ func (w *avroWriter) scalar(dst []byte, t *avroType, json []byte) ([]byte, error
 		return dst, want("true or false", json)
 	case avroFloat, avroDouble:
 		return appendFloating(dst, kind, json)
-	case avroDecimal, avroFixedDecimal:
+	case avroDecimal, avroFixedDecimal, avroBigDecimal:
+		// The time grows with the square of the digits. The budget has room for the longest decimal that can be decoded.
+		if err := w.spend(len(json)*len(json)/(8*maxDecimal), 0); err != nil {
+			return dst, err
+		}
+		if kind == avroBigDecimal {
+			return appendBigDecimal(dst, text, json)
+		}
 		return appendUnscaled(dst, t, text, json)
-	case avroBigDecimal:
-		return appendBigDecimal(dst, text, json)
 	case avroString, avroTextUUID:
 		if !isText {
 			return dst, want("text", json)
@@ -162,6 +167,9 @@ func appendFloating(dst []byte, kind avroKind, json []byte) ([]byte, error) {
 	if err != nil || underflows || losesDigits {
 		return dst, want("a number that a "+name+" can hold", json)
 	}
+	if math.IsNaN(v) { // Java writes these bits, and Go's NaN has others.
+		v = math.Float64frombits(0x7ff8 << 48)
+	}
 	if kind == avroFloat {
 		return binary.LittleEndian.AppendUint32(dst, math.Float32bits(float32(v))), nil
 	}
@@ -211,7 +219,7 @@ func numberOf(kind avroKind, text string, json []byte) (n int64, ok bool) {
 		n, err = strconv.ParseInt(text, 10, 64)
 		ok = err == nil
 	case kind == avroDate:
-		t, err := time.Parse(time.DateOnly, text)
+		t, err := parseTime(time.DateOnly, text)
 		n, ok = t.Unix()/int64(day/time.Second), err == nil
 	default:
 		n, ok = timeOf(text, form.layout, form.unit)
@@ -225,6 +233,20 @@ func numberOf(kind avroKind, text string, json []byte) (n int64, ok bool) {
 	return n, ok
 }
 
+// parseTime is time.Parse, but also accepts the years before 0 and after 9999 that appendTime writes.
+func parseTime(layout, text string) (time.Time, error) {
+	const cycle = 400 // The calendar repeats after so many years.
+	end := 1 + strings.IndexByte(text[min(1, len(text)):], '-')
+	year, err := strconv.ParseInt(text[:end], 10, 32)
+	hasOtherYear := err == nil && (year < 0 || year > 9999) && fmt.Sprintf("%.4d", year) == text[:end]
+	if !hasOtherYear || !strings.HasPrefix(layout, "2006") {
+		return time.Parse(layout, text)
+	}
+	similar := 2000 + year%cycle
+	t, err := time.Parse(layout, strconv.FormatInt(similar, 10)+text[end:])
+	return t.UTC().AddDate(int(year-similar), 0, 0), err
+}
+
 // timeOf returns a time since 1970, or a time of day, in the given unit. It refuses a time that
 // would lose digits.
 func timeOf(text, layout string, unit time.Duration) (int64, bool) {
@@ -234,7 +256,7 @@ func timeOf(text, layout string, unit time.Duration) (int64, bool) {
 	}
 	// time.Parse also accepts a fraction where the layout has none, even after a comma, and ignores
 	// digits after the ninth.
-	t, err := time.Parse(layout, text)
+	t, err := parseTime(layout, text)
 	if err != nil || strings.Contains(text, ",") || len(fraction) > 9 {
 		return 0, false
 	}
@@ -286,7 +308,7 @@ func appendUnscaled(dst []byte, t *avroType, text string, json []byte) ([]byte, 
 		form = "a decimal that its schema can hold"
 	}
 	bad := want(form, json)
-	if len(text) > maxScale || !jsontext.Valid([]byte(text)) {
+	if !jsontext.Valid([]byte(text)) {
 		return dst, bad
 	}
 	digits, exponent, _ := strings.Cut(strings.ToLower(text), "e") // Java writes 0E-8, for example
@@ -308,12 +330,15 @@ func appendUnscaled(dst []byte, t *avroType, text string, json []byte) ([]byte, 
 	if !ok || t.precision > 0 && len(strings.TrimLeft(n.String(), "-")) > t.precision {
 		return dst, bad
 	}
-	size := t.size
+	bits, size := n.BitLen(), t.size
+	if n.Sign() < 0 { // -128 fits into one byte, although 128 does not.
+		bits = new(big.Int).Not(n).BitLen()
+	}
 	if t.kind == avroDecimal {
-		size = n.BitLen()/8 + 1
+		size = bits/8 + 1
 		dst = binary.AppendVarint(dst, int64(size))
 	}
-	if n.BitLen() >= 8*size || size > maxDecimal && t.kind == avroDecimal {
+	if bits >= 8*size {
 		return dst, bad
 	}
 	if n.Sign() < 0 { // two's complement

@@ -3,6 +3,7 @@ package schema
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 
 	"github.com/tidewire/tidewire/internal/jsontext"
 )
@@ -12,7 +13,9 @@ import (
 //   - A JSON string is encoded as a string if the union has that type, whatever else it could be.
 //   - Otherwise a type whose own JSON form matches the value exactly is preferred, and then the
 //     first type that accepts the value.
-//   - An object that fits two records is ambiguous, and refused.
+//     A string with the logical type uuid takes only UUIDs.
+//   - An object that fits two records is ambiguous, and refused. One that fits a record and a map is
+//     the record, unless the union names its records.
 //   - The value may name its type, as in Avro's own JSON: {"string":"x"}.
 func (w *avroWriter) union(dst []byte, t *avroType, json []byte, depth int) ([]byte, error) {
 	if t.namesRecords && json[0] == '{' && !w.plain {
@@ -20,13 +23,21 @@ func (w *avroWriter) union(dst []byte, t *avroType, json []byte, depth int) ([]b
 			return dst, err
 		}
 		if i, rest := t.typed(json); i >= 0 {
-			return w.branch(dst, t, i, rest, depth)
+			out, err := w.branch(dst, t, i, rest, depth)
+			if theMap := slices.IndexFunc(t.branches, isMap); err != nil && theMap >= 0 { // A map may have any key.
+				if asMap, mapErr := w.branch(dst, t, theMap, json, depth); mapErr == nil {
+					return asMap, nil
+				}
+			}
+			return out, err
 		}
 	}
 	values, only := 0, -1
 	for i, b := range t.branches {
 		if b.base == avroString && json[0] == '"' && !w.plain && !w.key {
-			return w.branch(dst, t, i, json, depth)
+			if out, err := w.branch(dst, t, i, json, depth); err == nil || b.kind != avroTextUUID {
+				return out, err
+			}
 		}
 		if b.kind != avroNull {
 			values, only = values+1, i
@@ -62,6 +73,8 @@ func (w *avroWriter) union(dst []byte, t *avroType, json []byte, depth int) ([]b
 	return dst, want("a value that matches one of the schema's types", json)
 }
 
+func isMap(t *avroType) bool { return t.kind == avroMap }
+
 // errEither: a value, or a part of it, fits two types.
 type errEither struct{ error }
 
@@ -71,9 +84,19 @@ func (e errEither) Unwrap() error { return e.error }
 func (w *avroWriter) first(dst []byte, t *avroType, json []byte, depth int) (
 	out []byte, fits bool, err error,
 ) {
+	// Apps get the records of a union that names them with their name, so an object without one is its map.
+	theMap := slices.IndexFunc(t.branches, isMap)
+	if theMap >= 0 && t.namesRecords && w.exact {
+		if written, err := w.branch(dst, t, theMap, json, depth); err == nil {
+			return written, true, nil
+		}
+	}
 	var one string
 	var doubt error // a part of the value is ambiguous
 	for i, b := range t.branches {
+		if i == theMap && w.exact {
+			continue
+		}
 		if fits {
 			if _, err := w.branch(nil, t, i, json, depth); err == nil {
 				why := fmt.Sprintf(`it may be %s or %s: say which, as in {"%[1]s":{…}}`, one, b.name)
@@ -91,6 +114,10 @@ func (w *avroWriter) first(dst []byte, t *avroType, json []byte, depth int) (
 		if err == nil {
 			out, fits, one = written, true, b.name
 		}
+	}
+	if !fits && theMap >= 0 && w.exact {
+		written, err := w.branch(dst, t, theMap, json, depth)
+		return written, err == nil, nil
 	}
 	if !fits && doubt != nil {
 		return dst, false, doubt

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/internal/jsontext"
 )
 
@@ -71,6 +72,20 @@ func want(what string, got []byte) error {
 	return &mismatchError{why: "want " + what + ", not " + text}
 }
 
+func isAvro(s bridge.Schema) bool { return s.Type == "" || s.Type == "AVRO" || s.Type == avroNamed }
+
+// codec returns the codec of a type that was built for writing.
+func (t *avroType) codec(id int, keys bool) codec {
+	writer := func(isKey bool) writer {
+		return containedWriter(func(json []byte) ([]byte, error) { return t.toAvro(json, isKey) })
+	}
+	c := codec{id: uint32(id), read: containedReader{t}, write: writer(keys)}
+	if keys {
+		c.writeAsValue = writer(false)
+	}
+	return c
+}
+
 // toAvro encodes a valid JSON text.
 func (t *avroType) toAvro(json []byte, key bool) ([]byte, error) {
 	w := avroWriter{budget: forPublish(json), key: key}
@@ -78,7 +93,7 @@ func (t *avroType) toAvro(json []byte, key bool) ([]byte, error) {
 	if w.over != nil {
 		return nil, w.over
 	}
-	if err == nil && t.kind == avroBytes { // without the length, see AppendJSON
+	if err == nil && t.lacksLength() {
 		_, n := binary.Varint(value)
 		value = value[n:]
 	}

@@ -13,6 +13,8 @@ import (
 const (
 	money   = `{"type":"bytes","logicalType":"decimal","precision":10,"scale":2}`
 	events  = `["null",{"type":"record","name":"shop.Created","fields":[{"name":"id","type":"int"},{"name":"by","type":"string","default":""}]},{"type":"record","name":"shop.Paid","fields":[{"name":"id","type":"int"}]},{"type":"record","name":"shop.Sent","fields":[{"name":"id","type":"int"}]}]`
+	date    = `{"type":"int","logicalType":"date"}`
+	millis  = `{"type":"long","logicalType":"timestamp-millis"}`
 	oracles = `{"type":"bytes","logicalType":"decimal","precision":5,"scale":-2}`
 )
 
@@ -36,6 +38,14 @@ func TestPublishedAvroIsWhatWasMeant(t *testing.T) {
 		{events, `{"id":1,"by":"x"}`, "02020278"}, {events, `{"id":1}`, "!it may be shop.Paid or shop.Sent"}, {events, `{"shop.Sent":{"id":1}}`, "0602"},
 		{events, `{"shop.Created":{"id":1}}`, "020200"}, {events, `{"of":1}`, "!want a value that matches one"},
 		{`["string",{"type":"record","name":"o","fields":[{"name":"e","type":` + events + `}]},{"type":"array","items":"int"}]`, `{"e":{"id":1}}`, "!e: it may be shop.Paid"},
+		// Apps get each of these, so they can publish it.
+		{`["long","double"]`, `-0`, "020000000000000080"}, {`"double"`, `"NaN"`, "000000000000f87f"}, {`"float"`, `"NaN"`, "0000c07f"},
+		{money, `"-1.28"`, "0280"}, {`[{"type":"string","logicalType":"uuid"},"bytes"]`, `"AP8="`, "020400ff"},
+		{date, `"5881580-07-11"`, "feffffff0f"}, {date, `"-5877641-06-23"`, "ffffffff0f"},
+		{date, `"5881580-07-12"`, "!want a date"}, {date, `"10100-02-29"`, "!"}, {date, `"010000-01-01"`, "!"}, {date, `"-1-01-01"`, "!"}, {date, `""`, "!"},
+		{millis, `"292278994-08-17T07:12:55.807Z"`, "feffffffffffffffff01"}, {millis, `"-292275055-05-16T16:47:04.192Z"`, "ffffffffffffffffff01"},
+		{millis, `"292278994-08-17T07:12:55.808Z"`, "!want a time"}, {millis, `"2000000000-01-01T00:00:00Z"`, "!"},
+		{`[{"type":"map","values":"int"},{"type":"record","name":"o","fields":[{"name":"id","type":"int"}]}]`, `{"id":1}`, "0202"},
 		// Values that the type cannot hold.
 		{`"int"`, `2147483648`, "!want a whole number of 32 bits"}, {`"long"`, `9223372036854775808`, "!"}, {`"long"`, `"007"`, "!"}, {`"long"`, `"+7"`, "!"},
 		{`"float"`, `1e39`, "!want a number that a float can hold"}, {`"float"`, `16777217`, "!"}, {`"float"`, `1e-50`, "!"}, {`"float"`, `0.1`, "cdcccc3d"},

@@ -20,6 +20,9 @@ func NewPlain(s bridge.Schema, message string, namedUnions bool) (*Plain, error)
 	if message != "" {
 		return contained(p.compileMessage)
 	}
+	if isAvro(s) {
+		return contained(p.compileAvro)
+	}
 	var err error
 	if p.keys, err = newCodec(0, p.schema, true); err != nil {
 		return nil, err
@@ -27,6 +30,16 @@ func NewPlain(s bridge.Schema, message string, namedUnions bool) (*Plain, error)
 	if p.values, err = newCodec(0, p.schema, false); err != nil {
 		return nil, err
 	}
+	return p, nil
+}
+
+func (p *Plain) compileAvro() (*Plain, error) {
+	t, err := newAvro(p.schema, true)
+	if err != nil {
+		return nil, err
+	}
+	t.keepsLength = true
+	p.keys, p.values = t.codec(0, true), t.codec(0, false)
 	return p, nil
 }
 

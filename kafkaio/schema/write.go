@@ -87,9 +87,19 @@ type codec struct {
 	id    uint32
 	write writer
 	read  bridge.ValueReader
+	// writeAsValue is for an Avro key that write gives another text, because it takes the first type of a union that
+	// accepts it. It may be nil.
+	writeAsValue writer
 }
 
 func newCodec(id int, s bridge.Schema, keys bool) (c codec, err error) {
+	if isAvro(s) {
+		t, err := contained(func() (*avroType, error) { return newAvro(s, true) })
+		if err != nil {
+			return c, err
+		}
+		return t.codec(id, keys), nil
+	}
 	c.id = uint32(id)
 	if c.write, err = newWriterOf(s, keys); err == nil {
 		c.read, err = Reader(s)
@@ -181,6 +191,12 @@ func (c *codec) encodeKey(key []byte) ([]byte, error) {
 			return written, nil
 		}
 		wrong = &mismatchError{why: fmt.Sprintf("write it as %q", text)}
+	}
+	if c.writeAsValue != nil {
+		asValue := codec{id: c.id, write: c.writeAsValue, read: c.read}
+		if written, err := asValue.encodeKey(key); err == nil {
+			return written, nil
+		}
 	}
 	return nil, &bridge.SchemaMismatchError{Key: true, Err: wrong}
 }

@@ -65,7 +65,18 @@ func newAvroVersion(linked *avroNode, namedUnions bool) (version, error) {
 	text, _ := json.Marshal(linked.tree(true))
 	withoutDocs, _ := json.Marshal(linked.tree(false))
 	plain, err := schema.NewPlain(port.Schema{Type: "AVRO", Text: string(text)}, "", namedUnions)
+	if err == nil && linked.kind == "bytes" && !isDecimal(plain) {
+		// Release 0.9.0 takes the length of such a record for content, so nodes must not share or keep what it has read.
+		withoutDocs = append(withoutDocs, " with a length"...)
+	}
 	return version{Plain: plain, path: linked.file.path, digest: sha256.Sum256(withoutDocs), header: singleObjectHeader(linked)}, err
+}
+
+// isDecimal reports whether a schema of the type bytes has a logical type that applies. Only without one is no content
+// read as empty text.
+func isDecimal(ofBytes *schema.Plain) bool {
+	json, _ := ofBytes.AppendJSON(nil, []byte{0})
+	return string(json) != `""`
 }
 
 // comparePreference sorts first the definition with which publishes are encoded: that in the file which is named after
