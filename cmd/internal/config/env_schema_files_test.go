@@ -17,6 +17,7 @@ func TestSettingsOfSchemaFiles(t *testing.T) {
 	for name, text := range (set{
 		"id.avsc":    `"long"`,
 		"blob.avsc":  `{"type":"fixed","name":"Blob","size":12}`,
+		"task.avsc":  `{"type":"record","name":"Task","fields":[{"name":"done","type":"boolean"},{"name":"at","type":"long"},{"name":"text","type":"string"}]}`,
 		"event.avsc": `[{"type":"record","name":"A","fields":[]},{"type":"record","name":"B","fields":[]}]`,
 		"shop.proto": `syntax = "proto3"; message Schema { int32 n = 1; } message Outer { Schema in = 1; } message Wide { int32 ` + longName + ` = 1; }`,
 	}) {
@@ -36,6 +37,8 @@ func TestSettingsOfSchemaFiles(t *testing.T) {
 	})
 
 	const likeAHeader = "\xc3\x010123456789"
+	// Without its first five bytes, which look like a registry's prefix, this is a task too.
+	const task, taskJSON = "\x00\x80\xa0\xab\xfe\xf9\x62\x08milk", `{"done":false,"at":1700000000000,"text":"milk"}`
 	for _, c := range []struct {
 		formats, fields    string
 		key, value         string
@@ -53,7 +56,12 @@ func TestSettingsOfSchemaFiles(t *testing.T) {
 		{"prices/key=windowed:avro:id.avsc", "", "\x54\x00\x00\x00\x00\x00\x00\x00\x07", "v", "42/7", "v", false, ""},
 		{"prices=avro:id.avsc,prices/key=int", "", "\x00\x00\x00\x07", "\x54", "7", "42", false, ""},
 		{"prices=avro:Blob", "", "k", likeAHeader, "k", `"wwEwMTIzNDU2Nzg5"`, true, ""},
-		{"prices=avro:Blob", "mine=n", "k", likeAHeader, "k", port.Withheld, true, ""},
+		{"prices=avro:Blob", "mine=n", "k", likeAHeader, "k", port.Withheld, true, "with avro-raw:Blob"},
+		{"prices=avro-raw:Blob", "mine=n", "k", likeAHeader, "k", `"wwEwMTIzNDU2Nzg5"`, true, ""},
+		{"prices=avro:Task", "mine=n", "k", task, "k", port.Withheld, true, "with avro-raw:Task"},
+		{"prices/key=avro:Task", "mine=n", task, "v", port.Withheld, "v", true, "keys of topic prices are valid plain Avro"},
+		{"prices=avro-raw:Task,prices/key=avro-raw:Task", "mine=n", task, task, taskJSON, taskJSON, true, ""},
+		{"prices/key=windowed:avro-raw:Task", "mine=n", task + "\x00\x00\x00\x00\x00\x00\x00\x07", "v", taskJSON + "/7", "v", false, ""},
 		{"prices=protobuf:Wide", "", "k", "\x00\x00\x00\x00\x07\x00", "k", port.Withheld, true, "write prices=schema"},
 		{"prices/key=avro:id.avsc", "", "\x00\x00\x00\x00\x07\x54", "v", port.Withheld, "v", true, "write prices/key=schema"},
 	} {

@@ -34,6 +34,16 @@ const (
 		"write %[1]s/key=schema in TIDEWIRE_KAFKA_FORMATS, and set TIDEWIRE_SCHEMA_REGISTRY"
 )
 
+// ambiguousNotice returns the notice for keys or values that are withheld because they may have a header.
+func ambiguousNotice(isKey bool, rawFormat string) notice {
+	part := "values"
+	if isKey {
+		part = "keys"
+	}
+	return notice(part + " of topic %s are valid plain Avro but may also start with a header, so TIDEWIRE_FIELDS withholds them: " +
+		"if no producer writes a header, replace their avro: format in TIDEWIRE_KAFKA_FORMATS with " + strings.ReplaceAll(rawFormat, "%", "%%"))
+}
+
 // UseFiles gives a new Topic the types of its formats.
 func (t *Topic) UseFiles(files Files) {
 	if files.Key == nil && files.Value == nil {
@@ -60,10 +70,11 @@ func (c *conversion) byFile(typ *schemafiles.Type, written []byte, ifPrefixed no
 	if errors.Is(err, schemafiles.ErrRegistryPrefix) {
 		c.notice(ifPrefixed)
 	}
+	if ambiguous, ok := errors.AsType[*schemafiles.AmbiguousError](err); ok {
+		c.notice(ambiguousNotice(typ == c.files.Key, ambiguous.RawFormat))
+	}
 	return json, err
 }
-
-var errAmbiguousPublish = errors.New("its encoding could be mistaken for that of another schema")
 
 // encode implements port.RecordFormat. It refuses what nodes would withhold when it comes back from Kafka.
 func (f Files) encode(req *port.PublishRequest) (err error) {
@@ -71,16 +82,16 @@ func (f Files) encode(req *port.PublishRequest) (err error) {
 		if req.Key, err = f.Key.EncodeKey(req.Key); err != nil {
 			return err
 		}
-		if !f.Key.ReadsBack(req.Key, f.HidesFields) {
-			return &port.SchemaMismatchError{Key: true, Err: errAmbiguousPublish}
+		if err := f.Key.CheckPublish(req.Key, f.HidesFields); err != nil {
+			return &port.SchemaMismatchError{Key: true, Err: err}
 		}
 	}
 	if f.Value != nil && req.Value != nil {
 		if req.Value, err = f.Value.Encode(req.Value); err != nil {
 			return err
 		}
-		if !f.Value.ReadsBack(req.Value, f.HidesFields) {
-			return &port.SchemaMismatchError{Err: errAmbiguousPublish}
+		if err := f.Value.CheckPublish(req.Value, f.HidesFields); err != nil {
+			return &port.SchemaMismatchError{Err: err}
 		}
 	}
 	return nil

@@ -1,8 +1,10 @@
 package node
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -126,6 +128,79 @@ func rollOutSchema(t *testing.T, before, after func(*config.Config), oldValue, n
 	}
 	write(true)
 	awaitAll()
+}
+
+// Under avro:, a row that may have a registry's prefix is withheld. After a rolling change to avro-raw:, all lists have
+// it, although no record was written since: those of connected clients, stored ones, and those behind an ETag.
+func TestRollingChangeToRawAvro(t *testing.T) {
+	files := map[string]string{"order.avsc": `{"type":"record","name":"Order","fields":[{"name":"done","type":"boolean"},
+		{"name":"at","type":"long"},{"name":"customer","type":"int"},{"name":"secret","type":"string"}]}`}
+	const rest, row, subject = "\x80\xa0\xab\xfe\xf9\x62\x0e\x02s", `{"customer":7}`, "/mine/7/*"
+	before, after := withSchemaFiles(t, "orders=avro:Order", files), withSchemaFiles(t, "orders=avro-raw:Order", files)
+	t.Parallel()
+	simnet.Bubble(t, func(t *testing.T) {
+		k := &aKafka{brokers: kafkatest.Fake(t).Brokers()}
+		k.create(t, "orders", 2, compacted)
+		kafkatest.NewProducer(t, k.brokers).Produce(order("open", "\x00"+rest), order("done", "\x01"+rest))
+		c := startCluster(t, k, 3, "orders", before)
+		c.addEdge("e1")
+		c.waitIngested("orders")
+		state := func(i int, tag string) (status int, newTag, body string) {
+			req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+c.addr(i)+"/state?subject="+subject, nil)
+			req.Header.Set("If-None-Match", tag)
+			resp, err := (&http.Client{Transport: simnet.Transport{}}).Do(req)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer resp.Body.Close()
+			text, _ := io.ReadAll(resp.Body)
+			return resp.StatusCode, resp.Header.Get("ETag"), string(text)
+		}
+		var addrs []func(attempt int) string
+		for i := range c.nodes {
+			addr := c.addr(i)
+			addrs = append(addrs, func(int) string { return addr })
+		}
+		// The last client goes offline with the first restart, and keeps its list until all nodes have changed.
+		offline, goOnline := context.WithCancel(t.Context())
+		first := c.addr(0)
+		addrs = append(addrs, func(attempt int) string {
+			if attempt > 0 {
+				<-offline.Done()
+			}
+			return first
+		})
+		var lists []*stateClient
+		for _, addr := range addrs {
+			list := holdState(t, subject, addr)
+			list.mu.Lock()
+			list.expectsUnreadable = true
+			list.mu.Unlock()
+			list.await(map[string]string{"/mine/7/done": row})
+			lists = append(lists, list)
+		}
+		_, oldTag, _ := state(0, "")
+		whole := map[string]string{"/mine/7/done": row, "/mine/7/open": row}
+		hasChanged := make([]bool, len(c.nodes))
+		for _, i := range []int{0, 3, 1, 2} {
+			hasChanged[i] = true
+			c.stop(i)
+			after(&c.nodes[i].cfg)
+			c.start(i)
+			c.waitReady()
+			time.Sleep(10 * time.Second)
+			for j := range c.nodes {
+				status, _, body := state(j, oldTag)
+				if hasChanged[j] && strings.Count(body, row) != 2 || !hasChanged[j] && status != http.StatusNotModified {
+					t.Errorf("after the restart of node %d, node %d answers the old ETag with %d %s", i, j, status, body)
+				}
+			}
+		}
+		goOnline()
+		for _, list := range lists {
+			list.await(whole)
+		}
+	})
 }
 
 func TestPublishesAndHiddenFieldsWithSchemaFiles(t *testing.T) {

@@ -26,12 +26,16 @@ const (
 	Protobuf Encoding = "protobuf"
 	// Avro reads records with or without the header of the single-object encoding, and writes none.
 	Avro Encoding = "avro"
+	// AvroRaw takes every byte of a record for its fields, even if they look like a header.
+	AvroRaw Encoding = "avro-raw"
 	// AvroSingleObject requires that header, and writes it.
 	AvroSingleObject Encoding = "avro-single-object"
 )
 
 // IsValid reports whether e is one of the constants.
-func (e Encoding) IsValid() bool { return e == Protobuf || e == Avro || e == AvroSingleObject }
+func (e Encoding) IsValid() bool {
+	return e == Protobuf || e == Avro || e == AvroRaw || e == AvroSingleObject
+}
 
 // A Set has the files of a folder or a descriptor set. Those of a language are parsed only if a topic uses it.
 type Set struct {

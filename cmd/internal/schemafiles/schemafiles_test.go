@@ -1,6 +1,7 @@
 package schemafiles
 
 import (
+	"bytes"
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
@@ -77,7 +78,7 @@ func wantJSON(t *testing.T, typ *Type, written, want string) {
 }
 
 func TestBothDirections(t *testing.T) {
-	dir := writeFolder(t, shop("id.avsc", `"long"`, "events.avsc", `["shop.Money","shop.Trip"]`,
+	dir := writeFolder(t, shop("id.avsc", `"long"`, "blob.avsc", `"bytes"`, "name.avsc", `"string"`, "events.avsc", `["shop.Money","shop.Trip"]`,
 		"tree.avsc", `{"type":"record","name":"a.Tree","fields":[{"name":"k","type":"Kind"},{"name":"next","type":["null","Tree","Kind"]}]}`,
 		"kind.avsc", `[{"type":"enum","name":"Kind","symbols":["X"]}]`))
 	header := mustLoad(t, dir, "avro:shop.Trip").versions[0].header
@@ -87,14 +88,18 @@ func TestBothDirections(t *testing.T) {
 		{"protobuf:shop.Order.Line", "\x0a\x02\x01\x02", `{"sizes":[1,2]}`},
 		{"avro:shop.Trip", paidTrip, paidJSON},
 		{"avro-single-object:shop.Trip", header + paidTrip, paidJSON},
+		{"avro-raw:shop.Trip", paidTrip, paidJSON},
 		{"avro:id.avsc", "\x54", "42"},
+		{"avro:blob.avsc", "\x04hi", `"aGk="`},
+		{"avro:name.avsc", "\x04hi", `"hi"`},
 		{"avro:events.avsc", "\x02" + paidTrip, paidJSON},
 		{"avro:a.Tree", "\x00\x02\x00\x04\x00", `{"k":"X","next":{"k":"X","next":"X"}}`},
 	} {
 		typ := mustLoad(t, dir, c.format)
 		wantJSON(t, typ, c.written, c.json)
-		for _, encode := range []func([]byte) ([]byte, error){typ.Encode, typ.EncodeKey} {
-			if got, err := encode([]byte(c.json)); got == nil || string(got) != c.written || !typ.ReadsBack(got, true) {
+		encodeKey := func(json []byte) ([]byte, error) { return typ.EncodeKey(bytes.Trim(json, `"`)) }
+		for _, encode := range []func([]byte) ([]byte, error){typ.Encode, encodeKey} {
+			if got, err := encode([]byte(c.json)); got == nil || string(got) != c.written || typ.CheckPublish(got, true) != nil {
 				t.Errorf("%s: %s gives %q, %v; want %q", c.format, c.json, got, err, c.written)
 			}
 		}
@@ -134,6 +139,9 @@ func TestRecordsThatDoNotMatch(t *testing.T) {
 		{"avro:shop.Trip", "\x00\x00\x00\x00\x07" + paidTrip, "the format schema"},
 		{"avro:shop.Trip", singleObjectMarker + "12345678" + paidTrip, "fingerprint 3132333435363738"},
 		{"avro:shop.Trip", "Obj\x01\x02\x16avro.schema", "container file"},
+		{"avro-raw:shop.Trip", "\x00\x00\x00\x00\x07" + paidTrip, "the format schema"},
+		{"avro-raw:shop.Trip", "\x00\x00\x00\x00\x07", "left over"},
+		{"avro-raw:shop.Trip", mustLoad(t, dir, "avro:shop.Trip").versions[0].header + paidTrip, "does not match"},
 		{"avro-single-object:shop.Trip", paidTrip, "avro:shop.Trip"},
 	} {
 		_, err := mustLoad(t, dir, c.format).Decode([]byte(c.written), false)
@@ -147,13 +155,19 @@ func TestHeaderIsNotTakenForFieldsIfSomeAreHidden(t *testing.T) {
 	for id, written := range map[string]string{
 		`"long"`:                                singleObjectMarker + "\x1e2345678" + "\x02\x00\x0esecre\x02t",
 		`{"type":"fixed","name":"Id","size":4}`: "\x00\x00\x00\x00\x16" + "abcd\x00\x0esecre\x02t",
+		`{"type":"fixed","name":"Id","size":5}`: containerMagic + "x\x02s\x02h",
 	} {
-		typ := mustLoad(t, writeFolder(t, shop("user.avsc", fmt.Sprintf(user, id))), "avro:User")
-		if _, err := typ.Decode([]byte(written), false); err != nil {
+		dir := writeFolder(t, shop("user.avsc", fmt.Sprintf(user, id)))
+		typ, raw := mustLoad(t, dir, "avro:User"), mustLoad(t, dir, "avro-raw:User")
+		plain, err := typ.Decode([]byte(written), false)
+		if err != nil {
 			t.Errorf("without hidden fields: %v", err)
 		}
-		if got, err := typ.Decode([]byte(written), true); err == nil {
-			t.Errorf("with hidden fields: %s", got)
+		_, err = typ.Decode([]byte(written), true)
+		wantError(t, err, "avro-raw:User")
+		wantError(t, typ.CheckPublish([]byte(written), true), "avro-raw:User")
+		if got, err := raw.Decode([]byte(written), true); string(got) != string(plain) || raw.CheckPublish([]byte(written), true) != nil {
+			t.Errorf("avro-raw gives %s, %v; want %s, and that it can be published", got, err, plain)
 		}
 	}
 }
@@ -161,9 +175,7 @@ func TestHeaderIsNotTakenForFieldsIfSomeAreHidden(t *testing.T) {
 func TestPublisherCannotSpellAHeader(t *testing.T) {
 	const key = `{"type":"record","name":"Key","fields":[{"name":"a","type":{"type":"fixed","name":"A","size":10}},{"name":"b","type":"bytes"}]}`
 	typ := mustLoad(t, writeFolder(t, shop("key.avsc", key)), "avro:Key")
-	if typ.ReadsBack([]byte(typ.versions[0].header+"\x14123456789\x00"), false) {
-		t.Error("a key that readers take for another one is accepted")
-	}
+	wantError(t, typ.CheckPublish([]byte(typ.versions[0].header+"\x14123456789\x00"), false), "avro-raw:Key")
 }
 
 func TestAvroVersions(t *testing.T) {
@@ -253,6 +265,24 @@ func TestDigest(t *testing.T) {
 	}
 	if got := digests("shop/money.proto", strings.Replace(moneyProto, "cents", "pence", 1), "money.avsc", withTip(moneyAvro)); got[0] == want[0] || got[1] == want[1] {
 		t.Errorf("a change of an import keeps a digest: %q", got)
+	}
+}
+
+// The digests are those of release 0.9.0. A type keeps its digest if and only if its records give the same JSON as there.
+func TestDigestOfAPrimitiveType(t *testing.T) {
+	for _, c := range []struct {
+		text, released string
+		isSame         bool
+	}{
+		{`"string"`, "96d15360b9947be7", true},
+		{`{"type":"bytes","logicalType":"decimal","precision":4}`, "01b9a085961eeabc", true},
+		{`{"type":"bytes","logicalType":"big-decimal"}`, "5fb7877303c13263", true},
+		{`"bytes"`, "ded9ef90497862f6", false},
+		{`{"type":"bytes","logicalType":"other"}`, "7a26ae93f96c44b6", false},
+	} {
+		if got := mustLoad(t, writeFolder(t, shop("x.avsc", c.text)), "avro:x.avsc").Digest; (got == c.released) != c.isSame {
+			t.Errorf("%s has the digest %s, and had %s", c.text, got, c.released)
+		}
 	}
 }
 

@@ -48,25 +48,47 @@ const containerMagic = "Obj\x01"
 
 var errContainer = errors.New("it is an Avro container file with an embedded schema, which nodes do not read: let the producer write each record without one")
 
+// An AmbiguousError means that a record is valid plain Avro, but could also be a header and another record.
+type AmbiguousError struct {
+	// RawFormat is the format with which the record counts as plain Avro.
+	RawFormat string
+	// header says which header the record may have, and what to do if it has.
+	header string
+}
+
+func (e *AmbiguousError) Error() string {
+	return fmt.Sprintf("it is valid plain Avro, but may also start with a header. If no producer writes one, use the format %s. Otherwise: %s", e.RawFormat, e.header)
+}
+
+// rawFormat returns the format that reads the type's Avro records without looking for a header.
+func (t *Type) rawFormat() string { return string(AvroRaw) + ":" + t.name }
+
 // Decode returns the JSON of a key or value. Its errors have none of the content.
 //
 // Plain Avro may start with any bytes, also with those of a header. If a header is taken for fields, the content of one
-// field can appear in another. So with hidesFields, Decode refuses a record that may have one.
+// field can appear in another. So with hidesFields, Decode refuses a record that may have one, unless the encoding is
+// AvroRaw.
 func (t *Type) Decode(written []byte, hidesFields bool) ([]byte, error) {
-	if t.encoding != Protobuf && hasSingleObjectHeader(written) {
+	if (t.encoding == Avro || t.encoding == AvroSingleObject) && hasSingleObjectHeader(written) {
 		return t.decodeSingleObject(written, hidesFields)
 	}
 	json, err := t.decodePlain(written)
-	if err == nil && !hidesFields {
+	if err == nil && (!hidesFields || t.encoding == AvroRaw) {
 		return json, nil
 	}
-	if t.hasRegistryPrefix(written) {
-		return nil, ErrRegistryPrefix
+	var headerErr error
+	switch {
+	case t.hasRegistryPrefix(written):
+		headerErr = ErrRegistryPrefix
+	case bytes.HasPrefix(written, []byte(containerMagic)):
+		headerErr = errContainer
+	default:
+		return json, err
 	}
-	if bytes.HasPrefix(written, []byte(containerMagic)) {
-		return nil, errContainer
+	if err == nil && t.encoding == Avro {
+		return nil, &AmbiguousError{t.rawFormat(), headerErr.Error()}
 	}
-	return json, err
+	return nil, headerErr
 }
 
 func (t *Type) decodeSingleObject(written []byte, hidesFields bool) ([]byte, error) {
@@ -80,10 +102,12 @@ func (t *Type) decodeSingleObject(written []byte, hidesFields bool) ([]byte, err
 	if len(writers) > 0 {
 		return t.decodeWith(writers, written[len(header):])
 	}
-	if !hidesFields {
-		if json, err := t.decodePlain(written); err == nil {
-			return json, nil
-		}
+	json, err := t.decodePlain(written)
+	if err == nil && !hidesFields {
+		return json, nil
+	}
+	if err == nil { // The supposed fingerprint may be the content of a hidden field, so the error leaves it out.
+		return nil, &AmbiguousError{t.rawFormat(), "no version has its fingerprint: add the writer's schema to TIDEWIRE_SCHEMA_FILES"}
 	}
 	return nil, fmt.Errorf("no version of %s has its fingerprint %x: add the writer's schema to TIDEWIRE_SCHEMA_FILES", t.name, header[len(singleObjectMarker):])
 }
@@ -132,7 +156,7 @@ func (t *Type) hasRegistryPrefix(written []byte) bool {
 	if !ok || id == (port.SchemaID{}) {
 		return false
 	}
-	return t.encoding != Avro || slices.ContainsFunc(t.versions, func(v version) bool {
+	return t.encoding != Avro && t.encoding != AvroRaw || slices.ContainsFunc(t.versions, func(v version) bool {
 		_, err := v.AppendJSON(nil, rest)
 		return err == nil
 	})
@@ -153,16 +177,20 @@ func (t *Type) withHeader(body []byte, err error) ([]byte, error) {
 	return append([]byte(t.versions[0].header), body...), nil
 }
 
-// ReadsBack reports whether Decode gives a result of Encode or EncodeKey the meaning that its publisher gave it. A client
-// could choose fields that spell a fingerprint, and so write under a key for which it has no permission.
-func (t *Type) ReadsBack(written []byte, hidesFields bool) bool {
+// CheckPublish returns an error unless Decode gives a result of Encode or EncodeKey the meaning that its publisher gave
+// it. A client could choose fields that spell a fingerprint, and so write under a key for which it has no permission.
+// The error is for the client, so it names no file.
+func (t *Type) CheckPublish(written []byte, hidesFields bool) error {
 	if t.encoding == Protobuf {
-		return true
-	}
-	isHeader := func(v version) bool { return bytes.HasPrefix(written, []byte(v.header)) }
-	if t.encoding == Avro && slices.ContainsFunc(t.versions, isHeader) {
-		return false
+		return nil
 	}
 	_, err := t.Decode(written, hidesFields)
-	return err == nil
+	isHeader := func(v version) bool { return bytes.HasPrefix(written, []byte(v.header)) }
+	if errors.As(err, new(*AmbiguousError)) || t.encoding == Avro && slices.ContainsFunc(t.versions, isHeader) {
+		return fmt.Errorf("its encoding could be mistaken for a header: if no producer writes one, the topic needs the format %s", t.rawFormat())
+	}
+	if err != nil {
+		return errors.New("its encoding could be mistaken for that of another schema")
+	}
+	return nil
 }

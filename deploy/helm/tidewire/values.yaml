@@ -25,6 +25,7 @@ env: {}
 
 # For Protobuf or Avro without a registry (docs/formats.md): a ConfigMap of yours with .proto and .avsc files. All nodes get it in /schemas,
 # as TIDEWIRE_SCHEMA_FILES. They read it at their start, so give a changed one a new name, which restarts them one by one.
+# Select each topic's type in TIDEWIRE_KAFKA_FORMATS, with protobuf:TYPE, avro:TYPE or avro-raw:TYPE.
 #
 #   kubectl create configmap schemas-1 --from-file=schemas/ --from-file=schemas/shop/
 schemas:

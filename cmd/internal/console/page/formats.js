@@ -17,6 +17,7 @@ export function suggestFormat(m) {
   const topic = (m.b64 || m.text) && sources.get(m.subject?.split('/')[1]);
   if (!topic) return;
   put($('format-hint'), `A value of ${topic} is not JSON. For Protobuf or Avro, give the topic the format protobuf:TYPE or avro:TYPE in ` +
-    'TIDEWIRE_KAFKA_FORMATS, and set TIDEWIRE_SCHEMA_FILES. With a schema registry, the format is schema.');
+    'TIDEWIRE_KAFKA_FORMATS, and set TIDEWIRE_SCHEMA_FILES. With a schema registry, the format is schema. ' +
+    'If Avro records never have a header, prefer avro-raw:TYPE.');
   $('format-hint').hidden = false;
 }
