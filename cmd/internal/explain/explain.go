@@ -191,7 +191,7 @@ func (e *explanation) describe(s *search) {
 	}
 	if len(r.Value) > 0 && fields.JSON(r.Value) == nil && e.Config.Format(tp.Topic) == native.FormatByContent {
 		e.note("format", "none, and the value is not JSON. For Protobuf or Avro, add %s=protobuf:TYPE or %[1]s=avro:TYPE to TIDEWIRE_KAFKA_FORMATS, "+
-			"and set TIDEWIRE_SCHEMA_FILES. With a schema registry, add %[1]s=schema", tp.Topic)
+			"and set TIDEWIRE_SCHEMA_FILES. With a schema registry, add %[1]s=schema. If Avro records never have a header, prefer avro-raw:TYPE", tp.Topic)
 	}
 	for _, h := range r.Headers[:min(len(r.Headers), 20)] {
 		e.note("header", "%s: %.200s", h.Key, h.Value)
