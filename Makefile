@@ -289,7 +289,7 @@ traffic: ## bytes and requests at a real broker, of a node beside Kafka's Java c
 SEEDS ?= 1-100
 .PHONY: storm
 storm: ## a whole cluster in virtual time, with faults that seeds choose (SEEDS=1-1000)
-	TIDEWIRE_TEST_STORM=$(SEEDS) $(GO) test ./replication ./bridge ./cmd/internal/node -run '^TestStorm(Of[A-Za-z]+)?$$' -count 1 -timeout 0
+	TIDEWIRE_TEST_STORM=$(SEEDS) $(GO) test ./replication ./bridge ./bridge/internal/dedup ./cmd/internal/node -run '^TestStorm(Of[A-Za-z]+)?$$' -count 1 -timeout 0
 
 .PHONY: failover
 failover: ## kills a real Kafka under load, and moves a cluster to the mirror that MirrorMaker 2 has made, as docs/failover.md says

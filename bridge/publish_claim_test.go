@@ -55,6 +55,43 @@ func TestOneMidForManySubjectsAtOnce(t *testing.T) {
 	})
 }
 
+// Kafka's other consumers recognize a duplicate by its message id, so all attempts of a message must have the same one.
+// If the first attempt did not wait for the other subject, it would get a derived id, and the second the client's.
+func TestAttemptsHaveOneIDAfterAnotherSubjectWasRefused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k := NewKafka()
+		n := PublishNode(t, k, NewRaft())
+		refuse := make(chan struct{})
+		var ids []string
+		k.OnProduce = func(_ bridge.TopicPartition, r bridge.Record) (bool, error) {
+			if string(r.Key) == "refused" {
+				<-refuse
+				return false, &bridge.RejectedError{Err: errors.New("no")}
+			}
+			for _, h := range r.Headers {
+				if h.Key == port.HeaderMid {
+					ids = append(ids, string(h.Value))
+				}
+			}
+			if len(ids) == 1 { // This write may still reach Kafka, after the retry has looked for it.
+				return false, errors.New("no answer")
+			}
+			return true, nil
+		}
+		var wg sync.WaitGroup
+		for _, key := range []string{"refused", "ben"} {
+			wg.Go(func() { _, _ = n.LocalPublish(Context(t), Orders0, eventFor(key)) })
+			synctest.Wait()
+		}
+		close(refuse)
+		wg.Wait()
+		MustPublish(t, n.Bridge, eventFor("ben"))
+		if len(ids) != 2 || ids[0] != ids[1] {
+			t.Errorf("the attempts have the ids %q", ids)
+		}
+	})
+}
+
 // Later releases must derive the same id, or they would write a retry again.
 func TestHeadersOfAReusedMid(t *testing.T) {
 	k := NewKafka()

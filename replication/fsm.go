@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/replication/internal/recordkeys"
 )
 
 // fsm connects the library to bridge.StateMachine, for one group. The library calls ApplyBatch,
@@ -34,6 +35,8 @@ type fsm struct {
 	syncLog func() error
 	// members is called when the group's configuration may have changed. It must not block.
 	members func()
+	// keys has the record keys of the newest snapshot, whether this node has made it or a leader has sent it.
+	keys *recordkeys.File
 
 	applied atomic.Uint64 // the last entry that the machine has applied
 	bytes   atomic.Int64  // applied since the last snapshot
@@ -90,7 +93,7 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	head := binary.BigEndian.AppendUint64([]byte{snapshotVersion}, f.applied.Load())
 	f.bytes.Store(0)
 	f.entries.Store(0)
-	return snapshot{[2][]byte{head, b}, f.syncLog}, nil
+	return snapshot{[2][]byte{head, b}, f.syncLog, recordkeys.Of(f.machine, f.group), f.keys}, nil
 }
 
 func (f *fsm) Restore(r io.ReadCloser) error {
@@ -110,7 +113,7 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err := f.machine.Restore(f.group, b); err != nil {
+	if err := recordkeys.Restore(f.machine, f.group, b, f.keys.Read()); err != nil {
 		return fmt.Errorf("restore group %d: %w", f.group, err)
 	}
 	f.applied.Store(binary.BigEndian.Uint64(head[1:]))
@@ -124,6 +127,8 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 type snapshot struct {
 	parts   [2][]byte
 	syncLog func() error
+	keys    []byte
+	keyFile *recordkeys.File
 }
 
 func (s snapshot) Persist(sink raft.SnapshotSink) error {
@@ -131,6 +136,7 @@ func (s snapshot) Persist(sink raft.SnapshotSink) error {
 	if err := s.syncLog(); err != nil {
 		return errors.Join(err, sink.Cancel())
 	}
+	s.keyFile.Write(s.keys)
 	for _, b := range s.parts {
 		if _, err := sink.Write(b); err != nil {
 			return errors.Join(err, sink.Cancel())

@@ -19,6 +19,7 @@ import (
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/internal/limiter"
 	"github.com/tidewire/tidewire/internal/mono"
+	"github.com/tidewire/tidewire/replication/internal/recordkeys"
 	"github.com/tidewire/tidewire/replication/peerpb"
 )
 
@@ -268,7 +269,7 @@ func (f *Follower) log(ctx context.Context, client peerpb.FollowClient, from bri
 	if err != nil {
 		return err
 	}
-	var state []byte
+	var state, keys []byte
 	for first := true; ; first = false {
 		part, err := parts.Recv()
 		if status.Code(err) == codes.OutOfRange {
@@ -291,13 +292,16 @@ func (f *Follower) log(ctx context.Context, client peerpb.FollowClient, from bri
 			if state = append(state, part.Snapshot...); len(state) > maxState {
 				return fmt.Errorf("the snapshot of group %d has over %d bytes", g, maxState)
 			}
+			if len(keys) <= maxState { // The machine ignores keys that are cut short.
+				keys = append(keys, part.RecordKeys...)
+			}
 			if part.Complete == nil {
 				continue
 			}
-			if err := f.cfg.Machine.Restore(group, state); err != nil {
+			if err := recordkeys.Restore(f.cfg.Machine, group, state, keys); err != nil {
 				return f.tooOld(fmt.Errorf("the snapshot of group %d: %w", g, err), wire)
 			}
-			state = nil
+			state, keys = nil, nil
 			p.at.Store(part.Complete)
 		}
 		for _, e := range part.Entries {

@@ -12,6 +12,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -202,6 +203,13 @@ func sendState(log Log, out grpc.ServerStreamingServer[peerpb.LogPart]) (*peerpb
 	state, at, err := log.State()
 	if err != nil {
 		return nil, err
+	}
+	if keeper, ok := log.(interface{ RecordKeys() []byte }); ok {
+		for piece := range slices.Chunk(keeper.RecordKeys(), partBytes) {
+			if err := out.Send(&peerpb.LogPart{RecordKeys: piece}); err != nil {
+				return nil, err
+			}
+		}
 	}
 	for len(state) > partBytes {
 		if err := out.Send(&peerpb.LogPart{Snapshot: state[:partBytes]}); err != nil {

@@ -415,6 +415,7 @@ type LogPart struct {
 	Snapshot      []byte                 `protobuf:"bytes,1,opt,name=snapshot,proto3" json:"snapshot,omitempty"` // the next piece of a snapshot
 	Complete      *Place                 `protobuf:"bytes,2,opt,name=complete,proto3" json:"complete,omitempty"` // with the last piece of a snapshot: the log continues after this place
 	Entries       []*LogEntry            `protobuf:"bytes,3,rep,name=entries,proto3" json:"entries,omitempty"`
+	RecordKeys    []byte                 `protobuf:"bytes,4,opt,name=record_keys,json=recordKeys,proto3" json:"record_keys,omitempty"` // This is the next piece of the record keys, which come before the snapshot.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -466,6 +467,13 @@ func (x *LogPart) GetComplete() *Place {
 func (x *LogPart) GetEntries() []*LogEntry {
 	if x != nil {
 		return x.Entries
+	}
+	return nil
+}
+
+func (x *LogPart) GetRecordKeys() []byte {
+	if x != nil {
+		return x.RecordKeys
 	}
 	return nil
 }
@@ -770,11 +778,13 @@ const file_follow_proto_rawDesc = "" +
 	"\n" +
 	"LogRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12-\n" +
-	"\x05after\x18\x02 \x01(\v2\x17.tidewire.peer.v1.PlaceR\x05after\"\x90\x01\n" +
+	"\x05after\x18\x02 \x01(\v2\x17.tidewire.peer.v1.PlaceR\x05after\"\xb1\x01\n" +
 	"\aLogPart\x12\x1a\n" +
 	"\bsnapshot\x18\x01 \x01(\fR\bsnapshot\x123\n" +
 	"\bcomplete\x18\x02 \x01(\v2\x17.tidewire.peer.v1.PlaceR\bcomplete\x124\n" +
-	"\aentries\x18\x03 \x03(\v2\x1a.tidewire.peer.v1.LogEntryR\aentries\"[\n" +
+	"\aentries\x18\x03 \x03(\v2\x1a.tidewire.peer.v1.LogEntryR\aentries\x12\x1f\n" +
+	"\vrecord_keys\x18\x04 \x01(\fR\n" +
+	"recordKeys\"[\n" +
 	"\bLogEntry\x12-\n" +
 	"\x05place\x18\x01 \x01(\v2\x17.tidewire.peer.v1.PlaceR\x05place\x12\x17\n" +
 	"\x04data\x18\x02 \x01(\fH\x00R\x04data\x88\x01\x01B\a\n" +

@@ -200,7 +200,7 @@ func ErrorOf(err error) *protocol.Error {
 	case errors.As(err, &searching):
 		return &protocol.Error{Code: protocol.CodeLimit, Message: err.Error(), Retry: searching.RetryAfter}
 	case errors.Is(err, port.ErrUncertain):
-		return &protocol.Error{Code: protocol.CodeUncertain, Message: err.Error() + "; look for it, or publish it without tried and with another mid to risk a second copy"}
+		return &protocol.Error{Code: protocol.CodeUncertain, Message: err.Error() + "; a retry does not help, and another mid may write it twice: look for it first"}
 	case isSchemaError(err):
 		return &protocol.Error{Code: protocol.CodeBadRequest, Message: err.Error()}
 	case errors.Is(err, bridge.ErrNotExposed):

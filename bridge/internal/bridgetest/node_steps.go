@@ -32,11 +32,17 @@ func (n *Node) TakeSnapshot() []byte {
 // Join adds a node to the group that restores the snapshot and then follows the log.
 func (n *Node) Join(snapshot []byte) {
 	n.t.Helper()
+	n.JoinWithRecordKeys(snapshot, nil)
+}
+
+// JoinWithRecordKeys is Join for a snapshot that comes with record keys, as those of the newer builds do.
+func (n *Node) JoinWithRecordKeys(snapshot, keys []byte) {
+	n.t.Helper()
 	fg := n.raft.Group(0)
 	fg.mu.Lock()
 	defer fg.mu.Unlock()
 	fg.Applied[n.ID] = len(fg.Log)
-	if err := n.Restore(0, snapshot); err != nil {
+	if err := n.RestoreWithRecordKeys(0, snapshot, keys); err != nil {
 		n.t.Fatal(err)
 	}
 	fg.held[n.ID] = false

@@ -36,6 +36,7 @@ type cluster struct {
 	cached     bool
 	outbox     []*outboxEntry
 	others     int
+	joined     int
 
 	compacted  atomic.Bool
 	fetchBytes atomic.Int64 // the size that each fetch reports, if not 0

@@ -23,6 +23,18 @@ func (w *cluster) leadFromSnapshot() {
 	w.nodes[1].TakeLead()
 }
 
+// replaceFromSnapshot replaces a node by one that has only the other's snapshot and record keys, and lets it lead.
+func (w *cluster) replaceFromSnapshot(i int) {
+	w.waitConsumed()
+	from := w.nodes[1-i]
+	from.TakeLead()
+	w.joined++
+	w.nodes[i] = w.raft.HeldNode(w.t, w.Kafka, bridge.NodeID(fmt.Sprint("joined", w.joined)), w.configure)
+	w.announce()
+	w.nodes[i].JoinWithRecordKeys(from.TakeSnapshot(), from.RecordKeys(0))
+	w.nodes[i].TakeLead()
+}
+
 func TestRetriesOfOneMidForSeveralSubjects(t *testing.T) {
 	for name, then := range map[string]func(*cluster){
 		"at once":             func(*cluster) {},
@@ -82,7 +94,12 @@ func TestMidOfARemovedRecord(t *testing.T) {
 				remove(w)
 				w.want(anna, "duplicate", 1)
 				w.want(ben, "written", 1)
-				w.leadFromSnapshot()
+				w.replaceFromSnapshot(1)
+				w.replaceFromSnapshot(0)
+				w.want(anna, "duplicate", 1)
+				w.want(ben, "duplicate", 1)
+				w.want(w.newEvent("dan"), "written", 1)
+				w.leadFromSnapshot() // An older build sends no record keys.
 				w.want(anna, "uncertain", 1)
 				w.want(ben, "duplicate", 1)
 				w.want(w.newEvent("chloe"), "uncertain", 0)

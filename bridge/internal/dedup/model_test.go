@@ -13,15 +13,11 @@ import (
 	"github.com/tidewire/tidewire/internal/testutil/simnet"
 )
 
-// Clients lose publishes and their acknowledgements, while a seed chooses failovers, compaction and retention.
+// Clients lose publishes and their acknowledgements, while a seed chooses failovers, snapshots, compaction and retention.
 // No publish may be written twice, every answer must be true, and "uncertain" is allowed only if Kafka removes
-// records.
-func TestModel(t *testing.T) {
-	for seed := range uint64(race.Less(24, 3)) {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			simnet.Bubble(t, func(t *testing.T) { runModel(t, newCluster(t, seed%2 == 1), seed) })
-		})
-	}
+// records, and the deduplication window does not have the message.
+func TestStormOfRetries(t *testing.T) {
+	simnet.Seeds(t, uint64(race.Less(24, 3)), func(t *testing.T, seed uint64) { runModel(t, newCluster(t, seed%2 == 1), seed) })
 }
 
 func runModel(t *testing.T, w *cluster, seed uint64) {
@@ -29,20 +25,21 @@ func runModel(t *testing.T, w *cluster, seed uint64) {
 	compacts, expires := seed%3 == 1, seed%3 == 2
 	w.compacted.Store(compacts)
 	var open []*outboxEntry
+	floods := 0
 	// A reported time may be off by as much as nodes accept, plus nearly a minute of clock skew between nodes.
 	off := func() time.Duration {
 		return []time.Duration{0, port.MaxEarly + 59*time.Second, -port.MaxLate - 59*time.Second}[r.IntN(3)]
 	}
 	answer := func(l *outboxEntry) {
 		before := l.writes
+		isInWindow := before == 1 && floods == 0 && w.partitions == 1
 		res, err := w.send(l, w.nodes[r.IntN(2)])
 		switch {
-		case errors.Is(err, port.ErrUncertain) && (compacts || expires) && l.writes == before:
+		case errors.Is(err, port.ErrUncertain) && (compacts || expires) && l.writes == before && !isInWindow:
 		case err != nil, l.writes != 1, res.Duplicate != (before == 1):
 			t.Fatalf("%s: %+v, %v; written %d times before, and %d now", l.Mid, res, err, before, l.writes)
 		}
 	}
-	floods := 0
 	published := map[string]int{} // by key
 	for range 60 {
 		switch step := r.IntN(12); {
@@ -74,6 +71,8 @@ func runModel(t *testing.T, w *cluster, seed uint64) {
 		case step == 6:
 			w.advance([]time.Duration{time.Minute, 6 * time.Minute, 3 * time.Hour}[r.IntN(3)])
 			w.publishOthers(r.IntN(5))
+		case step == 7 && r.IntN(2) == 0:
+			w.replaceFromSnapshot(r.IntN(2))
 		case step == 7:
 			w.nodes[r.IntN(2)].TakeLead()
 		// Another producer writes, and its clock may be far ahead.

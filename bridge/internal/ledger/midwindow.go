@@ -68,7 +68,7 @@ const MidWindowSize = 1024
 type MidEntry struct {
 	Key    MidKey
 	Offset port.Offset
-	// RecordKey is known only if this process has seen the record.
+	// RecordKey is unknown if the id is from a RestoreMidsOp, or from a snapshot that came without record keys.
 	RecordKey KeyHash
 }
 

@@ -165,10 +165,23 @@ func (b *Replica) Snapshot(group port.GroupID) ([]byte, error) {
 	return ledger.EncodeSnapshot(ledgers, b.revoked.set, b.schemas.list(group)...), nil
 }
 
+// RecordKeys returns the keys of the message ids in a group's ledgers. Any goroutine may call it.
+func (b *Replica) RecordKeys(group port.GroupID) (keys []byte) {
+	for _, p := range b.groupPartitions(group) {
+		p.View(func(l *ledger.Ledger) { keys = l.AppendRecordKeys(keys, p.TP) })
+	}
+	return ledger.FinishRecordKeys(keys)
+}
+
 // Restore implements StateMachine. On a node that starts, the caches of the partitions in the
 // snapshot are then filled. On a running node that was too slow to follow the log, they start
 // empty.
 func (b *Replica) Restore(group port.GroupID, snapshot []byte) error {
+	return b.RestoreWithRecordKeys(group, snapshot, nil)
+}
+
+// RestoreWithRecordKeys is Restore with a result of RecordKeys.
+func (b *Replica) RestoreWithRecordKeys(group port.GroupID, snapshot, keys []byte) error {
 	ledgers, revoked, known, err := ledger.DecodeSnapshot(snapshot)
 	if err == nil && group != RevocationGroup && len(revoked) > 0 {
 		err = errors.New("the snapshot has revocations, which belong to group 0")
@@ -176,6 +189,7 @@ func (b *Replica) Restore(group port.GroupID, snapshot []byte) error {
 	if err != nil {
 		return fmt.Errorf("restore group %d: %w", group, err)
 	}
+	ledger.RestoreRecordKeys(ledgers, keys)
 	if group == RevocationGroup {
 		b.restoreRevocations(revoked)
 	}

@@ -110,7 +110,12 @@ func TestNoNewImportablePackage(t *testing.T) {
 // of constants, and another package needs it. Empty this list when you pin their release.
 var exportedOnPurpose = []string{
 	"bridge.Bridge.AwaitAcked",
+	"bridge.Bridge.RecordKeys",
+	"bridge.Bridge.RestoreWithRecordKeys",
+	"replication/peerpb.LogPart.GetRecordKeys",
+	"replication/peerpb.LogPart.RecordKeys",
 	"wsedge/delivery.Opening.HasRows",
+	"wsedge/delivery.Service.CountPositions",
 }
 
 // addedNames returns the names, also of fields and methods, that only the later facts have. Clients may add names.

@@ -1,0 +1,117 @@
+// Package recordkeys carries the part of a group's state that its snapshots lack, because older builds must read them:
+// the key of the record of each message id in the deduplication windows. No entry depends on those keys, and the state
+// machine checks each against its snapshot. So they may be older or newer than that snapshot, or missing.
+package recordkeys
+
+import (
+	"bytes"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"sync"
+
+	"github.com/hashicorp/raft"
+	"github.com/rs/zerolog"
+
+	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/replication/disk"
+)
+
+// A keeper is a state machine that has record keys.
+type keeper interface {
+	RecordKeys(bridge.GroupID) []byte
+	RestoreWithRecordKeys(group bridge.GroupID, snapshot, keys []byte) error
+}
+
+var _ keeper = (*bridge.Bridge)(nil)
+
+// Of returns the record keys that a machine has for a group, or nil.
+func Of(machine bridge.StateMachine, group bridge.GroupID) []byte {
+	if k, ok := machine.(keeper); ok {
+		return k.RecordKeys(group)
+	}
+	return nil
+}
+
+// Restore gives a machine a snapshot and record keys.
+func Restore(machine bridge.StateMachine, group bridge.GroupID, snapshot, keys []byte) error {
+	if k, ok := machine.(keeper); ok {
+		return k.RestoreWithRecordKeys(group, snapshot, keys)
+	}
+	return machine.Restore(group, snapshot)
+}
+
+// A File has the record keys of a voter's newest snapshot. Older builds ignore it. A nil File has and stores none.
+type File struct {
+	mu   sync.Mutex
+	path string
+	log  zerolog.Logger
+}
+
+// In returns the File in a group's folder.
+func In(dir string, log zerolog.Logger) *File {
+	return &File{path: filepath.Join(dir, "record-keys"), log: log}
+}
+
+// Read returns the keys, or nil if they cannot be read. The node then asks Kafka for each key that it needs.
+func (f *File) Read() []byte {
+	if f == nil {
+		return nil
+	}
+	keys, _ := os.ReadFile(f.path)
+	return keys
+}
+
+// Write replaces the keys completely or not at all. It only logs a failure, because the snapshot must go on: on a full
+// disk, that makes room.
+func (f *File) Write(keys []byte) {
+	if f == nil {
+		return
+	}
+	if err := f.replace(keys); err != nil {
+		f.log.Warn().Err(err).Msg("cannot store the keys of recent publishes: after a restart, a retry gets `uncertain` if Kafka has removed its record")
+	}
+}
+
+// marker precedes the keys in a message. Older builds fill the same field with addresses.
+const marker = "record keys:"
+
+// AddTo adds the keys to a leader's snapshot message, unless that would exceed limit bytes. It uses the field Peers, which
+// the library reads only for snapshots of version 0. No build accepts those, so older ones ignore the keys.
+func (f *File) AddTo(m *raft.InstallSnapshotRequest, limit int64) {
+	if keys := f.Read(); len(keys) > 0 && m.Size+int64(len(keys)) <= limit {
+		m.Peers = append([]byte(marker), keys...)
+	}
+}
+
+// TakeFrom stores the keys of a leader's snapshot message, if it has any.
+func (f *File) TakeFrom(m *raft.InstallSnapshotRequest) {
+	if keys, ok := bytes.CutPrefix(m.Peers, []byte(marker)); ok {
+		f.Write(keys)
+	}
+}
+
+func (f *File) replace(keys []byte) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if len(keys) == 0 {
+		if err := os.Remove(f.path); !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		return nil
+	}
+	tmp, err := os.OpenFile(f.path+".tmp", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = os.Remove(tmp.Name()) }()
+	_, err = tmp.Write(keys)
+	if err = errors.Join(err, tmp.Sync(), tmp.Close()); err != nil {
+		return err
+	}
+	if err := os.Rename(tmp.Name(), f.path); err != nil {
+		return err
+	}
+	return disk.SyncDir(filepath.Dir(f.path))
+}
