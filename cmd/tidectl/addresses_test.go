@@ -33,7 +33,8 @@ func TestAdminTokenStaysEncrypted(t *testing.T) {
 	cert, key := ca.Write(t, dir, 1)
 	file := dir + "/ca.pem"
 	certtest.WriteFile(t, file, ca.PEM)
-	plain, requests := plainServer(t)
+	local, requests := plainServer(t)
+	plain := strings.Replace(local, "127.0.0.1", "0.0.0.0", 1) // This reaches the same server, but is no loopback address.
 	for name, c := range map[string]struct {
 		vars map[string]string
 		code int
@@ -42,6 +43,7 @@ func TestAdminTokenStaysEncrypted(t *testing.T) {
 		"a client certificate":   {map[string]string{"TIDECTL_ADMIN_CERT": cert, "TIDECTL_ADMIN_KEY": key}, exitFailed},
 		"the node's certificate": {map[string]string{"TIDEWIRE_ADMIN_TLS_CERT": cert, "TIDEWIRE_ADMIN_TLS_KEY": key}, exitFailed},
 		"another address":        {map[string]string{"TIDECTL_ADMIN": "https://" + plain + "," + plain}, exitFailed},
+		"https on this machine":  {map[string]string{"TIDECTL_ADMIN": "https://" + local, "TIDECTL_ADMIN_CA": file}, exitFailed},
 		"a contradiction":        {map[string]string{"TIDECTL_ADMIN": "HTTP://" + plain, "TIDECTL_ADMIN_CA": file}, exitUsage},
 	} {
 		vars := map[string]string{"TIDECTL_ADMIN": plain, "TIDECTL_ADMIN_TOKEN": "secret"}
@@ -58,12 +60,41 @@ func TestAdminTokenStaysEncrypted(t *testing.T) {
 			t.Errorf("%s: bench uses %s", name, o.Admin)
 		}
 	}
-	// These have no secret, or send it only to the node on this machine, as its own variables say.
+	for _, command := range []string{"revoke -subject ben", "status -ca " + file} {
+		startCmd(t, map[string]string{"TIDECTL_ADMIN": plain, "TIDECTL_ADMIN_CA": file}, nil, strings.Fields(command)...).wait(t, exitFailed)
+		if requests.Swap(0) > 0 {
+			t.Errorf("%s is not encrypted without a token", command)
+		}
+	}
+	// These have no secret, or send it only to a node on this machine.
 	for _, vars := range []map[string]string{
 		{"TIDECTL_ADMIN": "http://" + plain, "TIDECTL_ADMIN_CA": file},
+		{"TIDECTL_ADMIN": plain, "TIDECTL_ADMIN_CA": file},
+		{"TIDECTL_ADMIN": plain, "TIDECTL_ADMIN_CERT": cert, "TIDECTL_ADMIN_KEY": key},
+		{"TIDECTL_ADMIN": "http://" + local, "TIDECTL_ADMIN_TOKEN": "secret", "TIDECTL_ADMIN_CA": file},
+		{"TIDECTL_ADMIN": local, "TIDECTL_ADMIN_TOKEN": "secret", "TIDECTL_ADMIN_CA": file},
 		{"TIDEWIRE_ADMIN_LISTEN": plain, "TIDEWIRE_ADMIN_TOKEN": "secret", "TIDECTL_ADMIN_CA": file},
 	} {
 		startCmd(t, vars, nil, "status").wait(t, exitOK)
+	}
+}
+
+func TestChangeReachesALocalNodeWithoutTLS(t *testing.T) {
+	file, got := t.TempDir()+"/ca.pem", make(chan string, 1)
+	certtest.WriteFile(t, file, certtest.NewCA(t).PEM)
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		got <- r.Header.Get("Authorization") + string(body)
+		http.Error(w, "no", http.StatusForbidden)
+	}))
+	defer s.Close()
+	vars := map[string]string{"TIDECTL_ADMIN": s.Listener.Addr().String(), "TIDECTL_ADMIN_TOKEN": "secret", "TIDECTL_ADMIN_CA": file}
+	startCmd(t, vars, nil, "revoke", "-subject", "ben").wait(t, exitFailed)
+	if len(got) == 0 {
+		t.Fatal("the node got no request")
+	}
+	if request := <-got; !strings.HasPrefix(request, "Bearer secret") || !strings.Contains(request, `"ben"`) {
+		t.Errorf("the node got %q", request)
 	}
 }
 

@@ -64,7 +64,7 @@ func nodeAdminAddr(e env) string {
 	return usertext.LocalURL(or(listen, nodeAdminListen), cert != "")
 }
 
-// adminTransport adds to base what an admin port may require. It comes from the environment,
+// transport adds to base what an admin port may require. It comes from the environment,
 // because other users of the machine can see flags:
 //
 //	TIDECTL_ADMIN_TOKEN                      the node's TIDEWIRE_ADMIN_TOKEN. In a node's container,
@@ -73,9 +73,8 @@ func nodeAdminAddr(e env) string {
 //	TIDECTL_ADMIN_CA                         the CA to trust for https://, PEM file. Default: the
 //	                                         system's; in a node's container, the certificate in
 //	                                         its TIDEWIRE_ADMIN_TLS_CERT
-//
-// ca is the value of -ca.
-func adminTransport(e env, admin []string, ca string, base *http.Transport) (http.RoundTripper, error) {
+func (a *adminFlags) transport(base *http.Transport) (http.RoundTripper, error) {
+	e, admin, ca := a.env, a.urls(), a.ca
 	setting := adminTLSSetting(e, ca)
 	cfg, err := readTLS(true, setting, or(ca, e.get("TIDECTL_ADMIN_CA")))
 	if err != nil {
@@ -113,11 +112,15 @@ func adminTransport(e env, admin []string, ca string, base *http.Transport) (htt
 		}
 		token = s.Value()
 	}
-	// The node on this machine is an exception: its own variables say whether it has TLS, and no network lies between.
 	if token != "" && setting != "" && !isOwnNode {
-		if err := requireTLS(admin, setting+" is set"); err != nil {
+		if err := requireTLS(slices.DeleteFunc(admin, isOnThisMachine), setting+" is set"); err != nil {
 			return nil, err
 		}
+	}
+	// Unlike a variable, the flag and https:// are meant for these addresses.
+	isTLSExplicit := ca != "" || e.get("TIDEWIRE_ADMIN_TLS_CERT") != "" || slices.ContainsFunc(usertext.List(a.list), hasTLS)
+	if !isTLSExplicit {
+		return &tokenTransport{base: plainFallback{base}, token: token}, nil
 	}
 	return &tokenTransport{base: base, token: token}, nil
 }

@@ -169,7 +169,7 @@ func clusterBench(o *bench.Options, c *clientFlags, k *kafkaFlags, e env) (err e
 	}
 	admin := adminFlags{list: strings.Join(o.Admin, ","), env: e} // Here -ca is for the client ports.
 	o.Admin = admin.urls()
-	if o.AdminTransport, err = adminTransport(e, o.Admin, "", &http.Transport{DisableKeepAlives: true}); err != nil {
+	if o.AdminTransport, err = admin.transport(&http.Transport{DisableKeepAlives: true}); err != nil {
 		return err
 	}
 	o.Kafka, err = k.options(e)

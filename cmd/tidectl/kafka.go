@@ -78,7 +78,7 @@ func (c *kafkaCommand) run(ctx context.Context, done string) error {
 	case len(c.admin.urls()) == 0:
 		return fmt.Errorf("%w: -admin is empty: name at least one address, as host:port", errUsage)
 	}
-	m := &adminClient{env: c.env, admin: c.admin.urls(), ca: c.admin.ca, json: *c.output == "json", out: c.env.out, timeout: *c.timeout}
+	m := &adminClient{env: c.env, admin: c.admin, json: *c.output == "json", out: c.env.out, timeout: *c.timeout}
 	if c.request.DryRun {
 		done = "This was a dry run: nothing has changed."
 	}

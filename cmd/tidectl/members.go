@@ -70,7 +70,7 @@ func runMembers(ctx context.Context, args []string, e env) error {
 	case len(admin.urls()) == 0:
 		return fmt.Errorf("%w: -admin is empty: name at least one address, as host:port", errUsage)
 	}
-	m := &adminClient{env: e, admin: admin.urls(), ca: admin.ca, json: *output == "json", out: e.out, timeout: *timeout}
+	m := &adminClient{env: e, admin: admin, json: *output == "json", out: e.out, timeout: *timeout}
 	switch {
 	case rest[0] == "list" && len(rest) == 1:
 		return m.list(ctx)
@@ -89,8 +89,7 @@ func runMembers(ctx context.Context, args []string, e env) error {
 // adminClient sends requests to the first admin address that answers.
 type adminClient struct {
 	env     env
-	admin   []string
-	ca      string
+	admin   adminFlags
 	json    bool
 	out     io.Writer
 	timeout time.Duration
@@ -103,13 +102,13 @@ const connectTimeout = 3 * time.Second
 // not sent to another one.
 func (m *adminClient) send(ctx context.Context, method, path string, body []byte) (*http.Response, error) {
 	dialer := &net.Dialer{Timeout: connectTimeout}
-	transport, err := adminTransport(m.env, m.admin, m.ca, &http.Transport{DisableKeepAlives: true, DialContext: dialer.DialContext})
+	transport, err := m.admin.transport(&http.Transport{DisableKeepAlives: true, DialContext: dialer.DialContext})
 	if err != nil {
 		return nil, err
 	}
 	client := &http.Client{Transport: transport}
 	var failed []error
-	for _, addr := range m.admin {
+	for _, addr := range m.admin.urls() {
 		req, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(addr, "/")+path, bytes.NewReader(body))
 		if err != nil {
 			return nil, err

@@ -81,7 +81,7 @@ func runRevoke(ctx context.Context, args []string, e env) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, *timeout)
 	defer cancel()
-	m := &adminClient{env: e, admin: admin.urls(), ca: admin.ca, json: *output == "json", out: e.out}
+	m := &adminClient{env: e, admin: admin, json: *output == "json", out: e.out}
 	if !asked {
 		return m.revocations(ctx)
 	}

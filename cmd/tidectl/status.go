@@ -57,7 +57,7 @@ func runStatus(ctx context.Context, args []string, e env) error {
 	case len(admin.urls()) == 0:
 		return fmt.Errorf("%w: -admin is empty: name at least one address, as host:port", errUsage)
 	}
-	transport, err := adminTransport(e, admin.urls(), admin.ca, &http.Transport{DisableKeepAlives: true})
+	transport, err := admin.transport(&http.Transport{DisableKeepAlives: true})
 	if err != nil {
 		return err
 	}
