@@ -55,6 +55,26 @@ func TestAStreamWithManyKeysOpensBeforeTheFirstStart(t *testing.T) {
 	})
 }
 
+// Only partitions with records from before the first start take a position, so 64 keys in 12 partitions may well fit.
+func TestAStreamWithManyKeysFindsAKeyOfAnotherPartitioner(t *testing.T) {
+	t.Parallel()
+	simnet.Bubble(t, func(t *testing.T) {
+		const partitions = 12
+		ch := newChart(t, partitions)
+		other := (bridge.PartitionFor([]byte("parcel"), partitions) + 1) % partitions
+		ch.producer.Produce(&kafkatest.Record{Topic: "t", Partition: other, Key: []byte("parcel"), Value: []byte("1"), Timestamp: ch.began})
+		c := startCluster(t, ch.aKafka, 1, "t", func(cfg *config.Config) { cfg.Limits.Since = 24 * time.Hour })
+		var subjects []string
+		for i := range 63 {
+			subjects = append(subjects, fmt.Sprint("/t/price", i))
+		}
+		events := openStream(t, c.addr(0), "", url.Values{"subject": append(subjects, "/t/parcel"), "since": {"3h"}})
+		if got := values(events.backlog(64)); got != "1" {
+			t.Errorf("the stream has %q", got)
+		}
+	})
+}
+
 func TestOtherPartitionsOfKeysLeaveRoomInASession(t *testing.T) {
 	t.Parallel()
 	simnet.Bubble(t, func(t *testing.T) {

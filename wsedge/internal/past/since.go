@@ -129,6 +129,51 @@ func (svc *Service) resolveTime(ctx context.Context, op *protocol.Op, view bridg
 	return found, reach, nil
 }
 
+// CountPositions returns how many positions subs need together, if each key with a StartTime is read wherever it may have
+// records. They must have the same StartTime. A topic that cannot be looked up counts with all its partitions.
+func (svc *Service) CountPositions(ctx context.Context, ops []*protocol.Op) (positions int) {
+	unread := make(map[string][]int32) // These are each topic's partitions with records from before the first start.
+	for _, op := range ops {
+		topic := op.Subject.Topic
+		view, _ := svc.Backend.Topic(topic)
+		if view.Partitions == 0 {
+			positions++ // A subject whose topic Kafka lacks has one position.
+			continue
+		}
+		own := PartitionsOf(op, view)
+		positions += len(own)
+		if !op.StartTime.IsSet() || len(own) == int(view.Partitions) {
+			continue
+		}
+		if _, isKnown := unread[topic]; !isKnown {
+			unread[topic] = svc.unreadPartitions(ctx, op, view)
+		}
+		for _, p := range unread[topic] {
+			if !slices.Contains(own, p) {
+				positions++
+			}
+		}
+	}
+	return positions
+}
+
+func (svc *Service) unreadPartitions(ctx context.Context, op *protocol.Op, view bridge.TopicView) (partitions []int32) {
+	since := op.StartTime.At
+	if svc.Limits.Since > 0 {
+		since = max(since, op.StartTime.Ago(svc.Limits.Since))
+	}
+	found, err := svc.lookUpSubject(ctx, op, view, since)
+	if err != nil {
+		return protocol.PartitionsOf(&protocol.Subject{Kind: protocol.TopicPattern}, view)
+	}
+	for _, f := range found {
+		if f.IsUnread {
+			partitions = append(partitions, f.partition)
+		}
+	}
+	return partitions
+}
+
 // timeOfFirstRead returns the earliest time, between from and that of the request, since which the cluster has read all
 // these partitions.
 func (svc *Service) timeOfFirstRead(op *protocol.Op, starts []timeStart, from int64) int64 {
