@@ -35,6 +35,9 @@ var (
 	_ port.RowReader = containedReader{}
 	_ port.RowReader = (*avroType)(nil)
 	_ port.RowReader = (*protobufReader)(nil)
+
+	_ port.ExtendedReader = containedReader{}
+	_ port.ExtendedReader = (*protobufReader)(nil)
 )
 
 // AppendJSON implements bridge.ValueReader.
@@ -48,6 +51,17 @@ func (r containedReader) AppendRow(dst, value []byte) ([]byte, error) {
 		return appendContained(rows.AppendRow, dst, value)
 	}
 	return r.AppendJSON(dst, value)
+}
+
+// HasExtensions implements port.ExtendedReader.
+func (r containedReader) HasExtensions() bool {
+	extended, ok := r.ValueReader.(port.ExtendedReader)
+	return ok && extended.HasExtensions()
+}
+
+// AppendKeyJSON implements port.ExtendedReader.
+func (r containedReader) AppendKeyJSON(dst, key []byte) ([]byte, error) {
+	return appendContained(func(dst, key []byte) ([]byte, error) { return port.AppendKeyJSON(r.ValueReader, dst, key) }, dst, key)
 }
 
 func appendContained(decode func(dst, value []byte) ([]byte, error), dst, value []byte) ([]byte, error) {

@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/bufbuild/protocompile/linker"
+
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/internal/jsontext"
 )
@@ -26,11 +28,11 @@ const ModelRefs = "#/components/schemas/"
 // given name. A schema may contain anything. What cannot be described is left out, so that the
 // description is correct and valid.
 func ModelOf(s bridge.Schema, name string) (*Model, error) {
-	return contained(func() (*Model, error) { return modelOf(s, "", name) })
+	return contained(func() (*Model, error) { return modelOf(s, "", name, nil) })
 }
 
 // modelOf takes the message of a Protobuf schema as messageIn does.
-func modelOf(s bridge.Schema, message, name string) (m *Model, err error) {
+func modelOf(s bridge.Schema, message, name string, extending map[string]linker.File) (m *Model, err error) {
 	b := modelBuilder{types: make(map[string]any), made: make(map[string]int), names: make(map[any]string)}
 	var root object
 	switch s.Type {
@@ -49,6 +51,7 @@ func modelOf(s bridge.Schema, message, name string) (m *Model, err error) {
 		if err != nil {
 			return nil, err
 		}
+		b.extensions = findExtensions(file, which, extending)
 		root = b.message(which)
 	case "JSON":
 		if root, err = b.document(s, name); err != nil {
@@ -109,6 +112,8 @@ func (fs orderedFields) MarshalJSON() ([]byte, error) {
 }
 
 type modelBuilder struct {
+	extensions *extensions // It is nil unless the schema is Protobuf.
+
 	types map[string]any
 	made  map[string]int // how many numbered names were derived from a name
 	names map[any]string // the name of each described thing

@@ -39,6 +39,9 @@ func (b *modelBuilder) message(m protoreflect.MessageDescriptor) object {
 			f := m.Fields().Get(i)
 			properties = append(properties, field{f.JSONName(), withDoc(b.protobufField(f), commentOf(f))})
 		}
+		for _, f := range b.extensions.of(m) {
+			properties = append(properties, field{f.JSONName(), b.protobufField(f)})
+		}
 		return withDoc(object{"type": "object", "properties": properties, "additionalProperties": false}, commentOf(m))
 	}, string(m.Name()), string(m.FullName()))
 }

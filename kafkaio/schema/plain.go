@@ -1,6 +1,8 @@
 package schema
 
 import (
+	"github.com/bufbuild/protocompile/linker"
+
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/internal/jsontext"
 )
@@ -10,16 +12,18 @@ import (
 type Plain struct {
 	schema       bridge.Schema
 	message      string
+	extending    map[string]linker.File
 	keys, values codec
 }
 
 // NewPlain compiles a schema. For Protobuf, message is the full name of a message in it; otherwise it is empty.
 // namedUnions is as in RegistryConfig.
 func NewPlain(s bridge.Schema, message string, namedUnions bool) (*Plain, error) {
-	p := &Plain{schema: inDialect(s, namedUnions), message: message}
 	if message != "" {
-		return contained(p.compileMessage)
+		p, _, err := NewPlainProtobuf(s, message, nil)
+		return p, err
 	}
+	p := &Plain{schema: inDialect(s, namedUnions)}
 	if isAvro(s) {
 		return contained(p.compileAvro)
 	}
@@ -40,21 +44,6 @@ func (p *Plain) compileAvro() (*Plain, error) {
 	}
 	t.keepsLength = true
 	p.keys, p.values = t.codec(0, true), t.codec(0, false)
-	return p, nil
-}
-
-func (p *Plain) compileMessage() (*Plain, error) {
-	r, err := newProtobuf(p.schema)
-	if err != nil {
-		return nil, err
-	}
-	if r.plain, err = messageIn(r.file, p.message); err != nil {
-		return nil, err
-	}
-	p.values = codec{read: containedReader{r}, write: containedWriter(r.writer(r.plain, ""))}
-	ofKeys := *r
-	ofKeys.refusesUnknown = true
-	p.keys = codec{read: containedReader{&ofKeys}, write: p.values.write}
 	return p, nil
 }
 
@@ -90,5 +79,5 @@ func withoutID(written []byte, err error) ([]byte, error) {
 
 // Model is ModelOf for the type.
 func (p *Plain) Model(name string) (*Model, error) {
-	return contained(func() (*Model, error) { return modelOf(p.schema, p.message, name) })
+	return contained(func() (*Model, error) { return modelOf(p.schema, p.message, name, p.extending) })
 }

@@ -21,7 +21,8 @@ import (
 type protobufReader struct {
 	file  linker.File
 	types linker.Resolver // the types that the schema knows
-	as    protojson.MarshalOptions
+	// extensions is nil if they are left out.
+	extensions *extensions
 	// plain is the type of all values if they do not start with the path to theirs. It is nil with a registry.
 	plain protoreflect.MessageDescriptor
 	// refusesUnknown makes a field that the schema lacks an error, at any depth.
@@ -36,9 +37,21 @@ func newProtobuf(s bridge.Schema) (*protobufReader, error) {
 	// If the resolver recognizes the linker's own type of file, it notes each import that it uses in a map without a
 	// lock. Two records with an Any would then crash the node, so the struct hides that type.
 	types := linker.ResolverFromFile(struct{ linker.File }{file})
-	as := protojson.MarshalOptions{AllowPartial: true, EmitDefaultValues: true, Resolver: anyTypes{types}}
-	return &protobufReader{file: file, types: types, as: as}, nil
+	return &protobufReader{file: file, types: types, extensions: findExtensions(file, nil, nil)}, nil
 }
+
+func (r *protobufReader) withoutExtensions() *protobufReader {
+	without := *r
+	without.extensions = nil
+	return &without
+}
+
+// marshal returns the JSON of a message.
+func (r *protobufReader) marshal(m proto.Message) ([]byte, error) {
+	return protojson.MarshalOptions{AllowPartial: true, EmitDefaultValues: true, Resolver: r.resolver()}.Marshal(m)
+}
+
+func (r *protobufReader) resolver() anyTypes { return anyTypes{r.types, r.extensions} }
 
 // messageIn returns the message with a full name, or the file's first one if the name is empty.
 func messageIn(file linker.File, name string) (protoreflect.MessageDescriptor, error) {
@@ -57,7 +70,7 @@ func messageIn(file linker.File, name string) (protoreflect.MessageDescriptor, e
 // AppendJSON implements bridge.ValueReader.
 func (r *protobufReader) AppendJSON(dst, value []byte) ([]byte, error) {
 	if r.plain != nil {
-		return r.appendMessage(dst, value, r.plain, value, false)
+		return r.appendPlain(dst, value)
 	}
 	which, rest, err := r.message(value)
 	if err == nil {
@@ -78,6 +91,30 @@ var errUnknown = errors.New("it has fields that the schema does not know")
 // appendMessage appends the JSON of the message in rest, which is a part of value. If supposed is
 // set, the type is only a guess, and the message must not have fields that the type lacks.
 func (r *protobufReader) appendMessage(dst, value []byte, which protoreflect.MessageDescriptor, rest []byte, supposed bool) ([]byte, error) {
+	out, err := r.appendOnce(dst, value, which, rest, supposed)
+	if err != nil && r.HasExtensions() {
+		// Producers may use an extension's number for something else. Nodes that know no extensions read such a
+		// record, and all nodes must give it the same subjects.
+		return r.withoutExtensions().appendOnce(dst, value, which, rest, supposed)
+	}
+	return out, err
+}
+
+// AppendKeyJSON implements port.ExtendedReader. Keys of schema files keep their extensions, because their digest covers
+// them.
+func (r *protobufReader) AppendKeyJSON(dst, key []byte) ([]byte, error) {
+	if r.plain != nil {
+		return r.AppendJSON(dst, key)
+	}
+	return r.withoutExtensions().AppendJSON(dst, key)
+}
+
+// HasExtensions implements port.ExtendedReader.
+func (r *protobufReader) HasExtensions() bool {
+	return r.extensions != nil && len(r.extensions.byName) > 0
+}
+
+func (r *protobufReader) appendOnce(dst, value []byte, which protoreflect.MessageDescriptor, rest []byte, supposed bool) ([]byte, error) {
 	m, err := r.parse(value, which, rest)
 	if err != nil {
 		return dst, err
@@ -85,10 +122,10 @@ func (r *protobufReader) appendMessage(dst, value []byte, which protoreflect.Mes
 	if supposed && len(m.GetUnknown()) > 0 {
 		return dst, errUnknown
 	}
-	text, err := r.as.Marshal(m)
+	text, err := r.marshal(m)
 	if err != nil { // leave out fields without a form in JSON, but keep the record
 		r.dropUnencodable(m)
-		if text, err = r.as.Marshal(m); err != nil {
+		if text, err = r.marshal(m); err != nil {
 			return dst, err
 		}
 	}
@@ -103,9 +140,16 @@ func (r *protobufReader) appendMessage(dst, value []byte, which protoreflect.Mes
 	return tidy.Bytes(), nil
 }
 
+func (r *protobufReader) scanOf(value []byte) protobufScan {
+	return protobufScan{
+		left: forRecord(value), types: r.types, extensions: r.extensions,
+		checksWireTypes: r.plain != nil, refusesUnknown: r.refusesUnknown,
+	}
+}
+
 // parse returns the message in rest, which is a part of value.
 func (r *protobufReader) parse(value []byte, which protoreflect.MessageDescriptor, rest []byte) (*dynamicpb.Message, error) {
-	scan := protobufScan{left: forRecord(value), types: r.types, checksWireTypes: r.plain != nil, refusesUnknown: r.refusesUnknown}
+	scan := r.scanOf(value)
 	if err := scan.message(which, rest, 0); err != nil {
 		return nil, err
 	}
@@ -116,7 +160,8 @@ func (r *protobufReader) parse(value []byte, which protoreflect.MessageDescripto
 		}
 	}
 	m := dynamicpb.NewMessage(which)
-	if err := (proto.UnmarshalOptions{AllowPartial: true, RecursionLimit: maxAvroDepth}).Unmarshal(rest, m); err != nil {
+	from := proto.UnmarshalOptions{AllowPartial: true, RecursionLimit: maxAvroDepth, Resolver: r.extensions}
+	if err := from.Unmarshal(rest, m); err != nil {
 		return nil, err
 	}
 	return m, nil
@@ -185,7 +230,7 @@ func (r *protobufReader) dropUnencodable(m protoreflect.Message) {
 		switch v.Descriptor().FullName() {
 		case "google.protobuf.Timestamp", "google.protobuf.Duration", "google.protobuf.FieldMask", "google.protobuf.Value",
 			"google.protobuf.Struct", "google.protobuf.ListValue", "google.protobuf.Any":
-			_, err := r.as.Marshal(v.Interface())
+			_, err := r.marshal(v.Interface())
 			return err != nil
 		}
 		r.dropUnencodable(v)

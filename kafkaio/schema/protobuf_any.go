@@ -1,20 +1,23 @@
 package schema
 
 import (
-	"github.com/bufbuild/protocompile/linker"
 	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
 	"google.golang.org/protobuf/runtime/protoiface"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 )
 
 // anyTypes finds the type of the message in an Any. If the schema does not have that type, the
 // message gets the type unknown. Apps then get its bytes in the field "value", which Protobuf's
-// JSON uses for all types with a special form.
-type anyTypes struct{ linker.Resolver }
+// JSON uses for all types with a special form, and publish them in it.
+type anyTypes struct {
+	protoregistry.MessageTypeResolver
+	*extensions
+}
 
 // FindMessageByURL implements protojson's resolver.
 func (t anyTypes) FindMessageByURL(url string) (protoreflect.MessageType, error) {
-	if found, err := t.Resolver.FindMessageByURL(url); err == nil {
+	if found, err := t.MessageTypeResolver.FindMessageByURL(url); err == nil {
 		return found, nil
 	}
 	return unknownType{new(wrapperspb.BytesValue).ProtoReflect().Type()}, nil
@@ -30,8 +33,15 @@ type unknown struct{ protoreflect.Message }
 func (u unknown) ProtoReflect() protoreflect.Message   { return u }
 func (u unknown) Interface() protoreflect.ProtoMessage { return u }
 func (u unknown) ProtoMethods() *protoiface.Methods {
-	return &protoiface.Methods{Unmarshal: func(in protoiface.UnmarshalInput) (protoiface.UnmarshalOutput, error) {
-		u.Set(u.Descriptor().Fields().ByNumber(1), protoreflect.ValueOfBytes(in.Buf))
-		return protoiface.UnmarshalOutput{Flags: protoiface.UnmarshalInitialized}, nil
-	}}
+	value := u.Descriptor().Fields().ByNumber(1)
+	return &protoiface.Methods{
+		Flags: protoiface.SupportMarshalDeterministic,
+		Unmarshal: func(in protoiface.UnmarshalInput) (protoiface.UnmarshalOutput, error) {
+			u.Set(value, protoreflect.ValueOfBytes(in.Buf))
+			return protoiface.UnmarshalOutput{Flags: protoiface.UnmarshalInitialized}, nil
+		},
+		Marshal: func(in protoiface.MarshalInput) (protoiface.MarshalOutput, error) {
+			return protoiface.MarshalOutput{Buf: append(in.Buf, u.Get(value).Bytes()...)}, nil
+		},
+	}
 }

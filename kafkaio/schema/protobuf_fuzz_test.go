@@ -29,6 +29,7 @@ func drawProtobuf(t *rapid.T) bridge.Schema {
 		"int32", "uint64", "sint64", "fixed32", "double", "float", "bool", "string", "bytes", "M0", "M1", "M2", "E0",
 		"google.protobuf.Any", "google.protobuf.Struct", "google.protobuf.Value", "google.protobuf.Timestamp", "google.protobuf.Duration",
 		"google.protobuf.FieldMask", "google.protobuf.Int64Value", "google.protobuf.ListValue", "google.type.Money", "google.protobuf.Empty",
+		"google.protobuf.NullValue", "google.protobuf.DoubleValue", "google.protobuf.FloatValue", "google.protobuf.BytesValue",
 	}
 	var text strings.Builder
 	fmt.Fprintf(&text, "syntax = \"%s\";\n", map[bool]string{true: "proto2", false: "proto3"}[old])
@@ -51,7 +52,7 @@ func drawProtobuf(t *rapid.T) bridge.Schema {
 				key := rapid.SampledFrom([]string{"string", "int32", "bool", "uint64"}).Draw(t, "key")
 				fmt.Fprintf(&text, "map<%s, %s> a_field_%d = %d;\n", key, kind, n, n+1)
 			case shape == 2:
-				fmt.Fprintf(&text, "oneof o%d { %s }\n", n, field)
+				fmt.Fprintf(&text, "oneof o%d { %s string other_%[1]d = %[3]d; }\n", n, field, n+11)
 			case shape == 3 && old:
 				fmt.Fprintf(&text, "optional group G%d = %d { optional %s x = 1; }\n", n, n+1, kind)
 			case shape == 4 && old:
@@ -62,33 +63,64 @@ func drawProtobuf(t *rapid.T) bridge.Schema {
 				text.WriteString(field)
 			}
 		}
+		if old {
+			fmt.Fprintf(&text, "extensions 100 to 199; extend M%d {\n", m)
+			for n := range rapid.IntRange(0, 2).Draw(t, "extensions") {
+				label, kind := rapid.SampledFrom([]string{"optional", "repeated"}).Draw(t, "label"), rapid.SampledFrom(types).Draw(t, "type")
+				fmt.Fprintf(&text, "%s %s an_extension_%d = %d;\n", label, kind, n, n+101)
+			}
+			text.WriteString("optional group More = 100 { optional int32 x = 1; } }\n")
+		}
 		text.WriteString("}\n")
 	}
 	return bridge.Schema{Type: "PROTOBUF", Text: text.String()}
 }
 
-// drawMessage fills a message.
-func drawMessage(t *rapid.T, r *protobufReader, m protoreflect.Message, depth int) {
+// drawMessage fills a message. With special, it also draws values that models do not describe, such as NaN.
+func drawMessage(t *rapid.T, r *protobufReader, m protoreflect.Message, depth int, special bool) {
 	if m.Descriptor().FullName() == "google.protobuf.Any" {
-		inner := dynamicpb.NewMessage(r.file.Messages().Get(rapid.IntRange(0, 2).Draw(t, "in Any")))
+		name := rapid.SampledFrom([]protoreflect.FullName{
+			"M0", "M1", "M2", "google.protobuf.Any", "google.protobuf.Empty", "google.protobuf.Value", "google.protobuf.Duration", "google.protobuf.FloatValue",
+		}).Draw(t, "in Any")
+		found, err := r.types.FindMessageByName(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		inner := dynamicpb.NewMessage(found.Descriptor())
 		if depth > 0 {
-			drawMessage(t, r, inner, depth-1)
+			drawMessage(t, r, inner, depth-1, special)
 		}
 		value, err := proto.MarshalOptions{AllowPartial: true}.Marshal(inner)
 		if err != nil {
 			t.Fatal(err)
 		}
-		m.Set(m.Descriptor().Fields().ByNumber(1), protoreflect.ValueOfString("type.googleapis.com/"+string(inner.Descriptor().FullName())))
+		if special && rapid.Bool().Draw(t, "unknown type") {
+			name = "nobody.Knows"
+		}
+		m.Set(m.Descriptor().Fields().ByNumber(1), protoreflect.ValueOfString("type.googleapis.com/"+string(name)))
 		m.Set(m.Descriptor().Fields().ByNumber(2), protoreflect.ValueOfBytes(value))
 		return
 	}
 	one := func(f protoreflect.FieldDescriptor, empty func() protoreflect.Value) protoreflect.Value {
-		n := rapid.SampledFrom([]int64{0, 1, -1, 7, 999, math.MaxInt32, math.MinInt64}).Draw(t, "number")
+		n := rapid.SampledFrom([]int64{
+			0, 1, -1, 7, 999, math.MaxInt32, math.MinInt64, math.MaxInt64,
+			999_999_999, -999_999_999, -62_135_596_800, 253_402_300_799, 315_576_000_000, -315_576_000_000, // These limit times and durations.
+		}).Draw(t, "number")
+		fraction := float64(n) / 3
+		if special && (f.Kind() == protoreflect.FloatKind || f.Kind() == protoreflect.DoubleKind) {
+			fraction = rapid.OneOf(rapid.Float64(), rapid.SampledFrom([]float64{
+				math.NaN(), math.Inf(1), math.Inf(-1), math.Copysign(0, -1), 1e20, 1 << 63, math.MaxFloat32, math.MaxFloat64,
+				math.SmallestNonzeroFloat32, math.SmallestNonzeroFloat64,
+			})).Draw(t, "fraction")
+		}
 		switch f.Kind() {
 		case protoreflect.BoolKind:
 			return protoreflect.ValueOfBool(n > 0)
 		case protoreflect.EnumKind:
-			return protoreflect.ValueOfEnum(protoreflect.EnumNumber(max(-1, min(n, 1)))) // others become numbers in JSON, which models do not allow
+			if !special {
+				n = max(-1, min(n, 1))
+			}
+			return protoreflect.ValueOfEnum(protoreflect.EnumNumber(n))
 		case protoreflect.Int32Kind, protoreflect.Sint32Kind, protoreflect.Sfixed32Kind:
 			return protoreflect.ValueOfInt32(int32(n))
 		case protoreflect.Uint32Kind, protoreflect.Fixed32Kind:
@@ -98,22 +130,28 @@ func drawMessage(t *rapid.T, r *protobufReader, m protoreflect.Message, depth in
 		case protoreflect.Uint64Kind, protoreflect.Fixed64Kind:
 			return protoreflect.ValueOfUint64(uint64(n))
 		case protoreflect.FloatKind:
-			return protoreflect.ValueOfFloat32(float32(n) / 3)
+			return protoreflect.ValueOfFloat32(float32(fraction))
 		case protoreflect.DoubleKind:
-			return protoreflect.ValueOfFloat64(float64(n) / 3)
+			return protoreflect.ValueOfFloat64(fraction)
 		case protoreflect.StringKind:
-			return protoreflect.ValueOfString(rapid.SampledFrom([]string{"", "a", "é\n\"", "a_b"}).Draw(t, "text"))
+			return protoreflect.ValueOfString(rapid.SampledFrom([]string{"", "a", "é\n\"", "a_b", "a.b_c", "<\x00\u2028😀"}).Draw(t, "text"))
 		case protoreflect.BytesKind:
 			return protoreflect.ValueOfBytes([]byte{0, byte(n)})
 		}
 		v := empty()
 		if depth > 0 {
-			drawMessage(t, r, v.Message(), depth-1)
+			drawMessage(t, r, v.Message(), depth-1, special)
 		}
 		return v
 	}
+	var fields []protoreflect.FieldDescriptor
 	for i := range m.Descriptor().Fields().Len() {
-		f := m.Descriptor().Fields().Get(i)
+		fields = append(fields, m.Descriptor().Fields().Get(i))
+	}
+	for i := range m.Descriptor().Extensions().Len() {
+		fields = append(fields, dynamicpb.NewExtensionType(m.Descriptor().Extensions().Get(i)).TypeDescriptor())
+	}
+	for _, f := range fields {
 		if !rapid.Bool().Draw(t, "set") {
 			continue
 		}
@@ -143,7 +181,8 @@ func checkProtobuf(t *rapid.T) {
 		t.Fatal(err)
 	}
 	m := dynamicpb.NewMessage(r.file.Messages().Get(0))
-	drawMessage(t, r, m, 3)
+	special := rapid.Bool().Draw(t, "special values")
+	drawMessage(t, r, m, 3, special)
 	value, err := proto.MarshalOptions{AllowPartial: true}.Marshal(m)
 	if err != nil {
 		t.Fatal(err)
@@ -166,11 +205,12 @@ func checkProtobuf(t *rapid.T) {
 	}
 	if v, err := jsonschema.UnmarshalJSON(bytes.NewReader(got)); err != nil {
 		t.Fatal(err)
-	} else if err := compileModel(t, described).Validate(v); err != nil {
+	} else if err := compileModel(t, described).Validate(v); err != nil && !special {
 		t.Fatalf("%s%s does not fit its model: %v", s.Text, got, err)
 	}
 	as := protojson.MarshalOptions{AllowPartial: true, EmitDefaultValues: true, Resolver: r.types}
-	if text, err := as.Marshal(m); err == nil {
+	text, errOfLibrary := as.Marshal(m)
+	if errOfLibrary == nil {
 		var want bytes.Buffer
 		if err := json.Compact(&want, text); err != nil {
 			t.Fatal(err)
@@ -188,6 +228,16 @@ func checkProtobuf(t *rapid.T) {
 		t.Fatalf("%s%s was published and becomes %s", s.Text, got, read(again[1:]))
 	} else if err != nil && !strings.Contains(err.Error(), "required") {
 		t.Fatalf("%s%s cannot be published: %v", s.Text, got, err)
+	} else if err == nil && errOfLibrary == nil {
+		// The library's own round trip is the reference, because JSON has only one NaN, null and empty mask.
+		want := dynamicpb.NewMessage(m.Descriptor())
+		if err := (protojson.UnmarshalOptions{Resolver: r.types}).Unmarshal(text, want); err != nil {
+			t.Fatal(err)
+		}
+		published := dynamicpb.NewMessage(m.Descriptor())
+		if err := (proto.UnmarshalOptions{Resolver: r.types}).Unmarshal(again[1:], published); err != nil || !proto.Equal(published, want) {
+			t.Fatalf("%s%s was published as %x: %v", s.Text, got, again, err)
+		}
 	}
 	for range 5 {
 		changed := bytes.Clone(value)

@@ -21,7 +21,7 @@ func (r *protobufReader) AppendRow(dst, value []byte) ([]byte, error) {
 	if err != nil {
 		return dst, err
 	}
-	m, err := r.parse(value, which, rest)
+	m, err := r.withoutExtensions().parse(value, which, rest)
 	if err != nil {
 		return dst, err
 	}

@@ -10,13 +10,14 @@ import (
 
 // protobufScan examines a message before the library creates objects for it, which may be
 // thousands. It subtracts the minimum size of the JSON from the budget. That includes the names of
-// all fields, which even an empty message of a few bytes has, and the content of an Any.
+// the fields without presence, which even an empty message of a few bytes has, and the content of an Any.
 type protobufScan struct {
 	left  *budget
 	types interface {
 		FindMessageByURL(string) (protoreflect.MessageType, error)
 	}
-	isOdd bool // a string is not valid UTF-8
+	extensions *extensions
+	isOdd      bool // a string is not valid UTF-8
 	// checksWireTypes refuses a field that the library would skip. Without a schema id, such a field is the only sign that
 	// a value has another type.
 	checksWireTypes bool
@@ -27,6 +28,15 @@ type protobufScan struct {
 // bytes account for.
 const objectBytes = 32
 
+// nameBytes is the size of the names in the JSON of a field that has its default value.
+func nameBytes(f protoreflect.FieldDescriptor) int {
+	size := len(f.JSONName()) + 4
+	if first := f.DefaultEnumValue(); first != nil && !f.IsList() {
+		size += len(first.Name())
+	}
+	return size
+}
+
 func (s *protobufScan) message(m protoreflect.MessageDescriptor, value []byte, depth int) error {
 	if depth > maxAvroDepth {
 		return errTooDeep
@@ -34,10 +44,8 @@ func (s *protobufScan) message(m protoreflect.MessageDescriptor, value []byte, d
 	fields := m.Fields()
 	names := objectBytes
 	for i := range fields.Len() {
-		f := fields.Get(i)
-		names += len(f.JSONName()) + 4
-		if first := f.DefaultEnumValue(); first != nil && !f.IsList() {
-			names += len(first.Name())
+		if f := fields.Get(i); !f.HasPresence() {
+			names += nameBytes(f)
 		}
 	}
 	if err := s.left.spend(1+fields.Len(), names); err != nil {
@@ -45,6 +53,7 @@ func (s *protobufScan) message(m protoreflect.MessageDescriptor, value []byte, d
 	}
 	var url, inner []byte // of an Any
 	valued := false       // it is a map entry with a value
+	var previous protowire.Number
 	for len(value) > 0 {
 		number, kind, n := protowire.ConsumeTag(value)
 		if n < 0 {
@@ -60,7 +69,7 @@ func (s *protobufScan) message(m protoreflect.MessageDescriptor, value []byte, d
 		if err := s.left.spend(1, 0); err != nil {
 			return err
 		}
-		f := fields.ByNumber(number)
+		f := s.extensions.field(m, number)
 		if f == nil && s.refusesUnknown {
 			return fmt.Errorf("%s has no field %d", m.FullName(), number)
 		}
@@ -70,6 +79,12 @@ func (s *protobufScan) message(m protoreflect.MessageDescriptor, value []byte, d
 		if s.checksWireTypes && !hasWireType(f, kind) {
 			return fmt.Errorf("its field %d does not have the type of %s", number, f.FullName())
 		}
+		if (f.HasPresence() || f.IsExtension()) && number != previous { // The JSON has these only if they are set.
+			if err := s.left.spend(0, len(f.JSONName())+4); err != nil {
+				return err
+			}
+		}
+		previous = number
 		switch kind {
 		case protowire.BytesType:
 			of, _ = protowire.ConsumeBytes(of)

@@ -262,3 +262,52 @@ func TestProtobufDescriptors(t *testing.T) {
 	}
 	describe(t, s)
 }
+
+// Each record has a value that JSON writes in a special way, and a publish of that JSON gives the same bytes.
+func TestProtobufIsPublishedBack(t *testing.T) {
+	s := bridge.Schema{Type: "PROTOBUF", Text: `import "google/protobuf/any.proto"; import "google/protobuf/struct.proto"; import "google/protobuf/timestamp.proto";
+		import "google/protobuf/duration.proto"; import "google/protobuf/field_mask.proto"; import "more.proto"; enum E { A = 1; }
+		message M { optional float f = 1; optional E e = 2; optional google.protobuf.Any any = 3; optional google.protobuf.Value v = 4;
+		optional google.protobuf.Timestamp at = 5; optional google.protobuf.Duration d = 6; optional google.protobuf.FieldMask mask = 7;
+		optional group Part = 8 { optional bool ok = 1; } optional Base base = 9; }`,
+		References: []bridge.SchemaReference{{Name: "more.proto", Text: `message Base { extensions 1; } extend Base { optional sint64 n = 1; }`}},
+	}
+	for value, want := range map[string]string{
+		"0d0000c07f": `{"f":"NaN"}`, "0d000080ff": `{"f":"-Infinity"}`, "0d00000080": `{"f":-0}`, "1007": `{"e":7}`,
+		"1a080a03782f791201ff": `{"any":{"@type":"x/y","value":"/w=="}}`, "1a050a03782f79": `{"any":{"@type":"x/y","value":""}}`, "1a00": `{"any":{}}`,
+		"22020800": `{"v":null}`, "2a0d08ff82d1ffaf0710ff93ebdc03": `{"at":"9999-12-31T23:59:59.999999999Z"}`,
+		"32070880bcaece9709": `{"d":"315576000000s"}`, "3a050a03615f62": `{"mask":"aB"}`, "43080144": `{"part":{"ok":true}}`, "4a020801": `{"base":{"[n]":"-1"}}`,
+	} {
+		b, _ := hex.DecodeString("00" + value)
+		if got, err := readerOf(t, s).AppendJSON(nil, b); string(got) != want {
+			t.Errorf("%s: %s %v, want %s", value, got, err, want)
+		}
+		if got, err := writerFor(t, s)([]byte(want)); !bytes.Equal(got, b) {
+			t.Errorf("%s: %x %v, want %x", want, got, err, b)
+		}
+	}
+}
+
+// Keys and rows have no extensions, as in release 4f2380a1. The names of extensions and oneofs count for the budget.
+func TestProtobufExtensionsOfARegistry(t *testing.T) {
+	long := strings.Repeat("long", 200)
+	r, err := newProtobuf(bridge.Schema{Text: `message M { optional int32 id = 1; repeated M all = 2; oneof o { bool a` + long + ` = 3; } extensions 4 to 5; }
+		extend M { optional bool ok = 4; optional bool ` + long + ` = 5; }`})
+	if err != nil {
+		t.Fatal(err)
+	}
+	value := []byte{0, 8, 1, 0x20, 1}
+	if got, err := r.AppendKeyJSON(nil, value); string(got) != `{"id":1,"all":[]}` || !r.HasExtensions() {
+		t.Errorf("the key is %s, %v", got, err)
+	}
+	if got, err := r.AppendRow(nil, value); err != nil || strings.Contains(string(got), "ok") {
+		t.Errorf("the row is %s, %v", got, err)
+	}
+	for _, tag := range []byte{0x18, 0x28} {
+		many := bytes.Repeat([]byte{0x12, 2, tag, 1}, 1000)
+		scan := r.scanOf(many)
+		if err := scan.message(r.file.Messages().Get(0), many, 0); !errors.Is(err, errTooLong) {
+			t.Errorf("tag %x: %v", tag, err)
+		}
+	}
+}

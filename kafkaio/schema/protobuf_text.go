@@ -19,7 +19,7 @@ func (s *protobufScan) withUTF8(m protoreflect.MessageDescriptor, value []byte) 
 	for len(value) > 0 {
 		number, kind, n := protowire.ConsumeTag(value)
 		end := n + protowire.ConsumeFieldValue(number, kind, value[n:])
-		whole, f := value[:end], m.Fields().ByNumber(number)
+		whole, f := value[:end], s.extensions.field(m, number)
 		value = value[end:]
 		if f == nil || kind != protowire.BytesType && kind != protowire.StartGroupType {
 			out = append(out, whole...)

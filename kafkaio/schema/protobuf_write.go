@@ -30,9 +30,9 @@ func protobufWriter(s bridge.Schema) (writer, error) {
 
 // writer returns a writer that puts path before each message of a type: see protobufReader.message.
 func (r *protobufReader) writer(which protoreflect.MessageDescriptor, path string) writer {
-	from := protojson.UnmarshalOptions{RecursionLimit: maxAvroDepth, Resolver: r.types}
+	from := protojson.UnmarshalOptions{RecursionLimit: maxAvroDepth, Resolver: r.resolver()}
 	return func(json []byte) ([]byte, error) {
-		check := protobufCheck{left: forPublish(json), types: r.types}
+		check := protobufCheck{left: forPublish(json), types: r.types, extensions: r.extensions}
 		if err := check.message(which, json, 0); err != nil {
 			return nil, err
 		}
@@ -54,8 +54,9 @@ func (r *protobufReader) writer(which protoreflect.MessageDescriptor, path strin
 // because of the library's work: it measures a value again for each message around it, and reads
 // the content of an Any again for each Any around it.
 type protobufCheck struct {
-	left  *budget
-	types linker.Resolver
+	left       *budget
+	types      linker.Resolver
+	extensions *extensions
 }
 
 // anySteps is how many more steps an Any costs than another message of its length.
@@ -94,6 +95,9 @@ func (c *protobufCheck) message(m protoreflect.MessageDescriptor, json []byte, d
 		f := m.Fields().ByJSONName(name)
 		if f == nil {
 			f = m.Fields().ByTextName(name)
+		}
+		if full, isExtension := strings.CutPrefix(name, "["); isExtension {
+			f = c.extensions.byName[protoreflect.FullName(strings.TrimSuffix(full, "]"))]
 		}
 		if f == nil {
 			return nil
@@ -148,6 +152,9 @@ func (c *protobufCheck) value(f protoreflect.FieldDescriptor, json []byte, depth
 		kind = avroFloat
 	case protoreflect.DoubleKind:
 	default:
+		return nil
+	}
+	if string(json) == `"-Infinity"` { // Without its quotes it would start like a number.
 		return nil
 	}
 	if json[0] == '"' { // numbers may be strings

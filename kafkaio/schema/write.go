@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sr"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/internal/jsontext"
 	"github.com/tidewire/tidewire/internal/mono"
 )
@@ -181,7 +182,7 @@ func (c *codec) encodeKey(key []byte) ([]byte, error) {
 		if errors.As(err, &wrong) {
 			continue
 		}
-		read, err := c.read.AppendJSON(nil, written[5:])
+		read, err := port.AppendKeyJSON(c.read, nil, written[5:])
 		if err != nil {
 			wrong = &mismatchError{why: err.Error()}
 			continue

@@ -1,0 +1,79 @@
+package schema
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/bufbuild/protocompile/linker"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/tidewire/tidewire/bridge"
+)
+
+// A ProtobufReport says what the JSON of a message depends on, apart from its schema.
+type ProtobufReport struct {
+	// Revision is empty unless release 4f2380a1 converted the type differently. Nodes store a digest of it.
+	Revision string
+	// Used has the sorted names of the extending files whose extensions can occur in the message.
+	Used []string
+	// Skipped says why extensions are left out.
+	Skipped []error
+}
+
+// NewPlainProtobuf is NewPlain for a message that files may extend which its schema does not import. Each of these is
+// compiled by itself, so one with a mistake is only skipped.
+func NewPlainProtobuf(s bridge.Schema, message string, extending map[string]bridge.Schema) (*Plain, ProtobufReport, error) {
+	var report ProtobufReport
+	p, err := contained(func() (*Plain, error) {
+		r, err := newProtobuf(s)
+		if err != nil {
+			return nil, err
+		}
+		if r.plain, err = messageIn(r.file, message); err != nil {
+			return nil, err
+		}
+		p := &Plain{schema: s, message: message, extending: make(map[string]linker.File)}
+		for _, name := range slices.Sorted(maps.Keys(extending)) {
+			file, err := contained(func() (linker.File, error) { return compileProtobuf(extending[name], true) })
+			if err != nil {
+				report.Skipped = append(report.Skipped, fmt.Errorf("the extensions of %s are left out: %w", name, err))
+				continue
+			}
+			p.extending[name] = file
+		}
+		r.extensions = findExtensions(r.file, r.plain, p.extending)
+		report.add(r.extensions)
+		p.values = codec{read: containedReader{r}, write: containedWriter(r.writer(r.plain, ""))}
+		ofKeys := *r
+		ofKeys.refusesUnknown = true
+		p.keys = codec{read: containedReader{&ofKeys}, write: p.values.write}
+		return p, nil
+	})
+	return p, report, err
+}
+
+func (r *ProtobufReport) add(x *extensions) {
+	r.Skipped = append(r.Skipped, x.skipped...)
+	r.Used = slices.DeleteFunc(slices.Sorted(maps.Keys(x.files)), func(name string) bool { return name == "" })
+	for _, name := range slices.Sorted(maps.Keys(x.byName)) {
+		r.Revision += "[" + string(name) + "]"
+	}
+	if slices.ContainsFunc(slices.Collect(maps.Values(x.messages)), hasWideOneof) {
+		r.Revision += "oneof"
+	}
+}
+
+// wideOneofBytes is the size of the members' names from which release 4f2380a1 withheld ordinary records, because it
+// counted them all for each message. Its stored lists may lack these records.
+const wideOneofBytes = 512
+
+func hasWideOneof(m protoreflect.MessageDescriptor) bool {
+	names := 0
+	for i := range m.Fields().Len() {
+		if f := m.Fields().Get(i); f.ContainingOneof() != nil && !f.ContainingOneof().IsSynthetic() {
+			names += nameBytes(f)
+		}
+	}
+	return names > wideOneofBytes
+}
