@@ -87,3 +87,9 @@ func (s *Service) IndexedKeys(topic string) func() int {
 
 // RecentBytes returns the memory of the recent batches of all partitions.
 func (s *Service) RecentBytes() int64 { return s.recentBytes.Load() }
+
+// LackedExtensions reports whether clients resync if the node loads a manifest with the topic's current schemas.
+func (s *Service) LackedExtensions(topic string, writerKnowsThem bool) bool {
+	t := s.tableOf(topic)
+	return t.current.Load().lackedExtensions(&manifest{KnowsExtensions: writerKnowsThem, Schemas: t.schemas.list()})
+}

@@ -60,12 +60,13 @@ func (g *generation) loadFile() error {
 // loadResyncPoints restores the saved resync point of each empty index. If the index's settings have changed since it
 // was saved, it opens the resync point instead.
 func (g *generation) loadResyncPoints(m *manifest) {
+	lackedExtensions := g.lackedExtensions(m)
 	for _, x := range g.indexes {
 		if !x.isEmpty() {
 			continue
 		}
 		saved := m.Indexes[x.name]
-		if m.Indexes != nil && saved.SettingsHash != x.settingsHashFor(m.Revised) {
+		if lackedExtensions || m.Indexes != nil && saved.SettingsHash != x.settingsHashFor(m.Revised) {
 			g.log.Info().Str("subjects", x.name).Msg("the settings have changed: clients that resume get the whole state")
 			x.openResyncPoint()
 		} else {

@@ -23,6 +23,8 @@ type manifest struct {
 	// revision.go.
 	KnowsRevision bool `json:"KnowsRevision,omitempty"`
 	Revised       bool `json:"Revised,omitempty"`
+	// KnowsExtensions means that the writer gives clients the Protobuf extensions of values. See extensions.go.
+	KnowsExtensions bool `json:"KnowsExtensions,omitempty"`
 	// TracksSkipped means that the indexes were built by a release that sets Skipped. See skipped.go.
 	TracksSkipped bool          `json:"TracksSkipped,omitempty"`
 	Skipped       *skippedBatch `json:"Skipped,omitempty"`
@@ -72,6 +74,7 @@ func (g *generation) newManifest() *manifest {
 		Format:          keyindex.Format,
 		SchemaKeys:      g.decoder.KeysWithSchema,
 		RecordFormat:    g.decoder.Name,
+		KnowsExtensions: g.decoder.ShowsExtensions(),
 		KnowsRevision:   g.mayHaveRevisedRecords(),
 		Revised:         g.hasRevisedRecords(),
 		TracksSkipped:   !g.mayLackOldFormats.Load(),

@@ -258,5 +258,8 @@ func (s *stateList) asState(tp port.TopicPartition) *port.State {
 		state.Settings = s.index.settingsHashFor(s.generation.hasRevisedRecords())
 		state.SameSettings = s.neverResynced && d.Name == ""
 	}
+	if s.generation.hasExtensions.Load() {
+		state.Settings, state.SameSettings = state.Settings+extensionsMark, false
+	}
 	return state
 }

@@ -92,15 +92,20 @@ func (s *Service) compareSettings(ctx context.Context) {
 	for _, x := range s.allIndexes() {
 		indexes[x.name] = x
 		own.Hashes[x.name] = x.settingsHashFor(s.hasOlderPeers.Load() && x.table.hasRevisedRecords())
+		x.table.noteExtensions()
+		if s.peersLackExtensions.Load() && x.table.hasExtensions.Load() {
+			own.Hashes[x.name] += extensionsMark
+		}
 		own.Changed[x.name] = x.currentResyncPoint().SettingsChangedAt
 	}
 	if len(indexes) == 0 {
 		return
 	}
-	own.Hashes[revisionSentinel] = 1
+	own.Hashes[revisionSentinel], own.Hashes[extensionsSentinel] = 1, 1
 	others, answered := s.reportSettings(ctx, own)
 	if answered {
 		s.hasOlderPeers.Store(others.Changed[revisionSentinel] == 0)
+		s.peersLackExtensions.Store(others.Changed[extensionsSentinel] == 0)
 	}
 	for _, name := range others.Differ {
 		if x := indexes[name]; x != nil {

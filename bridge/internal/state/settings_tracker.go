@@ -15,10 +15,13 @@ import (
 // node's differ. The tracker need not know which node reported what: while any two nodes differ, the last reported hash
 // keeps changing.
 type settingsTracker struct {
-	mu              sync.Mutex
-	topics          map[string]reportedSettings // topics is keyed by the names of topics and mappings.
-	olderNodeSeenAt time.Time                   // olderNodeSeenAt is when a node last reported hashes without revisionSentinel.
+	mu       sync.Mutex
+	topics   map[string]reportedSettings // topics is keyed by the names of topics and mappings.
+	lackedAt [len(sentinels)]time.Time   // lackedAt is when a node last reported hashes without each sentinel.
 }
+
+// sentinels are the names by which nodes tell that they are newer than a release.
+var sentinels = [...]string{revisionSentinel, extensionsSentinel}
 
 type reportedSettings struct {
 	hash       uint64    // hash is the last one that any node has reported.
@@ -55,10 +58,12 @@ func (t *settingsTracker) compare(own port.StateSettings) port.ComparedSettings 
 			out.Changed[topic] = last.changedAt
 		}
 	}
-	if own.Hashes[revisionSentinel] == 0 && len(own.Hashes) > 0 {
-		t.olderNodeSeenAt = time.Now()
-	} else if time.Since(t.olderNodeSeenAt) >= resyncOpenTime {
-		out.Changed[revisionSentinel] = 1
+	for i, sentinel := range sentinels {
+		if own.Hashes[sentinel] == 0 && len(own.Hashes) > 0 {
+			t.lackedAt[i] = time.Now()
+		} else if time.Since(t.lackedAt[i]) >= resyncOpenTime {
+			out.Changed[sentinel] = 1
+		}
 	}
 	return out
 }

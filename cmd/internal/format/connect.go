@@ -45,7 +45,7 @@ func (t *Topic) bySchema(written []byte, find finder, row bool) ([]byte, error) 
 	if rows, ok := reader.(port.RowReader); ok && row {
 		return rows.AppendRow(nil, rest)
 	}
-	return reader.AppendJSON(nil, rest)
+	return port.AppendKeyJSON(reader, nil, rest) // What is no row is the key inside a window.
 }
 
 // escapeColumn keeps the keys ("a/b", "c") and ("a", "b/c") apart, and the first out of a/*.
