@@ -60,7 +60,7 @@ func TestExtensionsBesideAnOlderNode(t *testing.T) {
 		time.Sleep(time.Minute)
 		all.want(older, viaResync, "1")
 		all.want(newer, viaResume, "1")
-		if newer.State().LackedExtensions("orders", false) {
+		if serviceOf(newer).LackedExtensions("orders", false) {
 			t.Error("an upgrade makes clients resync although no schema has extensions")
 		}
 
@@ -68,12 +68,13 @@ func TestExtensionsBesideAnOlderNode(t *testing.T) {
 		time.Sleep(time.Minute)
 		all.want(older, viaResync, "1 2")
 		all.want(newer, viaResync, "1 2")
-		if !newer.State().LackedExtensions("orders", false) || newer.State().LackedExtensions("orders", true) {
+		if !serviceOf(newer).LackedExtensions("orders", false) || serviceOf(newer).LackedExtensions("orders", true) {
 			t.Error("want a resync after an upgrade, and none after a restart")
 		}
 		older.Stop()
 		time.Sleep(5 * time.Minute)
 		s.k.Write(Orders0, "3", Written(2, ""))
+		time.Sleep(time.Second)
 		all.want(newer, viaResync, "1 2 3")
 		all.want(newer, viaResume, "1 2 3")
 	})

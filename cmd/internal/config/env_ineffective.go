@@ -48,6 +48,7 @@ func (i *ineffective) value(name, value, why string, args ...any) {
 func (e *env) findIneffective(c *Config) []IneffectiveSetting {
 	var i ineffective
 	e.ineffectiveFormats(c, &i)
+	e.ineffectiveSchemaFiles(c, &i)
 	e.ineffectiveState(c, &i)
 	e.ineffectiveRights(c, &i)
 	e.ineffectiveLimits(c, &i)

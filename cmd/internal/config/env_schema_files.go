@@ -50,6 +50,18 @@ func (e *env) parseSchemaFiles(c *Config, p *problems) {
 	c.Records.hidesFields = c.topicsWithHiddenFields()
 }
 
+// ineffectiveSchemaFiles adds the Protobuf extensions that apps do not get.
+func (e *env) ineffectiveSchemaFiles(c *Config, i *ineffective) {
+	for _, f := range c.formatEntries {
+		if f.fileType == nil {
+			continue
+		}
+		for _, why := range f.fileType.Skipped() {
+			i.value(e.SchemaFiles.name, "an extension", "in %s, %v", f.text, why)
+		}
+	}
+}
+
 // topicsWithHiddenFields returns the topics that are projected, or that have a projected mapping.
 func (c *Config) topicsWithHiddenFields() map[string]bool {
 	topics := make(map[string]bool)

@@ -94,3 +94,31 @@ func TestSettingsOfSchemaFiles(t *testing.T) {
 		}
 	}
 }
+
+// A projection lists what apps get, so it hides extensions that it does not name.
+func TestProjectionOfExtensions(t *testing.T) {
+	dir := t.TempDir()
+	for name, text := range map[string]string{
+		"stop.proto":   `package rail; message Stop { optional int32 id = 1; optional Stop next = 2; extensions 3 to 9; }`,
+		"agency.proto": `package a; import "stop.proto"; extend rail.Stop { optional int32 id = 3; optional int32 track = 4; }`,
+		"broken.proto": `import "stop.proto"; extend rail.Stop { optional Absent x = 5; }`,
+	} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	setEnv(t, map[string]string{
+		"TIDEWIRE_SCHEMA_FILES": dir, "TIDEWIRE_KAFKA_FORMATS": "prices=protobuf:rail.Stop", "TIDEWIRE_FIELDS": `prices=id|next."[a.track]"`,
+	})
+	cfg, err := FromEnv()
+	if err != nil {
+		t.Fatal(err)
+	}
+	whole, err := cfg.Records.ValueType("prices").Decode([]byte("\x08\x01\x18\x02\x20\x03\x12\x04\x18\x04\x20\x05"), true)
+	if got, _ := cfg.Fields["prices"].Cut(nil, whole); string(got) != `{"id":1,"next":{"[a.track]":5}}` {
+		t.Errorf("%s becomes %s, %v", whole, got, err)
+	}
+	if got := fmt.Sprint(cfg.Ineffective); !strings.Contains(got, "the extensions of broken.proto are left out") {
+		t.Errorf("the warnings are %s", got)
+	}
+}

@@ -5,11 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"path"
 	"regexp"
 	"slices"
 	"strings"
 
-	"github.com/bufbuild/protocompile"
+	"github.com/bufbuild/protocompile/ast"
 	"github.com/bufbuild/protocompile/parser"
 	"github.com/bufbuild/protocompile/reporter"
 	"google.golang.org/protobuf/proto"
@@ -24,6 +25,8 @@ import (
 type protoFiles struct {
 	byPath          map[string]*protoFile
 	byMessage       map[string][]*protoFile
+	byBase          map[string][]*protoFile // The key is the last segment of the path.
+	extending       []*protoFile
 	enums           []string
 	unparsed        []*protoFile
 	isDescriptorSet bool
@@ -31,13 +34,20 @@ type protoFiles struct {
 
 type protoFile struct {
 	file
-	imports []string
-	digest  [sha256.Size]byte // It covers the descriptor without its name and comments.
-	err     error             // It says why the file cannot be parsed.
+	pkg         string
+	imports     []string
+	importSpans []span   // They say where the text has the quoted names of the imports.
+	types       []string // These are the full names of its messages and enums.
+	// extendable has the messages that allow extensions, and extendees those that the file extends, without their scopes.
+	extendable, extendees []string
+	digest                [sha256.Size]byte // It covers the descriptor without its name and comments.
+	err                   error             // It says why the file cannot be parsed.
 }
 
+type span struct{ start, end int }
+
 func newProtoFiles() *protoFiles {
-	return &protoFiles{byPath: make(map[string]*protoFile), byMessage: make(map[string][]*protoFile)}
+	return &protoFiles{byPath: make(map[string]*protoFile), byMessage: make(map[string][]*protoFile), byBase: make(map[string][]*protoFile)}
 }
 
 func parseProtoFiles(files []file) (*protoFiles, error) {
@@ -46,20 +56,21 @@ func parseProtoFiles(files []file) (*protoFiles, error) {
 		if suffixOf(f.path) != protoSuffix {
 			continue
 		}
-		descriptor, err := parseProto(f)
+		descriptor, spans, err := parseProto(f)
 		if err != nil {
-			p.byPath[f.path] = &protoFile{file: f, err: err}
+			p.index(&protoFile{file: f, err: err})
 			p.unparsed = append(p.unparsed, p.byPath[f.path])
 			continue
 		}
 		if err := p.add(f, descriptor); err != nil {
 			return nil, err
 		}
+		p.byPath[f.path].importSpans = spans
 	}
 	return p, nil
 }
 
-func parseProto(f file) (_ *descriptorpb.FileDescriptorProto, err error) {
+func parseProto(f file) (_ *descriptorpb.FileDescriptorProto, imports []span, err error) {
 	defer func() {
 		// The operator needs the name of the file more than the library's stack.
 		if fault := recover(); fault != nil {
@@ -69,13 +80,24 @@ func parseProto(f file) (_ *descriptorpb.FileDescriptorProto, err error) {
 	errs := reporter.NewHandler(nil)
 	tree, err := parser.Parse(f.path, strings.NewReader(f.text), errs)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	parsed, err := parser.ResultFromAST(tree, true, errs)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	return parsed.FileDescriptorProto(), nil
+	for _, declaration := range tree.Decls {
+		if imported, ok := declaration.(*ast.ImportNode); ok {
+			name := tree.NodeInfo(imported.Name)
+			imports = append(imports, span{name.Start().Offset, name.Start().Offset + len(name.RawText())})
+		}
+	}
+	return parsed.FileDescriptorProto(), imports, nil
+}
+
+func (p *protoFiles) index(f *protoFile) {
+	p.byPath[f.path] = f
+	p.byBase[path.Base(f.path)] = append(p.byBase[path.Base(f.path)], f)
 }
 
 func (p *protoFiles) add(source file, descriptor *descriptorpb.FileDescriptorProto) error {
@@ -84,29 +106,45 @@ func (p *protoFiles) add(source file, descriptor *descriptorpb.FileDescriptorPro
 	if err != nil {
 		return fmt.Errorf("%s: %w", source.path, err)
 	}
-	f := &protoFile{file: source, imports: descriptor.Dependency, digest: sha256.Sum256(encoded)}
-	p.byPath[f.path] = f
-	p.addTypes(f, descriptor.GetPackage(), descriptor.MessageType, descriptor.EnumType)
+	f := &protoFile{file: source, pkg: descriptor.GetPackage(), imports: descriptor.Dependency, digest: sha256.Sum256(encoded)}
+	p.index(f)
+	p.addTypes(f, f.pkg, descriptor.MessageType, descriptor.EnumType)
+	f.addExtendees(descriptor.Extension)
+	if len(f.extendees) > 0 {
+		p.extending = append(p.extending, f)
+	}
 	return nil
 }
 
 func (p *protoFiles) addTypes(f *protoFile, scope string, messages []*descriptorpb.DescriptorProto, enums []*descriptorpb.EnumDescriptorProto) {
 	for _, e := range enums {
 		p.enums = append(p.enums, fullName(scope, e.GetName()))
+		f.types = append(f.types, fullName(scope, e.GetName()))
 	}
 	for _, m := range messages {
 		if !m.GetOptions().GetMapEntry() {
 			name := fullName(scope, m.GetName())
 			p.byMessage[name] = append(p.byMessage[name], f)
+			f.types = append(f.types, name)
+			if len(m.ExtensionRange) > 0 && f.pkg != "google.protobuf" { // The extensions of these are options.
+				f.extendable = append(f.extendable, m.GetName())
+			}
+			f.addExtendees(m.Extension)
 			p.addTypes(f, name, m.NestedType, m.EnumType)
 		}
+	}
+}
+
+func (f *protoFile) addExtendees(extensions []*descriptorpb.FieldDescriptorProto) {
+	for _, x := range extensions {
+		f.extendees = append(f.extendees, lastName(x.GetExtendee()))
 	}
 }
 
 // fileOf returns the file that defines a message.
 func (p *protoFiles) fileOf(message string) (*protoFile, error) {
 	// An older copy of a file must not stand in for one with a mistake.
-	name := message[strings.LastIndexByte(message, '.')+1:]
+	name := lastName(message)
 	for _, f := range p.unparsed {
 		if slices.ContainsFunc(messageDefinition.FindAllStringSubmatch(f.text, -1), func(match []string) bool { return match[1] == name }) {
 			return nil, f.err
@@ -130,90 +168,75 @@ func (p *protoFiles) fileOf(message string) (*protoFile, error) {
 
 var messageDefinition = regexp.MustCompile(`\bmessage\s+(\w+)`)
 
-// compile links a message with all that its file imports.
+// compile links a message with all that its file imports, and with its extensions.
 func (p *protoFiles) compile(message string) (version, error) {
 	root, err := p.fileOf(message)
 	if err != nil {
 		return version{}, err
 	}
-	imports := make(map[string]*protoFile)
-	if err := p.collectImports(root, imports); err != nil {
+	unit, err := p.link(root)
+	if err != nil {
 		return version{}, err
 	}
-	s := port.Schema{Type: "PROTOBUF", Text: root.text}
-	digests := slices.Clone(root.digest[:])
-	for _, name := range slices.Sorted(maps.Keys(imports)) {
-		s.References = append(s.References, port.SchemaReference{Name: name, Text: imports[name].text})
-		digests = append(digests, imports[name].digest[:]...)
+	extending, skipped := p.extendingUnits(unit)
+	schemas := make(map[string]port.Schema)
+	for name, u := range extending {
+		schemas[name] = u.schema()
 	}
-	plain, err := schema.NewPlain(s, message, false)
+	plain, report, err := schema.NewPlainProtobuf(unit.schema(), message, schemas)
 	if err != nil {
-		return version{}, p.linkError(err, root, imports)
+		return version{}, p.linkError(err, unit)
 	}
-	return version{Plain: plain, path: root.path, digest: sha256.Sum256(digests)}, nil
+	var used []string
+	for _, name := range report.Used {
+		used = append(used, string(extending[name].appendDigests(nil)))
+	}
+	slices.Sort(used) // The paths must not matter.
+	digests := append(unit.appendDigests(nil), report.Revision+strings.Join(used, "")...)
+	return version{Plain: plain, path: root.path, digest: sha256.Sum256(digests), skipped: append(skipped, report.Skipped...)}, nil
 }
 
-var standardImports = protocompile.WithStandardImports(protocompile.CompositeResolver{})
-
-// collectImports adds the files that f needs, under the names by which they are imported.
-func (p *protoFiles) collectImports(f *protoFile, imports map[string]*protoFile) error {
-	for _, name := range f.imports {
-		_, notStandard := standardImports.FindFileByPath(name)
-		isBuiltIn := p.byPath[name] == nil && (strings.HasPrefix(name, "google/type/") || strings.HasPrefix(name, "confluent/"))
-		if notStandard == nil || isBuiltIn || imports[name] != nil {
-			continue
-		}
-		found, err := p.findImport(f, name)
-		if err != nil {
-			return err
-		}
-		if found.err != nil {
-			return found.err
-		}
-		imports[name] = found
-		if err := p.collectImports(found, imports); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// findImport also accepts a longer or shorter path if only one file has it. The folder may be above or below the root
-// that protoc is given, and a ConfigMap has no subfolders.
-func (p *protoFiles) findImport(from *protoFile, name string) (*protoFile, error) {
-	if f := p.byPath[name]; f != nil {
-		return f, nil
-	}
+// link finds the imports of a file, and checks that it compiles with them. The nearest files win. But protoc also has
+// projects whose imports start at the top folder, and those keep the meaning that they have in release 4f2380a1 unless
+// a nearer file defines the same type.
+func (p *protoFiles) link(root *protoFile) (*protoUnit, error) {
+	fromTop, topErr := p.linkWith(root, p.findFromTop)
 	if p.isDescriptorSet {
-		return nil, fmt.Errorf("%s imports %s, which the descriptor set lacks: give protoc the flag --include_imports", from.path, name)
+		return fromTop, topErr
 	}
-	var matches []string
-	for other := range p.byPath {
-		if other != from.path && (strings.HasSuffix(other, "/"+name) || strings.HasSuffix(name, "/"+other)) {
-			matches = append(matches, other)
-		}
+	nearest, err := p.linkWith(root, p.findNearest)
+	if topErr == nil && (err != nil || !nearest.redefines(fromTop)) {
+		return fromTop, nil
 	}
-	if len(matches) == 1 {
-		return p.byPath[matches[0]], nil
+	return nearest, err
+}
+
+func (p *protoFiles) linkWith(root *protoFile, find importFinder) (*protoUnit, error) {
+	u, err := p.collect(root, find)
+	if err != nil {
+		return nil, err
 	}
-	at := from.lineAt(max(strings.Index(from.text, `"`+name+`"`), strings.Index(from.text, `'`+name+`'`)))
-	if len(matches) > 1 {
-		return nil, fmt.Errorf("%s: the import %q matches several files: %s", at, name, someOf(matches))
+	_, err = schema.Reader(u.schema())
+	switch {
+	case len(u.missing) > 0:
+		return nil, p.missingError(u.missing[0], err == nil)
+	case err != nil:
+		return nil, p.linkError(err, u)
 	}
-	return nil, fmt.Errorf("%s: TIDEWIRE_SCHEMA_FILES lacks the import %q%s", at, name, suggest(name, slices.Collect(maps.Keys(p.byPath))))
+	return u, nil
 }
 
 // unknownType finds the name in an error for which the linker has no type. Only the suggestion depends on it.
 var unknownType = regexp.MustCompile(`unknown type ([\w.]+)`)
 
 // linkError gives an error of the compiler the path of its file in the folder.
-func (p *protoFiles) linkError(err error, root *protoFile, imports map[string]*protoFile) error {
+func (p *protoFiles) linkError(err error, u *protoUnit) error {
 	var located reporter.ErrorWithPos
 	if !errors.As(err, &located) {
-		return fmt.Errorf("%s: %w", root.path, err)
+		return fmt.Errorf("%s: %w", u.root.path, err)
 	}
-	at, f := located.GetPosition(), root
-	if imported := imports[at.Filename]; imported != nil {
+	at, f := located.GetPosition(), u.root
+	if imported := u.imports[at.Filename]; imported != nil {
 		f = imported
 	}
 	hint := ""

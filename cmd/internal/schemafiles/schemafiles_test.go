@@ -239,7 +239,7 @@ func TestMistakesAreLocated(t *testing.T) {
 		{order, replace("shop/money.proto", "= 1", ""), "shop/money.proto:4:", "cents"},
 		{order, replace("shop/money.proto", "shop;", `shop; import "shop/order.proto";`), "shop/order.proto", "imports itself"},
 		{order, shop("order copy.proto", "package shop; message Order {}"), "order copy.proto and shop/order.proto", "keep only"},
-		{order, shop("shop/money.proto", "", "a/shop/money.proto", moneyProto, "money.proto", moneyProto), "order.proto:3:", "several files"},
+		{order, shop("shop/money.proto", "", "a/shop/money.proto", moneyProto, "b/shop/money.proto", moneyProto+"message More {}"), "order.proto:3:", "several files"},
 		{order, shop("new.proto", "package shop; message Order {"), "new.proto:1:", "syntax error"},
 		{order, replace("shop/order.proto", "message Order", "mesage Order"), "shop/order.proto:5:", "no Protobuf message"},
 		{trip, replace("money.avsc", "Money", "Monies"), "trip.avsc:4:", "no file defines the type shop.Money"},
@@ -289,7 +289,7 @@ func TestDigestOfAPrimitiveType(t *testing.T) {
 func descriptorSet(t testing.TB, files map[string]string, paths ...string) []byte {
 	var set descriptorpb.FileDescriptorSet
 	for _, path := range paths {
-		descriptor, err := parseProto(file{path, files[path]})
+		descriptor, _, err := parseProto(file{path, files[path]})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -331,6 +331,7 @@ func TestConflictingNamesInADescriptorSet(t *testing.T) {
 // No file and no record may cause a panic, or give anything but JSON. Hidden fields only make a type refuse more.
 func FuzzFiles(f *testing.F) {
 	f.Add([]byte(orderProto), moneyProto, []byte(paidOrder))
+	f.Add([]byte(`package shop; message Order { extensions 1 to 9; }`), `import "a.proto"; extend shop.Order { optional string state = 1; }`, []byte(paidOrder))
 	f.Add([]byte(tripAvro), moneyAvro, []byte(paidTrip))
 	f.Add(descriptorSet(f, shop(), "shop/money.proto", "shop/order.proto"), "", []byte(paidOrder))
 	f.Fuzz(func(t *testing.T, content []byte, imported string, record []byte) {

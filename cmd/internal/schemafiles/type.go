@@ -35,9 +35,10 @@ func (t *Type) ForKeys() *Type {
 // A version is one definition of a type, with all that it refers to.
 type version struct {
 	*schema.Plain
-	path   string
-	digest [sha256.Size]byte
-	header string // Avro's single-object encoding puts this before a record.
+	path    string
+	digest  [sha256.Size]byte
+	header  string  // Avro's single-object encoding puts this before a record.
+	skipped []error // It says why Protobuf extensions are left out.
 }
 
 // ErrRegistryPrefix means that a record seems to be written by the serializer of a schema registry.
@@ -78,6 +79,8 @@ func (t *Type) Decode(written []byte, hidesFields bool) ([]byte, error) {
 	}
 	var headerErr error
 	switch {
+	case errors.Is(err, schema.ErrLengthPrefix): // A length of four bytes starts like a schema id.
+		return nil, err
 	case t.hasRegistryPrefix(written):
 		headerErr = ErrRegistryPrefix
 	case bytes.HasPrefix(written, []byte(containerMagic)):
