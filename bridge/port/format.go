@@ -39,22 +39,6 @@ const (
 // schema is missing.
 const Withheld = "\x00\x00\x00\x00\x00"
 
-// An ExtendedReader is a ValueReader for Protobuf, whose messages may have extensions.
-type ExtendedReader interface {
-	// HasExtensions reports whether AppendJSON can give extensions, which releases up to 4f2380a1 leave out.
-	HasExtensions() bool
-	// AppendKeyJSON is AppendJSON without extensions, so that a key has the same subject in all releases.
-	AppendKeyJSON(dst, key []byte) ([]byte, error)
-}
-
-// AppendKeyJSON decodes a key with a reader.
-func AppendKeyJSON(reader ValueReader, dst, key []byte) ([]byte, error) {
-	if extended, ok := reader.(ExtendedReader); ok {
-		return extended.AppendKeyJSON(dst, key)
-	}
-	return reader.AppendJSON(dst, key)
-}
-
 // A RowReader is a ValueReader that also knows the types of Kafka Connect and Debezium.
 type RowReader interface {
 	// AppendRow is AppendJSON for a value that a converter of Kafka Connect has written.

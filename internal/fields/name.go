@@ -6,6 +6,7 @@ package fields
 import (
 	"bytes"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -33,6 +34,9 @@ type Name struct {
 	// the subject. For a header it is the header's name.
 	Path []string
 }
+
+// extensionName matches the name of a Protobuf extension in JSON. It has dots, so a path has it in quotes.
+var extensionName = regexp.MustCompile(`^\[\w+(\.\w+)+\]$`)
 
 // Parse reads a name: total, who.city or items[*].sku for fields of the value, key or key.id,
 // header.NAME, or subject. value.key is the value's field key. A step with dots in it has
@@ -63,7 +67,7 @@ func Parse(text string) (Name, error) {
 		for ; strings.HasSuffix(name, Each); arrays++ {
 			name = strings.TrimSuffix(name, Each)
 		}
-		if name == "" || strings.ContainsAny(name, "[]") {
+		if name == "" || strings.ContainsAny(name, "[]") && !extensionName.MatchString(name) {
 			return n, fmt.Errorf("%.80q is not a field: write names with dots between them, and [*] for the elements of an array, as in items[*].sku. A name with a dot in it needs quotes: \"log.level\"", text)
 		}
 		n.Path = append(append(n.Path, name), slices.Repeat([]string{Each}, arrays)...)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/internal/protoschema"
 )
 
 // Schemas and values come from many sources, and reach code and libraries that were never tested
@@ -36,8 +37,8 @@ var (
 	_ port.RowReader = (*avroType)(nil)
 	_ port.RowReader = (*protobufReader)(nil)
 
-	_ port.ExtendedReader = containedReader{}
-	_ port.ExtendedReader = (*protobufReader)(nil)
+	_ protoschema.ExtendedReader = containedReader{}
+	_ protoschema.ExtendedReader = (*protobufReader)(nil)
 )
 
 // AppendJSON implements bridge.ValueReader.
@@ -53,15 +54,15 @@ func (r containedReader) AppendRow(dst, value []byte) ([]byte, error) {
 	return r.AppendJSON(dst, value)
 }
 
-// HasExtensions implements port.ExtendedReader.
+// HasExtensions implements protoschema.ExtendedReader.
 func (r containedReader) HasExtensions() bool {
-	extended, ok := r.ValueReader.(port.ExtendedReader)
+	extended, ok := r.ValueReader.(protoschema.ExtendedReader)
 	return ok && extended.HasExtensions()
 }
 
-// AppendKeyJSON implements port.ExtendedReader.
+// AppendKeyJSON implements protoschema.ExtendedReader.
 func (r containedReader) AppendKeyJSON(dst, key []byte) ([]byte, error) {
-	return appendContained(func(dst, key []byte) ([]byte, error) { return port.AppendKeyJSON(r.ValueReader, dst, key) }, dst, key)
+	return appendContained(func(dst, key []byte) ([]byte, error) { return protoschema.AppendKeyJSON(r.ValueReader, dst, key) }, dst, key)
 }
 
 func appendContained(decode func(dst, value []byte) ([]byte, error), dst, value []byte) ([]byte, error) {

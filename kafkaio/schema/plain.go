@@ -20,7 +20,7 @@ type Plain struct {
 // namedUnions is as in RegistryConfig.
 func NewPlain(s bridge.Schema, message string, namedUnions bool) (*Plain, error) {
 	if message != "" {
-		p, _, err := NewPlainProtobuf(s, message, nil)
+		p, _, err := newPlainProtobuf(s, message, nil)
 		return p, err
 	}
 	p := &Plain{schema: inDialect(s, namedUnions)}

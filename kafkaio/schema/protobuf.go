@@ -100,7 +100,7 @@ func (r *protobufReader) appendMessage(dst, value []byte, which protoreflect.Mes
 	return out, err
 }
 
-// AppendKeyJSON implements port.ExtendedReader. Keys of schema files keep their extensions, because their digest covers
+// AppendKeyJSON implements protoschema.ExtendedReader. Keys of schema files keep their extensions, because their digest covers
 // them.
 func (r *protobufReader) AppendKeyJSON(dst, key []byte) ([]byte, error) {
 	if r.plain != nil {
@@ -109,7 +109,7 @@ func (r *protobufReader) AppendKeyJSON(dst, key []byte) ([]byte, error) {
 	return r.withoutExtensions().AppendJSON(dst, key)
 }
 
-// HasExtensions implements port.ExtendedReader.
+// HasExtensions implements protoschema.ExtendedReader.
 func (r *protobufReader) HasExtensions() bool {
 	return r.extensions != nil && len(r.extensions.byName) > 0
 }

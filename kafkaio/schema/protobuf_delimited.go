@@ -2,14 +2,11 @@ package schema
 
 import (
 	"encoding/binary"
-	"errors"
 
 	"google.golang.org/protobuf/encoding/protowire"
-)
 
-// ErrLengthPrefix means that a plain Protobuf record has its length before the message.
-var ErrLengthPrefix = errors.New("it is length-delimited, as from writeDelimitedTo or ClickHouse's format Protobuf: " +
-	"let the producer write one message without its length, as toByteArray and ProtobufSingle do")
+	"github.com/tidewire/tidewire/internal/protoschema"
+)
 
 // appendPlain appends the JSON of a value that should be nothing but a message.
 //
@@ -24,7 +21,7 @@ func (r *protobufReader) appendPlain(dst, value []byte) ([]byte, error) {
 	}
 	if err != nil && r.matches(value, messages, false) ||
 		err == nil && r.matches(value, messages, true) && !r.matches(value, [][]byte{value}, true) {
-		return dst, ErrLengthPrefix
+		return dst, protoschema.ErrLengthPrefix
 	}
 	return out, err
 }

@@ -11,20 +11,25 @@ import (
 	"github.com/tidewire/tidewire/bridge"
 )
 
-// A ProtobufReport says what the JSON of a message depends on, apart from its schema.
-type ProtobufReport struct {
-	// Revision is empty unless release 4f2380a1 converted the type differently. Nodes store a digest of it.
-	Revision string
-	// Used has the sorted names of the extending files whose extensions can occur in the message.
-	Used []string
-	// Skipped says why extensions are left out.
-	Skipped []error
+// Extend returns the Plain of a Protobuf message with the extensions of files that its schema does not import. Each of
+// these is compiled by itself, so one with a mistake is only skipped.
+//
+// revision is empty unless release 4f2380a1 converted the type differently. Nodes store a digest of it. used has the
+// sorted names of the files whose extensions can occur in the message, and skipped says why others are left out.
+func (p *Plain) Extend(extending map[string]bridge.Schema) (_ *Plain, revision string, used []string, skipped []error, err error) {
+	extended, r, err := newPlainProtobuf(p.schema, p.message, extending)
+	return extended, r.revision, r.used, r.skipped, err
 }
 
-// NewPlainProtobuf is NewPlain for a message that files may extend which its schema does not import. Each of these is
-// compiled by itself, so one with a mistake is only skipped.
-func NewPlainProtobuf(s bridge.Schema, message string, extending map[string]bridge.Schema) (*Plain, ProtobufReport, error) {
-	var report ProtobufReport
+// An extensionReport has the results of Extend.
+type extensionReport struct {
+	revision string
+	used     []string
+	skipped  []error
+}
+
+func newPlainProtobuf(s bridge.Schema, message string, extending map[string]bridge.Schema) (*Plain, extensionReport, error) {
+	var report extensionReport
 	p, err := contained(func() (*Plain, error) {
 		r, err := newProtobuf(s)
 		if err != nil {
@@ -37,13 +42,13 @@ func NewPlainProtobuf(s bridge.Schema, message string, extending map[string]brid
 		for _, name := range slices.Sorted(maps.Keys(extending)) {
 			file, err := contained(func() (linker.File, error) { return compileProtobuf(extending[name], true) })
 			if err != nil {
-				report.Skipped = append(report.Skipped, fmt.Errorf("the extensions of %s are left out: %w", name, err))
+				report.skipped = append(report.skipped, fmt.Errorf("the extensions of %s are left out: %w", name, err))
 				continue
 			}
 			p.extending[name] = file
 		}
 		r.extensions = findExtensions(r.file, r.plain, p.extending)
-		report.add(r.extensions)
+		r.extensions.addTo(&report)
 		p.values = codec{read: containedReader{r}, write: containedWriter(r.writer(r.plain, ""))}
 		ofKeys := *r
 		ofKeys.refusesUnknown = true
@@ -53,14 +58,14 @@ func NewPlainProtobuf(s bridge.Schema, message string, extending map[string]brid
 	return p, report, err
 }
 
-func (r *ProtobufReport) add(x *extensions) {
-	r.Skipped = append(r.Skipped, x.skipped...)
-	r.Used = slices.DeleteFunc(slices.Sorted(maps.Keys(x.files)), func(name string) bool { return name == "" })
+func (x *extensions) addTo(r *extensionReport) {
+	r.skipped = append(r.skipped, x.skipped...)
+	r.used = slices.DeleteFunc(slices.Sorted(maps.Keys(x.files)), func(name string) bool { return name == "" })
 	for _, name := range slices.Sorted(maps.Keys(x.byName)) {
-		r.Revision += "[" + string(name) + "]"
+		r.revision += "[" + string(name) + "]"
 	}
 	if slices.ContainsFunc(slices.Collect(maps.Values(x.messages)), hasWideOneof) {
-		r.Revision += "oneof"
+		r.revision += "oneof"
 	}
 }
 

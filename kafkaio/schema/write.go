@@ -13,9 +13,9 @@ import (
 	"github.com/twmb/franz-go/pkg/sr"
 
 	"github.com/tidewire/tidewire/bridge"
-	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/internal/jsontext"
 	"github.com/tidewire/tidewire/internal/mono"
+	"github.com/tidewire/tidewire/internal/protoschema"
 )
 
 // JSON that clients publish is encoded with the newest schema that the registry has for the topic's
@@ -182,7 +182,7 @@ func (c *codec) encodeKey(key []byte) ([]byte, error) {
 		if errors.As(err, &wrong) {
 			continue
 		}
-		read, err := port.AppendKeyJSON(c.read, nil, written[5:])
+		read, err := protoschema.AppendKeyJSON(c.read, nil, written[5:])
 		if err != nil {
 			wrong = &mismatchError{why: err.Error()}
 			continue

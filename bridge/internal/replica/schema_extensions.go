@@ -5,10 +5,11 @@ import (
 	"slices"
 
 	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/internal/protoschema"
 )
 
 // Releases up to 4f2380a1 leave out Protobuf's extensions. This file tells which topics that affects: see
-// port.ExtendedReader.
+// protoschema.ExtendedReader.
 
 // ShowsExtensions reports whether the values of the topic can have extensions. Rows of tables have none.
 func (d *Decoder) ShowsExtensions() bool {
@@ -20,7 +21,7 @@ func (s *Schemas) HasExtensions(k *KnownSchema, id port.SchemaID) bool {
 	if k == nil || k.Type != "PROTOBUF" {
 		return false
 	}
-	reader, ok := s.readerOf(k, id).(port.ExtendedReader)
+	reader, ok := s.readerOf(k, id).(protoschema.ExtendedReader)
 	return ok && reader.HasExtensions()
 }
 

@@ -109,6 +109,7 @@ func TestProjectionOfExtensions(t *testing.T) {
 	}
 	setEnv(t, map[string]string{
 		"TIDEWIRE_SCHEMA_FILES": dir, "TIDEWIRE_KAFKA_FORMATS": "prices=protobuf:rail.Stop", "TIDEWIRE_FIELDS": `prices=id|next."[a.track]"`,
+		"TIDEWIRE_SUBJECTS": `tracks=prices:${next."[a.track]"}`,
 	})
 	cfg, err := FromEnv()
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/internal/jsontext"
+	"github.com/tidewire/tidewire/internal/protoschema"
 	"github.com/tidewire/tidewire/kafkaio/schema"
 )
 
@@ -45,7 +46,7 @@ func (t *Topic) bySchema(written []byte, find finder, row bool) ([]byte, error) 
 	if rows, ok := reader.(port.RowReader); ok && row {
 		return rows.AppendRow(nil, rest)
 	}
-	return port.AppendKeyJSON(reader, nil, rest) // What is no row is the key inside a window.
+	return protoschema.AppendKeyJSON(reader, nil, rest) // What is no row is the key inside a window.
 }
 
 // escapeColumn keeps the keys ("a/b", "c") and ("a", "b/c") apart, and the first out of a/*.

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/descriptorpb"
 
-	"github.com/tidewire/tidewire/kafkaio/schema"
+	"github.com/tidewire/tidewire/internal/protoschema"
 )
 
 const (
@@ -138,7 +138,7 @@ func TestLengthDelimitedRecords(t *testing.T) {
 			delimited := protowire.AppendBytes(nil, body)
 			withInt := append([]byte{0, 0, 0, byte(len(body))}, body...)
 			for _, written := range [][]byte{delimited, bytes.Repeat(delimited, 2), withInt, append([]byte{0}, withInt...)} {
-				if got, err := typ.Decode(written, false); !errors.Is(err, schema.ErrLengthPrefix) {
+				if got, err := typ.Decode(written, false); !errors.Is(err, protoschema.ErrLengthPrefix) {
 					t.Fatalf("%x gives %s, %v", written, got, err)
 				}
 			}

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/internal/protoschema"
 	"github.com/tidewire/tidewire/kafkaio/schema"
 )
 
@@ -79,7 +80,7 @@ func (t *Type) Decode(written []byte, hidesFields bool) ([]byte, error) {
 	}
 	var headerErr error
 	switch {
-	case errors.Is(err, schema.ErrLengthPrefix): // A length of four bytes starts like a schema id.
+	case errors.Is(err, protoschema.ErrLengthPrefix): // A length of four bytes starts like a schema id.
 		return nil, err
 	case t.hasRegistryPrefix(written):
 		headerErr = ErrRegistryPrefix
