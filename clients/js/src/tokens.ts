@@ -1,7 +1,7 @@
 import { now, unref, type Timer } from './clock.js';
 import { TidewireError } from './errors.js';
 import type { Options } from './options.js';
-import { isKnown, isSame, merged, subOf, type Identity } from './user.js';
+import { followed, identityOf, isBlank, isSame, merged, type Identity } from './user.js';
 
 const FRESH_MS = 60_000; // a token that was kept for longer may have expired
 // The store waits only this long for the first token, because without a network there may be none.
@@ -100,17 +100,17 @@ export class Tokens {
 
   /** Notes whom a token names. `user` is what a node has said of it. */
   _see(token: string | undefined, user?: string): void {
-    const seen = { user, sub: subOf(token) };
-    if (!isKnown(seen)) return;
+    const seen = identityOf(token, user);
+    if (isBlank(seen)) return;
     const isOther = !isSame(this._who, seen);
-    this._who = isOther ? merged({}, seen) : Object.assign(this._who, merged(this._who, seen));
+    this._who = isOther ? merged({}, seen) : Object.assign(this._who, followed(this._who, seen));
     if (isOther) this._drop();
     this._seen(isOther);
   }
 
   /** Returns whether a token was replaced while it was on its way to a node, and names another user than the current one. */
   _isOutdated(token: string, user?: string): boolean {
-    return token !== this._last && !isSame(this._who, { user, sub: subOf(token) });
+    return token !== this._last && !isSame(this._who, identityOf(token, user));
   }
 
   /** The next connection asks for a new token. */

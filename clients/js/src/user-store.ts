@@ -4,7 +4,7 @@ import type { Store } from './store.js';
 import { StoreWatchdog } from './store-watchdog.js';
 import { Tabs, type TabMessage } from './tabs.js';
 import type { Tokens } from './tokens.js';
-import { isKnown, isSame, merged, type Identity } from './user.js';
+import { isBlank, isSame, merged, type Identity } from './user.js';
 
 /** This release writes format 2. Format 1 had no owner, no layers and no refused publishes. @internal */
 export const FORMAT = 2;
@@ -162,7 +162,7 @@ export class UserStore {
     try {
       logout = await this._list('session/');
       for (const session of logout) await this._readOwner(session);
-      if (isKnown(this._owner)) await this._tokens._awaitFirstToken();
+      if (!isBlank(this._owner)) await this._tokens._awaitFirstToken();
     } finally {
       // The other tabs must empty their screens even if the store fails.
       this._tabs._join();
@@ -254,7 +254,7 @@ export class UserStore {
     }
     this._sessions.push(...found, session);
     for (const one of found) await this._readOwner(one);
-    if (isKnown(this._owner)) await this._tokens._awaitFirstToken();
+    if (!isBlank(this._owner)) await this._tokens._awaitFirstToken();
     this._events._ownerRead();
     return session;
   }
@@ -267,7 +267,7 @@ export class UserStore {
     const opened = this._openSession();
     const session = await opened;
     const [text, claim] = await Promise.all([session, `${session}/owner`].map((key) => this._readOwner(key)));
-    if (!isKnown(this._owner)) this._owner = { ...this._firstUser };
+    if (isBlank(this._owner)) this._owner = { ...this._firstUser };
     this._events._ownerRead();
     this._checkAccess();
     if (text) return [session, claim ?? text];

@@ -246,3 +246,34 @@ test("what was published before the node has named Ben leaves Anna's store, unle
     assert.deepEqual([await code, keysOf(store, 'out').length, node.pubs], [...want, []], `${first}`);
   }
 });
+
+const tokenWith = (claims) => `head.${Buffer.from(JSON.stringify(claims)).toString('base64url')}.signature`;
+
+for (const [name, owner] of [['an earlier release', '{"format":2,"user":"1"}'], ['a node that names nobody', undefined]]) {
+  test(`without a network, user_id keeps two users apart after ${name}`, async (t) => {
+    const { node, client } = await table(t);
+    const store = await annasStore(node, client, { token: tokenWith({ user_id: 1, jti: 'a' }) });
+    if (owner) for (const key of keysOf(store, 'session')) store.items.set(key, owner);
+    node.isDown = true;
+    const ben = client({ store, token: async () => tokenWith({ user_id: 2 }) });
+    const his = watch(ben.list('/t/*'));
+    assert.equal((await once(ben, 'error')).code, 'other_user');
+    const anna = client({ store, token: tokenWith({ user_id: 1, jti: 'b' }) });
+    const hers = watch(anna.list('/t/*'));
+    await eventually('her list and her note', () => hers.keys === 'anna' && anna.pending.length);
+    assert.deepEqual([his.seen.filter((s) => s.records.size), ben.pending], [[], []]);
+  });
+}
+
+test('a publish from before the first connection is not sent for the next user, whatever the claim', async (t) => {
+  let badge = 1;
+  const { k, accept } = await stand(t, { token: () => tokenWith({ badge }) });
+  const refused = assert.rejects(k.publish('/t/a', 1), { code: 'other_user' });
+  const first = await accept();
+  const { id } = await first.hear('auth');
+  badge = 2;
+  first.say({ op: 'error', id, code: 'unavailable', message: '' });
+  const next = await accept();
+  next.say({ op: 'authed', id: (await next.hear('auth')).id, user: '2' });
+  await refused;
+});

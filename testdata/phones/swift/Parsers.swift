@@ -101,7 +101,7 @@ struct Parsers: RandomNumberGenerator {
         let sub = string()
         let payload = try JSONEncoder().encode(["sub": sub]).base64EncodedString().filter { $0 != "=" }
             .replacingOccurrences(of: "+", with: "-").replacingOccurrences(of: "/", with: "_")
-        precondition(Identity(token: "a.\(payload).b") == Identity(sub: sub), payload)
+        precondition(Identity(token: "a.\(payload).b").sub == Identity(sub: sub).sub, payload)
         _ = Identity(token: "a.\(payload.prefix(below(30)))\(string()).b")
     }
 }

@@ -129,7 +129,7 @@ final class Holds implements Rider {
   /// More is known of the user. A token may be missing only for a moment, so the holds wait for their user's next one.
   void learned({required bool isOther}) {
     final login = _links.settings.login;
-    _hasUser = login.hasToken && login.current != nobody;
+    _hasUser = login.hasToken && login.current.isKnown;
     if (isOther) end(const TidewireException('other_user', 'another user has logged in'));
     if (_hasUser) _pollBackoff.reset();
     for (final key in _keys.values) {

@@ -107,9 +107,9 @@ final class Link {
 
   /// Returns whether [author] is somebody, and this connection would write as nobody.
   bool hasLost(Identity author) {
-    if (author == nobody) return false;
+    if (!author.isKnown) return false;
     // A node may take its users from a claim that the author's tokens have never had.
-    return _token == null || (_user == '' && identityOf(_token) != author);
+    return _token == null || (_user == '' && (author.user != null || identityOf(_token).sub != author.sub));
   }
 
   /// Adds a rider. If that starts a connection, a token from a call [tokenAfter] so many others serves it.

@@ -111,7 +111,7 @@ final class Login {
 
   void learn(Identity news) {
     final isOther = !current.mayBe(news);
-    current = isOther ? news : current.merge(news);
+    current = isOther ? news : current.followedBy(news);
     _onNews(isOther: isOther);
   }
 

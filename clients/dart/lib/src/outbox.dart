@@ -123,7 +123,7 @@ final class Outbox implements Rider, ReplyHandler {
 
   /// Records that the waiting entries have an author, if a user is logged in.
   void noteAuthor() {
-    if (!_login.hasToken || _login.current == nobody) return;
+    if (!_login.hasToken || !_login.current.isKnown) return;
     for (final entry in _all) {
       entry.hasAuthor = true;
     }

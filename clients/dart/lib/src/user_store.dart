@@ -149,7 +149,10 @@ final class UserStore implements Store {
       if (format > storeFormat) {
         throw TidewireException('storage', 'the store has the format $format of a later release: update the app');
       }
-      if ((meta['user'], meta['sub']) case (final String? user, final String? sub)) return (user: user, sub: sub);
+      final fields = (meta['user'], meta['sub'], meta['claims']);
+      if (fields case (final String? user, final String? sub, final Map<String, Object?>? claims)) {
+        return (user: user, sub: sub, claims: claims == null ? null : jsonEncode(claims));
+      }
     }
     throw const FormatException('no format and owner');
   }
@@ -179,7 +182,8 @@ final class UserStore implements Store {
       _check();
       final named = owner;
       onClaim();
-      await _store!.write(metaName, jsonEncode({'format': storeFormat, 'user': named.user, 'sub': named.sub}));
+      final meta = {'format': storeFormat, 'user': named.user, 'sub': named.sub};
+      await _store!.write(metaName, jsonEncode({...meta, 'claims': jsonDecode(named.claims ?? 'null')}));
       _claimed = named;
     }
   }
@@ -206,7 +210,7 @@ final class UserStore implements Store {
   /// Deletes all items. The order ensures that, if the process is killed midway, no publish is left without its owner
   /// and no refused publish is sent again.
   Future<void> wipe() => use(needsOwner: false, () async {
-    if (!owner.mayBe(await _namedNow())) throw otherUser; // Another user's client may have claimed the store by now.
+    if (!(await _namedNow()).mayBe(owner)) throw otherUser; // Another user's client may have claimed the store by now.
     final all = await names();
     for (final name in {for (final prefix in outboxPrefixes) ...all.where((name) => name.startsWith(prefix)), ...all}) {
       if (name != metaName) await delete(name);

@@ -131,12 +131,13 @@ class Run {
     this.client = new Tidewire({
       nodes: (o.nodes ?? this.names).map((n) => this.nodes.get(n).url), inOrder: true, WebSocket, backoffBaseMs: 1, backoffCapMs: 20,
       token: o.tokens ? async () => (tokens.length > 1 ? tokens.shift() : tokens[0]) : o.token,
-      replies: o.replies, store: this.stores.get(o.store),
+      replies: o.replies, store: this.stores.get(o.store), storeKey: o.store,
     });
     const warnings = new Queue();
     this.subs.set('warnings', { told: warnings });
     this.client.on('warning', (text) => warnings.push(['next', { text }]));
     this.client.on('denied', (e) => this.clientTold.push(['denied', { code: e.code }]));
+    if (o.store) this.client.on('error', ({ code }) => code === 'other_user' && this.clientTold.push(['denied', { code }]));
   }
 
   app(what, [name, subject, ...json]) {
@@ -259,4 +260,6 @@ class Run {
   }
 }
 
-export const runScenario = (text) => new Run(text.split('\n')).run();
+const withJWTs = (text) => text.replace(/\$jwt\((.*?)\)/g, (_, payload) => `e30.${Buffer.from(payload).toString('base64url')}.c2ln`);
+
+export const runScenario = (text) => new Run(withJWTs(text).split('\n')).run();

@@ -92,7 +92,7 @@ final class Account {
         let author = owner ?? current
         guard token == nil || user == "" else { return author.isSame(as: Identity(token: token, user: user)) }
         // A cluster may take user names from a claim that this user's tokens have never had.
-        return author.isUnknown || author == Identity(token: token)
+        return author.isUnknown || author.user == nil && author.sub == Identity(token: token).sub
     }
 
     /// Deletes everything in the store, unless it is somebody else's.
@@ -118,7 +118,7 @@ final class Account {
             case .success(.broken):
                 userStore.report(OutboxStore.broken)
                 claim(for: first)
-            case .success(.owned(let stored)) where !stored.isUnknown: owner = stored
+            case .success(.owned(let stored)) where !stored.isBlank: owner = stored
             case .success: claim(for: first)
             }
             decide()
@@ -127,13 +127,13 @@ final class Account {
 
     private func claim(for identity: Identity) {
         owner = identity
-        if !identity.isUnknown { userStore.run { try $0.claim(for: identity) } }
+        if !identity.isBlank { userStore.run { try $0.claim(for: identity) } }
     }
 
     private func see(_ seen: Identity) {
         guard !isClosed else { return }
         let isOtherUser = !current.isSame(as: seen)
-        if isOtherUser { current = seen } else { current.learn(from: seen) }
+        if isOtherUser { current = seen } else { current.follow(seen) }
         first.learn(from: current)
         hasUser = !isNobody && !current.isUnknown
         learned(isOtherUser)

@@ -39,8 +39,8 @@ final class OutboxStore: @unchecked Sendable {
         guard let data = try retryOnce({ try store.read(Self.metaName) }) else { return .missing }
         guard let meta = try? Op(JSON(ArraySlice(data))), let format = meta["format"]?.integer else { return .broken }
         guard format <= Self.format else { return .newer }
-        let stored = Identity(user: meta["user"]?.string, sub: meta["sub"]?.string)
-        if owner.isUnknown { owner = stored }
+        let stored = Identity(stored: meta)
+        if owner.isBlank { owner = stored }
         return .owned(stored)
     }
 

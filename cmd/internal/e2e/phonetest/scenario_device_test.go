@@ -12,12 +12,16 @@ import (
 	"strings"
 )
 
-var jwtPlaceholder = regexp.MustCompile(`\$jwt:\w+`)
+var jwtPlaceholder = regexp.MustCompile(`\$jwt:\w+|\$jwt\(.*?\)`)
 
-// withJWTs replaces each $jwt:NAME with a token whose sub is NAME. Nobody checks its signature.
+// withJWTs replaces each $jwt:NAME with a token whose sub is NAME, and each $jwt(JSON) with one that has this payload.
+// Nobody checks its signature.
 func withJWTs(script string) string {
 	part := func(o object) string { return base64.RawURLEncoding.EncodeToString([]byte(text(o))) }
 	return jwtPlaceholder.ReplaceAllStringFunc(script, func(found string) string {
+		if payload, ok := strings.CutPrefix(strings.TrimSuffix(found, ")"), "$jwt("); ok {
+			return part(object{"alg": "HS256"}) + "." + base64.RawURLEncoding.EncodeToString([]byte(payload)) + ".c2ln"
+		}
 		// The name puts the two letters into the payload in which URL-safe Base64 differs.
 		claims := object{"sub": strings.TrimPrefix(found, "$jwt:"), "name": "???~~~"}
 		return part(object{"alg": "HS256"}) + "." + part(claims) + ".c2ln"

@@ -116,7 +116,7 @@ internal class Connection(
     fun speaksFor(author: Identity): Boolean {
         val shown = token ?: return !author.isKnown
         // A cluster may take names from another claim than `sub`, and then this author never had one.
-        return user != "" || (author.user == null && (author.sub == null || author.sub == subOf(shown)))
+        return user != "" || (author.user == null && (author.sub == null || author.sub == identityOf(shown).sub))
     }
 
     /**

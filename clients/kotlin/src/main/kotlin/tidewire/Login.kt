@@ -3,31 +3,6 @@ package tidewire
 import kotlinx.coroutines.CoroutineScope
 import kotlinx.coroutines.Deferred
 import kotlinx.coroutines.Job
-import okio.ByteString.Companion.decodeBase64
-
-/** Whom a token names: [user] as a node says, and [sub] as the token does, which is also known offline. */
-internal data class Identity(val user: String? = null, val sub: String? = null) {
-    constructor(stored: Op) : this(stored.text("user"), stored.text("sub"))
-
-    val isKnown: Boolean get() = user != null || sub != null
-
-    val json: Op get() = opOf("user" to user, "sub" to sub)
-
-    /** Returns false only if the two are known to differ. */
-    fun matches(other: Identity): Boolean = when {
-        user != null && other.user != null -> user == other.user
-        sub != null && other.sub != null -> sub == other.sub
-        else -> true
-    }
-
-    operator fun plus(newer: Identity): Identity = Identity(newer.user ?: user, newer.sub ?: sub)
-}
-
-/** Returns the claim `sub` if [token] is a JWT. It is not verified, because it only ever keeps a store shut. */
-internal fun subOf(token: String): String? {
-    val payload = token.split('.').takeIf { it.size == 3 }?.get(1)?.decodeBase64() ?: return null
-    return runCatching { parseOp(payload.utf8()).text("sub") }.getOrNull()?.ifEmpty { null }
-}
 
 /** The app's token function, and whom its tokens name. [learned] is called before a token is used. */
 internal class Login(
@@ -96,17 +71,17 @@ internal class Login(
     /** A node has accepted [token]. [user] is null if it does not tell whom that names. */
     fun confirm(token: String, user: String?) {
         confirmed = token
-        learn(Identity(user?.ifEmpty { null }, subOf(token)), isNobody = user == "")
+        learn(identityOf(token, user), isNobody = user == "")
     }
 
     private fun answered(token: String?) {
         if (early?.isCompleted == true) early = null // That answer is older, and may be the previous user's.
-        learn(Identity(sub = token?.let(::subOf)), isNobody = token == null)
+        learn(identityOf(token), isNobody = token == null)
     }
 
     private fun learn(named: Identity, isNobody: Boolean) {
         val isOtherUser = !identity.matches(named)
-        identity = if (isOtherUser) named else identity + named
+        identity = if (isOtherUser) named else identity.followedBy(named)
         present = if (isNobody) Identity() else identity
         learned(isOtherUser)
     }

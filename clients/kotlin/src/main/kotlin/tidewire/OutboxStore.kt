@@ -19,7 +19,7 @@ internal fun Store.outboxItemNames(): List<String> = names().filter { name -> OU
  */
 internal fun Store.findAuthor(reader: OutboxReader): Identity? {
     val texts = reader.read(this) { true }.values.filterNotNull()
-    return texts.firstNotNullOfOrNull { text -> OutboxEntry.parse(text)?.author?.takeIf { it.isKnown } }
+    return texts.firstNotNullOfOrNull { text -> OutboxEntry.parse(text)?.author?.takeUnless { it.isBlank } }
 }
 
 /**

@@ -98,7 +98,7 @@ internal class UserStore(
         check()
         // Another user's client may have claimed the store by now.
         val meta = blocking { retryOnce { listCache.store.read(META) } }?.let(::parseMeta)
-        if (meta != null && !owner.matches(Identity(meta))) throw lockedError()
+        if (meta != null && !Identity(meta).matches(owner)) throw lockedError()
         blocking {
             val names = listCache.store.names() - META
             (OUTBOX_PREFIXES.flatMap { prefix -> names.filter { it.startsWith(prefix) } } union names)
@@ -137,7 +137,7 @@ internal class UserStore(
         storedOwner = meta?.let(::Identity)
         val stored = storedOwner ?: blocking { store.findAuthor(reader) }
         withTimeoutOrNull(FIRST_TOKEN_WAIT_MS) { asking?.join() }
-        if (stored?.isKnown == true) owner = stored
+        if (stored?.isBlank == false) owner = stored
         isRead = true
         checkOwner(isOtherUser = false)
     }
