@@ -3,11 +3,9 @@ package main
 import (
 	"crypto/tls"
 	"errors"
-	"net"
 	"net/http"
+	"net/netip"
 	"net/url"
-
-	"github.com/tidewire/tidewire/replication"
 )
 
 // A shell often has the variables for a cluster's TLS, while a script in it asks a test node that has none. This file
@@ -40,5 +38,9 @@ func (t plainFallback) RoundTrip(r *http.Request) (*http.Response, error) {
 // isOnThisMachine reports whether a URL's host is a loopback address, or localhost.
 func isOnThisMachine(address string) bool {
 	u, err := url.Parse(address)
-	return err == nil && replication.OnLoopback(net.JoinHostPort(u.Hostname(), "0"))
+	if err != nil {
+		return false
+	}
+	ip, _ := netip.ParseAddr(u.Hostname())
+	return u.Hostname() == "localhost" || ip.Unmap().IsLoopback()
 }
