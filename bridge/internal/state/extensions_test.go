@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/tidewire/tidewire/bridge"
@@ -51,33 +52,28 @@ func (p peersWithoutExtensions) CompareSettings(ctx context.Context, to bridge.N
 	return answer, err
 }
 
-// Clients move between old and new nodes without a resync, until a record's schema has extensions.
+// Clients move from an old node to a new one without a resync, unless a record's schema has extensions.
 func TestExtensionsBesideAnOlderNode(t *testing.T) {
-	inShop(t, func(t *testing.T, s *shop) {
-		s.k.Write(Orders0, "1", Written(1, ""))
-		older := s.start(t.TempDir(), "", nil, withExtensions, func(c *bridge.Config) { c.Peers = peersWithoutExtensions{c.Peers.(statePeers)} })
-		newer, all := s.start(t.TempDir(), "", nil, withExtensions), &app{topic: "orders"}
-		time.Sleep(time.Minute)
-		all.want(older, viaResync, "1")
-		all.want(newer, viaResume, "1")
-		if serviceOf(newer).LackedExtensions("orders", false) {
-			t.Error("an upgrade makes clients resync although no schema has extensions")
-		}
+	for id, via := range map[uint32]bool{1: viaResume, 2: viaResync} {
+		inShop(t, func(t *testing.T, s *shop) {
+			s.k.Write(Orders0, "1", Written(id, ""))
+			older := s.start(t.TempDir(), "", nil, withExtensions, func(c *bridge.Config) { c.Peers = peersWithoutExtensions{c.Peers.(statePeers)} })
+			newer, all := s.start(t.TempDir(), "", nil, withExtensions), &app{topic: "orders"}
+			time.Sleep(time.Minute)
+			s.order(0, "2", "ben") // This takes the client past the resync point of the start.
+			all.want(older, viaResync, "1 2")
+			all.want(newer, via, "1 2")
+			if serviceOf(newer).LackedExtensions("orders", false) != (id == 2) || serviceOf(newer).LackedExtensions("orders", true) {
+				t.Errorf("schema %d: only an upgrade with extensions must make clients resync", id)
+			}
 
-		s.k.Write(Orders0, "2", Written(2, ""))
-		time.Sleep(time.Minute)
-		all.want(older, viaResync, "1 2")
-		all.want(newer, viaResync, "1 2")
-		if !serviceOf(newer).LackedExtensions("orders", false) || serviceOf(newer).LackedExtensions("orders", true) {
-			t.Error("want a resync after an upgrade, and none after a restart")
-		}
-		older.Stop()
-		time.Sleep(5 * time.Minute)
-		s.k.Write(Orders0, "3", Written(2, ""))
-		time.Sleep(time.Second)
-		all.want(newer, viaResync, "1 2 3")
-		all.want(newer, viaResume, "1 2 3")
-	})
+			older.Stop()
+			time.Sleep(5 * time.Minute)
+			s.order(0, "3", "ben")
+			all.want(newer, via, "1 2 3")
+			all.want(newer, viaResume, "1 2 3")
+		})
+	}
 }
 
 func TestKeysHaveNoExtensions(t *testing.T) {
@@ -87,4 +83,28 @@ func TestKeysHaveNoExtensions(t *testing.T) {
 		(&app{topic: "orders"}).want(n, viaResync, "7")
 		(&app{topic: "mine"}).want(n, viaResync, "anna/7")
 	})
+}
+
+// An older node has the hash of a cache without extensions, so a newer one copies its frames only if they are the same.
+func TestCacheWithExtensionsHasOtherSettings(t *testing.T) {
+	settings := make(map[uint32]uint64)
+	for _, id := range []uint32{1, 2} {
+		synctest.Test(t, func(t *testing.T) {
+			k := NewKafka()
+			n := NewRaft().AddNode(t, k, "n1", withExtensions)
+			n.TopicsChanged(TopicMap("orders", 1, 1))
+			n.TakeLead()
+			k.Write(Orders0, "1", Written(id, ""))
+			n.WantNext(Orders0, 1)
+			if err := n.LocalCached(t.Context(), Orders0, At(1, 1), func(run bridge.CachedRun) error {
+				settings[id] = run.Settings
+				return nil
+			}); err != nil {
+				t.Fatal(err)
+			}
+		})
+	}
+	if settings[1] == settings[2] {
+		t.Errorf("the hashes are %v", settings)
+	}
 }
