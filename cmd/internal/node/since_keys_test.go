@@ -75,6 +75,29 @@ func TestAStreamWithManyKeysFindsAKeyOfAnotherPartitioner(t *testing.T) {
 	})
 }
 
+// A resumed key keeps its positions in other partitions, so a key that the app has added may have room only for its own.
+func TestAResumedStreamWithManyKeysTakesAnotherKey(t *testing.T) {
+	t.Parallel()
+	simnet.Bubble(t, func(t *testing.T) {
+		const partitions = 12
+		ch := newChart(t, partitions)
+		var subjects []string
+		for i := range 64 {
+			key := fmt.Append(nil, "car", i)
+			subjects = append(subjects, "/t/"+string(key))
+			own := bridge.PartitionFor(key, partitions)
+			ch.producer.Produce(&kafkatest.Record{Topic: "t", Partition: own, Key: key, Value: fmt.Append(nil, i), Timestamp: ch.began})
+		}
+		c := startCluster(t, ch.aKafka, 1, "t", func(cfg *config.Config) { cfg.Limits.Since = 24 * time.Hour })
+		first := openStream(t, c.addr(0), "", url.Values{"subject": subjects[:21], "since": {"3h"}})
+		first.backlog(21)
+		next := openStream(t, c.addr(0), first.lastID, url.Values{"subject": subjects[:22], "since": {"3h"}})
+		if got := values(next.backlog(22)); got != "21" {
+			t.Errorf("the stream has %q", got)
+		}
+	})
+}
+
 func TestOtherPartitionsOfKeysLeaveRoomInASession(t *testing.T) {
 	t.Parallel()
 	simnet.Bubble(t, func(t *testing.T) {
