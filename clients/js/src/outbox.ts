@@ -18,7 +18,6 @@ import { START_WAIT_MS, type Starts } from './starts.js';
 import { utf8Length } from './subject.js';
 import type { Subscription } from './subscription.js';
 import type { TabMessage } from './tabs.js';
-import { isKnown } from './user.js';
 
 /** The outbox calls these methods of the client. @internal */
 export interface OutboxEvents {
@@ -503,7 +502,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     if (!isDue()) return true;
     // The last scan failed, so the store may hold older publishes.
     if (p._session && !outboxStore._isRead) return false;
-    if ([outboxStore._userStore._owner, outboxStore._author].some(isKnown) && !c._hasUser) {
+    if ([outboxStore._userStore._owner, outboxStore._author].some((who) => c._hasLost(who))) {
       this._awaitLogin(p, c, { op: 'error', code: 'unauthenticated', message: "the store's user is not logged in" });
       return true;
     }

@@ -34,6 +34,18 @@ function userClaims(who: Identity): string[] {
   return Object.keys(claims).filter((claim) => claims[claim] === name);
 }
 
+const usualClaims = (who: Identity): string[] => Object.keys(claimsOf(who)).filter((name) => USUAL_ID.test(name));
+
+/**
+ * Returns whether a token has the name of an owner whose claims an earlier release has not recorded. An integer may be
+ * in any claim by chance, so the usual claims decide if there are any and the owner has no `sub`.
+ */
+function hasEarlierName(token: Identity, user: string, sub?: string): boolean {
+  const claims = claimsOf(token);
+  const usual = !sub && /^\d+$/.test(user) ? usualClaims(token) : [];
+  return (usual.length ? usual : Object.keys(claims)).some((name) => claims[name] === digest(user));
+}
+
 /** Returns whether none of these claims has two values. */
 function agree(names: string[], a: Identity, b: Identity): boolean {
   const [ours, theirs] = [claimsOf(a), claimsOf(b)];
@@ -56,10 +68,9 @@ export function isSame(older: Identity, newer: Identity): boolean {
   }
   if (older.user && newer.claims) {
     if (names.length) return names.some((name) => name in claimsOf(newer)) && agree(names, older, newer);
-    // An earlier release has not recorded which claim holds the name.
-    if (!older.claims && !Object.values(newer.claims).includes(digest(older.user))) return false;
+    if (!older.claims && !hasEarlierName(newer, older.user, older.sub)) return false;
   }
-  return hasName(older, newer) ?? agree(Object.keys(claimsOf(older)).filter((name) => USUAL_ID.test(name)), older, newer);
+  return hasName(older, newer) ?? agree(usualClaims(older), older, newer);
 }
 
 /** Returns all that is known of one user. Only a token that a node has named replaces earlier claims. @internal */
@@ -85,7 +96,7 @@ export function followed(older: Identity, newer: Identity): Identity {
 }
 
 /** Returns whether an identity names somebody. @internal */
-export const isKnown = (who: Identity): boolean => !!(who.user || who.sub);
+export const isKnown = (who: Identity): boolean => !!who.user || usualClaims(who).length > 0;
 
 /** Returns whether an identity has nothing by which to tell it from another. @internal */
 export const isBlank = (who: Identity): boolean => !isKnown(who) && !who.claims;
@@ -98,6 +109,7 @@ export function identityOf(token = '', user?: string): Identity {
     // Numbers become text, because the parser would round those beyond 2^53.
     const exact = decodeURIComponent(escaped).replace(/"(?:[^"\\]|\\.)*"|-?\d[\d.eE+-]*/g, (part) => (part[0] === '"' ? part : `"${part}"`));
     const payload = JSON.parse(exact);
+    if (typeof payload !== 'object') return { user };
     const claims: Claims = {};
     addClaims(claims, payload, '', MAX_DEPTH);
     return { user, sub: typeof payload.sub === 'string' ? payload.sub : undefined, claims };

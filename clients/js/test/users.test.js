@@ -255,7 +255,7 @@ for (const [name, owner] of [['an earlier release', '{"format":2,"user":"1"}'], 
     const store = await annasStore(node, client, { token: tokenWith({ user_id: 1, jti: 'a' }) });
     if (owner) for (const key of keysOf(store, 'session')) store.items.set(key, owner);
     node.isDown = true;
-    const ben = client({ store, token: async () => tokenWith({ user_id: 2 }) });
+    const ben = client({ store, token: async () => tokenWith({ user_id: 2, org_id: 1 }) });
     const his = watch(ben.list('/t/*'));
     assert.equal((await once(ben, 'error')).code, 'other_user');
     const anna = client({ store, token: tokenWith({ user_id: 1, jti: 'b' }) });
@@ -275,5 +275,36 @@ test('a publish from before the first connection is not sent for the next user, 
   first.say({ op: 'error', id, code: 'unavailable', message: '' });
   const next = await accept();
   next.say({ op: 'authed', id: (await next.hear('auth')).id, user: '2' });
+  await refused;
+});
+
+test('a token whose second part is a timestamp is no JWT, and stays with its user', async (t) => {
+  let stamp = '1700000001';
+  const { k, accept } = await stand(t, { token: () => `head.${Buffer.from(stamp).toString('base64url')}.signature` });
+  const first = await accept();
+  first.say({ op: 'authed', id: (await first.hear('auth')).id, user: '1' });
+  await once(k, 'live');
+  k.pause();
+  const acked = k.publish('/t/a', 1);
+  stamp = '1700000002';
+  k.resume();
+  const answer = async () => {
+    const next = await accept();
+    next.say({ op: 'authed', id: (await next.hear('auth')).id, user: '1' });
+    next.say({ op: 'acked', id: (await next.hear('pub')).id, partition: 0, offset: 0 });
+  };
+  await Promise.all([acked, answer()]);
+});
+
+test("a publish from before the first connection is not sent with a guest's token, whatever the usual claim", async (t) => {
+  let claims = { user_id: 1 };
+  const { k, accept } = await stand(t, { token: () => tokenWith(claims) });
+  const refused = assert.rejects(k.publish('/t/a', 1), { code: 'unauthenticated' });
+  const first = await accept();
+  const { id } = await first.hear('auth');
+  claims = { role: 'guest' };
+  first.say({ op: 'error', id, code: 'unavailable', message: '' });
+  const next = await accept();
+  next.say({ op: 'authed', id: (await next.hear('auth')).id, user: '' });
   await refused;
 });

@@ -14,6 +14,7 @@ final _usualId = RegExp(
   r'^(id|(.*[./:-])?(sub|uid|oid|user|user[._-]?id|nameid|nameidentifier))$',
   caseSensitive: false,
 );
+final _integer = RegExp(r'^\d+$');
 final _textOrNumber = RegExp(r'"(?:[^"\\]|\\.)*"|(-?\d[\d.eE+-]*)');
 const _perToken = {'exp', 'iat', 'nbf', 'jti'};
 const _maxDepth = 8;
@@ -52,7 +53,7 @@ int _digest(String text) => text.codeUnits.fold(0, (sum, unit) => (sum * 65599 +
 
 extension Comparison on Identity {
   /// Whether this identity names somebody.
-  bool get isKnown => user != null || sub != null;
+  bool get isKnown => user != null || _usualClaims.isNotEmpty;
 
   /// Returns false if the two differ, or if a token does not show that it belongs to the user whom a node has named.
   bool mayBe(Identity newer) {
@@ -63,10 +64,9 @@ extension Comparison on Identity {
     }
     if (user != null && newer.claims != null) {
       if (names.isNotEmpty) return names.any(newer._digests.containsKey) && _agrees(names, newer);
-      // An earlier release has not recorded which claim holds the name.
-      if (claims == null && !newer._digests.containsValue(_digest(user!))) return false;
+      if (claims == null && !newer._hasEarlierName(user!, sub)) return false;
     }
-    return _hasNameOf(newer) ?? _agrees(_digests.keys.where(_usualId.hasMatch), newer);
+    return _hasNameOf(newer) ?? _agrees(_usualClaims, newer);
   }
 
   /// Returns all that is known of one user. Only a token that a node has named replaces earlier claims.
@@ -93,6 +93,16 @@ extension Comparison on Identity {
     for (final MapEntry(:key, :value) in _digests.entries)
       if (user != null && value == _digest(user!)) key,
   ];
+
+  Iterable<String> get _usualClaims => _digests.keys.where(_usualId.hasMatch);
+
+  /// Returns whether this token has the name of an owner whose claims an earlier release has not recorded. An integer
+  /// may be in any claim by chance, so the usual claims decide if there are any and the owner has no `sub`.
+  bool _hasEarlierName(String name, String? ownersSub) {
+    final onlyUsual = ownersSub == null && _integer.hasMatch(name) && _usualClaims.isNotEmpty;
+    final digests = _digests;
+    return (onlyUsual ? _usualClaims : digests.keys).any((claim) => digests[claim] == _digest(name));
+  }
 
   /// Returns whether none of these claims has two values.
   bool _agrees(Iterable<String> names, Identity other) {

@@ -108,8 +108,11 @@ final class Link {
   /// Returns whether [author] is somebody, and this connection would write as nobody.
   bool hasLost(Identity author) {
     if (!author.isKnown) return false;
+    if (_token == null) return true;
+    if (_user != '') return false;
     // A node may take its users from a claim that the author's tokens have never had.
-    return _token == null || (_user == '' && (author.user != null || identityOf(_token).sub != author.sub));
+    final shown = identityOf(_token);
+    return author.user != null || !shown.isKnown || shown.sub != author.sub;
   }
 
   /// Adds a rider. If that starts a connection, a token from a call [tokenAfter] so many others serves it.

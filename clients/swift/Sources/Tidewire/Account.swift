@@ -92,7 +92,8 @@ final class Account {
         let author = owner ?? current
         guard token == nil || user == "" else { return author.isSame(as: Identity(token: token, user: user)) }
         // A cluster may take user names from a claim that this user's tokens have never had.
-        return author.isUnknown || author.user == nil && author.sub == Identity(token: token).sub
+        let shown = Identity(token: token)
+        return author.isUnknown || author.user == nil && !shown.isUnknown && author.sub == shown.sub
     }
 
     /// Deletes everything in the store, unless it is somebody else's.

@@ -30,7 +30,7 @@ struct Identity: Equatable, Sendable {
         claims = (try? stored["claims"]?.fields())?.mapValues { $0.integer ?? Self.conflict }
     }
 
-    var isUnknown: Bool { user == nil && sub == nil }
+    var isUnknown: Bool { user == nil && usualClaims.isEmpty }
 
     /// Nothing tells this identity from another.
     var isBlank: Bool { isUnknown && claims == nil }
@@ -52,8 +52,7 @@ struct Identity: Equatable, Sendable {
         }
         if let user, let theirs = newer.claims {
             if !names.isEmpty { return names.contains { theirs[$0] != nil } && agrees(with: newer, in: names) }
-            // An earlier release has not recorded which claim holds the name.
-            if claims == nil && !theirs.values.contains(Self.digest(user)) { return false }
+            if claims == nil && !newer.hasEarlierName(user, ownerHasSub: sub != nil) { return false }
         }
         return hasName(of: newer) ?? agrees(with: newer, in: usualClaims)
     }
@@ -84,6 +83,14 @@ struct Identity: Equatable, Sendable {
 
     private var usualClaims: [String] {
         digests.keys.filter { $0.lowercased().range(of: Self.usualID, options: .regularExpression) != nil }
+    }
+
+    /// Returns whether this token has the name of an owner whose claims an earlier release has not recorded. An integer
+    /// may be in any claim by chance, so the usual claims decide if there are any and the owner has no `sub`.
+    private func hasEarlierName(_ name: [UInt8], ownerHasSub: Bool) -> Bool {
+        let isInteger = name.allSatisfy { (UInt8(ascii: "0")...UInt8(ascii: "9")).contains($0) }
+        let usual = isInteger && !ownerHasSub ? usualClaims : []
+        return (usual.isEmpty ? Array(digests.keys) : usual).contains { digests[$0] == Self.digest(name) }
     }
 
     /// Returns whether none of these claims has two values.

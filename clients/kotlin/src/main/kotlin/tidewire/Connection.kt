@@ -115,8 +115,10 @@ internal class Connection(
     /** Returns false if a publish of [author] would be written as nobody's. */
     fun speaksFor(author: Identity): Boolean {
         val shown = token ?: return !author.isKnown
-        // A cluster may take names from another claim than `sub`, and then this author never had one.
-        return user != "" || (author.user == null && (author.sub == null || author.sub == identityOf(shown).sub))
+        if (user != "" || !author.isKnown) return true
+        // A cluster may take names from a claim that the tokens of this author have never had.
+        val named = identityOf(shown)
+        return author.user == null && named.isKnown && (author.sub == null || author.sub == named.sub)
     }
 
     /**

@@ -24,7 +24,7 @@ internal data class Identity(val user: String? = null, val sub: String? = null, 
         (stored["claims"] as? JsonObject)?.run { keys.associateWith { number(it) ?: CONFLICT } },
     )
 
-    val isKnown: Boolean get() = user != null || sub != null
+    val isKnown: Boolean get() = user != null || usualClaims.isNotEmpty()
 
     /** Nothing tells this identity from another. */
     val isBlank: Boolean get() = !isKnown && claims == null
@@ -50,8 +50,7 @@ internal data class Identity(val user: String? = null, val sub: String? = null, 
         }
         if (user != null && newer.claims != null) {
             if (names.isNotEmpty()) return names.any(newer.claims::containsKey) && agrees(names, newer)
-            // An earlier release has not recorded which claim holds the name.
-            if (claims == null && digest(user) !in newer.claims.values) return false
+            if (claims == null && !newer.hasEarlierName(user, sub)) return false
         }
         return hasNameOf(newer) ?: agrees(usualClaims, newer)
     }
@@ -72,6 +71,15 @@ internal data class Identity(val user: String? = null, val sub: String? = null, 
         if (both.user != null || newer.claims == null) return both
         val changed = newer.claims.filter { (name, value) -> both.digests[name] != value }
         return both.copy(claims = both.digests + changed.mapValues { CONFLICT })
+    }
+
+    /**
+     * Returns whether this token has the name of an owner whose claims an earlier release has not recorded. An integer
+     * may be in any claim by chance, so the usual claims decide if there are any and the owner has no `sub`.
+     */
+    private fun hasEarlierName(name: String, ownersSub: String?): Boolean {
+        val onlyUsual = ownersSub == null && name.all { it in '0'..'9' } && usualClaims.isNotEmpty()
+        return (if (onlyUsual) usualClaims else digests.keys).any { digests[it] == digest(name) }
     }
 
     /** Returns whether none of these claims has two values. */
