@@ -2,6 +2,7 @@ package schema
 
 import (
 	"encoding/hex"
+	"errors"
 	"math"
 	"math/big"
 	"strings"
@@ -160,6 +161,14 @@ func BenchmarkAvro(b *testing.B) {
 		var err error
 		if out, err = r.AppendJSON(out[:0], value); err != nil {
 			b.Fatal(err)
+		}
+	}
+}
+
+func TestDecimalWithoutItsLengthNamesTheCause(t *testing.T) {
+	for _, value := range []string{"\x0f\xda", "\x02\x01\x01", "\x7e"} {
+		if got, err := readerOf(t, bridge.Schema{Text: money}).AppendJSON(nil, []byte(value)); !errors.Is(err, errDecimalWithoutLength) {
+			t.Errorf("%x gives %s, %v", value, got, err)
 		}
 	}
 }
