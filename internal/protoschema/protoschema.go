@@ -14,8 +14,9 @@ type Reader interface {
 
 // An ExtendedReader has these methods beside that of a Reader, because its messages may have extensions.
 type ExtendedReader interface {
-	// HasExtensions reports whether AppendJSON can give extensions, which releases up to 4f2380a1 leave out.
-	HasExtensions() bool
+	// ShowsMore reports whether AppendJSON can give what releases up to 4f2380a1 leave out: extensions, or records with
+	// many messages that have a wide oneof.
+	ShowsMore() bool
 	// AppendKeyJSON is AppendJSON without extensions, so that a key has the same subject in all releases.
 	AppendKeyJSON(dst, key []byte) ([]byte, error)
 }

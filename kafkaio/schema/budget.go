@@ -54,10 +54,10 @@ func (r containedReader) AppendRow(dst, value []byte) ([]byte, error) {
 	return r.AppendJSON(dst, value)
 }
 
-// HasExtensions implements protoschema.ExtendedReader.
-func (r containedReader) HasExtensions() bool {
+// ShowsMore implements protoschema.ExtendedReader.
+func (r containedReader) ShowsMore() bool {
 	extended, ok := r.ValueReader.(protoschema.ExtendedReader)
-	return ok && extended.HasExtensions()
+	return ok && extended.ShowsMore()
 }
 
 // AppendKeyJSON implements protoschema.ExtendedReader.

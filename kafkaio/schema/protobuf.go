@@ -92,7 +92,7 @@ var errUnknown = errors.New("it has fields that the schema does not know")
 // set, the type is only a guess, and the message must not have fields that the type lacks.
 func (r *protobufReader) appendMessage(dst, value []byte, which protoreflect.MessageDescriptor, rest []byte, supposed bool) ([]byte, error) {
 	out, err := r.appendOnce(dst, value, which, rest, supposed)
-	if err != nil && r.HasExtensions() {
+	if err != nil && r.hasExtensions() {
 		// Producers may use an extension's number for something else. Nodes that know no extensions read such a
 		// record, and all nodes must give it the same subjects.
 		return r.withoutExtensions().appendOnce(dst, value, which, rest, supposed)
@@ -109,8 +109,12 @@ func (r *protobufReader) AppendKeyJSON(dst, key []byte) ([]byte, error) {
 	return r.withoutExtensions().AppendJSON(dst, key)
 }
 
-// HasExtensions implements protoschema.ExtendedReader.
-func (r *protobufReader) HasExtensions() bool {
+// ShowsMore implements protoschema.ExtendedReader.
+func (r *protobufReader) ShowsMore() bool {
+	return r.hasExtensions() || r.extensions != nil && r.extensions.hasWideMessage
+}
+
+func (r *protobufReader) hasExtensions() bool {
 	return r.extensions != nil && len(r.extensions.byName) > 0
 }
 

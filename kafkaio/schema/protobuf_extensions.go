@@ -21,6 +21,8 @@ type extensions struct {
 	skipped []error
 	// messages has all types that can occur.
 	messages map[protoreflect.FullName]protoreflect.MessageDescriptor
+	// hasWideMessage is the result of repeatsWideMessage.
+	hasWideMessage bool
 }
 
 type extensionNumber struct {
@@ -86,6 +88,7 @@ func findExtensions(file linker.File, root protoreflect.MessageDescriptor, exten
 			pending = append(pending, s.visit(m)...)
 		}
 	}
+	s.hasWideMessage = s.repeatsWideMessage()
 	return s.extensions
 }
 

@@ -64,21 +64,42 @@ func (x *extensions) addTo(r *extensionReport) {
 	for _, name := range slices.Sorted(maps.Keys(x.byName)) {
 		r.revision += "[" + string(name) + "]"
 	}
-	if slices.ContainsFunc(slices.Collect(maps.Values(x.messages)), hasWideOneof) {
+	if x.hasWideMessage {
 		r.revision += "oneof"
 	}
 }
 
-// wideOneofBytes is the size of the members' names from which release 4f2380a1 withheld ordinary records, because it
-// counted them all for each message. Its stored lists may lack these records.
-const wideOneofBytes = 512
+// wideBytes is the size of the names of a message's optional fields and oneof members from which release 4f2380a1
+// withheld ordinary records. It counted them all for each message, and one of four bytes has room for few more.
+const wideBytes = 192
 
-func hasWideOneof(m protoreflect.MessageDescriptor) bool {
-	names := 0
-	for i := range m.Fields().Len() {
-		if f := m.Fields().Get(i); f.ContainingOneof() != nil && !f.ContainingOneof().IsSynthetic() {
-			names += nameBytes(f)
+// repeatsWideMessage reports whether release 4f2380a1 may have withheld records that are readable now. A message that
+// does not repeat always had enough room.
+func (x *extensions) repeatsWideMessage() bool {
+	var pending []protoreflect.MessageDescriptor
+	for _, m := range x.messages {
+		for i := range m.Fields().Len() {
+			if f := m.Fields().Get(i); f.Cardinality() == protoreflect.Repeated {
+				pending = append(pending, f.Message())
+			}
 		}
 	}
-	return names > wideOneofBytes
+	seen := make(map[protoreflect.FullName]bool)
+	for i := 0; i < len(pending); i++ {
+		m, names := pending[i], 0
+		if m == nil || seen[m.FullName()] {
+			continue
+		}
+		seen[m.FullName()] = true
+		for j := range m.Fields().Len() {
+			if f := m.Fields().Get(j); f.HasPresence() {
+				names += nameBytes(f)
+				pending = append(pending, f.Message())
+			}
+		}
+		if names > wideBytes {
+			return true
+		}
+	}
+	return false
 }

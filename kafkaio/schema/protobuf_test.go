@@ -297,7 +297,7 @@ func TestProtobufExtensionsOfARegistry(t *testing.T) {
 		t.Fatal(err)
 	}
 	value := []byte{0, 8, 1, 0x20, 1}
-	if got, err := r.AppendKeyJSON(nil, value); string(got) != `{"id":1,"all":[]}` || !r.HasExtensions() {
+	if got, err := r.AppendKeyJSON(nil, value); string(got) != `{"id":1,"all":[]}` || !r.ShowsMore() {
 		t.Errorf("the key is %s, %v", got, err)
 	}
 	if got, err := r.AppendRow(nil, value); err != nil || strings.Contains(string(got), "ok") {
@@ -308,6 +308,22 @@ func TestProtobufExtensionsOfARegistry(t *testing.T) {
 		scan := r.scanOf(many)
 		if err := scan.message(r.file.Messages().Get(0), many, 0); !errors.Is(err, errTooLong) {
 			t.Errorf("tag %x: %v", tag, err)
+		}
+	}
+}
+
+// Release 4f2380a1 withheld records with many messages that have many unset fields, so nodes must know those schemas.
+func TestSchemasThatShowMoreThanTheRelease(t *testing.T) {
+	name := strings.Repeat("a", wideBytes)
+	for text, want := range map[string]bool{
+		`message M { repeated N n = 1; } message N { oneof o { bool ` + name + ` = 1; } }`:                                 true,
+		`message M { map<int32, N> n = 1; } message N { optional O o = 1; } message O { optional bool ` + name + ` = 1; }`: true,
+		`message M { optional N n = 1; } message N { oneof o { bool ` + name + ` = 1; } }`:                                 false,
+		`message M { repeated M m = 1; optional M next = 2; repeated bool ` + name + ` = 3; }`:                             false,
+	} {
+		r, err := newProtobuf(bridge.Schema{Text: text})
+		if err != nil || r.ShowsMore() != want {
+			t.Errorf("%s: %v, want %v", text, err, want)
 		}
 	}
 }

@@ -8,21 +8,21 @@ import (
 	"github.com/tidewire/tidewire/internal/protoschema"
 )
 
-// Releases up to 4f2380a1 leave out Protobuf's extensions. This file tells which topics that affects: see
-// protoschema.ExtendedReader.
+// Releases up to 4f2380a1 leave out Protobuf's extensions, and some records with a wide oneof. This file tells which
+// topics that affects: see protoschema.ExtendedReader.
 
 // ShowsExtensions reports whether the values of the topic can have extensions. Rows of tables have none.
 func (d *Decoder) ShowsExtensions() bool {
 	return d.ValuesWithSchema && d.Format.Value == port.Unchanged
 }
 
-// HasExtensions reports whether a schema, which may be nil, defines extensions of its messages.
-func (s *Schemas) HasExtensions(k *KnownSchema, id port.SchemaID) bool {
+// ShowsMore reports whether values of a schema, which may be nil, can have content that those releases leave out.
+func (s *Schemas) ShowsMore(k *KnownSchema, id port.SchemaID) bool {
 	if k == nil || k.Type != "PROTOBUF" {
 		return false
 	}
 	reader, ok := s.readerOf(k, id).(protoschema.ExtendedReader)
-	return ok && reader.HasExtensions()
+	return ok && reader.ShowsMore()
 }
 
 // Known returns the schemas that an id of the topic's values may mean. It does not ask the registry.
@@ -55,7 +55,7 @@ func (p *Partition) cacheSettings() uint64 {
 		inLog = maps.Clone(set.by)
 	}
 	s.mu.RUnlock()
-	if slices.ContainsFunc(slices.Collect(maps.Keys(inLog)), func(id port.SchemaID) bool { return s.HasExtensions(inLog[id], id) }) {
+	if slices.ContainsFunc(slices.Collect(maps.Keys(inLog)), func(id port.SchemaID) bool { return s.ShowsMore(inLog[id], id) }) {
 		settings++
 	}
 	return settings

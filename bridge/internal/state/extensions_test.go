@@ -2,6 +2,8 @@ package state_test
 
 import (
 	"context"
+	"encoding/json"
+	"errors"
 	"maps"
 	"testing"
 	"testing/synctest"
@@ -9,6 +11,8 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	. "github.com/tidewire/tidewire/bridge/internal/bridgetest"
+	"github.com/tidewire/tidewire/bridge/internal/state"
+	"github.com/tidewire/tidewire/bridge/internal/state/rowfile"
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
@@ -27,7 +31,7 @@ func (r extendedRegistry) Reader(s bridge.Schema) (bridge.ValueReader, error) {
 
 type extendedReader bool
 
-func (r extendedReader) HasExtensions() bool { return bool(r) }
+func (r extendedReader) ShowsMore() bool { return bool(r) }
 
 func (extendedReader) AppendJSON(dst, _ []byte) ([]byte, error) {
 	return append(dst, `{"c":"anna"}`...), nil
@@ -107,4 +111,94 @@ func TestCacheWithExtensionsHasOtherSettings(t *testing.T) {
 	if settings[1] == settings[2] {
 		t.Errorf("the hashes are %v", settings)
 	}
+}
+
+// releasedRegistry reads values as release 4f2380a1 does. With withholds, they have a oneof that is too wide for it.
+type releasedRegistry struct {
+	extendedRegistry
+	withholds bool
+}
+
+func (r releasedRegistry) Reader(bridge.Schema) (bridge.ValueReader, error) { return r, nil }
+
+func (r releasedRegistry) AppendJSON(dst, value []byte) ([]byte, error) {
+	if r.withholds {
+		return dst, errors.New("the value would become too long")
+	}
+	return extendedReader(false).AppendJSON(dst, value)
+}
+
+func withReleasedReader(withholds bool) Option {
+	return func(c *bridge.Config) {
+		withExtensions(c)
+		c.Schemas = releasedRegistry{c.Schemas.(extendedRegistry), withholds}
+	}
+}
+
+// asReleased drops the fields of a manifest that release 4f2380a1 does not know.
+func asReleased(m *state.Manifest) error {
+	m.KnowsExtensions, m.HasExtensions = false, false
+	return nil
+}
+
+// stopAsReleased stops a node, and leaves its manifest as release 4f2380a1 reads and writes it.
+func (n *shopNode) stopAsReleased(dir string) {
+	n.Stop()
+	f, err := rowfile.NewDir(dir, 1<<30).Open("orders")
+	if err != nil {
+		n.s.t.Fatal(err)
+	}
+	var saved state.Manifest
+	read := errors.Join(json.Unmarshal(f.Header().Manifest, &saved), asReleased(&saved))
+	text, err := json.Marshal(saved)
+	if err := errors.Join(read, err, f.Append(nil, text), f.Commit(), f.Close()); err != nil {
+		n.s.t.Fatal(err)
+	}
+}
+
+// A single node has no older peer, so only its manifest says what clients have stored. A restart changes nothing.
+func TestExtensionsInAnUpgradeAndARollback(t *testing.T) {
+	for id, via := range map[uint32]bool{1: viaResume, 2: viaResync} {
+		inShop(t, func(t *testing.T, s *shop) {
+			dir, all := t.TempDir(), &app{topic: "orders"}
+			settings := make(map[string]uint64)
+			run := func(name string, reader Option, via bool) *shopNode {
+				n := s.start(dir, "", nil, reader)
+				time.Sleep(time.Minute)
+				s.order(1, "2", "ben") // This takes the client past the resync point.
+				all.want(n, via, "1 2")
+				list, err := n.State(Context(t), bridge.StateQuery{TP: Orders0, Prefix: true, Most: 1})
+				if err != nil {
+					t.Fatal(err)
+				}
+				if settings[name] = list.Settings; list.SameSettings {
+					t.Errorf("%s: the former ETag is accepted", name)
+				}
+				return n
+			}
+			s.k.Write(Orders0, "1", Written(id, ""))
+			run("before", withReleasedReader(false), viaResync).stopAsReleased(dir)
+			run("upgrade", withExtensions, via).Stop()
+			run("restart", withExtensions, viaResume).stopAsReleased(dir)
+			run("rollback", withReleasedReader(false), via)
+			if (settings["before"] == settings["upgrade"]) != (id == 1) || settings["upgrade"] != settings["restart"] {
+				t.Errorf("schema %d: only extensions must change the ETags, whose settings are %v", id, settings)
+			}
+		})
+	}
+}
+
+func TestWithheldRowsReturnToAMappingInAnUpgrade(t *testing.T) {
+	inShop(t, func(t *testing.T, s *shop) {
+		s.k.Write(Orders0, "1", Written(2, ""))
+		dir := t.TempDir()
+		older := s.start(dir, "", nil, withReleasedReader(true))
+		time.Sleep(time.Minute)
+		(&app{topic: "mine"}).want(older, viaResync, "")
+		edge := s.start("", "", older, withExtensions, withManifests(asReleased))
+		time.Sleep(time.Second)
+		(&app{topic: "mine"}).want(edge, viaResync, "anna/1")
+		older.stopAsReleased(dir)
+		(&app{topic: "mine"}).want(s.start(dir, "", nil, withExtensions), viaResync, "anna/1")
+	})
 }

@@ -66,7 +66,7 @@ func (g *generation) loadResyncPoints(m *manifest) {
 			continue
 		}
 		saved := m.Indexes[x.name]
-		if lackedExtensions || m.Indexes != nil && saved.SettingsHash != x.settingsHashFor(m.Revised) {
+		if lackedExtensions || m.Indexes != nil && saved.SettingsHash != x.settingsHashIn(m) {
 			g.log.Info().Str("subjects", x.name).Msg("the settings have changed: clients that resume get the whole state")
 			x.openResyncPoint()
 		} else {
@@ -92,7 +92,7 @@ func (g *generation) loadIndex(x *index, f *rowfile.File, m *manifest) error {
 		return nil
 	}
 	var keys *keyindex.Index
-	if f.Header().Chunks[x.name] > 0 && g.canRestore(x, m) {
+	if f.Header().Chunks[x.name] > 0 && g.canRestore(x, m) && !g.mayLackSubjects(x, m) {
 		var err error
 		// There is no size limit here, because an error would discard the whole file, while reclaimMemory may still
 		// make room by evicting tombstones or disabling another index.

@@ -40,6 +40,9 @@ func (g *generation) loadFromVoter(x *index) error {
 		if err == nil && x.lacksKinds(keys) {
 			err = fmt.Errorf("%w: an earlier release has built its index without what rules need", port.ErrNoCopy)
 		}
+		if err == nil && g.mayLackSubjects(x, m) {
+			err = fmt.Errorf("%w: an earlier release could not read some of its records", port.ErrNoCopy)
+		}
 		if err == nil && g.canRestore(x, m) {
 			g.restore(x, m, keys)
 			return nil

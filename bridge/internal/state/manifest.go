@@ -25,6 +25,8 @@ type manifest struct {
 	Revised       bool `json:"Revised,omitempty"`
 	// KnowsExtensions means that the writer gives clients the Protobuf extensions of values. See extensions.go.
 	KnowsExtensions bool `json:"KnowsExtensions,omitempty"`
+	// HasExtensions means that the saved settings hashes have extensionsMark. It is never set for an edge node.
+	HasExtensions bool `json:"HasExtensions,omitempty"`
 	// TracksSkipped means that the indexes were built by a release that sets Skipped. See skipped.go.
 	TracksSkipped bool          `json:"TracksSkipped,omitempty"`
 	Skipped       *skippedBatch `json:"Skipped,omitempty"`
@@ -93,7 +95,7 @@ func (x *index) snapshotFor(m *manifest) *keyindex.Snapshot {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	m.Indexes[x.name] = indexManifest{
-		SettingsHash: x.settingsHashFor(m.Revised),
+		SettingsHash: x.settingsHashIn(m),
 		Checkpoints:  slices.Clone(x.checkpoints),
 		Resync:       x.resync,
 		Unmapped:     x.unmappedCounts.Snapshot(),

@@ -106,6 +106,7 @@ func TestDigestsOfTheRelease(t *testing.T) {
 		{"rail.Stop", "06348224ef3db692", map[string]string{"stop.proto": stopProto, "agency.proto": trackProto}, false},
 		{"rail.Stop", "cee5705991a08f87", map[string]string{"stop.proto": stopProto + `extend Stop { optional string note = 100; }`}, false},
 		{"fleet.Report", "539668215bb5552d", map[string]string{"report.proto": wideOneof(5)}, true},
+		{"fleet.Report", "d41ca57dbbf8d9d2", map[string]string{"report.proto": wideOneof(14)}, false},
 		{"fleet.Report", "26145fb691c90967", map[string]string{"report.proto": wideOneof(60)}, false},
 		{"M", "60f8fe7aef9d704a", map[string]string{"a/m.proto": `import "c.proto"; message M {}`, "c.proto": `message Top {}`, "a/c.proto": `message Near {}`}, true},
 	} {
