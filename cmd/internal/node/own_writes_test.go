@@ -265,9 +265,11 @@ func TestListsOfAConnectionWaitTogether(t *testing.T) {
 	simnet.Bubble(t, func(t *testing.T) {
 		c := jobsCluster(t, 1)
 		c.slowReplication(100 * time.Millisecond)
-		keepPublishing(t, c.addr(0), "/jobs/busy")
+		// A follower can get a record together with its acknowledgement, but an edge node is always a hop later.
+		edge := c.addr(3)
+		keepPublishing(t, edge, "/jobs/busy")
 		time.Sleep(2 * time.Second)
-		k := dial(t, c.addr(0))
+		k := dial(t, edge)
 		if took := timeOfSubs(k, `,"state":true`, manyLists()...); took < 100*time.Millisecond || took > time.Second+prompt {
 			t.Errorf("the lists took %v", took)
 		}

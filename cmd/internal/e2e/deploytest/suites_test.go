@@ -98,6 +98,7 @@ func TestAllIncludesTheShortTier(t *testing.T) {
 // `make test` and `make e2e` have all packages, but they skip the tests that need other programs.
 func TestEverySkippedPackageHasAStage(t *testing.T) {
 	exempt := map[string]string{
+		"bridge/internal/state/rowfile":  "it skips only on a file system in memory, which no later stage changes",
 		"cache":                          "it skips some generated steps",
 		"clients/go":                     "it skips the scenarios of other clients",
 		"cmd/internal/lab/bench":         "make e2e runs it where the kernel allows",
