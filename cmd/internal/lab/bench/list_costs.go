@@ -10,6 +10,9 @@ import (
 // These are the numbers of rows in the lists of the scenario lists.
 const shortList, mediumList, longList = ordersEach, 2_000, 20_000
 
+// orderPartitions is the usual number of partitions of a topic with orders.
+const orderPartitions = 12
+
 // listPartitions has the number of partitions of each topic of that scenario.
 var listPartitions = []int{1, orderPartitions, 96}
 

@@ -18,8 +18,7 @@ import (
 )
 
 const (
-	orderPartitions = 12
-	orderBatch      = 1_000_000 // bytes of a batch before compression
+	orderBatch = 1_000_000 // bytes of a batch before compression
 	// cacheForAnOrder is enough bytes for the indexes of the release that needs most.
 	cacheForAnOrder = 512
 
