@@ -29,8 +29,8 @@ type ackBatch struct {
 	highest Offset
 }
 
-// patience returns for how much longer a read waits for the batch.
-func (a ackBatch) patience(now int64) time.Duration { return maxAckWait - time.Duration(now-a.began) }
+// timeLeft returns for how much longer a read waits for the batch.
+func (a ackBatch) timeLeft(now int64) time.Duration { return maxAckWait - time.Duration(now-a.began) }
 
 // acks has the acknowledgements of this node that no read has found applied yet. Its lock is taken last.
 type acks struct {
@@ -52,8 +52,8 @@ func (a *acks) add(topic string, partition int32, offset Offset) {
 	}
 	now, batches := mono.Now(), a.byTopic[topic][partition]
 	// An old batch with a higher offset may be from before a truncation, and would then look like lag for ever.
-	for len(batches) > 0 && batches[0].patience(now) <= 0 {
-		isSuperseded := len(batches) > 1 && batches[1].patience(now) <= 0
+	for len(batches) > 0 && batches[0].timeLeft(now) <= 0 {
+		isSuperseded := len(batches) > 1 && batches[1].timeLeft(now) <= 0
 		if !isSuperseded && batches[0].highest < offset {
 			break
 		}
@@ -140,7 +140,7 @@ func (b *Bridge) awaitAckedIn(ctx context.Context, tp TopicPartition, arrived in
 }
 
 func (b *Bridge) awaitBatch(ctx context.Context, tp TopicPartition, batch ackBatch) error {
-	ctx, cancel := waitctx.WithTimeout(ctx, batch.patience(mono.Now()))
+	ctx, cancel := waitctx.WithTimeout(ctx, batch.timeLeft(mono.Now()))
 	defer cancel()
 	p, err := b.replica.WaitStarted(ctx, tp)
 	if err != nil {

@@ -17,7 +17,7 @@ func TestAcksAreBounded(t *testing.T) {
 			time.Sleep(time.Millisecond)
 		}
 		batches := a.upTo(tp, mono.Now())
-		if len(batches) > 52 || batches[len(batches)-1].highest != 9999 || batches[0].patience(mono.Now()) > 0 {
+		if len(batches) > 52 || batches[len(batches)-1].highest != 9999 || batches[0].timeLeft(mono.Now()) > 0 {
 			t.Errorf("want the last second and one older batch, got %+v", batches)
 		}
 		if a.keepOnly(map[string]TopicMeta{"other": {}}); len(a.byTopic) > 0 {

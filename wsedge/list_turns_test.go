@@ -148,8 +148,8 @@ func TestOnlyLongListIsShrunkBeforeItQueues(t *testing.T) {
 	}
 }
 
-// The op of a list has a permit, and its queries take another once the list has turned out to be long. With two threads,
-// one list would then stop all others.
+// The op of a list has a permit, and its queries take another once the list has turned out to be long. With two
+// threads, one list would then stop all others.
 func TestLongListHoldsOnePermitAtATime(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))
 	simnet.Bubble(t, func(t *testing.T) {

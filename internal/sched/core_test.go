@@ -64,8 +64,8 @@ func usedBy(jobs []*job) (sum time.Duration) {
 	return sum
 }
 
-// Whatever happens, all classes together hold no more than the permits, and the slow ones no more than half. No permit is
-// lost, or idle while anybody waits who may have it. A slow step may wait for a permit that is paused.
+// Whatever happens, all classes together hold no more than the permits, and the slow ones no more than half. No permit
+// is lost, or idle while anybody waits who may have it. A slow step may wait for a permit that is paused.
 func TestPermitsAreConserved(t *testing.T) {
 	for seed := range uint64(200) {
 		random := rand.New(rand.NewPCG(seed, 0))

@@ -100,8 +100,8 @@ func (r *protobufReader) appendMessage(dst, value []byte, which protoreflect.Mes
 	return out, err
 }
 
-// AppendKeyJSON implements protoschema.ExtendedReader. Keys of schema files keep their extensions, because their digest covers
-// them.
+// AppendKeyJSON implements protoschema.ExtendedReader. Keys of schema files keep their extensions, because their digest
+// covers them.
 func (r *protobufReader) AppendKeyJSON(dst, key []byte) ([]byte, error) {
 	if r.plain != nil {
 		return r.AppendJSON(dst, key)

@@ -13,9 +13,9 @@ import (
 	"github.com/tidewire/tidewire/internal/testutil/simnet"
 )
 
-// Clients lose publishes and their acknowledgements, while a seed chooses failovers, snapshots, compaction and retention.
-// No publish may be written twice, every answer must be true, and "uncertain" is allowed only if Kafka removes
-// records, and the deduplication window does not have the message.
+// Clients lose publishes and their acknowledgements, while a seed chooses failovers, snapshots, compaction and
+// retention. No publish may be written twice, every answer must be true, and "uncertain" is allowed only if Kafka
+// removes records, and the deduplication window does not have the message.
 func TestStormOfRetries(t *testing.T) {
 	simnet.Seeds(t, uint64(race.Less(24, 3)), func(t *testing.T, seed uint64) { runModel(t, newCluster(t, seed%2 == 1), seed) })
 }

@@ -10,8 +10,8 @@ import (
 // A KeyHash stands for the key of a published record, so that a retry can be told from a publish of the same message
 // id to another subject. The zero value means that the key is unknown.
 //
-// No operation of a ledger depends on it. Entries and snapshots lack it, because older builds must read them. It is stored
-// beside the snapshots (recordkeys.go), so HashKey must never change.
+// No operation of a ledger depends on it. Entries and snapshots lack it, because older builds must read them. It is
+// stored beside the snapshots (recordkeys.go), so HashKey must never change.
 type KeyHash struct {
 	// Schema is the hash of the first bytes if they look like the id of a schema, and Rest that of the others.
 	Schema, Rest uint64

@@ -44,8 +44,8 @@ func FinishRecordKeys(b []byte) []byte {
 	return binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(b))
 }
 
-// RestoreRecordKeys gives the message ids of ledgers their keys. It uses only those with the same topic id, message id and
-// offset, and none if b is damaged or has another format.
+// RestoreRecordKeys gives the message ids of ledgers their keys. It uses only those with the same topic id, message id
+// and offset, and none if b is damaged or has another format.
 func RestoreRecordKeys(ledgers map[port.TopicPartition]*Ledger, b []byte) {
 	end := len(b) - crc32.Size
 	if end < 1 || b[0] != recordKeysFormat || crc32.ChecksumIEEE(b[:end]) != binary.BigEndian.Uint32(b[end:]) {

@@ -13,8 +13,8 @@ import (
 // rows, because prefetched ones stay in memory until they are read, and a client may be slow.
 const maxPrefetchedRows = 4 * maxBatchRows
 
-// A prefetch reads the rows of several partitions' lists in one request. A call to the voter or a wait for the disk costs
-// far more than a few extra rows.
+// A prefetch reads the rows of several partitions' lists in one request. A call to the voter or a wait for the disk
+// costs far more than a few extra rows.
 type prefetch struct {
 	// mutex is a semaphore, so that a context can cancel the wait. Once the lists are being read, it guards lists.
 	mutex chan struct{}
@@ -33,7 +33,8 @@ func (p *prefetch) add(s *stateList) {
 }
 
 // PrefetchWith makes the list share its requests for rows with the first list of the same reader. It must be called for
-// all of them before any is read. It is exported for the pages of package wsedge, whose lists come from separate queries.
+// all of them before any is read. It is exported for the pages of package wsedge, whose lists come from separate
+// queries.
 func (s *stateList) PrefetchWith(first port.StateList) {
 	with, ok := first.(*stateList)
 	if !ok || with.generation != s.generation || s.Len() == 0 {

@@ -59,7 +59,11 @@ function hasName(other: Identity, named: Identity): boolean | undefined {
   return names.length && names.every((name) => name in claimsOf(other)) ? true : undefined;
 }
 
-/** Returns false if two users differ, or if a token does not show that it belongs to the user whom a node has named. @internal */
+/**
+ * Returns false if two users differ, or if a token does not show that it belongs to the user whom a node has named.
+ *
+ * @internal
+ */
 export function isSame(older: Identity, newer: Identity): boolean {
   const names = userClaims(older);
   if (older.user && newer.user) {

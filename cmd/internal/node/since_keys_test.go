@@ -75,7 +75,8 @@ func TestAStreamWithManyKeysFindsAKeyOfAnotherPartitioner(t *testing.T) {
 	})
 }
 
-// A resumed key keeps its positions in other partitions, so a key that the app has added may have room only for its own.
+// A resumed key keeps its positions in other partitions, so a key that the app has added may have room only for its
+// own.
 func TestAResumedStreamWithManyKeysTakesAnotherKey(t *testing.T) {
 	t.Parallel()
 	simnet.Bubble(t, func(t *testing.T) {

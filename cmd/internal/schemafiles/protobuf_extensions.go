@@ -10,7 +10,8 @@ import (
 func (t *Type) Skipped() []error { return t.versions[0].skipped }
 
 // extendingUnits returns the files that may extend the messages of a unit without being imported by it, by their paths.
-// The compiler decides which of them do. A file that cannot be used is only reported, because the type works without it.
+// The compiler decides which of them do. A file that cannot be used is only reported, because the type works without
+// it.
 func (p *protoFiles) extendingUnits(of *protoUnit) (units map[string]*protoUnit, skipped []error) {
 	units = make(map[string]*protoUnit)
 	extendable := make(map[string]bool)

@@ -268,7 +268,8 @@ func TestDigest(t *testing.T) {
 	}
 }
 
-// The digests are those of release 0.9.0. A type keeps its digest if and only if its records give the same JSON as there.
+// The digests are those of release 0.9.0. A type keeps its digest if and only if its records give the same JSON as
+// there.
 func TestDigestOfAPrimitiveType(t *testing.T) {
 	for _, c := range []struct {
 		text, released string

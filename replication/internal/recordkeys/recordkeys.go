@@ -77,8 +77,8 @@ func (f *File) Write(keys []byte) {
 // marker precedes the keys in a message. Older builds fill the same field with addresses.
 const marker = "record keys:"
 
-// AddTo adds the keys to a leader's snapshot message, unless that would exceed limit bytes. It uses the field Peers, which
-// the library reads only for snapshots of version 0. No build accepts those, so older ones ignore the keys.
+// AddTo adds the keys to a leader's snapshot message, unless that would exceed limit bytes. It uses the field Peers,
+// which the library reads only for snapshots of version 0. No build accepts those, so older ones ignore the keys.
 func (f *File) AddTo(m *raft.InstallSnapshotRequest, limit int64) {
 	if keys := f.Read(); len(keys) > 0 && m.Size+int64(len(keys)) <= limit {
 		m.Peers = append([]byte(marker), keys...)

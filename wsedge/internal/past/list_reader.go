@@ -126,9 +126,9 @@ func (svc *Service) queryState(ctx context.Context, q bridge.StateQuery, records
 	return svc.Backend.State(ctx, q)
 }
 
-// shrinkIfLong must be called when all partitions of a list have been queried. first is the result for the first one, and
-// records counts all. A crowd's long lists all wait at once, so each must be small until its turn. That costs another
-// walk through the keys, which is little beside reading so many records.
+// shrinkIfLong must be called when all partitions of a list have been queried. first is the result for the first one,
+// and records counts all. A crowd's long lists all wait at once, so each must be small until its turn. That costs
+// another walk through the keys, which is little beside reading so many records.
 func shrinkIfLong(first *bridge.State, records int) {
 	if records <= maxShortList {
 		return

@@ -82,8 +82,8 @@ func (r *pageReader) fillAll(ctx context.Context, byPart [][]*pageRow, room *int
 // A prefetcher is a port.StateList that can get its rows in one request with those of other lists.
 type prefetcher interface{ PrefetchWith(first port.StateList) }
 
-// statesOfKeys queries the keys of each of the partitions. A partition without keys has no state. The others share their
-// requests to the disk or the voter.
+// statesOfKeys queries the keys of each of the partitions. A partition without keys has no state. The others share
+// their requests to the disk or the voter.
 func statesOfKeys(ctx context.Context, pager Pager, topic string, partitions []int32, keys [][][]byte) ([]*bridge.State, error) {
 	states := make([]*bridge.State, len(partitions))
 	var first port.StateList

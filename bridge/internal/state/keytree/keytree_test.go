@@ -34,7 +34,8 @@ func checkView(t *testing.T, v View, prefix string, want map[string]string) {
 	checkSubsets(t, v, keys, want)
 }
 
-// checkSubsets deals the keys of a view out to subsets of very different sizes, and compares each with what it was dealt.
+// checkSubsets deals the keys of a view out to subsets of very different sizes, and compares each with what it was
+// dealt.
 func checkSubsets(t *testing.T, v View, keys []string, values map[string]string) {
 	t.Helper()
 	var subsets [8]Subset

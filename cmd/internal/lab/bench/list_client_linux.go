@@ -13,8 +13,8 @@ import (
 	"github.com/tidewire/tidewire/cmd/internal/lab/rig"
 )
 
-// A listClient opens lists, and only counts their rows, because it shares the cores with the node. Each subscription gets
-// a new WebSocket, as an app's does. GET requests share a connection, as a backend's do.
+// A listClient opens lists, and only counts their rows, because it shares the cores with the node. Each subscription
+// gets a new WebSocket, as an app's does. GET requests share a connection, as a backend's do.
 type listClient struct {
 	addr   string
 	conn   net.Conn

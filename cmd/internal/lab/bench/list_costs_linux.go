@@ -22,8 +22,8 @@ const (
 	listWindowsIn = 5    // Each of the many windows lasts only this part of Options.Duration.
 )
 
-// A listTable has the rows of the scenario lists. Their order is random, so the rows of a list are scattered as those of
-// a real customer are.
+// A listTable has the rows of the scenario lists. Their order is random, so the rows of a list are scattered as those
+// of a real customer are.
 type listTable struct {
 	keys       []string
 	values     *orders

@@ -111,7 +111,8 @@ func (t *busyTopic) publish(ctx context.Context, length time.Duration, publisher
 	})
 }
 
-// stall begins a transaction in every partition. Kafka then acknowledges later records, but the cluster cannot read them.
+// stall begins a transaction in every partition. Kafka then acknowledges later records, but the cluster cannot read
+// them.
 func (t *busyTopic) stall(ctx context.Context) (end func(), _ error) {
 	p, err := newProducer(t.b.brokers, slices.Concat(t.b.o.Kafka, []kgo.Opt{
 		kgo.TransactionalID(t.topic), kgo.TransactionTimeout(t.b.o.Duration + crowdWait), kgo.RecordPartitioner(kgo.ManualPartitioner()),
