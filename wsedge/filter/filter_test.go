@@ -1,6 +1,7 @@
 package filter
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -94,6 +95,49 @@ func TestFilters(t *testing.T) {
 	}
 }
 
+// The advice of an error keeps the direction of the condition, and is itself a valid filter.
+func TestAdviceMeansWhatTheFilterMeant(t *testing.T) {
+	for _, c := range []struct{ filter, before, advice string }{
+		{`parent=null`, "Records without this field match ", `!parent`},
+		{`parent!=null`, "Records that have this field match ", `parent`},
+		{`parent <> null`, "Records that have this field match ", `parent`},
+		{`!parent=null`, "Records that have this field match ", `parent`},
+		{`parent!=7|null`, "Records that have this field match ", `parent`},
+		{`parent=`, "Records without this field match ", `!parent`},
+		{`parent!=`, "Records that have this field match ", `parent`},
+		{`"due at"=null`, "Records without this field match ", `!"due at"`},
+		{`"due at"=null`, "in quotes: ", `"due at"="null"`},
+		{`!parent=null`, "in quotes: ", `!parent="null"`},
+		{`!state=op*`, "in quotes: ", `!state="op*"`},
+		{`name^=null`, "in quotes: ", `name^="null"`},
+		{`name^=An*`, "without the *, as in ", `name^=An`},
+		{`"due at"^=`, "write ", `"due at"`},
+	} {
+		_, err := Parse(c.filter)
+		want := regexp.MustCompile(regexp.QuoteMeta(c.before+c.advice) + `($|[ :.])`)
+		if err == nil || !want.MatchString(err.Error()) {
+			t.Errorf("%s: %v: want the advice %s", c.filter, err, c.advice)
+		}
+		if _, err := Parse(c.advice); err != nil {
+			t.Errorf("%s: the advice %s is refused: %v", c.filter, c.advice, err)
+		}
+	}
+	// These filters would be refused again, or mean the opposite, if their author followed the usual advice.
+	for filter, wrong := range map[string]string{
+		"total>null":      "quotes",
+		"total>":          "for the empty text",
+		"total>5 and a=1": "quotes",
+		"name^=":          "for the empty text",
+		"name^=null":      "!name",
+		"state!=op*":      `use \^=`,
+		"!name^=An":       "opposite comparison",
+	} {
+		if _, err := Parse(filter); err == nil || regexp.MustCompile(wrong).MatchString(err.Error()) {
+			t.Errorf("%s: %v: want an error without %s", filter, err, wrong)
+		}
+	}
+}
+
 // Where a filter may mean several things, the error says how to write each.
 func TestErrorsSayWhatIsRight(t *testing.T) {
 	for filter, want := range map[string]string{
@@ -102,7 +146,7 @@ func TestErrorsSayWhatIsRight(t *testing.T) {
 		"state:open":                        "name=value",
 		"state is open":                     "name=value",
 		"total>1,000":                       `"000" is not a condition`,
-		"state=":                            `write "" for the empty text, or !state`,
+		"state=":                            `write "" for the empty text. Records without this field match !state`,
 		"state=open|":                       `write "" for the empty text`,
 		"state=null":                        "!state",
 		"state=open and total>5":            `state="open and total>5"`,

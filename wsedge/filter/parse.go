@@ -146,6 +146,7 @@ func (p *parser) condition() (n Node, err error) {
 			}
 		}
 	}
+	written := strings.TrimSpace(start[:len(start)-len(p.rest)]) // Advice needs the name with its quotes.
 	p.lastName, p.unquoted = name, p.unquoted[:0]
 	if n.Key, err = keyOf(name); err != nil {
 		return n, err
@@ -165,25 +166,30 @@ func (p *parser) condition() (n Node, err error) {
 	if n.Compare = signs[sign]; n.Compare == "" {
 		return n, fmt.Errorf("after %s, %s is not a comparison: write one of = != > >= < <= ^=. Quote a value that begins with such a character", show(name), show(sign))
 	}
+	c := comparison{name: written, text: written + sign}
 	if not {
+		if n.Compare == "sw" {
+			return n, fmt.Errorf("! before %s cannot be combined with ^=: a filter cannot exclude a prefix, only whole values, as in state!=open|paid", show(name))
+		}
 		if n.Compare != "in" {
 			return n, fmt.Errorf("! before %s cannot be combined with %s: write it without the !, and use the opposite comparison", show(name), sign)
 		}
-		n.Compare = "nin"
+		n.Compare, c.text = "nin", "!"+c.text
 	}
-	if n.Values, err = p.values(name, sign); err != nil {
+	c.compare = n.Compare
+	if n.Values, err = p.values(c); err != nil {
 		return n, err
 	}
 	if n.Compare == "in" || n.Compare == "nin" {
 		return n, nil
 	}
 	if len(n.Values) > 1 {
-		return n, fmt.Errorf("| separates values only after = and !=: write %s%s with one value, in quotes if the | is part of it", name, sign)
+		return n, fmt.Errorf("| separates values only after = and !=: write %s with one value, in quotes if the | is part of it", c.text)
 	}
 	n.Value, n.Values = n.Values[0], nil
 	if n.Compare == "sw" {
 		if n.Value == "" {
-			return n, fmt.Errorf("every text starts with the empty text: write %s alone to find records that have the field", name)
+			return n, fmt.Errorf("every text starts with the empty text: write %s alone to find records that have the field", c.name)
 		}
 	} else if !hasSize([]byte(n.Value)) {
 		return n, fmt.Errorf("%s compares numbers and times, but %s is neither: write a number such as 100 or 0.5, "+
@@ -219,8 +225,15 @@ func (p *parser) ends() bool {
 	return p.rest == "" || p.rest[0] == ',' || strings.HasPrefix(p.rest, "&&")
 }
 
+// A comparison is the part of a condition before its values. The advice in an error depends on it.
+type comparison struct {
+	name    string // name is the field's name as it was written, with its quotes.
+	text    string // text is the name with its signs, such as state!= or !state=.
+	compare string // compare is what the signs mean, as in Node.Compare.
+}
+
 // values reads the alternatives after a sign.
-func (p *parser) values(name, sign string) (values []string, err error) {
+func (p *parser) values(c comparison) (values []string, err error) {
 	for {
 		p.space()
 		value, quoted, err := p.quoted()
@@ -230,7 +243,7 @@ func (p *parser) values(name, sign string) (values []string, err error) {
 		if !quoted {
 			value = p.until("|")
 			p.unquoted = append(p.unquoted, value)
-			if err := checkPlain(name, sign, value); err != nil {
+			if err := c.checkPlain(value); err != nil {
 				return nil, err
 			}
 		}
@@ -246,23 +259,38 @@ func (p *parser) values(name, sign string) (values []string, err error) {
 }
 
 // checkPlain refuses a value without quotes that may have been meant in another way.
-func checkPlain(name, sign, value string) error {
+func (c comparison) checkPlain(value string) error {
+	isEquality := c.compare == "in" || c.compare == "nin"
+	takesText := isEquality || c.compare == "sw"
 	quotes := func(why string) error {
-		return fmt.Errorf("%s: if it is meant as text, write it in quotes: %s%s%s", why, name, sign, show(value))
+		if !takesText {
+			return errors.New(why)
+		}
+		return fmt.Errorf("%s. If the value is meant as text, write it in quotes: %s%s", why, c.text, show(value))
+	}
+	existence := "Records that have this field match " + c.name
+	if c.compare == "in" {
+		existence = "Records without this field match !" + c.name
 	}
 	switch {
-	case value == "":
-		return fmt.Errorf(`%s%s has an empty value: write "" for the empty text, or !%s for records without this field`, name, sign, name)
-	case value == "null":
-		return quotes("null is not a value. Records without this field match !" + name)
 	case strings.ContainsAny(value, "=<>≠≥≤"):
 		return quotes("the value " + show(value) + " has another comparison in it. Write a comma between conditions, and state=open|paid for alternatives")
+	case !takesText:
+		return nil // The caller refuses all values but numbers and times, and quotes would not help.
+	case value == "" && isEquality:
+		return fmt.Errorf(`%s has an empty value: write "" for the empty text. %s`, c.text, existence)
+	case value == "null":
+		return quotes("null is not a value: a field that is null counts as missing. " + existence)
 	case strings.Contains(value, `"`):
 		return quotes("the value has a quote in it")
-	case strings.HasSuffix(value, "*"):
-		return quotes("* has no special meaning; to find values that start with a text, use ^=")
+	case !strings.HasSuffix(value, "*"):
+		return nil
+	case c.compare == "sw":
+		return quotes("* has no special meaning: write the prefix without the *, as in name^=An")
+	case c.compare == "nin":
+		return quotes("* has no special meaning, and a filter cannot exclude a prefix")
 	}
-	return nil
+	return quotes("* has no special meaning; to find values that start with a text, use ^=")
 }
 
 // quoted reads a text in quotes, if there is one: a JSON string, or a text in other quotes.
