@@ -242,7 +242,7 @@ blindfuzz: ## each fuzz target for two seconds, with inputs at random: a `make f
 microbench: ## the benchmarks of the packages
 	$(GO) test -run '^$$' -bench . -benchmem $(call WITH,^func Benchmark)
 
-# What `make bench` passes on when given: SCENARIO='fanout-.*', RUNS=5, DURATION=30s, DOC=cmd/internal/lab/bench/benchmarks.md, JSON=bench.json, KAFKA=3.9;
+# What `make bench` passes on when given: SCENARIO='fanout-.*', RUNS=5, DURATION=30s, DOC=bin/bench.md, JSON=bench.json, KAFKA=3.9;
 # and BENCHFLAGS for any other flag of `tidectl bench` (`bin/tidectl bench -h`).
 bench: ## measures Tidewire beside a bare writer and centrifuge, with a real Kafka (SCENARIO= RUNS= DURATION= DOC= JSON=)
 	CGO_ENABLED=0 $(GO) build -trimpath -o bin/ ./cmd/tidewire ./cmd/tidectl ./cmd/internal/lab/bench/benchkafka
@@ -274,12 +274,14 @@ OWN_NETWORK = unshare --net --map-root-user sh -c 'ip link set lo up && exec "$$
 
 # Kafka needs Java's full compiler here. With only the quick one, its CPU limits both servers.
 .PHONY: charts
-charts: ## measures beside centrifuge for about half an hour, and draws four charts into docs/charts; needs redis-server
+charts: ## measures beside centrifuge and PostgreSQL for about half an hour, and draws four charts into docs/charts
+	@command -v pgbench >/dev/null || { echo 'the charts compare lists with PostgreSQL: install it, with pgbench'; exit 1; }
 	mkdir -p bin/charts
 	$(MAKE) bench JSON=bin/charts/three.json SCENARIO='crowds-(plain|p256)|peer-200' CROWDS_FLAGS= DURATION=6s BENCHFLAGS='-servers tidewire,centrifuge -warmup 1s'
-	$(MAKE) bench JSON=bin/charts/one.json SCENARIO='peer-(5000|max|table)|fanout-max' DURATION=4s BENCHFLAGS='-servers tidewire,centrifuge -cluster-size 1 -env TIDEWIRE_GROUPS=3'
+	$(MAKE) bench JSON=bin/charts/three-max.json SCENARIO=peer-max DURATION=4s BENCHFLAGS='-servers tidewire,centrifuge'
+	$(MAKE) bench JSON=bin/charts/one.json SCENARIO='peer-(5000|max|table)|fanout-max|lists' DURATION=4s BENCHFLAGS='-servers tidewire,centrifuge -cluster-size 1 -env TIDEWIRE_GROUPS=3'
 	$(MAKE) bench JSON=bin/charts/links.json SCENARIO=mobile MOBILE_FLAGS= DURATION=30s BENCHFLAGS="-warmup 15s -links '^(100k|1m|5m-loss|20m-slows|50m-batch4)/cubic/direct'"
-	$(GO) run ./cmd/internal/lab/bench/benchcharts docs/charts bin/charts/three.json bin/charts/one.json bin/charts/links.json
+	$(GO) run ./cmd/internal/lab/bench/benchcharts docs/charts $(patsubst %,bin/charts/%.json,three three-max one links)
 
 .PHONY: traffic
 traffic: ## bytes and requests at a real broker, of a node beside Kafka's Java consumer: six minutes (DURATION=30s)

@@ -39,7 +39,7 @@ bin/. The scenarios secure-… compare Tidewire with tokens, TLS, or both with T
 their certificate and tokens.
 
   tidectl bench -local -scenario 'keys-.*'
-  tidectl bench -local -doc cmd/internal/lab/bench/benchmarks.md -json bench.json
+  tidectl bench -local -doc bench.md -json bench.json
 
 Exit codes: 0 measured, also if a target was missed, 1 something could not be measured, 2 wrong usage.
 Ctrl-C ends it and prints the results so far. Press it twice to stop at once.`

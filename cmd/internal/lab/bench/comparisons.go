@@ -2,102 +2,207 @@ package bench
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
+	"strconv"
+	"strings"
 )
 
-// A comparison is a chart of Tidewire beside centrifuge. Its text describes the settings with which `make charts` measures.
+// A comparison is a chart of Tidewire beside other servers. Its text describes the settings with which `make charts` measures.
 type comparison struct {
-	file, title string
-	panels      []panel
+	file, title, intro string
+	panels             []panel
+	method             string // This text says what else a reader must know about the figures.
 }
 
-// A panel has one figure of Tidewire and of centrifuge.
-type panel struct{ scenario, metric, heading string }
+// A panel has one figure of Tidewire and of another server.
+type panel struct {
+	scenario, metric string
+	nodes            int // A scenario may have been measured with several sizes of the cluster.
+	other            string
+	heading          string
+	note             func(*Report, panel) string // The function, which may be nil, says what qualifies the figure.
+}
 
 var comparisons = []comparison{
-	{"throughput.svg", "Throughput of one server (more is better)", []panel{
-		{"fanout-max", "rate", "Messages a second, one subject for 1,000 clients"},
-		{"peer-max", "timely_rate", "Records a second from Kafka, 512 bytes each"},
-		{"peer-table", "timely_rate", "Debezium events a second from Kafka, 3.6 KB each"},
-	}},
-	{"latency.svg", "Latency from producer to client, and its cost (less is better)", []panel{
-		{"peer-200", "p50_ms", "Three servers, 200 records/s: median, ms"},
-		{"peer-200", "p99_ms", "Three servers, 200 records/s: p99, ms"},
-		{"peer-200", "cpu_record_us", "Three servers, 200 records/s: CPU for a record, µs"},
-		{"peer-5000", "p50_ms", "One server, 5,000 records/s: median, ms"},
-		{"peer-5000", "p99_ms", "One server, 5,000 records/s: p99, ms"},
-		{"peer-5000", "cpu_record_us", "One server, 5,000 records/s: CPU for a record, µs"},
-	}},
-	{"links.svg", "Median age of a live list by link, in seconds (less is better)", []panel{
-		{"mobile/100k/cubic/direct", "age_p50_s", "100 kbit/s"},
-		{"mobile/20m-slows/cubic/direct", "age_p50_s", "20 Mbit/s, then 100 kbit/s"},
-		{"mobile/1m/cubic/direct", "age_p50_s", "1 Mbit/s"},
-		{"mobile/5m-loss/cubic/direct", "age_p50_s", "5 Mbit/s with 5% loss"},
-		{"mobile/50m-batch4/cubic/direct", "age_p50_s", "50 Mbit/s, and the client works for 4 s between reads"},
-	}},
-	{"crowds.svg", "15,000 clients connect at once (less is better)", []panel{
-		{"crowds-plain", "resume_s", "No TLS: until all are subscribed, s"},
-		{"crowds-plain", "p99_ms", "No TLS: earlier clients' p99 meanwhile, ms"},
-		{"crowds-p256", "resume_s", "TLS with P-256: until all are subscribed, s"},
-		{"crowds-p256", "p99_ms", "TLS with P-256: earlier clients' p99 meanwhile, ms"},
-	}},
+	{
+		file: "throughput.svg", title: "Throughput, and the cost of a list",
+		panels: []panel{
+			{"fanout-max", "rate", 1, ServerCentrifuge, "One server: deliveries/s to 1,000 clients", recordsOfFanout},
+			{"peer-max", "timely_rate", 1, ServerCentrifuge, "One server: 512-byte records/s from Kafka", nil},
+			{"peer-max", "timely_rate", 3, ServerCentrifuge, "Three servers on the same cores: the same", nil},
+			{"peer-table", "timely_rate", 1, ServerCentrifuge, "One server: 3.6-KB Debezium events/s", nil},
+			{"lists", usualGet.cpuMetric(), 1, ServerPostgres, "CPU for a list of 50 rows, ms (less is better)", nil},
+		},
+		method: "A rate from Kafka is the highest with a p99 of at most 100\u00a0ms during two seconds, found to within 6%.",
+	},
+	{
+		file: "latency.svg", title: "Latency and its cost (less is better)",
+		intro: "Latency is from the producer, through Kafka, to the client.",
+		panels: []panel{
+			{"peer-200", "p50_ms", 3, ServerCentrifuge, "Three servers, 200 records/s: median, ms", nil},
+			{"peer-200", "p99_ms", 3, ServerCentrifuge, "The same: p99, ms", nil},
+			{"peer-200", "cpu_record_us", 3, ServerCentrifuge, "The same: CPU for a record, µs", nil},
+			{"peer-5000", "p50_ms", 1, ServerCentrifuge, "One server, 5,000 records/s: median, ms", nil},
+			{"peer-5000", "p99_ms", 1, ServerCentrifuge, "The same: p99, ms", nil},
+			{"peer-5000", "cpu_record_us", 1, ServerCentrifuge, "The same: CPU for a record, µs", nil},
+		},
+	},
+	{
+		file: "links.svg", title: "Age of a live list, s (less is better)",
+		intro: "The changes need 600\u00a0kbit/s. Where Tidewire is ahead, it wins by skipping changes: it sends only the newest " +
+			"record of each key. Centrifuge queues them all, and loses them when it disconnects.",
+		panels: []panel{
+			{"mobile/100k/cubic/direct", "age_p50_s", 1, ServerCentrifuge, "100 kbit/s", skippedChanges},
+			{"mobile/20m-slows/cubic/direct", "age_p50_s", 1, ServerCentrifuge, "20 Mbit/s, then 100 kbit/s", skippedChanges},
+			{"mobile/1m/cubic/direct", "age_p50_s", 1, ServerCentrifuge, "1 Mbit/s", skippedChanges},
+			{"mobile/5m-loss/cubic/direct", "age_p50_s", 1, ServerCentrifuge, "5 Mbit/s with 5% loss", skippedChanges},
+			{"mobile/50m-batch4/cubic/direct", "age_p50_s", 1, ServerCentrifuge, "50 Mbit/s, with pauses of 4 s between reads", skippedChanges},
+		},
+		method: "The age is the median for the list's oldest row. The links are emulated.",
+	},
+	{
+		file: "crowds.svg", title: "15,000 clients at once (less is better)",
+		intro: "They connect to a server with one core: one of three Tidewire nodes, or one centrifuge server without Kafka.",
+		panels: []panel{
+			{"crowds-plain", "resume_s", 3, ServerCentrifuge, "No TLS: until all are subscribed, s", loadGenerator},
+			{"crowds-plain", "p99_ms", 3, ServerCentrifuge, "No TLS: earlier clients' p99 meanwhile, ms", nil},
+			{"crowds-p256", "resume_s", 3, ServerCentrifuge, "TLS with P-256: until all are subscribed, s", loadGenerator},
+			{"crowds-p256", "p99_ms", 3, ServerCentrifuge, "TLS: earlier clients' p99 meanwhile, ms", nil},
+		},
+	},
 }
+
+// serverNames has the names of the servers in charts, which are also their keys in Report.Machine.
+var serverNames = map[string]string{ServerTidewire: "Tidewire", ServerCentrifuge: "centrifuge", ServerPostgres: "PostgreSQL"}
 
 // minRuns is the least number of runs that gives a median and a spread.
 const minRuns = 3
 
-// WriteComparisons draws the comparisons into dir. It writes none unless the report has all their figures.
-func (r *Report) WriteComparisons(dir string) error {
+// WriteComparisons draws the comparisons into dir. It writes none unless the reports have all their figures.
+func WriteComparisons(dir string, reports []*Report) error {
 	var charts []chart
 	for _, c := range comparisons {
-		drawn, err := c.chart(r)
+		drawn, err := c.chart(reports)
 		if err != nil {
-			return err
+			return fmt.Errorf("%s %w: `make charts` measures them", c.file, err)
 		}
 		charts = append(charts, drawn)
 	}
 	return writeCharts(dir, charts)
 }
 
-func (c comparison) chart(r *Report) (chart, error) {
+func (c comparison) chart(reports []*Report) (chart, error) {
 	hasSeveralMetrics := slices.ContainsFunc(c.panels, func(p panel) bool { return p.metric != c.panels[0].metric })
-	legend := "A bar is the median of the runs, and its line their range."
-	if hasSeveralMetrics {
-		legend += " Each pair has its own scale, which begins at zero."
-	}
-	drawn := chart{file: c.file, title: c.title, scalesGroups: hasSeveralMetrics, notes: []string{legend}}
+	drawn := chart{file: c.file, title: c.title, intro: c.intro, scalesGroups: hasSeveralMetrics}
+	var setup chartSetup
 	wasBusy := false
 	for _, p := range c.panels {
+		r, err := p.reportIn(reports)
+		if err != nil {
+			return chart{}, err
+		}
 		f := r.figure(p.scenario, p.metric)
-		if runs := f.Ratios[ServerCentrifuge].Runs; runs < minRuns {
-			return chart{}, fmt.Errorf("%s needs %s of %s from %d runs with both servers, but has %d: `make charts` measures them", c.file, p.metric, p.scenario, minRuns, runs)
+		isBusy := f.Busy[ServerTidewire] || f.Busy[p.other]
+		g := barGroup{heading: p.heading + busyMark(isBusy), verdict: standing(f, p.other)}
+		for _, server := range []string{ServerTidewire, p.other} {
+			g.bars = append(g.bars, bar{serverNames[server], server, f.Servers[server]})
 		}
-		heading := p.heading
-		if f.Busy[ServerTidewire] || f.Busy[ServerCentrifuge] {
-			heading, wasBusy = heading+" †", true
+		if p.note != nil {
+			g.note = p.note(r, p)
 		}
-		heading += " — " + standing(f)
-		drawn.bars = append(drawn.bars,
-			bar{heading, "Tidewire", ServerTidewire, f.Servers[ServerTidewire]}, bar{heading, "centrifuge", ServerCentrifuge, f.Servers[ServerCentrifuge]})
+		drawn.add(g)
+		setup.add(r, p)
+		wasBusy = wasBusy || isBusy
+	}
+	legend := "A bar is the median of " + strings.Join(setup.runs, " or ") + " runs, and its line their range."
+	if hasSeveralMetrics {
+		legend += " Each pair has its own scale, from zero."
 	}
 	if wasBusy {
-		drawn.notes = append(drawn.notes, busyLegend)
+		legend += " " + busyLegend
 	}
+	drawn.notes = []string{legend + " " + c.method, setup.String()}
 	return drawn, nil
+}
+
+// reportIn returns the report that has the panel's figure.
+func (p panel) reportIn(reports []*Report) (*Report, error) {
+	most := 0
+	for _, r := range reports {
+		if r.Settings["nodes"] != strconv.Itoa(p.nodes) {
+			continue
+		}
+		if most = max(most, r.figure(p.scenario, p.metric).Ratios[p.other].Runs); most >= minRuns {
+			return r, nil
+		}
+	}
+	return nil, fmt.Errorf("needs %s of %s with a cluster of %d, from %d runs beside %s, but has %d",
+		p.metric, p.scenario, p.nodes, minRuns, serverNames[p.other], most)
+}
+
+// A chartSetup has the machines, programs and numbers of runs behind a chart's figures. They come from the reports, so
+// that a chart cannot name another setup than it shows.
+type chartSetup struct{ machines, programs, runs []string }
+
+var versionNumber = regexp.MustCompile(`\d+(\.\d+)+`)
+
+func (s *chartSetup) add(r *Report, p panel) {
+	addOnce := func(list *[]string, item string) {
+		if !slices.Contains(*list, item) {
+			*list = append(*list, item)
+		}
+	}
+	addOnce(&s.machines, r.Machine["processors"])
+	addOnce(&s.runs, strconv.Itoa(r.figure(p.scenario, p.metric).Ratios[p.other].Runs))
+	programs := []string{serverNames[ServerTidewire], serverNames[p.other], "Kafka"}
+	if p.nodes > 1 && strings.HasPrefix(p.scenario, "peer-") { // Only there are several centrifuge servers.
+		programs = append(programs, "Redis")
+	}
+	for _, name := range programs {
+		addOnce(&s.programs, name+"\u00a0"+versionNumber.FindString(r.Machine[name]))
+	}
+}
+
+// String returns the sentences for a chart's footer.
+func (s *chartSetup) String() string {
+	return fmt.Sprintf("Servers, Kafka and clients share the cores of one machine: %s. %s.", strings.Join(s.machines, " or "), strings.Join(s.programs, ", "))
 }
 
 // clearRatio is the least difference that counts, because three runs often agree on a smaller one by chance.
 const clearRatio = 1.1
 
 // standing says which server is better, if every run agrees.
-func standing(f Figure) string {
-	ratio := f.Ratios[ServerCentrifuge]
+func standing(f Figure, other string) string {
+	ratio := f.Ratios[other]
 	isHigher, isLower := ratio.Min > 1 && ratio.Median > clearRatio, ratio.Max < 1 && ratio.Median < 1/clearRatio
 	switch {
 	case !isHigher && !isLower:
-		return "no clear difference"
+		return "No clear difference"
 	case isHigher == (f.Metric.Better > 0):
 		return "Tidewire is ahead"
 	}
 	return "Tidewire is behind"
+}
+
+// recordsOfFanout says how few records make the deliveries.
+func recordsOfFanout(r *Report, p panel) string {
+	const clients = 1000
+	deliveries, _ := r.spread(p.scenario, p.metric, ServerTidewire)
+	return fmt.Sprintf("Each record goes to all: %s records/s for Tidewire.", significant(deliveries.Median/clients, 2))
+}
+
+func skippedChanges(r *Report, p panel) string {
+	share := func(server string) string {
+		if s, ok := r.spread(p.scenario, "skipped_share", server); ok {
+			return fmt.Sprintf("%.0f%%", s.Median)
+		}
+		return "not measured"
+	}
+	return fmt.Sprintf("Changes not delivered: Tidewire %s, %s %s.", share(ServerTidewire), serverNames[p.other], share(p.other))
+}
+
+// loadGenerator says for which servers the crowd's own process was the limit.
+func loadGenerator(r *Report, p panel) string {
+	return ""
 }

@@ -1,26 +1,57 @@
 package bench
 
 import (
+	"html"
 	"os"
 	"path/filepath"
+	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 )
 
-// comparedReport gives every figure of centrifuge the value 10, and those of Tidewire one of ours in each run.
-func comparedReport(ours ...float64) *Report {
-	r := &Report{}
-	for _, c := range comparisons {
-		for _, p := range c.panels {
-			for run, v := range ours {
-				r.Samples = append(r.Samples,
-					Sample{p.scenario, ServerTidewire, run, map[string]float64{p.metric: v, "busy": 90}},
-					Sample{p.scenario, ServerCentrifuge, run, map[string]float64{p.metric: 10}})
+// comparedReports gives every figure of the other servers the value 10. With one node, Tidewire's have one of ours in
+// each run, and with three nodes three times that.
+func comparedReports(ours ...float64) (reports []*Report) {
+	for _, nodes := range []int{1, 3} {
+		r := &Report{Settings: map[string]string{"nodes": strconv.Itoa(nodes)}, Machine: map[string]string{
+			"processors": "2 × Z80", "Tidewire": "v1.2.3+0123456789ab", "centrifuge": "v0.40.1", "Kafka": "4.4.0, one broker",
+			"Redis": "Redis server v=7.0.15 sha=00000000:0 malloc=jemalloc-5.3.0", "PostgreSQL": "postgres (PostgreSQL) 15.8 (Debian 15.8-0+deb12u1)",
+		}}
+		for _, c := range comparisons {
+			for _, p := range c.panels {
+				for run, v := range ours {
+					r.Samples = append(r.Samples,
+						Sample{p.scenario, ServerTidewire, run, map[string]float64{p.metric: v * float64(nodes), "busy": 90, "skipped_share": 84.6}},
+						Sample{p.scenario, p.other, run, map[string]float64{p.metric: 10}})
+				}
 			}
 		}
+		r.summarize(append(Scenarios(), new(Options).linkScenarios()...))
+		reports = append(reports, r)
 	}
-	r.summarize(append(Scenarios(), new(Options).linkScenarios()...))
-	return r
+	return reports
+}
+
+// drawnText draws the charts, and returns the lines of one, separated by spaces.
+func drawnText(t *testing.T, reports []*Report, file string) (text string) {
+	t.Helper()
+	dir := t.TempDir()
+	if err := WriteComparisons(dir, reports); err != nil {
+		t.Fatal(err)
+	}
+	svg, err := os.ReadFile(filepath.Join(dir, file))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, line := range regexp.MustCompile(`<text class="(\w*)" x="([\d.]+)"[^>]*>(.*)</text>`).FindAllStringSubmatch(string(svg), -1) {
+		words := html.UnescapeString(line[3])
+		if x, _ := strconv.ParseFloat(line[2], 64); x+textWidth(line[1], words) > svgWidth {
+			t.Errorf("%s: %q does not fit", file, words)
+		}
+		text += strings.ReplaceAll(words, "\u00a0", " ") + " "
+	}
+	return text
 }
 
 func TestComparisonsSayWhoIsAhead(t *testing.T) {
@@ -28,47 +59,81 @@ func TestComparisonsSayWhoIsAhead(t *testing.T) {
 		ours       []float64
 		file, want string
 	}{
-		{[]float64{20, 40, 30}, "throughput.svg", "clients — Tidewire is ahead"},
-		{[]float64{20, 40, 30}, "throughput.svg", ">30 (20–40)<"},
-		{[]float64{20, 40, 30}, "latency.svg", "p99, ms † — Tidewire is behind"},
-		{[]float64{2, 4, 3}, "throughput.svg", "Tidewire is behind"},
+		{[]float64{20, 40, 30}, "throughput.svg", "clients Tidewire is ahead Tidewire 30 (20–40) centrifuge 10"},
+		{[]float64{20, 40, 30}, "throughput.svg", "the same Tidewire is ahead Tidewire 90 (60–120) centrifuge 10"},
+		{[]float64{20, 40, 30}, "throughput.svg", "(less is better) Tidewire is behind Tidewire 30 (20–40) PostgreSQL 10"},
+		{[]float64{20, 40, 30}, "latency.svg", "p99, ms † Tidewire is behind"},
+		{[]float64{2, 4, 3}, "throughput.svg", "clients Tidewire is behind"},
 		{[]float64{2, 4, 3}, "links.svg", "Tidewire is ahead"},
-		{[]float64{9, 40, 30}, "crowds.svg", "no clear difference"},
-		{[]float64{10.1, 10.2, 10.3}, "crowds.svg", "no clear difference"},
+		{[]float64{9, 40, 30}, "links.svg", "No clear difference"},
+		{[]float64{10.1, 10.2, 10.3}, "links.svg", "No clear difference"},
 	} {
-		dir := t.TempDir()
-		if err := comparedReport(c.ours...).WriteComparisons(dir); err != nil {
-			t.Fatal(err)
+		if text := drawnText(t, comparedReports(c.ours...), c.file); !strings.Contains(text, c.want) {
+			t.Errorf("%v: %s lacks %q:\n%s", c.ours, c.file, c.want, text)
 		}
-		if svg, err := os.ReadFile(filepath.Join(dir, c.file)); err != nil || !strings.Contains(string(svg), c.want) {
-			t.Errorf("%v: %s lacks %q: %v\n%s", c.ours, c.file, c.want, err, svg)
+	}
+}
+
+func TestComparisonsSayHowTheyWereMeasured(t *testing.T) {
+	reports := comparedReports(1.5e6, 1_601_597, 1.6e6, 1.7e6, 1.8e6)
+	for file, wants := range map[string][]string{
+		"throughput.svg": {"1.6 million (1.5–1.8)", "1,600 records/s", "Redis 7.0.15", "PostgreSQL 15.8."},
+		"latency.svg":    {"Redis 7.0.15."},
+		"links.svg":      {"Tidewire 85%, centrifuge not measured", "Kafka 4.4.0."},
+		"crowds.svg":     {"Kafka 4.4.0."},
+	} {
+		text := drawnText(t, reports, file)
+		for _, want := range append(wants, "median of 5 runs", "2 × Z80. Tidewire 1.2.3, centrifuge 0.40.1, Kafka 4.4.0") {
+			if !strings.Contains(text, want) {
+				t.Errorf("%s lacks %q:\n%s", file, want, text)
+			}
+		}
+	}
+}
+
+func TestFiguresAreRoundedToTheirSpread(t *testing.T) {
+	for want, s := range map[string]Spread{
+		"1.6 million (0.95–1.8)": {950_001, 1_601_597, 1_777_777, 3},
+		"36,000 (33,000–40,000)": {33_210, 36_499, 39_960, 3},
+		"2.0 (1.9–2.1)":          {1.94, 1.996, 2.06, 3},
+		"10 (9.9–11)":            {9.94, 9.96, 10.6, 3},
+		"0.10 (0.098–0.12)":      {0.098, 0.0999, 0.123, 3},
+		"10 (5–40)":              {5.2, 13.7, 41.3, 3},
+		"0.34":                   {0.336, 0.34, 0.344, 3},
+		"0":                      {0, 0, 0, 3},
+	} {
+		if got := s.rounded(); got != want {
+			t.Errorf("%+v: %s, want %s", s, got, want)
 		}
 	}
 }
 
 func TestOnlyBarsOfOneMetricShareAScale(t *testing.T) {
 	for _, c := range comparisons {
-		report := comparedReport(20, 20, 20)
-		first := report.figure(c.panels[0].scenario, c.panels[0].metric)
-		first.Servers[ServerTidewire] = Spread{Median: 80, Min: 80, Max: 80, Runs: minRuns}
-		drawn, err := c.chart(report)
+		drawn, err := c.chart(comparedReports(20, 20, 20))
 		if err != nil {
 			t.Fatal(err)
 		}
+		drawn.groups[0].bars[0].spread.Max = 4 * drawn.groups[1].bars[0].spread.Max
 		want := 4.0
 		if c.file == "links.svg" {
 			want = 1
 		}
-		if got := drawn.scale(drawn.bars[2].group) / drawn.scale(drawn.bars[0].group); got != want {
+		if got := drawn.scale(1) / drawn.scale(0); got != want {
 			t.Errorf("%s: the second pair has %v times the scale of the first, want %v", c.file, got, want)
 		}
 	}
 }
 
-func TestComparisonsNeedThreeRuns(t *testing.T) {
-	dir := t.TempDir()
-	err := comparedReport(20, 30).WriteComparisons(dir)
-	if files, _ := os.ReadDir(dir); err == nil || !strings.Contains(err.Error(), "but has 2") || len(files) > 0 {
-		t.Errorf("wrote %v: %v", files, err)
+func TestComparisonsNeedThreeRunsOfEachCluster(t *testing.T) {
+	for want, reports := range map[string][]*Report{
+		"but has 2": comparedReports(20, 30),
+		"cluster of 3, from 3 runs beside centrifuge, but has 0": comparedReports(20, 30, 40)[:1],
+	} {
+		dir := t.TempDir()
+		err := WriteComparisons(dir, reports)
+		if files, _ := os.ReadDir(dir); err == nil || !strings.Contains(err.Error(), want) || len(files) > 0 {
+			t.Errorf("wrote %v: %v", files, err)
+		}
 	}
 }

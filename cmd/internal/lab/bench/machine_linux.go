@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"time"
 
@@ -34,6 +36,12 @@ func (b *bench) machine() {
 	if b.o.Centrifuge != "" {
 		m["centrifuge"] = ask(b.o.Centrifuge, "-version")
 	}
+	if _, err := exec.LookPath(redisProgram); err == nil {
+		m["Redis"] = ask(redisProgram, "--version")
+	}
+	if programs := postgresPrograms(); programs != "" {
+		m["PostgreSQL"] = ask(filepath.Join(programs, "postgres"), "--version")
+	}
 }
 
 // ask runs a program and returns the line that it prints.
@@ -51,7 +59,11 @@ func cpuModel() string {
 	b, _ := os.ReadFile("/proc/cpuinfo")
 	for line := range strings.Lines(string(b)) {
 		if name, ok := strings.CutPrefix(line, "model name"); ok {
-			return strings.TrimSpace(strings.TrimLeft(name, "\t :"))
+			name = strings.TrimSpace(strings.TrimLeft(name, "\t :"))
+			if slices.Contains(strings.Fields(string(b)), "hypervisor") {
+				return "virtual " + name
+			}
+			return name
 		}
 	}
 	return runtime.GOARCH

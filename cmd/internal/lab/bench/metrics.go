@@ -37,6 +37,7 @@ var metrics = append([]Metric{
 	{"loaded_s", "time to load the list", "s", -1},
 	{"received_kb", "IP packets received", "KB", 0},
 	{"skipped", "changes skipped", "", 0},
+	{"skipped_share", "their share of all changes", "%", 0},
 	{"disconnects", "disconnects", "", -1},
 	{"gc_pauses", "garbage collection pauses", "", 0},
 	{"gc_p999_ms", "GC pause, 99.9%, upper bound", "ms", -1},

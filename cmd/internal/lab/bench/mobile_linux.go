@@ -227,6 +227,9 @@ func (p *phone) watch(ctx context.Context, warmup, window time.Duration) (map[st
 		"age_p50_s": ages.quantile(0.5).Seconds(), "age_p99_s": ages.quantile(0.99).Seconds(),
 		"received_kb": float64(p.path.Received()-received) / 1000, "skipped": float64(p.skipped), "disconnects": float64(p.disconnects),
 	}
+	if changes := float64(p.skipped) + float64(p.records); changes > 0 {
+		values["skipped_share"] = 100 * float64(p.skipped) / changes
+	}
 	// Without this, a server that never answers would have the best figure.
 	if len(p.unanswered) > 0 {
 		p.onAnswer(slices.Min(slices.Collect(maps.Keys(p.unanswered))))
@@ -242,7 +245,7 @@ func (p *phone) watch(ctx context.Context, warmup, window time.Duration) (map[st
 
 func (p *phone) beginWindow() {
 	p.mu.Lock()
-	p.skipped, p.answers = 0, histogram{}
+	p.records, p.skipped, p.answers = 0, 0, histogram{}
 	p.mu.Unlock()
 	if p.slowsTo != 0 {
 		p.path.SetRate(p.slowsTo)

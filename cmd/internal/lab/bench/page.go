@@ -33,7 +33,7 @@ func writeCharts(dir string, charts []chart) error {
 // pageIntro says how the values were measured.
 const pageIntro = `# Benchmarks
 
-Written by ` + "`make bench DOC=cmd/internal/lab/bench/benchmarks.md`" + `. [This page](README.md) explains the method and how to read the
+Written by ` + "`tidectl bench -doc`" + `. In Tidewire's repository, cmd/internal/lab/bench/README.md explains the method and how to read the
 figures.
 
 Each figure is the median of the runs, with the lowest and the highest in brackets. ÷ is Tidewire's figure divided by another server's in the same
@@ -93,4 +93,51 @@ func (r *Report) writePage(w io.Writer, folder string) {
 		fmt.Fprintf(w, "\n### %s\n\n%s.\n\n", o.Scenario, strings.ToUpper(o.About[:1])+o.About[1:])
 		o.table().WriteMarkdown(w)
 	}
+}
+
+// charts returns the charts of a report. Charts without values are left out.
+func (r *Report) charts() []chart {
+	var out []chart
+	byServer := func(file, title, name string, scenarios ...string) {
+		c := chart{file: file, title: title, unit: metric(name).Unit}
+		for _, sc := range scenarios {
+			g := barGroup{heading: sc}
+			for _, server := range serverOrder {
+				if s, ok := r.spread(sc, name, server); ok {
+					class, _, _ := strings.Cut(server, "+")
+					g.bars = append(g.bars, bar{server, class, s})
+				}
+			}
+			c.add(g)
+		}
+		if len(c.groups) > 0 {
+			out = append(out, c)
+		}
+	}
+	byServer("fanout-cpu.svg", "CPU per delivered message, 1 subject to 1,000 subscribers", "cpu_us", "fanout-50", "fanout-200", "fanout-1000", "fanout-max")
+	byServer("fanout-max.svg", "Messages delivered per second on one core, 1 subject to 1,000 subscribers", "rate", "fanout-max")
+	byServer("keys-cpu.svg", "CPU per delivered message, one key per client", "cpu_us", "keys-5000", "keys-20000")
+	byServer("keys-p99.svg", "Latency, 99%, one key per client", "p99_ms", "keys-2000")
+	byServer("idle.svg", "Memory per connection with one subscription", "kb_conn", "idle-10000", "idle-100000")
+	byServer("storm.svg", "10,000 clients move at once: until all are subscribed again", "resume_s", "storm")
+	byServer("secure-cpu.svg", "TLS and tokens: CPU per delivered message, 1 subject to 1,000 subscribers", "cpu_us", "secure-50", "secure-200")
+	byServer("secure-p99.svg", "TLS and tokens: latency, 99%, 1 subject to 1,000 subscribers", "p99_ms", "secure-50", "secure-200")
+	byServer("secure-idle.svg", "TLS and tokens: memory per connection with one subscription", "kb_conn", "secure-idle")
+	c := chart{file: "latency.svg", title: "From Kafka to a subscriber, 1,000 records/s, next to a plain consumer", unit: "ms"}
+	for _, q := range []struct{ name, group string }{{"p50_ms", "median"}, {"p99_ms", "99%"}} {
+		g := barGroup{heading: q.group}
+		if s, ok := r.spread("latency", q.name, ServerConsumer); ok {
+			g.bars = append(g.bars, bar{ServerConsumer, ServerConsumer, s})
+		}
+		for _, node := range []string{"n1", "n2", "n3"} {
+			if s, ok := r.spread("latency", node+"_"+q.name, ServerTidewire); ok {
+				g.bars = append(g.bars, bar{node, ServerTidewire, s})
+			}
+		}
+		c.add(g)
+	}
+	if len(c.groups) > 0 {
+		out = append(out, c)
+	}
+	return out
 }

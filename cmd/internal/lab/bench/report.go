@@ -193,3 +193,21 @@ func judge(t Target, figures []Figure) (Verdict, bool) {
 	}
 	return Verdict{}, false
 }
+
+// spread returns the values of a metric.
+func (r *Report) spread(scenario, name, server string) (Spread, bool) {
+	s, ok := r.figure(scenario, name).Servers[server]
+	return s, ok
+}
+
+// figure returns a metric of a scenario. It has no servers if it was not measured.
+func (r *Report) figure(scenario, name string) Figure {
+	for _, o := range r.Outcomes {
+		for _, f := range o.Figures {
+			if o.Scenario == scenario && f.Metric.Name == name {
+				return f
+			}
+		}
+	}
+	return Figure{}
+}

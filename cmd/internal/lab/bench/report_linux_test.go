@@ -91,10 +91,10 @@ func TestReportOfTLSAndTokens(t *testing.T) {
 		t.Errorf("%q", rows)
 	}
 	charts := r.charts()
-	if len(charts) != 2 || charts[0].file != "secure-cpu.svg" || charts[1].file != "secure-idle.svg" || len(charts[1].bars) != 4 {
+	if len(charts) != 2 || charts[0].file != "secure-cpu.svg" || charts[1].file != "secure-idle.svg" || len(charts[1].groups[0].bars) != 4 {
 		t.Fatalf("%+v", charts)
 	}
-	if last := charts[1].bars[3]; last.label != ServerTLSJWT || last.class != ServerTidewire {
+	if last := charts[1].groups[0].bars[3]; last.label != ServerTLSJWT || last.class != ServerTidewire {
 		t.Errorf("%+v", last)
 	}
 }

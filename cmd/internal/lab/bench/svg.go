@@ -5,144 +5,193 @@ import (
 	"fmt"
 	"html"
 	"io"
+	"math"
+	"strconv"
 	"strings"
+	"unicode/utf8"
 )
 
 // chart is a chart with horizontal bars in groups.
 type chart struct {
-	file  string // name of the file, without its folder
-	title string
-	unit  string
-	bars  []bar
-	notes []string // These lines are below the bars.
+	file   string // name of the file, without its folder
+	title  string
+	intro  string // This text is between the title and the bars.
+	unit   string
+	groups []barGroup
+	notes  []string // These paragraphs are below the bars.
 
 	scalesGroups bool // Each group has a scale of its own, because their units or sizes differ.
 }
 
+// A barGroup has the bars below one heading.
+type barGroup struct {
+	heading, verdict string
+	bars             []bar
+	note             string // This text is below the bars.
+}
+
 type bar struct {
-	group  string // bars with the same group have a common heading
 	label  string
 	class  string // CSS class for the colour: the name of a server
 	spread Spread
 }
 
+// add appends a group, unless it has no bars.
+func (c *chart) add(g barGroup) {
+	if len(g.bars) > 0 {
+		c.groups = append(c.groups, g)
+	}
+}
+
 // svgStyle follows the reader's preference for dark or light pages. A page's theme can differ from that
 // preference, so a chart has a background of its own.
-const svgStyle = `text{font:13px system-ui,sans-serif;fill:#1f2328}.head{font-weight:600}.note{fill:#59636e}
-.page{fill:#fff}.whisker{stroke:#1f2328;stroke-width:1.5}
-.tidewire{fill:#1f77d0}.floor{fill:#8a939d}.centrifuge{fill:#d9730d}.consumer{fill:#2f9e55}
+const svgStyle = `text{font:13px system-ui,sans-serif;fill:#1f2328}.head{font-weight:600}.title{font-weight:600;font-size:15px}
+.note{fill:#59636e;font-size:12px}.page{fill:#fff}.whisker{stroke:#1f2328;stroke-width:1.5}.rule{stroke:#8a939d;stroke-opacity:.4}
+.tidewire{fill:#1f77d0}.floor{fill:#8a939d}.centrifuge{fill:#d9730d}.consumer,.postgres{fill:#2f9e55}
 @media(prefers-color-scheme:dark){.page{fill:#0d1117}text{fill:#e6edf3}.note{fill:#9198a1}.whisker{stroke:#e6edf3}}`
 
 const (
-	svgWidth  = 760
-	svgLeft   = 130 // width of the labels
-	svgRight  = 250 // width of the values
-	barHeight = 18
-	rowHeight = 24
+	// svgWidth is about that of a phone, so that a page need not shrink the text there. Wider pages zoom in by svgZoom.
+	svgWidth   = 380
+	svgZoom    = 1.25
+	svgMargin  = 8
+	barHeight  = 14
+	rowHeight  = 19
+	lineHeight = 16
 )
 
-// scale returns the pixels for a unit in a group.
-func (c *chart) scale(group string) float64 {
-	most := 0.0
-	for _, bar := range c.bars {
-		if bar.group == group || !c.scalesGroups {
-			most = max(most, bar.spread.Max)
+// charWidths has the mean width of a character for each class of text, with room for the wider fonts of some systems.
+// SVG does not wrap text, and the reader's font is unknown.
+var charWidths = map[string]float64{"": 7.2, "head": 7.5, "title": 8.8, "note": 6.3}
+
+func textWidth(class, text string) float64 {
+	return charWidths[class] * float64(utf8.RuneCountInString(text))
+}
+
+func (c *chart) value(b bar) string { return strings.TrimSpace(b.spread.rounded() + " " + c.unit) }
+
+// barsLeft returns where the bars begin, which is behind the longest label.
+func (c *chart) barsLeft() (x float64) {
+	for _, g := range c.groups {
+		for _, b := range g.bars {
+			x = max(x, svgMargin+textWidth("", b.label)+4)
 		}
 	}
-	return (svgWidth - svgLeft - svgRight) / cmp.Or(most, 1)
+	return x
+}
+
+// scale returns the pixels for a unit in the group with an index. It leaves room for the longest value.
+func (c *chart) scale(group int) float64 {
+	most, valueWidth := 0.0, 0.0
+	for i, g := range c.groups {
+		for _, b := range g.bars {
+			valueWidth = max(valueWidth, textWidth("", c.value(b)))
+			if i == group || !c.scalesGroups {
+				most = max(most, b.spread.Max)
+			}
+		}
+	}
+	return (svgWidth - svgMargin - c.barsLeft() - valueWidth) / cmp.Or(most, 1)
+}
+
+// A drawing is the body of an SVG file, which grows downwards.
+type drawing struct {
+	strings.Builder
+	y int
+}
+
+func (d *drawing) text(class string, x float64, y int, text string) {
+	fmt.Fprintf(d, `<text class="%s" x="%.1f" y="%d">%s</text>`+"\n", class, x, y, html.EscapeString(text))
+}
+
+// paragraph writes a text in as many lines as it needs.
+func (d *drawing) paragraph(class, text string) {
+	var lines []string
+	for word := range strings.SplitSeq(text, " ") { // A no-break space stays within its line.
+		if last := len(lines) - 1; last >= 0 && textWidth(class, lines[last]+" "+word) <= svgWidth-2*svgMargin {
+			lines[last] += " " + word
+		} else if word != "" {
+			lines = append(lines, word)
+		}
+	}
+	for _, line := range lines {
+		d.y += lineHeight
+		d.text(class, svgMargin, d.y, line)
+	}
+}
+
+func (d *drawing) rule() {
+	d.y += 9
+	fmt.Fprintf(d, `<path class="rule" d="M%d %dH%d"/>`+"\n", svgMargin, d.y, svgWidth-svgMargin)
+}
+
+func (d *drawing) bar(b bar, value string, left, scale float64) {
+	d.y += rowHeight
+	mid, low, high := d.y-4, left+b.spread.Min*scale, left+b.spread.Max*scale
+	d.text("", svgMargin, d.y, b.label)
+	fmt.Fprintf(d, `<rect class="%s" x="%.1f" y="%d" width="%.1f" height="%d" rx="2"/>`+"\n",
+		b.class, left, mid-barHeight/2, max(1, b.spread.Median*scale), barHeight)
+	if b.spread.Runs > 1 {
+		fmt.Fprintf(d, `<path class="whisker" d="M%.1f %dv8m0-4H%.1fm0-4v8"/>`+"\n", low, mid-4, high)
+	}
+	d.text("", high+6, d.y, value)
 }
 
 // write writes the chart as SVG.
 func (c *chart) write(w io.Writer) error {
-	var b strings.Builder
-	b.WriteString(`<rect class="page" width="100%" height="100%" rx="6"/>` + "\n")
-	y := 24
-	fmt.Fprintf(&b, `<text class="head" x="8" y="%d">%s</text>`+"\n", y, html.EscapeString(c.title))
-	y += 10
-	group := ""
-	for _, bar := range c.bars {
-		if bar.group != group {
-			group = bar.group
-			y += rowHeight
-			fmt.Fprintf(&b, `<text class="note" x="8" y="%d">%s</text>`+"\n", y, html.EscapeString(group))
-			y += 8
+	d := drawing{y: svgMargin}
+	d.paragraph("title", c.title)
+	d.y += 3
+	d.paragraph("note", c.intro)
+	for i, g := range c.groups {
+		d.rule()
+		d.paragraph("", g.heading)
+		d.paragraph("head", g.verdict)
+		for _, b := range g.bars {
+			d.bar(b, c.value(b), c.barsLeft(), c.scale(i))
 		}
-		mid, scale := y+barHeight/2, c.scale(group)
-		fmt.Fprintf(&b, `<text x="%d" y="%d" text-anchor="end">%s</text>`+"\n", svgLeft-8, mid+5, html.EscapeString(bar.label))
-		fmt.Fprintf(&b, `<rect class="%s" x="%d" y="%d" width="%.1f" height="%d" rx="2"/>`+"\n", bar.class, svgLeft, y, max(1, bar.spread.Median*scale), barHeight)
-		if bar.spread.Runs > 1 {
-			fmt.Fprintf(&b, `<path class="whisker" d="M%.1f %dV%dM%.1f %dH%.1fM%.1f %dV%d"/>`+"\n",
-				svgLeft+bar.spread.Min*scale, mid-4, mid+4, svgLeft+bar.spread.Min*scale, mid, svgLeft+bar.spread.Max*scale, svgLeft+bar.spread.Max*scale, mid-4, mid+4)
-		}
-		fmt.Fprintf(&b, `<text x="%.1f" y="%d">%s</text>`+"\n", svgLeft+max(bar.spread.Median, bar.spread.Max)*scale+8, mid+5, html.EscapeString(strings.TrimSpace(bar.spread.String()+" "+c.unit)))
-		y += rowHeight
+		d.y += 2
+		d.paragraph("note", g.note)
 	}
+	d.rule()
 	for _, note := range c.notes {
-		y += rowHeight
-		fmt.Fprintf(&b, `<text class="note" x="8" y="%d">%s</text>`+"\n", y, html.EscapeString(note))
+		d.paragraph("note", note)
+		d.y += 4
 	}
-	_, err := fmt.Fprintf(w, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %d %d" role="img" aria-label="%s">`+"\n<style>%s</style>\n%s</svg>\n",
-		svgWidth, y+12, svgWidth, y+12, html.EscapeString(c.title), svgStyle, b.String())
+	height := d.y + svgMargin
+	_, err := fmt.Fprintf(w, `<svg xmlns="http://www.w3.org/2000/svg" width="%.0f" height="%.0f" viewBox="0 0 %d %d" role="img" aria-label="%s">
+<style>%s</style>
+<rect class="page" width="100%%" height="100%%" rx="6"/>
+%s</svg>
+`, svgWidth*svgZoom, float64(height)*svgZoom, svgWidth, height, html.EscapeString(c.title), svgStyle, d.String())
 	return err
 }
 
-// charts returns the charts of a report. Charts without values are left out.
-func (r *Report) charts() []chart {
-	var out []chart
-	byServer := func(file, title, name string, scenarios ...string) {
-		c := chart{file: file, title: title, unit: metric(name).Unit}
-		for _, sc := range scenarios {
-			for _, server := range serverOrder {
-				if s, ok := r.spread(sc, name, server); ok {
-					class, _, _ := strings.Cut(server, "+")
-					c.bars = append(c.bars, bar{sc, server, class, s})
-				}
-			}
-		}
-		if len(c.bars) > 0 {
-			out = append(out, c)
-		}
+// rounded returns the median and the range with two significant digits, because no figure repeats more exactly than
+// that. They get one digit if the highest run is over twice the lowest.
+func (s Spread) rounded() string {
+	digits, divisor, suffix := 2, 1.0, ""
+	if s.Max > 2*s.Min {
+		digits = 1
 	}
-	byServer("fanout-cpu.svg", "CPU per delivered message, 1 subject to 1,000 subscribers", "cpu_us", "fanout-50", "fanout-200", "fanout-1000", "fanout-max")
-	byServer("fanout-max.svg", "Messages delivered per second on one core, 1 subject to 1,000 subscribers", "rate", "fanout-max")
-	byServer("keys-cpu.svg", "CPU per delivered message, one key per client", "cpu_us", "keys-5000", "keys-20000")
-	byServer("keys-p99.svg", "Latency, 99%, one key per client", "p99_ms", "keys-2000")
-	byServer("idle.svg", "Memory per connection with one subscription", "kb_conn", "idle-10000", "idle-100000")
-	byServer("storm.svg", "10,000 clients move at once: until all are subscribed again", "resume_s", "storm")
-	byServer("secure-cpu.svg", "TLS and tokens: CPU per delivered message, 1 subject to 1,000 subscribers", "cpu_us", "secure-50", "secure-200")
-	byServer("secure-p99.svg", "TLS and tokens: latency, 99%, 1 subject to 1,000 subscribers", "p99_ms", "secure-50", "secure-200")
-	byServer("secure-idle.svg", "TLS and tokens: memory per connection with one subscription", "kb_conn", "secure-idle")
-	c := chart{file: "latency.svg", title: "From Kafka to a subscriber, 1,000 records/s, next to a plain consumer", unit: "ms"}
-	for _, q := range []struct{ name, group string }{{"p50_ms", "median"}, {"p99_ms", "99%"}} {
-		if s, ok := r.spread("latency", q.name, ServerConsumer); ok {
-			c.bars = append(c.bars, bar{q.group, ServerConsumer, ServerConsumer, s})
-		}
-		for _, node := range []string{"n1", "n2", "n3"} {
-			if s, ok := r.spread("latency", node+"_"+q.name, ServerTidewire); ok {
-				c.bars = append(c.bars, bar{q.group, node, ServerTidewire, s})
-			}
-		}
+	if s.Median >= 1e6 {
+		divisor, suffix = 1e6, " million"
 	}
-	if len(c.bars) > 0 {
-		out = append(out, c)
+	low, median, high := significant(s.Min/divisor, digits), significant(s.Median/divisor, digits), significant(s.Max/divisor, digits)
+	if low == high {
+		return median + suffix
 	}
-	return out
+	return fmt.Sprintf("%s%s (%s–%s)", median, suffix, low, high)
 }
 
-// spread returns the values of a metric.
-func (r *Report) spread(scenario, name, server string) (Spread, bool) {
-	s, ok := r.figure(scenario, name).Servers[server]
-	return s, ok
-}
-
-// figure returns a metric of a scenario. It has no servers if it was not measured.
-func (r *Report) figure(scenario, name string) Figure {
-	for _, o := range r.Outcomes {
-		for _, f := range o.Figures {
-			if o.Scenario == scenario && f.Metric.Name == name {
-				return f
-			}
-		}
+// significant rounds a value to a number of significant digits.
+func significant(v float64, digits int) string {
+	if v == 0 {
+		return "0"
 	}
-	return Figure{}
+	v, _ = strconv.ParseFloat(strconv.FormatFloat(v, 'e', digits-1, 64), 64) // The text is always a number.
+	if decimals := digits - 1 - int(math.Floor(math.Log10(math.Abs(v))+1e-9)); decimals > 0 {
+		return strconv.FormatFloat(v, 'f', decimals, 64)
+	}
+	return thousands(int64(v))
 }

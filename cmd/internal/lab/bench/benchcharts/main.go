@@ -1,4 +1,4 @@
-// Command benchcharts draws Tidewire beside centrifuge from the JSON reports of `tidectl bench`. `make charts` runs both.
+// Command benchcharts draws Tidewire beside other servers from the JSON reports of `tidectl bench`. `make charts` runs both.
 package main
 
 import (
@@ -21,7 +21,7 @@ func main() {
 }
 
 func draw(dir string, files []string) error {
-	var all bench.Report
+	var reports []*bench.Report
 	for _, file := range files {
 		text, err := os.ReadFile(file)
 		if err != nil {
@@ -31,7 +31,7 @@ func draw(dir string, files []string) error {
 		if err := json.Unmarshal(text, &report); err != nil {
 			return fmt.Errorf("%s: %w", file, err)
 		}
-		all.Outcomes = append(all.Outcomes, report.Outcomes...)
+		reports = append(reports, &report)
 	}
-	return all.WriteComparisons(dir)
+	return bench.WriteComparisons(dir, reports)
 }
