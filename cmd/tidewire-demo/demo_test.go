@@ -22,11 +22,17 @@ import (
 	"go.uber.org/goleak"
 )
 
+// TestMain lets the demo start this test's program as a node.
+func TestMain(m *testing.M) {
+	exitIfNode()
+	m.Run()
+}
+
 // eventually waits for a condition.
 var eventually = wait.Within(2 * time.Minute)
 
 // The demo does what its page promises to newcomers. Prices change, and a message goes through
-// Kafka and comes back. A node is stopped, the stream continues at another one, and the node is
+// Kafka and comes back. A node crashes, the stream continues at another one, and the node is
 // started again. Ctrl-C ends everything.
 func TestDemo(t *testing.T) {
 	ignore := goleak.IgnoreCurrent()
@@ -55,7 +61,7 @@ func TestDemo(t *testing.T) {
 	var said bytes.Buffer
 	d.printWelcome(&said)
 	base := fmt.Sprintf("http://127.0.0.1:%d", ports[0])
-	if !strings.Contains(said.String(), base) || !strings.Contains(said.String(), fmt.Sprintf("console    http://127.0.0.1:%d/", ports[3])) {
+	if !strings.Contains(said.String(), base) || !strings.Contains(said.String(), fmt.Sprintf("consoles   http://127.0.0.1:%d/  http://127.0.0.1:%d/  http://127.0.0.1:%d/", ports[3], ports[4], ports[5])) {
 		t.Errorf("welcome: %s", said.String())
 	}
 
@@ -91,7 +97,7 @@ func TestDemo(t *testing.T) {
 		}
 		resp, err := http.DefaultClient.Do(req)
 		if err != nil {
-			t.Fatal(err)
+			return 0
 		}
 		resp.Body.Close()
 		return resp.StatusCode
@@ -100,8 +106,10 @@ func TestDemo(t *testing.T) {
 		t.Errorf("status %+v", s)
 	}
 	for _, origin := range []string{"", "http://evil.example", "null", "http://127.0.0.1:1"} {
-		if code := post("/demo/stop?node=n1", origin); code != http.StatusForbidden {
-			t.Errorf("stop from %q: %d", origin, code)
+		for _, what := range []string{"stop", "crash"} {
+			if code := post("/demo/"+what+"?node=n1", origin); code != http.StatusForbidden {
+				t.Errorf("%s from %q: %d", what, origin, code)
+			}
 		}
 	}
 	if code := post("/demo/stop?node=n9", base); code != http.StatusNotFound {
@@ -192,8 +200,8 @@ func TestDemo(t *testing.T) {
 		}
 	}
 
-	if code := post("/demo/stop?node=n1", base); code != http.StatusAccepted {
-		t.Fatalf("stop: %d", code)
+	if code := post("/demo/crash?node=n1", base); code != http.StatusAccepted && code != 0 { // n1 passes the answer on.
+		t.Fatalf("crash: %d", code)
 	}
 	follow(func(item tidewire.Item) bool {
 		r, ok := item.(*tidewire.Resumed)
@@ -202,7 +210,7 @@ func TestDemo(t *testing.T) {
 	follow(records(100))
 	eventually(t, "n1 is stopped and its address answers all the same", func() bool {
 		s := status()
-		return len(s.Nodes) == 3 && s.Nodes[0].State == stopped && s.Nodes[1].State == running
+		return len(s.Nodes) == 3 && s.Nodes[0].State == stopped && s.Nodes[0].HasCrashed && s.Nodes[1].State == running
 	})
 	if code, _ := get("/ws"); code != http.StatusServiceUnavailable {
 		t.Errorf("the stand-in answers /ws with %d", code)
@@ -213,6 +221,16 @@ func TestDemo(t *testing.T) {
 	eventually(t, "n1 is back", func() bool {
 		s := status()
 		return len(s.Nodes) == 3 && s.Nodes[0].State == running && s.Nodes[0].Ready
+	})
+	follow(records(100))
+
+	// The route that stops a node in good order still does, and the demo ends while that node is down.
+	if code := post("/demo/stop?node=n3", base); code != http.StatusAccepted {
+		t.Fatalf("stop: %d", code)
+	}
+	eventually(t, "n3 has stopped in good order", func() bool {
+		s := status()
+		return len(s.Nodes) == 3 && s.Nodes[2].State == stopped && !s.Nodes[2].HasCrashed
 	})
 	follow(records(100))
 

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -125,31 +124,36 @@ func (o *externalCluster) status(rw http.ResponseWriter, r *http.Request) {
 func (o *externalCluster) ask(ctx context.Context) ([]*bridge.NodeStatus, error) {
 	var failed []error
 	for _, addr := range o.cfg.admin {
-		req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addr+"/status?cluster=true", nil)
-		if err != nil {
-			return nil, err
-		}
-		if o.token != "" {
-			req.Header.Set("Authorization", "Bearer "+o.token)
-		}
 		var status struct {
 			Nodes []*bridge.NodeStatus `json:"nodes"`
 		}
-		res, err := o.client.Do(req)
-		if err == nil {
-			if res.StatusCode == http.StatusOK {
-				err = json.NewDecoder(io.LimitReader(res.Body, 16<<20)).Decode(&status)
-			} else {
-				err = errors.New(addr + ": " + res.Status)
-			}
-			err = cmp.Or(err, res.Body.Close())
-		}
+		err := getJSON(ctx, &o.client, "http://"+addr+"/status?cluster=true", o.token, &status)
 		if err == nil {
 			return status.Nodes, nil
 		}
 		failed = append(failed, err)
 	}
 	return nil, errors.Join(failed...)
+}
+
+// getJSON decodes the answer of an admin port into v. The token may be empty.
+func getJSON(ctx context.Context, client *http.Client, url, token string, v any) error {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err != nil {
+		return err
+	}
+	if token != "" {
+		req.Header.Set("Authorization", "Bearer "+token)
+	}
+	res, err := client.Do(req)
+	if err != nil {
+		return err
+	}
+	defer res.Body.Close()
+	if res.StatusCode != http.StatusOK {
+		return errors.New(req.Host + ": " + res.Status)
+	}
+	return json.NewDecoder(io.LimitReader(res.Body, 16<<20)).Decode(v)
 }
 
 // addresses parses a list of host:port.

@@ -1,5 +1,5 @@
-// Command tidewire-demo runs a whole Tidewire cluster in one process, to try it: an embedded Kafka,
-// three nodes, producers of sample data and a page that shows them. It keeps nothing after its end.
+// Command tidewire-demo runs a whole Tidewire cluster, to try it: an embedded Kafka, three nodes, producers of sample
+// data and a page that shows them. Each node is a child process. The demo keeps nothing after its end.
 //
 //	producers ─▶ Kafka 9092 ─▶ n1 8080, n2 8180, n3 8280 ─▶ the page, tidectl, wscat
 //
@@ -31,6 +31,7 @@ import (
 )
 
 func main() {
+	exitIfNode()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // a second Ctrl-C ends the process at once
 	code := run(ctx, os.Args[1:], usertext.Value(os.Getenv("TIDEWIRE_KAFKA_BROKERS")), os.Stdout, os.Stderr)
@@ -64,7 +65,7 @@ func run(ctx context.Context, args []string, brokers string, stdout, stderr io.W
 	f := flag.NewFlagSet("tidewire-demo", flag.ContinueOnError)
 	f.SetOutput(stderr)
 	f.Usage = func() {
-		fmt.Fprint(stderr, `tidewire-demo starts three nodes in one process, writes sample prices to Kafka and serves a page that shows them.
+		fmt.Fprint(stderr, `tidewire-demo starts three nodes, writes sample prices to Kafka and serves a page that shows them.
 It includes Kafka, unless TIDEWIRE_KAFKA_BROKERS has the brokers of yours.
 
 `)
@@ -122,7 +123,7 @@ It includes Kafka, unless TIDEWIRE_KAFKA_BROKERS has the brokers of yours.
 		return 2
 	}
 	if len(cfg.admin) == 0 {
-		cfg.pagePort, cfg.registryPort = 0, 0 // the nodes serve the page, and have the registry in this process
+		cfg.pagePort, cfg.registryPort = 0, 0 // the nodes serve the page, and each has the registry in its process
 	} else if brokers == "" {
 		fmt.Fprintln(stderr, "tidewire-demo: -admin: set TIDEWIRE_KAFKA_BROKERS to the brokers of that cluster")
 		return 2
@@ -137,7 +138,7 @@ It includes Kafka, unless TIDEWIRE_KAFKA_BROKERS has the brokers of yours.
 	for _, warning := range ignoredSettings(cfg, given, os.Getenv) {
 		fmt.Fprintln(stderr, "tidewire-demo: warning:", warning)
 	}
-	cfg.log = zerolog.New(zerolog.ConsoleWriter{Out: stderr, TimeFormat: time.TimeOnly}).Level(parsed).With().Timestamp().Logger()
+	cfg.log = newLog(stderr, parsed)
 	if len(cfg.admin) > 0 {
 		err = serveExternal(ctx, cfg, func(page string) { fmt.Fprintln(stdout, "The demo's page: "+page) })
 	} else {
@@ -149,6 +150,10 @@ It includes Kafka, unless TIDEWIRE_KAFKA_BROKERS has the brokers of yours.
 	}
 	fmt.Fprintln(stdout, "Everything has stopped.")
 	return 0
+}
+
+func newLog(w io.Writer, level zerolog.Level) zerolog.Logger {
+	return zerolog.New(zerolog.ConsoleWriter{Out: w, TimeFormat: time.TimeOnly}).Level(level).With().Timestamp().Logger()
 }
 
 // ports is a flag with one port for each of the three nodes.
@@ -195,7 +200,10 @@ func demo(ctx context.Context, cfg options, ready func(*runningDemo)) (err error
 	}
 	defer k.close()
 
-	ns := newNodes(cfg, k.brokers, dir)
+	ns, err := newNodes(cfg, k.brokers, dir)
+	if err != nil {
+		return err
+	}
 	defer ns.close()
 	for _, n := range ns.all {
 		if err := n.start(); err != nil {
@@ -242,14 +250,14 @@ func (d *runningDemo) printWelcome(w io.Writer) {
 Tidewire is up: three nodes, Kafka on %s.
 
   page       http://%s/
-  console    http://%s/
+  consoles   http://%s/
   subscribe  bin/tidectl sub%s /prices/EURUSD
              bin/tidectl sub%s '/my-trades/anna/*'     Avro in Kafka, only Anna's
   publish    bin/tidectl pub%s /chat/general '{"from":"me","text":"hello"}'
   cluster    bin/tidectl status%s
 
 Ctrl-C ends everything.
-`, d.kafka, addrs[0], admin[0], flags, flags, flags, adminFlag)
+`, d.kafka, addrs[0], strings.Join(admin, "/  http://"), flags, flags, flags, adminFlag)
 }
 
 // shownHost returns an address that a browser on this machine can open.

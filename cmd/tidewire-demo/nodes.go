@@ -1,33 +1,39 @@
 package main
 
 import (
+	"bufio"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
 	"github.com/tidewire/tidewire/bridge"
-	"github.com/tidewire/tidewire/cmd/internal/config"
-	"github.com/tidewire/tidewire/cmd/internal/node"
-	"github.com/tidewire/tidewire/kafkaio"
 	"github.com/tidewire/tidewire/replication"
 )
 
-// nodes are the nodes of the demo. Each can be stopped and started again.
+// nodes are the nodes of the demo. Each is a process (process.go), so that it can be killed like a real one.
 type nodes struct {
 	cfg     options
 	brokers []string
 	dir     string
 	web     http.Handler
+	server  *http.Server // server serves web to the nodes, which pass it on at their client addresses.
+	client  http.Client  // client asks the nodes' admin ports.
 	all     []*demoNode
-	failed  chan error // one slot: why a node has ended by itself
+	failed  chan error  // one slot: why a node has ended by itself
+	isUp    atomic.Bool // isUp is set once all nodes have been ready.
 }
 
 // States of a demoNode, as in /demo/status.
@@ -37,6 +43,10 @@ const (
 	running  = "running"
 	stopping = "stopping"
 )
+
+// closeTimeout is how long the nodes may take to stop at the demo's end, before it kills them. After a crash, the
+// consumer group waits ten seconds for the dead member, and the others cannot leave it meanwhile.
+const closeTimeout = 2 * time.Second
 
 // demoNode is one node. While it is stopped, a stand-in serves the page at its client address, so
 // that a page from there continues to work and can be loaded again. Clients cannot connect to the
@@ -48,68 +58,52 @@ type demoNode struct {
 
 	standIn *http.Server // owned by run, and by close after run has ended
 
-	mu      sync.Mutex
-	state   string
-	closed  bool          // the node must not start again
-	ready   chan struct{} // closed when the node serves
-	done    chan struct{} // closed when run has ended
-	cancel  context.CancelFunc
-	running *node.Node // nil: not running
+	mu         sync.Mutex
+	state      string
+	hasCrashed bool          // hasCrashed says that the node is stopped, and did not stop in good order.
+	closed     bool          // the node must not start again
+	ready      chan struct{} // closed when the node serves
+	done       chan struct{} // closed when run has ended
+	cancel     context.CancelFunc
+	process    *os.Process // nil: not running
 }
 
-func newNodes(cfg options, brokers []string, dir string) *nodes {
+func newNodes(cfg options, brokers []string, dir string) (*nodes, error) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return nil, fmt.Errorf("serve the page to the nodes: %w", err)
+	}
 	ns := &nodes{cfg: cfg, brokers: brokers, dir: dir, failed: make(chan error, 1)}
+	ns.client = http.Client{Timeout: time.Second, Transport: &http.Transport{}}
 	ns.web = newWeb(ns)
 	for i := range cfg.clientPorts {
 		ns.all = append(ns.all, &demoNode{nodes: ns, index: i, id: fmt.Sprintf("n%d", i+1), state: stopped})
 	}
-	return ns
+	ns.server = &http.Server{Addr: l.Addr().String(), Handler: ns.web, ReadHeaderTimeout: 5 * time.Second}
+	go ns.server.Serve(l) // Serve returns when close closes the server.
+	return ns, nil
 }
 
 func (n *demoNode) addr(ports []int) string {
 	return net.JoinHostPort(n.nodes.cfg.host, strconv.Itoa(ports[n.index]))
 }
 
-// config returns the node's configuration.
-func (n *demoNode) config() (config.Config, error) {
+func (n *demoNode) spec() nodeSpec {
 	ns := n.nodes
-	c := config.Defaults()
-	c.NodeID = bridge.NodeID(n.id)
-	c.Listen, c.AdminListen = n.addr(ns.cfg.clientPorts), n.addr(ns.cfg.adminPorts)
 	loopback := func(i int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(ns.cfg.clusterPorts[i])) }
-	c.ClusterListen, c.ClusterAdvertise = loopback(n.index), loopback(n.index)
+	s := nodeSpec{
+		ID: bridge.NodeID(n.id), DataDir: filepath.Join(ns.dir, n.id), Brokers: ns.brokers, Web: ns.server.Addr,
+		Clients: n.addr(ns.cfg.clientPorts), Admin: n.addr(ns.cfg.adminPorts), Cluster: loopback(n.index),
+		HasOrders: ns.cfg.hasOrders(), HasTrades: ns.cfg.hasTrades(), LogLevel: ns.cfg.log.GetLevel(),
+	}
 	for i, other := range ns.all {
-		c.Peers = append(c.Peers, replication.Peer{ID: bridge.NodeID(other.id), Addr: loopback(i)})
+		s.Peers = append(s.Peers, replication.Peer{ID: bridge.NodeID(other.id), Addr: loopback(i)})
 	}
-	c.DataDir = filepath.Join(ns.dir, n.id)
-	c.KafkaBrokers = ns.brokers
-	c.KafkaGroupID = "tidewire-demo" // not the default: a real cluster may use the same Kafka
-	var err error
-	exposed := "prices,chat"
-	if ns.cfg.hasOrders() {
-		exposed += ",orders"
-	}
-	if ns.cfg.hasTrades() {
-		exposed += ",trades"
-		if err := exposeTrades(&c); err != nil {
-			return c, err
-		}
-	}
-	if c.Topics, err = kafkaio.ParseSelectors(exposed); err != nil {
-		return c, err
-	}
-	if c.PublishTopics, err = kafkaio.ParseSelectors("chat"); err != nil {
-		return c, err
-	}
-	c.CacheBytes = 64 << 20 // three nodes share this process
 	// On loopback, nodes accept pages from all ports by default.
 	if len(ns.cfg.extraOrigins) > 0 || !ns.cfg.onLoopback() {
-		c.AllowedOrigins = append(ns.cfg.origins(), ns.cfg.extraOrigins...)
+		s.AllowedOrigins = append(ns.cfg.origins(), ns.cfg.extraOrigins...)
 	}
-	c.HTTP = ns.web
-	c.Traces = os.Getenv("OTEL_EXPORTER_OTLP_ENDPOINT") != ""
-	c.Log = ns.cfg.log.With().Str("node", n.id).Logger()
-	return c, nil
+	return s
 }
 
 // start starts the node if it is stopped. It does not wait until the node is ready.
@@ -120,7 +114,8 @@ func (n *demoNode) start() error {
 		return nil
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	n.cancel, n.ready, n.done, n.state = cancel, make(chan struct{}), make(chan struct{}), starting
+	n.cancel, n.ready, n.done = cancel, make(chan struct{}), make(chan struct{})
+	n.state, n.hasCrashed = starting, false
 	go n.run(ctx, n.ready, n.done)
 	return nil
 }
@@ -128,67 +123,74 @@ func (n *demoNode) start() error {
 // run runs the node until it ends, and then starts the stand-in.
 func (n *demoNode) run(ctx context.Context, ready, done chan struct{}) {
 	defer close(done)
+	n.stopStandIn()
 	err := n.serve(ctx, ready)
-	n.mu.Lock()
-	n.running = nil
-	closed := n.closed
-	n.mu.Unlock()
-	if !closed {
-		n.startStandIn()
-	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.cancel() // releases the context if the node has ended by itself
-	if n.state != stopping || err != nil {
-		select {
-		case <-ready:
-			n.nodes.cfg.log.Error().Err(err).Str("node", n.id).Msg("node stopped unexpectedly")
-		default: // waitReady reports it
-		}
-		select {
-		case n.nodes.failed <- fmt.Errorf("node %s did not start: %v", n.id, err):
-		default:
-		}
+	if !n.closed {
+		n.startStandIn()
 	}
-	n.state = stopped
+	var exit *exec.ExitError
+	wasKilled := errors.As(err, &exit) && !exit.Exited()
+	if err != nil && !(wasKilled && n.state == stopping) {
+		n.nodes.report(n.id, err)
+	}
+	n.state, n.hasCrashed, n.process = stopped, err != nil, nil
 }
 
-// serve creates the node and runs it until ctx ends.
+// serve runs the node's process until it ends, and sends it SIGTERM when ctx ends. It returns nil after a clean stop.
 func (n *demoNode) serve(ctx context.Context, ready chan struct{}) error {
-	cfg, err := n.config()
+	program, err := os.Executable()
 	if err != nil {
 		return err
 	}
-	n.stopStandIn()
-	made, err := node.New(cfg)
-	var listen *net.OpError
-	if errors.As(err, &listen) && errors.Is(err, syscall.EADDRINUSE) {
-		return fmt.Errorf("%v is in use: choose other ports with -client-ports, -admin-ports or -cluster-ports; for make run: DEMOFLAGS='-client-ports 9080,9180,9280'", listen.Addr)
+	cmd := exec.CommandContext(ctx, program, nodeArgument)
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
+	cmd.Stderr = os.Stderr
+	in, err := cmd.StdinPipe() // The pipe stays open, because the node ends with it.
+	if err != nil {
+		return err
 	}
+	out, err := cmd.StdoutPipe()
 	if err != nil {
 		return err
 	}
 	n.mu.Lock()
-	n.running = made
+	err = cmd.Start()
+	n.process = cmd.Process
 	n.mu.Unlock()
-	ended, watched := make(chan struct{}), make(chan struct{})
-	go func() {
-		defer close(watched)
-		select {
-		case <-made.Ready():
-			n.mu.Lock()
-			if n.state == starting {
-				n.state = running
-			}
-			n.mu.Unlock()
-			close(ready)
-		case <-ended:
-		}
-	}()
-	err = made.Run(ctx)
-	close(ended)
-	<-watched
+	var failure string
+	if err == nil {
+		_ = json.NewEncoder(in).Encode(n.spec()) // Writing fails only if the process has ended, which Wait reports.
+		failure = n.follow(out, ready)
+		err = cmd.Wait()
+	}
+	switch {
+	case failure != "":
+		return errors.New(failure)
+	case errors.Is(err, context.Canceled):
+		return nil
+	}
 	return err
+}
+
+// follow reads the node's output until the process ends, and returns why the node has failed, if it has said so.
+func (n *demoNode) follow(out io.Reader, ready chan struct{}) string {
+	var failure []string
+	for lines := bufio.NewScanner(out); lines.Scan(); {
+		if lines.Text() != readyLine {
+			failure = append(failure, lines.Text())
+			continue
+		}
+		n.mu.Lock()
+		if n.state == starting {
+			n.state = running
+		}
+		n.mu.Unlock()
+		close(ready)
+	}
+	return strings.Join(failure, "\n")
 }
 
 // startStandIn serves the page at the stopped node's client address.
@@ -217,7 +219,7 @@ func (n *demoNode) stopStandIn() {
 	n.standIn = nil
 }
 
-// stop tells the node to stop, like SIGTERM. It does not wait.
+// stop stops the node in good order, with SIGTERM. It does not wait.
 func (n *demoNode) stop() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -227,16 +229,38 @@ func (n *demoNode) stop() {
 	}
 }
 
-// view returns the node's state and, while it runs, its status.
-func (n *demoNode) view() (state string, status *bridge.NodeStatus) {
+// crash kills the node with SIGKILL, so that it tells nobody and saves nothing. It does not wait.
+func (n *demoNode) crash() {
 	n.mu.Lock()
-	state, made := n.state, n.running
-	n.mu.Unlock()
-	if made != nil {
-		s := made.Status()
-		status = &s
+	defer n.mu.Unlock()
+	if n.state == stopped {
+		return
 	}
-	return state, status
+	n.state = stopping
+	if n.process != nil {
+		_ = n.process.Kill() // Kill fails only if the process has ended.
+	}
+	n.cancel() // A process that has not started yet must not start.
+}
+
+// view returns what the demo knows of the node without asking it.
+func (n *demoNode) view() nodeView {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	v := nodeView{ID: n.id, Port: n.nodes.cfg.clientPorts[n.index], State: n.state, HasCrashed: n.hasCrashed}
+	if n.process != nil {
+		v.PID = n.process.Pid
+	}
+	return v
+}
+
+// status asks the node for its status. It returns nil if the node does not answer.
+func (n *demoNode) status(ctx context.Context) *bridge.NodeStatus {
+	var s bridge.NodeStatus
+	if getJSON(ctx, &n.nodes.client, "http://"+n.addr(n.nodes.cfg.adminPorts)+"/status", "", &s) != nil {
+		return nil
+	}
+	return &s
 }
 
 // waitReady waits until all nodes are ready. It returns nil if ctx ends.
@@ -256,22 +280,38 @@ func (ns *nodes) waitReady(ctx context.Context) error {
 			return nil
 		case <-timer.C:
 			why := []string{"it has not started"}
-			if _, s := n.view(); s != nil {
+			if s := n.status(ctx); s != nil {
 				why = s.NotReady
 			}
 			return fmt.Errorf("node %s is not ready after %s: %v (see its log with -log=info)", n.id, timeout, why)
 		}
 	}
+	ns.isUp.Store(true)
 	return nil
+}
+
+// report logs why a node has ended by itself. Until the demo is up, waitReady returns that instead.
+func (ns *nodes) report(id string, err error) {
+	if ns.isUp.Load() {
+		ns.cfg.log.Error().Err(err).Str("node", id).Msg("node stopped unexpectedly")
+		return
+	}
+	select {
+	case ns.failed <- fmt.Errorf("node %s did not start: %w", id, err):
+	default:
+	}
 }
 
 // close stops all nodes and waits for them.
 func (ns *nodes) close() {
+	defer ns.client.CloseIdleConnections()
+	defer ns.server.Close()
 	for _, n := range ns.all {
 		n.mu.Lock()
 		n.closed = true
 		n.mu.Unlock()
 		n.stop()
+		defer time.AfterFunc(closeTimeout, n.crash).Stop()
 	}
 	for _, n := range ns.all {
 		n.mu.Lock()

@@ -55,7 +55,7 @@ func (demoRegistry) answer(path string) (status int, body []byte) {
 	return http.StatusOK, body
 }
 
-// RoundTrip answers the nodes in this process.
+// RoundTrip answers the node in this process.
 func (d demoRegistry) RoundTrip(r *http.Request) (*http.Response, error) {
 	status, body := d.answer(r.URL.Path)
 	return &http.Response{

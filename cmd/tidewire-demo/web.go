@@ -19,7 +19,8 @@ import (
 var page embed.FS
 
 // web serves the page, and its requests to the demo itself: /demo/config, /demo/status, and POST
-// /demo/stop and /demo/start with ?node=n1.
+// /demo/crash, /demo/stop and /demo/start with ?node=n1. A request that crashes the node through which it came may get
+// no answer.
 type web struct{ nodes *nodes }
 
 func newWeb(ns *nodes) http.Handler {
@@ -28,6 +29,7 @@ func newWeb(ns *nodes) http.Handler {
 	mux.Handle("GET /", http.FileServerFS(pageFiles()))
 	mux.HandleFunc("GET /demo/config", w.config)
 	mux.HandleFunc("GET /demo/status", w.status)
+	mux.HandleFunc("POST /demo/crash", w.control(func(n *demoNode) error { n.crash(); return nil }))
 	mux.HandleFunc("POST /demo/stop", w.control(func(n *demoNode) error { n.stop(); return nil }))
 	mux.HandleFunc("POST /demo/start", w.control((*demoNode).start))
 	return guard(&ns.cfg, mux)
@@ -42,6 +44,7 @@ func newStandIn(id string, web http.Handler) http.Handler {
 			web.ServeHTTP(rw, r)
 			return
 		}
+		rw.Header().Set("Access-Control-Allow-Origin", "*") // The page of another node asks why its WebSocket failed.
 		http.Error(rw, "node "+id+" is stopped: start it again on the demo's page, or use another node's port", http.StatusServiceUnavailable)
 	})
 }
@@ -57,6 +60,11 @@ func pageFiles() fs.FS {
 // guard refuses requests for other host names, because another site could point its name at the
 // demo. It also prevents other pages from embedding the page.
 func guard(cfg *options, next http.Handler) http.Handler {
+	// If a node refuses a WebSocket, the client asks it for the reason over HTTP.
+	sources := "'self' ws:"
+	for _, port := range cfg.clientPorts {
+		sources += " http://*:" + strconv.Itoa(port)
+	}
 	return http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
 		if !cfg.ownHost(r.Host) {
 			http.Error(rw, "unknown host name "+strconv.Quote(r.Host)+": use one of the addresses that the demo has printed. To use a proxy, run your own nodes", http.StatusForbidden)
@@ -67,7 +75,7 @@ func guard(cfg *options, next http.Handler) http.Handler {
 			return
 		}
 		h := rw.Header()
-		h.Set("Content-Security-Policy", "default-src 'self'; connect-src 'self' ws:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'")
+		h.Set("Content-Security-Policy", "default-src 'self'; connect-src "+sources+"; base-uri 'none'; form-action 'none'; frame-ancestors 'none'")
 		h.Set("X-Content-Type-Options", "nosniff")
 		h.Set("Referrer-Policy", "no-referrer")
 		h.Set("Cache-Control", "no-store")
@@ -150,6 +158,8 @@ type nodeView struct {
 	Port          int    `json:"port"`
 	Admin         int    `json:"admin,omitempty"`
 	State         string `json:"state"`
+	HasCrashed    bool   `json:"crashed,omitempty"`
+	PID           int    `json:"pid,omitempty"`
 	Ready         bool   `json:"ready"`
 	Connections   int64  `json:"connections"`
 	Subscriptions int64  `json:"subscriptions"`
@@ -171,12 +181,15 @@ type statusView struct {
 	Partitions []bridge.PartitionStatus `json:"partitions"`
 }
 
-func (w *web) status(rw http.ResponseWriter, _ *http.Request) {
+func (w *web) status(rw http.ResponseWriter, r *http.Request) {
 	var all []*bridge.NodeStatus
 	out := statusView{Groups: []bridge.GroupStatus{}, Partitions: []bridge.PartitionStatus{}}
 	for _, n := range w.nodes.all {
-		state, s := n.view()
-		v := nodeView{ID: n.id, Port: w.nodes.cfg.clientPorts[n.index], State: state}
+		v := n.view()
+		var s *bridge.NodeStatus
+		if v.State == running {
+			s = n.status(r.Context())
+		}
 		if s != nil {
 			v.Ready, v.Connections, v.Subscriptions = s.Ready, s.Connections, s.Subscriptions
 			all = append(all, s)

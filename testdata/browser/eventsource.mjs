@@ -30,7 +30,7 @@ export async function run(it) {
     await it.until('the next connection', page, (n) => window.told.filter((data) => JSON.parse(data).op === 'subbed').length >= n, i + 2);
     await stream.more(200);
     it.check(await it.demo('start', node) === 202, `${node} could not be started`);
-    await it.running(node);
+    await it.reaches(node, 'running');
     balancer.revive(node);
     const told = (await page.evaluate(() => window.told)).map((data) => JSON.parse(data));
     it.check(told.filter((op) => op.op === 'subbed').length === i + 2 && told.slice(1).every((op) => op.recovered === true), `after ${node}: ${JSON.stringify(told).slice(0, 2000)}`);

@@ -48,18 +48,18 @@ export class It {
     return page;
   }
 
-  // demo stops or starts a node of the demo, as its page does, and returns the status of the answer.
+  // demo crashes, stops or starts a node of the demo, as its page does, and returns the status of the answer.
   // An open page would draw prices all the time.
   async demo(what, node) {
     const url = new URL(`/demo/${what}?node=${node}`, this.args.page);
     return (await patiently(() => fetch(url, { method: 'POST', headers: { Origin: url.origin } }))).status;
   }
 
-  // running waits until a node of the demo runs again.
-  running(node) {
+  // reaches waits until a node of the demo is in a state, such as running or stopped.
+  reaches(node, state) {
     return patiently(async () => {
       const { nodes } = await (await fetch(new URL('/demo/status', this.args.page))).json();
-      if (!nodes.some((n) => n.id === node && n.state === 'running')) throw new Error(`waited in vain: ${node} to run again`);
+      if (!nodes.some((n) => n.id === node && n.state === state)) throw new Error(`waited in vain: ${node} to be ${state}`);
     });
   }
 

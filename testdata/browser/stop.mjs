@@ -2,34 +2,55 @@ import { fileURLToPath } from 'node:url';
 import { accessible } from './axe.mjs';
 import { Stream, number } from './lib.mjs';
 
-// The page's button stops the node that the page is connected to. The stream continues from another
-// node without a missing record, and the page says so. Then the node is started again, and the
-// stream still misses nothing.
+// The page's button crashes the node that the page is connected to. The stream continues from another
+// node without a missing record, and the page says so. Then a second tab crashes another node, and starts it
+// again. When all nodes are back, the stream still misses nothing.
 export async function run(it) {
   const context = await it.browser();
   const page = await it.page(context);
   const stream = new Stream(page);
+  let byes = 0;
+  page.on('websocket', (ws) => ws.on('framereceived', (frame) => { byes += JSON.parse(frame.payload).op === 'bye'; }));
   await page.goto(it.args.page);
   await stream.more(100);
   const here = (await page.locator('#where').textContent()).match(/on node (n\d)/)[1];
-  await page.getByRole('button', { name: `Stop ${here}` }).click();
+  await page.getByRole('button', { name: 'Crash the node you are on' }).click();
   await it.until('another node', page, (was) => /^on node n\d$/.test(document.getElementById('where').textContent) && !document.getElementById('where').textContent.endsWith(was), here);
   it.check(stream.opened >= 2, `there was only one connection (${stream.opened})`);
   await stream.more(100);
-  await it.until('the stopped node to be shown as such', page, (was) => document.getElementById('nodes').textContent.includes(`Start ${was} again`), here);
+  await it.until('the stopped node to be shown as such', page, (was) => document.getElementById('nodes').textContent.includes(`${was}: crashedStart ${was} again`), here);
   await it.until('the move to be reported', page, (was) => document.getElementById('events').textContent.includes(`moved ${was} → `), here);
-  await it.shot(page, 'page-node-stopped');
+  it.check(byes === 0, 'the node said goodbye');
+  await it.shots(page, 'page-node-crashed');
+  await page.emulateMedia({ colorScheme: 'light' });
   const colours = await page.locator('#nodes .what').evaluateAll((all) => all.map((e) => [e.textContent, getComputedStyle(e, '::before').backgroundColor]));
   const [, stopped] = colours.find(([text]) => text.startsWith(here));
   it.check(colours.filter(([, colour]) => colour === stopped).length === 1, `the stopped node has no colour of its own: ${colours}`);
   await accessible(it, page, 'a stopped node');
   if (it.args.update) await pictureForTheReadme(page);
+  await loseMajority(it, context, page);
+  await stream.more(100);
   await page.getByRole('button', { name: `Start ${here} again` }).click();
   await it.until('the node to be back', page, (was) => [...document.querySelectorAll('#nodes li')].some((li) => li.textContent.includes(was) && li.textContent.includes('running')), here);
   await stream.more(100);
-  stream.judge(it, 'over a stopped node');
+  stream.judge(it, 'over crashed nodes');
   for (const what of ['missed', 'repeated']) it.check(await number(page, what) === 0, `the page says that records were ${what}: ${await number(page, what)}`);
   it.check(stream.sent.some((op) => op.op === 'sub' && op.subject === '/prices/*' && op.resume?.length > 0), 'no subscription was resumed');
+}
+
+/**
+ * loseMajority opens a tab at the address of the crashed node, crashes a second node there, and starts that again.
+ * @type {(it: import('./lib.mjs').It, context: import('playwright-core').BrowserContext,
+ *   first: import('playwright-core').Page) => Promise<void>}
+ */
+async function loseMajority(it, context, first) {
+  const tab = await it.page(context, it.args.page);
+  await tab.getByRole('button', { name: 'Crash n2' }).click();
+  for (const page of [tab, first]) await page.getByText('2 of 3 nodes are down').waitFor();
+  await it.shots(tab, 'page-two-crashed');
+  await tab.getByRole('button', { name: 'Start n2 again' }).click();
+  await it.reaches('n2', 'running');
+  await tab.close();
 }
 
 /** @param {import('playwright-core').Page} page */

@@ -126,7 +126,7 @@ $('say').addEventListener('submit', (event) => {
 
 // The connection. The page starts on the node that it was loaded from.
 let received = 0, moves = 0, here = null;
-// manual is the command with which people stop nodes that the demo does not run itself.
+// manual is the command with which people kill nodes that the demo does not run itself.
 const { nodes, manual, orders: hasOrders } = await (await fetch('/demo/config')).json();
 nodes.sort((a, b) => (String(b.port) === location.port) - (String(a.port) === location.port));
 const client = new Tidewire({ nodes: nodes.map((n) => `ws://${location.hostname}:${n.port}`), inOrder: true });
@@ -247,14 +247,21 @@ function cells(kind, key, values) {
 }
 
 async function control(what, id) {
-  logEvent(`${what === 'stop' ? 'stopping' : 'starting'} ${id}`);
+  logEvent(what === 'crash' ? `crashing ${id} with kill -9` : `starting ${id} from its data directory`);
   try {
     const answer = await fetch(`/demo/${what}?node=${encodeURIComponent(id)}`, { method: 'POST' });
     if (!answer.ok) logEvent(`${id}: ${await answer.text()}`);
-  } catch (err) {
-    logEvent(`${id}: ${err.message}`);
+  } catch {
+    // The request passes through the node at the page's address, which cannot report its own crash.
+    const isOwnCrash = what === 'crash' && nodes.some((n) => n.id === id && String(n.port) === location.port);
+    if (!isOwnCrash) logEvent(`${id}: the demo did not answer`);
   }
   refresh();
+}
+
+function stateOf(n) {
+  if (n.state === 'running') return n.ready ? `running, ${n.connections} connected` : 'running, not ready';
+  return n.crashed ? 'crashed' : n.state;
 }
 
 function showNode(n) {
@@ -265,32 +272,31 @@ function showNode(n) {
     button.addEventListener('click', () => control(button.dataset.what, n.id));
     return { root, what, button };
   });
-  const label = `${n.id}: ${n.state === 'running' && !n.ready ? 'running, not ready' : n.state}` +
-    (n.state === 'running' ? `, ${n.connections} connected` : '') + (n.id === here ? ', you are here' : '');
+  const label = `${n.id}: ${stateOf(n)}${n.id === here ? ', you are here' : ''}`;
   if (r.what.textContent !== label) r.what.textContent = label;
   r.what.dataset.level = n.state === 'stopped' ? 'down' : n.state === 'running' && n.ready ? 'ok' : 'degraded';
   r.what.classList.toggle('here', n.id === here);
-  r.button.dataset.what = n.state === 'stopped' ? 'start' : 'stop';
-  const text = n.state === 'stopped' ? `Start ${n.id} again` : `Stop ${n.id}`;
+  r.button.dataset.what = n.state === 'stopped' ? 'start' : 'crash';
+  const text = n.state === 'stopped' ? `Start ${n.id} again` : `Crash ${n.id}`;
   if (r.button.textContent !== text) r.button.textContent = text;
   r.button.disabled = n.state === 'stopping';
   r.button.hidden = Boolean(manual);
 }
 
-// The page's main button stops a node. If most nodes are stopped, it starts one.
+// The page's main button crashes a node. If most nodes are stopped, it starts one.
 let revive; // the node that it starts
-$('stop-here').addEventListener('click', () => control(...(revive ? ['start', revive] : ['stop', here])));
+$('stop-here').addEventListener('click', () => control(...(revive ? ['start', revive] : ['crash', here])));
 
 function showMajority(nodes) {
   const stopped = nodes.filter((n) => n.state !== 'running');
   const lacks = stopped.length > nodes.length / 2;
   revive = lacks ? stopped[0].id : undefined;
   $('majority').hidden = !lacks;
-  if (lacks) put('majority', `${stopped.length} of ${nodes.length} nodes are stopped, and new records need a majority. Start one again: nothing is lost.`);
-  put('stop-here', lacks ? `Start ${revive} again` : 'Stop the node you are on');
+  if (lacks) put('majority', `${stopped.length} of ${nodes.length} nodes are down, and new records need a majority. Start one again: nothing is lost.`);
+  put('stop-here', lacks ? `Start ${revive} again` : 'Crash the node you are on');
   $('stop-here').hidden = Boolean(manual);
   $('manual').hidden = !manual || !(lacks || here);
-  put('command', `${manual} ${lacks ? `start ${revive}` : `stop ${here}`}`);
+  put('command', `${manual} ${lacks ? `start ${revive}` : `kill ${here}`}`);
   $('stop-here').disabled = lacks ? stopped[0].state !== 'stopped' : !here;
 }
 
