@@ -18,6 +18,7 @@ type NodeStatus struct {
 	Blocked       int64               `json:"blocked"`                 // connections that take no data
 	Waiting       map[string]int64    `json:"waiting,omitempty"`       // connections and requests, by what they wait for; nil: the node's version has none
 	Client        string              `json:"client"`                  // where its clients connect
+	Console       string              `json:"console,omitempty"`       // Console is the URL of its admin port.
 	ClusterPort   string              `json:"cluster_port,omitempty"`  // how it is protected; INSECURE if it is not
 	Open          []string            `json:"open,omitempty"`          // parts of its configuration that are open, probably by mistake
 	KafkaCluster  string              `json:"kafka_cluster,omitempty"` // the id of the Kafka that it belongs to

@@ -13,8 +13,8 @@ export async function run(it) {
     '#status': '[ok] Data flows 3 of 3 nodes ready',
     '#problems h3': '',
     '#flow-kafka': /^\[ok\] Kafka healthy 3 topics 12 partitions/,
-    '#flow-ingest': /^\[ok\] [1-9][\d.]* records\/s .+ old on arrival lag \d+$/,
-    '#flow-delivery': /^\[ok\] [1-9][\d.,]* records\/s .+ old on arrival$/,
+    '#flow-ingest': /^\[ok\] [1-9][\d.]* records\/s lag \d+$/,
+    '#flow-delivery': /^\[ok\] [1-9][\d.,]* records\/s .+ old when sent$/,
     '#flow-apps': /15 connections 15 subscriptions/,
   });
   await it.shots(page, 'console-healthy');
@@ -69,7 +69,7 @@ export async function run(it) {
   await accessible(it, page, 'an outage');
 
   await act(it, 'stop-n1');
-  await shows(it, page, { '#status': '[unknown] Unknown not connected', '#flow [data-level]:not([data-level=unknown])': '', '#tiles strong': '–|–|–|–' });
+  await shows(it, page, { '#status': '[unknown] No answer not connected', '#flow [data-level]:not([data-level=unknown])': '', '#tiles strong': '–|–|–|–' });
   await it.shot(page, 'console-unknown');
   await accessible(it, page, 'a node that does not answer');
 }

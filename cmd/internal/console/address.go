@@ -6,9 +6,22 @@ import (
 	"strings"
 
 	"github.com/tidewire/tidewire/cmd/internal/config"
+	"github.com/tidewire/tidewire/replication"
 )
 
 func hasTLS(cfg *config.Config) bool { return cfg.TLS.Cert != "" || len(cfg.TLS.ACMEDomains) > 0 }
+
+// URL returns the address of a node's admin port, for links from the consoles of other nodes. It returns "" for a port
+// on the loopback interface in a cluster of several machines, where the same address means another one on each.
+func URL(cfg *config.Config, listening string) string {
+	if replication.OnLoopback(listening) && !replication.OnLoopback(cfg.ClusterAdvertise) {
+		return ""
+	}
+	if cfg.Admin.TLSCert != "" {
+		return "https://" + cfg.ReachableAt(listening)
+	}
+	return "http://" + cfg.ReachableAt(listening)
+}
 
 // publicURL returns where apps probably connect, or "" if the settings name no host. listening is the client port's address.
 func publicURL(cfg *config.Config, listening string) string {

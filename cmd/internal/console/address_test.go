@@ -8,6 +8,20 @@ import (
 	"github.com/tidewire/tidewire/cmd/internal/config"
 )
 
+func TestURL(t *testing.T) {
+	for _, c := range []struct{ advertised, listening, cert, want string }{
+		{"127.0.0.1:7070", "127.0.0.1:8081", "", "http://127.0.0.1:8081"},
+		{"n1.example.com:7070", "127.0.0.1:8081", "", ""},
+		{"n1.example.com:7070", "10.0.0.1:8081", "", "http://10.0.0.1:8081"},
+		{"n1.example.com:7070", "[::]:8081", "cert.pem", "https://n1.example.com:8081"},
+	} {
+		cfg := &config.Config{ClusterAdvertise: c.advertised, Admin: config.AdminAccess{TLSCert: c.cert}}
+		if got := URL(cfg, c.listening); got != c.want {
+			t.Errorf("%+v gives %q", c, got)
+		}
+	}
+}
+
 func TestPublicURL(t *testing.T) {
 	for _, c := range []struct {
 		hosts, listening string

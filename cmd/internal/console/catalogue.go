@@ -29,12 +29,15 @@ type Catalogue struct {
 
 // A Listing is the answer to GET /console/topics.
 type Listing struct {
-	ClientAddr string  `json:"client"`
-	PublicURL  string  `json:"public,omitempty"`
-	HasTLS     bool    `json:"tls"`
-	HasTokens  bool    `json:"tokens"`
-	Found      int     `json:"found"`
-	Shown      []Entry `json:"shown"`
+	ClientAddr string `json:"client"`
+	PublicURL  string `json:"public,omitempty"`
+	HasTLS     bool   `json:"tls"`
+	HasTokens  bool   `json:"tokens"`
+	Found      int    `json:"found"`
+	// Of those found, the cluster reads Read topics and Mappings mappings. The rest are missing or publish-only.
+	Read     int     `json:"read"`
+	Mappings int     `json:"mappings"`
+	Shown    []Entry `json:"shown"`
 }
 
 // An Entry describes a topic or a mapping.
@@ -71,6 +74,17 @@ func (c Catalogue) List(ctx context.Context, text string) Listing {
 	out := Listing{
 		ClientAddr: c.ClientAddr, PublicURL: publicURL(c.Config, c.ClientAddr), HasTLS: hasTLS(c.Config), HasTokens: c.Config.Auth != nil,
 		Found: len(names), Shown: []Entry{},
+	}
+	for _, name := range names {
+		view, _ := c.Bridge.Topic(name)
+		_, mapping := sourceOf(c.Config.Mappings, name)
+		switch {
+		case !view.Exposed:
+		case mapping != "":
+			out.Mappings++
+		default:
+			out.Read++
+		}
 	}
 	for _, name := range names[:min(len(names), maxTopics)] {
 		out.Shown = append(out.Shown, c.entry(ctx, name, isIndexed[name]))

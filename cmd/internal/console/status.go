@@ -51,6 +51,8 @@ func sumUp(topics []health.Progress) Ingest {
 // Partitions are the partitions of the cluster, each once.
 type Partitions struct {
 	All        int    `json:"all"`
+	Mapped     int    `json:"mapped"`               // All includes this many partitions of mappings.
+	Unread     int    `json:"unread"`               // All includes this many partitions that are no longer read.
 	Found      int    `json:"found"`                // whose topic contains the text
 	LargestLag int64  `json:"largest_lag"`          // -1 if none is known
 	Epochs     int64  `json:"epochs"`               // new epochs seen so far; compare two answers
@@ -168,9 +170,9 @@ func (v *View) update(status health.Cluster, now time.Time) {
 		if definition != "" && v.HidesFields != nil && v.HidesFields(t.Topic) {
 			t.Mapping = source + ":…"
 		}
-		isRead := t.Mapping != "" || inKafka == nil || inKafka[t.Topic].Exposed
-		t.isBroken = broken[t.Topic] || isRead && t.UnknownLag > 0
-		if t.Mapping == "" && isRead {
+		t.isRead = t.Mapping != "" || inKafka == nil || inKafka[t.Topic].Exposed
+		t.isBroken = broken[t.Topic] || t.isRead && t.UnknownLag > 0
+		if t.Mapping == "" && t.isRead {
 			progress = append(progress, t.progress())
 		}
 	}
@@ -190,6 +192,15 @@ func (v *View) status(text, order string) Status {
 		Now: v.at.UnixMilli(), Cluster: v.cluster, Health: v.health, Ingest: v.ingest, Durations: v.durations,
 		Topics:     Topics{All: len(v.topics), Shown: v.topics[:min(len(v.topics), maxTopics)]},
 		Partitions: Partitions{All: len(v.partitions), LargestLag: -1, Epochs: v.epochs, LastEpoch: v.lastEpoch},
+	}
+	for _, t := range v.topics {
+		switch {
+		case t.Mapping != "":
+			out.Topics.Mappings++
+			out.Partitions.Mapped += t.Partitions
+		case !t.isRead:
+			out.Partitions.Unread += t.Partitions
+		}
 	}
 	found := make([]Partition, 0, len(v.partitions))
 	for _, p := range v.partitions {

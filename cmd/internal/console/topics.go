@@ -14,8 +14,9 @@ const maxTopics = 200
 
 // Topics sums up partitions by topic, for the page.
 type Topics struct {
-	All   int     `json:"all"`
-	Shown []Topic `json:"shown"` // the first ones
+	All      int     `json:"all"`
+	Mappings int     `json:"mappings"` // All includes this many mappings.
+	Shown    []Topic `json:"shown"`    // the first ones
 }
 
 // A Topic has the sums of its partitions. Rate is in offsets per second, and null while it is not known.
@@ -31,6 +32,7 @@ type Topic struct {
 
 	behind   time.Duration
 	isBroken bool
+	isRead   bool // isRead is false for a topic that the cluster remembers, but no longer reads.
 }
 
 // sumByTopic needs the partitions of each topic to follow each other.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/cmd/internal/console"
 	"github.com/tidewire/tidewire/cmd/internal/health"
 	"github.com/tidewire/tidewire/replication"
 )
@@ -22,6 +23,7 @@ func (n *Node) Status() bridge.NodeStatus {
 		Formats:       replication.Formats(),
 		UptimeSeconds: int64(time.Since(n.created).Seconds()),
 		Client:        n.cfg.ReachableAt(n.Addr()),
+		Console:       console.URL(&n.cfg, n.AdminAddr()),
 		NotReady:      n.readiness(),
 		KafkaCluster:  n.kafkaGate.Report().Binding.ID,
 	}

@@ -1,9 +1,10 @@
 // The console polls the status of the whole cluster, and the other modules show it.
-import { $, control, put, clock, counted, span } from './dom.js';
+import { $, control, put, counted } from './dom.js';
 import { catalogue } from './catalogue.js';
 import { showNodes, showGroups, showPartitions, bestGroups } from './cluster.js';
 import { logChanges } from './events.js';
 import { showFlow, showUnknownFlow } from './flow.js';
+import { rememberNodes, showGone } from './gone.js';
 import { login } from './login.js';
 import { Poll } from './poll.js';
 import { showHealth } from './problems.js';
@@ -26,11 +27,11 @@ function readiness(nodes, unreachable, groups) {
   return `${ready} of ${counted(all, 'node')} ready${leaderless ? `, ${counted(leaderless, 'group')} without a coordinator` : ''}`;
 }
 
-/** @param {string} why */
-function showUnknown(why) {
+/** @type {(why: string, headline?: string) => void} */
+function showUnknown(why, headline = 'Unknown') {
   document.body.classList.add('stale');
   rates.interrupt();
-  showHealth({ level: 'unknown', headline: 'Unknown', problems: [] }, why);
+  showHealth({ level: 'unknown', headline, problems: [] }, why);
   showUnknownFlow();
   showTiles(rates, []);
   for (const figure of document.querySelectorAll('[data-name=lag] bdi, [data-name="records/s"] bdi')) put(figure, '?');
@@ -57,19 +58,19 @@ const cluster = new Poll(() => `/status?${new URLSearchParams({ view: 'console',
     showNodes(nodes, unreachable, rates, groups);
     showGroups(nodes, groups);
     showUnlisted(nodes);
-    showTopics(s.topics, nodes);
-    showPartitions(partitions);
+    showTopics(s.topics, s.ingest.topics, nodes);
+    showPartitions(partitions, s.ingest.partitions);
+    rememberNodes(nodes, unreachable);
   },
   failure({ since, why, next, status }) {
     if (status === 401) { // the node works, but wants a token
+      $('silent').hidden = true;
       showUnknown('needs the admin token');
       login(refresh);
       return;
     }
-    const name = $('self').textContent;
-    put($('silent-why'), `${name === '…' ? 'The node' : name} ${since ? `has not answered since ${clock(since)}` : 'does not answer'} (${why}). The data below is old. Next try in ${span(next / 1000 + 0.5)}.`);
-    $('silent').hidden = false;
-    showUnknown('not connected');
+    showGone({ since, why, next });
+    showUnknown('not connected', 'No answer');
   },
 });
 

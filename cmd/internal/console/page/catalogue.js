@@ -1,6 +1,7 @@
 // The list of topics and mappings, with real subjects that open the live view.
-import { $, control, element, data, put, Keyed, count, textList } from './dom.js';
+import { $, control, element, data, put, Keyed, textList } from './dom.js';
 import { setClientPort } from './code.js';
+import { topicCount } from './counts.js';
 import { rememberFormats } from './formats.js';
 import { Poll } from './poll.js';
 import { watch } from './subscribe.js';
@@ -50,13 +51,15 @@ function noteOf(entry, hasSamples) {
   return [!hasSamples && 'No recent record gives a sample subject.', entry.fields && `Apps see only these fields: ${entry.fields}`].filter(Boolean).join(' ');
 }
 
-/** @param {{client: string, tls: boolean, tokens: boolean, found: number, shown: Entry[]}} listing */
+/** @typedef {{found: number, read: number, mappings: number, shown: Entry[]}} Found */
+
+/** @param {Found & {client: string, tls: boolean, tokens: boolean}} listing */
 function show(listing) {
-  const { found, shown } = listing;
+  const { found, read, mappings, shown } = listing;
   setClientPort(listing);
   rememberFormats(shown);
   $('token-field').hidden = !listing.tokens;
-  put($('catalogue-count'), `${count(found)}${shown.length < found ? `, first ${shown.length} shown` : ''}`);
+  put($('catalogue-count'), `${control('catalogue-filter').value.trim() ? 'matching: ' : ''}${topicCount({ all: found, read, mappings, shown: shown.length })}`);
   rows.sync(shown, (entry) => entry.topic, (row, entry) => {
     row.entry = entry;
     // A busy topic has other samples each time, and its buttons must not change under the pointer.

@@ -1,5 +1,6 @@
 // The search: why a user has a record or lacks it, as tidectl explain says it.
 import { $, control, element, data, put } from './dom.js';
+import { request } from './request.js';
 
 const TIMEOUT = 30000;
 let asked = 0; // an answer counts only if no later question was asked
@@ -20,9 +21,7 @@ $('ask').addEventListener('submit', async (event) => {
   show('Looking in Kafka and on all nodes…', [], true);
   try {
     const query = new URLSearchParams({ subject: control('ask-subject').value.trim(), user: control('ask-user').value.trim() });
-    const answer = await fetch(`/explain?${query}`, { signal: AbortSignal.timeout(TIMEOUT), cache: 'no-store' });
-    if (!answer.ok) throw new Error((await answer.text()).slice(0, 300));
-    const report = await answer.json();
+    const report = await request(`/explain?${query}`, TIMEOUT);
     if (own === asked) show(report.sentence, [...report.record, ...report.sessions], report.cause === 'sent');
   } catch (err) {
     if (own === asked) show(`No answer: ${err.message}`);

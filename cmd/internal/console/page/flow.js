@@ -1,4 +1,7 @@
 // Draws a record's way from Kafka through the nodes to the apps, with the rate and the age of records in between.
+//
+// The drawing has only one age: that at the apps, or else that at the nodes. The two means cannot be compared.
+// The first covers only topics and nodes with subscribers, and the second all topics on all nodes.
 import { $, element, data, put, attribute, Keyed, count, counted, rate, span } from './dom.js';
 
 /** @typedef {import('./problems.js').Level} Level */
@@ -37,10 +40,10 @@ function showLink(id, level, perSecond, age, more) {
   put($(`${id}-more`), more);
 }
 
-/** @type {(ms: number | null) => string} */
-function ageText(ms) {
+/** @type {(ms: number | null, when?: string) => string} */
+function ageText(ms, when) {
   if (ms === null) return 'age unknown';
-  return `${ms < 2000 ? `${ms < 1 ? '< 1' : count(ms)} ms` : span(ms / 1000)} old on arrival`;
+  return `${ms < 2000 ? `${ms < 1 ? '< 1' : count(ms)} ms` : span(ms / 1000)} old ${when}`;
 }
 
 /** @param {Status} status */
@@ -54,12 +57,13 @@ function showKafka(status) {
   put($('kafka-brokers'), brokers.length > 1 ? `${brokers[0]} and ${brokers.length - 1} more` : brokers.join());
 }
 
-/** @type {(status: Status, rates: Rates) => void} */
-function showIngest(status, rates) {
+/** @type {(status: Status, rates: Rates, hasAgeAtApps: boolean) => void} */
+function showIngest(status, rates, hasAgeAtApps) {
   const { lag, partitions, unknown_lag: unknown, behind_seconds: behind } = status.ingest;
   const isDown = status.health.level === 'down' && levelOf(status, 'apps') !== 'down'; // Refused apps do not stop the nodes' reading.
   const idle = Math.min(...status.nodes.map((n) => n.kafka?.idle_seconds).filter((seconds) => seconds >= 0));
-  const age = Number.isFinite(idle) && (isDown || idle >= IDLE_SECONDS) ? `last record ${span(idle)} ago` : ageText(rates.age('record'));
+  let age = hasAgeAtApps ? '' : ageText(rates.age('record'), 'on arrival');
+  if (Number.isFinite(idle) && (isDown || idle >= IDLE_SECONDS)) age = `last record ${span(idle)} ago`;
   let lagText = `lag ${count(lag)}${behind >= 2 ? `, ${span(behind)} behind` : ''}`;
   if (unknown || !partitions) lagText = lag ? `lag at least ${count(lag)}` : 'lag unknown';
   let level = unknown ? 'degraded' : levelOf(status, 'ingest');
@@ -91,36 +95,48 @@ function uncountedNodes({ nodes, unreachable }) {
   return edges > 0 ? counted(edges, 'edge') : '';
 }
 
-/** @type {(rates: Rates, isDown: boolean) => string} */
-function deliveryText(rates, isDown) {
-  const age = isDown ? null : rates.age('delivered'), idle = rates.secondsSinceDelivery;
-  if (idle === null) return rates.now('delivered') === 0 ? 'waiting for records' : ageText(age);
-  return age === null || idle >= IDLE_SECONDS ? `last record ${span(idle)} ago` : ageText(age);
+/**
+ * ageAtApps returns the mean age of the records that the nodes are sending, or null if there is no sample.
+ * @type {(status: Status, rates: Rates) => number | null}
+ */
+function ageAtApps(status, rates) {
+  const idle = rates.secondsSinceDelivery;
+  return status.health.level === 'down' || idle === null || idle >= IDLE_SECONDS ? null : rates.age('delivered');
 }
 
-/** @type {(status: Status, rates: Rates) => void} */
-function showApps(status, rates) {
+/** @type {(rates: Rates, age: number | null) => string} */
+function deliveryText(rates, age) {
+  const idle = rates.secondsSinceDelivery;
+  if (idle === null) return rates.now('delivered') === 0 ? 'waiting for records' : ageText(null);
+  return age === null ? `last record ${span(idle)} ago` : ageText(age, 'when sent');
+}
+
+/** @type {(status: Status, rates: Rates, age: number | null) => void} */
+function showApps(status, rates, age) {
   const connections = rates.now('connections'), subscriptions = rates.now('subscriptions');
   const uncounted = uncountedNodes(status);
   const isUnknown = connections === null || (connections === 0 && uncounted !== '');
   const delivered = isUnknown ? null : rates.now('delivered');
   const isDown = status.health.level === 'down', level = levelOf(status, 'apps');
-  showLink('delivery', isDown || !subscriptions ? 'unknown' : 'ok', delivered, isUnknown ? ageText(null) : deliveryText(rates, isDown), '');
+  showLink('delivery', isDown || !subscriptions ? 'unknown' : 'ok', delivered, isUnknown && age === null ? ageText(null) : deliveryText(rates, age), '');
   if (level !== 'ok') showStage('apps', level);
   else if (!connections) showStage('apps', 'unknown', isUnknown ? 'unknown' : 'none');
   else if (isDown) showStage('apps', 'unknown', 'waiting');
   else showStage('apps', 'ok', 'connected');
   put($('apps-figure'), isUnknown ? '?' : counted(connections, 'connection'));
   put($('apps-more'), isUnknown ? '' : counted(subscriptions, 'subscription'));
-  put($('apps-scope'), `${isUnknown ? 'none ' : ''}on ${counted(status.nodes.length, 'node')}${uncounted ? `; ${uncounted} unknown` : ''}`);
+  const used = status.nodes.filter((n) => n.connections > 0).length;
+  const where = used ? `on ${counted(used, 'node')}` : `none on ${counted(status.nodes.length, 'node')}`;
+  put($('apps-scope'), used || uncounted ? `${where}${uncounted ? `; ${uncounted} unknown` : ''}` : '');
 }
 
 /** @type {(status: Status, rates: Rates) => void} */
 export function showFlow(status, rates) {
+  const age = ageAtApps(status, rates);
   showKafka(status);
-  showIngest(status, rates);
+  showIngest(status, rates, age !== null);
   showNodes(status);
-  showApps(status, rates);
+  showApps(status, rates, age);
 }
 
 /** showUnknownFlow removes all figures, because old ones would look like a healthy cluster. */

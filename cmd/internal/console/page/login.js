@@ -1,7 +1,9 @@
 // The admin port may require a token. It is sent once and not stored: the answer is a cookie that scripts cannot read, valid
 // for twelve hours.
 import { $, control, put } from './dom.js';
+import { request } from './request.js';
 
+const TIMEOUT = 30000;
 const dialog = /** @type {HTMLDialogElement} */ ($('login'));
 let done = () => {};
 
@@ -17,8 +19,7 @@ $('login-form').addEventListener('submit', async (event) => {
   const token = control('login-token').value;
   control('login-token').value = '';
   try {
-    const answer = await fetch('/console/login', { method: 'POST', headers: { 'Content-Type': 'application/json' }, body: JSON.stringify({ token }) });
-    if (!answer.ok) throw new Error((await answer.text()).slice(0, 300));
+    await request('/console/login', TIMEOUT, { method: 'POST', headers: { 'Content-Type': 'application/json' }, body: JSON.stringify({ token }) });
     dialog.close();
     done();
   } catch (err) {

@@ -1,7 +1,8 @@
 // Poll requests an address repeatedly: less often if the answers are slow, as for a large cluster, with growing pauses
 // after failures, and not at all while the page is hidden or on.isWanted() is false.
+import { request } from './request.js';
 
-const TIMEOUT = 8000, SLOWEST = 10000, LONGEST = 30000;
+const TIMEOUT = 8000, SLOWEST = 10000;
 
 export class Poll {
   // Each request ends with a call of on.answer(json) or on.failure({since, why, next, status}).
@@ -30,16 +31,14 @@ export class Poll {
     const begun = performance.now();
     let json, failure, wait;
     try {
-      const answer = await fetch(this.address(), { signal: AbortSignal.timeout(TIMEOUT), cache: 'no-store' });
-      if (!answer.ok) throw Object.assign(new Error(`${answer.status}: ${(await answer.text()).slice(0, 300)}`), { status: answer.status });
-      json = await answer.json();
+      json = await request(this.address(), TIMEOUT);
       this.failures = 0;
       this.since = new Date();
       wait = Math.min(Math.max(this.every, 3 * (performance.now() - begun)), SLOWEST);
     } catch (err) {
-      const longest = Math.min(LONGEST, this.every * 2 ** Math.min(++this.failures, 8));
+      const longest = Math.min(SLOWEST, this.every * 2 ** Math.min(++this.failures, 8));
       wait = longest / 2 + (Math.random() * longest) / 2;
-      failure = { since: this.since, status: err.status, why: err.name === 'TimeoutError' ? `no answer within ${TIMEOUT / 1000} s` : err.message, next: wait };
+      failure = { since: this.since, status: err.status, why: err.message, next: wait };
     }
     this.requesting = false;
     if (this.again) {

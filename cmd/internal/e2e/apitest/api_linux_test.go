@@ -112,6 +112,7 @@ var exportedOnPurpose = []string{
 	"bridge.Bridge.AwaitAcked",
 	"bridge.Bridge.RecordKeys",
 	"bridge.Bridge.RestoreWithRecordKeys",
+	"bridge.NodeStatus.Console",
 	"kafkaio/schema.Plain.Extend",
 	"replication/peerpb.LogPart.GetRecordKeys",
 	"replication/peerpb.LogPart.RecordKeys",

@@ -21,7 +21,7 @@ func TestBrowser(t *testing.T) {
 			&kgo.Record{Topic: "orders", Key: []byte("chloe/104"), Value: []byte(`{"item":"cup","total":2,"state":"new"}`)})
 		d.run(t, "orders", nil)
 	})
-	t.Run("node stopped", func(t *testing.T) { d.run(t, "stop", map[string]any{"update": *update}) })
+	t.Run("node crashed", func(t *testing.T) { d.run(t, "stop", map[string]any{"update": *update}) })
 	t.Run("EventSource", func(t *testing.T) { d.run(t, "eventsource", map[string]any{"clients": d.Clients}) })
 	t.Run("EventSource behind a service worker", func(t *testing.T) { d.run(t, "passedon", map[string]any{"clients": d.Clients}) })
 	t.Run("React example with ten widgets", func(t *testing.T) {
@@ -50,7 +50,8 @@ func TestBrowser(t *testing.T) {
 		}
 		d.run(t, "consolestate", nil)
 	})
-	t.Run("console of a node that stops", func(t *testing.T) { d.run(t, "silent", nil) })
+	t.Run("console of a node that crashes", func(t *testing.T) { d.run(t, "silent", map[string]any{"consoles": d.Admin}) })
+	t.Run("console with faked answers", func(t *testing.T) { d.run(t, "consolefaked", nil) })
 	t.Run("counters of nodes old and new", func(t *testing.T) { d.run(t, "counters", nil) })
 	t.Run("hostile data", func(t *testing.T) {
 		var records, quotes []*kgo.Record
