@@ -41,7 +41,7 @@ func main() {
 
 // options configure the demo. Each list of ports has one for each node.
 type options struct {
-	host         string // where everything listens
+	host         string // host is where the page and the client ports listen.
 	brokers      []string
 	kafkaPort    int // of the embedded Kafka, if brokers is empty; 0: a free port
 	clientPorts  []int
@@ -71,7 +71,7 @@ It includes Kafka, unless TIDEWIRE_KAFKA_BROKERS has the brokers of yours.
 `)
 		f.PrintDefaults()
 	}
-	f.StringVar(&cfg.host, "host", "127.0.0.1", "`address` to listen on. The demo has no authentication")
+	f.StringVar(&cfg.host, "host", "127.0.0.1", "`address` for the page and for clients, who need no login. The consoles stay on loopback")
 	f.IntVar(&cfg.kafkaPort, "kafka-port", 9092, "`port` of the embedded Kafka")
 	f.Var((*ports)(&cfg.clientPorts), "client-ports", "`ports` of the three nodes for clients")
 	f.Var((*ports)(&cfg.adminPorts), "admin-ports", "admin `ports` of the three nodes")
@@ -237,7 +237,7 @@ func (d *runningDemo) printWelcome(w io.Writer) {
 	}
 	var admin []string
 	for _, p := range d.cfg.adminPorts {
-		admin = append(admin, net.JoinHostPort(d.cfg.shownHost(), strconv.Itoa(p)))
+		admin = append(admin, net.JoinHostPort(d.cfg.adminHost(), strconv.Itoa(p)))
 	}
 	flags, adminFlag := "", ""
 	if list := strings.Join(admin, ","); list != "127.0.0.1:8081,127.0.0.1:8181,127.0.0.1:8281" {
@@ -266,4 +266,12 @@ func (c *options) shownHost() string {
 		return "127.0.0.1"
 	}
 	return c.host
+}
+
+// adminHost returns where the nodes' admin ports listen. They have no token, so a node allows them only on loopback.
+func (c *options) adminHost() string {
+	if c.onLoopback() {
+		return c.host
+	}
+	return "127.0.0.1"
 }

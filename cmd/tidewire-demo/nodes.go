@@ -84,8 +84,12 @@ func newNodes(cfg options, brokers []string, dir string) (*nodes, error) {
 	return ns, nil
 }
 
-func (n *demoNode) addr(ports []int) string {
-	return net.JoinHostPort(n.nodes.cfg.host, strconv.Itoa(ports[n.index]))
+func (n *demoNode) clientAddr() string {
+	return net.JoinHostPort(n.nodes.cfg.host, strconv.Itoa(n.nodes.cfg.clientPorts[n.index]))
+}
+
+func (n *demoNode) adminAddr() string {
+	return net.JoinHostPort(n.nodes.cfg.adminHost(), strconv.Itoa(n.nodes.cfg.adminPorts[n.index]))
 }
 
 func (n *demoNode) spec() nodeSpec {
@@ -93,7 +97,7 @@ func (n *demoNode) spec() nodeSpec {
 	loopback := func(i int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(ns.cfg.clusterPorts[i])) }
 	s := nodeSpec{
 		ID: bridge.NodeID(n.id), DataDir: filepath.Join(ns.dir, n.id), Brokers: ns.brokers, Web: ns.server.Addr,
-		Clients: n.addr(ns.cfg.clientPorts), Admin: n.addr(ns.cfg.adminPorts), Cluster: loopback(n.index),
+		Clients: n.clientAddr(), Admin: n.adminAddr(), Cluster: loopback(n.index),
 		HasOrders: ns.cfg.hasOrders(), HasTrades: ns.cfg.hasTrades(), LogLevel: ns.cfg.log.GetLevel(),
 	}
 	for i, other := range ns.all {
@@ -195,7 +199,7 @@ func (n *demoNode) follow(out io.Reader, ready chan struct{}) string {
 
 // startStandIn serves the page at the stopped node's client address.
 func (n *demoNode) startStandIn() {
-	l, err := net.Listen("tcp", n.addr(n.nodes.cfg.clientPorts))
+	l, err := net.Listen("tcp", n.clientAddr())
 	if err != nil {
 		n.nodes.cfg.log.Warn().Err(err).Str("node", n.id).Msg("could not serve the page at the stopped node's address")
 		return
@@ -257,7 +261,7 @@ func (n *demoNode) view() nodeView {
 // status asks the node for its status. It returns nil if the node does not answer.
 func (n *demoNode) status(ctx context.Context) *bridge.NodeStatus {
 	var s bridge.NodeStatus
-	if getJSON(ctx, &n.nodes.client, "http://"+n.addr(n.nodes.cfg.adminPorts)+"/status", "", &s) != nil {
+	if getJSON(ctx, &n.nodes.client, "http://"+n.adminAddr()+"/status", "", &s) != nil {
 		return nil
 	}
 	return &s

@@ -165,10 +165,18 @@ type nodeView struct {
 	Subscriptions int64  `json:"subscriptions"`
 }
 
-func (w *web) config(rw http.ResponseWriter, _ *http.Request) {
+func (w *web) config(rw http.ResponseWriter, r *http.Request) {
+	cfg := &w.nodes.cfg
+	// The page links to the consoles under its own host name, so it gets their ports only if they listen there.
+	name, _, _ := net.SplitHostPort(r.Host) // guard has checked the host.
+	hasConsoles := cfg.onLoopback() || name == "127.0.0.1" || name == "localhost"
 	var out []nodeView
 	for _, n := range w.nodes.all {
-		out = append(out, nodeView{ID: n.id, Port: w.nodes.cfg.clientPorts[n.index], Admin: w.nodes.cfg.adminPorts[n.index]})
+		v := nodeView{ID: n.id, Port: cfg.clientPorts[n.index]}
+		if hasConsoles {
+			v.Admin = cfg.adminPorts[n.index]
+		}
+		out = append(out, v)
 	}
 	reply(rw, map[string]any{"nodes": out, "orders": w.nodes.cfg.hasOrders()})
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -32,6 +33,41 @@ func TestAStoppedNodeSaysHowToStartIt(t *testing.T) {
 		saysSo := answer.Code == http.StatusServiceUnavailable && strings.Contains(answer.Body.String(), "n1 is stopped: start it again")
 		if isPage && answer.Code != http.StatusOK || !isPage && !saysSo {
 			t.Errorf("%s: %d %.100s", request, answer.Code, answer.Body)
+		}
+	}
+}
+
+// A node refuses to start if its admin port has no token and is not on loopback. This test opens no such port.
+func TestOnlyClientPortsLeaveLoopback(t *testing.T) {
+	for _, c := range []struct {
+		host, admin, page string
+		hasLink           bool
+	}{
+		{"0.0.0.0", "127.0.0.1:8081", "127.0.0.1:8080", true},
+		{"0.0.0.0", "127.0.0.1:8081", "localhost:8080", true},
+		{"0.0.0.0", "127.0.0.1:8081", "192.0.2.1:8080", false},
+		{"192.0.2.1", "127.0.0.1:8081", "192.0.2.1:8080", false},
+		{"::1", "[::1]:8081", "[::1]:8080", true},
+		{"localhost", "localhost:8081", "127.0.0.1:8080", true},
+	} {
+		cfg := options{host: c.host, clientPorts: []int{8080}, adminPorts: []int{8081}, clusterPorts: []int{7070}}
+		ns, err := newNodes(cfg, nil, t.TempDir())
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(ns.close)
+		if s := ns.all[0].spec(); s.Admin != c.admin || s.Clients != net.JoinHostPort(c.host, "8080") {
+			t.Errorf("%+v: the node listens at %s and %s", c, s.Clients, s.Admin)
+		}
+		var welcome strings.Builder
+		(&runningDemo{cfg: cfg}).printWelcome(&welcome)
+		if !strings.Contains(welcome.String(), "consoles   http://"+c.admin+"/") {
+			t.Errorf("%+v: the demo prints %s", c, &welcome)
+		}
+		answer := httptest.NewRecorder()
+		ns.web.ServeHTTP(answer, httptest.NewRequest(http.MethodGet, "http://"+c.page+"/demo/config", nil))
+		if answer.Code != http.StatusOK || strings.Contains(answer.Body.String(), `"admin":8081`) != c.hasLink {
+			t.Errorf("%+v: the page gets %d %s", c, answer.Code, answer.Body)
 		}
 	}
 }

@@ -136,7 +136,7 @@ function where(text, node) {
   put('where', text);
   $('where').classList.toggle('off', !node);
   const at = nodes.find((n) => n.id === node);
-  if (!at) return; // The link stays, so that the header does not move.
+  if (!at?.admin) return; // The link stays, so that the header does not move.
   $('console').hidden = false;
   $('console').href = `http://${location.hostname}:${at.admin}/console/`;
 }
