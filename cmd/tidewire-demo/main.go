@@ -32,11 +32,21 @@ import (
 
 func main() {
 	exitIfNode()
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	ctx, stop := signal.NotifyContext(untilHangup(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // a second Ctrl-C ends the process at once
 	code := run(ctx, os.Args[1:], usertext.Value(os.Getenv("TIDEWIRE_KAFKA_BROKERS")), os.Stdout, os.Stderr)
 	stop()
 	os.Exit(code)
+}
+
+// untilHangup returns a context that ends when the terminal is closed, unless the demo runs under nohup. The signal
+// stays caught, because both the shell and the kernel send it, and the second must not cut the cleanup short.
+func untilHangup() context.Context {
+	if signal.Ignored(syscall.SIGHUP) {
+		return context.Background()
+	}
+	ctx, _ := signal.NotifyContext(context.Background(), syscall.SIGHUP)
+	return ctx
 }
 
 // options configure the demo. Each list of ports has one for each node.
@@ -123,7 +133,7 @@ It includes Kafka, unless TIDEWIRE_KAFKA_BROKERS has the brokers of yours.
 		return 2
 	}
 	if len(cfg.admin) == 0 {
-		cfg.pagePort, cfg.registryPort = 0, 0 // the nodes serve the page, and each has the registry in its process
+		cfg.pagePort, cfg.registryPort = 0, 0 // The nodes serve the page, and each has its own registry.
 	} else if brokers == "" {
 		fmt.Fprintln(stderr, "tidewire-demo: -admin: set TIDEWIRE_KAFKA_BROKERS to the brokers of that cluster")
 		return 2

@@ -56,8 +56,8 @@ func exitIfNode() {
 
 // runNode runs a node until SIGTERM.
 func runNode() error {
-	// A terminal sends Ctrl-C to the nodes too, but the demo must stop its parts in order.
-	signal.Ignore(os.Interrupt)
+	// A terminal sends Ctrl-C and its hangup to the nodes too, but the demo must stop its parts in order.
+	signal.Ignore(os.Interrupt, syscall.SIGHUP)
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
 	var spec nodeSpec
