@@ -90,6 +90,10 @@ func (w *web) control(do func(*demoNode) error) http.HandlerFunc {
 			http.Error(rw, "only the demo's own page may do that", http.StatusForbidden)
 			return
 		}
+		if !w.nodes.isUp.Load() { // The demo would wait in vain for a crashed node, and then end.
+			http.Error(rw, "the demo is still starting: try again in a moment", http.StatusConflict)
+			return
+		}
 		id := r.URL.Query().Get("node")
 		for _, n := range w.nodes.all {
 			if n.id != id {

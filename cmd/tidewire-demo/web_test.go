@@ -71,3 +71,19 @@ func TestOnlyClientPortsLeaveLoopback(t *testing.T) {
 		}
 	}
 }
+
+// A tab from an earlier run has its buttons before all nodes are ready.
+func TestNoNodeIsCrashedWhileTheDemoStarts(t *testing.T) {
+	ns, err := newNodes(options{host: "127.0.0.1", clientPorts: []int{8080}}, nil, t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ns.close()
+	r := httptest.NewRequest(http.MethodPost, "http://127.0.0.1:8080/demo/crash?node=n1", nil)
+	r.Header.Set("Origin", "http://127.0.0.1:8080")
+	answer := httptest.NewRecorder()
+	ns.web.ServeHTTP(answer, r)
+	if answer.Code != http.StatusConflict || !strings.Contains(answer.Body.String(), "still starting") {
+		t.Errorf("%d %s", answer.Code, answer.Body)
+	}
+}
