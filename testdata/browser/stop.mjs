@@ -1,5 +1,6 @@
 import { fileURLToPath } from 'node:url';
 import { accessible } from './axe.mjs';
+import { shows } from './consolelib.mjs';
 import { Stream, number } from './lib.mjs';
 
 // The page's button crashes the node that the page is connected to. The stream continues from another
@@ -36,6 +37,18 @@ export async function run(it) {
   stream.judge(it, 'over crashed nodes');
   for (const what of ['missed', 'repeated']) it.check(await number(page, what) === 0, `the page says that records were ${what}: ${await number(page, what)}`);
   it.check(stream.sent.some((op) => op.op === 'sub' && op.subject === '/prices/*' && op.resume?.length > 0), 'no subscription was resumed');
+  await loseTheDemo(it, page);
+}
+
+/**
+ * loseTheDemo checks that the page calls no node running while it gets no status, as after Ctrl-C.
+ * @type {(it: import('./lib.mjs').It, page: import('playwright-core').Page) => Promise<void>}
+ */
+async function loseTheDemo(it, page) {
+  await page.route('**/demo/status', (route) => route.abort());
+  await shows(it, page, { '#nodes .what': /^(\[degraded\] n\d: unknown[^|]*\|?){3}$/, '#nodes button:enabled': '' });
+  await page.unroute('**/demo/status');
+  await shows(it, page, { '#nodes button:enabled': 'Crash n1|Crash n2|Crash n3' });
 }
 
 /**

@@ -279,7 +279,7 @@ function showNode(n) {
   r.button.dataset.what = n.state === 'stopped' ? 'start' : 'crash';
   const text = n.state === 'stopped' ? `Start ${n.id} again` : `Crash ${n.id}`;
   if (r.button.textContent !== text) r.button.textContent = text;
-  r.button.disabled = n.state === 'stopping';
+  r.button.disabled = n.state === 'stopping' || n.state === 'unknown';
   r.button.hidden = Boolean(manual);
 }
 
@@ -300,18 +300,28 @@ function showMajority(nodes) {
   $('stop-here').disabled = lacks ? stopped[0].state !== 'stopped' : !here;
 }
 
-let asking = false;
+// showUnknown replaces the last status, which would show running nodes after the demo has ended.
+function showUnknown() {
+  logEvent('the demo does not answer');
+  for (const id of rows.nodes.keys()) showNode({ id, state: 'unknown' });
+  $('majority').hidden = true;
+  $('stop-here').disabled = true;
+}
+
+let asking = false, failures = 0;
 async function refresh() {
   if (asking) return;
   asking = true;
   try {
     const s = await (await fetch('/demo/status', { signal: AbortSignal.timeout(5000) })).json();
+    failures = 0;
     s.nodes.forEach(showNode);
     showMajority(s.nodes);
     for (const g of s.groups) cells('groups', g.group, [g.group, g.leader || 'none', g.term, g.applied]);
     for (const p of s.partitions) cells('partitions', `${p.topic}/${p.partition}`, [`${p.topic}/${p.partition}`, p.coordinator || 'none', p.epoch, p.seqno]);
   } catch {
-    // The address is unavailable for a moment while its node starts or stops: the next request will work.
+    // The address is unavailable for a moment while its node starts or stops, so one failure means nothing.
+    if (++failures === 3) showUnknown();
   } finally {
     asking = false;
   }
