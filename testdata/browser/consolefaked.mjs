@@ -1,6 +1,6 @@
 // Faked answers give the console what a cluster on one machine does not: proxies, hanging requests, hostile peers,
 // and mean ages that are lower at the apps than at the nodes.
-import { shows } from './consolelib.mjs';
+import { openView, shows } from './consolelib.mjs';
 
 /** @param {import('./lib.mjs').It} it */
 export async function run(it) {
@@ -37,6 +37,18 @@ export async function run(it) {
   await shows(it, page, { '#topics-count': /^3 \+ 2 mappings \+ 1 not read,/ });
   const parts = await page.locator('#parts-count').textContent();
   it.check(parts.startsWith('9 + 2 of mappings + 1 not read, 2 not started,'), `the partitions are ${parts}`);
+
+  // The node is rolled back to 0.9.0 while the page is open.
+  answer = working(() => three().filter((n) => n.node !== 'n2'), {
+    unreachable: { n2: 'n2 does not answer' }, topics: { all: 5, shown: [] }, partitions: { all: 10, found: 10, shown: [] },
+  });
+  await page.route('**/console/topics?*', (route) => route.fulfill({ json: { client: '127.0.0.1:8080', found: 5, shown: [] } }));
+  await shows(it, page, { '#topics-count': /^5,/ });
+  await openView(page, 'Topics');
+  await shows(it, page, { '#catalogue-count': /^5,/ });
+  await openView(page, 'Cluster');
+  await shows(it, page, { '#parts-count': /^10,/ });
+  await openView(page, 'Overview');
 
   answer = (route) => route.fulfill({ status: 502, contentType: 'text/html', body: '<html><h1>502 Bad Gateway</h1></html>' });
   await shows(it, page, {

@@ -1,4 +1,4 @@
-// Says that this console's node does not answer, and names the other nodes, whose consoles may.
+// This module says that the console's node does not answer, and names the other nodes, whose consoles may.
 import { $, element, data, put, Keyed, clock, span } from './dom.js';
 
 /** @typedef {{name: string, url: URL | null, state: string}} Peer */

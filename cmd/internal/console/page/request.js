@@ -1,4 +1,4 @@
-// Asks the node. Browsers have only terse texts for a failed request, such as "Failed to fetch", so this has its own.
+// This module asks the node, and words its own errors, because browsers say only "Failed to fetch".
 
 /** @type {(answer: Response) => Promise<string>} */
 async function refusal(answer) {
