@@ -86,7 +86,7 @@ func guard(cfg *options, next http.Handler) http.Handler {
 // control calls do with the node in ?node=. Only the demo's own page may use it.
 func (w *web) control(do func(*demoNode) error) http.HandlerFunc {
 	return func(rw http.ResponseWriter, r *http.Request) {
-		if !slices.Contains(w.nodes.cfg.origins(), r.Header.Get("Origin")) && !w.fromOwnAddress(r) {
+		if !slices.Contains(w.nodes.cfg.origins(), r.Header.Get("Origin")) && !fromOwnAddress(r) {
 			http.Error(rw, "only the demo's own page may do that", http.StatusForbidden)
 			return
 		}
@@ -110,11 +110,9 @@ func (w *web) control(do func(*demoNode) error) http.HandlerFunc {
 	}
 }
 
-// fromOwnAddress reports whether the demo listens on all addresses, and the request comes from a
-// page that it has served at one of them.
-func (w *web) fromOwnAddress(r *http.Request) bool {
-	return w.nodes.cfg.onAllAddresses() && r.Header.Get("Origin") == "http://"+r.Host
-}
+// fromOwnAddress reports whether the request comes from a page at its own Host, which guard has checked. The list of
+// origins is not enough, because it has no IPv6 address, and not those of a demo on all addresses.
+func fromOwnAddress(r *http.Request) bool { return r.Header.Get("Origin") == "http://"+r.Host }
 
 func (c *options) onAllAddresses() bool {
 	ip := net.ParseIP(c.host)

@@ -87,3 +87,28 @@ func TestNoNodeIsCrashedWhileTheDemoStarts(t *testing.T) {
 		t.Errorf("%d %s", answer.Code, answer.Body)
 	}
 }
+
+func TestButtonsWorkOverIPv6(t *testing.T) {
+	ns, err := newNodes(options{host: "::1", clientPorts: []int{8080}}, nil, t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ns.close()
+	ns.isUp.Store(true)
+	for _, c := range []struct {
+		host, origin string
+		want         int
+	}{
+		{"[::1]:8080", "http://[::1]:8080", http.StatusAccepted},
+		{"[::1]:8080", "http://[::1]:3000", http.StatusForbidden},
+		{"other.example:8080", "http://other.example:8080", http.StatusForbidden},
+	} {
+		r := httptest.NewRequest(http.MethodPost, "http://"+c.host+"/demo/crash?node=n1", nil)
+		r.Header.Set("Origin", c.origin)
+		answer := httptest.NewRecorder()
+		ns.web.ServeHTTP(answer, r)
+		if answer.Code != c.want {
+			t.Errorf("%+v: %d %s", c, answer.Code, answer.Body)
+		}
+	}
+}
