@@ -30,7 +30,7 @@ var comparisons = []comparison{
 		panels: []panel{
 			{"fanout-max", "rate", 1, ServerCentrifuge, "One server: deliveries/s to 1,000 clients", recordsOfFanout},
 			{"peer-max", "timely_rate", 1, ServerCentrifuge, "One server: 512-byte records/s from Kafka", nil},
-			{"peer-max", "timely_rate", 3, ServerCentrifuge, "Three servers on the same cores: the same", nil},
+			{"peer-max", "timely_rate", 3, ServerCentrifuge, "Three servers: 512-byte records/s from Kafka", batchesOfCluster},
 			{"peer-table", "timely_rate", 1, ServerCentrifuge, "One server: 3.6-KB Debezium events/s", nil},
 			{"lists", usualGet.cpuMetric(), 1, ServerPostgres, "CPU for a list of 50 rows, ms (less is better)", nil},
 		},
@@ -38,7 +38,7 @@ var comparisons = []comparison{
 	},
 	{
 		file: "latency.svg", title: "Latency and its cost (less is better)",
-		intro: "Latency is from the producer, through Kafka, to the client.",
+		intro: "Latency is from producer to client, through Kafka.",
 		panels: []panel{
 			{"peer-200", "p50_ms", 3, ServerCentrifuge, "Three servers, 200 records/s: median, ms", nil},
 			{"peer-200", "p99_ms", 3, ServerCentrifuge, "The same: p99, ms", nil},
@@ -153,7 +153,8 @@ func (s *chartSetup) add(r *Report, p panel) {
 			*list = append(*list, item)
 		}
 	}
-	addOnce(&s.machines, r.Machine["processors"])
+	cores, model, _ := strings.Cut(r.Machine["processors"], " × ")
+	addOnce(&s.machines, fmt.Sprintf("%s cores (%s)", cores, model))
 	addOnce(&s.runs, strconv.Itoa(r.figure(p.scenario, p.metric).Ratios[p.other].Runs))
 	programs := []string{serverNames[ServerTidewire], serverNames[p.other], "Kafka"}
 	if p.nodes > 1 && strings.HasPrefix(p.scenario, "peer-") { // Only there are several centrifuge servers.
@@ -166,7 +167,8 @@ func (s *chartSetup) add(r *Report, p panel) {
 
 // String returns the sentences for a chart's footer.
 func (s *chartSetup) String() string {
-	return fmt.Sprintf("Servers, Kafka and clients share the cores of one machine: %s. %s.", strings.Join(s.machines, " or "), strings.Join(s.programs, ", "))
+	return fmt.Sprintf("All servers, Kafka and clients share %s. %s. Centrifuge is Centrifugo's library, in a small server of ours.",
+		strings.Join(s.machines, " or "), strings.Join(s.programs, ", "))
 }
 
 // clearRatio is the least difference that counts, because three runs often agree on a smaller one by chance.
@@ -189,7 +191,11 @@ func standing(f Figure, other string) string {
 func recordsOfFanout(r *Report, p panel) string {
 	const clients = 1000
 	deliveries, _ := r.spread(p.scenario, p.metric, ServerTidewire)
-	return fmt.Sprintf("Each record goes to all: %s records/s for Tidewire.", significant(deliveries.Median/clients, 2))
+	return fmt.Sprintf("Each record goes to all clients, so Tidewire takes in %s a second. Centrifuge makes its own records, without Kafka.", significant(deliveries.Median/clients, 2))
+}
+
+func batchesOfCluster(*Report, panel) string {
+	return "Tidewire replicates in batches. Centrifuge writes each record to Redis by itself, one at a time for each partition."
 }
 
 func skippedChanges(r *Report, p panel) string {
@@ -202,7 +208,21 @@ func skippedChanges(r *Report, p panel) string {
 	return fmt.Sprintf("Changes not delivered: Tidewire %s, %s %s.", share(ServerTidewire), serverNames[p.other], share(p.other))
 }
 
-// loadGenerator says for which servers the crowd's own process was the limit.
+// loadGenerator says whether the crowd's own process was so busy that it has limited a server.
 func loadGenerator(r *Report, p panel) string {
-	return ""
+	var shares []string
+	verdict := "is not the limit"
+	for _, server := range []string{ServerTidewire, p.other} {
+		cpu, ok := r.spread(p.scenario, "generator_s", server)
+		if !ok {
+			return "The load generator's CPU was not measured."
+		}
+		took, _ := r.spread(p.scenario, p.metric, server)
+		share := 100 * cpu.Median / took.Median
+		if share > maxBusy {
+			verdict = "is the limit here"
+		}
+		shares = append(shares, fmt.Sprintf("%.0f%% with %s", share, serverNames[server]))
+	}
+	return fmt.Sprintf("The load generator %s. Of one core it takes %s.", verdict, strings.Join(shares, ", and "))
 }

@@ -60,7 +60,7 @@ func TestComparisonsSayWhoIsAhead(t *testing.T) {
 		file, want string
 	}{
 		{[]float64{20, 40, 30}, "throughput.svg", "clients Tidewire is ahead Tidewire 30 (20–40) centrifuge 10"},
-		{[]float64{20, 40, 30}, "throughput.svg", "the same Tidewire is ahead Tidewire 90 (60–120) centrifuge 10"},
+		{[]float64{20, 40, 30}, "throughput.svg", "Three servers: 512-byte records/s from Kafka Tidewire is ahead Tidewire 90 (60–120) centrifuge 10"},
 		{[]float64{20, 40, 30}, "throughput.svg", "(less is better) Tidewire is behind Tidewire 30 (20–40) PostgreSQL 10"},
 		{[]float64{20, 40, 30}, "latency.svg", "p99, ms † Tidewire is behind"},
 		{[]float64{2, 4, 3}, "throughput.svg", "clients Tidewire is behind"},
@@ -77,17 +77,31 @@ func TestComparisonsSayWhoIsAhead(t *testing.T) {
 func TestComparisonsSayHowTheyWereMeasured(t *testing.T) {
 	reports := comparedReports(1.5e6, 1_601_597, 1.6e6, 1.7e6, 1.8e6)
 	for file, wants := range map[string][]string{
-		"throughput.svg": {"1.6 million (1.5–1.8)", "1,600 records/s", "Redis 7.0.15", "PostgreSQL 15.8."},
+		"throughput.svg": {"1.6 million (1.5–1.8)", "takes in 1,600 a second", "Redis 7.0.15", "PostgreSQL 15.8."},
 		"latency.svg":    {"Redis 7.0.15."},
 		"links.svg":      {"Tidewire 85%, centrifuge not measured", "Kafka 4.4.0."},
 		"crowds.svg":     {"Kafka 4.4.0."},
 	} {
 		text := drawnText(t, reports, file)
-		for _, want := range append(wants, "median of 5 runs", "2 × Z80. Tidewire 1.2.3, centrifuge 0.40.1, Kafka 4.4.0") {
+		for _, want := range append(wants, "median of 5 runs", "2 cores (Z80). Tidewire 1.2.3, centrifuge 0.40.1, Kafka 4.4.0") {
 			if !strings.Contains(text, want) {
 				t.Errorf("%s lacks %q:\n%s", file, want, text)
 			}
 		}
+	}
+}
+
+func TestCrowdsSayWhereTheLoadGeneratorIsTheLimit(t *testing.T) {
+	reports := comparedReports(20, 20, 20) // With three nodes, Tidewire's crowds take 60 s, and centrifuge's 10 s.
+	for _, s := range reports[1].Samples {
+		if cpu, ok := map[string]float64{"crowds-plain": 3, "crowds-p256": 9}[s.Scenario]; ok {
+			s.Values["generator_s"] = cpu
+		}
+	}
+	reports[1].summarize(Scenarios())
+	text := drawnText(t, reports, "crowds.svg")
+	if !regexp.MustCompile(`is not the limit.* 5% with Tidewire, and 30% .*P-256.* is the limit here.* 15% with Tidewire, and 90% `).MatchString(text) {
+		t.Error(text)
 	}
 }
 

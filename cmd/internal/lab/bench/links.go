@@ -143,7 +143,7 @@ func (o *Options) linkScenarios() (scenarios []Scenario) {
 
 // writeLinks writes the outcomes of the scenario mobile. They are too many for a table each.
 func (r *Report) writeLinks(w io.Writer) error {
-	columns := []string{"age_p50_s", "age_p99_s", "first_publish_s", "publish_p50_s", "publish_max_s", "loaded_s", "received_kb", "skipped", "disconnects"}
+	columns := []string{"age_p50_s", "age_p99_s", "first_publish_s", "publish_p50_s", "publish_max_s", "loaded_s", "received_kb", "skipped", "skipped_share", "disconnects"}
 	table := &rig.Table{Rows: [][]string{append([]string{"mobile"}, columns...)}, Numbers: true}
 	var missed []string
 	targets := 0
@@ -154,10 +154,9 @@ func (r *Report) writeLinks(w io.Writer) error {
 		}
 		for _, server := range o.columns() {
 			cells := make([]string, len(columns))
-			for _, f := range o.Figures {
-				value, measured := f.Servers[server]
-				if measured {
-					cells[slices.Index(columns, f.Metric.Name)] = value.String()
+			for i, column := range columns {
+				if value, measured := r.spread(o.Scenario, column, server); measured {
+					cells[i] = value.String()
 				}
 			}
 			table.Rows = append(table.Rows, append([]string{name + " " + server}, cells...))

@@ -2,6 +2,7 @@ package bench
 
 import (
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -33,5 +34,20 @@ func TestAgesAreJudgedBesideTheRightBuild(t *testing.T) {
 		if !slices.Equal(met, c.want) {
 			t.Errorf("%+v: the verdicts are %v", c, r.Outcomes[0].Verdicts)
 		}
+	}
+}
+
+// The table has fixed columns, and a run may measure more than those.
+func TestTableOfLinksTakesEveryMetric(t *testing.T) {
+	values := map[string]float64{}
+	for _, m := range metrics {
+		values[m.Name] = 1
+	}
+	values["skipped_share"] = 85
+	r := &Report{Samples: []Sample{{linkPrefix + "100k/cubic/direct", ServerTidewire, 1, values}}}
+	r.summarize(new(Options).linkScenarios())
+	var text strings.Builder
+	if err := r.WriteText(&text); err != nil || !strings.Contains(text.String(), " 85 ") {
+		t.Error(err, text.String())
 	}
 }

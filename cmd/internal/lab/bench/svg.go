@@ -74,7 +74,7 @@ func (c *chart) value(b bar) string { return strings.TrimSpace(b.spread.rounded(
 func (c *chart) barsLeft() (x float64) {
 	for _, g := range c.groups {
 		for _, b := range g.bars {
-			x = max(x, svgMargin+textWidth("", b.label)+4)
+			x = max(x, svgMargin+textWidth("", b.label)+svgMargin)
 		}
 	}
 	return x
@@ -91,7 +91,7 @@ func (c *chart) scale(group int) float64 {
 			}
 		}
 	}
-	return (svgWidth - svgMargin - c.barsLeft() - valueWidth) / cmp.Or(most, 1)
+	return (svgWidth - 2*svgMargin - c.barsLeft() - valueWidth) / cmp.Or(most, 1)
 }
 
 // A drawing is the body of an SVG file, which grows downwards.
