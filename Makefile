@@ -275,7 +275,7 @@ OWN_NETWORK = unshare --net --map-root-user sh -c 'ip link set lo up && exec "$$
 # Kafka needs Java's full compiler here. With only the quick one, its CPU limits both servers.
 .PHONY: charts
 charts: ## measures beside centrifuge and PostgreSQL for about half an hour, and draws four charts into docs/charts
-	@command -v pgbench >/dev/null || { echo 'the charts compare lists with PostgreSQL: install it, with pgbench'; exit 1; }
+	@ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1 || command -v initdb >/dev/null || { echo 'the charts compare lists with PostgreSQL: install its server, with pgbench'; exit 1; }
 	mkdir -p bin/charts
 	$(MAKE) bench JSON=bin/charts/three.json SCENARIO='crowds-(plain|p256)|peer-200' CROWDS_FLAGS= DURATION=6s BENCHFLAGS='-servers tidewire,centrifuge -warmup 1s'
 	$(MAKE) bench JSON=bin/charts/three-max.json SCENARIO=peer-max DURATION=4s BENCHFLAGS='-servers tidewire,centrifuge'

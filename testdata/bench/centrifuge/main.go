@@ -40,6 +40,7 @@ func main() {
 	flag.StringVar(&from.topic, "topic", "", "`topic` to consume")
 	flag.StringVar(&from.redis, "redis", "", "`address` of Redis")
 	flag.BoolVar(&from.table, "table", false, "the topic has Debezium's events for a table of orders")
+	flag.IntVar(&from.batch, "batch", 0, "most `messages` in a frame; 0 is the library's default of 16, and -1 is no limit")
 	var access access
 	flag.StringVar(&access.secret, "secret", "", "`secret` of the HS256 tokens that clients must have")
 	flag.StringVar(&access.cert, "cert", "", "`file` with a certificate for TLS")
@@ -57,10 +58,11 @@ func main() {
 	}
 }
 
-// source is empty if the server makes its own messages.
+// source has no brokers if the server makes its own messages.
 type source struct {
 	brokers, topic, redis string
 	table                 bool
+	batch                 int
 }
 
 func run(listen string, size, keys int, compress bool, from source, access access, in io.Reader, out io.Writer) (err error) {
@@ -76,7 +78,7 @@ func run(listen string, size, keys int, compress bool, from source, access acces
 		}
 	}
 	node.OnConnecting(func(context.Context, centrifuge.ConnectEvent) (centrifuge.ConnectReply, error) {
-		return centrifuge.ConnectReply{Credentials: &centrifuge.Credentials{}}, nil
+		return centrifuge.ConnectReply{Credentials: &centrifuge.Credentials{}, MaxMessagesInFrame: from.batch}, nil
 	})
 	node.OnConnect(func(c *centrifuge.Client) {
 		c.OnPublish(func(_ centrifuge.PublishEvent, done centrifuge.PublishCallback) {

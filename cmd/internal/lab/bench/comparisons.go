@@ -34,11 +34,12 @@ var comparisons = []comparison{
 			{"peer-table", "timely_rate", 1, ServerCentrifuge, "One server: 3.6-KB Debezium events/s", nil},
 			{"lists", usualGet.cpuMetric(), 1, ServerPostgres, "CPU for a list of 50 rows, ms (less is better)", nil},
 		},
-		method: "A rate from Kafka is the highest with a p99 of at most 100\u00a0ms during two seconds, found to within 6%.",
+		method: "A rate from Kafka is the highest with a p99 of at most 100\u00a0ms during two seconds. " +
+			"The search has steps of 6%, and stalls can end it early.",
 	},
 	{
 		file: "latency.svg", title: "Latency and its cost (less is better)",
-		intro: "Latency is from producer to client, through Kafka.",
+		intro: "Latency is from producer to client, through one Kafka broker. No server waits for an fsync.",
 		panels: []panel{
 			{"peer-200", "p50_ms", 3, ServerCentrifuge, "Three servers, 200 records/s: median, ms", nil},
 			{"peer-200", "p99_ms", 3, ServerCentrifuge, "The same: p99, ms", nil},
@@ -191,11 +192,12 @@ func standing(f Figure, other string) string {
 func recordsOfFanout(r *Report, p panel) string {
 	const clients = 1000
 	deliveries, _ := r.spread(p.scenario, p.metric, ServerTidewire)
-	return fmt.Sprintf("Each record goes to all clients, so Tidewire takes in %s a second. Centrifuge makes its own records, without Kafka.", significant(deliveries.Median/clients, 2))
+	return fmt.Sprintf("Each record goes to all clients, so Tidewire takes in %s a second. Both send many in one write. "+
+		"Centrifuge makes its own records, without Kafka.", significant(deliveries.Median/clients, 2))
 }
 
 func batchesOfCluster(*Report, panel) string {
-	return "Tidewire replicates in batches. Centrifuge writes each record to Redis by itself, one at a time for each partition."
+	return "Tidewire replicates in batches. Our centrifuge server waits for Redis after each record, in each of 12 partitions."
 }
 
 func skippedChanges(r *Report, p panel) string {
@@ -208,7 +210,7 @@ func skippedChanges(r *Report, p panel) string {
 	return fmt.Sprintf("Changes not delivered: Tidewire %s, %s %s.", share(ServerTidewire), serverNames[p.other], share(p.other))
 }
 
-// loadGenerator says whether the crowd's own process was so busy that it has limited a server.
+// loadGenerator says whether the crowd's own process was so busy that it may have limited a server.
 func loadGenerator(r *Report, p panel) string {
 	var shares []string
 	verdict := "is not the limit"
@@ -220,7 +222,7 @@ func loadGenerator(r *Report, p panel) string {
 		took, _ := r.spread(p.scenario, p.metric, server)
 		share := 100 * cpu.Median / took.Median
 		if share > maxBusy {
-			verdict = "is the limit here"
+			verdict = "may be the limit here"
 		}
 		shares = append(shares, fmt.Sprintf("%.0f%% with %s", share, serverNames[server]))
 	}

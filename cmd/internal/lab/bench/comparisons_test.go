@@ -100,7 +100,7 @@ func TestCrowdsSayWhereTheLoadGeneratorIsTheLimit(t *testing.T) {
 	}
 	reports[1].summarize(Scenarios())
 	text := drawnText(t, reports, "crowds.svg")
-	if !regexp.MustCompile(`is not the limit.* 5% with Tidewire, and 30% .*P-256.* is the limit here.* 15% with Tidewire, and 90% `).MatchString(text) {
+	if !regexp.MustCompile(`is not the limit.* 5% with Tidewire, and 30% .*P-256.* may be the limit here.* 15% with Tidewire, and 90% `).MatchString(text) {
 		t.Error(text)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"net/netip"
 	"os"
@@ -360,8 +361,9 @@ func (r *crowdRun) watch(ctx context.Context, v map[string]float64, crowd func(c
 	var flowed error
 	repeat(func() {
 		began := time.Now()
-		if publish(ctx) != nil {
+		if err := publish(ctx); err != nil {
 			failed++
+			r.b.o.Progress("  a backend's publish failed: %v", err)
 		}
 		waits.add(int64(time.Since(began)))
 	})
@@ -420,7 +422,8 @@ func (r *crowdRun) backend() (publish func(context.Context) error, err error) {
 		}
 		defer resp.Body.Close()
 		if resp.StatusCode != http.StatusOK {
-			return fmt.Errorf("the publish got %s", resp.Status)
+			reason, _ := io.ReadAll(io.LimitReader(resp.Body, 300)) // The status is enough if this fails.
+			return fmt.Errorf("the publish got %s: %s", resp.Status, reason)
 		}
 		return nil
 	}, err

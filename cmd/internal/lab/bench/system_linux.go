@@ -84,10 +84,11 @@ func (b *bench) startFloor(keys int) (system, error) {
 	return b.startPiped("floor", speakFloor, keys, nil, b.o.FloorCommand[0], args...)
 }
 
-// startCentrifuge starts the small server in testdata/bench/centrifuge.
+// startCentrifuge starts the small server in testdata/bench/centrifuge. Its frames have no limit on their messages,
+// because the library's default of 16 would decide the rate of fan-out.
 func (b *bench) startCentrifuge(keys int) (system, error) {
 	return b.startPiped("centrifuge", speakCentrifuge, keys, nil, b.o.Centrifuge,
-		"-listen", "127.0.0.1:0", "-size", strconv.Itoa(b.o.Size), "-keys", strconv.Itoa(keys))
+		"-listen", "127.0.0.1:0", "-size", strconv.Itoa(b.o.Size), "-keys", strconv.Itoa(keys), "-batch", "-1")
 }
 
 func (b *bench) startPiped(name string, d dialect, keys int, env []string, path string, args ...string) (system, error) {
