@@ -2,6 +2,7 @@ package deploytest
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -18,11 +19,13 @@ func TestShortTierSelectsThePhonesThatHaveChanged(t *testing.T) {
 		echo 'OLD ?= HEAD' >Makefile
 		git init -q && git add -Af
 		git -c user.name=test -c user.email=test@example.com -c commit.gpgsign=false commit -qm release`, dir))
-	newVersion := fmt.Sprintf(`git grep -lzF %[1]s | xargs -0 perl -pi -e 's/(?<![\d.^])\Q%[1]s\E/77.10.0/g'; `, version.Number)
+	newVersion := fmt.Sprintf(`edit() { sed "$1" "$2" >.git/edited; cat .git/edited >"$2"; }
+		for file in $(git grep -lIF %[1]s); do edit 's/%[2]s/77.10.0/g' "$file"; done
+	`, version.Number, regexp.QuoteMeta(version.Number))
 	for _, c := range []struct{ name, change, want string }{
 		{"nothing", "", ""},
 		{"a new version", newVersion + "git diff clients/swift | grep -q 77.10.0", ""},
-		{"another edit in the version's line", newVersion + `perl -pi -e 's/^version: .*/$&+1/' clients/dart/pubspec.yaml`, "dart"},
+		{"another edit in the version's line", newVersion + `edit 's/^version: .*/&+1/' clients/dart/pubspec.yaml`, "dart"},
 		{"the example for Android", "echo >>examples/android/app/build.gradle.kts", "kotlin"},
 		{"the tutorial's phone", "echo >>examples/my-orders/phone/pubspec.yaml", "dart"},
 		{"Swift's manifest", "echo >>Package.swift", "swift"},
