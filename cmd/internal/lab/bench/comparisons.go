@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// A comparison is a chart of Tidewire beside other servers. Its text describes the settings with which `make charts` measures.
+// A comparison is a chart of Tidewire beside other servers. Its text describes the settings of `make charts`.
 type comparison struct {
 	file, title, intro string
 	panels             []panel

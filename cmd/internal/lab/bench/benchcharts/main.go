@@ -1,4 +1,4 @@
-// Command benchcharts draws Tidewire beside other servers from the JSON reports of `tidectl bench`. `make charts` runs both.
+// Command benchcharts draws the comparisons from the JSON reports of `tidectl bench`. `make charts` runs both.
 package main
 
 import (
