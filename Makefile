@@ -323,9 +323,9 @@ abuse: ## the scenarios of `faults` that attack a cluster while it serves honest
 
 VERSION = github.com/tidewire/tidewire/cmd/internal/version.release
 
-# The commits from which scenarios upgrade, node by node. OLD is the last release, 0.9.0. OLDEST is 0.1.0, which a SLICE leaves out.
+# The commits from which scenarios upgrade, node by node. OLD is the last release, 0.10.0. OLDEST is 0.1.0, which a SLICE leaves out.
 # `.ci/run` tests the phone clients that differ from OLD.
-OLD ?= 4f2380a1
+OLD ?= 6e3ac9b6
 OLDEST = 1add8f4dbd05
 .PHONY: old
 old:
