@@ -97,7 +97,7 @@ func (n *demoNode) spec() nodeSpec {
 	loopback := func(i int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(ns.cfg.clusterPorts[i])) }
 	s := nodeSpec{
 		ID: bridge.NodeID(n.id), DataDir: filepath.Join(ns.dir, n.id), Brokers: ns.brokers, Web: ns.server.Addr,
-		Clients: n.clientAddr(), Admin: n.adminAddr(), Cluster: loopback(n.index),
+		Clients: n.clientAddr(), Admin: n.adminAddr(), Cluster: loopback(n.index), IsOpen: !ns.cfg.onLoopback(),
 		HasOrders: ns.cfg.hasOrders(), HasTrades: ns.cfg.hasTrades(), LogLevel: ns.cfg.log.GetLevel(),
 	}
 	for i, other := range ns.all {

@@ -37,6 +37,7 @@ type nodeSpec struct {
 	DataDir                 string
 	Brokers, AllowedOrigins []string
 	HasOrders, HasTrades    bool
+	IsOpen                  bool // IsOpen is set if -host has opened the demo to other machines.
 	LogLevel                zerolog.Level
 	Web                     string // Web is the address at which the demo serves the page to its nodes.
 }
@@ -91,7 +92,7 @@ func runNode() error {
 func (s *nodeSpec) config() (config.Config, error) {
 	c := config.Defaults()
 	c.NodeID, c.Peers, c.DataDir = s.ID, s.Peers, s.DataDir
-	c.Listen, c.AdminListen = s.Clients, s.Admin
+	c.Listen, c.AdminListen, c.IsOpen = s.Clients, s.Admin, s.IsOpen
 	c.ClusterListen, c.ClusterAdvertise = s.Cluster, s.Cluster
 	c.KafkaBrokers = s.Brokers
 	c.KafkaGroupID = "tidewire-demo" // not the default: a real cluster may use the same Kafka

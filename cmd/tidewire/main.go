@@ -53,7 +53,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 		command = args[0]
 	}
 	if strings.HasPrefix(command, "-") && !slices.Contains([]string{"-h", "--help", "-help", "-version", "--version"}, command) {
-		fmt.Fprintf(stderr, "tidewire: unknown flag %s: set variables instead, such as TIDEWIRE_LISTEN=:8080; `tidewire -h` lists them\n", command)
+		fmt.Fprintf(stderr, "tidewire: unknown flag %s: set variables instead, such as TIDEWIRE_LISTEN=127.0.0.1:8080; `tidewire -h` lists them\n", command)
 		return exitUsage
 	}
 	if command == "check" {
@@ -149,9 +149,9 @@ Usage:
   tidewire healthcheck  request this node's /healthz: exit 0 if it answers. With --ready: exit 0 if it is ready
   tidewire version
 
-Environment variables configure it, and two are required:
+Environment variables configure it. It needs brokers, topics, and either TIDEWIRE_AUTH or an address on loopback:
 
-  TIDEWIRE_KAFKA_BROKERS=127.0.0.1:9092 TIDEWIRE_KAFKA_TOPICS=prices tidewire
+  TIDEWIRE_KAFKA_BROKERS=127.0.0.1:9092 TIDEWIRE_KAFKA_TOPICS=prices TIDEWIRE_LISTEN=127.0.0.1:8080 tidewire
 
 `)
 	if err := config.Usage(w); err != nil {

@@ -20,7 +20,8 @@ func TestCommandLine(t *testing.T) {
 	for _, v := range config.Variables() {
 		t.Setenv(v.Name, "") // an empty variable counts as not set
 	}
-	required := map[string]string{"TIDEWIRE_NODE_ID": "n1", "TIDEWIRE_KAFKA_BROKERS": "kafka:9092", "TIDEWIRE_KAFKA_TOPICS": "prices"}
+	required := map[string]string{"TIDEWIRE_NODE_ID": "n1", "TIDEWIRE_KAFKA_BROKERS": "kafka:9092", "TIDEWIRE_KAFKA_TOPICS": "prices", "TIDEWIRE_AUTH": "none"}
+	const noLogin = "require tokens with TIDEWIRE_AUTH=jwt, keep the port to this machine with TIDEWIRE_LISTEN=127.0.0.1:8080, or leave it open with TIDEWIRE_AUTH=none"
 	healthy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/healthz" {
 			w.WriteHeader(http.StatusNotFound)
@@ -59,6 +60,8 @@ func TestCommandLine(t *testing.T) {
 		{"a misspelt variable", []string{"check"}, with(required, "TIDEWIRE_KAFKA_FORMATS", "", "TIDEWIRE_GROUP", "3"), 2, "TIDEWIRE_GROUPS?", "rename it to TIDEWIRE_GROUPS"},
 		{"another program's variable", []string{"check"}, with(required, "TIDEWIRE_GROUP", "", "TIDEWIRE_HOME", "/opt"), 0, "TIDEWIRE_HOME", ""},
 		{"all is well", []string{"check", "--strict"}, with(required, "TIDEWIRE_GROUP", "", "TIDEWIRE_HOME", "", "TIDEWIRE_LISTEN", "127.0.0.1:0"), 0, "127.0.0.1:0", ""},
+		{"start without a login", nil, with(required, "TIDEWIRE_AUTH", "", "TIDEWIRE_LISTEN", ""), 2, "", noLogin},
+		{"check without a login", []string{"check"}, with(required, "TIDEWIRE_AUTH", "", "TIDEWIRE_LISTEN", ""), 2, "", noLogin},
 		{"nothing set", []string{"config"}, nil, 2, "", "TIDEWIRE_KAFKA_BROKERS"},
 		{"start with nothing set", nil, nil, 2, "", "TIDEWIRE_KAFKA_TOPICS"},
 		{"no such command", []string{"serve"}, nil, 2, "", `unknown command "serve"`},
@@ -68,7 +71,7 @@ func TestCommandLine(t *testing.T) {
 		{"healthy, not ready", []string{"healthcheck", "--ready"}, map[string]string{"TIDEWIRE_ADMIN_LISTEN": starting.Listener.Addr().String()}, 1, "", "503 Service Unavailable no Kafka"},
 		{"sick", []string{"healthcheck"}, map[string]string{"TIDEWIRE_ADMIN_LISTEN": sick.Listener.Addr().String()}, 1, "", "404"},
 		{"address in use", nil, map[string]string{"TIDEWIRE_NODE_ID": "n1", "TIDEWIRE_KAFKA_BROKERS": "kafka:9092", "TIDEWIRE_KAFKA_TOPICS": "prices",
-			"TIDEWIRE_ADMIN_LISTEN": taken.Addr().String()}, 1, "", "TIDEWIRE_ADMIN_LISTEN"},
+			"TIDEWIRE_LISTEN": "127.0.0.1:0", "TIDEWIRE_ADMIN_LISTEN": taken.Addr().String()}, 1, "", "TIDEWIRE_ADMIN_LISTEN"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			for name, value := range tc.env {

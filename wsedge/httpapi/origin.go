@@ -126,9 +126,10 @@ func withCookies(r *http.Request) bool {
 	return h.Get("Sec-Fetch-Mode") == "cors" && (h.Get("Cookie") != "" || h.Get("Sec-Fetch-Storage-Access") != "")
 }
 
-// hasHost reports whether a request uses one of the node's names.
+// hasHost reports whether a request uses one of the node's names. A request of HTTP/1.0 may have no host, as HAProxy's
+// health checks show, and then comes from no browser.
 func (a *API) hasHost(r *http.Request) bool {
-	return len(a.Hosts) == 0 || a.Hosts.Contain(r.Host)
+	return len(a.Hosts) == 0 || r.Host == "" || a.Hosts.Contain(r.Host)
 }
 
 // hostOf returns a host in lower case, without the scheme's default port: with or without it, the

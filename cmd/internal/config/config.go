@@ -93,12 +93,14 @@ type Config struct {
 	MaxFrameBytes    int
 	Heartbeat        time.Duration
 	IsolationGrace   time.Duration
-	// Hosts: names that the ports answer to; empty: the client port answers to all.
+	// Hosts are the operator's names for the ports. ClientHosts says what applies if there are none.
 	Hosts          httpapi.Hosts
 	AllowedOrigins []string // empty: only the same host
 	// DrainDelay: how long a stopping node still serves clients while it is not ready.
 	DrainDelay time.Duration
 
+	// IsOpen is the operator's choice, with TIDEWIRE_AUTH=none, that clients need no token.
+	IsOpen    bool
 	Auth      *jwtauth.Config // nil: clients need no token
 	Anonymous auth.Rights     // rights of all clients; only with Auth
 	Webhook   *webhook.Config // nil: no service decides about rights

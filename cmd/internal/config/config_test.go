@@ -16,7 +16,7 @@ func TestDefaultsAreThoseOfTheVariables(t *testing.T) {
 	}
 	got := Defaults()
 	// What is required, and what Defaults leaves to the parts of a node.
-	got.NodeID, got.KafkaBrokers, got.Topics = want.NodeID, want.KafkaBrokers, want.Topics
+	got.NodeID, got.KafkaBrokers, got.Topics, got.IsOpen = want.NodeID, want.KafkaBrokers, want.Topics, want.IsOpen
 	got.Limits, got.TLS.MinVersion, got.ClusterAdvertise = want.Limits, want.TLS.MinVersion, want.ClusterAdvertise
 	got.Shared = want.Shared // a program that changes the defaults has no variables to compare
 	got.Log, want.Log = zerolog.Nop(), zerolog.Nop()

@@ -68,7 +68,7 @@ type env struct {
 	IsolationGrace   setting `envconfig:"TIDEWIRE_ISOLATION_GRACE" default:"10s" range:"0..24h" desc:"how long a node keeps its clients after it lost contact with the majority"`
 	DrainDelay       setting `envconfig:"TIDEWIRE_DRAIN_DELAY" show:"5s on Kubernetes, elsewhere 0s" range:"0..10m" desc:"how long a stopping node still serves clients while /readyz fails, so that load balancers notice"`
 
-	Auth               setting `group:"Tokens and permissions" envconfig:"TIDEWIRE_AUTH" protects:"true" default:"none" shared:"text" desc:"none: everybody may read and publish everything that is exposed. jwt: each client may do what its JSON Web Token says" words:"true"`
+	Auth               setting `group:"Tokens and permissions" envconfig:"TIDEWIRE_AUTH" protects:"true" show:"not set" shared:"text" desc:"jwt: each client may do what its JSON Web Token says. none: everybody may read and publish everything that is exposed. If it is not set, the node needs a webhook, client certificates, or TIDEWIRE_LISTEN on loopback" words:"true"`
 	AuthJWTSecret      setting `envconfig:"TIDEWIRE_AUTH_JWT_SECRET" protects:"true" show:"none" shared:"presence" desc:"key for tokens with HS256, HS384 or HS512, of at least 32, 48 or 64 bytes" secret:"exact"`
 	AuthJWTSecret2     setting `envconfig:"TIDEWIRE_AUTH_JWT_SECRET_2" show:"none" shared:"presence" desc:"a second valid key, to replace the first without a gap" secret:"exact"`
 	AuthJWTEncoding    setting `envconfig:"TIDEWIRE_AUTH_JWT_SECRET_ENCODING" default:"text" shared:"text" desc:"text: both secrets are the keys as they are written. base64: the keys are their decoded bytes" words:"true"`
@@ -93,7 +93,7 @@ type env struct {
 	AuthWebhookTimeout setting `envconfig:"TIDEWIRE_AUTH_WEBHOOK_TIMEOUT" default:"2s" range:"10ms..10s" desc:"how long the webhook may take to answer; a question may wait as long for its turn; after either, the client gets an error and retries"`
 
 	AllowedOrigins setting `group:"Client connections" envconfig:"TIDEWIRE_ALLOWED_ORIGINS" protects:"true" show:"same host" shared:"items" desc:"other origins whose pages may connect: https://app.example.com; * for all. While it is empty, pages on loopback may use any port"`
-	Hosts          setting `envconfig:"TIDEWIRE_HOSTS" protects:"true" show:"any; the admin port: this machine's" desc:"your host names for the nodes, in addition to IP addresses and localhost: live.example.com,*.example.com. Other names are refused, which stops DNS rebinding"`
+	Hosts          setting `envconfig:"TIDEWIRE_HOSTS" protects:"true" show:"this machine's; for clients any, with a login or TIDEWIRE_AUTH=none" desc:"your host names for the nodes, in addition to IP addresses and localhost: live.example.com,*.example.com. Other names are refused, which stops DNS rebinding"`
 	Heartbeat      setting `envconfig:"TIDEWIRE_HEARTBEAT" default:"25s" range:"100ms..1h" desc:"a client gets a heartbeat after this much silence"`
 	MaxFrameBytes  setting `envconfig:"TIDEWIRE_MAX_FRAME_BYTES" default:"1048576" range:"1KiB..64MiB" desc:"largest frame from a client, in bytes"`
 	Compression    setting `envconfig:"TIDEWIRE_COMPRESSION" protects:"true" default:"auto" desc:"auto: WebSocket clients that ask for it get compressed records, except Apple's and Node.js. on: those too. off: nobody"`

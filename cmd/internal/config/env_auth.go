@@ -3,12 +3,14 @@ package config
 import (
 	"crypto"
 	"errors"
+	"net"
 	"os"
 	"strings"
 
 	"github.com/tidewire/tidewire/cmd/internal/certs"
 	"github.com/tidewire/tidewire/internal/reload"
 	"github.com/tidewire/tidewire/internal/secret"
+	"github.com/tidewire/tidewire/replication"
 	"github.com/tidewire/tidewire/wsedge/auth"
 	"github.com/tidewire/tidewire/wsedge/jwtauth"
 	"github.com/tidewire/tidewire/wsedge/webhook"
@@ -19,7 +21,9 @@ import (
 func (e *env) parseAuth(c *Config, p *problems) {
 	switch e.Auth.value {
 	case "jwt":
-	case "none":
+	case "none", "":
+		c.IsOpen = e.Auth.isSet()
+		before := len(*p)
 		for _, s := range []setting{
 			e.masked(e.AuthJWTSecret), e.masked(e.AuthJWTSecret2), e.AuthJWTKeyFile, e.AuthJWKSURL, e.AuthJWTIssuer, e.AuthJWTAudience, e.AuthJWTAlgorithms,
 			e.AuthJWTUserClaim, e.AnonymousSub, e.AnonymousPub, e.UserSub, e.UserPub, e.MemberSub, e.MemberPub,
@@ -27,6 +31,9 @@ func (e *env) parseAuth(c *Config, p *problems) {
 			if s.isSet() {
 				p.refuse(s, "clients need no token, so everything is open to everybody: set TIDEWIRE_AUTH=jwt too, or leave this out")
 			}
+		}
+		if len(*p) == before {
+			e.checkLogin(p)
 		}
 		return
 	default:
@@ -84,6 +91,20 @@ func (e *env) parseAuth(c *Config, p *problems) {
 		}
 	}
 	c.Auth = cfg
+}
+
+// checkLogin refuses a client port that other machines could read without a login, unless the operator has chosen that.
+// The default address stays beyond loopback, because an upgraded node would otherwise be ready and unreachable.
+func (e *env) checkLogin(p *problems) {
+	_, port, err := net.SplitHostPort(e.Listen.value)
+	if err != nil || !validPort(port) {
+		return // parseNode has reported the address.
+	}
+	if e.Auth.isSet() || e.AuthWebhook.isSet() || e.TLSClientCA.isSet() || replication.OnLoopback(e.Listen.value) {
+		return
+	}
+	p.refuse(e.Auth, "without a login, everybody who reaches %s could read your topics: require tokens with TIDEWIRE_AUTH=jwt, "+
+		"keep the port to this machine with TIDEWIRE_LISTEN=127.0.0.1:%s, or leave it open with TIDEWIRE_AUTH=none", e.Listen.value, port)
 }
 
 // parseAuthTLS reads which authorities to trust for the sources of keys and decisions.

@@ -49,7 +49,7 @@ func wantRenaming(t *testing.T, name, meant string) {
 }
 
 func TestMisspeltProtectionPreventsTheStart(t *testing.T) {
-	setEnv(t, map[string]string{"TIDEWIRE_FIELDS": ""})
+	setEnv(t, map[string]string{"TIDEWIRE_FIELDS": "", "TIDEWIRE_AUTH": ""})
 	for _, f := range variableFields() {
 		if f.protects != "true" {
 			continue

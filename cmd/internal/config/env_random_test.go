@@ -78,7 +78,7 @@ func TestAnyEnvironment(t *testing.T) {
 	started := 0
 	const rounds = 300
 	for range rounds {
-		set := map[string]string{"TIDEWIRE_KAFKA_BROKERS": "kafka:9092", "TIDEWIRE_KAFKA_TOPICS": "prices", "TIDEWIRE_NODE_ID": "n1", "TIDEWIRE_LOG_LEVEL": "error"}
+		set := map[string]string{"TIDEWIRE_KAFKA_BROKERS": "kafka:9092", "TIDEWIRE_KAFKA_TOPICS": "prices", "TIDEWIRE_NODE_ID": "n1", "TIDEWIRE_LOG_LEVEL": "error", "TIDEWIRE_LISTEN": "127.0.0.1:8080"}
 		for range 1 + r.IntN(3) {
 			v, value := all[r.IntN(len(all))], values[r.IntN(len(values))]
 			if v.secret && r.IntN(2) == 0 {

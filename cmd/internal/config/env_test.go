@@ -28,6 +28,7 @@ func setEnv(t *testing.T, set map[string]string) {
 	}
 	t.Setenv("TIDEWIRE_KAFKA_BROKERS", "kafka:9092")
 	t.Setenv("TIDEWIRE_KAFKA_TOPICS", "prices")
+	t.Setenv("TIDEWIRE_AUTH", "none")
 	for name, value := range set {
 		t.Setenv(name, value)
 	}

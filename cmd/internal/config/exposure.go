@@ -62,7 +62,7 @@ func (c *Config) Exposures() []Exposure {
 			add(false, clients, "pages of every site may connect from their visitors' browsers", "TIDEWIRE_ALLOWED_ORIGINS can name the sites instead")
 		}
 	}
-	if c.Auth == nil && !c.TLS.on() && len(c.Hosts) == 0 {
+	if c.Auth == nil && !c.TLS.on() && c.ClientHosts() == nil {
 		// With TLS, the name would not fit the certificate.
 		add(false, clients, "any site that points a name of its own at this port may connect from its visitors' browsers (DNS rebinding)",
 			"With TIDEWIRE_HOSTS=live.example.com the port answers only to that name, addresses and localhost")

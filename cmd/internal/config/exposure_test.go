@@ -21,7 +21,7 @@ func TestExposures(t *testing.T) {
 		warns []string // a part of each warning and of its remedy, in order
 		open  string   // a part of the rest of the output
 	}{
-		{"as it starts from the README", []set{{"TIDEWIRE_KAFKA_PUBLISH_TOPICS": "chat"}}, []string{"everybody who reaches it may read prices and publish to chat|TIDEWIRE_AUTH=jwt"}, "admin port"},
+		{"open to the network", []set{{"TIDEWIRE_KAFKA_PUBLISH_TOPICS": "chat"}}, []string{"everybody who reaches it may read prices and publish to chat|TIDEWIRE_AUTH=jwt"}, "admin port"},
 		{"on this machine alone", []set{{local: "127.0.0.1:8080"}}, nil, "every program on this machine may read prices"},
 		{"tokens without TLS", []set{jwt}, []string{"tokens cross the network unencrypted|TIDEWIRE_TLS_CERT"}, ""},
 		{"tokens behind a proxy", []set{jwt, {"TIDEWIRE_TRUSTED_PROXIES": "10.0.0.1"}}, nil, "admin port"},

@@ -17,6 +17,16 @@ func (c *Config) HostNames() httpapi.Hosts {
 	return append(append(slices.Clone(c.Hosts), host), c.names()...)
 }
 
+// ClientHosts returns the names that the client port answers to, or nil for any. Without a login, only this check keeps
+// other sites from reading the topics through a visitor's browser (DNS rebinding), so it then needs no setting.
+func (c *Config) ClientHosts() httpapi.Hosts {
+	hasLogin := c.Auth != nil || c.Webhook != nil || c.TLS.ClientCA != ""
+	if len(c.Hosts) == 0 && (hasLogin || c.IsOpen) {
+		return nil
+	}
+	return c.HostNames()
+}
+
 // ReachableAt returns the address of a listener for people. If it listens on all interfaces, its host is the same on
 // every node, so the host by which the other nodes know this one takes its place, or else the machine's name.
 func (c *Config) ReachableAt(listening string) string {

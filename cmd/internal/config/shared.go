@@ -34,6 +34,8 @@ func (e *env) shared(isEdge bool) map[string]string {
 		switch {
 		case f.secret:
 			value = strconv.FormatBool(e.secrets.by[f.Name].IsSet())
+		case f.Name == e.Auth.name && value == "":
+			value = "none" // Clients need no token in either case.
 		case f.shared == byPresence:
 			value = strconv.FormatBool(value != "")
 		case f.shared == byItems:

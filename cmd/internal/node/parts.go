@@ -22,7 +22,6 @@ import (
 	"github.com/tidewire/tidewire/wsedge"
 	"github.com/tidewire/tidewire/wsedge/auth"
 	"github.com/tidewire/tidewire/wsedge/delivery"
-	"github.com/tidewire/tidewire/wsedge/httpapi"
 	"github.com/tidewire/tidewire/wsedge/jwtauth"
 	"github.com/tidewire/tidewire/wsedge/protocol/native"
 	"github.com/tidewire/tidewire/wsedge/webhook"
@@ -338,14 +337,10 @@ func (n *Node) buildEdge() error {
 	if n.traces != nil {
 		tracer = n.traces
 	}
-	var hosts httpapi.Hosts // any, unless some are named
-	if len(cfg.Hosts) > 0 {
-		hosts = cfg.HostNames()
-	}
 	n.edge, err = wsedge.New(wsedge.Config{
 		Backend: n.traces.Backend(n.bridge), Cache: n.store, Encoder: n.encoder, Catalogue: (*catalogue)(n),
 		Node: string(cfg.NodeID), Nodes: cfg.ClientNodes,
-		TLS: clientTLS, Hosts: hosts, AllowedOrigins: cfg.AllowedOrigins, HTTP: cfg.HTTP,
+		TLS: clientTLS, Hosts: cfg.ClientHosts(), AllowedOrigins: cfg.AllowedOrigins, HTTP: cfg.HTTP,
 		Heartbeat: cfg.Heartbeat, MaxFrameBytes: int64(cfg.MaxFrameBytes), Limits: cfg.Limits,
 		Compression: cfg.Compression, Uncompressed: cfg.NeverCompressed, Centrifuge: cfg.Centrifuge, NoFlowControl: cfg.NoFlowControl,
 		Auth: tokens, Anonymous: cfg.Anonymous, Revoked: n.isRevoked, Tables: tables, Decider: decider,

@@ -14,7 +14,7 @@ import (
 // A node says which formats are for topics that Kafka does not have.
 func TestFormatsWithoutATopicAreLogged(t *testing.T) {
 	setEnv(t, map[string]string{
-		"TIDEWIRE_KAFKA_TOPICS": "/.*/", "TIDEWIRE_SCHEMA_REGISTRY": "http://r:8081",
+		"TIDEWIRE_AUTH": "none", "TIDEWIRE_KAFKA_TOPICS": "/.*/", "TIDEWIRE_SCHEMA_REGISTRY": "http://r:8081",
 		"TIDEWIRE_KAFKA_FORMATS": " /orders-[a-z]{1,2}/=schema , /orders-.*/=text,orders-xx=json,/orders-.*//key=schema,/a=b|notes/ = Text ,",
 	})
 	c, err := config.FromEnv()

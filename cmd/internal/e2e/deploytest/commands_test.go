@@ -132,7 +132,7 @@ func TestCommands(t *testing.T) {
 			cmd.Dir, cmd.WaitDelay = dir, time.Minute
 			cmd.Env = append(os.Environ(), "PATH="+filepath.Join(dir, "bin")+":"+os.Getenv("PATH"),
 				"TIDECTL_NODES="+ports.Replace("127.0.0.1:8080"), "TIDECTL_ADMIN="+ports.Replace("127.0.0.1:8081"),
-				"TIDEWIRE_KAFKA_BROKERS="+ports.Replace("127.0.0.1:9092"), "TIDEWIRE_KAFKA_TOPICS=prices,chat")
+				"TIDEWIRE_KAFKA_BROKERS="+ports.Replace("127.0.0.1:9092"), "TIDEWIRE_KAFKA_TOPICS=prices,chat", "TIDEWIRE_LISTEN="+ports.Replace("127.0.0.1:8080"))
 			out, err := cmd.CombinedOutput()
 			if err != nil {
 				t.Errorf("%v\n%s\n%s", err, script, out)

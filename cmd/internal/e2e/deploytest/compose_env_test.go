@@ -147,7 +147,10 @@ func TestComposeChecksFirst(t *testing.T) {
 	check := project.Services["check"]
 	// An empty variable counts as not set.
 	for _, service := range []string{"check", "n1"} {
-		maps.DeleteFunc(project.Services[service].Environment, func(_ string, value *string) bool { return *value == "" })
+		// TestComposeIsOpenOnLoopbackOnly covers the two variables in which the check differs.
+		maps.DeleteFunc(project.Services[service].Environment, func(name string, value *string) bool {
+			return *value == "" || name == "TIDEWIRE_LISTEN" || name == "TIDEWIRE_AUTH"
+		})
 	}
 	if !slices.Equal(check.Command, []string{"check"}) || check.Restart != "no" || !reflect.DeepEqual(check.Environment, project.Services["n1"].Environment) {
 		t.Errorf("the service check is %+v", check)

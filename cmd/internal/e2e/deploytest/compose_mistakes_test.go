@@ -45,7 +45,7 @@ func TestComposeStopsForMistakes(t *testing.T) {
 		"no quotes":      {tokens + `TIDEWIRE_USER_PUB=/chat/${sub}*`, "TIDEWIRE_USER_PUB: put its value in single quotes"},
 		"single quotes":  {tokens + `TIDEWIRE_USER_SUB='/orders/${sub}/*'`, ""},
 		"own variable":   {"topics=chat,orders\nTIDEWIRE_KAFKA_TOPICS=\"${topics}\"", ""},
-		"set by Compose": {"TIDEWIRE_ADMIN_TOKEN=0123456789abcdef0123456789abcdef\nTIDEWIRE_CLUSTER_SECRET=fedcba9876543210fedcba9876543210\nTIDEWIRE_ROLE=none\nTIDEWIRE_PUBLISH=0.0.0.0", ""},
+		"set by Compose": {"TIDEWIRE_ADMIN_TOKEN=0123456789abcdef0123456789abcdef\nTIDEWIRE_CLUSTER_SECRET=fedcba9876543210fedcba9876543210\nTIDEWIRE_ROLE=none\nTIDEWIRE_PUBLISH=0.0.0.0\nTIDEWIRE_AUTH=none", ""},
 		"demo":           {exactText(t, root+"demo.env"), ""},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -54,6 +54,39 @@ func TestComposeStopsForMistakes(t *testing.T) {
 				t.Errorf("the error is %q, want %q", got, c.want)
 			}
 		})
+	}
+}
+
+// Without a login, Compose publishes the nodes only on loopback and for no other site's name, unless .env says otherwise.
+func TestComposeIsOpenOnLoopbackOnly(t *testing.T) {
+	const network = "TIDEWIRE_PUBLISH=0.0.0.0\n"
+	for env, wantStart := range map[string]bool{
+		"":                             true,
+		exactText(t, root+"demo.env"):  true,
+		"TIDEWIRE_PUBLISH=127.0.0.1":   true,
+		network:                        false,
+		"TIDEWIRE_PUBLISH=192.168.1.7": false,
+		network + "TIDEWIRE_AUTH=none": true,
+		network + "TIDEWIRE_AUTH_WEBHOOK=https://auth.example.com/decide":                        true,
+		network + "TIDEWIRE_AUTH=jwt\nTIDEWIRE_AUTH_JWT_SECRET=0123456789abcdef0123456789abcdef": true,
+	} {
+		project := loadWithEnvFile(t, env)
+		refusal := firstError(t, project)
+		if (refusal == "") != wantStart || !wantStart && !strings.Contains(refusal, "TIDEWIRE_AUTH=none") {
+			t.Errorf("with %q the check says %q", env, refusal)
+		}
+		secrets := makeSecrets(t, project, nil)
+		for name, value := range project.Services["n1"].Environment {
+			t.Setenv(name, strings.Replace(*value, "/secrets", secrets, 1))
+		}
+		cfg, err := config.FromEnv()
+		if err != nil {
+			t.Fatalf("with %q: %v", env, err)
+		}
+		hosts := cfg.ClientHosts()
+		if hosts == nil || hosts.Contain("stranger.example:8080") || !hosts.Contain("host.docker.internal:8080") || !hosts.Contain("n1:8080") {
+			t.Errorf("with %q a node answers to %q", env, hosts)
+		}
 	}
 }
 

@@ -295,13 +295,16 @@ func TestPlainManifest(t *testing.T) {
 		t.Fatal(err)
 	}
 	text := regexp.MustCompile(`(?m)^(# Source: .*| +app.kubernetes.io/managed-by: .*| +helm.sh/chart: .*|)\n`).ReplaceAllString(string(out), "")
-	want := `# Three nodes of Tidewire. Put in your image, brokers and topics, then:
+	want := `# Three nodes of Tidewire. Put in your image, brokers and topics, and a value for TIDEWIRE_AUTH, then:
 #
 #   kubectl create secret generic tidewire \
 #     --from-literal=cluster-secret="$(openssl rand -base64 32)" --from-literal=admin-token="$(openssl rand -hex 24)"
 #   kubectl apply -f kubernetes.yaml
 #
-# These settings are for a trial: clients need no token, and the admin port has no TLS. If you set TIDEWIRE_ADMIN_TLS_CERT, give both
+# The nodes do not start while TIDEWIRE_AUTH is empty. jwt requires tokens, and needs a key (docs/authentication.md).
+# With none, everybody who reaches the nodes may read and write the topics.
+#
+# These settings are for a trial: the admin port has no TLS. If you set TIDEWIRE_ADMIN_TLS_CERT, give both
 # probes the scheme HTTPS. For production, this writes a manifest that has all of it:
 #
 #   helm template tidewire helm/tidewire -f helm/production.yaml

@@ -162,7 +162,7 @@ func (c *Nodes) environ(n *Node) ([]string, error) {
 	}
 	env := slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "TIDEWIRE_") })
 	env = append(env,
-		"TIDEWIRE_NODE_ID="+n.Name, "TIDEWIRE_LISTEN="+listen[0], "TIDEWIRE_ADMIN_LISTEN="+listen[1],
+		"TIDEWIRE_NODE_ID="+n.Name, "TIDEWIRE_LISTEN="+listen[0], "TIDEWIRE_ADMIN_LISTEN="+listen[1], "TIDEWIRE_AUTH=none",
 		"TIDEWIRE_CLUSTER_PEERS="+strings.Join(peers, ","), "TIDEWIRE_EDGE_SECRET="+edgeSecret,
 		"TIDEWIRE_KAFKA_BROKERS="+strings.Join(brokers, ","), "TIDEWIRE_KAFKA_GROUP_ID="+c.Group, "TIDEWIRE_KAFKA_START=earliest",
 		"TIDEWIRE_KAFKA_TOPICS="+c.Topics, "TIDEWIRE_KAFKA_PUBLISH_TOPICS="+c.Topics,
