@@ -208,19 +208,6 @@ func (c *coordinator) run() {
 	}
 }
 
-// note proposes a note, unless one of the same partition is not yet applied. run checks the
-// partition again when that one is.
-func (c *coordinator) note(o *ledger.NoteOp) {
-	c.mu.Lock()
-	r := c.role(o.TP)
-	busy := r.noting
-	r.noting = true
-	c.mu.Unlock()
-	if !busy {
-		c.queue <- proposal{future: c.proposeOps(o), note: &o.TP} // awaitProposals always receives
-	}
-}
-
 // proposeOps proposes operations without records from the Feed.
 func (c *coordinator) proposeOps(ops ...ledger.Op) Future {
 	b := ledger.NewEntry(256)

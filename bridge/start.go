@@ -25,7 +25,7 @@ func (b *Bridge) startOpFor(ctx context.Context, tp TopicPartition, m TopicMeta,
 			o.First = c.Offset
 			return o, nil
 		case ours:
-			old.TP, old.Partitions = tp, m.Partitions
+			old.TP, old.Partitions = tp, min(old.AtStart, m.Partitions) // noteGrowth adds a growth since then.
 			return b.adopt(ctx, &old, m)
 		default:
 			o.First = c.Offset
@@ -118,36 +118,6 @@ func (b *Bridge) PartitionsAtStart(topic string) int32 {
 		}
 	}
 	return n
-}
-
-// BeforeGrowth returns the original partitions of a topic to which its growth may have moved a key, each with a position before
-// the key's first record there. That is zero if this node has not seen the topic grow.
-func (b *Bridge) BeforeGrowth(topic string, key []byte) map[int32]Position {
-	m, _ := b.replica.TopicMeta(topic)
-	original := b.PartitionsAtStart(topic)
-	if original < 1 || m.Partitions <= original || b.replica.Mapping(topic) != nil {
-		return nil
-	}
-	noticed := map[int32]bool{m.Partitions: true}
-	for i := original; i < m.Partitions; i++ {
-		if p := b.replica.StartedPartition(TopicPartition{Topic: topic, Partition: i}); p != nil {
-			p.View(func(l *ledger.Ledger) { noticed[l.AtStart()] = true })
-		}
-	}
-	positions := make(map[int32]Position)
-	for size := original + 1; size <= m.Partitions; size++ {
-		p := b.replica.StartedPartition(TopicPartition{Topic: topic, Partition: PartitionFor(key, size)})
-		if p == nil || p.TP.Partition >= original {
-			continue
-		}
-		// The topic may have had a size too briefly for the cluster to notice. That is too unlikely to read a whole
-		// partition for it, or to slow down a growth by a multiple, which moves no key between original partitions.
-		at := p.UnscatteredTo(original)
-		if noticed[size] || at != (Position{}) && m.Partitions%original != 0 {
-			positions[p.TP.Partition] = at
-		}
-	}
-	return positions
 }
 
 // topicPast is what is known about a topic before its partitions start.

@@ -59,6 +59,11 @@ func TestOnlyClientPortsLeaveLoopback(t *testing.T) {
 		if s := ns.all[0].spec(); s.Admin != c.admin || s.Clients != net.JoinHostPort(c.host, "8080") {
 			t.Errorf("%+v: the node listens at %s and %s", c, s.Clients, s.Admin)
 		}
+		spec := ns.all[0].spec()
+		node, err := spec.config()
+		if checksHost := node.ClientHosts() != nil; err != nil || checksHost != (c.host == "::1" || c.host == "localhost") {
+			t.Errorf("%+v: the node checks Host: %v, %v", c, checksHost, err)
+		}
 		var welcome strings.Builder
 		(&runningDemo{cfg: cfg}).printWelcome(&welcome)
 		if !strings.Contains(welcome.String(), "consoles   http://"+c.admin+"/") {

@@ -124,6 +124,10 @@ func (oneTopic) OffsetOf(bridge.TopicPartition, bridge.Position) (bridge.Offset,
 func (oneTopic) Follow(_ context.Context, _ bridge.TopicPartition, since bridge.Position, _ bridge.Offset) (bridge.Position, error) {
 	return since, nil
 }
+func (oneTopic) BeforeMisplacedKeys(bridge.TopicPartition) (*bridge.Position, bool) {
+	return nil, false
+}
+
 func (oneTopic) PartitionsAtStart(string) int32 { return 1 }
 func (oneTopic) Resolve(_ context.Context, _ bridge.TopicPartition, at bridge.Position) (bridge.Resolution, error) {
 	return bridge.Resolution{Verdict: bridge.FromCache, At: at}, nil

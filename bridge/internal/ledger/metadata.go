@@ -13,7 +13,8 @@ import (
 
 // The metadata of the consumer group's commits has the epochs of each partition, so that a new
 // cluster can adopt them after all disks were lost. It is "tw1:" and, in base64: topic id,
-// partitions at its start, scattered, leader epochs, epochs, each as in a snapshot.
+// partitions at its start, scattered, leader epochs, epochs, each as in a snapshot. The topic's size is
+// missing, so a partition that only a growth has scattered says false. The added partitions say true.
 const metadataPrefix = "tw1:"
 
 // maxMetadata is Kafka's default limit (offset.metadata.max.bytes).
@@ -27,7 +28,7 @@ const maxMetadata = 4096
 //     one (ledger.oldest). Its number is the time since, at which the coordinator began.
 func (l *Ledger) Metadata(since time.Time) string {
 	head := binary.AppendUvarint(slices.Clone(l.topic[:]), uint64(l.atStart))
-	head = appendLeaders(appendBool(head, l.scattered), l.leaders)
+	head = appendLeaders(appendBool(head, l.Placement().HasMisplacedKeys()), l.leaders)
 	epochs := l.epochs
 	switch {
 	case l.Adopted() && !l.numbered:

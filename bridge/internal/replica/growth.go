@@ -55,19 +55,20 @@ type grownAnswer struct {
 }
 
 // UnscatteredTo returns a position up to which no key has moved into the partition since its topic had that size.
-// Snapshots have no room for it, so it is zero if this node has not known the ledger from then.
-func (p *Partition) UnscatteredTo(size int32) port.Position {
+// Snapshots have no room for it, so it is unknown if this node has not known the ledger from then.
+func (p *Partition) UnscatteredTo(size int32) (at port.Position, isKnown bool) {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
-	if p.ledger.AtStart() != size {
-		return port.Position{}
+	known := p.unscatteredToLocked()
+	if known == nil || p.ledger.AtStart() != size {
+		return port.Position{}, false
 	}
-	return p.unscatteredToLocked()
+	return *known, true
 }
 
-func (p *Partition) unscatteredToLocked() port.Position {
+func (p *Partition) unscatteredToLocked() *port.Position {
 	if p.ledger.HasCheckedAllKeys() {
-		return p.ledger.Head()
+		return new(p.ledger.Head())
 	}
 	return p.unscatteredTo
 }

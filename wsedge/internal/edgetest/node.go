@@ -176,6 +176,8 @@ func (n *Node) PartitionsAtStart(topic string) int32 {
 	return cmp.Or(n.AtStart[topic], n.Topics[topic].Partitions)
 }
 
+func (n *Node) BeforeMisplacedKeys(bridge.TopicPartition) (*bridge.Position, bool) { return nil, false }
+
 func (n *Node) Resolve(ctx context.Context, tp bridge.TopicPartition, at bridge.Position) (bridge.Resolution, error) {
 	if n.OnResolve != nil {
 		waitctx.Announce(ctx)

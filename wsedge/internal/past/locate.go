@@ -256,9 +256,10 @@ func (svc *Service) resolve(ctx context.Context, op *protocol.Op, partitions []i
 	}
 	added := int32(math.MaxInt32) // the first partition that may be newer than the client's vector
 	var beforeGrowth map[int32]bridge.Position
+	isKeyResume := len(op.Resume) > 0 && op.Subject.Kind == protocol.KeySubject && !op.State
 	if n := len(op.Resume); n > 0 && n < len(partitions) {
 		added = svc.Backend.PartitionsAtStart(op.Subject.Topic)
-		if backend, ok := svc.Backend.(growthReporter); ok && op.Subject.Kind == protocol.KeySubject && !op.State {
+		if backend, ok := svc.Backend.(growthReporter); ok && isKeyResume {
 			beforeGrowth = backend.BeforeGrowth(op.Subject.Topic, op.Subject.Key)
 		}
 	}
@@ -267,20 +268,27 @@ func (svc *Service) resolve(ctx context.Context, op *protocol.Op, partitions []i
 	}
 	positions := make([]resolved, len(partitions))
 	err := waitctx.ForEach(ctx, len(partitions), resolving, func(ctx context.Context, i int) (err error) {
-		p, partition := &positions[i], partitions[i]
-		p.at, p.given = positionIn(op.Resume, partition)
+		p, tp := &positions[i], bridge.TopicPartition{Topic: op.Subject.Topic, Partition: partitions[i]}
+		p.at, p.given = positionIn(op.Resume, tp.Partition)
 		if !p.given {
-			p.at, p.given = beforeGrowth[partition]
+			p.at, p.given = beforeGrowth[tp.Partition]
 		}
-		// The client lacks all records of an added partition. Even if murmur2 puts the key
-		// elsewhere, it may have records here: producers may use another partitioner, which is no
-		// longer checked once a topic has grown, and the topic may have grown twice.
-		if p.given = p.given || partition >= added; p.given {
-			log := svc.Cache.Log(op.Subject.Topic, partition)
+		// The client lacks all records of an added partition. Its keys are not checked, so it may have any of them.
+		p.given = p.given || tp.Partition >= added
+		hasMisplaced := false
+		if !p.given && isKeyResume {
+			var before *bridge.Position
+			before, hasMisplaced = svc.Backend.BeforeMisplacedKeys(tp)
+			if before != nil {
+				p.at, p.given = *before, true
+			}
+		}
+		if p.given {
+			log := svc.Cache.Log(tp.Topic, tp.Partition)
 			p.epoch, p.end = HeadEpoch(log), log.Bounds().End
-			p.how, err = svc.Backend.Resolve(ctx, bridge.TopicPartition{Topic: op.Subject.Topic, Partition: partition}, p.at)
-		} else if svc.needsEveryPosition(op) {
-			*p, err = svc.resolveOmitted(ctx, bridge.TopicPartition{Topic: op.Subject.Topic, Partition: partition})
+			p.how, err = svc.Backend.Resolve(ctx, tp, p.at)
+		} else if hasMisplaced || svc.needsEveryPosition(op) {
+			*p, err = svc.resolveOmitted(ctx, tp)
 		}
 		return err
 	})
@@ -289,7 +297,7 @@ func (svc *Service) resolve(ctx context.Context, op *protocol.Op, partitions []i
 
 // needsEveryPosition reports whether a client may lack any record of a partition that its vector omits. That is not so
 // for a state, which sends all keys of that partition. Nor is it for a key whose vector may be from before the topic's
-// keys were scattered: it had no records in other partitions then.
+// keys were scattered: the Backend says which partitions may have got that key since.
 func (svc *Service) needsEveryPosition(op *protocol.Op) bool {
 	view, _ := svc.Backend.Topic(op.Subject.Topic)
 	mayPredateScattering := op.Subject.Kind == protocol.KeySubject && len(op.Resume) > 0 && view.Scattered

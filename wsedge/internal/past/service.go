@@ -71,6 +71,9 @@ type Backend interface {
 	// PartitionsAtStart returns how many partitions a topic had when the cluster started to read
 	// it. Later ones were added since.
 	PartitionsAtStart(topic string) int32
+	// BeforeMisplacedKeys reports whether one of those partitions has keys that murmur2 does not explain, and so may have
+	// any key. at is a position before the first of them, or nil if the node knows none.
+	BeforeMisplacedKeys(tp bridge.TopicPartition) (at *bridge.Position, hasMisplaced bool)
 	// Resolve returns how to continue after the position at. An error is a
 	// *bridge.UnavailableError.
 	Resolve(ctx context.Context, tp bridge.TopicPartition, at bridge.Position) (bridge.Resolution, error)

@@ -243,10 +243,33 @@ func TestChartProduction(t *testing.T) {
 	}
 }
 
+// The chart renders without a login. Its notes then say whether the nodes will start, and who can read their topics.
+func TestChartNotesOnTheLogin(t *testing.T) {
+	helm := need(t, "helm", "https://helm.sh/docs/intro/install")
+	const refused = "the nodes will not start"
+	for set, want := range map[string]string{
+		"replicas=1":                                                refused,
+		"env.TIDEWIRE_AUTH=null":                                    refused,
+		"env.TIDEWIRE_LISTEN=0.0.0.0:8080":                          refused,
+		"env.TIDEWIRE_LISTEN=127.0.0.1:8080":                        "only a port-forward reaches them",
+		"env.TIDEWIRE_AUTH=None":                                    "WARNING: everybody who reaches the nodes",
+		"env.TIDEWIRE_AUTH_WEBHOOK=https://auth.example.com/decide": "",
+		"env.TIDEWIRE_AUTH=jwt,env.TIDEWIRE_AUTH_JWT_SECRET_FILE=/secrets/jwt-secret": "",
+	} {
+		cmd := exec.CommandContext(t.Context(), helm, "install", "tidewire", chart, "--dry-run=client", "-f", firstTry, "--set", "image=x,"+set)
+		cmd.Env = append(os.Environ(), "KUBECONFIG="+filepath.Join(t.TempDir(), "none"))
+		out, err := cmd.CombinedOutput()
+		_, notes, _ := strings.Cut(string(out), "\nNOTES:")
+		if err != nil || notes == "" || !strings.Contains(notes, want) || want == "" && strings.Contains(notes, "WARNING") {
+			t.Errorf("with %s, want %q in the notes: %v\n%s", set, want, err, out)
+		}
+	}
+}
+
 // Three voters and an edge node with the chart's settings find each other and pass their probes, with TLS on the
 // admin port as in production. Only names and addresses are replaced by ports of this machine.
 func TestChartCluster(t *testing.T) {
-	out, err := render(t, "-f", firstTry, "--set", "image=x,replicas=3,edges.secret=tidewire-edges",
+	out, err := render(t, "-f", firstTry, "--set", "image=x,replicas=3,edges.secret=tidewire-edges,env.TIDEWIRE_AUTH=none",
 		"--set", "env.TIDEWIRE_ADMIN_TLS_CERT=/secrets/admin.crt,env.TIDEWIRE_ADMIN_TLS_KEY=/secrets/admin.key")
 	if err != nil {
 		t.Fatal(err)
