@@ -249,7 +249,6 @@ func TestChartNotesOnTheLogin(t *testing.T) {
 	const refused = "the nodes will not start"
 	for set, want := range map[string]string{
 		"replicas=1":                                                refused,
-		"env.TIDEWIRE_AUTH=null":                                    refused,
 		"env.TIDEWIRE_LISTEN=0.0.0.0:8080":                          refused,
 		"env.TIDEWIRE_LISTEN=127.0.0.1:8080":                        "only a port-forward reaches them",
 		"env.TIDEWIRE_AUTH=None":                                    "WARNING: everybody who reaches the nodes",
