@@ -80,7 +80,10 @@ export interface Options {
    * what has changed. Publishes are sent even after a reload. {@link Tidewire.logout} deletes both.
    */
   store?: Store;
-  /** Whose part of the `store` to use, such as the user's id. A part belongs to the first user who logs in with it. */
+  /**
+   * Whose part of the `store` to use, such as the user's id. A part belongs to the first user who logs in with it.
+   * Without it, nothing stored is shown before `token` has answered, and for a token that is no JWT, before a node has.
+   */
   storeKey?: string;
   /**
    * How many characters the stored lists may have. Those that are used least are deleted. Default: 50 million, and 4 million

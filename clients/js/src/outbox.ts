@@ -499,6 +499,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
       if (this._queues.get(p._subject)?.[0] !== p || this._dependents._mustWait(p)) this._requeue(p);
       return p._connection === c && isIn(p, 'preparing') && !this._isClosed;
     };
+    if (outboxStore._deferredScan) await outboxStore._deferredScan; // It may find older publishes.
     if (!isDue()) return true;
     // The last scan failed, so the store may hold older publishes.
     if (p._session && !outboxStore._isRead) return false;

@@ -4,6 +4,7 @@ import type { Store } from './store.js';
 import { StoreWatchdog } from './store-watchdog.js';
 import { Tabs, type TabMessage } from './tabs.js';
 import type { Tokens } from './tokens.js';
+import type { UserCheck } from './user-check.js';
 import { isBlank, isSame, merged, type Identity } from './user.js';
 
 /** This release writes format 2. Format 1 had no owner, no layers and no refused publishes. @internal */
@@ -46,6 +47,7 @@ export interface UserStoreEvents {
  *    known.
  * 4. If the session item is gone and no tab has announced a logout, only a publish creates a new session. A list does
  *    not, because the user may have cleared the site's data on purpose.
+ * 5. Until `_userCheck` is done, new publishes are written, but nothing that is read may reach the application.
  *
  * @internal
  */
@@ -65,7 +67,7 @@ export class UserStore {
   private _queuedReads = new Map<string, Promise<unknown>>();
   private _queues = new Map<string, Promise<unknown>>(); // This map holds the last unfinished call for each key.
 
-  constructor(private _store: Store, name: string, private _tokens: Tokens, private _events: UserStoreEvents) {
+  constructor(private _store: Store, name: string, private _tokens: Tokens, readonly _userCheck: UserCheck, private _events: UserStoreEvents) {
     this._prefix = `tidewire/${encodeURIComponent(name)}/`;
     this._tabs = new Tabs(this._prefix, (message) => this._onTabMessage(message));
     this._firstUser = _tokens._who;
@@ -254,7 +256,8 @@ export class UserStore {
     }
     this._sessions.push(...found, session);
     for (const one of found) await this._readOwner(one);
-    if (!isBlank(this._owner)) await this._tokens._awaitFirstToken();
+    if (isBlank(this._owner)) this._userCheck._noOwner();
+    else await this._tokens._awaitFirstToken();
     this._events._ownerRead();
     return session;
   }

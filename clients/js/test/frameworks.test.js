@@ -14,7 +14,7 @@ import { tidewireCollectionOptions } from 'tidewire/tanstack-db';
 import { useSubscription } from '../examples/react/useSubscription.js';
 import { eventually } from './support/queue.js';
 import { stand } from './support/stand.js';
-import { jwt, memoryStore, table } from './support/table.js';
+import { jwt, memoryStore, table, visit } from './support/table.js';
 
 const window = new Window();
 for (const name of ['window', 'document', 'navigator', 'Node', 'Element', 'HTMLElement', 'SVGElement', 'HTMLMediaElement', 'Text', 'Comment']) {
@@ -202,6 +202,35 @@ test('React drops the rows of the filter before when the user changes', async (t
   await eventually('it is asked for', () => node.subs.length === 2);
   node.cut();
   await shows('');
+  root.unmount();
+});
+
+test('React and TanStack DB show nothing of a store without a storeKey before the token has come', async (t) => {
+  const store = memoryStore();
+  const { node, client } = await table(t);
+  node.put('/orders/1', { id: 1, state: 'open' });
+  const first = client({ store, token: jwt('anna') });
+  await visit(first, '/orders/*');
+  const second = client({ store, token: jwt('anna') });
+  second.pause();
+  second.publish('/orders/2', { id: 2 }).catch(() => {});
+  await second.close();
+  node.isDown = true;
+  let answer;
+  const token = new Promise((resolve) => (answer = resolve));
+  const k = client({ store, token: () => token });
+  const Orders = () => `${text(useList(k, '/orders/*').rows)}${usePending(k).length}`;
+  const page = document.createElement('div');
+  const root = createRoot(page);
+  root.render(h(Orders));
+  const rows = createCollection(tidewireCollectionOptions({ list: k.list('/orders/*'), getKey: (o) => o.id }));
+  t.after(() => rows.cleanup());
+  const loaded = rows.preload();
+  await new Promise((resolve) => setTimeout(resolve, 600));
+  assert.deepEqual([page.textContent, rows.size], ['0', 0]);
+  answer(jwt('anna'));
+  await loaded;
+  await eventually('shown', () => page.textContent === '1 open;1' && rows.has(1));
   root.unmount();
 });
 

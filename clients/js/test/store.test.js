@@ -321,9 +321,9 @@ test('after a refused token, a logout still keeps stored lists from being shown'
   const { node, client } = await table(t);
   const store = memoryStore();
   node.put('/t/a', 1);
-  await visit(client({ store }));
+  await visit(client({ store, storeKey: 'anna' }));
   node.refuse = ({ op }) => op === 'auth' && { code: 'unauthenticated' };
-  const k = client({ store, token: 'revoked' });
+  const k = client({ store, storeKey: 'anna', token: 'revoked' });
   await once(k, 'denied');
   const { getItem } = store;
   let answer;
