@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	tidewire "github.com/tidewire/tidewire/clients/go"
+	"github.com/tidewire/tidewire/internal/jsontext"
 )
 
 // messageFlags are the flags of the commands that publish.
@@ -57,7 +58,7 @@ func (m *messageFlags) value(s string) (tidewire.Value, error) {
 			return tidewire.Value{}, fmt.Errorf("--b64: %w", err)
 		}
 		return tidewire.Bytes(b), nil
-	case json.Valid([]byte(s)):
+	case json.Valid([]byte(s)) && (m.asJSON || !jsontext.BeginsAsText([]byte(s))):
 		return tidewire.JSON(json.RawMessage(s)), nil
 	case m.asJSON:
 		return tidewire.Value{}, fmt.Errorf("--json: %.100q is not JSON", s)

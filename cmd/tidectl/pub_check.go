@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"io"
 	"strings"
+
+	"github.com/tidewire/tidewire/internal/jsontext"
 )
 
 // maxLineWarnings keeps a long input from flooding the terminal.
@@ -21,9 +23,9 @@ type lineChecker struct {
 // check takes a value and the number of its last line.
 func (c *lineChecker) check(line int, value string) {
 	text := strings.TrimSpace(value)
-	isJSON := json.Valid([]byte(text))
+	isJSON := json.Valid([]byte(text)) && !jsontext.BeginsAsText([]byte(value))
 	switch {
-	case text == "null":
+	case isJSON && text == "null":
 		c.warn(`line %d: the value "null" is not a tombstone: pub --null deletes a key`, line)
 	case isJSON && (text[0] == '{' || text[0] == '['):
 		if !c.hasJSON && c.firstText > 0 {
@@ -31,6 +33,8 @@ func (c *lineChecker) check(line int, value string) {
 		}
 		c.hasJSON = true
 	case isJSON:
+	case c.hasJSON && json.Valid([]byte(text)):
+		c.warn("line %d begins with white space, so it is published as text: --json publishes it as JSON, and --text confirms it", line)
 	case c.hasJSON || strings.HasPrefix(text, "{") || strings.HasPrefix(text, "[{"):
 		c.warn("line %d is not valid JSON, so it is published as text: --json stops at such a line, and --text confirms it", line)
 	case c.firstText == 0 && text != "":

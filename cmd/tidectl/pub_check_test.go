@@ -1,9 +1,13 @@
 package main
 
 import (
+	"encoding/json"
 	"io"
+	"reflect"
 	"strings"
 	"testing"
+
+	tidewire "github.com/tidewire/tidewire/clients/go"
 )
 
 func TestPubNamesBrokenLines(t *testing.T) {
@@ -21,6 +25,8 @@ func TestPubNamesBrokenLines(t *testing.T) {
 		{"", strings.Repeat("{a}\n", 12), 12, 11, "first 10 of 12"},
 		{"", "[12:00] started\n\n7\ndone\n", 4, 0, ""},
 		{"", "{}\n7\n\"text\"\n", 3, 0, ""},
+		{"", "It\n 12\n null\n", 3, 0, ""},
+		{"", "{}\n 12\n", 2, 1, "line 2 begins with white space"},
 		{"--text", "{}\n{a}\nnull\n", 3, 0, ""},
 	} {
 		r := startCmd(t, vars, strings.NewReader(tc.input), strings.Fields("pub /t/k - "+tc.flag)...)
@@ -45,6 +51,24 @@ func TestPubStopsSoonAfterALineThatIsCutOff(t *testing.T) {
 	r.wait(t, exitFailed)
 	if strings.Count(r.out.String(), "\n") != 1 || !strings.Contains(r.err.String(), "begins in line 2") {
 		t.Errorf("out: %s\nerr: %s", r.out.String(), r.err.String())
+	}
+}
+
+func TestValueThatBeginsWithWhiteSpaceIsText(t *testing.T) {
+	for _, tc := range []struct {
+		flags messageFlags
+		value string
+		want  tidewire.Value
+	}{
+		{messageFlags{}, " 12", tidewire.Text(" 12")},
+		{messageFlags{}, ` "no"`, tidewire.Text(` "no"`)},
+		{messageFlags{}, " [1]", tidewire.JSON(json.RawMessage(" [1]"))},
+		{messageFlags{}, "12\n", tidewire.JSON(json.RawMessage("12\n"))},
+		{messageFlags{asJSON: true}, " 12", tidewire.JSON(json.RawMessage(" 12"))},
+	} {
+		if got, err := tc.flags.value(tc.value); err != nil || !reflect.DeepEqual(got, tc.want) {
+			t.Errorf("%q: %v, %v", tc.value, got, err)
+		}
 	}
 }
 

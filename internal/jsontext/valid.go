@@ -216,3 +216,10 @@ func notPlain(w uint64) uint64 {
 	// To flip the second bit makes a quote the next byte after the control characters.
 	return (((w ^ ones*2) - ones*0x21) | ((w ^ ones*'\\') - ones)) &^ w & tops
 }
+
+// BeginsAsText reports whether a value begins with white space that no object or array follows. Such a value is text
+// even if it is valid JSON, because a parser would drop the space of a word such as " 12" or " true".
+func BeginsAsText(b []byte) bool {
+	i := SkipSpace(b, 0)
+	return i > 0 && (i == len(b) || b[i] != '{' && b[i] != '[')
+}

@@ -1,0 +1,40 @@
+package native
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/tidewire/tidewire/bridge"
+)
+
+// A model's tokens begin with a space, which a JSON parser would drop.
+func TestValueThatBeginsWithWhiteSpace(t *testing.T) {
+	for value, want := range map[string]string{
+		" 12": `"text":" 12"`, " 1.0": `"text":" 1.0"`, " true": `"text":" true"`, " null": `"text":" null"`, ` "no"`: `"text":" \"no\""`,
+		"\n12": `"text":"\n12"`, "\t-1": `"text":"\t-1"`, "\r\nfalse": `"text":"\r\nfalse"`, " ": `"text":" "`, " {": `"text":" {"`,
+		" {}": `"data": {}`, "\n\t[1]": "\"data\":\n\t[1]", "12": `"data":12`, "1.0": `"data":1.0`, "12\n": "\"data\":12\n", "12 ": `"data":12 `,
+	} {
+		if got := encode(nil, bridge.Record{Value: []byte(value)}, nil); !strings.HasSuffix(got, ","+want+"}") {
+			t.Errorf("%q: got %s, want %s", value, got, want)
+		}
+	}
+	for _, format := range []Format{FormatJSON, FormatSchema} {
+		if got := encode(map[string]Format{"t": format}, bridge.Record{Value: []byte(" 12")}, nil); !strings.HasSuffix(got, `,"data": 12}`) {
+			t.Errorf("format %d: got %s", format, got)
+		}
+	}
+}
+
+// The format json makes the frames that 0.10.0 made without a format.
+func TestIsOutdated(t *testing.T) {
+	old, now := NewFrameEncoder(map[string]Format{"t": FormatJSON}), NewFrameEncoder(nil)
+	for value, want := range map[string]bool{" 12": true, "\n\"a\"": true, "12": false, " {}": false, `{"a":1,"data": 1}`: false, `,"data": 1`: false} {
+		r := bridge.Record{Key: []byte(`,"data": 1`), Value: []byte(value), Headers: []bridge.Header{{Key: "a"}, {Key: "data", Value: []byte(" 1")}}}
+		frame := func(e *FrameEncoder) []byte {
+			return e.AppendMsg(nil, bridge.TopicPartition{Topic: "t"}, r, bridge.Position{}, bridge.Position{}, false)
+		}
+		if now.IsOutdated("t", frame(old)) != want || now.IsOutdated("t", frame(now)) || old.IsOutdated("t", frame(old)) {
+			t.Errorf("%q: want %v for the old frame alone", value, want)
+		}
+	}
+}
