@@ -3,6 +3,7 @@ package wsedge
 import (
 	"context"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/tidewire/tidewire/internal/mono"
@@ -77,14 +78,23 @@ func (s *session) history(op *rights.Request) *protocol.Error {
 	s.input.Await(s.srv.crew.Context, s.srv.cfg.Backend, &op.Subject)
 	ctx, cancel := s.opContext(s.srv.crew.Context, &op.Op)
 	defer cancel()
-	past, oe := s.srv.delivery.Past(rights.WithUser(ctx, s.User), &op.Op)
+	frame, oe := s.historyPage(ctx, op.Op, centrifuge.MaxFrame)
+	reserved := 0
+	if oe == centrifuge.ErrPageTooLarge {
+		// The page starts again once it has memory, so that a crowd holds none while it waits.
+		if err := s.srv.limits.Reserve(ctx, centrifuge.MaxPage); err != nil {
+			return protocol.Unavailable("the node has no memory for a page of more than 1 MiB now: try again, or ask for fewer records", err)
+		}
+		reserved = centrifuge.MaxPage
+		defer func() { s.srv.limits.Held.Add(-int64(reserved)) }()
+		frame, oe = s.historyPage(ctx, op.Op, centrifuge.MaxPage)
+	}
 	if oe == nil {
 		oe = s.renewGrant(ctx, nil, op)
 	}
 	if oe != nil {
 		return oe
 	}
-	frame := s.Protocol.Append(nil, past) // made without the lock, because it may be long
 	s.Lock()
 	defer s.Enqueue()
 	defer s.Unlock()
@@ -96,7 +106,19 @@ func (s *session) history(op *rights.Request) *protocol.Error {
 		answer.Witness = keys
 		s.setGrant(readAccess{answer}, op.Grant)
 	}
+	s.TakeReservedLocked(reserved)
+	reserved = 0
 	return nil
+}
+
+// historyPage returns the frame of a page of at most room bytes. It works on a copy of the op, whose position it resolves.
+func (s *session) historyPage(ctx context.Context, op protocol.Op, room int) ([]byte, *protocol.Error) {
+	op.Resume = slices.Clone(op.Resume)
+	past, oe := s.srv.delivery.Past(rights.WithUser(ctx, s.User), &op)
+	if oe != nil {
+		return nil, oe
+	}
+	return s.Protocol.(*centrifuge.Protocol).Page(&past, room) // No other protocol has this op.
 }
 
 // resubscribeTime is how long clients have to subscribe again after a Recall.

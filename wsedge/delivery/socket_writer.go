@@ -31,6 +31,8 @@ type socketWriter struct {
 	rest    []byte // the rest of a data frame of which the socket took a part
 	control []byte // whole frames for this client alone: answers, pongs, live, gap, bye, close
 	copied  int    // bytes that a goroutine is writing, see writeCopy
+	// restSent counts the bytes that were sent of rest. They stay in memory until all of it is sent.
+	restSent int
 
 	restOf *Subscription // the subscription to whose record rest belongs; nil: none
 	// inFlight has the subscriptions whose records TLS has encrypted, or a goroutine is writing.
@@ -118,9 +120,9 @@ func (w *socketWriter) keepRest(rest []byte, of *Subscription) { w.rest, w.restO
 
 // commitRest removes the k bytes of rest that were sent.
 func (w *socketWriter) commitRest(k int, whole bool) {
-	w.rest = w.rest[k:]
+	w.rest, w.restSent = w.rest[k:], w.restSent+k
 	if whole {
-		w.rest, w.restOf = nil, nil
+		w.rest, w.restSent, w.restOf = nil, 0, nil
 	}
 }
 
@@ -138,12 +140,14 @@ func (w *socketWriter) commitControl(p *piece, k int, whole bool) {
 	w.control = w.control[used:]
 	if len(w.control) == 0 {
 		w.control = nil
+	} else if p.raw > maxFlushBytes { // A short frame after a long one would keep the memory of both.
+		w.control = slices.Clone(w.control)
 	}
 	w.wakeReader()
 }
 
 // discard empties rest and control.
-func (w *socketWriter) discard() { w.control, w.rest, w.restOf = nil, nil, nil }
+func (w *socketWriter) discard() { w.control, w.rest, w.restSent, w.restOf = nil, nil, 0, nil }
 
 // isEmpty reports whether rest and control are empty. Encrypted bytes may still wait.
 func (w *socketWriter) isEmpty() bool { return len(w.control) == 0 && len(w.rest) == 0 }
@@ -152,7 +156,7 @@ func (w *socketWriter) isEmpty() bool { return len(w.control) == 0 && len(w.rest
 func (w *socketWriter) unsent() int { return len(w.control) + len(w.rest) + w.sealed() }
 
 func (w *socketWriter) kept() Kept {
-	k := Kept{Answers: len(w.control), Rest: len(w.rest), Copied: w.copied}
+	k := Kept{Answers: len(w.control), Rest: len(w.rest) + w.restSent, Copied: w.copied}
 	if w.tls != nil {
 		k.Sealed = w.sealed()
 	}

@@ -1,12 +1,14 @@
 package limits
 
 import (
+	"context"
 	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
 
 	"github.com/tidewire/tidewire/internal/limiter"
+	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/internal/sched"
 )
 
@@ -48,6 +50,22 @@ func (b *State) Reached(limit string) {
 
 // Full reports whether all clients together use more memory than the limit.
 func (b *State) Full() bool { return b.PendingBytes > 0 && b.Held.Load() > b.PendingBytes }
+
+// Reserve waits until it can add n bytes to Held, from which the caller must take them again. It leaves a quarter of the
+// limit free, because a node that is Full disconnects slow clients. Its only error is that of ctx.
+func (b *State) Reserve(ctx context.Context, n int64) error {
+	for {
+		held := b.Held.Load()
+		if b.PendingBytes <= 0 || held+n <= b.PendingBytes/4*3 {
+			if b.Held.CompareAndSwap(held, held+n) {
+				return nil
+			}
+		} else if err := mono.Sleep(ctx, 20*time.Millisecond); err != nil {
+			b.Reached(PendingBytes)
+			return err
+		}
+	}
+}
 
 // logEvery is how often a repeated event is logged.
 const logEvery = time.Minute

@@ -61,3 +61,9 @@ func Unavailable(message string, err error) *Error {
 	}
 	return &Error{Code: CodeUnavailable, Message: message, Retry: retry}
 }
+
+// SeveralPartitions refuses the next page of a history whose records are in several partitions.
+func SeveralPartitions() *Error {
+	return &Error{Code: CodeUnrecoverable, Message: "this subject has records in several partitions, but a history can only continue from a position if it has one partition: " +
+		"request 0:/topic/key, then 1:/topic/key and so on"}
+}

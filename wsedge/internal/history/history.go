@@ -3,6 +3,7 @@ package history
 
 import (
 	"container/heap"
+	"slices"
 
 	"github.com/tidewire/tidewire/cache"
 	"github.com/tidewire/tidewire/internal/sched"
@@ -17,6 +18,17 @@ type Part struct {
 	Bounds cache.Bounds // the bounds of the log at the time of Newest
 	Found  bool         // false: the history has no records of this partition
 	From   cache.Index
+
+	isCut bool // The search for records that fit a filter has ended before it had found enough or seen them all.
+}
+
+// Warning returns a sentence for the client if its history may lack older records that fit its filter.
+func Warning(parts []Part) string {
+	if !slices.ContainsFunc(parts, func(p Part) bool { return p.isCut }) {
+		return ""
+	}
+	return "The history may lack older records that match, because only the newest 10,000 are tested, or fewer long ones: " +
+		"use since, or a narrower subject."
 }
 
 // Last returns the index of a subject's newest record within a part's bounds, if there is one.
@@ -81,6 +93,9 @@ func Newest(cpu *sched.Permit, s *subject.Subject, f *filter.Filter, n int, logs
 		} else {
 			heap.Pop(&tails)
 		}
+	}
+	for _, t := range tails {
+		t.part.isCut = n > 0
 	}
 	return parts
 }

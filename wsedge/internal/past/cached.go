@@ -12,13 +12,6 @@ import (
 	"github.com/tidewire/tidewire/wsedge/rights"
 )
 
-const (
-	// maxPastRecords is how many records are read for one answer. Histories that start with the
-	// oldest record are also limited to maxPastBytes, because the answer has no room for more.
-	maxPastRecords = 10_000
-	maxPastBytes   = 1 << 20
-)
-
 // Cached returns cached records of a subject: the first ones, those after a position, or the newest
 // in reverse order.
 func (svc *Service) Cached(ctx context.Context, op *protocol.Op) (m protocol.Past, oe *protocol.Error) {
@@ -26,14 +19,14 @@ func (svc *Service) Cached(ctx context.Context, op *protocol.Op) (m protocol.Pas
 	if oe != nil {
 		return m, oe
 	}
-	m.ID, m.Subject = op.ID, op.Text
+	m.ID, m.Subject, m.Reverse = op.ID, op.Text, op.Reverse
 	var logs []*cache.Log
 	for _, p := range PartitionsOf(&protocol.Op{Subject: op.Subject, OnlyPartition: op.OnlyPartition}, view) {
 		logs = append(logs, svc.Cache.Log(op.Subject.Topic, p))
 	}
 	n := -1
 	if op.Reverse {
-		n = min(op.History, maxPastRecords)
+		n = op.History
 	}
 	cpu := svc.cpu.Permit(sched.Subscription, sched.User(rights.UserIn(ctx)))
 	cpu.Await(ctx)
@@ -60,8 +53,10 @@ func (svc *Service) Cached(ctx context.Context, op *protocol.Op) (m protocol.Pas
 			}
 		}
 	}
-	m.Records, m.Cut, oe = svc.readPast(op, history.Read(nil, &op.Subject, nil, min(op.History, maxPastRecords), parts))
-	return m, oe
+	m.Read = func(emit func(protocol.PastRecord) *protocol.Error) *protocol.Error {
+		return svc.readPast(cpu, op, parts, emit)
+	}
+	return m, nil
 }
 
 // seekAll makes a history start after the client's position. It sets at to that position.
@@ -78,7 +73,7 @@ func (svc *Service) seekAll(ctx context.Context, op *protocol.Op, parts []histor
 		// The record is older than since. So the offset comes from a history, whose vector is the
 		// end of all partitions. How far the client has read each partition is unknown, and nothing
 		// is left after that vector.
-		return severalPartitions()
+		return protocol.SeveralPartitions()
 	}
 	if op.Gap != "" {
 		return notCached()
@@ -104,11 +99,6 @@ func (svc *Service) seekAll(ctx context.Context, op *protocol.Op, parts []histor
 	return nil
 }
 
-func severalPartitions() *protocol.Error {
-	return &protocol.Error{Code: protocol.CodeUnrecoverable, Message: "this subject has records in several partitions, but a history can only continue from a position if it has one partition: " +
-		"request 0:/topic/key, then 1:/topic/key and so on"}
-}
-
 func notCached() *protocol.Error {
 	return &protocol.Error{Code: protocol.CodeUnrecoverable, Message: "the records after this position are no longer cached: subscribe from it, or leave out since"}
 }
@@ -121,27 +111,29 @@ func (svc *Service) offsetOf(topic string, partition int32, at bridge.Position) 
 	return -1
 }
 
-// readPast reads as many records as an answer has room for, but at least one. It reports whether
-// more are left.
-func (svc *Service) readPast(op *protocol.Op, r *history.Reader) (records []protocol.PastRecord, cut bool, _ *protocol.Error) {
-	for size := 0; ; {
+// readPast emits the records of a history one by one, so that its reader decides how much memory they may take.
+func (svc *Service) readPast(cpu *sched.Permit, op *protocol.Op, parts []history.Part, emit func(protocol.PastRecord) *protocol.Error) *protocol.Error {
+	if op.History == 0 {
+		return nil
+	}
+	defer cpu.Release()
+	r := history.Read(nil, &op.Subject, nil, op.History, parts)
+	for isFirst := true; ; isFirst = false {
+		cpu.Yield()
 		frame, err := r.Next()
 		if err != nil {
-			return nil, false, protocol.Unavailable("records left the cache while they were read; try again", err)
+			return protocol.Unavailable("records left the cache while they were read; try again", err)
+		}
+		// The reader skips first records that were evicted since the seek, and the client would not notice.
+		if isFirst && op.Resumed && slices.ContainsFunc(parts, func(p history.Part) bool { return p.Log.Bounds().Start > p.From }) {
+			return notCached()
 		}
 		if len(frame) == 0 {
-			cut = op.History > maxPastRecords && len(records) == maxPastRecords
-			break
-		}
-		if size += len(frame); size > maxPastBytes && !op.Reverse && len(records) > 0 {
-			cut = true
-			break
+			return nil
 		}
 		partition, at := r.Position()
-		records = append(records, protocol.PastRecord{Frame: frame, Offset: svc.offsetOf(op.Subject.Topic, partition, at)})
+		if oe := emit(protocol.PastRecord{Frame: frame, Offset: svc.offsetOf(op.Subject.Topic, partition, at)}); oe != nil {
+			return oe
+		}
 	}
-	if op.Reverse {
-		slices.Reverse(records)
-	}
-	return records, cut, nil
 }

@@ -180,6 +180,7 @@ func (svc *Service) open(ctx context.Context, op *protocol.Op, view bridge.Topic
 		cpu.Await(ctx)
 		parts := history.Newest(cpu, &op.Subject, op.Filter, op.History, logs)
 		cpu.Release()
+		op.Warnings.Add(history.Warning(parts))
 		for k, part := range parts {
 			switch st := &o.Starts[fresh[k]]; {
 			case part.Found:

@@ -105,7 +105,12 @@ func TestOffsetOfAHistoryEndsWithItsRecords(t *testing.T) {
 	if oe != nil {
 		t.Fatal(oe)
 	}
-	if len(past.Records) != 1 || past.NextOffset != past.Records[0].Offset+1 {
-		t.Errorf("%d records, and then the offset %d", len(past.Records), past.NextOffset)
+	var records []protocol.PastRecord
+	oe = past.Read(func(r protocol.PastRecord) *protocol.Error {
+		records = append(records, r)
+		return nil
+	})
+	if oe != nil || len(records) != 1 || past.NextOffset != records[0].Offset+1 {
+		t.Errorf("%d records, and then the offset %d: %v", len(records), past.NextOffset, oe)
 	}
 }

@@ -61,8 +61,8 @@ func (e Encoding) typ() cf.Type {
 	return cf.TypeJSON
 }
 
-// MaxFrame is the length of the longest frame that is sent, in bytes: iOS closes a connection after
-// a longer one.
+// MaxFrame is the length of the longest frame with one record, in bytes: iOS closes a connection after a longer one.
+// Only a page of a history may be longer, because the app chooses its size.
 const MaxFrame = 1 << 20
 
 // AppendPing appends an empty reply, which is a ping for the SDKs.

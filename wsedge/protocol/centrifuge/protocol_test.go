@@ -254,7 +254,6 @@ func TestReplies(t *testing.T) {
 		{protocol.Acked{ID: id(rpc), Result: bridge.PublishResult{Partition: 3, Offset: 9, Duplicate: true}}, `{"id":5,"rpc":{"data":{"op":"acked","partition":3,"offset":9,"duplicate":true}}}`},
 		{protocol.Partitions{ID: id(rpc), Count: 12}, `{"id":5,"rpc":{"data":{"partitions":12}}}`},
 		{protocol.Pong{ID: id(subRefresh)}, `{"id":5,"sub_refresh":{}}`},
-		{protocol.Past{ID: id(history), At: protocol.Vector{at(3, 7, 1)}, NextOffset: 8}, `{"id":5,"history":{"publications":[],"epoch":"3.7.1","offset":8}}`},
 		{&protocol.Error{ID: id(unsubscribe), Code: protocol.CodeNotSubscribed}, `{"id":5,"unsubscribe":{}}`},
 		{&protocol.Error{ID: id(connect), Code: protocol.CodeUnauthenticated, Message: "m"}, `{"id":5,"error":{"code":101,"message":"m"}}`},
 		{&protocol.Error{ID: id(connect), Code: protocol.CodeUnauthenticated, Message: "m", Expired: true}, `{"id":5,"error":{"code":109,"message":"m"}}`},
@@ -324,8 +323,7 @@ func TestPublications(t *testing.T) {
 			}
 		}
 	}
-	// A record that is too large for phones comes without its value. A history ends before the
-	// record that would make it too large.
+	// A record that is too large for phones comes without its value.
 	large := frameOf(bridge.Record{Key: []byte("k"), Value: []byte(`"` + strings.Repeat("x", MaxFrame) + `"`)})
 	for name, e := range encodings {
 		frame := e.AppendPublication([]byte("before"), "/t/*", large, 99)[len("before"):]
@@ -333,10 +331,35 @@ func TestPublications(t *testing.T) {
 		if pub.Tags[tagLarge] != "true" || pub.Tags[tagSubject] != "/t/k" || len(frame) > 200 || pub.Offset != 100 {
 			t.Errorf("%s: %d bytes, %.200v", name, len(frame), pub)
 		}
-		half := frameOf(bridge.Record{Value: []byte(`"` + strings.Repeat("x", MaxFrame/3) + `"`)})
-		frame = e.session().Append(nil, protocol.Past{ID: uint64(history) | 1, Records: []protocol.PastRecord{{Frame: half}, {Frame: half, Offset: 1}, {Frame: half, Offset: 2}}})
-		if n := len(e.replies(t, frame)[0].History.Publications); n != 2 || len(frame) > MaxFrame {
-			t.Errorf("%s: %d records in %d bytes", name, n, len(frame))
+	}
+}
+
+// A page is encoded by hand, and must be the reply that the library reads and writes.
+func TestPage(t *testing.T) {
+	record := frameOf(bridge.Record{Key: []byte("k"), Value: []byte("{\"a\":\n1}")})
+	const pub = `{"data":{"a":%s1},"offset":%d,"tags":{"tidewire-ts":"0"}}`
+	for name, e := range encodings {
+		for records := range 3 {
+			m := protocol.Past{ID: uint64(history) | 5, Subject: "/t/k", At: protocol.Vector{at(3, 7, 1)}, NextOffset: 8}
+			var pubs []string
+			m.Read = func(emit func(protocol.PastRecord) *protocol.Error) *protocol.Error {
+				for i := range records {
+					pubs = append(pubs, fmt.Sprintf(pub, map[Encoding]string{JSON: " "}[e], i+1))
+					if oe := emit(protocol.PastRecord{Frame: record, Offset: bridge.Offset(i)}); oe != nil {
+						return oe
+					}
+				}
+				return nil
+			}
+			frame, oe := e.Page(&m, MaxFrame)
+			if oe != nil {
+				t.Fatal(oe)
+			}
+			b, _ := cf.NewJSONReplyEncoder().Encode(e.replies(t, frame)[0])
+			got := strings.Replace(string(b), "null", "[]", 1) // An empty list is none in Protobuf.
+			if want := `{"id":5,"history":{"publications":[` + strings.Join(pubs, ",") + `],"epoch":"3.7.1","offset":8}}`; got != want {
+				t.Errorf("%s:\n got %s\nwant %s", name, got, want)
+			}
 		}
 	}
 }

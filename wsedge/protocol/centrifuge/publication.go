@@ -8,7 +8,6 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/internal/jsontext"
-	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/wsframe"
 )
 
@@ -19,7 +18,6 @@ const (
 	tagSubject = "tidewire-subject" // the record's subject, if it is not the channel
 	tagNull    = "tidewire-null"    // "true": the value is null, not a JSON null or an empty text
 	tagLarge   = "tidewire-too-large"
-	tagMore    = "tidewire-more" // "true": more records follow, for which the answer had no room
 	tagLeft    = "tidewire-left" // "true": the record no longer fits the filter
 
 	tagOurs = "tidewire-"
@@ -112,42 +110,4 @@ func addHeaders(tags map[string]string, headers []byte) {
 		}
 		return nil
 	})
-}
-
-// past answers a history with as many of its records as fit into a frame, starting with the first.
-// An app can see in two ways that there are more: the last record has a tag and, in a channel with
-// one partition, an offset that is lower than the answer's.
-func (p *Protocol) past(m *protocol.Past) *cf.Reply {
-	r := answer(m.ID)
-	r.History = &cf.HistoryResult{Epoch: string(appendEpoch(nil, m.At)), Offset: uint64(m.NextOffset), Publications: []*cf.Publication{}}
-	room, cut := MaxFrame-len(r.History.Epoch)-historyMargin, m.Cut
-	for _, rec := range m.Records {
-		pub := p.publication(m.Subject, wsframe.Payload(rec.Frame), rec.Offset)
-		size := sizeOf(pub)
-		if size > room && len(r.History.Publications) == 0 {
-			p.dropValue(pub) // an empty page would tell the app that there are no more records
-			size = sizeOf(pub)
-		}
-		if room -= size; room < 0 {
-			cut = true
-			break
-		}
-		r.History.Publications = append(r.History.Publications, pub)
-	}
-	if n := len(r.History.Publications); cut && n > 0 {
-		r.History.Publications[n-1].Tags[tagMore] = "true"
-	}
-	return r
-}
-
-const historyMargin = 1 << 10
-
-// sizeOf returns at least the size of a publication in a frame. In JSON, control characters can
-// make a text six times as long.
-func sizeOf(pub *cf.Publication) int {
-	n := len(pub.Data) + 64
-	for k, v := range pub.Tags {
-		n += 6*(len(k)+len(v)) + 8
-	}
-	return n
 }

@@ -41,8 +41,6 @@ func (p *Protocol) Append(dst []byte, message protocol.Message) []byte {
 		} else {
 			r.Publish = &cf.PublishResult{}
 		}
-	case protocol.Past:
-		r = p.past(&m)
 	case protocol.Partitions:
 		r = answer(m.ID)
 		r.Rpc = &cf.RPCResult{Data: appendCount(nil, m.Count)}

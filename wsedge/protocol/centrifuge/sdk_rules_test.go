@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"math/rand/v2"
 	"net/http"
 	"sort"
 	"strings"
@@ -489,50 +488,6 @@ func TestSDKStateFromABackend(t *testing.T) {
 		if r := c.Next(); string(r.Push.GetPub().GetData()) != string(edgetest.Value(2)) {
 			t.Errorf("%s from %v: %v", channel, epoch, r)
 		}
-	}
-}
-
-// An answer has room for a megabyte. An app that goes by the offset of the answer gets all records,
-// page after page, and a page that is shorter than its limit without being the last says so.
-func TestSDKHistoryOfLargeRecords(t *testing.T) {
-	for name, binary := range bothEncodings {
-		t.Run(name, func(t *testing.T) {
-			e := edgetest.New(t, cache.Config{}, edgetest.ForSDKs)
-			random := rand.New(rand.NewPCG(3, 4))
-			const records, limit = 60, 30
-			for i := range records {
-				size := 40000 + random.IntN(40000)
-				if i%20 == 7 {
-					size = 1<<20 + 100 // too large even alone
-				}
-				e.Node.Put("one", 0, []byte("k"), fmt.Appendf(nil, `"%d %s"`, i, strings.Repeat("x", size)))
-			}
-			c := e.Connected(binary)
-			since, got, cut := "", 0, 0
-			for last := false; !last; {
-				r := c.Call(fmt.Sprintf(`"history":{"channel":"/one/k","limit":%d%s}`, limit, since))
-				pubs := r.History.GetPublications()
-				if len(pubs) == 0 {
-					t.Fatalf("an empty page after %d records: %v", got, r)
-				}
-				for i, pub := range pubs {
-					if !strings.HasPrefix(string(pub.Data), fmt.Sprintf(`"%d x`, got)) && pub.Tags["tidewire-too-large"] != "true" {
-						t.Fatalf("record %d came as %.20q %v", got, pub.Data, pub.Tags)
-					}
-					got++
-					last = pub.Offset == r.History.Offset
-					if more := pub.Tags["tidewire-more"] == "true"; more != (i == len(pubs)-1 && len(pubs) < limit && !last) {
-						t.Errorf("record %d, the last: %v, of a page of %d: %v", got, last, len(pubs), pub.Tags)
-					} else if more {
-						cut++
-					}
-				}
-				since = fmt.Sprintf(`,"since":{"epoch":%q,"offset":%d}`, r.History.Epoch, pubs[len(pubs)-1].Offset)
-			}
-			if got != records || cut < 2 {
-				t.Errorf("%d records of %d came, %d pages were cut", got, records, cut)
-			}
-		})
 	}
 }
 
