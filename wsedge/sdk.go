@@ -111,7 +111,7 @@ func (s *session) history(op *rights.Request) *protocol.Error {
 	return nil
 }
 
-// historyPage returns the frame of a page of at most room bytes. It works on a copy of the op, whose position it resolves.
+// historyPage returns the frame of a page of at most room bytes. It changes only its own copy of the op.
 func (s *session) historyPage(ctx context.Context, op protocol.Op, room int) ([]byte, *protocol.Error) {
 	op.Resume = slices.Clone(op.Resume)
 	past, oe := s.srv.delivery.Past(rights.WithUser(ctx, s.User), &op)

@@ -50,8 +50,8 @@ func (s *Subscriber) SendRecordsLocked(op *protocol.Op, frame []byte) (answer *S
 	return answer
 }
 
-// TakeReservedLocked replaces n bytes of limits.State.Reserve by what is now kept for the client. It does so in one step,
-// so that the memory counts neither twice nor as free in between. The lock is held.
+// TakeReservedLocked replaces n bytes of limits.State.Reserve by what is now kept for the client. It does so in
+// one step, so that the memory counts neither twice nor as free in between. The lock is held.
 func (s *Subscriber) TakeReservedLocked(n int) {
 	s.held += n
 	s.updateHeld()

@@ -51,8 +51,8 @@ func (b *State) Reached(limit string) {
 // Full reports whether all clients together use more memory than the limit.
 func (b *State) Full() bool { return b.PendingBytes > 0 && b.Held.Load() > b.PendingBytes }
 
-// Reserve waits until it can add n bytes to Held, from which the caller must take them again. It leaves a quarter of the
-// limit free, because a node that is Full disconnects slow clients. Its only error is that of ctx.
+// Reserve waits until it can add n bytes to Held, from which the caller must take them again. It leaves a quarter of
+// the limit free, because a node that is Full disconnects slow clients. Its only error is that of ctx.
 func (b *State) Reserve(ctx context.Context, n int64) error {
 	for {
 		held := b.Held.Load()

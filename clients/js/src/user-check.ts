@@ -1,8 +1,8 @@
 import { identityOf } from './user.js';
 
 /**
- * Decides when a store without a `storeKey` may show its lists and publishes. The users of a device take turns at such a
- * store, so it waits until the client knows who its user is, or cannot find out:
+ * Decides when a store without a `storeKey` may show its lists and publishes. The users of a device take turns at
+ * such a store, so it waits until the client knows who its user is, or cannot find out:
  *
  * 1. A JWT tells that by itself. A token function that fails or has no token leaves nobody else to ask.
  * 2. Any other token needs a node. So does a client without the option `token`, because a proxy may add one.
