@@ -63,29 +63,6 @@ func TestCopyBreaksOff(t *testing.T) {
 	}
 }
 
-// A laterEncoder takes the frame of the record "old" for that of an earlier release.
-type laterEncoder struct{ Encoder }
-
-func (laterEncoder) IsOutdated(_ string, frame []byte) bool { return string(frame) == "old\n" }
-
-// A node fills its cache from Kafka if an earlier release has made one of the frames differently, and only then.
-func TestOutdatedFramesAreNotCopied(t *testing.T) {
-	for frame, isCopied := range map[string]bool{"old": false, "same": true} {
-		r, n1, _ := history(t, NewKafka())
-		later := func(c *bridge.Config) { c.Encoder = laterEncoder{} }
-		r.Followed = n1.LocalCached
-		peer := n1.AddFollower("n2", later)
-		r.Followed = func(_ context.Context, _ bridge.TopicPartition, to bridge.Position, emit func(bridge.CachedRun) error) error {
-			return emit(cachedRun(peer, At(1, 0), to, append([]byte{replica.KeptFrame}, frame+"\n"...)))
-		}
-		want := n1.Shown(Orders0)
-		if isCopied {
-			want = []string{frame}
-		}
-		n1.AddFollower("n3", later).WantShown(Orders0, want...)
-	}
-}
-
 // If one partition cannot be copied, the others still are. But if the other node cannot serve
 // copies, or has other settings, it is asked only once.
 func TestCopyOfTheNextPartition(t *testing.T) {

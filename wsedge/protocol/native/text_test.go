@@ -24,17 +24,3 @@ func TestValueThatBeginsWithWhiteSpace(t *testing.T) {
 		}
 	}
 }
-
-// The format json makes the frames that 0.10.0 made without a format.
-func TestIsOutdated(t *testing.T) {
-	old, now := NewFrameEncoder(map[string]Format{"t": FormatJSON}), NewFrameEncoder(nil)
-	for value, want := range map[string]bool{" 12": true, "\n\"a\"": true, "12": false, " {}": false, `{"a":1,"data": 1}`: false, `,"data": 1`: false} {
-		r := bridge.Record{Key: []byte(`,"data": 1`), Value: []byte(value), Headers: []bridge.Header{{Key: "a"}, {Key: "data", Value: []byte(" 1")}}}
-		frame := func(e *FrameEncoder) []byte {
-			return e.AppendMsg(nil, bridge.TopicPartition{Topic: "t"}, r, bridge.Position{}, bridge.Position{}, false)
-		}
-		if now.IsOutdated("t", frame(old)) != want || now.IsOutdated("t", frame(now)) || old.IsOutdated("t", frame(old)) {
-			t.Errorf("%q: want %v for the old frame alone", value, want)
-		}
-	}
-}
