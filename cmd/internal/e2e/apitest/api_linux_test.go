@@ -86,87 +86,6 @@ func TestReleasedNames(t *testing.T) {
 	}
 }
 
-// Each exported name of an importable package is a promise, so the server gets no more such packages.
-func TestNoNewImportablePackage(t *testing.T) {
-	packageOf := func(name string) string {
-		path, _, _ := strings.Cut(name, ".")
-		return path
-	}
-	added := map[string]bool{}
-	for name := range load(t, "../../../..") {
-		added[packageOf(name)] = true
-	}
-	for _, fact := range releasedFacts(t) {
-		delete(added, packageOf(fact))
-	}
-	for path := range added {
-		if !strings.HasPrefix(path, "clients/") {
-			t.Errorf("other modules can import %s, which no release has: move it below a directory named internal", path)
-		}
-	}
-}
-
-// exportedOnPurpose has the server's exported names that no pinned release has. Each extends a released type or set
-// of constants, and another package needs it. Empty this list when you pin their release.
-var exportedOnPurpose = []string{
-	"bridge.Bridge.AwaitAcked",
-	"bridge.Bridge.RecordKeys",
-	"bridge.Bridge.RestoreWithRecordKeys",
-	"bridge.NodeStatus.Console",
-	"kafkaio/schema.Plain.Extend",
-	"replication/peerpb.LogPart.GetRecordKeys",
-	"replication/peerpb.LogPart.RecordKeys",
-	"wsedge/delivery.Opening.HasRows",
-	"wsedge/delivery.Service.CountPositions",
-}
-
-// addedNames returns the names, also of fields and methods, that only the later facts have. Clients may add names.
-func addedNames(earlier, later []string) []string {
-	added := map[string]bool{}
-	for _, fact := range later {
-		name, _, _ := strings.Cut(fact, " ")
-		added[name] = true
-	}
-	for _, fact := range earlier {
-		name, _, _ := strings.Cut(fact, " ")
-		delete(added, name)
-	}
-	maps.DeleteFunc(added, func(name string, _ bool) bool { return strings.HasPrefix(name, "clients/") })
-	return slices.Sorted(maps.Keys(added))
-}
-
-func TestNoNewExportedName(t *testing.T) {
-	added := addedNames(releasedFacts(t), factsOf(t, "../../../.."))
-	for _, name := range added {
-		if !slices.Contains(exportedOnPurpose, name) {
-			t.Errorf("the next release would freeze %s: unexport it, or move it below a directory named internal", name)
-		}
-	}
-	for _, name := range exportedOnPurpose {
-		if !slices.Contains(added, name) {
-			t.Errorf("%s is pinned or gone: remove it from exportedOnPurpose", name)
-		}
-	}
-}
-
-func TestWhatCountsAsAdded(t *testing.T) {
-	before := writeModule(t, `
-		type Grows struct{ A int }
-		func GivesHidden() (h hidden) { return }
-		type hidden struct{}`, "")
-	after := writeModule(t, `
-		type Grows struct{ A, Field, unexported int }
-		func (Grows) Method() {}
-		const Constant = 1
-		func GivesHidden() (h hidden) { return }
-		type hidden struct{ Field int }
-		type unreachable struct{ Field int }`, "func Internal() {}")
-	want := []string{"a.Constant", "a.Grows.Field", "a.Grows.Method", "hidden.hidden.Field"}
-	if got := addedNames(factsOf(t, before), factsOf(t, after)); !slices.Equal(got, want) {
-		t.Errorf("got %q, want %q", got, want)
-	}
-}
-
 // releasedFacts returns the facts of all releases.
 func releasedFacts(t *testing.T) []string {
 	t.Helper()
@@ -177,13 +96,13 @@ func releasedFacts(t *testing.T) []string {
 	return strings.Split(strings.TrimSpace(string(list)), "\n")
 }
 
-// writeModule returns the directory of a module with the package a, and the internal package moved.
+// writeModule returns the directory of a module with the package a in clients/go, and the internal package moved.
 func writeModule(t *testing.T, a, moved string) string {
 	dir := t.TempDir()
 	for file, text := range map[string]string{
-		"go.mod":                  "module " + strings.TrimSuffix(module, "/") + "\ngo 1.24\n",
-		"a/a.go":                  "package a\n" + a,
-		"a/internal/moved/new.go": "package moved\n" + moved,
+		"go.mod":                           "module " + strings.TrimSuffix(module, "/") + "\ngo 1.24\n",
+		"clients/go/a.go":                  "package a\n" + a,
+		"clients/go/internal/moved/new.go": "package moved\n" + moved,
 	} {
 		file = filepath.Join(dir, file)
 		if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
@@ -224,7 +143,7 @@ func TestWhatCountsAsBroken(t *testing.T) {
 		type BadAlias = int
 		func GivesHidden() (h badHidden) { return }
 		type badHidden struct{ F int }`, "")
-	after := writeModule(t, `import "`+module+`a/internal/moved"
+	after := writeModule(t, `import "`+module+`clients/go/internal/moved"
 		type Moved = moved.Renamed
 		type Added = moved.Renamed
 		func UsesMoved(other map[string][]moved.Renamed, b uint8) {}

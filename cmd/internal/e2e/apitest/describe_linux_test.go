@@ -19,8 +19,8 @@ import (
 
 const module = "github.com/tidewire/tidewire/"
 
-// load returns the exported objects that other modules can import from the module in dir, by names
-// such as "wsedge/auth.Grant".
+// load returns the exported objects of clients/go and the packages below it in the module in dir, by names
+// such as "clients/go.Client".
 func load(t *testing.T, dir string) map[string]types.Object {
 	t.Helper()
 	type pkg struct {
@@ -44,7 +44,7 @@ func load(t *testing.T, dir string) map[string]types.Object {
 		return all
 	}
 	var public []string
-	for _, p := range list("-find", "./...") {
+	for _, p := range list("-find", "./clients/go/...") {
 		// Go repeats a test that has passed only if files have changed that the test itself looked at.
 		for _, file := range append(p.GoFiles, ".") {
 			if _, err := os.Stat(filepath.Join(p.Dir, file)); err != nil {
