@@ -66,8 +66,6 @@ type (
 	Schemas               = port.Schemas
 	Seqno                 = port.Seqno
 	State                 = port.State
-	StateCopies           = port.StateCopies
-	StateList             = port.StateList
 	StateMachine          = port.StateMachine
 	StatePeers            = port.StatePeers
 	StateQuery            = port.StateQuery
@@ -87,7 +85,6 @@ type (
 	TopicView             = port.TopicView
 	UnavailableError      = port.UnavailableError
 	ValueReader           = port.ValueReader
-	Verdict               = port.Verdict
 
 	Mapping = mapping.Mapping
 
@@ -101,37 +98,35 @@ type (
 
 // Constants of the packages below this one, which describe them.
 const (
-	AckKafka            = port.AckKafka
-	AckReplicated       = port.AckReplicated
-	BySubject           = port.BySubject
-	ByTokenID           = port.ByTokenID
-	FromCache           = port.FromCache
-	FromKafka           = port.FromKafka
-	HeaderFor           = port.HeaderFor
-	HeaderMid           = port.HeaderMid
-	HeaderReserved      = port.HeaderReserved
-	HeaderUser          = port.HeaderUser
-	KnowsGUIDs          = port.KnowsGUIDs
-	KnowsMoves          = port.KnowsMoves
-	KnowsRecovery       = port.KnowsRecovery
-	KnowsNumbers        = port.KnowsNumbers
-	KnowsSchemas        = port.KnowsSchemas
-	Lost                = port.Lost
-	MaxEntry            = port.MaxEntry
-	MaxRevocationReason = port.MaxRevocationReason
-	MaxRevocationValue  = port.MaxRevocationValue
-	MaxRevocations      = port.MaxRevocations
-	MaxSchema           = port.MaxSchema
-	NoLeaderEpoch       = port.NoLeaderEpoch
-	RankAlone           = port.RankAlone
-	RankLoses           = port.RankLoses
-	RankWins            = port.RankWins
-	ReasonEvicted       = port.ReasonEvicted
-	ReasonFailover      = port.ReasonFailover
-	ReasonSeek          = port.ReasonSeek
-	ReasonTruncated     = port.ReasonTruncated
-	ReasonUnknownEpoch  = port.ReasonUnknownEpoch
-	ReasonUnreadable    = port.ReasonUnreadable
+	AckKafka           = port.AckKafka
+	AckReplicated      = port.AckReplicated
+	BySubject          = port.BySubject
+	ByTokenID          = port.ByTokenID
+	FromCache          = port.FromCache
+	FromKafka          = port.FromKafka
+	HeaderFor          = port.HeaderFor
+	HeaderMid          = port.HeaderMid
+	HeaderReserved     = port.HeaderReserved
+	HeaderUser         = port.HeaderUser
+	KnowsGUIDs         = port.KnowsGUIDs
+	KnowsMoves         = port.KnowsMoves
+	KnowsRecovery      = port.KnowsRecovery
+	KnowsNumbers       = port.KnowsNumbers
+	KnowsSchemas       = port.KnowsSchemas
+	Lost               = port.Lost
+	MaxEntry           = port.MaxEntry
+	MaxRevocations     = port.MaxRevocations
+	MaxSchema          = port.MaxSchema
+	NoLeaderEpoch      = port.NoLeaderEpoch
+	RankAlone          = port.RankAlone
+	RankLoses          = port.RankLoses
+	RankWins           = port.RankWins
+	ReasonEvicted      = port.ReasonEvicted
+	ReasonFailover     = port.ReasonFailover
+	ReasonSeek         = port.ReasonSeek
+	ReasonTruncated    = port.ReasonTruncated
+	ReasonUnknownEpoch = port.ReasonUnknownEpoch
+	ReasonUnreadable   = port.ReasonUnreadable
 
 	EntryFormat    = ledger.EntryFormat
 	SnapshotFormat = ledger.SnapshotFormat
@@ -173,12 +168,6 @@ func KeyText(json []byte) (key []byte, ok bool) {
 	return replica.KeyText(json)
 }
 
-// Murmur2 returns the hash with which Kafka's Java clients choose the partition of a key: Austin
-// Appleby's 32-bit MurmurHash2 with the seed 0x9747b28c. It reads its input as little-endian words.
-func Murmur2(key []byte) uint32 {
-	return port.Murmur2(key)
-}
-
 // NewState returns the state of a partition. at has the positions of its records in ascending
 // order, and read reads them.
 func NewState(tp TopicPartition, topic TopicID, head Position, at []Position, read StateReader) *State {
@@ -207,8 +196,3 @@ func ParseStart(s string) (StartPolicy, error) {
 func PartitionFor(key []byte, partitions int32) int32 {
 	return port.PartitionFor(key, partitions)
 }
-
-// UnfitError is the former name of SchemaMismatchError.
-//
-// Deprecated: Use SchemaMismatchError.
-type UnfitError = SchemaMismatchError

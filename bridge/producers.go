@@ -40,16 +40,6 @@ func (b *Bridge) Unlisted() (out []port.Unlisted) {
 	return out
 }
 
-// EmptyLists returns, in no order, the topics with records that reach no list, with the reasons.
-func (b *Bridge) EmptyLists() (out []port.TopicWarning) {
-	for _, u := range b.Unlisted() {
-		if u.Warns {
-			out = append(out, port.TopicWarning{Topic: u.Topic, Message: u.Message})
-		}
-	}
-	return out
-}
-
 // WrongLists returns, in no order, other signs that lists differ from their tables. No text of a record
 // is in their messages.
 func (b *Bridge) WrongLists() []port.TopicWarning {

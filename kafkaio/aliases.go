@@ -46,16 +46,11 @@ const (
 // Mechanisms lists the names, for messages.
 var Mechanisms = login.Mechanisms
 
-var (
-	// ErrClosed is returned by a method if its receiver was closed before or during the call.
-	ErrClosed = login.ErrClosed
-	// ErrNotKafka: the peer's answer is not a frame of Kafka's protocol.
-	ErrNotKafka = wire.ErrNotKafka
-)
+// ErrClosed is returned by a method if its receiver was closed before or during the call.
+var ErrClosed = login.ErrClosed
 
 // The reasons why a batch cannot be read. A *BatchError wraps one of these.
 var (
-	ErrOldFormat     = recordbatch.ErrOldFormat
 	ErrChecksum      = recordbatch.ErrChecksum
 	ErrMalformed     = recordbatch.ErrMalformed
 	ErrBatchTooLarge = recordbatch.ErrBatchTooLarge

@@ -130,16 +130,6 @@ func (g *Group) offsets() []bridge.CommitOffset {
 	})
 }
 
-// CommitNow commits the offsets that have changed since the last commit. Without a live generation,
-// or if the generation turns out to have ended, it does nothing and returns nil: the next
-// generation commits them.
-func (g *Group) CommitNow(ctx context.Context) error {
-	if g.cfg.Offsets == nil {
-		return nil
-	}
-	return g.commit(ctx, g.offsets())
-}
-
 func (g *Group) commit(ctx context.Context, offsets []bridge.CommitOffset) error {
 	g.mu.Lock()
 	m := g.generation

@@ -33,6 +33,6 @@
 //	calls           peerclient, peerserver, revoke, sessions, state, setup, failure; package peerpb
 //	                has the messages; package internal/rows carries the records of lists
 //	edge nodes      edge, edge_state: their side; edges: the voters' side; package follow
-//	the rest        node, config, version, chanlock, deprecated; package internal/raftlog writes
+//	the rest        node, config, version, chanlock; package internal/raftlog writes
 //	                the library's log lines
 package replication

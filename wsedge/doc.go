@@ -31,7 +31,7 @@
 //
 //	delivery  decides who gets a record, and sends it
 //	past      (internal) reads older records: replays, since, lists and pages
-//	history   finds the newest records of a subject in the cache
+//	history   (internal) finds the newest records of a subject in the cache
 //	filter    matches records against a client's conditions
 //	publish   passes publishes on, in order and within limits
 //	presence  keeps the keys that connections hold, and deletes those of dead nodes

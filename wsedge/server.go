@@ -173,7 +173,7 @@ type Server struct {
 
 	askers    limiter.Slots // goroutines that ask the Decider in addition to the sessions' own
 	questions atomic.Int64  // that the Decider has not answered yet
-	leaving   atomic.Bool   // see Leave
+	leaving   atomic.Bool   // see PrepareDrain
 
 	mu         sync.Mutex
 	sessions   map[*session]bool

@@ -92,11 +92,6 @@ func (e *SchemaMismatchError) Error() string {
 }
 func (e *SchemaMismatchError) Unwrap() error { return e.Err }
 
-// UnfitError is the former name of SchemaMismatchError.
-//
-// Deprecated: Use SchemaMismatchError.
-type UnfitError = SchemaMismatchError
-
 // SchemaError says why clients cannot publish to a topic until its schemas or the settings are
 // changed. Nothing was written.
 type SchemaError struct{ Err error }

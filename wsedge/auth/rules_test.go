@@ -363,17 +363,6 @@ func (ts tables) onlyKeysOf(w auth.Dependencies) tables {
 	return kept
 }
 
-func TestManyLossesTouchEverything(t *testing.T) {
-	_, dependencies := memberOf(t, anna, queueRule).Evaluate(tables{"/members/anna/1": true}, auth.ActionSub, subjectOf(t, "/queue/1/*"))
-	var losses auth.Losses
-	for i := range 100_000 {
-		losses.Add("members", fmt.Append(nil, i))
-	}
-	if !losses.Touch(dependencies) {
-		t.Error("losses were dropped")
-	}
-}
-
 func coversText(pattern, text string) bool {
 	prefix, isPattern := strings.CutSuffix(pattern, "*")
 	return pattern == text || isPattern && strings.HasPrefix(text, prefix)

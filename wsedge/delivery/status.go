@@ -41,15 +41,3 @@ func (s *Subscriber) Statuses(topics []string, partition int32) (all []Subscript
 	}
 	return all
 }
-
-// Standing is the former name of SubscriptionStatus.
-//
-// Deprecated: use SubscriptionStatus.
-type Standing = SubscriptionStatus
-
-// Standings calls Statuses.
-//
-// Deprecated: use Statuses.
-func (s *Subscriber) Standings(topics []string, partition int32) []SubscriptionStatus {
-	return s.Statuses(topics, partition)
-}

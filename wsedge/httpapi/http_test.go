@@ -151,6 +151,9 @@ func TestPublishOverHTTPRefused(t *testing.T) {
 	close(hang)
 	<-done
 	e.Server.SetNotServing("isolated")
+	if e.Server.NotServing() != "isolated" || e.Server.Stats().NotServing != "isolated" {
+		t.Errorf("the reason is %q, and %q in the stats", e.Server.NotServing(), e.Server.Stats().NotServing)
+	}
 	resp, b = e.Request("POST", "/publish/one/k", strings.NewReader("x"))
 	e.Refusal("away", resp, b, 503, "unavailable")
 	resp, b = e.Request("GET", "/history/one/k", nil)

@@ -14,10 +14,6 @@ const (
 	// HeartbeatKey is the record key of all node heartbeats. It cannot collide with a held key, because those
 	// end with an incarnation id.
 	HeartbeatKey = "tidewire-beat"
-	// BeatKey is the former name of HeartbeatKey.
-	//
-	// Deprecated: Use HeartbeatKey.
-	BeatKey = HeartbeatKey
 	// heartbeatHeader names the record header whose value is "<incarnation>.<sequence number>".
 	heartbeatHeader = "tidewire-beat"
 	// replacedHeader marks the deletion of a key that the client's next connection has replaced.

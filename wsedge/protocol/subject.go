@@ -9,10 +9,7 @@ import (
 
 // The grammar of subjects has its own package, so that package auth, which reads subjects in
 // tokens, need not import this one.
-type (
-	Subject     = subject.Subject
-	SubjectKind = subject.Kind
-)
+type Subject = subject.Subject
 
 const (
 	NullSubject   = subject.NullKey

@@ -59,12 +59,6 @@ func (g *Guard) MayReadTopic(id *auth.Identity, topic string) bool {
 	return g.Decider == nil && (g.Auth == nil || g.Anonymous.MaySubscribe(whole) || id != nil && id.Rights.MaySubscribe(whole))
 }
 
-// MayWrite reports whether CheckWrite would return nil.
-func (g *Guard) MayWrite(id *auth.Identity, subject protocol.Subject) bool {
-	verdict, _ := g.evaluate(id, auth.ActionPub, subject)
-	return verdict == auth.Allowed
-}
-
 // IsRefusal reports whether an error of CheckRead or CheckWrite says that the client has no permission.
 // Apps delete what they have stored then.
 func IsRefusal(oe *protocol.Error) bool {

@@ -140,9 +140,6 @@ func ForbiddenIn(id *auth.Identity, what, topic string) *protocol.Error {
 const (
 	ToSubscribe = "subscribe to this subject (a pattern needs a permission that covers all of it)"
 	ToWrite     = "publish to this subject"
-
-	// Deprecated: use ToSubscribe.
-	ToRead = "subscribe to this subject (a pattern needs a right that covers all of it)"
 )
 
 // A Grant is a Decider's permission for a limited time. Without a Decider it is zero.

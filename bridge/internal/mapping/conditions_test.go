@@ -108,10 +108,3 @@ func TestWarnsOfMixedKindsAndValuesWithoutOrder(t *testing.T) {
 		}
 	}
 }
-
-// Mapping is a released type, so programs may have one that ParseMapping has not made.
-func TestZeroMappingHasNoWarnings(t *testing.T) {
-	if warnings := new(Mapping).SortWarnings(); warnings != nil {
-		t.Errorf("the warnings are %q", warnings)
-	}
-}

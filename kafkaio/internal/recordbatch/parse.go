@@ -60,8 +60,6 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // The reasons why a batch cannot be read. A *BatchError wraps one of these.
 var (
-	// ErrOldFormat is no longer returned, because these formats are read. It stays for programs that name it.
-	ErrOldFormat = errors.New("message format before Kafka 0.11 is not supported")
 	// ErrChecksum: the CRC does not match.
 	ErrChecksum = errors.New("checksum mismatch")
 	// ErrMalformed: lengths, counts or offsets contradict each other, or decompression fails.
