@@ -26,12 +26,13 @@ import (
 // returns a valid token, and a handle on that permit.
 func crowdedEdge(t *testing.T, changes ...func(*wsedge.Config)) (*edgetest.Edge, string, *sched.Permit) {
 	const secret = "a secret of thirty-two characters"
-	verifier, err := jwtauth.New(jwtauth.Config{Secret: func() []byte { return []byte(secret) }, Claim: "tidewire"})
+	cpu := sched.New()
+	verifier, err := jwtauth.New(jwtauth.Config{Secret: func() []byte { return []byte(secret) }, Claim: "tidewire", CPU: cpu})
 	if err != nil {
 		t.Fatal(err)
 	}
 	e := edgetest.New(t, cache.Config{}, func(c *wsedge.Config) {
-		c.Auth, c.Anonymous = verifier, edgetest.RightsOf(t, "/one/*")
+		c.Auth, c.CPU, c.Anonymous = verifier, cpu, edgetest.RightsOf(t, "/one/*")
 		for _, change := range changes {
 			change(c)
 		}

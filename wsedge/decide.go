@@ -31,7 +31,7 @@ const (
 
 // askDecider asks the Decider about an op of the session. Config.Decider must be set.
 func (s *session) askDecider(ctx context.Context, op *rights.Request) (oe *protocol.Error) {
-	waitctx.Announce(ctx) // A program's own Decider may wait without its context.
+	waitctx.Announce(ctx) // A Decider may wait without its context.
 	switch action := actionOf(op); action {
 	case auth.ActionSub:
 		// op.Text may name only a part of the subject.

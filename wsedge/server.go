@@ -103,7 +103,11 @@ type Config struct {
 
 	Logger     zerolog.Logger        // default: silent
 	Registerer prometheus.Registerer // default: the metrics are kept but not registered
+	// Refusals is told which clients are refused, and which are served. Nil: nobody reads its verdict.
+	Refusals *refusals.Tracker
 
+	// CPU limits the CPU that clients use together. Auth should take its permits from the same. Default: a new one.
+	CPU    *sched.Scheduler
 	Limits limits.Limits
 	Shards int // workers that write to sockets, default GOMAXPROCS
 
@@ -122,6 +126,9 @@ func (c *Config) setDefaults() error {
 	}
 	if c.Auth == nil {
 		c.Tables = nil
+	}
+	if c.CPU == nil {
+		c.CPU = sched.New()
 	}
 	c.Heartbeat = cmp.Or(c.Heartbeat, 25*time.Second)
 	c.ReadyTimeout = cmp.Or(c.ReadyTimeout, 10*time.Second)
@@ -182,18 +189,6 @@ type Server struct {
 	left       chan struct{} // closed when the server drains and the last session has ended
 }
 
-// apiSessions and doorHandler add what the released Configs of httpapi and door have no field for.
-type (
-	apiSessions struct {
-		*Server
-		refusals.Source
-	}
-	doorHandler struct {
-		*httpapi.API
-		refusals.Source
-	}
-)
-
 // New makes a server and starts its goroutines. The caller must Close it.
 func New(cfg Config) (*Server, error) {
 	if err := cfg.setDefaults(); err != nil {
@@ -201,6 +196,8 @@ func New(cfg Config) (*Server, error) {
 	}
 	srv := &Server{
 		cfg:      cfg,
+		cpu:      cfg.CPU,
+		tracker:  cfg.Refusals,
 		log:      cfg.Logger.With().Str("component", "edge").Logger(),
 		sessions: make(map[*session]bool),
 		left:     make(chan struct{}),
@@ -213,12 +210,7 @@ func New(cfg Config) (*Server, error) {
 	if cfg.Tables != nil {
 		srv.removals = new(removals.Log)
 	}
-	srv.limits, srv.crew = limits.New(&srv.cfg.Limits, srv.log), limits.NewCrew()
-	srv.cpu = sched.Of(srv.limits)
-	if verifier, ok := cfg.Auth.(sched.Owner); ok {
-		sched.Set(verifier, srv.cpu)
-	}
-	srv.tracker = refusals.TrackerOf(cfg.Registerer)
+	srv.limits, srv.crew = limits.New(&srv.cfg.Limits, srv.cpu, srv.log), limits.NewCrew()
 	srv.users = &rights.Users{Limits: srv.limits}
 	srv.guard = &rights.Guard{Auth: cfg.Auth, Anonymous: cfg.Anonymous, Revoked: cfg.Revoked, Decider: srv.cfg.Decider, Tables: cfg.Tables, Log: srv.log}
 	srv.metrics = newMetrics()
@@ -229,13 +221,13 @@ func New(cfg Config) (*Server, error) {
 	})
 	srv.publisher = &publish.Publisher{Backend: cfg.Backend, Limits: srv.limits, Users: srv.users, Crew: srv.crew, Log: srv.log, Outcomes: srv.metrics.publishes}
 	srv.api = httpapi.New(httpapi.Config{
-		Sessions: apiSessions{srv, srv.tracker}, Records: srv.delivery, Publisher: srv.publisher, Guard: srv.guard, Cache: cfg.Cache, Catalogue: cfg.Catalogue, Limits: srv.limits, Crew: srv.crew, Audit: cfg.Audit, Log: srv.log,
+		Sessions: srv, Records: srv.delivery, Publisher: srv.publisher, Guard: srv.guard, Cache: cfg.Cache, Catalogue: cfg.Catalogue, Limits: srv.limits, Crew: srv.crew, Audit: cfg.Audit, Log: srv.log,
 		Others: cfg.HTTP, Hosts: cfg.Hosts, AllowedOrigins: cfg.AllowedOrigins, Nodes: cfg.Nodes, TLS: cfg.TLS != nil, Centrifuge: cfg.Centrifuge, Traced: cfg.Tracer != nil,
 		MaxFrameBytes: cfg.MaxFrameBytes, ReadyTimeout: cfg.ReadyTimeout, Uncompressed: cfg.Uncompressed,
-		Errors: srv.metrics.errors, Requests: srv.metrics.requests,
+		Errors: srv.metrics.errors, Requests: srv.metrics.requests, Refusals: srv.tracker,
 	})
 	srv.door = door.New(door.Config{
-		TLS: cfg.TLS, SendBuffer: cfg.SendBuffer, Paths: srv.api.OwnPaths(), Handler: doorHandler{srv.api, srv.tracker}, Limits: srv.limits, Crew: srv.crew, Log: srv.log,
+		TLS: cfg.TLS, SendBuffer: cfg.SendBuffer, Paths: srv.api.OwnPaths(), Handler: srv.api, Refusals: srv.tracker, Limits: srv.limits, Crew: srv.crew, Log: srv.log,
 	})
 	srv.api.Door = srv.door
 	srv.metrics.watch(srv)

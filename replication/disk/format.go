@@ -30,5 +30,5 @@ func (m *Meta) needsFence() bool { return m.Format >= fencedFormat || m.Boot != 
 // Logs.Close calls mayLift with whether the folder was fenced before, and lifts the fence if that returns true.
 func (d *Dir) Fence(mayLift func(wasFenced bool) bool) {
 	wasFenced := d.isFenced
-	d.isFenced, d.mayLiftFence = true, new(func() bool { return mayLift(wasFenced) })
+	d.isFenced, d.mayLiftFence = true, func() bool { return mayLift(wasFenced) }
 }

@@ -69,7 +69,7 @@ func (l *Logs) Close(timeout time.Duration) error {
 	go func() {
 		err := l.journal.Close()
 		if err == nil {
-			if l.dir.mayLiftFence != nil && (*l.dir.mayLiftFence)() {
+			if l.dir.mayLiftFence != nil && l.dir.mayLiftFence() {
 				l.dir.isFenced = false
 			}
 			err = l.dir.endJournal(l.cfg.Open)

@@ -43,16 +43,12 @@ func (q Quota) Or(other Quota) Quota {
 	}
 }
 
-// label carries an error's reason to the node's warning about refusals. The alias keeps the embedded field unexported.
-type label = refusals.Label
-
 // RefusedError means that a token is not valid and never will be. Message is for the client, and
 // has no part of the token. Expired means that the token was valid but has expired.
 type RefusedError struct {
 	Message string
 	Expired bool
-	//lint:ignore U1000 Package refusals uses its methods.
-	label
+	Reason  refusals.Reason // It is for the node's warning about refusals, and may be empty.
 }
 
 func (e *RefusedError) Error() string { return "token refused: " + e.Message }
@@ -62,8 +58,7 @@ func (e *RefusedError) Error() string { return "token refused: " + e.Message }
 type UnavailableError struct {
 	Message    string
 	RetryAfter time.Duration
-	//lint:ignore U1000 Package refusals uses its methods.
-	label
+	Reason     refusals.Reason // It is for the node's warning about refusals, and may be empty.
 }
 
 func (e *UnavailableError) Error() string { return "token cannot be verified now: " + e.Message }

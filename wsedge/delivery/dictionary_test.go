@@ -22,6 +22,7 @@ import (
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cache"
 	"github.com/tidewire/tidewire/internal/mono"
+	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/internal/testutil/race"
 	"github.com/tidewire/tidewire/internal/testutil/simnet"
 	"github.com/tidewire/tidewire/wsedge/filter"
@@ -98,7 +99,7 @@ func newFair(t *testing.T, seed uint64) *fair {
 	given.SetDefaults(1 << 20)
 	m.store = cache.NewStore(cache.Config{Budget: 64 << 10, SegmentBytes: 4 << 10})
 	m.svc = New(Config{
-		Backend: m, Cache: m.store, Encoder: native.NewFrameEncoder(nil), Limits: limits.New(&given, zerolog.Nop()), Crew: limits.NewCrew(),
+		Backend: m, Cache: m.store, Encoder: native.NewFrameEncoder(nil), Limits: limits.New(&given, sched.New(), zerolog.Nop()), Crew: limits.NewCrew(),
 		Log: zerolog.Nop(), Shards: len(m.workers), CloseTimeout: time.Second, StallTimeout: time.Hour,
 		Latency: prometheus.NewHistogram(prometheus.HistogramOpts{Name: "x"}), Resumes: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "y"}, []string{"outcome"}),
 	})

@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cache"
+	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/internal/wait"
 	"github.com/tidewire/tidewire/wsedge/limits"
 	"github.com/tidewire/tidewire/wsedge/protocol"
@@ -35,7 +36,7 @@ func newRoom(t *testing.T) *room {
 	store := cache.NewStore(cache.Config{})
 	r.log = store.Log("t", 0)
 	r.svc = New(Config{
-		Backend: oneTopic{}, Cache: store, Encoder: native.NewFrameEncoder(nil), Limits: limits.New(&given, zerolog.Nop()), Crew: limits.NewCrew(),
+		Backend: oneTopic{}, Cache: store, Encoder: native.NewFrameEncoder(nil), Limits: limits.New(&given, sched.New(), zerolog.Nop()), Crew: limits.NewCrew(),
 		Log: zerolog.Nop(), Shards: 2,
 		CloseTimeout: time.Second, StallTimeout: time.Second,
 		Latency: prometheus.NewHistogram(prometheus.HistogramOpts{Name: "x"}), Resumes: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "y"}, []string{"outcome"}),

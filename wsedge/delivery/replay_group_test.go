@@ -90,8 +90,8 @@ func TestReplayGroup(t *testing.T) {
 			mu.Unlock()
 			time.Sleep(5 * time.Second)
 			synctest.Wait()
-			if records != 12 || !live || sched.Of(r.svc.Limits).Held() > 0 || r.svc.replaying.Load() != 0 {
-				t.Errorf("after waiting for %s: %d records, live %v, %d permits held, %d replays", test.waitsFor, records, live, sched.Of(r.svc.Limits).Held(), r.svc.replaying.Load())
+			if records != 12 || !live || r.svc.Limits.CPU.Held() > 0 || r.svc.replaying.Load() != 0 {
+				t.Errorf("after waiting for %s: %d records, live %v, %d permits held, %d replays", test.waitsFor, records, live, r.svc.Limits.CPU.Held(), r.svc.replaying.Load())
 			}
 		})
 	}

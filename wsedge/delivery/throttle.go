@@ -32,7 +32,7 @@ const (
 func (s *Subscriber) startFlowControl(sub *Subscription, now int64) {
 	s.updateFlowControl(now)
 	if s.Stream && sub.state {
-		socket.LimitUnsentTo(s.Conn, streamUnsent)
+		socket.LimitUnsent(s.Conn, streamUnsent)
 	}
 }
 

@@ -73,7 +73,7 @@ func newSecureDoor(t *testing.T, given limits.Limits, change func(*tls.Config)) 
 		change(server)
 	}
 	given.SetDefaults(1 << 20)
-	d.Door = New(Config{TLS: server, Paths: []string{"/ws"}, Handler: greeter{}, Limits: limits.New(&given, zerolog.Nop()), Crew: limits.NewCrew()})
+	d.Door = New(Config{TLS: server, Paths: []string{"/ws"}, Handler: greeter{}, Limits: limits.New(&given, sched.New(), zerolog.Nop()), Crew: limits.NewCrew()})
 	d.cpu.SetStrict()
 	go func() { _ = d.Serve(d.port) }()
 	t.Cleanup(func() {

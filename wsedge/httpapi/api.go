@@ -60,7 +60,7 @@ var methods = map[string]string{pathSSE: "GET, HEAD", pathPublish: "POST", pathH
 const allMethods = "GET, HEAD, POST"
 
 // Config configures an API. All fields are required except Audit, Catalogue, Others, Hosts,
-// AllowedOrigins, Nodes and Uncompressed.
+// AllowedOrigins, Nodes, Uncompressed and Refusals.
 type Config struct {
 	Sessions Sessions
 	Records  Records
@@ -91,6 +91,7 @@ type Config struct {
 
 	Errors   *prometheus.CounterVec // error answers, by code
 	Requests *prometheus.CounterVec // by path and status
+	Refusals *refusals.Tracker      // It is nil if nobody reads its verdict.
 }
 
 // Records finds what answers need. A delivery.Service implements it.
@@ -138,7 +139,6 @@ type API struct {
 	// PlaintextTokens counts tokens that were sent unencrypted, see WarnPlaintextToken.
 	PlaintextTokens limits.Tally
 
-	tracker     *refusals.Tracker          // It is nil if nobody reads its verdict.
 	misspelled  limits.Tally               // unknown parameters, see queryOf
 	compressing limiter.Quota[rights.User] // answers that are being compressed
 	listed      limiter.Quota[rights.User] // keys of the states that are being sent
@@ -148,7 +148,7 @@ type API struct {
 
 // New makes an API. It starts no goroutines.
 func New(cfg Config) *API {
-	a := &API{Config: cfg, tracker: refusals.TrackerOf(cfg.Sessions), Setup: limits.NewTallies(setupOrigin, setupHost, setupUpgrade)}
+	a := &API{Config: cfg, Setup: limits.NewTallies(setupOrigin, setupHost, setupUpgrade)}
 	if a.Others == nil {
 		a.Others = http.HandlerFunc(a.notFound)
 	}

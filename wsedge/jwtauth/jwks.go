@@ -165,7 +165,7 @@ var errUnknownKey = refusedFor(refusals.Signature, "the key set has no key with 
 // keysFor returns the keys with which a token may be signed. It waits for a fetch if that may help.
 func (s *keySet) keysFor(ctx context.Context, t *jwt.Token) ([]crypto.PublicKey, error) {
 	kid, _ := t.Header[jwkset.HeaderKID].(string)
-	away := refusals.WithReason(refusals.KeySet, &auth.UnavailableError{Message: "cannot fetch the keys now; try again", RetryAfter: 2 * time.Second})
+	away := &auth.UnavailableError{Message: "cannot fetch the keys now; try again", RetryAfter: 2 * time.Second, Reason: refusals.KeySet}
 	for came := time.Now(); ; {
 		if keys := s.find(t); len(keys) > 0 {
 			return keys, nil
@@ -190,7 +190,7 @@ func (s *keySet) keysFor(ctx context.Context, t *jwt.Token) ([]crypto.PublicKey,
 		case s.missing[kid]:
 			return nil, errUnknownKey
 		case s.fetched.Before(came):
-			return nil, refusals.WithReason(refusals.KeySet, &auth.UnavailableError{Message: "the token's key is unknown, and the key set was fetched a moment ago; try again", RetryAfter: pause})
+			return nil, &auth.UnavailableError{Message: "the token's key is unknown, and the key set was fetched a moment ago; try again", RetryAfter: pause, Reason: refusals.KeySet}
 		}
 		if len(s.missing) < maxMissing {
 			s.missing[kid] = true

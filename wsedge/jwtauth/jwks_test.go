@@ -449,7 +449,7 @@ func TestFetchHoldsNoPermit(t *testing.T) {
 	v.allowFetch()
 	cpu := sched.New()
 	cpu.SetStrict()
-	sched.Set(v, cpu)
+	v.cfg.CPU = cpu
 	wasBusy := make(chan bool, 1)
 	keys := set(jwk(t, "new", publicOf("RS2")))
 	p.answer(func(w http.ResponseWriter, r *http.Request) {

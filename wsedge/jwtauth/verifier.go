@@ -74,6 +74,8 @@ type Config struct {
 	// KeepClaims makes each identity keep the token's payload.
 	KeepClaims bool
 
+	// CPU is the scheduler of the server whose tokens are verified. Without it, verifying needs no permit.
+	CPU *sched.Scheduler
 	Log zerolog.Logger
 }
 
@@ -83,12 +85,7 @@ type Verifier struct {
 	parser        *jwt.Parser
 	jwks          *keySet // nil: there is no key set
 	encodingHints limiter.LogThrottle
-	//lint:ignore U1000 Package sched uses its method.
-	scheduler
 }
-
-// scheduler is the field in which a server sets its scheduler. Without a server, verifying needs no permit.
-type scheduler = sched.Field
 
 const (
 	// maxToken is the length limit for a token, in bytes. It is checked before parsing. Tokens of
@@ -156,7 +153,7 @@ func refused(format string, args ...any) error {
 
 // refusedFor returns a refusal for which the operator gets advice of its own.
 func refusedFor(reason refusals.Reason, message string) error {
-	return refusals.WithReason(reason, &auth.RefusedError{Message: message})
+	return &auth.RefusedError{Message: message, Reason: reason}
 }
 
 // Authenticate implements auth.Authenticator.
@@ -167,7 +164,7 @@ func (v *Verifier) Authenticate(ctx context.Context, token string) (*auth.Identi
 	if strings.TrimLeft(token, tokenChars) != "" {
 		return nil, refused("the token is not a JSON Web Token in compact form")
 	}
-	cpu := sched.Of(v).Permit(sched.Token, sched.User(rights.UserIn(ctx)))
+	cpu := v.cfg.CPU.Permit(sched.Token, sched.User(rights.UserIn(ctx)))
 	cpu.Await(context.Background())
 	defer cpu.Release()
 	claims := jwt.MapClaims{}
@@ -224,7 +221,7 @@ func (v *Verifier) explain(err, known error, asked bool) error {
 	case errors.Is(err, jwt.ErrTokenSignatureInvalid):
 		return refusedFor(refusals.Signature, "the token's signature matches none of the known keys")
 	case errors.Is(err, jwt.ErrTokenExpired):
-		return refusals.WithReason(refusals.Expired, &auth.RefusedError{Message: "the token has expired", Expired: true})
+		return &auth.RefusedError{Message: "the token has expired", Expired: true, Reason: refusals.Expired}
 	case errors.Is(err, jwt.ErrTokenNotValidYet), errors.Is(err, jwt.ErrTokenUsedBeforeIssued):
 		return refusedFor(refusals.NotYetValid, "the token is not valid yet: compare the clocks")
 	case errors.Is(err, jwt.ErrTokenInvalidIssuer):

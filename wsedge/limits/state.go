@@ -27,19 +27,16 @@ type State struct {
 	// Limited counts how often each limit was reached.
 	Limited Tallies
 
+	// CPU limits the CPU that clients use together.
+	CPU *sched.Scheduler
+
 	log zerolog.Logger
-	//lint:ignore U1000 Package sched uses its method.
-	scheduler
 }
 
-// scheduler is the field that sched.Of returns. It limits the CPU that clients use together.
-type scheduler = sched.Field
-
 // New makes a State. The limits must have their defaults.
-func New(l *Limits, log zerolog.Logger) *State {
-	b := &State{Limits: l, Limited: NewTallies(limitNames[:]...), log: log}
+func New(l *Limits, cpu *sched.Scheduler, log zerolog.Logger) *State {
+	b := &State{Limits: l, Limited: NewTallies(limitNames[:]...), CPU: cpu, log: log}
 	b.Windows.state = b
-	sched.Set(b, sched.New())
 	return b
 }
 

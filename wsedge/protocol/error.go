@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/internal/refusals"
 )
 
 // Codes of the `error` op. They are part of the protocol.
@@ -37,12 +38,13 @@ type Error struct {
 	Message string
 	Retry   time.Duration
 
-	Expired bool   // unauthenticated: the token was valid once
-	Fatal   bool   // nothing more from this client can be understood: the session ends
-	Reason  string // with Retry: the reason in the bye, if one is sent instead of the error
-	Now     int64  // late: the node's clock, unix milliseconds
-	Status  int    // HTTP status, if Code does not decide it; 0: it does
-	Cause   error  // It is set only where the node acts on it, and is never sent.
+	Expired bool            // unauthenticated: the token was valid once
+	Fatal   bool            // nothing more from this client can be understood: the session ends
+	Reason  string          // with Retry: the reason in the bye, if one is sent instead of the error
+	Now     int64           // late: the node's clock, unix milliseconds
+	Status  int             // HTTP status, if Code does not decide it; 0: it does
+	Refusal refusals.Reason // It is for the node's warning about refusals, and is never sent.
+	Cause   error           // It is set only where the node acts on it, and is never sent.
 }
 
 func (e *Error) Error() string { return e.Code + ": " + e.Message }

@@ -7,7 +7,7 @@ import (
 )
 
 // Warnings tell a client that its request was carried out, but probably not as it was meant. Each is a sentence that
-// says what to write instead. The zero value has none. They are kept in one string, so that messages stay comparable.
+// says what to write instead. The zero value has none. They are kept in one string, so that a copy never changes.
 type Warnings struct{ lines string }
 
 // The limits keep an answer small, whatever its request was.

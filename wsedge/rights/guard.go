@@ -58,9 +58,9 @@ func (g *Guard) Identify(ctx context.Context, token string) (*auth.Identity, *pr
 	var later *auth.UnavailableError
 	switch {
 	case errors.As(err, &refused):
-		return nil, &protocol.Error{Code: protocol.CodeUnauthenticated, Message: refused.Message, Expired: refused.Expired, Cause: err}
+		return nil, &protocol.Error{Code: protocol.CodeUnauthenticated, Message: refused.Message, Expired: refused.Expired, Refusal: refused.Reason}
 	case errors.As(err, &later):
-		return nil, &protocol.Error{Code: protocol.CodeUnavailable, Message: later.Message, Retry: max(later.RetryAfter, time.Millisecond), Cause: err}
+		return nil, &protocol.Error{Code: protocol.CodeUnavailable, Message: later.Message, Retry: max(later.RetryAfter, time.Millisecond), Refusal: later.Reason}
 	case err != nil:
 		g.Log.Error().Err(err).Msg("could not verify a token")
 		return nil, &protocol.Error{Code: protocol.CodeUnavailable, Message: "token cannot be verified now; try again", Retry: time.Second}
@@ -73,7 +73,7 @@ func (g *Guard) Invalid(id *auth.Identity) *protocol.Error {
 	switch {
 	case id == nil:
 	case !id.Expires.IsZero() && !time.Now().Before(id.Expires):
-		return &protocol.Error{Code: protocol.CodeUnauthenticated, Message: "the token has expired", Expired: true, Cause: refusals.NewError(refusals.Expired)}
+		return &protocol.Error{Code: protocol.CodeUnauthenticated, Message: "the token has expired", Expired: true, Refusal: refusals.Expired}
 	case g.IsRevoked(id):
 		return &protocol.Error{Code: protocol.CodeUnauthenticated, Message: "the token has been revoked", Expired: true, Cause: outcome.ErrRevoked}
 	}
@@ -175,14 +175,14 @@ func (g *Guard) Ask(ctx context.Context, id *auth.Identity, session, action, tex
 		// The code is not `unavailable`, which would mean that a publish may have been written.
 		return Grant{}, &protocol.Error{
 			Code: protocol.CodeForbidden, Message: "the authorization service is unavailable; try again", Retry: RetryPause,
-			Reason: protocol.CodeUnavailable, Status: http.StatusServiceUnavailable, Cause: refusals.NewError(refusals.Webhook),
+			Reason: protocol.CodeUnavailable, Status: http.StatusServiceUnavailable, Refusal: refusals.Webhook,
 		}
 	case d.Allow:
 		return g.GrantFor(d), nil
 	case id == nil && g.Auth != nil:
 		return Grant{}, &protocol.Error{Code: protocol.CodeUnauthenticated, Message: "the authorization service does not allow this without a token"}
 	}
-	return Grant{}, &protocol.Error{Code: protocol.CodeForbidden, Message: "the authorization service does not allow this", Cause: refusals.NewError(refusals.WebhookDenies)}
+	return Grant{}, &protocol.Error{Code: protocol.CodeForbidden, Message: "the authorization service does not allow this", Refusal: refusals.WebhookDenies}
 }
 
 // Question returns a question for the Decider. id is nil for a client without a token.

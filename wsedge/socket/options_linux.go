@@ -11,15 +11,12 @@ import (
 // addition to those already sent.
 const MaxUnsent = 256 << 10
 
-// LimitUnsent makes a socket take no more while MaxUnsent bytes wait in the kernel
+// LimitUnsent makes a socket take no more while so many bytes wait in the kernel
 // (TCP_NOTSENT_LOWAT). Bytes that were sent but not acknowledged do not count, so a fast client
 // with a long delay stays fast. Without it the kernel lets a send buffer grow to 4 MB, and fills
 // one for each client that reads nothing. None of our limits includes that memory, but the
 // container's does.
-func LimitUnsent(conn net.Conn) { LimitUnsentTo(conn, MaxUnsent) }
-
-// LimitUnsentTo is LimitUnsent with another limit.
-func LimitUnsentTo(conn net.Conn, bytes int) { set(conn, unix.TCP_NOTSENT_LOWAT, bytes) }
+func LimitUnsent(conn net.Conn, bytes int) { set(conn, unix.TCP_NOTSENT_LOWAT, bytes) }
 
 // SetUserTimeout makes the kernel end a connection on which the client acknowledges nothing for
 // this long (TCP_USER_TIMEOUT). An event stream has no pongs: without the timeout, the connection

@@ -41,7 +41,6 @@ func (*Writer) Write(syscall.RawConn) (int, error) { return 0, errors.ErrUnsuppo
 
 func WaitWritable(syscall.RawConn) error { return errors.ErrUnsupported }
 
-func LimitUnsent(net.Conn)                   {}
-func LimitUnsentTo(net.Conn, int)            {}
+func LimitUnsent(net.Conn, int)              {}
 func AckNow(net.Conn)                        {}
 func SetUserTimeout(net.Conn, time.Duration) {}

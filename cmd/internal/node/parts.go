@@ -291,11 +291,14 @@ func (n *Node) buildRights() (err error) {
 	if cfg.Auth == nil {
 		return nil
 	}
-	if n.verifier, err = jwtauth.New(*cfg.Auth); err != nil {
+	settings := *cfg.Auth
+	settings.CPU = n.cpu
+	n.verifier, err = jwtauth.New(settings)
+	if err != nil {
 		return err
 	}
 	n.userless.Next, n.userless.Log = n.verifier, n.component("auth")
-	n.tokens = &revocationGate{Authenticator: &n.userless, Owner: n.verifier, upToDate: n.knowsRevoked}
+	n.tokens = &revocationGate{Authenticator: &n.userless, upToDate: n.knowsRevoked}
 	for _, secret := range []func() []byte{cfg.Auth.Secret, cfg.Auth.SecondSecret} {
 		if secret != nil {
 			n.checkFiles(func() { secret() })
@@ -344,7 +347,8 @@ func (n *Node) buildEdge() error {
 		Heartbeat: cfg.Heartbeat, MaxFrameBytes: int64(cfg.MaxFrameBytes), Limits: cfg.Limits,
 		Compression: cfg.Compression, Uncompressed: cfg.NeverCompressed, Centrifuge: cfg.Centrifuge, NoFlowControl: cfg.NoFlowControl,
 		Auth: tokens, Anonymous: cfg.Anonymous, Revoked: n.isRevoked, Tables: tables, Decider: decider,
-		Audit: n.audit, Presence: n.presence, Tracer: tracer, Logger: cfg.Log, Registerer: edgeMetrics{n.metrics.registry, &n.refusals.Tracker},
+		Audit: n.audit, Presence: n.presence, Tracer: tracer, Logger: cfg.Log, Registerer: n.metrics.registry,
+		Refusals: &n.refusals.Tracker, CPU: n.cpu,
 	})
 	if err != nil {
 		return err

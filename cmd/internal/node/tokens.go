@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/bridge"
-	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/wsedge/auth"
 )
 
@@ -30,8 +29,7 @@ func (n *Node) endRevoked() {
 // node that starts only knows what is on its disk, or nothing.
 type revocationGate struct {
 	auth.Authenticator
-	sched.Owner // The edge gives its scheduler to the verifier through this.
-	upToDate    func() bool
+	upToDate func() bool
 	// known is set once the node has caught up with revocations. It applies later ones as they are
 	// committed.
 	known atomic.Bool

@@ -35,7 +35,7 @@ func OfToken(tracker *refusals.Tracker, addr netip.Addr, token string, oe *proto
 
 // classifyToken reads claims only after errors that follow the check of the signature, so strangers cannot choose them.
 func classifyToken(token string, oe *protocol.Error) (reason refusals.Reason, detail string) {
-	reason = refusals.ReasonOf(oe.Cause)
+	reason = oe.Refusal
 	switch {
 	case reason == refusals.Expired:
 		return reason, timeClaim(token, "exp")
@@ -63,8 +63,8 @@ func OfAccess(tracker *refusals.Tracker, addr netip.Addr, id *auth.Identity, act
 	case oe == nil:
 		tracker.Served(client, r.Access, now())
 		return
-	case refusals.ReasonOf(oe.Cause) != "":
-		r.Reason = refusals.ReasonOf(oe.Cause)
+	case oe.Refusal != "":
+		r.Reason = oe.Refusal
 	case oe.Code == protocol.CodeUnauthenticated && id == nil:
 		r.Reason = refusals.NoToken
 	case oe.Code == protocol.CodeForbidden && oe.Retry == 0:

@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cache"
+	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/wsedge/limits"
 	"github.com/tidewire/tidewire/wsedge/protocol/native"
 )
@@ -29,7 +30,7 @@ func newRoom(t *testing.T) *room {
 	store := cache.NewStore(cache.Config{})
 	r.log = store.Log("t", 0)
 	r.svc = New(Config{
-		Backend: oneTopic{}, Cache: store, Encoder: native.NewFrameEncoder(nil), Limits: limits.New(&given, zerolog.Nop()), Crew: limits.NewCrew(),
+		Backend: oneTopic{}, Cache: store, Encoder: native.NewFrameEncoder(nil), Limits: limits.New(&given, sched.New(), zerolog.Nop()), Crew: limits.NewCrew(),
 		Resumes: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "y"}, []string{"outcome"}),
 	})
 	t.Cleanup(func() {

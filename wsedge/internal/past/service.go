@@ -99,7 +99,7 @@ func New(cfg Config) *Service {
 	scans := max(2, runtime.GOMAXPROCS(0)/2)
 	svc := &Service{
 		Config:         cfg,
-		cpu:            sched.Of(cfg.Limits),
+		cpu:            cfg.Limits.CPU,
 		replays:        limiter.NewFairSemaphore[rights.User](cfg.Limits.Replays),
 		replayPace:     limits.NewReplayRate(cfg.Limits.ReplayBytes, mono.Now),
 		large:          limiter.NewFairSemaphore[rights.User](maxLargeLists),

@@ -20,7 +20,7 @@ func (e *FrameEncoder) Only(lists map[string]*fields.List) *FrameEncoder {
 // Cuts reports whether the encoder hides fields of a topic.
 func (e *FrameEncoder) Cuts(topic string) bool { return e.lists[topic] != nil }
 
-// listsText is empty without lists, so that GoString stays as it was released.
+// listsText is empty without lists, because nodes of all releases must get the same hashes from GoString.
 func (e *FrameEncoder) listsText() (text string) {
 	for _, topic := range slices.Sorted(maps.Keys(e.lists)) {
 		text += " " + topic + "=" + e.lists[topic].String() + e.lists[topic].Revision() + ","
