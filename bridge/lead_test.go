@@ -387,7 +387,7 @@ func TestKeyInAnotherPartition(t *testing.T) {
 	b := n1.TakeSnapshot()
 	n3 := NewRaft().AddNode(t, k, "n3")
 	n3.TopicsChanged(TopicMap("orders", 4, 1))
-	if err := n3.Restore(0, b); err != nil {
+	if err := n3.Restore(0, b, nil); err != nil {
 		t.Fatal(err)
 	}
 	if v, _ := n3.Topic("orders"); !v.Scattered {
@@ -453,7 +453,7 @@ func TestMalformedEntryIsAppliedByNobody(t *testing.T) {
 		t.Errorf("a batch before the start: %+v", res)
 	}
 	for _, b := range [][]byte{nil, {9}, {1, 5}} {
-		if n.Restore(0, b) == nil {
+		if n.Restore(0, b, nil) == nil {
 			t.Errorf("snapshot %v is accepted", b)
 		}
 	}

@@ -333,7 +333,7 @@ func TestFillBeginsAfterTheRecall(t *testing.T) {
 	k := NewKafka()
 	b := bridge.New(bridge.Config{Groups: 1, Cache: cache.NewStore(cache.Config{}), Encoder: Encoder{}, Offsets: k, Replayer: k, Log: NoLog})
 	b.OnTopics(func() { // it is called right after a fill was queued
-		ReplicaOf(b).StartedPartition(Orders0).View(func(l *ledger.Ledger) {
+		b.Replica().StartedPartition(Orders0).View(func(l *ledger.Ledger) {
 			if !l.IsDropped(1) {
 				t.Error("the fill may begin before the repeats are known")
 			}

@@ -32,7 +32,7 @@ func TestDisksFromABackup(t *testing.T) {
 	r = NewRaft() // the nodes have not met yet, so each must assume that others may be of an older build
 	r.Group(0).Term = term
 	n = r.AddNode(t, k, "n1", clock)
-	if err := n.Restore(0, backup); err != nil {
+	if err := n.Restore(0, backup, nil); err != nil {
 		t.Fatal(err)
 	}
 	n.TopicsChanged(TopicMap("orders", 1, 1))

@@ -80,11 +80,11 @@ func TestRevokeOnEveryNode(t *testing.T) {
 	}
 	d := r.AddNode(t, k, "d")
 	d.Apply(0, 1, 1, EncodeOps([]ledger.Op{&ledger.RevokeOp{Revocations: []bridge.Revocation{Subject("bob", 1, 200)}}}))
-	if err := d.Restore(0, snap); err != nil {
+	if err := d.Restore(0, snap, nil); err != nil {
 		t.Fatal(err)
 	}
 	want(d, t1)
-	if err := d.Restore(1, snap); err == nil {
+	if err := d.Restore(1, snap, nil); err == nil {
 		t.Error("the snapshot of another group has changed the revocations")
 	}
 }
@@ -169,7 +169,7 @@ func TestOnRevoked(t *testing.T) {
 	if len(told) > 0 {
 		t.Error("the function was called when an expired revocation was removed")
 	}
-	if err := b.Restore(0, snap); err != nil {
+	if err := b.Restore(0, snap, nil); err != nil {
 		t.Fatal(err)
 	}
 	await()

@@ -25,7 +25,7 @@ func TestStartThatComesTooLate(t *testing.T) {
 	n.Depose()
 	for name, start := range map[string]Option{"earliest": earliest, "an age": func(c *bridge.Config) { c.Start = bridge.StartPolicy{Age: time.Hour} }} {
 		again := NewRaft().AddNode(t, k, "n1", start)
-		if err := again.Restore(0, snapshot); err != nil {
+		if err := again.Restore(0, snapshot, nil); err != nil {
 			t.Fatal(err)
 		}
 		again.TopicsChanged(TopicMap("orders", 1, 1))

@@ -58,7 +58,7 @@ func TestTruncatedBetweenCoordinators(t *testing.T) {
 	n.Depose()
 	n2 := r.AddNode(t, k, "n2")
 	n2.TopicsChanged(TopicMap("orders", 1, 1))
-	if err := n2.Restore(0, n.TakeSnapshot()); err != nil {
+	if err := n2.Restore(0, n.TakeSnapshot(), nil); err != nil {
 		t.Fatal(err)
 	}
 	r.Group(0).Applied["n2"] = len(r.Entries(0))

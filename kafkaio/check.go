@@ -107,7 +107,7 @@ func (c *checker) connect(ctx context.Context) {
 	conns, errs := make([]*wire.Conn, len(addrs)), make([]error, len(addrs))
 	var wg sync.WaitGroup
 	for i, addr := range addrs {
-		wg.Go(func() { conns[i], errs[i] = wire.Open(ctx, c.client, addr) })
+		wg.Go(func() { conns[i], errs[i] = c.client.Open(ctx, addr) })
 	}
 	wg.Wait()
 	for i, addr := range addrs {

@@ -154,7 +154,7 @@ func (g *Group) Committed(ctx context.Context, tps []bridge.TopicPartition) (map
 		if errors.Is(err, kafka.GroupIdNotFound) && g.cfg.Offsets == nil {
 			return nil, nil
 		}
-		wire.FailuresOf(g.cfg.Client).Record(wire.OpCommit, g, err)
+		g.cfg.Client.Failures().Record(wire.OpCommit, g, err)
 		if err == nil {
 			return out, nil
 		}
@@ -186,7 +186,7 @@ func (c *committer) addUnconfirmed(to map[bridge.TopicPartition]bool, offsets []
 
 // report records the result of a commit. It logs the first failure in a row, and the first success after it.
 func (c *committer) report(err error) {
-	wire.FailuresOf(c.cfg.Client).Record(wire.OpCommit, c, err)
+	c.cfg.Client.Failures().Record(wire.OpCommit, c, err)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {

@@ -6,7 +6,6 @@ import (
 	"github.com/segmentio/kafka-go"
 
 	"github.com/tidewire/tidewire/bridge"
-	"github.com/tidewire/tidewire/kafkaio/internal/wire"
 )
 
 // Azure Event Hubs speaks Kafka's protocol, but has other limits. The facts are from
@@ -26,12 +25,12 @@ const (
 
 // fitsRequest reports whether the brokers accept a request with batches of this size.
 func (p *Producer) fitsRequest(bytes int) bool {
-	return bytes <= eventHubsRequestBytes || !wire.IsEventHubs(p.cfg.Client)
+	return bytes <= eventHubsRequestBytes || !p.cfg.Client.IsEventHubs()
 }
 
 // requestTimeout returns how long a broker may take to write the batches of a request.
 func (p *Producer) requestTimeout() time.Duration {
-	if wire.IsEventHubs(p.cfg.Client) {
+	if p.cfg.Client.IsEventHubs() {
 		return max(p.cfg.RequestTimeout, eventHubsTimeout)
 	}
 	return p.cfg.RequestTimeout
@@ -40,7 +39,7 @@ func (p *Producer) requestTimeout() time.Duration {
 // kafkaCode returns Kafka's error code for that of a produce response. Event Hubs reports exceeded
 // throughput as a policy violation, which in Kafka is permanent.
 func (p *Producer) kafkaCode(code int16) int16 {
-	if kafka.Error(code) == kafka.PolicyViolation && wire.IsEventHubs(p.cfg.Client) {
+	if kafka.Error(code) == kafka.PolicyViolation && p.cfg.Client.IsEventHubs() {
 		return int16(errThrottlingQuota)
 	}
 	return code
@@ -48,7 +47,7 @@ func (p *Producer) kafkaCode(code int16) int16 {
 
 // fitCommit returns a commit whose metadata the brokers accept.
 func fitCommit(client *Client, o bridge.CommitOffset) bridge.CommitOffset {
-	if wire.IsEventHubs(client) {
+	if client.IsEventHubs() {
 		return bridge.ShortenCommit(o, eventHubsMetadata)
 	}
 	return o

@@ -30,7 +30,7 @@ var operations = []struct {
 
 // Operations returns the status of each operation, for all parts that use client. Any goroutine may call it.
 func Operations(client *Client) []OperationStatus {
-	lasting := wire.FailuresOf(client).Lasting()
+	lasting := client.Failures().Lasting()
 	all := make([]OperationStatus, len(operations))
 	for i, o := range operations {
 		all[i].Operation = string(o.op)

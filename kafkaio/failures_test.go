@@ -68,7 +68,7 @@ func TestFailuresEndWithTheOutageThatCausedThem(t *testing.T) {
 		defer client.Close()
 		topics, group := NewTopics(client, TopicsConfig{}), &Group{cfg: GroupConfig{Client: client}}
 		for second := range 40 {
-			wire.FailuresOf(client).Record(wire.OpProduce, "a", kerr.TopicAuthorizationFailed)
+			client.Failures().Record(wire.OpProduce, "a", kerr.TopicAuthorizationFailed)
 			if second >= 20 {
 				_, err := client.Dialer().DialContext(t.Context(), "tcp", wire.AnyBroker)
 				group.joinFailed(err)

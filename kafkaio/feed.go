@@ -135,7 +135,7 @@ func NewFeed(client *Client, topics *Topics, offsets *Offsets, sink bridge.FeedS
 		offsets: offsets,
 		sink:    sink,
 		cfg:     cfg,
-		log:     wire.ConfigOf(client).Log,
+		log:     client.Config().Log,
 		wake:    make(chan struct{}, 1),
 		parts:   map[bridge.TopicPartition]*feedPart{},
 		brokers: map[string]*feedBroker{},
@@ -399,7 +399,7 @@ func (f *Feed) noteResult(p *feedPart, err error) {
 	if err != nil {
 		err = fmt.Errorf("%s: %w", p.tp, err)
 	}
-	wire.FailuresOf(f.client).Record(wire.OpFetch, p, err)
+	f.client.Failures().Record(wire.OpFetch, p, err)
 }
 
 // outOfRange finds out why Kafka answered OFFSET_OUT_OF_RANGE for a partition. It runs in a

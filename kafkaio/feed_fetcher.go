@@ -166,7 +166,7 @@ func (fr *fetcher) run(ctx context.Context) {
 
 // open connects to the broker.
 func (fr *fetcher) open(ctx context.Context) (err error) {
-	if fr.conn, err = wire.Open(ctx, fr.feed.client, fr.broker.addr); err == nil {
+	if fr.conn, err = fr.feed.client.Open(ctx, fr.broker.addr); err == nil {
 		fr.conn.Bind(ctx)
 	}
 	return err

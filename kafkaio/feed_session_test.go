@@ -80,7 +80,7 @@ func newFetchSessionRig(t *testing.T, brokers []string, topic string) *fetchSess
 		return fetchSpy{conn, &r.sent}, err
 	}})
 	must(t, err)
-	r.conn, err = wire.Open(t.Context(), client, brokers[0])
+	r.conn, err = client.Open(t.Context(), brokers[0])
 	must(t, err)
 	t.Cleanup(r.conn.Close)
 	for p := range int32(3) {

@@ -46,7 +46,7 @@ func (g *Group) sessionTimeout() time.Duration {
 
 // noteJoin records an attempt to join. Only run's goroutine calls it.
 func (g *Group) noteJoin(err error) {
-	wire.FailuresOf(g.cfg.Client).Record(wire.OpGroup, g, err)
+	g.cfg.Client.Failures().Record(wire.OpGroup, g, err)
 	switch {
 	case err == nil:
 		g.failingSince, g.failure = time.Time{}, ""

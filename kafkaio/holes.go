@@ -78,7 +78,7 @@ type emptyAnswers struct {
 }
 
 func newHoles(client *Client) *holes {
-	log := wire.ConfigOf(client).Log
+	log := client.Config().Log
 	return &holes{
 		client: client, log: log, rarely: rarely(log),
 		topics: map[string]holePolicy{}, silence: map[bridge.TopicPartition][]*emptyAnswers{},

@@ -10,7 +10,7 @@ import (
 // currentEpoch returns the leader epoch that a fetch was sent with. If the metadata had no reliable one, it asks the
 // leader itself. The result is negative if the leader does not say either.
 func (o *Offsets) currentEpoch(ctx context.Context, req wire.PartitionRequest) (bridge.LeaderEpoch, error) {
-	if req.Epoch >= 0 || wire.IsEventHubs(o.topics.client) {
+	if req.Epoch >= 0 || o.topics.client.IsEventHubs() {
 		return bridge.LeaderEpoch(req.Epoch), nil
 	}
 	got, err := o.askLeader(ctx, req.TP, func(ctx context.Context, addr string, epoch int32) (wire.LogAnswer, error) {

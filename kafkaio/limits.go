@@ -12,7 +12,6 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/bridge/port"
-	"github.com/tidewire/tidewire/kafkaio/internal/wire"
 )
 
 var (
@@ -138,7 +137,7 @@ func topicSettings(ctx context.Context, client *Client, topics []string, names .
 			ResourceType: kafka.ResourceTypeTopic, ResourceName: topic, ConfigNames: names,
 		})
 	}
-	res, err := wire.Admin(client).DescribeConfigs(ctx, req)
+	res, err := client.Admin().DescribeConfigs(ctx, req)
 	if err != nil {
 		return nil, nil, fmt.Errorf("ask for the settings of topic %s: %w", topics[0], err)
 	}

@@ -14,7 +14,6 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/kafkaio/internal/recordbatch"
-	"github.com/tidewire/tidewire/kafkaio/internal/wire"
 )
 
 // broker has the partitions that wait for a request to one address. A few workers send the
@@ -150,7 +149,7 @@ func (p *Producer) sendOne(b *broker) bool {
 		p.mu.Lock()
 		b.muted = time.Now().Add(throttle)
 		p.mu.Unlock()
-		if count := wire.ConfigOf(p.cfg.Client).Throttled; count != nil {
+		if count := p.cfg.Client.Config().Throttled; count != nil {
 			count(throttle)
 		}
 	}

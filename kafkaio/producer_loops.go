@@ -89,7 +89,7 @@ func (p *Producer) idLoop() {
 		}
 		for p.lacksID() {
 			id, err := p.newProducerID()
-			wire.FailuresOf(p.cfg.Client).Record(wire.OpProduce, p, err)
+			p.cfg.Client.Failures().Record(wire.OpProduce, p, err)
 			if err == nil {
 				backoff = produceBackoff
 				p.idArrived(id)

@@ -324,7 +324,7 @@ func (p *Producer) noteResult(pt *partitionQueue, err error) {
 	if err != nil {
 		err = fmt.Errorf("%s: %w", pt.tp, err)
 	}
-	wire.FailuresOf(p.cfg.Client).Record(wire.OpProduce, pt, err)
+	p.cfg.Client.Failures().Record(wire.OpProduce, pt, err)
 }
 
 // refuse reports an error to the callers. If only some records are invalid, it sends the others

@@ -106,7 +106,7 @@ func (a *brokerAnswers) last(addr string) time.Time {
 func NewReach(client *Client, topics *Topics, group func(bridge.TopicPartition) bridge.GroupID) *Reach {
 	r := &Reach{
 		client: client, topics: topics, group: group, silence: reachSilence,
-		log:    wire.ConfigOf(client).Log,
+		log:    client.Config().Log,
 		probes: map[string]*probe{},
 	}
 	r.now.Store(&reached{})
@@ -229,7 +229,7 @@ func (p *probe) ask(ctx context.Context, client *Client, conn *wire.Conn) (*wire
 	defer cancel()
 	if conn == nil {
 		var err error
-		if conn, err = wire.Open(ctx, client, p.addr); err != nil {
+		if conn, err = client.Open(ctx, p.addr); err != nil {
 			return nil, err
 		}
 	}

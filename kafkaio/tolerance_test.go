@@ -17,7 +17,6 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/internal/testutil/simnet"
-	"github.com/tidewire/tidewire/kafkaio/internal/wire"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 )
 
@@ -210,8 +209,8 @@ func TestSpecialClusterIDs(t *testing.T) {
 				return nil
 			}}, "t")
 			r.latest(tp("t", 0)) // A further connection must not change the result.
-			if admitted.Load() != want || wire.IsEventHubs(r.client) != (id == azure) {
-				t.Errorf("%s: admitted as %q, Event Hubs: %v", id, admitted.Load(), wire.IsEventHubs(r.client))
+			if admitted.Load() != want || r.client.IsEventHubs() != (id == azure) {
+				t.Errorf("%s: admitted as %q, Event Hubs: %v", id, admitted.Load(), r.client.IsEventHubs())
 			}
 		})
 	}

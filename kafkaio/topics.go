@@ -65,7 +65,7 @@ func NewTopics(client *Client, cfg TopicsConfig) *Topics {
 	if cfg.Interval <= 0 {
 		cfg.Interval = defaultTopicsInterval
 	}
-	t := &Topics{cfg: cfg, client: client, log: wire.ConfigOf(client).Log, classifier: newTopicClassifier(cfg)}
+	t := &Topics{cfg: cfg, client: client, log: client.Config().Log, classifier: newTopicClassifier(cfg)}
 	t.poller = newMetadataPoller(client, cfg.Interval, cfg.names(), t.handleAnswer)
 	return t
 }
@@ -169,8 +169,8 @@ func (t *Topics) handleAnswer(ctx context.Context, conn *wire.Conn, m wire.Clust
 
 	t.mu.Lock()
 	summary := t.classifier.update(m, revealed, req)
-	wire.Learn(t.client, t.classifier.brokers, conn.Addr())
-	wire.LearnClusterID(t.client, m.ClusterID)
+	t.client.Learn(t.classifier.brokers, conn.Addr())
+	t.client.LearnClusterID(m.ClusterID)
 	changed := slices.Clone(t.changed)
 	t.mu.Unlock()
 	for _, fn := range changed {

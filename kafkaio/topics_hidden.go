@@ -64,7 +64,7 @@ func (t *Topics) noteHidden(hidden map[string]hiddenTopic) {
 	if len(hidden) > 0 {
 		err = fmt.Errorf("topic %s: %w", slices.Min(slices.Collect(maps.Keys(hidden))), errHidden)
 	}
-	wire.FailuresOf(t.client).Record(wire.OpMetadata, t, err)
+	t.client.Failures().Record(wire.OpMetadata, t, err)
 }
 
 // isHidden reports whether the last answer found the topic hidden.

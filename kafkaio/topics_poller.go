@@ -73,7 +73,7 @@ const (
 )
 
 func newMetadataPoller(client *Client, interval time.Duration, names []string, handle metadataHandler) *metadataPoller {
-	log := wire.ConfigOf(client).Log
+	log := client.Config().Log
 	return &metadataPoller{
 		client:   client,
 		log:      log,
@@ -211,7 +211,7 @@ func (p *metadataPoller) ask(ctx context.Context) error {
 	if err != nil && !fresh && ctx.Err() == nil {
 		err = p.askOnce(ctx) // the old connection was broken, which says nothing about the cluster
 	}
-	wire.FailuresOf(p.client).RecordProbe(p, err)
+	p.client.Failures().RecordProbe(p, err)
 	switch {
 	case err == nil:
 		p.outage.succeeded()
@@ -234,7 +234,7 @@ func (p *metadataPoller) askOnce(ctx context.Context) (err error) {
 	}()
 	fresh := p.conn == nil
 	if fresh {
-		if p.conn, err = wire.OpenNext(ctx, p.client, p.addr); err != nil {
+		if p.conn, err = p.client.OpenNext(ctx, p.addr); err != nil {
 			return err
 		}
 		p.addr, p.dialled = p.conn.Addr(), time.Now()
@@ -245,7 +245,7 @@ func (p *metadataPoller) askOnce(ctx context.Context) (err error) {
 	req := metadataRequest{asked: time.Now(), isSameConn: !fresh, followsFailure: p.hasFailed}
 	m, err := p.conn.Metadata(ctx, p.names)
 	isFirstAnswer := p.last.brokers == 0
-	if fresh && isFirstAnswer && wire.ConfigOf(p.client).SASL == nil { // After a first answer, the cause is a broker that stops.
+	if fresh && isFirstAnswer && p.client.Config().SASL == nil { // After a first answer, the cause is a broker that stops.
 		err = wire.AdviseLogin(err)
 	}
 	if err == nil && len(m.Brokers) == 0 {

@@ -11,7 +11,6 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/replication/follow"
-	"github.com/tidewire/tidewire/replication/internal/recordkeys"
 	"github.com/tidewire/tidewire/replication/peerpb"
 )
 
@@ -124,8 +123,7 @@ func (l committedLog) Read(index uint64) (*peerpb.LogEntry, error) {
 	return out, nil
 }
 
-// RecordKeys returns what an edge node gets beside the result of State.
-func (l committedLog) RecordKeys() []byte { return recordkeys.Of(l.fsm.machine, l.id) }
+func (l committedLog) RecordKeys() []byte { return l.fsm.machine.RecordKeys(l.id) }
 
 // State returns the machine's state and the last place in the log for which it is valid. Entries
 // that are not applied to the machine may follow the last applied one, so the place may be after

@@ -93,7 +93,7 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	head := binary.BigEndian.AppendUint64([]byte{snapshotVersion}, f.applied.Load())
 	f.bytes.Store(0)
 	f.entries.Store(0)
-	return snapshot{[2][]byte{head, b}, f.syncLog, recordkeys.Of(f.machine, f.group), f.keys}, nil
+	return snapshot{[2][]byte{head, b}, f.syncLog, f.machine.RecordKeys(f.group), f.keys}, nil
 }
 
 func (f *fsm) Restore(r io.ReadCloser) error {
@@ -113,7 +113,7 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err := recordkeys.Restore(f.machine, f.group, b, f.keys.Read()); err != nil {
+	if err := f.machine.Restore(f.group, b, f.keys.Read()); err != nil {
 		return fmt.Errorf("restore group %d: %w", f.group, err)
 	}
 	f.applied.Store(binary.BigEndian.Uint64(head[1:]))

@@ -19,9 +19,9 @@ type keyedToy struct {
 
 func (m keyedToy) RecordKeys(bridge.GroupID) []byte { return []byte(m.keys.Load().(string)) }
 
-func (m keyedToy) RestoreWithRecordKeys(g bridge.GroupID, snapshot, keys []byte) error {
+func (m keyedToy) Restore(g bridge.GroupID, snapshot, keys []byte) error {
 	m.keys.Store(string(keys))
-	return m.Restore(g, snapshot)
+	return m.toy.Restore(g, snapshot, keys)
 }
 
 func TestRecordKeysFollowEachSnapshot(t *testing.T) {

@@ -16,10 +16,10 @@ type RecordFormat struct {
 	// Convert returns a record as apps get it, with a nil Value if it is a deletion. It must get
 	// each record only once. What it cannot read becomes Withheld, and err says why. find returns
 	// the decoder of a schema of keys or values, or nil. Any goroutine may call it.
-	Convert func(r Record, find func(id SchemaID, key bool) ValueReader) (_ Record, err error)
-	// ConvertIn is called in place of Convert if it is set. It also gets the id of the record's topic, or zero if that
-	// is unknown. A restarted node applies its Raft log again, which may have records of a deleted topic of that name.
-	ConvertIn func(topic TopicID, r Record, find func(id SchemaID, key bool) ValueReader) (_ Record, err error)
+	//
+	// topic is the id of the record's topic, or zero if that is unknown. A restarted node applies its Raft log again,
+	// which may have records of a deleted topic of that name.
+	Convert func(topic TopicID, r Record, find func(id SchemaID, key bool) ValueReader) (_ Record, err error)
 	// Encode replaces the key and the value of a publish by what Convert would turn into them. Its errors are
 	// *SchemaMismatchError. It is nil if nodes only read the format. Any goroutine may call it.
 	Encode func(*PublishRequest) error

@@ -217,7 +217,7 @@ func checkWithLibrary(t *testing.T, seed uint64) (isIdentical bool) {
 		}
 	}
 	library := avro.MustParse(string(text))
-	plain, err := NewPlain(bridge.Schema{Text: string(text)}, "", s.namedUnions)
+	plain, err := NewPlain(bridge.Schema{Text: string(text)}, s.namedUnions)
 	failIf(err != nil, err)
 	root, _ := newAvro(plain.schema, false)
 	value, want := s.sample(root)
@@ -261,7 +261,7 @@ func TestUnusualAvroCanBePublishedBack(t *testing.T) {
 		{`[` + records + `,{"type":"map","values":"string"}]`, "\x04\x04\x0a@type\x02A\x02x\x00\x00", ""},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			plain, err := NewPlain(bridge.Schema{Text: c.schema}, "", true)
+			plain, err := NewPlain(bridge.Schema{Text: c.schema}, true)
 			if err != nil {
 				t.Fatal(err)
 			}

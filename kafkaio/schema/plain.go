@@ -16,13 +16,9 @@ type Plain struct {
 	keys, values codec
 }
 
-// NewPlain compiles a schema. For Protobuf, message is the full name of a message in it; otherwise it is empty.
+// NewPlain compiles a schema that needs no name of a message, unlike those of NewPlainProtobuf.
 // namedUnions is as in RegistryConfig.
-func NewPlain(s bridge.Schema, message string, namedUnions bool) (*Plain, error) {
-	if message != "" {
-		p, _, err := newPlainProtobuf(s, message, nil)
-		return p, err
-	}
+func NewPlain(s bridge.Schema, namedUnions bool) (*Plain, error) {
 	p := &Plain{schema: inDialect(s, namedUnions)}
 	if isAvro(s) {
 		return contained(p.compileAvro)

@@ -11,25 +11,18 @@ import (
 	"github.com/tidewire/tidewire/bridge"
 )
 
-// Extend returns the Plain of a Protobuf message with the extensions of files that its schema does not import. Each of
-// these is compiled by itself, so one with a mistake is only skipped.
-//
-// revision is empty unless release 4f2380a1 converted the type differently. Nodes store a digest of it. used has the
-// sorted names of the files whose extensions can occur in the message, and skipped says why others are left out.
-func (p *Plain) Extend(extending map[string]bridge.Schema) (_ *Plain, revision string, used []string, skipped []error, err error) {
-	extended, r, err := newPlainProtobuf(p.schema, p.message, extending)
-	return extended, r.revision, r.used, r.skipped, err
+// An ExtensionReport says what NewPlainProtobuf has made of extensions.
+type ExtensionReport struct {
+	// Revision is empty unless release 4f2380a1 converted the type differently. Nodes store a digest of it.
+	Revision string
+	Used     []string // These are the sorted names of the files whose extensions can occur in the message.
+	Skipped  []error  // These say why other files are left out.
 }
 
-// An extensionReport has the results of Extend.
-type extensionReport struct {
-	revision string
-	used     []string
-	skipped  []error
-}
-
-func newPlainProtobuf(s bridge.Schema, message string, extending map[string]bridge.Schema) (*Plain, extensionReport, error) {
-	var report extensionReport
+// NewPlainProtobuf compiles the Protobuf message that has a full name, with the extensions of files that its schema
+// does not import. Each of these is compiled by itself, so one with a mistake is only skipped.
+func NewPlainProtobuf(s bridge.Schema, message string, extending map[string]bridge.Schema) (*Plain, ExtensionReport, error) {
+	var report ExtensionReport
 	p, err := contained(func() (*Plain, error) {
 		r, err := newProtobuf(s)
 		if err != nil {
@@ -42,7 +35,7 @@ func newPlainProtobuf(s bridge.Schema, message string, extending map[string]brid
 		for _, name := range slices.Sorted(maps.Keys(extending)) {
 			file, err := contained(func() (linker.File, error) { return compileProtobuf(extending[name], true) })
 			if err != nil {
-				report.skipped = append(report.skipped, fmt.Errorf("the extensions of %s are left out: %w", name, err))
+				report.Skipped = append(report.Skipped, fmt.Errorf("the extensions of %s are left out: %w", name, err))
 				continue
 			}
 			p.extending[name] = file
@@ -58,14 +51,14 @@ func newPlainProtobuf(s bridge.Schema, message string, extending map[string]brid
 	return p, report, err
 }
 
-func (x *extensions) addTo(r *extensionReport) {
-	r.skipped = append(r.skipped, x.skipped...)
-	r.used = slices.DeleteFunc(slices.Sorted(maps.Keys(x.files)), func(name string) bool { return name == "" })
+func (x *extensions) addTo(r *ExtensionReport) {
+	r.Skipped = append(r.Skipped, x.skipped...)
+	r.Used = slices.DeleteFunc(slices.Sorted(maps.Keys(x.files)), func(name string) bool { return name == "" })
 	for _, name := range slices.Sorted(maps.Keys(x.byName)) {
-		r.revision += "[" + string(name) + "]"
+		r.Revision += "[" + string(name) + "]"
 	}
 	if x.hasWideMessage {
-		r.revision += "oneof"
+		r.Revision += "oneof"
 	}
 }
 

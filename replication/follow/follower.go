@@ -19,7 +19,6 @@ import (
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/internal/limiter"
 	"github.com/tidewire/tidewire/internal/mono"
-	"github.com/tidewire/tidewire/replication/internal/recordkeys"
 	"github.com/tidewire/tidewire/replication/peerpb"
 )
 
@@ -298,7 +297,7 @@ func (f *Follower) log(ctx context.Context, client peerpb.FollowClient, from bri
 			if part.Complete == nil {
 				continue
 			}
-			if err := recordkeys.Restore(f.cfg.Machine, group, state, keys); err != nil {
+			if err := f.cfg.Machine.Restore(group, state, keys); err != nil {
 				return f.tooOld(fmt.Errorf("the snapshot of group %d: %w", g, err), wire)
 			}
 			state, keys = nil, nil

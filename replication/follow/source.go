@@ -57,6 +57,8 @@ type Log interface {
 	Read(index uint64) (*peerpb.LogEntry, error)
 	// State returns the state machine's state, encoded, and its place in the log.
 	State() ([]byte, *peerpb.Place, error)
+	// RecordKeys returns what an edge node gets beside the result of State.
+	RecordKeys() []byte
 	// Current reports whether this node has everything that the group's leader had a moment ago.
 	Current() bool
 }
@@ -204,11 +206,9 @@ func sendState(log Log, out grpc.ServerStreamingServer[peerpb.LogPart]) (*peerpb
 	if err != nil {
 		return nil, err
 	}
-	if keeper, ok := log.(interface{ RecordKeys() []byte }); ok {
-		for piece := range slices.Chunk(keeper.RecordKeys(), partBytes) {
-			if err := out.Send(&peerpb.LogPart{RecordKeys: piece}); err != nil {
-				return nil, err
-			}
+	for piece := range slices.Chunk(log.RecordKeys(), partBytes) {
+		if err := out.Send(&peerpb.LogPart{RecordKeys: piece}); err != nil {
+			return nil, err
 		}
 	}
 	for len(state) > partBytes {

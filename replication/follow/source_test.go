@@ -38,6 +38,8 @@ func (l *aLog) Read(index uint64) (*peerpb.LogEntry, error) {
 	return &peerpb.LogEntry{Place: &peerpb.Place{Index: index, Term: 1, Appended: int64(index)}, Data: make([]byte, partBytes/2)}, nil
 }
 
+func (*aLog) RecordKeys() []byte { return nil }
+
 // lateLog commits one more entry at a certain time.
 type lateLog struct {
 	aLog

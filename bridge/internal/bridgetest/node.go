@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"reflect"
 	"slices"
 	"sync"
 	"testing"
@@ -70,7 +69,7 @@ func (r *Raft) AddNode(t *testing.T, k *Kafka, id bridge.NodeID, opts ...Option)
 		o(&cfg)
 	}
 	n := &Node{Bridge: bridge.New(cfg), t: t, ID: id, raft: r, Kafka: k, Store: store, roles: make(map[bridge.GroupID]func())}
-	n.Replica = ReplicaOf(n.Bridge)
+	n.Replica = n.Bridge.Replica()
 	n.Feed = newFeed(k, n.Bridge)
 	n.SetFeed(n.Feed)
 	ctx, cancel := context.WithCancel(context.Background())
@@ -235,10 +234,4 @@ func Context(t *testing.T) context.Context {
 	ctx, cancel := context.WithTimeout(context.Background(), WaitTime)
 	t.Cleanup(cancel)
 	return ctx
-}
-
-// ReplicaOf returns the replica of a Bridge. It reads the private field, because a method for it
-// would be part of the released API.
-func ReplicaOf(b *bridge.Bridge) *replica.Replica {
-	return (*replica.Replica)(reflect.ValueOf(b).Elem().FieldByName("replica").UnsafePointer())
 }

@@ -42,7 +42,7 @@ func (n *Node) JoinWithRecordKeys(snapshot, keys []byte) {
 	fg.mu.Lock()
 	defer fg.mu.Unlock()
 	fg.Applied[n.ID] = len(fg.Log)
-	if err := n.RestoreWithRecordKeys(0, snapshot, keys); err != nil {
+	if err := n.Restore(0, snapshot, keys); err != nil {
 		n.t.Fatal(err)
 	}
 	fg.held[n.ID] = false

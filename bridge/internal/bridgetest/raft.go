@@ -270,7 +270,7 @@ func (r *Raft) Join(t *testing.T, n, from *Node) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := n.Restore(0, snapshot); err != nil {
+	if err := n.Restore(0, snapshot, nil); err != nil {
 		t.Fatal(err)
 	}
 	fg.Applied[n.ID], fg.held[n.ID] = len(fg.Log), false

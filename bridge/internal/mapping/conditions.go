@@ -58,7 +58,7 @@ func operandOf(segment string) operands {
 
 // KeyForRules returns a key of the mapping as rules must see it. kinds are those of the key's row. The result is key
 // itself unless a segment is hidden.
-func KeyForRules(m *Mapping, key []byte, kinds Kinds) []byte {
+func (m *Mapping) KeyForRules(key []byte, kinds Kinds) []byte {
 	var segments [][]byte
 	for i := range m.parts {
 		p := &m.parts[i]
@@ -106,7 +106,7 @@ func (p *templatePart) isComparedWith(o operands) bool { return p.comparedWith&o
 
 // RulesNeedKinds reports whether rules on the mapping may compare a segment with a direction. If so, they cannot use an
 // index that was saved without kinds.
-func RulesNeedKinds(m *Mapping) bool {
+func (m *Mapping) RulesNeedKinds() bool {
 	for i := range m.parts {
 		if p := &m.parts[i]; p.isSorted() && (p.comparedWith != 0 || !m.hasConditions) {
 			return true

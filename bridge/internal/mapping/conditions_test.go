@@ -41,12 +41,12 @@ func TestRulesSeeOnlySegmentsThatIdentifyTheirValue(t *testing.T) {
 		m := mustParse(t, "q+state+optional=t:v1/${key[asc]}/${"+c.part+"}/${key}")
 		m.AddCondition("/q/v1/{k}/" + c.operand + "/*")
 		r := port.Record{Key: []byte("0"), Value: []byte(c.value)}
-		keys, kinds, _ := KeysOf(m, nil, r)
+		keys, kinds, _ := m.KeysOf(nil, r)
 		want := string(keys[0])
 		if c.hidden {
 			want = "v1/e//0"
 		}
-		if got := KeyForRules(m, keys[0], kinds); string(got) != want {
+		if got := m.KeyForRules(keys[0], kinds); string(got) != want {
 			t.Errorf("%+v: rules see %s, want %s", c, got, want)
 		}
 		m.Explain(r)
@@ -62,8 +62,8 @@ func TestSecondConditionUncoversNoSegment(t *testing.T) {
 		m := mustParse(t, "q+state=t:${f[asc]}/${key}")
 		m.AddCondition("/q/null/*")
 		m.AddCondition("/q/" + operand + "/*")
-		keys, kinds, _ := KeysOf(m, nil, port.Record{Key: []byte("0"), Value: []byte(`{"f":null}`)})
-		if got := KeyForRules(m, keys[0], kinds); string(got) != "/0" {
+		keys, kinds, _ := m.KeysOf(nil, port.Record{Key: []byte("0"), Value: []byte(`{"f":null}`)})
+		if got := m.KeyForRules(keys[0], kinds); string(got) != "/0" {
 			t.Errorf("%s: rules see %s", operand, got)
 		}
 		if got := strings.Join(m.SortWarnings(), "\n"); !strings.Contains(got, warning) {
@@ -74,15 +74,15 @@ func TestSecondConditionUncoversNoSegment(t *testing.T) {
 
 func TestKeyWithoutKindsMatchesNoSortSegment(t *testing.T) {
 	m := mustParse(t, "q+state=t:${user}/${gone[asc]}/${key}")
-	if got := KeyForRules(m, []byte("anna/null/a/b"), 0); string(got) != "anna//a/b" {
+	if got := m.KeyForRules([]byte("anna/null/a/b"), 0); string(got) != "anna//a/b" {
 		t.Errorf("rules see %s", got)
 	}
 	m.AddCondition("/q/${sub}/*")
-	if RulesNeedKinds(m) {
+	if m.RulesNeedKinds() {
 		t.Error("a rule that ignores the sort field needs kinds")
 	}
 	m.AddCondition("/q/${sub}/null/*")
-	if !RulesNeedKinds(m) {
+	if !m.RulesNeedKinds() {
 		t.Error("a rule that compares the sort field needs no kinds")
 	}
 }

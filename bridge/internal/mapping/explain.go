@@ -17,7 +17,7 @@ const maxNames = 20
 // Explain returns the keys of a decoded record, or the reason why the record is unmapped. It counts a mapped record for
 // SortWarnings.
 func (m *Mapping) Explain(r port.Record) (keys [][]byte, why string) {
-	keys, kinds, err := KeysOf(m, nil, r)
+	keys, kinds, err := m.KeysOf(nil, r)
 	switch {
 	case err != nil:
 		return nil, err.Error()
@@ -25,23 +25,23 @@ func (m *Mapping) Explain(r port.Record) (keys [][]byte, why string) {
 		m.explained.add(kinds)
 		return keys, ""
 	}
-	return nil, FaultOf(m, r).Message()
+	return nil, m.FaultOf(r).Message()
 }
 
 // Excuses reports whether a decoded record is unmapped only because a field is missing or empty, which +optional
 // declares normal.
-func (m *Mapping) Excuses(r port.Record) bool { return m.optional && FaultOf(m, r).Reason.isAbsence() }
+func (m *Mapping) Excuses(r port.Record) bool { return m.optional && m.FaultOf(r).Reason.isAbsence() }
 
 // SourceKey returns the Kafka key of the record from which a key of the mapping was built. ok is false if the template
 // does not end in the whole Kafka key.
 func (m *Mapping) SourceKey(key []byte) (own []byte, ok bool) {
 	n := len(m.parts)
 	last := m.parts[n-1]
-	return SourceKeyOf(m, key), last.from == fromKey && last.path == nil && !last.isKeySegment() && (n == 1 || strings.HasSuffix(m.parts[n-2].text, "/"))
+	return m.SourceKeyOf(key), last.from == fromKey && last.path == nil && !last.isKeySegment() && (n == 1 || strings.HasSuffix(m.parts[n-2].text, "/"))
 }
 
 // FaultOf returns the reason why KeysOf builds no key for a record. The fault refers to the record's memory.
-func FaultOf(m *Mapping, r port.Record) (fault Fault) {
+func (m *Mapping) FaultOf(r port.Record) (fault Fault) {
 	defer func() { // KeysOf explains why a panic is recovered.
 		if bug := recover(); bug != nil {
 			fault = Fault{Reason: UnreadableValue, text: fmt.Sprint("a bug in this release, please report it: ", bug)}

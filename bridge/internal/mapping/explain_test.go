@@ -42,7 +42,7 @@ func TestFaultsOfUnmappedRecords(t *testing.T) {
 			t.Fatal(err)
 		}
 		r := port.Record{Key: []byte(c.key), Value: []byte(c.value), Headers: []port.Header{{Key: "h", Value: []byte("secret")}}}
-		if why := FaultOf(m, r).Message(); !strings.Contains(why, c.want) || strings.Contains(why, "secret") || len(why) > 2000 {
+		if why := m.FaultOf(r).Message(); !strings.Contains(why, c.want) || strings.Contains(why, "secret") || len(why) > 2000 {
 			t.Errorf("%s of %.80s: %q, want %q", c.template, c.value, why, c.want)
 		}
 	}
@@ -60,8 +60,8 @@ func FuzzFaultOf(f *testing.F) {
 			return
 		}
 		r := port.Record{Key: key, Value: value}
-		keys, _, err := KeysOf(m, nil, r)
-		if why := FaultOf(m, r).Message(); strings.HasPrefix(why, "a bug") || err == nil && (len(keys) == 0) == (why == "") {
+		keys, _, err := m.KeysOf(nil, r)
+		if why := m.FaultOf(r).Message(); strings.HasPrefix(why, "a bug") || err == nil && (len(keys) == 0) == (why == "") {
 			t.Fatalf("keys %q, reason %q", keys, why)
 		}
 	})
@@ -70,7 +70,7 @@ func FuzzFaultOf(f *testing.F) {
 func TestOptionalKeepsTheIndex(t *testing.T) {
 	plain, _ := ParseMapping("mine+state=orders:${c}/${key}")
 	optional, err := ParseMapping("mine+state+optional=orders:${c}/${key}")
-	if err != nil || Fingerprint(optional) != Fingerprint(plain) {
+	if err != nil || optional.Fingerprint() != plain.Fingerprint() {
 		t.Errorf("%+v differs from %+v: %v", optional, plain, err)
 	}
 	if _, err := ParseMapping("mine+optionally=orders:${c}/${key}"); err == nil {

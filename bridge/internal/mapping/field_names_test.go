@@ -22,10 +22,10 @@ func TestFieldNamesMatchThoseOfFilters(t *testing.T) {
 		if got := bytes.Join(m.appendKeys(nil, r), []byte(" ")); string(got) != want {
 			t.Errorf("%s: %s, want %s", template, got, want)
 		}
-		if prints[Fingerprint(m)] {
+		if prints[m.Fingerprint()] {
 			t.Errorf("%s has the fingerprint of another mapping", template)
 		}
-		prints[Fingerprint(m)] = true
+		prints[m.Fingerprint()] = true
 	}
 }
 

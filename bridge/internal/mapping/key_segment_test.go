@@ -32,10 +32,10 @@ func TestKeySegmentIsNotTheWholeKey(t *testing.T) {
 	templates := make(map[string]string)
 	for _, template := range []string{"${a}/${key}", "${a}/${key[0]}", "${a}/${key[1]}"} {
 		m := mustParse(t, "out=in:"+template)
-		if other, ok := templates[Fingerprint(m)]; ok {
+		if other, ok := templates[m.Fingerprint()]; ok {
 			t.Errorf("%s has the fingerprint of %s", template, other)
 		}
-		templates[Fingerprint(m)] = template
+		templates[m.Fingerprint()] = template
 		if _, ok := m.SourceKey([]byte("a/b")); ok != (template == "${a}/${key}") {
 			t.Errorf("%s: SourceKey reports %t", template, ok)
 		}

@@ -21,7 +21,7 @@ const maxKeyBytes = 1 << 20
 // KeysOf appends the keys under which clients see a record, and returns the kinds of its sort fields. It turns a panic
 // into an error. Every node applies the record from its Raft log again after each start, so a panic would otherwise
 // crash the whole cluster repeatedly.
-func KeysOf(m *Mapping, keys [][]byte, r port.Record) (_ [][]byte, kinds Kinds, err error) {
+func (m *Mapping) KeysOf(keys [][]byte, r port.Record) (_ [][]byte, kinds Kinds, err error) {
 	defer func() {
 		if fault := recover(); fault != nil {
 			err = fmt.Errorf("a bug in this release, please report it: %v", fault)

@@ -1,8 +1,5 @@
 // Package mapping builds the keys of secondary indexes from the fields of records, as TIDEWIRE_SUBJECTS configures
 // them.
-//
-// Package bridge exports Mapping as an alias, so each of its methods is public API. Operations that only the server
-// needs are therefore functions of this package.
 package mapping
 
 import (
@@ -76,7 +73,7 @@ const StateSuffix = "+state"
 const optionalSuffix = "+optional"
 
 // IsOptional reports whether the mapping's name is followed by +optional.
-func IsOptional(m *Mapping) bool { return m.optional }
+func (m *Mapping) IsOptional() bool { return m.optional }
 
 // ParseMapping parses a mapping such as `orders-by-customer=orders:${value.customerId}/${key}` or
 // `my-orders+state=orders:${value.customerId}/${key}`.
@@ -183,7 +180,7 @@ func (p *templatePart) isKeySegment() bool {
 
 // Scale returns how many positions a mapped partition reserves for each Kafka record. A record needs one for each key
 // that it may have. With a state it needs as many again, for the tombstones of its previous keys.
-func Scale(m *Mapping) ledger.Scale {
+func (m *Mapping) Scale() ledger.Scale {
 	scale := ledger.Scale(1)
 	if m.expandsArray {
 		scale = ledger.MaxKeys
@@ -196,7 +193,7 @@ func Scale(m *Mapping) ledger.Scale {
 
 // SourceKeyOf returns the Kafka key with which a key of a mapping with state ends. It skips one segment for each slash
 // in the template, since no earlier placeholder can contain a slash.
-func SourceKeyOf(m *Mapping, subject []byte) []byte {
+func (m *Mapping) SourceKeyOf(subject []byte) []byte {
 	for _, p := range m.parts {
 		for range strings.Count(p.text, "/") {
 			_, subject, _ = bytes.Cut(subject, []byte("/"))
@@ -212,12 +209,12 @@ func (m *Mapping) Template() string { return m.template }
 func (m *Mapping) HasState() bool { return m.hasState }
 
 // Uses reports whether a mapping's template uses the Kafka key, and whether it uses fields of the value.
-func Uses(m *Mapping) (keys, values bool) { return m.usesKey, m.usesValue }
+func (m *Mapping) Uses() (keys, values bool) { return m.usesKey, m.usesValue }
 
 // Fingerprint returns a text that two mappings share only if they build the same keys. Nodes of different releases
 // compare its hash, so its format must not change. The format is the %#v form of the types as they were in the first
 // release, including their names.
-func Fingerprint(m *Mapping) string {
+func (m *Mapping) Fingerprint() string {
 	parts := make([]string, len(m.parts))
 	for i, p := range m.parts {
 		parts[i] = fmt.Sprintf("bridge.keyPart{text:%q, from:%#v, header:%q, path:%#v, each:%t, inner:%#v}", p.text, p.from, p.header, p.path, p.expandsArray, p.elementPath)
@@ -236,7 +233,7 @@ func Fingerprint(m *Mapping) string {
 // Revision returns a non-empty text if the mapping may build other keys than in release 01220a2f. Since that release, a
 // path leads into JSON inside a string, and [*] no longer expands Debezium's placeholder. Callers hash the revision
 // together with Fingerprint, so that older indexes are rebuilt.
-func Revision(m *Mapping) string {
+func (m *Mapping) Revision() string {
 	if slices.ContainsFunc(m.parts, func(p templatePart) bool { return p.expandsArray || len(p.path) > 1 }) {
 		return "revision 1"
 	}

@@ -132,7 +132,7 @@ func TestFingerprintIsThatOfEarlierReleases(t *testing.T) {
 		t.Fatal(err)
 	}
 	const want = `bridge.Mapping{Name:"mine", Source:"orders", parts:[]bridge.keyPart{bridge.keyPart{text:"", from:0x76, header:"", path:[]string{"who"}, each:true, inner:[]string{"id"}}, bridge.keyPart{text:"/", from:0x0, header:"", path:[]string(nil), each:false, inner:[]string(nil)}, bridge.keyPart{text:"", from:0x68, header:"h", path:[]string(nil), each:false, inner:[]string(nil)}, bridge.keyPart{text:"/", from:0x0, header:"", path:[]string(nil), each:false, inner:[]string(nil)}, bridge.keyPart{text:"", from:0x6b, header:"", path:[]string(nil), each:false, inner:[]string(nil)}}, keys:true, values:true, each:true, state:true}`
-	if got := Fingerprint(m); got != want {
+	if got := m.Fingerprint(); got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
 }

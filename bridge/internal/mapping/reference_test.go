@@ -327,7 +327,7 @@ func TestMappingReadsValuesOnce(t *testing.T) {
 // parts.
 func TestMappingRecoversFromPanics(t *testing.T) {
 	m := &Mapping{expandsArray: true, usesValue: true}
-	if keys, _, err := KeysOf(m, nil, port.Record{Value: []byte("{}")}); err == nil || keys != nil {
+	if keys, _, err := m.KeysOf(nil, port.Record{Value: []byte("{}")}); err == nil || keys != nil {
 		t.Errorf("%q %v", keys, err)
 	}
 }

@@ -50,7 +50,7 @@ func (p *templatePart) describeUnsortable(root []byte) string {
 
 // SortWarnings returns the result of Warnings for the rows that Explain has seen.
 func (m *Mapping) SortWarnings() (messages []string) {
-	for _, w := range Warnings(m, m.explained.snapshot()) {
+	for _, w := range m.Warnings(m.explained.snapshot()) {
 		messages = append(messages, w.Message)
 	}
 	return messages
@@ -58,7 +58,7 @@ func (m *Mapping) SortWarnings() (messages []string) {
 
 // Warnings says which fields of a mapping do not sort, or do not work in rules, as the operator probably expects.
 // rows has the number of rows for each combination of kinds. Only the numbers in a warning change while its cause lasts.
-func Warnings(m *Mapping, rows map[Kinds]int) (all []port.TopicWarning) {
+func (m *Mapping) Warnings(rows map[Kinds]int) (all []port.TopicWarning) {
 	for i := range m.parts {
 		add := func(key, message string) {
 			if message != "" {

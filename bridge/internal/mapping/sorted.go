@@ -29,7 +29,7 @@ func (m *Mapping) SortFields() (names []string) {
 
 // SortedKeys returns the layout of a sorted mapping's keys, which delivery needs to recognize a row that has moved. It
 // returns the zero value if m is nil or not sorted.
-func SortedKeys(m *Mapping) (keys port.SortedKeys) {
+func (m *Mapping) SortedKeys() (keys port.SortedKeys) {
 	if m == nil || !m.isSorted() {
 		return keys
 	}

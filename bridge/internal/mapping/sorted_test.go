@@ -98,7 +98,7 @@ func TestWrongDirectionsShowTheRightForm(t *testing.T) {
 
 // An index that was saved for another order must be built again.
 func TestDirectionIsInTheFingerprint(t *testing.T) {
-	of := func(part string) string { return Fingerprint(mustParse(t, "q+state=t:"+part+"/${key}")) }
+	of := func(part string) string { return mustParse(t, "q+state=t:"+part+"/${key}").Fingerprint() }
 	plain := of("${value.due}")
 	for part, direction := range map[string]string{"${due[asc]}": "[asc]", "${value.due[asc]}": "[asc]", "${due[desc]}": "[desc]", "${due[asc:text]}": "[asc:text]"} {
 		if got, want := of(part), strings.Replace(plain, "(nil)}", "(nil)}"+direction, 1); got != want || got == plain {
@@ -146,7 +146,7 @@ func TestSortedKeysForReaders(t *testing.T) {
 		"v1/${teams[*]}/${due[asc]}":  {KeyAt: 3, OnceFrom: 2},
 		"${due[asc]}/t-${teams[*]}/x": {KeyAt: 3, OnceFrom: 2},
 	} {
-		if got := SortedKeys(mustParse(t, "q+state=t:"+template+"/${key}")); got != want {
+		if got := mustParse(t, "q+state=t:"+template+"/${key}").SortedKeys(); got != want {
 			t.Errorf("%s: %+v, want %+v", template, got, want)
 		}
 	}

@@ -33,7 +33,7 @@ func TestNewPartitionAfterARestart(t *testing.T) {
 	k.Write(orders1, "", "first")
 
 	again := NewRaft().AddNode(t, k, "n1", func(c *bridge.Config) { c.Start = bridge.StartPolicy{} })
-	if err := again.Restore(0, snapshot); err != nil {
+	if err := again.Restore(0, snapshot, nil); err != nil {
 		t.Fatal(err)
 	}
 	k.Do(func() { clear(k.Commits) })
@@ -272,7 +272,7 @@ func TestBeforeGrowth(t *testing.T) {
 		n.WantShown(tp, "before@1,1")
 		n.TopicsChanged(TopicMap("orders", size, 1))
 		Eventually(t, func() (isScattered bool) {
-			ReplicaOf(n.Bridge).Lookup(tp).View(func(l *ledger.Ledger) { isScattered = l.Scattered() })
+			n.Replica.Lookup(tp).View(func(l *ledger.Ledger) { isScattered = l.Scattered() })
 			return isScattered
 		}, func() string { return "the partition has not noted the growth" })
 		k.Write(tp, "", "after")

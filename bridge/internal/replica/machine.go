@@ -176,12 +176,7 @@ func (b *Replica) RecordKeys(group port.GroupID) (keys []byte) {
 // Restore implements StateMachine. On a node that starts, the caches of the partitions in the
 // snapshot are then filled. On a running node that was too slow to follow the log, they start
 // empty.
-func (b *Replica) Restore(group port.GroupID, snapshot []byte) error {
-	return b.RestoreWithRecordKeys(group, snapshot, nil)
-}
-
-// RestoreWithRecordKeys is Restore with a result of RecordKeys.
-func (b *Replica) RestoreWithRecordKeys(group port.GroupID, snapshot, keys []byte) error {
+func (b *Replica) Restore(group port.GroupID, snapshot, keys []byte) error {
 	ledgers, revoked, known, err := ledger.DecodeSnapshot(snapshot)
 	if err == nil && group != RevocationGroup && len(revoked) > 0 {
 		err = errors.New("the snapshot has revocations, which belong to group 0")

@@ -32,8 +32,8 @@ func newMappedView(cfg *Config, m *mapping.Mapping, source *Partition) *mappedVi
 // mapping gives it.
 func (v *mappedView) mapRecords(records []port.Record, positions []port.Position) (to Rekeyed) {
 	m, d, find := v.mapping, v.source.decoder, v.source.find
-	scale := mapping.Scale(m)
-	usesKeys, usesValues := mapping.Uses(m)
+	scale := m.Scale()
+	usesKeys, usesValues := m.Uses()
 	var keys [][]byte
 	for i, read := 0, 0; i < len(records) && read < maxRead; i++ {
 		r := records[i]
@@ -54,7 +54,7 @@ func (v *mappedView) mapRecords(records []port.Record, positions []port.Position
 
 		var kinds mapping.Kinds
 		var err error
-		keys, kinds, err = mapping.KeysOf(m, keys[:0], r)
+		keys, kinds, err = m.KeysOf(keys[:0], r)
 		if err != nil {
 			d.schemas.report(unreadable{recordLocation: at, mapping: m.Name, err: err})
 		}
@@ -69,7 +69,7 @@ func (v *mappedView) mapRecords(records []port.Record, positions []port.Position
 		case lacksValue, d.isWithheld(r.Value):
 			fault = mapping.FaultUnreadableValue
 		case len(keys) == 0 && r.Value != nil: // A deletion has no fields.
-			fault = mapping.FaultOf(m, r)
+			fault = m.FaultOf(r)
 		case v.isProjected && !usesValues && cannotCut(r.Value): // A value that has given a key is an object.
 			fault = mapping.FaultProjection
 		}

@@ -79,7 +79,7 @@ func (r *recorder) read(from port.Offset, mids ...string) {
 
 func (r *recorder) restore(snapshot []byte) {
 	r.t.Helper()
-	if err := r.replica.Restore(0, snapshot); err != nil {
+	if err := r.replica.Restore(0, snapshot, nil); err != nil {
 		r.t.Fatal(err)
 	}
 }
@@ -156,7 +156,7 @@ func valuesOf(records []port.Record) (values []string) {
 
 func TestTapGetsEachRecordOnceBeforeTheCache(t *testing.T) {
 	upper := &port.RecordFormat{Name: "upper"}
-	upper.Convert = func(r port.Record, _ func(port.SchemaID, bool) port.ValueReader) (port.Record, error) {
+	upper.Convert = func(_ port.TopicID, r port.Record, _ func(port.SchemaID, bool) port.ValueReader) (port.Record, error) {
 		r.Value = bytes.ToUpper(r.Value)
 		return r, nil
 	}
@@ -188,8 +188,7 @@ func TestFormatGetsTheTopicIDOfEachRecord(t *testing.T) {
 	type finder = func(port.SchemaID, bool) port.ValueReader
 	var ids []byte
 	format := &port.RecordFormat{
-		Convert: func(r port.Record, _ finder) (port.Record, error) { return r, nil },
-		ConvertIn: func(topic port.TopicID, r port.Record, _ finder) (port.Record, error) {
+		Convert: func(topic port.TopicID, r port.Record, _ finder) (port.Record, error) {
 			ids = append(ids, topic[0])
 			return r, nil
 		},

@@ -17,10 +17,10 @@ func TestSnapshotReplacesWhatItDoesNotHave(t *testing.T) {
 	_, _, snapshot := history(t, k)
 	n := NewRaft().AddNode(t, k, "n2")
 	n.TopicsChanged(TopicMap("orders", 1, 1))
-	if err := n.Restore(0, snapshot); err != nil {
+	if err := n.Restore(0, snapshot, nil); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.Restore(0, ledger.EncodeSnapshot(nil, nil)); err != nil {
+	if err := n.Restore(0, ledger.EncodeSnapshot(nil, nil), nil); err != nil {
 		t.Fatal(err)
 	}
 	if n.Replica.StartedPartition(Orders0) != nil || len(n.Shown(Orders0)) > 0 {

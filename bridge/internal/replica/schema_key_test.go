@@ -132,7 +132,7 @@ func TestSchemasByPattern(t *testing.T) {
 		}
 	}
 	b := bridge.New(bridge.Config{Log: NoLog, SchemaPatterns: everyTopic{}, Encoder: Encoder{}})
-	if _, ok := ReplicaOf(b).Encoder(Orders0, 0).(*replica.ValueEncoder); !ok {
+	if _, ok := b.Replica().Encoder(Orders0, 0).(*replica.ValueEncoder); !ok {
 		t.Error("the values are not decoded with their schemas")
 	}
 	if (&bridge.Config{}).Settings() == all.Settings() {

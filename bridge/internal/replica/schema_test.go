@@ -123,26 +123,26 @@ func TestSchemaSetIsBounded(t *testing.T) {
 	b := bridge.New(bridge.Config{Log: NoLog, Now: time.Now})
 	text := strings.Repeat("x", bridge.MaxSchema)
 	for i := range uint32(replica.MaxSchemaBytes/bridge.MaxSchema + 3) {
-		ReplicaOf(b).Schemas().Apply(1, &ledger.SchemaOp{ID: bridge.NumberedSchema(i), Schema: bridge.Schema{Text: text}})
+		b.Replica().Schemas().Apply(1, &ledger.SchemaOp{ID: bridge.NumberedSchema(i), Schema: bridge.Schema{Text: text}})
 	}
-	if n := len(ReplicaOf(b).Schemas().List(1)); n != replica.MaxSchemaBytes/bridge.MaxSchema {
+	if n := len(b.Replica().Schemas().List(1)); n != replica.MaxSchemaBytes/bridge.MaxSchema {
 		t.Errorf("%d schemas are kept", n)
 	}
 	for i := range uint32(replica.MaxSchemas + 3) {
-		ReplicaOf(b).Schemas().Apply(2, &ledger.SchemaOp{ID: bridge.NumberedSchema(i)})
+		b.Replica().Schemas().Apply(2, &ledger.SchemaOp{ID: bridge.NumberedSchema(i)})
 	}
-	if n := len(ReplicaOf(b).Schemas().List(2)); n != replica.MaxSchemas {
+	if n := len(b.Replica().Schemas().List(2)); n != replica.MaxSchemas {
 		t.Errorf("%d schemas are kept", n)
 	}
 	// With random bytes as schema ids the registry is asked for some of them, and the stored
 	// answers stay limited.
 	for i := range uint32(3 * replica.MaxSchemaAnswers) {
-		if _, coming := ReplicaOf(b).Schemas().Request(bridge.NumberedSchema(i)); coming != nil {
-			<-ReplicaOf(b).Schemas().Requests()
-			ReplicaOf(b).Schemas().Answered(bridge.NumberedSchema(i), bridge.Schema{}, bridge.ErrNoSchema)
+		if _, coming := b.Replica().Schemas().Request(bridge.NumberedSchema(i)); coming != nil {
+			<-b.Replica().Schemas().Requests()
+			b.Replica().Schemas().Answered(bridge.NumberedSchema(i), bridge.Schema{}, bridge.ErrNoSchema)
 		}
 	}
-	if n := ReplicaOf(b).Schemas().Answers(); n > replica.MaxSchemaAnswers {
+	if n := b.Replica().Schemas().Answers(); n > replica.MaxSchemaAnswers {
 		t.Errorf("%d answers are kept", n)
 	}
 }
@@ -275,11 +275,11 @@ func TestSuspendedNodeAsksTheRegistryAgain(t *testing.T) {
 		f := NewSchemaRegistry("A")
 		b := bridge.New(bridge.Config{Log: NoLog, Now: time.Now, Replicator: Replicator{Raft: NewRaft(), Node: "n1"}, Schemas: f, SchemaTopics: map[string]bool{"orders": true}})
 		f.Takes, f.Fails = still, 1
-		if s, err := ReplicaOf(b).Schemas().Fetch(t.Context(), bridge.NumberedSchema(1)); s.Text != "A" {
+		if s, err := b.Replica().Schemas().Fetch(t.Context(), bridge.NumberedSchema(1)); s.Text != "A" {
 			t.Errorf("%+v %v", s, err)
 		}
 		f.Gone = true
-		if _, err := ReplicaOf(b).Schemas().Fetch(t.Context(), bridge.NumberedSchema(1)); err == nil || f.Questions(1) != 4 {
+		if _, err := b.Replica().Schemas().Fetch(t.Context(), bridge.NumberedSchema(1)); err == nil || f.Questions(1) != 4 {
 			t.Errorf("%d requests to the registry, %v", f.Questions(1), err)
 		}
 	})
@@ -331,13 +331,13 @@ func TestFullGroupGetsNoMoreSchemas(t *testing.T) {
 func TestAnswersMakeRoom(t *testing.T) {
 	b := bridge.New(bridge.Config{Log: NoLog, Now: time.Now})
 	for i := range uint32(2 * replica.MaxSchemaAnswers) {
-		if _, coming := ReplicaOf(b).Schemas().Request(bridge.NumberedSchema(i)); coming == nil {
+		if _, coming := b.Replica().Schemas().Request(bridge.NumberedSchema(i)); coming == nil {
 			t.Fatalf("schema %d is not requested", i)
 		}
-		<-ReplicaOf(b).Schemas().Requests()
-		ReplicaOf(b).Schemas().Answered(bridge.NumberedSchema(i), bridge.Schema{Text: "x"}, nil)
+		<-b.Replica().Schemas().Requests()
+		b.Replica().Schemas().Answered(bridge.NumberedSchema(i), bridge.Schema{Text: "x"}, nil)
 	}
-	if n := ReplicaOf(b).Schemas().Answers(); n > replica.MaxSchemaAnswers {
+	if n := b.Replica().Schemas().Answers(); n > replica.MaxSchemaAnswers {
 		t.Errorf("%d answers are kept", n)
 	}
 }

@@ -35,7 +35,7 @@ func hasOnDisk(t *testing.T, dir, text string) (has bool) {
 // A Debezium delete event contains the deleted row, and need not be followed by a tombstone. Compaction must still
 // remove it from the disk.
 func TestDeleteEventLeavesTheDisk(t *testing.T) {
-	events := &port.RecordFormat{Name: "events", Value: port.Decoded, Convert: func(r port.Record, _ func(port.SchemaID, bool) port.ValueReader) (port.Record, error) {
+	events := &port.RecordFormat{Name: "events", Value: port.Decoded, Convert: func(_ port.TopicID, r port.Record, _ func(port.SchemaID, bool) port.ValueReader) (port.Record, error) {
 		if bytes.Contains(r.Value, []byte("deleted")) {
 			r.Value = nil
 		}
@@ -119,7 +119,7 @@ func TestTombstonesOfPresenceAreLimited(t *testing.T) {
 // A build evicts a tombstone, and then finds an older record of that key in another partition. It must read the topic a
 // second time and serve the correct state, whether or not it knew beforehand that keys may be in several partitions.
 func TestBuildThatEvictedATombstoneGivesNoWrongState(t *testing.T) {
-	decoded := &port.RecordFormat{Name: "keys", Key: port.Decoded, Convert: func(r port.Record, _ func(port.SchemaID, bool) port.ValueReader) (port.Record, error) {
+	decoded := &port.RecordFormat{Name: "keys", Key: port.Decoded, Convert: func(_ port.TopicID, r port.Record, _ func(port.SchemaID, bool) port.ValueReader) (port.Record, error) {
 		return r, nil
 	}}
 	for name, setting := range map[string]Option{

@@ -15,13 +15,13 @@ func (x *index) keyForRules(key []byte, tag keyindex.Tag) []byte {
 	if x.mapping == nil {
 		return key
 	}
-	return mapping.KeyForRules(x.mapping, key, mapping.Kinds(tag))
+	return x.mapping.KeyForRules(key, mapping.Kinds(tag))
 }
 
 // lacksKinds reports whether rules need the kinds of keys that a release up to 0.5.0 has indexed without them. Such
 // keys would give no permission, so the index must be built again.
 func (x *index) lacksKinds(keys *keyindex.Index) bool {
-	return x.mapping != nil && x.table.svc.isPermissionTable(x.name) && mapping.RulesNeedKinds(x.mapping) && keys.TagCounts()[0] > 0
+	return x.mapping != nil && x.table.svc.isPermissionTable(x.name) && x.mapping.RulesNeedKinds() && keys.TagCounts()[0] > 0
 }
 
 // kindWarnings returns the warnings about the sort fields and conditions of a mapping's index.
@@ -34,5 +34,5 @@ func (x *index) kindWarnings() []port.TopicWarning {
 	for tag, n := range tags {
 		rows[mapping.Kinds(tag)] = n
 	}
-	return mapping.Warnings(x.mapping, rows)
+	return x.mapping.Warnings(rows)
 }

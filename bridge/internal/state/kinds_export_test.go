@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/tidewire/tidewire/bridge/internal/mapping"
 	"github.com/tidewire/tidewire/bridge/internal/state/keyindex"
 	"github.com/tidewire/tidewire/bridge/port"
 )
@@ -29,7 +28,7 @@ func (s *Service) ForgetKinds(topic, name string) {
 		untagged := keyindex.New(true)
 		for _, e := range entries {
 			record := port.Record{Offset: e.row.Offset, Value: []byte("{}")}
-			untagged.AddMapped(e.row.Partition, mapping.SourceKeyOf(x.mapping, e.key), &record, [][]byte{e.key}, 0)
+			untagged.AddMapped(e.row.Partition, x.mapping.SourceKeyOf(e.key), &record, [][]byte{e.key}, 0)
 		}
 		for partition := range int32(2) {
 			untagged.Advance(partition, tagged.Progress(partition).Next)

@@ -13,7 +13,6 @@ import (
 	"github.com/tidewire/tidewire/bridge"
 	. "github.com/tidewire/tidewire/bridge/internal/bridgetest"
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
-	"github.com/tidewire/tidewire/bridge/internal/mapping"
 	"github.com/tidewire/tidewire/internal/testutil/race"
 )
 
@@ -95,7 +94,7 @@ var modelMappings = []string{"by-customer+state=orders:${value.c}/${key}", "by-m
 func subjects(t *testing.T, m *bridge.Mapping, state map[string]string) map[string]string {
 	out := map[string]string{}
 	for key, value := range state {
-		keys, _, err := mapping.KeysOf(m, nil, bridge.Record{Key: []byte(key), Value: []byte(value)})
+		keys, _, err := m.KeysOf(nil, bridge.Record{Key: []byte(key), Value: []byte(value)})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -283,7 +283,7 @@ func TestUnreadableKeyMakesAllOlderKeysUncertain(t *testing.T) {
 // permissions.
 func TestTruncateMakesAllOlderKeysUncertain(t *testing.T) {
 	events := &port.RecordFormat{Name: "events", Key: port.Decoded, Value: port.Decoded}
-	events.Convert = func(r port.Record, _ func(port.SchemaID, bool) port.ValueReader) (port.Record, error) {
+	events.Convert = func(_ port.TopicID, r port.Record, _ func(port.SchemaID, bool) port.ValueReader) (port.Record, error) {
 		if string(r.Value) != "truncate" {
 			return r, nil
 		}

@@ -30,7 +30,7 @@ func (s *Service) IsOverShare(ctx context.Context, tp port.TopicPartition, req *
 	record := port.Record{Key: req.Key}
 	if t.decoder.Format.Key != port.Unchanged {
 		// A format that takes publishes needs no registry. TextKeys recognizes a key that it withholds.
-		record, _ = t.decoder.Format.Convert(record, func(port.SchemaID, bool) port.ValueReader { return nil })
+		record, _ = t.decoder.Format.Convert(port.TopicID{}, record, func(port.SchemaID, bool) port.ValueReader { return nil })
 	}
 	key := schemas.TextKeys(find, []port.Record{record})[0]
 	if key == nil { // The key cannot be decoded now, but may turn out to be a new key later.

@@ -104,7 +104,7 @@ func TestOneUserCannotFillTheIndexWithSchemaKeys(t *testing.T) {
 func TestOneUserCannotFillTheIndexWithKeysOfAFormat(t *testing.T) {
 	format := &port.RecordFormat{
 		Name: "prefixed", Key: port.Decoded,
-		Convert: func(r port.Record, _ func(port.SchemaID, bool) port.ValueReader) (port.Record, error) {
+		Convert: func(_ port.TopicID, r port.Record, _ func(port.SchemaID, bool) port.ValueReader) (port.Record, error) {
 			r.Key = r.Key[1:]
 			return r, nil
 		},

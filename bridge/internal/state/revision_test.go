@@ -22,7 +22,7 @@ func (p releasedPeers) CompareSettings(ctx context.Context, to bridge.NodeID, ow
 
 func withConverter(c *bridge.Config, revised func() bool, ofKey4 func() string) {
 	format := &port.RecordFormat{Name: "table", Revised: revised, Key: port.Decoded, Value: port.Decoded}
-	format.Convert = func(r port.Record, _ func(port.SchemaID, bool) port.ValueReader) (port.Record, error) {
+	format.Convert = func(_ port.TopicID, r port.Record, _ func(port.SchemaID, bool) port.ValueReader) (port.Record, error) {
 		if string(r.Key) == "4" {
 			r.Key = []byte(ofKey4())
 		}

@@ -24,7 +24,7 @@ func (s *Service) settingsHash(topic string, m *mapping.Mapping) uint64 {
 	name := topic
 	if m != nil {
 		name = m.Name
-		fmt.Fprint(h, mapping.Fingerprint(m), mapping.Revision(m))
+		fmt.Fprint(h, m.Fingerprint(), m.Revision())
 	}
 	if e, ok := s.cfg.Encoder.(SettingsEncoder); ok {
 		fmt.Fprint(h, e.Settings(name))

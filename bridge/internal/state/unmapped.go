@@ -47,7 +47,7 @@ func (x *index) scale() ledger.Scale {
 	if x.mapping == nil {
 		return 1
 	}
-	return mapping.Scale(x.mapping)
+	return x.mapping.Scale()
 }
 
 // visibleRows returns how many source keys are visible in the index, and up to which Kafka offsets it has read.
@@ -117,7 +117,7 @@ func (s *Service) Warnings() (out []port.TopicWarning) {
 		}
 		for _, x := range t.indexes[1:] {
 			out = append(out, x.kindWarnings()...)
-			mayBeUnmapped := x.scale() >= ledger.MaxKeys || mapping.IsOptional(x.mapping)
+			mayBeUnmapped := x.scale() >= ledger.MaxKeys || x.mapping.IsOptional()
 			if !mayBeUnmapped && x.unmappedRows() > 0 && len(x.currentUnmappedCounts().Counts) == 0 {
 				out = append(out, port.TopicWarning{Topic: x.name, Message: fmt.Sprintf(uncountedWarning, x.name, t.topic)})
 			}

@@ -109,7 +109,7 @@ func TestTiesAreCounted(t *testing.T) {
 
 func TestUnreadableRecordsAreCounted(t *testing.T) {
 	unreadable := &port.RecordFormat{Name: "test", Key: port.Decoded, Value: port.Decoded}
-	unreadable.Convert = func(r port.Record, _ func(port.SchemaID, bool) port.ValueReader) (port.Record, error) {
+	unreadable.Convert = func(_ port.TopicID, r port.Record, _ func(port.SchemaID, bool) port.ValueReader) (port.Record, error) {
 		r.Value = []byte(port.Withheld)
 		if string(r.Key) != "1" {
 			r.Key = r.Value

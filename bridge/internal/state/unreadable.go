@@ -162,7 +162,7 @@ func (x *index) isCertain(key []byte, exists bool, watermark *uncertainRowsWater
 		return true
 	}
 	if x.mapping != nil {
-		key = mapping.SourceKeyOf(x.mapping, key)
+		key = x.mapping.SourceKeyOf(key)
 	}
 	if _, hidden := u.Keys[hashOfKey(key)]; hidden {
 		return false

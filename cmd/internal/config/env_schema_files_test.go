@@ -75,7 +75,7 @@ func TestSettingsOfSchemaFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 		format := cfg.Records.Of("prices")
-		got, unreadable := format.Convert(port.Record{Key: []byte(c.key), Value: []byte(c.value)}, nil)
+		got, unreadable := format.Convert(port.TopicID{}, port.Record{Key: []byte(c.key), Value: []byte(c.value)}, nil)
 		if string(got.Key) != c.wantKey || string(got.Value) != c.wantValue {
 			t.Errorf("%s: %q %q, %v", c.formats, got.Key, got.Value, unreadable)
 		}

@@ -85,7 +85,7 @@ func New(key, value string, registry bool) *Topic {
 		return port.Decoded
 	}
 	t.RecordFormat = port.RecordFormat{
-		Name: key + "=" + value, Convert: t.convert, ConvertIn: t.convertIn,
+		Name: key + "=" + value, Convert: t.convert,
 		Key: decoding(key, t.key == Connect || t.key == "schema"), Value: decoding(value, IsTable(value)),
 	}
 	if IsTable(value) || key == Connect || t.window > 0 {
@@ -107,11 +107,7 @@ const (
 var errTooLong = errors.New("it would become too long")
 
 // convert implements port.RecordFormat.
-func (t *Topic) convert(r port.Record, find func(port.SchemaID, bool) port.ValueReader) (port.Record, error) {
-	return t.convertIn(unknownTopic, r, find)
-}
-
-func (t *Topic) convertIn(topicID port.TopicID, r port.Record, find func(port.SchemaID, bool) port.ValueReader) (_ port.Record, err error) {
+func (t *Topic) convert(topicID port.TopicID, r port.Record, find func(port.SchemaID, bool) port.ValueReader) (_ port.Record, err error) {
 	ofKeys := func(id port.SchemaID) port.ValueReader { return find(id, true) }
 	ofValues := func(id port.SchemaID) port.ValueReader { return find(id, false) }
 	c := conversion{Topic: t, topicID: topicID, writtenKey: r.Key, ofKeys: ofKeys}

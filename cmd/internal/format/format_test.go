@@ -110,7 +110,7 @@ var examples = []struct{ formats, key, value, wantKey, wantValue string }{
 func TestExamples(t *testing.T) {
 	for _, c := range examples {
 		key, value, _ := strings.Cut(c.formats, "=")
-		got, err := New(key, value, false).Convert(port.Record{Key: []byte(c.key), Value: []byte(c.value)}, nil)
+		got, err := New(key, value, false).Convert(unknownTopic, port.Record{Key: []byte(c.key), Value: []byte(c.value)}, nil)
 		if got.Value == nil {
 			got.Value = []byte(gone)
 		}
@@ -123,14 +123,14 @@ func TestExamples(t *testing.T) {
 func TestWindowedKeyWithSchema(t *testing.T) {
 	schemas := registry{}
 	key := schemas.add(t, "AVRO", `"string"`) + "\x02a" + start
-	if got, err := New("windowed:schema", "", true).Convert(port.Record{Key: []byte(key)}, schemas.find); string(got.Key) != "a/1700000000000" {
+	if got, err := New("windowed:schema", "", true).Convert(unknownTopic, port.Record{Key: []byte(key)}, schemas.find); string(got.Key) != "a/1700000000000" {
 		t.Errorf("%q, %v", got.Key, err)
 	}
 }
 
 func TestHeadersOfDebezium(t *testing.T) {
 	headers := []port.Header{{Key: "__debezium.oldkey", Value: []byte(`{"id":7}`)}, {Key: "traceparent"}}
-	got, _ := New("", Debezium, false).Convert(port.Record{Headers: headers}, nil)
+	got, _ := New("", Debezium, false).Convert(unknownTopic, port.Record{Headers: headers}, nil)
 	if len(got.Headers) != 1 || got.Headers[0].Key != "traceparent" || headers[0].Key != "__debezium.oldkey" {
 		t.Errorf("%v from %v", got.Headers, headers)
 	}
@@ -148,7 +148,7 @@ func TestBudgets(t *testing.T) {
 		"a deep schema":              withSchema(strings.Repeat(`{"type":"array","items":`, 1000)+day+strings.Repeat("}", 1000), "[]"),
 		"large scales":               withSchema(`{"type":"array","items":`+strings.Replace(cents, `"2"`, `"700"`, 1)+`}`, "["+strings.Repeat(`"",`, 10_000)+`""]`),
 	} {
-		got, err := New("", Connect, true).Convert(port.Record{Value: []byte(value)}, schemas.find)
+		got, err := New("", Connect, true).Convert(unknownTopic, port.Record{Value: []byte(value)}, schemas.find)
 		if err == nil || !strings.Contains(err.Error(), " too ") || string(got.Value) != port.Withheld {
 			t.Errorf("%s: %d bytes, %v", what, len(got.Value), err)
 		}
@@ -156,7 +156,7 @@ func TestBudgets(t *testing.T) {
 }
 
 func TestPanicCostsOneRecord(t *testing.T) {
-	got, err := New("", Debezium, true).Convert(port.Record{Value: []byte("\x00\x00\x00\x00\x01")}, func(port.SchemaID, bool) port.ValueReader { panic(errors.ErrUnsupported) })
+	got, err := New("", Debezium, true).Convert(unknownTopic, port.Record{Value: []byte("\x00\x00\x00\x00\x01")}, func(port.SchemaID, bool) port.ValueReader { panic(errors.ErrUnsupported) })
 	if err == nil || string(got.Value) != port.Withheld {
 		t.Errorf("%q, %v", got.Value, err)
 	}
@@ -165,7 +165,7 @@ func TestPanicCostsOneRecord(t *testing.T) {
 func TestWarningsEndWithTheirTopic(t *testing.T) {
 	topic := New("", Debezium, false)
 	for _, value := range []string{`{"source":{},"op":"t"}`, `{"letter":"__debezium_unavailable_value"}`} {
-		_, _ = topic.Convert(port.Record{Value: []byte(value)}, nil)
+		_, _ = topic.Convert(unknownTopic, port.Record{Value: []byte(value)}, nil)
 	}
 	for i, want := range []int{2, 2, 0} {
 		if got := topic.Warnings("orders", port.TopicID{byte(i / 2)}); len(got) != want {
@@ -192,7 +192,7 @@ func TestRecordsOfADeletedTopicCauseNoWarning(t *testing.T) {
 		{current, "int16", `{}`, 1},
 	} {
 		key := withSchema(`{"type":"`+c.keyType+`"}`, "1")
-		_, _ = topic.ConvertIn(c.in, port.Record{Key: []byte(key), Value: []byte(c.value)}, nil)
+		_, _ = topic.Convert(c.in, port.Record{Key: []byte(key), Value: []byte(c.value)}, nil)
 		got := topic.Warnings("orders", current)
 		if len(got) != c.want {
 			t.Errorf("after record %d: %v", i, got)
@@ -207,6 +207,6 @@ func BenchmarkEnvelopeWithSchema(b *testing.B) {
 	topic := New("", Debezium, false)
 	b.SetBytes(int64(len(r.Value)))
 	for b.Loop() {
-		_, _ = topic.Convert(r, nil)
+		_, _ = topic.Convert(unknownTopic, r, nil)
 	}
 }

@@ -314,14 +314,14 @@ func TestGeneratedChanges(t *testing.T) {
 		for seed := range count {
 			schemas := registry{}
 			written, key, value := generate(t, rand.New(rand.NewPCG(seed, 1)), schemas, converter)
-			got, err := topic.Convert(written, schemas.find)
+			got, err := topic.Convert(unknownTopic, written, schemas.find)
 			if err != nil || got.Key == nil || string(got.Key) != key || string(got.Value) != value || (got.Value == nil) != (value == "") {
 				t.Fatalf("%s, seed %d: %q %q: %v\n got %q %s\nwant %q %s", converter, seed, written.Key, written.Value, err, got.Key, got.Value, key, value)
 			}
 			// Neither a lost schema nor a cut value shows the row before.
-			lost, _ := topic.Convert(written, registry{}.find)
+			lost, _ := topic.Convert(unknownTopic, written, registry{}.find)
 			written.Value = written.Value[:len(written.Value)*int(seed%100)/100]
-			cut, _ := topic.Convert(written, schemas.find)
+			cut, _ := topic.Convert(unknownTopic, written, schemas.find)
 			// Protobuf cannot tell a cut between two fields, such as before __deleted.
 			if bytes.Contains(lost.Value, []byte("SECRET")) || bytes.Contains(cut.Value, []byte("SECRET")) && converter != "protobuf" {
 				t.Fatalf("%s, seed %d: apps get %q and %q", converter, seed, lost.Value, cut.Value)
@@ -345,7 +345,7 @@ func FuzzConvert(f *testing.F) {
 	f.Fuzz(func(t *testing.T, key, value []byte) {
 		for _, topic := range topics {
 			given := port.Record{Key: bytes.Clone(key), Value: bytes.Clone(value)}
-			got, err := topic.Convert(given, schemas.find)
+			got, err := topic.Convert(unknownTopic, given, schemas.find)
 			switch {
 			case err != nil && (strings.Contains(err.Error(), "a bug") || strings.Contains(err.Error(), "library for such")):
 				t.Fatalf("%s: %v", topic.Name, err)

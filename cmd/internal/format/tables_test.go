@@ -57,7 +57,7 @@ func TestPlaceholderInEveryType(t *testing.T) {
 	} {
 		for _, name := range []string{Debezium, Connect} {
 			topic := New("", name, true)
-			row, err := topic.Convert(port.Record{Key: []byte("1"), Value: []byte(value)}, schemas.find)
+			row, err := topic.Convert(unknownTopic, port.Record{Key: []byte("1"), Value: []byte(value)}, schemas.find)
 			if err != nil || !strings.Contains(warningsOf(topic), "REPLICA IDENTITY FULL") {
 				t.Errorf("%s, %s: no warning for %s: %v", name, kind, row.Value, err)
 			}
@@ -88,7 +88,7 @@ func TestNotices(t *testing.T) {
 	} {
 		topic := New("", Debezium, false)
 		for _, key := range c.keys {
-			_, _ = topic.Convert(port.Record{Key: []byte(key), Value: []byte(c.value)}, nil)
+			_, _ = topic.Convert(unknownTopic, port.Record{Key: []byte(key), Value: []byte(c.value)}, nil)
 		}
 		if got := warningsOf(topic); !strings.Contains(got, c.want) {
 			t.Errorf("%s %s: %s, want %s", c.keys, c.value, got, c.want)
@@ -100,8 +100,8 @@ func TestTombstoneHasTheSubjectOfItsRow(t *testing.T) {
 	key := []byte(`{"id":"\"anna\""}`)
 	for _, value := range []string{document(`{}`), `{"op":"d","before":{"id":"\"anna\""}}`, `{"id":"\"anna\""}`} {
 		topic := New("", Debezium, false)
-		row, _ := topic.Convert(port.Record{Key: key, Value: []byte(value)}, nil)
-		if tombstone, _ := topic.Convert(port.Record{Key: key}, nil); string(tombstone.Key) != string(row.Key) {
+		row, _ := topic.Convert(unknownTopic, port.Record{Key: key, Value: []byte(value)}, nil)
+		if tombstone, _ := topic.Convert(unknownTopic, port.Record{Key: key}, nil); string(tombstone.Key) != string(row.Key) {
 			t.Errorf("%s has the key %s, and its tombstone %s", value, row.Key, tombstone.Key)
 		}
 	}
@@ -127,7 +127,7 @@ func TestRevisedRecords(t *testing.T) {
 	} {
 		key, value, _ := strings.Cut(c.name, "=")
 		topic := New(key, value, false)
-		_, _ = topic.Convert(port.Record{Key: []byte(c.key), Value: []byte(c.value)}, nil)
+		_, _ = topic.Convert(unknownTopic, port.Record{Key: []byte(c.key), Value: []byte(c.value)}, nil)
 		if topic.Name != c.name || topic.Revised() != c.revised {
 			t.Errorf("%s: %q %s: revised is %v", topic.Name, c.key, c.value, topic.Revised())
 		}

@@ -64,7 +64,7 @@ func newAvroVersion(linked *avroNode, namedUnions bool) (version, error) {
 	// The trees came from JSON, so they can be encoded.
 	text, _ := json.Marshal(linked.tree(true))
 	withoutDocs, _ := json.Marshal(linked.tree(false))
-	plain, err := schema.NewPlain(port.Schema{Type: "AVRO", Text: string(text)}, "", namedUnions)
+	plain, err := schema.NewPlain(port.Schema{Type: "AVRO", Text: string(text)}, namedUnions)
 	if err == nil && linked.kind == "bytes" && !isDecimal(plain) {
 		// Release 0.9.0 takes the length of such a record for content, so nodes must not share or keep what it has read.
 		withoutDocs = append(withoutDocs, " with a length"...)

@@ -183,21 +183,17 @@ func (p *protoFiles) compile(message string) (version, error) {
 	for name, u := range extending {
 		schemas[name] = u.schema()
 	}
-	plain, err := schema.NewPlain(unit.schema(), message, false)
-	if err != nil {
-		return version{}, p.linkError(err, unit)
-	}
-	plain, revision, usedFiles, conflicts, err := plain.Extend(schemas)
+	plain, report, err := schema.NewPlainProtobuf(unit.schema(), message, schemas)
 	if err != nil {
 		return version{}, p.linkError(err, unit)
 	}
 	var used []string
-	for _, name := range usedFiles {
+	for _, name := range report.Used {
 		used = append(used, string(extending[name].appendDigests(nil)))
 	}
 	slices.Sort(used) // The paths must not matter.
-	digests := append(unit.appendDigests(nil), revision+strings.Join(used, "")...)
-	return version{Plain: plain, path: root.path, digest: sha256.Sum256(digests), skipped: append(skipped, conflicts...)}, nil
+	digests := append(unit.appendDigests(nil), report.Revision+strings.Join(used, "")...)
+	return version{Plain: plain, path: root.path, digest: sha256.Sum256(digests), skipped: append(skipped, report.Skipped...)}, nil
 }
 
 // link finds the imports of a file, and checks that it compiles with them. The nearest files win. But protoc also has

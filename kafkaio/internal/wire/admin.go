@@ -8,9 +8,9 @@ import (
 )
 
 // Admin returns kafka-go's client for requests that any broker can answer, such as DescribeConfigs. It
-// keeps one connection. Unlike Client.KafkaClient it sends nothing else: kafka-go's Transport asks for
+// keeps one connection. It sends nothing else, whereas kafka-go's Transport asks for
 // metadata several times a second, for as long as it is open.
-func Admin(c *Client) *kafka.Client {
+func (c *Client) Admin() *kafka.Client {
 	return AdminOver(func(ctx context.Context, req kafka.Request) (res kafka.Response, err error) {
 		err = c.admin.With(ctx, AnyBroker, func(w *Conn) error {
 			ctx, cancel := context.WithTimeout(ctx, requestTimeout)

@@ -49,12 +49,10 @@ type Client struct {
 	eventHubs atomic.Bool // see IsEventHubs
 	azureID   atomic.Bool // see LearnClusterID
 
-	mu        sync.Mutex
-	closed    bool
-	addrs     []string           // see Learn; the slice is replaced, never changed
-	worked    []string           // see fitAdvice
-	cancel    context.CancelFunc // of the transport's goroutines
-	transport *kafka.Transport   // created on first use
+	mu     sync.Mutex
+	closed bool
+	addrs  []string // see Learn; the slice is replaced, never changed
+	worked []string // see fitAdvice
 
 	// These have their own locks.
 	admin    Pool // see Admin
@@ -90,16 +88,15 @@ func NewClient(cfg Config) (*Client, error) {
 	return c, nil
 }
 
-// ConfigOf returns the configuration of c, with its defaults filled in. Like Open, OpenNext and
-// Learn it is no method, because the methods of Client are public as those of kafkaio.Client.
-func ConfigOf(c *Client) Config { return c.cfg }
+// Config returns the configuration of c, with its defaults filled in.
+func (c *Client) Config() Config { return c.cfg }
 
 // Dial returns a connection to the broker at addr (host:port) that is ready for requests. The
 // caller owns it, sends one request at a time, and closes it at the end. The error is an *AuthError
 // if the broker refused the credentials, and a *VersionError if the broker supports none of our
 // versions of a request that we need.
 func (c *Client) Dial(ctx context.Context, addr string) (*protocol.Conn, error) {
-	w, err := Open(ctx, c, addr)
+	w, err := c.Open(ctx, addr)
 	if err != nil {
 		return nil, err
 	}
@@ -118,7 +115,7 @@ func (c *Client) DialAny(ctx context.Context) (*protocol.Conn, error) {
 
 // OpenNext connects to any broker. It starts with the address after last, because that broker may be
 // the reason for the new connection.
-func OpenNext(ctx context.Context, c *Client, last string) (*Conn, error) {
+func (c *Client) OpenNext(ctx context.Context, last string) (*Conn, error) {
 	addrs := c.known()
 	next := slices.Index(addrs, last) + 1
 	return c.dialFirst(ctx, slices.Concat(addrs[next:], addrs[:next]))
@@ -152,7 +149,7 @@ func (c *Client) dialFirst(ctx context.Context, addrs []string) (*Conn, error) {
 			addrs = addrs[1:]
 			dialling++
 			go func() {
-				w, err := Open(ctx, c, addr)
+				w, err := c.Open(ctx, addr)
 				results <- result{w, err}
 			}()
 			next.Reset(dialFallbackDelay)
@@ -188,7 +185,7 @@ func (c *Client) known() []string {
 
 // Learn stores the addresses of the cluster's brokers. From now on they are tried in this order,
 // followed by the bootstrap addresses, but starting with the one that has just answered.
-func Learn(c *Client, brokers []string, answered string) {
+func (c *Client) Learn(brokers []string, answered string) {
 	all := slices.Clone(brokers)
 	for _, addr := range c.cfg.Brokers {
 		if !slices.Contains(all, addr) {
@@ -320,36 +317,7 @@ func (c *Client) dial(ctx context.Context, network, addr string) (net.Conn, erro
 	return conn, err
 }
 
-// Transport returns kafka-go's pool of connections for administrative requests. It fetches the
-// cluster's metadata every half second, without any topic. A node uses Admin instead.
-func (c *Client) Transport() *kafka.Transport {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.transport == nil {
-		ctx, cancel := context.WithCancel(context.Background())
-		if c.closed {
-			cancel()
-		}
-		c.cancel = cancel
-		c.transport = &kafka.Transport{
-			Dial:           c.dial,
-			DialTimeout:    c.cfg.DialTimeout,
-			MetadataTTL:    500 * time.Millisecond,
-			MetadataTopics: []string{}, // Nil would mean all topics.
-			ClientID:       c.cfg.ClientID,
-			Context:        ctx,
-		}
-	}
-	return c.transport
-}
-
-// KafkaClient returns kafka-go's client over Transport, for requests that need not go to the leader
-// of a partition.
-func (c *Client) KafkaClient() *kafka.Client {
-	return &kafka.Client{Addr: kafka.TCP(AnyBroker), Transport: c.Transport()}
-}
-
-// Close makes further dials fail, and closes the transport and the SASL mechanism. Connections
+// Close makes further dials fail, and closes Admin's connection and the SASL mechanism. Connections
 // returned by Dial belong to their callers.
 func (c *Client) Close() error {
 	c.mu.Lock()
@@ -360,9 +328,5 @@ func (c *Client) Close() error {
 	c.closed = true
 	c.admin.Close()
 	login.Close(c.cfg.SASL)
-	if c.transport != nil {
-		c.cancel()
-		c.transport.CloseIdleConnections()
-	}
 	return nil
 }

@@ -247,15 +247,15 @@ func TestClientSASL(t *testing.T) {
 	})
 }
 
-// kafka-go's own client works over our transport.
-func TestClientTransport(t *testing.T) {
+// kafka-go's own client works over our connections.
+func TestClientAdmin(t *testing.T) {
 	simnet.Bubble(t, func(t *testing.T) {
 		k := kafkatest.Fake(t, kfake.SeedTopics(3, "a"))
 		c, err := NewClient(Config{Brokers: k.Brokers(), DialNet: simnet.DialContext})
 		if err != nil {
 			t.Fatal(err)
 		}
-		res, err := c.KafkaClient().Metadata(t.Context(), &kafka.MetadataRequest{Topics: []string{"a"}})
+		res, err := c.Admin().Metadata(t.Context(), &kafka.MetadataRequest{Topics: []string{"a"}})
 		if err != nil || len(res.Brokers) != 1 {
 			t.Errorf("%+v (%v)", res, err)
 		}

@@ -60,7 +60,7 @@ type Conn struct {
 }
 
 // Open connects to the broker at addr.
-func Open(ctx context.Context, c *Client, addr string) (*Conn, error) {
+func (c *Client) Open(ctx context.Context, addr string) (*Conn, error) {
 	c.mu.Lock()
 	closed := c.closed
 	c.mu.Unlock()

@@ -51,8 +51,8 @@ type Failure struct {
 	Err         error     // It is that of the last attempt.
 }
 
-// FailuresOf returns the failures of c. Like ConfigOf it is no method.
-func FailuresOf(c *Client) *Failures { return &c.failures }
+// Failures returns the failures of c.
+func (c *Client) Failures() *Failures { return &c.failures }
 
 // Record records the result of an attempt. nil is a success, and is also right for work that is no
 // longer needed.

@@ -94,7 +94,7 @@ func (p *Pool) get(ctx context.Context, addr string) (w *Conn, old bool, err err
 	if addr == AnyBroker {
 		w, err = p.client.dialFirst(ctx, p.client.known())
 	} else {
-		w, err = Open(ctx, p.client, addr)
+		w, err = p.client.Open(ctx, addr)
 	}
 	return w, false, err
 }

@@ -68,11 +68,11 @@ func (w *Conn) Ping(ctx context.Context) error {
 
 // IsEventHubs reports whether the broker that c has connected to last seems to be Azure Event Hubs,
 // whose limits differ from Kafka's.
-func IsEventHubs(c *Client) bool { return c.eventHubs.Load() || c.azureID.Load() }
+func (c *Client) IsEventHubs() bool { return c.eventHubs.Load() || c.azureID.Load() }
 
 // LearnClusterID recognises Azure Event Hubs whatever its versions are: its cluster id is the host name
 // of the namespace.
-func LearnClusterID(c *Client, id string) {
+func (c *Client) LearnClusterID(id string) {
 	c.azureID.Store(eventHubsID.MatchString(id))
 }
 

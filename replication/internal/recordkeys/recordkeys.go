@@ -14,33 +14,8 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/rs/zerolog"
 
-	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/replication/disk"
 )
-
-// A keeper is a state machine that has record keys.
-type keeper interface {
-	RecordKeys(bridge.GroupID) []byte
-	RestoreWithRecordKeys(group bridge.GroupID, snapshot, keys []byte) error
-}
-
-var _ keeper = (*bridge.Bridge)(nil)
-
-// Of returns the record keys that a machine has for a group, or nil.
-func Of(machine bridge.StateMachine, group bridge.GroupID) []byte {
-	if k, ok := machine.(keeper); ok {
-		return k.RecordKeys(group)
-	}
-	return nil
-}
-
-// Restore gives a machine a snapshot and record keys.
-func Restore(machine bridge.StateMachine, group bridge.GroupID, snapshot, keys []byte) error {
-	if k, ok := machine.(keeper); ok {
-		return k.RestoreWithRecordKeys(group, snapshot, keys)
-	}
-	return machine.Restore(group, snapshot)
-}
 
 // A File has the record keys of a voter's newest snapshot. Older builds ignore it. A nil File has and stores none.
 type File struct {

@@ -32,7 +32,7 @@ func BenchmarkConvertChange(b *testing.B) {
 	topic := format.New("", format.Debezium, false)
 	b.ReportAllocs()
 	for b.Loop() {
-		if _, err := topic.Convert(port.Record{Key: key, Value: value}, nil); err != nil {
+		if _, err := topic.Convert(port.TopicID{}, port.Record{Key: key, Value: value}, nil); err != nil {
 			b.Fatal(err)
 		}
 	}
