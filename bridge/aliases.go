@@ -67,7 +67,6 @@ type (
 	Seqno                 = port.Seqno
 	State                 = port.State
 	StateMachine          = port.StateMachine
-	StatePeers            = port.StatePeers
 	StateQuery            = port.StateQuery
 	StateReader           = port.StateReader
 	StateService          = port.StateService
@@ -77,7 +76,6 @@ type (
 	Token                 = port.Token
 	TopicID               = port.TopicID
 	TopicIDs              = port.TopicIDs
-	TopicLimits           = port.TopicLimits
 	TopicListener         = port.TopicListener
 	TopicMeta             = port.TopicMeta
 	TopicPartition        = port.TopicPartition

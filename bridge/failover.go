@@ -64,7 +64,7 @@ func (b *Bridge) Replaced() (tps []TopicPartition) {
 	return tps
 }
 
-// TimeIndex answers port.TimeIndexPeers of other voters.
+// TimeIndex answers Peers.TimeIndexes of other voters.
 func (b *Bridge) TimeIndex(tp TopicPartition) []byte { return b.replica.TimeIndex(tp) }
 
 // beforeMove returns what the cluster knows of a started partition. The commits are those in the mirror.

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"time"
 
-	"github.com/tidewire/tidewire/bridge/internal/state"
-	"github.com/tidewire/tidewire/bridge/internal/timesearch"
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
@@ -32,14 +30,6 @@ func (b *Bridge) checkKafka(tp TopicPartition) error {
 // guardedOffsets is the Offsets of all parts of a Bridge.
 type guardedOffsets struct{ b *Bridge }
 
-// The guards must pass on each optional interface of what they wrap.
-var (
-	_ port.LogPolicies         = guardedOffsets{}
-	_ state.TransactionReader  = guardedOffsets{}
-	_ timesearch.FinderWrapper = guardedOffsets{}
-	_ timesearch.NewestFinder  = guardedFinder{}
-)
-
 func (g guardedOffsets) Earliest(ctx context.Context, tp TopicPartition) (Offset, error) {
 	return g.ask(tp, func() (Offset, error) { return g.b.unguarded.Earliest(ctx, tp) })
 }
@@ -52,10 +42,6 @@ func (g guardedOffsets) End(ctx context.Context, tp TopicPartition) (Offset, err
 	return g.ask(tp, func() (Offset, error) { return g.b.unguarded.End(ctx, tp) })
 }
 
-func (g guardedOffsets) AtTime(ctx context.Context, tp TopicPartition, t time.Time) (Offset, error) {
-	return g.ask(tp, func() (Offset, error) { return g.b.unguarded.AtTime(ctx, tp, t) })
-}
-
 func (g guardedOffsets) EpochEnd(ctx context.Context, tp TopicPartition, of LeaderEpoch) (leader LeaderEpoch, end Offset, err error) {
 	end, err = g.ask(tp, func() (end Offset, err error) {
 		leader, end, err = g.b.unguarded.EpochEnd(ctx, tp, of)
@@ -64,59 +50,31 @@ func (g guardedOffsets) EpochEnd(ctx context.Context, tp TopicPartition, of Lead
 	return leader, end, err
 }
 
-// LogPolicy passes on the optional method of port.LogPolicies.
 func (g guardedOffsets) LogPolicy(ctx context.Context, topic string) (port.LogPolicy, error) {
-	kafka, ok := g.b.unguarded.(port.LogPolicies)
-	if !ok {
-		return port.LogPolicy{}, nil
-	}
-	return kafka.LogPolicy(ctx, topic)
+	return g.b.unguarded.LogPolicy(ctx, topic)
 }
 
-// GuardedFinder returns the optional port.RecordFinder, or nil. See timesearch.In.
-func (g guardedOffsets) GuardedFinder() port.RecordFinder {
-	finder, ok := g.b.unguarded.(port.RecordFinder)
-	if !ok {
-		return nil
-	}
-	return guardedFinder{g, finder}
-}
-
-type guardedFinder struct {
-	guard guardedOffsets
-	kafka port.RecordFinder
-}
-
-func (g guardedFinder) RecordAtTime(ctx context.Context, tp TopicPartition, t time.Time) (offset Offset, timestamp int64, err error) {
-	offset, err = g.guard.ask(tp, func() (found Offset, err error) {
-		found, timestamp, err = g.kafka.RecordAtTime(ctx, tp, t)
+func (g guardedOffsets) RecordAtTime(ctx context.Context, tp TopicPartition, t time.Time) (offset Offset, timestamp int64, err error) {
+	offset, err = g.ask(tp, func() (found Offset, err error) {
+		found, timestamp, err = g.b.unguarded.RecordAtTime(ctx, tp, t)
 		return found, err
 	})
 	return offset, timestamp, err
 }
 
-func (g guardedFinder) NewestRecord(ctx context.Context, tp TopicPartition) (Offset, int64) {
-	kafka, ok := g.kafka.(timesearch.NewestFinder)
-	if !ok {
-		return -1, -1
-	}
-	offset, timestamp := kafka.NewestRecord(ctx, tp)
-	if g.guard.b.checkKafka(tp) != nil {
+func (g guardedOffsets) NewestRecord(ctx context.Context, tp TopicPartition) (Offset, int64) {
+	offset, timestamp := g.b.unguarded.NewestRecord(ctx, tp)
+	if g.b.checkKafka(tp) != nil {
 		return -1, -1
 	}
 	return offset, timestamp
 }
 
-// SkipUncommitted passes on the optional method that package state uses. Without it, nothing is skipped.
 func (g guardedOffsets) SkipUncommitted(ctx context.Context, tp TopicPartition, from, to Offset) (Offset, error) {
-	kafka, ok := g.b.unguarded.(state.TransactionReader)
-	if !ok {
-		return from, nil
-	}
 	if err := g.b.checkKafka(tp); err != nil {
 		return from, err
 	}
-	return kafka.SkipUncommitted(ctx, tp, from, to)
+	return g.b.unguarded.SkipUncommitted(ctx, tp, from, to)
 }
 
 // ask also checks after the request, which may have waited for the node's first connection to the mirror.

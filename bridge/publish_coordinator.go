@@ -404,13 +404,9 @@ const limitTimeout = time.Second
 // tooLarge returns the error for a record that Kafka refused as too large. It adds the limit if
 // Kafka returns it, because the refusal does not have it.
 func (p *publishing) tooLarge(ctx context.Context, tp TopicPartition, why error) error {
-	limits, ok := p.c.b.cfg.Producer.(TopicLimits)
-	if !ok {
-		return fmt.Errorf("%w: %w", ErrTooLarge, why)
-	}
 	ctx, cancel := context.WithTimeout(ctx, limitTimeout)
 	defer cancel()
-	limit, err := limits.MaxMessageBytes(ctx, tp.Topic)
+	limit, err := p.c.b.cfg.Producer.MaxMessageBytes(ctx, tp.Topic)
 	if err != nil {
 		return fmt.Errorf("%w: %w (the limit is unknown: %w)", ErrTooLarge, why, err)
 	}

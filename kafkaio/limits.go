@@ -14,14 +14,10 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-var (
-	_ bridge.TopicLimits   = (*Producer)(nil)
-	_ bridge.TopicPolicies = (*Producer)(nil)
-	_ port.TopicCleanups   = (*Producer)(nil)
-)
+var _ bridge.TopicPolicies = (*Producer)(nil)
 
 // MaxMessageBytes asks Kafka how large a record batch of a topic may be. It fails if Kafka does not
-// answer, or does not show the setting to this client. See bridge.TopicLimits.
+// answer, or does not show the setting to this client. See bridge.Producer.
 func (p *Producer) MaxMessageBytes(ctx context.Context, topic string) (int, error) {
 	const name = "max.message.bytes"
 	values, err := p.settings(ctx, []string{topic}, name)
@@ -39,7 +35,7 @@ func (p *Producer) MaxMessageBytes(ctx context.Context, topic string) (int, erro
 	return n, nil
 }
 
-// Compacted asks Kafka which topics it compacts. See bridge.TopicPolicies.
+// Compacted asks Kafka which topics it compacts. The result lacks the same topics as that of Cleanups.
 func (p *Producer) Compacted(ctx context.Context, topics []string) (map[string]bool, error) {
 	cleanups, err := p.Cleanups(ctx, topics)
 	compacted := make(map[string]bool, len(cleanups))
@@ -49,7 +45,7 @@ func (p *Producer) Compacted(ctx context.Context, topics []string) (map[string]b
 	return compacted, err
 }
 
-// Cleanups asks Kafka how it cleans up topics. See port.TopicCleanups.
+// Cleanups asks Kafka how it cleans up topics. See bridge.TopicPolicies.
 func (p *Producer) Cleanups(ctx context.Context, topics []string) (map[string]port.Cleanup, error) {
 	const keptName = "delete.retention.ms"
 	values, err := p.settings(ctx, topics, cleanupPolicy, keptName)
@@ -62,9 +58,7 @@ func (p *Producer) Cleanups(ctx context.Context, topics []string) (map[string]po
 	return cleanups, err
 }
 
-var _ port.TopicRetention = (*Producer)(nil)
-
-// Retention asks Kafka how long it keeps the records of a topic. See port.TopicRetention.
+// Retention asks Kafka how long it keeps the records of a topic. See bridge.TopicPolicies.
 func (p *Producer) Retention(ctx context.Context, topic string) (time.Duration, error) {
 	const timeName, sizeName = "retention.ms", "retention.bytes"
 	values, err := p.settings(ctx, []string{topic}, timeName, sizeName)

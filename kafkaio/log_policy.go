@@ -8,15 +8,10 @@ import (
 	"github.com/tidewire/tidewire/internal/mono"
 )
 
-var (
-	_ port.RecordFinder = (*Offsets)(nil)
-	_ port.LogPolicies  = (*Offsets)(nil)
-)
-
 // logPolicyAttempts is how often LogPolicy asks, a second apart.
 const logPolicyAttempts = 3
 
-// LogPolicy implements port.LogPolicies. A failover must also work with a service that has no DescribeConfigs, so a
+// LogPolicy implements bridge.Offsets. A failover must also work with a service that has no DescribeConfigs, so a
 // lasting failure counts as hidden settings.
 func (o *Offsets) LogPolicy(ctx context.Context, topic string) (port.LogPolicy, error) {
 	// kafka-go opens a connection for each concurrent request, and thousands of partitions may ask at once.

@@ -42,7 +42,7 @@ func TestManyOffsetsAreFewRequests(t *testing.T) {
 			if at, err := r.offsets.Latest(t.Context(), tp); err != nil || at != 0 {
 				t.Errorf("%v ends at %d, %v", tp, at, err)
 			}
-			if at, err := r.offsets.AtTime(t.Context(), tp, time.Now()); err != nil || at != 0 {
+			if at, _, err := r.offsets.RecordAtTime(t.Context(), tp, time.Now()); err != nil || at >= 0 {
 				t.Errorf("%v at this time: %d, %v", tp, at, err)
 			}
 			if _, end, err := r.offsets.EpochEnd(t.Context(), tp, 0); err != nil || end != 0 {

@@ -36,7 +36,7 @@ const (
 // errIndexElsewhere ends the request to the followed voter.
 var errIndexElsewhere = errors.New("another voter has the index")
 
-// Index implements bridge.StatePeers.
+// Index implements port.StatePeers.
 func (e *Edge) Index(ctx context.Context, topic string, settings uint64, emit func([]byte) error) error {
 	request := &peerpb.IndexRequest{Topic: topic, Settings: settings}
 	source := e.Source()
@@ -127,7 +127,7 @@ func (e *Edge) findVoter(ctx context.Context, except bridge.NodeID, test func(co
 	return ""
 }
 
-// Rows implements bridge.StatePeers.
+// Rows implements port.StatePeers.
 func (e *Edge) Rows(ctx context.Context, topic string, wants []bridge.RowsWanted, bytes int) (found []bridge.RowsFound, err error) {
 	ask := func(client *rows.Client, followed context.Context, id bridge.NodeID, wire int) (err error) {
 		if wire < wireRows {

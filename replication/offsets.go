@@ -10,21 +10,16 @@ import (
 	"github.com/tidewire/tidewire/replication/peerpb"
 )
 
-// This file carries the call of port.EndOffsetPeers between nodes.
-
-var (
-	_ port.EndOffsetPeers = (*Node)(nil)
-	_ port.EndOffsetPeers = (*Edge)(nil)
-)
+// This file carries the call EndOffsets of port.StatePeers between nodes.
 
 type offsetsServer struct {
 	peerpb.UnimplementedOffsetsServer
-	service port.EndOffsetService
+	service port.StateService
 }
 
 func (n *Node) serveOffsets(s *grpc.Server) {
-	if service, ok := n.cfg.State.(port.EndOffsetService); ok {
-		peerpb.RegisterOffsetsServer(s, &offsetsServer{service: service})
+	if n.cfg.State != nil {
+		peerpb.RegisterOffsetsServer(s, &offsetsServer{service: n.cfg.State})
 	}
 }
 
@@ -40,7 +35,7 @@ func (s *offsetsServer) Ends(_ context.Context, r *peerpb.EndsRequest) (*peerpb.
 	return reply, nil
 }
 
-// EndOffsets implements port.EndOffsetPeers.
+// EndOffsets implements port.StatePeers.
 func (n *calls) EndOffsets(ctx context.Context, node port.NodeID, topic string) (port.EndOffsets, error) {
 	ctx, cancel := bounded(ctx)
 	defer cancel()

@@ -14,12 +14,7 @@ import (
 	"github.com/tidewire/tidewire/replication/peerpb"
 )
 
-// This file carries the calls of bridge.StatePeers between nodes.
-
-var (
-	_ bridge.StatePeers = (*Node)(nil)
-	_ bridge.StatePeers = (*Edge)(nil)
-)
+// This file carries the calls of port.StatePeers between nodes.
 
 // gRPC's own pool has no size between 32 KiB and 1 MiB, and clears a whole buffer for each use.
 func init() {
@@ -65,7 +60,7 @@ func (s *stateServer) CompareSettings(_ context.Context, r *peerpb.SettingsReque
 	return &peerpb.SettingsReply{Changed: c.Differ, LastChanges: c.Changed, WithState: c.WithState, Undecided: c.Undecided}, nil
 }
 
-// CompareSettings implements bridge.StatePeers.
+// CompareSettings implements port.StatePeers.
 func (n *calls) CompareSettings(ctx context.Context, node bridge.NodeID, own bridge.StateSettings) (bridge.ComparedSettings, error) {
 	ctx, cancel := bounded(ctx)
 	defer cancel()
@@ -79,12 +74,12 @@ func (n *calls) CompareSettings(ctx context.Context, node bridge.NodeID, own bri
 	}, fromStateStatus(err)
 }
 
-// Index implements bridge.StatePeers. Only edge nodes copy the state.
+// Index implements port.StatePeers. Only edge nodes copy the state.
 func (n *Node) Index(context.Context, string, uint64, func([]byte) error) error {
 	return bridge.ErrNoCopy
 }
 
-// Rows implements bridge.StatePeers. Only edge nodes copy the state.
+// Rows implements port.StatePeers. Only edge nodes copy the state.
 func (n *Node) Rows(context.Context, string, []bridge.RowsWanted, int) ([]bridge.RowsFound, error) {
 	return nil, bridge.ErrNoCopy
 }

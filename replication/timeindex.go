@@ -14,17 +14,12 @@ import (
 // timeIndexTimeout is how long a failover waits for the time index of one voter.
 const timeIndexTimeout = 2 * time.Second
 
-var (
-	_ port.TimeIndexPeers = (*Node)(nil)
-	_ port.TimeIndexPeers = (*Edge)(nil)
-)
-
-// TimeIndexes implements port.TimeIndexPeers.
+// TimeIndexes implements bridge.Peers.
 func (n *Node) TimeIndexes(ctx context.Context, tp port.TopicPartition) [][]byte {
 	return n.timeIndexesOf(ctx, n.reachable(), tp)
 }
 
-// TimeIndexes implements port.TimeIndexPeers. Voters of older releases do not answer an edge node.
+// TimeIndexes implements bridge.Peers. Voters of older releases do not answer an edge node.
 func (e *Edge) TimeIndexes(ctx context.Context, tp port.TopicPartition) [][]byte {
 	return e.timeIndexesOf(ctx, slices.DeleteFunc(e.MemberIDs(), func(id port.NodeID) bool { return !e.alive(id) }), tp)
 }

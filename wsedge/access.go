@@ -6,7 +6,6 @@ import (
 
 	"github.com/tidewire/tidewire/wsedge/auth"
 	"github.com/tidewire/tidewire/wsedge/delivery"
-	"github.com/tidewire/tidewire/wsedge/internal/optional"
 	"github.com/tidewire/tidewire/wsedge/internal/removals"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/rights"
@@ -109,5 +108,3 @@ func actionOf(op *rights.Request) string {
 	}
 	return ""
 }
-
-var _ optional.Authorizer[delivery.Subscription] = (*session)(nil)

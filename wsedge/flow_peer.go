@@ -1,11 +1,7 @@
 package wsedge
 
-import "github.com/tidewire/tidewire/wsedge/internal/flow"
-
 // This file tells flow control what the session's reader knows about the client. The lock is held for the methods of
 // flow.Peer.
-
-var _ flow.Peer = (*session)(nil)
 
 // maxPongsDue limits the frames that a client can save up by leaving pings unanswered.
 const maxPongsDue = 1024

@@ -1,7 +1,5 @@
 package port
 
-import "context"
-
 // A RecordFormat says how to read a topic whose records are not what apps should get, such as the
 // change events of a table. Raft's logs and the nodes' files have the records of Kafka, and each
 // node converts them before its indexes, mappings and cache see them. So a restart can change a
@@ -43,13 +41,6 @@ const Withheld = "\x00\x00\x00\x00\x00"
 type RowReader interface {
 	// AppendRow is AppendJSON for a value that a converter of Kafka Connect has written.
 	AppendRow(dst, value []byte) ([]byte, error)
-}
-
-// SubjectSchemas are Schemas of a registry that may have contexts, in which one id means different
-// schemas.
-type SubjectSchemas interface {
-	// SchemaIn is Schema for an id in the records of a subject, such as orders-value.
-	SchemaIn(ctx context.Context, subject string, id SchemaID) (Schema, error)
 }
 
 // SplitSchema splits a key or value into the id of its schema and the rest. ok is false if it was

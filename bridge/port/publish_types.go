@@ -1,7 +1,6 @@
 package port
 
 import (
-	"context"
 	"errors"
 	"time"
 )
@@ -110,11 +109,3 @@ type UnavailableError struct {
 
 func (e *UnavailableError) Error() string { return "unavailable: " + e.Err.Error() }
 func (e *UnavailableError) Unwrap() error { return e.Err }
-
-// TopicLimits is implemented by a Producer that can ask for size limits. It is called only after
-// Kafka has refused a record, to tell the client the limit. Any goroutine may call it.
-type TopicLimits interface {
-	// MaxMessageBytes returns the limit of a record batch of the topic, including keys, headers and
-	// the batch's own 61 bytes. An error means that Kafka does not return it.
-	MaxMessageBytes(ctx context.Context, topic string) (int, error)
-}

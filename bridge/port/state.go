@@ -74,6 +74,11 @@ type StateList interface {
 	Read(ctx context.Context, before func(context.Context) error, emit func(Replayed) error) error
 	// Undecoded returns the schemas that the records may need and that the node cannot get now.
 	Undecoded(ctx context.Context) []SchemaID
+	// Shrink frees the memory that the queries of all partitions have used. Call it after the last of them.
+	Shrink()
+	// PrefetchWith makes the list share its requests for rows with the first list of the same reader. It must be called
+	// for all of them before any is read.
+	PrefetchWith(first StateList)
 }
 
 // A StateReader is State.Read.
@@ -98,6 +103,8 @@ type fixedList struct {
 func (l fixedList) Len() int                           { return len(l.at) }
 func (l fixedList) Positions() []Position              { return l.at }
 func (fixedList) Undecoded(context.Context) []SchemaID { return nil }
+func (fixedList) Shrink()                              {}
+func (fixedList) PrefetchWith(StateList)               {}
 func (l fixedList) Read(ctx context.Context, before func(context.Context) error, emit func(Replayed) error) error {
 	return l.read(ctx, before, emit)
 }

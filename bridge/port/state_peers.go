@@ -9,13 +9,14 @@ import (
 // An edge node has no disk, so it gets the state from the voter that it follows: the index once, and
 // records when a client asks for them.
 
-// StatePeers calls other nodes about the state. Peers may implement it. Without it a node gets all
-// from Kafka.
+// StatePeers calls other nodes about the state.
 type StatePeers interface {
 	// Index and Rows ask the voter that this node follows. On a voter they return ErrNoCopy.
 	StateCopies
 	// CompareSettings calls StateService.CompareSettings of a node. ErrNoCopy: its build lacks the call.
 	CompareSettings(ctx context.Context, node NodeID, own StateSettings) (ComparedSettings, error)
+	// EndOffsets calls StateService.EndOffsets of a node. ErrNoCopy may also mean that its build lacks the call.
+	EndOffsets(ctx context.Context, node NodeID, topic string) (EndOffsets, error)
 }
 
 // StateCopies gives what a voter has of the state of a topic. ErrNoCopy: it will not have it soon.
@@ -35,6 +36,9 @@ type StateService interface {
 	// CompareSettings compares a node's settings with those of the others. All nodes ask the leader of
 	// group 0.
 	CompareSettings(own StateSettings) ComparedSettings
+	// EndOffsets returns what this node has last polled of a topic with state, or ErrNoCopy. It is for nodes that
+	// cannot reach Kafka themselves.
+	EndOffsets(topic string) (EndOffsets, error)
 }
 
 // StateSettings describes a node's settings of each topic with state.
@@ -74,16 +78,4 @@ type RowsFound struct {
 type EndOffsets struct {
 	Offsets []Offset
 	Age     time.Duration
-}
-
-// EndOffsetService may be implemented by a StateService, for nodes that cannot reach Kafka themselves.
-type EndOffsetService interface {
-	// EndOffsets returns what this node has last polled of a topic with state, or ErrNoCopy.
-	EndOffsets(topic string) (EndOffsets, error)
-}
-
-// EndOffsetPeers may be implemented by Peers.
-type EndOffsetPeers interface {
-	// EndOffsets calls the EndOffsetService of a node. ErrNoCopy may also mean that its build lacks the call.
-	EndOffsets(ctx context.Context, node NodeID, topic string) (EndOffsets, error)
 }

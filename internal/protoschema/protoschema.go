@@ -1,4 +1,4 @@
-// Package protoschema has what package schema tells its callers about Protobuf, beyond its released API.
+// Package protoschema has what package schema tells its callers about Protobuf alone.
 package protoschema
 
 import "errors"

@@ -14,7 +14,6 @@ import (
 	"github.com/twmb/franz-go/pkg/sr"
 
 	"github.com/tidewire/tidewire/bridge"
-	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/internal/httpclient"
 	"github.com/tidewire/tidewire/internal/secret"
 )
@@ -46,10 +45,7 @@ type Registry struct {
 	models      sync.Map // *newestModel by topic
 }
 
-var (
-	_ bridge.Schemas      = (*Registry)(nil)
-	_ port.SubjectSchemas = (*Registry)(nil)
-)
+var _ bridge.Schemas = (*Registry)(nil)
 
 const (
 	// registryTimeout is the time limit for one request, and questionTimeout the limit for all
@@ -94,7 +90,7 @@ func (r *Registry) Schema(ctx context.Context, id bridge.SchemaID) (bridge.Schem
 	return r.SchemaIn(ctx, "", id)
 }
 
-// SchemaIn implements port.SubjectSchemas.
+// SchemaIn implements bridge.Schemas.
 func (r *Registry) SchemaIn(ctx context.Context, subject string, id bridge.SchemaID) (bridge.Schema, error) {
 	ctx, cancel := context.WithTimeout(ctx, questionTimeout)
 	defer cancel()

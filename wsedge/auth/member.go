@@ -20,15 +20,11 @@ type Tables interface {
 	Keys(topic string, key []byte, prefix bool, limit int, visit func(key []byte, certain bool) bool) (seen int, err error)
 }
 
-// A limitObserver is a Tables that wants to know when a rule exceeds MaxVisits, to tell the operator.
-type limitObserver interface {
+// A LimitObserver is a Tables that wants to know when a rule exceeds MaxVisits, to tell the operator.
+type LimitObserver interface {
 	// RuleExceededLimit is called for each request that is denied for this reason. It must not wait.
 	RuleExceededLimit(rule *Rule)
 }
-
-// The node's implementation is in cmd/internal/warnings, and neither package can name the other's type. So both are
-// checked against this signature, and must change together.
-var _ limitObserver = interface{ RuleExceededLimit(*Rule) }(nil)
 
 // MaxVisits is how many keys one rule may go through for one request. Checking a further condition for one of
 // these keys does not count again.
@@ -153,7 +149,7 @@ func (m Member) evaluate(tables Tables, action string, s subject.Subject, findin
 		}
 		verdict = max(verdict, result)
 	}
-	if observer, ok := tables.(limitObserver); ok && verdict == OverLimit {
+	if observer, ok := tables.(LimitObserver); ok && verdict == OverLimit {
 		observer.RuleExceededLimit(overLimit)
 	}
 	return verdict, Dependencies{}

@@ -14,6 +14,7 @@ import (
 	"github.com/tidewire/tidewire/cache"
 	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/internal/wait"
+	"github.com/tidewire/tidewire/wsedge/internal/flow"
 	"github.com/tidewire/tidewire/wsedge/limits"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/protocol/native"
@@ -103,13 +104,21 @@ func (r *room) put(key string) {
 }
 
 // A stranger owns a subscriber and does nothing for it.
-type stranger struct{}
+type stranger struct{ flow.Peer }
 
-func (stranger) Subscribes(int) *protocol.Error { return nil }
-func (stranger) Due()                           {}
-func (stranger) Ends()                          {}
+func (stranger) Subscribes(int) *protocol.Error                      { return nil }
+func (stranger) AuthorizeSubscription(*Subscription) *protocol.Error { return nil }
+func (stranger) ReauthorizeSubscription(*Subscription) bool          { return true }
+func (stranger) AllowsFlowControl() bool                             { return false }
+func (stranger) BacklogTimeout() int64                               { return 0 }
+func (stranger) Due()                                                {}
+func (stranger) Ends()                                               {}
 
-type oneTopic struct{}
+// oneTopic has only those methods of a Backend that the tests need.
+type oneTopic struct{ Backend }
+
+func (oneTopic) StateLag(string) (time.Duration, bool)      { return 0, false }
+func (oneTopic) HasSkippedStart(bridge.TopicPartition) bool { return false }
 
 func (oneTopic) Topic(name string) (bridge.TopicView, bool) {
 	return bridge.TopicView{Partitions: 1, Exposed: true}, name == "t"

@@ -20,7 +20,7 @@ import (
 // Subscriber.mu guards all fields. The atomic ones may be read without it.
 type pacer struct {
 	flow         flow.Window
-	peer         flow.Peer    // the Owner, if it is one; nil: there is no flow control. Set once
+	peer         flow.Peer    // the Owner. Set once
 	listEndedAt  int64        // when a subscription that skips records last ended; 0: never
 	pongAt       int64        // when the last pong of any kind arrived, or else the connection began
 	sincePong    int64        // bytes of records that were sent since then
@@ -57,7 +57,7 @@ func (p *pacer) pong(payload []byte, now int64) {
 // that, because a proxy takes megabytes. With flow control there are pings between the records.
 func (p *pacer) mayHaveBacklog(now int64) bool {
 	silence := now - p.pongAt
-	isInProxy := p.peer != nil && silence <= p.peer.BacklogTimeout() && p.sincePong > silence*slowestLink/1000
+	isInProxy := silence <= p.peer.BacklogTimeout() && p.sincePong > silence*slowestLink/1000
 	return !p.flow.IsOn() && (p.lagging || isInProxy)
 }
 

@@ -9,7 +9,6 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/internal/limiter"
 	"github.com/tidewire/tidewire/internal/mono"
-	"github.com/tidewire/tidewire/wsedge/internal/optional"
 	"github.com/tidewire/tidewire/wsedge/internal/past"
 	"github.com/tidewire/tidewire/wsedge/limits"
 	"github.com/tidewire/tidewire/wsedge/protocol"
@@ -148,7 +147,7 @@ func (sub *Subscription) startPending() {
 
 	view, oe := s.svc.Ready(ctx, op.Subject.Topic)
 	// Only a new `subbed` can tell a client where its page ends, how its rows move, or which partition its offsets are of.
-	_, renews := sub.wrapper.(optional.RenewObserver)
+	_, renews := sub.wrapper.(protocol.RenewObserver)
 	needsAnswer := renews || sub.paged || s.keyAtOf(op, view) > 0
 	if oe == nil && !needsAnswer {
 		oe = sub.locateAndAttach(ctx, op)

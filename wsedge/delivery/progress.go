@@ -2,7 +2,6 @@ package delivery
 
 import (
 	"github.com/tidewire/tidewire/bridge"
-	"github.com/tidewire/tidewire/wsedge/internal/optional"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 )
 
@@ -82,7 +81,7 @@ func (s *Subscriber) reportProgressToWrapper() {
 				old = old || (sub.filter != nil || c.replay != nil) && distance(c.known, done) > maxUnreported
 			}
 		}
-		if r, ok := sub.wrapper.(optional.RenewObserver); ok && old && !sub.awaitsState() {
+		if r, ok := sub.wrapper.(protocol.RenewObserver); ok && old && !sub.awaitsState() {
 			if d := r.Renew(); d.End != "" {
 				sub.resubscribe(d)
 			}

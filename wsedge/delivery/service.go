@@ -70,10 +70,12 @@ type Config struct {
 }
 
 // Backend is what a Service needs from its node.
-type Backend = past.Backend
-
-// A Pager is a Backend that can divide a state into pages.
-type Pager = past.Pager
+type Backend interface {
+	past.Backend
+	// StateLag returns an upper bound for how far this node's state of a topic is behind Kafka. ok is false if the
+	// topic has no state.
+	StateLag(topic string) (lag time.Duration, ok bool)
+}
 
 // New makes a Service, which follows the logs of cfg.Cache. It does nothing before Start.
 func New(cfg Config) *Service {

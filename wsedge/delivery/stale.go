@@ -4,7 +4,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 )
@@ -22,20 +21,10 @@ const (
 	staleStep = 5000
 )
 
-// A lagReporter is a Backend that knows how far its states are behind Kafka.
-type lagReporter interface {
-	StateLag(topic string) (lag time.Duration, ok bool)
-}
-
-var _ lagReporter = (*bridge.Bridge)(nil)
-
 // StateLag returns an upper bound for how far this node's state of a topic is behind Kafka. ok is false if the topic
-// has no state, or if the Backend cannot tell.
+// has no state.
 func (svc *Service) StateLag(topic string) (lag time.Duration, ok bool) {
-	if b, reports := svc.Backend.(lagReporter); reports {
-		return b.StateLag(topic)
-	}
-	return 0, false
+	return svc.Backend.StateLag(topic)
 }
 
 // topicLag caches the result of StateLag for a topic that has had lists.

@@ -7,7 +7,6 @@ import (
 
 	"github.com/tidewire/tidewire/cache"
 	"github.com/tidewire/tidewire/internal/mono"
-	"github.com/tidewire/tidewire/wsedge/internal/optional"
 	"github.com/tidewire/tidewire/wsedge/internal/removals"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/rights"
@@ -128,7 +127,7 @@ func (sub *Subscription) cursorAt(d *dispatcher, i cache.Index, found uint64) *c
 // becomeLive sends `live` with the positions of the cursors. Subscriber.mu is held.
 func (sub *Subscription) becomeLive() {
 	// A client that must subscribe again for a new position gets none with `live`.
-	_, renews := sub.wrapper.(optional.RenewObserver)
+	_, renews := sub.wrapper.(protocol.RenewObserver)
 
 	// The vector also covers the records of other subjects, so that a resume need not scan them again.
 	var at protocol.Vector
@@ -221,7 +220,7 @@ func (sub *Subscription) resubscribe(d protocol.Wrapped) {
 
 // afterLive notifies the subscription's protocol that it has caught up. The caller holds Subscriber.mu.
 func (sub *Subscription) afterLive() {
-	if t, ok := sub.wrapper.(optional.LiveObserver); ok {
+	if t, ok := sub.wrapper.(protocol.LiveObserver); ok {
 		if d := t.Live(); d.End != "" {
 			sub.resubscribe(d)
 		}

@@ -39,7 +39,7 @@ func (s *Subscriber) startFlowControl(sub *Subscription, now int64) {
 // updateFlowControl turns flow control on if the connection gains by it now, and otherwise off. Subscriber.mu is held.
 func (s *Subscriber) updateFlowControl(now int64) {
 	peer := s.pacer.peer
-	if peer == nil || !peer.AllowsFlowControl() {
+	if !peer.AllowsFlowControl() {
 		return
 	}
 	neededAt := max(s.pacer.listEndedAt, peer.LastPublish())

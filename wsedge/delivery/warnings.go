@@ -108,15 +108,14 @@ func (s *sampler) stateKeys(subject *protocol.Subject) (keys [][]byte) {
 
 // listKeys returns the first n keys of a subject's state, and the partitions to which they refer.
 func (s *sampler) listKeys(subject *protocol.Subject, n int) ([]bridge.ListedKey, []int32) {
-	pager, ok := s.svc.Backend.(Pager)
-	if !ok || !s.view.State {
+	if !s.view.State {
 		return nil, nil
 	}
 	partitions := protocol.PartitionsOf(subject, s.view.OfState())
 	partitions = partitions[:min(len(partitions), sampledPartitions)]
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel() // An index that is ready answers nevertheless, and a warning is no reason to wait for any other.
-	list, err := pager.StateKeys(ctx, bridge.KeyQuery{Topic: subject.Topic, Partitions: partitions, Key: subject.Key, Prefix: subject.IsPattern(), Most: n})
+	list, err := s.svc.Backend.StateKeys(ctx, bridge.KeyQuery{Topic: subject.Topic, Partitions: partitions, Key: subject.Key, Prefix: subject.IsPattern(), Most: n})
 	if err != nil {
 		return nil, nil
 	}

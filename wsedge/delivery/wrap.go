@@ -4,7 +4,6 @@ import (
 	"math/rand/v2"
 	"slices"
 
-	"github.com/tidewire/tidewire/wsedge/internal/optional"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/wsframe"
 )
@@ -131,7 +130,7 @@ func (s *Subscriber) Recall() bool {
 	defer s.mu.Unlock()
 	asked := s.phase == phaseDraining
 	for sub := range s.subs.all {
-		r, ok := sub.wrapper.(optional.DrainObserver)
+		r, ok := sub.wrapper.(protocol.DrainObserver)
 		if !ok {
 			break
 		}

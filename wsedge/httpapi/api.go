@@ -100,6 +100,14 @@ type Records interface {
 	Ready(ctx context.Context, topic string) (bridge.TopicView, *protocol.Error)
 	// Current returns the current state of a subject.
 	Current(ctx context.Context, subject *protocol.Subject, wants *filter.Filter) (*protocol.CurrentState, *protocol.Error)
+	// Page returns one page of that state.
+	Page(ctx context.Context, subject *protocol.Subject, wants *filter.Filter, which protocol.Page) (*protocol.CurrentState, *protocol.Error)
+	// StateLag returns how far the state of a topic may be behind Kafka. ok is false if there is none.
+	StateLag(topic string) (lag time.Duration, ok bool)
+	// HistorySince returns the first records from op.StartTime on or after op.Resume, at most limit.
+	HistorySince(ctx context.Context, op *protocol.Op, view bridge.TopicView, limit int) (*protocol.TimedHistory, *protocol.Error)
+	// AddWarnings adds to op why it may find nothing.
+	AddWarnings(op *protocol.Op, readsTopic bool)
 }
 
 // Sessions turns requests into sessions, and knows whether the node can serve them.

@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"context"
-	"errors"
 	"net/http"
 	"strconv"
 	"time"
@@ -13,21 +12,12 @@ import (
 	"github.com/tidewire/tidewire/wsedge/rights"
 )
 
-// timedRecords are Records that can be read from a time on.
-type timedRecords interface {
-	HistorySince(ctx context.Context, op *protocol.Op, view bridge.TopicView, limit int) (*protocol.TimedHistory, *protocol.Error)
-}
-
 // timedHistoryTimeout limits how long a history is read from Kafka. Many proxies wait 30 seconds for a response.
 const timedHistoryTimeout = 25 * time.Second
 
 // openHistorySince finds the records of GET /history with since or resume. A client that names no limit expects all records, and
 // may not look at headers. So it gets all of them or an error.
 func (a *API) openHistorySince(ctx context.Context, h *records, op *protocol.Op, view bridge.TopicView, limit int, hasLimit bool) error {
-	source, ok := a.Records.(timedRecords)
-	if !ok {
-		return protocol.Unavailable("this node cannot read from a time", errors.ErrUnsupported)
-	}
 	// It costs what a subscription with since costs, so it counts as one.
 	users := a.Publisher.Users
 	oe := users.AllowSubscriptions(h.user, users.Quota(h.by), 1)
@@ -40,7 +30,7 @@ func (a *API) openHistorySince(ctx context.Context, h *records, op *protocol.Op,
 	}
 	ctx, cancel := context.WithTimeout(rights.WithUser(ctx, h.user), timedHistoryTimeout)
 	defer cancel()
-	found, oe := source.HistorySince(ctx, op, view, limit)
+	found, oe := a.Records.HistorySince(ctx, op, view, limit)
 	if oe != nil {
 		return oe
 	}

@@ -10,11 +10,6 @@ import (
 	"github.com/tidewire/tidewire/wsedge/protocol"
 )
 
-// pagedRecords are Records that can divide a state into pages.
-type pagedRecords interface {
-	Page(ctx context.Context, subject *protocol.Subject, wants *filter.Filter, which protocol.Page) (*protocol.CurrentState, *protocol.Error)
-}
-
 // current returns the state that a query asks for: a page, or all of it. The error is a
 // *protocol.Error.
 func (a *API) current(ctx context.Context, subject *protocol.Subject, wants *filter.Filter, q url.Values) (*protocol.CurrentState, error) {
@@ -29,8 +24,8 @@ func (a *API) current(ctx context.Context, subject *protocol.Subject, wants *fil
 	}
 	var now *protocol.CurrentState
 	var oe *protocol.Error
-	if paged, ok := a.Records.(pagedRecords); ok && page.Limit > 0 {
-		now, oe = paged.Page(ctx, subject, wants, page)
+	if page.Limit > 0 {
+		now, oe = a.Records.Page(ctx, subject, wants, page)
 	} else {
 		now, oe = a.Records.Current(ctx, subject, wants)
 	}

@@ -15,22 +15,14 @@ import (
 // whose headers exceed 4 KiB.
 const maxWarningHeaders = 1200
 
-// warningRecords are Records that can tell why a request may find nothing.
-type warningRecords interface {
-	AddWarnings(op *protocol.Op, readsTopic bool)
-}
-
 // warnOfRead adds the warnings about the subject and the filter of a history or a state.
 func (a *API) warnOfRead(r *http.Request, h *records, wants *filter.Filter) {
 	op := protocol.Op{Subject: h.subject, Filter: wants, State: h.tag != "", Warnings: h.warnings}
 	if r.ContentLength > 0 {
 		op.Warnings.Add("The body of a GET is ignored: put the parameters into the URL, with curl -G or with params= in Python.")
 	}
-	records, ok := a.Records.(warningRecords)
-	if ok {
-		// A subject with rows is right, so it needs no comparison with other subjects.
-		records.AddWarnings(&op, h.listed == 0 && a.Guard.MayReadTopic(h.by, h.subject.Topic))
-	}
+	// A subject with rows is right, so it needs no comparison with other subjects.
+	a.Records.AddWarnings(&op, h.listed == 0 && a.Guard.MayReadTopic(h.by, h.subject.Topic))
 	h.warnings = op.Warnings
 }
 

@@ -40,6 +40,7 @@ type Backend interface {
 	// PartitionOfKey returns the partition to which a key is published. It must take no lock.
 	PartitionOfKey(key []byte, partitions int32) int32
 	StateKeys(ctx context.Context, q bridge.KeyQuery) (*bridge.KeyList, error)
+	StateOfKeys(ctx context.Context, tp bridge.TopicPartition, keys [][]byte) (*bridge.State, error)
 }
 
 // A Holder is a connection that holds keys.

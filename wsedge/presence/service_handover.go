@@ -16,14 +16,6 @@ const tickInterval = time.Second
 // ErrReplaced is passed to Holder.HoldRefused if another connection of the same user has replaced the key.
 var ErrReplaced = errors.New("another connection has replaced the key")
 
-// A recordReader is a Backend that can read the newest record of a key, as that of package bridge can. With any
-// other Backend no key is replaced.
-type recordReader interface {
-	StateOfKeys(ctx context.Context, tp bridge.TopicPartition, keys [][]byte) (*bridge.State, error)
-}
-
-var _ recordReader = (*bridge.Bridge)(nil)
-
 // ReleaseAfter deletes a key after a grace period, in which its client can connect again and replace it. If the
 // Service is closed earlier, the key stays until other nodes find this one dead.
 func (s *Service) ReleaseAfter(key string, grace time.Duration) {
@@ -68,10 +60,6 @@ func (s *Service) check(ctx context.Context, r *replacement) {
 
 // isOfUser reports whether the state has a value for a key that was written for user, who is empty if anonymous.
 func (s *Service) isOfUser(ctx context.Context, key, user string) (is bool, err error) {
-	reader, ok := s.backend.(recordReader)
-	if !ok {
-		return false, nil
-	}
 	ctx, cancel := context.WithTimeout(ctx, heartbeatInterval)
 	defer cancel()
 	// The key may have been written before the topic gained partitions, so it can be in any of them.
@@ -84,7 +72,7 @@ func (s *Service) isOfUser(ctx context.Context, key, user string) (is bool, err 
 		return false, err
 	}
 	tp := bridge.TopicPartition{Topic: s.topic, Partition: query.Partitions[found.Keys[0].Part]}
-	state, err := reader.StateOfKeys(ctx, tp, [][]byte{[]byte(key)})
+	state, err := s.backend.StateOfKeys(ctx, tp, [][]byte{[]byte(key)})
 	if err != nil {
 		return false, err
 	}

@@ -64,6 +64,18 @@ type SubscriptionWrapper interface {
 	Reached(at PartitionPosition)
 }
 
+// A LiveObserver is a SubscriptionWrapper that wants to know when its subscription has caught up. Its result
+// can tell the client to subscribe again.
+type LiveObserver interface{ Live() Wrapped }
+
+// A RenewObserver is a SubscriptionWrapper that wants to know when its client's position has become old. If the
+// protocol can send a position only in the answer to a subscribe, Renew tells the client to subscribe again.
+type RenewObserver interface{ Renew() Wrapped }
+
+// A DrainObserver is a SubscriptionWrapper that is called before its client is sent to another
+// node, which may not understand the client's position.
+type DrainObserver interface{ Recall() Wrapped }
+
 // Wrapped is what is sent for a record. It has three parts, so that the body need not be copied. A
 // SubscriptionWrapper appends what it writes for one client to scratch, which stays unchanged until
 // the turn is over.

@@ -31,6 +31,9 @@ type Backend interface {
 	// ErrTooLarge, ErrOverShare, *bridge.SchemaMismatchError, *bridge.SchemaError, *bridge.RejectedError,
 	// *bridge.UnavailableError.
 	Publish(ctx context.Context, req bridge.PublishRequest) (bridge.PublishResult, error)
+	// AwaitAcked waits until the node has applied the records of a topic that it had acknowledged age ago. With a key
+	// that is not nil, it waits only for the partitions that may have that key.
+	AwaitAcked(ctx context.Context, topic string, key []byte, age time.Duration)
 }
 
 // A Publisher handles the publishes of all clients of a server. Set its fields before its first

@@ -17,7 +17,7 @@ import (
 	"github.com/tidewire/tidewire/wsedge/rights"
 )
 
-type openTopics struct{}
+type openTopics struct{ Backend }
 
 func (openTopics) Topic(string) (bridge.TopicView, bool) {
 	return bridge.TopicView{Partitions: 1, Publish: true}, true

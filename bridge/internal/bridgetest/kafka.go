@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
+	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/internal/mono"
 )
 
@@ -189,17 +190,41 @@ func (k *Kafka) End(_ context.Context, tp bridge.TopicPartition) (o bridge.Offse
 	return o, err
 }
 
-func (k *Kafka) AtTime(_ context.Context, tp bridge.TopicPartition, t time.Time) (o bridge.Offset, err error) {
+func (k *Kafka) RecordAtTime(_ context.Context, tp bridge.TopicPartition, t time.Time) (o bridge.Offset, timestamp int64, err error) {
+	o, timestamp = -1, -1
 	err = k.look(tp, func(p *KafkaPartition) {
-		o = p.End
 		for _, r := range slices.Backward(p.Records) {
 			if r.Timestamp >= t.UnixMilli() {
-				o = r.Offset
+				o, timestamp = r.Offset, r.Timestamp
 			}
 		}
 	})
-	return o, err
+	return o, timestamp, err
 }
+
+func (k *Kafka) NewestRecord(_ context.Context, tp bridge.TopicPartition) (o bridge.Offset, timestamp int64) {
+	o, timestamp = -1, -1
+	_ = k.look(tp, func(p *KafkaPartition) {
+		for _, r := range p.Records {
+			if r.Timestamp >= timestamp {
+				o, timestamp = r.Offset, r.Timestamp
+			}
+		}
+	})
+	return o, timestamp
+}
+
+// LogPolicy answers as a Kafka that hides its settings.
+func (*Kafka) LogPolicy(context.Context, string) (port.LogPolicy, error) {
+	return port.LogPolicy{}, nil
+}
+
+// SkipUncommitted skips nothing, so every held record counts as committed.
+func (*Kafka) SkipUncommitted(_ context.Context, _ bridge.TopicPartition, from, _ bridge.Offset) (bridge.Offset, error) {
+	return from, nil
+}
+
+func (*Kafka) MaxMessageBytes(context.Context, string) (int, error) { return 1 << 20, nil }
 
 func (k *Kafka) EpochEnd(_ context.Context, tp bridge.TopicPartition, leader bridge.LeaderEpoch) (l bridge.LeaderEpoch, o bridge.Offset, err error) {
 	err = k.look(tp, func(p *KafkaPartition) { l, o = p.epochEnd(leader) })
@@ -207,6 +232,9 @@ func (k *Kafka) EpochEnd(_ context.Context, tp bridge.TopicPartition, leader bri
 }
 
 func (k *Kafka) Selects(topic string) bool { return topic != NotSelected }
+
+// Access selects no name in advance, so a topic that Kafka lacks is unknown to clients.
+func (*Kafka) Access(string) (isExposed, isPublishable bool) { return false, false }
 
 // NotSelected is a topic that the configuration excludes.
 const NotSelected = "private"

@@ -8,7 +8,7 @@ import (
 )
 
 // KeyEncoder writes a frame with the key under which a record is shown.
-type KeyEncoder struct{}
+type KeyEncoder struct{ Encoder }
 
 func (KeyEncoder) AppendMsg(dst []byte, tp bridge.TopicPartition, r bridge.Record, pos, _ bridge.Position, _ bool) []byte {
 	return fmt.Appendf(dst, "%s/%s@%d,%d\n", tp.Topic, r.Key, pos.Epoch, pos.Seqno)

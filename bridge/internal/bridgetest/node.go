@@ -33,6 +33,9 @@ var (
 // A Encoder writes a frame that says which record it is, and its position.
 type Encoder struct{}
 
+func (Encoder) Cuts(string) bool       { return false }
+func (Encoder) Settings(string) string { return "" }
+
 func (Encoder) AppendMsg(dst []byte, _ bridge.TopicPartition, r bridge.Record, pos, _ bridge.Position, _ bool) []byte {
 	return fmt.Appendf(dst, "%s@%d,%d\n", r.Value, pos.Epoch, pos.Seqno)
 }

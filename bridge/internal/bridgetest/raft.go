@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
+	"github.com/tidewire/tidewire/bridge/port"
 )
 
 // A Raft is the log of every group, shared by the nodes of a test. An entry is committed as
@@ -241,6 +242,26 @@ func (r Replicator) Cached(ctx context.Context, tp bridge.TopicPartition, to bri
 
 func (r Replicator) Status(context.Context, bridge.NodeID) (bridge.NodeStatus, error) {
 	return bridge.NodeStatus{}, nil
+}
+
+// These methods answer as peers that have no state and no time index.
+
+func (Replicator) TimeIndexes(context.Context, bridge.TopicPartition) [][]byte { return nil }
+
+func (Replicator) Index(context.Context, string, uint64, func([]byte) error) error {
+	return bridge.ErrNoCopy
+}
+
+func (Replicator) Rows(context.Context, string, []bridge.RowsWanted, int) ([]bridge.RowsFound, error) {
+	return nil, bridge.ErrNoCopy
+}
+
+func (Replicator) CompareSettings(context.Context, bridge.NodeID, bridge.StateSettings) (bridge.ComparedSettings, error) {
+	return bridge.ComparedSettings{}, bridge.ErrNoCopy
+}
+
+func (Replicator) EndOffsets(context.Context, bridge.NodeID, string) (port.EndOffsets, error) {
+	return port.EndOffsets{}, bridge.ErrNoCopy
 }
 
 func (r Replicator) other(id bridge.NodeID) *Node {

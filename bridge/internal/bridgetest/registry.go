@@ -59,6 +59,11 @@ func (f *SchemaRegistry) Schema(ctx context.Context, name bridge.SchemaID) (brid
 	return bridge.Schema{Type: "TEST", Text: text, References: []bridge.SchemaReference{{Name: "other", Text: "text"}}}, nil
 }
 
+// SchemaIn answers as a registry without contexts.
+func (f *SchemaRegistry) SchemaIn(ctx context.Context, _ string, id bridge.SchemaID) (bridge.Schema, error) {
+	return f.Schema(ctx, id)
+}
+
 func (f *SchemaRegistry) Reader(s bridge.Schema) (bridge.ValueReader, error) {
 	if s.Text == "broken" {
 		return nil, errors.New("the schema is malformed")

@@ -101,8 +101,6 @@ func (p olderPeers) Publish(ctx context.Context, node bridge.NodeID, tp bridge.T
 	return p.Peers.Publish(ctx, node, tp, req)
 }
 
-func (w *cluster) Compacted(context.Context, []string) (map[string]bool, error) { return nil, nil }
-
 func (w *cluster) Cleanups(context.Context, []string) (map[string]port.Cleanup, error) {
 	return map[string]port.Cleanup{"orders": {Compacted: w.compacted.Load(), KeepsDeletions: 24 * time.Hour}}, nil
 }

@@ -140,8 +140,8 @@ func (s *search) fetch(r port.ReplayRange, withKeys bool) (p *summary, _ error) 
 // cleanup returns the topic's cleanup policy. If Kafka does not report one, it assumes the worst case:
 // compaction that keeps no tombstones.
 func (s *search) cleanup(ctx context.Context, topic string) (port.Cleanup, error) {
-	if kafka, ok := s.cfg.Policies.(port.TopicCleanups); ok {
-		all, err := kafka.Cleanups(ctx, []string{topic})
+	if s.cfg.Policies != nil {
+		all, err := s.cfg.Policies.Cleanups(ctx, []string{topic})
 		if c, told := all[topic]; told || err != nil {
 			return c, err
 		}

@@ -123,13 +123,12 @@ func (s *search) afterRecord(ctx context.Context, in span, window port.Offset) (
 // retention can show that they were older than the attempt. That is not accepted for records that the cluster
 // has read: an operator may have deleted them early, and subscribers have already received them.
 func (s *search) checkRetention(ctx context.Context, since time.Time, deleted port.Offset, w window) error {
-	kafka, ok := s.cfg.Policies.(port.TopicRetention)
-	if !ok || deleted > w.firstConsumed {
+	if s.cfg.Policies == nil || deleted > w.firstConsumed {
 		return errRetention
 	}
 	q := lookupKey{"retention", time.Now().Truncate(lookupStep).UnixMilli()}
 	retention, err := s.lookup(ctx, q, func(ctx context.Context) (int64, error) {
-		retention, err := kafka.Retention(ctx, s.current.Topic)
+		retention, err := s.cfg.Policies.Retention(ctx, s.current.Topic)
 		return int64(retention), err
 	})
 	if err == nil && time.Since(since) >= time.Duration(retention)-maxSkew {

@@ -19,7 +19,6 @@ const (
 
 // Kafka reads the mirror.
 type Kafka struct {
-	// Offsets should also implement port.RecordFinder. Otherwise its AtTime is trusted.
 	Offsets  port.Offsets
 	Replayer port.Replayer
 	// Normalize returns records as the time index has seen them.
@@ -58,11 +57,7 @@ func openLog(ctx context.Context, kafka Kafka, tp port.TopicPartition) (l *parti
 	l = &partitionLog{kafka: kafka, tp: tp}
 	l.resetLimits()
 	l.policy = sync.OnceValues(func() (port.LogPolicy, error) {
-		policies, ok := kafka.Offsets.(port.LogPolicies)
-		if !ok {
-			return port.LogPolicy{}, nil
-		}
-		return policies.LogPolicy(ctx, tp.Topic)
+		return kafka.Offsets.LogPolicy(ctx, tp.Topic)
 	})
 	l.earliest, err = kafka.Offsets.Earliest(ctx, tp)
 	if err != nil {

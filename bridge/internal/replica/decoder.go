@@ -16,7 +16,7 @@ type Decoder struct {
 	topic   string
 	schemas *Schemas
 	// keyScope and valueScope return the scopes of the topic's two subjects in the registry: see schema_scope.go. They
-	// are nil if the registry has no contexts. A scope is kept for ever, so it is made only when a record needs it.
+	// are nil if there is no registry. A scope is kept for ever, so it is made only when a record needs it.
 	keyScope, valueScope func() schemaScope
 }
 
@@ -32,7 +32,7 @@ func (b *Replica) Decoder(topic string) *Decoder {
 
 func (b *Replica) newDecoder(topic string) *Decoder {
 	d := &Decoder{Decoding: b.cfg.decoding(topic), topic: topic, schemas: b.schemas}
-	if _, ok := b.cfg.Schemas.(port.SubjectSchemas); ok {
+	if b.cfg.Schemas != nil {
 		d.keyScope = sync.OnceValue(func() schemaScope { return b.schemas.scopes.add(topic + "-key") })
 		d.valueScope = sync.OnceValue(func() schemaScope { return b.schemas.scopes.add(topic + "-value") })
 	}

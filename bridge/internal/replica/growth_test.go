@@ -216,7 +216,7 @@ func TestGrownWithoutAnAnswer(t *testing.T) {
 	})
 }
 
-type silentIDs struct{}
+type silentIDs struct{ *Kafka }
 
 func (silentIDs) Selects(string) bool { return true }
 
@@ -225,7 +225,7 @@ func (silentIDs) TopicID(ctx context.Context, _ string) (bridge.TopicID, error) 
 	return bridge.TopicID{}, ctx.Err()
 }
 
-type awayIDs struct{}
+type awayIDs struct{ *Kafka }
 
 func (awayIDs) Selects(string) bool { return true }
 

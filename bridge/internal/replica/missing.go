@@ -14,16 +14,10 @@ import (
 // missingRetry is well above DiscoverEvery, for which each retry holds up its connection.
 const missingRetry = 2 * time.Second
 
-// TopicAccess is implemented by a port.TopicIDs that knows for what the settings select a name.
-type TopicAccess interface {
-	Access(topic string) (isExposed, isPublishable bool)
-}
-
 // CheckMissing is called after Discover. If Kafka lacks a topic that clients could otherwise read, or with isPublish
 // write, it returns an *UnavailableError that wraps a *port.MissingTopicError.
 func (b *Replica) CheckMissing(topic string, isPublish bool) error {
-	settings, ok := b.cfg.TopicIDs.(TopicAccess)
-	if !ok || topic == "" {
+	if b.cfg.TopicIDs == nil || topic == "" {
 		return nil
 	}
 	source := b.InKafka(port.TopicPartition{Topic: topic})
@@ -31,7 +25,7 @@ func (b *Replica) CheckMissing(topic string, isPublish bool) error {
 	if exists {
 		return nil
 	}
-	isSelected, isPublishable := settings.Access(source.Topic)
+	isSelected, isPublishable := b.cfg.TopicIDs.Access(source.Topic)
 	if isPublish {
 		isSelected = isPublishable && source.Topic == topic
 	}

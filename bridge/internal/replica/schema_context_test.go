@@ -1,7 +1,6 @@
 package replica_test
 
 import (
-	"context"
 	"testing"
 	"testing/synctest"
 
@@ -9,17 +8,6 @@ import (
 	. "github.com/tidewire/tidewire/bridge/internal/bridgetest"
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
 )
-
-// bySubject is a registry that is asked with subjects, as real ones are.
-type bySubject struct{ *SchemaRegistry }
-
-func (f bySubject) SchemaIn(ctx context.Context, _ string, id bridge.SchemaID) (bridge.Schema, error) {
-	return f.Schema(ctx, id)
-}
-
-func withSubjects(f *SchemaRegistry) Option {
-	return func(c *bridge.Config) { WithSchemas(f)(c); c.Schemas = bySubject{f} }
-}
 
 func logSchema(n *Node, group bridge.GroupID, id uint32, text string) {
 	n.Replica.Schemas().Apply(group, &ledger.SchemaOp{ID: bridge.NumberedSchema(id), Schema: bridge.Schema{Text: text}})
@@ -32,7 +20,7 @@ func TestReplayWithoutRegistryKeepsItsContext(t *testing.T) {
 		k, r, gone := NewKafka(), NewRaft(), NewSchemaRegistry()
 		gone.Gone = true
 		k.Write(Orders0, "", Written(1, "a"), Written(1, "b"), Written(1, "c"))
-		n1, n2 := r.AddNode(t, k, "n1", withSubjects(NewSchemaRegistry("A"))), r.AddNode(t, k, "n2", withSubjects(gone))
+		n1, n2 := r.AddNode(t, k, "n1", WithSchemas(NewSchemaRegistry("A"))), r.AddNode(t, k, "n2", WithSchemas(gone))
 		n1.TopicsChanged(TopicMap("orders", 1, 1))
 		n2.TopicsChanged(TopicMap("orders", 1, 1))
 		n1.TakeLead()
@@ -54,7 +42,7 @@ func TestSchemaOfOtherGroupsWithoutRegistry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k, r, f := NewKafka(), NewRaft(), NewSchemaRegistry("Right")
 		f.Gone = true
-		n := r.AddNode(t, k, "n1", withSubjects(f))
+		n := r.AddNode(t, k, "n1", WithSchemas(f))
 		n.TopicsChanged(TopicMap("orders", 1, 1))
 		logSchema(n, 1, 1, "A")
 		logSchema(n, 2, 1, "A")

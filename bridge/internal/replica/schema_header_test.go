@@ -13,7 +13,7 @@ import (
 )
 
 // headerEncoder writes a frame with what clients get of a record.
-type headerEncoder struct{}
+type headerEncoder struct{ Encoder }
 
 func (headerEncoder) AppendMsg(dst []byte, _ bridge.TopicPartition, r bridge.Record, _, _ bridge.Position, _ bool) []byte {
 	return fmt.Appendf(dst, "%s=%q %s\n", r.Key, r.Value, r.Headers)

@@ -100,11 +100,10 @@ func (b *Replica) lastSampleBefore(ctx context.Context, p *Partition, offset por
 		}
 	}
 	look(b.TimeIndex(p.TP))
-	peers, ok := b.cfg.Peers.(port.TimeIndexPeers)
-	if ok && timestamp == 0 {
+	if b.cfg.Peers != nil && timestamp == 0 {
 		ctx, cancel := context.WithTimeout(ctx, evidenceTimeout)
 		defer cancel()
-		for _, encoded := range peers.TimeIndexes(ctx, p.TP) {
+		for _, encoded := range b.cfg.Peers.TimeIndexes(ctx, p.TP) {
 			look(encoded)
 		}
 	}
@@ -136,14 +135,13 @@ func (b *Replica) logPolicy(ctx context.Context, topic string) port.LogPolicy {
 	}
 	policy, isKnown := known.byTopic[topic]
 	known.mu.Unlock()
-	kafka, ok := b.cfg.Offsets.(port.LogPolicies)
-	if isKnown || !ok {
+	if isKnown {
 		return policy
 	}
 	// Others share the result, so it must not depend on whether this reader stays.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), evidenceTimeout)
 	defer cancel()
-	policy, _ = kafka.LogPolicy(ctx, topic)
+	policy, _ = b.cfg.Offsets.LogPolicy(ctx, topic)
 	known.mu.Lock()
 	defer known.mu.Unlock()
 	known.byTopic[topic] = policy

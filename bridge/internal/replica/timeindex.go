@@ -98,9 +98,8 @@ func (b *Replica) TimeIndex(tp port.TopicPartition) []byte {
 // So it does not matter which voter plans a failover, which one coordinates it, and whether these have a new disk.
 func (b *Replica) Samples(ctx context.Context, p *Partition) (l *ledger.Ledger, best []ledger.Sample) {
 	var encoded [][]byte
-	peers, ok := b.cfg.Peers.(port.TimeIndexPeers)
-	if ok {
-		encoded = peers.TimeIndexes(ctx, p.TP)
+	if b.cfg.Peers != nil {
+		encoded = b.cfg.Peers.TimeIndexes(ctx, p.TP)
 	}
 	p.View(func(current *ledger.Ledger) { l, encoded = current.Clone(), append(encoded, b.TimeIndex(p.TP)) })
 	for _, content := range encoded {

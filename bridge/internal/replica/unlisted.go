@@ -47,15 +47,8 @@ func (p *Partition) count(records []port.Record, positions []port.Position, to R
 // Cuts reports whether the encoder hides fields of a topic or mapping.
 func (b *Replica) Cuts(name string) bool { return b.cfg.cuts(name) }
 
-// A ProjectingEncoder is an encoder that may leave out fields of a topic's values.
-type ProjectingEncoder interface {
-	Cuts(topic string) bool
-}
-
-func (c *Config) cuts(name string) bool {
-	e, ok := c.Encoder.(ProjectingEncoder)
-	return ok && e.Cuts(name)
-}
+// cuts also works without an Encoder, as in the Config with which samples are decoded.
+func (c *Config) cuts(name string) bool { return c.Encoder != nil && c.Encoder.Cuts(name) }
 
 // CannotCut reports whether the encoder withholds a value from the clients of the topic itself. It does not
 // judge one that names a schema, because that is decoded only when a client reads it.

@@ -25,6 +25,10 @@ func (r extendedRegistry) Schema(ctx context.Context, id bridge.SchemaID) (bridg
 	return s, err
 }
 
+func (r extendedRegistry) SchemaIn(ctx context.Context, _ string, id bridge.SchemaID) (bridge.Schema, error) {
+	return r.Schema(ctx, id)
+}
+
 func (r extendedRegistry) Reader(s bridge.Schema) (bridge.ValueReader, error) {
 	return extendedReader(s.Text == "extended"), nil
 }

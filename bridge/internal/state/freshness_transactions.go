@@ -11,12 +11,6 @@ import (
 // fresh, however long the transaction takes. The table lags if the transaction hides a committed record that another
 // producer has written after it. Offsets alone cannot tell the two cases apart, so the node reads the batches.
 
-// A TransactionReader is a port.Offsets that can read beyond the last stable offset, as kafkaio.Offsets can.
-// Without one, every record behind an open transaction counts as committed.
-type TransactionReader interface {
-	SkipUncommitted(ctx context.Context, tp port.TopicPartition, from, to port.Offset) (port.Offset, error)
-}
-
 // An uncommittedRange is a part of a log, [stable, next), in which nothing is committed. It is kept from one poll
 // to the next, so that each batch is fetched once.
 type uncommittedRange struct {
@@ -32,10 +26,6 @@ const transactionTimeout = time.Second
 // excludeUncommitted lowers the end offset of each partition to its last stable offset, if only uncommitted records lie
 // between the two. After an error the end offset stays, so the table may become stale.
 func (g *generation) excludeUncommitted(ends []port.Offset, ranges []uncommittedRange) {
-	reader, ok := g.svc.cfg.Offsets.(TransactionReader)
-	if !ok {
-		return
-	}
 	ctx, cancel := context.WithTimeout(g.ctx, transactionTimeout)
 	defer cancel()
 	_, _ = g.fetchOffsets(ctx, func(ctx context.Context, tp port.TopicPartition) (port.Offset, error) {
@@ -50,7 +40,7 @@ func (g *generation) excludeUncommitted(ends []port.Offset, ranges []uncommitted
 		if stable != known.stable || known.next > *end {
 			*known = uncommittedRange{stable: stable, next: stable}
 		}
-		known.next, err = reader.SkipUncommitted(ctx, tp, known.next, *end)
+		known.next, err = g.svc.cfg.Offsets.SkipUncommitted(ctx, tp, known.next, *end)
 		if known.next >= *end {
 			*end = stable
 		}

@@ -95,8 +95,8 @@ func (g *generation) pollBounds() *offsetBounds {
 // askCoordinators returns the newest end offsets that the topic's coordinators have polled, or nil. A node that cannot
 // reach Kafka still gets its records from them.
 func (g *generation) askCoordinators() (newest *offsetBounds) {
-	peers, ok := g.svc.cfg.Peers.(port.EndOffsetPeers)
-	if !ok {
+	peers := g.svc.cfg.Peers
+	if peers == nil { // The replica is not wired yet.
 		return nil
 	}
 	asked := []port.NodeID{g.svc.cfg.Node}
@@ -123,7 +123,7 @@ func (g *generation) askCoordinators() (newest *offsetBounds) {
 	return newest
 }
 
-// EndOffsets implements port.EndOffsetService.
+// EndOffsets implements port.StateService.
 func (s *Service) EndOffsets(topic string) (port.EndOffsets, error) {
 	if t := s.tableOf(topic); t != nil {
 		if g := t.serving(); g != nil {

@@ -79,8 +79,7 @@ func (s *stateList) Undecoded(ctx context.Context) []port.SchemaID {
 	return s.generation.unknownSchemas(ctx)
 }
 
-// Shrink frees the memory that the queries of all partitions have used for their keys. It is exported for package
-// wsedge, which knows when it has queried the last partition.
+// Shrink frees the memory that the queries of all partitions have used for their keys.
 func (s *stateList) Shrink() { s.keys.Shrink() }
 
 // entries returns the list's entries, sorted by position.

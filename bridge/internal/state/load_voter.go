@@ -23,8 +23,8 @@ const voterTimeout = time.Minute
 // loadFromVoter fills an empty index on an edge node with the voter's index. If the voter cannot provide one, the index
 // stays empty. It fails only if the generation ends.
 func (g *generation) loadFromVoter(x *index) error {
-	peers, ok := g.svc.cfg.Peers.(port.StatePeers)
-	if !ok || g.voterMayHaveOldTopic() {
+	peers := g.svc.cfg.Peers
+	if peers == nil || g.voterMayHaveOldTopic() {
 		return nil
 	}
 	var (

@@ -32,9 +32,7 @@ func (p *prefetch) add(s *stateList) {
 	}
 }
 
-// PrefetchWith makes the list share its requests for rows with the first list of the same reader. It must be called for
-// all of them before any is read. It is exported for the pages of package wsedge, whose lists come from separate
-// queries.
+// PrefetchWith implements port.StateList, for pages, whose lists come from separate queries.
 func (s *stateList) PrefetchWith(first port.StateList) {
 	with, ok := first.(*stateList)
 	if !ok || with.generation != s.generation || s.Len() == 0 {

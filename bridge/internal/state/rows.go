@@ -28,8 +28,8 @@ func (g *generation) storedRows(ctx context.Context, wants []port.RowsWanted) ([
 
 // voter returns the client with which an edge node calls its voter. On a voter it returns nil.
 func (g *generation) voter() port.StatePeers {
-	if peers, ok := g.svc.cfg.Peers.(port.StatePeers); ok && g.svc.dir == nil {
-		return peers
+	if g.svc.dir == nil {
+		return g.svc.cfg.Peers
 	}
 	return nil
 }

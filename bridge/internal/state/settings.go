@@ -26,9 +26,7 @@ func (s *Service) settingsHash(topic string, m *mapping.Mapping) uint64 {
 		name = m.Name
 		fmt.Fprint(h, m.Fingerprint(), m.Revision())
 	}
-	if e, ok := s.cfg.Encoder.(SettingsEncoder); ok {
-		fmt.Fprint(h, e.Settings(name))
-	}
+	fmt.Fprint(h, s.cfg.Encoder.Settings(name))
 	d := s.replica.Decoder(topic)
 	fmt.Fprint(h, d.ValuesWithSchema, d.KeysWithSchema, d.Name)
 	return h.Sum64()
@@ -140,17 +138,9 @@ func (s *Service) reportSettings(ctx context.Context, own port.StateSettings) (a
 	if leader == s.cfg.Node {
 		return s.CompareSettings(own), true
 	}
-	if peers, ok := s.cfg.Peers.(port.StatePeers); ok {
-		ctx, cancel := context.WithTimeout(ctx, watchInterval/2)
-		defer cancel()
-		// An older release does not have this call, and returns an error.
-		answer, err := peers.CompareSettings(ctx, leader, own)
-		return answer, err == nil
-	}
-	return answer, false
-}
-
-// A SettingsEncoder is an encoder that describes the settings on which a topic's frames depend.
-type SettingsEncoder interface {
-	Settings(topic string) string
+	ctx, cancel := context.WithTimeout(ctx, watchInterval/2)
+	defer cancel()
+	// An older release does not have this call, and returns an error.
+	answer, err := s.cfg.Peers.CompareSettings(ctx, leader, own)
+	return answer, err == nil
 }

@@ -47,16 +47,14 @@ func inShop(t *testing.T, test func(t *testing.T, s *shop)) {
 	})
 }
 
-func (s *shop) Compacted(context.Context, []string) (map[string]bool, error) {
-	panic("Cleanups says more")
-}
-
 func (s *shop) Cleanups(context.Context, []string) (map[string]port.Cleanup, error) {
 	if _, err := s.k.Earliest(s.t.Context(), Orders0); err != nil {
 		return nil, err
 	}
 	return map[string]port.Cleanup{"orders": {Compacted: true, KeepsDeletions: s.deleteRetention}}, nil
 }
+
+func (*shop) Retention(context.Context, string) (time.Duration, error) { return 0, nil }
 
 func orders(partition int32) bridge.TopicPartition {
 	return bridge.TopicPartition{Topic: "orders", Partition: partition}

@@ -15,6 +15,7 @@ import (
 	"github.com/tidewire/tidewire/bridge"
 	. "github.com/tidewire/tidewire/bridge/internal/bridgetest"
 	"github.com/tidewire/tidewire/bridge/internal/state"
+	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/internal/mono"
 )
 
@@ -31,11 +32,17 @@ func (f *fakePolicies) set(err error, told map[string]bool) {
 	f.err, f.compacted = err, told
 }
 
-func (f *fakePolicies) Compacted(context.Context, []string) (map[string]bool, error) {
+func (f *fakePolicies) Cleanups(context.Context, []string) (map[string]port.Cleanup, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.compacted, f.err
+	all := make(map[string]port.Cleanup)
+	for topic, is := range f.compacted {
+		all[topic] = port.Cleanup{Compacted: is}
+	}
+	return all, f.err
 }
+
+func (*fakePolicies) Retention(context.Context, string) (time.Duration, error) { return 0, nil }
 
 // Topics have state if Kafka compacts them or the configuration names them. While Kafka is
 // unreachable, nothing changes.

@@ -56,16 +56,15 @@ func (s *Service) askRaftLeaderForStates(ctx context.Context, unknown []string) 
 		return none, errors.New("the node has not joined its cluster yet")
 	}
 	leader, known := s.cfg.Replicator.Leader(0)
-	peers, ok := s.cfg.Peers.(port.StatePeers)
 	switch {
-	case !ok || leader == s.cfg.Node:
+	case leader == s.cfg.Node:
 		return none, nil
 	case !known:
 		return none, errors.New("there is none")
 	}
 	ctx, cancel := context.WithTimeout(ctx, watchInterval/2)
 	defer cancel()
-	return peers.CompareSettings(ctx, leader, port.StateSettings{Untold: unknown})
+	return s.cfg.Peers.CompareSettings(ctx, leader, port.StateSettings{Untold: unknown})
 }
 
 // topicsWithState computes the leader's response to askRaftLeaderForStates. undecided means that the leader has not yet

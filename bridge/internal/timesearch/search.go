@@ -29,32 +29,11 @@ const (
 // Kafka has the requests of a search.
 type Kafka struct {
 	offsets  port.Offsets
-	finder   port.RecordFinder
 	replayer port.Replayer
 }
 
-// NewestFinder is an optional interface of a port.RecordFinder.
-type NewestFinder interface {
-	// NewestRecord returns the record with the largest timestamp on the broker's own disks. Both results are negative if
-	// Kafka does not say, for whatever reason.
-	NewestRecord(ctx context.Context, tp port.TopicPartition) (o port.Offset, timestamp int64)
-}
-
-// A FinderWrapper is a port.Offsets that wraps another, which may be a port.RecordFinder.
-type FinderWrapper interface {
-	// GuardedFinder returns the wrapped finder, or nil if there is none.
-	GuardedFinder() port.RecordFinder
-}
-
-// In returns the searches of a Kafka. Unless offsets is a port.RecordFinder, or wraps one, its AtTime is trusted.
-func In(offsets port.Offsets, replayer port.Replayer) Kafka {
-	finder, _ := offsets.(port.RecordFinder)
-	wrapper, ok := offsets.(FinderWrapper)
-	if ok {
-		finder = wrapper.GuardedFinder()
-	}
-	return Kafka{offsets, finder, replayer}
-}
+// In returns the searches of a Kafka.
+func In(offsets port.Offsets, replayer port.Replayer) Kafka { return Kafka{offsets, replayer} }
 
 // A Query asks for the first record of a partition whose timestamp is at least Time.
 type Query struct {
@@ -112,10 +91,6 @@ func (k Kafka) Find(ctx context.Context, q Query) (Result, error) {
 		earliest, err := k.offsets.Earliest(ctx, q.TP)
 		return at(earliest, -1), err
 	}
-	if k.finder == nil {
-		offset, err := k.offsets.AtTime(ctx, q.TP, time.UnixMilli(q.Time))
-		return at(offset, -1), err
-	}
 	if q.Cache == nil {
 		q.Cache = new(Cache)
 	}
@@ -142,7 +117,7 @@ func (s *search) none() Result {
 }
 
 func (s *search) ask(ctx context.Context, t int64) (offset port.Offset, timestamp int64, err error) {
-	return s.kafka.finder.RecordAtTime(ctx, s.TP, time.UnixMilli(t))
+	return s.kafka.offsets.RecordAtTime(ctx, s.TP, time.UnixMilli(t))
 }
 
 func (s *search) isOld(timestamp int64) bool { return timestamp > 0 && timestamp < s.Time }
@@ -155,11 +130,7 @@ type prefix struct {
 
 // checkNone continues a search after Kafka has found nothing.
 func (s *search) checkNone(ctx context.Context) (Result, error) {
-	newest, largest := port.Offset(-1), int64(-1)
-	finder, ok := s.kafka.finder.(NewestFinder)
-	if ok {
-		newest, largest = finder.NewestRecord(ctx, s.TP)
-	}
+	newest, largest := s.kafka.offsets.NewestRecord(ctx, s.TP)
 	contradictsNone := largest >= s.Time
 	if s.IsBestEffort && !contradictsNone {
 		return s.none(), nil

@@ -95,8 +95,6 @@ type producer struct {
 	t *Traces
 }
 
-var _ bridge.TopicLimits = (*producer)(nil)
-
 func (p *producer) Produce(ctx context.Context, tp bridge.TopicPartition, r bridge.Record) (bridge.Produced, error) {
 	if !trace.SpanContextFromContext(ctx).IsSampled() {
 		return p.Producer.Produce(ctx, tp, r)

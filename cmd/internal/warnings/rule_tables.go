@@ -27,8 +27,7 @@ type ruleTables struct {
 	exceededAt map[*auth.Rule]time.Time // It has at most one entry for each configured rule.
 }
 
-// Package auth looks for this method at run time, and checks its unexported interface against the same signature.
-var _ interface{ RuleExceededLimit(*auth.Rule) } = (*ruleTables)(nil)
+var _ auth.LimitObserver = (*ruleTables)(nil)
 
 // RuleExceededLimit is called by package auth for each request that it denies for this reason.
 func (t *ruleTables) RuleExceededLimit(rule *auth.Rule) {

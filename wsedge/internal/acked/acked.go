@@ -5,19 +5,11 @@ import (
 	"context"
 	"time"
 
-	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/internal/waitctx"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/publish"
 )
-
-// An awaiter is a Backend that acknowledges a publish before it has applied the record.
-type awaiter interface {
-	AwaitAcked(ctx context.Context, topic string, key []byte, age time.Duration)
-}
-
-var _ awaiter = (*bridge.Bridge)(nil)
 
 // IsNeededBy reports whether a sub must wait. Other subs promise nothing at `live`, and get a late record afterwards.
 func IsNeededBy(op *protocol.Op) bool {
@@ -55,10 +47,6 @@ func (in *Input) Read(began int64, n int) {
 // Await returns when the node has the subject's records that it had acknowledged when the op arrived, or after a second
 // at the latest. The caller must hold no CPU permit, unless ctx releases it.
 func (in *Input) Await(ctx context.Context, backend publish.Backend, subject *protocol.Subject) {
-	node, ok := backend.(awaiter)
-	if !ok {
-		return
-	}
 	var key []byte
 	if subject.Kind == protocol.KeySubject {
 		key = subject.Key
@@ -66,6 +54,6 @@ func (in *Input) Await(ctx context.Context, backend publish.Backend, subject *pr
 	began := mono.Now()
 	ctx, cancel := waitctx.WithTimeout(ctx, maxWait-in.waited)
 	defer cancel()
-	node.AwaitAcked(ctx, subject.Topic, key, time.Duration(began-in.arrived))
+	backend.AwaitAcked(ctx, subject.Topic, key, time.Duration(began-in.arrived))
 	in.waited += time.Duration(mono.Now() - began)
 }

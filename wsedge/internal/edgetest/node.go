@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/cache"
 	"github.com/tidewire/tidewire/internal/wait"
 	"github.com/tidewire/tidewire/internal/waitctx"
@@ -177,6 +178,18 @@ func (n *Node) PartitionsAtStart(topic string) int32 {
 }
 
 func (n *Node) BeforeMisplacedKeys(bridge.TopicPartition) (*bridge.Position, bool) { return nil, false }
+
+// These methods answer as a node that has read each partition from its start, and applies a publish at once.
+
+func (*Node) BeforeGrowth(string, []byte) map[int32]bridge.Position     { return nil }
+func (*Node) HasSkippedStart(bridge.TopicPartition) bool                { return false }
+func (*Node) HasReadSince(bridge.TopicPartition, int64) bool            { return true }
+func (*Node) AwaitAcked(context.Context, string, []byte, time.Duration) {}
+
+// ResolveTime fails, so a test that reads from a time must replace it.
+func (*Node) ResolveTime(context.Context, bridge.TopicPartition, int64) (port.TimeStart, error) {
+	return port.TimeStart{}, errors.ErrUnsupported
+}
 
 func (n *Node) Resolve(ctx context.Context, tp bridge.TopicPartition, at bridge.Position) (bridge.Resolution, error) {
 	if n.OnResolve != nil {

@@ -78,7 +78,7 @@ func (l *List) next(ctx context.Context, backend Backend, q bridge.StateQuery) (
 		l.page = nil
 		return backend.State(ctx, q)
 	}
-	current, err := backend.(Pager).StateOfKeys(ctx, q.TP, page.keys)
+	current, err := backend.StateOfKeys(ctx, q.TP, page.keys)
 	if err != nil {
 		return nil, err
 	}

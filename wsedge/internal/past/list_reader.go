@@ -130,11 +130,8 @@ func (svc *Service) queryState(ctx context.Context, q bridge.StateQuery, records
 // and records counts all. A crowd's long lists all wait at once, so each must be small until its turn. That costs
 // another walk through the keys, which is little beside reading so many records.
 func shrinkIfLong(first *bridge.State, records int) {
-	if records <= maxShortList {
-		return
-	}
-	if list, ok := first.List.(interface{ Shrink() }); ok {
-		list.Shrink()
+	if records > maxShortList {
+		first.List.Shrink()
 	}
 }
 

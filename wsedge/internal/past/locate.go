@@ -244,11 +244,6 @@ type resolved struct {
 	skipsOlder bool
 }
 
-// A growthReporter is a Backend that knows where added partitions have moved a key.
-type growthReporter interface {
-	BeforeGrowth(topic string, key []byte) map[int32]bridge.Position
-}
-
 // resolve finds how to continue after the positions of a sub, for each of the partitions. It stops
 // at the first error.
 func (svc *Service) resolve(ctx context.Context, op *protocol.Op, partitions []int32) ([]resolved, error) {
@@ -260,8 +255,8 @@ func (svc *Service) resolve(ctx context.Context, op *protocol.Op, partitions []i
 	isKeyResume := len(op.Resume) > 0 && op.Subject.Kind == protocol.KeySubject && !op.State
 	if n := len(op.Resume); n > 0 && n < len(partitions) {
 		added = svc.Backend.PartitionsAtStart(op.Subject.Topic)
-		if backend, ok := svc.Backend.(growthReporter); ok && isKeyResume {
-			beforeGrowth = backend.BeforeGrowth(op.Subject.Topic, op.Subject.Key)
+		if isKeyResume {
+			beforeGrowth = svc.Backend.BeforeGrowth(op.Subject.Topic, op.Subject.Key)
 		}
 	}
 	if isTopicStart(op.Resume) {
@@ -410,16 +405,8 @@ func isTopicStart(v protocol.Vector) bool { return len(v) == 1 && v[0] == protoc
 // gapStart is the reason for a gap if the cluster began to read a new topic after its first records.
 const gapStart = "start"
 
-// A startReporter is a Backend that knows where it began to read new topics.
-type startReporter interface {
-	HasSkippedStart(tp port.TopicPartition) bool
-}
-
-var _ startReporter = (*bridge.Bridge)(nil)
-
 func (svc *Service) hasSkippedStart(topic string, partitions []int32) bool {
-	backend, ok := svc.Backend.(startReporter)
-	return ok && slices.ContainsFunc(partitions, func(p int32) bool {
-		return backend.HasSkippedStart(port.TopicPartition{Topic: topic, Partition: p})
+	return slices.ContainsFunc(partitions, func(p int32) bool {
+		return svc.Backend.HasSkippedStart(port.TopicPartition{Topic: topic, Partition: p})
 	})
 }

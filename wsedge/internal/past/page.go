@@ -22,13 +22,11 @@ import (
 // A page's vector is the position of each partition at the first index query. Every change that happens while
 // the page is read comes after that vector.
 
-// A Pager is a Backend that can divide a state into pages. See bridge.Bridge for its methods.
+// A Pager is the part of a Backend that divides a state into pages. See bridge.Bridge for its methods.
 type Pager interface {
 	StateKeys(ctx context.Context, q bridge.KeyQuery) (*bridge.KeyList, error)
 	StateOfKeys(ctx context.Context, tp bridge.TopicPartition, keys [][]byte) (*bridge.State, error)
 }
-
-var _ Pager = (*bridge.Bridge)(nil)
 
 // These constants limit the size of one page and the work to build it.
 const (
@@ -125,15 +123,11 @@ type pageBuilder struct {
 }
 
 func (svc *Service) buildPage(ctx context.Context, subject *protocol.Subject, match *filter.Filter, which protocol.Page, view bridge.TopicView) (*page, *protocol.Error) {
-	pager, ok := svc.Backend.(Pager)
-	if !ok {
-		return nil, protocol.BadRequest("this node has no pages: leave out limit and order")
-	}
 	waitctx.Announce(ctx) // A page has permits of its own.
 	partitions := protocol.PartitionsOf(subject, view)
 	// This empty query waits until the index is ready. It comes before the permit, so that the wait does not
 	// block the pages of other topics. It names the last partition because that may be new and not indexed yet.
-	if _, err := pager.StateOfKeys(ctx, bridge.TopicPartition{Topic: subject.Topic, Partition: slices.Max(partitions)}, nil); err != nil {
+	if _, err := svc.Backend.StateOfKeys(ctx, bridge.TopicPartition{Topic: subject.Topic, Partition: slices.Max(partitions)}, nil); err != nil {
 		return nil, stateError(err)
 	}
 	var b *pageBuilder
@@ -148,7 +142,7 @@ func (svc *Service) buildPage(ctx context.Context, subject *protocol.Subject, ma
 		defer func() { permit.release() }()
 		b = &pageBuilder{
 			page:       page{partitions: partitions},
-			pageReader: newPageReader(ctx, svc, pager, subject.Topic, partitions, match),
+			pageReader: newPageReader(ctx, svc, svc.Backend, subject.Topic, partitions, match),
 			query:      bridge.KeyQuery{Topic: subject.Topic, Partitions: partitions, Key: subject.Key, Prefix: subject.IsPattern(), Order: which.Order, After: which.After},
 			limit:      which.Limit,
 		}

@@ -79,9 +79,6 @@ func (r *pageReader) fillAll(ctx context.Context, byPart [][]*pageRow, room *int
 	return err
 }
 
-// A prefetcher is a port.StateList that can get its rows in one request with those of other lists.
-type prefetcher interface{ PrefetchWith(first port.StateList) }
-
 // statesOfKeys queries the keys of each of the partitions. A partition without keys has no state. The others share
 // their requests to the disk or the voter.
 func statesOfKeys(ctx context.Context, pager Pager, topic string, partitions []int32, keys [][][]byte) ([]*bridge.State, error) {
@@ -98,8 +95,8 @@ func statesOfKeys(ctx context.Context, pager Pager, topic string, partitions []i
 		states[i] = state
 		if first == nil {
 			first = state.List
-		} else if list, ok := state.List.(prefetcher); ok {
-			list.PrefetchWith(first)
+		} else {
+			state.List.PrefetchWith(first)
 		}
 	}
 	return states, nil

@@ -70,8 +70,7 @@ func (svc *Service) openPage(ctx context.Context, op *protocol.Op, view bridge.T
 	for _, r := range p.rows {
 		keys[r.Part] = append(keys[r.Part], r.Key)
 	}
-	// buildPage has checked that the backend is a Pager.
-	states, err := statesOfKeys(ctx, svc.Backend.(Pager), op.Subject.Topic, p.partitions, keys)
+	states, err := statesOfKeys(ctx, svc.Backend, op.Subject.Topic, p.partitions, keys)
 	if err != nil {
 		return nil, stateError(err)
 	}

@@ -92,6 +92,16 @@ type Backend interface {
 	Replay(ctx context.Context, tp bridge.TopicPartition, from bridge.Offset, before func(context.Context) error, emit func(bridge.Replayed) error) error
 	// State finds the newest record of each key that a query selects, without reading them.
 	State(ctx context.Context, q bridge.StateQuery) (*bridge.State, error)
+	Pager
+	// BeforeGrowth returns the original partitions to which the growth of a topic may have moved a key, each with a
+	// position before the key's first record there.
+	BeforeGrowth(topic string, key []byte) map[int32]bridge.Position
+	// HasSkippedStart reports whether the cluster has not read a partition of a new topic from its first record.
+	HasSkippedStart(tp bridge.TopicPartition) bool
+	// ResolveTime finds the first record whose timestamp is at least since, in unix milliseconds.
+	ResolveTime(ctx context.Context, tp bridge.TopicPartition, since int64) (port.TimeStart, error)
+	// HasReadSince reports whether the cluster reads all records that were written to a partition from such a time on.
+	HasReadSince(tp bridge.TopicPartition, since int64) bool
 }
 
 // New makes a Service.

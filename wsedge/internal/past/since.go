@@ -17,20 +17,6 @@ import (
 
 // This file starts a subscription from a time. The time becomes a vector, and all that follows is a resume from it.
 
-// A timeResolver is a Backend that finds records by their timestamps.
-type timeResolver interface {
-	ResolveTime(ctx context.Context, tp bridge.TopicPartition, since int64) (port.TimeStart, error)
-}
-
-var _ timeResolver = (*bridge.Bridge)(nil)
-
-// A lateReader is a Backend that may have begun to read a partition after its first records.
-type lateReader interface {
-	HasReadSince(tp bridge.TopicPartition, since int64) bool
-}
-
-var _ lateReader = (*bridge.Bridge)(nil)
-
 // A timeStart is where a reader from a time begins in a partition.
 type timeStart struct {
 	port.TimeStart
@@ -177,10 +163,9 @@ func (svc *Service) unreadPartitions(ctx context.Context, op *protocol.Op, view 
 // timeOfFirstRead returns the earliest time, between from and that of the request, since which the cluster has read all
 // these partitions.
 func (svc *Service) timeOfFirstRead(op *protocol.Op, starts []timeStart, from int64) int64 {
-	cluster := svc.Backend.(lateReader) // Otherwise lookUpSubject would have added no partition.
 	for _, start := range starts {
 		tp := bridge.TopicPartition{Topic: op.Subject.Topic, Partition: start.partition}
-		from += int64(sort.Search(int(op.StartTime.Asked-from), func(ms int) bool { return cluster.HasReadSince(tp, from+int64(ms)) }))
+		from += int64(sort.Search(int(op.StartTime.Asked-from), func(ms int) bool { return svc.Backend.HasReadSince(tp, from+int64(ms)) }))
 	}
 	return from
 }
@@ -189,10 +174,9 @@ func (svc *Service) timeOfFirstRead(op *protocol.Op, starts []timeStart, from in
 // before the cluster's start, because nobody knows how the producers of those have chosen partitions.
 func (svc *Service) lookUpSubject(ctx context.Context, op *protocol.Op, view bridge.TopicView, since int64) ([]timeStart, error) {
 	partitions := PartitionsOf(op, view)
-	cluster, ok := svc.Backend.(lateReader)
-	if ok && op.OnlyPartition == 0 && len(partitions) == 1 {
+	if op.OnlyPartition == 0 && len(partitions) == 1 {
 		for p := range view.Partitions {
-			if p != partitions[0] && !cluster.HasReadSince(bridge.TopicPartition{Topic: op.Subject.Topic, Partition: p}, since) {
+			if p != partitions[0] && !svc.Backend.HasReadSince(bridge.TopicPartition{Topic: op.Subject.Topic, Partition: p}, since) {
 				partitions = append(partitions, p)
 			}
 		}
@@ -201,10 +185,6 @@ func (svc *Service) lookUpSubject(ctx context.Context, op *protocol.Op, view bri
 }
 
 func (svc *Service) lookUpTime(ctx context.Context, topic string, partitions []int32, since int64) ([]timeStart, error) {
-	resolver, ok := svc.Backend.(timeResolver)
-	if !ok {
-		return nil, errors.ErrUnsupported
-	}
 	release, err := svc.timeLookups.Acquire(ctx, rights.UserIn(ctx), nil)
 	if err != nil {
 		return nil, err
@@ -217,7 +197,7 @@ func (svc *Service) lookUpTime(ctx context.Context, topic string, partitions []i
 		for ctx.Err() == nil {
 			before := answered.Load()
 			found[i].partition, found[i].resolvedIn = p, HeadEpoch(svc.Cache.Log(topic, p))
-			found[i].TimeStart, err = resolver.ResolveTime(ctx, bridge.TopicPartition{Topic: topic, Partition: p}, since)
+			found[i].TimeStart, err = svc.Backend.ResolveTime(ctx, bridge.TopicPartition{Topic: topic, Partition: p}, since)
 			if err == nil {
 				answered.Add(1)
 			}

@@ -6,7 +6,6 @@ import (
 	"unique"
 
 	"github.com/tidewire/tidewire/bridge"
-	"github.com/tidewire/tidewire/wsedge/internal/optional"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/wsframe"
 )
@@ -211,7 +210,7 @@ var (
 	_ protocol.Wrapper   = (*Protocol)(nil)
 	_ protocol.Converter = publications{}
 
-	_ optional.LiveObserver  = (*subscription)(nil)
-	_ optional.RenewObserver = (*subscription)(nil)
-	_ optional.DrainObserver = (*subscription)(nil)
+	_ protocol.LiveObserver  = (*subscription)(nil)
+	_ protocol.RenewObserver = (*subscription)(nil)
+	_ protocol.DrainObserver = (*subscription)(nil)
 )
