@@ -49,6 +49,11 @@ func (m *memoryLog) RecordAtTime(_ context.Context, _ port.TopicPartition, t tim
 	return -1, -1, nil
 }
 
+// NewestRecord answers as a Kafka that does not say.
+func (*memoryLog) NewestRecord(context.Context, port.TopicPartition) (port.Offset, int64) {
+	return -1, -1
+}
+
 func (m *memoryLog) Replay(_ context.Context, r port.ReplayRange, emit func(port.Fetched) error) error {
 	step := port.Offset(500)
 	if r.One {

@@ -85,7 +85,7 @@ func TestReplayReportsAMissingSchema(t *testing.T) {
 		}
 		wantReplayed(Written(1, "a"), true)
 		f.Do(func() { f.Gone = false })
-		Eventually(t, func() bool { return answers(n.Replica.Schemas(), 1) }, func() string { return "the registry is not asked again" })
+		Eventually(t, func() bool { return answers(n.Replica, 1) }, func() string { return "the registry is not asked again" })
 		wantReplayed("A(a)", false)
 	})
 }

@@ -163,7 +163,7 @@ func TestRegistryThatIsBack(t *testing.T) {
 		f.Do(func() { f.Gone = false })
 		// No record arrives. The request is still repeated, and its answer shows that the registry
 		// works again.
-		Eventually(t, func() bool { return answers(n.Replica.Schemas(), 1) }, func() string { return "the registry is not asked again" })
+		Eventually(t, func() bool { return answers(n.Replica, 1) }, func() string { return "the registry is not asked again" })
 		other := bridge.TopicPartition{Topic: "orders", Partition: 1}
 		k.Write(other, "", Written(2, "b"))
 		n.WantShown(other, "B(b)@1,1")
@@ -174,7 +174,9 @@ func TestRegistryThatIsBack(t *testing.T) {
 	})
 }
 
-func answers(s *replica.Schemas, id uint32) bool { return s.Knows(bridge.NumberedSchema(id)) }
+func answers(r *replica.Replica, id uint32) bool {
+	return r.Schemas().Knows(r.Decoder("orders").Scoped(false, bridge.NumberedSchema(id)))
+}
 
 // If a registry fails for a moment, as when it is restarted behind a proxy, all records are still
 // decoded.
@@ -198,7 +200,8 @@ func TestSchemaThatARegistryLacksAtFirst(t *testing.T) {
 		n.TopicsChanged(TopicMap("orders", 1, 1))
 		n.TakeLead()
 		k.Write(Orders0, "", Written(1, "a"))
-		Eventually(t, func() bool { return f.Questions(1) == 1 }, func() string { return "there was no request to the registry" })
+		const perAttempt = 2 // An attempt asks with the subject, and then without it.
+		Eventually(t, func() bool { return f.Questions(1) == perAttempt }, func() string { return "there was no request to the registry" })
 		time.Sleep(50 * time.Millisecond)
 		f.Do(func() { f.By[1] = "A" })
 		n.WantShown(Orders0, "A(a)@1,1")
@@ -210,7 +213,7 @@ func TestSchemaThatARegistryLacksAtFirst(t *testing.T) {
 		time.Sleep(replica.SchemaFailureTTL)
 		k.Write(Orders0, "", Written(2, "c"))
 		n.WantNext(Orders0, 3)
-		if more := f.Questions(2) - before; more != 1 {
+		if more := f.Questions(2) - before; more != perAttempt {
 			t.Errorf("%d more requests to the registry", more)
 		}
 	})

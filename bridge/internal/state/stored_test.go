@@ -28,9 +28,14 @@ func TestManifestOfARelease(t *testing.T) {
 	}
 }
 
-type encoderWithSettings struct{ replica.Encoder }
+type encoderWithSettings struct{ encoderWithoutSettings }
 
 func (encoderWithSettings) Settings(topic string) string { return "fields of " + topic }
+
+type encoderWithoutSettings struct{ replica.Encoder }
+
+func (encoderWithoutSettings) Settings(string) string { return "" }
+func (encoderWithoutSettings) Cuts(string) bool       { return false }
 
 // The expected hashes are those of release 01220a2f. If they changed, an upgrade would rebuild all indexes.
 func TestSettingsOfARelease(t *testing.T) {
@@ -52,6 +57,9 @@ func TestSettingsOfARelease(t *testing.T) {
 		"fields":  {replica.Config{Encoder: encoderWithSettings{}}, nil, 0x393812cf824b2796},
 		"mapping": {replica.Config{Encoder: encoderWithSettings{}}, mine, 0x83d59df0858088d9},
 	} {
+		if c.cfg.Encoder == nil {
+			c.cfg.Encoder = encoderWithoutSettings{}
+		}
 		s := New(&c.cfg, replica.New(&c.cfg, nil))
 		if got := s.settingsHash("orders", c.mapping); got != c.want {
 			t.Errorf("%s: %#x, want %#x", name, got, c.want)

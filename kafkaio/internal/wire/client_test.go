@@ -247,17 +247,22 @@ func TestClientSASL(t *testing.T) {
 	})
 }
 
-// kafka-go's own client works over our connections.
-func TestClientAdmin(t *testing.T) {
+// kafka-go's own requests work over the connections of our dialer.
+func TestClientDialer(t *testing.T) {
 	simnet.Bubble(t, func(t *testing.T) {
 		k := kafkatest.Fake(t, kfake.SeedTopics(3, "a"))
 		c, err := NewClient(Config{Brokers: k.Brokers(), DialNet: simnet.DialContext})
 		if err != nil {
 			t.Fatal(err)
 		}
-		res, err := c.Admin().Metadata(t.Context(), &kafka.MetadataRequest{Topics: []string{"a"}})
-		if err != nil || len(res.Brokers) != 1 {
-			t.Errorf("%+v (%v)", res, err)
+		conn, err := c.Dialer().DialContext(t.Context(), "tcp", AnyBroker)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		brokers, err := conn.Brokers()
+		if err != nil || len(brokers) != 1 {
+			t.Errorf("%+v (%v)", brokers, err)
 		}
 		if err := c.Close(); err != nil {
 			t.Error(err)

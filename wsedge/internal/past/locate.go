@@ -7,7 +7,6 @@ import (
 	"strconv"
 
 	"github.com/tidewire/tidewire/bridge"
-	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/cache"
 	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/internal/waitctx"
@@ -407,6 +406,6 @@ const gapStart = "start"
 
 func (svc *Service) hasSkippedStart(topic string, partitions []int32) bool {
 	return slices.ContainsFunc(partitions, func(p int32) bool {
-		return svc.Backend.HasSkippedStart(port.TopicPartition{Topic: topic, Partition: p})
+		return svc.Backend.HasSkippedStart(bridge.TopicPartition{Topic: topic, Partition: p})
 	})
 }
