@@ -7,10 +7,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// MaxUnsent is how many bytes may wait in the kernel for a client that does not read them, in
-// addition to those already sent.
-const MaxUnsent = 256 << 10
-
 // LimitUnsent makes a socket take no more while so many bytes wait in the kernel
 // (TCP_NOTSENT_LOWAT). Bytes that were sent but not acknowledged do not count, so a fast client
 // with a long delay stays fast. Without it the kernel lets a send buffer grow to 4 MB, and fills
