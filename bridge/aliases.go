@@ -26,7 +26,6 @@ type (
 	GroupStatus           = port.GroupStatus
 	Header                = port.Header
 	Inspector             = port.Inspector
-	Knowledge             = port.Knowledge
 	LeaderEpoch           = port.LeaderEpoch
 	NoStateError          = port.NoStateError
 	NodeID                = port.NodeID
@@ -106,11 +105,6 @@ const (
 	HeaderMid          = port.HeaderMid
 	HeaderReserved     = port.HeaderReserved
 	HeaderUser         = port.HeaderUser
-	KnowsGUIDs         = port.KnowsGUIDs
-	KnowsMoves         = port.KnowsMoves
-	KnowsRecovery      = port.KnowsRecovery
-	KnowsNumbers       = port.KnowsNumbers
-	KnowsSchemas       = port.KnowsSchemas
 	Lost               = port.Lost
 	MaxEntry           = port.MaxEntry
 	MaxRevocations     = port.MaxRevocations

@@ -2,7 +2,6 @@ package bridge
 
 import (
 	"context"
-	"errors"
 	"slices"
 
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
@@ -109,7 +108,7 @@ func (s *starter) followFailover(ctx context.Context, p *replica.Partition, m To
 func (s *starter) followCopy(ctx context.Context, p *replica.Partition, m TopicMeta) (*midScan, error) {
 	b := s.c.b
 	// A move to a mirror needs a restart. A topic that is refilled meanwhile may differ in records that are no samples.
-	if !m.Initial || b.cfg.Failover == nil || b.cfg.Replicator.Lacks(KnowsMoves) {
+	if !m.Initial || b.cfg.Failover == nil {
 		return nil, nil
 	}
 	// A topic that was created again must not wait for the consumer group. Without commits there are only more duplicates.
@@ -134,9 +133,6 @@ func (s *starter) startFromMirror(ctx context.Context, tp TopicPartition, m Topi
 	isMirror := before.isTranslated && (committed.Topic != m.ID || m.ID.IsZero())
 	if err != nil || !isOurs || !isMirror {
 		return nil, nil
-	}
-	if s.c.b.cfg.Replicator.Lacks(KnowsMoves) {
-		return nil, errors.New("this Kafka is a mirror of the one that the consumer group has read, which needs a release after 0.5.0 on all voters")
 	}
 	committed.Partitions = m.Partitions
 	former := mirror.Partition{TP: tp, Ledger: new(ledger.Ledger), Commit: &commit}

@@ -8,14 +8,13 @@ import (
 )
 
 // epochNumber returns the number for an epoch that this coordinator opens now in a partition, which
-// is nil if the partition starts. Zero: the ledger counts instead. A ledger that has had a number
-// always gets one: older builds can no longer join.
+// is nil if the partition starts.
 func (c *coordinator) epochNumber(p *replica.Partition) Epoch {
 	var last Epoch
-	var numbered, isRecovering bool
+	var isRecovering bool
 	if p != nil {
 		p.View(func(led *ledger.Ledger) {
-			last, numbered, isRecovering = led.Epochs().Last().Epoch, led.Numbered(), led.IsRecovering()
+			last, isRecovering = led.Epochs().Last().Epoch, led.IsRecovering()
 		})
 	}
 	now := c.b.cfg.Now()
@@ -23,16 +22,11 @@ func (c *coordinator) epochNumber(p *replica.Partition) Epoch {
 	if earliest := c.since.Add(time.Millisecond); isRecovering && now.Before(earliest) {
 		now = earliest
 	}
-	if !numbered && c.b.cfg.Replicator.Lacks(KnowsNumbers) {
-		return 0
-	}
 	return ledger.NextNumber(last, now)
 }
 
 // numbered returns a start with the number of its epoch, to be proposed now.
 func (c *coordinator) numbered(o ledger.StartOp) *ledger.StartOp {
-	if o.Number = c.epochNumber(nil); o.Number == 0 && len(o.Epochs) > 0 {
-		o.Epochs = ledger.SealAdopted(o.Epochs, c.b.cfg.Now())
-	}
+	o.Number = c.epochNumber(nil)
 	return &o
 }

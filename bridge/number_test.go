@@ -29,7 +29,8 @@ func TestDisksFromABackup(t *testing.T) {
 	}
 	n.Depose()
 
-	r = NewRaft() // the nodes have not met yet, so each must assume that others may be of an older build
+	r = NewRaft()
+	r.Counts = false
 	r.Group(0).Term = term
 	n = r.AddNode(t, k, "n1", clock)
 	if err := n.Restore(0, backup, nil); err != nil {

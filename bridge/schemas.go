@@ -75,7 +75,7 @@ func (c *coordinator) mustWait(f fetchedRun) bool {
 func (c *coordinator) proposeSchemas(topic string, records []Record) {
 	c.eachMissing(topic, records, func(id SchemaID) {
 		id, k := c.b.replica.Schemas().ToPropose(c.group, id)
-		if k == nil || !c.mayPropose(id) {
+		if k == nil {
 			return
 		}
 		c.mu.Lock()
@@ -89,8 +89,7 @@ func (c *coordinator) proposeSchemas(topic string, records []Record) {
 	})
 }
 
-// eachMissing calls f with the scoped id of each schema of records that the group's log may lack,
-// unless a member of the cluster could not read it there.
+// eachMissing calls f with the scoped id of each schema of records that the group's log may lack.
 func (c *coordinator) eachMissing(topic string, records []Record, f func(SchemaID)) {
 	decoder := c.b.replica.Decoder(topic)
 	if !decoder.HasSchemas() {
@@ -107,7 +106,7 @@ func (c *coordinator) eachMissing(topic string, records []Record, f func(SchemaI
 			seen = make(map[SchemaID]bool)
 		}
 		seen[scoped] = true
-		if !c.b.replica.Schemas().Has(c.group, scoped) && c.mayPropose(id) {
+		if !c.b.replica.Schemas().Has(c.group, scoped) {
 			f(scoped)
 		}
 	}
@@ -119,12 +118,4 @@ func (c *coordinator) eachMissing(topic string, records []Record, f func(SchemaI
 			look(records[i].Key, true)
 		}
 	}
-}
-
-// mayPropose reports whether all members can read a schema in the log. If the log has one of its
-// kind, older builds can no longer join. Then it does not matter that a node has not been reached
-// since this one started, and so has an unknown build.
-func (c *coordinator) mayPropose(id SchemaID) bool {
-	needs := replica.SchemaNeeds(id)
-	return c.b.replica.Schemas().Needs() >= needs || !c.b.cfg.Replicator.Lacks(needs)
 }

@@ -24,9 +24,6 @@ func (b *Bridge) LocalSeek(ctx context.Context, group GroupID, topic string, to 
 	if c == nil {
 		return ErrNotCoordinator
 	}
-	if b.cfg.Replicator.Lacks(KnowsMoves) {
-		return errors.New("a voter runs release 0.5.0 or older: upgrade it, or remove it from the cluster")
-	}
 	m, _ := b.replica.TopicMeta(topic)
 	if !m.Exposed {
 		return fmt.Errorf("node %s does not read topic %q: give all nodes the same TIDEWIRE_KAFKA_TOPICS", b.cfg.Node, topic)

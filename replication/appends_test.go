@@ -27,8 +27,8 @@ func (c *spiedConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// Entries take the cheap way to a peer that knows it, and the library's way to an older build.
-func TestEntriesTakeTheWayThatThePeerKnows(t *testing.T) {
+// The library's own connections cost more CPU for each entry.
+func TestEntriesTakeTheirOwnConnections(t *testing.T) {
 	simnet.Bubble(t, func(t *testing.T) {
 		var seen atomic.Uint32
 		c := newCluster(t, 2, 1, inMemory, func(_ int, c *Config) {
@@ -40,24 +40,10 @@ func TestEntriesTakeTheWayThatThePeerKnows(t *testing.T) {
 				return &spiedConn{Conn: conn, seen: &seen}, nil
 			}
 		})
-		c.propose(0, "first")
+		c.propose(0, "spied")
 		c.waitSame(0, 1)
-		for i, want := range []struct {
-			wire int
-			kind kind
-		}{{wireVersion, kindAppends}, {wireAppends - 1, kindRaft}, {oldestWire, kindRaft}, {wireAppends, kindAppends}} {
-			for j, n := range c.nodes {
-				r := n.members.route(c.peers[1-j].ID)
-				g := r.greeting()
-				g.Wire = want.wire
-				r.setGreeting(g, nil)
-			}
-			seen.Store(0)
-			c.propose(0, "spied"+string(rune('a'+i)))
-			c.waitSame(0, 2+i)
-			if got := seen.Load(); got != 1<<want.kind {
-				t.Errorf("wire version %d: kinds %b, want only %d", want.wire, got, want.kind)
-			}
+		if seen.Load() != 1<<kindAppends {
+			t.Errorf("kinds %b, want only %d", seen.Load(), kindAppends)
 		}
 	})
 }

@@ -10,33 +10,25 @@ import (
 	"github.com/tidewire/tidewire/replication/election"
 )
 
-// A node that lacks a topic used to get its share of the groups, whose partitions nobody read then. Older
-// nodes neither hand such a group over, nor stop giving it to each other.
+// A node that lacks a topic used to get its share of the groups, whose partitions nobody read then.
 func TestGroupsGoToNodesThatMissLeast(t *testing.T) {
 	for name, tc := range map[string]struct {
 		missed [3]int
-		older  [3]bool
 		want   func(spread []int) bool
 	}{
-		"one lacks a topic":           {missed: [3]int{1, 0, 0}, want: func(s []int) bool { return slices.Equal(s, []int{0, 3, 3}) }},
-		"each lacks something":        {missed: [3]int{1, 2, 1}, want: func(s []int) bool { return slices.Equal(s, []int{3, 0, 3}) }},
-		"the others are older":        {missed: [3]int{1, 0, 0}, older: [3]bool{false, true, true}, want: func(s []int) bool { return slices.Equal(s, []int{0, 3, 3}) }},
-		"an older one lacks it":       {missed: [3]int{1, 0, 0}, older: [3]bool{true}, want: func(s []int) bool { return slices.Equal(s, []int{0, 3, 3}) }},
-		"one of two older ones lacks": {missed: [3]int{1, 0, 0}, older: [3]bool{true, true}, want: func(s []int) bool { return s[0] == 0 && s[1]+s[2] == 6 }},
+		"one lacks a topic":    {missed: [3]int{1, 0, 0}, want: func(s []int) bool { return slices.Equal(s, []int{0, 3, 3}) }},
+		"each lacks something": {missed: [3]int{1, 2, 1}, want: func(s []int) bool { return slices.Equal(s, []int{3, 0, 3}) }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			simnet.Bubble(t, func(t *testing.T) {
 				var differ atomic.Bool
-				c := newCluster(t, 3, 6, inMemory, newFits(3).option, func(i int, cfg *Config) {
-					if tc.older[i] {
-						return
-					}
+				c := newCluster(t, 3, 6, inMemory, newFits(3).option, func(_ int, cfg *Config) {
 					cfg.Coverage = func(id bridge.NodeID, _ bridge.GroupID) election.Coverage {
 						if !differ.Load() {
 							return election.Coverage{}
 						}
 						node := id[1] - '0'
-						return election.Coverage{Known: true, Missed: tc.missed[node], Older: tc.older[node]}
+						return election.Coverage{Known: true, Missed: tc.missed[node]}
 					}
 				})
 				even := func() bool { return slices.Equal(c.spread(6), []int{2, 2, 2}) }

@@ -129,23 +129,20 @@ func (e *Edge) findVoter(ctx context.Context, except bridge.NodeID, test func(co
 
 // Rows implements port.StatePeers.
 func (e *Edge) Rows(ctx context.Context, topic string, wants []bridge.RowsWanted, bytes int) (found []bridge.RowsFound, err error) {
-	ask := func(client *rows.Client, followed context.Context, id bridge.NodeID, wire int) (err error) {
-		if wire < wireRows {
-			return bridge.ErrNoCopy
-		}
+	ask := func(client *rows.Client, followed context.Context, id bridge.NodeID) (err error) {
 		dial := func(ctx context.Context) (net.Conn, error) { return e.dialRows(ctx, id) }
 		found, err = client.Rows(ctx, rows.Voter{Followed: followed, Dial: dial}, topic, wants, bytes)
 		return err
 	}
-	err = e.Ask(ctx, func(followed context.Context, id bridge.NodeID, wire int) error {
-		return ask(e.rows, followed, id, wire)
+	err = e.Ask(ctx, func(followed context.Context, id bridge.NodeID) error {
+		return ask(e.rows, followed, id)
 	})
 	if !errors.Is(err, bridge.ErrNoCopy) || !e.beginRowsSearch() {
 		return found, err
 	}
 	other := e.findVoter(ctx, e.Source(), func(ctx context.Context, id bridge.NodeID) bool {
 		// The client is for this call alone, and its connection ends with ctx.
-		return ask(rows.NewClient(), ctx, id, e.wireOf(id)) == nil
+		return ask(rows.NewClient(), ctx, id) == nil
 	})
 	if other == "" {
 		return nil, err
@@ -163,16 +160,6 @@ func (e *Edge) beginRowsSearch() bool {
 	}
 	e.rowsSearched = time.Now()
 	return true
-}
-
-// wireOf returns the wire version of a voter, or 0 if it is not known.
-func (e *Edge) wireOf(id bridge.NodeID) int {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if v := e.voters[id]; v != nil {
-		return int(v.state.GetWire())
-	}
-	return 0
 }
 
 func (e *Edge) dialRows(ctx context.Context, id bridge.NodeID) (net.Conn, error) {

@@ -5,11 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/hashicorp/raft"
+	"github.com/rs/zerolog"
 	"google.golang.org/grpc"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/internal/limiter"
 	"github.com/tidewire/tidewire/replication/follow"
 	"github.com/tidewire/tidewire/replication/peerpb"
 )
@@ -21,17 +24,19 @@ type edges struct {
 	n      *Node
 	server *grpc.Server
 	source *follow.Source
+	rarely zerolog.Logger
 }
 
 func serveEdges(n *Node) *edges {
 	// The handlers read logs, which are closed after the server.
 	e := &edges{n: n, server: emptyServer(grpc.WaitForHandlers(true))}
+	e.rarely = n.log.Sample(limiter.LogSampler(1, time.Minute))
 	logs := make([]follow.Log, len(n.groups))
 	for i, g := range n.groups {
 		logs[i] = committedLog{g}
 	}
 	e.source = follow.NewSource(logs, e.admit, e.state, n.cfg.Service.Cached)
-	peerpb.RegisterFollowServer(e.server, olderEdgeCounter{e.source, &n.older})
+	peerpb.RegisterFollowServer(e.server, e.source)
 	peerpb.RegisterPeerServer(e.server, &peerServer{n: n})
 	peerpb.RegisterRevocationsServer(e.server, &revocationsServer{n: n})
 	n.serveState(e.server)
@@ -60,9 +65,11 @@ func (e *edges) admit(r *peerpb.StateRequest) error {
 	if err := json.Unmarshal(r.Greeting, &g); err != nil {
 		return fmt.Errorf("the greeting of the edge node: %w", err)
 	}
-	if err := g.checkCompatible(e.n.greeting()); err != nil {
-		// From the edge node's side, because its operator reads the error.
-		return err
+	own := newGreeting(e.n.cfg)
+	err := own.checkCompatible(g)
+	if err != nil {
+		e.rarely.Error().Str("edge", r.Node).Err(err).Msg("refused an edge node")
+		return g.checkCompatible(own) // From the edge node's side, because its operator reads the error.
 	}
 	if id := bridge.NodeID(r.Node); id == e.n.cfg.NodeID || e.n.members.route(id) != nil {
 		return fmt.Errorf("%q is the name of a voter: give the edge node a name of its own (TIDEWIRE_NODE_ID)", r.Node)
@@ -91,6 +98,7 @@ func (e *edges) state() *peerpb.StateReply {
 	}
 	for _, p := range n.members.all() {
 		v := &peerpb.Voter{Id: string(p.ID), Addr: p.Addr, Alive: n.PeerAlive(p.ID), Wire: wireVersion}
+		// Edge nodes of 0.10.0 and older ask only a voter with a known wire version for rows.
 		if way := n.members.route(p.ID); way != nil {
 			v.Wire = uint32(way.greeting().Wire)
 		}

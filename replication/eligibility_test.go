@@ -130,9 +130,9 @@ func TestUnfitNodeDoesNotTakeOver(t *testing.T) {
 	})
 }
 
-// An older node does not say whether it is eligible. It gets leaderships as before, but an ineligible leader
+// A node without Config.Fit does not say whether it is eligible. It gets leaderships, but an ineligible leader
 // prefers a node that is known to be eligible.
-func TestOlderNodeTellsNoFitness(t *testing.T) {
+func TestNodeThatTellsNoFitness(t *testing.T) {
 	simnet.Bubble(t, func(t *testing.T) {
 		f := newFits(3)
 		c := newCluster(t, 3, 3, inMemory, func(i int, c *Config) {
@@ -152,7 +152,7 @@ func TestOlderNodeTellsNoFitness(t *testing.T) {
 		before := c.nodes[2].LeaderChanges()
 		f[2].Store(true)
 		// From n2, the group may go to n1, which is next in the order, because an eligible leader also
-		// hands over to an older node.
+		// hands over to a node that does not say.
 		eventually(t, "n2 takes what n0 led, although n1 is the next choice", func() bool {
 			return c.nodes[2].LeaderChanges() == before+1 && c.leader(0) > 0
 		})

@@ -274,7 +274,7 @@ func (cs *peerClients) groups(ctx context.Context, id bridge.NodeID) (election.V
 	if len(r.Groups) > maxGroups {
 		return election.View{}, fmt.Errorf("node %s reports %d groups", id, len(r.Groups))
 	}
-	v := election.View{At: time.Now(), Draining: r.Draining, HasOlderEdges: r.OlderEdges, Groups: make([]election.Standing, len(r.Groups))}
+	v := election.View{At: time.Now(), Draining: r.Draining, Groups: make([]election.Standing, len(r.Groups))}
 	for _, id := range r.Alive {
 		v.Alive = append(v.Alive, bridge.NodeID(id))
 	}

@@ -116,7 +116,7 @@ func (s *peerServer) Status(ctx context.Context, _ *peerpb.StatusRequest) (*peer
 
 func (s *peerServer) Groups(_ context.Context, m *peerpb.GroupsRequest) (*peerpb.GroupsReply, error) {
 	v := s.n.ownView()
-	r := &peerpb.GroupsReply{Draining: v.Draining, OlderEdges: v.HasOlderEdges, Setup: s.n.setupIfChanged(m)}
+	r := &peerpb.GroupsReply{Draining: v.Draining, Setup: s.n.setupIfChanged(m)}
 	for _, id := range v.Alive {
 		r.Alive = append(r.Alive, string(id))
 	}

@@ -28,9 +28,6 @@ import (
 //
 // Nodes that reach all living nodes are preferred (election.Connectivity), and nodes that lack
 // topics are avoided (coverage.go).
-//
-// Older nodes do not say whether they are eligible. An eligible leader treats them as eligible, and an
-// ineligible one as ineligible.
 const (
 	// placementEvery is the period of checking the leaderships.
 	placementEvery = time.Second
@@ -56,11 +53,6 @@ func (n *Node) place(ctx context.Context) {
 				return
 			}
 			if until, ok := paused[g.id]; ok && time.Now().Before(until) {
-				continue
-			}
-			if n.mustChallenge(g) {
-				n.challenge(g)
-				paused[g.id] = time.Now().Add(challengePause)
 				continue
 			}
 			to, ok := n.betterLeader(g)
@@ -112,9 +104,6 @@ func (n *Node) betterLeader(g *group) (Peer, bool) {
 		return Peer{}, false
 	}
 	s := election.Seats{Now: map[bridge.GroupID]bridge.NodeID{}, Candidates: map[bridge.GroupID][]bridge.NodeID{}}
-	if n.Lacks(bridge.KnowsNumbers) {
-		s.Slack = election.SlackForUpgrade
-	}
 	for _, other := range n.groups {
 		id, _ := other.leader()
 		s.Now[other.id] = id

@@ -38,8 +38,8 @@ const (
 	kindGRPC     kind = 2 // calls between nodes
 	kindLiveness kind = 3 // see liveness.go
 	kindEdge     kind = 4 // calls of edge nodes, which authenticate with another secret (edges.go)
-	kindAppends  kind = 5 // entries of one group, from wireAppends on (package appends)
-	kindRows     kind = 6 // records of lists for an edge node, from wireRows on (package rows)
+	kindAppends  kind = 5 // entries of one group (package appends)
+	kindRows     kind = 6 // records of lists for an edge node (package rows)
 
 	addressed = 0x80
 )

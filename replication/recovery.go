@@ -24,11 +24,11 @@ import (
 //     only the longest log that it knows, so nothing is lost that a reachable voter has.
 //  3. It votes only for a candidate that is recovering too. A voter with a complete log therefore joins the recovery
 //     when it sees that one is needed.
-//  4. A leader that is recovering commits Config.RecoveryEntry before StateMachine.Lead starts (but see oldernodes.go).
+//  4. A leader that is recovering commits Config.RecoveryEntry before StateMachine.Lead starts.
 //  5. A voter's recovery ends when it has committed that entry, or has caught up with a leader that is not recovering.
 //     So it is repeated until the entry is in the log.
 //
-// After the loss of a minority, rules 1 and 5 suffice, and the log gets nothing that older builds cannot read.
+// After the loss of a minority, rules 1 and 5 suffice, and the log gets no such entry.
 type recovery struct {
 	storing  chanLock // held by storeRecovery, and guards isStored
 	isStored bool
@@ -195,8 +195,7 @@ func (g *group) recoveryAllowsVote(candidate bridge.NodeID, lastTerm, last uint6
 	mayVote, _ := g.recovery.allows()
 	views := g.recoveryWith(g.node.recoveryViews())
 	log := election.Standing{LastTerm: lastTerm, GroupStatus: bridge.GroupStatus{Last: last}}
-	// An older build never joins a recovery. While there is one, leaders do not mark entries as unsynced.
-	return mayVote && views.IsLongest(log) && (views.IsRecovering(candidate) || g.node.hasOlderMember())
+	return mayVote && views.IsLongest(log) && views.IsRecovering(candidate)
 }
 
 // commitRecovery applies rule 4, and waits as barrier does.
@@ -205,7 +204,7 @@ func (g *group) commitRecovery() error {
 		return nil
 	}
 	n := g.node
-	if n.cfg.RecoveryEntry != nil && !n.mayHaveOlderNodes() {
+	if n.cfg.RecoveryEntry != nil {
 		if err := g.proposals.await(func() raft.Future { return g.raft.Apply(n.cfg.RecoveryEntry, n.cfg.WriteTimeout) }); err != nil {
 			return err
 		}
@@ -214,15 +213,6 @@ func (g *group) commitRecovery() error {
 	}
 	g.recovery.end()
 	return nil
-}
-
-// hasOlderMember reports whether a member is known to have a build without recoveries. Node.Lacks also counts members
-// whose build is unknown, as all are after a reboot, and would make this node skip a recovery that is needed.
-func (n *Node) hasOlderMember() bool {
-	return slices.ContainsFunc(n.members.others(), func(id bridge.NodeID) bool {
-		r := n.members.route(id)
-		return r != nil && r.greeting().Wire != 0 && r.greeting().Wire < int(bridge.KnowsRecovery)
-	})
 }
 
 // keyJoinedRecovery is in the group's stable store. It is 1 while the node's state is joinedRecovery.

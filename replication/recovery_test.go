@@ -1,41 +1,13 @@
 package replication
 
 import (
-	"fmt"
 	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/internal/testutil/simnet"
 )
-
-// An older build would open new epochs instead of recovering, so entries wait for their sync while it is a voter.
-func TestEntriesAreSyncedWhileAVoterIsOlder(t *testing.T) {
-	simnet.Bubble(t, func(t *testing.T) {
-		c := newCluster(t, 2, 1, func(_ int, c *Config) { c.WriteBehind = true })
-		time.Sleep(5 * time.Second) // until the leadership has settled
-		l := c.waitLeader(0)
-		leader := c.nodes[l]
-		for _, wire := range []int{wireVersion, int(bridge.KnowsRecovery) - 1, wireVersion} {
-			r := leader.members.route(c.peers[1-l].ID)
-			g := r.greeting()
-			g.Wire = wire
-			r.setGreeting(g, nil)
-			time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(time.Second + time.Millisecond))) // just after a sync
-			if _, err := leader.ProposeUnsynced(0, leader.Groups()[0].Term, fmt.Append(nil, time.Now())).Wait(); err != nil {
-				t.Fatal(err)
-			}
-			synctest.Wait()
-			for i, n := range c.nodes {
-				if got, want := n.groups[0].log.IsSynced(), wire != wireVersion; got != want {
-					t.Errorf("with wire version %d, node %d has synced the entry: %v", wire, i, got)
-				}
-			}
-		}
-	})
-}
 
 // A candidate with a complete log that has not noticed the recovery yet would lead without its entry. With five voters it
 // can win the votes of those that have noticed.

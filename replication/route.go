@@ -30,7 +30,6 @@ type route struct {
 	unreachableSince time.Time
 	greeted          greeting // zero: this node has not connected to it yet
 	incompatible     error    // why the node was refused when it was last reached
-	everFailed       bool     // an attempt to reach it has failed
 }
 
 // routeTimeout is how long an address may time out before another one is tried.
@@ -77,7 +76,6 @@ func (r *route) addr() string {
 func (r *route) failed(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.everFailed = true
 	var ne net.Error
 	if errors.As(err, &ne) && ne.Timeout() || errors.Is(err, context.DeadlineExceeded) {
 		if r.unreachableSince.IsZero() {
@@ -114,17 +112,7 @@ func (r *route) incompatibility() error {
 	return r.incompatible
 }
 
-// lacks reports whether the node's build does not know k, or may not know it. If all attempts to
-// reach the node have failed since this process started, lacks is false, because the node may be
-// dead.
-func (r *route) lacks(k bridge.Knowledge) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.greeted.Wire == 0 {
-		return !r.everFailed
-	}
-	return r.greeted.Wire < int(k)
-}
+var errNotGreeted = errors.New("the node has not said yet which versions it speaks")
 
 // preface returns the preface for a connection to the node, or why this node must not connect to
 // it.
@@ -133,6 +121,10 @@ func (r *route) preface(k kind, group uint16, to bridge.NodeID) (preface, error)
 	defer r.mu.Unlock()
 	if r.incompatible != nil {
 		return preface{}, r.incompatible
+	}
+	// An incompatible build would accept entries, skip what it does not know, and store a wrong snapshot.
+	if (k == kindRaft || k == kindAppends) && r.greeted.Wire == 0 {
+		return preface{}, errNotGreeted
 	}
 	return preface{kind: k, group: group, to: to}, nil
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/tidewire/tidewire/replication/peerpb"
 )
 
-// Sessions gets the result of Config.Sessions from another node. An older release returns an error.
+// Sessions gets the result of Config.Sessions from another node.
 func (n *calls) Sessions(ctx context.Context, node bridge.NodeID, inquiry []byte) ([]byte, error) {
 	c, err := n.peers.connected(ctx, node)
 	if err != nil {

@@ -71,7 +71,7 @@ func (n *calls) CompareSettings(ctx context.Context, node bridge.NodeID, own bri
 	reply, err := peerpb.NewCurrentStateClient(c).CompareSettings(ctx, &peerpb.SettingsRequest{Settings: own.Hashes, LastChanges: own.Changed, Untold: own.Untold})
 	return bridge.ComparedSettings{
 		Differ: reply.GetChanged(), Changed: reply.GetLastChanges(), WithState: reply.GetWithState(), Undecided: reply.GetUndecided(),
-	}, fromStateStatus(err)
+	}, err
 }
 
 // Index implements port.StatePeers. Only edge nodes copy the state.

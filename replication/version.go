@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 
 	"github.com/tidewire/tidewire/bridge"
@@ -12,33 +13,22 @@ import (
 // What nodes send to each other, and what they write to their shared logs, has versions. A node
 // says which versions it speaks at the start of a liveness connection (liveness.go):
 //
-//	wire   what crosses the cluster port: preface, liveness, gRPC, Raft's messages.
-//	       3: the first release.
-//	       4: entries with the numbers of epochs (ledger/number.go), and snapshots of such ledgers.
-//	       5: entries with schemas (ledger/schema.go), and snapshots of groups that have schemas.
-//	       6: edge nodes (edges.go), and schemas that are named by GUID.
-//	       7: AppendEntries and the records of lists on connections of their own (packages appends, rows).
-//	       8: entries and snapshots with failovers and seeks (ledger/move.go).
-//	       9: entries that commit before their sync, and the recovery from their loss (recovery.go).
+//	wire              what crosses the cluster port: preface, liveness, gRPC, Raft's messages, and the
+//	                  operations that entries may have. Release 0.6.0 introduced version 9.
 //	entry, snapshot   the formats of Raft's log and its snapshots (ledger/entry.go, snapshot.go).
 //
 // Two nodes are compatible if each understands what the other sends. A node that connects to an
 // incompatible one logs that, and then treats it as unreachable: it does not call it, does not
 // count it as alive, and sends it no Raft messages.
 //
-// A build skips entries with content that it does not know, and cannot read snapshots with it
-// (bridge.Knowledge). So nodes write nothing of that kind while the cluster has a node with such a
-// build, or one that had it when it was last reached: in the middle of an upgrade that node must be
-// able to come back. Once the log has such content, a node gives the version that introduced it as
-// its oldest.
+// A build skips operations that it does not know, and would reach another state. So a new kind of
+// operation needs a new wire version.
 const (
 	wireVersion = 9
-	// The first versions that accept connections of kindAppends and of kindRows.
-	wireAppends, wireRows = 7, 7
-	// wireEdges is the first version that accepts edge nodes.
-	wireEdges = 6
 	// oldestWire is the oldest version that is compatible with this build.
-	oldestWire = 3
+	oldestWire = 9
+	// retiredWireStep says how to upgrade from a version below oldestWire.
+	retiredWireStep = "0.5.0 and older cannot run beside the new release: stop all nodes for this upgrade, or go through 0.10.0"
 	// maxGreeting limits what a node says about itself, in bytes of JSON.
 	maxGreeting = 16 << 10
 )
@@ -70,9 +60,6 @@ func newGreeting(cfg Config) greeting {
 		g.Peers = append(g.Peers, p.ID)
 	}
 	slices.Sort(g.Peers)
-	if cfg.Needs != nil {
-		g.OldestWire = max(g.OldestWire, int(cfg.Needs()))
-	}
 	return g
 }
 
@@ -84,7 +71,21 @@ func (n *Node) greeting() greeting {
 			g.Configured++
 		}
 	}
+	if slices.ContainsFunc(n.members.others(), n.hasRetiredWire) {
+		// The released builds print no other text of a greeting, and their own advice lacks this step.
+		g.Version += " (" + retiredWireStep + ")"
+	}
 	return g
+}
+
+// hasRetiredWire reports whether a member spoke a version below oldestWire when it was last reached.
+func (n *Node) hasRetiredWire(id bridge.NodeID) bool {
+	r := n.members.route(id)
+	if r == nil {
+		return false
+	}
+	wire := r.greeting().Wire
+	return wire != 0 && wire < oldestWire
 }
 
 // encode returns the greeting in at most maxGreeting bytes.
@@ -113,7 +114,12 @@ func (g greeting) checkCompatible(other greeting) error {
 	}
 	switch {
 	case other.Wire < g.OldestWire || g.Wire < other.OldestWire:
-		return bad("wire version %d (down to %d) here, %d (down to %d) there: %s", g.Wire, g.OldestWire, other.Wire, other.OldestWire, older(g.Wire < other.OldestWire))
+		advice := older(g.Wire < other.OldestWire)
+		if min(g.Wire, other.Wire) < oldestWire {
+			advice += " (" + retiredWireStep + ")"
+		}
+		return bad("wire version %d (down to %d) here, %d (down to %d) there: %s",
+			g.Wire, g.OldestWire, other.Wire, other.OldestWire, advice)
 	case g.Entry != other.Entry:
 		return bad("log entries of format %d here, %d there: %s", g.Entry, other.Entry, older(g.Entry < other.Entry))
 	case g.Snapshot != other.Snapshot:
@@ -124,23 +130,18 @@ func (g greeting) checkCompatible(other greeting) error {
 	return nil
 }
 
+// refusedByRetiredWire matches what a voter of 0.2.0 to 0.5.0 answers an edge node of this build.
+var refusedByRetiredWire = regexp.MustCompile(`(wire version|here,) [67] \(down to`)
+
+// explainRefusal adds the step that such a voter does not know. It sends an edge node only this text, and no greeting.
+func explainRefusal(why string) string {
+	if refusedByRetiredWire.MatchString(why) {
+		return why + " (" + retiredWireStep + ")"
+	}
+	return why
+}
+
 // Formats returns the versions that this build speaks and writes.
 func Formats() bridge.FormatStatus {
 	return bridge.FormatStatus{Wire: wireVersion, OldestWire: oldestWire, Entry: bridge.EntryFormat, Snapshot: bridge.SnapshotFormat}
-}
-
-// Lacks reports whether any peer runs, or may run, a build that does not know k. A peer counts as
-// "may" if other nodes reach it but this node never has, because its build is then unknown.
-func (n *Node) Lacks(k bridge.Knowledge) bool {
-	others := n.members.others()
-	heard := func(id bridge.NodeID) bool {
-		return slices.ContainsFunc(others, func(by bridge.NodeID) bool {
-			v, ok := n.views.Get(by)
-			return ok && v.Reaches(id)
-		})
-	}
-	return slices.ContainsFunc(others, func(id bridge.NodeID) bool {
-		r := n.members.route(id)
-		return r != nil && (r.lacks(k) || r.greeting().Wire == 0 && heard(id))
-	})
 }

@@ -63,6 +63,31 @@ func TestIncompatibleNodeIsLeftOut(t *testing.T) {
 	}
 }
 
+// A voter that comes back with a retired wire version must get no entry before its greeting has been read.
+func TestRaftWaitsForTheGreeting(t *testing.T) {
+	r := newRoute("listed:1")
+	for _, k := range []kind{kindRaft, kindAppends} {
+		_, err := r.preface(k, 0, "b")
+		if !errors.Is(err, errNotGreeted) {
+			t.Errorf("kind %d: %v", k, err)
+		}
+	}
+}
+
+// The texts are those of the releases.
+func TestEdgeNamesTheStepThatAnOldVoterDoesNot(t *testing.T) {
+	for why, want := range map[string]bool{
+		"incompatible nodes: wire version 6 (down to 3) here, 9 (down to 9) there":                         true, // 0.2.0
+		"incompatible nodes: wire version 9 (down to 9) here, 7 (down to 4) there: upgrade the other node": true, // 0.5.0
+		"incompatible nodes: wire version 9 (down to 9) here, 17 (down to 16) there: upgrade this node":    false,
+		"incompatible nodes: TIDEWIRE_GROUPS is 3 here, 7 there":                                           false,
+	} {
+		if strings.Contains(explainRefusal(why), retiredWireStep) != want {
+			t.Error(explainRefusal(why))
+		}
+	}
+}
+
 type writerFunc func([]byte)
 
 func (f writerFunc) Write(b []byte) (int, error) { f(b); return len(b), nil }
@@ -75,7 +100,9 @@ func TestCompatibleBuilds(t *testing.T) {
 		advice string // when it is not
 	}{
 		"itself":                    {func(*greeting) {}, true, ""},
-		"the first release":         {func(g *greeting) { g.Wire, g.OldestWire = 3, 1 }, true, ""},
+		"the first release":         {func(g *greeting) { g.Wire, g.OldestWire = 3, 1 }, false, "or go through 0.10.0"},
+		"0.5.0":                     {func(g *greeting) { g.Wire, g.OldestWire = 7, 3 }, false, "stop all nodes for this upgrade"},
+		"0.6.0 to 0.10.0":           {func(g *greeting) { g.Wire, g.OldestWire = 9, 3 }, true, ""},
 		"newer, knows ours":         {func(g *greeting) { g.Wire, g.OldestWire = wireVersion+1, wireVersion }, true, ""},
 		"newer, has forgotten ours": {func(g *greeting) { g.Wire, g.OldestWire = wireVersion+1, wireVersion+1 }, false, "upgrade this node"},
 		"older than we know":        {func(g *greeting) { g.Wire = oldestWire - 1 }, false, "upgrade the other node"},

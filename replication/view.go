@@ -38,7 +38,6 @@ func (n *Node) reachable() []bridge.NodeID {
 // ownView returns this node's view. Any goroutine may call it after Open has returned.
 func (n *Node) ownView() election.View {
 	v := election.View{At: time.Now(), Draining: n.draining.Load() || n.slowDisk(), Alive: append(n.reachable(), n.cfg.NodeID)}
-	v.HasOlderEdges = n.older.edges.Load() > 0
 	for _, g := range n.groups {
 		v.Groups = append(v.Groups, g.standing())
 	}

@@ -13,7 +13,7 @@ import (
 type StatePeers interface {
 	// Index and Rows ask the voter that this node follows. On a voter they return ErrNoCopy.
 	StateCopies
-	// CompareSettings calls StateService.CompareSettings of a node. ErrNoCopy: its build lacks the call.
+	// CompareSettings calls StateService.CompareSettings of a node.
 	CompareSettings(ctx context.Context, node NodeID, own StateSettings) (ComparedSettings, error)
 	// EndOffsets calls StateService.EndOffsets of a node. ErrNoCopy may also mean that its build lacks the call.
 	EndOffsets(ctx context.Context, node NodeID, topic string) (EndOffsets, error)

@@ -24,7 +24,7 @@ type NodeStatus struct {
 	KafkaCluster  string              `json:"kafka_cluster,omitempty"` // the id of the Kafka that it belongs to
 	Kafka         *KafkaStatus        `json:"kafka,omitempty"`         // nil: the node is starting, or its version has none
 	Cache         CacheStatus         `json:"cache"`
-	Counters      *Counters           `json:"counters,omitempty"` // nil: the node's version has none
+	Counters      *Counters           `json:"counters,omitempty"`
 	Groups        []GroupStatus       `json:"groups"`
 	Partitions    []PartitionStatus   `json:"partitions"`
 	State         []StateTopic        `json:"state,omitempty"`      // topics of which clients can get the newest record of each key

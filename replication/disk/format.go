@@ -4,7 +4,7 @@ package disk
 const (
 	dirFormat     = 1
 	journalFormat = 2 // the same, but the logs are only complete with the journal
-	// These are the same two layouts, under numbers that 0.6.0 and older builds refuse (rollback.go in package replication).
+	// These are the same two layouts, under numbers that 0.6.0 refuses (see Fence).
 	fencedFormat        = 3
 	fencedJournalFormat = 4
 )

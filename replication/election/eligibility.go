@@ -32,7 +32,7 @@ const (
 type Eligibility int
 
 const (
-	Unknown    Eligibility = iota // an older node, which does not say it; or Config.Fit is not set
+	Unknown    Eligibility = iota // the node does not say it, because Config.Fit is not set
 	Settled                       // eligible, and has been for a while
 	Unsettled                     // eligible or ineligible, but not for long
 	Ineligible                    // ineligible, and has been for a while

@@ -23,13 +23,7 @@ type Seats struct {
 	Now map[bridge.GroupID]bridge.NodeID // the leader; missing: none is known
 	// Candidates: possible leaders, in the group's order of preference.
 	Candidates map[bridge.GroupID][]bridge.NodeID
-	Slack      int // a node may lead up to 1+Slack more groups than another
 }
-
-// SlackForUpgrade is the Slack while the cluster has a node of 0.1.0. Such a node hands over a busy
-// group and waits for an idle one in return. A node that returned the busy group to even out the
-// numbers would get it again, and so on until the upgrade is over.
-const SlackForUpgrade = 2
 
 // Assign returns who should lead each group that has candidates.
 func (s Seats) Assign() map[bridge.GroupID]bridge.NodeID {
@@ -46,7 +40,8 @@ func (s Seats) Assign() map[bridge.GroupID]bridge.NodeID {
 		}
 		count[at[g]]++
 	}
-	for rest := 1 + s.Slack; ; {
+	const rest = 1 // A node may lead this many more groups than another.
+	for {
 		// Choose the move with the largest difference between the two nodes. Of equal moves, choose
 		// the one to the node that the group prefers most.
 		var move bridge.GroupID

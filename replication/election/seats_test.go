@@ -49,23 +49,6 @@ func TestSeatsAtRest(t *testing.T) {
 	}
 }
 
-// A node of 0.1.0 hands a busy group over and waits for an idle one in return. It must not get the
-// busy one back.
-func TestSeatsDuringAnUpgrade(t *testing.T) {
-	for groups := 3; groups <= 12; groups++ {
-		for g := range bridge.GroupID(groups) {
-			s := seatsOf(3, groups)
-			s.Now = s.Assign()
-			for _, to := range s.Candidates[g] {
-				s.Now[g], s.Slack = to, SlackForUpgrade
-				if got := s.Assign(); !maps.Equal(got, s.Now) {
-					t.Errorf("%d groups, %d handed to %s: %v", groups, g, to, got)
-				}
-			}
-		}
-	}
-}
-
 // A node comes back: it gets its share, and nothing else moves.
 func TestSeatsForOneThatReturns(t *testing.T) {
 	s := seatsOf(3, 8)

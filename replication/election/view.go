@@ -17,8 +17,6 @@ type View struct {
 	Draining bool            // wants no leadership: stopping, or its disk hung (slowdisk.go)
 	Alive    []bridge.NodeID // the nodes that it reaches, and itself at the end
 	Groups   []Standing      // by group
-	// HasOlderEdges means that edge nodes follow it which cannot read a recovery entry (oldernodes.go).
-	HasOlderEdges bool
 }
 
 // Standing is a node's state in one group.

@@ -24,7 +24,7 @@ func TestAskLeavesAVoterThatHangs(t *testing.T) {
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
-			err := f.Ask(ctx, func(ctx context.Context, voter bridge.NodeID, _ int) error {
+			err := f.Ask(ctx, func(ctx context.Context, voter bridge.NodeID) error {
 				if voter == hung {
 					<-ctx.Done()
 				}
@@ -41,7 +41,7 @@ func TestAskLeavesAVoterThatHangs(t *testing.T) {
 func TestAskKeepsItsVoterAfterAStall(t *testing.T) {
 	f := NewFollower(Config{})
 	f.source.Store(&source{at: mono.Now() - int64(2*stateAge), followed: t.Context()})
-	if err := f.Ask(t.Context(), func(context.Context, bridge.NodeID, int) error { return nil }); err != nil {
+	if err := f.Ask(t.Context(), func(context.Context, bridge.NodeID) error { return nil }); err != nil {
 		t.Error(err)
 	}
 }

@@ -75,6 +75,8 @@ type Config struct {
 	Voters func() []Voter
 	// OnState is called with each state that the followed voter sends.
 	OnState func(*peerpb.StateReply)
+	// Explain adds to the text with which a voter has refused this node.
+	Explain func(why string) string
 	Log     zerolog.Logger
 }
 
@@ -174,7 +176,7 @@ func (f *Follower) next() (Voter, bool) {
 func (f *Follower) setRefused(id bridge.NodeID, err error, lasted bool) {
 	why := err.Error()
 	if s, ok := status.FromError(err); ok {
-		why = s.Message()
+		why = f.cfg.Explain(s.Message())
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -725,10 +725,8 @@ type GroupsReply struct {
 	Groups   []*Group               `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"`
 	Draining bool                   `protobuf:"varint,2,opt,name=draining,proto3" json:"draining,omitempty"` // the node is stopping: give it no leadership
 	Alive    []string               `protobuf:"bytes,3,rep,name=alive,proto3" json:"alive,omitempty"`        // the nodes that this node reaches, and itself
-	// The node's topics and settings, as JSON. Empty: the caller has it. Absent: it was not asked
-	// for, or the node is an older one.
+	// The node's topics and settings, as JSON. Empty: the caller has it. Absent: it was not asked for.
 	Setup         []byte `protobuf:"bytes,4,opt,name=setup,proto3,oneof" json:"setup,omitempty"`
-	OlderEdges    bool   `protobuf:"varint,5,opt,name=older_edges,json=olderEdges,proto3" json:"older_edges,omitempty"` // edge nodes follow it that cannot read a recovery entry
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -791,13 +789,6 @@ func (x *GroupsReply) GetSetup() []byte {
 	return nil
 }
 
-func (x *GroupsReply) GetOlderEdges() bool {
-	if x != nil {
-		return x.OlderEdges
-	}
-	return false
-}
-
 type Group struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         uint32                 `protobuf:"varint,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -809,7 +800,7 @@ type Group struct {
 	QuietMs       int64                  `protobuf:"varint,7,opt,name=quiet_ms,json=quietMs,proto3" json:"quiet_ms,omitempty"`    // how long it has not heard from a leader; 0 if it leads
 	Barred        bool                   `protobuf:"varint,8,opt,name=barred,proto3" json:"barred,omitempty"`                     // it must not stand for election (a newcomer)
 	Fitness       Fitness                `protobuf:"varint,9,opt,name=fitness,proto3,enum=tidewire.peer.v1.Fitness" json:"fitness,omitempty"`
-	Recovering    bool                   `protobuf:"varint,10,opt,name=recovering,proto3" json:"recovering,omitempty"` // it takes part in a recovery from a loss of power (since wire version 9)
+	Recovering    bool                   `protobuf:"varint,10,opt,name=recovering,proto3" json:"recovering,omitempty"` // it takes part in a recovery from a loss of power
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -968,15 +959,13 @@ const file_peer_proto_rawDesc = "" +
 	"\rGroupsRequest\x12$\n" +
 	"\vknown_setup\x18\x01 \x01(\x06H\x00R\n" +
 	"knownSetup\x88\x01\x01B\x0e\n" +
-	"\f_known_setup\"\xb6\x01\n" +
+	"\f_known_setup\"\x9b\x01\n" +
 	"\vGroupsReply\x12/\n" +
 	"\x06groups\x18\x01 \x03(\v2\x17.tidewire.peer.v1.GroupR\x06groups\x12\x1a\n" +
 	"\bdraining\x18\x02 \x01(\bR\bdraining\x12\x14\n" +
 	"\x05alive\x18\x03 \x03(\tR\x05alive\x12\x19\n" +
-	"\x05setup\x18\x04 \x01(\fH\x00R\x05setup\x88\x01\x01\x12\x1f\n" +
-	"\volder_edges\x18\x05 \x01(\bR\n" +
-	"olderEdgesB\b\n" +
-	"\x06_setup\"\x9c\x02\n" +
+	"\x05setup\x18\x04 \x01(\fH\x00R\x05setup\x88\x01\x01B\b\n" +
+	"\x06_setupJ\x04\b\x05\x10\x06\"\x9c\x02\n" +
 	"\x05Group\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x12\n" +

@@ -20,10 +20,9 @@ type Raft struct {
 	nodes  map[bridge.NodeID]*Node
 	// Refuse decides whether a proposal fails, and whether it is committed anyway. nil: never.
 	Refuse func(g bridge.GroupID, ops []ledger.Op) (fail, commit bool)
-	// If Counts is set, nodes act like a build without numbered epochs. Epochs then count from 1,
+	// If Counts is set, the log gets no numbers of epochs, like that of 0.1.0. Epochs then count from 1,
 	// which is easier to read in tests. Unset it to test numbered epochs.
-	Counts  bool
-	Lacking bridge.Knowledge // some node lacks this and everything newer; zero: none does
+	Counts bool
 	// Followed is LocalCached of the node that all others follow; nil: they follow none.
 	Followed func(context.Context, bridge.TopicPartition, bridge.Position, func(bridge.CachedRun) error) error
 }
@@ -138,8 +137,11 @@ func (r Replicator) propose(g bridge.GroupID, entry []byte, isSynced bool) bridg
 		panic(err)
 	}
 	r.mu.Lock()
-	refuse := r.Refuse
+	refuse, counts := r.Refuse, r.Counts
 	r.mu.Unlock()
+	if counts {
+		entry = withoutNumbers(ops)
+	}
 	fail, commit := false, true
 	if refuse != nil {
 		fail, commit = refuse(g, ops)
@@ -162,6 +164,26 @@ func (r Replicator) propose(g bridge.GroupID, entry []byte, isSynced bool) bridg
 		return settledFuture{err: bridge.ErrNotCoordinator}
 	}
 	return settledFuture{res: res}
+}
+
+// withoutNumbers takes the numbers of epochs out of operations, and returns their entry.
+func withoutNumbers(ops []ledger.Op) []byte {
+	entry := ledger.NewEntry(ledger.EntrySlack)
+	for _, op := range ops {
+		switch o := op.(type) {
+		case *ledger.StartOp:
+			if len(o.Epochs) > 0 { // The number is the time at which the coordinator has made the operation.
+				o.Epochs = ledger.SealAdopted(o.Epochs, NumberOrigin.Add(time.Duration(o.Number)*time.Millisecond))
+			}
+			o.Number = 0
+		case *ledger.BatchOp:
+			o.Number = 0
+		case *ledger.ResetOp:
+			o.Number = 0
+		}
+		entry = op.AppendTo(entry)
+	}
+	return entry
 }
 
 func (r Replicator) Barrier(ctx context.Context, g bridge.GroupID) error {
@@ -217,12 +239,6 @@ func (r Replicator) Head(ctx context.Context, node bridge.NodeID, tp bridge.Topi
 		return bridge.Position{}, bridge.ErrNotCoordinator
 	}
 	return n.LocalHead(ctx, tp)
-}
-
-func (r Replicator) Lacks(k bridge.Knowledge) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return k == bridge.KnowsNumbers && r.Counts || r.Lacking != 0 && k >= r.Lacking
 }
 
 func (r Replicator) Revoke(ctx context.Context, node bridge.NodeID, v bridge.Revocation) error {

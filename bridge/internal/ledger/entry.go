@@ -28,8 +28,7 @@ import (
 // Numbers are varints. Byte strings are length+1 and the bytes; 0 means null. Decoded records share
 // the entry's memory.
 //
-// A RestoreMidsOp follows its start in the same entry. Older builds give it an entry of its own, and apply
-// both forms.
+// A RestoreMidsOp follows its start in the same entry. In the logs of older builds it has an entry of its own.
 const entryFormat = 1
 
 // EntryFormat and SnapshotFormat are the formats of this build. Nodes exchange them.
@@ -44,18 +43,11 @@ const (
 	kindReset
 	kindNote
 	kindRestoreMids
-	// Builds of wire version 2 and before do not know kindRevoke. They would skip the entry and
-	// reach another state. So it is not proposed while such a node is in the cluster
-	// (replication/version.go).
 	kindRevoke
-	// Builds of wire version 3 and before do not know kindNumber: the same applies (number.go).
 	kindNumber
-	// Builds of wire version 4 and before do not know kindSchema: the same applies (schema.go).
 	kindSchema
-	// Builds of wire version 7 and before do not know kindMove and kindFailover: the same applies (move.go).
 	kindMove
 	kindFailover
-	// Builds of wire version 8 and before do not know kindRecover: the same applies (recovery.go).
 	kindRecover
 )
 

@@ -95,9 +95,6 @@ func (l *Ledger) LastMove() port.Epoch { return l.move.epoch }
 // Failover returns the number of the Kafka cluster in which the ledger's offsets are valid.
 func (l *Ledger) Failover() Failover { return l.failover }
 
-// NeedsMoves reports whether the ledger has anything that builds without moves cannot read.
-func (l *Ledger) NeedsMoves() bool { return l.failover != 0 || l.move.epoch != 0 }
-
 // PlanMove returns the operation that moves the ledger to the offsets that a translation gives. The caller sets its
 // number, partition and reason.
 func (l *Ledger) PlanMove(t Translation) *MoveOp {

@@ -269,23 +269,6 @@ func TestSeekForwardsTakesAllReadersAlong(t *testing.T) {
 	}
 }
 
-// Released builds must be able to read the snapshots of a cluster that has never failed over or sought.
-func TestOnlyMovesNeedTheNewSnapshotFormat(t *testing.T) {
-	s := newStory(t, 1)
-	format := func() byte {
-		return EncodeSnapshot(map[port.TopicPartition]*Ledger{storyPartition: &s.ledger}, nil)[0]
-	}
-	s.write(10, false)
-	s.read()
-	if got := format(); got != snapshotNumbers {
-		t.Errorf("format %d without a move", got)
-	}
-	s.ledger.NoteFailover(FailoverOp{Failover: 7})
-	if got := format(); got != snapshotMoves {
-		t.Errorf("format %d after a failover", got)
-	}
-}
-
 func TestTimeIndexIsBoundedAndIgnoresWhatItHasCounted(t *testing.T) {
 	var l Ledger
 	var x TimeIndex

@@ -17,9 +17,7 @@ import (
 // because two nodes' clocks differ or one was set back, a random step makes it unlikely that
 // another copy of the ledger has used the number.
 //
-// Builds of wire version 3 and before skip an operation with a number. So coordinators send none
-// while such a node is a member of the cluster, running or not, and a node whose ledgers have
-// numbers is incompatible with such nodes (replication/version.go).
+// The logs of 0.1.0 to 0.10.0 may have operations without a number, for which the ledger counts.
 
 // numberOrigin is recent, so that numbers are short: the frame of each record has two.
 var numberOrigin = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)

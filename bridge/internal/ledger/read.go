@@ -21,9 +21,6 @@ func (l *Ledger) Term() port.Term { return l.term }
 // Leaders returns Kafka's leader epochs of the last records that were read.
 func (l *Ledger) Leaders() LeaderList { return l.leaders }
 
-// Numbered reports whether an operation has brought the number of an epoch.
-func (l *Ledger) Numbered() bool { return l.numbered }
-
 // Partitions returns how many partitions the topic had according to the last note.
 func (l *Ledger) Partitions() int32 { return l.partitions }
 

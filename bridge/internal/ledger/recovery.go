@@ -33,7 +33,7 @@ func (l *Ledger) Recover() bool {
 // IsRecovering reports whether clients may have positions after the ledger's head.
 func (l *Ledger) IsRecovering() bool { return l.recovery == recovering }
 
-// NeedsRecovery reports whether the ledger has had an operation that builds without write-behind skip.
+// NeedsRecovery reports whether the ledger has had a RecoverOp.
 func (l *Ledger) NeedsRecovery() bool { return l.recovery != neverRecovered }
 
 // IsLastLeader reports whether the last batch had this leader epoch of Kafka. Then no truncation lies between that

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"maps"
+	"os"
 	"reflect"
 	"slices"
 	"strings"
@@ -192,7 +193,7 @@ func TestRevocationsAgainstTwin(t *testing.T) {
 			if rapid.Bool().Draw(t, "snapshot") {
 				b := EncodeSnapshot(nil, nodes[0])
 				_, again, _, err := DecodeSnapshot(b)
-				if err != nil || !bytes.Equal(EncodeSnapshot(nil, again), b) || (b[0] == snapshotFormat) != (len(again) == 0) {
+				if err != nil || !bytes.Equal(EncodeSnapshot(nil, again), b) {
 					t.Fatalf("snapshot: %v", err)
 				}
 				if again == nil {
@@ -243,43 +244,33 @@ func mustRevoke(t *testing.T, o *RevokeOp) {
 	}
 }
 
-// A snapshot without revocations has the format of builds that do not know them, and theirs can be
-// read.
+// The snapshots of all formats that releases have stored must give the same state as then.
 func TestSnapshotFormats(t *testing.T) {
-	ledgers, revoked := sampleLedgers(2, 3), sampleRevocations()
-	old := encodeLedgers([]byte{1}, ledgers)
-	if !bytes.Equal(EncodeSnapshot(ledgers, nil), old) {
-		t.Error("a snapshot without revocations has another format")
+	text, err := os.ReadFile("testdata/snapshots.txt")
+	lines := strings.Split(strings.TrimSpace(string(text)), "\n")[1:]
+	if err != nil || len(lines) != snapshotRecovery-1 {
+		t.Fatalf("%d snapshots: %v", len(lines), err)
 	}
-	if l, r, _, err := DecodeSnapshot(old); err != nil || len(l) != 2 || len(r) != 0 {
-		t.Errorf("%d ledgers, %d revocations, %v", len(l), len(r), err)
-	}
-	b := EncodeSnapshot(ledgers, revoked)
-	if l, r, _, err := DecodeSnapshot(b); err != nil || len(l) != 2 || !maps.Equal(r, revoked) {
-		t.Errorf("%d ledgers, %v, %v", len(l), r, err)
-	}
-	for n := range b {
-		if _, _, _, err := DecodeSnapshot(b[:n]); err == nil {
-			t.Fatalf("cut at %d of %d bytes is accepted", n, len(b))
+	for _, line := range lines {
+		var old, want []byte
+		_, err := fmt.Sscanf(line, "%x %x", &old, &want)
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
-	for _, l := range ledgers { // a ledger with numbered epochs, which older builds must not accept
-		l.numbered, l.confirmed = true, epochEnd{3, 7}
-		break
-	}
-	for _, r := range []RevocationSet{nil, revoked} {
-		b := EncodeSnapshot(ledgers, r)
-		l, got, _, err := DecodeSnapshot(b)
-		if err != nil || b[0] != snapshotNumbers || !maps.Equal(got, r) || !bytes.Equal(EncodeSnapshot(l, got), b) {
-			t.Errorf("format %d: %v", b[0], err)
-		}
-		for n := range b {
-			if _, _, _, err := DecodeSnapshot(b[:n]); err == nil {
-				t.Fatalf("cut at %d of %d bytes is accepted", n, len(b))
+		for _, b := range [][]byte{old, want} {
+			ledgers, revoked, known, err := DecodeSnapshot(b)
+			if err != nil || !bytes.Equal(EncodeSnapshot(ledgers, revoked, known...), want) {
+				t.Errorf("format %d gives another state: %v", b[0], err)
+			}
+			for n := range b {
+				_, _, _, err := DecodeSnapshot(b[:n])
+				if err == nil {
+					t.Fatalf("format %d: cut at %d of %d bytes is accepted", b[0], n, len(b))
+				}
 			}
 		}
 	}
-	list := revoked.List()
+	list := sampleRevocations().List()
 	for name, l := range map[string][]port.Revocation{"twice": {list[0], list[0]}, "out of order": {list[1], list[0]}} {
 		if _, _, _, err := DecodeSnapshot(appendRevocations(encodeLedgers([]byte{snapshotRevocations}, nil), l)); err == nil {
 			t.Errorf("%s: accepted", name)

@@ -17,9 +17,7 @@ import (
 // and each ledger also has its failover and last move (move.go). Format 6: as format 5, and each ledger
 // also has the state of its recovery (recovery.go).
 //
-// A snapshot uses the first format that has all that the group needs. Nodes with revocations,
-// numbered epochs, schemas, moves or recoveries are incompatible with builds that do not know them
-// (replication/version.go), so these builds never get a snapshot that they cannot read.
+// This build writes format 6, which releases from 0.6.0 on read.
 const (
 	snapshotFormat      = 1
 	snapshotRevocations = 2
@@ -33,40 +31,8 @@ const (
 // to 24 bytes for each message id that the partition remembers, and some 15 bytes plus its texts
 // for each revocation.
 func EncodeSnapshot(ledgers map[port.TopicPartition]*Ledger, revoked RevocationSet, known ...*SchemaOp) []byte {
-	return encodeSnapshot(snapshotFormat, ledgers, revoked, known)
-}
-
-// encodeSnapshot uses no older format than oldest.
-func encodeSnapshot(oldest byte, ledgers map[port.TopicPartition]*Ledger, revoked RevocationSet, known []*SchemaOp) []byte {
-	format := byte(snapshotFormat)
-	if len(revoked) > 0 {
-		format = snapshotRevocations
-	}
-	for _, l := range ledgers {
-		if l.numbered {
-			format = snapshotNumbers
-		}
-	}
-	if len(known) > 0 {
-		format = snapshotSchemas
-	}
-	for _, l := range ledgers {
-		if l.NeedsMoves() {
-			format = max(format, snapshotMoves)
-		}
-		if l.NeedsRecovery() {
-			format = snapshotRecovery
-		}
-	}
-	format = max(format, oldest)
-	b := encodeLedgers([]byte{format}, ledgers)
-	if format >= snapshotRevocations {
-		b = appendRevocations(b, revoked.List())
-	}
-	if format >= snapshotSchemas {
-		b = appendSchemas(b, known)
-	}
-	return b
+	b := encodeLedgers([]byte{snapshotRecovery}, ledgers)
+	return appendSchemas(appendRevocations(b, revoked.List()), known)
 }
 
 func encodeLedgers(b []byte, ledgers map[port.TopicPartition]*Ledger) []byte {
@@ -78,16 +44,10 @@ func encodeLedgers(b []byte, ledgers map[port.TopicPartition]*Ledger) []byte {
 	b = binary.AppendUvarint(b, uint64(len(tps)))
 	for _, tp := range tps {
 		l := ledgers[tp]
-		if b = l.appendTo(appendTP(b, tp)); b[0] >= snapshotNumbers {
-			b = binary.AppendUvarint(appendBool(b, l.numbered), uint64(l.confirmed.Epoch))
-			b = binary.AppendVarint(b, int64(l.confirmed.End))
-		}
-		if b[0] >= snapshotMoves {
-			b = l.appendMove(b)
-		}
-		if b[0] >= snapshotRecovery {
-			b = append(b, byte(l.recovery))
-		}
+		b = l.appendTo(appendTP(b, tp))
+		b = binary.AppendUvarint(appendBool(b, l.numbered), uint64(l.confirmed.Epoch))
+		b = binary.AppendVarint(b, int64(l.confirmed.End))
+		b = append(l.appendMove(b), byte(l.recovery))
 	}
 	return b
 }

@@ -210,24 +210,3 @@ func (b *Replica) Restore(group port.GroupID, snapshot, keys []byte) error {
 	}
 	return nil
 }
-
-// Needs returns what a build must know to read this node's log. Older builds would reach another
-// state.
-func (b *Replica) Needs() port.Knowledge {
-	needs := b.schemas.Needs()
-	b.mu.RLock()
-	defer b.mu.RUnlock()
-	for _, p := range b.parts {
-		p.View(func(l *ledger.Ledger) {
-			switch {
-			case l.NeedsRecovery():
-				needs = max(needs, port.KnowsRecovery)
-			case l.NeedsMoves():
-				needs = max(needs, port.KnowsMoves)
-			case l.Numbered():
-				needs = max(needs, port.KnowsNumbers)
-			}
-		})
-	}
-	return needs
-}

@@ -66,21 +66,6 @@ func replayedKeys(t *testing.T, n *Node, end bridge.Position) (got []string, err
 	return got, err
 }
 
-// While the cluster has a node of an older build, the log has no schemas: subscribers get gaps, and
-// can read the records from Kafka.
-func TestKeysWithSchemasWaitForUpgrades(t *testing.T) {
-	k, r, f := NewKafka(), NewRaft(), NewSchemaRegistry(`"42"`)
-	f.Plain, r.Lacking = true, bridge.KnowsSchemas
-	k.Write(Orders0, Written(1, ""), "v")
-	n := r.AddNode(t, k, "n1", WithSchemaKeys(f))
-	n.TopicsChanged(TopicMap("orders", 1, 1))
-	n.TakeLead()
-	n.WantShown(Orders0, "GAP:unreadable@1,1")
-	if got, err := replayedKeys(t, n, At(1, 1)); err != nil || !slices.Equal(got, []string{"orders/42@1,1"}) {
-		t.Errorf("%q %v", got, err)
-	}
-}
-
 // The partition of a client's publish follows from the encoded key, as for every other producer.
 func TestPublishedKeysWithSchemas(t *testing.T) {
 	k, r, f := NewKafka(), NewRaft(), NewSchemaRegistry("A")

@@ -43,9 +43,6 @@ func TestValuesWithSchemas(t *testing.T) {
 	fresh := r.HeldNode(t, k, "n3", WithSchemas(nobody))
 	fresh.Join(n1.TakeSnapshot())
 	fresh.WantShown(Orders0, append(slices.Clone(want), Written(9, "x")+"@1,8", "B(y)@1,9")...)
-	if n1.Needs() != bridge.KnowsSchemas || fresh.Needs() != bridge.KnowsSchemas {
-		t.Error("nodes of older builds could still join")
-	}
 }
 
 // A registry that is unreachable or slow delays a partition by two seconds, once, and other
@@ -79,44 +76,13 @@ func TestRegistryThatDoesNotAnswer(t *testing.T) {
 	}
 }
 
-// Schemas are written to the log only when no node is of an older build, which would skip them.
-func TestSchemasWaitForUpgrades(t *testing.T) {
-	for lacks, name := range map[bridge.Knowledge]string{bridge.KnowsSchemas: Written(1, ""), bridge.KnowsGUIDs: "\x01\xcc" + strings.Repeat("\x00", 14) + "\x01"} {
-		k, r, f := NewKafka(), NewRaft(), NewSchemaRegistry("A")
-		r.Lacking = lacks
-		n := r.AddNode(t, k, "n1", WithSchemas(f))
-		n.TopicsChanged(TopicMap("orders", 1, 1))
-		n.TakeLead()
-		k.Write(Orders0, "", name+"a")
-		n.WantShown(Orders0, name+"a@1,1")
-		if n.Needs() >= lacks || f.Questions(1) != 0 {
-			t.Errorf("%d: the registry was asked for a schema that cannot be written to the log", lacks)
-		}
-		r.Locked(func() { r.Lacking = 0 })
-		k.Write(Orders0, "", name+"b")
-		n.WantShown(Orders0, name+"a@1,1", "A(b)@1,2")
-		if n.Needs() != lacks {
-			t.Errorf("%d: nodes that know only %d could still join", lacks, n.Needs())
-		}
-	}
-}
-
-// A coordinator has restarted and not reached a node yet, so it does not know that node's build.
-// But the log has schemas, which no older build can follow. Values with a new schema used to stay
-// undecoded until the two nodes met.
-func TestNewSchemaWhileABuildIsUnknown(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		k, r := NewKafka(), NewRaft()
-		n := r.AddNode(t, k, "n1", WithSchemas(NewSchemaRegistry("A", "B")))
-		n.TopicsChanged(TopicMap("orders", 1, 1))
-		n.TakeLead()
-		k.Write(Orders0, "", Written(1, "a"))
-		n.WantShown(Orders0, "A(a)@1,1")
-		r.Locked(func() { r.Lacking = bridge.KnowsSchemas })
-		guid := "\x01\xcc" + strings.Repeat("\x00", 14) + "\x01" // the log has none: that node may not know them
-		k.Write(Orders0, "", Written(2, "b"), guid+"c")
-		n.WantShown(Orders0, "A(a)@1,1", "B(b)@1,2", guid+"c@1,3")
-	})
+func TestSchemaNamedByGUID(t *testing.T) {
+	k, r := NewKafka(), NewRaft()
+	n := r.AddNode(t, k, "n1", WithSchemas(NewSchemaRegistry("A")))
+	n.TopicsChanged(TopicMap("orders", 1, 1))
+	n.TakeLead()
+	k.Write(Orders0, "", "\x01\xcc"+strings.Repeat("\x00", 14)+"\x01a")
+	n.WantShown(Orders0, "A(a)@1,1")
 }
 
 func TestSchemaSetIsBounded(t *testing.T) {

@@ -123,9 +123,6 @@ func (g *generation) decodeVoterManifest(text []byte, m *manifest) error {
 		return err
 	}
 	m.SyncedAt = time.Now().Add(-m.Age)
-	if g.mayHaveRevisedRecords() && !m.KnowsRevision {
-		return fmt.Errorf("%w: it runs a release that reads some records in another way", port.ErrNoCopy)
-	}
 	if g.isPermissionTable && m.lacksUnreadableTracking() {
 		return fmt.Errorf("%w: it did not track which records it could not read", port.ErrNoCopy)
 	}

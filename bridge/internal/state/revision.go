@@ -10,15 +10,15 @@ import (
 
 // This file handles upgrades from release 01220a2f, which decoded some records of a record format wrongly, such as the
 // keys of MongoDB. A table is "revised" if it has met a record that is now decoded differently. Compared with that
-// release's files and nodes, a revised table then has another settings hash. So its indexes are rebuilt from the disk
+// release's files, a revised table then has another settings hash. So its indexes are rebuilt from the disk
 // store, and its clients resync. Most tables are not revised, and their clients notice nothing of the upgrade.
 //
-// Among newer nodes the flag does not affect the comparison of settings. They need not agree on it, because one of them
+// The flag does not affect the comparison of settings. Nodes need not agree on it, because one of them
 // may have started after Kafka's log compaction had removed the record.
 
 // revisionSentinel is a name that no index can have, used as a flag in the comparison of settings. Among the hashes
 // that a node reports, it means that the node is newer than release 01220a2f. In the leader's response it means that
-// all nodes are.
+// all nodes are. Releases up to 0.10.0 make their clients resync beside a node that leaves it out.
 const revisionSentinel = "/revision"
 
 func (t *table) mayHaveRevisedRecords() bool { return t.decoder.Format.Revised != nil }

@@ -1,8 +1,6 @@
 package state_test
 
 import (
-	"context"
-	"maps"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -10,15 +8,6 @@ import (
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/bridge/port"
 )
-
-// releasedPeers reports settings as release 01220a2f does, without the revision sentinel.
-type releasedPeers struct{ statePeers }
-
-func (p releasedPeers) CompareSettings(ctx context.Context, to bridge.NodeID, own port.StateSettings) (port.ComparedSettings, error) {
-	own.Hashes = maps.Clone(own.Hashes)
-	delete(own.Hashes, "/revision")
-	return p.statePeers.CompareSettings(ctx, to, own)
-}
 
 func withConverter(c *bridge.Config, revised func() bool, ofKey4 func() string) {
 	format := &port.RecordFormat{Name: "table", Revised: revised, Key: port.Decoded, Value: port.Decoded}
@@ -34,7 +23,6 @@ func withConverter(c *bridge.Config, revised func() bool, ofKey4 func() string) 
 // withOldDecoder configures a node that, like release 01220a2f, decodes a key wrongly: it turns the key 4 into x.
 func withOldDecoder(c *bridge.Config) {
 	withConverter(c, nil, func() string { return "x" })
-	c.Peers = releasedPeers{c.Peers.(statePeers)}
 }
 
 func withFixedDecoder(c *bridge.Config) {
@@ -54,9 +42,6 @@ func TestRevisionOfStoredKeys(t *testing.T) {
 		dir, mine := t.TempDir(), &app{topic: "mine"}
 		n := s.start(dir, "", nil, withOldDecoder)
 		mine.want(n, viaResync, "anna/1 anna/2 ben/3 ben/x")
-		edge := s.start("", "", n, withFixedDecoder)
-		(&app{topic: "mine"}).want(edge, viaResync, "anna/1 anna/2 ben/3 ben/4")
-		edge.Stop()
 		n.Stop()
 		n = s.start(dir, "", nil, withFixedDecoder)
 		mine.want(n, viaResync, "anna/1 anna/2 ben/3 ben/4")
@@ -68,29 +53,5 @@ func TestRevisionOfStoredKeys(t *testing.T) {
 		n.Stop()
 		n = s.start(dir, "", nil, withFixedDecoder)
 		mine.want(n, viaResume, "anna/1 anna/2 ben/3 ben/4 ben/5")
-	})
-}
-
-// Clients move between old and new nodes without a resync, until the nodes decode some record differently.
-func TestRevisionBesideAnOlderNode(t *testing.T) {
-	inShop(t, func(t *testing.T, s *shop) {
-		s.threeOrders()
-		dir, all := t.TempDir(), &app{topic: "orders"}
-		first, second := s.start(dir, "", nil, withOldDecoder), s.start(t.TempDir(), "", nil, withOldDecoder)
-		all.want(first, viaResync, "1 2 3")
-		first.Stop()
-		first = s.start(dir, "", nil, withFixedDecoder)
-		time.Sleep(time.Minute)
-		all.want(first, viaResume, "1 2 3")
-		first.wantFetched("after the upgrade", 0)
-
-		s.order(0, "4", "ben")
-		time.Sleep(time.Minute)
-		all.want(second, viaResync, "1 2 3 x")
-		second.Stop()
-		time.Sleep(2 * time.Minute)
-		s.order(0, "5", "ben")
-		all.want(first, viaResync, "1 2 3 4 5")
-		all.want(first, viaResume, "1 2 3 4 5")
 	})
 }

@@ -89,7 +89,7 @@ func (s *Service) compareSettings(ctx context.Context) {
 	own := port.StateSettings{Hashes: make(map[string]uint64), Changed: make(map[string]int64)}
 	for _, x := range s.allIndexes() {
 		indexes[x.name] = x
-		own.Hashes[x.name] = x.settingsHashFor(s.hasOlderPeers.Load() && x.table.hasRevisedRecords())
+		own.Hashes[x.name] = x.settingsHash
 		x.table.noteExtensions()
 		if s.peersLackExtensions.Load() && x.table.hasExtensions.Load() {
 			own.Hashes[x.name] += extensionsMark
@@ -102,7 +102,6 @@ func (s *Service) compareSettings(ctx context.Context) {
 	own.Hashes[revisionSentinel], own.Hashes[extensionsSentinel] = 1, 1
 	others, answered := s.reportSettings(ctx, own)
 	if answered {
-		s.hasOlderPeers.Store(others.Changed[revisionSentinel] == 0)
 		s.peersLackExtensions.Store(others.Changed[extensionsSentinel] == 0)
 	}
 	for _, name := range others.Differ {
@@ -140,7 +139,6 @@ func (s *Service) reportSettings(ctx context.Context, own port.StateSettings) (a
 	}
 	ctx, cancel := context.WithTimeout(ctx, watchInterval/2)
 	defer cancel()
-	// An older release does not have this call, and returns an error.
 	answer, err := s.cfg.Peers.CompareSettings(ctx, leader, own)
 	return answer, err == nil
 }

@@ -38,7 +38,7 @@ func (s *Service) hadStateBeforeStart(ctx context.Context, names []string, clean
 	switch {
 	case answer.Undecided:
 		return had, errors.New("the leader does not know yet which topics have a state")
-	case err != nil && !errors.Is(err, port.ErrNoCopy):
+	case err != nil:
 		return had, fmt.Errorf("ask the leader which topics have a state: %w", err)
 	}
 	return had, nil

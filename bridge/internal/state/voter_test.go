@@ -160,13 +160,12 @@ func TestEdgeThatStartsWhileDescribeConfigsIsDenied(t *testing.T) {
 		err       error
 		state     bool
 	}{
-		"the voter has a state":        {told: compacted, state: true},
-		"it has none":                  {told: map[string]bool{"orders": false}},
-		"it was never told":            {},
-		"it has not decided yet":       {told: compacted, undecided: true, state: true},
-		"it is away for a moment":      {told: compacted, cut: 3 * time.Second, err: ErrAway, state: true},
-		"it is away for long":          {told: compacted, cut: 30 * time.Second, err: ErrAway, state: true},
-		"its release has no such call": {told: compacted, cut: time.Hour, err: bridge.ErrNoCopy},
+		"the voter has a state":   {told: compacted, state: true},
+		"it has none":             {told: map[string]bool{"orders": false}},
+		"it was never told":       {},
+		"it has not decided yet":  {told: compacted, undecided: true, state: true},
+		"it is away for a moment": {told: compacted, cut: 3 * time.Second, err: ErrAway, state: true},
+		"it is away for long":     {told: compacted, cut: 30 * time.Second, err: ErrAway, state: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inShop(t, func(t *testing.T, s *shop) {

@@ -45,8 +45,6 @@ const (
 	seekRetry = 100 * time.Millisecond
 )
 
-var errOlderVoter = errors.New("a voter runs release 0.5.0 or older: upgrade it, or remove it from the cluster")
-
 // A Mover carries out failovers and seeks. It keeps nothing between requests: the gate and the ledgers have
 // their results. All fields must be set.
 type Mover struct {
@@ -91,10 +89,7 @@ func (m *Mover) handler(change func(ctx context.Context, c KafkaChange, out chan
 		log.Info().Msg("an operator changes where the cluster reads in Kafka")
 		send := progressLines(w)
 		_ = http.NewResponseController(w).Flush() // So a client that times out knows that the node has its request.
-		err := errOlderVoter
-		if !m.Replication.Cluster().Lacks(bridge.KnowsMoves) {
-			err = change(r.Context(), c, send)
-		}
+		err := change(r.Context(), c, send)
 		if err != nil {
 			log.Warn().Err(err).Msg("could not finish changing where the cluster reads")
 			send(MembersEvent{Error: err.Error()})

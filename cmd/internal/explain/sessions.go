@@ -64,7 +64,7 @@ func (e *explanation) askSessions(ctx context.Context, skip []string) {
 			errs[i] = json.Unmarshal(texts[i], &a)
 		}
 		if errs[i] != nil {
-			e.Sessions = append(e.Sessions, report.Factf("node", "%s did not tell its sessions: it is unreachable, or runs an older release (%v)", id, errs[i]))
+			e.Sessions = append(e.Sessions, report.Factf("node", "%s did not tell its sessions: it is unreachable (%v)", id, errs[i]))
 			continue
 		}
 		answered, e.Found = append(answered, string(id)), e.Found+a.All

@@ -30,7 +30,6 @@ type Voters struct {
 	Count   int      // Count includes the voters that have not answered.
 	IsVoter bool     // IsVoter means that the node itself is one of them.
 	Reports []Report // Reports are those of the other voters.
-	Older   int      // Older is how many have answered, but run a release without reports.
 }
 
 // Decide returns the binding that a node must have. The first of these rules that applies gives it:
@@ -38,9 +37,8 @@ type Voters struct {
 //  1. The latest failover counts. An edge has no say in that, because it may outlive the disks of all voters.
 //  2. The binding of a majority of the voters counts. That corrects a node which has adopted a wrong id.
 //  3. A voter keeps its binding.
-//  4. A voter adopts the id that a majority has or, lacking one, reaches. Older releases agree with any id.
-//  5. An edge takes the binding of the voters that answer, if they agree. If all of them are older, it adopts the id
-//     that it reaches.
+//  4. A voter adopts the id that a majority has or, lacking one, reaches.
+//  5. An edge takes the binding of the voters that answer, if they agree.
 func Decide(own Report, voters Voters) Binding {
 	reports := voters.Reports
 	if voters.IsVoter {
@@ -48,7 +46,7 @@ func Decide(own Report, voters Voters) Binding {
 	}
 	var latest Binding
 	stored := map[string]int{}
-	votes := map[string]int{own.Reached: voters.Older}
+	votes := map[string]int{}
 	for _, r := range reports {
 		if r.Binding.ID == placeholderID {
 			r.Binding = Binding{}
@@ -77,8 +75,6 @@ func Decide(own Report, voters Voters) Binding {
 		return Binding{ID: majority(votes, voters.Count)}
 	case len(stored) == 1:
 		return Binding{ID: majority(stored, 0)}
-	case voters.Older > 0 && len(reports) == 0:
-		return Binding{ID: own.Reached}
 	}
 	return Binding{}
 }

@@ -16,10 +16,10 @@ func TestDecide(t *testing.T) {
 	reaches := func(id string) Report { return Report{Reached: id} }
 	has := func(id string) Report { return Report{Binding: Binding{ID: id}, Reached: id} }
 	moved := func(id string, at uint64) Report { return Report{Binding: Binding{ID: id, Failover: at}} }
-	voter := func(older int, others ...Report) Voters {
-		return Voters{Count: 3, IsVoter: true, Older: older, Reports: others}
+	voter := func(others ...Report) Voters {
+		return Voters{Count: 3, IsVoter: true, Reports: others}
 	}
-	edge := func(older int, voters ...Report) Voters { return Voters{Count: 3, Older: older, Reports: voters} }
+	edge := func(voters ...Report) Voters { return Voters{Count: 3, Reports: voters} }
 	for _, c := range []struct {
 		name   string
 		own    Report
@@ -28,25 +28,22 @@ func TestDecide(t *testing.T) {
 	}{
 		{"a single node", reaches("a"), Voters{Count: 1, IsVoter: true}, Binding{ID: "a"}},
 		{"before it reaches Kafka", Report{}, Voters{Count: 1, IsVoter: true}, Binding{}},
-		{"the first of three", reaches("a"), voter(0), Binding{}},
-		{"the others reach nothing", reaches("a"), voter(0, Report{}, Report{}), Binding{}},
-		{"two of three", reaches("a"), voter(0, reaches("a"), reaches("b")), Binding{ID: "a"}},
-		{"a wrong address at the first start", reaches("b"), voter(0, reaches("a"), reaches("a")), Binding{ID: "a"}},
-		{"one against one", reaches("b"), voter(0, has("a")), Binding{}},
-		{"a wrong address after a lost disk", reaches("b"), voter(0, has("a"), has("a")), Binding{ID: "a"}},
-		{"a restart while the others are down", Report{Binding{ID: "a"}, "b"}, voter(0), Binding{ID: "a"}},
-		{"two have a wrong address", has("a"), voter(0, Report{Binding{ID: "a"}, "b"}, Report{Binding{ID: "a"}, "b"}), Binding{ID: "a"}},
-		{"the first node of an upgrade", reaches("a"), voter(1), Binding{ID: "a"}},
-		{"the second, if the first was wrong", reaches("a"), voter(1, has("b")), Binding{ID: "a"}},
-		{"the first, if it was wrong", has("b"), voter(0, has("a"), has("a")), Binding{ID: "a"}},
-		{"a failover", has("a"), voter(0, has("a"), moved("b", 5)), Binding{ID: "b", Failover: 5}},
-		{"a failback", moved("b", 5), voter(0, moved("a", 9)), Binding{ID: "a", Failover: 9}},
-		{"two failovers at once", moved("b", 5), voter(0, moved("c", 5)), Binding{ID: "c", Failover: 5}},
-		{"an edge", reaches("b"), edge(0, has("a")), Binding{ID: "a"}},
-		{"an edge before the voters have decided", reaches("a"), edge(0, reaches("a")), Binding{}},
-		{"an edge of older voters", reaches("a"), edge(3), Binding{ID: "a"}},
-		{"an edge that hears nobody", has("a"), edge(0), Binding{ID: "a"}},
-		{"an edge whose voters have started over", moved("b", 5), edge(0, has("b"), has("b")), Binding{ID: "b"}},
+		{"the first of three", reaches("a"), voter(), Binding{}},
+		{"the others reach nothing", reaches("a"), voter(Report{}, Report{}), Binding{}},
+		{"two of three", reaches("a"), voter(reaches("a"), reaches("b")), Binding{ID: "a"}},
+		{"a wrong address at the first start", reaches("b"), voter(reaches("a"), reaches("a")), Binding{ID: "a"}},
+		{"one against one", reaches("b"), voter(has("a")), Binding{}},
+		{"a wrong address after a lost disk", reaches("b"), voter(has("a"), has("a")), Binding{ID: "a"}},
+		{"a restart while the others are down", Report{Binding{ID: "a"}, "b"}, voter(), Binding{ID: "a"}},
+		{"two have a wrong address", has("a"), voter(Report{Binding{ID: "a"}, "b"}, Report{Binding{ID: "a"}, "b"}), Binding{ID: "a"}},
+		{"a voter that has adopted a wrong id", has("b"), voter(has("a"), has("a")), Binding{ID: "a"}},
+		{"a failover", has("a"), voter(has("a"), moved("b", 5)), Binding{ID: "b", Failover: 5}},
+		{"a failback", moved("b", 5), voter(moved("a", 9)), Binding{ID: "a", Failover: 9}},
+		{"two failovers at once", moved("b", 5), voter(moved("c", 5)), Binding{ID: "c", Failover: 5}},
+		{"an edge", reaches("b"), edge(has("a")), Binding{ID: "a"}},
+		{"an edge before the voters have decided", reaches("a"), edge(reaches("a")), Binding{}},
+		{"an edge that hears nobody", has("a"), edge(), Binding{ID: "a"}},
+		{"an edge whose voters have started over", moved("b", 5), edge(has("b"), has("b")), Binding{ID: "b"}},
 	} {
 		if got := Decide(c.own, c.voters); got != c.want {
 			t.Errorf("%s: %+v, want %+v", c.name, got, c.want)

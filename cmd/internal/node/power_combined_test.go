@@ -171,7 +171,7 @@ func (b *aBlackoutTest) finish() (subscribers map[string]*watcher, late *watcher
 		}
 	}
 	samePositions(b.t, watchers...)
-	if b.nodes[0].node.bridge.Needs() != bridge.KnowsRecovery {
+	if !b.hasRecovered.Load() {
 		b.t.Error("the log has no recovery")
 	}
 	return map[string]*watcher{"online": b.online.watcher, "behind": b.behind.watcher, "ahead": b.ahead.watcher}, late
@@ -469,7 +469,7 @@ func TestRequestsSurviveAPowerCut(t *testing.T) {
 				t.Errorf("Kafka has the request %q %d times", mid, n)
 			}
 		}
-		if c.nodes[0].node.bridge.Needs() != bridge.KnowsRecovery {
+		if !c.hasRecovered.Load() {
 			t.Error("the log has no recovery")
 		}
 	})

@@ -113,7 +113,7 @@ func (p *aPowerTest) timeToNextRecords() time.Duration {
 	return time.Since(began)
 }
 
-// check checks that the subscriber has each record once, and whether the log has what older builds cannot read.
+// check checks that the subscriber has each record once, and whether the log has a recovery.
 func (p *aPowerTest) check(wantRecovery bool) {
 	p.t.Helper()
 	p.stop()
@@ -122,7 +122,7 @@ func (p *aPowerTest) check(wantRecovery bool) {
 	late := watch(p.t, "/"+p.topic+"/*", -1, func(int) string { return p.addr(0) })
 	compare(p.t, late, all, n)
 	samePositions(p.t, p.watcher, late)
-	if got := p.nodes[0].node.bridge.Needs() == bridge.KnowsRecovery; got != wantRecovery {
+	if got := p.hasRecovered.Load(); got != wantRecovery {
 		p.t.Errorf("the log has a recovery: %v, want %v", got, wantRecovery)
 	}
 }
@@ -158,14 +158,14 @@ func TestAllVotersLosePower(t *testing.T) {
 	}
 }
 
-// The other two voters have everything, so the log gets nothing that would keep older builds from reading it.
+// The other two voters have everything, so the log needs no recovery.
 func TestOneVoterLosesPower(t *testing.T) {
 	inPowerTest(t, 3, nil, func(p *aPowerTest) {
 		p.crash(0)
 		p.losePageCache(0, 0)
 		p.start(0)
 		time.Sleep(recoveryTime)
-		if p.nodes[0].node.bridge.Needs() == bridge.KnowsRecovery {
+		if p.hasRecovered.Load() {
 			p.t.Error("the log has a recovery")
 		}
 		// It has caught up, so the reboot no longer makes it wait after a crash of its process.

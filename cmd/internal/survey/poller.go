@@ -24,8 +24,6 @@ import (
 const (
 	// surveyEvery is the pause between two rounds, and the time limit of one.
 	surveyEvery = time.Second
-	// olderEvery is how often a node of an older release is asked for its status, which may be large.
-	olderEvery = 4 * time.Second
 	// undecidedEvery is the pause between two rounds while the node cannot use Kafka without the voters' answers.
 	undecidedEvery = 50 * time.Millisecond
 )
@@ -38,12 +36,9 @@ type surveyed struct {
 
 // A respondent is a voter that is asked. Only its own goroutine of a round changes it.
 type respondent struct {
-	text     []byte // of its last setup; nil: it is an older node
+	text     []byte // of its last setup
 	setup    Setup  // decoded from text
-	status   bridge.NodeStatus
-	statusAt time.Time
-	answered bool // in this round
-	isAlive  bool // It has answered the request for its setup in this round, even if it has none.
+	answered bool   // in this round
 }
 
 // PollerConfig has what a Poller uses of a node. All fields must be set.
@@ -64,7 +59,6 @@ type Peers interface {
 	MemberIDs() []bridge.NodeID
 	Leader(bridge.GroupID) (node bridge.NodeID, ok bool)
 	Setup(ctx context.Context, node bridge.NodeID, known []byte) ([]byte, error)
-	Status(ctx context.Context, node bridge.NodeID) (bridge.NodeStatus, error)
 }
 
 // A Poller asks the voters what they are set up to serve, and publishes what a Survey concludes from that.
@@ -119,11 +113,7 @@ func (p *Poller) Run(ctx context.Context, peers Peers) {
 		}
 		now := time.Now()
 		for id, v := range voters {
-			switch {
-			case !v.answered:
-			case v.text == nil:
-				s.HearOlder(now, id, v.status)
-			default:
+			if v.answered {
 				s.Hear(now, id, v.setup)
 			}
 		}
@@ -151,11 +141,7 @@ func (p *Poller) kafkaReports(peers Peers, others map[bridge.NodeID]*respondent)
 		voters.IsVoter = true
 	}
 	for _, v := range others {
-		switch {
-		case !v.isAlive:
-		case v.text == nil || v.setup.Kafka == nil:
-			voters.Older++
-		default:
+		if v.answered && v.setup.Kafka != nil {
 			voters.Reports = append(voters.Reports, *v.setup.Kafka)
 		}
 	}
@@ -186,19 +172,8 @@ func (p *Poller) askVoters(ctx context.Context, peers Peers, last map[bridge.Nod
 // askVoter brings a respondent up to date, and reports whether it has.
 func askVoter(ctx context.Context, peers Peers, id bridge.NodeID, v *respondent) bool {
 	text, err := peers.Setup(ctx, id, v.text)
-	v.isAlive = err == nil
-	if err != nil {
-		v.statusAt = time.Time{} // it may be restarting
-		return false             // other parts report a node that does not answer
-	}
-	if text == nil {
-		v.text = nil
-		if time.Since(v.statusAt) < olderEvery && !IsYoung(v.status) {
-			return false
-		}
-		v.statusAt = time.Now()
-		v.status, err = peers.Status(ctx, id)
-		return err == nil
+	if err != nil || text == nil {
+		return false // other parts report a node that does not answer
 	}
 	if !bytes.Equal(text, v.text) {
 		var setup Setup

@@ -3,8 +3,7 @@
 // nobody reads.
 //
 // Every node asks each voter for its Setup once a second. Each voter judges itself, because only it can tell
-// whether its settings exclude a topic, or whether it has just not heard of that topic yet. Nodes of
-// older releases have no Setup, and are judged by their status (older.go).
+// whether its settings exclude a topic, or whether it has just not heard of that topic yet.
 //
 // A Survey is deterministic: it has no clock, no lock and no goroutine. A Poller sends the requests for it.
 package survey
@@ -31,10 +30,10 @@ const (
 
 // A Setup is what a node tells the others, as JSON. Other releases read it, so no field may be renamed.
 type Setup struct {
-	Settings map[string]string `json:"settings"`        // digests, by the names of variables
-	Topics   map[string]Topic  `json:"topics"`          // nil: Kafka has not listed them yet
-	Missed   []int             `json:"missed"`          // election.Coverage.Missed, by group; nil like Topics
-	Kafka    *kafkaid.Report   `json:"kafka,omitempty"` // nil: the node's release does not know which Kafka it belongs to
+	Settings map[string]string `json:"settings"` // digests, by the names of variables
+	Topics   map[string]Topic  `json:"topics"`   // nil: Kafka has not listed them yet
+	Missed   []int             `json:"missed"`   // election.Coverage.Missed, by group; nil like Topics
+	Kafka    *kafkaid.Report   `json:"kafka,omitempty"`
 }
 
 // A Topic is one in Kafka, with what a node does with it.
@@ -69,7 +68,7 @@ type Result struct {
 	Unread    int                      // how many partitions nobody reads
 	NotServed []bridge.NotServed       // which these are, sorted by topic
 
-	voters map[bridge.NodeID]judged
+	missed map[bridge.NodeID][]int // Setup.Missed of each voter
 	heard  map[bridge.NodeID]time.Time
 }
 
@@ -79,18 +78,13 @@ func (r *Result) LastHeard(id bridge.NodeID) (at time.Time, ok bool) {
 	return at, ok
 }
 
-type judged struct {
-	missed []int
-	older  bool
-}
-
 // Coverage returns how much of a group a node would serve.
 func (r *Result) Coverage(id bridge.NodeID, g bridge.GroupID) election.Coverage {
-	v := r.voters[id]
-	if int(g) >= len(v.missed) {
+	missed := r.missed[id]
+	if int(g) >= len(missed) {
 		return election.Coverage{}
 	}
-	return election.Coverage{Known: true, Missed: v.missed[g], Older: v.older}
+	return election.Coverage{Known: true, Missed: missed[g]}
 }
 
 // A Survey remembers what the other voters have answered.
@@ -105,7 +99,6 @@ type Survey struct {
 type peer struct {
 	heard time.Time
 	setup Setup
-	older *olderNode // nil: it has a setup
 }
 
 // New returns a Survey that has heard nobody.
@@ -131,27 +124,16 @@ func (s *Survey) Conclude(now time.Time, own Own) *Result {
 	merge(served, own.Topics)
 	for _, p := range s.peers {
 		merge(served, p.setup.Topics)
-		if p.older != nil {
-			merge(served, p.older.reads)
-		}
 	}
 	r := &Result{
 		Setup:  Setup{Settings: s.cfg.Settings, Topics: own.Topics, Missed: s.ownMissed(now, own, served)},
-		voters: make(map[bridge.NodeID]judged),
+		missed: make(map[bridge.NodeID][]int),
 		heard:  maps.Clone(s.heard),
 	}
-	r.voters[s.cfg.Node] = judged{missed: r.Setup.Missed}
+	r.missed[s.cfg.Node] = r.Setup.Missed
 	for _, id := range slices.Sorted(maps.Keys(s.peers)) {
 		p := s.peers[id]
-		if p.older != nil {
-			missed, differs := s.judgeOlder(now, p.older, served)
-			r.voters[id] = judged{missed: missed, older: true}
-			if differs {
-				r.Differs = append(r.Differs, port.DifferentSettings{Node: id, Settings: []string{topicsVariable}})
-			}
-			continue
-		}
-		r.voters[id] = judged{missed: p.setup.Missed}
+		r.missed[id] = p.setup.Missed
 		if names := differing(s.cfg.Settings, p.setup.Settings); len(names) > 0 {
 			r.Differs = append(r.Differs, port.DifferentSettings{Node: id, Settings: names})
 		}

@@ -88,43 +88,6 @@ func TestUnreadPartitions(t *testing.T) {
 	}
 }
 
-func olderStatus(uptime time.Duration, topics ...string) bridge.NodeStatus {
-	status := bridge.NodeStatus{UptimeSeconds: int64(uptime.Seconds()), Ready: true}
-	for _, topic := range topics {
-		status.Partitions = append(status.Partitions, bridge.PartitionStatus{Topic: topic, Partition: 2})
-	}
-	return status
-}
-
-func TestOlderNodeThatLacksATopic(t *testing.T) {
-	s, now := selecting("orders"), start
-	step := func(what string, after time.Duration, status bridge.NodeStatus, want int) {
-		t.Helper()
-		now = now.Add(after)
-		s.HearOlder(now, "n2", status)
-		r := s.Conclude(now, ledBy("n1", orders))
-		if got := r.Coverage("n2", 0); got != (election.Coverage{Known: true, Missed: want, Older: true}) || len(r.Differs) != min(want, 1) {
-			t.Fatalf("%s: %+v, want %d; differs: %v", what, got, want, r.Differs)
-		}
-	}
-	step("it lacks it when they meet", 0, olderStatus(time.Hour), 3)
-	step("it has it", GracePeriod, olderStatus(time.Hour, "orders"), 0)
-	step("the topic may be new to it", 0, olderStatus(time.Hour), 0)
-	step("it is not", GracePeriod, olderStatus(time.Hour), 3)
-	step("it restarts with the topic", time.Second, olderStatus(0, "orders"), 0)
-	step("it restarts without", time.Second, olderStatus(0), 3)
-	step("it is no longer young", time.Second, olderStatus(GracePeriod), 3)
-}
-
-func TestTopicThatOnlyAnOlderNodeReads(t *testing.T) {
-	s := selecting()
-	s.HearOlder(start, "n2", olderStatus(time.Hour, "orders", "a-mapping"))
-	r := s.Conclude(start, ledBy("n2", none))
-	if got := r.Coverage("n1", 0); got.Missed != 3 || len(r.Differs) != 1 {
-		t.Errorf("%+v, want the 3 partitions of the topic, and none of its mapping; differs: %v", got, r.Differs)
-	}
-}
-
 func TestSettingsThatOneReleaseLacksDoNotDiffer(t *testing.T) {
 	got := differing(map[string]string{"A": "1", "B": "1", "C": "1"}, map[string]string{"A": "1", "B": "2", "D": "1"})
 	if !slices.Equal(got, []string{"B"}) {

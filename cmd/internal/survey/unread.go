@@ -56,11 +56,7 @@ func (s *Survey) whyUnread(topic string, leader bridge.NodeID, isStarting bool) 
 		return fmt.Sprintf("its coordinator %s cannot start it. That node's log says why", leader)
 	}
 	p := s.peers[leader]
-	if p == nil {
-		return ""
-	}
-	hasTopic := p.older == nil && p.setup.Topics[topic].Read || p.older != nil && !p.older.lacks[topic]
-	if hasTopic {
+	if p == nil || p.setup.Topics[topic].Read {
 		return ""
 	}
 	return fmt.Sprintf("its coordinator %s does not have the topic. Give all nodes the same TIDEWIRE_KAFKA_TOPICS and the same permissions in Kafka", leader)

@@ -1,4 +1,4 @@
-// Package appends carries Raft's AppendEntries between nodes, from wire version 7 on.
+// Package appends carries Raft's AppendEntries between nodes.
 //
 // The library's transport encodes the name of each field by reflection. For the one message that
 // every record causes, that costs more than the system calls. All other messages, and heartbeats,

@@ -1,5 +1,5 @@
 // Rates are computed from the counters in /status. They are unknown after a node has restarted, because it counts from
-// zero again, and for older nodes, which have no counters.
+// zero again.
 
 export const KEEP = 120; // points of a series
 const AGE_POINTS = 10; // Ages are sampled, so a single point often has none.

@@ -31,14 +31,14 @@ const topicRows = new Keyed($('topic-rows'), ({ topic }) => {
 
 // tightestIndexes returns each topic's index on the node where it does not fit, or else has the least room.
 function tightestIndexes(nodes) {
-  const room = (s) => (s.message ? -1 : (s.room ?? Number.MAX_VALUE)); // nodes of an earlier release do not say it
+  const room = (s) => (s.message ? -1 : s.room);
   const all = nodes.flatMap((n) => n.state ?? []).sort((a, b) => room(b) - room(a));
   return new Map(all.map((s) => [s.topic, s]));
 }
 
 function indexCells(s) {
   if (!s) return ['–', '–'];
-  return [s.needs ? `needs ${bytes(s.needs)}` : bytes(s.bytes), s.room === undefined ? '–' : bytes(s.room)];
+  return [s.needs ? `needs ${bytes(s.needs)}` : bytes(s.bytes), bytes(s.room)];
 }
 
 /**

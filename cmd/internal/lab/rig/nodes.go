@@ -463,8 +463,7 @@ func (c *Nodes) Coordinators(ctx context.Context, topic string, partitions int) 
 }
 
 // Settled waits until every partition has a coordinator, and every running node leads its share of
-// the Raft groups. During an upgrade from 0.1.0 the shares are uneven (election.SlackForUpgrade),
-// so then every node must lead at least one group.
+// the Raft groups.
 func (c *Nodes) Settled(ctx context.Context, topic string, partitions int) error {
 	if _, err := c.Coordinators(ctx, topic, partitions); err != nil {
 		return err
@@ -486,11 +485,7 @@ func (c *Nodes) Settled(ctx context.Context, topic string, partitions int) error
 					leads++
 				}
 			}
-			share := len(s.Groups) / len(c.List)
-			if slices.ContainsFunc(c.List, func(n *Node) bool { return n.Program != "" }) {
-				share = 1
-			}
-			if leads < share {
+			if leads < len(s.Groups)/len(c.List) {
 				return fmt.Errorf("%s leads %d of %d groups", n.Name, leads, len(s.Groups))
 			}
 		}
