@@ -308,7 +308,7 @@ tables: ## generated tables through the real Debezium, judged by PostgreSQL, MyS
 # What `make faults` passes on when given: SOAK=2h, SEED=7, SCENARIO=kill-.*, SLICE=3m, DOC=cmd/internal/lab/faults/faults.md, KAFKA=3.9
 .PHONY: faults
 faults: old ## breaks a cluster of real processes and judges what clients saw (SCENARIO= SEED= SOAK= SLICE= DOC=)
-	@$(if $(SLICE),:,$(MAKE) --no-print-directory old OLD=$(OLDEST))
+	@$(if $(SLICE),:,for commit in $(OLDEST) $(RELEASES); do $(MAKE) --no-print-directory old OLD=$$commit || exit; done)
 	CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-X $(VERSION)=$(shell git describe --always --dirty --abbrev=12 2>/dev/null)' -o bin/ ./cmd/tidewire ./cmd/tidewire-faults
 	@exec ./bin/tidewire-faults $(if $(SEED),-seed $(SEED)) $(if $(SCENARIO),-scenario '$(SCENARIO)') $(if $(SOAK),-soak $(SOAK)) \
 	  $(if $(SLICE),-slice $(SLICE)) $(if $(DOC),-o $(DOC)) $(if $(KAFKA),-kafka $(KAFKA)) -old bin/tidewire-$(OLD) -oldest bin/tidewire-$(OLDEST)
@@ -323,10 +323,12 @@ abuse: ## the scenarios of `faults` that attack a cluster while it serves honest
 
 VERSION = github.com/tidewire/tidewire/cmd/internal/version.release
 
-# The commits from which scenarios upgrade, node by node. OLD is the last release, 0.10.0. OLDEST is 0.1.0, which a SLICE leaves out.
+# The commits from which scenarios upgrade. OLD is the last release, 0.10.0. OLDEST is 0.1.0, and RELEASES are 0.5.0, 0.6.0
+# and 0.10.0, as scenarios_change.go names them. A SLICE needs only OLD.
 # `.ci/run` tests the phone clients that differ from OLD.
 OLD ?= 6e3ac9b6
 OLDEST = 1add8f4dbd05
+RELEASES = deec826a 39467066 6e3ac9b6
 .PHONY: old
 old:
 	@test -e bin/tidewire-$(OLD) || { git cat-file -e '$(OLD)^{commit}' 2>/dev/null || { \

@@ -1,10 +1,23 @@
 package faults
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"time"
+
+	"github.com/tidewire/tidewire/cmd/internal/lab/rig"
+	"github.com/tidewire/tidewire/internal/wait"
+)
+
+// These are the commits of the releases around the oldest wire version. The Makefile builds them.
+const (
+	lastRetired     = "deec826a" // 0.5.0
+	firstCompatible = "39467066" // 0.6.0
+	lastWithBoth    = "6e3ac9b6" // 0.10.0, which runs beside 0.5.0 and beside this build
 )
 
 // changeScenarios are changes that people make to a healthy cluster.
@@ -12,8 +25,14 @@ func changeScenarios() []Scenario {
 	return []Scenario{
 		{Name: "upgrade", About: "the last release is replaced node by node, and one is killed while both are at work; then edges are added and restarted",
 			Slice: true, Silence: 4 * time.Second, Old: true, Edges: 2, Run: upgrade},
-		{Name: "upgrade-oldest", About: "the same upgrade from the first release, 0.1.0",
-			Silence: 4 * time.Second, Old: true, Oldest: true, Edges: 2, Run: upgrade},
+		{Name: "upgrade-0.6.0", About: "the same upgrade from 0.6.0, the oldest release that runs beside this build",
+			Silence: 4 * time.Second, Old: true, Releases: []string{firstCompatible}, Edges: 2, Run: upgrade},
+		{Name: "upgrade-oldest", About: "all nodes of the first release, 0.1.0, are stopped, and start with this build",
+			Old: true, Oldest: true, Run: upgradeAllAtOnce},
+		{Name: "refused-stop-all", About: "voters and edges of 0.5.0 and of this build refuse each other; then all are stopped for the upgrade",
+			Old: true, Releases: []string{lastRetired}, Edges: 2, Run: refusedThenStopAll},
+		{Name: "refused-through-0.10.0", About: "voters of 0.5.0 refuse one of this build; then all get 0.10.0 and this build, node by node",
+			Old: true, Releases: []string{lastRetired, lastWithBoth}, Run: refusedThenRolling},
 		{Name: "rollback", About: "the last release is replaced node by node, and then brought back in the same way",
 			Silence: 4 * time.Second, Old: true, Run: rollback},
 		{Name: "new-settings", About: "one node after the other is restarted with another cache and another heartbeat", Slice: true, Silence: 2 * time.Second,
@@ -89,20 +108,113 @@ func upgrade(ctx context.Context, r *Rig) error {
 
 // rollback follows docs/upgrades.md, which asks for a clean stop before the older version starts.
 func rollback(ctx context.Context, r *Rig) error {
-	for _, build := range []struct{ name, program string }{{"new", ""}, {"old", r.Nodes.List[0].Program}} {
-		for _, i := range r.Some(r.Nodes.Len()) {
-			if err := r.Pause(ctx, time.Second, 2*time.Second); err != nil {
-				return err
-			}
-			r.Note("SIGTERM %s, which gets the %s build", r.Nodes.Name(i), build.name)
-			if err := r.Nodes.Stop(i); err != nil {
-				return err
-			}
-			r.Nodes.List[i].Program = build.program
-			if err := restart(ctx, r, false, i); err != nil {
-				return err
-			}
+	old := r.Nodes.List[0].Program
+	for _, program := range []string{"", old} {
+		err := replaceInTurn(ctx, r, program, r.Some(r.Nodes.Len()))
+		if err != nil {
+			return err
 		}
 	}
 	return r.Sleep(ctx, 2*time.Second)
+}
+
+// replaceInTurn restarts voters one after the other with a program. The empty program is this build.
+func replaceInTurn(ctx context.Context, r *Rig, program string, voters []int) error {
+	for _, i := range voters {
+		err := errors.Join(r.Pause(ctx, time.Second, 2*time.Second), switchBuild(r, r.Nodes, program, i))
+		if err == nil {
+			err = restart(ctx, r, false, i)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// switchBuild stops nodes, and then starts them with a program. It does not wait until they are ready.
+func switchBuild(r *Rig, nodes *rig.Nodes, program string, which ...int) error {
+	err := nodes.Stop(which...)
+	for _, i := range which {
+		r.Note("%s gets %s", nodes.Name(i), cmp.Or(program, "the new build"))
+		nodes.List[i].Program = program
+		err = errors.Join(err, nodes.Start(i))
+	}
+	return err
+}
+
+func upgradeAllAtOnce(ctx context.Context, r *Rig) error {
+	err := r.Pause(ctx, time.Second, 2*time.Second)
+	for _, n := range r.Nodes.List {
+		n.Program = ""
+	}
+	return errors.Join(err, stopAll(ctx, r), r.Sleep(ctx, 2*time.Second))
+}
+
+// upgradeSteps is what nodes say about an upgrade from 0.5.0.
+const upgradeSteps = "stop all nodes for this upgrade, or go through 0.10.0"
+
+// awaitLog waits until each node has logged a text, and then lets the load run.
+func awaitLog(ctx context.Context, r *Rig, text string, nodes ...*rig.Node) error {
+	soon, cancel := rig.WithStuckTimeout(ctx)
+	defer cancel()
+	for _, n := range nodes {
+		err := wait.Poll(soon, func() error {
+			log, err := os.ReadFile(n.Log)
+			if err == nil && !bytes.Contains(log, []byte(text)) {
+				err = fmt.Errorf("%s does not say %q", n.Log, text)
+			}
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return r.Pause(ctx, 3*time.Second, 5*time.Second)
+}
+
+// refusedThenStopAll also lets a majority of this build work beside a voter of 0.5.0, after a crash: their log then has
+// a recovery, which that voter must never get.
+func refusedThenStopAll(ctx context.Context, r *Rig) error {
+	voters, edges := r.Nodes, r.Edges
+	old := voters.List[0].Program
+	for _, do := range []func() error{
+		func() error { return switchBuild(r, edges, "", 0) },
+		func() error { return awaitLog(ctx, r, upgradeSteps, edges.List[0]) },
+		func() error { return switchBuild(r, voters, "", 0) },
+		func() error { return awaitLog(ctx, r, upgradeSteps, voters.List...) },
+		func() error { return errors.Join(voters.Stop(2), switchBuild(r, voters, "", 1), voters.WaitReady(ctx)) },
+		func() error {
+			r.Kill(0)
+			r.Kill(1)
+			return errors.Join(voters.Start(0), voters.Start(1), voters.WaitReady(ctx))
+		},
+		func() error { return errors.Join(voters.Start(2), r.Pause(ctx, 3*time.Second, 5*time.Second)) },
+		func() error { return upgradeAllAtOnce(ctx, r) },
+		func() error { return switchBuild(r, edges, old, 1) },
+		func() error { return awaitLog(ctx, r, upgradeSteps, edges.List[1]) },
+		func() error { return awaitLog(ctx, r, "refused an edge node", voters.List...) },
+		func() error { return errors.Join(switchBuild(r, edges, "", 1), edges.WaitReady(ctx)) },
+	} {
+		err := do()
+		if err != nil {
+			return err
+		}
+	}
+	return r.Sleep(ctx, 2*time.Second)
+}
+
+// refusedThenRolling gives 0.10.0 to the refused voter first, because the other two are the majority meanwhile.
+func refusedThenRolling(ctx context.Context, r *Rig) error {
+	order := r.Some(r.Nodes.Len())
+	err := errors.Join(r.Pause(ctx, time.Second, 2*time.Second), switchBuild(r, r.Nodes, "", order[0]))
+	if err == nil {
+		err = awaitLog(ctx, r, upgradeSteps, r.Nodes.List...)
+	}
+	for _, program := range []string{r.release(lastWithBoth), ""} {
+		if err == nil {
+			err = replaceInTurn(ctx, r, program, order)
+		}
+	}
+	return errors.Join(err, r.Sleep(ctx, 2*time.Second))
 }
