@@ -28,7 +28,7 @@ type PublishRequest struct {
 	// is not forwarded to the coordinator.
 	Tried *Attempts
 	// OverShare is set by nodes, not by their callers: unless the publish is a repeat, the coordinator
-	// must refuse it with ErrOverShare. An older build writes it.
+	// must refuse it with ErrOverShare.
 	OverShare bool
 }
 

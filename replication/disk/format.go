@@ -26,7 +26,7 @@ func (m *Meta) hasJournal() bool { return m.Format == journalFormat || m.Format 
 // needsFence also counts a folder that 0.6.0 has left with unsynced entries.
 func (m *Meta) needsFence() bool { return m.Format >= fencedFormat || m.Boot != "" }
 
-// Fence makes older builds refuse the folder while its Logs are open, and after a crash. It must be called before Logs.
+// Fence makes 0.6.0 refuse the folder while its Logs are open, and after a crash. It must be called before Logs.
 // Logs.Close calls mayLift with whether the folder was fenced before, and lifts the fence if that returns true.
 func (d *Dir) Fence(mayLift func(wasFenced bool) bool) {
 	wasFenced := d.isFenced

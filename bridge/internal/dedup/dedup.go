@@ -4,7 +4,7 @@
 // The ledger (a partition's replicated state machine) keeps only the latest message ids, but Kafka has all of
 // them in the record headers. So a client that retries a publish sends the times of its earlier attempts, and
 // the node searches that part of the Kafka log for the message id. Nothing is persisted for this. If the search
-// finds nothing, the coordinator, which may run an older release, receives an ordinary publish.
+// finds nothing, the coordinator receives an ordinary publish.
 //
 // After an outage many clients retry at once, so Kafka is read only as a last resort (start.go). The ledger is
 // enough if its window reaches back to the first attempt. The record cache is enough if it reaches back that

@@ -5,8 +5,7 @@ import "maps"
 // A Tag is a number of up to 59 bits that the caller stores with each subject of a mapping. If a record gives a
 // visible key another tag, the function of OnRemoval is called with the old tag, as if the key were removed first.
 //
-// The tag is encoded in the high bits of a row's flags. Releases up to 0.5.0 ignore these bits, so they can load such
-// an index, and the rows that they write have the tag zero.
+// The tag is encoded in the high bits of a row's flags. The rows that releases up to 0.5.0 have saved have the tag zero.
 type Tag uint64
 
 // tagShift is how many low bits of a row's flags are not part of the tag.
