@@ -122,7 +122,8 @@ func (p *aPowerTest) check(wantRecovery bool) {
 	late := watch(p.t, "/"+p.topic+"/*", -1, func(int) string { return p.addr(0) })
 	compare(p.t, late, all, n)
 	samePositions(p.t, p.watcher, late)
-	if got := p.hasRecovered.Load(); got != wantRecovery {
+	got := p.hasRecovered.Load()
+	if got != wantRecovery {
 		p.t.Errorf("the log has a recovery: %v, want %v", got, wantRecovery)
 	}
 }

@@ -5,7 +5,7 @@ import "maps"
 // A Tag is a number of up to 59 bits that the caller stores with each subject of a mapping. If a record gives a
 // visible key another tag, the function of OnRemoval is called with the old tag, as if the key were removed first.
 //
-// The tag is encoded in the high bits of a row's flags. The rows that releases up to 0.5.0 have saved have the tag zero.
+// The tag is encoded in the high bits of a row's flags. Rows that were saved up to release 0.5.0 have the tag zero.
 type Tag uint64
 
 // tagShift is how many low bits of a row's flags are not part of the tag.
