@@ -13,6 +13,7 @@ const (
 	ProblemUncommitted ProblemKind = "uncommitted" // Raft does not commit the fetched records.
 	ProblemUnread      ProblemKind = "unread"      // No node tries to fetch a partition.
 	ProblemOperation   ProblemKind = "operation"   // An operation against Kafka keeps failing. The key is its name.
+	ProblemQuota       ProblemKind = "quota"       // Kafka throttles the node.
 	ProblemPermissions ProblemKind = "permissions" // A permission table is stale or unavailable.
 	ProblemMemory      ProblemKind = "memory"      // The indexes lack memory.
 	ProblemUnmapped    ProblemKind = "unmapped"    // Records appear in no list. The key is the reason.

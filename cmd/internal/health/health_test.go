@@ -128,6 +128,7 @@ func TestOneProblemForEachCause(t *testing.T) {
 			f.warn(port.ProblemOperation, "", "commit")
 			f.warn(port.ProblemOperation, "", "group")
 		}, Degraded, "Requests to Kafka keep failing: group", ""},
+		{"quota", func(f *fixture) { f.warn(port.ProblemQuota, "", "quota") }, Notice, "Kafka's quota throttles the nodes", ""},
 		{"no cause yet", func(f *fixture) { f.topics[1].Unknown = 1 }, Degraded, "The lag of b is unknown", ""},
 		{"backlog", func(f *fixture) { f.topics[0].Behind, f.topics[1].Behind = time.Minute, MaxBehind }, Degraded, "Topics a and b lag", "at least 1m0s"},
 		{"open transaction", func(f *fixture) {

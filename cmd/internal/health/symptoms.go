@@ -152,6 +152,9 @@ func describe(s symptom) Problem {
 	case port.ProblemOperation:
 		return Problem{Level: Degraded, Stage: Ingest, Title: "Requests to Kafka keep failing: " + cmp.Or(s.Key, string(s.node)),
 			Remedy: "Run tidewire check --kafka, which names missing permissions and unreachable brokers."}
+	case port.ProblemQuota:
+		return Problem{Level: Notice, Stage: Kafka, Title: "Kafka's quota throttles the nodes",
+			Effect: "Clients catch up more slowly. If replays are not the cause, live records and publishes are late too."}
 	case port.ProblemPermissions:
 		return Problem{Level: Degraded, Stage: Apps, Title: "Rules that depend on " + s.Topic + " deny clients",
 			Remedy: "Check that the topic exists, has a state, and has no lag. The rules then work again by themselves."}

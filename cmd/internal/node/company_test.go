@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -20,6 +21,7 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/cmd/internal/config"
 	"github.com/tidewire/tidewire/internal/secret"
 	"github.com/tidewire/tidewire/internal/testutil/certtest"
@@ -344,6 +346,12 @@ func (co *company) quota(t *testing.T) {
 		eventually(t, "the record", func() bool { return w.count() > before })
 		return metricOf(limited, throttled) > 0
 	})
+	isQuota := func(w port.TopicWarning) bool {
+		return w.Kind == port.ProblemQuota && strings.Contains(w.Message, "client id "+id) && strings.Contains(w.Message, "consumer_byte_rate")
+	}
+	if warnings := limited.nodes[0].node.Status().Warnings; !slices.ContainsFunc(warnings, isQuota) {
+		t.Errorf("the status does not name the quota: %+v", warnings)
+	}
 	free.waitIngested(topic)
 	if seconds := metricOf(free, throttled); seconds != 0 {
 		t.Errorf("a node with another client id was throttled for %v s", seconds)

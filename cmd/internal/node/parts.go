@@ -117,11 +117,15 @@ func (n *Node) buildClient() error {
 	}
 	warnings.WatchKafkaCertificate(tlsConfig, n.metrics.registry, n.checkFiles, n.component("kafka"))
 	n.kafkaGate = kafkaid.NewGate(n.inDataDir(""), n.component("kafka"))
+	clientID := cmp.Or(n.cfg.KafkaClientID, "tidewire-"+string(n.cfg.NodeID))
 	n.client, err = kafkaio.NewClient(kafkaio.Config{
-		Brokers: n.cfg.KafkaBrokers, ClientID: cmp.Or(n.cfg.KafkaClientID, "tidewire-"+string(n.cfg.NodeID)),
+		Brokers: n.cfg.KafkaBrokers, ClientID: clientID,
 		TLS: tlsConfig, TLSNames: n.cfg.KafkaTLSNames, SASL: mechanism,
 		DialNet: n.cfg.Network.Dial, Admit: n.kafkaGate.Admit, Log: n.component("kafka"),
-		Throttled: func(d time.Duration) { n.metrics.throttled.Add(d.Seconds()) },
+		Throttled: func(d time.Duration) {
+			n.metrics.throttled.Add(d.Seconds())
+			n.quota.Throttled(&security.Log, clientID)
+		},
 	})
 	return err
 }

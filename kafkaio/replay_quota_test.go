@@ -1,0 +1,96 @@
+package kafkaio
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/internal/testutil/simnet"
+	"github.com/tidewire/tidewire/kafkaio/kafkatest"
+)
+
+// A fetchQuota throttles fetches as Kafka does: while their average over a window is too high, for as long as it
+// takes to make up for that.
+type fetchQuota struct {
+	mu        sync.Mutex
+	perSecond int // 0 lifts the quota.
+	served    []time.Time
+}
+
+// excess returns for how long any connection of the client would be throttled now. The caller holds mu.
+func (q *fetchQuota) excess() time.Duration {
+	q.served = slices.DeleteFunc(q.served, func(at time.Time) bool { return time.Since(at) > quotaSeconds*time.Second })
+	if q.perSecond == 0 {
+		return 0
+	}
+	return time.Duration(len(q.served)+1)*time.Second/time.Duration(q.perSecond) - quotaSeconds*time.Second
+}
+
+// Replays want twenty times their broker's quota. They must leave it unexceeded nearly all the time, or the broker would
+// throttle the live feed too. They still use much of it, and are as fast as before some minutes after it is lifted.
+func TestReplaysLeaveTheQuotaToTheFeed(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		const perSecond, replays, pause = 5, 10, 100 * time.Millisecond
+		c := kafkatest.Fake(t, kfake.NumBrokers(1), kfake.SeedTopics(1, "quota"))
+		kafkatest.NewManualProducer(t, c.Brokers()).Produce(rec("quota", 0, "k", "v"))
+		quota := &fetchQuota{perSecond: perSecond}
+		total := 0
+		c.ControlKey(int16(kmsg.Fetch), func(req kmsg.Request) (kmsg.Response, error, bool) {
+			c.KeepControl()
+			quota.mu.Lock()
+			defer quota.mu.Unlock()
+			if excess := quota.excess(); excess > 0 {
+				res := req.ResponseKind().(*kmsg.FetchResponse)
+				res.ThrottleMillis = int32(excess.Milliseconds())
+				return res, nil, true
+			}
+			quota.served, total = append(quota.served, time.Now()), total+1
+			return nil, nil, false
+		})
+		rp := newReplayer(t, newRigWith(t, Config{Brokers: c.Brokers()}, "quota"))
+		ctx, cancel := context.WithCancel(t.Context())
+		var running sync.WaitGroup
+		defer running.Wait()
+		defer cancel()
+		for range replays {
+			running.Go(func() {
+				for ctx.Err() == nil {
+					_ = rp.Replay(ctx, bridge.ReplayRange{TP: tp("quota", 0), To: 1}, func(bridge.Fetched) error { return nil })
+					time.Sleep(pause)
+				}
+			})
+		}
+		// observe looks at the quota ten times a second.
+		observe := func(seconds int) (exceeded, fetches int) {
+			quota.mu.Lock()
+			defer quota.mu.Unlock()
+			before := total
+			for range 10 * seconds {
+				quota.mu.Unlock()
+				time.Sleep(100 * time.Millisecond)
+				quota.mu.Lock()
+				if quota.excess() > 0 {
+					exceeded++
+				}
+			}
+			return exceeded, total - before
+		}
+		observe(15)
+		if exceeded, fetches := observe(300); exceeded > 3000/20 || fetches < 300*perSecond/2 {
+			t.Errorf("the quota was exceeded in %d of 3,000 samples, and served %d of %d fetches", exceeded, fetches, 300*perSecond)
+		}
+		quota.mu.Lock()
+		quota.perSecond = 0
+		quota.mu.Unlock()
+		observe(6 * 60)
+		if _, fetches := observe(10); fetches < 10*replays*int(time.Second/pause)*8/10 {
+			t.Errorf("without the quota, ten seconds had only %d fetches", fetches)
+		}
+	})
+}
