@@ -18,7 +18,8 @@ import (
 //
 // A partition has several passes at once, so that no reader waits much longer than its own records would take:
 //   - Replays of very different lengths have separate passes, so short ones overtake long ones. A history with a
-//     limit counts as long as it expects to be.
+//     limit counts as long as it expects to be. Its pass ends with it if the other readers can wait for another pass,
+//     because each further pass over the whole partition would take its share of the rate limit.
 //   - Slow readers have separate passes. Each needs just one fetch before it pauses again, and would otherwise wait for
 //     a whole pass of the others each time.
 //
@@ -36,6 +37,7 @@ type pass struct {
 	at         bridge.Position // the next batch continues this position
 	offset     bridge.Offset
 	isFetching bool
+	isForLimit bool               // The pass was started for a reader that stops before the cache, and others have not come to need it.
 	fetches    int                // how many have begun since at last changed
 	cancel     context.CancelFunc // ends the current call of Backend.Replay
 
@@ -89,6 +91,22 @@ func (p *pass) isAwaitedBy(g *readerGroup) bool {
 	return p.at == g.at || p.willReach(g) && q.isWorthWaiting(g, g.offset-p.offset)
 }
 
+// stopsEarly reports whether a reader of the group expects to stop before the cache.
+func (q *readQueue) stopsEarly(g *readerGroup) bool { return g.needs < q.recordsLeft(g.offset) }
+
+// goesOnFor reports whether the pass should fetch for a group, which may be nil.
+func (p *pass) goesOnFor(g *readerGroup) bool {
+	q := p.queue
+	if g == nil || !p.isForLimit || q.stopsEarly(g) {
+		return g != nil
+	}
+	if slices.ContainsFunc(q.passes, func(other *pass) bool { return !other.isForLimit && other.isAwaitedBy(g) }) {
+		return false
+	}
+	p.isForLimit = false
+	return true
+}
+
 func (q *readQueue) hasPassFor(g *readerGroup) bool {
 	return slices.ContainsFunc(q.passes, func(p *pass) bool { return p.isAwaitedBy(g) })
 }
@@ -115,7 +133,7 @@ func (q *readQueue) startPasses() {
 }
 
 func (q *readQueue) startPass(g *readerGroup) {
-	p := &pass{queue: q, isSlow: g.isSlow, first: g.offset, at: g.at, offset: g.offset, cpu: q.reads.svc.permit(g.who, listPriority{})}
+	p := &pass{queue: q, isSlow: g.isSlow, isForLimit: q.stopsEarly(g), first: g.offset, at: g.at, offset: g.offset, cpu: q.reads.svc.permit(g.who, listPriority{})}
 	if q.reads.svc.Crew.TryGo(p.run) {
 		q.passes = append(q.passes, p)
 	} else {
@@ -171,6 +189,9 @@ func (p *pass) skipToReaders(cancel context.CancelFunc) bool {
 	if g == nil {
 		g = q.earliest(p.willReach)
 	}
+	if !p.goesOnFor(g) {
+		g = nil
+	}
 	if g != nil {
 		p.at, p.offset, p.isFetching, p.fetches, p.cancel = g.at, g.offset, true, 0, cancel
 	} else {
@@ -187,6 +208,9 @@ func (p *pass) beforeFetch(ctx context.Context) error {
 	p.endFetch()
 	reads.mu.Lock()
 	g := q.groups[groupKey{p.at, p.isSlow}]
+	if !p.goesOnFor(g) {
+		g = nil
+	}
 	p.isFetching = g != nil
 	p.fetches++
 	isLong := g != nil && q.needs(g) > maxShortReplay
