@@ -33,9 +33,9 @@ func (c *cursor) idleAt() (done bridge.Position, idle bool) {
 }
 
 // reportProgress sends the positions that idle cursors have reached to a client of the native protocol. A live
-// subscription without a filter does not need them, because on a resume the cache finds a key's next record
-// directly. One with state still needs them now and then, because the index forgets old tombstones. The caller
-// holds Subscriber.mu.
+// subscription without a filter needs them only once its position has left the cache, because on a resume the cache
+// finds a key's next record directly. One with state needs them now and then, because the index forgets old
+// tombstones. The caller holds Subscriber.mu.
 func (s *Subscriber) reportProgress() {
 	for sub := range s.subs.all {
 		if sub.state && sub.waiting > 0 || sub.needsMoveEnd {
@@ -44,7 +44,7 @@ func (s *Subscriber) reportProgress() {
 		var at protocol.Vector
 		for _, c := range *sub.cursors.Load() {
 			waits := sub.filter == nil && c.replay == nil
-			if waits && !sub.state {
+			if waits && !sub.state && !c.d.log.Bounds().Base.After(c.known) {
 				continue
 			}
 			pos := c.pos
@@ -54,7 +54,7 @@ func (s *Subscriber) reportProgress() {
 				// The cursor's position may be after records that are still queued.
 				continue
 			}
-			if pos.After(c.known) && (!waits || distance(c.known, pos) > maxUnreported) {
+			if pos.After(c.known) && (!waits || !sub.state || distance(c.known, pos) > maxUnreported) {
 				c.known = pos
 				if c.replay == nil { // A later replay starts here, or it would send nulls from before the client's vector.
 					c.pos = pos
