@@ -29,6 +29,8 @@ func changeScenarios() []Scenario {
 			Silence: 4 * time.Second, Old: true, Releases: []string{firstCompatible}, Edges: 2, Run: upgrade},
 		{Name: "upgrade-oldest", About: "all nodes of the first release, 0.1.0, are stopped, and start with this build",
 			Old: true, Oldest: true, Run: upgradeAllAtOnce},
+		{Name: "upgrade-no-login", About: "0.10.0 without TIDEWIRE_AUTH is replaced node by node: the first new node refuses to start, until all get that setting",
+			Silence: 4 * time.Second, Old: true, Releases: []string{lastWithBoth}, Env: []string{"TIDEWIRE_AUTH="}, Run: upgradeWithoutLogin},
 		{Name: "refused-stop-all", About: "voters and edges of 0.5.0 and of this build refuse each other; then all are stopped for the upgrade",
 			Old: true, Releases: []string{lastRetired}, Edges: 2, Run: refusedThenStopAll},
 		{Name: "refused-rolling", About: "voters of 0.5.0 refuse one of this build; then all get 0.10.0 and this build, node by node",
@@ -217,4 +219,26 @@ func refusedThenRolling(ctx context.Context, r *Rig) error {
 		}
 	}
 	return errors.Join(err, r.Sleep(ctx, 2*time.Second))
+}
+
+// upgradeWithoutLogin follows the upgrade note for a cluster whose client ports are open without anybody having said so.
+func upgradeWithoutLogin(ctx context.Context, r *Rig) error {
+	order := r.Some(r.Nodes.Len())
+	first := r.Nodes.List[order[0]]
+	err := errors.Join(r.Pause(ctx, time.Second, 2*time.Second), switchBuild(r, r.Nodes, "", order[0]))
+	if err != nil {
+		return err
+	}
+	if r.Nodes.WaitReady(ctx, order[0]) == nil || first.Proc.Running() {
+		return fmt.Errorf("%s has started without a login", first.Name)
+	}
+	first.Proc = nil // Its end was expected.
+	err = awaitLog(ctx, r, "or leave it open with TIDEWIRE_AUTH=none", first)
+	if err != nil {
+		return err
+	}
+	for _, n := range r.Nodes.List {
+		n.Env = []string{"TIDEWIRE_AUTH=none"}
+	}
+	return errors.Join(replaceInTurn(ctx, r, "", order), r.Sleep(ctx, 2*time.Second))
 }
