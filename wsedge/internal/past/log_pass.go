@@ -85,6 +85,9 @@ func (p *pass) isAwaitedBy(g *readerGroup) bool {
 		return p.at == g.at
 	}
 	if p.at.After(g.at) {
+		if p.isForLimit && !q.stopsEarly(g) { // The passes of short histories could overlap each other without end.
+			return false
+		}
 		// The group does not wait for passes that were far shorter, because those could follow each other without end.
 		return g.isSlow == p.isSlow && q.recordsLeft(g.offset)/2 <= q.recordsLeft(p.first) && q.isWorthWaiting(g, q.recordsLeft(p.offset))
 	}

@@ -84,3 +84,44 @@ func TestShortHistoriesDoNotSplitPasses(t *testing.T) {
 		}
 	})
 }
+
+// Short histories overlap each other, a little ahead of a client that needs the whole partition. Their passes never
+// come back for that client, so it must not wait until they have all ended.
+func TestOverlappingHistoriesDoNotStarveAReplay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const records, timeOfAPass = 10_000, 100 * time.Second
+		r := newRoom(t)
+		r.svc.Backend = slowTopic{fetches: new(atomic.Int32)}
+		r.log.Reset(beforeOffset(records))
+		read := func(from, needs, end bridge.Offset) {
+			reader := r.readerAt(beforeOffset(from), from)
+			defer reader.Close()
+			reader.expect(min(needs, reader.needs))
+			err := reader.Read(t.Context(), func(batch bridge.Replayed) (bridge.Position, error) {
+				if batch.Records[len(batch.Records)-1].Offset+1 >= end {
+					return batch.At, bridge.ErrStop
+				}
+				return batch.At, nil
+			})
+			if err != nil {
+				t.Error(err)
+			}
+		}
+		var clients sync.WaitGroup
+		clients.Go(func() {
+			for i := range bridge.Offset(4 * timeOfAPass / (250 * time.Millisecond)) {
+				from := 4500 - i%40*100 // No pass or recent batch serves two of them.
+				clients.Go(func() { read(from, 50, from+50) })
+				time.Sleep(250 * time.Millisecond)
+			}
+		})
+		time.Sleep(time.Second)
+		began := time.Now()
+		read(0, 1<<30, records)
+		took := time.Since(began)
+		if took > timeOfAPass*3/2 {
+			t.Errorf("the replay took %v, but a pass takes %v", took, timeOfAPass)
+		}
+		clients.Wait()
+	})
+}
