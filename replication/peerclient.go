@@ -231,6 +231,10 @@ func (n *Node) Status(ctx context.Context, node bridge.NodeID) (bridge.NodeStatu
 	if node == n.cfg.NodeID {
 		return n.cfg.Service.Status(ctx)
 	}
+	err := n.incompatibility(node)
+	if err != nil {
+		return bridge.NodeStatus{}, err
+	}
 	return n.calls.Status(ctx, node)
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/internal/testutil/simnet"
 )
 
 // watch runs a watcher of a fake peer.
@@ -61,6 +62,34 @@ func TestIncompatibleNodeIsLeftOut(t *testing.T) {
 	if d := <-deaths; d != outageDown && time.Since(began) < handshakeTimeout { // else the answer came too late
 		t.Errorf("lost as %v", d)
 	}
+}
+
+// The operator of a refused upgrade looks at the readiness and the status first, so these must not blame the network.
+func TestReadinessAndStatusNameAnIncompatibleMember(t *testing.T) {
+	t.Parallel()
+	simnet.Bubble(t, func(t *testing.T) {
+		c := newCluster(t, 3, 2, inMemory)
+		c.waitLeader(0)
+		c.stop(2, 0)
+		c.configs[2].Dir, c.configs[2].Groups = t.TempDir(), 1
+		inMemory(2, &c.configs[2])
+		c.start(2)
+		time.Sleep(10 * time.Second)
+		_, err := c.nodes[0].Status(t.Context(), "n2")
+		if !errors.Is(err, ErrIncompatible) {
+			t.Errorf("the status of n2: %v", err)
+		}
+		isCaughtUp, reasons := c.nodes[0].CaughtUp()
+		if !isCaughtUp || len(reasons) > 0 {
+			t.Errorf("a node of the majority is not ready: %v", reasons)
+		}
+		c.stop(1, 0)
+		time.Sleep(10 * time.Second)
+		_, reasons = c.nodes[0].CaughtUp()
+		if !strings.Contains(strings.Join(reasons, " "), "TIDEWIRE_GROUPS is 2 here, 1 there") {
+			t.Errorf("the node is not ready because: %v", reasons)
+		}
+	})
 }
 
 // A voter that comes back with a retired wire version must get no entry before its greeting has been read.

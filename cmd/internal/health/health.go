@@ -17,6 +17,8 @@ type Cluster struct {
 	Unreachable map[port.NodeID]string `json:"unreachable,omitempty"`
 	// SilentSeconds says how long ago the unreachable nodes last answered. It lacks those that never have.
 	SilentSeconds map[port.NodeID]int64 `json:"silent_seconds,omitempty"`
+	// Incompatible has the unreachable nodes that were refused for their version or their number of groups.
+	Incompatible []port.NodeID `json:"incompatible,omitempty"`
 }
 
 // Progress says how well the cluster keeps up with a topic in Kafka.

@@ -99,6 +99,10 @@ func TestOneProblemForEachCause(t *testing.T) {
 			f.Nodes, f.topics = []port.NodeStatus{{Node: "n1", NotReady: []string{"starting"}}}, nil
 		}, Unknown, "n1 is not ready", "normal while a node starts"},
 		{"node down", (*fixture).stopNode, Degraded, "n3 is unreachable", "One more failure"},
+		{"incompatible node", func(f *fixture) {
+			f.stopNode()
+			f.Incompatible = []port.NodeID{"n3"}
+		}, Degraded, "n3 is unreachable", "Give n3 a compatible version"},
 		{"majority down", func(f *fixture) {
 			f.stopNode()
 			f.stopNode()

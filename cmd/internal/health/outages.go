@@ -36,6 +36,9 @@ func (d *diagnosis) findUnreachableNodes() {
 		Cause:  d.Unreachable[ids[0]],
 		Remedy: fmt.Sprintf("Start %s, or check the network to the cluster port. Replace a node that is lost for good with tidectl members.", names(ids)),
 	}
+	if len(d.Incompatible) > 0 {
+		p.Remedy = fmt.Sprintf("Give %s a compatible version and the same TIDEWIRE_GROUPS.", names(d.Incompatible))
+	}
 	for _, id := range ids[1:] {
 		p.Details = append(p.Details, d.Unreachable[id])
 	}

@@ -111,6 +111,8 @@ func (n *Node) ClusterStatus(ctx context.Context) ClusterStatus {
 			out.SilentSeconds[id] = int64(time.Since(heard).Seconds())
 		}
 		switch {
+		case errors.Is(errs[i], replication.ErrIncompatible):
+			out.Unreachable[id], out.Incompatible = errs[i].Error(), append(out.Incompatible, id)
 		case errors.Is(errs[i], bridge.ErrNotCoordinator):
 			// The request was not sent, because there is no connection.
 			out.Unreachable[id] = fmt.Sprintf("%s does not answer", id)
