@@ -41,3 +41,29 @@ func TestQuietSubjectGetsACheckpoint(t *testing.T) {
 		})
 	}
 }
+
+// A conflated record waits for its interval. If it leaves the cache meanwhile, no checkpoint may come before it.
+func TestCheckpointDoesNotOvertakeAConflatedRecord(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		e := edgetest.New(t, cache.Config{}, pingOften)
+		c := e.Dial()
+		for c.Send(`{"op":"sub","subject":"/one/quiet","conflate_ms":60000}`); c.Next().Op != "live"; {
+		}
+		e.Node.Put("one", 0, []byte("quiet"), edgetest.Value(1))
+		for c.Next().Op != "msg" {
+		}
+		e.Node.Put("one", 0, []byte("quiet"), edgetest.Value(2))
+		putOthers(e, "one", 0, 5)
+		time.Sleep(time.Second)
+		e.Node.Evict("one", 0)
+		for end := time.Now().Add(2 * time.Minute); time.Now().Before(end); {
+			switch m := c.Next(); m.Op {
+			case "msg":
+				return
+			case "at", "gap":
+				t.Fatalf("got %s before the record", m.Raw)
+			}
+		}
+		t.Error("the record has not come")
+	})
+}
