@@ -88,7 +88,7 @@ func revocationStatus(r bridge.Revocation) RevocationStatus {
 // revoke answers POST /admin/revoke.
 func (a *API) revoke(w http.ResponseWriter, r *http.Request, warner *revokeWarner) {
 	if a.Config.Auth == nil {
-		http.Error(w, "this node needs no tokens (TIDEWIRE_AUTH is not jwt): there is nothing to revoke", http.StatusConflict)
+		http.Error(w, "this node needs no tokens (TIDEWIRE_AUTH=none, or not set): there is nothing to revoke", http.StatusConflict)
 		return
 	}
 	if kind, _, err := mime.ParseMediaType(r.Header.Get("Content-Type")); err != nil || kind != "application/json" {

@@ -32,7 +32,7 @@ func TestLimitsAreInForce(t *testing.T) {
 		}
 		defer func() { _ = conn.Close() }()
 		_ = conn.SetDeadline(time.Now().Add(waitTime))
-		fmt.Fprintf(conn, "GET /history/%s/k HTTP/1.1\r\nHost: x\r\nX-Forwarded-For: %s\r\nConnection: close\r\n\r\n", topic, client)
+		fmt.Fprintf(conn, "GET /history/%s/k HTTP/1.1\r\nHost: localhost\r\nX-Forwarded-For: %s\r\nConnection: close\r\n\r\n", topic, client)
 		b, _ := io.ReadAll(conn)
 		status := 0
 		_, _ = fmt.Sscanf(string(b), "HTTP/1.1 %d", &status)
