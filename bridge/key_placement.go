@@ -106,6 +106,9 @@ func (c *coordinator) checkKeys(p *replica.Partition, records []Record) {
 		}
 		switch {
 		case slices.ContainsFunc(known, explains):
+			// Another coordinator may have started an added partition before this one has noted the growth.
+			c.noteGrowth(p, c.b.replica.TopicInfo(p.TP.Topic).TopicMeta)
+			placement, _ = c.placement(p)
 		case placement.HasMisplacedKeys():
 			r.explainingSizes = slices.DeleteFunc(r.explainingSizes, func(size int32) bool { return !explains(size) })
 		default:
@@ -124,20 +127,26 @@ func (c *coordinator) checkKeys(p *replica.Partition, records []Record) {
 // key may then be in two of them.
 func (c *coordinator) noteGrowth(p *replica.Partition, m TopicMeta) {
 	placement, r := c.placement(p)
+	if m.Partitions == placement.Partitions {
+		return
+	}
+	known := c.b.knownSizes(p.TP.Topic, placement.AtStart)
 	resized := ledger.NoteOp{TP: p.TP, Partitions: m.Partitions, Scattered: true}
+	if m.Partitions > placement.Partitions { // Until Kafka tells this node the size, m counts only the started partitions.
+		resized.Partitions = max(m.Partitions, slices.Max(known))
+	}
 	switch {
-	case m.Partitions == placement.Partitions:
 	case m.Partitions < placement.Partitions:
-		// The topic was created again, or this node has yet to learn of a growth that the last coordinator has noted.
+		// The topic was created again, or this node has yet to learn of a growth that is noted already.
 		if !placement.HasMisplacedKeys() {
 			r.explainingSizes = []int32{placement.Partitions}
 		}
 		c.note(resized)
+	case slices.Contains(r.explainingSizes, resized.Partitions):
+		r.explainingSizes = nil
+		c.note(resized)
 	case placement.HasMisplacedKeys():
-		if slices.Contains(r.explainingSizes, m.Partitions) {
-			c.note(resized)
-		}
-	case slices.Contains(c.b.knownSizes(p.TP.Topic, placement.AtStart), placement.Partitions):
+	case slices.Contains(known, placement.Partitions):
 		c.note(resized)
 	default: // The last size has explained keys here, but no ledger would tell a resume of it.
 		r.explainingSizes = nil

@@ -21,11 +21,11 @@ func settle() {
 	synctest.Wait()
 }
 
-// A topic grows, its producers use each size before or after the node learns of it, some use another partitioner, and
+// A topic grows, its producers use each size before or after each coordinator learns of it, some use another partitioner, and
 // the leadership moves. A resume with a vector from the start must then read each record's partition from before that
-// record. If the node has seen every size and the producers kept murmur2, no partition may count as misplaced.
+// record. If the nodes have seen every size and the producers kept murmur2, no partition may count as misplaced.
 func TestResumeFindsEveryMovedKey(t *testing.T) {
-	for seed := range uint64(150) {
+	for seed := range uint64(300) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { checkMovedKeys(t, rand.New(rand.NewPCG(seed, 0))) })
 		})
@@ -39,10 +39,13 @@ func checkMovedKeys(t *testing.T, r *rand.Rand) {
 		offset    bridge.Offset
 	}
 	k := NewKafka()
-	n := NewRaft().AddNode(t, k, "n1")
+	raft, twoGroups := NewRaft(), func(c *bridge.Config) { c.Groups = 2 }
+	n, other := raft.AddNode(t, k, "n1", twoGroups), raft.AddNode(t, k, "n2", twoGroups)
 	original := 2 + r.Int32N(4)
 	n.TopicsChanged(TopicMap("orders", original, 1))
-	n.TakeLead()
+	other.TopicsChanged(TopicMap("orders", original, 1))
+	n.TakeLead(0)
+	other.TakeLead(1)
 	settle()
 	var records []record
 	write := func(partitionOf func(key []byte) int32) {
@@ -63,23 +66,31 @@ func checkMovedKeys(t *testing.T, r *rand.Rand) {
 		case step < 8:
 			size += 1 + r.Int32N(5)
 			sizes = append(sizes, size)
-			write(func(key []byte) int32 { return bridge.PartitionFor(key, size) })
-			if step == 7 {
-				isOrdinary = false
-				continue
+			// Each node learns of the size before the producer, after it, or with step 7 never.
+			learn := func(node *Node) {
+				if step != 7 {
+					node.TopicsChanged(TopicMap("orders", size, 1))
+					settle()
+				}
 			}
-			n.TopicsChanged(TopicMap("orders", size, 1))
-			settle()
+			actions := []func(){
+				func() { write(func(key []byte) int32 { return bridge.PartitionFor(key, size) }) }, func() { learn(n) }, func() { learn(other) },
+			}
+			for _, i := range r.Perm(len(actions)) {
+				actions[i]()
+			}
+			isOrdinary = isOrdinary && step != 7
 		case step == 8:
 			isOrdinary = false
 			write(func([]byte) int32 { return r.Int32N(size) })
 		default:
 			n.Depose()
-			n.TakeLead()
+			n.TakeLead(0)
 			settle()
 		}
 	}
 	n.TopicsChanged(TopicMap("orders", sizes[len(sizes)-1], 1))
+	other.TopicsChanged(TopicMap("orders", sizes[len(sizes)-1], 1))
 	settle()
 
 	for _, rec := range records {
