@@ -10,9 +10,11 @@
  * @internal
  */
 export class Addresses {
+  /** This is the address of the latest attempt. */
+  _last = '';
+
   private _named: string[] = [];
   private _tried = new Set<string>();
-  private _last = '';
   private _turn = 0; // With `inOrder`, this many of the configured addresses have been taken.
 
   constructor(private _nodes: string[], private _inOrder: boolean) {}

@@ -14,12 +14,12 @@ export class UserCheck {
   /** From now on, the store's owner and the client's user alone decide what is shown. */
   _isDone: boolean;
 
-  private _failures = 0; // This many attempts in a row have reached no node that could name the user.
+  private _failed = new Set<string>(); // An attempt at each of these addresses has reached no node that could name the user.
   private _end!: (isDone: boolean) => void;
   private _ended = new Promise<boolean>((resolve) => (this._end = resolve));
 
   /** `begin` starts to find out who the user is, and returns false if the client cannot. */
-  constructor(isShared: boolean, private _hasToken: boolean, private _nodes: number, private _begin: () => boolean) {
+  constructor(isShared: boolean, private _hasToken: boolean, private _nodes: string[], private _begin: () => boolean) {
     this._isDone = !isShared;
   }
 
@@ -38,9 +38,10 @@ export class UserCheck {
     if (!this._hasToken) this._finish();
   }
 
-  _attemptFailed(isTokenRefused: boolean): void {
-    this._failures = isTokenRefused ? 0 : this._failures + 1;
-    if (this._failures >= this._nodes) this._finish();
+  _attemptFailed(address: string, isTokenRefused: boolean): void {
+    if (isTokenRefused) this._failed.clear();
+    else this._failed.add(address);
+    if (this._nodes.every((node) => this._failed.has(node))) this._finish();
   }
 
   _finish(): void {

@@ -163,6 +163,16 @@ for (const [user, want] of [['ben', ''], ['anna', ALL]]) {
   });
 }
 
+test('a node that fails twice does not stand for another', async (t) => {
+  const { node, client } = await device(t, { token: 'anna' });
+  const k = client({ token: 'ben', nodes: [await deadNode(t), node.url], inOrder: true, WebSocket: delayed().WebSocket });
+  const shown = screen(k);
+  await sleep(3 * GUESS_MS); // The attempt at the slow node is then old enough to be given up.
+  k.networkChanged();
+  await sleep(3 * GUESS_MS);
+  assert.equal(shown(), '');
+});
+
 test('a change of the network is no failed attempt', async (t) => {
   const { client } = await device(t, { token: 'anna' });
   const k = client({ token: 'ben', WebSocket: delayed().WebSocket });
