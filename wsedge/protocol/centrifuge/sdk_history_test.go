@@ -60,26 +60,28 @@ func since(page *cf.HistoryResult) string {
 func TestSDKHistoryPageIsWholeOrRefused(t *testing.T) {
 	for name, binary := range bothEncodings {
 		t.Run(name, func(t *testing.T) {
-			const size, fit = 60_000, 139 // One more record would exceed 8 MiB.
-			e := edgetest.New(t, roomyCache, edgetest.ForSDKs)
-			putNumbered(e, 150, size)
-			c := pager(e, binary)
-			ask := func(format string, args ...any) *cf.Reply {
-				return c.Call(`"history":{"channel":"/one/k",` + fmt.Sprintf(format, args...) + `}`)
-			}
-			first := ask(`"limit":30`)
-			wantPage(t, first, 0, 29, size)
-			wantPage(t, ask(`"limit":30%s`, since(first.History)), 30, 59, size)
-			wantPage(t, ask(`"limit":-1%s`, since(first.History)), 30, 149, size)
-			wantPage(t, ask(`"limit":%d`, fit), 0, fit-1, size)
-			wantPage(t, ask(`"limit":%d,"reverse":true`, fit), 149, 150-fit, size)
-			for _, more := range []string{`140`, `140,"reverse":true`, `-1`, `-1,"reverse":true`} {
-				r := ask(`"limit":%s`, more)
-				if r.History != nil || r.Error.GetCode() != 106 || r.Error.Temporary || !strings.Contains(r.Error.Message, "ask for fewer") {
-					t.Errorf("limit %s: %d records and the error %v", more, len(r.History.GetPublications()), r.Error)
+			simnet.Bubble(t, func(t *testing.T) {
+				const size, fit = 60_000, 139 // One more record would exceed 8 MiB.
+				e := edgetest.New(t, roomyCache, edgetest.ForSDKs)
+				putNumbered(e, 150, size)
+				c := pager(e, binary)
+				ask := func(format string, args ...any) *cf.Reply {
+					return c.Call(`"history":{"channel":"/one/k",` + fmt.Sprintf(format, args...) + `}`)
 				}
-			}
-			eventuallyHeld(t, e, 0)
+				first := ask(`"limit":30`)
+				wantPage(t, first, 0, 29, size)
+				wantPage(t, ask(`"limit":30%s`, since(first.History)), 30, 59, size)
+				wantPage(t, ask(`"limit":-1%s`, since(first.History)), 30, 149, size)
+				wantPage(t, ask(`"limit":%d`, fit), 0, fit-1, size)
+				wantPage(t, ask(`"limit":%d,"reverse":true`, fit), 149, 150-fit, size)
+				for _, more := range []string{`140`, `140,"reverse":true`, `-1`, `-1,"reverse":true`} {
+					r := ask(`"limit":%s`, more)
+					if r.History != nil || r.Error.GetCode() != 106 || r.Error.Temporary || !strings.Contains(r.Error.Message, "ask for fewer") {
+						t.Errorf("limit %s: %d records and the error %v", more, len(r.History.GetPublications()), r.Error)
+					}
+				}
+				eventuallyHeld(t, e, 0)
+			})
 		})
 	}
 }
@@ -95,15 +97,17 @@ func eventuallyHeld(t *testing.T, e *edgetest.Edge, want float64) {
 
 // Only its size limits a page, and not the number of its records.
 func TestSDKHistoryOfManyRecords(t *testing.T) {
-	const records = 10_200
-	e := edgetest.New(t, roomyCache, edgetest.ForSDKs)
-	putNumbered(e, records, 0)
-	for _, binary := range bothEncodings {
-		c := pager(e, binary)
-		wantPage(t, c.Call(`"history":{"channel":"/one/k","limit":-1}`), 0, records-1, 0)
-		wantPage(t, c.Call(`"history":{"channel":"/one/*","limit":10100}`), 0, 10_099, 0)
-		wantPage(t, c.Call(`"history":{"channel":"/one/k","limit":10100,"reverse":true}`), records-1, records-10_100, 0)
-	}
+	simnet.Bubble(t, func(t *testing.T) {
+		const records = 10_200
+		e := edgetest.New(t, roomyCache, edgetest.ForSDKs)
+		putNumbered(e, records, 0)
+		for _, binary := range bothEncodings {
+			c := pager(e, binary)
+			wantPage(t, c.Call(`"history":{"channel":"/one/k","limit":-1}`), 0, records-1, 0)
+			wantPage(t, c.Call(`"history":{"channel":"/one/*","limit":10100}`), 0, 10_099, 0)
+			wantPage(t, c.Call(`"history":{"channel":"/one/k","limit":10100,"reverse":true}`), records-1, records-10_100, 0)
+		}
+	})
 }
 
 // Clients that ask for large pages and do not read stay within the node's memory, and leave room for small pages.
