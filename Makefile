@@ -72,7 +72,7 @@ e2e: ## the tests with whole nodes that need nothing but Go, and those of the ma
 	$(ALONE) GO='$(GO)' testdata/gotest.sh e2e "$(E2E)" -count 1 -skip '$(BENCHTESTS)' -timeout 20m -p $(PACKAGES) -parallel $(PARALLEL)
 
 # These take long, and test the scenarios of the benchmarks. `e2e` keeps a bench of a running cluster, and one that starts its own nodes.
-BENCHTESTS = ^TestBench(Of(ThisMachine|TheState|Lists|ListsBesideWrites|AFleet|Crowds|MixedCrowds|ReplaysAndSlowLists|Filters|Compression)|WithTLSAndTokens)$$
+BENCHTESTS = ^TestBench(Of(ThisMachine|TheState|Lists|ListsBesideWrites|AFleet|Crowds|MixedCrowds|ReplaysAndSlowLists|PhonesThatWake|Filters|Compression)|WithTLSAndTokens)$$
 .PHONY: benchtests
 benchtests: ## the long tests of the benchmarks
 	$(ALONE) GO='$(GO)' testdata/gotest.sh benchtests ./cmd/internal/lab/bench -count 1 -run '$(BENCHTESTS)' -timeout 20m -parallel $(PARALLEL)
@@ -250,7 +250,8 @@ bench: ## measures Tidewire beside a bare writer and centrifuge, with a real Kaf
 	@$(if $(MOBILE_FLAGS),$(MAKE) --no-print-directory old OLD=$(UNPACED) && $(MAKE) --no-print-directory old OLD=$(PACED))
 	@$(if $(CROWDS_FLAGS),$(MAKE) --no-print-directory old OLD=$(UNBOUNDED) && $(MAKE) --no-print-directory old OLD=$(POOLED))
 	@$(if $(strip $(LISTS_FLAGS)),$(MAKE) --no-print-directory old OLD=$(POOLED) && $(MAKE) --no-print-directory old OLD=$(HALVED))
-	@exec $(if $(filter million clients-150000 mobile,$(SCENARIO)),$(OWN_NETWORK)) ./bin/tidectl bench -local $(MOBILE_FLAGS) $(CROWDS_FLAGS) $(LISTS_FLAGS) \
+	@$(if $(WAKE_FLAGS),$(MAKE) --no-print-directory old)
+	@exec $(if $(filter million clients-150000 mobile,$(SCENARIO)),$(OWN_NETWORK)) ./bin/tidectl bench -local $(MOBILE_FLAGS) $(CROWDS_FLAGS) $(LISTS_FLAGS) $(WAKE_FLAGS) \
 	  $(if $(SCENARIO),-scenario '$(SCENARIO)') $(if $(RUNS),-runs $(RUNS)) $(if $(DURATION),-duration $(DURATION)) \
 	  $(if $(DOC),-doc $(DOC)) $(if $(JSON),-json $(JSON)) $(if $(KAFKA),-kafka-version $(KAFKA)) $(BENCHFLAGS)
 
@@ -268,6 +269,9 @@ CROWDS_FLAGS = $(if $(filter crowds%,$(SCENARIO)),-old bin/tidewire-$(UNBOUNDED)
 HALVED = 4f2380a1
 LISTS_FLAGS = $(if $(filter lists,$(SCENARIO)),-old bin/tidewire-$(POOLED) -previous bin/tidewire-$(HALVED) -cluster-size 1 -env TIDEWIRE_GROUPS=3)
 LISTS_FLAGS += $(if $(filter lists-writes,$(SCENARIO)),-previous bin/tidewire-$(HALVED) -env TIDEWIRE_GROUPS=3)
+
+# The scenarios wake compare one node with the last release.
+WAKE_FLAGS = $(if $(filter wake%,$(SCENARIO)),-previous bin/tidewire-$(OLD) -cluster-size 1 -records 2000000)
 
 # Where Docker runs, the kernel tracks connections, and only 262,144 of them. It does not in a new network namespace.
 OWN_NETWORK = unshare --net --map-root-user sh -c 'ip link set lo up && exec "$$@"' sh

@@ -83,10 +83,10 @@ func runBench(ctx context.Context, args []string, e env) error {
 		o.NodeEnv = append(o.NodeEnv, s)
 		return nil
 	})
-	f.IntVar(&o.Records, "records", 1_000_000, "`records` in the scenario ingest, and keys in state")
+	f.IntVar(&o.Records, "records", 1_000_000, "`records` in the scenarios ingest and wake, and keys in state")
 	f.IntVar(&o.OrderSize, "order-size", 1000, "`bytes` of a value in the scenario state")
 	f.StringVar(&o.Old, "old", "", "`path` of an older build of tidewire, to measure beside this one in the scenarios fanout, keys, peer, replicated, clients, crowds, mobile, idle and state")
-	f.StringVar(&o.Previous, "previous", "", "`path` of a second older build, to measure beside this one in the scenarios mobile, crowds, state and lists")
+	f.StringVar(&o.Previous, "previous", "", "`path` of a second older build, to measure beside this one in the scenarios mobile, crowds, state, lists and wake")
 	f.StringVar(&o.Profiles, "profiles", "", "`directory` for CPU profiles of the node under test, with -local; they slow it down by a few percent")
 	bin := f.String("bin", "bin", "`directory` with tidewire, benchkafka and benchcentrifuge, for -local")
 	f.StringVar(&o.KafkaLine, "kafka-version", "4", "release `line` of the local Kafka")

@@ -88,34 +88,44 @@ func (c *listClient) get(subject string) (rows int, _ error) {
 }
 
 func (c *listClient) subscribe(subject string) (rows int, _ error) {
+	err := c.follow(fmt.Appendf(nil, `{"op":"sub","id":1,"subject":%q,"state":true}`, subject), func(frame []byte) (bool, error) {
+		if bytes.HasPrefix(frame, []byte(`{"op":"msg"`)) {
+			rows++
+		}
+		return bytes.HasPrefix(frame, []byte(`{"op":"live"`)), nil
+	})
+	return rows, err
+}
+
+// follow makes the connection a WebSocket, sends an op, and passes each frame to take until that is done.
+func (c *listClient) follow(op []byte, take func(frame []byte) (isDone bool, err error)) error {
 	defer c.close()
 	const upgrade = "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: " + handshakeKey + "\r\n"
 	_, err := c.request("/ws", upgrade, http.StatusSwitchingProtocols)
 	if err == nil {
-		err = c.send(rig.OpText, fmt.Appendf(nil, `{"op":"sub","id":1,"subject":%q,"state":true}`, subject))
+		err = c.send(rig.OpText, op)
 	}
-	isLive := false
-	handle := func(op byte, payload []byte) error {
+	isDone := false
+	handle := func(op byte, payload []byte) (err error) {
 		switch {
+		case isDone:
 		case op == rig.OpPing: // The node paces lists by its pings.
 			return c.send(rig.OpPong, payload)
-		case bytes.HasPrefix(payload, []byte(`{"op":"msg"`)):
-			rows++
-		case bytes.HasPrefix(payload, []byte(`{"op":"live"`)):
-			isLive = true
 		case op == rig.OpClose, bytes.HasPrefix(payload, []byte(`{"op":"error"`)):
 			return fmt.Errorf("the node says %.200q", payload)
+		default:
+			isDone, err = take(payload)
 		}
-		return nil
+		return err
 	}
 	var frames rig.Frames
-	for err == nil && !isLive {
+	for err == nil && !isDone {
 		var n int
 		if n, err = c.in.Read(c.buffer); err == nil {
 			err = frames.Feed(c.buffer[:n], handle)
 		}
 	}
-	return rows, err
+	return err
 }
 
 func (c *listClient) send(op byte, payload []byte) error {

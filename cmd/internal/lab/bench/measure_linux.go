@@ -37,6 +37,8 @@ func (b *bench) measure(ctx context.Context, s *Scenario, server string) (_ map[
 		return b.listCosts(ctx, s, server)
 	case kindListsAndWrites:
 		return b.listsBesideWrites(ctx, s, server)
+	case kindWake:
+		return b.wake(ctx, s, server)
 	case kindMembers:
 		return b.members(ctx, s)
 	case kindPeer:

@@ -47,11 +47,11 @@ type Options struct {
 	CacheBytes  int64    // cache of each node; zero: 256 MiB
 	NodeMemory  int64    // memory of each node in the scenario state-memory; zero: 1 GiB
 	NodeEnv     []string // more variables for the nodes, as NAME=value
-	Records     int      // number of records in the scenarios ingest and state; zero: 1,000,000
+	Records     int      // number of records in the scenarios ingest, state and wake; zero: 1,000,000
 	OrderSize   int      // size of a value in the scenario state; zero: 1,000
 	Tidewire    string   // path of the program
 	Old         string   // path of an older build; empty: do not measure one
-	Previous    string   // path of a second older build, for the scenarios mobile, crowds, state and lists; empty: do not measure one
+	Previous    string   // path of a second older build, for the scenarios mobile, crowds, state, lists and wake; empty: do not measure one
 	Centrifuge  string   // path of the program; empty: do not measure it
 	KafkaPath   string   // path of benchkafka; empty: use Brokers, a Kafka only for this bench
 	KafkaLine   string   // release line of Kafka; empty: 4
@@ -94,7 +94,7 @@ const (
 	ServerOld   = "old"
 	withMapping = "+mapping" // clients use a mapping with +state
 	onEdge      = "+edge"    // clients connect to an edge node
-	// ServerPrevious is a second older build, in the scenarios mobile, crowds, state and lists.
+	// ServerPrevious is a second older build, in the scenarios mobile, crowds, state, lists and wake.
 	ServerPrevious = "previous"
 	// ServerPostgres is PostgreSQL, in the scenario lists.
 	ServerPostgres = "postgres"

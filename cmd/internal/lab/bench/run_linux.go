@@ -31,6 +31,7 @@ type bench struct {
 	apps  map[int]*appData    // by the number of clients
 
 	listTable *listTable // It is nil until the scenario lists runs.
+	wakeData  *wakeData  // It is nil until one of the scenarios wake-… runs.
 }
 
 // Run measures what the options say and returns the report. If it returns an error, the report has
@@ -77,6 +78,9 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 		}
 		if b.listTable != nil {
 			b.listTable.close()
+		}
+		if b.wakeData != nil {
+			b.wakeData.close()
 		}
 		for _, d := range b.apps {
 			d.close()
@@ -332,6 +336,9 @@ func (b *bench) settings() map[string]string {
 		if b.o.Old != "" {
 			s["old build"] = filepath.Base(b.o.Old)
 		}
+	}
+	if slices.ContainsFunc(b.o.selected(), func(s Scenario) bool { return s.kind == kindWake }) {
+		s["records of wake"] = fmt.Sprint(b.o.Records)
 	}
 	if len(b.o.NodeEnv) > 0 {
 		s["more variables of the nodes"] = strings.Join(b.o.NodeEnv, " ")

@@ -44,6 +44,8 @@ type Scenario struct {
 	fewerClients int  // not zero: a crowd of this size replays the day first, for comparison
 	slowLists    bool // the crowd reads a busy list slowly
 
+	wake wakeCase
+
 	syncDelay time.Duration // is added to each sync of the nodes
 
 	// forms are the variants of Tidewire that the scenario compares. It then measures no other
@@ -91,6 +93,7 @@ const (
 	kindPeer
 	kindPresence
 	kindReplicated
+	kindWake   // these take minutes, so they run only on request
 	kindCrowd  // these take minutes, and some need proxies, so they run only on request
 	kindMobile // this needs its own network namespace, so it runs only alone
 	kindFleet  // these need the whole machine, so they run only on request
@@ -167,7 +170,7 @@ func Scenarios() []Scenario {
 		Target{Metric: "fast_p99_ms", Over: ServerPrevious, AtMost: true, Bound: 1})
 	slowLists.slowLists = true
 	backByCPU := Target{Metric: "back_ratio", AtMost: true, Bound: 1.3}
-	return []Scenario{
+	return append([]Scenario{
 		{Name: "fanout-50", About: "1 subject, 1,000 subscribers, 50 messages/s", Clients: 1000, Keys: 1, Rate: 50, Targets: join([]Target{floor}, whole)},
 		{Name: "fanout-200", About: "1 subject, 1,000 subscribers, 200 messages/s", Clients: 1000, Keys: 1, Rate: 200, Targets: join([]Target{floor}, whole)},
 		{Name: "fanout-1000", About: "1 subject, 1,000 subscribers, 1,000 messages/s", Clients: 1000, Keys: 1, Rate: 1000, Targets: join([]Target{floor}, whole)},
@@ -266,7 +269,7 @@ func Scenarios() []Scenario {
 			Targets: join([]Target{{Metric: "cpu_record_us", Of: ServerManyFilters, Over: ServerOneFilter, AtMost: true, Bound: 1.5}}, whole)},
 		{Name: "edges", About: "what a voter spends on edges that follow it, and on their start all at once: 100 keys, 1 subscriber to everything, 1,000 messages/s",
 			Clients: 1, Keys: 100, Rate: 1000, kind: kindEdges, LocalOnly: true, forms: []string{ServerTidewire, ServerFourEdges, ServerTwelveEdges}, Targets: whole},
-	}
+	}, wakeScenarios()...)
 }
 
 // stateTargets returns the targets of the scenario state, for each variant of Tidewire.
@@ -295,7 +298,7 @@ func (o *Options) selected() []Scenario {
 		if (s.kind == kindPresence || s.fills) && o.ClusterSize < 3 { // those that are left need a majority
 			continue
 		}
-		if (s.kind == kindFleet || s.kind == kindCrowd || s.kind == kindLists || s.kind == kindListsAndWrites) && o.Scenarios == "" || s.kind == kindMobile && o.Scenarios != s.Name {
+		if (s.kind == kindFleet || s.kind == kindCrowd || s.kind == kindLists || s.kind == kindListsAndWrites || s.kind == kindWake) && o.Scenarios == "" || s.kind == kindMobile && o.Scenarios != s.Name {
 			continue
 		}
 		out = append(out, s)
@@ -339,7 +342,7 @@ func (s *Scenario) possible(o *Options) []string {
 	case o.Previous == "":
 	case s.kind == kindState:
 		out = append(out, ServerPrevious, ServerPrevious+withMapping)
-	case s.group == "crowds", s.kind == kindLists, s.kind == kindListsAndWrites:
+	case s.group == "crowds", s.kind == kindLists, s.kind == kindListsAndWrites, s.kind == kindWake:
 		out = append(out, ServerPrevious)
 	}
 	switch {

@@ -70,6 +70,15 @@ func TestServersOfScenarios(t *testing.T) {
 			}
 			continue
 		}
+		if s.kind == kindWake {
+			o := o
+			o.Previous = "x"
+			got := s.possible(&o)
+			if !slices.Equal(got, []string{ServerTidewire, ServerPrevious}) {
+				t.Errorf("%s: %v", s.Name, got)
+			}
+			continue
+		}
 		if s.kind == kindCrowd {
 			want, o := []string{ServerTidewire, ServerPrevious, ServerOld}, o
 			o.Previous = "x"

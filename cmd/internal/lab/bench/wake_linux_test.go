@@ -1,0 +1,91 @@
+package bench
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// The bench itself checks that each phone gets exactly its records.
+func TestBenchOfPhonesThatWake(t *testing.T) {
+	o := local(t)
+	t.Parallel()
+	o.Scenarios, o.ClusterSize, o.Previous = "wake", 1, o.Tidewire
+	r, err := Run(t.Context(), o)
+	var want []string
+	for _, s := range wakeScenarios() {
+		want = append(want, s.Name+" tidewire", s.Name+" previous")
+	}
+	check(t, r, err, want)
+	for _, s := range wakeScenarios() {
+		for _, target := range s.Targets {
+			f := r.figure(s.Name, target.Metric)
+			if len(f.Servers) != 2 || target.Over != "" && f.Ratios[target.Over].Median <= 0 {
+				t.Errorf("%s lacks %s: %+v", s.Name, target.Metric, f)
+			}
+		}
+	}
+	fetches, _ := r.spread("wake-far-5", "lone_fetches", ServerTidewire)
+	if fetches.Median == 0 {
+		t.Error("the proxy has counted no fetches")
+	}
+	// A delay only makes a phone slower, so this holds on a busy machine too.
+	longest, _ := r.spread("wake-far-50", "lone_max_ms", ServerTidewire)
+	if longest.Median < 50 {
+		t.Errorf("no phone has waited for the proxy: the slowest took %v ms", longest.Median)
+	}
+}
+
+func TestResumeCheck(t *testing.T) {
+	msg := func(key string, n uint64) string {
+		return `{"op":"msg","subject":"/t/` + key + `","data":` + string(appendValue(nil, 1, n, MinSize)) + "}"
+	}
+	const subbed, live = `{"op":"subbed","recovered":true}`, `{"op":"live"}`
+	for name, c := range map[string]struct {
+		frames    []string
+		isOrdered bool
+		want      string
+	}{
+		"whole":             {[]string{subbed, msg("a", 0), msg("a", 1), live}, true, ""},
+		"of two partitions": {[]string{subbed, msg("a", 1), msg("a", 0), live}, false, ""},
+		"out of order":      {[]string{subbed, msg("a", 1), msg("a", 0), live}, true, "out of order"},
+		"repeated":          {[]string{subbed, msg("a", 0), msg("a", 0), live}, false, "repeated"},
+		"of another key":    {[]string{subbed, msg("a", 0), msg("ab", 1), live}, true, "wrong"},
+		"one too many":      {[]string{subbed, msg("a", 0), msg("a", 1), msg("a", 2), live}, true, "wrong"},
+		"one too few":       {[]string{subbed, msg("a", 0), live}, true, "1 of 2"},
+		"a gap":             {[]string{subbed, msg("a", 0), `{"op":"gap"}`, msg("a", 1), live}, true, "gap"},
+		"not recovered":     {[]string{`{"op":"subbed","recovered":false}`, msg("a", 0), msg("a", 1), live}, true, "gap"},
+	} {
+		check := newResumeCheck(`/t/a"`, 2, c.isOrdered)
+		var isLive bool
+		var err error
+		for i := 0; i < len(c.frames) && err == nil; i++ {
+			isLive, err = check.frame([]byte(c.frames[i]))
+		}
+		if isLive != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s: live %v, error %v", name, isLive, err)
+		}
+	}
+}
+
+func TestFolderSize(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), keyIndexDir)
+	size, err := folderSize(dir)
+	if size != 0 || err != nil {
+		t.Errorf("a missing folder has %d bytes: %v", size, err)
+	}
+	err = os.MkdirAll(filepath.Join(dir, "below"), 0o755)
+	for _, name := range []string{"a", "below/b"} {
+		if err == nil {
+			err = os.WriteFile(filepath.Join(dir, name), make([]byte, 7), 0o600)
+		}
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	size, err = folderSize(dir)
+	if size != 14 || err != nil {
+		t.Errorf("two files of 7 bytes have %d: %v", size, err)
+	}
+}

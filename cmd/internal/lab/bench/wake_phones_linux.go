@@ -1,0 +1,207 @@
+package bench
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/internal/mono"
+)
+
+// phones are the clients of the scenarios wake-…. Each has slept since before the topic's first record.
+type phones struct {
+	topic  *wakeTopic
+	setup  wakeSetup
+	addr   string
+	vector [][3]int64 // It has the position before the first record of each partition.
+	woken  atomic.Int64
+}
+
+// subject returns a subject of the topic to which the phones subscribe.
+func (p *phones) subject(key string) string {
+	if p.setup.isMapped {
+		return "/" + mappedTopic + "/" + key
+	}
+	return "/" + p.topic.topic + "/" + key
+}
+
+// subscribe sends a sub over a new WebSocket, and passes each frame to handle until that is done.
+func (p *phones) subscribe(ctx context.Context, sub map[string]any, handle func(frame []byte) (isDone bool, err error)) error {
+	sub["op"] = "sub"
+	op, err := json.Marshal(sub)
+	if err != nil {
+		return err
+	}
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", p.addr)
+	if err != nil {
+		return err
+	}
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	c := newListClient(p.addr)
+	c.conn = conn
+	c.in.Reset(conn)
+	err = c.follow(op, handle)
+	if err != nil {
+		return fmt.Errorf("the subscription to %s: %w", sub["subject"], cmp.Or(context.Cause(ctx), err))
+	}
+	return nil
+}
+
+// prepare chooses the phones' node. It asks where the topic begins, and lets one phone open the connections to Kafka.
+func (p *phones) prepare(ctx context.Context, addr string, rest time.Duration) error {
+	p.addr = addr
+	if p.vector == nil {
+		err := p.subscribe(ctx, map[string]any{"subject": p.subject("*"), "since": "1d"}, func(frame []byte) (bool, error) {
+			if !bytes.HasPrefix(frame, []byte(`{"op":"subbed"`)) {
+				return false, nil
+			}
+			var subbed struct{ At [][3]int64 }
+			err := json.Unmarshal(frame, &subbed)
+			p.vector = subbed.At
+			return true, err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	_, err := p.wakeNext(ctx)
+	if err != nil {
+		return err
+	}
+	return mono.Sleep(ctx, rest)
+}
+
+// wakeNext resumes another phone, and returns the milliseconds until it is live. The step from one phone to the next
+// is a large prime, because neighbours share batches.
+func (p *phones) wakeNext(ctx context.Context) (float64, error) {
+	name := p.topic.phones[p.woken.Add(1)*2_147_483_647%int64(len(p.topic.phones))]
+	subject, vector := p.subject(name), p.vector
+	own := subject + `"`
+	switch {
+	case !p.setup.isSpread:
+		partition := int64(bridge.PartitionFor([]byte(name), wakePartitions))
+		vector = slices.DeleteFunc(slices.Clone(vector), func(at [3]int64) bool { return at[0] != partition })
+	case !p.setup.isMapped:
+		subject, own = subject+"/*", subject+"/"
+	}
+	check, began := newResumeCheck(own, p.topic.each, !p.setup.isSpread), time.Now()
+	err := p.subscribe(ctx, map[string]any{"subject": subject, "resume": vector}, check.frame)
+	return millis(time.Since(began)), err
+}
+
+// A resumeCheck accepts only a resume that brings each of a phone's records once, and no gap.
+type resumeCheck struct {
+	subject   []byte
+	isOrdered bool // The records are in one partition.
+	seen      []bool
+	got       int
+}
+
+// newResumeCheck returns a check for records whose subjects begin with own.
+func newResumeCheck(own string, records int, isOrdered bool) *resumeCheck {
+	return &resumeCheck{subject: []byte(`"subject":"` + own), isOrdered: isOrdered, seen: make([]bool, records)}
+}
+
+func (c *resumeCheck) frame(frame []byte) (isLive bool, _ error) {
+	switch {
+	case bytes.HasPrefix(frame, []byte(`{"op":"msg"`)):
+		_, n, _, found, _ := nextStamp(frame)
+		if !found || !bytes.Contains(frame, c.subject) || n >= uint64(len(c.seen)) || c.seen[n] || c.isOrdered && int(n) != c.got {
+			return false, fmt.Errorf("after %d records, one is wrong, repeated or out of order: %.200s", c.got, frame)
+		}
+		c.seen[n] = true
+		c.got++
+	case isGap(frame):
+		return false, fmt.Errorf("it has a gap: %.200s", frame)
+	case bytes.HasPrefix(frame, []byte(`{"op":"live"`)):
+		if c.got != len(c.seen) {
+			return false, fmt.Errorf("it is live after %d of %d records", c.got, len(c.seen))
+		}
+		return true, nil
+	}
+	return false, nil
+}
+
+// isGap reports whether a frame of a resume says that records are missing.
+func isGap(frame []byte) bool {
+	return bytes.HasPrefix(frame, []byte(`{"op":"gap"`)) ||
+		bytes.HasPrefix(frame, []byte(`{"op":"subbed"`)) && !bytes.Contains(frame, []byte(`"recovered":true`))
+}
+
+// lone wakes one phone after the other during a window, and returns their waits. After each the node rests for as long
+// as it took, so that no phone waits for the replay rate that the one before has used.
+func (p *phones) lone(ctx context.Context, window time.Duration) (waits []float64, _ error) {
+	for end := time.Now().Add(window); len(waits) == 0 || time.Now().Before(end); {
+		took, err := p.wakeNext(ctx)
+		if err == nil {
+			err = mono.Sleep(ctx, min(time.Duration(took*float64(time.Millisecond)), time.Second))
+		}
+		if err != nil {
+			return nil, err
+		}
+		waits = append(waits, took)
+	}
+	return waits, nil
+}
+
+// loneBesideReader is like lone, while another client reads the whole topic again and again.
+func (p *phones) loneBesideReader(ctx context.Context, window time.Duration) ([]float64, error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	var reader sync.WaitGroup
+	defer reader.Wait()
+	defer cancel(nil)
+	reading := make(chan struct{})
+	noteReading := sync.OnceFunc(func() { close(reading) })
+	handle := func(frame []byte) (bool, error) {
+		if bytes.HasPrefix(frame, []byte(`{"op":"msg"`)) {
+			noteReading()
+		} else if isGap(frame) {
+			return false, fmt.Errorf("it has a gap: %.200s", frame)
+		}
+		return bytes.HasPrefix(frame, []byte(`{"op":"live"`)), nil
+	}
+	reader.Go(func() {
+		var err error
+		for err == nil {
+			err = p.subscribe(ctx, map[string]any{"subject": p.subject("*"), "resume": p.vector}, handle)
+		}
+		cancel(err)
+	})
+	select {
+	case <-reading:
+	case <-ctx.Done():
+	}
+	waits, err := p.lone(ctx, window)
+	return waits, cmp.Or(context.Cause(ctx), err)
+}
+
+// crowd keeps a number of phones waking during a window, and returns their waits once the last one is live. Without
+// those that end after the window, a build whose phones need longer than the window would have served none.
+func (p *phones) crowd(ctx context.Context, atATime int, window time.Duration) ([]float64, error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	waits, end := make([][]float64, atATime), time.Now().Add(window)
+	var all sync.WaitGroup
+	for i := range waits {
+		all.Go(func() {
+			for len(waits[i]) == 0 || time.Now().Before(end) {
+				took, err := p.wakeNext(ctx)
+				if err != nil {
+					cancel(err)
+					return
+				}
+				waits[i] = append(waits[i], took)
+			}
+		})
+	}
+	all.Wait()
+	return slices.Concat(waits...), context.Cause(ctx)
+}
