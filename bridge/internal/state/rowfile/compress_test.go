@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/internal/diskfull"
 )
 
 // checkRows checks that both Scan and GetAll return exactly the wanted records of partition 0.
@@ -102,7 +103,7 @@ func TestRejectedRowsAreNoDictionaries(t *testing.T) {
 	if err := f.Append([]Batch{debeziumBatch("refused", 1, 10)}, nil); err == nil {
 		t.Fatal("the disk is not full")
 	}
-	d.freeSpace = freeBytes
+	d.freeSpace = diskfull.FreeBytes
 	batch := debeziumBatch("orders", 1, 10)
 	must(t, errors.Join(f.Append([]Batch{batch}, nil), f.Close()))
 	checkRows(t, open(t, d, "orders"), append(small.Records, batch.Records...))

@@ -12,11 +12,16 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+
+	"github.com/tidewire/tidewire/internal/diskfull"
 )
 
 // A Dir is the directory with the Files of all topics. It enforces a limit on their total size. Any goroutine may use
 // it.
 type Dir struct {
+	// OthersBytes returns how much of the disk counts as free because its owner gives way. Set it before the first use.
+	OthersBytes func() int64
+
 	path      string
 	maxBytes  int64
 	freeSpace func(path string) (int64, error)
@@ -49,7 +54,8 @@ func NewDir(path string, limit int64) *Dir {
 		limit = math.MaxInt64
 	}
 	return &Dir{
-		path: path, maxBytes: limit, freeSpace: freeBytes, remove: os.RemoveAll, segmentBytes: segmentBytes,
+		OthersBytes: func() int64 { return 0 },
+		path:        path, maxBytes: limit, freeSpace: diskfull.FreeBytes, remove: os.RemoveAll, segmentBytes: segmentBytes,
 		readers: make(chan struct{}, maxReaders), sizes: make(map[string]int64), userBytes: make(map[string]UserBytes),
 	}
 }
@@ -141,7 +147,7 @@ func (d *Dir) Usage() (used, limit int64) {
 	if err != nil { // The free space is unknown, so only a failed write will reveal a full disk.
 		return used, d.maxBytes
 	}
-	return used, min(d.maxBytes, (used+free)/2)
+	return used, min(d.maxBytes, (used+free+d.OthersBytes())/2)
 }
 
 // A FullError means that the directory is over its limit, and that this file must be removed because it is the largest.
