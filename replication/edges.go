@@ -43,6 +43,7 @@ func serveEdges(n *Node) *edges {
 	n.mux.copies = n.cfg.State
 	n.serveSessions(e.server)
 	n.serveTimeIndexes(e.server)
+	n.serveKeyIndex(e.server)
 	n.serving.Add(1)
 	go func() {
 		defer n.serving.Done()

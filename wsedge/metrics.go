@@ -96,6 +96,8 @@ func (m *metrics) watch(srv *Server) {
 	gauge("tidewire_blocked_connections", "Connections that take no data: their socket is full, or records wait for a pong that is seconds late.", func() int64 { return srv.delivery.Stats().Blocked })
 	gauge("tidewire_throttled_connections", "Connections whose records wait until the client has read earlier ones.", func() int64 { return srv.delivery.Stats().Throttled })
 	gauge("tidewire_stale_lists", "Lists whose clients were told that they are stale.", func() int64 { return srv.delivery.Stats().StaleLists })
+	counter("tidewire_replay_scanned_bytes_total", "Bytes that replays have read from Kafka without help from the index of keys.", func() int64 { return srv.delivery.Stats().Scanned })
+	counter("tidewire_replay_indexed_bytes_total", "Bytes that replays have read from Kafka where the index of keys led them.", func() int64 { return srv.delivery.Stats().Indexed })
 	counter("tidewire_delivered_messages_total", "Messages written to subscribers.", func() int64 { return srv.delivery.Stats().Delivered })
 	counter("tidewire_delivered_bytes_total", "Bytes of messages written to subscribers.", func() int64 { return srv.delivery.Stats().Bytes })
 	counter("tidewire_compressed_frames_total", "How often a record was compressed for WebSocket clients. Clients with the same previous record share the result.", srv.delivery.Deflated.Frames.Load)

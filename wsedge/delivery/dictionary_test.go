@@ -394,7 +394,7 @@ func (m *fair) written(topic string) []bridge.ReplayedRecord {
 	return m.records[topic]
 }
 
-func (m *fair) Replay(ctx context.Context, tp bridge.TopicPartition, from bridge.Offset, _ func(context.Context) error, emit func(bridge.Replayed) error) error {
+func (m *fair) Replay(ctx context.Context, tp bridge.TopicPartition, from bridge.Offset, _ int, _ func(context.Context) error, emit func(bridge.Replayed) error) error {
 	for ; ; from++ {
 		all := m.written(tp.Topic)
 		for int(from) >= len(all) {

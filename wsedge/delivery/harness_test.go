@@ -11,6 +11,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/cache"
 	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/internal/wait"
@@ -138,11 +139,15 @@ func (oneTopic) BeforeMisplacedKeys(bridge.TopicPartition) (*bridge.Position, bo
 	return nil, false
 }
 
+func (oneTopic) Candidates(context.Context, bridge.TopicPartition, []byte, bool, bridge.Position, bridge.Offset) port.Candidates {
+	return port.Candidates{}
+}
+
 func (oneTopic) PartitionsAtStart(string) int32 { return 1 }
 func (oneTopic) Resolve(_ context.Context, _ bridge.TopicPartition, at bridge.Position) (bridge.Resolution, error) {
 	return bridge.Resolution{Verdict: bridge.FromCache, At: at}, nil
 }
-func (oneTopic) Replay(ctx context.Context, _ bridge.TopicPartition, _ bridge.Offset, _ func(context.Context) error, _ func(bridge.Replayed) error) error {
+func (oneTopic) Replay(ctx context.Context, _ bridge.TopicPartition, _ bridge.Offset, _ int, _ func(context.Context) error, _ func(bridge.Replayed) error) error {
 	<-ctx.Done()
 	return ctx.Err()
 }

@@ -64,7 +64,7 @@ func newFleet(t *testing.T, change func(*wsedge.Config)) *fleet {
 	return f
 }
 
-func (b fleetBackend) Replay(ctx context.Context, tp bridge.TopicPartition, from bridge.Offset, before func(context.Context) error, emit func(bridge.Replayed) error) error {
+func (b fleetBackend) Replay(ctx context.Context, tp bridge.TopicPartition, from bridge.Offset, _ int, before func(context.Context) error, emit func(bridge.Replayed) error) error {
 	for {
 		if err := before(ctx); err != nil {
 			return err

@@ -131,13 +131,16 @@ type Stats struct {
 	Blocked       int64 // connections whose client takes no data
 	Replays       int64 // fetches from Kafka for replays
 	Waiting       int64 // cursors that wait for Kafka or for their clients
-	Throttled     int64 // connections whose records wait for pongs
-	StaleLists    int64 // subscriptions whose clients were told that they are stale
+	// Replays have read so many bytes from Kafka: by scanning, and where the index of keys led them.
+	Scanned, Indexed int64
+	Throttled        int64 // connections whose records wait for pongs
+	StaleLists       int64 // subscriptions whose clients were told that they are stale
 }
 
 // Stats returns the current numbers. Any goroutine may call it.
 func (svc *Service) Stats() Stats {
 	st := Stats{Subscriptions: svc.subscriptions.Load(), SlowCloses: svc.slowCloses.Load(), Blocked: svc.blocked.count(), Replays: int64(svc.past.Fetches())}
+	st.Scanned, st.Indexed = svc.past.ReplayedBytes()
 	st.Throttled, st.StaleLists = svc.throttled.count(), svc.staleLists.Load()
 	st.Waiting = max(0, svc.replaying.Load()-st.Replays)
 	for _, sh := range svc.shards {

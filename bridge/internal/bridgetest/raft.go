@@ -2,6 +2,7 @@ package bridgetest
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"testing"
@@ -25,6 +26,8 @@ type Raft struct {
 	Counts bool
 	// Followed is LocalCached of the node that all others follow; nil: they follow none.
 	Followed func(context.Context, bridge.TopicPartition, bridge.Position, func(bridge.CachedRun) error) error
+	// KeyIndexOf is the node whose index of keys answers those that have none. It may be empty.
+	KeyIndexOf bridge.NodeID
 }
 
 type Group struct {
@@ -258,6 +261,14 @@ func (r Replicator) Cached(ctx context.Context, tp bridge.TopicPartition, to bri
 
 func (r Replicator) Status(context.Context, bridge.NodeID) (bridge.NodeStatus, error) {
 	return bridge.NodeStatus{}, nil
+}
+
+// KeyOffsets asks the node that Raft.KeyIndexOf names.
+func (r Replicator) KeyOffsets(ctx context.Context, q port.OffsetQuery) (port.KeyOffsets, error) {
+	if r.KeyIndexOf == "" {
+		return port.KeyOffsets{}, errors.ErrUnsupported
+	}
+	return r.other(r.KeyIndexOf).LocalKeyOffsets(ctx, q)
 }
 
 // These methods answer as peers that have no state and no time index.

@@ -77,7 +77,7 @@ func (v *mappedView) mapRecords(records []port.Record, positions []port.Position
 			to.omit(r.Offset, fault)
 		}
 		if err != nil || len(keys) == 0 && (lacksKey || lacksValue) {
-			to.miss(positions[i])
+			to.miss(r.Offset, positions[i])
 			continue
 		}
 

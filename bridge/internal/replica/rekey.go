@@ -1,6 +1,8 @@
 package replica
 
 import (
+	"cmp"
+
 	"github.com/tidewire/tidewire/bridge/internal/mapping"
 	"github.com/tidewire/tidewire/bridge/port"
 )
@@ -26,6 +28,8 @@ type Rekeyed struct {
 	// Before is how many of Records come before it.
 	Missed port.Position
 	Before int
+	// missedOffsets has all such records, because a reader with the key index may fetch only some of them.
+	missedOffsets []port.Offset
 	// Used is how many of the given records it covers: decoded values are longer, so only some are
 	// in memory at a time.
 	Used int
@@ -41,7 +45,9 @@ func (to *Rekeyed) omit(offset port.Offset, fault mapping.Fault) {
 }
 
 // miss notes that the subscribers of the record at a position are unknown, so that all readers get a gap.
-func (to *Rekeyed) miss(at port.Position) { to.Missed, to.Before = at, len(to.Records) }
+func (to *Rekeyed) miss(offset port.Offset, at port.Position) {
+	to.Missed, to.Before, to.missedOffsets = at, len(to.Records), append(to.missedOffsets, offset)
+}
 
 // decodeKeys is Rekey for a partition that is not mapped. It leaves the values to the partition's encoder, which
 // decodes them only when a client reads them.
@@ -60,7 +66,7 @@ func (p *Partition) decodeKeys(records []port.Record, positions []port.Position)
 			to.omit(r.Offset, mapping.FaultProjection)
 		}
 		if !readable {
-			to.miss(positions[i])
+			to.miss(r.Offset, positions[i])
 			continue
 		}
 		r.Key = key
@@ -91,16 +97,16 @@ func (p *Partition) emitMapped(run port.Replayed, from port.Offset, emit func(po
 			records[i] = port.ReplayedRecord{Record: r, Pos: to.Positions[i]}
 		}
 		if n := to.Before; n > 0 {
-			if err := emit(port.Replayed{Records: records[:n], At: to.Positions[n-1]}); err != nil {
+			if err := emit(port.Replayed{Records: records[:n], At: to.Positions[n-1], GapAhead: cmp.Or(run.GapAhead, to.Missed)}); err != nil {
 				return err
 			}
 		}
 		if to.Missed != (port.Position{}) {
-			if err := emit(port.Replayed{At: to.Missed, Gap: port.ReasonUnreadable}); err != nil {
+			if err := emit(port.Replayed{At: to.Missed, Gap: port.ReasonUnreadable, GapAhead: run.GapAhead}); err != nil {
 				return err
 			}
 		}
-		part := port.Replayed{Records: records[to.Before:], At: positions[to.Used-1]}
+		part := port.Replayed{Records: records[to.Before:], At: positions[to.Used-1], GapAhead: run.GapAhead}
 		if plain, positions = plain[to.Used:], positions[to.Used:]; len(plain) == 0 {
 			part.At = run.At
 		}

@@ -50,7 +50,7 @@ func (b *Replica) emitWithin(ctx context.Context, p *Partition, bound unreadBoun
 		gap := port.Replayed{At: run.Records[missed].Pos, Gap: port.ReasonEvicted}
 		before := slices.DeleteFunc(run.Records[:missed], bound.excludes)
 		if len(before) > 0 {
-			err = emit(port.Replayed{Records: before, At: before[len(before)-1].Pos})
+			err = emit(port.Replayed{Records: before, At: before[len(before)-1].Pos, GapAhead: gap.At})
 		}
 		if err == nil {
 			err = emit(gap)

@@ -65,8 +65,10 @@ type Config struct {
 	PublishTopics  kafkaio.Selectors
 	State          kafkaio.Selectors // topics with state, besides compacted ones
 	StateDiskBytes int64             // limit for the copies of all states; 0: by the free space
-	NoState        bool              // no topic has state
-	Presence       string            // the topic of held keys, see SetPresence; empty: there is none
+	KeyIndexBytes  int64             // This limits the index of keys. With 0, the free space does.
+	NoKeyIndex     bool
+	NoState        bool   // no topic has state
+	Presence       string // the topic of held keys, see SetPresence; empty: there is none
 	KafkaGroupID   string
 	Start          bridge.StartPolicy
 	Formats        map[string]native.Format
@@ -327,6 +329,14 @@ func (e *env) parseKafka(c *Config, p *problems) {
 		c.StateDiskBytes = n
 	} else if e.StateDiskBytes.isSet() {
 		p.refuse(e.StateDiskBytes, "want a number of bytes above 0, or one with KiB, MiB or GiB")
+	}
+	if e.KeyIndexBytes.isSet() {
+		const least = 64 << 20 // The index needs room for its journal and a few files.
+		n, ok := parseBytes(e.KeyIndexBytes.value)
+		if !ok || n > 0 && n < least {
+			p.refuse(e.KeyIndexBytes, "want at least 64MiB, or 0 for no index")
+		}
+		c.KeyIndexBytes, c.NoKeyIndex = n, n == 0
 	}
 	e.parsePresence(c, p)
 	c.KafkaGroupID = e.KafkaGroupID.value

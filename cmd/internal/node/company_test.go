@@ -294,8 +294,10 @@ func (co *company) stores(t *testing.T) {
 }
 
 // metricOf returns the value of a metric without labels at the first node.
-func metricOf(c *aCluster, name string) float64 {
-	_, body := c.nodes[0].ask("/metrics")
+func metricOf(c *aCluster, name string) float64 { return c.nodes[0].metric(name) }
+
+func (a *aNode) metric(name string) float64 {
+	_, body := a.ask("/metrics")
 	_, rest, _ := strings.Cut(body, "\n"+name+" ")
 	text, _, _ := strings.Cut(rest, "\n")
 	value, _ := strconv.ParseFloat(text, 64)

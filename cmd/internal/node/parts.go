@@ -167,6 +167,7 @@ func (n *Node) buildBridge() error {
 		SkipsSurplus: func() bool { return n.kafkaGate.Report().Binding.SkipsSurplus },
 		StateDir:     n.inDataDir("state"), StateDiskBytes: cfg.StateDiskBytes, Restarted: disk.FolderOf(cfg.DataDir) != "",
 		Start: cfg.Start, AnyPartitioner: cfg.AnyPartition, Librdkafka: cfg.Librdkafka, Arriving: n.arriving, Presence: cfg.Presence,
+		KeyIndexDir: n.inDataDir("key-index"), KeyIndexBytes: cfg.KeyIndexBytes, NoKeyIndex: cfg.NoKeyIndex, ReplayBytes: cfg.Limits.ReplayBytes,
 		MaxSince: cfg.Limits.Since, Metrics: n.metrics, Log: n.component("bridge"),
 	})
 	if err != nil {
@@ -180,6 +181,7 @@ func (n *Node) buildBridge() error {
 	n.metrics.watchStuck(n.stuck)
 	n.metrics.watchRevocations(n.bridge)
 	n.metrics.watchState(n.bridge)
+	n.metrics.watchKeyIndex(n.bridge)
 	return nil
 }
 

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -191,6 +192,11 @@ func (*Node) ResolveTime(context.Context, bridge.TopicPartition, int64) (port.Ti
 	return port.TimeStart{}, errors.ErrUnsupported
 }
 
+// Candidates answers as a node without an index of keys.
+func (*Node) Candidates(context.Context, bridge.TopicPartition, []byte, bool, bridge.Position, bridge.Offset) port.Candidates {
+	return port.Candidates{AtEnd: bridge.Position{Epoch: math.MaxInt64}}
+}
+
 func (n *Node) Resolve(ctx context.Context, tp bridge.TopicPartition, at bridge.Position) (bridge.Resolution, error) {
 	if n.OnResolve != nil {
 		waitctx.Announce(ctx)
@@ -260,7 +266,7 @@ func (n *Node) Follow(_ context.Context, tp bridge.TopicPartition, since bridge.
 	return since, nil
 }
 
-func (n *Node) Replay(ctx context.Context, tp bridge.TopicPartition, from bridge.Offset, before func(context.Context) error, emit func(bridge.Replayed) error) error {
+func (n *Node) Replay(ctx context.Context, tp bridge.TopicPartition, from bridge.Offset, _ int, before func(context.Context) error, emit func(bridge.Replayed) error) error {
 	n.mu.Lock()
 	n.Replays++
 	if n.OnReplay != nil {

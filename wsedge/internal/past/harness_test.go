@@ -9,6 +9,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/cache"
 	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/wsedge/limits"
@@ -58,6 +59,9 @@ func (oneTopic) Topic(name string) (bridge.TopicView, bool) {
 	return bridge.TopicView{Partitions: 1, Exposed: true}, name == "t"
 }
 func (oneTopic) Ready(context.Context, string) error { return nil }
+func (oneTopic) Candidates(context.Context, bridge.TopicPartition, []byte, bool, bridge.Position, bridge.Offset) port.Candidates {
+	return port.Candidates{}
+}
 func (oneTopic) OffsetOf(bridge.TopicPartition, bridge.Position) (bridge.Offset, bool) {
 	return 0, false
 }

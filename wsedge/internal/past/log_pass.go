@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/internal/mono"
@@ -22,6 +23,7 @@ import (
 //     because each further pass over the whole partition would take its share of the rate limit.
 //   - Slow readers have separate passes. Each needs just one fetch before it pauses again, and would otherwise wait for
 //     a whole pass of the others each time.
+//   - Readers that the index of keys leads have separate passes, with small fetches, so they never wait for a scan.
 //
 // A permit covers one fetch, so the passes of all partitions take turns.
 //
@@ -29,9 +31,9 @@ import (
 // Raft and live records would queue behind them in Go's scheduler.
 type pass struct {
 	// Set once.
-	queue  *readQueue
-	isSlow bool          // whether it is for slow readers
-	first  bridge.Offset // where it began
+	queue *readQueue
+	kind  readerKind
+	first bridge.Offset // where it began
 
 	// Guarded by sharedReads.mu, and changed only by run.
 	at         bridge.Position // the next batch continues this position
@@ -42,9 +44,12 @@ type pass struct {
 	cancel     context.CancelFunc // ends the current call of Backend.Replay
 
 	// Owned by run.
-	pace    *limits.ReplayReader
-	permits []func() // these release the permits of the current fetch
-	cpu     *sched.Permit
+	pace       *limits.ReplayReader
+	permits    []func() // these release the permits of the current fetch
+	cpu        *sched.Permit
+	size       int       // The fetches of the current call of Backend.Replay have this size.
+	hasEmitted bool      // That call has given a batch.
+	asked      time.Time // The current fetch began then.
 }
 
 const (
@@ -52,6 +57,8 @@ const (
 	maxDetour = 4
 	// maxShortReplay is the most records that a pass may have left to count as short.
 	maxShortReplay = 4096
+	// maxShortFetch is the most bytes of a sparse fetch that counts as short, however far its readers have to go.
+	maxShortFetch = 128 << 10
 	// After more than maxFetches at one position a pass is stuck, as in tiered storage that does not answer in time.
 	maxFetches = 2
 	// maxCostlyReaders is for how many readers with more than fewRecords a pass goes through one batch. The others pause,
@@ -75,7 +82,7 @@ func (q *readQueue) isWorthWaiting(g *readerGroup, records bridge.Offset) bool {
 // willReach reports whether the group is at the pass or ahead of it, and one of those that the pass is for.
 func (p *pass) willReach(g *readerGroup) bool {
 	q := p.queue
-	return g.isSlow == p.isSlow && !p.at.After(g.at) && q.recordsLeft(p.offset)/maxDetour <= q.recordsLeft(g.offset)
+	return g.readerKind == p.kind && !p.at.After(g.at) && q.recordsLeft(p.offset)/maxDetour <= q.recordsLeft(g.offset)
 }
 
 // isAwaitedBy reports whether a group waits for this pass to reach it or to end, instead of starting another.
@@ -89,7 +96,7 @@ func (p *pass) isAwaitedBy(g *readerGroup) bool {
 			return false
 		}
 		// The group does not wait for passes that were far shorter, because those could follow each other without end.
-		return g.isSlow == p.isSlow && q.recordsLeft(g.offset)/2 <= q.recordsLeft(p.first) && q.isWorthWaiting(g, q.recordsLeft(p.offset))
+		return g.readerKind == p.kind && q.recordsLeft(g.offset)/2 <= q.recordsLeft(p.first) && q.isWorthWaiting(g, q.recordsLeft(p.offset))
 	}
 	return p.at == g.at || p.willReach(g) && q.isWorthWaiting(g, g.offset-p.offset)
 }
@@ -136,7 +143,7 @@ func (q *readQueue) startPasses() {
 }
 
 func (q *readQueue) startPass(g *readerGroup) {
-	p := &pass{queue: q, isSlow: g.isSlow, isForLimit: q.stopsEarly(g), first: g.offset, at: g.at, offset: g.offset, cpu: q.reads.svc.permit(g.who, listPriority{})}
+	p := &pass{queue: q, kind: g.readerKind, isForLimit: q.stopsEarly(g), first: g.offset, at: g.at, offset: g.offset, cpu: q.reads.svc.permit(g.who, listPriority{})}
 	if q.reads.svc.Crew.TryGo(p.run) {
 		q.passes = append(q.passes, p)
 	} else {
@@ -147,7 +154,8 @@ func (q *readQueue) startPass(g *readerGroup) {
 // cancelNeedlessFetches cancels the fetches whose readers have left, or have got their records from another pass.
 func (q *readQueue) cancelNeedlessFetches() {
 	for _, p := range q.passes {
-		if p.isFetching && q.groups[groupKey{p.at, false}] == nil && q.groups[groupKey{p.at, true}] == nil {
+		isWanted := func(kind readerKind) bool { return q.groups[groupKey{p.at, kind}] != nil }
+		if p.isFetching && !slices.ContainsFunc(readerKinds[:], isWanted) {
 			p.cancel()
 		}
 	}
@@ -163,7 +171,7 @@ func (p *pass) run() {
 			return
 		}
 		// The Backend fetches and decodes in one call, and only the decoding needs the CPU.
-		err := svc.Backend.Replay(waitctx.OnResume(p.cpu.UntilWait(ctx), p.cpu.Yield), p.queue.tp, p.offset, p.beforeFetch, func(fetched bridge.Replayed) error {
+		err := svc.Backend.Replay(waitctx.OnResume(p.cpu.UntilWait(ctx), p.cpu.Yield), p.queue.tp, p.offset, p.size, p.beforeFetch, func(fetched bridge.Replayed) error {
 			if ctx.Err() != nil { // The Backend has then not waited for schemas, so keys and values may be undecoded.
 				return ctx.Err()
 			}
@@ -188,7 +196,7 @@ func (p *pass) skipToReaders(cancel context.CancelFunc) bool {
 	q := p.queue
 	q.reads.mu.Lock()
 	defer q.reads.mu.Unlock()
-	g := q.groups[groupKey{p.at, p.isSlow}]
+	g := q.groups[groupKey{p.at, p.kind}]
 	if g == nil {
 		g = q.earliest(p.willReach)
 	}
@@ -197,6 +205,7 @@ func (p *pass) skipToReaders(cancel context.CancelFunc) bool {
 	}
 	if g != nil {
 		p.at, p.offset, p.isFetching, p.fetches, p.cancel = g.at, g.offset, true, 0, cancel
+		p.size, p.hasEmitted = q.fetchSize(g), false
 	} else {
 		q.passes = slices.DeleteFunc(q.passes, func(other *pass) bool { return other == p })
 	}
@@ -210,13 +219,13 @@ func (p *pass) beforeFetch(ctx context.Context) error {
 	q, reads, svc := p.queue, p.queue.reads, p.queue.reads.svc
 	p.endFetch()
 	reads.mu.Lock()
-	g := q.groups[groupKey{p.at, p.isSlow}]
-	if !p.goesOnFor(g) {
+	g := q.groups[groupKey{p.at, p.kind}]
+	if !p.goesOnFor(g) || p.kind.isSparse && p.hasEmitted { // Each sparse fetch has its own size, and so its own call.
 		g = nil
 	}
 	p.isFetching = g != nil
 	p.fetches++
-	isLong := g != nil && q.needs(g) > maxShortReplay
+	isLong := g != nil && q.needs(g) > maxShortReplay && (p.size == wholeFetch || p.size > maxShortFetch)
 	q.startPasses()
 	reads.mu.Unlock()
 	if g == nil {
@@ -236,7 +245,9 @@ func (p *pass) beforeFetch(ctx context.Context) error {
 		return err
 	}
 	p.permits = append(p.permits, release)
-	return p.pace.Before(ctx)
+	err = p.pace.Before(ctx)
+	p.asked = time.Now()
+	return err
 }
 
 func (p *pass) endFetch() {
@@ -251,7 +262,13 @@ func (p *pass) endFetch() {
 // emit hands a batch to its readers.
 func (p *pass) emit(fetched bridge.Replayed) error {
 	q := p.queue
+	took := time.Since(p.asked)
 	p.pace.Read(replayedBytes(fetched))
+	if p.kind.isSparse {
+		q.reads.indexed.Add(int64(fetched.Fetched))
+	} else {
+		q.reads.scanned.Add(int64(fetched.Fetched))
+	}
 	if HeadEpoch(q.log) != q.epoch {
 		return errNewEpoch
 	}
@@ -262,6 +279,8 @@ func (p *pass) emit(fetched bridge.Replayed) error {
 	defer p.cpu.Release()
 	batch := newSharedBatch(p.at, fetched)
 	q.reads.mu.Lock()
+	q.costs.add(p.size, took, p.at, fetched)
+	batch.maxGap, p.hasEmitted = q.maxGap(), true
 	p.at, p.offset, p.isFetching = batch.At, max(p.offset, batch.offsetAfter(batch.At)), false
 	p.fetches = 0
 	if !fetched.LacksSchema { // The registry may have answered by the time that a later reader comes.

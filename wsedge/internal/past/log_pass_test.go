@@ -17,7 +17,7 @@ type slowTopic struct {
 	fetches *atomic.Int32
 }
 
-func (s slowTopic) Replay(ctx context.Context, _ bridge.TopicPartition, from bridge.Offset, before func(context.Context) error, emit func(bridge.Replayed) error) error {
+func (s slowTopic) Replay(ctx context.Context, _ bridge.TopicPartition, from bridge.Offset, _ int, before func(context.Context) error, emit func(bridge.Replayed) error) error {
 	for {
 		if err := before(ctx); err != nil {
 			return err

@@ -3,6 +3,7 @@ package past
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/tidewire/tidewire/bridge"
@@ -22,6 +23,8 @@ type sharedReads struct {
 	// before it at the rate limit.
 	longFetches *limiter.FairSemaphore[rights.User]
 	keptBatches *limiter.FairSemaphore[rights.User] // see keptBatch
+
+	scanned, indexed atomic.Int64 // These count bytes for Service.ReplayedBytes.
 
 	mu          sync.Mutex
 	queues      map[queueKey]*readQueue
@@ -61,6 +64,7 @@ type readQueue struct {
 	groups map[groupKey]*readerGroup
 	passes []*pass
 	recent []*sharedBatch // oldest first
+	costs  fetchCosts
 }
 
 // A readerGroup is the readers that wait for the same records. It is never empty.
@@ -73,9 +77,14 @@ type readerGroup struct {
 }
 
 type groupKey struct {
-	at     bridge.Position
-	isSlow bool
+	at bridge.Position
+	readerKind
 }
+
+// Each kind of readers has its own passes.
+type readerKind struct{ isSlow, isSparse bool }
+
+var readerKinds = [...]readerKind{{false, false}, {false, true}, {true, false}, {true, true}}
 
 func newSharedReads(svc *Service) *sharedReads {
 	return &sharedReads{
@@ -189,7 +198,7 @@ func (q *readQueue) takeReaders(batch *sharedBatch) (readers []*LogReader) {
 func (q *readQueue) endServing(r *LogReader, err error) {
 	q.reads.mu.Lock()
 	defer q.reads.mu.Unlock()
-	if err == nil && r.wait == waitServed && r.pace != pacePaused && q.recentAfter(r.at) == nil {
+	if err == nil && r.wait == waitServed && r.pace != pacePaused && !r.needsCandidates() && q.recentAfter(r.at) == nil {
 		q.enqueue(r)
 		return
 	}

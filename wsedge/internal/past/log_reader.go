@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/cache"
 	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/wsedge/protocol"
@@ -33,14 +34,18 @@ type LogReader struct {
 	got     chan error // ends a wait in the queue, with nil if the reader must look for its next batch; one slot
 	cpu     *sched.Permit
 
-	epoch  bridge.Epoch    // see HeadEpoch
-	at     bridge.Position // the reader has everything up to here
-	offset bridge.Offset   // no record after at has a lower offset
-	end    bridge.Offset   // where the cache began at the last seek
-	needs  bridge.Offset   // about how many more records it will go through, if it may stop before end
-	pace   readerPace
-	kept   keptBatch
-	emit   func(bridge.Replayed) (bridge.Position, error) // that of the current call of read
+	epoch     bridge.Epoch    // see HeadEpoch
+	at        bridge.Position // the reader has everything up to here
+	offset    bridge.Offset   // no record after at has a lower offset
+	end       bridge.Offset   // where the cache began at the last seek
+	needs     bridge.Offset   // about how many more records it will go through, if it may stop before end
+	pace      readerPace
+	kept      keptBatch
+	ahead     port.Candidates                                // This is what the index of keys has said of the records after at: see log_skip.go.
+	hasMissed bool                                           // The last candidate that the reader has passed had no record of its subject.
+	gapAhead  bridge.Position                                // This is the latest Replayed.GapAhead that the reader has taken.
+	maxGap    bridge.Offset                                  // This is that of the last batch.
+	emit      func(bridge.Replayed) (bridge.Position, error) // that of the current call of read
 
 	wait readerWait // guarded by sharedReads.mu
 }
@@ -64,7 +69,9 @@ const (
 	waitLeaving                   // Its context has ended while it was served, so the pass must answer it.
 )
 
-func (r *LogReader) place() groupKey { return groupKey{r.at, r.pace != paceFast} }
+func (r *LogReader) place() groupKey {
+	return groupKey{r.at, readerKind{isSlow: r.pace != paceFast, isSparse: r.isSparse()}}
+}
 
 var (
 	// ErrNotYet means that the caller should resolve its position and try again.
@@ -96,6 +103,7 @@ func (r *LogReader) Seek(at bridge.Position, how *bridge.Resolution, epoch bridg
 	if how.At.After(at) {
 		at = how.At
 	}
+	r.ahead = port.Candidates{}
 	r.epoch, r.at, r.offset, r.end = epoch, at, how.Offset, r.cacheStart()
 	if r.end == 0 && at.Epoch == 0 {
 		// No record has come since the cluster's first start, so nothing says how many there are before it.
@@ -133,7 +141,11 @@ func (r *LogReader) Read(ctx context.Context, emit func(bridge.Replayed) (bridge
 	defer r.cpu.Release()
 	r.emit = emit
 	for {
-		batch, err := r.next(ctx)
+		var batch *sharedBatch
+		err := r.lookAhead(ctx)
+		if err == nil {
+			batch, err = r.next(ctx)
+		}
 		if batch != nil {
 			part := batch.partFor(r.subject, r.at)
 			if len(part.Records) <= fewRecords || r.cpu.TryAcquire() {
@@ -155,10 +167,15 @@ func (r *LogReader) Read(ctx context.Context, emit func(bridge.Replayed) (bridge
 
 // take emits the reader's part of a batch, and moves on as far as that was taken.
 func (r *LogReader) take(batch *sharedBatch, part bridge.Replayed) error {
+	if part.GapAhead.After(r.gapAhead) {
+		r.gapAhead = part.GapAhead
+	}
 	reached, err := r.emit(part)
 	switch {
 	case err == nil:
 		r.advance(batch, batch.At)
+		r.maxGap = batch.maxGap
+		err = r.skipAfter(part.Records)
 	case errors.Is(err, ErrPaused):
 		r.pause(batch, reached)
 	}

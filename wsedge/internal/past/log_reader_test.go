@@ -20,7 +20,7 @@ type endlessTopic struct{ oneTopic }
 
 const hangingOffset = 1 << 20
 
-func (endlessTopic) Replay(ctx context.Context, _ bridge.TopicPartition, from bridge.Offset, before func(context.Context) error, emit func(bridge.Replayed) error) error {
+func (endlessTopic) Replay(ctx context.Context, _ bridge.TopicPartition, from bridge.Offset, _ int, before func(context.Context) error, emit func(bridge.Replayed) error) error {
 	for {
 		if err := before(ctx); err != nil {
 			return err

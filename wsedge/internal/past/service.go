@@ -88,8 +88,11 @@ type Backend interface {
 	// with new records until emit returns an error; bridge.ErrStop ends it without one. Repeated
 	// records that the ledger dropped are left out. If Kafka no longer has the offset, it returns a
 	// *bridge.OffsetOutOfRangeError. before is called before each fetch, and its error ends the
-	// replay.
-	Replay(ctx context.Context, tp bridge.TopicPartition, from bridge.Offset, before func(context.Context) error, emit func(bridge.Replayed) error) error
+	// replay. A fetch has at most so many bytes, but at least one record batch. With 0 it has a megabyte.
+	Replay(ctx context.Context, tp bridge.TopicPartition, from bridge.Offset, bytes int, before func(context.Context) error, emit func(bridge.Replayed) error) error
+	// Candidates says how far a reader of a key or prefix may skip from its position, after which no record has a lower
+	// offset than from. If the node cannot tell, the answer is to scan.
+	Candidates(ctx context.Context, tp bridge.TopicPartition, key []byte, isPrefix bool, at bridge.Position, from bridge.Offset) port.Candidates
 	// State finds the newest record of each key that a query selects, without reading them.
 	State(ctx context.Context, q bridge.StateQuery) (*bridge.State, error)
 	Pager

@@ -1,0 +1,308 @@
+package keyoffsets
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/internal/diskfull"
+	"github.com/tidewire/tidewire/internal/testutil/race"
+)
+
+func partition(p int) port.TopicPartition {
+	return port.TopicPartition{Topic: "t", Partition: int32(p)}
+}
+
+// start runs an Index until stop is called, or the test ends.
+func start(t *testing.T, cfg Config) (x *Index, stop func()) {
+	if cfg.LogStart == nil {
+		cfg.LogStart = func(context.Context, port.TopicPartition) (port.Offset, error) { return 0, nil }
+	}
+	x = New(cfg)
+	ctx, cancel := context.WithCancel(t.Context())
+	var running sync.WaitGroup
+	running.Go(func() { x.Run(ctx) })
+	stop = func() {
+		cancel()
+		running.Wait()
+	}
+	t.Cleanup(stop)
+	synctest.Wait()
+	return x, stop
+}
+
+func seriesOf(x *Index, p int) Series { return x.Series(partition(p), fmt.Append(nil, p)) }
+
+// add covers a range of a partition, and waits until the index has done what it can without time passing.
+func add(x *Index, p int, r Range, keyAt func(port.Offset) []byte) {
+	s := seriesOf(x, p)
+	var entries []Entry
+	for o := r.From; o < r.To; o++ {
+		if key := keyAt(o); key == nil {
+			entries = append(entries, s.AnyKey(o))
+		} else {
+			entries = append(entries, s.Entry(key, o))
+		}
+	}
+	x.Add(s, r, entries, 0)
+	synctest.Wait()
+}
+
+func ownKey(o port.Offset) []byte { return fmt.Append(nil, o) }
+
+func uncovered(t *testing.T, x *Index, p int, r Range) []Range {
+	t.Helper()
+	ranges, err := x.Uncovered(t.Context(), seriesOf(x, p), r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return ranges
+}
+
+// Ranges are added in any order, also twice, while the index restarts and its files are damaged. A sparse answer must be
+// exactly the offsets of the subject and of unreadable keys, in a range that was added. Without damage, all that was
+// added must stay covered.
+func TestAnswersAgainstAModel(t *testing.T) {
+	for seed := range uint64(race.Less(60, 6)) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { checkAgainstModel(t, rand.New(rand.NewPCG(seed, 0))) })
+		})
+	}
+}
+
+func checkAgainstModel(t *testing.T, r *rand.Rand) {
+	const partitions, offsets = 3, 6000
+	base, users := port.Offset(r.Int64N(1<<47)), 1+r.IntN(200)
+	var keys [partitions][offsets][]byte
+	var isAdded [partitions][offsets]bool
+	for p := range keys {
+		for o := range keys[p] {
+			if r.IntN(300) > 0 {
+				segments := [][]byte{fmt.Append(nil, "u", r.IntN(users)), fmt.Append(nil, r.IntN(3)), fmt.Append(nil, r.IntN(3)), {}}
+				keys[p][o] = bytes.Join(segments[:1+r.IntN(4)], []byte("/"))
+			}
+		}
+	}
+	cfg := Config{Dir: t.TempDir(), FileEntries: 600 + r.IntN(5000)}
+	x, stop := start(t, cfg)
+	mayDamage := r.IntN(2) == 0
+	for range 80 {
+		p, from := r.IntN(partitions), r.IntN(offsets)
+		to := min(offsets, from+1+r.IntN(500))
+		switch step := r.IntN(10); {
+		case step == 0:
+			stop()
+			x, stop = start(t, cfg)
+		case step == 1 && mayDamage:
+			damage(t, r, cfg.Dir)
+		default:
+			add(x, p, Range{base + port.Offset(from), base + port.Offset(to)}, func(o port.Offset) []byte { return keys[p][o-base] })
+			for o := from; o < to; o++ {
+				isAdded[p][o] = true
+			}
+			time.Sleep(time.Duration(r.IntN(1500)) * time.Millisecond)
+		}
+
+		p, from = r.IntN(partitions), r.IntN(offsets)
+		key := keys[p][r.IntN(offsets)]
+		cut := bytes.LastIndexByte(key[:r.IntN(len(key)+1)], '/')
+		isPrefix := cut >= 0 && bytes.Count(key[:cut], []byte("/")) < 2 // The hash tells only two segments apart.
+		if isPrefix {
+			key = key[:cut+1]
+		}
+		for from < offsets {
+			found, err := x.Find(t.Context(), seriesOf(x, p), key, isPrefix, Range{base + port.Offset(from), base + offsets})
+			to := int(found.To - base)
+			if err != nil || to <= from || to > offsets || len(found.Offsets) > maxOffsets {
+				t.Fatalf("from %d: %+v, %v", from, found, err)
+			}
+			var want []port.Offset
+			for o := from; o < to; o++ {
+				if isAdded[p][o] != (found.Coverage != port.NotCovered) && (!isAdded[p][o] || !mayDamage) {
+					t.Fatalf("offset %d was added: %v, but the answer is %+v", o, isAdded[p][o], found)
+				}
+				k := keys[p][o]
+				if k == nil || bytes.Equal(k, key) || isPrefix && bytes.HasPrefix(k, key) {
+					want = append(want, base+port.Offset(o))
+				}
+			}
+			// A prefix also finds the key that is the prefix without its slash.
+			got := slices.DeleteFunc(found.Offsets, func(o port.Offset) bool { return isPrefix && string(keys[p][o-base])+"/" == string(key) })
+			if found.Coverage == port.Sparse && (len(got) > len(want)+2 || slices.ContainsFunc(want, func(o port.Offset) bool { return !slices.Contains(got, o) })) {
+				t.Fatalf("%q, as a prefix: %v, from %d to %d: got %v, want %v", key, isPrefix, from, to, got, want)
+			}
+			from = to
+		}
+	}
+}
+
+// damage deletes, cuts or changes one of the directory's files.
+func damage(t *testing.T, r *rand.Rand, dir string) {
+	names, _ := filepath.Glob(filepath.Join(dir, "*"))
+	if len(names) == 0 {
+		return
+	}
+	name := names[r.IntN(len(names))]
+	b, err := os.ReadFile(name)
+	at := r.IntN(max(1, len(b)))
+	switch how := r.IntN(4); {
+	case err != nil || how == 0 || len(b) == 0:
+		err = os.Remove(name)
+	case how == 1:
+		err = os.Truncate(name, int64(at))
+	case how == 2:
+		b[at] ^= 1 << r.IntN(8)
+		err = os.WriteFile(name, b, 0o600)
+	default: // A power cut may lose pages in the middle.
+		clear(b[at:min(len(b), at+4096)])
+		err = os.WriteFile(name, b, 0o600)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// A key that fills its partition is scanned instead of listed, in memory and in a file.
+func TestDenseKey(t *testing.T) {
+	for _, fileEntries := range []int{0, 2 * denseEntries} {
+		synctest.Test(t, func(t *testing.T) {
+			x, _ := start(t, Config{Dir: t.TempDir(), FileEntries: fileEntries})
+			all := Range{0, 3 * denseEntries}
+			add(x, 0, all, func(port.Offset) []byte { return []byte("hot") })
+			for key, want := range map[string]port.Coverage{"hot": port.Dense, "quiet": port.Sparse} {
+				if found, err := x.Find(t.Context(), seriesOf(x, 0), []byte(key), false, all); err != nil || found.Coverage != want || found.To != all.To {
+					t.Errorf("%s: %+v, %v", key, found, err)
+				}
+			}
+		})
+	}
+}
+
+// After a kill, the journal has all but the last second.
+func TestJournalSurvivesAKill(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir, image := t.TempDir(), t.TempDir()
+		x, _ := start(t, Config{Dir: dir})
+		add(x, 0, Range{0, 100}, ownKey)
+		time.Sleep(2 * journalDelay)
+		add(x, 0, Range{100, 200}, ownKey)
+		if err := os.CopyFS(image, os.DirFS(dir)); err != nil {
+			t.Fatal(err)
+		}
+		x, _ = start(t, Config{Dir: image})
+		if got := uncovered(t, x, 0, Range{0, 200}); !slices.Equal(got, []Range{{100, 200}}) {
+			t.Errorf("uncovered: %v", got)
+		}
+	})
+}
+
+// While the disk is full the index asks for no backfill, and later chunks do not claim the entries that were not written.
+func TestFullDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cfg := Config{Dir: t.TempDir()}
+		x, stop := start(t, cfg)
+		end := diskfull.Simulate(cfg.Dir)
+		add(x, 0, Range{0, 100}, ownKey)
+		time.Sleep(2 * journalDelay)
+		if x.HasRoom() {
+			t.Error("a full disk has room")
+		}
+		end()
+		add(x, 0, Range{100, 200}, ownKey)
+		stop()
+		x, _ = start(t, cfg)
+		if found, err := x.Find(t.Context(), seriesOf(x, 0), ownKey(50), false, Range{0, 200}); err != nil || found.Coverage != port.NotCovered {
+			t.Errorf("%+v, %v", found, err)
+		}
+	})
+}
+
+// The oldest files go when the index is over its limit, and any file goes when Kafka has deleted all its records.
+func TestFilesAreDeleted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const each, limit = 1000, 10 * 1000 * entryBytes
+		var mu sync.Mutex
+		var logStarts [2]port.Offset
+		x, _ := start(t, Config{Dir: t.TempDir(), FileEntries: each, MaxBytes: limit, LogStart: func(_ context.Context, tp port.TopicPartition) (port.Offset, error) {
+			mu.Lock()
+			defer mu.Unlock()
+			return logStarts[tp.Partition], nil
+		}})
+		for from := port.Offset(0); from < 20*each; from += each / 2 {
+			add(x, 0, Range{from, from + each/2}, ownKey)
+			add(x, 1, Range{from, from + each/2}, ownKey)
+		}
+		all := Range{0, 20 * each}
+		if used, _ := x.Usage(); used > limit || x.HasRoom() || !slices.Equal(uncovered(t, x, 0, all), []Range{{0, 15500}}) {
+			t.Errorf("%d bytes; room: %v; uncovered: %v", used, x.HasRoom(), uncovered(t, x, 0, all))
+		}
+		mu.Lock()
+		logStarts = [2]port.Offset{all.To, 18_200}
+		mu.Unlock()
+		time.Sleep(cleanEvery + time.Second)
+		files, _ := filepath.Glob(filepath.Join(x.cfg.Dir, "*"+fileSuffix))
+		if got := uncovered(t, x, 1, all); len(files) != 4 || !slices.Equal(got, []Range{{0, 18_000}}) {
+			t.Errorf("%d files; uncovered: %v", len(files), got)
+		}
+	})
+}
+
+// With 2,000 partitions, ten times the records take no more memory than their files' footers, and no descriptor.
+func TestMemoryAndDescriptorsStayLevel(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const partitions, batch = 2000, 25
+		x, _ := start(t, Config{Dir: t.TempDir(), FileEntries: partitions * batch})
+		next := port.Offset(0)
+		measure := func(rounds int) (heap uint64, descriptors int) {
+			for range rounds {
+				for p := range partitions {
+					add(x, p, Range{next, next + batch}, ownKey)
+				}
+				next += batch
+			}
+			runtime.GC()
+			var stats runtime.MemStats
+			runtime.ReadMemStats(&stats)
+			open, _ := os.ReadDir("/proc/self/fd")
+			return stats.HeapAlloc, len(open)
+		}
+		heap, descriptors := measure(2)
+		laterHeap, laterDescriptors := measure(race.Less(18, 2))
+		if laterHeap > heap+2<<20 || laterDescriptors > descriptors {
+			t.Errorf("the heap grew from %d to %d bytes, and the descriptors from %d to %d", heap, laterHeap, descriptors, laterDescriptors)
+		}
+		if got := uncovered(t, x, partitions-1, Range{0, next}); len(got) > 0 {
+			t.Errorf("uncovered: %v", got)
+		}
+	})
+}
+
+// Any bytes are either refused or can be searched, also if their checksums are right.
+func FuzzFiles(f *testing.F) {
+	m := newMemtable()
+	a := additions{source: partition(1), marker: 2, ranges: []Range{{3, 9}}, entries: []Entry{{7, 4}, {1 << 60, 8}}}
+	m.add(a, 5)
+	f.Add(encodeFile(m), uint16(4*entryBytes))
+	f.Add(appendChunk(nil, a, 5)[chunkHead:], uint16(0))
+	f.Fuzz(func(t *testing.T, b []byte, footerAt uint16) {
+		parseJournal(b).sorted()
+		parseJournal(append(order.AppendUint32(order.AppendUint32(nil, uint32(len(b))), checksum(b)), b...)).sorted()
+		content := slices.Clone(b[:max(0, len(b)-trailerBytes)])
+		foot := content[min(len(content), int(footerAt)):]
+		content = order.AppendUint32(order.AppendUint32(content, uint32(len(foot))), checksum(foot))
+		parsed, _, err := readFooter(bytes.NewReader(content), int64(len(content)))
+		if err == nil && parsed.entries*entryBytes > int64(len(content)) {
+			t.Errorf("a file of %d bytes has %d entries", len(content), parsed.entries)
+		}
+	})
+}

@@ -1,0 +1,80 @@
+package bridge_test
+
+import (
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/tidewire/tidewire/bridge"
+	. "github.com/tidewire/tidewire/bridge/internal/bridgetest"
+	"github.com/tidewire/tidewire/bridge/port"
+)
+
+func withKeyIndex(t *testing.T) Option {
+	return func(c *bridge.Config) { c.KeyIndexDir, c.MaxSince = t.TempDir(), 100*365*24*time.Hour }
+}
+
+func startAtTheEnd(c *bridge.Config) { c.Start = bridge.StartPolicy{} }
+
+// leadOrders makes the first node the coordinator of the orders, and waits until all have read them.
+func leadOrders(nodes ...*Node) {
+	for _, n := range nodes {
+		n.TopicsChanged(TopicMap("orders", 1, 1))
+	}
+	nodes[0].TakeLead()
+	settle()
+}
+
+// candidatesOf empties the cache of the orders, and returns the answer for a reader of a key from an offset on. An
+// earlier question has given the backfill its chance.
+func candidatesOf(t *testing.T, n *Node, key string, from bridge.Offset) (c port.Candidates) {
+	n.EmptyCache()
+	for range 2 {
+		time.Sleep(time.Minute)
+		c = n.Candidates(Context(t), Orders0, []byte(key), false, ledgerOf(n, Orders0).BeforeAny(from), from)
+	}
+	return c
+}
+
+func lists(c port.Candidates, offset bridge.Offset) bool {
+	return c.Coverage == port.Sparse && slices.ContainsFunc(c.List, func(c port.Candidate) bool { return c.Offset == offset })
+}
+
+// The Raft log has the records as their coordinator saw them. Without the setting, it has left the ids in the headers.
+func TestKeyIndexAfterSchemasWereTurnedOn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k, r, f := NewKafka(), NewRaft(), NewSchemaRegistry(`"42"`)
+		f.Plain = true
+		k.Do(func() {
+			header := bridge.Header{Key: "__key_schema_id", Value: []byte(Written(1, ""))}
+			k.Part(Orders0).Append(bridge.Record{Key: []byte("encoded"), Value: []byte("v"), Headers: []bridge.Header{header}})
+		})
+		old, changed := r.AddNode(t, k, "n1"), r.AddNode(t, k, "n2", WithSchemaKeys(f), withKeyIndex(t))
+		leadOrders(old, changed)
+		if c := candidatesOf(t, changed, "42", 0); !lists(c, 0) {
+			t.Errorf("a scan finds the key 42 at offset 0, but the index says %+v", c)
+		}
+	})
+}
+
+// A registry that was there for the backfill may be gone for a replay. One gap then stands for several records.
+func TestRecordsBeforeAGapAnnounceIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k, r := NewKafka(), NewRaft()
+		for _, key := range []string{Written(9, "mine"), "plain", Written(9, "other")} {
+			k.Write(Orders0, key, "v")
+		}
+		n := r.AddNode(t, k, "n1", WithSchemaKeys(NewSchemaRegistry()))
+		leadOrders(n)
+		err := n.Replay(Context(t), Orders0, 0, 0, nil, func(run bridge.Replayed) error {
+			if run.At != At(1, 2) || run.GapAhead != At(1, 3) {
+				t.Errorf("the first run is %+v", run)
+			}
+			return bridge.ErrStop
+		})
+		if err != nil {
+			t.Error(err)
+		}
+	})
+}
