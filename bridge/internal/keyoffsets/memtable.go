@@ -77,13 +77,34 @@ func (m *memtable) sorted() (entries []Entry, ends map[port.TopicPartition]port.
 			ends[a.source] = max(ends[a.source], r.To)
 		}
 	}
-	slices.SortFunc(entries, func(a, b Entry) int {
-		if a.hash != b.hash {
-			return cmp.Compare(a.hash, b.hash)
-		}
-		return cmp.Compare(a.offset, b.offset)
-	})
-	return entries, ends
+	return sortEntries(entries), ends
+}
+
+// sortEntries returns a sorted copy. It first distributes the entries by the top bits of their hashes, because one
+// comparison sort of them all would take a core from live records for several times as long.
+func sortEntries(entries []Entry) []Entry {
+	const bits = 16
+	next := make([]int, 1<<bits+1)
+	for _, e := range entries {
+		next[e.hash>>(64-bits)+1]++
+	}
+	for i := range 1 << bits {
+		next[i+1] += next[i]
+	}
+	sorted := make([]Entry, len(entries))
+	for _, e := range entries {
+		bucket := e.hash >> (64 - bits)
+		sorted[next[bucket]] = e
+		next[bucket]++
+	}
+	start := 0
+	for _, end := range next {
+		slices.SortFunc(sorted[start:end], func(a, b Entry) int {
+			return cmp.Or(cmp.Compare(a.hash, b.hash), cmp.Compare(a.offset, b.offset))
+		})
+		start = end
+	}
+	return sorted
 }
 
 // coverage implements table.
