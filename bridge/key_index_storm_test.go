@@ -39,7 +39,8 @@ var stormTemplates = []string{"${value.to[*]}/${key}", "${value.to[*]}", "${key}
 
 // The index may only let a reader skip what a scan would not have given it: no record of its subject, and no gap. That
 // must hold through kills, damaged files, snapshots, retention, compaction, aborted transactions, truncations,
-// unreadable records, re-created and grown topics, seeks and changed mappings. In the end the backfill covers everything.
+// unreadable records, re-created and grown topics, seeks and changed mappings. In the end the backfill covers
+// everything.
 func TestStormOfSkips(t *testing.T) {
 	simnet.Seeds(t, 12, func(t *testing.T, seed uint64) {
 		s := &keyStorm{t: t, r: rand.New(rand.NewPCG(seed, 0)), k: NewKafka(), raft: NewRaft(), dir: t.TempDir(), topicID: 1, partitions: 1}

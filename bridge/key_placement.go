@@ -7,13 +7,13 @@ import (
 	"github.com/tidewire/tidewire/bridge/internal/replica"
 )
 
-// This file tracks which partitions may have a key. A client that subscribed while murmur2 decided that has a position in
-// only one partition, so its resume must find the others. Growth moves a key to the partitions that follow from the
-// topic's known sizes. Any other key is misplaced: its producer uses another partitioner, or a size that the cluster has
-// not seen. The coordinator notes both in the ledger, before the first such record.
+// This file tracks which partitions may have a key. A client that subscribed while murmur2 decided that has a position
+// in only one partition, so its resume must find the others. Growth moves a key to the partitions that follow from the
+// topic's known sizes. Any other key is misplaced: its producer uses another partitioner, or a size that the cluster
+// has not seen. The coordinator notes both in the ledger, before the first such record.
 
-// BeforeGrowth returns the original partitions of a topic to which its growth may have moved a key, each with a position before
-// the key's first record there. That is zero if this node has not seen the topic grow.
+// BeforeGrowth returns the original partitions of a topic to which its growth may have moved a key, each with a
+// position before the key's first record there. That is zero if this node has not seen the topic grow.
 func (b *Bridge) BeforeGrowth(topic string, key []byte) map[int32]Position {
 	m, _ := b.replica.TopicMeta(topic)
 	original := b.PartitionsAtStart(topic)
@@ -55,8 +55,8 @@ func (b *Bridge) BeforeMisplacedKeys(tp TopicPartition) (at *Position, hasMispla
 	return nil, true
 }
 
-// knownSizes returns the sizes of a topic that its ledgers record: the original one, and that at the start of each added
-// partition.
+// knownSizes returns the sizes of a topic that its ledgers record: the original one, and that at the start of each
+// added partition.
 func (b *Bridge) knownSizes(topic string, original int32) []int32 {
 	m, _ := b.replica.TopicMeta(topic)
 	sizes := []int32{original}
@@ -84,8 +84,9 @@ func (c *coordinator) placement(p *replica.Partition) (placement ledger.Placemen
 // maxUnseenGrowth is how many partitions may be added at once without the first records counting as misplaced.
 const maxUnseenGrowth = 4096
 
-// checkKeys notes the first misplaced key of a partition. A producer may just have learned of new partitions before this
-// node. So the role keeps the sizes that would explain all such keys, and noteGrowth withdraws the note for one of those.
+// checkKeys notes the first misplaced key of a partition. A producer may just have learned of new partitions before
+// this node. So the role keeps the sizes that would explain all such keys, and noteGrowth withdraws the note for one of
+// those.
 func (c *coordinator) checkKeys(p *replica.Partition, records []Record) {
 	placement, r := c.placement(p)
 	if placement.AtStart < 1 || c.b.replica.Decoder(p.TP.Topic).KeysWithSchema {

@@ -21,9 +21,10 @@ func settle() {
 	synctest.Wait()
 }
 
-// A topic grows, its producers use each size before or after each coordinator learns of it, some use another partitioner, and
-// the leadership moves. A resume with a vector from the start must then read each record's partition from before that
-// record. If the nodes have seen every size and the producers kept murmur2, no partition may count as misplaced.
+// A topic grows, its producers use each size before or after each coordinator learns of it, some use another
+// partitioner, and the leadership moves. A resume with a vector from the start must then read each record's partition
+// from before that record. If the nodes have seen every size and the producers kept murmur2, no partition may count as
+// misplaced.
 func TestResumeFindsEveryMovedKey(t *testing.T) {
 	for seed := range uint64(300) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -17,9 +17,9 @@ const (
 )
 
 // A fetchPacer spaces the replays' fetches from one broker after it has throttled one of them. Replays share Kafka's
-// quota with the live feed, which the broker throttles too while the quota is exceeded. So a throttle pauses all replays.
-// They go on at half the rate that the broker has lately served, and that rate doubles each minute. Counting fetches
-// fits a quota of bytes and one of request time alike.
+// quota with the live feed, which the broker throttles too while the quota is exceeded. So a throttle pauses all
+// replays. They go on at half the rate that the broker has lately served, and that rate doubles each minute. Counting
+// fetches fits a quota of bytes and one of request time alike.
 type fetchPacer struct {
 	// turn has one slot. The fetch that holds it waits for its time, so fetches start in the order of their arrival.
 	turn chan struct{}

@@ -32,8 +32,9 @@ func (q *fetchQuota) excess() time.Duration {
 	return time.Duration(len(q.served)+1)*time.Second/time.Duration(q.perSecond) - quotaSeconds*time.Second
 }
 
-// Replays want twenty times their broker's quota. They must leave it unexceeded nearly all the time, or the broker would
-// throttle the live feed too. They still use much of it, and are as fast as before some minutes after it is lifted.
+// Replays want twenty times their broker's quota. They must leave it unexceeded nearly all the time, or the broker
+// would throttle the live feed too. They still use much of it, and are as fast as before some minutes after it is
+// lifted.
 func TestReplaysLeaveTheQuotaToTheFeed(t *testing.T) {
 	simnet.Bubble(t, func(t *testing.T) {
 		const perSecond, replays, pause = 5, 10, 100 * time.Millisecond

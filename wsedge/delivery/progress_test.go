@@ -11,8 +11,8 @@ import (
 	"github.com/tidewire/tidewire/wsedge/internal/edgetest"
 )
 
-// The client of a quiet subject gets a checkpoint once its position has left the cache, and only then. So its next resume
-// needs nothing from Kafka, whose retention may have deleted the records of the other keys.
+// The client of a quiet subject gets a checkpoint once its position has left the cache, and only then. So its next
+// resume needs nothing from Kafka, whose retention may have deleted the records of the other keys.
 func TestQuietSubjectGetsACheckpoint(t *testing.T) {
 	for _, subject := range []string{"/one/quiet", "/one/quiet/*"} {
 		simnet.Bubble(t, func(t *testing.T) {

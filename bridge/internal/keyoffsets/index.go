@@ -87,8 +87,8 @@ func New(cfg Config) *Index {
 	return x
 }
 
-// Add covers a range with all its entries. oldest is the timestamp of its first record, or 0. Add never waits: while the
-// disk hangs, the range stays uncovered.
+// Add covers a range with all its entries. oldest is the timestamp of its first record, or 0. Add never waits: while
+// the disk hangs, the range stays uncovered.
 func (x *Index) Add(s Series, r Range, entries []Entry, oldest int64) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -200,7 +200,8 @@ func (x *Index) createDir() error {
 	return err
 }
 
-// restartJournal makes the next save write the whole memtable again. The disk may have been full, or the directory deleted.
+// restartJournal makes the next save write the whole memtable again. The disk may have been full, or the directory
+// deleted.
 func (x *Index) restartJournal() {
 	if x.createDir() != nil {
 		return

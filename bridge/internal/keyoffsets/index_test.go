@@ -69,8 +69,8 @@ func uncovered(t *testing.T, x *Index, p int, r Range) []Range {
 	return ranges
 }
 
-// Ranges are added in any order, also twice, while the index restarts and its files are damaged. A sparse answer must be
-// exactly the offsets of the subject and of unreadable keys, in a range that was added. Without damage, all that was
+// Ranges are added in any order, also twice, while the index restarts and its files are damaged. A sparse answer must
+// be exactly the offsets of the subject and of unreadable keys, in a range that was added. Without damage, all that was
 // added must stay covered.
 func TestAnswersAgainstAModel(t *testing.T) {
 	for seed := range uint64(race.Less(60, 6)) {
@@ -206,7 +206,8 @@ func TestJournalSurvivesAKill(t *testing.T) {
 	})
 }
 
-// While the disk is full the index asks for no backfill, and later chunks do not claim the entries that were not written.
+// While the disk is full the index asks for no backfill, and later chunks do not claim the entries that were not
+// written.
 func TestFullDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg := Config{Dir: t.TempDir()}

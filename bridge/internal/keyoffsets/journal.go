@@ -35,7 +35,8 @@ func (j *journal) write(changes []additions, oldest int64) error {
 	return err
 }
 
-// appendToFile writes at an offset instead of at the end, so a file that somebody has deleted begins with a damaged chunk.
+// appendToFile writes at an offset instead of at the end, so a file that somebody has deleted begins with a damaged
+// chunk.
 func appendToFile(path string, at int64, b []byte) error {
 	if err := diskfull.Check(path); err != nil {
 		return err

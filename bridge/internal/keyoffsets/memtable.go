@@ -14,7 +14,8 @@ type memtable struct {
 	oldest  int64                 // This is the earliest timestamp of its records, or 0 if it knows none.
 }
 
-// additions are what a memtable has of one series. A copy stays valid, because entries only grows and ranges is replaced.
+// additions are what a memtable has of one series. A copy stays valid, because entries only grows and ranges is
+// replaced.
 type additions struct {
 	source  port.TopicPartition
 	marker  uint64

@@ -10,7 +10,8 @@ import (
 	"github.com/tidewire/tidewire/internal/diskfull"
 )
 
-// A quiet node needs days to fill a memtable. It must backfill and survive restarts long before, once it can write again.
+// A quiet node needs days to fill a memtable. It must backfill and survive restarts long before, once it can write
+// again.
 func TestWritingResumesAfterAFailure(t *testing.T) {
 	for _, fault := range []string{"a full disk", "a full disk at the first start", "a deleted directory"} {
 		synctest.Test(t, func(t *testing.T) {

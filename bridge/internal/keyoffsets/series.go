@@ -43,8 +43,8 @@ func (s *Series) Entry(key []byte, offset port.Offset) Entry { return Entry{s.ha
 // AnyKey returns the entry of a record that every reader must fetch, such as one whose key is unreadable.
 func (s *Series) AnyKey(offset port.Offset) Entry { return Entry{s.marker() + 1, offset} }
 
-// marker is the hash under which a file has the ends of the series' ranges. The next hash is that of AnyKey, so one read
-// finds both.
+// marker is the hash under which a file has the ends of the series' ranges. The next hash is that of AnyKey, so one
+// read finds both.
 func (s *Series) marker() uint64 { return binary.LittleEndian.Uint64(s.salt[:]) &^ 1 }
 
 func (s *Series) hashOfKey(key []byte) uint64 {

@@ -11,8 +11,8 @@ type Placement struct {
 	IsScattered bool
 }
 
-// HasMisplacedKeys reports whether the partition may have any key. That is so if it is scattered for another reason than
-// a growth since its start. Such a ledger keeps its original size, so this needs no field in any stored format.
+// HasMisplacedKeys reports whether the partition may have any key. That is so if it is scattered for another reason
+// than a growth since its start. Such a ledger keeps its original size, so this needs no field in any stored format.
 func (p Placement) HasMisplacedKeys() bool { return p.IsScattered && p.Partitions == p.AtStart }
 
 // MisplacedKeysNote returns the note after which HasMisplacedKeys is true.

@@ -122,8 +122,8 @@ func (k *keyBatch) add(records []port.Record) {
 	}
 }
 
-// addRekeyed adds what Rekey has made of records. Everybody must fetch a record that is a gap, and one that could not be
-// decoded now, because a later read may have its schema.
+// addRekeyed adds what Rekey has made of records. Everybody must fetch a record that is a gap, and one that could not
+// be decoded now, because a later read may have its schema.
 func (k *keyBatch) addRekeyed(to Rekeyed) {
 	if k == nil {
 		return
@@ -153,8 +153,8 @@ func (k *keyBatch) finish() {
 // unansweredOffsets is how far a reader scans before it asks again if the index has not answered.
 const unansweredOffsets = 1 << 16
 
-// Candidates says how a reader of a key or prefix gets on from its position, after which no record has a lower offset than
-// from. The answer ends at the cache or earlier.
+// Candidates says how a reader of a key or prefix gets on from its position, after which no record has a lower offset
+// than from. The answer ends at the cache or earlier.
 func (b *Replica) Candidates(ctx context.Context, tp port.TopicPartition, key []byte, isPrefix bool, at port.Position, from port.Offset) port.Candidates {
 	scanAll := port.Candidates{End: math.MaxInt64, AtEnd: port.Position{Epoch: math.MaxInt64}}
 	p := b.StartedPartition(tp)

@@ -12,8 +12,8 @@ import (
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 )
 
-// One gap stands for all lost records of a fetch, and has the position of the last. That record may be another subject's,
-// so the index of keys does not list it.
+// One gap stands for all lost records of a fetch, and has the position of the last. That record may be another
+// subject's, so the index of keys does not list it.
 func TestASkipKeepsTheGapOfAnEarlierRecord(t *testing.T) {
 	t.Parallel()
 	simnet.Bubble(t, func(t *testing.T) {

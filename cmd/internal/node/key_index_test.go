@@ -19,8 +19,8 @@ import (
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 )
 
-// A client that catches up gets what a node without an index gives it, for a small part of the bytes from Kafka: by key,
-// prefix and mapping, on a voter and an edge, after a kill, and once lost files are backfilled.
+// A client that catches up gets what a node without an index gives it, for a small part of the bytes from Kafka: by
+// key, prefix and mapping, on a voter and an edge, after a kill, and once lost files are backfilled.
 func TestCatchingUpCostsWhatTheSubjectHas(t *testing.T) {
 	t.Parallel()
 	simnet.Bubble(t, func(t *testing.T) {

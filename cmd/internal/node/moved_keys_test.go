@@ -43,8 +43,9 @@ func (a *absence) grow(size int32) {
 	}
 }
 
-// A key moves while its clients are away, and its records leave the cache. A node that has seen the move sends them from
-// Kafka. A node that has started since reports a gap, but only if the topic has keys that its known sizes do not explain.
+// A key moves while its clients are away, and its records leave the cache. A node that has seen the move sends them
+// from Kafka. A node that has started since reports a gap, but only if the topic has keys that its known sizes do not
+// explain.
 func TestResumeAfterAKeyHasMoved(t *testing.T) {
 	t.Parallel()
 	switchPartitioner := func(a *absence) { a.write(awayKey, 3) }

@@ -21,7 +21,8 @@ type Quota struct {
 	last    time.Time
 }
 
-// Throttled records a throttle, and logs it unless the warning stands already. Kafka does not say which quota it has applied.
+// Throttled records a throttle, and logs it unless the warning stands already. Kafka does not say which quota it has
+// applied.
 func (q *Quota) Throttled(log *zerolog.Logger, clientID string) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -40,8 +40,8 @@ func (slowTopic) OffsetOf(_ bridge.TopicPartition, at bridge.Position) (bridge.O
 	return bridge.Offset(at.Seqno) - 1, true
 }
 
-// Clients that need the whole partition arrive one by one, and so do histories of its first records. Each history starts a
-// pass, which must not go on for the waiting clients: those share two passes, as they would without histories.
+// Clients that need the whole partition arrive one by one, and so do histories of its first records. Each history
+// starts a pass, which must not go on for the waiting clients: those share two passes, as they would without histories.
 func TestShortHistoriesDoNotSplitPasses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const records, fetchesOfAPass, histories = 10_000, 1000, 8

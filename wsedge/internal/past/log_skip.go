@@ -60,8 +60,9 @@ func (r *LogReader) skipAfter(records []bridge.ReplayedRecord) error {
 	return r.skip()
 }
 
-// skip moves the reader to its next candidate, or to the end of what the index has told it. A reader that has paused first
-// finishes the batch that it keeps. One that may have passed a lost record first reads up to the gap that reports it.
+// skip moves the reader to its next candidate, or to the end of what the index has told it. A reader that has paused
+// first finishes the batch that it keeps. One that may have passed a lost record first reads up to the gap that reports
+// it.
 func (r *LogReader) skip() error {
 	if r.ahead.Coverage != port.Sparse || r.pace == pacePaused || r.gapAhead.After(r.at) {
 		return nil
@@ -113,8 +114,8 @@ func (c *fetchCosts) add(size int, took time.Duration, from bridge.Position, fet
 	}
 }
 
-// maxGap returns up to how many offsets between two wanted ones are fetched with them, because they take less time, at the
-// replay rate, than a fetch of its own. The caller holds sharedReads.mu.
+// maxGap returns up to how many offsets between two wanted ones are fetched with them, because they take less time, at
+// the replay rate, than a fetch of its own. The caller holds sharedReads.mu.
 func (q *readQueue) maxGap() bridge.Offset {
 	costs := &q.costs
 	if len(costs.took) == 0 {

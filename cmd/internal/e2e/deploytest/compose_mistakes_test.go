@@ -57,7 +57,8 @@ func TestComposeStopsForMistakes(t *testing.T) {
 	}
 }
 
-// Without a login, Compose publishes the nodes only on loopback and for no other site's name, unless .env says otherwise.
+// Without a login, Compose publishes the nodes only on loopback and for no other site's name, unless .env says
+// otherwise.
 func TestComposeIsOpenOnLoopbackOnly(t *testing.T) {
 	const network = "TIDEWIRE_PUBLISH=0.0.0.0\n"
 	for env, wantStart := range map[string]bool{

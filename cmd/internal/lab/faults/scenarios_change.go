@@ -221,7 +221,8 @@ func refusedThenRolling(ctx context.Context, r *Rig) error {
 	return errors.Join(err, r.Sleep(ctx, 2*time.Second))
 }
 
-// upgradeWithoutLogin follows the upgrade note for a cluster whose client ports are open without anybody having said so.
+// upgradeWithoutLogin follows the upgrade note for a cluster whose client ports are open without anybody having said
+// so.
 func upgradeWithoutLogin(ctx context.Context, r *Rig) error {
 	order := r.Some(r.Nodes.Len())
 	first := r.Nodes.List[order[0]]
