@@ -209,11 +209,53 @@ func (s *keyStorm) check(n *Node) {
 	} else if tp.Topic == "orders" {
 		key = append(key, "/0"...)
 	}
+	if !isPrefix {
+		s.checkBackwards(n, tp, key)
+	}
 	s.follow(n, tp, key, isPrefix, s.r.Float64(), func(c port.Candidates, from bridge.Offset, at bridge.Position) {
 		if c.Coverage == port.Sparse {
 			s.compare(n, tp, from, at, c, func(k []byte) bool { return bytes.Equal(k, key) || isPrefix && bytes.HasPrefix(k, key) })
 		}
 	})
+}
+
+// checkBackwards follows the steps of a search from the head, and compares each with a scan. Unless it says why it has
+// stopped, the search must reach Kafka's first record.
+func (s *keyStorm) checkBackwards(n *Node, tp bridge.TopicPartition, key []byte) {
+	l, scale := ledgerOf(n, tp), n.Replica.StartedPartition(tp).Scale
+	start, _ := s.k.Earliest(Context(s.t), Orders0)
+	for at, end := l.Head(), l.Next(); ; {
+		step, err := n.Earlier(Context(s.t), tp, key, at, 1+s.r.IntN(8))
+		if err != nil {
+			s.t.Fatalf("%s, %s: the search before %v: %v", n.ID, tp.Topic, at, err)
+		}
+		if step.Coverage == port.Sparse {
+			from := offsetAfter(l, step.From)
+			if step.End != end || from >= end {
+				s.t.Fatalf("%s, %s: the step before %v should end at %d: %+v", n.ID, tp.Topic, at, end, step)
+			}
+			if step.Gap == "" {
+				s.compare(n, tp, max(from, scale.Edge(start)), step.From, step.Candidates, func(k []byte) bool { return bytes.Equal(k, key) })
+			}
+			at, end = step.From, from
+		}
+		if step.Stops {
+			if step.Limited == "" && end > scale.Edge(start) {
+				s.t.Errorf("%s, %s: the search ends at %d without a reason, but Kafka begins at %d", n.ID, tp.Topic, end, start)
+			}
+			return
+		}
+	}
+}
+
+func offsetAfter(l *ledger.Ledger, at bridge.Position) bridge.Offset {
+	for _, e := range l.Epochs() {
+		if e.Epoch == at.Epoch {
+			return e.First + bridge.Offset(at.Seqno)
+		}
+	}
+	next, _ := l.UnreadOffset(at)
+	return next
 }
 
 func ledgerOf(n *Node, tp bridge.TopicPartition) (copied *ledger.Ledger) {

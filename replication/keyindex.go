@@ -5,6 +5,8 @@ import (
 	"errors"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/replication/peerpb"
@@ -23,9 +25,14 @@ func (e *Edge) KeyOffsets(ctx context.Context, q port.OffsetQuery) (port.KeyOffs
 	}
 	reply, err := peerpb.NewKeyIndexClient(c).Find(ctx, &peerpb.OffsetQuery{
 		Topic: q.TP.Topic, Partition: q.TP.Partition, Identity: q.Identity, Key: q.Key, IsPrefix: q.IsPrefix, From: int64(q.From), To: int64(q.To),
+		Newest: int32(q.Newest),
 	})
+	if status.Code(err) == codes.Unimplemented {
+		err = errors.ErrUnsupported
+	}
 	return port.KeyOffsets{
 		Coverage: port.Coverage(reply.GetCoverage()), Offsets: convertOffsets[port.Offset](reply.GetOffsets()), To: port.Offset(reply.GetTo()),
+		From: port.Offset(reply.GetFrom()), IsBackfilling: reply.GetIsBackfilling(),
 	}, err
 }
 
@@ -43,9 +50,12 @@ func (n *Node) serveKeyIndex(s *grpc.Server) {
 func (s *keyIndexServer) Find(ctx context.Context, r *peerpb.OffsetQuery) (*peerpb.KeyOffsets, error) {
 	found, err := s.find(ctx, port.OffsetQuery{
 		TP: port.TopicPartition{Topic: r.Topic, Partition: r.Partition}, Identity: r.Identity,
-		Key: r.Key, IsPrefix: r.IsPrefix, From: port.Offset(r.From), To: port.Offset(r.To),
+		Key: r.Key, IsPrefix: r.IsPrefix, From: port.Offset(r.From), To: port.Offset(r.To), Newest: int(r.Newest),
 	})
-	return &peerpb.KeyOffsets{Coverage: uint32(found.Coverage), Offsets: convertOffsets[int64](found.Offsets), To: int64(found.To)}, err
+	return &peerpb.KeyOffsets{
+		Coverage: uint32(found.Coverage), Offsets: convertOffsets[int64](found.Offsets),
+		From: int64(found.From), To: int64(found.To), IsBackfilling: found.IsBackfilling,
+	}, err
 }
 
 func convertOffsets[To, From ~int64](offsets []From) []To {

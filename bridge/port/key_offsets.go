@@ -17,13 +17,18 @@ type OffsetQuery struct {
 	Key      []byte
 	IsPrefix bool
 	From, To Offset
+	Newest   int // If this is positive, the query is for so many offsets of a key at the end of the range.
 }
 
-// KeyOffsets answers an OffsetQuery, from its start up to To.
+// MaxNewest is the highest OffsetQuery.Newest.
+const MaxNewest = 1024
+
+// KeyOffsets answers an OffsetQuery from its start up to To, or with Newest from From up to its end.
 type KeyOffsets struct {
-	Coverage Coverage
-	Offsets  []Offset // They are sorted.
-	To       Offset
+	Coverage      Coverage
+	Offsets       []Offset // They are sorted.
+	From, To      Offset
+	IsBackfilling bool // With NotCovered, this means that the voter will cover the range.
 }
 
 // A Candidate is an offset at which a subject may have a record.
@@ -38,6 +43,25 @@ type Candidates struct {
 	List     []Candidate
 	End      Offset
 	AtEnd    Position // A reader is at this position before End.
+}
+
+// The reasons why a search for a key's earlier records stops, besides SinceLimit, SinceStart and those of gaps.
+const (
+	LastBackfilling = "index"    // The index does not cover the records yet.
+	LastNoIndex     = "no_index" // The index will not cover them.
+	LastFetches     = "fetches"  // The request has used up its fetches or its time.
+)
+
+// Earlier has the last candidates of a key at or before a position, which AtEnd stands for.
+type Earlier struct {
+	Candidates
+	From Position // The key has no other records after this position.
+	Gap  string   // This is the reason if records after From are lost.
+	// Stops means that the search cannot go on before From. Limited says why, unless Kafka has no earlier records.
+	Stops   bool
+	Limited string
+	// NeedsMaxSince means that the search would go on if the operator set TIDEWIRE_MAX_SINCE.
+	NeedsMaxSince bool
 }
 
 // KeyIndexStatus describes a voter's index of keys.

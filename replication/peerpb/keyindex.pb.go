@@ -33,6 +33,7 @@ type OffsetQuery struct {
 	IsPrefix      bool                   `protobuf:"varint,5,opt,name=is_prefix,json=isPrefix,proto3" json:"is_prefix,omitempty"`
 	From          int64                  `protobuf:"varint,6,opt,name=from,proto3" json:"from,omitempty"`
 	To            int64                  `protobuf:"varint,7,opt,name=to,proto3" json:"to,omitempty"`
+	Newest        int32                  `protobuf:"varint,8,opt,name=newest,proto3" json:"newest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -116,12 +117,21 @@ func (x *OffsetQuery) GetTo() int64 {
 	return 0
 }
 
+func (x *OffsetQuery) GetNewest() int32 {
+	if x != nil {
+		return x.Newest
+	}
+	return 0
+}
+
 // The fields are those of port.KeyOffsets.
 type KeyOffsets struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Coverage      uint32                 `protobuf:"varint,1,opt,name=coverage,proto3" json:"coverage,omitempty"`
 	Offsets       []int64                `protobuf:"varint,2,rep,packed,name=offsets,proto3" json:"offsets,omitempty"`
 	To            int64                  `protobuf:"varint,3,opt,name=to,proto3" json:"to,omitempty"`
+	From          int64                  `protobuf:"varint,4,opt,name=from,proto3" json:"from,omitempty"`
+	IsBackfilling bool                   `protobuf:"varint,5,opt,name=is_backfilling,json=isBackfilling,proto3" json:"is_backfilling,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -177,11 +187,25 @@ func (x *KeyOffsets) GetTo() int64 {
 	return 0
 }
 
+func (x *KeyOffsets) GetFrom() int64 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
+func (x *KeyOffsets) GetIsBackfilling() bool {
+	if x != nil {
+		return x.IsBackfilling
+	}
+	return false
+}
+
 var File_keyindex_proto protoreflect.FileDescriptor
 
 const file_keyindex_proto_rawDesc = "" +
 	"\n" +
-	"\x0ekeyindex.proto\x12\x10tidewire.peer.v1\"\xb0\x01\n" +
+	"\x0ekeyindex.proto\x12\x10tidewire.peer.v1\"\xc8\x01\n" +
 	"\vOffsetQuery\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12\x1a\n" +
@@ -189,12 +213,15 @@ const file_keyindex_proto_rawDesc = "" +
 	"\x03key\x18\x04 \x01(\fR\x03key\x12\x1b\n" +
 	"\tis_prefix\x18\x05 \x01(\bR\bisPrefix\x12\x12\n" +
 	"\x04from\x18\x06 \x01(\x03R\x04from\x12\x0e\n" +
-	"\x02to\x18\a \x01(\x03R\x02to\"R\n" +
+	"\x02to\x18\a \x01(\x03R\x02to\x12\x16\n" +
+	"\x06newest\x18\b \x01(\x05R\x06newest\"\x8d\x01\n" +
 	"\n" +
 	"KeyOffsets\x12\x1a\n" +
 	"\bcoverage\x18\x01 \x01(\rR\bcoverage\x12\x18\n" +
 	"\aoffsets\x18\x02 \x03(\x03R\aoffsets\x12\x0e\n" +
-	"\x02to\x18\x03 \x01(\x03R\x02to2O\n" +
+	"\x02to\x18\x03 \x01(\x03R\x02to\x12\x12\n" +
+	"\x04from\x18\x04 \x01(\x03R\x04from\x12%\n" +
+	"\x0eis_backfilling\x18\x05 \x01(\bR\risBackfilling2O\n" +
 	"\bKeyIndex\x12C\n" +
 	"\x04Find\x12\x1d.tidewire.peer.v1.OffsetQuery\x1a\x1c.tidewire.peer.v1.KeyOffsetsB1Z/github.com/tidewire/tidewire/replication/peerpbb\x06proto3"
 

@@ -1,6 +1,7 @@
 package keyoffsets
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"io"
@@ -121,27 +122,41 @@ func readAt(f io.ReaderAt, b []byte, at int64) error {
 
 // read returns the offsets of the entries with hashes from low to high, unless buffer has no room for their blocks.
 func (f *file) read(low, high uint64, buffer []byte) (offsets []port.Offset, isDense bool, err error) {
+	first, end := f.blocksOf(low, high)
+	if end-first > maxReadBlocks {
+		return nil, true, nil
+	}
+	offsets, err = f.readBlocks(first, end, low, high, buffer)
+	return offsets, false, err
+}
+
+// blocksOf returns the blocks that may have hashes from low to high.
+func (f *file) blocksOf(low, high uint64) (first, end int) {
 	blocks := len(f.blocks) / blockBytes
 	firstHash := func(i int) uint64 { return order.Uint64(f.blocks[i*blockBytes:]) }
-	first := max(0, sort.Search(blocks, func(i int) bool { return firstHash(i) >= low })-1)
-	end := sort.Search(blocks, func(i int) bool { return firstHash(i) > high })
-	if end <= first || end-first > maxReadBlocks {
-		return nil, end > first, nil
+	first = max(0, sort.Search(blocks, func(i int) bool { return firstHash(i) >= low })-1)
+	return first, sort.Search(blocks, func(i int) bool { return firstHash(i) > high })
+}
+
+// readBlocks is read within blocks for which buffer has room.
+func (f *file) readBlocks(first, end int, low, high uint64, buffer []byte) (offsets []port.Offset, err error) {
+	if end <= first {
+		return nil, nil
 	}
 	opened, err := os.Open(f.path)
 	if err != nil {
-		return nil, false, err
+		return nil, err
 	}
 	defer opened.Close()
 	start := int64(first) * blockEntries
 	buffer = buffer[:(min(int64(end)*blockEntries, f.entries)-start)*entryBytes]
 	if err := readAt(opened, buffer, start*entryBytes); err != nil {
-		return nil, false, err
+		return nil, err
 	}
 	i := first
 	for block := range slices.Chunk(buffer, blockEntries*entryBytes) {
 		if checksum(block) != order.Uint32(f.blocks[i*blockBytes+8:]) {
-			return nil, false, errDamaged
+			return nil, errDamaged
 		}
 		for ; len(block) > 0; block = block[entryBytes:] {
 			if e := entryAt(block); low <= e.hash && e.hash <= high {
@@ -150,7 +165,7 @@ func (f *file) read(low, high uint64, buffer []byte) (offsets []port.Offset, isD
 		}
 		i++
 	}
-	return offsets, false, nil
+	return offsets, nil
 }
 
 // coverage implements table.
@@ -170,4 +185,26 @@ func (f *file) find(q hashQuery, buffer []byte) (offsets []port.Offset, isDense 
 	}
 	ofAnyKey, isDense, err := f.read(q.anyKey, q.anyKey, buffer)
 	return append(offsets, ofAnyKey...), isDense, err
+}
+
+// newest implements table. The entries of one hash are sorted by offset, so a binary search finds the range's end.
+func (f *file) newest(hash uint64, within Range, buffer []byte) (offsets []port.Offset, from port.Offset, err error) {
+	first, end := f.blocksOf(hash, hash)
+	for low := first + 1; end-first > maxReadBlocks && low < end; { // All blocks after the first begin with the hash.
+		middle := (low + end) / 2
+		offsets, err = f.readBlocks(middle, middle+1, hash, hash, buffer)
+		if err != nil || len(offsets) == 0 {
+			return nil, 0, cmp.Or(err, errDamaged)
+		}
+		if offsets[0] < within.To {
+			low = middle + 1
+		} else {
+			end = middle
+		}
+	}
+	offsets, err = f.readBlocks(max(first, end-maxReadBlocks), end, hash, hash, buffer)
+	if end-first > maxReadBlocks && len(offsets) > 0 {
+		return offsets, max(within.From, offsets[0]), err
+	}
+	return offsets, within.From, err
 }

@@ -15,6 +15,8 @@ const (
 	// denseEntries is how many entries of one table make a subject dense there. Its records are then so close together
 	// that a scan costs little more.
 	denseEntries = 4096
+	// denseSpacing is the most offsets for each record of a key that is dense in a part of a table.
+	denseSpacing = 128
 	// maxOffsets is the most offsets of one answer, because each waiting reader keeps its own.
 	maxOffsets = 256
 )
@@ -24,6 +26,8 @@ type table interface {
 	coverage(marker uint64, buffer []byte) ([]Range, error)
 	// find returns the offsets of the matching entries, in any order and also outside the query's range.
 	find(q hashQuery, buffer []byte) (offsets []port.Offset, isDense bool, err error)
+	// newest is like find for one hash. If that is dense, it returns only the end of the range, which begins at from.
+	newest(hash uint64, within Range, buffer []byte) (offsets []port.Offset, from port.Offset, err error)
 }
 
 type hashQuery struct{ low, high, anyKey uint64 }
@@ -66,6 +70,9 @@ func (x *Index) Find(ctx context.Context, s Series, key []byte, isPrefix bool, w
 		}
 		rest := Range{found.To, pieces[i].To}
 		offsets, isDense, err := pieces[i].table.find(q, buffer)
+		if isDense && !isPrefix {
+			offsets, rest, isDense, err = densePart(pieces[i].table, q, rest, buffer)
+		}
 		x.checkRead(pieces[i].table, err)
 		switch {
 		case (isDense || err != nil) && found.To > within.From:
@@ -75,11 +82,78 @@ func (x *Index) Find(ctx context.Context, s Series, key []byte, isPrefix bool, w
 		case isDense:
 			return port.KeyOffsets{To: rest.To, Coverage: port.Dense}, nil
 		}
-		offsets = slices.DeleteFunc(offsets, func(o port.Offset) bool { return !rest.contains(o) })
-		slices.Sort(offsets)
-		found.Offsets, found.To = append(found.Offsets, slices.Compact(offsets)...), rest.To
+		found.Offsets, found.To = append(found.Offsets, sortedIn(rest, offsets)...), rest.To
 	}
 	found.Offsets, found.To = slices.Clone(found.Offsets[:maxOffsets]), found.Offsets[maxOffsets]
+	return found, nil
+}
+
+// densePart looks again at a key that is dense in a table, because its records may have come in one burst, as the tokens
+// of an answer do. It returns either the key's offsets in the range, or the shorter range in which it is dense.
+func densePart(t table, q hashQuery, rest Range, buffer []byte) (offsets []port.Offset, part Range, isDense bool, err error) {
+	offsets, from, err := newestOfKey(t, q, rest, buffer)
+	if len(offsets) == 0 {
+		return nil, rest, from > rest.From, err
+	}
+	end := offsets[len(offsets)-1] + 1
+	if from > rest.From || port.Offset(len(offsets))*denseSpacing >= end-rest.From {
+		return nil, Range{rest.From, end}, true, nil
+	}
+	return offsets, rest, false, nil
+}
+
+// newestOfKey returns, sorted, all offsets that a reader of one key needs from from to the end of a range.
+func newestOfKey(t table, q hashQuery, within Range, buffer []byte) (offsets []port.Offset, from port.Offset, err error) {
+	for _, hash := range []uint64{q.low, q.anyKey} {
+		more, from, err := t.newest(hash, within, buffer)
+		if err != nil {
+			return nil, 0, err
+		}
+		offsets, within.From = append(offsets, more...), from
+	}
+	return sortedIn(within, offsets), within.From, nil
+}
+
+func sortedIn(r Range, offsets []port.Offset) []port.Offset {
+	offsets = slices.DeleteFunc(offsets, func(o port.Offset) bool { return !r.contains(o) })
+	slices.Sort(offsets)
+	return slices.Compact(offsets)
+}
+
+// FindNewest returns the last n offsets at which a key may have records in a range. The answer may begin after the
+// range does, and is never Dense. Its only error is that of ctx.
+func (x *Index) FindNewest(ctx context.Context, s Series, key []byte, within Range, n int) (port.KeyOffsets, error) {
+	buffer, err := x.takeBuffer(ctx)
+	if err != nil {
+		return port.KeyOffsets{}, err
+	}
+	defer func() { x.buffers <- buffer }()
+	q := hashQuery{anyKey: s.marker() + 1}
+	q.low, q.high = s.hashesOf(key, false)
+	found := port.KeyOffsets{From: within.To}
+	var pieces []piece // The backfill's tables are newer than those with later offsets, so their pieces have to wait.
+	for p := range x.pieces(s, within, buffer) {
+		pieces = append(pieces, p)
+		for i := len(pieces) - 1; i >= 0; i-- {
+			if !pieces[i].contains(found.From - 1) {
+				continue
+			}
+			offsets, from, err := newestOfKey(pieces[i].table, q, Range{pieces[i].From, found.From}, buffer)
+			x.checkRead(pieces[i].table, err)
+			if err != nil {
+				return found, nil
+			}
+			found = port.KeyOffsets{Coverage: port.Sparse, Offsets: append(offsets, found.Offsets...), From: from}
+			if len(found.Offsets) > n {
+				surplus := len(found.Offsets) - n
+				found.Offsets, found.From = slices.Clone(found.Offsets[surplus:]), found.Offsets[surplus-1]+1
+			}
+			if len(found.Offsets) == n || found.From == within.From {
+				return found, nil
+			}
+			i = len(pieces)
+		}
+	}
 	return found, nil
 }
 

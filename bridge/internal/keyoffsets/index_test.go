@@ -120,6 +120,22 @@ func checkAgainstModel(t *testing.T, r *rand.Rand) {
 		if isPrefix {
 			key = key[:cut+1]
 		}
+		for to := from; to > 0 && !isPrefix; {
+			found, err := x.FindNewest(t.Context(), seriesOf(x, p), key, Range{base, base + port.Offset(to)}, 1+r.IntN(40))
+			if err != nil || found.Coverage != port.Sparse {
+				if err != nil || isAdded[p][to-1] && !mayDamage {
+					t.Fatalf("offset %d was added, but the answer is %+v, %v", to-1, found, err)
+				}
+				break
+			}
+			for o := int(found.From - base); o < to; o++ {
+				isWanted := keys[p][o] == nil || bytes.Equal(keys[p][o], key)
+				if !isAdded[p][o] || isWanted && !slices.Contains(found.Offsets, base+port.Offset(o)) {
+					t.Fatalf("%q before %d: offset %d is not covered, or is missing from %+v", key, to, o, found)
+				}
+			}
+			to = int(found.From - base)
+		}
 		for from < offsets {
 			found, err := x.Find(t.Context(), seriesOf(x, p), key, isPrefix, Range{base + port.Offset(from), base + offsets})
 			to := int(found.To - base)
@@ -182,6 +198,46 @@ func TestDenseKey(t *testing.T) {
 			for key, want := range map[string]port.Coverage{"hot": port.Dense, "quiet": port.Sparse} {
 				if found, err := x.Find(t.Context(), seriesOf(x, 0), []byte(key), false, all); err != nil || found.Coverage != want || found.To != all.To {
 					t.Errorf("%s: %+v, %v", key, found, err)
+				}
+			}
+		})
+	}
+}
+
+// The tokens of one answer make a key dense in its table. A reader must scan only that burst, and a search finds the
+// last offsets before any other.
+func TestBurstOfOneKey(t *testing.T) {
+	const burstFrom, burstTo, lone, end = 1000, 1000 + 5*denseEntries, 60_000, 70_000
+	for _, fileEntries := range []int{0, end} {
+		synctest.Test(t, func(t *testing.T) {
+			x, _ := start(t, Config{Dir: t.TempDir(), FileEntries: fileEntries})
+			s, key := seriesOf(x, 0), []byte("hot")
+			var all []port.Offset
+			add(x, 0, Range{0, end}, func(o port.Offset) []byte {
+				if (o < burstFrom || o >= burstTo) && o != lone {
+					return ownKey(o)
+				}
+				all = append(all, o)
+				return key
+			})
+			for _, c := range []struct {
+				Range
+				want port.KeyOffsets
+			}{
+				{Range{0, lone}, port.KeyOffsets{Coverage: port.Dense, To: burstTo}},
+				{Range{burstTo - 1, end}, port.KeyOffsets{Coverage: port.Sparse, Offsets: []port.Offset{burstTo - 1, lone}, To: end}},
+				{Range{lone + 1, end}, port.KeyOffsets{Coverage: port.Sparse, To: end}},
+			} {
+				found, err := x.Find(t.Context(), s, key, false, c.Range)
+				if err != nil || fmt.Sprint(found) != fmt.Sprint(c.want) {
+					t.Errorf("%v: got %+v, %v; want %+v", c.Range, found, err, c.want)
+				}
+			}
+			for to := port.Offset(1); to < end; to += 509 {
+				n, _ := slices.BinarySearch(all, to)
+				found, err := x.FindNewest(t.Context(), s, key, Range{0, to}, port.MaxNewest)
+				if err != nil || !slices.Equal(found.Offsets, all[max(0, n-port.MaxNewest):n]) {
+					t.Fatalf("before %d: %+v, %v", to, found, err)
 				}
 			}
 		})

@@ -122,3 +122,19 @@ func (a additions) find(q hashQuery, _ []byte) (offsets []port.Offset, isDense b
 	}
 	return offsets, false, nil
 }
+
+// newest implements table.
+func (a additions) newest(hash uint64, within Range, _ []byte) (offsets []port.Offset, from port.Offset, err error) {
+	for _, e := range slices.Backward(a.entries) { // Only the backfill adds entries out of order.
+		if e.hash != hash || !within.contains(e.offset) {
+			continue
+		}
+		offsets = append(offsets, e.offset)
+		if len(offsets) == 2*denseEntries {
+			slices.Sort(offsets)
+			offsets = slices.Delete(offsets, 0, denseEntries)
+			within.From = offsets[0]
+		}
+	}
+	return offsets, within.From, nil
+}

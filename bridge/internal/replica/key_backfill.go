@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -15,14 +16,15 @@ import (
 	"github.com/tidewire/tidewire/internal/mono"
 )
 
-// A backfill adds the ranges to the index of keys that readers had to scan. It reads one at a time from Kafka, newest
-// first, because most readers need the newest records.
+// A backfill adds the ranges to the index of keys that readers had to scan. It reads them from Kafka in turn, a step at
+// a time and newest first, because most readers need the newest records.
 type backfill struct {
 	b       *Replica
 	wake    chan struct{} // It has one slot.
 	bytes   atomic.Int64
 	replays atomic.Int32 // So many replays are running, which go first.
-	logged  limiter.LogThrottle
+
+	logged, announced limiter.LogThrottle
 
 	mu      sync.Mutex
 	waiting []backfillJob // The first is being read.
@@ -33,6 +35,7 @@ type backfillJob struct {
 	id     epochID
 	series keyoffsets.Series
 	keyoffsets.Range
+	step port.Offset
 }
 
 const (
@@ -45,10 +48,13 @@ const (
 	maxBackfillYield, backfillYieldStep = time.Second, 20 * time.Millisecond
 	// backfillRetry is the pause after a failure, so that readers do not make the backfill repeat it without end.
 	backfillRetry = 10 * time.Second
+	// backfillTimeout limits one fetch, so that a partition which Kafka does not serve cannot hold up the others.
+	backfillTimeout = time.Minute
 )
 
 var (
 	errNoRoom      = errors.New("the index has no room: raise TIDEWIRE_KEY_INDEX_BYTES, or free the disk")
+	errNoRecords   = errors.New("no broker has sent the records within a minute")
 	errLacksSchema = errors.New("a schema of the records is not available")
 )
 
@@ -76,21 +82,27 @@ func (f *backfill) status() (bytes int64, waiting int) {
 	return f.bytes.Load(), len(f.waiting)
 }
 
-// next removes a job that is done, unless it was widened meanwhile, and returns the one to do.
-func (f *backfill) next(done backfillJob) (job backfillJob, ok bool) {
+// first returns the job whose turn it is.
+func (f *backfill) first() (job backfillJob, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if done.p != nil {
-		first := f.waiting[0]
-		f.waiting = slices.Delete(f.waiting, 0, 1)
-		if first != done {
-			f.waiting = append(f.waiting, first)
-		}
-	}
 	if len(f.waiting) == 0 {
 		return job, false
 	}
 	return f.waiting[0], true
+}
+
+// requeue ends the turn of a job. What is left of it, or was requested meanwhile, goes to the end of the queue.
+func (f *backfill) requeue(job, left backfillJob) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.waiting[0] != job {
+		left.Range = f.waiting[0].Range
+	}
+	f.waiting = slices.Delete(f.waiting, 0, 1)
+	if left.From < left.To {
+		f.waiting = append(f.waiting, left)
+	}
 }
 
 func (f *backfill) run(ctx context.Context) {
@@ -100,42 +112,48 @@ func (f *backfill) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		for job, ok := f.next(backfillJob{}); ok && ctx.Err() == nil; job, ok = f.next(job) {
-			err := f.cover(ctx, job)
+		for job, ok := f.first(); ok && ctx.Err() == nil; job, ok = f.first() {
+			left, err := f.coverStep(ctx, job)
+			if err != nil {
+				left.To = left.From
+			}
+			f.requeue(job, left)
 			if _, isDeleted := errors.AsType[*port.OffsetOutOfRangeError](err); err == nil || isDeleted || ctx.Err() != nil {
 				continue
 			}
 			if f.logged.Allow(time.Hour) {
 				f.b.log.Warn().Err(err).Str("topic", job.p.TP.Topic).Int32("partition", job.p.TP.Partition).
-					Msg("cannot backfill the key index: clients that catch up on these records read the whole partition")
+					Msg("cannot backfill the key index: clients that catch up on these records read the whole partition, and last and before do not reach them")
 			}
 			_ = mono.Sleep(ctx, backfillRetry)
 		}
 	}
 }
 
-// cover reads what the index lacks of a job's range.
-func (f *backfill) cover(ctx context.Context, job backfillJob) error {
+// coverStep reads the newest records that the index lacks of a job's range, and returns the rest of the job.
+func (f *backfill) coverStep(ctx context.Context, job backfillJob) (left backfillJob, err error) {
 	uncovered, err := f.b.keyIndex.Uncovered(ctx, job.series, job.Range)
-	step := port.Offset(firstBackfillStep)
-	for _, r := range slices.Backward(uncovered) {
-		if !f.b.keyIndex.HasRoom() {
-			return errNoRoom
-		}
-		f.b.log.Info().Str("topic", job.p.TP.Topic).Int32("partition", job.p.TP.Partition).Int64("from", int64(r.From)).Int64("to", int64(r.To)).
-			Msg("backfilling the key index from Kafka, because a client has asked for these records")
-		for to := r.To; to > r.From; {
-			from, before := max(r.From, to-step), f.bytes.Load()
-			if err := f.read(ctx, job, from, to); err != nil {
-				return err
-			}
-			to = from
-			if f.bytes.Load()-before < backfillStepBytes {
-				step = min(2*step, r.To)
-			}
-		}
+	if len(uncovered) == 0 {
+		job.To = job.From
+		return job, err
 	}
-	return err
+	if !f.b.keyIndex.HasRoom() {
+		return job, errNoRoom
+	}
+	if f.announced.Allow(time.Minute) {
+		_, waiting := f.status()
+		f.b.log.Info().Str("topic", job.p.TP.Topic).Int32("partition", job.p.TP.Partition).
+			Int64("from", int64(uncovered[0].From)).Int64("to", int64(uncovered[len(uncovered)-1].To)).Int("ranges", waiting).
+			Msg("backfilling the key index from Kafka, because a client has asked for these records")
+	}
+	r, before := uncovered[len(uncovered)-1], f.bytes.Load()
+	job.step = max(job.step, firstBackfillStep)
+	job.To = max(r.From, r.To-job.step)
+	err = f.read(ctx, job, job.To, r.To)
+	if f.bytes.Load()-before < backfillStepBytes && r.To-job.To == job.step {
+		job.step *= 2
+	}
+	return job, err
 }
 
 // read adds a range fetch by fetch, with the checks of a replay.
@@ -144,7 +162,11 @@ func (f *backfill) read(ctx context.Context, job backfillJob, from, to port.Offs
 	var pause time.Duration
 	r := port.ReplayRange{Topic: job.id.topic, From: p.Scale.Edge(from), To: p.Scale.Edge(to), Impatient: true}
 	r.Before = func(ctx context.Context) error { return f.yield(ctx, pause) }
-	return f.b.ReplayRange(ctx, p, r, func(fetched port.Fetched) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	deadline := time.AfterFunc(backfillTimeout, func() { cancel(errNoRecords) })
+	defer deadline.Stop()
+	err := f.b.ReplayRange(ctx, p, r, func(fetched port.Fetched) error {
 		began := time.Now()
 		f.bytes.Add(int64(fetched.Bytes))
 		covers := keyoffsets.Range{From: p.Scale.Kafka(fetched.From), To: p.Scale.Kafka(fetched.Next)}
@@ -163,6 +185,9 @@ func (f *backfill) read(ctx context.Context, job backfillJob, from, to port.Offs
 		}
 		k := p.keyBatchOf(job.series, covers, records)
 		k.addDecoded(records)
+		if job.id.epoch == 0 {
+			k.addUndated(records, f.b.unreadBound().newest)
+		}
 		if fetched.Unreadable != nil {
 			k.addAnyKey(p.Scale.Edge(covers.To - 1)) // A reader may start anywhere in the range, so its end is the gap.
 		}
@@ -172,8 +197,10 @@ func (f *backfill) read(ctx context.Context, job backfillJob, from, to port.Offs
 		if rate := f.b.cfg.ReplayBytes; rate > 0 {
 			pause = max(pause, 2*time.Duration(fetched.Bytes)*time.Second/time.Duration(rate))
 		}
+		deadline.Reset(pause + backfillTimeout)
 		return ctx.Err()
 	})
+	return cmp.Or(context.Cause(ctx), err)
 }
 
 // yield waits before a fetch: for its pause, and then for the replays.
@@ -199,5 +226,15 @@ func (k *keyBatch) addDecoded(records []port.Record) {
 		to := k.p.Rekey(records, positions)
 		k.addRekeyed(to)
 		records, positions = records[to.Used:], positions[to.Used:]
+	}
+}
+
+// addUndated makes everybody fetch the records from before the first start whose age is unknown. A replay reports
+// several of them in one gap, which a reader that continues between them would otherwise skip.
+func (k *keyBatch) addUndated(records []port.Record, newest int64) {
+	for i := range records {
+		if records[i].Timestamp < minTimestamp || records[i].Timestamp > newest {
+			k.addAnyKey(records[i].Offset)
+		}
 	}
 }

@@ -185,33 +185,46 @@ func (b *Replica) Candidates(ctx context.Context, tp port.TopicPartition, key []
 		found = b.askKeyIndex(ctx, q)
 	}
 
-	c := port.Candidates{Coverage: found.Coverage, End: p.Scale.Edge(found.To), List: make([]port.Candidate, len(found.Offsets))}
+	c := port.Candidates{Coverage: found.Coverage, End: p.Scale.Edge(found.To)}
 	p.View(func(l *ledger.Ledger) {
 		if now, _ := p.spanAt(l, q.From); !l.Started() || now.epochID != span.epochID || found.Coverage == port.Sparse && now.To < found.To {
 			c = scanAll // The reader will resolve its position again.
 			return
 		}
-		for i, offset := range found.Offsets {
-			before := l.BeforeAny(p.Scale.Edge(offset))
-			after := port.Position{Epoch: before.Epoch, Seqno: before.Seqno + port.Seqno(p.Scale)}
-			c.List[i] = port.Candidate{Offset: p.Scale.Edge(offset), Before: before, After: after}
-		}
-		c.AtEnd = l.BeforeAny(c.End)
+		c.List, c.AtEnd = p.candidatesAt(l, found.Offsets), l.BeforeAny(c.End)
 	})
 	return c
 }
 
-// askKeyIndex asks this node's index, or on an edge that of its voter.
+func (p *Partition) candidatesAt(l *ledger.Ledger, offsets []port.Offset) []port.Candidate {
+	list := make([]port.Candidate, len(offsets))
+	for i, offset := range offsets {
+		before := l.BeforeAny(p.Scale.Edge(offset))
+		after := port.Position{Epoch: before.Epoch, Seqno: before.Seqno + port.Seqno(p.Scale)}
+		list[i] = port.Candidate{Offset: p.Scale.Edge(offset), Before: before, After: after}
+	}
+	return list
+}
+
+// keyOffsets asks this node's index, or on an edge that of its voter.
+func (b *Replica) keyOffsets(ctx context.Context, q port.OffsetQuery) (port.KeyOffsets, error) {
+	if b.keyIndex == nil {
+		return b.cfg.Peers.KeyOffsets(ctx, q)
+	}
+	return b.LocalKeyOffsets(ctx, q)
+}
+
+// areSortedIn checks the offsets of an answer, which may be from another node.
+func areSortedIn(offsets []port.Offset, from, to port.Offset) bool {
+	return slices.IsSorted(offsets) && (len(offsets) == 0 || from <= offsets[0] && offsets[len(offsets)-1] < to)
+}
+
+// askKeyIndex is keyOffsets for a reader that scans if it gets no answer.
 func (b *Replica) askKeyIndex(ctx context.Context, q port.OffsetQuery) port.KeyOffsets {
 	ctx, cancel := context.WithTimeout(ctx, ResolveTimeout)
 	defer cancel()
-	ask := b.LocalKeyOffsets
-	if b.keyIndex == nil {
-		ask = b.cfg.Peers.KeyOffsets
-	}
-	found, err := ask(ctx, q)
-	isWithin := q.From < found.To && found.To <= q.To && slices.IsSorted(found.Offsets) &&
-		!slices.ContainsFunc(found.Offsets, func(o port.Offset) bool { return o < q.From || o >= found.To })
+	found, err := b.keyOffsets(ctx, q)
+	isWithin := q.From < found.To && found.To <= q.To && areSortedIn(found.Offsets, q.From, found.To)
 	if err != nil && ctx.Err() != nil { // A reader that asked again would wait as long each time.
 		return port.KeyOffsets{To: q.To}
 	}
@@ -222,7 +235,7 @@ func (b *Replica) askKeyIndex(ctx context.Context, q port.OffsetQuery) port.KeyO
 }
 
 // LocalKeyOffsets answers from this node's index, and has the backfill cover what that lacks.
-func (b *Replica) LocalKeyOffsets(ctx context.Context, q port.OffsetQuery) (port.KeyOffsets, error) {
+func (b *Replica) LocalKeyOffsets(ctx context.Context, q port.OffsetQuery) (found port.KeyOffsets, err error) {
 	p := b.StartedPartition(q.TP)
 	if p == nil || b.keyIndex == nil || q.From < 0 {
 		return port.KeyOffsets{To: q.To}, nil
@@ -231,12 +244,18 @@ func (b *Replica) LocalKeyOffsets(ctx context.Context, q port.OffsetQuery) (port
 	isRead := false
 	p.View(func(l *ledger.Ledger) { span, isRead = p.spanAt(l, q.From) })
 	within := keyoffsets.Range{From: q.From, To: min(q.To, span.To)}
-	if !isRead || within.From >= within.To || !bytes.Equal(q.Identity, p.identity(span.epochID)) {
+	lacksEnd := q.Newest > 0 && within.To < q.To
+	if !isRead || within.From >= within.To || lacksEnd || !bytes.Equal(q.Identity, p.identity(span.epochID)) {
 		return port.KeyOffsets{To: q.To}, nil
 	}
 	series := b.keyIndex.Series(p.From, q.Identity)
-	found, err := b.keyIndex.Find(ctx, series, q.Key, q.IsPrefix, within)
+	if q.Newest > 0 {
+		found, err = b.keyIndex.FindNewest(ctx, series, q.Key, within, min(q.Newest, port.MaxNewest))
+	} else {
+		found, err = b.keyIndex.Find(ctx, series, q.Key, q.IsPrefix, within)
+	}
 	if err == nil && found.Coverage == port.NotCovered {
+		found.IsBackfilling = b.keyIndex.HasRoom()
 		b.backfill.request(backfillJob{p: p, id: span.epochID, series: series, Range: within})
 	}
 	return found, err
