@@ -139,6 +139,9 @@ func (oneTopic) BeforeMisplacedKeys(bridge.TopicPartition) (*bridge.Position, bo
 	return nil, false
 }
 
+func (oneTopic) Earlier(context.Context, bridge.TopicPartition, []byte, bridge.Position, int) (port.Earlier, error) {
+	return port.Earlier{Stops: true}, nil
+}
 func (oneTopic) Candidates(context.Context, bridge.TopicPartition, []byte, bool, bridge.Position, bridge.Offset) port.Candidates {
 	return port.Candidates{}
 }

@@ -67,7 +67,7 @@ func (svc *Service) isAwaited(topic string) bool {
 
 func (svc *Service) openPending(op *protocol.Op) *Opening {
 	// All records will follow, so they are complete from any time on.
-	reach := protocol.Reach{IsSet: op.StartTime.IsSet(), Complete: op.StartTime.At}
+	reach := protocol.Reach{IsSet: op.StartTime.IsSet(), Complete: op.StartTime.At, Last: op.Last}
 	return &Opening{isPending: true, found: past.Opening{Reach: reach}, nextInvalidation: svc.invalidations.next()}
 }
 

@@ -62,6 +62,17 @@ func (svc *Service) Past(ctx context.Context, op *protocol.Op) (protocol.Past, *
 
 // HistorySince returns the first records from op.StartTime on or after op.Resume, at most limit. It counts as one replay.
 func (svc *Service) HistorySince(ctx context.Context, op *protocol.Op, view bridge.TopicView, limit int) (*protocol.TimedHistory, *protocol.Error) {
+	return asReplay(ctx, svc, func() (*protocol.TimedHistory, *protocol.Error) {
+		return svc.past.HistorySince(ctx, op, view, limit)
+	})
+}
+
+// LastPage returns the newest op.Last records of a key, with op.Resumed those up to op.Resume. It counts as one replay.
+func (svc *Service) LastPage(ctx context.Context, op *protocol.Op) (*protocol.LastPage, *protocol.Error) {
+	return asReplay(ctx, svc, func() (*protocol.LastPage, *protocol.Error) { return svc.past.LastPage(ctx, op) })
+}
+
+func asReplay[T any](ctx context.Context, svc *Service, read func() (*T, *protocol.Error)) (*T, *protocol.Error) {
 	who := rights.UserIn(ctx)
 	if !svc.replayQuota.Take(who, 1, int64(svc.Limits.WaitingReplays)) {
 		return nil, svc.tooManyReplays()
@@ -69,5 +80,5 @@ func (svc *Service) HistorySince(ctx context.Context, op *protocol.Op, view brid
 	defer svc.replayQuota.Release(who, 1)
 	svc.replaying.Add(1)
 	defer svc.replaying.Add(-1)
-	return svc.past.HistorySince(ctx, op, view, limit)
+	return read()
 }

@@ -106,6 +106,8 @@ type Records interface {
 	StateLag(topic string) (lag time.Duration, ok bool)
 	// HistorySince returns the first records from op.StartTime on or after op.Resume, at most limit.
 	HistorySince(ctx context.Context, op *protocol.Op, view bridge.TopicView, limit int) (*protocol.TimedHistory, *protocol.Error)
+	// LastPage returns the newest op.Last records of a key, with op.Resumed those up to op.Resume.
+	LastPage(ctx context.Context, op *protocol.Op) (*protocol.LastPage, *protocol.Error)
 	// AddWarnings adds to op why it may find nothing.
 	AddWarnings(op *protocol.Op, readsTopic bool)
 }

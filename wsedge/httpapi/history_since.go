@@ -18,13 +18,9 @@ const timedHistoryTimeout = 25 * time.Second
 // openHistorySince finds the records of GET /history with since or resume. A client that names no limit expects all records, and
 // may not look at headers. So it gets all of them or an error.
 func (a *API) openHistorySince(ctx context.Context, h *records, op *protocol.Op, view bridge.TopicView, limit int, hasLimit bool) error {
-	// It costs what a subscription with since costs, so it counts as one.
-	users := a.Publisher.Users
-	oe := users.AllowSubscriptions(h.user, users.Quota(h.by), 1)
-	if oe != nil {
-		return oe
+	if err := a.countAsSubscription(h); err != nil {
+		return err
 	}
-	h.subscribed = true
 	if !hasLimit {
 		limit = maxHistoryLimit
 	}
@@ -43,17 +39,34 @@ func (a *API) openHistorySince(ctx context.Context, h *records, op *protocol.Op,
 	if found.More && !op.Resumed {
 		op.Warnings.Add("These are only the oldest " + count + " records since that time: leave out limit, or send Tidewire-Vector as resume to get the next.")
 	}
+	h.timed, h.vector, h.warnings = found, found.At, op.Warnings
+	return a.buffer(h, found.Frames)
+}
+
+// countAsSubscription is for a history that may be read from Kafka, which costs what a subscription from there costs.
+func (a *API) countAsSubscription(h *records) error {
+	users := a.Publisher.Users
+	oe := users.AllowSubscriptions(h.user, users.Quota(h.by), 1)
+	if oe != nil {
+		return oe
+	}
+	h.subscribed = true
+	return nil
+}
+
+// buffer keeps the frames of a response until they are sent.
+func (a *API) buffer(h *records, frames [][]byte) error {
 	var size int64
-	for _, frame := range found.Frames {
+	for _, frame := range frames {
 		size += int64(len(frame))
 	}
 	if !a.buffered.Take(h.user, size, a.Limits.PendingBytes) {
 		a.Limits.Reached(limits.PendingBytes)
 		return &protocol.Error{Code: protocol.CodeUnavailable, Message: "too many histories are being sent by this node, to this user or to all; try again", Retry: time.Second}
 	}
-	h.buffered, h.timed, h.vector, h.warnings = size, found, found.At, op.Warnings
+	h.buffered = size
 	h.each = func(emit func([]byte) error) error {
-		for _, frame := range found.Frames {
+		for _, frame := range frames {
 			err := emit(frame)
 			if err != nil {
 				return err

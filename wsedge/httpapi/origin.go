@@ -165,7 +165,7 @@ func (a *API) setCORS(r *http.Request, h http.Header) (ok bool) {
 	allow, may := a.crossOrigin(r)
 	if allow != "" {
 		h.Set("Access-Control-Allow-Origin", allow)
-		h.Set("Access-Control-Expose-Headers", "Tidewire-Vector, Tidewire-Next, Tidewire-Total, Tidewire-Behind-Ms, Tidewire-Since, Tidewire-Since-Limited, Tidewire-More, Tidewire-Warning, ETag, Retry-After")
+		h.Set("Access-Control-Expose-Headers", "Tidewire-Vector, Tidewire-Next, Tidewire-Total, Tidewire-Behind-Ms, Tidewire-Since, Tidewire-Since-Limited, Tidewire-Before, Tidewire-Last-Limited, Tidewire-More, Tidewire-Warning, ETag, Retry-After")
 	}
 	if may == listed {
 		h.Set("Access-Control-Allow-Credentials", "true")

@@ -13,7 +13,7 @@ import (
 // This file explains the parameters of a URL that have no effect.
 
 // streamParameters are those of /sse and /ws.
-var streamParameters = []string{"subject", "history", "since", "state", "limit", "order", "filter", "left", "conflate_ms", "resume"}
+var streamParameters = []string{"subject", "history", "since", "last", "state", "limit", "order", "filter", "left", "conflate_ms", "resume"}
 
 // cacheBusters are the parameters that pages and libraries add on purpose, to bypass caches.
 var cacheBusters = []string{"_", "_t", "t", "ts", "r", "v", "cb", "rnd", "rand", "random", "nocache", "cachebust", "timestamp"}
@@ -37,7 +37,7 @@ func parameterWarnings(q url.Values, known []string) (warnings protocol.Warnings
 	for _, name := range unknownParameters(q, known) {
 		warnings.Add(ignored(name, insteadOfParameter(name, known)))
 	}
-	for _, example := range [...]string{"state=true", "left=true", "history=10"} {
+	for _, example := range [...]string{"state=true", "left=true", "history=10", "last=10"} {
 		name, _, _ := strings.Cut(example, "=")
 		if q.Has(name) && q.Get(name) == "" && slices.Contains(known, name) {
 			warnings.Add(ignored(name, "give it a value, as in "+example))

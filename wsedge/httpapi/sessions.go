@@ -331,7 +331,7 @@ func (a *API) streamOps(r *http.Request) ([]rights.Request, error) {
 	if len(subjects) > sse.MaxSubjects {
 		return nil, &protocol.Error{Code: protocol.CodeLimit, Message: "a URL must have at most " + strconv.Itoa(sse.MaxSubjects) + " subjects: use a pattern, several connections, or sub on a WebSocket"}
 	}
-	for _, name := range [...]string{"history", "since", "state", "limit", "order", "filter", "left", "conflate_ms", "resume"} {
+	for _, name := range [...]string{"history", "since", "last", "state", "limit", "order", "filter", "left", "conflate_ms", "resume"} {
 		if len(q[name]) > 1 {
 			return nil, protocol.BadRequest(name + " occurs twice: it applies to all subjects")
 		}
@@ -376,6 +376,9 @@ func (a *API) streamOps(r *http.Request) ([]rights.Request, error) {
 			op.Resume, op.Resumed, op.IgnoreUnknown = v, true, true
 		}
 		op.SetStartTime(q.Get("since"), now)
+		if err := op.SetLast(q.Get("last")); err != nil {
+			return nil, err
+		}
 	}
 	return ops, nil
 }

@@ -19,9 +19,13 @@ func (t StartTime) IsSet() bool { return t.Asked != 0 }
 // that ask for the same duration together share one lookup in Kafka.
 func (t StartTime) Ago(d time.Duration) int64 { return max(0, t.Asked-d.Milliseconds()) / 1000 * 1000 }
 
-// A Reach says how far back the answer to a StartTime goes. The zero value means that none was applied.
+// A Reach says how far back the answer to a StartTime or to Last goes. The zero value means that neither was applied.
 type Reach struct {
-	IsSet bool
+	// Last is that of the op. If its search had to stop, LastLimited has the reason.
+	Last        int
+	LastLimited string
+
+	IsSet bool // The op has a StartTime.
 	// Complete is the time from which no record is missing, in unix milliseconds. If that is later than
 	// the client has asked for, Limited has the reason.
 	Complete int64

@@ -52,6 +52,8 @@ type frame struct {
 
 	Since        *int64   `json:"since"`
 	SinceLimited string   `json:"since_limited"`
+	Last         int      `json:"last"`
+	LastLimited  string   `json:"last_limited"`
 	Warnings     []string `json:"warnings"`
 }
 

@@ -13,7 +13,7 @@ import (
 
 // IsNeededBy reports whether a sub must wait. Other subs promise nothing at `live`, and get a late record afterwards.
 func IsNeededBy(op *protocol.Op) bool {
-	return op.State || op.StartTime.IsSet() || op.History != 0 && !op.Resumed
+	return op.State || op.StartsInKafka() || op.History != 0 && !op.Resumed
 }
 
 const (

@@ -192,6 +192,14 @@ func (*Node) ResolveTime(context.Context, bridge.TopicPartition, int64) (port.Ti
 	return port.TimeStart{}, errors.ErrUnsupported
 }
 
+// Earlier answers as a node without an index of keys.
+func (*Node) Earlier(_ context.Context, _ bridge.TopicPartition, _ []byte, at bridge.Position, _ int) (port.Earlier, error) {
+	if at.Seqno == 0 {
+		return port.Earlier{From: at, Stops: true}, nil
+	}
+	return port.Earlier{From: at, Stops: true, Limited: port.LastNoIndex}, nil
+}
+
 // Candidates answers as a node without an index of keys.
 func (*Node) Candidates(context.Context, bridge.TopicPartition, []byte, bool, bridge.Position, bridge.Offset) port.Candidates {
 	return port.Candidates{AtEnd: bridge.Position{Epoch: math.MaxInt64}}

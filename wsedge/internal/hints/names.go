@@ -23,7 +23,7 @@ var synonyms = map[string][]string{
 	"token":       {"jwt", "accesstoken", "authorization", "auth", "bearer", "apikey"},
 	"mid":         {"messageid", "msgid", "idempotencykey"},
 	"filter":      {"where", "query", "selector", "q"},
-	"history":     {"last", "count", "rewind", "replay", "tail", "n"},
+	"history":     {"count", "rewind", "replay", "tail", "n"},
 	"limit":       {"history", "last", "count", "max", "size", "pagesize", "n"},
 	"state":       {"snapshot", "initial", "current"},
 	"since":       {"from", "start", "starttime", "fromtime"},
@@ -79,8 +79,6 @@ func Instead(name string, known []string) string {
 	switch {
 	case meant == "subject":
 		return `write "subject", with a value such as /topic/key`
-	case normalize(name) == "last" && meant != "" && slices.Contains(known, "since"):
-		return `write "` + meant + `" for a number of records, or "since" for a duration such as 1h`
 	case meant != "":
 		return `write "` + meant + `"`
 	case Meant(name, "token") != "":

@@ -15,7 +15,7 @@ import (
 
 var (
 	// parameter matches one of ours after a key, and any after a wildcard.
-	parameter = regexp.MustCompile(`[?&](subject|state|history|since|filter|left|limit|order|resume|conflate_ms|ack|mid|token)=|\*[?&]\w+=`)
+	parameter = regexp.MustCompile(`[?&](subject|state|history|since|last|before|filter|left|limit|order|resume|conflate_ms|ack|mid|token)=|\*[?&]\w+=`)
 	// secondSubject matches the start of a further subject: after a wildcard, or with a topic and a key.
 	secondSubject = regexp.MustCompile(`\*[,|; ]+/|[,|; ]/[\w.-]+/`)
 	base64Run     = regexp.MustCompile(`[A-Za-z0-9+/]{20,}`)

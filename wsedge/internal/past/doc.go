@@ -1,7 +1,8 @@
 // Package past reads what happened before a client asked: from the cache, from a topic's state, or from Kafka's log. It
 // knows no connection. Package delivery sends what it has read, and then the live records. That package's comment has the terms.
 //
-// A request gets its whole answer from [Service.Current], [Service.Page], [Service.HistorySince] or [Service.Cached].
+// A request gets its whole answer from [Service.Current], [Service.Page], [Service.HistorySince],
+// [Service.LastPage] or [Service.Cached].
 //
 // For a subscription, [Service.Locate] returns a [Start] for each partition. If that is before the cache, the records come from
 //
@@ -26,7 +27,7 @@
 // Computing needs a permit of package sched, as a short or a long read. The semaphores here limit memory and the load on
 // Kafka. A reader takes them in this order, and skips those that do not apply. It holds no CPU permit while it waits for one.
 //
-//	for its answer  timedHistories and largeHistories; pages or fetchingPages; large, for a list
+//	for its answer  timedHistories or searches, and largeHistories; pages or fetchingPages; large, for a list
 //	for a step      timeLookups; keyScans; etags; prefetches; keptBatches
 //	for a fetch     longFetches, replays, and the rate limit
 //	to compute      the CPU permit

@@ -59,6 +59,9 @@ func (oneTopic) Topic(name string) (bridge.TopicView, bool) {
 	return bridge.TopicView{Partitions: 1, Exposed: true}, name == "t"
 }
 func (oneTopic) Ready(context.Context, string) error { return nil }
+func (oneTopic) Earlier(context.Context, bridge.TopicPartition, []byte, bridge.Position, int) (port.Earlier, error) {
+	return port.Earlier{Stops: true}, nil
+}
 func (oneTopic) Candidates(context.Context, bridge.TopicPartition, []byte, bool, bridge.Position, bridge.Offset) port.Candidates {
 	return port.Candidates{}
 }

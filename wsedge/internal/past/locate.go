@@ -69,6 +69,8 @@ func (svc *Service) Locate(ctx context.Context, op *protocol.Op) (*Opening, *pro
 		open = svc.openState
 	} else if op.StartTime.IsSet() {
 		open = svc.openSince
+	} else if op.Last > 0 {
+		open = svc.openLast
 	}
 	o, oe := open(ctx, op, view)
 	if oe != nil {
@@ -82,9 +84,16 @@ func (svc *Service) Locate(ctx context.Context, op *protocol.Op) (*Opening, *pro
 func (svc *Service) resumeView(ctx context.Context, op *protocol.Op) (bridge.TopicView, *protocol.Error) {
 	if most := svc.Limits.Positions; most > 0 && len(op.Resume) > most {
 		svc.Limits.Reached(limits.Positions)
-		return bridge.TopicView{}, &protocol.Error{Code: protocol.CodeLimit, Message: "resume must have at most " + strconv.Itoa(most) + " positions"}
+		return bridge.TopicView{}, &protocol.Error{Code: protocol.CodeLimit, Message: vectorName(op) + " must have at most " + strconv.Itoa(most) + " positions"}
 	}
 	return svc.view(ctx, op)
+}
+
+func vectorName(op *protocol.Op) string {
+	if op.Last > 0 {
+		return "before"
+	}
+	return "resume"
 }
 
 // view returns the topic of an op, with all partitions that the op names.
@@ -93,7 +102,7 @@ func (svc *Service) view(ctx context.Context, op *protocol.Op) (bridge.TopicView
 	last, by := op.OnlyPartition-1, "the subject"
 	for _, p := range op.Resume {
 		if p.Partition > last {
-			last, by = p.Partition, "resume"
+			last, by = p.Partition, vectorName(op)
 		}
 	}
 	if oe != nil || last < view.Partitions {

@@ -44,6 +44,7 @@ type LogReader struct {
 	ahead     port.Candidates                                // This is what the index of keys has said of the records after at: see log_skip.go.
 	hasMissed bool                                           // The last candidate that the reader has passed had no record of its subject.
 	gapAhead  bridge.Position                                // This is the latest Replayed.GapAhead that the reader has taken.
+	batches   int                                            // It has taken so many.
 	maxGap    bridge.Offset                                  // This is that of the last batch.
 	emit      func(bridge.Replayed) (bridge.Position, error) // that of the current call of read
 
@@ -170,6 +171,7 @@ func (r *LogReader) take(batch *sharedBatch, part bridge.Replayed) error {
 	if part.GapAhead.After(r.gapAhead) {
 		r.gapAhead = part.GapAhead
 	}
+	r.batches++
 	reached, err := r.emit(part)
 	switch {
 	case err == nil:

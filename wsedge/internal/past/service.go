@@ -35,6 +35,7 @@ type Service struct {
 	replays                        *limiter.FairSemaphore[rights.User] // one for each fetch from Kafka
 	timeLookups                    *limiter.FairSemaphore[rights.User] // see maxTimeLookups
 	timedHistories, largeHistories *limiter.FairSemaphore[rights.User] // see history.go
+	searches                       *limiter.FairSemaphore[rights.User] // see maxSearches
 	large                          *limiter.FairSemaphore[rights.User] // one for each large list that is being read
 	pages, fetchingPages           *limiter.FairSemaphore[rights.User] // see pagePermit
 	etags                          *limiter.FairSemaphore[rights.User] // one for each long list whose keys are in memory for its ETag
@@ -93,6 +94,8 @@ type Backend interface {
 	// Candidates says how far a reader of a key or prefix may skip from its position, after which no record has a lower
 	// offset than from. If the node cannot tell, the answer is to scan.
 	Candidates(ctx context.Context, tp bridge.TopicPartition, key []byte, isPrefix bool, at bridge.Position, from bridge.Offset) port.Candidates
+	// Earlier returns the last n candidates of a key at or before a position. An error is a *bridge.UnavailableError.
+	Earlier(ctx context.Context, tp bridge.TopicPartition, key []byte, at bridge.Position, n int) (port.Earlier, error)
 	// State finds the newest record of each key that a query selects, without reading them.
 	State(ctx context.Context, q bridge.StateQuery) (*bridge.State, error)
 	Pager
@@ -122,6 +125,7 @@ func New(cfg Config) *Service {
 		prefetches:     limiter.NewFairSemaphore[rights.User](maxPrefetches),
 		keyScans:       limiter.NewFairSemaphore[rights.User](scans),
 		timeLookups:    limiter.NewFairSemaphore[rights.User](maxTimeLookups),
+		searches:       limiter.NewFairSemaphore[rights.User](maxSearches),
 		timedHistories: limiter.NewFairSemaphore[rights.User](maxTimedHistories),
 		largeHistories: limiter.NewFairSemaphore[rights.User](maxLargeHistories),
 	}

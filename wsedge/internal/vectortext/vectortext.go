@@ -12,7 +12,7 @@ import (
 	"github.com/tidewire/tidewire/wsedge/protocol"
 )
 
-const vectorForm = "resume must be a list of positions [partition, epoch, seqno], three non-negative integers each"
+const vectorForm = " must be a list of positions [partition, epoch, seqno], three non-negative integers each"
 
 // SetResume decodes resume from a URL. An empty text or vector means that the client has no position.
 func SetResume(op *protocol.Op, text string) (err error) {
@@ -21,25 +21,37 @@ func SetResume(op *protocol.Op, text string) (err error) {
 		return nil
 	}
 	if !jsontext.Valid([]byte(text)) {
-		return protocol.BadRequest(vectorForm)
+		return protocol.BadRequest("resume" + vectorForm)
 	}
 	op.Resume, err = Decode([]byte(text))
 	op.Resumed = len(op.Resume) > 0
 	return err
 }
 
+// DecodeBefore decodes before from a URL. It takes no empty text for "from the end", because a client that has lost its
+// vector would then get records twice.
+func DecodeBefore(text string) ([]protocol.PartitionPosition, error) {
+	vector := []byte(strings.TrimSpace(text))
+	if !jsontext.Valid(vector) {
+		return nil, protocol.BadRequest("before" + vectorForm + ": send the at of the first subbed, or Tidewire-Before; for the first page, write last=100 instead")
+	}
+	return decode("before", vector)
+}
+
 // Decode decodes a vector, in any order. It checks that no partition appears twice. Whether
 // each exists is checked later, with the topic.
-func Decode(text []byte) ([]protocol.PartitionPosition, error) {
+func Decode(text []byte) ([]protocol.PartitionPosition, error) { return decode("resume", text) }
+
+func decode(name string, text []byte) ([]protocol.PartitionPosition, error) {
 	if text[0] != '[' {
-		return nil, protocol.BadRequest(vectorForm)
+		return nil, protocol.BadRequest(name + vectorForm)
 	}
 	var vector []protocol.PartitionPosition
 	err := jsontext.EachElement(text, func(value []byte) error {
 		if len(vector) == limits.MaxPositions {
-			return protocol.BadRequest("resume must have at most " + strconv.Itoa(limits.MaxPositions) + " positions")
+			return protocol.BadRequest(name + " must have at most " + strconv.Itoa(limits.MaxPositions) + " positions")
 		}
-		p, err := decodePosition(value)
+		p, err := decodePosition(name, value)
 		vector = append(vector, p)
 		return err
 	})
@@ -47,12 +59,12 @@ func Decode(text []byte) ([]protocol.PartitionPosition, error) {
 		return nil, err
 	}
 	if twice := protocol.SortVector(vector); twice >= 0 {
-		return nil, protocol.BadRequest("resume names partition " + strconv.Itoa(int(twice)) + " twice")
+		return nil, protocol.BadRequest(name + " names partition " + strconv.Itoa(int(twice)) + " twice")
 	}
 	return vector, nil
 }
 
-func decodePosition(text []byte) (p protocol.PartitionPosition, err error) {
+func decodePosition(name string, text []byte) (p protocol.PartitionPosition, err error) {
 	var n [3]uint64
 	i := 0
 	if text[0] == '[' {
@@ -66,13 +78,13 @@ func decodePosition(text []byte) (p protocol.PartitionPosition, err error) {
 			}
 			i++
 			if !ok {
-				return protocol.BadRequest(vectorForm)
+				return protocol.BadRequest(name + vectorForm)
 			}
 			return nil
 		})
 	}
 	if err == nil && i != len(n) {
-		err = protocol.BadRequest(vectorForm)
+		err = protocol.BadRequest(name + vectorForm)
 	}
 	return protocol.PartitionPosition{Partition: int32(n[0]), Position: bridge.Position{Epoch: bridge.Epoch(n[1]), Seqno: bridge.Seqno(n[2])}}, err
 }

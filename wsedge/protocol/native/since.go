@@ -25,5 +25,11 @@ func appendReach(dst []byte, reach protocol.Reach) []byte {
 	if reach.Limited != "" {
 		dst = appendField(dst, "since_limited", reach.Limited)
 	}
+	if reach.Last > 0 {
+		dst = appendNumber(dst, "last", int64(reach.Last))
+	}
+	if reach.LastLimited != "" {
+		dst = appendField(dst, "last_limited", reach.LastLimited)
+	}
 	return dst
 }

@@ -21,7 +21,7 @@ var opForms = [...]struct {
 	0:                {strings.Fields("op id subject data token"), `{"op":"sub","subject":"/topic/*"}`},
 	protocol.OpAuth:  {strings.Fields("op id token user"), `{"op":"auth","token":"TOKEN"}`},
 	protocol.OpPing:  {strings.Fields("op id"), `{"op":"ping"}`},
-	protocol.OpSub:   {strings.Fields("op id subject history since resume state limit order within next continues filter left conflate_ms"), `{"op":"sub","subject":"/topic/*","history":10,"filter":"total>5"}`},
+	protocol.OpSub:   {strings.Fields("op id subject history since last resume state limit order within next continues filter left conflate_ms"), `{"op":"sub","subject":"/topic/*","history":10,"filter":"total>5"}`},
 	protocol.OpUnsub: {strings.Fields("op id subject"), `{"op":"unsub","subject":"/topic/*"}`},
 	protocol.OpPub:   {strings.Fields("op id subject data text b64 headers mid ack edit sent tried"), `{"op":"pub","subject":"/topic/key","data":{"a":1}}`},
 	protocol.OpHold:  {strings.Fields("op id subject data text b64 previous"), `{"op":"hold","subject":"/topic/key","data":{"a":1}}`},
@@ -34,7 +34,7 @@ func (f *opFields) usesAll(kind protocol.OpKind) bool {
 	case protocol.OpAuth:
 		used += one(f.token) + one(f.user)
 	case protocol.OpSub:
-		used += one(f.subject) + one(f.history) + one(f.since) + one(f.resume) + one(f.state) + one(f.limit) + one(f.order) +
+		used += one(f.subject) + one(f.history) + one(f.since) + one(f.last) + one(f.resume) + one(f.state) + one(f.limit) + one(f.order) +
 			one(f.within) + one(f.next) + one(f.continues) + one(f.filter) + one(f.left) + one(f.conflate)
 	case protocol.OpUnsub:
 		used += one(f.subject)

@@ -45,7 +45,7 @@ type tokenPart struct {
 	hash   uint64
 	marks  []mark
 	// needsSubbed means that the client must not resume before it has the subbed. That tells it to forget the state
-	// that it holds, or how far back since has reached.
+	// that it holds, or how far back since or last has reached.
 	needsSubbed bool
 	// asked is what the request's token had for it; nil: it is new. That stands in the ids before its subbed, or a
 	// client that has missed that event would never learn that it could not resume.
@@ -87,7 +87,7 @@ func (st *Stream) Begin(op *protocol.Op, at []protocol.PartitionPosition) (proto
 	if st.count+len(at) > MaxPositions {
 		return nil, &protocol.Error{Code: protocol.CodeLimit, Message: "the subjects of an SSE connection must have at most " + strconv.Itoa(MaxPositions) + " partitions together: use several connections, or WebSocket"}
 	}
-	d := &tokenPart{stream: st, hash: Hash(op.Text), marks: make([]mark, len(at)), needsSubbed: op.State || op.StartTime.IsSet(), asked: op.Resume}
+	d := &tokenPart{stream: st, hash: Hash(op.Text), marks: make([]mark, len(at)), needsSubbed: op.State || op.StartsInKafka(), asked: op.Resume}
 	for i, p := range at {
 		d.marks[i] = mark{p.Partition, p.Position, p.Position}
 	}
