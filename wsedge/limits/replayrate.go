@@ -12,7 +12,8 @@ import (
 // A ReplayRate limits how many bytes a second all replays of a server read from Kafka. Decoding
 // what a broker sends at once takes milliseconds, in which live records wait. A client that
 // repeatedly resumes from an old position causes nothing but that. Replays read one piece each, in
-// the order in which they ask.
+// the order in which they ask. Small pieces may overtake, for as many bytes as the last large one had, because a
+// reader of one key would otherwise wait for some megabytes of a scan before each of its batches.
 //
 // Rejected: fewer replays at the same time, and smaller pieces. Both read as much in a second, and
 // need as many milliseconds.
@@ -23,6 +24,8 @@ type ReplayRate struct {
 
 	mu   sync.Mutex
 	rate limiter.Rate
+	// spare is how many more bytes may overtake.
+	spare int
 }
 
 const (
@@ -32,6 +35,8 @@ const (
 	// bytes. So replays that start together do not read at the same moment. The difference is
 	// corrected after the piece was read.
 	minReplayAhead, maxReplayAhead = 64 << 10, 1 << 20
+	// maxOvertaking is the size of the largest piece that may overtake.
+	maxOvertaking = 256 << 10
 	// limitedAfter is how long a replay must wait before that counts as a limit that was reached:
 	// short waits are normal.
 	limitedAfter = 100 * time.Millisecond
@@ -56,6 +61,10 @@ func (p *ReplayRate) Wait() time.Duration { return p.add(0) }
 // reserve waits until the rate allows more, then counts n bytes as read. If ctx ends first, it
 // returns ctx's error and counts nothing.
 func (p *ReplayRate) reserve(ctx context.Context, n int) error {
+	if ctx.Err() == nil && p.overtakes(n) {
+		p.add(n)
+		return nil
+	}
 	turn := limiter.Permit{Of: p.turn}
 	if err := turn.Acquire(ctx); err != nil {
 		return err
@@ -67,7 +76,23 @@ func (p *ReplayRate) reserve(ctx context.Context, n int) error {
 		}
 	}
 	p.add(n)
+	if n > maxOvertaking {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.spare = n
+	}
 	return nil
+}
+
+// overtakes reports whether a piece may be read without waiting, and takes its bytes from those that may.
+func (p *ReplayRate) overtakes(n int) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if n > min(p.spare, maxOvertaking) {
+		return false
+	}
+	p.spare -= n
+	return true
 }
 
 // A ReplayReader counts what one replay reads. It belongs to one goroutine, which must call End.

@@ -82,3 +82,25 @@ func TestReplaysThatEndOweNothing(t *testing.T) {
 		t.Errorf("%v are owed at the end", owes())
 	}
 }
+
+// Small pieces overtake a scan, but only for as many bytes as it reads, so neither starves the other.
+func TestSmallPiecesOvertakeAScan(t *testing.T) {
+	p := NewReplayRate(1<<10, func() int64 { return 0 })
+	scan := p.Reader(func() {})
+	scan.expected = maxReplayAhead
+	if err := scan.Before(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	overtaken := 0
+	for ; overtaken < 100; overtaken++ {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		err := p.Reader(func() {}).Before(ctx)
+		cancel()
+		if err != nil {
+			break
+		}
+	}
+	if overtaken != maxReplayAhead/minReplayAhead {
+		t.Errorf("%d small pieces have overtaken a megabyte", overtaken)
+	}
+}
