@@ -166,6 +166,9 @@ func (t *keyTail) nextStep(ctx context.Context) (err error) {
 	s := t.search
 	isFirst, n := t.step == 0, min(t.share(), maxFirstStep)
 	if !isFirst {
+		if s.fetchesLeft.Load() <= 0 {
+			return errSearchEnds
+		}
 		n = min(2*t.step, port.MaxNewest)
 		if !t.hasMissed {
 			n = min(n, s.op.Last-s.taken)
@@ -236,7 +239,7 @@ func (t *keyTail) fetch(ctx context.Context, step *port.Earlier, isFirst bool) e
 		switch {
 		case !step.AtEnd.After(batch.At) && !reader.gapAhead.After(batch.At):
 			return batch.At, bridge.ErrStop
-		case left < 0 && !isFirst:
+		case left <= 0 && !isFirst:
 			return batch.At, errSearchEnds
 		}
 		return batch.At, nil

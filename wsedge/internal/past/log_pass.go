@@ -121,6 +121,12 @@ func (q *readQueue) hasPassFor(g *readerGroup) bool {
 	return slices.ContainsFunc(q.passes, func(p *pass) bool { return p.isAwaitedBy(g) })
 }
 
+// hasPassAt reports whether a pass is about to fetch for a group. A reader that skips far may have got a new pass before
+// its last one has moved on, and both would otherwise fetch all its further batches.
+func (q *readQueue) hasPassAt(g *readerGroup) bool {
+	return slices.ContainsFunc(q.passes, func(p *pass) bool { return p.at == g.at && p.kind == g.readerKind })
+}
+
 // earliest returns the group with the lowest position among those that pass a test, or nil.
 func (q *readQueue) earliest(test func(*readerGroup) bool) (first *readerGroup) {
 	for _, g := range q.groups {
@@ -198,7 +204,7 @@ func (p *pass) skipToReaders(cancel context.CancelFunc) bool {
 	defer q.reads.mu.Unlock()
 	g := q.groups[groupKey{p.at, p.kind}]
 	if g == nil {
-		g = q.earliest(p.willReach)
+		g = q.earliest(func(g *readerGroup) bool { return p.willReach(g) && !q.hasPassAt(g) })
 	}
 	if !p.goesOnFor(g) {
 		g = nil
