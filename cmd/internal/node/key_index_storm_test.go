@@ -1,0 +1,174 @@
+package node
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/tidewire/tidewire/cmd/internal/admin"
+	"github.com/tidewire/tidewire/cmd/internal/config"
+	"github.com/tidewire/tidewire/internal/testutil/simnet"
+	"github.com/tidewire/tidewire/kafkaio/kafkatest"
+)
+
+// The node n3 has no index of keys, and the edge may follow any voter.
+const indexedVoters, scanningVoter, stormEdge = 2, 2, 3
+
+type replayStorm struct {
+	*rooms
+	t       *testing.T
+	r       *rand.Rand
+	c       *aCluster
+	txn     *kafkatest.Producer
+	vectors map[string][]string // These are the vectors that each subject has had.
+	steps   []string
+}
+
+// What clients get from whole nodes must not depend on the index of keys: a resume from any earlier vector gives the
+// records, positions and gaps of a node that scans, and the pages before the newest vector give that node's records.
+// TestStormOfSkips in package bridge has the faults that the embedded Kafka lacks.
+func TestStormOfReplays(t *testing.T) {
+	t.Parallel()
+	simnet.Seeds(t, 2, func(t *testing.T, seed uint64) {
+		fake := kafkatest.Fake(t)
+		s := &replayStorm{t: t, r: rand.New(rand.NewPCG(seed, 0)), vectors: map[string][]string{}}
+		s.rooms = &rooms{aKafka: &aKafka{brokers: fake.Brokers()}, fake: fake, partitions: 2}
+		s.create(t, "t", 2, map[string]string{"cleanup.policy": "compact,delete"})
+		s.newProducers()
+		s.write()
+		s.c = startCluster(t, s.aKafka, 3, "t", func(cfg *config.Config) {
+			withEdges(cfg)
+			withInbox(t, cfg)
+			cfg.CacheTTL, cfg.Limits.Since, cfg.NoKeyIndex = 5*time.Second, 24*time.Hour, cfg.NodeID == "n3"
+		})
+		s.c.addEdge("e1")
+		for i := 0; i < 12 && !t.Failed(); i++ {
+			s.write()
+			s.c.waitIngested("t")
+			s.c.waitEvicted("t", "inbox")
+			s.breakSomething()
+			s.c.waitIngested("t")
+			time.Sleep(time.Minute) // The nodes keep their last fetches for some seconds, and fill their caches after a start.
+			s.write()
+			s.c.waitIngested("t")
+			for _, subject := range []string{"/t/u1/0", "/t/u2/*", "/inbox/3"} {
+				s.check(subject)
+			}
+		}
+		if s.c.nodes[0].metric("tidewire_replay_indexed_bytes_total")+s.c.nodes[1].metric("tidewire_replay_indexed_bytes_total")+
+			s.c.nodes[stormEdge].metric("tidewire_replay_indexed_bytes_total") == 0 {
+			t.Error("no replay has used the index")
+		}
+		if t.Failed() {
+			t.Log(strings.Join(s.steps, "; "))
+		}
+	})
+}
+
+// newProducers replaces the producers, which would otherwise not know added partitions.
+func (s *replayStorm) newProducers() {
+	s.producer = kafkatest.NewManualProducer(s.t, s.brokers)
+	s.txn = kafkatest.NewTransactionalProducer(s.t, s.brokers, fmt.Sprint("txn", s.partitions), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+}
+
+func (s *replayStorm) write() {
+	for range 1 + s.r.IntN(8) {
+		var batch []*kafkatest.Record
+		for range 1 + s.r.IntN(20) {
+			key := fmt.Sprintf("u%d/%d", s.r.IntN(12), s.r.IntN(2))
+			batch = append(batch, s.record(key, fmt.Sprintf(`{"to":[%d,%d]}`, s.r.IntN(10), 10+s.r.IntN(3))))
+		}
+		[]func(...*kafkatest.Record){s.producer.Produce, s.producer.Produce, s.txn.Commit, s.txn.Abort}[s.r.IntN(4)](batch...)
+		time.Sleep(time.Millisecond)
+	}
+}
+
+func (s *replayStorm) breakSomething() {
+	voter, kafka := s.r.IntN(indexedVoters), kafkatest.Admin(s.brokers)
+	restart := func(change func()) func() error {
+		return func() error {
+			s.c.kill(voter)
+			change()
+			s.c.start(voter)
+			s.c.waitReady()
+			return nil
+		}
+	}
+	faults := []struct {
+		name string
+		do   func() error
+	}{
+		{"a kill", restart(func() {})},
+		{"a lost disk", restart(func() { s.c.emptyDisk(voter) })},
+		{"damaged files", restart(func() {
+			names, _ := filepath.Glob(filepath.Join(s.c.nodes[voter].cfg.DataDir, "key-index", "*.*"))
+			for _, name := range names {
+				_ = os.Truncate(name, s.r.Int64N(2000))
+			}
+		})},
+		{"compaction", func() error { s.fake.Compact(); return nil }},
+		{"retention", func() error {
+			ends, _ := kafka.End(s.t.Context(), "t")
+			p := s.r.Int32N(s.partitions)
+			return kafka.DeleteRecords(s.t.Context(), "t", p, ends[p])
+		}},
+		{"growth", func() error {
+			s.partitions++
+			defer s.newProducers()
+			return kafka.AddPartitions(s.t.Context(), "t", int(s.partitions))
+		}},
+		{"a seek", func() error {
+			return s.c.nodes[voter].change("/admin/seek", admin.KafkaChange{Topic: "t", To: time.Now().Add(-2 * time.Minute).Format(time.RFC3339Nano)})
+		}},
+	}
+	fault := faults[s.r.IntN(len(faults))]
+	s.steps = append(s.steps, fault.name)
+	if err := fault.do(); err != nil {
+		s.t.Fatalf("%s: %v", fault.name, err)
+	}
+}
+
+// byPosition describes records without prev, which only the cache knows.
+func byPosition(msgs []*frame) string {
+	var lines []string
+	for _, m := range byPartition(msgs) {
+		lines = append(lines, fmt.Sprint(m.Subject, m.Pos, string(m.Data)))
+	}
+	return strings.Join(lines, " ")
+}
+
+func (s *replayStorm) check(subject string) {
+	t, node := s.t, []int{0, 1, stormEdge}[s.r.IntN(3)]
+	head, all := getHistory(t, s.c.addr(scanningVoter), url.Values{"subject": {subject}, "since": {"0"}})
+	s.vectors[subject] = append(s.vectors[subject], head.Get("Tidewire-Vector"))
+	for _, query := range []url.Values{{"since": {"0"}}, {"resume": {s.vectors[subject][s.r.IntN(len(s.vectors[subject]))]}}} {
+		query.Set("subject", subject)
+		wantHead, want := getHistory(t, s.c.addr(scanningVoter), query)
+		gotHead, got := getHistory(t, s.c.addr(node), query)
+		hasGap, hadGap := gotHead.Get("Tidewire-Since-Limited") != "", wantHead.Get("Tidewire-Since-Limited") != ""
+		if byPosition(got) != byPosition(want) || hasGap != hadGap {
+			t.Errorf("node %d, %v:\n got %s %v\nwant %s %v", node, query, byPosition(got), gotHead, byPosition(want), wantHead)
+		}
+	}
+	if strings.HasSuffix(subject, "*") {
+		return
+	}
+	limit := fmt.Sprint(1 + s.r.IntN(10))
+	head, got := getHistory(t, s.c.addr(s.r.IntN(indexedVoters)), url.Values{"subject": {subject}, "last": {limit}})
+	for pages := 0; head.Get("Tidewire-More") == "true" && pages < 1000; pages++ {
+		var page []*frame
+		head, page = getHistory(t, s.c.addr(s.r.IntN(indexedVoters)), url.Values{"subject": {subject}, "limit": {limit}, "before": {head.Get("Tidewire-Before")}})
+		got = slices.Concat(page, got)
+	}
+	if byPosition(got) != byPosition(all) {
+		t.Errorf("the pages of %s:\n got %s %v\nwant %s", subject, byPosition(got), head, byPosition(all))
+	}
+}
