@@ -98,6 +98,7 @@ type keySearch struct {
 	frames            [][]byte // The newest is first.
 	isFull            bool     // The search has ended because no more records fit.
 
+	asked            time.Time // The wait for the backfill counts from here, so that a crowd's waits do not add up.
 	began            time.Time // The search has got its permit then.
 	fetchesLeft      atomic.Int64
 	endSearch        func() // This and endLarge release permits, and are nil without them.
@@ -107,7 +108,7 @@ type keySearch struct {
 
 func (svc *Service) search(ctx context.Context, op *protocol.Op, view bridge.TopicView, keepsFrames bool) (*keySearch, *protocol.Error) {
 	for {
-		s := &keySearch{svc: svc, who: rights.UserIn(ctx), op: op, keepsFrames: keepsFrames}
+		s := &keySearch{svc: svc, who: rights.UserIn(ctx), op: op, keepsFrames: keepsFrames, asked: time.Now()}
 		err := s.run(ctx, view)
 		if err == nil {
 			return s, nil

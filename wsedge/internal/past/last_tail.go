@@ -151,7 +151,7 @@ func (t *keyTail) loadStored(ctx context.Context) error {
 		} else if err != nil {
 			return err
 		}
-		left := backfillWait - time.Since(s.began)
+		left := backfillWait - time.Since(s.asked)
 		if t.limited == port.LastBackfilling && left > 0 {
 			if err := mono.Sleep(ctx, min(pause, left)); err != nil {
 				return err
