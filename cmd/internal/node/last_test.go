@@ -401,3 +401,27 @@ func TestPagesOfLargeRecords(t *testing.T) {
 		}
 	})
 }
+
+func TestPagesOrderEqualTimestampsAsASubscriptionDoes(t *testing.T) {
+	t.Parallel()
+	simnet.Bubble(t, func(t *testing.T) {
+		r := newRooms(t, 3, 0)
+		c := startCluster(t, r.aKafka, 1, "t", func(cfg *config.Config) { withInbox(t, cfg); cfg.CacheTTL = 20 * time.Second })
+		var records []*kafkatest.Record
+		for n := range 9 {
+			records = append(records, r.record(fmt.Sprint("from", n), fmt.Sprintf(`{"n":%d,"to":["anna"]}`, n)))
+		}
+		r.producer.Produce(records...)
+		c.waitIngested("t")
+		for range 2 {
+			_, all := subLast(t, c.addr(0), inbox, 9)
+			subbed, msgs := subLast(t, c.addr(0), inbox, 2)
+			_, earlier, _ := scrollBack(t, c, inbox, vectorText(subbed.At), 2, func() {})
+			paged := values(append(earlier, msgs...))
+			if len(all) != 9 || paged != values(all) {
+				t.Errorf("the pages have %s, and a subscription has %s", paged, values(all))
+			}
+			c.waitEvicted("t", "inbox")
+		}
+	})
+}

@@ -216,7 +216,7 @@ func (s *keySearch) newest(ctx context.Context) (*keyTail, error) {
 			if s.op.Resumed && len(t.records) == 0 && t.isPostponed() {
 				return nil, nil
 			}
-			if len(t.records) > 0 && (newest == nil || t.last().timestamp > newest.last().timestamp) {
+			if len(t.records) > 0 && (newest == nil || t.isNewerThan(newest)) {
 				newest = t
 			}
 		}

@@ -1,6 +1,7 @@
 package past
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -48,6 +49,11 @@ var errSearchEnds = errors.New("the search has used up its fetches or its time")
 func (t *keyTail) moveTo(end bridge.Position) { t.end, t.start, t.from = end, end, end }
 
 func (t *keyTail) last() *foundRecord { return &t.records[len(t.records)-1] }
+
+// isNewerThan compares the newest records of two tails. It orders equal timestamps by partition, as Merge does.
+func (t *keyTail) isNewerThan(other *keyTail) bool {
+	return cmp.Or(cmp.Compare(t.last().timestamp, other.last().timestamp), cmp.Compare(t.log.Partition(), other.log.Partition())) > 0
+}
 
 func (t *keyTail) needsRecords() bool { return len(t.records) == 0 && !t.isStopped }
 
