@@ -254,7 +254,10 @@ func (s *session) adopt(op *protocol.Op, id *auth.Identity, allowed map[access]r
 	}
 	before := s.credentials.id
 	s.credentials.setIdentity(id)
-	s.SendLocked(protocol.Authed{ID: op.ID, Expires: s.credentials.expiresAt, RenewAt: s.credentials.warnAt, User: &id.Subject, Warnings: op.Warnings})
+	s.SendLocked(protocol.Authed{
+		ID: op.ID, Expires: s.credentials.expiresAt, RenewAt: s.credentials.warnAt,
+		User: &id.Subject, UserClaim: id.UserClaim, Warnings: op.Warnings,
+	})
 	for a := range s.accesses() {
 		grant, ok := allowed[a]
 		h, isHold := a.(*hold)

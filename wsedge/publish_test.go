@@ -72,3 +72,19 @@ func TestEditOfACutRecordIsRefused(t *testing.T) {
 		t.Errorf("%d records were written, want only the one that is no edit", n)
 	}
 }
+
+func TestWelcomeAndAuthedNameTheUserClaim(t *testing.T) {
+	e, a := edgetest.NewWithAuth(t, cache.Config{}, nil)
+	a.Give(t, "anna", "anna", 0)
+	a.Give(t, "nobody", "", 0)
+	a.Tokens["anna"].UserClaim = []string{"https://shop.example/user", "id"}
+	const want = `"user":"anna","user_claim":["https://shop.example/user","id"]}`
+	c := e.DialRaw(edgetest.Bearer("anna"))
+	if m := c.Next(); !strings.HasSuffix(string(m.Raw), want) {
+		t.Errorf("the welcome is %s", m.Raw)
+	}
+	c.Send(`{"op":"auth","id":1,"token":"anna"}`)
+	c.Expect(`{"op":"authed","id":1,"expires":null,` + want)
+	c.Send(`{"op":"auth","id":2,"token":"nobody"}`)
+	c.Expect(`{"op":"authed","id":2,"expires":null,"user":""}`)
+}

@@ -17,8 +17,21 @@ const maxPath = 256
 // app_metadata.customer. Names may have dots of their own, as Auth0's addresses do, so at each
 // level the longest name counts.
 func Claim(claims map[string]any, name string) any {
+	return findClaim(claims, name, func(string) {})
+}
+
+// ClaimPath returns the names of the members that lead to a claim which exists, the outermost first. Unlike a name
+// with dots, a path has only one meaning.
+func ClaimPath(claims map[string]any, name string) (path []string) {
+	findClaim(claims, name, func(member string) { path = append(path, member) })
+	return path
+}
+
+// findClaim returns the value of a claim, or nil, and calls visit for each member on the way to it.
+func findClaim(claims map[string]any, name string, visit func(member string)) any {
 	for {
 		if value, there := claims[name]; there || len(name) > maxPath {
+			visit(name)
 			return value
 		}
 		var inner map[string]any
@@ -29,6 +42,7 @@ func Claim(claims map[string]any, name string) any {
 			}
 			inner, _ = claims[name[:dot]].(map[string]any)
 		}
+		visit(name[:dot])
 		claims, name = inner, name[dot+1:]
 	}
 }

@@ -15,6 +15,8 @@ type Identity struct {
 	TokenID  string    // the token's id (claim jti); empty: not in the token
 	IssuedAt time.Time // zero: not in the token
 	Expires  time.Time // when the token expires, including leeway; zero: never
+	// UserClaim is the path of the claim that Subject comes from, see ClaimPath. It is nil if Subject is empty.
+	UserClaim []string
 
 	Rights Rights
 	Member Member // what rules add to the rights

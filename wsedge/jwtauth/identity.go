@@ -42,6 +42,9 @@ func (v *Verifier) identity(token string, claims jwt.MapClaims) (*auth.Identity,
 		return nil, refused("the token's claim jti must be text of at most %d bytes", maxName)
 	}
 	id := &auth.Identity{Subject: user, TokenID: tokenID}
+	if user != "" {
+		id.UserClaim = auth.ClaimPath(claims, v.userClaim())
+	}
 	if at, err := claims.GetIssuedAt(); err == nil && at != nil {
 		id.IssuedAt = at.Time
 	}
@@ -75,9 +78,11 @@ func isName(text string) bool {
 	return len(text) <= maxName && !strings.ContainsRune(text, utf8.RuneError)
 }
 
+func (v *Verifier) userClaim() string { return cmp.Or(v.cfg.UserClaim, userid.DefaultClaim) }
+
 // user returns the id of a token's user, which may be empty only without Config.UserClaim.
 func (v *Verifier) user(claims jwt.MapClaims) (string, error) {
-	name := cmp.Or(v.cfg.UserClaim, userid.DefaultClaim)
+	name := v.userClaim()
 	value := auth.Claim(claims, name)
 	_, there := claims[name] // This tells a null from a missing claim.
 	user, ok := userid.Of(value)

@@ -3,6 +3,7 @@ package jwtauth
 import (
 	"encoding/base64"
 	"encoding/json"
+	"slices"
 	"strings"
 	"testing"
 
@@ -85,6 +86,29 @@ func TestTruncatedSecretIsLoggedAndRefused(t *testing.T) {
 		refusal(t, v, tokentest.HS256(key, claims{}), "signature")
 		if !strings.Contains(log.String(), "multiple of four") {
 			t.Errorf("%q: the log has %q", ofNode, &log)
+		}
+	}
+}
+
+// A name with dots has several readings, and the path says which one the node took.
+func TestPathOfTheUserClaim(t *testing.T) {
+	for _, c := range []struct {
+		claim string
+		token claims
+		want  []string
+	}{
+		{"", claims{"sub": "anna", "id": "anna"}, []string{"sub"}},
+		{"", claims{"id": "anna"}, nil},
+		{"", claims{"sub": ""}, nil},
+		{"uid", claims{"sub": "7", "uid": 7}, []string{"uid"}},
+		{"user.id", claims{"user": claims{"id": 7}}, []string{"user", "id"}},
+		{"user.id", claims{"user": claims{"id": 7}, "user.id": 7}, []string{"user.id"}},
+		{"https://a.example/u.id", claims{"https://a.example/u": claims{"id": 7}}, []string{"https://a.example/u", "id"}},
+	} {
+		v := newVerifier(t, Config{Secret: secretOf(secret), UserClaim: c.claim})
+		id, err := v.Authenticate(t.Context(), tokentest.HS256(secret, c.token))
+		if err != nil || !slices.Equal(id.UserClaim, c.want) {
+			t.Errorf("%+v: %+v, %v", c, id, err)
 		}
 	}
 }
