@@ -12,9 +12,7 @@ type frameSource struct{ s *session }
 
 func (w frameSource) Read(p []byte) (int, error) {
 	w.s.dropPermit()
-	began := mono.Now()
 	n, err := w.s.Conn.Read(p)
-	w.s.input.Read(began, n)
 	if n > 0 {
 		w.s.Received(n)
 		w.s.chargeBytes(n)

@@ -103,6 +103,7 @@ func (m *metrics) watch(srv *Server) {
 	counter("tidewire_compressed_frames_total", "How often a record was compressed for WebSocket clients. Clients with the same previous record share the result.", srv.delivery.Deflated.Frames.Load)
 	counter("tidewire_compressed_bytes_in_total", "Bytes of records for WebSocket clients before compression.", srv.delivery.Deflated.Before.Load)
 	counter("tidewire_compressed_bytes_out_total", "Bytes of records for WebSocket clients after compression.", srv.delivery.Deflated.After.Load)
+	counter("tidewire_reads_without_write_total", "Reads that started without a publish that this node had acknowledged.", srv.publisher.ReadsWithoutWrite.Load)
 	counter("tidewire_slow_closes_total", "Connections closed with 4008 because the client did not keep up.", func() int64 { return srv.delivery.Stats().SlowCloses })
 	m.all = append(m.all, m.latency, m.listAge, m.rechecks, m.resumes, m.publishes, m.errors, m.requests, srv.door.TLSFailed, m.ended)
 }

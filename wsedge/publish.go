@@ -57,6 +57,9 @@ func (s *session) checkEdit(op *protocol.Op) *protocol.Error {
 
 // publishOne publishes a record when its turn has come, and returns the answer.
 func (s *session) publishOne(op *rights.Request) protocol.Message {
+	for _, subscribed := range op.After {
+		<-subscribed
+	}
 	ctx, cancel := context.WithTimeout(s.srv.crew.Context, publish.Timeout)
 	defer cancel()
 	oe := s.recheckPublish(ctx, op)

@@ -53,18 +53,18 @@ func (s *session) connect(op *rights.Request) *protocol.Error {
 const minOpTime = 20 * time.Millisecond
 
 // opContext returns a context for how long an op may wait until its topic is ready. The time that
-// the op waited for earlier ops counts against its own Timeout, so only the reader may pass an op that has one.
-func (s *session) opContext(ctx context.Context, op *protocol.Op) (context.Context, context.CancelFunc) {
+// the op waited for earlier ops counts against its own Timeout.
+func (s *session) opContext(ctx context.Context, op *rights.Request) (context.Context, context.CancelFunc) {
 	most := s.srv.cfg.ReadyTimeout
 	if op.Timeout > 0 {
-		most = min(most, max(minOpTime, op.Timeout-time.Duration(mono.Now()-s.asked)))
+		most = min(most, max(minOpTime, op.Timeout-time.Duration(mono.Now()-op.Arrived)))
 	}
 	return waitctx.WithTimeout(ctx, most)
 }
 
 // partitions answers how many partitions a topic has.
 func (s *session) partitions(op *rights.Request) *protocol.Error {
-	ctx, cancel := s.opContext(s.srv.crew.Context, &op.Op)
+	ctx, cancel := s.opContext(s.srv.crew.Context, op)
 	defer cancel()
 	view, oe := s.srv.delivery.Ready(ctx, op.Subject.Topic)
 	if oe == nil {
@@ -74,9 +74,8 @@ func (s *session) partitions(op *rights.Request) *protocol.Error {
 }
 
 // history answers with cached records.
-func (s *session) history(op *rights.Request) *protocol.Error {
-	s.input.Await(s.srv.crew.Context, s.srv.cfg.Backend, &op.Subject)
-	ctx, cancel := s.opContext(s.srv.crew.Context, &op.Op)
+func (s *session) history(ctx context.Context, op *rights.Request) *protocol.Error {
+	ctx, cancel := s.opContext(ctx, op)
 	defer cancel()
 	frame, oe := s.historyPage(ctx, op.Op, centrifuge.MaxFrame)
 	reserved := 0

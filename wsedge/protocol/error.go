@@ -38,6 +38,7 @@ type Error struct {
 	Message string
 	Retry   time.Duration
 
+	Subject string          // Subject is the text of the op's subject, if the op was read. It is never sent.
 	Expired bool            // unauthenticated: the token was valid once
 	Fatal   bool            // nothing more from this client can be understood: the session ends
 	Reason  string          // with Retry: the reason in the bye, if one is sent instead of the error

@@ -31,9 +31,11 @@ type Backend interface {
 	// ErrTooLarge, ErrOverShare, *bridge.SchemaMismatchError, *bridge.SchemaError, *bridge.RejectedError,
 	// *bridge.UnavailableError.
 	Publish(ctx context.Context, req bridge.PublishRequest) (bridge.PublishResult, error)
-	// AwaitAcked waits until the node has applied the records of a topic that it had acknowledged age ago. With a key
-	// that is not nil, it waits only for the partitions that may have that key.
-	AwaitAcked(ctx context.Context, topic string, key []byte, age time.Duration)
+	// UnappliedWrites returns nil if the node has applied the records of a key or prefix that it has acknowledged.
+	// Otherwise await waits for them, for at most a second, and reports whether the node has them.
+	UnappliedWrites(topic string, key []byte, isPrefix bool) (await func(context.Context) bool)
+	// SourceTopic returns the topic whose publishes appear under a name, and whether that name is a mapping's.
+	SourceTopic(topic string) (source string, isMapping bool)
 }
 
 // A Publisher handles the publishes of all clients of a server. Set its fields before its first
@@ -47,6 +49,8 @@ type Publisher struct {
 
 	Outcomes        *prometheus.CounterVec // by outcome, see Count
 	Acked, NotAcked atomic.Int64
+	// ReadsWithoutWrite counts the reads that have started without a publish that was acknowledged before.
+	ReadsWithoutWrite atomic.Int64
 
 	inFlight limiter.Quota[rights.User]
 	bytes    limiter.Quota[rights.User] // of the publishes under way

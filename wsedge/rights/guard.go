@@ -200,6 +200,10 @@ type Request struct {
 	By    *auth.Identity // nil: the client has no token
 	Grant Grant          // the Decider's permission; not for a pub over WebSocket
 	User  User           // for whom a pub counts
+	// Arrived is since when the client of a WebSocket may have waited for the answer, by mono.Now.
+	Arrived int64
+	// After has the ends of the session's earlier subs that a pub must wait for.
+	After []<-chan struct{}
 }
 
 // Audit writes the result of a request to an audit log. id may be nil. oe is the error that the

@@ -34,15 +34,21 @@ func (p *Partition) applyWithMappings(term port.Term, o ledger.Op) OpResult {
 	return res
 }
 
-// AppliedEverywhere returns the offset in Kafka up to which a source partition and all its mappings have read.
-func (p *Partition) AppliedEverywhere() (next port.Offset) {
+// Applied returns the offset in Kafka up to which a partition has read.
+func (p *Partition) Applied() (next port.Offset) {
 	p.View(func(l *ledger.Ledger) {
 		if l.Started() {
 			next = p.Scale.Kafka(l.Next())
 		}
 	})
+	return next
+}
+
+// AppliedEverywhere returns the offset in Kafka up to which a source partition and all its mappings have read.
+func (p *Partition) AppliedEverywhere() port.Offset {
+	next := p.Applied()
 	for _, mapped := range p.mapped {
-		next = min(next, mapped.AppliedEverywhere())
+		next = min(next, mapped.Applied())
 	}
 	return next
 }

@@ -205,11 +205,27 @@ func timeOfSubs(k *talk, fields string, subjects ...string) time.Duration {
 	return time.Since(began)
 }
 
-func manyLists() (subjects []string) {
-	for i := range 20 {
-		subjects = append(subjects, fmt.Sprintf("/jobs/list%d/*", i))
+// manyLists returns more subjects than a connection may have under way with since.
+func manyLists(topic string) (subjects []string) {
+	for i := range 40 {
+		subjects = append(subjects, fmt.Sprintf("/%s/list%d/*", topic, i))
 	}
 	return subjects
+}
+
+// openTransaction writes a record for each key, and leaves its transaction open.
+func (c *aCluster) openTransaction(t *testing.T, keys ...string) *kgo.Client {
+	producer := c.kafka.client(t, kgo.TransactionalID("open"), kgo.TransactionTimeout(time.Minute))
+	if err := producer.BeginTransaction(); err != nil {
+		t.Fatal(err)
+	}
+	for _, key := range keys {
+		err := producer.ProduceSync(t.Context(), &kafkatest.Record{Topic: "jobs", Key: []byte(key)}).FirstErr()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	return producer
 }
 
 // An open transaction hides all later records of its partition, so the cluster cannot read what it acknowledges.
@@ -221,13 +237,7 @@ func TestStalledPartitionDelaysReadsForOneSecond(t *testing.T) {
 		for bridge.PartitionFor([]byte(stalled), 2) == bridge.PartitionFor([]byte(other), 2) {
 			other += "x"
 		}
-		producer := c.kafka.client(t, kgo.TransactionalID("open"), kgo.TransactionTimeout(time.Minute))
-		if err := producer.BeginTransaction(); err != nil {
-			t.Fatal(err)
-		}
-		if err := producer.ProduceSync(t.Context(), &kafkatest.Record{Topic: "jobs", Key: []byte(stalled)}).FirstErr(); err != nil {
-			t.Fatal(err)
-		}
+		c.openTransaction(t, stalled)
 		addr := c.addr(3)
 		keepPublishing(t, addr, "/jobs/"+stalled)
 		time.Sleep(prompt)
@@ -241,11 +251,11 @@ func TestStalledPartitionDelaysReadsForOneSecond(t *testing.T) {
 		if took := timeOfSubs(dial(t, addr), `,"state":true`, "/jobs/"+other); took > prompt {
 			t.Errorf("the list of a key in another partition took %v", took)
 		}
-		if took := timeOfSubs(dial(t, addr), `,"state":true`, manyLists()...); took < time.Second/2 || took > time.Second {
+		if took := timeOfSubs(dial(t, addr), `,"state":true`, manyLists("byjob")...); took < time.Second/2 || took > time.Second {
 			t.Errorf("the first lists took %v", took)
 		}
 		for range 3 {
-			if took := timeOfSubs(dial(t, addr), `,"state":true`, manyLists()...); took > prompt {
+			if took := timeOfSubs(dial(t, addr), `,"state":true`, append(manyLists("byjob"), "/jobs/*")...); took > prompt {
 				t.Errorf("lists took %v on a node that knows of its lag", took)
 			}
 			time.Sleep(1500 * time.Millisecond)
@@ -259,7 +269,7 @@ func TestStalledPartitionDelaysReadsForOneSecond(t *testing.T) {
 	})
 }
 
-// The waits of lists that queue on one connection do not add up, and its next list has the guarantee again.
+// The waits of lists on one connection do not add up. The lists of a mapping wait for every write to its topic.
 func TestListsOfAConnectionWaitTogether(t *testing.T) {
 	t.Parallel()
 	simnet.Bubble(t, func(t *testing.T) {
@@ -270,7 +280,7 @@ func TestListsOfAConnectionWaitTogether(t *testing.T) {
 		keepPublishing(t, edge, "/jobs/busy")
 		time.Sleep(2 * time.Second)
 		k := dial(t, edge)
-		if took := timeOfSubs(k, `,"state":true`, manyLists()...); took < 100*time.Millisecond || took > time.Second+prompt {
+		if took := timeOfSubs(k, `,"state":true`, manyLists("byjob")...); took < 100*time.Millisecond || took > time.Second/2 {
 			t.Errorf("the lists took %v", took)
 		}
 		for i := range 10 {
@@ -282,4 +292,127 @@ func TestListsOfAConnectionWaitTogether(t *testing.T) {
 			}
 		}
 	})
+}
+
+// Ben's records are hidden by a job's transaction. Only reads of his keys wait, and only they are warned and counted.
+func TestReadWaitsOnlyForItsKeysAndSaysWhatItLacks(t *testing.T) {
+	t.Parallel()
+	simnet.Bubble(t, func(t *testing.T) {
+		c := jobsCluster(t, 1)
+		addr, job := c.addr(0), c.openTransaction(t, "job")
+		ben := dial(t, addr)
+		ben.ask(`"op":"pub","subject":"/jobs/ben/1","data":1`)
+		get := func(subject string) (took time.Duration, warning string) {
+			began := time.Now()
+			res, err := http.Get("http://" + addr + "/state?subject=" + subject)
+			if err != nil {
+				t.Fatal(err)
+			}
+			_ = res.Body.Close()
+			return time.Since(began), res.Header.Get("Tidewire-Warning")
+		}
+		const lacks = "may lack a publish"
+		for _, subject := range []string{"/jobs/anna/*", "/jobs/ben/2", "/jobs/ben/1/*"} {
+			took, warning := get(subject)
+			if took > prompt || strings.Contains(warning, lacks) {
+				t.Errorf("%s took %v, and has the warning %q", subject, took, warning)
+			}
+		}
+
+		began := time.Now()
+		ben.raw(`{"op":"sub","subject":"/jobs/ben/*","state":true}`)
+		if ben.ask(`"op":"pub","subject":"/jobs/other","data":2`); time.Since(began) > prompt {
+			t.Errorf("a publish behind the list took %v", time.Since(began))
+		}
+		subbed := string(ben.bytes())
+		if took := time.Since(began); took < time.Second/2 || took > time.Second || !strings.Contains(subbed, lacks) {
+			t.Errorf("after %v the list got %s", took, subbed)
+		}
+		time.Sleep(5 * time.Second)
+		if took, warning := get("/jobs/ben/1"); took > prompt || !strings.Contains(warning, lacks) {
+			t.Errorf("a later read took %v, and has the warning %q", took, warning)
+		}
+
+		if err := job.EndTransaction(t.Context(), kgo.TryCommit); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		if _, warning := get("/jobs/ben/*"); warning != "" {
+			t.Errorf("after the commit the warning is %q", warning)
+		}
+		if _, metrics := c.nodes[0].ask("/metrics"); !strings.Contains(metrics, "\ntidewire_reads_without_write_total 2\n") {
+			t.Errorf("want two reads without their write, got %s", metrics)
+		}
+	})
+}
+
+// A backend shares one connection among its users. It is never idle, and its waits add up to many seconds.
+func TestBusyConnectionReadsEachOfItsWrites(t *testing.T) {
+	t.Parallel()
+	simnet.Bubble(t, func(t *testing.T) {
+		c := jobsCluster(t, 3)
+		c.slowReplication(100 * time.Millisecond)
+		k := dial(t, c.addr(3))
+		const visits, atOnce = 150, 10
+		publish := func(id int) {
+			k.raw(fmt.Sprintf(`{"op":"pub","id":%d,"subject":"/jobs/%d/a","data":1}`, id, id))
+		}
+		for id := range atOnce {
+			publish(id + 1)
+			time.Sleep(30 * time.Millisecond)
+		}
+		rows := make(map[string]bool)
+		for published, live := atOnce, 0; live < visits; {
+			switch f := k.next(); f.Op {
+			case "acked":
+				k.raw(fmt.Sprintf(`{"op":"sub","subject":"/jobs/%d/*","state":true}`, f.ID))
+				if published < visits {
+					published++
+					publish(published)
+				}
+			case "msg":
+				rows[f.Subject] = true
+			case "live":
+				if live++; !rows[strings.Replace(f.Subject, "*", "a", 1)] {
+					t.Errorf("%s is live without its row", f.Subject)
+				}
+			case "error":
+				t.Fatalf("%+v", f)
+			}
+		}
+	})
+}
+
+// The subs wait for a hidden record in another partition. Had the publishes overtaken them, they would start with only
+// the last one.
+func TestPublishesFollowASubThatWaitsInTheBackground(t *testing.T) {
+	t.Parallel()
+	for subject, option := range map[string]string{"/jobs/*": `"history":1`, "/byjob/7/*": `"state":true`} {
+		simnet.Bubble(t, func(t *testing.T) {
+			c := jobsCluster(t, 2)
+			stalled, other := "k", "k"
+			for bridge.PartitionFor([]byte(stalled), 2) == bridge.PartitionFor([]byte(other), 2) {
+				other += "x"
+			}
+			c.openTransaction(t, stalled)
+			k := dial(t, c.addr(0))
+			k.ask(`"op":"pub","subject":"/jobs/%s","data":0`, stalled)
+			k.raw(fmt.Sprintf(`{"op":"sub","subject":%q,%s}`, subject, option))
+			for n := range 2 {
+				k.raw(fmt.Sprintf(`{"op":"pub","subject":"/jobs/%s","data":{"job":7,"n":%d}}`, other, n))
+			}
+			if f := k.next(); f.Op != "subbed" {
+				t.Fatalf("%s: the first answer is %+v", subject, f)
+			}
+			var msgs []*frame
+			for len(msgs) < 2 {
+				if f := k.next(); f.Op == "msg" {
+					msgs = append(msgs, f)
+				}
+			}
+			if got := values(msgs); got != `{"job":7,"n":0} {"job":7,"n":1}` {
+				t.Errorf("%s got %s", subject, got)
+			}
+		})
+	}
 }

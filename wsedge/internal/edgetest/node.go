@@ -40,6 +40,8 @@ type Node struct {
 	OnPublish func(bridge.PublishRequest) (bridge.PublishResult, error)
 	Replays   int    // how often Replay was called
 	OnReplay  func() // called with mu held
+	// OnUnapplied gives the result of UnappliedWrites. Set once.
+	OnUnapplied func(topic string, key []byte) func(context.Context) bool
 	// OnResolve is called, without mu, before a position is resolved. Set once.
 	OnResolve      func(bridge.TopicPartition)
 	Resolved       int // positions so far
@@ -182,10 +184,18 @@ func (n *Node) BeforeMisplacedKeys(bridge.TopicPartition) (*bridge.Position, boo
 
 // These methods answer as a node that has read each partition from its start, and applies a publish at once.
 
-func (*Node) BeforeGrowth(string, []byte) map[int32]bridge.Position     { return nil }
-func (*Node) HasSkippedStart(bridge.TopicPartition) bool                { return false }
-func (*Node) HasReadSince(bridge.TopicPartition, int64) bool            { return true }
-func (*Node) AwaitAcked(context.Context, string, []byte, time.Duration) {}
+func (*Node) BeforeGrowth(string, []byte) map[int32]bridge.Position { return nil }
+func (*Node) HasSkippedStart(bridge.TopicPartition) bool            { return false }
+func (*Node) HasReadSince(bridge.TopicPartition, int64) bool        { return true }
+func (*Node) SourceTopic(topic string) (string, bool)               { return topic, false }
+
+// UnappliedWrites finds none, unless the test has set OnUnapplied.
+func (n *Node) UnappliedWrites(topic string, key []byte, _ bool) func(context.Context) bool {
+	if n.OnUnapplied == nil {
+		return nil
+	}
+	return n.OnUnapplied(topic, key)
+}
 
 // ResolveTime fails, so a test that reads from a time must replace it.
 func (*Node) ResolveTime(context.Context, bridge.TopicPartition, int64) (port.TimeStart, error) {

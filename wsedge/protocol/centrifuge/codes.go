@@ -47,7 +47,7 @@ func (p *Protocol) refusal(e *protocol.Error) *cf.Reply {
 		r.Error.Code, r.Error.Temporary = codeTryLater, true
 	case e.Expired:
 		r.Error.Code = codeTokenExpired
-	case e.Code == protocol.CodeUnrecoverable && kind == subscribe && p.tries.tooMany():
+	case e.Code == protocol.CodeUnrecoverable && kind == subscribe && p.tries.tooMany(e.Subject):
 		r.Error.Code, r.Error.Message = codes[protocol.CodeBadRequest], "getState has returned several positions after which records are missing: get the position first, then load the state"
 	}
 	p.refused = p.refused || kind == connect && r.Error.Code == codes[protocol.CodeUnauthenticated]

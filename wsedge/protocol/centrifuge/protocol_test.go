@@ -131,7 +131,7 @@ func TestPositionsThatAreRefusedAgainAndAgain(t *testing.T) {
 		}
 		refuse := func(channel string, offset int) uint32 {
 			t.Helper()
-			return e.replies(t, p.Append(nil, &protocol.Error{ID: ask(channel, offset), Code: protocol.CodeUnrecoverable, Message: "gone"}))[0].Error.Code
+			return e.replies(t, p.Append(nil, &protocol.Error{ID: ask(channel, offset), Subject: channel, Code: protocol.CodeUnrecoverable, Message: "gone"}))[0].Error.Code
 		}
 		for i := range 3 * maxTries {
 			same, changing, want := refuse("/prices/same", 17), refuse("/prices/changing", 17+i), uint32(112)
@@ -143,7 +143,7 @@ func TestPositionsThatAreRefusedAgainAndAgain(t *testing.T) {
 			}
 			if i%maxTries == maxTries-1 {
 				p.latest = new(subscription)
-				p.Append(nil, protocol.Subbed{ID: ask("/prices/other", i)})
+				p.Append(nil, protocol.Subbed{ID: ask("/prices/other", i), Subject: "/prices/other"})
 			}
 			if code := refuse("/prices/other", i); code != 112 {
 				t.Errorf("%s: %d at the %d. time for a channel with good positions", name, code, i+1)

@@ -25,7 +25,7 @@ func (p *Protocol) Append(dst []byte, message protocol.Message) []byte {
 	case protocol.Authed:
 		r = p.authed(&m)
 	case protocol.Subbed:
-		p.tries.reset()
+		p.tries.reset(m.Subject)
 		r = answer(m.ID)
 		r.Subscribe = &cf.SubscribeResult{Recoverable: true, Positioned: true, Epoch: string(appendEpoch(nil, p.latest.movingFirst(m.At))) + p.latest.filter}
 		r.Subscribe.WasRecovering = m.Resumed || commandKind(m.ID) == subscribeForeign

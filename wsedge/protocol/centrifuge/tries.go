@@ -15,28 +15,23 @@ const maxTries = 6
 const maxTried = 1 << 10
 
 // tries counts how often in a row the position of each channel was refused.
-type tries struct {
-	refused map[uint64]int
-	channel uint64 // the channel of the last subscribe
-}
+type tries struct{ refused map[uint64]int }
 
 var channelSeed = maphash.MakeSeed()
 
-// start sets the channel to which the next calls of reset and tooMany refer.
-func (t *tries) start(channel string) { t.channel = maphash.String(channelSeed, channel) }
-
-// reset forgets the refusals of the channel.
-func (t *tries) reset() { delete(t.refused, t.channel) }
+// reset forgets the refusals of a channel.
+func (t *tries) reset(channel string) { delete(t.refused, maphash.String(channelSeed, channel)) }
 
 // tooMany counts a refusal, and reports whether there were too many. Then the count starts again.
-func (t *tries) tooMany() bool {
+func (t *tries) tooMany(channel string) bool {
 	if t.refused == nil || len(t.refused) >= maxTried {
 		t.refused = make(map[uint64]int)
 	}
-	t.refused[t.channel]++
-	if t.refused[t.channel] <= maxTries {
+	hash := maphash.String(channelSeed, channel)
+	t.refused[hash]++
+	if t.refused[hash] <= maxTries {
 		return false
 	}
-	t.reset()
+	t.reset(channel)
 	return true
 }
