@@ -50,6 +50,8 @@ type Client struct {
 	served map[string][]*Subscription // by subject: the subscriptions that a feed serves
 	pubs   map[int64]*publish
 	wants  map[string]wanted // by topic
+	// drained is set when Close begins, and closed when no publish runs any more.
+	drained chan struct{}
 	// conflated has the subscriptions with a pattern and a conflation interval.
 	conflated map[*Subscription]struct{}
 	// extra has the clients for subscriptions that cannot share the connection.
@@ -97,11 +99,12 @@ func startClient(cfg Config, shown *warnings, watches *watchQueue) *Client {
 	return c
 }
 
-// Close ends all subscriptions, publishes, requests and holds with ErrClosed, stores the vectors,
-// and waits for the client's goroutines. That takes at most about a second, for the server to close
-// the connection. It does not wait for the answers to publishes: call Pending.Wait first. The possible
-// errors are ErrUnanswered and ErrStore. Close may be called again.
+// Close waits up to a second for the answers to the running publishes, and refuses new ones. It then ends all
+// subscriptions, publishes, requests and holds with ErrClosed, stores the vectors, and waits for the client's
+// goroutines. That takes at most about another second, for the server to close the connection. The possible errors
+// are ErrUnanswered and ErrStore. Close may be called again.
 func (c *Client) Close() error {
+	c.awaitPublishes()
 	c.mu.Lock()
 	var subs []*Subscription
 	for s := range c.subs {

@@ -96,8 +96,8 @@
 // A repeat says when it was tried before, so that also holds hours later. If the cluster cannot
 // find out whether an attempt was written, the publish fails with [ErrUncertain].
 //
-// [Client.Close] does not wait for answers. It ends the publishes that have none, and returns
-// [ErrUnanswered] if any came from PublishAsync. So call [Pending.Wait] for each of them first.
+// [Client.Close] waits up to a second for answers. It then ends the publishes that have none, and returns
+// [ErrUnanswered] if any came from PublishAsync. To wait longer, or to learn of a refusal, call [Pending.Wait].
 //
 // When [Client.Subscribe] has returned, the subscription gets the records of all later publishes.
 //

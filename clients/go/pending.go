@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"slices"
+	"time"
 )
 
 // Pending is a publish that was started with PublishAsync.
@@ -83,6 +84,29 @@ func (p *publish) dequeue() {
 	}
 	for _, next := range due {
 		next.send()
+	}
+}
+
+// awaitPublishes gives the running publishes a moment for their answers, because those that are sent will most likely
+// be written.
+func (c *Client) awaitPublishes() {
+	c.mu.Lock()
+	if c.drained == nil {
+		c.drained = make(chan struct{})
+		c.noteDrained()
+	}
+	drained := c.drained
+	c.mu.Unlock()
+	select {
+	case <-drained:
+	case <-time.After(time.Second):
+	}
+}
+
+// noteDrained ends the wait of Close if no publish runs. None begins after that. mu is held.
+func (c *Client) noteDrained() {
+	if c.drained != nil && len(c.pubs) == 0 {
+		close(c.drained)
 	}
 }
 

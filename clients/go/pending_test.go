@@ -138,3 +138,21 @@ func TestPublishWaitsForPublishAsync(t *testing.T) {
 		}
 	}
 }
+
+// Close waits for the answers, also of publishes that are queued behind another, so it reports no written one as lost.
+func TestCloseWaitsForAnswers(t *testing.T) {
+	play(t, `client {"nodes":["n1"]}
+app pub a /jobs/7 {"data":1,"mid":"a"}
+app pub b /jobs/7 {"data":2,"mid":"b"}
+n1 accept
+n1 welcome
+n1 > {"op":"pub","id":"$1","subject":"/jobs/7","data":1,"mid":"a"}
+app begins close z
+wait 900
+n1 < {"op":"acked","id":"$1","partition":0,"offset":1}
+n1 > {"op":"pub","id":"$2","subject":"/jobs/7","data":2,"mid":"b"}
+n1 < {"op":"acked","id":"$2","partition":0,"offset":2}
+a acked {}
+b acked {}
+z ended {"error":"<nil>"}`)
+}

@@ -188,6 +188,10 @@ func (p *publish) begin(ctx context.Context, subject string, m Message) error {
 		<-c.slots
 		return err
 	}
+	if c.drained != nil {
+		<-c.slots
+		return ErrClosed
+	}
 	p.id, p.subject, p.author = c.id(), subject, c.user
 	r := request{Op: "pub", ID: p.id, Subject: subject, Data: v.data, Text: v.text, B64: v.b64, Headers: m.Headers, Mid: m.Mid, Ack: string(m.Ack)}
 	frame, err := r.encode()
@@ -266,6 +270,7 @@ func (p *publish) finish(acked Acked, err error) {
 		p.timer.Stop()
 	}
 	delete(p.c.pubs, p.id)
+	p.c.noteDrained()
 	<-p.c.slots
 	if n := p.sentOn; n != nil && n.calls != nil {
 		delete(n.calls, p.id)

@@ -265,6 +265,10 @@ func (r *scenario) app(what, rest string) error {
 			return err
 		}
 		return nil
+	case "begins": // Only this client's own tests have the line, always for Close.
+		r.events[subject] = make(chan appEvent, 1)
+		r.wg.Go(func() { r.tell(subject, "ended", map[string]any{"error": fmt.Sprint(r.client.Close())}) })
+		return nil
 	case "reads": // Live is an item like a record, so the application has been reading from the start.
 		return nil
 	case "unsub":
