@@ -418,3 +418,18 @@ test("the example's hook subscribes before an effect publishes, also that of a c
   node.msg('/room/1', 1, 'joined');
   await eventually('its own record', () => page.textContent === 'joined');
 });
+
+test("the example's hooks keep one connection when their filter changes", async (t) => {
+  const { node, client } = await table(t);
+  const k = client({ maxConnections: 1 });
+  const Results = ({ n }) => `${n} ${useSubscription(k, '/orders/*', { state: true, filter: `n=${n}` }).state};`;
+  const page = document.createElement('div');
+  const root = createRoot(page, { onUncaughtError: (error) => (page.textContent = error.message) });
+  t.after(() => root.unmount());
+  for (let n = 0; n < 4; n++) {
+    root.render(h(StrictMode, null, h(Results, { n }), h(Results, { n, key: n })));
+    await eventually(`filter ${n}`, () => page.textContent === `${n} live;${n} live;` || page.textContent.includes('maxConnections'));
+    assert.doesNotMatch(page.textContent, /maxConnections/);
+  }
+  assert.deepEqual(node.subs.map((sub) => sub.filter), ['n=0', 'n=1', 'n=2', 'n=3']);
+});

@@ -1,5 +1,9 @@
 import { useEffect, useLayoutEffect, useMemo, useRef, useSyncExternalStore } from 'react';
 
+// React has just ended the layout effects of these feeds, but ends their other effects only after the next feed has
+// started. So that one stops them first: two filters on one topic at the same time would need two connections.
+const unmounted = new Set();
+
 // feed makes what useSyncExternalStore wants of a subscription: the last `keep` messages, or with
 // `state` that of each key that exists now; and how it stands. The subscription lives as long as
 // somebody looks at it. When it comes back, it resumes from its vector.
@@ -23,22 +27,24 @@ export function feed(client, subject, { keep = 50, ...options } = {}) {
     s.on('connecting', () => set({}));
     return s;
   };
-  const stopIfUnused = () => {
-    if (listeners.size || !subscription) return;
+  const stop = () => {
+    if (!subscription) return;
     resume = subscription.vector;
     void subscription.close();
     subscription = undefined;
   };
   return {
+    stop,
     snapshot: () => snapshot,
     initial: () => initial, // what a server renders, and the page first
     subscribe(changed) {
+      if (!subscription) for (const old of unmounted) old.stop();
       subscription ??= start();
       listeners.add(changed);
       return () => {
         listeners.delete(changed);
         // StrictMode ends each effect and runs it again at once. A new subscription could miss what was published between.
-        queueMicrotask(stopIfUnused);
+        queueMicrotask(() => listeners.size || stop());
       };
     },
   };
@@ -73,6 +79,14 @@ export function useSubscription(client, subject, options) {
   const since = useSince(options?.since);
   const f = useMemo(() => feed(client, subject, options), [client, subject, state, filter, left, history, since, conflateMs, keep]);
   // Layout effects run before all other effects, also those of children. So what an effect publishes comes after this.
-  useLayoutEffect(() => f.subscribe(() => {}), [f]);
+  useLayoutEffect(() => {
+    unmounted.delete(f);
+    const unsubscribe = f.subscribe(() => {});
+    return () => {
+      unsubscribe();
+      unmounted.add(f);
+      queueMicrotask(() => unmounted.delete(f));
+    };
+  }, [f]);
   return useSyncExternalStore(f.subscribe, f.snapshot, f.initial);
 }
