@@ -3,14 +3,13 @@ import { errorOf, retryMs, type Answer, type Sender } from './connection.js';
 import { Emitter } from './emitter.js';
 import { TidewireError } from './errors.js';
 import type { Hold } from './hold.js';
-import type { Starts } from './starts.js';
+import type { Starts, Wait } from './starts.js';
 import { isKnown, isSame, type Identity } from './user.js';
 import { field } from './value.js';
 
 /** One call of `hold`. */
 interface Holder {
   _value: string; // the field of the op
-  _mark: number; // `Starts` had this mark when the value was set.
   _events: Emitter<{ change: void }>;
 }
 
@@ -31,6 +30,7 @@ interface Key {
   _wire: Wire;
   _error?: TidewireError;
   _refusals: number;
+  _wait?: Wait; // It is set while a value is unsent, and has the deadline of the oldest such value.
   _previous?: string; // the full subject on an earlier connection, until a node has been told to replace it
   _awaited?: Identity; // its user, since the token has been missing
 }
@@ -52,7 +52,7 @@ export class Holds {
 
   /** With `ended`, returns a hold that has ended for this reason. */
   _hold<T>(subject: string, first: T, ended: TidewireError | undefined): Hold<T> {
-    const holder: Holder = { _value: fieldOf(first), _mark: this._starts._mark, _events: new Emitter() };
+    const holder: Holder = { _value: fieldOf(first), _events: new Emitter() };
     const key = this._keys.get(subject) ?? { _subject: subject, _holders: new Set(), _wire: {}, _error: ended, _refusals: 0 };
     if (!ended) this._keys.set(subject, key);
     // Wait for a microtask: frameworks close a hold and make the next one at once.
@@ -60,6 +60,7 @@ export class Holds {
     const isOpen = (): boolean => key._holders.has(holder);
     if (!key._holders.size) key._awaited = undefined;
     key._holders.add(holder);
+    key._wait = this._starts._newWait(key._wait);
     changed();
     return {
       get subject() {
@@ -72,7 +73,7 @@ export class Holds {
         const next = fieldOf(value);
         if (next === holder._value || !key._holders.delete(holder)) return;
         holder._value = next;
-        holder._mark = this._starts._mark;
+        key._wait = this._starts._newWait(key._wait);
         key._holders.add(holder);
         changed();
       },
@@ -155,8 +156,9 @@ export class Holds {
 
   private _send(key: Key): void {
     const { _subject: subject, _wire: wire } = key;
-    const { _value: value, _mark: mark = 0 } = [...key._holders].at(-1) ?? {};
+    const value = [...key._holders].at(-1)?._value;
     const c = this._link._conn;
+    if (!value || value === wire._sent) key._wait = undefined;
     if (this._keys.get(subject) !== key || wire._isAsking) return;
     if (!value && !wire._full) {
       clearTimeout(wire._retry);
@@ -164,9 +166,9 @@ export class Holds {
       return;
     }
     if (!c || wire._retry || (value && (wire._isStuck || value === wire._sent))) return;
-    if (this._starts._mustWait(mark, c)) return;
+    if (this._starts._mustWait(key._wait, c)) return;
     if (key._awaited && !c._speaksFor(key._awaited)) return this._sendLater(key, 0);
-    key._awaited = undefined;
+    key._awaited = key._wait = undefined;
     const op = { op: 'hold', id: this._link._nextID(), subject, previous: value && key._previous };
     wire._isAsking = true;
     wire._sent = value;

@@ -4,6 +4,7 @@ import type { TidewireError } from './errors.js';
 import type { Message } from './message.js';
 import { pendingOf, type OutboxEntry, type Tried } from './outbox-entry.js';
 import type { Acked, Pending } from './publish.js';
+import type { Wait } from './starts.js';
 
 /**
  * Says how far a publish is. It begins as `queued`, as `deferred` if the client is paused, or as `awaitingReply` if it
@@ -51,7 +52,8 @@ export interface Publish {
 
   // These fields track the sending.
   _state: PublishState;
-  _mark?: number; // `Starts` had this mark at the call. A publish that was taken over has none.
+  _wait?: Wait; // It says for which subscriptions the publish waits. One that was taken over waits for none.
+  _isLast?: boolean; // The close of the client has ended that wait, so the closed outbox still sends this attempt.
   _connection?: Connection; // The current attempt uses this connection. It is cleared for a retry.
   _tried?: Tried; // The attempts in this time range may have been written.
   _triedBefore?: Tried; // `_tried` had this value before the last attempt.

@@ -147,7 +147,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
       p._unlisten = () => o.signal?.removeEventListener('abort', abort);
       p._resolve = resolve;
       p._reject = reject;
-      p._mark = this._starts._mark;
+      p._wait = this._starts._newWait();
       if (!this._starts._isEmpty) p._entry.reservedUntil = Date.now() + START_WAIT_MS;
       if (this._events._isPaused()) p._state = 'deferred';
       p._lastJob = this._track(this._storeNew(p, !!o.mid));
@@ -214,6 +214,23 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
   _resend(): void {
     for (const subject of [...this._queues.keys()]) this._send(subject);
     this._watchReplies();
+  }
+
+  /**
+   * Sends the publishes that have only waited for subscriptions, because the client closes. Returns whether one needs the
+   * connection until `_close` has resolved, because its attempt must be stored first.
+   */
+  _sendLast(): boolean {
+    let isPreparing = false;
+    for (const [p] of [...this._queues.values()] as [Publish][]) {
+      // Nobody waits for the answer, so a stored publish that may not be retried is better left to the next client.
+      if (!isIn(p, 'queued') || !p._wait || (this._outboxStore && p._entry.once)) continue;
+      if (p._entry.reply && (!this._replies._areReadable || this._dependents._mustWait(p))) continue;
+      this._send(p._subject);
+      p._isLast = isIn(p, 'preparing');
+      isPreparing ||= p._isLast;
+    }
+    return isPreparing;
   }
 
   /** Subscribes to replies, but only while connected: if nobody is logged in, the subscriptions would be refused. */
@@ -470,7 +487,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     if (!queue.some((one) => !!one._resolve || this._dependsOn(one.mid) || this._outboxStore?._hasLock(one._key as string))) return;
     if (this._dependents._mustWait(p)) return this._watchReplies();
     if (p._entry.reply && !this._replies._areReadable) return this._replies._check(p);
-    if (this._starts._mustWait(p._mark ?? 0, c)) return;
+    if (this._starts._mustWait(p._wait, c)) return;
     const reservedMs = this._reservedMs(p);
     if (reservedMs) return this._retryAfter(p, reservedMs);
     clearTimeout(p._timer);
@@ -497,7 +514,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     const isDue = (): boolean => {
       // The publish has ended, or an older one was taken over and now comes first.
       if (this._queues.get(p._subject)?.[0] !== p || this._dependents._mustWait(p)) this._requeue(p);
-      return p._connection === c && isIn(p, 'preparing') && !this._isClosed;
+      return p._connection === c && isIn(p, 'preparing') && (!this._isClosed || !!p._isLast);
     };
     if (outboxStore._deferredScan) await outboxStore._deferredScan; // It may find older publishes.
     if (!isDue()) return true;

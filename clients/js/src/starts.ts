@@ -1,7 +1,7 @@
-import { unref } from './clock.js';
+import { now, unref, type Timer } from './clock.js';
 import type { Connection } from './connection.js';
 
-/** A node that does not answer a subscription delays writes for at most this long. @internal */
+/** A write waits for earlier subscriptions for at most this much connected time. @internal */
 export const START_WAIT_MS = 3000;
 
 /** What `Starts` needs of a subscription. `Subscription` explains each member. @internal */
@@ -10,11 +10,10 @@ export interface Starter {
   _delays(c: Connection): boolean;
 }
 
-/** How long writes have waited on one connection. Each number is a `_mark`. */
-interface Waits {
-  _conn: Connection;
-  _timed: number; // A timer has been started for the subscriptions up to this one.
-  _expired: number; // No write waits any longer for the subscriptions up to this one.
+/** A write waits for the subscriptions up to `_mark`, until the client has been connected for `_until` ms. @internal */
+export interface Wait {
+  _mark: number;
+  _until: number;
 }
 
 /**
@@ -22,31 +21,65 @@ interface Waits {
  * it. Otherwise a subscription could start after the write's record, and miss it. The subjects do not matter, because
  * a mapping or a backend may turn the write into a record of any subject.
  *
+ * A subscription takes the deadline of the first write after it, so one that never starts delays writes only once.
+ *
  * @internal
  */
 export class Starts {
-  /** This many subscriptions have begun. A write notes the number when the application makes it. */
-  _mark = 0;
-
-  private _starting = new Map<Starter, number>(); // Each subscription has its mark here, the oldest first.
-  private _waits: Waits | undefined;
+  private _mark = 0; // This many subscriptions have begun.
+  private _starting = new Map<Starter, Wait>(); // Each subscription has its own mark here, the oldest first.
+  private _untimed = new Set<Wait>(); // No write has followed these subscriptions yet.
+  private _earlierMs = 0; // The earlier connections have lasted this long.
+  private _connectedAt: number | undefined;
+  private _timer: Timer;
+  private _wakeAt = Infinity; // `_timer` fires at this connected time.
   private _isAwaited = false;
 
-  /** `_resend` must offer each waiting write to `_mustWait` again. */
-  constructor(private _isPaused: () => boolean, private _resend: () => void) {}
+  /**
+   * `_isEnding` says that the connection is about to end, so that a write cannot wait. `_resend` must offer each waiting
+   * write to `_mustWait` again.
+   */
+  constructor(private _isEnding: () => boolean, private _resend: () => void) {}
 
   get _isEmpty(): boolean {
     return !this._starting.size;
   }
 
+  private get _connectedMs(): number {
+    return this._earlierMs + (this._connectedAt === undefined ? 0 : now() - this._connectedAt);
+  }
+
+  /** Notes whether the connection for writes is ready. Only that time counts, because no subscription starts offline. */
+  _setConnected(isConnected: boolean): void {
+    this._earlierMs = this._connectedMs;
+    this._connectedAt = isConnected ? now() : undefined;
+    clearTimeout(this._timer);
+    this._wakeAt = Infinity;
+  }
+
   _add(s: Starter): void {
-    if (s._needsStart) this._starting.set(s, ++this._mark);
+    if (!s._needsStart) return;
+    const start = { _mark: ++this._mark, _until: Infinity };
+    this._starting.set(s, start);
+    this._untimed.add(start);
+  }
+
+  /** Returns the wait of a write that the application makes now. It keeps the deadline of a write that it replaces. */
+  _newWait(replaced?: Wait): Wait {
+    const until = this._connectedMs + START_WAIT_MS;
+    for (const start of this._untimed) start._until = until;
+    this._untimed.clear();
+    return { _mark: this._mark, _until: replaced?._until ?? until };
   }
 
   /** Handles a step of a subscription's start. */
   _advanced(s: Starter): void {
-    if (!this._starting.has(s)) return;
-    if (!s._needsStart) this._starting.delete(s);
+    const start = this._starting.get(s);
+    if (!start) return;
+    if (!s._needsStart) {
+      this._starting.delete(s);
+      this._untimed.delete(start);
+    }
     this._wake();
   }
 
@@ -56,27 +89,29 @@ export class Starts {
     this._isAwaited = false;
   }
 
-  /** Returns whether a write with this mark must not be sent on `c` yet. */
-  _mustWait(mark: number, c: Connection): boolean {
-    if (this._isEmpty || this._isPaused()) return false; // A pause has only seconds to send, and may have no timers.
-    if (this._waits?._conn !== c) this._waits = { _conn: c, _timed: 0, _expired: 0 };
-    const waits = this._waits;
-    for (const [s, began] of this._starting) {
-      if (began > mark) break;
-      if (began <= waits._expired || !s._delays(c)) continue;
-      this._isAwaited = true;
-      this._limitWait(waits, mark);
-      return true;
+  /** Returns whether a write must not be sent on `c` yet. */
+  _mustWait(wait: Wait | undefined, c: Connection): boolean {
+    const connectedMs = this._connectedMs;
+    if (!wait || wait._until <= connectedMs || this._isEnding()) return false;
+    for (const [s, start] of this._starting) {
+      if (start._mark > wait._mark) break;
+      if (start._until <= connectedMs) this._starting.delete(s);
+      else if (s._delays(c)) {
+        this._wakeBy(Math.min(start._until, wait._until));
+        return true;
+      }
     }
     return false;
   }
 
-  private _limitWait(waits: Waits, mark: number): void {
-    if (mark <= waits._timed) return;
-    const last = (waits._timed = this._mark); // Otherwise the waits of one subject's publishes would add up.
-    unref(setTimeout(() => {
-      waits._expired = last;
+  private _wakeBy(until: number): void {
+    this._isAwaited = true;
+    if (this._wakeAt <= until) return;
+    this._wakeAt = until;
+    clearTimeout(this._timer);
+    this._timer = unref(setTimeout(() => {
+      this._wakeAt = Infinity;
       this._wake();
-    }, START_WAIT_MS));
+    }, until - this._connectedMs));
   }
 }

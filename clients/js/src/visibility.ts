@@ -7,6 +7,8 @@ export interface Watcher {
   _online(): void;
   /** The page may be closed in a moment. */
   _leaving(): void;
+  /** The page is back from the back/forward cache, or has just been loaded. */
+  _entered(): void;
 }
 
 /** Returns whether the page is visible now, or undefined if there is no page. @internal */
@@ -23,6 +25,7 @@ export function watch(w: Watcher): () => void {
   const page = globalThis.document;
   if (!page?.addEventListener) return () => {};
   const visible = ({ type }: Event): void => {
+    if (type === 'pageshow') w._entered();
     if (page.visibilityState !== 'hidden') w._visible(type === 'online');
     else if (type === 'visibilitychange') w._hidden();
     else if (type === 'online') w._online();

@@ -6,6 +6,7 @@ import { eventually, once, stand } from './support/stand.js';
 import { keysOf, memoryStore, table, written } from './support/table.js';
 
 const START_WAIT_MS = 3000;
+const isStartWait = (ms) => ms > START_WAIT_MS - 1000 && Math.floor(ms) <= START_WAIT_MS;
 
 /**
  * Keeps the wait for a subscription from running out, so that a publish which waits by mistake is never sent.
@@ -14,7 +15,7 @@ const START_WAIT_MS = 3000;
  */
 function waitForever(t) {
   const real = setTimeout;
-  t.mock.method(globalThis, 'setTimeout', (f, ms, ...args) => real(ms === START_WAIT_MS ? () => {} : f, ms, ...args));
+  t.mock.method(globalThis, 'setTimeout', (f, ms, ...args) => real(isStartWait(ms) ? () => {} : f, ms, ...args));
 }
 
 /**
@@ -151,16 +152,78 @@ test('a publish waits for the start of a subscription that a wider one has taken
 });
 
 test('the publishes of one subject share their wait for subscriptions that do not start', async (t) => {
-  const real = setTimeout;
-  let waits = 0;
-  t.mock.method(globalThis, 'setTimeout', (f, ms, ...args) => real(f, ms === START_WAIT_MS && ++waits ? 0 : ms, ...args));
+  const timers = t.mock.method(globalThis, 'setTimeout');
   const { client } = await table(t);
   const k = client();
   await Promise.all([1, 2, 3].map((value) => {
     k.subscribe(`/t/${value}`, { storage: hanging });
     return k.publish('/t/a', value);
   }));
-  assert.equal(waits, 1);
+  assert.equal(timers.mock.calls.filter((call) => isStartWait(call.arguments[1])).length, 1);
+});
+
+test('a publish does not wait for a new subscription on a connection that is refused', async (t) => {
+  waitForever(t);
+  const { node, client } = await table(t);
+  node.maxConnections = 1;
+  const k = client({ backoffBaseMs: 1e9, backoffCapMs: 1e9 });
+  k.subscribe('/t/plain', { state: true });
+  await once(k, 'live');
+  assert.equal((await once(k.subscribe('/t/1', { filter: 'a=1' }), 'error')).code, 'limit');
+  k.subscribe('/t/2', { filter: 'a=1' });
+  send(k, '/t/a');
+  await eventually('written', () => written(node).length);
+});
+
+test("a clock that was set back does not stall another tab's publish", async (t) => {
+  waitForever(t);
+  useLocks(t);
+  const { node, client } = await table(t);
+  const store = memoryStore();
+  const [first, second] = [client({ store }), client({ store })];
+  first.subscribe('/t/a', { storage: hanging });
+  send(first, '/t/a');
+  await eventually('stored', () => keysOf(store, 'out').length);
+  const { now } = Date;
+  t.mock.method(Date, 'now', () => now() - 3_600_000);
+  second.publish('/t/a', 2).catch(() => {});
+  await eventually('written', () => written(node).join() === '1,2');
+});
+
+test("a hold's later value waits for a subscription between the two", async (t) => {
+  const { k, accept, first } = await connected(t);
+  const here = k.hold('/t/a', 1);
+  first.say({ op: 'held', id: (await first.hear('hold')).id, subject: '/t/a/1' });
+  await eventually('held', () => here.subject);
+  k.subscribe('/t/a/*', { filter: 'a=1' });
+  here.set(2);
+  const second = await accept();
+  k.subscribe('/other', { state: true });
+  await first.hear('sub');
+  await second.subbed([[0, 1, 0]], { filter: true });
+  assert.equal((await first.hear('hold')).data, 2);
+});
+
+test('a page that is left sends what waits, and waits again when it is back', async (t) => {
+  waitForever(t);
+  const page = Object.assign(new EventTarget(), { visibilityState: 'visible' });
+  const globals = { document: page, addEventListener: page.addEventListener.bind(page), removeEventListener: page.removeEventListener.bind(page) };
+  Object.assign(globalThis, globals);
+  const { k, accept } = await stand(t);
+  t.after(() => Object.keys(globals).forEach((name) => delete globalThis[name]));
+  k.subscribe('/t/a');
+  send(k, '/t/before');
+  const n = await accept();
+  const { id } = await n.hear('sub');
+  page.addEventListener('pagehide', () => send(k, '/t/during'));
+  page.dispatchEvent(new Event('pagehide'));
+  assert.deepEqual([(await n.hear('pub')).subject, (await n.hear('pub')).subject].sort(), ['/t/before', '/t/during']);
+  n.say({ op: 'subbed', id, subject: '/t/a', at: [[0, 1, 0]] });
+  page.dispatchEvent(new Event('pageshow'));
+  k.subscribe('/t/b');
+  send(k, '/t/after');
+  await n.subbed();
+  assert.equal((await n.hear('pub')).subject, '/t/after');
 });
 
 test('live comes before the loop, and the loop still gets the history', async (t) => {
