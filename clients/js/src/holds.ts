@@ -32,7 +32,7 @@ interface Key {
   _refusals: number;
   _wait?: Wait; // It is set while a value is unsent, and has the deadline of the oldest such value.
   _previous?: string; // the full subject on an earlier connection, until a node has been told to replace it
-  _awaited?: Identity; // its user, since the token has been missing
+  _awaited?: Identity; // its user, since the token has been missing or has seemed to be another user's
 }
 
 function fieldOf(value: unknown): string {
@@ -110,19 +110,22 @@ export class Holds {
 
   /** There is no token, perhaps only for a moment. The holds wait until `user` has one again. */
   _suspend(user: Identity, why: TidewireError): void {
-    for (const key of [...this._keys.values()]) {
-      if (isKnown(user)) key._awaited ??= user;
-      this._show(key, key._wire._full, why);
-    }
+    if (isKnown(user)) this._await(user);
+    for (const key of [...this._keys.values()]) this._show(key, key._wire._full, why);
   }
 
-  /** A token has named `user`. Suspended holds go on if they are this user's, and otherwise end with `why`. */
-  _sawUser(user: Identity, why: () => TidewireError): void {
+  /** The holds that exist now are sent only for `user`. */
+  _await(user: Identity): void {
+    for (const key of this._keys.values()) key._awaited ??= user;
+  }
+
+  /** A node has accepted `user`. The holds that wait go on if they are this user's, and otherwise end with `why`. */
+  _sawUser(user: Identity, why: TidewireError): void {
     for (const key of [...this._keys.values()]) {
       if (!key._awaited) continue;
       if (!isSame(key._awaited, user)) {
         this._keys.delete(key._subject);
-        this._reset(key, why());
+        this._reset(key, why);
       } else if (this._link._conn?._speaksFor(user)) {
         clearTimeout(key._wire._retry);
         key._awaited = key._wire._retry = key._wire._refusedAt = undefined;

@@ -1,7 +1,7 @@
 import { now, unref, type Timer } from './clock.js';
 import { TidewireError } from './errors.js';
 import type { Options } from './options.js';
-import { followed, identityOf, isBlank, isSame, merged, type Identity } from './user.js';
+import { followed, identityOf, isBlank, isSame, type Identity } from './user.js';
 
 const FRESH_MS = 60_000; // a token that was kept for longer may have expired
 // The store opens after this time without a first token, because without a network there may be none. See `UserCheck`.
@@ -52,10 +52,10 @@ export class Tokens {
   private _latest: TokenResult | undefined;
 
   /**
-   * `seen` is called when `_who` was set, and before the token is used. `settled` is called after that, and also when
-   * the token function has returned no token or has failed.
+   * `seen` is called when `_who` was set, and before the token is used. It gets the `previous` user if that seems to be
+   * another one. `settled` is called after that, and also when the token function has returned no token or has failed.
    */
-  constructor(private _source: Options['token'], private _seen: (isOther: boolean) => void, private _settled: (token?: string) => void) {}
+  constructor(private _source: Options['token'], private _seen: (previous: Identity | undefined, isAnswer: boolean) => void, private _settled: (token?: string) => void) {}
 
   /** Gets a token for the next `_take`, if there is one. Rejects if the token function does. */
   async _fetch(): Promise<void> {
@@ -92,28 +92,28 @@ export class Tokens {
     this._endRequest()?._resolve(this._kept);
   }
 
-  /** Resolves when the token function has answered once, or has had a moment for it. */
-  async _awaitFirstToken(): Promise<void> {
+  /** Resolves when the token function has answered once, or has had `ms` for it. */
+  async _awaitFirstToken(ms = FIRST_TOKEN_WAIT_MS): Promise<void> {
     if (this._answered) return;
     await new Promise<void>((resolve) => {
-      const timer = setTimeout(resolve, FIRST_TOKEN_WAIT_MS);
+      const timer = setTimeout(resolve, ms);
       void this._fetch().catch(() => {}).then(resolve).then(() => clearTimeout(timer));
     });
   }
 
-  /** Notes whom a token names. `user` is what a node has said of it. */
-  _see(token: string | undefined, user?: string): void {
-    const seen = identityOf(token, user);
+  /** Notes whom a token names. `answer` is the `welcome` or `authed` in which a node has said so. */
+  _see(token: string | undefined, answer?: object): void {
+    const seen = identityOf(token, answer);
     if (isBlank(seen)) return;
-    const isOther = !isSame(this._who, seen);
-    this._who = isOther ? merged({}, seen) : Object.assign(this._who, followed(this._who, seen));
-    if (isOther) this._drop();
-    this._seen(isOther);
+    const previous = isSame(this._who, seen) ? undefined : this._who;
+    this._who = previous ? seen : Object.assign(this._who, followed(this._who, seen));
+    if (previous) this._drop();
+    this._seen(previous, !!answer);
   }
 
   /** Returns whether a token was replaced while it was on its way to a node, and names another user than the current one. */
-  _isOutdated(token: string, user?: string): boolean {
-    return token !== this._last && !isSame(this._who, identityOf(token, user));
+  _isOutdated(token: string, answer: object): boolean {
+    return token !== this._last && !isSame(this._who, identityOf(token, answer));
   }
 
   /** The next connection asks for a new token. */

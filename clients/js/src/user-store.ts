@@ -13,6 +13,9 @@ export const FORMAT = 2;
 const ACCESS_DENIED = "it is another user's, or a logout has deleted it";
 const DELETED = 'it was deleted';
 const TIMED_OUT = 'it does not answer';
+// A logout waits this long for a first token, which may show that the store is another user's. It cannot wait for ever,
+// because the owner's data must go even if the function hangs, and `StoreWatchdog` gives up after five seconds.
+const LOGOUT_TOKEN_WAIT_MS = 4000;
 
 /** Returns whether a failed write may have failed for lack of space, so that evicting a list could help. @internal */
 export const mayBeFull = (error: unknown): boolean => ![ACCESS_DENIED, DELETED, TIMED_OUT].includes((error as Error).cause as string);
@@ -164,7 +167,7 @@ export class UserStore {
     try {
       logout = await this._list('session/');
       for (const session of logout) await this._readOwner(session);
-      if (!isBlank(this._owner)) await this._tokens._awaitFirstToken();
+      if (!isBlank(this._owner)) await this._tokens._awaitFirstToken(LOGOUT_TOKEN_WAIT_MS);
     } finally {
       // The other tabs must empty their screens even if the store fails.
       this._tabs._join();

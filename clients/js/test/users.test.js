@@ -1,6 +1,7 @@
 // A store and a waiting publish belong to one user.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { eventually, once, stand } from './support/stand.js';
 import { errorsOf, jwt, keysOf, memoryStore, table, visit, watch } from './support/table.js';
 
@@ -308,3 +309,73 @@ test("a publish from before the first connection is not sent with a guest's toke
   next.say({ op: 'authed', id: (await next.hear('auth')).id, user: '' });
   await refused;
 });
+
+test('a claim that has changed before the first connection matches nobody', async (t) => {
+  let badge = 1;
+  const { k, accept } = await stand(t, { token: () => tokenWith({ badge }) });
+  const putOff = async (next) => {
+    const n = await accept();
+    const { id } = await n.hear('auth');
+    badge = next;
+    return () => n.say({ op: 'error', id, code: 'unavailable', message: '' });
+  };
+  (await putOff(2))();
+  const refuse = await putOff(1);
+  const his = k.publish('/t/a', 'of badge 2').catch((error) => error.code);
+  refuse();
+  const last = await accept();
+  last.say({ op: 'authed', id: (await last.hear('auth')).id, user: '1' });
+  assert.equal(await Promise.race([his, last.hear('pub').catch(() => {})]), 'other_user');
+});
+
+test("a logout waits for a slow token function before it deletes what may be another user's", async (t) => {
+  const { node, client } = await table(t);
+  const store = await annasStore(node, client, { token: jwt('anna') });
+  const before = new Map(store.items);
+  await client({ store, token: () => sleep(1000, jwt('ben')) }).logout();
+  assert.deepEqual(store.items, before);
+  await client({ store, token: () => new Promise(() => {}) }).logout();
+  assert.equal(store.items.size, 0);
+});
+
+for (const [name, options] of [['without a store', () => ({})], ['with a shared store', () => ({ store: memoryStore() })], ['with a storeKey', () => ({ store: memoryStore(), storeKey: 'k' })]]) {
+  for (const last of ['anna', 'ben']) {
+    test(`${name}, what Anna and Ben do offline waits until a node names ${last}`, async (t) => {
+      const { node, client } = await table(t);
+      node.namesUsers = true;
+      let [user, calls] = ['anna', 0];
+      const o = options();
+      const k = client({ ...o, token: () => ++calls && jwt(user) });
+      await once(k, 'live');
+      node.isDown = true;
+      node.cut();
+      await once(k, 'connecting');
+      const become = async (next) => {
+        const before = calls;
+        user = next;
+        node.isDown = true;
+        t.mock.method(performance, 'now', ((now) => () => now() + 61_000)(performance.now.bind(performance))); // The kept token is too old.
+        await eventually('a new token', () => calls > before);
+      };
+      const [results, holds] = [{}, {}];
+      const act = async () => {
+        const author = user;
+        holds[author] = k.hold(`/here/${author}`, 1);
+        k.publish('/t/a', author).then(() => (results[author] = 'acked'), (error) => (results[author] = error.code));
+        await eventually('pending', () => k.pending.length && (!o.store || keysOf(o.store, 'out').length));
+      };
+      await act();
+      await become('ben');
+      assert.deepEqual(k.pending, []);
+      await act();
+      if (last === 'anna') await become('anna');
+      assert.deepEqual([k.pending.map((p) => p.value), results, holds.anna.error, holds.ben.error], [[last], {}, undefined, undefined]);
+      node.isDown = false;
+      await eventually('the results', () => results.anna && results.ben && holds[last].subject);
+      const hisEnd = o.storeKey ? 'other_user' : 'acked';
+      assert.deepEqual(results, last === 'anna' ? { anna: 'acked', ben: 'other_user' } : { anna: o.store ? 'uncertain' : 'other_user', ben: hisEnd });
+      assert.equal(holds[last === 'anna' ? 'ben' : 'anna'].error.code, 'other_user');
+      assert.deepEqual(node.pubs.map((op) => op.text), node.authors);
+    });
+  }
+}

@@ -40,6 +40,8 @@ export class TableNode {
   auth = 'none';
   clock; // returns the `now` of welcome. Without it the node is one before 0.4.0
   namesUsers = false; // as nodes do since `authed` has `user`
+  claim = 'sub'; // The node takes the user's name from this claim.
+  namesClaim = false; // If true, `authed` has `user_claim`.
   held = new Map(); // Each connection holds at most one key, whose value is here.
   authors = []; // of the publishes that were written
   refuse = () => undefined; // returns the error for an op
@@ -137,9 +139,9 @@ export class TableNode {
     const ops = {
       ping: ({ id }) => say({ op: 'pong', id }),
       auth: ({ id, token, user: expected }) => {
-        if (expected && expected !== userOf(token)) return say({ op: 'error', id, code: 'other_user', message: '' });
-        user = userOf(token);
-        say({ op: 'authed', id, expires: null, ...(this.namesUsers && { user }) });
+        if (expected && expected !== userOf(token, this.claim)) return say({ op: 'error', id, code: 'other_user', message: '' });
+        user = userOf(token, this.claim);
+        say({ op: 'authed', id, expires: null, ...(this.namesUsers && { user }), ...(this.namesClaim && { user_claim: [this.claim] }) });
       },
       hold: ({ id, subject, data }) => {
         this.held.set(ws, data);
@@ -280,4 +282,4 @@ export function errorsOf(emitter) {
 }
 
 export const jwt = (sub) => `head.${Buffer.from(JSON.stringify({ sub })).toString('base64url')}.signature`;
-const userOf = (token) => (token.includes('.') ? JSON.parse(Buffer.from(token.split('.')[1], 'base64url')).sub : token);
+const userOf = (token, claim) => (token.includes('.') ? JSON.parse(Buffer.from(token.split('.')[1], 'base64url'))[claim] : token);
