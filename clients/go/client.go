@@ -54,6 +54,7 @@ type Client struct {
 	drained chan struct{}
 	// conflated has the subscriptions with a pattern and a conflation interval.
 	conflated map[*Subscription]struct{}
+	withLast  map[*Subscription]struct{}
 	// extra has the clients for subscriptions that cannot share the connection.
 	extra   []*Client
 	isExtra bool
@@ -83,8 +84,8 @@ func startClient(cfg Config, shown *warnings, watches *watchQueue) *Client {
 		slots: make(chan struct{}, cfg.MaxPublishes),
 		subs:  map[*Subscription]struct{}{}, feeds: map[string]*feed{}, under: map[string]int{}, served: map[string][]*Subscription{}, wants: map[string]wanted{},
 		pubs: map[int64]*publish{}, asyncQueues: map[string][]*publish{}, held: map[string]*heldKey{},
-		conflated: map[*Subscription]struct{}{},
-		requests:  requests{checking: make(chan struct{}, 1), watches: watches},
+		conflated: map[*Subscription]struct{}{}, withLast: map[*Subscription]struct{}{},
+		requests: requests{checking: make(chan struct{}, 1), watches: watches},
 	}
 	if c.http == nil {
 		c.http = &http.Client{Transport: &http.Transport{Proxy: http.ProxyFromEnvironment}}

@@ -42,6 +42,14 @@
 //
 //	chart, err := client.Subscribe(ctx, "/prices/EURUSD", tidewire.SubOptions{SinceAgo: time.Hour})
 //
+// # The last records of a key, and scrolling back
+//
+// With [SubOptions.Last] a subscription to one key starts with its newest records, even if they have left the cluster's
+// memory. [Subscription.Earlier] returns those before them, a page at a time:
+//
+//	room, err := client.Subscribe(ctx, "/chat/7", tidewire.SubOptions{Last: 50})
+//	page, err := room.Earlier(ctx, 50) // page.Records, page.HasMore
+//
 // # Filters
 //
 // With [SubOptions.Filter] only records that match come, such as open orders:
@@ -116,7 +124,7 @@
 // difference, and closes it when its last subscription ends. For very many different filters, make subjects from the records instead
 // (see docs/topics.md). Subscriptions with a Limit share a connection, and their pages, only if
 // subject, Limit and Order are equal too. A subscription does not share the connection of a wider one
-// with a longer Conflate, which so stays conflated on the wire.
+// with a longer Conflate, which so stays conflated on the wire. Nor does one with Last share that of a pattern over it.
 //
 // # Slow applications
 //

@@ -52,7 +52,7 @@ func (f *feed) reach(a ask) int {
 	case a.request.History < 0 || a.request.Since != nil:
 		return int(^uint(0) >> 1)
 	}
-	return a.request.History
+	return cmp.Or(a.request.Last, a.request.History)
 }
 
 // start changes the subscription on the server if the application's subscriptions need that.

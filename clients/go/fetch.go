@@ -31,27 +31,11 @@ type page struct {
 
 // fetchPage asks the connection's node for a page. An *Error with Retry says to ask again.
 func (n *conn) fetchPage(ctx context.Context, load *pageLoad) (page, error) {
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
-	defer cancel()
-	defer context.AfterFunc(n.ctx, cancel)()
-	req, err := load.request(ctx, n.addr)
+	records, header, err := n.getRecords(ctx, "state", load.query(), load.token)
 	if err != nil {
 		return page{}, err
 	}
-	resp, err := n.c.http.Do(req)
-	if err != nil {
-		return page{}, err
-	}
-	defer resp.Body.Close()
-	body := json.NewDecoder(io.LimitReader(resp.Body, max(n.c.cfg.MaxMessageBytes, 64<<20)))
-	if resp.StatusCode != http.StatusOK {
-		var a answer
-		if body.Decode(&a) != nil || a.Op != "error" {
-			return page{}, fmt.Errorf("answered with HTTP %d: does a proxy pass on /state?", resp.StatusCode)
-		}
-		return page{}, a.err()
-	}
-	at, err := ParseVector(resp.Header.Get("Tidewire-Vector"))
+	at, err := ParseVector(header.Get("Tidewire-Vector"))
 	if err != nil {
 		return page{}, fmt.Errorf("header Tidewire-Vector: %w", err)
 	}
@@ -60,35 +44,55 @@ func (n *conn) fetchPage(ctx context.Context, load *pageLoad) (page, error) {
 			return page{}, &Error{Code: CodeUnavailable, Message: "the node may not know a deletion yet", Retry: 250 * time.Millisecond}
 		}
 	}
-	var frames []json.RawMessage
-	if err := body.Decode(&frames); err != nil {
-		return page{}, err
-	}
-	p := page{next: resp.Header.Get("Tidewire-Next")}
-	for _, frame := range frames {
-		r, err := decodeRecord(frame)
-		if err != nil {
-			return page{}, err
-		}
-		p.records = append(p.records, r)
-	}
-	return p, nil
+	return page{records: records, next: header.Get("Tidewire-Next")}, nil
 }
 
-// request returns the GET /state beside the address of a WebSocket.
-func (l *pageLoad) request(ctx context.Context, addr string) (*http.Request, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http"+strings.TrimPrefix(addr, "ws"), nil)
-	if err != nil {
-		return nil, err
-	}
+func (l *pageLoad) query() url.Values {
 	pages := l.want.pages
 	query := url.Values{"subject": {pages.subject}, "limit": {strconv.Itoa(pages.limit)}, "order": {string(pages.order)}, "after": {l.after}}
 	if l.want.filter != "" {
 		query.Set("filter", l.want.filter)
 	}
-	req.URL = req.URL.ResolveReference(&url.URL{Path: "state", RawQuery: query.Encode()})
-	if l.token != "" {
-		req.Header.Set("Authorization", "Bearer "+l.token)
+	return query
+}
+
+// getRecords sends a GET to a route beside the address of the connection, and gives up when that connection ends.
+func (n *conn) getRecords(ctx context.Context, route string, query url.Values, token string) ([]*Record, http.Header, error) {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	defer context.AfterFunc(n.ctx, cancel)()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http"+strings.TrimPrefix(n.addr, "ws"), nil)
+	if err != nil {
+		return nil, nil, err
 	}
-	return req, nil
+	req.URL = req.URL.ResolveReference(&url.URL{Path: route, RawQuery: query.Encode()})
+	if token != "" {
+		req.Header.Set("Authorization", "Bearer "+token)
+	}
+	resp, err := n.c.http.Do(req)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer resp.Body.Close()
+	body := json.NewDecoder(io.LimitReader(resp.Body, max(n.c.cfg.MaxMessageBytes, 64<<20)))
+	if resp.StatusCode != http.StatusOK {
+		var a answer
+		if body.Decode(&a) != nil || a.Op != "error" {
+			return nil, nil, fmt.Errorf("answered with HTTP %d: does a proxy pass on /%s?", resp.StatusCode, route)
+		}
+		return nil, nil, a.err()
+	}
+	var frames []json.RawMessage
+	err = body.Decode(&frames)
+	if err != nil {
+		return nil, nil, err
+	}
+	records := make([]*Record, len(frames))
+	for i, frame := range frames {
+		records[i], err = decodeRecord(frame)
+		if err != nil {
+			return nil, nil, err
+		}
+	}
+	return records, resp.Header, nil
 }

@@ -207,7 +207,7 @@ func (s *Subscription) await(ctx context.Context, timer <-chan time.Time) error 
 	return context.Cause(ctx)
 }
 
-// stir ends the waits of More. mu is held.
+// stir ends the waits of More and Earlier. mu is held.
 func (s *Subscription) stir() {
 	if s.stirred != nil {
 		close(s.stirred)

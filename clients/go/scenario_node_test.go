@@ -19,18 +19,24 @@ import (
 // scriptedNode sends what a scenario tells it to, and notes what it receives.
 type scriptedNode struct {
 	*scenariotest.Node
-	name  string
-	pages chan pageRequest
-	conn  *scenariotest.Conn // the one that the scenario refers to
+	name    string
+	pages   chan pageRequest
+	earlier chan earlierRequest
+	asked   earlierRequest     // This is the request of the last line `asked`.
+	conn    *scenariotest.Conn // the one that the scenario refers to
 }
 
 func newScriptedNode(t *testing.T, name string) *scriptedNode {
-	n := &scriptedNode{name: name, pages: make(chan pageRequest, 100)}
+	n := &scriptedNode{name: name, pages: make(chan pageRequest, 100), earlier: make(chan earlierRequest, 100)}
 	intercept := func(w http.ResponseWriter, r *http.Request) bool {
-		if r.URL.Path != "/state" {
+		switch r.URL.Path {
+		case "/state":
+			n.servePage(w, r)
+		case "/history":
+			n.serveEarlier(w, r)
+		default:
 			return false
 		}
-		n.servePage(w, r)
 		return true
 	}
 	n.Node = scenariotest.StartNode(t, scenariotest.NodeConfig{Name: name, Intercept: intercept, AnswersPings: true})
@@ -77,6 +83,8 @@ func (r *scenario) node(n *scriptedNode, what, rest string, also []string) error
 		case <-timeout:
 			return never
 		}
+	case "asked", "answers":
+		return r.earlierLine(n, what, rest)
 	case "welcome":
 		w := map[string]any{"op": "welcome", "version": 1, "node": n.name, "session": n.name + "-session", "heartbeat_ms": 25000, "max_frame_bytes": 1 << 20, "auth": "none"}
 		more := map[string]any{}

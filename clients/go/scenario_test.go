@@ -285,6 +285,8 @@ func (r *scenario) app(what, rest string) error {
 	case "more":
 		r.more(name)
 		return nil
+	case "earlier":
+		return r.earlier(name, subject, text)
 	case "drops":
 		r.holds[name].Close()
 		return nil
@@ -311,6 +313,7 @@ func (r *scenario) app(what, rest string) error {
 func (r *scenario) subscribe(name, subject, text string) error {
 	var o struct {
 		History    int
+		Last       int
 		Resume     tidewire.Vector
 		ConflateMS int64 `json:"conflate_ms"`
 		Storage    string
@@ -324,6 +327,7 @@ func (r *scenario) subscribe(name, subject, text string) error {
 		return err
 	}
 	opts := tidewire.SubOptions{State: o.State, Filter: o.Filter, Left: o.Left, History: o.History, Resume: o.Resume, Conflate: time.Duration(o.ConflateMS) * time.Millisecond}
+	opts.Last = o.Last
 	opts.SinceAgo = time.Duration(o.SinceMS) * time.Millisecond
 	if o.Since != 0 {
 		opts.Since = time.UnixMilli(o.Since)

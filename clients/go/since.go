@@ -31,15 +31,29 @@ func (o *SubOptions) since() any {
 	return nil
 }
 
-// sinceGap returns the reason of a gap if the answer to a sub with since starts later than that, or "".
-func (a *answer) sinceGap() string {
+func (o *SubOptions) checkLast() error {
 	switch {
-	case a.SinceLimited != "":
-		return "since_" + a.SinceLimited
-	case a.Since == nil:
-		return "since_unsupported"
+	case o.Last < 0 || o.Last > maxLast:
+		return fmt.Errorf("tidewire: Last is %d: use 1 to %d, and Earlier for more", o.Last, maxLast)
+	case o.Last > 0 && o.State:
+		return errors.New("tidewire: State starts with the newest record of each key: leave out either State or Last")
+	}
+	return nil
+}
+
+// startGap returns the reason of a gap if the answer to a sub without a vector starts later than the options ask, or
+// "". It notes in the answer which option the node has ignored.
+func (o *SubOptions) startGap(a *answer) string {
+	field, isApplied, limited := "since", a.Since != nil, a.SinceLimited
+	if !o.hasSince() {
+		field, isApplied, limited = "last", o.Last == 0 || a.Last != 0, a.LastLimited
+	}
+	switch {
+	case limited != "":
+		return field + "_" + limited
+	case !isApplied:
+		a.ignored = field
+		return field + "_unsupported"
 	}
 	return ""
 }
-
-const sinceUnsupported = "The node runs an older release, which ignores since: upgrade it."

@@ -40,14 +40,18 @@ type SubOptions struct {
 	// History asks first for the n most recent records that the cluster has in memory; -1 for all
 	// of them.
 	History int
+	// Last asks first for the newest records of one key, up to 1,000, even if they have left the cluster's memory. It
+	// works with no pattern, Filter or State. If the node's search has to stop early, the first item is a Gap. Since
+	// takes precedence. Earlier gets the records before these.
+	Last int
 	// Since asks first for the records from this time on, which the cluster reads from Kafka. SinceAgo names the
 	// time as a duration instead: it is rounded up to seconds, and counts back from when a node accepts the
 	// subscription. If the node cannot start that early, the first item is a Gap. Neither works with State.
 	Since    time.Time
 	SinceAgo time.Duration
 	// Resume continues after a vector of an earlier subscription to the same subject, with the same
-	// Filter. It takes precedence over History and Since. A partition that is not in the vector starts with
-	// its first cached record, or with its very first record if it was added to the topic later.
+	// Filter. It takes precedence over History, Last and Since. A partition that is not in the vector starts
+	// with its first cached record, or with its very first record if it was added to the topic later.
 	Resume Vector
 	// Conflate asks for at most one record of each subject in this time, always the newest. It is
 	// rounded to milliseconds. Zero: every record.
@@ -96,10 +100,11 @@ type Subscription struct {
 	timer *time.Timer // runs until a refused sub is tried again
 	pace  pace
 	fresh freshness
+	back  scrollback
 	// again runs until a subscription with KeepAsking asks again. Unlike timer it outlasts a connection.
 	again    *time.Timer
 	refusals int // how many in a row
-	// stirred is closed at the next state or at the end; nil unless More waits for that.
+	// stirred is closed at the next state or connection, or at the end; nil unless More or Earlier waits for that.
 	stirred chan struct{}
 }
 
@@ -108,14 +113,14 @@ type Subscription struct {
 // records, such as several to one subject, share one on the server. Errors: *Error (refused),
 // ErrClosed, or the error of ctx.
 func (c *Client) Subscribe(ctx context.Context, subject string, opts SubOptions) (*Subscription, error) {
-	err := cmp.Or(opts.checkPaging(), opts.checkSince())
+	err := cmp.Or(opts.checkPaging(), opts.checkSince(), opts.checkLast())
 	if err != nil {
 		return nil, err
 	}
 	s := &Subscription{
 		subject: subject, opts: opts, want: opts.want(subject), limit: max(opts.Buffer, 16), liveDue: true,
 		notify: make(chan struct{}, 1), ready: make(chan struct{}), saving: make(chan struct{}, 1),
-		fresh: freshness{changed: make(chan struct{}, 1)},
+		fresh: freshness{changed: make(chan struct{}, 1)}, back: scrollback{turn: make(chan struct{}, 1)},
 	}
 	if opts.Buffer <= 0 {
 		s.limit = 1024
@@ -278,6 +283,7 @@ func (s *Subscription) waiting() int { return len(s.queue) - s.head }
 
 // start adds the subscription to a feed, unless it is paused or has ended. mu is held.
 func (s *Subscription) start() {
+	s.stir() // Each new connection calls start.
 	if s.feed != nil || s.end != nil || s.timer != nil || s.again != nil {
 		return
 	}
@@ -304,7 +310,7 @@ func (s *Subscription) request() request {
 		v := slices.Clone(s.vector)
 		r.Resume = &v
 	} else {
-		r.Since = s.opts.since()
+		r.Since, r.Last = s.opts.since(), s.opts.Last
 	}
 	if s.vector == nil || !s.subbed {
 		r.History = s.opts.History
@@ -358,9 +364,8 @@ func (s *Subscription) answered(n *conn, a *answer, resumed bool) {
 			item.Previous = s.c.node
 		}
 		s.push(item)
-	case !resumed && s.opts.hasSince() && a.sinceGap() != "":
-		gap = &Gap{Reason: a.sinceGap(), At: at}
-		a.ignoresSince = a.Since == nil && a.SinceLimited == ""
+	case !resumed && s.opts.startGap(a) != "":
+		gap = &Gap{Reason: s.opts.startGap(a), At: at}
 	case !s.subbed:
 		s.given = slices.Clone(at)
 		s.keep.due = true
@@ -375,6 +380,7 @@ func (s *Subscription) answered(n *conn, a *answer, resumed bool) {
 	s.broken = false
 	if !s.subbed {
 		s.subbed = true
+		s.back.begin(at)
 		close(s.ready)
 	}
 }

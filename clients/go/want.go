@@ -98,8 +98,11 @@ func (c *Client) add(s *Subscription) error {
 func (c *Client) tryRegister(s *Subscription, shared bool) bool {
 	topic := topicOf(s.subject)
 	w := c.wants[topic]
-	if shared != (w.subs > 0) || shared && w.want != s.want || c.liftsConflation(s) {
+	if shared != (w.subs > 0) || shared && w.want != s.want || c.liftsConflation(s) || c.replaysPattern(s) {
 		return false
+	}
+	if s.opts.Last > 0 {
+		c.withLast[s] = struct{}{}
 	}
 	if s.isConflatedPattern() {
 		c.conflated[s] = struct{}{}
@@ -109,6 +112,21 @@ func (c *Client) tryRegister(s *Subscription, shared bool) bool {
 	c.subs[s] = struct{}{}
 	s.start()
 	return true
+}
+
+// replaysPattern reports whether a subscription with Last would share the feed of a pattern here. That feed would
+// resume from before the key's old records, so the node would read those of all other keys since then. mu is held.
+func (c *Client) replaysPattern(s *Subscription) bool {
+	if !strings.HasSuffix(s.subject, "/*") {
+		f := c.feedOf(s.subject)
+		return s.opts.Last > 0 && f != nil && f.subject != s.subject
+	}
+	for narrow := range c.withLast {
+		if covers(s.subject, narrow.subject) {
+			return true
+		}
+	}
+	return false
 }
 
 func (s *Subscription) isConflatedPattern() bool {
@@ -137,6 +155,7 @@ func (c *Client) liftsConflation(s *Subscription) bool {
 func (c *Client) release(s *Subscription) {
 	delete(c.subs, s)
 	delete(c.conflated, s)
+	delete(c.withLast, s)
 	topic := topicOf(s.subject)
 	if w := c.wants[topic]; w.subs > 1 {
 		c.wants[topic] = wanted{w.want, w.subs - 1}

@@ -18,6 +18,7 @@ type request struct {
 	User    string  `json:"user,omitempty"`
 	Subject string  `json:"subject,omitempty"`
 	History int     `json:"history,omitempty"`
+	Last    int     `json:"last,omitempty"`
 	Since   any     `json:"since,omitempty"`
 	Resume  *Vector `json:"resume,omitempty"`
 	State   bool    `json:"state,omitempty"`
@@ -78,10 +79,12 @@ type answer struct {
 	Gap       string     `json:"gap"`
 	Lost      []wireLost `json:"lost"`
 	Reason    string     `json:"reason"`
-	// subbed, after a sub with since
+	// subbed, after a sub with since or last
 	Since        *int64 `json:"since"`
 	SinceLimited string `json:"since_limited"`
-	ignoresSince bool   // The client sets it, and shows a warning of its own.
+	Last         int    `json:"last"`
+	LastLimited  string `json:"last_limited"`
+	ignored      string // The client sets it to the field that the node has ignored, and shows a warning of its own.
 	// any answer
 	Warnings json.RawMessage `json:"warnings"`
 	// stale
