@@ -9,7 +9,7 @@
  * | `queue_full` | too many publishes are already waiting, or they have too many bytes |
  * | `uncertain` | a publish has failed, but may have been written: publish again with its `mid`. `cause` says why it
  * failed |
- * | `aborted` | the `signal` or `withdraw` has ended a publish, and nothing was written |
+ * | `aborted` | the `signal` or `withdraw` has ended a publish, and nothing was written; or the `signal` has ended `earlier` |
  * | `expired` | a publish was not sent within its `expiresMs`, and nothing was written |
  * | `other_user` | the token names another user than the one before, or than the owner of the `store` |
  * | `connections` | a subscription needs one more connection than `maxConnections` allows |

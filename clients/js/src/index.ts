@@ -14,6 +14,7 @@ export type { Options, WebSocketLike } from './options.js';
 export { after, type Position, type Vector } from './position.js';
 export type { Acked, Pending, PublishOptions, Refused } from './publish.js';
 export type { Reply, RequestOptions } from './request.js';
+export type { Earlier, EarlierOptions } from './scrollback.js';
 export type { VectorStorage } from './storage.js';
 export { indexedDBStore, type Store } from './store.js';
 export { parseSubject, subject } from './subject.js';

@@ -62,7 +62,7 @@ export interface Gap {
    * `missed`: a record showed that one before it was never received, and subscribing again did not bring it. `refused`:
    * the topic was created again with fewer partitions, or the stored vector could not be read, so the subscription
    * started again too. A reason that starts with `since_`, such as `since_retention`, says why a subscription starts later
-   * than its `since`.
+   * than its `since`, and one that starts with `last_` why it starts with fewer records than its `last`.
    */
   reason: string;
   /** Where the subscription continues. */

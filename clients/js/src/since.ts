@@ -11,8 +11,8 @@ export function sinceField(since: Date | number | string | undefined): number | 
   throw new TypeError(`since is ${String(since)}: pass a Date, unix milliseconds, or a duration such as "1h"`);
 }
 
-/** Returns the reason of a gap if the answer to a `sub` with `since` starts later than that. @internal */
-export function sinceGap(a: Answer): string | undefined {
-  if (a.since_limited) return `since_${a.since_limited}`;
-  return a.since === undefined ? 'since_unsupported' : undefined;
+/** Returns the reason of a gap if the answer to a `sub` with this field starts later than the field asks. @internal */
+export function startGap(field: 'since' | 'last', a: Answer): string | undefined {
+  if (a[`${field}_limited`]) return `${field}_${a[`${field}_limited`]}`;
+  return a[field] === undefined ? `${field}_unsupported` : undefined;
 }

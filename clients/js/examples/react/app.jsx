@@ -8,7 +8,7 @@ const client = new Tidewire({ nodes: nodes.length ? nodes : ['127.0.0.1:8080', '
 import.meta.hot?.dispose(() => client.close()); // Vite replaces this module when you save it
 
 function Chat() {
-  const { messages, state, gap, error } = useSubscription(client, '/chat/general', { history: 20 });
+  const { messages, state, gap, error } = useSubscription(client, '/chat/general', { last: 20 });
   const [text, setText] = useState('');
   const [failed, setFailed] = useState('');
   const send = (event) => {

@@ -7,7 +7,8 @@ const unmounted = new Set();
 // feed makes what useSyncExternalStore wants of a subscription: the last `keep` messages, or with
 // `state` that of each key that exists now; and how it stands. The subscription lives as long as
 // somebody looks at it. When it comes back, it resumes from its vector.
-export function feed(client, subject, { keep = 50, ...options } = {}) {
+export function feed(client, subject, { keep, ...options } = {}) {
+  keep ??= Math.max(50, options.last ?? 0);
   const initial = { messages: [], state: 'connecting', gap: null, error: null };
   let snapshot = initial;
   let resume;
@@ -75,9 +76,9 @@ function useSince(since) {
 // useSubscription returns { messages, state, gap, error } of a subject and renders again when it changes.
 // It starts again when the subject or one of the options below changes.
 export function useSubscription(client, subject, options) {
-  const { state, filter, left, history, conflateMs, keep } = options ?? {};
+  const { state, filter, left, history, last, conflateMs, keep } = options ?? {};
   const since = useSince(options?.since);
-  const f = useMemo(() => feed(client, subject, options), [client, subject, state, filter, left, history, since, conflateMs, keep]);
+  const f = useMemo(() => feed(client, subject, options), [client, subject, state, filter, left, history, last, since, conflateMs, keep]);
   // Layout effects run before all other effects, also those of children. So what an effect publishes comes after this.
   useLayoutEffect(() => {
     unmounted.delete(f);

@@ -158,7 +158,7 @@ class Run {
       if (o.storage && !this.storages.has(o.storage)) this.storages.set(o.storage, new Map());
       const kept = this.storages.get(o.storage);
       const subscription = this.client.subscribe(subject, {
-        history: o.history, resume: o.resume, state: o.state, filter: o.filter, left: o.left, conflateMs: o.conflate_ms,
+        history: o.history, last: o.last, resume: o.resume, state: o.state, filter: o.filter, left: o.left, conflateMs: o.conflate_ms,
         since: o.since_ms ? `${Math.ceil(o.since_ms / 1000)}s` : o.since && new Date(o.since),
         storage: kept && { getItem: (k) => kept.get(k), setItem: (k, v) => void kept.set(k, v) },
       });
@@ -193,6 +193,11 @@ class Run {
     const queue = new Queue();
     const replied = (reply, mid) => queue.push(['replied', { ...told.message(reply)[1], mid }]);
     const refused = ({ code, mid }) => queue.push(['refused', { code, mid }]);
+    if (what === 'earlier') {
+      const returned = ({ records, hasMore, limited }) => queue.push(['returned', { values: records.map((m) => m.value), more: hasMore, limited: limited ?? null }]);
+      this.pubs.set(name, queue);
+      return void this.subs.get(subject).subscription.earlier({ limit: o.limit }).then(returned, refused);
+    }
     if (what === 'listen') {
       this.client.on('reply', ({ request, reply, error }) => (reply ? replied(reply, request.mid) : refused(error)));
       this.subs.set(name, { told: queue });
@@ -230,6 +235,11 @@ class Run {
       if (String(payload) !== '4711') throw new Error(`the pong has ${payload}`);
     } else if (what === 'page') {
       await node.givePage(JSON.parse(rest));
+    } else if (what === 'asked') {
+      const wrong = match(JSON.parse(rest), await node.nextAsked(), this.vars, false);
+      if (wrong) throw new Error(wrong);
+    } else if (what === 'answers') {
+      node.answer(JSON.parse(rest));
     } else if (what === '<') {
       conn.send(rest.startsWith('{') ? JSON.stringify(fill(JSON.parse(rest), this.vars, (n) => this.nodes.get(n).url)) : rest);
     } else if (what === '>' || what === '>~') {

@@ -40,6 +40,7 @@ class Conn {
 export class Node {
   accepted = new Queue();
   pages = new Queue(); // requests for /state that wait for their answer
+  earlier = new Queue(); // These requests for /history wait for their answer.
   conn = null;
 
   constructor(name) {
@@ -50,6 +51,7 @@ export class Node {
     this.http = createServer((request, response) => {
       const url = new URL(request.url, 'http://node');
       if (url.pathname === '/state') this.pages.push({ after: url.searchParams.get('after'), response });
+      else if (url.pathname === '/history') this.earlier.push({ query: url.searchParams, token: request.headers.authorization?.slice('Bearer '.length), response });
       else response.writeHead(426).end();
     }).listen(port, '127.0.0.1');
     this.server = new WebSocketServer({
@@ -65,6 +67,19 @@ export class Node {
     const asked = await this.pages.next(`a request for a page on ${this.name}`);
     if (asked.after !== after) throw new Error(`the client asks for the page after ${asked.after}`);
     asked.response.writeHead(200, { 'Tidewire-Vector': JSON.stringify(at), ...(next && { 'Tidewire-Next': next }) }).end(JSON.stringify(records));
+  }
+
+  // nextAsked returns the parameters of the next request for /history, which answer then answers.
+  async nextAsked() {
+    const { query, token, response } = await this.earlier.next(`a request for earlier records on ${this.name}`);
+    this.response = response;
+    return { subject: query.get('subject'), before: JSON.parse(query.get('before')), limit: Number(query.get('limit')), token };
+  }
+
+  answer({ records, before, more, limited, warning, status = 200, error }) {
+    const headers = { Before: JSON.stringify(before), More: more, 'Last-Limited': limited, Warning: warning };
+    for (const [name, value] of Object.entries(headers)) if (value !== undefined) this.response.setHeader(`Tidewire-${name}`, String(value));
+    this.response.writeHead(status).end(JSON.stringify(error ? { op: 'error', ...error } : records));
   }
 
   async stop() {

@@ -1,0 +1,80 @@
+// These tests check `last` and `earlier` where a scenario cannot express it.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { once, stand } from './support/stand.js';
+
+const page = (seqno) => ({ records: [{ op: 'msg', subject: '/chat/7', pos: [0, 1, seqno], ts: 1, data: seqno }], before: [[0, 1, seqno - 1]], more: true });
+const valuesOf = async (call) => (await call).records.map((m) => m.value);
+
+async function room(t) {
+  const { k, accept, nodes: [node] } = await stand(t);
+  const s = k.subscribe('/chat/7', { last: 1 });
+  await (await accept()).subbed([[0, 1, 89]], { last: 1 });
+  return { s, node };
+}
+
+test('an aborted call ends at once, whatever it waits for, and does not move the cursor', async (t) => {
+  const { s, node } = await room(t);
+  const [running, queued] = [new AbortController(), new AbortController()];
+  const calls = [running, queued].map(({ signal }) => assert.rejects(s.earlier({ signal }), { code: 'aborted' }));
+  await node.nextAsked();
+  node.answer({ records: [], before: [[0, 1, 50]], more: true });
+  await node.nextAsked();
+  queued.abort();
+  await calls[1];
+  running.abort();
+  await calls[0];
+
+  const patient = assert.rejects(s.earlier({ signal: AbortSignal.timeout(300) }), { code: 'aborted' });
+  await node.nextAsked();
+  node.answer({ status: 503, error: { code: 'unavailable', message: '', retry_ms: 600_000 } });
+  await patient;
+
+  const next = s.earlier();
+  assert.deepEqual(await node.nextAsked(), { subject: '/chat/7', before: [[0, 1, 89]], limit: 100, token: undefined });
+  node.answer(page(80));
+  assert.deepEqual(await valuesOf(next), [80]);
+});
+
+test('the end of the subscription ends its calls', async (t) => {
+  const { s, node } = await room(t);
+  const calls = [1, 2].map(() => assert.rejects(s.earlier(), { code: 'closed' }));
+  await node.nextAsked();
+  await s.close();
+  await Promise.all([...calls, assert.rejects(s.earlier(), { code: 'closed' })]);
+});
+
+test('earlier refuses a state and a wrong limit', async (t) => {
+  const { k } = await stand(t);
+  await assert.rejects(k.subscribe('/orders/7', { state: true }).earlier(), { code: 'bad_request', message: /without filter or state/ });
+  const s = k.subscribe('/chat/7');
+  for (const limit of [0, 1001, 1.5]) await assert.rejects(s.earlier({ limit }), /from 1 to 1000/);
+  await assert.rejects(s.earlier(20), /pass \{ limit: 20 \}/);
+});
+
+test("a page that was asked for with Anna's token does not reach Ben", async (t) => {
+  let user = 'anna';
+  const { k, accept, nodes: [node] } = await stand(t, { token: () => user });
+  const login = async () => {
+    const n = await accept();
+    n.say({ op: 'authed', id: (await n.hear('auth')).id, user });
+    return n;
+  };
+  const s = k.subscribe('/chat/7', { last: 1 });
+  const first = await login();
+  await first.subbed([[0, 1, 89]], { last: 1 });
+  // This fetch ignores its signal, as one does whose answer has already arrived.
+  const { fetch } = globalThis;
+  t.mock.method(globalThis, 'fetch', (url, { headers }) => fetch(url, { headers }));
+  const call = assert.rejects(s.earlier(), { code: 'forbidden' });
+  assert.equal((await node.nextAsked()).token, 'anna');
+  user = 'ben';
+  first.conn.ws.terminate();
+  await once(k, 'connecting');
+  node.answer(page(80));
+  await login();
+  const { token } = await node.nextAsked();
+  assert.equal(token, 'ben');
+  node.answer({ status: 403, error: { code: 'forbidden', message: '' } });
+  await call;
+});
