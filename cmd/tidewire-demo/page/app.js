@@ -64,16 +64,84 @@ function draw() {
 // Chat: the user's own message is shown at once, pale. It gets its position when its record arrives from Kafka.
 const mine = new Map(); // header chat-line, which is also the message id -> its line
 
-function chatLine(from, text) {
+const CHAT_PAGE = 20;
+const MAX_LINES = 1000;
+
+function newLine(from, text) {
   const li = element('li');
   li.saved = [from, text];
   li.append(element('b', `${from}: `), text);
+  return li;
+}
+
+function chatLine(from, text) {
+  const li = newLine(from, text);
   const box = $('chat-log'), lines = $('chat');
   const atEnd = box.scrollHeight - box.scrollTop - box.clientHeight < 30;
   lines.append(li);
-  while (lines.childElementCount > 200) lines.firstChild.remove();
+  if (lines.childElementCount >= CHAT_PAGE) offerEarlier();
+  while (lines.childElementCount > MAX_LINES) {
+    lines.firstChild.remove();
+    endEarlier(FULL); // Earlier messages would leave a hole where this line was.
+  }
   if (atEnd) box.scrollTop = box.scrollHeight;
   return li;
+}
+
+// contentOf returns the author and the text of a record, whatever its value is.
+function contentOf(m) {
+  const d = m.value;
+  const isMessage = m.kind === 'json' && d !== null && typeof d === 'object' && 'text' in d;
+  return isMessage ? [String(d.from ?? '?'), String(d.text)] : ['?', { text: d, bytes: '(bytes)', null: '(tombstone)' }[m.kind] ?? m.json];
+}
+
+const FULL = `This page shows at most ${MAX_LINES.toLocaleString('en')} messages.`;
+let hasEarlier = true, isLoadingEarlier = false;
+
+function offerEarlier() {
+  $('earlier').hidden = !hasEarlier;
+}
+
+function noteEarlier(text) {
+  put('earlier-note', text);
+  $('earlier-note').hidden = !text;
+}
+
+function endEarlier(why) {
+  if (document.activeElement === $('earlier')) $('chat-log').focus({ preventScroll: true });
+  hasEarlier = false;
+  offerEarlier();
+  noteEarlier(why);
+}
+
+// newEarlier returns the next page with lines that are not shown. After a reload, the first pages have the restored ones.
+async function newEarlier(room) {
+  for (;;) {
+    const page = await room.earlier({ limit: CHAT_PAGE, signal: AbortSignal.timeout(10_000) });
+    const shown = new Set([...$('chat').children].map((li) => String(li.saved[2])));
+    const records = page.records.filter((m) => !shown.has(String(m.position)));
+    if (records.length || !page.records.length || !page.hasMore) return { ...page, records };
+  }
+}
+
+async function showEarlier(room) {
+  if (isLoadingEarlier) return;
+  isLoadingEarlier = true;
+  const page = await newEarlier(room).catch((error) => ({ records: [], hasMore: true, error }));
+  isLoadingEarlier = false;
+  if (!hasEarlier) return;
+  const box = $('chat-log');
+  const below = box.scrollHeight - box.scrollTop;
+  for (const m of page.records.reverse()) {
+    $('chat').prepend(newLine(...contentOf(m)));
+    arrived($('chat').firstChild, m.position);
+  }
+  if (page.error) noteEarlier(page.error.code === 'aborted' ? 'No node has answered. Try again.' : page.error.message);
+  else if (!page.hasMore) endEarlier(page.limited ? `Earlier messages are out of reach (${page.limited}).` : 'This is the start of the chat.');
+  else if ($('chat').childElementCount + CHAT_PAGE > MAX_LINES) endEarlier(FULL);
+  else noteEarlier(page.records.length ? '' : 'The node is still searching. Try again.');
+  // The lines that the user was reading stay in view, below the last of the new ones.
+  box.scrollTop = box.scrollHeight - below - (page.records.length ? box.clientHeight / 2 : box.scrollHeight);
 }
 
 function chat(m) {
@@ -84,10 +152,7 @@ function chat(m) {
     li.className = '';
     li.querySelector('.meta')?.remove();
   } else {
-    const d = m.value;
-    const isMessage = m.kind === 'json' && d !== null && typeof d === 'object' && 'text' in d;
-    li = chatLine(isMessage ? String(d.from ?? '?') : '?',
-      isMessage ? String(d.text) : { text: d, bytes: '(bytes)', null: '(tombstone)' }[m.kind] ?? m.json);
+    li = chatLine(...contentOf(m));
   }
   // Lines that are still being sent stay last, so that every tab shows the others in Kafka's order.
   const unsent = [...mine.values()].find((line) => line.isConnected) ?? null;
@@ -162,17 +227,18 @@ const counts = [];
 
 // stream prepares a subscription. After a reload, `before` has the last result of state(), which must be shown before
 // start().
-function stream(subject, history, show, state) {
+function stream(subject, from, show, state) {
   const storage = new PageStorage(subject, () => ({ count: count.save(), shown: state() }));
   const count = new Count(/^\/[^/]+\/\*$/.test(subject), storage.before?.count);
   counts.push(count);
   const start = () => {
-    const s = client.subscribe(subject, { history, storage });
+    const s = client.subscribe(subject, { ...from, storage });
     s.on('message', (m) => {
       received++;
       if (count.add(m)) show(m);
     });
     s.on('gap', (gap) => {
+      if (gap.reason.startsWith('last_')) return offerEarlier(); // Nothing is lost: the search for older records had to stop.
       count.gap(gap);
       logEvent(`${subject}: records lost (${gap.reason})`);
     });
@@ -182,8 +248,8 @@ function stream(subject, history, show, state) {
   return { before: storage.before?.shown ?? [], start };
 }
 
-const prices = stream('/prices/*', 200, price, () => [...tiles.values()].map((t) => [t.symbol, t.bids]));
-const talk = stream('/chat/general', 20, chat, () => [...$('chat').children].map((li) => li.saved).filter((line) => line[2]).slice(-50));
+const prices = stream('/prices/*', { history: 200 }, price, () => [...tiles.values()].map((t) => [t.symbol, t.bids]));
+const talk = stream('/chat/general', { last: CHAT_PAGE }, chat, () => [...$('chat').children].map((li) => li.saved).filter((line) => line[2]).slice(-50));
 for (const [symbol, bids] of prices.before) {
   const t = tileFor(symbol);
   if (t) {
@@ -199,7 +265,8 @@ else $('orders-part').hidden = true;
 
 const total = (what) => counts.reduce((sum, c) => sum + c[what], 0);
 const priced = prices.start();
-talk.start();
+const room = talk.start();
+$('earlier').addEventListener('click', () => showEarlier(room));
 let recovery; // set when the client has resumed after a break or a reload
 priced.on('recovered', (r) => (recovery = r));
 // `live` comes after the records that had waited, which show whether any was missed.

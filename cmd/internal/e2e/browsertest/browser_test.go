@@ -3,6 +3,7 @@ package browsertest
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"strings"
 	"sync"
 	"testing"
@@ -29,6 +30,14 @@ func TestBrowser(t *testing.T) {
 	})
 	t.Run("reload", func(t *testing.T) { d.run(t, "reload", nil) })
 	t.Run("offline", func(t *testing.T) { d.run(t, "offline", nil) })
+	t.Run("scrolling back", func(t *testing.T) {
+		var records []*kgo.Record
+		for i := 1; i <= 70; i++ {
+			records = append(records, &kgo.Record{Topic: "chat", Key: []byte("general"), Value: fmt.Appendf(nil, `{"from":"anna","text":"old %d."}`, i)})
+		}
+		d.produce(t, records...)
+		d.run(t, "scrollback", nil)
+	})
 	t.Run("console under load", func(t *testing.T) {
 		const subscribers = 100
 		subscribe(t, d.Clients[0], "/prices/*", subscribers)
