@@ -45,6 +45,7 @@ type model struct {
 	needsResume bool // the app owes its client a resume, as after a login
 	needsLogin  bool // the token was missing, so a new handle does as well as that resume
 	isBens      bool // all clients know that Ben is logged in
+	bensNote    int  // Ben's publish has this number.
 
 	// These end with the app's process.
 	tabs    []*modelTab
@@ -309,7 +310,7 @@ func (m *model) listen() {
 		if isNews(e, all[:m.heard]) {
 			m.narrate("      < %s %s %s", e.Name, e.What, gist(e))
 		}
-		if m.isBens && (len(e.records())+len(e.letters()) > 0 || e.What == "replied") {
+		if m.isBens && (len(e.records()) > 0 || slices.ContainsFunc(e.letters(), m.isOfAnnasStore) || e.What == "replied") {
 			m.t.Fatalf("Ben sees what is Anna's: %v", e)
 		}
 		switch e.What {

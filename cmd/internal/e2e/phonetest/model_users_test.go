@@ -83,7 +83,7 @@ func (m *model) benStarts() {
 	// Not earlier: if its token function is slow, a client may begin to work for the store's owner.
 	m.look()
 	before := m.entries()
-	m.isBens = true
+	m.isBens, m.bensNote = true, len(m.ledger.notes)
 	list := m.openList(m.views[0])
 	if isOnline {
 		m.until("to refuse Anna's list to Ben", func() bool { return m.latest(list, "snapshot").Fields["error"] == "forbidden" })
@@ -139,7 +139,7 @@ func (m *model) benLogsIn() {
 	m.mendNetwork()
 	m.awaitEmptyLists()
 	m.listen()
-	m.isBens = true
+	m.isBens, m.bensNote = true, len(m.ledger.notes)
 	m.benTries()
 	m.isBens = false
 	m.mendToken()
@@ -174,6 +174,12 @@ func (m *model) awaitLock(since int) {
 			})
 		})
 	}
+}
+
+// isOfAnnasStore is false only for Ben's own publish, which waits in memory until a node has named him.
+func (m *model) isOfAnnasStore(letter object) bool {
+	n := m.ledger.find(letter["mid"])
+	return n == nil || n.number != m.bensNote || letter["stored"] != false
 }
 
 // benTries publishes, and looks for Anna's notes.
