@@ -353,6 +353,13 @@ func (s *scenario) node(name, what, rest string) (err error) {
 		return n.conn.WS.Ping(ctx) // It waits for a pong with the same payload.
 	case "page":
 		return n.givePage(s.parse(rest))
+	case "asked":
+		if n.asked, err = receive(n.earlier); err != nil {
+			return err
+		}
+		return s.vars.match(s.parse(rest), n.asked.query)
+	case "answers":
+		n.asked.answer <- s.parse(rest)
 	case "welcome":
 		w := object{"op": "welcome", "version": 1, "node": name, "session": "s", "heartbeat_ms": 300000, "max_frame_bytes": 1 << 20, "auth": "none"}
 		maps.Copy(w, s.parse(rest))

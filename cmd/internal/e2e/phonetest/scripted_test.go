@@ -20,7 +20,9 @@ type scriptedNode struct {
 	*scenariotest.Node
 	conn    *scenariotest.Conn // the one that the lines are about
 	pages   chan pageRequest
-	refusal atomic.Int64 // the status with which handshakes fail, or 0
+	earlier chan earlierRequest
+	asked   earlierRequest // This is the request of the last line `asked`.
+	refusal atomic.Int64   // the status with which handshakes fail, or 0
 }
 
 // A pageRequest is a GET /state that waits for its line.
@@ -30,7 +32,7 @@ type pageRequest struct {
 }
 
 func newScriptedNode(t *testing.T) *scriptedNode {
-	n := &scriptedNode{pages: make(chan pageRequest, 100)}
+	n := &scriptedNode{pages: make(chan pageRequest, 100), earlier: make(chan earlierRequest, 100)}
 	intercept := func(w http.ResponseWriter, r *http.Request) bool {
 		if status := n.refusal.Load(); status != 0 {
 			w.WriteHeader(int(status))
@@ -38,6 +40,10 @@ func newScriptedNode(t *testing.T) *scriptedNode {
 		}
 		if after := r.URL.Query().Get("after"); after != "" {
 			n.servePage(t.Context(), w, after)
+			return true
+		}
+		if r.URL.Path == "/history" {
+			n.serveEarlier(t.Context(), w, r)
 			return true
 		}
 		return false
