@@ -8,6 +8,7 @@ library;
 
 export 'src/client.dart' show KeepConnected, Tidewire;
 export 'src/cursor.dart' show Cursor, Position;
+export 'src/earlier.dart';
 export 'src/escape.dart';
 export 'src/event.dart';
 export 'src/exception.dart';

@@ -14,6 +14,7 @@ late Tidewire client;
 late FaultyStore faulty;
 final lists = <String, LiveList>{};
 final shown = <String, Snapshot>{}; // Each list's listener has got this snapshot last.
+final streams = <String, Stream<Event>>{};
 final holds = <String, Hold>{};
 final handles = <String, KeepConnected>{};
 final listeners = <String, StreamSubscription<void>>{};
@@ -73,18 +74,22 @@ Future<void> obey(String verb, String name, String subject, Json o) async {
         subject,
         since: o['since'] == null ? null : DateTime.fromMillisecondsSinceEpoch(o['since'] as int),
         sinceAgo: timeOf(o['since_ms']),
+        last: o['last'] as int?,
         history: o['history'] as int? ?? 0,
         resume: o['resume'] == null ? null : Cursor.parse(jsonEncode(o['resume'])),
         filter: filter,
         left: o['left'] == true,
         conflate: conflate,
       );
+      streams[name] = records;
       listeners[name] = records.listen(
         (event) => report(name, event),
         onError: (Object error) => say(name, 'denied', failure(error)),
         onDone: () => say(name, 'closed'),
         cancelOnError: true,
       );
+    case 'earlier':
+      unawaited(scrollBack(name, streams[subject]!, o));
     case 'hold':
       listeners[name]!.pause();
     case 'release':
@@ -154,6 +159,16 @@ Future<void> obey(String verb, String name, String subject, Json o) async {
     case 'close':
       await client.close();
       await Future<void>.delayed(Duration.zero); // listeners hear of it in microtasks, and nothing may follow `done`
+  }
+}
+
+Future<void> scrollBack(String name, Stream<Event> records, Json o) async {
+  try {
+    final page = await records.earlier(limit: o['limit'] as int);
+    final values = [for (final message in page.records) plain(message.value)];
+    say(name, 'returned', {'values': values, 'more': page.hasMore, 'limited': page.limited});
+  } on TidewireException catch (error) {
+    say(name, 'refused', failure(error));
   }
 }
 

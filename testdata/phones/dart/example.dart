@@ -24,7 +24,7 @@ Future<void> main(List<String> arguments) async {
   await orders.more();
   await orders.publish('/orders/anna/7', data: order); // ends when the list shows it
 
-  live.records('/chat/general', history: 20).listen((event) {
+  live.records('/chat/general', last: 20).listen((event) {
     if (event case Received(:final message)) add(message.value);
   });
   await live.publish('/chat/general', data: {'text': 'hello'}); // stored first, written once

@@ -30,7 +30,7 @@ enum Example {
         }
 
         Task {
-            for try await event in live.records("/chat/general", history: 20) {
+            for try await event in live.records("/chat/general", last: 20) {
                 if let message = event.message { add(try message.value.decode(Chat.self)) }
             }
         }

@@ -22,6 +22,7 @@ import 'platform.dart';
 import 'publish.dart';
 import 'records.dart';
 import 'reply.dart';
+import 'scrollback.dart';
 import 'snapshot.dart';
 import 'store.dart';
 import 'transport.dart';
@@ -103,6 +104,7 @@ final class Tidewire {
   late final StreamController<TidewireException> _errors = StreamController.broadcast(onListen: _reportUnheard);
   final _unheard = Queue<TidewireException>();
   final _lifecycle = Lifecycle();
+  final _closing = Completer<void>();
   Timer? _phaseLimit;
   Completer<void>? _pausing; // It completes when a pause has ended, or will not take place.
 
@@ -184,11 +186,13 @@ final class Tidewire {
   /// [onDelayed] hears of the refusals after which the client asks again, such as that of a whole connection.
   ///
   /// Without [resume] it can also start with the records [since] a time, or from [sinceAgo] before a node accepts it.
-  /// If the node cannot start that early, the first event is a [Gap].
+  /// Or it starts with the [last] 1 to 1,000 records of one key, also if they have left the node's cache. If the node
+  /// cannot start that early, the first event is a [Gap]. The stream's `earlier` scrolls back from the start.
   Stream<Event> records(
     String subject, {
     DateTime? since,
     Duration? sinceAgo,
+    int? last,
     int history = 0,
     Cursor? resume,
     String? filter,
@@ -196,7 +200,9 @@ final class Tidewire {
     Duration conflate = Duration.zero,
     void Function(TidewireException)? onDelayed,
   }) {
+    if (last != null) RangeError.checkValueInInterval(last, 1, 1000, 'last');
     final start = {
+      if (last != null) 'last': last,
       if (history != 0) 'history': history,
       if (since != null || sinceAgo != null) 'since': sinceField(since, sinceAgo),
     };
@@ -205,11 +211,13 @@ final class Tidewire {
       if (left) 'left': true,
       if (conflate > Duration.zero) 'conflate_ms': conflate.inMilliseconds,
     };
-    return Stream.multi((out) {
+    final listeners = Listeners(subject, _closing.future, isFiltered: fields.containsKey('filter'));
+    final stream = Stream<Event>.multi((out) {
       if (_isClosed) return out.close().ignore();
       final queue = StreamController<Event>();
       final records = Records(_links, subject, fields, start, resume, queue, onDelayed);
       _records.add(records..attach());
+      listeners.add(records.scrollback);
       final taking = queue.stream.listen(
         (event) {
           records.taken(event);
@@ -226,6 +234,8 @@ final class Tidewire {
           return taking.cancel();
         };
     });
+    listenersOf[stream] = listeners;
+    return stream;
   }
 
   /// Stores a record, and sends it until Kafka has it once. Publishes to one subject with a key keep their order.
@@ -427,6 +437,7 @@ final class Tidewire {
 
   Future<void> _end({required bool wipe}) async {
     _handle(_lifecycle.close);
+    if (!_closing.isCompleted) _closing.complete();
     _lists.close(empty: wipe);
     for (final records in [..._records]) {
       records.close();

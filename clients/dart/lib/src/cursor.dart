@@ -44,6 +44,9 @@ extension Vector on Cursor {
   /// Returns whether everything up to [p] has arrived.
   bool has(Position p) => comparePositions(_at[p.partition] ?? (partition: 0, epoch: 0, seqno: 0), p) >= 0;
 
+  /// Nothing can precede this vector, which is that of a topic that does not exist yet.
+  bool get isStart => const Cursor._({}).reaches(this);
+
   bool reaches(Cursor other) => other._at.values.every(has);
 
   Cursor put(Iterable<Position> positions) => Cursor._({..._at, for (final p in positions) p.partition: p});

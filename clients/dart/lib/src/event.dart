@@ -31,5 +31,6 @@ final class Gap extends Event {
 
   /// The protocol's reason, such as `evicted`; or `refused` if the cursor does not fit the topic any more.
   /// `since_limit`, `since_retention` and `since_unsupported` say why a subscription starts later than its `since`.
+  /// One that begins with `last_`, such as `last_index`, says why it starts with fewer records than its `last`.
   final String reason;
 }

@@ -40,7 +40,8 @@ final class IoTransport implements Transport {
     request.persistentConnection = false;
     headers.forEach(request.headers.set);
     final response = await request.close();
-    return (status: response.statusCode, body: await utf8.decodeStream(response), header: response.headers.value);
+    String? header(String name) => response.headers[name]?.join(', '); // An answer may have several warnings.
+    return (status: response.statusCode, body: await utf8.decodeStream(response), header: header);
   }
 }
 

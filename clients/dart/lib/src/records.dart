@@ -6,6 +6,7 @@ import 'event.dart';
 import 'exception.dart';
 import 'message.dart';
 import 'op.dart';
+import 'scrollback.dart';
 import 'starts.dart';
 import 'subscription.dart';
 
@@ -24,8 +25,8 @@ Object sinceField(DateTime? time, Duration? ago) {
 final class Records extends Subscription implements Starter {
   Records(super.links, super.subject, this._fields, this._start, Cursor? resume, this._out, this._onDelayed) {
     at = resume;
-    _asksSince = resume == null && _start.containsKey('since');
-    if (resume == null && !_asksSince) links.starts.add(this);
+    if (resume == null) _asked = const ['since', 'last'].where(_start.containsKey).firstOrNull;
+    if (resume == null && _asked != 'since') links.starts.add(this);
   }
 
   static const _maxWaiting = 8 << 20; // as _size counts
@@ -34,8 +35,10 @@ final class Records extends Subscription implements Starter {
   final Op _start; // These fields say where a `sub` without a vector starts.
   final StreamSink<Event> _out;
   final void Function(TidewireException)? _onDelayed;
+  late final scrollback = Scrollback(this);
   var _waiting = 0;
-  var _isOver = false, _asksSince = false;
+  var _isOver = false;
+  String? _asked; // The first `subbed` must confirm this field of [_start].
   var _isPutOff = false; // A node has refused the subscription or its connection since the last `sub`.
 
   /// It is not enough that the `sub` is sent first: if its answer is lost, the next one starts later.
@@ -68,17 +71,18 @@ final class Records extends Subscription implements Starter {
   @override
   void onSubbed(Op answer, String? gap) {
     links.starts.remove(this);
-    final reason = _asksSince ? _sinceGap(answer) : gap;
-    _asksSince = false;
+    scrollback.begin(at!);
+    final reason = _asked == null ? gap : _startGap(_asked!, answer);
+    _asked = null;
     if (reason != null) return _emit(Gap(at!, reason));
     if (answer['recovered'] == true) _emit(Recovered(at!));
   }
 
-  String? _sinceGap(Op answer) {
-    if (answer['since_limited'] != null) return 'since_${answer['since_limited']}';
-    if (answer['since'] != null) return null;
-    links.settings.warnings.add(subject, 'The node runs an older release, which ignores since: upgrade it.');
-    return 'since_unsupported';
+  String? _startGap(String field, Op answer) {
+    if (answer['${field}_limited'] case final reason?) return '${field}_$reason';
+    if (answer[field] != null) return null;
+    links.settings.warnings.add(subject, 'The node runs an older release, which ignores $field: upgrade it.');
+    return '${field}_unsupported';
   }
 
   @override
@@ -102,12 +106,14 @@ final class Records extends Subscription implements Starter {
   @override
   void onRefused(TidewireException error) {
     _out.addError(error);
+    scrollback.end(error);
     close();
   }
 
   @override
   void close() {
     _isOver = true;
+    scrollback.end(Scrollback.closed);
     links.starts.remove(this);
     detach();
     _out.close();

@@ -42,6 +42,9 @@ public struct Cursor: Hashable, LosslessStringConvertible, Sendable {
         !position.isAfter(positions[position.partition] ?? Position(partition: 0, epoch: 0, seqno: 0))
     }
 
+    /// Nothing can precede this vector, which is that of a topic that does not exist yet.
+    var isStart: Bool { positions.values.allSatisfy { $0.epoch == 0 && $0.seqno == 0 } }
+
     func reaches(_ other: Cursor) -> Bool { other.positions.values.allSatisfy(has) }
 
     mutating func put(_ position: Position) { positions[position.partition] = position }

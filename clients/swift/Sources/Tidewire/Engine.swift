@@ -76,6 +76,25 @@ extension Date {
     var milliseconds: Int64 { Int64(timeIntervalSince1970 * 1000) }
 }
 
+/// Lets tasks wait for conditions, which they check again at each signal.
+@Engine
+final class Changes {
+    private let listeners = Listeners<Void>()
+
+    func signal() { listeners.send(()) }
+
+    /// Throws if the task is cancelled.
+    func wait(until isTrue: @Engine () -> Bool) async throws {
+        let (signals, out) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
+        listeners.add(out)
+        defer { out.finish() }
+        if !isTrue() {
+            for await _ in signals where isTrue() { break }
+        }
+        try Task.checkCancellation()
+    }
+}
+
 /// The streams that listen to something.
 @Engine
 final class Listeners<Element: Sendable> {

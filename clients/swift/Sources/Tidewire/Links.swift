@@ -6,6 +6,8 @@ final class Links {
     /// Carries the publishes, and stays open without riders.
     let first: Link
     let starts: Starts
+    /// The calls for earlier records wait on this.
+    let changes = Changes()
     /// It is called with a subject that was refused with `limit`, and with whether that is asked for again.
     var limited: (Subject, _ isTemporary: Bool) -> Void = { _, _ in }
     /// It is called when a list that was forbidden is live again.

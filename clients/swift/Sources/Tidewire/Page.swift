@@ -15,23 +15,35 @@ struct Page: Sendable {
     @Engine
     static func load(_ query: Query, limit: Int?, after: String?, on link: Link) async throws -> Page {
         let parameters = [
-            ("subject", query.subject.text), ("filter", query.filter), ("after", after),
-            ("limit", limit.map(String.init)), ("order", limit == nil ? nil : query.order.rawValue),
+            ("filter", query.filter), ("after", after), ("limit", limit.map(String.init)),
+            ("order", limit == nil ? nil : query.order.rawValue),
         ]
+        let (records, answer) = try await get("state", query.subject, parameters, on: link)
+        guard let at = answer.header("Tidewire-Vector").flatMap(Cursor.init) else {
+            throw TidewireError(.unavailable, "a page of \(query.subject.text) has no vector: does a proxy drop it?")
+        }
+        return Page(records: records, next: answer.header("Tidewire-Next"), at: at)
+    }
+
+    /// Sends a GET request whose answer is an array of records. Throws a ``TidewireError`` or ``Busy``.
+    @Engine
+    static func get(
+        _ path: String, _ subject: Subject, _ parameters: [(String, String?)], on link: Link
+    ) async throws -> ([Message], HTTPAnswer) {
         // URLComponents would leave a `+` as it is, which the node takes for a space.
-        let escaped = parameters.compactMap { name, value in
+        let escaped = ([("subject", subject.text)] + parameters).compactMap { name, value in
             value.map { "\(name)=\($0.utf8.map(escape).joined())" }
         }
         let refusal: Op
         do {
-            let answer = try await link.get("state", query: escaped.joined(separator: "&"))
-            if answer.status == 200 { return try await parse(answer) }
+            let answer = try await link.get(path, query: escaped.joined(separator: "&"))
+            if answer.status == 200 { return (try await parse(answer), answer) }
             guard let op = try? Op(JSON(ArraySlice(answer.body))), op.kind == "error" else {
-                throw Malformed("a state, not the status \(answer.status): does a proxy pass on /state?")
+                throw Malformed("records, not the status \(answer.status): does a proxy pass on /\(path)?")
             }
             refusal = op
         } catch {
-            throw TidewireError(.unavailable, "cannot load a page of \(query.subject.text): \(error)")
+            throw TidewireError(.unavailable, "cannot load a page of \(subject.text): \(error)")
         }
         throw refusal.retryAfter.map { Busy(retryAfter: $0) } ?? refusal.error
     }
@@ -42,11 +54,8 @@ struct Page: Sendable {
     }
 
     /// It is async so that a long list does not hold up the engine.
-    private static func parse(_ answer: HTTPAnswer) async throws -> Page {
-        Page(
-            // Each record gets its own bytes, or the last one would keep the whole answer in memory.
-            records: try JSON(ArraySlice(answer.body)).elements().map { try Message(frame: $0.text) },
-            next: answer.header("Tidewire-Next"),
-            at: try Cursor(json: answer.header("Tidewire-Vector").map(JSON.init(text:))))
+    private static func parse(_ answer: HTTPAnswer) async throws -> [Message] {
+        // Each record gets its own bytes, or the last one would keep the whole answer in memory.
+        try JSON(ArraySlice(answer.body)).elements().map { try Message(frame: $0.text) }
     }
 }

@@ -165,6 +165,7 @@ final class Parts {
         if wiping { lists.each { $0.clear() } }
         if !wiping && !isClosed { checkpoint() }
         handle { $0.close() }
+        links.changes.signal()
         lists.close()
         holds.close(Self.closed)
         for listener in replyListeners.listeners.values { listener.finish() }

@@ -10,7 +10,8 @@ public struct Event: Sendable {
         case recovered
         /// Records are lost for good. The reason is the protocol's, such as `evicted`; or `refused` if the cursor does
         /// not fit the topic any more. `since_limit`, `since_retention` and `since_unsupported` say why a subscription
-        /// starts later than ``Records/since(_:)`` has asked.
+        /// starts later than ``Records/since(_:)`` has asked. One that begins with `last_`, such as `last_index`,
+        /// says why it starts with fewer records than its `last`.
         case gap(reason: String)
     }
 
@@ -33,6 +34,8 @@ public struct Records: AsyncSequence, Sendable {
     let resume: Cursor?
     var delayed: @Sendable (TidewireError) -> Void = { _ in }
     var sinceField: String?
+    var lastField: String?
+    var latest = LatestLoop()
 
     /// Returns the records from a time on, unless they have a cursor to resume from. If the node cannot start that
     /// early, the first event is a gap.
@@ -40,6 +43,7 @@ public struct Records: AsyncSequence, Sendable {
         let seconds = date.timeIntervalSince1970
         var records = self
         records.sinceField = seconds > 0 ? "\(Int64((Swift.min(seconds, 1e11) * 1000).rounded()))" : "0"
+        records.latest = LatestLoop()
         return records
     }
 
@@ -49,6 +53,7 @@ public struct Records: AsyncSequence, Sendable {
         let seconds = (Tidewire.milliseconds(abs(secondsAgo)) + 999) / 1000
         var records = self
         records.sinceField = JSON.quote("\(Swift.max(seconds, 1))s")
+        records.latest = LatestLoop()
         return records
     }
 
@@ -87,7 +92,12 @@ public struct Records: AsyncSequence, Sendable {
             parts.readers[id] = reader
             reader.onDelay = delayed
             reader.since = sinceField
-            reader.start(Subscription(parts.links, subject), from: resume)
+            reader.last = lastField
+            let subscription = Subscription(parts.links, subject)
+            latest.scrollback = Scrollback(parts.links, subscription)
+            reader.scrollback = latest.scrollback
+            reader.start(subscription, from: resume)
+            parts.links.changes.signal()
         }
         return AsyncIterator(client: client, reader: reader, events: events.makeAsyncIterator())
     }
@@ -99,15 +109,16 @@ final class Reader: Subscriber {
     private static let maxWaiting = 8 << 20  // as `size` counts
 
     var onDelay: (TidewireError) -> Void = { _ in }
-    /// This is the JSON text of that field of a `sub`.
-    var since: String?
+    /// These are the JSON texts of those fields of a `sub`.
+    var since, last: String?
+    var scrollback: Scrollback?
 
     private let fields: JSON.Fields
     private let history: Int
     private let out: AsyncThrowingStream<Event, any Error>.Continuation
     private var subscription: Subscription?  // nil when it is over
     private var waiting = 0
-    private var asksSince = false
+    private var asked: String?  // The first `subbed` must confirm this field.
 
     nonisolated init(fields: JSON.Fields, history: Int, out: AsyncThrowingStream<Event, any Error>.Continuation) {
         self.fields = fields
@@ -117,7 +128,7 @@ final class Reader: Subscriber {
 
     func start(_ subscription: Subscription, from cursor: Cursor?) {
         self.subscription = subscription
-        asksSince = cursor == nil && since != nil
+        if cursor == nil { asked = since != nil ? "since" : last != nil ? "last" : nil }
         subscription.at = cursor
         if cursor == nil && since == nil { subscription.precedeWrites() }
         subscription.attach(self)
@@ -131,6 +142,7 @@ final class Reader: Subscriber {
     func close() {
         subscription?.detach()
         subscription = nil
+        scrollback?.end(with: Scrollback.closed)
         out.finish()
     }
 
@@ -145,24 +157,25 @@ final class Reader: Subscriber {
     }
 
     var request: JSON.Fields {
-        let start: JSON.Fields = [("history", history != 0 ? "\(history)" : nil), ("since", since)]
+        let start: JSON.Fields = [("history", history != 0 ? "\(history)" : nil), ("since", since), ("last", last)]
         return subscription?.at == nil ? fields + start : fields
     }
 
     func preparation(on link: Link) -> (@Engine () async -> Void)? { nil }
 
     func subbed(_ answer: Op, gap: String?) {
-        let reason = asksSince ? sinceGap(answer) : gap
-        asksSince = false
+        scrollback?.begin(at: subscription?.at)
+        let reason = asked.flatMap { startGap($0, answer) } ?? gap
+        asked = nil
         if let reason { return emit(.gap(reason: reason)) }
         if answer.flag("recovered") == true { emit(.recovered) }
     }
 
-    private func sinceGap(_ answer: Op) -> String? {
-        if let reason = answer["since_limited"]?.string { return "since_\(reason)" }
-        guard answer["since"] == nil else { return nil }
-        subscription?.warn("The node runs an older release, which ignores since: upgrade it.")
-        return "since_unsupported"
+    private func startGap(_ field: String, _ answer: Op) -> String? {
+        if let reason = answer["\(field)_limited"]?.string { return "\(field)_\(reason)" }
+        guard answer[field] == nil else { return nil }
+        subscription?.warn("The node runs an older release, which ignores \(field): upgrade it.")
+        return "\(field)_unsupported"
     }
 
     func received(_ message: Message) { emit(.message(message)) }
@@ -180,6 +193,7 @@ final class Reader: Subscriber {
 
     func refused(_ error: TidewireError) {
         out.finish(throwing: error)
+        scrollback?.end(with: error)
         close()
     }
 }

@@ -98,6 +98,16 @@ public final class Tidewire: Sendable {
         return Records(client: self, subject: Subject(subject), fields: fields, history: history, resume: resume)
     }
 
+    /// The same from the `last` 1 to 1,000 records of one key on, also if they have left the node's cache.
+    ///
+    /// If the node's search had to stop, the first event is a gap. `resume` takes precedence.
+    /// ``Records/earlier(limit:)`` scrolls back from there.
+    public func records(_ subject: String, last: Int, resume: Cursor? = nil, conflate: TimeInterval = 0) -> Records {
+        var records = records(subject, resume: resume, conflate: conflate)
+        records.lastField = last == 0 ? nil : "\(last)"
+        return records
+    }
+
     /// Publishes a value as JSON: see ``publish(_:value:options:)``.
     @discardableResult
     public func publish(

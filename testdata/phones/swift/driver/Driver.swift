@@ -6,7 +6,7 @@ struct Command: Decodable {
     struct Options: Decodable {
         var nodes, tokens: [String]?
         var ca, filter, order, text, b64, mid, ack, tokenFile, list, replies, after: String?
-        var storeBytes, backoffMs, conflateMs, expiresMs, replyMs, limit, history, since, sinceMs: Int?
+        var storeBytes, backoffMs, conflateMs, expiresMs, replyMs, limit, history, last, since, sinceMs: Int?
         var resume: [[Int64]]?
         var left, deaf, faulty, brief, wait, latest: Bool?
         var faults: Faults?
@@ -28,6 +28,7 @@ final class Driver {
     private var faulty: FaultyStore?
     private var tokens: [String] = []
     private var lists: [String: LiveList] = [:]
+    private var streams: [String: Records] = [:]
     private var keys: [String: Hold] = [:]
     private var handles: [String: KeepConnected] = [:]
     private var loops: [String: Task<Void, Never>] = [:]
@@ -90,12 +91,15 @@ final class Driver {
                 say(name, "paged", o.latest == true ? await values(of: list) : [:])
             }
         case "sub":
+            let resume = o.resume.flatMap { Cursor("\($0)") }
             let all = client.records(
-                subject, history: o.history ?? 0, resume: o.resume.flatMap { Cursor("\($0)") }, filter: o.filter,
-                left: o.left == true, conflate: conflate)
+                subject, history: o.history ?? 0, resume: resume, filter: o.filter, left: o.left == true,
+                conflate: conflate)
             let fromDate = o.since.map { all.since(Date(timeIntervalSince1970: TimeInterval($0) / 1000)) }
             let recent = o.sinceMs.map { all.since(secondsAgo: TimeInterval($0) / 1000) }
-            let records = fromDate ?? recent ?? all
+            let newest = o.last.map { client.records(subject, last: $0, resume: resume, conflate: conflate) }
+            let records = fromDate ?? recent ?? newest ?? all
+            streams[name] = records
             await start(name) { started in
                 var events = records.makeAsyncIterator()
                 started()
@@ -104,6 +108,16 @@ final class Driver {
                     report(name, event)
                 }
             }
+        case "earlier":
+            guard let records = streams[subject] else { return }
+            others.append(
+                Task {
+                    do {
+                        say(name, "returned", fields(of: try await records.earlier(limit: o.limit ?? 0)))
+                    } catch {
+                        say(name, "refused", fields(of: error))
+                    }
+                })
         case "hold": holds[name] = AsyncStream.makeStream()
         case "release": holds.removeValue(forKey: name)?.continuation.finish()
         case "unsub":
@@ -175,7 +189,7 @@ final class Driver {
 
     private func join() async {
         for task in loops.values + others { await task.value }
-        (loops, others) = ([:], [])
+        (loops, others, streams) = ([:], [], [:])
     }
 
     private func connect(_ o: Command.Options, directory: String?) throws {

@@ -84,6 +84,13 @@ func fields(of s: Snapshot, isBrief: Bool) -> Fields {
     ]
 }
 
+func fields(of page: Earlier) -> Fields {
+    [
+        "values": array(page.records.map { text(of: $0.value) }), "more": "\(page.hasMore)",
+        "limited": quote(page.limited),
+    ]
+}
+
 /// Returns the values of a list's latest snapshot.
 func values(of list: LiveList?) async -> Fields {
     let latest = await list?.first { _ in true }

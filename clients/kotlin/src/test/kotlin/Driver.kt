@@ -8,6 +8,7 @@ import kotlinx.coroutines.Job
 import kotlinx.coroutines.NonCancellable
 import kotlinx.coroutines.awaitCancellation
 import kotlinx.coroutines.cancelAndJoin
+import kotlinx.coroutines.flow.Flow
 import kotlinx.coroutines.flow.MutableStateFlow
 import kotlinx.coroutines.flow.first
 import kotlinx.coroutines.launch
@@ -27,6 +28,7 @@ import tidewire.Event
 import tidewire.FileStore
 import tidewire.Hold
 import tidewire.KeepConnected
+import tidewire.Last
 import tidewire.LiveList
 import tidewire.Message
 import tidewire.Op
@@ -38,6 +40,7 @@ import tidewire.Store
 import tidewire.Tidewire
 import tidewire.TidewireException
 import tidewire.Valued
+import tidewire.earlier
 import tidewire.flag
 import tidewire.number
 import tidewire.opOf
@@ -69,6 +72,7 @@ private class App(private val scope: CoroutineScope) {
     private lateinit var faulty: FaultyStore
     private var errors: Job? = null
     private val lists = HashMap<String, LiveList>()
+    private val flows = HashMap<String, Flow<Event>>()
     private val holds = HashMap<String, Hold>()
     private val handles = HashMap<String, KeepConnected>()
     private val jobs = HashMap<String, Job>()
@@ -110,12 +114,19 @@ private class App(private val scope: CoroutineScope) {
                 val since = o.number("since")?.let { Since.epochMillis(it) }
                     ?: o.number("since_ms")?.let { Since.ago(it.milliseconds) }
                 val records = since?.let { client.records(subject, it, resume, filter, left, conflate, onError) }
+                    ?: o.number("last")?.let { client.records(subject, Last(it.toInt()), resume, conflate, onError) }
                     ?: client.records(subject, history, resume, filter, left, conflate, onError)
+                flows[name] = records
                 records.collect { event ->
                     held.first { name !in it }
                     report(name, event)
                 }
                 say(name, "closed")
+            }
+            "earlier" -> start(name, "refused") {
+                val page = flows.getValue(subject).earlier(o.number("limit")!!.toInt())
+                val values = page.records.map { record(it)["data"] }
+                say(name, "returned", opOf("values" to values, "more" to page.hasMore, "limited" to page.limited))
             }
             "hold" -> held.value += name
             "release" -> held.value -= name

@@ -3,6 +3,7 @@ import kotlinx.coroutines.launch
 import kotlinx.coroutines.runBlocking
 import tidewire.Event
 import tidewire.FileStore
+import tidewire.Last
 import tidewire.Message
 import tidewire.Tidewire
 import java.io.File
@@ -26,7 +27,7 @@ fun main(arguments: Array<String>): Unit = runBlocking {
     val orders = live.list("/orders/anna/*", filter = "state=open", limit = 30) // a Flow<Snapshot>
     launch { orders.collect { show(it.records.values) } } // orders.more() loads the next page
 
-    val messages = live.records("/chat/general", history = 20)
+    val messages = live.records("/chat/general", Last(20))
     launch { messages.collect { if (it is Event.Received) add(it.message.text) } }
     live.publish("/chat/general", text = "hello") // stored first, written once
     // The README ends here.

@@ -30,6 +30,9 @@ public class Cursor private constructor(private val at: Map<Int, Position>) {
     /** Returns whether everything up to [p] has arrived. */
     internal fun has(p: Position) = inPartition.compare(at[p.partition] ?: Position(0, 0, 0), p) >= 0
 
+    /** Nothing can precede this vector, which is that of a topic that does not exist yet. */
+    internal val isStart: Boolean get() = Cursor(emptyMap()).reaches(this)
+
     internal fun reaches(other: Cursor) = other.at.values.all(::has)
 
     internal fun put(positions: Collection<Position>) = Cursor(at + positions.associateBy { it.partition })

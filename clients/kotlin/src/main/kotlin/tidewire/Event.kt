@@ -19,6 +19,7 @@ public sealed interface Event {
      *
      * @property reason the protocol's, such as `evicted`; or `refused` if the cursor does not fit the topic any more.
      *   `since_limit`, `since_retention` and `since_unsupported` say why a subscription starts after its [Since].
+     *   One that begins with `last_`, such as `last_index`, says why it starts with fewer records than its [Last].
      */
     public data class Gap(override val cursor: Cursor, val reason: String) : Event
 }

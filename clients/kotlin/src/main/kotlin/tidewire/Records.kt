@@ -15,10 +15,14 @@ import java.util.concurrent.atomic.AtomicLong
 internal class Records(links: Links, subject: String, private val fields: Op, private val start: Op, resume: Cursor?) :
     Subscription(links, subject),
     Starter {
+    val scrollback = Scrollback(links, subject) { link }
+
     private val queue = Channel<Pair<Result<Event>, Int>>(Channel.UNLIMITED) // `waiting` limits it
     private val waiting = AtomicLong()
     private var isOver = false
-    private var asksSince = resume == null && "since" in start
+
+    // The first `subbed` must confirm this field.
+    private var asked = listOf("since", "last").find { resume == null && it in start }
     private var isPutOff = false // A node has refused the subscription or its connection since the last `sub`.
 
     /** It is not enough that the `sub` is sent first: if its answer is lost, the next one starts later. */
@@ -29,7 +33,7 @@ internal class Records(links: Links, subject: String, private val fields: Op, pr
     }
 
     fun begin() {
-        if (at == null && !asksSince) links.starts.add(this)
+        if (at == null && asked != "since") links.starts.add(this)
         attach()
     }
 
@@ -51,6 +55,7 @@ internal class Records(links: Links, subject: String, private val fields: Op, pr
 
     fun close(error: TidewireException? = null) {
         isOver = true
+        scrollback.end(error ?: endedError())
         links.starts.remove(this)
         detach()
         queue.close(error)
@@ -76,17 +81,18 @@ internal class Records(links: Links, subject: String, private val fields: Op, pr
 
     override fun onSubbed(answer: Op, at: Cursor, gap: String?) {
         links.starts.remove(this)
-        val reason = if (asksSince) sinceGap(answer) else gap
-        asksSince = false
+        scrollback.begin(at)
+        val reason = asked?.let { startGap(it, answer) } ?: gap
+        asked = null
         if (reason != null) return add(Event.Gap(at, reason))
         if (answer.flag("recovered") == true) add(Event.Recovered(at))
     }
 
-    private fun sinceGap(answer: Op): String? {
-        if ("since_limited" in answer) return "since_${answer.text("since_limited")}"
-        if ("since" in answer) return null
-        links.settings.warnings.add(subject, "The node runs an older release, which ignores since: upgrade it.")
-        return "since_unsupported"
+    private fun startGap(field: String, answer: Op): String? {
+        answer.text("${field}_limited")?.let { return "${field}_$it" }
+        if (field in answer) return null
+        links.settings.warnings.add(subject, "The node runs an older release, which ignores $field: upgrade it.")
+        return "${field}_unsupported"
     }
 
     override fun onMessage(message: Message, at: Cursor, size: Int) = add(Event.Received(at, message), size)

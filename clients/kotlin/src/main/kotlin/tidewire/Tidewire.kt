@@ -12,6 +12,7 @@ import kotlinx.coroutines.delay
 import kotlinx.coroutines.ensureActive
 import kotlinx.coroutines.flow.Flow
 import kotlinx.coroutines.flow.MutableSharedFlow
+import kotlinx.coroutines.flow.MutableStateFlow
 import kotlinx.coroutines.flow.SharedFlow
 import kotlinx.coroutines.flow.asSharedFlow
 import kotlinx.coroutines.flow.emitAll
@@ -88,6 +89,7 @@ public class Tidewire internal constructor(
     private val watch = OwnerWatch(links, userStore)
     private val records = LinkedHashSet<Records>()
     private val lifecycle = Lifecycle()
+    private val hasEnded = MutableStateFlow(false) // Unlike the lifecycle, any thread may wait for this.
     private var lingering: Job? = null // This is the delay after the last handle.
     private var draining: Job? = null // This job sends what was published before a pause.
     private var pausing: Job? = null // This is the whole of the latest pause.
@@ -176,7 +178,7 @@ public class Tidewire internal constructor(
         onError: (TidewireException) -> Unit = {},
     ): Flow<Event> {
         val start = opOf("history" to history.takeIf { it != 0 })
-        return follow(onError) { Records(links, subject, subFields(filter, left, conflate), start, resume) }
+        return follow(subject, subFields(filter, left, conflate), start, resume, onError)
     }
 
     /**
@@ -193,20 +195,44 @@ public class Tidewire internal constructor(
         onError: (TidewireException) -> Unit = {},
     ): Flow<Event> {
         val start = opOf("since" to since.wire)
-        return follow(onError) { Records(links, subject, subFields(filter, left, conflate), start, resume) }
+        return follow(subject, subFields(filter, left, conflate), start, resume, onError)
     }
 
-    private fun follow(onError: (TidewireException) -> Unit, subscribe: () -> Records): Flow<Event> = flow {
-        val subscription = subscribe()
-        try {
-            withContext(confined) {
-                records += subscription
-                if (isClosed) subscription.close() else subscription.begin()
+    /**
+     * The same from the newest records of one key on, as in `records("/chat/7", Last(50))`, also if they have left the
+     * node's cache. If the node's search had to stop, the first event is an [Event.Gap]. [resume] takes precedence.
+     * [earlier] scrolls back from there.
+     */
+    public fun records(
+        subject: String,
+        last: Last,
+        resume: Cursor? = null,
+        conflate: Duration = Duration.ZERO,
+        onError: (TidewireException) -> Unit = {},
+    ): Flow<Event> = follow(subject, subFields(null, false, conflate), opOf("last" to last.count), resume, onError)
+
+    private fun follow(
+        subject: String,
+        fields: Op,
+        start: Op,
+        resume: Cursor?,
+        onError: (TidewireException) -> Unit,
+    ): Flow<Event> {
+        val latest = MutableStateFlow<Scrollback?>(null)
+        val events = flow {
+            val subscription = Records(links, subject, fields, start, resume)
+            latest.value = subscription.scrollback
+            try {
+                withContext(confined) {
+                    records += subscription
+                    if (isClosed) subscription.close() else subscription.begin()
+                }
+                subscription.emitTo(this, onError)
+            } finally {
+                withContext(confined + NonCancellable) { records -= subscription.apply { close() } }
             }
-            subscription.emitTo(this, onError)
-        } finally {
-            withContext(confined + NonCancellable) { records -= subscription.apply { close() } }
         }
+        return RecordFlow(events, isOneKey(subject) && "filter" !in fields, latest, hasEnded)
     }
 
     /**
@@ -413,6 +439,7 @@ public class Tidewire internal constructor(
 
     private suspend fun end(isLogout: Boolean) {
         lifecycle.close()
+        hasEnded.value = true
         lingering?.cancel()
         draining?.cancel()
         watch.stop()

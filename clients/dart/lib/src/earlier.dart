@@ -1,0 +1,33 @@
+import 'dart:async';
+
+import 'event.dart';
+import 'message.dart';
+import 'scrollback.dart';
+
+/// A page of the records that came before the start of a subscription.
+final class Earlier {
+  const Earlier(this.records, {required this.hasMore, this.limited});
+
+  /// The oldest record comes first.
+  final List<Message> records;
+
+  /// Another call may bring more, even if this page is short or empty.
+  final bool hasMore;
+
+  /// The node's search had to stop for this reason, such as `index`. It is null if the search was complete.
+  final String? limited;
+}
+
+/// Scrolls back in a stream that `Tidewire.records` has returned.
+extension EarlierRecords on Stream<Event> {
+  /// Returns up to [limit] records, 1 to 1,000, that precede all that the latest listener and earlier calls have got.
+  ///
+  /// It waits for the first listener, and for a connection. It fails with a `TidewireException`, and the next call then
+  /// asks for the same page. The subject must be one key, without a filter.
+  Future<Earlier> earlier({int limit = 100}) {
+    RangeError.checkValueInInterval(limit, 1, 1000, 'limit');
+    final listeners = listenersOf[this];
+    if (listeners == null) throw StateError('Call earlier on the stream that records returns, not on a derived one');
+    return listeners.earlier(limit);
+  }
+}

@@ -1,0 +1,105 @@
+/// Loads the records before the start of one subscription, one page at a time.
+///
+/// It rides a link itself, because a subscription leaves its link while its loop is too slow.
+@Engine
+final class Scrollback: Rider {
+    static let closed = TidewireError(.closed, "the subscription has ended: call earlier while its loop runs")
+
+    private typealias Step = (page: Earlier, before: Cursor)
+
+    private let links: Links
+    private let subscription: Subscription
+    private var before: Cursor?
+    private var end: Earlier?  // Each call after the last page returns this.
+    private var failure: TidewireError?
+    private var isBusy = false
+    private var result: Result<Step, any Error>?  // The current request has ended with this.
+
+    init(_ links: Links, _ subscription: Subscription) {
+        self.links = links
+        self.subscription = subscription
+    }
+
+    /// Only the first vector counts, because the app has the records after it.
+    func begin(at start: Cursor?) {
+        before = before ?? start
+        links.changes.signal()
+    }
+
+    func end(with error: TidewireError) {
+        failure = failure ?? error
+        links.changes.signal()
+    }
+
+    func next(limit: Int) async throws -> Earlier {
+        repeat { try await wait { !isBusy && before != nil } } while isBusy
+        if let end { return end }
+        guard var cursor = before, !cursor.isStart else { return Earlier(records: [], hasMore: false, limited: nil) }
+        isBusy = true
+        defer {
+            isBusy = false
+            links.changes.signal()
+        }
+        while true {
+            let (page, next) = try await fetch(before: cursor, limit: limit)
+            let hasAdvanced = !next.reaches(cursor)
+            cursor = next
+            if page.records.isEmpty && page.hasMore && hasAdvanced { continue }
+            before = cursor
+            if !page.hasMore { end = Earlier(records: [], hasMore: false, limited: page.limited) }
+            return page
+        }
+    }
+
+    /// A page counts only while its connection lasts, because the next connection may be another user's.
+    private func fetch(before: Cursor, limit: Int) async throws -> Step {
+        let link = subscription.link ?? links.first
+        link.add(self)
+        defer { links.leave(link, self) }
+        while true {
+            try await wait { link.isReady }
+            let generation = link.generation
+            result = nil
+            let task = link.run { await self.request(before: before, limit: limit, on: link) }
+            defer { task.cancel() }
+            try await wait { result != nil || link.generation != generation }
+            if link.generation == generation, let result { return try result.get() }
+        }
+    }
+
+    private func request(before: Cursor, limit: Int, on link: Link) async {
+        let query = [("before", before.description), ("limit", "\(limit)")]
+        var outcome: Result<Step, any Error>?
+        while outcome == nil && !Task.isCancelled {
+            do {
+                let (records, answer) = try await Page.get("history", subscription.subject, query, on: link)
+                outcome = .success(try step(records, answer))
+            } catch let busy as Page.Busy {
+                await delay(busy.retryAfter)
+            } catch {
+                outcome = .failure(error)
+            }
+        }
+        guard !Task.isCancelled else { return }
+        result = outcome
+        links.changes.signal()
+    }
+
+    private func step(_ records: [Message], _ answer: HTTPAnswer) throws -> Step {
+        guard let next = answer.header("Tidewire-Before").flatMap(Cursor.init) else {
+            throw TidewireError(.unavailable, "the node is too old to send earlier records: upgrade it")
+        }
+        if let text = answer.header("Tidewire-Warning") { subscription.warn(text) }
+        let hasMore = answer.header("Tidewire-More") == "true"
+        return (Earlier(records: records, hasMore: hasMore, limited: answer.header("Tidewire-Last-Limited")), next)
+    }
+
+    private func wait(until isTrue: @Engine () -> Bool) async throws {
+        try await links.changes.wait { failure != nil || isTrue() }
+        if let failure { throw failure }
+    }
+
+    func opened() { links.changes.signal() }
+
+    func broke(closeCode: Int?) { links.changes.signal() }
+}
