@@ -33,6 +33,7 @@ func TestSeekAndFailover(t *testing.T) {
 		{"seek chat -to 0", exitFailed, "neither latest, earliest nor a time"},
 		{"seek chat -to 2h", exitOK, "2 of 2 partitions are done"},
 		{"sub /chat/k -history 1 -n 1", exitOK, "before the start"},
+		{"sub /chat/k -last 1 -n 1", exitOK, "before the start"},
 		{"failover other", exitUsage, "needs -to CLUSTER_ID"},
 		{"failover -to other", exitFailed, `reaches the Kafka cluster "own", not "other"`},
 		{"failover -dry-run -brokers " + brokers[0], exitOK, "own Kafka has the same id"},

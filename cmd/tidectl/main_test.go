@@ -241,6 +241,14 @@ func TestSubSince(t *testing.T) {
 	}
 }
 
+func TestSubReportsANodeWithoutLast(t *testing.T) {
+	_, vars := cluster(t, 1) // This node ignores last, as older releases do.
+	r := startCmd(t, vars, nil, "sub", "/a/k", "-last", "5")
+	eventually(t, "the note", func() bool { return strings.Contains(r.err.String(), "than -last has found (last_unsupported)") })
+	r.cancel()
+	r.wait(t, exitOK)
+}
+
 func TestPub(t *testing.T) {
 	cl, vars := cluster(t, 1)
 	for _, c := range []struct {
@@ -341,6 +349,7 @@ func TestUsage(t *testing.T) {
 	for _, args := range [][]string{
 		{}, {"nonsense"}, {"sub"}, {"sub", "-x"}, {"sub", "/a", "-n", "-1"}, {"sub", "/a", "-n", "x"}, {"sub", "/a", "-o", "xml"},
 		{"sub", "/a", "/b", "-resume", "[]"}, {"sub", "/a", "-resume", "x"}, {"sub", "/a", "-nodes", ""}, {"sub", "/a", "-history", "-2"}, {"sub", "/a", "-state", "-history", "1"},
+		{"sub", "/a", "-last", "-1"}, {"sub", "/a", "-last", "1001"}, {"sub", "/a/k", "-last", "1", "-since", "1h"}, {"sub", "/a/k", "-last", "1", "-state"},
 		{"sub", "/a", "-since", "yesterday"}, {"sub", "/a", "-since", "1h", "-state"}, {"sub", "/a", "-since", "1h", "-history", "1"},
 		{"pub"}, {"pub", "/a"}, {"pub", "/a", "x", "y"}, {"pub", "/a", "--null", "x"}, {"pub", "/a", "x", "--json"}, {"pub", "/a", "x", "--b64"},
 		{"pub", "/a", "x", "--json", "--text"}, {"pub", "/a", "x", "-ack", "all"}, {"pub", "/a", "-", "-mid", "m"}, {"pub", "/a", "x", "-header", "y"},

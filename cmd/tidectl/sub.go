@@ -13,6 +13,7 @@ import (
 
 	tidewire "github.com/tidewire/tidewire/clients/go"
 	"github.com/tidewire/tidewire/internal/timetext"
+	"github.com/tidewire/tidewire/wsedge/protocol"
 )
 
 const subSynopsis = `sub [flags] SUBJECT...
@@ -23,6 +24,7 @@ that on standard error, as it does when a -state is stale. It ends with Ctrl-C, 
 
   tidectl sub /prices/EURUSD
   tidectl sub -since 1h /prices/EURUSD
+  tidectl sub -last 20 /chat/general
   tidectl sub -state '/orders/*'
   tidectl sub -filter 'state=open|paid,total>100' '/orders/*'
   tidectl sub -history 5 -n 10 '/prices/*' /chat/general`
@@ -33,6 +35,7 @@ func runSub(ctx context.Context, args []string, e env) error {
 	c.register(f, e)
 	count := f.Int("n", 0, "end after this `number` of records; 0: never")
 	history := f.Int("history", 0, "start with this `number` of cached records of each subject; -1: all")
+	last := f.Int("last", 0, "start with this `number` of the newest records of each key, up to 1,000, also if they have left the cache; -resume takes precedence")
 	from := f.String("since", "", "start with the records from this `time` on: 90s, 1h, 7d, 2026-01-31T08:00:00Z, or unix milliseconds or seconds; -resume takes precedence")
 	state := f.Bool("state", false, "start with the newest record of each key, however old it is; a record with \"null\" says that the key is gone")
 	filter := f.String("filter", "", "print only records that match these `conditions` on fields of the value or headers, such as state=open,total>100")
@@ -56,12 +59,16 @@ func runSub(ctx context.Context, args []string, e env) error {
 		return fmt.Errorf("%w: -state starts with the newest record of each key, so it does not work with -history, -resume and -vector", errUsage)
 	case *from != "" && (*state || *history != 0):
 		return fmt.Errorf("%w: -since, -state and -history each say where to start: keep one", errUsage)
+	case *last < 0 || *last > protocol.MaxLast:
+		return fmt.Errorf("%w: -last must be a number of records up to %d, not %d", errUsage, protocol.MaxLast, *last)
+	case *last > 0 && (*state || *history != 0 || *from != ""):
+		return fmt.Errorf("%w: -last, -since, -state and -history each say where to start: keep one", errUsage)
 	case *left && *filter == "":
 		return fmt.Errorf("%w: -left says which keys no longer match the -filter, which is missing", errUsage)
 	case *resume != "" && len(subjects) > 1:
 		return fmt.Errorf("%w: -resume needs exactly one subject: a vector belongs to one", errUsage)
 	}
-	opts := tidewire.SubOptions{History: *history, State: *state, Filter: *filter, Left: *left}
+	opts := tidewire.SubOptions{History: *history, Last: *last, State: *state, Filter: *filter, Left: *left}
 	if *from != "" {
 		start, err := timetext.Parse(*from)
 		if err != nil {
@@ -147,6 +154,10 @@ func (p *printer) follow(ctx context.Context, client *tidewire.Client, subject s
 		case *tidewire.Gap:
 			if strings.HasPrefix(item.Reason, "since_") {
 				p.note("%s: the records start later than -since (%s)", subject, item.Reason)
+				continue
+			}
+			if strings.HasPrefix(item.Reason, "last_") {
+				p.note("%s: there may be more records than -last has found (%s); try -since", subject, item.Reason)
 				continue
 			}
 			lost := ""
