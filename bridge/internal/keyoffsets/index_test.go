@@ -314,10 +314,11 @@ func TestFilesAreDeleted(t *testing.T) {
 	})
 }
 
-// With 2,000 partitions, ten times the records take no more memory than their files' footers, and no descriptor.
+// With 2,000 partitions, twenty million records take no more memory than two million, except for their files'
+// footers, and no descriptor.
 func TestMemoryAndDescriptorsStayLevel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const partitions, batch = 2000, 25
+		const partitions, batch = 2000, 500
 		x, _ := start(t, Config{Dir: t.TempDir(), FileEntries: partitions * batch})
 		next := port.Offset(0)
 		measure := func(rounds int) (heap uint64, descriptors int) {
