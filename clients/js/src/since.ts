@@ -11,6 +11,12 @@ export function sinceField(since: Date | number | string | undefined): number | 
   throw new TypeError(`since is ${String(since)}: pass a Date, unix milliseconds, or a duration such as "1h"`);
 }
 
+/** Returns `last` of a `sub`. The node checks it, but JSON would turn an infinite number into null. @internal */
+export function lastField(last: number | undefined): number | undefined {
+  if (last === Infinity || last === -Infinity) throw new TypeError(`last is ${last}: pass 1 to 1000, and call earlier for more`);
+  return last || undefined;
+}
+
 /** Returns the reason of a gap if the answer to a `sub` with this field starts later than the field asks. @internal */
 export function startGap(field: 'since' | 'last', a: Answer): string | undefined {
   if (a[`${field}_limited`]) return `${field}_${a[`${field}_limited`]}`;

@@ -78,3 +78,8 @@ test("a page that was asked for with Anna's token does not reach Ben", async (t)
   node.answer({ status: 403, error: { code: 'forbidden', message: '' } });
   await call;
 });
+
+test('an infinite last is refused, because a node would get null and seem too old', async (t) => {
+  const { k } = await stand(t);
+  assert.throws(() => k.subscribe('/chat/7', { last: Infinity }), /^TypeError: last is Infinity/);
+});
