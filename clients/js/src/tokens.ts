@@ -106,7 +106,7 @@ export class Tokens {
     const seen = identityOf(token, answer);
     if (isBlank(seen)) return;
     const previous = isSame(this._who, seen) ? undefined : this._who;
-    this._who = previous ? seen : Object.assign(this._who, followed(this._who, seen));
+    this._who = previous ? { ...seen, claim: seen.claim ?? previous.claim } : Object.assign(this._who, followed(this._who, seen));
     if (previous) this._drop();
     this._seen(previous, !!answer);
   }

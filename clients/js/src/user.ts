@@ -61,7 +61,7 @@ export function isSame(older: Identity, newer: Identity): boolean {
     const usual = !older.sub && /^\d+$/.test(older.user) ? usualClaims(newer) : []; // Any claim may hold an integer by chance.
     if (!holding(older.user, after, usual.length ? usual : undefined).length) return false;
   }
-  return agree(keptAfter) ?? agree(usualClaims(older)) ?? true;
+  return agree(keptAfter) ?? agree(older.claim ? [older.claim] : []) ?? agree(usualClaims(older)) ?? true;
 }
 
 /** Returns all that is known of one user. Only a token that a node has named replaces earlier claims. @internal */

@@ -379,3 +379,56 @@ for (const [name, options] of [['without a store', () => ({})], ['with a shared 
     });
   }
 }
+
+// putOff lets a node leave the next token undecided. `meanwhile` runs before the client asks for another one.
+async function putOff(accept, meanwhile) {
+  const n = await accept();
+  const { id } = await n.hear('auth');
+  meanwhile();
+  n.say({ op: 'error', id, code: 'unavailable', message: '' });
+}
+
+test('the claim that a node has named also keeps the users after the first apart', async (t) => {
+  let email = 'anna';
+  const { k, accept } = await stand(t, { token: () => tokenWith({ sub: 'family', email }) });
+  k.on('error', () => {});
+  const login = async () => {
+    const n = await accept();
+    n.say({ op: 'authed', id: (await n.hear('auth')).id, user: email, user_claim: ['email'] });
+    return n;
+  };
+  const first = await login();
+  await once(k, 'live');
+  email = 'ben';
+  first.conn.ws.terminate();
+  const calls = {};
+  await putOff(accept, () => {
+    calls.ben = k.publish('/t/ben', 1).catch((error) => error.code);
+    email = 'cleo';
+  });
+  await putOff(accept, () => {
+    assert.deepEqual(k.pending, []);
+    calls.cleo = k.publish('/t/cleo', 2);
+  });
+  const last = await login();
+  const { id, subject } = await last.hear('pub');
+  last.say({ op: 'acked', id, partition: 0, offset: 0 });
+  await calls.cleo;
+  assert.deepEqual([subject, await calls.ben], ['/t/cleo', 'other_user']);
+});
+
+test("the claim that a store has noted shows it to its owner after Ben's token, before a node answers", async (t) => {
+  const { node, client } = await table(t);
+  Object.assign(node, { namesUsers: true, namesClaim: true, claim: 'email' });
+  let email = 'anna';
+  const options = { token: () => tokenWith({ email }) };
+  const store = await annasStore(node, client, options);
+  email = 'ben';
+  const { k, accept } = await stand(t, { store, ...options });
+  await once(k, 'error');
+  await putOff(accept, () => {
+    k.publish('/t/ben', 2).catch(() => {});
+    email = 'anna';
+  });
+  await eventually('only her note', () => k.pending.map((p) => p.subject).join() === '/t/note');
+});
