@@ -78,3 +78,23 @@ func TestRecordsBeforeAGapAnnounceIt(t *testing.T) {
 		}
 	})
 }
+
+// A voter that has just restarted may be behind its edges. If it said that it has no index, their clients would stop
+// scrolling back for good.
+func TestAVoterThatIsBehindWillCoverTheRange(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k, r := NewKafka(), NewRaft()
+		k.Write(Orders0, "a", "v")
+		n := r.AddNode(t, k, "n1", withKeyIndex(t))
+		ask := func(when string) {
+			found, err := n.LocalKeyOffsets(Context(t), port.OffsetQuery{TP: Orders0, Key: []byte("a"), To: 5, Newest: 1})
+			if err != nil || found.Coverage != port.NotCovered || !found.IsBackfilling {
+				t.Errorf("%s: %+v, %v", when, found, err)
+			}
+		}
+		settle()
+		ask("before the partition has started")
+		leadOrders(n)
+		ask("before the last records")
+	})
+}

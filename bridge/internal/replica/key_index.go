@@ -237,15 +237,23 @@ func (b *Replica) askKeyIndex(ctx context.Context, q port.OffsetQuery) port.KeyO
 // LocalKeyOffsets answers from this node's index, and has the backfill cover what that lacks.
 func (b *Replica) LocalKeyOffsets(ctx context.Context, q port.OffsetQuery) (found port.KeyOffsets, err error) {
 	p := b.StartedPartition(q.TP)
-	if p == nil || b.keyIndex == nil || q.From < 0 {
+	if b.keyIndex == nil || q.From < 0 {
 		return port.KeyOffsets{To: q.To}, nil
+	}
+	// A voter that has just restarted is behind its edges, and will cover the range when it has caught up.
+	later := port.KeyOffsets{To: q.To, IsBackfilling: b.keyIndex.HasRoom()}
+	if p == nil {
+		return later, nil
 	}
 	var span epochSpan
 	isRead := false
 	p.View(func(l *ledger.Ledger) { span, isRead = p.spanAt(l, q.From) })
 	within := keyoffsets.Range{From: q.From, To: min(q.To, span.To)}
 	lacksEnd := q.Newest > 0 && within.To < q.To
-	if !isRead || within.From >= within.To || lacksEnd || !bytes.Equal(q.Identity, p.identity(span.epochID)) {
+	if !isRead || within.From >= within.To || lacksEnd {
+		return later, nil
+	}
+	if !bytes.Equal(q.Identity, p.identity(span.epochID)) {
 		return port.KeyOffsets{To: q.To}, nil
 	}
 	series := b.keyIndex.Series(p.From, q.Identity)
