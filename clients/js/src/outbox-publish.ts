@@ -54,6 +54,7 @@ export interface Publish {
   _state: PublishState;
   _wait?: Wait; // It says for which subscriptions the publish waits. One that was taken over waits for none.
   _isLast?: boolean; // The close of the client has ended that wait, so the closed outbox still sends this attempt.
+  _isOvertaken?: boolean; // A later publish of its subject was sent before the answer, so this one is not retried.
   _connection?: Connection; // The current attempt uses this connection. It is cleared for a retry.
   _tried?: Tried; // The attempts in this time range may have been written.
   _triedBefore?: Tried; // `_tried` had this value before the last attempt.

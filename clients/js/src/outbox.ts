@@ -47,7 +47,7 @@ const TICKS_PER_CHECK = 10; // Every so many ticks, the outbox checks whether a 
  * Queues, sends and retries the publishes of one user. `PublishState` lists the steps of each.
  *
  * 1. Each subject has a queue, and only its first publish is in flight. That publish is retried with the same message
- *    id until it is acknowledged or refused.
+ *    id until it is acknowledged or refused. `_sendBehind` is the one exception.
  * 2. With a store, a publish and the time of each attempt are written there before the attempt is sent. If the write
  *    fails, the application gets an error, and the publish continues in memory only. A publish that cannot be removed
  *    from the store is not sent until its attempt can be recorded.
@@ -217,20 +217,33 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
   }
 
   /**
-   * Sends the publishes that have only waited for subscriptions, because the client closes. Returns whether one needs the
-   * connection until `_close` has resolved, because its attempt must be stored first.
+   * Sends the publishes that have only waited for subscriptions, because the client closes or its page is left. Returns
+   * whether one needs the connection until `_close` has resolved, because its attempt must be stored first.
    */
   _sendLast(): boolean {
     let isPreparing = false;
-    for (const [p] of [...this._queues.values()] as [Publish][]) {
+    for (const [p, ...later] of [...this._queues.values()] as [Publish, ...Publish[]][]) {
       // Nobody waits for the answer, so a stored publish that may not be retried is better left to the next client.
       if (!isIn(p, 'queued') || !p._wait || (this._outboxStore && p._entry.once)) continue;
       if (p._entry.reply && (!this._replies._areReadable || this._dependents._mustWait(p))) continue;
       this._send(p._subject);
       p._isLast = isIn(p, 'preparing');
       isPreparing ||= p._isLast;
+      if (!this._outboxStore) this._sendBehind(p, later);
     }
     return isPreparing;
+  }
+
+  /** Sends the rest of a queue without waiting for answers, since no store keeps it. The node keeps its order. */
+  private _sendBehind(previous: Publish, later: Publish[]): void {
+    for (const p of later) {
+      if (!isIn(previous, 'sent') || !isIn(p, 'queued') || p._entry.reply) return;
+      if (isExpired(p)) continue;
+      previous._isOvertaken = true;
+      p._connection = previous._connection;
+      this._attempt(p, p._connection as Connection)?.[1]();
+      previous = p;
+    }
   }
 
   /** Subscribes to replies, but only while connected: if nobody is logged in, the subscriptions would be refused. */
@@ -538,6 +551,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
    */
   private _attempt(p: Publish, c: Connection): [Tried, () => void] | void {
     if (isExpired(p)) return this._expire(p);
+    if (p._isOvertaken) return this._refuse(p, 'unavailable', 'a later publish was sent, so a retry could change their order');
     const before = p._tried;
     const isOld = c._skew === undefined;
     const sent = Date.now() + (c._skew ?? 0);

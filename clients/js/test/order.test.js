@@ -204,13 +204,35 @@ test("a hold's later value waits for a subscription between the two", async (t) 
   assert.equal((await first.hear('hold')).data, 2);
 });
 
-test('a page that is left sends what waits, and waits again when it is back', async (t) => {
+async function standInPage(t) {
   waitForever(t);
   const page = Object.assign(new EventTarget(), { visibilityState: 'visible' });
   const globals = { document: page, addEventListener: page.addEventListener.bind(page), removeEventListener: page.removeEventListener.bind(page) };
   Object.assign(globalThis, globals);
-  const { k, accept } = await stand(t);
+  const stood = await stand(t);
   t.after(() => Object.keys(globals).forEach((name) => delete globalThis[name]));
+  return { page, ...stood };
+}
+
+test('a page that is left sends all that waits for one subject, and retries only the last of it', async (t) => {
+  const { page, k, accept } = await standInPage(t);
+  k.subscribe('/t/a');
+  const results = [1, 2, 3].map((value) => k.publish('/t/note', value).then(() => 'acked', (error) => error.code));
+  const n = await accept();
+  await n.hear('sub');
+  page.dispatchEvent(new Event('pagehide'));
+  const sent = [await n.hear('pub'), await n.hear('pub'), await n.hear('pub')];
+  assert.deepEqual(sent.map((op) => op.data), [1, 2, 3]);
+  n.say({ op: 'acked', id: sent[0].id, partition: 0, offset: 0 });
+  for (const { id } of sent.slice(1)) n.say({ op: 'error', id, code: 'unavailable', message: '' });
+  const retry = await n.hear('pub');
+  assert.equal(retry.mid, sent[2].mid);
+  n.say({ op: 'acked', id: retry.id, partition: 0, offset: 1 });
+  assert.deepEqual(await Promise.all(results), ['acked', 'uncertain', 'acked']);
+});
+
+test('a page that is left sends what waits, and waits again when it is back', async (t) => {
+  const { page, k, accept } = await standInPage(t);
   k.subscribe('/t/a');
   send(k, '/t/before');
   const n = await accept();
