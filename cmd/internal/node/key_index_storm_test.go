@@ -76,7 +76,7 @@ func TestStormOfReplays(t *testing.T) {
 // newProducers replaces the producers, which would otherwise not know added partitions.
 func (s *replayStorm) newProducers() {
 	s.producer = kafkatest.NewManualProducer(s.t, s.brokers)
-	s.txn = kafkatest.NewTransactionalProducer(s.t, s.brokers, fmt.Sprint("txn", s.partitions), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	s.txn = kafkatest.NewTransactionalProducer(s.t, s.brokers, fmt.Sprint("txn", len(s.steps)), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 }
 
 func (s *replayStorm) write() {
@@ -114,7 +114,13 @@ func (s *replayStorm) breakSomething() {
 				_ = os.Truncate(name, s.r.Int64N(2000))
 			}
 		})},
-		{"compaction", func() error { s.fake.Compact(); return nil }},
+		{"compaction", func() error {
+			// The embedded Kafka still lists an aborted transaction whose marker it has removed. Every consumer would then
+			// drop the producer's later transactions, so those get another producer id.
+			s.fake.Compact()
+			s.newProducers()
+			return nil
+		}},
 		{"retention", func() error {
 			ends, _ := kafka.End(s.t.Context(), "t")
 			p := s.r.Int32N(s.partitions)
@@ -165,7 +171,7 @@ func (s *replayStorm) check(subject string) {
 	head, got := getHistory(t, s.c.addr(s.r.IntN(indexedVoters)), url.Values{"subject": {subject}, "last": {limit}})
 	for pages := 0; head.Get("Tidewire-More") == "true" && pages < 1000; pages++ {
 		var page []*frame
-		head, page = getHistory(t, s.c.addr(s.r.IntN(indexedVoters)), url.Values{"subject": {subject}, "limit": {limit}, "before": {head.Get("Tidewire-Before")}})
+		head, page = getHistory(t, s.c.addr(pages%indexedVoters), url.Values{"subject": {subject}, "limit": {limit}, "before": {head.Get("Tidewire-Before")}})
 		got = slices.Concat(page, got)
 	}
 	if byPosition(got) != byPosition(all) {
