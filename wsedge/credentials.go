@@ -116,34 +116,63 @@ func (s *session) identity() *auth.Identity {
 // checkOp returns why an op is refused, or nil. It checks rights first, then limits, and asks the
 // Decider last: so the Decider gets no more questions than the session's limits allow. It may acquire
 // cpu, which the caller must release.
-func (s *session) checkOp(cpu *sched.Permit, op *rights.Request) (oe *protocol.Error) {
-	action := actionOf(op)
-	if action != "" {
-		defer func() { outcome.OfAccess(s.srv.tracker, s.addr, op.By, action, op.Subject.Topic, oe) }()
+func (s *session) checkOp(cpu *sched.Permit, op *rights.Request) *protocol.Error {
+	alone := queuedOp{Request: *op}
+	oe := s.checkInTurn(cpu, &alone)
+	*op = alone.Request
+	return oe
+}
+
+// checkInTurn is checkOp for an op whose turn has come. Its rights are checked now even if it has been queued, because
+// they may have changed while it waited.
+func (s *session) checkInTurn(cpu *sched.Permit, op *queuedOp) *protocol.Error {
+	oe := s.checkRights(cpu, &op.Request)
+	if oe != nil && op.followsWrite && s.srv.cfg.Tables != nil {
+		cpu.Release()
+		op.queue.awaitWrites()
+		oe = s.checkRights(cpu, &op.Request)
 	}
-	if op.Reads() && s.srv.cfg.Tables != nil { // A rule may go through auth.MaxVisits keys.
-		cpu.Await(s.srv.crew.Context)
-	}
-	oe = s.checkRights(op)
-	if oe != nil {
+	action := actionOf(&op.Request)
+	if action == "" {
 		return oe
 	}
 	switch {
+	case oe != nil:
 	case op.Kind == protocol.OpSub:
 		oe = s.MaySubscribe(op.Text)
-	case op.Kind == protocol.OpPub:
-		oe = s.mayPublishNow(op)
-	case op.Kind == protocol.OpHold && op.Value != nil:
-		oe = s.mayHoldNow(op)
+	default:
+		oe = s.checkWriteOnce(op)
 	}
-	if oe != nil || s.srv.cfg.Decider == nil {
-		return oe
+	switch {
+	case oe != nil || s.srv.cfg.Decider == nil:
+	case op.queue != nil:
+		oe = op.queue.awaitAnswer(cpu.UntilWait(s.srv.crew.Context), op)
+	default:
+		oe = s.askDecider(cpu.UntilWait(s.srv.crew.Context), &op.Request)
 	}
-	return s.askDecider(cpu.UntilWait(s.srv.crew.Context), op)
+	outcome.OfAccess(s.srv.tracker, s.addr, op.By, action, op.Subject.Topic, oe)
+	return oe
 }
 
-// checkRights refuses an op to which the client has no right, and sets op.By.
-func (s *session) checkRights(op *rights.Request) *protocol.Error {
+// checkWriteOnce checks the content and the rates of a publish or a hold. A second call returns the same result, so that
+// a queued op counts once in the rates.
+func (s *session) checkWriteOnce(op *queuedOp) *protocol.Error {
+	switch {
+	case op.isCounted:
+	case op.Kind == protocol.OpPub:
+		op.refusal = s.mayPublishNow(&op.Request)
+	case op.Kind == protocol.OpHold && op.Value != nil:
+		op.refusal = s.mayHoldNow(&op.Request)
+	}
+	op.isCounted = true
+	return op.refusal
+}
+
+// checkRights refuses an op to which the client has no right, and sets op.By. It may acquire cpu.
+func (s *session) checkRights(cpu *sched.Permit, op *rights.Request) *protocol.Error {
+	if op.Reads() && s.srv.cfg.Tables != nil { // A rule may go through auth.MaxVisits keys.
+		cpu.Await(s.srv.crew.Context)
+	}
 	if s.credentials == nil {
 		return nil
 	}

@@ -32,14 +32,20 @@ const (
 // askDecider asks the Decider about an op of the session. Config.Decider must be set.
 func (s *session) askDecider(ctx context.Context, op *rights.Request) (oe *protocol.Error) {
 	waitctx.Announce(ctx) // A Decider may wait without its context.
-	switch action := actionOf(op); action {
-	case auth.ActionSub:
-		// op.Text may name only a part of the subject.
-		op.Grant, oe = s.srv.guard.Ask(ctx, op.By, s.Name(), action, op.Subject.String())
-	case auth.ActionPub:
-		op.Grant, oe = s.srv.guard.Ask(ctx, op.By, s.Name(), action, op.Text)
+	action, subject := questionOf(op)
+	if action != "" {
+		op.Grant, oe = s.srv.guard.Ask(ctx, op.By, s.Name(), action, subject)
 	}
 	return oe
+}
+
+// questionOf returns what the Decider is asked about an op. The action is empty if the op needs no permission.
+func questionOf(op *rights.Request) (action, subject string) {
+	action = actionOf(op)
+	if action == auth.ActionSub { // op.Text may name only a part of the subject.
+		return action, op.Subject.String()
+	}
+	return action, op.Text
 }
 
 // renewGrant asks again if the Decider's permission has ended while an op waited. That releases cpu, which may be nil.

@@ -461,17 +461,24 @@ func TestDecisionThatIsOverBeforeTheBody(t *testing.T) {
 	}
 }
 
-// The node reads a client's pongs only after it has carried out the ops before them. While these
+// A gatedDecider allows a subject once its channel is closed.
+type gatedDecider map[string]chan struct{}
+
+func (d gatedDecider) Decide(ctx context.Context, q auth.Question) (auth.Decision, error) {
+	select {
+	case <-d[q.Subject]:
+		return auth.Decision{Allow: true, For: time.Hour}, nil
+	case <-ctx.Done():
+		return auth.Decision{}, ctx.Err()
+	}
+}
+
+// The node may read a client's pongs only after it has carried out the ops before them. While these
 // take long, the client must not count as dead.
 func TestBusyWithASessionsOps(t *testing.T) {
 	simnet.Bubble(t, func(t *testing.T) {
-		e, _, d := edgetest.NewWithDecider(t, func(c *wsedge.Config) { c.Auth, c.Heartbeat = nil, time.Second })
-		yes := make(chan struct{})
-		defer close(yes)
-		d.Says(func(auth.Question) (auth.Decision, error) {
-			<-yes
-			return auth.Decision{Allow: true, For: time.Hour}, nil
-		})
+		yes := gatedDecider{"/one/a": make(chan struct{}), "/one/b": make(chan struct{})}
+		e := edgetest.New(t, cache.Config{}, func(c *wsedge.Config) { c.Decider, c.Heartbeat = yes, time.Second })
 		c := e.DialByHand(0) // answers no pings: the node would not read the pongs
 		wait := func(op string) edgetest.Message {
 			for {
@@ -483,12 +490,12 @@ func TestBusyWithASessionsOps(t *testing.T) {
 			}
 		}
 		c.Op(`{"op":"sub","id":1,"subject":"/one/a"}` + "\n" + `{"op":"sub","id":2,"subject":"/one/b"}`)
-		for id := range uint64(2) {
+		for i, subject := range []string{"/one/a", "/one/b"} {
 			for range 2 * wsedge.BeatsUntilDead {
 				wait("hb")
 			}
-			yes <- struct{}{}
-			if m := wait("subbed"); m.ID != id+1 {
+			close(yes[subject])
+			if m := wait("subbed"); m.ID != uint64(i+1) {
 				t.Fatalf("got %s", m.Raw)
 			}
 		}

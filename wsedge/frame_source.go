@@ -11,7 +11,7 @@ import (
 type frameSource struct{ s *session }
 
 func (w frameSource) Read(p []byte) (int, error) {
-	w.s.dropPermit()
+	w.s.cpu.drop()
 	n, err := w.s.Conn.Read(p)
 	if n > 0 {
 		w.s.Received(n)
@@ -30,7 +30,7 @@ func (w frameSource) Frame() {
 func (w frameSource) Control(kind byte, payload []byte) {
 	if kind == wsframe.Ping {
 		w.s.SendFrame(append(wsframe.AppendHead(nil, wsframe.Pong, len(payload)), payload...))
-		w.s.awaitRoom()
+		w.s.awaitRoom(&w.s.cpu)
 	} else {
 		w.s.lastPong.Store(mono.Milliseconds())
 		w.s.Pong(payload)

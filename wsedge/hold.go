@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/wsedge/auth"
 	"github.com/tidewire/tidewire/wsedge/internal/removals"
 	"github.com/tidewire/tidewire/wsedge/presence"
@@ -115,9 +116,9 @@ func (srv *Server) checkHoldTopic(topic string) *protocol.Error {
 }
 
 // hold carries out a hold with a value that is allowed, and answers it.
-func (s *session) hold(op *rights.Request) *protocol.Error {
-	s.cpu.Await(s.srv.crew.Context)
-	if oe := s.renewGrant(s.srv.crew.Context, s.cpu, op); oe != nil {
+func (s *session) hold(cpu *sched.Permit, op *rights.Request) *protocol.Error {
+	cpu.Await(s.srv.crew.Context)
+	if oe := s.renewGrant(s.srv.crew.Context, cpu, op); oe != nil {
 		return oe
 	}
 	s.Lock()

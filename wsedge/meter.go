@@ -59,6 +59,6 @@ func (s *session) throttle(frames, bytes, user time.Duration) {
 	if bytes > 0 {
 		srv.limits.Reached(limits.Bytes)
 	}
-	s.dropPermit()
+	s.cpu.drop()
 	_ = mono.Sleep(srv.crew.Context, min(max(frames, bytes, user), time.Second))
 }

@@ -23,27 +23,30 @@ func (s *session) newPermit(op *protocol.Op) *sched.Permit {
 	return cpu
 }
 
-// preparePermit makes sure that the reader has a permit if an op may need one, and holds none if the op may wait.
-func (s *session) preparePermit(op *protocol.Op) {
-	mayKeep := op.Kind == protocol.OpSub || op.Kind == protocol.OpHold
-	if !mayKeep {
-		s.dropPermit()
-	}
-	if s.cpu == nil && (mayKeep || op.Reads()) {
-		s.cpu = s.newPermit(op)
-	}
+// A permitSlot has the permit of a goroutine that carries out a session's ops: the reader, or the runner of an opQueue.
+type permitSlot struct{ *sched.Permit }
+
+// drop must be called before the goroutine waits or returns.
+func (cpu *permitSlot) drop() {
+	cpu.Release()
+	cpu.Permit = nil
 }
 
-// dropPermit must be called before the reader waits or returns.
-func (s *session) dropPermit() {
-	s.cpu.Release()
-	s.cpu = nil
+// preparePermit makes sure that a slot has a permit if an op may need one, and holds none if the op may wait.
+func (s *session) preparePermit(cpu *permitSlot, op *protocol.Op) {
+	mayKeep := op.Kind == protocol.OpSub || op.Kind == protocol.OpHold
+	if !mayKeep {
+		cpu.drop()
+	}
+	if cpu.Permit == nil && (mayKeep || op.Reads()) {
+		cpu.Permit = s.newPermit(op)
+	}
 }
 
 // awaitRoom waits while too many answers wait for the client. It puts that off until the permit's slice is over.
-func (s *session) awaitRoom() {
-	if !s.cpu.HasTime() {
-		s.dropPermit()
+func (s *session) awaitRoom(cpu *permitSlot) {
+	if !cpu.HasTime() {
+		cpu.drop()
 		s.WaitRoom()
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/tidewire/tidewire/wsedge/rights"
 )
 
-// publishQueue returns the session's queue of publishes. Only the reader calls it.
+// publishQueue returns the session's queue of publishes. Only the reader may make the first call.
 func (s *session) publishQueue() *publish.Queue {
 	if s.pubs == nil {
 		s.Lock()

@@ -178,9 +178,10 @@ type Server struct {
 	removals *removals.Log // the keys that Config.Tables has lost; nil without tables
 	removed  chan struct{} // has one slot, and wakes recheckSessions
 
-	askers    limiter.Slots // goroutines that ask the Decider in addition to the sessions' own
-	questions atomic.Int64  // that the Decider has not answered yet
-	leaving   atomic.Bool   // see PrepareDrain
+	askers         limiter.Slots // goroutines that ask the Decider in addition to the sessions' own
+	earlyQuestions limiter.Slots // See opQueue.
+	questions      atomic.Int64  // that the Decider has not answered yet
+	leaving        atomic.Bool   // see PrepareDrain
 
 	mu         sync.Mutex
 	sessions   map[*session]bool

@@ -9,8 +9,8 @@ import (
 	"github.com/tidewire/tidewire/wsedge/rights"
 )
 
-// urlSubs are the subscriptions of /ws?subject=…, which are carried out as if the client had sent them. The session's
-// reader owns them.
+// urlSubs are the subscriptions of /ws?subject=…, which are carried out as if the client had sent them. The goroutine that
+// carries out the session's ops owns them.
 type urlSubs struct {
 	waiting []rights.Request // for the start of the session, or for its token
 	started []string         // the subjects that the client has not named in an op of its own since
@@ -40,16 +40,17 @@ func (s *session) subscribeFromURL() {
 	ops := u.waiting
 	u.waiting = nil
 	for _, op := range ops {
-		s.awaitRoom()
+		s.awaitRoom(&s.cpu)
 		if s.isClosing() {
 			return
 		}
-		oe := s.perform(&op)
-		if oe == nil {
-			u.started = append(u.started, op.Text)
-		} else if oe.Code == protocol.CodeUnauthenticated {
-			u.waiting = append(u.waiting, op)
-		}
+		s.submit(&queuedOp{Request: op, onResult: func(oe *protocol.Error) {
+			if oe == nil {
+				u.started = append(u.started, op.Text)
+			} else if oe.Code == protocol.CodeUnauthenticated {
+				u.waiting = append(u.waiting, op)
+			}
+		}})
 	}
 }
 

@@ -25,6 +25,8 @@ type Question struct {
 	// Fresh asks for a new answer instead of a cached one, because the previous permission ends
 	// soon.
 	Fresh bool `json:"-"`
+	// Tentative means that a denial must not be cached, because a write of the session may be about to change it.
+	Tentative bool `json:"-"`
 }
 
 // Values of Question.Action.

@@ -1,6 +1,7 @@
 package publish
 
 import (
+	"context"
 	"sync"
 
 	"github.com/tidewire/tidewire/internal/limiter"
@@ -14,12 +15,11 @@ import (
 // subject are sent one after the other, so that they arrive in the client's order. Those to
 // different subjects are sent at the same time. A subject has a goroutine while it has publishes.
 //
-// Only the session's reader calls Add. Any goroutine may call Close.
+// One goroutine at a time calls Add or AwaitIdle. Any goroutine may call the other methods.
 type Queue struct {
 	publisher *Publisher
 	publish   func(*rights.Request) protocol.Message
 	answer    func(protocol.Message)
-	pace      limiter.Rate // owned by the reader
 
 	mu sync.Mutex
 	// room: signalled when there is more room, or when the Queue is closed.
@@ -28,6 +28,7 @@ type Queue struct {
 	count   int
 	bytes   int
 	closed  bool
+	pace    limiter.Rate
 }
 
 const (
@@ -45,7 +46,9 @@ func (d *Publisher) NewQueue(publish func(*rights.Request) protocol.Message, ans
 
 // CheckRate checks a publish against the rate limit of its session.
 func (q *Queue) CheckRate() *protocol.Error {
+	q.mu.Lock()
 	wait := q.pace.Allow(mono.Now(), 1, q.publisher.Limits.SessionPublishes)
+	q.mu.Unlock()
 	if wait > 0 {
 		q.publisher.Limits.Reached(limits.SessionPublishes)
 	}
@@ -101,6 +104,31 @@ func (q *Queue) run(op *rights.Request) {
 		}
 		q.room.Signal()
 		q.mu.Unlock()
+	}
+}
+
+// IsBusy reports whether a publish has no answer yet. q may be nil.
+func (q *Queue) IsBusy() bool {
+	if q == nil {
+		return false
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.count > 0
+}
+
+// AwaitIdle waits until all publishes have their answers, or ctx ends.
+func (q *Queue) AwaitIdle(ctx context.Context) {
+	stop := context.AfterFunc(ctx, func() {
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		q.room.Signal()
+	})
+	defer stop()
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for q.count > 0 && ctx.Err() == nil {
+		q.room.Wait()
 	}
 }
 

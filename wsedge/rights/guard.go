@@ -169,7 +169,12 @@ func (g *Guard) Ask(ctx context.Context, id *auth.Identity, session, action, tex
 	if g.Decider == nil {
 		return Grant{}, nil
 	}
-	d, err := g.Decider.Decide(ctx, Question(id, session, action, text))
+	return g.AskQuestion(ctx, id, Question(id, session, action, text))
+}
+
+// AskQuestion is Ask with a question that the caller has built for id. Decider must be set.
+func (g *Guard) AskQuestion(ctx context.Context, id *auth.Identity, q auth.Question) (Grant, *protocol.Error) {
+	d, err := g.Decider.Decide(ctx, q)
 	switch {
 	case err != nil:
 		// The code is not `unavailable`, which would mean that a publish may have been written.

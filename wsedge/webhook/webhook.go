@@ -114,7 +114,9 @@ func (c *Client) Decide(ctx context.Context, q auth.Question) (auth.Decision, er
 	if err != nil {
 		return auth.Decision{}, err
 	}
-	c.store(key, d)
+	if d.Allow || !q.Tentative {
+		c.store(key, d)
+	}
 	return d, nil
 }
 

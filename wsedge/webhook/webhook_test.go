@@ -108,6 +108,11 @@ func TestAnswersAreKept(t *testing.T) {
 	if len(s.c.answers) != 3 || len(s.c.order) != 3 {
 		t.Errorf("%d answers are kept", len(s.c.answers))
 	}
+	for range 2 {
+		ask(false, 1, func(q *auth.Question) { q.Subject, q.Tentative = "/not-yet", true })
+	}
+	ask(true, 1, func(q *auth.Question) { q.Subject, q.Tentative = "/yes", true })
+	ask(true, 0, func(q *auth.Question) { q.Subject = "/yes" })
 	// After an answer has expired, the service is asked again.
 	ttl.Store(1)
 	ask(true, 1, func(q *auth.Question) { q.Subject = "/short" })
