@@ -1,6 +1,7 @@
 package wsedge_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"runtime"
@@ -8,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/bridge/port"
@@ -143,6 +145,73 @@ func TestOnlyLongListIsShrunkBeforeItQueues(t *testing.T) {
 			}
 			if got := shrunk.Load(); got != want {
 				t.Errorf("a subscription of %d rows was shrunk %d times, want %d", rows, got, want)
+			}
+		})
+	}
+}
+
+// walkCounter is a node whose queries take time. It counts the lists that have been queried since they last shrank.
+type walkCounter struct {
+	*edgetest.Node
+	mu    sync.Mutex
+	walks map[port.StateList]bool
+	most  int
+}
+
+type walkedList struct {
+	port.StateList
+	node *walkCounter
+}
+
+func (l *walkedList) Shrink() {
+	l.node.mu.Lock()
+	defer l.node.mu.Unlock()
+	delete(l.node.walks, l)
+}
+
+func (n *walkCounter) State(ctx context.Context, q bridge.StateQuery) (*bridge.State, error) {
+	state, err := n.Node.State(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	state.List = &walkedList{state.List, n}
+	first := cmp.Or(q.With, state)
+	if state.Len() > 0 {
+		n.mu.Lock()
+		n.walks[first.List] = true
+		n.most = max(n.most, len(n.walks))
+		n.mu.Unlock()
+		time.Sleep(time.Millisecond)
+	}
+	return state, nil
+}
+
+// Each list kept its walk while it queued again for its next partition.
+func TestFewLongListsHaveAWalkAtOnce(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))
+	const lists, partitions = 12, 3
+	for name, open := range map[string]func(*edgetest.Edge){
+		"GET":    func(e *edgetest.Edge) { e.Get("/state?subject=/orders/*&filter=n=1") },
+		"stream": func(e *edgetest.Edge) { e.Source("", "subject", "/orders/*", "state", "true").Want("subbed") },
+	} {
+		simnet.Bubble(t, func(t *testing.T) {
+			node := &walkCounter{walks: make(map[port.StateList]bool)}
+			e := edgetest.New(t, cache.Config{}, func(c *wsedge.Config) {
+				node.Node, c.Backend = c.Backend.(*edgetest.Node), node
+			})
+			e.Node.SetTopic("orders", bridge.TopicView{Partitions: partitions, Exposed: true, State: true})
+			for i := range int32(partitions * 1025) {
+				e.Node.Put("orders", i%partitions, fmt.Append(nil, i), []byte("1"))
+			}
+			var crowd sync.WaitGroup
+			for range lists {
+				crowd.Go(func() { open(e) })
+			}
+			crowd.Wait()
+			node.mu.Lock()
+			defer node.mu.Unlock()
+			if node.most < 1 || node.most > 2 {
+				t.Errorf("%s: %d of %d lists had a walk at once", name, node.most, lists)
 			}
 		})
 	}

@@ -74,7 +74,7 @@ type StateList interface {
 	Read(ctx context.Context, before func(context.Context) error, emit func(Replayed) error) error
 	// Undecoded returns the schemas that the records may need and that the node cannot get now.
 	Undecoded(ctx context.Context) []SchemaID
-	// Shrink frees the memory that the queries of all partitions have used. Call it after the last of them.
+	// Shrink frees the memory that the queries of all partitions have used. A later query must then walk again.
 	Shrink()
 	// PrefetchWith makes the list share its requests for rows with the first list of the same reader. It must be called
 	// for all of them before any is read.

@@ -93,3 +93,6 @@ func (s *Service) LackedExtensions(topic string, writerKnowsThem bool) bool {
 	t := s.tableOf(topic)
 	return t.current.Load().lackedExtensions(&manifest{KnowsExtensions: writerKnowsThem, Schemas: t.schemas.list()})
 }
+
+// Visited returns how many keys the queries of a list have decoded in all its partitions.
+func Visited(list *port.State) int { return list.List.(*stateList).keys.Visited() }

@@ -101,7 +101,8 @@ func (s *Service) countRows(ctx context.Context, keys *keyindex.View, q keyindex
 		return result, err
 	}
 	permit := limiter.Permit{Of: s.queryPermits}
-	if permit.Acquire(ctx) != nil {
+	// A crowd's queries may all wait here, so none keeps what its walk has collected so far.
+	if permit.Acquire(waitctx.OnWait(ctx, keys.Shrink)) != nil {
 		return result, replica.Unavailable(fmt.Errorf("too many lists are being opened: %w", ctx.Err()))
 	}
 	defer permit.Release()

@@ -28,25 +28,24 @@ func (svc *Service) Current(ctx context.Context, subject *protocol.Subject, matc
 	partitions := protocol.PartitionsOf(subject, view.OfState())
 	snapshot := &protocol.CurrentState{At: make(protocol.Vector, 0, len(partitions))}
 	lists := make([]*bridge.State, 0, len(partitions))
+	query := listQuery{svc: svc, partitions: len(partitions)}
 	for _, p := range partitions {
 		q := stateQuery(subject, p, bridge.Position{})
 		q.Most, q.Borrow = MaxStateKeys-snapshot.Keys, true
-		if len(lists) > 0 {
-			q.With = lists[0]
-		}
-		list, err := svc.queryState(ctx, q, snapshot.Keys)
+		list, err := query.next(ctx, q)
 		if err != nil {
+			query.end()
 			return nil, stateError(err)
 		}
 		lists = append(lists, list)
 		snapshot.At = append(snapshot.At, protocol.PartitionPosition{Partition: p, Position: list.Head})
 		snapshot.Keys += list.Len()
 	}
+	query.end()
 	if later, _ := svc.Backend.Topic(subject.Topic); later != view && later.Exposed {
 		// The topic's partitions changed while the queries waited, so a key may be in one that was not queried.
 		return svc.Current(ctx, subject, match)
 	}
-	shrinkIfLong(lists[0], snapshot.Keys)
 	r := &currentReader{ListReader: svc.newListReader(rights.UserIn(ctx), priorityOf(snapshot.Keys)), topic: subject.Topic, filter: match}
 	var err error
 	if snapshot.Tag, snapshot.FormerTag, err = r.etags(ctx, lists); err != nil {

@@ -110,31 +110,6 @@ func (r *ListReader) prefetchAndAcquire(ctx context.Context, list *bridge.State)
 	return r.acquire(ctx)
 }
 
-// queryState calls Backend.State for one partition of a list. records is how many the earlier partitions had.
-// Once the list has turned out to be long, the query itself is long work.
-func (svc *Service) queryState(ctx context.Context, q bridge.StateQuery, records int) (*bridge.State, error) {
-	if records > maxShortList {
-		waitctx.Announce(ctx) // The op must give up its own permit, even if another one is free.
-		// The op has a timeout, so it gets a head start on the lists that are being sent.
-		cpu := svc.permit(rights.UserIn(ctx), listPriority{began: mono.Now() - int64(time.Second)})
-		if err := cpu.Acquire(ctx); err != nil {
-			return nil, err
-		}
-		defer cpu.Release()
-		ctx = cpu.UntilWait(ctx)
-	}
-	return svc.Backend.State(ctx, q)
-}
-
-// shrinkIfLong must be called when all partitions of a list have been queried. first is the result for the first one,
-// and records counts all. A crowd's long lists all wait at once, so each must be small until its turn. That costs
-// another walk through the keys, which is little beside reading so many records.
-func shrinkIfLong(first *bridge.State, records int) {
-	if records > maxShortList {
-		first.List.Shrink()
-	}
-}
-
 // read calls list.Read under the node's limits: it holds the CPU permit unless it waits, and a replay permit and the
 // replay rate apply while it fetches from Kafka. The caller must call Release.
 func (r *ListReader) read(ctx context.Context, list *bridge.State, emit func(bridge.Replayed) error) error {

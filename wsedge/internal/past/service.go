@@ -39,6 +39,7 @@ type Service struct {
 	large                          *limiter.FairSemaphore[rights.User] // one for each large list that is being read
 	pages, fetchingPages           *limiter.FairSemaphore[rights.User] // see pagePermit
 	etags                          *limiter.FairSemaphore[rights.User] // one for each long list whose keys are in memory for its ETag
+	walks                          *limiter.FairSemaphore[rights.User] // see listQuery
 	prefetches                     *limiter.FairSemaphore[rights.User] // see maxPrefetches
 	// keyScans has a permit for each page in order of change that scans its subject's keys. That can neither yield nor
 	// keep its CPU permit for so long, and the index's own limit is not fair between users.
@@ -122,6 +123,7 @@ func New(cfg Config) *Service {
 		pages:          limiter.NewFairSemaphore[rights.User](maxPages),
 		fetchingPages:  limiter.NewFairSemaphore[rights.User](maxPages),
 		etags:          limiter.NewFairSemaphore[rights.User](scans),
+		walks:          limiter.NewFairSemaphore[rights.User](scans),
 		prefetches:     limiter.NewFairSemaphore[rights.User](maxPrefetches),
 		keyScans:       limiter.NewFairSemaphore[rights.User](scans),
 		timeLookups:    limiter.NewFairSemaphore[rights.User](maxTimeLookups),

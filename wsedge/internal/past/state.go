@@ -72,9 +72,10 @@ func (svc *Service) stateAfter(ctx context.Context, op *protocol.Op, view bridge
 			held[at.Partition] = at.Position
 		}
 	}
-	o, records := &Opening{Within: op.Held, Starts: make([]Start, 0, len(partitions))}, 0
+	o := &Opening{Within: op.Held, Starts: make([]Start, 0, len(partitions))}
 	limit := resumeLimitOf(op)
-	var first *bridge.State
+	list := listQuery{svc: svc, partitions: len(partitions)}
+	defer list.end()
 	for i, p := range partitions {
 		st := Start{Partition: p, Log: svc.Cache.Log(op.Subject.Topic, p), From: FromReplay}
 		if positions != nil && !svc.resumeState(&st, positions[i], view) {
@@ -83,14 +84,12 @@ func (svc *Service) stateAfter(ctx context.Context, op *protocol.Op, view bridge
 		limit.apply(&st)
 		q := stateQuery(&op.Subject, p, st.Pos)
 		q.Within = op.Held
-		q.Most, q.Held, q.Cached, q.With, q.Borrow = limit.maxKeys(records), held, st.From != FromReplay, first, true
-		state, err := svc.queryState(ctx, q, records)
+		q.Most, q.Held, q.Cached, q.Borrow = limit.maxKeys(list.records), held, st.From != FromReplay, true
+		state, err := list.next(ctx, q)
 		if err != nil {
 			return nil, err
 		}
-		if first == nil {
-			first, o.Ranks = state, state.Ranks
-		}
+		o.Ranks = list.first.Ranks
 		if !q.Cached {
 			if q.After == (bridge.Position{}) {
 				if st.List.SnapshotHead = state.Head; positions != nil && op.NoLive && op.Since == 0 && state.Len() > 0 {
@@ -100,21 +99,20 @@ func (svc *Service) stateAfter(ctx context.Context, op *protocol.Op, view bridge
 					return nil, bridge.ErrStateForgotten
 				}
 			}
-			if records += state.Len(); state.Len() > 0 {
+			if state.Len() > 0 {
 				st.List.result = state
 			} else {
 				st.startAfter(state.Head)
 			}
 		}
-		if limit.isExceeded(records) {
+		if limit.isExceeded(list.records) {
 			return nil, bridge.ErrTooManyKeys
 		}
 		st.skipQuiet(&op.Subject)
 		o.Starts = append(o.Starts, st)
 	}
-	shrinkIfLong(first, records)
-	o.Rows = records
-	priority := priorityOf(records)
+	o.Rows = list.records
+	priority := priorityOf(list.records)
 	for i := range o.Starts {
 		o.Starts[i].List.priority = priority
 	}
