@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"errors"
 	"slices"
+	"sort"
 	"time"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/internal/bufpool"
 	"github.com/tidewire/tidewire/wsedge/internal/past"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/wsframe"
@@ -14,7 +16,7 @@ import (
 
 // When partitions are added, a key moves to another partition. Cursors read independently, so its newer records would
 // overtake the older ones. A keyMerge prevents that while the subscription catches up: it reads the key's history in pages,
-// which are ordered by timestamp, and sends them through the replays of all cursors. Then it starts these replays, which
+// which are ordered by timestamp, and sends them while all cursors have a replay. Then it starts these replays, which
 // join the cache.
 type keyMerge struct {
 	s          *Subscriber
@@ -66,6 +68,7 @@ func (s *Subscriber) startKeyMerge(op *protocol.Op, cursors []*cursor, o *Openin
 		} else {
 			m.replays = append(m.replays, s.newReplay(c, past.Start{}))
 		}
+		m.replays[i].merge = m
 	}
 	slices.SortFunc(m.replays, func(a, b *replay) int { return cmp.Compare(a.tp.Partition, b.tp.Partition) })
 	if !s.svc.Crew.TryGo(m.run) {
@@ -141,48 +144,64 @@ func (m *keyMerge) readPage() (*past.Merged, error) {
 	return m.s.svc.past.Merge(first.ctx, first.who, &op, partitions)
 }
 
-// send returns when the client's socket has taken a page.
+// send returns when the client's socket has taken a page. One replay buffers the frames of all partitions, which keeps
+// their order, and lets a flush write many at once.
 func (m *keyMerge) send(page *past.Merged) error {
 	records := page.Records
 	if m.replays[0].c.conflate != nil && len(records) > 0 {
 		records = records[len(records)-1:]
 	}
-	for len(records) > 0 {
-		part, frames := records[0].Part, []byte(nil)
-		r := m.replays[part]
-		for len(records) > 0 && records[0].Part == part {
-			frames = m.appendGaps(frames, page, part, records[0].Pos)
-			frames = append(frames, m.frameOf(&records[0])...)
-			r.at, records = records[0].Pos, records[1:]
-		}
-		r.push(frames)
-		err := m.waitSent(r)
-		if err != nil {
-			return err
-		}
+	size := 0
+	for i := range records {
+		size += len(records[i].Frame)
 	}
-	for i, r := range m.replays {
-		r.at = page.At[i].Position
-		frames := m.appendGaps(nil, page, i, r.at)
-		r.push(frames)
-		if len(frames) == 0 {
-			continue
-		}
-		if err := m.waitSent(r); err != nil {
-			return err
-		}
+	frames := bufpool.Get(size)
+	for i := range records {
+		frames = m.appendGaps(frames, page, records[i].Part, records[i].Pos)
+		frames = m.appendRecord(frames, &records[i])
+	}
+	for part, at := range page.At {
+		frames = m.appendGaps(frames, page, part, at.Position)
+	}
+	sender := m.replays[0]
+	if len(records) > 0 { // A conflated cursor starts its interval when it sends, so it must send its own record.
+		sender = m.replays[records[0].Part]
+	}
+	page.Records = nil
+	m.s.mu.Lock()
+	for _, r := range m.replays {
+		r.reached = bridge.Position{} // A report of the old position could follow the records after it.
+	}
+	sender.buffer(frames)
+	m.s.mu.Unlock()
+	m.s.Enqueue()
+	bufpool.Put(frames)
+	err := m.waitSent(sender)
+	if err != nil {
+		return err
+	}
+	for part, r := range m.replays {
+		r.at = page.At[part].Position
+		r.push(nil)
 	}
 	return nil
 }
 
-// frameOf returns what the client gets for a record.
-func (m *keyMerge) frameOf(record *past.Record) []byte {
+// cursorOf returns the cursor of one of the merge's partitions.
+func (m *keyMerge) cursorOf(partition int32) *cursor {
+	i := sort.Search(len(m.replays), func(i int) bool { return m.replays[i].tp.Partition >= partition })
+	return m.replays[i].c
+}
+
+// appendRecord appends what the client gets for a record.
+func (m *keyMerge) appendRecord(frames []byte, record *past.Record) []byte {
+	encoder, from := m.s.svc.Encoder, len(frames)
 	// Compaction may have removed the record that prev names, and the client would think that it has missed it.
-	frame := m.s.svc.Encoder.WithoutPrev(record.Frame)
-	if m.op.Left && m.op.Filter != nil && !m.op.Filter.Test(wsframe.Payload(frame)) {
-		return m.s.svc.Encoder.Left(frame)
+	frames = encoder.AppendWithoutPrev(frames, record.Frame)
+	if m.op.Left && m.op.Filter != nil && !m.op.Filter.Test(wsframe.Payload(frames[from:])) {
+		return append(frames[:from], encoder.Left(frames[from:])...)
 	}
-	return frame
+	return frames
 }
 
 // appendGaps appends the frames of a partition's gaps up to a position, and removes these gaps from the page.

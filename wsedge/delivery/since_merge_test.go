@@ -2,12 +2,17 @@ package delivery_test
 
 import (
 	"fmt"
+	"net"
+	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cache"
+	"github.com/tidewire/tidewire/internal/testutil/simnet"
+	"github.com/tidewire/tidewire/wsedge"
 	"github.com/tidewire/tidewire/wsedge/internal/edgetest"
 )
 
@@ -120,4 +125,113 @@ func untilLive(c *edgetest.Client) string {
 		}
 	}
 	return strings.Join(got, " ")
+}
+
+// newInterleavedKey returns an edge on which each record of /prices/k is in another partition than the one before.
+func newInterleavedKey(t *testing.T, records int) *edgetest.Edge {
+	e := edgetest.New(t, cache.Config{}, nil)
+	e.Node.SetTopic("prices", bridge.TopicView{Partitions: 12, Exposed: true, Scattered: true})
+	began := time.Now().UnixMilli() - int64(records)
+	for i := range records {
+		record := bridge.Record{Timestamp: began + int64(i), Key: []byte("k"), Value: edgetest.Value(i)}
+		e.Node.PutRecord("prices", int32(i*5%12), record)
+	}
+	return e
+}
+
+// A writeCounter counts the writes to the connections that it accepts.
+type writeCounter struct {
+	net.Listener
+	writes *atomic.Int64
+}
+
+func (l writeCounter) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	return countedConn{conn, l.writes}, err
+}
+
+type countedConn struct {
+	net.Conn
+	writes *atomic.Int64
+}
+
+func (c countedConn) Write(b []byte) (int, error) {
+	c.writes.Add(1)
+	return c.Conn.Write(b)
+}
+
+// A write for each change of partition made such a history many times as costly as that of one partition.
+func TestMergedHistoryNeedsFewWrites(t *testing.T) {
+	const records = 1000
+	e := newInterleavedKey(t, records)
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var writes atomic.Int64
+	go func() { _ = e.Server.Serve(writeCounter{listener, &writes}) }()
+	e.Addr = listener.Addr().String()
+	want := make([]string, records)
+	for i := range want {
+		want[i] = strconv.Itoa(i)
+	}
+	for _, start := range []string{"history", "last"} {
+		writes.Store(0)
+		client := e.Dial()
+		client.Send(`{"op":"sub","subject":"/prices/k",%q:%d}`, start, records)
+		if got := untilLive(client); got != strings.Join(want, " ") || writes.Load() > records/20 {
+			t.Errorf("%s: %d writes for %.100s", start, writes.Load(), got)
+		}
+	}
+}
+
+// Heartbeats come in the middle of pages. A position from before the page would make the client get records again.
+func TestMergeReportsNoPositionBeforeASentRecord(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		const records = 120
+		e := edgetest.New(t, cache.Config{}, func(c *wsedge.Config) { c.Heartbeat = time.Second })
+		e.Node.SetTopic("prices", bridge.TopicView{Partitions: 2, Exposed: true, Scattered: true})
+		value := fmt.Appendf(nil, "%q", strings.Repeat("x", 10<<10))
+		for i := range int32(records) {
+			e.Node.PutRecord("prices", i%2, bridge.Record{Timestamp: int64(i + 1), Key: []byte("k"), Value: value})
+		}
+		client := e.DialByHand(4096)
+		client.Op(`{"op":"sub","subject":"/prices/k","history":%d}`, records)
+		seqnos := make(map[uint64]uint64)
+		for got := 0; got < records; {
+			m, err := client.Message()
+			if err != nil {
+				t.Fatal(err)
+			}
+			if m.Op == "msg" {
+				got, seqnos[m.Pos[0]] = got+1, m.Pos[2]
+				client.Op(`{"op":"ping"}`)
+				time.Sleep(100 * time.Millisecond)
+			}
+			for _, at := range m.At {
+				if at[2] < seqnos[at[0]] {
+					t.Fatalf("after %v the client got %s", seqnos, m.Raw)
+				}
+			}
+		}
+	})
+}
+
+// One cursor sends the records of all partitions, but each must advance its own partition in the event's id.
+func TestMergedStreamResumesAfterAnyRecord(t *testing.T) {
+	const records = 30
+	e := newInterleavedKey(t, records)
+	lastID := ""
+	for want := range records {
+		stream := e.Source(lastID, "subject", "/prices/k", "history", strconv.Itoa(records))
+		event := stream.Next()
+		for event.Op != "msg" && event.Op != "live" {
+			event = stream.Next()
+		}
+		if string(event.Data) != string(edgetest.Value(want)) {
+			t.Fatalf("want record %d, got %s", want, event.Raw)
+		}
+		lastID = stream.LastID
+		_ = stream.Conn.Close()
+	}
 }

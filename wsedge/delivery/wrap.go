@@ -4,6 +4,7 @@ import (
 	"math/rand/v2"
 	"slices"
 
+	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/wsframe"
 )
@@ -47,11 +48,15 @@ func (f *flusher) wrap(p *piece, gap bool) bool {
 func (f *flusher) addReplayed(c *cursor, buffered []byte) {
 	for len(buffered) > 0 && !f.over() {
 		n := wsframe.Len(buffered)
-		p := piece{kind: pieceReplay, buf: buffered[:n], raw: n, c: c, count: 1}
-		pos, gap := f.sh.svc.Encoder.Read(p.buf)
+		p := piece{kind: pieceReplay, buf: buffered[:n], raw: n, c: c, replay: c.replay, count: 1}
+		partition, pos, gap := f.sh.svc.Encoder.Read(p.buf)
 		p.pos = pos
+		if m := c.replay.merge; m != nil {
+			p.c = m.cursorOf(partition)
+		}
 		if form := c.sub.converter; form != nil && !gap && !form.Fits(p.buf) {
-			if made := form.Convert(c.replay.tp, pos, p.buf); made != nil {
+			tp := bridge.TopicPartition{Topic: c.replay.tp.Topic, Partition: p.c.partition}
+			if made := form.Convert(tp, pos, p.buf); made != nil {
 				p.buf = made
 			}
 		}

@@ -2,7 +2,6 @@ package past
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -35,6 +34,8 @@ const (
 	maxTimedHistoryBytes = 8 << 20
 	// maxClockAhead is how far a timestamp may be in the future and still decide a record's place among other partitions.
 	maxClockAhead = time.Minute
+	// recordsPerYield is how many cached records are collected between two looks at the clock.
+	recordsPerYield = 16
 	// historyRetry is the pause before a history starts again.
 	historyRetry = 5 * time.Millisecond
 )
@@ -70,9 +71,9 @@ const mergePageBytes = 256 << 10
 
 // Merged is a page of a key's records from several partitions, in the order of their timestamps.
 type Merged struct {
-	protocol.TimedHistory // It has no Frames.
-	Records               []Record
-	Gaps                  []Gap // Those of one partition are in order. None is after the page's vector.
+	protocol.TimedHistory          // It has no Frames.
+	Records               []Record // Their frames may be the cache's, so the caller must not keep them while it waits.
+	Gaps                  []Gap    // Those of one partition are in order. None is after the page's vector.
 }
 
 // A Gap says that records of a partition are missing up to a position.
@@ -88,6 +89,7 @@ func (svc *Service) Merge(ctx context.Context, who rights.User, op *protocol.Op,
 		return nil, err
 	}
 	c := &historyCollector{svc: svc, who: who, op: op, limit: mergePageBytes, maxBytes: mergePageBytes, isMerge: true}
+	c.sharesFrames = !slices.ContainsFunc(starts, func(s timeStart) bool { return s.Replay.Verdict != bridge.FromCache })
 	// A crowd uses all permits for fetches anyway, and reading concurrently would only take more memory.
 	atOnce := svc.Limits.SessionReplays
 	if svc.merges.Add(1) > int64(svc.Limits.Replays) {
@@ -150,10 +152,14 @@ type historyCollector struct {
 	// isMerge is set for Merge. It has its subscriber's limits instead of the permits for histories, with which a
 	// crowd would be served in many passes.
 	isMerge bool
+	// sharesFrames is set if no partition waits for Kafka. Otherwise frames are copied, because they would keep the
+	// cache's evicted memory alive meanwhile.
+	sharesFrames bool
 
 	mu      sync.Mutex // It guards the following fields and the op's warnings while partitions are read concurrently.
 	history protocol.TimedHistory
 	records []Record
+	spare   []Record // The next partition reuses this memory of the previous one.
 	gaps    []Gap
 	cutAt   int64 // If history.More is set, this is the order of the first record that was dropped.
 
@@ -176,6 +182,7 @@ type partitionHistory struct {
 	records []Record
 	size    int
 	next    Record // This has the part, and the order so far.
+	began   int64  // This is when its reading began, in Unix milliseconds.
 }
 
 func (c *historyCollector) readAll(ctx context.Context, found []timeStart, atOnce int) error {
@@ -206,7 +213,10 @@ func (c *historyCollector) readPartition(ctx context.Context, part int, start ti
 	if !start.Head.After(start.Replay.At) || !start.Head.After(start.After) {
 		return nil
 	}
-	p := &partitionHistory{next: Record{Part: part}}
+	p := &partitionHistory{next: Record{Part: part}, began: time.Now().UnixMilli()}
+	c.mu.Lock()
+	p.records, c.spare = c.spare, nil
+	c.mu.Unlock()
 	log := c.svc.Cache.Log(c.op.Subject.Topic, start.partition)
 	isCached := c.readCache(ctx, p, log, start.After, start.Head)
 	if !isCached && start.Replay.Verdict == bridge.FromCache { // The records have just left the cache.
@@ -220,15 +230,20 @@ func (c *historyCollector) readPartition(ctx context.Context, part int, start ti
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	warnOfTombstones(c.op, start, isCached)
-	c.records = append(c.records, p.records...)
+	c.records = mergeRecords(c.records, p.records)
 	c.trim()
+	clear(p.records)
+	c.spare = p.records[:0]
 	return nil
 }
 
-// add collects a copy of a frame. It returns false if trim will certainly drop that record, and so all later ones.
+// add collects a frame. It returns false if trim will certainly drop that record, and so all later ones.
 func (c *historyCollector) add(p *partitionHistory, frame []byte, pos bridge.Position, timestamp int64) bool {
-	p.next.Frame, p.next.Pos = bytes.Clone(frame), pos
-	if timestamp > p.next.order && time.Until(time.UnixMilli(timestamp)) <= maxClockAhead {
+	if !c.sharesFrames {
+		frame = bytes.Clone(frame)
+	}
+	p.next.Frame, p.next.Pos = frame, pos
+	if timestamp > p.next.order && (timestamp <= p.began || time.Until(time.UnixMilli(timestamp)) <= maxClockAhead) {
 		p.next.order = timestamp
 	}
 	// If the record is dropped, the next page need not search again for it from the previous match.
@@ -338,7 +353,9 @@ func (c *historyCollector) readCache(ctx context.Context, p *partitionHistory, l
 				return false
 			}
 		}
-		cpu.Yield()
+		if c.op.Filter != nil || len(extended.records)%recordsPerYield == 0 {
+			cpu.Yield()
+		}
 		frame, err := reader.Next()
 		if err != nil || log.Bounds().Start > from { // The reader skips first records that were evicted meanwhile.
 			return false
@@ -364,11 +381,26 @@ func (c *historyCollector) exceeds(count, size int) bool {
 	return count > c.limit || count > 1 && size > c.maxBytes
 }
 
-// trim sorts the records, drops those that do not fit, and moves the vector back before them.
+// mergeRecords inserts the records of one more partition. Both slices are sorted by order, and then by part.
+func mergeRecords(all, added []Record) []Record {
+	i := len(all) - 1
+	all = append(all, added...)
+	for j := len(added) - 1; j >= 0; j-- {
+		r, end := &added[j], i+1
+		for i >= 0 && (all[i].order > r.order || all[i].order == r.order && all[i].Part > r.Part) {
+			i--
+		}
+		copy(all[i+j+2:], all[i+1:end])
+		all[i+j+1] = *r
+	}
+	return all
+}
+
+// trim drops the records that do not fit, and moves the vector back before them.
 func (c *historyCollector) trim() {
-	slices.SortStableFunc(c.records, func(a, b Record) int { return cmp.Or(cmp.Compare(a.order, b.order), a.Part-b.Part) })
 	size := 0
-	for i, r := range c.records {
+	for i := range c.records {
+		r := &c.records[i]
 		size += len(r.Frame)
 		isAfterCut := c.history.More && r.order > c.cutAt
 		if !isAfterCut && !c.exceeds(i+1, size) {
