@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	. "github.com/tidewire/tidewire/bridge/internal/bridgetest"
+	"github.com/tidewire/tidewire/bridge/internal/ledger"
 )
 
 var byCustomer = bridge.TopicPartition{Topic: "by-customer", Partition: 0}
@@ -176,5 +177,26 @@ func TestMappingTakesTheNameOfATopicThatIsRead(t *testing.T) {
 	fresh.WantShown(byCustomer, want...)
 	if !bytes.Equal(n1.TakeSnapshot(), fresh.TakeSnapshot()) {
 		t.Error("a node that joins later has another state")
+	}
+}
+
+// A mapping applies a batch after its source. A read of the source in between must not make the node forget the batch's
+// acknowledgements, or a read of the mapping would not wait for them.
+func TestBatchIsAppliedEverywhereOnceItsMappingsHaveIt(t *testing.T) {
+	k, r := NewKafka(), NewRaft()
+	k.Write(Orders0, "o1", `{"c":1}`)
+	n := r.AddNode(t, k, "n1", WithMapping(t, "by-customer=orders:${value.c}/${key}"))
+	n.TopicsChanged(TopicMap("orders", 1, 1))
+	n.TakeLead()
+	n.WantShown(byCustomer, "by-customer/1/o1@1,1")
+	source, mapped := n.Replica.StartedPartition(Orders0), n.Replica.StartedPartition(byCustomer)
+	batch := &ledger.BatchOp{TP: Orders0, From: 1, Next: 2}
+	source.ApplyAlone(batch)
+	if source.Applied() != 2 || source.AppliedEverywhere() != 1 {
+		t.Errorf("the source has reached %d, and all have reached %d", source.Applied(), source.AppliedEverywhere())
+	}
+	mapped.ApplyAlone(batch)
+	if got := source.AppliedEverywhere(); got != 2 {
+		t.Errorf("with the mapping, all have reached %d", got)
 	}
 }
