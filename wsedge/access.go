@@ -92,7 +92,7 @@ func (s *session) reauthorize(a access) (ended bool) {
 // AuthorizeSubscription is called by the subscriber, with the lock held, before it starts a subscription. The
 // permission may have ended while the op waited for its topic.
 func (s *session) AuthorizeSubscription(sub *delivery.Subscription) *protocol.Error {
-	if s.srv.cfg.Tables == nil { // Only the reader changes the token, and it is carrying out this op.
+	if s.srv.cfg.Tables == nil { // A new token waits until this op is carried out.
 		return nil
 	}
 	return s.authorize(readAccess{sub})
