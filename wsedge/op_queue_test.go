@@ -201,12 +201,15 @@ func TestQueuedOpNeedsItsRuleWhenItsTurnComes(t *testing.T) {
 		e := newTeamEdge(t, func(c *wsedge.Config) { c.Decider = new(laggingDecider) })
 		sdk := e.DialSDK(false, edgetest.Bearer("anna").HTTPHeader)
 		sdk.Call(`"connect":{}`)
-		sdk.Send(`"subscribe":{"channel":"/orders/2/hangs"}`, `"history":{"channel":"/orders/1/a","limit":1}`)
+		sdk.Send(`"subscribe":{"channel":"/orders/2/hangs"}`, `"rpc":{"method":"partitions","data":{"subject":"/orders/1/*"}}`,
+			`"history":{"channel":"/orders/1/a","limit":1}`, `"subscribe":{"channel":"/orders/1/a"}`)
 		time.Sleep(time.Second)
 		e.remove()
 		sdk.Next()
-		if reply := sdk.Next(); reply.Error == nil {
-			t.Errorf("a removed member has read %v", reply)
+		for range 3 {
+			if reply := sdk.Next(); reply.Error == nil {
+				t.Errorf("a removed member has got %v", reply)
+			}
 		}
 	})
 }

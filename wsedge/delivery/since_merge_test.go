@@ -221,17 +221,24 @@ func TestMergeReportsNoPositionBeforeASentRecord(t *testing.T) {
 func TestMergedStreamResumesAfterAnyRecord(t *testing.T) {
 	const records = 30
 	e := newInterleavedKey(t, records)
-	lastID := ""
-	for want := range records {
+	read := func(lastID string, from int) (ids []string) {
 		stream := e.Source(lastID, "subject", "/prices/k", "history", strconv.Itoa(records))
-		event := stream.Next()
-		for event.Op != "msg" && event.Op != "live" {
-			event = stream.Next()
+		defer stream.Conn.Close()
+		for event := stream.Next(); event.Op != "live"; event = stream.Next() {
+			if event.Op != "msg" {
+				continue
+			}
+			if want := from + len(ids); string(event.Data) != string(edgetest.Value(want)) {
+				t.Fatalf("want record %d, got %s", want, event.Raw)
+			}
+			ids = append(ids, stream.LastID)
 		}
-		if string(event.Data) != string(edgetest.Value(want)) {
-			t.Fatalf("want record %d, got %s", want, event.Raw)
+		if from+len(ids) != records {
+			t.Fatalf("from record %d on, the stream has %d", from, len(ids))
 		}
-		lastID = stream.LastID
-		_ = stream.Conn.Close()
+		return ids
+	}
+	for i, id := range read("", 0) {
+		read(id, i+1)
 	}
 }
