@@ -107,6 +107,7 @@ final class Tidewire {
   final _closing = Completer<void>();
   Timer? _phaseLimit;
   Completer<void>? _pausing; // It completes when a pause has ended, or will not take place.
+  Completer<void>? _lastSends; // It completes when a close has sent the publishes that waited for subscriptions.
 
   bool get _isClosed => _lifecycle.phase == Phase.closed;
 
@@ -131,7 +132,7 @@ final class Tidewire {
   }
 
   void _switchUser() {
-    if (_isClosed) return;
+    if (_isClosed) return _links.pause();
     _outbox.stop();
     if (_userStore.isLocked && _login.isSteady) _outbox.removeForeign();
     _outbox.end('other_user', 'another user has logged in before the answer');
@@ -258,7 +259,10 @@ final class Tidewire {
 
   Future<Acked> _publish(Op op, Duration? expires) => _add(OutboxEntry(op, _deadline(expires)));
 
-  Future<T> _add<T>(OutboxEntry entry) async => await _outbox.add(entry..waitsForResume = _lifecycle.isPaused) as T;
+  Future<T> _add<T>(OutboxEntry entry) async {
+    if (_isClosed) throw entry.failure(_closed.code, _closed.message);
+    return await _outbox.add(entry..waitsForResume = _lifecycle.isPaused) as T;
+  }
 
   static int? _deadline(Duration? wait) => wait == null ? null : clock().add(wait).millisecondsSinceEpoch;
 
@@ -379,7 +383,7 @@ final class Tidewire {
       case Effect.drain:
         _drain();
       case Effect.disconnect:
-        _links.pause();
+        _links.pause(sender: _lastSends == null ? null : _outbox);
       case Effect.wake:
         _links.wake();
       case Effect.resume:
@@ -391,8 +395,8 @@ final class Tidewire {
   }
 
   void _beginPhase() {
-    _holds.isPaused = _lifecycle.isPaused;
-    _links.starts.notePause(isPaused: _lifecycle.isPaused);
+    _holds.isPaused = _lifecycle.isPaused || _isClosed;
+    _links.starts.noteEnding(isEnding: _holds.isPaused);
     _phaseLimit?.cancel();
     if (_lifecycle.limit case final limit?) {
       _phaseLimit = Timer(limit, () => _handle(_lifecycle.timeOut));
@@ -413,6 +417,7 @@ final class Tidewire {
   }
 
   void _endDrain() {
+    if (_lastSends?.isCompleted == false && _outbox.isDrained) _lastSends!.complete();
     if (_lifecycle.phase == Phase.draining && _outbox.isDrained) _handle(_lifecycle.drained);
   }
 
@@ -427,7 +432,8 @@ final class Tidewire {
 
   /// Ends all streams and holds, and completes when the store is not used any more. The outbox stays there.
   ///
-  /// It does not wait for the answers to publishes, whose calls fail: await them first.
+  /// If publishes wait for a subscription, it first sends them, for at most a second. Otherwise it does not wait for
+  /// the answers to publishes, whose calls fail: await them first.
   Future<void> close() => _end(wipe: false);
 
   /// Closes the client, empties its lists, and deletes everything in the store, also publishes that wait.
@@ -436,6 +442,7 @@ final class Tidewire {
   Future<void> logout() => noteLogout(_store, _end(wipe: true));
 
   Future<void> _end({required bool wipe}) async {
+    if (!_isClosed && !wipe && _outbox.isDelayed) _lastSends = Completer();
     _handle(_lifecycle.close);
     if (!_closing.isCompleted) _closing.complete();
     _lists.close(empty: wipe);
@@ -443,6 +450,10 @@ final class Tidewire {
       records.close();
     }
     _holds.end(_closed);
+    if (_lastSends case final sends?) {
+      await sends.future.timeout(const Duration(seconds: 1), onTimeout: () {});
+      _links.pause();
+    }
     _outbox.stop();
     for (final listener in _replyListeners) {
       listener.close();

@@ -9,6 +9,7 @@ import 'link.dart';
 import 'links.dart';
 import 'op.dart';
 import 'publish.dart';
+import 'starts.dart';
 
 /// What a [Hold] has now.
 ///
@@ -19,13 +20,12 @@ typedef Held = ({String? subject, TidewireException? error});
 
 /// A key that exists while the client is connected.
 final class Hold {
-  Hold._(this._holds, this._key, this._value) : _earlierStarts = _holds._links.starts.count;
+  Hold._(this._holds, this._key, this._value);
 
   final Holds _holds;
   final _Key _key;
   final _changes = StreamController<Held>.broadcast();
   String _value; // the fields of the op, as JSON
-  int _earlierStarts; // The app had begun this many subscriptions when it set the value.
   Held _state = (subject: null, error: null);
 
   Held get state => _state;
@@ -41,7 +41,7 @@ final class Hold {
     final value = _valueOf(data, text, bytes);
     if (value == _value || !_key.holds.remove(this)) return;
     _value = value;
-    _earlierStarts = _holds._links.starts.count;
+    _key.wait = _holds._links.starts.newWait(_key.wait);
     _key.holds.add(this);
     _holds._sendSoon();
   }
@@ -79,6 +79,7 @@ final class _Key {
   final backoff = Backoff();
   TidewireException? error;
   String? previous; // the full subject on an earlier connection, until a node has been told to replace it
+  Wait? wait; // It is set while a value is unsent, and has the deadline of the oldest such value.
   var needsUser = false; // its holds are a user's, so they are not sent without that user's token
 
   // Of the current connection.
@@ -120,6 +121,7 @@ final class Holds implements Rider {
     final hold = Hold._(this, key, value);
     if (key.holds.isEmpty) key.needsUser = _hasUser;
     key
+      ..wait = _links.starts.newWait(key.holds.isEmpty ? null : key.wait)
       ..holds.add(hold)
       ..show(key.full, key.error);
     _sendSoon();
@@ -173,8 +175,10 @@ final class Holds implements Rider {
     final isSuspended = key.needsUser && (!_hasUser || _link.hasLost(_links.settings.login.current));
     if (isSuspended && key.holds.isNotEmpty) _pollToken();
     final value = isSuspended ? null : key.holds.lastOrNull?._value;
+    if (value == key.sent && value != null) key.wait = null;
     if (key.waits > 0 || (value == null ? key.full == null : key.isStuck || value == key.sent)) return;
-    if (value != null && _links.starts.mustWait(key.holds.last._earlierStarts)) return;
+    if (value != null && _links.starts.mustWait(key.wait)) return;
+    if (value != null) key.wait = null;
     final op = {'op': 'hold', 'subject': key.subject, ...parseOp(value ?? '{}')};
     if (value != null && key.previous != null) op['previous'] = key.previous;
     key.sent = value;

@@ -98,6 +98,14 @@ final class Link {
   /// It exists from the node's `welcome` until the connection ends.
   Lateness? lateness;
 
+  /// A node has refused a connection, and none has been ready since.
+  var isRefused = false;
+
+  var _earlierMs = 0, _readyAt = 0;
+
+  /// The link's connections have been ready for this long in all.
+  int get connectedMs => _earlierMs + (isReady ? uptimeMs() - _readyAt : 0);
+
   bool get hasToken => _token != null;
 
   /// This number rises whenever a connection or an attempt ends.
@@ -126,6 +134,14 @@ final class Link {
     _isPaused = true;
     _drop();
     _nodeWait?.cancel();
+  }
+
+  /// Leaves the connection to one rider, and makes no further one.
+  void reserveFor(Rider last) {
+    _isPaused = true;
+    for (final rider in [...riders.where((rider) => rider != last)]) {
+      rider.broke(null);
+    }
   }
 
   /// Ends a pause, and connects at once.
@@ -274,6 +290,7 @@ final class Link {
     _refusal = isReady ? null : refusal;
     _drop(closeCode);
     if (_refusal case final refusal?) {
+      isRefused = true;
       for (final rider in [...riders]) {
         rider.onDelayed(refusal);
       }
@@ -309,6 +326,7 @@ final class Link {
     }
     _answers.clear();
     if (_hasServed && !_ourFault.contains(closeCode)) _failures = 0;
+    _earlierMs = connectedMs;
     isReady = false;
     _hasServed = false;
     _renewal = null;
@@ -400,7 +418,10 @@ final class Link {
   }
 
   void _open() {
+    _earlierMs = connectedMs;
+    _readyAt = uptimeMs();
     isReady = true;
+    isRefused = false;
     _hasFailed = false;
     _refusal = null;
     for (final rider in [...riders]) {

@@ -41,10 +41,11 @@ final class Links {
     if (link != first && link.riders.isEmpty) _all.remove(link..pause());
   }
 
-  void pause() {
+  /// With [sender], the first link keeps its connection for that rider alone.
+  void pause({Rider? sender}) {
     _isPaused = true;
     for (final link in [..._all]) {
-      link.pause();
+      sender != null && link == first ? link.reserveFor(sender) : link.pause();
     }
   }
 

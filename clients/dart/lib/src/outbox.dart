@@ -76,6 +76,10 @@ final class Outbox implements Rider, ReplyHandler {
   /// too, because the earlier request may be answered at any moment.
   bool get isDrained => _all.every((entry) => entry.isStoredAsSent || entry.waitsForResume);
 
+  /// The client is connected, and a publish waits for the start of a subscription.
+  bool get isDelayed =>
+      _link.isReady && _all.any((entry) => entry.isActive && entry.tried == null && _links.starts.mustWait(entry.wait));
+
   /// Returns the entries that are not sent yet, and do not wait for a reply by themselves or behind another one.
   static Iterable<OutboxEntry> _unblocked(Iterable<OutboxEntry> entries) sync* {
     final unanswered = <String>{}, blocked = <String>{};
@@ -96,7 +100,7 @@ final class Outbox implements Rider, ReplyHandler {
     if (all.length >= maxEntries || sizeOf(all) + entry.size > maxEntryBytes) {
       return Future.error(entry.failure('queue_full', '${all.length} publishes wait: try later'));
     }
-    entry.earlierStarts = _links.starts.count;
+    entry.wait = _links.starts.newWait();
     _adding.add(entry..isOwn = true);
     _login.start(); // The token is fetched now, so that the entry gets an author even if no connection is attempted.
     noteAuthor();
@@ -288,7 +292,7 @@ final class Outbox implements Rider, ReplyHandler {
     if (entry.size + envelope > _link.maxFrameBytes) {
       return _refuse(entry, 'too_large', 'a publish may have ${_link.maxFrameBytes - envelope} bytes');
     }
-    if (!_watches.allow(entry) || _links.starts.mustWait(entry.earlierStarts)) return;
+    if (!_watches.allow(entry) || _links.starts.mustWait(entry.wait)) return;
     final generation = _connectionGeneration;
     final op = entry.attempt(clock().millisecondsSinceEpoch, _link.skew);
     if (op == null) return _refuse(entry, 'uncertain', 'this node cannot look for an earlier attempt: upgrade it');

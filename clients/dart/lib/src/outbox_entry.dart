@@ -6,6 +6,7 @@ import 'environment.dart';
 import 'exception.dart';
 import 'op.dart';
 import 'publish.dart';
+import 'starts.dart';
 
 /// These are the send times of the first and the last attempt that may have been written, in unix milliseconds by the
 /// cluster's clock. If the first is 0, it is unknown, and the last is by the device's clock.
@@ -126,8 +127,8 @@ final class OutboxEntry {
   /// The publish was made while the client was paused.
   var waitsForResume = false;
 
-  /// The app had begun this many subscriptions when it made the publish. It is 0 for one from the store.
-  var earlierStarts = 0;
+  /// The publish waits for these subscriptions. One from the store waits for none.
+  Wait? wait;
 
   /// The publish was made through this outbox, and not loaded from the store.
   var isOwn = false;

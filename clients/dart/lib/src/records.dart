@@ -43,7 +43,7 @@ final class Records extends Subscription implements Starter {
 
   /// It is not enough that the `sub` is sent first: if its answer is lost, the next one starts later.
   @override
-  bool get delaysWrites => !_isPutOff;
+  bool get delaysWrites => !_isPutOff && link?.isRefused != true;
 
   @override
   void opened() {

@@ -78,8 +78,6 @@ final class Holder {
     let subject: Subject
     let listeners = Listeners<Hold.State>()
     var value: Field?
-    /// The app had begun this many subscriptions when it set the value.
-    var earlierStarts = 0
     private(set) var state = Hold.State()
 
     nonisolated init(_ subject: Subject) { self.subject = subject }

@@ -11,6 +11,7 @@ final class Holds: Rider {
         var backoff = Backoff(from: 1, to: 24)
         private(set) var state = Hold.State()
         var previous: String?  // the full subject on an earlier connection, until a node replaces it
+        var wait: Wait?  // It is set while a value is unsent, and has the deadline of the oldest such value.
         var needsUser = false  // its holds are a user's, so they are not sent without that user's token
 
         // Of the current connection.
@@ -49,7 +50,7 @@ final class Holds: Rider {
         if key(holder.subject) == nil { keys.append(Key(holder.subject)) }
         guard let key = key(holder.subject) else { return }
         holder.value = value
-        holder.earlierStarts = links.starts.count
+        key.wait = links.starts.newWait(replacing: key.holders.isEmpty ? nil : key.wait)
         holder.show(key.shown)
         if key.holders.isEmpty { key.needsUser = hasUser }
         key.holders.append(holder)
@@ -59,7 +60,7 @@ final class Holds: Rider {
     func set(_ holder: Holder, _ value: Holder.Field) {
         guard holder.value != value, let key = take(holder) else { return }
         holder.value = value
-        holder.earlierStarts = links.starts.count
+        key.wait = links.starts.newWait(replacing: key.wait)
         key.holders.append(holder)
     }
 
@@ -127,8 +128,10 @@ final class Holds: Rider {
         let isSuspended = key.needsUser && !(hasUser && link.isAuthor)
         if isSuspended && !key.holders.isEmpty { pollToken() }
         let value = isSuspended ? nil : key.holders.last?.value
+        if value != nil && value == key.sent { key.wait = nil }
         guard value == nil ? key.state.subject != nil : !key.isStuck && value != key.sent else { return }
-        if value != nil && links.starts.mustWait(after: key.holders.last?.earlierStarts ?? 0) { return }
+        if value != nil && links.starts.mustWait(key.wait) { return }
+        if value != nil { key.wait = nil }
         var op: JSON.Fields = [("op", #""hold""#), ("subject", JSON.quote(key.subject.text))]
         if let value { op.append((value.name, String(decoding: value.text, as: UTF8.self))) }
         if value != nil, let previous = key.previous { op.append(("previous", JSON.quote(previous))) }

@@ -80,6 +80,12 @@ final class Link {
     private(set) var generation = 0
     /// Ops may be sent.
     private(set) var isReady = false
+    /// A node has refused a connection, and none has been ready since.
+    private(set) var isRefused = false
+    /// The link's connections have been ready for this long in all.
+    var connectedTime: TimeInterval { earlierTime + (isReady ? uptime() - readyAt : 0) }
+    private var earlierTime: TimeInterval = 0
+    private var readyAt: TimeInterval = 0
     /// The largest frame that the node takes.
     private(set) var maxFrameBytes = 0
     /// The cluster's clock minus the device's, in milliseconds. Nil: the node's release does not tell its time.
@@ -112,6 +118,12 @@ final class Link {
         isPaused = true
         drop()
         for rider in riders { rider.offline(refusal: nil) }
+    }
+
+    /// Leaves the connection to one rider, and makes no further one.
+    func reserve(for last: any Rider) {
+        isPaused = true
+        for rider in riders where rider !== last { rider.broke(closeCode: nil) }
     }
 
     /// Ends a pause, and connects at once.
@@ -251,6 +263,7 @@ final class Link {
         drop(closeCode: closeCode)
         guard hasFailed else { return }
         refusal = error?.code == .connection ? nil : error
+        if refusal != nil { isRefused = true }
         for rider in riders { rider.offline(refusal: refusal) }
     }
 
@@ -308,6 +321,7 @@ final class Link {
         (tasks, answers) = ([:], [:])
         afterRenewal = []
         if hasServed && !Self.ourFault.contains(closeCode) { failures = 0 }
+        earlierTime = connectedTime
         (isReady, isRenewing, hasServed) = (false, false, false)
 
         let most = min(settings.maxBackoff, 0.25 * TimeInterval(1 << min(failures, 16)))
@@ -389,7 +403,7 @@ final class Link {
     }
 
     private func open() {
-        isReady = true
+        (isReady, isRefused, readyAt) = (true, false, uptime())
         hasFailed = false
         refusal = nil
         for rider in riders { rider.opened() }

@@ -53,9 +53,18 @@ final class Links {
     /// With `exceptFirst`, the link of the publishes connects instead.
     func pause(exceptFirst: Bool = false) {
         isPaused = true
-        starts.isPaused = true
+        starts.isEnding = true
         for link in all {
             if exceptFirst && link === first { link.hurry() } else { link.pause() }
+        }
+    }
+
+    /// Pauses, but the first link keeps its connection for one rider.
+    func pause(reservingFor sender: any Rider) {
+        isPaused = true
+        starts.isEnding = true
+        for link in all {
+            if link === first { link.reserve(for: sender) } else { link.pause() }
         }
     }
 
@@ -70,7 +79,7 @@ final class Links {
 
     func resume() {
         isPaused = false
-        starts.isPaused = false
+        starts.isEnding = false
         for link in all { link.resume() }
     }
 

@@ -58,6 +58,11 @@ final class Outbox: Rider {
     /// `after` counts too, because the earlier request may be answered at any moment.
     var hasWork: Bool { (entries + early).contains { !$0.isStoredAsSent && !$0.waitsForResume } }
 
+    /// The client is connected, and a publish waits for the start of a subscription.
+    var isDelayed: Bool {
+        link.isReady && (entries + early).contains { !$0.mayBeWritten && links.starts.mustWait($0.wait) }
+    }
+
     /// Returns the entries that are not sent yet, and do not wait for a reply by themselves or behind another one.
     private func unblocked(_ all: [OutboxEntry]) -> [OutboxEntry] {
         var unanswered = Set<String>()
@@ -323,7 +328,7 @@ final class Outbox: Rider {
         guard entry.size + Link.envelope <= link.maxFrameBytes else {
             return refuse(entry, .tooLarge, "a publish may have \(link.maxFrameBytes - Link.envelope) bytes")
         }
-        guard watches.allow(entry), !links.starts.mustWait(after: entry.earlierStarts) else {
+        guard watches.allow(entry), !links.starts.mustWait(entry.wait) else {
             entry.stage = .idle  // The outbox advances again when the permission check or the wait ends.
             return
         }

@@ -67,8 +67,8 @@ final class OutboxEntry {
     private(set) var isLoaded = false
     /// The publish was made while the client was paused.
     var waitsForResume = false
-    /// The app had begun this many subscriptions when it made the publish. It is 0 for one from the store.
-    var earlierStarts = 0
+    /// The publish waits for these subscriptions. One from the store waits for none.
+    var wait: Wait?
     /// The publish has no author: nobody was logged in when it was made, and there is no store that has an owner.
     var isAnonymous = false
     /// It receives the result. The default does nothing, because a publish from an earlier process has no caller.

@@ -19,6 +19,7 @@ final class Parts {
     private let replyListeners: ReplyListeners
     private var phaseLimit: Alarm?
     private var afterPause: [Engine.Job] = []
+    private var afterLastSends: [Engine.Job]?  // It exists while a close sends what has waited for subscriptions.
 
     init(settings: Settings, store: (any Store)?) {
         userStore = UserStore(store, report: settings.report)
@@ -43,7 +44,7 @@ final class Parts {
     func publish(_ entry: OutboxEntry) {
         guard !isClosed else { return entry.fail(Self.closed.code, Self.closed.message) }
         entry.waitsForResume = links.isPaused
-        entry.earlierStarts = links.starts.count
+        entry.wait = links.starts.newWait()
         outbox.add(entry)
     }
 
@@ -72,6 +73,7 @@ final class Parts {
         if !pending.isEmpty { pending.send(outbox.pending) }
         if !refused.isEmpty { refused.send(outbox.refusals.all) }
         if lifecycle.phase == .draining && !outbox.hasWork { handle { $0.drained() } }
+        if afterLastSends != nil && !outbox.hasWork { Engine.post { self.endLastSends() } }
     }
 
     private func accessChanged(isOtherUser: Bool) {
@@ -120,7 +122,7 @@ final class Parts {
         case .nothing: break
         case .save: checkpoint()
         case .drain: drain()
-        case .disconnect: links.pause()
+        case .disconnect: if afterLastSends == nil { links.pause() } else { links.pause(reservingFor: outbox) }
         case .wake: links.wake()
         case .resume: endPause()
         case .reconnect:
@@ -164,6 +166,10 @@ final class Parts {
     func close(wiping: Bool = false, then done: @escaping @Engine @Sendable (TidewireError?) -> Void) {
         if wiping { lists.each { $0.clear() } }
         if !wiping && !isClosed { checkpoint() }
+        if !wiping && !isClosed && outbox.isDelayed {
+            afterLastSends = []
+            after(1) { self.endLastSends() }
+        }
         handle { $0.close() }
         links.changes.signal()
         lists.close()
@@ -171,6 +177,18 @@ final class Parts {
         for listener in replyListeners.listeners.values { listener.finish() }
         replyListeners.listeners = [:]
         for reader in readers.values { reader.close() }
+        let rest: Engine.Job = { self.closeStore(wiping: wiping, then: done) }
+        if afterLastSends == nil { rest() } else { afterLastSends?.append(rest) }
+    }
+
+    private func endLastSends() {
+        guard let jobs = afterLastSends else { return }
+        afterLastSends = nil
+        links.pause()
+        for job in jobs { job() }
+    }
+
+    private func closeStore(wiping: Bool, then done: @escaping @Engine @Sendable (TidewireError?) -> Void) {
         withOutbox { [self] outbox in
             outbox.stop(Self.closed)
             account.close()

@@ -63,7 +63,7 @@ final class Subscription: Rider, Starter {
     var staleSince: Date? { [reportedStale, link?.lateness?.since].compactMap { $0 }.min() }
 
     /// It is not enough that the `sub` is sent first: if its answer is lost, the next one starts later.
-    var delaysWrites: Bool { !isPutOff }
+    var delaysWrites: Bool { !isPutOff && link?.isRefused != true }
 
     init(_ links: Links, _ subject: Subject) {
         self.links = links

@@ -225,7 +225,8 @@ public final class Tidewire: Sendable {
 
     /// Ends all loops and holds, and returns when the store is not used any more. The outbox stays there.
     ///
-    /// It does not wait for the answers to publishes, whose calls throw: await them first.
+    /// If publishes wait for a subscription, it first sends them, for at most a second. Otherwise it does not wait for
+    /// the answers to publishes, whose calls throw: await them first.
     public func close() async { _ = await close(wiping: false) }
 
     /// Closes the client, empties its lists, and deletes everything in the store, also the publishes that wait.

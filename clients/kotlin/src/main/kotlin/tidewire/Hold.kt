@@ -20,9 +20,6 @@ public data class Held(val subject: String? = null, val error: TidewireException
 public class Hold internal constructor(private val holds: Holds, internal val subject: String) : Closeable {
     private val shown = MutableStateFlow(Held())
 
-    /** The app had begun this many subscriptions when it set the value. */
-    internal var earlierStarts: Long = 0
-
     public val state: StateFlow<Held> = shown.asStateFlow()
 
     /** Replaces the value. Values that follow each other quickly may be skipped. */

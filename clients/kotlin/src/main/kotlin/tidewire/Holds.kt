@@ -13,6 +13,7 @@ internal class Holds(private val links: Links) : Rider {
         val values = LinkedHashMap<Hold, Op>() // the last one counts
         var error: TidewireException? = null
         var previous: String? = null // the full subject on an earlier connection, until a node replaces it
+        var wait: Wait? = null // It is set while a value is unsent, and has the deadline of the oldest such value.
         var needsUser = false // its holds are a user's, so they are not sent without that user's token
 
         // Of the current connection.
@@ -46,16 +47,17 @@ internal class Holds(private val links: Links) : Rider {
         if (closed != null) return@change hold.show(Held(error = closed))
         val key = keys.getOrPut(hold.subject) { Key(hold.subject, Backoff(links.settings.platform.random)) }
         if (key.values.isEmpty()) key.needsUser = hasUser
+        key.wait = links.starts.newWait(key.wait.takeIf { key.values.isNotEmpty() })
         key.values[hold] = value
-        hold.earlierStarts = links.starts.count
         hold.show(key.state)
     }
 
     fun set(hold: Hold, value: Op): Unit = change {
-        val values = keys[hold.subject]?.values ?: return@change
+        val key = keys[hold.subject] ?: return@change
+        val values = key.values
         if (values[hold] == value || values.remove(hold) == null) return@change
         values[hold] = value
-        hold.earlierStarts = links.starts.count
+        key.wait = links.starts.newWait(key.wait)
     }
 
     fun drop(hold: Hold): Unit = change { if (keys[hold.subject]?.values?.remove(hold) != null) hold.show(Held()) }
@@ -114,8 +116,10 @@ internal class Holds(private val links: Links) : Rider {
         if (isSuspended && key.values.isNotEmpty()) pollToken(connection)
         val value = key.values.values.lastOrNull().takeUnless { isSuspended }
         val isDue = if (value == null) key.full != null else !key.isStuck && value != key.sent
+        if (value != null && value == key.sent) key.wait = null
         if (key.waits > 0 || !isDue) return
-        if (value != null && links.starts.mustWait(key.values.keys.last().earlierStarts, connection)) return
+        if (value != null && links.starts.mustWait(key.wait, connection)) return
+        if (value != null) key.wait = null
         val previous = key.previous.takeIf { value != null }
         val op = (value ?: opOf()).with("op" to "hold", "subject" to key.subject, "previous" to previous)
         key.sent = value

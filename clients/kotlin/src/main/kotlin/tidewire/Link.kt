@@ -60,6 +60,15 @@ internal class Link(
     private var notBefore = settings.platform.monotonic.markNow() // A node's `retry_ms` lasts until this time.
     private var refusedAt: Long? = null // The next attempt may use any token that is newer than this refusal.
     private var isBackingOff = false
+    private var earlierMs = 0L
+    private var readyAt = settings.platform.monotonic.markNow()
+
+    /** The link's connections have been ready for this long in all. */
+    val connectedMs: Long get() = earlierMs + if (ready == null) 0 else readyAt.elapsedNow().inWholeMilliseconds
+
+    /** A node has refused a connection, and none has been ready since. */
+    var isRefused = false
+        private set
 
     fun add(rider: Rider) {
         riders += rider
@@ -71,6 +80,12 @@ internal class Link(
         stop()
         addresses.hints = emptyList()
         notBefore = settings.platform.monotonic.markNow()
+    }
+
+    /** Leaves the connection to the outbox's sender, and makes no further one. */
+    fun reserveForSender() {
+        isPaused = true
+        riders.filter { it !is Sender }.forEach { it.broke(null) }
     }
 
     /** Connects at once: after a change of the network, the old connection may be dead without a sign. */
@@ -120,7 +135,7 @@ internal class Link(
             var failures = 0
             isBackingOff = true
             delay(-notBefore.elapsedNow())
-            while (riders.isNotEmpty()) {
+            while (riders.isNotEmpty() && !isPaused) {
                 isBackingOff = false
                 val connection = Connection(settings, addresses.next(), ::opened, ::heard, ::latenessChanged)
                 attempt = connection
@@ -130,7 +145,7 @@ internal class Link(
                     ensureActive() // else it is not our cancellation, but a time limit
                     val error = e.withCode("connection")
                     settings.report(error)
-                    if (!connection.isReady && error.code != "connection") riders.toList().forEach { it.putOff(error) }
+                    if (!connection.isReady && error.code != "connection") refused(error)
                 }
                 ensureActive()
                 endAttempt()
@@ -153,8 +168,15 @@ internal class Link(
         notBefore = settings.platform.monotonic.markNow() + connection.leastWaitMs.milliseconds
     }
 
+    private fun refused(error: TidewireException) {
+        isRefused = true
+        riders.toList().forEach { it.putOff(error) }
+    }
+
     private fun opened(connection: Connection) {
+        readyAt = settings.platform.monotonic.markNow()
         ready = connection
+        isRefused = false
         isOffline.value = false
         riders.toList().forEach { it.opened(connection) }
     }
@@ -164,6 +186,7 @@ internal class Link(
     private fun latenessChanged() = riders.toList().forEach { it.freshnessChanged() }
 
     private fun broke(closeCode: Int?) {
+        earlierMs = connectedMs
         ready = null
         riders.toList().forEach { it.broke(closeCode) }
     }
@@ -188,8 +211,6 @@ internal class Links(
     resend: () -> Unit,
     val denied: (String) -> Unit,
 ) {
-    val starts: Starts = Starts(settings.scope, resend)
-
     private val isOffline = MutableStateFlow(false)
     private val all = mutableListOf(Link(settings, isOffline, isPaused = false))
     private var nextBadRequest = settings.platform.monotonic.markNow()
@@ -199,6 +220,7 @@ internal class Links(
 
     /** Carries the publishes, and stays open without riders. */
     val first = all[0]
+    val starts: Starts = Starts(settings.scope, first, resend)
 
     /** Returns a link on which nothing overlaps with [subject]. */
     fun take(subject: String): Link =
@@ -240,10 +262,11 @@ internal class Links(
         withTimeoutOrNull(ms) { isOffline.first { it } }
     }
 
-    fun pause() {
+    /** If [isSending], the first link keeps its connection for the publishes alone. */
+    fun pause(isSending: Boolean = false) {
         isPaused = true
         isOffline.value = true
-        all.toList().forEach { it.pause() }
+        all.toList().forEach { if (isSending && it == first) it.reserveForSender() else it.pause() }
     }
 
     fun resume() {

@@ -46,6 +46,9 @@ internal class Outbox(private val links: Links, private val userStore: UserStore
     private var wasResumed = false
     private var isClosed = false
 
+    /** The client is closed, but still sends what has waited for subscriptions. */
+    var isClosing: Boolean = false
+
     /** The entries may be shown to the app. */
     val isOpen: Boolean get() = !userStore.isLocked && !isClosed
 
@@ -66,6 +69,13 @@ internal class Outbox(private val links: Links, private val userStore: UserStore
     /** A pause waits for entries with `after` too, because the earlier request may be answered at any moment. */
     private val hasUnsent: Boolean get() = visible.any { !it.waitsForResume && !it.isStoredAsSent }
 
+    /** The client is connected, and a publish waits for the start of a subscription. */
+    val isDelayed: Boolean
+        get() {
+            val connection = links.first.ready ?: return false
+            return (visible + adding).any { !it.mayBeWritten && links.starts.mustWait(it.wait, connection) }
+        }
+
     /** Runs [job] after the earlier jobs. It runs to its end even if the caller is cancelled. */
     fun <T> enqueue(job: suspend () -> T): Deferred<T> =
         settings.scope.async(start = CoroutineStart.UNDISPATCHED) { mutex.withLock { job() } }
@@ -81,12 +91,12 @@ internal class Outbox(private val links: Links, private val userStore: UserStore
         // Requests that nobody listens for are dropped, so that they cannot fill the outbox.
         visible.filter(replies::isAbandoned).forEach(::discard)
         val all = entries + adding
-        if (isClosed) throw entry.error("closed", "the client is closed")
+        if (isClosed || isClosing) throw entry.error("closed", "the client is closed")
         if (userStore.isLocked) throw entry.error("other_user", lockedError().message)
         if (entry.size > MAX_BYTES) throw entry.error("too_large", "a publish may have at most $MAX_BYTES bytes")
         if (exceedsLimits(all + entry)) throw entry.error("queue_full", "${all.size} publishes wait: try later")
         entry.waitsForResume = isPaused
-        entry.earlierStarts = links.starts.count
+        entry.wait = links.starts.newWait()
         entry.isOwn = true
         entry.hasCaller = true
         adding += entry

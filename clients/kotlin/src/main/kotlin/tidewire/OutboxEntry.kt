@@ -63,7 +63,7 @@ internal class OutboxEntry(
     var mayBeStored = false // A write was started, and may have taken effect even if it threw.
     var isOutdated = false // The stored entry still lists an attempt that was undone.
     var waitsForResume = false // The publish was made while the client was paused.
-    var earlierStarts = 0L // The app had begun this many subscriptions at the call. It is 0 for one from the store.
+    var wait: Wait? = null // The publish waits for these subscriptions. One from the store waits for none.
     var isOwn = false // The publish was made through this client, and not loaded from the store.
     var isSent = false // An attempt has been sent, and its answer is outstanding.
     private var triedBefore: Pair<Long, Long>? = null

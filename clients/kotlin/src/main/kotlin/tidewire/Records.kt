@@ -26,7 +26,7 @@ internal class Records(links: Links, subject: String, private val fields: Op, pr
     private var isPutOff = false // A node has refused the subscription or its connection since the last `sub`.
 
     /** It is not enough that the `sub` is sent first: if its answer is lost, the next one starts later. */
-    override val delaysWrites: Boolean get() = !isPutOff
+    override val delaysWrites: Boolean get() = !isPutOff && link?.isRefused != true
 
     init {
         at = resume

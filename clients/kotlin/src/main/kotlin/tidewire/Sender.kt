@@ -44,7 +44,7 @@ internal class Sender(
         if (!maySend(connection, entry)) return
         val most = connection.maxFrameBytes - ENVELOPE
         if (entry.size > most) return outbox.refuse(entry, "too_large", "a publish may have $most bytes")
-        if (!outbox.replies.allow(entry) || links.starts.mustWait(entry.earlierStarts, connection)) {
+        if (!outbox.replies.allow(entry) || links.starts.mustWait(entry.wait, connection)) {
             started -= entry // The sender is woken again when the permission check or the wait ends.
             return
         }

@@ -352,7 +352,8 @@ public class Tidewire internal constructor(
     /**
      * Ends subscriptions and holds. The job completes when the store is not used any more. The outbox stays there.
      *
-     * It does not wait for the answers to publishes, whose calls fail: let them return first.
+     * If publishes wait for a subscription, it first sends them, for at most a second. Otherwise it does not wait for
+     * the answers to publishes, whose calls fail: let them return first.
      */
     public fun close(): Job = scope.launch { end(isLogout = false) }
 
@@ -404,7 +405,7 @@ public class Tidewire internal constructor(
         login.hurry()
         if (userStore.isRead) login.askEarly() // a client without a connection must notice another user too
         holds.isPaused = false
-        links.starts.isPaused = false
+        links.starts.isEnding = false
         links.resume()
         outbox.resume()
         lists.retry()
@@ -414,7 +415,7 @@ public class Tidewire internal constructor(
     private suspend fun drain() {
         draining?.cancel()
         holds.isPaused = true
-        links.starts.isPaused = true
+        links.starts.isEnding = true
         lists.settle()
         if (!outbox.pause()) return disconnect()
         links.first.hurry()
@@ -438,18 +439,27 @@ public class Tidewire internal constructor(
     }
 
     private suspend fun end(isLogout: Boolean) {
+        val isSending = !isClosed && !isLogout && outbox.isDelayed
         lifecycle.close()
         hasEnded.value = true
         lingering?.cancel()
         draining?.cancel()
         watch.stop()
-        links.pause()
+        links.pause(isSending)
         lists.close(isLogout)
         records.forEach { it.close() }
         holds.close()
+        if (isSending) sendLast()
         outbox.close(isLogout)
         userStore.awaitIdle()
         login.cancel()
+    }
+
+    private suspend fun sendLast() {
+        outbox.isClosing = true
+        links.starts.isEnding = true
+        withTimeoutOrNull(1.seconds) { outbox.drain() }
+        links.pause()
     }
 
     private fun <T> afterEarlierCalls(values: Flow<T>): Flow<T> = flow {
@@ -483,7 +493,7 @@ public class Tidewire internal constructor(
 
     private fun userChanged() {
         if (userStore.isLocked) report(lockedError())
-        if (isClosed) return
+        if (isClosed) return links.pause()
         lists.restart() // first, because a list that loses its connection saves itself
         links.reconnect()
         outbox.userChanged()
