@@ -120,7 +120,7 @@ enum Promises {
         client.parts.links.pause()
         let answer = client.enqueue("/chat", value: .text("by Ben"))
         for await pending in client.pending where pending.count == 2 { break }
-        client.parts.account.authenticated("opaque", as: "ben")
+        client.parts.account.authenticated("opaque", answer: try Op(JSON(ArraySlice(#"{"user":"ben"}"#.utf8))))
         let error = await answer.result.failure as? TidewireError
         await client.close()
         precondition(error?.code == .otherUser && error?.value == .text("by Ben"), "it is not refused with its content")

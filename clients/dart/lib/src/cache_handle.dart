@@ -43,7 +43,7 @@ final class CacheHandle {
 
   Future<void> load() async {
     if (!_query.isStored) return;
-    final found = await _listCache.userStore.attempt(() => _listCache.open(_query));
+    final found = await _listCache.attempt(() => _listCache.open(_query));
     if (_isClosed) return;
     if (found != null) {
       _list = found.list;
@@ -53,7 +53,7 @@ final class CacheHandle {
     }
     // If the load has failed, the search for a fallback also finds the list itself.
     _mayFallBack = _listCache.userStore.exists && (found == null || isOneKey(_query.subject));
-    if (_mayFallBack) _fallbackTimer = Timer(_fallbackAfter, () => _listCache.userStore.runWithRetry(_findFallback));
+    if (_mayFallBack) _fallbackTimer = Timer(_fallbackAfter, () => _listCache.runWithRetry(_findFallback));
   }
 
   /// Turns rows that have grown far beyond the limit into a fallback, and returns whether it did.
@@ -70,7 +70,7 @@ final class CacheHandle {
     if (_isOffline || _isClosed) return;
     _isOffline = true;
     _fallbackTimer?.cancel();
-    if (_mayFallBack) _listCache.userStore.runWithRetry(_findFallback);
+    if (_mayFallBack) _listCache.runWithRetry(_findFallback);
     _reveal();
   }
 
@@ -94,7 +94,7 @@ final class CacheHandle {
     if (_confirmTimer == null || isWithheld) return;
     _confirmTimer?.cancel();
     _confirmTimer = null;
-    _listCache.userStore.attempt(() => _listCache.recordUse(_query, isOpen: true, isUnconfirmed: false));
+    _listCache.attempt(() => _listCache.recordUse(_query, isOpen: true, isUnconfirmed: false));
   }
 
   Future<void> _findFallback() async {
@@ -110,7 +110,7 @@ final class CacheHandle {
   }
 
   void saveSoon() {
-    if (!_listCache.userStore.exists || _listCache.userStore.isLocked || isForgotten || _isClosed) return;
+    if (!_listCache.userStore.exists || _listCache.userStore.isHidden || isForgotten || _isClosed) return;
     _isUnsaved = true;
     _saving ??= Timer(_savePause, save);
   }
@@ -120,7 +120,7 @@ final class CacheHandle {
     _saving = null;
     if (!_isUnsaved) return;
     _isUnsaved = false;
-    final isKept = await _listCache.userStore.attempt(() async => isForgotten || await _listCache.save(_list));
+    final isKept = await _listCache.attempt(() async => isForgotten || await _listCache.save(_list));
     // A list that does not fit would be written in full each time, so its saves back off.
     if (isKept == true) _backoff.reset();
     _savePause = isKept == true ? _saveEvery : _saveEvery + _backoff.next();
@@ -133,6 +133,6 @@ final class CacheHandle {
     _mayFallBack = false;
     _fallbackTimer?.cancel();
     _confirmTimer?.cancel();
-    if (!isForgotten) _listCache.userStore.attempt(() => _listCache.recordUse(_query, isOpen: false));
+    if (!isForgotten) _listCache.attempt(() => _listCache.recordUse(_query, isOpen: false));
   }
 }

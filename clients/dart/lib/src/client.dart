@@ -7,6 +7,7 @@ import 'escape.dart';
 import 'event.dart';
 import 'exception.dart';
 import 'hold.dart';
+import 'identity.dart';
 import 'lifecycle.dart';
 import 'link.dart';
 import 'links.dart';
@@ -59,9 +60,10 @@ final class Tidewire {
     if (replies != null && (!replies.startsWith('/') || replies.endsWith('/*'))) {
       throw ArgumentError.value(replies, 'replies', 'Name a subject such as /replies/anna');
     }
-    _login = Login(token, ({required bool isOther}) {
-      _holds.learned(isOther: isOther);
-      _userStore.checkOwner(isOther: isOther);
+    _login = Login(token, (earlier, {required isFinal}) {
+      _holds.learned(earlier, isFinal: isFinal);
+      _userStore.checkOwner(isOther: earlier != null, isFinal: isFinal);
+      if (isFinal) _outbox.admitHeldBack();
       _outbox.noteAuthor();
     });
     _userStore = UserStore(
@@ -69,6 +71,7 @@ final class Tidewire {
       _login,
       report: _report,
       onSwitch: _switchUser,
+      onLock: _replaceOutbox,
       onClaim: () => _outbox.notePossibleLoss(),
     );
     final Settings settings = (
@@ -83,9 +86,9 @@ final class Tidewire {
       onPermitted: () => _holds.retry(),
     );
     _links = Links(settings, resend: _resend);
-    final listCache = ListCache(_userStore);
-    _lists = Lists(_links, listCache, _publish);
-    _outbox = Outbox(_links, listCache, _replyListeners, _outboxChanged);
+    _listCache = ListCache(_userStore);
+    _lists = Lists(_links, _listCache, _publish);
+    _outbox = Outbox(_links, _listCache, _replyListeners, _heldBack, _outboxChanged);
   }
 
   static const _closed = TidewireException('closed', 'the client is closed');
@@ -96,7 +99,9 @@ final class Tidewire {
   late final UserStore _userStore;
   late final Links _links;
   late final Lists _lists;
+  late ListCache _listCache;
   late Outbox _outbox; // a new one after each change of the user
+  final _heldBack = <OutboxEntry, Identity>{};
   final _outboxChanges = StreamController<void>.broadcast();
   final _records = <Records>{};
   final _replyListeners = <Sink<Delivery>>{};
@@ -131,15 +136,19 @@ final class Tidewire {
     }
   }
 
-  void _switchUser() {
+  void _switchUser({required bool mustReconnect}) {
     if (_isClosed) return _links.pause();
+    _lists.restart(_listCache = ListCache(_userStore));
+    if (mustReconnect) _links.restart();
+    _outbox.noteSwitch(_listCache);
+  }
+
+  void _replaceOutbox() {
+    if (_isClosed) return;
     _outbox.stop();
     if (_userStore.isLocked && _login.isSteady) _outbox.removeForeign();
     _outbox.end('other_user', 'another user has logged in before the answer');
-    final listCache = ListCache(_userStore);
-    _lists.restart(listCache);
-    _links.restart();
-    _outbox = Outbox(_links, listCache, _replyListeners, _outboxChanged);
+    _outbox = Outbox(_links, _listCache, _replyListeners, _heldBack, _outboxChanged);
     _outboxChanged();
   }
 
@@ -450,6 +459,7 @@ final class Tidewire {
       records.close();
     }
     _holds.end(_closed);
+    _outbox.failHeldBack(_closed.code, _closed.message, (_) => true);
     if (_lastSends case final sends?) {
       await sends.future.timeout(const Duration(seconds: 1), onTimeout: () {});
       _links.pause();

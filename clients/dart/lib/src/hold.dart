@@ -26,6 +26,7 @@ final class Hold {
   final _Key _key;
   final _changes = StreamController<Held>.broadcast();
   String _value; // the fields of the op, as JSON
+  Identity? _user; // It is set while the hold waits for a node to name its user again.
   Held _state = (subject: null, error: null);
 
   Held get state => _state;
@@ -129,14 +130,22 @@ final class Holds implements Rider {
   }
 
   /// More is known of the user. A token may be missing only for a moment, so the holds wait for their user's next one.
-  void learned({required bool isOther}) {
+  void learned(Identity? earlier, {required bool isFinal}) {
     final login = _links.settings.login;
     _hasUser = login.hasToken && login.current.isKnown;
-    if (isOther) end(const TidewireException('other_user', 'another user has logged in'));
+    for (final hold in [..._keys.values.expand((key) => key.holds)]) {
+      final user = hold._user ?? earlier;
+      hold._user = isFinal ? null : user;
+      if (!isFinal || user == null || user.mayBe(login.current)) continue;
+      hold
+        .._key.previous = null
+        .._end(const TidewireException('other_user', 'another user has logged in'));
+    }
     if (_hasUser) _pollBackoff.reset();
     for (final key in _keys.values) {
       key.needsUser |= _hasUser;
-      if (_hasUser || !key.needsUser) continue;
+      final isHeldBack = login.hasToken && key.holds.any((hold) => hold._user != null);
+      if (_hasUser || !key.needsUser || isHeldBack) continue;
       key
         ..sent = null
         ..show(key.full, _loggedOut);

@@ -3,28 +3,26 @@ import 'dart:convert';
 
 import 'op.dart';
 
-/// What is known of a user. `user` is the name that a node has told, and `sub` the only claim that earlier releases
-/// store and read. `claims` has a digest of each text and number in a JWT, under a name such as `user.id`. It is the
-/// text of a JSON object, so that equal identities compare as equal.
-typedef Identity = ({String? user, String? sub, String? claims});
+/// What is known of a user. `user` is the name that a node has told, `claim` where the node says it is from, and `sub`
+/// the only claim that earlier releases store and read. `claims` has a digest of each text and number in a JWT, under
+/// a name such as `user.id`. It is the text of a JSON object, so that equal identities compare as equal.
+typedef Identity = ({String? user, String? claim, String? sub, String? claims});
 
-const Identity nobody = (user: null, sub: null, claims: null);
+const Identity nobody = (user: null, claim: null, sub: null, claims: null);
 
-final _usualId = RegExp(
-  r'^(id|(.*[./:-])?(sub|uid|oid|user|user[._-]?id|nameid|nameidentifier))$',
-  caseSensitive: false,
-);
+final _usualId = RegExp(r'^(user\.id|(.*[/:-])?(sub|uid|oid|user|user[_-]?id|nameid|nameidentifier))$');
 final _integer = RegExp(r'^\d+$');
 final _textOrNumber = RegExp(r'"(?:[^"\\]|\\.)*"|(-?\d[\d.eE+-]*)');
 const _perToken = {'exp', 'iat', 'nbf', 'jti'};
 const _maxDepth = 8;
 const _conflict = -1; // This digest equals that of no value.
 
-/// Returns whom a token names. The signature is the node's business: this only keeps a device's users apart.
-Identity identityOf(String? token, [String? user]) {
+/// Returns whom a token and a node's [answer] to it name. The token is not verified: this only keeps users apart.
+Identity identityOf(String? token, [Op answer = const {}]) {
   final values = _valuesOf(token ?? '');
-  final digests = values?.map((name, value) => MapEntry(name, _digest(value)));
-  return (user: user == '' ? null : user, sub: values?['sub'], claims: digests == null ? null : jsonEncode(digests));
+  final claims = values == null ? null : jsonEncode(values.map((name, value) => MapEntry(name, _digest(value))));
+  final (user, path) = (answer['user'] as String?, answer['user_claim'] as List<Object?>?);
+  return (user: user == '' ? null : user, claim: path?.join('.'), sub: values?['sub'], claims: claims);
 }
 
 Map<String, String>? _valuesOf(String token) {
@@ -53,67 +51,60 @@ int _digest(String text) => text.codeUnits.fold(0, (sum, unit) => (sum * 65599 +
 
 extension Comparison on Identity {
   /// Whether this identity names somebody.
-  bool get isKnown => user != null || _usualClaims.isNotEmpty;
+  bool get isKnown => user != null || _usual.isNotEmpty;
 
-  /// Returns false if the two differ, or if a token does not show that it belongs to the user whom a node has named.
+  /// Returns false if two users differ, or a token lacks what is kept of the user whom a node has named.
   bool mayBe(Identity newer) {
-    final names = _userClaims;
+    final (ours, theirs) = (_digests, newer._digests);
+    bool? agree(Iterable<String> names) {
+      final shared = names.where(ours.containsKey).where(theirs.containsKey);
+      return shared.isEmpty ? null : shared.every((name) => ours[name] == theirs[name]);
+    }
+
     if (user != null && newer.user != null) {
-      if (newer._userClaims.any(names.contains)) return user == newer.user;
-      return _hasNameOf(newer) ?? newer._hasNameOf(this) ?? user == newer.user;
+      return (_holding(user, newer._kept).isEmpty ? agree([..._kept, ...newer._kept]) : null) ?? user == newer.user;
     }
-    if (user != null && newer.claims != null) {
-      if (names.isNotEmpty) return names.any(newer._digests.containsKey) && _agrees(names, newer);
-      if (claims == null && !newer._hasEarlierName(user!, sub)) return false;
+    if (_kept.isNotEmpty && newer.claims != null) return agree(_kept) ?? false;
+    if (user != null && claims == null && newer.claims != null) {
+      // An earlier release has stored only the name. If that is an integer, any claim may hold it by chance.
+      final onlyUsual = sub == null && _integer.hasMatch(user!) && newer._usual.isNotEmpty;
+      if (newer._holding(user, onlyUsual ? newer._usual : theirs.keys).isEmpty) return false;
     }
-    return _hasNameOf(newer) ?? _agrees(_usualClaims, newer);
+    return agree(newer._kept) ?? agree(_usual) ?? true;
   }
 
   /// Returns all that is known of one user. Only a token that a node has named replaces earlier claims.
   Identity merge(Identity newer) {
-    if (newer.user != null) return (user: newer.user, sub: newer.sub ?? sub, claims: newer.claims ?? claims);
-    if (user != null || newer.claims == null) return this;
-    return (user: null, sub: newer.sub ?? sub, claims: jsonEncode({...newer._digests, ..._digests}));
+    if (newer.user == null && (user != null || newer.claims == null)) return this;
+    final both = newer.user == null ? jsonEncode({...newer._digests, ..._digests}) : newer.claims ?? claims;
+    return (user: newer.user, claim: newer.claim ?? claim, sub: newer.sub ?? sub, claims: both);
   }
 
-  /// Works like [merge], for the tokens of one client. A claim that changes before a node has named the user may turn
-  /// out to be the user claim, so it matches nobody from then on.
+  /// Merges a client's tokens. A claim that changes before a node answers may be the user's, so it matches nobody.
   Identity followedBy(Identity newer) {
     final both = merge(newer);
     if (both.user != null || newer.claims == null) return both;
     final theirs = newer._digests;
     final digests = both._digests..updateAll((name, value) => (theirs[name] ?? value) == value ? value : _conflict);
-    return (user: null, sub: both.sub, claims: jsonEncode(digests));
+    return (user: null, claim: null, sub: both.sub, claims: jsonEncode(digests));
   }
 
   Op get _digests => claims != null ? parseOp(claims!) : {if (sub != null) 'sub': _digest(sub!)};
 
-  /// These claims hold the name which a node has given, so the cluster's user claim is one of them.
-  List<String> get _userClaims => [
-    for (final MapEntry(:key, :value) in _digests.entries)
-      if (user != null && value == _digest(user!)) key,
-  ];
+  /// A user whom a node has named has several kept claims only if nothing says which one counts.
+  Iterable<String> get _kept {
+    final one = _holding(user, [claim, 'sub'].nonNulls).take(1);
+    return one.isEmpty ? _holding(user, _digests.keys) : one;
+  }
 
-  Iterable<String> get _usualClaims => _digests.keys.where(_usualId.hasMatch);
+  /// The claim `id` counts only if there is no other usual one, because it may name the token.
+  Iterable<String> get _usual {
+    final usual = _digests.keys.where((name) => _usualId.hasMatch(name.toLowerCase()));
+    return usual.isEmpty ? ['id'].where(_digests.containsKey) : usual;
+  }
 
-  /// Returns whether this token has the name of an owner whose claims an earlier release has not recorded. An integer
-  /// may be in any claim by chance, so the usual claims decide if there are any and the owner has no `sub`.
-  bool _hasEarlierName(String name, String? ownersSub) {
-    final onlyUsual = ownersSub == null && _integer.hasMatch(name) && _usualClaims.isNotEmpty;
+  Iterable<String> _holding(String? name, Iterable<String> names) {
     final digests = _digests;
-    return (onlyUsual ? _usualClaims : digests.keys).any((claim) => digests[claim] == _digest(name));
-  }
-
-  /// Returns whether none of these claims has two values.
-  bool _agrees(Iterable<String> names, Identity other) {
-    final (ours, theirs) = (_digests, other._digests);
-    return names.every((name) => ours[name] == null || theirs[name] == null || ours[name] == theirs[name]);
-  }
-
-  /// Returns whether this identity has the name of [named] in the same claims, or null if it lacks one of them.
-  bool? _hasNameOf(Identity named) {
-    final names = named._userClaims;
-    if (!_agrees(names, named)) return false;
-    return names.isNotEmpty && names.every(_digests.containsKey) ? true : null;
+    return names.where((claim) => name != null && digests[claim] == _digest(name));
   }
 }

@@ -390,6 +390,7 @@ final class Link {
     }
     if (_token case final token?) return _auth(token, _open);
     if (op['auth'] == 'required') throw const TidewireException('unauthenticated', 'the node needs a token: pass one');
+    _settings.login.confirmNobody();
     _open();
   }
 
@@ -400,7 +401,7 @@ final class Link {
       if (answer['op'] == 'authed') {
         _token = token;
         _user = answer['user'] as String?;
-        _settings.login.learn(identityOf(token, _user));
+        _settings.login.confirm(token, answer);
       } else {
         _authFailed(answer);
       }

@@ -6,8 +6,8 @@ import 'stored_list.dart';
 import 'subject.dart';
 import 'user_store.dart';
 
-/// Caches lists in the store, and evicts them when space runs out. Except for [purge], its methods must be called
-/// within a job of the [UserStore].
+/// Caches lists in the store, and evicts them when space runs out. Except for [purge] and those that queue a job,
+/// its methods must be called within a job of the [UserStore].
 final class ListCache {
   ListCache(this.userStore);
 
@@ -17,6 +17,12 @@ final class ListCache {
   final _launch = randomId();
   final _usages = <String, ListUsage>{}; // The usages are cached by list name once they have been read.
   final _purges = <bool Function(Query)>[]; // No list is loaded or saved until these purges have succeeded.
+
+  /// Queues a job of the lists, as [UserStore.attempt] does.
+  Future<T?> attempt<T>(Future<T> Function() job) => userStore.attempt(job, forLists: true);
+
+  /// Queues a job of the lists, as [UserStore.runWithRetry] does.
+  void runWithRetry(Future<void> Function() job) => userStore.runWithRetry(job, forLists: true);
 
   /// Returns the stored list for a query, and marks it as unconfirmed until [recordUse] or [save] clears the mark.
   Future<({StoredList list, bool wasUnconfirmed})?> open(Query query) async {
@@ -97,11 +103,11 @@ final class ListCache {
   /// Deletes the lists for which [matches] returns true. If the store fails, the future fails, and the deletion is
   /// retried.
   Future<void> purge(bool Function(Query) matches) {
-    if (userStore.isLocked) return Future.value();
+    if (userStore.isHidden) return Future.value();
     // The purge waits for the queued jobs, or a save that was queued earlier could bring the list back.
     userStore.idle.then((_) => _purges.add(matches));
-    userStore.runWithRetry(_finishPurges);
-    return userStore.use(_finishPurges);
+    runWithRetry(_finishPurges);
+    return userStore.use(_finishPurges, forLists: true);
   }
 
   Future<void> _finishPurges() async {

@@ -2,6 +2,7 @@ import 'dart:async';
 
 import 'environment.dart';
 import 'identity.dart';
+import 'op.dart';
 
 /// Asks the app for tokens, and sees whom each one names before anybody uses it.
 ///
@@ -17,7 +18,11 @@ final class Login {
   static const _spareLife = Duration(seconds: 10);
 
   final FutureOr<String?> Function()? _function;
-  final void Function({required bool isOther}) _onNews;
+
+  /// It gets the earlier user if a token seems to be another's, and whether that is final, because no node has anything
+  /// to add.
+  final void Function(Identity? earlier, {required bool isFinal}) _onNews;
+  var _isNodeSilent = false; // The last node has accepted a token without naming a user, so tokens decide.
   Completer<String?>? _call; // The callers wait for it.
   var _calledAt = clock(); // This is the time of day, because timers stand still while the device sleeps.
   var _answered = 0; // This is the number of the latest call that has answered.
@@ -98,7 +103,7 @@ final class Login {
     _firstToken ??= token;
     if (!hasToken || token != _firstToken) isSteady = false;
     _shared = (token: hasToken ? token : null);
-    learn(identityOf(token));
+    _learn(identityOf(token), isFinal: _isNodeSilent);
     call?.complete(hasToken ? token : null);
   }
 
@@ -109,10 +114,19 @@ final class Login {
     return call;
   }
 
-  void learn(Identity news) {
-    final isOther = !current.mayBe(news);
-    current = isOther ? news : current.followedBy(news);
-    _onNews(isOther: isOther);
+  /// A node has accepted [token] with this [answer].
+  void confirm(String token, Op answer) {
+    _isNodeSilent = answer['user'] == null;
+    _learn(identityOf(token, answer), isFinal: true);
+  }
+
+  /// A node has accepted a connection without a token.
+  void confirmNobody() => _onNews(null, isFinal: true);
+
+  void _learn(Identity news, {required bool isFinal}) {
+    final earlier = current.mayBe(news) ? null : current;
+    current = earlier == null ? current.followedBy(news) : news;
+    _onNews(earlier, isFinal: isFinal);
   }
 
   /// Forgets earlier answers, and repeats the running call once it is five seconds old: it may hang on a lost network.

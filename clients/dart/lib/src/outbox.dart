@@ -33,8 +33,9 @@ typedef Delivery = void Function(void Function(Reply) give);
 ///    request is stored as sent.
 /// 6. A request with `after` blocks its subject until the earlier request is answered or has ended.
 /// 7. A publish also blocks its subject while it waits for the start of an earlier subscription.
+/// 8. A publish that is made while the token seems to be another user's stays in memory until a node has answered.
 final class Outbox implements Rider, ReplyHandler {
-  Outbox(this._links, ListCache listCache, this._listeners, this._onChange)
+  Outbox(this._links, ListCache listCache, this._listeners, this._heldBack, this._onChange)
     : _userStore = listCache.userStore,
       _outboxStore = OutboxStore(listCache) {
     _userStore.runWithRetry(() async {
@@ -57,6 +58,7 @@ final class Outbox implements Rider, ReplyHandler {
   final UserStore _userStore;
   final OutboxStore _outboxStore;
   final Set<Sink<Delivery>> _listeners; // They receive the replies to requests without a caller.
+  final Map<OutboxEntry, Identity> _heldBack; // These entries wait for a node to name their author.
   final void Function() _onChange;
   late final _watches = Watches(_links, this);
   final _adding = <OutboxEntry>{}; // These entries are not stored yet.
@@ -67,10 +69,10 @@ final class Outbox implements Rider, ReplyHandler {
   Link get _link => _links.first;
   Login get _login => _links.settings.login;
   Iterable<OutboxEntry> get _queued => _outboxStore.waiting.where((entry) => !entry.isStoredAsSent);
-  Set<OutboxEntry> get _all => {..._outboxStore.waiting, ..._adding};
+  Set<OutboxEntry> get _all => {..._outboxStore.waiting, ..._adding, ..._heldBack.keys};
 
-  List<Pending> get pending => [for (final entry in _outboxStore.waiting) entry.pending];
-  List<Refused> get refused => [for (final entry in _outboxStore.refused) entry.refused];
+  List<Pending> get pending => _userStore.isHidden ? [] : [for (final entry in _outboxStore.waiting) entry.pending];
+  List<Refused> get refused => _userStore.isHidden ? [] : [for (final entry in _outboxStore.refused) entry.refused];
 
   /// No publish waits to be sent, apart from those that wait for the end of a pause. One that waits with `after` counts
   /// too, because the earlier request may be answered at any moment.
@@ -101,11 +103,39 @@ final class Outbox implements Rider, ReplyHandler {
       return Future.error(entry.failure('queue_full', '${all.length} publishes wait: try later'));
     }
     entry.wait = _links.starts.newWait();
-    _adding.add(entry..isOwn = true);
+    _userStore.awaitsNode ? _heldBack[entry] = _login.current : _adding.add(entry);
+    entry.isOwn = true;
     _login.start(); // The token is fetched now, so that the entry gets an author even if no connection is attempted.
     noteAuthor();
-    _store(entry);
+    _adding.contains(entry) ? _store(entry) : _advance();
     return entry.done.future;
+  }
+
+  /// Stores the entries that were held back for the user whom a node has named, and fails the others.
+  void admitHeldBack() {
+    if (_heldBack.isEmpty) return;
+    bool isForeign(OutboxEntry entry) => _userStore.isLocked || !_heldBack[entry]!.mayBe(_login.current);
+    failHeldBack('other_user', 'another user has logged in before the answer', isForeign);
+    _adding.addAll(_heldBack.keys);
+    _heldBack.keys.forEach(_store);
+    _heldBack.clear();
+    _changed();
+  }
+
+  /// Fails some of the entries that are held back, and returns whether there were any.
+  bool failHeldBack(String code, String message, bool Function(OutboxEntry) which) {
+    final failed = [..._heldBack.keys.where(which)];
+    for (final entry in failed) {
+      _heldBack.remove(entry);
+      entry.done.completeError(entry.failure(code, message));
+    }
+    return failed.isNotEmpty;
+  }
+
+  /// Is called when the store was hidden or shown. The lists then have a new [listCache].
+  void noteSwitch(ListCache listCache) {
+    _outboxStore.listCache = listCache;
+    _changed();
   }
 
   /// Requests that nobody listens for are dropped, so that they cannot fill the outbox.
@@ -133,7 +163,10 @@ final class Outbox implements Rider, ReplyHandler {
     }
   }
 
-  Future<bool> withdraw(String mid) async => !_isStopped && await _userStore.attempt(() => _withdraw(mid)) == true;
+  Future<bool> withdraw(String mid) async {
+    if (failHeldBack('aborted', 'the publish was withdrawn', (entry) => entry.mid == mid)) return true;
+    return !_isStopped && !_userStore.isHidden && await _userStore.attempt(() => _withdraw(mid)) == true;
+  }
 
   Future<bool> _withdraw(String mid) async {
     await _outboxStore.load();
@@ -158,6 +191,7 @@ final class Outbox implements Rider, ReplyHandler {
 
   Future<void> dismiss(String mid) async {
     if (_isStopped) throw const TidewireException('closed', 'the client is closed');
+    if (_userStore.awaitsNode) throw otherUser;
     await _userStore.use(() => _dismiss(mid)).whenComplete(_changed);
   }
 
@@ -238,16 +272,19 @@ final class Outbox implements Rider, ReplyHandler {
     final needed = {..._outboxStore.waiting.map((entry) => entry.after).nonNulls};
     bool isAwaited(OutboxEntry entry) => _hasReceiver(entry) || (!entry.isAnswered && needed.contains(entry.mid));
     _watches.update({..._outboxStore.waiting.where((entry) => entry.awaitsReply && isAwaited(entry))});
-    _queued.isEmpty && !_userStore.isLocked ? _links.leave(_link, this) : _link.add(this);
+    _queued.isEmpty && _heldBack.isEmpty && !_userStore.isHidden ? _links.leave(_link, this) : _link.add(this);
   }
 
   void _expire() {
     _expiring?.cancel();
-    final expiring = _outboxStore.waiting.where((entry) => entry.isActive && entry.expires != null);
+    failHeldBack('expired', 'the publish could not be sent in its time', (entry) => entry.isExpired);
+    final expiring = _outboxStore.waiting
+        .followedBy(_heldBack.keys)
+        .where((entry) => entry.isActive && entry.expires != null);
     final now = clock().millisecondsSinceEpoch;
     int? wait;
     for (final entry in expiring) {
-      if (entry.expires! > now) {
+      if (entry.expires! > now || _heldBack.containsKey(entry)) {
         // Timers do not run while the device sleeps, so the wait is capped.
         wait = min(wait ?? 60000, entry.expires! - now);
       } else if (entry.stage == Stage.idle || entry.stage == Stage.waiting) {
@@ -260,7 +297,7 @@ final class Outbox implements Rider, ReplyHandler {
   @override
   void opened() {
     if (_userStore.isLocked) return _awaitLogin(_ownerPause);
-    if (_link.hasLost(_userStore.owner)) {
+    if (_userStore.exists && _link.hasLost(_userStore.owner)) {
       if (!_awaitsLogin) {
         _userStore.report(const TidewireException('unauthenticated', 'publishes wait for their author to log in'));
       }
@@ -363,8 +400,8 @@ final class Outbox implements Rider, ReplyHandler {
     for (final entry in [..._outboxStore.waiting.where((entry) => entry.refusal != null)]) {
       await _outboxStore.markRefused(entry);
       entry.done.completeError(entry.refusal!);
-      _userStore.report(entry.refusal!);
-      if (entry.reply != null && !entry.isOwn) _deliver(Reply(entry.pending, error: entry.refusal), () {});
+      if (!_userStore.isHidden) _userStore.report(entry.refusal!);
+      if (entry.reply != null && !entry.isOwn) _deliver(entry, Reply(entry.pending, error: entry.refusal), () {});
       _changed();
     }
   }
@@ -430,7 +467,7 @@ final class Outbox implements Rider, ReplyHandler {
     }
     request.isDelivering = true;
     _advance();
-    _deliver(Reply(request.pending, message: reply), () {
+    _deliver(request, Reply(request.pending, message: reply), () {
       _outboxStore.remove(request);
       _changed();
     });
@@ -438,10 +475,11 @@ final class Outbox implements Rider, ReplyHandler {
 
   /// Passes a reply to the listeners. [taken] only queues a deletion, so the store deletes the request after the
   /// listener has run.
-  void _deliver(Reply reply, void Function() taken) {
+  void _deliver(OutboxEntry request, Reply reply, void Function() taken) {
     for (final listener in _listeners) {
       listener.add((give) {
-        if (_isStopped) return;
+        if (_userStore.isHidden) request.isDelivering = false; // The reply is watched for again.
+        if (_isStopped || _userStore.isHidden) return;
         taken();
         give(reply);
       });

@@ -14,12 +14,12 @@ const maxEntries = 1000, maxEntryBytes = 32 << 20;
 /// releases ignore. A refused entry moves to `back-ID`. If the store is too full for that, the refusal overwrites the
 /// waiting item.
 final class OutboxStore {
-  OutboxStore(this._listCache);
+  OutboxStore(this.listCache);
 
   // An item counts as corrupt if reading it fails for this long while the store works.
   static const _unreadableTimeout = Duration(seconds: 5);
 
-  final ListCache _listCache;
+  ListCache listCache;
   final _failing = <String, Stopwatch>{}; // Each stopwatch measures how long an item has been failing.
   final waiting = <OutboxEntry>[];
   final refused = <OutboxEntry>[];
@@ -27,7 +27,7 @@ final class OutboxStore {
   var _isLoaded = false;
   var _possibleLosses = 0; // This counts the possible losses since the entries were last restored.
 
-  UserStore get _userStore => _listCache.userStore;
+  UserStore get _userStore => listCache.userStore;
 
   /// Loads all entries or none, so that publishes keep their order. Only corrupt items are skipped.
   Future<void> load() async {
@@ -99,7 +99,7 @@ final class OutboxStore {
   }
 
   Future<void> _write(String name, String text) async {
-    await _listCache.withEviction(() async {
+    await listCache.withEviction(() async {
       await _userStore.verify();
       await _userStore.write(name, text);
     });

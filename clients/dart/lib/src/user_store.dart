@@ -26,41 +26,57 @@ const otherUser = TidewireException(
 ///
 /// 1. A job runs only after the owner has been read. It fails if the store is locked, which means that the current user
 ///    is not the owner.
-/// 2. A job that was queued before the user changed cannot access the store afterwards.
+/// 2. A job that was queued before the user changed cannot access the store afterwards. The outbox's jobs go on while
+///    the client [awaitsNode].
 /// 3. An item is written only after the store names its owner.
 ///
 /// Without a store the jobs still run, and find no items.
 final class UserStore implements Store {
-  UserStore(this._store, this._login, {required this.report, required this.onSwitch, required this.onClaim})
-    : _last = afterLogout(_store);
+  UserStore(
+    this._store,
+    this._login, {
+    required this.report,
+    required this.onSwitch,
+    required this.onLock,
+    required this.onClaim,
+  }) : _last = afterLogout(_store);
 
   final Store? _store;
   final Login _login;
   final void Function(TidewireException) report;
 
-  /// It is called when the user has changed, or the store was locked or unlocked.
-  final void Function() onSwitch;
+  /// It is called when the user seems to have changed, or the store was hidden or shown.
+  final void Function({required bool mustReconnect}) onSwitch;
+
+  /// It is called when the store was locked or unlocked, or the publishes are no longer the user's.
+  final void Function() onLock;
 
   /// It is called before `meta` is written. A missing `meta` reveals a wiped store, and the write removes that sign.
   final void Function() onClaim;
 
   Future<void> _last;
   var _userGeneration = 0; // This counter rises with each call of onSwitch.
-  var _jobGeneration = 0; // The running job was queued in this generation.
+  var _lockGeneration = 0; // This counter rises with each call of onLock.
+  var _isJobDenied = () => false; // It says whether the running job has lost its access.
   var _isRead = false, _isClosed = false;
   Identity? _claimed; // The item `meta` names this owner. It is null if there is no such item.
-  final _failed = <Future<void> Function()>{}; // These jobs have failed and will be retried.
+  final _failed = <Future<void> Function(), bool>{}; // These jobs will be retried, each with its `forLists`.
   final _backoff = Backoff();
   Timer? _retryTimer;
 
   /// These items are obsolete, and must be deleted in this order.
   final pendingDeletes = <String>{};
 
-  /// The owner is the user whom the store names, or else the first user whom this client has seen.
+  /// The owner is the user whom the store names, or else the first one seen. Without a store a node changes it.
   Identity owner = nobody;
 
   /// The current user is not the owner.
   var isLocked = false;
+
+  /// The token has stopped matching the owner, and no node has answered since. No connection is ready meanwhile.
+  var awaitsNode = false;
+
+  bool get isHidden => isLocked || awaitsNode;
 
   bool get exists => _store != null;
 
@@ -68,11 +84,11 @@ final class UserStore implements Store {
   Future<void> get idle => _last;
 
   /// Runs [job] after the earlier ones. Fails with the code `storage` or `other_user`.
-  Future<T> use<T>(Future<T> Function() job, {bool needsOwner = true}) {
-    final generation = _userGeneration;
+  Future<T> use<T>(Future<T> Function() job, {bool needsOwner = true, bool forLists = false}) {
+    final isDenied = _denial(forLists);
     final result = _last.then((_) async {
       try {
-        _jobGeneration = generation;
+        _isJobDenied = isDenied;
         if (!_isRead && exists) await _readMeta(needsOwner);
         _check();
         return await job();
@@ -87,21 +103,28 @@ final class UserStore implements Store {
     return result;
   }
 
+  /// Returns a function that says whether a job which is queued now has lost its access.
+  bool Function() _denial(bool forLists) {
+    final (user, lock) = (_userGeneration, _lockGeneration);
+    return () => forLists ? isHidden || user != _userGeneration : isLocked || lock != _lockGeneration;
+  }
+
   /// Works like [use], but a failure is only reported, and the result is then null.
-  Future<T?> attempt<T>(Future<T> Function() job) => use<T?>(job).catchError((Object _) => null);
+  Future<T?> attempt<T>(Future<T> Function() job, {bool forLists = false}) =>
+      use<T?>(job, forLists: forLists).catchError((Object _) => null);
 
   /// Retries [job] until it succeeds, the user changes or the client is closed. Equal jobs share their retries.
-  void runWithRetry(Future<void> Function() job) {
+  void runWithRetry(Future<void> Function() job, {bool forLists = false}) {
     if (_isClosed) return;
-    final generation = _userGeneration;
-    use(job).then(
+    final isDenied = _denial(forLists);
+    use(job, forLists: forLists).then(
       (_) {
         _failed.remove(job);
         if (_failed.isEmpty) _backoff.reset();
       },
       onError: (Object _) {
-        if (generation != _userGeneration || isLocked || _isClosed) return;
-        _failed.add(job);
+        if (isDenied() || _isClosed) return;
+        _failed[job] = forLists;
         _retryTimer ??= Timer(_backoff.next(), retryFailed);
       },
     );
@@ -111,7 +134,7 @@ final class UserStore implements Store {
   void retryFailed() {
     _retryTimer?.cancel();
     _retryTimer = null;
-    _failed.forEach(runWithRetry);
+    _failed.forEach((job, forLists) => runWithRetry(job, forLists: forLists));
   }
 
   /// Retries the failed jobs one last time, and completes when no job is left.
@@ -140,7 +163,7 @@ final class UserStore implements Store {
       owner = claimed;
     }
     _isRead = true;
-    checkOwner(isOther: false);
+    checkOwner(isOther: false, isFinal: true);
   }
 
   static Identity _parseMeta(String text) {
@@ -149,32 +172,43 @@ final class UserStore implements Store {
       if (format > storeFormat) {
         throw TidewireException('storage', 'the store has the format $format of a later release: update the app');
       }
-      final fields = (meta['user'], meta['sub'], meta['claims']);
-      if (fields case (final String? user, final String? sub, final Map<String, Object?>? claims)) {
-        return (user: user, sub: sub, claims: claims == null ? null : jsonEncode(claims));
+      final fields = (meta['user'], meta['claim'], meta['sub'], meta['claims']);
+      if (fields case (final String? user, final String? claim, final String? sub, final Map<String, Object?>? all)) {
+        return (user: user, claim: claim, sub: sub, claims: all == null ? null : jsonEncode(all));
       }
     }
     throw const FormatException('no format and owner');
   }
 
-  /// Compares the current user with the owner, and locks or unlocks the store. [isOther] says that the user has just
-  /// changed.
-  void checkOwner({required bool isOther}) {
-    final wasLocked = isLocked;
-    final isOwner = owner.mayBe(_login.current);
-    if (exists && isOwner) owner = owner.merge(_login.current);
-    isLocked = _isRead && !isOwner;
-    if (isOther || isLocked != wasLocked) {
-      _userGeneration++;
+  /// Compares the current user with the owner, and hides, locks or unlocks the store. [isOther] says that the user
+  /// seems to have just changed.
+  void checkOwner({required bool isOther, required bool isFinal}) {
+    final (wasLocked, wasAwaiting, current) = (isLocked, awaitsNode, _login.current);
+    final isOwner = owner.mayBe(current);
+    // A client that has had only one token has nothing of the owner's to hold back.
+    final hasServedOwner = !wasLocked && (_isRead || !exists) && !_login.isSteady;
+    awaitsNode = !isOwner && !isFinal && hasServedOwner;
+    isLocked = _isRead && !isOwner && !awaitsNode;
+    final isNewOwner = !exists && !isOwner && !awaitsNode;
+    if (isNewOwner) owner = current;
+    if (isOwner) owner = exists ? owner.merge(current) : owner.followedBy(current);
+    final isLockChanged = isLocked != wasLocked || isNewOwner || (isOther && exists && !_isRead);
+    if (isLockChanged) {
+      _lockGeneration++;
       _failed.clear();
-      if (isLocked) report(otherUser);
-      onSwitch();
     }
+    if (isOther || isNewOwner || isHidden != (wasLocked || wasAwaiting)) {
+      _userGeneration++;
+      _failed.removeWhere((_, forLists) => forLists);
+      if (exists && isHidden) report(otherUser);
+      onSwitch(mustReconnect: isOther || !wasAwaiting);
+    }
+    if (isLockChanged) onLock();
     if (_isRead && !isLocked && owner != (_claimed ?? nobody)) runWithRetry(_claim);
   }
 
   void _check() {
-    if (isLocked || _jobGeneration != _userGeneration) throw otherUser;
+    if (_isJobDenied()) throw otherUser;
   }
 
   Future<void> _claim() async {
@@ -182,7 +216,7 @@ final class UserStore implements Store {
       _check();
       final named = owner;
       onClaim();
-      final meta = {'format': storeFormat, 'user': named.user, 'sub': named.sub};
+      final meta = {'format': storeFormat, 'user': named.user, 'claim': named.claim, 'sub': named.sub};
       await _store!.write(metaName, jsonEncode({...meta, 'claims': jsonDecode(named.claims ?? 'null')}));
       _claimed = named;
     }
@@ -209,7 +243,7 @@ final class UserStore implements Store {
 
   /// Deletes all items. The order ensures that, if the process is killed midway, no publish is left without its owner
   /// and no refused publish is sent again.
-  Future<void> wipe() => use(needsOwner: false, () async {
+  Future<void> wipe() => use(needsOwner: false, forLists: exists, () async {
     if (!(await _namedNow()).mayBe(owner)) throw otherUser; // Another user's client may have claimed the store by now.
     final all = await names();
     for (final name in {for (final prefix in outboxPrefixes) ...all.where((name) => name.startsWith(prefix)), ...all}) {

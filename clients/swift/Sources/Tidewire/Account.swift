@@ -14,31 +14,44 @@ final class Account {
         case denied(TidewireError)
     }
 
+    struct Change {
+        /// The user seems to have changed, or the store was hidden or shown.
+        let isSwitch: Bool
+        let mustReconnect: Bool
+        /// The store was locked or unlocked, or the publishes are no longer the user's.
+        let endsOutbox: Bool
+    }
+
     nonisolated static let otherUser = TidewireError(
         .otherUser, "the store belongs to another user: give each user a store, or call logout before the user changes")
     private static let tokenWait: TimeInterval = 0.3
 
     let tokens: Tokens
-    /// It is called after each change of the access. With `isOtherUser`, nothing from before may be shown or sent.
-    var changed: (_ isOtherUser: Bool) -> Void = { _ in }
-    /// It is called after each answer of the token function, and when a node has accepted a token.
-    var learned: (_ isOtherUser: Bool) -> Void = { _ in }
+    /// It is called after each change of the access.
+    var changed: (Change) -> Void = { _ in }
+    /// It is called before a token or a connection is used. It gets the earlier user if the token seems to be
+    /// another's, and whether that is final, because no node has anything to add.
+    var learned: (_ earlier: Identity?, _ isFinal: Bool) -> Void = { _, _ in }
     /// It is called to send a fresh token to a node, because only a node knows whom an opaque token names.
     var verify: () -> Void = {}
 
     private(set) var access = Access.opening
     /// The latest token was missing, or named nobody.
     private(set) var isNobody = false
+    /// The token has stopped matching the owner, and no node has answered since. No connection is ready meanwhile.
+    private(set) var awaitsNode = false
+    private(set) var current = Identity()
 
     private let userStore: UserStore
-    private var current = Identity()
-    // The first user whom the client has seen becomes the owner of a store that has none.
+    // The first user whom the client has seen becomes the owner of a store that has none. Without a store that user
+    // owns the outbox, until a node names another.
     private var first = Identity()
     private var owner: Identity?  // It is nil until it has been read from the store.
     private var obstacle = Access.opening  // This is the access for as long as the owner is unknown.
     private var awaitsToken = false
     private(set) var hasUser = false  // The latest token has named a user.
     private var verifiedToken: String?
+    private var isNodeSilent = false  // The last node has accepted a token without naming a user, so tokens decide.
     private var waiting: [Engine.Job] = []
     private var backoff = Backoff(from: 0.1, to: 5)
     private var alarm: Alarm?  // This timer reads the store or polls the token again.
@@ -49,7 +62,7 @@ final class Account {
         tokens = Tokens(settings.token)
         tokens.look = { [weak self] token in
             self?.isNobody = token == nil
-            self?.see(Identity(token: token))
+            self?.see(Identity(token: token), isFinal: self?.isNodeSilent == true)
         }
     }
 
@@ -72,7 +85,7 @@ final class Account {
         isClosed = true
         tokens.close()
         alarm?.cancel()
-        userStore.isOpen = false
+        (userStore.isOpen, userStore.isOpenToOutbox) = (false, false)
     }
 
     /// Runs a job as soon as the access is not ``Access/opening``.
@@ -81,16 +94,23 @@ final class Account {
     }
 
     /// Records that a node has accepted a token.
-    func authenticated(_ token: String, as user: String?) {
+    func authenticated(_ token: String, answer: Op) {
         verifiedToken = token
-        isNobody = user == ""
-        see(Identity(token: token, user: user))
+        (isNobody, isNodeSilent) = (answer["user"]?.string == "", answer["user"]?.string == nil)
+        see(Identity(token: token, answer: answer), isFinal: true)
+    }
+
+    /// Records that a node has accepted a connection without a token.
+    func connectedAsNobody() {
+        decide(isFinal: true)
+        learned(nil, true)
     }
 
     /// Returns whether a connection would send the outbox's publishes in the name of their author.
-    func isAuthor(token: String?, user: String?) -> Bool {
+    func isAuthor(token: String?, answer: Op?) -> Bool {
         let author = owner ?? current
-        guard token == nil || user == "" else { return author.isSame(as: Identity(token: token, user: user)) }
+        let isNamed = token != nil && answer?["user"]?.string != ""
+        if isNamed { return author.isSame(as: Identity(token: token, answer: answer)) }
         // A cluster may take user names from a claim that this user's tokens have never had.
         let shown = Identity(token: token)
         return author.isUnknown || author.user == nil && !shown.isUnknown && author.sub == shown.sub
@@ -131,20 +151,19 @@ final class Account {
         if !identity.isBlank { userStore.run { try $0.claim(for: identity) } }
     }
 
-    private func see(_ seen: Identity) {
+    private func see(_ seen: Identity, isFinal: Bool) {
         guard !isClosed else { return }
-        let isOtherUser = !current.isSame(as: seen)
-        if isOtherUser { current = seen } else { current.follow(seen) }
+        let earlier = current.isSame(as: seen) ? nil : current
+        if earlier == nil { current.follow(seen) } else { current = seen }
         first.learn(from: current)
         hasUser = !isNobody && !current.isUnknown
-        learned(isOtherUser)
-        decide(isOtherUser: isOtherUser)
+        decide(isOtherUser: earlier != nil, isFinal: isFinal)
+        learned(earlier, isFinal)
     }
 
-    private func decide(isOtherUser: Bool = false) {
+    private func decide(isOtherUser: Bool = false, isFinal: Bool = false) {
         guard !isClosed else { return }
-        let before = access
-        let wasLocked = isLocked
+        let (before, wasLocked, wasAwaiting) = (access, isLocked, awaitsNode)
         if var known = owner {
             known.learn(from: current)
             if known != owner { claim(for: known) }
@@ -152,11 +171,23 @@ final class Account {
         } else {
             access = !userStore.exists ? .open : awaitsToken ? .opening : obstacle
         }
-        guard access != before || isOtherUser else { return }
-        userStore.isOpen = access == .open
+        let isOwner = userStore.exists ? !isLocked : first.isSame(as: current)
+        // A client that has had only one token has nothing of the owner's to hold back.
+        awaitsNode = !isOwner && !isFinal && (wasAwaiting || before == .open && !tokens.isSteady)
+        let isNewOwner = !userStore.exists && !isOwner && !awaitsNode
+        if isNewOwner { first = current } else if !userStore.exists && isOwner { first.follow(current) }
+        guard access != before || isOtherUser || isNewOwner || awaitsNode != wasAwaiting else { return }
+        (userStore.isOpen, userStore.isOpenToOutbox) = (access == .open, access == .open || awaitsNode)
         if case .denied(let error) = access { userStore.report(error) }
         if isLocked { waitForOwner() }
-        changed(isOtherUser || before != .opening && isLocked != wasLocked)
+        let isOpening = before == .opening || userStore.exists && owner == nil
+        let hasFlipped = (isLocked || awaitsNode) != (wasLocked || wasAwaiting)
+        let hasLockChanged = (isLocked && !awaitsNode) != (wasLocked && !wasAwaiting)
+        changed(
+            Change(
+                isSwitch: isOtherUser || isNewOwner || !isOpening && hasFlipped,
+                mustReconnect: isOtherUser || !wasAwaiting,
+                endsOutbox: isNewOwner || (isOpening ? isOtherUser : hasLockChanged)))
         let jobs = waiting
         waiting = []
         for job in jobs { whenDecided(job) }

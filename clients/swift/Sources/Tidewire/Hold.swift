@@ -78,6 +78,8 @@ final class Holder {
     let subject: Subject
     let listeners = Listeners<Hold.State>()
     var value: Field?
+    /// It is set while the hold waits for a node to name its user again.
+    var user: Identity?
     private(set) var state = Hold.State()
 
     nonisolated init(_ subject: Subject) { self.subject = subject }

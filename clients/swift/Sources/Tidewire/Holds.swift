@@ -71,12 +71,19 @@ final class Holds: Rider {
     }
 
     /// More is known of the user. A token may be missing only for a moment, so the holds wait for the next.
-    func learned(isOtherUser: Bool) {
-        if isOtherUser { endAll(TidewireError(.otherUser, "another user has logged in")) }
+    func learned(earlier: Identity?, isFinal: Bool) {
+        for holder in keys.flatMap(\.holders) {
+            let user = holder.user ?? earlier
+            holder.user = isFinal ? nil : user
+            guard isFinal, user?.isSame(as: links.account.current) == false else { continue }
+            key(holder.subject)?.previous = nil
+            end(holder, TidewireError(.otherUser, "another user has logged in"))
+        }
         if hasUser { pollBackoff.reset() }
         for key in keys {
             if hasUser { key.needsUser = true }
-            guard key.needsUser && !hasUser else { continue }
+            let isHeldBack = !links.account.isNobody && key.holders.contains { $0.user != nil }
+            guard key.needsUser && !hasUser && !isHeldBack else { continue }
             key.sent = nil
             key.show(key.state.subject, Self.loggedOut)
         }
@@ -90,13 +97,9 @@ final class Holds: Rider {
 
     private func endBackoff(_ id: UUID) { retries.removeValue(forKey: id)?() }
 
-    private func endAll(_ reason: TidewireError) {
-        for holder in keys.flatMap(\.holders) { end(holder, reason) }
-    }
-
     func close(_ reason: TidewireError) {
         closed = reason
-        endAll(reason)
+        for holder in keys.flatMap(\.holders) { end(holder, reason) }
     }
 
     private func key(_ subject: Subject?) -> Key? { keys.first { $0.subject == subject } }

@@ -2,13 +2,15 @@ import Foundation
 
 /// Tells the users of a device apart, by the rule in "Keep users apart" of clients/README.md.
 struct Identity: Equatable, Sendable {
-    private static let usualID = "^(id|(.*[./:-])?(sub|uid|oid|user|user[._-]?id|nameid|nameidentifier))$"
+    private static let usualID = #"^(user\.id|(.*[/:-])?(sub|uid|oid|user|user[_-]?id|nameid|nameidentifier))$"#
     private static let perToken = ["exp", "iat", "nbf", "jti"]
     private static let maxDepth = 8
     private static let conflict: Int64 = -1  // This digest equals that of no value.
 
     /// The name that a node has told. Names are bytes for the same reason as a ``Subject``.
     private(set) var user: [UInt8]?
+    /// A node has said that it takes the name from this claim.
+    private var claim: String?
     /// This is the only claim that earlier releases store and read.
     private(set) var sub: [UInt8]?
     /// It has a digest of each text and number in a JWT, under a name such as `user.id`. The JWT is not verified.
@@ -19,18 +21,21 @@ struct Identity: Equatable, Sendable {
         self.sub = sub.flatMap { $0.isEmpty ? nil : Array($0.utf8) }
     }
 
-    init(token: String?, user: String? = nil) {
+    /// Reads a token, and a node's answer to it.
+    init(token: String?, answer: Op? = nil) {
         let values = token.flatMap(Self.payload(of:)).map { Self.values(in: $0, prefix: "", depth: Self.maxDepth) }
-        self.init(user: user, sub: values?["sub"])
+        self.init(user: answer?["user"]?.string, sub: values?["sub"])
+        claim = (try? answer?["user_claim"]?.elements())?.compactMap(\.string).joined(separator: ".")
         claims = values?.mapValues { Self.digest(Array($0.utf8)) }
     }
 
     init(stored: Op) {
         self.init(user: stored["user"]?.string, sub: stored["sub"]?.string)
+        claim = stored["claim"]?.string
         claims = (try? stored["claims"]?.fields())?.mapValues { $0.integer ?? Self.conflict }
     }
 
-    var isUnknown: Bool { user == nil && usualClaims.isEmpty }
+    var isUnknown: Bool { user == nil && usual.isEmpty }
 
     /// Nothing tells this identity from another.
     var isBlank: Bool { isUnknown && claims == nil }
@@ -40,33 +45,37 @@ struct Identity: Equatable, Sendable {
             ($0, $1.map { JSON.quote(String(decoding: $0, as: UTF8.self)) })
         }
         let digests: JSON.Fields? = claims?.map { ($0.key, String($0.value)) }
-        return names + [("claims", digests.map(JSON.object))]
+        return names + [("claim", claim.map(JSON.quote)), ("claims", digests.map(JSON.object))]
     }
 
-    /// Returns false if the two differ, or if a token does not show that it belongs to the user whom a node has named.
+    /// Returns false if two users differ, or a token lacks what is kept of the user whom a node has named.
     func isSame(as newer: Identity) -> Bool {
-        let names = userClaims
+        let (ours, theirs) = (digests, newer.digests)
+        func agree(_ names: [String]) -> Bool? {
+            let shared = names.filter { ours[$0] != nil && theirs[$0] != nil }
+            return shared.isEmpty ? nil : shared.allSatisfy { ours[$0] == theirs[$0] }
+        }
         if user != nil && newer.user != nil {
-            if newer.userClaims.contains(where: names.contains) { return user == newer.user }
-            return hasName(of: newer) ?? newer.hasName(of: self) ?? (user == newer.user)
+            return (holding(user, in: newer.kept).isEmpty ? agree(kept + newer.kept) : nil) ?? (user == newer.user)
         }
-        if let user, let theirs = newer.claims {
-            if !names.isEmpty { return names.contains { theirs[$0] != nil } && agrees(with: newer, in: names) }
-            if claims == nil && !newer.hasEarlierName(user, ownerHasSub: sub != nil) { return false }
+        if !kept.isEmpty && newer.claims != nil { return agree(kept) == true }
+        if let user, claims == nil, newer.claims != nil {
+            // An earlier release has stored only the name. If that is an integer, any claim may hold it by chance.
+            let isInteger = user.allSatisfy { (UInt8(ascii: "0")...UInt8(ascii: "9")).contains($0) }
+            let names = isInteger && sub == nil ? newer.usual : []
+            if newer.holding(user, in: names.isEmpty ? Array(theirs.keys) : names).isEmpty { return false }
         }
-        return hasName(of: newer) ?? agrees(with: newer, in: usualClaims)
+        return agree(newer.kept) ?? agree(usual) ?? true
     }
 
     /// Adds what another identity of the same person knows. Only a token that a node has named replaces earlier claims.
     mutating func learn(from newer: Identity) {
         guard isSame(as: newer), user == nil || newer.user != nil else { return }
         if let theirs = newer.claims { claims = newer.user != nil ? theirs : digests.merging(theirs) { old, _ in old } }
-        user = newer.user
-        sub = newer.sub ?? sub
+        (user, claim, sub) = (newer.user, newer.claim ?? claim, newer.sub ?? sub)
     }
 
-    /// Works like ``learn(from:)``, for the tokens of one client. A claim that changes before a node has named the user
-    /// may turn out to be the user claim, so it matches nobody from then on.
+    /// Merges a client's tokens. A claim that changes before a node answers may be the user's, so it matches nobody.
     mutating func follow(_ newer: Identity) {
         learn(from: newer)
         guard user == nil, let theirs = newer.claims else { return }
@@ -75,35 +84,19 @@ struct Identity: Equatable, Sendable {
 
     private var digests: [String: Int64] { claims ?? sub.map { ["sub": Self.digest($0)] } ?? [:] }
 
-    /// These claims hold the name which a node has given, so the cluster's user claim is one of them.
-    private var userClaims: [String] {
-        let name = user.map(Self.digest)
-        return digests.filter { $0.value == name }.map(\.key)
+    /// A user whom a node has named has several kept claims only if nothing says which one counts.
+    private var kept: [String] {
+        holding(user, in: [claim ?? "sub", "sub"]).first.map { [$0] } ?? holding(user, in: Array(digests.keys))
     }
 
-    private var usualClaims: [String] {
-        digests.keys.filter { $0.lowercased().range(of: Self.usualID, options: .regularExpression) != nil }
+    /// The claim `id` counts only if there is no other usual one, because it may name the token.
+    private var usual: [String] {
+        let names = digests.keys.filter { $0.lowercased().range(of: Self.usualID, options: .regularExpression) != nil }
+        return names.isEmpty && digests["id"] != nil ? ["id"] : names
     }
 
-    /// Returns whether this token has the name of an owner whose claims an earlier release has not recorded. An integer
-    /// may be in any claim by chance, so the usual claims decide if there are any and the owner has no `sub`.
-    private func hasEarlierName(_ name: [UInt8], ownerHasSub: Bool) -> Bool {
-        let isInteger = name.allSatisfy { (UInt8(ascii: "0")...UInt8(ascii: "9")).contains($0) }
-        let usual = isInteger && !ownerHasSub ? usualClaims : []
-        return (usual.isEmpty ? Array(digests.keys) : usual).contains { digests[$0] == Self.digest(name) }
-    }
-
-    /// Returns whether none of these claims has two values.
-    private func agrees(with other: Identity, in names: [String]) -> Bool {
-        let (ours, theirs) = (digests, other.digests)
-        return names.allSatisfy { ours[$0] == nil || theirs[$0] == nil || ours[$0] == theirs[$0] }
-    }
-
-    /// Returns whether this identity has the name of another in the same claims, or nil if it lacks one of them.
-    private func hasName(of named: Identity) -> Bool? {
-        let names = named.userClaims
-        guard agrees(with: named, in: names) else { return false }
-        return !names.isEmpty && names.allSatisfy { digests[$0] != nil } ? true : nil
+    private func holding(_ name: [UInt8]?, in names: [String]) -> [String] {
+        names.filter { name != nil && digests[$0] == name.map(Self.digest) }
     }
 
     /// Returns a checksum, so that a store need not hold what a token says.

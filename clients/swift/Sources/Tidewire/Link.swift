@@ -70,11 +70,11 @@ final class Link {
     private var url: URL
     private var token: String?
     private var callsAtToken = 0  // The token function had been called this often when this link last got its result.
-    private var user: String?  // whom the node takes the token for; nil if it does not say
+    private var authed: Op?  // The node has accepted the token with this answer.
 
     var hasToken: Bool { token != nil }
     /// What is published here is written under the name of the outbox's author.
-    var isAuthor: Bool { account.isAuthor(token: token, user: user) }
+    var isAuthor: Bool { account.isAuthor(token: token, answer: authed) }
 
     /// This number rises whenever a connection or an attempt ends.
     private(set) var generation = 0
@@ -278,7 +278,7 @@ final class Link {
         try Task.checkCancellation()
         token = fresh
         callsAtToken = account.tokens.calls
-        user = nil
+        authed = nil
         expectAnswer(within: Self.patience)
         var random = SystemRandomNumberGenerator()
         url = addresses.next(using: &random)
@@ -375,14 +375,16 @@ final class Link {
         if op["auth"]?.string == "required" {
             throw TidewireError(.unauthenticated, "the node needs a token: pass one")
         }
+        account.connectedAsNobody()
         open()
     }
 
     private func authenticate(_ token: String) {
         // With the name, the node refuses another user's token before it writes a publish under that.
+        let user = authed?["user"]?.string
         let name = user == "" ? nil : user.map(JSON.quote)
         ask([("op", #""auth""#), ("token", JSON.quote(token)), ("user", name)]) { [self] answer in
-            if answer.kind == "authed" { return accepted(token, as: answer["user"]?.string) }
+            if answer.kind == "authed" { return accepted(token, with: answer) }
             if answer.error.code == .otherUser { return drop() }
             if isReady {
                 settings.report(answer.error)
@@ -393,11 +395,11 @@ final class Link {
         }
     }
 
-    private func accepted(_ token: String, as user: String?) {
+    private func accepted(_ token: String, with answer: Op) {
         self.token = token
-        self.user = user
+        authed = answer
         isRenewing = false
-        account.authenticated(token, as: user)
+        account.authenticated(token, answer: answer)
         guard socket != nil else { return }  // the user has changed
         if isReady { endRenewal() } else { open() }
     }

@@ -11,6 +11,7 @@ import Foundation
 ///    request is stored as sent.
 /// 6. A request with `after` blocks its subject until the earlier request is answered or has ended.
 /// 7. A publish also blocks its subject while it waits for the start of an earlier subscription.
+/// 8. A publish that is made while the token seems to be another user's stays in memory until a node has answered.
 @Engine
 final class Outbox: Rider {
     // A request that nobody listens for is deleted this many milliseconds after its deadline.
@@ -25,6 +26,8 @@ final class Outbox: Rider {
     let refusals: Refusals
     /// It is called when ``pending``, ``hasWork`` or the refusals may have changed.
     var changed: () -> Void = {}
+    /// These entries wait for a node to name their author.
+    var heldBack: [(entry: OutboxEntry, author: Identity)] = []
 
     private let links: Links
     private let userStore: UserStore
@@ -42,6 +45,7 @@ final class Outbox: Rider {
     private var connectionGeneration = 0  // This counter rises whenever a connection ends.
     private var isOver = false
 
+    private var all: [OutboxEntry] { entries + early + heldBack.map(\.entry) }
     private var link: Link { links.first }
     private var account: Account { links.account }
 
@@ -52,11 +56,12 @@ final class Outbox: Rider {
         refusals = Refusals(userStore)
     }
 
-    var pending: [Pending] { entries.filter { $0.stage != .new }.map(\.pending) }
+    var pending: [Pending] { account.awaitsNode ? [] : entries.filter { $0.stage != .new }.map(\.pending) }
+    var refused: [Refused] { account.awaitsNode ? [] : refusals.all }
 
     /// At least one publish waits to be sent, apart from those that wait for the end of a pause. One that waits with
     /// `after` counts too, because the earlier request may be answered at any moment.
-    var hasWork: Bool { (entries + early).contains { !$0.isStoredAsSent && !$0.waitsForResume } }
+    var hasWork: Bool { all.contains { !$0.isStoredAsSent && !$0.waitsForResume } }
 
     /// The client is connected, and a publish waits for the start of a subscription.
     var isDelayed: Bool {
@@ -64,11 +69,11 @@ final class Outbox: Rider {
     }
 
     /// Returns the entries that are not sent yet, and do not wait for a reply by themselves or behind another one.
-    private func unblocked(_ all: [OutboxEntry]) -> [OutboxEntry] {
+    private func unblocked(_ candidates: [OutboxEntry]) -> [OutboxEntry] {
         var unanswered = Set<String>()
         var blocked = Set<Subject>()
         var result: [OutboxEntry] = []
-        for entry in all {
+        for entry in candidates {
             if let mid = entry.earlierMid, entry.until == nil, unanswered.contains(mid) {
                 blocked.insert(entry.subject)
             }
@@ -82,6 +87,7 @@ final class Outbox: Rider {
 
     /// Reacts to the current access to the store.
     func start() {
+        guard !account.awaitsNode else { return advance() }
         switch account.access {
         case .opening: break
         case .open: load()
@@ -99,7 +105,7 @@ final class Outbox: Rider {
 
     private func load() {
         guard !isOver else { return }
-        userStore.use {
+        userStore.useForOutbox {
             try $0.loadEntries()
         } then: { [self] result in
             guard !isOver else { return }
@@ -142,7 +148,9 @@ final class Outbox: Rider {
     // MARK: Calls of the app
 
     func add(_ entry: OutboxEntry) {
-        if case .denied(let error) = account.access { return entry.fail(error.code, error.message) }
+        if case .denied(let error) = account.access, !account.awaitsNode {
+            return entry.fail(error.code, error.message)
+        }
         // Requests that nobody listens for are dropped, so that they cannot fill the outbox.
         let longAgo = Date().milliseconds - Self.abandonAfter
         for old in entries where old.stage == .awaitingReply && !hasReceiver(old) && old.isLate(at: longAgo) {
@@ -151,10 +159,36 @@ final class Outbox: Rider {
         guard entry.size <= OutboxEntry.maxBytes else {
             return entry.fail(.tooLarge, "a publish may have at most \(OutboxEntry.maxBytes) bytes")
         }
-        guard OutboxEntry.fit(early + entries + [entry]) else {
-            return entry.fail(.queueFull, "\(early.count + entries.count) publishes wait: try later")
+        guard OutboxEntry.fit(all + [entry]) else {
+            return entry.fail(.queueFull, "\(all.count) publishes wait: try later")
         }
         entry.isAnonymous = !userStore.exists && account.isNobody
+        guard account.awaitsNode else { return admit(entry) }
+        heldBack.append((entry, account.current))
+        advance()
+    }
+
+    /// Stores the entries that were held back for the user whom a node has named, and fails the others.
+    func admitHeldBack() {
+        let held = heldBack
+        heldBack = []
+        for (entry, author) in held {
+            let isAuthor = !account.isLocked && author.isSame(as: account.current)
+            if isAuthor { admit(entry) } else { entry.fail(.otherUser, "the user has changed before the answer") }
+        }
+        if !held.isEmpty { advance() }
+    }
+
+    /// Fails some of the entries that are held back, and returns whether there were any.
+    @discardableResult
+    func failHeldBack(_ error: TidewireError, where which: (OutboxEntry) -> Bool) -> Bool {
+        let failed = heldBack.map(\.entry).filter(which)
+        heldBack.removeAll { held in failed.contains { $0 === held.entry } }
+        for entry in failed { entry.fail(error.code, error.message) }
+        return !failed.isEmpty
+    }
+
+    private func admit(_ entry: OutboxEntry) {
         guard number == nil else { return store(entry) }
         early.append(entry)
         after(Self.loadWait) { [self] in
@@ -168,17 +202,20 @@ final class Outbox: Rider {
 
     /// Allows the publishes that were made during a pause to be sent.
     func release() {
-        for entry in early + entries { entry.waitsForResume = false }
+        for entry in all { entry.waitsForResume = false }
         advance()
     }
 
     func withdraw(_ mid: String, then done: @escaping @Engine @Sendable (Bool) -> Void) {
-        let named = entries.filter { $0.has(mid) }
+        if failHeldBack(TidewireError(.aborted, "the publish was withdrawn"), where: { $0.has(mid) }) {
+            return done(true)
+        }
+        let named = entries.filter { $0.has(mid) && !account.awaitsNode }
         guard !isOver, named.count == 1, let entry = named.first, entry.isBetweenAttempts, entry.tried == nil else {
             return done(false)
         }
         entry.stage = .ending
-        userStore.use { [key = entry.key] in
+        userStore.useForOutbox { [key = entry.key] in
             try $0.remove(key)
         } then: { [self] result in
             if result.failure == nil {
@@ -195,6 +232,7 @@ final class Outbox: Rider {
     /// Deletes a refused publish, and gives up a request that is sent or has no caller. One that the app has just made
     /// again with the id of a refused one is neither, so it survives.
     func dismiss(_ mid: String, then done: @escaping @Engine @Sendable (TidewireError?) -> Void) {
+        guard !account.awaitsNode else { return done(nil) }
         let named = entries.filter { $0.has(mid) && $0.reply != nil && $0.stage != .new && $0.stage != .ending }
         for request in named where !isOver && (request.until != nil || request.caller == nil) {
             request.fail(.uncertain, "the request was dismissed")
@@ -276,7 +314,7 @@ final class Outbox: Rider {
     }
 
     private func save(_ entry: OutboxEntry, then: @escaping @Engine @Sendable (TidewireError?) -> Void) {
-        userStore.use { [key = entry.key, data = entry.stored] in
+        userStore.useForOutbox { [key = entry.key, data = entry.stored] in
             try $0.save(data, as: key)
         } then: {
             then($0.failure)
@@ -291,7 +329,8 @@ final class Outbox: Rider {
         let needed = Set(entries.compactMap(\.earlierMid))
         let sent = entries.filter { $0.stage == .awaitingReply }
         watches.update(sent.filter { hasReceiver($0) || (!$0.isAnswered && needed.contains($0.mid)) })
-        if entries.contains(where: { $0.stage != .new && $0.refusal == nil && !$0.isStoredAsSent }) {
+        let hasUnsent = entries.contains { $0.stage != .new && $0.refusal == nil && !$0.isStoredAsSent }
+        if hasUnsent || !heldBack.isEmpty {
             link.add(self)
         } else {
             links.leave(link, self)
@@ -305,7 +344,9 @@ final class Outbox: Rider {
         for entry in entries where entry.isBetweenAttempts && entry.isExpired {
             refuse(entry, .expired, "the publish has expired before it was answered")
         }
-        guard let next = entries.filter(\.isBetweenAttempts).compactMap(\.expires).min() else { return }
+        failHeldBack(TidewireError(.expired, "the publish has expired before it was answered")) { $0.isExpired }
+        let expiring = entries.filter(\.isBetweenAttempts) + heldBack.map(\.entry)
+        guard let next = expiring.compactMap(\.expires).min() else { return }
         // Timers do not run while the device sleeps, so the wait is capped.
         expiry = after(min(Date(milliseconds: next).timeIntervalSinceNow, 10)) { self.expire() }
     }
@@ -370,7 +411,7 @@ final class Outbox: Rider {
                 mid: entry.mid, partition: partition, offset: offset, position: try answer["pos"].map(Position.init),
                 isDuplicate: answer.flag("duplicate") == true)
             entry.done(.success(acked))
-            userStore.use { [key = entry.key] in try $0.discard(key) }
+            userStore.useForOutbox { [key = entry.key] in try $0.discard(key) }
             return remove(entry)
         }
         let error = answer.error
@@ -395,7 +436,7 @@ final class Outbox: Rider {
         }
         entry.stage = .ending
         entry.refusal = error
-        userStore.use { [key = entry.key, data = entry.stored, brief = entry.storedWithoutMessage] in
+        userStore.useForOutbox { [key = entry.key, data = entry.stored, brief = entry.storedWithoutMessage] in
             try $0.markRefused(key, as: data, orAs: brief)
         } then: { [self] result in
             guard result.failure == nil else {
@@ -403,7 +444,7 @@ final class Outbox: Rider {
                 return
             }
             entry.done(.failure(error))
-            userStore.report(error)
+            if !account.awaitsNode { userStore.report(error) }
             if entry.reply != nil && entry.caller == nil {
                 replyListeners.deliver(.failure(error), of: entry, in: self)
             }
@@ -445,7 +486,7 @@ final class Outbox: Rider {
 
     private func markSent(_ request: OutboxEntry) {
         guard !isOver, request.stage != .ending else { return }
-        userStore.use { [key = request.key, data = request.stored] in
+        userStore.useForOutbox { [key = request.key, data = request.stored] in
             try $0.markSent(key, as: data)
         } then: { [self] result in
             request.isStoredAsSent = result.failure == nil
@@ -475,8 +516,10 @@ final class Outbox: Rider {
     /// Marks a reply as delivered. Returns false if the listener must not get it, because the client is closed or its
     /// user has changed.
     func markDelivered(_ request: OutboxEntry) -> Bool {
-        if !isOver { request.isDelivered = true }
-        return !isOver
+        if account.awaitsNode && request.stage == .delivering { request.stage = .awaitingReply }
+        guard !isOver && !account.awaitsNode else { return false }
+        request.isDelivered = true
+        return true
     }
 
     /// Is called when the reply cannot be read, or has not come in time.
@@ -506,13 +549,13 @@ final class Outbox: Rider {
     /// Deletes a request whose reply is no longer needed.
     func finish(_ request: OutboxEntry) {
         guard !isOver, request.stage != .ending else { return }
-        userStore.use { [key = request.key] in try $0.discard(key) }
+        userStore.useForOutbox { [key = request.key] in try $0.discard(key) }
         remove(request)
     }
 
     /// Is called when a caller stops waiting. If it has not received the reply, the listeners will.
     func leave(_ caller: UUID, hasReply: Bool) {
-        guard let request = (early + entries).first(where: { $0.caller?.id == caller }) else { return }
+        guard let request = all.first(where: { $0.caller?.id == caller }) else { return }
         guard !hasReply else { return finish(request) }
         request.caller = nil
         request.isDelivered = false

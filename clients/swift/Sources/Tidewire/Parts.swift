@@ -30,8 +30,11 @@ final class Parts {
         replyListeners = ReplyListeners()
         outbox = Outbox(links, userStore, replyListeners)
         outbox.changed = { [weak self] in self?.outboxChanged() }
-        account.changed = { [weak self] in self?.accessChanged(isOtherUser: $0) }
-        account.learned = { [weak self] in self?.holds.learned(isOtherUser: $0) }
+        account.changed = { [weak self] in self?.accessChanged($0) }
+        account.learned = { [weak self] earlier, isFinal in
+            self?.holds.learned(earlier: earlier, isFinal: isFinal)
+            if isFinal { self?.outbox.admitHeldBack() }
+        }
         account.verify = { [weak self] in self?.links.verify() }
         links.limited = { [weak self] in self?.outbox.limited($0, isTemporary: $1) }
         links.permitted = { [weak self] in self?.holds.retry() }
@@ -71,20 +74,22 @@ final class Parts {
 
     func outboxChanged() {
         if !pending.isEmpty { pending.send(outbox.pending) }
-        if !refused.isEmpty { refused.send(outbox.refusals.all) }
+        if !refused.isEmpty { refused.send(outbox.refused) }
         if lifecycle.phase == .draining && !outbox.hasWork { handle { $0.drained() } }
         if afterLastSends != nil && !outbox.hasWork { Engine.post { self.endLastSends() } }
     }
 
-    private func accessChanged(isOtherUser: Bool) {
-        if isOtherUser {
+    private func accessChanged(_ change: Account.Change) {
+        if change.isSwitch {
             // The rows go first: a list whose connection ends would save them, and the store may be another's now.
             lists.each { feed in
                 feed.error = nil
                 feed.clear()
             }
-            replaceOutbox()
-            links.reconnect()
+        }
+        if change.endsOutbox { replaceOutbox() }
+        if change.isSwitch {
+            if change.mustReconnect { links.reconnect() }
             lists.each { $0.load() }
             outboxChanged()
         } else if userStore.isOpen {
@@ -101,6 +106,7 @@ final class Parts {
         userStore.whenIdle { [userStore] in old.end(reason, areStored: userStore.exists) }
         outbox = Outbox(links, userStore, replyListeners)
         outbox.changed = old.changed
+        (outbox.heldBack, old.heldBack) = (old.heldBack, [])
     }
 
     func forget(_ subject: Subject, then done: @escaping @Engine @Sendable (TidewireError?) -> Void) {
@@ -158,7 +164,7 @@ final class Parts {
     }
 
     private func checkpoint() {
-        userStore.use { try $0.repair() }
+        userStore.useForOutbox { try $0.repair() }
         lists.each { $0.checkpoint() }
     }
 
@@ -174,6 +180,7 @@ final class Parts {
         links.changes.signal()
         lists.close()
         holds.close(Self.closed)
+        outbox.failHeldBack(Self.closed) { _ in true }
         for listener in replyListeners.listeners.values { listener.finish() }
         replyListeners.listeners = [:]
         for reader in readers.values { reader.close() }
@@ -195,7 +202,7 @@ final class Parts {
             let finish: @Engine @Sendable (TidewireError?) -> Void = { [self] failure in
                 // After a logout that has failed, nobody knows which publishes the next client will find.
                 let reason = failure.map { TidewireError(.uncertain, $0.message) } ?? Self.closed
-                outbox.end(reason, areStored: userStore.exists && !wiping)
+                outbox.end(reason, areStored: userStore.exists && (!wiping || failure == Account.otherUser))
                 if wiping { outboxChanged() }
                 pending.finish()
                 refused.finish()

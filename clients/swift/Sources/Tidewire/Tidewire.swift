@@ -176,7 +176,7 @@ public final class Tidewire: Sendable {
         AsyncStream(bufferingPolicy: .bufferingNewest(1)) { out in
             post { parts in
                 parts.withOutbox { outbox in
-                    out.yield(outbox.refusals.all)
+                    out.yield(outbox.refused)
                     parts.refused.add(out)
                 }
             }

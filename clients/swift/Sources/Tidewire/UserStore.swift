@@ -9,6 +9,8 @@ final class UserStore {
     let report: @Engine @Sendable (TidewireError) -> Void
     /// The store belongs to the current user. ``Account`` decides that.
     var isOpen = false
+    /// The outbox also finishes its work with the store while ``Account/awaitsNode``.
+    var isOpenToOutbox = false
 
     private let outboxStore: OutboxStore?
     private let queue = DispatchQueue(label: "Tidewire.Store")
@@ -27,6 +29,13 @@ final class UserStore {
     /// nil.
     func use<T: Sendable>(_ job: @escaping @Sendable (OutboxStore) throws -> T, then: @escaping Then<T> = { _ in }) {
         if isOpen { run(job, then: then) } else { whenIdle { then(.success(nil)) } }
+    }
+
+    /// Works like ``use(_:then:)``, for a job of the outbox.
+    func useForOutbox<T: Sendable>(
+        _ job: @escaping @Sendable (OutboxStore) throws -> T, then: @escaping Then<T> = { _ in }
+    ) {
+        if isOpenToOutbox { run(job, then: then) } else { whenIdle { then(.success(nil)) } }
     }
 
     /// Runs a job even if the store is not open. A failure is also reported to the app, unless the previous job failed
@@ -56,7 +65,7 @@ final class UserStore {
         guard repairing == nil else { return }
         repairing = after(backoff.next()) { [self] in
             repairing = nil
-            use { try $0.repair() }
+            useForOutbox { try $0.repair() }
         }
     }
 }

@@ -75,7 +75,7 @@ Future<void> aHandleCutsTheBackoffShort() => VirtualTime.run(1, (time) async {
 
 Future<void> aLateTokenCountsUnlessALaterOneHasCome() => VirtualTime.run(1, (time) async {
   final calls = <Completer<String>>[];
-  final login = Login(() => (calls..add(Completer())).last.future, ({required bool isOther}) {});
+  final login = Login(() => (calls..add(Completer())).last.future, (_, {required isFinal}) {});
   final answers = <String?>[];
   Future<void> overtake() async {
     login.token().then(answers.add).ignore();

@@ -237,7 +237,7 @@ Future<void> encryptedListsAreEvictedByLastUse(String folder) async {
 
 Future<void> aLoginRightAfterTheStartCounts() async {
   String? token;
-  final login = Login(() => token, ({required bool isOther}) {});
+  final login = Login(() => token, (_, {required isFinal}) {});
   await login.firstLook();
   await Future<void>.delayed(Duration.zero);
   token = 'fresh';

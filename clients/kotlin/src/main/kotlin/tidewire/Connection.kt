@@ -183,7 +183,7 @@ internal class Connection(
             user = answer.text("user")
             renewal?.complete()
             renewal = null
-            settings.login.confirm(fresh, user)
+            settings.login.confirm(fresh, answer)
             scope.ensureActive()
             if (!isReady) open()
         } else if (answer.text("code") == "other_user") {
@@ -198,6 +198,7 @@ internal class Connection(
     }
 
     private fun open() {
+        if (token == null) settings.login.confirmNobody()
         isReady = true
         opened(this)
     }

@@ -33,7 +33,9 @@ internal class Holds(private val links: Links) : Rider {
     }
 
     private val keys = LinkedHashMap<String, Key>()
+    private val heldBack = HashMap<Hold, Identity>() // These holds wait for a node to name their user again.
     private val hasUser get() = links.settings.login.present.isKnown
+    private val all get() = keys.values.flatMap { it.values.keys }
     private val loggedOut = TidewireException("unauthenticated", "the user has logged out")
     private val pollBackoff = Backoff(links.settings.platform.random)
     private var isPolling = false // a timer asks for a token
@@ -60,15 +62,28 @@ internal class Holds(private val links: Links) : Rider {
         key.wait = links.starts.newWait(key.wait)
     }
 
-    fun drop(hold: Hold): Unit = change { if (keys[hold.subject]?.values?.remove(hold) != null) hold.show(Held()) }
+    fun drop(hold: Hold): Unit = change { end(hold, null) }
+
+    private fun end(hold: Hold, why: TidewireException?) {
+        heldBack -= hold
+        if (keys[hold.subject]?.values?.remove(hold) != null) hold.show(Held(error = why))
+    }
 
     /** More is known of the user. A token may be missing only for a moment, so the holds wait for the next. */
-    fun learned(isOtherUser: Boolean) {
-        if (isOtherUser) end(TidewireException("other_user", "another user has logged in"))
+    fun learned(earlier: Identity?, isFinal: Boolean) {
+        if (earlier != null) all.forEach { heldBack.getOrPut(it) { earlier } }
+        if (isFinal) {
+            for (hold in heldBack.filterValues { !it.matches(links.settings.login.identity) }.keys) {
+                keys[hold.subject]?.previous = null
+                end(hold, TidewireException("other_user", "another user has logged in"))
+            }
+            heldBack.clear()
+        }
         if (hasUser) pollBackoff.reset()
         for (key in keys.values) {
             if (hasUser) key.needsUser = true
-            if (hasUser || !key.needsUser) continue
+            val isHeldBack = !links.settings.login.present.isBlank && key.values.keys.any(heldBack::containsKey)
+            if (hasUser || !key.needsUser || isHeldBack) continue
             key.sent = null
             key.show(key.full, loggedOut)
         }
@@ -83,14 +98,8 @@ internal class Holds(private val links: Links) : Rider {
     }
 
     fun close() {
-        closed = TidewireException("closed", "the client is closed").also(::end)
-    }
-
-    private fun end(why: TidewireException) {
-        for (key in keys.values) {
-            key.values.keys.forEach { it.show(Held(error = why)) }
-            key.values.clear()
-        }
+        closed = TidewireException("closed", "the client is closed")
+        all.forEach { end(it, closed) }
         change {}
     }
 

@@ -1,11 +1,13 @@
 package tidewire
 
+import kotlinx.serialization.json.JsonArray
 import kotlinx.serialization.json.JsonObject
 import kotlinx.serialization.json.JsonPrimitive
+import kotlinx.serialization.json.jsonPrimitive
 import okio.ByteString.Companion.decodeBase64
 
 private val USUAL_ID =
-    Regex("id|(.*[./:-])?(sub|uid|oid|user|user[._-]?id|nameid|nameidentifier)", RegexOption.IGNORE_CASE)
+    Regex("user\\.id|(.*[/:-])?(sub|uid|oid|user|user[_-]?id|nameid|nameidentifier)", RegexOption.IGNORE_CASE)
 private val PER_TOKEN = setOf("exp", "iat", "nbf", "jti")
 private const val MAX_CLAIM_DEPTH = 8
 private const val CONFLICT = -1L // This digest equals that of no value.
@@ -16,56 +18,64 @@ private const val CONFLICT = -1L // This digest equals that of no value.
  * @param user is the name that a node has given.
  * @param sub is the only claim that earlier releases store and read.
  * @param claims has a digest of each text and number in a JWT, under a name such as `user.id`.
+ * @param claim is the claim from which a node takes that name, if one has said so.
  */
-internal data class Identity(val user: String? = null, val sub: String? = null, val claims: Map<String, Long>? = null) {
+internal data class Identity(
+    val user: String? = null,
+    val sub: String? = null,
+    val claims: Map<String, Long>? = null,
+    val claim: String? = null,
+) {
     constructor(stored: Op) : this(
         stored.text("user"),
         stored.text("sub"),
         (stored["claims"] as? JsonObject)?.run { keys.associateWith { number(it) ?: CONFLICT } },
+        stored.text("claim"),
     )
 
-    val isKnown: Boolean get() = user != null || usualClaims.isNotEmpty()
+    val isKnown: Boolean get() = user != null || usual.isNotEmpty()
 
     /** Nothing tells this identity from another. */
     val isBlank: Boolean get() = !isKnown && claims == null
 
-    val json: Op get() = opOf("user" to user, "sub" to sub, "claims" to claims)
+    val json: Op get() = opOf("user" to user, "sub" to sub, "claims" to claims, "claim" to claim)
 
-    /** This copy has only the claims that are likely to identify the user, because each stored publish repeats it. */
-    val brief: Identity get() = copy(claims = claims?.filterKeys((userClaims + usualClaims)::contains))
+    /** This copy has only what identifies the user, because each stored publish repeats it. */
+    val brief: Identity
+        get() = copy(claims = claims?.filterKeys((kept + usual)::contains), claim = claim.takeIf { it != "sub" })
 
     private val digests get() = claims ?: sub?.let { mapOf("sub" to digest(it)) }.orEmpty()
 
-    // These claims hold the name which a node has given, so the cluster's user claim is one of them.
-    private val userClaims get() = user?.let(::digest).let { name -> digests.filterValues { it == name }.keys }
+    // A user whom a node has named has several kept claims only if nothing says which one counts.
+    private val kept get() = holding(user, listOfNotNull(claim, "sub")).take(1).ifEmpty { holding(user) }
 
-    private val usualClaims get() = digests.keys.filter(USUAL_ID::matches)
+    // The claim `id` counts only if there is no other usual one, because it may name the token.
+    private val usual get() = digests.keys.filter(USUAL_ID::matches).ifEmpty { digests.keys.filter { it == "id" } }
 
-    /** Returns false if the two differ, or if a token does not show that it belongs to the user whom a node named. */
+    /** Returns false if two users differ, or a token lacks what is kept of the user whom a node has named. */
     fun matches(newer: Identity): Boolean {
-        val names = userClaims
+        fun agree(names: List<String>) = names.filter { it in digests && it in newer.digests }.ifEmpty { null }
+            ?.all { digests[it] == newer.digests[it] }
         if (user != null && newer.user != null) {
-            if (newer.userClaims.any(names::contains)) return user == newer.user
-            return hasNameOf(newer) ?: newer.hasNameOf(this) ?: (user == newer.user)
+            return agree(kept + newer.kept).takeIf { holding(user, newer.kept).isEmpty() } ?: (user == newer.user)
         }
-        if (user != null && newer.claims != null) {
-            if (names.isNotEmpty()) return names.any(newer.claims::containsKey) && agrees(names, newer)
-            if (claims == null && !newer.hasEarlierName(user, sub)) return false
+        if (kept.isNotEmpty() && newer.claims != null) return agree(kept) == true
+        if (user != null && claims == null && newer.claims != null) {
+            // An earlier release has stored only the name. If that is an integer, any claim may hold it by chance.
+            val names = if (sub == null && user.all { it in '0'..'9' }) newer.usual else emptyList()
+            if (newer.holding(user, names.ifEmpty { newer.claims.keys }).isEmpty()) return false
         }
-        return hasNameOf(newer) ?: agrees(usualClaims, newer)
+        return agree(newer.kept) ?: agree(usual) ?: true
     }
 
     /** Returns all that is known of one user. Only a token that a node has named replaces earlier claims. */
     operator fun plus(newer: Identity): Identity = when {
-        newer.user != null -> Identity(newer.user, newer.sub ?: sub, newer.claims ?: claims)
+        newer.user != null -> Identity(newer.user, newer.sub ?: sub, newer.claims ?: claims, newer.claim ?: claim)
         user != null || newer.claims == null -> copy(sub = sub ?: newer.sub)
         else -> Identity(null, newer.sub ?: sub, newer.claims + digests)
     }
 
-    /**
-     * Works like [plus], for the tokens of one client. A claim that changes before a node has named the user may turn
-     * out to be the user claim, so it matches nobody from then on.
-     */
+    /** Merges a client's tokens. A claim that changes before a node answers may be the user's, so it matches none. */
     fun followedBy(newer: Identity): Identity {
         val both = this + newer
         if (both.user != null || newer.claims == null) return both
@@ -73,32 +83,17 @@ internal data class Identity(val user: String? = null, val sub: String? = null, 
         return both.copy(claims = both.digests + changed.mapValues { CONFLICT })
     }
 
-    /**
-     * Returns whether this token has the name of an owner whose claims an earlier release has not recorded. An integer
-     * may be in any claim by chance, so the usual claims decide if there are any and the owner has no `sub`.
-     */
-    private fun hasEarlierName(name: String, ownersSub: String?): Boolean {
-        val onlyUsual = ownersSub == null && name.all { it in '0'..'9' } && usualClaims.isNotEmpty()
-        return (if (onlyUsual) usualClaims else digests.keys).any { digests[it] == digest(name) }
-    }
-
-    /** Returns whether none of these claims has two values. */
-    private fun agrees(names: Collection<String>, other: Identity) =
-        names.all { it !in digests || it !in other.digests || digests[it] == other.digests[it] }
-
-    /** Returns whether this identity has the name of [named] in the same claims, or null if it lacks one of them. */
-    private fun hasNameOf(named: Identity): Boolean? {
-        val names = named.userClaims
-        if (!agrees(names, named)) return false
-        return true.takeIf { names.isNotEmpty() && digests.keys.containsAll(names) }
-    }
+    private fun holding(name: String?, names: Collection<String> = digests.keys) =
+        names.filter { name != null && digests[it] == digest(name) }
 }
 
-/** Reads [token] if it is a JWT. It is not verified, because it only keeps the users of one device apart. */
-internal fun identityOf(token: String?, user: String? = null): Identity {
+/** Reads [token] if it is a JWT, and a node's [answer] to it. It is not verified, because it only keeps users apart. */
+internal fun identityOf(token: String?, answer: Op? = null): Identity {
     val bytes = token?.split('.')?.takeIf { it.size == 3 }?.get(1)?.decodeBase64()
     val values = bytes?.let { runCatching { valuesIn(parseOp(it.utf8()), "", MAX_CLAIM_DEPTH) }.getOrNull() }
-    return Identity(user?.ifEmpty { null }, values?.get("sub"), values?.mapValues { digest(it.value) })
+    val claim = (answer?.get("user_claim") as? JsonArray)?.joinToString(".") { it.jsonPrimitive.content }
+    val user = answer?.text("user")?.ifEmpty { null }
+    return Identity(user, values?.get("sub"), values?.mapValues { digest(it.value) }, claim)
 }
 
 private fun valuesIn(claims: Op, prefix: String, depth: Int): Map<String, String> = buildMap {

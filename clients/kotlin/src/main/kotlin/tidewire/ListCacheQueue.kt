@@ -37,11 +37,11 @@ internal class ListCacheQueue(
     private val purges = ArrayList<Purge>()
     private var retrying: Job? = null
 
-    val isUsable: Boolean get() = userStore.exists && !userStore.isLocked
+    val isUsable: Boolean get() = userStore.exists && !userStore.isHidden
 
-    fun <T> read(job: ListCache.() -> T): Deferred<Result<T?>> = userStore.read(afterPurges(job))
+    fun <T> read(job: ListCache.() -> T): Deferred<Result<T?>> = userStore.read(forLists = true, afterPurges(job))
 
-    fun <T> write(job: ListCache.() -> T): Deferred<Result<T?>> = userStore.write(afterPurges(job))
+    fun <T> write(job: ListCache.() -> T): Deferred<Result<T?>> = userStore.write(forLists = true, afterPurges(job))
 
     fun purge(purge: Purge): Deferred<Result<Unit?>>? {
         if (!isUsable) return null

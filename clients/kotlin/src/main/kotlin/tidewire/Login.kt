@@ -4,12 +4,17 @@ import kotlinx.coroutines.CoroutineScope
 import kotlinx.coroutines.Deferred
 import kotlinx.coroutines.Job
 
-/** The app's token function, and whom its tokens name. [learned] is called before a token is used. */
+/**
+ * The app's token function, and whom its tokens name.
+ *
+ * @param learned is called before a token is used, and before a connection is. It gets the earlier user if the token
+ *   seems to be another's, and whether that is final, because no node has anything to add.
+ */
 internal class Login(
     function: (suspend () -> String?)?,
     scope: CoroutineScope,
     private val platform: Platform,
-    private val learned: (isOtherUser: Boolean) -> Unit,
+    private val learned: (earlier: Identity?, isFinal: Boolean) -> Unit,
 ) {
     private val calls = function?.let { TokenCalls(it, scope, platform, ::answered) }
 
@@ -35,6 +40,7 @@ internal class Login(
 
     private var early: Deferred<Result<String?>>? = null
     private var earlyAt = 0L
+    private var isNodeSilent = false // The last node has accepted a token without naming a user, so tokens decide.
 
     /** Asks before there is a connection. One that starts soon gets the same answer. */
     fun askEarly(): Job? {
@@ -68,22 +74,26 @@ internal class Login(
         return answer?.await()?.getOrNull() ?: tokenAfter(refusedAt) ?: calls?.ask()?.await()?.getOrThrow()
     }
 
-    /** A node has accepted [token]. [user] is null if it does not tell whom that names. */
-    fun confirm(token: String, user: String?) {
+    /** A node has accepted [token] with this [answer]. */
+    fun confirm(token: String, answer: Op) {
         confirmed = token
-        learn(identityOf(token, user), isNobody = user == "")
+        isNodeSilent = answer.text("user") == null
+        learn(identityOf(token, answer), isNobody = answer.text("user") == "", isFinal = true)
     }
+
+    /** A node has accepted a connection without a token. */
+    fun confirmNobody(): Unit = learned(null, true)
 
     private fun answered(token: String?) {
         if (early?.isCompleted == true) early = null // That answer is older, and may be the previous user's.
-        learn(identityOf(token), isNobody = token == null)
+        learn(identityOf(token), isNobody = token == null, isFinal = isNodeSilent)
     }
 
-    private fun learn(named: Identity, isNobody: Boolean) {
-        val isOtherUser = !identity.matches(named)
-        identity = if (isOtherUser) named else identity.followedBy(named)
+    private fun learn(named: Identity, isNobody: Boolean, isFinal: Boolean) {
+        val earlier = identity.takeUnless { it.matches(named) }
+        identity = if (earlier == null) identity.followedBy(named) else named
         present = if (isNobody) Identity() else identity
-        learned(isOtherUser)
+        learned(earlier, isFinal)
     }
 
     private companion object {

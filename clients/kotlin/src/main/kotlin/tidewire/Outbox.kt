@@ -22,6 +22,7 @@ import kotlinx.coroutines.yield
  * 4. A request that may have been written waits for its reply. The next publish to its subject is sent once the request
  *    is stored as sent.
  * 5. A request with `after` blocks its subject until the earlier request is answered or has ended.
+ * 6. A publish that is made while the token seems to be another user's stays in memory until a node has answered.
  */
 internal class Outbox(private val links: Links, private val userStore: UserStore) {
     val pending = MutableStateFlow(emptyList<Pending>())
@@ -33,6 +34,7 @@ internal class Outbox(private val links: Links, private val userStore: UserStore
     private val sender = Sender(links, userStore, outboxStore, this)
     private val mutex = Mutex() // The mutex is fair, so jobs keep their order.
     private val adding = ArrayList<OutboxEntry>() // These entries are not stored yet.
+    private val heldBack = LinkedHashMap<OutboxEntry, Identity>() // These of them wait for a node to name the author.
     private val entries = ArrayList<OutboxEntry>()
     private val refusedEntries = ArrayList<OutboxEntry>()
 
@@ -67,7 +69,9 @@ internal class Outbox(private val links: Links, private val userStore: UserStore
         }
 
     /** A pause waits for entries with `after` too, because the earlier request may be answered at any moment. */
-    private val hasUnsent: Boolean get() = visible.any { !it.waitsForResume && !it.isStoredAsSent }
+    private val hasUnsent: Boolean get() = (visible + heldBack.keys).any { !it.waitsForResume && !it.isStoredAsSent }
+
+    val hasHeldBack: Boolean get() = heldBack.isNotEmpty()
 
     /** The client is connected, and a publish waits for the start of a subscription. */
     val isDelayed: Boolean
@@ -100,26 +104,42 @@ internal class Outbox(private val links: Links, private val userStore: UserStore
         entry.isOwn = true
         entry.hasCaller = true
         adding += entry
-        val userGeneration = userStore.userGeneration
+        if (userStore.awaitsNode) heldBack[entry] = settings.login.identity
+        if (userStore.awaitsNode) changed() else store(entry)
+        return entry
+    }
+
+    private fun failHeldBack(code: String, message: String, which: (OutboxEntry) -> Boolean): Boolean {
+        val failed = heldBack.keys.filter(which)
+        for (entry in failed) {
+            heldBack -= entry
+            adding -= entry
+            entry.done.completeExceptionally(entry.error(code, message))
+        }
+        if (failed.isNotEmpty()) changed()
+        return failed.isNotEmpty()
+    }
+
+    private fun store(entry: OutboxEntry) {
+        val lockGeneration = userStore.lockGeneration
         enqueue {
-            val failure = runCatching { storeNew(entry, userGeneration) }.exceptionOrNull()?.withCode("storage")
+            val failure = runCatching { storeNew(entry, lockGeneration) }.exceptionOrNull()?.withCode("storage")
             if (failure != null) entry.done.completeExceptionally(entry.error(failure.code, failure.message, failure))
             adding -= entry
             changed()
         }
-        return entry
     }
 
-    private suspend fun storeNew(entry: OutboxEntry, userGeneration: Int) {
+    private suspend fun storeNew(entry: OutboxEntry, lockGeneration: Int) {
         load().getOrThrow()
-        if (userGeneration != userStore.userGeneration) {
+        if (lockGeneration != userStore.lockGeneration) {
             throw if (userStore.isLocked) lockedError() else TidewireException("other_user", OTHER_USER)
         }
         if (userStore.exists) entry.author = userStore.owner
         refusedEntries.forEach(entry::inheritAttempts)
         outboxStore.add(entry).getOrThrow()
         entries += entry
-        if (userGeneration != userStore.userGeneration) return userChanged()
+        if (lockGeneration != userStore.lockGeneration) return userChanged()
         dropRepublished()
         restore()
     }
@@ -166,7 +186,8 @@ internal class Outbox(private val links: Links, private val userStore: UserStore
     }
 
     suspend fun withdraw(mid: String): Boolean = enqueue {
-        if (isClosed || load().isFailure || userStore.isLocked) return@enqueue false
+        if (failHeldBack("aborted", WITHDRAWN) { it.pending.mid == mid }) return@enqueue true
+        if (isClosed || load().isFailure || userStore.isHidden) return@enqueue false
         val found = entries.filter { it.pending.mid == mid }
         val isUnwritten = found.isNotEmpty() && found.all { !it.mayBeWritten && it.refusal == null }
         val isGone = isUnwritten && found.all { outboxStore.delete(it).isSuccess }
@@ -174,7 +195,7 @@ internal class Outbox(private val links: Links, private val userStore: UserStore
             if (isUnwritten) entry.isStored = false
             if (!isGone) continue
             entries -= entry
-            entry.done.completeExceptionally(entry.error("aborted", "the publish was withdrawn"))
+            entry.done.completeExceptionally(entry.error("aborted", WITHDRAWN))
         }
         restore()
         changed()
@@ -182,7 +203,7 @@ internal class Outbox(private val links: Links, private val userStore: UserStore
     }.await()
 
     suspend fun dismiss(mid: String): Unit = enqueue {
-        if (isClosed || load().isFailure || userStore.isLocked) return@enqueue
+        if (isClosed || load().isFailure || userStore.isHidden) return@enqueue
         refusedEntries.filter { it.pending.mid == mid }.forEach(::discard)
         // A request that the app has just made again with the id of a refused one must survive.
         val requests = entries.filter { it.pending.mid == mid && it.reply != null && it.refusal == null }
@@ -217,9 +238,14 @@ internal class Outbox(private val links: Links, private val userStore: UserStore
     }
 
     /** Is called when the client has learned more about the current user's identity. */
-    fun learned() {
+    fun learned(isFinal: Boolean) {
         if (userStore.isUnclaimed) repairSoon()
-        if (!userStore.exists) (entries + adding).forEach { it.author += settings.login.present }
+        if (isFinal) {
+            val identity = settings.login.identity
+            failHeldBack("other_user", OTHER_USER) { userStore.isLocked || !heldBack.getValue(it).matches(identity) }
+            heldBack.keys.toList().also { heldBack.clear() }.forEach(::store)
+        }
+        if (!userStore.exists && !userStore.isHidden) (entries + adding).forEach { it.author += settings.login.present }
     }
 
     /** Ends the wait of all callers. Stored entries are kept until their owner logs in again. */
@@ -250,6 +276,7 @@ internal class Outbox(private val links: Links, private val userStore: UserStore
         visible.filter { it.isDelivered }.forEach(::discard)
         isClosed = true
         timer?.cancel()
+        failHeldBack("closed", "the client is closed") { true }
         replies.close()
         enqueue {
             if (!wasClosed && !isLogout) verifyAndRepair() else removeForeign()
@@ -292,8 +319,8 @@ internal class Outbox(private val links: Links, private val userStore: UserStore
     }
 
     fun show() {
-        pending.value = if (userStore.isLocked) emptyList() else entries.map { it.pending }
-        refused.value = if (userStore.isLocked) emptyList() else refusedEntries.mapNotNull { it.refusal }
+        pending.value = if (userStore.isHidden) emptyList() else entries.map { it.pending }
+        refused.value = if (userStore.isHidden) emptyList() else refusedEntries.mapNotNull { it.refusal }
         replies.updateWatches()
         sender.wake()
     }
@@ -316,6 +343,7 @@ internal class Outbox(private val links: Links, private val userStore: UserStore
     /** Brings the store in line with the entries in memory, and schedules the next repair. */
     private suspend fun repair() {
         timer?.cancel()
+        failHeldBack("expired", EXPIRED) { it.isExpiredAt(settings.platform.now()) }
         removeForeign()
         if (userStore.isLocked && foreign.isEmpty()) return
         if (!userStore.isLocked && load().isSuccess) {
@@ -357,7 +385,8 @@ internal class Outbox(private val links: Links, private val userStore: UserStore
             !userStore.isUnclaimed &&
             foreign.isEmpty()
         if (isRepaired) backoff.reset()
-        val expiryMs = expiring().mapNotNull { it.expiresAt }.minOrNull()?.minus(settings.platform.now())
+        val expiryMs =
+            (expiring() + heldBack.keys).mapNotNull { it.expiresAt?.minus(settings.platform.now()) }.minOrNull()
         val waitMs = listOfNotNull(expiryMs, if (isRepaired) null else backoff.nextMs()).minOrNull()
         if (waitMs == null || isClosed) return
         timer = settings.scope.launch {
@@ -380,7 +409,7 @@ internal class Outbox(private val links: Links, private val userStore: UserStore
         val refusal = checkNotNull(entry.refusal)
         entries -= entry
         if (userStore.exists) refusedEntries += entry
-        while (!userStore.isLocked && exceedsLimits(refusedEntries)) {
+        while (!userStore.isHidden && exceedsLimits(refusedEntries)) {
             settings.report(refusedEntries[0].error("queue_full", "too many refused publishes are kept: call dismiss"))
             discard(refusedEntries[0])
         }
@@ -388,7 +417,7 @@ internal class Outbox(private val links: Links, private val userStore: UserStore
         show()
         val error = entry.error(refusal.code, refusal.message)
         entry.done.completeExceptionally(error)
-        if (userStore.isLocked) return
+        if (userStore.isHidden) return
         settings.report(error)
         if (entry.reply != null && !entry.hasCaller) replies.deliver(entry, null, error)
     }
@@ -399,6 +428,7 @@ internal class Outbox(private val links: Links, private val userStore: UserStore
     private companion object {
         const val MAX_COUNT = 1000
         const val MAX_BYTES = 8 shl 20 // OkHttp closes a WebSocket that has 16 MiB queued.
+        const val WITHDRAWN = "the publish was withdrawn"
         const val EXPIRED = "the publish has expired"
         const val OTHER_USER = "another user has logged in before the answer"
     }

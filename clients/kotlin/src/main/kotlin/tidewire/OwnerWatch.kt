@@ -5,14 +5,14 @@ import kotlinx.coroutines.delay
 import kotlinx.coroutines.ensureActive
 import kotlinx.coroutines.launch
 
-/** Polls the token function while the store is locked, to notice when its owner logs in again. */
+/** Polls the token function while the store is hidden, to notice when its owner logs in again. */
 internal class OwnerWatch(private val links: Links, private val userStore: UserStore) : Rider {
     private val login = links.settings.login
     private var asking: Job? = null
 
     fun start(isUrgent: Boolean) {
         stop()
-        if (!userStore.isLocked) return
+        if (!userStore.isHidden) return
         asking = links.settings.scope.launch {
             val backoff = Backoff(links.settings.platform.random, 5000)
             if (!isUrgent) delay(backoff.nextMs())

@@ -47,11 +47,12 @@ internal class Replies(private val links: Links, private val userStore: UserStor
 
     /**
      * Marks a reply as delivered. Returns false if the listener must not get it, because the outbox is closed or
-     * locked.
+     * hidden.
      */
     fun markDelivered(request: OutboxEntry): Boolean {
-        if (outbox.isOpen) request.isDelivered = true
-        return outbox.isOpen
+        val isShown = outbox.isOpen && !userStore.isHidden
+        if (isShown) request.isDelivered = true else request.isDelivering = false
+        return isShown
     }
 
     fun deliver(request: OutboxEntry, message: Message?, error: TidewireException?) {

@@ -21,7 +21,7 @@ internal class Sender(
     /** Is called when the sendable entries have changed. */
     fun wake() {
         val sendable = outbox.sendable
-        if (sendable.isEmpty()) {
+        if (sendable.isEmpty() && !outbox.hasHeldBack) {
             broke(null)
             links.leave(links.first, this)
         } else {

@@ -80,7 +80,8 @@ public class Tidewire internal constructor(
     private val warnings = Warnings { warning -> scope.launch { onWarning(warning) } }
     private val settings =
         Settings(urls(nodes), inOrder, maxBackoff.inWholeMilliseconds, login, platform, scope, warnings, ::report)
-    private val userStore: UserStore = UserStore(store, settings, ::userChanged) { outbox.onPossibleLoss() }
+    private val userStore: UserStore =
+        UserStore(store, settings, ::userChanged, ::lockChanged) { outbox.onPossibleLoss() }
     private val links: Links = Links(settings, ::limited, ::permitted, ::resend) { lists.deny(it) }
     private val lists: Lists = Lists(links, userStore, confined)
     private val outbox: Outbox = Outbox(links, userStore)
@@ -93,6 +94,7 @@ public class Tidewire internal constructor(
     private var lingering: Job? = null // This is the delay after the last handle.
     private var draining: Job? = null // This job sends what was published before a pause.
     private var pausing: Job? = null // This is the whole of the latest pause.
+    private val isStoreHidden: Boolean get() = userStore.exists && userStore.isHidden
     private val isClosed: Boolean get() = lifecycle.state == State.Closed
 
     init {
@@ -473,7 +475,7 @@ public class Tidewire internal constructor(
     private fun report(error: TidewireException) {
         reports.tryEmit(error)
         // A late collector must hear of the lock, however many errors have followed.
-        if (userStore.isLocked && reports.replayCache.none { it.code == "other_user" }) reports.tryEmit(lockedError())
+        if (isStoreHidden && reports.replayCache.none { it.code == "other_user" }) reports.tryEmit(lockedError())
     }
 
     private fun resend() {
@@ -485,19 +487,23 @@ public class Tidewire internal constructor(
 
     private fun limited(subject: String, isTemporary: Boolean): Unit = outbox.replies.limited(subject, isTemporary)
 
-    private fun learned(isOtherUser: Boolean) {
-        holds.learned(isOtherUser)
-        userStore.checkOwner(isOtherUser)
-        outbox.learned()
+    private fun learned(earlier: Identity?, isFinal: Boolean) {
+        holds.learned(earlier, isFinal)
+        userStore.checkOwner(isOtherUser = earlier != null, isFinal)
+        outbox.learned(isFinal)
     }
 
-    private fun userChanged() {
-        if (userStore.isLocked) report(lockedError())
+    private fun userChanged(mustReconnect: Boolean) {
+        if (isStoreHidden) report(lockedError())
         if (isClosed) return links.pause()
         lists.restart() // first, because a list that loses its connection saves itself
-        links.reconnect()
-        outbox.userChanged()
+        if (mustReconnect) links.reconnect()
+        outbox.show()
         watch.start(isUrgent = false)
+    }
+
+    private fun lockChanged() {
+        if (!isClosed) outbox.userChanged()
     }
 
     private companion object {

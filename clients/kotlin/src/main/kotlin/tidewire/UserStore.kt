@@ -23,27 +23,30 @@ internal fun lockedError(): TidewireException = TidewireException(
  *
  * 1. Jobs run in the order in which they were queued, even if nobody awaits them. Without a store their result is null.
  * 2. A job runs only after [META] has been read. It fails if the store is locked, which means that the current user is
- *    not the owner, or if the user has changed since the job was queued.
+ *    not the owner, or if the user has changed since the job was queued. The outbox's jobs go on while [awaitsNode].
  * 3. A write job runs only after [META] names the owner.
  *
- * @param changed is called when the user has changed, or the store was locked or unlocked.
+ * @param changed is called when the user seems to have changed, or the store was hidden or shown.
+ * @param lockChanged is called when the store was locked or unlocked, or the publishes are no longer the user's.
  * @param onPossibleLoss is called when the store may have been wiped.
  */
 internal class UserStore(
     store: Store?,
     private val settings: Settings,
-    private val changed: () -> Unit,
+    private val changed: (mustReconnect: Boolean) -> Unit,
+    private val lockChanged: () -> Unit,
     private val onPossibleLoss: () -> Unit,
 ) {
     private val listCache = store?.let { ListCache(it, settings.platform::now) }
     private val mutex = Mutex() // The mutex is fair, so jobs keep their order.
     private val reader = OutboxReader(settings.platform.monotonic)
     private var firstToken: Job? = null
+    private var userGeneration = 0 // This counter rises with each call of `changed`.
     private var storedOwner: Identity? = null // META names this owner.
 
     val exists: Boolean = store != null
 
-    /** The owner is the user whom the store names, or else the first user whom this client has seen. */
+    /** The owner is the user whom the store names, or else the first one seen. Without a store a node changes it. */
     var owner: Identity = Identity()
         private set
 
@@ -54,37 +57,55 @@ internal class UserStore(
     var isLocked: Boolean = false
         private set
 
-    /** This counter rises with each call of [changed]. */
-    var userGeneration: Int = 0
+    /** The token has stopped matching the owner, and no node has answered since. No connection is ready meanwhile. */
+    var awaitsNode: Boolean = false
+        private set
+
+    val isHidden: Boolean get() = isLocked || awaitsNode
+
+    /** This counter rises with each call of [lockChanged]. */
+    var lockGeneration: Int = 0
         private set
 
     /** [META] must be written, because it lacks something that is known about the owner. */
     val isUnclaimed: Boolean get() = exists && storedOwner != owner
 
-    /** Compares the owner with the current user, and locks or unlocks the store. */
-    fun checkOwner(isOtherUser: Boolean) {
+    /** Compares the owner with the current user, and hides, locks or unlocks the store. */
+    fun checkOwner(isOtherUser: Boolean, isFinal: Boolean) {
         val identity = settings.login.identity
         val isOwner = owner.matches(identity)
+        val (wasLocked, wasAwaiting) = isLocked to awaitsNode
+        // A client that has had only one token has nothing of the owner's to hold back.
+        val hasServedOwner = !wasLocked && (isRead || !exists) && !settings.login.isSteady
+        awaitsNode = !isOwner && !isFinal && hasServedOwner
+        isLocked = isRead && !isOwner && !awaitsNode
+        val isNewOwner = !exists && !isOwner && !awaitsNode
+        if (isNewOwner) owner = identity
+        if (isOwner && !exists) owner = owner.followedBy(identity)
         // Once a node has named the owner, only an identity that a node has confirmed may update it.
         if (isOwner && (owner.user == null || identity.user != null)) owner += identity
-        val wasLocked = isLocked
-        isLocked = isRead && !isOwner
-        if (!isOtherUser && isLocked == wasLocked) return
-        userGeneration++
-        changed()
+        val isLockChanged = isLocked != wasLocked || isNewOwner || (isOtherUser && exists && !isRead)
+        if (isLockChanged) lockGeneration++
+        if (isOtherUser || isNewOwner || isHidden != (wasLocked || wasAwaiting)) {
+            userGeneration++
+            changed(isOtherUser || !wasAwaiting)
+        }
+        if (isLockChanged) lockChanged()
     }
 
-    fun <T> read(job: ListCache.() -> T): Deferred<Result<T?>> = enqueue { listCache, check ->
-        check()
-        blocking { listCache.job() }
-    }
+    fun <T> read(forLists: Boolean = false, job: ListCache.() -> T): Deferred<Result<T?>> =
+        enqueue(forLists) { listCache, check ->
+            check()
+            blocking { listCache.job() }
+        }
 
-    fun <T> write(job: ListCache.() -> T): Deferred<Result<T?>> = enqueue { listCache, check ->
-        check()
-        claim(listCache)
-        check()
-        blocking { listCache.job() }
-    }
+    fun <T> write(forLists: Boolean = false, job: ListCache.() -> T): Deferred<Result<T?>> =
+        enqueue(forLists) { listCache, check ->
+            check()
+            claim(listCache)
+            check()
+            blocking { listCache.job() }
+        }
 
     /** Runs a job even if the store is locked. It serves only to delete what this client should not have written. */
     fun despiteLock(job: Store.() -> Unit): Deferred<Result<Unit?>> =
@@ -94,7 +115,7 @@ internal class UserStore(
      * Deletes all items. The order ensures that, if the process is killed midway, no publish is left without its owner
      * and no refused publish is sent again.
      */
-    fun erase(): Deferred<Result<Unit?>> = enqueue(isErasing = true) { listCache, check ->
+    fun erase(): Deferred<Result<Unit?>> = enqueue(forLists = true, isErasing = true) { listCache, check ->
         check()
         // Another user's client may have claimed the store by now.
         val meta = blocking { retryOnce { listCache.store.read(META) } }?.let(::parseMeta)
@@ -111,16 +132,18 @@ internal class UserStore(
     suspend fun awaitIdle(): Unit = mutex.withLock {}
 
     private fun <T> enqueue(
+        forLists: Boolean = false,
         isErasing: Boolean = false,
         job: suspend (ListCache, check: () -> Unit) -> T,
     ): Deferred<Result<T?>> = settings.scope.async(start = CoroutineStart.UNDISPATCHED) {
         if (listCache == null) return@async Result.success(null)
-        val queuedGeneration = userGeneration
+        val (user, lock) = userGeneration to lockGeneration
+        fun isDenied() = if (forLists) isHidden || userGeneration != user else isLocked || lockGeneration != lock
         mutex.withLock {
             runCatching {
                 if (!isRead) open(listCache.store, isErasing)
-                job(listCache) { if (isLocked || userGeneration != queuedGeneration) throw lockedError() }
-            }.onFailure { if (!isLocked && userGeneration == queuedGeneration) settings.report(it.withCode("storage")) }
+                job(listCache) { if (isDenied()) throw lockedError() }
+            }.onFailure { if (!isDenied()) settings.report(it.withCode("storage")) }
         }
     }
 
@@ -139,7 +162,7 @@ internal class UserStore(
         withTimeoutOrNull(FIRST_TOKEN_WAIT_MS) { asking?.join() }
         if (stored?.isBlank == false) owner = stored
         isRead = true
-        checkOwner(isOtherUser = false)
+        checkOwner(isOtherUser = false, isFinal = true)
     }
 
     private fun parseMeta(text: String): Op? = runCatching { parseOp(text) }.getOrNull()?.takeIf { "format" in it }
