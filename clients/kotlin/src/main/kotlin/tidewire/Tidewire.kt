@@ -488,8 +488,10 @@ public class Tidewire internal constructor(
     private fun limited(subject: String, isTemporary: Boolean): Unit = outbox.replies.limited(subject, isTemporary)
 
     private fun learned(earlier: Identity?, isFinal: Boolean) {
+        val wasAwaiting = userStore.awaitsNode
         holds.learned(earlier, isFinal)
         userStore.checkOwner(isOtherUser = earlier != null, isFinal)
+        if (userStore.awaitsNode != wasAwaiting) outbox.show()
         outbox.learned(isFinal)
     }
 
@@ -498,7 +500,6 @@ public class Tidewire internal constructor(
         if (isClosed) return links.pause()
         lists.restart() // first, because a list that loses its connection saves itself
         if (mustReconnect) links.reconnect()
-        outbox.show()
         watch.start(isUrgent = false)
     }
 
