@@ -154,8 +154,8 @@ func (s *session) checkInTurn(cpu *sched.Permit, op *queuedOp) *protocol.Error {
 	return oe
 }
 
-// checkWriteOnce checks the content and the rates of a publish or a hold. A second call returns the same result, so that
-// a queued op counts once in the rates.
+// checkWriteOnce checks the content and the rates of a publish or a hold. A second call returns the same result, so
+// that a queued op counts once in the rates.
 func (s *session) checkWriteOnce(op *queuedOp) *protocol.Error {
 	switch {
 	case op.isCounted:

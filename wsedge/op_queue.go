@@ -93,7 +93,7 @@ func (s *session) submit(op *queuedOp) {
 	s.queue.add(op)
 }
 
-// checkEarly finds out whether an op's question may start early. The Decider must get none that rights or limits refuse.
+// checkEarly finds out whether an op's question may start early, which it must not if rights or limits refuse the op.
 func (q *opQueue) checkEarly(op *queuedOp) {
 	s := q.s
 	ops, subs, writes := q.count()

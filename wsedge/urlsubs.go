@@ -9,8 +9,8 @@ import (
 	"github.com/tidewire/tidewire/wsedge/rights"
 )
 
-// urlSubs are the subscriptions of /ws?subject=…, which are carried out as if the client had sent them. The goroutine that
-// carries out the session's ops owns them.
+// urlSubs are the subscriptions of /ws?subject=…, which are carried out as if the client had sent them. The
+// goroutine that carries out the session's ops owns them.
 type urlSubs struct {
 	waiting []rights.Request // for the start of the session, or for its token
 	started []string         // the subjects that the client has not named in an op of its own since
