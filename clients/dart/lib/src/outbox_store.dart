@@ -83,7 +83,9 @@ final class OutboxStore {
     try {
       await save(entry);
     } catch (_) {
-      _userStore.discard(entry.outName); // A failed write may have taken effect.
+      // A failed write may have taken effect. Its item does not wait behind earlier deletions, because the next client
+      // would send it.
+      await _userStore.delete(entry.outName).catchError((Object _) => _userStore.discard(entry.outName));
       await _userStore.flushDeletes().catchError((Object _) {});
       rethrow;
     }

@@ -73,7 +73,8 @@ internal class OutboxStore(private val userStore: UserStore, settings: Settings)
     suspend fun add(entry: OutboxEntry): Result<Unit?> {
         entry.id = "${++number}".padStart(12, '0') + "-" + UUID.randomUUID()
         return save(entry).onFailure {
-            if (entry.mayBeStored) pendingDeletes += WAITING + entry.id
+            // The item does not wait behind earlier deletions, because the next client would send it.
+            if (entry.mayBeStored && delete(entry).isFailure) pendingDeletes += WAITING + entry.id
             flushDeletes()
         }
     }
