@@ -183,7 +183,8 @@ func (q *opQueue) run(cancel context.CancelFunc) {
 		q.askEarly()
 		q.changed.Broadcast()
 	}
-	q.ops, q.ctx = nil, nil
+	// A refused op may have left its question open. No later op may share it, because the token may change now.
+	q.ops, q.open, q.ctx = nil, nil, nil
 	q.changed.Broadcast()
 }
 

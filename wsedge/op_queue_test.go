@@ -280,3 +280,26 @@ func TestEarlierPublishCanSatisfyARule(t *testing.T) {
 		}
 	})
 }
+
+// The second sub is refused without its answer, so its question is still open when the queue is empty.
+func TestOpenQuestionServesNoOtherToken(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		e, _ := newWithLaggingDecider(t)
+		c := e.DialAs("anna")
+		c.Send(`{"op":"sub","id":1,"subject":"/one/secret"}`)
+		nextAnswer(c)
+		c.Send(`{"op":"sub","id":2,"subject":"/one/other"}`)
+		time.Sleep(50 * time.Millisecond)
+		c.Send(`{"op":"sub","id":3,"subject":"/one/secret"}`)
+		c.Send(`{"op":"unsub","id":4,"subject":"/one/secret"}`)
+		c.Send(`{"op":"unsub","id":5,"subject":"/one/other"}`)
+		c.Send(`{"op":"auth","id":6,"token":"ben"}`)
+		c.Send(`{"op":"sub","id":7,"subject":"/one/secret"}`)
+		for i, want := range []string{"subbed", "erroralready_subscribed", "unsubbed", "unsubbed", "authed", "errorforbidden"} {
+			if id, answer := nextAnswer(c); id != i+2 || answer != want {
+				t.Errorf("op %d got %s, want %s for op %d", id, answer, want, i+2)
+			}
+		}
+		time.Sleep(time.Second)
+	})
+}
