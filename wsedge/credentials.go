@@ -127,11 +127,6 @@ func (s *session) checkOp(cpu *sched.Permit, op *rights.Request) *protocol.Error
 // they may have changed while it waited.
 func (s *session) checkInTurn(cpu *sched.Permit, op *queuedOp) *protocol.Error {
 	oe := s.checkRights(cpu, &op.Request)
-	if oe != nil && op.followsWrite && s.srv.cfg.Tables != nil {
-		cpu.Release()
-		op.queue.awaitWrites()
-		oe = s.checkRights(cpu, &op.Request)
-	}
 	action := actionOf(&op.Request)
 	if action == "" {
 		return oe

@@ -18,8 +18,9 @@ import (
 // carries them out in order. The questions of queued ops start early, so that their waits do not add up. The reader
 // carries out an op that changes the token itself, when the queue is empty. So all queued ops have the same token.
 //
-// An earlier write of the session may be what permits an op. So a refusal of an op that is queued behind a write is not
-// final: the op waits for that write, and is checked once more.
+// An earlier write of the session may change the Decider's answer. So its denial of an op that is queued behind a write
+// is not final: the op waits for that write, and asks once more. Rules need no such wait, because no client may write
+// to their tables.
 
 const (
 	// The reader pauses while this many ops are queued, or while they have this many bytes.
@@ -30,7 +31,7 @@ const (
 	// maxEarlyQuestions limits the early questions of all sessions, to half of what a webhook is asked at once.
 	// Otherwise a crowd would queue sixteen times as many, and they would time out.
 	maxEarlyQuestions = 32
-	// maxWriteWait is for how long after its turn a publish can delay the second check of refused ops.
+	// maxWriteWait is for how long after its turn a publish can delay the second question of denied ops.
 	maxWriteWait = time.Second
 )
 
@@ -38,9 +39,7 @@ const (
 type opQueue struct {
 	s *session
 
-	// These fields describe the last publish that was allowed. They belong to the runner.
-	published   protocol.Subject
-	publishedAt time.Time
+	publishedAt time.Time // This is when the last publish was allowed. It belongs to the runner.
 
 	mu      sync.Mutex
 	changed sync.Cond // It is signalled when an op has left, or the runner has ended.
@@ -261,26 +260,17 @@ func (q *opQueue) awaitAnswer(ctx context.Context, op *queuedOp) *protocol.Error
 		oe = q.s.askDecider(ctx, &op.Request)
 	}
 	if oe == nil && op.Kind == protocol.OpPub {
-		q.published, q.publishedAt = op.Subject, time.Now()
+		q.publishedAt = time.Now()
 	}
 	return oe
 }
 
-// awaitWrites waits until the session's publishes have their answers, and the tables of rules have the last of them.
-// Only the runner calls it, without a CPU permit.
+// awaitWrites waits until the session's publishes have their answers. Only the runner calls it, without a CPU permit.
 func (q *opQueue) awaitWrites() {
 	if time.Since(q.publishedAt) >= maxWriteWait {
 		return
 	}
-	srv := q.s.srv
-	ctx, cancel := context.WithDeadline(srv.crew.Context, q.publishedAt.Add(maxWriteWait))
+	ctx, cancel := context.WithDeadline(q.s.srv.crew.Context, q.publishedAt.Add(maxWriteWait))
 	defer cancel()
 	q.s.pubs.AwaitIdle(ctx)
-	if srv.cfg.Tables == nil {
-		return
-	}
-	await := srv.cfg.Backend.UnappliedWrites(q.published.Topic, q.published.Key, false)
-	if await != nil {
-		await(ctx)
-	}
 }

@@ -256,27 +256,21 @@ func TestEarlierPublishCanChangeTheDecidersAnswer(t *testing.T) {
 	}
 }
 
-// If each question waited for the one before, the table would have the write by the time of the last sub.
-func TestEarlierPublishCanSatisfyARule(t *testing.T) {
+// No client may publish to a rule's table, so a publish that an open transaction hides must delay no refusal.
+func TestRefusalByARuleWaitsForNoPublish(t *testing.T) {
 	simnet.Bubble(t, func(t *testing.T) {
 		e := newTeamEdge(t, func(c *wsedge.Config) { c.Decider = new(laggingDecider) })
-		e.Node.OnUnapplied = func(_ string, key []byte) func(context.Context) bool {
-			if string(key) != "1/join" {
-				return nil
-			}
-			return func(context.Context) bool {
-				e.mu.Lock()
-				defer e.mu.Unlock()
-				e.members["anna/3"] = true
-				return true
+		e.Node.OnUnapplied = func(string, []byte) func(context.Context) bool {
+			return func(ctx context.Context) bool {
+				<-ctx.Done()
+				return false
 			}
 		}
-		c := e.DialAs("anna")
+		c, began := e.DialAs("anna"), time.Now()
 		c.Send(`{"op":"pub","subject":"/orders/1/join","data":1}`)
-		c.Send(`{"op":"sub","subject":"/orders/2/*"}`)
 		c.Send(`{"op":"sub","id":1,"subject":"/orders/3/*"}`)
-		if _, answer := nextAnswer(c); answer != "subbed" {
-			t.Errorf("the answer is %s", answer)
+		if _, answer := nextAnswer(c); answer != "errorforbidden" || time.Since(began) > 500*time.Millisecond {
+			t.Errorf("the answer is %s after %v", answer, time.Since(began))
 		}
 	})
 }
