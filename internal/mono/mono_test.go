@@ -24,6 +24,9 @@ var timesOfDay = map[string]int{
 	"bridge/internal/state/load.go":             1, // is compared with that
 	"bridge/internal/state/rowfile/settings.go": 1, // the same
 	"bridge/internal/ledger/number.go":          8, // the number of an epoch, which is compared with a start and with Kafka's timestamps
+	"bridge/internal/replica/key_earlier.go":    1, // a time that Kafka is asked about
+	"wsedge/internal/past/last.go":              1, // the same
+	"wsedge/internal/past/history.go":           1, // is compared with Kafka's timestamps
 	"bridge/seek.go":                            1, // a time that Kafka is asked about
 	"kafkaio/internal/login/refusals_file.go":   1, // tells a keytab from an earlier one
 	"bridge/internal/state/watch.go":            1, // Kafka's timestamp
