@@ -451,7 +451,10 @@ final class Tidewire {
   Future<void> logout() => noteLogout(_store, _end(wipe: true));
 
   Future<void> _end({required bool wipe}) async {
-    if (!_isClosed && !wipe && _outbox.isDelayed) _lastSends = Completer();
+    if (!_isClosed && !wipe && _outbox.isDelayed) {
+      _lastSends = Completer();
+      _outbox.isClosing = true;
+    }
     _handle(_lifecycle.close);
     if (!_closing.isCompleted) _closing.complete();
     _lists.close(empty: wipe);

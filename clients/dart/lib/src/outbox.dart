@@ -25,7 +25,7 @@ typedef Delivery = void Function(void Function(Reply) give);
 ///
 /// 1. A publish is stored before it is sent, and so is the time of each attempt. The node needs these times to search
 ///    Kafka for a duplicate.
-/// 2. Only the first publish of each subject is in flight.
+/// 2. Only the first publish of each subject is in flight. [_sendBehind] is the one exception.
 /// 3. A stored publish is never dropped for a missing or bad token.
 /// 4. The app learns of a refusal, and the next publish to the subject is sent, only once the refusal is stored.
 ///    Otherwise a restart could send the refused publish again.
@@ -65,6 +65,9 @@ final class Outbox implements Rider, ReplyHandler {
   var _connectionGeneration = 0; // This counter rises whenever a connection ends.
   var _isStopped = false, _awaitsLogin = false;
   Timer? _expiring;
+
+  /// The client is closed, but still sends what has waited for subscriptions.
+  var isClosing = false;
 
   Link get _link => _links.first;
   Login get _login => _links.settings.login;
@@ -326,6 +329,9 @@ final class Outbox implements Rider, ReplyHandler {
     if (entry.hasAuthor && _link.hasLost(_login.current)) {
       return _refuse(entry, 'unauthenticated', 'its author is not logged in any more');
     }
+    if (entry.isOvertaken) {
+      return _refuse(entry, 'unavailable', 'a later publish was sent, so a retry could change their order');
+    }
     if (entry.size + envelope > _link.maxFrameBytes) {
       return _refuse(entry, 'too_large', 'a publish may have ${_link.maxFrameBytes - envelope} bytes');
     }
@@ -344,6 +350,18 @@ final class Outbox implements Rider, ReplyHandler {
     }
     entry.stage = Stage.sent;
     _link.ask(op, (answer) => _answered(entry, answer));
+    if (isClosing && !_userStore.exists) _sendBehind(entry);
+  }
+
+  /// Sends a subject's next publish before the answer, since no store keeps it. The node keeps their order.
+  void _sendBehind(OutboxEntry previous) {
+    final later = _outboxStore.waiting.skipWhile((entry) => entry != previous).skip(1);
+    final next = later.where((entry) => entry.subject == previous.subject && entry.isActive && !entry.isExpired);
+    if (next.firstOrNull case final entry? when entry.reply == null && entry.stage == Stage.idle) {
+      if (entry.waitsForResume) return;
+      previous.isOvertaken = true;
+      _send(entry);
+    }
   }
 
   void _answered(OutboxEntry entry, Op answer) {

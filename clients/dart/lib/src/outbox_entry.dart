@@ -100,6 +100,9 @@ final class OutboxEntry {
   /// The request is stored as sent, so it no longer blocks later publishes to its subject.
   var isStoredAsSent = false;
 
+  /// A later publish of its subject was sent before the answer, so this one is not retried.
+  var isOvertaken = false;
+
   /// The reply is on its way to a listener.
   var isDelivering = false;
 

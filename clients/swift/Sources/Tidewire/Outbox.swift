@@ -5,6 +5,7 @@ import Foundation
 /// 1. A publish is stored before it is sent, and so is the time of each attempt. The node needs these times to search
 ///    Kafka for a duplicate.
 /// 2. Only the first publish of each subject is in flight, and none is sent until all stored ones have been read.
+///    `sendBehind` is the one exception to the former.
 /// 3. A stored publish is never dropped for a missing or bad token.
 /// 4. The app learns of a refusal only once it is stored, so that a restart cannot send that publish again.
 /// 5. A request that may have been written waits for its reply. The next publish to its subject is sent once the
@@ -28,6 +29,8 @@ final class Outbox: Rider {
     var changed: () -> Void = {}
     /// These entries wait for a node to name their author.
     var heldBack: [(entry: OutboxEntry, author: Identity)] = []
+    /// The client is closed, but still sends what has waited for subscriptions.
+    var isClosing = false
 
     private let links: Links
     private let userStore: UserStore
@@ -366,6 +369,9 @@ final class Outbox: Rider {
             guard userStore.exists else { return refuse(entry, .otherUser, "its author is not logged in any more") }
             return awaitToken(entry, TidewireError(.unauthenticated, "publishes wait for a token of their author"))
         }
+        guard !entry.isOvertaken else {
+            return refuse(entry, .unavailable, "a later publish was sent, so a retry could change their order")
+        }
         guard entry.size + Link.envelope <= link.maxFrameBytes else {
             return refuse(entry, .tooLarge, "a publish may have \(link.maxFrameBytes - Link.envelope) bytes")
         }
@@ -385,7 +391,17 @@ final class Outbox: Rider {
             }
             entry.stage = .sent
             link.ask(op) { try self.answered(entry, $0) }
+            if isClosing && !userStore.exists { sendBehind(entry) }
         }
+    }
+
+    /// Sends a subject's next publish before the answer, since no store keeps it. The node keeps their order.
+    private func sendBehind(_ previous: OutboxEntry) {
+        let later = entries.drop { $0 !== previous }.dropFirst()
+        let next = later.first { $0.subject == previous.subject && $0.stage != .ending && !$0.isExpired }
+        guard let next, next.reply == nil, next.stage == .idle, !next.waitsForResume else { return }
+        previous.isOvertaken = true
+        send(next)
     }
 
     private func send(_ entry: OutboxEntry, after wait: TimeInterval) {

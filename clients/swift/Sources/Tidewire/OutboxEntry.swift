@@ -136,6 +136,9 @@ final class OutboxEntry {
     }
 
     var size: Int { op.json.bytes.count }
+    /// A later publish of its subject was sent before the answer, so this one is not retried.
+    var isOvertaken = false
+
     var isBetweenAttempts: Bool { stage == .idle || stage == .waiting }
     var isExpired: Bool { expires.map { $0 <= Date().milliseconds } ?? false }
     var mayBeWritten: Bool { tried != nil || until != nil }

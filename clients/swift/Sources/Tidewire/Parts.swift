@@ -173,6 +173,7 @@ final class Parts {
         if wiping { lists.each { $0.clear() } }
         if !wiping && !isClosed { checkpoint() }
         if !wiping && !isClosed && outbox.isDelayed {
+            outbox.isClosing = true
             afterLastSends = []
             after(1) { self.endLastSends() }
         }

@@ -66,6 +66,7 @@ internal class OutboxEntry(
     var wait: Wait? = null // The publish waits for these subscriptions. One from the store waits for none.
     var isOwn = false // The publish was made through this client, and not loaded from the store.
     var isSent = false // An attempt has been sent, and its answer is outstanding.
+    var isOvertaken = false // A later publish of its subject was sent before the answer, so this one is not retried.
     private var triedBefore: Pair<Long, Long>? = null
 
     val mayBeWritten: Boolean get() = tried != null || until != null

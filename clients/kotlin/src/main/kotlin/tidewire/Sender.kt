@@ -5,7 +5,7 @@ package tidewire
  *
  * 1. The time of each attempt is stored before the attempt is made. The node needs these times to search Kafka for a
  *    duplicate.
- * 2. Only the first publish of each subject is in flight.
+ * 2. Only the first publish of each subject is in flight. [sendBehind] is the one exception.
  * 3. A publish is sent only in its author's name, and a stored publish is never dropped for a missing or bad token.
  * 4. A publish blocks its subject while it waits for the start of an earlier subscription.
  */
@@ -42,6 +42,7 @@ internal class Sender(
 
     private suspend fun send(connection: Connection, entry: OutboxEntry) {
         if (!maySend(connection, entry)) return
+        if (entry.isOvertaken) return outbox.refuse(entry, "unavailable", OVERTAKEN)
         val most = connection.maxFrameBytes - ENVELOPE
         if (entry.size > most) return outbox.refuse(entry, "too_large", "a publish may have $most bytes")
         if (!outbox.replies.allow(entry) || links.starts.mustWait(entry.wait, connection)) {
@@ -57,6 +58,17 @@ internal class Sender(
         if (!maySend(connection, entry)) return undoAttempt(entry)
         entry.isSent = true
         connection.ask(op) { if (it.kind == "acked") acked(entry, it) else failed(connection, entry, it) }
+        if (outbox.isClosing && !userStore.exists) sendBehind(connection, entry)
+    }
+
+    /** Sends a subject's next publish before the answer, since no store keeps it. The node keeps their order. */
+    private fun sendBehind(connection: Connection, previous: OutboxEntry) {
+        val later = outbox.sendable.dropWhile { it != previous }.drop(1)
+            .filter { it.pending.subject == previous.pending.subject }
+        val next = later.firstOrNull { it.refusal == null && !it.isExpiredAt(settings.platform.now()) } ?: return
+        if (next.reply != null || !started.add(next)) return
+        previous.isOvertaken = true
+        sendAfter(0, connection, next)
     }
 
     /**
@@ -135,6 +147,7 @@ internal class Sender(
     private companion object {
         const val STORE_PAUSE_MS = 2000L
         const val TOKEN_PAUSE_MS = 5000L
+        const val OVERTAKEN = "a later publish was sent, so a retry could change their order"
         const val NOBODY = "publishes wait until their author is logged in again"
 
         // Topics have no common order, so the row that permits a request with `after` may reach the node after the
