@@ -70,7 +70,7 @@ extension Comparison on Identity {
       final onlyUsual = sub == null && _integer.hasMatch(user!) && newer._usual.isNotEmpty;
       if (newer._holding(user, onlyUsual ? newer._usual : theirs.keys).isEmpty) return false;
     }
-    return agree(newer._kept) ?? agree(_usual) ?? true;
+    return agree(newer._kept) ?? agree([claim].nonNulls) ?? agree(_usual) ?? true;
   }
 
   /// Returns all that is known of one user. Only a token that a node has named replaces earlier claims.
@@ -86,7 +86,7 @@ extension Comparison on Identity {
     if (both.user != null || newer.claims == null) return both;
     final theirs = newer._digests;
     final digests = both._digests..updateAll((name, value) => (theirs[name] ?? value) == value ? value : _conflict);
-    return (user: null, claim: null, sub: both.sub, claims: jsonEncode(digests));
+    return (user: null, claim: both.claim, sub: both.sub, claims: jsonEncode(digests));
   }
 
   Op get _digests => claims != null ? parseOp(claims!) : {if (sub != null) 'sub': _digest(sub!)};

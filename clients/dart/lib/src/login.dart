@@ -123,9 +123,15 @@ final class Login {
   /// A node has accepted a connection without a token.
   void confirmNobody() => _onNews(null, isFinal: true);
 
+  /// Keeps the claim that a node has named for [other], because it also tells the next users apart.
+  void inheritClaim(Identity other) {
+    current = (user: current.user, claim: current.claim ?? other.claim, sub: current.sub, claims: current.claims);
+  }
+
   void _learn(Identity news, {required bool isFinal}) {
     final earlier = current.mayBe(news) ? null : current;
     current = earlier == null ? current.followedBy(news) : news;
+    if (earlier != null) inheritClaim(earlier);
     _onNews(earlier, isFinal: isFinal);
   }
 

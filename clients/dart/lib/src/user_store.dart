@@ -161,6 +161,7 @@ final class UserStore implements Store {
     if (_claimed case final claimed? when claimed != nobody) {
       await _login.firstLook();
       owner = claimed;
+      _login.inheritClaim(owner);
     }
     _isRead = true;
     checkOwner(isOther: false, isFinal: true);

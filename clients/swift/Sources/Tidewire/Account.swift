@@ -139,7 +139,9 @@ final class Account {
             case .success(.broken):
                 userStore.report(OutboxStore.broken)
                 claim(for: first)
-            case .success(.owned(let stored)) where !stored.isBlank: owner = stored
+            case .success(.owned(let stored)) where !stored.isBlank:
+                owner = stored
+                current.inheritClaim(from: stored)
             case .success: claim(for: first)
             }
             decide()
@@ -155,6 +157,7 @@ final class Account {
         guard !isClosed else { return }
         let earlier = current.isSame(as: seen) ? nil : current
         if earlier == nil { current.follow(seen) } else { current = seen }
+        if let earlier { current.inheritClaim(from: earlier) }
         first.learn(from: current)
         hasUser = !isNobody && !current.isUnknown
         decide(isOtherUser: earlier != nil, isFinal: isFinal)

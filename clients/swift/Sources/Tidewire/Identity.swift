@@ -65,7 +65,7 @@ struct Identity: Equatable, Sendable {
             let names = isInteger && sub == nil ? newer.usual : []
             if newer.holding(user, in: names.isEmpty ? Array(theirs.keys) : names).isEmpty { return false }
         }
-        return agree(newer.kept) ?? agree(usual) ?? true
+        return agree(newer.kept) ?? claim.flatMap { agree([$0]) } ?? agree(usual) ?? true
     }
 
     /// Adds what another identity of the same person knows. Only a token that a node has named replaces earlier claims.
@@ -81,6 +81,9 @@ struct Identity: Equatable, Sendable {
         guard user == nil, let theirs = newer.claims else { return }
         claims = digests.merging(theirs) { $0 == $1 ? $0 : Self.conflict }
     }
+
+    /// Keeps the claim that a node has named for another user, because it also tells the next users apart.
+    mutating func inheritClaim(from other: Identity) { claim = claim ?? other.claim }
 
     private var digests: [String: Int64] { claims ?? sub.map { ["sub": Self.digest($0)] } ?? [:] }
 

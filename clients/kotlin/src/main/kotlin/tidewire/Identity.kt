@@ -65,14 +65,14 @@ internal data class Identity(
             val names = if (sub == null && user.all { it in '0'..'9' }) newer.usual else emptyList()
             if (newer.holding(user, names.ifEmpty { newer.claims.keys }).isEmpty()) return false
         }
-        return agree(newer.kept) ?: agree(usual) ?: true
+        return agree(newer.kept) ?: agree(listOfNotNull(claim)) ?: agree(usual) ?: true
     }
 
     /** Returns all that is known of one user. Only a token that a node has named replaces earlier claims. */
     operator fun plus(newer: Identity): Identity = when {
         newer.user != null -> Identity(newer.user, newer.sub ?: sub, newer.claims ?: claims, newer.claim ?: claim)
         user != null || newer.claims == null -> copy(sub = sub ?: newer.sub)
-        else -> Identity(null, newer.sub ?: sub, newer.claims + digests)
+        else -> Identity(null, newer.sub ?: sub, newer.claims + digests, newer.claim ?: claim)
     }
 
     /** Merges a client's tokens. A claim that changes before a node answers may be the user's, so it matches none. */

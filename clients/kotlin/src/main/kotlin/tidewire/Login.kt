@@ -84,6 +84,11 @@ internal class Login(
     /** A node has accepted a connection without a token. */
     fun confirmNobody(): Unit = learned(null, true)
 
+    /** Keeps the claim that a node has named for [other], because it also tells the next users apart. */
+    fun inheritClaim(other: Identity) {
+        identity = identity.copy(claim = identity.claim ?: other.claim)
+    }
+
     private fun answered(token: String?) {
         if (early?.isCompleted == true) early = null // That answer is older, and may be the previous user's.
         learn(identityOf(token), isNobody = token == null, isFinal = isNodeSilent)
@@ -92,6 +97,7 @@ internal class Login(
     private fun learn(named: Identity, isNobody: Boolean, isFinal: Boolean) {
         val earlier = identity.takeUnless { it.matches(named) }
         identity = if (earlier == null) identity.followedBy(named) else named
+        if (earlier != null) inheritClaim(earlier)
         present = if (isNobody) Identity() else identity
         learned(earlier, isFinal)
     }

@@ -161,6 +161,7 @@ internal class UserStore(
         val stored = storedOwner ?: blocking { store.findAuthor(reader) }
         withTimeoutOrNull(FIRST_TOKEN_WAIT_MS) { asking?.join() }
         if (stored?.isBlank == false) owner = stored
+        settings.login.inheritClaim(owner)
         isRead = true
         checkOwner(isOtherUser = false, isFinal = true)
     }
