@@ -12,8 +12,8 @@ import (
 // A ReplayRate limits how many bytes a second all replays of a server read from Kafka. Decoding
 // what a broker sends at once takes milliseconds, in which live records wait. A client that
 // repeatedly resumes from an old position causes nothing but that. Replays read one piece each, in
-// the order in which they ask. Small pieces may overtake, for as many bytes as the last large one had, because a
-// reader of one key would otherwise wait for some megabytes of a scan before each of its batches.
+// the order in which they ask. The small pieces of sparse readers may overtake, for as many bytes as scans have just
+// read, because a reader of one key would otherwise wait for some megabytes of a scan before each of its batches.
 //
 // Rejected: fewer replays at the same time, and smaller pieces. Both read as much in a second, and
 // need as many milliseconds.
@@ -61,10 +61,6 @@ func (p *ReplayRate) Wait() time.Duration { return p.add(0) }
 // reserve waits until the rate allows more, then counts n bytes as read. If ctx ends first, it
 // returns ctx's error and counts nothing.
 func (p *ReplayRate) reserve(ctx context.Context, n int) error {
-	if ctx.Err() == nil && p.overtakes(n) {
-		p.add(n)
-		return nil
-	}
 	turn := limiter.Permit{Of: p.turn}
 	if err := turn.Acquire(ctx); err != nil {
 		return err
@@ -76,12 +72,14 @@ func (p *ReplayRate) reserve(ctx context.Context, n int) error {
 		}
 	}
 	p.add(n)
-	if n > maxOvertaking {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		p.spare = n
-	}
 	return nil
+}
+
+// addSpare lets n more bytes overtake. A pause saves no more of them than one piece of a scan has.
+func (p *ReplayRate) addSpare(n int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.spare = min(p.spare+n, maxReplayAhead)
 }
 
 // overtakes reports whether a piece may be read without waiting, and takes its bytes from those that may.
@@ -97,10 +95,14 @@ func (p *ReplayRate) overtakes(n int) bool {
 
 // A ReplayReader counts what one replay reads. It belongs to one goroutine, which must call End.
 type ReplayReader struct {
-	rate     *ReplayRate
-	limited  func() // called after a long wait
-	expected int
-	ahead    int // counted, but not read yet
+	// IsSparse is set for a replay that fetches only the batches of its keys.
+	IsSparse bool
+
+	rate         *ReplayRate
+	limited      func() // called after a long wait
+	expected     int
+	ahead        int // counted, but not read yet
+	hasOvertaken bool
 }
 
 // Reader returns the reader for a new replay. limited is called whenever it had to wait for long.
@@ -117,7 +119,10 @@ func (r *ReplayReader) Before(ctx context.Context) error {
 	r.End()
 	n := min(max(r.expected, minReplayAhead), maxReplayAhead)
 	begun := p.clock()
-	if err := p.reserve(ctx, n); err != nil {
+	r.hasOvertaken = r.IsSparse && ctx.Err() == nil && p.overtakes(n)
+	if r.hasOvertaken {
+		p.add(n)
+	} else if err := p.reserve(ctx, n); err != nil {
 		return err
 	}
 	if r.ahead = n; p.clock()-begun > int64(limitedAfter) {
@@ -131,6 +136,11 @@ func (r *ReplayReader) Read(n int) {
 	if r.rate.perSecond > 0 {
 		r.expected = n
 		r.rate.add(r.expected - r.ahead)
+		if r.hasOvertaken {
+			r.rate.addSpare(r.ahead - n)
+		} else if !r.IsSparse {
+			r.rate.addSpare(n)
+		}
 		r.ahead = 0
 	}
 }

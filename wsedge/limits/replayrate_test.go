@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/tidewire/tidewire/internal/limiter"
@@ -83,24 +84,32 @@ func TestReplaysThatEndOweNothing(t *testing.T) {
 	}
 }
 
-// Small pieces overtake a scan, but only for as many bytes as it reads, so neither starves the other.
+// Small pieces overtake a scan, but only for as many bytes as it reads, so neither starves the other. The scan of a slow
+// client has a new reader for each piece, which does not know how large that will be.
 func TestSmallPiecesOvertakeAScan(t *testing.T) {
-	p := NewReplayRate(1<<10, func() int64 { return 0 })
-	scan := p.Reader(func() {})
-	scan.expected = maxReplayAhead
-	if err := scan.Before(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	overtaken := 0
-	for ; overtaken < 100; overtaken++ {
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		err := p.Reader(func() {}).Before(ctx)
-		cancel()
-		if err != nil {
-			break
+	synctest.Test(t, func(t *testing.T) {
+		const batch = 16 << 10
+		p := NewReplayRate(1<<10, func() int64 { return 0 })
+		read := func(isSparse bool, n int) bool {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			r := p.Reader(func() {})
+			r.IsSparse = isSparse
+			if r.Before(ctx) != nil {
+				return false
+			}
+			r.Read(n)
+			return true
 		}
-	}
-	if overtaken != maxReplayAhead/minReplayAhead {
-		t.Errorf("%d small pieces have overtaken a megabyte", overtaken)
-	}
+		if !read(false, maxReplayAhead) || read(false, maxReplayAhead) {
+			t.Fatal("only the first piece of the scan is within the rate")
+		}
+		overtaken := 0
+		for overtaken < 100 && read(true, batch) {
+			overtaken++
+		}
+		if overtaken != (maxReplayAhead-minReplayAhead)/batch+1 {
+			t.Errorf("%d small pieces have overtaken a megabyte", overtaken)
+		}
+	})
 }

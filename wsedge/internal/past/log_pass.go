@@ -170,6 +170,7 @@ func (q *readQueue) cancelNeedlessFetches() {
 func (p *pass) run() {
 	svc := p.queue.reads.svc
 	p.pace = svc.replayPace.Reader(func() { svc.Limits.Reached(limits.ReplayBytes) })
+	p.pace.IsSparse = p.kind.isSparse
 	for {
 		ctx, cancel := context.WithCancel(svc.Crew.Context)
 		if !p.skipToReaders(cancel) {
