@@ -91,12 +91,19 @@ func (s Selectors) With(name string) (Selectors, error) {
 }
 
 // String returns the list in the format of ParseSelectors, names first.
-func (s Selectors) String() string {
-	all := s.Names()
+func (s Selectors) String() string { return strings.Join(append(s.Names(), s.Patterns()...), ",") }
+
+// Patterns returns the regular expressions, with their slashes.
+func (s Selectors) Patterns() (all []string) {
 	for _, p := range s.patterns {
 		all = append(all, p.entry)
 	}
-	return strings.Join(all, ",")
+	return all
+}
+
+// MatchAny is like Match, but its expressions also select internal topics. That is for settings that hide something.
+func (s Selectors) MatchAny(topic string) bool {
+	return s.names[topic] || slices.ContainsFunc(s.patterns, func(p pattern) bool { return p.re.MatchString(topic) })
 }
 
 // closingSlash returns the index of the slash that ends the pattern at the start of s: the first

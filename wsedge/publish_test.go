@@ -55,7 +55,9 @@ func TestEditOfACutRecordIsRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	e := edgetest.New(t, cache.Config{}, func(c *wsedge.Config) { c.Encoder = c.Encoder.Only(map[string]*fields.List{"one": list}) })
+	e := edgetest.New(t, cache.Config{}, func(c *wsedge.Config) {
+		c.Encoder = c.Encoder.Only(fields.NewProjections(map[string]*fields.List{"one": list}, nil, nil))
+	})
 	c := e.Dial()
 	for op, want := range map[string]string{
 		`"subject":"/one/a","edit":true`:    `"bad_request","message":"this edit would erase`,

@@ -58,7 +58,7 @@ func openShop(t *testing.T) *shop {
 		c.Heartbeat, c.IsolationGrace = time.Hour, time.Hour // these clients answer no pings, and do not come back
 		c.Auth = &jwtauth.Config{Secret: func() []byte { return shopSecret }, Claim: "tidewire", MaxLifetime: 2 * time.Hour}
 		list, _ := fields.ParseList("state|note")
-		c.Fields = map[string]*fields.List{"mine": list, "events": list}
+		c.Fields = fields.NewProjections(map[string]*fields.List{"mine": list, "events": list}, nil, nil)
 		edge = *c
 	})
 	edge.NodeID, edge.Edge, edge.DataDir = "e1", true, t.TempDir()

@@ -19,6 +19,7 @@ const (
 // A List says which fields and headers of a topic's records clients see (TIDEWIRE_FIELDS). Any
 // goroutine may use it.
 type List struct {
+	names   []Name
 	root    branch
 	headers map[string]bool
 	text    string
@@ -42,8 +43,7 @@ const (
 
 // ParseList reads names with | between them: id|address.city|items[*].sku|header.region.
 func ParseList(text string) (*List, error) {
-	l := &List{root: branch{fields: map[string]*branch{}}, headers: map[string]bool{}}
-	var names []string
+	var names []Name
 	for item := range strings.SplitSeq(text, "|") {
 		if item = strings.TrimSpace(item); item == "" {
 			return nil, errors.New("a name is empty: want names with | between them, such as id|state|address.city")
@@ -58,16 +58,42 @@ func ParseList(text string) (*List, error) {
 			return nil, fmt.Errorf("* in %s selects nothing: name each field. A name such as address shows all fields below it", item)
 		case len(n.Path) > maxLevels || len(names) == maxListed:
 			return nil, fmt.Errorf("want at most %d names, of at most %d levels", maxListed, maxLevels)
-		case n.In == Header:
+		}
+		names = append(names, n)
+	}
+	return newList(names), nil
+}
+
+func newList(names []Name) *List {
+	l := &List{names: names, root: branch{fields: map[string]*branch{}}, headers: map[string]bool{}}
+	var texts []string
+	for _, n := range names {
+		if n.In == Header {
 			l.headers[n.Path[0]] = true
-		default:
+		} else {
 			l.root.add(n.Path)
 		}
-		names = append(names, n.String())
+		texts = append(texts, n.String())
 	}
-	slices.Sort(names)
-	l.text = strings.Join(slices.Compact(names), "|")
-	return l, nil
+	slices.Sort(texts)
+	l.text = strings.Join(slices.Compact(texts), "|")
+	return l
+}
+
+// clone returns the same list with warnings of its own, or nil for nil.
+func (l *List) clone() *List {
+	if l == nil {
+		return nil
+	}
+	return &List{names: l.names, root: l.root, headers: l.headers, text: l.text}
+}
+
+// intersect returns a list that shows only what both show. Of address and address.city, that is the city.
+func (l *List) intersect(other *List) *List {
+	shownBy := func(by *List, names []Name) []Name {
+		return slices.DeleteFunc(slices.Clone(names), func(n Name) bool { return !by.ShowsWhole(n) })
+	}
+	return newList(append(shownBy(other, l.names), shownBy(l, other.names)...))
 }
 
 // String returns the name in its long form, such as value.items[*].sku.
@@ -111,8 +137,8 @@ func (b *branch) below(step string) *branch {
 	return b.fields[step]
 }
 
-// String returns a text that ParseList reads, and that does not depend on the order of the names.
-// Nodes save its hash and compare it.
+// String returns the names as ParseList reads them, whatever their order was. It is empty if several entries have none
+// in common. Nodes save its hash and compare it.
 func (l *List) String() string { return l.text }
 
 // Shows reports whether clients see what has this name, or a part of it.
@@ -179,6 +205,8 @@ func (l *List) Cut(dst, value []byte) (cut []byte, ok bool) {
 // nobody is reported at least once, even if good ones have followed it.
 func (l *List) Warning() string {
 	switch last := l.last.Load(); {
+	case len(l.names) == 0:
+		return "the entries that match it have no field in common, so clients get {}: a topic shows only the fields that all its entries name"
 	case l.failed.Swap(false), last == cutFailed:
 		return "a value is not a JSON object, so it cannot be cut and goes to nobody: if it has a schema, see TIDEWIRE_KAFKA_FORMATS"
 	case last == cutEmpty:

@@ -9,6 +9,7 @@ import (
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cmd/internal/console"
 	"github.com/tidewire/tidewire/cmd/internal/health"
+	"github.com/tidewire/tidewire/internal/fields"
 )
 
 // consoleRoutes adds the console, and the paths that it requests, to the admin port.
@@ -25,8 +26,8 @@ func (a *API) consoleRoutes(mux *http.ServeMux) {
 }
 
 // consoleView returns what answers GET /status?view=console.
-func (a *API) consoleView(ask func(context.Context) health.Cluster, hidden projections) *console.View {
-	return &console.View{Ask: ask, HidesFields: hidden.has, Mappings: a.Config.Mappings, KafkaTopics: func() map[string]bridge.TopicMeta {
+func (a *API) consoleView(ask func(context.Context) health.Cluster, hidden *fields.Projections) *console.View {
+	return &console.View{Ask: ask, HidesFields: hidden.Has, Mappings: a.Config.Mappings, KafkaTopics: func() map[string]bridge.TopicMeta {
 		topics, _ := a.KafkaTopics()
 		return topics
 	}}

@@ -13,11 +13,11 @@ import (
 )
 
 // statusHandler answers GET /status without the names of fields that the projections hide.
-func (a *API) statusHandler(hidden projections) http.Handler {
+func (a *API) statusHandler(hidden *fields.Projections) http.Handler {
 	cluster := func(ctx context.Context) health.Cluster {
 		c := a.ClusterStatus(ctx)
 		for i, n := range c.Nodes {
-			c.Nodes[i] = hidden.redact(n)
+			c.Nodes[i] = redact(hidden, n)
 		}
 		return c
 	}
@@ -31,22 +31,17 @@ func (a *API) statusHandler(hidden projections) http.Handler {
 		case q.Get("cluster") == "true":
 			writeJSON(w, cluster(r.Context()))
 		default:
-			writeJSON(w, hidden.redact(a.Status()))
+			writeJSON(w, redact(hidden, a.Status()))
 		}
 	})
 }
-
-// projections are those of TIDEWIRE_FIELDS, by topic or mapping.
-type projections map[string]*fields.List
-
-func (p projections) has(topic string) bool { return p[topic] != nil }
 
 // warningsWithoutFields are the keys of the warnings that never name a field. Any other one might.
 var warningsWithoutFields = []string{"unreadable_batch", "partitioner", "retention"}
 
 // redact replaces the messages about the records of projected topics, because they may name any field. It looks at kinds
 // and not at texts, so it also covers the messages of other releases.
-func (p projections) redact(s bridge.NodeStatus) bridge.NodeStatus {
+func redact(p *fields.Projections, s bridge.NodeStatus) bridge.NodeStatus {
 	const why = "the details may name fields that TIDEWIRE_FIELDS hides, so they need TIDEWIRE_ADMIN_TOKEN, or see the node's log"
 	s.Warnings, s.Unlisted = slices.Clone(s.Warnings), slices.Clone(s.Unlisted)
 	unmapped := func(topic, reason string) string {
@@ -54,7 +49,7 @@ func (p projections) redact(s bridge.NodeStatus) bridge.NodeStatus {
 	}
 	for i, w := range s.Warnings {
 		switch {
-		case !p.has(w.Topic):
+		case !p.Has(w.Topic):
 		case w.Kind == port.ProblemUnmapped:
 			s.Warnings[i].Message = unmapped(w.Topic, w.Key)
 		case w.Kind == "" && !slices.Contains(warningsWithoutFields, w.Key):
@@ -62,7 +57,7 @@ func (p projections) redact(s bridge.NodeStatus) bridge.NodeStatus {
 		}
 	}
 	for i, u := range s.Unlisted {
-		if p.has(u.Topic) {
+		if p.Has(u.Topic) {
 			s.Unlisted[i].Message = unmapped(u.Topic, u.Reason)
 		}
 	}

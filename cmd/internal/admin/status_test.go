@@ -15,7 +15,7 @@ func TestReadTokenKeepsWarningsThatNameNoField(t *testing.T) {
 	}
 	for key, isKept := range map[string]bool{"unreadable_batch": true, "partitioner": true, "retention": true, "": false, "of a later release": false} {
 		status := bridge.NodeStatus{Warnings: []port.TopicWarning{{Topic: "orders", Key: key, Message: "details"}}}
-		got := projections{"orders": shown}.redact(status).Warnings[0].Message
+		got := redact(fields.NewProjections(map[string]*fields.List{"orders": shown}, nil, nil), status).Warnings[0].Message
 		if (got == "details") != isKept {
 			t.Errorf("the warning with the key %q says %q", key, got)
 		}

@@ -78,10 +78,10 @@ type Config struct {
 	Records        *RecordFormats  // nil: no format converts records
 	formatEntries  []formatEntry   // all of them, as they were given
 	Mappings       []*bridge.Mapping
-	Fields         map[string]*fields.List // what clients see of topics and mappings; without an entry, all
-	Registry       *schema.RegistryConfig  // nil: no topic has schemas
-	AnyPartition   bool                    // producers may put a key into any partition
-	Librdkafka     bool                    // publishes choose partitions as librdkafka does
+	Fields         *fields.Projections    // what clients see of topics and mappings
+	Registry       *schema.RegistryConfig // nil: no topic has schemas
+	AnyPartition   bool                   // producers may put a key into any partition
+	Librdkafka     bool                   // publishes choose partitions as librdkafka does
 	Security       kafkaio.Security
 	KafkaTLSNames  []string // see kafkaio.Config
 	KafkaClientID  string   // empty: one for each node

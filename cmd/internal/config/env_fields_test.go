@@ -10,8 +10,10 @@ func TestFields(t *testing.T) {
 	const name = "TIDEWIRE_FIELDS"
 	env := map[string]string{"TIDEWIRE_KAFKA_TOPICS": "orders", "TIDEWIRE_SUBJECTS": "mine=orders:${customer}/${key},all=orders:${key}"}
 	for text, want := range map[string]string{
-		"orders=id,state": "Commas separate topics", "orders=id;mine=id": "Commas separate topics", "/ord.*/=id": "name of a topic", "orders=": "id|state",
+		"orders=id,state": "Commas separate topics", "orders=id;mine=id": "Commas separate topics", "/ord.*/key=id": "name of a topic", "orders=": "id|state",
 		"order=id": "correct the name", "orders=id,orders=state": "twice", "mine=key.id": "always in the subject",
+		"/ord*/=id": "matches no topic", "/mine/=id": "selects no mapping", "/ord(/=id": "missing closing )", "/ord.*=id": "closing slash",
+		"/o.*/=id,/o.*/=state": "twice", "ord.*=id": "name", "/o.*/": "Commas separate topics",
 	} {
 		env[name] = text
 		setEnv(t, env)
@@ -20,8 +22,8 @@ func TestFields(t *testing.T) {
 		}
 	}
 	for text, want := range map[string]string{
-		" orders = id | state, mine=margin": "map[all:value.id|value.state mine:value.margin orders:value.id|value.state] false",
-		"mine=id":                           "map[mine:value.id] true",
+		" orders = id | state, mine=margin": " all=value.id|value.state, mine=value.margin, orders=value.id|value.state, false",
+		"mine=id":                           " mine=value.id, true",
 	} {
 		env[name] = text
 		setEnv(t, env)
@@ -29,7 +31,7 @@ func TestFields(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := fmt.Sprint(c.Fields, strings.Contains(fmt.Sprint(c.Exposures()), "mine hides can be read in orders")); got != want {
+		if got := fmt.Sprint(c.Fields.String(), " ", strings.Contains(fmt.Sprint(c.Exposures()), "mine hides can be read in orders")); got != want {
 			t.Errorf("%s: %s, want %s", text, got, want)
 		}
 	}
@@ -64,5 +66,48 @@ func TestFieldsOfAMisspeltTopic(t *testing.T) {
 	}
 	if w := c.FieldWarnings(func() []string { return []string{"ordered", "orders"} }); len(w) != 1 || w[0].Topic != "order" {
 		t.Errorf("warnings: %v", w)
+	}
+}
+
+func TestFieldsByExpression(t *testing.T) {
+	setEnv(t, map[string]string{
+		"TIDEWIRE_KAFKA_TOPICS": "/org-.*/,__audit,plain", "TIDEWIRE_KAFKA_PUBLISH_TOPICS": "/org-.*/",
+		"TIDEWIRE_SUBJECTS": "org-all=plain:${key},mine=org-b:${key},own=org-b:${key}",
+		"TIDEWIRE_FIELDS": "/org-.*/=id|address|items[*].sku|header.a|header.b, /org-[ab]{1,2}/=id|cost|address.city|items|header.b," +
+			"org-a=id|cost,org-none=cost,own=cost,/__.*/=id,/org_.*/=id",
+	})
+	c, err := FromEnv()
+	if err != nil {
+		t.Fatal(err)
+	}
+	const both = "header.b|value.address.city|value.id|value.items[*].sku"
+	for topic, want := range map[string]string{
+		"org-new": "header.a|header.b|value.address|value.id|value.items[*].sku", "org-b": both, "org-a": "value.id", "org-none": "",
+		"mine": both, "own": "value.cost", "__audit": "value.id", "org-all": "all", "plain": "all",
+	} {
+		got := "all"
+		if list := c.Fields.Of(topic); list != nil {
+			got = list.String()
+		}
+		if got != want || c.Fields.Has(topic) != (want != "all") {
+			t.Errorf("%s shows %q, want %q", topic, got, want)
+		}
+	}
+	if cut, ok := c.Fields.Of("org-none").Cut(nil, []byte(`{"id":1,"cost":2}`)); !ok || string(cut) != "{}" {
+		t.Errorf("without a common field, clients get %s", cut)
+	}
+	if hides := c.hidingFields(); !hides("org-new") || hides("plain") {
+		t.Error("schema files do not know which topics hide fields")
+	}
+	said := fmt.Sprint(c.Exposures(), c.Misconfigurations, c.FieldWarnings(func() []string {
+		return []string{"__audit", "mine", "org-a", "org-all", "org-none", "own"}
+	}))
+	for _, want := range []string{
+		"org-all shows all its fields", "/org_.*/, but it matches no topic", "org-none, but the entries that match it have no field in common",
+		"may publish to /org-.*/",
+	} {
+		if !strings.Contains(said, want) {
+			t.Errorf("no warning has %q: %s", want, said)
+		}
 	}
 }

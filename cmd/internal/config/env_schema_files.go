@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"slices"
 
+	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cmd/internal/format"
 	"github.com/tidewire/tidewire/cmd/internal/schemafiles"
 )
@@ -47,7 +48,7 @@ func (e *env) parseSchemaFiles(c *Config, p *problems) {
 			p.add(e.KafkaFormats.name, f.text, "%v", err)
 		}
 	}
-	c.Records.hidesFields = c.topicsWithHiddenFields()
+	c.Records.hidesFields = c.hidingFields()
 }
 
 // ineffectiveSchemaFiles adds the Protobuf extensions that apps do not get.
@@ -62,18 +63,13 @@ func (e *env) ineffectiveSchemaFiles(c *Config, i *ineffective) {
 	}
 }
 
-// topicsWithHiddenFields returns the topics that are projected, or that have a projected mapping.
-func (c *Config) topicsWithHiddenFields() map[string]bool {
-	topics := make(map[string]bool)
-	for name := range c.Fields {
-		topics[name] = true
+// hidingFields returns a function that reports whether a topic is projected, or has a projected mapping.
+func (c *Config) hidingFields() func(topic string) bool {
+	projections, mappings := c.Fields, c.Mappings
+	return func(topic string) bool {
+		return projections.Has(topic) ||
+			slices.ContainsFunc(mappings, func(m *bridge.Mapping) bool { return m.Source == topic && projections.Has(m.Name) })
 	}
-	for _, m := range c.Mappings {
-		if c.Fields[m.Name] != nil {
-			topics[m.Source] = true
-		}
-	}
-	return topics
 }
 
 // shareSchemaFiles lets nodes compare the types in use, and not the path. A node without files needs no digest, because

@@ -116,7 +116,7 @@ func TestProjectionOfExtensions(t *testing.T) {
 		t.Fatal(err)
 	}
 	whole, err := cfg.Records.ValueType("prices").Decode([]byte("\x08\x01\x18\x02\x20\x03\x12\x04\x18\x04\x20\x05"), true)
-	if got, _ := cfg.Fields["prices"].Cut(nil, whole); string(got) != `{"id":1,"next":{"[a.track]":5}}` {
+	if got, _ := cfg.Fields.Of("prices").Cut(nil, whole); string(got) != `{"id":1,"next":{"[a.track]":5}}` {
 		t.Errorf("%s becomes %s, %v", whole, got, err)
 	}
 	if got := fmt.Sprint(cfg.Ineffective); !strings.Contains(got, "the extensions of broken.proto are left out") {

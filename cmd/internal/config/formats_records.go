@@ -15,8 +15,8 @@ type RecordFormats struct {
 	entries  []formatEntry // all, because the others take precedence too
 	registry bool
 	topics   sync.Map // name → *format.Topic, which is nil if the topic has no such format
-	// hidesFields has format.Files.HidesFields by topic.
-	hidesFields map[string]bool
+	// hidesFields returns format.Files.HidesFields of a topic. It is nil without schema files.
+	hidesFields func(topic string) bool
 }
 
 // name returns the entry's format in lower case. The name of a type keeps its case.
@@ -39,7 +39,8 @@ func (r *RecordFormats) Of(topic string) *port.RecordFormat {
 		var t *format.Topic
 		if key, value := r.nameOf(topic, true), r.nameOf(topic, false); key != "" || value != "" {
 			t = format.New(key, value, r.registry)
-			t.UseFiles(format.Files{Key: r.entryOf(topic, true).fileType, Value: r.ValueType(topic), HidesFields: r.hidesFields[topic]})
+			hidesFields := r.hidesFields != nil && r.hidesFields(topic)
+			t.UseFiles(format.Files{Key: r.entryOf(topic, true).fileType, Value: r.ValueType(topic), HidesFields: hidesFields})
 		}
 		found, _ = r.topics.LoadOrStore(topic, t)
 	}
@@ -131,4 +132,12 @@ func (c *Config) MissingFormat(topic string, value []byte) string {
 		return start + "Kafka Connect's, so apps get a schema around each row: add " + topic + "=connect to TIDEWIRE_KAFKA_FORMATS"
 	}
 	return ""
+}
+
+// DecodesKeys reports whether the subjects of a topic in Kafka can differ from the bytes of its keys.
+func (c *Config) DecodesKeys(topic string) bool {
+	if c.SchemaKeys[topic] || c.Patterns != nil && c.Patterns.KeysWithSchema(topic) {
+		return true
+	}
+	return c.Records != nil && c.Records.Of(topic) != nil && c.Records.Of(topic).Key != port.Unchanged
 }

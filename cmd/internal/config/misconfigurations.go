@@ -2,7 +2,6 @@ package config
 
 import (
 	"fmt"
-	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -110,7 +109,7 @@ func (s *misconfigurations) bypassed(c *Config, ofUsers, anonymous []string) {
 			}
 			for _, all := range slices.Concat(ofUsers, anonymous) {
 				// A source that is cut may show to all what is public of each row.
-				if all == "/"+m.Name+"/*" || all == "/"+m.Source+"/*" && c.Fields[m.Source] == nil {
+				if all == "/"+m.Name+"/*" || all == "/"+m.Source+"/*" && !c.Fields.Has(m.Source) {
 					s.add("TIDEWIRE_USER_SUB", "Remove "+all+", unless the rows are public", "%s gives users their own rows, but %s gives them all rows", own, all)
 				}
 			}
@@ -121,13 +120,20 @@ func (s *misconfigurations) bypassed(c *Config, ofUsers, anonymous []string) {
 // cutAndWritten finds topics that apps write, but do not see as Kafka has them.
 func (s *misconfigurations) cutAndWritten(c *Config) {
 	const remedy = "Let apps publish their edits to another topic, from which your backend applies them"
-	for _, name := range slices.Sorted(maps.Keys(c.Fields)) {
+	const erases = "apps see only a part of %s, and may publish to %s: one that writes a row back erases the hidden fields and headers"
+	for _, pattern := range c.Fields.Patterns() {
+		if slices.Contains(c.PublishTopics.Patterns(), pattern.Text) {
+			s.add("TIDEWIRE_FIELDS", remedy, erases, pattern.Text, pattern.Text)
+		}
+	}
+	projected := slices.DeleteFunc(c.PublishTopics.Names(), func(topic string) bool { return !c.Fields.Has(topic) })
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(append(projected, c.Fields.Names()...)))) {
 		topic := name
 		if i := slices.IndexFunc(c.Mappings, func(m *bridge.Mapping) bool { return m.Name == name }); i >= 0 {
 			topic = c.Mappings[i].Source
 		}
-		if c.PublishTopics.Match(topic, false) && topic != c.Presence && (topic == name || c.Fields[topic] == nil) {
-			s.add("TIDEWIRE_FIELDS", remedy, "apps see only a part of %s, and may publish to %s: one that writes a row back erases the hidden fields and headers", name, topic)
+		if c.PublishTopics.Match(topic, false) && topic != c.Presence && (topic == name || !c.Fields.Has(topic)) {
+			s.add("TIDEWIRE_FIELDS", remedy, erases, name, topic)
 		}
 	}
 	if c.Records == nil {

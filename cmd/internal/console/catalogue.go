@@ -2,6 +2,7 @@ package console
 
 import (
 	"cmp"
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -101,8 +102,8 @@ func (c Catalogue) entry(ctx context.Context, name string, isIndexed bool) Entry
 			e.Missing = m.Message
 		}
 	}
-	if c.Config.Fields[name] != nil {
-		e.Fields = c.Config.Fields[name].String()
+	if list := c.Config.Fields.Of(name); list != nil {
+		e.Fields = cmp.Or(list.String(), "none")
 	}
 	if view.Exposed && view.State && isIndexed {
 		e.Samples = sampleSubjects(name, indexedKeys(ctx, c.Bridge, name, view.Partitions))

@@ -203,7 +203,7 @@ func (e *explanation) judgeSubscription(r *report.Report, who string, s *wsedge.
 func (e *explanation) hidden(topic string, names []string) string {
 	for _, text := range names {
 		name, err := fields.Parse(text)
-		if list := e.Config.Fields[topic]; err == nil && list != nil && !list.Shows(name) {
+		if list := e.Config.Fields.Of(topic); err == nil && list != nil && !list.Shows(name) {
 			return ": TIDEWIRE_FIELDS hides " + text + " from clients and their filters"
 		}
 	}

@@ -28,7 +28,7 @@ func (c *catalogue) Topic(name string) (bridge.TopicView, bool) { return c.bridg
 
 // Model implements httpapi.Catalogue.
 func (c *catalogue) Model(ctx context.Context, topic string) (describe.Model, error) {
-	shown := c.cfg.Fields[topic]
+	shown := c.cfg.Fields.Of(topic)
 	for _, m := range c.cfg.Mappings {
 		if m.Name == topic {
 			topic = m.Source

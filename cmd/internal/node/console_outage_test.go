@@ -79,7 +79,7 @@ func TestReadTokenSeesNoNameOfAHiddenField(t *testing.T) {
 			t.Fatal(err)
 		}
 		c := startCluster(t, k, 1, topic, func(cfg *config.Config) {
-			cfg.Mappings, cfg.Fields = []*bridge.Mapping{mine}, map[string]*fields.List{"mine": shown}
+			cfg.Mappings, cfg.Fields = []*bridge.Mapping{mine}, fields.NewProjections(map[string]*fields.List{"mine": shown}, nil, nil)
 			cfg.Admin.Token, cfg.Admin.ReadToken = secret.Of(adminToken), secret.Of(readToken)
 		})
 		time.Sleep(15 * time.Second)

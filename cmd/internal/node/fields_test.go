@@ -27,7 +27,7 @@ import (
 	"github.com/tidewire/tidewire/wsedge/protocol/native"
 )
 
-func fieldLists(t *testing.T, texts map[string]string) map[string]*fields.List {
+func fieldLists(t *testing.T, texts map[string]string) *fields.Projections {
 	lists := map[string]*fields.List{}
 	for topic, text := range texts {
 		var err error
@@ -35,7 +35,7 @@ func fieldLists(t *testing.T, texts map[string]string) map[string]*fields.List {
 			t.Fatal(err)
 		}
 	}
-	return lists
+	return fields.NewProjections(lists, nil, nil)
 }
 
 // A cutTable is the topic orders and its mapping mine, each with a generated list of fields.

@@ -50,7 +50,7 @@ func newView(cfg *config.Config, topic string, m *bridge.Mapping) *view {
 	if m != nil {
 		v.name = m.Name
 	}
-	v.cut = cfg.Fields[v.name]
+	v.cut = cfg.Fields.Of(v.name)
 	v.decodesKeys = cfg.SchemaKeys[topic] || cfg.Patterns != nil && cfg.Patterns.KeysWithSchema(topic)
 	v.decodesValues = cfg.SchemaTopics()[topic] || cfg.Patterns != nil && cfg.Patterns.ValuesWithSchema(topic)
 	if cfg.Records != nil && cfg.Records.Of(topic) != nil {

@@ -1,9 +1,6 @@
 package native
 
 import (
-	"maps"
-	"slices"
-
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/internal/fields"
 )
@@ -13,20 +10,12 @@ import (
 // come before it, and so see the whole record.
 
 // Only returns an encoder that shows only the listed fields and headers of these topics.
-func (e *FrameEncoder) Only(lists map[string]*fields.List) *FrameEncoder {
+func (e *FrameEncoder) Only(lists *fields.Projections) *FrameEncoder {
 	return &FrameEncoder{e.formats, e.others, lists}
 }
 
 // Cuts reports whether the encoder hides fields of a topic.
-func (e *FrameEncoder) Cuts(topic string) bool { return e.lists[topic] != nil }
-
-// listsText is empty without lists, because nodes of all releases must get the same hashes from GoString.
-func (e *FrameEncoder) listsText() (text string) {
-	for _, topic := range slices.Sorted(maps.Keys(e.lists)) {
-		text += " " + topic + "=" + e.lists[topic].String() + e.lists[topic].Revision() + ","
-	}
-	return text
-}
+func (e *FrameEncoder) Cuts(topic string) bool { return e.lists.Has(topic) }
 
 // appendListed appends the listed part of a record's value and headers. In the place of a value that
 // cannot be cut it says that the key has left, so that no list keeps the key's previous value.

@@ -157,7 +157,7 @@ func TestConsoleShowsWhatAppsCanSubscribeTo(t *testing.T) {
 		c.PublishTopics = nodetest.Selectors(t, "chat,inbox")
 		c.Mappings = []*bridge.Mapping{mine}
 		c.Formats = map[string]native.Format{"orders": native.FormatJSON}
-		c.Fields = map[string]*fields.List{"orders": shown, "my-orders": shown}
+		c.Fields = fields.NewProjections(map[string]*fields.List{"orders": shown, "my-orders": shown}, nil, nil)
 		c.Auth = &jwtauth.Config{Secret: func() []byte { return []byte(secret) }, Claim: "tidewire"}
 	})[0]
 	producer.Produce(
