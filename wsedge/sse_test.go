@@ -2,6 +2,7 @@ package wsedge_test
 
 import (
 	"bytes"
+	"encoding/json"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -214,7 +215,8 @@ func TestStreamKeepsItsLines(t *testing.T) {
 	s := e.Source("", "subject", "/one/*")
 	s.Want("subbed")
 	s.Want("live")
-	nasty := []string{"\n", "\r", "\r\n", "\n\n", "\n\ndata: {}\n\n", "\x00", "\u2028", "\u0085", "\xff\n", ": x\n", "\nid: 1AAAAAA\n", "é\r"}
+	nasty := []string{"\n", "\r", "\r\n", "\n\n", "\n\ndata: {}\n\n", "\x00", "\u2028", "\u2029", "\u0085", "\xff\n", ": x\n", "\nid: 1AAAAAA\n", "é\r"}
+	unescape := strings.NewReplacer(`\u2028`, "\u2028", `\u2029`, "\u2029", `\u0085`, "\u0085")
 	for i, n := range nasty {
 		for _, v := range [][]byte{
 			[]byte(n), []byte("a" + n + "b"), []byte("{" + n + "}"), []byte("[1," + "\r\n\t" + `{"a":` + "\n\n" + "2}]"), []byte(`"` + n + `"`), []byte("\n1\n"), nil, {},
@@ -229,10 +231,44 @@ func TestStreamKeepsItsLines(t *testing.T) {
 			switch {
 			case ev.Text != nil && *ev.Text != string(v), ev.Null != (v == nil):
 				t.Fatalf("%d: %q came as %s", i, v, ev.Raw)
-			case ev.Data != nil && (strings.Join(strings.Fields(string(ev.Data)), "") != strings.Join(strings.Fields(string(v)), "")):
+			case ev.Data != nil && (strings.Join(strings.Fields(unescape.Replace(string(ev.Data))), "") != strings.Join(strings.Fields(string(v)), "")):
 				t.Fatalf("%d: %q came as %s", i, v, ev.Raw)
 			}
 			parseTokenOf(t, ev.EventID)
+		}
+	}
+}
+
+// Python's usual readers end a line at U+0085, U+2028 and U+2029, so no event has them unescaped.
+func TestStreamEscapesLineSeparators(t *testing.T) {
+	for _, separator := range []string{"\u0085", "\u2028", "\u2029"} {
+		e := edgetest.New(t, cache.Config{}, nil)
+		subject := "/one/k" + strings.ReplaceAll(separator, "\u0085", "%C2%85") // Subjects escape control characters.
+		s := e.Source("", "subject", subject)
+		next := func(op string) edgetest.Event {
+			t.Helper()
+			ev := s.Want(op)
+			if strings.Contains(string(ev.Raw), separator) || ev.Subject != subject {
+				t.Fatalf("got %+q", ev.Raw)
+			}
+			return ev
+		}
+		next("subbed")
+		next("live")
+		for _, size := range []int{1, 20, 12_000} { // Escaping lets the frames outgrow each size of their header.
+			text := "\\…£" + strings.Repeat(separator, size)
+			value := `"\` + text + `"`
+			e.Node.PutRecord("one", 0, bridge.Record{Key: []byte("k" + separator), Value: []byte("[\n" + value + "]")})
+			var got []string
+			if err := json.Unmarshal(next("msg").Data, &got); err != nil || got[0] != text {
+				t.Fatalf("the value came as %+.80q: %v", got, err)
+			}
+			e.Node.PutRecord("one", 0, bridge.Record{
+				Key: []byte("k" + separator), Value: []byte(text), Headers: []bridge.Header{{Key: separator, Value: []byte(separator)}},
+			})
+			if ev := next("msg"); *ev.Text != text {
+				t.Fatalf("the text came as %+.80q", *ev.Text)
+			}
 		}
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/bridge"
-	"github.com/tidewire/tidewire/internal/jsontext"
 	"github.com/tidewire/tidewire/wsedge/limits"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/protocol/native"
@@ -174,7 +173,7 @@ func AppendEvent(dst, name, payload []byte, retry int64) []byte {
 	dst = append(dst, "event: "...)
 	dst = append(dst, name...)
 	dst = append(dst, "\ndata: "...)
-	dst = append(dst, payload...)
+	dst = append(dst, escapeSeparators(payload)...)
 	dst = append(dst, '\n')
 	if retry > 0 {
 		dst = append(dst, "retry: "...)
@@ -280,22 +279,4 @@ func (d *tokenPart) mark(partition int32) *mark {
 	return &d.marks[i]
 }
 
-// Lines converts records for event streams. A line break in the payload would end the data.
-// Strings have none, because they are escaped. But a value that is JSON is sent as it was written,
-// and may have line breaks between its tokens. They become spaces.
-type Lines struct{}
-
-// Fits reports whether a payload has no line breaks. Most have none.
-func (Lines) Fits(frame []byte) bool { return !jsontext.HasBreaks(wsframe.Payload(frame)) }
-
-// Convert replaces the line breaks.
-func (Lines) Convert(_ bridge.TopicPartition, _ bridge.Position, frame []byte) []byte {
-	payload := wsframe.Payload(frame)
-	head := len(frame) - len(payload)
-	return append(frame[:head:head], jsontext.OneLine(payload)...)
-}
-
-var (
-	_ protocol.Wrapper   = (*Stream)(nil)
-	_ protocol.Converter = Lines{}
-)
+var _ protocol.Wrapper = (*Stream)(nil)
