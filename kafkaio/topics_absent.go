@@ -1,12 +1,15 @@
 package kafkaio
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/kafkaio/internal/wire"
 )
 
@@ -67,16 +70,21 @@ func (c *topicClassifier) extendAbsence(name string, req metadataRequest) (askAn
 	return a.answers == 1 || a.duration/defaultTopicsInterval > before/defaultTopicsInterval
 }
 
+// limit returns how long the absence must last before the topic counts as deleted.
+func (a absence) limit() time.Duration {
+	if a.hadOutage {
+		return deletedAfterOutage
+	}
+	return deletedAfter
+}
+
 func (s *topicState) isDeleted() bool {
-	switch a := s.absence; {
-	case a.hadOutage:
-		return a.duration >= deletedAfterOutage
-	case s.id.IsZero() && a.isWitnessed:
+	a := s.absence
+	if !a.hadOutage && s.id.IsZero() && a.isWitnessed {
 		// Without an id, a topic that is created again would pass for the old one, and subscribers could miss records.
 		return a.answers >= maxMisses
-	default:
-		return a.duration >= deletedAfter
 	}
+	return a.duration >= a.limit()
 }
 
 // noteReappearance is called for each topic that an answer has. After an absence, one without an id may be another
@@ -146,6 +154,21 @@ func (t *Topics) isAbsent(topic string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.classifier.topics[topic].absence.answers > 0
+}
+
+// Absent returns the topics that several answers in a row have lacked, and that do not count as deleted yet.
+func (t *Topics) Absent() (all []port.TopicWarning) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for name, s := range t.classifier.topics {
+		if s.absence.answers >= maxMisses {
+			all = append(all, port.TopicWarning{Topic: name, Kind: port.ProblemAbsent, Key: "absent", Message: fmt.Sprintf(
+				"Kafka answers, but does not list the topic %s: it was deleted, or the brokers have restarted and do not know it yet. "+
+					"It counts as deleted once Kafka has not listed it for %.0f seconds", name, s.absence.limit().Seconds())})
+		}
+	}
+	slices.SortFunc(all, func(a, b port.TopicWarning) int { return cmp.Compare(a.Topic, b.Topic) })
+	return all
 }
 
 // errNoTopics may also mean an empty Kafka, or one whose ACLs hide everything.

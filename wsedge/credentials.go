@@ -145,7 +145,7 @@ func (s *session) checkInTurn(cpu *sched.Permit, op *queuedOp) *protocol.Error {
 	default:
 		oe = s.askDecider(cpu.UntilWait(s.srv.crew.Context), &op.Request)
 	}
-	outcome.OfAccess(s.srv.tracker, s.addr, op.By, action, op.Subject.Topic, oe)
+	outcome.OfAccess(s.tracker(), s.addr, op.By, action, op.Subject.Topic, oe)
 	return oe
 }
 
@@ -233,7 +233,7 @@ func (s *session) authenticate(op *rights.Request) *protocol.Error {
 	s.chargeFrames(authFrames)
 	s.srv.api.WarnPlaintextToken(s.plaintextRemedy, s.addr, "")
 	id, oe := s.srv.guard.Identify(rights.WithUser(s.srv.crew.Context, rights.UserOf(s.identity(), s.addr)), op.Token)
-	outcome.OfToken(s.srv.tracker, s.addr, op.Token, oe)
+	outcome.OfToken(s.tracker(), s.addr, op.Token, oe)
 	if oe == nil && op.OnlyUser != "" && op.OnlyUser != id.Subject {
 		oe = &protocol.Error{Code: protocol.CodeOtherUser, Message: "the token names another user than the field user does; nothing has changed: open a new connection for that user"}
 	}

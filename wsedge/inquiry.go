@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/internal/refusals"
 	"github.com/tidewire/tidewire/wsedge/auth"
 	"github.com/tidewire/tidewire/wsedge/limits"
 	"github.com/tidewire/tidewire/wsedge/protocol"
@@ -88,6 +89,14 @@ type InquiredSubscription struct {
 	Lag      int64
 }
 
+// tracker returns nil for the console, because what an operator tries there says nothing about the apps.
+func (s *session) tracker() *refusals.Tracker {
+	if s.isConsole {
+		return nil
+	}
+	return s.srv.tracker
+}
+
 // noteRefusal keeps the error of a sub until the same sub succeeds.
 func (s *session) noteRefusal(op *protocol.Op, oe *protocol.Error) {
 	text := limits.Shorten(op.Text, maxSubjectListed)
@@ -110,6 +119,9 @@ func (srv *Server) Inquire(ctx context.Context, q Inquiry) (a InquiryAnswer, err
 	slices.SortFunc(subjects, func(a, b subject.Subject) int { return slices.Compare(a.Key, b.Key) })
 	err = srv.eachSession(ctx, func(s *session) {
 		if id := s.identity(); q.User != "" && q.User != s.Name() && (id == nil || id.Subject != q.User) {
+			return
+		}
+		if s.isConsole && q.User != s.Name() { // The live view may have the user's token while her app is offline.
 			return
 		}
 		statuses := s.Statuses(q.Topics, q.Partition)

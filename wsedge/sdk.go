@@ -41,7 +41,7 @@ func (s *session) connect(op *rights.Request) *protocol.Error {
 	}
 	s.Unlock()
 	if refused {
-		outcome.Refused(s.srv.tracker, s.addr, refusals.NoToken, "")
+		outcome.Refused(s.tracker(), s.addr, refusals.NoToken, "")
 		return &protocol.Error{Code: protocol.CodeUnauthenticated, Message: "a token is required: set token or getToken of the client"}
 	}
 	s.Send(m)

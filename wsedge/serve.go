@@ -22,9 +22,9 @@ var ErrServerClosed = door.ErrClosed
 // ErrServerClosed. If ln fails, Serve returns its error. It may be called for several listeners.
 func (srv *Server) Serve(ln net.Listener) error { return srv.door.Serve(ln) }
 
-// ServeWS serves a WebSocket handshake that came to another port of the node, within the same
-// limits. The caller must check the request's Origin: AllowedOrigins are for the clients' port.
-func (srv *Server) ServeWS(w http.ResponseWriter, r *http.Request) { srv.api.ServeWS(w, r) }
+// ServeConsole serves a WebSocket handshake of the console's live view, within the same limits as an app's. The session
+// counts for no diagnosis of apps. The caller must check the request's Origin: AllowedOrigins are for the clients' port.
+func (srv *Server) ServeConsole(w http.ResponseWriter, r *http.Request) { srv.api.ServeConsole(w, r) }
 
 // writeTimeout limits how long an HTTP answer may take to write.
 const writeTimeout = time.Minute

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/tidewire/tidewire/wsedge/delivery"
 	"github.com/tidewire/tidewire/wsedge/limits"
@@ -28,6 +29,7 @@ const (
 // SessionQuery selects the sessions to list.
 type SessionQuery struct {
 	ID            string // only this session; empty: all, the largest lag first
+	User          string // If it is set, a session's user must contain it, in any case, or it must be the session's id.
 	Offset, Limit int    // part of the list; together at most MaxSessionsListed
 	// Subscriptions is how many subscriptions to list for each session, the largest lag first; at
 	// most MaxSubscriptionsListed.
@@ -41,6 +43,7 @@ type SessionPage struct {
 	Subscriptions int64         `json:"subscriptions"`
 	Blocked       int64         `json:"blocked"`
 	Behind        int           `json:"behind"` // sessions with a lag
+	Found         int           `json:"found"`  // The query selects this many sessions, on all pages.
 	Sessions      []SessionInfo `json:"sessions"`
 }
 
@@ -56,6 +59,8 @@ type SessionInfo struct {
 	Remote string `json:"remote"`
 	// User is the one in the token, at most 256 bytes of it.
 	User string `json:"user,omitempty"`
+	// IsConsole marks the console's live view.
+	IsConsole bool `json:"console,omitempty"`
 	// Stream: the client uses Server-Sent Events, not a WebSocket.
 	Stream        bool  `json:"stream,omitempty"`
 	Since         int64 `json:"since"` // unix milliseconds
@@ -81,12 +86,18 @@ func (srv *Server) Sessions(ctx context.Context, q SessionQuery) (SessionPage, e
 	list := furthest[ranked]{limit: q.Offset + q.Limit, compare: func(a, b ranked) int {
 		return cmp.Or(cmp.Compare(b.lag, a.lag), cmp.Compare(a.s.ID(), b.s.ID()))
 	}}
+	user := strings.ToLower(q.User)
+	hasUser := func(s *session) bool {
+		id := s.identity()
+		return id != nil && strings.Contains(strings.ToLower(id.Subject), user) || q.User == s.Name()
+	}
 	err := srv.eachSession(ctx, func(s *session) {
 		lag, _ := s.Lag(nil)
 		if lag > 0 {
 			page.Behind++
 		}
-		if q.ID == "" || q.ID == s.Name() {
+		if (q.ID == "" || q.ID == s.Name()) && (q.User == "" || hasUser(s)) {
+			page.Found++
 			list.add(ranked{s, lag})
 		}
 	})
@@ -134,7 +145,7 @@ func (s *session) info(subscriptions int) SessionInfo {
 		return cmp.Or(cmp.Compare(b.Lag, a.Lag), cmp.Compare(a.Subject, b.Subject))
 	}}
 	remote := s.Conn.RemoteAddr()
-	info := SessionInfo{ID: s.Name(), Remote: remote.String(), Since: s.began, Stream: s.Stream}
+	info := SessionInfo{ID: s.Name(), Remote: remote.String(), Since: s.began, Stream: s.Stream, IsConsole: s.isConsole}
 	if s.addr.IsValid() && s.addr != limits.AddressOf(remote) {
 		info.Remote = s.addr.String() // the connection comes from a proxy
 	}

@@ -208,9 +208,9 @@ func TestSubscriptionsListedAreBounded(t *testing.T) {
 }
 
 // A handshake on another server's port makes an ordinary session, which ends when the node drains.
-func TestServeWS(t *testing.T) {
+func TestServeConsole(t *testing.T) {
 	e := edgetest.New(t, cache.Config{}, nil)
-	other := httptest.NewServer(http.HandlerFunc(e.Server.ServeWS))
+	other := httptest.NewServer(http.HandlerFunc(e.Server.ServeConsole))
 	defer other.Close()
 	ws, resp, err := websocket.Dial(t.Context(), other.URL, nil)
 	if err != nil {
@@ -228,7 +228,7 @@ func TestServeWS(t *testing.T) {
 	if m := c.Next(); m.Op != "msg" {
 		t.Fatal(m.Raw)
 	}
-	if p := sessions(e, wsedge.SessionQuery{Limit: 5}); len(p.Sessions) != 1 || p.Connections != 1 {
+	if p := sessions(e, wsedge.SessionQuery{Limit: 5}); len(p.Sessions) != 1 || p.Connections != 1 || !p.Sessions[0].IsConsole {
 		t.Errorf("%+v", p)
 	}
 	drained := make(chan error, 1)

@@ -7,6 +7,7 @@ type ProblemKind string
 // These values are part of /status.
 const (
 	ProblemMissing     ProblemKind = "missing"     // Kafka has no such topic.
+	ProblemAbsent      ProblemKind = "absent"      // Kafka no longer lists the topic, but it does not count as deleted yet.
 	ProblemHidden      ProblemKind = "hidden"      // Kafka's ACLs hide the topic.
 	ProblemBroker      ProblemKind = "broker"      // A partition has no leader that answers.
 	ProblemUnreadable  ProblemKind = "unreadable"  // The leader answers with an error, or with damaged records.

@@ -64,7 +64,7 @@ export async function run(it) {
     s.health.problems = [{ key: nasty, level: 'degraded', stage: 'kafka', title: nasty, effect: nasty, cause: nasty, remedy: nasty, details: [nasty] }];
     await route.fulfill({ json: s });
   });
-  await faked.route('**/sessions?*', (route) => route.fulfill({ json: { node: nasty, now: Date.now(), connections: 1, subscriptions: 1, blocked: 1, behind: 1,
+  await faked.route('**/sessions?*', (route) => route.fulfill({ json: { node: nasty, now: Date.now(), connections: 1, found: 1, subscriptions: 1, blocked: 1, behind: 1,
     sessions: [{ id: nasty, remote: nasty, since: 0, blocked: true, lag: 1e15, subscriptions: 1, furthest: [{ subject: nasty, filter: nasty, partitions: 1, lag: 1 }] }] } }));
   await faked.route('**/explain?*', (route) => route.fulfill({ json: { record: [{ about: 'value', text: nasty }], sessions: [], cause: 'filter', sentence: nasty } }));
   await faked.setViewportSize({ width: 390, height: 844 });

@@ -137,6 +137,7 @@ type Client struct {
 	Counted         bool
 	PlaintextRemedy string   // see WarnPlaintextToken
 	URLSubs         *URLSubs // of a WebSocket; nil: its URL has no query
+	IsConsole       bool     // It is the console's live view, and no app.
 }
 
 // An API is the protocol over HTTP. It answers plain requests itself, and gives those that become

@@ -116,7 +116,8 @@ func (a *API) openWebSocket(w *Answer, r *http.Request, ahead []byte) (*auth.Ide
 	if oe != nil {
 		return id, oe
 	}
-	err := a.Sessions.WebSocket(w, r, &Client{ID: id, Addr: addr, Counted: counted, PlaintextRemedy: a.plaintextRemedy(r), URLSubs: a.urlSubs(r)}, ahead)
+	client := &Client{ID: id, Addr: addr, Counted: counted, PlaintextRemedy: a.plaintextRemedy(r), URLSubs: a.urlSubs(r), IsConsole: isConsole(r)}
+	err := a.Sessions.WebSocket(w, r, client, ahead)
 	if err == nil || errors.As(err, &oe) {
 		return id, oe
 	}

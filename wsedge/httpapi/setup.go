@@ -28,11 +28,11 @@ func (a *API) originError(r *http.Request) *protocol.Error {
 	origin, host := shorten(r.Header.Get("Origin")), shorten(r.Host)
 	client, _ := a.Limits.ClientOf(r)
 	if !a.hasHost(r) {
-		outcome.Refused(a.Refusals, client, refusals.Host, host)
+		outcome.Refused(a.trackerOf(r), client, refusals.Host, host)
 		a.warnSetup(setupHost, r, "refused a request for an unknown host name: if it is this node's name, add it to TIDEWIRE_HOSTS")
 		return &protocol.Error{Code: protocol.CodeForbidden, Message: "unknown host name " + strconv.Quote(host) + ": if it is this node's name, add it to TIDEWIRE_HOSTS"}
 	}
-	outcome.Refused(a.Refusals, client, refusals.Origin, origin)
+	outcome.Refused(a.trackerOf(r), client, refusals.Origin, origin)
 	if allow, _ := a.crossOrigin(r); allow == "*" {
 		a.warnSetup(setupOrigin, r, "refused a page that sends cookies: if it is yours, add its origin to TIDEWIRE_ALLOWED_ORIGINS. With *, browsers hide the answer from such pages")
 		return &protocol.Error{Code: protocol.CodeForbidden, Message: "pages of " + origin + " may only connect without cookies (credentials: 'omit'), unless their origin is in TIDEWIRE_ALLOWED_ORIGINS. With *, browsers hide the answer from pages that send cookies"}
@@ -52,7 +52,7 @@ func (a *API) originError(r *http.Request) *protocol.Error {
 func (a *API) upgradeError(r *http.Request) *protocol.Error {
 	if r.Header.Get("Sec-WebSocket-Key") != "" { // Health checks and crawlers send none.
 		client, _ := a.Limits.ClientOf(r)
-		outcome.Refused(a.Refusals, client, refusals.Upgrade, "")
+		outcome.Refused(a.trackerOf(r), client, refusals.Upgrade, "")
 	}
 	a.warnSetup(setupUpgrade, r, "a request for /ws was not a WebSocket handshake: if it came through a proxy, the proxy must use HTTP/1.1 "+
 		"and pass on Upgrade and Connection (nginx: proxy_http_version 1.1; proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection upgrade)")

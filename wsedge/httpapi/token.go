@@ -33,7 +33,7 @@ func (a *API) identify(r *http.Request) (*auth.Identity, *protocol.Error) {
 		// Not the request's context: that of a handshake never ends.
 		id, oe = a.Guard.Identify(rights.WithUser(a.Crew.Context, rights.UserOf(nil, client)), token)
 	}
-	outcome.OfToken(a.Refusals, client, token, oe)
+	outcome.OfToken(a.trackerOf(r), client, token, oe)
 	return id, oe
 }
 
@@ -55,7 +55,7 @@ func bearerToken(headers []string) (string, *protocol.Error) {
 func (a *API) reportAccess(r *http.Request, id *auth.Identity, action, topic string, oe *protocol.Error) {
 	if r.Context().Err() == nil {
 		client, _ := a.Limits.ClientOf(r)
-		outcome.OfAccess(a.Refusals, client, id, action, topic, oe)
+		outcome.OfAccess(a.trackerOf(r), client, id, action, topic, oe)
 	}
 }
 

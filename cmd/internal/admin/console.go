@@ -16,7 +16,7 @@ import (
 func (a *API) consoleRoutes(mux *http.ServeMux) {
 	mux.Handle("GET /console", http.RedirectHandler("/console/", http.StatusMovedPermanently))
 	mux.Handle("GET /console/", console.Handler())
-	mux.Handle("GET /console/ws", http.HandlerFunc(a.Edge.ServeWS))
+	mux.Handle("GET /console/ws", http.HandlerFunc(a.Edge.ServeConsole))
 	mux.HandleFunc("GET /console/schema", a.topicSchema)
 	mux.HandleFunc("GET /console/topics", a.consoleTopics)
 	mux.HandleFunc("GET /console/offsets", a.consoleOffsets)

@@ -12,7 +12,7 @@ import (
 func (a *API) explainHandler() http.Handler {
 	return (&explain.Node{
 		Config: a.Config, Bridge: a.Bridge, Inspector: a.Bridge.Inspector(),
-		Offsets: a.Offsets, Replayer: a.Replayer, Encoder: a.Encoder, KafkaTopics: a.KafkaTopics,
+		Offsets: a.Offsets, Replayer: a.Replayer, Encoder: a.Encoder, KafkaTopics: a.KafkaTopics, AbsentTopics: a.Topics.Absent,
 		Members: func() []bridge.NodeID { return a.Replication.Cluster().MemberIDs() },
 		Ask: func(ctx context.Context, node bridge.NodeID, inquiry []byte) ([]byte, error) {
 			if node == a.Config.NodeID {

@@ -24,9 +24,9 @@ const (
 	sessionsSubs    = 5  // subscriptions listed for each by default
 )
 
-// sessions answers GET /sessions?limit=&offset=&subscriptions=&session=.
+// sessions answers GET /sessions?limit=&offset=&subscriptions=&session=&user=.
 func (a *API) sessions(w http.ResponseWriter, r *http.Request, listing chan struct{}) {
-	q := wsedge.SessionQuery{ID: r.URL.Query().Get("session")}
+	q := wsedge.SessionQuery{ID: r.URL.Query().Get("session"), User: r.URL.Query().Get("user")}
 	for _, p := range []struct {
 		name  string
 		to    *int

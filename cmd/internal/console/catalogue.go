@@ -2,7 +2,6 @@ package console
 
 import (
 	"cmp"
-	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -54,7 +53,7 @@ type Entry struct {
 	Samples      []string `json:"samples,omitempty"`
 }
 
-// List returns the first topics and mappings whose names contain text.
+// List returns the first topics and mappings whose names contain text, in any case.
 func (c Catalogue) List(ctx context.Context, text string) Listing {
 	ctx, cancel := context.WithTimeout(ctx, catalogueTimeout)
 	defer cancel()
@@ -66,7 +65,7 @@ func (c Catalogue) List(ctx context.Context, text string) Listing {
 		names = append(names, m.Name)
 	}
 	slices.Sort(names)
-	names = slices.DeleteFunc(slices.Compact(names), func(name string) bool { return !strings.Contains(name, text) })
+	names = slices.DeleteFunc(slices.Compact(names), func(name string) bool { return !containsFold(name, text) })
 
 	isIndexed := map[string]bool{}
 	for _, t := range c.Bridge.StateTopics() {
@@ -129,4 +128,9 @@ var formatNames = map[native.Format]string{native.FormatJSON: "json", native.For
 
 func (c Catalogue) format(topic string) string {
 	return cmp.Or(c.Config.Records.ValueFormat(topic), formatNames[c.Config.Format(topic)], "by content")
+}
+
+// containsFold ignores the case, because a phone's keyboard capitalizes what people type.
+func containsFold(name, text string) bool {
+	return strings.Contains(strings.ToLower(name), strings.ToLower(text))
 }

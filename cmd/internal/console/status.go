@@ -205,7 +205,7 @@ func (v *View) status(text, order string) Status {
 	found := make([]Partition, 0, len(v.partitions))
 	for _, p := range v.partitions {
 		out.Partitions.LargestLag = max(out.Partitions.LargestLag, p.Lag)
-		if strings.Contains(p.Topic, text) {
+		if containsFold(p.Topic, text) {
 			found = append(found, p)
 		}
 	}

@@ -34,6 +34,8 @@ type Node struct {
 	Members   func() []bridge.NodeID
 	// KafkaTopics returns Kafka's last list of topics, if there has been one.
 	KafkaTopics func() (topics map[string]bridge.TopicMeta, isListed bool)
+	// AbsentTopics returns the topics that Kafka no longer lists, and that the node still serves.
+	AbsentTopics func() []port.TopicWarning
 	// Ask gets the result of Answer from a node, which may be this one.
 	Ask func(ctx context.Context, node bridge.NodeID, inquiry []byte) ([]byte, error)
 }
@@ -85,8 +87,13 @@ func (e *explanation) find(ctx context.Context) bool {
 		if m.Name != e.asked.Topic {
 			continue
 		}
-		s.topic = m.Source
-		if s.key, s.byKey = m.SourceKey(e.asked.Key); !s.byKey {
+		s.topic, s.mapping = m.Source, m
+		s.key, s.byKey = m.SourceKey(e.asked.Key)
+		if s.byKey && len(s.key) == 0 {
+			e.Conclude(report.NotFound, "The subject %s names no record: %s.", e.asked, subjectsOf(m))
+			return false
+		}
+		if !s.byKey {
 			s.matches = func(r *bridge.Record) bool {
 				keys, _ := m.Explain(*r)
 				return slices.ContainsFunc(keys, e.asked.Matches)
@@ -103,6 +110,9 @@ func (e *explanation) find(ctx context.Context) bool {
 		default:
 			e.Conclude(report.NoTopic, "Kafka has no topic %s, or hides it from Tidewire's user: check its name, create it, or see tidectl status.", s.topic)
 		}
+		return false
+	}
+	if e.concludeAbsent(s.topic) {
 		return false
 	}
 	s.hasLists = s.view.State || slices.ContainsFunc(e.Config.Mappings, func(m *bridge.Mapping) bool { return m.Source == s.topic && m.HasState() })
@@ -131,14 +141,34 @@ func (e *explanation) find(ctx context.Context) bool {
 	return true
 }
 
+func subjectsOf(m *bridge.Mapping) string {
+	return fmt.Sprintf("subjects of %s have the form /%[1]s/%s. Write all of that, or name the record by its topic and key in Kafka: /%s/KEY",
+		m.Name, m.Template(), m.Source)
+}
+
+// concludeAbsent reports whether Kafka does not list a topic that the node still serves.
+func (e *explanation) concludeAbsent(topic string) bool {
+	for _, w := range e.AbsentTopics() {
+		if w.Topic == topic {
+			e.Conclude(report.NoTopic, "%s.", w.Message)
+			return true
+		}
+	}
+	return false
+}
+
 // concludeUnanswered outranks all that sessions can say, because the node's own copy of the record may be outdated.
 func (e *explanation) concludeUnanswered(topic string) {
+	e.concludeAbsent(topic) // The node may have noticed that during the search.
 	e.Conclude(report.NotRead, "Kafka does not answer %s about %s, so the newest record is unknown, and apps may not have it: see the console's overview or tidectl status.", e.Config.NodeID, topic)
 }
 
 func (e *explanation) notFound(s *search) {
 	what := "with this subject"
-	if s.byKey {
+	switch {
+	case s.byKey && s.key == nil:
+		what = "without a key"
+	case s.byKey:
 		what = fmt.Sprintf("with the key %.100q", s.key)
 	}
 	if e.note("Kafka", "read %d records of %s", s.read, s.topic); s.other != nil {
@@ -153,6 +183,12 @@ func (e *explanation) notFound(s *search) {
 		e.concludeUnanswered(s.topic)
 	case s.undecoded > 0 && s.undecoded == s.read:
 		e.Conclude(report.Unreadable, "The keys of %s are not decoded, so no record is found %s: see TIDEWIRE_KAFKA_FORMATS, TIDEWIRE_SCHEMA_REGISTRY and the node's log.", s.topic, what)
+	case s.stopped == nil && !s.byKey:
+		e.Conclude(report.NotFound, "No record that Kafka has in %s gets this subject, but it may get another or none: %s.", s.topic, subjectsOf(s.mapping))
+	case (s.stopped == nil || s.inState) && s.other != nil && s.key != nil && e.Config.DecodesKeys(s.topic):
+		other := subject.Subject{Kind: subject.OneKey, Topic: s.topic, Key: s.other}
+		e.Conclude(report.NotFound, "No record of %s has the decoded key %.100q. Write a key as subjects have it, such as %.200s, and not as Kafka has it: "+
+			"if you did, Kafka has no such record.", s.topic, s.key, other)
 	case s.stopped == nil:
 		e.Conclude(report.NotFound, "Kafka has no record %s in %s: it was never written or committed, or Kafka has removed it.", what, s.topic)
 	case s.inState:

@@ -24,6 +24,7 @@ const (
 type search struct {
 	*Node
 	topic    string
+	mapping  *bridge.Mapping // It is nil unless the question names one.
 	view     bridge.TopicView
 	key      []byte
 	byKey    bool // the key is known, and so the state can help

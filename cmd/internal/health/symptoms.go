@@ -25,8 +25,8 @@ const NoUser port.ProblemKind = "no_user"
 
 // causesFirst orders the kinds so that each comes before those that it can explain. All others follow.
 var causesFirst = []port.ProblemKind{
-	port.ProblemMissing, port.ProblemHidden, port.ProblemBroker, port.ProblemUnreadable, port.ProblemUncommitted, port.ProblemUnread,
-	port.ProblemMemory, port.ProblemOperation,
+	port.ProblemMissing, port.ProblemAbsent, port.ProblemHidden, port.ProblemBroker, port.ProblemUnreadable, port.ProblemUncommitted,
+	port.ProblemUnread, port.ProblemMemory, port.ProblemOperation,
 }
 
 // A symptom is one message of one node.
@@ -94,7 +94,7 @@ func (d *diagnosis) groupSymptoms() {
 		p := describe(cause)
 		p.Key, p.Cause = fmt.Sprintf("%s %s %s", cause.Kind, cause.Topic, cmp.Or(cause.Key, cause.Message)), cause.Message
 		d.add(p, cause.explains)
-		if cause.is(port.ProblemHidden, port.ProblemBroker, port.ProblemUnreadable, port.ProblemUncommitted, port.ProblemUnread, notServed, notReady) {
+		if cause.is(port.ProblemAbsent, port.ProblemHidden, port.ProblemBroker, port.ProblemUnreadable, port.ProblemUncommitted, port.ProblemUnread, notServed, notReady) {
 			d.explainsUnread = true
 		}
 	}
@@ -111,7 +111,7 @@ func (s symptom) explains(other symptom) bool {
 	switch s.Kind {
 	case port.ProblemMissing:
 		return deniesClients || isNotRead
-	case port.ProblemHidden:
+	case port.ProblemAbsent, port.ProblemHidden:
 		return deniesClients || isNotRead || other.isFailureOf("metadata", "fetch", "commit")
 	case port.ProblemBroker:
 		return deniesClients || other.is(s.Kind) || other.isFailureOf("fetch", "produce")
@@ -133,6 +133,10 @@ func describe(s symptom) Problem {
 	switch s.Kind {
 	case port.ProblemMissing:
 		return Problem{Level: Degraded, Stage: Kafka, Title: "Topic " + s.Topic + " is missing", Effect: "It is served as soon as it exists."}
+	case port.ProblemAbsent:
+		return Problem{Level: Degraded, Stage: Kafka, Title: "Kafka does not list topic " + s.Topic,
+			Effect: "Its subscribers get no new records, and keep their lists until it counts as deleted.",
+			Remedy: "If Kafka has just restarted, wait. Otherwise create the topic again, or remove it from the settings."}
 	case port.ProblemHidden:
 		return Problem{Level: Degraded, Stage: Kafka, Title: "Topic " + s.Topic + " is missing, or Kafka's ACLs hide it", Effect: "Its subscribers get no new records.",
 			Remedy: "Check the spelling of the name, and then the ACLs. A Kafka with ACLs gives the same answer for a topic that does not exist."}

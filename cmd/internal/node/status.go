@@ -60,7 +60,7 @@ func (n *Node) Status() bridge.NodeStatus {
 		s.State = n.bridge.StateTopics()
 		s.Cache.Indexes = n.bridge.IndexMemory()
 		s.NotServed = slices.Concat(n.topics.Missing(), stuck)
-		s.Warnings = slices.Concat(n.warnings.OfKafka(), n.quota.Warnings(), n.warnings.OfTopics(), n.refusals.Warnings(), n.userless.Warnings())
+		s.Warnings = slices.Concat(n.topics.Absent(), n.warnings.OfKafka(), n.quota.Warnings(), n.warnings.OfTopics(), n.refusals.Warnings(), n.userless.Warnings())
 		s.Differs = n.survey.Result().Differs
 		s.Unlisted = n.bridge.Unlisted()
 	}

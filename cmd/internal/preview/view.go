@@ -51,11 +51,10 @@ func newView(cfg *config.Config, topic string, m *bridge.Mapping) *view {
 		v.name = m.Name
 	}
 	v.cut = cfg.Fields.Of(v.name)
-	v.decodesKeys = cfg.SchemaKeys[topic] || cfg.Patterns != nil && cfg.Patterns.KeysWithSchema(topic)
+	v.decodesKeys = cfg.DecodesKeys(topic)
 	v.decodesValues = cfg.SchemaTopics()[topic] || cfg.Patterns != nil && cfg.Patterns.ValuesWithSchema(topic)
 	if cfg.Records != nil && cfg.Records.Of(topic) != nil {
 		format := cfg.Records.Of(topic)
-		v.decodesKeys = v.decodesKeys || format.Key != port.Unchanged
 		v.decodesValues = v.decodesValues || format.Value != port.Unchanged
 	}
 	return v

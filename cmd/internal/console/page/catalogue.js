@@ -3,6 +3,7 @@ import { $, control, element, data, put, Keyed, textList } from './dom.js';
 import { setClientPort } from './code.js';
 import { topicCount } from './counts.js';
 import { rememberFormats } from './formats.js';
+import { onLogout } from './login.js';
 import { Poll } from './poll.js';
 import { watch } from './subscribe.js';
 import { currentView } from './views.js';
@@ -86,3 +87,4 @@ export function findTopic(topic) {
 
 $('catalogue-filter').addEventListener('input', () => catalogue.now());
 addEventListener('hashchange', () => catalogue.now());
+onLogout(() => rows.sync([], () => '', () => {}));

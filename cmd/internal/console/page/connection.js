@@ -7,9 +7,12 @@ import { addLine } from './log.js';
 /** @typedef {{op: string, id?: number, subject?: string, warnings?: string[], [field: string]: any}} Message */
 /** @typedef {(m: Message, asked: Message | undefined, frame: string) => void} Handler */
 
+const RETRY = 'Press Publish to retry: an unchanged form keeps its message id, so it is written once.';
+
 /** @type {WebSocket | null} */
 let socket = null;
 let isReady = false, lastId = 0;
+let clockOffset = 0; // The node's clock is this many milliseconds ahead of performance.now().
 /** @type {Map<number, Message>} These ops have no answer yet. Until isReady, they are not sent either. */
 const waiting = new Map();
 /** @type {Map<string, Handler>} */
@@ -30,8 +33,21 @@ export function send(op) {
   showWarnings(op.op, []);
   const numbered = { ...op, id: ++lastId };
   waiting.set(numbered.id, numbered);
-  if (isReady) socket.send(JSON.stringify(numbered));
+  if (isReady) transmit(numbered);
   else if (!socket) connect();
+}
+
+/**
+ * transmit adds the time to the attempts of a publish, so that the node can search Kafka for them before a late retry.
+ * @param {Message} message
+ */
+function transmit({ attempts, ...op }) {
+  if (attempts) {
+    if (attempts.length) op.tried = [Math.min(...attempts), Math.max(...attempts)];
+    op.sent = Math.round(performance.now() + clockOffset);
+    attempts.push(op.sent);
+  }
+  socket.send(JSON.stringify(op));
 }
 
 /** @param {string} [why] The answer to the ops that still wait. */
@@ -43,7 +59,7 @@ export function disconnect(why = 'no answer: the connection ended') {
   isReady = false;
   showState('not connected', 'idle');
   handlers.get('close')?.({ op: 'close' }, undefined, '');
-  for (const op of waiting.values()) answer(op.op, why, true);
+  for (const op of waiting.values()) answer(op.op, op.attempts?.length ? `${why}. ${RETRY}` : why, true);
   waiting.clear();
 }
 
@@ -82,7 +98,7 @@ function receive(m, frame) {
 
 function sendWaiting() {
   isReady = true;
-  for (const op of waiting.values()) socket.send(JSON.stringify(op));
+  for (const op of waiting.values()) transmit(op);
 }
 
 /**
@@ -106,6 +122,7 @@ export const isSubscribing = (subject) => [...waiting.values()].some((m) => m.op
 
 on('welcome', (m) => {
   showState(`connected to ${m.node}`);
+  clockOffset = m.now - performance.now();
   const token = control('token').value.trim();
   if (token) socket.send(JSON.stringify({ op: 'auth', token }));
   else if (m.auth === 'required') disconnect(askForToken());
@@ -120,9 +137,7 @@ on('error', (m, asked) => {
   const lacksToken = m.code === 'unauthenticated' && !control('token').value.trim();
   const text = lacksToken ? askForToken() : `${m.code}: ${m.message}`;
   addLine('error', asked?.subject ?? '', text);
-  if (isReady) answer(asked?.op, text, true);
+  if (isReady) answer(asked?.op, asked?.attempts && m.retry_ms ? `${text}. ${RETRY}` : text, true);
   else disconnect(text); // The token was refused.
 });
 on('bye', (m) => addLine('error', '', `the node ends the connection: ${m.reason}`));
-
-$('token').addEventListener('input', () => disconnect());

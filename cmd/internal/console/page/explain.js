@@ -1,5 +1,6 @@
 // The search: why a user has a record or lacks it, as tidectl explain says it.
 import { $, control, element, data, put } from './dom.js';
+import { onLogout } from './login.js';
 import { request } from './request.js';
 
 const TIMEOUT = 30000;
@@ -26,4 +27,9 @@ $('ask').addEventListener('submit', async (event) => {
   } catch (err) {
     if (own === asked) show(`No answer: ${err.message}`);
   }
+});
+
+onLogout(() => {
+  asked++;
+  show('');
 });

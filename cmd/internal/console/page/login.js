@@ -7,8 +7,20 @@ const TIMEOUT = 30000;
 const dialog = /** @type {HTMLDialogElement} */ ($('login'));
 let done = () => {};
 
+/** @type {(() => void)[]} */
+const erasers = [];
+
+/**
+ * onLogout registers a function that removes what the page has shown with the admin token.
+ * @param {() => void} erase
+ */
+export function onLogout(erase) {
+  erasers.push(erase);
+}
+
 export function login(after) {
   done = after;
+  for (const erase of erasers) erase();
   if (dialog.open) return;
   put($('login-why'), '');
   dialog.showModal();
@@ -16,7 +28,7 @@ export function login(after) {
 
 $('login-form').addEventListener('submit', async (event) => {
   event.preventDefault();
-  const token = control('login-token').value;
+  const token = control('login-token').value.trim();
   control('login-token').value = '';
   try {
     await request('/console/login', TIMEOUT, { method: 'POST', headers: { 'Content-Type': 'application/json' }, body: JSON.stringify({ token }) });

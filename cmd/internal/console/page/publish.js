@@ -16,6 +16,18 @@ function headersOf(text) {
   return headers;
 }
 
+/** @type {{mid: string, attempts: number[]} | undefined} The form keeps this until it is acknowledged or changed. */
+let unconfirmed;
+
+const newMid = () => [...crypto.getRandomValues(new Uint8Array(16))].map((b) => b.toString(16).padStart(2, '0')).join('');
+
+// The answer may come before the second click of a double click, or before a held key repeats.
+$('pub').querySelector('button').addEventListener('click', (event) => { if (event.detail > 1) event.preventDefault(); });
+$('pub').addEventListener('keydown', (event) => {
+  if (event.repeat && event.key === 'Enter' && !(event.target instanceof HTMLTextAreaElement)) event.preventDefault();
+});
+$('pub').addEventListener('input', () => { unconfirmed = undefined; });
+
 $('pub').addEventListener('submit', (event) => {
   event.preventDefault();
   const form = control('pub-form').value, value = control('pub-value').value;
@@ -33,13 +45,14 @@ $('pub').addEventListener('submit', (event) => {
     answer('pub', why, true);
     return;
   }
-  op.mid = [...crypto.getRandomValues(new Uint8Array(16))].map((b) => b.toString(16).padStart(2, '0')).join('');
-  send(op);
+  unconfirmed ??= { mid: newMid(), attempts: [] };
+  send({ ...op, ...unconfirmed });
 });
 
 $('pub-form').addEventListener('input', () => { control('pub-value').disabled = control('pub-form').value === 'null'; });
 
 on('acked', (m, asked) => {
+  if (asked?.mid === unconfirmed?.mid) unconfirmed = undefined;
   const text = `published${m.duplicate ? ', a duplicate' : ''}: partition ${m.partition}, offset ${m.offset}`;
   addLine('note', asked?.subject ?? '', text, m.pos);
   answer('pub', text);

@@ -1,4 +1,5 @@
 import { $, control, element, put, Keyed, count, counted, span } from './dom.js';
+import { onLogout } from './login.js';
 import { Poll } from './poll.js';
 
 // The sessions of this node, the furthest behind first, a page at a time.
@@ -11,13 +12,14 @@ const rows = new Keyed($('session-list'), () => {
   const summary = details.appendChild(element('summary'));
   const remote = summary.appendChild(element('bdi', '', 'remote'));
   const user = summary.appendChild(element('bdi', '', 'dim'));
+  const own = summary.appendChild(element('span', 'console', 'pill idle'));
   const lag = summary.appendChild(element('span', '', 'lag'));
   const blocked = summary.appendChild(element('span', 'blocked', 'pill off'));
   const subs = summary.appendChild(element('span', '', 'dim'));
   const since = summary.appendChild(element('span', '', 'dim'));
   const id = details.appendChild(element('p', '', 'dim id'));
   const list = details.appendChild(element('ul', undefined, 'subjects'));
-  return { root, remote, user, lag, blocked, subs, since, id, list: new Keyed(list, makeSub) };
+  return { root, remote, user, own, lag, blocked, subs, since, id, list: new Keyed(list, makeSub) };
 });
 
 function makeSub() {
@@ -36,6 +38,7 @@ function show(page) {
   rows.sync(page.sessions, (s) => s.id, (row, s) => {
     put(row.remote, s.remote);
     put(row.user, s.user ?? '');
+    row.own.hidden = !s.console;
     put(row.lag, behind(s.lag));
     row.lag.classList.toggle('bad', s.lag > 0);
     row.blocked.hidden = !s.blocked;
@@ -49,19 +52,36 @@ function show(page) {
     });
   });
   const end = offset + page.sessions.length;
-  put($('sessions-note'), page.sessions.length ? `${count(offset + 1)}–${count(end)} of ${count(page.connections)}, furthest behind first` : offset ? 'No more sessions.' : 'No clients on this node yet.');
-  $('newer').parentElement.hidden = offset === 0 && page.sessions.length < PAGE;
+  put($('sessions-note'), noteOf(page, end));
+  $('newer').parentElement.hidden = offset === 0 && page.found <= PAGE;
   control('newer').disabled = offset === 0;
-  control('older').disabled = page.sessions.length < PAGE || end >= MOST;
+  control('older').disabled = end >= Math.min(page.found, MOST);
+}
+
+const searched = () => control('sessions-user').value.trim();
+
+/** @type {(page: {found: number, node: string}, end: number) => string} */
+function noteOf({ found, node }, end) {
+  if (end > offset) {
+    const rest = end >= MOST && found > end ? `. Only the first ${count(MOST)} are listed: search for a user to find the others.` : '';
+    return `${count(offset + 1)}–${count(end)} of ${count(found)}, furthest behind first${rest}`;
+  }
+  if (offset) return 'No more sessions.';
+  return searched() ? `No session of such a user on ${node}. Explain also asks the other voters.` : 'No clients on this node yet.';
 }
 
 export function watchSessions() {
-  const poll = new Poll(() => `/sessions?limit=${PAGE}&offset=${offset}&subscriptions=20`, 2000, {
+  const poll = new Poll(() => `/sessions?limit=${PAGE}&offset=${offset}&subscriptions=20&user=${encodeURIComponent(searched())}`, 2000, {
     answer: show,
     failure: () => put($('sessions-count'), 'not up to date'),
   });
   const turn = (by) => { offset = Math.min(Math.max(0, offset + by), MOST - PAGE); poll.now(); };
   $('newer').addEventListener('click', () => turn(-PAGE));
   $('older').addEventListener('click', () => turn(PAGE));
+  $('sessions-user').addEventListener('input', () => turn(-offset));
+  onLogout(() => {
+    rows.sync([], () => '', () => {});
+    put($('sessions-note'), '');
+  });
   return poll;
 }

@@ -1,9 +1,10 @@
 // The form that subscribes, and the list of subscriptions.
 import { $, control, element, data, counted } from './dom.js';
-import { answer } from './answers.js';
+import { answer, showWarnings } from './answers.js';
 import { showCode } from './code.js';
 import { disconnect, isSubscribing, on, send } from './connection.js';
 import { addLine, clearLog } from './log.js';
+import { onLogout } from './login.js';
 import { addRecord, expectPage, forgetPages, showPage } from './pages.js';
 import { showSchema } from './schema.js';
 
@@ -63,6 +64,19 @@ export function watch(subject, hasState) {
 $('sub').addEventListener('submit', (event) => {
   event.preventDefault();
   subscribe(true);
+});
+
+// erase removes what a token has brought, because it would pass for what the next one gets.
+function erase() {
+  disconnect();
+  clearLog();
+  showWarnings('sub', []); // They may quote records.
+}
+
+$('token').addEventListener('input', erase);
+onLogout(() => {
+  erase();
+  control('token').value = '';
 });
 
 on('msg', (m, _, frame) => addRecord(m, frame));
