@@ -3,8 +3,10 @@ import { createCollection, createLiveQueryCollection, gt } from '@tanstack/db';
 import { build } from 'esbuild';
 import { Window } from 'happy-dom';
 import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
 import { after, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
+import { compileFunction } from 'node:vm';
 import { createElement as h, StrictMode, useEffect } from 'react';
 import { renderToString } from 'react-dom/server';
 import { compile } from 'svelte/compiler';
@@ -234,18 +236,31 @@ test('React and TanStack DB show nothing of a store without a storeKey before th
   root.unmount();
 });
 
+// vueComponent returns a component with the README's lines for Vue.
+function vueComponent(k) {
+  const readme = readFileSync(new URL('../README.md', import.meta.url), 'utf8');
+  const [, lines, loop] = readme.match(/## Vue and Svelte\s+```js\n(.*?)```.*?`(v-for=".*?")`/s);
+  const names = ['shallowRef', 'onMounted', 'onScopeDispose'];
+  const setup = compileFunction(`${lines.replace('/anna', '')} return { orders };`, ['k', ...names]);
+  return {
+    setup: () => setup(k, ...names.map((name) => vue[name])),
+    template: `<p ${loop} :key="subject">{{ order.value.id }} {{ order.value.state }};</p>`,
+  };
+}
+
 test('Vue', async (t) => {
   const { k, page, follows } = await orders(t);
-  const app = vue.createApp({
-    setup() {
-      const list = vue.shallowRef();
-      vue.onScopeDispose(k.list('/orders/*').subscribe((snapshot) => (list.value = snapshot)));
-      return { list };
-    },
-    template: '<p v-for="[subject, order] in list.records" :key="subject">{{ order.value.id }} {{ order.value.state }};</p>',
-  });
+  const app = vue.createApp(vueComponent(k));
   app.mount(page);
   await follows(() => app.unmount());
+});
+
+test('Vue subscribes to nothing on a server', async (t) => {
+  const { k } = await orders(t);
+  const list = t.mock.method(k, 'list');
+  const { renderToString: render } = await import('vue/server-renderer');
+  assert.equal(await render(vue.createSSRApp(vueComponent(k))), '<!--[--><!--]-->');
+  assert.equal(list.mock.callCount(), 0);
 });
 
 test('Svelte', async (t) => {
