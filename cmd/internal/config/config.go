@@ -134,6 +134,8 @@ type Config struct {
 	HTTP http.Handler
 	Log  zerolog.Logger
 
+	// KeepEntries shortens the hour of replication.Config.KeepEntries in tests.
+	KeepEntries time.Duration
 	// Network replaces TCP in tests.
 	Network Network
 }
