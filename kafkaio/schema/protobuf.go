@@ -127,9 +127,8 @@ func (r *protobufReader) appendOnce(dst, value []byte, which protoreflect.Messag
 		return dst, errUnknown
 	}
 	text, err := r.marshal(m)
-	if err != nil { // leave out fields without a form in JSON, but keep the record
-		r.dropUnencodable(m)
-		if text, err = r.marshal(m); err != nil {
+	if err != nil { // A value without a JSON form must not cost apps the rest of the record.
+		if text, err = r.marshalLeniently(m); err != nil {
 			return dst, err
 		}
 	}
@@ -225,39 +224,4 @@ func (r *protobufReader) named(value []byte) (protoreflect.MessageDescriptor, []
 		return nil, nil
 	}
 	return r.file.Messages().ByName(protoreflect.Name(text)), value[size:]
-}
-
-// dropUnencodable removes fields whose values have no form in JSON, such as a time in the year
-// 12000.
-func (r *protobufReader) dropUnencodable(m protoreflect.Message) {
-	unencodable := func(v protoreflect.Message) bool {
-		switch v.Descriptor().FullName() {
-		case "google.protobuf.Timestamp", "google.protobuf.Duration", "google.protobuf.FieldMask", "google.protobuf.Value",
-			"google.protobuf.Struct", "google.protobuf.ListValue", "google.protobuf.Any":
-			_, err := r.marshal(v.Interface())
-			return err != nil
-		}
-		r.dropUnencodable(v)
-		return false
-	}
-	m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
-		bad := false
-		switch {
-		case f.IsMap() && f.MapValue().Message() != nil:
-			v.Map().Range(func(_ protoreflect.MapKey, v protoreflect.Value) bool {
-				bad = unencodable(v.Message())
-				return !bad
-			})
-		case f.IsList() && f.Message() != nil:
-			for i := 0; i < v.List().Len() && !bad; i++ {
-				bad = unencodable(v.List().Get(i).Message())
-			}
-		case !f.IsMap() && !f.IsList() && f.Message() != nil:
-			bad = unencodable(v.Message())
-		}
-		if bad {
-			m.Clear(f)
-		}
-		return true
-	})
 }

@@ -1,6 +1,9 @@
 package schema
 
 import (
+	"fmt"
+	"strings"
+
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 	"google.golang.org/protobuf/runtime/protoiface"
@@ -21,6 +24,40 @@ func (t anyTypes) FindMessageByURL(url string) (protoreflect.MessageType, error)
 		return found, nil
 	}
 	return unknownType{new(wrapperspb.BytesValue).ProtoReflect().Type()}, nil
+}
+
+// filesOfAmbiguousTypes has the file of each built-in type whose standard JSON in an Any has a field "value".
+var filesOfAmbiguousTypes = map[string]string{
+	"google.protobuf.Any":         "google/protobuf/any.proto",
+	"google.protobuf.Duration":    "google/protobuf/duration.proto",
+	"google.protobuf.FieldMask":   "google/protobuf/field_mask.proto",
+	"google.protobuf.Timestamp":   "google/protobuf/timestamp.proto",
+	"google.protobuf.ListValue":   "google/protobuf/struct.proto",
+	"google.protobuf.Struct":      "google/protobuf/struct.proto",
+	"google.protobuf.Value":       "google/protobuf/struct.proto",
+	"google.protobuf.BoolValue":   "google/protobuf/wrappers.proto",
+	"google.protobuf.BytesValue":  "google/protobuf/wrappers.proto",
+	"google.protobuf.DoubleValue": "google/protobuf/wrappers.proto",
+	"google.protobuf.FloatValue":  "google/protobuf/wrappers.proto",
+	"google.protobuf.Int32Value":  "google/protobuf/wrappers.proto",
+	"google.protobuf.Int64Value":  "google/protobuf/wrappers.proto",
+	"google.protobuf.StringValue": "google/protobuf/wrappers.proto",
+	"google.protobuf.UInt32Value": "google/protobuf/wrappers.proto",
+	"google.protobuf.UInt64Value": "google/protobuf/wrappers.proto",
+	"google.type.Decimal":         "google/type/decimal.proto",
+	"confluent.type.Decimal":      "confluent/type/decimal.proto",
+	"confluent.type.Variant":      "confluent/type/variant.proto",
+}
+
+// checkUnknownType refuses to publish an Any with a built-in type that the schema does not import. Its "value" may be
+// the standard JSON, or the Base64 that apps get of an unknown type, and texts such as "paid" and "100s" are both.
+func checkUnknownType(url string) error {
+	name := url[strings.LastIndexByte(url, '/')+1:]
+	file, isAmbiguous := filesOfAmbiguousTypes[name]
+	if !isAmbiguous {
+		return nil
+	}
+	return &mismatchError{why: fmt.Sprintf("to publish an Any with a %s, import %s in the file of the topic's message", name, file)}
 }
 
 type unknownType struct{ protoreflect.MessageType }

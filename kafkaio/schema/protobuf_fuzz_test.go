@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"testing"
 
@@ -168,6 +169,28 @@ func drawMessage(t *rapid.T, r *protobufReader, m protoreflect.Message, depth in
 	}
 }
 
+// withoutNulls removes the nulls of decoded JSON if they may stand for values without a JSON form, which models do
+// not describe.
+func withoutNulls(v any, hasValueWithoutForm bool) any {
+	if !hasValueWithoutForm {
+		return v
+	}
+	switch v := v.(type) {
+	case []any:
+		for i := range v {
+			v[i] = withoutNulls(v[i], true)
+		}
+		return slices.DeleteFunc(v, func(element any) bool { return element == nil })
+	case map[string]any:
+		for name, value := range v {
+			if v[name] = withoutNulls(value, true); value == nil {
+				delete(v, name)
+			}
+		}
+	}
+	return v
+}
+
 // checkProtobuf checks that a message becomes the same JSON as with Protobuf's own library, if that
 // can write it. Any bytes become JSON within the budget, or an error.
 func checkProtobuf(t *rapid.T) {
@@ -203,13 +226,13 @@ func checkProtobuf(t *rapid.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if v, err := jsonschema.UnmarshalJSON(bytes.NewReader(got)); err != nil {
-		t.Fatal(err)
-	} else if err := compileModel(t, described).Validate(v); err != nil && !special {
-		t.Fatalf("%s%s does not fit its model: %v", s.Text, got, err)
-	}
 	as := protojson.MarshalOptions{AllowPartial: true, EmitDefaultValues: true, Resolver: r.types}
 	text, errOfLibrary := as.Marshal(m)
+	if v, err := jsonschema.UnmarshalJSON(bytes.NewReader(got)); err != nil {
+		t.Fatal(err)
+	} else if err := compileModel(t, described).Validate(withoutNulls(v, errOfLibrary != nil)); err != nil && !special {
+		t.Fatalf("%s%s does not fit its model: %v", s.Text, got, err)
+	}
 	if errOfLibrary == nil {
 		var want bytes.Buffer
 		if err := json.Compact(&want, text); err != nil {
@@ -219,14 +242,18 @@ func checkProtobuf(t *rapid.T) {
 			t.Fatalf("%s%x became\n%s, want\n%s", s.Text, value, got, &want)
 		}
 	}
-	// Apps can publish the JSON that they get, unless it lacks a required field.
+	// Apps can publish the JSON that they get, unless Google's libraries refuse it too.
+	isRightlyRefused := func(why string) bool {
+		return strings.Contains(why, "required") || errOfLibrary != nil && strings.Contains(why, "cannot hold null") ||
+			special && r.file.Syntax() == protoreflect.Proto2 && strings.Contains(why, "the closed enum E0")
+	}
 	write, err := newWriter(s)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if again, err := write(got); err == nil && !bytes.Equal(read(again[1:]), got) {
 		t.Fatalf("%s%s was published and becomes %s", s.Text, got, read(again[1:]))
-	} else if err != nil && !strings.Contains(err.Error(), "required") {
+	} else if err != nil && !isRightlyRefused(err.Error()) {
 		t.Fatalf("%s%s cannot be published: %v", s.Text, got, err)
 	} else if err == nil && errOfLibrary == nil {
 		// The library's own round trip is the reference, because JSON has only one NaN, null and empty mask.

@@ -118,8 +118,8 @@ func TestProtobufThatOthersTake(t *testing.T) {
 		"0a0161" + "1207" + "0a03455552" + "1001":                     `{"ID":"a","price":{"currencyCode":"EUR","units":"1","nanos":0},"all":[]}`,
 		"0a0161" + "2208" + "0a" + text("x/y") + "1201ff":             `{"ID":"a","more":{"@type":"x/y","value":"/w=="},"all":[]}`,
 		"0a0161" + "220d" + "0a" + text("/shop.Order"):                `{"ID":"a","more":{"@type":"/shop.Order","ID":"","all":[]},"all":[]}`,
-		"0a0161" + "1a0a" + "08ffffffffffffffff7f":                    `{"ID":"a","all":[]}`, // a time in the year 292 billion
-		"0a0161" + "2a05" + "0a" + text("x/y") + "2a031201ff":         `{"ID":"a","all":[]}`, // one has bytes and no type
+		"0a0161" + "1a0a" + "08ffffffffffffffff7f":                    `{"ID":"a","all":[]}`,                                // a time in the year 292 billion
+		"0a0161" + "2a05" + "0a" + text("x/y") + "2a031201ff":         `{"ID":"a","all":[{"@type":"x/y","value":""},null]}`, // one has bytes and no type
 		"0a0161" + "9a0603616263" + "1a02" + "0801" + "1a02" + "1001": `{"ID":"a","at":"1970-01-01T00:00:01.000000001Z","all":[]}`,
 	} {
 		b, err := hex.DecodeString("00" + value)
@@ -273,7 +273,7 @@ func TestProtobufIsPublishedBack(t *testing.T) {
 		References: []bridge.SchemaReference{{Name: "more.proto", Text: `message Base { extensions 1; } extend Base { optional sint64 n = 1; }`}},
 	}
 	for value, want := range map[string]string{
-		"0d0000c07f": `{"f":"NaN"}`, "0d000080ff": `{"f":"-Infinity"}`, "0d00000080": `{"f":-0}`, "1007": `{"e":7}`,
+		"0d0000c07f": `{"f":"NaN"}`, "0d000080ff": `{"f":"-Infinity"}`, "0d00000080": `{"f":-0}`, "1001": `{"e":"A"}`,
 		"1a080a03782f791201ff": `{"any":{"@type":"x/y","value":"/w=="}}`, "1a050a03782f79": `{"any":{"@type":"x/y","value":""}}`, "1a00": `{"any":{}}`,
 		"22020800": `{"v":null}`, "2a0d08ff82d1ffaf0710ff93ebdc03": `{"at":"9999-12-31T23:59:59.999999999Z"}`,
 		"32070880bcaece9709": `{"d":"315576000000s"}`, "3a050a03615f62": `{"mask":"aB"}`, "43080144": `{"part":{"ok":true}}`, "4a020801": `{"base":{"[n]":"-1"}}`,

@@ -45,14 +45,18 @@ func (r *protobufReader) writer(which protoreflect.MessageDescriptor, path strin
 			}
 			return nil, &mismatchError{why: strings.TrimLeft(strings.TrimPrefix(why, "proto:"), " \u00a0")}
 		}
-		return proto.MarshalOptions{Deterministic: true}.MarshalAppend([]byte(path), m)
+		written, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend([]byte(path), m)
+		if err == nil {
+			r.normalize(which, written[len(path):])
+		}
+		return written, err
 	}
 }
 
 // protobufCheck examines JSON before the library reads it. It ignores errors that the library finds
 // itself. It is needed because the library rounds whole numbers to the precision of a double, and
 // because of the library's work: it measures a value again for each message around it, and reads
-// the content of an Any again for each Any around it.
+// the content of an Any again for each Any around it. The library also accepts any number for a closed enum.
 type protobufCheck struct {
 	left       *budget
 	types      linker.Resolver
@@ -82,12 +86,13 @@ func (c *protobufCheck) message(m protoreflect.MessageDescriptor, json []byte, d
 		if err := c.left.spend(anySteps*len(json)/stepBytes, 0); err != nil {
 			return err
 		}
-		if m = c.inAny(json); m == nil {
-			return nil
+		var err error
+		if m, err = c.inAny(json); m == nil {
+			return err
 		}
-		if m.FullName().Parent() == "google.protobuf" {
+		if wellKnown[m.FullName()] != nil {
 			// Such a message has its JSON in a separate field.
-			return nil
+			return eachNamed(json, "value", func(value []byte) error { return in("value", c.message(m, value, depth+1)) })
 		}
 	}
 	return jsontext.EachField(json, func(quoted, value []byte) error {
@@ -107,17 +112,30 @@ func (c *protobufCheck) message(m protoreflect.MessageDescriptor, json []byte, d
 }
 
 // inAny returns the type of the message in an Any; nil if it is unknown.
-func (c *protobufCheck) inAny(json []byte) (m protoreflect.MessageDescriptor) {
-	_ = jsontext.EachField(json, func(quoted, value []byte) error {
-		if string(quoted) == `"@type"` {
-			url, _ := jsontext.Unquote(value)
-			if found, err := c.types.FindMessageByURL(url); err == nil {
-				m = found.Descriptor()
-			}
+func (c *protobufCheck) inAny(json []byte) (m protoreflect.MessageDescriptor, err error) {
+	err = eachNamed(json, "@type", func(value []byte) error {
+		if value[0] != '"' {
+			return nil
 		}
+		url, _ := jsontext.Unquote(value)
+		found, err := c.types.FindMessageByURL(url)
+		if err != nil {
+			return checkUnknownType(url)
+		}
+		m = found.Descriptor()
 		return nil
 	})
-	return m
+	return m, err
+}
+
+// eachNamed calls f with each value that an object has under a name, which may be written with escapes.
+func eachNamed(object []byte, name string, f func(value []byte) error) error {
+	return jsontext.EachField(object, func(quoted, value []byte) error {
+		if found, _ := jsontext.Unquote(quoted); found != name {
+			return nil
+		}
+		return f(value)
+	})
 }
 
 func (c *protobufCheck) field(f protoreflect.FieldDescriptor, json []byte, depth int) error {
@@ -125,18 +143,39 @@ func (c *protobufCheck) field(f protoreflect.FieldDescriptor, json []byte, depth
 	case f.IsMap() && json[0] == '{':
 		return jsontext.EachField(json, func(quoted, value []byte) error {
 			name, _ := jsontext.Unquote(quoted)
-			return in(name, c.value(f.MapValue(), value, depth))
+			return in(name, c.element(f.MapValue(), value, depth))
 		})
 	case f.IsList() && json[0] == '[':
 		at := -1
 		return jsontext.EachElement(json, func(value []byte) error {
 			at++
-			return in("["+strconv.Itoa(at)+"]", c.value(f, value, depth))
+			return in("["+strconv.Itoa(at)+"]", c.element(f, value, depth))
 		})
 	case f.IsMap() || f.IsList():
 		return nil
 	}
 	return c.value(f, json, depth)
+}
+
+// element checks a value in a list or map. Apps get null there for a message without a JSON form, and may send it back.
+func (c *protobufCheck) element(f protoreflect.FieldDescriptor, json []byte, depth int) error {
+	if m := f.Message(); m != nil && m.FullName() != "google.protobuf.Value" && string(json) == "null" {
+		return &mismatchError{why: "a list or map of " + string(m.FullName()) + " cannot hold null: remove it"}
+	}
+	return c.value(f, json, depth)
+}
+
+// checkEnum refuses a number that a closed enum lacks. Consumers would take it for an unknown field, and so see the
+// default, or fail if the field is required.
+func checkEnum(e protoreflect.EnumDescriptor, json []byte) error {
+	if json[0] == '"' || !e.IsClosed() {
+		return nil
+	}
+	n, err := strconv.ParseFloat(string(json), 64) // The library also accepts 7.0 and 7e0.
+	if err != nil || e.Values().ByNumber(protoreflect.EnumNumber(n)) != nil {
+		return nil
+	}
+	return want("a name or number that the closed enum "+string(e.FullName())+" defines", json)
 }
 
 // value checks a single value: a field, or an element of one.
@@ -148,6 +187,8 @@ func (c *protobufCheck) value(f protoreflect.FieldDescriptor, json []byte, depth
 	switch f.Kind() {
 	case protoreflect.MessageKind, protoreflect.GroupKind:
 		return c.message(f.Message(), json, depth)
+	case protoreflect.EnumKind:
+		return checkEnum(f.Enum(), json)
 	case protoreflect.FloatKind:
 		kind = avroFloat
 	case protoreflect.DoubleKind:
