@@ -11,6 +11,7 @@ type RecordFormat struct {
 	// Nil: there are no such records. Any goroutine may call it.
 	Revised    func() bool
 	Key, Value Decoding
+	HasWindow  bool // A window of Kafka Streams follows each key.
 	// Convert returns a record as apps get it, with a nil Value if it is a deletion. It must get
 	// each record only once. What it cannot read becomes Withheld, and err says why. find returns
 	// the decoder of a schema of keys or values, or nil. Any goroutine may call it.
@@ -41,6 +42,14 @@ const Withheld = "\x00\x00\x00\x00\x00"
 type RowReader interface {
 	// AppendRow is AppendJSON for a value that a converter of Kafka Connect has written.
 	AppendRow(dst, value []byte) ([]byte, error)
+}
+
+// A DecimalReader is a ValueReader whose schema may be only a decimal. Confluent's serializers write that without
+// Avro's length, and so it is read, but Tidewire's publishes had the length until they were refused.
+type DecimalReader interface {
+	// WithoutLength returns the same decimal without its length, in a form that cannot be taken for one with a length.
+	// It returns nil if the schema is not only a decimal, or if the value does not start with its length.
+	WithoutLength(value []byte) []byte
 }
 
 // SplitSchema splits a key or value into the id of its schema and the rest. ok is false if it was

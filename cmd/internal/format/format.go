@@ -85,7 +85,7 @@ func New(key, value string, registry bool) *Topic {
 		return port.Decoded
 	}
 	t.RecordFormat = port.RecordFormat{
-		Name: key + "=" + value, Convert: t.convert,
+		Name: key + "=" + value, Convert: t.convert, HasWindow: t.window > 0,
 		Key: decoding(key, t.key == Connect || t.key == "schema"), Value: decoding(value, IsTable(value)),
 	}
 	if IsTable(value) || key == Connect || t.window > 0 {
