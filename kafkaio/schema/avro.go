@@ -98,33 +98,23 @@ func (t *avroType) AppendJSON(dst, value []byte) ([]byte, error) { return t.deco
 // AppendRow implements port.RowReader.
 func (t *avroType) AppendRow(dst, value []byte) ([]byte, error) { return t.decode(dst, value, true) }
 
-// lacksLength reports whether a whole value of the type is bytes without Avro's length before them. The serializers of
-// registries write it so.
-func (t *avroType) lacksLength() bool { return t.kind == avroBytes && !t.keepsLength }
-
 func (t *avroType) decode(dst, value []byte, row bool) ([]byte, error) {
 	r := avroReader{b: value, out: dst, made: len(dst), budget: *forRecord(value), row: row}
 	if t.lacksLength() {
-		err := r.binary(t, value)
-		return r.out, err
+		if err := r.bare(t, value); err != nil {
+			return dst, err
+		}
+		return r.out, nil
 	}
 	err := r.read(t, 0)
 	if err == nil && len(r.b) > 0 {
 		err = fmt.Errorf("%d bytes are left over: the value was encoded with another schema", len(r.b))
-	}
-	if err != nil && t.kind == avroDecimal && !t.keepsLength && !errors.As(err, new(overBudget)) {
-		err = errDecimalWithoutLength
 	}
 	if err != nil {
 		return dst, err
 	}
 	return r.out, nil
 }
-
-// errDecimalWithoutLength is for a registry's schema that is only a decimal. Topics have both forms, because publishes
-// write the length, and the bytes do not tell which one is meant.
-var errDecimalWithoutLength = errors.New("the decimal does not start with its length, which Confluent's Java serializer " +
-	"leaves out if a decimal is the whole schema: let the producer put it into a record")
 
 // maxAvroDepth is how deeply records, arrays, maps and unions may be nested.
 const maxAvroDepth = 256

@@ -3,6 +3,7 @@ package schema
 import (
 	"bytes"
 	"encoding/base64"
+	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -405,6 +406,9 @@ func checkGenerated(t *testing.T, choices []byte) (written bool) {
 			t.Fatalf("%x is read as %s", value, read)
 		}
 		return true
+	}
+	if of.isBareDecimal() { // Avro's library needs the length that a registry's serializers leave out.
+		value = append(binary.AppendVarint(nil, int64(len(value))), value...)
 	}
 	var v any
 	if rest, err := model.Decode(value, &v); err != nil || len(rest) > 0 {

@@ -23,9 +23,9 @@ func TestNamedUnionsAndBigDecimals(t *testing.T) {
 		{eventKinds, "0454", `{"@type":"shop.Cancelled","id":42}`},
 		{eventKinds, "06", `{"@type":"Empty"}`},
 		{eventKinds, "08025400", `{"@type":"One","paid":{"id":42},"next":{"@type":"Empty"}}`},
-		{bigDecimal, "08040fda04", `"40.58"`},
-		{bigDecimal, "0602fb06", `"-0.005"`},
-		{bigDecimal, "06020000", `"0"`},
+		{bigDecimal, "040fda04", `"40.58"`},
+		{bigDecimal, "02fb06", `"-0.005"`},
+		{bigDecimal, "020000", `"0"`},
 	} {
 		s := named.dialect(bridge.Schema{Text: c.schema})
 		written, _ := hex.DecodeString(c.written)

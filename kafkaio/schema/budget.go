@@ -37,6 +37,9 @@ var (
 	_ port.RowReader = (*avroType)(nil)
 	_ port.RowReader = (*protobufReader)(nil)
 
+	_ port.DecimalReader = containedReader{}
+	_ port.DecimalReader = (*avroType)(nil)
+
 	_ protoschema.ExtendedReader = containedReader{}
 	_ protoschema.ExtendedReader = (*protobufReader)(nil)
 )
@@ -52,6 +55,14 @@ func (r containedReader) AppendRow(dst, value []byte) ([]byte, error) {
 		return appendContained(rows.AppendRow, dst, value)
 	}
 	return r.AppendJSON(dst, value)
+}
+
+// WithoutLength implements port.DecimalReader.
+func (r containedReader) WithoutLength(value []byte) []byte {
+	if decimals, ok := r.ValueReader.(port.DecimalReader); ok {
+		return decimals.WithoutLength(value)
+	}
+	return nil
 }
 
 // ShowsMore implements protoschema.ExtendedReader.

@@ -7,6 +7,7 @@ import (
 	"io"
 	"maps"
 	"net/http"
+	"strconv"
 	"sync"
 	"time"
 
@@ -100,7 +101,9 @@ func (r *Registry) SchemaIn(ctx context.Context, subject string, id bridge.Schem
 		return bridge.Schema{}, fmt.Errorf("%w with id 0. If Apicurio's serializers write 8-byte ids, "+
 			"set apicurio.registry.as-confluent=true and apicurio.registry.use-id=contentId for them", bridge.ErrNoSchema)
 	} else if ok {
-		found, err = r.byNumber(ctx, subject, int(n))
+		var by registered
+		by, err = r.byNumber(ctx, subject, int(n))
+		found = by.Schema
 	} else {
 		var by sr.SubjectSchema
 		by, err = r.client.SchemaByGUID(ctx, id.String())
@@ -115,14 +118,24 @@ func (r *Registry) SchemaIn(ctx context.Context, subject string, id bridge.Schem
 // byNumber asks for a schema as Confluent's deserializers do: with the subject, by which the registry
 // chooses the context. The login may have rights for other subjects only, so a refused request is
 // repeated without.
-func (r *Registry) byNumber(ctx context.Context, subject string, n int) (sr.Schema, error) {
+func (r *Registry) byNumber(ctx context.Context, subject string, n int) (found registered, err error) {
+	path := "/schemas/ids/" + strconv.Itoa(n)
 	if subject != "" {
-		found, err := r.client.SchemaByID(sr.WithParams(ctx, sr.Subject(subject)), n)
+		err := r.client.Do(sr.WithParams(ctx, sr.Subject(subject)), http.MethodGet, path, nil, &found)
 		if !errors.Is(refused(err), ErrLogin) {
 			return found, err
 		}
 	}
-	return r.client.SchemaByID(ctx, n)
+	err = r.client.Do(ctx, http.MethodGet, path, nil, &found)
+	return found, err
+}
+
+// registered is the registry's answer about a schema. Rules replaces the client library's rule set, which lacks the
+// rules that encrypt a whole value.
+type registered struct {
+	sr.Schema
+	ID    int     `json:"id"`
+	Rules ruleSet `json:"ruleSet"`
 }
 
 // whole returns a schema together with the schemas that it refers to.

@@ -6,11 +6,11 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"net/http"
+	"net/url"
 	"strings"
 	"sync"
 	"time"
-
-	"github.com/twmb/franz-go/pkg/sr"
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/internal/jsontext"
@@ -98,6 +98,9 @@ func newCodec(id int, s bridge.Schema, keys bool) (c codec, err error) {
 		t, err := contained(func() (*avroType, error) { return newAvro(s, true) })
 		if err != nil {
 			return c, err
+		}
+		if t.isBareDecimal() {
+			return c, errBareDecimal
 		}
 		return t.codec(id, keys), nil
 	}
@@ -229,12 +232,20 @@ func (r *Registry) newestOf(ctx context.Context, subject string, after time.Time
 	defer cancel()
 	n.asked = time.Now()
 	found, err := r.toWrite(ctx, subject)
+	if err == nil {
+		err = r.checkRules(ctx, found)
+		if errors.As(err, new(refusal)) || err != nil && uint32(found.ID) != n.id {
+			n.codec = codec{} // The previous schema would write in the clear what the rule may encrypt.
+		}
+	}
 	if err == nil && (n.write == nil || uint32(found.ID) != n.id) {
 		var s bridge.Schema
 		if s, err = r.whole(ctx, found.Schema); err == nil {
 			var c codec
 			if c, err = newCodec(found.ID, r.dialect(s), strings.HasSuffix(subject, "-key")); err == nil {
 				n.codec = c
+			} else if errors.As(err, new(refusal)) {
+				n.codec = codec{}
 			} else {
 				err = fmt.Errorf("%w that can be used: schema %d: %w", bridge.ErrNoSchema, found.ID, err)
 			}
@@ -269,10 +280,18 @@ func (n *newest) current(after time.Time) (codec, error) {
 	return n.codec, nil
 }
 
+// A refusal says why nodes must not publish with a valid schema, and what to do instead. Clients get its text. Nodes do
+// not fall back to an earlier schema then, because a node that starts later would not know that one.
+type refusal string
+
+func (r refusal) Error() string { return string(r) }
+
 // noWriter returns the error for clients that cannot publish. The registry's answer and address are
 // only logged.
 func noWriter(subject string, err error) error {
 	switch {
+	case errors.As(err, new(refusal)):
+		return &bridge.SchemaError{Err: fmt.Errorf("the schema of %s %w", subject, err)}
 	case errors.Is(err, ErrLogin):
 		return &bridge.SchemaError{Err: ErrLogin}
 	case errors.Is(err, bridge.ErrNoSchema):
@@ -282,15 +301,15 @@ func noWriter(subject string, err error) error {
 }
 
 // toWrite asks the registry for the schema to encode with for a subject.
-func (r *Registry) toWrite(ctx context.Context, subject string) (found sr.SubjectSchema, err error) {
+func (r *Registry) toWrite(ctx context.Context, subject string) (found registered, err error) {
 	id, pinned := r.pinned[subject]
 	if !pinned {
-		found, err = r.client.SchemaByVersion(ctx, subject, -1)
-	} else {
-		found.ID = int(id)
-		if found.Schema, err = r.byNumber(ctx, subject, found.ID); errors.Is(refused(err), bridge.ErrNoSchema) {
-			found.Schema, err = r.client.SchemaByID(ctx, found.ID) // it may be registered for another subject
-		}
+		err = r.client.Do(ctx, http.MethodGet, "/subjects/"+url.PathEscape(subject)+"/versions/latest", nil, &found)
+		return found, refused(err)
 	}
+	if found, err = r.byNumber(ctx, subject, int(id)); errors.Is(refused(err), bridge.ErrNoSchema) {
+		found, err = r.byNumber(ctx, "", int(id)) // it may be registered for another subject
+	}
+	found.ID = int(id)
 	return found, refused(err)
 }

@@ -1,0 +1,85 @@
+package schema
+
+import (
+	"context"
+	"encoding/base64"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/tidewire/tidewire/bridge"
+)
+
+// Confluent's serializers apply the rules of the schema with which they write, and none of the schemas that it refers
+// to. Nodes have no keys, so they refuse to publish wherever those serializers would encrypt.
+
+type ruleSet struct {
+	DomainRules   []rule `json:"domainRules"`
+	EncodingRules []rule `json:"encodingRules"`
+	EnableAt      string `json:"enableAt"`
+}
+
+type rule struct {
+	Name     string   `json:"name"`
+	Type     string   `json:"type"`
+	Mode     string   `json:"mode"`
+	Tags     []string `json:"tags"`
+	Disabled bool     `json:"disabled"`
+}
+
+// encrypting returns the rules that make a client encrypt when it writes. A mode or place that is unknown here counts.
+func (s ruleSet) encrypting() []rule {
+	if slices.Contains([]string{"NONE", "GATEWAY", "SERVER"}, s.EnableAt) {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Concat(s.DomainRules, s.EncodingRules), func(r rule) bool {
+		return r.Disabled || r.Mode == "READ" || !strings.Contains(strings.ToUpper(r.Type), "ENCRYPT")
+	})
+}
+
+// checkRules returns a refusal if a rule may encrypt a part of a schema's values, and another error if that is unknown.
+func (r *Registry) checkRules(ctx context.Context, found registered) error {
+	rules := found.Rules.encrypting()
+	if len(rules) == 0 {
+		return nil
+	}
+	s, err := r.whole(ctx, found.Schema)
+	if err != nil {
+		return err
+	}
+	// A registry's default rules are in all its schemas, also in those that have no field to encrypt.
+	isUsed := func(tag string) bool { return found.assignsTag(tag) || mayHaveTag(s, tag) }
+	for _, rule := range rules {
+		selectsByTags := strings.EqualFold(rule.Type, "ENCRYPT") && len(rule.Tags) > 0
+		if !selectsByTags || slices.ContainsFunc(rule.Tags, isUsed) {
+			return refusal(fmt.Sprintf("has the encryption rule %q, and nodes cannot encrypt: "+
+				"publish to another topic, and let a service with Confluent's serializer write this one", rule.Name))
+		}
+	}
+	return nil
+}
+
+// assignsTag reports whether the schema's metadata gives a tag to any path.
+func (s registered) assignsTag(tag string) bool {
+	if s.SchemaMetadata == nil {
+		return false
+	}
+	for _, tags := range s.SchemaMetadata.Tags {
+		if slices.Contains(tags, tag) {
+			return true
+		}
+	}
+	return false
+}
+
+// mayHaveTag reports whether a field of a schema or of its references may have a tag. It searches the texts instead of
+// following each schema language's rules for tags, because a missed tag would put a secret into Kafka.
+func mayHaveTag(s bridge.Schema, tag string) bool {
+	return slices.ContainsFunc(append(slices.Clip(s.References), bridge.SchemaReference{Text: s.Text}), func(r bridge.SchemaReference) bool {
+		if descriptor, err := base64.StdEncoding.DecodeString(r.Text); err == nil {
+			return strings.Contains(string(descriptor), tag)
+		}
+		// The properties are confluent:tags and (confluent.field_meta).tags. An escape may spell any tag.
+		return strings.Contains(r.Text, "tags") && (strings.Contains(r.Text, tag) || strings.Contains(r.Text, `\`))
+	})
+}
