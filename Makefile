@@ -161,6 +161,8 @@ missing:
 	  echo "*** NOT RUN: the test with tokens of $$library, which cannot be installed (see TESTING.md)"; done
 	@[ -n "$$TIDEWIRE_TEST_REGISTRY" ] || testdata/registry/run.sh >/dev/null 2>&1 || \
 	  echo "*** NOT RUN: the tests with a schema registry, which cannot be installed (see TESTING.md)"
+	@[ -n "$$TIDEWIRE_TEST_REGISTRY" ] || testdata/serializers/run.sh >/dev/null 2>&1 || \
+	  echo "*** NOT RUN: the comparison with Python's serializers, which cannot be installed (see TESTING.md)"
 	@[ -n "$$TIDEWIRE_TEST_TABLES" ] || testdata/tables/run.sh >/dev/null 2>&1 || \
 	  echo "*** NOT RUN: the tests with Debezium and Kafka Streams, which cannot be installed (see TESTING.md)"
 

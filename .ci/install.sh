@@ -100,6 +100,9 @@ install_for_real() {
   say "a schema registry"
   testdata/registry/run.sh
 
+  say "Confluent's and Google's serializers for Python"
+  testdata/serializers/run.sh
+
   say "Debezium and Kafka Streams"
   testdata/tables/run.sh
 

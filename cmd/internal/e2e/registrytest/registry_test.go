@@ -27,17 +27,23 @@ const runner = "../../../../testdata/registry/run.sh"
 // TIDEWIRE_TEST_REGISTRY=required, it fails the test instead.
 func installed(t *testing.T) {
 	t.Helper()
+	installedBy(t, runner)
+}
+
+// installedBy is installed for the programs of any script.
+func installedBy(t *testing.T, script string) {
+	t.Helper()
 	mode := os.Getenv("TIDEWIRE_TEST_REGISTRY")
 	if mode == "off" {
 		t.Skip("TIDEWIRE_TEST_REGISTRY=off")
 	}
-	out, err := exec.CommandContext(t.Context(), runner).CombinedOutput()
+	out, err := exec.CommandContext(t.Context(), script).CombinedOutput()
 	switch {
 	case err == nil:
 	case mode == "required":
 		t.Fatalf("TIDEWIRE_TEST_REGISTRY=required, but %v: %s", err, out)
 	default:
-		t.Skipf("NOT RUN: the schema registry cannot be installed here: %v: %s", err, out)
+		t.Skipf("NOT RUN: %s cannot install its programs here: %v: %s", script, err, out)
 	}
 }
 

@@ -1,0 +1,27 @@
+#!/usr/bin/env bash
+# run.sh CASES SEED prints what Confluent's and Google's libraries for Python make of generated values: see cases.py.
+# Without arguments, run.sh only installs the libraries, with pip as it is configured.
+#
+# They are kept in ${XDG_CACHE_HOME:-$HOME/.cache}/tidewire/serializers/, and installed again when their versions
+# change. run.sh exits with 3 if Python is missing.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")"
+
+python3 -c 'import ensurepip' 2>/dev/null || {
+  echo "run.sh: needs Python with venv, which is not installed (Debian: apt-get install python3-venv)" >&2
+  exit 3
+}
+
+cache=${XDG_CACHE_HOME:-${HOME:?set HOME or XDG_CACHE_HOME}/.cache}/tidewire/serializers
+dir=$cache/$({ python3 -V && cat requirements.txt; } | cksum | tr ' ' -)
+if [ ! -d "$dir" ]; then
+  # The folder appears complete or not at all, also if two processes install at once.
+  mkdir -p "$cache"
+  work=$(mktemp -d "$cache/.install.XXXXXX")
+  trap 'rm -rf "$work"' EXIT
+  python3 -m venv "$work"
+  "$work/bin/python" -m pip install --quiet --disable-pip-version-check -r requirements.txt >&2
+  [ -d "$dir" ] || mv "$work" "$dir"
+fi
+
+[ $# = 0 ] || exec "$dir/bin/python" -B "$1.py" "$2"
