@@ -17,8 +17,8 @@ for scale in (0, 2, 9):
         answer = {"schema": json.dumps(schema)}
         for _ in range(100):
             # The digits of the second and third kind start with what could be their length.
-            unscaled = rng.choice([rng.randrange(-300, 300), rng.randrange(0x200, 0x300), rng.randrange(0x40000, 0x50000),
-                                   rng.randrange(-10**37, 10**37)])
+            unscaled = rng.choice([rng.randrange(-300, 300), rng.randrange(0x200, 0x300),
+                                   rng.randrange(0x40000, 0x50000), rng.randrange(-10**37, 10**37)])
             number = decimal.Decimal(unscaled).scaleb(-scale)
             text = format(number, "f")
             if schema is of_bytes:

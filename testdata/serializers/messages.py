@@ -19,9 +19,11 @@ SCALARS = {
 }
 # Most of these texts are also valid Base64.
 BUILT_IN = {
-    "StringValue": ("wrappers", ["paid", ""]), "BytesValue": ("wrappers", ["CAE="]), "Int64Value": ("wrappers", ["1234"]),
+    "StringValue": ("wrappers", ["paid", ""]), "BytesValue": ("wrappers", ["CAE="]),
+    "Int64Value": ("wrappers", ["1234"]),
     "BoolValue": ("wrappers", [True]), "Duration": ("duration", ["100s"]), "FieldMask": ("field_mask", ["name"]),
-    "Timestamp": ("timestamp", ["2023-11-14T22:13:20Z"]), "Value": ("struct", ["paid", 1.5]), "Struct": ("struct", [{"a": "b"}]),
+    "Timestamp": ("timestamp", ["2023-11-14T22:13:20Z"]), "Value": ("struct", ["paid", 1.5]),
+    "Struct": ("struct", [{"a": "b"}]),
 }
 ANY = "google.protobuf.Any"
 # The implementation in C writes extensions last. That in pure Python sorts them among the fields, as Java does.
@@ -47,8 +49,8 @@ def generate_schema():
         if shape in oneofs:
             oneofs[shape] += f"{kind} {name} = {number}; "
         else:
-            declared = {"single": f"{optional} {kind}", "list": f"repeated {kind}", "map": f"map<string, {kind}>"}[shape]
-            lines.append(f"{declared} {name} = {number};")
+            declared = {"single": f"{optional} {kind}", "list": f"repeated {kind}", "map": f"map<string, {kind}>"}
+            lines.append(f"{declared[shape]} {name} = {number};")
     lines += [f"oneof {name} {{ {members} }}" for name, members in oneofs.items() if members]
     if syntax != "proto3":
         kind = rng.choice(["int32", "E", "M", ANY])

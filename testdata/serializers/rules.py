@@ -7,7 +7,10 @@ from confluent_kafka.schema_registry import Schema
 from confluent_kafka.schema_registry.avro import AvroSerializer
 from confluent_kafka.schema_registry.json_schema import JSONSerializer
 from confluent_kafka.schema_registry.rule_registry import RuleRegistry
-from confluent_kafka.schema_registry.rules.encryption.encrypt_executor import EncryptionExecutor, FieldEncryptionExecutor
+from confluent_kafka.schema_registry.rules.encryption.encrypt_executor import (
+    EncryptionExecutor,
+    FieldEncryptionExecutor,
+)
 from confluent_kafka.schema_registry.rules.encryption.localkms.local_driver import LocalKmsDriver
 
 from cases import CONTEXT, SUBJECT, emit, new_registry, rng
@@ -38,7 +41,8 @@ def generate_schemas():
     kind, refers = rng.choice(["AVRO", "JSON"]), rng.random() < 0.4
     if kind == "AVRO":
         person = {"type": "record", "name": "Person", "fields": [{"name": "passport", "type": "string", **tags}]}
-        root = {"type": "record", "name": "Root", "fields": [{"name": "person", "type": "Person" if refers else person}]}
+        field = {"name": "person", "type": "Person" if refers else person}
+        root = {"type": "record", "name": "Root", "fields": [field]}
     else:
         person = {"type": "object", "properties": {"passport": {"type": "string", **tags}}}
         root = {"type": "object", "properties": {"person": {"$ref": "Person"} if refers else person}}
@@ -65,7 +69,8 @@ for _ in range(150):
     if answer["schemaType"] == "AVRO":
         serialize = AvroSerializer(registry, None, **options)
     else:
-        serialize = JSONSerializer(None, registry, json_encode=lambda v: json.dumps(v, separators=(",", ":")), **options)
+        compact = json.JSONEncoder(separators=(",", ":")).encode
+        serialize = JSONSerializer(None, registry, json_encode=compact, **options)
     written = serialize(copy.deepcopy(VALUE), CONTEXT)
     if SECRET.encode() in written:
         emit(answer, VALUE, written, read=VALUE, referenced=referenced)
