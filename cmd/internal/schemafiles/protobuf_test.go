@@ -37,6 +37,9 @@ func TestExtensions(t *testing.T) {
 		} {
 			wantJSON(t, typ, written, want)
 			wantJSON(t, typ.ForKeys(), written, want)
+			if written == lateStop { // Go writes extensions first, but a publish has all fields in the order of their numbers.
+				written = "\x08\x01\xa2\x06\x04late\xaa\x06\x024B"
+			}
 			if got, err := typ.Encode([]byte(want)); string(got) != written {
 				t.Errorf("%s gives %q, %v", want, got, err)
 			}
