@@ -16,7 +16,8 @@ SUBJECT = "topic-value"
 
 
 def new_registry():
-    return SchemaRegistryClient.new_client({"url": "mock://"})
+    # The mock opens no connection, and loading the CA certificates for each one would take most of the time.
+    return SchemaRegistryClient.new_client({"url": "mock://", "ssl.ca.location": False})
 
 
 def emit(schema, published, written, read=None, refusal="", referenced=None):
