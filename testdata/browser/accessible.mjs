@@ -16,7 +16,7 @@ export async function run(it) {
   await page.getByLabel('Message').fill('for everybody');
   await page.getByLabel('Message').press('Enter');
   await page.getByText('Coordinators and partitions').click();
-  await shows(it, page, { '#chat': /for everybody\s*\[/, '#orders-state': 'live', '#groups': /n\d/, '#events': /connected/ });
+  await shows(it, page, { '#chat [data-position]': /for everybody/, '#orders-state': 'live', '#groups': /n\d/, '#events': /connected/ });
   await check('the demo');
 
   await page.getByRole('banner').getByRole('link', { name: 'Console' }).click();

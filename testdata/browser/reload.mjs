@@ -10,7 +10,8 @@ export async function run(it) {
   await stream.more(100);
   await page.getByLabel('Message').fill('before the reload');
   await page.getByLabel('Message').press('Enter');
-  await it.until('the message', page, () => /before the reload\[/.test(document.getElementById('chat').textContent));
+  const arrived = page.locator('#chat [data-position]', { hasText: 'before the reload' });
+  await arrived.waitFor();
   for (let i = 1; i <= 3; i++) {
     const before = stream.sent.length;
     await page.reload();
@@ -19,7 +20,7 @@ export async function run(it) {
     it.check(subs.length === 1 && subs[0].resume?.length === 4, `reload ${i} subscribed with ${JSON.stringify(subs)}`);
   }
   await it.until('the resume to be reported', page, () => document.getElementById('events').textContent.includes('reloaded, resumed on'));
-  await it.until('the message from before the reload', page, () => document.querySelectorAll('#chat li').length > 0 && /before the reload\[/.test(document.getElementById('chat').textContent));
+  await arrived.waitFor();
   it.check((await page.locator('#chat').textContent()).split('before the reload').length === 2, 'the message is there more than once');
   stream.judge(it, 'over reloads');
   for (const what of ['missed', 'repeated']) it.check(await number(page, what) === 0, `the page says that records were ${what}: ${await number(page, what)}`);

@@ -1,7 +1,10 @@
 // The demo's page.
-import { Tidewire } from './tidewire.js';
+import { Tidewire, indexedDBStore } from './tidewire.js';
+import { CHAT, CHAT_PAGE, offerEarlier, restoreChat, savedChat, showEarlier, showMessage } from './chat.js';
+import { showForm } from './compose.js';
 import { Count } from './count.js';
 import { $, element, put } from './dom.js';
+import { FlightSocket, isInFlight } from './flight.js';
 import { showOrders } from './orders.js';
 import { PageStorage } from './storage.js';
 
@@ -61,140 +64,15 @@ function draw() {
   dirty.clear();
 }
 
-// Chat: the user's own message is shown at once, pale. It gets its position when its record arrives from Kafka.
-const mine = new Map(); // header chat-line, which is also the message id -> its line
-
-const CHAT_PAGE = 20;
-const MAX_LINES = 1000;
-
-function newLine(from, text) {
-  const li = element('li');
-  li.saved = [from, text];
-  li.append(element('b', `${from}: `), text);
-  return li;
-}
-
-function chatLine(from, text) {
-  const li = newLine(from, text);
-  const box = $('chat-log'), lines = $('chat');
-  const atEnd = box.scrollHeight - box.scrollTop - box.clientHeight < 30;
-  lines.append(li);
-  if (lines.childElementCount >= CHAT_PAGE) offerEarlier();
-  while (lines.childElementCount > MAX_LINES) {
-    lines.firstChild.remove();
-    endEarlier(FULL); // Earlier messages would leave a hole where this line was.
-  }
-  if (atEnd) box.scrollTop = box.scrollHeight;
-  return li;
-}
-
-// contentOf returns the author and the text of a record, whatever its value is.
-function contentOf(m) {
-  const d = m.value;
-  const isMessage = m.kind === 'json' && d !== null && typeof d === 'object' && 'text' in d;
-  return isMessage ? [String(d.from ?? '?'), String(d.text)] : ['?', { text: d, bytes: '(bytes)', null: '(tombstone)' }[m.kind] ?? m.json];
-}
-
-const FULL = `This page shows at most ${MAX_LINES.toLocaleString('en')} messages.`;
-let hasEarlier = true, isLoadingEarlier = false;
-
-function offerEarlier() {
-  $('earlier').hidden = !hasEarlier;
-}
-
-function noteEarlier(text) {
-  put('earlier-note', text);
-  $('earlier-note').hidden = !text;
-}
-
-function endEarlier(why) {
-  if (document.activeElement === $('earlier')) $('chat-log').focus({ preventScroll: true });
-  hasEarlier = false;
-  offerEarlier();
-  noteEarlier(why);
-}
-
-// newEarlier returns the next page with lines that are not shown. After a reload, the first pages have the restored ones.
-async function newEarlier(room) {
-  for (;;) {
-    const page = await room.earlier({ limit: CHAT_PAGE, signal: AbortSignal.timeout(10_000) });
-    const shown = new Set([...$('chat').children].map((li) => String(li.saved[2])));
-    const records = page.records.filter((m) => !shown.has(String(m.position)));
-    if (records.length || !page.records.length || !page.hasMore) return { ...page, records };
-  }
-}
-
-async function showEarlier(room) {
-  if (isLoadingEarlier) return;
-  isLoadingEarlier = true;
-  const page = await newEarlier(room).catch((error) => ({ records: [], hasMore: true, error }));
-  isLoadingEarlier = false;
-  if (!hasEarlier) return;
-  const box = $('chat-log');
-  const below = box.scrollHeight - box.scrollTop;
-  for (const m of page.records.reverse()) {
-    $('chat').prepend(newLine(...contentOf(m)));
-    arrived($('chat').firstChild, m.position);
-  }
-  if (page.error) noteEarlier(page.error.code === 'aborted' ? 'No node has answered. Try again.' : page.error.message);
-  else if (!page.hasMore) endEarlier(page.limited ? `Earlier messages are out of reach (${page.limited}).` : 'This is the start of the chat.');
-  else if ($('chat').childElementCount + CHAT_PAGE > MAX_LINES) endEarlier(FULL);
-  else noteEarlier(page.records.length ? '' : 'The node is still searching. Try again.');
-  // The lines that the user was reading stay in view, below the last of the new ones.
-  box.scrollTop = box.scrollHeight - below - (page.records.length ? box.clientHeight / 2 : box.scrollHeight);
-}
-
-function chat(m) {
-  const mid = m.headers['chat-line'];
-  let li = mine.get(mid);
-  if (li) {
-    mine.delete(mid);
-    li.className = '';
-    li.querySelector('.meta')?.remove();
-  } else {
-    li = chatLine(...contentOf(m));
-  }
-  // Lines that are still being sent stay last, so that every tab shows the others in Kafka's order.
-  const unsent = [...mine.values()].find((line) => line.isConnected) ?? null;
-  if (li.nextSibling !== unsent) $('chat').insertBefore(li, unsent);
-  arrived(li, m.position);
-}
-
-function arrived(li, pos) {
-  li.saved[2] = pos;
-  const meta = element('span', `[${pos.join(', ')}]`, 'meta');
-  meta.title = 'its position: partition, epoch, sequence number';
-  li.append(meta);
-}
-
-function newMid() {
-  return [...crypto.getRandomValues(new Uint8Array(16))].map((b) => b.toString(16).padStart(2, '0')).join('');
-}
-
-$('name').value = `guest-${newMid().slice(0, 4)}`;
-$('say').addEventListener('submit', (event) => {
-  event.preventDefault();
-  const text = $('text').value.trim(), from = $('name').value.trim();
-  if (!text || !from) return;
-  const mid = newMid();
-  const li = chatLine(from, text);
-  li.className = 'waiting';
-  li.append(element('span', 'sending…', 'meta'));
-  mine.set(mid, li);
-  $('text').value = '';
-  $('chat-log').scrollTop = $('chat-log').scrollHeight;
-  client.publish('/chat/general', { from, text }, { mid, headers: { 'chat-line': mid }, ack: 'replicated' }).catch((err) => {
-    mine.delete(mid);
-    li.querySelector('.meta').textContent = `not sent: ${err.message}`;
-  });
-});
-
 // The connection. The page starts on the node that it was loaded from.
 let received = 0, moves = 0, here = null;
 // manual is the command with which people kill nodes that the demo does not run itself.
 const { nodes, manual, orders: hasOrders } = await (await fetch('/demo/config')).json();
 nodes.sort((a, b) => (String(b.port) === location.port) - (String(a.port) === location.port));
-const client = new Tidewire({ nodes: nodes.map((n) => `ws://${location.hostname}:${n.port}`), inOrder: true });
+const client = new Tidewire({
+  nodes: nodes.map((n) => `ws://${location.hostname}:${n.port}`), inOrder: true,
+  store: indexedDBStore(), storeKey: 'demo', WebSocket: FlightSocket,
+});
 
 function where(text, node) {
   here = node ?? null;
@@ -211,15 +89,16 @@ client.on('live', ({ node }) => {
   if (!last) logEvent(`connected to ${node}`);
   last = node;
 });
-client.on('connecting', () => {
-  $('flight').checked = false; // the client also ends a pause when the page is shown again
-  where(last ? `left ${last}, moving…` : 'connecting…');
-});
-client.on('paused', () => where($('flight').checked ? 'flight mode' : 'paused while hidden'));
-$('flight').addEventListener('change', ({ target }) => {
-  logEvent(`flight mode ${target.checked ? 'on' : 'off'}`);
-  if (target.checked) client.pause();
-  else client.resume();
+function showOffline() {
+  if (isInFlight()) where('flight mode');
+  else if (client.state === 'paused') where('paused while hidden');
+  else where(last ? `left ${last}, moving…` : 'connecting…');
+}
+for (const event of ['connecting', 'paused']) client.on(event, showOffline);
+$('flight').addEventListener('change', () => {
+  logEvent(`flight mode ${isInFlight() ? 'on' : 'off'}`);
+  showOffline();
+  client.networkChanged();
 });
 client.on('moved', () => moves++);
 
@@ -249,7 +128,7 @@ function stream(subject, from, show, state) {
 }
 
 const prices = stream('/prices/*', { history: 200 }, price, () => [...tiles.values()].map((t) => [t.symbol, t.bids]));
-const talk = stream('/chat/general', { last: CHAT_PAGE }, chat, () => [...$('chat').children].map((li) => li.saved).filter((line) => line[2]).slice(-50));
+const talk = stream(CHAT, { last: CHAT_PAGE }, showMessage, savedChat);
 for (const [symbol, bids] of prices.before) {
   const t = tileFor(symbol);
   if (t) {
@@ -258,7 +137,8 @@ for (const [symbol, bids] of prices.before) {
   }
 }
 draw();
-for (const [from, text, pos] of talk.before) arrived(chatLine(from, text), pos);
+restoreChat(talk.before);
+showForm(client);
 
 if (hasOrders) showOrders(client);
 else $('orders-part').hidden = true;
@@ -326,6 +206,9 @@ async function control(what, id) {
   refresh();
 }
 
+// onSingleClick ignores the second click of a double click, because the button may do the opposite by then.
+const onSingleClick = (act) => (event) => event.detail > 1 || act();
+
 function stateOf(n) {
   if (n.state === 'running') return n.ready ? `running, ${n.connections} connected` : 'running, not ready';
   return n.crashed ? 'crashed' : n.state;
@@ -336,7 +219,7 @@ function showNode(n) {
     const root = element('li');
     const what = root.appendChild(element('span', '', 'what'));
     const button = root.appendChild(element('button'));
-    button.addEventListener('click', () => control(button.dataset.what, n.id));
+    button.addEventListener('click', onSingleClick(() => control(button.dataset.what, n.id)));
     return { root, what, button };
   });
   const label = `${n.id}: ${stateOf(n)}${n.id === here ? ', you are here' : ''}`;
@@ -352,19 +235,43 @@ function showNode(n) {
 
 // The page's main button crashes a node. If most nodes are stopped, it starts one.
 let revive; // the node that it starts
-$('stop-here').addEventListener('click', () => control(...(revive ? ['start', revive] : ['crash', here])));
+$('stop-here').addEventListener('click', onSingleClick(() => control(...(revive ? ['start', revive] : ['crash', here]))));
+
+const NUMBERS = ['none', 'one', 'two'];
+
+/** @type {(nodes: {state: string, ready: boolean}[]) => {needed: number, advice: string}} */
+function majorityOf(nodes) {
+  const majority = Math.floor(nodes.length / 2) + 1;
+  const up = nodes.filter((n) => n.state === 'running' || n.state === 'starting').length;
+  const needed = Math.max(0, majority - up);
+  if (needed) {
+    const down = `${nodes.length - up} of ${nodes.length} nodes are down, and new records need ${NUMBERS[majority] ?? majority} that run.`;
+    return { needed, advice: `${down} Start ${NUMBERS[needed] ?? needed} again: nothing is lost.` };
+  }
+  const isWaiting = !here && !nodes.some((n) => n.state === 'running' && n.ready);
+  return { needed, advice: isWaiting ? 'Enough nodes are up. Records continue as soon as they are ready.' : '' };
+}
 
 function showMajority(nodes) {
-  const stopped = nodes.filter((n) => n.state !== 'running');
-  const lacks = stopped.length > nodes.length / 2;
-  revive = lacks ? stopped[0].id : undefined;
-  $('majority').hidden = !lacks;
-  if (lacks) put('majority', `${stopped.length} of ${nodes.length} nodes are down, and new records need a majority. Start one again: nothing is lost.`);
-  put('stop-here', lacks ? `Start ${revive} again` : 'Crash the node you are on');
+  const { needed, advice } = majorityOf(nodes);
+  const next = nodes.find((n) => n.state === 'stopped') ?? nodes.find((n) => n.state === 'stopping');
+  revive = needed ? next?.id : undefined;
+  $('majority').hidden = !advice;
+  put('majority', advice);
+  put('stop-here', revive ? `Start ${revive} again` : 'Crash the node you are on');
   $('stop-here').hidden = Boolean(manual);
-  $('manual').hidden = !manual || !(lacks || here);
-  put('command', `${manual} ${lacks ? `start ${revive}` : `kill ${here}`}`);
-  $('stop-here').disabled = lacks ? stopped[0].state !== 'stopped' : !here;
+  $('manual').hidden = !manual || !(revive || here);
+  put('command', `${manual} ${revive ? `start ${revive}` : `kill ${here}`}`);
+  $('stop-here').disabled = revive ? next.state !== 'stopped' : !here;
+}
+
+let wereReady = [];
+
+// reconnectToNew ends the client's backoff, which has grown to half a minute after a long outage.
+function reconnectToNew(nodes) {
+  const ready = nodes.filter((n) => n.state === 'running' && n.ready).map((n) => n.id);
+  if (client.state !== 'paused' && ready.some((id) => !wereReady.includes(id))) client.resume();
+  wereReady = ready;
 }
 
 // showUnknown replaces the last status, which would show running nodes after the demo has ended.
@@ -372,6 +279,7 @@ function showUnknown() {
   logEvent('the demo does not answer');
   for (const id of rows.nodes.keys()) showNode({ id, state: 'unknown' });
   $('majority').hidden = true;
+  wereReady = [];
   $('stop-here').disabled = true;
 }
 
@@ -384,6 +292,7 @@ async function refresh() {
     failures = 0;
     s.nodes.forEach(showNode);
     showMajority(s.nodes);
+    reconnectToNew(s.nodes);
     for (const g of s.groups) cells('groups', g.group, [g.group, g.leader || 'none', g.term, g.applied]);
     for (const p of s.partitions) cells('partitions', `${p.topic}/${p.partition}`, [`${p.topic}/${p.partition}`, p.coordinator || 'none', p.epoch, p.seqno]);
   } catch {

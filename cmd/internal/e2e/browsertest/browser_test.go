@@ -29,6 +29,8 @@ func TestBrowser(t *testing.T) {
 		d.run(t, "widgets", map[string]any{"clients": d.Clients, "serve": builtExamples(t)})
 	})
 	t.Run("reload", func(t *testing.T) { d.run(t, "reload", nil) })
+	t.Run("unsent messages", func(t *testing.T) { d.run(t, "unsent", nil) })
+	t.Run("all nodes crashed", func(t *testing.T) { d.run(t, "majority", nil) })
 	t.Run("offline", func(t *testing.T) { d.run(t, "offline", nil) })
 	t.Run("scrolling back", func(t *testing.T) {
 		var records []*kgo.Record
