@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
+	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/internal/fields"
 )
 
@@ -31,6 +32,8 @@ type Mapping struct {
 	hasConditions bool
 	// explained counts the rows that Explain has seen, for SortWarnings.
 	explained sharedKindCounts
+	// met is the highest revision that has changed a key which the mapping has built.
+	met port.HighestRevision
 }
 
 // A templatePart is either fixed text or a placeholder that refers to a part of the record.
@@ -229,6 +232,9 @@ func (m *Mapping) Fingerprint() string {
 	return fmt.Sprintf("bridge.Mapping{Name:%q, Source:%q, parts:[]bridge.keyPart{%s}, keys:%t, values:%t, each:%t, state:%t}",
 		m.Name, m.Source, strings.Join(parts, ", "), m.usesKey, m.usesValue, m.expandsArray, m.hasState)
 }
+
+// MetRevision returns the highest port.Revision that has changed a key which the mapping has built so far.
+func (m *Mapping) MetRevision() port.Revision { return m.met.Load() }
 
 // Revision returns a non-empty text if the mapping may build other keys than in release 01220a2f. Since that release, a
 // path leads into JSON inside a string, and [*] no longer expands Debezium's placeholder. Callers hash the revision

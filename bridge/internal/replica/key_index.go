@@ -19,9 +19,6 @@ import (
 // is a series of its own, because a position never means two records. So nothing has to invalidate the index after a
 // truncation, a seek or a failover: those open an epoch, which is not covered yet.
 
-// keyRevision must rise whenever a release gives some record other keys under the same settings.
-const keyRevision = 1
-
 // An epochSpan is the offsets of a partition that have their positions in one epoch. They are Kafka's offsets.
 type epochSpan struct {
 	keyoffsets.Range
@@ -64,7 +61,7 @@ func (p *Partition) spanAt(l *ledger.Ledger, offset port.Offset) (span epochSpan
 // identity returns all that decides which keys the offsets of an epoch have. Nodes of the same settings agree on it.
 func (p *Partition) identity(id epochID) []byte {
 	d := p.decoder
-	b := fmt.Appendf(nil, "%d %q %d %v %t %t %q", keyRevision, p.TP.Topic, p.TP.Partition, id, d.KeysWithSchema, d.ValuesWithSchema, d.Name)
+	b := fmt.Appendf(nil, "%d %q %d %v %t %t %q", port.CurrentRevision, p.TP.Topic, p.TP.Partition, id, d.KeysWithSchema, d.ValuesWithSchema, d.Name)
 	if p.mappedView != nil {
 		b = fmt.Appendf(b, " %q %v %v", p.From.Topic, p.mappedView.mapping.Fingerprint(), p.mappedView.mapping.Revision())
 	}

@@ -26,7 +26,7 @@ func (g *generation) loadFile() error {
 			m.SyncedAtSave = m.SyncedAt
 		}
 	}
-	if m.Indexes != nil && (m.SchemaKeys != g.decoder.KeysWithSchema || m.RecordFormat != g.decoder.Name) {
+	if m.Indexes != nil && (m.SchemaKeys != g.decoder.KeysWithSchema || m.RecordFormat != g.decoder.Name+revisionSuffix(m.Revision)) {
 		return errors.New("its keys were decoded in another way")
 	}
 	if g.isPermissionTable && m.lacksUnreadableTracking() {
@@ -34,6 +34,9 @@ func (g *generation) loadFile() error {
 	}
 	if m.mayLackOldFormats(g.topic) {
 		return errors.New("an earlier release has skipped records, which may be readable now")
+	}
+	if err := g.checkDecoderRevision(f, m); err != nil {
+		return err
 	}
 	if err := g.checkRevision(f, m); err != nil {
 		return err

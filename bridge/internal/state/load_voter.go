@@ -89,12 +89,16 @@ func (t *table) voterMayHaveOldTopic() bool {
 func (g *generation) receiveIndex(peers port.StatePeers, x *index, onProgress func()) (*keyindex.Index, *manifest, error) {
 	var m *manifest
 	limit := g.svc.cfg.Cache.Budget() // A larger index could exhaust the node's memory.
+	settings := x.settingsHash
+	if g.svc.cfg.MayBeRevised(g.topic) { // A voter of an earlier release then refuses, as it cannot tell what differs.
+		settings += revisionMark(port.CurrentRevision)
+	}
 	keys, err := x.decode(func(emit func([]byte) error) error {
 		ctx, cancel := context.WithCancel(g.ctx)
 		defer cancel()
 		silence := time.AfterFunc(voterTimeout, cancel)
 		defer silence.Stop()
-		return peers.Index(ctx, x.name, x.settingsHash, func(chunk []byte) error {
+		return peers.Index(ctx, x.name, settings, func(chunk []byte) error {
 			onProgress()
 			silence.Reset(voterTimeout)
 			switch {

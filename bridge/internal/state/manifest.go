@@ -8,6 +8,7 @@ import (
 	"github.com/tidewire/tidewire/bridge/internal/mapping"
 	"github.com/tidewire/tidewire/bridge/internal/state/keyindex"
 	"github.com/tidewire/tidewire/bridge/internal/state/rowfile"
+	"github.com/tidewire/tidewire/bridge/port"
 )
 
 // A manifest describes the saved indexes and rows of a table. It is stored in the disk store, and is also sent ahead of
@@ -27,6 +28,9 @@ type manifest struct {
 	KnowsExtensions bool `json:"KnowsExtensions,omitempty"`
 	// HasExtensions means that the saved settings hashes have extensionsMark. It is never set for an edge node.
 	HasExtensions bool `json:"HasExtensions,omitempty"`
+	// WriterRevision is the writer's port.CurrentRevision, and Revision that of the table: see decoder_revision.go.
+	WriterRevision port.Revision `json:"WriterRevision,omitempty"`
+	Revision       port.Revision `json:"Revision,omitempty"`
 	// TracksSkipped means that the indexes were built by a release that sets Skipped. See skipped.go.
 	TracksSkipped bool          `json:"TracksSkipped,omitempty"`
 	Skipped       *skippedBatch `json:"Skipped,omitempty"`
@@ -72,7 +76,7 @@ func (m *manifest) lacksUnreadableTracking() bool {
 
 // newManifest returns a manifest for the table as it is now. snapshotFor adds the indexes and their schemas.
 func (g *generation) newManifest() *manifest {
-	return &manifest{
+	m := &manifest{
 		Format:          keyindex.Format,
 		SchemaKeys:      g.decoder.KeysWithSchema,
 		RecordFormat:    g.decoder.Name,
@@ -87,6 +91,8 @@ func (g *generation) newManifest() *manifest {
 		Mispartitioned:  g.mispartitioned.Load(),
 		Indexes:         make(map[string]indexManifest),
 	}
+	m.setRevision(g.updateRevision())
+	return m
 }
 
 // snapshotFor returns a snapshot of the keys, and adds the index's metadata and the table's schemas to a manifest. It
@@ -107,6 +113,9 @@ func (x *index) snapshotFor(m *manifest) *keyindex.Snapshot {
 
 // refreshManifest implements storeOwner.
 func (t *table) refreshManifest(m *manifest) {
+	if t.loadedAt.Load() != 0 { // Until then the rows are not checked.
+		m.setRevision(t.revision.Load())
+	}
 	m.Skipped = cmp.Or(m.Skipped, t.skipped.Load())
 	m.DeleteRetention = time.Duration(t.deleteRetention.Load())
 	for _, x := range t.indexes {

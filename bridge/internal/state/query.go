@@ -186,6 +186,7 @@ func (s *Service) snapshotForQuery(ctx context.Context, p *partition, q port.Sta
 			g.awaitBounds(bounds, resumeTimeout)
 		}
 	}
+	g.updateRevision()
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if q.Held != nil && x.resync.covers(q.Held) {
@@ -261,6 +262,9 @@ func (s *stateList) asState(tp port.TopicPartition) *port.State {
 	}
 	if s.generation.hasExtensions.Load() {
 		state.Settings, state.SameSettings = state.Settings+extensionsMark, false
+	}
+	if r := s.generation.revision.Load(); r > 0 {
+		state.Settings, state.SameSettings = state.Settings+revisionMark(r), false
 	}
 	return state
 }

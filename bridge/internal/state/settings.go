@@ -94,15 +94,22 @@ func (s *Service) compareSettings(ctx context.Context) {
 		if s.peersLackExtensions.Load() && x.table.hasExtensions.Load() {
 			own.Hashes[x.name] += extensionsMark
 		}
+		// Nodes of one release need not have met the same records, so they do not compare their tables' revisions.
+		if s.peersDecodeDifferently.Load() {
+			own.Hashes[x.name] += revisionMark(x.table.revision.Load())
+		}
 		own.Changed[x.name] = x.currentResyncPoint().SettingsChangedAt
 	}
 	if len(indexes) == 0 {
 		return
 	}
-	own.Hashes[revisionSentinel], own.Hashes[extensionsSentinel] = 1, 1
+	for _, sentinel := range sentinels {
+		own.Hashes[sentinel] = 1
+	}
 	others, answered := s.reportSettings(ctx, own)
 	if answered {
 		s.peersLackExtensions.Store(others.Changed[extensionsSentinel] == 0)
+		s.peersDecodeDifferently.Store(others.Changed[decoderSentinel] == 0)
 	}
 	for _, name := range others.Differ {
 		if x := indexes[name]; x != nil {

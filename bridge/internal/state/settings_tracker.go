@@ -21,7 +21,7 @@ type settingsTracker struct {
 }
 
 // sentinels are the names by which nodes tell that they are newer than a release.
-var sentinels = [...]string{revisionSentinel, extensionsSentinel}
+var sentinels = [...]string{revisionSentinel, extensionsSentinel, decoderSentinel}
 
 type reportedSettings struct {
 	hash       uint64    // hash is the last one that any node has reported.

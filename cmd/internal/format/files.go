@@ -56,6 +56,7 @@ func (t *Topic) UseFiles(files Files) {
 	for _, typ := range []*schemafiles.Type{files.Key, files.Value} {
 		if typ != nil {
 			t.Name += fmt.Sprintf(" %s %t", typ.Digest, files.HidesFields)
+			t.met.Raise(typ.Revision())
 		}
 	}
 	writesKeys := t.Key == port.Unchanged || files.Key != nil && t.window == 0

@@ -52,6 +52,8 @@ type Topic struct {
 
 	revised atomic.Bool // see revise
 	hasRows atomic.Bool // the last value was a table's, and not a document
+
+	met port.HighestRevision // It is the result of port.RecordFormat.Revision.
 }
 
 // A conversion is the work on one record. Its key and its value each help to understand the other.
@@ -85,7 +87,7 @@ func New(key, value string, registry bool) *Topic {
 		return port.Decoded
 	}
 	t.RecordFormat = port.RecordFormat{
-		Name: key + "=" + value, Convert: t.convert,
+		Name: key + "=" + value, Convert: t.convert, Revision: t.met.Load,
 		Key: decoding(key, t.key == Connect || t.key == "schema"), Value: decoding(value, IsTable(value)),
 	}
 	if IsTable(value) || key == Connect || t.window > 0 {

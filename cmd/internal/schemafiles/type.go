@@ -33,6 +33,14 @@ func (t *Type) ForKeys() *Type {
 	return &keys
 }
 
+// Revision returns the last port.Revision that has changed the JSON of some record of the type.
+func (t *Type) Revision() (r port.Revision) {
+	for _, v := range t.versions {
+		r = max(r, v.Revision())
+	}
+	return r
+}
+
 // A version is one definition of a type, with all that it refers to.
 type version struct {
 	*schema.Plain
