@@ -164,7 +164,7 @@ func fieldFault(what string, raw []byte, p templatePart) Fault {
 
 // valueFault returns the reason why a JSON value cannot be a segment of a key, or the zero Fault if it can.
 func (p *templatePart) valueFault(name string, value []byte) Fault {
-	text := p.segmentText(value)
+	text := scalarText(fields.Unwrap(value))
 	switch {
 	case len(text) > 0:
 	case value[0] == '{':

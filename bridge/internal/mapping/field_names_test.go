@@ -13,7 +13,7 @@ func TestFieldNamesMatchThoseOfFilters(t *testing.T) {
 	r := port.Record{Key: []byte("\ufeff" + `{"id":7}`), Value: []byte("\ufeff" + `{"n":4.20e1,"s":"042","key":"k","m":[{"id":1},{"id":1.0},{"id":2}]}`)}
 	prints := map[string]bool{}
 	for template, want := range map[string]string{
-		"${n}": "42", "${value.n}": "4.20e1", "${s}": "042", "${m[*].id}": "1 2", "${value.m[*].id}": "1 1.0 2", "${key.id}/${value.key}": "7/k",
+		"${n}": "42", "${value.n}": "42", "${s}": "042", "${m[*].id}": "1 2", "${value.m[*].id}": "1 1.0 2", "${key.id}/${value.key}": "7/k",
 	} {
 		m, err := ParseMapping("out=in:" + template)
 		if err != nil {

@@ -83,7 +83,7 @@ func (m *Mapping) buildKeys(keys [][]byte, r port.Record, kinds *Kinds) [][]byte
 				continue
 			}
 		default:
-			found = p.segmentText(lookupField(in, p.path))
+			found = m.segmentText(&p, lookupField(in, p.path))
 		}
 		if !isValidSegment(found) {
 			return keys
@@ -96,7 +96,7 @@ func (m *Mapping) buildKeys(keys [][]byte, r port.Record, kinds *Kinds) [][]byte
 	arrayPart := &m.parts[slices.IndexFunc(m.parts, func(p templatePart) bool { return p.expandsArray })]
 	seen := make(map[string]struct{})
 	_ = jsontext.EachElement(array, func(element []byte) error {
-		element = arrayPart.segmentText(lookupField(element, arrayPart.elementPath))
+		element = m.segmentText(arrayPart, lookupField(element, arrayPart.elementPath))
 		if _, isDuplicate := seen[string(element)]; isDuplicate || !isValidSegment(element) {
 			return nil
 		}
@@ -152,16 +152,24 @@ func lookupField(value []byte, path []string) []byte {
 	return value
 }
 
-// segmentText returns the text that a JSON value has in a key. An integer without a point or an exponent is never
-// normalized, however long it is, because it must match the same id in a token's claim.
-func (p *templatePart) segmentText(value []byte) []byte {
-	value = fields.Unwrap(value)
+// segmentText returns the text that a JSON value has in a key, and notes if earlier releases gave it another.
+func (m *Mapping) segmentText(p *templatePart, value []byte) []byte {
+	value, isChanged := port.WriteOutNumber(p.normalized(fields.Unwrap(value)))
+	if isChanged {
+		m.met.Raise(port.Revision1)
+	}
+	return scalarText(value)
+}
+
+// normalized gives equal numbers the same text, if the part does that. An integer without a point or an exponent is
+// never normalized, however long it is, because it must match the same id in a token's claim.
+func (p *templatePart) normalized(value []byte) []byte {
 	if p.normalizesNumbers && (bytes.ContainsAny(value, ".eE") || string(value) == "-0") {
 		if n, ok := fields.ParseNumber(value); ok && !n.Huge() {
 			return []byte(n.String())
 		}
 	}
-	return scalarText(value)
+	return value
 }
 
 // scalarText returns the content of a JSON string, or the literal text of a number or boolean. It returns nil for null,

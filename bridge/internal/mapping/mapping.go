@@ -47,7 +47,7 @@ type templatePart struct {
 	// keySegment is N for ${key[N]}, and fields.NoSegment for other placeholders.
 	keySegment int
 	// normalizesNumbers means that equal numbers, such as 42 and 42.0, give the same key, just as they match the same
-	// filter. It is false for ${value.id}, because released mappings of that form keep a number as it is written.
+	// filter. It is false for ${value.id}, because released mappings of that form keep 42.0 as it is written.
 	normalizesNumbers bool
 	// direction is set if the part sorts the lists.
 	direction fields.Direction

@@ -41,7 +41,7 @@ func (v *mappedView) mapRecords(records []port.Record, positions []port.Position
 		at := recordLocation{v.source.TP, scale.Kafka(r.Offset), positions[i]}
 		readKey, readValue := true, true
 		if d.KeysDecoded {
-			r.Key, readKey = d.schemas.key(find, r.Key, at)
+			r.Key, readKey = d.key(find, r.Key, at)
 			if !readKey {
 				r.Key = nil
 			}

@@ -55,7 +55,7 @@ func (p *Partition) decodeKeys(records []port.Record, positions []port.Position)
 	d := p.decoder
 	to := Rekeyed{Used: len(records)}
 	for i, r := range records {
-		key, readable := d.schemas.key(p.find, r.Key, recordLocation{p.TP, r.Offset, positions[i]})
+		key, readable := d.key(p.find, r.Key, recordLocation{p.TP, r.Offset, positions[i]})
 		switch {
 		case d.isNoRow(r.Key): // Its format warns of it.
 		case !readable:

@@ -24,7 +24,6 @@ func (s *Service) IsOverShare(ctx context.Context, tp port.TopicPartition, req *
 		// This is checked first, so that only users who are over quota wait for the schema registry.
 		return false
 	}
-	schemas := s.replica.Schemas()
 	find, cancel := t.decoder.FindOrAsk(ctx, s.replica.GroupOf(tp))
 	defer cancel()
 	record := port.Record{Key: req.Key}
@@ -32,7 +31,7 @@ func (s *Service) IsOverShare(ctx context.Context, tp port.TopicPartition, req *
 		// A format that takes publishes needs no registry. TextKeys recognizes a key that it withholds.
 		record, _ = t.decoder.Format.Convert(port.TopicID{}, record, func(port.SchemaID, bool) port.ValueReader { return nil })
 	}
-	key := schemas.TextKeys(find, []port.Record{record})[0]
+	key := t.decoder.TextKeys(find, []port.Record{record})[0]
 	if key == nil { // The key cannot be decoded now, but may turn out to be a new key later.
 		return true
 	}

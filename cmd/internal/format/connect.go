@@ -61,6 +61,10 @@ func (c *conversion) columns(key []byte, find finder) ([]byte, error) {
 		return key, nil
 	case err != nil || string(json) == "null":
 		return nil, err
+	case len(bytes.Trim(key, "0123456789eE")) == 0:
+		// A hexadecimal id such as 12e4 is text, and must not get the subject of the id 120000. Java writes a sign or a
+		// point in each number that has an exponent.
+		return key, nil
 	}
 	c.reviseByContent(json)
 	c.checkKeyTypes(key, json)
@@ -68,11 +72,11 @@ func (c *conversion) columns(key []byte, find finder) ([]byte, error) {
 		json = id
 	}
 	if json[0] != '{' {
-		return textOf(json)
+		return c.keyText(json)
 	}
 	var columns []string
 	err = jsontext.EachField(json, func(_, value []byte) error {
-		text, err := textOf(value)
+		text, err := c.keyText(value)
 		columns = append(columns, string(text))
 		return err
 	})
@@ -116,6 +120,15 @@ func (c *conversion) keyAsJSON() []byte {
 		return nil
 	}
 	return json
+}
+
+// keyText returns the text that a key, or one of its columns, has in a subject.
+func (t *Topic) keyText(json []byte) ([]byte, error) {
+	json, isChanged := port.WriteOutNumber(json)
+	if isChanged {
+		t.met.Raise(port.Revision1)
+	}
+	return textOf(json)
 }
 
 // textOf returns the content of a JSON string, and any other value as it is written.

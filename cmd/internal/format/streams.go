@@ -76,7 +76,7 @@ func (c *conversion) readKey(key []byte, find finder) (text []byte, err error) {
 			text, err = c.bySchema(text, find, false)
 		}
 		if err == nil {
-			text, err = textOf(text)
+			text, err = c.keyText(text)
 		}
 	}
 	if err == nil && len(text) > 0 && text[0] <= 1 { // it would pass for a key with a schema
