@@ -1,6 +1,7 @@
 package schema
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -164,13 +165,19 @@ func (s *extensionSearch) conflict(m protoreflect.MessageDescriptor, d definedEx
 	}
 	for _, key := range []any{extensionNumberOf(d), d.FullName()} {
 		for _, other := range s.definitions[key] {
-			if other.file != d.file || other.FullName() != d.FullName() {
+			if other.file == "" && d.file != "" {
+				return fmt.Errorf("%s has the same number or name, and %w", other, ErrOwnExtension)
+			}
+			if (other.file == "") == (d.file == "") && (other.file != d.file || other.FullName() != d.FullName()) {
 				return fmt.Errorf("%s has the same number or name, so remove one of them", other)
 			}
 		}
 	}
 	return nil
 }
+
+// ErrOwnExtension means that an extension yields to one of the schema itself, which is all that protoc would know.
+var ErrOwnExtension = errors.New("is used, because the type's file defines or imports it")
 
 // field returns the field or extension with a number, or nil.
 func (x *extensions) field(m protoreflect.MessageDescriptor, number protoreflect.FieldNumber) protoreflect.FieldDescriptor {
