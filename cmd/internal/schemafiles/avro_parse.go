@@ -40,26 +40,70 @@ var elementAttribute = map[string]string{"array": "items", "map": "values"}
 type avroFiles struct {
 	roots       map[string]*avroNode   // The key is the path.
 	definitions map[string][]*avroNode // The key is the full name.
+	unparsed    []unparsedFile
 }
 
-func parseAvroFiles(files []file) (*avroFiles, error) {
+// An unparsedFile is an Avro file with a mistake. It stops the start only if a topic may need it.
+type unparsedFile struct {
+	path  string
+	names map[string]bool
+	err   error
+}
+
+func parseAvroFiles(files []file) *avroFiles {
 	a := &avroFiles{roots: make(map[string]*avroNode), definitions: make(map[string][]*avroNode)}
 	for _, f := range files {
 		if suffixOf(f.path) != avroSuffix {
 			continue
 		}
-		tree, err := parseJSON(f)
-		if err != nil {
-			return nil, err
-		}
-		if a.roots[f.path], err = a.parse(&f, tree, ""); err != nil {
-			return nil, err
+		if err := a.add(f); err != nil {
+			a.unparsed = append(a.unparsed, unparsedFile{f.path, f.avroNames(), err})
 		}
 	}
 	for _, nodes := range a.definitions {
 		slices.SortStableFunc(nodes, a.comparePreference)
 	}
-	return a, nil
+	return a
+}
+
+// add adds all definitions of a file, or none.
+func (a *avroFiles) add(f file) error {
+	tree, err := parseJSON(f)
+	if err != nil {
+		return err
+	}
+	own := avroFiles{definitions: make(map[string][]*avroNode)}
+	root, err := own.parse(&f, tree, "")
+	if err != nil {
+		return err
+	}
+	a.roots[f.path] = root
+	for name, nodes := range own.definitions {
+		a.definitions[name] = append(a.definitions[name], nodes...)
+	}
+	return nil
+}
+
+// mistakeIn returns the error of an unparsed file that has a path, or may define a type. Another version must not stand
+// in for one with a mistake, because it could misread that one's records.
+func (a *avroFiles) mistakeIn(name string) error {
+	for _, f := range a.unparsed {
+		if f.path == name || f.names[lastName(name)] {
+			return f.err
+		}
+	}
+	return nil
+}
+
+var nameAttribute = regexp.MustCompile(`"name"\W*"([\w.]+)"`)
+
+// avroNames returns all names that a file's text gives to something, without their namespaces.
+func (f file) avroNames() map[string]bool {
+	names := make(map[string]bool)
+	for _, match := range nameAttribute.FindAllStringSubmatch(f.text, -1) {
+		names[lastName(match[1])] = true
+	}
+	return names
 }
 
 func parseJSON(f file) (tree any, err error) {

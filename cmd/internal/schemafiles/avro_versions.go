@@ -25,6 +25,9 @@ const maxVersions = 64
 // compile returns the versions of the type with a full name, or of the type in the file with that path. The first one is
 // for publishes.
 func (a *avroFiles) compile(name string, namedUnions bool) ([]version, error) {
+	if err := a.mistakeIn(name); err != nil {
+		return nil, err
+	}
 	roots := a.definitions[name]
 	if root := a.roots[name]; root != nil {
 		roots = append([]*avroNode{root}, a.definitions[root.name]...)
@@ -33,13 +36,14 @@ func (a *avroFiles) compile(name string, namedUnions bool) ([]version, error) {
 		return nil, undefinedError("Avro file", name, slices.Collect(maps.Keys(a.roots)))
 	}
 	if len(roots) == 0 {
-		return nil, undefinedError("Avro type", name, slices.Collect(maps.Keys(a.definitions)))
+		return nil, a.withSkipped(undefinedError("Avro type", name, slices.Collect(maps.Keys(a.definitions))))
 	}
 	var versions []version
+	var used []map[string]*avroNode
 	for _, root := range roots {
 		pending := []avroChoices{{}}
 		for i := 0; i < len(pending); i++ {
-			l := avroLinker{files: a, choices: pending[i], defined: make(map[string]bool)}
+			l := avroLinker{files: a, choices: pending[i], defined: make(map[string]*avroNode)}
 			linked, err := l.link(root, 0)
 			if err != nil {
 				return nil, err
@@ -49,7 +53,7 @@ func (a *avroFiles) compile(name string, namedUnions bool) ([]version, error) {
 				return nil, fmt.Errorf("%s: %w", root.file.path, err)
 			}
 			if !slices.ContainsFunc(versions, func(other version) bool { return other.digest == v.digest }) {
-				versions = append(versions, v)
+				versions, used = append(versions, v), append(used, l.defined)
 			}
 			pending = append(pending, l.alternatives...)
 			if max(len(versions), len(pending)) > maxVersions {
@@ -57,7 +61,19 @@ func (a *avroFiles) compile(name string, namedUnions bool) ([]version, error) {
 			}
 		}
 	}
+	versions[0].notes = a.choicesAmong(used)
+	for _, f := range a.unparsed {
+		versions[0].notes = append(versions[0].notes, fmt.Sprint("a file is skipped, because no topic seems to need it: ", f.err))
+	}
 	return versions, nil
+}
+
+// withSkipped completes the error about a missing type, whose name may be the mistake of an unparsed file.
+func (a *avroFiles) withSkipped(err error) error {
+	if len(a.unparsed) == 0 {
+		return err
+	}
+	return fmt.Errorf("%w. A file was skipped: %w", err, a.unparsed[0].err)
 }
 
 func newAvroVersion(linked *avroNode, namedUnions bool) (version, error) {
@@ -112,7 +128,7 @@ type avroChoices map[string]*avroNode
 type avroLinker struct {
 	files   *avroFiles
 	choices avroChoices
-	defined map[string]bool
+	defined map[string]*avroNode
 	// alternatives lead to the other versions. Each differs from choices in one name, and leaves later ones open.
 	alternatives []avroChoices
 }
@@ -121,19 +137,22 @@ func (l *avroLinker) link(n *avroNode, depth int) (*avroNode, error) {
 	if depth > maxDepth {
 		return nil, fmt.Errorf("%s: its types are nested more than %d levels deep", n.file.path, maxDepth)
 	}
-	if n.kind == "reference" && !l.defined[n.name] {
+	if err := l.files.mistakeIn(n.name); err != nil {
+		return nil, err
+	}
+	if n.kind == "reference" && l.defined[n.name] == nil {
 		candidates := l.files.candidates(n)
 		if len(candidates) == 0 {
 			known := slices.AppendSeq(slices.Clone(avroPrimitives), maps.Keys(l.files.definitions))
-			return nil, fmt.Errorf("%s: no file defines the type %s%s", n.file.lineOf("type", n.spelling), n.name, suggest(n.name, known))
+			return nil, l.files.withSkipped(fmt.Errorf("%s: no file defines the type %s%s", n.file.lineOf("type", n.spelling), n.name, suggest(n.name, known)))
 		}
 		n = l.choose(candidates)
 	}
-	if l.defined[n.name] {
+	if l.defined[n.name] != nil {
 		return &avroNode{file: n.file, kind: "reference", name: n.name}, nil
 	}
 	if n.name != "" {
-		l.defined[n.name] = true
+		l.defined[n.name] = n
 	}
 	linked := *n
 	linked.children = make([]*avroNode, len(n.children))

@@ -36,12 +36,12 @@ type protoFile struct {
 	file
 	pkg         string
 	imports     []string
-	importSpans []span   // They say where the text has the quoted names of the imports.
-	types       []string // These are the full names of its messages and enums.
-	// extendable has the messages that allow extensions, and extendees those that the file extends, without their scopes.
-	extendable, extendees []string
-	digest                [sha256.Size]byte // It covers the descriptor without its name and comments.
-	err                   error             // It says why the file cannot be parsed.
+	importSpans []span // They say where the text has the quoted names of the imports.
+	// extendable has the messages that allow extensions, without their scopes.
+	extendable []string
+	extensions []extension
+	digest     [sha256.Size]byte // It covers the descriptor without its name and comments.
+	err        error             // It says why the file cannot be parsed.
 }
 
 type span struct{ start, end int }
@@ -109,8 +109,8 @@ func (p *protoFiles) add(source file, descriptor *descriptorpb.FileDescriptorPro
 	f := &protoFile{file: source, pkg: descriptor.GetPackage(), imports: descriptor.Dependency, digest: sha256.Sum256(encoded)}
 	p.index(f)
 	p.addTypes(f, f.pkg, descriptor.MessageType, descriptor.EnumType)
-	f.addExtendees(descriptor.Extension)
-	if len(f.extendees) > 0 {
+	f.addExtensions(f.pkg, descriptor.Extension)
+	if len(f.extensions) > 0 {
 		p.extending = append(p.extending, f)
 	}
 	return nil
@@ -119,34 +119,31 @@ func (p *protoFiles) add(source file, descriptor *descriptorpb.FileDescriptorPro
 func (p *protoFiles) addTypes(f *protoFile, scope string, messages []*descriptorpb.DescriptorProto, enums []*descriptorpb.EnumDescriptorProto) {
 	for _, e := range enums {
 		p.enums = append(p.enums, fullName(scope, e.GetName()))
-		f.types = append(f.types, fullName(scope, e.GetName()))
 	}
 	for _, m := range messages {
 		if !m.GetOptions().GetMapEntry() {
 			name := fullName(scope, m.GetName())
 			p.byMessage[name] = append(p.byMessage[name], f)
-			f.types = append(f.types, name)
 			if len(m.ExtensionRange) > 0 && f.pkg != "google.protobuf" { // The extensions of these are options.
 				f.extendable = append(f.extendable, m.GetName())
 			}
-			f.addExtendees(m.Extension)
+			f.addExtensions(name, m.Extension)
 			p.addTypes(f, name, m.NestedType, m.EnumType)
 		}
 	}
 }
 
-func (f *protoFile) addExtendees(extensions []*descriptorpb.FieldDescriptorProto) {
+func (f *protoFile) addExtensions(scope string, extensions []*descriptorpb.FieldDescriptorProto) {
 	for _, x := range extensions {
-		f.extendees = append(f.extendees, lastName(x.GetExtendee()))
+		f.extensions = append(f.extensions, extension{fullName(scope, x.GetName()), lastName(x.GetExtendee()), x.GetNumber()})
 	}
 }
 
 // fileOf returns the file that defines a message.
 func (p *protoFiles) fileOf(message string) (*protoFile, error) {
 	// An older copy of a file must not stand in for one with a mistake.
-	name := lastName(message)
 	for _, f := range p.unparsed {
-		if slices.ContainsFunc(messageDefinition.FindAllStringSubmatch(f.text, -1), func(match []string) bool { return match[1] == name }) {
+		if f.mayDefine(message) {
 			return nil, f.err
 		}
 	}
@@ -166,7 +163,18 @@ func (p *protoFiles) fileOf(message string) (*protoFile, error) {
 	return defining[0], nil
 }
 
-var messageDefinition = regexp.MustCompile(`\bmessage\s+(\w+)`)
+var (
+	messageDefinition = regexp.MustCompile(`\bmessage\s+(\w+)`)
+	packageStatement  = regexp.MustCompile(`\bpackage\s+([\w.]+)\s*;`)
+)
+
+// mayDefine reports whether a file that cannot be parsed has a message's name, and names no other package.
+func (f *protoFile) mayDefine(message string) bool {
+	hasName := func(match []string) bool { return match[1] == lastName(message) }
+	isScope := func(match []string) bool { return isInScope(message, match[1]) }
+	packages := packageStatement.FindAllStringSubmatch(f.text, -1)
+	return slices.ContainsFunc(messageDefinition.FindAllStringSubmatch(f.text, -1), hasName) && (packages == nil || slices.ContainsFunc(packages, isScope))
+}
 
 // compile links a message with all that its file imports, and with its extensions.
 func (p *protoFiles) compile(message string) (version, error) {
@@ -179,9 +187,9 @@ func (p *protoFiles) compile(message string) (version, error) {
 		return version{}, err
 	}
 	extending, skipped := p.extendingUnits(unit)
-	schemas := make(map[string]port.Schema)
+	schemas, notes := make(map[string]port.Schema), p.choicesIn(unit)
 	for name, u := range extending {
-		schemas[name] = u.schema()
+		schemas[name], notes = u.schema(), append(notes, p.choicesIn(u)...)
 	}
 	plain, report, err := schema.NewPlainProtobuf(unit.schema(), message, schemas)
 	if err != nil {
@@ -193,22 +201,25 @@ func (p *protoFiles) compile(message string) (version, error) {
 	}
 	slices.Sort(used) // The paths must not matter.
 	digests := append(unit.appendDigests(nil), report.Revision+strings.Join(used, "")...)
-	return version{Plain: plain, path: root.path, digest: sha256.Sum256(digests), skipped: append(skipped, report.Skipped...)}, nil
+	v := version{Plain: plain, path: root.path, digest: sha256.Sum256(digests), notes: notes}
+	for _, why := range append(skipped, report.Skipped...) {
+		if errors.Is(why, schema.ErrOwnExtension) { // The type lacks nothing, so an unrelated file must not fail a check.
+			v.notes = append(v.notes, why.Error())
+		} else {
+			v.skipped = append(v.skipped, why)
+		}
+	}
+	return v, nil
 }
 
-// link finds the imports of a file, and checks that it compiles with them. The nearest files win. But protoc also has
-// projects whose imports start at the top folder, and those keep the meaning that they have in release 4f2380a1 unless
-// a nearer file defines the same type.
+// link finds the imports of a file, and checks that it compiles with them. Paths from the top folder come first. If it
+// does not compile with those, the folder may have several projects, so the nearest files are tried.
 func (p *protoFiles) link(root *protoFile) (*protoUnit, error) {
-	fromTop, topErr := p.linkWith(root, p.findFromTop)
-	if p.isDescriptorSet {
-		return fromTop, topErr
+	u, err := p.linkWith(root, p.findFromTop)
+	if err == nil || p.isDescriptorSet {
+		return u, err
 	}
-	nearest, err := p.linkWith(root, p.findNearest)
-	if topErr == nil && (err != nil || !nearest.redefines(fromTop)) {
-		return fromTop, nil
-	}
-	return nearest, err
+	return p.linkWith(root, p.findNearest)
 }
 
 func (p *protoFiles) linkWith(root *protoFile, find importFinder) (*protoUnit, error) {

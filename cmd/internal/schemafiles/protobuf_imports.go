@@ -24,11 +24,18 @@ type protoUnit struct {
 	renamed map[*protoFile]map[string]string
 	files   map[[sha256.Size]byte]*protoFile
 	missing []missingImport
+	// resolved has the imports that were found in the folder.
+	resolved []resolvedImport
 }
 
 type missingImport struct {
 	from *protoFile
 	name string
+}
+
+type resolvedImport struct {
+	from, found *protoFile
+	name        string
 }
 
 // An importFinder returns the different files that an import may mean.
@@ -87,6 +94,7 @@ func (p *protoFiles) collectImports(u *protoUnit, from *protoFile, find importFi
 }
 
 func (u *protoUnit) add(from *protoFile, name string, found *protoFile) {
+	u.resolved = append(u.resolved, resolvedImport{from, found, name})
 	if other := u.imports[name]; other != nil && other != found {
 		if u.renamed[from] == nil {
 			u.renamed[from] = make(map[string]string)
@@ -125,23 +133,8 @@ func (u *protoUnit) appendDigests(dst []byte) []byte {
 	return dst
 }
 
-// redefines reports whether the units take a type from different files.
-func (u *protoUnit) redefines(other *protoUnit) bool {
-	definedIn := make(map[string]*protoFile)
-	for _, f := range other.files {
-		for _, name := range f.types {
-			definedIn[name] = f
-		}
-	}
-	for _, f := range u.files {
-		if slices.ContainsFunc(f.types, func(name string) bool { return definedIn[name] != nil && definedIn[name].digest != f.digest }) {
-			return true
-		}
-	}
-	return false
-}
-
-// findFromTop finds an import as release 4f2380a1 does: by its path in the folder, or else by a longer or shorter path.
+// findFromTop finds an import by its path in the folder, as protoc does, or else by the only longer or shorter path.
+// Failing that, it is findNearest.
 func (p *protoFiles) findFromTop(from *protoFile, name string) (matches []*protoFile) {
 	if f := p.byPath[name]; f != nil {
 		return []*protoFile{f}
@@ -153,6 +146,9 @@ func (p *protoFiles) findFromTop(from *protoFile, name string) (matches []*proto
 		if f != from && (strings.HasSuffix(f.path, "/"+name) || strings.HasSuffix(name, "/"+f.path)) {
 			matches = append(matches, f)
 		}
+	}
+	if len(matches) != 1 {
+		return p.findNearest(from, name)
 	}
 	return matches
 }

@@ -157,7 +157,7 @@ func TestImportsAreFound(t *testing.T) {
 		files   []string
 	}{
 		"beside":                   {"common.proto", []string{"team/orders/common.proto", money, "users/common.proto", name}},
-		"beside before the top":    {"common.proto", []string{"team/orders/common.proto", money, "common.proto", other}},
+		"the top before beside":    {"common.proto", []string{"team/orders/common.proto", other, "common.proto", money}},
 		"beside, another at top":   {"common.proto", []string{"team/orders/common.proto", money, "common.proto", name}},
 		"at the top, as released":  {"common.proto", []string{"team/orders/common.proto", name, "common.proto", money}},
 		"above":                    {"shop/money.proto", []string{"team/shop/money.proto", money, "old/shop/money.proto", other}},

@@ -40,13 +40,13 @@ func (e Encoding) IsValid() bool {
 // A Set has the files of a folder or a descriptor set. Those of a language are parsed only if a topic uses it.
 type Set struct {
 	protobuf func() (*protoFiles, error)
-	avro     func() (*avroFiles, error)
+	avro     func() *avroFiles
 }
 
 func newSet(files []file) *Set {
 	return &Set{
 		protobuf: sync.OnceValues(func() (*protoFiles, error) { return parseProtoFiles(files) }),
-		avro:     sync.OnceValues(func() (*avroFiles, error) { return parseAvroFiles(files) }),
+		avro:     sync.OnceValue(func() *avroFiles { return parseAvroFiles(files) }),
 	}
 }
 
@@ -78,9 +78,5 @@ func (s *Set) versions(encoding Encoding, name string, namedUnions bool) ([]vers
 		only, err := files.compile(name)
 		return []version{only}, err
 	}
-	files, err := s.avro()
-	if err != nil {
-		return nil, err
-	}
-	return files.compile(name, namedUnions)
+	return s.avro().compile(name, namedUnions)
 }

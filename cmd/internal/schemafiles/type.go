@@ -41,6 +41,11 @@ func (t *Type) Revision() (r port.Revision) {
 	return r
 }
 
+// Notes names the files among which the node has chosen, and says which it uses.
+func (t *Type) Notes() []string {
+	return slices.Compact(slices.Sorted(slices.Values(t.versions[0].notes)))
+}
+
 // A version is one definition of a type, with all that it refers to.
 type version struct {
 	*schema.Plain
@@ -48,6 +53,8 @@ type version struct {
 	digest  [sha256.Size]byte
 	header  string  // Avro's single-object encoding puts this before a record.
 	skipped []error // It says why Protobuf extensions are left out.
+	// notes is the result of Type.Notes, in any order. Only the first version has it.
+	notes []string
 }
 
 // ErrRegistryPrefix means that a record seems to be written by the serializer of a schema registry.
