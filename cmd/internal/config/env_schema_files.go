@@ -62,6 +62,17 @@ func (e *env) ineffectiveSchemaFiles(c *Config, i *ineffective) {
 	}
 }
 
+// SchemaFileNotes says which files of TIDEWIRE_SCHEMA_FILES nodes use where different ones could be meant.
+func (c *Config) SchemaFileNotes() (notes []string) {
+	for _, f := range c.formatEntries {
+		if f.fileType != nil {
+			notes = append(notes, f.fileType.Notes()...)
+		}
+	}
+	slices.Sort(notes)
+	return slices.Compact(notes)
+}
+
 // topicsWithHiddenFields returns the topics that are projected, or that have a projected mapping.
 func (c *Config) topicsWithHiddenFields() map[string]bool {
 	topics := make(map[string]bool)
