@@ -116,6 +116,10 @@ func check(flags []string, stdout, stderr io.Writer) int {
 	if err != nil {
 		return misconfigured(stderr, err)
 	}
+	// These do not count for --strict, because a folder may keep versions and other projects' files on purpose.
+	for _, note := range cfg.SchemaFileNotes() {
+		fmt.Fprintln(stdout, "note  TIDEWIRE_SCHEMA_FILES ", note)
+	}
 	failed := node.CheckDataDir(&cfg, stdout)
 	if kafka {
 		missing, warned, err := node.CheckKafka(context.Background(), &cfg, stdout)
@@ -190,6 +194,9 @@ func serve(stderr io.Writer) int {
 	}
 	for _, s := range cfg.Misconfigurations {
 		cfg.Log.Warn().Str("variable", s.Variable).Str("remedy", s.Remedy).Msg(s.What)
+	}
+	for _, note := range cfg.SchemaFileNotes() {
+		cfg.Log.Warn().Str("variable", "TIDEWIRE_SCHEMA_FILES").Msg(note)
 	}
 	cfg.LimitMemory()
 	raiseTimerSlack()
