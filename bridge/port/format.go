@@ -10,8 +10,8 @@ type RecordFormat struct {
 	// the same Name. Nodes then do not trust that release's indexes, or the lists that it gave to clients.
 	// Nil: there are no such records. Any goroutine may call it.
 	Revised func() bool
-	// Revision returns the highest Revision that has changed a record which Convert has had. It may be nil. Any goroutine
-	// may call it.
+	// Revision returns the highest Revision that has changed a record which Convert has had. It may be nil.
+	// Any goroutine may call it.
 	Revision   func() Revision
 	Key, Value Decoding
 	// Convert returns a record as apps get it, with a nil Value if it is a deletion. It must get

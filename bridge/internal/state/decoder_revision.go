@@ -41,7 +41,7 @@ func (t *table) updateRevision() port.Revision {
 	return t.revision.Load()
 }
 
-// revisionSuffix follows the name of the format in a manifest, so that a release without that revision discards the file.
+// revisionSuffix follows the name of the format in a manifest, so that an earlier release discards the file.
 func revisionSuffix(r port.Revision) string {
 	if r == 0 {
 		return ""
