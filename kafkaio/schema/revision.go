@@ -33,9 +33,9 @@ func (p *Plain) Revision() port.Revision {
 	return revisionOf(p.values.read)
 }
 
-// Revision implements port.RevisedReader.
+// Revision implements port.RevisedReader. A decimal may also have only the name that Kafka Connect gives it.
 func (t *avroType) Revision() port.Revision {
-	if t.kind == avroDecimal || t.kind == avroBigDecimal {
+	if t.base == avroBytes && (t.kind != avroBytes || t.connect != nil) {
 		return port.Revision1
 	}
 	return 0

@@ -21,6 +21,7 @@ func TestSchemasOfRevision1(t *testing.T) {
 		},
 		port.Revision1: {
 			{Text: decimal}, {Text: `{"type":"bytes","logicalType":"big-decimal"}`},
+			{Text: `{"type":"bytes","connect.name":"org.apache.kafka.connect.data.Decimal","connect.parameters":{"scale":"2"}}`},
 			proto(`repeated Timestamp at = 1;`), proto(`map<string, Duration> took = 1;`), proto(`optional Struct s = 1;`),
 			proto(`optional Any a = 1;`), proto(`extensions 1; extend M { repeated Timestamp at = 1; }`),
 		},
