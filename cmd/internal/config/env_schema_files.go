@@ -63,6 +63,17 @@ func (e *env) ineffectiveSchemaFiles(c *Config, i *ineffective) {
 	}
 }
 
+// SchemaFileNotes says which files of TIDEWIRE_SCHEMA_FILES nodes use where different ones could be meant.
+func (c *Config) SchemaFileNotes() (notes []string) {
+	for _, f := range c.formatEntries {
+		if f.fileType != nil {
+			notes = append(notes, f.fileType.Notes()...)
+		}
+	}
+	slices.Sort(notes)
+	return slices.Compact(notes)
+}
+
 // hidingFields returns a function that reports whether a topic is projected, or has a projected mapping.
 func (c *Config) hidingFields() func(topic string) bool {
 	projections, mappings := c.Fields, c.Mappings
