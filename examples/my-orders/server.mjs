@@ -16,7 +16,10 @@ function token(user) {
   return `${text}.${createHmac('sha256', secret).update(text).digest('base64url')}`;
 }
 
-const login = '<!doctype html><title>Log in</title><form method="post" action="/login"><input name="user" aria-label="Name" placeholder="anna" required> <button>Log in</button></form>';
+// This page is shown only without a session, so it ends the tabs that still show the last user's orders.
+const login = `<!doctype html><meta name="viewport" content="width=device-width"><title>Log in</title>
+<form method="post" action="/login"><input name="user" aria-label="Name" placeholder="anna" required> <button>Log in</button></form>
+<script>new BroadcastChannel('logout').postMessage(null)</script>`;
 
 const server = createServer(async (request, response) => {
   const id = /session=([\w-]+)/.exec(request.headers.cookie)?.[1];
@@ -29,7 +32,7 @@ const server = createServer(async (request, response) => {
     response.writeHead(303, { location: '/', 'set-cookie': `session=${fresh}; HttpOnly; SameSite=Lax` }).end();
   } else if (request.url === '/logout') {
     users.delete(id);
-    response.writeHead(303, { location: '/' }).end();
+    response.writeHead(303, { location: '/', 'set-cookie': 'session=; Max-Age=0' }).end();
   } else if (request.url === '/tidewire.js') answer('text/javascript', file('../../cmd/tidewire-demo/page/tidewire.js'));
   else if (request.url === '/session') answer('application/json', JSON.stringify(user ? { user, nodes, token: token(user) } : { nodes }));
   else if (request.url === '/') answer('text/html', user ? file('index.html') : login);

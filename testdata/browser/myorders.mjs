@@ -16,7 +16,13 @@ export async function run(it) {
   it.check(book === 'book: paid' && /^lamp: /.test(lamp) && !more.length, `anna sees ${[book, lamp, ...more]}`);
   await it.until('a change', page, (before) => [...document.querySelectorAll('#orders li')].every((li) => li.textContent !== before), lamp);
   await it.shot(page, 'my-orders');
+
+  // Her token is still valid after the logout, so her second tab would go on getting her orders.
+  const second = await it.page(context, it.args.page);
+  await second.locator('#orders li').first().waitFor();
   await page.getByRole('link', { name: 'Log out' }).click();
+  await second.getByRole('button', { name: 'Log in' }).waitFor();
+  await second.close();
   const bens = await logIn('ben');
   it.check(bens.join() === '<b>chair: new', `ben sees ${bens}`);
 
@@ -28,5 +34,21 @@ export async function run(it) {
     await page.getByLabel('Name').fill(user);
     await page.getByRole('button', { name: 'Log in' }).click();
     await it.settles((check) => check(isLive, `the list of ${user} does not become live`));
+    await page.getByText('You have no orders.').waitFor();
   }
+  await nodeIsDown(it, page);
+}
+
+// Without a node the page says so, and does not look like that of a customer without orders.
+async function nodeIsDown(it, page) {
+  let isDown = true;
+  await page.routeWebSocket(/./, (socket) => (isDown ? socket.close() : socket.connectToServer()));
+  await page.reload();
+  await page.getByText('No connection').waitFor();
+  it.check(await page.getByRole('status').textContent() === 'Your orders are not loaded yet.', 'the page does not say that the orders are missing');
+  await it.shots(page, 'my-orders-down');
+  isDown = false;
+  await page.evaluate(() => dispatchEvent(new Event('online')));
+  await page.getByText('You have no orders.').waitFor();
+  it.check(await page.getByText('No connection').count() === 0, 'the page still says that it has no connection');
 }
