@@ -43,6 +43,17 @@ async function myOrders(it, { goto, run, shot }, page) {
       db.close();
     };
   }));
+  const says = (text) => until(text, () => run((text) => document.body.textContent.includes(text), text));
+  const isQueued = () => says('cancellation queued');
+  const cancel = (item) => run((item) => [...document.querySelectorAll('li')].find((li) => li.textContent.startsWith(item)).querySelector('button').click(), item);
+  const goOnline = async () => {
+    await node.up();
+    await run(() => void dispatchEvent(new Event('online')));
+  };
+  const openTab = async () => {
+    await run(() => void document.body.append(Object.assign(document.createElement('iframe'), { src: '/' })));
+    await until('the second tab', () => run(() => !!frames[0].document.querySelector('li')));
+  };
   const orders = Array.from({ length: 12 }, (_, i) => (i === 9 ? 'lamp, red: new' : `book ${21 - i}: new`));
 
   await goto(page.url);
@@ -60,7 +71,7 @@ async function myOrders(it, { goto, run, shot }, page) {
   await shows('live', orders.slice(0, 10));
   it.check(!await run(() => window.wasEmpty), 'the list was empty while the filter changed');
 
-  await click('li button');
+  await run(() => [document.querySelector('li button')].forEach((button) => [button.click(), button.click()])); // It must send once.
   orders[0] = 'book 21: cancelled';
   await shows('live', orders.slice(0, 10));
 
@@ -68,9 +79,10 @@ async function myOrders(it, { goto, run, shot }, page) {
   node.down();
   await shows('offline', orders.slice(0, 10));
   await click('li button');
-  orders[1] = 'book 20: cancelled?';
+  orders[1] = 'book 20: new?';
   await shows('offline', orders.slice(0, 10));
-  await until('the outbox', async () => (await stored()).some((key) => key.includes('/out/')));
+  await isQueued();
+  it.check((await stored()).some((key) => key.includes('/out/')), 'a queued cancellation is not stored');
   await run(() => void (window.isOld = true));
   await goto(`${page.url}/?again`);
   await shows('offline', orders.slice(0, 10));
@@ -107,8 +119,58 @@ async function myOrders(it, { goto, run, shot }, page) {
   await click('.refused button');
   await until('no refusal', async () => !await refusal());
 
+  // The shop sends an order while its cancellation waits. The refusal shows in both tabs, and after a reload.
+  await says('live');
+  await openTab();
+  node.down();
+  await says('offline');
+  await cancel('book 18');
+  await isQueued();
+  await fetch(`${it.args.shipping}?key=${user}/18`);
+  await goOnline();
+  const tooLate = 'book 18 was not cancelled: it has already been sent';
+  await says(tooLate);
+  await until('the refusal in the second tab', () => run((text) => frames[0].document.body.textContent.includes(text), tooLate));
+  await goto(`${page.url}/?sent`);
+  await says(tooLate);
+  await says('book 18: sent');
+  await shot('my-orders-sent');
+  await click('.refused button');
+  await until('no refusal', async () => !await refusal());
+
+  // The backend forgets the session, as at a restart. What waits is sent after the next login.
+  node.down();
+  await says('offline');
+  await cancel('book 17');
+  await isQueued();
+  await run(() => fetch('/logout', { method: 'POST' }).then(() => {}));
+  await node.up();
+  await goto(`${page.url}/?ended`);
+  await says(`Your session has ended. Log in as ${user} to send your cancellations.`);
+  it.check(!await run(() => document.querySelector('li, [role=status]')?.textContent), 'an ended session shows orders or a connection');
+  await shot('my-orders-ended');
+  await click('form button');
+  await says('book 17: cancelled');
+  await until('nothing to wait', () => run(() => !document.querySelector('.unsaved')));
+
+  // A logout asks first, even if the cancellation waits in another tab. Then it ends that tab too.
+  await openTab();
+  node.down();
+  await says('offline');
+  await run(() => frames[0].document.querySelector('li button').click());
+  await until('the cancellation in the second tab', () => run(() => frames[0].document.body.textContent.includes('cancellation queued')));
+  await until('this tab to hear of it', () => run(() => Object.keys(localStorage).some((key) => key.includes('/queued/'))));
+  await run(() => void (window.confirm = (question) => !(window.question = question)));
   await click('#logout');
-  await until('the login', () => run(() => !!document.querySelector('form')));
+  await until('the question', () => run(() => window.question));
+  it.check((await stored()).some((key) => key.includes('/out/')), 'a logout that was declined has deleted the cancellation');
+  // The page would take its frame away when it loads again, so the frame logs out, and the page is the other tab.
+  await run(() => {
+    frames[0].confirm = () => true;
+    frames[0].document.querySelector('#logout').click();
+  });
+  await until('the login', () => run(() => !!document.querySelector('form') && !document.querySelector('#logout')));
+  it.check(!await run(() => localStorage.length), 'the logout leaves items in localStorage');
   await until('an empty store', async () => !(await stored()).length);
 }
 

@@ -2,13 +2,14 @@ package browsertest
 
 import (
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kfake"
 
@@ -16,23 +17,16 @@ import (
 	"github.com/tidewire/tidewire/cmd/internal/e2e/nodetest"
 	"github.com/tidewire/tidewire/internal/freeport"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
-	"github.com/tidewire/tidewire/wsedge/jwtauth"
 )
 
 // The app of examples/my-orders-react, with the packed client, works in all three engines, also
 // without a network. So do event streams that are cut, and the store under faults.
 func TestInEveryEngine(t *testing.T) {
-	d := &demo{browser: findBrowser(t), Demo: &nodetest.Demo{Clients: []string{""}, Admin: []string{""}}}
+	d := startDemo(t) // The demo is the shop, which answers the cancellations.
+	d.browser.urgent = false
 	app := installApp(t)
 	const secret = "a secret that this test alone has, and nobody else"
-	secretFile := filepath.Join(t.TempDir(), "jwt-secret")
-	if err := os.WriteFile(secretFile, []byte(secret), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	brokers := kafkatest.Fake(t).Brokers()
-	if err := kafkatest.Admin(brokers).CreateTopic(t.Context(), "orders", 2, 1, map[string]string{"cleanup.policy": "compact"}); err != nil {
-		t.Fatal(err)
-	}
+	brokers := []string{d.Kafka}
 	producer := kafkatest.NewProducer(t, brokers)
 	for _, user := range []string{"chromium", "firefox", "webkit"} {
 		for i := 10; i <= 21; i++ {
@@ -43,10 +37,12 @@ func TestInEveryEngine(t *testing.T) {
 			producer.Produce(&kafkatest.Record{Topic: "orders", Key: fmt.Appendf(nil, "%s/%d", user, i), Value: fmt.Appendf(nil, `{"item":%q,"state":"new"}`, item)})
 		}
 	}
-	guarded := nodetest.Serve(t, 1, brokers, "orders", func(c *config.Config) {
-		c.PublishTopics = nodetest.Selectors(t, "orders")
-		c.Auth = &jwtauth.Config{Secret: func() []byte { return []byte(secret) }, Claim: "tidewire", MaxLifetime: 24 * time.Hour}
-	})[0]
+	guarded := startNodeOfReadme(t, d.Kafka, app)
+	// The scenario calls this to have the shop send an order while the app is offline.
+	shipping := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		producer.Produce(&kafkatest.Record{Topic: "orders", Key: []byte(r.FormValue("key")), Value: []byte(shipped)})
+	}))
+	defer shipping.Close()
 	open := nodetest.Serve(t, 1, kafkatest.Fake(t, kfake.SeedTopics(1, "chat")).Brokers(), "chat", func(c *config.Config) {
 		c.PublishTopics = nodetest.Selectors(t, "chat")
 	})[0]
@@ -62,25 +58,42 @@ func TestInEveryEngine(t *testing.T) {
 			}
 			server := exec.Command("node", "server.mjs")
 			server.Dir = app
-			server.Env = append(server.Environ(), fmt.Sprint("PORT=", ports[0]), fmt.Sprint("NODES=127.0.0.1:", ports[1]), "TIDEWIRE_AUTH_JWT_SECRET_FILE="+secretFile)
+			server.Env = append(server.Environ(), fmt.Sprint("PORT=", ports[0]), fmt.Sprint("NODES=127.0.0.1:", ports[1]), "TIDEWIRE_AUTH_JWT_SECRET_FILE=jwt-secret") // The tutorial exports this.
 			nodetest.Program(t, "the app's server", server)
 			device := notes.newDevice(t, e.name, app)
 			d.run(t, "everywhere", map[string]any{
 				"engine": e.name, "program": e.needs[0], "port": fmt.Sprint(ports[2]),
-				"app": fmt.Sprint("127.0.0.1:", ports[0]), "node": guarded.Addr(), "open": open.Addr(), "device": device,
+				"app": fmt.Sprint("127.0.0.1:", ports[0]), "node": guarded, "shipping": shipping.URL, "open": open.Addr(), "device": device,
 				"ports": map[string]any{"node": ports[1], "page": ports[3], "docs": ports[4], "cuts": ports[5:]},
 			})
 			notes.judge(t, device)
-			var cancelled []string
-			for _, r := range kafkatest.ReadCommitted(t, brokers, "orders") {
-				if number, own := strings.CutPrefix(string(r.Key), e.name+"/"); own && strings.Contains(string(r.Value), "cancelled") {
-					cancelled = append(cancelled, number)
-				}
-			}
-			if slices.Sort(cancelled); !slices.Equal(cancelled, []string{"20", "21"}) {
-				t.Errorf("Kafka has cancellations of %q, want one each of 20 and 21", cancelled)
-			}
+			judgeOrders(t, brokers, e.name)
 		})
+	}
+}
+
+const shipped = `{"item":"book 18","state":"sent","tracking":"TW18"}`
+
+// judgeOrders checks that each request was sent once, and that the cancellation of order 18 has left its row alone.
+func judgeOrders(t *testing.T, brokers []string, user string) {
+	t.Helper()
+	numbers := func(topic, text string) (found []string) {
+		for _, r := range kafkatest.ReadCommitted(t, brokers, topic) {
+			if number, own := strings.CutPrefix(string(r.Key), user+"/"); own && strings.Contains(string(r.Value), text) {
+				found = append(found, number)
+			}
+		}
+		slices.Sort(found)
+		return found
+	}
+	if got := numbers("orders", "cancelled"); !slices.Equal(got, []string{"17", "20", "21"}) {
+		t.Errorf("Kafka has cancellations of %q, want one each of 17, 20 and 21", got)
+	}
+	if got := numbers("order-requests", "cancel"); !slices.Equal(got, []string{"17", "18", "20", "21"}) {
+		t.Errorf("Kafka has requests for %q, want one each for 17, 18, 20 and 21", got)
+	}
+	if got := numbers("orders", shipped); !slices.Equal(got, []string{"18"}) {
+		t.Errorf("Kafka has the row with the tracking number for %q, want it for 18", got)
 	}
 }
 
@@ -134,7 +147,7 @@ func installApp(t *testing.T) (dir string) {
 			t.Fatal(err)
 		}
 	}
-	for _, name := range []string{"app.tsx", "index.html", "server.mjs", "tsconfig.json", "worker.js"} {
+	for _, name := range []string{"app.tsx", "cancellations.tsx", "client.tsx", "login.tsx", "index.html", "server.mjs", "tsconfig.json", "worker.js"} {
 		text, err := os.ReadFile(root + "examples/my-orders-react/" + name)
 		must(err)
 		must(os.WriteFile(filepath.Join(dir, name), text, 0o600))

@@ -1,0 +1,40 @@
+import { useState, type FormEvent } from 'react';
+import type { Tidewire } from 'tidewire';
+import { forgetCancellations, hasUnsent } from './cancellations';
+import { login } from './client';
+
+const post = (path: string, body?: string) => fetch(path, { method: 'POST', body, signal: AbortSignal.timeout(10_000) });
+
+// A login or logout in another tab ends this one.
+addEventListener('storage', ({ key }) => key === 'login' && location.reload());
+
+export function LogIn() {
+  const [problem, setProblem] = useState('');
+  const logIn = async (event: FormEvent<HTMLFormElement>) => {
+    event.preventDefault();
+    try {
+      const answer = await (await post('/login', String(new FormData(event.currentTarget).get('user')))).json();
+      // The time makes each login a change, which the other tabs need to hear of it.
+      localStorage.setItem('login', JSON.stringify({ ...answer, at: Date.now() }));
+      location.reload();
+    } catch {
+      setProblem('The shop does not answer. Try again.');
+    }
+  };
+  return (
+    <form onSubmit={logIn}>
+      {login && <p>Your session has ended. {hasUnsent() && `Log in as ${login.user} to send your cancellations.`}</p>}
+      <input name="user" aria-label="Name" placeholder="anna" defaultValue={login?.user} required /> <button>Log in</button>
+      <p role="alert">{problem}</p>
+    </form>
+  );
+}
+
+export async function logOut(k: Tidewire) {
+  if (hasUnsent() && !confirm('A cancellation has not been sent. Log out and delete it?')) return;
+  await k.logout().catch(() => alert('This browser may still have your orders: delete its data for this site.'));
+  forgetCancellations();
+  localStorage.removeItem('login');
+  await post('/logout').catch(() => {}); // without a network the session expires by itself
+  location.reload();
+}
