@@ -5,6 +5,7 @@ import { patiently } from './lib.mjs';
 import { relay } from './relay.mjs';
 
 const WINDOW = { width: 1100, height: 620 };
+const SMALL_PHONE = { width: 375, height: 553 };
 
 export async function run(it) {
   const context = await it.browser();
@@ -21,6 +22,15 @@ export async function run(it) {
   await createdOffline(anna, ben, second);
   await removedAndAdded(it, anna, ben, admin, first, second);
   await moved(it, anna, ben, admin, second);
+  await doubleClick(admin);
+  await fourOffline(it, anna, ben);
+  await onASmallPhone(it, anna, first);
+  await reloadedBeforeItIsStored(anna, ben, first);
+  await draftOfANewTicket(ben);
+  await refusedByTheNode(it, ben, admin, first);
+  await notLoaded(ben);
+  await sessionEnded(it, ben, first);
+  await logOut(it, anna, first);
 }
 
 // The queue is in the order of the values, over its pages. Returns the most urgent tickets that nobody has.
@@ -63,7 +73,7 @@ async function bothAssign(it, anna, ben, ticket) {
   expect(await loser.notices(), [`${winner === anna ? 'Anna' : 'Ben'} has already taken #${ticket}.`], 'the second is told');
   for (const agent of [anna, ben]) {
     await eventually('the assignee', () => agent.texts('.assignee b'), [winner.name]);
-    expect(await agent.page.evaluate(() => [...window.states]), ['queued', 'sent'], 'the states of the request');
+    expect(await agent.page.evaluate(() => [...window.states]), ['saving', 'queued', 'sent'], 'the states of the request');
   }
 
   await eventually('the other is back', () => loser.viewers(), [winner.name]);
@@ -97,6 +107,8 @@ async function offlineOverAReload(it, anna, ben, ticket) {
   await eventually('nothing waits', () => ben.texts('.state'), []);
   expect(await ben.notices(), [`#${ticket} is yours.`], 'the answer');
   await eventually('the outbox is empty', () => ben.hasStored('/commands/'), false);
+
+  await ben.press('OK');
 
   // What comes again would come before the answer to a later request.
   await ben.page.reload();
@@ -173,6 +185,189 @@ async function moved(it, anna, ben, admin, ticket) {
   await anna.press('billing');
 }
 
+// The first click moves a ticket, and the next ticket's button is then under the pointer.
+async function doubleClick(admin) {
+  const billing = admin.getByRole('region', { name: 'billing' });
+  const ids = async () => (await billing.locator('.queue small').allTextContents()).map((text) => text.split(' ')[0]);
+  const move = (id) => billing.getByRole('listitem').filter({ hasText: `${id} ` }).getByRole('button');
+  const [, moved, next, later] = await ids();
+  const { x, y } = await move(moved).boundingBox();
+  await admin.mouse.click(x + 5, y + 5);
+  await eventually('the ticket has moved', async () => (await ids())[1], next);
+  await admin.mouse.down({ clickCount: 2 });
+  await admin.mouse.up({ clickCount: 2 });
+  await move(later).click();
+  await eventually('a later move', async () => (await ids()).includes(later), false);
+  expect(await move(next).count(), 1, 'the ticket that the second click has hit');
+}
+
+// Anna takes four tickets offline, and Ben the first of them. The refusal stays in both her tabs until she dismisses it.
+async function fourOffline(it, anna, ben) {
+  await anna.dismissAll();
+  await eventually('the queue of billing', async () => (await anna.page.getByRole('list', { name: 'Queue of billing' }).locator('li').count()) >= 30, true);
+  const tickets = (await anna.queue()).filter(({ isFree }) => isFree).slice(-4).map(({ id }) => id);
+  for (const ticket of tickets) {
+    await anna.open(ticket);
+    await eventually('the ticket is stored', () => anna.hasStored(`/tickets/${ticket}`), true);
+  }
+  const tab = await anna.openTab(it);
+  await anna.goOffline();
+  for (const ticket of tickets) {
+    await anna.page.locator(`.queue a[href="#${ticket}"]`).click();
+    await anna.page.locator('.ticket', { hasText: `#${ticket} ·` }).getByRole('button', { name: 'Assign to me' }).click();
+    await eventually('the request waits', () => anna.texts('.state'), ['queued']);
+  }
+  await ben.open(tickets[0]);
+  await ben.press('Assign to me');
+  await eventually('Ben has it', () => ben.texts('.assignee b'), ['ben']);
+  await anna.goOnline();
+  const refusal = `Ben has already taken #${tickets[0]}.`;
+  const all = [refusal, ...tickets.slice(1).map((ticket) => `#${ticket} is yours.`)].sort();
+  for (const agent of [anna, tab]) await eventually('all four answers', async () => (await agent.notices()).sort(), all);
+  await it.shot(anna.page, 'helpdesk-answers');
+  await tab.page.close();
+  await anna.page.reload();
+  await eventually('the answers after a reload', async () => (await anna.notices()).sort(), all);
+}
+
+// Anna still has her four notices.
+async function onASmallPhone(it, anna, ticket) {
+  await anna.open(ticket);
+  await anna.page.setViewportSize(SMALL_PHONE);
+  const box = (selector) => anna.page.locator(selector).boundingBox();
+  const [thread, form, notices] = [await box('.thread'), await box('.ticket form'), await box('.notices')];
+  await it.shot(anna.page, 'helpdesk-small-notices');
+  it.check(thread.height >= 180, `the thread is ${thread.height} pixels high`);
+  it.check(notices.y >= form.y + form.height && notices.y + notices.height <= SMALL_PHONE.height, 'the notices cover the ticket, or are off the screen');
+  await it.noOverflow(anna.page, 'a ticket on a small phone');
+  await eventually('only the refusal stays', async () => {
+    await anna.page.evaluate(() => window.endConfirmations());
+    return (await anna.notices()).map((text) => text.split(' #')[0]);
+  }, ['Ben has already taken']);
+  await anna.press('OK');
+  await it.shot(anna.page, 'helpdesk-small');
+  await anna.page.getByRole('link', { name: 'Queue' }).click();
+  await anna.page.locator('.queue li').first().waitFor();
+  await it.shot(anna.page, 'helpdesk-small-queue');
+  await anna.page.setViewportSize(WINDOW);
+}
+
+// An open transaction keeps the client from storing the request, as a slow disk would.
+async function reloadedBeforeItIsStored(anna, ben, ticket) {
+  const text = 'Sent just before a reload.';
+  for (const agent of [anna, ben]) await agent.open(ticket);
+  await eventually('the ticket is stored', () => ben.hasStored(`/tickets/${ticket}`), true);
+  await ben.goOffline();
+  await ben.page.evaluate(() => new Promise((resolve) => {
+    indexedDB.open('tidewire').onsuccess = ({ target }) => {
+      const items = target.result.transaction('items', 'readwrite').objectStore('items');
+      const hold = () => resolve(void (items.get('').onsuccess = hold));
+      hold();
+    };
+  }));
+  await ben.comment(text);
+  await eventually('the state before it is stored', () => ben.texts('.state'), ['saving']);
+  await ben.page.reload();
+  await eventually('the text is back', () => ben.page.getByLabel('Comment').inputValue(), text);
+  await ben.page.getByRole('button', { name: 'Send' }).dblclick();
+  await eventually('one request', () => ben.texts('.state'), ['queued']);
+  await ben.page.reload();
+  await eventually('queued means stored', () => ben.texts('.state'), ['queued']);
+  expect(await ben.page.getByLabel('Comment').inputValue(), '', 'the field');
+  await ben.goOnline();
+  await ben.comment('And after it.');
+  await eventually('each comment once', async () => (await anna.thread()).slice(3), [text, 'And after it.']);
+}
+
+async function draftOfANewTicket(ben) {
+  await ben.goOffline();
+  await ben.page.getByLabel('New ticket').fill('Another ticket from a tunnel');
+  await ben.press('Create');
+  await eventually('the new ticket', () => ben.texts('.ticket h2'), ['Another ticket from a tunnel']);
+  await ben.page.getByLabel('Comment').fill('Half a ');
+  await ben.goOnline();
+  await ben.page.getByRole('button', { name: 'Assign to me' }).waitFor();
+  await ben.page.keyboard.type('sentence');
+  expect(await ben.page.getByLabel('Comment').inputValue(), 'Half a sentence', 'the text, typed on without a click');
+  await ben.press('Send');
+  await eventually('the comment', () => ben.thread(), ['Half a sentence']);
+}
+
+// The node refuses a comment because Ben has left the team. Back in it, he tries again under the same message id.
+async function refusedByTheNode(it, ben, admin, ticket) {
+  const membership = admin.getByRole('region', { name: 'billing' }).getByRole('checkbox', { name: 'ben' });
+  const text = 'Refused at first.';
+  const mids = new Set();
+  ben.page.on('websocket', (socket) => socket.on('framesent', ({ payload }) => {
+    for (const op of payload.split('\n')) if (op.includes(text)) mids.add(JSON.parse(op).mid);
+  }));
+  await ben.dismissAll();
+  await ben.open(ticket);
+  await ben.goOffline();
+  await ben.comment(text);
+  await membership.click();
+  await eventually('Ben is removed', () => membership.isChecked(), false);
+  await ben.goOnline();
+  await eventually('the refusal', () => ben.notices(), [`“${text}” was not sent: the ticket is not in your teams.`]);
+  await it.shot(ben.page, 'helpdesk-refused');
+  await membership.click();
+  await ben.page.locator('.thread li').first().waitFor();
+  await ben.press('Try again');
+  await eventually('the comment', async () => [(await ben.thread()).at(-1), await ben.notices()], [text, []]);
+  expect(mids.size, 1, 'the number of message ids');
+}
+
+// Without a network, a list that was never loaded does not look empty.
+async function notLoaded(ben) {
+  await ben.goOffline();
+  await ben.page.goto(`${ben.network.url}/?as=chloe`);
+  await eventually('what Chloe is told', () => ben.texts('.stale'), ['The list of your teams is not loaded yet.']);
+  await ben.network.up();
+  await ben.page.goto(`${ben.network.url}/?as=ben`);
+}
+
+async function sessionEnded(it, ben, ticket) {
+  await ben.open(ticket);
+  await ben.page.getByLabel('Comment').fill('Kept for the next login.');
+  await ben.page.route('**/token?*', (route) => route.fulfill({ status: 401 }));
+  await ben.page.reload();
+  await eventually('the status', () => ben.texts('.status'), ['session ended']);
+  expect(await ben.queue(), [], 'the queue');
+  await it.shot(ben.page, 'helpdesk-ended');
+  await ben.page.unrouteAll();
+  await ben.page.reload();
+  await eventually('the draft', () => ben.page.getByLabel('Comment').inputValue(), 'Kept for the next login.');
+}
+
+// A logout asks first if a text is only typed, or waits in another tab.
+async function logOut(it, anna, ticket) {
+  let [questions, isSure] = [0, false];
+  anna.page.removeAllListeners('dialog').on('dialog', (dialog) => {
+    questions++;
+    return isSure ? dialog.accept() : dialog.dismiss();
+  });
+  const savedItems = () => anna.page.evaluate(() => Object.keys(localStorage).filter((key) => key.includes('/anna/')).map((key) => key.split('/')[2]));
+  const tab = await anna.openTab(it);
+  await tab.open(ticket);
+  await anna.goOffline();
+  await anna.page.getByLabel('New ticket').fill('Only typed');
+  await anna.press('Log out');
+  await eventually('the question about a draft', () => questions, 1);
+  await anna.page.getByLabel('New ticket').fill('');
+
+  await tab.comment('Written in the other tab.');
+  await eventually('the request waits', () => tab.texts('.state'), ['queued']);
+  await eventually('the first tab has heard of it', savedItems, ['queued']);
+  await anna.press('Log out');
+  await eventually('the question about a request', () => questions, 2);
+  expect(await anna.hasStored('Written in the other tab.'), true, 'the request after a declined logout');
+
+  isSure = true;
+  await anna.press('Log out');
+  for (const agent of [anna, tab]) await eventually('the page', () => agent.texts('header ~ *'), ['You have logged out.']);
+  expect([await anna.hasStored('Written in the other tab.'), await savedItems()], [false, []], 'what stays on the device');
+}
+
 class Agent {
   received = ''; // all frames from the node
 
@@ -180,17 +375,35 @@ class Agent {
     const agent = new Agent();
     agent.name = name;
     agent.network = await relay(it, port, new URL(it.args.page).host);
-    agent.page = await it.page(context);
-    agent.page.on('websocket', (socket) => socket.on('framereceived', ({ payload }) => (agent.received += payload)));
-    await agent.page.setViewportSize(WINDOW);
+    return agent.load(it, context);
+  }
+
+  // openTab returns the same agent in a second tab, on the same network.
+  async openTab(it) {
+    const tab = await Object.assign(new Agent(), { name: this.name, network: this.network }).load(it, this.page.context());
+    await eventually('the second tab', () => tab.texts('.status'), ['live']);
+    return tab;
+  }
+
+  async load(it, context) {
+    this.page = await it.page(context);
+    this.page.on('websocket', (socket) => socket.on('framereceived', ({ payload }) => (this.received += payload)));
+    await this.page.setViewportSize(WINDOW);
     // A request is `sent` for too short a time to wait for it.
-    await agent.page.addInitScript(() => {
+    await this.page.addInitScript(() => {
       window.states = new Set();
       const note = () => document.querySelectorAll('.state').forEach((state) => window.states.add(state.textContent));
       new MutationObserver(note).observe(document, { subtree: true, childList: true, characterData: true });
     });
-    await agent.page.goto(`${agent.network.url}/?as=${name}`);
-    return agent;
+    // A confirmation goes after six seconds. Its timer waits for the scenario, so that a slow machine misses none.
+    await this.page.addInitScript(() => {
+      const { setTimeout } = window;
+      const held = [];
+      window.setTimeout = (f, ms, ...args) => (ms === 6000 ? -held.push(f) : setTimeout(f, ms, ...args));
+      window.endConfirmations = () => held.splice(0).forEach((f) => f());
+    });
+    await this.page.goto(`${this.network.url}/?as=${this.name}`);
+    return this;
   }
 
   texts(selector) { return this.page.locator(selector).allTextContents(); }
@@ -211,6 +424,10 @@ class Agent {
   async open(ticket) {
     await this.page.locator(`.queue a[href="#${ticket}"]`).click();
     await this.page.locator('.ticket', { hasText: `#${ticket} ·` }).locator('.thread li').first().waitFor();
+  }
+
+  async dismissAll() {
+    while ((await this.notices()).length) await this.page.getByRole('button', { name: 'OK' }).first().click();
   }
 
   async comment(text) {

@@ -193,7 +193,12 @@ class Browser {
   press(name, input) {
     return until(`the button ${name}`, () => this.evaluate(this.tab, (name, input) => {
       const button = [...document.querySelectorAll('button')].find((button) => button.textContent === name);
-      if (input) button.form.querySelector('input').value = input;
+      if (input) {
+        button.form.querySelector('input').value = input;
+        // The confirmation would go after six seconds, and a slow machine could miss it.
+        const { setTimeout } = globalThis;
+        globalThis.setTimeout = (f, ms, ...args) => (ms === 6000 ? 0 : setTimeout(f, ms, ...args));
+      }
       button.click();
       return true;
     }, name, input));

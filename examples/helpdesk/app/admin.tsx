@@ -23,21 +23,23 @@ export function Admin() {
 }
 
 function Membership({ user, team }: Member) {
-  const isMember = useList<Member>(k, '/members/*').records.has(`/members/${user}/${team}`);
+  const { records, asOf } = useList<Member>(k, '/members/*');
+  const isMember = records.has(`/members/${user}/${team}`);
   const waiting = useWaiting('members').find(({ value }) => 'user' in value && value.user === user && value.team === team);
+  if (!asOf) return null; // An empty box would say that the user is no member.
   return (
     <label className="member">
       <input type="checkbox" checked={isMember} disabled={!!waiting} onChange={() => ask('members', { do: isMember ? 'remove' : 'add', user, team })} />
       <Avatar user={user} />
       <span className="name">{user}</span>
-      {waiting && <State of={waiting.state} />}
+      {waiting && <State of={waiting} />}
     </label>
   );
 }
 
 function Move({ ticket }: { ticket: Ticket }) {
   const [waiting] = useWaiting(ticket.id);
-  if (waiting) return <State of={waiting.state} />;
+  if (waiting) return <State of={waiting} />;
   return TEAMS.filter((team) => team !== ticket.team).map((team) => (
     <button key={team} onClick={() => ask(ticket.id, { do: 'move', team })}>Move to {team}</button>
   ));

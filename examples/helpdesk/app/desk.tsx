@@ -4,27 +4,30 @@ import { subject } from 'tidewire';
 import { useList } from 'tidewire/react';
 import { Avatar } from './avatar';
 import { k, me } from './client';
+import { ListState } from './liststate';
 import { People, useHere, usePeople } from './presence';
 import { Queue } from './queue';
 import type { Member } from './rows';
 import { NewTicket, TicketPane } from './ticket';
 
 export function Desk() {
-  const { teams, isLoaded } = useTeams();
+  const { teams, members } = useTeams();
   const [chosen, choose] = useState('');
   const team = teams.includes(chosen) ? chosen : teams[0];
   const open = useOpenTicket();
   return (
-    <main className="desk">
+    <main className={open ? 'desk open' : 'desk'}>
       <section className="card">
         <div className="tabs">
           {teams.map((name) => <TeamTab key={name} team={name} viewing={open} isCurrent={name === team} onClick={() => choose(name)} />)}
         </div>
         {team && <TeamQueue team={team} open={open} />}
-        {team && <NewTicket team={team} />}
-        {!team && isLoaded && <p className="empty">You are in no team. The admin can add you to one.</p>}
+        {team && <NewTicket key={team} team={team} />}
+        {!team && <ListState name="The list of your teams" of={members} />}
+        {!team && members.asOf && <p className="empty">You are in no team. The admin can add you to one.</p>}
       </section>
       <section className="card ticket" aria-label="Ticket">
+        <a className="back" href="#">‹ Queue</a>
         {open ? <TicketPane key={open} id={open} /> : <p className="empty">Choose a ticket.</p>}
       </section>
     </main>
@@ -33,7 +36,8 @@ export function Desk() {
 
 // The same rows of members that give the permissions tell the app what to show.
 function useTeams() {
-  const { rows, asOf } = useList<Member>(k, `${subject('members', me)}/*`);
+  const members = useList<Member>(k, `${subject('members', me)}/*`);
+  const { rows } = members;
   const teams = useMemo(() => rows.map((row) => row.value.team), [rows]);
   const before = useRef(teams);
   useEffect(() => {
@@ -45,7 +49,7 @@ function useTeams() {
     if (teams.some((team) => !before.current.includes(team))) k.resume();
     before.current = teams;
   }, [teams]);
-  return { teams, isLoaded: asOf !== undefined };
+  return { teams, members };
 }
 
 // The address has the open ticket, as in #1042, so it stays open over a reload.

@@ -2,13 +2,16 @@ import { StrictMode, useEffect, useState, useSyncExternalStore } from 'react';
 import { createRoot } from 'react-dom/client';
 import { Admin } from './admin';
 import { Avatar } from './avatar';
-import { k, me } from './client';
+import { hasSessionEnded, k, me } from './client';
 import { Desk } from './desk';
 import { NotifyMe, unregister } from './notifications';
-import { Notices } from './requests';
+import { Notices } from './notices';
+import { hasUnsent, send } from './requests';
 import { AGENTS } from './rows';
+import { clearSaved } from './saved';
 
 const LOGGED_OUT = 'You have logged out.';
+const SESSION_ENDED = 'Your session has ended. What you have written is kept until you log in again.';
 const UNREGISTER_WAIT_MS = 3000;
 
 function onConnection(changed: () => void) {
@@ -16,20 +19,26 @@ function onConnection(changed: () => void) {
   return () => stops.forEach((stop) => stop());
 }
 
+function connection() {
+  if (hasSessionEnded) return 'session ended';
+  return k.state === 'live' ? 'live' : 'offline';
+}
+
 const Screen = me === 'admin' ? Admin : Desk;
 
 function App() {
-  const status = useSyncExternalStore(onConnection, () => (k.state === 'live' ? 'live' : 'offline'));
+  const status = useSyncExternalStore(onConnection, connection);
   const [farewell, setFarewell] = useState<string>(); // It replaces all that the user has seen.
   const isLoggedIn = !farewell;
   useEffect(() => k.on('denied', ({ code }) => code === 'closed' && setFarewell(LOGGED_OUT)), []); // Another tab has logged out.
   const logOut = async () => {
+    if (hasUnsent() && !confirm('Some of what you have written is not sent. Log out and delete it?')) return;
     setFarewell('Logging out…');
     // The device's tombstone needs the connected client. But no failure or delay of notifications may prevent the logout.
     const unregistered = unregister().catch(() => {});
     if (k.state === 'live') await Promise.race([unregistered, new Promise((resolve) => setTimeout(resolve, UNREGISTER_WAIT_MS))]);
     try {
-      await k.logout();
+      await k.logout().finally(clearSaved);
       setFarewell(LOGGED_OUT);
     } catch {
       setFarewell(`${LOGGED_OUT} This browser may still have your tickets: delete its data for this site.`);
@@ -51,11 +60,18 @@ function App() {
         </nav>
         {isLoggedIn && <button onClick={() => void logOut()}>Log out</button>}
       </header>
-      {isLoggedIn ? <Screen /> : <p className="empty">{farewell}</p>}
-      {isLoggedIn && <Notices />}
+      {isLoggedIn && !hasSessionEnded ? <Screen /> : <p className="empty">{farewell ?? SESSION_ENDED}</p>}
+      {isLoggedIn && <Notices onRetry={send} />}
     </>
   );
 }
+
+// The first click of a double click can move the next ticket's or notice's button under the pointer.
+addEventListener('click', (event) => {
+  if (event.detail < 2 || !(event.target as Element).closest('button, .member')) return;
+  event.preventDefault();
+  event.stopPropagation();
+}, { capture: true });
 
 navigator.serviceWorker?.register('/worker.js').catch(() => {}); // A browser that blocks cookies allows no worker.
 createRoot(document.getElementById('root')!).render(<StrictMode><App /></StrictMode>);

@@ -3,7 +3,7 @@ import { useEffect, useState, useSyncExternalStore } from 'react';
 import { subject, type TidewireError } from 'tidewire';
 import { useList } from 'tidewire/react';
 import { k, me } from './client';
-import { show } from './requests';
+import { show } from './notices';
 
 // While a cache with this name exists, worker.js shows no notifications. A worker cannot read localStorage.
 const MUTED = 'helpdesk-muted';

@@ -2,6 +2,7 @@
 import type { ReactNode } from 'react';
 import { useList } from 'tidewire/react';
 import { k } from './client';
+import { ListState } from './liststate';
 import type { Ticket } from './rows';
 
 interface Props {
@@ -16,8 +17,7 @@ export function Queue({ team, open, children }: Props) {
   const { rows, hasMore, more, error, isLive, asOf } = useList<Ticket>(k, `/queue/${team}/*`, { limit: 30 });
   return (
     <div className="scroll">
-      {error && rows.length === 0 && <p className="empty">{error.message}</p>}
-      {!isLive && asOf && <p className="stale" role="status">As of {new Date(asOf).toLocaleTimeString()}</p>}
+      <ListState name="The queue" of={{ error, isLive, asOf }} />
       <ol className="queue" aria-label={`Queue of ${team}`}>
         {rows.map(({ value: ticket }) => (
           // A ticket gets another subject when it moves in the list, so its id is the key.

@@ -1,29 +1,46 @@
-// The app changes no row. It asks the backend, and shows the answer.
-import { useSyncExternalStore } from 'react';
-import { subject, type Message, type Pending, type TidewireError } from 'tidewire';
-import { usePending, useRefused } from 'tidewire/react';
+// The app changes no row. It asks the backend, and notices.tsx shows the answer.
+import { subject, type Pending, type Reply, type RequestOptions, type TidewireError } from 'tidewire';
+import { usePending } from 'tidewire/react';
 import { k } from './client';
-import type { Answer, Command } from './rows';
+import { dropDraft } from './form';
+import { show, showFailure } from './notices';
+import { isRequest, textOf, type Answer, type Command } from './rows';
+import { save, saved } from './saved';
 
 /**
  * Sends a request about a ticket, a new ticket of a team, or the members. It waits for the network, also over a reload,
  * and for the reply to the request with the message id `after`.
  */
-export function ask(about: number | `new/${string}` | 'members', command: Command, after?: string) {
-  k.request<Answer>(subject('commands', about), command, { after }).then(
-    (reply) => show(reply.value),
-    (error: TidewireError) => {
-      const isHandedBack = k.refused.some(({ mid }) => mid === error.mid); // then Notices has it from there
-      if (!isHandedBack) show({ refused: error.message });
-    },
-  );
+export function ask(about: number | `new/${string}` | 'members', command: Command, options: RequestOptions = {}) {
+  send(subject('commands', about), command, options);
+}
+
+/** Sends a request to its subject. With the `mid` of a failed one it is a retry, which the backend applies only once. */
+export function send(to: string, command: Command, { mid = crypto.randomUUID(), after }: RequestOptions) {
+  if (k.pending.some((request) => request.mid === mid)) return;
+  k.request<Answer>(to, command, { mid, after }).then(
+    (reply) => show(reply.value, mid, textOf(command)),
+    (error: TidewireError) => showFailure(error, textOf(command)),
+  ).finally(() => dropDraft(mid));
 }
 
 // A request from before a reload has no promise any more.
-k.on('reply', ({ reply }: { reply?: Message<Answer> }) => reply && show(reply.value));
+k.on('reply', ({ request, reply }: Reply<Answer>) => reply && show(reply.value, request.mid, textOf(request.value as Command)));
 
-// Receipts and devices wait in the same outbox.
-const isRequest = (publish: { subject: string }) => publish.subject.startsWith('/commands/');
+// `k.pending` lacks the requests of other open tabs, which a logout deletes too. So each tab notes its own.
+let queued: string[] = [];
+k.on('pending', () => {
+  const before = queued;
+  queued = k.pending.filter(({ state }) => state === 'queued').map(({ mid }) => mid);
+  for (const mid of before) if (!queued.includes(mid)) save(`queued/${mid}`, undefined);
+  for (const mid of queued) if (!before.includes(mid)) save(`queued/${mid}`, true);
+});
+
+/** Returns whether a logout would delete a request or a text that the backend has not got or has refused. */
+export function hasUnsent(): boolean {
+  const hasRefusedText = saved<{ text?: string }>('notice/').some(([, notice]) => notice.text);
+  return saved('queued/').length > 0 || saved('draft/').length > 0 || k.refused.some(isRequest) || hasRefusedText;
+}
 
 /** Returns the requests about a ticket or the members that have no answer yet. */
 export function useWaiting(about: number | 'members'): Pending<Command>[] {
@@ -35,52 +52,8 @@ export function useCreating(id: number): Pending<Command> | undefined {
   return usePending<Command>(k).filter(isRequest).find(({ value }) => value.do === 'create' && value.id === id);
 }
 
-/** Shows `queued` while a request waits for the cluster, and `sent` while it waits for the backend. */
-export function State({ of }: { of: Pending['state'] }) {
-  return <span className={`state ${of}`}>{of}</span>;
-}
-
-// The last three answers. They are outside React, because they may come before its first render.
-let answers: Answer[] = [];
-const listeners = new Set<() => void>();
-
-function setAnswers(next: Answer[]) {
-  answers = next;
-  for (const listener of listeners) listener();
-}
-
-function onAnswers(listener: () => void) {
-  listeners.add(listener);
-  return () => listeners.delete(listener);
-}
-
-export function show(answer: Answer) {
-  if (answer.done ?? answer.refused) setAnswers([...answers, answer].slice(-3));
-}
-
-/** Shows the backend's answers, and the requests that got none, such as those that the node has refused. */
-export function Notices() {
-  const shown = useSyncExternalStore(onAnswers, () => answers);
-  const failed = useRefused<Command>(k).filter(isRequest);
-  return (
-    <div className="notices" role="log">
-      {shown.map((answer, i) => (
-        <p key={i} className={answer.refused ? 'refused' : 'done'}>
-          <span>{answer.refused ?? answer.done}</span>
-          <button onClick={() => setAnswers(shown.toSpliced(i, 1))}>OK</button>
-        </p>
-      ))}
-      {failed.map(({ mid, value, error }) => (
-        <p key={mid} className="refused">
-          <span>{value.do === 'comment' ? `“${value.text}”` : 'Your request'} {whatHappened(error)}</span>
-          <button onClick={() => void k.dismiss(mid)}>OK</button>
-        </p>
-      ))}
-    </div>
-  );
-}
-
-function whatHappened({ code, message }: TidewireError): string {
-  if (code === 'forbidden') return 'was not sent: the ticket is not in your teams.';
-  return `${code === 'uncertain' ? 'may not have arrived' : 'was not sent'}: ${message}`;
+/** Shows `saving` until a request would survive a reload, `queued` until the cluster has it, and then `sent`. */
+export function State({ of: { state, isStored } }: { of: Pending }) {
+  const shown = state === 'queued' && !isStored ? 'saving' : state;
+  return <span className={`state ${shown}`}>{shown}</span>;
 }

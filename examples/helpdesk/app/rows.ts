@@ -31,6 +31,12 @@ export type Command =
   | { do: 'move'; team: string }
   | { do: 'add' | 'remove'; user: string; team: string };
 
+/** Returns what the user has typed for a command. */
+export const textOf = (command: Command) => ('text' in command ? command.text : undefined);
+
+/** Tells requests from receipts and devices, which wait in the same outbox. */
+export const isRequest = (publish: { subject: string }) => publish.subject.startsWith('/commands/');
+
 export interface Answer {
   done?: string;
   refused?: string;

@@ -1,9 +1,11 @@
 // One ticket with its thread. Both go by themselves when the ticket leaves the user's teams.
-import type { ReactNode } from 'react';
+import { useState, type ReactNode } from 'react';
 import type { Pending } from 'tidewire';
 import { useList } from 'tidewire/react';
 import { Avatar } from './avatar';
 import { k, me } from './client';
+import { TextForm } from './form';
+import { ListState } from './liststate';
 import { useReceipt } from './notifications';
 import { People, usePeople } from './presence';
 import { Facts, Priority } from './queue';
@@ -12,22 +14,27 @@ import type { Command, Comment, Ticket } from './rows';
 
 export function TicketPane({ id }: { id: number }) {
   const creating = useCreating(id);
-  return creating ? <Draft id={id} creating={creating} /> : <Existing id={id} />;
+  // Comments need `after` even when the reply has come, because the ticket's row may reach the node later.
+  const [after, setAfter] = useState<string>();
+  if (creating && creating.mid !== after) setAfter(creating.mid);
+  const comment = (text: string, mid: string) => ask(id, { do: 'comment', text }, { mid, after });
+  // The form is outside the part that changes, so that it keeps the focus when the ticket is created.
+  return (
+    <>
+      {creating ? <Draft id={id} creating={creating} /> : <Existing id={id} />}
+      <TextForm name={String(id)} label="Comment" placeholder="Write a comment" maxLength={2000} button="Send" onSend={comment} />
+    </>
+  );
 }
 
 /** Creates a ticket and opens it. The app chooses its number, so that this works without a network. */
 export function NewTicket({ team }: { team: string }) {
-  const create = (form: FormData) => {
-    const id = 10_000 + Math.floor(Math.random() * 1e9);
-    ask(`new/${team}`, { do: 'create', id, text: form.get('title') as string });
+  const create = (text: string, mid: string) => {
+    const id = 10_000 + parseInt(mid.slice(0, 7), 16); // It comes from the random message id, so a retry has the same.
+    ask(`new/${team}`, { do: 'create', id, text }, { mid });
     location.hash = String(id);
   };
-  return (
-    <form action={create}>
-      <input name="title" aria-label="New ticket" placeholder="Title of a new ticket" autoComplete="off" maxLength={100} required />
-      <button>Create</button>
-    </form>
-  );
+  return <TextForm name={`new/${team}`} label="New ticket" placeholder="Title of a new ticket" maxLength={100} button="Create" onSend={create} />;
 }
 
 // No rule allows anything for this ticket yet. So it opens no lists, and its comments wait for the reply.
@@ -37,21 +44,30 @@ function Draft({ id, creating }: { id: number; creating: Pending<Command> }) {
     <>
       <div className="heading">
         <h2>{creating.value.do === 'create' && creating.value.text}</h2>
-        <State of={creating.state} />
+        <State of={creating} />
       </div>
-      <Thread id={id} comments={[]} waiting={waiting} after={creating.mid} />
+      <Thread comments={[]} waiting={waiting} />
     </>
   );
 }
 
 function Existing({ id }: { id: number }) {
   const { rows, error } = useList<Ticket>(k, `/tickets/${id}`);
-  const comments = useList<Comment>(k, `/thread/${id}/*`).rows.map((row) => row.value);
+  const thread = useList<Comment>(k, `/thread/${id}/*`);
+  const comments = thread.rows.map((row) => row.value);
   // A comment's row may come before the reply to its request, and must not be shown twice then.
   const waiting = useWaiting(id).filter(({ mid }) => !comments.some((comment) => comment.mid === mid));
   const ticket = rows[0]?.value;
   useReceipt(id, ticket && comments.at(-1)?.id);
-  if (!ticket) return <p className="empty">{error?.code === 'forbidden' ? `#${id} is not in your teams.` : `Waiting for #${id}…`}</p>;
+  if (!ticket && error?.code === 'forbidden') return <p className="empty forbidden">#{id} is not in your teams.</p>;
+  if (!ticket) {
+    return (
+      <>
+        <p className="empty">{error?.message ?? `Waiting for #${id}…`}</p>
+        <Thread comments={[]} waiting={waiting} />
+      </>
+    );
+  }
 
   return (
     <>
@@ -63,31 +79,26 @@ function Existing({ id }: { id: number }) {
         </div>
       </div>
       <Toolbar ticket={ticket} />
-      <Thread id={id} comments={comments} waiting={waiting} />
+      <ListState name="The thread" of={thread} />
+      <Thread comments={comments} waiting={waiting} />
     </>
   );
 }
 
-function Thread({ id, comments, waiting, after }: { id: number; comments: Comment[]; waiting: Pending<Command>[]; after?: string }) {
+function Thread({ comments, waiting }: { comments: Comment[]; waiting: Pending<Command>[] }) {
   return (
-    <>
-      <div className="thread scroll">
-        <ol aria-label="Thread">
-          {comments.map(({ id, author, text, created }) => (
-            <Entry key={id} author={author} text={text}>
-              <time dateTime={created}>{new Date(created).toLocaleTimeString('en', { timeStyle: 'short' })}</time>
-            </Entry>
-          ))}
-          {waiting.map(({ mid, value, state }) => value.do === 'comment' && (
-            <Entry key={mid} author={me} text={value.text}><State of={state} /></Entry>
-          ))}
-        </ol>
-      </div>
-      <form action={(form) => ask(id, { do: 'comment', text: form.get('text') as string }, after)}>
-        <input name="text" aria-label="Comment" placeholder="Write a comment" autoComplete="off" maxLength={2000} required />
-        <button>Send</button>
-      </form>
-    </>
+    <div className="thread scroll">
+      <ol aria-label="Thread">
+        {comments.map(({ id, author, text, created }) => (
+          <Entry key={id} author={author} text={text}>
+            <time dateTime={created}>{new Date(created).toLocaleTimeString('en', { timeStyle: 'short' })}</time>
+          </Entry>
+        ))}
+        {waiting.map((request) => request.value.do === 'comment' && (
+          <Entry key={request.mid} author={me} text={request.value.text}><State of={request} /></Entry>
+        ))}
+      </ol>
+    </div>
   );
 }
 
@@ -99,7 +110,7 @@ function Toolbar({ ticket }: { ticket: Ticket }) {
       {ticket.assignee
         ? <span className="assignee"><Avatar user={ticket.assignee} /> Assigned to <b className="name">{ticket.assignee}</b></span>
         : <button className="primary" disabled={!!assigning} onClick={() => ask(ticket.id, { do: 'assign' })}>Assign to me</button>}
-      {assigning && <State of={assigning.state} />}
+      {assigning && <State of={assigning} />}
       <People users={viewers} label="also viewing" />
     </div>
   );
