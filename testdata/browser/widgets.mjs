@@ -1,6 +1,7 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
+import { chat } from './examplechat.mjs';
 
 // In the React example, ten parts of the page show one price, each with a subscription of its own.
 // They share one connection and one subscription on the server.
@@ -32,4 +33,6 @@ export async function run(it) {
   const [subs, unsubs] = ['sub', 'unsub'].map((what) => sent.filter((o) => o.op === what && o.subject === '/prices/EURUSD').length);
   it.check(subs - unsubs === 1, `${subs - unsubs} subscriptions on the server`);
   await it.shots(page, 'react');
+  await page.close();
+  for (const example of ['page', 'react']) await chat(it, context, `${address}${example}/?node=${it.args.clients[0]}`, example);
 }

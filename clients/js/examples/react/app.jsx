@@ -1,20 +1,33 @@
 import { StrictMode, useState } from 'react';
 import { createRoot } from 'react-dom/client';
-import { Tidewire } from 'tidewire';
+import { indexedDBStore, Tidewire } from 'tidewire';
+import { usePending, useRefused } from 'tidewire/react';
 import { useSubscription } from './useSubscription.js';
 
 const nodes = new URLSearchParams(location.search).getAll('node'); // ?node=host:port&node=…
-const client = new Tidewire({ nodes: nodes.length ? nodes : ['127.0.0.1:8080', '127.0.0.1:8180', '127.0.0.1:8280'] });
+const client = new Tidewire({
+  nodes: nodes.length ? nodes : ['127.0.0.1:8080', '127.0.0.1:8180', '127.0.0.1:8280'],
+  store: indexedDBStore(), // Messages wait in it, also over a reload.
+  storeKey: 'react',
+});
 import.meta.hot?.dispose(() => client.close()); // Vite replaces this module when you save it
 
 function Chat() {
   const { messages, state, gap, error } = useSubscription(client, '/chat/general', { last: 20 });
   const [text, setText] = useState('');
   const [failed, setFailed] = useState('');
+  const pending = usePending(client);
+  const refused = useRefused(client);
+  // A message that fails is in `refused`, unless the outbox has not taken it.
+  const publish = (value, mid) => client.publish('/chat/general', value, { mid }).catch((e) => {
+    if (!client.refused.some((one) => one.mid === e.mid)) setFailed(`“${value.text}” was not sent: ${e.message}`);
+  });
+  // The second click of a double click would hit the next message's button.
+  const once = (act) => (event) => event.detail < 2 && act();
   const send = (event) => {
     event.preventDefault();
     setText('');
-    client.publish('/chat/general', { from: 'react', text }).then(() => setFailed(''), (e) => setFailed(e.message));
+    publish({ from: 'react', text });
   };
   return (
     <main>
@@ -24,7 +37,16 @@ function Chat() {
       <form onSubmit={send}>
         <input aria-label="message" value={text} onChange={(e) => setText(e.target.value)} required maxLength={200} /> <button>send</button>
       </form>
-      <p role="alert">{failed}</p>
+      <ul id="unsent">
+        {refused.map(({ mid, value, error }) => (
+          <li key={mid}>
+            {value.text} ({error.message}) <button onClick={once(() => publish(value, mid))}>try again</button>{' '}
+            <button onClick={once(() => client.dismiss(mid))}>dismiss</button>
+          </li>
+        ))}
+        {pending.map(({ mid, value, isStored }) => <li key={mid}>{value.text} ({isStored ? 'queued' : 'saving'})</li>)}
+      </ul>
+      <p role="alert">{failed} {failed && <button onClick={() => setFailed('')}>dismiss</button>}</p>
     </main>
   );
 }
@@ -33,8 +55,8 @@ const LAST = { history: 1, keep: 1 };
 
 // Every part of a page subscribes by itself: all share one connection, and one subscription on the server.
 function Price({ symbol }) {
-  const { messages: [quote], state } = useSubscription(client, `/prices/${symbol}`, LAST);
-  return <li data-state={state} data-n={quote?.value.n}>{symbol} {quote?.value.bid}</li>;
+  const { messages: [quote], state, error } = useSubscription(client, `/prices/${symbol}`, LAST);
+  return <li data-state={state} data-n={quote?.value.n}>{symbol} {quote?.value.bid} {error?.message ?? (state !== 'live' && state)}</li>;
 }
 
 function Prices() {

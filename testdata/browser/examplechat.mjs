@@ -1,0 +1,37 @@
+/**
+ * In a chat of clients/js/examples, a message survives a reload without a network. If it is refused, it stays, and its
+ * retry has the same message id.
+ * @type {(it: import('./lib.mjs').It, context: import('playwright-core').BrowserContext, address: string, name: string) => Promise<void>}
+ */
+export async function chat(it, context, address, name) {
+  const text = `Hello from the example ${name}`;
+  const page = await it.page(context);
+  const mids = [];
+  let isDown = true;
+  // The page gets a room of its own, because other scenarios count the messages of /chat/general.
+  await page.routeWebSocket(/./, (socket) => {
+    if (isDown) return socket.close();
+    const node = socket.connectToServer();
+    node.onMessage((frame) => socket.send(frame.replaceAll('/chat/examples', '/chat/general')));
+    socket.onMessage((frame) => node.send(frame.split('\n').map((op) => {
+      const isFirstAttempt = op.includes(text) && mids.push(JSON.parse(op).mid) === 1;
+      return op.replace('/chat/general', isFirstAttempt ? '/prices/refused' : '/chat/examples');
+    }).join('\n')));
+  });
+  await page.goto(address);
+  await page.getByLabel('message').fill(text);
+  await page.getByRole('button', { name: 'send' }).dblclick();
+  await page.getByText(`${text} (queued)`).waitFor();
+  isDown = false;
+  await page.reload();
+  await page.getByRole('button', { name: 'try again' }).waitFor();
+  await page.reload();
+  await page.getByRole('button', { name: 'try again' }).waitFor();
+  await page.setViewportSize({ width: 375, height: 553 });
+  await it.shot(page, `example-${name}-refused`);
+  await page.getByRole('button', { name: 'try again' }).click();
+  await page.locator('ol li', { hasText: text }).waitFor();
+  await it.until('nothing to be unsent', page, () => !document.querySelector('#unsent li'));
+  it.check(mids.length >= 2 && new Set(mids).size === 1, `${name}: the attempts have the message ids ${mids}`);
+  await page.close();
+}
