@@ -1,4 +1,4 @@
-import { StrictMode, useEffect, useState, useSyncExternalStore } from 'react';
+import { StrictMode, useEffect, useState, useSyncExternalStore, type MouseEvent } from 'react';
 import { createRoot } from 'react-dom/client';
 import { filter, subject, type Message, type Tidewire } from 'tidewire';
 import { useList, usePending } from 'tidewire/react';
@@ -13,11 +13,13 @@ function Orders({ k, user, isConnected }: { k: Tidewire; user: string; isConnect
   const [problem, setProblem] = useState('');
   useEffect(() => k.on('error', ({ code, message }) => code === 'storage' && setProblem(message)), [k]);
   const list = useList<Order>(k, `${subject('orders', user)}/*`, { filter: filter({ item: { startsWith: search } }), order: '-key', limit: 5 });
-  const age = list.asOf ? `as of ${new Date(list.asOf).toLocaleTimeString()}` : 'not loaded yet';
+  const notLive = list.asOf
+    ? `${isConnected ? 'stale' : 'offline'}, as of ${new Date(list.asOf).toLocaleTimeString()}`
+    : isConnected ? 'loading' : 'waiting for a connection';
 
   return (
     <>
-      <p role="status">{list.isLive ? 'live' : `${isConnected ? (list.asOf ? 'stale' : 'loading') : 'offline'}, ${age}`}</p>
+      <p role="status">{list.isLive ? 'live' : notLive}</p>
       <p role="alert">{list.error?.message ?? problem}</p>
       <Refusals k={k} />
       <input type="search" aria-label="Item" placeholder="Item" value={search} onChange={(event) => setSearch(event.target.value)} />
@@ -35,12 +37,16 @@ function Row({ k, order: { subject, value } }: { k: Tidewire; order: Message<Ord
   const [isAccepted, setAccepted] = useState(false); // The shop's reply may come before its row.
   const state = isAccepted ? 'cancelled' : value.state;
   const isOpen = state !== 'cancelled' && state !== 'sent';
+  // A refusal moves the list, so the second click of a double click could hit another order.
+  const onCancel = async ({ detail }: MouseEvent) => {
+    if (detail < 2 && await cancel(k, subject, value)) setAccepted(true);
+  };
   return (
     <li className={request && 'unsaved'}>
       <span>{value.item}: {state}</span>{' '}
       {/* A request survives a reload only once it is stored. */}
       {request && <small>cancellation {request.state === 'queued' && !request.isStored ? 'saving' : request.state}</small>}
-      {!request && isOpen && <button onClick={() => cancel(k, subject, value).then((isDone) => isDone && setAccepted(true))}>Cancel</button>}
+      {!request && isOpen && <button onClick={onCancel}>Cancel</button>}
     </li>
   );
 }

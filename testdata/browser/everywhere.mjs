@@ -71,7 +71,13 @@ async function myOrders(it, { goto, run, shot }, page) {
   await shows('live', orders.slice(0, 10));
   it.check(!await run(() => window.wasEmpty), 'the list was empty while the filter changed');
 
-  await run(() => [document.querySelector('li button')].forEach((button) => [button.click(), button.click()])); // It must send once.
+  // The Go test checks that only the first of these clicks sends a request.
+  await run(() => {
+    const buttons = document.querySelectorAll('li button');
+    buttons[0].click();
+    buttons[0].click();
+    buttons[6].dispatchEvent(new MouseEvent('click', { bubbles: true, detail: 2 }));
+  });
   orders[0] = 'book 21: cancelled';
   await shows('live', orders.slice(0, 10));
 
