@@ -1,7 +1,10 @@
 /**
  * In a chat of clients/js/examples, a message survives a reload without a network. If it is refused, it stays, and its
  * retry has the same message id.
- * @type {(it: import('./lib.mjs').It, context: import('playwright-core').BrowserContext, address: string, name: string) => Promise<void>}
+ * @param {import('./lib.mjs').It} it
+ * @param {import('playwright-core').BrowserContext} context
+ * @param {string} address
+ * @param {string} name
  */
 export async function chat(it, context, address, name) {
   const text = `Hello from the example ${name}`;

@@ -201,7 +201,7 @@ async function doubleClick(admin) {
   expect(await move(next).count(), 1, 'the ticket that the second click has hit');
 }
 
-// Anna takes four tickets offline, and Ben the first of them. The refusal stays in both her tabs until she dismisses it.
+// Anna takes four tickets offline, and Ben the first. The refusal stays in both her tabs until she dismisses it.
 async function fourOffline(it, anna, ben) {
   await anna.dismissAll();
   await eventually('the queue of billing', async () => (await anna.page.getByRole('list', { name: 'Queue of billing' }).locator('li').count()) >= 30, true);

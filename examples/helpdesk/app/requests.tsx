@@ -15,7 +15,7 @@ export function ask(about: number | `new/${string}` | 'members', command: Comman
   send(subject('commands', about), command, options);
 }
 
-/** Sends a request to its subject. With the `mid` of a failed one it is a retry, which the backend applies only once. */
+/** Sends a request. With the `mid` of a failed one it is a retry, which the backend applies only once. */
 export function send(to: string, command: Command, { mid = crypto.randomUUID(), after }: RequestOptions) {
   if (k.pending.some((request) => request.mid === mid)) return;
   k.request<Answer>(to, command, { mid, after }).then(
