@@ -36,14 +36,8 @@ export async function run(it) {
   await page.getByLabel('TIDEWIRE_ADMIN_TOKEN').fill(`${it.args.token} `);
   await page.getByRole('button', { name: 'Log in' }).click();
 
-  await subscribe(page, it.args.anna, '/my-orders/anna/*');
-  await shows(it, page, { '#log .msg': /teapot/ });
-  await explain(it, page, '/my-orders/anna/1', /anna has no session/);
-  await shows(it, page, { '#session-list .pill': 'console' });
-  await publishOnce(it, page, link);
-
   await subscribe(page, it.args.ben, '/my-orders/anna/*');
-  await shows(it, page, { '#log .msg': '', '#sub-answer': /^forbidden/ });
+  await shows(it, page, { '#sub-answer': /^forbidden/ });
   for (let i = 1; i < 15; i++) {
     await page.getByRole('button', { name: 'Subscribe', exact: true }).click();
     await page.locator('#log .error').nth(i).waitFor();
@@ -59,6 +53,15 @@ export async function run(it) {
   await refreshed(page, '/status');
   const headline = await page.locator('#headline').textContent();
   it.check(headline === 'Data flows', `after refusals in the live view, the overview says "${headline}"`);
+
+  await subscribe(page, it.args.anna, '/my-orders/anna/*');
+  await shows(it, page, { '#log .msg': /teapot/ });
+  await explain(it, page, '/my-orders/anna/1', /anna has no session/);
+  await shows(it, page, { '#session-list .pill': 'console' });
+  await publishOnce(it, page, link);
+
+  await subscribe(page, it.args.ben, '/my-orders/anna/*');
+  await shows(it, page, { '#log .msg': '', '#sub-answer': /^forbidden/ });
 
   await findUser(it, page);
   await act(it, 'delete');
@@ -116,6 +119,7 @@ async function publishOnce(it, page, link) {
 
 /** @type {(it: It, page: Page) => Promise<void>} */
 async function findUser(it, page) {
+  await openView(page, 'Sessions');
   await act(it, 'crowd');
   await shows(it, page, { '#sessions-note': /^1–25 of 1,201/ });
   await page.locator('#older').evaluate((next) => {

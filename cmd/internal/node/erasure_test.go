@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -67,7 +68,7 @@ func routesWith(t *testing.T, addr, text string) (routes []string) {
 		}
 		if all := strings.TrimSuffix(own, erasedKey) + "*"; all != "/chat/*" {
 			get("/state?subject=" + all)
-			get("/state?limit=10&order=-changed&subject=" + all)
+			get("/state?limit=100&order=-changed&subject=" + all)
 			sub(all, `,"state":true`)
 		}
 	}
@@ -102,7 +103,7 @@ func TestErasingAUser(t *testing.T) {
 	simnet.Bubble(t, func(t *testing.T) {
 		fake := kafkatest.Fake(t)
 		k := &aKafka{brokers: fake.Brokers()}
-		k.create(t, "users", 1, map[string]string{"cleanup.policy": "compact", "delete.retention.ms": "3600000"})
+		k.create(t, "users", 1, compacted)
 		k.create(t, "chat", 1, nil)
 		teams, err := bridge.ParseMapping("teams+state=users:${team}/${key}")
 		if err != nil {
@@ -121,6 +122,9 @@ func TestErasingAUser(t *testing.T) {
 		for _, topic := range []string{"users", "chat"} {
 			write(topic, erasedKey, []byte(`{"team":7,"text":"`+erasedValue+`"}`))
 			write(topic, "ben", []byte(`{"team":7,"text":"`+keptValue+`"}`))
+		}
+		for i := range 20 { // Without other rows, any compaction of a state would find its file worth rewriting.
+			write("users", strconv.Itoa(i), []byte(`{"team":8,"text":"of another team"}`))
 		}
 		time.Sleep(10 * time.Second)
 		for i := range c.nodes {
@@ -161,15 +165,19 @@ func TestErasingAUser(t *testing.T) {
 		wantErased("after the time of the cache")
 
 		const hour = 10 * time.Second
-		for i := range c.nodes {
-			c.stop(i)
+		skip := func(d time.Duration) {
+			for i := range c.nodes {
+				c.stop(i)
+			}
+			time.Sleep(d)
+			fake.Compact()
+			for i, n := range c.nodes {
+				n.cfg.KeepEntries = hour
+				c.start(i)
+			}
+			c.waitReady()
 		}
-		time.Sleep(12 * time.Hour)
-		for i, n := range c.nodes {
-			n.cfg.KeepEntries = hour
-			c.start(i)
-		}
-		c.waitReady()
+		skip(12 * time.Hour)
 		time.Sleep(24 * hour)
 		for _, n := range voters {
 			if files := filesWith(t, n.cfg.DataDir, erasedValue); len(files) > 0 {
@@ -177,7 +185,7 @@ func TestErasingAUser(t *testing.T) {
 			}
 		}
 
-		fake.Compact()
+		skip(12 * time.Hour) // Kafka keeps a tombstone for a day.
 		for i, n := range voters {
 			c.stop(i)
 			for _, folder := range []string{"state", "key-index"} {
