@@ -38,7 +38,7 @@ await report('refused for another user: ' + await refuses('/sse?subject=/chat/be
 await report('a publish with the cookie alone: ' + (await fetch('/publish?subject=/chat/anna', { method: 'POST', body: '{}' })).status);
 %s
 await once(es, 'live');
-await send({ text: 'hello' });
+await send({ text: 'hello' }, crypto.randomUUID());
 </script>`
 
 // A real browser is behind the manual's nginx, which here also blocks WebSockets. It reads with its
