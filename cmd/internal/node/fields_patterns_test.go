@@ -63,8 +63,8 @@ func TestFieldsOfATopicThatAppearsLater(t *testing.T) {
 			for topic := range x.lists {
 				x.checkLists(c.addr(node), topic)
 				x.checkFilters(c.addr(node), topic)
-				request := cf.SubscribeRequest{Channel: "/" + topic + "/*", Flag: 1, Data: []byte(`{"state":true}`)}
-				x.checkSDK(&sdkList{t: t, request: request}, c.addr(node), topic)
+				sdk := &sdkList{t: t, request: cf.SubscribeRequest{Channel: "/" + topic + "/*", Flag: 1, Data: []byte(`{"state":true}`)}}
+				x.checkSDK(sdk, c.addr(node), topic)
 			}
 		}
 		time.Sleep(2 * ttl)
