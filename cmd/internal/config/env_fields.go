@@ -2,6 +2,7 @@ package config
 
 import (
 	"errors"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -55,9 +56,15 @@ func (e *env) parseFields(c *Config, p *problems) {
 	}
 }
 
+// nextEntry finds the start of another entry within an expression. No topic's name has an equals sign or a slash.
+var nextEntry = regexp.MustCompile(`=.*,|,\s*/`)
+
 // fieldsPattern refuses an expression that can select no topic, because the topics that were meant would show everything.
 func (c *Config) fieldsPattern(expression string, list *fields.List) (fields.Pattern, error) {
 	topics, err := kafkaio.ParseSelectors(expression)
+	if slices.ContainsFunc(topics.Patterns(), nextEntry.MatchString) {
+		return fields.Pattern{}, errors.New("an expression runs into the next entry: end each with /=, as in /org-.*/=id")
+	}
 	if err == nil && len(c.Topics.Patterns()) == 0 && !slices.ContainsFunc(c.Topics.Names(), topics.MatchAny) {
 		err = errors.New("it matches no topic of TIDEWIRE_KAFKA_TOPICS. An expression must match a whole name, as /org-.*/ does, and selects no mapping")
 	}

@@ -69,6 +69,26 @@ func TestFieldsOfAMisspeltTopic(t *testing.T) {
 	}
 }
 
+func TestAnUnclosedExpressionDoesNotSwallowTheNextEntry(t *testing.T) {
+	for text, isRefused := range map[string]bool{
+		"/org-.*=id,/shop-.*/=id":   true,
+		"/org-.*=id,shop-.*/=id":    true,
+		"/org-.*/i=id,/shop-.*/=id": true,
+		"/org-.*/:id, /shop-.*/=id": true,
+		"/org-.*/=id,/shop-.*/=id":  false,
+		"/org-.*/,/shop-.*/=id":     false,
+		"/(org|shop)-[^/]{1,9}/=id": false,
+	} {
+		setEnv(t, map[string]string{"TIDEWIRE_KAFKA_TOPICS": "/org-.*/,/shop-.*/", "TIDEWIRE_FIELDS": text})
+		switch c, err := FromEnv(); {
+		case err != nil && (!isRefused || !strings.Contains(err.Error(), "runs into the next entry")):
+			t.Errorf("%s: %v", text, err)
+		case err == nil && (isRefused || !c.Fields.Has("org-a") || !c.Fields.Has("shop-a")):
+			t.Errorf("%s is accepted as%s", text, c.Fields)
+		}
+	}
+}
+
 func TestFieldsByExpression(t *testing.T) {
 	setEnv(t, map[string]string{
 		"TIDEWIRE_KAFKA_TOPICS": "/org-.*/,__audit,plain", "TIDEWIRE_KAFKA_PUBLISH_TOPICS": "/org-.*/",
