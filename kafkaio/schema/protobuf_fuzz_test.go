@@ -262,12 +262,7 @@ func checkProtobuf(t *rapid.T) {
 			t.Fatal(err)
 		}
 		published := dynamicpb.NewMessage(m.Descriptor())
-		err := proto.UnmarshalOptions{Resolver: r.types}.Unmarshal(again[1:], published)
-		isEqual := proto.Equal(published, want)
-		if !isEqual && bytes.Contains(got, []byte(`"@type"`)) { // Equal compares an Any's bytes, in which Go has another order.
-			isEqual = as.Format(published) == as.Format(want) && proto.Size(published) == proto.Size(want)
-		}
-		if err != nil || !isEqual {
+		if err := (proto.UnmarshalOptions{Resolver: r.types}).Unmarshal(again[1:], published); err != nil || !proto.Equal(published, want) {
 			t.Fatalf("%s%s was published as %x: %v", s.Text, got, again, err)
 		}
 	}

@@ -10,9 +10,10 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// A key's bytes select its partition, and compaction compares them. So a publish must have the bytes that a service
-// writes with Google's library for Java. Go's library differs in two ways: it writes extensions first and the members
-// of a oneof last instead of all fields by number, and its NaN has other bits.
+// A key's bytes select its partition, and compaction compares them. So a published key must have the bytes that a
+// service writes with Google's library for Java. Go's library differs in two ways: it writes extensions first and the
+// members of a oneof last instead of all fields by number, and its NaN has other bits. Values stay as Go writes them,
+// because every reader takes their fields in any order.
 
 // An encodedField has the bytes of a field, with its tag.
 type encodedField struct {

@@ -42,10 +42,10 @@ func NewPlainProtobuf(s bridge.Schema, message string, extending map[string]brid
 		}
 		r.extensions = findExtensions(r.file, r.plain, p.extending)
 		r.extensions.addTo(&report)
-		p.values = codec{read: containedReader{r}, write: containedWriter(r.writer(r.plain, ""))}
+		p.values = codec{read: containedReader{r}, write: containedWriter(r.writer(r.plain, "", false))}
 		ofKeys := *r
 		ofKeys.refusesUnknown = true
-		p.keys = codec{read: containedReader{&ofKeys}, write: p.values.write}
+		p.keys = codec{read: containedReader{&ofKeys}, write: containedWriter(r.writer(r.plain, "", true))}
 		return p, nil
 	})
 	return p, report, err

@@ -16,7 +16,7 @@ import (
 
 // protobufWriter returns a writer for the first message of the file. Producers use that one if a
 // topic has a single type.
-func protobufWriter(s bridge.Schema) (writer, error) {
+func protobufWriter(s bridge.Schema, keys bool) (writer, error) {
 	r, err := newProtobuf(s)
 	if err != nil {
 		return nil, err
@@ -25,11 +25,11 @@ func protobufWriter(s bridge.Schema) (writer, error) {
 	if err != nil {
 		return nil, err
 	}
-	return r.writer(first, "\x00"), nil
+	return r.writer(first, "\x00", keys), nil
 }
 
 // writer returns a writer that puts path before each message of a type: see protobufReader.message.
-func (r *protobufReader) writer(which protoreflect.MessageDescriptor, path string) writer {
+func (r *protobufReader) writer(which protoreflect.MessageDescriptor, path string, keys bool) writer {
 	from := protojson.UnmarshalOptions{RecursionLimit: maxAvroDepth, Resolver: r.resolver()}
 	return func(json []byte) ([]byte, error) {
 		check := protobufCheck{left: forPublish(json), types: r.types, extensions: r.extensions}
@@ -46,7 +46,7 @@ func (r *protobufReader) writer(which protoreflect.MessageDescriptor, path strin
 			return nil, &mismatchError{why: strings.TrimLeft(strings.TrimPrefix(why, "proto:"), " \u00a0")}
 		}
 		written, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend([]byte(path), m)
-		if err == nil {
+		if err == nil && keys {
 			r.normalize(which, written[len(path):])
 		}
 		return written, err

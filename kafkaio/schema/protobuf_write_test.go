@@ -2,6 +2,7 @@ package schema
 
 import (
 	"encoding/hex"
+	"errors"
 	"strings"
 	"testing"
 
@@ -11,15 +12,26 @@ import (
 // A protobufPublish is JSON with the hexadecimal bytes that it must give, or "!" and the start of its refusal.
 type protobufPublish struct{ json, want string }
 
-// checkPublishes writes the message M of a schema, both as with a registry and as with schema files.
+// checkPublishes writes the message M of a schema, as a value and as a key, with a registry and with schema files.
 func checkPublishes(t *testing.T, text string, publishes ...protobufPublish) {
 	t.Helper()
+	checkWrites(t, false, text, publishes...)
+	checkWrites(t, true, text, publishes...)
+}
+
+func checkWrites(t *testing.T, keys bool, text string, publishes ...protobufPublish) {
+	t.Helper()
 	s := bridge.Schema{Type: "PROTOBUF", Text: text}
-	plain, _, err := NewPlainProtobuf(s, "M", nil)
-	if err != nil {
+	plain, _, errOfPlain := NewPlainProtobuf(s, "M", nil)
+	withRegistry, err := newWriterOf(s, keys)
+	if err := errors.Join(errOfPlain, err); err != nil {
 		t.Fatal(err)
 	}
-	for path, write := range map[string]writer{"00": writerFor(t, s), "": plain.values.write} {
+	withFiles := plain.values.write
+	if keys {
+		withFiles = plain.keys.write
+	}
+	for path, write := range map[string]writer{"00": withRegistry, "": withFiles} {
 		for _, p := range publishes {
 			got, err := write([]byte(p.json))
 			why, isRefused := strings.CutPrefix(p.want, "!")
@@ -102,9 +114,9 @@ func TestClosedEnumTakesOnlyItsNumbers(t *testing.T) {
 	checkPublishes(t, `syntax = "proto3"; enum E { A = 0; } message M { E e = 1; }`, protobufPublish{`{"e":7}`, "0807"})
 }
 
-func TestFieldsAreWrittenInTheOrderOfTheirNumbers(t *testing.T) {
+func TestFieldsOfKeysAreInTheOrderOfTheirNumbers(t *testing.T) {
 	const fields, sorted = `"user":"a","number":7`, "0a01611807"
-	checkPublishes(t, `import "google/protobuf/any.proto"; extend M { optional M more = 9; }
+	checkWrites(t, true, `import "google/protobuf/any.proto"; extend M { optional M more = 9; }
 		message M { oneof late { bool flag = 10; } oneof owner { string user = 1; string team = 2; } optional int32 number = 3;
 		repeated M list = 4; map<int32, M> by = 5; optional google.protobuf.Any any = 6;
 		optional group Part = 7 { oneof o { bool a = 1; } optional bool b = 2; }

@@ -53,7 +53,7 @@ func writerOf(s bridge.Schema, keys bool) (writer, error) {
 		t, err := newAvro(s, true)
 		return func(json []byte) ([]byte, error) { return t.toAvro(json, keys) }, err
 	case "PROTOBUF":
-		return protobufWriter(s)
+		return protobufWriter(s, keys)
 	case "JSON":
 		return jsonWriter(s)
 	}

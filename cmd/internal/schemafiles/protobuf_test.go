@@ -37,11 +37,14 @@ func TestExtensions(t *testing.T) {
 		} {
 			wantJSON(t, typ, written, want)
 			wantJSON(t, typ.ForKeys(), written, want)
-			if written == lateStop { // Go writes extensions first, but a publish has all fields in the order of their numbers.
-				written = "\x08\x01\xa2\x06\x04late\xaa\x06\x024B"
-			}
 			if got, err := typ.Encode([]byte(want)); string(got) != written {
 				t.Errorf("%s gives %q, %v", want, got, err)
+			}
+			if written == lateStop { // Go writes extensions first, but a key has all fields in the order of their numbers.
+				written = "\x08\x01\xa2\x06\x04late\xaa\x06\x024B"
+			}
+			if got, err := typ.ForKeys().EncodeKey([]byte(want)); string(got) != written {
+				t.Errorf("the key %s gives %q, %v", want, got, err)
 			}
 		}
 		wantJSON(t, typ, "\x08\x01\xa8\x06\x07", `{"id":1}`) // The producer has a number in place of the track.
