@@ -189,7 +189,8 @@ func (b *Bridge) SourceTopic(topic string) (source string, isMapping bool) {
 }
 
 // UnappliedWrites looks for the records of a key or prefix that this node has acknowledged, but not applied yet. For a
-// mapping it looks for all records of its source, whose mapped keys are not known yet. It returns nil if there are none.
+// mapping it looks for all records of its source, whose mapped keys are not known yet. It returns nil if there are
+// none.
 //
 // await waits for those records, and reports whether the node has them all. It stops waiting for a partition as soon as
 // one of its records is still missing a second after the acknowledgement. So a node that lags by more than that delays

@@ -23,7 +23,8 @@ var ErrServerClosed = door.ErrClosed
 func (srv *Server) Serve(ln net.Listener) error { return srv.door.Serve(ln) }
 
 // ServeConsole serves a WebSocket handshake of the console's live view, within the same limits as an app's. The session
-// counts for no diagnosis of apps. The caller must check the request's Origin: AllowedOrigins are for the clients' port.
+// counts for no diagnosis of apps. The caller must check the request's Origin: AllowedOrigins are for the clients'
+// port.
 func (srv *Server) ServeConsole(w http.ResponseWriter, r *http.Request) { srv.api.ServeConsole(w, r) }
 
 // writeTimeout limits how long an HTTP answer may take to write.

@@ -7,7 +7,7 @@ import { client, login } from './client';
 /** The shop reuses keys, so `placed` says which order is meant. */
 export interface Cancellation { do: 'cancel'; item: string; placed?: string }
 
-const DAY_MS = 86_400_000; // a cancellation that has waited for longer is handed back
+const DAY_MS = 86_400_000; // A cancellation that has waited for longer expires.
 
 export const requestSubject = (order: string) => order.replace('/orders/', '/order-requests/');
 

@@ -3,8 +3,8 @@ import { Stream } from './lib.mjs';
 const numbers = async (page) => ((await page.locator('#chat').textContent()).match(/(?<=old )\d+/g) ?? []).join();
 const from = (first) => Array.from({ length: 71 - first }, (_, i) => first + i).join();
 
-// The chat opens with its last 20 of the 70 messages that the test has written. Its button brings the earlier ones, each
-// once and in order, also after a reload.
+// The chat opens with its last 20 of the 70 messages that the test has written. Its button brings the earlier ones,
+// each once and in order, also after a reload.
 export async function run(it) {
   const context = await it.browser();
   const first = await it.page(context);

@@ -84,8 +84,8 @@ func TestReplaysThatEndOweNothing(t *testing.T) {
 	}
 }
 
-// Small pieces overtake a scan, but only for as many bytes as it reads, so neither starves the other. The scan of a slow
-// client has a new reader for each piece, which does not know how large that will be.
+// Small pieces overtake a scan, but only for as many bytes as it reads, so neither starves the other. The scan of a
+// slow client has a new reader for each piece, which does not know how large that will be.
 func TestSmallPiecesOvertakeAScan(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const batch = 16 << 10

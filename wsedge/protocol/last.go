@@ -19,8 +19,8 @@ type LastPage struct {
 	Limited string
 }
 
-// SetLast decodes last. Call it after Subject, State, Filter, History, Resume and StartTime are set. An empty text means
-// none.
+// SetLast decodes last. Call it after Subject, State, Filter, History, Resume and StartTime are set. An empty text
+// means none.
 func (op *Op) SetLast(text string) error {
 	if text == "" || text == "null" || text == "0" {
 		return nil

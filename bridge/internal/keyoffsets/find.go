@@ -88,8 +88,8 @@ func (x *Index) Find(ctx context.Context, s Series, key []byte, isPrefix bool, w
 	return found, nil
 }
 
-// densePart looks again at a key that is dense in a table, because its records may have come in one burst, as the tokens
-// of an answer do. It returns either the key's offsets in the range, or the shorter range in which it is dense.
+// densePart looks again at a key that is dense in a table, because its records may have come in one burst, as the
+// tokens of an answer do. It returns either the key's offsets in the range, or the shorter range in which it is dense.
 func densePart(t table, q hashQuery, rest Range, buffer []byte) (offsets []port.Offset, part Range, isDense bool, err error) {
 	offsets, from, err := newestOfKey(t, q, rest, buffer)
 	if len(offsets) == 0 {

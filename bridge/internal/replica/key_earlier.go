@@ -15,8 +15,9 @@ import (
 
 var errBadOffsets = errors.New("the voter has answered with offsets outside the range")
 
-// Earlier returns the last n candidates of a key at or before a position. It returns fewer at the start of an epoch or of
-// the index's coverage, but From precedes the position unless the search stops. An error is a *port.UnavailableError.
+// Earlier returns the last n candidates of a key at or before a position. It returns fewer at the start of an epoch or
+// of the index's coverage, but From precedes the position unless the search stops. An error is a
+// *port.UnavailableError.
 func (b *Replica) Earlier(ctx context.Context, tp port.TopicPartition, key []byte, at port.Position, n int) (port.Earlier, error) {
 	p := b.StartedPartition(tp)
 	if p == nil {

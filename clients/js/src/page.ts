@@ -34,8 +34,8 @@ export function fetchPage(c: Connection, query: Query, stop: AbortController): P
 }
 
 /**
- * Gets records from the address of a connection and with its token, and returns what `read` makes of them. A number says
- * how long to wait before asking again.
+ * Gets records from the address of a connection and with its token, and returns what `read` makes of them. A number
+ * says how long to wait before asking again.
  *
  * @internal
  */

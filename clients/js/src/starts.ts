@@ -36,8 +36,8 @@ export class Starts {
   private _isAwaited = false;
 
   /**
-   * `_isEnding` says that the connection is about to end, so that a write cannot wait. `_resend` must offer each waiting
-   * write to `_mustWait` again.
+   * `_isEnding` says that the connection is about to end, so that a write cannot wait. `_resend` must offer each
+   * waiting write to `_mustWait` again.
    */
   constructor(private _isEnding: () => boolean, private _resend: () => void) {}
 

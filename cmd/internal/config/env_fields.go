@@ -59,7 +59,8 @@ func (e *env) parseFields(c *Config, p *problems) {
 // nextEntry finds the start of another entry within an expression. No topic's name has an equals sign or a slash.
 var nextEntry = regexp.MustCompile(`=.*,|,\s*/`)
 
-// fieldsPattern refuses an expression that can select no topic, because the topics that were meant would show everything.
+// fieldsPattern refuses an expression that can select no topic, because the topics that were meant would show
+// everything.
 func (c *Config) fieldsPattern(expression string, list *fields.List) (fields.Pattern, error) {
 	topics, err := kafkaio.ParseSelectors(expression)
 	if slices.ContainsFunc(topics.Patterns(), nextEntry.MatchString) {

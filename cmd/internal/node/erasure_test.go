@@ -96,8 +96,9 @@ func filesWith(t *testing.T, dir, text string) (files []string) {
 	return files
 }
 
-// The test follows "Erase a user" in docs/security.md. To simulate a day of heartbeats would take minutes, so an hour of
-// the Raft logs lasts ten seconds once the cache is checked, and the states' twelve hours pass while the nodes are down.
+// The test follows "Erase a user" in docs/security.md. To simulate a day of heartbeats would take minutes, so an hour
+// of the Raft logs lasts ten seconds once the cache is checked, and the states' twelve hours pass while the nodes are
+// down.
 func TestErasingAUser(t *testing.T) {
 	t.Parallel()
 	simnet.Bubble(t, func(t *testing.T) {

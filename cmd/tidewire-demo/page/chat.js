@@ -68,7 +68,8 @@ function endEarlier(why) {
   noteEarlier(why);
 }
 
-// newEarlier returns the next page with lines that are not shown. After a reload, the first pages have the restored ones.
+// newEarlier returns the next page with lines that are not shown. After a reload, the first pages have the restored
+// ones.
 async function newEarlier(room) {
   for (;;) {
     const page = await room.earlier({ limit: CHAT_PAGE, signal: AbortSignal.timeout(10_000) });

@@ -48,7 +48,7 @@ export function Notices({ onRetry }: { onRetry: (to: string, command: Command, o
   );
 }
 
-// A confirmation goes by itself, and a refusal stays until it is dismissed.
+// A confirmation disappears by itself, and a refusal stays until it is dismissed.
 function AnswerNotice({ savedAs, notice: { done, refused, text } }: { savedAs: string; notice: Notice }) {
   useEffect(() => {
     const timer = refused ? undefined : setTimeout(() => save(savedAs, undefined), CONFIRMATION_MS);

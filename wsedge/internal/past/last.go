@@ -21,7 +21,8 @@ import (
 // by timestamp. last_tail.go reads one partition backwards.
 
 const (
-	// maxSearches is how many searches may go beyond the cache at once. With more, a crowd's searches would run out of time.
+	// maxSearches is how many searches may go beyond the cache at once. With more, a crowd's searches would run out of
+	// time.
 	maxSearches = 128
 	// searchPartitions is how many partitions each of them reads at once.
 	searchPartitions = 64

@@ -13,8 +13,8 @@ import (
 	"github.com/tidewire/tidewire/internal/mono"
 )
 
-// A keyTail reads a key's records in one partition backwards, in steps: from the cache, and then from Kafka at the offsets
-// that the index of keys names. Each step reads forwards, so it counts only once it is complete.
+// A keyTail reads a key's records in one partition backwards, in steps: from the cache, and then from Kafka at the
+// offsets that the index of keys names. Each step reads forwards, so it counts only once it is complete.
 type keyTail struct {
 	search  *keySearch
 	log     *cache.Log

@@ -121,8 +121,8 @@ func (q *readQueue) hasPassFor(g *readerGroup) bool {
 	return slices.ContainsFunc(q.passes, func(p *pass) bool { return p.isAwaitedBy(g) })
 }
 
-// hasPassAt reports whether a pass is about to fetch for a group. A reader that skips far may have got a new pass before
-// its last one has moved on, and both would otherwise fetch all its further batches.
+// hasPassAt reports whether a pass is about to fetch for a group. A reader that skips far may have got a new pass
+// before its last one has moved on, and both would otherwise fetch all its further batches.
 func (q *readQueue) hasPassAt(g *readerGroup) bool {
 	return slices.ContainsFunc(q.passes, func(p *pass) bool { return p.at == g.at && p.kind == g.readerKind })
 }

@@ -115,8 +115,9 @@ func (svc *Service) resolveTime(ctx context.Context, op *protocol.Op, view bridg
 	return found, reach, nil
 }
 
-// CountPositions returns how many positions subs need together, if each key with a StartTime or Last is read wherever it
-// may have records. They must have the same StartTime. A topic that cannot be looked up counts with all its partitions.
+// CountPositions returns how many positions subs need together, if each key with a StartTime or Last is read wherever
+// it may have records. They must have the same StartTime. A topic that cannot be looked up counts with all its
+// partitions.
 func (svc *Service) CountPositions(ctx context.Context, ops []*protocol.Op) (positions int) {
 	unread := make(map[string][]int32) // These are each topic's partitions with records from before the first start.
 	for _, op := range ops {
