@@ -53,6 +53,15 @@ export async function run(it) {
   const typed = [await page.getByLabel('Name').inputValue(), await page.getByLabel('Message').inputValue()];
   it.check(typed.join() === 'Zoe,half a thought', `after the reload, the form has ${typed}`);
 
+  // In the task that sends it, a message cannot be stored yet.
+  const asksToStay = (send) => page.evaluate((sends) => {
+    if (sends) document.getElementById('say').requestSubmit();
+    return !dispatchEvent(new Event('beforeunload', { cancelable: true }));
+  }, send);
+  it.check(await asksToStay(true), 'a reload would lose a message that is not stored, without a question');
+  await arrives('half a thought');
+  it.check(!await asksToStay(false), 'the page asks before a reload, although nothing is unsent');
+
   refuses = true;
   for (const text of ['try again', 'forget it']) await say(text);
   await shows(it, page, { '#chat .refused': /try again.*not sent.*not today.*\|.*forget it/ });
@@ -62,6 +71,9 @@ export async function run(it) {
   await accessible(it, page, 'a refused message');
   refuses = false;
   await page.getByRole('button', { name: 'Dismiss' }).last().click();
+  // The second click of a double click hits the button that has taken the place of the first.
+  await page.getByRole('button', { name: 'Dismiss' }).first().dispatchEvent('click', { detail: 2 });
+  if (!await page.locator('#chat .refused').count()) throw new Error('a double click has dismissed two messages');
   await page.getByRole('button', { name: 'Retry' }).click();
   await arrives('try again');
   const mids = pubs.filter((op) => op.data.text === 'try again').map((op) => op.mid);

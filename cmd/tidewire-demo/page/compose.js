@@ -24,7 +24,8 @@ function keepTyped(id, initial) {
 
 function button(text, act) {
   const b = element('button', text);
-  b.addEventListener('click', () => {
+  b.addEventListener('click', (event) => {
+    if (event.detail > 1) return; // The second click of a double click hits the next message's button.
     $('text').focus(); // The button disappears with its click.
     act();
   });
@@ -86,6 +87,8 @@ export function showForm(client) {
     for (const p of refused) refuse(client, p);
   };
   for (const event of ['pending', 'refused', 'live', 'connecting']) client.on(event, showUnsent);
+  // The field is emptied before the store has the message, and a browser may forbid the store.
+  addEventListener('beforeunload', (event) => client.pending.some((p) => !p.isStored) && event.preventDefault());
 
   keepTyped('name', `guest-${newMid().slice(0, 4)}`);
   const saveDraft = keepTyped('text', '');
