@@ -23,8 +23,15 @@ export async function chat(it, context, address, name) {
   });
   await page.goto(address);
   await page.getByLabel('message').fill(text);
+  // In the task that sends it, a message cannot be stored yet.
+  await page.evaluate(() => {
+    globalThis.asksToStay = () => !dispatchEvent(new Event('beforeunload', { cancelable: true }));
+    addEventListener('submit', () => { globalThis.hasAsked = globalThis.asksToStay(); }, { once: true });
+  });
   await page.getByRole('button', { name: 'send' }).dblclick();
   await page.getByText(`${text} (queued)`).waitFor();
+  const asks = String(await page.evaluate(() => [globalThis.hasAsked, globalThis.asksToStay()]));
+  it.check(asks === 'true,false', `${name}: before and after the message is stored, a reload asks: ${asks}`);
   isDown = false;
   await page.reload();
   await page.getByRole('button', { name: 'try again' }).waitFor();

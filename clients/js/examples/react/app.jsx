@@ -11,6 +11,8 @@ const client = new Tidewire({
   storeKey: 'react',
 });
 import.meta.hot?.dispose(() => client.close()); // Vite replaces this module when you save it
+// A reload would lose a message that is not stored yet, so the browser asks first.
+addEventListener('beforeunload', (event) => client.pending.some((one) => !one.isStored) && event.preventDefault());
 
 function Chat() {
   const { messages, state, gap, error } = useSubscription(client, '/chat/general', { last: 20 });
