@@ -187,8 +187,8 @@ func (e *explanation) notFound(s *search) {
 		e.Conclude(report.NotFound, "No record that Kafka has in %s gets this subject, but it may get another or none: %s.", s.topic, subjectsOf(s.mapping))
 	case (s.stopped == nil || s.inState) && s.other != nil && s.key != nil && e.Config.DecodesKeys(s.topic):
 		other := subject.Subject{Kind: subject.OneKey, Topic: s.topic, Key: s.other}
-		e.Conclude(report.NotFound, "No record of %s has the decoded key %.100q. Write a key as subjects have it, such as %.200s, and not as Kafka has it: "+
-			"if you did, Kafka has no such record.", s.topic, s.key, other)
+		e.Conclude(report.NotFound, "%s. Write a key as subjects have it, such as %.200s, and not as Kafka has it.",
+			s.lackOfDecodedKey(), other)
 	case s.stopped == nil:
 		e.Conclude(report.NotFound, "Kafka has no record %s in %s: it was never written or committed, or Kafka has removed it.", what, s.topic)
 	case s.inState:
@@ -196,6 +196,18 @@ func (e *explanation) notFound(s *search) {
 	default:
 		e.Conclude(report.NotFound, "None of the %d records that were read from the end of %s is one %s, and the others were not read: %v.", s.read, s.topic, what, s.stopped)
 	}
+}
+
+// lackOfDecodedKey denies the key only where the search has looked, because Kafka may have it elsewhere.
+func (s *search) lackOfDecodedKey() string {
+	if s.stopped != nil {
+		return fmt.Sprintf("The state of %s has no row with the decoded key %.100q", s.topic, s.key)
+	}
+	lack := fmt.Sprintf("No record of %s has the decoded key %.100q", s.topic, s.key)
+	if s.undecoded > 0 {
+		lack += fmt.Sprintf(", unless it is one of the %d whose keys are not decoded", s.undecoded)
+	}
+	return lack
 }
 
 // describe notes where the record is and what it has, and concludes what holds for all clients.

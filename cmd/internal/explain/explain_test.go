@@ -71,6 +71,31 @@ func TestKeysThatAreNotDecoded(t *testing.T) {
 	}
 }
 
+// The sentence denied a record that Kafka may have under a key that was not decoded, or in the part that was not read.
+func TestADecodedKeyIsDeniedOnlyWhereItWasSought(t *testing.T) {
+	const form = " Write a key as subjects have it, such as /orders/18, and not as Kafka has it."
+	for want, s := range map[string]*search{
+		`No record of orders has the decoded key "17".`:                                                       {},
+		`The state of orders has no row with the decoded key "17".`:                                           {inState: true, stopped: context.DeadlineExceeded},
+		`No record of orders has the decoded key "17", unless it is one of the 1 whose keys are not decoded.`: {undecoded: 1},
+	} {
+		e := explaining(t, "/orders/17", nil)
+		e.Config.SchemaKeys = map[string]bool{"orders": true}
+		s.Node, s.topic, s.key, s.byKey, s.other, s.read = e.Node, "orders", e.asked.Key, true, []byte("18"), 2
+		if e.notFound(s); e.Sentence != want+form {
+			t.Errorf("got %s\nwant %s", e.Sentence, want+form)
+		}
+	}
+}
+
+func TestTheExampleOfAKeyIsDecoded(t *testing.T) {
+	s := &search{Node: explaining(t, "/orders/17", nil).Node, matches: func(*bridge.Record) bool { return false }}
+	records := []bridge.Record{{Key: []byte(port.Withheld)}, {Key: []byte("18")}, {Key: []byte(port.Withheld)}}
+	if err := s.look(t.Context(), &bridge.Fetched{Records: records}); err != nil || string(s.other) != "18" {
+		t.Errorf("the example is %q: %v", s.other, err)
+	}
+}
+
 // Headers did not count, so an inquiry could be longer than nodes accept, and all seemed unreachable.
 func TestInquiriesAreShort(t *testing.T) {
 	e := explaining(t, "/orders/17", &bridge.Record{Value: []byte("{}"), Headers: []bridge.Header{{Key: "h", Value: bytes.Repeat([]byte("x"), 1<<20)}}})

@@ -134,7 +134,7 @@ func (s *search) look(ctx context.Context, f *bridge.Fetched) error {
 	for some := range slices.Chunk(f.Records, 64) { // decoded values may be far longer
 		for _, r := range s.Inspector.Decode(ctx, f.TP, some) {
 			s.read, s.bytes = s.read+1, s.bytes+len(r.Key)+len(r.Value)
-			if _, _, encoded := port.SplitSchema(r.Key); encoded {
+			if isEncoded(r.Key) {
 				s.undecoded++
 			}
 			s.see(f.TP.Partition, &r)
@@ -146,9 +146,15 @@ func (s *search) look(ctx context.Context, f *bridge.Fetched) error {
 	return ctx.Err()
 }
 
+func isEncoded(key []byte) bool {
+	_, _, encoded := port.SplitSchema(key)
+	return encoded
+}
+
 func (s *search) see(partition int32, r *bridge.Record) {
 	if !s.matches(r) {
-		if s.other == nil {
+		// A decoded key is preferred, because the report offers it as an example of what to write.
+		if s.other == nil || isEncoded(s.other) && r.Key != nil && !isEncoded(r.Key) {
 			s.other = bytes.Clone(r.Key)
 		}
 		return
