@@ -64,6 +64,9 @@ export async function run(it) {
   await shows(it, page, { '#log .msg': '', '#sub-answer': /^forbidden/ });
 
   await findUser(it, page);
+  await openView(page, 'Topics');
+  await page.locator('#token').fill(it.args.anna);
+  it.check(await page.locator('#sub-answer').textContent() === '', "Ben's refusal stays beside Anna's token");
   await act(it, 'delete');
   await openView(page, 'Overview');
   await shows(it, page, { '#problems h3': /^Kafka does not list topic shop.public.orders[^|]*$/, '#problems .cause': /deleted once Kafka has not listed it for 30 seconds/ });

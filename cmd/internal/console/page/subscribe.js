@@ -70,6 +70,7 @@ $('sub').addEventListener('submit', (event) => {
 function erase() {
   disconnect();
   clearLog();
+  answer('sub', '');
   showWarnings('sub', []); // They may quote records.
 }
 
