@@ -57,7 +57,7 @@ export async function run(it) {
   await openView(page, 'Sessions');
   await it.until('the stalled client to be first', page, (address) => {
     const first = document.querySelector('#session-list summary');
-    return first?.querySelector('.remote').textContent === address && !first.querySelector('.pill').hidden && /^[\d,]+ behind$/.test(first.querySelector('.lag').textContent);
+    return first?.querySelector('.remote').textContent === address && !first.querySelector('.pill.off').hidden && /^[\d,]+ behind$/.test(first.querySelector('.lag').textContent);
   }, stalled);
   it.check(await page.locator('#session-list > li').count() === 25, 'the first page of sessions has not 25');
   await page.locator('#session-list summary').first().focus();

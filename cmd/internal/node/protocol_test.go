@@ -214,6 +214,7 @@ func (k *talk) backlog(subject string) (msgs []*frame) {
 			msgs = append(msgs, f)
 		case f.Op == "live" && f.Subject == subject:
 			return msgs
+		case f.Op == "at" && f.Subject == subject: // A replay gets a checkpoint if a heartbeat falls into it.
 		default:
 			k.t.Fatalf("before live of %s: %+v", subject, f)
 		}
