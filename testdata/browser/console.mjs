@@ -81,6 +81,9 @@ export async function run(it) {
     .filter((e) => !e.labels?.length && !e.textContent.trim() && !e.getAttribute('aria-label')).map((e) => e.id));
   it.check(fields.length === 0, `without a name: ${fields}`);
 
+  // Explain ignores the live view, so an app subscribes too.
+  const app = (await fetch(new URL('/sse?subject=/chat/tried', it.args.page))).body.getReader();
+  it.closers.push(() => app.cancel());
   await openView(page, 'Topics');
   await page.locator('#sub-subject').focus();
   await page.keyboard.type('/chat/tried');
