@@ -244,50 +244,44 @@ blindfuzz: ## each fuzz target for two seconds, with inputs at random: a `make f
 microbench: ## the benchmarks of the packages
 	$(GO) test -run '^$$' -bench . -benchmem $(call WITH,^func Benchmark)
 
-# What `make bench` passes on when given: SCENARIO='fanout-.*', RUNS=5, DURATION=30s, DOC=bin/bench.md, JSON=bench.json, KAFKA=3.9;
-# and BENCHFLAGS for any other flag of `tidectl bench` (`bin/tidectl bench -h`).
-bench: ## measures Tidewire beside a bare writer and centrifuge, with a real Kafka (SCENARIO= RUNS= DURATION= DOC= JSON=)
+# What `make bench` passes on when given: SCENARIO='fanout-.*', RUNS=5, DURATION=30s, DOC=bin/bench.md, JSON=bench.json, KAFKA=3.9,
+# CENTRIFUGO=path/of/its/program; and BENCHFLAGS for any other flag of `tidectl bench` (`bin/tidectl bench -h`).
+bench: ## measures Tidewire beside a bare writer and Centrifugo, with a real Kafka (SCENARIO= RUNS= DURATION= CENTRIFUGO= DOC= JSON=)
 	CGO_ENABLED=0 $(GO) build -trimpath -o bin/ ./cmd/tidewire ./cmd/tidectl ./cmd/internal/lab/bench/benchkafka
-	cd testdata/bench/centrifuge && CGO_ENABLED=0 $(GO) build -trimpath -o ../../../bin/benchcentrifuge .
-	@$(if $(MOBILE_FLAGS),$(MAKE) --no-print-directory old OLD=$(UNPACED) && $(MAKE) --no-print-directory old OLD=$(PACED))
-	@$(if $(CROWDS_FLAGS),$(MAKE) --no-print-directory old OLD=$(UNBOUNDED) && $(MAKE) --no-print-directory old OLD=$(POOLED))
-	@$(if $(strip $(LISTS_FLAGS)),$(MAKE) --no-print-directory old OLD=$(POOLED) && $(MAKE) --no-print-directory old OLD=$(HALVED))
-	@$(if $(WAKE_FLAGS),$(MAKE) --no-print-directory old)
-	@exec $(if $(filter million clients-150000 mobile,$(SCENARIO)),$(OWN_NETWORK)) ./bin/tidectl bench -local $(MOBILE_FLAGS) $(CROWDS_FLAGS) $(LISTS_FLAGS) $(WAKE_FLAGS) \
+	@for baseline in $(COMPARED); do $(MAKE) --no-print-directory old OLD=$${baseline#*:} || exit; done
+	@exec $(if $(filter million clients-150000 mobile,$(SCENARIO)),$(OWN_NETWORK)) ./bin/tidectl bench -local $(FLAGS_$(SCENARIO_GROUP)) \
+	  $(subst :, bin/tidewire-,$(COMPARED)) $(if $(CENTRIFUGO),-centrifugo '$(CENTRIFUGO)') \
 	  $(if $(SCENARIO),-scenario '$(SCENARIO)') $(if $(RUNS),-runs $(RUNS)) $(if $(DURATION),-duration $(DURATION)) \
 	  $(if $(DOC),-doc $(DOC)) $(if $(JSON),-json $(JSON)) $(if $(KAFKA),-kafka-version $(KAFKA)) $(BENCHFLAGS)
 
-# The scenario mobile compares with 0.6.0, the last release without pacing, and with 0.7.0, the first with it. A backlog needs this long to show.
-UNPACED = 39467066
-PACED = ae78dcf3
-MOBILE_FLAGS = $(if $(filter mobile,$(SCENARIO)),-old bin/tidewire-$(UNPACED) -previous bin/tidewire-$(PACED) -warmup 15s -duration 30s)
+SCENARIO_GROUP = $(firstword $(subst -, ,$(SCENARIO)))
+# A backlog on a slow link needs this long to show.
+FLAGS_mobile = -warmup 15s -duration 30s
+FLAGS_wake = -cluster-size 1 -records 2000000
 
-# The scenarios crowds compare with 0.7.0, the last release in which handshakes could take all cores, and with 0.8.0, which had a pool for each kind of work.
-UNBOUNDED = ae78dcf3
-POOLED = bf11aec2
-CROWDS_FLAGS = $(if $(filter crowds%,$(SCENARIO)),-old bin/tidewire-$(UNBOUNDED) -previous bin/tidewire-$(POOLED))
-
-# The scenario lists compares one node with 0.8.0, and with 0.9.0, which gave lists half of the threads.
-HALVED = 4f2380a1
-LISTS_FLAGS = $(if $(filter lists,$(SCENARIO)),-old bin/tidewire-$(POOLED) -previous bin/tidewire-$(HALVED) -cluster-size 1 -env TIDEWIRE_GROUPS=3)
-LISTS_FLAGS += $(if $(filter lists-writes,$(SCENARIO)),-previous bin/tidewire-$(HALVED) -env TIDEWIRE_GROUPS=3)
-
-# The scenarios wake compare one node with the last release.
-WAKE_FLAGS = $(if $(filter wake%,$(SCENARIO)),-previous bin/tidewire-$(OLD) -cluster-size 1 -records 2000000)
+# BASELINES=1 also measures the releases to which a scenario's thresholds refer. They are 0.6.0 and 0.7.0 for mobile,
+# 0.7.0 and 0.8.0 for crowds, 0.8.0 and 0.9.0 for lists, and 0.10.0 for wake.
+COMPARED = $(if $(BASELINES),$(BASELINES_$(SCENARIO_GROUP)))
+BASELINES_mobile = -old:39467066 -previous:ae78dcf3
+BASELINES_crowds = -old:ae78dcf3 -previous:bf11aec2
+BASELINES_lists = -old:bf11aec2 -previous:4f2380a1
+BASELINES_wake = -previous:6e3ac9b6
 
 # Where Docker runs, the kernel tracks connections, and only 262,144 of them. It does not in a new network namespace.
 OWN_NETWORK = unshare --net --map-root-user sh -c 'ip link set lo up && exec "$$@"' sh
 
 # Kafka needs Java's full compiler here. With only the quick one, its CPU limits both servers.
 .PHONY: charts
-charts: ## measures beside centrifuge and PostgreSQL for about half an hour, and draws four charts into docs/charts
+charts: ## measures beside Centrifugo and PostgreSQL for about half an hour, and draws four charts into docs/charts (CENTRIFUGO=)
+	@test -x '$(CENTRIFUGO)' || { echo 'the charts compare with Centrifugo: give the path of its program, as in CENTRIFUGO=../centrifugo'; exit 1; }
 	@ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1 || command -v initdb >/dev/null || { echo 'the charts compare lists with PostgreSQL: install its server, with pgbench'; exit 1; }
 	mkdir -p bin/charts
-	$(MAKE) bench JSON=bin/charts/three.json SCENARIO='crowds-(plain|p256)|peer-200' CROWDS_FLAGS= DURATION=6s BENCHFLAGS='-servers tidewire,centrifuge -warmup 1s'
-	$(MAKE) bench JSON=bin/charts/three-max.json SCENARIO=peer-max DURATION=4s BENCHFLAGS='-servers tidewire,centrifuge'
-	$(MAKE) bench JSON=bin/charts/one.json SCENARIO='peer-(5000|max|table)|fanout-max|lists' DURATION=4s BENCHFLAGS='-servers tidewire,centrifuge -cluster-size 1 -env TIDEWIRE_GROUPS=3'
-	$(MAKE) bench JSON=bin/charts/links.json SCENARIO=mobile MOBILE_FLAGS= DURATION=30s BENCHFLAGS="-warmup 15s -links '^(100k|1m|5m-loss|20m-slows|50m-batch4)/cubic/direct'"
-	$(GO) run ./cmd/internal/lab/bench/benchcharts docs/charts $(patsubst %,bin/charts/%.json,three three-max one links)
+	$(MAKE) bench JSON=bin/charts/three.json SCENARIO='crowds-(plain|p256)|peer-(200|max)' DURATION=4s BENCHFLAGS='$(CHARTED)'
+	$(MAKE) bench JSON=bin/charts/one.json SCENARIO='peer-(5000|max)|fanout-max|lists' DURATION=4s BENCHFLAGS='$(CHARTED) -cluster-size 1 -env TIDEWIRE_GROUPS=3'
+	$(MAKE) bench JSON=bin/charts/wake.json SCENARIO='wake-(lone|16)' DURATION=3s BENCHFLAGS='$(CHARTED)'
+	$(MAKE) bench JSON=bin/charts/links.json SCENARIO=mobile BENCHFLAGS="-links '^(100k|1m|5m-loss|20m-slows|50m-batch4)/cubic/direct'"
+	$(GO) run ./cmd/internal/lab/bench/benchcharts docs/charts $(patsubst %,bin/charts/%.json,three one wake links)
+CHARTED = -servers tidewire,centrifugo -warmup 1s
 
 .PHONY: traffic
 traffic: ## bytes and requests at a real broker, of a node beside Kafka's Java consumer: six minutes (DURATION=30s)

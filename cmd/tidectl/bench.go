@@ -10,7 +10,6 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -32,8 +31,8 @@ subscribers over the nodes. With -admin it also reports the nodes' CPU time and 
   tidectl bench -topic bench -scenario 'fanout-200|latency' -duration 30s -o json
 
 With -local, it starts everything on this machine, as "make bench" does: a real Kafka, three nodes, a program that
-only writes ready frames (the floor), and a small server on the centrifuge library. tidewire+sdk is Tidewire for
-clients that speak as Centrifugo's SDKs do. The node under test, the floor and the centrifuge server have the cores
+only writes ready frames (the floor), and with -centrifugo also Centrifugo. tidewire+sdk is Tidewire for
+clients that speak as Centrifugo's SDKs do. The node under test, the floor and Centrifugo have the cores
 of -server-cpus; Kafka, the other nodes and the load share those of -load-cpus. "make bench" builds what that needs into
 bin/. The scenarios secure-… compare Tidewire with tokens, TLS, or both with Tidewire that is open to all. They create
 their certificate and tokens.
@@ -71,7 +70,8 @@ func runBench(ctx context.Context, args []string, e env) error {
 	f.IntVar(&o.Threads, "threads", 1, "`threads` of the load")
 	f.BoolVar(&o.Local, "local", false, "start everything on this machine and compare")
 	f.IntVar(&o.ClusterSize, "cluster-size", 3, "nodes of a local cluster")
-	servers := f.String("servers", "tidewire,tidewire+sdk,floor,centrifuge", "what to measure with -local")
+	servers := f.String("servers", "", "what to measure with -local, of tidewire, tidewire+sdk, floor and centrifugo; default: all")
+	f.StringVar(&o.Centrifugo, "centrifugo", "", "`path` of Centrifugo's program, to measure it beside Tidewire")
 	serverCPUs := f.String("server-cpus", "", "`cores` of the server under test, such as 0 or 0,1; default: the first")
 	loadCPUs := f.String("load-cpus", "", "`cores` for everything else; default: the others")
 	f.Int64Var(&o.CacheBytes, "cache-bytes", 256<<20, "cache of a local node")
@@ -88,7 +88,7 @@ func runBench(ctx context.Context, args []string, e env) error {
 	f.StringVar(&o.Old, "old", "", "`path` of an older build of tidewire, to measure beside this one in the scenarios fanout, keys, peer, replicated, clients, crowds, mobile, idle and state")
 	f.StringVar(&o.Previous, "previous", "", "`path` of a second older build, to measure beside this one in the scenarios mobile, crowds, state, lists and wake")
 	f.StringVar(&o.Profiles, "profiles", "", "`directory` for CPU profiles of the node under test, with -local; they slow it down by a few percent")
-	bin := f.String("bin", "bin", "`directory` with tidewire, benchkafka and benchcentrifuge, for -local")
+	bin := f.String("bin", "bin", "`directory` with tidewire and benchkafka, for -local")
 	f.StringVar(&o.KafkaLine, "kafka-version", "4", "release `line` of the local Kafka")
 	f.StringVar(&o.Dir, "dir", "", "`directory` for the logs and data of -local; default: a new temporary one")
 	output := f.String("o", "text", "`form` of the report: text or json")
@@ -109,7 +109,7 @@ func runBench(ctx context.Context, args []string, e env) error {
 		return fmt.Errorf("%w: name a topic to write to with -topic, or use -local", errUsage)
 	}
 	f.warnIgnored(o.Local, "with -local", "nodes", "admin", "token", "token-file", "tls", "ca", "kafka", "kafka-tls", "kafka-ca", "kafka-sasl")
-	f.warnIgnored(!o.Local, "without -local", "servers", "cluster-size", "cache-bytes", "node-memory", "env", "old", "profiles", "bin", "kafka-version")
+	f.warnIgnored(!o.Local, "without -local", "servers", "centrifugo", "cluster-size", "cache-bytes", "node-memory", "env", "old", "profiles", "bin", "kafka-version")
 	f.warnIgnored(k.mechanism == "", "without -kafka-sasl", "kafka-user")
 	if o.ServerCPUs, err = processors(*serverCPUs); err == nil {
 		o.LoadCPUs, err = processors(*loadCPUs)
@@ -194,7 +194,7 @@ func localBench(o *bench.Options, bin string) (remove func(), err error) {
 			*path, err = filepath.Abs(*path)
 		}
 	}
-	for _, optional := range []*string{&o.Old, &o.Previous} {
+	for _, optional := range []*string{&o.Old, &o.Previous, &o.Centrifugo} {
 		if err == nil && *optional != "" {
 			*optional, err = filepath.Abs(*optional)
 		}
@@ -205,9 +205,6 @@ func localBench(o *bench.Options, bin string) (remove func(), err error) {
 	}
 	o.FloorCommand, o.WorkerCommand = []string{self, "bench", "floor"}, []string{self, "bench", "worker"}
 	o.Tidewire, o.KafkaPath = filepath.Join(bin, "tidewire"), filepath.Join(bin, "benchkafka")
-	if len(o.Servers) == 0 || slices.Contains(o.Servers, bench.ServerCentrifuge) { // none means all
-		o.Centrifuge = filepath.Join(bin, "benchcentrifuge")
-	}
 	return remove, nil
 }
 

@@ -93,22 +93,3 @@ func TestBenchFloor(t *testing.T) {
 		t.Errorf("err %s", r.err.String())
 	}
 }
-
-func TestBenchNeedsThePeerOnlyToMeasureIt(t *testing.T) {
-	for _, c := range []struct {
-		servers []string
-		needed  bool
-	}{
-		{nil, true},
-		{[]string{bench.ServerTidewire, bench.ServerCentrifuge}, true},
-		{[]string{bench.ServerTidewire}, false},
-	} {
-		o := bench.Options{Dir: t.TempDir(), Servers: c.servers}
-		if _, err := localBench(&o, "bin"); err != nil {
-			t.Fatal(err)
-		}
-		if needed := o.Centrifuge != ""; needed != c.needed {
-			t.Errorf("with the servers %q, the peer's program is %q", c.servers, o.Centrifuge)
-		}
-	}
-}

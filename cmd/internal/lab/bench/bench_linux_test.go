@@ -119,8 +119,8 @@ func TestBenchOfARunningCluster(t *testing.T) {
 	}
 }
 
-// The bench can start the servers itself, as real processes. Only Kafka is embedded here, and the
-// Centrifuge server is left out, because it is a Go module of its own. The test above runs the
+// The bench can start the servers itself, as real processes. Only Kafka is embedded here, and
+// Centrifugo is left out, because the repository does not build it. The test above runs the
 // other scenarios.
 func TestBenchOfThisMachine(t *testing.T) {
 	o := local(t)

@@ -26,12 +26,14 @@ type panel struct {
 
 var comparisons = []comparison{
 	{
-		file: "throughput.svg", title: "Throughput, and the cost of a list",
+		file: "throughput.svg", title: "Catching up, throughput and lists",
 		panels: []panel{
-			{"fanout-max", "rate", 1, ServerCentrifuge, "One server: deliveries/s to 1,000 clients", recordsOfFanout},
-			{"peer-max", "timely_rate", 1, ServerCentrifuge, "One server: 512-byte records/s from Kafka", nil},
-			{"peer-max", "timely_rate", 3, ServerCentrifuge, "Three servers: 512-byte records/s from Kafka", batchesOfCluster},
-			{"peer-table", "timely_rate", 1, ServerCentrifuge, "One server: 3.6-KB Debezium events/s", nil},
+			{"wake-lone", "lone_ms", 1, ServerCentrifugo, "A phone catches up, ms (less is better)", missedRecords},
+			{"wake-16", "phones_s", 1, ServerCentrifugo, "Phones a second, 16 at a time", nil},
+			{"wake-16", "rss_mb", 1, ServerCentrifugo, "The server's memory, MB (less is better)", placeOfRecords},
+			{"fanout-max", "rate", 1, ServerCentrifugo, "One server: deliveries/s to 1,000 clients", recordsOfFanout},
+			{"peer-max", "timely_rate", 1, ServerCentrifugo, "One server: 512-byte records/s from Kafka", nil},
+			{"peer-max", "timely_rate", 3, ServerCentrifugo, "Three servers: 512-byte records/s from Kafka", sharedRedis},
 			{"lists", usualGet.cpuMetric(), 1, ServerPostgres, "CPU for a list of 50 rows, ms (less is better)", nil},
 		},
 		method: "A rate from Kafka is the highest with a p99 of at most 100\u00a0ms during two seconds. " +
@@ -41,41 +43,41 @@ var comparisons = []comparison{
 		file: "latency.svg", title: "Latency and its cost (less is better)",
 		intro: "Latency is from producer to client, through one Kafka broker. No server waits for an fsync.",
 		panels: []panel{
-			{"peer-200", "p50_ms", 3, ServerCentrifuge, "Three servers, 200 records/s: median, ms", nil},
-			{"peer-200", "p99_ms", 3, ServerCentrifuge, "The same: p99, ms", nil},
-			{"peer-200", "cpu_record_us", 3, ServerCentrifuge, "The same: CPU for a record, µs", nil},
-			{"peer-5000", "p50_ms", 1, ServerCentrifuge, "One server, 5,000 records/s: median, ms", nil},
-			{"peer-5000", "p99_ms", 1, ServerCentrifuge, "The same: p99, ms", nil},
-			{"peer-5000", "cpu_record_us", 1, ServerCentrifuge, "The same: CPU for a record, µs", nil},
+			{"peer-200", "p50_ms", 3, ServerCentrifugo, "Three servers, 200 records/s: median, ms", nil},
+			{"peer-200", "p99_ms", 3, ServerCentrifugo, "The same: p99, ms", nil},
+			{"peer-200", "cpu_record_us", 3, ServerCentrifugo, "The same: CPU for a record, µs", nil},
+			{"peer-5000", "p50_ms", 1, ServerCentrifugo, "One server, 5,000 records/s: median, ms", nil},
+			{"peer-5000", "p99_ms", 1, ServerCentrifugo, "The same: p99, ms", nil},
+			{"peer-5000", "cpu_record_us", 1, ServerCentrifugo, "The same: CPU for a record, µs", nil},
 		},
 	},
 	{
 		file: "links.svg", title: "Age of a live list, s (less is better)",
 		intro: "The changes need 600\u00a0kbit/s. Where Tidewire is ahead, it wins by skipping changes: it sends only the newest " +
-			"record of each key. Centrifuge queues them all, and loses them when it disconnects.",
+			"record of each key. Centrifugo queues them all, and loses them when it disconnects.",
 		panels: []panel{
-			{"mobile/100k/cubic/direct", "age_p50_s", 1, ServerCentrifuge, "100 kbit/s", skippedChanges},
-			{"mobile/20m-slows/cubic/direct", "age_p50_s", 1, ServerCentrifuge, "20 Mbit/s, then 100 kbit/s", skippedChanges},
-			{"mobile/1m/cubic/direct", "age_p50_s", 1, ServerCentrifuge, "1 Mbit/s", skippedChanges},
-			{"mobile/5m-loss/cubic/direct", "age_p50_s", 1, ServerCentrifuge, "5 Mbit/s with 5% loss", skippedChanges},
-			{"mobile/50m-batch4/cubic/direct", "age_p50_s", 1, ServerCentrifuge, "50 Mbit/s, with pauses of 4 s between reads", skippedChanges},
+			{"mobile/100k/cubic/direct", "age_p50_s", 1, ServerCentrifugo, "100 kbit/s", skippedChanges},
+			{"mobile/20m-slows/cubic/direct", "age_p50_s", 1, ServerCentrifugo, "20 Mbit/s, then 100 kbit/s", skippedChanges},
+			{"mobile/1m/cubic/direct", "age_p50_s", 1, ServerCentrifugo, "1 Mbit/s", skippedChanges},
+			{"mobile/5m-loss/cubic/direct", "age_p50_s", 1, ServerCentrifugo, "5 Mbit/s with 5% loss", skippedChanges},
+			{"mobile/50m-batch4/cubic/direct", "age_p50_s", 1, ServerCentrifugo, "50 Mbit/s, with pauses of 4 s between reads", skippedChanges},
 		},
 		method: "The age is the median for the list's oldest row. The links are emulated.",
 	},
 	{
 		file: "crowds.svg", title: "15,000 clients at once (less is better)",
-		intro: "They connect to a server with one core: one of three Tidewire nodes, or one centrifuge server without Kafka.",
+		intro: "They connect to a server with one core: one of three Tidewire nodes, or one Centrifugo.",
 		panels: []panel{
-			{"crowds-plain", "resume_s", 3, ServerCentrifuge, "No TLS: until all are subscribed, s", loadGenerator},
-			{"crowds-plain", "p99_ms", 3, ServerCentrifuge, "No TLS: earlier clients' p99 meanwhile, ms", nil},
-			{"crowds-p256", "resume_s", 3, ServerCentrifuge, "TLS with P-256: until all are subscribed, s", loadGenerator},
-			{"crowds-p256", "p99_ms", 3, ServerCentrifuge, "TLS: earlier clients' p99 meanwhile, ms", nil},
+			{"crowds-plain", "resume_s", 3, ServerCentrifugo, "No TLS: until all are subscribed, s", loadGenerator},
+			{"crowds-plain", "p99_ms", 3, ServerCentrifugo, "No TLS: earlier clients' p99 meanwhile, ms", nil},
+			{"crowds-p256", "resume_s", 3, ServerCentrifugo, "TLS with P-256: until all are subscribed, s", loadGenerator},
+			{"crowds-p256", "p99_ms", 3, ServerCentrifugo, "TLS: earlier clients' p99 meanwhile, ms", nil},
 		},
 	},
 }
 
 // serverNames has the names of the servers in charts, which are also their keys in Report.Machine.
-var serverNames = map[string]string{ServerTidewire: "Tidewire", ServerCentrifuge: "centrifuge", ServerPostgres: "PostgreSQL"}
+var serverNames = map[string]string{ServerTidewire: "Tidewire", ServerCentrifugo: "Centrifugo", ServerPostgres: "PostgreSQL"}
 
 // minRuns is the least number of runs that gives a median and a spread.
 const minRuns = 3
@@ -158,7 +160,7 @@ func (s *chartSetup) add(r *Report, p panel) {
 	addOnce(&s.machines, fmt.Sprintf("%s cores (%s)", cores, model))
 	addOnce(&s.runs, strconv.Itoa(r.figure(p.scenario, p.metric).Ratios[p.other].Runs))
 	programs := []string{serverNames[ServerTidewire], serverNames[p.other], "Kafka"}
-	if p.nodes > 1 && strings.HasPrefix(p.scenario, "peer-") { // Only there are several centrifuge servers.
+	if p.nodes > 1 && strings.HasPrefix(p.scenario, "peer-") { // Only there are several Centrifugo servers.
 		programs = append(programs, "Redis")
 	}
 	for _, name := range programs {
@@ -168,7 +170,7 @@ func (s *chartSetup) add(r *Report, p panel) {
 
 // String returns the sentences for a chart's footer.
 func (s *chartSetup) String() string {
-	return fmt.Sprintf("All servers, Kafka and clients share %s. %s. Centrifuge is Centrifugo's library, in a small server of ours.",
+	return fmt.Sprintf("All servers, Kafka and clients share %s. %s.",
 		strings.Join(s.machines, " or "), strings.Join(s.programs, ", "))
 }
 
@@ -192,12 +194,21 @@ func standing(f Figure, other string) string {
 func recordsOfFanout(r *Report, p panel) string {
 	const clients = 1000
 	deliveries, _ := r.spread(p.scenario, p.metric, ServerTidewire)
-	return fmt.Sprintf("Each record goes to all clients, so Tidewire takes in %s a second. Both send many in one write. "+
-		"Centrifuge makes its own records, without Kafka.", significant(deliveries.Median/clients, 2))
+	return fmt.Sprintf("Each record goes to all clients, so Tidewire takes in %s a second. It sends many in one write, "+
+		"and Centrifugo at most 16, which only its paid version can change.", significant(deliveries.Median/clients, 2))
 }
 
-func batchesOfCluster(*Report, panel) string {
-	return "Tidewire replicates in batches. Our centrifuge server waits for Redis after each record, in each of 12 partitions."
+func missedRecords(r *Report, _ panel) string {
+	records, _ := strconv.ParseInt(r.Settings["records of wake"], 10, 64) // The bench has written this number.
+	return fmt.Sprintf("It has missed %d of %s records of 512\u00a0bytes.", wakeRecords, thousands(records))
+}
+
+func placeOfRecords(*Report, panel) string {
+	return "Centrifugo keeps all records in memory. Tidewire, with a cache of three seconds, reads them from Kafka."
+}
+
+func sharedRedis(*Report, panel) string {
+	return "Centrifugo's servers keep their history in one Redis."
 }
 
 func skippedChanges(r *Report, p panel) string {

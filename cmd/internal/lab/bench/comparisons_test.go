@@ -14,8 +14,8 @@ import (
 // each run, and with three nodes three times that.
 func comparedReports(ours ...float64) (reports []*Report) {
 	for _, nodes := range []int{1, 3} {
-		r := &Report{Settings: map[string]string{"nodes": strconv.Itoa(nodes)}, Machine: map[string]string{
-			"processors": "2 × Z80", "Tidewire": "v1.2.3+0123456789ab", "centrifuge": "v0.40.1", "Kafka": "4.4.0, one broker",
+		r := &Report{Settings: map[string]string{"nodes": strconv.Itoa(nodes), "records of wake": "2000000"}, Machine: map[string]string{
+			"processors": "2 × Z80", "Tidewire": "v1.2.3+0123456789ab", "Centrifugo": "Centrifugo v6.9.1 (Go version: go1.26.8)", "Kafka": "4.4.0, one broker",
 			"Redis": "Redis server v=7.0.15 sha=00000000:0 malloc=jemalloc-5.3.0", "PostgreSQL": "postgres (PostgreSQL) 15.8 (Debian 15.8-0+deb12u1)",
 		}}
 		for _, c := range comparisons {
@@ -59,8 +59,8 @@ func TestComparisonsSayWhoIsAhead(t *testing.T) {
 		ours       []float64
 		file, want string
 	}{
-		{[]float64{20, 40, 30}, "throughput.svg", "clients Tidewire is ahead Tidewire 30 (20–40) centrifuge 10"},
-		{[]float64{20, 40, 30}, "throughput.svg", "Three servers: 512-byte records/s from Kafka Tidewire is ahead Tidewire 90 (60–120) centrifuge 10"},
+		{[]float64{20, 40, 30}, "throughput.svg", "clients Tidewire is ahead Tidewire 30 (20–40) Centrifugo 10"},
+		{[]float64{20, 40, 30}, "throughput.svg", "Three servers: 512-byte records/s from Kafka Tidewire is ahead Tidewire 90 (60–120) Centrifugo 10"},
 		{[]float64{20, 40, 30}, "throughput.svg", "(less is better) Tidewire is behind Tidewire 30 (20–40) PostgreSQL 10"},
 		{[]float64{20, 40, 30}, "latency.svg", "p99, ms † Tidewire is behind"},
 		{[]float64{2, 4, 3}, "throughput.svg", "clients Tidewire is behind"},
@@ -77,13 +77,13 @@ func TestComparisonsSayWhoIsAhead(t *testing.T) {
 func TestComparisonsSayHowTheyWereMeasured(t *testing.T) {
 	reports := comparedReports(1.5e6, 1_601_597, 1.6e6, 1.7e6, 1.8e6)
 	for file, wants := range map[string][]string{
-		"throughput.svg": {"1.6 million (1.5–1.8)", "takes in 1,600 a second", "Redis 7.0.15", "PostgreSQL 15.8."},
+		"throughput.svg": {"20 of 2,000,000 records", "1.6 million (1.5–1.8)", "takes in 1,600 a second", "Redis 7.0.15", "PostgreSQL 15.8."},
 		"latency.svg":    {"Redis 7.0.15."},
-		"links.svg":      {"Tidewire 85%, centrifuge not measured", "Kafka 4.4.0."},
+		"links.svg":      {"Tidewire 85%, Centrifugo not measured", "Kafka 4.4.0."},
 		"crowds.svg":     {"Kafka 4.4.0."},
 	} {
 		text := drawnText(t, reports, file)
-		for _, want := range append(wants, "median of 5 runs", "2 cores (Z80). Tidewire 1.2.3, centrifuge 0.40.1, Kafka 4.4.0") {
+		for _, want := range append(wants, "median of 5 runs", "2 cores (Z80). Tidewire 1.2.3, Centrifugo 6.9.1, Kafka 4.4.0") {
 			if !strings.Contains(text, want) {
 				t.Errorf("%s lacks %q:\n%s", file, want, text)
 			}
@@ -92,7 +92,7 @@ func TestComparisonsSayHowTheyWereMeasured(t *testing.T) {
 }
 
 func TestCrowdsSayWhereTheLoadGeneratorIsTheLimit(t *testing.T) {
-	reports := comparedReports(20, 20, 20) // With three nodes, Tidewire's crowds take 60 s, and centrifuge's 10 s.
+	reports := comparedReports(20, 20, 20) // With three nodes, Tidewire's crowds take 60 s, and Centrifugo's 10 s.
 	for _, s := range reports[1].Samples {
 		if cpu, ok := map[string]float64{"crowds-plain": 3, "crowds-p256": 9}[s.Scenario]; ok {
 			s.Values["generator_s"] = cpu
@@ -142,7 +142,7 @@ func TestOnlyBarsOfOneMetricShareAScale(t *testing.T) {
 func TestComparisonsNeedThreeRunsOfEachCluster(t *testing.T) {
 	for want, reports := range map[string][]*Report{
 		"but has 2": comparedReports(20, 30),
-		"cluster of 3, from 3 runs beside centrifuge, but has 0": comparedReports(20, 30, 40)[:1],
+		"cluster of 3, from 3 runs beside Centrifugo, but has 0": comparedReports(20, 30, 40)[:1],
 	} {
 		dir := t.TempDir()
 		err := WriteComparisons(dir, reports)

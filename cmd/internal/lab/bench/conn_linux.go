@@ -141,7 +141,7 @@ func (t *thread) request(c *conn) {
 	if c.dialect == speakTidewire {
 		t.out = append(t.out, "Sec-WebSocket-Protocol: tidewire.v1.json\r\n"...)
 	}
-	if c.token != "" {
+	if c.token != "" && c.dialect != speakCentrifuge { // Those SDKs put the token into their first command.
 		t.out = fmt.Appendf(t.out, "Authorization: Bearer %s\r\n", c.token)
 	}
 	if c.offer != "" {
@@ -171,7 +171,7 @@ func (t *thread) handshake(c *conn, b []byte) ([]byte, error) {
 	case speakFloor:
 		t.opened(c)
 	case speakCentrifuge:
-		t.sendText(c, []byte(`{"id":1,"connect":{}}`+"\n"+`{"id":2,"subscribe":{"channel":"`+c.subject+`"}}`))
+		t.sendText(c, []byte(`{"id":1,"connect":{"token":"`+c.token+`"}}`+"\n"+`{"id":2,"subscribe":{"channel":"`+c.subject+`"}}`))
 	case speakTidewire:
 		if c.app != nil {
 			for i := range c.app.ops {

@@ -35,7 +35,7 @@ const crowdMemoryMiB = 1024
 // A crowdOrder tells a worker to send a crowd. Client i has Tokens[i], and subscribes to a key of its own.
 type crowdOrder struct {
 	Node, Topic string
-	Centrifuge  bool   // the server is that of centrifuge
+	Centrifugo  bool   // the server is Centrifugo
 	Certificate []byte // PEM; empty: no TLS
 	Tokens      []string
 
@@ -74,8 +74,8 @@ func (o *crowdOrder) send(load *Load) error {
 		}
 	}
 	for i := range clients {
-		if c := &clients[i]; o.Centrifuge {
-			c.dialect, c.path, c.subject = speakCentrifuge, "/connection/websocket", keyName(firstCrowdKey+i)
+		if c := &clients[i]; o.Centrifugo {
+			c.dialect, c.path, c.subject = speakCentrifuge, centrifugoPath, keyName(firstCrowdKey+i)
 		}
 	}
 	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + 1) // The thread keeps its slot while it waits, and the handshakes need one too.
@@ -135,7 +135,7 @@ func (b *bench) crowdWalls(s *Scenario, server string) (walls, error) {
 	return w, nil
 }
 
-// crowdRuntime returns the settings of Go's runtime for a server that gets a crowd. Centrifuge gets the same as the nodes,
+// crowdRuntime returns the settings of Go's runtime for a server that gets a crowd. Centrifugo gets the same as the nodes,
 // because the number of threads changes the earlier clients' latency.
 func (b *bench) crowdRuntime(s *Scenario) []string {
 	env := []string{fmt.Sprintf("GOMEMLIMIT=%dMiB", crowdMemoryMiB)}

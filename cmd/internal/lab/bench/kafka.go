@@ -26,7 +26,11 @@ type producer struct {
 	changes *changes // makes keys and values; nil: the fields above do
 	keys    [][]byte
 	failed  atomic.Pointer[error]
+
+	namesChannel bool // Each record repeats its key in channelHeader, because Centrifugo ignores keys.
 }
+
+const channelHeader = "channel"
 
 // adminWait limits the time of an administrative request.
 const adminWait = 30 * time.Second
@@ -76,6 +80,9 @@ func (p *producer) write(key, value []byte) { p.writeRecord(&kgo.Record{Key: key
 
 func (p *producer) writeRecord(r *kgo.Record) {
 	r.Topic = p.topic
+	if p.namesChannel {
+		r.Headers = append(r.Headers, kgo.RecordHeader{Key: channelHeader, Value: r.Key})
+	}
 	p.cl.Produce(context.Background(), r, func(_ *kgo.Record, err error) {
 		if err != nil {
 			p.failed.CompareAndSwap(nil, &err)

@@ -17,13 +17,14 @@ import (
 // gets a new WebSocket, as an app's does. GET requests share a connection, as a backend's do.
 type listClient struct {
 	addr   string
+	path   string // This is the path of its WebSockets.
 	conn   net.Conn
 	in     *bufio.Reader
 	buffer []byte
 }
 
 func newListClient(addr string) *listClient {
-	return &listClient{addr: addr, in: bufio.NewReader(nil), buffer: make([]byte, 64<<10)}
+	return &listClient{addr: addr, path: "/ws", in: bufio.NewReader(nil), buffer: make([]byte, 64<<10)}
 }
 
 func (c *listClient) close() {
@@ -101,7 +102,7 @@ func (c *listClient) subscribe(subject string) (rows int, _ error) {
 func (c *listClient) follow(op []byte, take func(frame []byte) (isDone bool, err error)) error {
 	defer c.close()
 	const upgrade = "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: " + handshakeKey + "\r\n"
-	_, err := c.request("/ws", upgrade, http.StatusSwitchingProtocols)
+	_, err := c.request(c.path, upgrade, http.StatusSwitchingProtocols)
 	if err == nil {
 		err = c.send(rig.OpText, op)
 	}

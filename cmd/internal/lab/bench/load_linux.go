@@ -40,7 +40,7 @@ type client struct {
 	host     string         // for the header Host
 	path     string
 	tls      *tls.Config // nil: no TLS
-	token    string      // for Tidewire; may be empty
+	token    string      // may be empty
 	offer    string      // WebSocket extensions to offer; may be empty
 	subject  string      // Tidewire's subject or Centrifuge's channel
 	filter   string      // of Tidewire's subscription; may be empty

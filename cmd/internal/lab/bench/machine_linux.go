@@ -33,8 +33,8 @@ func (b *bench) machine() {
 		m["memory"] = fmt.Sprintf("%.0f GiB", float64(info.Totalram)*float64(info.Unit)/(1<<30))
 	}
 	m["Tidewire"] = ask(b.o.Tidewire, "version")
-	if b.o.Centrifuge != "" {
-		m["centrifuge"] = ask(b.o.Centrifuge, "-version")
+	if b.o.Centrifugo != "" {
+		m["Centrifugo"] = ask(b.o.Centrifugo, "version")
 	}
 	if _, err := exec.LookPath(redisProgram); err == nil {
 		m["Redis"] = ask(redisProgram, "--version")

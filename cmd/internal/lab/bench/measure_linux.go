@@ -23,8 +23,8 @@ func (b *bench) measure(ctx context.Context, s *Scenario, server string) (_ map[
 			return nil, err2
 		}
 	}
-	if s.kind == kindCrowd && server == ServerCentrifuge {
-		return b.crowdAtCentrifuge(ctx, s)
+	if s.kind == kindCrowd && server == ServerCentrifugo {
+		return b.crowdAtCentrifugo(ctx, s)
 	}
 	switch s.kind {
 	case kindIngest:
@@ -101,8 +101,8 @@ func (b *bench) start(ctx context.Context, s *Scenario, server string) (system, 
 	switch {
 	case server == ServerFloor:
 		return b.startFloor(keys)
-	case server == ServerCentrifuge:
-		return b.startCentrifuge(keys)
+	case server == ServerCentrifugo:
+		return b.newContender(ctx, s, server, walls{})
 	case b.o.Local:
 		w, err := b.wallsOf(server)
 		if err != nil {
@@ -287,7 +287,7 @@ func (m *measurement) steady(ctx context.Context) (map[string]float64, error) {
 	if err := m.open(ctx, clients); err != nil {
 		return nil, err
 	}
-	if f, ok := m.sys.(*piped); ok && f.dialect == speakFloor && m.s.kind == kindSaturated {
+	if f, ok := m.sys.(*piped); ok && m.s.kind == kindSaturated {
 		return m.flood(ctx, f)
 	}
 	flow := m.pace

@@ -95,8 +95,8 @@ func (m *mobileBench) runCases(ctx context.Context, run int, cases []linkCase) e
 	var watchers, loaders []*phone
 	for _, c := range cases {
 		for _, server := range m.servers.list {
-			if server.name == ServerCentrifuge && (c.activity == loadList || c.activity == watchStream) {
-				continue // That server has neither snapshots nor event streams.
+			if server.name == ServerCentrifugo && (c.activity == loadList || c.activity == watchStream) {
+				continue // It has no list of many channels, and the phone does not speak its event stream.
 			}
 			p, err := m.newPhone(c, server, run)
 			switch {
@@ -163,6 +163,9 @@ func (m *mobileBench) producePrices(ctx context.Context) error {
 	for mono.Sleep(ctx, priceInterval) == nil {
 		for due := before + uint64(time.Since(began).Seconds()*m.rate); m.sent < due; m.sent++ {
 			prices.produce(int(m.sent%priceKeys), m.sent)
+			if tagged := m.servers.tagged; tagged != nil {
+				tagged.produce(int(m.sent%priceKeys), m.sent)
+			}
 		}
 	}
 	return prices.err()

@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/tidewire/tidewire/cmd/internal/lab/bench/shaper"
@@ -23,10 +22,11 @@ type mobileServer struct {
 	port, proxyPort int
 }
 
-// mobileServers are one process of each server, which all read the same topics, and an nginx.
+// mobileServers are one process of each server, which all get the same prices, and an nginx.
 type mobileServers struct {
 	b       *bench
 	prices  *producer
+	tagged  *producer // It writes the prices again for Centrifugo, because nodes would send its header to phones.
 	proxied bool
 	list    []mobileServer
 	nodes   []*rig.Nodes
@@ -47,8 +47,8 @@ func (s *mobileServers) start(ctx context.Context) error {
 	if err == nil && o.Old != "" {
 		err = s.startServer(ServerOld, o.Old)
 	}
-	if err == nil && o.Centrifuge != "" && slices.Contains(o.Servers, ServerCentrifuge) {
-		err = s.startServer(ServerCentrifuge, o.Centrifuge)
+	if err == nil && o.Centrifugo != "" && slices.Contains(o.Servers, ServerCentrifugo) {
+		err = s.startCentrifugo(ctx)
 	}
 	s.proxied = slices.ContainsFunc(o.linkCases(), func(c linkCase) bool { return c.proxied })
 	if err == nil && s.proxied {
@@ -90,9 +90,6 @@ func (s *mobileServers) startServer(name, program string) error {
 	}
 	s.list = append(s.list, mobileServer{name, ports[0], ports[1]})
 	listen := fmt.Sprint(shaper.Host, ":", ports[0])
-	if name == ServerCentrifuge {
-		return s.spawn(program, "-listen", listen, "-kafka", strings.Join(s.b.brokers, ","), "-topic", pricesTopic)
-	}
 	node, err := rig.Voters(rig.Config{
 		Program: program, Dir: filepath.Join(s.b.o.Dir, "mobile-"+name), Group: "mobile-" + name,
 		Brokers: func(string) ([]string, error) { return s.b.brokers, nil },
@@ -104,6 +101,22 @@ func (s *mobileServers) startServer(name, program string) error {
 	}
 	s.nodes = append(s.nodes, node)
 	return node.Start(0)
+}
+
+func (s *mobileServers) startCentrifugo(ctx context.Context) error {
+	s.tagged = &producer{cl: s.prices.cl, topic: "tagged", size: priceSize, keys: s.prices.keys, namesChannel: true}
+	if _, err := createTopic(ctx, s.tagged.cl, s.tagged.topic, partitions, true); err != nil {
+		return err
+	}
+	c := &contender{tidewire: &tidewire{}}
+	err1 := c.startCentrifugo(ctx, s.b, centrifugoSetup{source: s.tagged, servers: 1, host: shaper.Host, history: 1})
+	s.others = append(s.others, c.others...)
+	ports, err2 := freeport.Take(1)
+	if err := errors.Join(err1, err2); err != nil {
+		return err
+	}
+	s.list = append(s.list, mobileServer{ServerCentrifugo, int(c.addrs[0].Port()), ports[0]})
+	return nil
 }
 
 // nginxConfig leaves buffers and timeouts at their defaults, as docs/proxies.md does. The user is
@@ -137,12 +150,8 @@ func (s *mobileServers) startNginx() error {
 	if err != nil {
 		return err
 	}
-	return s.spawn("nginx", "-p", s.b.o.Dir, "-c", "nginx.conf", "-e", "stderr")
-}
-
-func (s *mobileServers) spawn(program string, args ...string) error {
-	log := filepath.Join(s.b.o.Dir, "mobile-"+filepath.Base(program)+".log")
-	p, err := spawn(s.b.measuredCPUs(), log, os.Environ(), program, args...)
+	log := filepath.Join(s.b.o.Dir, "mobile-nginx.log")
+	p, err := spawn(s.b.measuredCPUs(), log, os.Environ(), "nginx", "-p", s.b.o.Dir, "-c", "nginx.conf", "-e", "stderr")
 	if err == nil {
 		s.others = append(s.others, p)
 	}

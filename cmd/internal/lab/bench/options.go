@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"regexp"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -41,7 +42,7 @@ type Options struct {
 	// from Nodes to TLS are not used, except Brokers if KafkaPath is empty.
 	Local       bool
 	ClusterSize int      // number of nodes; zero: 3
-	Servers     []string // tidewire, tidewire+sdk, floor, centrifuge; empty: all
+	Servers     []string // tidewire, tidewire+sdk, floor, centrifugo; empty: all that are possible
 	ServerCPUs  []int    // cores of the server under test; nil: the first available one
 	LoadCPUs    []int    // cores of the rest; nil: the others, or the same if there is one
 	CacheBytes  int64    // cache of each node; zero: 256 MiB
@@ -52,7 +53,7 @@ type Options struct {
 	Tidewire    string   // path of the program
 	Old         string   // path of an older build; empty: do not measure one
 	Previous    string   // path of a second older build, for the scenarios mobile, crowds, state, lists and wake; empty: do not measure one
-	Centrifuge  string   // path of the program; empty: do not measure it
+	Centrifugo  string   // path of the program; empty: do not measure it
 	KafkaPath   string   // path of benchkafka; empty: use Brokers, a Kafka only for this bench
 	KafkaLine   string   // release line of Kafka; empty: 4
 	// FloorCommand runs the floor program. Flags are appended to it.
@@ -67,7 +68,7 @@ type Options struct {
 const (
 	ServerTidewire   = "tidewire"
 	ServerFloor      = "floor"
-	ServerCentrifuge = "centrifuge"
+	ServerCentrifugo = "centrifugo"
 	// ServerSDK is Tidewire with clients that use the protocol of Centrifugo's SDKs. It takes part
 	// in the scenarios of fan-out.
 	ServerSDK = "tidewire+sdk"
@@ -119,11 +120,14 @@ func (o *Options) fill() error {
 	if o.Progress == nil {
 		o.Progress = func(string, ...any) {}
 	}
-	if len(o.Servers) == 0 {
-		o.Servers = []string{ServerTidewire, ServerSDK, ServerFloor, ServerCentrifuge}
-	}
 	var errs []error
 	wrong := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
+	if o.Centrifugo == "" && slices.Contains(o.Servers, ServerCentrifugo) {
+		wrong("to measure Centrifugo, give the path of its program with -centrifugo, or with CENTRIFUGO= to make")
+	}
+	if len(o.Servers) == 0 {
+		o.Servers = []string{ServerTidewire, ServerSDK, ServerFloor, ServerCentrifugo}
+	}
 	if o.Runs < 1 || o.Duration < 0 || o.Warmup < 0 || o.Scale <= 0 || o.Threads < 1 || o.Threads > 64 || o.Records < 1000 {
 		wrong("want runs, threads, scale and records above zero, and no negative duration: %d runs, %d threads, scale %v, %d records", o.Runs, o.Threads, o.Scale, o.Records)
 	}
@@ -140,8 +144,8 @@ func (o *Options) fill() error {
 		wrong("the links: %q is no regular expression that matches a name such as 100k/cubic/nginx", o.Links)
 	}
 	for _, s := range o.Servers {
-		if s != ServerTidewire && s != ServerSDK && s != ServerFloor && s != ServerCentrifuge {
-			wrong("no server %q: there are tidewire, tidewire+sdk, floor and centrifuge", s)
+		if s != ServerTidewire && s != ServerSDK && s != ServerFloor && s != ServerCentrifugo {
+			wrong("no server %q: there are tidewire, tidewire+sdk, floor and centrifugo", s)
 		}
 	}
 	switch {

@@ -51,7 +51,7 @@ them.
 | **+sdk** | the same; clients speak as Centrifugo's SDKs do | the same |
 | **+mapping**, **+edge** | the same; clients use a mapping with +state, or connect to an edge | the same |
 | **floor** | a program that answers the handshake and writes ready frames of the same size; no subscriptions, positions or Kafka | that program |
-| **centrifuge** | a small server on the centrifuge library with one channel per subject, fed in its own process; no history, positions or Kafka. In *peer-…* it consumes the same Kafka and keeps history, as several servers in Redis | that program; in *peer-…* the producer |
+| **centrifugo** | Centrifugo with its own Kafka consumer, and a channel for each key. It keeps history in *peer-…* and *wake-…*; several servers keep it in Redis | the producer |
 | **consumer** | a plain consumer of the same topic, in the load's process | the producer |
 
 `

@@ -2,38 +2,30 @@ package bench
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
-	"net"
 	"net/netip"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
-
-	"github.com/tidewire/tidewire/internal/freeport"
 	"github.com/tidewire/tidewire/internal/mono"
-	"github.com/tidewire/tidewire/internal/wait"
 )
 
-// The scenarios peer-… give Tidewire and the centrifuge library the same job: to consume a topic, keep
+// The scenarios peer-… give Tidewire and Centrifugo the same job: to consume a topic, keep
 // ten minutes of it, and serve clients on all nodes. Every process of a server counts.
 
 const peerPartitions = 12
 
 // A contender is a system whose messages come from Kafka.
 type contender struct {
-	*tidewire            // has the topic; its cluster is nil for centrifuge
+	*tidewire            // has the topic; its cluster is nil for Centrifugo
 	old       bool       // the nodes are those of Options.Old
-	others    []*process // the centrifuge servers, after their Redis
+	others    []*process // the Centrifugo servers, after their Redis
 }
 
-func (b *bench) peer(ctx context.Context, s *Scenario, server string) (map[string]map[string]float64, error) {
+// newContender creates a topic for a scenario, and starts a server on it. Tidewire gets only the compression of w.
+func (b *bench) newContender(ctx context.Context, s *Scenario, server string, w walls) (*contender, error) {
 	b.topics++
 	topic := fmt.Sprintf("bench-%d-%d", b.began.Unix(), b.topics)
 	prod, err := newProducer(b.brokers, b.o.Kafka, topic, b.o.Size, 0)
@@ -41,24 +33,42 @@ func (b *bench) peer(ctx context.Context, s *Scenario, server string) (map[strin
 		return nil, err
 	}
 	c := &contender{old: server == ServerOld, tidewire: &tidewire{feed: feed{keys: b.keysOf(s)}, topic: topic, prod: prod, own: prod.cl}}
-	defer c.close()
 	c.nameKeys(nil)
-	if prod.quotes = s.quotes; s.quotes { // the other values are one repeated letter, and would compress to nothing
-		c.offer = browserOffer
-	}
+	c.token, c.offer = w.tokens(topic), w.offer
+	prod.quotes, prod.namesChannel = s.quotes, server == ServerCentrifugo
 	if s.table {
 		prod.changes = newChanges(c.keys)
 	}
-	start := c.startNodes
-	if server == ServerCentrifuge {
-		start = c.startCentrifuge
+	setup := centrifugoSetup{source: prod, servers: 1, walls: w}
+	switch s.kind {
+	case kindPeer, kindReplicated:
+		setup.servers, setup.history = b.o.ClusterSize, resumableRecords
+	case kindCrowd:
+		setup.env = b.crowdRuntime(s)
 	}
-	if _, err := createTopic(ctx, c.own, topic, peerPartitions, true); err != nil {
+	_, err = createTopic(ctx, c.own, topic, peerPartitions, true)
+	if err == nil && server == ServerCentrifugo {
+		err = c.startCentrifugo(ctx, b, setup)
+	} else if err == nil {
+		err = c.startNodes(ctx, b)
+	}
+	if err != nil {
+		c.close()
 		return nil, err
 	}
-	if err := start(ctx, b); err != nil {
+	return c, nil
+}
+
+func (b *bench) peer(ctx context.Context, s *Scenario, server string) (map[string]map[string]float64, error) {
+	var w walls
+	if s.quotes { // the other values are one repeated letter, and would compress to nothing
+		w.offer = browserOffer
+	}
+	c, err := b.newContender(ctx, s, server, w)
+	if err != nil {
 		return nil, err
 	}
+	defer c.close()
 	load, err := newLoad(b.o.Threads)
 	if err != nil {
 		return nil, err
@@ -80,107 +90,19 @@ func (c *contender) startNodes(ctx context.Context, b *bench) (err error) {
 		return err
 	}
 	for _, n := range c.cluster.List {
-		if err := c.listens(n.Client); err != nil {
+		if err := c.listens(n.Client, nil); err != nil {
 			return err
 		}
 	}
 	return errors.Join(c.cluster.WaitReady(ctx), c.cluster.Settled(ctx, c.topic, peerPartitions))
 }
 
-func (c *contender) listens(host string) error {
+func (c *contender) listens(host string, secure *tls.Config) error {
 	addr, err := netip.ParseAddrPort(host)
 	if err != nil {
 		return err
 	}
-	return c.has(host, addr, nil)
-}
-
-func (c *contender) spawn(b *bench, path string, args ...string) (*process, error) {
-	log := filepath.Join(b.o.Dir, fmt.Sprintf("%s-%s-%d.log", c.topic, filepath.Base(path), len(c.others)))
-	p, err := spawn(b.measuredCPUs(), log, os.Environ(), path, args...)
-	if err == nil {
-		c.others = append(c.others, p)
-	}
-	return p, err
-}
-
-const redisProgram = "redis-server"
-
-// checkRedis returns an error if one of the scenarios needs Redis, and it is not installed.
-func (o *Options) checkRedis(scenarios []Scenario) error {
-	needsRedis := func(s Scenario) bool {
-		return (s.kind == kindPeer || s.kind == kindReplicated) && o.ClusterSize > 1 && slices.Contains(s.possible(o), ServerCentrifuge)
-	}
-	if _, err := exec.LookPath(redisProgram); err != nil && slices.ContainsFunc(scenarios, needsRedis) {
-		return fmt.Errorf("several centrifuge servers need Redis: install redis-server, or use -cluster-size 1: %w", err)
-	}
-	return nil
-}
-
-// startRedis starts a Redis without a disk, and returns its address.
-func (c *contender) startRedis(ctx context.Context, b *bench) (string, error) {
-	ports, err := freeport.Take(1)
-	if err != nil {
-		return "", err
-	}
-	port := strconv.Itoa(ports[0])
-	p, err := c.spawn(b, redisProgram, "--bind", "127.0.0.1", "--port", port, "--save", "", "--dir", b.o.Dir)
-	if err != nil {
-		return "", err
-	}
-	return "127.0.0.1:" + port, wait.Poll(ctx, func() error {
-		if died := p.died(); died != nil {
-			return errors.Join(wait.ErrStop, died)
-		}
-		conn, err := net.Dial("tcp", "127.0.0.1:"+port)
-		if err != nil {
-			return err
-		}
-		return conn.Close()
-	})
-}
-
-func (c *contender) startCentrifuge(ctx context.Context, b *bench) error {
-	args := []string{"-kafka", strings.Join(b.brokers, ","), "-topic", c.topic}
-	if c.offer != "" {
-		args = append(args, "-compress")
-	}
-	if c.prod.changes != nil {
-		args = append(args, "-table")
-	}
-	if b.o.ClusterSize > 1 {
-		redis, err := c.startRedis(ctx, b)
-		if err != nil {
-			return err
-		}
-		args = append(args, "-redis", redis)
-	}
-	for range b.o.ClusterSize {
-		p, err := c.spawn(b, b.o.Centrifuge, args...)
-		if err != nil {
-			return err
-		}
-		line, err := p.line(startWait)
-		if err == nil {
-			err = c.listens(line)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return wait.Poll(ctx, func() error { // until each server has its share of the partitions
-		groups, err := kadm.NewClient(c.own).DescribeGroups(ctx, c.topic)
-		group, partitions := groups[c.topic], 0
-		for _, m := range group.Members {
-			if share, ok := m.Assigned.AsConsumer(); ok && len(share.Topics) == 1 && len(share.Topics[0].Partitions) >= peerPartitions/b.o.ClusterSize {
-				partitions += len(share.Topics[0].Partitions)
-			}
-		}
-		if err == nil && (group.State != "Stable" || len(group.Members) != b.o.ClusterSize || partitions != peerPartitions) {
-			err = fmt.Errorf("the consumer group of the centrifuge servers is not complete: %s", group.State)
-		}
-		return err
-	})
+	return c.has(host, addr, secure)
 }
 
 func (c *contender) clients(n int) []client {
@@ -192,7 +114,7 @@ func (c *contender) clients(n int) []client {
 			out[i].subject, out[i].several = "/"+mappedTopic+"/"+keyName(key)+"/*", true
 		}
 		if c.cluster == nil {
-			out[i].dialect, out[i].path, out[i].subject = speakCentrifuge, "/connection/websocket", keyName(key)
+			out[i].dialect, out[i].path, out[i].subject = speakCentrifuge, centrifugoPath, keyName(key)
 		}
 	}
 	return out

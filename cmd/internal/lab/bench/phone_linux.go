@@ -112,8 +112,8 @@ func (p *phone) connect(ctx context.Context) error {
 
 func (p *phone) request() string {
 	target, headers := "/ws", "Upgrade: websocket\r\nConnection: Upgrade\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n"
-	if p.server == ServerCentrifuge {
-		target = "/connection/websocket"
+	if p.server == ServerCentrifugo {
+		target = centrifugoPath
 	}
 	if p.activity == watchStream {
 		target, headers = "/sse?state=true&subject=/"+pricesTopic+"/*", ""
@@ -122,10 +122,10 @@ func (p *phone) request() string {
 }
 
 func (p *phone) subscription() []byte {
-	if p.server == ServerCentrifuge {
+	if p.server == ServerCentrifugo {
 		commands := []byte(`{"id":1,"connect":{}}`)
 		for key := range priceKeys {
-			commands = fmt.Appendf(commands, "\n"+`{"id":%d,"subscribe":{"channel":%q}}`, 2+key, keyName(key))
+			commands = fmt.Appendf(commands, "\n"+`{"id":%d,"subscribe":{"channel":%q,"recover":true}}`, 2+key, keyName(key))
 		}
 		return commands
 	}
@@ -186,7 +186,7 @@ func (p *phone) publish(size int) {
 	p.publishes++
 	p.unanswered[id] = time.Now()
 	format := `{"op":"pub","id":%d,"subject":"/%s/order","data":"%s"}`
-	if p.server == ServerCentrifuge {
+	if p.server == ServerCentrifugo {
 		format = `{"id":%d,"publish":{"channel":"%s","data":"%s"}}`
 	}
 	p.send(rig.OpText, fmt.Appendf(nil, format, id, ordersTopic, strings.Repeat("x", size)))
@@ -261,7 +261,7 @@ func (p *phone) onMessage(text []byte) error {
 		return errLoaded
 	case isAnswer:
 		p.onAnswer(message.ID)
-	case string(text) == "{}": // The centrifuge library's ping and pong are empty objects.
+	case string(text) == "{}": // Centrifugo's ping and pong are empty objects.
 		p.send(rig.OpText, text)
 	}
 	return nil

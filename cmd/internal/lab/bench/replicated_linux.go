@@ -15,7 +15,7 @@ func (b *bench) replicated(ctx context.Context, s *Scenario, server string) (map
 	switch server {
 	case ServerConsumer:
 		return b.plainConsumer(ctx, s)
-	case ServerCentrifuge:
+	case ServerCentrifugo:
 		return b.peer(ctx, s, server)
 	}
 	b.syncs = &syncWatch{delay: s.syncDelay}

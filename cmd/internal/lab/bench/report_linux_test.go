@@ -192,6 +192,7 @@ func TestWrongOptions(t *testing.T) {
 		"expression":  {Scenarios: "(", Local: true, Brokers: []string{"b"}},
 		"server":      {Servers: []string{"x"}, Local: true, Brokers: []string{"b"}},
 		"no kafka":    {Local: true},
+		"no program":  {Local: true, Brokers: []string{"b"}, Servers: []string{ServerCentrifugo}},
 		"no scenario": {Scenarios: "x", Local: true, Brokers: []string{"b"}},
 	} {
 		if _, err := Run(t.Context(), o); !errors.Is(err, ErrOptions) {
@@ -203,7 +204,7 @@ func TestWrongOptions(t *testing.T) {
 func TestLatenciesOnBusyCoresAreMarked(t *testing.T) {
 	r := &Report{Samples: []Sample{
 		{"peer-5000", ServerTidewire, 1, map[string]float64{"cores": 1, "p50_ms": 2, "busy": 70, "list_p99_ms": 9, "list_busy": 95}},
-		{"peer-5000", ServerCentrifuge, 1, map[string]float64{"cores": 1, "p50_ms": 4, "busy": 71}},
+		{"peer-5000", ServerCentrifugo, 1, map[string]float64{"cores": 1, "p50_ms": 4, "busy": 71}},
 	}}
 	r.summarize(Scenarios())
 	want := [][]string{
@@ -222,12 +223,28 @@ func TestLatenciesOnBusyCoresAreMarked(t *testing.T) {
 
 func TestMissingRedisIsReportedBeforeAnythingStarts(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
-	o := Options{Local: true, KafkaPath: "benchkafka", Centrifuge: "benchcentrifuge", Scenarios: "fanout-50|peer-200"}
+	o := Options{Local: true, KafkaPath: "benchkafka", Centrifugo: "centrifugo", Scenarios: "fanout-50|peer-200"}
 	if report, err := Run(t.Context(), o); report != nil || err == nil || !strings.Contains(err.Error(), "install redis-server") {
 		t.Error(report, err)
 	}
-	o.ClusterSize, o.Servers = 1, []string{ServerCentrifuge}
+	o.ClusterSize, o.Servers = 1, []string{ServerCentrifugo}
 	if err := o.checkRedis(o.selected()); err != nil {
 		t.Error("one server needs no Redis:", err)
+	}
+}
+
+// Centrifugo's defaults are to listen on all addresses, and to report to its makers.
+func TestCentrifugoReachesNobodyElse(t *testing.T) {
+	b := &bench{o: Options{Dir: t.TempDir(), Centrifugo: "false"}}
+	c := &contender{tidewire: &tidewire{}}
+	defer c.close()
+	if err := c.startCentrifugo(t.Context(), b, centrifugoSetup{source: &producer{topic: "t"}, servers: 1}); err == nil {
+		t.Fatal("a program that ends at once counts as started")
+	}
+	config, err := os.ReadFile(filepath.Join(b.o.Dir, "t-centrifugo-1-0.json"))
+	for _, want := range []string{`"usage_stats":{"disabled":true}`, `"http_server":{"address":"127.0.0.1"`} {
+		if !strings.Contains(string(config), want) {
+			t.Errorf("the configuration lacks %s: %s, %v", want, config, err)
+		}
 	}
 }

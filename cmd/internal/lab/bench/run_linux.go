@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"runtime"
 	"runtime/debug"
@@ -274,10 +275,13 @@ func (b *bench) prepareLocal() error {
 			return fmt.Errorf("this process may not use core %d, only %v", c, cpus)
 		}
 	}
-	for _, path := range []string{b.o.Tidewire, b.o.KafkaPath, b.o.Centrifuge} {
+	for _, path := range []string{b.o.Tidewire, b.o.KafkaPath} {
 		if _, err := os.Stat(path); err != nil && path != "" {
 			return fmt.Errorf("%w: `make bench` builds it", err)
 		}
+	}
+	if _, err := exec.LookPath(b.o.Centrifugo); err != nil && b.o.Centrifugo != "" {
+		return fmt.Errorf("the program of Centrifugo: %w", err)
 	}
 	for _, path := range []string{b.o.Old, b.o.Previous} {
 		_, err := os.Stat(path)

@@ -99,7 +99,7 @@ const (
 	kindFleet  // these need the whole machine, so they run only on request
 )
 
-// failedNodeClients is the size of the crowds that also go to the centrifuge server.
+// failedNodeClients is the size of the crowds that also go to Centrifugo.
 const failedNodeClients = 15000
 
 // deadShare is the share of clients that stop reading in the scenario of dead readers.
@@ -114,9 +114,7 @@ func Scenarios() []Scenario {
 	secure := []string{ServerTidewire, ServerJWT, ServerTLS, ServerTLSJWT}
 	compressed := []string{ServerTidewire, ServerDeflate, ServerChained}
 	idle := []Target{{Metric: "kb_conn", AtMost: true, Bound: 4}}
-	quicker := func(times float64) []Target {
-		return append([]Target{{Metric: "timely_rate", Over: ServerCentrifuge, Bound: times}}, whole[:2]...)
-	}
+	quicker := append([]Target{{Metric: "timely_rate", Over: ServerCentrifugo, Bound: 1.25}}, whole[:2]...)
 	join := func(parts ...[]Target) (all []Target) {
 		for _, p := range parts {
 			all = append(all, p...)
@@ -125,7 +123,7 @@ func Scenarios() []Scenario {
 	}
 	replicated := func(ofOld float64) []Target {
 		return join([]Target{
-			{Metric: "p50_ms", Over: ServerOld, AtMost: true, Bound: ofOld}, {Metric: "p50_ms", Over: ServerCentrifuge, AtMost: true, Bound: 1},
+			{Metric: "p50_ms", Over: ServerOld, AtMost: true, Bound: ofOld}, {Metric: "p50_ms", Over: ServerCentrifugo, AtMost: true, Bound: 1},
 		}, whole[:2])
 	}
 	unharmed := join([]Target{
@@ -185,18 +183,18 @@ func Scenarios() []Scenario {
 			Targets: join(soon, whole)},
 		{Name: "peer-5000", About: "the same job for both servers, from Kafka: 2,000 clients with a key each, 5,000 records/s in 12 partitions",
 			Clients: 2000, Keys: 2000, Rate: 5000, kind: kindPeer, LocalOnly: true, together: true, Targets: join([]Target{
-				{Metric: "p50_ms", Over: ServerCentrifuge, AtMost: true, Bound: 1.5},
+				{Metric: "p50_ms", Over: ServerCentrifugo, AtMost: true, Bound: 1.5},
 			}, whole[:2])},
 		{Name: "peer-compressed", About: "the same with values like quotes of prices, and clients that offer compression as browsers do",
 			Clients: 2000, Keys: 2000, Rate: 5000, kind: kindPeer, LocalOnly: true, together: true, quotes: true, Targets: whole[:2]},
 		{Name: "peer-max", About: "the same as peer-5000 at rising rates, to find the highest at which 99% arrive within 100 ms",
-			Clients: 2000, Keys: 2000, Rate: 20000, kind: kindPeer, LocalOnly: true, together: true, rising: true, Targets: quicker(1.25)},
+			Clients: 2000, Keys: 2000, Rate: 20000, kind: kindPeer, LocalOnly: true, together: true, rising: true, Targets: quicker},
 		{Name: "peer-table", About: "the same for Debezium's JSON, a mapping with state and a list of fields: each client gets the 50 rows of a customer",
-			Clients: 2000, Keys: 2000, Rate: 6000, kind: kindPeer, LocalOnly: true, together: true, rising: true, table: true, Targets: quicker(1.1)},
+			Clients: 2000, Keys: 2000, Rate: 6000, kind: kindPeer, LocalOnly: true, together: true, rising: true, table: true, Targets: whole[:2]},
 		{Name: "peer-200", About: "the same as peer-5000 with 200 records/s, which leaves two cores free enough to compare latencies", Clients: 2000, Keys: 2000, Rate: 200, kind: kindPeer, LocalOnly: true, together: true,
 			Targets: join([]Target{
-				{Metric: "p50_ms", Over: ServerCentrifuge, AtMost: true, Bound: 0.8}, {Metric: "p99_ms", Over: ServerCentrifuge, AtMost: true, Bound: 1},
-				{Metric: "cpu_record_us", Over: ServerCentrifuge, AtMost: true, Bound: 1.1},
+				{Metric: "p50_ms", Over: ServerCentrifugo, AtMost: true, Bound: 0.8}, {Metric: "p99_ms", Over: ServerCentrifugo, AtMost: true, Bound: 1},
+				{Metric: "cpu_record_us", Over: ServerCentrifugo, AtMost: true, Bound: 1.1},
 			}, whole[:2])},
 		{Name: "peer-0", About: "the same without records", Clients: 2000, Keys: 2000, kind: kindPeer, LocalOnly: true, together: true},
 		{Name: "replicated", About: "the latency of the same job at 1,000 records/s, with the nodes' syncs and a plain consumer",
@@ -314,6 +312,9 @@ func (s *Scenario) possible(o *Options) []string {
 	var out []string
 	for _, name := range o.Servers {
 		switch {
+		case name == ServerCentrifugo && (o.Centrifugo == "" || s.table):
+			continue // it cannot convert Debezium's events
+		case name == ServerCentrifugo && s.wake.suitsCentrifugo():
 		case s.forms != nil && name == ServerTidewire:
 			out = append(out, s.forms...)
 			continue
@@ -324,7 +325,7 @@ func (s *Scenario) possible(o *Options) []string {
 			continue // it only differs in how records are sent
 		case s.kind == kindLatency || s.kind == kindIngest:
 			continue // these compare Tidewire with a plain consumer
-		case name == ServerCentrifuge && o.Centrifuge != "" && s.group == "crowds" && s.Clients == failedNodeClients && s.asks == asksKey:
+		case name == ServerCentrifugo && s.group == "crowds" && s.Clients == failedNodeClients && s.asks == asksKey:
 		case s.kind == kindFilter || s.kind == kindFleet || s.kind == kindCrowd:
 			continue // these compare Tidewire with itself
 		case name == ServerFloor && (s.kind == kindPeer || s.kind == kindReplicated):
@@ -333,8 +334,6 @@ func (s *Scenario) possible(o *Options) []string {
 			continue // it drops messages when a socket is full
 		case name == ServerFloor && s.kind == kindStorm:
 			continue // it answers one handshake at a time, and cannot resume
-		case name == ServerCentrifuge && o.Centrifuge == "":
-			continue
 		}
 		out = append(out, name)
 	}

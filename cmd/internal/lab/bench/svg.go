@@ -47,7 +47,7 @@ func (c *chart) add(g barGroup) {
 // preference, so a chart has a background of its own.
 const svgStyle = `text{font:13px system-ui,sans-serif;fill:#1f2328}.head{font-weight:600}.title{font-weight:600;font-size:15px}
 .note{fill:#59636e;font-size:12px}.page{fill:#fff}.whisker{stroke:#1f2328;stroke-width:1.5}.rule{stroke:#8a939d;stroke-opacity:.4}
-.tidewire{fill:#1f77d0}.floor{fill:#8a939d}.centrifuge{fill:#d9730d}.consumer,.postgres{fill:#2f9e55}
+.tidewire{fill:#1f77d0}.floor{fill:#8a939d}.centrifugo{fill:#d9730d}.consumer,.postgres{fill:#2f9e55}
 @media(prefers-color-scheme:dark){.page{fill:#0d1117}text{fill:#e6edf3}.note{fill:#9198a1}.whisker{stroke:#e6edf3}}`
 
 const (

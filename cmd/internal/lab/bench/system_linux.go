@@ -63,17 +63,14 @@ func expected(sent uint64, n, keys int) int64 {
 	return sum
 }
 
-// piped is a server that makes its own messages: the floor or the centrifuge server. Lines on its
-// standard input control it:
+// piped is the floor, which makes its own messages. Lines on its standard input control it:
 //
 //	send N    sends the next N messages
-//	flood MS  sends as much as the sockets accept for MS milliseconds (only the floor)
+//	flood MS  sends as much as the sockets accept for MS milliseconds
 type piped struct {
 	feed
-	name    string
-	dialect dialect
-	proc    *process
-	addr    netip.AddrPort
+	proc *process
+	addr netip.AddrPort
 }
 
 const startWait = 20 * time.Second
@@ -81,29 +78,18 @@ const startWait = 20 * time.Second
 // startFloor starts this program again as the floor.
 func (b *bench) startFloor(keys int) (system, error) {
 	args := append(b.o.FloorCommand[1:], "-listen", "127.0.0.1:0", "-size", strconv.Itoa(b.o.Size), "-keys", strconv.Itoa(keys))
-	return b.startPiped("floor", speakFloor, keys, nil, b.o.FloorCommand[0], args...)
-}
-
-// startCentrifuge starts the small server in testdata/bench/centrifuge. Its frames have no limit on their messages,
-// because the library's default of 16 would decide the rate of fan-out.
-func (b *bench) startCentrifuge(keys int) (system, error) {
-	return b.startPiped("centrifuge", speakCentrifuge, keys, nil, b.o.Centrifuge,
-		"-listen", "127.0.0.1:0", "-size", strconv.Itoa(b.o.Size), "-keys", strconv.Itoa(keys), "-batch", "-1")
-}
-
-func (b *bench) startPiped(name string, d dialect, keys int, env []string, path string, args ...string) (system, error) {
-	proc, err := spawn(b.measuredCPUs(), filepath.Join(b.o.Dir, name+".log"), append(os.Environ(), env...), path, args...)
+	proc, err := spawn(b.measuredCPUs(), filepath.Join(b.o.Dir, "floor.log"), os.Environ(), b.o.FloorCommand[0], args...)
 	if err != nil {
 		return nil, err
 	}
-	s := &piped{feed: feed{keys: keys}, name: name, dialect: d, proc: proc}
+	s := &piped{feed: feed{keys: keys}, proc: proc}
 	line, err := proc.line(startWait)
 	if err == nil {
 		s.addr, err = netip.ParseAddrPort(line)
 	}
 	if err != nil {
 		proc.Kill()
-		return nil, fmt.Errorf("%s: %w", name, err)
+		return nil, fmt.Errorf("floor: %w", err)
 	}
 	return s, nil
 }
@@ -112,17 +98,14 @@ func (s *piped) clients(n int) []client {
 	out := make([]client, n)
 	for i := range out {
 		key := keyOf(i, n, s.keys)
-		out[i] = client{dialect: s.dialect, addr: s.addr, host: s.addr.String(), path: "/" + strconv.Itoa(key)}
-		if s.dialect == speakCentrifuge {
-			out[i].path, out[i].subject = "/connection/websocket", keyName(key)
-		}
+		out[i] = client{dialect: speakFloor, addr: s.addr, host: s.addr.String(), path: "/" + strconv.Itoa(key)}
 	}
 	return out
 }
 
 func (s *piped) tell(word string, n int) error {
 	if _, err := io.WriteString(s.proc.stdin, word+" "+strconv.Itoa(n)+"\n"); err != nil {
-		return fmt.Errorf("%s: %w", s.name, err)
+		return fmt.Errorf("floor: %w", err)
 	}
 	return nil
 }

@@ -18,7 +18,7 @@ var serverOrder = []string{ServerTidewire, ServerSDK, ServerJWT, ServerTLS, Serv
 	ServerTidewire + onEdge, ServerTidewire + withMapping, ServerTidewire + withMapping + onEdge,
 	ServerPrevious, ServerPrevious + onEdge, ServerPrevious + withMapping, ServerPrevious + withMapping + onEdge,
 	ServerOld, ServerOld + onEdge, ServerOld + withMapping, ServerOld + withMapping + onEdge,
-	ServerFloor, ServerCentrifuge, ServerConsumer, ServerPostgres}
+	ServerFloor, ServerCentrifugo, ServerConsumer, ServerPostgres}
 
 // columns returns the servers for which an outcome has values.
 func (o *Outcome) columns() []string {

@@ -254,7 +254,7 @@ func (t *tidewire) clients(n int) []client {
 func (t *tidewire) client(node int, subject string) client {
 	c := client{dialect: speakTidewire, addr: t.addrs[node], host: t.hosts[node], path: "/ws", tls: t.tls[node], subject: subject, offer: t.offer}
 	if t.sdk {
-		c.dialect, c.path = speakCentrifuge, "/connection/websocket"
+		c.dialect, c.path = speakCentrifuge, centrifugoPath
 	}
 	if t.token != nil {
 		c.token = t.token()

@@ -114,5 +114,5 @@ func fillQuote(value []byte, seed uint64) {
 	}
 }
 
-// keyName returns the key of a record, which is also the channel on the centrifuge server.
+// keyName returns the key of a record, which is also the channel in Centrifugo.
 func keyName(key int) string { return fmt.Sprintf("k%05d", key) }

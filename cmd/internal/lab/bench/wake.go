@@ -35,6 +35,11 @@ type wakeCase struct {
 	isOnEdge  bool
 }
 
+// suitsCentrifugo reports whether the case needs only what Centrifugo has too: the history of single keys.
+func (c wakeCase) suitsCentrifugo() bool {
+	return c.wakeSetup == wakeSetup{wakeLayout: wakeLayout{each: wakeRecords}} && !c.isIntake && !c.hasReader && !c.isOnEdge
+}
+
 // wakeScenarios returns the scenarios wake-…, with those of the same setup next to each other.
 func wakeScenarios() []Scenario {
 	part := func(name, about string, phones int, c wakeCase, targets ...Target) Scenario {

@@ -45,9 +45,9 @@ type wakeTopic struct {
 
 func (t *wakeTopic) records() int { return len(t.phones) * t.each }
 
-// wakeNodes is a cluster that has read a topic, and whose cache no longer has it.
+// wakeNodes is a cluster that has read a topic, and whose cache no longer has it. Centrifugo keeps it in memory.
 type wakeNodes struct {
-	*tidewire
+	*contender
 	proxy     *fetchProxy // It is nil if the nodes reach Kafka directly.
 	phones    *phones
 	usualRate float64   // This is the last result of wake-16, or zero.
@@ -55,7 +55,7 @@ type wakeNodes struct {
 }
 
 func (n *wakeNodes) close() {
-	n.tidewire.close()
+	n.contender.close()
 	if n.proxy != nil {
 		n.proxy.close()
 	}
@@ -149,6 +149,7 @@ func (b *bench) writeWakeTopic(ctx context.Context, layout wakeLayout) (*wakeTop
 	_, err = createTopic(ctx, p.cl, p.topic, wakePartitions, true)
 	if err == nil {
 		err = b.fill(ctx, p.topic, t.records(), func(bulk *producer, i int) {
+			bulk.namesChannel = b.o.Centrifugo != ""
 			key, n := t.phones[i%len(t.phones)], i/len(t.phones)
 			to := `,"to":"` + key + `"}`
 			value := appendValue(make([]byte, 0, p.size), time.Now().UnixNano(), uint64(n), max(MinSize, p.size-len(to)+1))
@@ -171,12 +172,17 @@ func (b *bench) writeWakeTopic(ctx context.Context, layout wakeLayout) (*wakeTop
 
 // startWakeNodes starts a cluster, and waits until it has read the topic and its caches are empty again.
 func (b *bench) startWakeNodes(ctx context.Context, server string, setup wakeSetup, topic *wakeTopic) (_ *wakeNodes, err error) {
-	n := &wakeNodes{tidewire: &tidewire{}, phones: &phones{topic: topic, setup: setup}}
+	n := &wakeNodes{contender: &contender{tidewire: &tidewire{}}, phones: &phones{topic: topic, setup: setup}}
 	defer func() {
 		if err != nil {
 			n.close()
 		}
 	}()
+	b.o.Progress("  the server reads %d records", topic.records())
+	if server == ServerCentrifugo {
+		n.phones.isAtCentrifugo = true
+		return n, n.fillCentrifugo(ctx, b, topic)
+	}
 	env := []string{wakeCacheTTL}
 	if setup.isMapped {
 		env = append(env, "TIDEWIRE_SUBJECTS="+mappedTopic+"="+topic.topic+":${value.to}")
@@ -188,7 +194,6 @@ func (b *bench) startWakeNodes(ctx context.Context, server string, setup wakeSet
 		}
 		env = append(env, "TIDEWIRE_KAFKA_BROKERS="+n.proxy.brokers())
 	}
-	b.o.Progress("  the nodes read %d records", topic.records())
 	b.topics++
 	n.cluster, err = b.startCluster(b.programOf(server), fmt.Sprintf("%s-%d", topic.topic, b.topics), topic.topic, env)
 	if err != nil {
@@ -204,6 +209,21 @@ func (b *bench) startWakeNodes(ctx context.Context, server string, setup wakeSet
 	}
 	unix.Sync()
 	return n, err
+}
+
+// fillCentrifugo starts one server, and waits until it has published the whole topic.
+func (n *wakeNodes) fillCentrifugo(ctx context.Context, b *bench, topic *wakeTopic) error {
+	err := n.startCentrifugo(ctx, b, centrifugoSetup{source: topic.producer, servers: 1, history: topic.each})
+	if err != nil {
+		return err
+	}
+	return n.poll(ctx, func() error {
+		m, err := n.metrics(n.hosts[0])
+		if read := int(m[`centrifugo_consumers_messages_processed_total{consumer_name="bench"}`]); err == nil && read < topic.records() {
+			return fmt.Errorf("it has published %d of %d records", read, topic.records())
+		}
+		return err
+	})
 }
 
 func (n *wakeNodes) awaitEmptyCache(ctx context.Context, node *rig.Node) error {
@@ -246,7 +266,12 @@ func folderSize(dir string) (size int64, _ error) {
 
 // measurePhones sends the scenario's phones to the first voter, or to a new edge.
 func (b *bench) measurePhones(ctx context.Context, s *Scenario, server string, n *wakeNodes, v map[string]float64) error {
-	node := n.cluster.List[0]
+	node := &rig.Node{}
+	if n.cluster != nil {
+		node = n.cluster.List[0]
+	} else {
+		node.Client = n.hosts[0]
+	}
 	if s.wake.isOnEdge {
 		err := b.startEdges(n.tidewire, 1)
 		if n.edges != nil {
@@ -273,8 +298,10 @@ func (b *bench) measurePhones(ctx context.Context, s *Scenario, server string, n
 	if err != nil {
 		return err
 	}
-	b.prof.start(b, s.Name+"-"+server, node.Admin, b.o.Duration)
-	defer b.prof.wait()
+	if n.cluster != nil {
+		b.prof.start(b, s.Name+"-"+server, node.Admin, b.o.Duration)
+		defer b.prof.wait()
+	}
 	if s.wake.hasLone {
 		err = n.measureLone(ctx, s.wake.hasReader, b.o.Duration, v)
 	}
@@ -284,7 +311,8 @@ func (b *bench) measurePhones(ctx context.Context, s *Scenario, server string, n
 	began := time.Now()
 	waits, err := n.phones.crowd(ctx, b.clientsOf(s), b.o.Duration)
 	rate := float64(len(waits)) / time.Since(began).Seconds()
-	v["phones_s"], v["phones_wait_ms"] = rate, spread(waits).Median
+	use, _, errUse := n.usage()
+	v["phones_s"], v["phones_wait_ms"], v["rss_mb"] = rate, spread(waits).Median, float64(use.rss)/1e6
 	switch {
 	case s.wake.isOnEdge:
 	case s.Clients == usualPhones:
@@ -292,7 +320,7 @@ func (b *bench) measurePhones(ctx context.Context, s *Scenario, server string, n
 	case n.usualRate > 0:
 		v["phones_ratio"] = rate / n.usualRate
 	}
-	return err
+	return errors.Join(err, errUse)
 }
 
 func (n *wakeNodes) measureLone(ctx context.Context, hasReader bool, window time.Duration, v map[string]float64) error {
@@ -301,7 +329,7 @@ func (n *wakeNodes) measureLone(ctx context.Context, hasReader bool, window time
 		v["lone_ms"], v["lone_max_ms"] = spread(waits).Median, spread(waits).Max
 		return err
 	}
-	pid := n.cluster.List[0].Proc.Cmd.Process.Pid
+	pid := n.pids()[0]
 	if n.proxy != nil {
 		n.proxy.fetches.Store(0)
 	}

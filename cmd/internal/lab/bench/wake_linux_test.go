@@ -89,3 +89,19 @@ func TestFolderSize(t *testing.T) {
 		t.Errorf("two files of 7 bytes have %d: %v", size, err)
 	}
 }
+
+func TestResumeCheckOfCentrifugo(t *testing.T) {
+	reply := func(recovered string, counts ...uint64) []byte {
+		text := []byte(`{"id":1,"connect":{}}` + "\n" + `{"id":2,"subscribe":{"publications":[`)
+		for _, n := range counts {
+			text = append(appendValue(append(text, `{"data":`...), 1, n, MinSize), "},"...)
+		}
+		return append(text[:len(text)-1], `],"recovered":`+recovered+"}}"...)
+	}
+	for i, frame := range [][]byte{reply("true", 0, 1), reply("false", 0, 1), reply("true", 0), reply("true", 1, 0)} {
+		isLive, err := newResumeCheck("a", 2, true).centrifugoFrame(frame)
+		if isWhole := i == 0; isLive != isWhole || (err == nil) != isWhole {
+			t.Errorf("%s: live %v, error %v", frame, isLive, err)
+		}
+	}
+}

@@ -23,6 +23,8 @@ type phones struct {
 	addr   string
 	vector [][3]int64 // It has the position before the first record of each partition.
 	woken  atomic.Int64
+
+	isAtCentrifugo bool
 }
 
 // subject returns a subject of the topic to which the phones subscribe.
@@ -40,17 +42,21 @@ func (p *phones) subscribe(ctx context.Context, sub map[string]any, handle func(
 	if err != nil {
 		return err
 	}
+	return p.exchange(ctx, "/ws", op, handle)
+}
+
+func (p *phones) exchange(ctx context.Context, path string, op []byte, handle func([]byte) (bool, error)) error {
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", p.addr)
 	if err != nil {
 		return err
 	}
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	c := newListClient(p.addr)
-	c.conn = conn
+	c.conn, c.path = conn, path
 	c.in.Reset(conn)
 	err = c.follow(op, handle)
 	if err != nil {
-		return fmt.Errorf("the subscription to %s: %w", sub["subject"], cmp.Or(context.Cause(ctx), err))
+		return fmt.Errorf("%.200s: %w", op, cmp.Or(context.Cause(ctx), err))
 	}
 	return nil
 }
@@ -58,7 +64,7 @@ func (p *phones) subscribe(ctx context.Context, sub map[string]any, handle func(
 // prepare chooses the phones' node. It asks where the topic begins, and lets one phone open the connections to Kafka.
 func (p *phones) prepare(ctx context.Context, addr string, rest time.Duration) error {
 	p.addr = addr
-	if p.vector == nil {
+	if p.vector == nil && !p.isAtCentrifugo {
 		err := p.subscribe(ctx, map[string]any{"subject": p.subject("*"), "since": "1d"}, func(frame []byte) (bool, error) {
 			if !bytes.HasPrefix(frame, []byte(`{"op":"subbed"`)) {
 				return false, nil
@@ -83,6 +89,12 @@ func (p *phones) prepare(ctx context.Context, addr string, rest time.Duration) e
 // is a large prime, because neighbours share batches.
 func (p *phones) wakeNext(ctx context.Context) (float64, error) {
 	name := p.topic.phones[p.woken.Add(1)*2_147_483_647%int64(len(p.topic.phones))]
+	if p.isAtCentrifugo {
+		commands := `{"id":1,"connect":{}}` + "\n" + `{"id":2,"subscribe":{"channel":"` + name + `","recover":true}}`
+		check, began := newResumeCheck(name, p.topic.each, true), time.Now()
+		err := p.exchange(ctx, centrifugoPath, []byte(commands), check.centrifugoFrame)
+		return millis(time.Since(began)), err
+	}
 	subject, vector := p.subject(name), p.vector
 	own := subject + `"`
 	switch {
@@ -128,6 +140,24 @@ func (c *resumeCheck) frame(frame []byte) (isLive bool, _ error) {
 		return true, nil
 	}
 	return false, nil
+}
+
+// centrifugoFrame checks the reply to a subscription, which has all recovered records.
+func (c *resumeCheck) centrifugoFrame(frame []byte) (isLive bool, _ error) {
+	_, reply, isReply := bytes.Cut(frame, []byte(`{"id":2,`))
+	if !isReply {
+		return false, nil
+	}
+	for _, n, rest, found, _ := nextStamp(reply); found; _, n, rest, found, _ = nextStamp(rest) {
+		if int(n) != c.got {
+			return false, fmt.Errorf("after %d records, one is repeated or out of order", c.got)
+		}
+		c.got++
+	}
+	if c.got != len(c.seen) || !bytes.Contains(reply, []byte(`"recovered":true`)) {
+		return false, fmt.Errorf("it has a gap, with %d of %d records: %.200s", c.got, len(c.seen), reply)
+	}
+	return true, nil
 }
 
 // isGap reports whether a frame of a resume says that records are missing.

@@ -37,7 +37,7 @@ func TestBenchOfCompression(t *testing.T) {
 // The secure scenarios compare variants of Tidewire with each other, and no other servers. Ordinary
 // scenarios run plain Tidewire, without variants.
 func TestServersOfScenarios(t *testing.T) {
-	o := Options{Local: true, Servers: []string{ServerTidewire, ServerFloor, ServerCentrifuge}, Centrifuge: "x", Old: "x"}
+	o := Options{Local: true, Servers: []string{ServerTidewire, ServerFloor, ServerCentrifugo}, Centrifugo: "x", Old: "x"}
 	secure := 0
 	for _, s := range Scenarios() {
 		if s.Name == "members" || s.Name == "schemas" || s.Name == "edges" || s.Name == "presence" || strings.HasPrefix(s.Name, "compress-") {
@@ -61,9 +61,10 @@ func TestServersOfScenarios(t *testing.T) {
 			}
 			continue
 		}
-		compared := []string{ServerTidewire, ServerCentrifuge, ServerOld, ServerConsumer}
+		compared := []string{ServerTidewire, ServerCentrifugo, ServerOld, ServerConsumer}
 		if want := map[string][]string{
 			"replicated": compared, "replicated-slow": compared, "clients-150000": {ServerTidewire, ServerOld}, "million": {ServerTidewire},
+			"peer-table": {ServerTidewire, ServerOld},
 		}[s.Name]; want != nil {
 			if got := s.possible(&o); !slices.Equal(got, want) {
 				t.Errorf("%s: %v", s.Name, got)
@@ -73,8 +74,11 @@ func TestServersOfScenarios(t *testing.T) {
 		if s.kind == kindWake {
 			o := o
 			o.Previous = "x"
-			got := s.possible(&o)
-			if !slices.Equal(got, []string{ServerTidewire, ServerPrevious}) {
+			want := []string{ServerTidewire, ServerPrevious}
+			if slices.Contains([]string{"wake-lone", "wake-16", "wake-200", "wake-600", "wake-2000"}, s.Name) {
+				want = []string{ServerTidewire, ServerCentrifugo, ServerPrevious}
+			}
+			if got := s.possible(&o); !slices.Equal(got, want) {
 				t.Errorf("%s: %v", s.Name, got)
 			}
 			continue
@@ -84,7 +88,7 @@ func TestServersOfScenarios(t *testing.T) {
 			o.Previous = "x"
 			switch s.Name {
 			case "crowds-plain", "crowds-p256", "crowds-rsa2048":
-				want = []string{ServerTidewire, ServerCentrifuge, ServerPrevious, ServerOld}
+				want = []string{ServerTidewire, ServerCentrifugo, ServerPrevious, ServerOld}
 			case "crowds-slow-lists", "crowds-mixed-plain-1", "crowds-mixed-plain-2", "crowds-mixed-p256-1", "crowds-mixed-p256-2", "crowds-busy":
 				want = []string{ServerTidewire, ServerPrevious}
 			}
@@ -94,7 +98,7 @@ func TestServersOfScenarios(t *testing.T) {
 			continue
 		}
 		if strings.HasPrefix(s.Name, "peer-") {
-			if got := s.possible(&o); !slices.Equal(got, []string{ServerTidewire, ServerCentrifuge, ServerOld}) {
+			if got := s.possible(&o); !slices.Equal(got, []string{ServerTidewire, ServerCentrifugo, ServerOld}) {
 				t.Errorf("%s: %v", s.Name, got)
 			}
 			continue

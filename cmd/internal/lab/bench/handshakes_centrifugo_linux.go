@@ -5,7 +5,6 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"strconv"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -13,13 +12,11 @@ import (
 	"github.com/tidewire/tidewire/internal/mono"
 )
 
-// crowdAtCentrifuge sends the same crowd to one centrifuge server, which verifies the same tokens. That server has no
-// Kafka and no cluster, so the records of its earlier clients come from its own process.
-func (b *bench) crowdAtCentrifuge(ctx context.Context, s *Scenario) (map[string]map[string]float64, error) {
+// crowdAtCentrifugo sends the same crowd to one Centrifugo, which verifies the same tokens.
+func (b *bench) crowdAtCentrifugo(ctx context.Context, s *Scenario) (map[string]map[string]float64, error) {
 	var w walls
 	w.requireTokens()
-	order := &crowdOrder{Centrifuge: true, Tokens: make([]string, b.clientsOf(s))}
-	args := []string{"-listen", "127.0.0.1:0", "-size", strconv.Itoa(b.o.Size), "-secret", string(w.secret)}
+	order := &crowdOrder{Centrifugo: true, Tokens: make([]string, b.clientsOf(s))}
 	if s.certificate != "" {
 		cert := filepath.Join(b.o.Dir, certificateFile)
 		err1 := w.requireTLS(b.o.Dir, s.certificate)
@@ -27,19 +24,18 @@ func (b *bench) crowdAtCentrifuge(ctx context.Context, s *Scenario) (map[string]
 		if err := errors.Join(err1, err2); err != nil {
 			return nil, err
 		}
-		order.Certificate, args = pem, append(args, "-cert", cert, "-key", filepath.Join(b.o.Dir, privateKeyFile))
+		order.Certificate = pem
 	}
-	token := w.tokens("bench")
-	for i := range order.Tokens {
-		order.Tokens[i] = token()
-	}
-	sys, err := b.startPiped("centrifuge", speakCentrifuge, 1, b.crowdRuntime(s), b.o.Centrifuge, args...)
+	sys, err := b.newContender(ctx, s, ServerCentrifugo, w)
 	if err != nil {
 		return nil, err
 	}
 	defer sys.close()
-	order.Node = sys.clients(1)[0].host
-	crowd, err := b.startCrowdWorker(s, filepath.Join(b.o.Dir, "centrifuge-crowd.log"))
+	order.Node = sys.hosts[0]
+	for i := range order.Tokens {
+		order.Tokens[i] = sys.token()
+	}
+	crowd, err := b.startCrowdWorker(s, filepath.Join(b.o.Dir, "centrifugo-crowd.log"))
 	if err != nil {
 		return nil, err
 	}
@@ -49,16 +45,13 @@ func (b *bench) crowdAtCentrifuge(ctx context.Context, s *Scenario) (map[string]
 		return nil, err
 	}
 	defer func() { _ = load.Close() }()
-	m := &measurement{b: b, s: s, server: ServerCentrifuge, sys: sys, load: load}
-	secure, err := namedFor(w.tls, order.Node)
-	if err != nil {
+	m := &measurement{b: b, s: s, server: ServerCentrifugo, sys: sys, load: load}
+	if err := errors.Join(m.open(ctx, sys.clients(bystanders)), m.pace(ctx, b.o.Warmup)); err != nil {
 		return nil, err
 	}
-	earlier := sys.clients(bystanders)
-	for i := range earlier {
-		earlier[i].tls, earlier[i].token = secure, token()
-	}
-	if err := m.open(ctx, earlier); err != nil {
+	load.collect()
+	before, _, err := sys.usage()
+	if err != nil {
 		return nil, err
 	}
 	during, end := context.WithCancel(ctx)
@@ -83,11 +76,11 @@ func (b *bench) crowdAtCentrifuge(ctx context.Context, s *Scenario) (map[string]
 	clients := float64(len(order.Tokens))
 	v := map[string]float64{"conns": clients, "not_back": clients - float64(back.Ready), "rss_mb": float64(use.rss) / 1e6, "generator_s": generator.cpu.Seconds()}
 	if v["not_back"] == 0 {
-		v["resume_s"], v["client_cpu_ms"] = time.Unix(0, back.LastReady).Sub(began).Seconds(), millis(use.cpu)/clients
+		v["resume_s"], v["client_cpu_ms"] = time.Unix(0, back.LastReady).Sub(began).Seconds(), millis(use.cpu-before.cpu)/clients
 	}
 	if got := load.collect().groups[0]; got.n > 0 {
 		latencies(v, "", &got)
 		cores.note(v, "")
 	}
-	return map[string]map[string]float64{ServerCentrifuge: v}, nil
+	return map[string]map[string]float64{ServerCentrifugo: v}, nil
 }
