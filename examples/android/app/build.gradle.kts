@@ -36,6 +36,6 @@ kotlin {
 }
 
 dependencies {
-    implementation("io.github.tidewire:tidewire:0.10.0")
+    implementation("io.github.tidewire:tidewire:0.11.0")
     implementation("org.jetbrains.kotlinx:kotlinx-coroutines-android:1.10.2")
 }
