@@ -110,10 +110,14 @@ func (n *demoNode) spec() nodeSpec {
 	return s
 }
 
-// start starts the node if it is stopped. It does not wait until the node is ready.
+// start starts the node if it is stopped. It does not wait until the node is ready. It refuses a node that is
+// still stopping, which can take ten seconds, because that node would stay down.
 func (n *demoNode) start() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	if n.state == stopping {
+		return errors.New("the node is still stopping: start it when it has stopped")
+	}
 	if n.state != stopped || n.closed {
 		return nil
 	}

@@ -93,6 +93,33 @@ func TestNoNodeIsCrashedWhileTheDemoStarts(t *testing.T) {
 	}
 }
 
+// A start is accepted only if the node will run. A repeated start does no harm.
+func TestStartOfAStoppingNodeIsRefused(t *testing.T) {
+	ns, err := newNodes(options{host: "127.0.0.1", clientPorts: []int{8080}}, nil, t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ns.close()
+	ns.isUp.Store(true)
+	ns.all[0].cancel = func() {} // The node has no process, so its stop never ends.
+	post := func(what string, wantCode int, wantText string) {
+		t.Helper()
+		r := httptest.NewRequest(http.MethodPost, "http://127.0.0.1:8080/demo/"+what+"?node=n1", nil)
+		r.Header.Set("Origin", "http://127.0.0.1:8080")
+		answer := httptest.NewRecorder()
+		ns.web.ServeHTTP(answer, r)
+		if answer.Code != wantCode || !strings.Contains(answer.Body.String(), wantText) {
+			t.Errorf("%s of a node that is %s: %d %s", what, ns.all[0].state, answer.Code, answer.Body)
+		}
+	}
+	for _, end := range []string{"stop", "crash"} {
+		ns.all[0].state = running
+		post("start", http.StatusAccepted, "")
+		post(end, http.StatusAccepted, "")
+		post("start", http.StatusConflict, "still stopping")
+	}
+}
+
 func TestButtonsWorkOverIPv6(t *testing.T) {
 	ns, err := newNodes(options{host: "::1", clientPorts: []int{8080}}, nil, t.TempDir())
 	if err != nil {

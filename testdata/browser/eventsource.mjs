@@ -29,6 +29,7 @@ export async function run(it) {
     // A slow page may still report 200 records of the broken connection.
     await it.until('the next connection', page, (n) => window.told.filter((data) => JSON.parse(data).op === 'subbed').length >= n, i + 2);
     await stream.more(200);
+    await it.reaches(node, 'stopped');
     it.check(await it.demo('start', node) === 202, `${node} could not be started`);
     await it.reaches(node, 'running');
     balancer.revive(node);

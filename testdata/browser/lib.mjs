@@ -49,7 +49,8 @@ export class It {
   }
 
   // demo crashes, stops or starts a node of the demo, as its page does, and returns the status of the answer.
-  // An open page would draw prices all the time.
+  // An open page would draw prices all the time. The answer comes before the effect, and only a node that has
+  // reached the state stopped can be started.
   async demo(what, node) {
     const url = new URL(`/demo/${what}?node=${node}`, this.args.page);
     return (await patiently(() => fetch(url, { method: 'POST', headers: { Origin: url.origin } }))).status;

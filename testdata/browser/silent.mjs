@@ -17,6 +17,7 @@ export async function run(it) {
     return /group \d: n2 → n[13]/.test(told) || (/group \d: n2 → none/.test(told) && /group \d: none → n[13]/.test(told));
   });
   await it.shot(page, 'console-node-unreachable');
+  await it.reaches('n2', 'stopped');
   it.check(await it.demo('start', 'n2') === 202, 'n2 could not be started');
   await it.until('n2 to be back', page, () => document.getElementById('health').textContent.startsWith('3 of 3 nodes ready'));
 
@@ -31,6 +32,7 @@ export async function run(it) {
   await shows(it, other, { '#self': 'n2', '#problems h3': /n1 is unreachable/ });
   await other.close();
   await asksNow(it, page);
+  await it.reaches('n1', 'stopped');
   it.check(await it.demo('start', 'n1') === 202, 'n1 could not be started');
   await it.until('the console to be back', page, () => document.getElementById('silent').hidden && document.getElementById('health').textContent.startsWith('3 of 3 nodes ready'));
 }
