@@ -60,7 +60,8 @@ export class It {
   reaches(node, state) {
     return patiently(async () => {
       const { nodes } = await (await fetch(new URL('/demo/status', this.args.page))).json();
-      if (!nodes.some((n) => n.id === node && n.state === state)) throw new Error(`waited in vain: ${node} to be ${state}`);
+      const actual = nodes.find((n) => n.id === node)?.state;
+      if (actual !== state) throw new Error(`waited in vain: ${node} to be ${state}, but it is ${actual}`);
     });
   }
 

@@ -163,6 +163,7 @@ func startDemo(t *testing.T) *demo {
 // run runs a scenario of testdata/browser, and returns its output.
 func (d *demo) run(t *testing.T, scenario string, args map[string]any) string {
 	t.Helper()
+	d.ExplainFailure(t)
 	all := map[string]any{"scenario": scenario, "browser": d.browser.path, "page": "http://" + d.Clients[0] + "/", "admin": "http://" + d.Admin[0] + "/"}
 	for k, v := range args {
 		all[k] = v

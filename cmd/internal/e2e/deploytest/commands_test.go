@@ -152,6 +152,7 @@ func startDemo(t *testing.T) (dir string, ports *strings.Replacer) {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	d := nodetest.StartDemo(t, filepath.Join(dir, "bin", "tidewire-demo"))
+	d.ExplainFailure(t)
 	pairs := []string{"127.0.0.1:9092", d.Kafka}
 	for i := range 3 {
 		pairs = append(pairs, fmt.Sprintf("127.0.0.1:8%d80", i), d.Clients[i], fmt.Sprintf("127.0.0.1:8%d81", i), d.Admin[i], fmt.Sprintf("127.0.0.1:7%d70", i), d.Cluster[i])
