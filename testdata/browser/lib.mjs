@@ -49,7 +49,8 @@ export class It {
   }
 
   // demo crashes, stops or starts a node of the demo, as its page does, and returns the status of the answer.
-  // An open page would draw prices all the time.
+  // An open page would draw prices all the time. The answer comes before the effect, and only a node that has
+  // reached the state stopped can be started.
   async demo(what, node) {
     const url = new URL(`/demo/${what}?node=${node}`, this.args.page);
     return (await patiently(() => fetch(url, { method: 'POST', headers: { Origin: url.origin } }))).status;
@@ -59,7 +60,8 @@ export class It {
   reaches(node, state) {
     return patiently(async () => {
       const { nodes } = await (await fetch(new URL('/demo/status', this.args.page))).json();
-      if (!nodes.some((n) => n.id === node && n.state === state)) throw new Error(`waited in vain: ${node} to be ${state}`);
+      const actual = nodes.find((n) => n.id === node)?.state;
+      if (actual !== state) throw new Error(`waited in vain: ${node} to be ${state}, but it is ${actual}`);
     });
   }
 
