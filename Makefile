@@ -249,15 +249,16 @@ microbench: ## the benchmarks of the packages
 bench: ## measures Tidewire beside a bare writer and Centrifugo, with a real Kafka (SCENARIO= RUNS= DURATION= CENTRIFUGO= DOC= JSON=)
 	CGO_ENABLED=0 $(GO) build -trimpath -o bin/ ./cmd/tidewire ./cmd/tidectl ./cmd/internal/lab/bench/benchkafka
 	@for baseline in $(COMPARED); do $(MAKE) --no-print-directory old OLD=$${baseline#*:} || exit; done
-	@exec $(if $(filter million clients-150000 mobile,$(SCENARIO)),$(OWN_NETWORK)) ./bin/tidectl bench -local $(FLAGS_$(SCENARIO_GROUP)) \
+	@exec $(if $(filter million clients-150000 mobile,$(SCENARIO)),$(OWN_NETWORK)) ./bin/tidectl bench -local $(DEFAULTS_$(SCENARIO_GROUP)) \
 	  $(subst :, bin/tidewire-,$(COMPARED)) $(if $(CENTRIFUGO),-centrifugo '$(CENTRIFUGO)') \
 	  $(if $(SCENARIO),-scenario '$(SCENARIO)') $(if $(RUNS),-runs $(RUNS)) $(if $(DURATION),-duration $(DURATION)) \
 	  $(if $(DOC),-doc $(DOC)) $(if $(JSON),-json $(JSON)) $(if $(KAFKA),-kafka-version $(KAFKA)) $(BENCHFLAGS)
 
 SCENARIO_GROUP = $(firstword $(subst -, ,$(SCENARIO)))
 # A backlog on a slow link needs this long to show.
-FLAGS_mobile = -warmup 15s -duration 30s
-FLAGS_wake = -cluster-size 1 -records 2000000
+DEFAULTS_mobile = $(call UNLESS_GIVEN,-warmup,15s) $(if $(DURATION),,-duration 30s)
+DEFAULTS_wake = $(call UNLESS_GIVEN,-cluster-size,1) $(call UNLESS_GIVEN,-records,2000000)
+UNLESS_GIVEN = $(if $(filter $1,$(BENCHFLAGS)),,$1 $2)
 
 # BASELINES=1 also measures the releases to which a scenario's thresholds refer. They are 0.6.0 and 0.7.0 for mobile,
 # 0.7.0 and 0.8.0 for crowds, 0.8.0 and 0.9.0 for lists, and 0.10.0 for wake.
