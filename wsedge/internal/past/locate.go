@@ -28,7 +28,7 @@ type Start struct {
 	How       *bridge.Resolution // for FromReplay; nil: the replay asks
 	List      List               // for FromReplay with state
 
-	ResolvedIn bridge.Epoch // for how, see HeadEpoch
+	ResolvedIn bridge.Epoch // How was resolved in this epoch; see HeadEpoch.
 }
 
 // A StartKind says where a subscription gets its first record.
@@ -155,7 +155,7 @@ func (svc *Service) resolveOffset(ctx context.Context, op *protocol.Op) *protoco
 // open finds where to start in each partition that may have records of the subject.
 func (svc *Service) open(ctx context.Context, op *protocol.Op, view bridge.TopicView) (*Opening, *protocol.Error) {
 	o := new(Opening)
-	var fresh []int // indexes in o.starts
+	var fresh []int // These are indexes in o.Starts.
 	partitions := PartitionsOf(op, view)
 	positions, err := svc.resolve(ctx, op, partitions)
 	if err != nil {
