@@ -38,11 +38,7 @@ func TestProductionBehindProxies(t *testing.T) {
 
 	t.Run("HTTP", func(t *testing.T) {
 		clients, admins := startProduction(t, "")
-		nginx, haproxy := freeAddr(t), freeAddr(t)
-		text := withNodes(t, configuration(t, "nginx\n# /etc/nginx/conf.d/tidewire.conf"), clients, admins)
-		p.startNginx(t, nginx, httpOf(fill(t, text, "listen 443 ", "listen "+nginx+" ", "/etc/ssl/live.example.com.crt", cert, "/etc/ssl/live.example.com.key", key)))
-		text = withNodes(t, configuration(t, "haproxy\n# /etc/haproxy/haproxy.cfg, for HTTP"), clients, admins)
-		p.startCheckedHAProxy(t, haproxy, fill(t, text, "bind :443 ", "bind "+haproxy+" ", "/etc/ssl/live.example.com.pem", both))
+		nginx, haproxy := p.startForHTTP(t, clients, admins, cert, key, both)
 		chat(t, nginx, ca.Pool())
 		chat(t, haproxy, ca.Pool())
 	})
@@ -56,6 +52,17 @@ func TestProductionBehindProxies(t *testing.T) {
 		chat(t, nginx, ca.Pool())
 		chat(t, haproxy, ca.Pool())
 	})
+}
+
+// startForHTTP starts both proxies with their configurations for HTTP, and returns their addresses.
+func (p proxies) startForHTTP(t *testing.T, clients, admins []string, cert, key, both string) (nginx, haproxy string) {
+	t.Helper()
+	nginx, haproxy = freeAddr(t), freeAddr(t)
+	text := withNodes(t, configuration(t, "nginx\n# /etc/nginx/conf.d/tidewire.conf"), clients, admins)
+	p.startNginx(t, nginx, httpOf(fill(t, text, "listen 443 ", "listen "+nginx+" ", "/etc/ssl/live.example.com.crt", cert, "/etc/ssl/live.example.com.key", key)))
+	text = withNodes(t, configuration(t, "haproxy\n# /etc/haproxy/haproxy.cfg, for HTTP"), clients, admins)
+	p.startCheckedHAProxy(t, haproxy, fill(t, text, "bind :443 ", "bind "+haproxy+" ", "/etc/ssl/live.example.com.pem", both))
+	return nginx, haproxy
 }
 
 func secretOf(file string) string { return file + "-0123456789abcdef0123456789abcdef" }
@@ -75,8 +82,9 @@ func productionBlock(t *testing.T, language, begin string) string {
 	return begin + text
 }
 
-// startProduction starts the page's nodes, with more lines of settings, and a Kafka that requires TLS and their login.
-func startProduction(t *testing.T, more string) (clients, admins []string) {
+// productionSettings returns the variables of each of the page's nodes, with more lines of settings, and the folder of
+// their secrets. It starts a Kafka that requires TLS and their login. listen chooses each client and admin address.
+func productionSettings(t *testing.T, listen func() string, more string) (etc string, nodes [][]string) {
 	t.Helper()
 	etc, ca := t.TempDir(), certtest.NewCA(t)
 	openssl := exec.CommandContext(t.Context(), "sh", "-ec", productionBlock(t, "sh", "openssl req"))
@@ -89,14 +97,14 @@ func startProduction(t *testing.T, more string) (clients, admins []string) {
 	kafka := kafkatest.Fake(t, kfake.SeedTopics(1, "prices", "chat", "orders"), kfake.TLS(&tls.Config{Certificates: []tls.Certificate{ca.Pair(t, 1)}}),
 		kfake.EnableSASL(), kfake.Superuser("SCRAM-SHA-512", "tidewire", secretOf("kafka-password")))
 	peers := nodetest.Peers(t, 3)
-	var nodes []*nodetest.Served
 	for _, self := range peers {
 		settings := fill(t, productionBlock(t, "ini", "# /etc/tidewire/tidewire.env"),
-			"=:8080", "=127.0.0.1:0", "=:8081", "=127.0.0.1:0", "10.0.0.9", "127.0.0.1", "NODE_ID=n1", "NODE_ID="+string(self.ID),
+			"=:8080", "="+listen(), "=:8081", "="+listen(), "10.0.0.9", "127.0.0.1", "NODE_ID=n1", "NODE_ID="+string(self.ID),
 			"kafka1:9093,kafka2:9093,kafka3:9093", strings.Join(kafka.Brokers(), ","), "#TIDEWIRE_KAFKA_TLS_CA", "TIDEWIRE_KAFKA_TLS_CA",
 			"10.0.0.1:7070", peers[0].Addr, "10.0.0.2:7070", peers[1].Addr, "10.0.0.3:7070", peers[2].Addr,
 			"/etc/tidewire", etc, "/var/lib/tidewire", t.TempDir())
-		for line := range strings.Lines(settings + "TIDEWIRE_CLUSTER_LISTEN=" + self.Addr + "\nTIDEWIRE_LOG_LEVEL=error\n" + more) {
+		var env []string
+		for line := range strings.Lines(settings + "TIDEWIRE_CLUSTER_LISTEN=" + self.Addr + "\n" + more) {
 			name, value, ok := strings.Cut(strings.TrimSpace(line), "=")
 			if !ok || strings.HasPrefix(name, "#") {
 				continue
@@ -104,6 +112,21 @@ func startProduction(t *testing.T, more string) (clients, admins []string) {
 			if strings.HasSuffix(name, "_FILE") && len(nodes) == 0 {
 				certtest.WriteFile(t, value, []byte(secretOf(filepath.Base(value))))
 			}
+			env = append(env, name+"="+value)
+		}
+		nodes = append(nodes, env)
+	}
+	return etc, nodes
+}
+
+// startProduction starts the page's nodes in this process, with more lines of settings.
+func startProduction(t *testing.T, more string) (clients, admins []string) {
+	t.Helper()
+	etc, settings := productionSettings(t, func() string { return "127.0.0.1:0" }, "TIDEWIRE_LOG_LEVEL=error\n"+more)
+	var nodes []*nodetest.Served
+	for _, env := range settings {
+		for _, variable := range env {
+			name, value, _ := strings.Cut(variable, "=")
 			t.Setenv(name, value)
 		}
 		cfg, err := config.FromEnv()
