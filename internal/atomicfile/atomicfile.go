@@ -22,6 +22,7 @@ func Write(name string, content []byte) error {
 	}
 	_, err = f.Write(content)
 	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
+		_ = os.Remove(temporary) // On a full disk, a partial file would keep the last free space.
 		return err
 	}
 	if err := os.Rename(temporary, name); err != nil {

@@ -14,7 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/rs/zerolog"
 
-	"github.com/tidewire/tidewire/replication/disk"
+	"github.com/tidewire/tidewire/internal/atomicfile"
 )
 
 // A File has the record keys of a voter's newest snapshot. Older builds ignore it. A nil File has and stores none.
@@ -76,17 +76,5 @@ func (f *File) replace(keys []byte) error {
 		}
 		return nil
 	}
-	tmp, err := os.OpenFile(f.path+".tmp", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = os.Remove(tmp.Name()) }()
-	_, err = tmp.Write(keys)
-	if err = errors.Join(err, tmp.Sync(), tmp.Close()); err != nil {
-		return err
-	}
-	if err := os.Rename(tmp.Name(), f.path); err != nil {
-		return err
-	}
-	return disk.SyncDir(filepath.Dir(f.path))
+	return atomicfile.Write(f.path, keys)
 }
