@@ -36,6 +36,7 @@ type centrifugoSetup struct {
 	host    string    // The default is loopback.
 	history int       // A channel keeps so many records. With one, a new subscriber gets it, as from a state.
 	walls   walls     // Only its tokens, TLS and compression count.
+	isQuiet bool      // Many connections get few writes, so their buffers should be small.
 	env     []string
 }
 
@@ -52,6 +53,11 @@ func (s *centrifugoSetup) config(b *bench, group string, port int, redis, log st
 	if s.history == 1 {
 		channels["force_recovery_mode"] = "cache"
 	}
+	// A node has the same limit on messages. The default would refuse the upload of the scenario mobile.
+	websocket := object{"message_size_limit": 1 << 20, "compression": s.walls.offer != ""}
+	if s.isQuiet {
+		websocket["read_buffer_size"], websocket["use_write_buffer_pool"] = 512, true
+	}
 	config := object{
 		"usage_stats": object{"disabled": true},
 		"log":         object{"level": "error", "file": log},
@@ -64,13 +70,11 @@ func (s *centrifugoSetup) config(b *bench, group string, port int, redis, log st
 			"allow_anonymous_connect_without_token": s.walls.secret == nil,
 			"token":                                 object{"hmac_secret_key": string(s.walls.secret)},
 		},
-		"websocket": object{
-			"read_buffer_size": 512, "use_write_buffer_pool": true, "compression": s.walls.offer != "",
-			"message_size_limit": 1 << 20, // A node has this limit, and the default refuses the upload of mobile.
-		},
-		"channel": object{"without_namespace": channels},
+		"websocket": websocket,
+		"channel":   object{"without_namespace": channels},
 		"consumers": []object{{"enabled": true, "name": "bench", "type": "kafka", "kafka": object{
 			"brokers": b.brokers, "topics": []string{s.source.topic}, "consumer_group": group,
+			"max_poll_records": 2000, "partition_queue_max_size": 20_000,
 			"publication_data_mode": object{"enabled": true, "channels_header": channelHeader},
 		}}},
 	}

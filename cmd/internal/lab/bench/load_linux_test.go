@@ -252,7 +252,7 @@ func TestLoadSpeaksCentrifuge(t *testing.T) {
 	pong := make(chan string, 1)
 	s := serve(t, func(c net.Conn, r *bufio.Reader) {
 		_, _ = c.Write(welcome())
-		if _, text := clientText(t, r); text != "{\"id\":1,\"connect\":{}}\n{\"id\":2,\"subscribe\":{\"channel\":\"/t/k\"}}" {
+		if _, text := clientText(t, r); text != "{\"id\":1,\"connect\":{\"token\":\"\"}}\n{\"id\":2,\"subscribe\":{\"channel\":\"/t/k\"}}" {
 			t.Errorf("%q", text)
 		}
 		push := func(n uint64) string {

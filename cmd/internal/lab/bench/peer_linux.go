@@ -44,7 +44,9 @@ func (b *bench) newContender(ctx context.Context, s *Scenario, server string, w 
 	case kindPeer, kindReplicated:
 		setup.servers, setup.history = b.o.ClusterSize, resumableRecords
 	case kindCrowd:
-		setup.env = b.crowdRuntime(s)
+		setup.isQuiet, setup.env = true, b.crowdRuntime(s)
+	case kindIdle, kindStorm:
+		setup.isQuiet = true
 	}
 	_, err = createTopic(ctx, c.own, topic, peerPartitions, true)
 	if err == nil && server == ServerCentrifugo {
