@@ -25,8 +25,8 @@ import (
 const (
 	centrifugoPath = "/connection/websocket"
 	redisProgram   = "redis-server"
-	// resumableRecords is the history of a channel. It is ten minutes of a key in peer-5000, as in a node's cache.
-	resumableRecords = 1500
+	// resumableRecords is the history of a channel. A node's 256 MiB of cache have about so many for each of 2,000 keys.
+	resumableRecords = 250
 )
 
 // A centrifugoSetup says what Centrifugo must do in a scenario.

@@ -13,7 +13,7 @@ import (
 )
 
 // The scenarios peer-… give Tidewire and Centrifugo the same job: to consume a topic, keep
-// ten minutes of it, and serve clients on all nodes. Every process of a server counts.
+// its newest records, and serve clients on all nodes. Every process of a server counts.
 
 const peerPartitions = 12
 
