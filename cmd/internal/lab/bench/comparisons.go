@@ -29,8 +29,8 @@ var comparisons = []comparison{
 		file: "throughput.svg", title: "Catching up, throughput and lists",
 		panels: []panel{
 			{"wake-lone", "lone_ms", 1, ServerCentrifugo, "A phone catches up, ms (less is better)", missedRecords},
-			{"wake-16", "phones_s", 1, ServerCentrifugo, "Phones a second, 16 at a time", nil},
-			{"wake-16", "rss_mb", 1, ServerCentrifugo, "The server's memory, MB (less is better)", placeOfRecords},
+			{"wake-16", "phones_s", 1, ServerCentrifugo, "Phones a second, 16 at a time", replayRate},
+			{"wake-16", "rss_mb", 1, ServerCentrifugo, "Memory for that, MB (less is better)", placeOfRecords},
 			{"fanout-max", "rate", 1, ServerCentrifugo, "One server: deliveries/s to 1,000 clients", recordsOfFanout},
 			{"peer-max", "timely_rate", 1, ServerCentrifugo, "One server: 512-byte records/s from Kafka", nil},
 			{"peer-max", "timely_rate", 3, ServerCentrifugo, "Three servers: 512-byte records/s from Kafka", sharedRedis},
@@ -53,7 +53,8 @@ var comparisons = []comparison{
 	},
 	{
 		file: "links.svg", title: "Age of a live list, s (less is better)",
-		intro: "The changes need 600\u00a0kbit/s. Where Tidewire is ahead, it wins by skipping changes: it sends only the newest " +
+		intro: "All changes need about 600\u00a0kbit/s from Tidewire, and 450 from Centrifugo. " +
+			"Where Tidewire is ahead, it wins by skipping changes: it sends only the newest " +
 			"record of each key. Centrifugo queues them all, and loses them when it disconnects.",
 		panels: []panel{
 			{"mobile/100k/cubic/direct", "age_p50_s", 1, ServerCentrifugo, "100 kbit/s", skippedChanges},
@@ -62,11 +63,11 @@ var comparisons = []comparison{
 			{"mobile/5m-loss/cubic/direct", "age_p50_s", 1, ServerCentrifugo, "5 Mbit/s with 5% loss", skippedChanges},
 			{"mobile/50m-batch4/cubic/direct", "age_p50_s", 1, ServerCentrifugo, "50 Mbit/s, with pauses of 4 s between reads", skippedChanges},
 		},
-		method: "The age is the median for the list's oldest row. The links are emulated.",
+		method: "The age is the median for the list's oldest row. The links are emulated, and neither server compresses.",
 	},
 	{
 		file: "crowds.svg", title: "15,000 clients at once (less is better)",
-		intro: "They connect to a server with one core: one of three Tidewire nodes, or one Centrifugo.",
+		intro: "They connect to a server with one core and 1\u00a0GiB: one of three Tidewire nodes, or one Centrifugo.",
 		panels: []panel{
 			{"crowds-plain", "resume_s", 3, ServerCentrifugo, "No TLS: until all are subscribed, s", loadGenerator},
 			{"crowds-plain", "p99_ms", 3, ServerCentrifugo, "No TLS: earlier clients' p99 meanwhile, ms", nil},
@@ -195,7 +196,7 @@ func recordsOfFanout(r *Report, p panel) string {
 	const clients = 1000
 	deliveries, _ := r.spread(p.scenario, p.metric, ServerTidewire)
 	return fmt.Sprintf("Each record goes to all clients, so Tidewire takes in %s a second. It sends many in one write, "+
-		"and Centrifugo at most 16, which only its paid version can change.", significant(deliveries.Median/clients, 2))
+		"and Centrifugo's free version at most 16.", significant(deliveries.Median/clients, 2))
 }
 
 func missedRecords(r *Report, _ panel) string {
@@ -204,11 +205,16 @@ func missedRecords(r *Report, _ panel) string {
 }
 
 func placeOfRecords(*Report, panel) string {
-	return "Centrifugo keeps all records in memory. Tidewire, with a cache of three seconds, reads them from Kafka."
+	return "Centrifugo keeps all records in memory. Tidewire, here with a cache of three seconds, " +
+		"reads them from Kafka, whose memory is not counted."
+}
+
+func replayRate(*Report, panel) string {
+	return "By default, Tidewire limits what it reads from Kafka."
 }
 
 func sharedRedis(*Report, panel) string {
-	return "Centrifugo's servers keep their history in one Redis."
+	return "Tidewire replicates in batches. Centrifugo waits for Redis after each record, in each of 12 partitions."
 }
 
 func skippedChanges(r *Report, p panel) string {
@@ -218,7 +224,7 @@ func skippedChanges(r *Report, p panel) string {
 		}
 		return "not measured"
 	}
-	return fmt.Sprintf("Changes not delivered: Tidewire %s, %s %s.", share(ServerTidewire), serverNames[p.other], share(p.other))
+	return fmt.Sprintf("Changes skipped: Tidewire %s, %s %s.", share(ServerTidewire), serverNames[p.other], share(p.other))
 }
 
 // loadGenerator says whether the crowd's own process was so busy that it may have limited a server.
