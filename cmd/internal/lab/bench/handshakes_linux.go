@@ -135,8 +135,8 @@ func (b *bench) crowdWalls(s *Scenario, server string) (walls, error) {
 	return w, nil
 }
 
-// crowdRuntime returns the settings of Go's runtime for a server that gets a crowd. Centrifugo gets the same as the nodes,
-// because the number of threads changes the earlier clients' latency.
+// crowdRuntime returns the settings of Go's runtime for a server that gets a crowd. Centrifugo gets the same as the
+// nodes, because the number of threads changes the earlier clients' latency.
 func (b *bench) crowdRuntime(s *Scenario) []string {
 	env := []string{fmt.Sprintf("GOMEMLIMIT=%dMiB", crowdMemoryMiB)}
 	given := slices.IndexFunc(b.o.NodeEnv, func(v string) bool { return strings.HasPrefix(v, "GOMAXPROCS=") })
