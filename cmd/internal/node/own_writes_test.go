@@ -279,9 +279,13 @@ func TestListsOfAConnectionWaitTogether(t *testing.T) {
 		edge := c.addr(3)
 		keepPublishing(t, edge, "/jobs/busy")
 		time.Sleep(2 * time.Second)
-		k := dial(t, edge)
-		if took := timeOfSubs(k, `,"state":true`, manyLists("byjob")...); took < 100*time.Millisecond || took > time.Second/2 {
-			t.Errorf("the lists took %v", took)
+		k, other := dial(t, edge), dial(t, edge)
+		// A write reaches the edge in one to six hops, so the limit is a lone list that waits for all their writes.
+		lone := make(chan time.Duration, 1)
+		time.AfterFunc(prompt, func() { lone <- prompt + timeOfSubs(other, `,"state":true`, "/byjob/lone/*") })
+		took := timeOfSubs(k, `,"state":true`, manyLists("byjob")...)
+		if limit := <-lone; took < 100*time.Millisecond || took > limit+prompt || limit > time.Second {
+			t.Errorf("the lists took %v, and a lone one was live after %v", took, limit)
 		}
 		for i := range 10 {
 			row := fmt.Sprint("/jobs/row", i)
