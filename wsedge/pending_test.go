@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cache"
+	"github.com/tidewire/tidewire/internal/testutil/simnet"
 	"github.com/tidewire/tidewire/wsedge"
 	"github.com/tidewire/tidewire/wsedge/auth"
 	"github.com/tidewire/tidewire/wsedge/internal/edgetest"
@@ -89,6 +90,23 @@ func TestRestsAreBounded(t *testing.T) {
 		stuck.Conn.Close()
 		edgetest.Until(t, "no bytes to be counted any more", func() bool { return e.Server.Stats().Connections == 0 && e.Server.Parts().Limits.Held.Load() == 0 })
 	}
+}
+
+// Where every write may block, the node keeps a copy of a frame until it is sent. The copy counts from the moment it
+// is made, so it cannot take the node over its limit.
+func TestCopiesAreBounded(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		const others = 600 << 10
+		e := edgetest.New(t, cache.Config{}, func(c *wsedge.Config) { c.Limits.PendingBytes = 1 << 20 })
+		held := &e.Server.Parts().Limits.Held
+		held.Add(others)
+		e.Dial().Send(`{"op":"sub","subject":"/one/*"}`)
+		edgetest.Until(t, "the subscription", func() bool { return e.Server.Stats().Subscriptions == 1 })
+		e.Node.Put("one", 0, []byte("k"), []byte(`"`+strings.Repeat("x", 900<<10)+`"`))
+		edgetest.Until(t, "the client to be cut off", func() bool { return e.Metric("tidewire_limited_total", limits.PendingBytes) > 0 })
+		edgetest.Until(t, "its bytes to be free", func() bool { return held.Load() == others })
+		held.Add(-others)
+	})
 }
 
 // A client sends ops and does not read the answers. The node stops reading the ops, and does so

@@ -96,15 +96,18 @@ func (f *flusher) writeCopy(s *Subscriber) {
 		p := &f.pieces[i]
 		buf = append(append(append(buf, p.head...), p.buf...), p.tail...)
 	}
+	// The copy counts before the commit frees the originals, or another client could reserve the memory in between.
+	s.writer.copied = len(buf)
 	f.commit(s, f.size)
 	if len(buf) > smallRest+copyBytes && s.svc.Limits.Full() {
 		// As in flush: the client gets the records when it resumes.
 		s.svc.Limits.Reached(limits.PendingBytes)
+		s.writer.copied = 0
 		s.Abort()
 		return
 	}
-	if len(buf) > 0 && s.block(func() error { _, err := s.Conn.Write(buf); return err }) {
-		s.writer.copied = len(buf)
+	if len(buf) > 0 && !s.block(func() error { _, err := s.Conn.Write(buf); return err }) {
+		s.writer.copied = 0
 		s.updateHeld()
 	}
 	f.endFlush(s)
