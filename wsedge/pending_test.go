@@ -109,6 +109,45 @@ func TestCopiesAreBounded(t *testing.T) {
 	})
 }
 
+// A frame that is larger than the whole limit is sent, or no client could ever get past its record. The node keeps only
+// one such frame at a time.
+func TestFrameLargerThanTheLimit(t *testing.T) {
+	test := func(t *testing.T) {
+		e := edgetest.New(t, cache.Config{}, func(c *wsedge.Config) { c.Limits.PendingBytes, c.SendBuffer = 256<<10, 64<<10 })
+		held := &e.Server.Parts().Limits.Held
+		read := func(c *edgetest.RawClient, op string) (m edgetest.Message) {
+			for m.Op != op {
+				var err error
+				if m, err = c.Message(); err != nil {
+					t.Fatal(err)
+				}
+			}
+			return m
+		}
+		first, second := e.DialByHand(64<<10), e.DialByHand(64<<10)
+		first.Op(`{"op":"sub","subject":"/one/a"}`)
+		second.Op(`{"op":"sub","subject":"/one/b"}`)
+		read(first, "live")
+		read(second, "live")
+		value := []byte(`"` + strings.Repeat("x", 1<<20) + `"`)
+		for range 2 { // A pipe takes the first frame whole, and is full then.
+			e.Node.Put("one", 0, []byte("a"), value)
+		}
+		time.Sleep(10 * time.Millisecond)
+		edgetest.Until(t, "a frame to be kept", e.Server.Parts().Limits.Full)
+		e.Node.Put("one", 0, []byte("b"), value)
+		edgetest.Until(t, "the second client to be cut off", func() bool { return e.Server.Stats().Subscriptions < 2 })
+		for range 2 {
+			if m := read(first, "msg"); !bytes.Equal(m.Data, value) {
+				t.Errorf("the first client got %.100s", m.Raw)
+			}
+		}
+		edgetest.Until(t, "no bytes to be counted any more", func() bool { return held.Load() == 0 })
+	}
+	t.Run("socket", test)
+	t.Run("copy", func(t *testing.T) { simnet.Bubble(t, test) })
+}
+
 // A client sends ops and does not read the answers. The node stops reading the ops, and does so
 // earlier if it already keeps too much for all clients.
 func TestAnswersAreBounded(t *testing.T) {

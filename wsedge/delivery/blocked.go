@@ -99,7 +99,7 @@ func (f *flusher) writeCopy(s *Subscriber) {
 	// The copy counts before the commit frees the originals, or another client could reserve the memory in between.
 	s.writer.copied = len(buf)
 	f.commit(s, f.size)
-	if len(buf) > smallRest+copyBytes && s.svc.Limits.Full() {
+	if len(buf) > smallRest+copyBytes && s.lacksMemory() {
 		// As in flush: the client gets the records when it resumes.
 		s.svc.Limits.Reached(limits.PendingBytes)
 		s.writer.copied = 0

@@ -139,3 +139,14 @@ func (s *Subscriber) updateHeld() {
 		s.held = n
 	}
 }
+
+// lacksMemory reports whether the node cannot keep a large frame for the client, which updateHeld has already counted.
+// A client that exceeds the limit by itself would be cut off at the same record whenever it resumes. So it may keep the
+// frame if all others together are within the limit, which is true of one such client at a time. mu is held.
+func (s *Subscriber) lacksMemory() bool {
+	node, own := s.svc.Limits, int64(s.held)
+	if own > node.PendingBytes {
+		return node.PendingBytes > 0 && node.Held.Load()-own > node.PendingBytes
+	}
+	return node.Full()
+}
