@@ -133,10 +133,10 @@ func TestFrameLargerThanTheLimit(t *testing.T) {
 		for range 2 { // A pipe takes the first frame whole, and is full then.
 			e.Node.Put("one", 0, []byte("a"), value)
 		}
-		time.Sleep(10 * time.Millisecond)
+		time.Sleep(10 * time.Millisecond) // In virtual time, this lets the pipe take that frame.
 		edgetest.Until(t, "a frame to be kept", e.Server.Parts().Limits.Full)
 		e.Node.Put("one", 0, []byte("b"), value)
-		edgetest.Until(t, "the second client to be cut off", func() bool { return e.Server.Stats().Subscriptions < 2 })
+		edgetest.Until(t, "the second client to be cut off", func() bool { return e.Server.Stats().Connections < 2 })
 		for range 2 {
 			if m := read(first, "msg"); !bytes.Equal(m.Data, value) {
 				t.Errorf("the first client got %.100s", m.Raw)
