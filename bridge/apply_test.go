@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/rs/zerolog"
 
@@ -16,7 +17,7 @@ import (
 func node(tp bridge.TopicPartition) (*bridge.Bridge, *cache.Log) {
 	store := cache.NewStore(cache.Config{})
 	b := bridge.New(bridge.Config{Node: "n", Groups: 1, Cache: store, Encoder: native.NewFrameEncoder(nil), Log: zerolog.Nop()})
-	b.Apply(0, 1, 1, bridge.EntryOf(tp, nil))
+	b.Apply(0, 1, 1, bridge.EntryOf(tp, nil), time.Now())
 	return b, store.Log(tp.Topic, tp.Partition)
 }
 
@@ -34,7 +35,7 @@ func TestFramesMadeLaterAreTheSame(t *testing.T) {
 		}
 	}
 	b, log := node(tp)
-	b.Apply(0, 1, 2, bridge.EntryOf(tp, records))
+	b.Apply(0, 1, 2, bridge.EntryOf(tp, records), time.Now())
 	got, encoder := log.ReadAll(0, 1<<20), native.NewFrameEncoder(nil)
 	if got.Count() != len(records) {
 		t.Fatalf("the log has %d records, want %d", got.Count(), len(records))
@@ -68,7 +69,7 @@ func BenchmarkApply(b *testing.B) {
 		}
 		entry := bridge.EntryOf(tp, records)
 		b.StartTimer()
-		if err, bad := to.Apply(0, 1, 2, entry).(error); bad {
+		if err, bad := to.Apply(0, 1, 2, entry, time.Now()).(error); bad {
 			b.Fatal(err)
 		}
 	}

@@ -442,13 +442,13 @@ func TestMalformedEntryIsAppliedByNobody(t *testing.T) {
 	r := NewRaft()
 	n := r.AddNode(t, NewKafka(), "n1")
 	good := EncodeOps([]ledger.Op{&ledger.StartOp{TP: Orders0, Partitions: 1, First: 5}})
-	if _, ok := n.Apply(0, 1, 1, append(good, 77)).(*bridge.MalformedEntryError); !ok {
+	if _, ok := n.Apply(0, 1, 1, append(good, 77), time.Now()).(*bridge.MalformedEntryError); !ok {
 		t.Error("a malformed entry is accepted")
 	}
 	if n.Replica.StartedPartition(Orders0) != nil {
 		t.Error("a malformed entry is applied in part")
 	}
-	res, _ := n.Apply(0, 1, 2, EncodeOps([]ledger.Op{&ledger.BatchOp{TP: Orders0, From: 5, Next: 6}})).([]replica.OpResult)
+	res, _ := n.Apply(0, 1, 2, EncodeOps([]ledger.Op{&ledger.BatchOp{TP: Orders0, From: 5, Next: 6}}), time.Now()).([]replica.OpResult)
 	if len(res) != 1 || !res[0].Refused {
 		t.Errorf("a batch before the start: %+v", res)
 	}

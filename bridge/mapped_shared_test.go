@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/rs/zerolog"
 
@@ -30,8 +31,8 @@ func TestMappedRecordIsKeptOnce(t *testing.T) {
 		return bridge.Record{Offset: offset, Timestamp: 7, Key: []byte("c"), Value: fmt.Appendf(nil, `{"members":[%s],"items":"%s"}`, strings.Join(members, ","), strings.Repeat("x", size))}
 	}
 	records := []bridge.Record{cart(0, 1), cart(1, 1<<20), cart(2, 1)}
-	b.Apply(0, 1, 1, bridge.EntryOf(carts, nil))
-	b.Apply(0, 1, 2, bridge.EntryOf(carts, records))
+	b.Apply(0, 1, 1, bridge.EntryOf(carts, nil), time.Now())
+	b.Apply(0, 1, 2, bridge.EntryOf(carts, records), time.Now())
 	if st := store.Stats(); st.Bytes > 4<<20 || st.Records != 3+3*64 || st.Evicted != 0 {
 		t.Errorf("%+v", st)
 	}

@@ -342,7 +342,7 @@ func TestFillBeginsAfterTheRecall(t *testing.T) {
 	b.Apply(0, 1, 1, EncodeOps([]ledger.Op{
 		&ledger.StartOp{TP: Orders0, Epochs: ledger.EpochList{{Epoch: 1, First: 0, End: 2}}, First: 2},
 		&ledger.RestoreMidsOp{TP: Orders0, Next: 2, Mids: []ledger.MidEntry{{Offset: 0}}, Dropped: []bridge.Offset{1}},
-	}))
+	}), time.Now())
 	if b.Filled() != 1 {
 		t.Error("no fill is due")
 	}

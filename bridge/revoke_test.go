@@ -79,7 +79,7 @@ func TestRevokeOnEveryNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	d := r.AddNode(t, k, "d")
-	d.Apply(0, 1, 1, EncodeOps([]ledger.Op{&ledger.RevokeOp{Revocations: []bridge.Revocation{Subject("bob", 1, 200)}}}))
+	d.Apply(0, 1, 1, EncodeOps([]ledger.Op{&ledger.RevokeOp{Revocations: []bridge.Revocation{Subject("bob", 1, 200)}}}), time.Now())
 	if err := d.Restore(0, snap, nil); err != nil {
 		t.Fatal(err)
 	}
@@ -155,13 +155,13 @@ func TestOnRevoked(t *testing.T) {
 			t.Fatal("the function was not called")
 		}
 	}
-	b.Apply(1, 1, 1, EncodeOps([]ledger.Op{&ledger.RevokeOp{Revocations: []bridge.Revocation{Subject("alice", 1, 2)}}}))
+	b.Apply(1, 1, 1, EncodeOps([]ledger.Op{&ledger.RevokeOp{Revocations: []bridge.Revocation{Subject("alice", 1, 2)}}}), time.Now())
 	if b.Revoked(bridge.Token{Subject: "alice"}) {
 		t.Error("an entry of another group revoked the subject")
 	}
-	b.Apply(0, 1, 1, EncodeOps([]ledger.Op{&ledger.RevokeOp{Revocations: []bridge.Revocation{Subject("alice", 1, 2)}}}))
+	b.Apply(0, 1, 1, EncodeOps([]ledger.Op{&ledger.RevokeOp{Revocations: []bridge.Revocation{Subject("alice", 1, 2)}}}), time.Now())
 	await()
-	b.Apply(0, 1, 2, EncodeOps([]ledger.Op{&ledger.RevokeOp{Now: 1}}))
+	b.Apply(0, 1, 2, EncodeOps([]ledger.Op{&ledger.RevokeOp{Now: 1}}), time.Now())
 	snap, err := b.Snapshot(0)
 	if err != nil {
 		t.Fatal(err)

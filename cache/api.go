@@ -62,7 +62,8 @@ type Batch struct {
 	// long record is then stored once for all its keys (shared.go). It is not called for i = 0.
 	// Nil: no record repeats.
 	SameAsPrevious func(i int) bool
-	// Arrived is when the records arrived, for expiry; zero means now.
+	// Arrived is when the records' TTL begins; zero and later times mean now. Earlier entries of the log expire no
+	// later than these records. If the TTL is over already, no reader sees the records or those entries.
 	Arrived time.Time
 }
 

@@ -79,7 +79,7 @@ func (l *Log) segmentFor(arrived int64) *segment {
 	limit := l.store.cfg.SegmentBytes
 	switch {
 	case s == nil, s.shared,
-		arrived-s.first > l.store.rollAfter,
+		arrived-s.first > l.store.rollAfter, arrived < s.newest,
 		len(s.arena) >= limit, len(s.keys) >= limit, len(s.entries) >= limit/int(entrySize),
 		s.unframed && max(len(s.entries), len(s.arena)>>10) >= l.maxUnframed:
 		return b.roll(arrived)
@@ -127,16 +127,22 @@ func (l *Log) checkOrder(records []Record) {
 	}
 }
 
-// arrival converts a batch's time into milliseconds that never fall within a log. The time may come
-// from another machine's clock.
-func (l *Log) arrival(t time.Time) int64 {
+// arrivalJitter is by how many milliseconds a batch's time may be raised to that of the batch before it. Times never
+// fall within a segment, so each small difference between clocks would otherwise start a new one.
+const arrivalJitter = 1000
+
+// arrival converts a batch's time into the store's milliseconds, and reports whether its TTL is over. The time may
+// come from another machine's clock.
+func (l *Log) arrival(t time.Time) (at int64, expired bool) {
 	now := l.store.cfg.Now()
-	at := l.store.millis(now)
+	var age int64
 	if !t.IsZero() {
-		at -= max(0, now.Sub(t)).Milliseconds()
+		age = max(0, now.Sub(t)).Milliseconds()
 	}
-	l.arrived = max(l.arrived, at)
-	return l.arrived
+	if at = l.store.millis(now) - age; at > l.arrived || at < l.arrived-arrivalJitter {
+		l.arrived = at
+	}
+	return l.arrived, age >= l.store.ttl
 }
 
 // append returns the index of the first new entry, and whether the log was empty before and has
@@ -148,9 +154,18 @@ func (l *Log) append(batch Batch) (first Index, fresh, ok bool) {
 		return 0, false, false
 	}
 	l.checkOrder(batch.Records)
+	head := batch.Head
+	if n := len(batch.Records); n > 0 && batch.Records[n-1].Pos.After(head) {
+		head = batch.Records[n-1].Pos
+	}
 	b := l.begin()
 	if len(batch.Records) > 0 {
-		arrived := l.arrival(batch.Arrived)
+		arrived, expired := l.arrival(batch.Arrived)
+		if expired {
+			l.skipExpired(len(batch.Records), batch.Records[len(batch.Records)-1].Pos)
+			b = l.begin()
+			return b.start, l.publish(head, nil), true
+		}
 		l.boundEntries(len(batch.Records))
 		b.unframed = batch.Keep != nil && !l.recentlyRead.Load()
 		l.frame, l.maxUnframed = batch.Frame, cmp.Or(batch.MaxUnframed, defaultMaxUnframed)
@@ -158,10 +173,6 @@ func (l *Log) append(batch Batch) (first Index, fresh, ok bool) {
 		for i := range batch.Records {
 			l.add(&batch, i, arrived)
 		}
-	}
-	head := batch.Head
-	if n := len(batch.Records); n > 0 && batch.Records[n-1].Pos.After(head) {
-		head = batch.Records[n-1].Pos
 	}
 	return b.start, l.publish(head, nil), true
 }
@@ -296,7 +307,7 @@ func (l *Log) appendGap(g Gap) (first Index, fresh, ok bool) {
 	}
 	g.Reason = strings.Clone(g.Reason)
 	b := l.begin()
-	arrived := l.arrival(time.Time{})
+	arrived, _ := l.arrival(time.Time{})
 	l.boundEntries(1)
 	s := l.segmentFor(arrived)
 	b.push(s, entry{
@@ -387,18 +398,20 @@ func (l *Log) Reset(head Position) {
 		l.mu.Unlock()
 		return
 	}
-	l.reset(head)
+	l.reset(head, 0)
 	l.mu.Unlock()
 	l.store.notify(l)
 }
 
-func (l *Log) reset(head Position) {
+// reset empties the log, and leaves out some indexes, so that readers at its end get Behind. The caller holds mu.
+func (l *Log) reset(head Position, skipped Index) {
 	gone := l.records()
 	l.rw.Lock()
 	l.segs, l.gaps, l.index, l.nullLast = nil, nil, keyIndex{}, 0
 	if l.head.After(head) {
 		l.end++
 	}
+	l.end += skipped
 	l.start, l.segBytes = l.end, 0
 	l.base, l.head = head, head
 	l.rw.Unlock()

@@ -1,5 +1,7 @@
 package cache
 
+import "time"
+
 // Copied is a record that is copied to the log of another node.
 type Copied struct {
 	Record
@@ -7,7 +9,8 @@ type Copied struct {
 	// read-only, and valid for as long as it is referenced.
 	Content []byte
 	Framed  bool
-	Shared  bool // several entries share Content
+	Shared  bool      // several entries share Content
+	Arrived time.Time // Arrived is when the record's time in the cache began.
 }
 
 // Copy returns the records of one segment from an index on, up to and including position to, and
@@ -30,6 +33,7 @@ func (l *Log) Copy(from Index, to Position) (records []Copied, before Position, 
 		return nil, before, from
 	}
 	s := locate(l.segs, from)
+	now := l.store.cfg.Now()
 	for ; from < s.end(); from++ {
 		e := s.at(from)
 		if e.key == keyGap || s.pos(from).After(to) {
@@ -39,7 +43,8 @@ func (l *Log) Copy(from Index, to Position) (records []Copied, before Position, 
 		if e.key != keyNull {
 			r.Key = s.keyAt(e.key)
 		}
-		records = append(records, Copied{r, s.arena[s.frameStart(from):e.end], !s.unframed, s.shared})
+		age := time.Duration(l.store.millis(now)-s.arrivedAt(from)) * time.Millisecond
+		records = append(records, Copied{r, s.arena[s.frameStart(from):e.end], !s.unframed, s.shared, now.Add(-age)})
 	}
 	return records, before, from
 }

@@ -14,10 +14,18 @@ const noOldest = math.MaxInt64
 func (l *Log) expire(before int64) int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	// Times can fall from one segment to the next, and entries leave only in order. So an expired entry takes all
+	// earlier segments with it.
+	var due Index
+	for _, s := range l.segs {
+		if s.first <= before {
+			due = s.base
+		}
+	}
 	var gone int64
 	for len(l.segs) > 0 {
 		s := l.segs[0]
-		if s.newest <= before {
+		if s.newest <= before || s.base < due {
 			gone += l.dropSegment()
 			continue
 		}
@@ -30,6 +38,13 @@ func (l *Log) expire(before int64) int64 {
 	}
 	l.finishDrop()
 	return gone
+}
+
+// skipExpired leaves the log as if n records up to a position had been appended and had expired. Waiting for the next
+// Sweep would show them to readers until then. The caller holds mu.
+func (l *Log) skipExpired(n int, last Position) {
+	l.store.expired.Add(l.records() + int64(n))
+	l.reset(last, Index(n))
 }
 
 // dropSegment drops the oldest segment and returns its number of records. The caller holds mu and

@@ -200,26 +200,68 @@ func TestExpiryIsExactAndFreesMemory(t *testing.T) {
 	check(t, l)
 }
 
-// Arrival times from a clock that is set back, or ahead of ours, neither keep records for too long
-// nor drop them early.
-func TestArrivalNeverFallsAndIsNotInTheFuture(t *testing.T) {
+// putArrived appends a record with a seqno and a time of arrival.
+func putArrived(l *Log, seqno int, arrived time.Time) {
+	l.Append(Batch{Records: []Record{{Pos: at(1, seqno)}}, Arrived: arrived,
+		Encode: func(dst []byte, _ int, _ Position, _ bool) []byte { return append(dst, 'x') }})
+}
+
+// A time from a clock that is ahead of ours, or a little behind, neither keeps records for too long nor drops them
+// early.
+func TestArrivalIsNotInTheFuture(t *testing.T) {
 	clk := newClock()
 	s, l := oneLog(Config{TTL: time.Minute, Now: clk.Now})
-	add := func(n int, arrived time.Time) {
-		l.Append(Batch{Records: []Record{{Pos: at(1, n)}}, Arrived: arrived,
-			Encode: func(dst []byte, _ int, _ Position, _ bool) []byte { return append(dst, 'x') }})
-	}
-	add(1, clk.Now().Add(time.Hour))
-	add(2, clk.Now().Add(-time.Hour))
+	putArrived(l, 1, clk.Now().Add(time.Hour))
+	putArrived(l, 2, clk.Now().Add(-500*time.Millisecond))
+	clk.advance(time.Minute - time.Millisecond)
 	s.Sweep()
-	if st := s.Stats(); st.Records != 2 {
+	if st := s.Stats(); st.Records != 2 || st.Segments != 1 {
 		t.Fatalf("%+v", st)
 	}
-	clk.advance(time.Minute)
+	clk.advance(time.Millisecond)
 	s.Sweep()
 	if st := s.Stats(); st.Records != 0 {
 		t.Fatalf("%+v", st)
 	}
+}
+
+// A record does not get the later time of the entries before it, which a gap or a fill may have.
+func TestRecordAfterYoungerEntriesExpiresInTime(t *testing.T) {
+	clk := newClock()
+	s, l := oneLog(Config{TTL: time.Minute, Now: clk.Now})
+	putArrived(l, 1, clk.Now())
+	l.AppendGap(Gap{At: at(1, 2), Reason: "truncated"})
+	putArrived(l, 3, clk.Now().Add(-50*time.Second))
+	putArrived(l, 4, clk.Now())
+	clk.advance(9 * time.Second)
+	if s.Sweep(); s.Stats().Records != 3 {
+		t.Fatalf("before its time is over: %+v", s.Stats())
+	}
+	clk.advance(time.Second)
+	if s.Sweep(); l.Bounds().Base != at(1, 3) || s.Stats().Records != 1 {
+		t.Fatalf("after its time: %+v, %+v", l.Bounds(), s.Stats())
+	}
+	check(t, l)
+}
+
+// No reader sees a record whose time is over, even before the next sweep, and none skips it unawares.
+func TestExpiredRecordIsNeverReadable(t *testing.T) {
+	clk := newClock()
+	s, l := oneLog(Config{TTL: time.Minute, Now: clk.Now})
+	putArrived(l, 1, clk.Now())
+	waiting := l.Bounds().End
+	putArrived(l, 2, clk.Now().Add(-time.Minute))
+	if b, st := l.Bounds(), s.Stats(); b.Base != at(1, 2) || b.Head != at(1, 2) || st.Records != 0 || st.Expired != 2 {
+		t.Fatalf("%+v, %+v", b, st)
+	}
+	if !l.ReadKey(waiting, nil, 1<<10, nil).Behind {
+		t.Error("a reader at the end of the log does not learn that it has missed a record")
+	}
+	putArrived(l, 3, clk.Now())
+	if items := l.NewestAll(5); len(items) != 1 || items[0].Pos != at(1, 3) {
+		t.Errorf("the log has %+v", items)
+	}
+	check(t, l)
 }
 
 // The bytes counted are those that the process uses.

@@ -19,7 +19,7 @@ func TestCacheOfAVoter(t *testing.T) {
 	simnet.Bubble(t, func(t *testing.T) {
 		orders, to := bridge.TopicPartition{Topic: "orders", Partition: 3}, bridge.Position{Epoch: 7, Seqno: 9}
 		want := []bridge.CachedRun{
-			{Settings: 1 << 63, Before: bridge.Position{Epoch: 5, Seqno: 1}, Kept: [][]byte{{1, 'a'}, {2, 0xff}}, Records: []cache.Record{
+			{Settings: 1 << 63, Arrived: 1 << 41, Before: bridge.Position{Epoch: 5, Seqno: 1}, Kept: [][]byte{{1, 'a'}, {2, 0xff}}, Records: []cache.Record{
 				{Pos: cache.Position{Epoch: 5, Seqno: 2}, Timestamp: -1}, {Key: []byte{}, Pos: cache.Position{Epoch: 7, Seqno: 1}, Timestamp: 1 << 50}}},
 			{Before: bridge.Position{Epoch: 7, Seqno: 1}, Kept: [][]byte{{0}}, Records: []cache.Record{{Key: []byte("k"), Pos: to}}},
 		}

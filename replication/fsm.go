@@ -69,7 +69,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	bytes := 0
 	for i, l := range logs {
 		if l.Type == raft.LogCommand {
-			out[i] = f.machine.Apply(f.group, bridge.Term(l.Term), l.Index, l.Data)
+			out[i] = f.machine.Apply(f.group, bridge.Term(l.Term), l.Index, l.Data, l.AppendedAt)
 			bytes += len(l.Data)
 		}
 		if l.Type == raft.LogConfiguration {

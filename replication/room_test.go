@@ -13,9 +13,9 @@ import (
 // sink is a state machine that keeps nothing.
 type sink struct{ *toy }
 
-func (sink) Apply(bridge.GroupID, bridge.Term, uint64, []byte) any { return nil }
-func (sink) Snapshot(bridge.GroupID) ([]byte, error)               { return nil, nil }
-func (sink) Restore(bridge.GroupID, []byte, []byte) error          { return nil }
+func (sink) Apply(bridge.GroupID, bridge.Term, uint64, []byte, time.Time) any { return nil }
+func (sink) Snapshot(bridge.GroupID) ([]byte, error)                          { return nil, nil }
+func (sink) Restore(bridge.GroupID, []byte, []byte) error                     { return nil }
 
 // The size of the logs on disk is limited, however many entries go through them and however large
 // these are. The limit applies long before there are so many entries that the library cuts its log.

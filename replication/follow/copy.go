@@ -40,7 +40,7 @@ func (s *Source) Cache(r *peerpb.CacheRequest, out grpc.ServerStreamingServer[pe
 	}
 	to := bridge.Position{Epoch: cache.Epoch(r.Epoch), Seqno: cache.Seqno(r.Seqno)}
 	err := s.cached(out.Context(), bridge.TopicPartition{Topic: r.Topic, Partition: r.Partition}, to, func(run bridge.CachedRun) error {
-		part := &peerpb.CachePart{Settings: run.Settings, Epoch: uint64(run.Before.Epoch), Seqno: uint64(run.Before.Seqno), Records: make([]*peerpb.CacheRecord, len(run.Records))}
+		part := &peerpb.CachePart{Settings: run.Settings, Arrived: run.Arrived, Epoch: uint64(run.Before.Epoch), Seqno: uint64(run.Before.Seqno), Records: make([]*peerpb.CacheRecord, len(run.Records))}
 		for i, r := range run.Records {
 			part.Records[i] = &peerpb.CacheRecord{Epoch: uint64(r.Pos.Epoch), Seqno: uint64(r.Pos.Seqno), Timestamp: r.Timestamp, Key: r.Key, Content: run.Kept[i]}
 		}
@@ -87,7 +87,7 @@ func (f *Follower) Cached(ctx context.Context, tp bridge.TopicPartition, to brid
 
 // runOf converts a part, and returns an error if no cache can have such records.
 func runOf(part *peerpb.CachePart) (bridge.CachedRun, error) {
-	run := bridge.CachedRun{Settings: part.Settings, Before: bridge.Position{Epoch: cache.Epoch(part.Epoch), Seqno: cache.Seqno(part.Seqno)}}
+	run := bridge.CachedRun{Settings: part.Settings, Arrived: part.Arrived, Before: bridge.Position{Epoch: cache.Epoch(part.Epoch), Seqno: cache.Seqno(part.Seqno)}}
 	last := run.Before
 	for _, r := range part.Records {
 		at := cache.Record{Key: r.Key, Pos: bridge.Position{Epoch: cache.Epoch(r.Epoch), Seqno: cache.Seqno(r.Seqno)}, Timestamp: r.Timestamp}

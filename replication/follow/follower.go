@@ -320,7 +320,7 @@ func (f *Follower) apply(g bridge.GroupID, e *peerpb.LogEntry, wire int) error {
 		return fmt.Errorf("group %d: entry %d comes after %d", g, e.GetPlace().GetIndex(), at.Index)
 	}
 	if e.Data != nil {
-		res := f.cfg.Machine.Apply(g, bridge.Term(e.Place.Term), e.Place.Index, e.Data)
+		res := f.cfg.Machine.Apply(g, bridge.Term(e.Place.Term), e.Place.Index, e.Data, time.Unix(0, e.Place.Appended))
 		// Voters skip entries that they cannot read. A newer voter can read more, so its state
 		// would differ from this node's.
 		if bad, ok := res.(*bridge.MalformedEntryError); ok && wire > f.cfg.Wire {

@@ -606,6 +606,7 @@ type CachePart struct {
 	Seqno         uint64                 `protobuf:"varint,2,opt,name=seqno,proto3" json:"seqno,omitempty"`
 	Records       []*CacheRecord         `protobuf:"bytes,3,rep,name=records,proto3" json:"records,omitempty"`
 	Settings      uint64                 `protobuf:"fixed64,4,opt,name=settings,proto3" json:"settings,omitempty"` // hash of the voter's settings for records; must be the edge node's
+	Arrived       int64                  `protobuf:"varint,5,opt,name=arrived,proto3" json:"arrived,omitempty"`    // when the cluster read the first record, in unix milliseconds; 0 from 0.11.0 and older
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -664,6 +665,13 @@ func (x *CachePart) GetRecords() []*CacheRecord {
 func (x *CachePart) GetSettings() uint64 {
 	if x != nil {
 		return x.Settings
+	}
+	return 0
+}
+
+func (x *CachePart) GetArrived() int64 {
+	if x != nil {
+		return x.Arrived
 	}
 	return 0
 }
@@ -793,12 +801,13 @@ const file_follow_proto_rawDesc = "" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12\x14\n" +
 	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\x12\x14\n" +
-	"\x05seqno\x18\x04 \x01(\x04R\x05seqno\"\x8c\x01\n" +
+	"\x05seqno\x18\x04 \x01(\x04R\x05seqno\"\xa6\x01\n" +
 	"\tCachePart\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x14\n" +
 	"\x05seqno\x18\x02 \x01(\x04R\x05seqno\x127\n" +
 	"\arecords\x18\x03 \x03(\v2\x1d.tidewire.peer.v1.CacheRecordR\arecords\x12\x1a\n" +
-	"\bsettings\x18\x04 \x01(\x06R\bsettings\"\x90\x01\n" +
+	"\bsettings\x18\x04 \x01(\x06R\bsettings\x12\x18\n" +
+	"\aarrived\x18\x05 \x01(\x03R\aarrived\"\x90\x01\n" +
 	"\vCacheRecord\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x14\n" +
 	"\x05seqno\x18\x02 \x01(\x04R\x05seqno\x12\x1c\n" +

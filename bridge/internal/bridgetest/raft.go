@@ -70,7 +70,7 @@ func (r *Raft) catchUp(g bridge.GroupID, fg *Group) (last any) {
 		for !fg.held[id] && fg.Applied[id] < len(fg.Log) {
 			e := fg.Log[fg.Applied[id]]
 			fg.Applied[id]++
-			res := n.Apply(g, e.Term, uint64(fg.Applied[id]), e.B)
+			res := n.Apply(g, e.Term, uint64(fg.Applied[id]), e.B, time.Now())
 			if id == fg.Leader {
 				last = res
 			}

@@ -17,18 +17,18 @@ import (
 // to the cache only then. Queries of the state and replays take one of these locks, so they wait too.
 
 // applyWithMappings applies a committed operation to a source partition and to all that are mapped from it.
-func (p *Partition) applyWithMappings(term port.Term, o ledger.Op) OpResult {
+func (p *Partition) applyWithMappings(term port.Term, o ledger.Op, appended time.Time) OpResult {
 	_, isBatch := o.(*ledger.BatchOp)
 	together := isBatch && len(p.permissionTables) > 0
 	var res OpResult
 	if together {
-		res = p.applyWithPermissionTables(term, o)
+		res = p.applyWithPermissionTables(term, o, appended)
 	} else {
-		res = p.apply(term, o)
+		res = p.apply(term, o, appended)
 	}
 	for _, mapped := range p.mapped {
 		if !together || !mapped.mappedView.isPermissionTable {
-			mapped.apply(term, o)
+			mapped.apply(term, o, appended)
 		}
 	}
 	return res
@@ -53,18 +53,18 @@ func (p *Partition) AppliedEverywhere() port.Offset {
 	return next
 }
 
-func (p *Partition) applyWithPermissionTables(term port.Term, o ledger.Op) OpResult {
+func (p *Partition) applyWithPermissionTables(term port.Term, o ledger.Op, appended time.Time) OpResult {
 	p.deferCacheWrites()
 	defer p.flushCacheWrites()
-	res := p.applyLocked(term, o)
+	res := p.applyLocked(term, o, appended)
 	last := len(p.permissionTables) - 1
 	for _, table := range p.permissionTables[:last] {
 		table.deferCacheWrites()
 		defer table.flushCacheWrites()
-		table.applyLocked(term, o)
+		table.applyLocked(term, o, appended)
 	}
 	// All other indexes have the batch now. So the last table need not keep its decoded values in memory.
-	p.permissionTables[last].apply(term, o)
+	p.permissionTables[last].apply(term, o, appended)
 	return res
 }
 
@@ -72,7 +72,7 @@ func (p *Partition) applyWithPermissionTables(term port.Term, o ledger.Op) OpRes
 type cacheWrite struct {
 	gap     cache.Gap
 	records ledger.Stamped
-	arrived time.Time // Zero means that the records arrive now.
+	arrived arrival
 }
 
 // deferCacheWrites locks the partition, and makes writeCache collect the writes until flushCacheWrites.

@@ -204,5 +204,5 @@ func TestNotCached(t *testing.T) {
 
 // cachedRun is one record as LocalCached returns it.
 func cachedRun(n *Node, before, pos bridge.Position, kept []byte) bridge.CachedRun {
-	return bridge.CachedRun{Settings: n.Replica.Cfg().Settings(), Before: before, Records: []cache.Record{{Pos: pos}}, Kept: [][]byte{kept}}
+	return bridge.CachedRun{Settings: n.Replica.Cfg().Settings(), Arrived: time.Now().UnixMilli(), Before: before, Records: []cache.Record{{Pos: pos}}, Kept: [][]byte{kept}}
 }

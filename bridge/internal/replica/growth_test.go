@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/tidewire/tidewire/bridge"
 	. "github.com/tidewire/tidewire/bridge/internal/bridgetest"
@@ -27,7 +28,7 @@ func TestNewPartitionAfterARestart(t *testing.T) {
 	n.TakeLead()
 	n.WantNext(Orders0, 0)
 	k.Commit(n)
-	n.Apply(0, 1, 99, EncodeOps([]ledger.Op{&ledger.NoteOp{TP: Orders0, Partitions: 2, Scattered: true}}))
+	n.Apply(0, 1, 99, EncodeOps([]ledger.Op{&ledger.NoteOp{TP: Orders0, Partitions: 2, Scattered: true}}), time.Now())
 	snapshot := n.TakeSnapshot()
 	n.Depose()
 	k.Write(orders1, "", "first")

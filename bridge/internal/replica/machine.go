@@ -20,7 +20,7 @@ func (e *MalformedEntryError) Unwrap() error { return e.Err }
 // Apply implements StateMachine. It gives the records of an entry their positions and adds them to
 // the cache, or applies revocations. The result is a []OpResult, one for each operation except
 // schemas and recoveries, or *MalformedEntryError.
-func (b *Replica) Apply(group port.GroupID, term port.Term, index uint64, entry []byte) any {
+func (b *Replica) Apply(group port.GroupID, term port.Term, index uint64, entry []byte, appended time.Time) any {
 	ops, err := ledger.DecodeEntry(entry)
 	if err != nil {
 		b.log.Error().Err(err).Uint16("group", uint16(group)).Uint64("index", index).Msg("skipped a malformed Raft entry")
@@ -37,7 +37,7 @@ func (b *Replica) Apply(group port.GroupID, term port.Term, index uint64, entry 
 			continue
 		case *ledger.RecoverOp:
 			for _, p := range b.groupPartitions(group) {
-				p.applyWithMappings(term, o)
+				p.applyWithMappings(term, o, appended)
 			}
 			continue
 		}
@@ -49,7 +49,7 @@ func (b *Replica) Apply(group port.GroupID, term port.Term, index uint64, entry 
 			continue
 		}
 		began := mono.Now()
-		res := p.applyWithMappings(term, o)
+		res := p.applyWithMappings(term, o, appended)
 		p.giveWay(time.Duration(mono.Now() - began))
 		results = append(results, res)
 		if starts { // this begins the fill, which needs the RestoreMidsOp that may follow in the entry

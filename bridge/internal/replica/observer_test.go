@@ -59,7 +59,9 @@ func (r *recorder) Changed() { r.calls = append(r.calls, "Changed") }
 
 func (r *recorder) Describe(string) (hasState, strays bool) { return true, false }
 
-func (r *recorder) apply(op ledger.Op) { r.replica.Apply(0, 1, 1, EncodeOps([]ledger.Op{op})) }
+func (r *recorder) apply(op ledger.Op) {
+	r.replica.Apply(0, 1, 1, EncodeOps([]ledger.Op{op}), time.Now())
+}
 
 // start starts the partition, and forgets the calls so far.
 func (r *recorder) start() {

@@ -35,7 +35,7 @@ func TestReadyWaitsForThePartitionsToStart(t *testing.T) {
 	}
 	begin := func(partition int32) {
 		entry := (&ledger.StartOp{TP: bridge.TopicPartition{Topic: "t", Partition: partition}, Partitions: 2, First: 10}).AppendTo(ledger.NewEntry(64))
-		b.Apply(0, 1, 1, entry)
+		b.Apply(0, 1, 1, entry, time.Now())
 	}
 	for i := range int32(2) {
 		var unavailable *bridge.UnavailableError

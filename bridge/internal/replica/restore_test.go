@@ -2,6 +2,7 @@ package replica_test
 
 import (
 	"testing"
+	"time"
 
 	"github.com/tidewire/tidewire/bridge"
 	. "github.com/tidewire/tidewire/bridge/internal/bridgetest"
@@ -28,7 +29,7 @@ func TestSnapshotReplacesWhatItDoesNotHave(t *testing.T) {
 	}
 	begin := &ledger.StartOp{TP: Orders0, Partitions: 1, AtStart: 1, First: 7}
 	read := &ledger.BatchOp{TP: Orders0, From: 7, Next: 8, Records: []bridge.Record{{Offset: 7, Value: []byte("new")}}}
-	for _, r := range n.Apply(0, 9, 1, EncodeOps([]ledger.Op{begin, read})).([]replica.OpResult) {
+	for _, r := range n.Apply(0, 9, 1, EncodeOps([]ledger.Op{begin, read}), time.Now()).([]replica.OpResult) {
 		if r.Refused {
 			t.Errorf("%+v", r)
 		}

@@ -3,6 +3,7 @@ package node
 import (
 	"bufio"
 	"bytes"
+	"io"
 	"io/fs"
 	"net/http"
 	"os"
@@ -148,10 +149,13 @@ func TestErasingAUser(t *testing.T) {
 		}
 		ttl := c.nodes[0].cfg.CacheTTL
 		time.Sleep(ttl / 2)
-		c.stop(1) // A restart fills the cache from the Raft log, so its time begins again.
-		c.start(1)
-		c.waitReady()
-		time.Sleep(ttl + 5*time.Second)
+		restart := func(i int) {
+			c.stop(i)
+			c.start(i)
+			c.waitReady()
+		}
+		restart(1) // A restart fills the cache from the Raft log, but the records' time does not begin again.
+		time.Sleep(ttl/2 + 5*time.Second)
 		wantErased := func(when string) {
 			t.Helper()
 			for i := range c.nodes {
@@ -164,6 +168,12 @@ func TestErasingAUser(t *testing.T) {
 			}
 		}
 		wantErased("after the time of the cache")
+		for i := range c.nodes {
+			restart(i)
+			if left := routesWith(t, c.addr(i), erasedValue); len(left) > 0 {
+				t.Errorf("after its restart, node %d serves the value on %q", i, left)
+			}
+		}
 
 		const hour = 10 * time.Second
 		skip := func(d time.Duration) {
@@ -197,9 +207,7 @@ func TestErasingAUser(t *testing.T) {
 			c.start(i)
 			c.waitReady()
 		}
-		c.stop(3)
-		c.start(3)
-		c.waitReady()
+		restart(3)
 		time.Sleep(10 * time.Second)
 		wantErased("in the end")
 		for _, n := range voters {
@@ -208,4 +216,59 @@ func TestErasingAUser(t *testing.T) {
 			}
 		}
 	})
+}
+
+// However a node gets a record late, the record leaves its cache when it leaves those of the others. Its timestamp is
+// in the future, so only the time at which the cluster read it can make it expire.
+func TestLateNodeDoesNotKeepAnErasedRecordLonger(t *testing.T) {
+	t.Parallel()
+	const ttl = 40 * time.Second
+	for _, way := range []string{"a voter catches up", "an edge catches up", "an edge copies the cache"} {
+		t.Run(way, func(t *testing.T) {
+			t.Parallel()
+			simnet.Bubble(t, func(t *testing.T) {
+				fake := kafkatest.Fake(t)
+				k := &aKafka{brokers: fake.Brokers()}
+				k.create(t, "chat", 1, nil)
+				c := startCluster(t, k, 3, "chat", func(cfg *config.Config) {
+					withEdges(cfg)
+					cfg.Groups, cfg.CacheTTL = 1, ttl
+				})
+				late, arrive := 3, func() { c.addEdge("e1") }
+				switch way {
+				case "a voter catches up":
+					late, arrive = 2, func() { c.start(2) }
+					c.stop(2)
+				case "an edge catches up":
+					c.addEdge("e1")
+					c.net.Isolate("e1", ttl/2)
+					arrive = func() {}
+				}
+				serves := func(i int) bool {
+					res, err := http.Get("http://" + c.addr(i) + "/history?subject=/chat/*")
+					if err != nil {
+						t.Fatal(err)
+					}
+					defer func() { _ = res.Body.Close() }()
+					answer, _ := io.ReadAll(res.Body)
+					return bytes.Contains(answer, []byte(erasedValue))
+				}
+				kafkatest.NewProducer(t, k.brokers).Produce(&kafkatest.Record{
+					Topic: "chat", Key: []byte(erasedKey), Value: []byte(`"` + erasedValue + `"`), Timestamp: time.Now().Add(time.Hour)})
+				eventually(t, "the record", func() bool { return serves(0) })
+				read := time.Now()
+				if err := fake.DeleteRecords("chat", 0, 1); err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(ttl / 2)
+				arrive()
+				c.waitReady()
+				eventually(t, "the record on the late node", func() bool { return serves(late) })
+				time.Sleep(time.Until(read.Add(ttl + 3*time.Second)))
+				if serves(late) {
+					t.Error("the late node serves the record after its time in the cache")
+				}
+			})
+		})
+	}
 }
