@@ -76,8 +76,8 @@ type env struct {
 	AuthJWTKeyFile     setting `envconfig:"TIDEWIRE_AUTH_JWT_KEY_FILE" protects:"true" show:"none" shared:"presence" desc:"PEM file of public keys or certificates for tokens with RS…, PS…, ES… or EdDSA; reloaded when it changes"`
 	AuthJWKSURL        setting `envconfig:"TIDEWIRE_AUTH_JWKS_URL" protects:"true" show:"none" shared:"text" desc:"https address of a JSON Web Key Set for the same; fetched every 5 minutes, and when a token names an unknown key"`
 	AuthJWTAlgorithms  setting `envconfig:"TIDEWIRE_AUTH_JWT_ALGORITHMS" protects:"true" show:"all that the keys are for" shared:"items" desc:"accepted signature algorithms, such as ES256,EdDSA"`
-	AuthJWTIssuer      setting `envconfig:"TIDEWIRE_AUTH_JWT_ISSUER" protects:"true" show:"any" shared:"text" desc:"required value of the claim iss"`
-	AuthJWTAudience    setting `envconfig:"TIDEWIRE_AUTH_JWT_AUDIENCE" protects:"true" show:"any" shared:"items" desc:"accepted values of the claim aud, or in tokens without it of client_id or azp"`
+	AuthJWTIssuer      setting `envconfig:"TIDEWIRE_AUTH_JWT_ISSUER" protects:"true" show:"any; required with a key set" shared:"text" desc:"required value of the claim iss. * accepts the tokens of every issuer"`
+	AuthJWTAudience    setting `envconfig:"TIDEWIRE_AUTH_JWT_AUDIENCE" protects:"true" show:"any; required with a key set" shared:"items" desc:"accepted values of the claim aud, or in tokens without it of client_id or azp. * accepts the tokens of every app"`
 	AuthJWTLeeway      setting `envconfig:"TIDEWIRE_AUTH_JWT_LEEWAY" protects:"true" default:"5s" range:"0..10m" desc:"allowed difference between the issuer's clock and this node's"`
 	AuthJWTClaim       setting `envconfig:"TIDEWIRE_AUTH_JWT_CLAIM" protects:"true" default:"tidewire" shared:"text" desc:"the claim that holds the permissions"`
 	AuthJWTUserClaim   setting `envconfig:"TIDEWIRE_AUTH_JWT_USER_CLAIM" protects:"true" show:"sub, if the token has it" shared:"text" desc:"the claim that identifies the user, such as user_id. If it is set, tokens without that claim are refused"`

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/tidewire/tidewire/cmd/internal/certs"
@@ -42,7 +43,7 @@ func (e *env) parseAuth(c *Config, p *problems) {
 	}
 	before := len(*p)
 	cfg := &jwtauth.Config{
-		Algorithms: e.AuthJWTAlgorithms.list(), Issuer: e.AuthJWTIssuer.value, Audience: e.AuthJWTAudience.list(), Claim: e.AuthJWTClaim.value,
+		Algorithms: e.AuthJWTAlgorithms.list(), Claim: e.AuthJWTClaim.value,
 		UserClaim:   e.AuthJWTUserClaim.value,
 		Leeway:      p.duration(e.AuthJWTLeeway),
 		MaxLifetime: p.duration(e.AuthMaxLifetime),
@@ -70,10 +71,11 @@ func (e *env) parseAuth(c *Config, p *problems) {
 			p.refuse(e.AuthJWKSURL, "%v", err)
 		}
 	}
+	e.parseIssuerAndAudience(cfg, p)
 	cfg.Roots = c.AuthRoots
 	e.parseAnonymous(c, p)
-	cfg.UserSub = parseUserRights(e.UserSub, cfg, p)
-	cfg.UserPub = parseUserRights(e.UserPub, cfg, p)
+	cfg.UserSub = parseUserRights(e.UserSub, p)
+	cfg.UserPub = parseUserRights(e.UserPub, p)
 	cfg.Rules = auth.NewRules(parseRules(e.MemberSub, cfg, p), parseRules(e.MemberPub, cfg, p))
 	if len(*p) > before || cfg.Secret == nil && (e.AuthJWTSecret.isSet() || os.Getenv(e.AuthJWTSecret.name+fileSuffix) != "") {
 		return // the problems have been reported, and missing keys would only repeat them
@@ -91,6 +93,35 @@ func (e *env) parseAuth(c *Config, p *problems) {
 		}
 	}
 	c.Auth = cfg
+}
+
+// anyValue is the issuer or audience with which an operator chooses not to check that claim.
+const anyValue = "*"
+
+// parseIssuerAndAudience reads whose tokens the node accepts. A key set needs both settings: Firebase signs for all
+// its customers with the same keys, and most providers do for all apps of one customer.
+func (e *env) parseIssuerAndAudience(cfg *jwtauth.Config, p *problems) {
+	cfg.Issuer, cfg.Audience = e.AuthJWTIssuer.value, e.AuthJWTAudience.list()
+	if cfg.Issuer == anyValue {
+		cfg.Issuer = ""
+	}
+	if slices.Contains(cfg.Audience, anyValue) {
+		if len(cfg.Audience) > 1 {
+			p.refuse(e.AuthJWTAudience, "* accepts tokens for every app, so the other entries would restrict nothing: remove * or them")
+		}
+		cfg.Audience = nil
+	}
+	if cfg.JWKS == nil {
+		return
+	}
+	const missing = "required with TIDEWIRE_AUTH_JWKS_URL, because a key set also verifies tokens for other apps: " +
+		"set it to the %s of your tokens, or to * to let in the users of every %s that these keys sign for"
+	if !e.AuthJWTIssuer.isSet() {
+		p.refuse(e.AuthJWTIssuer, missing, "iss", "issuer")
+	}
+	if !e.AuthJWTAudience.isSet() {
+		p.refuse(e.AuthJWTAudience, missing, "aud", "app")
+	}
 }
 
 // checkLogin refuses a client port that other machines could read without a login, unless the operator has chosen that.
@@ -163,18 +194,14 @@ func (e *env) parseAnonymous(c *Config, p *problems) {
 	c.Anonymous, _ = auth.ParseRights(e.AnonymousSub.list(), e.AnonymousPub.list()) // the problems have been reported
 }
 
-// parseUserRights reads permissions that every valid token gets. With them a token needs no claim
-// of ours, so a key set alone would let in the users of other apps.
-func parseUserRights(s setting, cfg *jwtauth.Config, p *problems) []string {
+// parseUserRights reads permissions that every valid token gets.
+func parseUserRights(s setting, p *problems) []string {
 	templates := s.list()
 	for _, text := range templates {
 		if _, err := auth.CheckTemplate(text); err != nil {
 			p.refuse(s, "want subjects and patterns such as /my-orders/${sub}/*: %q: %v", text, err)
 			return nil
 		}
-	}
-	if missing := uncheckedClaims(cfg); missing != "" && len(templates) > 0 {
-		p.refuse(s, "tokens for other apps would get these permissions too, if the key set has their key: set %s", missing)
 	}
 	return templates
 }

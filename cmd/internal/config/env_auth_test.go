@@ -7,8 +7,10 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -102,8 +104,9 @@ func TestWrongAuthIsNamed(t *testing.T) {
 		{set{"AUTH": "jwt", "AUTH_JWT_SECRET": longSecret, "ANONYMOUS_PUB": "/chat/${sub}"}, []string{"TIDEWIRE_ANONYMOUS_PUB", "${sub}", "without a token"}},
 		{set{"USER_SUB": "/a/${sub}"}, []string{"TIDEWIRE_USER_SUB", "TIDEWIRE_AUTH=jwt"}},
 		{set{"AUTH": "jwt", "AUTH_JWT_SECRET": longSecret, "USER_PUB": "/a/*,/orders//*"}, []string{"TIDEWIRE_USER_PUB", "single quotes"}},
-		{set{"AUTH": "jwt", "AUTH_JWKS_URL": "https://a/b", "AUTH_JWT_ISSUER": "i", "USER_SUB": "/a/${sub}"}, []string{"TIDEWIRE_USER_SUB", "set TIDEWIRE_AUTH_JWT_AUDIENCE"}},
-		{set{"AUTH": "jwt", "AUTH_JWKS_URL": "https://a/b", "AUTH_JWT_AUDIENCE": "a", "USER_PUB": "/a/${sub}"}, []string{"TIDEWIRE_USER_PUB", "set TIDEWIRE_AUTH_JWT_ISSUER"}},
+		{set{"AUTH": "jwt", "AUTH_JWKS_URL": "https://a/b", "AUTH_JWT_ISSUER": "i", "USER_SUB": "/a/${sub}"}, []string{"TIDEWIRE_AUTH_JWT_AUDIENCE", "other apps"}},
+		{set{"AUTH": "jwt", "AUTH_JWKS_URL": "https://a/b", "AUTH_JWT_AUDIENCE": "a", "USER_PUB": "/a/${sub}"}, []string{"TIDEWIRE_AUTH_JWT_ISSUER", "other apps"}},
+		{set{"AUTH": "jwt", "AUTH_JWT_SECRET": longSecret, "AUTH_JWT_AUDIENCE": "shop,*"}, []string{"TIDEWIRE_AUTH_JWT_AUDIENCE", "remove *"}},
 		{set{"AUTH_WEBHOOK": "http://idp.example.com/ask?key=planted-s3cret"}, []string{"TIDEWIRE_AUTH_WEBHOOK", "idp.example.com", "https"}},
 		{set{"AUTH_WEBHOOK_TOKEN": "planted-s3cret"}, []string{"TIDEWIRE_AUTH_WEBHOOK_TOKEN", "without TIDEWIRE_AUTH_WEBHOOK"}},
 		{set{"AUTH_WEBHOOK": "https://a/b", "AUTH_WEBHOOK_TIMEOUT": "1h"}, []string{"TIDEWIRE_AUTH_WEBHOOK_TIMEOUT", "1h", "duration"}},
@@ -111,5 +114,67 @@ func TestWrongAuthIsNamed(t *testing.T) {
 	setEnv(t, set{"TIDEWIRE_NODE_ID": "n1", "TIDEWIRE_AUTH": "jwt", "TIDEWIRE_AUTH_JWT_SECRET": longSecret, "TIDEWIRE_AUTH_JWT_ALGORITHMS": "x,RS256"})
 	if _, err := FromEnv(); err == nil || strings.Count(err.Error(), "\n") != 1 {
 		t.Errorf("want two lines for two problems: %v", err)
+	}
+}
+
+// A key set starts only with an issuer and an audience, whatever gives the permissions. Only * turns a check off.
+func TestKeySetNeedsIssuerAndAudience(t *testing.T) {
+	type set = map[string]string
+	const issuer, audience = "TIDEWIRE_AUTH_JWT_ISSUER", "TIDEWIRE_AUTH_JWT_AUDIENCE"
+	for name, more := range map[string]set{
+		"the token's claim": nil,
+		"every user":        {"TIDEWIRE_USER_SUB": "/prices/${sub}"},
+		"a webhook":         {"TIDEWIRE_AUTH_WEBHOOK": "https://authz.example/ask"},
+		"a secret too":      {"TIDEWIRE_AUTH_JWT_SECRET": longSecret},
+	} {
+		parse := func(iss, aud string) (Config, error) {
+			all := set{"TIDEWIRE_AUTH": "jwt", "TIDEWIRE_AUTH_JWKS_URL": "https://idp.example/keys", issuer: iss, audience: aud}
+			maps.Copy(all, more)
+			setEnv(t, all)
+			return FromEnv()
+		}
+		for _, tc := range []struct {
+			iss, aud string
+			named    []string
+		}{
+			{"", "", []string{issuer, audience}}, {"i", "", []string{audience}}, {"", "a", []string{issuer}},
+			{"*", "", []string{audience}}, {" \r", `""`, []string{issuer, audience}}, {"i", " , ", []string{audience}},
+		} {
+			_, err := parse(tc.iss, tc.aud)
+			var named []string
+			for _, line := range parts(err) {
+				variable, _, _ := strings.Cut(line.Error(), "=")
+				named = append(named, variable)
+			}
+			if !slices.Equal(named, tc.named) {
+				t.Errorf("%s, issuer %q, audience %q: want errors for %v, got %v", name, tc.iss, tc.aud, tc.named, err)
+			}
+		}
+		for given, want := range map[[2]string]string{{"i", "a"}: "i [a]", {"*", "a"}: " [a]", {"i", "*"}: "i []", {"*", "*"}: " []"} {
+			c, err := parse(given[0], given[1])
+			if err != nil {
+				t.Fatalf("%s, %q: %v", name, given, err)
+			}
+			if got := fmt.Sprint(c.Auth.Issuer, " ", c.Auth.Audience); got != want {
+				t.Errorf("%s, %q: the verifier requires %q, want %q", name, given, got, want)
+			}
+		}
+	}
+}
+
+// While a rolling upgrade adds *, the nodes must not report that their settings differ.
+func TestAnyIssuerAndNoIssuerAreTheSameSharedSetting(t *testing.T) {
+	digests := func(value string) map[string]string {
+		setEnv(t, map[string]string{
+			"TIDEWIRE_AUTH": "jwt", "TIDEWIRE_AUTH_JWT_SECRET": longSecret, "TIDEWIRE_AUTH_JWT_ISSUER": value, "TIDEWIRE_AUTH_JWT_AUDIENCE": value,
+		})
+		c, err := FromEnv()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return c.Shared
+	}
+	if unset, written := digests(""), digests("*"); !maps.Equal(unset, written) {
+		t.Errorf("the digests are %v and %v", unset, written)
 	}
 }

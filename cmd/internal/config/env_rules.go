@@ -61,9 +61,6 @@ func parseRules(s setting, cfg *jwtauth.Config, p *problems) (rules []*auth.Rule
 		}
 		rules = append(rules, rule)
 	}
-	if missing := uncheckedClaims(cfg); missing != "" && len(rules) > 0 {
-		p.refuse(s, "tokens for other apps would get these permissions too, if the key set has their key: set %s", missing)
-	}
 	return rules
 }
 

@@ -44,13 +44,16 @@ func TestWrongRulesStopTheStart(t *testing.T) {
 		"clients hold the keys of members":                            {"TIDEWIRE_PRESENCE": "members"},
 		"TIDEWIRE_STATE is off":                                       {"TIDEWIRE_STATE": "off", "TIDEWIRE_SUBJECTS": ""},
 		"set TIDEWIRE_AUTH=jwt too":                                   {"TIDEWIRE_AUTH": "none", "TIDEWIRE_AUTH_JWT_SECRET": ""},
-		"tokens for other apps":                                       {"TIDEWIRE_AUTH_JWKS_URL": "http://127.0.0.1:1/keys"},
 		"write ${sub} for the user":                                   {"TIDEWIRE_MEMBER_SUB": "/tickets/{sub}/* if /members/{sub}/*"},
 		"at most 64 rules":                                            {"TIDEWIRE_MEMBER_PUB": strings.Repeat("/commands/* if /members/${sub},", 65)},
 	} {
 		if _, err := withRules(t, more); err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "TIDEWIRE_MEMBER_") {
 			t.Errorf("%v: %v, want %q", more, err, want)
 		}
+	}
+	_, err := withRules(t, set{"TIDEWIRE_AUTH_JWKS_URL": "http://127.0.0.1:1/keys"})
+	if err == nil || !strings.Contains(err.Error(), "tokens for other apps") {
+		t.Errorf("a key set without issuer and audience: %v", err)
 	}
 }
 

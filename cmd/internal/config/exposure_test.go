@@ -13,7 +13,8 @@ func TestExposures(t *testing.T) {
 	jwt := set{"TIDEWIRE_AUTH": "jwt", "TIDEWIRE_AUTH_JWT_SECRET": strings.Repeat("k", 32)}
 	sasl := set{"TIDEWIRE_KAFKA_SASL_MECHANISM": "PLAIN", "TIDEWIRE_KAFKA_SASL_USERNAME": "u", "TIDEWIRE_KAFKA_SASL_PASSWORD": "p"}
 	const local, brokers = "TIDEWIRE_LISTEN", "TIDEWIRE_KAFKA_BROKERS"
-	keySet := set{local: "127.0.0.1:8080", "TIDEWIRE_AUTH": "jwt", "TIDEWIRE_AUTH_JWKS_URL": "https://idp.example/keys"}
+	keySet := set{local: "127.0.0.1:8080", "TIDEWIRE_AUTH": "jwt", "TIDEWIRE_AUTH_JWKS_URL": "https://idp.example/keys",
+		"TIDEWIRE_AUTH_JWT_ISSUER": "*", "TIDEWIRE_AUTH_JWT_AUDIENCE": "*"}
 	ours := set{"TIDEWIRE_AUTH_JWT_ISSUER": "i", "TIDEWIRE_AUTH_JWT_AUDIENCE": "a"}
 	for _, tc := range []struct {
 		name  string
@@ -100,6 +101,7 @@ func TestAddressesAreShownWithoutSecrets(t *testing.T) {
 	}
 	setEnv(t, map[string]string{
 		"TIDEWIRE_AUTH": "jwt", "TIDEWIRE_AUTH_JWKS_URL": "https://idp.example/keys?k=PLANTED", "TIDEWIRE_AUTH_WEBHOOK": "https://authz.example/decide?code=PLANTED",
+		"TIDEWIRE_AUTH_JWT_ISSUER": "i", "TIDEWIRE_AUTH_JWT_AUDIENCE": "a",
 	})
 	var out bytes.Buffer
 	if err := Print(&out); err != nil || strings.Contains(out.String(), "PLANTED") || !strings.Contains(out.String(), "https://authz.example/decide?…") {

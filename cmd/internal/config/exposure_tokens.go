@@ -9,9 +9,8 @@ import (
 	"github.com/tidewire/tidewire/wsedge/jwtauth"
 )
 
-// uncheckedClaims returns the variables that are missing to tell our tokens from the others that a
-// key set verifies. Firebase signs for all its customers with the same keys, and most providers do
-// for all apps of one customer.
+// uncheckedClaims returns the variables that are *, so that the node cannot tell its own tokens from the others that
+// a key set verifies.
 func uncheckedClaims(cfg *jwtauth.Config) string {
 	var missing []string
 	if cfg.JWKS != nil && cfg.Issuer == "" {
@@ -26,7 +25,7 @@ func uncheckedClaims(cfg *jwtauth.Config) string {
 // tokenExposures lists what the settings for tokens leave open on the client port.
 func tokenExposures(cfg *jwtauth.Config, port string) (all []Exposure) {
 	if missing := uncheckedClaims(cfg); missing != "" {
-		all = append(all, Exposure{Where: port, Warn: true, Remedy: "Set " + missing,
+		all = append(all, Exposure{Where: port, Warn: true, Remedy: "Set " + missing + " to what your tokens have, in place of *",
 			What: "tokens for other apps are accepted if the key set has their key, and some providers sign for all customers with the same keys"})
 	}
 	var claims []string

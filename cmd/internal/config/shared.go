@@ -36,6 +36,8 @@ func (e *env) shared(isEdge bool) map[string]string {
 			value = strconv.FormatBool(e.secrets.by[f.Name].IsSet())
 		case f.Name == e.Auth.name && value == "":
 			value = "none" // Clients need no token in either case.
+		case (f.Name == e.AuthJWTIssuer.name || f.Name == e.AuthJWTAudience.name) && value == anyValue:
+			value = "" // The claim is not checked in either case.
 		case f.shared == byPresence:
 			value = strconv.FormatBool(value != "")
 		case f.shared == byItems:

@@ -166,6 +166,7 @@ func TestPrivateAuthorityOfAuth(t *testing.T) {
 	setEnv(t, map[string]string{
 		"TIDEWIRE_NODE_ID": "n1", "TIDEWIRE_AUTH": "jwt", "TIDEWIRE_AUTH_MAX_LIFETIME": "0",
 		"TIDEWIRE_AUTH_JWKS_URL": srv.URL + "/jwks", "TIDEWIRE_AUTH_WEBHOOK": srv.URL + "/ask", "TIDEWIRE_AUTH_TLS_CA": caFile,
+		"TIDEWIRE_AUTH_JWT_ISSUER": "*", "TIDEWIRE_AUTH_JWT_AUDIENCE": "*",
 	})
 	cfg, err := config.FromEnv()
 	if err != nil {
